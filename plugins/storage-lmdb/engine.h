@@ -6,10 +6,9 @@
 // next commit's sync covers that meta page before the other one is overwritten (MDB_NOMETASYNC). So a
 // power loss brings back the last batch or the one before, whole; Sync() makes the last one certain.
 //
-// The map. LMDB maps the file at a fixed size and can change that only when no transaction is open.
-// The default is far larger than most stores get. When it is half full it grows at a moment without
-// views; when it is full, the writer holds new views back for short turns until there is none, grows
-// it, and applies the batch again. Every use of the map counts as a view: see Gate.
+// The map. LMDB maps the file at a fixed size and can change that only when no transaction is open, while views may
+// stay open for as long as a backup takes. So it is never changed: it is larger than the disk from the start, which
+// costs nothing but addresses.
 //
 // Disk space. The file never gets shorter; what is free in it becomes holes when somebody asks: reclaim.cc.
 #pragma once
@@ -17,7 +16,6 @@
 #include <lmdb.h>
 
 #include <atomic>
-#include <chrono>
 #include <condition_variable>
 #include <cstdint>
 #include <deque>
@@ -44,40 +42,8 @@ inline constexpr std::string_view kOwnFiles[] = {"data.mdb", "lock.mdb"};
 
 struct Options {
   std::string directory;
-  uint64_t map_bytes = uint64_t{64} << 30;
+  uint64_t map_bytes_min = uint64_t{64} << 30;
   uint32_t readers_max = 1024;
-};
-
-// Whether that much address space can be had. LMDB unmaps the old map before it maps a new one and
-// cannot go back, so this is asked first.
-bool AddressSpaceIsThere(uint64_t bytes);
-
-// Counts the uses of the map, and closes for a change of it.
-class Gate {
- public:
-  void Enter();
-  void Leave();
-  // Holds new uses back and waits up to `wait_ms` until there are none. If that comes true, runs
-  // `change` and returns true. A user that needs a second use to end its first one is let in after
-  // that time, so there is no deadlock.
-  template <typename Change>
-  bool TryExclusive(int wait_ms, Change&& change) {
-    std::unique_lock lock(mutex_);
-    closed_ = true;
-    const bool alone =
-        changed_.wait_for(lock, std::chrono::milliseconds(wait_ms), [&] { return users_ == 0; });
-    if (alone) change();
-    closed_ = false;
-    changed_.notify_all();
-    return alone;
-  }
-  uint64_t users() const { return users_.load(std::memory_order_relaxed); }
-
- private:
-  std::mutex mutex_;
-  std::condition_variable changed_;
-  std::atomic<uint64_t> users_ = 0;  // Changed with the mutex held.
-  bool closed_ = false;
 };
 
 struct ReadView {
@@ -129,7 +95,6 @@ class Engine {
   int32_t Reclaim(kw_completion* completion);
 
   // For tests.
-  uint64_t map_bytes() const { return map_bytes_; }
   uint64_t map_releases() const { return map_releases_; }
 
  private:
@@ -140,6 +105,7 @@ class Engine {
 
   // open.cc
   int32_t AllocateLockFile(kw_error* error) const;
+  uint64_t ChooseMapBytes() const;
   int32_t OpenEnvironment(kw_error* error);
   int32_t OpenTables(kw_error* error);
   int32_t CheckFileSize(kw_error* error);
@@ -150,8 +116,6 @@ class Engine {
   int DeleteRange(MDB_txn* transaction, MDB_cursor* cursor, const kw_kv_op& op) const;
   int TryBatch(std::span<const kw_kv_op> ops);
   bool DiskIsFull(std::span<const kw_kv_op> ops) const;
-  int32_t GrowMap(kw_error* error);
-  bool TryGrowMap(int wait_ms, int* result);
   void RefreshStats(MDB_txn* transaction);
   void RefreshDiskBytes();
   // read.cc
@@ -180,9 +144,8 @@ class Engine {
   MDB_env* environment_ = nullptr;
   MDB_dbi tables_[KW_KV_TABLE_COUNT] = {};
   uint32_t page_bytes_ = 4096;
+  uint64_t map_bytes_ = 0;
 
-  Gate gate_;
-  std::atomic<uint64_t> map_bytes_ = 0;
   std::atomic<uint64_t> file_bytes_ = 0;  // Holes count, too.
   std::atomic<uint64_t> disk_bytes_ = 0, live_bytes_ = 0, views_open_ = 0;
   std::atomic<uint64_t> touched_bytes_ = 0;

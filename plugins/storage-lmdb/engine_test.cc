@@ -137,47 +137,47 @@ class EngineTest : public ::testing::Test {
   kw_error error_ = NoError();
 };
 
-TEST_F(EngineTest, GrowsTheMapUnderReaders) {
-  ASSERT_EQ(Open(1 << 20), KW_OK);
-  std::atomic<bool> done = false;
-  std::atomic<uint64_t> reads = 0;
-  std::vector<std::thread> readers;
-  for (int i = 0; i < 2; ++i) {
-    readers.emplace_back([&] {
-      kw_error error = NoError();
-      while (!done) {
-        // A second view while the first is open, as one request may need it.
-        ReadView *view = nullptr, *second = nullptr;
-        ASSERT_EQ(engine_->OpenView(&view, &error), KW_OK) << error.text;
-        ASSERT_EQ(engine_->OpenView(&second, &error), KW_OK) << error.text;
-        const std::string key = "00000000";
-        const kw_slice slice = Slice(key);
-        kw_slice value;
-        ASSERT_EQ(engine_->Get(second, 1, {&slice, 1}, &value, &error), KW_OK);
-        ASSERT_TRUE(value.ptr == nullptr || value.len == 10000u);
-        engine_->CloseView(second);
-        engine_->CloseView(view);
-        reads += 1;
-      }
-    });
+// The map was too small and could not grow: a write waited for the end of a backup, or ended the node after five minutes.
+TEST_F(EngineTest, WritesGoOnWhileAViewStaysOpen) {
+  ASSERT_EQ(Open(kMapBytesMin), KW_OK);
+  ASSERT_EQ(Write(Batch().Put(1, "key", "old")), KW_OK);
+  ReadView* const view = OpenView();
+
+  for (int i = 0; i < 20; ++i) {
+    ASSERT_EQ(Write(Batch().Put(1, "key", std::string(kMapBytesMin, 'v'))), KW_OK) << error_.text;
   }
 
-  for (int i = 0; i < 100; ++i) {
-    Batch batch;
-    for (int k = 0; k < 20; ++k) {
-      char key[16];
-      std::snprintf(key, sizeof key, "%08d", i * 20 + k);
-      batch.Put(1, key, std::string(10000, 'v'));
-    }
-    ASSERT_EQ(Write(batch), KW_OK) << error_.text;
-  }
-  done = true;
-  for (std::thread& reader : readers) reader.join();
+  ExpectEqual(view, {{1, {{"key", "old"}}}});
+  engine_->CloseView(view);
+}
 
-  EXPECT_GE(engine_->map_bytes(), 20u << 20);
-  EXPECT_GT(reads.load(), 0u);
-  ReadView* view = OpenView();
-  EXPECT_EQ(Scan(view, 1, "", "", false).size(), 2000u);
+// Returns what the write said that failed.
+std::string FillUnderALimitOnAddressSpace(const std::string& directory) {
+  uint64_t pages = 0;
+  std::ifstream("/proc/self/statm") >> pages;
+  const rlimit limit = {pages * 4096 + (64 << 20), RLIM_INFINITY};
+  ::setrlimit(RLIMIT_AS, &limit);
+  Engine engine({.directory = directory});
+  kw_error error = NoError();
+  int32_t code = engine.Open(nullptr, &error);
+  for (int i = 0; code == KW_OK && i < 64; ++i) {
+    const Batch batch = std::move(Batch().Put(1, std::to_string(i), std::string(1 << 20, 'v')));
+    code = engine.Write(batch.Ops(), &error);
+  }
+  return error.text;
+}
+
+TEST_F(EngineTest, SaysWhatToDoWhenTheMapIsFullAndGoesOnThen) {
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+  GTEST_SKIP() << "a sanitizer needs the address space itself";
+#endif
+  EXPECT_EXIT((std::fputs(FillUnderALimitOnAddressSpace(directory_).c_str(), stderr), ::_exit(0)),
+              ::testing::ExitedWithCode(0), "has filled its map of [0-9]+ bytes: raise map_size");
+
+  ASSERT_EQ(Open(), KW_OK) << error_.text;
+  EXPECT_EQ(Write(Batch().Put(1, "more", std::string(64 << 20, 'v'))), KW_OK) << error_.text;
+  ReadView* const view = OpenView();
+  EXPECT_EQ(Scan(view, 1, "0", "1", false).size(), 1u);
   engine_->CloseView(view);
 }
 

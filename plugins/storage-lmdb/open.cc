@@ -4,8 +4,10 @@
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdio>
 #include <cstring>
@@ -15,6 +17,11 @@
 #include "map_guard.h"
 
 namespace keyway::storage_lmdb {
+namespace {
+
+// Of a disk that says it has no end, as those in a network do.
+constexpr uint64_t kDiskBytesMax = uint64_t{4} << 40;
+
 bool AddressSpaceIsThere(uint64_t bytes) {
   void* address = ::mmap(nullptr, bytes, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
   if (address == MAP_FAILED) return false;
@@ -22,17 +29,7 @@ bool AddressSpaceIsThere(uint64_t bytes) {
   return true;
 }
 
-void Gate::Enter() {
-  std::unique_lock lock(mutex_);
-  changed_.wait(lock, [&] { return !closed_; });
-  users_ += 1;
-}
-
-void Gate::Leave() {
-  std::lock_guard lock(mutex_);
-  users_ -= 1;
-  if (closed_ && users_ == 0) changed_.notify_all();
-}
+}  // namespace
 
 int32_t Engine::Failed(kw_error* error, const char* call, int result) const {
   has_failed_ = true;
@@ -77,6 +74,10 @@ int32_t Engine::Failed(kw_error* error, const char* call, int result) const {
     default:
       break;
   }
+  if (result == MDB_MAP_FULL) {
+    return Fail(error, code, DataPath(), ": the file has filled its map of ", map_bytes_,
+                " bytes: raise map_size, or the limit on address space (ulimit -v), and start again");
+  }
   if (result == kUnreadable) {
     const uint8_t* const map = bad_address == 0 ? nullptr : MapAddress();
     if (map == nullptr) return Fail(error, code, DataPath(), ": ", call, ": a page is damaged");
@@ -98,28 +99,32 @@ int32_t Engine::AllocateLockFile(kw_error* error) const {
   return result == 0 ? KW_OK : Failed(error, "space for lock.mdb", result);
 }
 
+// So many that the disk is full before the map is, also if it is made larger meanwhile. Fewer under a limit on address
+// space (ulimit -v), of which it leaves a half to the rest of the process; 0 if the file does not fit then.
+uint64_t Engine::ChooseMapBytes() const {
+  struct stat file = {};
+  struct statvfs disk = {};
+  (void)::stat(DataPath().c_str(), &file);
+  (void)::statvfs(options_.directory.c_str(), &disk);
+  const uint64_t disk_bytes = std::min<uint64_t>(disk.f_blocks * disk.f_frsize, kDiskBytesMax);
+  const auto file_bytes = static_cast<uint64_t>(file.st_size);
+  uint64_t room = std::max(options_.map_bytes_min, 2 * disk_bytes);
+  while (room >= kMapBytesMin && !AddressSpaceIsThere(file_bytes + 2 * room)) room /= 2;
+  return room < kMapBytesMin ? 0 : (file_bytes + room) / kMapBytesMin * kMapBytesMin;
+}
+
 int32_t Engine::OpenEnvironment(kw_error* error) {
-  struct stat info = {};
-  uint64_t file_bytes = 0;
-  if (::stat(DataPath().c_str(), &info) == 0) file_bytes = static_cast<uint64_t>(info.st_size);
-  // A limit on address space (ulimit -v) makes the map smaller, as long as the file fits.
-  uint64_t map_bytes = options_.map_bytes;
-  while (map_bytes < file_bytes + kMapBytesMin) map_bytes *= 2;
-  while (!AddressSpaceIsThere(map_bytes)) {
-    if (map_bytes / 2 < file_bytes + kMapBytesMin) return Failed(error, "mmap", ENOMEM);
-    map_bytes /= 2;
-  }
-  map_bytes = map_bytes / 4096 * 4096;
+  map_bytes_ = ChooseMapBytes();
+  if (map_bytes_ == 0) return Failed(error, "mmap", ENOMEM);
   int result = mdb_env_create(&environment_);
   if (result != 0) return Failed(error, "mdb_env_create", result);
   InstallMapGuard(environment_);
-  result = mdb_env_set_mapsize(environment_, map_bytes);
+  result = mdb_env_set_mapsize(environment_, map_bytes_);
   if (result == 0) result = mdb_env_set_maxdbs(environment_, KW_KV_TABLE_COUNT);
   if (result == 0) result = mdb_env_set_maxreaders(environment_, options_.readers_max);
   if (result != 0) return Failed(error, "mdb_env_set", result);
-  // NOTLS: a view may change threads. NORDAHEAD: where the map is made anew; see ReadAround().
-  result = mdb_env_open(environment_, options_.directory.c_str(), MDB_NOTLS | MDB_NORDAHEAD | MDB_NOMETASYNC,
-                        0600);
+  // NOTLS: a view may change threads.
+  result = mdb_env_open(environment_, options_.directory.c_str(), MDB_NOTLS | MDB_NOMETASYNC, 0600);
   if (result != 0) return Failed(error, "mdb_env_open", result);
   if (mdb_env_get_maxkeysize(environment_) < static_cast<int>(kKeyBytesMax)) {
     return Fail(error, KW_FAILED_PRECONDITION, "this LMDB takes keys of ",
@@ -128,7 +133,6 @@ int32_t Engine::OpenEnvironment(kw_error* error) {
   int dead_readers = 0;  // We hold LOCK, so whoever has a slot is gone.
   result = mdb_reader_check(environment_, &dead_readers);
   if (result != 0) return Failed(error, "mdb_reader_check", result);
-  map_bytes_ = map_bytes;
   data_file_ = ::open(DataPath().c_str(), O_RDWR | O_CLOEXEC);
   if (data_file_ < 0) return Failed(error, "open", errno);
   ReadAround(true);
@@ -225,7 +229,7 @@ int32_t Engine::Open(const kw_host* maybe_host, kw_error* error) {
   log_.Info("store_opened", {{"file", std::string_view(DataPath())},
                              {"disk_bytes", disk_bytes_.load()},
                              {"live_bytes", live_bytes_.load()},
-                             {"map_bytes", map_bytes_.load()}});
+                             {"map_bytes", map_bytes_}});
   return KW_OK;
 }
 

@@ -9,13 +9,13 @@ namespace keyway::storage_lmdb {
 
 int32_t Engine::ReadOptions(const ConfigReader& config, Options* out, kw_error* error) {
   out->directory = config.String("dir");
-  out->map_bytes = static_cast<uint64_t>(config.Int("map_size", int64_t{64} << 30));
+  out->map_bytes_min = static_cast<uint64_t>(config.Int("map_size", int64_t{64} << 30));
   out->readers_max = static_cast<uint32_t>(config.Int("max_readers", 1024));
   if (out->directory.empty()) {
     return FailDetail(error, KW_INVALID_ARGUMENT, KW_DETAIL_BAD_CONFIG, "dir: must not be empty");
   }
-  if (out->map_bytes < kMapBytesMin || out->map_bytes > kMapBytesMax) {
-    return FailDetail(error, KW_INVALID_ARGUMENT, KW_DETAIL_BAD_CONFIG, "map_size: ", out->map_bytes,
+  if (out->map_bytes_min < kMapBytesMin || out->map_bytes_min > kMapBytesMax) {
+    return FailDetail(error, KW_INVALID_ARGUMENT, KW_DETAIL_BAD_CONFIG, "map_size: ", out->map_bytes_min,
                       " is out of range");
   }
   return KW_OK;
@@ -30,7 +30,8 @@ namespace {
 constexpr kw_config_field kFields[] = {
     {"dir", "path", nullptr, "Directory of the store; made if missing."},
     {"map_size", "bytes(1048576..70368744177664)", "64GiB",
-     "Address space for the file, not memory and not disk; grows by itself."},
+     "Address space for the file to grow in, not memory and not disk; twice the size of the disk if that is "
+     "more."},
     {"max_readers", "int(16..65536)", "1024", "Views that can be open at the same time."},
 };
 constexpr const char* kProvides[] = {KW_KV_STORE, nullptr};

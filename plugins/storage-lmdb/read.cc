@@ -30,7 +30,6 @@ int SyncPath(const std::string& path, int flags) {
 
 int32_t Engine::OpenView(ReadView** out, kw_error* error) {
   auto view = std::make_unique<ReadView>();
-  gate_.Enter();
   {
     std::lock_guard lock(idle_mutex_);
     if (!idle_.empty()) {
@@ -45,10 +44,7 @@ int32_t Engine::OpenView(ReadView** out, kw_error* error) {
   } else {
     result = mdb_txn_begin(environment_, nullptr, MDB_RDONLY, &view->transaction);
   }
-  if (result != 0) {
-    gate_.Leave();
-    return Failed(error, "opening a view", result);
-  }
+  if (result != 0) return Failed(error, "opening a view", result);
   views_open_ += 1;
   *out = view.release();
   return KW_OK;
@@ -66,7 +62,6 @@ void Engine::CloseView(ReadView* view) {
   if (view->transaction != nullptr) mdb_txn_abort(view->transaction);
   delete view;
   views_open_ -= 1;
-  gate_.Leave();
 }
 
 // LMDB gives up a transaction that has met a damaged page. Another one takes its place, if it sees the same.
@@ -229,9 +224,7 @@ void Engine::RunWorker() {
 }
 
 int32_t Engine::RunCheckpoint(const std::string& directory, kw_error* error) {
-  gate_.Enter();
   int result = mdb_env_copy2(environment_, directory.c_str(), MDB_CP_COMPACT);
-  gate_.Leave();
   if (result == 0) result = SyncPath(directory + "/data.mdb", 0);
   if (result == 0) result = SyncPath(directory, O_DIRECTORY);
   if (result == 0) return KW_OK;
@@ -243,14 +236,12 @@ int32_t Engine::RunCheckpoint(const std::string& directory, kw_error* error) {
 // The pages stay in the page cache; only this process's references to them go. A page that is used
 // again, by an open view too, is mapped again.
 void Engine::ReleaseMap() {
-  gate_.Enter();
   uint8_t* address = MapAddress();
   const uint64_t bytes = file_bytes_ / page_bytes_ * page_bytes_;
   if (address != nullptr && bytes != 0 && bytes <= map_bytes_ &&
       ::madvise(address, bytes, MADV_DONTNEED) == 0) {
     map_releases_ += 1;
   }
-  gate_.Leave();
 }
 
 }  // namespace keyway::storage_lmdb

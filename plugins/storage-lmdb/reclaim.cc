@@ -127,14 +127,10 @@ int Engine::PunchSome(uint64_t* next_page, bool* is_done) {
 int32_t Engine::RunReclaim(kw_error* error) {
   const uint64_t before = disk_bytes_;
   uint64_t next_page = 0;
-  gate_.Enter();
   const int committed = CommitAgain();
-  gate_.Leave();
   if (committed != 0) return Failed(error, "giving disk space back", committed);
   for (bool is_done = false; !is_done;) {
-    gate_.Enter();
     const int result = PunchSome(&next_page, &is_done);
-    gate_.Leave();
     if (result == EOPNOTSUPP) {
       return Fail(error, KW_UNIMPLEMENTED, DataPath(), ": this file system gives no part of a file back");
     }

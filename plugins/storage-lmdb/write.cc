@@ -1,23 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Batches: all or nothing, and the growth of the map.
+// Batches: all or nothing.
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
-#include <cstdlib>
 
 #include "engine.h"
 #include "map_guard.h"
 
 namespace keyway::storage_lmdb {
 namespace {
-
-constexpr int kGrowTurnMs = 50;      // How long new views are held back at a time,
-constexpr int kGrowPauseMs = 10;     // and let in in between,
-constexpr int kGrowTurnsMax = 5000;  // about 5 minutes in all.
 
 MDB_val ToVal(kw_slice slice) { return {slice.len, const_cast<uint8_t*>(slice.ptr)}; }
 std::string_view ToView(const MDB_val& value) {
@@ -30,10 +25,6 @@ int32_t Engine::Write(std::span<const kw_kv_op> ops, kw_error* error) {
   if (broken_ != 0) return Failed(error, "write after a failure", broken_);
   if (reads_around_) ReadAround(false);
   int result = TryBatch(ops);
-  while (result == MDB_MAP_FULL) {
-    if (const int32_t code = GrowMap(error); code != KW_OK) return code;
-    result = TryBatch(ops);
-  }
   // LMDB takes a write that was cut short by a full disk for an I/O error.
   if (result == EIO && DiskIsFull(ops)) result = ENOSPC;
   switch (result) {
@@ -43,6 +34,7 @@ int32_t Engine::Write(std::span<const kw_kv_op> ops, kw_error* error) {
     case EDQUOT:
     case EFBIG:
     case ENOMEM:
+    case MDB_MAP_FULL:
     case MDB_TXN_FULL:
       return Failed(error, "write", result);  // Nothing was applied; it may go better later.
     default:
@@ -53,12 +45,6 @@ int32_t Engine::Write(std::span<const kw_kv_op> ops, kw_error* error) {
   uint64_t bytes = 0;
   for (const kw_kv_op& op : ops) bytes += op.key.len + op.value.len;
   Touched(bytes);
-  // Half full: a good moment, if no view is open, to grow without anybody waiting.
-  MDB_envinfo environment;
-  mdb_env_info(environment_, &environment);
-  if ((environment.me_last_pgno + 1) * page_bytes_ > map_bytes_ / 2) {
-    (void)TryGrowMap(0, &result);
-  }
   return KW_OK;
 }
 
@@ -152,40 +138,6 @@ int Engine::DeleteRange(MDB_txn* transaction, MDB_cursor* cursor, const kw_kv_op
     if (result == 0) result = mdb_cursor_get(cursor, &key, &value, MDB_NEXT);
   }
   return result == MDB_NOTFOUND ? 0 : result;
-}
-
-// One try to double the map. False if there was a view.
-bool Engine::TryGrowMap(int wait_ms, int* result) {
-  const uint64_t bytes = map_bytes_ * 2;
-  if (bytes > kMapBytesMax || !AddressSpaceIsThere(bytes)) {
-    *result = ENOMEM;
-    return true;
-  }
-  return gate_.TryExclusive(wait_ms, [&] {
-    *result = mdb_env_set_mapsize(environment_, bytes);
-    if (*result == 0) {
-      map_bytes_ = bytes;
-      return;
-    }
-    // There is no map any more, and the next view would crash without saying why.
-    log_.Error("map_lost", {{"bytes", bytes}, {"error", mdb_strerror(*result)}});
-    std::abort();
-  });
-}
-
-int32_t Engine::GrowMap(kw_error* error) {
-  for (int turn = 0; turn < kGrowTurnsMax; ++turn) {
-    int result = 0;
-    if (TryGrowMap(kGrowTurnMs, &result)) {
-      if (result != 0) return Failed(error, "growing the map", result);
-      log_.Info("map_grown", {{"bytes", map_bytes_.load()}});
-      return KW_OK;
-    }
-    // Views that were held back get in now; one of them may be what another one waits for.
-    std::this_thread::sleep_for(std::chrono::milliseconds(kGrowPauseMs));
-  }
-  return Fail(error, KW_RESOURCE_EXHAUSTED, DataPath(), ": the map of ", map_bytes_.load(),
-              " bytes is full and cannot grow: ", gate_.users(), " views stay open");
 }
 
 int32_t Engine::Sync(kw_error* error) {

@@ -66,7 +66,6 @@ std::vector<Step> RandomSteps(uint64_t seed, size_t count, size_t scale) {
     steps.push_back(step);
     if (random() % 8 == 0) steps.push_back({Step::kSync});
     if (random() % 10 == 0) steps.push_back({Step::kPin});
-    // A store may have to wait for views: now and then there is none.
     if (random() % 30 == 0) steps.push_back({Step::kUnpin});
     if (random() % 60 == 0) steps.push_back({Step::kReopen});
     step = {

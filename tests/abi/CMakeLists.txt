@@ -11,8 +11,8 @@ function(keyway_validate name plugin)
   set_tests_properties(validator_${name} PROPERTIES TIMEOUT 600
     ENVIRONMENT "LSAN_OPTIONS=suppressions=${CMAKE_SOURCE_DIR}/tests/sanitizers/lsan.supp")
 endfunction()
+keyway_validate(lmdb storage-lmdb map_size=1MiB) # The least that can be asked for.
 # Small files, so that they grow, fill and are replaced.
-keyway_validate(lmdb storage-lmdb map_size=16MiB)
 keyway_validate(rocksdb storage-rocksdb write_buffer=1MiB)
 keyway_validate(rocksdb_wal storage-rocksdb write_buffer=1MiB wal=true)
 keyway_validate(log log-segmented segment_bytes=64KiB)
