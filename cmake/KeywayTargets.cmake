@@ -38,6 +38,7 @@ if(KEYWAY_SANITIZE STREQUAL "address")
   target_compile_options(keyway_options INTERFACE -fsanitize=address,undefined -fno-sanitize-recover=undefined
     # With these gcc 12 takes no function's address for a constant, and tables of functions are checked at compile time.
     -fno-sanitize=null,nonnull-attribute,returns-nonnull-attribute
+    -O1  # With all that the sanitizers add, -O2 takes very long.
     -fno-omit-frame-pointer -Wno-maybe-uninitialized)  # gcc 12 warns of Abseil's inlined vector there.
   target_link_options(keyway_options INTERFACE -fsanitize=address,undefined)
 elseif(KEYWAY_SANITIZE STREQUAL "thread")
