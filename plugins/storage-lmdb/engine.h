@@ -7,8 +7,8 @@
 // power loss brings back the last batch or the one before, whole; Sync() makes the last one certain.
 //
 // The map. LMDB maps the file at a fixed size and can change that only when no transaction is open, while views may
-// stay open for as long as a backup takes. So it is never changed: it is larger than the disk from the start, which
-// costs nothing but addresses.
+// stay open for as long as a backup takes. So it is never changed: each start makes it larger than the disk, which
+// costs nothing but addresses (ChooseMapBytes()). One that is full all the same is as a full disk.
 //
 // Disk space. The file never gets shorter; what is free in it becomes holes when somebody asks: reclaim.cc.
 #pragma once
@@ -112,7 +112,7 @@ class Engine {
   uint8_t* MapAddress() const;
   void ReadAround(bool is_wanted);
   // write.cc
-  int Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops) const;
+  int Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops);
   int DeleteRange(MDB_txn* transaction, MDB_cursor* cursor, const kw_kv_op& op) const;
   int TryBatch(std::span<const kw_kv_op> ops);
   bool DiskIsFull(std::span<const kw_kv_op> ops) const;

@@ -155,9 +155,11 @@ TEST_F(EngineTest, WritesGoOnWhileAViewStaysOpen) {
 std::string FillUnderALimitOnAddressSpace(const std::string& directory) {
   uint64_t pages = 0;
   std::ifstream("/proc/self/statm") >> pages;
-  const rlimit limit = {pages * 4096 + (64 << 20), RLIM_INFINITY};
-  ::setrlimit(RLIMIT_AS, &limit);
-  Engine engine({.directory = directory});
+  rlimit limit;
+  ::getrlimit(RLIMIT_AS, &limit);
+  limit.rlim_cur = pages * static_cast<uint64_t>(::sysconf(_SC_PAGESIZE)) + (64 << 20);
+  if (::setrlimit(RLIMIT_AS, &limit) != 0) return "no limit can be set";
+  Engine engine({.directory = directory, .map_bytes_min = 8 << 20});
   kw_error error = NoError();
   int32_t code = engine.Open(nullptr, &error);
   for (int i = 0; code == KW_OK && i < 64; ++i) {
@@ -172,7 +174,8 @@ TEST_F(EngineTest, SaysWhatToDoWhenTheMapIsFullAndGoesOnThen) {
   GTEST_SKIP() << "a sanitizer needs the address space itself";
 #endif
   EXPECT_EXIT((std::fputs(FillUnderALimitOnAddressSpace(directory_).c_str(), stderr), ::_exit(0)),
-              ::testing::ExitedWithCode(0), "has filled its map of [0-9]+ bytes: raise map_size");
+              ::testing::ExitedWithCode(0),
+              "has filled its map of 8388608 bytes; each start adds room: map_size");
 
   ASSERT_EQ(Open(), KW_OK) << error_.text;
   EXPECT_EQ(Write(Batch().Put(1, "more", std::string(64 << 20, 'v'))), KW_OK) << error_.text;

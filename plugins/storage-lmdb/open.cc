@@ -76,7 +76,7 @@ int32_t Engine::Failed(kw_error* error, const char* call, int result) const {
   }
   if (result == MDB_MAP_FULL) {
     return Fail(error, code, DataPath(), ": the file has filled its map of ", map_bytes_,
-                " bytes: raise map_size, or the limit on address space (ulimit -v), and start again");
+                " bytes; each start adds room: map_size, as far as ulimit -v allows");
   }
   if (result == kUnreadable) {
     const uint8_t* const map = bad_address == 0 ? nullptr : MapAddress();
@@ -99,8 +99,8 @@ int32_t Engine::AllocateLockFile(kw_error* error) const {
   return result == 0 ? KW_OK : Failed(error, "space for lock.mdb", result);
 }
 
-// So many that the disk is full before the map is, also if it is made larger meanwhile. Fewer under a limit on address
-// space (ulimit -v), of which it leaves a half to the rest of the process; 0 if the file does not fit then.
+// The file, and room for it to grow: so much that the disk is full first. Where addresses are scarce (ulimit -v), what
+// the options ask for, or as much of it as there is. 0 if not even the file fits.
 uint64_t Engine::ChooseMapBytes() const {
   struct stat file = {};
   struct statvfs disk = {};
@@ -109,7 +109,8 @@ uint64_t Engine::ChooseMapBytes() const {
   const uint64_t disk_bytes = std::min<uint64_t>(disk.f_blocks * disk.f_frsize, kDiskBytesMax);
   const auto file_bytes = static_cast<uint64_t>(file.st_size);
   uint64_t room = std::max(options_.map_bytes_min, 2 * disk_bytes);
-  while (room >= kMapBytesMin && !AddressSpaceIsThere(file_bytes + 2 * room)) room /= 2;
+  if (!AddressSpaceIsThere(file_bytes + 2 * room)) room = options_.map_bytes_min;
+  while (room >= kMapBytesMin && !AddressSpaceIsThere(file_bytes + room)) room /= 2;
   return room < kMapBytesMin ? 0 : (file_bytes + room) / kMapBytesMin * kMapBytesMin;
 }
 
@@ -123,8 +124,9 @@ int32_t Engine::OpenEnvironment(kw_error* error) {
   if (result == 0) result = mdb_env_set_maxdbs(environment_, KW_KV_TABLE_COUNT);
   if (result == 0) result = mdb_env_set_maxreaders(environment_, options_.readers_max);
   if (result != 0) return Failed(error, "mdb_env_set", result);
-  // NOTLS: a view may change threads.
-  result = mdb_env_open(environment_, options_.directory.c_str(), MDB_NOTLS | MDB_NOMETASYNC, 0600);
+  // NOTLS: a view may change threads. NORDAHEAD: if ReadAround() cannot find the map.
+  result = mdb_env_open(environment_, options_.directory.c_str(), MDB_NOTLS | MDB_NORDAHEAD | MDB_NOMETASYNC,
+                        0600);
   if (result != 0) return Failed(error, "mdb_env_open", result);
   if (mdb_env_get_maxkeysize(environment_) < static_cast<int>(kKeyBytesMax)) {
     return Fail(error, KW_FAILED_PRECONDITION, "this LMDB takes keys of ",

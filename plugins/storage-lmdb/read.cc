@@ -236,12 +236,15 @@ int32_t Engine::RunCheckpoint(const std::string& directory, kw_error* error) {
 // The pages stay in the page cache; only this process's references to them go. A page that is used
 // again, by an open view too, is mapped again.
 void Engine::ReleaseMap() {
-  uint8_t* address = MapAddress();
-  const uint64_t bytes = file_bytes_ / page_bytes_ * page_bytes_;
-  if (address != nullptr && bytes != 0 && bytes <= map_bytes_ &&
-      ::madvise(address, bytes, MADV_DONTNEED) == 0) {
-    map_releases_ += 1;
+  // At a time: meanwhile Linux lets no thread change the address space, as malloc() may have to.
+  constexpr uint64_t kPartBytes = 16 << 20;
+  uint8_t* const address = MapAddress();
+  if (address == nullptr) return;
+  const uint64_t bytes = std::min(file_bytes_ / page_bytes_ * page_bytes_, map_bytes_);
+  for (uint64_t at = 0; at < bytes; at += kPartBytes) {
+    if (::madvise(address + at, std::min(kPartBytes, bytes - at), MADV_DONTNEED) != 0) return;
   }
+  map_releases_ += 1;
 }
 
 }  // namespace keyway::storage_lmdb

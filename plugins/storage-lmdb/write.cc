@@ -78,13 +78,14 @@ int Engine::TryBatch(std::span<const kw_kv_op> ops) {
   return result;
 }
 
-int Engine::Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops) const {
+int Engine::Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops) {
   // One cursor a table: it remembers its place, and the transaction frees it.
   MDB_cursor* cursors[KW_KV_TABLE_COUNT] = {};
   // Ascending keys fill pages to the brim and need no search. Whether a key is above all others is
   // cheap to find out; a table that shows otherwise is taken for one with keys in any order.
   bool appends[KW_KV_TABLE_COUNT];
   for (bool& one : appends) one = true;
+  uint64_t deleted_bytes = 0;
 
   for (const kw_kv_op& op : ops) {
     MDB_cursor*& cursor = cursors[op.table];
@@ -106,7 +107,8 @@ int Engine::Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops) const {
         }
         break;
       case KW_KV_DELETE:
-        result = mdb_cursor_get(cursor, &key, nullptr, MDB_SET);
+        result = mdb_cursor_get(cursor, &key, &value, MDB_SET);
+        if (result == 0) deleted_bytes += value.mv_size;
         if (result == 0) result = mdb_cursor_del(cursor, 0);
         if (result == MDB_NOTFOUND) result = 0;
         break;
@@ -118,6 +120,7 @@ int Engine::Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops) const {
     }
     if (result != 0) return result;
   }
+  Touched(deleted_bytes);
   return 0;
 }
 
