@@ -3,6 +3,7 @@
 
 #include <rocksdb/threadpool.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -34,7 +35,10 @@ class Environment : public rocksdb::EnvWrapper {
   // Nothing is ever unscheduled (UnSchedule gives 0): at its end the database waits for what it
   // scheduled, and those jobs see that it ends.
   void Schedule(void (*function)(void*), void* argument, Priority priority, void*, void (*)(void*)) override {
-    PoolOf(priority).SubmitJob([=] { function(argument); });
+    PoolOf(priority).SubmitJob([=] {
+      if (priority != Priority::HIGH) GiveWay();
+      function(argument);
+    });
   }
   int UnSchedule(void*, Priority) override { return 0; }
   unsigned int GetThreadPoolQueueLen(Priority priority) const override {
@@ -56,6 +60,12 @@ class Environment : public rocksdb::EnvWrapper {
   }
 
  private:
+  // Merges keep several cores busy for a minute; what clients wait for goes first. On Linux nice() is of this thread.
+  static void GiveWay() {
+    constexpr int kNiceness = 10;
+    thread_local const int niceness = ::nice(kNiceness);
+    (void)niceness;
+  }
   // A directory is 0700 as well.
   static rocksdb::Status Closed(const std::string& name, const rocksdb::Status& made) {
     if (!made.ok() || ::chmod(name.c_str(), 0700) == 0) return made;
