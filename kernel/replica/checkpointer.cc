@@ -27,39 +27,63 @@ Applied Checkpointer::Current() const {
   return applied;
 }
 
+void Checkpointer::OnInstall() {
+  kept_.Clear();
+  if (sealed_.has_value()) writing_bytes_ = 0;
+  sealed_.reset();
+}
+
 // One batch at a time: the next forms meanwhile.
 void Checkpointer::MaybeWrite(bool is_wanted) {
+  if (compacting_since_ns_ == 0 && !IsCompactionStored()) compacting_since_ns_ = parts_.self->now_ns;
+  if (is_writing_ || parts_.self->failed()) return;
+  if (!sealed_.has_value()) {
+    if (!IsDue(is_wanted)) return;
+    Seal();
+  }
+  // Entries are committed by the others' copies, too: the engine never gets ahead of our own log. It is the batch
+  // that waits, since a log that is slower than the others' is behind apply for as long as clients write.
+  if (parts_.raft->durable_index() >= sealed_->applied.index || mutant::Is(mutant::kEngineAheadOfLog))
+    Write();
+}
+
+bool Checkpointer::IsDue(bool is_wanted) {
   const auto& [self, raft, state, engine, compaction, log] = parts_;
-  if (compacting_since_ns_ == 0 && !IsCompactionStored()) compacting_since_ns_ = self->now_ns;
-  if (is_writing_ || self->failed()) return;
-  // A leader may commit by the others' copies: the engine never gets ahead of our own log.
-  if (raft->durable_index() < raft->applied_index() && !mutant::Is(mutant::kEngineAheadOfLog)) return;
   const bool has_deletes = compaction->HasDeletes();
   const bool is_dirty = has_deletes || !state->changes.empty() || raft->applied_index() > stored_.index ||
                         (!IsCompactionStored() && compaction->IsDone());
-  if (!is_dirty) return;
+  if (!is_dirty) return false;
   const uint64_t now_ms = self->now_ms();
   if (unwritten_since_ms_ == 0) unwritten_since_ms_ = std::max<uint64_t>(1, now_ms);
   const bool has_waited = now_ms >= unwritten_since_ms_ + kWriteAfterMs;
-  if (!is_wanted && !has_deletes && !has_waited && state->changes.bytes() < kStoreBatchBytes) return;
+  return is_wanted || has_deletes || has_waited || state->changes.bytes() >= kStoreBatchBytes;
+}
 
-  if (promised_.has_value() && !raft->IsBehindPromise()) {
-    Log(self->logger, KW_LOG_INFO, "log_repaired",
-        {{"index", raft->durable_index()}, {"promised", promised_->index}});
-    state->changes.Delete(kTableMeta, kMetaLogPromise);
+void Checkpointer::Seal() {
+  Compaction& compaction = *parts_.compaction;
+  if (compaction.HasDeletes()) Add(parts_.self->metrics.compacted_versions, compaction.TakeDeletes());
+  sealed_ = Batch{std::exchange(parts_.state->changes, {}), Current()};
+  unwritten_since_ms_ = 0;
+  writing_bytes_ = sealed_->changes.bytes();
+}
+
+void Checkpointer::Write() {
+  Batch batch = *std::exchange(sealed_, std::nullopt);
+  if (promised_.has_value() && !parts_.raft->IsBehindPromise()) {
+    Log(parts_.self->logger, KW_LOG_INFO, "log_repaired",
+        {{"index", parts_.raft->durable_index()}, {"promised", promised_->index}});
+    batch.changes.Delete(kTableMeta, kMetaLogPromise);
     promised_.reset();
   }
-  if (has_deletes) Add(self->metrics.compacted_versions, compaction->TakeDeletes());
-  const Applied applied = Current();
-  state->changes.Put(kTableMeta, kMetaApplied, SharedBytes::Copy(EncodeApplied(applied)));
-  unwritten_since_ms_ = 0;
-  writing_bytes_ = state->changes.bytes();
+  batch.changes.Put(kTableMeta, kMetaApplied, SharedBytes::Copy(EncodeApplied(batch.applied)));
+  writing_bytes_ = batch.changes.bytes();
   is_writing_ = true;
-  engine->Write(std::exchange(state->changes, {}), [this, applied, epoch = state->epoch] {
-    is_writing_ = false;
-    writing_bytes_ = 0;
-    if (epoch == parts_.state->epoch) OnWritten(applied);
-  });
+  parts_.engine->Write(std::move(batch.changes),
+                       [this, applied = batch.applied, epoch = parts_.state->epoch] {
+                         is_writing_ = false;
+                         writing_bytes_ = 0;
+                         if (epoch == parts_.state->epoch) OnWritten(applied);
+                       });
 }
 
 void Checkpointer::OnWritten(const Applied& applied) {

@@ -42,7 +42,7 @@ class Checkpointer {
     promised_ = promised;
   }
   // A snapshot comes instead of what was applied, and then it is in the engine.
-  void OnInstall() { kept_.Clear(); }
+  void OnInstall();
   void OnInstalled(const Applied& stored) {
     stored_ = stored;
     compacting_since_ns_ = 0;
@@ -53,7 +53,7 @@ class Checkpointer {
   // How far this member is.
   Applied Current() const;
   // Writes what was changed if it is enough, has waited for long, or `is_wanted`. Not while an entry is half
-  // applied.
+  // applied. A batch of entries that the own log has not flushed yet is written by a later call.
   void MaybeWrite(bool is_wanted);
   // Gives up what the log has below what the engine has, below `needed` and below what others need.
   void MaybeTruncateLog(uint64_t needed);
@@ -71,6 +71,13 @@ class Checkpointer {
   uint64_t live_bytes() const { return live_bytes_; }
 
  private:
+  struct Batch {
+    StoreBatch changes;
+    Applied applied;  // How far they reach.
+  };
+  bool IsDue(bool is_wanted);
+  void Seal();
+  void Write();
   void OnWritten(const Applied& applied);
   uint64_t FirstNeededByOthers(uint64_t needed) const;
 
@@ -80,8 +87,9 @@ class Checkpointer {
   Applied stored_;  // The engine has everything up to it, durably.
   std::optional<Promise> promised_;
   KeptEntries kept_;
+  std::optional<Batch> sealed_;  // Waits for the log.
   bool is_writing_ = false;
-  size_t writing_bytes_ = 0;
+  size_t writing_bytes_ = 0;  // Of the batch that is sealed or being written.
   uint64_t unwritten_since_ms_ = 0;
   uint64_t compacting_since_ns_ = 0;
   uint64_t live_bytes_ = 0;  // Of the engine, as it said last.

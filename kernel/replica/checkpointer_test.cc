@@ -98,6 +98,60 @@ TEST_F(CheckpointerTest, NeverGetsAheadOfTheOwnLog) {
   EXPECT_EQ(leader.lanes.waiting(), 1u);
 }
 
+// A leader whose log is slower than those of its followers.
+class SlowLeader {
+ public:
+  SlowLeader() {
+    member.MakeRaft({1, 2, 3});
+    member.LeadWith(2);
+  }
+  // The others have it, and it is applied; the own log has not flushed it yet.
+  void Commit(std::string_view key) {
+    const uint64_t index = member.raft->Propose(SharedBytes::Copy(key));
+    member.Drain();
+    for (uint64_t peer : {2, 3}) {
+      member.raft->Step(
+          {.kind = raft::MessageKind::kAppendResponse, .from = peer, .to = 1, .term = 1, .index = index});
+    }
+    member.Drain();
+    member.Put(key);
+    EXPECT_GT(member.raft->applied_index(), member.raft->durable_index());
+  }
+
+  TestMember member;
+  Compaction compaction{member.self.config, &member.state, &member.engine, &member.lanes};
+  Checkpointer checkpointer{
+      {&member.self, member.raft, &member.state, &member.engine, &compaction, &member.log_lane}, [] {}};
+};
+
+// It wrote only when apply had to stop at 64 MiB: compactions, hashes and backups waited for that.
+TEST(Checkpointer, WritesAlsoWhileTheOwnLogIsAlwaysBehind) {
+  SlowLeader leader;
+
+  for (const char* key : {"a", "b", "c"}) {
+    leader.Commit(key);
+    leader.checkpointer.MaybeWrite(true);
+    leader.member.lanes.Run();
+  }
+
+  EXPECT_EQ(leader.checkpointer.stored().index, 2u);
+  EXPECT_EQ(leader.member.store.tables[kTableRevisions].size(), 1u);
+}
+
+TEST(Checkpointer, WritesNothingOfTheOldStateIntoASnapshot) {
+  SlowLeader leader;
+  leader.Commit("a");
+  leader.checkpointer.MaybeWrite(true);
+
+  leader.checkpointer.OnInstall();
+  EXPECT_EQ(leader.checkpointer.unstored_bytes(), 0u);
+  leader.member.lanes.Run();
+  leader.checkpointer.MaybeWrite(false);
+  leader.member.lanes.Run();
+
+  EXPECT_TRUE(leader.member.store.tables[kTableRevisions].empty());
+}
+
 TEST_F(CheckpointerTest, GivesUpTheLogBelowWhatTheEngineHas) {
   for (const char* key : {"a", "b", "c", "d", "e"}) Apply(key);
   checkpointer_.MaybeTruncateLog(UINT64_MAX);
