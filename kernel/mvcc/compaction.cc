@@ -22,8 +22,8 @@ Outcome Mvcc::ApplyCompact(int64_t revision) {
   return {};
 }
 
-void Mvcc::CompactStep(size_t keys_max, std::vector<Revision>* deleted) {
-  if (!compacting_) return;
+bool Mvcc::CompactStep(size_t keys_max, std::vector<Revision>* deleted) {
+  if (!compacting_) return true;
   KW_CHECK(keys_max > 0);
   constexpr size_t kLookAhead = 8;
   size_t versions_left = std::max<size_t>(keys_max * 4, 64);
@@ -45,7 +45,8 @@ void Mvcc::CompactStep(size_t keys_max, std::vector<Revision>* deleted) {
     if (done == KeyIndex::Compacted::kMore) break;
   }
 
-  if (at != span.end) {
+  const bool is_at_end = at == span.end;
+  if (!is_at_end) {
     compact_cursor_ = std::string((*at)->key());
   } else if (!compact_wrapped_ && !compact_stop_.empty()) {
     compact_wrapped_ = true;
@@ -54,6 +55,7 @@ void Mvcc::CompactStep(size_t keys_max, std::vector<Revision>* deleted) {
     compacting_ = false;
   }
   for (Item* item : gone) index_.Erase(item);
+  return is_at_end;
 }
 
 }  // namespace keyway::mvcc

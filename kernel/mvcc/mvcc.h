@@ -96,7 +96,8 @@ class Mvcc {
   // to be deleted from the engine. Those of one key come oldest first, and are to be deleted so.
   // Keeps for each key the newest version <= compact_revision unless it is a tombstone older than
   // compact_revision (a tombstone at it stays, so that a watch from it sees the delete).
-  void CompactStep(size_t keys_max, std::vector<Revision>* deleted);
+  // Returns whether it has ended or has come to the last key; one that is followed by ever new ones does only that.
+  bool CompactStep(size_t keys_max, std::vector<Revision>* deleted);
 
   // ---- changes, on their way to the engine ----
   // Appends those since the last call, in order and at most `max`, also of a transaction that has not ended.

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Compaction, in slices. First old versions leave the index, until there are no more of them or many enough;
-// then they leave the engine, in batches of a bounded size, each of them with what was written meanwhile. So
-// no call of the engine takes long, and applied changes never wait behind deletes (kUnstoredBytesMax).
+// Compaction, in slices. First old versions leave the index, up to its last key; then they leave the engine, in
+// batches of a bounded size, each of them with what was written meanwhile. So no call of the engine takes long,
+// applied changes never wait behind deletes (kUnstoredBytesMax), and neither does the log, which has the same disk.
 //
 // The index gives versions key by key, which lie all over the engine. They are deleted in order of revision,
-// as they lie there: a tree on disk then changes few pages, and most become free as a whole. It is also what
+// as they lie there: a tree on disk then changes each page once, and most become free as a whole. It is also what
 // a crash needs, since of a key the oldest versions must go first: an engine that has a put and not the
 // delete behind it would bring the key back.
 //
@@ -16,7 +16,6 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
-#include <vector>
 
 #include "kernel/engine/engine.h"
 #include "kernel/replica/core_config.h"
@@ -44,21 +43,22 @@ class Compaction {
   uint64_t removed_digest() const { return removed_digest_.value(); }
 
  private:
-  struct Deletes {  // Of versions, in order of revision.
-    std::vector<mvcc::Revision> revisions;
-    StateDigest digest;  // Of their records.
-  };
-  void SortRemoved();
+  using Versions = std::deque<mvcc::Revision>;  // In small blocks: it grows in what the index has freed.
+
+  void SortOldest();
+  size_t CountNextBatch() const;
+  void FreeOnLane(Versions versions);
 
   const CoreConfig& config_;
   State* const state_;
   Engine* const engine_;
   Executor* const executor_;
 
-  std::vector<std::vector<mvcc::Revision>> removed_;  // Out of the index, step by step; not sorted yet.
-  std::deque<Deletes> deletes_;                       // Sorted, in batches.
-  size_t left_ = 0;      // Of both, and of what is being sorted: the engine still has them.
-  uint64_t ticket_ = 0;  // They go when all reads of the engine below it have ended.
+  Versions removed_;          // Out of the index. A lane has them while it sorts.
+  size_t left_ = 0;           // How many they are, wherever: the engine still has them.
+  size_t sorted_ = 0;         // So many at the front are the oldest ones, in order.
+  bool is_deleting_ = false;  // No more are taken from the index until these are gone.
+  uint64_t ticket_ = 0;       // They go when all reads of the engine below it have ended.
   StateDigest removed_digest_;
 };
 

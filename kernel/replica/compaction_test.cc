@@ -78,5 +78,71 @@ TEST_F(CompactionTest, ForgetsWhatASnapshotReplaces) {
   EXPECT_FALSE(compaction_.HasDeletes());
 }
 
+// Of a store that is filled first.
+class LargeCompaction {
+ public:
+  explicit LargeCompaction(const StepSizes& steps) : member(1, {.steps = steps}) {}
+
+  void CompactAll() { EXPECT_TRUE(member.state.mvcc->ApplyCompact(member.state.mvcc->revision()).ok()); }
+  // The main revisions that each write to the engine deletes.
+  std::vector<std::vector<int64_t>> Batches() {
+    std::vector<std::vector<int64_t>> batches;
+    while (!compaction.IsDone()) {
+      compaction.Step();
+      member.Run();
+      if (!compaction.HasDeletes()) continue;
+      compaction.TakeDeletes();
+      std::string memory;
+      const StoreBatch batch = std::exchange(member.state.changes, {});
+      batches.emplace_back();
+      for (const kw_kv_op& op : batch.Ops(&memory)) {
+        if (op.kind == KW_KV_DELETE) batches.back().push_back(mvcc::DecodeRevisionKey(ToView(op.key)).main);
+      }
+    }
+    return batches;
+  }
+
+  TestMember member;
+  Compaction compaction{member.self.config, &member.state, &member.engine, &member.lanes};
+};
+
+// Those of some keys at a time lie on all pages: 30 million versions in a store of 4 GB wrote 44 GB and more.
+TEST(Compaction, GoesOverTheEngineOnceAlsoIfItSortsInParts) {
+  LargeCompaction store({.compact_keys_per_turn = 1, .compact_deletes_per_sort = 5});
+  for (int round = 0; round < 4; ++round) {
+    for (const char* key : {"c", "a", "d", "b"}) store.member.Put(key);
+  }
+
+  store.CompactAll();
+
+  EXPECT_EQ(store.Batches(),
+            (std::vector<std::vector<int64_t>>{{2, 3, 4, 5, 6}, {7, 8, 9, 10, 11}, {12, 13}}));
+}
+
+// Each of them is a page to write: the log waited for a flush of 60 MB.
+TEST(Compaction, DeletesFewAtATimeOfVersionsThatLieApart) {
+  LargeCompaction store({.compact_runs_per_batch = 2});
+  for (const char* key : {"x", "a", "x", "b", "x", "x", "x", "c", "x", "d", "x", "x"}) store.member.Put(key);
+
+  store.CompactAll();
+
+  EXPECT_EQ(store.Batches(), (std::vector<std::vector<int64_t>>{{2, 4}, {6, 7, 8, 10}, {12}}));
+}
+
+TEST(Compaction, FreesTheEngineAlsoWhileEverNewOnesCome) {
+  LargeCompaction store({.compact_keys_per_turn = 1});
+  for (const char* key : {"a", "b", "c", "d"}) store.member.Put(key);
+
+  for (int turn = 0; turn < 4; ++turn) {
+    store.member.Put("d");
+    store.CompactAll();
+    store.compaction.Step();
+  }
+  store.member.Run();
+
+  EXPECT_TRUE(store.member.state.mvcc->compacting());
+  EXPECT_TRUE(store.compaction.HasDeletes());
+}
+
 }  // namespace
 }  // namespace keyway::core

@@ -31,6 +31,8 @@ struct StepSizes {
   size_t read_keys_per_turn = 8000;   // A quarter of that.
   size_t compact_keys_per_turn = 2000;
   size_t compact_deletes_per_batch = kDeletesPerBatch;
+  size_t compact_runs_per_batch = kDeleteRunsPerBatch;
+  size_t compact_deletes_per_sort = kDeletesPerSort;
   size_t compact_deletes_max = kDeletesMax;
   size_t inflight_messages_max = kInflightMessagesMax;  // To one follower.
   size_t watch_changes_per_slice = 1000;

@@ -13,6 +13,7 @@ audit log, or one backup after the other, under the same load in turn. Everythin
 """
 
 import argparse
+import collections
 import concurrent.futures
 import contextlib
 import dataclasses
@@ -20,6 +21,7 @@ import json
 import os
 import pathlib
 import platform
+import random
 import statistics
 import subprocess
 import sys
@@ -80,6 +82,8 @@ FLOORS = {
     "before: range 100x10 per second": Floor(ratio=0.95),
     "idle watch: put 100x10 per second": Floor(ratio=0.90),
     "read beside a delete of 1M keys, worst ms": Floor(absolute=20, at_least=False),
+    "lmdb: compaction of 30M, longest gap ms": Floor(absolute=50, at_least=False),
+    "rocksdb: compaction of 30M, longest gap ms": Floor(absolute=50, at_least=False),
     "auth: put 100x10 per second": Floor(ratio=0.95),
     "auth: range 100x10 per second": Floor(ratio=0.95),
     "audit: put 100x10 per second": Floor(ratio=0.90),
@@ -280,6 +284,28 @@ class Bench:
             worst_us = report["latency_us"]["max"]
             self.record(kind, f"read beside a delete of {count} keys, worst ms", worst_us / 1000)
 
+    def compaction(self, kind):
+        """Puts of others while thirty versions of each key become one. It takes ten minutes: only if asked for."""
+        if kind != "keyway":
+            return
+        for storage in ("lmdb", "rocksdb"):
+            with self.variant(storage, storage=storage), self.cluster(kind, 1, "compaction").start() as cluster:
+                node, row = cluster.one, f"compaction of {30 * self.big // 1_000_000}M"
+                write_versions(node, self.big, 30)
+                os.sync()
+                # What the machine does to them by itself, as it is after the fill.
+                self.record(kind, f"{row}, gap before ms", longest_gap_ms(node, lambda: time.sleep(20)))
+                start, written = time.monotonic(), written_mib(node.pid)
+                request = rpc.CompactionRequest(revision=node.client.revision())
+
+                def compact():
+                    node.client.KV.Compact(request)
+                    wait_until("its end", lambda: "finished scheduled compaction" in node.log(), 1800, 0.5)
+
+                self.record(kind, f"{row}, longest gap ms", longest_gap_ms(node, compact))
+                self.record(kind, f"{row}, takes s", time.monotonic() - start)
+                self.record(kind, f"{row}, writes MiB", written_mib(node.pid) - written)
+
     def compare(
         self, name, observers=(), has_users=False, keys=LIST_KEYS, beside=contextlib.nullcontext,
         limits=(), modes=("put", "range"), without=(),
@@ -412,6 +438,45 @@ class Bench:
 
 GROUPS = ["put", "range", "txn", "list", "watch", "memory", "delete", "three", "failover"]
 GROUPS += ["rocksdb", "grpc", "tls", "boundary", "before", "idle_watch", "auth", "audit", "backup", "abi", "sim"]
+LONG_GROUPS = ["compaction"]
+
+
+def write_versions(node, keys, versions):
+    """So many of each key. Neighbours among the keys are none among the revisions, as with real clients."""
+    order = random.Random(1).sample(range(keys), keys)
+    requests = []
+    for at in range(0, keys, 125):
+        puts = [rpc.PutRequest(key=b"k%08d" % key, value=os.urandom(100)) for key in order[at : at + 125]]
+        txn = rpc.TxnRequest(success=[rpc.RequestOp(request_put=put) for put in puts])
+        requests.append(txn.SerializeToString())
+    call, under_way = node.client.channel.unary_unary("/etcdserverpb.KV/Txn"), collections.deque()
+    for request in requests * versions:
+        under_way.append(call.future(request, timeout=120))
+        if len(under_way) > 64:
+            under_way.popleft().result()
+    for one in under_way:
+        one.result()
+
+
+def longest_gap_ms(node, action):
+    """The longest time without an acknowledgement of 2000 puts a second beside `action`; 0 if below 20 ms."""
+    before = node.client.revision()
+    puts = loadgen.Load(
+        node.endpoint,
+        *["--mode", "put", "--order", "random", "--prefix", "beside/", "-c", 3, "--value-size", 64],
+        *["--rate", 2000, "--duration", 3600, "--gap-ms", 20],
+    )
+    wait_until("the puts", lambda: node.client.revision() > before + 100)
+    action()
+    report = puts.stop()
+    if report["errors"] != 0 or len(report["gaps_ms"]) >= 1000:  # The generator lists no more.
+        raise RuntimeError(f"puts failed or stood still all the time: {report}")
+    return max((gap["length"] for gap in report["gaps_ms"]), default=0)
+
+
+def written_mib(pid):
+    counts = dict(line.split(": ") for line in pathlib.Path(f"/proc/{pid}/io").read_text().splitlines())
+    return int(counts["write_bytes"]) / 2**20
 
 
 def log_in(node):
@@ -490,8 +555,8 @@ def table(results, first, second):
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--quick", action="store_true", help="one short round, 100k keys: a look")
-    parser.add_argument("--only", nargs="+", choices=GROUPS, default=GROUPS, metavar="GROUP",
-                        help=f"some of: {' '.join(GROUPS)}")  # fmt: skip
+    parser.add_argument("--only", nargs="+", choices=GROUPS + LONG_GROUPS, default=GROUPS, metavar="GROUP",
+                        help=f"some of: {' '.join(GROUPS + LONG_GROUPS)}")  # fmt: skip
     parser.add_argument("--rounds", type=int, help="pairs of runs (default 3, quick 1)")
     parser.add_argument("--kinds", nargs="+", choices=["keyway", "etcd"], default=["keyway", "etcd"])
     parser.add_argument("--before", type=pathlib.Path, metavar="KEYWAYD", help="of another build, for the group \"before\"")

@@ -132,6 +132,8 @@ bool Cluster::StartAlone(size_t slot) {
   config.steps.read_keys_per_turn = swarm_.read_keys_per_turn;
   config.steps.store_ops_per_call = 4 * swarm_.compact_keys_per_turn;
   config.steps.compact_deletes_per_batch = 4 * swarm_.compact_keys_per_turn;
+  config.steps.compact_runs_per_batch = 2 * swarm_.compact_keys_per_turn;
+  config.steps.compact_deletes_per_sort = 7 * swarm_.compact_keys_per_turn;
   config.steps.compact_deletes_max = 16 * swarm_.compact_keys_per_turn;
   config.steps.watch_changes_per_slice = swarm_.watch_changes_per_slice;
   config.steps.history_revisions_per_read = swarm_.history_revisions_per_read;
