@@ -151,8 +151,8 @@ void Listener::OnEvents(uint32_t) {
         server_->connections.Take(from.substr(0, from.rfind(':')), server_->descriptors_max - fd);
     if (!place) {
       server_->metrics.connections_refused.Add();
-      close(fd);
       MakeRoom(from);
+      close(fd);
       continue;
     }
     if (!url_.is_unix) {
