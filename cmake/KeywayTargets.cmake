@@ -53,6 +53,13 @@ function(keyway_relocatable NAME)
   set_target_properties(${NAME} PROPERTIES BUILD_RPATH $ORIGIN/../lib)
 endfunction()
 
+# For programs that do. A sanitizer calls the crypt_r() that it finds at the start: that of a plugin comes too late.
+function(keyway_loads_plugins NAME)
+  if(KEYWAY_SANITIZE)
+    target_link_options(${NAME} PRIVATE -Wl,--no-as-needed,-lcrypt,--as-needed)
+  endif()
+endfunction()
+
 # The C ABI headers: all that a plugin and the kernel share.
 add_library(keyway_sdk INTERFACE)
 target_include_directories(keyway_sdk INTERFACE ${CMAKE_SOURCE_DIR}/sdk/include ${CMAKE_SOURCE_DIR}/sdk/cpp)

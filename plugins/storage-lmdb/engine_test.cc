@@ -16,6 +16,10 @@
 #include <memory>
 #include <random>
 
+#ifdef __SANITIZE_ADDRESS__
+#include <sanitizer/lsan_interface.h>
+#endif
+
 namespace keyway::storage_lmdb {
 namespace {
 
@@ -259,6 +263,10 @@ TEST_F(EngineTest, ReportsAFileThatWasCutAtAnyPage) {
 
 // A start died of an assertion of LMDB or of SIGBUS, and each one after it, too.
 TEST_F(EngineTest, ADamagedPageIsAnErrorNotTheEndOfTheProcess) {
+#ifdef __SANITIZE_ADDRESS__
+  // A write that is left in the midst of LMDB may lose a page of memory. It is the last one: see Engine::broken_.
+  const __lsan::ScopedDisabler leaks_are_expected;
+#endif
   ASSERT_EQ(Open(), KW_OK);
   for (int i = 0; i < 24; ++i) {
     ASSERT_EQ(Write(Batch().Put(1, "key" + std::to_string(i), std::string(i % 3 == 0 ? 20000 : 900, 'v'))),

@@ -12,6 +12,7 @@ set_target_properties(keyway-plugin-test PROPERTIES UNITY_BUILD OFF)
 target_include_directories(keyway-plugin-test PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(keyway-plugin-test PRIVATE keyway_options keyway_sdk GTest::gtest CLI11::CLI11
   nlohmann_json::nlohmann_json Threads::Threads ${CMAKE_DL_LIBS})
+keyway_loads_plugins(keyway-plugin-test)
 # What plugins call of this program instead of the C library: power_cut.cc.
 foreach(function fsync fdatasync msync sync syncfs write writev pwrite pwrite64 pwritev pwritev64)
   target_link_options(keyway-plugin-test PRIVATE -Wl,--export-dynamic-symbol=${function})
