@@ -37,14 +37,18 @@ void Checkpointer::OnInstall() {
 void Checkpointer::MaybeWrite(bool is_wanted) {
   if (compacting_since_ns_ == 0 && !IsCompactionStored()) compacting_since_ns_ = parts_.self->now_ns;
   if (is_writing_ || parts_.self->failed()) return;
+  const bool may_get_ahead = mutant::Is(mutant::kEngineAheadOfLog);
+  const uint64_t durable = parts_.raft->durable_index();
   if (!sealed_.has_value()) {
-    if (!IsDue(is_wanted)) return;
+    // After a snapshot the log is reset, which takes a mark off the engine. The first batch beyond the snapshot must
+    // have that change in it, and does once the log has flushed anything beyond.
+    const bool is_log_beyond = durable >= std::min(stored_.index + 1, parts_.raft->applied_index());
+    if (!(is_log_beyond || may_get_ahead) || !IsDue(is_wanted)) return;
     Seal();
   }
   // Entries are committed by the others' copies, too: the engine never gets ahead of our own log. It is the batch
   // that waits, since a log that is slower than the others' is behind apply for as long as clients write.
-  if (parts_.raft->durable_index() >= sealed_->applied.index || mutant::Is(mutant::kEngineAheadOfLog))
-    Write();
+  if (durable >= sealed_->applied.index || may_get_ahead) Write();
 }
 
 bool Checkpointer::IsDue(bool is_wanted) {

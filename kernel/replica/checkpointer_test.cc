@@ -104,6 +104,7 @@ class SlowLeader {
   SlowLeader() {
     member.MakeRaft({1, 2, 3});
     member.LeadWith(2);
+    member.Run();
   }
   // The others have it, and it is applied; the own log has not flushed it yet.
   void Commit(std::string_view key) {
@@ -150,6 +151,23 @@ TEST(Checkpointer, WritesNothingOfTheOldStateIntoASnapshot) {
   leader.member.lanes.Run();
 
   EXPECT_TRUE(leader.member.store.tables[kTableRevisions].empty());
+}
+
+// The engine went beyond a snapshot with the mark that switches the guards of the log off.
+TEST(Checkpointer, TakesWhatTheResetOfTheLogChangesIntoTheFirstBatch) {
+  SlowLeader member;
+  member.member.store.tables[kTableMeta][std::string(kMetaLogReset)] = "1";
+  member.checkpointer.OnInstalled({.index = member.member.raft->durable_index()});
+  member.Commit("a");
+  member.checkpointer.MaybeWrite(true);
+
+  member.member.lanes.Run();
+  member.member.state.changes.Delete(kTableMeta, kMetaLogReset);
+  member.checkpointer.MaybeWrite(true);
+  member.member.lanes.Run();
+
+  EXPECT_EQ(member.checkpointer.stored().index, 2u);
+  EXPECT_FALSE(member.member.store.tables[kTableMeta].contains(kMetaLogReset));
 }
 
 TEST_F(CheckpointerTest, GivesUpTheLogBelowWhatTheEngineHas) {
