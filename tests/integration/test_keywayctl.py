@@ -471,6 +471,7 @@ def test_lock_is_held_while_its_command_runs(node):
 # Some containers refuse pidfd_open, and `lock` waited for what it had not got.
 def test_lock_ends_with_its_command_without_a_pidfd(node):
     refuse = ["strace", "-f", "-o", "/dev/null", "-e", "inject=pidfd_open:error=EPERM"]
+    refuse += ["-E", "ASAN_OPTIONS=detect_leaks=0"]  # That would have to trace it, too.
     tool = [*refuse, *DIE_WITH_PARENT, paths.KEYWAYCTL, f"--endpoints={node.endpoint}"]
     command = [*tool, "lock", "l", "--", "sh", "-c", "exit 3"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=10)

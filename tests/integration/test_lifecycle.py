@@ -330,7 +330,11 @@ def test_a_learner_is_added_while_a_voter_is_down_and_a_voter_is_not(make_cluste
         return "unhealthy cluster" in refused.value.details()
 
     wait_until("all are connected for some time", lambda: add_and_remove(up), 30, 0.2)
+    leader, lost = cluster.leader(), f"peer_lost peer={cluster.member_id(down):x} caller=core"
+    logged = len(leader.log())
     down.kill()
+    if kind != "etcd":  # A voter that is added before leaves no majority.
+        wait_until("the leader knows", lambda: lost in leader.log()[logged:])
     wait_until("the refusal", refusal, 10, 0.2)
 
     if kind == "etcd":
