@@ -453,15 +453,17 @@ std::string Cluster::Run(Clients* clients) {
   return failure_;
 }
 
-// What slow links need at most for all that was written, twice: one half may have been sent in vain.
-uint64_t Cluster::LinkTimeNs() const {
-  if (swarm_.links.bytes_per_s == 0) return 0;
+// What slow links and slow reads of the engine need at most for all that was written.
+uint64_t Cluster::CatchUpNs() const {
   uint64_t entries = 0;
   for (const auto& node : nodes_) {
     const bool has_log = node->is_running() && node->core()->raft() != nullptr;
     if (has_log) entries = std::max(entries, node->core()->raft()->last_index());
   }
-  return 2 * entries * swarm_.value_bytes_max / swarm_.links.bytes_per_s * kSecond;
+  const uint64_t watch_ns = entries / swarm_.history_revisions_per_read * swarm_.timing.read_max_ns;
+  if (swarm_.links.bytes_per_s == 0) return watch_ns;
+  // Twice: one half may have been sent in vain.
+  return watch_ns + 2 * entries * swarm_.value_bytes_max / swarm_.links.bytes_per_s * kSecond;
 }
 
 void Cluster::Settle() {
@@ -478,7 +480,7 @@ void Cluster::Settle() {
   if (swarm_.slow_flush_ns != 0 && is_steady && failure_.empty()) SlowAllLogs();
   if (!failure_.empty()) return;
   clients_->BeginSettle();
-  const uint64_t settle_ns = swarm_.settle_ns + LinkTimeNs();
+  const uint64_t settle_ns = swarm_.settle_ns + CatchUpNs();
   const uint64_t deadline = scheduler_.now_ns() + settle_ns;
   bool done = false;
   while (failure_.empty() && scheduler_.now_ns() < deadline && !done) {

@@ -157,7 +157,7 @@ class Cluster final : public World {
   }
   // Something that may make a lease live longer happens now, and lasts.
   void Disturb(uint64_t for_ns = 0);
-  uint64_t LinkTimeNs() const;
+  uint64_t CatchUpNs() const;
   void Settle();
   void OnSend(size_t slot, const kw_frame& frame);
   void CheckStall(size_t slot);
