@@ -3,6 +3,7 @@
 // Opening and closing the environment, and what can be told about a damaged file.
 #include <fcntl.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -99,7 +100,7 @@ int32_t Engine::AllocateLockFile(kw_error* error) const {
   return result == 0 ? KW_OK : Failed(error, "space for lock.mdb", result);
 }
 
-// The file, and room for it to grow: so much that the disk is full first. Where addresses are scarce (ulimit -v), what
+// The file, and room for it to grow: so much that the disk is full first. Under a limit on addresses (ulimit -v), what
 // the options ask for, or as much of it as there is. 0 if not even the file fits.
 uint64_t Engine::ChooseMapBytes() const {
   struct stat file = {};
@@ -108,8 +109,12 @@ uint64_t Engine::ChooseMapBytes() const {
   (void)::statvfs(options_.directory.c_str(), &disk);
   const uint64_t disk_bytes = std::min<uint64_t>(disk.f_blocks * disk.f_frsize, kDiskBytesMax);
   const auto file_bytes = static_cast<uint64_t>(file.st_size);
-  uint64_t room = std::max(options_.map_bytes_min, 2 * disk_bytes);
-  if (!AddressSpaceIsThere(file_bytes + 2 * room)) room = options_.map_bytes_min;
+  rlimit limit = {};
+  const bool is_limited = ::getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY;
+  uint64_t room = is_limited ? 0 : 2 * disk_bytes;
+  // Some processors have few addresses: as many again are left to the rest of the process.
+  while (room > options_.map_bytes_min && !AddressSpaceIsThere(file_bytes + 2 * room)) room /= 2;
+  room = std::max(room, options_.map_bytes_min);
   while (room >= kMapBytesMin && !AddressSpaceIsThere(file_bytes + room)) room /= 2;
   return room < kMapBytesMin ? 0 : (file_bytes + room) / kMapBytesMin * kMapBytesMin;
 }
