@@ -57,6 +57,8 @@ class CuttingProxy:
                     self.passed_bytes += len(data) if counts and not cut else 0
                 if cut and self.hangs:
                     return
+                if cut and self.counts_answers:  # A reset would take away what was counted and is not read yet.
+                    return target.shutdown(socket.SHUT_WR)
                 if cut:
                     break
                 target.sendall(data)

@@ -241,7 +241,12 @@ void Stop(kw_plugin*) {
   if (me.is("throws-in-stop")) throw std::runtime_error("a mutant's stop");
   if (newest != nullptr) Inner().view_close(me.inner, std::exchange(newest, nullptr));
   if (me.is("leaves-a-thread")) {
-    std::thread([] { std::this_thread::sleep_for(std::chrono::hours(1)); }).detach();
+    static std::atomic<bool> runs = false;  // Before that, nothing on its stack tells whose it is.
+    std::thread([] {
+      runs = true;
+      while (true) std::this_thread::sleep_for(std::chrono::hours(1));
+    }).detach();
+    while (!runs) std::this_thread::yield();
   }
   if (me.is("forgets-when-it-stops")) {
     const std::string key = "1";
