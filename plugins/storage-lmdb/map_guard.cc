@@ -18,6 +18,8 @@ struct sigaction previous[2];
 void OnSignal(int number, siginfo_t* info, void* context) {
   if (maybe_escape != nullptr) {
     bad_address = number == SIGBUS ? reinterpret_cast<uintptr_t>(info->si_addr) : 0;
+    // Whoever hands the signal on, as a sanitizer does, may have blocked it, and the jump would leave it so.
+    pthread_sigmask(SIG_SETMASK, &static_cast<ucontext_t*>(context)->uc_sigmask, nullptr);
     siglongjmp(*maybe_escape, 1);
   }
   // Not of a call of ours.
