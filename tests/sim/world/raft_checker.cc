@@ -26,9 +26,10 @@ void RaftChecker::OnConfiguration(size_t slot, const core::Core& core, uint64_t 
   if (core.raft() == nullptr) return;
   const raft::Raft& raft = *core.raft();
   const uint64_t before = std::exchange(seen_[slot].configuration_index, index);
+  const uint64_t before_term = std::exchange(seen_[slot].configuration_term, term);
   if (raft.role() != raft::Role::kLeader || term != raft.term()) return;
   if (!raft.committed_in_term()) Violate("a change of members before a commit", slot, term, index);
-  if (before < index && before > raft.applied_index()) {
+  if (before < index && before > raft.applied_index() && raft.TermAt(before) == before_term) {
     Violate("a change of members while another one is under way", slot, term, index);
   }
 }

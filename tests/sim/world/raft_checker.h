@@ -71,7 +71,8 @@ class RaftChecker {
   struct Seen {
     uint64_t term = 0, commit = 0, applied = 0, leader_term = 0;
     std::vector<raft::NodeId> voters;  // After the last turn.
-    uint64_t configuration_index = 0;  // Of the last membership change that its log was given.
+    uint64_t configuration_index = 0;  // Of the last membership change that its log was given,
+    uint64_t configuration_term = 0;   // which another leader may have overwritten since.
     bool digest_due = false;
   };
   struct Content {
