@@ -22,9 +22,8 @@ inline constexpr size_t kUnstoredBytesMax = 64u << 20;      // Applied, not yet 
 inline constexpr size_t kStoreBatchBytes = 4u << 20;        // Written to the engine from this size on.
 inline constexpr size_t kStoreCallOps = 1u << 17;           // More are written in several calls.
 inline constexpr size_t kDeletesPerBatch = 1u << 15;        // Of a compaction, in one write to the engine,
-inline constexpr size_t kDeleteRunsPerBatch = 1u
-                                              << 11;  // and at so many places: 4 KiB or 8 to write for each.
-inline constexpr size_t kDeletesPerSort = 1u << 21;   // Put in order at a time: a lane's half second.
+inline constexpr size_t kDeleteRunsPerBatch = 1u << 11;     // and at so many places: a page or two each.
+inline constexpr size_t kDeletesPerSort = 1u << 21;         // Put in order at a time: a lane's half second.
 inline constexpr size_t kDeletesMax = 1u << 26;       // In memory, 16 bytes each, as they were in the index.
 inline constexpr size_t kTxnKeysMax = 1u << 20;       // Visited by the ranges and compares of one txn.
 inline constexpr size_t kReadBytes = 4u << 20;        // Of records, in one read of the engine; or one.

@@ -244,6 +244,7 @@ void Stop(kw_plugin*) {
     static std::atomic<bool> runs = false;  // Before that, nothing on its stack tells whose it is.
     std::thread([] {
       runs = true;
+      // The defect itself: this thread outlives stop(). Nothing waits for its sleep.
       while (true) std::this_thread::sleep_for(std::chrono::hours(1));
     }).detach();
     while (!runs) std::this_thread::yield();
