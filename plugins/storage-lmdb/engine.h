@@ -109,7 +109,7 @@ class Engine {
   int32_t OpenEnvironment(kw_error* error);
   int32_t OpenTables(kw_error* error);
   int32_t CheckFileSize(kw_error* error);
-  uint8_t* MapAddress() const;
+  uint8_t* FindMap() const;
   void ReadAround(bool is_wanted);
   // write.cc
   int Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops);
@@ -126,6 +126,7 @@ class Engine {
   int32_t RunCheckpoint(const std::string& directory, kw_error* error);
   void ReleaseMap();
   // reclaim.cc
+  void UncacheFreedPages();
   int32_t RunReclaim(kw_error* error);
   int PunchSome(uint64_t* next_page, bool* is_done);
   int CommitAgain();
@@ -144,6 +145,7 @@ class Engine {
   MDB_env* environment_ = nullptr;
   MDB_dbi tables_[KW_KV_TABLE_COUNT] = {};
   uint32_t page_bytes_ = 4096;
+  uint8_t* map_ = nullptr;  // Null if it cannot be found.
   uint64_t map_bytes_ = 0;
 
   std::atomic<uint64_t> file_bytes_ = 0;  // Holes count, too.

@@ -1,12 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "engine.h"
 
+#include <fcntl.h>
 #include <gtest/gtest.h>
+#include <linux/magic.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <csignal>
 #include <cstdio>
 #include <filesystem>
@@ -424,6 +429,35 @@ TEST_F(EngineTest, GivesMemoryBackAfterALongScan) {
 
   EXPECT_GE(peak, before + (32 << 20));
   EXPECT_LT(std::min(lowest, ResidentBytes()), peak - (32 << 20));
+}
+
+// A compaction of 4 GB left 4 GB of free pages in the page cache.
+TEST_F(EngineTest, WhatIsDeletedDoesNotFillThePageCache) {
+  struct statfs disk;
+  ASSERT_EQ(::statfs(directory_.c_str(), &disk), 0);
+  if (disk.f_type == TMPFS_MAGIC) GTEST_SKIP() << "the page cache is all that this file system has";
+  ASSERT_EQ(Open(), KW_OK);
+  Batch puts, deletes;
+  for (int i = 0; i < 100'000; ++i) {
+    puts.Put(1, std::to_string(100'000 + i), std::string(200, 'v'));
+    if (i % 100 != 0) deletes.Delete(1, std::to_string(100'000 + i));
+  }
+  ASSERT_EQ(Write(puts), KW_OK);
+  ReadView* before = OpenView();
+  ASSERT_EQ(Write(deletes), KW_OK);
+
+  const size_t bytes = fs::file_size(DataPath());
+  const int file = ::open(DataPath().c_str(), O_RDONLY);
+  void* map = ::mmap(nullptr, bytes, PROT_READ, MAP_SHARED, file, 0);
+  std::vector<unsigned char> is_cached(bytes / static_cast<size_t>(::getpagesize()));
+  ASSERT_EQ(::mincore(map, bytes, is_cached.data()), 0);
+  ::munmap(map, bytes);
+  ::close(file);
+  EXPECT_LT(static_cast<size_t>(std::ranges::count(is_cached, 1)), is_cached.size() / 4);
+  Model model;
+  puts.ApplyTo(&model);
+  ExpectEqual(before, model);
+  engine_->CloseView(before);
 }
 
 // An operator who asks for a defragmentation read nothing but a code.

@@ -80,10 +80,10 @@ int32_t Engine::Failed(kw_error* error, const char* call, int result) const {
                 " bytes; each start adds room: map_size, as far as ulimit -v allows");
   }
   if (result == kUnreadable) {
-    const uint8_t* const map = bad_address == 0 ? nullptr : MapAddress();
-    if (map == nullptr) return Fail(error, code, DataPath(), ": ", call, ": a page is damaged");
+    if (bad_address == 0 || map_ == nullptr)
+      return Fail(error, code, DataPath(), ": ", call, ": a page is damaged");
     return Fail(error, code, DataPath(), ": ", call, ": the disk does not give page ",
-                (bad_address - reinterpret_cast<uintptr_t>(map)) / page_bytes_);
+                (bad_address - reinterpret_cast<uintptr_t>(map_)) / page_bytes_);
   }
   return FailDetail(error, code, detail, DataPath(), ": ", call, ": ", std::string_view(mdb_strerror(result)),
                     " (", result, ")");
@@ -142,6 +142,7 @@ int32_t Engine::OpenEnvironment(kw_error* error) {
   if (result != 0) return Failed(error, "mdb_reader_check", result);
   data_file_ = ::open(DataPath().c_str(), O_RDWR | O_CLOEXEC);
   if (data_file_ < 0) return Failed(error, "open", errno);
+  map_ = FindMap();
   ReadAround(true);
   return KW_OK;
 }
@@ -150,8 +151,7 @@ int32_t Engine::OpenEnvironment(kw_error* error) {
 // which takes a tenth of the time so; reads of single records afterwards would only fill the memory.
 void Engine::ReadAround(bool is_wanted) {
   reads_around_ = is_wanted;
-  uint8_t* const address = MapAddress();
-  if (address != nullptr) (void)::madvise(address, map_bytes_, is_wanted ? MADV_NORMAL : MADV_RANDOM);
+  if (map_ != nullptr) (void)::madvise(map_, map_bytes_, is_wanted ? MADV_NORMAL : MADV_RANDOM);
 }
 
 int32_t Engine::OpenTables(kw_error* error) {
@@ -197,7 +197,7 @@ int32_t Engine::CheckFileSize(kw_error* error) {
 }
 
 // Where the file is mapped, NULL if that cannot be told: LMDB does not, so the kernel is asked.
-uint8_t* Engine::MapAddress() const {
+uint8_t* Engine::FindMap() const {
   struct stat info;
   if (::fstat(data_file_, &info) != 0) return nullptr;
   std::FILE* maps = std::fopen("/proc/self/maps", "re");
@@ -261,6 +261,7 @@ void Engine::Close() {
     }
   }
   environment_ = nullptr;
+  map_ = nullptr;
   if (data_file_ >= 0) ::close(data_file_);
   data_file_ = -1;
   is_sound ? lock_.CloseSound() : lock_.Close();

@@ -238,11 +238,10 @@ int32_t Engine::RunCheckpoint(const std::string& directory, kw_error* error) {
 void Engine::ReleaseMap() {
   // At a time: meanwhile Linux lets no thread change the address space, as malloc() may have to.
   constexpr uint64_t kPartBytes = 16 << 20;
-  uint8_t* const address = MapAddress();
-  if (address == nullptr) return;
+  if (map_ == nullptr) return;
   const uint64_t bytes = std::min(file_bytes_ / page_bytes_ * page_bytes_, map_bytes_);
   for (uint64_t at = 0; at < bytes; at += kPartBytes) {
-    if (::madvise(address + at, std::min(kPartBytes, bytes - at), MADV_DONTNEED) != 0) return;
+    if (::madvise(map_ + at, std::min(kPartBytes, bytes - at), MADV_DONTNEED) != 0) return;
   }
   map_releases_ += 1;
 }

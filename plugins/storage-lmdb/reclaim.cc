@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Gives the disk space of free pages back: they become holes in the file, whose length stays as it is. Reads and
-// writes go on.
+// Gives back what free pages take: memory at once, disk space when somebody asks. They become holes in the file, whose
+// length stays as it is. Reads and writes go on.
 //
 // LMDB has a list of free pages in database 0: the id of the transaction that freed them -> their count, their numbers.
 // A writer takes from it what was freed before the oldest reader's transaction, and writes each page in full before
 // anybody reads it; also after a power loss nobody needs them. So such a page may as well be a hole. Which ones they are
 // is only true while no other writer is there: it is kept out for short times.
 #include <fcntl.h>
+#include <sys/mman.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -43,7 +44,51 @@ int TakeReader(const char* line, void* context) {
   return 0;
 }
 
+// Calls `visit(first, count)` for each run of neighbouring pages in an item of the list of free pages.
+template <typename Visit>
+void ForEachRun(const MDB_val& item, const Visit& visit) {
+  const auto number_at = [&item](size_t index) {
+    size_t number = 0;
+    std::memcpy(&number, static_cast<const char*>(item.mv_data) + index * sizeof number, sizeof number);
+    return number;
+  };
+  if (item.mv_size < sizeof(size_t)) return;
+  for (size_t left = std::min(number_at(0), item.mv_size / sizeof(size_t) - 1);
+       left > 0;) {  // The last is the lowest.
+    const size_t first = number_at(left);
+    size_t count = 1;
+    while (count < left && number_at(left - count) == first + count) ++count;
+    visit(first, count);
+    left -= count;
+  }
+}
+
 }  // namespace
+
+// A compaction reads each page that it frees: they would fill the page cache, in the place of what is in use. An older
+// view that still reads one has it from the disk. Only advice, so a failure is none.
+void Engine::UncacheFreedPages() {
+  MDB_txn* view = nullptr;
+  if (map_ == nullptr || mdb_txn_begin(environment_, nullptr, MDB_RDONLY, &view) != 0) return;
+  const size_t map_pages = map_bytes_ / page_bytes_;
+  const auto uncache = [&](size_t first, size_t count) {
+    if (first >= map_pages || count > map_pages - first) return;  // The list is damaged.
+    const auto offset = static_cast<off_t>(first * page_bytes_);
+    (void)::madvise(map_ + offset, count * page_bytes_, MADV_DONTNEED);  // What is mapped would stay.
+    (void)::posix_fadvise(data_file_, offset, static_cast<off_t>(count * page_bytes_), POSIX_FADV_DONTNEED);
+  };
+  MDB_cursor* cursor = nullptr;
+  (void)Guarded([&] {
+    size_t newest = mdb_txn_id(view);
+    MDB_val key = {sizeof newest, &newest}, item;
+    int result = mdb_cursor_open(view, MDB_dbi{0}, &cursor);
+    if (result == 0) result = mdb_cursor_get(cursor, &key, &item, MDB_SET);
+    if (result == 0) ForEachRun(item, uncache);
+    return result;
+  });
+  if (cursor != nullptr) mdb_cursor_close(cursor);
+  mdb_txn_abort(view);
+}
 
 // What the newest transaction has freed is in use until the next one is there, since that one may be lost with the power:
 // one that puts an item and deletes it.
@@ -78,15 +123,12 @@ int Engine::FindFreePages(MDB_txn* view, std::vector<bool>* pages) const {
   if (result != 0) return result;
   MDB_val key, value;
   while ((result = mdb_cursor_get(cursor, &key, &value, MDB_NEXT)) == 0) {
-    size_t freed_by = 0, count = 0;
+    size_t freed_by = 0;
     std::memcpy(&freed_by, key.mv_data, sizeof freed_by);
     if (freed_by >= readers.oldest) break;
-    std::memcpy(&count, value.mv_data, sizeof count);
-    for (size_t i = 1; i <= count; ++i) {
-      size_t page = 0;
-      std::memcpy(&page, static_cast<const char*>(value.mv_data) + i * sizeof page, sizeof page);
-      if (page < pages->size()) (*pages)[page] = true;
-    }
+    ForEachRun(value, [pages](size_t first, size_t count) {
+      for (size_t page = first; page < pages->size() && page - first < count; ++page) (*pages)[page] = true;
+    });
   }
   mdb_cursor_close(cursor);
   return result == MDB_NOTFOUND ? 0 : result;

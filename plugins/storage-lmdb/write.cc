@@ -45,6 +45,7 @@ int32_t Engine::Write(std::span<const kw_kv_op> ops, kw_error* error) {
   uint64_t bytes = 0;
   for (const kw_kv_op& op : ops) bytes += op.key.len + op.value.len;
   Touched(bytes);
+  if (std::ranges::any_of(ops, [](const kw_kv_op& op) { return op.kind != KW_KV_PUT; })) UncacheFreedPages();
   return KW_OK;
 }
 
