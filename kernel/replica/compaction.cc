@@ -23,80 +23,88 @@ bool Compaction::Step() {
   if (!state_->mvcc->compacting() || is_deleting_) return false;
   std::vector<mvcc::Revision> some;
   const bool is_at_end = state_->mvcc->CompactStep(config_.steps.compact_keys_per_turn, &some);
-  removed_.insert(removed_.end(), some.begin(), some.end());
+  if (!some.empty()) {
+    if (parts_.empty() || parts_.back().size() >= config_.steps.compact_deletes_per_sort)
+      parts_.emplace_back();
+    parts_.back().insert(parts_.back().end(), some.begin(), some.end());
+  }
   left_ += some.size();
   const bool is_full =
       left_ >= config_.steps.compact_deletes_max && !mutant::Is(mutant::kCompactionUnbounded);
   if (left_ == 0 || (!is_at_end && !is_full)) return state_->mvcc->compacting();
   is_deleting_ = true;
   ticket_ = engine_->Now();  // A read of the engine that is under way may still need what is deleted.
-  SortOldest();
+  SortNextPart();
   return false;
 }
 
-// A part at a time, since others need the lane, too.
-void Compaction::SortOldest() {
-  const size_t count = mutant::Is(mutant::kCompactionUnbounded)
-                           ? left_
-                           : std::min(left_, config_.steps.compact_deletes_per_sort);
-  auto versions = std::make_shared<Versions>(std::exchange(removed_, {}));
+// One at a time, since others need the lane, too.
+void Compaction::SortNextPart() {
+  auto part = std::make_shared<Versions>(std::exchange(parts_[sorted_], {}));
   executor_->Run(
       Lane::kScan,
-      [versions, count] {
-        const auto end = versions->begin() + static_cast<ptrdiff_t>(count);
-        std::nth_element(versions->begin(), end, versions->end());
-        std::sort(versions->begin(), end);
-        if (mutant::Is(mutant::kDeletesOutOfOrder)) std::reverse(versions->begin(), end);
+      [part] {
+        std::sort(part->begin(), part->end());
+        if (mutant::Is(mutant::kDeletesOutOfOrder)) std::reverse(part->begin(), part->end());
       },
-      [this, versions, count, epoch = state_->epoch] {
-        if (epoch != state_->epoch) return FreeOnLane(std::move(*versions));
-        removed_ = std::move(*versions);
-        sorted_ = count;
+      [this, part, epoch = state_->epoch] {
+        if (epoch != state_->epoch) return FreeOnLane(std::move(*part));
+        parts_[sorted_] = std::move(*part);
+        if (++sorted_ < parts_.size()) SortNextPart();
       });
 }
 
 bool Compaction::HasDeletes() const {
-  if (sorted_ == 0) return false;
+  if (sorted_ == 0 || sorted_ < parts_.size()) return false;
   return !engine_->IsReadBefore(ticket_) || mutant::Is(mutant::kCompactionUnderRead);
 }
 
 // A run of neighbours frees whole pages, however long it is; those at its ends have to be written anew.
-size_t Compaction::CountNextBatch() const {
-  if (mutant::Is(mutant::kCompactionUnbounded)) return sorted_;
-  const size_t count_max = std::min(sorted_, config_.steps.compact_deletes_per_batch);
+std::vector<mvcc::Revision> Compaction::TakeOldest() {
+  const bool is_bounded = !mutant::Is(mutant::kCompactionUnbounded);
+  const size_t count_max = is_bounded ? std::min(left_, config_.steps.compact_deletes_per_batch) : left_;
   // As many pages again as the batch writes anyway, so that clients who keep the engine busy do not outrun this.
   const size_t runs_max = config_.steps.compact_runs_per_batch + state_->changes.bytes() / 4096;
-  size_t count = 1;
-  for (size_t runs = 1; count < count_max; ++count) {
-    if (!AreNeighbours(removed_[count - 1], removed_[count])) runs += 1;
-    if (runs > runs_max) break;
+  std::vector<Versions*> heap;
+  for (Versions& part : parts_) {
+    if (!part.empty()) heap.push_back(&part);
   }
-  return count;
+  const auto is_later = [](const Versions* a, const Versions* b) { return b->front() < a->front(); };
+  std::ranges::make_heap(heap, is_later);
+  std::vector<mvcc::Revision> batch;
+  batch.reserve(count_max);
+  for (size_t runs = 1; batch.size() < count_max;) {
+    std::ranges::pop_heap(heap, is_later);
+    Versions& oldest = *heap.back();
+    if (!batch.empty() && !AreNeighbours(batch.back(), oldest.front())) runs += 1;
+    if (runs > runs_max && is_bounded) break;
+    batch.push_back(oldest.front());
+    oldest.pop_front();
+    if (oldest.empty()) {
+      heap.pop_back();
+    } else {
+      std::ranges::push_heap(heap, is_later);
+    }
+  }
+  return batch;
 }
 
 size_t Compaction::TakeDeletes() {
-  KW_CHECK(sorted_ != 0);
-  const size_t count = CountNextBatch();
-  const auto end = removed_.begin() + static_cast<ptrdiff_t>(count);
-  std::vector<mvcc::Revision> batch(removed_.begin(), end);
-  removed_.erase(removed_.begin(), end);
+  KW_CHECK(sorted_ != 0 && sorted_ == parts_.size());
+  std::vector<mvcc::Revision> batch = TakeOldest();
+  const size_t count = batch.size();
   StateDigest digest;
   for (mvcc::Revision revision : batch) digest.Add(revision);
   state_->keys_digest.Remove(digest);
   removed_digest_.Remove(digest);
   state_->changes.DeleteRecords(std::move(batch));
   left_ -= count;
-  sorted_ -= count;
-  if (left_ == 0) {
-    Clear();
-  } else if (sorted_ == 0) {
-    SortOldest();
-  }
+  if (left_ == 0) Clear();
   return count;
 }
 
 void Compaction::Clear() {
-  FreeOnLane(std::exchange(removed_, {}));
+  for (Versions& part : std::exchange(parts_, {})) FreeOnLane(std::move(part));
   left_ = sorted_ = 0;
   is_deleting_ = false;
 }

@@ -16,6 +16,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <vector>
 
 #include "kernel/engine/engine.h"
 #include "kernel/replica/core_config.h"
@@ -45,8 +46,8 @@ class Compaction {
  private:
   using Versions = std::deque<mvcc::Revision>;  // In small blocks: it grows in what the index has freed.
 
-  void SortOldest();
-  size_t CountNextBatch() const;
+  void SortNextPart();
+  std::vector<mvcc::Revision> TakeOldest();
   void FreeOnLane(Versions versions);
 
   const CoreConfig& config_;
@@ -54,11 +55,12 @@ class Compaction {
   Engine* const engine_;
   Executor* const executor_;
 
-  Versions removed_;          // Out of the index. A lane has them while it sorts.
-  size_t left_ = 0;           // How many they are, wherever: the engine still has them.
-  size_t sorted_ = 0;         // So many at the front are the oldest ones, in order.
-  bool is_deleting_ = false;  // No more are taken from the index until these are gone.
-  uint64_t ticket_ = 0;       // They go when all reads of the engine below it have ended.
+  // Out of the index, in parts: so no turn moves much when they grow, and no lane sorts for long. They are merged as they go.
+  std::deque<Versions> parts_;  // A vector would copy them when it grows.
+  size_t sorted_ = 0;           // So many parts are in order. A lane has the next one.
+  size_t left_ = 0;             // How many versions they are, wherever: the engine still has them.
+  bool is_deleting_ = false;    // No more are taken from the index until these are gone.
+  uint64_t ticket_ = 0;         // They go when all reads of the engine below it have ended.
   StateDigest removed_digest_;
 };
 

@@ -115,8 +115,7 @@ TEST(Compaction, GoesOverTheEngineOnceAlsoIfItSortsInParts) {
 
   store.CompactAll();
 
-  EXPECT_EQ(store.Batches(),
-            (std::vector<std::vector<int64_t>>{{2, 3, 4, 5, 6}, {7, 8, 9, 10, 11}, {12, 13}}));
+  EXPECT_EQ(store.Batches(), (std::vector<std::vector<int64_t>>{{2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13}}));
 }
 
 // Each of them is a page to write: the log waited for a flush of 60 MB.
