@@ -2,14 +2,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs Keyway and etcd in turn under the same load and prints medians, ratios and the floors.
 
-    bench.py [--quick] [--only GROUP ...] [--rounds N] [--kinds keyway etcd]
+    bench.py [--quick] [--only GROUP ...] [--rounds N] [--kinds keyway before etcd]
 
 Rules: the same load generator for both; A B A B ... with a fresh data directory on the same disk for
 every run; fsync on for both; ratios are taken within a pair and their median is reported. CPU is that
 of the server processes (utime + stime). A run with a failed reply is void and stops the benchmark.
 The groups boundary, before, idle_watch, auth, audit and backup compare Keyway with itself: two nodes at once, one of them
 with its plugins as libraries, of this build (the other one is --before KEYWAYD), with an idle watch, users and tokens, an
-audit log, or one backup after the other, under the same load in turn. Everything measured goes to build/bench.json.
+audit log, or one backup after the other, under the same load in turn. The kind "before" is that other build in
+the groups that etcd runs, too. Everything measured goes to build/bench.json.
 """
 
 import argparse
@@ -17,6 +18,7 @@ import collections
 import concurrent.futures
 import contextlib
 import dataclasses
+import itertools
 import json
 import os
 import pathlib
@@ -117,7 +119,10 @@ class Bench:
 
     def cluster(self, kind, size, label):
         extra = {"limits": ["[limits]", 'quota_bytes = "8GiB"'], "check": "cheap"}
-        return Cluster(kind, size, f"bench-{label}-{kind}", **extra, **self.options)
+        if kind == "before":
+            extra.update(program=self.other_program, has_passwords=False)
+        server = "keyway" if kind == "before" else kind
+        return Cluster(server, size, f"bench-{label}-{kind}", **extra, **self.options)
 
     def load(self, cluster, endpoints, *arguments):
         pids = ",".join(map(str, cluster.pids))
@@ -292,7 +297,7 @@ class Bench:
             with self.variant(storage, storage=storage), self.cluster(kind, 1, "compaction").start() as cluster:
                 node, row = cluster.one, f"compaction of {30 * self.big // 1_000_000}M"
                 write_versions(node, self.big, 30)
-                os.sync()
+                uncache(node.data_dir)
                 # What the machine does to them by itself, as it is after the fill.
                 self.record(kind, f"{row}, gap before ms", longest_gap_ms(node, lambda: time.sleep(20)))
                 start, written = time.monotonic(), written_mib(node.pid)
@@ -442,20 +447,34 @@ LONG_GROUPS = ["compaction"]
 
 
 def write_versions(node, keys, versions):
-    """So many of each key. Neighbours among the keys are none among the revisions, as with real clients."""
-    order = random.Random(1).sample(range(keys), keys)
-    requests = []
-    for at in range(0, keys, 125):
-        puts = [rpc.PutRequest(key=b"k%08d" % key, value=os.urandom(100)) for key in order[at : at + 125]]
-        txn = rpc.TxnRequest(success=[rpc.RequestOp(request_put=put) for put in puts])
-        requests.append(txn.SerializeToString())
+    """So many for each key, on average. As with real clients, neighbours among the keys are none among the revisions, and
+    what stays of a compaction lies all over the store: half of the keys are written once, here and there."""
+
+    def puts(form, numbers):
+        operations = [rpc.RequestOp(request_put=rpc.PutRequest(key=form % n, value=os.urandom(100))) for n in numbers]
+        return rpc.TxnRequest(success=operations).SerializeToString()
+
+    order = random.Random(1).sample(range(keys // 2), keys // 2)
+    often = [puts(b"k%08d", order[at : at + 118]) for at in range(0, len(order), 118)]
+    once = iter(order)
     call, under_way = node.client.channel.unary_unary("/etcdserverpb.KV/Txn"), collections.deque()
-    for request in requests * versions:
-        under_way.append(call.future(request, timeout=120))
+    for request in often * (2 * versions - 1):
+        # Two messages one behind the other are read as one.
+        under_way.append(call.future(request + puts(b"k%08d/once", itertools.islice(once, 2)), timeout=120))
         if len(under_way) > 64:
             under_way.popleft().result()
     for one in under_way:
         one.result()
+
+
+def uncache(directory):
+    """Old versions are not in memory, as a rule. A virtual machine may stand still while it gives gigabytes of page cache
+    back to its host: that is to be over before anything is measured."""
+    os.sync()
+    for path in directory.rglob("*"):
+        with contextlib.suppress(FileNotFoundError, IsADirectoryError), open(path, "rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    time.sleep(20)
 
 
 def longest_gap_ms(node, action):
@@ -524,7 +543,7 @@ def spread(values):
     return f"{statistics.median(values):,.1f} [{min(values):,.1f}-{max(values):,.1f}]"
 
 
-def table(results, first, second):
+def table(results, first, second, floors=FLOORS):
     """Prints the rows of these two; returns them for the JSON file."""
     rows = []
     results = {row: by_kind for row, by_kind in results.items() if {first, second} & by_kind.keys()}
@@ -539,7 +558,7 @@ def table(results, first, second):
                 ratio = statistics.median(a / b for a, b in zip(keyway, etcd) if b)
             else:
                 ratio = statistics.median(keyway) / statistics.median(etcd)
-        floor = FLOORS.get(row)
+        floor = floors.get(row)
         verdict = ""
         if floor and keyway and (ratio is not None or floor.absolute is not None):
             verdict = "PASS" if floor.holds(statistics.median(keyway), ratio) else "MISS"
@@ -558,9 +577,11 @@ def main():
     parser.add_argument("--only", nargs="+", choices=GROUPS + LONG_GROUPS, default=GROUPS, metavar="GROUP",
                         help=f"some of: {' '.join(GROUPS + LONG_GROUPS)}")  # fmt: skip
     parser.add_argument("--rounds", type=int, help="pairs of runs (default 3, quick 1)")
-    parser.add_argument("--kinds", nargs="+", choices=["keyway", "etcd"], default=["keyway", "etcd"])
-    parser.add_argument("--before", type=pathlib.Path, metavar="KEYWAYD", help="of another build, for the group \"before\"")
+    parser.add_argument("--kinds", nargs="+", choices=["keyway", "before", "etcd"], default=["keyway", "etcd"])
+    parser.add_argument("--before", type=pathlib.Path, metavar="KEYWAYD", help="of another build, for the group and the kind \"before\"")
     arguments = parser.parse_args()
+    if "before" in arguments.kinds and not arguments.before:
+        parser.error("--kinds before needs --before KEYWAYD")
     rounds = arguments.rounds or (1 if arguments.quick else 3)
     if "etcd" in arguments.kinds:
         peers.etcd()
@@ -575,6 +596,8 @@ def main():
             for kind in kinds:
                 getattr(bench, group)(kind)
     rows = table(bench.results, "keyway", "etcd") + table(bench.results, "with", "without")
+    both = {row: by_kind for row, by_kind in bench.results.items() if "before" in by_kind}
+    rows += table(both, "keyway", "before", floors={})
     output = paths.BUILD / "bench.json"
     output.write_text(
         json.dumps(

@@ -19,7 +19,7 @@ int main(int argc, char** argv) {
   CLI::App app{"Load generator for servers that speak etcd's v3 API; prints JSON."};
   app.add_option("--endpoints", options.endpoints, "IPV4:PORT, several by comma")->delimiter(',');
   app.add_option("--mode", options.mode, "what to do")
-      ->check(CLI::IsMember({"put", "range", "srange", "txn", "list", "watch"}));
+      ->check(CLI::IsMember({"put", "range", "srange", "txn", "list", "grant", "watch"}));
   app.add_option("--connections,-c", options.connections, "connections")->check(CLI::Range(1, 10000));
   app.add_option("--streams,-m", options.streams, "concurrent calls on each connection")
       ->check(CLI::Range(1, 10000));

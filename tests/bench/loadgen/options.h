@@ -11,7 +11,7 @@ namespace keyway::loadgen {
 
 struct Options {
   std::vector<std::string> endpoints;  // "127.0.0.1:2379"; connections go round-robin over them.
-  std::string mode = "put";            // put, range, srange, txn, list or watch.
+  std::string mode = "put";            // put, range, srange, txn, list, grant or watch.
   std::string order = "fixed";         // fixed, sequential or random.
   std::string prefix = "bench/";
   std::string ca_file, certificate_file, key_file;  // TLS if the first one is set.

@@ -69,9 +69,10 @@ uint64_t OwnCpuMicros() {
 
 UnaryLoad::UnaryLoad(const Options& options)
     : options_(options), epoll_(epoll_create1(EPOLL_CLOEXEC)), next_key_(options.first_key) {
-  path_ = options_.mode == "put"   ? "/etcdserverpb.KV/Put"
-          : options_.mode == "txn" ? "/etcdserverpb.KV/Txn"
-                                   : "/etcdserverpb.KV/Range";
+  path_ = options_.mode == "put"     ? "/etcdserverpb.KV/Put"
+          : options_.mode == "txn"   ? "/etcdserverpb.KV/Txn"
+          : options_.mode == "grant" ? "/etcdserverpb.Lease/LeaseGrant"
+                                     : "/etcdserverpb.KV/Range";
   if (!options_.ack_log.empty()) {
     ack_log_ = fopen(options_.ack_log.c_str(), "w");
     if (ack_log_ == nullptr) {
@@ -134,6 +135,8 @@ void UnaryLoad::BuildRequest(Call* call) {
       PutBytes(&message, 1, compare);
       PutBytes(&message, 2, operation);
     }
+  } else if (options_.mode == "grant") {
+    PutInteger(&message, 1, 3600);  // Seconds to live.
   } else if (options_.mode == "list") {
     PutBytes(&message, 1, options_.prefix);
     PutBytes(&message, 2, PrefixEnd(options_.prefix));
