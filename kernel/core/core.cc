@@ -112,7 +112,7 @@ void Core::OnNamed() {
 
 void Core::Begin(uint64_t now_ns) {
   self_.now_ns = now_ns;
-  service_.applier.BeginTurn(self_.config.steps.apply_keys_per_turn);
+  service_.BeginTurn(self_.config.steps.apply_keys_per_turn);
   peers_.Update();
   published_.Update();
   if (raft_ == nullptr) return;
@@ -147,7 +147,7 @@ bool Core::TakeInbox() {
 
 bool Core::Turn(uint64_t now_ns) {
   self_.now_ns = now_ns;
-  service_.applier.BeginTurn(self_.config.steps.apply_keys_per_turn);
+  service_.BeginTurn(self_.config.steps.apply_keys_per_turn);
   const bool is_reads_only = TakeInbox();
   if (!failed() && raft_ != nullptr) {
     service_.proposals.Flush();
@@ -157,13 +157,13 @@ bool Core::Turn(uint64_t now_ns) {
     // Reads alone change nothing that the rest looks at: a lone one would wait for all of it.
     has_more_ = (!is_reads_only || has_more_) && StepAll();
     has_more_ |= service_.reads.is_due() || service_.applier.is_due() || service_.watches.is_due();
-    has_more_ |= raft_->HasOutput();
+    has_more_ |= raft_->HasOutput() || service_.intake.size() != 0;
   }
   if (failed() && !mutant::Is(mutant::kFailedCoreIsSilent)) service_.EndAll();
   service_.watches.Flush();
   service_.trails.Flush();
   published_.Update();
-  return has_more_ && !failed();
+  return (has_more_ || service_.intake.size() != 0) && !failed();
 }
 
 // A slice of all that takes several turns.
@@ -175,6 +175,7 @@ bool Core::StepAll() {
   if (is_whole && !service_.reads.KeepsHistory()) has_more |= compaction_.Step();
   has_more |= state_.mvcc->DropStored(self_.config.steps.apply_keys_per_turn);
   has_more |= service_.watches.Step();
+  has_more |= service_.own_proposals.ExpireMoreLeases();
   MaybeWriteStore(false);
   service_.proposals.Flush();
   DrainRaft();

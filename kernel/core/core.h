@@ -108,7 +108,8 @@ class Core {
   const LeaseTable& leases() const { return *state_.leases; }
   // Whether it owes nobody anything any more.
   bool HoldsNothing() const {
-    return service_.requests.size() == 0 && service_.watches.hub().stats().watches == 0;
+    return service_.requests.size() + service_.intake.size() == 0 &&
+           service_.watches.hub().stats().watches == 0;
   }
   // The process dies: nobody is answered any more.
   void Abandon() { service_.requests.Abandon(); }

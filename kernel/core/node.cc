@@ -3,7 +3,7 @@
 
 #include <pthread.h>
 
-#include <algorithm>
+#include <span>
 #include <utility>
 
 #include "kernel/base/thread_role.h"
@@ -11,7 +11,8 @@
 namespace keyway::core {
 namespace {
 
-constexpr uint64_t kInboxFrameBytesMax = 64u << 20;  // Beyond it frames are dropped: Raft sends again.
+constexpr uint64_t kInboxFrameBytesMax = 64u
+                                         << 20;  // Of a lane. Beyond it frames are dropped, and sent again.
 
 std::string_view AddressAndTraceOf(const kw_caller& caller) {
   return ToView({caller.address.ptr, caller.address.len + caller.trace_bytes});
@@ -19,14 +20,17 @@ std::string_view AddressAndTraceOf(const kw_caller& caller) {
 
 }  // namespace
 
-Node::Node(CoreConfig config, CoreDeps deps, Clock* clock, std::vector<std::string> listen_peer_urls)
+Node::Node(CoreConfig config, CoreDeps deps, Clock* clock, uint64_t (*thread_cpu_ns)(),
+           std::vector<std::string> listen_peer_urls)
     : listen_urls_(std::move(listen_peer_urls)),
       tick_ns_(config.tick_ms * 1'000'000ull),
       is_timed_(config.slow_request_ms != 0 || !deps.observers.empty()),
       token_(config.cluster_token),
       deps_(deps),
       clock_(clock),
-      log_writer_(deps.log_plugin, deps.log, [this](LogJob* job) { inbox_.Push(job); }) {
+      log_writer_(deps.log_plugin, deps.log, [this](LogJob* job) { inbox_.Push(job); }),
+      longest_turn_(deps.metrics, thread_cpu_ns),
+      frames_([this](const IncomingFrames::Frame& frame) { OnFrame(frame); }) {
   threads_ = std::make_unique<Threads>(&inbox_, &log_writer_);
   deps_.executor = threads_.get();
   if (!deps_.observers.empty()) {
@@ -35,8 +39,6 @@ Node::Node(CoreConfig config, CoreDeps deps, Clock* clock, std::vector<std::stri
   deps_.clock = clock_;
   deps_.observing = observers_.get();
   core_ = std::make_unique<Core>(std::move(config), deps_, &inbox_);
-  metric_longest_turn_ = deps_.metrics->Gauge("keyway_core_longest_turn_microseconds",
-                                              "The longest turn of the core thread in the last 30 to 60 s.");
   sink_.size = sizeof sink_;
   sink_.self = this;
   sink_.frames = &Node::OnFrames;
@@ -70,28 +72,16 @@ void Node::Run() {
   core_->Begin(clock_->MonoNs());
   bool more = true;
   while (running_.load(std::memory_order_acquire)) {
+    frames_.BeginTurn();
+    if (frames_.is_waiting()) Post([this] { frames_.DeliverWaiting(); });
     if (!more) inbox_.Wait();
     const uint64_t begin_ns = clock_->MonoNs();
     more = core_->Turn(begin_ns);
-    NoteTurn(begin_ns);
+    longest_turn_.Note(begin_ns, clock_->MonoNs());
     if (core_->failed()) failed_.store(true, std::memory_order_release);
     handed_over_.store(core_->handed_over(), std::memory_order_release);
   }
   core_->Finish();
-}
-
-// One turn holds up all clients, so none may be long, whatever is asked for.
-void Node::NoteTurn(uint64_t begin_ns) {
-  constexpr uint64_t kWindowNs = 30'000'000'000;
-  const uint64_t now_ns = clock_->MonoNs();
-  if (now_ns > window_begin_ns_ + kWindowNs) {
-    longest_before_ns_ = std::exchange(longest_ns_, 0);
-    window_begin_ns_ = now_ns;
-    Set(metric_longest_turn_, static_cast<int64_t>(longest_before_ns_ / 1000));
-  }
-  if (now_ns - begin_ns <= longest_ns_) return;
-  longest_ns_ = now_ns - begin_ns;
-  Set(metric_longest_turn_, static_cast<int64_t>(std::max(longest_ns_, longest_before_ns_) / 1000));
 }
 
 // The transport measures all the time; what it has measured since the last look counts.
@@ -235,29 +225,35 @@ void Node::Observe(const kw_observed& request) {
 
 void Node::OnFrames(void* self, const kw_frame* frames, size_t count) {
   Node* node = static_cast<Node*>(self);
-  size_t bytes = 0;
-  for (size_t i = 0; i < count; ++i) bytes += frames[i].head.len + frames[i].body.len;
-  if (node->inbox_frame_bytes_.fetch_add(bytes) + bytes > kInboxFrameBytesMax) {
-    node->inbox_frame_bytes_.fetch_sub(bytes);
-    return;
-  }
-  std::vector<std::pair<uint64_t, std::string>> copies;
+  std::vector<IncomingFrames::Frame> copies;
   copies.reserve(count);
-  for (size_t i = 0; i < count; ++i) {
-    std::string& copy = copies.emplace_back(frames[i].peer, std::string()).second;
-    copy.reserve(frames[i].head.len + frames[i].body.len);
-    copy.append(ToView(frames[i].head));
-    copy.append(ToView(frames[i].body));
+  for (const kw_frame& frame : std::span(frames, count)) {
+    const size_t bytes = frame.head.len + frame.body.len;
+    std::atomic<uint64_t>& held = node->FrameBytesOf(frame.lane);
+    if (held.fetch_add(bytes) + bytes > kInboxFrameBytesMax) {
+      held.fetch_sub(bytes);
+      continue;
+    }
+    std::string& copy = copies.emplace_back(IncomingFrames::Frame{frame.peer, frame.lane, {}}).bytes;
+    copy.reserve(bytes);
+    copy.append(ToView(frame.head));
+    copy.append(ToView(frame.body));
   }
-  node->Post([node, bytes, copies = std::move(copies)] {
-    node->inbox_frame_bytes_.fetch_sub(bytes);
-    for (const auto& [peer, frame] : copies) node->core_->OnFrame(peer, frame);
+  if (copies.empty()) return;
+  node->Post([node, copies = std::move(copies)]() mutable {
+    for (IncomingFrames::Frame& frame : copies) node->frames_.Add(std::move(frame));
   });
+}
+
+void Node::OnFrame(const IncomingFrames::Frame& frame) {
+  if (frame.peer_state.has_value()) return core_->OnPeerState(frame.peer, *frame.peer_state);
+  FrameBytesOf(frame.lane).fetch_sub(frame.bytes.size());
+  core_->OnFrame(frame.peer, frame.bytes);
 }
 
 void Node::OnPeerState(void* self, uint64_t peer, uint32_t state, kw_slice) {
   Node* node = static_cast<Node*>(self);
-  node->Post([node, peer, state] { node->core_->OnPeerState(peer, state); });
+  node->Post([node, peer, state] { node->frames_.AddPeerState(peer, state); });
 }
 
 }  // namespace keyway::core

@@ -14,6 +14,8 @@
 
 #include "kernel/base/clock.h"
 #include "kernel/core/core.h"
+#include "kernel/core/incoming_frames.h"
+#include "kernel/core/longest_turn.h"
 #include "kernel/core/threads.h"
 #include "kernel/service/observers.h"
 
@@ -21,8 +23,9 @@ namespace keyway::core {
 
 class Node {
  public:
-  // `clock` and all of `deps` outlive this; deps.executor is set by the node itself.
-  Node(CoreConfig config, CoreDeps deps, Clock* clock, std::vector<std::string> listen_peer_urls);
+  // `clock` and all of `deps` outlive this; deps.executor is set by the node itself. `thread_cpu_ns`: longest_turn.h.
+  Node(CoreConfig config, CoreDeps deps, Clock* clock, uint64_t (*thread_cpu_ns)(),
+       std::vector<std::string> listen_peer_urls);
   // Stops if it was started.
   ~Node();
 
@@ -49,7 +52,8 @@ class Node {
 
  private:
   void Run();
-  void NoteTurn(uint64_t begin_ns);
+  void OnFrame(const IncomingFrames::Frame& frame);
+  std::atomic<uint64_t>& FrameBytesOf(uint32_t lane) { return frame_bytes_[lane != KW_LANE_CONTROL]; }
   void NoteRoundTrips();
   void ArmTick();
   static void OnTick(kw_completion* self, int32_t code, const kw_error* error);
@@ -69,9 +73,8 @@ class Node {
   std::unique_ptr<Observers> observers_;  // Null if there are none.
   std::unique_ptr<Core> core_;
   std::thread thread_;
-  // [core] The longest turn of this window of time and of the one before.
-  uint64_t longest_ns_ = 0, longest_before_ns_ = 0, window_begin_ns_ = 0;
-  uint64_t* metric_longest_turn_;
+  LongestTurn longest_turn_;
+  IncomingFrames frames_;
   std::map<uint64_t, uint64_t> round_trips_ns_;  // [core] To each peer, as seen last.
   kw_transport_sink sink_{};
   kw_completion tick_{};
@@ -80,7 +83,7 @@ class Node {
   std::atomic<bool> failed_{false};
   std::atomic<bool> handed_over_{false};
   std::atomic<uint64_t> next_watch_id_{1};
-  std::atomic<uint64_t> inbox_frame_bytes_{0};
+  std::atomic<uint64_t> frame_bytes_[2] = {};  // Not in the core yet. Bulk leaves room for heartbeats.
 };
 
 }  // namespace keyway::core

@@ -334,7 +334,7 @@ class Daemon {
     {
       SilentMembers silent(plugins->transport(), std::max(kLookEveryNs, 2'000'000 * config_.election_ms));
       core::Node node(CoreConfigOf(config_, plugins->ListenClientUrls()), DepsOf(*plugins), &clock_,
-                      config_.listen_peer_urls);
+                      &RealClock::ThreadCpuNs, config_.listen_peer_urls);
       std::string error;
       if (!node.Start(&error)) {
         const int failed = Fail(error);

@@ -24,6 +24,8 @@ class RealClock : public Clock {
 
   uint64_t MonoNs() override;
   uint64_t WallNs() override;
+  // The processor time that the calling thread has used. A system call.
+  static uint64_t ThreadCpuNs();
   void After(uint64_t delay_ns, kw_completion* completion) override;
   void Cancel(kw_completion* completion) override;
 

@@ -9,6 +9,7 @@
 #include "kernel/base/mutant.h"
 #include "kernel/service/alarms.h"
 #include "kernel/service/commands.h"
+#include "kernel/service/intake.h"
 #include "kernel/service/read_records.h"
 #include "kernel/service/touches.h"
 
@@ -16,6 +17,7 @@ namespace keyway::core {
 namespace {
 
 constexpr size_t kKeysOfRange = 256;       // What a range counts as that ends within one slice.
+constexpr size_t kKeysOfLease = 4;         // And what is as small: it is in two trees.
 constexpr size_t kChangesPerSlice = 4096;  // Handed to the engine's batch.
 constexpr uint64_t kSlowNs = 100'000'000;  // Of an entry. Source: etcd, --warning-apply-duration.
 
@@ -30,7 +32,7 @@ size_t CostOf(const kw_op* ops, size_t count) {
 
 size_t CostOf(const Proposal& proposal) {
   if (proposal.kind == ProposalKind::kAuthChange) return kKeysOfRange;  // It encodes a whole role.
-  if (proposal.kind != ProposalKind::kTxn) return 1;
+  if (proposal.kind != ProposalKind::kTxn) return kKeysOfLease;
   const kw_txn& txn = proposal.txn;
   size_t keys = 1;
   for (size_t i = 0; i < txn.cmp_count; ++i) keys += txn.cmps[i].end.len != 0 ? kKeysOfRange : 1;
@@ -85,7 +87,7 @@ bool Applier::ApplyEntry() {
       parts_.state->CollectChanges(kChangesPerSlice);
       return false;
     }
-    keys_left_ -= std::min(keys_left_, CostOf(at_->proposal));
+    keys_left_ -= std::min(keys_left_, CostOf(at_->proposal) + at_->proposal_bytes / kBytesPerKey);
     at_->has_proposal = false;
     at_->run.reset();
   }
@@ -103,7 +105,9 @@ bool Applier::ApplyEntry() {
 
 // False at the end of the entry, and if it cannot be decoded: then the node has failed.
 bool Applier::NextProposal() {
+  const size_t remaining = at_->reader.remaining();
   at_->has_proposal = at_->reader.Next(&at_->arena, &at_->proposal);
+  at_->proposal_bytes = remaining - at_->reader.remaining();
   if (at_->has_proposal) {
     at_->answer = parts_.proposals->Take(at_->proposal.source);
     if (at_->answer) at_->answer.OnBegun(at_->times);

@@ -99,6 +99,7 @@ class Applier {
     Arena arena;
     ProposalReader reader;
     Proposal proposal;
+    size_t proposal_bytes = 0;
     bool has_proposal = false;  // Begun, and not done.
     bool is_blocked = false;    // Its run waits for records.
     Answer answer;              // For who asked for it here.

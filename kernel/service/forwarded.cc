@@ -52,13 +52,15 @@ bool Forwarded::Sift(const FrameHeader& header, std::string_view proposals, Sift
   Proposal proposal;
   ProposalReader reader(proposals);
   const bool is_proven = parts_.peers->IsProven(header) || mutant::Is(mutant::kUnprovenHeard);
+  uint64_t id_max = 0;  // They ascend as a rule, and a frame may have tens of thousands.
   for (size_t begin = 0, end = 0; reader.Next(&arena, &proposal); begin = end) {
     end = proposals.size() - reader.remaining();
     const uint64_t id = proposal.source.id;
     if (proposal.source.origin != header.from) return false;
     if (!is_proven && !IsNewKey(proposal)) return false;  // Until it says hello.
     if (known.Knows(id) && !mutant::Is(mutant::kGivenUpTaken)) return false;
-    const bool is_twice = id != 0 && std::find(out->ids.begin(), out->ids.end(), id) != out->ids.end();
+    const bool is_twice = id != 0 && id <= id_max && std::ranges::find(out->ids, id) != out->ids.end();
+    id_max = std::max(id_max, id);
     Outcome outcome = is_twice ? Outcome{} : Check(header, proposal, end - begin);
     if (outcome.ok() && is_lagging && id != 0) outcome = Failure(KW_DETAIL_TOO_MANY_REQUESTS);
     if (outcome == kNeverSent) {

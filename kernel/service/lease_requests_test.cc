@@ -22,6 +22,40 @@ std::string Answer(uint64_t query, int64_t ttl_s, int64_t granted_ttl_s) {
   return body;
 }
 
+// After an election all those of one TTL do.
+TEST(Leases, ThoseThatRunOutTogetherAreProposedInSlices) {
+  ServingMember member;
+  member.Lead();
+  for (int64_t id = 1; id <= 2500; ++id)
+    ASSERT_TRUE(member.state.ApplyGrant(id, 5, member.self.now_ms()).ok());
+  member.Pass(6000);
+
+  member.service.own_proposals.ExpireLeases();
+  member.Run();
+  EXPECT_EQ(member.state.leases->count(), 1500u);
+  EXPECT_TRUE(member.service.own_proposals.ExpireMoreLeases());
+  EXPECT_FALSE(member.service.own_proposals.ExpireMoreLeases());
+  member.Run();
+  EXPECT_EQ(member.state.leases->count(), 0u);
+}
+
+TEST(Leases, OneThatIsGrantedAnewIsNotEndedByTheTimeOfTheOld) {
+  ServingMember member;
+  member.Lead();
+  ASSERT_TRUE(member.state.ApplyGrant(7, 5, member.self.now_ms()).ok());
+  member.Pass(6000);
+  AskedLease revoke(KW_REQ_LEASE_REVOKE, 7), grant(KW_REQ_LEASE_GRANT, 7);
+  grant.request.ttl_s = 60;
+
+  member.service.Submit(revoke.get());
+  member.service.Submit(grant.get());
+  member.service.own_proposals.ExpireLeases();
+  member.Run();
+
+  ASSERT_TRUE(grant.is_ok());
+  EXPECT_TRUE(member.state.leases->Exists(7));
+}
+
 TEST(LeaseRequests, TheLeaderAnswersItself) {
   ServingMember member;
   member.Lead();

@@ -3,6 +3,8 @@
 
 #include <algorithm>
 #include <string>
+#include <utility>
+#include <vector>
 
 #include "kernel/auth/coding.h"
 #include "kernel/service/user_requests.h"
@@ -11,7 +13,7 @@ namespace keyway::core {
 namespace {
 
 constexpr uint64_t kPublishAgainMs = 1000;
-constexpr size_t kLeasesPerTick = 10'000;
+constexpr size_t kLeasesPerTick = 10'000, kLeasesPerSlice = 1000;  // That have run out.
 constexpr size_t kLeasesLookedAtPerTick = 2000;
 
 }  // namespace
@@ -53,17 +55,26 @@ bool OwnProposals::EndsLeases() const {
 }
 
 void OwnProposals::ExpireLeases() {
-  if (!EndsLeases()) return;
+  expiries_left_ = kLeasesPerTick;
+  ExpireMoreLeases();
+}
+
+bool OwnProposals::ExpireMoreLeases() {
+  const size_t left = std::exchange(expiries_left_, 0);
+  if (left == 0 || !EndsLeases()) return false;
+  parts_.proposals->Flush();  // Grants that go into the log before this have to be expected.
   std::string commands;
   const int64_t now_ms = static_cast<int64_t>(parts_.self->now_ms());
-  for (int64_t lease : parts_.state->leases->Expired(now_ms, kLeasesPerTick)) {
-    EncodeExpireProposal(parts_.raft->term(), lease, &commands);
-  }
+  const std::vector<int64_t> expired = parts_.state->leases->Expired(now_ms, kLeasesPerSlice);
+  for (int64_t lease : expired) EncodeExpireProposal(parts_.raft->term(), lease, &commands);
   parts_.proposals->ProposeAlone(commands);  // Never to another leader.
+  if (expired.size() == kLeasesPerSlice) expiries_left_ = left - kLeasesPerSlice;
+  return expiries_left_ != 0;
 }
 
 void OwnProposals::CheckpointLeases() {
   if (!EndsLeases()) return;
+  parts_.proposals->Flush();  // As above.
   std::string commands;
   const int64_t now_ms = static_cast<int64_t>(parts_.self->now_ms());
   for (const auto& [lease, left_s] : parts_.state->leases->DueCheckpoints(

@@ -30,6 +30,8 @@ class OwnProposals {
   // Name, client URLs and the incarnation of the data directory, if the cluster has others.
   void PublishSelf();
   void ExpireLeases();
+  // The next slice of that, if many have run out at once. Returns whether there is more.
+  bool ExpireMoreLeases();
   void CheckpointLeases();
   // Of users that came with a backup, which has none.
   void GiveTokenKey();
@@ -38,6 +40,7 @@ class OwnProposals {
   bool EndsLeases() const;
 
   const Parts parts_;
+  size_t expiries_left_ = 0;   // In this tick.
   uint64_t published_ms_ = 0;  // 0: not yet.
   uint64_t key_term_ = 0;      // In which a token key was proposed.
 };

@@ -55,7 +55,19 @@ Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_
 
 // ---- the door --------------------------------------------------------------------------------------------
 
+void Service::BeginTurn(size_t keys) {
+  applier.BeginTurn(keys);
+  intake.BeginTurn(keys);
+  while (kw_request* request = intake.Next()) Take(request);
+}
+
+// Who comes when all places are taken is told so at once.
 void Service::Submit(kw_request* request) {
+  const bool has_place = requests.size() + intake.size() < kRequestsWaitingMax;
+  if (!has_place || !intake.Holds(request)) Take(request);
+}
+
+void Service::Take(kw_request* request) {
   Answer answer = requests.Open(request);
   if (parts_.self->failed() || is_closed_ || parts_.peers->is_leaving()) return;  // STOPPED
   if (!IsSound(request->caller)) {
@@ -76,7 +88,7 @@ void Service::Submit(kw_request* request) {
 }
 
 Outcome Service::CheckDoor(const kw_request& request, const Verb& verb) const {
-  if (requests.size() > kRequestsWaitingMax) return Failure(KW_DETAIL_TOO_MANY_REQUESTS);
+  if (requests.size() + intake.size() > kRequestsWaitingMax) return Failure(KW_DETAIL_TOO_MANY_REQUESTS);
   if (parts_.raft == nullptr) return Failure(KW_DETAIL_NO_LEADER);
   const bool is_for_learners = verb.is_for_learners && (request.flags & KW_REQ_SERIALIZABLE) != 0;
   if (!parts_.raft->IsVoter() && !is_for_learners) return Failure(KW_DETAIL_NOT_SUPPORTED_FOR_LEARNER);
@@ -300,6 +312,8 @@ void Service::TakeUpState(const Applied& applied) {
 }
 
 void Service::EndAll() {
+  intake.BeginTurn(SIZE_MAX);
+  while (kw_request* request = intake.Next()) requests.Open(request).Fail(Failure(KW_DETAIL_STOPPED));
   requests.FailAll(Failure(KW_DETAIL_STOPPED));
   watches.hub().CancelAll(Failure(KW_DETAIL_STOPPED));
 }

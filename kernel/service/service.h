@@ -18,6 +18,7 @@
 #include "kernel/service/autopilot.h"
 #include "kernel/service/forwarded.h"
 #include "kernel/service/hashes.h"
+#include "kernel/service/intake.h"
 #include "kernel/service/lease_requests.h"
 #include "kernel/service/maintenance.h"
 #include "kernel/service/member_changes.h"
@@ -56,6 +57,8 @@ class Service {
   // `on_applied`: all of this entry is in the state.
   Service(const Parts& parts, std::function<void(const raft::Entry&)> on_applied);
 
+  // A turn takes and applies about so many keys. Begins with the requests that earlier ones have left.
+  void BeginTurn(size_t keys);
   // A plugin asks. It hears an answer in any case.
   void Submit(kw_request* request);
   // This node ends: nothing new is taken.
@@ -85,6 +88,7 @@ class Service {
 
  public:
   Trails trails;
+  Intake intake;
   OpenRequests requests;
   Admission admission;
   Reads reads;
@@ -103,6 +107,7 @@ class Service {
   Maintenance maintenance;
 
  private:
+  void Take(kw_request* request);
   Outcome CheckDoor(const kw_request& request, const Verb& verb) const;
   // These pass the answer on; what is left of it when they return says STOPPED.
   void Start(const Verb& verb, Answer&& answer);

@@ -72,7 +72,7 @@ struct ServingMember : TestMember {
   // One turn after the other, until nothing more happens by itself.
   void Run() {
     do {
-      service.applier.BeginTurn(1000);
+      service.BeginTurn(1000);
       service.proposals.Flush();
       service.reads.Ask();
       service.applier.Run();
@@ -82,7 +82,8 @@ struct ServingMember : TestMember {
       service.reads.Run(1000);
       service.reads.RestartHeld();
       service.proposals.Flush();
-    } while (raft->HasOutput() || lanes.waiting() != 0 || service.reads.is_due() || service.applier.is_due());
+    } while (raft->HasOutput() || lanes.waiting() != 0 || service.reads.is_due() ||
+             service.applier.is_due() || service.intake.size() != 0);
   }
   void Drain() {
     raft::Output output = raft->TakeOutput();

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "kernel/member/membership.h"
+#include "kernel/service/intake.h"
 #include "kernel/service/service.h"
 #include "kernel/service/touches.h"
 #include "kernel/service/user_requests.h"
@@ -63,6 +64,9 @@ std::shared_ptr<ReadTask> BeginTxn(Answer answer, const State& state) {
   ReplyPtr reply = answer.NewReply();
   return std::make_shared<KeysTask<mvcc::ReadTxnRun, kw_txn>>(std::move(answer), std::move(reply),
                                                               state.mvcc.get(), txn, bytes_max);
+}
+size_t WeighTxn(const kw_request& request, size_t keys_max) {
+  return WeightOf(AsKind<kw_txn_request>(request).txn, keys_max);
 }
 void EncodeTxn(const ProposalSource& source, const kw_request& request, const Chosen&, std::string* out) {
   EncodeTxnProposal(source, AsKind<kw_txn_request>(request).txn, out);
@@ -223,6 +227,7 @@ constexpr Verb kVerbs[] = {
      .may_visit_too_much = TxnMayVisitTooMuch,
      .only_reads = OnlyReads,
      .begin = BeginTxn,
+     .weigh = WeighTxn,
      .encode = EncodeTxn},
     {.kind = KW_REQ_COMPACT,
      .way = Way::kPropose,

@@ -77,7 +77,8 @@ struct Verb {
   std::shared_ptr<ReadTask> (*begin)(Answer answer, const State& state) = nullptr;
   void (*prefetch)(const kw_request& request,
                    const State& state) = nullptr;  // Some time before; only for speed.
-  // Commands.
+  // Commands. `weigh`: what it costs to take one, see intake.h; null: as one key.
+  size_t (*weigh)(const kw_request& request, size_t keys_max) = nullptr;
   Outcome (*choose)(const Chooser& chooser, const kw_request& request, Chosen* chosen) = nullptr;
   void (*encode)(const ProposalSource& source, const kw_request& request, const Chosen& chosen,
                  std::string* out) = nullptr;

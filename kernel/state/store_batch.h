@@ -51,6 +51,7 @@ class StoreBatch {
   }
 
   bool empty() const { return records_.empty() && deleted_.empty() && ops_.empty(); }
+  size_t size() const { return records_.size() + deleted_.size() + ops_.size(); }
   size_t bytes() const { return bytes_; }
   size_t record_count() const { return records_.size(); }
 

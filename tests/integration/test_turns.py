@@ -7,16 +7,16 @@ import urllib.request
 import grpc
 import pytest
 
-from harness import paths, pki
+from harness import loadgen, paths, pki
 from harness.client import rpc
 from harness.cluster import wait_until
 from harness.loadgen import Writers
 
-KEYS = 300_000
-LEASES = 60_000
-# A turn does some 2 ms of work, and in one piece each of the requests here takes ten times as long and more. But
-# the thread may lose its processor within a turn: what is long by itself is long each time.
-LIMIT_MS = 40 * paths.SLOWNESS
+MILLION = 1_000_000 // paths.SLOWNESS
+# A turn does some 2 ms of work, and in one piece each of the requests here takes thirty times as long and more. But
+# the thread may lose its processor within a turn, and a virtual machine counts some of that as work: what is long by
+# itself is long each time.
+LIMITS_MS = {"longest_turn_cpu": 15 * paths.SLOWNESS, "longest_turn": 40 * paths.SLOWNESS}
 ATTEMPTS = 3
 GAP_LIMIT_MS = 150 * paths.SLOWNESS  # A disk alone is silent for half of it now and then.
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
@@ -26,7 +26,7 @@ def longest_turn_ms(node):
     """Of the last half minute at least."""
     with urllib.request.urlopen(f"http://{node.endpoint}/metrics") as reply:
         text = reply.read().decode()
-    return int(re.search(r"^keyway_core_longest_turn_microseconds (\d+)", text, re.M)[1]) / 1000
+    return {name: int(re.search(rf"^keyway_core_{name}_microseconds (\d+)", text, re.M)[1]) / 1000 for name in LIMITS_MS}
 
 
 def all_of(call, requests, under_way=64):
@@ -45,12 +45,12 @@ def assert_short(turns_of, make_cluster, label, size, **options):
     while len(runs) < ATTEMPTS:
         with make_cluster(size, name=f"{label}-{len(runs)}", check="cheap", **options) as cluster:
             runs.append(turns_of(cluster))
-        if max(runs[-1].values()) < LIMIT_MS:
+        if all(turn[name] < limit for turn in runs[-1].values() for name, limit in LIMITS_MS.items()):
             return
-    raise AssertionError(f"above {LIMIT_MS} ms each time: {runs}")
+    raise AssertionError(f"above {LIMITS_MS} ms each time: {runs}")
 
 
-def fill(node, prefix, keys=KEYS, lease=0):
+def fill(node, prefix, keys, lease=0):
     def txn(first):
         puts = [
             rpc.RequestOp(request_put=rpc.PutRequest(key=prefix + b"%08d" % i, value=b"v" * 20, lease=lease))
@@ -70,11 +70,6 @@ def ask_for_too_many_keys(node):
         assert one.code() == grpc.StatusCode.INVALID_ARGUMENT
 
 
-def grant(node, leases=LEASES):
-    call = node.client.channel.unary_unary("/etcdserverpb.Lease/LeaseGrant")
-    all_of(call, (rpc.LeaseGrantRequest(TTL=3000).SerializeToString() for _ in range(leases)))
-
-
 @pytest.fixture(autouse=True)
 def of_keyway(kind):
     if kind == "etcd" or pki.is_on():
@@ -85,15 +80,15 @@ def turns_of_requests(cluster):
     node = cluster.one
     client, patience = node.client, 60 * paths.SLOWNESS
     lease = client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=3000)).ID
-    fill(node, b"leased/", lease=lease)
-    fill(node, b"free/")
+    fill(node, b"free/", MILLION)
     first_by_value = rpc.RequestOp(
         request_range=rpc.RangeRequest(**EVERYTHING, limit=1, sort_order="DESCEND", sort_target="VALUE")
     )
     is_that = {"result": "EQUAL", "target": "VALUE", "value": b"that"}
     put = rpc.RequestOp(request_put=rpc.PutRequest(key=b"other", value=b"v"))
-    free_is_that = rpc.Compare(key=b"free/", range_end=b"free0", **is_that)
-    nested = rpc.RequestOp(request_txn=rpc.TxnRequest(compare=[free_is_that], success=[put], failure=[put]))
+    # A transaction may visit 2^20 keys in all.
+    some_are_that = rpc.Compare(key=b"free/", range_end=b"free/%08d" % (MILLION // 25), **is_that)
+    nested = rpc.RequestOp(request_txn=rpc.TxnRequest(compare=[some_are_that], success=[put], failure=[put]))
     loads = {
         "a sorted range": lambda: client.KV.Txn(rpc.TxnRequest(success=[first_by_value]), timeout=patience),
         "too many keys": lambda: ask_for_too_many_keys(node),
@@ -101,6 +96,7 @@ def turns_of_requests(cluster):
             rpc.TxnRequest(compare=[rpc.Compare(**is_that, **EVERYTHING)], success=[put], failure=[nested]),
             timeout=patience,
         ),
+        "puts with a lease": lambda: fill(node, b"leased/", MILLION // 5, lease),
         "a revoke": lambda: client.Lease.LeaseRevoke(rpc.LeaseRevokeRequest(ID=lease), timeout=patience),
         "a delete": lambda: client.KV.DeleteRange(
             rpc.DeleteRangeRequest(key=b"free/", range_end=b"free0"), timeout=patience
@@ -120,15 +116,34 @@ def test_no_request_takes_a_long_turn(make_cluster, label):
     assert_short(turns_of_requests, make_cluster, label, 1)
 
 
+def turns_of_floods(cluster):
+    """All that had come meanwhile was taken in one turn, and a value of a megabyte counted as one key."""
+    node, turns = cluster.one, {}
+    puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"%d" % i)) for i in range(128)]
+    floods = {
+        "many operations": ("Txn", rpc.TxnRequest(success=puts), 2000),
+        "large values": ("Put", rpc.PutRequest(key=b"k", value=bytes(1 << 20)), 100),
+    }
+    for what, (method, request, count) in floods.items():
+        call, message = node.client.channel.unary_unary(f"/etcdserverpb.KV/{method}"), request.SerializeToString()
+        all_of(call, [message] * 3 * count, under_way=count)
+        turns[what] = longest_turn_ms(node)
+    return turns
+
+
+def test_no_flood_of_writes_takes_a_long_turn(make_cluster, label):
+    assert_short(turns_of_floods, make_cluster, label, 1)
+
+
 def turns_of_members(cluster):
     leader = cluster.leader()
     behind = cluster.followers()[0]
     behind.kill()
-    fill(leader, b"k")
-    grant(leader)
+    fill(leader, b"k", 3 * MILLION // 10)
+    loadgen.run(leader.endpoint, "--mode", "grant", "-c", 10, "-m", 20, "--count", MILLION)
 
     behind.start().wait_ready()
-    wait_until("the snapshot is there", lambda: behind.client.get(b"k%08d" % (KEYS - 1)).count == 1, 60)
+    wait_until("the snapshot is there", lambda: behind.client.get(b"k%08d" % (3 * MILLION // 10 - 1)).count == 1, 60)
     turns = {node.name: longest_turn_ms(node) for node in cluster}
     assert "applied snapshot" in behind.log()
     leader.client.Maintenance.MoveLeader(rpc.MoveLeaderRequest(targetID=cluster.member_id(behind)))
