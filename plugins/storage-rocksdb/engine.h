@@ -132,6 +132,7 @@ class Engine {
   Clock clock_;
   Histogram commit_seconds_;
   LockedDirectory lock_;
+  std::atomic<bool> are_merges_behind_ = false;
   std::unique_ptr<rocksdb::Env> environment_;  // Has the background threads; outlives the database.
   std::unique_ptr<rocksdb::DB> database_;
   kw_error failure_ = {};  // [store] The first failed write or sync: all later ones fail with it.

@@ -5,6 +5,7 @@
 
 #include <gtest/gtest.h>
 #include <sys/mount.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -14,6 +15,8 @@
 #include <filesystem>
 #include <fstream>
 #include <thread>
+
+#include "environment.h"
 
 static std::atomic<off_t> largest_unlinked{0};
 
@@ -208,6 +211,29 @@ TEST_F(RocksdbEngineTest, KeepsFewFilesAfterManySmallSyncs) {
   EXPECT_LE(Files(".sst").size(), 20u);
   EXPECT_LE(Files("MANIFEST").size(), 1u);
   EXPECT_FALSE(fs::exists(directory_ + "/db/LOG"));
+}
+
+// Beside two compilers they got a tenth of a core, RocksDB held writes back, and requests timed out.
+TEST(RocksdbEnvironment, MergesGiveWayOnlyUntilTheyAreBehind) {
+  const int own = ::getpriority(PRIO_PROCESS, 0);
+  std::atomic<bool> are_behind = false;
+  const std::unique_ptr<rocksdb::Env> environment = NewEnvironment(&are_behind);
+  const auto niceness_of_a_merge = [&] {
+    static std::atomic<int> seen;
+    seen = 100;
+    environment->Schedule(
+        [](void*) {
+          seen = ::getpriority(PRIO_PROCESS, 0);
+          seen.notify_all();
+        },
+        nullptr);
+    seen.wait(100);
+    return seen.load();
+  };
+
+  EXPECT_EQ(niceness_of_a_merge(), std::min(own + 10, 19));
+  are_behind = true;
+  EXPECT_EQ(niceness_of_a_merge(), own);
 }
 
 // Where the disk is told what is free, tables of 64 MiB that went at once held up the log for 40 ms each.

@@ -10,13 +10,16 @@
 #include <cstdarg>
 #include <cstdio>
 #include <cstring>
+#include <system_error>
+#include <thread>
 
 namespace keyway::storage_rocksdb {
 namespace {
 
 class Environment : public rocksdb::EnvWrapper {
  public:
-  Environment() : EnvWrapper(rocksdb::Env::Default()) {
+  explicit Environment(const std::atomic<bool>* are_merges_behind)
+      : EnvWrapper(rocksdb::Env::Default()), are_merges_behind_(are_merges_behind) {
     flushes_.reset(rocksdb::NewThreadPool(1));
     compactions_.reset(rocksdb::NewThreadPool(1));
   }
@@ -35,9 +38,9 @@ class Environment : public rocksdb::EnvWrapper {
   // Nothing is ever unscheduled (UnSchedule gives 0): at its end the database waits for what it
   // scheduled, and those jobs see that it ends.
   void Schedule(void (*function)(void*), void* argument, Priority priority, void*, void (*)(void*)) override {
-    PoolOf(priority).SubmitJob([=] {
-      if (priority != Priority::HIGH) GiveWay();
-      function(argument);
+    PoolOf(priority).SubmitJob([=, this] {
+      if (priority == Priority::HIGH || *are_merges_behind_) return function(argument);
+      GiveWay(function, argument);
     });
   }
   int UnSchedule(void*, Priority) override { return 0; }
@@ -60,11 +63,17 @@ class Environment : public rocksdb::EnvWrapper {
   }
 
  private:
-  // Merges keep several cores busy for a minute; what clients wait for goes first. On Linux nice() is of this thread.
-  static void GiveWay() {
+  // On a thread of its own: on Linux nice() is of the calling thread, and cannot be taken back.
+  static void GiveWay(void (*function)(void*), void* argument) {
     constexpr int kNiceness = 10;
-    thread_local const int niceness = ::nice(kNiceness);
-    (void)niceness;
+    try {
+      std::thread([=] {
+        (void)!::nice(kNiceness);
+        function(argument);
+      }).join();
+    } catch (const std::system_error&) {  // There is no thread to be had.
+      function(argument);
+    }
   }
   // A directory is 0700 as well.
   static rocksdb::Status Closed(const std::string& name, const rocksdb::Status& made) {
@@ -74,6 +83,7 @@ class Environment : public rocksdb::EnvWrapper {
   rocksdb::ThreadPool& PoolOf(Priority priority) const {
     return priority == Priority::HIGH ? *flushes_ : *compactions_;
   }
+  const std::atomic<bool>* const are_merges_behind_;
   std::unique_ptr<rocksdb::ThreadPool> flushes_, compactions_;
 };
 
@@ -105,7 +115,9 @@ class InfoLog : public rocksdb::Logger {
 
 }  // namespace
 
-std::unique_ptr<rocksdb::Env> NewEnvironment() { return std::make_unique<Environment>(); }
+std::unique_ptr<rocksdb::Env> NewEnvironment(const std::atomic<bool>* are_merges_behind) {
+  return std::make_unique<Environment>(are_merges_behind);
+}
 
 std::shared_ptr<rocksdb::Logger> NewInfoLog(const Logger& log) { return std::make_shared<InfoLog>(log); }
 

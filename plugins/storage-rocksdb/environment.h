@@ -5,6 +5,7 @@
 
 #include <rocksdb/env.h>
 
+#include <atomic>
 #include <memory>
 
 #include "keyway/plugin.hpp"
@@ -13,7 +14,10 @@ namespace keyway::storage_rocksdb {
 
 // The default environment but for its threads: those of the default one belong to the process and are
 // never joined; these are, when the environment is destroyed (after the database).
-std::unique_ptr<rocksdb::Env> NewEnvironment();
+//
+// Merges keep several cores busy for a minute, so what clients wait for goes first. But not before those that begin while
+// `*are_merges_behind`, which outlives this: on a busy machine writes would soon wait for them.
+std::unique_ptr<rocksdb::Env> NewEnvironment(const std::atomic<bool>* are_merges_behind);
 
 // RocksDB's own log lines from warnings upwards go to keyway.log/1; no LOG files are made.
 std::shared_ptr<rocksdb::Logger> NewInfoLog(const Logger& log);

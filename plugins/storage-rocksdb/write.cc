@@ -4,12 +4,15 @@
 #include <rocksdb/write_batch.h>
 
 #include <algorithm>
+#include <cstdlib>
 #include <cstring>
 
 #include "engine.h"
 
 namespace keyway::storage_rocksdb {
 namespace {
+
+constexpr int kRunsBehind = 24;  // Files of level 0; well before writes are slowed (open.cc).
 
 // A key as RocksDB has it, built without an allocation.
 class TableKey {
@@ -107,6 +110,9 @@ void Engine::RefreshStats(rocksdb::DB* database) {
   using Properties = rocksdb::DB::Properties;
   const uint64_t log_bytes = options_.use_log ? number_of(Properties::kCurSizeAllMemTables) : 0;
   const uint64_t disk_bytes = number_of(Properties::kTotalSstFilesSize) + log_bytes;
+  std::string runs;
+  are_merges_behind_ = database->GetProperty(Properties::kNumFilesAtLevelPrefix + "0", &runs) &&
+                       std::atoi(runs.c_str()) >= kRunsBehind;
   disk_bytes_ = disk_bytes;
   live_bytes_ = std::min(number_of(Properties::kEstimateLiveDataSize) + log_bytes, disk_bytes);
 }

@@ -297,6 +297,7 @@ class Bench:
             with self.variant(storage, storage=storage), self.cluster(kind, 1, "compaction").start() as cluster:
                 node, row = cluster.one, f"compaction of {30 * self.big // 1_000_000}M"
                 write_versions(node, self.big, 30)
+                wait_for_rest(node.pid)
                 uncache(node.data_dir)
                 # What the machine does to them by itself, as it is after the fill.
                 self.record(kind, f"{row}, gap before ms", longest_gap_ms(node, lambda: time.sleep(20)))
@@ -465,6 +466,22 @@ def write_versions(node, keys, versions):
             under_way.popleft().result()
     for one in under_way:
         one.result()
+
+
+def wait_for_rest(pid):
+    """Until what the fill has left to do is done: merges, a check of the whole store."""
+
+    def is_idle():
+        before = cpu_s(pid)
+        time.sleep(3)
+        return cpu_s(pid) - before < 0.05
+
+    wait_until("the node rests", is_idle, 600)
+
+
+def cpu_s(pid):
+    fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def uncache(directory):
