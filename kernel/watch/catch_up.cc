@@ -29,7 +29,7 @@ Watch* WatchHub::Pick(bool in_memory) {
   if (++picks_ % 4 == 0) {
     if (*begin <= swept_) picked = ready.upper_bound(swept_);
     if (picked == end || picked == ready.end() || (!in_memory && !(*picked < edge))) picked = begin;
-    swept_ = *picked;
+    swept_ = {picked->first, UINT64_MAX};  // However many want that revision.
   }
   return registry_.Find(picked->second);
 }

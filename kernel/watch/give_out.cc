@@ -11,8 +11,7 @@
 namespace keyway::watch {
 namespace {
 
-constexpr size_t kPublishedChanges = 4096;     // In one slice for synced watches.
-constexpr size_t kMatchesPerSlice = 1u << 22;  // 16 MB, if all ranges have all changes.
+constexpr size_t kPublishedChanges = 4096;  // In one slice for synced watches.
 
 }  // namespace
 
@@ -114,7 +113,8 @@ bool WatchHub::GiveToLagging(size_t* work) {
     Watch* watch = registry_.Find(place.second);
     int64_t stop = 0;
     bool waits = false;
-    if (watch->served == run_.number) {  // It was given all it can take, and came in again behind that.
+    // It was given all it can take, and came in again behind that; or it has to wait for another time.
+    if (watch->served == run_.number || !matcher_.Covers(*watch->group)) {
       run_.cursor = place;
       --*work;
       continue;

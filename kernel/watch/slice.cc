@@ -81,12 +81,65 @@ SliceMatcher::Progress SliceMatcher::Match(size_t* work) {
   while (*work > 0) {
     const Progress filled = Fill(*work);
     if (filled == Progress::kLost) return filled;
-    for (; matched_ < slice_.changes.size() && *work > 0; ++matched_) {
-      *work -= std::min(*work, MatchOne(matched_));
+    while (matched_ < slice_.changes.size() && *work > 0) {
+      *work -= std::min(*work, phase_ == Phase::kSurvey ? Survey(matched_) : MatchOne(matched_));
+      ++matched_;
+      if (phase_ != Phase::kAll || matches_ <= matches_max_ + kMatchesPerChange * matched_) continue;
+      if (slice_.is_new) return Progress::kLost;
+      Unlist();
+      phase_ = Phase::kSurvey;
     }
-    if (filled == Progress::kDone && matched_ == slice_.changes.size()) return Progress::kDone;
+    if (filled != Progress::kDone || matched_ != slice_.changes.size()) continue;
+    if (phase_ != Phase::kSurvey) return Progress::kDone;
+    Choose();
   }
   return Progress::kMore;
+}
+
+size_t SliceMatcher::Survey(size_t index) {
+  const std::string_view key = mvcc::RecordKey(slice_.changes[index].record.view());
+  if (index == 0 || key < lowest_) lowest_ = key;
+  if (index == 0 || key > highest_) highest_ = key;
+  return 1;
+}
+
+// Of a crowded slice: whether it is a range among its keys.
+bool SliceMatcher::MayMatch(const Group& group) const {
+  return !group.single && group.start() <= highest_ && (group.unbounded() || lowest_ < group.end());
+}
+
+// The first that wait for the slice. Those that are blocked have asked for the previous records that it has now.
+void SliceMatcher::Choose() {
+  constexpr size_t kLookedAtMax = 4096;
+  const size_t groups_max = kMatchesPerChange + matches_max_ / slice_.changes.size();
+  for (const WatchRegistry::Order* order : {&registry_->blocked(), &registry_->ready()}) {
+    auto at = order->lower_bound({slice_.from, 0});
+    for (size_t looked_at = 0; looked_at < kLookedAtMax && groups_.size() < groups_max; ++looked_at, ++at) {
+      if (at == order->end() || at->first > slice_.reached) break;
+      Group* const group = registry_->Find(at->second)->group;
+      if (group->slot == kNotListed && MayMatch(*group)) List(group);
+    }
+  }
+  chosen_ = groups_.size();
+  matched_ = 0;
+  phase_ = Phase::kChosen;
+}
+
+void SliceMatcher::List(Group* group) {
+  if (maybe_events_ == nullptr) {
+    maybe_events_ = outbox_->events();
+    maybe_events_->Ref();
+  }
+  group->slot = static_cast<uint32_t>(groups_.size());
+  groups_.push_back(group);
+  lists_.push_back({});
+}
+
+void SliceMatcher::Unlist() {
+  for (Group* group : groups_) registry_->Release(group);
+  groups_.clear();
+  lists_.clear();
+  matched_ = matches_ = 0;
 }
 
 size_t SliceMatcher::MatchOne(size_t index) {
@@ -99,28 +152,29 @@ size_t SliceMatcher::MatchOne(size_t index) {
   } else {  // It waited for previous records. Events of that time are gone.
     slice_.items[index].maybe_plain = slice_.items[index].maybe_with_prev = nullptr;
   }
-  size_t found = 0;
-  registry_->Match(mvcc::RecordKey(change.record.view()), [&](Group* group) {
-    ++found;
-    if (maybe_events_ == nullptr) {
-      maybe_events_ = outbox_->events();
-      maybe_events_->Ref();
-    }
-    if (group->slot == kNotListed) {
-      group->slot = static_cast<uint32_t>(groups_.size());
-      groups_.push_back(group);
-      lists_.push_back({});
-    }
+  const std::string_view key = mvcc::RecordKey(change.record.view());
+  const size_t before = matches_;
+  const auto add = [&](Group* group) {
+    ++matches_;
+    if (group->slot == kNotListed) List(group);
     group->matched.push_back(static_cast<uint32_t>(index));
-  });
-  return std::max<size_t>(found, 1);
+  };
+  if (phase_ == Phase::kAll) {
+    registry_->Match(key, add);
+    return std::max<size_t>(matches_ - before, 1);
+  }
+  if (Group* single = registry_->FindSingle(key)) add(single);
+  for (size_t i = 0; i < chosen_; ++i) {
+    Group* const group = groups_[i];
+    if (group->start() <= key && (group->unbounded() || key < group->end())) add(group);
+  }
+  return 1 + chosen_;
 }
 
 Slice SliceMatcher::Finish() {
-  for (Group* group : groups_) registry_->Release(group);
-  groups_.clear();
-  lists_.clear();
-  matched_ = missing_list_ = 0;
+  Unlist();
+  phase_ = Phase::kAll;
+  missing_list_ = 0;
   if (maybe_events_ != nullptr) std::exchange(maybe_events_, nullptr)->Unref();
   return std::exchange(slice_, {});
 }

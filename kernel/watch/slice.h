@@ -4,6 +4,9 @@
 // SliceMatcher finds the groups that match, and builds for each way of watching (prev_kv, filters) the
 // list of events once, whatever the number of watches. A revision may be a million changes, so each of its
 // steps takes what it does off the caller's `work`, and stops when nothing is left of that.
+//
+// A revision cannot be split, and a thousand ranges may each have all of it: too much for the memory, and for apply to
+// wait for. Such a slice is *crowded*. It goes to a few of those ranges only, and the others get it another time.
 #pragma once
 
 #include <array>
@@ -70,20 +73,26 @@ uint64_t EventCost(const kw_event& event);
 
 class SliceMatcher {
  public:
-  SliceMatcher(const ChangeSource* source, WatchRegistry* registry, Outbox* outbox)
-      : source_(source), registry_(registry), outbox_(outbox) {}
+  // `matches_max`: with more pairs of a change and a group, beyond a few for each change, a slice is crowded.
+  SliceMatcher(const ChangeSource* source, WatchRegistry* registry, Outbox* outbox, size_t matches_max)
+      : source_(source), registry_(registry), outbox_(outbox), matches_max_(matches_max) {}
   ~SliceMatcher();
   SliceMatcher(const SliceMatcher&) = delete;
   SliceMatcher& operator=(const SliceMatcher&) = delete;
 
   void Start(Slice slice);
-  // Finds the groups. kLost: some changes have left the memory before they were copied.
+  // Finds the groups. kLost: some changes have left the memory before they were copied; or it is new and crowded. Either
+  // way its watches have to lag.
   enum class Progress { kDone, kMore, kLost };
   Progress Match(size_t* work);
   const Slice& slice() const { return slice_; }
   // What its events are in, if any group matches.
   EventStore* maybe_events() const { return maybe_events_; }
   const std::vector<Group*>& groups() const { return groups_; }
+  // Whether the slice was matched with this group, as with all unless it is crowded.
+  bool Covers(const Group& group) const {
+    return phase_ == Phase::kAll || group.slot != kNotListed || !MayMatch(group);
+  }
   // For a group that matches; null: there is more to do.
   EventList* ListFor(const Group& group, uint32_t flags, size_t* work);
   // Marks the items whose previous record somebody waits for as asked. False: there is more to do.
@@ -94,6 +103,10 @@ class SliceMatcher {
  private:
   static constexpr size_t kWays = kWatchFlags + 1;  // Of watching.
 
+  static constexpr size_t kMatchesPerChange = 4;  // So many never make a crowd.
+  // Of matching: with all groups. If that are too many, which keys there are; then with some ranges.
+  enum class Phase { kAll, kSurvey, kChosen };
+
   bool Passes(uint32_t index, uint32_t flags) const {
     const uint32_t no = slice_.items[index].kind == KW_EVENT_PUT ? KW_WATCH_NO_PUT : KW_WATCH_NO_DELETE;
     return (flags & no) == 0;
@@ -101,13 +114,23 @@ class SliceMatcher {
   Progress Fill(size_t max);
   // Returns how much work it was.
   size_t MatchOne(size_t index);
+  void List(Group* group);
+  void Unlist();
+  size_t Survey(size_t index);
+  bool MayMatch(const Group& group) const;
+  void Choose();
   void ResolvePrev(size_t index);
   const kw_event* EventOf(size_t index, bool with_prev);
 
   const ChangeSource* const source_;
   WatchRegistry* const registry_;
   Outbox* const outbox_;
+  const size_t matches_max_;
   Slice slice_;
+  Phase phase_ = Phase::kAll;
+  size_t matches_ = 0;
+  std::string_view lowest_, highest_;   // Of the keys of a crowded slice.
+  size_t chosen_ = 0;                   // The first of groups_, all ranges.
   EventStore* maybe_events_ = nullptr;  // That of the turn in which the first group was found.
   size_t matched_ = 0;                  // Changes.
   std::vector<Group*> groups_;          // Those that match, in the order of their first change.

@@ -4,6 +4,7 @@
 // a call. Work is counted, not timed.
 #include <gtest/gtest.h>
 
+#include <map>
 #include <string>
 #include <utility>
 #include <vector>
@@ -32,6 +33,39 @@ class WatchHubSlices : public testing::Test {
   WatchHub hub_{&store_, 1, 10};
   Receiver receiver_;
 };
+
+// 2000 ranges over 100,000 keys, and one delete: no write for 30 s, and 900 MB.
+TEST(WatchHubCrowd, ARevisionThatManyRangesHaveHoldsUpNeitherApplyNorOtherWatches) {
+  FakeStore store;
+  WatchHub hub(&store, 1, 100, 1000);
+  Receiver receiver;
+  for (uint64_t id = 1; id <= 200; ++id)
+    OpenWatch(&hub, id, {.key = "k", .end = "l" + std::to_string(id)}, receiver);
+  OpenWatch(&hub, 201, {.key = "x", .end = "y"}, receiver);
+  std::vector<Write> writes;
+  for (int i = 1000; i < 2000; ++i) writes.push_back({"k" + std::to_string(i), "v"});
+  store.Apply(writes);
+  hub.Publish(store.revision);
+  store.Apply({{"x", "later"}});
+  hub.Publish(store.revision);
+
+  int steps = 0, steps_behind = 0, step_of_other = 0;
+  std::map<uint64_t, size_t> events;
+  for (bool has_more = true; has_more; ++steps) {
+    has_more = hub.Step(25);
+    if (hub.is_behind()) ++steps_behind;
+    hub.Flush(1, 2, 3);
+    for (const ReceivedBatch& batch : std::exchange(receiver.batches, {}))
+      events[batch.watch] += batch.events.size();
+    if (events[201] == 0) step_of_other = steps;
+  }
+
+  for (uint64_t id = 1; id <= 200; ++id) EXPECT_EQ(events[id], 1000u) << id;
+  EXPECT_EQ(events[201], 1u);
+  EXPECT_EQ(hub.stats().lagging, 0u);
+  EXPECT_LT(steps_behind, steps / 100);
+  EXPECT_LT(step_of_other, steps / 3);
+}
 
 // A delete of a million keys was one turn of seconds for all watches.
 TEST_F(WatchHubSlices, ARevisionOfManyChangesComesWholeAfterManyCalls) {

@@ -32,12 +32,13 @@ kw_caller CallerOf(const Watch& watch) {
 
 }  // namespace
 
-WatchHub::WatchHub(const ChangeSource* source, int64_t revision, size_t work_per_call)
+WatchHub::WatchHub(const ChangeSource* source, int64_t revision, size_t work_per_call,
+                   size_t matches_per_slice)
     : source_(source),
       work_per_call_(work_per_call),
       revision_(revision),
       given_(revision),
-      matcher_(source, &registry_, &outbox_),
+      matcher_(source, &registry_, &outbox_, matches_per_slice),
       progress_(&registry_, &outbox_) {}
 
 void WatchHub::Open(uint64_t id, const kw_watch& watch, Outcome permission) {

@@ -5,7 +5,7 @@
 // order of revision, a revision never split; and no progress ahead of an event that is undelivered.
 //
 // A watch is *synced* if it is given each change with all others as it comes, or *lagging*: it starts in the
-// past, or had no credit when an event came. A lagging watch with credit catches up, from the store's recent
+// past, had no credit when an event came, or a revision was for too many at once (slice.h). A lagging watch with credit catches up, from the store's recent
 // changes in memory (Step()) or, further back, from the engine (NextHistoryRead()).
 //
 // A core turn: apply; Publish(); Open/Credit/Close/Progress as they come in; OnCompacted() after an applied
@@ -39,6 +39,7 @@ namespace keyway::watch {
 
 // Of one call: changes matched, events built, watches served. About a millisecond.
 inline constexpr size_t kWorkPerCall = 16384;
+inline constexpr size_t kMatchesPerSlice = 1u << 20;  // Of a change with a range: 12 bytes each.
 inline constexpr size_t kHistoryReadBytes = 1u << 20;
 inline constexpr size_t kHistoryReadRevisions = 1000;
 
@@ -59,7 +60,8 @@ struct Stats {
 class WatchHub {
  public:
   // `source` outlives this. `revision` is the store's current one.
-  WatchHub(const ChangeSource* source, int64_t revision, size_t work_per_call = kWorkPerCall);
+  WatchHub(const ChangeSource* source, int64_t revision, size_t work_per_call = kWorkPerCall,
+           size_t matches_per_slice = kMatchesPerSlice);
   WatchHub(const WatchHub&) = delete;
   WatchHub& operator=(const WatchHub&) = delete;
 

@@ -28,9 +28,10 @@ struct ModelWatch {
 
 class Model {
  public:
-  // Every second one works in tiny slices: all that can be interrupted is.
+  // Every second one works in tiny slices: all that can be interrupted is. Above 300, many slices are crowded.
   explicit Model(uint32_t seed)
-      : random_(seed), hub_(&store_, 1, seed % 2 == 0 ? kWorkPerCall : 1 + seed % 7) {
+      : random_(seed),
+        hub_(&store_, 1, seed % 2 == 0 ? kWorkPerCall : 1 + seed % 7, seed > 300 ? 0 : kMatchesPerSlice) {
     store_.is_cached = [this](mvcc::Revision) { return Chance(3); };
   }
 
@@ -327,7 +328,7 @@ class Model {
 
 TEST(WatchHubModel, KeepsEtcdsGuarantees) {
   size_t events = 0, cancels = 0, progresses = 0, history_reads = 0;
-  for (uint32_t seed = 1; seed <= 300 && !testing::Test::HasFailure(); ++seed) {
+  for (uint32_t seed = 1; seed <= 500 && !testing::Test::HasFailure(); ++seed) {
     SCOPED_TRACE(testing::Message() << "seed " << seed);
     Model model(seed);
     model.Run(400);

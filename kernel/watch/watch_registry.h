@@ -93,13 +93,16 @@ class WatchRegistry {
   // A group that a slice is done with.
   void Release(Group* group);
 
+  // The group of exactly this one key; null if there is none.
+  Group* FindSingle(std::string_view key) const {
+    if (keys_.empty()) return nullptr;
+    const auto at = keys_.find(key);
+    return at == keys_.end() ? nullptr : at->second.get();
+  }
   // Calls visit(Group*) for each group whose keys contain `key`.
   template <typename Visit>
   void Match(std::string_view key, Visit&& visit) const {
-    if (!keys_.empty()) {
-      auto at = keys_.find(key);
-      if (at != keys_.end()) visit(at->second.get());
-    }
+    if (Group* single = FindSingle(key)) visit(single);
     ranges_.Stab(key, [&visit](IntervalNode* node) { visit(static_cast<Group*>(node)); });
   }
 
