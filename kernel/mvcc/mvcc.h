@@ -35,10 +35,14 @@ namespace keyway::mvcc {
 // Transactions within each other; what is deeper is not written.
 inline constexpr size_t kTxnDepthMax = 256;
 
+// Slices are counted in keys. Copying or comparing so many bytes takes about as long as the work on one.
+inline constexpr size_t kBytesPerKey = 2048;
+
 struct Options {
   size_t cache_bytes = 64u << 20;   // Latest records kept for reads.
   size_t recent_bytes = 16u << 20;  // Recent changes kept for watches beyond what is not stored yet.
-  size_t txn_range_keys = 256;      // A range over more keys is read after its transaction: see LateRanges.
+  size_t txn_range_keys =
+      256;  // A range over more, or over what is not in memory, is read after its transaction: see LateRanges.
 };
 
 // How a slice of a run has ended.

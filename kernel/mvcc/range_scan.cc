@@ -4,12 +4,16 @@
 #include "kernel/mvcc/range_scan.h"
 
 #include <algorithm>
+#include <iterator>
 #include <utility>
 
 #include "kernel/base/check.h"
 
 namespace keyway::mvcc {
 namespace {
+
+// What a value counts as that is to be read and sorted: a step then has some dozens of them, however large they are.
+constexpr size_t kUnknownValueBytes = 16u << 10;
 
 bool IsDefaultOrder(const kw_range& range) {
   return range.sort_order == KW_ORDER_NONE ||
@@ -66,7 +70,6 @@ RangeScan::RangeScan(Mvcc* mvcc, const kw_range& range, Revision end, Reply* rep
       index_only_(!NeedsRecords(range)),
       sorted_(IsSorted(range)),
       by_value_(range.sort_target == KW_SORT_VALUE),
-      descend_(range.sort_order == KW_ORDER_DESCEND),
       cursor_(ToView(range.key)) {
   if (range.limit <= 0) return;
   constexpr uint64_t kCutMax = 1000;
@@ -86,9 +89,10 @@ Progress RangeScan::Step(size_t keys_max) {
     if (sorted_) StartRun();
     size_t used = Collect(keys_left_);
     if (ended_) phase_ = sorted_ ? Phase::kMerge : Phase::kCopy;
-    if (!missing_.empty()) return Progress::kBlocked;
-    if (sorted_) SortRun();
+    if (sorted_ && missing_.empty()) SortRun();
     keys_left_ -= std::min(keys_left_, used);
+    ChargeBytes();
+    if (!missing_.empty()) return Progress::kBlocked;
     if (phase_ == Phase::kCollect || (phase_ == Phase::kMerge && keys_left_ == 0)) return Progress::kMore;
   }
   if (phase_ == Phase::kMerge) {
@@ -98,6 +102,11 @@ Progress RangeScan::Step(size_t keys_max) {
   if (phase_ == Phase::kCopy) Copy();
   if (phase_ == Phase::kFree) Free();
   return phase_ == Phase::kDone ? Progress::kDone : Progress::kMore;
+}
+
+void RangeScan::ChargeBytes() {
+  keys_left_ -= std::min(keys_left_, bytes_ / kBytesPerReadKey);
+  bytes_ %= kBytesPerReadKey;
 }
 
 // Visits up to `budget` keys (4 x as many when they are only counted). Returns how much it used.
@@ -113,6 +122,7 @@ size_t RangeScan::Collect(size_t budget) {
   KeyIndex::Iterator at = span.begin;
   size_t quarters = 0;
   while (at != span.end && quarters / 4 < budget && !ended_) {
+    const KeyIndex::Iterator first = at;
     size_t count = 0;
     size_t count_max = std::min(kBatch, full_ || count_only_ ? kBatch : budget - quarters / 4);
     for (; count < count_max && at != span.end; ++count, ++at) {
@@ -120,20 +130,28 @@ size_t RangeScan::Collect(size_t budget) {
       __builtin_prefetch(*at);
     }
     quarters += full_ || count_only_ ? count : count * 4;
-    CollectBatch(batch, count);
+    const size_t visited = CollectBatch(batch, count);
+    if (visited < count) at = std::next(first, static_cast<ptrdiff_t>(visited));
+    if (bytes_ / kBytesPerReadKey >= budget) break;
   }
   if (at == span.end) ended_ = true;
   if (!ended_) cursor_.assign((*at)->key());
   return (quarters + 3) / 4;
 }
 
-void RangeScan::CollectBatch(Item* const* items, size_t count) {
+// Returns how many it has visited: fewer if their bytes are enough for this step, but one at least.
+size_t RangeScan::CollectBatch(Item* const* items, size_t count) {
   if (!full_ && !index_only_ && !is_cut_) {
     for (size_t i = 0; i < count; ++i) {
       if (items[i]->record().has_value()) __builtin_prefetch(items[i]->record().data() - 8, 1);
     }
   }
-  for (size_t i = 0; i < count && !ended_; ++i) Visit(items[i]);
+  const size_t bytes_max = std::min(keys_left_, SIZE_MAX / kBytesPerReadKey) * kBytesPerReadKey;
+  for (size_t i = 0; i < count && !ended_; ++i) {
+    Visit(items[i]);
+    if (bytes_ >= bytes_max) return i + 1;
+  }
+  return count;
 }
 
 void RangeScan::Visit(Item* item) {
@@ -205,6 +223,8 @@ void RangeScan::AddEntry(Item* item, const VersionInfo& info) {
     missing_.push_back(info.revision);
     missing_at_.push_back(runs_.back().size());
   }
+  if (by_value_) bytes_ += entry.record.has_value() ? entry.record.size() : kUnknownValueBytes;
+  if (index_only_) bytes_ += item->key().size();
   reply_->record_bytes += sizeof(Entry);
   runs_.back().push_back(std::move(entry));
 }
@@ -231,11 +251,13 @@ void RangeScan::SetEntryRecord(Entry* entry, SharedBytes record) {
 }
 
 bool RangeScan::Before(const Entry& a, const Entry& b) const {
+  const bool descends = range_.sort_order == KW_ORDER_DESCEND;
   if (by_value_) {
+    bytes_ += std::min(a.value.len, b.value.len) / 8;  // Faster than a copy.
     int order = ToView(a.value).compare(ToView(b.value));
-    if (order != 0) return descend_ ? order > 0 : order < 0;
+    if (order != 0) return descends ? order > 0 : order < 0;
   } else if (a.number != b.number) {
-    return descend_ ? a.number > b.number : a.number < b.number;
+    return descends ? a.number > b.number : a.number < b.number;
   }
   return a.order < b.order;
 }
@@ -256,11 +278,15 @@ void RangeScan::SortRun() {
   if (runs_.empty()) return;
   std::vector<Entry>& run = runs_.back();
   const auto before = [this](const Entry& a, const Entry& b) { return Before(a, b); };
-  if (run.size() > limit_) {
-    std::partial_sort(run.begin(), run.begin() + static_cast<ptrdiff_t>(limit_), run.end(), before);
-  } else if (!std::is_sorted(run.begin(), run.end(), before)) {
-    std::sort(run.begin(), run.end(), before);
+  const auto fresh = run.begin() + static_cast<ptrdiff_t>(sorted_count_);
+  auto end = run.end();
+  if (run.size() - sorted_count_ > limit_) {
+    end = fresh + static_cast<ptrdiff_t>(limit_);
+    std::partial_sort(fresh, end, run.end(), before);
+  } else if (!std::is_sorted(fresh, end, before)) {
+    std::sort(fresh, end, before);
   }
+  std::inplace_merge(run.begin(), fresh, end, before);
   for (; run.size() > limit_; run.pop_back()) Uncount(run.back());
   for (Entry& entry : run) {
     const Item* item = std::exchange(entry.maybe_item, nullptr);
@@ -268,8 +294,8 @@ void RangeScan::SortRun() {
     if (item != nullptr && item->Before(end_, &info)) TakeRecord(*item, info, &entry);
   }
   run.shrink_to_fit();
-  sorted_count_ = run.size();
   if (run.empty()) runs_.pop_back();
+  sorted_count_ = runs_.empty() ? 0 : runs_.back().size();
 }
 
 void RangeScan::Merge() {
@@ -282,7 +308,8 @@ void RangeScan::Merge() {
     for (uint32_t run = 0; run < runs_.size(); ++run) heads_.push_back({run, 0});
     std::make_heap(heads_.begin(), heads_.end(), later);
   }
-  for (; keys_left_ > 0 && !heads_.empty() && out_.size() < limit_; --keys_left_) {
+  for (; keys_left_ > 0 && !heads_.empty() && out_.size() < limit_; ChargeBytes()) {
+    --keys_left_;
     std::pop_heap(heads_.begin(), heads_.end(), later);
     auto& [run, next] = heads_.back();
     Emit(&runs_[run][next]);
@@ -340,6 +367,7 @@ void RangeScan::EmitRecord(SharedBytes record) {
 
 kw_slice RangeScan::EncodeKeyOnly(const RecordFields& fields) {
   size_t size = RecordSize(fields);
+  bytes_ += size;
   // In words: the arena zeroes element by element.
   char* bytes = reinterpret_cast<char*>(reply_->arena.NewArray<uint64_t>((size + 7) / 8));
   WriteRecord(fields, bytes);

@@ -23,6 +23,9 @@
 
 namespace keyway::mvcc {
 
+// To read a key is a quarter of the work to write it.
+inline constexpr size_t kBytesPerReadKey = kBytesPerKey / 4;
+
 // Whether a version passes the revision filters of `range`.
 bool MatchesFilters(const kw_range& range, const VersionInfo& info);
 bool HasFilters(const kw_range& range);
@@ -65,7 +68,8 @@ class RangeScan {
   static constexpr size_t kBatch = 32;
 
   size_t Collect(size_t budget);
-  void CollectBatch(Item* const* items, size_t count);
+  size_t CollectBatch(Item* const* items, size_t count);
+  void ChargeBytes();
   void Visit(Item* item);
   SharedBytes FindRecord(const Item& item, Revision revision) const;
   void AddPlain(Item* item, const VersionInfo& info);
@@ -89,14 +93,14 @@ class RangeScan {
   Reply* const reply_;
   const RunRecords* const maybe_records_;
   const bool count_only_, keys_only_, index_only_, sorted_, by_value_;
-  bool descend_ = false;
   bool is_cut_ = false;                 // After each slice, to a small limit.
   uint64_t window_max_ = ~uint64_t{0};  // Matching keys to collect.
   uint64_t limit_ = ~uint64_t{0};       // Of them, to return.
 
   Phase phase_ = Phase::kCollect;
-  size_t keys_left_ = 0;  // Of this step.
-  std::string cursor_;    // Next key to visit.
+  size_t keys_left_ = 0;      // Of this step.
+  mutable size_t bytes_ = 0;  // Copied, compared or to be sorted, and not taken off keys_left_ yet.
+  std::string cursor_;        // Next key to visit.
   int64_t count_ = 0;
   uint64_t matched_ = 0;  // Collected.
   bool full_ = false;     // The window is, and a further match is known.

@@ -11,29 +11,30 @@ RevokeRun::RevokeRun(Mvcc* mvcc, int64_t lease)
 }
 
 Progress RevokeRun::Step(size_t keys_max) {
-  size_t keys_left = std::max<size_t>(keys_max, 1);
+  keys_left_ = std::max<size_t>(keys_max, 1);
   if (!deleted_) {
-    if (found_ && !DeleteSome(&keys_left)) return Progress::kMore;
+    if (found_ && !DeleteSome()) return Progress::kMore;
     mvcc_->Commit();
     deleted_ = true;
   }
-  return found_ && mvcc_->leases_->Forget(lease_, keys_left) ? Progress::kMore : Progress::kDone;
+  return found_ && mvcc_->leases_->Forget(lease_, keys_left_) ? Progress::kMore : Progress::kDone;
 }
 
 // False: there may be more.
-bool RevokeRun::DeleteSome(size_t* keys_left) {
+bool RevokeRun::DeleteSome() {
   constexpr size_t kKeysPerBatch = 256;
-  while (*keys_left > 0) {
-    const size_t count = std::min(*keys_left, kKeysPerBatch);
+  while (keys_left_ > 0) {
+    const size_t count = std::min(keys_left_, kKeysPerBatch);
     keys_.clear();
     mvcc_->leases_->KeysFrom(lease_, cursor_, count, &keys_);
-    for (std::string_view key : keys_) {
-      Item* item = mvcc_->index_.Find(key);
+    size_t done = 0;
+    for (; done < keys_.size() && keys_left_ > 0; ++done) {
+      Item* item = mvcc_->index_.Find(keys_[done]);
       if (item != nullptr && !item->tombstone()) mvcc_->Delete(item, /*detach=*/false);
+      keys_left_ -= std::min(keys_left_, 1 + keys_[done].size() / kBytesPerKey);
     }
-    *keys_left -= keys_.size();
-    if (keys_.size() < count) return true;
-    cursor_ = keys_.back();
+    if (done == keys_.size() && done < count) return true;
+    cursor_ = keys_[done - 1];
     cursor_.push_back('\0');  // The next key there can be.
   }
   return false;

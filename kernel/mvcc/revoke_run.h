@@ -25,13 +25,16 @@ class RevokeRun {
   bool found() const { return found_; }
   // Deletes or forgets up to `keys_max` keys. Never kBlocked: no record is needed for that.
   Progress Step(size_t keys_max);
+  // Of `keys_max`, what the last step left.
+  size_t keys_left() const { return keys_left_; }
 
  private:
-  bool DeleteSome(size_t* keys_left);
+  bool DeleteSome();
 
   Mvcc* const mvcc_;
   const int64_t lease_;
   const bool found_;
+  size_t keys_left_ = 0;
   bool deleted_ = false;  // All keys are.
   std::string cursor_;    // The first key that is left.
   std::vector<std::string_view> keys_;

@@ -130,10 +130,26 @@ Progress TxnRun::Range(const kw_range& range, kw_op_result* result) {
 // Others wait for a transaction that writes.
 bool TxnRun::IsLate(const kw_range& range) const {
   if (!writes_ || range.end.len == 0) return false;
-  std::string next;
-  mvcc_->CountKeys(ToView(range.key), ToView(range.end), mvcc_->txn_range_keys_, &next);
-  return !next.empty();
+  const bool needs_records = NeedsRecords(range);
+  const KeyIndex::Span span = mvcc_->index_.SpanOf(ToView(range.key), ToView(range.end));
+  size_t keys = 0;
+  for (KeyIndex::Iterator at = span.begin; at != span.end; ++at) {
+    const Item& item = **at;
+    size_t bytes = item.key().size();
+    VersionInfo info;
+    if (needs_records && item.At(range.revision > 0 ? range.revision : revision_ + 1, &info)) {
+      const SharedBytes record = records_.Find(item, info.revision);
+      if (!record.has_value()) return true;  // Nobody knows how large it is.
+      bytes = record.size();
+    }
+    keys += 1 + bytes / kBytesPerKey;
+    if (keys > mvcc_->txn_range_keys_) return true;
+  }
+  return false;
 }
+
+// For the work on one key, of which so many bytes are copied.
+void TxnRun::Charge(size_t bytes) { keys_left_ -= std::min(keys_left_, 1 + bytes / kBytesPerKey); }
 
 Progress TxnRun::Put(const kw_op& op, kw_op_result* maybe_result) {
   const std::string_view key = ToView(op.key);
@@ -158,7 +174,7 @@ Progress TxnRun::Put(const kw_op& op, kw_op_result* maybe_result) {
     KW_CHECK(DecodeRecord(newest.view(), &fields));
     value = fields.value;
   }
-  --keys_left_;
+  Charge(key.size() + value.size());
   mvcc_->Put(key, value, lease);
   if (gives_prev && newest.has_value()) {
     kw_slice* record = maybe_reply_->arena.New<kw_slice>();
@@ -186,7 +202,8 @@ Progress TxnRun::Delete(const kw_op& op, kw_op_result* maybe_result) {
     for (size_t i = 0; i < kPrefetched && ahead != span.end; ++i, ++ahead) __builtin_prefetch(*ahead);
     const Item* maybe_blocked = nullptr;
     KeyIndex::Iterator at = span.begin;
-    for (; at != span.end && keys_left_ > 0; ++at, --keys_left_) {
+    for (; at != span.end && keys_left_ > 0; ++at) {
+      Charge((*at)->key().size());
       if (ahead != span.end) __builtin_prefetch(*ahead++);
       if (!DeleteKey(*at, gives_prev) && maybe_blocked == nullptr) maybe_blocked = *at;
     }

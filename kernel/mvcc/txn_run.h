@@ -45,6 +45,8 @@ class TxnRun {
 
   // Visits about `keys_max` keys. kDone: outcome() says how it ended; a failed one has changed nothing.
   Progress Step(size_t keys_max);
+  // Of `keys_max`, what the last step left.
+  size_t keys_left() const { return keys_left_; }
   // After kBlocked: what to read from the engine.
   const std::vector<Revision>& missing() const { return missing_; }
   // As RangeReader's. All must be there: a member that has lost one cannot
@@ -71,6 +73,7 @@ class TxnRun {
   Progress RunOp(const TxnPlan::Op& op);
   Progress Range(const kw_range& range, kw_op_result* result);
   bool IsLate(const kw_range& range) const;
+  void Charge(size_t bytes);
   Progress Put(const kw_op& op, kw_op_result* maybe_result);
   Progress Delete(const kw_op& op, kw_op_result* maybe_result);
   bool DeleteKey(Item* item, bool gives_prev);

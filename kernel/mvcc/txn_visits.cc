@@ -2,6 +2,7 @@
 #include "kernel/mvcc/txn_visits.h"
 
 #include <algorithm>
+#include <span>
 #include <string_view>
 #include <utility>
 
@@ -9,6 +10,8 @@
 
 namespace keyway::mvcc {
 namespace {
+
+bool ReadsValues(const kw_cmp& cmp) { return cmp.target == KW_CMP_VALUE && cmp.end.len != 0; }
 
 // `keys_left`: of those that all together may visit.
 bool HoldsUp(const Mvcc& mvcc, const kw_txn& txn, size_t* keys_left) {
@@ -20,18 +23,30 @@ bool HoldsUp(const Mvcc& mvcc, const kw_txn& txn, size_t* keys_left) {
   };
   const auto holds_up = [&](const kw_op& op) {
     if (op.kind == KW_OP_TXN) return HoldsUp(mvcc, *op.txn, keys_left);
+    if (op.kind == KW_OP_PUT) return (op.flags & KW_PUT_IGNORE_VALUE) != 0;
     return op.kind == KW_OP_DELETE && has_many(op.key, op.end);
   };
   return std::any_of(txn.then_ops, txn.then_ops + txn.then_count, holds_up) ||
          std::any_of(txn.else_ops, txn.else_ops + txn.else_count, holds_up) ||
          std::any_of(txn.cmps, txn.cmps + txn.cmp_count,
-                     [&](const kw_cmp& cmp) { return has_many(cmp.key, cmp.end); });
+                     [&](const kw_cmp& cmp) { return ReadsValues(cmp) || has_many(cmp.key, cmp.end); });
 }
 
 }  // namespace
 
 bool HoldsUpWrites(const Mvcc& mvcc, const kw_txn& txn, size_t keys_max) {
   return HoldsUp(mvcc, txn, &keys_max);
+}
+
+void FindComparedValues(const kw_txn& txn, std::vector<const kw_cmp*>* out) {
+  for (const kw_cmp& cmp : std::span(txn.cmps, txn.cmp_count)) {
+    if (ReadsValues(cmp)) out->push_back(&cmp);
+  }
+  for (const auto ops : {std::span(txn.then_ops, txn.then_count), std::span(txn.else_ops, txn.else_count)}) {
+    for (const kw_op& op : ops) {
+      if (op.kind == KW_OP_TXN) FindComparedValues(*op.txn, out);
+    }
+  }
 }
 
 void TxnVisits::Add(kw_slice key, kw_slice end) {

@@ -14,8 +14,11 @@
 namespace keyway::mvcc {
 
 // Whether the ranges that `txn` compares or deletes have `keys_max` keys or more together: no other write can be applied
-// before it has visited all of them.
+// before it has visited all of them. Or whether it compares the values of a range or writes an old value again: how
+// large those are is known only when it is applied.
 bool HoldsUpWrites(const Mvcc& mvcc, const kw_txn& txn, size_t keys_max);
+// Adds the compares, of all branches, that read the values of a range.
+void FindComparedValues(const kw_txn& txn, std::vector<const kw_cmp*>* out);
 
 class TxnVisits {
  public:

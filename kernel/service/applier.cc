@@ -9,7 +9,6 @@
 #include "kernel/base/mutant.h"
 #include "kernel/service/alarms.h"
 #include "kernel/service/commands.h"
-#include "kernel/service/intake.h"
 #include "kernel/service/read_records.h"
 #include "kernel/service/touches.h"
 
@@ -87,7 +86,9 @@ bool Applier::ApplyEntry() {
       parts_.state->CollectChanges(kChangesPerSlice);
       return false;
     }
-    keys_left_ -= std::min(keys_left_, CostOf(at_->proposal) + at_->proposal_bytes / kBytesPerKey);
+    const size_t cost = CostOf(at_->proposal) + at_->proposal_bytes / mvcc::kBytesPerKey;
+    keys_left_ -=
+        std::min(keys_left_, std::max(cost, at_->run.has_value() ? keys_left_ - at_->run->keys_left() : 0));
     at_->has_proposal = false;
     at_->run.reset();
   }

@@ -10,6 +10,8 @@
 namespace keyway::core {
 namespace {
 
+using mvcc::kBytesPerKey;
+
 constexpr size_t kSmallKeysMax = 8;
 
 // It has not been checked yet.

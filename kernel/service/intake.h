@@ -15,9 +15,6 @@
 
 namespace keyway::core {
 
-// Copying so many bytes takes about as long as the work on one key.
-inline constexpr size_t kBytesPerKey = 2048;
-
 // The operations and compares of all branches, and their bytes, counted as keys. Stops counting above `keys_max`.
 size_t WeightOf(const kw_txn& txn, size_t keys_max);
 

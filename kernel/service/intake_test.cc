@@ -13,7 +13,7 @@ namespace {
 
 // Of which a turn of ServingMember takes five.
 void FloodWithLargePuts(ServingMember* member, std::deque<AskedPut>* puts) {
-  static const std::string value(99 * kBytesPerKey, 'v');
+  static const std::string value(99 * mvcc::kBytesPerKey, 'v');
   for (int i = 0; i < 50; ++i) member->service.Submit(puts->emplace_back("k", value).get());
 }
 
@@ -67,7 +67,7 @@ TEST(Intake, ThoseThatWaitAreAnsweredWhenTheNodeEnds) {
 }
 
 TEST(Intake, WhatIsNestedWeighsToo) {
-  const std::string key(10 * kBytesPerKey, 'k');
+  const std::string key(10 * mvcc::kBytesPerKey, 'k');
   const kw_range range{.key = ToSlice(key)};
   const kw_op read{.kind = KW_OP_RANGE, .range = &range};
   const kw_cmp compare{.key = ToSlice("k"), .value = ToSlice(key)};

@@ -82,7 +82,9 @@ class KeysTask final : public ReadTask {
 class LateTask final : public ReadTask {
  public:
   LateTask(Answer owed, ReplyPtr begun, mvcc::Mvcc* mvcc, std::vector<mvcc::LateRange> ranges)
-      : ReadTask(std::move(owed), std::move(begun)), run_(mvcc, std::move(ranges), reply.get()) {}
+      : ReadTask(std::move(owed), std::move(begun)), run_(mvcc, std::move(ranges), reply.get()) {
+    reply_bytes_max = uint64_t{2} << 30;  // No message is larger. Not the request's, which is for reads.
+  }
   Progress Step(size_t keys_max) override { return run_.Step(keys_max); }
   const std::vector<mvcc::Revision>& missing() const override { return run_.missing(); }
   void Resume(std::vector<SharedBytes> records) override { run_.Resume(std::move(records)); }
@@ -173,8 +175,15 @@ class LeaseKeysTask final : public ReadTask {
     reply->lease = info_;
   }
   Progress Step(size_t keys_max) override {
-    const auto add = [this](const std::string& key) { keys_.push_back(reply->arena.CopyOf(key)); };
-    if (reader_.Step(keys_max, add)) return Progress::kMore;
+    size_t used = 0;
+    const auto add = [&](const std::string& key) {
+      keys_.push_back(reply->arena.CopyOf(key));
+      used += key.size() / mvcc::kBytesPerReadKey;
+    };
+    constexpr size_t kFew = 2;  // A key may be a megabyte.
+    while (reader_.Step(kFew, add)) {
+      if ((used += kFew) >= keys_max) return Progress::kMore;
+    }
     kw_slice* copy = reply->arena.NewRaw<kw_slice>(keys_.size());
     std::copy(keys_.begin(), keys_.end(), copy);
     info_->keys = copy;

@@ -14,7 +14,7 @@ constexpr size_t kSliceKeys = 1000;  // Of one read, in its turn: about 100 us.
 
 // What a read that has ended counts as.
 size_t KeysOf(const Reply& reply) {
-  int64_t keys = 1;
+  int64_t keys = 1 + static_cast<int64_t>(reply.arena.bytes() / mvcc::kBytesPerKey);
   for (size_t i = 0; i < reply.result_count; ++i) keys += reply.results[i].count;
   return std::min(static_cast<size_t>(std::max<int64_t>(keys, 1)), kSliceKeys);
 }
@@ -94,6 +94,11 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
   const size_t used = progress == ReadTask::Progress::kDone ? KeysOf(*task->reply) : slice;
   keys_left_ -= std::min(keys_left_, used);
   if (progress != ReadTask::Progress::kDone) {
+    // Who hears REPLY_TOO_LARGE may ask again.
+    if (task->IsTooLong() && !task->is_repeatable()) {
+      return GiveUp(std::move(task), {KW_RESOURCE_EXHAUSTED, 0},
+                    "the transaction was applied, but its reply is above 2 GiB");
+    }
     if (task->IsTooLong()) return GiveUp(std::move(task), Failure(KW_DETAIL_REPLY_TOO_LARGE));
     task->answer.StopWaiting();
   }
@@ -118,11 +123,11 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
 }
 
 // There may be a million records, so their memory goes back on a lane.
-void Reads::GiveUp(std::shared_ptr<ReadTask> task, Outcome outcome) {
+void Reads::GiveUp(std::shared_ptr<ReadTask> task, Outcome outcome, std::string_view text) {
   Answer answer = std::move(task->answer);
   parts_.executor->Run(
       Lane::kScan, [task = std::move(task)]() mutable { task.reset(); }, [] {});
-  answer.Fail(outcome);
+  answer.Fail(outcome, text);
 }
 
 // Whether it may begin anew, now that the state that it read was replaced. If not, it is answered.

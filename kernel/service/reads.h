@@ -78,7 +78,7 @@ class Reads {
   void BeginLate();
   size_t PrefetchReady() const;
   void ReadMissing(std::shared_ptr<ReadTask> task);
-  void GiveUp(std::shared_ptr<ReadTask> task, Outcome outcome);
+  void GiveUp(std::shared_ptr<ReadTask> task, Outcome outcome, std::string_view text = {});
   void Hold(const std::shared_ptr<ReadTask>& task);
   static bool MayRepeat(ReadTask* task);
 

@@ -52,6 +52,24 @@ TEST(Service, ATransactionThatOnlyReadsIsNoCommand) {
   EXPECT_EQ(member.raft->last_index(), last_index);
 }
 
+// Its plugin would submit it again.
+TEST(Service, AWriteIsNeverToldThatItsReplyIsTooLargeForItsRoom) {
+  ServingMember member;
+  member.Lead();
+  for (int i = 0; i < 2500; ++i) member.Put("k" + std::to_string(i));
+  const kw_range range{.key = ToSlice("k"), .end = ToSlice("l")};
+  const kw_op ops[] = {{.kind = KW_OP_PUT, .key = ToSlice("x")}, {.kind = KW_OP_RANGE, .range = &range}};
+  Asked<kw_txn_request> txn(KW_REQ_TXN);
+  txn.request.txn = {.then_ops = ops, .then_count = 2};
+  txn.request.reply_bytes_max = 100;
+
+  member.service.Submit(txn.get());
+  member.Run();
+
+  ASSERT_TRUE(txn.is_ok());
+  EXPECT_EQ(txn.reply->results[1].record_count, 2500u);
+}
+
 TEST(Service, AReadThatIsLongerThanTheClientHasRoomForIsGivenUp) {
   ServingMember member;
   member.Lead();

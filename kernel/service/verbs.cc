@@ -42,21 +42,25 @@ void PrefetchRange(const kw_request& request, const State& state) {
 }
 bool IsLatest(const kw_request& request) { return AsKind<kw_range_request>(request).range.revision == 0; }
 
-Outcome CheckTxn(const Admission& admission, const kw_request& request) {
-  const kw_txn& txn = AsKind<kw_txn_request>(request).txn;
-  const Outcome outcome = admission.CheckTxn(txn);
-  if (!outcome.ok() || !admission.IsOverQuota()) return outcome;
-  return HasPut(txn) ? Failure(KW_DETAIL_NO_SPACE) : Outcome{};
-}
-bool TxnMayVisitTooMuch(const Admission& admission, const kw_request& request) {
-  const auto& asked = AsKind<kw_txn_request>(request);
-  return (asked.txn_flags & KW_TXN_PLAIN) == 0 && admission.MayVisitTooMuch(asked.txn);
-}
 bool OnlyReads(const kw_request& request) {
   const kw_txn& txn = AsKind<kw_txn_request>(request).txn;
   const auto reads = [](const kw_op& op) { return op.kind == KW_OP_RANGE; };
   return std::all_of(txn.then_ops, txn.then_ops + txn.then_count, reads) &&
          std::all_of(txn.else_ops, txn.else_ops + txn.else_count, reads);
+}
+Outcome CheckTxn(const Admission& admission, const kw_request& request) {
+  const kw_txn& txn = AsKind<kw_txn_request>(request).txn;
+  const Outcome outcome = admission.CheckTxn(txn);
+  if (!outcome.ok()) return outcome;
+  if ((AsKind<kw_txn_request>(request).txn_flags & KW_TXN_PLAIN) == 0 && !OnlyReads(request) &&
+      admission.MayCompareTooMuch(txn)) {
+    return Failure(KW_DETAIL_TOO_MANY_OPS);
+  }
+  return admission.IsOverQuota() && HasPut(txn) ? Failure(KW_DETAIL_NO_SPACE) : Outcome{};
+}
+bool TxnMayVisitTooMuch(const Admission& admission, const kw_request& request) {
+  const auto& asked = AsKind<kw_txn_request>(request);
+  return (asked.txn_flags & KW_TXN_PLAIN) == 0 && admission.MayVisitTooMuch(asked.txn);
 }
 std::shared_ptr<ReadTask> BeginTxn(Answer answer, const State& state) {
   const kw_txn& txn = answer.As<kw_txn_request>().txn;

@@ -43,6 +43,8 @@ class KeysRun {
     if (progress == Progress::kDone && revoke_->found()) state_->SaveLease(lease_, lease_value_, false);
     return progress;
   }
+  // Of `keys_max`, what the last step left.
+  size_t keys_left() const { return txn_.has_value() ? txn_->keys_left() : revoke_->keys_left(); }
   const std::vector<mvcc::Revision>& missing() const { return txn_->missing(); }
   void Resume(std::vector<SharedBytes> records) { txn_->Resume(std::move(records)); }
   // See mvcc::TxnRun.

@@ -135,6 +135,57 @@ def test_no_flood_of_writes_takes_a_long_turn(make_cluster, label):
     assert_short(turns_of_floods, make_cluster, label, 1)
 
 
+def turns_of_large_pairs(cluster):
+    """A key or a value of a megabyte counted as one key: 2 KB of ranges over sixteen such keys were a turn of 2.7 s."""
+    node, megabyte = cluster.one, bytes(1 << 20)
+    kv, leases, patience = node.client.KV, node.client.Lease, 60 * paths.SLOWNESS
+    lease = leases.LeaseGrant(rpc.LeaseGrantRequest(TTL=3000)).ID
+    for i in range(48):
+        kv.Put(rpc.PutRequest(key=b"k%02d" % i + megabyte, lease=lease))
+        kv.Put(rpc.PutRequest(key=b"v%02d" % i, value=megabyte))
+
+    def ranges(prefix, count, **more):
+        read = rpc.RangeRequest(key=prefix, range_end=prefix + b"z", keys_only=True, **more)
+        return rpc.TxnRequest(success=[rpc.RequestOp(request_range=read)] * count)
+
+    again = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"v%02d" % i, ignore_value=True)) for i in range(48)]
+    with_keys = rpc.LeaseTimeToLiveRequest(ID=lease, keys=True)
+    txn = node.client.channel.unary_unary("/etcdserverpb.KV/Txn")
+    loads = {
+        "keys only": lambda: kv.Txn(ranges(b"k", 3), timeout=patience),
+        "by value": lambda: kv.Txn(ranges(b"v", 128, limit=1, sort_order="DESCEND", sort_target="VALUE"), timeout=patience),
+        "the same values": lambda: all_of(txn, [rpc.TxnRequest(success=again).SerializeToString()] * 4),
+        "the keys of a lease": lambda: leases.LeaseTimeToLive(with_keys, timeout=patience),
+        "a revoke": lambda: leases.LeaseRevoke(rpc.LeaseRevokeRequest(ID=lease), timeout=patience),
+    }
+    turns = {}
+    for what, load in loads.items():
+        load()
+        turns[what] = longest_turn_ms(node)
+    return turns
+
+
+def test_no_request_over_large_pairs_takes_a_long_turn(make_cluster, label):
+    assert_short(turns_of_large_pairs, make_cluster, label, 1)
+
+
+def test_a_write_cannot_have_all_values_compared_a_hundred_times(make_cluster):
+    """All other writes waited for 20 s."""
+    with make_cluster(1, check="cheap") as cluster:
+        client = cluster.one.client
+        for i in range(20):
+            client.put(b"v%02d" % i, bytes(1 << 20))
+        differ = rpc.Compare(key=b"v", range_end=b"w", result="NOT_EQUAL", target="VALUE", value=b"x")
+        put = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"other"))]
+
+        with pytest.raises(grpc.RpcError) as refused:
+            client.KV.Txn(rpc.TxnRequest(compare=[differ] * 128, success=put))
+
+        assert refused.value.details() == "etcdserver: too many operations in txn request"
+        assert client.KV.Txn(rpc.TxnRequest(compare=[differ] * 3, success=put)).succeeded
+        assert client.KV.Txn(rpc.TxnRequest(compare=[differ] * 128)).succeeded  # Nobody waits for a read.
+
+
 def turns_of_members(cluster):
     leader = cluster.leader()
     behind = cluster.followers()[0]
