@@ -4,15 +4,18 @@
 namespace keyway::check {
 namespace {
 
+// Read in the handler of a signal, on any thread: so it is there without malloc(), and has no destructor to register.
+[[gnu::tls_model("initial-exec")]] constinit thread_local CallStack* own_stack = nullptr;
+
+// Gives it back at the end of the thread.
 struct Ticket {
-  CallStack* stack = nullptr;
   bool is_asked = false;
 
   ~Ticket() {
-    if (stack == nullptr) return;
-    stack->depth.store(0, std::memory_order_relaxed);
-    stack->is_taken.store(false, std::memory_order_release);
-    stack = nullptr;
+    if (own_stack == nullptr) return;
+    own_stack->depth.store(0, std::memory_order_relaxed);
+    own_stack->is_taken.store(false, std::memory_order_release);
+    own_stack = nullptr;
   }
 };
 constinit thread_local Ticket ticket;
@@ -41,13 +44,13 @@ std::span<CallStack> AllCallStacks() {
 }
 
 CallStack* OwnCallStack() {
-  if (!ticket.is_asked) [[unlikely]] {
+  if (own_stack == nullptr && !ticket.is_asked) [[unlikely]] {
     ticket.is_asked = true;
-    ticket.stack = Take();
+    own_stack = Take();
   }
-  return ticket.stack;
+  return own_stack;
 }
 
-const CallStack* OwnCallStackIfAny() { return ticket.stack; }
+const CallStack* OwnCallStackIfAny() { return own_stack; }
 
 }  // namespace keyway::check

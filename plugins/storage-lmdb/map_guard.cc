@@ -7,7 +7,7 @@
 
 namespace keyway::storage_lmdb {
 
-constinit thread_local sigjmp_buf* maybe_escape = nullptr;
+[[gnu::tls_model("initial-exec")]] constinit thread_local sigjmp_buf* maybe_escape = nullptr;
 constinit thread_local uintptr_t bad_address = 0;
 
 namespace {

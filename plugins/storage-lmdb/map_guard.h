@@ -16,8 +16,10 @@ namespace keyway::storage_lmdb {
 // Beside LMDB's own results: the disk does not give a page, or the page is not what LMDB wrote there.
 inline constexpr int kUnreadable = -30600;
 
-// Where the running call of this thread goes on if it meets such a page; NULL: nowhere.
-extern constinit thread_local sigjmp_buf* maybe_escape;
+// Where the running call of this thread goes on if it meets such a page; NULL: nowhere. The handler reads
+// it on any thread. By default a library's thread_local is allocated at its first use, and a thread that has
+// crashed within malloc() would wait there for ever.
+[[gnu::tls_model("initial-exec")]] extern constinit thread_local sigjmp_buf* maybe_escape;
 // The address of the page that the last such call met, 0: it was read, but is damaged.
 extern constinit thread_local uintptr_t bad_address;
 

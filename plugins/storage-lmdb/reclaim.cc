@@ -53,8 +53,8 @@ void ForEachRun(const MDB_val& item, const Visit& visit) {
     return number;
   };
   if (item.mv_size < sizeof(size_t)) return;
-  for (size_t left = std::min(number_at(0), item.mv_size / sizeof(size_t) - 1);
-       left > 0;) {  // The last is the lowest.
+  // The last is the lowest.
+  for (size_t left = std::min(number_at(0), item.mv_size / sizeof(size_t) - 1); left > 0;) {
     const size_t first = number_at(left);
     size_t count = 1;
     while (count < left && number_at(left - count) == first + count) ++count;

@@ -12,8 +12,8 @@
 namespace keyway::storage_rocksdb {
 namespace {
 
-constexpr int kRunsBehind =
-    12;  // Files of level 0. Merges begin at 8, and writes are slowed at 40 (open.cc).
+// Files of level 0. Merges begin at 8, and writes are slowed at 40 (open.cc).
+constexpr int kRunsBehind = 12;
 
 // A key as RocksDB has it, built without an allocation.
 class TableKey {
