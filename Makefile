@@ -142,7 +142,7 @@ format: ## let clang-format lay out the sources
 asan: ## unit and integration tests under AddressSanitizer and UBSan; ARGS='integration/test_kill.py'
 	$(call sanitized,$@)
 
-tsan: build-all ## the same under ThreadSanitizer, without what is linked with gRPC
+tsan: ## the same under ThreadSanitizer, without what is linked with gRPC
 	$(call sanitized,$@)
 
 # $(call sanitized,preset): builds it and runs the suites in ARGS. tests/sanitizers/README.md

@@ -7,6 +7,4 @@ add_subdirectory(etcd)
 add_subdirectory(proto)
 add_subdirectory(rust)
 add_subdirectory(validator)
-if(NOT KEYWAY_SANITIZE STREQUAL "thread") # tests/sanitizers/README.md
-  add_subdirectory(ctl)
-endif()
+add_subdirectory(ctl)

@@ -327,6 +327,10 @@ size_t ThreadCount() {
 }
 
 PROMISE(KvStore, LeavesNoThreadBehind, "stop: returns after every thread of the instance was joined") {
+  // ThreadSanitizer starts a thread of its own with the first one. This one stays, so that it is counted each time.
+  const std::jthread first([](std::stop_token stop) {
+    while (!stop.stop_requested()) std::this_thread::sleep_for(std::chrono::milliseconds(10));
+  });
   const size_t before = ThreadCount();
   for (int round = 0; round < 3; ++round) {
     ASSERT_EQ(Open(), KW_OK) << store_.error.text;

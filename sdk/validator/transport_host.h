@@ -18,6 +18,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <random>
 #include <string>
 #include <thread>
 #include <utility>
@@ -119,17 +120,23 @@ class TestSink {
   std::vector<std::pair<uint64_t, uint32_t>> history_;
 };
 
-// A port that was free a moment ago.
+// A port that was free a moment ago, another one each time; 0: there is none. It lies below those that the system gives
+// to connections, or a client of any program might have it by the time it is used.
 inline uint16_t FreePort() {
-  const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  sockaddr_in address = {};
-  address.sin_family = AF_INET;
-  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  socklen_t size = sizeof(address);
-  bind(fd, reinterpret_cast<sockaddr*>(&address), size);
-  getsockname(fd, reinterpret_cast<sockaddr*>(&address), &size);
-  close(fd);
-  return ntohs(address.sin_port);
+  constexpr unsigned kFirst = 10'000, kCount = 10'000;
+  static std::atomic<unsigned> next{std::random_device{}() % kCount};
+  for (unsigned i = 0; i < kCount; ++i) {
+    const auto port = static_cast<uint16_t>(kFirst + next++ % kCount);
+    const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    sockaddr_in address = {};
+    address.sin_family = AF_INET;
+    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+    address.sin_port = htons(port);
+    const bool is_free = bind(fd, reinterpret_cast<sockaddr*>(&address), sizeof(address)) == 0;
+    close(fd);
+    if (is_free) return port;
+  }
+  return 0;
 }
 inline std::string LocalUrl(uint16_t port) { return "http://127.0.0.1:" + std::to_string(port); }
 

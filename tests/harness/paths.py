@@ -13,8 +13,7 @@ PACKAGES = ROOT / "build" / "package"
 STUBS = ROOT / "build" / "stubs"
 KEYWAYD = BUILD / "bin" / "keywayd"
 SANITIZED = os.environ.get("KEYWAY_SANITIZED")
-# It is not built with ThreadSanitizer: tests/sanitizers/README.md
-KEYWAYCTL = (ROOT / "build" if SANITIZED == "tsan" else BUILD) / "bin" / "keywayctl"
+KEYWAYCTL = BUILD / "bin" / "keywayctl"
 LOADGEN = BUILD / "bin" / "keyway-loadgen"
 
 # A sanitizer makes everything several times slower and larger: limits on time and memory are widened.

@@ -9,14 +9,14 @@ import json
 
 import pytest
 
-from harness import loadgen, peers
+from harness import loadgen, paths, peers
 from harness.client import grpc, rpc
 from harness.cluster import wait_until
 from test_backup import ctl, hash_at, put_all, restore, start_etcd
 from test_migrate import start_migration
 from test_recover import join, recover, under_way
 
-OBJECTS = 100_000
+OBJECTS = 100_000 // paths.SLOWNESS
 LEASE = 0x7000000000000001  # Of put_all().
 RATE = 100  # Writes a second at each member.
 

@@ -145,9 +145,9 @@ def test_full_disk_ends_the_node_and_loses_nothing(make_cluster, kind, small_dis
         node.start()
         with contextlib.suppress(subprocess.TimeoutExpired):
             node.process.wait(3)
-        if node.alive():
-            assert node.stop() == 0
-        else:
+        # It serves until it needs room, and that may be now.
+        if not node.alive() or node.stop() != 0:
+            assert node.process.returncode == 1
             assert "No space left on device" in node.log()[log_size:].splitlines()[-1]
     make_room()
     node.start().wait_ready()

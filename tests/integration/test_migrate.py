@@ -347,8 +347,9 @@ def test_a_migration_follows_a_busy_cluster_though_it_or_the_new_one_is_killed(k
     old = make_cluster(1, name=f"{label}-old", tls="0").one
     new, start = follow(old, make_cluster, tmp_path)
     # Slow enough that a copy can follow on any machine.
+    rate = 2000 // paths.SLOWNESS
     load = loadgen.Load(
-        old.endpoint, "--mode", "put", "-c", 50, "--rate", 2000, "--order", "random", "--duration", 300
+        old.endpoint, "--mode", "put", "-c", 50, "--rate", rate, "--order", "random", "--duration", 300
     )
     for _ in range(5):
         migration = start()

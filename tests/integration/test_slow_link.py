@@ -98,6 +98,8 @@ def last_busy(member):
 def test_large_writes_on_a_slow_link_do_not_cost_the_leader(kind, transport, tmp_path):
     if kind == "etcd" or os.geteuid() != 0 or not (shutil.which("ip") and shutil.which("tc")):
         pytest.skip("about Keyway's transports; needs root, and ip and tc of iproute2")
+    if transport == "transport-grpc" and paths.SANITIZED == "tsan":
+        pytest.skip("not built: tests/sanitizers/README.md")
     logs = {member: tmp_path / f"m{member}.log" for member in MEMBERS}
     with machines("10mbit"), contextlib.ExitStack() as nodes:
         for member in MEMBERS:

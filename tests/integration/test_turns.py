@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The core thread serves all clients, a turn after the other: none may be long, whatever is asked."""
 
+import queue
 import re
 import urllib.request
 
@@ -16,7 +17,7 @@ MILLION = 1_000_000 // paths.SLOWNESS
 # A turn does some 2 ms of work, and in one piece each of the requests here takes thirty times as long and more. But
 # the thread may lose its processor within a turn, and a virtual machine counts some of that as work: what is long by
 # itself is long each time.
-LIMITS_MS = {"longest_turn_cpu": 15 * paths.SLOWNESS, "longest_turn": 40 * paths.SLOWNESS}
+LIMITS_MS = {"longest_turn_cpu": 15, "longest_turn": 40}
 ATTEMPTS = 3
 GAP_LIMIT_MS = 150 * paths.SLOWNESS  # A disk alone is silent for half of it now and then.
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
@@ -40,11 +41,22 @@ def all_of(call, requests, under_way=64):
         one.result()
 
 
+def turns_after(node, loads):
+    """Runs one after the other."""
+    turns = {}
+    for what, load in loads.items():
+        load()
+        turns[what] = longest_turn_ms(node)
+    return turns
+
+
 def assert_short(turns_of, make_cluster, label, size, **options):
     runs = []
     while len(runs) < ATTEMPTS:
         with make_cluster(size, name=f"{label}-{len(runs)}", check="cheap", **options) as cluster:
             runs.append(turns_of(cluster))
+        if paths.SANITIZED:  # It has seen the loads. The time is mostly its own.
+            return
         if all(turn[name] < limit for turn in runs[-1].values() for name, limit in LIMITS_MS.items()):
             return
     raise AssertionError(f"above {LIMITS_MS} ms each time: {runs}")
@@ -80,7 +92,6 @@ def turns_of_requests(cluster):
     node = cluster.one
     client, patience = node.client, 60 * paths.SLOWNESS
     lease = client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=3000)).ID
-    fill(node, b"free/", MILLION)
     first_by_value = rpc.RequestOp(
         request_range=rpc.RangeRequest(**EVERYTHING, limit=1, sort_order="DESCEND", sort_target="VALUE")
     )
@@ -90,6 +101,7 @@ def turns_of_requests(cluster):
     some_are_that = rpc.Compare(key=b"free/", range_end=b"free/%08d" % (MILLION // 25), **is_that)
     nested = rpc.RequestOp(request_txn=rpc.TxnRequest(compare=[some_are_that], success=[put], failure=[put]))
     loads = {
+        "the puts": lambda: fill(node, b"free/", MILLION),
         "a sorted range": lambda: client.KV.Txn(rpc.TxnRequest(success=[first_by_value]), timeout=patience),
         "too many keys": lambda: ask_for_too_many_keys(node),
         "nested compares": lambda: client.KV.Txn(
@@ -105,11 +117,7 @@ def turns_of_requests(cluster):
             rpc.CompactionRequest(revision=client.revision(), physical=True), timeout=patience
         ),
     }
-    turns = {"the puts": longest_turn_ms(node)}
-    for what, load in loads.items():
-        load()
-        turns[what] = longest_turn_ms(node)
-    return turns
+    return turns_after(node, loads)
 
 
 def test_no_request_takes_a_long_turn(make_cluster, label):
@@ -118,17 +126,18 @@ def test_no_request_takes_a_long_turn(make_cluster, label):
 
 def turns_of_floods(cluster):
     """All that had come meanwhile was taken in one turn, and a value of a megabyte counted as one key."""
-    node, turns = cluster.one, {}
+    node = cluster.one
     puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"%d" % i)) for i in range(128)]
-    floods = {
-        "many operations": ("Txn", rpc.TxnRequest(success=puts), 2000),
-        "large values": ("Put", rpc.PutRequest(key=b"k", value=bytes(1 << 20)), 100),
+
+    def flood(method, request, count):
+        call, count = node.client.channel.unary_unary(f"/etcdserverpb.KV/{method}"), count // paths.SLOWNESS
+        all_of(call, [request.SerializeToString()] * 3 * count, under_way=count)
+
+    loads = {
+        "many operations": lambda: flood("Txn", rpc.TxnRequest(success=puts), 2000),
+        "large values": lambda: flood("Put", rpc.PutRequest(key=b"k", value=bytes(1 << 20)), 100),
     }
-    for what, (method, request, count) in floods.items():
-        call, message = node.client.channel.unary_unary(f"/etcdserverpb.KV/{method}"), request.SerializeToString()
-        all_of(call, [message] * 3 * count, under_way=count)
-        turns[what] = longest_turn_ms(node)
-    return turns
+    return turns_after(node, loads)
 
 
 def test_no_flood_of_writes_takes_a_long_turn(make_cluster, label):
@@ -137,18 +146,18 @@ def test_no_flood_of_writes_takes_a_long_turn(make_cluster, label):
 
 def turns_of_large_pairs(cluster):
     """A key or a value of a megabyte counted as one key: 2 KB of ranges over sixteen such keys were a turn of 2.7 s."""
-    node, megabyte = cluster.one, bytes(1 << 20)
+    node, megabyte, count = cluster.one, bytes(1 << 20), 48 // paths.SLOWNESS
     kv, leases, patience = node.client.KV, node.client.Lease, 60 * paths.SLOWNESS
     lease = leases.LeaseGrant(rpc.LeaseGrantRequest(TTL=3000)).ID
-    for i in range(48):
+    for i in range(count):
         kv.Put(rpc.PutRequest(key=b"k%02d" % i + megabyte, lease=lease))
         kv.Put(rpc.PutRequest(key=b"v%02d" % i, value=megabyte))
 
-    def ranges(prefix, count, **more):
+    def ranges(prefix, times, **more):
         read = rpc.RangeRequest(key=prefix, range_end=prefix + b"z", keys_only=True, **more)
-        return rpc.TxnRequest(success=[rpc.RequestOp(request_range=read)] * count)
+        return rpc.TxnRequest(success=[rpc.RequestOp(request_range=read)] * times)
 
-    again = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"v%02d" % i, ignore_value=True)) for i in range(48)]
+    again = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"v%02d" % i, ignore_value=True)) for i in range(count)]
     with_keys = rpc.LeaseTimeToLiveRequest(ID=lease, keys=True)
     txn = node.client.channel.unary_unary("/etcdserverpb.KV/Txn")
     loads = {
@@ -158,11 +167,7 @@ def turns_of_large_pairs(cluster):
         "the keys of a lease": lambda: leases.LeaseTimeToLive(with_keys, timeout=patience),
         "a revoke": lambda: leases.LeaseRevoke(rpc.LeaseRevokeRequest(ID=lease), timeout=patience),
     }
-    turns = {}
-    for what, load in loads.items():
-        load()
-        turns[what] = longest_turn_ms(node)
-    return turns
+    return turns_after(node, loads)
 
 
 def test_no_request_over_large_pairs_takes_a_long_turn(make_cluster, label):
@@ -184,6 +189,26 @@ def test_a_write_cannot_have_all_values_compared_a_hundred_times(make_cluster):
         assert refused.value.details() == "etcdserver: too many operations in txn request"
         assert client.KV.Txn(rpc.TxnRequest(compare=[differ] * 3, success=put)).succeeded
         assert client.KV.Txn(rpc.TxnRequest(compare=[differ] * 128)).succeeded  # Nobody waits for a read.
+
+
+def test_writes_go_on_after_a_delete_that_two_thousand_watched_ranges_have(make_cluster):
+    """Each range was told of each key before anything else went on: no write for 31 s, and a gigabyte."""
+    with make_cluster(1, check="cheap") as cluster:
+        client, ranges = cluster.one.client, 2000 // paths.SLOWNESS
+        fill(cluster.one, b"k", MILLION // 10)
+        requests = queue.SimpleQueue()
+        for i in range(ranges):
+            create = rpc.WatchCreateRequest(key=b"k", range_end=b"l%05d" % i, filters=["NODELETE"])
+            requests.put(rpc.WatchRequest(create_request=create))
+        responses = client.Watch.Watch(iter(requests.get, None))
+        assert all(next(responses).created for _ in range(ranges))
+
+        client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"k", range_end=b"l"), timeout=60)
+
+        for _ in range(20):
+            client.put(b"other", b"v", timeout=2 * paths.SLOWNESS)
+        responses.cancel()
+        requests.put(None)
 
 
 def turns_of_members(cluster):
