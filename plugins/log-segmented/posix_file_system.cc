@@ -55,6 +55,16 @@ struct OpenFile {
 // the files that were idle for the longest time are closed, and opened again when they are needed.
 class Descriptors {
  public:
+  Descriptors() {
+    for (int& one : reserve_) one = ::open("/", O_PATH | O_CLOEXEC);
+  }
+  ~Descriptors() {
+    while (CloseReserved()) {
+    }
+  }
+  Descriptors(const Descriptors&) = delete;
+  Descriptors& operator=(const Descriptors&) = delete;
+
   // As open(2). While there is no descriptor left, closes idle files.
   int Open(const std::string& path, int flags) {
     std::lock_guard lock(mutex_);
@@ -128,8 +138,14 @@ class Descriptors {
     int descriptor = -1;
     do {
       descriptor = ::open(path.c_str(), O_CLOEXEC | flags, 0600);
-    } while (descriptor < 0 && (errno == EMFILE || errno == ENFILE) && CloseIdlest());
+    } while (descriptor < 0 && (errno == EMFILE || errno == ENFILE) && (CloseIdlest() || CloseReserved()));
     return descriptor;
+  }
+  bool CloseReserved() {
+    for (int& one : reserve_) {
+      if (one >= 0) return ::close(std::exchange(one, -1)) == 0;
+    }
+    return false;
   }
   // False, with errno as it was, if all are in use.
   bool CloseIdlest() {
@@ -146,6 +162,8 @@ class Descriptors {
 
   std::mutex mutex_;  // Guards what follows, and the members of the files.
   std::vector<OpenFile*> files_;
+  // For when none is idle: a flush, the making of a segment and a read may each need one at the same time.
+  int reserve_[2];
   size_t open_count_ = 0;
   uint64_t uses_ = 0;
 };

@@ -2,6 +2,7 @@
 #include "recovery.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "kept.h"
 #include "mutant.h"
@@ -87,10 +88,12 @@ class Recovery {
   }
 
   Status Scan(const Segment& segment, const FlushVisitor& visitor, ScanResult* result) {
-    bytes_.resize(segment.header.file_bytes);
-    size_t count = 0;
-    if (Status status = segment.file->Read(0, bytes_, &count); !status.ok()) return status;
-    bytes_.resize(count);
+    if (std::exchange(at_hand_, &segment) != &segment) {
+      bytes_.resize(segment.header.file_bytes);
+      size_t count = 0;
+      if (Status status = segment.file->Read(0, bytes_, &count); !status.ok()) return status;
+      bytes_.resize(count);
+    }
     *result = ScanSegment(bytes_, segment.header, visitor);
     return {};
   }
@@ -274,9 +277,8 @@ class Recovery {
   // may show what an earlier, failed fdatasync did not write, and would not write it again.)
   Status RepairTail() {
     Segment& segment = *segments_[end_ - 1];
-    bytes_.assign(segment.header.file_bytes, 0);
-    size_t count = 0;
-    if (Status status = segment.file->Read(0, bytes_, &count); !status.ok()) return status;
+    const size_t count = bytes_.size();  // Replay() has ended with this segment.
+    bytes_.resize(segment.header.file_bytes);
     uint64_t begin = last_.flush_count > 0 ? last_.last_flush_offset : last_.end_offset;
     if (mutant::Is(mutant::kTailBelieved)) return {};
     uint64_t end = std::max(last_.end_offset, last_.stray_end);
@@ -298,7 +300,8 @@ class Recovery {
   std::vector<ScanResult> trailing_;  // Of segments_[end_ ...]: they have no flush.
   ScanResult last_;                   // Of segments_[end_ - 1].
   bool has_spare_file_ = false, has_kept_ = false;
-  std::vector<uint8_t> bytes_;  // Of the segment at hand.
+  const Segment* at_hand_ = nullptr;  // The one that was read last,
+  std::vector<uint8_t> bytes_;        // and all that its file has.
 };
 
 }  // namespace

@@ -12,17 +12,21 @@ namespace keyway::log_segmented {
 namespace {
 
 constexpr uint64_t kFillBytes = 1 << 20;
+// Of one write of zeros. The page cache keeps it as one folio, and each later flush of a few bytes goes through all
+// blocks of their folio, three times.
+constexpr uint64_t kZerosBytes = 32 << 10;
 constexpr size_t kReserveMax = 2;
 
 // The last step is left to be synced, with the header.
 Status FillWithZeros(File& file, const FillGoals& goals, uint64_t* file_bytes) {
-  std::vector<uint8_t> zeros;
+  const std::vector<uint8_t> zeros(kZerosBytes);
   *file_bytes = 0;
   for (FillGoal goal = goals(); *file_bytes < goal.file_bytes; goal = goals()) {
-    const uint64_t bytes = std::min(kFillBytes, goal.file_bytes - *file_bytes);
-    zeros.resize(std::max<size_t>(zeros.size(), bytes));
-    if (Status status = file.Write(*file_bytes, {zeros.data(), bytes}); !status.ok()) return status;
-    *file_bytes += bytes;
+    for (const uint64_t end = std::min(*file_bytes + kFillBytes, goal.file_bytes); *file_bytes < end;) {
+      const uint64_t bytes = std::min(kZerosBytes, end - *file_bytes);
+      if (Status status = file.Write(*file_bytes, {zeros.data(), bytes}); !status.ok()) return status;
+      *file_bytes += bytes;
+    }
     // Small steps: one large write-back in front of the log's own flushes would delay them all. A log that
     // waits has hardly any.
     if (goal.is_urgent || *file_bytes == goal.file_bytes) continue;
@@ -160,6 +164,7 @@ void SegmentPool::Step(std::unique_lock<std::mutex>& lock) {
   }
   retired_.clear();
   const uint64_t number = next_number_;
+  const bool was_asked = asked_bytes_ != 0;
   const bool makes = spare_ == nullptr || spare_->header.file_bytes < asked_bytes_;
   SegmentRef old;
   if (makes && spare_ != nullptr) removed.push_back(std::move(spare_));
@@ -189,7 +194,8 @@ void SegmentPool::Step(std::unique_lock<std::mutex>& lock) {
   std::move(removed.begin(), removed.end(), std::back_inserter(removed_));
   if (given_back != nullptr) removed_.push_back(std::move(given_back));
   if (makes) spare_ = std::move(made);
-  failure_ = std::move(status);
+  // Who has begun to wait meanwhile gets a try of his own: a descriptor may be free now that his flushes have ended.
+  failure_ = was_asked || asked_bytes_ == 0 ? std::move(status) : Status{};
   ready_.notify_all();
 }
 
