@@ -28,6 +28,7 @@
 #include "kernel/daemon/silent_members.h"
 #include "kernel/plugin/plugin_set.h"
 #include "keyway/owner.hpp"
+#include "keyway/trust.hpp"
 
 namespace keyway {
 namespace {
@@ -316,6 +317,7 @@ class Daemon {
          {"config", options_.config_file},
          {"descriptors_max", RaiseDescriptorLimit()}});
     WarnOfLocalUrls(plugins->ListenClientUrls());
+    WarnOfOpenDataDir();
     absl::Status status = plugins->Create();
     if (status.ok()) status = plugins->Start();
     if (!status.ok()) {
@@ -398,6 +400,12 @@ class Daemon {
             "https:// in [cluster.members] and [transport] listen_urls with an [auth] plugin "
             "(/usr/share/doc/keyway/examples/mtls), or a network of the members alone"}});
     }
+  }
+
+  // No refusal, as with etcd: the volume of a container is often open to all.
+  void WarnOfOpenDataDir() {
+    const std::string fault = FaultOfFolder(config_.data_dir, "take this member's data away");
+    if (!fault.empty()) Log(&logger_, KW_LOG_WARN, "data_dir_unprotected", {{"reason", fault}});
   }
 
   int WaitForEnd(core::Node* node, SilentMembers* silent) {

@@ -21,6 +21,7 @@
 #include "kernel/base/check.h"
 #include "kernel/plugin/faults.h"
 #include "kernel/plugin/manifest.h"
+#include "keyway/trust.hpp"
 
 namespace keyway {
 namespace {
@@ -46,32 +47,6 @@ class ScopedFd {
   const int fd_;
 };
 
-// Whether what this user owns may run here: root, this process's user, and the owners of this program and of
-// the root folder, who decide what runs here in any case. (Within a user namespace root may go by another id.)
-bool IsTrusted(uid_t owner) {
-  if (owner == 0 || owner == geteuid()) return true;
-  struct stat info;
-  return (stat("/proc/self/exe", &info) == 0 && info.st_uid == owner) ||
-         (stat("/", &info) == 0 && info.st_uid == owner);
-}
-
-// Whoever can write the library, or put another one in its place, runs code as this user. `is_above`: a folder
-// above that of the library. There a sticky one is as good as a closed one, such as /tmp: only its owner can
-// replace the next folder. In the library's own folder others could put what it depends on, or the library
-// itself before it is there.
-absl::Status CheckAccess(const std::string& what, const struct stat& info, bool is_above) {
-  constexpr const char* kWhy = ", who could make this process run their code: ";
-  if (!IsTrusted(info.st_uid)) {
-    return absl::PermissionDeniedError(
-        absl::StrCat(what, " belongs to user ", info.st_uid, kWhy, "chown root"));
-  }
-  if (is_above && (info.st_mode & S_ISVTX) != 0) return absl::OkStatus();
-  const bool by_group = (info.st_mode & S_IWGRP) != 0 && info.st_gid != getegid();
-  if ((info.st_mode & S_IWOTH) == 0 && !by_group) return absl::OkStatus();
-  return absl::PermissionDeniedError(absl::StrCat(what, " is writable by other users", kWhy, "chmod ",
-                                                  (info.st_mode & S_IWOTH) != 0 ? "o-w" : "g-w"));
-}
-
 // What was checked before any code of a library runs.
 struct Inspected {
   std::string path;  // Without links, so that nobody can let another file slip in: all above it is trusted.
@@ -91,16 +66,9 @@ absl::StatusOr<Inspected> InspectFile(const std::string& path, const DistLock* m
   ScopedFd fd(open(found.path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOFOLLOW));
   if (fd.get() < 0 || fstat(fd.get(), &found.info) != 0) return failed(path);
   if (!S_ISREG(found.info.st_mode)) return absl::InvalidArgumentError(path + ": not a regular file");
-  if (absl::Status access = CheckAccess(path, found.info, false); !access.ok()) return access;
-  bool is_above = false;
-  for (std::string folder = found.path; folder != "/"; is_above = true) {
-    folder.resize(std::max<size_t>(folder.rfind('/'), 1));
-    struct stat info;
-    // No link: in a sticky folder somebody may have put one in the place of a folder since.
-    if (lstat(folder.c_str(), &info) != 0) return failed(folder);
-    if (!S_ISDIR(info.st_mode)) return absl::AbortedError(folder + ": was replaced while it was looked at");
-    absl::Status access = CheckAccess("the folder " + folder, info, is_above);
-    if (!access.ok()) return access;
+  for (const std::string& way : {path, found.path}) {  // The first may have led elsewhere a moment ago.
+    if (const std::string fault = FaultOfLibrary(way); !fault.empty())
+      return absl::PermissionDeniedError(fault);
   }
   if (maybe_lock != nullptr) {
     if (absl::Status locked = maybe_lock->Check(found.path, fd.get()); !locked.ok()) return locked;

@@ -154,6 +154,19 @@ TEST(Loader, RefusesAFolderAboveThatOthersCanWrite) {
   EXPECT_EQ(LoadError(direct), refusal);
 }
 
+// They could have one trusted library loaded for another.
+TEST(Loader, RefusesALinkThatOthersCanReplace) {
+  TempFolder closed, open;
+  std::filesystem::create_symlink(closed.CopyOf("fixture-good.so", "fixture-good.so"),
+                                  open.path() + "/fixture-good.so");
+  EXPECT_TRUE(PluginLoader(FIXTURE_DIR).Load(open.path() + "/fixture-good.so").ok());
+
+  chmod(open.path().c_str(), 0777);
+
+  EXPECT_TRUE(
+      LoadError(open.path() + "/fixture-good.so").starts_with("the folder " + open.path() + " is writable"));
+}
+
 TEST(Loader, RefusesWhatBelongsToAnotherUser) {
   if (geteuid() != 0) GTEST_SKIP() << "only root can give a file away";
   TempFolder folder;

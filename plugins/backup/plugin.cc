@@ -104,6 +104,10 @@ int32_t BackupPlugin::Create(const kw_host* host, const ConfigReader& config,
 }
 
 void BackupPlugin::Check(const OptionCheck& check) {
+  check.Each("s3_endpoint", [](const std::string& url) -> std::string {
+    if (url.find('@') == std::string::npos) return "";
+    return "has a user in it, and is shown in the log: give s3_access_key and s3_secret_key instead";
+  });
   check.Each("to", [&](const std::string& to) -> std::string {
     const auto url = ParseS3Url(to);
     if (!url) return to.empty() ? "expected a directory or s3://BUCKET/FOLDER, got \"\"" : DirectoryFault(to);
@@ -315,7 +319,7 @@ constexpr kw_config_field kFields[] = {
     {"dir", "path", nullptr, "where one is put together before it goes to a bucket"},
     {"s3_endpoint", "string", "", "http://HOST:PORT or https://HOST; empty: AWS_ENDPOINT_URL, or Amazon's"},
     {"s3_region", "string", "", "empty: AWS_REGION, or us-east-1"},
-    {"s3_access_key", "string", "", "empty: AWS_ACCESS_KEY_ID"},
+    {"s3_access_key", "secret", "", "empty: AWS_ACCESS_KEY_ID"},
     {"s3_secret_key", "secret", "", "empty: AWS_SECRET_ACCESS_KEY"},
     {"s3_ca_file", "string", "", "authorities (PEM) of the endpoint; empty: AWS_CA_BUNDLE, or the system's"},
     {"s3_upload_mbit_per_s", "int(0..1000000)", "0", "no upload is faster, in Mbit/s; 0: no limit"},

@@ -19,6 +19,7 @@
 #include "json.h"
 #include "keyway/crc32c.h"
 #include "keyway/owner.hpp"
+#include "keyway/trust.hpp"
 #include "keywayd.h"
 #include "output.h"
 #include "progress_bar.h"
@@ -325,7 +326,18 @@ std::string TakePlace(fs::path store) {
   for (store = fs::absolute(store, code); !fs::exists(store, code) && store.has_relative_path();) {
     store = store.parent_path();
   }
-  return BecomeOwnerOf(store);
+  // Its owner gets all that the backup has.
+  bool is_in_open_folder = false;
+  const std::string fault = WalkPath(store, [&](const std::string& place, const struct stat& info) {
+    if (::geteuid() == 0 && is_in_open_folder && !IsTrusted(info.st_uid)) {
+      return place + " belongs to user " + std::to_string(info.st_uid) +
+             ", who would get the data, and anybody may have made it there: restore as that user, or "
+             "elsewhere";
+    }
+    if (!S_ISLNK(info.st_mode)) is_in_open_folder = (info.st_mode & S_IWOTH) != 0;
+    return std::string();
+  });
+  return fault.empty() ? BecomeOwnerOf(store) : fault;
 }
 
 std::string Restore(const Chain& chain, const RestoreFlags& flags) {

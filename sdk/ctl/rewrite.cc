@@ -66,6 +66,11 @@ class WorkDirectory {
     if (::mkdir(path_.c_str(), 0700) != 0 && errno != EEXIST) {
       return ErrnoText(path_, "mkdir") + " (as user " + std::to_string(::geteuid()) + ")";
     }
+    struct stat info;
+    if (::lstat(path_.c_str(), &info) != 0) return ErrnoText(path_, "lstat");
+    if (!S_ISDIR(info.st_mode) || info.st_uid != ::geteuid() || (info.st_mode & 022) != 0) {
+      return path_ + ": is needed for the work, and was not left by a rewrite of this user: remove it";
+    }
     const std::string lock = path_ + "/LOCK";
     lock_ = ::open(lock.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (lock_ < 0) return ErrnoText(lock, "open");

@@ -14,6 +14,7 @@
 #include "keyway/error.hpp"
 #include "keyway/host.h"
 #include "keyway/slice.hpp"
+#include "keyway/trust.hpp"
 #include "manifest.h"
 #include "output.h"
 
@@ -133,6 +134,7 @@ std::string StoreEngine::Load(const std::string& directory, const std::string& n
   std::string error = ReadManifest(path, &manifest);
   if (!error.empty() && !is_path && access(path.c_str(), F_OK) != 0) error += "; " + PluginsIn(directory);
   if (!error.empty()) return path + ": " + error;
+  if (error = FaultOfLibrary(path); !error.empty()) return error;
   id_ = manifest.id;
   void* library = dlopen(path.c_str(), RTLD_NOW | RTLD_LOCAL);
   if (library == nullptr) return dlerror();

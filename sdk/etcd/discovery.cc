@@ -5,6 +5,7 @@
 #include <fstream>
 
 #include "keyway/resolve.hpp"
+#include "new_file.h"
 
 namespace keyway::etcd_flags {
 namespace {
@@ -75,10 +76,9 @@ Discovered DiscoverMembers(const Settings& settings, const char* maybe_servers) 
 }
 
 void Remember(const Discovered& found, const std::string& path) {
-  std::ofstream file(path, std::ios::trunc);
-  file << found.own_name << "\n";
-  for (const Member& member : found.members) file << member.name << "=" << member.urls[0] << ",";
-  file << "\n";
+  std::string text = found.own_name + "\n";
+  for (const Member& member : found.members) text += member.name + "=" + member.urls[0] + ",";
+  (void)WriteNewFile(path, text + "\n");
 }
 
 bool Recall(const std::string& path, Discovered* out) {

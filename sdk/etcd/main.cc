@@ -13,10 +13,10 @@
 #include <cstring>
 #include <ctime>
 #include <filesystem>
-#include <fstream>
 
 #include "config.h"
 #include "discovery.h"
+#include "new_file.h"
 #include "self_signed.h"
 #include "toml.h"
 
@@ -86,12 +86,10 @@ std::string FaultOfDataDir(const std::string& data_dir) {
 // In place of an older one, at once: who starts a second node by mistake leaves the first one's whole.
 std::string WriteConfig(const std::string& path, const std::string& toml) {
   const std::string fresh = path + ".new";
-  std::ofstream file(fresh, std::ios::trunc);
-  file << "# Written anew from etcd's flags at each start: changes are lost. See "
-          "/usr/share/doc/keyway/etcd-flags.md.\n"
-       << toml;
-  file.close();
-  if (file && std::rename(fresh.c_str(), path.c_str()) == 0) return "";
+  const std::string head =
+      "# Written anew from etcd's flags at each start: changes are lost. See "
+      "/usr/share/doc/keyway/etcd-flags.md.\n";
+  if (WriteNewFile(fresh, head + toml) && std::rename(fresh.c_str(), path.c_str()) == 0) return "";
   return path + ": " + std::strerror(errno);
 }
 

@@ -13,6 +13,7 @@
 #include <set>
 
 #include "keyway/tls.hpp"
+#include "new_file.h"
 
 namespace keyway::etcd_flags {
 namespace {
@@ -101,7 +102,7 @@ tls::X509Ptr MakeLeaf(const SelfSigned& wanted, EVP_PKEY* key, const Authority* 
 
 template <typename Write>
 bool WriteFile(const std::string& path, Write write) {
-  std::FILE* const file = std::fopen(path.c_str(), "we");
+  std::FILE* const file = OpenNewFile(path);
   if (file == nullptr) return false;
   const bool is_written = write(file) == 1;
   return std::fclose(file) == 0 && is_written;

@@ -49,8 +49,11 @@ SYSTEM_ALLOWED = {
     "kernel/daemon/recover.cc": {"fcntl.h"},
     "kernel/daemon/service_manager.cc": {"sys/socket.h", "sys/un.h"},
 }
-# As whom root's commands act is the same for keywayd and for keywayctl.
-HELPER_ALLOWED = {"kernel/daemon/daemon.cc": {"keyway/owner.hpp"}}
+# As whom root's commands act, and whose files are trusted, is the same for keywayd and for keywayctl.
+HELPER_ALLOWED = {
+    "kernel/daemon/daemon.cc": {"keyway/owner.hpp", "keyway/trust.hpp"},
+    "kernel/plugin/loader.cc": {"keyway/trust.hpp"},
+}
 INCLUDE = re.compile(r'^\s*#\s*include\s*([<"])([^>"]+)[>"]', re.M)
 SUFFIXES = {".h", ".hpp", ".c", ".cc", ".cpp"}
 

@@ -20,6 +20,7 @@
 
 #include "keyway/error.hpp"
 #include "keyway/log.hpp"
+#include "keyway/trust.hpp"
 
 namespace keyway {
 
@@ -120,6 +121,20 @@ inline int32_t OpenPrivateDirectory(const std::string& path, const Logger& log, 
   if (const int result = MakeDirectories(path); result != 0) return FailErrno(error, path, "mkdir", result);
   const int directory = ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (directory < 0) return FailErrno(error, path, "open", errno);
+  // Else they could have any tree of this user's closed. The walk must end at what was opened: a link may be gone again.
+  struct stat opened = {}, last = {};
+  (void)::fstat(directory, &opened);
+  std::string fault = WalkPath(path, [&last](const std::string& place, const struct stat& info) {
+    last = info;
+    return S_ISLNK(info.st_mode) ? FaultOfPlace(place, info, false, "lead this process anywhere") : "";
+  });
+  if (fault.empty() && (last.st_dev != opened.st_dev || last.st_ino != opened.st_ino)) {
+    fault = path + ": was replaced while it was opened";
+  }
+  if (!fault.empty()) {
+    ::close(directory);
+    return Fail(error, KW_FAILED_PRECONDITION, std::string_view(fault));
+  }
   uint64_t open_count = 0;
   const int32_t code = CloseToOthers(directory, path, &open_count, error);
   ::close(directory);

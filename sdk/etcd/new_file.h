@@ -1,0 +1,28 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Files in the data directory, where others may have put a link or a file of their own: what has the name is removed,
+// never written to.
+#pragma once
+
+#include <unistd.h>
+
+#include <cstdio>
+#include <string>
+
+namespace keyway::etcd_flags {
+
+// For writing; the caller closes it. Null: errno says why.
+inline std::FILE* OpenNewFile(const std::string& path) {
+  ::unlink(path.c_str());
+  return std::fopen(path.c_str(), "wxe");
+}
+
+// False: errno says why.
+inline bool WriteNewFile(const std::string& path, const std::string& text) {
+  std::FILE* const file = OpenNewFile(path);
+  if (file == nullptr) return false;
+  const bool is_written = std::fwrite(text.data(), 1, text.size(), file) == text.size();
+  return std::fclose(file) == 0 && is_written;
+}
+
+}  // namespace keyway::etcd_flags
