@@ -24,7 +24,10 @@ class ForwardedIds {
     if (after != runs_.begin()) {
       auto before = std::prev(after);
       if (id <= before->second) return;
-      if (before->second + 1 == id) {
+      // Each proposal that is refused or never sent leaves a gap, and a client can see to that. When there are too many,
+      // those of a new one count as if they had come: who still waits for one hears that its outcome is not known.
+      const uint64_t step_max = runs_.size() < kRunsMax ? 1 : kRunsMax;
+      if (id - before->second <= step_max) {
         before->second = id;
         if (after != runs_.end() && after->first == id + 1) {
           before->second = after->second;
@@ -53,6 +56,7 @@ class ForwardedIds {
 
  private:
   static constexpr size_t kKeptMax = 1 << 20;
+  static constexpr size_t kRunsMax = kKeptMax / 2;
 
   std::map<uint64_t, uint64_t> runs_;  // First to last: ids ascend, so there are few.
   std::set<uint64_t> given_up_;

@@ -27,6 +27,19 @@ TEST(ForwardedIds, KnowsWhatCameInAnyOrder) {
   }
 }
 
+// Nothing more of that member was taken until the next election.
+TEST(ForwardedIds, AMillionRefusedProposalsDoNotKeepOutTheOthers) {
+  ForwardedIds ids;
+  constexpr uint64_t kFirst = uint64_t{1} << 40, kEnd = kFirst + (3 << 20);
+  for (uint64_t id = kFirst; id < kEnd; id += 2) ids.Take(id);
+  ids.Take(7);  // After a restart.
+
+  EXPECT_FALSE(ids.IsFull());
+  EXPECT_TRUE(ids.Came(kEnd - 2));
+  EXPECT_FALSE(ids.Knows(kEnd));
+  EXPECT_FALSE(ids.Knows(8));
+}
+
 TEST(ForwardedIds, WhatWasGivenUpIsRefusedAndSaidAgainToBeLost) {
   ForwardedIds ids;
   ids.Take(1);
