@@ -41,6 +41,10 @@ struct Call final : Posted {
   IoThread* io = nullptr;
   Account* account = nullptr;        // Of the connection that asks.
   CallOwner* maybe_owner = nullptr;  // NULL: nobody waits any more
+  // The outcome, with `text`: written by the core thread before it hands the call over, in the same cache line.
+  kw_reply* reply = nullptr;
+  int32_t code = KW_OK;
+  uint32_t detail = 0;
   Rpc rpc = Rpc::kRange;
   union {
     // The common first member of all. Its first cache line is all that [core] needs to know what is asked, and by whom.
@@ -59,11 +63,7 @@ struct Call final : Posted {
   kw_op op = {};  // the operation of a plain put or delete
   Buffer input;   // what the request's slices point into
   Arena arena;
-  // The outcome, written by the core thread before it hands the call over.
-  int32_t code = KW_OK;
-  uint32_t detail = 0;
   std::string text;
-  kw_reply* reply = nullptr;
   // Of the account.
   size_t input_bytes = 0;   // What `input` counts for.
   size_t answer_bytes = 0;  // What the answer counts for until it is there.

@@ -18,6 +18,7 @@
 
 #include "account.h"
 #include "connection.h"
+#include "keyway/prefetch.hpp"
 #include "listener.h"
 #include "stream.h"
 #include "tls.h"
@@ -49,6 +50,21 @@ struct MaterialChanged final : Posted {
     io->QueueReauthentications();
   }
 };
+
+// What is needed to answer a call, in two steps: the second one reads what the first has brought.
+void PrefetchCall(const Call& call) {
+  constexpr size_t kResultBytes = 128;  // As a rule they lie behind the reply.
+  Prefetch(&call, sizeof call);
+  Prefetch(call.reply, sizeof(kw_reply) + kResultBytes);
+  Prefetch(call.maybe_owner, sizeof(Stream));
+  Prefetch(call.account, sizeof(Account));
+}
+void PrefetchRecord(const Call& call) {
+  constexpr size_t kBytesMax = 512;  // The processor sees by itself how it goes on.
+  if (call.reply == nullptr || call.reply->result_count == 0) return;
+  const kw_op_result& result = call.reply->results[0];
+  if (result.record_count != 0) Prefetch(result.records[0].ptr, std::min(result.records[0].len, kBytesMax));
+}
 
 }  // namespace
 
@@ -216,6 +232,7 @@ Call* IoThread::NewCall(Account* account, CallOwner* owner, Rpc rpc) {
   } else {
     call = free_calls_.back();
     free_calls_.pop_back();
+    if (!free_calls_.empty()) Prefetch(free_calls_.back(), sizeof(Call));
   }
   call->account = account;
   call->maybe_owner = owner;
@@ -377,6 +394,9 @@ void IoThread::DrainPosted() {
   Posted* posted = posted_.TakeAll();
   while (posted != nullptr) {
     Posted* const next = posted->next;
+    Posted* const after_next = next == nullptr ? nullptr : next->next;
+    if (after_next != nullptr && after_next->run == &RunCall) PrefetchCall(*static_cast<Call*>(after_next));
+    if (next != nullptr && next->run == &RunCall) PrefetchRecord(*static_cast<Call*>(next));
     ++taken_count_;
     posted->run(posted, this);
     posted = next;

@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "buffer.h"
+#include "keyway/prefetch.hpp"
 
 namespace keyway::api_etcd {
 
@@ -49,6 +50,7 @@ class Pool {
     if (size_class < kClassCount && free_[size_class] != nullptr) {
       Head* const head = free_[size_class];
       free_[size_class] = head->next;
+      Prefetch(head->next, sizeof(Head) + bytes);
       --free_count_[size_class];
       head->bytes = size_class * kStepBytes;
       return head + 1;
@@ -78,6 +80,7 @@ class Pool {
     if (buffers_.empty()) return Buffer();
     Buffer buffer = std::move(buffers_.back());
     buffers_.pop_back();
+    Prefetch(buffer.data(), buffer.capacity() < 512 ? buffer.capacity() : 512);
     return buffer;
   }
   void GiveBuffer(Buffer&& buffer) {

@@ -4,6 +4,8 @@
 // costs a third of encoding them anew.
 #pragma once
 
+#include <optional>
+
 #include "buffer.h"
 #include "encode.h"
 
@@ -13,7 +15,19 @@ namespace keyway::api_etcd {
 class SharedEvents {
  public:
   // Before each delivery: its events live no longer.
-  void Clear() { events_ = nullptr; }
+  void Clear() {
+    events_ = nullptr;
+    header_.reset();
+  }
+
+  // [until the next call]
+  const EncodedHeader& HeaderOf(const kw_delivery& delivery, int64_t revision) {
+    if (!header_.has_value() || revision != revision_) {
+      header_.emplace(delivery.cluster_id, delivery.member_id, revision, delivery.raft_term);
+      revision_ = revision;
+    }
+    return *header_;
+  }
 
   // The bytes of the response's events [until the next call], or nothing when they come for the first time: most
   // events have one watch.
@@ -43,6 +57,8 @@ class SharedEvents {
   size_t count_ = 0;
   bool has_prev_ = false;
   Buffer bytes_;
+  std::optional<EncodedHeader> header_;
+  int64_t revision_ = 0;  // Of the header.
 };
 
 }  // namespace keyway::api_etcd

@@ -7,12 +7,16 @@
 
 #include "etcd/rpc.pb.h"
 #include "http2_session.h"
+#include "keyway/prefetch.hpp"
 #include "rpc_unary.h"
 
 namespace keyway::api_etcd {
 namespace {
 
-constexpr uint64_t kCreditDelayNs = 50'000'000;
+// Of small amounts of credit: a call for each event would cost more than the event. A poor watch has no other.
+constexpr uint64_t kCreditDelayNs = 1'000'000'000;
+constexpr uint64_t kPoorCreditDelayNs = 50'000'000;
+constexpr size_t kLookAhead = 8;  // Batches of a delivery.
 constexpr uint64_t kCatchUpDelayNs = 100'000'000;
 // Of a stream with many watches, of which each has a credit of its own.
 constexpr size_t kUnreadBytesMax = 16 << 20;
@@ -261,6 +265,8 @@ void WatchStream::Dispatch(IoThread* io, const kw_delivery& delivery, size_t fir
   io->shared_events().Clear();
   for (size_t i = first; i < first + count; ++i) {
     const kw_watch_batch& batch = delivery.batches[i];
+    if (i + kLookAhead < delivery.batch_count)
+      Prefetch(delivery.batches[i + kLookAhead].watch_ctx, sizeof(Watch));
     if (batch.kind == KW_WATCH_GROUP_PROGRESS) {
       const auto context = reinterpret_cast<uintptr_t>(batch.watch_ctx);
       WatchStream* const stream = io->FindWatchStream(context >> kLeaveCountBits);
@@ -363,9 +369,8 @@ void WatchStream::OnCanceled(Watch* watch, const EncodedHeader& header, const kw
 
 void WatchStream::SendEvents(Watch* watch, const kw_delivery& delivery, const kw_watch_batch& batch) {
   if (batch.credit_bytes <= kFlatResponseBytesMax) {  // Which is more than they take on the wire.
-    const EncodedHeader header(delivery.cluster_id, delivery.member_id, batch.revision, delivery.raft_term);
     WatchResponse response;
-    response.header = &header;
+    response.header = &io_->shared_events().HeaderOf(delivery, batch.revision);
     response.watch_id = watch->id;
     response.events = batch.events;
     response.event_count = batch.event_count;
@@ -476,6 +481,7 @@ void WatchStream::OnProgressTick() {
 
 void WatchStream::OnConsumed() {
   const uint64_t position = stream_->body().consumed_bytes();
+  uint64_t delay_ns = kCreditDelayNs;
   while (!sent_.empty() && sent_.front().end <= position) {
     const Sent sent = sent_.front();
     sent_.pop_front();
@@ -488,14 +494,15 @@ void WatchStream::OnConsumed() {
     }
     if (watch->returnable_bytes == 0) returnable_.push_back(watch->id);
     watch->returnable_bytes += sent.credit_bytes;
-    // Small amounts wait a moment: a call for each event would cost more than the event.
+    if (watch->is_poor) delay_ns = kPoorCreditDelayNs;
     if (watch->returnable_bytes < watch->credit_bytes / 8) continue;
     io_->server().kernel->watch_credit(io_->server().host, watch->kernel_id, watch->returnable_bytes);
     watch->returnable_bytes = 0;
     std::erase(returnable_, watch->id);
   }
-  if (!returnable_.empty() && !credit_timer_.is_set()) {
-    io_->timers().Set(&credit_timer_, io_->now_ns() + kCreditDelayNs);
+  const uint64_t due_ns = io_->now_ns() + delay_ns;
+  if (!returnable_.empty() && (!credit_timer_.is_set() || credit_timer_.at_ns > due_ns)) {
+    io_->timers().Set(&credit_timer_, due_ns);
   }
   if (!behind_.empty()) CatchUp();
   if (answer_count_ != 0 && answers_end_ <= position) {
