@@ -6,6 +6,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <initializer_list>
 
 #include "kernel/base/check.h"
 #include "kernel/base/futex.h"
@@ -21,11 +22,13 @@ struct InboxNode {
 class Inbox {
  public:
   // [any]
-  void Push(InboxNode* node) {
+  void Push(InboxNode* node) { Push(node, node); }
+  // [any] Several at once, each of which has the one before it as its `next`.
+  void Push(InboxNode* first, InboxNode* last) {
     InboxNode* head = head_.load(std::memory_order_relaxed);
     do {
-      node->next = head;
-    } while (!head_.compare_exchange_weak(head, node, std::memory_order_seq_cst, std::memory_order_relaxed));
+      first->next = head;
+    } while (!head_.compare_exchange_weak(head, last, std::memory_order_seq_cst, std::memory_order_relaxed));
     if (head == nullptr) Wake();
   }
 
@@ -35,6 +38,10 @@ class Inbox {
     InboxNode* reversed = head_.exchange(nullptr, std::memory_order_acquire);
     InboxNode* list = nullptr;
     while (reversed != nullptr) {
+      // Each node is a miss of the cache. The request that it lies in comes meanwhile.
+      for (const int line : {-1, 1, 2}) {
+        __builtin_prefetch(reinterpret_cast<const void*>(reinterpret_cast<intptr_t>(reversed) + 64 * line));
+      }
       InboxNode* next = reversed->next;
       reversed->next = list;
       list = reversed;

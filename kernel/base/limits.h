@@ -20,21 +20,27 @@ inline constexpr uint64_t kApplyLagMax = 5000;        // Committed and not appli
 inline constexpr size_t kHeldEntriesBytesMax = 256u << 20;  // Entries that are not applied or not durable.
 inline constexpr size_t kUnstoredBytesMax = 64u << 20;      // Applied, not yet in the engine: apply waits.
 inline constexpr size_t kStoreBatchBytes = 4u << 20;        // Written to the engine from this size on.
-inline constexpr size_t kStoreCallOps = 1u << 17;           // More are written in several calls.
-inline constexpr size_t kDeletesPerBatch = 1u << 15;        // Of a compaction, in one write to the engine,
-inline constexpr size_t kDeleteRunsPerBatch = 1u << 11;     // and at so many places: a page or two each.
-inline constexpr size_t kDeletesPerSort = 1u << 21;         // Put in order at a time: a lane's half second.
+// And from so many on, however small. They are freed at once, and the next calls of malloc() sort them all: 10 ms for a
+// hundred thousand.
+inline constexpr size_t kStoreBatchOps = 1u << 15;
+inline constexpr size_t kStoreCallOps = 1u << 17;        // More are written in several calls.
+inline constexpr size_t kDeletesPerBatch = 1u << 15;     // Of a compaction, in one write to the engine,
+inline constexpr size_t kDeleteRunsPerBatch = 1u << 11;  // and at so many places: a page or two each.
+inline constexpr size_t kDeletesPerSort = 1u << 21;      // Put in order at a time: a lane's half second.
 inline constexpr size_t kDeletesMax = 1u << 26;  // In memory, 16 bytes each, as they were in the index.
 inline constexpr size_t kTxnKeysMax = 1u << 20;  // Visited by the ranges and compares of one txn.
-inline constexpr uint64_t kComparedBytesMax = 1u << 30;  // Of values, by one txn that writes.
-inline constexpr size_t kReadBytes = 4u << 20;           // Of records, in one read of the engine; or one.
-inline constexpr size_t kRequestsWaitingMax = 65536;     // Submitted, not yet answered.
+inline constexpr uint64_t kComparedBytesMax = 1u << 30;    // Of values, by one txn that writes.
+inline constexpr uint64_t kWriteReplyBytesMax = 1u << 31;  // Of a txn that writes: no message is larger.
+inline constexpr size_t kReadBytes = 4u << 20;             // Of records, in one read of the engine; or one.
+inline constexpr size_t kRequestsWaitingMax = 65536;       // Submitted, not yet answered.
 inline constexpr size_t kSnapshotChunkBytes = 512u << 10;
 inline constexpr size_t kSnapshotChunksInflight = 8;
 inline constexpr size_t kClientSnapshotsMax = 4;  // Open at once: each keeps old pages in the engine.
-inline constexpr uint64_t kClientSnapshotIdleMs = 60'000;  // Then it is given up.
-inline constexpr size_t kObservedBytesMax = 32u << 20;     // That observers have not taken.
-inline constexpr size_t kFrameBytesMax = 8u << 20;         // What the kernel accepts of a peer.
+inline constexpr uint64_t kClientSnapshotIdleMs = 60'000;   // Then it is given up.
+inline constexpr size_t kObservedBytesMax = 32u << 20;      // That observers have not taken.
+inline constexpr size_t kFrameBytesMax = 8u << 20;          // What the kernel accepts of a peer.
+inline constexpr size_t kBulkBytesPerTurn = 512u << 10;     // Of frames. Others wait,
+inline constexpr uint64_t kInboxFrameBytesMax = 64u << 20;  // so many of a lane; the rest is sent again.
 
 static_assert(kEntryBytesMax + 65536 <= kFrameBytesMax, "one entry must fit one frame");
 static_assert(kProposalBatchBytes < kEntryBytesMax);

@@ -12,6 +12,7 @@
 #include <string>
 #include <utility>
 
+#include "kernel/base/limits.h"
 #include "keyway/transport.h"
 
 namespace keyway::core {
@@ -28,7 +29,7 @@ class IncomingFrames {
   };
   explicit IncomingFrames(std::function<void(const Frame&)> deliver) : deliver_(std::move(deliver)) {}
 
-  void BeginTurn() { bytes_left_ = kBytesPerTurn; }
+  void BeginTurn() { bytes_left_ = kBulkBytesPerTurn; }
   void Add(Frame frame) {
     if (frame.lane == KW_LANE_CONTROL) return deliver_(frame);
     if (waiting_.empty() && bytes_left_ != 0) return Deliver(frame);
@@ -42,8 +43,6 @@ class IncomingFrames {
   }
 
  private:
-  static constexpr size_t kBytesPerTurn = 512u << 10;
-
   void Deliver(const Frame& frame) {
     bytes_left_ -= std::min(bytes_left_, frame.bytes.size());
     deliver_(frame);
@@ -51,7 +50,7 @@ class IncomingFrames {
 
   const std::function<void(const Frame&)> deliver_;
   std::deque<Frame> waiting_;
-  size_t bytes_left_ = kBytesPerTurn;
+  size_t bytes_left_ = kBulkBytesPerTurn;
 };
 
 }  // namespace keyway::core

@@ -46,6 +46,24 @@ TEST(Inbox, KeepsTheOrderOfEachSender) {
   for (std::thread& sender : senders) sender.join();
 }
 
+TEST(Inbox, TakesSeveralAtOnceInTheirOrder) {
+  InboxNode nodes[5];
+  Inbox inbox;
+  nodes[2].next = &nodes[1];
+  nodes[3].next = &nodes[2];
+
+  inbox.Push(&nodes[0]);
+  inbox.Push(&nodes[1], &nodes[3]);
+  inbox.Push(&nodes[4]);
+
+  InboxNode* taken = inbox.Take();
+  for (InboxNode& node : nodes) {
+    ASSERT_EQ(taken, &node);
+    taken = taken->next;
+  }
+  EXPECT_EQ(taken, nullptr);
+}
+
 // A log store that remembers its calls and can be told to fail.
 struct FakeLog {
   std::vector<std::vector<uint64_t>> appends;

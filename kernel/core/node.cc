@@ -6,13 +6,11 @@
 #include <span>
 #include <utility>
 
+#include "kernel/base/limits.h"
 #include "kernel/base/thread_role.h"
 
 namespace keyway::core {
 namespace {
-
-constexpr uint64_t kInboxFrameBytesMax = 64u
-                                         << 20;  // Of a lane. Beyond it frames are dropped, and sent again.
 
 std::string_view AddressAndTraceOf(const kw_caller& caller) {
   return ToView({caller.address.ptr, caller.address.len + caller.trace_bytes});
@@ -181,13 +179,16 @@ void Node::Stop() {
 
 void Node::Submit(kw_request* const* requests, size_t count) {
   const uint64_t now_ns = is_timed_ ? clock_->MonoNs() : 0;
+  InboxNode *first = nullptr, *last = nullptr;
   for (size_t i = 0; i < count; ++i) {
     static_assert(sizeof(InboxNode) <= kSubmittedAt * sizeof(requests[i]->kernel[0]));
     auto* node = new (static_cast<void*>(requests[i]->kernel)) InboxNode;
     node->kind = static_cast<uint64_t>(InboxKind::kRequest);
     requests[i]->kernel[kSubmittedAt] = now_ns;
-    inbox_.Push(node);
+    node->next = std::exchange(last, node);
+    if (first == nullptr) first = node;
   }
+  if (first != nullptr) inbox_.Push(first, last);
 }
 
 uint64_t Node::WatchOpen(const kw_watch& watch) {

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/engine/scan.h"
 
-#include <algorithm>
 #include <vector>
 
 #include "kernel/base/bytes.h"
+#include "kernel/mvcc/key_index.h"
 #include "kernel/mvcc/record.h"
 #include "kernel/state/store_format.h"
 
@@ -66,8 +66,9 @@ bool ScanView(const StorePlugin& store, kw_kv_view* view, uint32_t table, std::s
 
 bool ScanReadable(const StorePlugin& store, std::string* error,
                   const std::function<void(std::string_view key, std::string_view value)>& visit,
-                  const std::function<void(std::string_view why)>& gap) {
-  constexpr size_t kPairs = 256;
+                  const std::function<void(std::string_view why)>& gap,
+                  const std::function<void(std::span<const kw_kv_pair>)>& maybe_next) {
+  constexpr size_t kPairs = 256, kShown = mvcc::KeyIndex::kPrefetchedMax;
   constexpr int64_t kStepsOfOne = 4096, kStepMax = int64_t{1} << 50;  // A lost block has fewer records.
   std::vector<kw_kv_pair> pairs(kPairs);
   std::string last, begin(1, '\0');
@@ -86,7 +87,10 @@ bool ScanReadable(const StorePlugin& store, std::string* error,
       code = store.table->cursor_next(store.plugin, cursor, pairs.data(), one_by_one ? 1 : kPairs, &count,
                                       &failure);
       if (code != KW_OK) break;
-      for (size_t i = 0; i < count; ++i) visit(ToView(pairs[i].key), ToView(pairs[i].value));
+      for (size_t i = 0; i < count; ++i) {
+        if (maybe_next && i % kShown == 0) maybe_next({&pairs[i], std::min(kShown, count - i)});
+        visit(ToView(pairs[i].key), ToView(pairs[i].value));
+      }
       if (count != 0) last = ToView(pairs[count - 1].key);
       if (step != 0) one_by_one = false;
       step = 0;

@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <span>
 #include <string>
 #include <string_view>
 
@@ -23,9 +24,10 @@ bool ScanView(const StorePlugin& store, kw_kv_view* view, uint32_t table, std::s
               std::string_view begin = std::string_view("\0", 1));
 
 // As ScanTable() of the revisions, but goes on behind what the engine cannot read, and calls `gap` for each such
-// place. False if it fails for another reason than damage.
+// place. False if it fails for another reason than damage. `maybe_next` is shown some pairs before they are visited.
 bool ScanReadable(const StorePlugin& store, std::string* error,
                   const std::function<void(std::string_view key, std::string_view value)>& visit,
-                  const std::function<void(std::string_view why)>& gap);
+                  const std::function<void(std::string_view why)>& gap,
+                  const std::function<void(std::span<const kw_kv_pair>)>& maybe_next = nullptr);
 
 }  // namespace keyway::core

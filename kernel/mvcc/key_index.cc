@@ -149,6 +149,11 @@ size_t KeyIndex::Hash::operator()(std::string_view key) const {
   return absl::Hash<absl::string_view>()(absl::string_view(key.data(), key.size()));
 }
 
+[[gnu::always_inline]] static inline void PrefetchWithKey(const Item* item) {
+  __builtin_prefetch(item);
+  __builtin_prefetch(item + 1);
+}
+
 KeyIndex::KeyIndex() : shards_(new Shard[size_t{1} << kShardBits]) {}
 
 KeyIndex::~KeyIndex() {
@@ -162,6 +167,26 @@ Item* KeyIndex::Find(std::string_view key) const {
   return at == shard.end() ? nullptr : *at;
 }
 
+void KeyIndex::Prefetch(std::span<const std::string_view> keys) const {
+  KW_DCHECK(keys.size() <= kPrefetchedMax);
+  Hashed hashed[kPrefetchedMax];
+  const Item* items[kPrefetchedMax];
+  size_t found = 0;
+  for (size_t i = 0; i < keys.size(); ++i) {
+    hashed[i] = {Hash()(keys[i])};
+    ShardOf(hashed[i].hash).prefetch(hashed[i]);
+  }
+  for (const Hashed key : std::span(hashed, keys.size())) {
+    const Shard& shard = ShardOf(key.hash);
+    const auto at = shard.find(key, key.hash);
+    if (at == shard.end()) continue;
+    items[found++] = *at;
+    PrefetchWithKey(*at);
+  }
+  for (const Item* item : std::span(items, found)) item->Prefetch();
+  asm volatile("");  // Else gcc finds that this has no effect.
+}
+
 Item* KeyIndex::FindOrAdd(std::string_view key) {
   size_t hash = Hash()(key);
   Shard& shard = ShardOf(hash);
@@ -173,6 +198,10 @@ Item* KeyIndex::FindOrAdd(std::string_view key) {
   void* memory = ::operator new(bytes);
   Item* item = new (memory) Item(key.size());
   std::memcpy(static_cast<char*>(memory) + Item::kHeaderBytes, key.data(), key.size());
+  // It is about to grow, and reads the key of each item for that.
+  if (shard.size() == shard.capacity() - shard.capacity() / 8) {
+    for (const Item* other : shard) PrefetchWithKey(other);
+  }
   shard.insert(item);
   ordered_.insert(item);
   return item;

@@ -10,6 +10,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <span>
 #include <string_view>
 #include <vector>
 
@@ -166,6 +167,11 @@ class KeyIndex {
   KeyIndex& operator=(const KeyIndex&) = delete;
 
   Item* Find(std::string_view key) const;
+  // Brings what reads and puts of these keys touch into the processor's cache. Each misses three times in a row; here
+  // all take each of these steps together. Source: Chen et al., "Improving hash join performance through
+  // prefetching", 2004 (group prefetching).
+  static constexpr size_t kPrefetchedMax = 8;
+  void Prefetch(std::span<const std::string_view> keys) const;
   // A new item has no version until Put() or Restore().
   Item* FindOrAdd(std::string_view key);
   // Items of [key, end) as kw_range has it, but for the single key, which is Find()'s. Valid until the
@@ -188,14 +194,19 @@ class KeyIndex {
   size_t item_count() const { return ordered_.size(); }
 
  private:
+  struct Hashed {  // Equal to the first item that may have its key: none is read for that.
+    size_t hash;
+  };
   struct Hash {
     using is_transparent = void;
+    size_t operator()(Hashed key) const { return key.hash; }
     size_t operator()(std::string_view key) const;
     size_t operator()(const Item* item) const { return (*this)(item->key()); }
   };
   struct Equal {
     using is_transparent = void;
     bool operator()(const Item* a, const Item* b) const { return a == b; }
+    bool operator()(const Item*, Hashed) const { return true; }
     bool operator()(const Item* a, std::string_view b) const { return a->key() == b; }
     bool operator()(std::string_view a, const Item* b) const { return a == b->key(); }
   };

@@ -85,10 +85,8 @@ class Mvcc {
   static Outcome CheckRange(const kw_range& range);
   static Outcome CheckTxn(const kw_txn& txn, size_t max_txn_ops);
   static bool IsSingleOp(const kw_txn& txn);  // A put, delete or range of its own.
-  // Brings what a read of this key touches into the processor's cache. Of several in a row the misses overlap.
-  void Prefetch(std::string_view key) const {
-    if (const Item* item = index_.Find(key); item != nullptr) item->Prefetch();
-  }
+  // Of the keys that come next: see KeyIndex.
+  void Prefetch(std::span<const std::string_view> keys) const { index_.Prefetch(keys); }
   // How many keys [key, end) has, deleted ones that are still known among them, up to `max`. `*next`: where it goes on
   // after those; empty: nowhere.
   size_t CountKeys(std::string_view key, std::string_view end, size_t max, std::string* next) const;

@@ -11,9 +11,6 @@ namespace keyway::core {
 namespace {
 
 constexpr uint64_t kWriteAfterMs = 1000;  // At the latest, when there is anything.
-// Enough for a batch, however small they are. They are freed at once, and the next calls of malloc() sort them all: 10 ms
-// for a hundred thousand.
-constexpr size_t kBatchOps = 1u << 15;
 
 }  // namespace
 
@@ -63,7 +60,7 @@ bool Checkpointer::IsDue(bool is_wanted) {
   const uint64_t now_ms = self->now_ms();
   if (unwritten_since_ms_ == 0) unwritten_since_ms_ = std::max<uint64_t>(1, now_ms);
   const bool has_waited = now_ms >= unwritten_since_ms_ + kWriteAfterMs;
-  const bool is_large = state->changes.bytes() >= kStoreBatchBytes || state->changes.size() >= kBatchOps;
+  const bool is_large = state->changes.bytes() >= kStoreBatchBytes || state->changes.size() >= kStoreBatchOps;
   return is_wanted || has_deletes || has_waited || is_large;
 }
 

@@ -37,6 +37,7 @@ struct StepSizes {
   size_t inflight_messages_max = kInflightMessagesMax;  // To one follower.
   size_t watch_changes_per_slice = 1000;
   size_t history_revisions_per_read = 1000;
+  uint64_t write_reply_bytes_max = kWriteReplyBytesMax;  // Of all its steps.
 };
 
 struct CoreConfig {

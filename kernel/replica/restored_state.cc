@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "kernel/base/coding.h"
 #include "kernel/base/log.h"
 #include "kernel/engine/scan.h"
 #include "kernel/replica/replace_hint.h"
@@ -12,6 +13,24 @@ namespace keyway::core {
 namespace {
 
 constexpr size_t kNamedMax = 10;  // Damaged records, in a message.
+
+// The records, and their places in the index. They have not been checked yet.
+void Prefetch(const mvcc::Mvcc& mvcc, std::span<const kw_kv_pair> pairs) {
+  constexpr size_t kLineBytes = 64, kBytesMax = 512;
+  for (const kw_kv_pair& pair : pairs) {
+    for (size_t at = 0; at < std::min(pair.value.len, kBytesMax); at += kLineBytes) {
+      __builtin_prefetch(pair.value.ptr + at);
+    }
+  }
+  std::string_view keys[mvcc::KeyIndex::kPrefetchedMax];
+  size_t count = 0;
+  for (const kw_kv_pair& pair : pairs) {
+    Reader record(ToView(pair.value));
+    (void)record.Byte();  // Its key is the first field.
+    keys[count++] = record.Bytes();
+  }
+  mvcc.Prefetch({keys, count});
+}
 
 }  // namespace
 
@@ -43,7 +62,9 @@ bool RestoredState::Read(int64_t revision, std::string* error) {
   const bool is_read =
       std::all_of(std::begin(kReplicatedTables), std::end(kReplicatedTables), [&](Table table) {
         if (table != kTableRevisions) return ReadTable(table, error);
-        return ScanReadable(store_, error, visit, [this](std::string_view why) { AddGap(why); });
+        return ScanReadable(
+            store_, error, visit, [this](std::string_view why) { AddGap(why); },
+            [this](std::span<const kw_kv_pair> pairs) { Prefetch(*state_->mvcc, pairs); });
       });
   if (is_read) return true;
   *error = store_name_ + " cannot be read: " + *error + (drops_damaged_ ? kCopyHint : kReadHint);

@@ -104,12 +104,25 @@ bool Applier::ApplyEntry() {
   return !parts_.self->failed();
 }
 
+void Applier::PrefetchKeys() {
+  std::string_view keys[mvcc::KeyIndex::kPrefetchedMax];
+  size_t count = 0;
+  for (ProposalReader ahead = at_->reader; ahead.remaining() != 0 && at_->prefetched < std::size(keys);) {
+    ++at_->prefetched;
+    keys[count] = ahead.SkipToKey();
+    if (!keys[count].empty() && keys[count].size() <= mvcc::kBytesPerKey) ++count;
+  }
+  if (count > 1) parts_.state->mvcc->Prefetch({keys, count});
+}
+
 // False at the end of the entry, and if it cannot be decoded: then the node has failed.
 bool Applier::NextProposal() {
   const size_t remaining = at_->reader.remaining();
   at_->has_proposal = at_->reader.Next(&at_->arena, &at_->proposal);
   at_->proposal_bytes = remaining - at_->reader.remaining();
   if (at_->has_proposal) {
+    if (at_->prefetched != 0) --at_->prefetched;
+    if (at_->prefetched == 0) PrefetchKeys();
     at_->answer = parts_.proposals->Take(at_->proposal.source);
     if (at_->answer) at_->answer.OnBegun(at_->times);
   } else if (!at_->reader.ok()) {
@@ -168,7 +181,8 @@ Applier::Progress Applier::ApplyKeys() {
   CountKeys();
   if (std::vector<mvcc::LateRange> late = at_->run->TakeLate(); !late.empty() && at_->answer) {
     parts_.reads->AddLate(std::make_shared<LateTask>(std::move(at_->answer), std::move(at_->reply),
-                                                     parts_.state->mvcc.get(), std::move(late)));
+                                                     parts_.state->mvcc.get(), std::move(late),
+                                                     parts_.self->config.steps.write_reply_bytes_max));
     return progress;
   }
   Tell(at_->run->outcome());

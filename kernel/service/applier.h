@@ -98,6 +98,7 @@ class Applier {
     EntryTimes times;
     Arena arena;
     ProposalReader reader;
+    size_t prefetched = 0;  // Of the proposals that `reader` has next.
     Proposal proposal;
     size_t proposal_bytes = 0;
     bool has_proposal = false;  // Begun, and not done.
@@ -109,6 +110,7 @@ class Applier {
   bool IsStopped() const;
   bool ApplyEntry();
   bool NextProposal();
+  void PrefetchKeys();
   Progress ApplyProposal();
   void CountKeys() const;
   void Refuse(Outcome outcome);

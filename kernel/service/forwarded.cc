@@ -99,7 +99,10 @@ Outcome Forwarded::Check(const FrameHeader& header, const Proposal& proposal, si
 }
 
 Outcome Forwarded::CheckTxn(const FrameHeader&, const Proposal& proposal) const {
-  return parts_.admission->CheckTxn(proposal.txn);
+  const Outcome outcome = parts_.admission->CheckTxn(proposal.txn);
+  if (outcome.ok() && parts_.admission->MayCompareTooMuch(proposal.txn))
+    return Failure(KW_DETAIL_TOO_MANY_OPS);
+  return outcome;
 }
 
 Outcome Forwarded::CheckGrant(const FrameHeader&, const Proposal& proposal) const {

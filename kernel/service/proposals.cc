@@ -24,6 +24,7 @@ Proposals::Proposals(const Parts& parts)
 void Proposals::Add(Answer&& answer, Chosen&& chosen) {
   const uint64_t id = next_id_++;
   Pending& pending = pending_[id];
+  pending_.prefetch(id + 1);
   pending.answer = std::move(answer);
   pending.chosen = std::move(chosen);
   if (!IsLong(pending)) return Send(id, &pending);
@@ -59,6 +60,7 @@ void Proposals::Erase(ById::iterator at) {
 
 Answer Proposals::Take(const ProposalSource& source) {
   if (source.origin != parts_.self->identity.member_id || source.id == 0) return {};
+  pending_.prefetch(source.id + 1);
   const auto at = pending_.find(source.id);
   if (at == pending_.end()) return {};
   Answer answer = std::move(at->second.answer);

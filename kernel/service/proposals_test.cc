@@ -199,6 +199,26 @@ TEST_F(LeaderTest, TakesTheOthersIfOneIsRefused) {
   EXPECT_EQ(told[0].body(), Result(member_.raft->term(), 8, Failure(KW_DETAIL_EMPTY_KEY)));
 }
 
+// The member that has asked first may have a smaller store, since it lags.
+TEST_F(LeaderTest, RefusesAWriteThatComparesTooMuch) {
+  member_.incarnations.Restore(2, 12);  // Of a member that it does not know it takes new keys only.
+  const kw_cmp all{.key = ToSlice("a"), .end = ToSlice("z"), .target = KW_CMP_VALUE};
+  const std::vector<kw_cmp> compares(128, all);
+  const kw_op put{.kind = KW_OP_PUT, .key = ToSlice("x")};
+  const kw_txn txn{.cmps = compares.data(), .else_ops = &put, .cmp_count = compares.size(), .else_count = 1};
+  for (char last = 'a'; last < 'j'; ++last) Propose(Put(last, std::string(1 << 20, 'k') + last));
+  const int64_t before = revision();
+  std::string proposal;
+  EncodeTxnProposal({2, 200, {KW_CALLER_ANONYMOUS, 0, {}}}, txn, &proposal);
+
+  Propose(proposal);
+
+  EXPECT_EQ(revision(), before);
+  const std::vector<SentFrames::Frame> told = member_.sent.Take();
+  ASSERT_EQ(told.size(), 1u);
+  EXPECT_EQ(told[0].body(), Result(member_.raft->term(), 200, Failure(KW_DETAIL_TOO_MANY_OPS)));
+}
+
 TEST_F(LeaderTest, TakesNothingAnyMoreThatItHasGivenUp) {
   Propose(Put(7));
 

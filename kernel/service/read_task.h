@@ -78,12 +78,14 @@ class KeysTask final : public ReadTask {
   Run run_;
 };
 
-// What a transaction that was applied has still to read for its reply.
+// What a transaction that was applied has still to read for its reply. `bytes_max` is not the request's, which is for
+// reads: who hears that they are too large asks again.
 class LateTask final : public ReadTask {
  public:
-  LateTask(Answer owed, ReplyPtr begun, mvcc::Mvcc* mvcc, std::vector<mvcc::LateRange> ranges)
+  LateTask(Answer owed, ReplyPtr begun, mvcc::Mvcc* mvcc, std::vector<mvcc::LateRange> ranges,
+           uint64_t bytes_max)
       : ReadTask(std::move(owed), std::move(begun)), run_(mvcc, std::move(ranges), reply.get()) {
-    reply_bytes_max = uint64_t{2} << 30;  // No message is larger. Not the request's, which is for reads.
+    reply_bytes_max = bytes_max;
   }
   Progress Step(size_t keys_max) override { return run_.Step(keys_max); }
   const std::vector<mvcc::Revision>& missing() const override { return run_.missing(); }

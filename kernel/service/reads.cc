@@ -23,12 +23,18 @@ size_t KeysOf(const Reply& reply) {
 
 // Of the next ones, and returns how many. A key that is not in the processor's cache costs as much as all else of a range.
 size_t Reads::PrefetchReady() const {
-  const size_t count = std::min<size_t>(ready_.size(), 8);
-  for (size_t i = 0; i < count && count > 1; ++i) {
-    const Answer& answer = ready_[i];
-    const Verb* const verb = answer ? VerbOf(answer.request()) : nullptr;
-    if (verb != nullptr && verb->prefetch != nullptr) verb->prefetch(answer.request(), *parts_.state);
+  std::string_view keys[mvcc::KeyIndex::kPrefetchedMax];
+  const size_t count = std::min(ready_.size(), std::size(keys));
+  if (count == 1) return count;
+  size_t key_count = 0;
+  for (size_t i = 0; i < count; ++i) {
+    const Verb* const verb = ready_[i] ? VerbOf(ready_[i].request()) : nullptr;
+    if (verb == nullptr || verb->first_key == nullptr) continue;
+    keys[key_count] = verb->first_key(ready_[i].request());
+    __builtin_prefetch(keys[key_count].data());
+    if (keys[key_count].size() <= mvcc::kBytesPerKey) ++key_count;
   }
+  parts_.state->mvcc->Prefetch({keys, key_count});
   return count;
 }
 

@@ -70,6 +70,26 @@ TEST(Service, AWriteIsNeverToldThatItsReplyIsTooLargeForItsRoom) {
   EXPECT_EQ(txn.reply->results[1].record_count, 2500u);
 }
 
+TEST(Service, AWriteWhoseReplyNoMessageHoldsIsToldThatItWasApplied) {
+  CoreConfig config;
+  config.steps.write_reply_bytes_max = 1000;
+  ServingMember member({1}, 1, config);
+  member.Lead();
+  for (int i = 0; i < 2500; ++i) member.Put("k" + std::to_string(i));
+  const int64_t revision = member.state.mvcc->revision();
+  const kw_range range{.key = ToSlice("k"), .end = ToSlice("l")};
+  const kw_op ops[] = {{.kind = KW_OP_PUT, .key = ToSlice("x")}, {.kind = KW_OP_RANGE, .range = &range}};
+  Asked<kw_txn_request> txn(KW_REQ_TXN);
+  txn.request.txn = {.then_ops = ops, .then_count = 2};
+
+  member.service.Submit(txn.get());
+  member.Run();
+
+  EXPECT_EQ(txn.outcome, (Outcome{KW_RESOURCE_EXHAUSTED, 0}));
+  EXPECT_TRUE(txn.text.starts_with("the transaction was applied")) << txn.text;
+  EXPECT_EQ(member.state.mvcc->revision(), revision + 1);
+}
+
 TEST(Service, AReadThatIsLongerThanTheClientHasRoomForIsGivenUp) {
   ServingMember member;
   member.Lead();

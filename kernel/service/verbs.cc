@@ -36,9 +36,8 @@ std::shared_ptr<ReadTask> BeginRange(Answer answer, const State& state) {
   return std::make_shared<KeysTask<mvcc::RangeReader, kw_range>>(std::move(answer), std::move(reply),
                                                                  state.mvcc.get(), range, bytes_max);
 }
-void PrefetchRange(const kw_request& request, const State& state) {
-  const kw_range& range = AsKind<kw_range_request>(request).range;
-  if (range.end.len == 0) state.mvcc->Prefetch(ToView(range.key));
+std::string_view KeyOfRange(const kw_request& request) {
+  return ToView(AsKind<kw_range_request>(request).range.key);
 }
 bool IsLatest(const kw_request& request) { return AsKind<kw_range_request>(request).range.revision == 0; }
 
@@ -222,7 +221,7 @@ constexpr Verb kVerbs[] = {
      .check = CheckRange,
      .takes_what_is_left = IsLatest,
      .begin = BeginRange,
-     .prefetch = PrefetchRange},
+     .first_key = KeyOfRange},
     {.kind = KW_REQ_TXN,
      .way = Way::kPropose,
      .is_of_keys = true,

@@ -75,8 +75,7 @@ struct Verb {
   bool (*takes_what_is_left)(const kw_request& request) = nullptr;
   // Reads. `begin` answers what is done at once, and returns null.
   std::shared_ptr<ReadTask> (*begin)(Answer answer, const State& state) = nullptr;
-  void (*prefetch)(const kw_request& request,
-                   const State& state) = nullptr;  // Some time before; only for speed.
+  std::string_view (*first_key)(const kw_request& request) = nullptr;  // Only for speed.
   // Commands. `weigh`: what it costs to take one, see intake.h; null: as one key.
   size_t (*weigh)(const kw_request& request, size_t keys_max) = nullptr;
   Outcome (*choose)(const Chooser& chooser, const kw_request& request, Chosen* chosen) = nullptr;

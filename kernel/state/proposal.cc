@@ -300,6 +300,20 @@ void EncodeAuthProposal(const ProposalSource& source, std::string_view change, s
   EndProposal(start, out);
 }
 
+std::string_view ProposalReader::SkipToKey() {
+  Reader reader(reader_.Raw(reader_.Fixed32()));
+  (void)reader.Raw(2 * sizeof(uint64_t));
+  kw_caller caller{};
+  if (reader.Byte() != (static_cast<uint8_t>(ProposalKind::kTxn) | kNamesCaller)) return {};
+  if (!ReadCaller(&reader, &version_, &caller)) return {};
+  (void)reader.Byte();
+  const bool has_compare = reader.Varint() != 0;
+  (void)reader.Varint(), (void)reader.Varint();
+  if (!has_compare && reader.Byte() != KW_OP_PUT) return {};
+  (void)reader.Varint(), (void)reader.Varint();  // Target and relation, or flags and lease.
+  return reader.Bytes();
+}
+
 bool ProposalReader::Next(Arena* arena, Proposal* proposal) {
   if (!ok_ || reader_.empty()) return false;
   Reader reader(reader_.Raw(reader_.Fixed32()));

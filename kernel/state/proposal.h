@@ -88,6 +88,8 @@ class ProposalReader {
   explicit ProposalReader(std::string_view entry) : reader_(entry) {}
   // False at the end, and at a proposal that is not understood.
   bool Next(Arena* arena, Proposal* proposal);
+  // Skips the next one, and tells the key that it looks at first; empty: none, or it is not understood. Only for speed.
+  std::string_view SkipToKey();
   bool ok() const { return ok_; }
   // Why not.
   std::string error() const { return NotUnderstood(version_); }

@@ -2,7 +2,6 @@
 #include "kernel/state/proposal.h"
 
 #include <gtest/gtest.h>
-#include <sys/resource.h>
 
 #include "kernel/base/bytes.h"
 #include "kernel/mvcc/mvcc.h"
@@ -219,6 +218,22 @@ TEST(Proposal, KeepsEveryBitOfAFlag) {
   EXPECT_EQ(proposal.txn.cmps[0].relation, cmp.relation);
 }
 
+// Nothing else would notice if it lost track of the format: all would be slower.
+TEST(Proposal, TellsTheKeysThatComeNext) {
+  const kw_op put{.kind = KW_OP_PUT, .key = ToSlice("put"), .lease = 300};
+  const kw_cmp cmp{.key = ToSlice("compared")};
+  std::string entry;
+  EncodeTxnProposal({1, 100}, {.then_ops = &put, .then_count = 1}, &entry);
+  EncodeCompactProposal({1, 101}, 5, &entry);
+  EncodeTxnProposal({1, 102}, {.cmps = &cmp, .then_ops = &put, .cmp_count = 1, .then_count = 1}, &entry);
+  entry += "cut";
+  ProposalReader reader(entry);
+
+  for (const char* key : {"put", "", "compared", ""}) EXPECT_EQ(reader.SkipToKey(), key);
+
+  EXPECT_EQ(reader.remaining(), 0u);
+}
+
 // Each level by itself would be covered by the bytes that follow; all of them together would take gigabytes.
 TEST(Proposal, CountsOfAllLevelsTogetherAreCoveredByItsBytes) {
   constexpr uint64_t kCount = 1'000'000;
@@ -235,16 +250,13 @@ TEST(Proposal, CountsOfAllLevelsTogetherAreCoveredByItsBytes) {
   PutFixed64(&entry, 1);
   entry.push_back(static_cast<char>(ProposalKind::kTxn));
   entry += body;
-  rusage before{}, after{};
-  getrusage(RUSAGE_SELF, &before);
   Arena arena;
   Proposal proposal;
   ProposalReader reader(entry);
 
   EXPECT_FALSE(reader.Next(&arena, &proposal));
 
-  getrusage(RUSAGE_SELF, &after);
-  EXPECT_LT(after.ru_maxrss - before.ru_maxrss, 300'000);  // KiB; one level of operations.
+  EXPECT_LT(arena.bytes(), 2 * kCount * sizeof(kw_op));  // One level of operations.
 }
 
 // It would end every member that applies it.

@@ -54,7 +54,10 @@ Sink* Outbox::SinkOf(const kw_watch_sink* target) {
 
 kw_watch_batch* Outbox::Add(Sink* sink, uint32_t kind, void* watch_ctx, int64_t revision,
                             EventStore* maybe_events) {
-  if (sink->batches.empty()) dirty_.push_back(sink);
+  if (sink->batches.empty()) {
+    dirty_.push_back(sink);
+    sink->batches.reserve(sink->last_count);
+  }
   kw_watch_batch* batch = &sink->batches.emplace_back();
   batch->kind = kind;
   batch->watch_ctx = watch_ctx;
@@ -80,7 +83,7 @@ void Outbox::Flush(uint64_t cluster_id, uint64_t member_id, uint64_t raft_term) 
     delivery->raft_term = raft_term;
     delivery->owned = std::exchange(sink->batches, {});
     delivery->batches = delivery->owned.data();
-    delivery->batch_count = delivery->owned.size();
+    delivery->batch_count = sink->last_count = delivery->owned.size();
     delivery->release = &Delivery::Release;
     delivery->stores.swap(sink->stores);  // Empty until now.
     const kw_watch_sink* target = sink->target;

@@ -55,7 +55,8 @@ struct Sink {
   const kw_watch_sink* target = nullptr;
   size_t watches = 0;
   std::vector<kw_watch_batch> batches;
-  EventStores stores;  // What they point to; a reference each.
+  EventStores stores;     // What they point to; a reference each.
+  size_t last_count = 0;  // Of the batches of the last delivery.
 };
 
 class Outbox {

@@ -12,6 +12,7 @@ namespace keyway::watch {
 namespace {
 
 constexpr size_t kPublishedChanges = 4096;  // In one slice for synced watches.
+constexpr size_t kLookAhead = 8;            // Watches: they have left the cache since the last event.
 
 }  // namespace
 
@@ -77,6 +78,11 @@ bool WatchHub::GiveToSynced(size_t* work) {
     while (run_.watch < group->synced.size()) {
       if (*work == 0) return false;
       Watch* watch = group->synced[run_.watch];
+      if (run_.watch + kLookAhead < group->synced.size()) {
+        const Watch* const ahead = group->synced[run_.watch + kLookAhead];
+        __builtin_prefetch(&ahead->ctx);
+        __builtin_prefetch(&ahead->flags);
+      }
       const bool is_future = watch->next_revision > reached && !mutant::Is(mutant::kFutureWatchGetsOld);
       if (watch->served == run_.number || is_future) {
         --*work;

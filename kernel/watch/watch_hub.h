@@ -5,8 +5,9 @@
 // order of revision, a revision never split; and no progress ahead of an event that is undelivered.
 //
 // A watch is *synced* if it is given each change with all others as it comes, or *lagging*: it starts in the
-// past, had no credit when an event came, or a revision was for too many at once (slice.h). A lagging watch with credit catches up, from the store's recent
-// changes in memory (Step()) or, further back, from the engine (NextHistoryRead()).
+// past, had no credit when an event came, or a revision was for too many at once (slice.h). A lagging watch
+// with credit catches up, from the store's recent changes in memory (Step()) or, further back, from the engine
+// (NextHistoryRead()).
 //
 // A core turn: apply; Publish(); Open/Credit/Close/Progress as they come in; OnCompacted() after an applied
 // compaction; Step(); start the reads that NextHistoryRead() and NextPrevReads() ask for; Flush(). Each read
