@@ -319,7 +319,7 @@ constexpr kw_config_field kFields[] = {
     {"dir", "path", nullptr, "where one is put together before it goes to a bucket"},
     {"s3_endpoint", "string", "", "http://HOST:PORT or https://HOST; empty: AWS_ENDPOINT_URL, or Amazon's"},
     {"s3_region", "string", "", "empty: AWS_REGION, or us-east-1"},
-    {"s3_access_key", "secret", "", "empty: AWS_ACCESS_KEY_ID"},
+    {"s3_access_key", "string", "", "empty: AWS_ACCESS_KEY_ID"},
     {"s3_secret_key", "secret", "", "empty: AWS_SECRET_ACCESS_KEY"},
     {"s3_ca_file", "string", "", "authorities (PEM) of the endpoint; empty: AWS_CA_BUNDLE, or the system's"},
     {"s3_upload_mbit_per_s", "int(0..1000000)", "0", "no upload is faster, in Mbit/s; 0: no limit"},
