@@ -153,7 +153,7 @@ define sanitized
 	@$(MAKE) --no-print-directory $(VENV)/.ready
 	@LSAN_OPTIONS=suppressions=$(CURDIR)/tests/sanitizers/lsan.supp \
 	  ASAN_OPTIONS=handle_segv=0 \
-	  TSAN_OPTIONS="suppressions=$(CURDIR)/tests/sanitizers/tsan.supp report_thread_leaks=0 handle_segv=0" \
+	  TSAN_OPTIONS="suppressions=$(CURDIR)/tests/sanitizers/tsan.supp report_thread_leaks=0 handle_segv=0 atexit_sleep_ms=0" \
 	  KEYWAY_BUILD=build/$(1) \
 	  KEYWAY_KILL_ROUNDS=$(or $(KEYWAY_KILL_ROUNDS),8) KEYWAY_SANITIZED=$(1) \
 	  $(VENV)/bin/python tests/run.py $(if $(ARGS),$(ARGS),integration)

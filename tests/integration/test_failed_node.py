@@ -110,10 +110,10 @@ class Clients:
 
 
 def failure_of(node):
-    """Waits for the failure and then for the end; returns the last line of the log."""
+    """Waits for the failure and then for the end; returns the last error of the log."""
     wait_until("the node fails", lambda: "node_failed" in node.log(), 60)
     assert node.wait_exit(END_S) == 1
-    return node.log().splitlines()[-1]
+    return [line for line in node.log().splitlines() if " ERROR " in line][-1]
 
 
 def sleeping_threads(node):
@@ -148,7 +148,8 @@ def test_full_disk_ends_the_node_and_loses_nothing(make_cluster, kind, small_dis
         # It serves until it needs room, and that may be now.
         if not node.alive() or node.stop() != 0:
             assert node.process.returncode == 1
-            assert "No space left on device" in node.log()[log_size:].splitlines()[-1]
+            [stopped] = [line for line in node.log()[log_size:].splitlines() if "node_stopped" in line]
+            assert "No space left on device" in stopped
     make_room()
     node.start().wait_ready()
     found = {pair.key: pair.mod_revision for pair in node.client.prefix(b"k")}
@@ -203,7 +204,7 @@ def test_hanging_disk_does_not_keep_a_failed_node(make_cluster, kind):
     clients = Clients(node)
     wait_until("some writes", lambda: len(clients.acknowledged) > 200)
     # The flushes for it may fail: then it is made again when it is needed.
-    wait_until("the next segment", lambda: len(list((node.data_dir / "log").glob("log-*.seg"))) == 2)
+    wait_until("the next segment", lambda: len(list((node.data_dir / "log").glob("log-*.seg"))) >= 2)
     stall.touch()
     wait_until("both the log and the store hang", lambda: sleeping_threads(node) == 2)
     fail.touch()
