@@ -260,6 +260,7 @@ class Raft {
   void BecomeCandidate(bool forced);
   void BecomeLeader();
   void RequestVotes();
+  void RequestVote(NodeId voter);
   Message NewVoteResponse(MessageKind kind, NodeId to) const;
   void CheckVotes();
   void ForgetLeader(bool at_once = false);

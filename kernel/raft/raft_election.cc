@@ -8,6 +8,7 @@
 //
 // Disks may take longer for a vote than the election time-out: see MustStand().
 #include <algorithm>
+#include <tuple>
 #include <utility>
 
 #include "kernel/base/check.h"
@@ -72,19 +73,23 @@ void Raft::RequestVotes() {
   std::vector<NodeId> asked = configuration_.voters;
   if (is_pre_vote) asked.insert(asked.end(), configuration_.learners.begin(), configuration_.learners.end());
   for (NodeId voter : asked) {
-    if (voter == options_.id || votes_.Answered(voter)) continue;
-    Message request = NewMessage(is_pre_vote ? MessageKind::kPreVote : MessageKind::kVote, voter);
-    request.index = log_.last_index();
-    request.log_term = log_.last_term();
-    if (is_pre_vote) {
-      request.term = term_ + 1;
-      Send(std::move(request));
-    } else if (mutant::Is(mutant::kOwnVoteEarly)) {
-      Send(std::move(request));
-    } else {
-      request.forced = forced_;
-      SendDurable(std::move(request), true);
-    }
+    if (voter != options_.id && !votes_.Answered(voter)) RequestVote(voter);
+  }
+}
+
+void Raft::RequestVote(NodeId voter) {
+  const bool is_pre_vote = role_ == Role::kPreCandidate;
+  Message request = NewMessage(is_pre_vote ? MessageKind::kPreVote : MessageKind::kVote, voter);
+  request.index = log_.last_index();
+  request.log_term = log_.last_term();
+  if (is_pre_vote) {
+    request.term = term_ + 1;
+    Send(std::move(request));
+  } else if (mutant::Is(mutant::kOwnVoteEarly)) {
+    Send(std::move(request));
+  } else {
+    request.forced = forced_;
+    SendDurable(std::move(request), true);
   }
 }
 
@@ -135,6 +140,12 @@ void Raft::HandleVoteRequest(const Message& message) {
   const bool is_up_to_date =
       MayVoteFor(message.index, message.log_term) || mutant::Is(mutant::kVoteForStaleLog);
   const bool grant = is_free && is_up_to_date;
+  // A rival may still have had the leader when it was asked. Only the one that goes first asks again, or it had no end.
+  if (is_pre_vote && role_ == Role::kPreCandidate && !votes_.Answered(message.from) &&
+      std::tuple(message.log_term, message.index, message.from) <
+          std::tuple(log_.last_term(), log_.last_index(), options_.id)) {
+    RequestVote(message.from);
+  }
   if (is_pre_vote && grant && !SettleRivalry(message)) return;
   Message response =
       NewVoteResponse(is_pre_vote ? MessageKind::kPreVoteResponse : MessageKind::kVoteResponse, message.from);
@@ -190,7 +201,8 @@ void Raft::OnPeerDown(NodeId peer) {
     progress->paused = true;  // Until it answers a heartbeat.
     return;
   }
-  if (peer != 0 && peer == leader_) ForgetLeader();
+  // Two rivals settle who goes first (SettleRivalry()); more of them could split the votes.
+  if (peer != 0 && peer == leader_) ForgetLeader(configuration_.voters.size() <= 3);
 }
 
 void Raft::OnPeerSilent(NodeId peer) {
@@ -250,7 +262,10 @@ void Raft::TickLeader() {
     election_elapsed_ = 0;
     if (!QuorumActive() && !mutant::Is(mutant::kQuorumNotChecked)) return BecomeFollower(term_, 0);
   }
-  if (transferee_ != 0 && ++transfer_elapsed_ >= options_.election_ticks) transferee_ = 0;
+  if (const Progress* const to = FindPeer(transferee_);
+      to == nullptr || ++transfer_elapsed_ >= to->transfer_ticks_max) {
+    transferee_ = 0;
+  }
   // So that the removal is settled: see Raft::removals_settled().
   if (log_.last_index() == removed_since_index_) Propose(SharedBytes());
   if (heartbeat_elapsed_ >= options_.heartbeat_ticks) {

@@ -14,6 +14,14 @@
 #include "kernel/raft/raft.h"
 
 namespace keyway::raft {
+namespace {
+
+// For a transfer of leadership to the peer: until an election time-out after `ticks`, and for five of them at most.
+void WaitLonger(Progress* peer, uint32_t ticks, uint32_t election_ticks) {
+  peer->transfer_ticks_max = std::clamp(ticks + election_ticks, peer->transfer_ticks_max, 5 * election_ticks);
+}
+
+}  // namespace
 
 Progress* Raft::FindPeer(NodeId id) {
   for (Progress& peer : peers_) {
@@ -49,7 +57,11 @@ void Raft::HandleAppend(Message message) {
     return SendDurable(std::move(response), false);
   }
   const uint64_t last_new = message.index + message.entries.size();
-  if (last_new <= log_.commit_index()) return Acknowledge(log_.commit_index());
+  const bool wants_answer = message.context != kCommitOnly;
+  if (last_new <= log_.commit_index()) {
+    if (wants_answer) Acknowledge(log_.commit_index());
+    return;
+  }
   size_t at = 0;
   if (message.index < log_.commit_index()) {
     at = log_.commit_index() - message.index;
@@ -79,7 +91,7 @@ void Raft::HandleAppend(Message message) {
     log_.Append(std::move(entry));
   }
   log_.CommitTo(std::min(message.commit, last_new));
-  Acknowledge(last_new);
+  if (wants_answer) Acknowledge(last_new);
 }
 
 void Raft::HandleHeartbeat(const Message& message) {
@@ -171,6 +183,10 @@ void Raft::HandleHeartbeatResponse(const Message& message) {
     peer->read_round = mutant::Is(mutant::kAnyAnswerConfirms) ? read_round_ : message.context;
     ConfirmReads();
   }
+  // It is there and was sent all: only its disk is waited for. Were writes to go on, it would never have all of them.
+  if (peer->id == transferee_ && peer->state == ProgressState::kReplicate && peer->next > log_.last_index()) {
+    WaitLonger(peer, transfer_elapsed_, options_.election_ticks);
+  }
   MaybeTimeoutNow(*peer);
 }
 
@@ -252,6 +268,8 @@ void Raft::SendAppend(Progress& peer, std::vector<Entry> entries) {
   KW_CHECK(log_term.has_value());
   append.log_term = *log_term;
   append.commit = log_.commit_index();
+  if (entries.empty() && peer.state == ProgressState::kReplicate && !peer.probe_now)
+    append.context = kCommitOnly;
   peer.sent_commit = append.commit;
   peer.probe_now = false;
   if (peer.state == ProgressState::kProbe) {
@@ -312,6 +330,7 @@ void Raft::TransferLeadership(NodeId to) {
   if (peer == nullptr || peer->is_learner) return;
   transferee_ = to;
   transfer_elapsed_ = 0;
+  peer->transfer_ticks_max = options_.election_ticks;
   send_pending_ = true;
   MaybeTimeoutNow(*peer);
 }
@@ -319,6 +338,8 @@ void Raft::TransferLeadership(NodeId to) {
 // Hands over as soon as the target has our whole log. Sent again with each answer, if it got lost.
 void Raft::MaybeTimeoutNow(Progress& peer) {
   if (peer.id != transferee_ || peer.match != log_.last_index()) return;
+  WaitLonger(&peer, 2 * transfer_elapsed_,
+             options_.election_ticks);  // It is silent while it flushes its own vote.
   Send(NewMessage(MessageKind::kTimeoutNow, peer.id));
 }
 

@@ -635,5 +635,37 @@ TEST(RaftMembership, SmallerMajorityCommitsWhatWaits) {
   EXPECT_EQ(cluster.raft(leader).commit_index(), index);  // Two of three.
 }
 
+// Where a flush took longer than an election time-out, writes went on before the other had all, each time.
+TEST(RaftTransfer, WaitsForASlowDiskButNotForEver) {
+  for (const int ticks : {25, 60}) {
+    Cluster cluster({.voters = 3});
+    const NodeId leader = cluster.RunUntilLeader(), slow = leader % 3 + 1;
+    cluster.Run(2);
+    cluster.held_disks = {slow};
+    cluster.Propose(leader, "x");
+
+    cluster.Do(leader, [&](Raft& raft) { raft.TransferLeadership(slow); });
+    cluster.Run(ticks);
+    cluster.held_disks = {};
+    cluster.Run(2);
+
+    EXPECT_EQ(cluster.Leader(), ticks == 25 ? slow : leader);
+  }
+}
+
+TEST(RaftReplication, NewsOfACommitIsNotAcknowledged) {
+  Cluster cluster({.voters = 3});
+  const NodeId leader = cluster.RunUntilLeader();
+  cluster.Run(2);
+  int answers = 0;
+  cluster.on_send = [&](const Message& message) { answers += message.kind == MessageKind::kAppendResponse; };
+
+  const uint64_t index = cluster.Propose(leader, "x");
+  cluster.Settle();
+
+  EXPECT_EQ(answers, 2);
+  for (NodeId id = 1; id <= 3; ++id) EXPECT_EQ(cluster.engine(id).applied, index);
+}
+
 }  // namespace
 }  // namespace keyway::raft

@@ -56,6 +56,10 @@ enum class MessageKind : uint8_t {
   kTimeoutNow = 11,
 };
 
+// Message::context of an Append that is only sent for its commit index. The leader would learn nothing from an
+// acknowledgement, and a put that comes alone would cost eight messages among three members instead of six.
+inline constexpr uint64_t kCommitOnly = 1;
+
 struct Message {
   MessageKind kind = MessageKind::kHeartbeat;
   NodeId from = 0;
@@ -73,6 +77,7 @@ struct Message {
   uint64_t hint = 0;     // AppendResponse with reject: where the leader should probe next. Heartbeat: what
                          // is durable of the leader's own log.
   uint64_t context = 0;  // Heartbeat and response: read round. ReadIndex and response: caller's number.
+                         // Append: kCommitOnly or 0.
   bool reject = false;
   bool needs_snapshot = false;  // AppendResponse: the state machine of the sender is incomplete.
   bool lost_log = false;        // AppendResponse with reject: less is left than was acknowledged before.
