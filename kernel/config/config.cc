@@ -363,6 +363,12 @@ class Checker {
                std::to_string(remove_after_ms_min) + "ms), got " + std::to_string(config_.remove_after_ms) +
                "ms; longer than a machine takes to start anew is sensible, such as \"1h\"");
     }
+    for (const std::string& url : config_.advertise_client_urls) {
+      if (IsPeerUrl(url)) continue;
+      Fail(PlaceOf("node", "advertise_client_urls"),
+           "node.advertise_client_urls: expected URLs such as \"http://10.0.0.1:2379\", got " +
+               QuoteToml(url));
+    }
     for (const RawSection& section : document_.sections) {
       for (const UrlOption& option : kUrlOptions) {
         if (option.section == section.name) CheckUrls(option, section);

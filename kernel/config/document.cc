@@ -168,7 +168,13 @@ Document ParseDocument(std::string_view text, std::vector<ConfigError>* errors) 
   toml::parse_result result = toml::parse(text);
   if (!result) {
     const toml::parse_error& error = result.error();
-    errors->push_back({PlaceOf(error.source()), std::string(error.description())});
+    std::string message(error.description());
+    // A number that is none is quoted, and may be a secret without its quotes.
+    for (const std::string_view rest : {"' is not representable", "' could not be interpreted"}) {
+      const size_t end = message.find(rest), begin = message.find('\'');
+      if (end != std::string::npos && begin < end) message.replace(begin, end + 1 - begin, "the value");
+    }
+    errors->push_back({PlaceOf(error.source()), std::move(message)});
     return document;
   }
   for (auto&& [key, node] : result.table()) {

@@ -257,6 +257,13 @@ Options CheckSection(const RawSection& section, std::span<const kw_config_field>
     auto values = Convert(*type, raw);
     const bool is_text = type->kind == OptionType::Kind::kString || type->kind == OptionType::Kind::kStrings;
     const bool is_secret = type->kind == OptionType::Kind::kSecret || (is_text && HasSecretName(field.key));
+    if (!values && set == nullptr && given != supplied.end() && !errors->empty())
+      continue;  // Of one that is told.
+    if (is_secret && set != nullptr && set->text == "***") {
+      errors->push_back(
+          {set->place, name + ": \"***\" is what is printed instead of a secret; write the secret itself"});
+      continue;
+    }
     if (!values) {
       errors->push_back({raw.place.line != 0 ? raw.place : section.place,
                          name + ": expected " + type->Describe() + ", got " +

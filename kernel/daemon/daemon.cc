@@ -317,6 +317,7 @@ class Daemon {
          {"config", options_.config_file},
          {"descriptors_max", RaiseDescriptorLimit()}});
     WarnOfLocalUrls(plugins->ListenClientUrls());
+    WarnOfPlainUrls(plugins->ListenClientUrls());
     WarnOfOpenDataDir();
     absl::Status status = plugins->Create();
     if (status.ok()) status = plugins->Start();
@@ -369,6 +370,19 @@ class Daemon {
           {{"listen", listen_client_urls[i]},
            {"told_to_clients", told[i]},
            {"hint", "set [node] advertise_client_urls to what other machines reach"}});
+    }
+  }
+
+  // Who has set up certificates may believe that clients need one.
+  void WarnOfPlainUrls(const std::vector<std::string>& listen_client_urls) {
+    const auto has_tls = [](const PluginSection& section) {
+      return section.kind == "auth" && !section.demands.empty();
+    };
+    if (std::none_of(config_.plugins.begin(), config_.plugins.end(), has_tls)) return;
+    for (const std::string& url : listen_client_urls) {
+      if (!url.starts_with("http://") || IsLocalUrl(url)) continue;
+      Log(&logger_, KW_LOG_WARN, "client_url_is_plain",
+          {{"listen", url}, {"hint", "no certificate is asked for there; use https:// in [[api]] listen"}});
     }
   }
 

@@ -8,6 +8,8 @@
 #include <array>
 #include <cstring>
 #include <exception>
+#include <filesystem>
+#include <map>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -146,6 +148,23 @@ void PluginSet::Load(std::vector<ConfigError>* errors) {
     if (code != KW_OK) fail(absl::StrCat(manifest.id, ": check: ", error.text));
   }
   CheckAuthenticators(errors);
+  CheckDirectories(errors);
+}
+
+// Two audit logs in one folder rotate each other's files away.
+void PluginSet::CheckDirectories(std::vector<ConfigError>* errors) const {
+  std::map<std::filesystem::path, const PluginSection*> owners;
+  for (const Instance& instance : instances_) {
+    const Option* const dir = instance.options.Find("dir");
+    if (dir == nullptr || dir->values.empty() || dir->values[0].empty()) continue;
+    const PluginSection& section = *instance.section;
+    const auto [at, is_first] =
+        owners.emplace((std::filesystem::path(dir->values[0]) / "").lexically_normal(), &section);
+    if (is_first) continue;
+    errors->push_back(
+        {section.place, absl::StrCat(section.label, ".dir: \"", dir->values[0], "\" is the folder of ",
+                                     at->second->label, " already; give each a dir of its own")});
+  }
 }
 
 uint32_t PluginSet::EvidenceKindsOf(const Instance& instance) {

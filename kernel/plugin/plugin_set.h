@@ -84,6 +84,7 @@ class PluginSet {
   uint32_t EvidenceKindsOf(const Instance& instance);
   // Whether each [auth] section has an effect, and one of its own.
   void CheckAuthenticators(std::vector<ConfigError>* errors);
+  void CheckDirectories(std::vector<ConfigError>* errors) const;
   void LoadChecker(std::vector<ConfigError>* errors);
   absl::Status StartChecker();
   absl::Status CreateOne(Instance* instance);

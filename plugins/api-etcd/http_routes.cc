@@ -183,7 +183,8 @@ void HttpQuery::Start(const HttpRequest& request) {
   const std::string_view query = question < target.size() ? target.substr(question + 1) : std::string_view();
   constexpr std::string_view kOldRoot = "/v3beta/";
   const bool is_of_gateway = path.starts_with("/v3/") || path.starts_with(kOldRoot);
-  if (is_of_gateway && connection_->is_for_probes()) return Respond(NotFound());
+  if ((is_of_gateway || path == "/keyway/plugins") && connection_->is_for_probes())
+    return Respond(NotFound());
   if (path.starts_with("/v3/")) return StartGateway(request, path);
   if (path.starts_with(kOldRoot)) {
     return StartGateway(request, "/v3/" + std::string(path.substr(kOldRoot.size())));

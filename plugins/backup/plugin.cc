@@ -110,6 +110,14 @@ void BackupPlugin::Check(const OptionCheck& check) {
   });
   check.Each("to", [&](const std::string& to) -> std::string {
     const auto url = ParseS3Url(to);
+    if (url && url->bucket.find('@') != std::string::npos) {
+      return "has a user in it, and is shown in the log: give s3_access_key and s3_secret_key instead";
+    }
+    if (const size_t slash = to.find('/');
+        !url && slash != std::string::npos && slash > 0 && to[slash - 1] == ':') {
+      return "expected a directory or s3://BUCKET/FOLDER, got another URL: it begins with \"" +
+             to.substr(0, slash + 1) + "\"";
+    }
     if (!url) return to.empty() ? "expected a directory or s3://BUCKET/FOLDER, got \"\"" : DirectoryFault(to);
     if (url->bucket.empty()) return "expected s3://BUCKET/FOLDER, got \"" + to + "\"";
     S3Access access = {.access_key = check.String("s3_access_key"),

@@ -107,6 +107,10 @@ void TracesPlugin::Check(const OptionCheck& check) {
   check.Each("collector", [&](const std::string& text) {
     Url url;
     std::string fault;
+    if (text.find_first_of("@?") != std::string::npos) {  // Not shown: it may be a password.
+      return std::string(
+          "expected http://HOST:PORT or https://HOST:PORT, without a user and without a query");
+    }
     if (!ParseUrl(text, &url, &fault)) return fault;
     if (url.is_unix) return "URL \"" + text + "\": expected http://HOST:PORT or https://HOST:PORT";
     const std::string ca_file = check.String("ca_file");

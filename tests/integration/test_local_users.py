@@ -72,6 +72,15 @@ def test_a_link_of_theirs_does_not_get_a_tree_of_roots_closed(node, tmp_path):
     assert tree.stat().st_mode & 0o777 == 0o755 and not list(tree.iterdir())
 
 
+def test_a_link_of_theirs_gets_no_folder_made(node, tmp_path):
+    (tmp_path / "etc").mkdir()
+    (tmp_path / "link").symlink_to(tmp_path / "etc")
+
+    said = refusal(*rewrite(stopped_store(node), give_away(tmp_path / "link") / "nologin"))
+
+    assert f"belongs to user {NOBODY}" in said and not list((tmp_path / "etc").iterdir())
+
+
 def test_etcd_writes_its_configuration_through_no_link(node, tmp_path):
     other = tmp_path / "other"
     other.write_text("of root")

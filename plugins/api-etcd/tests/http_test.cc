@@ -258,6 +258,7 @@ TEST(Http, ProbesHaveAPortOfTheirOwnAndNothingElse) {
   const std::string put =
       Http1(port, "POST /v3/kv/put HTTP/1.0\r\nContent-Length: 14\r\n\r\n{\"key\":\"YQ==\"}");
   EXPECT_TRUE(put.starts_with("HTTP/1.1 404")) << put;
+  EXPECT_TRUE(Get(port, "/keyway/plugins").starts_with("HTTP/1.1 404"));
   EXPECT_EQ(Http1(port, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), "");
 }
 

@@ -118,16 +118,20 @@ inline int32_t CloseToOthers(int file, const std::string& path, uint64_t* open_c
 // Makes a directory for what nobody else may see, or takes one that is there: 0700, and what is in it 0600,
 // whatever it was. Others may have read what was open, so that is logged.
 inline int32_t OpenPrivateDirectory(const std::string& path, const Logger& log, kw_error* error) {
+  // By a link of theirs others could have a folder made anywhere, and any tree of this user's closed.
+  struct stat opened = {}, last = {};
+  const auto check_link = [&last](const std::string& place, const struct stat& info) {
+    last = info;
+    return S_ISLNK(info.st_mode) ? FaultOfPlace(place, info, false, "lead this process anywhere") : "";
+  };
+  std::string fault = WalkPath(path, check_link);
+  if (!fault.empty()) return Fail(error, KW_FAILED_PRECONDITION, std::string_view(fault));
   if (const int result = MakeDirectories(path); result != 0) return FailErrno(error, path, "mkdir", result);
   const int directory = ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (directory < 0) return FailErrno(error, path, "open", errno);
-  // Else they could have any tree of this user's closed. The walk must end at what was opened: a link may be gone again.
-  struct stat opened = {}, last = {};
+  // Once more, and the walk must end at what was opened: a link may have come meanwhile, and be gone again.
   (void)::fstat(directory, &opened);
-  std::string fault = WalkPath(path, [&last](const std::string& place, const struct stat& info) {
-    last = info;
-    return S_ISLNK(info.st_mode) ? FaultOfPlace(place, info, false, "lead this process anywhere") : "";
-  });
+  fault = WalkPath(path, check_link);
   if (fault.empty() && (last.st_dev != opened.st_dev || last.st_ino != opened.st_ino)) {
     fault = path + ": was replaced while it was opened";
   }
