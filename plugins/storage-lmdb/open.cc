@@ -129,9 +129,13 @@ int32_t Engine::OpenEnvironment(kw_error* error) {
   if (result == 0) result = mdb_env_set_maxdbs(environment_, KW_KV_TABLE_COUNT);
   if (result == 0) result = mdb_env_set_maxreaders(environment_, options_.readers_max);
   if (result != 0) return Failed(error, "mdb_env_set", result);
+  struct stat before = {};
+  const bool is_new = ::stat(DataPath().c_str(), &before) == 0 ? before.st_size == 0 : errno == ENOENT;
   // NOTLS: a view may change threads. NORDAHEAD: if ReadAround() cannot find the map.
   result = mdb_env_open(environment_, options_.directory.c_str(), MDB_NOTLS | MDB_NORDAHEAD | MDB_NOMETASYNC,
                         0600);
+  // A full disk may have taken one of its first two pages, and such a file is never opened again.
+  if (result != 0 && is_new) (void)::unlink(DataPath().c_str());
   if (result != 0) return Failed(error, "mdb_env_open", result);
   if (mdb_env_get_maxkeysize(environment_) < static_cast<int>(kKeyBytesMax)) {
     return Fail(error, KW_FAILED_PRECONDITION, "this LMDB takes keys of ",
