@@ -31,8 +31,14 @@ inline constexpr size_t kDeletesMax = 1u << 26;  // In memory, 16 bytes each, as
 inline constexpr size_t kTxnKeysMax = 1u << 20;  // Visited by the ranges and compares of one txn.
 inline constexpr uint64_t kComparedBytesMax = 1u << 30;    // Of values, by one txn that writes.
 inline constexpr uint64_t kWriteReplyBytesMax = 1u << 31;  // Of a txn that writes: no message is larger.
-inline constexpr size_t kReadBytes = 4u << 20;             // Of records, in one read of the engine; or one.
-inline constexpr size_t kRequestsWaitingMax = 65536;       // Submitted, not yet answered.
+inline constexpr uint64_t kRangesReplyBytesMax =
+    256u << 20;  // Of a txn with more than two ranges, which may repeat.
+inline constexpr size_t kLongCommandsMax =
+    1;  // On their way at once, of those that visit more keys than half a turn,
+inline constexpr size_t kLargeRecordsMax = 128;       // and the large records that the others need.
+inline constexpr size_t kReadBytes = 4u << 20;        // Of records, in one read of the engine; or one.
+inline constexpr size_t kLargeReadsMax = 4;           // Of several records, at the engine at once.
+inline constexpr size_t kRequestsWaitingMax = 65536;  // Submitted, not yet answered.
 inline constexpr size_t kSnapshotChunkBytes = 512u << 10;
 inline constexpr size_t kSnapshotChunksInflight = 8;
 inline constexpr size_t kClientSnapshotsMax = 4;  // Open at once: each keeps old pages in the engine.

@@ -148,6 +148,7 @@ bool Core::TakeInbox() {
 bool Core::Turn(uint64_t now_ns) {
   self_.now_ns = now_ns;
   service_.BeginTurn(self_.config.steps.apply_keys_per_turn);
+  if (!failed()) port_.BeginTurn(self_.config.steps.append_bytes_per_turn);
   const bool is_reads_only = TakeInbox();
   if (!failed() && raft_ != nullptr) {
     service_.proposals.Flush();
@@ -157,7 +158,7 @@ bool Core::Turn(uint64_t now_ns) {
     // Reads alone change nothing that the rest looks at: a lone one would wait for all of it.
     has_more_ = (!is_reads_only || has_more_) && StepAll();
     has_more_ |= service_.reads.is_due() || service_.applier.is_due() || service_.watches.is_due();
-    has_more_ |= raft_->HasOutput() || service_.intake.size() != 0;
+    has_more_ |= raft_->HasOutput() || service_.intake.size() != 0 || port_.has_waiting();
   }
   if (failed() && !mutant::Is(mutant::kFailedCoreIsSilent)) service_.EndAll();
   service_.watches.Flush();
@@ -188,7 +189,7 @@ void Core::DrainRaft() {
     if (!raft_->HasOutput()) break;
     raft::Output output = raft_->TakeOutput();
     if (output.append.has_value()) log_.Append(std::move(*output.append));
-    for (const raft::Message& message : output.messages) port_.Send(message);
+    for (raft::Message& message : output.messages) port_.Send(std::move(message));
     if (!output.reads.empty()) {
       service_.reads.OnStates(output.reads);
       service_.reads.Ask();  // For those that have come meanwhile.
@@ -304,6 +305,7 @@ void Core::MaybeWriteStore(bool is_wanted) {
 
 void Core::OnStoreWritten() {
   checkpointer_.MaybeTruncateLog(snapshot_sender_.FirstNeeded());
+  snapshot_sender_.EndOutrun(checkpointer_.given_up());
   service_.OnStored();
   marks_.Finish();
 }
@@ -331,6 +333,8 @@ void Core::LeaveIfDiskStalls() {
   look.is_leader = raft_->role() == raft::Role::kLeader;
   look.durable = raft_->durable_index();
   look.last = raft_->last_index();
+  look.stored = checkpointer_.stored().index;
+  look.waits_for_store = checkpointer_.unstored_bytes() >= kUnstoredBytesMax;
   size_t others = 0;
   for (const raft::PeerProgress& peer : raft_->progress()) {
     if (peer.is_learner || !peer.recently_active) continue;
@@ -341,7 +345,10 @@ void Core::LeaveIfDiskStalls() {
   const uint64_t stalled_ms = stall_.Check(look, self_.now_ms());
   if (stalled_ms == 0) return;
   Log(self_.logger, KW_LOG_WARN, "disk_stalls",
-      {{"durable_index", look.durable}, {"last_index", look.last}, {"stalled_ms", stalled_ms}});
+      {{"durable_index", look.durable},
+       {"last_index", look.last},
+       {"stored_index", look.stored},
+       {"stalled_ms", stalled_ms}});
   HandOver();
 }
 

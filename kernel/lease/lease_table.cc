@@ -143,7 +143,8 @@ int64_t LeaseTable::ExpiryMs(int64_t id, const Lease& lease) const {
 
 // Reported or about to be: the revocation may be under way, so a promise of more time would be void.
 bool LeaseTable::IsOver(int64_t id, const Lease& lease, int64_t now_ms) const {
-  return (IsOfThisLeader(lease) && lease.is_reported != 0) || now_ms >= ExpiryMs(id, lease);
+  return (IsOfThisLeader(lease) && lease.is_reported != 0) ||
+         std::min(now_ms, held_at_ms_) >= ExpiryMs(id, lease);
 }
 
 std::vector<LeaseTable::Left> LeaseTable::DueCheckpoints(int64_t now_ms, int64_t step_s_min, size_t max) {
@@ -156,7 +157,7 @@ std::vector<LeaseTable::Left> LeaseTable::DueCheckpoints(int64_t now_ms, int64_t
     const int64_t expiry_ms = ExpiryMs(id, lease);
     const int64_t left_s = (expiry_ms - now_ms + 999) / 1000;  // Never too little.
     const int64_t step_s = std::max(step_s_min, ttl_s / kCheckpointsPerTtl);
-    if (left_s > ttl_s / 2 || left_s + step_s > LeftForNewLeader(id, lease)) continue;
+    if (left_s <= 0 || left_s > ttl_s / 2 || left_s + step_s > LeftForNewLeader(id, lease)) continue;
     // One that is being granted anew is another lease when the checkpoint comes.
     if (IsOver(id, lease, now_ms) || coming_.contains(id) || expected_.contains(id)) continue;
     // Its own end stays: the checkpoint counts from the next promotion on.
@@ -199,7 +200,7 @@ std::vector<int64_t> LeaseTable::Expired(int64_t now_ms, size_t max) {
   for (; !primary_ && !by_time_.empty() && moved < kMovedMax; ++moved) MoveByTtl(by_time_.begin()->second);
   while (primary_ && moved < kMovedMax && ids.size() < max) {
     const auto [place, is_by_time] = Next();
-    if (place.first > now_ms) break;
+    if (place.first > std::min(now_ms, held_at_ms_)) break;
     const int64_t id = place.second;
     Lease& lease = leases_.find(id)->second;
     if (is_by_time && !IsOfThisLeader(lease)) {

@@ -67,6 +67,9 @@ class LeaseTable final : public mvcc::LeaseKeys {
   void Promote(int64_t now_ms, int64_t extend_ms);
   void Demote() { primary_ = false; }
   bool primary() const { return primary_; }
+  // Renewals may be waiting that have come at this time or later, for a quorum or for apply: no lease runs out after it
+  // until they have had their turn. INT64_MAX: none waits.
+  void HoldAt(int64_t time_ms) { held_at_ms_ = time_ms; }
   // The TTL from now on; 0 if the lease is unknown or has run out already.
   int64_t Renew(int64_t id, int64_t now_ms);
   // Whether the log has a checkpoint, or is to get one: a renewal is not to be told yet.
@@ -128,6 +131,7 @@ class LeaseTable final : public mvcc::LeaseKeys {
   bool primary_ = false;
   uint64_t leadership_ = 0;  // Counts promotions.
   int64_t promoted_ms_ = 0;
+  int64_t held_at_ms_ = INT64_MAX;
   std::vector<LeaseIdReader*> id_readers_;
   std::vector<LeaseKeyReader*> key_readers_;
 };

@@ -15,6 +15,14 @@ LateRanges::LateRanges(Mvcc* mvcc, std::vector<LateRange> ranges, Reply* reply)
   for (const LateRange& late : ranges_) revision_ = std::min(revision_, late.end.main - 1);
 }
 
+bool LateRanges::is_small() const {
+  return ranges_.size() <= 2 && std::all_of(ranges_.begin(), ranges_.end(), [](const LateRange& late) {
+           const kw_range& range = late.range;
+           return (range.flags & KW_RANGE_COUNT_ONLY) != 0 ||
+                  (range.limit == 1 && range.sort_target != KW_SORT_VALUE);
+         });
+}
+
 Progress LateRanges::Step(size_t keys_max) {
   if (is_lost_) return Progress::kDone;
   for (size_t keys_left = std::max<size_t>(keys_max, 1); next_ < ranges_.size(); ++next_) {

@@ -35,6 +35,9 @@ class LateRanges {
   Outcome outcome() const { return is_lost_ ? Failure(KW_DETAIL_CORRUPT) : Outcome{}; }
   // The oldest at which it reads.
   int64_t revision() const { return revision_; }
+  size_t range_count() const { return ranges_.size(); }
+  // Whether it reads two records at most, as the transaction that takes a lock does.
+  bool is_small() const;
 
  private:
   Mvcc* const mvcc_;

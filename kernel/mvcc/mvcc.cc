@@ -106,6 +106,12 @@ size_t Mvcc::CountKeys(std::string_view key, std::string_view end, size_t max, s
   return count;
 }
 
+bool Mvcc::MayBeLarger(std::string_view key, size_t bytes) const {
+  const Item* const item = index_.Find(key);
+  return item != nullptr && !item->tombstone() &&
+         (!item->record().has_value() || item->record().size() > bytes);
+}
+
 void Mvcc::FillPrev(const Item& item, Change* change) const {
   if (item.revision().main == 0) return;  // New.
   // As etcd has it, the previous version is the one before the whole revision.

@@ -90,6 +90,8 @@ class Mvcc {
   // How many keys [key, end) has, deleted ones that are still known among them, up to `max`. `*next`: where it goes on
   // after those; empty: nowhere.
   size_t CountKeys(std::string_view key, std::string_view end, size_t max, std::string* next) const;
+  // Whether the key is there, and its record is larger or not in memory.
+  bool MayBeLarger(std::string_view key, size_t bytes) const;
 
   // ---- compaction ----
   // Schedules one. Errors: COMPACTED, FUTURE_REVISION.

@@ -323,6 +323,25 @@ TEST_F(UncachedSlicesTest, SingleKeysOfATxnAreReadTogether) {
   EXPECT_EQ(ToPairs(reply->results[74])[0].value, "v");
 }
 
+// 128 deletes of 300,000 keys that were deleted already held all writes for seconds.
+TEST_F(SlicesTest, DeletesCountAsVisitsWhereTheyOverlap) {
+  Fill(100);
+  const auto visits_of = [this](const std::vector<std::pair<std::string, std::string>>& ranges) {
+    TxnBuilder builder;
+    for (const auto& [key, end] : ranges) builder.Delete(key, end);
+    const kw_txn txn = builder.txn();
+    TxnVisits visits(txn);
+    EXPECT_FALSE(visits.Step(*mvcc_, 1000));
+    return visits.count();
+  };
+  const std::string open(1, '\0');
+
+  EXPECT_EQ(visits_of({{"k00005", "l"}, {"k", "k00005"}}), 0u);
+  EXPECT_EQ(visits_of({{"k", "l"}, {"k", "l"}, {"k", "l"}}), 200u);
+  EXPECT_EQ(visits_of({{"k00003", open}, {"k", "k00005"}}), 20u);
+  EXPECT_EQ(visits_of({{"k", open}, {"k00001", "k00002"}, {"k00009", open}}), 20u);
+}
+
 TEST_F(SlicesTest, KeysThatATxnVisitsAreCountedInSlices) {
   Fill(100);
   TxnBuilder builder;

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Counts how many keys the ranges and compares of a transaction visit, those of all its branches together, before it is
-// run: 2 KB can ask for millions. In slices, since counting millions takes time as well.
+// run: 2 KB can ask for millions. In slices, since counting millions takes time as well. Deletes count where they
+// overlap: each goes through the keys that are deleted already.
 #pragma once
 
 #include <cstddef>
@@ -17,13 +18,21 @@ namespace keyway::mvcc {
 // before it has visited all of them. Or whether it compares the values of a range or writes an old value again: how
 // large those are is known only when it is applied.
 bool HoldsUpWrites(const Mvcc& mvcc, const kw_txn& txn, size_t keys_max);
-// Adds the compares, of all branches, that read the values of a range.
-void FindComparedValues(const kw_txn& txn, std::vector<const kw_cmp*>* out);
+// The operations and compares, of all branches, that need the record of one key.
+size_t CountNeededRecords(const kw_txn& txn);
+// Of those, the ones that are large, or not in memory, so that nobody knows.
+size_t CountLargeRecords(const Mvcc& mvcc, const kw_txn& txn);
+
+struct KeyRange {
+  kw_slice key, end;
+};
+// Adds the ranges, of all branches, whose values are compared: with one that is given, or with each other to sort them.
+void FindComparedValues(const kw_txn& txn, std::vector<KeyRange>* out);
 
 class TxnVisits {
  public:
   // What `txn` points to outlives it.
-  explicit TxnVisits(const kw_txn& txn) { Add(txn); }
+  explicit TxnVisits(const kw_txn& txn);
 
   // Those over more than one key; the others count as nothing.
   size_t range_count() const { return ranges_.size(); }
@@ -32,13 +41,9 @@ class TxnVisits {
   size_t count() const { return count_; }
 
  private:
-  struct Range {
-    kw_slice key, end;
-  };
-  void Add(const kw_txn& txn);
-  void Add(kw_slice key, kw_slice end);
+  void AddRepeated(std::vector<KeyRange> deletes);
 
-  std::vector<Range> ranges_;
+  std::vector<KeyRange> ranges_;
   size_t at_ = 0;     // Of ranges_.
   std::string next_;  // In it; empty: its begin.
   size_t count_ = 0;

@@ -58,6 +58,9 @@ class Checkpointer {
   // Gives up what the log has below what the engine has, below `needed` and below what others need.
   void MaybeTruncateLog(uint64_t needed);
 
+  // Entries below are not kept for those who need them: they had become more than a snapshot would be.
+  uint64_t given_up() const { return kept_.given_up(); }
+
   const Applied& stored() const { return stored_; }
   // Whether the engine has nothing any more of what the last compaction has removed.
   bool IsCompactionStored() const {

@@ -27,8 +27,9 @@ struct StepSizes {
   size_t snapshot_chunk_bytes = kSnapshotChunkBytes;
   uint64_t log_entries_per_truncation = 256;  // At least so many; fewer are not worth a call.
   size_t store_ops_per_call = kStoreCallOps;
-  size_t apply_keys_per_turn = 2000;  // About a microsecond each.
-  size_t read_keys_per_turn = 8000;   // A quarter of that.
+  size_t apply_keys_per_turn = 2000;                      // About a microsecond each.
+  size_t read_keys_per_turn = 8000;                       // A quarter of that.
+  size_t append_bytes_per_turn = kAppendMessageBytesMax;  // To all followers together.
   size_t compact_keys_per_turn = 2000;
   size_t compact_deletes_per_batch = kDeletesPerBatch;
   size_t compact_runs_per_batch = kDeleteRunsPerBatch;

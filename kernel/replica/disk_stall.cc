@@ -2,6 +2,7 @@
 #include "kernel/replica/disk_stall.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "kernel/base/mutant.h"
 
@@ -9,10 +10,23 @@ namespace keyway::core {
 namespace {
 
 constexpr uint64_t kRememberedMs = 60'000;
+constexpr uint64_t kStoreTimes = 4;  // The patience with the log.
 
 }  // namespace
 
 uint64_t DiskStall::Check(const Look& look, uint64_t now_ms) {
+  const uint64_t log_ms = CheckLog(look, now_ms);
+  return std::max(log_ms, CheckStore(look, now_ms));
+}
+
+uint64_t DiskStall::CheckStore(const Look& look, uint64_t now_ms) {
+  const bool has_moved = std::exchange(stored_, look.stored) != look.stored;
+  if (has_moved || !look.is_leader || !look.waits_for_store) stored_ms_ = now_ms;
+  if (!look.can_be_spared || now_ms - stored_ms_ < kStoreTimes * patience_ms_) return 0;
+  return now_ms - std::exchange(stored_ms_, now_ms);
+}
+
+uint64_t DiskStall::CheckLog(const Look& look, uint64_t now_ms) {
   // It was proposed after the mark. Of no use if nobody could be elected without us.
   const bool is_ahead = look.match > std::max(mark_index_, look.durable) && look.can_be_spared;
   const uint64_t others_ms = is_ahead ? now_ms - mark_ms_ : UINT64_MAX;

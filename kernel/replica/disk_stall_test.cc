@@ -38,5 +38,21 @@ TEST(DiskStall, TheNextTimeItWaitsLonger) {
   EXPECT_EQ(LeavesAt(&stall, 100, 2000), 2000u);
 }
 
+// With its log on a sound disk it went on leading, and answered nothing.
+TEST(DiskStall, ALeaderWhoseStoreHangsLeavesAndOneWhoseStoreIsSlowStays) {
+  const auto leaves_at = [](uint64_t write_ms) -> uint64_t {
+    DiskStall stall(1000);
+    for (uint64_t now = 0; now < 20'000; now += 100) {
+      const DiskStall::Look look{
+          .is_leader = true, .can_be_spared = true, .stored = 1 + now / write_ms, .waits_for_store = true};
+      if (stall.Check(look, now) != 0) return now;
+    }
+    return 0;
+  };
+
+  EXPECT_EQ(leaves_at(100'000), 4000u);
+  EXPECT_EQ(leaves_at(3000), 0u);
+}
+
 }  // namespace
 }  // namespace keyway::core

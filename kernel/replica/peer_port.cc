@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/replica/peer_port.h"
 
+#include <algorithm>
+#include <utility>
+
 #include "kernel/base/bytes.h"
 #include "kernel/base/mutant.h"
 #include "kernel/raft/wire.h"
@@ -30,9 +33,20 @@ void PeerPort::Send(uint64_t to, uint32_t lane, std::string_view head, std::stri
   transport_->send(plugin_, &frame, 1);
 }
 
+void PeerPort::Send(raft::Message message) {
+  const bool waits = message.kind == raft::MessageKind::kAppend && bytes_left_ == 0;
+  waits ? waiting_.push_back(std::move(message)) : SendNow(message);
+}
+
+void PeerPort::BeginTurn(size_t bytes) {
+  bytes_left_ = std::max<size_t>(bytes, 1);
+  for (; !waiting_.empty() && bytes_left_ != 0; waiting_.pop_front()) SendNow(waiting_.front());
+}
+
 // Appends without entries too go the way of those with entries: one that overtook them would be refused, and
 // the leader would send again all that is under way. What cannot wait behind bulk is in the heartbeats.
-void PeerPort::Send(const raft::Message& message) const {
+void PeerPort::SendNow(const raft::Message& message) {
+  for (const raft::Entry& entry : message.entries) bytes_left_ -= std::min(bytes_left_, entry.data.size());
   std::string frame = Frame(FrameKind::kRaft, message.to);
   raft::EncodeMessage(message, &frame);
   const bool overtakes = message.entries.empty() && mutant::Is(mutant::kAppendOvertakes);

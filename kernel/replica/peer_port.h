@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <deque>
 #include <map>
 #include <string>
 #include <string_view>
@@ -27,7 +28,12 @@ class PeerPort {
   // `lane` is one of KW_LANE_. Frames may be lost: whoever needs an answer sends again. The bytes are taken
   // or copied before this returns.
   void Send(uint64_t to, uint32_t lane, std::string_view head, std::string_view body = {}) const;
-  void Send(const raft::Message& message) const;
+  // A window that opens has room for megabytes, which are copied twice here. So appends wait, in order, once this turn
+  // has sent its share. To Raft that is a slower network; they are as many as its windows hold.
+  void Send(raft::Message message);
+  // Sends appends that have waited: one at least. `bytes`: the share, of their entries.
+  void BeginTurn(size_t bytes);
+  bool has_waiting() const { return !waiting_.empty(); }
 
   // Connects to these by id, and to those that are only known to be at one of `unnamed`; to nobody else.
   void SetPeers(const std::map<uint64_t, std::vector<std::string>>& urls,
@@ -38,9 +44,13 @@ class PeerPort {
   void NoteUrlRefused(std::string_view reason) const;
 
  private:
+  void SendNow(const raft::Message& message);
+
   const Self* const self_;
   kw_plugin* const plugin_;
   const kw_transport* const transport_;
+  std::deque<raft::Message> waiting_;
+  size_t bytes_left_ = SIZE_MAX;
   mutable uint64_t url_refused_ms_ = 0;  // When one was logged last.
 };
 

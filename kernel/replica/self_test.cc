@@ -64,5 +64,34 @@ TEST(PeerPort, SendsAllAppendsOnTheSameLane) {
   EXPECT_EQ(member.sent.frames[2].lane, uint32_t{KW_LANE_CONTROL});
 }
 
+// A follower that had room again got 16 MB in one turn of the leader.
+TEST(PeerPort, AppendsBeyondTheShareOfATurnWaitInOrder) {
+  TestMember member;
+  const auto append = [](uint64_t index, size_t bytes) {
+    raft::Message message{.kind = raft::MessageKind::kAppend, .from = 1, .to = 2, .index = index};
+    const SharedBytes data = SharedBytes::Copy(std::string(bytes, 'x'));
+    if (bytes != 0) message.entries.push_back({.index = index + 1, .term = 1, .data = data});
+    return message;
+  };
+  const auto sizes = [&] {
+    std::vector<size_t> hundreds;
+    for (const SentFrames::Frame& frame : member.sent.Take()) hundreds.push_back(frame.body().size() / 100);
+    return hundreds;
+  };
+
+  member.port.BeginTurn(150);
+  for (size_t bytes : {100, 200, 300, 0, 400}) member.port.Send(append(1, bytes));
+  member.port.Send({.kind = raft::MessageKind::kHeartbeat, .from = 1, .to = 2});
+
+  EXPECT_EQ(sizes(), (std::vector<size_t>{1, 2, 0}));
+  member.port.BeginTurn(150);
+  member.port.Send(append(1, 500));
+  EXPECT_EQ(sizes(), (std::vector<size_t>{3}));
+  EXPECT_TRUE(member.port.has_waiting());
+  member.port.BeginTurn(1000);
+  EXPECT_EQ(sizes(), (std::vector<size_t>{0, 4, 5}));
+  EXPECT_FALSE(member.port.has_waiting());
+}
+
 }  // namespace
 }  // namespace keyway::core

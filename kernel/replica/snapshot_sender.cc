@@ -61,6 +61,7 @@ void SnapshotSender::SendChunk(uint64_t peer, Transfer* transfer, Work* work) {
   PutBytes(&head, EncodeApplied(transfer->applied));
   PutFixed32(&head, kw_crc32c(0, work->items.data(), work->items.size()));
   transfer->is_done = work->is_last;
+  if (transfer->is_done) transfer->reader.reset();
   transfer->progress_ms = self_->now_ms();
   transfer->unacknowledged.push_back({std::move(head), std::move(work->items)});
   const Chunk& chunk = transfer->unacknowledged.back();
@@ -130,6 +131,13 @@ void SnapshotSender::End(uint64_t peer, uint64_t index) {
 
 void SnapshotSender::EndAll() {
   while (!transfers_.empty()) End(transfers_.begin()->first, 0);
+}
+
+void SnapshotSender::EndOutrun(uint64_t first_in_log) {
+  for (auto at = transfers_.begin(); at != transfers_.end();) {
+    const auto& [peer, transfer] = *at++;
+    if (!transfer.is_done && transfer.index() != 0 && transfer.index() + 1 < first_in_log) End(peer, 0);
+  }
 }
 
 uint64_t SnapshotSender::FirstNeeded() const {

@@ -34,6 +34,9 @@ class SnapshotSender {
   void Resend(uint64_t peer);
   void Tick();
   void EndAll();
+  // Ends the transfers that are still being read, of a state after which the log does not go on any more: their receivers
+  // would need another one. The engine keeps all that was replaced since one began, and the disk would fill.
+  void EndOutrun(uint64_t first_in_log);
   // The first entry of the log that a receiver will need; UINT64_MAX: there is none.
   uint64_t FirstNeeded() const;
 

@@ -107,6 +107,17 @@ TEST_F(SnapshotTransfer, BringsTheStateAndItsPlaceInTheLog) {
 }
 
 // A crash in the middle must find out that the engine holds a part only.
+// A follower with a slow disk kept the leader's old pages, until the leader's disk was full.
+TEST_F(SnapshotTransfer, EndsWhenTheLogDoesNotGoOnAfterItAnyMore) {
+  sender_.Start(2);
+  leader_.Run();
+
+  sender_.EndOutrun(applied_.index + 1);
+  EXPECT_EQ(sender_.FirstNeeded(), applied_.index);
+  sender_.EndOutrun(applied_.index + 2);
+  EXPECT_EQ(sender_.FirstNeeded(), UINT64_MAX);
+}
+
 TEST_F(SnapshotTransfer, MarksTheEngineUntilAllIsThere) {
   sender_.Start(2);
   Carry(/*lose=*/2);

@@ -17,16 +17,16 @@ bool Admission::MayVisitTooMuch(const kw_txn& txn) const {
 
 // The index does not know the size of a value: each may be as large as a request, and all as large as the store.
 bool Admission::MayCompareTooMuch(const kw_txn& txn) const {
-  std::vector<const kw_cmp*> compares;
+  std::vector<mvcc::KeyRange> compares;
   mvcc::FindComparedValues(txn, &compares);
   if (compares.size() < 2) return false;
   const uint64_t store_bytes = parts_.checkpointer->live_bytes() + parts_.checkpointer->unstored_bytes();
   if (compares.size() * store_bytes <= kComparedBytesMax) return false;
   const size_t value_bytes = parts_.self->config.request_bytes_max;
   uint64_t bytes = 0;
-  for (const kw_cmp* cmp : compares) {
+  for (const mvcc::KeyRange& range : compares) {
     std::string next;
-    const size_t keys = parts_.state->mvcc->CountKeys(ToView(cmp->key), ToView(cmp->end),
+    const size_t keys = parts_.state->mvcc->CountKeys(ToView(range.key), ToView(range.end),
                                                       kComparedBytesMax / value_bytes + 1, &next);
     bytes += std::min<uint64_t>(keys * value_bytes, store_bytes);
     if (bytes > kComparedBytesMax) return true;

@@ -32,7 +32,7 @@ class Admission {
   // One look at all keys is done in slices. Many of them keep later writes waiting, and fill the memory: if this is
   // true, VisitsTask counts first.
   bool MayVisitTooMuch(const kw_txn& txn) const;
-  // Of a checked transaction that writes: whether it compares the values of several ranges, and that may be gigabytes.
+  // Of a checked transaction that writes: whether it compares or sorts the values of several ranges, and that may be gigabytes.
   bool MayCompareTooMuch(const kw_txn& txn) const;
   Outcome CheckGrant(int64_t ttl_s) const;
   // Whether the store has as much as it may. Asked by the member that has the client, as in etcd: the leader does not

@@ -91,7 +91,10 @@ void LeaseRequests::Ask(uint64_t query, Asked* asked) {
 
 void LeaseRequests::OnLeader() { AskAgain(UINT64_MAX); }
 
-void LeaseRequests::Tick() { AskAgain(parts_.self->now_ms() - std::min(parts_.self->now_ms(), kAskAgainMs)); }
+void LeaseRequests::Tick() {
+  AskAgain(parts_.self->now_ms() - std::min(parts_.self->now_ms(), kAskAgainMs));
+  parts_.state->leases->HoldAt(parts_.reads->waiting_since_ms());  // Renewals are among the reads.
+}
 
 // Those that were sent before. This member may lead by now.
 void LeaseRequests::AskAgain(uint64_t sent_until_ms) {

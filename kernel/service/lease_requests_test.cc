@@ -56,6 +56,27 @@ TEST(Leases, OneThatIsGrantedAnewIsNotEndedByTheTimeOfTheOld) {
   EXPECT_TRUE(member.state.leases->Exists(7));
 }
 
+// A leader whose store was slow, or whose first entry took long, ended leases whose renewals it had not got to.
+TEST(Leases, OneWhoseRenewalWaitsDoesNotRunOut) {
+  ServingMember member;
+  member.Lead();
+  for (int64_t id : {7, 8}) ASSERT_TRUE(member.state.ApplyGrant(id, 5, member.self.now_ms()).ok());
+  member.Pass(4000);
+  AskedLease renewal(KW_REQ_LEASE_KEEP_ALIVE, 7);
+  member.service.Submit(renewal.get());
+  member.Pass(2000);
+
+  member.service.Tick();
+  member.Run();
+  member.service.Tick();
+  member.Run();
+
+  ASSERT_TRUE(renewal.is_ok());
+  EXPECT_EQ(renewal.reply->lease->ttl_s, 5);
+  EXPECT_TRUE(member.state.leases->Exists(7));
+  EXPECT_FALSE(member.state.leases->Exists(8));
+}
+
 TEST(LeaseRequests, TheLeaderAnswersItself) {
   ServingMember member;
   member.Lead();

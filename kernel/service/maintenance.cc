@@ -76,9 +76,10 @@ void Maintenance::Defragment(Answer answer) const {
 
 void Maintenance::Tick() {
   if (!move_) return;
+  const bool is_under_way = parts_.raft->transferring() || parts_.raft->leader() == 0;  // On slow disks.
   if (parts_.raft->leader() == target_) {
     move_.Ok(move_.NewReply());
-  } else if (deadline_ms_ <= parts_.self->now_ms()) {
+  } else if (deadline_ms_ <= parts_.self->now_ms() && !is_under_way) {
     move_.Fail({KW_UNKNOWN, KW_DETAIL_NONE}, "etcdserver: request timed out, leader transfer took too long");
   }
 }

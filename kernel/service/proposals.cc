@@ -12,7 +12,6 @@ namespace keyway::core {
 namespace {
 
 constexpr uint64_t kAskAfterMs = 1000;  // Unless the connection to the leader is new.
-constexpr size_t kLongMax = 1;  // Commands that visit more keys than half a turn, on their way at once.
 
 }  // namespace
 
@@ -27,34 +26,43 @@ void Proposals::Add(Answer&& answer, Chosen&& chosen) {
   pending_.prefetch(id + 1);
   pending.answer = std::move(answer);
   pending.chosen = std::move(chosen);
-  if (!IsLong(pending)) return Send(id, &pending);
-  long_.push_back(id);
+  const bool is_txn = pending.answer && pending.answer.request().kind == KW_REQ_TXN;
+  if (!is_txn || !HoldIfCostly(id, pending.answer.As<kw_txn_request>().txn)) Send(id, &pending);
 }
 
-bool Proposals::IsLong(const Pending& pending) const {
-  if (!pending.answer || pending.answer.request().kind != KW_REQ_TXN) return false;
-  const size_t keys_max = parts_.self->config.steps.apply_keys_per_turn / 2;
-  return mvcc::HoldsUpWrites(*parts_.state->mvcc, pending.answer.As<kw_txn_request>().txn, keys_max);
+bool Proposals::HoldIfCostly(uint64_t id, const kw_txn& txn) {
+  const mvcc::Mvcc& mvcc = *parts_.state->mvcc;
+  if (mvcc::HoldsUpWrites(mvcc, txn, parts_.self->config.steps.apply_keys_per_turn / 2)) {
+    long_.waiting.push_back({id, 1});
+    return true;
+  }
+  // There would be room if all were like this one: no look at the index.
+  if (mvcc::CountNeededRecords(txn) * pending_.size() <= large_records_.places_max) return false;
+  const size_t records = mvcc::CountLargeRecords(mvcc, txn);
+  if (records != 0) large_records_.waiting.push_back({id, records});
+  return records != 0;
 }
 
-void Proposals::SendLong() {
-  while (long_count_ < kLongMax && !long_.empty()) {
-    const uint64_t id = long_.front();
-    long_.pop_front();
+void Proposals::SendWaiting(Window* window) {
+  while (!window->waiting.empty()) {
+    const auto [id, places] = window->waiting.front();
+    if (window->places != 0 && window->places + places > window->places_max) return;
+    window->waiting.pop_front();
     const auto at = pending_.find(id);
     if (at == pending_.end()) continue;
     if (!at->second.answer || at->second.answer.IsLeft()) {
       Refuse(id, kLeft);
       continue;
     }
-    at->second.is_long = true;
-    ++long_count_;
+    at->second.maybe_window = window;
+    at->second.places = places;
+    window->places += places;
     Send(id, &at->second);
   }
 }
 
 void Proposals::Erase(ById::iterator at) {
-  if (at->second.is_long) --long_count_;
+  if (at->second.maybe_window != nullptr) at->second.maybe_window->places -= at->second.places;
   pending_.erase(at);
 }
 
@@ -131,7 +139,8 @@ void Proposals::Refuse(uint64_t id, Outcome outcome) {
 }
 
 void Proposals::Flush() {
-  SendLong();
+  SendWaiting(&long_);
+  SendWaiting(&large_records_);
   if (batch_.empty()) return;
   bool is_sent = false;
   if (parts_.raft->role() == raft::Role::kLeader) {
@@ -187,9 +196,9 @@ void Proposals::OnInstalled() {
 }
 
 void Proposals::DropVoid() {
-  absl::erase_if(pending_, [this](auto& item) {
+  absl::erase_if(pending_, [](auto& item) {
     if (item.second.answer) return false;
-    if (item.second.is_long) --long_count_;
+    if (item.second.maybe_window != nullptr) item.second.maybe_window->places -= item.second.places;
     return true;
   });
 }

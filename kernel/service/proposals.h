@@ -10,6 +10,7 @@
 // an error, and a write is never applied twice. What the leader does: forwarded.h.
 //
 // Commands that visit many keys hold up all behind them. So one of them is on its way at a time, and the others wait here.
+// So do those that need large records, of which some hundred are on their way: a few bytes can ask for megabytes.
 #pragma once
 
 #include <cstddef>
@@ -21,6 +22,7 @@
 #include <vector>
 
 #include "absl/container/flat_hash_map.h"
+#include "kernel/base/limits.h"
 #include "kernel/raft/raft.h"
 #include "kernel/replica/peer_port.h"
 #include "kernel/replica/self.h"
@@ -73,17 +75,28 @@ class Proposals {
   void OnLost(uint64_t from, Reader* reader);
 
  private:
+  // Of one kind of costly commands: what is on its way, and what waits for room.
+  struct Window {
+    struct Waiting {
+      uint64_t id;
+      size_t places;
+    };
+    const size_t places_max;  // One command has room, whatever it takes.
+    size_t places = 0;
+    std::deque<Waiting> waiting;
+  };
   struct Pending {
     Answer answer;
     Chosen chosen;
     uint64_t sent_ms = 0;
-    uint64_t term = 0;     // In which it went to the leader; 0: it has not.
-    bool is_long = false;  // It counts in long_count_.
+    uint64_t term = 0;               // In which it went to the leader; 0: it has not.
+    Window* maybe_window = nullptr;  // In which it has
+    size_t places = 0;               // so many.
   };
   using ById = absl::flat_hash_map<uint64_t, Pending>;
-  bool IsLong(const Pending& pending) const;
+  bool HoldIfCostly(uint64_t id, const kw_txn& txn);
   void Erase(ById::iterator at);
-  void SendLong();
+  void SendWaiting(Window* window);
   bool Encode(uint64_t id, const Pending& pending, std::string* out) const;
   void Send(uint64_t id, Pending* pending);
   void SendAlone(uint64_t id, const Pending& pending);
@@ -97,8 +110,8 @@ class Proposals {
   uint64_t next_id_;
   ById pending_;
   std::deque<uint64_t> unsent_;  // Ids of pending_ with term 0.
-  std::deque<uint64_t> long_;    // Ids of pending_ that wait for others of their kind:
-  size_t long_count_ = 0;        // so many are on their way.
+  Window long_{kLongCommandsMax};
+  Window large_records_{kLargeRecordsMax};
   uint64_t asked_ms_ = 0;
 };
 

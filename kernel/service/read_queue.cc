@@ -47,6 +47,14 @@ void ReadQueue::TakeReady(uint64_t applied, std::deque<Answer>* ready) {
   }
 }
 
+int64_t ReadQueue::waiting_since_ms() const {
+  for (const Round& round : confirmed_) {
+    if (!round.empty()) return static_cast<int64_t>(round.started_ms);
+  }
+  if (asked_.has_value() && !asked_->empty()) return static_cast<int64_t>(asked_->started_ms);
+  return gathering_.empty() ? INT64_MAX : static_cast<int64_t>(gathering_.started_ms);
+}
+
 size_t ReadQueue::Expire(uint64_t began_before_ms) {
   size_t rounds = 0;
   std::vector<Waiter> waiters;

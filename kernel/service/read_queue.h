@@ -34,6 +34,8 @@ class ReadQueue {
   // Ends the waiters of rounds that began before, and forgets whom nobody owes anything any more. Returns how many rounds
   // have failed.
   size_t Expire(uint64_t began_before_ms);
+  // When the first one came of those that wait; INT64_MAX if none does.
+  int64_t waiting_since_ms() const;
 
  private:
   struct Round {

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <cstdint>
 #include <functional>
+#include <memory>
 #include <string>
 #include <utility>
 #include <vector>
@@ -24,6 +25,9 @@
 #include "kernel/state/state.h"
 
 namespace keyway::core {
+
+// Of a transaction with so many ranges over more than one key: a few bytes could ask for all values a hundred times.
+inline uint64_t ReplyBytesLimit(size_t ranges) { return ranges > 2 ? kRangesReplyBytesMax : UINT64_MAX; }
 
 class ReadTask {
  public:
@@ -52,13 +56,12 @@ class ReadTask {
   // Whether the reply may be as long as it likes. Of those one at a time is collected.
   virtual bool is_unlimited() const { return false; }
 
-  bool IsTooLong() const { return reply_bytes_max != 0 && reply->bytes() > reply_bytes_max; }
-
   Answer answer;
   ReplyPtr reply;
   std::function<void(Answer)>
       then;  // Instead of the reply: the task only found out whether the request may go on.
-  uint64_t reply_bytes_max = 0;  // 0: none.
+  uint64_t reply_bytes_max = 0;  // What the request has room for, which may be asked again with more. 0: any.
+  uint64_t reply_bytes_limit = UINT64_MAX;  // What no request gets.
 };
 
 // `Run` is mvcc::RangeReader or mvcc::ReadTxnRun; `What` what it reads.
@@ -78,15 +81,16 @@ class KeysTask final : public ReadTask {
   Run run_;
 };
 
-// What a transaction that was applied has still to read for its reply. `bytes_max` is not the request's, which is for
-// reads: who hears that they are too large asks again.
+// What a transaction that was applied has still to read for its reply. The request's bound does not count, which is
+// for reads: who hears that they are too large asks again.
 class LateTask final : public ReadTask {
  public:
   LateTask(Answer owed, ReplyPtr begun, mvcc::Mvcc* mvcc, std::vector<mvcc::LateRange> ranges,
-           uint64_t bytes_max)
+           uint64_t bytes_limit)
       : ReadTask(std::move(owed), std::move(begun)), run_(mvcc, std::move(ranges), reply.get()) {
-    reply_bytes_max = bytes_max;
+    reply_bytes_limit = std::min(bytes_limit, ReplyBytesLimit(run_.range_count()));
   }
+  bool is_small() const { return run_.is_small(); }
   Progress Step(size_t keys_max) override { return run_.Step(keys_max); }
   const std::vector<mvcc::Revision>& missing() const override { return run_.missing(); }
   void Resume(std::vector<SharedBytes> records) override { run_.Resume(std::move(records)); }
@@ -134,16 +138,17 @@ class MembersTask final : public ReadTask {
 class LeaseIdsTask final : public ReadTask {
  public:
   LeaseIdsTask(Answer owed, const State& state)
-      : ReadTask(std::move(owed)), state_(state), reader_(state.leases.get()) {}
+      : ReadTask(std::move(owed)), state_(state), reader_(state.leases.get()) {
+    ids_->reserve(state.leases->count());  // A million of them are neither moved nor copied in one turn.
+  }
   Progress Step(size_t ids_max) override {
     const bool has_more = StepOver(ids_max);
     if (!outcome_.ok()) return Progress::kDone;
     if (has_more) return Progress::kMore;
     kw_lease_info* info = reply->arena.New<kw_lease_info>();
-    int64_t* copy = reply->arena.NewRaw<int64_t>(ids_.size());
-    std::copy(ids_.begin(), ids_.end(), copy);
-    info->ids = copy;
-    info->id_count = ids_.size();
+    info->ids = ids_->data();
+    info->id_count = ids_->size();
+    reply->companion = ids_;
     reply->lease = info;
     return Progress::kDone;
   }
@@ -153,18 +158,18 @@ class LeaseIdsTask final : public ReadTask {
  private:
   bool StepOver(size_t ids_max) {
     if (!state_.users.is_enabled()) {
-      return reader_.Step(ids_max, [this](int64_t id) { ids_.push_back(id); });
+      return reader_.Step(ids_max, [this](int64_t id) { ids_->push_back(id); });
     }
     const auth::Access access(state_.users, *state_.leases, answer.request().caller);
     return reader_.Step(ids_max, [&](int64_t id) {
       if (outcome_.ok()) outcome_ = access({.right = auth::Right::kReadLease, .lease = id});
-      ids_.push_back(id);
+      ids_->push_back(id);
     });
   }
 
   const State& state_;
   LeaseIdReader reader_;
-  std::vector<int64_t> ids_;
+  const std::shared_ptr<std::vector<int64_t>> ids_ = std::make_shared<std::vector<int64_t>>();
   Outcome outcome_;
 };
 

@@ -2,6 +2,7 @@
 #include "kernel/service/reads.h"
 
 #include <algorithm>
+#include <string>
 #include <utility>
 
 #include "kernel/service/read_records.h"
@@ -10,7 +11,8 @@
 namespace keyway::core {
 namespace {
 
-constexpr size_t kSliceKeys = 1000;  // Of one read, in its turn: about 100 us.
+constexpr size_t kSliceKeys = 1000;                             // Of one read, in its turn: about 100 us.
+constexpr size_t kNewBytesPerKey = mvcc::kBytesPerReadKey / 4;  // Memory that is new has to be mapped, too.
 
 // What a read that has ended counts as.
 size_t KeysOf(const Reply& reply) {
@@ -42,6 +44,11 @@ void Reads::Run(size_t keys_max) {
   keys_left_ = keys_max;
   size_t prefetched = 0;
   if (!parts_.state->is_partial) queue_.TakeReady(parts_.raft->applied_index(), &ready_);
+  while (!blocked_.empty() && HasRoomAtEngine()) {
+    std::shared_ptr<ReadTask> task = std::move(blocked_.front());
+    blocked_.pop_front();
+    Continue(std::move(task));  // It says anew what it lacks: there may have been a compaction.
+  }
   for (BeginLate(); keys_left_ != 0 && (!ready_.empty() || !slices_.empty()); BeginLate()) {
     if (!ready_.empty()) {
       if (prefetched == 0) prefetched = PrefetchReady();
@@ -72,40 +79,51 @@ void Reads::RestartHeld() {
 
 void Reads::AddLate(std::shared_ptr<LateTask> task) {
   task->answer.StopWaiting();
-  late_.push_back(std::move(task));
+  (task->is_small() ? small_late_ : late_).waiting.push_back(std::move(task));
 }
 
 void Reads::BeginLate() {
-  if (late_.empty() || !late_now_.expired()) return;
-  late_now_ = late_.front();
-  slices_.push_back(std::move(late_.front()));
-  late_.pop_front();
+  for (Line* const line : {&late_, &small_late_}) {
+    if (!line->is_due()) continue;
+    line->now = line->waiting.front();
+    slices_.push_back(std::move(line->waiting.front()));
+    line->waiting.pop_front();
+  }
+}
+
+bool Reads::Line::NeedsBelow(int64_t revision) const {
+  const auto needs = [revision](const std::shared_ptr<ReadTask>& task) {
+    return task != nullptr && task->answer && task->revision() < revision;
+  };
+  return needs(now.lock()) || std::any_of(waiting.begin(), waiting.end(), needs);
 }
 
 bool Reads::KeepsHistory() const {
   const int64_t compact_revision = parts_.state->mvcc->compact_revision();
-  const auto needs = [compact_revision](const ReadTask& task) {
-    return task.answer && task.revision() < compact_revision;
-  };
-  const std::shared_ptr<ReadTask> now = late_now_.lock();
-  return (now != nullptr && needs(*now)) ||
-         std::any_of(late_.begin(), late_.end(), [&](const auto& task) { return needs(*task); });
+  return late_.NeedsBelow(compact_revision) || small_late_.NeedsBelow(compact_revision);
 }
 
 void Reads::Continue(std::shared_ptr<ReadTask> task) {
   if (!task->answer) return;
   if (task->answer.IsLeft()) return GiveUp(std::move(task), kLeft);
   const size_t slice = std::min(kSliceKeys, std::max<size_t>(keys_left_, 1));
+  const size_t bytes_before = task->reply->arena.bytes();
   const ReadTask::Progress progress = task->Step(slice);
   const size_t used = progress == ReadTask::Progress::kDone ? KeysOf(*task->reply) : slice;
-  keys_left_ -= std::min(keys_left_, used);
+  // A slice copies one key at least, which may be a megabyte: the turn pays for all of it.
+  const size_t copied = (task->reply->arena.bytes() - bytes_before) / kNewBytesPerKey;
+  keys_left_ -= std::min(keys_left_, std::max(used, copied));
   if (progress != ReadTask::Progress::kDone) {
-    // Who hears REPLY_TOO_LARGE may ask again.
-    if (task->IsTooLong() && !task->is_repeatable()) {
-      return GiveUp(std::move(task), {KW_RESOURCE_EXHAUSTED, 0},
-                    "the transaction was applied, but its reply is above 2 GiB");
+    if (task->reply->bytes() > task->reply_bytes_limit) {
+      const std::string text =
+          (task->is_repeatable() ? "the reply of the transaction is above "
+                                 : "the transaction was applied, but its reply is above ") +
+          std::to_string(task->reply_bytes_limit >> 20) + " MiB: ask for fewer ranges, or with a limit";
+      return GiveUp(std::move(task), {KW_RESOURCE_EXHAUSTED, 0}, text);
     }
-    if (task->IsTooLong()) return GiveUp(std::move(task), Failure(KW_DETAIL_REPLY_TOO_LARGE));
+    if (task->reply_bytes_max != 0 && task->reply->bytes() > task->reply_bytes_max) {
+      return GiveUp(std::move(task), Failure(KW_DETAIL_REPLY_TOO_LARGE));
+    }
     task->answer.StopWaiting();
   }
   switch (progress) {
@@ -120,8 +138,8 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
       return task->then(std::move(task->answer));
     }
     case ReadTask::Progress::kMore: {
-      const bool must_wait = task->is_unlimited() && late_now_.lock() != task;
-      return (must_wait ? late_ : slices_).push_back(std::move(task));
+      const bool must_wait = task->is_unlimited() && late_.now.lock() != task;
+      return (must_wait ? late_.waiting : slices_).push_back(std::move(task));
     }
     case ReadTask::Progress::kBlocked:
       return ReadMissing(std::move(task));
@@ -144,8 +162,11 @@ bool Reads::MayRepeat(ReadTask* task) {
 }
 
 void Reads::ReadMissing(std::shared_ptr<ReadTask> task) {
+  const bool is_large = task->missing().size() > 1;
+  if (is_large && !HasRoomAtEngine()) return blocked_.push_back(std::move(task));
   ReadRecords(parts_.engine, parts_.damage, Lane::kRead, task->missing(),
-              [this, task, epoch = parts_.state->epoch](std::vector<SharedBytes> records) {
+              [this, task, place = is_large ? large_read_ : nullptr,
+               epoch = parts_.state->epoch](std::vector<SharedBytes> records) {
                 if (!task->answer || parts_.self->failed()) return;
                 if (epoch != parts_.state->epoch) {
                   if (!MayRepeat(task.get())) return;
@@ -171,8 +192,9 @@ void Reads::Hold(const std::shared_ptr<ReadTask>& task) {
 }
 
 void Reads::GiveUpState(std::vector<Answer> others) {
-  for (const auto& task : std::exchange(slices_, {})) Hold(task);
-  for (const auto& task : std::exchange(late_, {})) Hold(task);
+  for (auto* const tasks : {&slices_, &blocked_, &late_.waiting, &small_late_.waiting}) {
+    for (const auto& task : std::exchange(*tasks, {})) Hold(task);
+  }
   for (Answer& answer : others) held_.push_back(std::move(answer));
 }
 

@@ -52,7 +52,8 @@ class Reads {
   // Calls `then` once this member is known to have all that is committed now.
   void Confirm(ReadQueue::Waiter then) { queue_.Add(std::move(then), parts_.self->now_ms()); }
   void Continue(std::shared_ptr<ReadTask> task);
-  // What is left of transactions. One at a time, as all whose answers may be as long as they like.
+  // What is left of transactions. One at a time, as all whose answers may be as long as they like; and beside it one of
+  // those that read little.
   void AddLate(std::shared_ptr<LateTask> task);
   // Whether one of those needs what the compaction that is under way removes.
   bool KeepsHistory() const;
@@ -66,16 +67,27 @@ class Reads {
   // Those that have waited for a whole state, if it is one.
   void RestartHeld();
   bool is_due() const {
-    return !ready_.empty() || !slices_.empty() || (!late_.empty() && late_now_.expired());
+    return !ready_.empty() || !slices_.empty() || late_.is_due() || small_late_.is_due() ||
+           (!blocked_.empty() && HasRoomAtEngine());
   }
   // Ends what has waited for so long. Returns how many questions to a quorum had no answer.
   size_t Expire(uint64_t limit_ms);
+  int64_t waiting_since_ms() const { return queue_.waiting_since_ms(); }
 
   // A snapshot comes instead of the state. Those that are begun wait for it, and these, too.
   void GiveUpState(std::vector<Answer> others);
 
  private:
+  // Tasks that go on one at a time.
+  struct Line {
+    bool is_due() const { return !waiting.empty() && now.expired(); }
+    bool NeedsBelow(int64_t revision) const;
+
+    std::weak_ptr<ReadTask> now;
+    std::deque<std::shared_ptr<ReadTask>> waiting;
+  };
   void BeginLate();
+  bool HasRoomAtEngine() const { return static_cast<size_t>(large_read_.use_count()) <= kLargeReadsMax; }
   size_t PrefetchReady() const;
   void ReadMissing(std::shared_ptr<ReadTask> task);
   void GiveUp(std::shared_ptr<ReadTask> task, Outcome outcome, std::string_view text = {});
@@ -88,9 +100,12 @@ class Reads {
   std::deque<Answer> ready_;                      // May run now.
   std::vector<Answer> held_;                      // Until the state is whole.
   std::deque<std::shared_ptr<ReadTask>> slices_;  // Begun, with more to do.
-  std::weak_ptr<ReadTask> late_now_;              // Of those without a limit the one that goes on,
-  std::deque<std::shared_ptr<ReadTask>> late_;    // and those that wait for it.
-  size_t keys_left_ = 0;                          // In this turn.
+  Line late_, small_late_;                        // Those without a limit.
+  // Each read of several records has a copy while it is at the engine. Others wait here and not on the lane, where
+  // every read of one record would wait behind them.
+  const std::shared_ptr<const char> large_read_ = std::make_shared<char>();
+  std::deque<std::shared_ptr<ReadTask>> blocked_;
+  size_t keys_left_ = 0;  // In this turn.
 };
 
 }  // namespace keyway::core

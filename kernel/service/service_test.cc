@@ -184,6 +184,49 @@ TEST(Service, WritesThatCompareAllKeysLetThoseOfOthersThrough) {
   EXPECT_EQ(greedy.back().reply->succeeded, 1u);
 }
 
+// 200 requests of 2 KB, each with 128 compares of a megabyte: no other write for 18 s.
+TEST(Service, WritesThatCompareLargeValuesLetThoseOfOthersThrough) {
+  ServingMember member;
+  member.Lead();
+  member.Put("large", std::string(20'000, 'v'));
+  const std::vector<kw_cmp> compares(
+      100, {.key = ToSlice("large"), .target = KW_CMP_VALUE, .relation = KW_CMP_NOT_EQUAL});
+  std::deque<AskedPut> greedy;
+  for (int i = 0; i < 20; ++i) {
+    kw_txn_request& request = greedy.emplace_back("a").request;
+    request.txn.cmps = compares.data();
+    request.txn.cmp_count = compares.size();
+    request.txn_flags = 0;
+    member.service.Submit(greedy.back().get());
+  }
+  AskedPut other("b");
+
+  member.service.Submit(other.get());
+  member.Run();
+
+  ASSERT_TRUE(other.is_ok());
+  EXPECT_LE(other.reply->revision, greedy[2].reply->revision);
+  EXPECT_TRUE(greedy.back().is_ok());
+}
+
+// The transaction that takes a lock waited for 12 s.
+TEST(Service, AWriteThatReadsOneRecordDoesNotWaitForThoseThatReadAll) {
+  ServingMember member;
+  member.Lead();
+  AskedPutWithAllKeys first(&member), second(&member), third(&member), lock(&member);
+  const kw_range oldest{.key = ToSlice("a"), .end = ToSlice("l"), .limit = 1};
+  lock.ops[1].range = &oldest;
+
+  for (AskedPutWithAllKeys* asked : {&first, &second, &third, &lock}) member.service.Submit(asked->get());
+  ApplyAll(&member);
+  for (int i = 0; i < 100 && lock.answers == 0; ++i) member.service.reads.Run(100);
+
+  EXPECT_TRUE(lock.is_ok());
+  EXPECT_EQ(third.answers, 0);
+  member.Run();
+  EXPECT_TRUE(third.is_ok());
+}
+
 TEST(Service, AWriteIsNotDoneTwiceWhenASnapshotReplacesWhatItReads) {
   ServingMember member;
   member.Lead();

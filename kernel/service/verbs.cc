@@ -65,8 +65,14 @@ std::shared_ptr<ReadTask> BeginTxn(Answer answer, const State& state) {
   const kw_txn& txn = answer.As<kw_txn_request>().txn;
   const uint64_t bytes_max = ReplyBytesMax<kw_txn_request>(answer.request());
   ReplyPtr reply = answer.NewReply();
-  return std::make_shared<KeysTask<mvcc::ReadTxnRun, kw_txn>>(std::move(answer), std::move(reply),
-                                                              state.mvcc.get(), txn, bytes_max);
+  auto task = std::make_shared<KeysTask<mvcc::ReadTxnRun, kw_txn>>(std::move(answer), std::move(reply),
+                                                                   state.mvcc.get(), txn, bytes_max);
+  const auto ranges = [](const kw_op* ops, size_t count) -> size_t {
+    return std::count_if(ops, ops + count, [](const kw_op& op) { return op.range->end.len != 0; });
+  };
+  task->reply_bytes_limit =
+      ReplyBytesLimit(std::max(ranges(txn.then_ops, txn.then_count), ranges(txn.else_ops, txn.else_count)));
+  return task;
 }
 size_t WeighTxn(const kw_request& request, size_t keys_max) {
   return WeightOf(AsKind<kw_txn_request>(request).txn, keys_max);

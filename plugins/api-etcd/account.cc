@@ -114,7 +114,9 @@ void Account::CountUnread(Unread* counted, Unread now) {
 Account::Size Account::SizeOf(const Call& call) {
   const auto of_range = [](const kw_range& range) {
     if ((range.flags & KW_RANGE_COUNT_ONLY) != 0) return Size::kSmall;
-    return range.end.len == 0 || range.limit == 1 ? Size::kOneKey : Size::kManyKeys;
+    // To find the first by value takes the others, too.
+    const bool has_one = range.limit == 1 && range.sort_target != KW_SORT_VALUE;
+    return range.end.len == 0 || has_one ? Size::kOneKey : Size::kManyKeys;
   };
   const auto of_op = [&](const kw_op& op) {
     if (op.kind == KW_OP_RANGE) return of_range(*op.range);

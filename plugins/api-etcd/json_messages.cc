@@ -38,15 +38,15 @@ Status StatusOf(const proto::util::Status& status) {
 // the request. It must not be found out after the transaction has happened.
 constexpr size_t kDepthMax = 63;
 
-size_t DepthOf(std::string_view json) {
+size_t DepthOf(std::string_view json, char open, char close) {
   size_t depth = 0, deepest = 0;
   bool is_text = false;
   for (size_t at = 0; at < json.size(); ++at) {
     if (json[at] == '"') is_text = !is_text;
     if (is_text && json[at] == '\\') ++at;
     if (is_text) continue;
-    if (json[at] == '{') deepest = std::max(deepest, ++depth);
-    if (json[at] == '}' && depth > 0) --depth;
+    if (json[at] == open) deepest = std::max(deepest, ++depth);
+    if (json[at] == close && depth > 0) --depth;
   }
   return deepest;
 }
@@ -77,10 +77,14 @@ RpcSignature SignatureOf(std::string_view path) {
 }
 
 Status MessageFromJson(const std::string& type, std::string_view json, std::string* message) {
-  if (const size_t depth = DepthOf(json); depth > kDepthMax) {
+  if (const size_t depth = DepthOf(json, '{', '}'); depth > kDepthMax) {
     return {KW_INVALID_ARGUMENT, "the request has " + std::to_string(depth) +
                                      " objects within each other; by JSON at most " +
                                      std::to_string(kDepthMax) + " are taken, by gRPC more"};
+  }
+  if (DepthOf(json, '[', ']') > kDepthMax) {  // The library takes a million, and 150 bytes for each.
+    return {KW_INVALID_ARGUMENT,
+            "the request has more than " + std::to_string(kDepthMax) + " arrays within each other"};
   }
   proto::util::JsonParseOptions options;
   options.ignore_unknown_fields = true;

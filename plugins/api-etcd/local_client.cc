@@ -97,9 +97,20 @@ void LocalCall::Deliver() {
   has_arrived_ = false;
   bool is_destroyed = false;
   maybe_is_destroyed_ = &is_destroyed;
+  const size_t bytes_max =
+      std::max(client_->connection_->io()->server().bytes.total() / kJsonAnswerPart, kJsonAnswerBytesAlways);
   while (!is_paused_ && in_.size() >= kPrefixBytes) {
     const uint8_t* const head = in_.data();
     const size_t bytes = size_t{head[1]} << 24 | size_t{head[2]} << 16 | size_t{head[3]} << 8 | head[4];
+    if (bytes > bytes_max) {
+      maybe_is_destroyed_ = nullptr;
+      is_paused_ = true;
+      return owner_->OnLocalStatus(
+          {KW_RESOURCE_EXHAUSTED,
+           "the request was done, but its answer has " + std::to_string(bytes) +
+               " bytes, and by JSON at most " + std::to_string(bytes_max) +
+               " are given: ask with a limit or by gRPC, or raise client_buffer_bytes"});
+    }
     if (in_.size() < kPrefixBytes + bytes) break;
     owner_->OnLocalMessage(TextOf(head + kPrefixBytes, bytes));
     if (is_destroyed) return;

@@ -67,7 +67,10 @@ inline constexpr size_t kIdleConnectionsPerStep = 64;
 // When there is no memory for who reads, those that took so little for so long make room.
 inline constexpr uint64_t kUnreadConnectionNs = 10'000'000'000;
 inline constexpr size_t kTakenBytesMin = 16 << 10;
-inline constexpr size_t kAnswerBytesMax = INT32_MAX;      // As grpc-go.
+inline constexpr size_t kAnswerBytesMax = INT32_MAX;  // As grpc-go.
+// An answer by JSON is in memory four times over: it may be so much of client_buffer_bytes, and so long in any case.
+inline constexpr size_t kJsonAnswerPart = 4;
+inline constexpr size_t kJsonAnswerBytesAlways = 16 << 20;
 inline constexpr size_t kCompressedBytesMax = 256 << 10;  // Longer answers go out as they are.
 // A few bytes may unpack to a long message of many small fields, and a stream may bring thousands of small messages:
 // after so much of them, others come first. Each counts for what can be unpacked meanwhile.

@@ -110,10 +110,10 @@ class Clients:
 
 
 def failure_of(node):
-    """Waits for the failure and then for the end; returns the last error of the log."""
+    """Waits for the failure and then for the end; returns the last line of the log."""
     wait_until("the node fails", lambda: "node_failed" in node.log(), 60)
     assert node.wait_exit(END_S) == 1
-    return [line for line in node.log().splitlines() if " ERROR " in line][-1]
+    return node.log().splitlines()[-1]
 
 
 def sleeping_threads(node):
@@ -148,8 +148,7 @@ def test_full_disk_ends_the_node_and_loses_nothing(make_cluster, kind, small_dis
         # It serves until it needs room, and that may be now.
         if not node.alive() or node.stop() != 0:
             assert node.process.returncode == 1
-            [stopped] = [line for line in node.log()[log_size:].splitlines() if "node_stopped" in line]
-            assert "No space left on device" in stopped
+            assert "No space left on device" in node.log()[log_size:].splitlines()[-1]
     make_room()
     node.start().wait_ready()
     found = {pair.key: pair.mod_revision for pair in node.client.prefix(b"k")}

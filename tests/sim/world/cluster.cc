@@ -130,6 +130,8 @@ bool Cluster::StartAlone(size_t slot) {
   config.steps.compact_keys_per_turn = swarm_.compact_keys_per_turn;
   config.steps.apply_keys_per_turn = swarm_.apply_keys_per_turn;
   config.steps.read_keys_per_turn = swarm_.read_keys_per_turn;
+  config.steps.append_bytes_per_turn =
+      64 * swarm_.read_keys_per_turn;  // A few entries where slices are small.
   config.steps.store_ops_per_call = 4 * swarm_.compact_keys_per_turn;
   config.steps.compact_deletes_per_batch = 4 * swarm_.compact_keys_per_turn;
   config.steps.compact_runs_per_batch = 2 * swarm_.compact_keys_per_turn;

@@ -1,0 +1,82 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A few bytes ask for much of a store of large values, and the client does not read the answer."""
+
+import base64
+import json
+import os
+import pathlib
+import re
+import urllib.error
+import urllib.request
+
+import grpc
+import pytest
+
+from harness import paths, pki
+from harness.client import rpc
+
+VALUES = 40
+ALL = {"key": b"v", "range_end": b"w"}
+FIRST_BY_VALUE = rpc.RangeRequest(**ALL, limit=1, keys_only=True, sort_target="VALUE", sort_order="ASCEND")
+PUT = rpc.RequestOp(request_put=rpc.PutRequest(key=b"other"))
+
+
+@pytest.fixture
+def node(kind, make_cluster):
+    if kind == "etcd" or pki.is_on():
+        pytest.skip("about Keyway's budgets, asked in plain text")
+    node = make_cluster(1, check="cheap", limits=["[cache]", 'bytes = "1MiB"']).one
+    for i in range(VALUES):
+        node.client.put(b"v%02d" % i, os.urandom(1 << 20))
+    return node
+
+
+def assert_peak_below(node, mib):
+    peak = re.search(r"VmHWM:\s+(\d+)", pathlib.Path(f"/proc/{node.pid}/status").read_text())
+    assert paths.SANITIZED or int(peak[1]) >> 10 < mib
+
+
+def refusal(call, request):
+    with pytest.raises(grpc.RpcError) as refused:
+        call(request, timeout=60 * paths.SLOWNESS)
+    return refused.value.details()
+
+
+def refusal_by_json(node, body):
+    with pytest.raises(urllib.error.HTTPError) as refused:
+        urllib.request.urlopen(f"http://{node.endpoint}/v3/kv/txn", body.encode(), timeout=60 * paths.SLOWNESS)
+    return json.load(refused.value)["message"]
+
+
+def test_ranges_for_the_first_by_value_do_not_fill_the_memory(node):
+    """Each counted as one small key, and held thirty values."""
+    for _ in range(8):
+        node.client.get(b"other")
+
+    for one in [node.client.KV.Range.future(FIRST_BY_VALUE, timeout=120) for _ in range(100 // paths.SLOWNESS)]:
+        assert len(one.result().kvs) == 1
+
+    assert_peak_below(node, 600)
+
+
+def test_a_transaction_does_not_get_the_store_a_hundred_times(node):
+    ranges = [rpc.RequestOp(request_range=rpc.RangeRequest(**ALL))] * 100
+
+    assert "is above 256 MiB" in refusal(node.client.KV.Txn, rpc.TxnRequest(success=ranges))
+    assert "was applied" in refusal(node.client.KV.Txn, rpc.TxnRequest(success=[PUT, *ranges]))
+
+    assert node.client.get(b"other").count == 1
+    assert_peak_below(node, 900)
+
+
+def test_a_write_cannot_have_all_values_sorted_a_hundred_times(node):
+    request = rpc.TxnRequest(success=[PUT] + [rpc.RequestOp(request_range=FIRST_BY_VALUE)] * 100)
+
+    assert refusal(node.client.KV.Txn, request) == "etcdserver: too many operations in txn request"
+
+
+def test_a_long_answer_is_not_copied_into_json(node):
+    everything = {"request_range": {name: base64.b64encode(key).decode() for name, key in ALL.items()}}
+
+    assert "by JSON at most 67108864" in refusal_by_json(node, json.dumps({"success": [everything] * 2}))
+    assert "arrays within each other" in refusal_by_json(node, '{"success":' + "[" * 100 + "]" * 100 + "}")
