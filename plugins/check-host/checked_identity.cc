@@ -2,6 +2,7 @@
 #include "checked_identity.h"
 
 #include <memory>
+#include <span>
 
 #include "poison.h"
 
@@ -58,6 +59,38 @@ struct KeptMaterial {
     material->inner->release(material->inner);
   }
 };
+
+const kw_observed* const* CopyObserved(const Subject& subject, std::span<const kw_observed* const> requests,
+                                       PoisonedCopy* copy) {
+  size_t bytes = PoisonedCopy::RoundUp(requests.size_bytes());
+  for (const kw_observed* request : requests) {
+    for (const size_t part : {sizeof *request, request->caller.name.len,
+                              request->caller.address.len + request->caller.trace_bytes, request->subject.len,
+                              request->role.len, request->touch_count * sizeof(kw_touch)}) {
+      bytes += PoisonedCopy::RoundUp(part);
+    }
+    for (const kw_touch& touch : std::span(request->touches, request->touch_count)) {
+      bytes += PoisonedCopy::RoundUp(touch.key.len) + PoisonedCopy::RoundUp(touch.end.len);
+    }
+  }
+  *copy = PoisonedCopy(subject, kObserve, bytes);
+  const kw_observed** const copies = copy->Array(requests.data(), requests.size());
+  for (size_t i = 0; i < requests.size(); ++i) {
+    kw_observed* const request = copy->Array(requests[i], 1);
+    for (kw_slice* slice : {&request->caller.name, &request->subject, &request->role})
+      *slice = copy->Slice(*slice);
+    kw_slice& address = request->caller.address;
+    address.ptr = copy->Array(address.ptr, address.len + request->caller.trace_bytes);
+    kw_touch* const touches = copy->Array(request->touches, request->touch_count);
+    for (kw_touch& touch : std::span(touches, request->touch_count)) {
+      touch.key = copy->Slice(touch.key);
+      touch.end = copy->Slice(touch.end);
+    }
+    request->touches = touches;
+    copies[i] = request;
+  }
+  return copies;
+}
 
 }  // namespace
 
@@ -185,6 +218,8 @@ int32_t CheckedRequestObserver::NeedsAll(kw_plugin* plugin) {
 size_t CheckedRequestObserver::Observe(kw_plugin* plugin, const kw_observed* const* requests,
                                        size_t request_count) {
   CheckedRequestObserver& self = *Facade::Of(plugin).request_observer;
+  PoisonedCopy copy;
+  if (self.subject_.is_full()) requests = CopyObserved(self.subject_, {requests, request_count}, &copy);
   const size_t taken = Guarded(self.subject_, kObserve,
                                [&] { return self.table_.observe(self.inner_, requests, request_count); });
   if (taken <= request_count) return taken;

@@ -234,6 +234,31 @@ TEST(RequestObserverCheck, TakesWhatIsOffered) {
               "request-observer.observe took 3 requests of 2 \\(rule takes-what-is-offered\\)");
 }
 
+TEST(RequestObserverCheck, ArgumentLifetime) {
+  kw_plugin plugin{};
+  Facade facade;
+  kw_request_observer table{};
+  static const volatile uint8_t* kept = nullptr;
+  table.observe = [](kw_plugin*, const kw_observed* const* requests, size_t count) {
+    EXPECT_EQ(requests[0]->caller.address.ptr[1], 't');  // The trace stands behind it.
+    kept = requests[0]->touches[0].key.ptr;
+    EXPECT_EQ(*kept + 0, 'a');
+    return count;
+  };
+  CheckedRequestObserver checked(Subject::Make("audit-x", Level::kFull, TestSupervisor()), &plugin, table,
+                                 &facade);
+  const uint8_t bytes[] = {'a', 't'};
+  const kw_touch touch{.key = {bytes, 1}};
+  const kw_observed request{
+      .caller = {.trace_bytes = 1, .address = {bytes, 1}}, .touches = &touch, .touch_count = 1};
+  const kw_observed* const requests[] = {&request};
+
+  ASSERT_EQ(checked.table().observe(&facade.plugin, requests, 1), 1u);
+
+  EXPECT_EXIT(std::exit(*kept), kCondemned,
+              "request-observer.observe used an argument .*\\(rule argument-lifetime\\)");
+}
+
 // ---- services of the host ------------------------------------------------------------------------
 
 std::vector<kw_request*> in_kernel;

@@ -64,7 +64,12 @@ int32_t InstanceCheck::Start(kw_plugin* plugin, kw_error* error) {
   }
   CallScope scope(self.subject_, kStart);
   self.subject_.SetUnstarted(false);
-  return self.inner_->start(self.inner_, error);
+  const int32_t code = self.inner_->start(self.inner_, error);
+  if (code != KW_OK) {
+    CheckCode(self.subject_, kStart.name, code);
+    CheckError(self.subject_, kStart.name, code, error);
+  }
+  return code;
 }
 
 void InstanceCheck::Stop(kw_plugin* plugin) {

@@ -38,7 +38,8 @@ inline constexpr RuleText kRules[] = {
      "`return Guard(error, [&] { return engine.Write(ops); });` of `keyway/error.hpp`; in C++ make thunks "
      "`noexcept`"},
     {"no-crash", kEverywhere, Found::kCheap,
-     "A call into the plugin does not end in a signal. The verdict names the function; a core file follows.",
+     "A call into the plugin does not end in a signal. The verdict names the function, but for the "
+     "descriptor's check(); a core file follows.",
      "`view->inner->count` after `view_close` has freed it", "run the plugin's tests under AddressSanitizer"},
     {"code-of-the-enum", kEverywhere, Found::kCheap,
      "A function answers one of the codes of `abi.h`, and KW_PENDING only where it takes a completion.",
@@ -56,7 +57,8 @@ inline constexpr RuleText kRules[] = {
      "KW_KV_CAP_PINNED_CURSOR",
      "a buffer for each call until the close, or no such capability"},
     {"argument-lifetime", kEverywhere, Found::kFull,
-     "An argument is not used after its lifetime; nor a reply after its release().",
+     "An argument is not used after its lifetime; nor a reply after its release(). Not found of the options "
+     "of create().",
      "`last_key_ = op.key;` in `write`, whose slices are [call]", "`last_key_ = std::string(View(op.key));`"},
     {"within-the-deadline", kEverywhere, Found::kCheap,
      "Calls return and completions fire within the deadlines of [check]. [core] and [any] functions never "
@@ -64,7 +66,9 @@ inline constexpr RuleText kRules[] = {
      "a mutex in `send` that another thread holds during a write to a socket",
      "hand over to a thread of the plugin, and return"},
     {"no-call-after-stop", kEverywhere, Found::kCheap,
-     "After stop() has returned the plugin calls nothing: no service, no sink, no done().",
+     "After stop() has returned the plugin calls nothing: no service, no sink, no done(). Not found of the "
+     "log, "
+     "the time and the cells of metrics.",
      "a thread that stop() has told to end, but not joined", "`thread_.join();` at the end of stop()"},
     {"threads-joined", kEverywhere, Found::kFull,
      "When stop() returns, no thread that the plugin has started runs.", "`std::thread(...).detach();`",
