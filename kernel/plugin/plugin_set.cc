@@ -8,11 +8,11 @@
 #include <array>
 #include <cstring>
 #include <exception>
-#include <filesystem>
 #include <map>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
 #include "kernel/base/check.h"
 #include "kernel/base/thread_role.h"
 #include "kernel/plugin/inventory.h"
@@ -153,13 +153,12 @@ void PluginSet::Load(std::vector<ConfigError>* errors) {
 
 // Two audit logs in one folder rotate each other's files away.
 void PluginSet::CheckDirectories(std::vector<ConfigError>* errors) const {
-  std::map<std::filesystem::path, const PluginSection*> owners;
+  std::map<std::string_view, const PluginSection*> owners;
   for (const Instance& instance : instances_) {
     const Option* const dir = instance.options.Find("dir");
     if (dir == nullptr || dir->values.empty() || dir->values[0].empty()) continue;
     const PluginSection& section = *instance.section;
-    const auto [at, is_first] =
-        owners.emplace((std::filesystem::path(dir->values[0]) / "").lexically_normal(), &section);
+    const auto [at, is_first] = owners.emplace(absl::StripSuffix(dir->values[0], "/"), &section);
     if (is_first) continue;
     errors->push_back(
         {section.place, absl::StrCat(section.label, ".dir: \"", dir->values[0], "\" is the folder of ",

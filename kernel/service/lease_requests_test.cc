@@ -77,6 +77,28 @@ TEST(Leases, OneWhoseRenewalWaitsDoesNotRunOut) {
   EXPECT_FALSE(member.state.leases->Exists(8));
 }
 
+TEST(Leases, OneWhoseRenewalWaitsBehindOtherReadsDoesNotRunOut) {
+  ServingMember member;
+  member.Lead();
+  ASSERT_TRUE(member.state.ApplyGrant(7, 5, member.self.now_ms()).ok());
+  member.Pass(4000);
+  AskedRange other("a");
+  AskedLease renewal(KW_REQ_LEASE_KEEP_ALIVE, 7);
+  member.service.Submit(other.get());
+  member.service.Submit(renewal.get());
+  member.Pass(2000);
+  member.service.reads.Ask();
+  member.Drain();
+  member.service.reads.Run(1);
+  ASSERT_EQ(other.answers + renewal.answers, 1);
+
+  member.service.Tick();
+  member.Run();
+
+  EXPECT_TRUE(renewal.is_ok());
+  EXPECT_TRUE(member.state.leases->Exists(7));
+}
+
 TEST(LeaseRequests, TheLeaderAnswersItself) {
   ServingMember member;
   member.Lead();

@@ -104,7 +104,7 @@ void Proposals::Send(uint64_t id, Pending* pending) {
   batch_ids_.push_back(id);
   // Each change of users stores a whole role or user, and the engine is written between entries only.
   const bool is_of_users = !pending->chosen.change.empty();
-  if (batch_.size() >= kProposalBatchBytes || is_of_users) Flush();
+  if (batch_.size() >= kProposalBatchBytes || is_of_users) ProposeBatch();
 }
 
 void Proposals::SendAlone(uint64_t id, const Pending& pending) {
@@ -141,6 +141,10 @@ void Proposals::Refuse(uint64_t id, Outcome outcome) {
 void Proposals::Flush() {
   SendWaiting(&long_);
   SendWaiting(&large_records_);
+  ProposeBatch();
+}
+
+void Proposals::ProposeBatch() {
   if (batch_.empty()) return;
   bool is_sent = false;
   if (parts_.raft->role() == raft::Role::kLeader) {
@@ -166,7 +170,7 @@ void Proposals::Flush() {
 void Proposals::ProposeAlone(std::string_view command) {
   Flush();
   batch_ += command;
-  Flush();
+  ProposeBatch();
 }
 
 // ---- once more -------------------------------------------------------------------------------------------

@@ -97,6 +97,7 @@ class Proposals {
   bool HoldIfCostly(uint64_t id, const kw_txn& txn);
   void Erase(ById::iterator at);
   void SendWaiting(Window* window);
+  void ProposeBatch();
   bool Encode(uint64_t id, const Pending& pending, std::string* out) const;
   void Send(uint64_t id, Pending* pending);
   void SendAlone(uint64_t id, const Pending& pending);

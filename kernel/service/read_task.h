@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -48,6 +49,8 @@ class ReadTask {
   }
   virtual void Resume(std::vector<SharedBytes>) {}
   virtual Outcome outcome() const { return {}; }
+  // No more steps come. Afterwards it may be destroyed on any thread.
+  virtual void Abandon() {}
   // Whether it may begin anew on another state.
   virtual bool is_repeatable() const { return true; }
 
@@ -138,7 +141,7 @@ class MembersTask final : public ReadTask {
 class LeaseIdsTask final : public ReadTask {
  public:
   LeaseIdsTask(Answer owed, const State& state)
-      : ReadTask(std::move(owed)), state_(state), reader_(state.leases.get()) {
+      : ReadTask(std::move(owed)), state_(state), reader_(std::in_place, state.leases.get()) {
     ids_->reserve(state.leases->count());  // A million of them are neither moved nor copied in one turn.
   }
   Progress Step(size_t ids_max) override {
@@ -154,21 +157,22 @@ class LeaseIdsTask final : public ReadTask {
   }
   Outcome outcome() const override { return outcome_; }
   bool is_unlimited() const override { return true; }
+  void Abandon() override { reader_.reset(); }
 
  private:
   bool StepOver(size_t ids_max) {
     if (!state_.users.is_enabled()) {
-      return reader_.Step(ids_max, [this](int64_t id) { ids_->push_back(id); });
+      return reader_->Step(ids_max, [this](int64_t id) { ids_->push_back(id); });
     }
     const auth::Access access(state_.users, *state_.leases, answer.request().caller);
-    return reader_.Step(ids_max, [&](int64_t id) {
+    return reader_->Step(ids_max, [&](int64_t id) {
       if (outcome_.ok()) outcome_ = access({.right = auth::Right::kReadLease, .lease = id});
       ids_->push_back(id);
     });
   }
 
   const State& state_;
-  LeaseIdReader reader_;
+  std::optional<LeaseIdReader> reader_;  // The table knows of it.
   const std::shared_ptr<std::vector<int64_t>> ids_ = std::make_shared<std::vector<int64_t>>();
   Outcome outcome_;
 };
@@ -177,7 +181,9 @@ class LeaseIdsTask final : public ReadTask {
 class LeaseKeysTask final : public ReadTask {
  public:
   LeaseKeysTask(Answer owed, LeaseTable* leases, const kw_lease_info& known)
-      : ReadTask(std::move(owed)), reader_(leases, known.id), info_(reply->arena.New<kw_lease_info>()) {
+      : ReadTask(std::move(owed)),
+        reader_(std::in_place, leases, known.id),
+        info_(reply->arena.New<kw_lease_info>()) {
     *info_ = known;
     reply->lease = info_;
   }
@@ -188,7 +194,7 @@ class LeaseKeysTask final : public ReadTask {
       used += key.size() / mvcc::kBytesPerReadKey;
     };
     constexpr size_t kFew = 2;  // A key may be a megabyte.
-    while (reader_.Step(kFew, add)) {
+    while (reader_->Step(kFew, add)) {
       if ((used += kFew) >= keys_max) return Progress::kMore;
     }
     kw_slice* copy = reply->arena.NewRaw<kw_slice>(keys_.size());
@@ -198,9 +204,10 @@ class LeaseKeysTask final : public ReadTask {
     return Progress::kDone;
   }
   bool is_unlimited() const override { return true; }
+  void Abandon() override { reader_.reset(); }
 
  private:
-  LeaseKeyReader reader_;
+  std::optional<LeaseKeyReader> reader_;  // The table knows of it.
   kw_lease_info* const info_;
   std::vector<kw_slice> keys_;
 };

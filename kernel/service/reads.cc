@@ -43,7 +43,11 @@ size_t Reads::PrefetchReady() const {
 void Reads::Run(size_t keys_max) {
   keys_left_ = keys_max;
   size_t prefetched = 0;
+  const int64_t since_ms = queue_.waiting_since_ms();
+  const size_t ready_before = ready_.size();
   if (!parts_.state->is_partial) queue_.TakeReady(parts_.raft->applied_index(), &ready_);
+  const Backlog taken{since_ms, begun_count_ + ready_.size()};
+  const bool has_taken = ready_.size() != ready_before;
   while (!blocked_.empty() && HasRoomAtEngine()) {
     std::shared_ptr<ReadTask> task = std::move(blocked_.front());
     blocked_.pop_front();
@@ -55,6 +59,7 @@ void Reads::Run(size_t keys_max) {
       --prefetched;
       Answer answer = std::move(ready_.front());
       ready_.pop_front();
+      ++begun_count_;
       if (answer && parts_.state->is_partial) {
         held_.push_back(std::move(answer));
       } else if (answer) {
@@ -68,6 +73,8 @@ void Reads::Run(size_t keys_max) {
       Continue(std::move(task));
     }
   }
+  while (!backlog_.empty() && backlog_.front().end <= begun_count_) backlog_.pop_front();
+  if (has_taken && taken.end > begun_count_) backlog_.push_back(taken);
 }
 
 void Reads::RestartHeld() {
@@ -149,6 +156,7 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
 // There may be a million records, so their memory goes back on a lane.
 void Reads::GiveUp(std::shared_ptr<ReadTask> task, Outcome outcome, std::string_view text) {
   Answer answer = std::move(task->answer);
+  task->Abandon();
   parts_.executor->Run(
       Lane::kScan, [task = std::move(task)]() mutable { task.reset(); }, [] {});
   answer.Fail(outcome, text);

@@ -72,7 +72,10 @@ class Reads {
   }
   // Ends what has waited for so long. Returns how many questions to a quorum had no answer.
   size_t Expire(uint64_t limit_ms);
-  int64_t waiting_since_ms() const { return queue_.waiting_since_ms(); }
+  // When the first one came of the linearizable ones that are not begun; INT64_MAX if all are.
+  int64_t waiting_since_ms() const {
+    return backlog_.empty() ? queue_.waiting_since_ms() : backlog_.front().since_ms;
+  }
 
   // A snapshot comes instead of the state. Those that are begun wait for it, and these, too.
   void GiveUpState(std::vector<Answer> others);
@@ -86,6 +89,11 @@ class Reads {
     std::weak_ptr<ReadTask> now;
     std::deque<std::shared_ptr<ReadTask>> waiting;
   };
+  // Confirmed ones that their turn had no room for.
+  struct Backlog {
+    int64_t since_ms;
+    uint64_t end;  // Of begun_count_.
+  };
   void BeginLate();
   bool HasRoomAtEngine() const { return static_cast<size_t>(large_read_.use_count()) <= kLargeReadsMax; }
   size_t PrefetchReady() const;
@@ -97,7 +105,9 @@ class Reads {
   const Parts parts_;
   const Hooks hooks_;
   ReadQueue queue_;
-  std::deque<Answer> ready_;                      // May run now.
+  std::deque<Answer> ready_;  // May run now.
+  uint64_t begun_count_ = 0;  // Taken from there, ever.
+  std::deque<Backlog> backlog_;
   std::vector<Answer> held_;                      // Until the state is whole.
   std::deque<std::shared_ptr<ReadTask>> slices_;  // Begun, with more to do.
   Line late_, small_late_;                        // Those without a limit.

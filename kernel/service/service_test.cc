@@ -209,6 +209,29 @@ TEST(Service, WritesThatCompareLargeValuesLetThoseOfOthersThrough) {
   EXPECT_TRUE(greedy.back().is_ok());
 }
 
+// All that had room in the window became one entry, which no other member took.
+TEST(Service, WritesThatHaveWaitedForTheirRecordsFitAnEntry) {
+  ServingMember member;
+  member.Lead();
+  const std::string value(100'000, 'v');
+  member.Put("large", value);
+  std::deque<AskedPut> puts;
+  for (int i = 0; i < 200; ++i) {
+    puts.emplace_back("large", value).op.flags = KW_PUT_PREV_KV;
+    member.service.Submit(puts.back().get());
+  }
+
+  while (member.service.intake.size() != 0) member.service.BeginTurn(1000);
+  for (int turn = 0; turn < 1000 && puts.back().answers == 0; ++turn, ApplyAll(&member)) {
+    member.service.proposals.Flush();
+    for (uint64_t index = member.raft->applied_index() + 1; index <= member.raft->last_index(); ++index) {
+      ASSERT_LE(member.raft->EntryAt(index).data.size(), kEntryBytesMax);
+    }
+  }
+
+  EXPECT_TRUE(puts.back().is_ok());
+}
+
 // The transaction that takes a lock waited for 12 s.
 TEST(Service, AWriteThatReadsOneRecordDoesNotWaitForThoseThatReadAll) {
   ServingMember member;

@@ -12,7 +12,7 @@ import urllib.request
 import grpc
 import pytest
 
-from harness import paths, pki
+from harness import loadgen, paths, pki
 from harness.client import rpc
 
 VALUES = 40
@@ -53,8 +53,9 @@ def test_ranges_for_the_first_by_value_do_not_fill_the_memory(node):
     for _ in range(8):
         node.client.get(b"other")
 
-    for one in [node.client.KV.Range.future(FIRST_BY_VALUE, timeout=120) for _ in range(100 // paths.SLOWNESS)]:
-        assert len(one.result().kvs) == 1
+    call, request = node.client.channel.unary_unary("/etcdserverpb.KV/Range"), FIRST_BY_VALUE.SerializeToString()
+    for one in [call.future(request, timeout=120) for _ in range(100 // paths.SLOWNESS)]:
+        assert len(rpc.RangeResponse.FromString(one.result()).kvs) == 1
 
     assert_peak_below(node, 600)
 
@@ -80,3 +81,17 @@ def test_a_long_answer_is_not_copied_into_json(node):
 
     assert "by JSON at most 67108864" in refusal_by_json(node, json.dumps({"success": [everything] * 2}))
     assert "arrays within each other" in refusal_by_json(node, '{"success":' + "[" * 100 + "]" * 100 + "}")
+
+
+def test_listings_of_leases_that_are_given_up_do_not_end_the_node(node):
+    """They were taken out of the lease table on another thread, which ThreadSanitizer sees."""
+    loadgen.run(node.endpoint, "--mode", "grant", "-c", 4, "-m", 20, "--count", 100_000 // paths.SLOWNESS)
+    leases, call = node.client.Lease, node.client.channel.unary_unary("/etcdserverpb.Lease/LeaseLeases")
+
+    for _ in range(20):
+        lists = [call.future(b"") for _ in range(8)]
+        leases.LeaseGrant(rpc.LeaseGrantRequest(TTL=100))
+        for one in lists:
+            one.cancel()
+
+    assert len(leases.LeaseLeases(rpc.LeaseLeasesRequest(), timeout=60).leases) == 100_000 // paths.SLOWNESS + 20
