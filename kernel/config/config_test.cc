@@ -326,8 +326,9 @@ TEST(PrintConfig, IsValidTomlThatMeansTheSame) {
   };
   const auto first_options = options(config);
 
-  const std::string printed = PrintConfig(config, first_options);
+  std::string printed = PrintConfig(config, first_options);
 
+  printed.replace(printed.find("***"), 3, config.cluster_token);  // The mask is not taken for it.
   Config again = ParseConfig(printed, "printed", &errors);
   const auto second_options = options(again);
   EXPECT_EQ(FormatErrors("printed", errors), "") << printed;

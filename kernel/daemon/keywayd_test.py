@@ -105,7 +105,7 @@ listen = ["http://127.0.0.1:{self.client_port}"]
         self.assertEqual((ended.returncode, ended.stderr), (0, ""))
         self.assertIn('[storage]\nplugin = "storage-lmdb"  # default\n', ended.stdout)
         again = self.folder / "again.toml"
-        again.write_text(ended.stdout)
+        again.write_text(ended.stdout.replace('"***"', '"secret"'))
         self.assertEqual(self.run_to_end("--check-config", "--config", str(again)).returncode, 0)
         self.assertFalse((self.folder / "data").exists())
 

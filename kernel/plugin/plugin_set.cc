@@ -148,12 +148,12 @@ void PluginSet::Load(std::vector<ConfigError>* errors) {
     if (code != KW_OK) fail(absl::StrCat(manifest.id, ": check: ", error.text));
   }
   CheckAuthenticators(errors);
-  CheckDirectories(errors);
+  if (errors->empty()) CheckDirectories(errors);
 }
 
 // Two audit logs in one folder rotate each other's files away.
 void PluginSet::CheckDirectories(std::vector<ConfigError>* errors) const {
-  std::map<std::string_view, const PluginSection*> owners;
+  std::map<absl::string_view, const PluginSection*> owners;
   for (const Instance& instance : instances_) {
     const Option* const dir = instance.options.Find("dir");
     if (dir == nullptr || dir->values.empty() || dir->values[0].empty()) continue;

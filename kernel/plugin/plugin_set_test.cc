@@ -116,7 +116,7 @@ int32_t Create(const char* name, const kw_host* host, kw_plugin** out, kw_error*
   self->plugin.start = [](kw_plugin* plugin, kw_error* start_error) -> int32_t {
     if (fails_start == Self(plugin).name) {
       std::strcpy(start_error->text, "address in use");
-      return KW_UNAVAILABLE;
+      return start_error->code = KW_UNAVAILABLE;
     }
     if (throws_start == Self(plugin).name) throw std::runtime_error("oops");
     history += "+" + Self(plugin).name + " ";
@@ -390,7 +390,7 @@ std::string WithAuth(const std::string& sections, const char* scheme = "https") 
 }
 constexpr char kUnchecked[] = "[check]\nlevel = \"off\"\n";  // Services are used before the start.
 constexpr char kAuth[] = "[[auth]]\nplugin = \"r-auth\"\n";
-constexpr char kTokens[] = "[[auth]]\nplugin = \"r-tokens\"\n";
+constexpr char kTokens[] = "[[auth]]\nplugin = \"r-tokens\"\ndir = \"tokens\"\n";
 
 TEST_F(PluginSetTest, EvidenceGoesToTheAuthenticatorThatKnowsItsKind) {
   PluginSet& set = Load(WithAuth(std::string(kAuth) + kTokens + kUnchecked));
@@ -415,7 +415,7 @@ TEST_F(PluginSetTest, EvidenceGoesToTheAuthenticatorThatKnowsItsKind) {
 TEST_F(PluginSetTest, TwoAuthenticatorsOfOneKindAreRefused) {
   Load(WithAuth(std::string(kAuth) + kTokens + kTokens));
   EXPECT_EQ(errors_,
-            "keyway.toml:21:1: auth[2].plugin: r-tokens and r-tokens (line 19) both know tokens; remove one "
+            "keyway.toml:22:1: auth[2].plugin: r-tokens and r-tokens (line 19) both know tokens; remove one "
             "of these sections\n");
 }
 

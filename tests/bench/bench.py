@@ -260,7 +260,7 @@ class Bench:
                 before = others[0].client.revision()
                 wait_until("new writes", lambda: others[0].client.revision() > before + 20)
                 report = load.stop()
-                gap = max((gap["length"] for gap in report["gaps_ms"]), default=0)
+                gap = max((gap["length"] for gap in report["gaps_ms"]), default=10)  # Shorter ones are not listed.
                 self.record(kind, "failover kill -9 ms", gap)
                 leader.start().wait_ready()
                 cluster.hashes_agree()

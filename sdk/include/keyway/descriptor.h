@@ -95,7 +95,8 @@ typedef struct kw_host_key {
 
 static const kw_host_key kw_host_keys[] = {
     {"plugin", NULL, NULL, "names the plugin of a section"},
-    {"dir", NULL, "path", "is a folder for the plugin's files, which the host names where the file does not"},
+    {"dir", NULL, "path",
+     "is a folder for the plugin's files, which the host gives where the file names none"},
     {"max_request_bytes", KW_API, "bytes", "is limits.request_bytes_max where the file says nothing else"},
     {"listen_urls", KW_TRANSPORT, NULL, "is given to listen() and check()"},
     {"member_urls", KW_TRANSPORT, NULL, "is given to check()"},

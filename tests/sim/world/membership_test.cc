@@ -126,6 +126,7 @@ TEST(Membership, MostVotersKeepTheirDataAlsoAfterARemoval) {
 
   EXPECT_FALSE(remove(1));
 
+  cluster.AllowRemoval(0);  // It may end before the answer is there.
   EXPECT_TRUE(remove(0));
   EXPECT_EQ(cluster.failure(), "");
 }
