@@ -189,7 +189,8 @@ std::string MemberCopy::ReadConfig(const std::string& data_directory, const std:
       log_ = line.value;
     } else if (line.key == "data_dir" && line.section == "[node]") {
       config_ += "data_dir = " + Json(fs::absolute(place_).string()).dump() + "\n";
-    } else {
+    } else if (line.key != "token" ||
+               line.section != "[cluster]") {  // It is masked, and only founds a cluster.
       config_ += line.text + "\n";
     }
   });
