@@ -122,7 +122,7 @@ class Raft {
   // Any role: answered by a ReadState with the context. A follower asks its leader; without one the
   // ReadState says failed. Contexts are unique to the caller and grow.
   void ReadIndex(uint64_t context);
-  // Leader only: hands leadership to a voter (dissertation 3.10); given up after an election timeout.
+  // Leader only: to a voter (dissertation 3.10). Given up after an election timeout, five for a slow disk.
   void TransferLeadership(NodeId to);
   void Campaign();  // Starts an election now (tests, TimeoutNow, a single voter at start).
   // A connection to the peer was lost. If it is our leader: stand for election soon (PreVote still asks
