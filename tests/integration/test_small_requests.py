@@ -33,7 +33,7 @@ def node(kind, make_cluster):
 
 def assert_peak_below(node, mib):
     peak = re.search(r"VmHWM:\s+(\d+)", pathlib.Path(f"/proc/{node.pid}/status").read_text())
-    assert paths.SANITIZED or int(peak[1]) >> 10 < mib
+    assert paths.SANITIZED or int(peak[1]) >> 10 < mib  # A sanitizer takes memory of its own.
 
 
 def refusal(call, request):
