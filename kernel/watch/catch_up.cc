@@ -44,9 +44,22 @@ void WatchHub::ServeReturned(size_t* work) {
   GoOn(work);
 }
 
+bool WatchHub::WakeWaiting(size_t count) {
+  for (; count != 0; --count) {
+    const uint64_t id = outbox_.TakeWaiting();
+    if (id == 0) return true;
+    Watch* const watch = registry_.Find(id);
+    if (watch == nullptr) continue;
+    watch->waits_for_room = false;
+    registry_.UpdateReady(watch);
+  }
+  return false;
+}
+
 bool WatchHub::Step(size_t changes_max) {
   size_t work = std::max<size_t>(changes_max, 1) * kWorkPerChange;
   if (!GoOn(&work) || !CancelCompacted(&work)) return true;
+  const bool has_woken_all = WakeWaiting(std::max<size_t>(changes_max, 1));
   if (slot_.state == Slot::State::kReturned) {
     ServeReturned(&work);
   } else {
@@ -61,7 +74,8 @@ bool WatchHub::Step(size_t changes_max) {
   }
   if (!GoOn(&work) || !progress_.Step(revision_, &work) || !trash_.Sweep(&work)) return true;
   const WatchRegistry::Order& ready = registry_.ready();
-  return slot_.state == Slot::State::kReturned || (unblocks_ && !registry_.blocked().empty()) ||
+  return !has_woken_all || slot_.state == Slot::State::kReturned ||
+         (unblocks_ && !registry_.blocked().empty()) ||
          ready.lower_bound({source_->recent_from(), 0}) != ready.end();
 }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/watch/event_store.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "kernel/base/check.h"
@@ -12,10 +13,13 @@ namespace {
 struct Delivery : kw_delivery {
   std::vector<kw_watch_batch> owned;
   EventStores stores;
+  std::shared_ptr<Released> released;
 
   static void Release(kw_delivery* delivery) {
     auto* self = static_cast<Delivery*>(delivery);
     for (EventStore* store : self->stores) store->Unref();
+    self->released->batches.fetch_add(self->owned.size(), std::memory_order_relaxed);
+    self->released->deliveries.fetch_add(1, std::memory_order_relaxed);
     delete self;
   }
 };
@@ -69,6 +73,23 @@ kw_watch_batch* Outbox::Add(Sink* sink, uint32_t kind, void* watch_ctx, int64_t 
   return batch;
 }
 
+void Outbox::Wait(Sink* sink, Sink::Waiting watch) {
+  if (sink->waiting.empty()) full_.push_back(sink);
+  sink->waiting.push_back(watch);
+}
+
+uint64_t Outbox::TakeWaiting() {
+  const auto at = std::find_if(full_.begin(), full_.end(), [this](const Sink* sink) {
+    return HasRoom(*sink, sink->waiting.front().delivery);
+  });
+  if (at == full_.end()) return 0;
+  std::deque<Sink::Waiting>& waiting = (*at)->waiting;
+  const uint64_t id = waiting.front().watch_id;
+  waiting.pop_front();
+  if (waiting.empty()) full_.erase(at);
+  return id;
+}
+
 EventStore* Outbox::events() {
   if (maybe_events_ == nullptr) maybe_events_ = EventStore::New();
   return maybe_events_;
@@ -86,9 +107,15 @@ void Outbox::Flush(uint64_t cluster_id, uint64_t member_id, uint64_t raft_term) 
     delivery->batch_count = sink->last_count = delivery->owned.size();
     delivery->release = &Delivery::Release;
     delivery->stores.swap(sink->stores);  // Empty until now.
+    delivery->released = sink->released;
+    ++sink->sent_deliveries;
+    sink->sent_batches += delivery->batch_count;
     const kw_watch_sink* target = sink->target;
     // A watch can only go together with a batch, its CANCELED; so no idle sink is missed here.
-    if (sink->watches == 0) sinks_.erase(target);
+    if (sink->watches == 0) {
+      std::erase(full_, sink);
+      sinks_.erase(target);
+    }
     target->deliver(target->self, delivery);
   }
   dirty_.clear();

@@ -50,6 +50,11 @@ class EventStore {
 // The events that the batches of one delivery point to: mostly one store.
 using EventStores = absl::InlinedVector<EventStore*, 1>;
 
+// What the receiver of a sink has given back, ever. Its deliveries may outlive the sink. [any]
+struct Released {
+  std::atomic<uint64_t> deliveries{0}, batches{0};
+};
+
 // The batches for one kw_watch_sink, and how many watches it has.
 struct Sink {
   const kw_watch_sink* target = nullptr;
@@ -57,11 +62,18 @@ struct Sink {
   std::vector<kw_watch_batch> batches;
   EventStores stores;     // What they point to; a reference each.
   size_t last_count = 0;  // Of the batches of the last delivery.
+  uint64_t sent_deliveries = 0, sent_batches = 0;
+  const std::shared_ptr<Released> released = std::make_shared<Released>();
+  struct Waiting {
+    uint64_t watch_id, delivery;
+  };
+  std::deque<Waiting> waiting;  // For room: see Outbox::HasRoom().
 };
 
 class Outbox {
  public:
-  Outbox() = default;
+  // `unreleased_max`: batches of one sink.
+  explicit Outbox(size_t unreleased_max) : unreleased_max_(unreleased_max) {}
   ~Outbox();
   Outbox(const Outbox&) = delete;
   Outbox& operator=(const Outbox&) = delete;
@@ -72,14 +84,27 @@ class Outbox {
   // it gets events of `maybe_events`.
   kw_watch_batch* Add(Sink* sink, uint32_t kind, void* watch_ctx, int64_t revision,
                       EventStore* maybe_events = nullptr);
+  // Whether there may be more events for a watch whose last ones were in that delivery; they count from 1. Credit bounds
+  // what each watch has on its way, but not what thousands have together: a receiver that does not keep up gets one
+  // batch at a time for each.
+  bool HasRoom(const Sink& sink, uint64_t delivery) const {
+    return sink.sent_batches - sink.released->batches.load(std::memory_order_relaxed) <= unreleased_max_ ||
+           delivery <= sink.released->deliveries.load(std::memory_order_relaxed);
+  }
+  // A watch for which there is none.
+  void Wait(Sink* sink, Sink::Waiting watch);
+  // The id of the first one for which there is room again, which may have ended meanwhile; 0: there is none.
+  uint64_t TakeWaiting();
   // Where this turn puts its events; whoever needs it longer takes a reference.
   EventStore* events();
   // One deliver() for each sink that has batches, in the order of their first batch.
   void Flush(uint64_t cluster_id, uint64_t member_id, uint64_t raft_term);
 
  private:
+  const size_t unreleased_max_;
   absl::flat_hash_map<const kw_watch_sink*, std::unique_ptr<Sink>> sinks_;
-  std::vector<Sink*> dirty_;  // Those that have batches.
+  std::vector<Sink*> dirty_;  // Those that have batches,
+  std::vector<Sink*> full_;   // and those that have watches waiting.
   EventStore* maybe_events_ = nullptr;
 };
 

@@ -12,6 +12,7 @@ namespace keyway::watch {
 namespace {
 
 constexpr size_t kPublishedChanges = 4096;  // In one slice for synced watches.
+constexpr size_t kWorkToLag = 3;            // A watch enters the orders of those that lag.
 constexpr size_t kLookAhead = 8;            // Watches: they have left the cache since the last event.
 
 }  // namespace
@@ -97,6 +98,7 @@ bool WatchHub::GiveToSynced(size_t* work) {
         ++run_.watch;
         continue;
       }
+      *work -= std::min(*work, kWorkToLag);
       progress_.OnLagging(*watch);
       registry_.MoveTo(watch, stop);  // Another one is in its place now.
       group->first_hole = kNotListed;
@@ -131,7 +133,7 @@ bool WatchHub::GiveToLagging(size_t* work) {
       EventList* list = matcher_.ListFor(*watch->group, watch->flags, work);
       if (list == nullptr || *work == 0) return false;
       stop = Emit(watch, *list, reached, work);
-      waits = stop != 0 && watch->credit > 0;  // For a previous record.
+      waits = stop != 0 && watch->may_take();  // For a previous record.
       list->is_waited_for = list->is_waited_for || waits;
     }
     run_.cursor = place;
@@ -163,7 +165,11 @@ int64_t WatchHub::Emit(Watch* watch, const EventList& list, int64_t reached, siz
   }
   int64_t stop_revision = list.stop_revision == 0 ? 0 : std::max(list.stop_revision, watch->next_revision);
   if (begin == end) return stop_revision;
-  if (watch->credit <= 0) return (*begin)->mod_revision;
+  if (watch->may_take() && !outbox_.HasRoom(*watch->sink, watch->delivery)) {
+    watch->waits_for_room = true;
+    outbox_.Wait(watch->sink, {watch->id, watch->delivery});
+  }
+  if (!watch->may_take()) return (*begin)->mod_revision;
   uint64_t credit = static_cast<uint64_t>(watch->credit);
   // A revision is delivered whole, also one that is beyond the credit.
   const bool is_beyond = cost > credit && !mutant::Is(mutant::kCreditExceeded);
@@ -185,6 +191,7 @@ int64_t WatchHub::Emit(Watch* watch, const EventList& list, int64_t reached, siz
   batch->credit_bytes = cost;
   events_ += batch->event_count;
   watch->credit -= static_cast<int64_t>(cost);
+  watch->delivery = watch->sink->sent_deliveries + 1;
   return stop_revision;
 }
 

@@ -67,6 +67,51 @@ TEST(WatchHubCrowd, ARevisionThatManyRangesHaveHoldsUpNeitherApplyNorOtherWatche
   EXPECT_LT(step_of_other, steps / 3);
 }
 
+// 200,000 watches of one key and some hundred puts: gigabytes of batches waited for the receiver, and before them all
+// other events.
+TEST(WatchHubCrowd, BatchesDoNotPileUpForAReceiverThatIsSlowerThanTheWrites) {
+  constexpr size_t kWatches = 200, kUnreleasedMax = 500, kPuts = 100;
+  FakeStore store;
+  WatchHub hub(&store, 1, kWorkPerCall, kMatchesPerSlice, kUnreleasedMax);
+  Receiver slow, other;
+  for (uint64_t id = 1; id <= kWatches; ++id) OpenWatch(&hub, id, {.key = "k"}, slow);
+  OpenWatch(&hub, 201, {.key = "rare"}, slow);
+  OpenWatch(&hub, 202, {.key = "k"}, other);
+  std::map<uint64_t, size_t> events;
+  size_t batches = 0;
+  const auto turn = [&] {
+    hub.Publish(store.revision);
+    EXPECT_FALSE(hub.is_behind());
+    const bool has_more = hub.Step(1000);
+    hub.Flush(1, 2, 3);
+    batches += slow.batches.size();
+    for (Receiver* receiver : {&slow, &other}) {
+      for (const ReceivedBatch& batch : std::exchange(receiver->batches, {}))
+        events[batch.watch] += batch.events.size();
+    }
+    return has_more;
+  };
+  turn();
+  slow.holds = true;
+  batches = 0;
+
+  for (size_t i = 0; i < kPuts; ++i) {
+    store.Apply({{"k", "v"}});
+    EXPECT_FALSE(turn());
+  }
+  store.Apply({{"rare", "v"}});
+  turn();
+
+  EXPECT_LE(batches, kUnreleasedMax + kWatches + 1);
+  EXPECT_EQ(events[201], 1u);
+  EXPECT_EQ(events[202], kPuts);
+  slow.Release(SIZE_MAX);
+  while (turn()) {
+  }
+  for (uint64_t id = 1; id <= kWatches; ++id) EXPECT_EQ(events[id], kPuts) << id;
+  EXPECT_EQ(hub.stats().lagging, 0u);
+}
+
 // A delete of a million keys was one turn of seconds for all watches.
 TEST_F(WatchHubSlices, ARevisionOfManyChangesComesWholeAfterManyCalls) {
   Open(1, {.key = "a", .end = "z"});

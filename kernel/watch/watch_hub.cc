@@ -33,11 +33,12 @@ kw_caller CallerOf(const Watch& watch) {
 }  // namespace
 
 WatchHub::WatchHub(const ChangeSource* source, int64_t revision, size_t work_per_call,
-                   size_t matches_per_slice)
+                   size_t matches_per_slice, size_t unreleased_max)
     : source_(source),
       work_per_call_(work_per_call),
       revision_(revision),
       given_(revision),
+      outbox_(unreleased_max),
       matcher_(source, &registry_, &outbox_, matches_per_slice),
       progress_(&registry_, &outbox_) {}
 

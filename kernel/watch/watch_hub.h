@@ -5,9 +5,9 @@
 // order of revision, a revision never split; and no progress ahead of an event that is undelivered.
 //
 // A watch is *synced* if it is given each change with all others as it comes, or *lagging*: it starts in the
-// past, had no credit when an event came, or a revision was for too many at once (slice.h). A lagging watch
-// with credit catches up, from the store's recent changes in memory (Step()) or, further back, from the engine
-// (NextHistoryRead()).
+// past, had no credit or no room in its sink when an event came, or a revision was for too many at once (slice.h).
+// A lagging watch that has both catches up, from the store's recent changes in memory (Step()) or, further back, from
+// the engine (NextHistoryRead()). That a sink has room again is seen by the next Step(); nobody is woken for it.
 //
 // A core turn: apply; Publish(); Open/Credit/Close/Progress as they come in; OnCompacted() after an applied
 // compaction; Step(); start the reads that NextHistoryRead() and NextPrevReads() ask for; Flush(). Each read
@@ -41,6 +41,8 @@ namespace keyway::watch {
 // Of one call: changes matched, events built, watches served. About a millisecond.
 inline constexpr size_t kWorkPerCall = 16384;
 inline constexpr size_t kMatchesPerSlice = 1u << 20;  // Of a change with a range: 12 bytes each.
+inline constexpr size_t kUnreleasedBatchesMax = 1u
+                                                << 15;  // Of a sink: 2 MiB, and some 10 ms for its receiver.
 inline constexpr size_t kHistoryReadBytes = 1u << 20;
 inline constexpr size_t kHistoryReadRevisions = 1000;
 
@@ -62,7 +64,7 @@ class WatchHub {
  public:
   // `source` outlives this. `revision` is the store's current one.
   WatchHub(const ChangeSource* source, int64_t revision, size_t work_per_call = kWorkPerCall,
-           size_t matches_per_slice = kMatchesPerSlice);
+           size_t matches_per_slice = kMatchesPerSlice, size_t unreleased_max = kUnreleasedBatchesMax);
   WatchHub(const WatchHub&) = delete;
   WatchHub& operator=(const WatchHub&) = delete;
 
@@ -180,6 +182,8 @@ class WatchHub {
   // first revision it could not, 0 if none.
   int64_t Emit(Watch* watch, const EventList& list, int64_t reached, size_t* work);
   void Cancel(Watch* watch, Outcome outcome, int64_t compact_revision);
+  // So many of the watches whose sinks have room for them again. Returns whether those were all.
+  bool WakeWaiting(size_t count);
   void ServeReturned(size_t* work);
   Watch* Pick(bool in_memory);
   bool HistoryIsWanted() const;

@@ -29,9 +29,12 @@ struct ModelWatch {
 class Model {
  public:
   // Every second one works in tiny slices: all that can be interrupted is. Above 300, many slices are crowded.
+  // Every third one has a receiver that is slow, and a sink with room for a few batches.
   explicit Model(uint32_t seed)
       : random_(seed),
-        hub_(&store_, 1, seed % 2 == 0 ? kWorkPerCall : 1 + seed % 7, seed > 300 ? 0 : kMatchesPerSlice) {
+        hub_(&store_, 1, seed % 2 == 0 ? kWorkPerCall : 1 + seed % 7, seed > 300 ? 0 : kMatchesPerSlice,
+             seed % 3 == 0 ? seed % 10 : kUnreleasedBatchesMax) {
+    receiver_.holds = seed % 3 == 0;
     store_.is_cached = [this](mvcc::Revision) { return Chance(3); };
   }
 
@@ -194,6 +197,7 @@ class Model {
 
   void Flush() {
     hub_.Flush(1, 1, 1);
+    if (receiver_.holds && Chance(4)) receiver_.Release(Random(12));
     for (const ReceivedBatch& batch : receiver_.batches) Check(batch);
     receiver_.batches.clear();
   }

@@ -100,7 +100,7 @@ void WatchRegistry::UpdateReady(Watch* watch) {
   if (!watch->lagging) return;
   const Order::value_type place(watch->next_revision, watch->id);
   Order& order = watch->blocked ? blocked_ : ready_;
-  if (watch->credit > 0) {
+  if (watch->may_take()) {
     order.insert(place);
   } else {
     order.erase(place);

@@ -39,6 +39,8 @@ struct CallerKey {
 using Callers = std::map<CallerKey, size_t>;
 
 struct Watch {
+  bool may_take() const { return credit > 0 && !waits_for_room; }
+
   uint64_t id = 0;
   void* ctx = nullptr;
   Sink* sink = nullptr;
@@ -47,10 +49,12 @@ struct Watch {
   // Lagging: everything before it was delivered; changed by MoveTo() only. Synced: no event before it is
   // wanted.
   int64_t next_revision = 0;
-  int64_t credit = 0;     // Events may be delivered while it is above 0.
-  uint64_t served = 0;    // The last slice that it was given, or came too late for.
-  uint64_t progress = 0;  // The last request for progress that found it synced.
-  uint32_t flags = 0;     // kWatchFlags
+  int64_t credit = 0;           // Events may be delivered while it is above 0.
+  uint64_t served = 0;          // The last slice that it was given, or came too late for.
+  uint64_t progress = 0;        // The last request for progress that found it synced.
+  uint64_t delivery = 0;        // The last one of its sink that had events for it.
+  uint32_t flags = 0;           // kWatchFlags
+  bool waits_for_room = false;  // In its sink.
   bool lagging = false;
   bool blocked = false;  // Lagging, and waits for a previous record that cannot be read yet.
   uint32_t index = kNotListed,
@@ -88,7 +92,7 @@ class WatchRegistry {
   // A lagging watch that wants `next_revision` next; `blocked`: see Watch.
   void MoveTo(Watch* watch, int64_t next_revision, bool blocked = false);
   void SetSynced(Watch* watch);
-  // After a change of its credit.
+  // After a change of may_take().
   void UpdateReady(Watch* watch);
   // A group that a slice is done with.
   void Release(Group* group);

@@ -183,14 +183,20 @@ struct ReceivedBatch {
   uint64_t credit_bytes = 0;
 };
 
-// Copies each delivery, then releases it.
+// Copies each delivery, then releases it, unless it `holds` them.
 class Receiver {
  public:
   Receiver() : sink_{this, &Receiver::Deliver} {}
   Receiver(const Receiver&) = delete;
   Receiver& operator=(const Receiver&) = delete;
+  ~Receiver() { Release(SIZE_MAX); }
 
   const kw_watch_sink* sink() const { return &sink_; }
+  // So many of those that it holds, the oldest first.
+  void Release(size_t count) {
+    for (; count != 0 && !held_.empty(); --count, held_.pop_front()) held_.front()->release(held_.front());
+  }
+  bool holds = false;
   std::vector<ReceivedBatch> batches;
   size_t deliveries = 0;
   uint64_t cluster_id = 0, member_id = 0, raft_term = 0;
@@ -223,10 +229,12 @@ class Receiver {
         to.identity = &event;
       }
     }
-    delivery->release(delivery);
+    receiver->held_.push_back(delivery);
+    if (!receiver->holds) receiver->Release(SIZE_MAX);
   }
 
   const kw_watch_sink sink_;
+  std::deque<kw_delivery*> held_;
 };
 
 struct WatchSpec {
