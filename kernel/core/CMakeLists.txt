@@ -2,4 +2,5 @@
 add_library(keyway_core STATIC
   core.cc core_alone.cc core_peers.cc node.cc published_state.cc threads.cc)
 target_link_libraries(keyway_core PUBLIC keyway_service)
-keyway_test(NAME core_test SOURCES incoming_frames_test.cc lanes_test.cc longest_turn_test.cc LIBS keyway_core)
+keyway_test(NAME core_test SOURCES incoming_frames_test.cc lanes_test.cc longest_turn_test.cc watch_calls_test.cc
+  LIBS keyway_core)

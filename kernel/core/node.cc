@@ -195,8 +195,8 @@ uint64_t Node::WatchOpen(const kw_watch& watch) {
   const uint64_t id = next_watch_id_.fetch_add(1, std::memory_order_relaxed);
   std::string caller(ToView(watch.caller.name)), address(AddressAndTraceOf(watch.caller)),
       key(ToView(watch.key)), end(ToView(watch.end));
-  Post([this, id, copy = kw_watch(watch), caller = std::move(caller), address = std::move(address),
-        key = std::move(key), end = std::move(end)]() mutable {
+  watch_calls_.Add([this, id, copy = kw_watch(watch), caller = std::move(caller),
+                    address = std::move(address), key = std::move(key), end = std::move(end)]() mutable {
     copy.caller.name = ToSlice(caller);
     copy.caller.address.ptr = ToSlice(address).ptr;
     copy.key = ToSlice(key);
@@ -207,17 +207,17 @@ uint64_t Node::WatchOpen(const kw_watch& watch) {
 }
 
 void Node::WatchCredit(uint64_t id, uint64_t bytes) {
-  Post([this, id, bytes] { core_->watches().Credit(id, bytes); });
+  watch_calls_.Add([this, id, bytes] { core_->watches().Credit(id, bytes); });
 }
 
 void Node::WatchProgress(const kw_watch_sink* sink, const uint64_t* ids, size_t count, void* ctx) {
-  Post([this, sink, ctx, list = std::vector<uint64_t>(ids, ids + count)] {
+  watch_calls_.Add([this, sink, ctx, list = std::vector<uint64_t>(ids, ids + count)] {
     core_->watches().Progress(sink, list.data(), list.size(), ctx);
   });
 }
 
 void Node::WatchClose(uint64_t id) {
-  Post([this, id] { core_->watches().Close(id); });
+  watch_calls_.Add([this, id] { core_->watches().Close(id); });
 }
 
 void Node::Observe(const kw_observed& request) {

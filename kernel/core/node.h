@@ -17,6 +17,7 @@
 #include "kernel/core/incoming_frames.h"
 #include "kernel/core/longest_turn.h"
 #include "kernel/core/threads.h"
+#include "kernel/core/watch_calls.h"
 #include "kernel/service/observers.h"
 
 namespace keyway::core {
@@ -75,6 +76,7 @@ class Node {
   std::thread thread_;
   LongestTurn longest_turn_;
   IncomingFrames frames_;
+  WatchCalls watch_calls_{&inbox_, clock_};
   std::map<uint64_t, uint64_t> round_trips_ns_;  // [core] To each peer, as seen last.
   kw_transport_sink sink_{};
   kw_completion tick_{};

@@ -15,7 +15,7 @@ keyway_plugin(NAME api-etcd
           rpc_stream.cc watch_stream.cc local_client.cc gateway.cc json_messages.cc translation.cc websocket.cc
           recipe.cc lock_election.cc reflection.cc
   LIBS keyway_etcd_messages keyway_etcd_descriptors protobuf::libprotobuf PkgConfig::KW_NGHTTP2
-       OpenSSL::SSL OpenSSL::Crypto ZLIB::ZLIB ${KEYWAY_CARES_LIBRARY})
+       OpenSSL::SSL OpenSSL::Crypto ZLIB::ZLIB ${KEYWAY_CARES_LIBRARY} absl::btree)
 
 if(KEYWAY_TESTS)
   add_library(api-etcd-testing STATIC EXCLUDE_FROM_ALL tests/fake_kernel.cc tests/fake_users.cc

@@ -16,7 +16,8 @@ namespace {
 // Of small amounts of credit: a call for each event would cost more than the event. A poor watch has no other.
 constexpr uint64_t kCreditDelayNs = 1'000'000'000;
 constexpr uint64_t kPoorCreditDelayNs = 50'000'000;
-constexpr size_t kLookAhead = 8;  // Batches of a delivery.
+constexpr size_t kLookAhead = 8;           // Batches of a delivery.
+constexpr size_t kWatchesPerTimer = 4096;  // A millisecond or two. Then it is set again, for the rest.
 constexpr uint64_t kCatchUpDelayNs = 100'000'000;
 // Of a stream with many watches, of which each has a credit of its own.
 constexpr size_t kUnreadBytesMax = 16 << 20;
@@ -50,7 +51,8 @@ void WatchStream::Stop() {
   for (StreamTimer* timer : {&progress_timer_, &credit_timer_, &catch_up_timer_, &ask_progress_timer_}) {
     io_->timers().Clear(timer);
   }
-  while (!watches_.empty()) Drop(watches_.begin()->second);
+  for (const auto& [id, watch] : watches_) LetGo(watch);
+  watches_.clear();
   io_->RemoveWatchStream(serial_);
   io_->server().metrics.watch_streams.Subtract();
 }
@@ -125,6 +127,7 @@ void WatchStream::Open(const etcdserverpb::WatchCreateRequest& request, int64_t 
   watches_.emplace(id, watch);
   stream_->session()->account().requests().Add(watch->bytes());
   Ask(watch, request.start_revision());
+  has_tick_work_ |= watch->wants_progress;
   if (watch->wants_progress && !progress_timer_.is_set()) {
     const uint64_t interval_ns = io_->server().options.watch_progress_notify_interval_ns;
     // Up to a tenth later, so that streams do not all tick at once.
@@ -184,9 +187,12 @@ void WatchStream::RequestProgress() {
                                        reinterpret_cast<void*>(context));
 }
 
-// Takes the watch off the stream; it is destroyed with the kernel's last batch.
 void WatchStream::Drop(Watch* watch) {
   watches_.erase(watch->id);
+  LetGo(watch);
+}
+// The watch is none of the stream's any more; it is destroyed with the kernel's last batch.
+void WatchStream::LetGo(Watch* watch) {
   if (watch->phase != Phase::kOpen) --not_open_count_;
   Account& account = stream_->session()->account();
   account.requests().Remove(watch->bytes());
@@ -466,16 +472,20 @@ EncodedHeader WatchStream::CurrentHeader() const {
 
 void WatchStream::OnProgressTick() {
   Server& server = io_->server();
-  bool wants_any = false;
-  for (const auto& [id, watch] : watches_) {
+  size_t left = kWatchesPerTimer;
+  for (auto at = watches_.lower_bound(tick_from_id_); at != watches_.end(); ++at) {
+    Watch* const watch = at->second;
+    tick_from_id_ = watch->id;
+    if (left-- == 0) return io_->timers().Set(&progress_timer_, io_->now_ns());
     if (!watch->wants_progress) continue;
-    wants_any = true;
+    has_tick_work_ = true;
     if (!watch->is_fresh && watch->is_created && watch->phase == Phase::kOpen) {
       server.kernel->watch_progress(server.host, io_->watch_sink(), &watch->kernel_id, 1, nullptr);
     }
     watch->is_fresh = false;
   }
-  if (!wants_any) return;
+  tick_from_id_ = INT64_MIN;
+  if (!std::exchange(has_tick_work_, false)) return;
   io_->timers().Set(&progress_timer_, io_->now_ns() + server.options.watch_progress_notify_interval_ns);
 }
 
@@ -492,13 +502,12 @@ void WatchStream::OnConsumed() {
       watch->is_poor = false;
       watch->returnable_bytes += watch->credit_bytes - 1;
     }
-    if (watch->returnable_bytes == 0) returnable_.push_back(watch->id);
+    if (!std::exchange(watch->is_listed, true)) returnable_.push_back(watch->id);
     watch->returnable_bytes += sent.credit_bytes;
     if (watch->is_poor) delay_ns = kPoorCreditDelayNs;
     if (watch->returnable_bytes < watch->credit_bytes / 8) continue;
     io_->server().kernel->watch_credit(io_->server().host, watch->kernel_id, watch->returnable_bytes);
     watch->returnable_bytes = 0;
-    std::erase(returnable_, watch->id);
   }
   const uint64_t due_ns = io_->now_ns() + delay_ns;
   if (!returnable_.empty() && (!credit_timer_.is_set() || credit_timer_.at_ns > due_ns)) {
@@ -513,14 +522,15 @@ void WatchStream::OnConsumed() {
 }
 
 void WatchStream::ReturnCredits() {
-  for (const int64_t id : returnable_) {
-    const auto found = watches_.find(id);
-    if (found == watches_.end() || found->second->returnable_bytes == 0) continue;
-    io_->server().kernel->watch_credit(io_->server().host, found->second->kernel_id,
-                                       found->second->returnable_bytes);
-    found->second->returnable_bytes = 0;
+  for (size_t left = kWatchesPerTimer; !returnable_.empty(); returnable_.pop_front()) {
+    if (left-- == 0) return io_->timers().Set(&credit_timer_, io_->now_ns());
+    const auto found = watches_.find(returnable_.front());
+    if (found == watches_.end()) continue;
+    Watch* const watch = found->second;
+    watch->is_listed = false;
+    const uint64_t bytes = std::exchange(watch->returnable_bytes, 0);
+    if (bytes != 0) io_->server().kernel->watch_credit(io_->server().host, watch->kernel_id, bytes);
   }
-  returnable_.clear();
 }
 
 }  // namespace keyway::api_etcd

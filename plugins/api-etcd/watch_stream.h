@@ -10,9 +10,9 @@
 
 #include <deque>
 #include <string>
-#include <unordered_map>
 #include <vector>
 
+#include "absl/container/btree_map.h"
 #include "encode.h"
 #include "io_thread.h"
 #include "stream.h"
@@ -59,6 +59,7 @@ class WatchStream final : public StreamHandler {
     bool is_created = false;        // the created response was sent
     bool is_cancel_wanted = false;  // by the client, before that
     bool is_fresh = false;          // events were sent since the last progress tick
+    bool is_listed = false;         // in returnable_
     uint64_t credit_bytes = 0;
     uint64_t returnable_bytes = 0;     // credit that was not given back yet
     int64_t next_revision = 0;         // the first that it lacks, unless it is open
@@ -101,6 +102,7 @@ class WatchStream final : public StreamHandler {
   void SendAnswer(const WatchResponse& response);
   void SendCreated(Watch* watch, const EncodedHeader& header);
   void Drop(Watch* watch);
+  void LetGo(Watch* watch);
   void Remove(Watch* watch);
   static void Destroy(IoThread* io, Watch* watch);
   EncodedHeader CurrentHeader() const;
@@ -110,18 +112,20 @@ class WatchStream final : public StreamHandler {
   Stream* const stream_;
   IoThread* const io_;
   const uint64_t serial_;
-  std::unordered_map<int64_t, Watch*> watches_;
+  absl::btree_map<int64_t, Watch*> watches_;  // No hash table: the client chooses the ids.
   int64_t next_id_ = 0;
   int64_t last_revision_ = 0;
   std::deque<Sent> sent_;
-  std::vector<int64_t> returnable_;  // watches with returnable_bytes
-  std::deque<int64_t> behind_;       // and maybe some that are not any more
+  std::deque<int64_t> returnable_;  // watches with returnable_bytes, and some that had
+  std::deque<int64_t> behind_;      // and maybe some that are not any more
   size_t not_open_count_ = 0;
   uint16_t leave_count_ = 0;
   uint64_t catching_up_bytes_ = 0;  // asked for again, and not here yet
   size_t answer_count_ = 0;         // since all of them had been taken
   uint64_t answers_end_ = 0;        // position in the stream's body after the last one
   uint64_t next_progress_ns_ = 0;
+  int64_t tick_from_id_ = INT64_MIN;  // where OnProgressTick() goes on
+  bool has_tick_work_ = false;        // a watch that wants progress was seen, or made, since the last tick
   StreamTimer progress_timer_;
   StreamTimer credit_timer_;
   StreamTimer catch_up_timer_;

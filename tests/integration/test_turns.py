@@ -23,11 +23,14 @@ GAP_LIMIT_MS = 150 * paths.SLOWNESS  # A disk alone is silent for half of it now
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 
 
+def metric(node, name):
+    with urllib.request.urlopen(f"http://{node.endpoint}/metrics") as reply:
+        return int(re.search(rf"^{name} (\d+)", reply.read().decode(), re.M)[1])
+
+
 def longest_turn_ms(node):
     """Of the last half minute at least."""
-    with urllib.request.urlopen(f"http://{node.endpoint}/metrics") as reply:
-        text = reply.read().decode()
-    return {name: int(re.search(rf"^keyway_core_{name}_microseconds (\d+)", text, re.M)[1]) / 1000 for name in LIMITS_MS}
+    return {name: metric(node, f"keyway_core_{name}_microseconds") / 1000 for name in LIMITS_MS}
 
 
 def all_of(call, requests, under_way=64):
@@ -209,6 +212,22 @@ def test_writes_go_on_after_a_delete_that_two_thousand_watched_ranges_have(make_
             client.put(b"other", b"v", timeout=2 * paths.SLOWNESS)
         responses.cancel()
         requests.put(None)
+
+
+def turns_of_watches(cluster):
+    node, watches = cluster.one, MILLION // 5
+    all_get_each_put = ["--mode", "watch", "--watchers", watches, "--watch-streams", 1, "--value-size", 20]
+
+    def come_and_go():
+        loadgen.run(node.endpoint, *all_get_each_put, "-m", 1, "--count", 30)
+        wait_until("all have ended", lambda: metric(node, "etcd_debugging_mvcc_watcher_total") == 0)
+
+    return turns_after(node, {"watches": come_and_go})
+
+
+def test_no_crowd_of_watches_takes_a_long_turn(make_cluster, label):
+    """The end of a stream with 200,000 was one turn of 140 ms."""
+    assert_short(turns_of_watches, make_cluster, label, 1)
 
 
 def turns_of_members(cluster):

@@ -275,6 +275,32 @@ TEST(Watch, ProgressNotifyComesByItselfWhenIdle) {
   }
 }
 
+// In steps, and again with the next tick.
+TEST(Watch, ProgressNotifyComesToThousandsOfWatchesOfAStream) {
+  Api api(ApiOptions{{"watch_progress_notify_interval", "500"}});
+  Client client(api.port());
+  WatchClient watch(&client);
+  constexpr size_t kWatches = 4500, kEvery = 500;
+  for (size_t i = 0; i < kWatches; ++i) {
+    watch.Create([i](auto* create) {
+      create->set_key("a");
+      create->set_progress_notify(i % kEvery == kEvery - 1);
+    });
+  }
+  ASSERT_TRUE(client.Until([&] { return watch.count() >= kWatches; }));
+  const size_t before = watch.count(), each = kWatches / kEvery;
+  ASSERT_TRUE(client.Until([&] { return watch.count() >= before + 4 * each; }));
+
+  std::map<int64_t, int> told;
+  for (const std::string& message : Unframe(client.reply(watch.stream_id()).body)) {
+    pb::WatchResponse response;
+    ASSERT_TRUE(response.ParseFromString(message));
+    if (!response.created()) ++told[response.watch_id()];
+  }
+  EXPECT_EQ(told.size(), each);
+  EXPECT_GE(told[kWatches - 1], 2);
+}
+
 // gRPC's default limit of 4 MB, which Python's and others' clients have.
 TEST(Watch, ManyRevisionsComeInResponsesThatEveryClientTakes) {
   Api api;
