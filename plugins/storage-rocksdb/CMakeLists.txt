@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 find_library(KEYWAY_ROCKSDB_LIBRARY rocksdb REQUIRED)
 keyway_plugin(NAME storage-rocksdb
-  SOURCES plugin.cc open.cc write.cc read.cc jobs.cc environment.cc LIBS ${KEYWAY_ROCKSDB_LIBRARY})
+  SOURCES plugin.cc open.cc write.cc read.cc jobs.cc environment.cc cold_merges.cc
+  LIBS ${KEYWAY_ROCKSDB_LIBRARY})
 
 keyway_test(NAME storage_rocksdb_test
   SOURCES engine_test.cc LIBS storage-rocksdb_static)

@@ -3,7 +3,9 @@
 // What this engine does beyond keyway.kv-store/1 (sdk/validator): damage, files, a disk that gets room again.
 #include "engine.h"
 
+#include <fcntl.h>
 #include <gtest/gtest.h>
+#include <sys/mman.h>
 #include <sys/mount.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
@@ -58,6 +60,18 @@ class RocksdbEngineTest : public ::testing::Test {
   void PutAndSync(const std::string& key, const std::string& value) {
     ASSERT_EQ(Put(1, key, value), KW_OK) << error_.text;
     ASSERT_EQ(engine_->Sync(&error_), KW_OK) << error_.text;
+  }
+  void Reclaim() {
+    struct Job : kw_completion {
+      std::atomic<int32_t> code = KW_PENDING;
+    } job;
+    job.done = [](kw_completion* self, int32_t code, const kw_error*) {
+      static_cast<Job*>(self)->code = code;
+      static_cast<Job*>(self)->code.notify_all();
+    };
+    ASSERT_EQ(engine_->Reclaim(&job), KW_PENDING);
+    job.code.wait(KW_PENDING);
+    ASSERT_EQ(job.code, KW_OK);
   }
   int32_t Get(const std::string& key, std::string* value) {
     ReadView* view = nullptr;
@@ -239,36 +253,67 @@ TEST(RocksdbEnvironment, MergesGiveWayOnlyUntilTheyAreBehind) {
 // Where the disk is told what is free, tables of 64 MiB that went at once held up the log for 40 ms each.
 TEST_F(RocksdbEngineTest, DeletesALargeTableInSmallSteps) {
   ASSERT_EQ(Open(), KW_OK);
-  const auto reclaim = [&] {
-    struct Job : kw_completion {
-      std::atomic<int32_t> code = KW_PENDING;
-    } job;
-    job.done = [](kw_completion* self, int32_t code, const kw_error*) {
-      static_cast<Job*>(self)->code = code;
-      static_cast<Job*>(self)->code.notify_all();
-    };
-    ASSERT_EQ(engine_->Reclaim(&job), KW_PENDING);
-    job.code.wait(KW_PENDING);
-    ASSERT_EQ(job.code, KW_OK);
-  };
   const auto largest = [&] {
     uint64_t bytes = 0;
     for (const fs::path& path : Files(".sst")) bytes = std::max<uint64_t>(bytes, fs::file_size(path));
     return bytes;
   };
   for (int i = 0; i < 24; ++i) PutAndSync(std::to_string(100 + i), std::string(1 << 20, 'v'));
-  reclaim();
+  Reclaim();
   ASSERT_GE(largest(), 20u << 20);
   largest_unlinked = 0;
 
   const kw_kv_op all = {KW_KV_DELETE_RANGE, 1, {}, {}};
   ASSERT_EQ(engine_->Write({&all, 1}, &error_), KW_OK);
-  reclaim();
+  Reclaim();
   // RocksDB deletes them on a thread of its own, and tells nobody when it is done.
   while (!Files(".sst").empty()) std::this_thread::sleep_for(std::chrono::milliseconds(5));
 
   EXPECT_GT(largest_unlinked, 0);
   EXPECT_LE(largest_unlinked, 4 << 20);
+}
+
+// The merges after a compaction of 30 million revisions left 2.3 GB there that nobody read.
+TEST_F(RocksdbEngineTest, AMergeOfTablesThatNobodyReadsDoesNotFillThePageCache) {
+  constexpr size_t kMiB = 1 << 20, kPageBytes = 4096;
+  // Of all tables; `drops`: after they were told to leave.
+  const auto cached_mib = [&](bool drops) {
+    size_t pages = 0;
+    for (const fs::path& path : Files(".sst")) {
+      const int file = ::open(path.c_str(), O_RDONLY);
+      const size_t bytes = fs::file_size(path);
+      if (drops) ::posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED);
+      void* const map = ::mmap(nullptr, bytes, PROT_READ, MAP_SHARED, file, 0);
+      std::vector<unsigned char> is_there((bytes + kPageBytes - 1) / kPageBytes);
+      EXPECT_EQ(::mincore(map, bytes, is_there.data()), 0);
+      for (const unsigned char page : is_there) pages += page & 1;
+      ::munmap(map, bytes);
+      ::close(file);
+    }
+    return pages * kPageBytes / kMiB;
+  };
+  const auto merge_all = [&] {
+    PutAndSync("0", "v");
+    PutAndSync("z", "v");
+    Reclaim();
+  };
+  ASSERT_EQ(Open(), KW_OK);
+  for (int i = 0; i < 40 * 256; ++i)
+    ASSERT_EQ(Put(1, std::to_string(100'000 + i), std::string(4096, 'v')), KW_OK);
+  Reclaim();
+
+  size_t kept_mib = 0;
+  for (int i = 0; i < 3 && kept_mib < 30; ++i) {  // The system may take pages at any time.
+    size_t pairs = 0;
+    ASSERT_EQ(Scan(&pairs), KW_OK);
+    merge_all();
+    kept_mib = cached_mib(false);
+  }
+  EXPECT_GE(kept_mib, 30u);
+
+  if (cached_mib(true) != 0) GTEST_SKIP() << "the file system is in memory";
+  merge_all();
+  EXPECT_LE(cached_mib(false), 4u);
 }
 
 TEST_F(RocksdbEngineTest, BoundsWhatOneNextCopies) {

@@ -12,6 +12,9 @@
 #include <cstring>
 #include <system_error>
 #include <thread>
+#include <utility>
+
+#include "cold_merges.h"
 
 namespace keyway::storage_rocksdb {
 namespace {
@@ -34,13 +37,26 @@ class Environment : public rocksdb::EnvWrapper {
   rocksdb::Status CreateDirIfMissing(const std::string& name) override {
     return Closed(name, EnvWrapper::CreateDirIfMissing(name));
   }
+  rocksdb::Status NewRandomAccessFile(const std::string& name,
+                                      std::unique_ptr<rocksdb::RandomAccessFile>* file,
+                                      const rocksdb::EnvOptions& options) override {
+    const rocksdb::Status status = EnvWrapper::NewRandomAccessFile(name, file, options);
+    if (status.ok()) *file = DroppedByColdMerges(std::move(*file));
+    return status;
+  }
+  rocksdb::Status NewWritableFile(const std::string& name, std::unique_ptr<rocksdb::WritableFile>* file,
+                                  const rocksdb::EnvOptions& options) override {
+    const rocksdb::Status status = EnvWrapper::NewWritableFile(name, file, options);
+    if (status.ok() && name.ends_with(".sst")) *file = DroppedByColdMerges(std::move(*file));
+    return status;
+  }
 
   // Nothing is ever unscheduled (UnSchedule gives 0): at its end the database waits for what it
   // scheduled, and those jobs see that it ends.
   void Schedule(void (*function)(void*), void* argument, Priority priority, void*, void (*)(void*)) override {
     PoolOf(priority).SubmitJob([=, this] {
-      if (priority == Priority::HIGH || *are_merges_behind_) return function(argument);
-      GiveWay(function, argument);
+      if (priority == Priority::HIGH) return function(argument);
+      *are_merges_behind_ ? RunMerge(function, argument) : GiveWay(function, argument);
     });
   }
   int UnSchedule(void*, Priority) override { return 0; }
@@ -69,10 +85,10 @@ class Environment : public rocksdb::EnvWrapper {
     try {
       std::thread([=] {
         (void)!::nice(kNiceness);
-        function(argument);
+        RunMerge(function, argument);
       }).join();
     } catch (const std::system_error&) {  // There is no thread to be had.
-      function(argument);
+      RunMerge(function, argument);
     }
   }
   // A directory is 0700 as well.

@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "cold_merges.h"
+
+#include <sys/resource.h>
+
+#include <cstdint>
+#include <utility>
+
+namespace keyway::storage_rocksdb {
+namespace {
+
+constexpr uint64_t kColdBytesMin = 8 << 20;  // From the disk. Less does no harm.
+constexpr uint64_t kDropEveryBytes = 1 << 20;
+
+// By the calling thread, ever.
+uint64_t BytesFromDisk() {
+  constexpr uint64_t kUnitBytes = 512;
+  rusage usage = {};
+  return ::getrusage(RUSAGE_THREAD, &usage) == 0 ? static_cast<uint64_t>(usage.ru_inblock) * kUnitBytes : 0;
+}
+
+struct Merge {
+  bool IsCold() const {
+    const uint64_t from_disk = BytesFromDisk() - from_disk_before;
+    return from_disk >= kColdBytesMin && from_disk > read_bytes / 2;
+  }
+
+  const uint64_t from_disk_before = BytesFromDisk();
+  uint64_t read_bytes = 0;
+};
+thread_local Merge* maybe_merge = nullptr;
+
+// Pages that are still to be written stay. It is advice: a failure is none of the merge.
+template <typename File>
+void DropIfCold(File* file, uint64_t end_or_0) {
+  if (maybe_merge != nullptr && maybe_merge->IsCold())
+    file->InvalidateCache(0, end_or_0).PermitUncheckedError();
+}
+
+class MergeInput final : public rocksdb::RandomAccessFileWrapper {
+ public:
+  explicit MergeInput(std::unique_ptr<rocksdb::RandomAccessFile> file)
+      : RandomAccessFileWrapper(file.get()), file_(std::move(file)) {}
+
+  rocksdb::Status Read(uint64_t offset, size_t bytes, rocksdb::Slice* result, char* scratch) const override {
+    if (maybe_merge != nullptr) {
+      maybe_merge->read_bytes += bytes;
+      if (offset / kDropEveryBytes != (offset + bytes) / kDropEveryBytes) DropIfCold(file_.get(), offset);
+    }
+    return file_->Read(offset, bytes, result, scratch);
+  }
+
+ private:
+  const std::unique_ptr<rocksdb::RandomAccessFile> file_;
+};
+
+class MergeOutput final : public rocksdb::WritableFileWrapper {
+ public:
+  explicit MergeOutput(std::unique_ptr<rocksdb::WritableFile> file)
+      : WritableFileWrapper(file.get()), file_(std::move(file)) {}
+
+  // RocksDB has the disk begin with each megabyte (bytes_per_sync).
+  rocksdb::Status RangeSync(uint64_t offset, uint64_t bytes) override {
+    if (offset != 0) DropIfCold(file_.get(), offset);
+    return file_->RangeSync(offset, bytes);
+  }
+  rocksdb::Status Close() override {
+    DropIfCold(file_.get(), 0);
+    return file_->Close();
+  }
+
+ private:
+  const std::unique_ptr<rocksdb::WritableFile> file_;
+};
+
+}  // namespace
+
+void RunMerge(void (*function)(void*), void* argument) {
+  Merge merge;
+  maybe_merge = &merge;
+  function(argument);
+  maybe_merge = nullptr;
+}
+
+std::unique_ptr<rocksdb::RandomAccessFile> DroppedByColdMerges(
+    std::unique_ptr<rocksdb::RandomAccessFile> file) {
+  return std::make_unique<MergeInput>(std::move(file));
+}
+
+std::unique_ptr<rocksdb::WritableFile> DroppedByColdMerges(std::unique_ptr<rocksdb::WritableFile> file) {
+  return std::make_unique<MergeOutput>(std::move(file));
+}
+
+}  // namespace keyway::storage_rocksdb
