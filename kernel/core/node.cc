@@ -195,8 +195,9 @@ uint64_t Node::WatchOpen(const kw_watch& watch) {
   const uint64_t id = next_watch_id_.fetch_add(1, std::memory_order_relaxed);
   std::string caller(ToView(watch.caller.name)), address(AddressAndTraceOf(watch.caller)),
       key(ToView(watch.key)), end(ToView(watch.end));
-  watch_calls_.Add([this, id, copy = kw_watch(watch), caller = std::move(caller),
-                    address = std::move(address), key = std::move(key), end = std::move(end)]() mutable {
+  // In order with requests: a watch from now on has the writes that are submitted after it.
+  Post([this, id, copy = kw_watch(watch), caller = std::move(caller), address = std::move(address),
+        key = std::move(key), end = std::move(end)]() mutable {
     copy.caller.name = ToSlice(caller);
     copy.caller.address.ptr = ToSlice(address).ptr;
     copy.key = ToSlice(key);

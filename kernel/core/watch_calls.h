@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// What API plugins ask of watches, on its way into the core. A stream that ends closes half a million at once: a turn
+// What API plugins ask of open watches, on its way into the core. A stream that ends closes half a million at once: a turn
 // takes a millisecond of them, and the rest waits here, in order. Requests, frames and ticks pass them.
 #pragma once
 
@@ -20,7 +20,7 @@ class WatchCalls {
   // Both outlive this, and what it has put into `inbox` is not run after its end.
   WatchCalls(Inbox* inbox, Clock* clock) : inbox_(inbox), clock_(clock) {}
 
-  // [any] `call` runs on [core], after those that were added before.
+  // [any] `call` runs on [core], after those that were added before, and after all that is in the inbox now.
   void Add(std::function<void()> call) {
     std::unique_lock lock(mutex_);
     added_.push_back(std::move(call));
@@ -35,14 +35,15 @@ class WatchCalls {
   void Announce() {
     inbox_->Push(new Command([this] { RunSome(); }));
   }
-  // By the clock: one call has a key of megabytes, another a million ids.
+  // By the clock: one call names one watch, another a million.
   void RunSome() {
     const uint64_t end_ns = clock_->MonoNs() + kNsPerTurn;
-    while (!taken_.empty() || Take()) {
+    while (!taken_.empty()) {
       taken_.front()();
       taken_.pop_front();
       if (clock_->MonoNs() >= end_ns) return Announce();
     }
+    if (Take()) Announce();  // Not now: the opening of their watches may still be in the inbox.
   }
   // False: there are none, and the next one announces itself.
   bool Take() {

@@ -5,6 +5,7 @@
 
 #include <memory>
 #include <string>
+#include <utility>
 
 namespace keyway::core {
 namespace {
@@ -18,36 +19,51 @@ struct HandClock final : Clock {
   uint64_t now_ns = 0;
 };
 
-TEST(WatchCalls, AFloodTakesManyTurnsAndKeepsItsOrder) {
-  Inbox inbox;
-  HandClock clock;
-  WatchCalls calls(&inbox, &clock);
-  std::string ran;
-  const auto add = [&](char name) {
-    calls.Add([&, name] {
-      ran += name;
-      clock.now_ns += 600'000;
+class WatchCallsTest : public testing::Test {
+ protected:
+  void Add(char name) {
+    calls_.Add([this, name] {
+      ran_ += name;
+      clock_.now_ns += 600'000;
     });
-  };
-  const auto turn = [&] {
-    const std::unique_ptr<Command> command(static_cast<Command*>(inbox.Take()));
-    ASSERT_NE(command, nullptr);
-    EXPECT_EQ(command->next, nullptr);
-    command->Run();
-    ran += '|';
-  };
+  }
+  void Run(InboxNode* node) {
+    while (node != nullptr) {
+      std::unique_ptr<Command>(static_cast<Command*>(std::exchange(node, node->next)))->Run();
+    }
+    ran_ += '|';
+  }
+  void RunAll() {
+    while (!inbox_.Empty()) Run(inbox_.Take());
+  }
 
-  for (const char name : {'a', 'b', 'c'}) add(name);
-  turn();
-  for (const char name : {'d', 'e'}) add(name);
-  turn();
-  turn();
-  EXPECT_TRUE(inbox.Empty());
-  add('f');
-  turn();
+  Inbox inbox_;
+  HandClock clock_;
+  WatchCalls calls_{&inbox_, &clock_};
+  std::string ran_;
+};
 
-  EXPECT_EQ(ran, "ab|cd|e|f|");
-  EXPECT_TRUE(inbox.Empty());
+TEST_F(WatchCallsTest, AFloodTakesManyTurnsAndKeepsItsOrder) {
+  for (const char name : {'a', 'b', 'c'}) Add(name);
+  Run(inbox_.Take());
+  Add('d');
+  RunAll();
+  Add('e');
+  RunAll();
+
+  EXPECT_EQ(ran_, "|ab|c|d||e|");
+}
+
+TEST_F(WatchCallsTest, AWatchIsNotClosedBeforeItIsOpened) {
+  Add('a');
+  InboxNode* const turn = inbox_.Take();
+  inbox_.Push(new Command([this] { ran_ += '('; }));
+  Add(')');
+
+  Run(turn);
+  RunAll();
+
+  EXPECT_EQ(ran_, "|(a)||");
 }
 
 }  // namespace

@@ -286,7 +286,7 @@ void IoThread::StepWaiting() {
 bool IoThread::MayHandle(Stream* stream) {
   if (std::exchange(maybe_handling_, nullptr) == stream) return true;
   if (stream->message_place.has_value()) return false;
-  if (to_handle_.empty() && handled_bytes_ < kHandledBytesPerTurn) return true;
+  if (to_handle_.empty() && handled_bytes_ < kHandledBytesPerTurn && MayOpenWatch()) return true;
   stream->message_place = to_handle_.insert(to_handle_.end(), stream);
   return false;
 }
@@ -295,7 +295,7 @@ void IoThread::LeaveMessages(Stream* stream) {
   stream->message_place.reset();
 }
 void IoThread::StepMessages() {
-  while (!to_handle_.empty() && handled_bytes_ < kHandledBytesPerTurn) {
+  while (!to_handle_.empty() && handled_bytes_ < kHandledBytesPerTurn && MayOpenWatch()) {
     Stream* const stream = to_handle_.front();
     LeaveMessages(stream);
     maybe_handling_ = stream;
@@ -464,8 +464,8 @@ void IoThread::PollOnce() {
   epoll_event events[kEventsMax];
   int timeout_ms = timers_.NextMs(now_ns_);
   if (!waiting_.empty() && (timeout_ms < 0 || timeout_ms > kStepIntervalMs)) timeout_ms = kStepIntervalMs;
-  const bool has_more =
-      !dirty_.empty() || !to_reauthenticate_.empty() || !to_handle_.empty() || undelivered_ != nullptr;
+  const bool has_more = !dirty_.empty() || !to_reauthenticate_.empty() ||
+                        (!to_handle_.empty() && MayOpenWatch()) || undelivered_ != nullptr;
   if (has_more || !batch_.empty()) timeout_ms = 0;
   if (timeout_ms != 0) {
     is_asleep_.store(true, std::memory_order_seq_cst);

@@ -156,6 +156,10 @@ class IoThread {
   uint64_t AddWatchStream(WatchStream* stream);
   void RemoveWatchStream(uint64_t serial);
   WatchStream* FindWatchStream(uint64_t serial);
+  // From watch_open() to its first batch. While there are many, messages wait.
+  void AddOpeningWatch() { ++opening_watches_; }
+  void RemoveOpeningWatch() { --opening_watches_; }
+  bool MayOpenWatch() const { return opening_watches_ < kOpeningWatchesMax; }
 
   // Room shared by all connections of the thread, valid within one turn's step.
   std::vector<uint8_t>& read_buffer() { return read_buffer_; }
@@ -243,6 +247,7 @@ class IoThread {
   std::vector<Call*> free_calls_;
   std::unordered_map<uint64_t, WatchStream*> watch_streams_;
   uint64_t next_serial_ = 1;
+  size_t opening_watches_ = 0;
   std::vector<uint8_t> read_buffer_;
   Buffer spare_output_;
 };

@@ -95,6 +95,8 @@ inline constexpr size_t kRefusedNameBytesMax = 128;
 // For the kernel to end what it still holds, after the last connection was closed.
 inline constexpr uint64_t kKernelGraceNs = 2'000'000'000;
 inline constexpr uint64_t kLeaderLostNs = 3'000'000'000;
+// Of an I/O thread, that the kernel has not answered yet: it opens all that have come in one turn.
+inline constexpr size_t kOpeningWatchesMax = 1024;
 inline constexpr size_t kWatchesPerStreamMax = 1 << 20;
 // Clients with gRPC's default limit take 4 MB; etcd's own responses are mostly of one revision.
 inline constexpr size_t kWatchResponseBytes = 1 << 20;

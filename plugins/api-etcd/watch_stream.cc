@@ -16,8 +16,8 @@ namespace {
 // Of small amounts of credit: a call for each event would cost more than the event. A poor watch has no other.
 constexpr uint64_t kCreditDelayNs = 1'000'000'000;
 constexpr uint64_t kPoorCreditDelayNs = 50'000'000;
-constexpr size_t kLookAhead = 8;           // Batches of a delivery.
-constexpr size_t kWatchesPerTimer = 4096;  // A millisecond or two. Then it is set again, for the rest.
+constexpr size_t kLookAhead = 8;          // Batches of a delivery.
+constexpr size_t kWatchesPerStep = 4096;  // A millisecond or two. A timer goes on with the rest.
 constexpr uint64_t kCatchUpDelayNs = 100'000'000;
 // Of a stream with many watches, of which each has a credit of its own.
 constexpr size_t kUnreadBytesMax = 16 << 20;
@@ -150,6 +150,8 @@ void WatchStream::Ask(Watch* watch, int64_t start_revision) {
   open.sink = io_->watch_sink();
   open.ctx = watch;
   io_->AddOutstanding();
+  io_->AddOpeningWatch();
+  watch->is_opening = true;
   watch->kernel_id = server.kernel->watch_open(server.host, &open);
 }
 
@@ -243,7 +245,7 @@ void WatchStream::OnLeft(Watch* watch) {
 void WatchStream::CatchUp() {
   if (stream_->body().pending_bytes() > kCatchUpUnreadBytes) return;  // OnConsumed() comes here again.
   Account& account = stream_->session()->account();
-  for (; !behind_.empty(); behind_.pop_front()) {
+  for (bool may_open = true; !behind_.empty() && may_open; behind_.pop_front()) {  // One in any case.
     const auto found = watches_.find(behind_.front());
     if (found == watches_.end() || found->second->phase != Phase::kBehind) continue;
     Watch* const watch = found->second;
@@ -259,6 +261,7 @@ void WatchStream::CatchUp() {
     watch->phase = Phase::kOpen;
     --not_open_count_;
     Ask(watch, watch->next_revision);
+    may_open = io_->MayOpenWatch();
   }
   if (!behind_.empty() && !catch_up_timer_.is_set()) {
     io_->timers().Set(&catch_up_timer_, io_->now_ns() + kCatchUpDelayNs);
@@ -283,6 +286,7 @@ void WatchStream::Dispatch(IoThread* io, const kw_delivery& delivery, size_t fir
       continue;
     }
     auto* const watch = static_cast<Watch*>(batch.watch_ctx);
+    if (std::exchange(watch->is_opening, false)) io->RemoveOpeningWatch();
     if (watch->maybe_stream != nullptr) {
       watch->maybe_stream->OnBatch(watch, delivery, batch);
     } else if (batch.kind == KW_WATCH_CANCELED) {
@@ -472,7 +476,7 @@ EncodedHeader WatchStream::CurrentHeader() const {
 
 void WatchStream::OnProgressTick() {
   Server& server = io_->server();
-  size_t left = kWatchesPerTimer;
+  size_t left = kWatchesPerStep;
   for (auto at = watches_.lower_bound(tick_from_id_); at != watches_.end(); ++at) {
     Watch* const watch = at->second;
     tick_from_id_ = watch->id;
@@ -522,7 +526,7 @@ void WatchStream::OnConsumed() {
 }
 
 void WatchStream::ReturnCredits() {
-  for (size_t left = kWatchesPerTimer; !returnable_.empty(); returnable_.pop_front()) {
+  for (size_t left = kWatchesPerStep; !returnable_.empty(); returnable_.pop_front()) {
     if (left-- == 0) return io_->timers().Set(&credit_timer_, io_->now_ns());
     const auto found = watches_.find(returnable_.front());
     if (found == watches_.end()) continue;

@@ -54,6 +54,7 @@ class WatchStream final : public StreamHandler {
     std::string end;
     uint32_t flags = 0;  // KW_WATCH_
     Phase phase = Phase::kOpen;
+    bool is_opening = false;  // the kernel was asked, and has not answered
     bool is_fragmented = false;
     bool wants_progress = false;
     bool is_created = false;        // the created response was sent

@@ -409,8 +409,8 @@ struct kw_delivery {
 /* Where deliveries go: one an I/O thread, or a client. Lives until the CANCELED of its last watch was delivered. */
 typedef struct kw_watch_sink {
   void *self;
-  /* [core] Only hands over; the receiver calls release() later. At most one call a core turn. While tens of
-   * thousands of batches are not released, a watch gets more events only after its last ones were. */
+  /* [core] Only hands over, once a turn at most; the receiver calls release() later, in the same order. While
+   * tens of thousands of batches are not released, a watch gets more events only after its last ones were. */
   void (*deliver)(void *self, kw_delivery *delivery);
 } kw_watch_sink;
 
