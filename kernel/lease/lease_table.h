@@ -68,7 +68,7 @@ class LeaseTable final : public mvcc::LeaseKeys {
   void Demote() { primary_ = false; }
   bool primary() const { return primary_; }
   // Renewals may be waiting that have come at this time or later, for a quorum or for apply: no lease runs out after it
-  // until they have had their turn. INT64_MAX: none waits.
+  // until they have had their turn. INT64_MAX: none waits. It is told with each tick.
   void HoldAt(int64_t time_ms) { held_at_ms_ = time_ms; }
   // The TTL from now on; 0 if the lease is unknown or has run out already.
   int64_t Renew(int64_t id, int64_t now_ms);

@@ -3,6 +3,7 @@
 
 #include "kernel/base/limits.h"
 #include "kernel/mvcc/txn_visits.h"
+#include "kernel/service/touches.h"
 
 namespace keyway::core {
 
@@ -16,10 +17,11 @@ bool Admission::MayVisitTooMuch(const kw_txn& txn) const {
 }
 
 // The index does not know the size of a value: each may be as large as a request, and all as large as the store.
-bool Admission::MayCompareTooMuch(const kw_txn& txn) const {
+bool Admission::MayCompareTooMuch(const kw_txn& txn, const kw_request* maybe_request) const {
   std::vector<mvcc::KeyRange> compares;
   mvcc::FindComparedValues(txn, &compares);
   if (compares.size() < 2) return false;
+  if (maybe_request != nullptr && !Permission(*parts_.state, *maybe_request).ok()) return false;
   const uint64_t store_bytes = parts_.checkpointer->live_bytes() + parts_.checkpointer->unstored_bytes();
   if (compares.size() * store_bytes <= kComparedBytesMax) return false;
   const size_t value_bytes = parts_.self->config.request_bytes_max;

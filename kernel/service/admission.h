@@ -33,7 +33,8 @@ class Admission {
   // true, VisitsTask counts first.
   bool MayVisitTooMuch(const kw_txn& txn) const;
   // Of a checked transaction that writes: whether it compares or sorts the values of several ranges, and that may be gigabytes.
-  bool MayCompareTooMuch(const kw_txn& txn) const;
+  // That tells how many keys there are: so it is false if the caller of `maybe_request` may not ask, who is refused later on.
+  bool MayCompareTooMuch(const kw_txn& txn, const kw_request* maybe_request) const;
   Outcome CheckGrant(int64_t ttl_s) const;
   // Whether the store has as much as it may. Asked by the member that has the client, as in etcd: the leader does not
   // ask again, since the alarm keeps out all that takes space.

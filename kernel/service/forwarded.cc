@@ -100,7 +100,7 @@ Outcome Forwarded::Check(const FrameHeader& header, const Proposal& proposal, si
 
 Outcome Forwarded::CheckTxn(const FrameHeader&, const Proposal& proposal) const {
   const Outcome outcome = parts_.admission->CheckTxn(proposal.txn);
-  if (outcome.ok() && parts_.admission->MayCompareTooMuch(proposal.txn))
+  if (outcome.ok() && parts_.admission->MayCompareTooMuch(proposal.txn, nullptr))
     return Failure(KW_DETAIL_TOO_MANY_OPS);
   return outcome;
 }

@@ -12,6 +12,7 @@ namespace keyway::core {
 namespace {
 
 constexpr uint64_t kAskAfterMs = 1000;  // Unless the connection to the leader is new.
+constexpr size_t kFewRecordsMax = 2;    // A value is compared, and read if it is another.
 
 }  // namespace
 
@@ -37,9 +38,9 @@ bool Proposals::HoldIfCostly(uint64_t id, const kw_txn& txn) {
     return true;
   }
   // There would be room if all were like this one: no look at the index.
-  if (mvcc::CountNeededRecords(txn) * pending_.size() <= large_records_.places_max) return false;
+  if (mvcc::CountNeededRecords(txn) * pending_.size() <= kLargeRecordsMax) return false;
   const size_t records = mvcc::CountLargeRecords(mvcc, txn);
-  if (records != 0) large_records_.waiting.push_back({id, records});
+  if (records != 0) (records <= kFewRecordsMax ? few_large_ : many_large_).waiting.push_back({id, records});
   return records != 0;
 }
 
@@ -139,8 +140,9 @@ void Proposals::Refuse(uint64_t id, Outcome outcome) {
 }
 
 void Proposals::Flush() {
-  SendWaiting(&long_);
-  SendWaiting(&large_records_);
+  for (Window* const window : {&long_, &few_large_, &many_large_}) {
+    if (!window->waiting.empty()) SendWaiting(window);
+  }
   ProposeBatch();
 }
 

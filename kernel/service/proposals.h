@@ -112,7 +112,8 @@ class Proposals {
   ById pending_;
   std::deque<uint64_t> unsent_;  // Ids of pending_ with term 0.
   Window long_{kLongCommandsMax};
-  Window large_records_{kLargeRecordsMax};
+  // One that needs many fills a window by itself: a flood of them would keep a controller's update waiting for minutes.
+  Window few_large_{kLargeRecordsMax}, many_large_{kLargeRecordsMax};
   uint64_t asked_ms_ = 0;
 };
 

@@ -120,14 +120,14 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
   // A slice copies one key at least, which may be a megabyte: the turn pays for all of it.
   const size_t copied = (task->reply->arena.bytes() - bytes_before) / kNewBytesPerKey;
   keys_left_ -= std::min(keys_left_, std::max(used, copied));
+  if (task->reply->bytes() > task->reply_bytes_limit) {
+    const std::string text =
+        (task->is_repeatable() ? "the reply of the transaction is above "
+                               : "the transaction was applied, but its reply is above ") +
+        std::to_string(task->reply_bytes_limit >> 20) + " MiB: ask for fewer ranges, or with a limit";
+    return GiveUp(std::move(task), {KW_RESOURCE_EXHAUSTED, 0}, text);
+  }
   if (progress != ReadTask::Progress::kDone) {
-    if (task->reply->bytes() > task->reply_bytes_limit) {
-      const std::string text =
-          (task->is_repeatable() ? "the reply of the transaction is above "
-                                 : "the transaction was applied, but its reply is above ") +
-          std::to_string(task->reply_bytes_limit >> 20) + " MiB: ask for fewer ranges, or with a limit";
-      return GiveUp(std::move(task), {KW_RESOURCE_EXHAUSTED, 0}, text);
-    }
     if (task->reply_bytes_max != 0 && task->reply->bytes() > task->reply_bytes_max) {
       return GiveUp(std::move(task), Failure(KW_DETAIL_REPLY_TOO_LARGE));
     }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Service: what this member owes its clients, and the way of a request: Submit() opens it and looks what it is
+// Service: what this member owes its clients, and the way of a request: Take() opens it and looks what it is
 // (verbs.h), Start() sees whether it may, Go() sends it on its way, and whoever ends up with the Answer gives it.
 // Start reading here; the parts below are in the order in which a request may meet them.
 #pragma once

@@ -199,13 +199,16 @@ TEST(Service, WritesThatCompareLargeValuesLetThoseOfOthersThrough) {
     request.txn_flags = 0;
     member.service.Submit(greedy.back().get());
   }
-  AskedPut other("b");
+  AskedPut other("b"), update("large");
+  update.op.flags = KW_PUT_PREV_KV;
 
   member.service.Submit(other.get());
+  member.service.Submit(update.get());
   member.Run();
 
-  ASSERT_TRUE(other.is_ok());
+  ASSERT_TRUE(other.is_ok() && update.is_ok());
   EXPECT_LE(other.reply->revision, greedy[2].reply->revision);
+  EXPECT_LE(update.reply->revision, greedy[2].reply->revision);
   EXPECT_TRUE(greedy.back().is_ok());
 }
 

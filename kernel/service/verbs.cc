@@ -52,7 +52,7 @@ Outcome CheckTxn(const Admission& admission, const kw_request& request) {
   const Outcome outcome = admission.CheckTxn(txn);
   if (!outcome.ok()) return outcome;
   if ((AsKind<kw_txn_request>(request).txn_flags & KW_TXN_PLAIN) == 0 && !OnlyReads(request) &&
-      admission.MayCompareTooMuch(txn)) {
+      admission.MayCompareTooMuch(txn, &request)) {
     return Failure(KW_DETAIL_TOO_MANY_OPS);
   }
   return admission.IsOverQuota() && HasPut(txn) ? Failure(KW_DETAIL_NO_SPACE) : Outcome{};

@@ -40,11 +40,14 @@ constexpr size_t kDepthMax = 63;
 
 size_t DepthOf(std::string_view json, char open, char close) {
   size_t depth = 0, deepest = 0;
-  bool is_text = false;
+  char quote = 0;  // Of the text that is open. The library takes both kinds.
   for (size_t at = 0; at < json.size(); ++at) {
-    if (json[at] == '"') is_text = !is_text;
-    if (is_text && json[at] == '\\') ++at;
-    if (is_text) continue;
+    if (quote != 0) {
+      if (json[at] == quote) quote = 0;
+      if (json[at] == '\\') ++at;
+      continue;
+    }
+    if (json[at] == '"' || json[at] == '\'') quote = json[at];
     if (json[at] == open) deepest = std::max(deepest, ++depth);
     if (json[at] == close && depth > 0) --depth;
   }

@@ -70,10 +70,30 @@ def test_a_transaction_does_not_get_the_store_a_hundred_times(node):
     assert_peak_below(node, 900)
 
 
+def test_a_transaction_does_not_get_what_is_in_memory_a_hundred_times(node, make_cluster, label):
+    """It ended within one slice, and only between slices was its reply looked at."""
+    client = make_cluster(1, name=f"{label}-cached", check="cheap").one.client
+    for i in range(3):
+        client.put(b"v%d" % i, os.urandom(1 << 20))
+    ranges = [rpc.RequestOp(request_range=rpc.RangeRequest(**ALL))] * 100
+
+    assert "is above 256 MiB" in refusal(client.KV.Txn, rpc.TxnRequest(success=ranges))
+
+
 def test_a_write_cannot_have_all_values_sorted_a_hundred_times(node):
     request = rpc.TxnRequest(success=[PUT] + [rpc.RequestOp(request_range=FIRST_BY_VALUE)] * 100)
 
     assert refusal(node.client.KV.Txn, request) == "etcdserver: too many operations in txn request"
+
+
+def test_a_stranger_does_not_learn_by_that_refusal_where_keys_are(node):
+    node.client.Auth.UserAdd(rpc.AuthUserAddRequest(name="root", password="of root"))
+    node.client.Auth.UserGrantRole(rpc.AuthUserGrantRoleRequest(user="root", role="root"))
+    node.client.Auth.AuthEnable(rpc.AuthEnableRequest())
+
+    for keys in (ALL, {"key": b"x", "range_end": b"y"}):
+        request = rpc.TxnRequest(compare=[rpc.Compare(**keys, target="VALUE")] * 100, success=[PUT])
+        assert refusal(node.client.KV.Txn, request) == "etcdserver: user name is empty"
 
 
 def test_a_long_answer_is_not_copied_into_json(node):
@@ -81,6 +101,7 @@ def test_a_long_answer_is_not_copied_into_json(node):
 
     assert "by JSON at most 67108864" in refusal_by_json(node, json.dumps({"success": [everything] * 2}))
     assert "arrays within each other" in refusal_by_json(node, '{"success":' + "[" * 100 + "]" * 100 + "}")
+    assert "arrays within each other" in refusal_by_json(node, """{'"':1,"x":""" + "[" * 100 + "]" * 100 + "}")
 
 
 def test_listings_of_leases_that_are_given_up_do_not_end_the_node(node):
