@@ -43,6 +43,7 @@ VALUE_BYTES = 256
 LIST_KEYS = 10_000
 BACKUP_KEYS = 100_000
 PAIRS = 15  # Of short loads, for each round of a comparison of Keyway with itself: machines change slowly.
+LONE_STARTS, LONE_PAIRS = 2, 60  # The same for one request at a time: where files come to lie matters, too.
 COLD_KEYS = 300_000  # With a cache that holds few of them.
 SMALL_CACHE = ["[cache]", 'bytes = "1MiB"']
 AUDIT = ["[[observer]]", 'plugin = "audit-file"', 'log = ["reads", "writes"]']
@@ -82,6 +83,9 @@ FLOORS = {
     "boundary: range 100x10 per second": Floor(ratio=0.98),
     "before: put 100x10 per second": Floor(ratio=0.95),
     "before: range 100x10 per second": Floor(ratio=0.95),
+    "before: put 1x1 per second": Floor(ratio=0.97),
+    "before: range 1x1 per second": Floor(ratio=0.97),
+    "before: three-node put 1x1 per second": Floor(ratio=0.97),
     "idle watch: put 100x10 per second": Floor(ratio=0.90),
     "read beside a delete of 1M keys, worst ms": Floor(absolute=20, at_least=False),
     "lmdb: compaction of 30M, longest gap ms": Floor(absolute=50, at_least=False),
@@ -112,10 +116,11 @@ class Bench:
         yield
         self.prefix, self.options = "", {}
 
-    def record(self, kind, row, value):
+    def record(self, kind, row, value, is_shown=True):
         row = self.prefix + row
         self.results.setdefault(row, {}).setdefault(kind, []).append(value)
-        print(f"    {kind:7} {row:32} {value:12.2f}", flush=True)
+        if is_shown:
+            print(f"    {kind:7} {row:32} {value:12.2f}", flush=True)
 
     def cluster(self, kind, size, label):
         extra = {"limits": ["[limits]", 'quota_bytes = "8GiB"'], "check": "cheap"}
@@ -369,6 +374,32 @@ class Bench:
         """Against another build, of an earlier commit for instance."""
         if kind == "keyway" and self.other_program:
             self.compare("before", without={"program": self.other_program, "has_passwords": False})
+            for _ in range(LONE_STARTS):
+                self.compare_lone(1, "put", "put")
+                self.compare_lone(1, "range", "range")
+                self.compare_lone(3, "put", "three-node put")
+
+    def compare_lone(self, size, mode, name):
+        """One request at a time is mostly threads that wake, and what that takes swings by a tenth within seconds: far more
+        than two builds differ. So they take turns of a hundred requests."""
+        with contextlib.ExitStack() as stack:
+            sides = []
+            for side, kind in (("with", "keyway"), ("without", "before")):
+                cluster = stack.enter_context(self.cluster(kind, size, "lone").start())
+                self.fill(cluster.leader(), LIST_KEYS)
+                sides.append((side, cluster, cluster.leader().endpoint))
+            for pair in range(LONE_PAIRS):
+                for side, cluster, endpoint in sides[:: 1 if pair % 2 == 0 else -1]:
+                    report = self.load(
+                        cluster,
+                        endpoint,
+                        *["--mode", mode, "-c", 1, "-m", 1, "--order", "random"],
+                        *["--key-space", LIST_KEYS, "--value-size", VALUE_BYTES, "--count", 100, "--warmup", 0.004],
+                    )
+                    row = f"before: {name} 1x1"
+                    self.record(side, f"{row} per second", report["operations_per_second"], False)
+                    self.record(side, f"{row} cpu us", report["server_cpu_us_per_operation"], False)
+                    self.record(side, f"{row} p99 us", report["latency_us"]["p99"], False)
 
     def idle_watch(self, kind):
         if kind == "keyway":

@@ -9,6 +9,7 @@
 #include <cinttypes>
 #include <csignal>
 #include <cstring>
+#include <ctime>
 
 #include "wire.h"
 
@@ -41,23 +42,15 @@ std::string JsonText(const std::string& text) {
 }  // namespace
 
 uint64_t CpuMicros(const std::vector<int>& pids) {
-  uint64_t ticks = 0;
+  uint64_t micros = 0;
   for (const int pid : pids) {
-    const std::string path = "/proc/" + std::to_string(pid) + "/stat";
-    FILE* const file = fopen(path.c_str(), "r");
-    if (file == nullptr) continue;  // A killed server has no more CPU time to report.
-    char line[1024];
-    const size_t size = fread(line, 1, sizeof line - 1, file);
-    fclose(file);
-    line[size] = 0;
-    const char* const after_name = strrchr(line, ')');
-    unsigned long user = 0, system = 0;
-    if (after_name != nullptr &&
-        sscanf(after_name + 1, " %*c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u %lu %lu", &user, &system) == 2) {
-      ticks += user + system;
-    }
+    clockid_t clock;
+    timespec used;
+    // A killed server has no more CPU time to report.
+    if (clock_getcpuclockid(pid, &clock) != 0 || clock_gettime(clock, &used) != 0) continue;
+    micros += static_cast<uint64_t>(used.tv_sec) * 1'000'000u + static_cast<uint64_t>(used.tv_nsec) / 1000;
   }
-  return ticks * 1'000'000u / static_cast<uint64_t>(sysconf(_SC_CLK_TCK));
+  return micros;
 }
 
 uint64_t OwnCpuMicros() {

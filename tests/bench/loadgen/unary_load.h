@@ -17,7 +17,7 @@
 
 namespace keyway::loadgen {
 
-uint64_t CpuMicros(const std::vector<int>& pids);  // utime + stime of the processes, from /proc.
+uint64_t CpuMicros(const std::vector<int>& pids);  // Of all threads of the processes.
 uint64_t OwnCpuMicros();
 
 class UnaryLoad : public Events {
