@@ -200,8 +200,11 @@ void Service::Begin(Answer answer) {
   const Outcome permission = Permission(*parts_.state, answer.request());
   if (!permission.ok()) return answer.Fail(permission);
   if (verb.way == Way::kRenewLease || verb.way == Way::kAskLease) return leases.Run(std::move(answer));
-  if (verb.begin == nullptr || Writes(verb, answer.request()))
-    return Go(verb, std::move(answer));  // It came for that only.
+  const bool writes = Writes(verb, answer.request());
+  // Limits that tell of keys were not asked while it might not.
+  const bool is_known = answer.request().caller.shown_at <= parts_.state->users.revision();
+  if (writes && is_known) return Start(verb, std::move(answer));
+  if (verb.begin == nullptr || writes) return Go(verb, std::move(answer));  // It came for that only.
   if (verb.counter != nullptr) Add(parts_.self->metrics.*verb.counter, 1);
   std::shared_ptr<ReadTask> task = verb.begin(std::move(answer), *parts_.state);
   if (task != nullptr) reads.Continue(std::move(task));

@@ -227,6 +227,27 @@ TEST_F(UsersInService, ACommandIsAskedForAgainWhenItIsApplied) {
   EXPECT_EQ(member_.state.mvcc->revision(), 1);
 }
 
+TEST_F(UsersInService, WhoIsGrantedARightMeanwhileIsHeldToTheLimits) {
+  const std::string value(1'400'000, 'v');
+  for (const std::string_view key : {"a", "b", "c", "d", "e", "f", "g"}) {
+    ASSERT_EQ(Do(kItself, {.kind = KW_OP_PUT, .key = ToSlice(key), .value = ToSlice(value)}), 0u);
+  }
+  ASSERT_EQ(User(KW_REQ_USER_ADD, "eve"), 0u);
+  Asked<kw_user_request> grant(KW_REQ_USER_GRANT_ROLE);
+  grant.request.name = ToSlice("eve");
+  grant.request.role = ToSlice("root");
+  grant.get()->caller = kItself;
+  const std::vector<kw_cmp> compares(
+      128, {.key = ToSlice("a"), .end = ToSlice("z"), .target = KW_CMP_VALUE, .relation = KW_CMP_NOT_EQUAL});
+  Asked<kw_txn_request> txn(KW_REQ_TXN);
+  txn.request.txn = {
+      .cmps = compares.data(), .then_ops = &kPutSecret, .cmp_count = compares.size(), .then_count = 1};
+
+  member_.service.Submit(grant.get());
+
+  EXPECT_EQ(Ask(&txn, ByUser("eve")), KW_DETAIL_TOO_MANY_OPS);
+}
+
 TEST_F(UsersInService, AWatchEndsWithTheRightToIt) {
   Add("eve");
   Grant("eve", KW_PERMISSION_READ, "a");

@@ -5,7 +5,7 @@ import urllib.request
 
 import pytest
 
-from harness import paths, pki
+from harness import http2, paths, pki
 from harness.client import grpc, rpc
 from harness.cluster import wait_until
 
@@ -73,6 +73,37 @@ def test_watch_of_many_megabytes_reaches_a_client_with_grpcs_default_limit(make_
         revisions += [event.kv.mod_revision for event in response.events]
         assert all(event.prev_kv.value == VALUE for event in response.events if event.kv.version > 1)
     assert revisions == list(range(first, first + PUTS))
+
+
+def test_progress_does_not_speak_for_a_watch_that_was_created_after_the_question(make_cluster, kind):
+    """Its client would go on from there, without the history that is still to come."""
+    if kind == "etcd":
+        pytest.skip("etcd answers by two ways, in either order")
+    node = make_cluster(1).one
+    node.client.put(b"b", b"v")
+    with node.connect() as connection, connection.makefile("rb") as frames:
+
+        def send(*requests):
+            messages = b"".join(http2.grpc_message(rpc.WatchRequest(**one).SerializeToString()) for one in requests)
+            connection.sendall(http2.frame(0, 0, 1, messages))
+
+        def responses():
+            body = b""
+            while head := frames.read(9):
+                payload = frames.read(int.from_bytes(head[:3], "big"))
+                body += payload if head[3] == 0 else b""
+                while len(body) >= (end := 5 + int.from_bytes(body[1:5], "big")):
+                    yield rpc.WatchResponse.FromString(body[5:end])
+                    body = body[end:]
+
+        connection.sendall(http2.PREFACE + http2.SETTINGS + http2.frame(1, 4, 1, http2.grpc_headers(b"Watch/Watch")))
+        heard = responses()
+        send({"create_request": {"key": b"a"}})
+        assert next(heard).created
+
+        send({"progress_request": {}}, {"create_request": {"key": b"b", "start_revision": 1}})
+
+        assert [next(heard).watch_id for _ in range(3)] == [-1, 1, 1]
 
 
 def test_ten_thousand_time_outs_leave_the_watches_of_their_connection(make_cluster, kind, channel):
