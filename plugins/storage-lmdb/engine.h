@@ -125,6 +125,8 @@ class Engine {
   void RunWorker();
   int32_t RunCheckpoint(const std::string& directory, kw_error* error);
   void ReleaseMap();
+  void WantReadAhead();
+  void ReadAhead(std::unique_lock<std::mutex>& lock);
   // reclaim.cc
   void UncacheFreedPages();
   int32_t RunReclaim(kw_error* error);
@@ -160,10 +162,11 @@ class Engine {
   std::mutex idle_mutex_;
   std::vector<MDB_txn*> idle_;  // Reset read transactions.
 
-  std::mutex worker_mutex_;  // Guards what follows.
+  std::atomic<bool> may_read_ahead_ = false;  // Once, before the first write.
+  std::mutex worker_mutex_;                   // Guards what follows.
   std::condition_variable work_;
   std::deque<Job> jobs_;
-  bool release_wanted_ = false;
+  bool release_wanted_ = false, read_ahead_wanted_ = false;
   bool stopping_ = false;
   std::thread worker_;
 };

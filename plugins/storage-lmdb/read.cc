@@ -160,7 +160,28 @@ int32_t Engine::Next(Cursor* cursor, std::span<kw_kv_pair> pairs, size_t* count,
     *count += 1;
   }
   Touched(bytes);
+  if (!cursor->done && *count > 1) WantReadAhead();
   return KW_OK;
+}
+
+// A scan that takes several calls, before anything was written: that of a start. After a crash nothing is in the page
+// cache (ReadFromDisk), and it would wait for the disk and compute by turns.
+void Engine::WantReadAhead() {
+  if (!may_read_ahead_.load(std::memory_order_relaxed) || !may_read_ahead_.exchange(false)) return;
+  std::lock_guard lock(worker_mutex_);
+  read_ahead_wanted_ = true;
+  work_.notify_one();
+}
+
+void Engine::ReadAhead(std::unique_lock<std::mutex>& lock) {
+  constexpr uint64_t kBytesMax = 1 << 30;     // More might push out what was not read yet.
+  constexpr uint64_t kStepBytes = 128 << 10;  // Linux may ignore what is beyond.
+  const uint64_t end = std::min<uint64_t>(file_bytes_, kBytesMax);
+  for (uint64_t at = 0; at < end && !stopping_ && jobs_.empty(); at += kStepBytes) {
+    lock.unlock();
+    (void)::posix_fadvise(data_file_, static_cast<off_t>(at), kStepBytes, POSIX_FADV_WILLNEED);
+    lock.lock();
+  }
 }
 
 void Engine::Stats(kw_kv_stats* out) const {
@@ -201,7 +222,8 @@ int32_t Engine::Enqueue(Job job) {
 void Engine::RunWorker() {
   std::unique_lock lock(worker_mutex_);
   while (true) {
-    work_.wait(lock, [&] { return stopping_ || release_wanted_ || !jobs_.empty(); });
+    work_.wait(lock, [&] { return stopping_ || release_wanted_ || read_ahead_wanted_ || !jobs_.empty(); });
+    if (std::exchange(read_ahead_wanted_, false)) ReadAhead(lock);
     if (!jobs_.empty()) {
       const Job job = std::move(jobs_.front());
       jobs_.pop_front();
