@@ -380,14 +380,14 @@ void IoThread::Trim() {
 }
 
 uint64_t IoThread::AddWatchStream(WatchStream* stream) {
-  const uint64_t serial = next_serial_++;
-  watch_streams_.emplace(serial, stream);
+  const uint64_t serial = watches_.next_serial++;
+  watches_.streams.emplace(serial, stream);
   return serial;
 }
-void IoThread::RemoveWatchStream(uint64_t serial) { watch_streams_.erase(serial); }
+void IoThread::RemoveWatchStream(uint64_t serial) { watches_.streams.erase(serial); }
 WatchStream* IoThread::FindWatchStream(uint64_t serial) {
-  const auto found = watch_streams_.find(serial);
-  return found == watch_streams_.end() ? nullptr : found->second;
+  const auto found = watches_.streams.find(serial);
+  return found == watches_.streams.end() ? nullptr : found->second;
 }
 
 void IoThread::DrainPosted() {

@@ -157,9 +157,9 @@ class IoThread {
   void RemoveWatchStream(uint64_t serial);
   WatchStream* FindWatchStream(uint64_t serial);
   // From watch_open() to its first batch. While there are many, messages wait.
-  void AddOpeningWatch() { ++opening_watches_; }
-  void RemoveOpeningWatch() { --opening_watches_; }
-  bool MayOpenWatch() const { return opening_watches_ < kOpeningWatchesMax; }
+  void AddOpeningWatch() { ++watches_.opening; }
+  void RemoveOpeningWatch() { --watches_.opening; }
+  bool MayOpenWatch() const { return watches_.opening < kOpeningWatchesMax; }
 
   // Room shared by all connections of the thread, valid within one turn's step.
   std::vector<uint8_t>& read_buffer() { return read_buffer_; }
@@ -245,9 +245,11 @@ class IoThread {
   size_t next_serving_ = 0;
   std::vector<Listener*> listeners_;
   std::vector<Call*> free_calls_;
-  std::unordered_map<uint64_t, WatchStream*> watch_streams_;
-  uint64_t next_serial_ = 1;
-  size_t opening_watches_ = 0;
+  struct {
+    std::unordered_map<uint64_t, WatchStream*> streams;  // By serial.
+    uint64_t next_serial = 1;
+    size_t opening = 0;
+  } watches_;
   std::vector<uint8_t> read_buffer_;
   Buffer spare_output_;
 };

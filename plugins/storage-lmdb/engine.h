@@ -155,18 +155,20 @@ class Engine {
   std::atomic<uint64_t> touched_bytes_ = 0;
   std::atomic<uint64_t> map_releases_ = 0;
 
-  bool reads_around_ = false;                     // [store] Until the first write.
+  std::atomic<bool> reads_around_ = false;        // Until the first write.
   int broken_ = 0;                                // [store] The result that ended all writing.
   mutable std::atomic<bool> has_failed_ = false;  // Anything: the page cache may not be what the disk has.
 
   std::mutex idle_mutex_;
   std::vector<MDB_txn*> idle_;  // Reset read transactions.
 
-  std::atomic<bool> may_read_ahead_ = false;  // Once, before the first write.
-  std::mutex worker_mutex_;                   // Guards what follows.
+  std::mutex worker_mutex_;  // Guards what follows.
   std::condition_variable work_;
   std::deque<Job> jobs_;
-  bool release_wanted_ = false, read_ahead_wanted_ = false;
+  struct {
+    bool release_map = false, read_ahead = false;
+    bool has_read_ahead = false;  // Once is enough.
+  } chores_;
   bool stopping_ = false;
   std::thread worker_;
 };

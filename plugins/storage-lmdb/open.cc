@@ -155,7 +155,6 @@ int32_t Engine::OpenEnvironment(kw_error* error) {
 // which takes a tenth of the time so; reads of single records afterwards would only fill the memory.
 void Engine::ReadAround(bool is_wanted) {
   reads_around_ = is_wanted;
-  may_read_ahead_ = is_wanted;
   if (map_ != nullptr) (void)::madvise(map_, map_bytes_, is_wanted ? MADV_NORMAL : MADV_RANDOM);
 }
 

@@ -167,9 +167,10 @@ int32_t Engine::Next(Cursor* cursor, std::span<kw_kv_pair> pairs, size_t* count,
 // A scan that takes several calls, before anything was written: that of a start. After a crash nothing is in the page
 // cache (ReadFromDisk), and it would wait for the disk and compute by turns.
 void Engine::WantReadAhead() {
-  if (!may_read_ahead_.load(std::memory_order_relaxed) || !may_read_ahead_.exchange(false)) return;
+  if (!reads_around_) return;
   std::lock_guard lock(worker_mutex_);
-  read_ahead_wanted_ = true;
+  if (std::exchange(chores_.has_read_ahead, true)) return;
+  chores_.read_ahead = true;
   work_.notify_one();
 }
 
@@ -197,7 +198,7 @@ void Engine::Touched(uint64_t bytes) {
   if (before + bytes < kTouchedBytesMax) return;
   touched_bytes_.store(0, std::memory_order_relaxed);
   std::lock_guard lock(worker_mutex_);
-  release_wanted_ = true;
+  chores_.release_map = true;
   work_.notify_one();
 }
 
@@ -222,8 +223,9 @@ int32_t Engine::Enqueue(Job job) {
 void Engine::RunWorker() {
   std::unique_lock lock(worker_mutex_);
   while (true) {
-    work_.wait(lock, [&] { return stopping_ || release_wanted_ || read_ahead_wanted_ || !jobs_.empty(); });
-    if (std::exchange(read_ahead_wanted_, false)) ReadAhead(lock);
+    work_.wait(lock,
+               [&] { return stopping_ || chores_.release_map || chores_.read_ahead || !jobs_.empty(); });
+    if (std::exchange(chores_.read_ahead, false)) ReadAhead(lock);
     if (!jobs_.empty()) {
       const Job job = std::move(jobs_.front());
       jobs_.pop_front();
@@ -238,7 +240,7 @@ void Engine::RunWorker() {
       continue;
     }
     if (stopping_) return;
-    release_wanted_ = false;
+    chores_.release_map = false;
     lock.unlock();
     ReleaseMap();
     lock.lock();
