@@ -148,6 +148,15 @@ void TuneSocket(int fd, int dead_after_ms) {
   setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof(probes));
   setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &dead_after_ms, sizeof(dead_after_ms));
   setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &kNotSentBytesMax, sizeof(kNotSentBytesMax));
+  // BBR does not yield to loss: on a full link with a short queue heartbeats waited for more than an election time-out.
+  // Reno is allowed to every user.
+  char control[16] = {};
+  socklen_t control_bytes = sizeof(control) - 1;
+  getsockopt(fd, IPPROTO_TCP, TCP_CONGESTION, control, &control_bytes);
+  if (std::string_view(control) != "bbr") return;
+  for (const std::string_view other : {"cubic", "reno"}) {
+    if (setsockopt(fd, IPPROTO_TCP, TCP_CONGESTION, other.data(), other.size()) == 0) return;
+  }
 }
 
 int OpenListener(const Address& address, std::string* error) {
