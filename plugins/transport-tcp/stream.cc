@@ -21,8 +21,9 @@ namespace keyway::transport_tcp {
 namespace {
 
 constexpr size_t kTlsRecordBytes = 16384;
-// The kernel keeps at most this much unsent, so that a control frame does not wait behind megabytes.
-constexpr int kNotSentBytesMax = 256 << 10;
+// The kernel keeps at most this much unsent, since a heartbeat waits behind it: for a member that gets 2 Mbit/s of a full
+// link, an eighth of a second. What is in flight does not count, so long and fast links are filled all the same.
+constexpr int kNotSentBytesMax = 32 << 10;
 
 std::string ErrnoText(const char* what, int code) {
   char text[128];
@@ -148,15 +149,6 @@ void TuneSocket(int fd, int dead_after_ms) {
   setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof(probes));
   setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &dead_after_ms, sizeof(dead_after_ms));
   setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &kNotSentBytesMax, sizeof(kNotSentBytesMax));
-  // BBR does not yield to loss: on a full link with a short queue heartbeats waited for more than an election time-out.
-  // Reno is allowed to every user.
-  char control[16] = {};
-  socklen_t control_bytes = sizeof(control) - 1;
-  getsockopt(fd, IPPROTO_TCP, TCP_CONGESTION, control, &control_bytes);
-  if (std::string_view(control) != "bbr") return;
-  for (const std::string_view other : {"cubic", "reno"}) {
-    if (setsockopt(fd, IPPROTO_TCP, TCP_CONGESTION, other.data(), other.size()) == 0) return;
-  }
 }
 
 int OpenListener(const Address& address, std::string* error) {
