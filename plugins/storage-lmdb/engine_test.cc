@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <chrono>
 #include <csignal>
 #include <cstdio>
 #include <filesystem>
@@ -140,6 +141,21 @@ class EngineTest : public ::testing::Test {
     return code;
   }
   std::string DataPath() const { return directory_ + "/data.mdb"; }
+  bool IsInMemory() const {
+    struct statfs disk;
+    return ::statfs(directory_.c_str(), &disk) == 0 && disk.f_type == TMPFS_MAGIC;
+  }
+  // Of the store's file, in the page cache.
+  double CachedShare() const {
+    const size_t bytes = fs::file_size(DataPath());
+    const int file = ::open(DataPath().c_str(), O_RDONLY);
+    void* map = ::mmap(nullptr, bytes, PROT_READ, MAP_SHARED, file, 0);
+    std::vector<unsigned char> is_cached(bytes / static_cast<size_t>(::getpagesize()));
+    EXPECT_EQ(::mincore(map, bytes, is_cached.data()), 0);
+    ::munmap(map, bytes);
+    ::close(file);
+    return static_cast<double>(std::ranges::count(is_cached, 1)) / static_cast<double>(is_cached.size());
+  }
 
   std::string directory_;
   std::unique_ptr<Engine> engine_;
@@ -433,9 +449,7 @@ TEST_F(EngineTest, GivesMemoryBackAfterALongScan) {
 
 // A compaction of 4 GB left 4 GB of free pages in the page cache.
 TEST_F(EngineTest, WhatIsDeletedDoesNotFillThePageCache) {
-  struct statfs disk;
-  ASSERT_EQ(::statfs(directory_.c_str(), &disk), 0);
-  if (disk.f_type == TMPFS_MAGIC) GTEST_SKIP() << "the page cache is all that this file system has";
+  if (IsInMemory()) GTEST_SKIP() << "the page cache is all that this file system has";
   ASSERT_EQ(Open(), KW_OK);
   Batch puts, deletes;
   for (int i = 0; i < 100'000; ++i) {
@@ -446,18 +460,32 @@ TEST_F(EngineTest, WhatIsDeletedDoesNotFillThePageCache) {
   ReadView* before = OpenView();
   ASSERT_EQ(Write(deletes), KW_OK);
 
-  const size_t bytes = fs::file_size(DataPath());
-  const int file = ::open(DataPath().c_str(), O_RDONLY);
-  void* map = ::mmap(nullptr, bytes, PROT_READ, MAP_SHARED, file, 0);
-  std::vector<unsigned char> is_cached(bytes / static_cast<size_t>(::getpagesize()));
-  ASSERT_EQ(::mincore(map, bytes, is_cached.data()), 0);
-  ::munmap(map, bytes);
-  ::close(file);
-  EXPECT_LT(static_cast<size_t>(std::ranges::count(is_cached, 1)), is_cached.size() / 4);
+  EXPECT_LT(CachedShare(), 0.25);
   Model model;
   puts.ApplyTo(&model);
   ExpectEqual(before, model);
   engine_->CloseView(before);
+}
+
+TEST_F(EngineTest, ScanOfAColdStartDoesNotWaitForEachPage) {
+  if (IsInMemory()) GTEST_SKIP() << "the page cache is all that this file system has";
+  ASSERT_EQ(Open(), KW_OK);
+  Batch puts;
+  for (int i = 0; i < 100'000; ++i) puts.Put(1, std::to_string(100'000 + i), std::string(900, 'v'));
+  ASSERT_EQ(Write(puts), KW_OK);
+  engine_.reset();
+  ASSERT_EQ(ReadFromDisk(DataPath(), &error_), KW_OK);
+  ASSERT_EQ(Open(), KW_OK);
+  ASSERT_LT(CachedShare(), 0.5);
+
+  ReadView* view = OpenView();
+  EXPECT_EQ(Scan(view, 1, "100000", "100020", false).size(), 20u);
+  engine_->CloseView(view);
+
+  const auto end = std::chrono::steady_clock::now() + std::chrono::seconds(30);
+  double share = 0;
+  while ((share = CachedShare()) < 0.75 && std::chrono::steady_clock::now() < end) ::usleep(1000);
+  EXPECT_GE(share, 0.75);
 }
 
 // An operator who asks for a defragmentation read nothing but a code.

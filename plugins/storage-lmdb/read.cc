@@ -165,9 +165,9 @@ int32_t Engine::Next(Cursor* cursor, std::span<kw_kv_pair> pairs, size_t* count,
 }
 
 // A scan that takes several calls, before anything was written: that of a start. After a crash nothing is in the page
-// cache (ReadFromDisk), and it would wait for the disk and compute by turns.
+// cache (ReadFromDisk), and it would wait for the disk and compute by turns. Not if most of the file is free pages.
 void Engine::WantReadAhead() {
-  if (!reads_around_) return;
+  if (!reads_around_ || live_bytes_ < file_bytes_ / 2) return;
   std::lock_guard lock(worker_mutex_);
   if (std::exchange(chores_.has_read_ahead, true)) return;
   chores_.read_ahead = true;
@@ -178,8 +178,10 @@ void Engine::ReadAhead(std::unique_lock<std::mutex>& lock) {
   constexpr uint64_t kBytesMax = 1 << 30;     // More might push out what was not read yet.
   constexpr uint64_t kStepBytes = 128 << 10;  // Linux may ignore what is beyond.
   const uint64_t end = std::min<uint64_t>(file_bytes_, kBytesMax);
-  for (uint64_t at = 0; at < end && !stopping_ && jobs_.empty(); at += kStepBytes) {
+  for (uint64_t at = 0; at < end && reads_around_ && !stopping_ && jobs_.empty(); at += kStepBytes) {
+    const bool must_release = std::exchange(chores_.release_map, false);
     lock.unlock();
+    if (must_release) ReleaseMap();
     (void)::posix_fadvise(data_file_, static_cast<off_t>(at), kStepBytes, POSIX_FADV_WILLNEED);
     lock.lock();
   }
@@ -240,7 +242,7 @@ void Engine::RunWorker() {
       continue;
     }
     if (stopping_) return;
-    chores_.release_map = false;
+    if (!std::exchange(chores_.release_map, false)) continue;
     lock.unlock();
     ReleaseMap();
     lock.lock();
