@@ -45,7 +45,8 @@ class MergeInput final : public rocksdb::RandomAccessFileWrapper {
   rocksdb::Status Read(uint64_t offset, size_t bytes, rocksdb::Slice* result, char* scratch) const override {
     if (maybe_merge != nullptr) {
       maybe_merge->read_bytes += bytes;
-      if (offset / kDropEveryBytes != (offset + bytes) / kDropEveryBytes) DropIfCold(file_.get(), offset);
+      const bool is_due = offset / kDropEveryBytes != (offset + bytes) / kDropEveryBytes;
+      if (is_due && offset != 0) DropIfCold(file_.get(), offset);
     }
     return file_->Read(offset, bytes, result, scratch);
   }
