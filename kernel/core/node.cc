@@ -212,11 +212,9 @@ void Node::WatchCredit(uint64_t id, uint64_t bytes) {
 }
 
 void Node::WatchProgress(const kw_watch_sink* sink, const uint64_t* ids, size_t count, void* ctx) {
-  auto call = [this, sink, ctx, list = std::vector<uint64_t>(ids, ids + count)] {
+  watch_calls_.Add([this, sink, ctx, list = std::vector<uint64_t>(ids, ids + count)] {
     core_->watches().Progress(sink, list.data(), list.size(), ctx);
-  };
-  // The answer for a group speaks for its whole stream: it must not come after a watch that was opened later.
-  count == 1 && ctx == nullptr ? watch_calls_.Add(std::move(call)) : Post(std::move(call));
+  });
 }
 
 void Node::WatchClose(uint64_t id) {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// What API plugins ask of one open watch, on its way into the core. A stream that ends closes half a million at once: a turn
+// What API plugins ask of open watches, on its way into the core. A stream that ends closes half a million at once: a turn
 // takes a millisecond of them, and the rest waits here, in order. Requests, frames and ticks pass them.
 #pragma once
 
@@ -35,7 +35,7 @@ class WatchCalls {
   void Announce() {
     inbox_->Push(new Command([this] { RunSome(); }));
   }
-  // By the clock: a call for progress goes on with those of large groups.
+  // By the clock: one call names one watch, another a million.
   void RunSome() {
     const uint64_t end_ns = clock_->MonoNs() + kNsPerTurn;
     while (!taken_.empty()) {

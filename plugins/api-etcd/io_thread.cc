@@ -283,20 +283,27 @@ void IoThread::StepWaiting() {
   }
 }
 
+std::list<Stream*>& IoThread::QueueOf(const Stream& stream) {
+  return stream.method()->rpc == Rpc::kWatch ? watches_.to_handle : to_handle_;
+}
 bool IoThread::MayHandle(Stream* stream) {
   if (std::exchange(maybe_handling_, nullptr) == stream) return true;
   if (stream->message_place.has_value()) return false;
-  if (to_handle_.empty() && handled_bytes_ < kHandledBytesPerTurn && MayOpenWatch()) return true;
-  stream->message_place = to_handle_.insert(to_handle_.end(), stream);
+  std::list<Stream*>& queue = QueueOf(*stream);
+  const bool is_free = handled_bytes_ < kHandledBytesPerTurn && !HasMessagesToHandle();
+  if (is_free && (&queue == &to_handle_ || MayOpenWatch())) return true;
+  stream->message_place = queue.insert(queue.end(), stream);
   return false;
 }
 void IoThread::LeaveMessages(Stream* stream) {
-  if (stream->message_place.has_value()) to_handle_.erase(*stream->message_place);
+  if (stream->message_place.has_value()) QueueOf(*stream).erase(*stream->message_place);
   stream->message_place.reset();
 }
+// The two queues take turns.
 void IoThread::StepMessages() {
-  while (!to_handle_.empty() && handled_bytes_ < kHandledBytesPerTurn && MayOpenWatch()) {
-    Stream* const stream = to_handle_.front();
+  while (HasMessagesToHandle() && handled_bytes_ < kHandledBytesPerTurn) {
+    watches_.was_last = HasWatchMessagesToHandle() && (!watches_.was_last || to_handle_.empty());
+    Stream* const stream = (watches_.was_last ? watches_.to_handle : to_handle_).front();
     LeaveMessages(stream);
     maybe_handling_ = stream;
     stream->Resume();
@@ -464,8 +471,8 @@ void IoThread::PollOnce() {
   epoll_event events[kEventsMax];
   int timeout_ms = timers_.NextMs(now_ns_);
   if (!waiting_.empty() && (timeout_ms < 0 || timeout_ms > kStepIntervalMs)) timeout_ms = kStepIntervalMs;
-  const bool has_more = !dirty_.empty() || !to_reauthenticate_.empty() ||
-                        (!to_handle_.empty() && MayOpenWatch()) || undelivered_ != nullptr;
+  const bool has_more =
+      !dirty_.empty() || !to_reauthenticate_.empty() || HasMessagesToHandle() || undelivered_ != nullptr;
   if (has_more || !batch_.empty()) timeout_ms = 0;
   if (timeout_ms != 0) {
     is_asleep_.store(true, std::memory_order_seq_cst);

@@ -156,7 +156,7 @@ class IoThread {
   uint64_t AddWatchStream(WatchStream* stream);
   void RemoveWatchStream(uint64_t serial);
   WatchStream* FindWatchStream(uint64_t serial);
-  // From watch_open() to its first batch. While there are many, messages wait.
+  // From watch_open() to its first batch. While there are many, the messages of watch streams wait.
   void AddOpeningWatch() { ++watches_.opening; }
   void RemoveOpeningWatch() { --watches_.opening; }
   bool MayOpenWatch() const { return watches_.opening < kOpeningWatchesMax; }
@@ -183,6 +183,10 @@ class IoThread {
   void RefreshTls();
   void StepReauthentications();
   void StepWaiting();
+  std::list<Stream*>& QueueOf(const Stream& stream);
+  // That wait for nothing but their turn.
+  bool HasWatchMessagesToHandle() const { return !watches_.to_handle.empty() && MayOpenWatch(); }
+  bool HasMessagesToHandle() const { return !to_handle_.empty() || HasWatchMessagesToHandle(); }
   void StepMessages();
   void CloseUnread();
   void TrimLater();
@@ -249,6 +253,8 @@ class IoThread {
     std::unordered_map<uint64_t, WatchStream*> streams;  // By serial.
     uint64_t next_serial = 1;
     size_t opening = 0;
+    std::list<Stream*> to_handle;  // Apart from to_handle_: renewals of leases do not wait for openings.
+    bool was_last = false;         // The last message that had waited was of this queue.
   } watches_;
   std::vector<uint8_t> read_buffer_;
   Buffer spare_output_;

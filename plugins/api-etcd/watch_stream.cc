@@ -21,8 +21,8 @@ constexpr size_t kWatchesPerStep = 4096;  // A millisecond or two. A timer goes 
 constexpr uint64_t kCatchUpDelayNs = 100'000'000;
 // Of a stream with many watches, of which each has a credit of its own.
 constexpr size_t kUnreadBytesMax = 16 << 20;
-// The context of a group's progress: the stream, and how many watches had left it by then (modulo 2^16).
-constexpr uint64_t kLeaveCountBits = 16;
+// The context of a group's progress: the stream, and the low bits of its generation when it asked.
+constexpr uint64_t kGenerationBits = 24, kGenerationMask = (1 << kGenerationBits) - 1;
 constexpr std::string_view kDuplicateId = "mvcc: duplicate watch ID provided on the WatchStream";
 constexpr std::string_view kEmptyRange = "mvcc: watcher range is empty";
 constexpr std::string_view kCompacted = "etcdserver: mvcc: required revision has been compacted";
@@ -38,6 +38,7 @@ WatchStream::WatchStream(Stream* stream)
   prepare(&progress_timer_, [](TimerWheel::Timer* timer) { Of(timer)->OnProgressTick(); });
   prepare(&credit_timer_, [](TimerWheel::Timer* timer) { Of(timer)->ReturnCredits(); });
   prepare(&ask_progress_timer_, [](TimerWheel::Timer* timer) { Of(timer)->RequestProgress(); });
+  prepare(&owed_progress_timer_, [](TimerWheel::Timer* timer) { Of(timer)->RequestOwedProgress(); });
   prepare(&catch_up_timer_, [](TimerWheel::Timer* timer) {
     Of(timer)->catching_up_bytes_ = 0;  // Whatever became of it.
     Of(timer)->CatchUp();
@@ -48,7 +49,8 @@ WatchStream::WatchStream(Stream* stream)
 void WatchStream::Stop() {
   if (is_stopped_) return;
   is_stopped_ = true;
-  for (StreamTimer* timer : {&progress_timer_, &credit_timer_, &catch_up_timer_, &ask_progress_timer_}) {
+  for (StreamTimer* timer :
+       {&progress_timer_, &credit_timer_, &catch_up_timer_, &ask_progress_timer_, &owed_progress_timer_}) {
     io_->timers().Clear(timer);
   }
   for (const auto& [id, watch] : watches_) LetGo(watch);
@@ -125,6 +127,7 @@ void WatchStream::Open(const etcdserverpb::WatchCreateRequest& request, int64_t 
     if (filter == etcdserverpb::WatchCreateRequest::NODELETE) watch->flags |= KW_WATCH_NO_DELETE;
   }
   watches_.emplace(id, watch);
+  ++generation_;
   stream_->session()->account().requests().Add(watch->bytes());
   Ask(watch, request.start_revision());
   has_tick_work_ |= watch->wants_progress;
@@ -184,9 +187,16 @@ void WatchStream::RequestProgress() {
   ids.reserve(watches_.size());
   for (const auto& [id, watch] : watches_) ids.push_back(watch->kernel_id);
   // By number, since the stream may be gone when the answer comes.
-  const uint64_t context = serial_ << kLeaveCountBits | leave_count_;
+  const uint64_t context = serial_ << kGenerationBits | (generation_ & kGenerationMask);
   io_->server().kernel->watch_progress(io_->server().host, io_->watch_sink(), ids.data(), ids.size(),
                                        reinterpret_cast<void*>(context));
+}
+
+// The stream was in sync when its client asked, and the answer is of no use any more. Until there is another one.
+void WatchStream::RequestOwedProgress() {
+  if (watches_.empty()) return;
+  io_->timers().Set(&owed_progress_timer_, io_->now_ns() + kCatchUpDelayNs);
+  RequestProgress();
 }
 
 void WatchStream::Drop(Watch* watch) {
@@ -231,7 +241,7 @@ void WatchStream::FallBehind(Watch* watch, const kw_watch_batch& batch) {
   watch->next_revision = batch.events[0]->mod_revision;
   watch->missed_bytes = batch.credit_bytes;
   ++not_open_count_;
-  ++leave_count_;
+  ++generation_;
   io_->server().kernel->watch_close(io_->server().host, watch->kernel_id);
 }
 
@@ -278,10 +288,10 @@ void WatchStream::Dispatch(IoThread* io, const kw_delivery& delivery, size_t fir
       Prefetch(delivery.batches[i + kLookAhead].watch_ctx, sizeof(Watch));
     if (batch.kind == KW_WATCH_GROUP_PROGRESS) {
       const auto context = reinterpret_cast<uintptr_t>(batch.watch_ctx);
-      WatchStream* const stream = io->FindWatchStream(context >> kLeaveCountBits);
-      // The kernel knows nothing of events that a watch which has left still lacks.
-      if (stream == nullptr || stream->leave_count_ != static_cast<uint16_t>(context)) continue;
+      WatchStream* const stream = io->FindWatchStream(context >> kGenerationBits);
+      if (stream == nullptr) continue;
       stream->OnGroupProgress(
+          context & kGenerationMask,
           EncodedHeader(delivery.cluster_id, delivery.member_id, batch.revision, delivery.raft_term));
       continue;
     }
@@ -329,7 +339,11 @@ void WatchStream::OnBatch(Watch* watch, const kw_delivery& delivery, const kw_wa
   }
 }
 
-void WatchStream::OnGroupProgress(const EncodedHeader& header) {
+void WatchStream::OnGroupProgress(uint64_t generation, const EncodedHeader& header) {
+  // Its client takes the answer for all watches. The kernel has looked at none that is newer than the question, and knows
+  // nothing of events that one which has left still lacks.
+  if (generation != (generation_ & kGenerationMask)) return RequestOwedProgress();
+  io_->timers().Clear(&owed_progress_timer_);
   WatchResponse response;
   response.header = &header;
   response.watch_id = -1;

@@ -89,11 +89,12 @@ class WatchStream final : public StreamHandler {
   void Ask(Watch* watch, int64_t start_revision);
   void Cancel(int64_t id);
   void RequestProgress();
+  void RequestOwedProgress();
   void FallBehind(Watch* watch, const kw_watch_batch& batch);
   void OnLeft(Watch* watch);
   void CatchUp();
   void OnBatch(Watch* watch, const kw_delivery& delivery, const kw_watch_batch& batch);
-  void OnGroupProgress(const EncodedHeader& header);
+  void OnGroupProgress(uint64_t generation, const EncodedHeader& header);
   void OnCanceled(Watch* watch, const EncodedHeader& header, const kw_watch_batch& batch);
   void SendEvents(Watch* watch, const kw_delivery& delivery, const kw_watch_batch& batch);
   void SendRevisions(const Watch& watch, const kw_delivery& delivery, const kw_watch_batch& batch);
@@ -120,7 +121,7 @@ class WatchStream final : public StreamHandler {
   std::deque<int64_t> returnable_;  // watches with returnable_bytes, and some that had
   std::deque<int64_t> behind_;      // and maybe some that are not any more
   size_t not_open_count_ = 0;
-  uint16_t leave_count_ = 0;
+  uint32_t generation_ = 0;         // how often a watch was made, or fell behind
   uint64_t catching_up_bytes_ = 0;  // asked for again, and not here yet
   size_t answer_count_ = 0;         // since all of them had been taken
   uint64_t answers_end_ = 0;        // position in the stream's body after the last one
@@ -131,6 +132,7 @@ class WatchStream final : public StreamHandler {
   StreamTimer credit_timer_;
   StreamTimer catch_up_timer_;
   StreamTimer ask_progress_timer_;
+  StreamTimer owed_progress_timer_;
   bool is_stopped_ = false;
 };
 

@@ -75,12 +75,15 @@ def test_watch_of_many_megabytes_reaches_a_client_with_grpcs_default_limit(make_
     assert revisions == list(range(first, first + PUTS))
 
 
-def test_progress_does_not_speak_for_a_watch_that_was_created_after_the_question(make_cluster, kind):
+@pytest.mark.parametrize("watches", [1, 20_000])  # The kernel goes through many in several turns.
+def test_progress_does_not_speak_for_a_watch_that_was_created_after_the_question(make_cluster, kind, watches):
     """Its client would go on from there, without the history that is still to come."""
     if kind == "etcd":
         pytest.skip("etcd answers by two ways, in either order")
     node = make_cluster(1).one
     node.client.put(b"b", b"v")
+    node.stop()  # History that has to be read from the store takes longer.
+    node.start().wait_ready()
     with node.connect() as connection, connection.makefile("rb") as frames:
 
         def send(*requests):
@@ -91,19 +94,23 @@ def test_progress_does_not_speak_for_a_watch_that_was_created_after_the_question
             body = b""
             while head := frames.read(9):
                 payload = frames.read(int.from_bytes(head[:3], "big"))
-                body += payload if head[3] == 0 else b""
+                if head[3] == 0 and payload:
+                    body += payload
+                    connection.sendall(b"".join(http2.frame(8, 0, to, len(payload).to_bytes(4, "big")) for to in (0, 1)))
                 while len(body) >= (end := 5 + int.from_bytes(body[1:5], "big")):
                     yield rpc.WatchResponse.FromString(body[5:end])
                     body = body[end:]
 
         connection.sendall(http2.PREFACE + http2.SETTINGS + http2.frame(1, 4, 1, http2.grpc_headers(b"Watch/Watch")))
         heard = responses()
-        send({"create_request": {"key": b"a"}})
-        assert next(heard).created
+        for done in range(0, watches, 1000):
+            count = min(1000, watches - done)
+            send(*[{"create_request": {"key": b"a"}}] * count)
+            assert all(next(heard).created for _ in range(count))
 
         send({"progress_request": {}}, {"create_request": {"key": b"b", "start_revision": 1}})
 
-        assert [next(heard).watch_id for _ in range(3)] == [-1, 1, 1]
+        assert [next(heard).watch_id for _ in range(3)] in ([-1, watches, watches], [watches, watches, -1])
 
 
 def test_ten_thousand_time_outs_leave_the_watches_of_their_connection(make_cluster, kind, channel):

@@ -262,7 +262,7 @@ FakeKernel::~FakeKernel() {
   {
     const std::lock_guard<std::mutex> lock(mutex_);
     is_stopping_ = true;
-    is_paused_ = false;
+    paused_ = Paused::kNothing;
   }
   condition_.notify_one();
   thread_.join();
@@ -280,11 +280,13 @@ void FakeKernel::Run() {
   while (true) {
     {
       std::unique_lock<std::mutex> lock(mutex_);
-      condition_.wait(lock,
-                      [&] { return is_stopping_ || !queue_.empty() || (!is_paused_ && !requests_.empty()); });
+      condition_.wait(lock, [&] {
+        return is_stopping_ || (paused_ != Paused::kAll && !queue_.empty()) ||
+               (paused_ == Paused::kNothing && !requests_.empty());
+      });
       if (is_stopping_ && queue_.empty() && requests_.empty()) return;
       work.swap(queue_);
-      if (!is_paused_) requests.swap(requests_);
+      if (paused_ == Paused::kNothing) requests.swap(requests_);
     }
     for (const auto& one : work) one();
     for (kw_request* request : requests) Handle(request);
@@ -303,11 +305,15 @@ void FakeKernel::Run() {
 
 void FakeKernel::Pause() {
   const std::lock_guard<std::mutex> lock(mutex_);
-  is_paused_ = true;
+  paused_ = Paused::kRequests;
+}
+void FakeKernel::PauseAll() {
+  const std::lock_guard<std::mutex> lock(mutex_);
+  paused_ = Paused::kAll;
 }
 void FakeKernel::Resume() {
   const std::lock_guard<std::mutex> lock(mutex_);
-  is_paused_ = false;
+  paused_ = Paused::kNothing;
   condition_.notify_one();
 }
 void FakeKernel::SetLeader(uint64_t leader, uint64_t lost_ns) {

@@ -37,6 +37,7 @@ class FakeKernel {
 
   // Requests wait from now on; Resume() lets them go.
   void Pause();
+  void PauseAll();  // Calls for watches, too.
   void Resume();
   // Closes all watches, as a kernel does that cannot go on.
   void Fail();
@@ -143,7 +144,7 @@ class FakeKernel {
   std::condition_variable condition_;
   std::vector<std::function<void()>> queue_;
   std::vector<kw_request*> requests_;
-  bool is_paused_ = false;
+  enum class Paused { kNothing, kRequests, kAll } paused_ = Paused::kNothing;
   bool is_stopping_ = false;
   uint64_t next_watch_ = 1;
   std::string last_caller_;

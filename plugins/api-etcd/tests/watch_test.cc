@@ -67,6 +67,25 @@ TEST(Watch, EventsOfThousandsOfWatchesOfOneKeyComeAllAndInOrder) {
   EXPECT_EQ(last.size(), kWatches);
 }
 
+TEST(Watch, OpeningsDoNotHoldUpTheRenewalsOfLeases) {
+  Api api;
+  Client client(api.port());
+  WatchClient watch(&client);
+  api.kernel().PauseAll();
+  for (size_t i = 0; i < 2 * kOpeningWatchesMax; ++i)
+    watch.Create([](auto* create) { create->set_key("a"); });
+  ASSERT_TRUE(client.Until([&] { return api.kernel().open_watches() >= kOpeningWatchesMax; }));
+
+  pb::LeaseKeepAliveRequest renewal;
+  renewal.set_id(5);
+  client.Open("/etcdserverpb.Lease/LeaseKeepAlive", {}, Frame(renewal.SerializeAsString()), false);
+
+  EXPECT_TRUE(client.Until([&] { return api.kernel().requests_waiting() == 1; }));
+  EXPECT_EQ(api.kernel().open_watches(), kOpeningWatchesMax);
+  api.kernel().Resume();
+  EXPECT_TRUE(client.Until([&] { return watch.count() == 2 * kOpeningWatchesMax; }));
+}
+
 TEST(Watch, EventsCarryWhatTheWatchAskedFor) {
   Api api;
   Client client(api.port());
