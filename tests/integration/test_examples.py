@@ -202,6 +202,17 @@ def test_redis_clients_are_told_of_changes(node):
             assert receive(client, len(expected)) == expected
 
 
+def test_a_redis_client_does_not_stay_subscribed_to_nothing(node):
+    with connect(node) as client:
+        client.sendall(command("PSUBSCRIBE", "__keyspace@0__:*"))
+        receive(client, len(b"*3\r\n$10\r\npsubscribe\r\n$16\r\n__keyspace@0__:*\r\n:1\r\n"))
+        auth = node.client.Auth
+        auth.UserAdd(rpc.AuthUserAddRequest(name="root", password="root"))
+        auth.UserGrantRole(rpc.AuthUserGrantRoleRequest(user="root", role="root"))
+        auth.AuthEnable(rpc.AuthEnableRequest())
+        assert client.makefile("rb").read().startswith(b"-ERR a subscription has ended")
+
+
 def test_a_node_stops_with_redis_clients_in_the_middle_of_everything(node):
     value = b"v" * 100_000
     node.client.put(b"large", value)

@@ -8,6 +8,7 @@
 #include <strings.h>
 
 #include <deque>
+#include <functional>
 #include <map>
 
 #include "keyway/ask.hpp"
@@ -18,10 +19,7 @@
 namespace api_redis {
 namespace {
 
-using keyway::Answer;
-using keyway::RecordOf;
-using keyway::Slice;
-using keyway::View;
+using keyway::Answer, keyway::RecordOf, keyway::Slice, keyway::View;
 
 const std::string kChannel = "__keyspace@0__:";
 constexpr size_t kSubscriptionsMax = 1000, kScansMax = 100, kOutputBytes = 64 << 10, kKeyBytes = 4096;
@@ -223,6 +221,7 @@ void Subscribe(Client& client, const Arguments& arguments) {
     }
     Pattern& pattern = client.subscriptions.emplace_back(arguments[i].substr(kChannel.size()));
     if (!client.watches.Open(Slice(pattern.begin), Slice(pattern.end), &pattern)) {
+      client.subscriptions.pop_back();
       return client.answer.Error("the server has no file descriptor left");
     }
     client.answer.Push(3);
@@ -230,7 +229,8 @@ void Subscribe(Client& client, const Arguments& arguments) {
     client.answer.Number(static_cast<int64_t>(i));
   }
 }
-void TellChange(Client& client, const Pattern& pattern, const kw_event& event) {
+void TellChange(Client& client, void* subscription, const kw_event& event) {
+  const Pattern& pattern = *static_cast<const Pattern*>(subscription);
   const std::string_view key = View(RecordOf(event.record).key);
   if (!pattern.Fits(key)) return;
   client.answer.Push(4);
@@ -292,15 +292,13 @@ void Client::Run() {
       stream.Take(bytes);
       if (stream.output().size() > kOutputBytes && !stream.Flush()) return;
     }
-    if (parsed == Parsed::kMalformed) answer.Error("Protocol error, or a command that is too long");
-    if (!stream.Flush() || parsed == Parsed::kMalformed) return;
+    const bool is_malformed = parsed == Parsed::kMalformed, is_deaf = watches.open() < subscriptions.size();
+    if (is_malformed) answer.Error("Protocol error, or a command that is too long");
+    if (is_deaf) answer.Error("a subscription has ended: it is not permitted, or too far behind");
+    if (!stream.Flush() || is_malformed || is_deaf) return;
     pollfd ready[] = {{stream.socket(), POLLIN, 0}, {watches.event(), POLLIN, 0}};
     ::poll(ready, 2, -1);
-    if (ready[1].revents != 0) {
-      watches.Take([&](void* pattern, const kw_event& event) {
-        TellChange(*this, *static_cast<const Pattern*>(pattern), event);
-      });
-    }
+    if (ready[1].revents != 0) watches.Take(std::bind_front(TellChange, std::ref(*this)));
     if (ready[0].revents != 0 && !stream.Receive()) return;
   }
 }

@@ -10,7 +10,7 @@
  *
  * The service is granted to plugins of the sections [[api]] and [backup] alone. A node takes 65536 requests at a time;
  * what is above is done with TOO_MANY_REQUESTS. stop() of such a plugin waits for the done() of each of its requests,
- * and releases all replies and deliveries. */
+ * closes its watches and waits for the CANCELED of each, and releases all replies and deliveries. */
 #ifndef KEYWAY_KERNEL_H
 #define KEYWAY_KERNEL_H
 
@@ -374,15 +374,15 @@ typedef struct kw_event {
   uint32_t kind, reserved;
   int64_t mod_revision;
   kw_slice record; /* DELETE: a record of key and mod_revision only */
-  kw_slice prev;   /* the previous record; absent if there is none or it was compacted */
+  kw_slice prev;   /* with KW_WATCH_PREV_KV the record before; absent if there is none, or compacted */
 } kw_event;
 
 enum {
-  KW_WATCH_CREATED = 1,       /* first of a watch; `revision` is the header's */
+  KW_WATCH_CREATED = 1,       /* first of a watch that is not refused; `revision` is the header's */
   KW_WATCH_EVENTS = 2,        /* whole revisions, in order */
   KW_WATCH_PROGRESS = 3,      /* every event up to `revision` was delivered before */
   KW_WATCH_CANCELED = 4,      /* last of a watch: by watch_close, or for `code` and `detail` */
-  KW_WATCH_GROUP_PROGRESS = 5 /* the answer to watch_progress of a group; watch_ctx is its ctx */
+  KW_WATCH_GROUP_PROGRESS = 5 /* to watch_progress, before the group's last CANCELED; watch_ctx is its ctx */
 };
 typedef struct kw_watch_batch {
   uint32_t kind; /* KW_WATCH_ */
@@ -447,8 +447,8 @@ typedef struct kw_kernel {
   uint64_t (*watch_open)(const kw_host *host, const kw_watch *watch);
   /* [any] Gives back credit after events have left for the client. More come as long as any is left. */
   void (*watch_credit)(const kw_host *host, uint64_t watch_id, uint64_t bytes);
-  /* [any] One GROUP_PROGRESS batch with `ctx` if every watch of the group is at the current revision,
-   * else nothing. With one id and ctx == NULL: a PROGRESS batch of that watch. */
+  /* [any] One GROUP_PROGRESS with `ctx` if all open ones of `watch_ids` [call] are at the current revision, else nothing.
+   * It may come after the CREATED of a newer watch. With one id and ctx == NULL: a PROGRESS batch of that watch. */
   void (*watch_progress)(const kw_host *host, const kw_watch_sink *sink, const uint64_t *watch_ids,
                          size_t watch_count, void *ctx);
   /* [any] Ends a watch; a CANCELED batch is its last. */
@@ -457,7 +457,7 @@ typedef struct kw_kernel {
   /* [any] Writes one JSON object: the plugins of this node and their effective options, those with a
    * secret masked. For people and tools; its fields only grow. */
   int32_t (*plugins)(const kw_host *host, kw_writer *writer);
-  /* [any] Keeps the bytes of an event's `record` or `prev` beyond its delivery, until release_record() was
+  /* [any] Keeps an event's `record` or `prev` (whole, not absent) beyond its delivery, until release_record() was
    * called as often. For events that wait for a slow client: whoever waits, there is one copy. */
   void (*hold_record)(const kw_host *host, kw_slice record);
   void (*release_record)(const kw_host *host, kw_slice record);
