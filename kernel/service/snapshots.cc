@@ -84,7 +84,7 @@ void Snapshots::Continue(Answer answer) {
   std::shared_ptr<Source> source = at == open_.end() ? nullptr : at->second.source.lock();
   if (source == nullptr) {
     return answer.Fail({KW_ABORTED, 0},
-                       "the snapshot was given up, since nobody read it for a minute, or too slowly");
+                       "the snapshot was given up: it was read too slowly, or rested while others waited");
   }
   if (at->second.is_reading) {
     return answer.Fail({KW_INVALID_ARGUMENT, 0}, "the snapshot's last chunk is still being read");
