@@ -2,6 +2,7 @@
 """A node that cannot go on ends within 10 seconds, whatever hangs, and says why; then it starts again."""
 
 import contextlib
+import itertools
 import os
 import pathlib
 import re
@@ -116,12 +117,6 @@ def failure_of(node):
     return node.log().splitlines()[-1]
 
 
-def sleeping_threads(node):
-    """Those that sleep in a flush of slow_disk.so: nothing else of a node sleeps, it waits."""
-    tasks = pathlib.Path(f"/proc/{node.pid}/task").iterdir()
-    return sum("nanosleep" in (task / "wchan").read_text() for task in tasks)
-
-
 @pytest.mark.parametrize("storage", ["lmdb", "rocksdb"])
 def test_full_disk_ends_the_node_and_loses_nothing(make_cluster, kind, small_disk, storage):
     if kind == "etcd":
@@ -202,11 +197,15 @@ def test_hanging_disk_does_not_keep_a_failed_node(make_cluster, kind):
     node.start().wait_ready()
     clients = Clients(node)
     wait_until("some writes", lambda: len(clients.acknowledged) > 200)
-    # The flushes for it may fail: then it is made again when it is needed.
-    wait_until("the next segment", lambda: len(list((node.data_dir / "log").glob("log-*.seg"))) >= 2)
     stall.touch()
-    wait_until("both the log and the store hang", lambda: sleeping_threads(node) == 2)
-    fail.touch()
+    for plugin in ("log-segmented", "storage-lmdb"):
+        wait_until(f"{plugin} hangs", lambda: re.search(rf"plugin_call_slow plugin={plugin} .* ms=\d{{4}}", node.log()))
+    # The flush of a spare segment may fail: it is made again when it is needed.
+    for tried in itertools.count(1):
+        fail.touch()
+        wait_until("a flush fails", lambda: "node_failed" in node.log() or node.log().count("segment_failed") >= tried)
+        if "node_failed" in node.log():
+            break
 
     last = failure_of(node)
     clients.end()

@@ -133,11 +133,15 @@ def test_who_leaves_holds_nothing_and_who_reads_gets_one_moment(make_cluster):
     for number in range(24):
         client.put(b"k/%d" % number, os.urandom(MEGABYTE))
 
+    def ask():
+        return client.Maintenance.Snapshot(rpc.SnapshotRequest(), timeout=60)
+
     def begin():
-        stream = client.Maintenance.Snapshot(rpc.SnapshotRequest(), timeout=60)
+        stream = ask()
         return stream, next(stream)
 
-    streams = [begin() for _ in range(4)]
+    # At once: one that has rested for 5 seconds would make room.
+    streams = [(stream, next(stream)) for stream in [ask() for _ in range(4)]]
     with pytest.raises(grpc.RpcError, match="too many snapshots"):
         begin()
     for stream, _ in streams[1:]:
