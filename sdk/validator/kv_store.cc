@@ -229,10 +229,17 @@ PROMISE(KvStore, FreesTheViewsThatWereClosed,
                  alone = disk_between - std::min(disk_before, disk_between);
   use_views(kViews, 300);
   const size_t memory_before = ::mallinfo2().uordblks;
-  use_views(kViews, 0);
+  // A merge in the background takes memory, too, but not more and more with each view.
+  size_t views = 0;
+  bool is_kept = true;
+  while (is_kept && views < 30 * kViews) {
+    use_views(kViews, 0);
+    views += kViews;
+    is_kept = ::mallinfo2().uordblks >= memory_before + views * 8;
+  }
 
   EXPECT_EQ(store_.Stats().views_open, 0u);
-  EXPECT_LT(::mallinfo2().uordblks, memory_before + kViews * 8) << "bytes: " << kViews << " views are kept";
+  EXPECT_FALSE(is_kept) << views << " views have left " << ::mallinfo2().uordblks - memory_before << " bytes";
   EXPECT_LT(store_.Stats().disk_bytes, disk_between + alone + (1 << 20))
       << "bytes on disk, for a key of 4000 bytes";
 }
