@@ -482,6 +482,7 @@ TEST_F(EngineTest, ScanOfAColdStartDoesNotWaitForEachPage) {
   EXPECT_EQ(Scan(view, 1, "100000", "100020", false).size(), 20u);
   engine_->CloseView(view);
 
+  // Nothing tells when the worker and the disk are done: it is polled.
   const auto end = std::chrono::steady_clock::now() + std::chrono::seconds(30);
   double share = 0;
   while ((share = CachedShare()) < 0.75 && std::chrono::steady_clock::now() < end) ::usleep(1000);

@@ -22,7 +22,7 @@ namespace {
 
 constexpr size_t kTlsRecordBytes = 16384;
 // The kernel keeps at most this much unsent, since a heartbeat waits behind it: for a member that gets 2 Mbit/s of a full
-// link, an eighth of a second. What is in flight does not count, so long and fast links are filled all the same.
+// link, an eighth of a second. What is in flight does not count.
 constexpr int kNotSentBytesMax = 32 << 10;
 
 std::string ErrnoText(const char* what, int code) {
