@@ -15,6 +15,7 @@ namespace {
 // Of a user or a role as encoded: with a new password on top it still fits into a frame of a snapshot.
 // Each change of a role encodes and stores the whole of it: some thousand permissions.
 constexpr size_t kItemBytesMax = 256u << 10;
+constexpr size_t kBytesPerUser = 256;   // In a slice, a larger one counts as several.
 constexpr size_t kNameBytesMax = 1024;  // Of a user or a role: all names stay in memory.
 
 // Whether etcd takes it as a permission's range: there is a key in it.
@@ -137,8 +138,8 @@ void Users::Replace(ByName<T>* things, std::string_view name, const T* after) {
 bool Users::Step(size_t users_max) {
   if (!each_.has_value()) return false;
   auto at = users_.lower_bound(cursor_);
-  for (size_t left = std::max<size_t>(users_max, 1); at != users_.end() && left != 0; ++at, --left) {
-    ChangeEach(at->first, &at->second);
+  for (size_t left = std::max<size_t>(users_max, 1); at != users_.end() && left != 0; ++at) {
+    left -= std::min(left, 1 + ChangeEach(at->first, &at->second) / kBytesPerUser);
   }
   if (at == users_.end()) {
     each_.reset();
@@ -148,9 +149,10 @@ bool Users::Step(size_t users_max) {
   return each_.has_value();
 }
 
-void Users::ChangeEach(const std::string& name, User* user) {
+// Returns the bytes of what it has changed.
+size_t Users::ChangeEach(const std::string& name, User* user) {
   const bool is_of_role = each_->kind == ChangeKind::kDeleteRole;
-  if (is_of_role && !user->HasRole(each_->role)) return;
+  if (is_of_role && !user->HasRole(each_->role)) return 0;
   Item& item = items_.emplace_back();
   item.id = user->id;
   item.before = Encode(name, *user);
@@ -160,6 +162,7 @@ void Users::ChangeEach(const std::string& name, User* user) {
     user->since = revision_;
   }
   item.after = Encode(name, *user);
+  return item.after.size();
 }
 
 // It counts as no change of users: the revision stays.

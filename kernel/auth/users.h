@@ -136,8 +136,8 @@ class Users {
   Outcome GrantPermission(const Change& change);
   Outcome RevokePermission(const Change& change);
   void OnPermissions(std::string_view name, Role* role, std::string before);
+  size_t ChangeEach(const std::string& name, User* user);
   // `after` in the place of what has the name, or nothing.
-  void ChangeEach(const std::string& name, User* user);
   template <typename T>
   void Replace(ByName<T>* things, std::string_view name, const T* after);
 

@@ -56,6 +56,7 @@ class LeaseTable final : public mvcc::LeaseKeys {
   int64_t GrantedTtl(int64_t id) const;
   std::vector<int64_t> Ids() const;  // Ascending. In slices: LeaseIdReader.
   size_t count() const { return leases_.size(); }
+  size_t key_count() const { return keys_.size(); }  // Of all leases.
   // A lease as the engine has it. Before Promote(); keys come through Attach().
   void Restore(int64_t id, int64_t ttl_s, int64_t checkpoint_s);
   // Seconds that a new leader gives the lease; 0: its full TTL.
@@ -124,10 +125,10 @@ class LeaseTable final : public mvcc::LeaseKeys {
   absl::btree_map<int64_t, Lease> leases_;
   absl::btree_set<std::pair<int64_t, std::string_view>> keys_;  // Of all leases.
   absl::btree_set<Place> by_ttl_, by_time_;
-  absl::flat_hash_map<int64_t, int64_t> checkpoints_;  // In seconds.
-  absl::flat_hash_set<int64_t> expected_;              // Grants in the log, since the promotion.
-  absl::flat_hash_map<int64_t, int64_t> coming_;       // Those in the log, one a lease, since the promotion.
-  int64_t looked_at_ = INT64_MIN;                      // Where DueCheckpoints() goes on.
+  absl::btree_map<int64_t, int64_t> checkpoints_;  // In seconds.
+  absl::flat_hash_set<int64_t> expected_;          // Grants in the log, since the promotion.
+  absl::flat_hash_map<int64_t, int64_t> coming_;   // Those in the log, one a lease, since the promotion.
+  int64_t looked_at_ = INT64_MIN;                  // Where DueCheckpoints() goes on.
   bool primary_ = false;
   uint64_t leadership_ = 0;  // Counts promotions.
   int64_t promoted_ms_ = 0;

@@ -41,7 +41,10 @@ bool Mvcc::CompactStep(size_t keys_max, std::vector<Revision>* deleted) {
     KeyIndex::Compacted done = index_.Compact(*at, compact_revision_, versions_left, deleted);
     size_t used = std::min(deleted->size() - before, versions_left);
     versions_left -= used;
-    if (done == KeyIndex::Compacted::kGone) gone.push_back(*at);
+    if (done == KeyIndex::Compacted::kGone) {
+      gone.push_back(*at);
+      visited += (*at)->key().size() / kBytesPerKey;
+    }
     if (done == KeyIndex::Compacted::kMore) break;
   }
 

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <new>
+#include <utility>
 
 #include "absl/hash/hash.h"
 #include "absl/strings/string_view.h"
@@ -13,39 +14,56 @@ namespace keyway::mvcc {
 
 // ---- History ----
 
-History::~History() {
+constexpr uint32_t kLargeBlockEntries = 1024;
+
+History::~History() { Free(); }
+
+void History::Free() {
   if (block_ == nullptr) return;
   block_->~Block();
-  ::operator delete(block_);
+  ::operator delete(std::exchange(block_, nullptr));
+}
+
+History::Rare& History::MakeRare() {
+  if (block_->rare == nullptr) block_->rare = std::make_unique<Rare>();
+  return *block_->rare;
 }
 
 size_t History::CountBefore(Revision revision) const {
   if (empty()) return 0;
-  const Entry* at = std::lower_bound(begin(), end(), revision,
-                                     [](const Entry& entry, Revision r) { return entry.revision() < r; });
-  return static_cast<size_t>(at - begin());
+  const auto count_in = [revision](auto first, auto last) {
+    const auto is_before = [revision](const Entry& entry) { return entry.revision() < revision; };
+    return static_cast<size_t>(std::partition_point(first, last, is_before) - first);
+  };
+  const size_t older = older_count(), in_block = count_in(begin(), end());
+  if (in_block != 0 || older == 0) return older + in_block;
+  return count_in(block_->rare->older->begin(), block_->rare->older->end());
 }
 
 const History::Ended* History::FindEnded(Revision live) const {
-  if (empty() || block_->ended == nullptr) return nullptr;
-  const std::vector<Ended>& ended = *block_->ended;
-  auto at = std::upper_bound(ended.begin(), ended.end(), live,
-                             [](Revision r, const Ended& ended) { return r < ended.tombstone; });
-  return at == ended.end() ? nullptr : &*at;
+  if (empty() || block_->rare == nullptr) return nullptr;
+  const auto at = block_->rare->ended.upper_bound({live});
+  return at == block_->rare->ended.end() ? nullptr : &*at;
 }
 
 size_t History::IndexOf(Revision revision) const {
-  KW_CHECK(!empty());
-  const Entry* at = std::lower_bound(begin(), end(), revision,
-                                     [](const Entry& entry, Revision r) { return entry.revision() < r; });
-  KW_CHECK(at != end() && at->revision() == revision);
-  return static_cast<size_t>(at - begin());
+  const size_t index = CountBefore(revision);
+  KW_CHECK(index < size() && at(index).revision() == revision);
+  return index;
 }
 
 void History::Push(Revision revision, bool is_tombstone) {
-  if (block_ == nullptr || block_->end == block_->capacity) {
-    KW_CHECK(size() < (1u << 30));
-    Move(std::max<uint32_t>(2, static_cast<uint32_t>(size()) * 2));
+  if (block_ == nullptr) {
+    Move(2);
+  } else if (block_->end == block_->capacity && block_count() < kLargeBlockEntries) {
+    // By 1.5 to 2.5: keys that are written in turn do not all move in the same turn.
+    const uint32_t count = block_count();
+    Move(count + (count < 16 ? count : count / 2 + count * (revision.crc32c & 255) / 256));
+  } else if (block_->end == block_->capacity) {
+    std::unique_ptr<std::deque<Entry>>& older = MakeRare().older;
+    if (older == nullptr) older = std::make_unique<std::deque<Entry>>();
+    older->insert(older->end(), begin(), end());
+    block_->begin = block_->end = 0;
   }
   Entry& entry = block_->entries()[block_->end++];
   entry.main = revision.main;
@@ -56,13 +74,12 @@ void History::Push(Revision revision, bool is_tombstone) {
 
 void History::PushTombstone(Revision revision, int64_t create_revision, int64_t version) {
   Push(revision, true);
-  if (block_->ended == nullptr) block_->ended = std::make_unique<std::vector<Ended>>();
-  block_->ended->push_back({revision, create_revision, version});
+  MakeRare().ended.insert({revision, create_revision, version});
 }
 
 // Into a block for `capacity` entries, without those that are dropped.
 void History::Move(uint32_t capacity) {
-  uint32_t count = static_cast<uint32_t>(size());
+  const uint32_t count = block_ == nullptr ? 0 : block_count();
   KW_CHECK(count <= capacity);
   void* memory = ::operator new(sizeof(Block) + capacity * sizeof(Entry));
   Block* block = new (memory) Block;
@@ -70,9 +87,8 @@ void History::Move(uint32_t capacity) {
   block->capacity = capacity;
   if (block_ != nullptr) {
     std::copy(begin(), end(), block->entries());
-    block->ended = std::move(block_->ended);
-    block_->~Block();
-    ::operator delete(block_);
+    block->rare = std::move(block_->rare);
+    Free();
   }
   block_ = block;
 }
@@ -80,28 +96,26 @@ void History::Move(uint32_t capacity) {
 void History::DropFirst(size_t count) {
   KW_CHECK(count <= size());
   if (count == 0) return;
-  if (count == size()) {
-    block_->~Block();
-    ::operator delete(block_);
-    block_ = nullptr;
-    return;
+  if (count == size()) return Free();
+  const size_t older = std::min(count, older_count());
+  block_->begin += static_cast<uint32_t>(count - older);
+  if (Rare* const rare = block_->rare.get()) {
+    if (older == older_count()) {
+      rare->older.reset();
+    } else {
+      rare->older->erase(rare->older->begin(), rare->older->begin() + static_cast<ptrdiff_t>(older));
+    }
+    rare->ended.erase(rare->ended.begin(), rare->ended.lower_bound({at(0).revision()}));
+    if (rare->ended.empty() && rare->older == nullptr) block_->rare.reset();
   }
-  block_->begin += static_cast<uint32_t>(count);
-  if (block_->ended != nullptr) {
-    Revision first = at(0).revision();
-    std::vector<Ended>& ended = *block_->ended;
-    size_t gone = 0;
-    while (gone < ended.size() && ended[gone].tombstone < first) ++gone;
-    ended.erase(ended.begin(), ended.begin() + static_cast<ptrdiff_t>(gone));
-    if (ended.empty()) block_->ended.reset();
-  }
-  if (block_->begin * 2 >= block_->end) Move(static_cast<uint32_t>(size()));
+  if (block_->begin * 2 >= block_->end) Move(block_count());
 }
 
 size_t History::memory_bytes() const {
   if (block_ == nullptr) return 0;
-  size_t ended_bytes = block_->ended == nullptr ? 0 : block_->ended->capacity() * sizeof(Ended) + 24;
-  return sizeof(Block) + block_->capacity * sizeof(Entry) + ended_bytes;
+  const size_t rare_bytes =
+      block_->rare == nullptr ? 0 : sizeof(Rare) + block_->rare->ended.size() * sizeof(Ended);
+  return sizeof(Block) + (block_->capacity + older_count()) * sizeof(Entry) + rare_bytes;
 }
 
 // ---- Item ----
@@ -154,15 +168,13 @@ size_t KeyIndex::Hash::operator()(std::string_view key) const {
   __builtin_prefetch(item + 1);
 }
 
-KeyIndex::KeyIndex() : shards_(new Shard[size_t{1} << kShardBits]) {}
-
 KeyIndex::~KeyIndex() {
   for (Item* item : ordered_) Destroy(item);
 }
 
 Item* KeyIndex::Find(std::string_view key) const {
   size_t hash = Hash()(key);
-  const Shard& shard = ShardOf(hash);
+  const Shard& shard = shards_.Of(hash);
   auto at = shard.find(key, hash);
   return at == shard.end() ? nullptr : *at;
 }
@@ -174,10 +186,10 @@ void KeyIndex::Prefetch(std::span<const std::string_view> keys) const {
   size_t found = 0;
   for (size_t i = 0; i < keys.size(); ++i) {
     hashed[i] = {Hash()(keys[i])};
-    ShardOf(hashed[i].hash).prefetch(hashed[i]);
+    shards_.Of(hashed[i].hash).prefetch(hashed[i]);
   }
   for (const Hashed key : std::span(hashed, keys.size())) {
-    const Shard& shard = ShardOf(key.hash);
+    const Shard& shard = shards_.Of(key.hash);
     const auto at = shard.find(key, key.hash);
     if (at == shard.end()) continue;
     items[found++] = *at;
@@ -189,7 +201,7 @@ void KeyIndex::Prefetch(std::span<const std::string_view> keys) const {
 
 Item* KeyIndex::FindOrAdd(std::string_view key) {
   size_t hash = Hash()(key);
-  Shard& shard = ShardOf(hash);
+  Shard& shard = shards_.Of(hash);
   auto found = shard.find(key, hash);
   if (found != shard.end()) return *found;
 
@@ -297,7 +309,7 @@ KeyIndex::Compacted KeyIndex::Compact(Item* item, int64_t main, size_t max, std:
 void KeyIndex::Erase(Item* item) {
   KW_CHECK(item->tombstone() && item->cache_slot_ == Item::kNotCached);
   KW_CHECK(item->history_.empty());
-  ShardOf(Hash()(item->key())).erase(item);
+  shards_.Of(Hash()(item->key())).erase(item);
   ordered_.erase(item);
   Destroy(item);
 }

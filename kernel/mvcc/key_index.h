@@ -9,6 +9,7 @@
 #pragma once
 
 #include <cstdint>
+#include <deque>
 #include <memory>
 #include <span>
 #include <string_view>
@@ -18,6 +19,7 @@
 #include "absl/container/flat_hash_set.h"
 #include "absl/types/compare.h"
 #include "kernel/base/bytes.h"
+#include "kernel/base/shards.h"
 #include "kernel/mvcc/record.h"
 
 namespace keyway::mvcc {
@@ -31,6 +33,8 @@ struct VersionInfo {
 // The versions of a key before its newest one, oldest first, in one block of memory. A live one needs 16
 // bytes: its create revision and version follow from the generation that it belongs to. A generation is
 // what lies between two tombstones; that of the newest live versions is described by the item itself.
+//
+// A key may have millions, which no turn can move. So a block that is large and full passes its entries on to a deque.
 class History {
  public:
   struct Entry {
@@ -43,7 +47,8 @@ class History {
   // A generation that ended before the newest one: its create revision and last version.
   struct Ended {
     Revision tombstone;
-    int64_t create_revision, version;
+    int64_t create_revision = 0, version = 0;
+    bool operator<(const Ended& other) const { return tombstone < other.tombstone; }
   };
 
   History() = default;
@@ -51,9 +56,12 @@ class History {
   History(const History&) = delete;
   History& operator=(const History&) = delete;
 
-  size_t size() const { return block_ == nullptr ? 0 : block_->end - block_->begin; }
+  size_t size() const { return block_ == nullptr ? 0 : older_count() + block_count(); }
   bool empty() const { return block_ == nullptr; }
-  const Entry& at(size_t index) const { return block_->entries()[block_->begin + index]; }
+  const Entry& at(size_t index) const {
+    const size_t older = older_count();
+    return index < older ? (*block_->rare->older)[index] : begin()[index - older];
+  }
   // Index one past the newest entry with main <= `main`; 0 if there is none.
   size_t CountUpTo(int64_t main) const { return CountBefore({main + 1}); }
   size_t CountBefore(Revision end) const;
@@ -69,10 +77,15 @@ class History {
   void Prefetch() const { __builtin_prefetch(block_, 1); }
 
  private:
+  // What most keys do not have.
+  struct Rare {
+    absl::btree_set<Ended> ended;
+    std::unique_ptr<std::deque<Entry>> older;  // Than those of the block; not empty.
+  };
   struct Block {
     uint32_t begin = 0;  // Entries before it are dropped; they go when they are the half.
     uint32_t end = 0, capacity = 0;
-    std::unique_ptr<std::vector<Ended>> ended;
+    std::unique_ptr<Rare> rare;
     Entry* entries() { return reinterpret_cast<Entry*>(this + 1); }
   };
 
@@ -80,6 +93,12 @@ class History {
   const Entry* end() const { return block_->entries() + block_->end; }
   void Push(Revision revision, bool is_tombstone);
   void Move(uint32_t capacity);
+  void Free();
+  Rare& MakeRare();
+  uint32_t block_count() const { return block_->end - block_->begin; }
+  size_t older_count() const {
+    return block_->rare == nullptr || block_->rare->older == nullptr ? 0 : block_->rare->older->size();
+  }
 
   Block* block_ = nullptr;  // None: empty.
 };
@@ -161,7 +180,7 @@ class KeyIndex {
     Iterator begin, end;
   };
 
-  KeyIndex();
+  KeyIndex() = default;
   ~KeyIndex();
   KeyIndex(const KeyIndex&) = delete;
   KeyIndex& operator=(const KeyIndex&) = delete;
@@ -211,19 +230,11 @@ class KeyIndex {
     bool operator()(std::string_view a, const Item* b) const { return a == b->key(); }
   };
   using Shard = absl::flat_hash_set<Item*, Hash, Equal>;
-  static constexpr int kShardBits = 8;
 
-  // The last shard has twice the items of the first one, and those between are so spread that never many double
-  // at once: log2(1 + x), nearly, of x in [0, 1).
-  Shard& ShardOf(size_t hash) const {
-    const uint64_t x = hash >> 32;
-    const uint64_t slope = (uint64_t{1} << 32) + ((((uint64_t{1} << 32) - x) * 355) >> 10);
-    return shards_[(x * slope) >> (64 - kShardBits)];
-  }
   static void PushNewest(Item* item);
   void Destroy(Item* item);
 
-  std::unique_ptr<Shard[]> shards_;
+  Shards<Shard> shards_;
   Ordered ordered_;
   size_t live_count_ = 0;
 };

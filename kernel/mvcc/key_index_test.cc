@@ -170,6 +170,30 @@ TEST(KeyIndex, AHistoryGivesBackWhatACompactionFrees) {
   EXPECT_LT(history.memory_bytes(), 100u);
 }
 
+// Most of it is in the deque then.
+TEST(KeyIndex, AHistoryOfManyVersionsGrowsAndShrinksAtBothEnds) {
+  KeyIndex index;
+  std::vector<Revision> deleted;
+  int64_t main = 0, compacted = 0;
+  const auto expect_from = [&](int64_t first) {  // Each hundredth is a tombstone.
+    for (int64_t at = first; at <= main; ++at) {
+      ASSERT_EQ(At(index, "k", at), at % 100 == 0 ? Seen() : (Seen{true, at, at / 100 * 100 + 1, at % 100}));
+    }
+  };
+  for (const auto& [written, kept] :
+       {std::pair{200'000, 150'000}, {300'000, 40'000}, {50'000, 50}, {70'000, 33'000}}) {
+    for (int i = 0; i < written; ++i) {
+      ++main % 100 == 0 ? index.Delete(index.Find("k"), {main, 0}) : Put(&index, "k", {main, 0});
+    }
+    expect_from(compacted + 1);
+    compacted = main - kept;
+    while (index.Compact(index.Find("k"), compacted, 777, &deleted) == KeyIndex::Compacted::kMore) {
+    }
+    expect_from(compacted);
+    EXPECT_EQ(deleted.size(), static_cast<size_t>(compacted - 1));
+  }
+}
+
 TEST(RecordCache, KeepsWhatIsReadAndStaysInItsBound) {
   KeyIndex index;
   RecordCache cache(10 * 132);  // Ten records of 100 bytes.

@@ -29,6 +29,8 @@ class RangeReader {
 
   // kDone: outcome() says how it ended; the reply has results[0], revision.
   Progress Step(size_t keys_max);
+  // Of `keys_max`, what the last step left; or more.
+  size_t keys_left() const { return scan_.has_value() ? scan_->keys_left() : SIZE_MAX; }
   const std::vector<Revision>& missing() const;
   // One record for each of missing(), in its order, or for the first ones: the next step names the rest. An empty
   // one: the engine has lost it (DATA_LOSS).

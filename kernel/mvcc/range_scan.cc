@@ -14,6 +14,7 @@ namespace {
 
 // What a value counts as that is to be read and sorted: a step then has some dozens of them, however large they are.
 constexpr size_t kUnknownValueBytes = 16u << 10;
+constexpr size_t kKeysOfMergedValue = 4;  // It is compared with ten others, which lie anywhere.
 
 bool IsDefaultOrder(const kw_range& range) {
   return range.sort_order == KW_ORDER_NONE ||
@@ -178,10 +179,10 @@ SharedBytes RangeScan::FindRecord(const Item& item, Revision revision) const {
 
 void RangeScan::AddPlain(Item* item, const VersionInfo& info) {
   if (index_only_) {
-    out_.push_back(EncodeKeyOnly({.key = item->key(),
-                                  .create_revision = info.create_revision,
-                                  .mod_revision = info.revision.main,
-                                  .version = info.version}));
+    Put(EncodeKeyOnly({.key = item->key(),
+                       .create_revision = info.create_revision,
+                       .mod_revision = info.revision.main,
+                       .version = info.version}));
     return;
   }
   SharedBytes record = FindRecord(*item, info.revision);
@@ -192,7 +193,7 @@ void RangeScan::AddPlain(Item* item, const VersionInfo& info) {
   }
   missing_.push_back(info.revision);
   missing_at_.push_back(out_.size());
-  out_.push_back({});
+  Put({});
 }
 
 void RangeScan::AddEntry(Item* item, const VersionInfo& info) {
@@ -309,7 +310,7 @@ void RangeScan::Merge() {
     std::make_heap(heads_.begin(), heads_.end(), later);
   }
   for (; keys_left_ > 0 && !heads_.empty() && out_.size() < limit_; ChargeBytes()) {
-    --keys_left_;
+    keys_left_ -= std::min<size_t>(keys_left_, by_value_ ? kKeysOfMergedValue : 1);
     std::pop_heap(heads_.begin(), heads_.end(), later);
     auto& [run, next] = heads_.back();
     Emit(&runs_[run][next]);
@@ -326,12 +327,12 @@ void RangeScan::Emit(Entry* entry) {
   if (!entry->record.has_value()) {
     missing_.push_back(entry->revision);
     missing_at_.push_back(out_.size());
-    out_.push_back({});
+    Put({});
   } else if (keys_only_ && by_value_) {
     RecordFields fields;
     KW_CHECK(DecodeRecord(entry->record.view(), &fields));
     fields.value = {};
-    out_.push_back(EncodeKeyOnly(fields));
+    Put(EncodeKeyOnly(fields));
   } else {
     EmitRecord(std::move(entry->record));
   }
@@ -356,11 +357,15 @@ void RangeScan::Free() {
   phase_ = Phase::kDone;
 }
 
-void RangeScan::EmitRecord(SharedBytes record) {
+void RangeScan::Put(kw_slice record) {
   if (out_.size() == kManyRecords) {
     ReserveRecords(std::min<uint64_t>(limit_, mvcc_->index_.item_count()), &out_, reply_);
   }
-  out_.push_back(record.slice());
+  out_.push_back(record);
+}
+
+void RangeScan::EmitRecord(SharedBytes record) {
+  Put(record.slice());
   if (!sorted_) reply_->record_bytes += record.size();
   reply_->held.push_back(std::move(record));
 }

@@ -84,6 +84,7 @@ class RangeScan {
   void Copy();
   void Free();
   void Emit(Entry* entry);
+  void Put(kw_slice record);
   void EmitRecord(SharedBytes record);
   kw_slice EncodeKeyOnly(const RecordFields& fields);
 

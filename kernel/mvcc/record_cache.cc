@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/mvcc/record_cache.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "kernel/base/check.h"
@@ -26,6 +27,7 @@ void RecordCache::Insert(Item* item, SharedBytes record, bool used) {
   for (; bytes_ + cost > bytes_max_; evicted = true) EvictOne();
   KW_CHECK(ring_.size() < Item::kNotCached);
   item->cache_slot_ = static_cast<uint32_t>(ring_.size());
+  if (ring_.size() == kManyItems) ring_.reserve(std::min(bytes_max_ / kOverheadBytes, kReservedMax));
   ring_.push_back(item);
   bytes_ += cost;
   item->record_ = std::move(record);

@@ -242,6 +242,7 @@ bool TxnRun::DeleteKey(Item* item, bool gives_prev) {
     records_.Want(*item, item->revision());
     if (!records_.missing().empty()) return false;
     SharedBytes record = records_.Find(*item, item->revision());
+    records_.Drop(item->revision());
     if (deleted_.size() == kManyRecords) ReserveRecords(mvcc_->index_.item_count(), &deleted_, maybe_reply_);
     deleted_.push_back(record.slice());
     maybe_reply_->held.push_back(std::move(record));

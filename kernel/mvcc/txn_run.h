@@ -113,6 +113,7 @@ class ReadTxnRun {
   ReadTxnRun(Mvcc* mvcc, const kw_txn& txn, Reply* reply);
   // As RangeReader's.
   Progress Step(size_t keys_max);
+  size_t keys_left() const { return run_.has_value() ? run_->keys_left() : SIZE_MAX; }
   const std::vector<Revision>& missing() const;
   void Resume(std::vector<SharedBytes> records);
   Outcome outcome() const { return outcome_; }

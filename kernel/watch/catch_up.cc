@@ -72,7 +72,8 @@ bool WatchHub::Step(size_t changes_max) {
     unblocks_ = false;
     if (const Watch* first = Pick(true)) StartRecent(*first, std::max<size_t>(changes_max, 1));
   }
-  if (!GoOn(&work) || !progress_.Step(revision_, &work) || !trash_.Sweep(&work)) return true;
+  if (!GoOn(&work) || !progress_.Step(revision_, &work) || !matcher_.Sweep(&work) || !trash_.Sweep(&work))
+    return true;
   const WatchRegistry::Order& ready = registry_.ready();
   return !has_woken_all || slot_.state == Slot::State::kReturned ||
          (unblocks_ && !registry_.blocked().empty()) ||

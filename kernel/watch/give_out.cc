@@ -12,7 +12,7 @@ namespace keyway::watch {
 namespace {
 
 constexpr size_t kPublishedChanges = 4096;  // In one slice for synced watches.
-constexpr size_t kWorkToLag = 3;            // A watch enters the orders of those that lag.
+constexpr size_t kWorkToLag = 8;            // A watch enters the orders of those that lag.
 constexpr size_t kLookAhead = 8;            // Watches: they have left the cache since the last event.
 
 }  // namespace
@@ -66,6 +66,7 @@ bool WatchHub::Serve(size_t* work) {
   }
   if (!run_.is_new && !matcher_.AskForMissing(work)) return false;
   EndSlice();
+  matcher_.Sweep(work);
   return true;
 }
 
@@ -232,8 +233,7 @@ void WatchHub::GiveUpSlice() {
 void WatchHub::Publish(int64_t revision) {
   KW_CHECK(revision >= revision_);
   revision_ = revision;
-  size_t work = work_per_call_;
-  GoOn(&work);
+  GoOn(&work_of_apply_);
 }
 
 // Brings the synced watches up to the store.
@@ -254,8 +254,7 @@ bool WatchHub::GoOn(size_t* work) {
 
 void WatchHub::OnCompacted(int64_t) {
   has_lost_ = true;
-  size_t work = work_per_call_;
-  CancelCompacted(&work);
+  CancelCompacted(&work_of_apply_);
 }
 
 // Cancels lagging watches that want revisions that may be gone.

@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <string>
 #include <string_view>
+#include <utility>
 
 namespace keyway::watch {
 
@@ -42,22 +43,23 @@ class IntervalIndex {
   bool empty() const { return root_ == nullptr; }
   size_t size() const { return size_; }
 
-  // Calls visit(IntervalNode*) for every range that contains `key`, ordered by (start, end).
+  // Calls visit(IntervalNode*) for every range that contains `key`, ordered by (start, end), until it returns false: then
+  // so does this. `maybe_after`: only for those behind that one.
   template <typename Visit>
-  void Stab(std::string_view key, Visit&& visit) const {
-    StabBelow(root_, key, visit);
+  bool Stab(std::string_view key, const IntervalNode* maybe_after, Visit&& visit) const {
+    return StabBelow(root_, key, maybe_after, visit);
   }
 
  private:
   template <typename Visit>
-  static void StabBelow(IntervalNode* node, std::string_view key, Visit& visit) {
-    while (node != nullptr && EndsAfter(*node->furthest_, key)) {
-      StabBelow(node->left_, key, visit);
-      if (key < node->start_) return;  // So is every start to the right.
-      IntervalNode* right = node->right_;
-      if (EndsAfter(*node, key)) visit(node);
-      node = right;
+  static bool StabBelow(IntervalNode* node, std::string_view key, const IntervalNode* after, Visit& visit) {
+    for (; node != nullptr && EndsAfter(*node->furthest_, key); node = node->right_) {
+      if (after != nullptr && Compare(*node, after->start_, after->end_, after->unbounded_) <= 0) continue;
+      if (!StabBelow(node->left_, key, std::exchange(after, nullptr), visit)) return false;
+      if (key < node->start_) return true;  // So is every start to the right.
+      if (EndsAfter(*node, key) && !visit(node)) return false;
     }
+    return true;
   }
   static bool EndsAfter(const IntervalNode& node, std::string_view key) {
     return node.unbounded_ || key < node.end_;

@@ -13,7 +13,12 @@ namespace {
 
 std::vector<const IntervalNode*> Stab(const IntervalIndex& index, std::string_view key) {
   std::vector<const IntervalNode*> found;
-  index.Stab(key, [&](IntervalNode* node) { found.push_back(node); });
+  const auto take_three = [&](IntervalNode* node) {
+    found.push_back(node);
+    return found.size() % 3 != 0;
+  };
+  while (!index.Stab(key, found.empty() ? nullptr : found.back(), take_three)) {
+  }
   return found;
 }
 

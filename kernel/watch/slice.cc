@@ -45,10 +45,14 @@ void Slice::SetPrev(size_t index, SharedBytes record) {
 
 // ---- SliceMatcher ----
 
-SliceMatcher::~SliceMatcher() { Finish(); }
+SliceMatcher::~SliceMatcher() {
+  Finish();
+  size_t work = SIZE_MAX;
+  Sweep(&work);
+}
 
 void SliceMatcher::Start(Slice slice) {
-  KW_CHECK(groups_.empty() && maybe_events_ == nullptr);
+  KW_CHECK((groups_.empty() || is_stale_) && maybe_events_ == nullptr);
   slice_ = std::move(slice);
   if (slice_.is_whole) slice_.items.reserve(slice_.changes.size());
 }
@@ -81,13 +85,20 @@ SliceMatcher::Progress SliceMatcher::Match(size_t* work) {
   while (*work > 0) {
     const Progress filled = Fill(*work);
     if (filled == Progress::kLost) return filled;
+    if (!Sweep(work)) break;
     while (matched_ < slice_.changes.size() && *work > 0) {
-      *work -= std::min(*work, phase_ == Phase::kSurvey ? Survey(matched_) : MatchOne(matched_));
+      if (phase_ == Phase::kSurvey) {
+        Survey(matched_);
+        --*work;
+      } else if (!MatchOne(matched_, work)) {
+        return Progress::kMore;
+      }
       ++matched_;
       if (phase_ != Phase::kAll || matches_ <= matches_max_ + kMatchesPerChange * matched_) continue;
       if (slice_.is_new) return Progress::kLost;
       Unlist();
       phase_ = Phase::kSurvey;
+      if (!Sweep(work)) return Progress::kMore;
     }
     if (filled != Progress::kDone || matched_ != slice_.changes.size()) continue;
     if (phase_ != Phase::kSurvey) return Progress::kDone;
@@ -96,11 +107,10 @@ SliceMatcher::Progress SliceMatcher::Match(size_t* work) {
   return Progress::kMore;
 }
 
-size_t SliceMatcher::Survey(size_t index) {
+void SliceMatcher::Survey(size_t index) {
   const std::string_view key = mvcc::RecordKey(slice_.changes[index].record.view());
   if (index == 0 || key < lowest_) lowest_ = key;
   if (index == 0 || key > highest_) highest_ = key;
-  return 1;
 }
 
 // Of a crowded slice: whether it is a range among its keys.
@@ -136,13 +146,23 @@ void SliceMatcher::List(Group* group) {
 }
 
 void SliceMatcher::Unlist() {
-  for (Group* group : groups_) registry_->Release(group);
-  groups_.clear();
-  lists_.clear();
+  is_stale_ = true;
+  maybe_last_ = nullptr;
   matched_ = matches_ = 0;
 }
 
-size_t SliceMatcher::MatchOne(size_t index) {
+bool SliceMatcher::Sweep(size_t* work) {
+  for (; is_stale_ && !groups_.empty(); --*work) {
+    if (*work == 0) return false;
+    registry_->Release(groups_.back());
+    groups_.pop_back();
+    lists_.pop_back();
+  }
+  is_stale_ = false;
+  return true;
+}
+
+bool SliceMatcher::MatchOne(size_t index, size_t* work) {
   const mvcc::Change& change = slice_.changes[index];
   KW_CHECK(change.record.has_value());
   KW_CHECK(change.revision.main >= slice_.from && change.revision.main <= slice_.reached);
@@ -153,22 +173,29 @@ size_t SliceMatcher::MatchOne(size_t index) {
     slice_.items[index].maybe_plain = slice_.items[index].maybe_with_prev = nullptr;
   }
   const std::string_view key = mvcc::RecordKey(change.record.view());
-  const size_t before = matches_;
   const auto add = [&](Group* group) {
     ++matches_;
     if (group->slot == kNotListed) List(group);
     group->matched.push_back(static_cast<uint32_t>(index));
   };
+  Group* const single = maybe_last_ == nullptr ? registry_->FindSingle(key) : nullptr;
+  if (single != nullptr) add(single);
   if (phase_ == Phase::kAll) {
-    registry_->Match(key, add);
-    return std::max<size_t>(matches_ - before, 1);
+    const size_t before = *work;
+    const bool is_done = registry_->MatchRanges(key, std::exchange(maybe_last_, nullptr), [&](Group* group) {
+      add(group);
+      if (--*work == 0) maybe_last_ = group;  // It is listed, and so it stays.
+      return *work != 0;
+    });
+    if (*work == before) --*work;
+    return is_done;
   }
-  if (Group* single = registry_->FindSingle(key)) add(single);
   for (size_t i = 0; i < chosen_; ++i) {
     Group* const group = groups_[i];
     if (group->start() <= key && (group->unbounded() || key < group->end())) add(group);
   }
-  return 1 + chosen_;
+  *work -= std::min(*work, 1 + chosen_);
+  return true;
 }
 
 Slice SliceMatcher::Finish() {

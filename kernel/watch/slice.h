@@ -88,7 +88,7 @@ class SliceMatcher {
   const Slice& slice() const { return slice_; }
   // What its events are in, if any group matches.
   EventStore* maybe_events() const { return maybe_events_; }
-  const std::vector<Group*>& groups() const { return groups_; }
+  const std::deque<Group*>& groups() const { return groups_; }
   // Whether the slice was matched with this group, as with all unless it is crowded.
   bool Covers(const Group& group) const {
     return phase_ == Phase::kAll || group.slot != kNotListed || !MayMatch(group);
@@ -97,8 +97,10 @@ class SliceMatcher {
   EventList* ListFor(const Group& group, uint32_t flags, size_t* work);
   // Marks the items whose previous record somebody waits for as asked. False: there is more to do.
   bool AskForMissing(size_t* work);
-  // Gives the slice back. What matched is forgotten.
+  // Gives the slice back. What matched is forgotten,
   Slice Finish();
+  // and the registry is told so by this, or by the next Match(). False: there is more to do.
+  bool Sweep(size_t* work);
 
  private:
   static constexpr size_t kWays = kWatchFlags + 1;  // Of watching.
@@ -112,11 +114,11 @@ class SliceMatcher {
     return (flags & no) == 0;
   }
   Progress Fill(size_t max);
-  // Returns how much work it was.
-  size_t MatchOne(size_t index);
+  // False: there are more ranges for it.
+  bool MatchOne(size_t index, size_t* work);
   void List(Group* group);
   void Unlist();
-  size_t Survey(size_t index);
+  void Survey(size_t index);
   bool MayMatch(const Group& group) const;
   void Choose();
   void ResolvePrev(size_t index);
@@ -133,10 +135,12 @@ class SliceMatcher {
   size_t chosen_ = 0;                   // The first of groups_, all ranges.
   EventStore* maybe_events_ = nullptr;  // That of the turn in which the first group was found.
   size_t matched_ = 0;                  // Changes.
-  std::vector<Group*> groups_;          // Those that match, in the order of their first change.
+  std::deque<Group*> groups_;           // Those that match, in the order of their first change.
   // For each of them, those that were asked for; they lie in the EventStore.
-  std::vector<std::array<EventList*, kWays>> lists_;
-  size_t missing_list_ = 0;  // The list that AskForMissing() is at.
+  std::deque<std::array<EventList*, kWays>> lists_;
+  const Group* maybe_last_ = nullptr;  // The last range that was found for the next change.
+  bool is_stale_ = false;              // groups_ are still to be swept.
+  size_t missing_list_ = 0;            // The list that AskForMissing() is at.
 };
 
 // Gives back the memory of slices bit by bit.

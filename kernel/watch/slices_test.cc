@@ -34,6 +34,34 @@ class WatchHubSlices : public testing::Test {
   Receiver receiver_;
 };
 
+TEST_F(WatchHubSlices, OneKeyThatManyRangesHaveIsMatchedInSteps) {
+  for (uint64_t id = 1; id <= 100; ++id) Open(id, {.key = "a", .end = "z" + std::to_string(id)});
+  Flush();
+  store_.Apply({{"k", "v"}});
+  hub_.Publish(store_.revision);
+  for (uint64_t id = 1; id <= 100; id += 2) hub_.Close(id);  // Those that it has found, and others.
+  Flush();
+
+  EXPECT_GT(CatchUp(), 10);
+
+  std::map<uint64_t, size_t> events;
+  for (const ReceivedBatch& batch : Flush()) events[batch.watch] += batch.events.size();
+  EXPECT_EQ(events.size(), 50u);
+  for (uint64_t id = 2; id <= 100; id += 2) EXPECT_EQ(events[id], 1u) << id;
+  EXPECT_EQ(hub_.stats().ranges, 50u);
+}
+
+// Each entry had a budget of its own.
+TEST_F(WatchHubSlices, TheEntriesOfATurnShareItsWork) {
+  Open(1, {.key = "k"});
+  int entries = 0;
+  for (; !hub_.is_behind() && entries < 100; ++entries) {
+    store_.Apply({{"k", "v"}});
+    hub_.Publish(store_.revision);
+  }
+  EXPECT_LE(entries, 10);
+}
+
 // 2000 ranges over 100,000 keys, and one delete: no write for 30 s, and 900 MB.
 TEST(WatchHubCrowd, ARevisionThatManyRangesHaveHoldsUpNeitherApplyNorOtherWatches) {
   FakeStore store;

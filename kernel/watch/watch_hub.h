@@ -127,6 +127,7 @@ class WatchHub {
 
   // Hands over what the turn has collected, at most one delivery for each sink.
   void Flush(uint64_t cluster_id, uint64_t member_id, uint64_t raft_term) {
+    work_of_apply_ = work_per_call_;
     outbox_.Flush(cluster_id, member_id, raft_term);
   }
 
@@ -191,8 +192,10 @@ class WatchHub {
 
   const ChangeSource* const source_;
   const size_t work_per_call_;
-  int64_t revision_;  // Of the store.
-  int64_t given_;     // Every synced watch has all up to it.
+  size_t work_of_apply_ =
+      work_per_call_;  // Left until Flush(), to Publish() and OnCompacted(): a turn applies many entries.
+  int64_t revision_;   // Of the store.
+  int64_t given_;      // Every synced watch has all up to it.
   Outbox outbox_;
   WatchRegistry registry_;
   SliceMatcher matcher_;

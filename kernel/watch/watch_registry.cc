@@ -9,9 +9,14 @@
 namespace keyway::watch {
 namespace {
 
+// A list that comes to so many takes room for all there may be, so that no turn moves a million. What is not touched
+// costs nothing.
+constexpr size_t kManyWatches = 1u << 16, kReservedWatches = 1u << 22;
+
 void PutInto(std::vector<Watch*>* list, Watch* watch, uint32_t Watch::*index) {
   KW_DCHECK(watch->*index == kNotListed);
   watch->*index = static_cast<uint32_t>(list->size());
+  if (list->size() == kManyWatches) list->reserve(kReservedWatches);
   list->push_back(watch);
 }
 
@@ -118,11 +123,11 @@ void WatchRegistry::Release(Group* group) {
 
 Group* WatchRegistry::GroupOf(std::string_view start, std::string_view end) {
   if (end.empty()) {
-    auto at = keys_.find(start);
-    if (at != keys_.end()) return at->second.get();
+    if (Group* known = FindSingle(start)) return known;
     auto group = std::make_unique<Group>(start, end, false, true);
     Group* result = group.get();
-    keys_.emplace(std::string_view(result->start()), std::move(group));
+    keys_.Of(KeyHash()(start)).emplace(std::string_view(result->start()), std::move(group));
+    ++key_count_;
     return result;
   }
   bool unbounded = end == std::string_view("\0", 1);
@@ -142,10 +147,12 @@ void WatchRegistry::DropGroup(Group* group) {
     delete group;
     return;
   }
-  auto at = keys_.find(group->start());
-  KW_CHECK(at != keys_.end());
+  auto& shard = keys_.Of(KeyHash()(group->start()));
+  auto at = shard.find(group->start());
+  KW_CHECK(at != shard.end());
   std::unique_ptr<Group> owned = std::move(at->second);  // Outlives the key in the map.
-  keys_.erase(at);
+  shard.erase(at);
+  --key_count_;
 }
 
 }  // namespace keyway::watch

@@ -14,10 +14,12 @@
 #include <utility>
 #include <vector>
 
+#include "absl/container/btree_map.h"
 #include "absl/container/btree_set.h"
 #include "absl/container/flat_hash_map.h"
 #include "absl/hash/hash.h"
 #include "absl/strings/string_view.h"
+#include "kernel/base/shards.h"
 #include "kernel/watch/event_store.h"
 #include "kernel/watch/interval_index.h"
 #include "keyway/kernel.h"
@@ -99,19 +101,21 @@ class WatchRegistry {
 
   // The group of exactly this one key; null if there is none.
   Group* FindSingle(std::string_view key) const {
-    if (keys_.empty()) return nullptr;
-    const auto at = keys_.find(key);
-    return at == keys_.end() ? nullptr : at->second.get();
+    if (key_count_ == 0) return nullptr;
+    const size_t hash = KeyHash()(key);
+    const auto& shard = keys_.Of(hash);
+    const auto at = shard.find(key, hash);
+    return at == shard.end() ? nullptr : at->second.get();
   }
-  // Calls visit(Group*) for each group whose keys contain `key`.
+  // As IntervalIndex::Stab(), with visit(Group*).
   template <typename Visit>
-  void Match(std::string_view key, Visit&& visit) const {
-    if (Group* single = FindSingle(key)) visit(single);
-    ranges_.Stab(key, [&visit](IntervalNode* node) { visit(static_cast<Group*>(node)); });
+  bool MatchRanges(std::string_view key, const Group* maybe_after, Visit&& visit) const {
+    return ranges_.Stab(key, maybe_after,
+                        [&visit](IntervalNode* node) { return visit(static_cast<Group*>(node)); });
   }
 
   size_t size() const { return watches_.size(); }
-  size_t range_count() const { return ranges_.size() + keys_.size(); }
+  size_t range_count() const { return ranges_.size() + key_count_; }
   const Order& lagging() const { return lagging_; }
   const Order& ready() const { return ready_; }      // Lagging, with credit, not blocked.
   const Order& blocked() const { return blocked_; }  // Lagging, with credit, blocked.
@@ -134,10 +138,11 @@ class WatchRegistry {
   void TakeFromSynced(Watch* watch);
 
   Callers callers_;
-  absl::flat_hash_map<uint64_t, std::unique_ptr<Watch>> watches_;
+  absl::btree_map<uint64_t, std::unique_ptr<Watch>> watches_;
   std::vector<Watch*> all_;
   // Each key is the start() of its group.
-  absl::flat_hash_map<std::string_view, std::unique_ptr<Group>, KeyHash, KeyEqual> keys_;
+  Shards<absl::flat_hash_map<std::string_view, std::unique_ptr<Group>, KeyHash, KeyEqual>> keys_;
+  size_t key_count_ = 0;
   IntervalIndex ranges_;  // Owns its groups.
   Order lagging_, ready_, blocked_;
 
