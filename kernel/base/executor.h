@@ -26,9 +26,10 @@ enum class Lane : uint8_t {
 
 // Kinds of nodes in the core's inbox.
 enum class InboxKind : uint64_t {
-  kRequest = 1,  // A kw_request, through its `kernel` words.
-  kJob = 2,      // A Job that was executed.
-  kCommand = 3,  // A Command.
+  kRequest = 1,        // A kw_request, through its `kernel` words.
+  kJob = 2,            // A Job that was executed.
+  kCommand = 3,        // A Command.
+  kClientCommand = 4,  // One for a client: it keeps its place among the requests.
 };
 
 class Job : public InboxNode {
@@ -54,8 +55,9 @@ class FunctionJob : public Job {
 // A function to be run on [core], from any thread.
 class Command : public InboxNode {
  public:
-  explicit Command(std::function<void()> run) : run_(std::move(run)) {
-    kind = static_cast<uint64_t>(InboxKind::kCommand);
+  explicit Command(std::function<void()> run, InboxKind of_kind = InboxKind::kCommand)
+      : run_(std::move(run)) {
+    kind = static_cast<uint64_t>(of_kind);
   }
   void Run() { run_(); }
 

@@ -19,6 +19,13 @@ kw_request* RequestOf(InboxNode* node) {
   return reinterpret_cast<kw_request*>(reinterpret_cast<char*>(node) - offsetof(kw_request, kernel));
 }
 
+// No tick may pass it: its lease would run out although it has come in time.
+bool IsRenewal(InboxNode* node) {
+  if (static_cast<InboxKind>(node->kind) != InboxKind::kRequest) return false;
+  const Verb* const verb = VerbOf(*RequestOf(node));
+  return verb != nullptr && verb->way == Way::kRenewLease;
+}
+
 }  // namespace
 
 Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
@@ -84,6 +91,7 @@ bool Core::Recover(std::string* error) {
 
 void Core::StartRaft(raft::InitialState initial) {
   published_.Begin(initial.hard_state.commit);
+  self_.rare_metrics.SetLogFirst(initial.base_index + 1);
   LogPosition found{initial.hard_state.term, initial.base_index + initial.entries.size()};
   if (initial.promised_index != 0) found.index = kIndexUnknown;  // What it lacks is known, and being sent.
   peers_.Begin(found);
@@ -124,25 +132,27 @@ void Core::Begin(uint64_t now_ns) {
 
 // Returns whether reads have come, and nothing else.
 bool Core::TakeInbox() {
-  InboxNode *node = inbox_->Take(), *next;
-  bool is_reads_only = node != nullptr;
-  for (; node != nullptr; node = next) {
-    next = node->next;
-    switch (static_cast<InboxKind>(node->kind)) {
-      case InboxKind::kRequest:
-        is_reads_only &= IsRead(*RequestOf(node));
-        service_.Submit(RequestOf(node));
-        continue;
-      case InboxKind::kJob:
-        std::unique_ptr<Job>(static_cast<Job*>(node))->Complete();
-        break;
-      case InboxKind::kCommand:
-        std::unique_ptr<Command>(static_cast<Command*>(node))->Run();
-        break;
-    }
-    is_reads_only = false;
+  bool has_reads = false, has_others = false;
+  const auto take = [&](InboxNode* item) {
+    const bool is_read =
+        static_cast<InboxKind>(item->kind) == InboxKind::kRequest && IsRead(*RequestOf(item));
+    (is_read ? has_reads : has_others) = true;
+    Take(item);
+  };
+  inbox_.Read(take, IsRenewal);
+  return has_reads && !has_others;
+}
+
+void Core::Take(InboxNode* item) {
+  switch (static_cast<InboxKind>(item->kind)) {
+    case InboxKind::kRequest:
+      return service_.Submit(RequestOf(item));
+    case InboxKind::kJob:
+      return std::unique_ptr<Job>(static_cast<Job*>(item))->Complete();
+    case InboxKind::kCommand:
+    case InboxKind::kClientCommand:
+      return std::unique_ptr<Command>(static_cast<Command*>(item))->Run();
   }
-  return is_reads_only;
 }
 
 bool Core::Turn(uint64_t now_ns) {
@@ -157,21 +167,20 @@ bool Core::Turn(uint64_t now_ns) {
     service_.reads.Run(self_.config.steps.read_keys_per_turn);
     // Reads alone change nothing that the rest looks at: a lone one would wait for all of it.
     has_more_ = (!is_reads_only || has_more_) && StepAll();
-    has_more_ |= service_.reads.is_due() || service_.applier.is_due() || service_.watches.is_due();
-    has_more_ |= raft_->HasOutput() || service_.intake.size() != 0 || port_.has_waiting();
+    has_more_ |= service_.is_due() || raft_->HasOutput() || port_.has_waiting();
   }
   if (failed() && !mutant::Is(mutant::kFailedCoreIsSilent)) service_.EndAll();
   service_.watches.Flush();
   service_.trails.Flush();
   published_.Update();
-  return (has_more_ || service_.intake.size() != 0) && !failed();
+  return inbox_.is_waiting() || ((has_more_ || service_.intake.size() != 0) && !failed());
 }
 
 // A slice of all that takes several turns.
 bool Core::StepAll() {
   service_.changes.Step();
   bool has_more = snapshot_installer_.Step();
-  service_.reads.RestartHeld();
+  has_more |= service_.Step();
   const bool is_whole = !state_.is_partial && !damage_.is_incomplete();
   if (is_whole && !service_.reads.KeepsHistory()) has_more |= compaction_.Step();
   has_more |= state_.mvcc->DropStored(self_.config.steps.apply_keys_per_turn);
@@ -373,6 +382,8 @@ void Core::BeginShutdown() {
 }
 
 void Core::Finish() {
+  service_.Close();
+  inbox_.ReadWaiting(SIZE_MAX, [this](InboxNode* item) { Take(item); });
   service_.EndAll();
   service_.watches.Flush();
   service_.trails.Flush(true);

@@ -22,6 +22,7 @@
 #include <vector>
 
 #include "kernel/base/executor.h"
+#include "kernel/core/inbox_reader.h"
 #include "kernel/core/published_state.h"
 #include "kernel/engine/engine.h"
 #include "kernel/raft/raft.h"
@@ -121,6 +122,7 @@ class Core {
   void StartRaft(raft::InitialState initial);
   void OnNamed();
   bool TakeInbox();
+  void Take(InboxNode* item);
   bool StepAll();
   void DrainRaft();
   void OnApplied(const raft::Entry& entry);
@@ -152,7 +154,7 @@ class Core {
 
   Self self_;
   const CoreDeps deps_;
-  Inbox* const inbox_;
+  InboxReader inbox_;
 
   // Replicated state.
   State state_;

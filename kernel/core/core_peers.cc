@@ -76,13 +76,13 @@ void Core::OnFrame(uint64_t peer, std::string_view bytes) {
     case FrameKind::kProposeQuery:
       return service_.forwarded.OnQuery(header.from, &reader);
     case FrameKind::kProposeResult:
-      return service_.proposals.OnResult(&reader);
+      return service_.proposals.OnResult(header.from, &reader);
     case FrameKind::kProposeLost:
       return service_.proposals.OnLost(header.from, &reader);
     case FrameKind::kLeaseQuery:
       return service_.leases.OnQuery(header, &reader);
     case FrameKind::kLeaseAnswer:
-      return service_.leases.OnAnswer(&reader);
+      return service_.leases.OnAnswer(header.from, &reader);
     case FrameKind::kSnapshotChunk:
       if (!peers_.IsTermPossible(header, TermOfSnapshotChunk(reader))) return;
       return snapshot_installer_.OnChunk(header, &reader);

@@ -9,6 +9,7 @@
 #include <thread>
 
 #include "kernel/base/inbox.h"
+#include "kernel/core/inbox_reader.h"
 #include "kernel/core/threads.h"
 
 namespace keyway::core {
@@ -44,6 +45,32 @@ TEST(Inbox, KeepsTheOrderOfEachSender) {
   }
 
   for (std::thread& sender : senders) sender.join();
+}
+
+TEST(InboxReader, TicksAndRenewalsPassTheRequestsThatATurnHasNoRoomForAndTheseKeepTheirOrder) {
+  constexpr size_t kShare = InboxReader::kClientItemsPerTurn;
+  std::vector<InboxNode> nodes(kShare + 5, {.kind = static_cast<uint64_t>(InboxKind::kRequest)});
+  nodes[kShare + 1].kind = static_cast<uint64_t>(InboxKind::kClientCommand);
+  nodes[kShare + 2].kind = static_cast<uint64_t>(InboxKind::kCommand);
+  Inbox inbox;
+  InboxReader reader(&inbox);
+  std::vector<size_t> taken;
+  const auto take = [&](InboxNode* node) { taken.push_back(static_cast<size_t>(node - nodes.data())); };
+  const auto is_urgent = [&](InboxNode* node) { return node == &nodes[kShare + 4]; };
+  for (size_t i = 0; i < kShare + 3; ++i) inbox.Push(&nodes[i]);
+  inbox.Push(&nodes[kShare + 4]);
+
+  reader.Read(take, is_urgent);
+  ASSERT_EQ(taken.size(), kShare + 2);
+  EXPECT_EQ(taken[kShare], kShare + 2);
+  EXPECT_EQ(taken[kShare + 1], kShare + 4);
+  EXPECT_TRUE(reader.is_waiting());
+  taken.clear();
+  inbox.Push(&nodes[kShare + 3]);
+  reader.Read(take, is_urgent);
+
+  EXPECT_EQ(taken, (std::vector<size_t>{kShare, kShare + 1, kShare + 3}));
+  EXPECT_FALSE(reader.is_waiting());
 }
 
 TEST(Inbox, TakesSeveralAtOnceInTheirOrder) {

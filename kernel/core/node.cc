@@ -167,6 +167,7 @@ void Node::Stop() {
           break;
         }
         case InboxKind::kCommand:
+        case InboxKind::kClientCommand:
           delete static_cast<Command*>(node);
           break;
       }
@@ -196,14 +197,15 @@ uint64_t Node::WatchOpen(const kw_watch& watch) {
   std::string caller(ToView(watch.caller.name)), address(AddressAndTraceOf(watch.caller)),
       key(ToView(watch.key)), end(ToView(watch.end));
   // In order with requests: a watch from now on has the writes that are submitted after it.
-  Post([this, id, copy = kw_watch(watch), caller = std::move(caller), address = std::move(address),
-        key = std::move(key), end = std::move(end)]() mutable {
+  auto open = [this, id, copy = kw_watch(watch), caller = std::move(caller), address = std::move(address),
+               key = std::move(key), end = std::move(end)]() mutable {
     copy.caller.name = ToSlice(caller);
     copy.caller.address.ptr = ToSlice(address).ptr;
     copy.key = ToSlice(key);
     copy.end = ToSlice(end);
     core_->OpenWatch(id, copy);
-  });
+  };
+  inbox_.Push(new Command(std::move(open), InboxKind::kClientCommand));
   return id;
 }
 

@@ -33,7 +33,7 @@ class WatchCalls {
   static constexpr uint64_t kNsPerTurn = 1'000'000;
 
   void Announce() {
-    inbox_->Push(new Command([this] { RunSome(); }));
+    inbox_->Push(new Command([this] { RunSome(); }, InboxKind::kClientCommand));
   }
   // By the clock: one call names one watch, another a million.
   void RunSome() {

@@ -30,13 +30,11 @@ constexpr uint8_t kLostLog = 8;
 constexpr uint8_t kFull = 16;
 constexpr size_t kEntryBytesMin = 7;  // Two varints, the checksum, no data.
 
-void EncodeEntry(const Entry& entry, std::string* out) {
+void EncodeEntryHead(const Entry& entry, std::string* out) {
   PutVarint(out, static_cast<uint32_t>(entry.kind));
   PutVarint(out, entry.term);
   PutFixed32(out, entry.crc32c);
-  if (!entry.data.has_value()) return PutVarint(out, 0);
-  PutVarint(out, uint64_t{entry.data.size()} + 1);
-  out->append(entry.data.view());
+  PutVarint(out, entry.data.has_value() ? uint64_t{entry.data.size()} + 1 : 0);
 }
 
 bool DecodeEntry(Reader* reader, Entry* entry) {
@@ -57,10 +55,13 @@ bool DecodeEntry(Reader* reader, Entry* entry) {
 
 }  // namespace
 
-void EncodeMessage(const Message& message, std::string* out) {
+void EncodeMessage(const Message& message, std::string* out) { out->append(EncodeMessageHead(message, out)); }
+
+std::string_view EncodeMessageHead(const Message& message, std::string* out) {
+  const std::string_view tail = message.entries.empty() ? "" : message.entries.back().data.view();
   size_t bytes = 2 + 16 + 7 * 10;
   for (const Entry& entry : message.entries) bytes += entry.data.size() + 19;
-  out->reserve(out->size() + bytes);
+  out->reserve(out->size() + bytes - tail.size());
   out->push_back(static_cast<char>(message.kind));
   out->push_back(static_cast<char>(
       (message.reject ? kReject : 0) | (message.needs_snapshot ? kNeedsSnapshot : 0) |
@@ -77,8 +78,10 @@ void EncodeMessage(const Message& message, std::string* out) {
   uint64_t index = message.index;
   for (const Entry& entry : message.entries) {
     KW_CHECK(entry.index == ++index);
-    EncodeEntry(entry, out);
+    EncodeEntryHead(entry, out);
+    if (&entry != &message.entries.back()) out->append(entry.data.view());
   }
+  return tail;
 }
 
 std::optional<Message> DecodeMessage(std::string_view bytes) {

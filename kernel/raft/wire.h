@@ -13,6 +13,8 @@ namespace keyway::raft {
 
 // Appends the message's bytes. Deterministic; entries' data are copied once.
 void EncodeMessage(const Message& message, std::string* out);
+// The same without the data of the last entry, which are the message's last bytes: it returns these.
+std::string_view EncodeMessageHead(const Message& message, std::string* out);
 // nullopt on malformed bytes or a wrong entry checksum. Copies entries' data.
 std::optional<Message> DecodeMessage(std::string_view bytes);
 

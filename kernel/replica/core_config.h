@@ -24,6 +24,9 @@ namespace keyway::core {
 
 // How much one step does. A test makes these small, to see what happens between two steps.
 struct StepSizes {
+  // Of those that have waited for the same thing, and are answered or begun anew.
+  size_t requests_per_turn() const { return apply_keys_per_turn / 2 + 1; }
+
   size_t snapshot_chunk_bytes = kSnapshotChunkBytes;
   uint64_t log_entries_per_truncation = 256;  // At least so many; fewer are not worth a call.
   size_t store_ops_per_call = kStoreCallOps;

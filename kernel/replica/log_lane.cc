@@ -82,7 +82,9 @@ void LogLane::TruncatePrefix(uint64_t first_kept) {
   auto job = std::make_unique<LogJob>();
   job->op = LogJob::Kind::kTruncatePrefix;
   job->index = first_kept;
-  job->on_complete = [this](LogJob* done) { IsWritten(*done); };
+  job->on_complete = [this, first_kept](LogJob* done) {
+    if (IsWritten(*done)) self_->rare_metrics.SetLogFirst(first_kept);
+  };
   executor_->Submit(Lane::kLog, std::move(job));
 }
 
@@ -91,8 +93,10 @@ void LogLane::Reset(uint64_t index, uint64_t term, std::function<void()> then) {
   job->op = LogJob::Kind::kReset;
   job->index = index;
   job->term = term;
-  job->on_complete = [this, then = std::move(then)](LogJob* done) {
-    if (IsWritten(*done)) then();
+  job->on_complete = [this, index, then = std::move(then)](LogJob* done) {
+    if (!IsWritten(*done)) return;
+    self_->rare_metrics.SetLogFirst(index + 1);
+    then();
   };
   executor_->Submit(Lane::kLog, std::move(job));
 }

@@ -48,10 +48,10 @@ void PeerPort::BeginTurn(size_t bytes) {
 void PeerPort::SendNow(const raft::Message& message) {
   for (const raft::Entry& entry : message.entries) bytes_left_ -= std::min(bytes_left_, entry.data.size());
   std::string frame = Frame(FrameKind::kRaft, message.to);
-  raft::EncodeMessage(message, &frame);
+  const std::string_view body = raft::EncodeMessageHead(message, &frame);
   const bool overtakes = message.entries.empty() && mutant::Is(mutant::kAppendOvertakes);
   const bool is_bulk = message.kind == raft::MessageKind::kAppend && !overtakes;
-  Send(message.to, is_bulk ? KW_LANE_BULK : KW_LANE_CONTROL, frame);
+  Send(message.to, is_bulk ? KW_LANE_BULK : KW_LANE_CONTROL, frame, body);
 }
 
 namespace {

@@ -25,6 +25,12 @@ MetricLabels SnapshotLabel(RareMetrics::Way way, uint64_t peer) {
 
 }  // namespace
 
+void RareMetrics::SetLogFirst(uint64_t index) const {
+  Set(registry_->Gauge("keyway_log_first_index",
+                       "Where the log on disk begins. A member that lacks more gets a snapshot."),
+      static_cast<int64_t>(index));
+}
+
 void RareMetrics::SetServerId(uint64_t id) const {
   Set(registry_->Gauge("etcd_server_id", "1 for the id of this member.", {{"server_id", HexId(id)}}), 1);
 }

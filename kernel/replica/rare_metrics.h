@@ -16,6 +16,7 @@ class RareMetrics {
   // `registry` outlives this.
   explicit RareMetrics(MetricsRegistry* registry) : registry_(registry) {}
 
+  void SetLogFirst(uint64_t index) const;
   void SetServerId(uint64_t id) const;
   void SetAlarm(uint64_t member, std::string_view kind, bool is_on) const;
   void OnPromotionRefused(std::string_view reason) const;

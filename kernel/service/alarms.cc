@@ -84,8 +84,13 @@ void SpaceAlarm::Tick() {
 void SpaceAlarm::OnApplied() {
   if ((raised_ms_ == 0 && refused_.empty()) || !IsOn()) return;
   raised_ms_ = 0;
-  for (Answer& answer : std::exchange(refused_, {})) {
-    if (answer) answer.Fail(Failure(KW_DETAIL_NO_SPACE));
+  for (Answer& answer : std::exchange(refused_, {})) alarmed_.push_back(std::move(answer));
+}
+
+void SpaceAlarm::Step() {
+  for (size_t left = parts_.self->config.steps.requests_per_turn(); left != 0 && !alarmed_.empty(); --left) {
+    if (alarmed_.back()) alarmed_.back().Fail(Failure(KW_DETAIL_NO_SPACE));
+    alarmed_.pop_back();
   }
 }
 

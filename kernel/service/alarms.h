@@ -46,13 +46,17 @@ class SpaceAlarm {
   // Raises it also if this member's store has grown by what others took, and again if that got lost.
   void Tick();
   void OnApplied();
+  // Answers a slice of those that have waited for it to be on.
+  void Step();
+  bool is_due() const { return !alarmed_.empty(); }
 
  private:
   bool IsOn() const;
   void Raise();
 
   const Parts parts_;
-  std::vector<Answer> refused_;
+  std::vector<Answer> refused_;  // Until it is on;
+  std::vector<Answer> alarmed_;  // then they are to be told.
   bool was_over_ = false;
   uint64_t raised_ms_ = 0;  // 0: not yet, or it came through.
 };

@@ -101,9 +101,12 @@ ReplyPtr OpenRequests::NewReply() const {
 size_t OpenRequests::Expire(uint64_t limit_ms,
                             const std::function<Outcome(const kw_request&, uint64_t since_ms)>& outcome_of) {
   size_t count = 0;
+  has_overdue_ = false;
   for (; waiting_.first != nullptr; ++count) {
     const Links& links = LinksOf(waiting_.first);
     if (links.since_ms + limit_ms > self_->now_ms()) break;
+    has_overdue_ = count == self_->config.steps.requests_per_turn();
+    if (has_overdue_) break;
     links.holder->Fail(outcome_of(*waiting_.first, links.since_ms));
   }
   return count;

@@ -95,10 +95,12 @@ class OpenRequests {
   size_t size() const { return size_; }
   ReplyPtr NewReply() const;
 
-  // Fails those that have waited for `limit_ms`, the oldest first. Returns how many.
+  // Fails those that have waited for `limit_ms`, the oldest first, as many as a turn has room for. Returns how many.
   // `outcome_of` gets since when each has waited.
   size_t Expire(uint64_t limit_ms,
                 const std::function<Outcome(const kw_request&, uint64_t since_ms)>& outcome_of);
+  // Whether the last Expire() has left some.
+  bool has_overdue() const { return has_overdue_; }
   void FailAll(Outcome outcome);
   // For the simulator: the process is gone, and with it all that it owed. Nobody is answered any more.
   void Abandon() { is_abandoned_ = true; }
@@ -128,6 +130,7 @@ class OpenRequests {
   List waiting_;  // The oldest first.
   List working_;
   size_t size_ = 0;
+  bool has_overdue_ = false;
   bool is_abandoned_ = false;
 };
 

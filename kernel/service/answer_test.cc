@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include <deque>
 #include <memory>
 #include <vector>
 
@@ -46,6 +47,19 @@ TEST_F(AnswerTest, ThatIsDroppedSaysStopped) {
   }
   EXPECT_EQ(asked.answers, 1);
   EXPECT_EQ(replaced.outcome.detail, uint32_t{KW_DETAIL_STOPPED});
+}
+
+TEST_F(AnswerTest, ThousandsThatHaveWaitedForTooLongAreNotToldInOneTurn) {
+  const size_t per_turn = member_.self.config.steps.requests_per_turn();
+  std::deque<AskedRange> asked;
+  std::deque<Answer> holders;
+  for (size_t i = 0; i < per_turn + 5; ++i) holders.push_back(Open(&asked.emplace_back("k")));
+  member_.Pass(2000);
+
+  EXPECT_EQ(Expire(1000), per_turn);
+  EXPECT_TRUE(requests_.has_overdue());
+  EXPECT_EQ(Expire(1000), 5u);
+  EXPECT_FALSE(requests_.has_overdue());
 }
 
 // Whoever has it, wherever it has gone meanwhile.

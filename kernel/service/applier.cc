@@ -15,9 +15,10 @@
 namespace keyway::core {
 namespace {
 
-constexpr size_t kKeysOfRange = 256;       // What a range counts as that ends within one slice.
-constexpr size_t kKeysOfLease = 4;         // And what is as small: it is in two trees.
-constexpr size_t kChangesPerSlice = 4096;  // Handed to the engine's batch.
+constexpr size_t kKeysOfRange = 256;  // What a range counts as that ends within one slice.
+constexpr size_t kKeysOfLease = 4;    // And what is as small: it is in two trees.
+constexpr size_t kCopiedBytesPerKey = mvcc::kBytesPerKey / 2;  // Memory that is new has to be mapped, too.
+constexpr size_t kChangesPerSlice = 4096;                      // Handed to the engine's batch.
 constexpr uint64_t kSlowNs = 100'000'000;  // Of an entry. Source: etcd, --warning-apply-duration.
 
 size_t CostOf(const kw_op* ops, size_t count) {
@@ -86,7 +87,7 @@ bool Applier::ApplyEntry() {
       parts_.state->CollectChanges(kChangesPerSlice);
       return false;
     }
-    const size_t cost = CostOf(at_->proposal) + at_->proposal_bytes / mvcc::kBytesPerKey;
+    const size_t cost = CostOf(at_->proposal) + at_->proposal_bytes / kCopiedBytesPerKey;
     keys_left_ -=
         std::min(keys_left_, std::max(cost, at_->run.has_value() ? keys_left_ - at_->run->keys_left() : 0));
     at_->has_proposal = false;

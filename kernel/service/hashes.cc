@@ -4,6 +4,7 @@
 #include <memory>
 #include <utility>
 
+#include "kernel/base/limits.h"
 #include "kernel/engine/scan.h"
 #include "kernel/mvcc/record.h"
 #include "kernel/service/etcd_hash.h"
@@ -28,9 +29,10 @@ void Hashes::Start(Answer answer) {
     Asked of_nothing = {std::move(answer), revision};
     return Tell(&of_nothing, BeginEtcdHash(), latest, parts_.state->mvcc->compact_revision());
   }
+  if (waiting_.size() >= kHashesWaitingMax) return answer.Fail(Failure(KW_DETAIL_TOO_MANY_REQUESTS));
   answer.StopWaiting();
   waiting_.push_back({std::move(answer), revision != 0 ? revision : latest});
-  Step();
+  if (waiting_.size() == 1) Step();  // Else with what the others wait for.
 }
 
 void Hashes::DropUnwanted() {

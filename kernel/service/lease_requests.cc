@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/service/lease_requests.h"
 
+#include <algorithm>
+#include <iterator>
 #include <string>
 
 #include "kernel/base/caller.h"
+#include "kernel/base/limits.h"
 #include "kernel/base/mutant.h"
 #include "kernel/service/touches.h"
 #include "kernel/service/verbs.h"
@@ -12,6 +15,7 @@ namespace keyway::core {
 namespace {
 
 constexpr uint64_t kAskAgainMs = 500;
+constexpr size_t kQueriesMax = 4 * kRequestsWaitingMax;  // Of other members, at the leader.
 
 bool IsRenewal(const kw_request& request) { return VerbOf(request)->way == Way::kRenewLease; }
 
@@ -60,13 +64,9 @@ void LeaseRequests::Tell(Answer answer, int64_t ttl_s, int64_t granted_ttl_s) {
   const bool wants_keys =
       !IsRenewal(request.req) && ttl_s >= 0 && (request.lease_flags & KW_LEASE_WITH_KEYS) != 0;
   if (wants_keys && parts_.state->is_changing) return held_.push_back(std::move(answer));
-  // The keys are those of this moment.
-  const Outcome permission = wants_keys ? Permission(*parts_.state, request.req) : Outcome{};
-  if (!permission.ok()) return answer.Fail(permission);
   const kw_lease_info known = {.id = request.id, .ttl_s = ttl_s, .granted_ttl_s = granted_ttl_s};
   if (wants_keys) {
-    return parts_.reads->Continue(
-        std::make_shared<LeaseKeysTask>(std::move(answer), parts_.state->leases.get(), known));
+    return parts_.reads->Continue(std::make_shared<LeaseKeysTask>(std::move(answer), *parts_.state, known));
   }
   ReplyPtr reply = answer.NewReply();
   kw_lease_info* info = reply->arena.New<kw_lease_info>();
@@ -81,6 +81,7 @@ void LeaseRequests::Ask(uint64_t query, Asked* asked) {
   asked->sent_ms = parts_.self->now_ms();
   const uint64_t leader = parts_.raft->leader();
   if (leader == 0) return;
+  asked->leader = leader;
   std::string frame = parts_.port->Frame(FrameKind::kLeaseQuery, leader);
   PutFixed64(&frame, query);
   frame.push_back(IsRenewal(asked->answer.request()) ? 1 : 0);
@@ -89,26 +90,38 @@ void LeaseRequests::Ask(uint64_t query, Asked* asked) {
   parts_.port->Send(leader, KW_LANE_CONTROL, frame);
 }
 
-void LeaseRequests::OnLeader() { AskAgain(UINT64_MAX); }
+void LeaseRequests::OnLeader() {
+  again_ = Again{.end = next_query_, .sent_until_ms = UINT64_MAX};
+  Step();
+}
 
 void LeaseRequests::Tick() {
-  AskAgain(parts_.self->now_ms() - std::min(parts_.self->now_ms(), kAskAgainMs));
+  const uint64_t now_ms = parts_.self->now_ms();
+  if (!again_.has_value())
+    again_ = Again{.end = next_query_, .sent_until_ms = now_ms - std::min(now_ms, kAskAgainMs)};
+  Step();
   parts_.state->leases->HoldAt(parts_.reads->waiting_since_ms());  // Renewals are among the reads.
 }
 
-// Those that were sent before. This member may lead by now.
-void LeaseRequests::AskAgain(uint64_t sent_until_ms) {
-  for (auto at = asked_.begin(); at != asked_.end();) {
+// This member may lead by now.
+bool LeaseRequests::Step() {
+  if (!again_.has_value()) return false;
+  size_t left = parts_.self->config.steps.requests_per_turn();
+  const bool leads = parts_.raft->role() == raft::Role::kLeader;
+  bool has_reads = false;
+  for (auto at = asked_.lower_bound(again_->next); at != asked_.end() && at->first < again_->end; --left) {
+    again_->next = at->first;
+    if (left == 0) return true;
     Asked& asked = at->second;
-    const bool is_own = asked.answer && parts_.raft->role() == raft::Role::kLeader;
-    if (is_own) parts_.reads->AddLinearizable(std::move(asked.answer));
-    if (!asked.answer) {
-      at = asked_.erase(at);
-      continue;
+    if (asked.answer && leads) {
+      parts_.reads->AddLinearizable(std::move(asked.answer));
+      has_reads = true;
     }
-    if (asked.sent_ms <= sent_until_ms) Ask(at->first, &asked);
-    ++at;
+    if (asked.answer && asked.sent_ms <= again_->sent_until_ms) Ask(at->first, &asked);
+    at = asked.answer ? std::next(at) : asked_.erase(at);
   }
+  again_.reset();
+  return has_reads;
 }
 
 void LeaseRequests::OnQuery(const FrameHeader& header, Reader* reader) {
@@ -121,6 +134,7 @@ void LeaseRequests::OnQuery(const FrameHeader& header, Reader* reader) {
     return parts_.peers->Ignore(header, "its question for a lease " + NotUnderstood(version));
   }
   if (!reader->ok() || parts_.raft->role() != raft::Role::kLeader) return;
+  if (parts_.reads->confirm_count() >= kQueriesMax) return;  // The origin asks again.
   parts_.reads->Confirm([this, query, is_renewal, lease, caller, name = std::string(ToView(caller.name)),
                          from = header.from](bool is_confirmed) {
     LeaseTable& leases = *parts_.state->leases;
@@ -151,7 +165,7 @@ void LeaseRequests::Refuse(uint64_t origin, uint64_t query, Outcome outcome) con
   parts_.port->Send(origin, KW_LANE_CONTROL, frame);
 }
 
-void LeaseRequests::OnAnswer(Reader* reader) {
+void LeaseRequests::OnAnswer(uint64_t from, Reader* reader) {
   const uint64_t query = reader->Fixed64();
   const int64_t ttl_s = static_cast<int64_t>(reader->Fixed64());
   const int64_t granted_ttl_s = static_cast<int64_t>(reader->Fixed64());
@@ -160,7 +174,7 @@ void LeaseRequests::OnAnswer(Reader* reader) {
   // again afterwards.
   if (!reader->ok() || parts_.state->is_partial) return;
   auto at = asked_.find(query);
-  if (at == asked_.end()) return;
+  if (at == asked_.end() || at->second.leader != from) return;
   Answer answer = std::move(at->second.answer);
   asked_.erase(at);
   if (!answer) return;

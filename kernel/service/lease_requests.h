@@ -43,20 +43,27 @@ class LeaseRequests {
   void OnLeader();
   // Asks again where there is no answer.
   void Tick();
+  // Goes on with what these two have begun. Returns whether the next turn has something to do.
+  bool Step();
+  bool is_due() const { return again_.has_value(); }
   // No transaction is half applied any more. Returns those that have waited for that, to be started anew.
   std::vector<Answer> TakeHeld() { return std::exchange(held_, {}); }
 
   // ---- frames ----
   void OnQuery(const FrameHeader& header, Reader* reader);
-  void OnAnswer(Reader* reader);
+  void OnAnswer(uint64_t from, Reader* reader);
 
  private:
   struct Asked {
     Answer answer;
     uint64_t sent_ms = 0;
+    uint64_t leader = 0;  // Who was asked last. No other is believed.
+  };
+  // A pass over the queries of [next, end), of which it repeats those that were sent until then.
+  struct Again {
+    uint64_t next = 0, end = 0, sent_until_ms = 0;
   };
   void Ask(uint64_t query, Asked* asked);
-  void AskAgain(uint64_t sent_until_ms);
   // What the leader answers. Nothing: it is to be asked again, the log has to forget a checkpoint of the lease first.
   std::optional<int64_t> TtlOf(int64_t lease, bool is_renewal);
   void Tell(Answer answer, int64_t ttl_s, int64_t granted_ttl_s);
@@ -65,7 +72,8 @@ class LeaseRequests {
   const Parts parts_;
   uint64_t next_query_;              // Begins elsewhere in each process: see ReadQueue.
   std::map<uint64_t, Asked> asked_;  // The leader, by query; it may be this member by now.
-  std::vector<Answer> held_;         // They want keys, of which half may be gone.
+  std::optional<Again> again_;
+  std::vector<Answer> held_;  // They want keys, of which half may be gone.
 };
 
 }  // namespace keyway::core

@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include <deque>
 #include <string>
 
 #include "kernel/service/service_test_util.h"
@@ -119,6 +120,70 @@ TEST(LeaseRequests, TheLeaderAnswersItself) {
   ASSERT_TRUE(left.is_ok() && renewal.is_ok());
   EXPECT_EQ(left.reply->lease->ttl_s, 40);
   EXPECT_EQ(renewal.reply->lease->ttl_s, 60);
+}
+
+TEST(LeaseRequests, ThousandsOfRenewalsAreNeitherRepeatedNorAnsweredInOneTurn) {
+  std::deque<AskedLease> renewals;
+  ServingMember follower({1, 2, 3}), leader;
+  const size_t per_turn = leader.self.config.steps.requests_per_turn(), count = 2 * per_turn + 5;
+  follower.Follow(5);
+  leader.Lead();
+  for (size_t i = 0; i < count; ++i)
+    follower.service.Submit(renewals.emplace_back(KW_REQ_LEASE_KEEP_ALIVE, 7).get());
+  for (const auto& frame : follower.sent.Take())
+    leader.Hear(FrameKind::kLeaseQuery, std::string(frame.body()));
+
+  follower.service.OnLeader();
+  leader.Turn();
+
+  for (ServingMember* member : {&follower, &leader}) {
+    EXPECT_EQ(member->sent.Take().size(), per_turn);
+    member->Run();
+    EXPECT_EQ(member->sent.Take().size(), count - per_turn);
+  }
+}
+
+TEST(LeaseRequests, NobodyButWhoWasAskedIsBelieved) {
+  AskedLease renewal(KW_REQ_LEASE_KEEP_ALIVE, 7);
+  ServingMember member({1, 2, 3});
+  member.Follow(5);
+  member.service.Submit(renewal.get());
+  const uint64_t query = Reader(member.sent.Take().at(0).body()).Fixed64();
+
+  member.Hear(FrameKind::kLeaseAnswer, Answer(query, 60, 60), 3);
+  EXPECT_EQ(renewal.answers, 0);
+  member.Hear(FrameKind::kLeaseAnswer, Answer(query, 60, 60), 2);
+  EXPECT_TRUE(renewal.is_ok());
+}
+
+// Each was told of every key that went meanwhile.
+TEST(LeaseRequests, ThoseWhoWaitForManyKeysGetThoseOfALaterMoment) {
+  std::deque<AskedLease> asked;
+  std::deque<AskedPut> puts;
+  std::deque<std::string> keys;
+  ServingMember member;
+  member.Lead();
+  ASSERT_TRUE(member.state.ApplyGrant(7, 60, member.self.now_ms()).ok());
+  for (int i = 0; i < 20'000; ++i) {
+    puts.emplace_back(keys.emplace_back(std::to_string(i))).op.lease = 7;
+    member.service.Submit(puts.back().get());
+  }
+  member.Run();
+  for (int i = 0; i < 3; ++i) {
+    asked.emplace_back(KW_REQ_LEASE_TIME_TO_LIVE, 7).request.lease_flags = KW_LEASE_WITH_KEYS;
+    member.service.Submit(asked.back().get());
+  }
+  for (int i = 0; i < 6; ++i) member.Turn();
+  AskedLease revoke(KW_REQ_LEASE_REVOKE, 7);
+  member.service.Submit(revoke.get());
+  member.Run();
+
+  ASSERT_TRUE(revoke.is_ok() && asked[0].is_ok() && asked[1].is_ok() && asked[2].is_ok());
+  EXPECT_EQ(asked[0].reply->lease->key_count, keys.size());
+  for (int i : {1, 2}) {
+    EXPECT_EQ(asked[i].reply->lease->key_count, 0u);
+    EXPECT_EQ(asked[i].reply->lease->ttl_s, -1);
+  }
 }
 
 TEST(LeaseRequests, OthersAskTheLeaderUntilItAnswers) {

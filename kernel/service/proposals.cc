@@ -6,25 +6,25 @@
 #include "kernel/base/limits.h"
 #include "kernel/base/mutant.h"
 #include "kernel/service/forwarded.h"
-#include "kernel/service/keys_in_order.h"
 
 namespace keyway::core {
 namespace {
 
 constexpr uint64_t kAskAfterMs = 1000;  // Unless the connection to the leader is new.
-constexpr size_t kFewRecordsMax = 2;    // A value is compared, and read if it is another.
+constexpr uint64_t kNeverAgain =
+    UINT64_MAX;                       // As the term of one that a snapshot may have: it is to be refused.
+constexpr size_t kFewRecordsMax = 2;  // A value is compared, and read if it is another.
 
 }  // namespace
 
 Proposals::Proposals(const Parts& parts)
-    : parts_(parts), next_id_(mutant::Is(mutant::kIdsOfAnotherLife) ? 1 : parts.self->random() | 1) {}
+    : parts_(parts), pending_(mutant::Is(mutant::kIdsOfAnotherLife) ? 1 : parts.self->random() | 1) {}
 
 // ---- on their way ----------------------------------------------------------------------------------------
 
 void Proposals::Add(Answer&& answer, Chosen&& chosen) {
-  const uint64_t id = next_id_++;
-  Pending& pending = pending_[id];
-  pending_.prefetch(id + 1);
+  const uint64_t id = pending_.next_id();
+  Pending& pending = *pending_.Add();
   pending.answer = std::move(answer);
   pending.chosen = std::move(chosen);
   const bool is_txn = pending.answer && pending.answer.request().kind == KW_REQ_TXN;
@@ -45,41 +45,45 @@ bool Proposals::HoldIfCostly(uint64_t id, const kw_txn& txn) {
 }
 
 void Proposals::SendWaiting(Window* window) {
-  while (!window->waiting.empty()) {
+  while (!window->waiting.empty() && keys_left_ != 0) {
     const auto [id, places] = window->waiting.front();
     if (window->places != 0 && window->places + places > window->places_max) return;
     window->waiting.pop_front();
-    const auto at = pending_.find(id);
-    if (at == pending_.end()) continue;
-    if (!at->second.answer || at->second.answer.IsLeft()) {
+    Pending* const pending = pending_.Find(id);
+    if (pending == nullptr) continue;
+    if (!pending->answer || pending->answer.IsLeft()) {
       Refuse(id, kLeft);
+      Charge(0);
       continue;
     }
-    at->second.maybe_window = window;
-    at->second.places = places;
+    pending->maybe_window = window;
+    pending->places = places;
     window->places += places;
-    Send(id, &at->second);
+    Charge(Send(id, pending));
   }
 }
 
-void Proposals::Erase(ById::iterator at) {
-  if (at->second.maybe_window != nullptr) at->second.maybe_window->places -= at->second.places;
-  pending_.erase(at);
+// For one command of so many bytes.
+void Proposals::Charge(size_t bytes) { keys_left_ -= std::min(keys_left_, 1 + bytes / mvcc::kBytesPerKey); }
+
+Answer Proposals::Erase(uint64_t id, Pending* pending) {
+  Answer answer = std::move(pending->answer);
+  if (pending->maybe_window != nullptr) pending->maybe_window->places -= pending->places;
+  pending_.Erase(id);
+  return answer;
 }
 
 Answer Proposals::Take(const ProposalSource& source) {
   if (source.origin != parts_.self->identity.member_id || source.id == 0) return {};
-  pending_.prefetch(source.id + 1);
-  const auto at = pending_.find(source.id);
-  if (at == pending_.end()) return {};
-  Answer answer = std::move(at->second.answer);
-  Erase(at);
+  Pending* const pending = pending_.Find(source.id);
+  if (pending == nullptr) return {};
+  Answer answer = Erase(source.id, pending);
   if (answer) KW_CHECK(IsSame(source.caller, answer.request().caller));  // Whatever way it took.
   return answer;
 }
 
-// False if it is too large.
-bool Proposals::Encode(uint64_t id, const Pending& pending, std::string* out) const {
+// Appends it to `out`, and returns its bytes. One that is too large is refused instead: 0.
+size_t Proposals::Encode(uint64_t id, const Pending& pending, std::string* out) {
   const kw_request& request = pending.answer.request();
   ProposalSource source = {parts_.self->identity.member_id, id, request.caller};
   if (mutant::Is(mutant::kForwardedAsNobody) && parts_.raft->role() != raft::Role::kLeader) {
@@ -87,33 +91,41 @@ bool Proposals::Encode(uint64_t id, const Pending& pending, std::string* out) co
   }
   const size_t start = out->size();
   VerbOf(request)->encode(source, request, pending.chosen, out);
-  if (out->size() - start <= parts_.self->config.request_bytes_max) return true;
+  if (out->size() - start <= parts_.self->config.request_bytes_max) return out->size() - start;
   out->resize(start);
-  return false;
+  Refuse(id, Failure(KW_DETAIL_REQUEST_TOO_LARGE));
+  return 0;
 }
 
-void Proposals::Send(uint64_t id, Pending* pending) {
+// Returns the bytes that it has sent.
+size_t Proposals::Send(uint64_t id, Pending* pending) {
   const raft::Raft& raft = *parts_.raft;
   pending->sent_ms = parts_.self->now_ms();
   if (raft.leader() == 0 || (raft.role() == raft::Role::kLeader && raft.transferring())) {
-    return PutBack(id, pending);
+    PutBack(id, pending);
+    return 0;
   }
   pending->term = raft.term();
   pending->answer.OnProposed();
   if (pending->chosen.is_alone) return SendAlone(id, *pending);
-  if (!Encode(id, *pending, &batch_)) return Refuse(id, Failure(KW_DETAIL_REQUEST_TOO_LARGE));
+  const size_t bytes = Encode(id, *pending, &batch_);
+  if (bytes == 0) return 0;
   batch_ids_.push_back(id);
   // Each change of users stores a whole role or user, and the engine is written between entries only.
   const bool is_of_users = !pending->chosen.change.empty();
   if (batch_.size() >= kProposalBatchBytes || is_of_users) ProposeBatch();
+  return bytes;
 }
 
-void Proposals::SendAlone(uint64_t id, const Pending& pending) {
+size_t Proposals::SendAlone(uint64_t id, const Pending& pending) {
   std::string proposal;
-  if (!Encode(id, pending, &proposal)) return Refuse(id, Failure(KW_DETAIL_REQUEST_TOO_LARGE));
-  if (parts_.raft->role() != raft::Role::kLeader) return SendToLeader(true, proposal);
-  const Outcome outcome = parts_.changes->Propose(proposal);
-  if (!outcome.ok()) Refuse(id, outcome);
+  if (Encode(id, pending, &proposal) == 0) return 0;
+  if (parts_.raft->role() != raft::Role::kLeader) {
+    SendToLeader(true, proposal);
+  } else if (const Outcome outcome = parts_.changes->Propose(proposal); !outcome.ok()) {
+    Refuse(id, outcome);
+  }
+  return proposal.size();
 }
 
 void Proposals::SendToLeader(bool is_member_change, std::string_view proposals) const {
@@ -131,15 +143,14 @@ void Proposals::PutBack(uint64_t id, Pending* pending) {
 
 // By the leader, or for its size.
 void Proposals::Refuse(uint64_t id, Outcome outcome) {
-  const auto at = pending_.find(id);
-  if (at == pending_.end()) return;
-  if (outcome.detail == KW_DETAIL_LEADER_CHANGED) return PutBack(id, &at->second);  // Not now.
-  Answer answer = std::move(at->second.answer);
-  Erase(at);
-  if (answer) answer.Fail(outcome);
+  Pending* const pending = pending_.Find(id);
+  if (pending == nullptr) return;
+  if (outcome.detail == KW_DETAIL_LEADER_CHANGED) return PutBack(id, pending);  // Not now.
+  if (Answer answer = Erase(id, pending)) answer.Fail(outcome);
 }
 
 void Proposals::Flush() {
+  SendAgain();
   for (Window* const window : {&long_, &few_large_, &many_large_}) {
     if (!window->waiting.empty()) SendWaiting(window);
   }
@@ -156,11 +167,11 @@ void Proposals::ProposeBatch() {
     is_sent = true;
   }
   for (uint64_t id : batch_ids_) {
-    const auto at = pending_.find(id);
-    if (at == pending_.end()) continue;
-    at->second.term = parts_.raft->term();
-    if (!is_sent) PutBack(id, &at->second);
-    const int64_t granted = at->second.chosen.lease;
+    Pending* const pending = pending_.Find(id);
+    if (pending == nullptr) continue;
+    pending->term = parts_.raft->term();
+    if (!is_sent) PutBack(id, pending);
+    const int64_t granted = pending->chosen.lease;
     if (granted != 0 && parts_.raft->role() == raft::Role::kLeader)
       parts_.state->leases->ExpectGrant(granted);
   }
@@ -179,33 +190,46 @@ void Proposals::ProposeAlone(std::string_view command) {
 
 void Proposals::Retry() {
   if (unsent_.empty() || parts_.raft->leader() == 0) return;
-  for (uint64_t id : std::exchange(unsent_, {})) {
-    const auto at = pending_.find(id);
-    if (at != pending_.end() && at->second.term == 0) Send(id, &at->second);
+  again_.insert(again_.end(), unsent_.begin(), unsent_.end());
+  unsent_.clear();
+  SendAgain();
+}
+
+void Proposals::SendAgain() {
+  while (!again_.empty() && keys_left_ != 0) {
+    const uint64_t id = again_.front();
+    again_.pop_front();
+    Pending* const pending = pending_.Find(id);
+    if (pending == nullptr || !pending->answer) continue;
+    if (pending->term == kNeverAgain) {
+      Refuse(id, Failure(KW_DETAIL_TIMEOUT_LEADER_FAILED));
+      Charge(0);
+    } else if (pending->term == 0) {
+      Charge(Send(id, pending));
+    }
   }
 }
 
 void Proposals::OnEntryTerm(uint64_t term) {
   Flush();  // Those in the batch are not sent yet, and so not lost.
-  for (uint64_t id : KeysInOrder(pending_)) {
-    Pending& pending = pending_.find(id)->second;
-    if (pending.term != 0 && pending.term < term) PutBack(id, &pending);
-  }
+  pending_.ForEach([&](uint64_t id, Pending* pending) {
+    if (pending->term != 0 && pending->term < term) PutBack(id, pending);
+  });
   Retry();
 }
 
 void Proposals::OnInstalled() {
-  for (uint64_t id : KeysInOrder(pending_)) {
-    if (pending_.find(id)->second.term == 0 || mutant::Is(mutant::kRetriedAfterSnapshot)) continue;
-    Refuse(id, Failure(KW_DETAIL_TIMEOUT_LEADER_FAILED));
-  }
+  pending_.ForEach([&](uint64_t id, Pending* pending) {
+    if (pending->term == 0 || mutant::Is(mutant::kRetriedAfterSnapshot)) return;
+    pending->term = kNeverAgain;
+    again_.push_back(id);
+  });
+  SendAgain();
 }
 
 void Proposals::DropVoid() {
-  absl::erase_if(pending_, [](auto& item) {
-    if (item.second.answer) return false;
-    if (item.second.maybe_window != nullptr) item.second.maybe_window->places -= item.second.places;
-    return true;
+  pending_.ForEach([&](uint64_t id, Pending* pending) {
+    if (!pending->answer) Erase(id, pending);
   });
 }
 
@@ -221,15 +245,12 @@ void Proposals::Tick() {
 // On the lane on which they went, so that the question does not overtake them.
 void Proposals::AskFor(uint64_t older_ms) {
   const uint64_t leader = parts_.raft->leader(), term = parts_.raft->term();
-  if (leader == 0 || leader == parts_.self->identity.member_id || pending_.empty()) return;
+  if (leader == 0 || leader == parts_.self->identity.member_id || pending_.size() == 0) return;
   std::vector<uint64_t> ids;
-  for (uint64_t id : KeysInOrder(pending_)) {
-    const Pending& pending = pending_.find(id)->second;
-    if (pending.term != term || pending.chosen.is_alone) continue;
-    if (pending.sent_ms + older_ms > parts_.self->now_ms()) continue;
-    ids.push_back(id);
-    if (ids.size() == kProposalsAskedMax) break;
-  }
+  pending_.ForEach([&](uint64_t id, const Pending* pending) {
+    if (ids.size() == kProposalsAskedMax || pending->term != term || pending->chosen.is_alone) return;
+    if (pending->sent_ms + older_ms <= parts_.self->now_ms()) ids.push_back(id);
+  });
   if (ids.empty()) return;
   Flush();
   std::string frame = parts_.port->Frame(FrameKind::kProposeQuery, leader);
@@ -245,23 +266,26 @@ void Proposals::OnLost(uint64_t from, Reader* reader) {
   if (!reader->ok() || from != parts_.raft->leader() || term != parts_.raft->term()) return;
   if (reader->remaining() != count * 8) return;
   for (size_t i = 0; i < count; ++i) {
-    const auto at = pending_.find(reader->Fixed64());
-    if (at == pending_.end() || at->second.term != term) continue;
-    Pending pending = std::move(at->second);
-    Erase(at);
-    Add(std::move(pending.answer), std::move(pending.chosen));
+    const uint64_t id = reader->Fixed64();
+    Pending* const lost = pending_.Find(id);
+    if (lost == nullptr || lost->term != term) continue;
+    lost->term = 0;
+    again_.push_back(pending_.next_id());
+    *pending_.Add() = std::move(*lost);  // With its places in a window.
+    pending_.Erase(id);
   }
 }
 
-void Proposals::OnResult(Reader* reader) {
+void Proposals::OnResult(uint64_t from, Reader* reader) {
   const uint64_t term = reader->Fixed64(), id = reader->Fixed64();
   Outcome outcome;
   outcome.code = static_cast<int32_t>(reader->Fixed32());
   outcome.detail = reader->Fixed32();
   if (!reader->ok() || outcome.ok()) return;
   // Of an earlier leader: a later one has it, and may have taken it.
-  const auto at = pending_.find(id);
-  if (at != pending_.end() && at->second.term == term) Refuse(id, outcome);
+  if (from != parts_.raft->leader() || term != parts_.raft->term()) return;
+  const Pending* const pending = pending_.Find(id);
+  if (pending != nullptr && pending->term == term) Refuse(id, outcome);
 }
 
 }  // namespace keyway::core

@@ -11,8 +11,10 @@
 //
 // Commands that visit many keys hold up all behind them. So one of them is on its way at a time, and the others wait here.
 // So do those that need large records, of which some hundred are on their way: a few bytes can ask for megabytes.
+// Of those that have waited, and of those that are proposed again, a turn sends so much: a new leader may be owed all.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <deque>
@@ -21,12 +23,12 @@
 #include <string_view>
 #include <vector>
 
-#include "absl/container/flat_hash_map.h"
 #include "kernel/base/limits.h"
 #include "kernel/raft/raft.h"
 #include "kernel/replica/peer_port.h"
 #include "kernel/replica/self.h"
 #include "kernel/service/answer.h"
+#include "kernel/service/id_table.h"
 #include "kernel/service/member_changes.h"
 #include "kernel/service/verbs.h"
 #include "kernel/state/proposal.h"
@@ -44,6 +46,11 @@ class Proposals {
     MemberChanges* changes;
   };
   explicit Proposals(const Parts& parts);
+
+  // `keys`: how much of what has waited this turn sends; one command at least.
+  void BeginTurn(size_t keys) { keys_left_ = std::max<size_t>(keys, 1); }
+  // Whether the next turn may have more to send.
+  bool is_due() const { return keys_left_ == 0 || !again_.empty(); }
 
   // The request becomes a command, with what was `chosen` for it. Whoever applies that takes the answer.
   void Add(Answer&& answer, Chosen&& chosen);
@@ -71,7 +78,7 @@ class Proposals {
   void Tick();
   // Asks for what was sent `older_ms` ago or earlier.
   void AskFor(uint64_t older_ms);
-  void OnResult(Reader* reader);
+  void OnResult(uint64_t from, Reader* reader);
   void OnLost(uint64_t from, Reader* reader);
 
  private:
@@ -93,14 +100,15 @@ class Proposals {
     Window* maybe_window = nullptr;  // In which it has
     size_t places = 0;               // so many.
   };
-  using ById = absl::flat_hash_map<uint64_t, Pending>;
   bool HoldIfCostly(uint64_t id, const kw_txn& txn);
-  void Erase(ById::iterator at);
+  Answer Erase(uint64_t id, Pending* pending);
   void SendWaiting(Window* window);
+  void SendAgain();
+  void Charge(size_t bytes);
   void ProposeBatch();
-  bool Encode(uint64_t id, const Pending& pending, std::string* out) const;
-  void Send(uint64_t id, Pending* pending);
-  void SendAlone(uint64_t id, const Pending& pending);
+  size_t Encode(uint64_t id, const Pending& pending, std::string* out);
+  size_t Send(uint64_t id, Pending* pending);
+  size_t SendAlone(uint64_t id, const Pending& pending);
   void SendToLeader(bool is_member_change, std::string_view proposals) const;
   void PutBack(uint64_t id, Pending* pending);
   void Refuse(uint64_t id, Outcome outcome);
@@ -108,9 +116,10 @@ class Proposals {
   const Parts parts_;
   std::string batch_;                // Encoded, not yet proposed.
   std::vector<uint64_t> batch_ids_;  // Of pending_, in batch_.
-  uint64_t next_id_;
-  ById pending_;
-  std::deque<uint64_t> unsent_;  // Ids of pending_ with term 0.
+  IdTable<Pending> pending_;
+  std::vector<uint64_t> unsent_;  // Ids of pending_ with term 0, until Retry().
+  std::deque<uint64_t> again_;    // The same, until a turn has room for them; and those that it is to refuse.
+  size_t keys_left_ = SIZE_MAX;
   Window long_{kLongCommandsMax};
   // One that needs many fills a window by itself: a flood of them would keep a controller's update waiting for minutes.
   Window few_large_{kLargeRecordsMax}, many_large_{kLargeRecordsMax};

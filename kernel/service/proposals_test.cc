@@ -5,7 +5,9 @@
 
 #include <gtest/gtest.h>
 
+#include <deque>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "kernel/service/service_test_util.h"
@@ -126,6 +128,63 @@ TEST_F(FollowerTest, ProposesOnceMoreWhatALaterTermHasPassed) {
   member_.service.proposals.OnEntryTerm(kTerm + 1);
 
   EXPECT_EQ(Sent(), ids);
+}
+
+// It could have had a write done twice, or a client told that one has failed which is done.
+TEST_F(FollowerTest, BelievesNobodyButTheLeaderAboutAProposal) {
+  Submit(&first_);
+  const uint64_t id = Sent().at(0);
+
+  member_.Hear(FrameKind::kProposeResult, Result(kTerm, id, Failure(KW_DETAIL_NO_SPACE)), 3);
+  EXPECT_EQ(first_.answers, 0);
+  member_.Hear(FrameKind::kProposeResult, Result(kTerm, id, Failure(KW_DETAIL_NO_SPACE)), 2);
+  EXPECT_EQ(first_.answers, 1);
+}
+
+// A hundred values of a megabyte were a turn of 74 ms.
+TEST_F(FollowerTest, ANewLeaderIsNotSentAllInOneTurn) {
+  const std::string value(100 * mvcc::kBytesPerKey, 'v');
+  std::deque<AskedPut> puts;
+  std::vector<uint64_t> ids, again;
+  for (int i = 0; i < 20; ++i) {
+    member_.service.BeginTurn(1000);
+    Submit(&puts.emplace_back("k", value));
+    ids.push_back(Sent().at(0));
+  }
+
+  member_.service.proposals.OnEntryTerm(kTerm + 1);
+
+  for (; member_.service.is_due(); member_.service.BeginTurn(1000)) {
+    const std::vector<uint64_t> sent = Sent();
+    EXPECT_LE(sent.size(), 5u);
+    again.insert(again.end(), sent.begin(), sent.end());
+  }
+  EXPECT_EQ(again, ids);
+  member_.service.EndAll();
+}
+
+TEST(IdTable, FindsWhatStaysAmongThousandsThatComeAndGo) {
+  IdTable<int> table(UINT64_MAX - 10);
+  const uint64_t first = table.next_id();
+  int* const stays = table.Add();
+  *stays = -1;
+  for (int i = 0; i < 5000; ++i) {
+    const uint64_t id = table.next_id();
+    EXPECT_EQ(std::exchange(*table.Add(), 7), 0);
+    if (i != 4000) table.Erase(id);
+  }
+  EXPECT_EQ(table.Find(first), stays);
+  for (const uint64_t none : {first - 1, first + 1, table.next_id()}) EXPECT_EQ(table.Find(none), nullptr);
+
+  std::vector<std::pair<uint64_t, int>> seen;
+  table.ForEach([&](uint64_t id, const int* item) {
+    seen.emplace_back(id, *item);
+    table.Erase(id);
+  });
+
+  EXPECT_EQ(seen, (std::vector<std::pair<uint64_t, int>>{{first, -1}, {first + 4001, 7}}));
+  EXPECT_EQ(table.size(), 0u);
+  EXPECT_EQ(table.next_id(), first + 5001);
 }
 
 // It may hold the write already.

@@ -35,7 +35,7 @@ void ReadQueue::OnStates(const std::vector<raft::ReadState>& reads, uint64_t tic
   }
 }
 
-void ReadQueue::TakeReady(uint64_t applied, std::deque<Answer>* ready) {
+bool ReadQueue::TakeReady(uint64_t applied, size_t waiters_max, std::deque<Answer>* ready) {
   while (!confirmed_.empty() && (confirmed_.front().index <= applied || mutant::Is(mutant::kReadNotWaited))) {
     Round round = std::move(confirmed_.front());
     confirmed_.pop_front();
@@ -43,11 +43,17 @@ void ReadQueue::TakeReady(uint64_t applied, std::deque<Answer>* ready) {
                   std::make_move_iterator(round.answers.end()));
     round.answers.clear();
     spare_ = std::move(round.answers);
-    for (const Waiter& waiter : round.waiters) waiter(true);
+    for (Waiter& waiter : round.waiters) due_.emplace_back(round.started_ms, std::move(waiter));
   }
+  for (; waiters_max != 0 && !due_.empty(); --waiters_max, --waiter_count_) {
+    due_.front().second(true);
+    due_.pop_front();
+  }
+  return !due_.empty();
 }
 
 int64_t ReadQueue::waiting_since_ms() const {
+  if (!due_.empty()) return static_cast<int64_t>(due_.front().first);
   for (const Round& round : confirmed_) {
     if (!round.empty()) return static_cast<int64_t>(round.started_ms);
   }
@@ -70,6 +76,7 @@ size_t ReadQueue::Expire(uint64_t began_before_ms) {
   expire(&gathering_);
   if (asked_.has_value()) expire(&*asked_);
   for (Round& round : confirmed_) expire(&round);
+  waiter_count_ -= waiters.size();
   for (const Waiter& waiter : waiters) waiter(false);
   return rounds;
 }

@@ -9,6 +9,7 @@
 #include <deque>
 #include <functional>
 #include <optional>
+#include <utility>
 #include <vector>
 
 #include "kernel/raft/raft.h"
@@ -25,12 +26,17 @@ class ReadQueue {
   using Waiter = std::function<void(bool is_confirmed)>;  // False: it took too long, or the node ends.
 
   void Add(Answer&& answer, uint64_t now_ms) { Gather(now_ms).answers.push_back(std::move(answer)); }
-  void Add(Waiter waiter, uint64_t now_ms) { Gather(now_ms).waiters.push_back(std::move(waiter)); }
+  void Add(Waiter waiter, uint64_t now_ms) {
+    Gather(now_ms).waiters.push_back(std::move(waiter));
+    ++waiter_count_;
+  }
+  size_t waiter_count() const { return waiter_count_; }
   // Asks for those that have come, if no round is under way. `tick` counts up.
   void Start(raft::Raft* raft, uint64_t tick);
   void OnStates(const std::vector<raft::ReadState>& reads, uint64_t tick);
-  // Appends those that may run on a state with this applied index, and calls the waiters.
-  void TakeReady(uint64_t applied, std::deque<Answer>* ready);
+  // Appends those that may run on a state with this applied index, and calls up to `waiters_max` waiters. Returns
+  // whether there are more of these.
+  bool TakeReady(uint64_t applied, size_t waiters_max, std::deque<Answer>* ready);
   // Ends the waiters of rounds that began before, and forgets whom nobody owes anything any more. Returns how many rounds
   // have failed.
   size_t Expire(uint64_t began_before_ms);
@@ -52,7 +58,10 @@ class ReadQueue {
   Round gathering_;              // Not yet asked for.
   std::optional<Round> asked_;   // Its ReadIndex is under way.
   std::deque<Round> confirmed_;  // Wait for apply, ascending index.
-  std::vector<Answer> spare_;    // Empty; its memory is for the next round.
+  std::deque<std::pair<uint64_t, Waiter>>
+      due_;  // That a turn had no room for, with the start of their round.
+  size_t waiter_count_ = 0;
+  std::vector<Answer> spare_;  // Empty; its memory is for the next round.
   uint64_t next_context_;
   uint64_t retry_tick_ = 0;  // Not before this tick.
 };

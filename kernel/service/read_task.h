@@ -23,6 +23,7 @@
 #include "kernel/mvcc/txn_run.h"
 #include "kernel/mvcc/txn_visits.h"
 #include "kernel/service/answer.h"
+#include "kernel/service/touches.h"
 #include "kernel/state/state.h"
 
 namespace keyway::core {
@@ -51,6 +52,10 @@ class ReadTask {
   virtual Outcome outcome() const { return {}; }
   // No more steps come. Afterwards it may be destroyed on any thread.
   virtual void Abandon() {}
+  // It waits for others of those that are unlimited. It gives up what each write would cost meanwhile, and begins anew.
+  virtual void Pause() {}
+  // Whether its next step must be between two entries.
+  virtual bool waits_for_entry() const { return false; }
   // Whether it may begin anew on another state.
   virtual bool is_repeatable() const { return true; }
 
@@ -62,7 +67,8 @@ class ReadTask {
   Answer answer;
   ReplyPtr reply;
   std::function<void(Answer)>
-      then;  // Instead of the reply: the task only found out whether the request may go on.
+      then;            // Instead of the reply: the task only found out whether the request may go on.
+  size_t visited = 0;  // Keys, by the last step, if the reply does not show them.
   uint64_t reply_bytes_max = 0;  // What the request has room for, which may be asked again with more. 0: any.
   uint64_t reply_bytes_limit = UINT64_MAX;  // What no request gets.
 };
@@ -75,7 +81,11 @@ class KeysTask final : public ReadTask {
       : ReadTask(std::move(owed), std::move(begun)), run_(mvcc, what, reply.get()) {
     reply_bytes_max = bytes_max;
   }
-  Progress Step(size_t keys_max) override { return run_.Step(keys_max); }
+  Progress Step(size_t keys_max) override {
+    const Progress progress = run_.Step(keys_max);
+    visited = keys_max - std::min(keys_max, run_.keys_left());
+    return progress;
+  }
   const std::vector<mvcc::Revision>& missing() const override { return run_.missing(); }
   void Resume(std::vector<SharedBytes> records) override { run_.Resume(std::move(records)); }
   Outcome outcome() const override { return run_.outcome(); }
@@ -113,7 +123,10 @@ class VisitsTask final : public ReadTask {
     then = std::move(go_on);
   }
   Progress Step(size_t keys_max) override {
-    return visits_.Step(mvcc_, keys_max) && outcome().ok() ? Progress::kMore : Progress::kDone;
+    const size_t before = visits_.count();
+    const bool has_more = visits_.Step(mvcc_, keys_max);
+    visited = visits_.count() - before;
+    return has_more && outcome().ok() ? Progress::kMore : Progress::kDone;
   }
   Outcome outcome() const override {
     return visits_.count() >= kTxnKeysMax ? Failure(KW_DETAIL_TOO_MANY_OPS) : Outcome{};
@@ -140,12 +153,15 @@ class MembersTask final : public ReadTask {
 // The ids of all leases. Errors: those of auth::Access, if a user may not read every key that one of them holds.
 class LeaseIdsTask final : public ReadTask {
  public:
-  LeaseIdsTask(Answer owed, const State& state)
-      : ReadTask(std::move(owed)), state_(state), reader_(std::in_place, state.leases.get()) {
-    ids_->reserve(state.leases->count());  // A million of them are neither moved nor copied in one turn.
-  }
+  LeaseIdsTask(Answer owed, const State& state) : ReadTask(std::move(owed)), state_(state) {}
   Progress Step(size_t ids_max) override {
+    if (!reader_.has_value()) {
+      reader_.emplace(state_.leases.get());
+      ids_->reserve(state_.leases->count());  // A million of them are neither moved nor copied in one turn.
+    }
+    const size_t before = ids_->size();
     const bool has_more = StepOver(ids_max);
+    visited = ids_->size() - before;
     if (!outcome_.ok()) return Progress::kDone;
     if (has_more) return Progress::kMore;
     kw_lease_info* info = reply->arena.New<kw_lease_info>();
@@ -158,6 +174,10 @@ class LeaseIdsTask final : public ReadTask {
   Outcome outcome() const override { return outcome_; }
   bool is_unlimited() const override { return true; }
   void Abandon() override { reader_.reset(); }
+  void Pause() override {
+    reader_.reset();
+    *ids_ = std::vector<int64_t>();
+  }
 
  private:
   bool StepOver(size_t ids_max) {
@@ -177,39 +197,63 @@ class LeaseIdsTask final : public ReadTask {
   Outcome outcome_;
 };
 
-// What is known of one lease, with its keys.
+// What is known of one lease, with its keys. Errors: those of auth::Access.
 class LeaseKeysTask final : public ReadTask {
  public:
-  LeaseKeysTask(Answer owed, LeaseTable* leases, const kw_lease_info& known)
-      : ReadTask(std::move(owed)),
-        reader_(std::in_place, leases, known.id),
-        info_(reply->arena.New<kw_lease_info>()) {
+  LeaseKeysTask(Answer owed, const State& state, const kw_lease_info& known)
+      : ReadTask(std::move(owed)), state_(state), info_(reply->arena.New<kw_lease_info>()) {
     *info_ = known;
     reply->lease = info_;
   }
   Progress Step(size_t keys_max) override {
-    size_t used = 0;
+    if (!reader_.has_value() && !Begin()) return Progress::kDone;
+    visited = 0;
     const auto add = [&](const std::string& key) {
-      keys_.push_back(reply->arena.CopyOf(key));
-      used += key.size() / mvcc::kBytesPerReadKey;
+      // Else they move again and again.
+      if (keys_->size() == mvcc::kManyRecords) keys_->reserve(state_.leases->key_count());
+      keys_->push_back(reply->arena.CopyOf(key));
+      visited += key.size() / mvcc::kBytesPerReadKey;
     };
     constexpr size_t kFew = 2;  // A key may be a megabyte.
     while (reader_->Step(kFew, add)) {
-      if ((used += kFew) >= keys_max) return Progress::kMore;
+      if ((visited += kFew) >= keys_max) return Progress::kMore;
     }
-    kw_slice* copy = reply->arena.NewRaw<kw_slice>(keys_.size());
-    std::copy(keys_.begin(), keys_.end(), copy);
-    info_->keys = copy;
-    info_->key_count = keys_.size();
+    info_->keys = keys_->data();
+    info_->key_count = keys_->size();
+    reply->companion = keys_;
     return Progress::kDone;
   }
+  Outcome outcome() const override { return outcome_; }
   bool is_unlimited() const override { return true; }
   void Abandon() override { reader_.reset(); }
+  void Pause() override {
+    reader_.reset();
+    keys_->clear();
+    is_resumed_ = true;
+  }
+  // Half of the keys may be gone.
+  bool waits_for_entry() const override { return !reader_.has_value() && state_.is_changing; }
 
  private:
+  // The keys are those of this moment. False: there are none to be read.
+  bool Begin() {
+    outcome_ = Permission(state_, answer.request());
+    if (!outcome_.ok()) return false;
+    if (is_resumed_) {
+      reply->revision = state_.mvcc->revision();
+      info_->granted_ttl_s = state_.leases->GrantedTtl(info_->id);
+      info_->ttl_s = info_->granted_ttl_s == 0 ? -1 : std::min(info_->ttl_s, info_->granted_ttl_s);
+    }
+    reader_.emplace(state_.leases.get(), info_->id);
+    return true;
+  }
+
+  const State& state_;
   std::optional<LeaseKeyReader> reader_;  // The table knows of it.
   kw_lease_info* const info_;
-  std::vector<kw_slice> keys_;
+  const std::shared_ptr<std::vector<kw_slice>> keys_ = std::make_shared<std::vector<kw_slice>>();
+  Outcome outcome_;
+  bool is_resumed_ = false;
 };
 
 }  // namespace keyway::core

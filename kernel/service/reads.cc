@@ -11,7 +11,8 @@
 namespace keyway::core {
 namespace {
 
-constexpr size_t kSliceKeys = 1000;                             // Of one read, in its turn: about 100 us.
+constexpr size_t kSliceKeys = 1000;   // Of one read, in its turn: about 100 us.
+constexpr size_t kKeysOfRequest = 6;  // To begin and to answer one, whatever it reads.
 constexpr size_t kNewBytesPerKey = mvcc::kBytesPerReadKey / 4;  // Memory that is new has to be mapped, too.
 
 // What a read that has ended counts as.
@@ -45,7 +46,9 @@ void Reads::Run(size_t keys_max) {
   size_t prefetched = 0;
   const int64_t since_ms = queue_.waiting_since_ms();
   const size_t ready_before = ready_.size();
-  if (!parts_.state->is_partial) queue_.TakeReady(parts_.raft->applied_index(), &ready_);
+  has_waiters_ =
+      !parts_.state->is_partial &&
+      queue_.TakeReady(parts_.raft->applied_index(), parts_.self->config.steps.requests_per_turn(), &ready_);
   const Backlog taken{since_ms, begun_count_ + ready_.size()};
   const bool has_taken = ready_.size() != ready_before;
   while (!blocked_.empty() && HasRoomAtEngine()) {
@@ -63,7 +66,7 @@ void Reads::Run(size_t keys_max) {
       if (answer && parts_.state->is_partial) {
         held_.push_back(std::move(answer));
       } else if (answer) {
-        --keys_left_;
+        keys_left_ -= std::min(keys_left_, kKeysOfRequest);
         hooks_.begin(std::move(answer));
       }
     }
@@ -77,11 +80,20 @@ void Reads::Run(size_t keys_max) {
   if (has_taken && taken.end > begun_count_) backlog_.push_back(taken);
 }
 
-void Reads::RestartHeld() {
-  if (parts_.state->is_partial) return;
-  for (Answer& answer : std::exchange(held_, {})) {
+bool Reads::RestartHeld() {
+  if (held_.empty() || parts_.state->is_partial) return false;
+  for (size_t left = std::min(held_.size(), parts_.self->config.steps.requests_per_turn()); left != 0;
+       --left) {
+    Answer answer = std::move(held_.front());
+    held_.pop_front();
     if (answer) hooks_.restart(std::move(answer));
   }
+  return true;
+}
+
+void Reads::OnApplied() {
+  if (between_.empty()) return;
+  for (auto& task : std::exchange(between_, {})) Continue(std::move(task));
 }
 
 void Reads::AddLate(std::shared_ptr<LateTask> task) {
@@ -113,10 +125,12 @@ bool Reads::KeepsHistory() const {
 void Reads::Continue(std::shared_ptr<ReadTask> task) {
   if (!task->answer) return;
   if (task->answer.IsLeft()) return GiveUp(std::move(task), kLeft);
+  if (task->waits_for_entry()) return between_.push_back(std::move(task));
   const size_t slice = std::min(kSliceKeys, std::max<size_t>(keys_left_, 1));
   const size_t bytes_before = task->reply->arena.bytes();
   const ReadTask::Progress progress = task->Step(slice);
-  const size_t used = progress == ReadTask::Progress::kDone ? KeysOf(*task->reply) : slice;
+  const size_t used =
+      progress == ReadTask::Progress::kDone ? std::max(KeysOf(*task->reply), task->visited) : slice;
   // A slice copies one key at least, which may be a megabyte: the turn pays for all of it.
   const size_t copied = (task->reply->arena.bytes() - bytes_before) / kNewBytesPerKey;
   keys_left_ -= std::min(keys_left_, std::max(used, copied));
@@ -146,6 +160,7 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
     }
     case ReadTask::Progress::kMore: {
       const bool must_wait = task->is_unlimited() && late_.now.lock() != task;
+      if (must_wait && !late_.is_free()) task->Pause();
       return (must_wait ? late_.waiting : slices_).push_back(std::move(task));
     }
     case ReadTask::Progress::kBlocked:
@@ -200,7 +215,7 @@ void Reads::Hold(const std::shared_ptr<ReadTask>& task) {
 }
 
 void Reads::GiveUpState(std::vector<Answer> others) {
-  for (auto* const tasks : {&slices_, &blocked_, &late_.waiting, &small_late_.waiting}) {
+  for (auto* const tasks : {&slices_, &blocked_, &between_, &late_.waiting, &small_late_.waiting}) {
     for (const auto& task : std::exchange(*tasks, {})) Hold(task);
   }
   for (Answer& answer : others) held_.push_back(std::move(answer));

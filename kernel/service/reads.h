@@ -49,8 +49,11 @@ class Reads {
   }
   // On what this member has, be it stale.
   void AddLocal(Answer&& answer) { ready_.push_back(std::move(answer)); }
+  // To be restarted, on a whole state.
+  void AddHeld(Answer&& answer) { held_.push_back(std::move(answer)); }
   // Calls `then` once this member is known to have all that is committed now.
   void Confirm(ReadQueue::Waiter then) { queue_.Add(std::move(then), parts_.self->now_ms()); }
+  size_t confirm_count() const { return queue_.waiter_count(); }  // Of those, not called yet.
   void Continue(std::shared_ptr<ReadTask> task);
   // What is left of transactions. One at a time, as all whose answers may be as long as they like; and beside it one of
   // those that read little.
@@ -64,11 +67,13 @@ class Reads {
   void OnStates(const std::vector<raft::ReadState>& states) { queue_.OnStates(states, parts_.self->ticks); }
   // Visits about so many keys. New ones and those that are begun take turns.
   void Run(size_t keys_max);
-  // Those that have waited for a whole state, if it is one.
-  void RestartHeld();
+  // No transaction is half applied any more.
+  void OnApplied();
+  // A slice of those that have waited for a whole state, if it is one. Returns whether there were any.
+  bool RestartHeld();
   bool is_due() const {
-    return !ready_.empty() || !slices_.empty() || late_.is_due() || small_late_.is_due() ||
-           (!blocked_.empty() && HasRoomAtEngine());
+    return has_waiters_ || !ready_.empty() || !slices_.empty() || late_.is_due() || small_late_.is_due() ||
+           (!blocked_.empty() && HasRoomAtEngine()) || (!held_.empty() && !parts_.state->is_partial);
   }
   // Ends what has waited for so long. Returns how many questions to a quorum had no answer.
   size_t Expire(uint64_t limit_ms);
@@ -84,6 +89,7 @@ class Reads {
   // Tasks that go on one at a time.
   struct Line {
     bool is_due() const { return !waiting.empty() && now.expired(); }
+    bool is_free() const { return waiting.empty() && now.expired(); }
     bool NeedsBelow(int64_t revision) const;
 
     std::weak_ptr<ReadTask> now;
@@ -108,14 +114,16 @@ class Reads {
   std::deque<Answer> ready_;  // May run now.
   uint64_t begun_count_ = 0;  // Taken from there, ever.
   std::deque<Backlog> backlog_;
-  std::vector<Answer> held_;                      // Until the state is whole.
+  std::deque<Answer> held_;                       // Until the state is whole.
   std::deque<std::shared_ptr<ReadTask>> slices_;  // Begun, with more to do.
   Line late_, small_late_;                        // Those without a limit.
   // Each read of several records has a copy while it is at the engine. Others wait here and not on the lane, where
   // every read of one record would wait behind them.
   const std::shared_ptr<const char> large_read_ = std::make_shared<char>();
   std::deque<std::shared_ptr<ReadTask>> blocked_;
-  size_t keys_left_ = 0;  // In this turn.
+  std::deque<std::shared_ptr<ReadTask>> between_;  // Until OnApplied(): the one of late_, if any.
+  size_t keys_left_ = 0;                           // In this turn.
+  bool has_waiters_ = false;                       // Of Confirm(), that it had no room for.
 };
 
 }  // namespace keyway::core

@@ -58,6 +58,7 @@ Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_
 void Service::BeginTurn(size_t keys) {
   applier.BeginTurn(keys);
   intake.BeginTurn(keys);
+  proposals.BeginTurn(keys / 2);
   while (kw_request* request = intake.Next()) Take(request);
 }
 
@@ -212,6 +213,18 @@ void Service::Begin(Answer answer) {
 
 // ---- what happens meanwhile ------------------------------------------------------------------------------
 
+bool Service::Step() {
+  if (requests.has_overdue()) Expire();
+  space_alarm.Step();
+  const bool has_restarted = reads.RestartHeld();
+  return leases.Step() || has_restarted;
+}
+
+bool Service::is_due() const {
+  return reads.is_due() || applier.is_due() || watches.is_due() || proposals.is_due() || intake.size() != 0 ||
+         requests.has_overdue() || leases.is_due() || space_alarm.is_due();
+}
+
 void Service::Tick() {
   Expire();
   leases.Tick();
@@ -253,7 +266,10 @@ void Service::Expire() {
     if (Writes(*VerbOf(request), request)) Add(parts_.self->metrics.proposals_failed, 1);
     return TimeOutOf(request, since_ms);
   };
-  if (requests.Expire(limit_ms, outcome_of) != 0) proposals.DropVoid();
+  const bool has_begun = requests.has_overdue();
+  const bool has_any = requests.Expire(limit_ms, outcome_of) != 0 || has_begun;
+  if (requests.has_overdue()) return;
+  if (has_any) proposals.DropVoid();
   Add(parts_.self->metrics.reads_failed, reads.Expire(limit_ms));
 }
 
@@ -289,10 +305,9 @@ void Service::OnLeader() {
 void Service::OnApplied() {
   watches.Publish();
   space_alarm.OnApplied();
+  reads.OnApplied();
   // From the start: who leads may have changed while they waited.
-  for (Answer& answer : leases.TakeHeld()) {
-    if (answer) Restart(std::move(answer));
-  }
+  for (Answer& answer : leases.TakeHeld()) reads.AddHeld(std::move(answer));
 }
 
 void Service::OnStored() {

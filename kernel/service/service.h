@@ -67,6 +67,11 @@ class Service {
   // Ends all that is owed, and the watches, with STOPPED: clients go to another member.
   void EndAll();
 
+  // A slice of what thousands of requests may be due for at once: a time-out, a new start, another question to the leader.
+  // Returns whether it has begun any anew, for the next turn.
+  bool Step();
+  // Whether the next turn has something to do, even if nothing comes.
+  bool is_due() const;
   void Tick();
   // There is another leader, or another term.
   void OnLeader();

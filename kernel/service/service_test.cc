@@ -226,6 +226,7 @@ TEST(Service, WritesThatHaveWaitedForTheirRecordsFitAnEntry) {
 
   while (member.service.intake.size() != 0) member.service.BeginTurn(1000);
   for (int turn = 0; turn < 1000 && puts.back().answers == 0; ++turn, ApplyAll(&member)) {
+    member.service.proposals.BeginTurn(SIZE_MAX);
     member.service.proposals.Flush();
     for (uint64_t index = member.raft->applied_index() + 1; index <= member.raft->last_index(); ++index) {
       ASSERT_LE(member.raft->EntryAt(index).data.size(), kEntryBytesMax);

@@ -71,19 +71,24 @@ struct ServingMember : TestMember {
   }
   // One turn after the other, until nothing more happens by itself.
   void Run() {
-    do {
-      service.BeginTurn(1000);
-      service.proposals.Flush();
-      service.reads.Ask();
-      service.applier.Run();
-      if (raft->HasOutput()) Drain();
-      lanes.Run();
-      service.applier.Run();
-      service.reads.Run(1000);
-      service.reads.RestartHeld();
-      service.proposals.Flush();
-    } while (raft->HasOutput() || lanes.waiting() != 0 || service.reads.is_due() ||
-             service.applier.is_due() || service.intake.size() != 0);
+    while (Turn()) {
+    }
+  }
+  // Returns whether the next one has something to do.
+  bool Turn() {
+    service.BeginTurn(1000);
+    service.proposals.Flush();
+    service.reads.Ask();
+    service.applier.Run();
+    if (raft->HasOutput()) Drain();
+    lanes.Run();
+    service.applier.Run();
+    service.reads.Run(1000);
+    const bool has_more = service.Step();
+    service.proposals.Flush();
+    return has_more || raft->HasOutput() || lanes.waiting() != 0 || service.reads.is_due() ||
+           service.applier.is_due() || service.proposals.is_due() || service.leases.is_due() ||
+           service.intake.size() != 0;
   }
   void Drain() {
     raft::Output output = raft->TakeOutput();
@@ -123,13 +128,13 @@ struct ServingMember : TestMember {
       case FrameKind::kProposeQuery:
         return service.forwarded.OnQuery(from, &reader);
       case FrameKind::kProposeResult:
-        return service.proposals.OnResult(&reader);
+        return service.proposals.OnResult(from, &reader);
       case FrameKind::kProposeLost:
         return service.proposals.OnLost(from, &reader);
       case FrameKind::kLeaseQuery:
         return service.leases.OnQuery(header, &reader);
       case FrameKind::kLeaseAnswer:
-        return service.leases.OnAnswer(&reader);
+        return service.leases.OnAnswer(from, &reader);
       default:
         KW_UNREACHABLE();
     }

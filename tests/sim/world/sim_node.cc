@@ -226,6 +226,7 @@ void SimNode::DrainInbox() {
         delete static_cast<core::Job*>(node);
         break;
       case core::InboxKind::kCommand:
+      case core::InboxKind::kClientCommand:
         delete static_cast<core::Command*>(node);
         break;
     }
