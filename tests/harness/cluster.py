@@ -13,6 +13,7 @@ import signal
 import socket
 import subprocess
 import time
+import urllib.request
 
 from harness import paths, peers, pki
 from harness.client import Client, grpc, rpc
@@ -190,6 +191,12 @@ class Node:
 
     def log(self):
         return self.log_path.read_text(errors="replace")
+
+    def metric(self, name):
+        """The value of one that has no labels, and is a whole number."""
+        context = self.cluster.client_files and self.cluster.client_files.context()
+        with urllib.request.urlopen(f"{self.client_url}/metrics", context=context) as reply:
+            return int(re.search(rf"^{name} (\d+)", reply.read().decode(), re.M)[1])
 
     def wait_ready(self, timeout=30.0):
         """Until a linearizable read on this member answers."""
@@ -491,6 +498,18 @@ class Cluster:
 
         # A member that is behind answers "future revision" until it has caught up.
         return wait_until(f"HashKV at revision {revision}", agree, timeout)
+
+
+def outrun(*nodes):
+    """Writes until the logs of these members lack all that was written so far: whoever is away needs a snapshot. A log is
+    cut in steps, and only after its store was written, so that no number of writes makes sure of that."""
+    written = max(node.client.status().raftIndex for node in nodes)
+
+    def is_gone():
+        nodes[0].client.put(b"outrun", b"")
+        return all(node.metric("keyway_log_first_index") > written + 1 for node in nodes)
+
+    wait_until("the logs are cut", is_gone, 60, interval=0)
 
 
 def add_member(cluster, name, learner=True, via=None):

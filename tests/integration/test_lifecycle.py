@@ -12,7 +12,7 @@ import pytest
 
 from harness import loadgen, paths
 from harness.client import grpc, rpc
-from harness.cluster import add_member, free_port, wait_until
+from harness.cluster import add_member, free_port, outrun, wait_until
 from harness.loadgen import Writers, verify
 from harness.proxy import CuttingProxy, SlowProxy
 
@@ -55,6 +55,8 @@ def test_member_behind_the_log_catches_up_by_snapshot_under_load(make_cluster, k
         *["--order", "sequential", "--prefix", "bulk/", "-c", "10", "-m", "10"],
         *["--value-size", "1024", "--count", "40000"],
     )
+    if kind == "keyway":
+        outrun(*others)
 
     writers = Writers(others, "snap")
     under_way(others[0])
@@ -87,6 +89,7 @@ def test_snapshot_goes_on_after_lost_connections(make_cluster, kind):
         *["--order", "sequential", "--prefix", "bulk/", "-c", "10", "-m", "10"],
         *["--value-size", "1024", "--count", "40000"],
     )
+    outrun(*others)
     proxy = CuttingProxy(away, cut_after=6 << 20, cuts=3)
     away.start().wait_ready(60)
     proxy.close()

@@ -2,15 +2,13 @@
 """The core thread serves all clients, a turn after the other: none may be long, whatever is asked."""
 
 import queue
-import re
-import urllib.request
 
 import grpc
 import pytest
 
 from harness import loadgen, paths, pki
 from harness.client import rpc
-from harness.cluster import wait_until
+from harness.cluster import outrun, wait_until
 from harness.loadgen import Writers
 
 MILLION = 1_000_000 // paths.SLOWNESS
@@ -23,14 +21,9 @@ GAP_LIMIT_MS = 150 * paths.SLOWNESS  # A disk alone is silent for half of it now
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 
 
-def metric(node, name):
-    with urllib.request.urlopen(f"http://{node.endpoint}/metrics") as reply:
-        return int(re.search(rf"^{name} (\d+)", reply.read().decode(), re.M)[1])
-
-
 def longest_turn_ms(node):
     """Of the last half minute at least."""
-    return {name: metric(node, f"keyway_core_{name}_microseconds") / 1000 for name in LIMITS_MS}
+    return {name: node.metric(f"keyway_core_{name}_microseconds") / 1000 for name in LIMITS_MS}
 
 
 def all_of(call, requests, under_way=64):
@@ -220,7 +213,7 @@ def turns_of_watches(cluster):
 
     def come_and_go():
         loadgen.run(node.endpoint, *all_get_each_put, "-m", 1, "--count", 30)
-        wait_until("all have ended", lambda: metric(node, "etcd_debugging_mvcc_watcher_total") == 0)
+        wait_until("all have ended", lambda: node.metric("etcd_debugging_mvcc_watcher_total") == 0)
 
     return turns_after(node, {"watches": come_and_go})
 
@@ -230,12 +223,53 @@ def test_no_crowd_of_watches_takes_a_long_turn(make_cluster, label):
     assert_short(turns_of_watches, make_cluster, label, 1)
 
 
+def turns_of_watched_keys(cluster):
+    """Most of one key each, some of ranges that all have the key that is written."""
+    node, watches, requests = cluster.one, MILLION // 8, queue.SimpleQueue()
+
+    def come_and_go():
+        for i in range(watches):
+            keys = {"key": b"w%08d" % i} if i % 16 else {"key": b"a", "range_end": b"b%08d" % i}
+            requests.put(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(**keys, filters=["NOPUT"])))
+        responses = node.client.Watch.Watch(iter(requests.get, None))
+        assert all(next(responses).created for _ in range(watches))
+        fill(node, b"a", 125)
+        responses.cancel()
+        requests.put(None)
+        wait_until("all have ended", lambda: node.metric("etcd_debugging_mvcc_watcher_total") == 0)
+
+    return turns_after(node, {"watches": come_and_go})
+
+
+def test_no_crowd_of_watched_keys_takes_a_long_turn(make_cluster, label):
+    """Their hash table doubled in one turn: 28 ms at 115,000."""
+    assert_short(turns_of_watched_keys, make_cluster, label, 1)
+
+
+def turns_of_a_lost_leader(cluster):
+    """It stands still while it owes a follower the answers to a hundred megabytes."""
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    leader.pause()
+    request = rpc.PutRequest(key=b"k", value=bytes(1 << 18)).SerializeToString()
+    count = 400 // paths.SLOWNESS
+    all_of(follower.client.channel.unary_unary("/etcdserverpb.KV/Put"), [request] * count, under_way=count)
+    assert follower.client.get(b"k").kvs[0].version == count
+    leader.kill()
+    return {node.name: longest_turn_ms(node) for node in cluster if node.alive()}
+
+
+def test_what_a_new_leader_is_owed_takes_no_long_turn(make_cluster, label):
+    """All was proposed again at once: 74 ms."""
+    assert_short(turns_of_a_lost_leader, make_cluster, label, 3)
+
+
 def turns_of_members(cluster):
     leader = cluster.leader()
     behind = cluster.followers()[0]
     behind.kill()
     fill(leader, b"k", 3 * MILLION // 10)
     loadgen.run(leader.endpoint, "--mode", "grant", "-c", 10, "-m", 20, "--count", MILLION)
+    outrun(leader)
 
     behind.start().wait_ready()
     wait_until("the snapshot is there", lambda: behind.client.get(b"k%08d" % (3 * MILLION // 10 - 1)).count == 1, 60)

@@ -7,7 +7,7 @@ import pytest
 
 from harness import paths
 from harness.client import rpc
-from harness.cluster import KeywayNode, add_member, wait_until
+from harness.cluster import KeywayNode, add_member, outrun, wait_until
 
 PLUGIN = paths.BUILD / "tests" / "mutants" / "mutant-storage.so"
 REAL = paths.BUILD / "lib" / "keyway" / "plugins" / "storage-lmdb.so"
@@ -54,7 +54,7 @@ def test_a_single_node_on_a_volatile_store_has_all_its_data_after_a_kill(make_cl
 
 def test_a_member_on_a_volatile_store_has_all_data_after_a_kill(make_cluster):
     cluster = make_cluster(3, snapshot_entries=10)
-    first, *_, last = cluster
+    first, second, last = cluster
     put(first, 0, 500)
     last.kill()
     put(first, 500, 100)
@@ -64,23 +64,27 @@ def test_a_member_on_a_volatile_store_has_all_data_after_a_kill(make_cluster):
     # The others give up their logs while it is away: what it lacks comes with a snapshot, also after the next restart.
     last.kill()
     put(first, 600, 1500)
-    for _ in range(2):
-        last.start().wait_ready()
-        wait_until("it has the snapshot", lambda: is_whole(last, 2100))
-        last.kill()
-    assert "store_is_empty" in last.log()
+    outrun(first, second)
     last.start().wait_ready()
-    wait_until("it has another snapshot", lambda: is_whole(last, 2100))
-    assert len({node.client.hash_kv(0).hash for node in cluster}) == 1
+    wait_until("it has the snapshot", lambda: is_whole(last, 2100))
+    wait_until("its log begins there", lambda: last.metric("keyway_log_first_index") > 1)
+    for restarts in (1, 2):
+        last.kill()
+        last.start().wait_ready()
+        wait_until("it has another snapshot", lambda: is_whole(last, 2100))
+        assert last.log().count("store_is_empty") == restarts
+    cluster.hashes_agree()
 
 
 # Its vote counts from the moment it is added, so without a snapshot nobody could write any more.
 def test_a_single_node_grows_by_a_member_on_a_volatile_store(make_cluster):
     cluster = make_cluster(1, snapshot_entries=10, volatile=2)
     put(cluster.one, 0, 1500)
+    outrun(cluster.one)
 
     added = add_member(cluster, "forgetful", learner=False).start()
     assert "keeps-nothing" in added.config() and "keeps-nothing" not in cluster.one.config()
 
     wait_until("it has the snapshot", lambda: is_whole(added, 1500))
+    assert "applied snapshot" in added.log()
     put(cluster.one, 1500, 10)
