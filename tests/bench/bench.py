@@ -7,10 +7,14 @@
 Rules: the same load generator for both; A B A B ... with a fresh data directory on the same disk for
 every run; fsync on for both; ratios are taken within a pair and their median is reported. CPU is that
 of the server processes (utime + stime). A run with a failed reply is void and stops the benchmark.
-The groups boundary, before, idle_watch, auth, audit and backup compare Keyway with itself: two nodes at once, one of them
-with its plugins as libraries, of this build (the other one is --before KEYWAYD), with an idle watch, users and tokens, an
-audit log, or one backup after the other, under the same load in turn. The kind "before" is that other build in
-the groups that etcd runs, too. Everything measured goes to build/bench.json.
+The groups boundary, idle_watch, auth, audit and backup compare Keyway with itself: two nodes at once, one of them
+with its plugins as libraries, with an idle watch, users and tokens, an audit log, or one backup after the other, under
+the same load in turn.
+
+The kind "before" compares this build with another one (--before KEYWAYD) in all rows that etcd has. A machine changes
+more within seconds than two builds differ, so both run at once and take many short turns; what a node does later, in the
+background, is in neither's figure of CPU. No row may be more than 3 % worse. Loads of which that is still uncertain after
+the rounds get more of them. Everything measured goes to build/bench.json.
 """
 
 import argparse
@@ -18,8 +22,10 @@ import collections
 import concurrent.futures
 import contextlib
 import dataclasses
+import functools
 import itertools
 import json
+import math
 import os
 import pathlib
 import platform
@@ -43,7 +49,8 @@ VALUE_BYTES = 256
 LIST_KEYS = 10_000
 BACKUP_KEYS = 100_000
 PAIRS = 15  # Of short loads, for each round of a comparison of Keyway with itself: machines change slowly.
-LONE_STARTS, LONE_PAIRS = 2, 60  # The same for one request at a time: where files come to lie matters, too.
+TURNS, LONE_TURNS = 8, 60  # In a round of the kind "before". One request at a time has turns of a hundred.
+WORSE_MAX = 1.03
 COLD_KEYS = 300_000  # With a cache that holds few of them.
 SMALL_CACHE = ["[cache]", 'bytes = "1MiB"']
 AUDIT = ["[[observer]]", 'plugin = "audit-file"', 'log = ["reads", "writes"]']
@@ -81,11 +88,6 @@ FLOORS = {
     "sim simulated seconds per CPU second": Floor(absolute=500),
     "boundary: put 100x10 per second": Floor(ratio=0.98),
     "boundary: range 100x10 per second": Floor(ratio=0.98),
-    "before: put 100x10 per second": Floor(ratio=0.95),
-    "before: range 100x10 per second": Floor(ratio=0.95),
-    "before: put 1x1 per second": Floor(ratio=0.97),
-    "before: range 1x1 per second": Floor(ratio=0.97),
-    "before: three-node put 1x1 per second": Floor(ratio=0.97),
     "idle watch: put 100x10 per second": Floor(ratio=0.90),
     "read beside a delete of 1M keys, worst ms": Floor(absolute=20, at_least=False),
     "lmdb: compaction of 30M, longest gap ms": Floor(absolute=50, at_least=False),
@@ -106,6 +108,8 @@ class Bench:
         self.big = 100_000 if self.quick else 1_000_000
         self.results = {}  # row -> kind -> [values]
         self.other_program = arguments.before
+        self.is_settling = False  # Only loads with uncertain rows run.
+        self.rows_of = {}  # load -> its rows
         self.prefix = ""  # Of the rows, and
         self.options = {}  # of the clusters: see variant().
 
@@ -126,8 +130,38 @@ class Bench:
         extra = {"limits": ["[limits]", 'quota_bytes = "8GiB"'], "check": "cheap"}
         if kind == "before":
             extra.update(program=self.other_program, has_passwords=False)
-        server = "keyway" if kind == "before" else kind
+        server = "etcd" if kind == "etcd" else "keyway"
         return Cluster(server, size, f"bench-{label}-{kind}", **extra, **self.options)
+
+    @contextlib.contextmanager
+    def sides(self, kind, size, label, keys=0):
+        """The running clusters of a kind, by the name of their column, with so many keys each."""
+        with contextlib.ExitStack() as stack:
+            names = random.sample(["now", "before"], 2) if kind == "before" else [kind]
+            clusters = {name: stack.enter_context(self.cluster(name, size, label).start()) for name in names}
+            if keys != 0:
+                for cluster in clusters.values():
+                    self.fill(cluster.one, keys)
+            yield clusters
+
+    def is_wanted(self, *loads):
+        rows = [row for load in loads for row in self.rows_of.get(self.prefix + load, ())]
+        return not self.is_settling or any(is_uncertain(row, self.results[row]) for row in rows)
+
+    def measure(self, sides, load, run, turns=TURNS, times=1):
+        """Records the rows that `run(cluster, is_short)` returns: so many `times` of one cluster, or `turns` of each of two."""
+        if not self.is_wanted(load):
+            return
+        is_pair = len(sides) == 2
+        for turn in range(turns if is_pair else times):
+            for side in list(sides)[:: 1 if turn % 2 == 0 else -1]:
+                rows = run(sides[side], is_pair)
+                for row, value in rows.items():
+                    self.record(side, row, value, is_shown=not is_pair)
+        self.rows_of[self.prefix + load] = [self.prefix + row for row in rows]
+
+    def length(self, is_short):
+        return ["--duration", 0.25, "--warmup", 0.05] if is_short else ["--duration", self.seconds, "--warmup", 1]
 
     def load(self, cluster, endpoints, *arguments):
         pids = ",".join(map(str, cluster.pids))
@@ -141,83 +175,102 @@ class Bench:
             tls=node.cluster.client_files,
         )
 
-    def shapes(self, kind, cluster, node, mode):
-        for name, connections, streams in SHAPES:
+    def shapes(self, kind, size, mode, name):
+        if not self.is_wanted(*(f"{name} {shape}" for shape, _, _ in SHAPES)):
+            return
+
+        def run(row, connections, streams, cluster, is_short):
+            length = ["--count", 100, "--warmup", 0.004] if is_short and streams == 1 else self.length(is_short)
             report = self.load(
                 cluster,
-                node.endpoint,
+                endpoints[cluster],
                 *["--mode", mode, "-c", connections, "-m", streams, "--order", "random"],
-                *["--key-space", LIST_KEYS, "--value-size", VALUE_BYTES],
-                *["--duration", self.seconds, "--warmup", 1],
+                *["--key-space", LIST_KEYS, "--value-size", VALUE_BYTES, *length],
             )
-            row = f"{mode} {name}"
-            self.record(kind, f"{row} per second", report["operations_per_second"])
-            self.record(kind, f"{row} cpu us", report["server_cpu_us_per_operation"])
-            self.record(kind, f"{row} mean us", report["latency_us"]["mean"])
-            self.record(kind, f"{row} p99 us", report["latency_us"]["p99"])
+            rows = {
+                f"{row} per second": report["operations_per_second"],
+                f"{row} cpu us": report["server_cpu_us_per_operation"],
+                f"{row} mean us": report["latency_us"]["mean"],
+            }
+            return rows | ({f"{row} p99 us": report["latency_us"]["p99"]} if size == 1 else {})
+
+        with self.sides(kind, size, mode, LIST_KEYS if size == 1 else 0) as sides:
+            endpoints = {cluster: cluster.leader().endpoint for cluster in sides.values()}
+            for shape, connections, streams in SHAPES:
+                row, turns = f"{name} {shape}", LONE_TURNS if streams == 1 else TURNS
+                self.measure(sides, row, functools.partial(run, row, connections, streams), turns)
 
     # Groups: each starts what it needs and records its rows for one kind of server.
     def put(self, kind):
-        with self.cluster(kind, 1, "put").start() as cluster:
-            self.fill(cluster.one, LIST_KEYS)
-            self.shapes(kind, cluster, cluster.one, "put")
+        self.shapes(kind, 1, "put", "put")
 
     def range(self, kind):
-        with self.cluster(kind, 1, "range").start() as cluster:
-            self.fill(cluster.one, LIST_KEYS)
-            self.shapes(kind, cluster, cluster.one, "range")
+        self.shapes(kind, 1, "range", "range")
+
+    def three(self, kind):
+        self.shapes(kind, 3, "put", "three-node put")
 
     def txn(self, kind):
-        with self.cluster(kind, 1, "txn").start() as cluster:
-            report = self.load(
-                cluster,
-                cluster.one.endpoint,
-                *["--mode", "txn", "-c", 10, "-m", 10, "--order", "random"],
-                *["--duration", self.seconds, "--warmup", 1],
-            )
-            self.record(kind, "txn 10x10 per second", report["operations_per_second"])
-            self.record(kind, "txn 10x10 cpu us", report["server_cpu_us_per_operation"])
+        def run(cluster, is_short):
+            shape = ["--mode", "txn", "-c", 10, "-m", 10, "--order", "random"]
+            report = self.load(cluster, cluster.one.endpoint, *shape, *self.length(is_short))
+            return {
+                "txn 10x10 per second": report["operations_per_second"],
+                "txn 10x10 cpu us": report["server_cpu_us_per_operation"],
+            }
+
+        if self.is_wanted("txn"):
+            with self.sides(kind, 1, "txn") as sides:
+                self.measure(sides, "txn", run)
 
     def list(self, kind):
-        with self.cluster(kind, 1, "list").start() as cluster:
-            self.fill(cluster.one, LIST_KEYS)
-            report = self.load(
-                cluster,
-                cluster.one.endpoint,
-                *["--mode", "list", "--list-limit", LIST_KEYS, "--value-size", VALUE_BYTES],
-                *["--duration", self.seconds, "--warmup", 1],
-            )
-            cpu_ns = report["server_cpu_us_per_operation"] * 1000 / LIST_KEYS
-            self.record(kind, "range of 10k keys mean us", report["latency_us"]["mean"])
-            self.record(kind, "range of 10k keys cpu ns/key", cpu_ns)
+        def run(cluster, is_short):
+            shape = ["--mode", "list", "--list-limit", LIST_KEYS, "--value-size", VALUE_BYTES]
+            report = self.load(cluster, cluster.one.endpoint, *shape, *self.length(is_short))
+            return {
+                "range of 10k keys mean us": report["latency_us"]["mean"],
+                "range of 10k keys cpu ns/key": report["server_cpu_us_per_operation"] * 1000 / LIST_KEYS,
+            }
+
+        if self.is_wanted("list"):
+            with self.sides(kind, 1, "list", LIST_KEYS) as sides:
+                self.measure(sides, "list", run)
 
     def watch(self, kind):
-        with self.cluster(kind, 1, "watch").start() as cluster:
-            common = ["--mode", "watch", "--watchers", 1000, "--watch-streams", 10]
-            steady = self.load(
-                cluster,
-                cluster.one.endpoint,
-                *common,
-                *["--rate", 100, "-m", 16, "--count", 100 * self.seconds],
-            )
-            self.record(kind, "watch events per cpu second", steady["events_per_server_cpu_second"])
-            self.record(kind, "watch lag p99 us", steady["lag_us"]["p99"])
-            burst = self.load(
-                cluster, cluster.one.endpoint, *common, *["-m", 16, "--count", 400 * self.seconds]
-            )
-            self.record(kind, "watch burst events per second", burst["events_per_second"])
-            self.record(
-                kind, "watch burst events per cpu s", burst["events_per_server_cpu_second"]
-            )
+        common = ["--mode", "watch", "--watchers", 1000, "--watch-streams", 10, "-m", 16]
+
+        def steady(cluster, is_short):
+            count = 50 if is_short else 100 * self.seconds
+            report = self.load(cluster, cluster.one.endpoint, *common, "--rate", 100, "--count", count)
+            return {
+                "watch events per cpu second": report["events_per_server_cpu_second"],
+                "watch lag p99 us": report["lag_us"]["p99"],
+            }
+
+        def burst(cluster, _):
+            report = self.load(cluster, cluster.one.endpoint, *common, "--count", 400 * self.seconds)
+            return {
+                "watch burst events per second": report["events_per_second"],
+                "watch burst events per cpu s": report["events_per_server_cpu_second"],
+            }
+
+        if self.is_wanted("watch", "watch burst"):
+            with self.sides(kind, 1, "watch") as sides:
+                self.measure(sides, "watch", steady)
+                self.measure(sides, "watch burst", burst)
 
     def memory(self, kind):
-        with self.cluster(kind, 1, "memory").start() as cluster:
-            node = cluster.one
-            self.fill(node, self.big)
-            count = f"{self.big // 1000}k" if self.quick else "1M"
+        count = f"{self.big // 1000}k" if self.quick else "1M"
+
+        def resident(cluster, _):
             time.sleep(2)  # Both get the time to finish their background writes.
-            self.record(kind, f"memory {count} keys MiB", resident_mib(node.pid, "VmRSS"))
-            self.record(kind, f"memory {count} keys anon MiB", resident_mib(node.pid, "RssAnon"))
+            return {
+                f"memory {count} keys MiB": resident_mib(cluster.one.pid, "VmRSS"),
+                f"memory {count} keys anon MiB": resident_mib(cluster.one.pid, "RssAnon"),
+            }
+
+        def restart(cluster, _):
+            node = cluster.one
             node.kill()
             # Both start on warm page cache: the files were just written.
             start = time.monotonic()
@@ -229,50 +282,45 @@ class Bench:
             )
             # The first read: the generator retries its connection every 5 ms.
             wait_until("the first read", lambda: first.process.poll() is not None, 120, 0.001)
-            self.record(kind, f"restart {count} keys ms", (time.monotonic() - start) * 1000)
+            took_ms = (time.monotonic() - start) * 1000
             assert first.wait()["exit_code"] == 0, "the read after the restart failed"
+            return {f"restart {count} keys ms": took_ms}
 
-    def three(self, kind):
-        with self.cluster(kind, 3, "three").start() as cluster:
-            leader = cluster.leader()
-            for name, connections, streams in SHAPES:
-                report = self.load(
-                    cluster,
-                    leader.endpoint,
-                    *["--mode", "put", "-c", connections, "-m", streams, "--order", "random"],
-                    *["--key-space", LIST_KEYS, "--value-size", VALUE_BYTES],
-                    *["--duration", self.seconds, "--warmup", 1],
-                )
-                row = f"three-node put {name}"
-                self.record(kind, f"{row} per second", report["operations_per_second"])
-                self.record(kind, f"{row} cpu us", report["server_cpu_us_per_operation"])
-                self.record(kind, f"{row} mean us", report["latency_us"]["mean"])
+        if self.is_wanted("memory", "restart"):
+            with self.sides(kind, 1, "memory", self.big) as sides:
+                self.measure(sides, "memory", resident, turns=1)
+                self.measure(sides, "restart", restart, turns=4)
 
     def failover(self, kind):
-        with self.cluster(kind, 3, "failover").start() as cluster:
-            for _ in range(3 if self.quick else 7):
-                leader = cluster.leader()
-                others = [node for node in cluster if node is not leader]
-                load = loadgen.Load(
-                    ",".join(node.endpoint for node in others),
-                    *["--mode", "put", "-c", 4, "--rate", 500, "--order", "random"],
-                    *["--timeout-ms", 5000, "--tolerate-errors", "--duration", 60, "--gap-ms", 10],
-                )
-                before = others[0].client.revision()
-                wait_until("the load", lambda: others[0].client.revision() > before + 100)
-                leader.kill()
-                wait_until("a new leader", lambda: cluster.leader() in others)
-                before = others[0].client.revision()
-                wait_until("new writes", lambda: others[0].client.revision() > before + 20)
-                report = load.stop()
-                gap = max((gap["length"] for gap in report["gaps_ms"]), default=10)  # Shorter ones are not listed.
-                self.record(kind, "failover kill -9 ms", gap)
-                leader.start().wait_ready()
-                cluster.hashes_agree()
+        def run(cluster, _):
+            leader = cluster.leader()
+            others = [node for node in cluster if node is not leader]
+            load = loadgen.Load(
+                ",".join(node.endpoint for node in others),
+                *["--mode", "put", "-c", 4, "--rate", 500, "--order", "random"],
+                *["--timeout-ms", 5000, "--tolerate-errors", "--duration", 60, "--gap-ms", 10],
+            )
+            before = others[0].client.revision()
+            wait_until("the load", lambda: others[0].client.revision() > before + 100)
+            leader.kill()
+            wait_until("a new leader", lambda: cluster.leader() in others)
+            before = others[0].client.revision()
+            wait_until("new writes", lambda: others[0].client.revision() > before + 20)
+            report = load.stop()
+            leader.start().wait_ready()
+            cluster.hashes_agree()
+            # Shorter ones are not listed.
+            return {"failover kill -9 ms": max((gap["length"] for gap in report["gaps_ms"]), default=10)}
+
+        if self.is_wanted("failover"):
+            with self.sides(kind, 3, "failover") as sides:
+                times = 3 if self.quick else 7
+                self.measure(sides, "failover", run, turns=times, times=times)
 
     def delete(self, kind):
         """Linearizable reads of one key while all others are deleted by one request."""
-        with self.cluster(kind, 1, "delete").start() as cluster:
+
+        def run(cluster, _):
             node, count = cluster.one, f"{self.big // 1000}k" if self.quick else "1M"
             self.fill(node, self.big)
             self.fill(node, 1, "other/")
@@ -289,10 +337,13 @@ class Bench:
                 node.client.KV.DeleteRange(everything, timeout=60)
             time.sleep(1)
             report = reads.stop()
-            if report["errors"] != 0 and kind == "keyway":
+            if report["errors"] != 0 and kind != "etcd":
                 raise RuntimeError(f"reads failed: {report}")
-            worst_us = report["latency_us"]["max"]
-            self.record(kind, f"read beside a delete of {count} keys, worst ms", worst_us / 1000)
+            return {f"read beside a delete of {count} keys, worst ms": report["latency_us"]["max"] / 1000}
+
+        if self.is_wanted("delete"):
+            with self.sides(kind, 1, "delete") as sides:
+                self.measure(sides, "delete", run, turns=1)
 
     def compaction(self, kind):
         """Puts of others while thirty versions of each key become one. It takes ten minutes: only if asked for."""
@@ -370,37 +421,6 @@ class Bench:
             subprocess.run(build, check=True, stdout=subprocess.DEVNULL)
             self.compare("boundary", without={"program": paths.KEYWAYD.with_name("keywayd-static")})
 
-    def before(self, kind):
-        """Against another build, of an earlier commit for instance."""
-        if kind == "keyway" and self.other_program:
-            self.compare("before", without={"program": self.other_program, "has_passwords": False})
-            for _ in range(LONE_STARTS):
-                self.compare_lone(1, "put", "put")
-                self.compare_lone(1, "range", "range")
-                self.compare_lone(3, "put", "three-node put")
-
-    def compare_lone(self, size, mode, name):
-        """One request at a time is mostly threads that wake, and what that takes swings by a tenth within seconds: far more
-        than two builds differ. So they take turns of a hundred requests."""
-        with contextlib.ExitStack() as stack:
-            sides = []
-            for side, kind in (("with", "keyway"), ("without", "before")):
-                cluster = stack.enter_context(self.cluster(kind, size, "lone").start())
-                self.fill(cluster.leader(), LIST_KEYS)
-                sides.append((side, cluster, cluster.leader().endpoint))
-            for pair in range(LONE_PAIRS):
-                for side, cluster, endpoint in sides[:: 1 if pair % 2 == 0 else -1]:
-                    report = self.load(
-                        cluster,
-                        endpoint,
-                        *["--mode", mode, "-c", 1, "-m", 1, "--order", "random"],
-                        *["--key-space", LIST_KEYS, "--value-size", VALUE_BYTES, "--count", 100, "--warmup", 0.004],
-                    )
-                    row = f"before: {name} 1x1"
-                    self.record(side, f"{row} per second", report["operations_per_second"], False)
-                    self.record(side, f"{row} cpu us", report["server_cpu_us_per_operation"], False)
-                    self.record(side, f"{row} p99 us", report["latency_us"]["p99"], False)
-
     def idle_watch(self, kind):
         if kind == "keyway":
             more = {"limits": SMALL_CACHE, "modes": ["put"]}
@@ -477,7 +497,7 @@ class Bench:
 
 
 GROUPS = ["put", "range", "txn", "list", "watch", "memory", "delete", "three", "failover"]
-GROUPS += ["rocksdb", "grpc", "tls", "boundary", "before", "idle_watch", "auth", "audit", "backup", "abi", "sim"]
+GROUPS += ["rocksdb", "grpc", "tls", "boundary", "idle_watch", "auth", "audit", "backup", "abi", "sim"]
 LONG_GROUPS = ["compaction"]
 
 
@@ -594,7 +614,7 @@ def spread(values):
     return f"{statistics.median(values):,.1f} [{min(values):,.1f}-{max(values):,.1f}]"
 
 
-def table(results, first, second, floors=FLOORS):
+def table(results, first, second):
     """Prints the rows of these two; returns them for the JSON file."""
     rows = []
     results = {row: by_kind for row, by_kind in results.items() if {first, second} & by_kind.keys()}
@@ -609,7 +629,7 @@ def table(results, first, second, floors=FLOORS):
                 ratio = statistics.median(a / b for a, b in zip(keyway, etcd) if b)
             else:
                 ratio = statistics.median(keyway) / statistics.median(etcd)
-        floor = floors.get(row)
+        floor = FLOORS.get(row)
         verdict = ""
         if floor and keyway and (ratio is not None or floor.absolute is not None):
             verdict = "PASS" if floor.holds(statistics.median(keyway), ratio) else "MISS"
@@ -622,6 +642,38 @@ def table(results, first, second, floors=FLOORS):
     return rows
 
 
+def worse_by(row, by_kind):
+    """How much worse "now" is than "before", as a factor: the median of the turns, and the ends of its 95 % interval (by
+    the sign test; of fewer than six turns, the least and the greatest)."""
+    is_rate = " per " in row
+    ratios = sorted(old / new if is_rate else new / old for new, old in zip(by_kind["now"], by_kind["before"]))
+    outside = max(0, math.floor(len(ratios) / 2 - 0.98 * math.sqrt(len(ratios))) - 1)
+    return statistics.median(ratios), ratios[outside], ratios[-1 - outside]
+
+
+def is_uncertain(row, by_kind):
+    _, least, most = worse_by(row, by_kind)
+    return least <= WORSE_MAX < most
+
+
+def table_of_builds(results):
+    """Prints the rows of the kind "before"; returns them for the JSON file."""
+    rows = []
+    results = {row: by_kind for row, by_kind in results.items() if "before" in by_kind}
+    if results:
+        print(f"\n{'row':44} {'now':>14} {'before':>14} {'turns':>6}  worse by (at most {WORSE_MAX})")
+    for row, by_kind in results.items():
+        now, before = by_kind["now"], by_kind["before"]
+        ratio, least, most = worse_by(row, by_kind)
+        verdict = "PASS" if ratio <= WORSE_MAX else "MISS"
+        print(
+            f"{row:44} {statistics.median(now):14,.1f} {statistics.median(before):14,.1f} {len(now):6}  "
+            f"{ratio:.3f} [{least:.2f}-{most:.2f}] {verdict}{', uncertain' if is_uncertain(row, by_kind) else ''}"
+        )
+        rows.append({"row": row, "now": now, "before": before, "worse_by": [ratio, least, most], "verdict": verdict})
+    return rows
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--quick", action="store_true", help="one short round, 100k keys: a look")
@@ -629,7 +681,8 @@ def main():
                         help=f"some of: {' '.join(GROUPS + LONG_GROUPS)}")  # fmt: skip
     parser.add_argument("--rounds", type=int, help="pairs of runs (default 3, quick 1)")
     parser.add_argument("--kinds", nargs="+", choices=["keyway", "before", "etcd"], default=["keyway", "etcd"])
-    parser.add_argument("--before", type=pathlib.Path, metavar="KEYWAYD", help="of another build, for the group and the kind \"before\"")
+    parser.add_argument("--before", type=pathlib.Path, metavar="KEYWAYD", help="of another build, for the kind \"before\"")
+    parser.add_argument("--more", type=int, default=6, help="rounds at most for its uncertain rows (default 6)")
     arguments = parser.parse_args()
     if "before" in arguments.kinds and not arguments.before:
         parser.error("--kinds before needs --before KEYWAYD")
@@ -646,9 +699,13 @@ def main():
             kinds = arguments.kinds if round_number % 2 == 0 else arguments.kinds[::-1]
             for kind in kinds:
                 getattr(bench, group)(kind)
+    bench.is_settling = True
+    for round_number in range(arguments.more if "before" in arguments.kinds and not arguments.quick else 0):
+        print(f"  round {rounds + round_number + 1}: what is uncertain", flush=True)
+        for group in arguments.only:
+            getattr(bench, group)("before")
     rows = table(bench.results, "keyway", "etcd") + table(bench.results, "with", "without")
-    both = {row: by_kind for row, by_kind in bench.results.items() if "before" in by_kind}
-    rows += table(both, "keyway", "before", floors={})
+    rows += table_of_builds(bench.results)
     output = paths.BUILD / "bench.json"
     output.write_text(
         json.dumps(

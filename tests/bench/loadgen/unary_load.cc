@@ -285,18 +285,27 @@ void UnaryLoad::Retry(uint64_t now) {
   }
 }
 
+// The warm-up counts from the last handshake.
+bool UnaryLoad::IsConnecting() const {
+  return !options_.tolerate_errors && !std::all_of(connections_.begin(), connections_.end(),
+                                                   [](const auto& one) { return one->connected(); });
+}
+
 int UnaryLoad::Run() {
   signal(SIGTERM, [](int) { g_asked_to_stop = 1; });
   signal(SIGINT, [](int) { g_asked_to_stop = 1; });
   start_ns_ = NowNs();
   next_due_ns_ = start_ns_;
   if (options_.warmup_s <= 0) StartWindow(start_ns_);
-  const uint64_t warm_ns = start_ns_ + static_cast<uint64_t>(options_.warmup_s * 1e9);
-  const uint64_t stop_ns = warm_ns + static_cast<uint64_t>(options_.duration_s * 1e9);
+  uint64_t warm_ns = 0, stop_ns = 0;
   for (auto& connection : connections_) connection->Connect();
   const bool timers = open_loop() || options_.timeout_ms != 0 || options_.tolerate_errors;
   while (!failed_ && g_asked_to_stop == 0) {
     uint64_t now = NowNs();
+    if (warm_ns == 0 || (window_start_ns_ == 0 && IsConnecting())) {
+      warm_ns = now + static_cast<uint64_t>(options_.warmup_s * 1e9);
+      stop_ns = warm_ns + static_cast<uint64_t>(options_.duration_s * 1e9);
+    }
     if (window_start_ns_ == 0 && now >= warm_ns) StartWindow(now);
     if (options_.count == 0 && now >= stop_ns) break;
     if (options_.count != 0 && issued_in_window_ >= options_.count && in_flight_ == 0) break;

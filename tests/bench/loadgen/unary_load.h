@@ -46,6 +46,7 @@ class UnaryLoad : public Events {
   bool open_loop() const { return options_.rate > 0; }
   void Issue(Connection* connection, Call* call);
   bool MayIssue() const;
+  bool IsConnecting() const;
   void BuildRequest(Call* call);
   std::string KeyName(uint64_t number) const;
   void Acknowledged(Call* call, uint64_t now);
