@@ -16,6 +16,7 @@ def test_each_command_of_the_page_works(kind, make_cluster, tmp_path):
     if kind == "etcd" or not paths.KEYWAYCTL.exists():
         pytest.skip("about keywayctl")
     node = make_cluster(1).one
+    node.flush_until_fast()
     text = PAGE.read_text().replace("127.0.0.1:2379", node.endpoint)
     commands = re.findall(r"^    (\w.*)$", text, re.MULTILINE)
     assert len(commands) > 6

@@ -40,7 +40,7 @@ _OPTIONS = [
     ("grpc.max_receive_message_length", -1),
     ("grpc.max_send_message_length", -1),
     ("grpc.initial_reconnect_backoff_ms", 20),
-    ("grpc.min_reconnect_backoff_ms", 20),
+    ("grpc.min_reconnect_backoff_ms", 3000),  # It is how long one attempt may take, on a busy machine, too.
     ("grpc.max_reconnect_backoff_ms", 100),
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.enable_retries", 0),
@@ -59,10 +59,7 @@ def open_channel(endpoint, tls):
         return grpc.insecure_channel(endpoint, options=_OPTIONS)
     own = (tls.own.key.read_bytes(), tls.own.cert.read_bytes()) if tls.own else (None, None)
     credentials = grpc.ssl_channel_credentials(tls.ca.read_bytes(), *own)
-    # This option is also how long one attempt may take; a handshake on a busy machine needs more.
-    options = [("grpc.min_reconnect_backoff_ms", 3000) if name.startswith("grpc.min_rec") else (name, value)
-               for name, value in _OPTIONS]  # fmt: skip
-    return grpc.secure_channel(endpoint, credentials, options=options)
+    return grpc.secure_channel(endpoint, credentials, options=_OPTIONS)
 
 
 class _Service:

@@ -193,10 +193,30 @@ class Node:
         return self.log_path.read_text(errors="replace")
 
     def metric(self, name):
-        """The value of one that has no labels, and is a whole number."""
+        """The value of one that has no labels."""
         context = self.cluster.client_files and self.cluster.client_files.context()
         with urllib.request.urlopen(f"{self.client_url}/metrics", context=context) as reply:
-            return int(re.search(rf"^{name} (\d+)", reply.read().decode(), re.M)[1])
+            return float(re.search(rf"^{name} (\S+)", reply.read().decode(), re.M)[1])
+
+    def wait_published(self):
+        """Until it knows the names and client URLs of all members: each proposes its own when it has a leader."""
+
+        def knows_all():
+            members = self.client.Cluster.MemberList(rpc.MemberListRequest()).members
+            return all(member.name and member.clientURLs for member in members)
+
+        wait_until(f"{self.name} knows all members", knows_all)
+
+    def flush_until_fast(self):
+        """`keywayctl doctor` judges the mean of all flushes, and of the first few one may have been slow."""
+        name = "etcd_disk_wal_fsync_duration_seconds"
+
+        def is_fast():
+            if self.metric(f"{name}_count") >= 30 and self.metric(f"{name}_sum") < 0.008 * self.metric(f"{name}_count"):
+                return True
+            self.client.Maintenance.Alarm(rpc.AlarmRequest())  # Through the log, and without a revision.
+
+        wait_until(f"{self.name} has fast flushes", is_fast, interval=0)
 
     def wait_ready(self, timeout=30.0):
         """Until a linearizable read on this member answers."""

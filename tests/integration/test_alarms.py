@@ -85,6 +85,8 @@ def test_full_store_refuses_puts_until_it_has_room_and_is_disarmed(make_cluster,
 
     node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"large"))
     node.client.KV.Compact(rpc.CompactionRequest(revision=node.client.revision(), physical=True))
+    for member in cluster:
+        member.wait_ready()
     cluster.hashes_agree()  # All have compacted.
     for member in cluster:
         member.client.Maintenance.Defragment(rpc.DefragmentRequest(), timeout=60)

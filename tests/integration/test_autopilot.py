@@ -64,6 +64,7 @@ def test_learner_is_promoted_and_a_member_that_is_gone_is_removed(make_cluster):
     assert sorted(members(leader)) == sorted(cluster.member_id(node) for node in cluster if node is not gone)
     leader.client.put(b"k", b"v")
     for node in (leader, new):  # Whoever was there knows.
+        node.wait_ready()
         assert re.search(rf"autopilot_removed.*{gone_id:x}", node.log())
     assert re.search(rf"autopilot_promoted.*{added:x}", leader.log())
     steps = [("member_promote", added), ("member_remove", gone_id)]

@@ -252,6 +252,7 @@ def test_forms_are_those_of_etcdctl(node, need, form, command):
         pytest.skip("there is none")
     etcdctl = need(peers.etcdctl)
     ctl(node, "put", "k", 'a "quoted"\tvalue <ä>')
+    node.client.hash_kv(0)  # It has the store written, whose size does not change between the two then.
     ours, theirs = (
         re.sub(r"[\d.]+m?µ?s\b", "TIME", run(tool, node, "--write-out", form, *command.split()))
         for tool in (paths.KEYWAYCTL, etcdctl)
@@ -533,7 +534,10 @@ def test_usage_adds_up_prefixes(node):
 
 
 def test_doctor_names_a_member_that_is_gone(make_cluster):
-    first, gone, _ = make_cluster(3).nodes.values()
+    first, gone, _ = cluster = make_cluster(3)
+    for node in cluster:
+        node.wait_published()
+        node.flush_until_fast()
     assert ctl(first, "doctor") == "Nothing is wrong.\n"
     gone.kill()
     said = run_failing(first, "doctor")
@@ -547,6 +551,8 @@ def test_doctor_names_a_member_that_is_gone(make_cluster):
 def test_an_error_for_want_of_a_majority_says_who_does_not_answer(make_cluster, asked, said):
     """It was etcd's bare text, of a cluster with several suspects; or that the one asked had not answered."""
     cluster = make_cluster(3)
+    for node in cluster:
+        node.wait_published()
     one = cluster.leader()
     frozen, dead = cluster.followers()
     if asked == "follower":
@@ -566,6 +572,7 @@ def test_an_error_for_want_of_a_majority_says_who_does_not_answer(make_cluster, 
 
 def test_doctor_blames_no_clock_for_a_frozen_member(make_cluster):
     first, frozen, _ = make_cluster(3).nodes.values()
+    first.wait_published()
     frozen.pause()
     said = run_failing(first, "doctor", "--command-timeout=4s")
     frozen.resume()

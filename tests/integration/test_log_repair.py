@@ -56,6 +56,8 @@ def first_writes(cluster):
     """The first flushes of each log, and in each engine too: a hash has it written first."""
     for number in range(60):
         cluster.one.client.put(b"first/%d" % number, b"v" * 100)
+        for node in cluster:  # Else a slow one flushes many at once.
+            node.wait_ready()
     for node in cluster:
         node.client.hash_kv(0)
 
@@ -97,22 +99,30 @@ def test_members_that_wait_for_a_log_elect_nobody_without_it(make_cluster, need_
     """Of two members, one with a damaged record among its newest: it neither leads nor forgets its vote."""
     cluster = make_cluster(3)
     first_writes(cluster)
-    writers = loadgen.Writers(list(cluster), "wait", rate=500)
-    target = cluster.one.client.revision() + 300
-    wait_until("some writes", lambda: cluster.one.client.revision() > target)
-    leader = cluster.leader()
-    victim, other = cluster.followers()
-    other.kill()  # From here on, what is acknowledged is on the leader and the victim.
-    target = leader.client.revision() + 200
-    wait_until("some more writes", lambda: leader.client.revision() > target)
-    victim.kill()
-    leader.kill()
-    acknowledged = writers.stop()
-    size = len(victim.log())
-    damage_entry(victim, True)
-    victim.start()
-    other.start()
-    wait_until("the log is rebuilt", lambda: rebuilt(victim, size))
+    acknowledged = {}
+    for attempt in range(3):
+        writers = loadgen.Writers(list(cluster), f"wait/{attempt}", rate=500)
+        target = cluster.one.client.revision() + 300
+        wait_until("some writes", lambda: cluster.one.client.revision() > target)
+        leader = cluster.leader()
+        victim, other = cluster.followers()
+        other.kill()  # From here on, what is acknowledged is on the leader and the victim.
+        target = leader.client.revision() + 200
+        wait_until("some more writes", lambda: leader.client.revision() > target)
+        victim.kill()
+        leader.kill()
+        acknowledged |= writers.stop()
+        size = len(victim.log())
+        damage_entry(victim, True)
+        victim.start()
+        other.start()
+        if wait_until("the log is rebuilt", lambda: rebuilt(victim, size))[1] == "true":
+            break
+        leader.start()  # Its engine had the record already.
+        for node in cluster:
+            node.wait_ready()
+    else:
+        pytest.fail("it never had to wait")
     # Neither has all that was acknowledged: the one knows, the other must not get its vote.
     for _ in range(3):
         with pytest.raises(Exception, match="(?i)no leader|deadline|unavailable|timed out"):

@@ -152,6 +152,7 @@ def test_a_member_is_not_recovered_beside_a_majority_that_serves(make_cluster):
     cluster = make_cluster(3)
     lonely = cluster.followers()[0]
     others = [node for node in cluster if node is not lonely]
+    lonely.wait_published()
     lonely.kill()
 
     refusal = ctl("member", "recover", "--data-dir", lonely.data_dir, "--yes", code=1)
@@ -169,6 +170,7 @@ def test_a_member_is_not_recovered_beside_a_majority_that_serves(make_cluster):
 def test_a_member_that_runs_but_asks_for_a_certificate_is_not_taken_for_gone(make_cluster):
     cluster = make_cluster(3, tls="1")
     lonely = cluster.followers()[0]
+    lonely.wait_published()
     lonely.kill()
     command = ("member", "recover", "--data-dir", lonely.data_dir, "--yes")
 

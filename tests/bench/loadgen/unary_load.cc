@@ -76,6 +76,7 @@ UnaryLoad::UnaryLoad(const Options& options)
   for (uint32_t i = 0; i < options_.connections; ++i) {
     connections_.push_back(
         std::make_unique<Connection>(epoll_, options_.endpoints[i % options_.endpoints.size()], i, this));
+    unanswered_.insert(i);
   }
   const size_t calls =
       open_loop() ? kOpenCallsMax : static_cast<size_t>(options_.connections) * options_.streams;
@@ -208,6 +209,7 @@ void UnaryLoad::Acknowledged(Call* call, uint64_t now) {
   revision_max_ = std::max(revision_max_, revision);
   if (ack_log_ != nullptr) fprintf(ack_log_, "%" PRIu64 " %" PRId64 "\n", call->key, revision);
   ++acknowledged_total_;
+  if (!unanswered_.empty()) unanswered_.erase(call->connection->number());
   if (last_ack_ns_ != 0 && now - last_ack_ns_ > options_.gap_ms * 1'000'000ull && gaps_.size() < kGapsMax) {
     gaps_.push_back({now, now - last_ack_ns_});
   }
@@ -285,11 +287,8 @@ void UnaryLoad::Retry(uint64_t now) {
   }
 }
 
-// The warm-up counts from the last handshake.
-bool UnaryLoad::IsConnecting() const {
-  return !options_.tolerate_errors && !std::all_of(connections_.begin(), connections_.end(),
-                                                   [](const auto& one) { return one->connected(); });
-}
+// The warm-up counts from when every connection has had an answer: a hundred handshakes take longer than a short one.
+bool UnaryLoad::IsConnecting() const { return !options_.tolerate_errors && !unanswered_.empty(); }
 
 int UnaryLoad::Run() {
   signal(SIGTERM, [](int) { g_asked_to_stop = 1; });

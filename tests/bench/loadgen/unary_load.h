@@ -8,6 +8,7 @@
 #include <map>
 #include <memory>
 #include <random>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -61,6 +62,7 @@ class UnaryLoad : public Events {
   const int epoll_;
   std::string path_;
   std::vector<std::unique_ptr<Connection>> connections_;
+  std::set<uint32_t> unanswered_;  // Their numbers, until the first answer.
   std::vector<std::unique_ptr<Call>> calls_;
   std::vector<Call*> free_calls_;               // Open loop only.
   std::multimap<uint64_t, Call*> retry_calls_;  // Closed loop, after an error.
