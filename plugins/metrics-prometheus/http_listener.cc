@@ -68,30 +68,15 @@ void HttpListener::Stop() {
   wake_fd_ = -1;
 }
 
-bool HttpListener::ParseUrl(const std::string& url, std::string* host, std::string* port,
-                            std::string* error) {
-  constexpr std::string_view kScheme = "http://";
-  const size_t colon = url.rfind(':');
-  if (url.rfind(kScheme, 0) == 0 && colon != std::string::npos && colon > kScheme.size()) {
-    *host = url.substr(kScheme.size(), colon - kScheme.size());
-    *port = url.substr(colon + 1);
-    if (!port->empty() && port->back() == '/') port->pop_back();
-    if (host->size() > 2 && host->front() == '[' && host->back() == ']') {
-      *host = host->substr(1, host->size() - 2);
-    }
-  }
-  if (!host->empty() && !port->empty() && port->size() <= 5 &&
-      port->find_first_not_of("0123456789") == std::string::npos && std::stoi(*port) <= 65535 &&
-      std::stoi(*port) != 0) {
-    return true;
-  }
-  *error = "\"" + url + "\" is not of the form http://host:port";
+bool HttpListener::ParseUrl(const std::string& text, Url* url, std::string* error) {
+  if (text.starts_with("http://") && keyway::ParseUrl(text, url, error)) return true;
+  *error = "\"" + text + "\" is not of the form http://host:port";
   return false;
 }
 
 bool HttpListener::Bind(const std::string& url, std::string* error) {
-  std::string host, port;
-  if (!ParseUrl(url, &host, &port, error)) {
+  Url parsed;
+  if (!ParseUrl(url, &parsed, error)) {
     *error = "listen: " + *error;
     return false;
   }
@@ -99,7 +84,7 @@ bool HttpListener::Bind(const std::string& url, std::string* error) {
   hints.ai_socktype = SOCK_STREAM;
   hints.ai_flags = AI_PASSIVE;
   addrinfo* found = nullptr;
-  const int result = getaddrinfo(host.c_str(), port.c_str(), &hints, &found);
+  const int result = getaddrinfo(parsed.host.c_str(), std::to_string(parsed.port).c_str(), &hints, &found);
   if (result != 0) {
     *error = "listen: " + url + ": " + gai_strerror(result);
     return false;

@@ -12,6 +12,8 @@
 #include <thread>
 #include <vector>
 
+#include "keyway/url.hpp"
+
 namespace keyway::metrics_prometheus {
 
 class HttpListener {
@@ -28,8 +30,8 @@ class HttpListener {
   HttpListener(Clock clock, Body body) : clock_(std::move(clock)), body_(std::move(body)) {}
   ~HttpListener() { Stop(); }
 
-  // Splits http://host:port. False: it is malformed, and `*error` names it.
-  static bool ParseUrl(const std::string& url, std::string* host, std::string* port, std::string* error);
+  // False: it is not http://host:port, and `*error` names it.
+  static bool ParseUrl(const std::string& text, Url* url, std::string* error);
 
   // Binds all URLs and starts the thread. False: nothing is left open and `*error` names the address.
   bool Start(const std::vector<std::string>& urls, std::string* error);

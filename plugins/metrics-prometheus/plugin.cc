@@ -85,8 +85,9 @@ int32_t PrometheusPlugin::Create(const kw_host* host, const ConfigReader& config
 
 void PrometheusPlugin::Check(const OptionCheck& check) {
   check.Each("listen", [](const std::string& url) {
-    std::string host, port, fault;
-    return url.empty() || HttpListener::ParseUrl(url, &host, &port, &fault) ? "" : fault;
+    Url parsed;
+    std::string fault;
+    return url.empty() || HttpListener::ParseUrl(url, &parsed, &fault) ? "" : fault;
   });
 }
 
