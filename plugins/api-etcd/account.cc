@@ -155,6 +155,20 @@ bool Account::IsRepeatable(const Call& call) {
          HasOnly(txn.else_ops, txn.else_count, KW_OP_RANGE);
 }
 
+// Whether it reads a range and tells little of it, so that no room for its answer bounds how many there are. The kernel
+// goes on with all of them in turn, whoever has asked.
+bool Account::IsScan(const Call& call) {
+  if (call.answer_size == Size::kManyKeys) return false;
+  if (call.request.kind == KW_REQ_RANGE) return call.range.range.end.len != 0;
+  if (call.request.kind != KW_REQ_TXN || !IsRepeatable(call)) return false;
+  const kw_txn& txn = call.txn.txn;
+  const auto is_of_range = [](const kw_op& op) { return op.range->end.len != 0; };
+  return std::any_of(txn.cmps, txn.cmps + txn.cmp_count,
+                     [](const kw_cmp& cmp) { return cmp.end.len != 0; }) ||
+         std::any_of(txn.then_ops, txn.then_ops + txn.then_count, is_of_range) ||
+         std::any_of(txn.else_ops, txn.else_ops + txn.else_count, is_of_range);
+}
+
 // A hash reads the whole store, and the keys of a lease may be all there are: the kernel collects them to the end, as it
 // does what a role may do.
 // However many are asked for, some places are left for the connection's other requests.
@@ -181,6 +195,7 @@ size_t Account::Expect(Size size) const {
 // ---- the way of a call ------------------------------------------------------------------------------------
 
 bool Account::HasRoomFor(const Call& call) const {
+  if (call.is_scan && scans_ >= kScansPerConnectionMax) return false;
   if (places_.held() + call.places > kCallsPerConnectionMax || !places_.HasRoomFor(call.places)) return false;
   return call.answer_bytes == 0 || MayHold(call.answer_bytes);
 }
@@ -188,6 +203,7 @@ bool Account::HasRoomFor(const Call& call) const {
 void Account::Submit(Call* call) {
   call->answer_size = SizeOf(*call);
   call->places = PlacesOf(*call);
+  call->is_scan = IsScan(*call);
   call->answer_bytes = Expect(call->answer_size);
   if (HasRoomFor(*call)) {
     Start(call);
@@ -198,6 +214,7 @@ void Account::Submit(Call* call) {
 
 void Account::Start(Call* call) {
   places_.Add(call->places);
+  scans_ += call->is_scan ? 1 : 0;
   answers_.Add(call->answer_bytes);
   // One record is there at once, or it is not.
   SetReplyMax(&call->request, call->answer_size == Size::kManyKeys ? call->answer_bytes : 0);
@@ -271,8 +288,13 @@ bool Account::Accept(Call* call) {
   return false;
 }
 
+void Account::RemovePlaces(const Call& call) {
+  places_.Remove(call.places);
+  scans_ -= call.is_scan ? 1 : 0;
+}
+
 void Account::AskAgain(Call* call, size_t answer_bytes) {
-  places_.Remove(call->places);
+  RemovePlaces(*call);
   call->is_submitted = false;
   call->answer_bytes = answer_bytes;
   call->code = KW_OK;
@@ -285,7 +307,7 @@ void Account::Settle(Call* call) {
   requests_.Remove(call->input_bytes);
   if (!call->is_submitted) return;
   answers_.Remove(call->answer_bytes);
-  places_.Remove(call->places);
+  RemovePlaces(*call);
   DestroyIfOver();
 }
 

@@ -77,6 +77,8 @@ class Account {
 
   static Size SizeOf(const Call& call);
   static bool IsRepeatable(const Call& call);
+  void RemovePlaces(const Call& call);
+  static bool IsScan(const Call& call);
   static size_t PlacesOf(const Call& call);
   static void SetReplyMax(kw_request* request, size_t bytes);
   size_t Expect(Size size) const;
@@ -94,6 +96,7 @@ class Account {
   Share requests_;
   Share answers_;
   Share places_;
+  size_t scans_ = 0;                               // Of the calls that have places.
   std::array<size_t, kSizeCount> expected_bytes_;  // Of the next answer, by Size.
   Call* first_waiting_ = nullptr;
   Call* last_waiting_ = nullptr;

@@ -68,6 +68,7 @@ struct Call final : Posted {
   size_t input_bytes = 0;   // What `input` counts for.
   size_t answer_bytes = 0;  // What the answer counts for until it is there.
   size_t places = 0;
+  bool is_scan = false;
   AnswerSize answer_size = AnswerSize::kSmall;
   bool is_submitted = false;
   bool is_waiting = false;

@@ -58,6 +58,7 @@ inline constexpr size_t kHttpBytes = 256 << 10;  // Room that there must be for 
 inline constexpr size_t kCallsMax = 60000;
 inline constexpr size_t kCallsPerConnectionMax = 4096;
 inline constexpr size_t kCallsPerConnectionAlways = 4;
+inline constexpr size_t kScansPerConnectionMax = 128;  // Of those, reads that count or search a range.
 // Of the descriptors that the process may open, for the node's own files: one in so many, up to a bound.
 inline constexpr int kOwnDescriptorsPart = 4;
 inline constexpr int kOwnDescriptorsMax = 1 << 14;

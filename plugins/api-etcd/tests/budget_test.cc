@@ -116,6 +116,30 @@ TEST(Budget, ManyHashesLeavePlacesForTheOtherRequestsOfTheirConnection) {
   api.kernel().Resume();
 }
 
+// Each slice of another client's list came after one of each of four thousand.
+TEST(Budget, OneConnectionHasFewScansInTheKernelAndAllAreAnswered) {
+  Api api;
+  Client client(api.port());
+  pb::RangeRequest count;
+  count.set_key("k");
+  count.set_range_end("l");
+  count.set_count_only(true);
+  api.kernel().Pause();
+  std::vector<int32_t> ids;
+  for (int i = 0; i < 300; ++i)
+    ids.push_back(client.Open("/etcdserverpb.KV/Range", {}, Frame(count.SerializeAsString()), true));
+  client.Open("/etcdserverpb.Maintenance/Status", {}, Frame(""), true);
+  Ping(&client);
+
+  EXPECT_TRUE(client.Until([&] { return api.kernel().requests_waiting() == kScansPerConnectionMax + 1; }));
+  api.kernel().Resume();
+
+  for (const int32_t id : ids) {
+    ASSERT_TRUE(client.Until([&] { return client.reply(id).is_closed; }));
+    EXPECT_EQ(client.StatusOf(id), 0);
+  }
+}
+
 TEST(Budget, UnfinishedRequestsAreRefusedAndOthersAreServed) {
   Api api(kLittleMemory);
   Client greedy(api.port());
