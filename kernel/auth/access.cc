@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/auth/access.h"
 
+#include <algorithm>
 #include <string>
 #include <vector>
 
@@ -16,10 +17,11 @@ Outcome TouchesOfOp(const kw_op& op, Ask ask) {
       return ask({.right = Right::kRead, .key = op.range->key, .end = op.range->end});
     case KW_OP_PUT: {
       Outcome outcome = ask({.right = Right::kWrite, .key = op.key});
+      if (outcome.ok() && (op.flags & KW_PUT_PREV_KV) != 0)
+        outcome = ask({.right = Right::kRead, .key = op.key});
+      if (!outcome.ok() || op.lease == 0) return outcome;
       // Who cannot end the lease must not tie keys to it either.
-      if (outcome.ok() && op.lease != 0) outcome = ask({.right = Right::kWriteLease, .lease = op.lease});
-      if (!outcome.ok() || (op.flags & KW_PUT_PREV_KV) == 0) return outcome;
-      return ask({.right = Right::kRead, .key = op.key});
+      return ask({.right = Right::kWriteLease, .lease = op.lease});
     }
     case KW_OP_DELETE: {
       const Outcome outcome = ask({.right = Right::kWrite, .key = op.key, .end = op.end});
@@ -39,6 +41,11 @@ Outcome TouchesOfOps(const kw_op* ops, size_t count, Ask ask) {
   return outcome;
 }
 
+// Whether a span that has the first key of a range has all of it. `end` as in kw_range.
+bool Reaches(const Span& span, std::string_view end) {
+  return end.empty() || span.end.empty() || (end != kToTheLast && end <= span.end);
+}
+
 }  // namespace
 
 Outcome TouchesOf(const kw_txn& txn, Ask ask) {
@@ -50,11 +57,12 @@ Outcome TouchesOf(const kw_txn& txn, Ask ask) {
   return outcome.ok() ? TouchesOfOps(txn.else_ops, txn.else_count, ask) : outcome;
 }
 
-Access::Access(const Users& users, const mvcc::LeaseKeys& leases, const kw_caller& caller)
+Access::Access(const Users& users, const mvcc::LeaseKeys& leases, const kw_caller& caller, size_t looks_max)
     : users_(users),
       leases_(leases),
       caller_(caller),
-      maybe_user_(caller.kind == KW_CALLER_USER ? users.FindUser(ToView(caller.name)) : nullptr) {
+      maybe_user_(caller.kind == KW_CALLER_USER ? users.FindUser(ToView(caller.name)) : nullptr),
+      looks_max_(looks_max) {
   may_all_ = caller.kind == KW_CALLER_INTERNAL || (maybe_user_ != nullptr && maybe_user_->HasRole(kRoot));
   // Without a token: a certificate, for instance.
   is_token_void_ = caller.shown_at != 0 && (maybe_user_ == nullptr || caller.shown_at < maybe_user_->since);
@@ -63,6 +71,7 @@ Access::Access(const Users& users, const mvcc::LeaseKeys& leases, const kw_calle
 Outcome Access::operator()(const Touch& touch) const {
   if (is_token_void_) return Failure(KW_DETAIL_INVALID_AUTH_TOKEN);
   if (may_all_) return {};
+  if (looks_ > looks_max_) return Failure(KW_DETAIL_TOO_MANY_OPS);
   switch (touch.right) {
     case Right::kNone:
       return {};
@@ -81,9 +90,9 @@ Outcome Access::operator()(const Touch& touch) const {
     case Right::kReadLease:
       return NeedLease(&Rights::read, touch.lease);
     case Right::kWriteLease: {
-      if (touch.lease == written_lease_) return {};
+      if (std::ranges::find(written_leases_, touch.lease) != written_leases_.end()) return {};
       const Outcome outcome = NeedLease(&Rights::write, touch.lease);
-      if (outcome.ok()) written_lease_ = touch.lease;
+      if (outcome.ok()) written_leases_.push_back(touch.lease);
       return outcome;
     }
   }
@@ -96,36 +105,71 @@ Outcome Access::NeedRoot() const {
 }
 
 Outcome Access::NeedKeys(KeySet Rights::*keys, const Touch& touch) const {
-  if (caller_.kind != KW_CALLER_USER) return Failure(KW_DETAIL_USER_EMPTY);
-  const bool may = maybe_user_ != nullptr && MayAll(keys, ToView(touch.key), ToView(touch.end));
-  return may ? Outcome{} : Failure(KW_DETAIL_PERMISSION_DENIED);
-}
-
-// `end` as in kw_range. The ranges of several roles may cover it together.
-bool Access::MayAll(KeySet Rights::*keys, std::string_view key, std::string_view end) const {
-  for (std::string_view from = key;;) {
-    const Span* span = users_.FindRight(*maybe_user_, keys, from);
-    if (span == nullptr) return false;
-    if (end.empty() || span->end.empty()) return true;
-    if (end != kToTheLast && end <= span->end) return true;
-    from = span->end;
+  const std::string_view key = ToView(touch.key), end = ToView(touch.end);
+  if (IsInOneRole(keys, key, end)) return {};
+  if (end.empty()) return Refusal();
+  // The ranges of several roles may cover it together.
+  RightsWalk walk = BeginWalk(keys);
+  for (const Span* span = Find(&walk, key); span != nullptr; span = Find(&walk, span->end)) {
+    if (Reaches(*span, end)) return {};
   }
+  return Refusal();
 }
 
 // A lease may hold a million keys. Those within one range that is granted are passed over in one step.
 Outcome Access::NeedLease(KeySet Rights::*keys, int64_t lease) const {
   if (!leases_.Exists(lease)) return {};
+  RightsWalk walk = BeginWalk(keys);
   std::vector<std::string_view> found;
   for (std::string_view from;;) {
     found.clear();
+    AddLooks(1);
     leases_.KeysFrom(lease, from, 1, &found);
     if (found.empty()) return {};
-    const Outcome outcome = NeedKeys(keys, {.key = ToSlice(found[0])});
-    if (!outcome.ok()) return outcome;
-    const Span* span = users_.FindRight(*maybe_user_, keys, found[0]);
+    const Span* span = Find(&walk, found[0]);
+    if (span == nullptr) return Refusal();
     if (span->end.empty()) return {};
     from = span->end;
   }
+}
+
+bool Access::IsInOneRole(KeySet Rights::*keys, std::string_view key, std::string_view end) const {
+  if (maybe_user_ == nullptr) return false;
+  const std::vector<std::string>& roles = maybe_user_->roles;
+  for (size_t left = roles.size(); left != 0; --left) {
+    AddLooks(1);
+    const Role* role = users_.FindRole(roles[first_role_]);
+    const Span* span = role == nullptr ? nullptr : (role->rights.*keys).FindFrom(key);
+    if (span != nullptr && span->begin <= key && Reaches(*span, end)) return true;
+    if (++first_role_ == roles.size()) first_role_ = 0;
+  }
+  return false;
+}
+
+RightsWalk Access::BeginWalk(KeySet Rights::*keys) const {
+  RightsWalk walk;
+  if (maybe_user_ == nullptr) return walk;
+  AddLooks(maybe_user_->roles.size());
+  for (const std::string& name : maybe_user_->roles) {
+    if (const Role* role = users_.FindRole(name)) walk.Add(role->rights.*keys);
+  }
+  return walk;
+}
+
+const Span* Access::Find(RightsWalk* walk, std::string_view key) const {
+  size_t sets = 0;
+  const Span* span = walk->Find(key, &sets);
+  AddLooks(2 * sets);  // Each has gone through the heap, too.
+  return span;
+}
+
+void Access::AddLooks(size_t looks) const {
+  users_.work().AddLooks(looks);
+  looks_ += looks;
+}
+
+Outcome Access::Refusal() const {
+  return Failure(caller_.kind == KW_CALLER_USER ? KW_DETAIL_PERMISSION_DENIED : KW_DETAIL_USER_EMPTY);
 }
 
 }  // namespace keyway::auth

@@ -7,8 +7,11 @@
 #include <cstdint>
 #include <string_view>
 
+#include "absl/container/inlined_vector.h"
 #include "absl/functional/function_ref.h"
+#include "kernel/auth/rights_walk.h"
 #include "kernel/auth/users.h"
+#include "kernel/base/limits.h"
 #include "kernel/base/outcome.h"
 #include "kernel/mvcc/lease_keys.h"
 #include "keyway/kernel.h"
@@ -42,21 +45,31 @@ Outcome TouchesOf(const kw_txn& txn, Ask ask);
 // For one request: it knows the caller from its making on. While users are disabled nobody needs one.
 class Access {
  public:
-  // All outlive it, and do not change meanwhile.
-  Access(const Users& users, const mvcc::LeaseKeys& leases, const kw_caller& caller);
+  // For a command that is applied: it was taken, and every member has to decide it alike.
+  static constexpr size_t kAnyLooks = SIZE_MAX;
+
+  // All outlive it, and do not change meanwhile. `looks_max`: when the touches so far have taken more, the next is
+  // refused; so a single one, as of a renewal or a watch, never is. They go to Users::work(), too.
+  Access(const Users& users, const mvcc::LeaseKeys& leases, const kw_caller& caller,
+         size_t looks_max = kPermissionLooksMax);
 
   // Errors:
   //   USER_EMPTY          nobody knows who asks
   //   USER_NOT_FOUND      there is no such user, and root is asked for
   //   PERMISSION_DENIED
   //   INVALID_AUTH_TOKEN  it was issued before the user got its password, or to another user of that name
+  //   TOO_MANY_OPS        the touches before have taken too many looks
   Outcome operator()(const Touch& touch) const;
 
  private:
   Outcome NeedRoot() const;
   Outcome NeedKeys(KeySet Rights::*keys, const Touch& touch) const;
-  bool MayAll(KeySet Rights::*keys, std::string_view key, std::string_view end) const;
   Outcome NeedLease(KeySet Rights::*keys, int64_t lease) const;
+  bool IsInOneRole(KeySet Rights::*keys, std::string_view key, std::string_view end) const;
+  RightsWalk BeginWalk(KeySet Rights::*keys) const;
+  const Span* Find(RightsWalk* walk, std::string_view key) const;
+  void AddLooks(size_t looks) const;
+  Outcome Refusal() const;
 
   const Users& users_;
   const mvcc::LeaseKeys& leases_;
@@ -64,7 +77,12 @@ class Access {
   const User* const maybe_user_;
   bool may_all_ = false;
   bool is_token_void_ = false;
-  mutable int64_t written_lease_ = 0;  // Its keys may be written: many puts name the same one.
+  const size_t looks_max_;
+  mutable size_t looks_ = 0;
+  mutable size_t first_role_ =
+      0;  // Of the user's: it had the last key, and the next lies beside that as a rule.
+  mutable absl::InlinedVector<int64_t, 2>
+      written_leases_;  // Their keys may be written: many puts name the same.
 };
 
 }  // namespace keyway::auth

@@ -43,6 +43,15 @@ class AccessTest : public ::testing::Test {
     change.permission = {kind, std::string(key), std::string(end)};
     Apply(change);
   }
+  // The role "k1000" may write that key, and so on.
+  void GrantRoles(int count) {
+    for (int i = 0; i < count; ++i) {
+      const std::string name = "k" + std::to_string(1000 + i);
+      Apply({.kind = ChangeKind::kAddRole, .role = name});
+      Apply({.kind = ChangeKind::kGrantRole, .user = "alice", .role = name});
+      Grant(KW_PERMISSION_WRITE, name, "", name);
+    }
+  }
   uint32_t Ask(const kw_caller& caller, const Touch& touch) const {
     return Access(users_, leases_, caller)(touch).detail;
   }
@@ -153,6 +162,67 @@ TEST_F(AccessTest, ALeaseIsLookedAtRangeByRange) {
   EXPECT_LE(leases_.looks, 2u);
   EXPECT_EQ(Ask(alice_, {.right = Right::kReadLease, .lease = 7}), uint32_t{KW_DETAIL_PERMISSION_DENIED});
   EXPECT_EQ(Ask(alice_, {.right = Right::kReadLease, .lease = 8}), 0u);  // There is no such lease.
+}
+
+TEST_F(AccessTest, KeysOfOneRoleAreNotLookedForInAllOthersEachTime) {
+  GrantRoles(1000);
+  const Access access(users_, leases_, alice_, 1200);
+
+  for (int i = 0; i < 128; ++i) EXPECT_TRUE(access({.right = Right::kWrite, .key = ToSlice("k1999")}).ok());
+}
+
+TEST_F(AccessTest, ALeaseWithAKeyOfEachRoleCostsTheirSumAndNotTheirProduct) {
+  GrantRoles(1000);
+  for (int i = 0; i < 1000; ++i) leases_.Attach(7, "k" + std::to_string(1000 + i));
+  const Touch renewal{.right = Right::kWriteLease, .lease = 7};
+  users_.work().Take();
+
+  EXPECT_EQ(Ask(alice_, renewal), 0u);
+
+  EXPECT_LT(users_.work().Take(), 2000u);
+  leases_.Attach(7, "k1500+");
+  EXPECT_EQ(Ask(alice_, renewal), uint32_t{KW_DETAIL_PERMISSION_DENIED});
+}
+
+// Or a lease would run out because somebody has got one more role.
+TEST_F(AccessTest, OnlyWhatComesAfterTooManyLooksIsRefused) {
+  GrantRoles(100);
+  leases_.Attach(7, "k1099");
+  const Access access(users_, leases_, alice_, 10);
+
+  EXPECT_TRUE(access({.right = Right::kSomebody}).ok());
+  EXPECT_TRUE(access({.right = Right::kWriteLease, .lease = 7}).ok());
+
+  EXPECT_EQ(access({.right = Right::kWrite, .key = ToSlice("k1099")}).detail,
+            uint32_t{KW_DETAIL_TOO_MANY_OPS});
+}
+
+TEST_F(AccessTest, ARangeAndALeaseOverManyRolesAreDecidedAsEachOfTheirKeys) {
+  std::mt19937 random(2);
+  const auto draw = [&random] { return std::string(1, static_cast<char>('a' + random() % 20)); };
+  const auto may = [this](const Touch& touch) { return Ask(alice_, touch) == 0; };
+  size_t granted = 0;
+  for (int round = 0; round < 3000; ++round) {
+    const std::string role = "of" + std::to_string(random() % 5), key = draw(), from = draw(), to = draw();
+    if (random() % 12 == 0) (void)users_.Apply({.kind = ChangeKind::kDeleteRole, .role = role});
+    (void)users_.Apply({.kind = ChangeKind::kAddRole, .role = role});
+    Apply({.kind = ChangeKind::kGrantRole, .user = "alice", .role = role});
+    const std::string end(1, static_cast<char>(key[0] + 1 + random() % 2));
+    Grant(KW_PERMISSION_READ, key, random() % 100 == 0 ? kOnward : end, role);
+    leases_.keys.clear();
+    bool may_range = from < to, may_lease = true;
+    for (std::string one = from; one < to; ++one[0]) {
+      const bool may_key = may({.right = Right::kRead, .key = ToSlice(one)});
+      may_range = may_range && may_key;
+      if (random() % 3 == 0) leases_.Attach(7, one), may_lease = may_lease && may_key;
+    }
+    if (from >= to) continue;
+    ASSERT_EQ(may({.right = Right::kRead, .key = ToSlice(from), .end = ToSlice(to)}), may_range) << round;
+    ASSERT_EQ(may({.right = Right::kReadLease, .lease = 7}), may_lease) << round;
+    granted += may_range ? 1 : 0;
+  }
+  EXPECT_GT(granted, 200u);
+  EXPECT_LT(granted, 1300u);
 }
 
 TEST_F(AccessTest, ALeaseIsAskedForKeyByKey) {

@@ -24,13 +24,10 @@ void KeySet::Add(std::string_view key, std::string_view end) {
   if (!last.empty() && (span.end.empty() || last < span.end)) last = std::move(span.end);
 }
 
-const Span* KeySet::Find(std::string_view key) const {
-  const auto behind =
-      std::upper_bound(spans_.begin(), spans_.end(), key,
-                       [](std::string_view key, const Span& span) { return key < span.begin; });
-  if (behind == spans_.begin()) return nullptr;
-  const Span& span = *(behind - 1);
-  return span.end.empty() || key < span.end ? &span : nullptr;
+const Span* KeySet::FindFrom(std::string_view key) const {
+  const auto is_before = [key](const Span& span) { return !span.end.empty() && span.end <= key; };
+  const auto at = std::partition_point(spans_.begin(), spans_.end(), is_before);
+  return at == spans_.end() ? nullptr : &*at;
 }
 
 }  // namespace keyway::auth

@@ -21,8 +21,8 @@ class KeySet {
   // `end` as in kw_range. In the order of the keys.
   void Add(std::string_view key, std::string_view end);
 
-  // The span that has the key, or null.
-  const Span* Find(std::string_view key) const;
+  // The span that has the key, or else the next one behind it, or null.
+  const Span* FindFrom(std::string_view key) const;
 
  private:
   std::vector<Span> spans_;

@@ -53,20 +53,6 @@ const Role* Users::FindRole(std::string_view name) const {
   return at == roles_.end() ? nullptr : &at->second;
 }
 
-const Span* Users::FindRight(const User& user, KeySet Rights::*keys, std::string_view key) const {
-  const Span* last = nullptr;
-  for (const std::string& name : user.roles) {
-    const Role* role = FindRole(name);
-    if (role == nullptr) continue;  // "root" need not be there to be granted.
-    if (!role->rights.has_value()) role->rights = RightsOf(role->permissions);
-    const Span* found = ((*role->rights).*keys).Find(key);
-    if (found == nullptr) continue;
-    if (found->end.empty()) return found;
-    if (last == nullptr || last->end < found->end) last = found;
-  }
-  return last;
-}
-
 // ---- changes ---------------------------------------------------------------------------------------------
 
 Outcome Users::Apply(const Change& change) {
@@ -271,7 +257,7 @@ Outcome Users::DeleteRole(const Change& change) {
 // Roles may be large, so their permissions are changed where they are.
 void Users::OnPermissions(std::string_view name, Role* role, std::string before) {
   ++revision_;
-  role->rights.reset();
+  role->rights = RightsOf(role->permissions);
   items_.push_back({role->id, std::move(before), Encode(name, *role)});
 }
 
@@ -310,6 +296,11 @@ Outcome Users::RevokePermission(const Change& change) {
 }
 
 // ---- items -----------------------------------------------------------------------------------------------
+
+std::vector<Users::Item> Users::TakeItems() {
+  for (const Item& item : items_) work_.AddBytes(item.before.size() + item.after.size());
+  return std::exchange(items_, {});
+}
 
 std::vector<Users::Item> Users::AllItems() const {
   std::vector<Item> items;
@@ -358,6 +349,7 @@ bool Users::Restore(uint64_t id, std::string_view value) {
   }
   if (!Decode(value, &name, &role)) return false;
   role.id = id;
+  role.rights = RightsOf(role.permissions);
   return roles_.emplace(std::move(name), std::move(role)).second;
 }
 

@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "kernel/auth/key_set.h"
+#include "kernel/auth/work.h"
 #include "kernel/base/outcome.h"
 #include "keyway/kernel.h"
 
@@ -76,8 +77,8 @@ struct User {
 
 struct Role {
   uint64_t id = 0;
-  std::vector<Permission> permissions;        // By key.
-  mutable std::optional<Rights> rights = {};  // Of the permissions, once somebody has asked.
+  std::vector<Permission> permissions;  // By key.
+  Rights rights;                        // Of the permissions.
 };
 
 class Users {
@@ -104,8 +105,8 @@ class Users {
   const ByName<Role>& roles() const { return roles_; }
   const User* FindUser(std::string_view name) const;  // Null if unknown; valid until the next change.
   const Role* FindRole(std::string_view name) const;
-  // The range with the key that one of the user's roles permits; of several the one that ends last. Null: none does.
-  const Span* FindRight(const User& user, KeySet Rights::*keys, std::string_view key) const;
+  // Of Access, and of changes.
+  Work& work() const { return work_; }
 
   // ---- as the engine has them: a few settings under id 0, and each user and role under its own ----
   struct Item {
@@ -113,7 +114,7 @@ class Users {
     std::string before, after;  // Empty: it was, or is, not there.
   };
   // What has changed since the last call.
-  std::vector<Item> TakeItems() { return std::exchange(items_, {}); }
+  std::vector<Item> TakeItems();
   std::vector<Item> AllItems() const;
   // After a loss of the settings alone: makes them anew, so that no id comes again, and users are enabled if there is a
   // root. False: nothing was lost.
@@ -152,6 +153,7 @@ class Users {
   std::vector<Item> items_;
   std::optional<Change> each_;  // What is still to be done to the users
   std::string cursor_;          // from this one on.
+  mutable Work work_;
 };
 
 }  // namespace keyway::auth

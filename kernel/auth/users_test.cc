@@ -134,14 +134,14 @@ TEST_F(UsersTest, ADeletedRoleIsNobodysAnyMore) {
   ASSERT_EQ(Do(OfRole(ChangeKind::kAddRole, "r")), 0u);
   ASSERT_EQ(Do(OfUser(ChangeKind::kGrantRole, "u", "r")), 0u);
   ASSERT_EQ(Do(OfPermission(ChangeKind::kGrantPermission, "r", KW_PERMISSION_READ, "a", "")), 0u);
-  EXPECT_NE(users_.FindRight(*users_.FindUser("u"), &Rights::read, "a"), nullptr);
+  EXPECT_TRUE(users_.FindUser("u")->HasRole("r"));
 
   ASSERT_EQ(Do(OfRole(ChangeKind::kDeleteRole, "r")), 0u);
   ASSERT_EQ(Do(OfRole(ChangeKind::kAddRole, "r")), 0u);
   ASSERT_EQ(Do(OfPermission(ChangeKind::kGrantPermission, "r", KW_PERMISSION_READ, "a", "")), 0u);
 
   EXPECT_TRUE(users_.FindUser("u")->roles.empty());
-  EXPECT_EQ(users_.FindRight(*users_.FindUser("u"), &Rights::read, "a"), nullptr);
+  EXPECT_TRUE(users_.FindUser("v")->roles.empty());
 }
 
 // Ten thousand of them are ten milliseconds.
@@ -280,6 +280,20 @@ TEST_F(UsersTest, ARoleGrowsOnlyAsFarAsEachChangeOfItCanBeStored) {
 
   EXPECT_EQ(grant('d'), uint32_t{KW_DETAIL_REQUEST_TOO_LARGE});
   EXPECT_EQ(RangesOf("r").size(), 3u);
+}
+
+TEST_F(UsersTest, AChangeOfALargeRoleCostsAWholeTurn) {
+  ASSERT_EQ(Do(OfRole(ChangeKind::kAddRole, "r")), 0u);
+  users_.TakeItems();
+  EXPECT_LE(users_.work().Take(), 1u);
+
+  ASSERT_EQ(Do(OfPermission(ChangeKind::kGrantPermission, "r", KW_PERMISSION_READ,
+                            std::string(255 << 10, 'k'), "")),
+            0u);
+  users_.TakeItems();
+
+  EXPECT_GE(users_.work().Take(), 2000u);
+  EXPECT_EQ(users_.work().Take(), 0u);
 }
 
 TEST_F(UsersTest, NamesAreNotEndless) {

@@ -29,6 +29,7 @@ inline constexpr size_t kDeleteRunsPerBatch = 1u << 11;  // and at so many place
 inline constexpr size_t kDeletesPerSort = 1u << 21;      // Put in order at a time: a lane's half second.
 inline constexpr size_t kDeletesMax = 1u << 26;  // In memory, 16 bytes each, as they were in the index.
 inline constexpr size_t kTxnKeysMax = 1u << 20;  // Visited by the ranges and compares of one txn.
+inline constexpr size_t kPermissionLooksMax = 1u << 15;    // For a key in a role, to decide one request.
 inline constexpr uint64_t kComparedBytesMax = 1u << 30;    // Of values, by one txn that writes.
 inline constexpr uint64_t kWriteReplyBytesMax = 1u << 31;  // Of a txn that writes: no message is larger.
 inline constexpr uint64_t kRangesReplyBytesMax =

@@ -7,7 +7,9 @@
 // replies, watch events). It touches the world through the plugin tables and the Executor only, so the
 // daemon and the simulator run the same code.
 //
-//   core.cc        the start; the turn; ticks
+//   core.cc        the turn; ticks
+//   core_life.cc   the parts; the start; the end
+//   core_lead.cc   changes of the leader
 //   core_peers.cc  frames of other members
 //   core_alone.cc  a member that begins a new cluster with what it has
 //
@@ -119,21 +121,25 @@ class Core {
 
  private:
   // ---- core.cc ----
-  void StartRaft(raft::InitialState initial);
-  void OnNamed();
   bool TakeInbox();
-  void Take(InboxNode* item);
+  size_t Take(InboxNode* item);
   bool StepAll();
   void DrainRaft();
   void OnApplied(const raft::Entry& entry);
-  void OnRoleMayHaveChanged();
   void MaybeWriteStore(bool is_wanted);
   void OnStoreWritten();
   void GiveUpState();
   void TakeUpState(const Applied& applied);
+  void SetMetrics();
+
+  // ---- core_life.cc ----
+  void StartRaft(raft::InitialState initial);
+  void OnNamed();
+
+  // ---- core_lead.cc ----
+  void OnRoleMayHaveChanged();
   void LeaveIfDiskStalls();
   void HandOver();
-  void SetMetrics();
 
   // ---- core_peers.cc ----
   void OnRaftMessage(const FrameHeader& header, Reader* reader);

@@ -4,6 +4,7 @@
 // however many have come; the rest waits here, in order. Frames, ticks and ended jobs pass them.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <utility>
 
@@ -21,8 +22,8 @@ class InboxReader {
   // `inbox` outlives this.
   explicit InboxReader(Inbox* inbox) : inbox_(inbox) {}
 
-  // One turn's share: calls take(InboxNode*) for each, which owns it then. Of clients' items those never wait of
-  // which is_urgent(InboxNode*) says so.
+  // One turn's share: calls take(InboxNode*) for each, which owns it then, and returns as how many more items
+  // it counts. Of clients' items those never wait of which is_urgent(InboxNode*) says so.
   template <typename Take, typename IsUrgent>
   void Read(Take take, IsUrgent is_urgent) {
     size_t left = ReadWaiting(kClientItemsPerTurn, take);
@@ -37,13 +38,13 @@ class InboxReader {
           continue;
         }
       }
-      take(item);
+      left -= std::min(left, take(item));
     }
   }
   // The same with up to `max` of those that wait here. Returns what is left of `max`.
   template <typename Take>
   size_t ReadWaiting(size_t max, Take take) {
-    for (; max != 0 && first_ != nullptr; --max) take(std::exchange(first_, first_->next));
+    while (max != 0 && first_ != nullptr) max -= std::min(max, 1 + take(std::exchange(first_, first_->next)));
     return max;
   }
   bool is_waiting() const { return first_ != nullptr; }

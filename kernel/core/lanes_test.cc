@@ -55,7 +55,10 @@ TEST(InboxReader, TicksAndRenewalsPassTheRequestsThatATurnHasNoRoomForAndTheseKe
   Inbox inbox;
   InboxReader reader(&inbox);
   std::vector<size_t> taken;
-  const auto take = [&](InboxNode* node) { taken.push_back(static_cast<size_t>(node - nodes.data())); };
+  const auto take = [&](InboxNode* node) {
+    taken.push_back(static_cast<size_t>(node - nodes.data()));
+    return size_t{0};
+  };
   const auto is_urgent = [&](InboxNode* node) { return node == &nodes[kShare + 4]; };
   for (size_t i = 0; i < kShare + 3; ++i) inbox.Push(&nodes[i]);
   inbox.Push(&nodes[kShare + 4]);

@@ -94,7 +94,7 @@ void Mvcc::BeginWrite() {
   writing_ = true;
 }
 
-size_t Mvcc::CountKeys(std::string_view key, std::string_view end, size_t max, std::string* next) const {
+size_t Mvcc::CountKeys(std::string_view key, std::string_view end, size_t max, std::string_view* next) const {
   const KeyIndex::Span span = index_.SpanOf(key, end);
   size_t count = 0;
   KeyIndex::Iterator at = span.begin;
@@ -102,7 +102,7 @@ size_t Mvcc::CountKeys(std::string_view key, std::string_view end, size_t max, s
     ++at;
     ++count;
   }
-  if (at != span.end) next->assign((*at)->key());
+  *next = at == span.end ? std::string_view() : (*at)->key();
   return count;
 }
 

@@ -88,8 +88,8 @@ class Mvcc {
   // Of the keys that come next: see KeyIndex.
   void Prefetch(std::span<const std::string_view> keys) const { index_.Prefetch(keys); }
   // How many keys [key, end) has, deleted ones that are still known among them, up to `max`. `*next`: where it goes on
-  // after those; empty: nowhere.
-  size_t CountKeys(std::string_view key, std::string_view end, size_t max, std::string* next) const;
+  // after those, until the next change; empty: nowhere.
+  size_t CountKeys(std::string_view key, std::string_view end, size_t max, std::string_view* next) const;
   // Whether the key is there, and its record is larger or not in memory.
   bool MayBeLarger(std::string_view key, size_t bytes) const;
 

@@ -21,6 +21,7 @@ Progress RangeReader::Step(size_t keys_max) {
       outcome_ = Failure(KW_DETAIL_COMPACTED);
       return Progress::kDone;
     }
+    if (!scan_->Discard(keys_max)) return Progress::kMore;
     scan_.reset();
     ++restarts_;
   }

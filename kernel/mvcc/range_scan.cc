@@ -14,7 +14,8 @@ namespace {
 
 // What a value counts as that is to be read and sorted: a step then has some dozens of them, however large they are.
 constexpr size_t kUnknownValueBytes = 16u << 10;
-constexpr size_t kKeysOfMergedValue = 4;  // It is compared with ten others, which lie anywhere.
+constexpr size_t kSortedBytesMax = 4u << 20;  // At once.
+constexpr size_t kKeysOfMergedValue = 4;      // It is compared with ten others, which lie anywhere.
 
 bool IsDefaultOrder(const kw_range& range) {
   return range.sort_order == KW_ORDER_NONE ||
@@ -43,13 +44,6 @@ bool NeedsRecords(const kw_range& range) {
   return !(range.flags & KW_RANGE_KEYS_ONLY) || range.sort_target == KW_SORT_VALUE;
 }
 
-void ReserveRecords(uint64_t max, std::vector<kw_slice>* records, Reply* reply) {
-  constexpr uint64_t kReservedMax = 1u << 22;
-  const size_t count = static_cast<size_t>(std::min(max, kReservedMax));
-  records->reserve(count);
-  reply->held.reserve(reply->held.size() + count);
-}
-
 bool DropHeld(size_t keys_max, Reply* reply) {
   constexpr size_t kDropsPerKey = 16;
   const size_t keys = std::clamp<size_t>(keys_max, 1, reply->held.size() + 1);
@@ -71,6 +65,7 @@ RangeScan::RangeScan(Mvcc* mvcc, const kw_range& range, Revision end, Reply* rep
       index_only_(!NeedsRecords(range)),
       sorted_(IsSorted(range)),
       by_value_(range.sort_target == KW_SORT_VALUE),
+      bytes_(range.key.len + range.end.len),
       cursor_(ToView(range.key)) {
   if (range.limit <= 0) return;
   constexpr uint64_t kCutMax = 1000;
@@ -87,7 +82,7 @@ Progress RangeScan::Step(size_t keys_max) {
   keys_left_ = std::max<size_t>(keys_max, 1);
   if (!missing_.empty()) return Progress::kBlocked;
   if (phase_ == Phase::kCollect) {
-    if (sorted_) StartRun();
+    if (sorted_ && !StartRun()) return Progress::kMore;
     size_t used = Collect(keys_left_);
     if (ended_) phase_ = sorted_ ? Phase::kMerge : Phase::kCopy;
     if (sorted_ && missing_.empty()) SortRun();
@@ -254,7 +249,7 @@ void RangeScan::SetEntryRecord(Entry* entry, SharedBytes record) {
 bool RangeScan::Before(const Entry& a, const Entry& b) const {
   const bool descends = range_.sort_order == KW_ORDER_DESCEND;
   if (by_value_) {
-    bytes_ += std::min(a.value.len, b.value.len) / 8;  // Faster than a copy.
+    bytes_ += std::min(a.value.len, b.value.len) / 2;  // Faster than a copy.
     int order = ToView(a.value).compare(ToView(b.value));
     if (order != 0) return descends ? order > 0 : order < 0;
   } else if (a.number != b.number) {
@@ -266,17 +261,36 @@ bool RangeScan::Before(const Entry& a, const Entry& b) const {
 // What the reply has taken over is not in the entry any more.
 void RangeScan::Uncount(const Entry& entry) { reply_->record_bytes -= sizeof(Entry) + entry.record.size(); }
 
-void RangeScan::StartRun() {
-  SortRun();
-  if (!runs_.empty() && is_cut_) return;
+// False: the last one is not sorted yet.
+bool RangeScan::StartRun() {
+  if (!SortRun()) return false;
+  if (!runs_.empty() && is_cut_) return true;
   runs_.emplace_back();
   sorted_count_ = 0;
+  return true;
+}
+
+// How large values are is known only when they have been read. If a sort may compare megabytes, they go to their places
+// one by one. False: the step is over before that.
+bool RangeScan::InsertLarge() {
+  std::vector<Entry>& run = runs_.back();
+  auto next = run.begin() + static_cast<ptrdiff_t>(sorted_count_);
+  const auto is_large = [&run](const Entry& entry) { return entry.value.len * run.size() > kSortedBytesMax; };
+  if (std::none_of(next, run.end(), is_large)) return true;
+  const auto before = [this](const Entry& a, const Entry& b) { return Before(a, b); };
+  for (; next != run.end(); ++next, ++sorted_count_, ChargeBytes()) {
+    if (keys_left_ == 0) return false;
+    keys_left_ -= std::min(keys_left_, kKeysOfMergedValue + sorted_count_ / 64);
+    std::rotate(std::upper_bound(run.begin(), next, *next, before), next, next + 1);
+  }
+  return true;
 }
 
 // Sorts what the last slice collected, now that no value is missing. What the limit leaves out is given up at once:
-// many reads may be under way.
-void RangeScan::SortRun() {
-  if (runs_.empty()) return;
+// many reads may be under way. False: it goes on in the next step.
+bool RangeScan::SortRun() {
+  if (runs_.empty()) return true;
+  if (by_value_ && !InsertLarge()) return false;
   std::vector<Entry>& run = runs_.back();
   const auto before = [this](const Entry& a, const Entry& b) { return Before(a, b); };
   const auto fresh = run.begin() + static_cast<ptrdiff_t>(sorted_count_);
@@ -297,20 +311,24 @@ void RangeScan::SortRun() {
   run.shrink_to_fit();
   if (run.empty()) runs_.pop_back();
   sorted_count_ = runs_.empty() ? 0 : runs_.back().size();
+  return true;
 }
 
 void RangeScan::Merge() {
   auto later = [this](const auto& a, const auto& b) {
     return Before(runs_[b.first][b.second], runs_[a.first][a.second]);
   };
-  if (!merging_) {
-    merging_ = true;
-    SortRun();
-    for (uint32_t run = 0; run < runs_.size(); ++run) heads_.push_back({run, 0});
-    std::make_heap(heads_.begin(), heads_.end(), later);
+  if (heaped_count_ == 0 && !SortRun()) return;
+  const size_t keys_of_one = by_value_ ? kKeysOfMergedValue : 1;
+  // Of values that are not in memory a run has some dozens: there may be 30,000 runs.
+  for (; heaped_count_ < runs_.size(); ChargeBytes()) {
+    if (keys_left_ == 0) return;
+    keys_left_ -= std::min(keys_left_, keys_of_one);
+    heads_.push_back({heaped_count_++, 0});
+    std::push_heap(heads_.begin(), heads_.end(), later);
   }
   for (; keys_left_ > 0 && !heads_.empty() && out_.size() < limit_; ChargeBytes()) {
-    keys_left_ -= std::min<size_t>(keys_left_, by_value_ ? kKeysOfMergedValue : 1);
+    keys_left_ -= std::min(keys_left_, keys_of_one);
     std::pop_heap(heads_.begin(), heads_.end(), later);
     auto& [run, next] = heads_.back();
     Emit(&runs_[run][next]);
@@ -357,10 +375,14 @@ void RangeScan::Free() {
   phase_ = Phase::kDone;
 }
 
+bool RangeScan::Discard(size_t keys_max) {
+  keys_left_ = keys_max;
+  Free();
+  return runs_.empty();
+}
+
 void RangeScan::Put(kw_slice record) {
-  if (out_.size() == kManyRecords) {
-    ReserveRecords(std::min<uint64_t>(limit_, mvcc_->index_.item_count()), &out_, reply_);
-  }
+  ReserveRecords(&out_, reply_, [this] { return std::min<uint64_t>(limit_, mvcc_->index_.item_count()); });
   out_.push_back(record);
 }
 
@@ -381,10 +403,9 @@ kw_slice RangeScan::EncodeKeyOnly(const RecordFields& fields) {
 
 bool RangeScan::Resume(std::vector<SharedBytes> records) {
   KW_CHECK(!records.empty() && records.size() <= missing_.size());
-  bool collecting_values = by_value_ && !merging_;
   for (size_t i = 0; i < records.size(); ++i) {
     if (!mvcc_->TakeRead(missing_[i], records[i])) return false;
-    if (collecting_values) {
+    if (by_value_) {  // All are read before they are sorted.
       SetEntryRecord(&runs_.back()[missing_at_[i]], std::move(records[i]));
     } else {
       out_[missing_at_[i]] = records[i].slice();

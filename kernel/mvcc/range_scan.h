@@ -12,12 +12,14 @@
 // Equal sort values keep key order.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "kernel/base/reply.h"
+#include "kernel/base/reserve.h"
 #include "kernel/mvcc/mvcc.h"
 #include "kernel/mvcc/run_records.h"
 
@@ -32,10 +34,12 @@ bool HasFilters(const kw_range& range);
 // Whether the records of the range must be read, not only the index.
 bool NeedsRecords(const kw_range& range);
 
-// When a reply comes to this many records, memory for all there may be is taken, so that no step moves a
-// million of them. What is not touched yet costs nothing.
-inline constexpr size_t kManyRecords = 1u << 16;
-void ReserveRecords(uint64_t max, std::vector<kw_slice>* records, Reply* reply);
+// Before each record that is added: ReserveIfMany() for `records`, and as much for what the reply holds.
+template <typename Max>
+void ReserveRecords(std::vector<kw_slice>* records, Reply* reply, Max records_max) {
+  const auto reserved = [&] { return std::min<uint64_t>(records_max(), 1u << 22); };
+  if (ReserveIfMany(records, reserved)) reply->held.reserve(reply->held.size() + records->capacity());
+}
 // Before a read starts anew: gives up what it holds already. False: there is more, after `keys_max` keys.
 bool DropHeld(size_t keys_max, Reply* reply);
 
@@ -52,6 +56,8 @@ class RangeScan {
   // One record for each of missing(), or for the first ones: then Step() is blocked again. False if one is lost
   // or malformed.
   bool Resume(std::vector<SharedBytes> records);
+  // Instead of further steps: gives up about `keys_max` of what it has collected. False: there is more.
+  bool Discard(size_t keys_max);
   // After kDone.
   void Finish(kw_op_result* result);
 
@@ -78,8 +84,9 @@ class RangeScan {
   void SetEntryRecord(Entry* entry, SharedBytes record);
   bool Before(const Entry& a, const Entry& b) const;
   void Uncount(const Entry& entry);
-  void StartRun();
-  void SortRun();
+  bool StartRun();
+  bool InsertLarge();
+  bool SortRun();
   void Merge();
   void Copy();
   void Free();
@@ -113,7 +120,7 @@ class RangeScan {
   size_t sorted_count_ = 0;  // Of the last run, from its begin.
   uint32_t entry_count_ = 0;
   std::vector<std::pair<uint32_t, uint32_t>> heads_;  // A heap of the runs, with the next entry of each.
-  bool merging_ = false;
+  uint32_t heaped_count_ = 0;                         // Of runs_.
 
   std::vector<kw_slice> out_;
   kw_slice* records_ = nullptr;  // The copy of out_ in the reply,

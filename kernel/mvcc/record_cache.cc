@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "kernel/base/check.h"
+#include "kernel/base/reserve.h"
 
 namespace keyway::mvcc {
 
@@ -27,7 +28,7 @@ void RecordCache::Insert(Item* item, SharedBytes record, bool used) {
   for (; bytes_ + cost > bytes_max_; evicted = true) EvictOne();
   KW_CHECK(ring_.size() < Item::kNotCached);
   item->cache_slot_ = static_cast<uint32_t>(ring_.size());
-  if (ring_.size() == kManyItems) ring_.reserve(std::min(bytes_max_ / kOverheadBytes, kReservedMax));
+  ReserveIfMany(&ring_, [this] { return std::min(bytes_max_ / kOverheadBytes, kReservedMax); });
   ring_.push_back(item);
   bytes_ += cost;
   item->record_ = std::move(record);

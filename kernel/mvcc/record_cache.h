@@ -30,7 +30,7 @@ class RecordCache {
   // Items that the hand passes at most before it takes one that was read lately.
   static constexpr size_t kPassedMax = 32;
   // From so many on there is room for all, so that no turn moves a million. What is not touched costs nothing.
-  static constexpr size_t kManyItems = 1u << 16, kReservedMax = 1u << 24;
+  static constexpr size_t kReservedMax = 1u << 24;
 
   void EvictOne();
   void Swap(size_t a, size_t b);

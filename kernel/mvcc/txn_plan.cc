@@ -8,6 +8,8 @@
 namespace keyway::mvcc {
 namespace {
 
+void Charge(size_t keys, size_t* keys_left) { *keys_left -= std::min(*keys_left, keys); }
+
 bool Holds(const kw_cmp& cmp, int order) {
   switch (cmp.relation) {
     case KW_CMP_EQUAL:
@@ -120,10 +122,10 @@ void TxnPlan::WantFrom(size_t compare) {
 
 TxnPlan::Verdict TxnPlan::Compare(const kw_cmp& cmp, size_t* keys_left) {
   if (cmp.end.len != 0) return CompareRange(cmp, keys_left);
-  --*keys_left;
+  Charge(1 + cmp.key.len / kBytesPerKey, keys_left);
   const Item* item = mvcc_->index_.Find(ToView(cmp.key));
   VersionInfo info;
-  if (item != nullptr && item->At(revision_, &info)) return CompareKey(cmp, *item, info);
+  if (item != nullptr && item->At(revision_, &info)) return CompareKey(cmp, *item, info, keys_left);
   return AbsentHolds(cmp) ? Verdict::kHolds : Verdict::kFails;
 }
 
@@ -132,7 +134,8 @@ TxnPlan::Verdict TxnPlan::CompareRange(const kw_cmp& cmp, size_t* keys_left) {
   KeyIndex::Span span =
       mvcc_->index_.SpanOf(in_range_ ? std::string_view(cursor_) : ToView(cmp.key), ToView(cmp.end));
   const Item* maybe_blocked = nullptr;
-  for (KeyIndex::Iterator at = span.begin; at != span.end; ++at, --*keys_left) {
+  const size_t keys_max = *keys_left;
+  for (KeyIndex::Iterator at = span.begin; at != span.end; ++at, Charge(1, keys_left)) {
     if (*keys_left == 0) {
       if (maybe_blocked != nullptr) break;
       cursor_ = (*at)->key();
@@ -141,10 +144,11 @@ TxnPlan::Verdict TxnPlan::CompareRange(const kw_cmp& cmp, size_t* keys_left) {
     }
     VersionInfo info;
     if (!(*at)->At(revision_, &info)) continue;
-    const Verdict verdict = CompareKey(cmp, **at, info);
+    const Verdict verdict = CompareKey(cmp, **at, info, keys_left);
     if (maybe_blocked != nullptr) continue;
     if (verdict == Verdict::kBlocked) {
       maybe_blocked = *at;
+      *keys_left = keys_max;  // A read of the engine is for a whole step, however far this one has come.
       continue;
     }
     records_->Drop(info.revision);
@@ -163,7 +167,8 @@ TxnPlan::Verdict TxnPlan::CompareRange(const kw_cmp& cmp, size_t* keys_left) {
   return holds ? Verdict::kHolds : Verdict::kFails;
 }
 
-TxnPlan::Verdict TxnPlan::CompareKey(const kw_cmp& cmp, const Item& item, const VersionInfo& info) {
+TxnPlan::Verdict TxnPlan::CompareKey(const kw_cmp& cmp, const Item& item, const VersionInfo& info,
+                                     size_t* keys_left) {
   int order = 0;
   switch (cmp.target) {
     case KW_CMP_VERSION:
@@ -183,6 +188,8 @@ TxnPlan::Verdict TxnPlan::CompareKey(const kw_cmp& cmp, const Item& item, const 
         break;
       }
       const SharedBytes record = records_->Find(item, info.revision);
+      if (record.has_value()) keys_of_record_ = record.size() / kBytesPerKey;
+      Charge(keys_of_record_, keys_left);
       if (!record.has_value()) {
         records_->Want(item, info.revision);
         return Verdict::kBlocked;

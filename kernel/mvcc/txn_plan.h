@@ -48,7 +48,7 @@ class TxnPlan {
   Verdict Decide(size_t* keys_left);
   Verdict Compare(const kw_cmp& cmp, size_t* keys_left);
   Verdict CompareRange(const kw_cmp& cmp, size_t* keys_left);
-  Verdict CompareKey(const kw_cmp& cmp, const Item& item, const VersionInfo& info);
+  Verdict CompareKey(const kw_cmp& cmp, const Item& item, const VersionInfo& info, size_t* keys_left);
   void WantFrom(size_t compare);
 
   Mvcc* const mvcc_;
@@ -65,6 +65,8 @@ class TxnPlan {
   const kw_txn* maybe_txn_;
   kw_op_result* maybe_result_;
   size_t compare_ = 0;
+  // For the bytes of the last record. One that is to be read counts alike: all of a step are in memory together.
+  size_t keys_of_record_ = 16;
   // Within a compare of a range:
   bool in_range_ = false;
   bool found_ = false;  // A key that exists.

@@ -201,11 +201,14 @@ Progress TxnRun::Delete(const kw_op& op, kw_op_result* maybe_result) {
     KeyIndex::Iterator ahead = span.begin;
     for (size_t i = 0; i < kPrefetched && ahead != span.end; ++i, ++ahead) __builtin_prefetch(*ahead);
     const Item* maybe_blocked = nullptr;
+    const size_t keys_max = keys_left_;
     KeyIndex::Iterator at = span.begin;
     for (; at != span.end && keys_left_ > 0; ++at) {
       Charge((*at)->key().size());
       if (ahead != span.end) __builtin_prefetch(*ahead++);
-      if (!DeleteKey(*at, gives_prev) && maybe_blocked == nullptr) maybe_blocked = *at;
+      if (DeleteKey(*at, gives_prev) || maybe_blocked != nullptr) continue;
+      maybe_blocked = *at;
+      keys_left_ = keys_max - 1;  // A read of the engine is for a whole step, however far this one has come.
     }
     deleting_ = maybe_blocked != nullptr || at != span.end;
     if (deleting_) cursor_ = maybe_blocked != nullptr ? maybe_blocked->key() : (*at)->key();
@@ -243,7 +246,7 @@ bool TxnRun::DeleteKey(Item* item, bool gives_prev) {
     if (!records_.missing().empty()) return false;
     SharedBytes record = records_.Find(*item, item->revision());
     records_.Drop(item->revision());
-    if (deleted_.size() == kManyRecords) ReserveRecords(mvcc_->index_.item_count(), &deleted_, maybe_reply_);
+    ReserveRecords(&deleted_, maybe_reply_, [this] { return mvcc_->index_.item_count(); });
     deleted_.push_back(record.slice());
     maybe_reply_->held.push_back(std::move(record));
   }
@@ -305,7 +308,10 @@ ReadTxnRun::ReadTxnRun(Mvcc* mvcc, const kw_txn& txn, Reply* reply) : mvcc_(mvcc
 bool ReadTxnRun::IsStale() const { return run_->lowest_revision() < mvcc_->compact_revision(); }
 
 Progress ReadTxnRun::Step(size_t keys_max) {
-  if (run_.has_value() && IsStale()) run_.reset();
+  if (run_.has_value() && IsStale()) {
+    if (!run_->Discard(keys_max)) return Progress::kMore;
+    run_.reset();
+  }
   if (!run_.has_value()) {
     if (!DropHeld(keys_max, reply_)) return Progress::kMore;
     lost_ = false;

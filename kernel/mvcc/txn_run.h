@@ -64,6 +64,8 @@ class TxnRun {
   TxnRun(Mvcc* mvcc, bool writes, const kw_txn& txn, Reply* maybe_reply);
   // False if a record is lost.
   bool TryResume(std::vector<SharedBytes> records);
+  // Of one that only reads: as RangeScan::Discard().
+  bool Discard(size_t keys_max) { return !scan_.has_value() || scan_->Discard(keys_max); }
   // Of the revisions that it reads at, the first.
   int64_t lowest_revision() const { return lowest_revision_; }
 

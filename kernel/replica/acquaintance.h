@@ -39,7 +39,7 @@ class Acquaintance {
   // Of the last process that was greeted; 0: none was.
   uint64_t start() const { return starts_.empty() ? 0 : starts_.back(); }
 
-  // It has sent this message: see Raft::Impl::SendDurable() for what is on disk by then.
+  // It has sent this message: see Raft::SendDurable() for what is on disk by then.
   void Note(const raft::Message& message) {
     switch (message.kind) {
       case raft::MessageKind::kPreVote:

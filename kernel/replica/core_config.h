@@ -56,7 +56,7 @@ struct CoreConfig {
   size_t txn_ops_max = 128;
   size_t cache_bytes = 64u << 20;
   size_t recent_bytes = 16u << 20;    // Of changes that watches find in memory.
-  uint64_t quota_bytes = 2ull << 30;  // Beyond it puts are refused; 0: none.
+  uint64_t quota_bytes = 2ull << 30;  // Beyond it puts and grants are refused; 0: none.
   // What compactions that nobody asks for leave of the history: either of them, or neither.
   uint64_t history_kept_ms = 0;
   uint64_t revisions_kept = 0;

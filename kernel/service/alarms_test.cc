@@ -3,6 +3,8 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
+#include <deque>
 #include <string>
 
 #include "kernel/service/service_test_util.h"
@@ -60,6 +62,24 @@ TEST(SpaceAlarm, IsOnWhenTheFirstPutIsRefusedAndStaysUntilItIsDisarmed) {
 
   EXPECT_EQ(disarm.reply->alarm_count, 1u);
   EXPECT_TRUE(third.is_ok());
+}
+
+TEST(SpaceAlarm, ThoseThatHaveWaitedForItAreRefusedInSlices) {
+  FullMember member;
+  member.Lead();
+  member.Fill();
+  std::deque<AskedPut> puts;
+  const auto refused = [&puts] {
+    return static_cast<size_t>(std::ranges::count(puts, Failure(KW_DETAIL_NO_SPACE), &AskedPut::outcome));
+  };
+  member.service.BeginTurn(SIZE_MAX);
+  for (int i = 0; i < 3000; ++i) member.service.Submit(puts.emplace_back("k").get());
+
+  for (int turn = 0; turn < 10 && refused() == 0; ++turn) member.Turn();
+
+  EXPECT_EQ(refused(), member.self.config.steps.requests_per_turn());
+  while (member.service.is_due()) member.Turn();
+  EXPECT_EQ(refused(), puts.size());
 }
 
 // Others write to it through the log, and it may have less room than they.

@@ -10,14 +10,13 @@
 #include "kernel/service/alarms.h"
 #include "kernel/service/commands.h"
 #include "kernel/service/read_records.h"
-#include "kernel/service/touches.h"
 
 namespace keyway::core {
 namespace {
 
 constexpr size_t kKeysOfRange = 256;  // What a range counts as that ends within one slice.
 constexpr size_t kKeysOfLease = 4;    // And what is as small: it is in two trees.
-constexpr size_t kCopiedBytesPerKey = mvcc::kBytesPerKey / 2;  // Memory that is new has to be mapped, too.
+constexpr size_t kCopiedBytesPerKey = mvcc::kBytesPerKey / 4;  // Memory that is new has to be mapped, too.
 constexpr size_t kChangesPerSlice = 4096;                      // Handed to the engine's batch.
 constexpr uint64_t kSlowNs = 100'000'000;  // Of an entry. Source: etcd, --warning-apply-duration.
 
@@ -87,7 +86,8 @@ bool Applier::ApplyEntry() {
       parts_.state->CollectChanges(kChangesPerSlice);
       return false;
     }
-    const size_t cost = CostOf(at_->proposal) + at_->proposal_bytes / kCopiedBytesPerKey;
+    const size_t cost =
+        CostOf(at_->proposal) + at_->proposal_bytes / kCopiedBytesPerKey + parts_.state->users.work().Take();
     keys_left_ -=
         std::min(keys_left_, std::max(cost, at_->run.has_value() ? keys_left_ - at_->run->keys_left() : 0));
     at_->has_proposal = false;
@@ -158,8 +158,13 @@ Applier::Progress Applier::ApplyProposal() {
   if (!at_->run.has_value() && !parts_.state->users.is_changing()) {
     // What the member that took it has found may have changed since.
     Outcome outcome = CheckAlarms(parts_.state->upkeep, proposal);
-    const bool is_asked = mutant::Is(mutant::kAskedAtTheDoorOnly);
-    if (outcome.ok() && !is_asked) outcome = Permission(*parts_.state, proposal);
+    if (outcome.ok() && parts_.state->users.is_enabled() && !mutant::Is(mutant::kAskedAtTheDoorOnly)) {
+      if (!at_->permission.has_value()) at_->permission.emplace(*parts_.state, proposal);
+      const std::optional<Outcome> permission = at_->permission->Step(keys_left_);
+      if (!permission.has_value()) return Progress::kMore;
+      outcome = *permission;
+    }
+    at_->permission.reset();
     if (!outcome.ok()) {
       Refuse(outcome);
       return Progress::kDone;

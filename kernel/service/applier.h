@@ -23,6 +23,7 @@
 #include "kernel/service/proposals.h"
 #include "kernel/service/reads.h"
 #include "kernel/service/service_metrics.h"
+#include "kernel/service/touches.h"
 #include "kernel/service/watches.h"
 #include "kernel/state/keys_run.h"
 #include "kernel/state/proposal.h"
@@ -105,6 +106,7 @@ class Applier {
     bool is_blocked = false;    // Its run waits for records.
     Answer answer;              // For who asked for it here.
     ReplyPtr reply;
+    std::optional<CommandPermission> permission;  // While it is asked.
     std::optional<KeysRun> run;
   };
   bool IsStopped() const;

@@ -14,16 +14,21 @@ using mvcc::kBytesPerKey;
 
 constexpr size_t kSmallKeysMax = 8;
 
+// Up to a thousand keys of a range that is compared or deleted are counted before it is proposed.
+size_t BytesOf(kw_slice key, kw_slice end) {
+  return key.len + (end.len == 0 ? 0 : end.len + 3 * kBytesPerKey);
+}
+
 // It has not been checked yet.
 void AddBytes(const kw_txn& txn, size_t depth, size_t bytes_max, size_t* bytes) {
   *bytes += (txn.cmp_count + txn.then_count + txn.else_count) * kBytesPerKey;
   if (*bytes > bytes_max || depth > mvcc::kTxnDepthMax) return;
   for (const kw_cmp& cmp : std::span(txn.cmps, txn.cmp_count))
-    *bytes += cmp.key.len + cmp.end.len + cmp.value.len;
+    *bytes += BytesOf(cmp.key, cmp.end) + cmp.value.len;
   for (const auto ops : {std::span(txn.then_ops, txn.then_count), std::span(txn.else_ops, txn.else_count)}) {
     for (const kw_op& op : ops) {
       if (op.kind == KW_OP_PUT) *bytes += op.key.len + op.value.len;
-      if (op.kind == KW_OP_DELETE) *bytes += op.key.len + op.end.len;
+      if (op.kind == KW_OP_DELETE) *bytes += BytesOf(op.key, op.end);
       if (op.kind == KW_OP_RANGE) *bytes += op.range->key.len + op.range->end.len;
       if (op.kind == KW_OP_TXN) AddBytes(*op.txn, depth + 1, bytes_max, bytes);
     }
@@ -45,10 +50,11 @@ size_t WeightOf(const kw_txn& txn, size_t keys_max) {
   return bytes / kBytesPerKey;
 }
 
-// The large ones get less than apply does in a turn: else they would wait in the log, before the small ones.
+// The large ones get less than apply does in a turn: else they would wait in the log, before the small ones. Of
+// megabytes that is one, which is copied three times on its way to a follower.
 void Intake::BeginTurn(size_t keys) {
   small_.keys_left = std::max<size_t>(keys, 1);
-  large_.keys_left = std::max<size_t>(keys / 2, 1);
+  large_.keys_left = std::max<size_t>(keys / 4, 1);
 }
 
 bool Intake::Holds(kw_request* request) {
@@ -69,6 +75,7 @@ kw_request* Intake::Next() {
     kw_request* const request = queue->waiting.front();
     queue->waiting.pop_front();
     queue->Charge(WeightOf(*request, queue->keys_left));
+    was_small_ = queue == &small_;
     return request;
   }
   return nullptr;

@@ -26,6 +26,8 @@ class Intake {
   [[nodiscard]] bool Holds(kw_request* request);
   // One that has waited and that this turn has room for; null if there is none.
   kw_request* Next();
+  // For the one that Next() gave last: what it has cost beyond its weight.
+  void Charge(size_t keys) { (was_small_ ? small_ : large_).Charge(keys); }
 
   size_t size() const { return small_.waiting.size() + large_.waiting.size(); }
 
@@ -37,6 +39,7 @@ class Intake {
     size_t keys_left = SIZE_MAX;
   };
   Queue small_, large_;
+  bool was_small_ = false;
 };
 
 }  // namespace keyway::core

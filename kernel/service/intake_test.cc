@@ -13,7 +13,7 @@ namespace {
 
 // Of which a turn of ServingMember takes five.
 void FloodWithLargePuts(ServingMember* member, std::deque<AskedPut>* puts) {
-  static const std::string value(99 * mvcc::kBytesPerKey, 'v');
+  static const std::string value(49 * mvcc::kBytesPerKey, 'v');
   for (int i = 0; i < 50; ++i) member->service.Submit(puts->emplace_back("k", value).get());
 }
 

@@ -17,8 +17,6 @@ namespace {
 constexpr uint64_t kAskAgainMs = 500;
 constexpr size_t kQueriesMax = 4 * kRequestsWaitingMax;  // Of other members, at the leader.
 
-bool IsRenewal(const kw_request& request) { return VerbOf(request)->way == Way::kRenewLease; }
-
 }  // namespace
 
 // ---- here ------------------------------------------------------------------------------------------------

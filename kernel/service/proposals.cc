@@ -177,7 +177,7 @@ void Proposals::ProposeBatch() {
   }
   batch_ids_.clear();
   batch_.clear();
-  if (batch_.capacity() > 2 * kProposalBatchBytes) batch_.shrink_to_fit();
+  if (batch_.capacity() > kEntryBytesMax) batch_.shrink_to_fit();
 }
 
 void Proposals::ProposeAlone(std::string_view command) {

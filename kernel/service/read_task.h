@@ -15,6 +15,7 @@
 #include "kernel/auth/access.h"
 #include "kernel/base/limits.h"
 #include "kernel/base/reply.h"
+#include "kernel/base/reserve.h"
 #include "kernel/lease/lease_table.h"
 #include "kernel/member/membership.h"
 #include "kernel/mvcc/late_ranges.h"
@@ -27,6 +28,9 @@
 #include "kernel/state/state.h"
 
 namespace keyway::core {
+
+// So many keys are read in the time in which one is written.
+inline constexpr size_t kReadKeysPerKey = mvcc::kBytesPerKey / mvcc::kBytesPerReadKey;
 
 // Of a transaction with so many ranges over more than one key: a few bytes could ask for all values a hundred times.
 inline uint64_t ReplyBytesLimit(size_t ranges) { return ranges > 2 ? kRangesReplyBytesMax : UINT64_MAX; }
@@ -184,11 +188,15 @@ class LeaseIdsTask final : public ReadTask {
     if (!state_.users.is_enabled()) {
       return reader_->Step(ids_max, [this](int64_t id) { ids_->push_back(id); });
     }
-    const auth::Access access(state_.users, *state_.leases, answer.request().caller);
-    return reader_->Step(ids_max, [&](int64_t id) {
-      if (outcome_.ok()) outcome_ = access({.right = auth::Right::kReadLease, .lease = id});
+    const auto add = [this](int64_t id) {
+      const auth::Access access(state_.users, *state_.leases, answer.request().caller);
+      outcome_ = access({.right = auth::Right::kReadLease, .lease = id});
       ids_->push_back(id);
-    });
+    };
+    for (size_t count = 1; reader_->Step(1, add); ++count) {
+      if (!outcome_.ok() || count + state_.users.work().keys() * kReadKeysPerKey >= ids_max) return true;
+    }
+    return false;
   }
 
   const State& state_;
@@ -209,8 +217,7 @@ class LeaseKeysTask final : public ReadTask {
     if (!reader_.has_value() && !Begin()) return Progress::kDone;
     visited = 0;
     const auto add = [&](const std::string& key) {
-      // Else they move again and again.
-      if (keys_->size() == mvcc::kManyRecords) keys_->reserve(state_.leases->key_count());
+      ReserveIfMany(keys_.get(), [this] { return state_.leases->key_count(); });
       keys_->push_back(reply->arena.CopyOf(key));
       visited += key.size() / mvcc::kBytesPerReadKey;
     };

@@ -15,6 +15,12 @@ constexpr size_t kSliceKeys = 1000;   // Of one read, in its turn: about 100 us.
 constexpr size_t kKeysOfRequest = 6;  // To begin and to answer one, whatever it reads.
 constexpr size_t kNewBytesPerKey = mvcc::kBytesPerReadKey / 4;  // Memory that is new has to be mapped, too.
 
+// What one counts as when it begins: its key is hashed.
+size_t KeysOf(const kw_request& request) {
+  const auto first_key = VerbOf(request)->first_key;
+  return kKeysOfRequest + (first_key == nullptr ? 0 : first_key(request).size() / mvcc::kBytesPerReadKey);
+}
+
 // What a read that has ended counts as.
 size_t KeysOf(const Reply& reply) {
   int64_t keys = 1 + static_cast<int64_t>(reply.arena.bytes() / mvcc::kBytesPerKey);
@@ -41,22 +47,38 @@ size_t Reads::PrefetchReady() const {
   return count;
 }
 
+void Reads::TakeConfirmed() {
+  size_t left = parts_.self->config.steps.requests_per_turn();
+  do {
+    has_waiters_ = !parts_.state->is_partial && queue_.TakeReady(parts_.raft->applied_index(), 1, &ready_);
+    left -= std::min(left, 1 + parts_.state->users.work().Take());
+  } while (has_waiters_ && left != 0);
+}
+
+void Reads::PayForPermissions() {
+  keys_left_ -= std::min(keys_left_, parts_.state->users.work().Take() * kReadKeysPerKey);
+}
+
+void Reads::ContinueFirst(std::deque<std::shared_ptr<ReadTask>>* tasks) {
+  if (tasks->empty()) return;
+  std::shared_ptr<ReadTask> task = std::move(tasks->front());
+  tasks->pop_front();
+  Continue(std::move(task));
+}
+
 void Reads::Run(size_t keys_max) {
   keys_left_ = keys_max;
   size_t prefetched = 0;
   const int64_t since_ms = queue_.waiting_since_ms();
   const size_t ready_before = ready_.size();
-  has_waiters_ =
-      !parts_.state->is_partial &&
-      queue_.TakeReady(parts_.raft->applied_index(), parts_.self->config.steps.requests_per_turn(), &ready_);
+  TakeConfirmed();
   const Backlog taken{since_ms, begun_count_ + ready_.size()};
   const bool has_taken = ready_.size() != ready_before;
-  while (!blocked_.empty() && HasRoomAtEngine()) {
-    std::shared_ptr<ReadTask> task = std::move(blocked_.front());
-    blocked_.pop_front();
-    Continue(std::move(task));  // It says anew what it lacks: there may have been a compaction.
-  }
-  for (BeginLate(); keys_left_ != 0 && (!ready_.empty() || !slices_.empty()); BeginLate()) {
+  // Each says anew what it lacks: there may have been a compaction.
+  while (!blocked_.empty() && HasRoomAtEngine()) ContinueFirst(&blocked_);
+  for (BeginLate(); keys_left_ != 0 && (!ready_.empty() || !slices_.empty() || !resumed_.empty());
+       BeginLate()) {
+    ContinueFirst(&resumed_);
     if (!ready_.empty()) {
       if (prefetched == 0) prefetched = PrefetchReady();
       --prefetched;
@@ -66,15 +88,12 @@ void Reads::Run(size_t keys_max) {
       if (answer && parts_.state->is_partial) {
         held_.push_back(std::move(answer));
       } else if (answer) {
-        keys_left_ -= std::min(keys_left_, kKeysOfRequest);
+        keys_left_ -= std::min(keys_left_, KeysOf(answer.request()));
         hooks_.begin(std::move(answer));
+        PayForPermissions();
       }
     }
-    if (keys_left_ != 0 && !slices_.empty()) {
-      std::shared_ptr<ReadTask> task = std::move(slices_.front());
-      slices_.pop_front();
-      Continue(std::move(task));
-    }
+    if (keys_left_ != 0) ContinueFirst(&slices_);
   }
   while (!backlog_.empty() && backlog_.front().end <= begun_count_) backlog_.pop_front();
   if (has_taken && taken.end > begun_count_) backlog_.push_back(taken);
@@ -82,8 +101,8 @@ void Reads::Run(size_t keys_max) {
 
 bool Reads::RestartHeld() {
   if (held_.empty() || parts_.state->is_partial) return false;
-  for (size_t left = std::min(held_.size(), parts_.self->config.steps.requests_per_turn()); left != 0;
-       --left) {
+  size_t left = std::min(held_.size(), parts_.self->config.steps.requests_per_turn());
+  for (; left != 0; left -= std::min(left, 1 + parts_.state->users.work().Take())) {
     Answer answer = std::move(held_.front());
     held_.pop_front();
     if (answer) hooks_.restart(std::move(answer));
@@ -134,6 +153,7 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
   // A slice copies one key at least, which may be a megabyte: the turn pays for all of it.
   const size_t copied = (task->reply->arena.bytes() - bytes_before) / kNewBytesPerKey;
   keys_left_ -= std::min(keys_left_, std::max(used, copied));
+  PayForPermissions();
   if (task->reply->bytes() > task->reply_bytes_limit) {
     const std::string text =
         (task->is_repeatable() ? "the reply of the transaction is above "
@@ -153,6 +173,7 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
       if (outcome.code == KW_DATA_LOSS) {
         parts_.damage->Found("a record that the index names is not in the store");
       }
+      if (!outcome.ok() && task->reply->bytes() > kReadBytes) return GiveUp(std::move(task), outcome);
       if (!outcome.ok()) return task->answer.Fail(outcome);
       if (!task->then) return task->answer.Ok(std::move(task->reply));
       task->answer.WaitAgain();
@@ -188,7 +209,7 @@ void Reads::ReadMissing(std::shared_ptr<ReadTask> task) {
   const bool is_large = task->missing().size() > 1;
   if (is_large && !HasRoomAtEngine()) return blocked_.push_back(std::move(task));
   ReadRecords(parts_.engine, parts_.damage, Lane::kRead, task->missing(),
-              [this, task, place = is_large ? large_read_ : nullptr,
+              [this, task, is_large, place = is_large ? large_read_ : nullptr,
                epoch = parts_.state->epoch](std::vector<SharedBytes> records) {
                 if (!task->answer || parts_.self->failed()) return;
                 if (epoch != parts_.state->epoch) {
@@ -197,7 +218,7 @@ void Reads::ReadMissing(std::shared_ptr<ReadTask> task) {
                   return hooks_.restart(std::move(task->answer));
                 }
                 task->Resume(std::move(records));
-                slices_.push_back(task);
+                (is_large ? slices_ : resumed_).push_back(task);
               });
 }
 
@@ -215,7 +236,8 @@ void Reads::Hold(const std::shared_ptr<ReadTask>& task) {
 }
 
 void Reads::GiveUpState(std::vector<Answer> others) {
-  for (auto* const tasks : {&slices_, &blocked_, &between_, &late_.waiting, &small_late_.waiting}) {
+  for (auto* const tasks :
+       {&slices_, &resumed_, &blocked_, &between_, &late_.waiting, &small_late_.waiting}) {
     for (const auto& task : std::exchange(*tasks, {})) Hold(task);
   }
   for (Answer& answer : others) held_.push_back(std::move(answer));

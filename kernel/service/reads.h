@@ -72,8 +72,9 @@ class Reads {
   // A slice of those that have waited for a whole state, if it is one. Returns whether there were any.
   bool RestartHeld();
   bool is_due() const {
-    return has_waiters_ || !ready_.empty() || !slices_.empty() || late_.is_due() || small_late_.is_due() ||
-           (!blocked_.empty() && HasRoomAtEngine()) || (!held_.empty() && !parts_.state->is_partial);
+    return has_waiters_ || !ready_.empty() || !slices_.empty() || !resumed_.empty() || late_.is_due() ||
+           small_late_.is_due() || (!blocked_.empty() && HasRoomAtEngine()) ||
+           (!held_.empty() && !parts_.state->is_partial);
   }
   // Ends what has waited for so long. Returns how many questions to a quorum had no answer.
   size_t Expire(uint64_t limit_ms);
@@ -100,7 +101,10 @@ class Reads {
     int64_t since_ms;
     uint64_t end;  // Of begun_count_.
   };
+  void TakeConfirmed();
+  void PayForPermissions();
   void BeginLate();
+  void ContinueFirst(std::deque<std::shared_ptr<ReadTask>>* tasks);
   bool HasRoomAtEngine() const { return static_cast<size_t>(large_read_.use_count()) <= kLargeReadsMax; }
   size_t PrefetchReady() const;
   void ReadMissing(std::shared_ptr<ReadTask> task);
@@ -116,7 +120,9 @@ class Reads {
   std::deque<Backlog> backlog_;
   std::deque<Answer> held_;                       // Until the state is whole.
   std::deque<std::shared_ptr<ReadTask>> slices_;  // Begun, with more to do.
-  Line late_, small_late_;                        // Those without a limit.
+  std::deque<std::shared_ptr<ReadTask>>
+      resumed_;             // With their one record: they do not wait for a round of those.
+  Line late_, small_late_;  // Those without a limit.
   // Each read of several records has a copy while it is at the engine. Others wait here and not on the lane, where
   // every read of one record would wait behind them.
   const std::shared_ptr<const char> large_read_ = std::make_shared<char>();

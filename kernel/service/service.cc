@@ -59,7 +59,10 @@ void Service::BeginTurn(size_t keys) {
   applier.BeginTurn(keys);
   intake.BeginTurn(keys);
   proposals.BeginTurn(keys / 2);
-  while (kw_request* request = intake.Next()) Take(request);
+  while (kw_request* request = intake.Next()) {
+    Take(request);
+    intake.Charge(parts_.state->users.work().Take());
+  }
 }
 
 // Who comes when all places are taken is told so at once.

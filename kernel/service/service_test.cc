@@ -484,6 +484,35 @@ TEST(Service, AHashIsThatOfTheRevisionItNames) {
   EXPECT_EQ(first.reply->hash->hash, same.reply->hash->hash);
 }
 
+TEST(Service, HashesThatFindNoPlaceAreRefused) {
+  ServingMember member;
+  member.Lead();
+  AskedPut put("k");
+  member.service.Submit(put.get());
+  member.Run();
+  std::deque<Asked<kw_compact_request>> hashes;
+
+  for (size_t i = 0; i <= kHashesWaitingMax; ++i)
+    member.service.Submit(hashes.emplace_back(KW_REQ_HASH_KV).get());
+
+  EXPECT_EQ(hashes.back().outcome, Failure(KW_DETAIL_TOO_MANY_REQUESTS));
+  member.checkpointer.MaybeWrite(member.service.wants_store());
+  member.Run();
+  EXPECT_TRUE(std::all_of(hashes.begin(), hashes.end() - 1, [](const auto& hash) { return hash.is_ok(); }));
+}
+
+TEST(Service, RequestsThatFindNoPlaceAreRefused) {
+  ServingMember member;
+  member.Lead();
+  std::deque<AskedRange> ranges;
+
+  for (size_t i = 0; i <= kRequestsWaitingMax; ++i) member.service.Submit(ranges.emplace_back("k").get());
+
+  EXPECT_EQ(ranges.back().outcome, Failure(KW_DETAIL_TOO_MANY_REQUESTS));
+  member.Run();
+  EXPECT_TRUE(std::all_of(ranges.begin(), ranges.end() - 1, [](const auto& range) { return range.is_ok(); }));
+}
+
 // It was that of the latest revision.
 TEST(Service, AHashAtANegativeRevisionIsOfNothingAsInEtcd) {
   ServingMember member;

@@ -52,9 +52,24 @@ Outcome AskUsers(const State& state, const kw_request& request) {
   return VerbOf(request)->touches(request, auth::Access(state.users, *state.leases, request.caller));
 }
 
-Outcome AskUsers(const State& state, const Proposal& command) {
-  const auth::Access access(state.users, *state.leases, command.source.caller);
-  return CommandOf(command.kind).touches(command, access);
+std::optional<Outcome> CommandPermission::Step(size_t keys_max) {
+  const size_t granted_before = granted_;
+  size_t skipped = 0;
+  bool is_over = false;
+  const Outcome outcome = CommandOf(command_.kind).touches(command_, [&](const auth::Touch& touch) {
+    if (skipped < granted_before) {
+      ++skipped;
+      return Outcome{};
+    }
+    is_over = granted_ != granted_before && work_.keys() >= keys_max;
+    if (is_over) return Failure(KW_DETAIL_PERMISSION_DENIED);  // No further one is asked for.
+    const Outcome of_touch = access_(touch);
+    granted_ += of_touch.ok() ? 1 : 0;
+    return of_touch;
+  });
+  if (!is_over) return outcome;
+  work_.Take();  // It has taken all that was left.
+  return std::nullopt;
 }
 
 }  // namespace keyway::core

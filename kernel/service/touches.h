@@ -4,6 +4,9 @@
 // asked here when it comes, and on every member when it is applied, with the roles of that moment.
 #pragma once
 
+#include <cstddef>
+#include <optional>
+
 #include "kernel/auth/access.h"
 #include "kernel/state/proposal.h"
 #include "kernel/state/state.h"
@@ -38,12 +41,29 @@ Outcome TouchesOfAlarm(const kw_request& request, auth::Ask ask);
 // ---- the question ----------------------------------------------------------------------------------------
 
 Outcome AskUsers(const State& state, const kw_request& request);
-Outcome AskUsers(const State& state, const Proposal& command);
 
 // Whether the caller may. Errors: those of auth::Access. While users are disabled it costs a branch.
-template <typename What>
-Outcome Permission(const State& state, const What& what) {
-  return state.users.is_enabled() ? AskUsers(state, what) : Outcome{};
+inline Outcome Permission(const State& state, const kw_request& request) {
+  return state.users.is_enabled() ? AskUsers(state, request) : Outcome{};
 }
+
+// The same of a command, while users are enabled. It is not refused for what it costs, so it is asked in slices: nothing
+// else changes the state meanwhile.
+class CommandPermission {
+ public:
+  // Both outlive it.
+  CommandPermission(const State& state, const Proposal& command)
+      : command_(command),
+        work_(state.users.work()),
+        access_(state.users, *state.leases, command.source.caller, auth::Access::kAnyLooks) {}
+  // Asks for one touch, and for more until they have cost `keys_max`. Nothing: it goes on with the next call.
+  std::optional<Outcome> Step(size_t keys_max);
+
+ private:
+  const Proposal& command_;
+  auth::Work& work_;
+  const auth::Access access_;
+  size_t granted_ = 0;  // Of its touches.
+};
 
 }  // namespace keyway::core

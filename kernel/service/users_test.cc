@@ -133,6 +133,45 @@ const kw_op kPutSecret{.kind = KW_OP_PUT, .key = ToSlice("secret"), .value = ToS
 constexpr uint32_t kDenied = KW_DETAIL_PERMISSION_DENIED;
 using Batches = std::vector<std::pair<uint32_t, uint32_t>>;
 
+TEST_F(UsersInService, WhatACommandMayIsAskedInSlicesToItsLastKey) {
+  Add("alice");
+  std::vector<std::string> keys;
+  for (int i = 0; i < 100; ++i) {
+    const std::string& key = keys.emplace_back("k" + std::to_string(999 - i));
+    ASSERT_EQ(Role(KW_REQ_ROLE_ADD, key), 0u);
+    ASSERT_EQ(User(KW_REQ_USER_GRANT_ROLE, "alice", key), 0u);
+    Grant(key, KW_PERMISSION_WRITE, key);
+  }
+  std::vector<kw_op> puts;
+  for (const std::string& key : keys) puts.push_back({.kind = KW_OP_PUT, .key = ToSlice(key)});
+
+  for (const bool is_revoked : {false, true}) {
+    Asked<kw_role_request> revoke(KW_REQ_ROLE_DELETE);
+    revoke.request.name = ToSlice(keys.back());
+    revoke.get()->caller = kItself;
+    if (is_revoked) member_.service.Submit(revoke.get());
+    Asked<kw_txn_request> txn(KW_REQ_TXN);
+    txn.request.txn = {.then_ops = puts.data(), .then_count = puts.size()};
+    txn.get()->caller = ByUser("alice");
+    member_.service.Submit(txn.get());
+    member_.service.proposals.Flush();
+    member_.Drain();
+    member_.lanes.Run();
+    const int64_t revision = member_.state.mvcc->revision();
+    int turns = 0;
+    for (; txn.answers == 0 && turns < 1000; ++turns) {
+      member_.service.applier.BeginTurn(150);
+      member_.service.applier.Run();
+    }
+
+    EXPECT_GT(turns, 5);
+    EXPECT_EQ(txn.answers, 1);
+    EXPECT_EQ(txn.outcome.detail, is_revoked ? uint32_t{KW_DETAIL_PERMISSION_DENIED} : 0u);
+    EXPECT_EQ(member_.state.mvcc->revision(), is_revoked ? revision : revision + 1);
+    member_.Run();
+  }
+}
+
 TEST_F(UsersInService, CVE_2026_33343_ANestedTxnIsLookedInto) {
   Add("eve");
   kw_range range{.key = ToSlice("secret")};

@@ -421,6 +421,11 @@ const Verb* VerbOf(const kw_request& request) {
   return at < std::size(kVerbs) ? &kVerbs[at] : nullptr;
 }
 
+bool IsRenewal(const kw_request& request) {
+  const Verb* const verb = VerbOf(request);
+  return verb != nullptr && verb->way == Way::kRenewLease;
+}
+
 bool IsRead(const kw_request& request) {
   const Verb* const verb = VerbOf(request);
   return verb != nullptr && (verb->way == Way::kRead || verb->way == Way::kLocalRead);

@@ -89,5 +89,6 @@ struct Verb {
 const Verb* VerbOf(const kw_request& request);
 // Whether it is answered from the state, whatever it says.
 bool IsRead(const kw_request& request);
+bool IsRenewal(const kw_request& request);  // Of a lease.
 
 }  // namespace keyway::core

@@ -52,8 +52,15 @@ bool Watches::Step() {
   const auto permission = [this](const kw_caller& caller, kw_slice key, kw_slice end) {
     return PermissionOf(caller, key, end);
   };
-  if (!hub_->AskSome(parts_.self->config.steps.watch_changes_per_slice, permission)) return true;
+  for (size_t left = parts_.self->config.steps.watch_changes_per_slice; !hub_->AskSome(1, permission);) {
+    left -= std::min(left, 1 + parts_.state->users.work().Take());
+    if (left == 0) return true;
+  }
   const bool has_more = hub_->Step(parts_.self->config.steps.watch_changes_per_slice);
+  if (older_.has_value()) {
+    CheckOlder();
+    return true;
+  }
   if (is_reading_) return has_more;
   std::vector<mvcc::Revision> previous = hub_->NextPrevReads();
   if (!previous.empty()) {
@@ -90,19 +97,27 @@ void Watches::ReadOlder(const watch::HistoryRead& read) {
       Lane::kRead, [engine = parts_.engine, span](History* out) { ReadHistory(engine->store(), span, out); },
       [this, epoch = parts_.state->epoch](History* found) {
         if (epoch != parts_.state->epoch) return;
-        is_reading_ = false;
-        if (!parts_.self->failed()) OnOlder(found);
+        older_ = std::move(*found);
+        checked_ = 0;
+        if (!parts_.self->failed()) CheckOlder();
       });
 }
 
-void Watches::OnOlder(History* found) {
-  for (const mvcc::Change& change : found->changes) {
-    if (found->code != KW_OK || parts_.state->mvcc->IsIntact(change.revision, change.record.view())) continue;
-    found->code = KW_DATA_LOSS;
-    found->error = Changed(change.revision);
+// A revision may be a million changes.
+void Watches::CheckOlder() {
+  size_t left = 2 * parts_.self->config.steps.watch_changes_per_slice;
+  for (; older_->code == KW_OK && checked_ < older_->changes.size(); ++checked_) {
+    if (left == 0) return;
+    const mvcc::Change& change = older_->changes[checked_];
+    left -= std::min(left, 1 + change.record.size() / mvcc::kBytesPerKey);
+    if (parts_.state->mvcc->IsIntact(change.revision, change.record.view())) continue;
+    older_->code = KW_DATA_LOSS;
+    older_->error = Changed(change.revision);
   }
-  if (found->code == KW_OK) return hub_->OnHistory(std::move(found->changes), found->reached);
-  parts_.damage->OnReadError(found->code, found->error);
+  History found = *std::exchange(older_, std::nullopt);
+  is_reading_ = false;
+  if (found.code == KW_OK) return hub_->OnHistory(std::move(found.changes), found.reached);
+  parts_.damage->OnReadError(found.code, found.error);
   hub_->OnHistoryLost(Failure(KW_DETAIL_CORRUPT));
 }
 

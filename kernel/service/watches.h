@@ -41,14 +41,17 @@ class Watches {
 
   // Gives out what is new, and starts a read for those that are behind. Returns whether there is more to do at once.
   bool Step();
-  // Since then something was applied that is still to be given out.
-  bool is_due() const { return !parts_.state->is_partial && hub_->is_behind(); }
+  // Since then something was applied that is still to be given out, or watches were found that have to end.
+  bool is_due() const { return !parts_.state->is_partial && hub_->is_due(); }
   // An entry was applied.
   void Publish();
   // Hands over what the turn has brought.
   void Flush();
   // A snapshot comes instead of the state, and then it is there.
-  void GiveUpState() { is_reading_ = false; }
+  void GiveUpState() {
+    is_reading_ = false;
+    older_.reset();
+  }
   void TakeUpState(const Applied& applied);
 
  private:
@@ -56,7 +59,7 @@ class Watches {
   void AskIfUsersChanged();
   void ReadPrevious(std::vector<mvcc::Revision> revisions);
   void ReadOlder(const watch::HistoryRead& read);
-  void OnOlder(History* found);
+  void CheckOlder();
 
   const Parts parts_;
   const watch::MvccChangeSource source_;
@@ -64,7 +67,9 @@ class Watches {
   // The users by whom all watches were asked, or are being asked.
   uint64_t users_revision_ = 0;
   bool users_were_enabled_ = false;
-  bool is_reading_ = false;  // One read at a time, of the state that there is.
+  bool is_reading_ = false;       // One read at a time, of the state that there is.
+  std::optional<History> older_;  // It has come back, and counts as under way until all of it is checked:
+  size_t checked_ = 0;            // so many changes are.
 };
 
 }  // namespace keyway::core

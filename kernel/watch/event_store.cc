@@ -40,6 +40,14 @@ const kw_event* EventStore::Add(uint32_t kind, int64_t mod_revision, const Share
   return event;
 }
 
+bool EventStore::DropIfAlone(size_t* work) {
+  if (references_.load(std::memory_order_acquire) != 1) return true;
+  const size_t count = std::min(*work, held_.size());
+  held_.resize(held_.size() - count);
+  *work -= count;
+  return held_.empty();
+}
+
 Outbox::~Outbox() {
   for (auto& [target, sink] : sinks_) {
     for (EventStore* store : sink->stores) store->Unref();

@@ -27,6 +27,9 @@ class EventStore {
   void Unref() {
     if (references_.fetch_sub(1, std::memory_order_acq_rel) == 1) delete this;
   }
+  // Before Unref(): if nobody else has it, as when no watch had credit, gives up so many of its records. False: there are
+  // more.
+  bool DropIfAlone(size_t* work);
   // Without a value of `prev` the event has none.
   const kw_event* Add(uint32_t kind, int64_t mod_revision, const SharedBytes& record,
                       const SharedBytes& prev);

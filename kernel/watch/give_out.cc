@@ -13,6 +13,7 @@ namespace {
 
 constexpr size_t kPublishedChanges = 4096;  // In one slice for synced watches.
 constexpr size_t kWorkToLag = 8;            // A watch enters the orders of those that lag.
+constexpr size_t kWorkToCancel = 32;        // It leaves all of them, and its range the tree.
 constexpr size_t kLookAhead = 8;            // Watches: they have left the cache since the last event.
 
 }  // namespace
@@ -139,6 +140,7 @@ bool WatchHub::GiveToLagging(size_t* work) {
     }
     run_.cursor = place;
     watch->served = run_.number;
+    *work -= std::min(*work, kWorkToLag);
     const int64_t next = stop != 0 ? stop : reached + 1;
     if (next <= given_) {
       registry_.MoveTo(watch, next, waits);
@@ -275,7 +277,7 @@ bool WatchHub::CancelBehind(int64_t revision, Outcome outcome, int64_t compact_r
   // What is still in memory can be delivered although it was compacted in the engine.
   const int64_t lost_before = std::min(revision, source_->recent_from());
   const WatchRegistry::Order& lagging = registry_.lagging();
-  for (; !lagging.empty() && lagging.begin()->first < lost_before; --*work) {
+  for (; !lagging.empty() && lagging.begin()->first < lost_before; *work -= std::min(*work, kWorkToCancel)) {
     if (*work == 0) return false;
     Cancel(registry_.Find(lagging.begin()->second), outcome, compact_revision);
   }
@@ -317,6 +319,7 @@ bool WatchHub::FallBehind(size_t* work) {
     if (next > fall_.to) continue;
     progress_.OnLagging(*watch);
     registry_.MoveTo(watch, next);
+    *work -= std::min(*work - 1, kWorkToLag);
   }
   given_ = fall_.to;
   fall_ = {};

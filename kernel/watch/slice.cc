@@ -24,6 +24,9 @@ bool IsTombstone(std::string_view record) {
   return end == record.data() + record.size() || *end != kCreateRevisionTag;
 }
 
+// To hash the key of a change, or to compare it with another.
+size_t WorkOf(std::string_view key) { return 1 + key.size() / 128; }
+
 }  // namespace
 
 uint64_t EventCost(const kw_event& event) { return event.record.len + event.prev.len + kEventOverheadBytes; }
@@ -88,8 +91,7 @@ SliceMatcher::Progress SliceMatcher::Match(size_t* work) {
     if (!Sweep(work)) break;
     while (matched_ < slice_.changes.size() && *work > 0) {
       if (phase_ == Phase::kSurvey) {
-        Survey(matched_);
-        --*work;
+        Survey(matched_, work);
       } else if (!MatchOne(matched_, work)) {
         return Progress::kMore;
       }
@@ -107,8 +109,9 @@ SliceMatcher::Progress SliceMatcher::Match(size_t* work) {
   return Progress::kMore;
 }
 
-void SliceMatcher::Survey(size_t index) {
+void SliceMatcher::Survey(size_t index, size_t* work) {
   const std::string_view key = mvcc::RecordKey(slice_.changes[index].record.view());
+  *work -= std::min(*work, WorkOf(key));
   if (index == 0 || key < lowest_) lowest_ = key;
   if (index == 0 || key > highest_) highest_ = key;
 }
@@ -159,6 +162,9 @@ bool SliceMatcher::Sweep(size_t* work) {
     lists_.pop_back();
   }
   is_stale_ = false;
+  if (maybe_old_events_ == nullptr) return true;
+  if (!maybe_old_events_->DropIfAlone(work)) return false;
+  std::exchange(maybe_old_events_, nullptr)->Unref();
   return true;
 }
 
@@ -184,17 +190,18 @@ bool SliceMatcher::MatchOne(size_t index, size_t* work) {
     const size_t before = *work;
     const bool is_done = registry_->MatchRanges(key, std::exchange(maybe_last_, nullptr), [&](Group* group) {
       add(group);
-      if (--*work == 0) maybe_last_ = group;  // It is listed, and so it stays.
+      *work -= std::min(*work, WorkOf(key));
+      if (*work == 0) maybe_last_ = group;  // It is listed, and so it stays.
       return *work != 0;
     });
-    if (*work == before) --*work;
+    if (*work == before) *work -= std::min(*work, WorkOf(key));
     return is_done;
   }
   for (size_t i = 0; i < chosen_; ++i) {
     Group* const group = groups_[i];
     if (group->start() <= key && (group->unbounded() || key < group->end())) add(group);
   }
-  *work -= std::min(*work, 1 + chosen_);
+  *work -= std::min(*work, (1 + chosen_) * WorkOf(key));
   return true;
 }
 
@@ -202,7 +209,10 @@ Slice SliceMatcher::Finish() {
   Unlist();
   phase_ = Phase::kAll;
   missing_list_ = 0;
-  if (maybe_events_ != nullptr) std::exchange(maybe_events_, nullptr)->Unref();
+  if (maybe_events_ != nullptr) {
+    KW_CHECK(maybe_old_events_ == nullptr);  // Match() sweeps before it finds a group.
+    maybe_old_events_ = std::exchange(maybe_events_, nullptr);
+  }
   return std::exchange(slice_, {});
 }
 

@@ -118,7 +118,7 @@ class SliceMatcher {
   bool MatchOne(size_t index, size_t* work);
   void List(Group* group);
   void Unlist();
-  void Survey(size_t index);
+  void Survey(size_t index, size_t* work);
   bool MayMatch(const Group& group) const;
   void Choose();
   void ResolvePrev(size_t index);
@@ -131,11 +131,12 @@ class SliceMatcher {
   Slice slice_;
   Phase phase_ = Phase::kAll;
   size_t matches_ = 0;
-  std::string_view lowest_, highest_;   // Of the keys of a crowded slice.
-  size_t chosen_ = 0;                   // The first of groups_, all ranges.
-  EventStore* maybe_events_ = nullptr;  // That of the turn in which the first group was found.
-  size_t matched_ = 0;                  // Changes.
-  std::deque<Group*> groups_;           // Those that match, in the order of their first change.
+  std::string_view lowest_, highest_;       // Of the keys of a crowded slice.
+  size_t chosen_ = 0;                       // The first of groups_, all ranges.
+  EventStore* maybe_events_ = nullptr;      // That of the turn in which the first group was found.
+  EventStore* maybe_old_events_ = nullptr;  // Of the slice before, until Sweep().
+  size_t matched_ = 0;                      // Changes.
+  std::deque<Group*> groups_;               // Those that match, in the order of their first change.
   // For each of them, those that were asked for; they lie in the EventStore.
   std::deque<std::array<EventList*, kWays>> lists_;
   const Group* maybe_last_ = nullptr;  // The last range that was found for the next change.

@@ -97,6 +97,8 @@ class WatchHub {
   void Publish(int64_t revision);
   // Some watch that is synced was not given all yet.
   bool is_behind() const { return given_ < revision_; }
+  // Step() has more to do than it last said.
+  bool is_due() const { return is_behind() || has_lost_; }
   // A compaction was applied (ChangeSource::compact_revision() says so already).
   void OnCompacted(int64_t compact_revision);
   // The store was replaced by a snapshot at `revision`. Reads under way are forgotten: their answers

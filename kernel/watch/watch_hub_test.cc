@@ -278,10 +278,13 @@ TEST_F(WatchHubTest, NeverSplitsARevision) {
   ASSERT_EQ(batches.size(), 1u);
   EXPECT_EQ(batches[0].events.size(), 3u);
   hub_.Credit(1, batches[0].credit_bytes);
-  while (hub_.Step(1)) {  // A budget smaller than the revision.
-    EXPECT_TRUE(Flush().empty());
-  }
+  EXPECT_TRUE(hub_.Step(1));  // A budget smaller than the revision.
   batches = Flush();
+  EXPECT_TRUE(batches.empty());
+  for (bool has_more = true; has_more;) {
+    has_more = hub_.Step(1);
+    for (const ReceivedBatch& batch : Flush()) batches.push_back(batch);
+  }
   ASSERT_EQ(batches.size(), 1u);
   EXPECT_EQ(batches[0].events.size(), 2u);
 }

@@ -5,18 +5,17 @@
 
 #include "kernel/base/bytes.h"
 #include "kernel/base/check.h"
+#include "kernel/base/reserve.h"
 
 namespace keyway::watch {
 namespace {
 
-// A list that comes to so many takes room for all there may be, so that no turn moves a million. What is not touched
-// costs nothing.
-constexpr size_t kManyWatches = 1u << 16, kReservedWatches = 1u << 22;
+constexpr size_t kReservedWatches = 1u << 22;
 
 void PutInto(std::vector<Watch*>* list, Watch* watch, uint32_t Watch::*index) {
   KW_DCHECK(watch->*index == kNotListed);
   watch->*index = static_cast<uint32_t>(list->size());
-  if (list->size() == kManyWatches) list->reserve(kReservedWatches);
+  ReserveIfMany(list, [] { return kReservedWatches; });
   list->push_back(watch);
 }
 

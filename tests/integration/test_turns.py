@@ -170,6 +170,36 @@ def test_no_request_over_large_pairs_takes_a_long_turn(make_cluster, label):
     assert_short(turns_of_large_pairs, make_cluster, label, 1)
 
 
+def turns_of_compares(cluster):
+    """A compare counted as one key whatever its value; and counting a thousand keys copied the next one."""
+    node, value, patience = cluster.one, bytes(1 << 16), 60 * paths.SLOWNESS
+    for i in range(800 // paths.SLOWNESS):
+        node.client.put(b"v%03d" % i, value)
+    fill(node, b"k", 1000)
+    node.client.put(b"k~" + bytes(1400 << 10), b"")
+    same = rpc.Compare(key=b"v", range_end=b"w", result="EQUAL", target="VALUE", value=value)
+    never = rpc.Compare(key=b"k", range_end=b"l", result="EQUAL", target="VERSION", version=-1)
+    put = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"other"))]
+    txn = node.client.channel.unary_unary("/etcdserverpb.KV/Txn")
+
+    def at_once(request, count):
+        node.pause()
+        waiting = [txn.future(request.SerializeToString(), timeout=patience) for _ in range(count)]
+        node.resume()
+        for one in waiting:
+            one.result()
+
+    loads = {
+        "values": lambda: at_once(rpc.TxnRequest(compare=[same] * 20), 2),
+        "a long key": lambda: at_once(rpc.TxnRequest(compare=[never], success=put), 1000 // paths.SLOWNESS),
+    }
+    return turns_after(node, loads)
+
+
+def test_no_compare_takes_a_long_turn(make_cluster, label):
+    assert_short(turns_of_compares, make_cluster, label, 1)
+
+
 def test_a_write_cannot_have_all_values_compared_a_hundred_times(make_cluster):
     """All other writes waited for 20 s."""
     with make_cluster(1, check="cheap") as cluster:
@@ -244,6 +274,98 @@ def turns_of_watched_keys(cluster):
 def test_no_crowd_of_watched_keys_takes_a_long_turn(make_cluster, label):
     """Their hash table doubled in one turn: 28 ms at 115,000."""
     assert_short(turns_of_watched_keys, make_cluster, label, 1)
+
+
+def turns_of_many_roles(cluster):
+    """Each of a thousand roles may read and write one key."""
+    node, roles, count = cluster.one, [f"k{i:04}" for i in range(1000)], 1000 // paths.SLOWNESS
+    auth = node.client.Auth
+    for name in ("root", "alice"):
+        auth.UserAdd(rpc.AuthUserAddRequest(name=name, password="secret"))
+    auth.UserGrantRole(rpc.AuthUserGrantRoleRequest(user="root", role="root"))
+    for role in roles:
+        auth.RoleAdd(rpc.AuthRoleAddRequest(name=role))
+        auth.RoleGrantPermission(rpc.AuthRoleGrantPermissionRequest(name=role, perm={"permType": 2, "key": role.encode()}))
+        auth.UserGrantRole(rpc.AuthUserGrantRoleRequest(user="alice", role=role))
+    lease = node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=3000)).ID
+    keys = [role.encode() for role in roles[:-31:-1]]  # Each is in the role that is looked at last.
+    for key in keys:
+        node.client.KV.Put(rpc.PutRequest(key=key, lease=lease))
+    auth.AuthEnable(rpc.AuthEnableRequest())
+    token = [("token", auth.Authenticate(rpc.AuthenticateRequest(name="alice", password="secret")).token)]
+
+    def flood(method, request):
+        call = node.client.channel.unary_unary(f"/etcdserverpb.{method}")
+        data = request.SerializeToString()
+        for one in [call.future(data, metadata=token, timeout=60 * paths.SLOWNESS) for _ in range(count)]:
+            one.result()
+
+    puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=key, ignore_lease=True)) for key in keys[:7]]
+    ranges = [rpc.RequestOp(request_range=rpc.RangeRequest(key=key)) for key in keys]
+    loads = {
+        "writes": lambda: flood("KV/Txn", rpc.TxnRequest(success=puts)),
+        "reads": lambda: flood("KV/Txn", rpc.TxnRequest(success=ranges[:7])),
+        "keys of a lease": lambda: flood("Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=lease, keys=True)),
+    }
+    return turns_after(node, loads)
+
+
+def test_no_user_with_many_roles_takes_a_long_turn(make_cluster, label):
+    """A question for permission counted as nothing."""
+    assert_short(turns_of_many_roles, make_cluster, label, 1)
+
+
+def turns_of_history(cluster):
+    """One revision of many changes that have left the memory; and values that must be read to be sorted."""
+    node, keys, patience = cluster.one, MILLION // 2, 60 * paths.SLOWNESS
+    fill(node, b"k", keys)
+    deleted = node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"k", range_end=b"l"), timeout=patience)
+    for i in range(150 // paths.SLOWNESS):  # More than the cache holds.
+        node.client.put(b"v%03d" % i, bytes(1400 << 10) + b"%03d" % (i * 37 % 150))
+
+    def watch():
+        requests = queue.SimpleQueue()
+        create = rpc.WatchCreateRequest(key=b"k%08d" % (keys - 1), start_revision=deleted.header.revision)
+        requests.put(rpc.WatchRequest(create_request=create))
+        responses = node.client.Watch.Watch(iter(requests.get, None), timeout=patience)
+        assert next(responses).created and len(next(responses).events) == 1
+        responses.cancel()
+        requests.put(None)
+
+    def sort():
+        by_value = {"sort_order": "ASCEND", "sort_target": "VALUE", "keys_only": True, "limit": 20}
+        found = node.client.KV.Range(rpc.RangeRequest(key=b"v", range_end=b"w", **by_value), timeout=patience)
+        expected = sorted(range(150 // paths.SLOWNESS), key=lambda i: i * 37 % 150)[:20]
+        assert [pair.key for pair in found.kvs] == [b"v%03d" % i for i in expected]
+
+    return turns_after(node, {"a watch": watch, "a sort": sort})
+
+
+def test_nothing_that_is_read_from_the_engine_takes_a_long_turn(make_cluster, label):
+    assert_short(turns_of_history, make_cluster, label, 1)
+
+
+def turns_of_long_watched_keys(cluster):
+    node, requests = cluster.one, queue.SimpleQueue()
+    for i in range(4000 // paths.SLOWNESS):
+        node.client.put(b"k" + bytes(1 << 16) + b"%04d" % i, b"")
+    requests.put(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"other")))
+    responses = node.client.Watch.Watch(iter(requests.get, None))
+    assert next(responses).created
+
+    def delete():
+        node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"k", range_end=b"l"), timeout=60 * paths.SLOWNESS)
+        node.client.put(b"other", b"v")
+        assert len(next(responses).events) == 1
+        responses.cancel()
+        requests.put(None)
+
+    return turns_after(node, {"a delete": delete})
+
+
+def test_no_watch_beside_long_keys_takes_a_long_turn(make_cluster, label):
+    """All keys of a revision were hashed at once."""
+    assert_short(turns_of_long_watched_keys, make_cluster, label, 1)
 
 
 def turns_of_a_lost_leader(cluster):

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// How a member is put together, starts and ends.
+#include <utility>
+
+#include "kernel/base/limits.h"
+#include "kernel/core/core.h"
+#include "kernel/replica/recovery.h"
+
+namespace keyway::core {
+
+Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
+    : self_(std::move(config), deps.logger, deps.metrics),
+      deps_(deps),
+      inbox_(inbox),
+      state_({.cache_bytes = self_.config.cache_bytes,
+              .recent_bytes = self_.config.recent_bytes,
+              .txn_range_keys = self_.config.steps.apply_keys_per_turn / 8}),
+      port_(&self_, deps.transport_plugin, deps.transport),
+      engine_({deps.store_plugin, deps.store}, deps.executor, self_.config.steps.store_ops_per_call,
+              [this](const std::string& error) {
+                self_.Fail(self_.config.store_name + " cannot be written: " + error);
+              }),
+      log_(&self_, raft_, {deps.log_plugin, deps.log}, deps.executor),
+      compaction_(self_.config, &state_, &engine_, deps.executor),
+      checkpointer_({&self_, raft_, &state_, &engine_, &compaction_, &log_}, [this] { OnStoreWritten(); }),
+      snapshot_sender_(&self_, raft_, &engine_, &port_),
+      snapshot_installer_(
+          {&self_, raft_, &state_, &engine_, &log_, &port_, deps.executor},
+          {[this] { GiveUpState(); }, [this](const Applied& applied) { TakeUpState(applied); }}),
+      roster_(&self_, raft_, &state_.members),
+      farewells_(&self_, raft_, &state_),
+      incarnations_(&roster_, &state_, &engine_),
+      peers_({&self_, raft_, &roster_, &farewells_, &incarnations_, &port_}),
+      joining_({&self_, &roster_, &peers_, &engine_}, [this] { OnNamed(); }),
+      damage_({&self_, raft_, &roster_, &peers_, &engine_, deps.executor},
+              [this] { service_.applier.ReadAgain(); }),
+      marks_({&self_, raft_, &state_, &compaction_, &damage_, &port_},
+             [this](const std::string& command) { service_.proposals.ProposeAlone(command); }),
+      stall_(uint64_t{self_.config.election_ticks} * self_.config.tick_ms),
+      service_(
+          {&self_, raft_, &state_, &engine_, &port_, &compaction_, &checkpointer_, &damage_, &marks_, &peers_,
+           &farewells_, &incarnations_, deps.executor, deps.metrics, deps.clock, deps.observing},
+          [this](const raft::Entry& entry) { OnApplied(entry); }),
+      published_({&self_, raft_, &state_, &damage_, &service_.reads, inbox}) {
+  self_.has_volatile_store = engine_.is_volatile();
+  Set(self_.metrics.quota_bytes, static_cast<int64_t>(self_.config.quota_bytes));
+}
+
+Core::~Core() = default;
+
+// ---- the start -------------------------------------------------------------------------------------------
+
+bool Core::Recover(std::string* error) {
+  Recovered found;
+  if (!Recovery(&self_, &state_, &engine_, log_.log()).Run(&found, error)) return false;
+  service_.watches.Begin();
+  MetaTable& meta = found.meta;
+  roster_.SetAhead({0, std::move(meta.named_by)});
+  if (found.is_waiting) return true;
+  for (const auto& [member, incarnation] : meta.incarnations) incarnations_.Restore(member, incarnation);
+  for (Member& member : meta.removed) farewells_.Restore(std::move(member));
+  if (!found.damage.empty()) damage_.FoundAtStart(std::move(found.damage), found.is_incomplete);
+  if (!meta.disputed.empty() && !state_.is_partial) damage_.RestoreDispute(meta.disputed);
+  checkpointer_.Begin(found.stored, meta.promise);
+  for (const raft::Entry& entry : found.log.entries) {
+    if (entry.index <= found.stored.index) checkpointer_.OnApplied(entry.index, entry.data.size());
+  }
+  StartRaft(std::move(found.log));
+  return true;
+}
+
+void Core::StartRaft(raft::InitialState initial) {
+  published_.Begin(initial.hard_state.commit);
+  self_.rare_metrics.SetLogFirst(initial.base_index + 1);
+  LogPosition found{initial.hard_state.term, initial.base_index + initial.entries.size()};
+  if (initial.promised_index != 0) found.index = kIndexUnknown;  // What it lacks is known, and being sent.
+  peers_.Begin(found);
+  const CoreConfig& config = self_.config;
+  raft::Options options;
+  options.id = member_id();
+  options.election_ticks = config.election_ticks;
+  options.heartbeat_ticks = 1;
+  options.random_seed = self_.random();
+  options.append_bytes_max = kAppendMessageBytesMax;
+  options.inflight_bytes_max = kInflightBytesMax;
+  options.inflight_messages_max = config.steps.inflight_messages_max;
+  options.cache_bytes = kRaftCacheBytes;
+  options.held_bytes_max = config.held_entries_bytes_max;
+  raft_ = std::make_unique<raft::Raft>(options, std::move(initial));
+  if (state_.is_partial) raft_->SetNeedsSnapshot(true);
+  if (state_.members.IsRemoved(member_id())) Leave();
+}
+
+// A running cluster has told this node who it is.
+void Core::OnNamed() {
+  StartRaft({});
+  peers_.Update();
+  peers_.GreetAll();
+}
+
+void Core::Begin(uint64_t now_ns) {
+  self_.now_ns = now_ns;
+  service_.BeginTurn(self_.config.steps.apply_keys_per_turn);
+  peers_.Update();
+  published_.Update();
+  if (raft_ == nullptr) return;
+  DrainRaft();  // Applies what is committed, the initial members among it.
+  if (raft_->IsVoter() && raft_->configuration().voters.size() == 1) raft_->Campaign();
+}
+
+// ---- the end ---------------------------------------------------------------------------------------------
+
+void Core::BeginShutdown() {
+  service_.Close();
+  HandOver();
+}
+
+void Core::Finish() {
+  service_.Close();
+  inbox_.ReadWaiting(SIZE_MAX, [this](InboxNode* item) { return Take(item); });
+  service_.EndAll();
+  service_.watches.Flush();
+  service_.trails.Flush(true);
+  snapshot_sender_.EndAll();
+  if (!failed() && raft_ != nullptr) MaybeWriteStore(true);
+  self_.End();
+}
+
+}  // namespace keyway::core

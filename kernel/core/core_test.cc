@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The turn, of a member that is alone, on plugins in memory. Several of them, and what goes wrong: tests/sim.
+#include "kernel/core/core.h"
+
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <deque>
+#include <optional>
+#include <string>
+
+#include "kernel/service/service_test_util.h"
+
+namespace keyway::core {
+namespace {
+
+class TurnTest : public testing::Test {
+ protected:
+  TurnTest() { Start(); }
+  ~TurnTest() override { Stop(); }
+
+  void Start() {
+    core_.reset();
+    metrics_.emplace();
+    core_.emplace(CoreConfig{.name = "a", .initial_members = {{"a", {"http://a:1"}}}},
+                  CoreDeps{.store_plugin = store_.plugin().plugin,
+                           .store = store_.plugin().table,
+                           .log_plugin = log_.plugin().plugin,
+                           .log = log_.plugin().table,
+                           .transport_plugin = sent_.plugin(),
+                           .transport = sent_.table(),
+                           .executor = &lanes_,
+                           .logger = &logger_,
+                           .metrics = &*metrics_},
+                  &inbox_);
+    std::string error;
+    ASSERT_TRUE(core_->Recover(&error)) << error;
+    core_->Begin(now_ns_);
+    Run();
+  }
+  void Stop() {
+    core_->Finish();
+    lanes_.Run();
+  }
+  void Submit(kw_request* request) {
+    auto* node = new (static_cast<void*>(request->kernel)) InboxNode;
+    node->kind = static_cast<uint64_t>(InboxKind::kRequest);
+    inbox_.Push(node);
+  }
+  bool Turn() { return core_->Turn(++now_ns_); }
+  void Run() {
+    while (Turn() || lanes_.waiting() != 0) lanes_.Run();
+  }
+
+  NullLogger logger_;
+  std::optional<MetricsRegistry> metrics_;
+  MemoryStore store_;
+  MemoryLog log_;
+  Lanes lanes_{log_.plugin()};
+  SentFrames sent_;
+  Inbox inbox_;
+  uint64_t now_ns_ = 1'000'000'000;
+  std::optional<Core> core_;
+};
+
+TEST_F(TurnTest, AWriteIsAnsweredOnlyWhenTheLogHasIt) {
+  AskedPut put("k");
+  Submit(put.get());
+
+  while (Turn()) {
+  }
+  EXPECT_EQ(put.answers, 0);
+  lanes_.Run();
+  Turn();
+
+  EXPECT_TRUE(put.is_ok());
+}
+
+TEST_F(TurnTest, AReadTakesOneTurnAndLeavesNothingToDo) {
+  AskedRange range("k");
+  Submit(range.get());
+
+  EXPECT_FALSE(Turn());
+
+  EXPECT_TRUE(range.is_ok());
+  EXPECT_TRUE(core_->HoldsNothing());
+}
+
+TEST_F(TurnTest, WhatOneHasNoRoomForIsDoneByTheNextWithoutAnythingComing) {
+  std::deque<AskedRange> ranges;
+  const auto answered = [&ranges] {
+    return static_cast<size_t>(std::ranges::count(ranges, 1, &AskedRange::answers));
+  };
+  for (int i = 0; i < 10'000; ++i) Submit(ranges.emplace_back("k").get());
+
+  EXPECT_TRUE(Turn());
+  EXPECT_GT(answered(), 0u);
+  EXPECT_LE(answered(), InboxReader::kClientItemsPerTurn);
+  while (Turn()) {
+  }
+
+  EXPECT_EQ(answered(), ranges.size());
+}
+
+TEST_F(TurnTest, TheEndAnswersAllThatWaitAndTheNextStartHasWhatWasWritten) {
+  AskedPut written("k");
+  Submit(written.get());
+  Run();
+  ASSERT_TRUE(written.is_ok());
+  std::deque<AskedPut> waiting;
+  for (int i = 0; i < 10'000; ++i) Submit(waiting.emplace_back("other").get());
+  Turn();
+
+  Stop();
+  Start();
+
+  EXPECT_TRUE(std::ranges::all_of(waiting, [](const AskedPut& put) {
+    return put.answers == 1 && put.outcome == Failure(KW_DETAIL_STOPPED);
+  }));
+  AskedRange range("k");
+  Submit(range.get());
+  Run();
+  EXPECT_EQ(range.found(), 1u);
+}
+
+}  // namespace
+}  // namespace keyway::core
