@@ -92,7 +92,8 @@ void Watches::ReadPrevious(std::vector<mvcc::Revision> revisions) {
 void Watches::ReadOlder(const watch::HistoryRead& read) {
   if (parts_.damage->is_incomplete()) return hub_->OnHistoryLost(Failure(KW_DETAIL_CORRUPT));
   is_reading_ = true;
-  const Span span{read.from, read.to, read.bytes_max, parts_.self->config.steps.history_revisions_per_read};
+  const Span span{read.from, read.to, read.bytes_max,
+                  std::min(read.revisions_max, parts_.self->config.steps.history_revisions_per_read)};
   parts_.engine->Read<History>(
       Lane::kRead, [engine = parts_.engine, span](History* out) { ReadHistory(engine->store(), span, out); },
       [this, epoch = parts_.state->epoch](History* found) {

@@ -100,8 +100,15 @@ bool WatchHub::HistoryIsWanted() const {
   return !ready.empty() && ready.begin()->first < source_->recent_from();
 }
 
+// Until that watch has moved or gone, or a slice has taken the slot for it: which may be many steps away.
+bool WatchHub::RecentIsNext() const {
+  const WatchRegistry::Order::value_type& place = slot_.next_in_line;
+  if (slot_.had_recent || place.first < source_->recent_from()) return false;
+  return registry_.ready().contains(place) || registry_.blocked().contains(place);
+}
+
 std::optional<HistoryRead> WatchHub::NextHistoryRead() {
-  if (slot_.state != Slot::State::kIdle) return std::nullopt;
+  if (slot_.state != Slot::State::kIdle || RecentIsNext()) return std::nullopt;
   if (registry_.ready().empty() && registry_.blocked().empty()) return std::nullopt;
   const Watch* first = nullptr;
   if (HistoryIsWanted()) {
@@ -117,6 +124,7 @@ std::optional<HistoryRead> WatchHub::NextHistoryRead() {
   }
   slot_.read = HistoryRead();
   slot_.read.from = first->next_revision;
+  slot_.read.revisions_max = size_t{1} << first->read_ahead_log2;
   slot_.read.to = std::min(source_->recent_from(), revision_ + 1);
   KW_CHECK(slot_.read.from < slot_.read.to);
   slot_.state = Slot::State::kHistory;
@@ -186,6 +194,8 @@ void WatchHub::FreeSlot() {
   slot_.state = Slot::State::kIdle;
   trash_.Add(std::exchange(slot_.slice, {}));
   unblocks_ = true;
+  const auto waiting = registry_.blocked().lower_bound({source_->recent_from(), 0});
+  slot_.next_in_line = waiting == registry_.blocked().end() ? WatchRegistry::Order::value_type() : *waiting;
 }
 
 }  // namespace keyway::watch

@@ -2,6 +2,7 @@
 //
 // The way of a slice: match, give it to the watches, look which previous records are missing.
 #include <algorithm>
+#include <bit>
 #include <utility>
 
 #include "kernel/base/check.h"
@@ -15,6 +16,13 @@ constexpr size_t kPublishedChanges = 4096;  // In one slice for synced watches.
 constexpr size_t kWorkToLag = 8;            // A watch enters the orders of those that lag.
 constexpr size_t kWorkToCancel = 32;        // It leaves all of them, and its range the tree.
 constexpr size_t kLookAhead = 8;            // Watches: they have left the cache since the last event.
+
+// `watch` was given `slice`, of the history, up to before `stop` (0: all). What it does not take is read again.
+void AdaptReadAhead(const Slice& slice, int64_t stop, Watch* watch) {
+  const uint64_t log2 =
+      stop == 0 ? watch->read_ahead_log2 + 1 : std::bit_width(static_cast<uint64_t>(stop - slice.from));
+  watch->read_ahead_log2 = static_cast<uint8_t>(std::min<uint64_t>(log2, kReadAheadLog2Max));
+}
 
 }  // namespace
 
@@ -141,6 +149,7 @@ bool WatchHub::GiveToLagging(size_t* work) {
     run_.cursor = place;
     watch->served = run_.number;
     *work -= std::min(*work, kWorkToLag);
+    if (matcher_.slice().is_history && !waits) AdaptReadAhead(matcher_.slice(), stop, watch);
     const int64_t next = stop != 0 ? stop : reached + 1;
     if (next <= given_) {
       registry_.MoveTo(watch, next, waits);
@@ -206,7 +215,6 @@ void WatchHub::EndSlice() {
     given_ = slice.reached;
     return trash_.Add(std::move(slice));
   }
-  // By turns with the history: neither may keep the other from reading.
   const bool history_is_next = slot_.had_recent && HistoryIsWanted();
   const bool is_free = slot_.state == State::kIdle && !history_is_next;
   if (slice.asked > 0 && (run_.has_slot || is_free)) {

@@ -41,17 +41,16 @@ namespace keyway::watch {
 // Of one call: changes matched, events built, watches served. About a millisecond.
 inline constexpr size_t kWorkPerCall = 16384;
 inline constexpr size_t kMatchesPerSlice = 1u << 20;  // Of a change with a range: 12 bytes each.
-inline constexpr size_t kUnreleasedBatchesMax = 1u
-                                                << 15;  // Of a sink: 2 MiB, and some 10 ms for its receiver.
+// Of a sink: 2 MiB, and some 10 ms for its receiver.
+inline constexpr size_t kUnreleasedBatchesMax = 1u << 15;
 inline constexpr size_t kHistoryReadBytes = 1u << 20;
-inline constexpr size_t kHistoryReadRevisions = 1000;
 
 // Read the records of the revisions [from, to), in order, tombstones included: whole revisions, at
 // least one if there is any, no more than needed to reach one of the bounds.
 struct HistoryRead {
   int64_t from = 0, to = 0;
   size_t bytes_max = kHistoryReadBytes;
-  size_t revisions_max = kHistoryReadRevisions;
+  size_t revisions_max = 0;
 };
 
 struct Stats {
@@ -156,7 +155,9 @@ class WatchHub {
     size_t next = 0;                // The first item whose previous record may still have to be read.
     int64_t first_revision = 0;     // Of the first one that was read for; 0: none yet.
     std::vector<uint32_t> reading;  // kPrev: the items whose previous records are under way.
-    bool had_recent = false;        // The last to take the slot was a slice of recent changes.
+    // The history and recent changes take the slot by turns: neither may keep the other from reading.
+    bool had_recent = false;                        // The last to take it was a slice of recent changes.
+    WatchRegistry::Order::value_type next_in_line;  // Else: a watch of those that waited, where it was then.
   };
   // Synced watches that were left behind, by a snapshot, are made lagging one by one.
   struct Fall {
@@ -190,14 +191,15 @@ class WatchHub {
   void ServeReturned(size_t* work);
   Watch* Pick(bool in_memory);
   bool HistoryIsWanted() const;
+  bool RecentIsNext() const;
   void FreeSlot();
 
   const ChangeSource* const source_;
   const size_t work_per_call_;
-  size_t work_of_apply_ =
-      work_per_call_;  // Left until Flush(), to Publish() and OnCompacted(): a turn applies many entries.
-  int64_t revision_;   // Of the store.
-  int64_t given_;      // Every synced watch has all up to it.
+  // Left until Flush(), to Publish() and OnCompacted(): a turn applies many entries.
+  size_t work_of_apply_ = work_per_call_;
+  int64_t revision_;  // Of the store.
+  int64_t given_;     // Every synced watch has all up to it.
   Outbox outbox_;
   WatchRegistry registry_;
   SliceMatcher matcher_;

@@ -440,6 +440,66 @@ TEST_F(WatchHubTest, RecentChangeWithoutPreviousIsRead) {
   EXPECT_EQ(batches[0].events[0].prev, std::string(store_.history[0].change.record.view()));
 }
 
+TEST_F(WatchHubTest, AWatchOfTheHistoryDoesNotStarveOneThatWaitsForAPreviousRecord) {
+  for (int i = 0; i < 100; ++i) Put("old");
+  Put("k", "1");
+  store_.Forget(store_.revision + 1);
+  Put("k", "2");
+  Open(1, {.key = "old", .start = 2});
+  const auto step = [this] { return hub_.Step(1); };  // Too little for a slice.
+  step();
+  std::optional<HistoryRead> read = hub_.NextHistoryRead();
+  Open(2, {.key = "k", .start = store_.revision, .flags = KW_WATCH_PREV_KV});
+  // Turns as the service has them, and reads of one revision that come back when nothing else is to do.
+  int history_reads = 0;
+  for (int turn = 0; turn < 10000 && Keys(Flush(), 2).empty(); ++turn) {
+    const bool has_more = step();
+    if (!read.has_value()) {
+      const std::vector<mvcc::Revision> previous = hub_.NextPrevReads();
+      if (!previous.empty()) hub_.OnPrevRecords({store_.RecordAt(previous[0])});
+      if (previous.empty()) read = hub_.NextHistoryRead();
+    } else if (!has_more) {
+      read->revisions_max = 1;
+      int64_t reached = 0;
+      std::vector<mvcc::Change> changes = store_.ReadHistory(*std::exchange(read, std::nullopt), &reached);
+      hub_.OnHistory(std::move(changes), reached);
+      ++history_reads;
+    }
+  }
+  EXPECT_EQ(history_reads, 1);
+  EXPECT_EQ(Keys(Settle(), 1).size(), 99u);
+}
+
+TEST_F(WatchHubTest, AWatchWithLittleCreditDoesNotHaveTheHistoryReadOverAndOver) {
+  constexpr size_t kRevisions = 2000;
+  for (size_t i = 0; i < kRevisions; ++i) Put("k");
+  store_.Forget(store_.revision + 1);
+  Open(1, {.key = "k", .start = 2, .credit = 1});  // One revision at a time.
+  size_t got = 0, changes_read = 0, reads = 0;
+  const auto read_once = [&] {
+    const std::optional<HistoryRead> read = hub_.NextHistoryRead();
+    ASSERT_TRUE(read.has_value());
+    int64_t reached = 0;
+    std::vector<mvcc::Change> changes = store_.ReadHistory(*read, &reached);
+    changes_read += changes.size();
+    ++reads;
+    hub_.OnHistory(std::move(changes), reached);
+    while (hub_.Step(100)) {
+    }
+    for (const ReceivedBatch& batch : Flush()) {
+      got += batch.events.size();
+      hub_.Credit(1, batch.credit_bytes);
+    }
+  };
+  while (got < 500) ASSERT_NO_FATAL_FAILURE(read_once());
+  EXPECT_LE(changes_read, 1024 + 2 * got);
+
+  hub_.Credit(1, kPlenty);  // The reads grow again.
+  reads = 0;
+  while (got < kRevisions) ASSERT_NO_FATAL_FAILURE(read_once());
+  EXPECT_LE(reads, 11u);
+}
+
 TEST_F(WatchHubTest, SnapshotLeavesAGapToCatchUp) {
   Open(1, {.key = "k"});
   Open(2, {.key = "k", .start = 100});

@@ -28,6 +28,7 @@ namespace keyway::watch {
 
 inline constexpr uint32_t kNotListed = UINT32_MAX;
 inline constexpr uint32_t kWatchFlags = KW_WATCH_PREV_KV | KW_WATCH_NO_PUT | KW_WATCH_NO_DELETE;
+inline constexpr uint8_t kReadAheadLog2Max = 10;
 
 struct Group;
 
@@ -59,6 +60,8 @@ struct Watch {
   bool waits_for_room = false;  // In its sink.
   bool lagging = false;
   bool blocked = false;  // Lagging, and waits for a previous record that cannot be read yet.
+  // The history is read for it 2^this revisions at a time: about twice what it took of the last read.
+  uint8_t read_ahead_log2 = kReadAheadLog2Max;
   uint32_t index = kNotListed,
            group_index = kNotListed;  // In the list of all, and of the synced of its group.
 };
