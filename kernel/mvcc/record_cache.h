@@ -29,7 +29,7 @@ class RecordCache {
   static constexpr size_t kOverheadBytes = SharedBytes::kOverheadBytes + 8 + sizeof(Item*);
   // Items that the hand passes at most before it takes one that was read lately.
   static constexpr size_t kPassedMax = 32;
-  // From so many on there is room for all, so that no turn moves a million. What is not touched costs nothing.
+  // Slots of the ring that are reserved at most: base/reserve.h.
   static constexpr size_t kReservedMax = 1u << 24;
 
   void EvictOne();

@@ -27,8 +27,8 @@ class TxnPlan {
   TxnPlan(Mvcc* mvcc, const kw_txn& txn, int64_t revision, RunRecords* records, Reply* maybe_reply);
   TxnPlan(const TxnPlan&) = delete;
   TxnPlan& operator=(const TxnPlan&) = delete;
-  // Visits at most *keys_left keys, which must not be 0, and takes them off it. kBlocked: the records
-  // miss something.
+  // Visits about *keys_left keys, which must not be 0, and takes them off it. kBlocked: the records miss
+  // something; to ask for what else they will miss, that step may visit as many again.
   Progress Step(size_t* keys_left);
   // After kDone.
   const absl::InlinedVector<Op, 4>& ops() const { return ops_; }

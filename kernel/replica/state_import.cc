@@ -16,6 +16,10 @@ namespace {
 // Of the last entry, which nobody ever had. Not that of a cluster's first one: that would be one that is unused.
 constexpr uint64_t kIndex = 2, kTerm = 1;
 
+// Take() fills revisions, leases and users, Finish() the members. A new cluster has no upkeep.
+constexpr uint32_t kTablesSeenTo = 5;
+static_assert(kReplicatedTables.size() == kTablesSeenTo, "a replicated table is not restored from a backup");
+
 }  // namespace
 
 bool StateImport::Begin(std::string* error) {
