@@ -60,7 +60,7 @@ bool WatchHub::Step(size_t changes_max) {
   size_t work = std::max<size_t>(changes_max, 1) * kWorkPerChange;
   if (!GoOn(&work) || !CancelCompacted(&work)) return true;
   const bool has_woken_all = WakeWaiting(std::max<size_t>(changes_max, 1));
-  if (slot_.state == Slot::State::kReturned) {
+  if (slot_.state == Slot::State::kReturned && !(slot_.was_served && RecentIsWanted())) {
     ServeReturned(&work);
   } else {
     while (unblocks_ && !registry_.blocked().empty()) {
@@ -74,10 +74,8 @@ bool WatchHub::Step(size_t changes_max) {
   }
   if (!GoOn(&work) || !progress_.Step(revision_, &work) || !matcher_.Sweep(&work) || !trash_.Sweep(&work))
     return true;
-  const WatchRegistry::Order& ready = registry_.ready();
   return !has_woken_all || slot_.state == Slot::State::kReturned ||
-         (unblocks_ && !registry_.blocked().empty()) ||
-         ready.lower_bound({source_->recent_from(), 0}) != ready.end();
+         (unblocks_ && !registry_.blocked().empty()) || RecentIsWanted();
 }
 
 void WatchHub::StartRecent(const Watch& first, size_t changes_max) {
@@ -98,6 +96,11 @@ void WatchHub::StartRecent(const Watch& first, size_t changes_max) {
 bool WatchHub::HistoryIsWanted() const {
   const WatchRegistry::Order& ready = registry_.ready();
   return !ready.empty() && ready.begin()->first < source_->recent_from();
+}
+
+bool WatchHub::RecentIsWanted() const {
+  const WatchRegistry::Order& ready = registry_.ready();
+  return !ready.empty() && ready.rbegin()->first >= source_->recent_from();
 }
 
 // Until that watch has moved or gone, or a slice has taken the slot for it: which may be many steps away.

@@ -29,6 +29,7 @@ void AdaptReadAhead(const Slice& slice, int64_t stop, Watch* watch) {
 void WatchHub::Start(Slice slice, bool is_new, bool has_slot) {
   KW_CHECK(run_.stage == Stage::kIdle);
   const int64_t from = slice.from;
+  if (!is_new) slot_.was_served = has_slot;
   matcher_.Start(std::move(slice));
   run_ = {.stage = Stage::kMatch,
           .is_new = is_new,
@@ -270,24 +271,26 @@ void WatchHub::OnCompacted(int64_t) {
 // Cancels lagging watches that want revisions that may be gone.
 bool WatchHub::CancelCompacted(size_t* work) {
   if (!has_lost_) return true;
-  const int64_t compact_revision = source_->compact_revision();
-  const bool is_canceled =
-      !lost_.ok() ? CancelBehind(std::numeric_limits<int64_t>::max(), lost_, 0, work)
-                  : mutant::Is(mutant::kCompactedWatchStays) ||
-                        CancelBehind(compact_revision, Failure(KW_DETAIL_COMPACTED), compact_revision, work);
-  if (!is_canceled) return false;
+  // What is still in memory can be delivered, whatever has become of it in the engine.
+  const int64_t recent_from = source_->recent_from(), compact_revision = source_->compact_revision();
+  if (!lost_.ok()) {
+    if (!CancelBefore(registry_.lagging(), recent_from, lost_, 0, work)) return false;
+    if (!CancelBefore(registry_.blocked(), revision_ + 1, lost_, 0, work)) return false;
+  } else if (!mutant::Is(mutant::kCompactedWatchStays) &&
+             !CancelBefore(registry_.lagging(), std::min(compact_revision, recent_from),
+                           Failure(KW_DETAIL_COMPACTED), compact_revision, work)) {
+    return false;
+  }
   has_lost_ = false;
   lost_ = {};
   return true;
 }
 
-bool WatchHub::CancelBehind(int64_t revision, Outcome outcome, int64_t compact_revision, size_t* work) {
-  // What is still in memory can be delivered although it was compacted in the engine.
-  const int64_t lost_before = std::min(revision, source_->recent_from());
-  const WatchRegistry::Order& lagging = registry_.lagging();
-  for (; !lagging.empty() && lagging.begin()->first < lost_before; *work -= std::min(*work, kWorkToCancel)) {
+bool WatchHub::CancelBefore(const WatchRegistry::Order& order, int64_t revision, Outcome outcome,
+                            int64_t compact_revision, size_t* work) {
+  for (; !order.empty() && order.begin()->first < revision; *work -= std::min(*work, kWorkToCancel)) {
     if (*work == 0) return false;
-    Cancel(registry_.Find(lagging.begin()->second), outcome, compact_revision);
+    Cancel(registry_.Find(order.begin()->second), outcome, compact_revision);
   }
   return true;
 }

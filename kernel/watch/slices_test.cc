@@ -97,6 +97,44 @@ TEST(WatchHubCrowd, ARevisionThatManyRangesHaveHoldsUpNeitherApplyNorOtherWatche
 
 // 200,000 watches of one key and some hundred puts: gigabytes of batches waited for the receiver, and before them all
 // other events.
+TEST(WatchHubCrowd, WritesAndAWatchOfTheHistoryTogetherDoNotStarveOneThatLagsInMemory) {
+  FakeStore store;
+  Receiver receiver;
+  for (int i = 0; i < 100; ++i) store.Apply({{"old", "v"}});
+  store.Forget(store.revision + 1);
+  store.Apply({{"recent", "v"}});
+  WatchHub hub(&store, store.revision, /*work_per_call=*/4);
+  for (uint64_t id = 100; id < 200; ++id) OpenWatch(&hub, id, {.key = "hot"}, receiver);
+  OpenWatch(&hub, 1, {.key = "old", .start = 2}, receiver);
+  // A put as soon as the last one is given out, and each read is back before that.
+  size_t reads = 0;
+  const auto turn = [&] {
+    if (!hub.is_behind()) {
+      store.Apply({{"hot", "v"}});
+      hub.Publish(store.revision);
+    }
+    if (std::optional<HistoryRead> read = hub.NextHistoryRead()) {
+      read->revisions_max = 1;
+      int64_t reached = 0;
+      std::vector<mvcc::Change> changes = store.ReadHistory(*read, &reached);
+      hub.OnHistory(std::move(changes), reached);
+      ++reads;
+    }
+    hub.Step(1);
+    receiver.batches.clear();
+    hub.Flush(1, 2, 3);
+    return std::ranges::any_of(receiver.batches, [](const ReceivedBatch& batch) {
+      return batch.watch == 2 && !batch.events.empty();
+    });
+  };
+  turn();
+  OpenWatch(&hub, 2, {.key = "recent", .start = 102}, receiver);
+
+  for (int turns = 0; !turn(); ++turns) ASSERT_LT(turns, 100000);
+
+  EXPECT_LE(reads, 3u);
+}
+
 TEST(WatchHubCrowd, BatchesDoNotPileUpForAReceiverThatIsSlowerThanTheWrites) {
   constexpr size_t kWatches = 200, kUnreleasedMax = 500, kPuts = 100;
   FakeStore store;

@@ -96,8 +96,11 @@ class WatchHub {
   void Publish(int64_t revision);
   // Some watch that is synced was not given all yet.
   bool is_behind() const { return given_ < revision_; }
-  // Step() has more to do than it last said.
-  bool is_due() const { return is_behind() || has_lost_; }
+  // Step() or NextPrevReads() has more to do than the first last said.
+  bool is_due() const {
+    return is_behind() || has_lost_ || slot_.state == Slot::State::kPrevWanted ||
+           (unblocks_ && !registry_.blocked().empty());
+  }
   // A compaction was applied (ChangeSource::compact_revision() says so already).
   void OnCompacted(int64_t compact_revision);
   // The store was replaced by a snapshot at `revision`. Reads under way are forgotten: their answers
@@ -123,7 +126,7 @@ class WatchHub {
   void OnPrevRecords(std::vector<SharedBytes> records);
   // The read that was under way failed; it is asked for again.
   void OnReadFailed();
-  // The same, but for good: ends the watches that need old changes from the engine.
+  // The same, but for good: ends the watches that need old changes or previous records from the engine.
   void OnHistoryLost(Outcome outcome);
 
   // Hands over what the turn has collected, at most one delivery for each sink.
@@ -158,6 +161,7 @@ class WatchHub {
     // The history and recent changes take the slot by turns: neither may keep the other from reading.
     bool had_recent = false;                        // The last to take it was a slice of recent changes.
     WatchRegistry::Order::value_type next_in_line;  // Else: a watch of those that waited, where it was then.
+    bool was_served = false;  // The last slice for those that lag came out of it: those in memory are next.
   };
   // Synced watches that were left behind, by a snapshot, are made lagging one by one.
   struct Fall {
@@ -176,7 +180,8 @@ class WatchHub {
   bool GiveToSynced(size_t* work);
   bool GiveToLagging(size_t* work);
   bool FallBehind(size_t* work);
-  bool CancelBehind(int64_t revision, Outcome outcome, int64_t compact_revision, size_t* work);
+  bool CancelBefore(const WatchRegistry::Order& order, int64_t revision, Outcome outcome,
+                    int64_t compact_revision, size_t* work);
   bool CancelCompacted(size_t* work);
   void EndSlice();
   void GiveUpSlice();
@@ -191,6 +196,7 @@ class WatchHub {
   void ServeReturned(size_t* work);
   Watch* Pick(bool in_memory);
   bool HistoryIsWanted() const;
+  bool RecentIsWanted() const;
   bool RecentIsNext() const;
   void FreeSlot();
 

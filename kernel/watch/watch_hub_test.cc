@@ -470,6 +470,28 @@ TEST_F(WatchHubTest, AWatchOfTheHistoryDoesNotStarveOneThatWaitsForAPreviousReco
   EXPECT_EQ(Keys(Settle(), 1).size(), 99u);
 }
 
+TEST_F(WatchHubTest, AWatchWhosePreviousRecordIsDamagedIsEndedAndDoesNotAskForEver) {
+  Put("k", "1");
+  Put("k", "2");
+  Open(1, {.key = "k", .start = 3, .flags = KW_WATCH_PREV_KV});
+  Open(2, {.key = "k", .flags = KW_WATCH_PREV_KV});  // It needs nothing of the engine.
+  Flush();
+  hub_.Step(100);
+  EXPECT_TRUE(hub_.is_due());
+  ASSERT_EQ(hub_.NextPrevReads().size(), 1u);
+  EXPECT_FALSE(hub_.is_due());
+
+  hub_.OnHistoryLost(Failure(KW_DETAIL_CORRUPT));
+
+  const std::vector<ReceivedBatch> batches = Flush();
+  ASSERT_EQ(batches.size(), 1u);
+  EXPECT_EQ(batches[0].watch, 1u);
+  EXPECT_EQ(batches[0].kind, KW_WATCH_CANCELED);
+  EXPECT_EQ(batches[0].detail, KW_DETAIL_CORRUPT);
+  EXPECT_FALSE(hub_.Step(100));
+  EXPECT_TRUE(hub_.NextPrevReads().empty());
+}
+
 TEST_F(WatchHubTest, AWatchWithLittleCreditDoesNotHaveTheHistoryReadOverAndOver) {
   constexpr size_t kRevisions = 2000;
   for (size_t i = 0; i < kRevisions; ++i) Put("k");
