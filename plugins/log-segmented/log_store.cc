@@ -159,6 +159,19 @@ Status LogStore::CheckEntries(std::span<const kw_log_entry> entries, uint64_t* b
 
 int32_t LogStore::Append(std::span<const kw_log_entry> entries, const kw_hard_state* maybe_hard_state,
                          kw_completion* completion) {
+  return Add(entries, maybe_hard_state, completion, /*may_wait=*/true);
+}
+
+int32_t LogStore::TryAppend(std::span<const kw_log_entry> entries, const kw_hard_state* maybe_hard_state,
+                            kw_completion* completion) {
+  uint64_t bytes = 0;
+  for (const kw_log_entry& entry : entries) bytes += FlushEncoder::EntryBytes(entry.data.len);
+  if (bytes > kFlushBytesMax) return KW_UNAVAILABLE;
+  return Add(entries, maybe_hard_state, completion, /*may_wait=*/false);
+}
+
+int32_t LogStore::Add(std::span<const kw_log_entry> entries, const kw_hard_state* maybe_hard_state,
+                      kw_completion* completion, bool may_wait) {
   uint64_t bytes = 0;
   if (Status status = CheckEntries(entries, &bytes); !status.ok()) {
     return Refuse(status.code, status.text);
@@ -170,6 +183,7 @@ int32_t LogStore::Append(std::span<const kw_log_entry> entries, const kw_hard_st
                                            std::to_string(pending_.last) + "]");
   }
   std::unique_lock lock(mutex_);
+  if (!may_wait && !HasRoom(bytes)) return KW_UNAVAILABLE;
   if (Status status = MakeRoom(bytes, &lock); !status.ok()) return CompleteWith(status, completion, &lock);
   Flush& flush = FormingFlush(bytes);
   for (const kw_log_entry& entry : entries) {
@@ -218,9 +232,8 @@ int32_t LogStore::Reset(uint64_t base_index, uint64_t base_term, kw_completion* 
   return KW_PENDING;
 }
 
-// Whether MakeRoom() would have nothing to do.
-bool LogStore::HasRoom(uint64_t record_bytes) {
-  std::unique_lock lock(mutex_);
+// Whether MakeRoom() would have nothing to do, for as long as the caller keeps the lock.
+bool LogStore::HasRoom(uint64_t record_bytes) const {
   return queued_bytes_ <= kQueuedBytesMax && EndAfter(record_bytes) <= pending_.segment->header.file_bytes;
 }
 
@@ -230,14 +243,6 @@ uint64_t LogStore::EndAfter(uint64_t record_bytes) const {
   const bool forming = !queue_.empty() && !queue_.back()->encoder.closed();
   const uint64_t end = forming ? queue_.back()->encoder.end_offset() : pending_.end_offset;
   return end + (forming ? 2 * kRecordBytes : 0) + record_bytes + kFlushOverheadBytes;
-}
-
-int32_t LogStore::TryAppend(std::span<const kw_log_entry> entries, const kw_hard_state* maybe_hard_state,
-                            kw_completion* completion) {
-  uint64_t bytes = 0;
-  for (const kw_log_entry& entry : entries) bytes += FlushEncoder::EntryBytes(entry.data.len);
-  if (bytes > kFlushBytesMax || !HasRoom(bytes)) return KW_UNAVAILABLE;
-  return Append(entries, maybe_hard_state, completion);
 }
 
 // Switches to the next segment if `record_bytes` do not fit the current one, and waits while too much

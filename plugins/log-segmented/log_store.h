@@ -108,7 +108,9 @@ class LogStore {
   static int32_t CompleteWith(const Status& status, kw_completion* completion,
                               std::unique_lock<std::mutex>* lock);
   Status CheckEntries(std::span<const kw_log_entry> entries, uint64_t* bytes) const;
-  bool HasRoom(uint64_t record_bytes);
+  int32_t Add(std::span<const kw_log_entry> entries, const kw_hard_state* maybe_hard_state,
+              kw_completion* completion, bool may_wait);
+  bool HasRoom(uint64_t record_bytes) const;
   Status MakeRoom(uint64_t record_bytes, std::unique_lock<std::mutex>* lock);
   uint64_t EndAfter(uint64_t record_bytes) const;
   Flush& FormingFlush(uint64_t record_bytes);

@@ -365,6 +365,23 @@ TEST(LogStore, ReportsAFullDiskAndGoesOnWhenThereIsSpace) {
   EXPECT_EQ(again.bounds.last, index - 1);
 }
 
+TEST(SegmentPool, ADiskThatIsFullOfRemovedSegmentsDoesNotEndTheLog) {
+  MemoryFileSystem disk;
+  ASSERT_TRUE(disk.CreateDirectory("/log").ok());
+  const Logger log;
+  SegmentPool pool(disk, {"/log", kSegmentBytesMin, RandomSegmentId, false}, 1, nullptr, log);
+  SegmentRef odd, next;  // Of another size than the others: it is not used again.
+  ASSERT_TRUE(pool.Take(2 * kSegmentBytesMin, &odd).ok());
+  const std::weak_ptr<Segment> holds_space = odd;
+  disk.SetFault([&](const std::string& call, const std::string& name) -> Status {
+    if (holds_space.expired() || call != "write" || name != kSpareName) return {};
+    return Error(KW_RESOURCE_EXHAUSTED, "spare.tmp: pwrite: No space left on device (errno 28)");
+  });
+  pool.Retire({std::exchange(odd, nullptr)});
+
+  EXPECT_TRUE(pool.Take(kSegmentBytesMin, &next).ok());
+}
+
 TEST(LogStore, CompletesInOrderOfSubmission) {
   MemoryFileSystem disk;
   Store store(disk);

@@ -99,10 +99,12 @@ Status SegmentPool::Take(uint64_t file_bytes_min, SegmentRef* segment) {
   failure_ = {};
   work_.notify_all();
   const auto is_ready = [&] { return spare_ != nullptr && spare_->header.file_bytes >= asked_bytes_; };
+  // A full disk may have room once the removed segments have given theirs back: each step tries again.
+  const auto is_over = [&] { return is_ready() || (!failure_.ok() && !busy_ && removed_.empty()); };
   if (!options_.has_thread) {
-    while (!is_ready() && failure_.ok()) Step(lock);
+    while (!is_over()) Step(lock);
   }
-  ready_.wait(lock, [&] { return is_ready() || !failure_.ok(); });
+  ready_.wait(lock, is_over);
   const bool took = is_ready();
   asked_bytes_ = 0;
   if (!took) return failure_;
