@@ -64,6 +64,12 @@ bool SnapshotInstaller::IsNext(uint64_t from, const Chunk& chunk) {
   const bool is_known = install_.has_value() && install_->from == from &&
                         install_->applied.index == applied.index &&
                         install_->applied.digest == applied.digest;
+  // Until the log is reset, only the engine proves what was acknowledged since the last snapshot. And an engine that
+  // hangs would gather the chunks of one transfer after the other.
+  if (!is_known && (is_log_resetting_ || writes_ != 0)) {
+    Acknowledge(from, applied.index, kSnapshotWriting, true);
+    return false;
+  }
   if (!is_known && chunk.number != 0) {
     Acknowledge(from, applied.index, chunk.number, false);
     return false;
@@ -146,8 +152,10 @@ void SnapshotInstaller::Write(const Taking& chunk) {
     batch.Delete(kTableMeta, kMetaInstalling);
     if (!mutant::Is(mutant::kLogResetUnmarked)) batch.Put(kTableMeta, kMetaLogReset, SharedBytes::Copy("1"));
   }
+  ++writes_;
   parts_.engine->Write(std::move(batch),
                        [this, number = chunk.number, is_last = chunk.is_last, epoch = parts_.state->epoch] {
+                         --writes_;
                          if (!parts_.self->failed() && install_.has_value() && epoch == parts_.state->epoch)
                            OnWritten(number, is_last);
                        });
@@ -200,9 +208,9 @@ void SnapshotInstaller::End() {
   state.is_partial = false;
   ++state.epoch;
   if (parts_.raft->InstallSnapshot(applied.index, applied.term, state.members.Configuration())) {
-    ++resets_;
+    is_log_resetting_ = true;
     parts_.log->Reset(applied.index, applied.term, [this] {
-      --resets_;
+      is_log_resetting_ = false;
       ForgetReset();
     });
   } else {
@@ -216,10 +224,7 @@ void SnapshotInstaller::End() {
   Acknowledge(install.from, applied.index, kSnapshotInstalled, true);
 }
 
-// The mark is that of the latest snapshot: an earlier reset of a slow log says nothing of it.
-void SnapshotInstaller::ForgetReset() {
-  if (resets_ == 0 && !parts_.state->is_partial) parts_.state->changes.Delete(kTableMeta, kMetaLogReset);
-}
+void SnapshotInstaller::ForgetReset() { parts_.state->changes.Delete(kTableMeta, kMetaLogReset); }
 
 void SnapshotInstaller::Tick() {
   const bool is_waiting = install_.has_value() && install_->written == install_->next_chunk;  // Not for us.

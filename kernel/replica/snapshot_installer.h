@@ -94,7 +94,9 @@ class SnapshotInstaller {
   const Parts parts_;
   const Hooks hooks_;
   std::optional<Install> install_;
-  size_t resets_ = 0;  // Of the log, on their way.
+  // No other install begins until both are over:
+  bool is_log_resetting_ = false;
+  size_t writes_ = 0;  // Chunks on their way into the engine.
 };
 
 }  // namespace keyway::core

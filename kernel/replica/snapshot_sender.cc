@@ -110,7 +110,8 @@ void SnapshotSender::Tick() {
     if (transfer.IsStalled(now_ms)) {
       stalled.push_back(peer);
     } else if (transfer.IsResendDue(now_ms)) {
-      transfer.patience_ms *= 2;  // It may only be slow, and gets slower by this.
+      // It may only be slow, and gets slower by this. But one that is writing must be asked in time to say so.
+      transfer.patience_ms = std::min(2 * transfer.patience_ms, kSnapshotStallMs / 2);
       Resend(peer);
     }
   }

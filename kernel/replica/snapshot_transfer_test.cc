@@ -196,8 +196,8 @@ TEST_F(SnapshotTransfer, IsAskedForAgainWhileTheEndIsNotAcknowledged) {
   EXPECT_EQ(sender_.FirstNeeded(), UINT64_MAX);
 }
 
-// A crash between the two resets would find a log that does not belong to the engine, and nothing that says why.
-TEST_F(SnapshotTransfer, TheResetOfAnEarlierOneDoesNotEndTheMarkOfALaterOne) {
+// A crash would leave neither engine nor log with what it has acknowledged since the first: it would be refused for good.
+TEST_F(SnapshotTransfer, ASecondOneWaitsUntilTheLogIsResetForTheFirst) {
   sender_.Start(2);
   is_enough_ = [this] { return follower_.store.tables[kTableMeta].contains(std::string(kMetaApplied)); };
   Carry();
@@ -209,13 +209,50 @@ TEST_F(SnapshotTransfer, TheResetOfAnEarlierOneDoesNotEndTheMarkOfALaterOne) {
   leader_.Put("later");
   Store();
   sender_.Start(2);
-  Carry();
-  ASSERT_EQ(ended_, 2);
+  const auto wait = [this](uint64_t ms) {
+    for (uint64_t passed = 0; passed < ms; passed += 1000) {
+      leader_.Pass(1000);
+      sender_.Tick();
+      Carry();
+    }
+  };
+  wait(10 * kSnapshotStallMs);
+  EXPECT_EQ(begun_, 1);
+  EXPECT_TRUE(HasMark(kMetaApplied));
+  EXPECT_TRUE(HasMark(kMetaLogReset));
+  EXPECT_EQ(Counted("failures").first, 0u);  // The sender waits.
 
   follower_.lanes.RunHeld();
+  wait(kSnapshotStallMs);
+  ASSERT_EQ(ended_, 2);
   EXPECT_TRUE(HasMark(kMetaLogReset));
   follower_.lanes.RunHeld();
   EXPECT_FALSE(HasMark(kMetaLogReset));
+}
+
+TEST_F(SnapshotTransfer, AnEngineThatHangsDoesNotGatherTheChunksOfOneAfterTheOther) {
+  for (int transfer = 0; transfer < 3; ++transfer) {
+    sender_.Start(2);
+    leader_.Run();
+    for (const SentFrames::Frame& frame : leader_.sent.Take()) {
+      if (frame.header().kind != FrameKind::kSnapshotChunk) continue;
+      Reader reader(frame.body());
+      installer_.OnChunk(frame.header(), &reader);
+    }
+    while (installer_.Step()) {  // And no lane runs.
+    }
+    sender_.EndAll();
+    leader_.raft->Propose(SharedBytes::Copy("x"));
+    leader_.Run();
+    Store();
+  }
+  EXPECT_EQ(begun_, 1);
+
+  follower_.Run();
+  follower_.sent.Take();
+  sender_.Start(2);
+  Carry();
+  EXPECT_EQ(ended_, 1);
 }
 
 // The engine of the leader gave back something else than it was given.
