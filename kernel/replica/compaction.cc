@@ -62,8 +62,10 @@ bool Compaction::HasDeletes() const {
 // A run of neighbours frees whole pages, however long it is; those at its ends have to be written anew.
 std::vector<mvcc::Revision> Compaction::TakeOldest() {
   const bool is_bounded = !mutant::Is(mutant::kCompactionUnbounded);
-  const size_t count_max = is_bounded ? std::min(left_, config_.steps.compact_deletes_per_batch) : left_;
-  // As many pages again as the batch writes anyway, so that clients who keep the engine busy do not outrun this.
+  // As many versions and pages again as the batch writes anyway, so that clients who keep the engine busy do not
+  // outrun this.
+  const size_t share = config_.steps.compact_deletes_per_batch + state_->changes.record_count();
+  const size_t count_max = is_bounded ? std::min(left_, share) : left_;
   const size_t runs_max = config_.steps.compact_runs_per_batch + state_->changes.bytes() / 4096;
   std::vector<Versions*> heap;
   for (Versions& part : parts_) {

@@ -35,6 +35,7 @@ class CompactionTest : public testing::Test {
 // A crash between two batches must leave no put without the delete behind it.
 TEST_F(CompactionTest, DeletesTheOldestVersionsFirstInBoundedBatches) {
   const uint64_t before = state_.digest();
+  state_.changes = {};  // As if they were written.
 
   StepAll();
   member_.Run();
@@ -55,6 +56,15 @@ TEST_F(CompactionTest, DeletesTheOldestVersionsFirstInBoundedBatches) {
   EXPECT_TRUE(std::is_sorted(deleted.begin(), deleted.end()));
   EXPECT_TRUE(compaction_.IsDone());
   EXPECT_EQ(state_.digest(), before + compaction_.removed_digest());
+}
+
+TEST_F(CompactionTest, IsNotOutrunByTheWritesOfItsOwnBatch) {
+  state_.changes = {};
+  StepAll();
+  member_.Run();
+  for (int i = 0; i < 3; ++i) member_.Put("a");
+
+  EXPECT_EQ(compaction_.TakeDeletes(), 4u + 3u);
 }
 
 TEST_F(CompactionTest, LeavesWhatAReadUnderWayMayNeed) {

@@ -22,7 +22,11 @@ uint64_t DiskStall::Check(const Look& look, uint64_t now_ms) {
 uint64_t DiskStall::CheckStore(const Look& look, uint64_t now_ms) {
   const bool has_moved = std::exchange(stored_, look.stored) != look.stored;
   if (has_moved || !look.is_leader || !look.waits_for_store) stored_ms_ = now_ms;
-  if (!look.can_be_spared || now_ms - stored_ms_ < kStoreTimes * patience_ms_) return 0;
+  if (look.waits_for_store) store_waited_ms_ = now_ms;
+  if (now_ms >= store_waited_ms_ + kRememberedMs) store_limit_ms_ = 0;
+  const uint64_t limit_ms = std::max(store_limit_ms_, kStoreTimes * patience_ms_);
+  if (!look.can_be_spared || now_ms - stored_ms_ < limit_ms) return 0;
+  store_limit_ms_ = 2 * limit_ms;
   return now_ms - std::exchange(stored_ms_, now_ms);
 }
 

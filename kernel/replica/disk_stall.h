@@ -7,7 +7,7 @@
 // And where they take turns at it, this node waits twice as long the next time.
 //
 // The store may be on another disk. When that takes nothing, apply stops, and with it reads and the renewal of leases.
-// Nothing is known of the others' stores, so the patience is longer there.
+// Nothing is known of the others' stores, so the patience is longer there, and doubles, too.
 #pragma once
 
 #include <cstdint>
@@ -38,6 +38,8 @@ class DiskStall {
   uint64_t mark_index_ = 0, mark_ms_ = 0;  // The last entry, at that time.
   uint64_t others_ms_ = UINT64_MAX;        // What another one took for an entry that our disk lacks.
   uint64_t limit_ms_ = 0, left_ms_ = 0;    // How long it may hang; when it last made this node hand over.
+  uint64_t store_limit_ms_ = 0,
+           store_waited_ms_ = 0;  // How long the store may; when apply last waited for it.
 };
 
 }  // namespace keyway::core

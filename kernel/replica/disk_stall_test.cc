@@ -54,5 +54,22 @@ TEST(DiskStall, ALeaderWhoseStoreHangsLeavesAndOneWhoseStoreIsSlowStays) {
   EXPECT_EQ(leaves_at(3000), 0u);
 }
 
+// Each change of the leader ends all snapshots on their way, and gives all leases their time anew.
+TEST(DiskStall, LeadershipDoesNotCircleWhereAllStoresAreSlow) {
+  DiskStall members[] = {DiskStall(1000), DiskStall(1000), DiskStall(1000)};
+  size_t changes = 0;
+  for (uint64_t now = 0; now < 3'600'000; now += 100) {
+    for (size_t i = 0; i < 3; ++i) {
+      const DiskStall::Look look{.is_leader = i == changes % 3,
+                                 .can_be_spared = true,
+                                 .stored = now / 20'000,
+                                 .waits_for_store = true};
+      changes += members[i].Check(look, now) != 0 ? 1 : 0;
+    }
+  }
+
+  EXPECT_LE(changes, 9u);
+}
+
 }  // namespace
 }  // namespace keyway::core
