@@ -186,10 +186,13 @@ void Peers::TellMetrics() const {
   }
 }
 
-bool Peers::IsSteady(uint64_t peer) const {
+bool Peers::IsConnected(uint64_t peer) const {
   const auto at = acquaintances_.find(peer);
-  return at != acquaintances_.end() && at->second.connected_ms != 0 &&
-         at->second.connected_ms + kSteadyMs <= parts_.self->now_ms();
+  return at != acquaintances_.end() && at->second.connected_ms != 0;
+}
+
+bool Peers::IsSteady(uint64_t peer) const {
+  return IsConnected(peer) && acquaintances_.at(peer).connected_ms + kSteadyMs <= parts_.self->now_ms();
 }
 
 // A hello may be lost like any frame: it is repeated until the peer has named this process. One that was

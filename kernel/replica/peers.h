@@ -78,6 +78,7 @@ class Peers {
   void GreetAll();
   // A connection to the peer is there, or is lost.
   void OnConnection(uint64_t peer, bool is_up);
+  bool IsConnected(uint64_t peer) const;
   // Connected without a break for kSteadyMs.
   bool IsSteady(uint64_t peer) const;
   void Tick();

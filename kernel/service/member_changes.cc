@@ -58,8 +58,10 @@ Outcome MemberChanges::CheckQuorum(const MemberChange& change) const {
   size_t active = raft.IsVoter() && change.member.id != self ? 1 : 0;
   for (const raft::PeerProgress& peer : raft.progress()) {
     if (peer.id != change.member.id) {
+      // A frame may come after the end of its sender: the connection counts, too.
       const bool is_there =
-          peer.recently_active && (change.kind != ChangeKind::kAdd || parts_.peers->IsSteady(peer.id));
+          peer.recently_active && (change.kind == ChangeKind::kAdd ? parts_.peers->IsSteady(peer.id)
+                                                                   : parts_.peers->IsConnected(peer.id));
       if (!peer.is_learner && is_there) ++active;
     } else if (change.kind == ChangeKind::kPromote &&
                (!peer.recently_active || peer.match_index * 10 < raft.last_index() * 9)) {

@@ -609,6 +609,13 @@ TEST(Service, AVoterIsAddedWhenAllOfThreeAreSteadyAndALearnerWhileOneIsDown) {
   member.peers.OnConnection(3, false);
   member.raft->OnPeerDown(3);
   EXPECT_EQ(add(false), refused);
+  hear(3);  // Its last frame comes late: without 2 there would still be no quorum.
+  Asked<kw_member_request> removal(KW_REQ_MEMBER_REMOVE);
+  removal.request.id = 2;
+  member.service.Submit(removal.get());
+  member.Run();
+  hear(2);
+  EXPECT_EQ(removal.outcome.detail, refused);
   EXPECT_EQ(add(true), uint32_t{KW_DETAIL_NONE});
   member.peers.OnConnection(3, true);
   hear(3);

@@ -249,6 +249,7 @@ class Cluster final : public World {
 
   // Operator.
   std::map<uint64_t, std::unique_ptr<MemberCall>> member_calls_;
+  uint64_t removal_possible_until_ns_ = 0;  // The last one that was asked for may still happen.
   uint64_t next_member_call_ = 1;
   std::map<uint64_t, std::unique_ptr<HashCall>> hash_calls_;
   std::map<std::pair<int64_t, int64_t>, uint32_t> hashes_;  // Of a revision, after a compaction.

@@ -51,10 +51,14 @@ void Cluster::OnRemoved(size_t slot) {
 // Runs until all is well again, at most for 30 s.
 bool Cluster::ComesTogether() {
   std::string why;
-  for (int tries = 0; tries < 60 && !(AllHealthy() && IsTogether(&why)); ++tries) {
+  // A member that goes for good while another one is being removed may leave no quorum, whatever the leader checks.
+  const auto is_so = [&] {
+    return AllHealthy() && IsTogether(&why) && scheduler_.now_ns() >= removal_possible_until_ns_;
+  };
+  for (int tries = 0; tries < 80 && !is_so(); ++tries) {
     RunUntil(scheduler_.now_ns() + 500 * kMillisecond, nullptr);
   }
-  return failure_.empty() && AllHealthy() && IsTogether(&why);
+  return failure_.empty() && is_so();
 }
 
 // A member goes down for good, if there are enough of them, and the leader is removed.

@@ -225,7 +225,8 @@ void Cluster::TakeStep(const Membership& membership) {
     Machine& machine = machines_[slot];
     if (machine.role != Role::kGone && !machine.is_leaving) continue;
     machine.may_be_removed = true;
-    if (--machine.removal_tries == 0) machine.is_leaving = false;  // Refused for long.
+    if (--machine.removal_tries == 0) machine.is_leaving = false;     // Refused for long.
+    removal_possible_until_ns_ = scheduler_.now_ns() + 10 * kSecond;  // Its time-out, and a late frame.
     return Ask(KW_REQ_MEMBER_REMOVE, machine.member_id, slot, false, [](int32_t, uint64_t) {});
   }
   size_t learners = 0;
