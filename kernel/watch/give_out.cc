@@ -275,13 +275,13 @@ bool WatchHub::CancelCompacted(size_t* work) {
   const int64_t recent_from = source_->recent_from(), compact_revision = source_->compact_revision();
   if (!lost_.ok()) {
     if (!CancelBefore(registry_.lagging(), recent_from, lost_, 0, work)) return false;
-    if (!CancelBefore(registry_.blocked(), revision_ + 1, lost_, 0, work)) return false;
+    if (has_lost_previous_ && !CancelBefore(registry_.blocked(), revision_ + 1, lost_, 0, work)) return false;
   } else if (!mutant::Is(mutant::kCompactedWatchStays) &&
              !CancelBefore(registry_.lagging(), std::min(compact_revision, recent_from),
                            Failure(KW_DETAIL_COMPACTED), compact_revision, work)) {
     return false;
   }
-  has_lost_ = false;
+  has_lost_ = has_lost_previous_ = false;
   lost_ = {};
   return true;
 }
@@ -296,6 +296,7 @@ bool WatchHub::CancelBefore(const WatchRegistry::Order& order, int64_t revision,
 }
 
 void WatchHub::OnHistoryLost(Outcome outcome) {
+  has_lost_previous_ |= slot_.state == Slot::State::kPrev;
   FreeSlot();
   has_lost_ = true;
   lost_ = outcome;

@@ -126,7 +126,8 @@ class WatchHub {
   void OnPrevRecords(std::vector<SharedBytes> records);
   // The read that was under way failed; it is asked for again.
   void OnReadFailed();
-  // The same, but for good: ends the watches that need old changes or previous records from the engine.
+  // The same, but for good: ends the watches that need old changes from the engine, and if the read
+  // was for previous records, those that wait for any.
   void OnHistoryLost(Outcome outcome);
 
   // Hands over what the turn has collected, at most one delivery for each sink.
@@ -214,10 +215,11 @@ class WatchHub {
   Run run_;
   Slot slot_;
   Fall fall_;
-  size_t unasked_ = 0;     // So many of all watches, from the first on: AskSome().
-  bool unblocks_ = false;  // Blocked watches may go on.
-  bool has_lost_ = false;  // There may be watches to cancel: for a compaction,
-  Outcome lost_;           // or, if this is a failure, for changes that the engine has lost.
+  size_t unasked_ = 0;              // So many of all watches, from the first on: AskSome().
+  bool unblocks_ = false;           // Blocked watches may go on.
+  bool has_lost_ = false;           // There may be watches to cancel: for a compaction,
+  Outcome lost_;                    // or, if this is a failure, for changes that the engine has lost,
+  bool has_lost_previous_ = false;  // and then also for previous records.
   uint64_t picks_ = 0, events_ = 0;
   WatchRegistry::Order::value_type swept_;  // The last one picked in turn.
 };

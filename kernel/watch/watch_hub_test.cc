@@ -492,6 +492,20 @@ TEST_F(WatchHubTest, AWatchWhosePreviousRecordIsDamagedIsEndedAndDoesNotAskForEv
   EXPECT_TRUE(hub_.NextPrevReads().empty());
 }
 
+TEST_F(WatchHubTest, DamagedHistoryDoesNotEndAWatchThatWaitsForAPreviousRecord) {
+  Put("k", "1");
+  store_.Forget(3);
+  Put("k", "2");
+  Open(1, {.key = "k", .start = 2});
+  ASSERT_TRUE(hub_.NextHistoryRead().has_value());
+  Open(2, {.key = "k", .start = 3, .flags = KW_WATCH_PREV_KV});
+  hub_.Step(100);
+
+  hub_.OnHistoryLost(Failure(KW_DETAIL_CORRUPT));
+
+  EXPECT_EQ(Keys(Settle(), 2), (Strings{"k"}));
+}
+
 TEST_F(WatchHubTest, AWatchWithLittleCreditDoesNotHaveTheHistoryReadOverAndOver) {
   constexpr size_t kRevisions = 2000;
   for (size_t i = 0; i < kRevisions; ++i) Put("k");
