@@ -230,8 +230,10 @@ TEST(Session, MessageOverTheLimitEndsIt) {
 TEST(Session, ControlOvertakesBulkThatIsNotRead) {
   auto members = Connected(2, {{"send_buffer_bytes", "1073741824"}});
   const std::string body(1 << 20, 'b');
+  members[1]->sink().Hold();  // Or the bulk arrives as fast as it is sent, and none is left to be overtaken.
   for (int i = 0; i < 100; ++i) ASSERT_TRUE(members[0]->Send(2, body));
   ASSERT_TRUE(members[0]->Send(2, "control", KW_LANE_CONTROL));
+  members[1]->sink().Release();
   size_t bulk_before = 0;
   bool is_there = false;
   while (!is_there && members[1]->sink().WaitForFrames(1)) {

@@ -235,8 +235,12 @@ PROMISE(Transport, UrlThatCannotBeUsedHidesNoOther,
   EXPECT_EQ(one.SetPeers({{2, {two.url()}}, {3, {"unixs://x"}}, {4, {"http://:7", four.url()}}}),
             KW_INVALID_ARGUMENT);
   EXPECT_NE(std::string(one.error()).find("unixs://x"), std::string::npos) << one.error();
-  EXPECT_TRUE(one.sink().WaitForState(2, KW_PEER_UP));
-  EXPECT_TRUE(one.sink().WaitForState(4, KW_PEER_UP));
+  for (Member* other : {&two, &four}) {
+    ASSERT_TRUE(one.sink().WaitForState(other->id(), KW_PEER_UP));
+    // That alone says little: a peer that was connected for a moment and then dropped is not reported DOWN.
+    EXPECT_TRUE(one.Send(other->id(), "still a peer", KW_LANE_CONTROL));
+    ASSERT_TRUE(other->sink().WaitForFrames(1));
+  }
   EXPECT_EQ(one.SetPeers({{2, {two.url()}}}), KW_OK) << one.error();
 }
 
