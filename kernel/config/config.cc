@@ -44,7 +44,8 @@ constexpr kw_config_field kCacheFields[] = {
 constexpr kw_config_field kCheckFields[] = {
     {"digest_interval", "duration(0..86400000)", "60s",
      "between two comparisons of the members' state, each with a full read of the store; 0s: none"},
-    {"level", "enum(off|cheap|full)", "cheap", "how closely plugins are held to the ABI; full is for tests"},
+    {"level", "enum(off|cheap|full)", "off",
+     "how closely plugins are held to the ABI; a deadline asks for cheap; full is for tests"},
     {"deadline_core_warn", "duration(25..60000)", "50ms", "a call on the core thread that is logged"},
     {"deadline_warn", "duration(25..3600000)", "5s", "any other call or completion that is logged"},
     {"deadline_stop", "duration(100..86400000)", "60s", "a call on the core thread that ends the node"},
@@ -54,6 +55,22 @@ constexpr kw_config_field kCheckFields[] = {
 constexpr kw_config_field kTransportFields[] = {
     {"listen_urls", "strings", "[]", "where peers connect; empty: this node's URLs in the members"},
 };
+
+// Only the checker keeps deadlines: a [check] that sets one and names no level asks for the checker.
+void AddImpliedLevel(RawSection* check) {
+  std::vector<RawValue>& values = check->values;
+  const auto deadline =
+      std::ranges::find_if(values, [](const RawValue& value) { return value.key.starts_with("deadline_"); });
+  if (deadline == values.end() || std::ranges::count(values, "level", &RawValue::key) != 0) return;
+  const SourcePlace place = deadline->key_place;
+  values.push_back({.key = "level",
+                    .path = {"level"},
+                    .kind = RawValue::Kind::kString,
+                    .text = "cheap",
+                    .key_place = place,
+                    .place = place,
+                    .places = {place}});
+}
 
 struct KernelSchema {
   std::string_view name;
@@ -198,6 +215,7 @@ class Checker {
     std::erase_if(section.values, [&](const RawValue& value) {
       return schema.name == "cluster" && value.path.front() == "members";
     });
+    if (schema.name == "check") AddImpliedLevel(&section);
     config_.kernel_sections.push_back(
         {std::string(schema.name), CheckSection(section, schema.fields, {}, {}, &errors_)});
   }

@@ -72,8 +72,8 @@ struct Config {
   uint64_t history_kept_ms = 0, revisions_kept = 0;    // By compactions of its own; 0: there are none.
   uint64_t promote_after_ms = 0, remove_after_ms = 0;  // By the leader itself; 0: never.
   uint64_t cache_bytes = 0;
-  uint64_t digest_interval_ms = 0;    // 0: no digests.
-  std::string check_level = "cheap";  // "off", "cheap" or "full": see keyway/checker.h.
+  uint64_t digest_interval_ms = 0;  // 0: no digests.
+  std::string check_level = "off";  // "off", "cheap" or "full": see keyway/checker.h.
 
   // In starting order: auth, storage, log, transport, metrics..., observer..., api..., backup
   std::vector<PluginSection> plugins;

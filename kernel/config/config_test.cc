@@ -57,6 +57,21 @@ std::string StoreErrors(const std::string& options) {
   return FormatErrors("keyway.toml", errors);
 }
 
+TEST(Config, PluginsAreCheckedOnlyWhereThatIsAskedFor) {
+  const auto level_of = [](const std::string& text) {
+    std::vector<ConfigError> errors;
+    const Config config = ParseConfig(WithMembers(text), "keyway.toml", &errors);
+    EXPECT_EQ(FormatErrors("keyway.toml", errors), "");
+    return config.check_level;
+  };
+
+  EXPECT_EQ(level_of(""), "off");
+  EXPECT_EQ(level_of("[check]\ndigest_interval = '2s'\n"), "off");
+  EXPECT_EQ(level_of("[check]\nlevel = 'full'\n"), "full");
+  EXPECT_EQ(level_of("[check]\ndeadline_stop = '2s'\n"), "cheap");
+  EXPECT_EQ(level_of("[check]\ndeadline_stop = '2s'\nlevel = 'off'\n"), "off");
+}
+
 // Neither what is printed nor an error has it, and the plugin does.
 TEST(Config, NobodyIsShownASecret) {
   constexpr kw_config_field kFields[] = {{"pin", "secret", "", "by its type"},

@@ -205,8 +205,9 @@ listen = ["https://127.0.0.1:3"]
         self.assertIn('keyway.toml:13:1: check.level: "cheap" needs the plugin check-host, "off" does not: ',
                       ended.stderr)
         self.assertIn("check-host.so: No such file or directory", ended.stderr)
-        ended = subprocess.run([*command, self.config('[check]\nlevel = "off"\n')], capture_output=True, text=True)
-        self.assertEqual((ended.returncode, ended.stderr), (0, ""))
+        for unasked in ('[check]\nlevel = "off"\n', ""):
+            ended = subprocess.run([*command, self.config(unasked)], capture_output=True, text=True)
+            self.assertEqual((ended.returncode, ended.stderr), (0, ""))
 
     def test_the_limit_of_descriptors_is_raised_and_told(self):
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)

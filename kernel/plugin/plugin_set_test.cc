@@ -196,8 +196,9 @@ class PluginSetTest : public testing::Test {
     services_.kernel = &kernel_;
   }
 
-  // The set, loaded; configuration errors are in errors_.
-  PluginSet& Load(const std::string& text = kAll) {
+  // The set, loaded, behind the checker unless `text` says otherwise; configuration errors are in errors_.
+  PluginSet& Load(std::string text = kAll) {
+    if (text.find("[check]") == std::string::npos) text += "\n[check]\nlevel = \"cheap\"\n";
     std::vector<ConfigError> errors;
     set_.reset();  // It refers to the configuration.
     config_ = ParseConfig(text, "keyway.toml", &errors);

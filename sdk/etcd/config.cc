@@ -78,6 +78,7 @@ void TakeNode(Draft* draft) {
   draft->plan.data_dir = draft->settings.Value("data-dir");
   if (draft->plan.data_dir.empty()) draft->plan.data_dir = draft->name + ".etcd";
   draft->toml.Set("node", "data_dir", Quoted(draft->plan.data_dir), draft->Source("data-dir"));
+  draft->toml.Set("check", "level", Quoted("cheap"), "");  // As in the packages' keyway.toml.
   if (draft->settings.IsGiven("advertise-client-urls")) {  // By default it is where the node listens.
     draft->SetList("node", "advertise_client_urls", "advertise-client-urls");
   }

@@ -108,6 +108,9 @@ token = "etcd-cluster"
 [cluster.members]
 default = ["http://localhost:2380"]
 
+[check]
+level = "cheap"
+
 [[auth]]
 plugin = "auth-password"
 
