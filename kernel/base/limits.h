@@ -26,6 +26,7 @@ inline constexpr size_t kStoreBatchOps = 1u << 15;
 inline constexpr size_t kStoreCallOps = 1u << 17;        // More are written in several calls.
 inline constexpr size_t kDeletesPerBatch = 1u << 15;     // Of a compaction, in one write to the engine,
 inline constexpr size_t kDeleteRunsPerBatch = 1u << 11;  // and at so many places: a page or two each.
+inline constexpr size_t kDeleteSharesMax = 4;            // Times kDeletesPerBatch, beside many writes.
 inline constexpr size_t kDeletesPerSort = 1u << 21;      // Put in order at a time: a lane's half second.
 inline constexpr size_t kDeletesMax = 1u << 26;  // In memory, 16 bytes each, as they were in the index.
 inline constexpr size_t kTxnKeysMax = 1u << 20;  // Visited by the ranges and compares of one txn.

@@ -6,6 +6,7 @@
 #include <utility>
 #include <vector>
 
+#include "kernel/base/limits.h"
 #include "kernel/base/mutant.h"
 
 namespace keyway::core {
@@ -63,8 +64,10 @@ bool Compaction::HasDeletes() const {
 std::vector<mvcc::Revision> Compaction::TakeOldest() {
   const bool is_bounded = !mutant::Is(mutant::kCompactionUnbounded);
   // As many versions and pages again as the batch writes anyway, so that clients who keep the engine busy do not
-  // outrun this.
-  const size_t share = config_.steps.compact_deletes_per_batch + state_->changes.record_count();
+  // outrun this. But they are taken in one turn and deleted in one call, and one request may write a million records.
+  // Writers who stay above that bound are not held up for it: the store grows, as far as the quota lets it.
+  const size_t least = config_.steps.compact_deletes_per_batch;
+  const size_t share = std::min(least + state_->changes.record_count(), kDeleteSharesMax * least);
   const size_t count_max = is_bounded ? std::min(left_, share) : left_;
   const size_t runs_max = config_.steps.compact_runs_per_batch + state_->changes.bytes() / 4096;
   std::vector<Versions*> heap;

@@ -67,6 +67,15 @@ TEST_F(CompactionTest, IsNotOutrunByTheWritesOfItsOwnBatch) {
   EXPECT_EQ(compaction_.TakeDeletes(), 4u + 3u);
 }
 
+TEST_F(CompactionTest, ALargeWriteDoesNotTakeAllDeletesInOneTurn) {
+  for (int i = 0; i < 100; ++i) member_.Put("a");
+  ASSERT_TRUE(state_.mvcc->ApplyCompact(state_.mvcc->revision()).ok());
+  StepAll();
+  member_.Run();
+
+  EXPECT_EQ(compaction_.TakeDeletes(), kDeleteSharesMax * 4);
+}
+
 TEST_F(CompactionTest, LeavesWhatAReadUnderWayMayNeed) {
   member_.engine.Read<int>(
       Lane::kRead, [](int*) {}, [](int*) {});
