@@ -27,8 +27,7 @@ void ReadRecords(const StorePlugin& store, const std::vector<mvcc::Revision>& re
     out->error = failure.text;
     return;
   }
-  constexpr size_t kGroup = 256, kFirstGroup = 16;
-  constexpr size_t kSmallBytes = 4096;
+  constexpr size_t kGroup = 256, kFirstGroup = 4;
   size_t bytes = 0;
   std::vector<char> keys(kGroup * mvcc::kRevisionKeyBytes);
   std::vector<kw_slice> key_slices(kGroup), values(kGroup);
@@ -38,9 +37,10 @@ void ReadRecords(const StorePlugin& store, const std::vector<mvcc::Revision>& re
       records.resize(at);
       break;
     }
-    // The engine may hold them all at a time.
-    const bool are_small = at != 0 && bytes / at < kSmallBytes;
-    count = std::min(are_small ? kGroup : kFirstGroup, revisions.size() - at);
+    // The engine may hold them all at a time: as many as fit if they are like the others, of which few say little.
+    const size_t fitting =
+        at == 0 ? kFirstGroup : 1 + std::min((bytes_max - bytes) / (bytes / at + 1), 3 * at);
+    count = std::min({fitting, kGroup, revisions.size() - at});
     for (size_t i = 0; i < count; ++i) {
       char* key = &keys[i * mvcc::kRevisionKeyBytes];
       mvcc::EncodeRevisionKey(revisions[at + i], key);
@@ -53,6 +53,10 @@ void ReadRecords(const StorePlugin& store, const std::vector<mvcc::Revision>& re
       break;
     }
     for (size_t i = 0; i < count; ++i) {
+      if (bytes >= bytes_max) {  // They were larger.
+        count = i;
+        break;
+      }
       if (values[i].ptr == nullptr) continue;
       const std::string_view record = mvcc::OpenSealed(ToView(values[i])).record;
       if (mvcc::RecordChecksum(record) == revisions[at + i].crc32c || mutant::Is(mutant::kRecordUnchecked)) {

@@ -185,8 +185,13 @@ class Fuzz {
 
   // ---- steps ----
 
+  // All, or the first ones, as if they were large.
+  std::vector<SharedBytes> ReadSome(std::vector<Revision> missing) {
+    while (missing.size() > 1 && OneIn(2)) missing.pop_back();
+    return engine_.Read(missing);
+  }
   std::vector<SharedBytes> ReadMissing(const std::vector<Revision>& missing) {
-    std::vector<SharedBytes> records = engine_.Read(missing);
+    std::vector<SharedBytes> records = ReadSome(missing);
     for (size_t i = 0; i < records.size(); ++i) {
       EXPECT_TRUE(records[i].has_value())
           << "not in the engine: " << missing[i].main << "." << missing[i].sub;
@@ -425,7 +430,7 @@ class Fuzz {
           std::vector<Revision> missing = reader.missing();
           EXPECT_FALSE(missing.empty());
           if (with_other_work && OneIn(3)) OtherWork();
-          std::vector<SharedBytes> records = engine_.Read(missing);
+          std::vector<SharedBytes> records = ReadSome(missing);
           if (with_other_work && OneIn(3)) OtherWork();
           reader.Resume(std::move(records));
         }
@@ -498,7 +503,7 @@ class Fuzz {
       if (may_write && OneIn(3)) OtherWork();
       if (testing::Test::HasFatalFailure()) return;
       if (progress != Progress::kBlocked) continue;
-      std::vector<SharedBytes> records = engine_.Read(run.missing());
+      std::vector<SharedBytes> records = ReadSome(run.missing());
       if (may_write && OneIn(3)) OtherWork();
       if (testing::Test::HasFatalFailure()) return;
       run.Resume(std::move(records));

@@ -21,7 +21,7 @@ bool RunRecords::Resume(SharedBytes* records, size_t count) {
     if (!mvcc_->TakeRead(missing_[i], records[i])) return false;
     read_[{missing_[i].main, missing_[i].sub}] = std::move(records[i]);
   }
-  missing_.erase(missing_.begin(), missing_.begin() + static_cast<ptrdiff_t>(count));
+  missing_.clear();
   return true;
 }
 

@@ -2,7 +2,8 @@
 //
 // The records of one TxnRun: those in memory, and those that were read for it. What was
 // read is the run's own until it is used, so a run ends although it needs more than the cache holds and
-// although others read meanwhile. Internal to kernel/mvcc.
+// although others read meanwhile. No budget counts it, so a run uses what one read has brought before it asks for more,
+// and wants nothing that lies behind a walk over a range. Internal to kernel/mvcc.
 #pragma once
 
 #include <cstdint>
@@ -30,10 +31,15 @@ class RunRecords {
   void Drop(Revision revision) {
     if (!read_.empty()) read_.erase({revision.main, revision.sub});
   }
+  // The same for all that was read.
+  void DropAll() {
+    if (!read_.empty()) read_.clear();
+  }
 
   // What was wanted and must be read from the engine.
   const std::vector<Revision>& missing() const { return missing_; }
-  // One record for each of the first `count` of missing(). False if one is lost or malformed.
+  // One record for each of the first `count` of missing(); the others have to be wanted again.
+  // False if one is lost or malformed.
   bool Resume(SharedBytes* records, size_t count);
 
  private:

@@ -76,6 +76,7 @@ void TxnPlan::Take(bool then_side) {
   }
   branches_.push_back({ops, ops + count, results});
   maybe_txn_ = nullptr;
+  records_->DropAll();
 }
 
 // Up to the next nested txn, which must be decided first.
@@ -102,18 +103,23 @@ void TxnPlan::ListOps() {
 TxnPlan::Verdict TxnPlan::Decide(size_t* keys_left) {
   for (; compare_ < maybe_txn_->cmp_count; ++compare_) {
     if (*keys_left == 0) return Verdict::kMore;
-    const Verdict verdict = Compare(maybe_txn_->cmps[compare_], keys_left);
-    if (verdict == Verdict::kBlocked) WantFrom(compare_ + 1);
+    const kw_cmp& cmp = maybe_txn_->cmps[compare_];
+    const Verdict verdict = Compare(cmp, keys_left);
+    if (verdict == Verdict::kBlocked && cmp.end.len == 0) {
+      records_->DropAll();
+      WantFrom(compare_ + 1);
+    }
     if (verdict != Verdict::kHolds) return verdict;
   }
   return Verdict::kHolds;
 }
 
-// One read for all values of single keys, not one after the other.
+// One read for the values of single keys up to the next range, not one after the other.
 void TxnPlan::WantFrom(size_t compare) {
   for (; compare < maybe_txn_->cmp_count; ++compare) {
     const kw_cmp& cmp = maybe_txn_->cmps[compare];
-    if (cmp.target != KW_CMP_VALUE || cmp.end.len != 0) continue;
+    if (cmp.end.len != 0) return;
+    if (cmp.target != KW_CMP_VALUE) continue;
     const Item* item = mvcc_->index_.Find(ToView(cmp.key));
     VersionInfo info;
     if (item != nullptr && item->At(revision_, &info)) records_->Want(*item, info.revision);
@@ -131,6 +137,7 @@ TxnPlan::Verdict TxnPlan::Compare(const kw_cmp& cmp, size_t* keys_left) {
 
 // All keys must satisfy it. Behind the first one whose record is missing, only what else is missing counts.
 TxnPlan::Verdict TxnPlan::CompareRange(const kw_cmp& cmp, size_t* keys_left) {
+  if (!in_range_) records_->DropAll();
   KeyIndex::Span span =
       mvcc_->index_.SpanOf(in_range_ ? std::string_view(cursor_) : ToView(cmp.key), ToView(cmp.end));
   const Item* maybe_blocked = nullptr;

@@ -65,7 +65,7 @@ class TxnPlan {
   const kw_txn* maybe_txn_;
   kw_op_result* maybe_result_;
   size_t compare_ = 0;
-  // For the bytes of the last record. One that is to be read counts alike: all of a step are in memory together.
+  // For the bytes of the last record. One that is to be read counts alike.
   size_t keys_of_record_ = 16;
   // Within a compare of a range:
   bool in_range_ = false;

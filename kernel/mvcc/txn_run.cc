@@ -257,13 +257,14 @@ bool TxnRun::DeleteKey(Item* item, bool gives_prev) {
 
 // ---- records ----
 
-// What the next ops need of single keys: one read for all, not one after the other.
+// What the next ops need of single keys, up to the next range: one read for all, not one after the other.
 void TxnRun::WantAhead() {
   const size_t end = std::min(end_, next_ + 1 + kLookAhead);
-  for (size_t i = next_ + 1; i < end; ++i) {
+  for (size_t i = next_; i < end; ++i) {
     const kw_op& op = *plan_.ops()[i].op;
     const bool is_range = op.kind == KW_OP_RANGE;
-    if ((is_range ? op.range->end : op.end).len != 0) continue;
+    if ((is_range ? op.range->end : op.end).len != 0) return;
+    if (i == next_) continue;  // It has said what it needs.
     const Item* item = mvcc_->index_.Find(ToView(is_range ? op.range->key : op.key));
     if (item == nullptr) continue;
     const bool has_reply = maybe_reply_ != nullptr;
@@ -294,8 +295,10 @@ void TxnRun::Resume(std::vector<SharedBytes> records) {
 
 bool TxnRun::TryResume(std::vector<SharedBytes> records) {
   KW_CHECK(!records.empty() && records.size() <= missing_.size());
-  const size_t scanned = std::min(records.size(), missing_.size() - records_.missing().size());
-  missing_.erase(missing_.begin(), missing_.begin() + static_cast<ptrdiff_t>(records.size()));
+  missing_.resize(missing_.size() -
+                  records_.missing().size());  // Only the scan waits for the rest of its own.
+  const size_t scanned = std::min(records.size(), missing_.size());
+  missing_.erase(missing_.begin(), missing_.begin() + static_cast<ptrdiff_t>(scanned));
   if (!records_.Resume(records.data() + scanned, records.size() - scanned)) return false;
   records.resize(scanned);
   return scanned == 0 || scan_->Resume(std::move(records));

@@ -49,7 +49,7 @@ class TxnRun {
   size_t keys_left() const { return keys_left_; }
   // After kBlocked: what to read from the engine.
   const std::vector<Revision>& missing() const { return missing_; }
-  // As RangeReader's. All must be there: a member that has lost one cannot
+  // As RangeReader's. Each must have a value: a member that has lost one cannot
   // know what the others do, and must not go on.
   void Resume(std::vector<SharedBytes> records);
   Outcome outcome() const { return outcome_; }

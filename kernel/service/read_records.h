@@ -14,16 +14,14 @@
 
 namespace keyway::core {
 
-// Reads records on the lane, then calls `then` on [core] with one for each revision, or for the first ones if it is not
-// for apply; one without a value is not there. What is not as it was written counts as damage. Both parts outlive that.
+// Reads records on the lane, then calls `then` on [core] with one for each revision, or for the first ones if they are
+// large; one without a value is not there. What is not as it was written counts as damage. Both parts outlive that.
 inline void ReadRecords(Engine* engine, Damage* damage, Lane lane, std::vector<mvcc::Revision> revisions,
                         std::function<void(std::vector<SharedBytes>)> then) {
-  // Apply goes on when all are there.
-  const size_t bytes_max = lane == Lane::kApply ? SIZE_MAX : kReadBytes;
   engine->Read<Records>(
       lane,
-      [engine, bytes_max, revisions = std::move(revisions)](Records* out) {
-        ReadRecords(engine->store(), revisions, bytes_max, out);
+      [engine, revisions = std::move(revisions)](Records* out) {
+        ReadRecords(engine->store(), revisions, kReadBytes, out);
       },
       [damage, then = std::move(then)](Records* found) {
         if (found->code != KW_OK) damage->OnReadError(found->code, found->error);

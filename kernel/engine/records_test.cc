@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "kernel/engine/records.h"
+
+#include <gtest/gtest.h>
+
+#include <string>
+#include <vector>
+
+#include "kernel/mvcc/record.h"
+
+namespace keyway::core {
+namespace {
+
+// Behind sixteen small ones, 256 of any size were copied.
+TEST(ReadRecords, LargeOnesBehindSmallOnesDoNotPassTheBound) {
+  constexpr int64_t kSmallCount = 20;
+  const std::string large(10'000, 'v');
+  std::vector<SharedBytes> stored;
+  std::vector<mvcc::Revision> revisions;
+  for (int64_t i = 0; i < 300; ++i) {
+    stored.push_back(mvcc::EncodeSealed({.key = "k", .value = i < kSmallCount ? "v" : large.c_str()}));
+    revisions.push_back({i, 0, mvcc::SealedChecksum(stored.back())});
+  }
+  kw_plugin plugin{.self = &stored};
+  kw_kv_store table{};
+  table.view_open = [](kw_plugin*, kw_kv_view**, kw_error*) -> int32_t { return KW_OK; };
+  table.view_close = [](kw_plugin*, kw_kv_view*) {};
+  table.get = [](kw_plugin* self, kw_kv_view*, uint32_t, const kw_slice* keys, size_t count, kw_slice* values,
+                 kw_error*) -> int32_t {
+    const auto& all = *static_cast<std::vector<SharedBytes>*>(self->self);
+    for (size_t i = 0; i < count; ++i)
+      values[i] = mvcc::WithSeal(all[mvcc::DecodeRevisionKey(ToView(keys[i])).main]);
+    return KW_OK;
+  };
+
+  Records found;
+  ReadRecords({&plugin, &table}, revisions, 3 * large.size(), &found);
+
+  EXPECT_EQ(found.code, KW_OK) << found.error;
+  ASSERT_EQ(found.records.size(), kSmallCount + 3u);
+  for (size_t i = 0; i < found.records.size(); ++i) EXPECT_EQ(found.records[i].view(), stored[i].view());
+}
+
+}  // namespace
+}  // namespace keyway::core
