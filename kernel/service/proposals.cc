@@ -28,27 +28,29 @@ void Proposals::Add(Answer&& answer, Chosen&& chosen) {
   pending.answer = std::move(answer);
   pending.chosen = std::move(chosen);
   const bool is_txn = pending.answer && pending.answer.request().kind == KW_REQ_TXN;
-  if (!is_txn || !HoldIfCostly(id, pending.answer.As<kw_txn_request>().txn)) Send(id, &pending);
+  if (!is_txn || !HoldIfCostly(id, pending.answer.As<kw_txn_request>())) Send(id, &pending);
 }
 
-bool Proposals::HoldIfCostly(uint64_t id, const kw_txn& txn) {
+bool Proposals::HoldIfCostly(uint64_t id, const kw_txn_request& request) {
+  const kw_txn& txn = request.txn;
   const mvcc::Mvcc& mvcc = *parts_.state->mvcc;
   if (mvcc::HoldsUpWrites(mvcc, txn, parts_.self->config.steps.apply_keys_per_turn / 2)) {
-    long_.waiting.push_back({id, 1});
+    long_.waiting.Push(request.req.caller, {id, 1});
     return true;
   }
   // There would be room if all were like this one: no look at the index.
   if (mvcc::CountNeededRecords(txn) * pending_.size() <= kLargeRecordsMax) return false;
   const size_t records = mvcc::CountLargeRecords(mvcc, txn);
-  if (records != 0) (records <= kFewRecordsMax ? few_large_ : many_large_).waiting.push_back({id, records});
-  return records != 0;
+  if (records == 0) return false;
+  (records <= kFewRecordsMax ? few_large_ : many_large_).waiting.Push(request.req.caller, {id, records});
+  return true;
 }
 
 void Proposals::SendWaiting(Window* window) {
   while (!window->waiting.empty() && keys_left_ != 0) {
     const auto [id, places] = window->waiting.front();
     if (window->places != 0 && window->places + places > window->places_max) return;
-    window->waiting.pop_front();
+    window->waiting.Pop();
     Pending* const pending = pending_.Find(id);
     if (pending == nullptr) continue;
     if (!pending->answer || pending->answer.IsLeft()) {

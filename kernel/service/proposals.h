@@ -28,6 +28,7 @@
 #include "kernel/replica/peer_port.h"
 #include "kernel/replica/self.h"
 #include "kernel/service/answer.h"
+#include "kernel/service/fair_queue.h"
 #include "kernel/service/id_table.h"
 #include "kernel/service/member_changes.h"
 #include "kernel/service/verbs.h"
@@ -90,7 +91,7 @@ class Proposals {
     };
     const size_t places_max;  // One command has room, whatever it takes.
     size_t places = 0;
-    std::deque<Waiting> waiting;
+    FairQueue<Waiting> waiting;
   };
   struct Pending {
     Answer answer;
@@ -100,7 +101,7 @@ class Proposals {
     Window* maybe_window = nullptr;  // In which it has
     size_t places = 0;               // so many.
   };
-  bool HoldIfCostly(uint64_t id, const kw_txn& txn);
+  bool HoldIfCostly(uint64_t id, const kw_txn_request& request);
   Answer Erase(uint64_t id, Pending* pending);
   void SendWaiting(Window* window);
   void SendAgain();

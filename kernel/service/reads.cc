@@ -28,6 +28,11 @@ size_t KeysOf(const Reply& reply) {
   return std::min(static_cast<size_t>(std::max<int64_t>(keys, 1)), kSliceKeys);
 }
 
+void WaitIn(FairQueue<std::shared_ptr<ReadTask>>* queue, std::shared_ptr<ReadTask> task) {
+  const kw_caller& caller = task->answer.request().caller;
+  queue->Push(caller, std::move(task));
+}
+
 }  // namespace
 
 // Of the next ones, and returns how many. A key that is not in the processor's cache costs as much as all else of a range.
@@ -75,7 +80,7 @@ void Reads::Run(size_t keys_max) {
   const Backlog taken{since_ms, begun_count_ + ready_.size()};
   const bool has_taken = ready_.size() != ready_before;
   // Each says anew what it lacks: there may have been a compaction.
-  while (!blocked_.empty() && HasRoomAtEngine()) ContinueFirst(&blocked_);
+  while (!blocked_.empty() && HasRoomAtEngine()) Continue(blocked_.Pop());
   for (BeginLate(); keys_left_ != 0 && (!ready_.empty() || !slices_.empty() || !resumed_.empty());
        BeginLate()) {
     ContinueFirst(&resumed_);
@@ -117,15 +122,15 @@ void Reads::OnApplied() {
 
 void Reads::AddLate(std::shared_ptr<LateTask> task) {
   task->answer.StopWaiting();
-  (task->is_small() ? small_late_ : late_).waiting.push_back(std::move(task));
+  Line& line = task->is_small() ? small_late_ : late_;
+  WaitIn(&line.waiting, std::move(task));
 }
 
 void Reads::BeginLate() {
   for (Line* const line : {&late_, &small_late_}) {
     if (!line->is_due()) continue;
     line->now = line->waiting.front();
-    slices_.push_back(std::move(line->waiting.front()));
-    line->waiting.pop_front();
+    slices_.push_back(line->waiting.Pop());
   }
 }
 
@@ -133,7 +138,7 @@ bool Reads::Line::NeedsBelow(int64_t revision) const {
   const auto needs = [revision](const std::shared_ptr<ReadTask>& task) {
     return task != nullptr && task->answer && task->revision() < revision;
   };
-  return needs(now.lock()) || std::any_of(waiting.begin(), waiting.end(), needs);
+  return needs(now.lock()) || waiting.AnyOf(needs);
 }
 
 bool Reads::KeepsHistory() const {
@@ -180,9 +185,9 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
       return task->then(std::move(task->answer));
     }
     case ReadTask::Progress::kMore: {
-      const bool must_wait = task->is_unlimited() && late_.now.lock() != task;
-      if (must_wait && !late_.is_free()) task->Pause();
-      return (must_wait ? late_.waiting : slices_).push_back(std::move(task));
+      if (!task->is_unlimited() || late_.now.lock() == task) return slices_.push_back(std::move(task));
+      if (!late_.is_free()) task->Pause();
+      return WaitIn(&late_.waiting, std::move(task));
     }
     case ReadTask::Progress::kBlocked:
       return ReadMissing(std::move(task));
@@ -207,7 +212,7 @@ bool Reads::MayRepeat(ReadTask* task) {
 
 void Reads::ReadMissing(std::shared_ptr<ReadTask> task) {
   const bool is_large = task->missing().size() > 1;
-  if (is_large && !HasRoomAtEngine()) return blocked_.push_back(std::move(task));
+  if (is_large && !HasRoomAtEngine()) return WaitIn(&blocked_, std::move(task));
   ReadRecords(parts_.engine, parts_.damage, Lane::kRead, task->missing(),
               [this, task, is_large, place = is_large ? large_read_ : nullptr,
                epoch = parts_.state->epoch](std::vector<SharedBytes> records) {
@@ -236,9 +241,11 @@ void Reads::Hold(const std::shared_ptr<ReadTask>& task) {
 }
 
 void Reads::GiveUpState(std::vector<Answer> others) {
-  for (auto* const tasks :
-       {&slices_, &resumed_, &blocked_, &between_, &late_.waiting, &small_late_.waiting}) {
+  for (auto* const tasks : {&slices_, &resumed_, &between_}) {
     for (const auto& task : std::exchange(*tasks, {})) Hold(task);
+  }
+  for (auto* const tasks : {&blocked_, &late_.waiting, &small_late_.waiting}) {
+    while (!tasks->empty()) Hold(tasks->Pop());
   }
   for (Answer& answer : others) held_.push_back(std::move(answer));
 }

@@ -17,6 +17,7 @@
 #include "kernel/replica/damage.h"
 #include "kernel/replica/self.h"
 #include "kernel/service/answer.h"
+#include "kernel/service/fair_queue.h"
 #include "kernel/service/read_queue.h"
 #include "kernel/service/read_task.h"
 #include "kernel/state/state.h"
@@ -94,7 +95,7 @@ class Reads {
     bool NeedsBelow(int64_t revision) const;
 
     std::weak_ptr<ReadTask> now;
-    std::deque<std::shared_ptr<ReadTask>> waiting;
+    FairQueue<std::shared_ptr<ReadTask>> waiting;
   };
   // Confirmed ones that their turn had no room for.
   struct Backlog {
@@ -126,7 +127,7 @@ class Reads {
   // Each read of several records has a copy while it is at the engine. Others wait here and not on the lane, where
   // every read of one record would wait behind them.
   const std::shared_ptr<const char> large_read_ = std::make_shared<char>();
-  std::deque<std::shared_ptr<ReadTask>> blocked_;
+  FairQueue<std::shared_ptr<ReadTask>> blocked_;
   std::deque<std::shared_ptr<ReadTask>> between_;  // Until OnApplied(): the one of late_, if any.
   size_t keys_left_ = 0;                           // In this turn.
   bool has_waiters_ = false;                       // Of Confirm(), that it had no room for.

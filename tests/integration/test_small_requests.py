@@ -60,6 +60,54 @@ def test_ranges_for_the_first_by_value_do_not_fill_the_memory(node):
     assert_peak_below(node, 600)
 
 
+def differs(**keys):
+    return rpc.Compare(**keys, result="NOT_EQUAL", target="VALUE", value=b"x")
+
+
+EACH = [{"key": b"v%02d" % i} for i in range(VALUES)]
+OF_ALL_VALUES = {
+    "range": rpc.TxnRequest(compare=[differs(**ALL)]),
+    "compares": rpc.TxnRequest(compare=[differs(**key) for key in EACH]),
+}
+
+
+@pytest.mark.parametrize("shape", OF_ALL_VALUES)
+def test_values_that_are_read_ahead_do_not_fill_the_memory(node, shape):
+    """Each transaction gathered all before it looked at one, and no budget knew of them."""
+    call = node.client.channel.unary_unary("/etcdserverpb.KV/Txn")
+    request = OF_ALL_VALUES[shape].SerializeToString()
+
+    for one in [call.future(request, timeout=120) for _ in range(48 // paths.SLOWNESS)]:
+        assert rpc.TxnResponse.FromString(one.result()).succeeded
+
+    assert_peak_below(node, 600)
+
+
+NEWEST = rpc.RangeRequest(key=b"k", range_end=b"l", limit=1, sort_target="MOD", sort_order="DESCEND")
+OF_FEW_PLACES = {
+    "long command": rpc.TxnRequest(compare=[differs(**ALL)], success=[PUT]),
+    "large records": rpc.TxnRequest(compare=[differs(**key) for key in EACH], success=[PUT]),
+    "late range": rpc.TxnRequest(success=[PUT, rpc.RequestOp(request_range=NEWEST)]),
+    "reads of the engine": OF_ALL_VALUES["compares"],
+}
+
+
+@pytest.mark.parametrize("shape", OF_FEW_PLACES)
+def test_a_request_does_not_wait_for_all_that_another_client_has_sent(node, shape):
+    """A lock took 35 s."""
+    keys, count = 200_000 // paths.SLOWNESS, 1000
+    loadgen.run(node.endpoint, "--mode", "put", "-c", 4, "-m", 50, "--order", "sequential", "--prefix", "k", "--count", keys)
+    with grpc.insecure_channel(node.endpoint, [("grpc.use_local_subchannel_pool", 1)]) as greedy:
+        call, request = greedy.unary_unary("/etcdserverpb.KV/Txn"), OF_FEW_PLACES[shape]
+        flood = [call.future(request.SerializeToString()) for _ in range(count)]
+        call(rpc.TxnRequest(success=[PUT]).SerializeToString(), timeout=60)  # So all have arrived.
+        waiting = [one for one in flood if not one.done()]
+
+        assert node.client.KV.Txn(request, timeout=60).succeeded
+
+        assert sum(one.done() for one in waiting) < len(waiting) / 2
+
+
 def test_a_transaction_does_not_get_the_store_a_hundred_times(node):
     ranges = [rpc.RequestOp(request_range=rpc.RangeRequest(**ALL))] * 100
 
