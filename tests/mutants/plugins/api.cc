@@ -49,13 +49,14 @@ void Prepare() {
   request.range.key = {kKey, 1};
 }
 
-// So many that they are not done a moment later.
-void SubmitMany() {
-  static std::vector<kw_range_request> many(20000, request);
+// The done() of one holds up that of the other until the verdict ends the process, whichever thread runs first.
+void SubmitWhatIsNotDone() {
+  if (last_reply == nullptr) return;  // There is no node, and so no verdict.
+  static std::vector<kw_range_request> both(2, request);
   std::vector<kw_request*> pointers;
-  for (kw_range_request& each : many) {
-    each.req.done = [](kw_request*, int32_t, const kw_error*, kw_reply* reply) {
-      if (reply != nullptr) reply->release(reply);
+  for (kw_range_request& each : both) {
+    each.req.done = [](kw_request*, int32_t, const kw_error*, kw_reply*) {
+      while (true) std::this_thread::sleep_for(std::chrono::hours(1));
     };
     pointers.push_back(&each.req);
   }
@@ -140,7 +141,7 @@ void Stop(kw_plugin*) {
   if (port >= 0) ::shutdown(port, SHUT_RDWR);  // Ends accept().
   if (port >= 0) client_thread.join();
   me.inner->stop(me.inner);
-  if (me.is("stops-before-done")) SubmitMany();
+  if (me.is("stops-before-done")) SubmitWhatIsNotDone();
 }
 void Destroy(kw_plugin*) {
   if (me.is("submits-after-stop") && answers != 0) {  // It was started.
