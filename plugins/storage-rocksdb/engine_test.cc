@@ -220,6 +220,9 @@ TEST_F(RocksdbEngineTest, IsWholeWhenOpenedAgainAfterAFullDisk) {
 TEST_F(RocksdbEngineTest, KeepsFewFilesAfterManySmallSyncs) {
   ASSERT_EQ(Open(), KW_OK);
   for (int i = 0; i < 300; ++i) PutAndSync(std::to_string(1000 + i), std::string(100, 'v'));
+  // Merges give way to all else on the machine, and only the folder tells of their end.
+  for (int i = 0; i < 3000 && Files(".sst").size() >= 20; ++i)
+    std::this_thread::sleep_for(std::chrono::milliseconds(10));
 
   engine_.reset();
   EXPECT_LE(Files(".sst").size(), 20u);

@@ -211,6 +211,8 @@ TEST(Budget, SlowWatchesShareTheirEvents) {
   ASSERT_TRUE(slow.back().Until([&] { return api.kernel().open_watches() == kWatches; }));
   Client other(api.port());
   for (size_t i = 0; i < kPuts; ++i) ASSERT_EQ(PutKey(&other, "a", std::string(kMiB, 'v')), 0);
+  // A put is answered before its event is delivered.
+  ASSERT_TRUE(other.Until([&] { return api.kernel().held_records() >= kPuts; }));
   for (Client& client : slow) Ping(&client);
 
   EXPECT_EQ(api.kernel().held_records(), kPuts);

@@ -11,6 +11,7 @@ target_link_libraries(keyway_sim_history_world PUBLIC keyway_sim_history keyway_
 
 keyway_test(NAME sim_history_test SOURCES checkers_test.cc mutations_test.cc strict_checker_test.cc
   LIBS keyway_sim_history_world TIMEOUT 300)
+set_tests_properties(sim_history_test PROPERTIES LABELS sim)
 
 add_executable(keyway-sim-histories export_main.cc)
 target_link_libraries(keyway-sim-histories PRIVATE keyway_sim_history_world)

@@ -38,4 +38,4 @@ set_tests_properties(sim_seeds sim_same_trace sim_same_trace_of_processes PROPER
 set_tests_properties(sim_log_damage_test sim_engine_damage_test sim_damaged_snapshot_test sim_membership_test
   sim_apply_test sim_hash_test sim_compaction_test sim_install_test sim_old_copy_test sim_stranger_test sim_abi_failure_test
   sim_link_graphs_test sim_slowness_test sim_alone_test sim_caller_test sim_users_test
-  PROPERTIES LABELS sim)
+  sim_half_applied_test sim_reads_test PROPERTIES LABELS sim)
