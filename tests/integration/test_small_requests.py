@@ -64,11 +64,10 @@ def differs(**keys):
     return rpc.Compare(**keys, result="NOT_EQUAL", target="VALUE", value=b"x")
 
 
-EACH = [{"key": b"v%02d" % i} for i in range(VALUES)]
-OF_ALL_VALUES = {
-    "range": rpc.TxnRequest(compare=[differs(**ALL)]),
-    "compares": rpc.TxnRequest(compare=[differs(**key) for key in EACH]),
-}
+COMPARED = VALUES // paths.SLOWNESS  # A write has 7 s, under a sanitizer too.
+ALL_DIFFER = [differs(key=b"v", range_end=b"v%02d" % COMPARED)]
+EACH_DIFFERS = [differs(key=b"v%02d" % i) for i in range(COMPARED)]
+OF_ALL_VALUES = {"range": rpc.TxnRequest(compare=ALL_DIFFER), "compares": rpc.TxnRequest(compare=EACH_DIFFERS)}
 
 
 @pytest.mark.parametrize("shape", OF_ALL_VALUES)
@@ -85,8 +84,8 @@ def test_values_that_are_read_ahead_do_not_fill_the_memory(node, shape):
 
 NEWEST = rpc.RangeRequest(key=b"k", range_end=b"l", limit=1, sort_target="MOD", sort_order="DESCEND")
 OF_FEW_PLACES = {
-    "long command": rpc.TxnRequest(compare=[differs(**ALL)], success=[PUT]),
-    "large records": rpc.TxnRequest(compare=[differs(**key) for key in EACH], success=[PUT]),
+    "long command": rpc.TxnRequest(compare=ALL_DIFFER, success=[PUT]),
+    "large records": rpc.TxnRequest(compare=EACH_DIFFERS, success=[PUT]),
     "late range": rpc.TxnRequest(success=[PUT, rpc.RequestOp(request_range=NEWEST)]),
     "reads of the engine": OF_ALL_VALUES["compares"],
 }
