@@ -295,8 +295,8 @@ void TxnRun::Resume(std::vector<SharedBytes> records) {
 
 bool TxnRun::TryResume(std::vector<SharedBytes> records) {
   KW_CHECK(!records.empty() && records.size() <= missing_.size());
-  missing_.resize(missing_.size() -
-                  records_.missing().size());  // Only the scan waits for the rest of its own.
+  // Only the scan waits for the rest of its own.
+  missing_.resize(missing_.size() - records_.missing().size());
   const size_t scanned = std::min(records.size(), missing_.size());
   missing_.erase(missing_.begin(), missing_.begin() + static_cast<ptrdiff_t>(scanned));
   if (!records_.Resume(records.data() + scanned, records.size() - scanned)) return false;
