@@ -345,7 +345,7 @@ class KeywayNode(Node):
             "peer_crl_file": "peer-crl.pem",
         }
         lines = [f'{option} = "{self.tls_dir / name}"' for option, name in files.items()]
-        return [*passwords, "[[auth]]", 'plugin = "auth-mtls"', *lines, ""]
+        return [*passwords, "[[auth]]" if passwords else "[auth]", 'plugin = "auth-mtls"', *lines, ""]
 
     @property
     def config_path(self):
