@@ -18,19 +18,14 @@ the rounds get more of them. Everything measured goes to build/bench.json.
 """
 
 import argparse
-import collections
 import concurrent.futures
 import contextlib
-import dataclasses
 import functools
-import itertools
 import json
-import math
 import os
 import pathlib
 import platform
 import random
-import statistics
 import subprocess
 import sys
 import threading
@@ -40,9 +35,11 @@ import grpc
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
+import large_compaction  # noqa: E402
 from harness import loadgen, paths, peers  # noqa: E402
 from harness.client import prefix_end, rpc  # noqa: E402
 from harness.cluster import Cluster, wait_until  # noqa: E402
+from verdicts import is_uncertain, table, table_of_builds  # noqa: E402
 
 SHAPES = [("1x1", 1, 1), ("10x10", 10, 10), ("100x10", 100, 10)]
 VALUE_BYTES = 256
@@ -50,55 +47,9 @@ LIST_KEYS = 10_000
 BACKUP_KEYS = 100_000
 PAIRS = 15  # Of short loads, for each round of a comparison of Keyway with itself: machines change slowly.
 TURNS, LONE_TURNS = 8, 60  # In a round of the kind "before". One request at a time has turns of a hundred.
-WORSE_MAX = 1.03
 COLD_KEYS = 300_000  # With a cache that holds few of them.
 SMALL_CACHE = ["[cache]", 'bytes = "1MiB"']
 AUDIT = ["[[observer]]", 'plugin = "audit-file"', 'log = ["reads", "writes"]']
-
-
-@dataclasses.dataclass
-class Floor:
-    """Keyway's value divided by etcd's must be on the right side of `ratio` (or of `absolute`)."""
-
-    ratio: float | None = None
-    absolute: float | None = None
-    at_least: bool = True
-
-    def holds(self, keyway, ratio):
-        value, limit = (ratio, self.ratio) if self.ratio is not None else (keyway, self.absolute)
-        return value >= limit if self.at_least else value <= limit
-
-    def __str__(self):
-        sign = ">=" if self.at_least else "<="
-        return f"{sign} {self.ratio:.2f}x" if self.ratio is not None else f"{sign} {self.absolute:g}"
-
-
-FLOORS = {
-    "put 100x10 per second": Floor(ratio=2.0),
-    "range 100x10 per second": Floor(ratio=3.0),
-    "put 100x10 cpu us": Floor(ratio=1 / 3, at_least=False),
-    "range 100x10 cpu us": Floor(ratio=1 / 4, at_least=False),
-    "put 1x1 mean us": Floor(ratio=1.0, at_least=False),
-    "watch events per cpu second": Floor(ratio=4.0),
-    "memory 1M keys MiB": Floor(ratio=1.0, at_least=False),
-    "restart 1M keys ms": Floor(ratio=0.5, at_least=False),
-    "failover kill -9 ms": Floor(absolute=500, at_least=False),
-    "tls: put 100x10 per second": Floor(ratio=2.0),
-    "tls: range 100x10 per second": Floor(ratio=3.0),
-    "sim simulated seconds per CPU second": Floor(absolute=500),
-    "boundary: put 100x10 per second": Floor(ratio=0.98),
-    "boundary: range 100x10 per second": Floor(ratio=0.98),
-    "idle watch: put 100x10 per second": Floor(ratio=0.90),
-    "read beside a delete of 1M keys, worst ms": Floor(absolute=20, at_least=False),
-    "lmdb: compaction of 30M, longest gap ms": Floor(absolute=50, at_least=False),
-    "rocksdb: compaction of 30M, longest gap ms": Floor(absolute=50, at_least=False),
-    "auth: put 100x10 per second": Floor(ratio=0.95),
-    "auth: range 100x10 per second": Floor(ratio=0.95),
-    "audit: put 100x10 per second": Floor(ratio=0.90),
-    "audit: range 100x10 per second": Floor(ratio=0.90),
-    "backup: put 100x10 per second": Floor(ratio=0.95),
-    "backup: range 100x10 per second": Floor(ratio=0.95),
-}
 
 
 class Bench:
@@ -346,30 +297,13 @@ class Bench:
                 self.measure(sides, "delete", run, turns=1)
 
     def compaction(self, kind):
-        """Puts of others while thirty versions of each key become one. It takes ten minutes: only if asked for."""
+        """Puts of others while thirty versions of each key become one. A round takes a quarter of an hour: only if asked for."""
         if kind != "keyway":
             return
         for storage in ("lmdb", "rocksdb"):
             with self.variant(storage, storage=storage), self.cluster(kind, 1, "compaction").start() as cluster:
-                node, row = cluster.one, f"compaction of {30 * self.big // 1_000_000}M"
-                write_versions(node, self.big, 30)
-                wait_for_rest(node.pid)
-                uncache(node.data_dir)
-                # What the machine does to them by itself. It gets some time to be done with the fill.
-                for _ in range(4):
-                    if (gap_before := longest_gap_ms(node, lambda: time.sleep(20))) == 0:
-                        break
-                self.record(kind, f"{row}, gap before ms", gap_before)
-                start, written = time.monotonic(), written_mib(node.pid)
-                request = rpc.CompactionRequest(revision=node.client.revision())
-
-                def compact():
-                    node.client.KV.Compact(request)
-                    wait_until("its end", lambda: "finished scheduled compaction" in node.log(), 1800, 0.5)
-
-                self.record(kind, f"{row}, longest gap ms", longest_gap_ms(node, compact))
-                self.record(kind, f"{row}, takes s", time.monotonic() - start)
-                self.record(kind, f"{row}, writes MiB", written_mib(node.pid) - written)
+                for row, value in large_compaction.measure(cluster.one, self.big, 30):
+                    self.record(kind, f"compaction of {30 * self.big // 1_000_000}M, {row}", value)
 
     def compare(
         self, name, observers=(), has_users=False, keys=LIST_KEYS, beside=contextlib.nullcontext,
@@ -501,74 +435,6 @@ GROUPS += ["rocksdb", "grpc", "tls", "boundary", "idle_watch", "auth", "audit", 
 LONG_GROUPS = ["compaction"]
 
 
-def write_versions(node, keys, versions):
-    """So many for each key, on average. As with real clients, neighbours among the keys are none among the revisions, and
-    what stays of a compaction lies all over the store: half of the keys are written once, here and there."""
-
-    def puts(form, numbers):
-        operations = [rpc.RequestOp(request_put=rpc.PutRequest(key=form % n, value=os.urandom(100))) for n in numbers]
-        return rpc.TxnRequest(success=operations).SerializeToString()
-
-    order = random.Random(1).sample(range(keys // 2), keys // 2)
-    often = [puts(b"k%08d", order[at : at + 118]) for at in range(0, len(order), 118)]
-    once = iter(order)
-    call, under_way = node.client.channel.unary_unary("/etcdserverpb.KV/Txn"), collections.deque()
-    for request in often * (2 * versions - 1):
-        # Two messages one behind the other are read as one.
-        under_way.append(call.future(request + puts(b"k%08d/once", itertools.islice(once, 2)), timeout=120))
-        if len(under_way) > 64:
-            under_way.popleft().result()
-    for one in under_way:
-        one.result()
-
-
-def wait_for_rest(pid):
-    """Until what the fill has left to do is done: merges, a check of the whole store."""
-
-    def is_idle():
-        before = cpu_s(pid)
-        time.sleep(3)
-        return cpu_s(pid) - before < 0.05
-
-    wait_until("the node rests", is_idle, 600)
-
-
-def cpu_s(pid):
-    fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
-def uncache(directory):
-    """Old versions are not in memory, as a rule. A virtual machine may stand still while it gives gigabytes of page cache
-    back to its host: that is to be over before anything is measured."""
-    os.sync()
-    for path in directory.rglob("*"):
-        with contextlib.suppress(FileNotFoundError, IsADirectoryError), open(path, "rb") as file:
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-    time.sleep(20)
-
-
-def longest_gap_ms(node, action):
-    """The longest time without an acknowledgement of 2000 puts a second beside `action`; 0 if below 20 ms."""
-    before = node.client.revision()
-    puts = loadgen.Load(
-        node.endpoint,
-        *["--mode", "put", "--order", "random", "--prefix", "beside/", "-c", 3, "--value-size", 64],
-        *["--rate", 2000, "--duration", 3600, "--gap-ms", 20],
-    )
-    wait_until("the puts", lambda: node.client.revision() > before + 100)
-    action()
-    report = puts.stop()
-    if report["errors"] != 0 or len(report["gaps_ms"]) >= 1000:  # The generator lists no more.
-        raise RuntimeError(f"puts failed or stood still all the time: {report}")
-    return max((gap["length"] for gap in report["gaps_ms"]), default=0)
-
-
-def written_mib(pid):
-    counts = dict(line.split(": ") for line in pathlib.Path(f"/proc/{pid}/io").read_text().splitlines())
-    return int(counts["write_bytes"]) / 2**20
-
-
 def log_in(node):
     """From now on who asks must be a user. Returns the token of one who may do what the loads do."""
     auth, permission = node.client.Auth, rpc.AuthRoleGrantPermissionRequest(name="bench")
@@ -608,70 +474,6 @@ def sync_latency_us():
     path.unlink()
     samples.sort()
     return samples[150], samples[297]
-
-
-def spread(values):
-    return f"{statistics.median(values):,.1f} [{min(values):,.1f}-{max(values):,.1f}]"
-
-
-def table(results, first, second):
-    """Prints the rows of these two; returns them for the JSON file."""
-    rows = []
-    results = {row: by_kind for row, by_kind in results.items() if {first, second} & by_kind.keys()}
-    if results:
-        print(f"\n{'row':36} {first:>30} {second:>30} {'ratio':>7} {'floor':>9}")
-    for row, by_kind in results.items():
-        keyway, etcd = by_kind.get(first, []), by_kind.get(second, [])
-        ratio = None
-        if keyway and etcd:
-            # Paired where every round gave one value of each, else median over median.
-            if len(keyway) == len(etcd):
-                ratio = statistics.median(a / b for a, b in zip(keyway, etcd) if b)
-            else:
-                ratio = statistics.median(keyway) / statistics.median(etcd)
-        floor = FLOORS.get(row)
-        verdict = ""
-        if floor and keyway and (ratio is not None or floor.absolute is not None):
-            verdict = "PASS" if floor.holds(statistics.median(keyway), ratio) else "MISS"
-        print(
-            f"{row:36} {spread(keyway) if keyway else '-':>30} {spread(etcd) if etcd else '-':>30} "
-            f"{f'{ratio:.2f}' if ratio is not None else '-':>7} {str(floor or ''):>9} {verdict}"
-        )
-        rows.append({"row": row, first: keyway, second: etcd, "ratio": ratio,
-                     "floor": str(floor) if floor else None, "verdict": verdict or None})  # fmt: skip
-    return rows
-
-
-def worse_by(row, by_kind):
-    """How much worse "now" is than "before", as a factor: the median of the turns, and the ends of its 95 % interval (by
-    the sign test; of fewer than six turns, the least and the greatest)."""
-    is_rate = " per " in row
-    ratios = sorted(old / new if is_rate else new / old for new, old in zip(by_kind["now"], by_kind["before"]))
-    outside = max(0, math.floor(len(ratios) / 2 - 0.98 * math.sqrt(len(ratios))) - 1)
-    return statistics.median(ratios), ratios[outside], ratios[-1 - outside]
-
-
-def is_uncertain(row, by_kind):
-    _, least, most = worse_by(row, by_kind)
-    return least <= WORSE_MAX < most
-
-
-def table_of_builds(results):
-    """Prints the rows of the kind "before"; returns them for the JSON file."""
-    rows = []
-    results = {row: by_kind for row, by_kind in results.items() if "before" in by_kind}
-    if results:
-        print(f"\n{'row':44} {'now':>14} {'before':>14} {'turns':>6}  worse by (at most {WORSE_MAX})")
-    for row, by_kind in results.items():
-        now, before = by_kind["now"], by_kind["before"]
-        ratio, least, most = worse_by(row, by_kind)
-        verdict = "PASS" if ratio <= WORSE_MAX else "MISS"
-        print(
-            f"{row:44} {statistics.median(now):14,.1f} {statistics.median(before):14,.1f} {len(now):6}  "
-            f"{ratio:.3f} [{least:.2f}-{most:.2f}] {verdict}{', uncertain' if is_uncertain(row, by_kind) else ''}"
-        )
-        rows.append({"row": row, "now": now, "before": before, "worse_by": [ratio, least, most], "verdict": verdict})
-    return rows
 
 
 def main():
