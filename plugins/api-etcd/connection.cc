@@ -112,7 +112,7 @@ bool Connection::Start() {
     io_->MarkDirty(this);
   }
   interest_ = EPOLLIN | EPOLLRDHUP;
-  if (!io_->Poll(fd_, interest_, this)) return false;
+  if (!io_->poller().Add(fd_, interest_, this)) return false;
   SetDeadline(io_->now_ns() + io_->server().options.handshake_timeout_ns);
   return true;
 }
@@ -278,7 +278,7 @@ void Connection::HandOver() {
   auto* const arrival = new Arrival();
   arrival->run = &Arrival::Run;
   arrival->server = &io_->server();
-  io_->Unpoll(fd_);
+  io_->poller().Remove(fd_);
   arrival->fd = std::exchange(fd_, -1);
   arrival->is_tls = true;
   arrival->address = address();
@@ -456,7 +456,7 @@ void Connection::UpdateInterest() {
   if (is_write_blocked_ || wants_write_for_tls_) interest |= EPOLLOUT;
   if (interest == interest_) return;
   interest_ = interest;
-  io_->Repoll(fd_, interest, this);
+  io_->poller().Modify(fd_, interest, this);
 }
 
 }  // namespace keyway::api_etcd

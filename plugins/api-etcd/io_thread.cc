@@ -6,7 +6,6 @@
 #include <malloc.h>
 #include <pthread.h>
 #include <sys/epoll.h>
-#include <sys/eventfd.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -98,25 +97,13 @@ IoThread::~IoThread() {
     std::this_thread::yield();
   }
   for (Call* call : free_calls_) delete call;
-  if (epoll_fd_ >= 0) close(epoll_fd_);
-  if (event_fd_ >= 0) close(event_fd_);
 }
 
 int32_t IoThread::Start(kw_error* error) {
-  epoll_fd_ = epoll_create1(EPOLL_CLOEXEC);
-  event_fd_ = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-  if (epoll_fd_ < 0 || event_fd_ < 0) {
-    return Fail(error, KW_INTERNAL, "event loop: ", std::strerror(errno));
-  }
-  epoll_event event = {};
-  event.events = EPOLLIN | EPOLLET;  // An event for each write: the counter need never be read.
-  event.data.ptr = nullptr;          // Of the eventfd; every other one is a Pollable.
-  if (epoll_ctl(epoll_fd_, EPOLL_CTL_ADD, event_fd_, &event) != 0) {
-    return Fail(error, KW_INTERNAL, "event loop: ", std::strerror(errno));
-  }
+  if (!poller_.Open()) return Fail(error, KW_INTERNAL, "event loop: ", std::strerror(errno));
   now_ns_ = server_->clock.MonoNs();
   timers_.Start(now_ns_);
-  for (Listener* listener : listeners_) Poll(listener->fd(), EPOLLIN, listener);
+  for (Listener* listener : listeners_) poller_.Add(listener->fd(), EPOLLIN, listener);
   // Signals are the daemon's; a broken connection must not raise SIGPIPE here either.
   sigset_t all;
   sigset_t before;
@@ -129,42 +116,23 @@ int32_t IoThread::Start(kw_error* error) {
 
 void IoThread::RequestStop() {
   stop_requested_.store(true, std::memory_order_seq_cst);
-  Wake();
+  poller_.Wake();
 }
 void IoThread::Join() {
   if (thread_.joinable()) thread_.join();
 }
 
-void IoThread::Wake() {
-  const uint64_t one = 1;
-  [[maybe_unused]] const ssize_t written = write(event_fd_, &one, sizeof one);
-}
 void IoThread::Post(Posted* posted) {
-  if (posted_.Push(posted) && is_asleep_.load(std::memory_order_seq_cst)) Wake();
+  if (posted_.Push(posted) && is_asleep_.load(std::memory_order_seq_cst)) poller_.Wake();
   handed_over_count_.fetch_add(1, std::memory_order_release);
 }
 void IoThread::Deliver(kw_delivery* delivery) {
-  if (deliveries_.Push(delivery) && is_asleep_.load(std::memory_order_seq_cst)) Wake();
+  if (deliveries_.Push(delivery) && is_asleep_.load(std::memory_order_seq_cst)) poller_.Wake();
   handed_over_count_.fetch_add(1, std::memory_order_release);
 }
 void IoThread::DeliverThunk(void* self, kw_delivery* delivery) {
   static_cast<IoThread*>(self)->Deliver(delivery);
 }
-
-bool IoThread::Poll(int fd, uint32_t events, Pollable* pollable) {
-  epoll_event event = {};
-  event.events = events;
-  event.data.ptr = pollable;
-  return epoll_ctl(epoll_fd_, EPOLL_CTL_ADD, fd, &event) == 0;
-}
-void IoThread::Repoll(int fd, uint32_t events, Pollable* pollable) {
-  epoll_event event = {};
-  event.events = events;
-  event.data.ptr = pollable;
-  epoll_ctl(epoll_fd_, EPOLL_CTL_MOD, fd, &event);
-}
-
-void IoThread::Unpoll(int fd) { epoll_ctl(epoll_fd_, EPOLL_CTL_DEL, fd, nullptr); }
 
 void IoThread::AddListener(Listener* listener) { listeners_.push_back(listener); }
 
@@ -482,7 +450,7 @@ void IoThread::PollOnce() {
     }
   }
   messages_.Tell(server_->metrics);
-  const int count = epoll_wait(epoll_fd_, events, kEventsMax, timeout_ms);
+  const std::span<epoll_event> ready = poller_.Wait(timeout_ms, events);
   is_asleep_.store(false, std::memory_order_relaxed);
   now_ns_ = server_->clock.MonoNs();
   handled_bytes_ = packed_bytes_ = 0;
@@ -491,9 +459,9 @@ void IoThread::PollOnce() {
   if (is_for_handshakes_) {
     handshake_steps_left_ = OthersAreServed() ? kHandshakeStepsPerTurnYielding : kHandshakeStepsPerTurn;
   }
-  for (int i = 0; i < count; ++i) {
-    auto* const pollable = static_cast<Pollable*>(events[i].data.ptr);
-    if (pollable != nullptr) pollable->OnEvents(events[i].events);
+  for (const epoll_event& event : ready) {
+    auto* const pollable = static_cast<Pollable*>(event.data.ptr);
+    if (pollable != nullptr) pollable->OnEvents(event.events);
   }
 }
 

@@ -16,6 +16,7 @@
 
 #include "call.h"
 #include "held_records.h"
+#include "poller.h"
 #include "pool.h"
 #include "server.h"
 #include "shared_events.h"
@@ -27,15 +28,6 @@ class Connection;
 class Listener;
 class Stream;
 class WatchStream;
-
-// What epoll calls. On the I/O thread.
-class Pollable {
- public:
-  virtual void OnEvents(uint32_t events) = 0;
-
- protected:
-  ~Pollable() = default;
-};
 
 // A stack that any thread pushes to and one thread empties, in order of pushing.
 template <typename Node>
@@ -103,9 +95,7 @@ class IoThread {
   // Its output is written at the end of the turn.
   void MarkDirty(Connection* connection);
   void AddListener(Listener* listener);
-  bool Poll(int fd, uint32_t events, Pollable* pollable);
-  void Repoll(int fd, uint32_t events, Pollable* pollable);
-  void Unpoll(int fd);
+  Poller& poller() { return poller_; }
   // False: enough handshakes for this turn; epoll tells of the connection again.
   bool TakeHandshakeStep() { return handshake_steps_left_-- > 0; }
   // Whether requests came in after this time, on any thread that serves.
@@ -171,7 +161,6 @@ class IoThread {
 
   static void DeliverThunk(void* self, kw_delivery* delivery);
   static void RunCall(Posted* posted, IoThread* io);
-  void Wake();
   void Run();
   void PollOnce();
   void DrainPosted();
@@ -198,8 +187,7 @@ class IoThread {
   Server* const server_;
   const uint32_t index_;
   const bool is_for_handshakes_;
-  int epoll_fd_ = -1;
-  int event_fd_ = -1;
+  Poller poller_;
   std::thread thread_;
   std::atomic<bool> stop_requested_ = false;
 

@@ -96,11 +96,11 @@ void Listener::Close() {
 
 // Out of file descriptors or memory: leaves the queue alone for a moment.
 void Listener::Pause() {
-  accepting_->Repoll(fd_, 0, this);
+  accepting_->poller().Modify(fd_, 0, this);
   pause_.listener = this;
   pause_.fire = [](TimerWheel::Timer* timer) {
     Listener* const self = static_cast<PauseTimer*>(timer)->listener;
-    self->accepting_->Repoll(self->fd_, EPOLLIN, self);
+    self->accepting_->poller().Modify(self->fd_, EPOLLIN, self);
   };
   accepting_->timers().Set(&pause_, accepting_->now_ns() + 100'000'000);
 }

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <array>
+#include <bit>
 #include <cstdint>
 
 namespace keyway::api_etcd {
@@ -65,12 +66,12 @@ class TimerWheel {
     if (count_ == 0) return -1;
     for (uint64_t ahead = 1; ahead <= kSlotCount; ++ahead) {
       const uint64_t slot = (tick_ + ahead) % kSlotCount;
-      if (slot % 64 == 0 && used_[slot / 64] == 0 && ahead + 63 <= kSlotCount) {
-        ahead += 63;
+      const uint64_t from_here = used_[slot / 64] >> (slot % 64);
+      if (from_here == 0) {
+        ahead += 63 - slot % 64;
         continue;
       }
-      if ((used_[slot / 64] >> (slot % 64) & 1) == 0) continue;
-      const uint64_t due_ns = (tick_ + ahead) * kTickNs;
+      const uint64_t due_ns = (tick_ + ahead + static_cast<uint64_t>(std::countr_zero(from_here))) * kTickNs;
       return due_ns <= now_ns ? 0 : static_cast<int>((due_ns - now_ns) / 1'000'000 + 1);
     }
     return static_cast<int>(kTickNs * kSlotCount / 1'000'000);

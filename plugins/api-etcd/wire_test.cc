@@ -466,5 +466,19 @@ TEST(TimerWheel, FiresInTimeAcrossRoundsAndNotWhenCleared) {
   EXPECT_EQ(wheel.NextMs(late.at_ns), -1);
 }
 
+TEST(TimerWheel, KnowsTheNextTimerWhereverItStands) {
+  constexpr uint64_t kTickNs = TimerWheel::kTickNs;
+  for (const uint64_t start : {0u, 1u, 62u, 63u, 1000u, 1023u}) {
+    for (uint64_t ticks = 0; ticks < TimerWheel::kSlotCount; ++ticks) {
+      TimerWheel wheel;
+      TimerWheel::Timer timer;
+      wheel.Start(start * kTickNs);
+      wheel.Set(&timer, (start + ticks) * kTickNs);
+      ASSERT_EQ(wheel.NextMs(start * kTickNs), (ticks + 1) * kTickNs / 1'000'000 + 1)
+          << start << " " << ticks;
+    }
+  }
+}
+
 }  // namespace
 }  // namespace keyway::api_etcd
