@@ -33,6 +33,7 @@
 #include "keyway/directory.hpp"
 #include "keyway/kv_store.h"
 #include "keyway/plugin.hpp"
+#include "merge_pace.h"
 
 namespace keyway::storage_rocksdb {
 
@@ -132,7 +133,7 @@ class Engine {
   Clock clock_;
   Histogram commit_seconds_;
   LockedDirectory lock_;
-  std::atomic<bool> are_merges_behind_ = false;
+  MergePace pace_;
   std::unique_ptr<rocksdb::Env> environment_;  // Has the background threads; outlives the database.
   std::unique_ptr<rocksdb::DB> database_;
   kw_error failure_ = {};  // [store] The first failed write or sync: all later ones fail with it.

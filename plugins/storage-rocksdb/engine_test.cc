@@ -16,6 +16,7 @@
 #include <chrono>
 #include <filesystem>
 #include <fstream>
+#include <future>
 #include <thread>
 
 #include "environment.h"
@@ -233,8 +234,8 @@ TEST_F(RocksdbEngineTest, KeepsFewFilesAfterManySmallSyncs) {
 // Beside two compilers they got a tenth of a core, RocksDB held writes back, and requests timed out.
 TEST(RocksdbEnvironment, MergesGiveWayOnlyUntilTheyAreBehind) {
   const int own = ::getpriority(PRIO_PROCESS, 0);
-  std::atomic<bool> are_behind = false;
-  const std::unique_ptr<rocksdb::Env> environment = NewEnvironment(&are_behind);
+  MergePace pace;
+  const std::unique_ptr<rocksdb::Env> environment = NewEnvironment(&pace);
   const auto niceness_of_a_merge = [&] {
     static std::atomic<int> seen;
     seen = 100;
@@ -249,8 +250,35 @@ TEST(RocksdbEnvironment, MergesGiveWayOnlyUntilTheyAreBehind) {
   };
 
   EXPECT_EQ(niceness_of_a_merge(), std::min(own + 10, 19));
-  are_behind = true;
+  pace.SetLevel0Files(12);
   EXPECT_EQ(niceness_of_a_merge(), own);
+}
+
+TEST(MergePace, OnlyDeletesWaitAndNotBesideManyPuts) {
+  using std::chrono::milliseconds;
+  MergePace pace;
+  const auto patience_after = [&](size_t deletes, size_t put_bytes) {
+    pace.OnWritten(deletes, put_bytes);
+    return pace.TakePatience();
+  };
+  EXPECT_EQ(patience_after(30'000, 4 << 20), milliseconds(0));
+  EXPECT_EQ(patience_after(30'000, 1000), milliseconds(180));
+  EXPECT_EQ(patience_after(1'000'000, 0), milliseconds(200));
+  EXPECT_EQ(patience_after(0, 1000), milliseconds(0));
+}
+
+// The writer and three merges had all processors, and puts beside them stood still again and again.
+TEST(MergePace, DeletesDoNotOutrunMerges) {
+  MergePace pace;
+  std::atomic<bool> may_end = false;
+  const std::unique_ptr<rocksdb::Env> environment = NewEnvironment(&pace);
+  environment->Schedule([](void* flag) { static_cast<std::atomic<bool>*>(flag)->wait(false); }, &may_end);
+  pace.WaitForMerges(std::chrono::milliseconds(1));  // Patience has an end.
+  auto writer = std::async(std::launch::async, [&] { pace.WaitForMerges(std::chrono::seconds(40)); });
+  EXPECT_EQ(writer.wait_for(std::chrono::milliseconds(50)), std::future_status::timeout);
+  may_end = true;
+  may_end.notify_all();
+  EXPECT_EQ(writer.wait_for(std::chrono::seconds(20)), std::future_status::ready);
 }
 
 // Where the disk is told what is free, tables of 64 MiB that went at once held up the log for 40 ms each.

@@ -21,8 +21,7 @@ namespace {
 
 class Environment : public rocksdb::EnvWrapper {
  public:
-  explicit Environment(const std::atomic<bool>* are_merges_behind)
-      : EnvWrapper(rocksdb::Env::Default()), are_merges_behind_(are_merges_behind) {
+  explicit Environment(MergePace* pace) : EnvWrapper(rocksdb::Env::Default()), pace_(pace) {
     flushes_.reset(rocksdb::NewThreadPool(1));
     compactions_.reset(rocksdb::NewThreadPool(1));
   }
@@ -54,9 +53,11 @@ class Environment : public rocksdb::EnvWrapper {
   // Nothing is ever unscheduled (UnSchedule gives 0): at its end the database waits for what it
   // scheduled, and those jobs see that it ends.
   void Schedule(void (*function)(void*), void* argument, Priority priority, void*, void (*)(void*)) override {
-    PoolOf(priority).SubmitJob([=, this] {
-      if (priority == Priority::HIGH) return function(argument);
-      *are_merges_behind_ ? RunMerge(function, argument) : GiveWay(function, argument);
+    if (priority == Priority::HIGH) return flushes_->SubmitJob([=] { function(argument); });
+    pace_->OnMergeScheduled();
+    compactions_->SubmitJob([=, this] {
+      pace_->are_merges_behind() ? RunMerge(function, argument) : GiveWay(function, argument);
+      pace_->OnMergeEnded();
     });
   }
   int UnSchedule(void*, Priority) override { return 0; }
@@ -99,7 +100,7 @@ class Environment : public rocksdb::EnvWrapper {
   rocksdb::ThreadPool& PoolOf(Priority priority) const {
     return priority == Priority::HIGH ? *flushes_ : *compactions_;
   }
-  const std::atomic<bool>* const are_merges_behind_;
+  MergePace* const pace_;
   std::unique_ptr<rocksdb::ThreadPool> flushes_, compactions_;
 };
 
@@ -131,9 +132,7 @@ class InfoLog : public rocksdb::Logger {
 
 }  // namespace
 
-std::unique_ptr<rocksdb::Env> NewEnvironment(const std::atomic<bool>* are_merges_behind) {
-  return std::make_unique<Environment>(are_merges_behind);
-}
+std::unique_ptr<rocksdb::Env> NewEnvironment(MergePace* pace) { return std::make_unique<Environment>(pace); }
 
 std::shared_ptr<rocksdb::Logger> NewInfoLog(const Logger& log) { return std::make_shared<InfoLog>(log); }
 

@@ -5,10 +5,10 @@
 
 #include <rocksdb/env.h>
 
-#include <atomic>
 #include <memory>
 
 #include "keyway/plugin.hpp"
+#include "merge_pace.h"
 
 namespace keyway::storage_rocksdb {
 
@@ -16,8 +16,8 @@ namespace keyway::storage_rocksdb {
 // never joined; these are, when the environment is destroyed (after the database).
 //
 // Merges keep several cores busy for a minute, so what clients wait for goes first. But not before those that begin while
-// `*are_merges_behind`, which outlives this: on a busy machine writes would soon wait for them.
-std::unique_ptr<rocksdb::Env> NewEnvironment(const std::atomic<bool>* are_merges_behind);
+// they are behind: on a busy machine writes would soon wait for them. `pace` outlives this, and is told of each merge.
+std::unique_ptr<rocksdb::Env> NewEnvironment(MergePace* pace);
 
 // RocksDB's own log lines from warnings upwards go to keyway.log/1; no LOG files are made.
 std::shared_ptr<rocksdb::Logger> NewInfoLog(const Logger& log);

@@ -165,7 +165,7 @@ int32_t Engine::Open(const kw_host* maybe_host, kw_error* error) {
                               "The latency distributions of commit called by the storage engine.",
                               Histogram::Exponential(0.001, 2, 14));
   if (const int32_t code = lock_.Open(options_.directory, kOwnFiles, log_, error); code != KW_OK) return code;
-  environment_ = NewEnvironment(&are_merges_behind_);
+  environment_ = NewEnvironment(&pace_);
   rocksdb::Options options = DatabaseOptions();
   const std::string path = DatabasePath();
   bool is_new = false;

@@ -12,9 +12,6 @@
 namespace keyway::storage_rocksdb {
 namespace {
 
-// Files of level 0. Merges begin at 8, and writes are slowed at 40 (open.cc).
-constexpr int kRunsBehind = 12;
-
 // A key as RocksDB has it, built without an allocation.
 class TableKey {
  public:
@@ -47,14 +44,17 @@ int32_t Engine::Write(std::span<const kw_kv_op> ops, kw_error* error) {
   rocksdb::WriteBatch batch(bytes);
   rocksdb::Status status;
   TableKey key;
+  size_t deletes = 0, put_bytes = 0;
   for (const kw_kv_op& op : ops) {
     const rocksdb::Slice begin = key.Set(op.table, op.key);
     switch (op.kind) {
       case KW_KV_PUT:
         status = batch.Put(begin, ToSlice(op.value));
+        put_bytes += op.key.len + op.value.len;
         break;
       case KW_KV_DELETE:
         status = batch.Delete(begin);
+        deletes += 1;
         break;
       case KW_KV_DELETE_RANGE: {
         const std::string end = EndKey(op.table, op.value);
@@ -66,6 +66,7 @@ int32_t Engine::Write(std::span<const kw_kv_op> ops, kw_error* error) {
     }
     if (!status.ok()) return Failed(error, "write", status);
   }
+  pace_.OnWritten(deletes, put_bytes);
   rocksdb::WriteOptions options;
   options.disableWAL = !options_.use_log;
   status = database_->Write(options, &batch);
@@ -86,6 +87,7 @@ int32_t Engine::Sync(kw_error* error) {
   commit_seconds_.ObserveNs(clock_.MonoNs() - before_ns);
   if (!status.ok()) return FailForGood(error, "sync", status);
   RefreshStats(database_.get());
+  pace_.WaitForMerges(pace_.TakePatience());
   return KW_OK;
 }
 
@@ -112,8 +114,9 @@ void Engine::RefreshStats(rocksdb::DB* database) {
   const uint64_t log_bytes = options_.use_log ? number_of(Properties::kCurSizeAllMemTables) : 0;
   const uint64_t disk_bytes = number_of(Properties::kTotalSstFilesSize) + log_bytes;
   std::string runs;
-  are_merges_behind_ = database->GetProperty(Properties::kNumFilesAtLevelPrefix + "0", &runs) &&
-                       std::atoi(runs.c_str()) >= kRunsBehind;
+  if (database->GetProperty(Properties::kNumFilesAtLevelPrefix + "0", &runs)) {
+    pace_.SetLevel0Files(std::atoi(runs.c_str()));
+  }
   disk_bytes_ = disk_bytes;
   live_bytes_ = std::min(number_of(Properties::kEstimateLiveDataSize) + log_bytes, disk_bytes);
 }
