@@ -15,28 +15,27 @@ from harness.client import rpc
 from harness.cluster import wait_until
 
 SETTLE_S = 70
-AFTERMATH_S = 45  # RocksDB merges the whole store and deletes its old tables when the compaction has been finished.
 
 
 def measure(node, keys, versions):
     """Fills a running node and compacts it. Yields rows with their values."""
     write_versions(node, keys, versions)
-    wait_for_rest(node.pid)
+    wait_for_rest(node, cores=0.02)
     uncache(node.data_dir)
-    yield "gap before ms", longest_gap_ms(node, lambda: time.sleep(10))
-    # Any engine has to read what it removes. A virtual disk may hold up flushes while its host fetches that; the host has it
-    # at hand afterwards, so the next row is without this.
+    yield "gap in 10 s before ms", longest_gap_ms(node, lambda: time.sleep(10))
+    # Any engine has to read what it removes. This row shows what reading alone costs on this disk. If that is a virtual
+    # one, its host may have the files at hand afterwards, which favours the next row.
     yield "gap beside a plain read ms", longest_gap_ms(node, lambda: read_all(node.data_dir))
-    start, written = time.monotonic(), written_mib(node.pid)
+    start, written = time.monotonic(), io_mib(node.pid, "write")
 
     def compact():
         node.client.KV.Compact(rpc.CompactionRequest(revision=node.client.revision()))
         wait_until("its end", lambda: "finished scheduled compaction" in node.log(), 1800, 0.5)
-        time.sleep(AFTERMATH_S)
+        wait_for_rest(node, cores=0.3)  # RocksDB then merges the whole store, and deletes the old tables.
 
     yield "longest gap ms", longest_gap_ms(node, compact)
-    yield "takes s", time.monotonic() - start - AFTERMATH_S
-    yield "writes MiB", written_mib(node.pid) - written
+    yield "takes s", time.monotonic() - start
+    yield "writes MiB", io_mib(node.pid, "write") - written
     yield "leaves MiB in use", node.metric("etcd_mvcc_db_total_size_in_use_in_bytes") / 2**20
 
 
@@ -61,13 +60,14 @@ def write_versions(node, keys, versions):
         one.result()
 
 
-def wait_for_rest(pid):
-    """Until what the fill has left to do is done: merges, a check of the whole store."""
+def wait_for_rest(node, cores):
+    """Until merges and checks of the whole store are over: it takes fewer `cores`, reads nothing and gives no space back."""
 
     def is_idle():
-        before = cpu_s(pid)
-        time.sleep(3)
-        return cpu_s(pid) - before < 0.05
+        cpu, read, size = cpu_s(node.pid), io_mib(node.pid, "read"), size_mib(node.data_dir)
+        time.sleep(5)
+        is_disk_idle = io_mib(node.pid, "read") < read + 8 and size_mib(node.data_dir) > size - 8
+        return is_disk_idle and cpu_s(node.pid) < cpu + 5 * cores
 
     wait_until("the node rests", is_idle, 600)
 
@@ -109,9 +109,20 @@ def longest_gap_ms(node, action):
     report = puts.stop()
     if report["errors"] != 0 or len(report["gaps_ms"]) >= 1000:  # The generator lists no more.
         raise RuntimeError(f"puts failed or stood still all the time: {report}")
-    return max((gap["length"] for gap in report["gaps_ms"]), default=0)
+    longest = sorted(report["gaps_ms"], key=lambda gap: -gap["length"])
+    shown = (f"{gap['length']:.0f} ms at {gap['end'] / 1000:.1f} s" for gap in longest[:8])
+    print(f"    {len(longest)} gaps above 20 ms", *shown, sep="; ")
+    return longest[0]["length"] if longest else 0
 
 
-def written_mib(pid):
+def io_mib(pid, direction):
     counts = dict(line.split(": ") for line in pathlib.Path(f"/proc/{pid}/io").read_text().splitlines())
-    return int(counts["write_bytes"]) / 2**20
+    return int(counts[f"{direction}_bytes"]) / 2**20
+
+
+def size_mib(directory):
+    total = 0
+    for path in directory.rglob("*"):
+        with contextlib.suppress(FileNotFoundError):
+            total += path.stat().st_size
+    return total / 2**20

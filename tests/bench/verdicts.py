@@ -61,8 +61,9 @@ def table(results, first, second):
     """Prints the rows of these two; returns them for the JSON file."""
     rows = []
     results = {row: by_kind for row, by_kind in results.items() if {first, second} & by_kind.keys()}
+    width = max(map(len, results), default=0)
     if results:
-        print(f"\n{'row':36} {first:>30} {second:>30} {'ratio':>7} {'floor':>9}")
+        print(f"\n{'row':{width}} {first:>30} {second:>30} {'ratio':>7} {'floor':>9}")
     for row, by_kind in results.items():
         keyway, etcd = by_kind.get(first, []), by_kind.get(second, [])
         ratio = None
@@ -77,7 +78,7 @@ def table(results, first, second):
         if floor and keyway and (ratio is not None or floor.absolute is not None):
             verdict = "PASS" if floor.holds(statistics.median(keyway), ratio) else "MISS"
         print(
-            f"{row:36} {spread(keyway) if keyway else '-':>30} {spread(etcd) if etcd else '-':>30} "
+            f"{row:{width}} {spread(keyway) if keyway else '-':>30} {spread(etcd) if etcd else '-':>30} "
             f"{f'{ratio:.2f}' if ratio is not None else '-':>7} {str(floor or ''):>9} {verdict}"
         )
         rows.append({"row": row, first: keyway, second: etcd, "ratio": ratio,
