@@ -12,6 +12,7 @@ namespace keyway::core {
 namespace {
 
 constexpr Outcome kNeverSent = {KW_INVALID_ARGUMENT, KW_DETAIL_NONE};  // By any member.
+constexpr size_t kUnprovenRunsMax = 16;
 
 }  // namespace
 
@@ -57,7 +58,9 @@ bool Forwarded::Sift(const FrameHeader& header, std::string_view proposals, Sift
     end = proposals.size() - reader.remaining();
     const uint64_t id = proposal.source.id;
     if (proposal.source.origin != header.from) return false;
-    if (!is_proven && !IsNewKey(proposal)) return false;  // Until it says hello.
+    // Until it says hello. Its ids take the room of the true member's.
+    if (!is_proven && (begin != 0 || known.run_count() >= kUnprovenRunsMax || !IsNewKey(proposal)))
+      return false;
     if (known.Knows(id) && !mutant::Is(mutant::kGivenUpTaken)) return false;
     const bool is_twice = id != 0 && id <= id_max && std::ranges::find(out->ids, id) != out->ids.end();
     id_max = std::max(id_max, id);
@@ -86,6 +89,9 @@ bool Forwarded::IsNewKey(const Proposal& proposal) const {
   if (proposal.kind != ProposalKind::kTxn || !mvcc::Mvcc::IsSingleOp(proposal.txn)) return false;
   const kw_op& op = proposal.txn.then_ops[0];
   if (op.kind != KW_OP_PUT || proposal.source.caller.kind != KW_CALLER_ANONYMOUS) return false;
+  if (parts_.state->users.is_enabled()) return false;
+  if (parts_.raft->applied_index() != parts_.raft->last_index())
+    return false;  // An entry before it may make the key.
   const mvcc::Mvcc& mvcc = *parts_.state->mvcc;
   return mvcc.PreviousVersion(ToView(op.key), {mvcc.revision() + 1, 0}).main == 0;
 }

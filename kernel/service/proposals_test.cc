@@ -209,6 +209,7 @@ class LeaderTest : public testing::Test {
                  .Apply({.kind = ChangeKind::kAddLearner,
                          .member = {.id = 2, .peer_urls = {TestMember::UrlOf(2)}, .is_learner = true}})
                  .ok());
+    member_.incarnations.Restore(2, 12);  // Of a member that it does not know it takes new keys only.
   }
   std::string Put(uint64_t id, std::string_view key = "k", uint64_t origin = 2) const {
     const AskedPut put(key);
@@ -260,7 +261,6 @@ TEST_F(LeaderTest, TakesTheOthersIfOneIsRefused) {
 
 // The member that has asked first may have a smaller store, since it lags.
 TEST_F(LeaderTest, RefusesAWriteThatComparesTooMuch) {
-  member_.incarnations.Restore(2, 12);  // Of a member that it does not know it takes new keys only.
   const kw_cmp all{.key = ToSlice("a"), .end = ToSlice("z"), .target = KW_CMP_VALUE};
   const std::vector<kw_cmp> compares(128, all);
   const kw_op put{.kind = KW_OP_PUT, .key = ToSlice("x")};

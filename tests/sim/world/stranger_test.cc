@@ -55,7 +55,7 @@ struct World {
     core::EncodeFrameHeader(header, &frame);
     frame += body;
     cluster.node(node).Post([id, frame](core::Core& core) { core.OnFrame(id, frame); });
-    Pass(100 * kMillisecond);
+    Pass(pause_ns);
   }
   void SayRaft(size_t node, uint64_t id, raft::MessageKind kind, uint64_t term, uint64_t incarnation = 77,
                uint64_t start = 0) {
@@ -93,6 +93,7 @@ struct World {
 
   Cluster cluster;
   Script script;
+  uint64_t pause_ns = 100 * kMillisecond;  // After each frame.
 };
 
 TEST(Stranger, EndsNoMemberByRefusingIt) {
@@ -193,6 +194,46 @@ TEST(Stranger, ChangesNothingUnderTheIdOfAMemberThatHasNotStarted) {
   EXPECT_LE(world.core(leader).raft()->last_index(), last + 1);  // The leader's own mark.
   EXPECT_EQ(world.core(leader).membership().members().size(), 4u);
   world.Expect("true");
+}
+
+// With a member that was added and has not started.
+struct AwaitedMember : World {
+  AwaitedMember() : World(3, 1) {
+    EXPECT_TRUE(script.AddLearner(0, SimNetwork::UrlOf(3)));
+    Pass(2 * kSecond);
+    id = MemberAt(SimNetwork::UrlOf(3));
+  }
+  std::string Put(uint64_t number, const std::string& key, const std::string& value) const {
+    const kw_op op = {.kind = KW_OP_PUT, .key = ToSlice(key), .value = ToSlice(value)};
+    std::string proposal;
+    core::EncodeTxnProposal({id, number, {.kind = KW_CALLER_ANONYMOUS}}, {.then_ops = &op, .then_count = 1},
+                            &proposal);
+    return proposal;
+  }
+  uint64_t id = 0;
+};
+
+TEST(Stranger, OverwritesNoKeyThatIsInTheLogAndNotYetApplied) {
+  AwaitedMember world;
+  world.pause_ns = 0;
+  world.Propose(world.leader(), world.id, world.Put(1, "new", "first"));
+  world.Propose(world.leader(), world.id, world.Put(2, "new", "second"));
+  world.Pass(kSecond);
+
+  EXPECT_EQ(world.script.ReadAll(0).value().at("new"), "first");
+}
+
+// A million scattered ids were all that the leader keeps of a member: it then took nothing of the true one.
+TEST(Stranger, DoesNotUseUpTheProposalIdsOfAMemberThatHasNotStarted) {
+  AwaitedMember world;
+  std::string many;
+  for (uint64_t i = 1; i <= 100; ++i) many += world.Put(i << 21, "many" + std::to_string(i), "");
+  world.Propose(world.leader(), world.id, many);
+  for (uint64_t i = 101; i <= 200; ++i) {
+    world.Propose(world.leader(), world.id, world.Put(i << 21, "one" + std::to_string(i), ""));
+  }
+
+  EXPECT_EQ(world.script.ReadAll(0).value().size(), 1u + 16u);
 }
 
 TEST(Stranger, ReplacesNoState) {
