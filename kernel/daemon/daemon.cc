@@ -418,7 +418,7 @@ class Daemon {
 
   // No refusal, as with etcd: the volume of a container is often open to all.
   void WarnOfOpenDataDir() {
-    const std::string fault = FaultOfFolder(config_.data_dir, "take this member's data away");
+    const std::string fault = FaultOfFolder(config_.data_dir, "take this member's data away, or get at it");
     if (!fault.empty()) Log(&logger_, KW_LOG_WARN, "data_dir_unprotected", {{"reason", fault}});
   }
 

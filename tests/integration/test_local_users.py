@@ -72,6 +72,17 @@ def test_a_link_of_theirs_does_not_get_a_tree_of_roots_closed(node, tmp_path):
     assert tree.stat().st_mode & 0o777 == 0o755 and not list(tree.iterdir())
 
 
+@pytest.mark.parametrize("plant", [lambda path: path.symlink_to("../theirs"), os.mkfifo], ids=["link", "pipe"])
+def test_the_store_is_not_written_to_what_they_have_left_in_its_folder(node, plant):
+    planted = node.data_dir / "storage" / "data.mdb"
+    planted.parent.mkdir(parents=True)
+    plant(planted)
+    give_away(planted)
+
+    assert f"data.mdb: belongs to user {NOBODY}" in refusal(*node.command())
+    assert not (node.data_dir / "theirs").exists()
+
+
 def test_a_link_of_theirs_gets_no_folder_made(node, tmp_path):
     (tmp_path / "etc").mkdir()
     (tmp_path / "link").symlink_to(tmp_path / "etc")

@@ -102,11 +102,16 @@ inline int32_t CloseToOthers(int file, const std::string& path, uint64_t* open_c
     const bool is_own = name == "." || name == "..";
     if (is_own || ::fstatat(file, entry->d_name, &info, AT_SYMLINK_NOFOLLOW) != 0) continue;
     if (info.st_uid == 0 && ::geteuid() != 0) continue;  // Such as lost+found of a disk of its own.
+    const std::string below_path = path + "/" + entry->d_name;
+    if (info.st_uid != ::geteuid() && !S_ISDIR(info.st_mode) && !S_ISREG(info.st_mode)) {
+      code = Fail(error, KW_FAILED_PRECONDITION, below_path, ": belongs to user ", info.st_uid,
+                  " and is a link or a special file, by which the data could go anywhere: remove it");
+      break;
+    }
     const bool is_closed = (info.st_mode & 077) == 0 && info.st_uid == ::geteuid();
     if (!S_ISDIR(info.st_mode) && (!S_ISREG(info.st_mode) || is_closed)) continue;
     const int below = ::openat(file, entry->d_name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     if (below < 0 && errno == ENOENT) continue;
-    const std::string below_path = path + "/" + entry->d_name;
     code = below < 0 ? FailErrno(error, below_path, "open", errno)
                      : CloseToOthers(below, below_path, open_count, error);
     if (below >= 0) ::close(below);
