@@ -72,6 +72,19 @@ void ReadRecords(const StorePlugin& store, const std::vector<mvcc::Revision>& re
   return;
 }
 
+// Each revision but the first has records, which are counted from 0. That the last ones of a revision are lost does not show.
+int64_t LastGap(const std::vector<mvcc::Change>& changes, int64_t from, int64_t to) {
+  int64_t gap = 0;
+  mvcc::Revision before{std::max<int64_t>(from - 1, 1)};
+  for (const mvcc::Change& change : changes) {
+    const mvcc::Revision revision = change.revision;
+    if (revision.main > before.main + 1) gap = revision.main - 1;
+    if (revision.sub != (revision.main == before.main ? before.sub + 1 : 0)) gap = revision.main;
+    before = revision;
+  }
+  return before.main < to - 1 ? to - 1 : gap;
+}
+
 void ReadHistory(const StorePlugin& store, const Span& read, History* out) {
   kw_error failure{};
   failure.size = sizeof failure;
@@ -120,6 +133,7 @@ void ReadHistory(const StorePlugin& store, const Span& read, History* out) {
       out->changes.push_back(std::move(change));
     }
   }
+  out->last_gap = LastGap(out->changes, read.from, full ? last + 1 : read.to);
   store.table->cursor_close(store.plugin, cursor);
   store.table->view_close(store.plugin, view);
 }

@@ -32,10 +32,14 @@ struct Span {
 struct History {
   std::vector<mvcc::Change> changes;
   int64_t reached = 0;  // They are complete up to this revision.
+  // The last revision of which records are missing by the numbers of the others, as they are below a compaction; or 0.
+  int64_t last_gap = 0;
   int32_t code = KW_OK;
   std::string error;
 };
 void ReadHistory(const StorePlugin& store, const Span& span, History* out);
+// History::last_gap of all that was found of the main revisions [from, to), in order.
+int64_t LastGap(const std::vector<mvcc::Change>& changes, int64_t from, int64_t to);
 
 // What is wrong with the record of a revision that has another checksum than it should.
 std::string Changed(mvcc::Revision revision);

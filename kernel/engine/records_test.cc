@@ -41,5 +41,20 @@ TEST(ReadRecords, LargeOnesBehindSmallOnesDoNotPassTheBound) {
   for (size_t i = 0; i < found.records.size(); ++i) EXPECT_EQ(found.records[i].view(), stored[i].view());
 }
 
+TEST(ReadHistory, TellsTheLastRevisionThatLacksRecords) {
+  const auto gap = [](const std::vector<mvcc::Revision>& found, int64_t from, int64_t to) {
+    std::vector<mvcc::Change> changes;
+    for (mvcc::Revision revision : found) changes.emplace_back().revision = revision;
+    return LastGap(changes, from, to);
+  };
+  EXPECT_EQ(gap({}, 1, 2), 0);
+  EXPECT_EQ(gap({{2, 0}, {2, 1}, {3, 0}}, 1, 4), 0);
+  EXPECT_EQ(gap({{6, 0}}, 5, 7), 5);
+  EXPECT_EQ(gap({{5, 0}, {8, 0}}, 5, 9), 7);
+  EXPECT_EQ(gap({{5, 0}}, 5, 7), 6);
+  EXPECT_EQ(gap({{5, 0}, {5, 2}, {6, 0}}, 5, 7), 5);
+  EXPECT_EQ(gap({{5, 0}, {6, 1}}, 5, 7), 6);
+}
+
 }  // namespace
 }  // namespace keyway::core

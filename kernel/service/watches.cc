@@ -117,8 +117,15 @@ void Watches::CheckOlder() {
   }
   History found = *std::exchange(older_, std::nullopt);
   is_reading_ = false;
-  if (found.code == KW_OK) return hub_->OnHistory(std::move(found.changes), found.reached);
-  parts_.damage->OnReadError(found.code, found.error);
+  if (found.code != KW_OK) {
+    parts_.damage->OnReadError(found.code, found.error);
+  } else if (found.last_gap > std::max<int64_t>(parts_.state->mvcc->compact_revision(), 0)) {
+    Log(parts_.self->logger, KW_LOG_ERROR, "history_incomplete", {{"revision", found.last_gap}});
+    parts_.damage
+        ->StartScrub();  // It tells whether this member has lost it: a restored backup may have lacked it.
+  } else {
+    return hub_->OnHistory(std::move(found.changes), found.reached);
+  }
   hub_->OnHistoryLost(Failure(KW_DETAIL_CORRUPT));
 }
 

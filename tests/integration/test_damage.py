@@ -2,6 +2,9 @@
 """A member whose engine has lost or changed something, and that no majority can do without: it goes on with reads of
 what is intact, says so, and `keywayctl member recover` ends that state."""
 
+import mmap
+import re
+import struct
 import urllib.error
 import urllib.request
 
@@ -78,6 +81,25 @@ def read(node, number, serializable=False):
         if error.code() != grpc.StatusCode.DATA_LOSS:
             raise
         return "refused"
+
+
+def test_a_watch_does_not_skip_what_a_page_has_lost_under_a_running_node(make_cluster):
+    node = make(make_cluster, 1, "lmdb").one
+    assert node.stop() == 0
+    node.start().wait_ready()
+    with open(node.data_dir / "storage" / "data.mdb", "r+b", 0) as file:
+        for found in re.finditer(value(100), file.read()):
+            file.seek(found.start() // mmap.PAGESIZE * mmap.PAGESIZE + 12)
+            file.write(struct.pack("H", 18))  # The page has one record.
+    create = rpc.WatchCreateRequest(key=b"k/", range_end=b"k0", start_revision=2)
+    revision, is_cancelled = 1, False
+    for answer in node.client.Watch.Watch(iter([rpc.WatchRequest(create_request=create)]), timeout=30):
+        for event in answer.events:
+            revision += 1
+            assert event.kv.mod_revision == revision
+        if is_cancelled := answer.canceled:
+            break
+    assert is_cancelled and "corrupt" in answer.cancel_reason
 
 
 def test_single_node_with_a_damaged_value_serves_the_others(make_cluster):
