@@ -128,7 +128,9 @@ bool SnapshotInstaller::TakeOfFirst(size_t* items_left) {
   chunk.done = chunk.items.size() - rest.remaining();
   if (!rest.empty()) return true;
   if (chunk.is_last && !IsSound()) return false;
-  Write(chunk);
+  install_->taken = chunk.number + 1;
+  // What comes during a write shares the next one: with a flush for each chunk a slow disk never caught up with the log.
+  if (writes_ == 0 || chunk.is_last) Write(chunk.is_last);
   install_->taking.pop_front();
   return true;
 }
@@ -145,16 +147,16 @@ bool SnapshotInstaller::TakeItem(Reader* reader) {
   return true;
 }
 
-void SnapshotInstaller::Write(const Taking& chunk) {
+void SnapshotInstaller::Write(bool is_last) {
   StoreBatch batch = std::exchange(parts_.state->changes, {});
-  if (chunk.is_last) {
+  if (is_last) {
     batch.Put(kTableMeta, kMetaApplied, SharedBytes::Copy(EncodeApplied(install_->applied)));
     batch.Delete(kTableMeta, kMetaInstalling);
     if (!mutant::Is(mutant::kLogResetUnmarked)) batch.Put(kTableMeta, kMetaLogReset, SharedBytes::Copy("1"));
   }
   ++writes_;
   parts_.engine->Write(std::move(batch),
-                       [this, number = chunk.number, is_last = chunk.is_last, epoch = parts_.state->epoch] {
+                       [this, number = install_->taken - 1, is_last, epoch = parts_.state->epoch] {
                          --writes_;
                          if (!parts_.self->failed() && install_.has_value() && epoch == parts_.state->epoch)
                            OnWritten(number, is_last);
@@ -179,6 +181,7 @@ void SnapshotInstaller::OnWritten(uint64_t chunk, bool is_last) {
   install_->written = chunk + 1;
   install_->last_ms = parts_.self->now_ms();
   const Applied& applied = install_->applied;
+  if (writes_ == 0 && install_->taken > install_->written) Write(/*is_last=*/false);
   if (!is_last) return Acknowledge(install_->from, applied.index, chunk, true);
   install_->is_restoring = true;
   parts_.state->mvcc->BeginFinishRestore(applied.revision, applied.compact_revision, applied.compacted);

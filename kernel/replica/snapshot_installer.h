@@ -69,7 +69,8 @@ class SnapshotInstaller {
   struct Install {
     uint64_t from = 0, next_chunk = 0, last_ms = 0, begun_ns = 0;
     std::deque<Taking> taking;  // At most as many as the sender has under way.
-    uint64_t written = 0;       // Chunks below are in the engine.
+    uint64_t taken = 0;         // Chunks below are in the state,
+    uint64_t written = 0;       // and in the engine.
     bool is_restoring = false;  // It is all there: the index is being completed.
     Applied applied;            // What the snapshot holds.
     Membership membership;      // Taken over at the end.
@@ -82,7 +83,7 @@ class SnapshotInstaller {
   bool TakeSome();
   bool TakeOfFirst(size_t* items_left);
   bool TakeItem(Reader* reader);
-  void Write(const Taking& chunk);
+  void Write(bool is_last);
   bool IsSound();
   void OnWritten(uint64_t chunk, bool is_last);
   void End();
@@ -96,7 +97,7 @@ class SnapshotInstaller {
   std::optional<Install> install_;
   // No other install begins until both are over:
   bool is_log_resetting_ = false;
-  size_t writes_ = 0;  // Chunks on their way into the engine.
+  size_t writes_ = 0;  // Batches on their way into the engine.
 };
 
 }  // namespace keyway::core

@@ -137,7 +137,11 @@ void SnapshotSender::EndAll() {
 void SnapshotSender::EndOutrun(uint64_t first_in_log) {
   for (auto at = transfers_.begin(); at != transfers_.end();) {
     const auto& [peer, transfer] = *at++;
-    if (!transfer.is_done && transfer.index() != 0 && transfer.index() + 1 < first_in_log) End(peer, 0);
+    if (transfer.is_done || transfer.index() == 0 || transfer.index() + 1 >= first_in_log) continue;
+    Log(self_->logger, KW_LOG_WARN, "snapshot_send_failed",
+        {{"to", HexId(peer)},
+         {"reason", "clients write faster than the member takes it: see its disk and link"}});
+    End(peer, 0);
   }
 }
 

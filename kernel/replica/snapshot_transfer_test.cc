@@ -255,6 +255,26 @@ TEST_F(SnapshotTransfer, AnEngineThatHangsDoesNotGatherTheChunksOfOneAfterTheOth
   EXPECT_EQ(ended_, 1);
 }
 
+TEST_F(SnapshotTransfer, ASlowDiskDoesNotFlushForEachChunk) {
+  sender_.Start(2);
+  leader_.Run();
+  for (const SentFrames::Frame& frame : leader_.sent.Take()) {
+    if (frame.header().kind != FrameKind::kSnapshotChunk) continue;
+    Reader reader(frame.body());
+    installer_.OnChunk(frame.header(), &reader);
+  }
+  while (installer_.Step()) {  // And no lane runs.
+  }
+  follower_.Run();
+
+  const auto is_ack = [](const SentFrames::Frame& frame) {
+    return frame.header().kind == FrameKind::kSnapshotAck;
+  };
+  EXPECT_EQ(std::ranges::count_if(follower_.sent.frames, is_ack), 2);  // The first, and all the others.
+  Carry();
+  EXPECT_EQ(follower_.store.tables[kTableRevisions], leader_.store.tables[kTableRevisions]);
+}
+
 // The engine of the leader gave back something else than it was given.
 TEST_F(SnapshotTransfer, TakesNoStateWithAnotherDigest) {
   std::string& lease = leader_.store.tables[kTableLeases].begin()->second;
