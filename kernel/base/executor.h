@@ -21,7 +21,7 @@ enum class Lane : uint8_t {
   kApply,  // Records that apply waits for.
   kRead,   // Those that clients and watches wait for.
   kScan,   // Chunks of snapshots, sorting, memory that is given up: what takes long.
-  kSweep,  // A whole store in one job: hashes. No member waits behind them for its snapshot.
+  kSweep,  // A whole store in one job, as for a hash. No member waits behind them for its snapshot.
 };
 
 // Kinds of nodes in the core's inbox.

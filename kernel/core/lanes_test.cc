@@ -241,5 +241,25 @@ TEST_F(LogWriterTest, ChunksOfSnapshotsDoNotWaitForHashes) {
   EXPECT_TRUE(is_read);
 }
 
+// On a slow disk two lists kept another client from one key for 7 s.
+TEST_F(LogWriterTest, OneRecordDoesNotWaitForListsAndHistory) {
+  Inbox inbox;
+  LogWriter writer(&plugin_, &table_, [](LogJob*) {});
+  std::promise<void> record_read;
+  const auto wait = [read = record_read.get_future().share()] {
+    EXPECT_EQ(read.wait_for(std::chrono::seconds(20)), std::future_status::ready);
+  };
+  {
+    Threads threads(&inbox, &writer);
+    for (size_t i = 0; i < kLargeReadsMax + 1; ++i) threads.Run(Lane::kRead, wait, [] {});
+    threads.Run(
+        Lane::kRead, [&] { record_read.set_value(); }, [] {});
+  }
+  for (InboxNode *node = inbox.Take(), *next; node != nullptr; node = next) {
+    next = node->next;
+    delete static_cast<Job*>(node);
+  }
+}
+
 }  // namespace
 }  // namespace keyway::core

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "kernel/base/executor.h"
+#include "kernel/base/limits.h"
 #include "kernel/replica/log_writer.h"
 
 namespace keyway::core {
@@ -40,6 +41,8 @@ class Threads : public Executor {
     std::deque<std::unique_ptr<Job>> jobs;  // Guarded by mutex_.
   };
   void RunReader(Readers* readers);
+  // Lists and the history of watches may wait long for a disk; one more is left for single records and the log.
+  static constexpr int kReadThreads = kLargeReadsMax + 2;
 
   Inbox* const inbox_;
   LogWriter* const log_writer_;
@@ -50,7 +53,7 @@ class Threads : public Executor {
   // What takes long goes behind what clients wait for: on a machine without a core to spare, a backup cost them a
   // seventh of their ranges.
   Readers readers_[4] = {{"kw-apply", 1, 0, {}, {}},
-                         {"kw-read", 2, 0, {}, {}},
+                         {"kw-read", kReadThreads, 0, {}, {}},
                          {"kw-scan", 1, 10, {}, {}},
                          {"kw-sweep", 1, 10, {}, {}}};
   bool stopping_ = false;  // Guarded by mutex_.
