@@ -276,6 +276,8 @@ bool Account::Accept(Call* call) {
   const size_t bytes = ReplyBytes(*call->reply);
   if (size != Size::kSmall) Learn(size, bytes);
   if ((size == Size::kSmall && bytes <= kOneKeyBytesMin) || MayHold(bytes)) return true;
+  // A write cannot be asked for again: it has the room that was kept for it, whatever others have taken since.
+  if (!IsRepeatable(*call) && bytes <= expected + kOneKeyBytesMin) return true;
   call->reply->release(call->reply);
   call->reply = nullptr;
   if (!IsRepeatable(*call)) {

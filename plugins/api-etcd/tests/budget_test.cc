@@ -81,6 +81,27 @@ TEST(Budget, ALongAnswerIsNotCollectedBeyondItsRoom) {
   EXPECT_LE(api.kernel().given_up(), 40u);
 }
 
+TEST(Budget, AListTakesNotTheRoomThatWasKeptForTheAnswerOfAWrite) {
+  Api api(kLittleMemory);
+  Client client(api.port());
+  FillValues(&client, 10);
+  pb::PutRequest put;
+  put.set_key("a");
+  put.set_value(std::string(100'000, 'v'));
+  put.set_prev_kv(true);
+  for (int round = 0; round < 3; ++round) {  // The sizes of both answers are learnt.
+    api.kernel().Pause();
+    const int32_t write = client.Open("/etcdserverpb.KV/Put", {}, Frame(put.SerializeAsString()), true);
+    ASSERT_TRUE(client.Until([&] { return api.kernel().requests_waiting() == 1; }));
+    const int32_t list = client.Open("/etcdserverpb.KV/Range", {}, EveryKey(), true);
+    ASSERT_TRUE(client.Until([&] { return api.kernel().requests_waiting() == 2; }));
+    api.kernel().Resume();
+
+    ASSERT_TRUE(client.Until([&] { return client.reply(write).is_closed && client.reply(list).is_closed; }));
+    EXPECT_EQ(client.StatusOf(write), 0) << client.reply(write).headers["grpc-message"];
+  }
+}
+
 // Each may be of a million keys.
 TEST(Budget, TheKeysOfLeasesAreCollectedForFewRequestsAtATime) {
   Api api;
