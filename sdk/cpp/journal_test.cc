@@ -48,6 +48,25 @@ TEST_F(JournalTest, HasWhatWasAppendedInOrder) {
   EXPECT_EQ(journal_.bytes(), fs::file_size(file()));
 }
 
+TEST_F(JournalTest, IsNotWrittenThroughALinkNorLeftOpenToOthers) {
+  fs::create_directories(file().parent_path());
+  fs::create_symlink(folder_ / "victim", file().string() + ".new");
+  ASSERT_EQ(Open(), KW_OK) << error_.text;
+  EXPECT_FALSE(fs::exists(folder_ / "victim"));
+  journal_.Close();
+
+  for (const fs::path& path : {file(), file().parent_path()}) {
+    fs::permissions(path, fs::perms::all);
+    ASSERT_EQ(Open(), KW_OK) << error_.text;
+    EXPECT_EQ(fs::status(path).permissions(), fs::perms::owner_all);
+    journal_.Close();
+    if (geteuid() != 0) continue;  // Only root can give one away.
+    ASSERT_EQ(chown(path.c_str(), 65534, 0), 0);
+    EXPECT_EQ(Open(), KW_FAILED_PRECONDITION);
+    ASSERT_EQ(chown(path.c_str(), 0, 0), 0);
+  }
+}
+
 // Every length that a crash can leave of records that were not flushed.
 TEST_F(JournalTest, CutsOffARecordThatIsNotWhole) {
   ASSERT_EQ(Open(), KW_OK) << error_.text;

@@ -102,7 +102,8 @@ static inline int32_t kw_journal_rewrite(kw_journal *journal,
   kw_journal next = *journal;
   int32_t code = KW_OK;
   next.bytes = sizeof(kw_journal_head);
-  next.file = openat(journal->directory, "journal.new", O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+  unlinkat(journal->directory, "journal.new", 0); /* Whoever has left it, and wherever it leads. */
+  next.file = openat(journal->directory, "journal.new", O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
   if (next.file < 0) return kw_journal_fail(journal, error, "open journal.new");
   if (fill != NULL) code = fill(self, &next, error);
   if (code == KW_OK && (!kw_journal_write_head(next.file, next.bytes) || fsync(next.file) != 0 ||
@@ -186,8 +187,16 @@ static inline int kw_journal_finds_others(const kw_journal *journal) {
   return is_other;
 }
 
+/* 0 if it is of another user, who could open it again. */
+static inline int kw_journal_close_to_others(int file) {
+  struct stat info;
+  return fstat(file, &info) == 0 && info.st_uid == geteuid() &&
+         ((info.st_mode & 077) == 0 || fchmod(file, info.st_mode & 07700) == 0);
+}
+
 /* For start(). Makes directory and journal, or gives each record of the one that is there to `records`, whose error code
- * ends it. FAILED_PRECONDITION if another process uses the directory, or another plugin has left files there. */
+ * ends it. Both are closed to other users. FAILED_PRECONDITION if they belong to one, if another process uses the directory,
+ * or if another plugin has left files there. */
 static inline int32_t kw_journal_open(kw_journal *journal, const char *directory, const kw_writer *records,
                                       kw_error *error) {
   int32_t code = KW_OK;
@@ -203,12 +212,15 @@ static inline int32_t kw_journal_open(kw_journal *journal, const char *directory
   mkdir(journal->path, 0700);
   journal->directory = open(journal->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (journal->directory < 0) return kw_journal_fail(journal, error, "open the directory");
-  journal->file = openat(journal->directory, "journal", O_RDWR | O_CLOEXEC);
+  journal->file = openat(journal->directory, "journal", O_RDWR | O_CLOEXEC | O_NOFOLLOW);
   const char *fault = NULL;
   if (flock(journal->directory, LOCK_EX | LOCK_NB) != 0) {
     fault = "another process uses this directory";
   } else if (journal->file < 0 && kw_journal_finds_others(journal)) {
     fault = "holds files of something else; give an empty directory";
+  } else if (!kw_journal_close_to_others(journal->directory) ||
+             (journal->file >= 0 && !kw_journal_close_to_others(journal->file))) {
+    fault = "it or its journal cannot be closed to other users: chown both to this one";
   }
   if (fault != NULL) {
     snprintf(error->text, sizeof error->text, "%.150s: %s", journal->path, fault);

@@ -9,7 +9,8 @@
 use crate::{Code, Error, Result};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, Read};
-use std::os::unix::{fs::FileExt, io::AsRawFd};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::io::AsRawFd;
 use std::path::{Path, PathBuf};
 
 const MAGIC: u32 = 0x314a_574b; // "KWJ1"
@@ -25,6 +26,7 @@ pub struct Journal {
 
 extern "C" {
     fn flock(fd: i32, operation: i32) -> i32;
+    fn geteuid() -> u32;
     fn posix_fadvise(fd: i32, offset: i64, bytes: i64, advice: i32) -> i32;
 }
 const LOCK_EX_NB: i32 = 6;
@@ -32,7 +34,8 @@ const FADV_DONTNEED: i32 = 4;
 
 impl Journal {
     /// Makes directory and journal, or gives each record of the one that is there to `replay`. `FailedPrecondition`:
-    /// another process uses the directory, or something else has left files there.
+    /// another process uses the directory, or something else has left files there. Both are closed to other users, and
+    /// refused if they belong to one.
     pub fn open(path: impl AsRef<Path>, replay: impl FnMut(&[u8])) -> Result<Journal> {
         let path = path.as_ref().to_owned();
         let refuse = |why| Err(Error::new(Code::FailedPrecondition, format!("{}: {why}", path.display())));
@@ -43,14 +46,24 @@ impl Journal {
         if unsafe { flock(lock.as_raw_fd(), LOCK_EX_NB) } != 0 {
             return refuse("another process uses this directory");
         }
-        match OpenOptions::new().read(true).write(true).open(path.join("journal")) {
-            Ok(file) => Journal { path, _lock: lock, file, bytes: 0 }.replayed(replay),
+        let name = path.join("journal");
+        match fs::symlink_metadata(&name) {
+            Ok(_) => {
+                close_to_others(&lock, &path)?; // First: then nobody changes what the name means.
+                if name.is_symlink() {
+                    return refuse("its journal is a link; put the file itself there");
+                }
+                let file = OpenOptions::new().read(true).write(true).open(&name).map_err(failed)?;
+                close_to_others(&file, &name)?;
+                Journal { path, _lock: lock, file, bytes: 0 }.replayed(replay)
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 for entry in fs::read_dir(&path).map_err(failed)? {
                     if entry.map_err(failed)?.file_name() != "journal.new" {
                         return refuse("holds files of something else; give an empty directory");
                     }
                 }
+                close_to_others(&lock, &path)?;
                 let file = new_file(&path).map_err(failed)?;
                 let mut journal = Journal { path, _lock: lock, file, bytes: HEAD_BYTES };
                 journal.install().map_err(|error| at(&journal.path, error))?;
@@ -168,8 +181,19 @@ impl Journal {
 }
 
 fn new_file(directory: &Path) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create(true).truncate(true).open(directory.join("journal.new"))
+    let path = directory.join("journal.new");
+    let _ = fs::remove_file(&path); // Whoever has left it, and wherever it leads.
+    OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)
+}
+
+fn close_to_others(file: &File, path: &Path) -> Result<()> {
+    let info = file.metadata()?;
+    // SAFETY: it has no preconditions.
+    if info.uid() != unsafe { geteuid() } {
+        let text = format!("{}: belongs to user {}: chown it to this one", path.display(), info.uid());
+        return Err(Error::new(Code::FailedPrecondition, text));
+    }
+    Ok(file.set_permissions(fs::Permissions::from_mode(info.mode() & 0o7700))?)
 }
 
 fn at(directory: &Path, error: io::Error) -> Error {
@@ -212,6 +236,21 @@ mod tests {
         let mut found = Vec::new();
         Journal::open(path, |record| found.push(record.to_vec()))?;
         Ok(found)
+    }
+
+    #[test]
+    fn it_is_not_written_through_a_link_nor_left_open_to_others() {
+        let (path, victim) = (directory("open"), directory("victim"));
+        fs::create_dir(&path).unwrap();
+        std::os::unix::fs::symlink(&victim, path.join("journal.new")).unwrap();
+        records(&path).unwrap();
+        assert!(!victim.exists());
+        for open in [path.join("journal"), path.clone()] {
+            fs::set_permissions(&open, fs::Permissions::from_mode(0o777)).unwrap();
+            records(&path).unwrap();
+            assert_eq!(fs::metadata(open).unwrap().mode() & 0o077, 0);
+        }
+        fs::remove_dir_all(path).unwrap();
     }
 
     // RFC 3720, B.4.
