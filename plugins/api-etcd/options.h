@@ -59,9 +59,6 @@ inline constexpr size_t kCallsMax = 60000;
 inline constexpr size_t kCallsPerConnectionMax = 4096;
 inline constexpr size_t kCallsPerConnectionAlways = 4;
 inline constexpr size_t kScansPerConnectionMax = 128;  // Of those, reads that count or search a range.
-// Of the descriptors that the process may open, for the node's own files: one in so many, up to a bound.
-inline constexpr int kOwnDescriptorsPart = 4;
-inline constexpr int kOwnDescriptorsMax = 1 << 14;
 // When there is no place for another connection, those that asked nothing for so long make room.
 inline constexpr uint64_t kIdleConnectionNs = 10'000'000'000;
 inline constexpr size_t kIdleConnectionsPerStep = 64;

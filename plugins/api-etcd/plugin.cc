@@ -4,14 +4,13 @@
 // options, start and stop.
 #include "keyway/plugin.hpp"
 
-#include <sys/resource.h>
-
 #include <algorithm>
 #include <memory>
 #include <string>
 #include <vector>
 
 #include "io_thread.h"
+#include "keyway/descriptors.h"
 #include "listener.h"
 #include "server.h"
 #include "tls.h"
@@ -138,10 +137,7 @@ class ApiPlugin {
                         kConnectionBytesAlways, thread_count);
     server_.places.Start(kCallsMax, kCallsPerConnectionAlways, thread_count);
     server_.connections.Start(options.max_connections);
-    rlimit files = {};
-    getrlimit(RLIMIT_NOFILE, &files);
-    const int files_max = static_cast<int>(std::min<rlim_t>(files.rlim_cur, INT32_MAX));
-    server_.descriptors_max = files_max - std::min(files_max / kOwnDescriptorsPart, kOwnDescriptorsMax);
+    server_.descriptors_max = kw_client_descriptors_max();
   }
 
   Server server_;

@@ -228,7 +228,8 @@ void AddPluginCommands(Command* root, const Context* context) {
                                       : RunInspect(*context, words[0], *load);
             })
       ->Add("running", inspect_running.get(), "of the node behind --endpoints, with options in effect")
-      ->Add("load", load.get(), "load it, in a child process, and show its options too");
+      ->Add("load", load.get(),
+            "run its code, whoever owns it, in a child process, and show its options too");
   AddPluginNewCommand(plugin);
   AddPluginDevCommand(plugin);
   auto options = std::make_shared<std::vector<std::string>>();

@@ -2,9 +2,11 @@
 """What `keywayctl plugin new` writes builds against an installed SDK alone, and does its work in a node."""
 
 import concurrent.futures
+import contextlib
 import json
 import os
 import pathlib
+import resource
 import shutil
 import socket
 import subprocess
@@ -210,6 +212,20 @@ def test_a_new_api_shares_its_data_with_etcd_clients(start, language):
         assert ask("DEL greeting") == "OK"
         assert ask("GET greeting") == "(none)"
         assert ask("HELLO").startswith("ERROR ")
+
+
+@of_kind("api")
+def test_idle_clients_of_a_new_api_do_not_take_the_descriptors_of_the_engine(start, language):
+    port = free_port()
+    node = start("api", language, "[[api]]", options=f'listen = "127.0.0.1:{port}"').one
+    resource.prlimit(node.pid, resource.RLIMIT_NOFILE, (200, 200))
+    with contextlib.ExitStack() as stack:
+        for _ in range(200):
+            client = stack.enter_context(socket.create_connection(("127.0.0.1", port), 10))
+            with contextlib.suppress(ConnectionError):
+                client.sendall(b"HELLO\n")
+                client.recv(100)
+        assert 145 <= len(os.listdir(f"/proc/{node.pid}/fd")) <= 160
 
 
 @of_kind("metrics")

@@ -30,6 +30,7 @@
 #include <utility>
 
 #include "keyway/config.hpp"
+#include "keyway/descriptors.h"
 #include "keyway/error.hpp"
 #include "keyway/kernel.h"
 #include "keyway/slice.hpp"
@@ -188,7 +189,7 @@ class ClientThreads {
       address.size = sizeof address.storage;
       const int socket =
           ::accept4(listener_, reinterpret_cast<sockaddr*>(&address.storage), &address.size, SOCK_CLOEXEC);
-      if (socket >= 0 && sessions_.size() < clients_max_) {
+      if (socket >= 0 && sessions_.size() < clients_max_ && socket < kw_client_descriptors_max()) {
         Begin(socket, address.ToString());
       } else if (socket >= 0) {
         ::close(socket);

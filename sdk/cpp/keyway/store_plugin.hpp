@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // keyway.kv-store/1 over an engine that is written as a class. `Engine` gives, beside the functions that the
-// thunks below call (threads and errors as in keyway/kv_store.h; they may throw). Kinds, tables and lengths that are
-// out of its limits are refused before they reach it:
+// thunks below call (threads and errors as in keyway/kv_store.h; those that return a code may throw, the others not). Kinds,
+// tables and lengths that are out of its limits are refused before they reach it:
 //
 //   struct Options;                              // Has a default.
 //   using ReadView, Cursor;                         // What OpenView() and OpenCursor() make.

@@ -19,6 +19,7 @@
 
 #include "keyway/error.hpp"
 #include "keyway/kernel.h"
+#include "keyway/slice.hpp"
 
 namespace keyway {
 

@@ -21,6 +21,14 @@ struct Port {
 
 extern "C" {
     fn shutdown(socket: i32, how: i32) -> i32;
+    fn getdtablesize() -> i32;
+}
+
+/// The descriptors from this one on are kept for the node's files: see `keyway/descriptors.h`.
+fn client_descriptors_max() -> i32 {
+    // SAFETY: it only reads RLIMIT_NOFILE.
+    let all = unsafe { getdtablesize() };
+    all - (all / 4).min(1 << 14)
 }
 
 impl Server {
@@ -49,6 +57,7 @@ impl Port {
                 let _ = clients.swap_remove(ended).1.join();
             }
             let (client, address) = match accepted {
+                Ok((client, _)) if client.as_raw_fd() >= client_descriptors_max() => continue,
                 Ok(accepted) if clients.len() < clients_max => accepted,
                 Ok(_) => continue,
                 Err(_) => {

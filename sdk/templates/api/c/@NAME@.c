@@ -20,6 +20,7 @@
 #include <unistd.h>
 
 #include "keyway/cancel.h"
+#include "keyway/descriptors.h"
 #include "keyway/entry.h"
 #include "keyway/error.h"
 #include "keyway/etcd_error.h"
@@ -178,6 +179,10 @@ static void *accept_all(void *self) {
     if (socket < 0 && errno == EINVAL) return NULL; /* stop() has shut it down. */
     if (socket < 0) {
       usleep(10000); /* Out of descriptors, for instance. */
+      continue;
+    }
+    if (socket >= kw_client_descriptors_max()) {
+      close(socket);
       continue;
     }
     pthread_mutex_lock(&api->mutex);

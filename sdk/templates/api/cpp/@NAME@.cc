@@ -34,13 +34,18 @@ class Client {
   Client(const kw_host* host, const Options&, int socket, const kw_caller& caller)
       : stream_(socket), asker_(host, caller) {}
   void Run() {
-    while (stream_.Receive()) {
-      for (size_t end; (end = stream_.input().find('\n')) != std::string_view::npos; stream_.Take(end + 1)) {
-        std::string_view line = stream_.input().substr(0, end);
-        if (line.ends_with('\r')) line.remove_suffix(1);
-        stream_.output().append(AnswerTo(line)).append("\n");
+    while (true) {
+      const size_t end = stream_.input().find('\n');
+      if (end == std::string_view::npos) {
+        if (stream_.input().size() > kLineBytesMax || !stream_.Receive()) return;
+        continue;
       }
-      if (!stream_.Flush() || stream_.input().size() > kLineBytesMax) return;
+      std::string_view line = stream_.input().substr(0, end);
+      if (line.ends_with('\r')) line.remove_suffix(1);
+      stream_.output().append(AnswerTo(line)).append("\n");
+      stream_.Take(end + 1);
+      // Each by itself: a client that does not read holds one answer, not thousands.
+      if (!stream_.Flush()) return;
     }
   }
   void End() { asker_.Cancel(); }
