@@ -36,7 +36,7 @@ void ReclaimNow(const StorePlugin& store, Reclaimed* out) {
 void Engine::Reclaim(std::function<void(int32_t code, const std::string& error)> then) {
   auto reclaimed = std::make_shared<Reclaimed>();
   executor_->Run(
-      Lane::kSweep,
+      Lane::kScan,  // Snapshots wait. On kSweep the scrub would, which is what ends a passing damage.
       [store = store_, reclaimed] {
         if ((store.table->caps & KW_KV_CAP_RECLAIM) != 0) {
           ReclaimNow(store, reclaimed.get());

@@ -108,6 +108,7 @@ void ReadHistory(const StorePlugin& store, const Span& read, History* out) {
   size_t bytes = 0, revisions = 0, count = kPairs;
   int64_t last = 0;
   bool full = false;
+  int64_t seen_to = read.to;  // A gap behind the last revision may have taken the end of it.
   out->reached = read.to - 1;
   while (!full && count != 0) {
     out->code = store.table->cursor_next(store.plugin, cursor, pairs, kPairs, &count, &failure);
@@ -121,6 +122,7 @@ void ReadHistory(const StorePlugin& store, const Span& read, History* out) {
         if (bytes >= read.bytes_max || revisions >= read.revisions_max) {
           out->reached = mutant::Is(mutant::kHistoryBoundary) ? revision.main : last;
           full = true;
+          seen_to = revision.main + (revision.sub == 0 ? 0 : 1);
           break;
         }
         last = revision.main;
@@ -133,7 +135,7 @@ void ReadHistory(const StorePlugin& store, const Span& read, History* out) {
       out->changes.push_back(std::move(change));
     }
   }
-  out->last_gap = LastGap(out->changes, read.from, full ? last + 1 : read.to);
+  out->last_gap = LastGap(out->changes, read.from, seen_to);
   store.table->cursor_close(store.plugin, cursor);
   store.table->view_close(store.plugin, view);
 }
