@@ -38,33 +38,39 @@ plugin = "metrics-prometheus"
 """
 
 
-def run(command):
-    subprocess.run(command, shell=True, check=True, capture_output=True, timeout=20)
+class Machine:
+    """A network namespace without a name: it goes with its processes, so even a test that is killed leaves nothing."""
+
+    def __init__(self, ends):
+        holder = ["unshare", "--net", "sh", "-c", "echo made && exec cat"]
+        process = ends.enter_context(subprocess.Popen(holder, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        assert process.stdout.readline() == b"made\n"
+        self.pid = process.pid
+        self.inside = ["nsenter", f"--target={self.pid}", "--net"]
+
+    def run(self, command):
+        subprocess.run([*self.inside, "sh", "-c", command], check=True, timeout=20)
 
 
 @contextlib.contextmanager
-def machines(rate):
-    """A network namespace for each member, kwslow1 to 3, on one bridge."""
-    try:
-        run("ip link add kwslow type bridge && ip link set kwslow up")
-        for member in MEMBERS:
-            inside = f"ip -n kwslow{member}"
-            run(f"ip netns add kwslow{member} && ip link add kws{member} type veth peer name e0 netns kwslow{member}")
-            run(f"ip link set kws{member} master kwslow up && {inside} addr add 10.97.0.{member}/24 dev e0")
-            run(f"{inside} link set e0 up && {inside} link set lo up")
-            run(f"tc -n kwslow{member} qdisc add dev e0 root tbf rate {rate} burst 32kbit latency 100ms")
-        yield
-    finally:
-        for member in MEMBERS:  # the links by name: with their namespace they would go later, when the next test wants the name
-            subprocess.run(["ip", "link", "del", f"kws{member}"], capture_output=True, timeout=20)
-            subprocess.run(["ip", "netns", "del", f"kwslow{member}"], capture_output=True, timeout=20)
-        subprocess.run(["ip", "link", "del", "kwslow"], capture_output=True, timeout=20)
+def network(rate):
+    """A machine for each member, on one bridge."""
+    with contextlib.ExitStack() as ends:
+        switch = Machine(ends)
+        switch.run("ip link add name hub type bridge && ip link set dev hub up")
+        machines = {member: Machine(ends) for member in MEMBERS}
+        for member, machine in machines.items():
+            switch.run(f"ip link add name port{member} type veth peer name e0 netns {machine.pid}")
+            switch.run(f"ip link set port{member} master hub up")
+            machine.run(f"ip addr add 10.97.0.{member}/24 dev e0 && ip link set e0 up && ip link set lo up")
+            machine.run(f"tc qdisc add dev e0 root tbf rate {rate} burst 32kbit latency 100ms")
+        yield machines
 
 
-def totals(member):
-    """What it has applied of puts, and the bytes that it has sent to other members."""
+def totals(machine):
+    """What its member has applied of puts, and the bytes that it has sent to other members."""
     page = subprocess.run(
-        ["ip", "netns", "exec", f"kwslow{member}", sys.executable, "-c",
+        [*machine.inside, sys.executable, "-c",
          "import urllib.request as r; print(r.urlopen('http://127.0.0.1:2379/metrics').read().decode())"],
         capture_output=True, check=True, timeout=20, text=True,
     ).stdout  # fmt: skip
@@ -75,19 +81,19 @@ def totals(member):
     return total("etcd_mvcc_put_total"), total("etcd_network_peer_sent_bytes_total")
 
 
-def carried(member):
-    """Bytes that its machine has sent."""
-    with open("/proc/net/dev") as devices:
-        [line] = [line for line in devices if f"kws{member}:" in line]
-    return int(line.split(":")[1].split()[0])
+def carried(machine):
+    """Bytes that it has sent."""
+    with open(f"/proc/{machine.pid}/net/dev") as devices:
+        [line] = [line for line in devices if line.strip().startswith("e0:")]
+    return int(line.split(":")[1].split()[8])
 
 
-def last_busy(member):
+def last_busy(machine):
     """When its link last carried more than heartbeats, which take less than a hundredth of it."""
-    busy, before = time.monotonic(), carried(member)
+    busy, before = time.monotonic(), carried(machine)
     while time.monotonic() < busy + 2:
         time.sleep(0.1)
-        now = carried(member)
+        now = carried(machine)
         if now - before > 0.01 * LINK_BYTES_PER_S:
             busy = time.monotonic()
         before = now
@@ -101,12 +107,12 @@ def test_large_writes_on_a_slow_link_do_not_cost_the_leader(kind, transport, tmp
     if transport == "transport-grpc" and paths.SANITIZED == "tsan":
         pytest.skip("not built: tests/sanitizers/README.md")
     logs = {member: tmp_path / f"m{member}.log" for member in MEMBERS}
-    with machines("10mbit"), contextlib.ExitStack() as nodes:
+    with network("10mbit") as machines, contextlib.ExitStack() as nodes:
         for member in MEMBERS:
             config = tmp_path / f"m{member}.toml"
             config.write_text(CONFIG.format(member=member, directory=tmp_path, transport=transport))
             node = subprocess.Popen(
-                [*DIE_WITH_PARENT, "ip", "netns", "exec", f"kwslow{member}", paths.KEYWAYD, "--config", config],
+                [*DIE_WITH_PARENT, *machines[member].inside, paths.KEYWAYD, "--config", config],
                 stdout=logs[member].open("w"), stderr=subprocess.STDOUT,
             )  # fmt: skip
             nodes.callback(node.wait, 30)
@@ -119,25 +125,25 @@ def test_large_writes_on_a_slow_link_do_not_cost_the_leader(kind, transport, tmp
         time.sleep(1)  # All have heard of it.
         begin = time.monotonic()
         subprocess.run(
-            ["ip", "netns", "exec", f"kwslow{leader}", paths.LOADGEN, "--endpoints", "127.0.0.1:2379", "--mode", "put",
+            [*machines[leader].inside, paths.LOADGEN, "--endpoints", "127.0.0.1:2379", "--mode", "put",
              "-c", "16", "-m", "1", "--value-size", str(VALUE_BYTES),
              "--duration", "15", "--tolerate-errors"],
             capture_output=True, check=True, timeout=60,
         )  # fmt: skip
 
         # Counts that are equal say nothing while the next entry is on its way, and to ask for them takes seconds.
-        seconds = last_busy(leader) - begin
+        seconds = last_busy(machines[leader]) - begin
 
         def arrived():
             """Everywhere, also what clients have given up."""
-            counts = {totals(member)[0] for member in MEMBERS}
+            counts = {totals(machine)[0] for machine in machines.values()}
             return counts.pop() if len(counts) == 1 else None
 
         puts = wait_until("all have all", arrived, 60, 0.1)
         texts = {member: log.read_text() for member, log in logs.items()}
         assert sum(text.count("leader_elected") for text in texts.values()) == 1, texts
         useful = 2 * puts * VALUE_BYTES  # To two members.
-        sent = totals(leader)[1]
+        sent = totals(machines[leader])[1]
         # 0.996 but for a message that is sent again if a member has heard nothing for a moment.
         assert useful >= 0.85 * sent, f"{useful / sent:.3f} of what was sent is new"
         # Headers take 0.04 of the link, and TCP needs time to find out what it carries.
