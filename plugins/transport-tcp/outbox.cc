@@ -348,6 +348,11 @@ ssize_t Outbox::Read(char* to, size_t size) {
     std::lock_guard lock(socket_mutex_);
     if (stream_ == nullptr) return -ENOTCONN;
     got = stream_->Read(to, size);
+    if (got <= 0 && got != -EAGAIN) {
+      std::lock_guard queue_lock(queue_mutex_);
+      broken_ = true;
+      return got;
+    }
   }
   bool waits;
   {

@@ -50,6 +50,7 @@ class Outbox {
   ~Outbox();
 
   // [io] Frames are taken from now on and written to `stream`, whose epoll registration carries `tag`.
+  // Once Read() or FlushFromIo() has failed, no other thread touches the stream: [io] may read its error().
   void Open(int epoll_fd, void* tag, Stream* stream);
   // [io] Drops what waits and lets go of the stream. Returns the count of dropped messages.
   size_t Close();

@@ -115,6 +115,20 @@ TEST_F(OutboxTest, CloseCountsWhatItDrops) {
   EXPECT_EQ(outbox_.Append(Kind::kData, KW_LANE_BULK, Slice("frame"), {}), Outbox::Taken::kClosed);
 }
 
+TEST_F(OutboxTest, TheCoreDoesNotOverwriteTheErrorThatTheIoThreadReads) {
+  outbox_.Append(Kind::kData, KW_LANE_BULK, Slice("unread"), {});
+  outbox_.FlushFromCore();
+  close(std::exchange(reader_, -1));
+  char byte;
+  ASSERT_EQ(outbox_.Read(&byte, 1), -ECONNRESET);
+  const std::string error = stream_->error();
+
+  outbox_.Append(Kind::kData, KW_LANE_BULK, Slice("frame"), {});
+  outbox_.FlushFromCore();
+
+  EXPECT_EQ(stream_->error(), error);
+}
+
 TEST_F(OutboxTest, BrokenConnectionIsToldToTheIoThread) {
   close(reader_);
   outbox_.Append(Kind::kData, KW_LANE_BULK, Slice("frame"), {});
