@@ -199,6 +199,26 @@ TEST_F(FollowerTest, DoesNotProposeAgainWhatASnapshotMayHold) {
   EXPECT_TRUE(Sent().empty());
 }
 
+// A follower forgets its leader with the connection, and learns of it again only after the next one is up.
+TEST(Proposals, ThoseLostWithAConnectionDoNotWaitForASecond) {
+  ServingMember member({1, 2, 3});
+  member.Follow(kTerm);
+  AskedPut put("k");
+  member.service.Submit(put.get());
+  member.Run();
+  const std::vector<uint64_t> ids = IdsIn(member.sent.Take());
+  member.raft->OnPeerDown(2);
+  ASSERT_EQ(member.raft->leader(), 0u);
+
+  member.raft->Step({.kind = raft::MessageKind::kHeartbeat, .from = 2, .to = 1, .term = kTerm});
+  member.service.OnLeader();
+
+  const std::vector<SentFrames::Frame> sent = member.sent.Take();
+  ASSERT_EQ(sent.size(), 1u);
+  EXPECT_EQ(sent[0].header().kind, FrameKind::kProposeQuery);
+  EXPECT_EQ(sent[0].body(), Ids(kTerm, ids));
+}
+
 // ---- at the leader ---------------------------------------------------------------------------------------
 
 class LeaderTest : public testing::Test {

@@ -303,6 +303,7 @@ uint64_t Service::ElectionMs() const {
 void Service::OnLeader() {
   leader_since_ms_ = parts_.self->now_ms();
   leases.OnLeader();
+  proposals.AskFor(0);
 }
 
 void Service::OnApplied() {

@@ -73,7 +73,7 @@ class Service {
   // Whether the next turn has something to do, even if nothing comes.
   bool is_due() const;
   void Tick();
-  // There is another leader, or another term.
+  // There is another leader, or another term; or the same again, after the connection to it broke.
   void OnLeader();
   void OnLeaderLost() { leader_lost_ms_ = parts_.self->now_ms(); }
   // An entry was applied in full.
