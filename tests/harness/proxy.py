@@ -9,12 +9,12 @@ import time
 
 class CuttingProxy:
     """Stands at the peer URL of `node` and forwards to where that listens. The first `cuts` connections
-    are reset after `cut_after` bytes towards the node; `cut_count` counts them."""
+    are reset after `cut_after` bytes towards the node; `cut_count` counts them. Each cut lets `more` bytes more pass."""
 
-    def __init__(self, node, cut_after, cuts):
+    def __init__(self, node, cut_after, cuts, more=0):
         self.stand(node)
         self.counts_answers = False
-        self.cut_after = cut_after
+        self.cut_after, self.more = cut_after, more
         self.cuts_left = cuts
         self.cut_count = self.passed_bytes = 0
         self.hangs = False
@@ -54,6 +54,7 @@ class CuttingProxy:
                     if cut:
                         self.cuts_left -= 1
                         self.cut_count += 1
+                        self.cut_after += self.more
                     self.passed_bytes += len(data) if counts and not cut else 0
                 if cut and self.hangs:
                     return

@@ -106,7 +106,8 @@ def test_writes_through_a_follower_survive_lost_connections(make_cluster, kind):
     cluster = make_cluster(3, start=False)
     for node in cluster:
         node.peer_listen_port = free_port()
-    proxies = [CuttingProxy(node, cut_after=50_000, cuts=15) for node in cluster]
+    # What piles up during an election is one frame. Connections that never carry so much would be a partition.
+    proxies = [CuttingProxy(node, cut_after=50_000, cuts=15, more=10_000) for node in cluster]
     cluster.start()
     follower = cluster.followers()[0]
     # Below the seven seconds after which the node itself gives up a request.

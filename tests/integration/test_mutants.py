@@ -6,6 +6,7 @@ and name the plugin, the function and the rule. The mutants without a defect pas
 """
 
 import concurrent.futures
+import contextlib
 import dataclasses
 import re
 
@@ -186,10 +187,19 @@ def load(node, case):
         pass  # The node is about to end, or holds its answers back.
 
 
+def has_ended_after_a_put(node):
+    """It gives the put up soon: if all clients waited for an append that is held back, none would overtake that."""
+    with contextlib.suppress(grpc.RpcError):
+        node.client.put(b"k", b"v", timeout=0.2)
+    return not node.alive()
+
+
 @pytest.mark.parametrize("case", CASES, ids=str)
 def test_a_mutant_is_named(make_node, case):
     node = make_node(case)
-    if not case.is_pair:
+    if case.defect == "completes-out-of-order":
+        wait_until("the node ends", lambda: has_ended_after_a_put(node))
+    elif not case.is_pair:
         load(node, case)
     if case.defect in {"throws-in-stop", "leaves-a-thread", "calls-the-sink-after-stop", "submits-after-stop", "leaks-a-reply",
                        "stops-before-done", "leaks-tls-material"}:  # fmt: skip
