@@ -28,7 +28,8 @@ Node::Node(CoreConfig config, CoreDeps deps, Clock* clock, uint64_t (*thread_cpu
       clock_(clock),
       log_writer_(deps.log_plugin, deps.log, [this](LogJob* job) { inbox_.Push(job); }),
       longest_turn_(deps.metrics, thread_cpu_ns),
-      frames_([this](const IncomingFrames::Frame& frame) { OnFrame(frame); }) {
+      frames_([this](const IncomingFrames::Frame& frame) { OnFrame(frame); }),
+      tick_(clock, [this] { Post([this] { Tick(); }); }) {
   threads_ = std::make_unique<Threads>(&inbox_, &log_writer_);
   deps_.executor = threads_.get();
   if (!deps_.observers.empty()) {
@@ -41,8 +42,6 @@ Node::Node(CoreConfig config, CoreDeps deps, Clock* clock, uint64_t (*thread_cpu
   sink_.self = this;
   sink_.frames = &Node::OnFrames;
   sink_.peer_state = &Node::OnPeerState;
-  tick_.done = &Node::OnTick;
-  tick_.ctx = this;
 }
 
 Node::~Node() { Stop(); }
@@ -60,7 +59,7 @@ bool Node::Start(std::string* error) {
   }
   running_.store(true);
   thread_ = std::thread([this] { Run(); });
-  ArmTick();
+  tick_.Start(tick_ns_);
   return true;
 }
 
@@ -95,25 +94,10 @@ void Node::NoteRoundTrips() {
   }
 }
 
-// ---- ticks ---------------------------------------------------------------------------------------
-
-void Node::ArmTick() {
-  tick_idle_.store(false);
-  clock_->After(tick_ns_, &tick_);
-}
-
-void Node::OnTick(kw_completion* self, int32_t code, const kw_error*) {
-  Node* node = static_cast<Node*>(self->ctx);
-  if (code != KW_OK || !node->running_.load(std::memory_order_acquire)) {
-    node->tick_idle_.store(true);
-    node->tick_idle_.notify_all();
-    return;
-  }
-  node->Post([node] {
-    node->core_->Tick();
-    node->NoteRoundTrips();
-    node->ArmTick();
-  });
+void Node::Tick() {
+  core_->Tick();
+  NoteRoundTrips();
+  tick_.Start(tick_ns_);
 }
 
 // ---- stop ----------------------------------------------------------------------------------------
@@ -124,16 +108,9 @@ void Node::HandOver(uint64_t timeout_ms) {
   const uint64_t deadline_ns = clock_->MonoNs() + timeout_ms * 1'000'000;
   // The core says when it is done; look every few milliseconds, since this happens once.
   while (clock_->MonoNs() < deadline_ns && !failed()) {
-    std::atomic<int> fired{0};
-    kw_completion wake{};
-    wake.ctx = &fired;
-    wake.done = [](kw_completion* done, int32_t, const kw_error*) {
-      auto* flag = static_cast<std::atomic<int>*>(done->ctx);
-      flag->store(1);
-      flag->notify_all();
-    };
-    clock_->After(2'000'000, &wake);
-    fired.wait(0);
+    Timer pause(clock_, [] {});
+    pause.Start(2'000'000);
+    pause.Wait();
     if (handed_over_.load(std::memory_order_acquire)) return;
   }
 }
@@ -142,8 +119,7 @@ void Node::Stop() {
   if (!running_.exchange(false)) return;
   Post([] {});  // Wakes the core.
   thread_.join();
-  clock_->Cancel(&tick_);
-  tick_idle_.wait(false);
+  tick_.Cancel();
   threads_->Stop();  // Executes what is left, the last engine write among it.
   if (observers_ != nullptr) observers_->Stop();
   // Completions that came too late for the core, and requests: answered, freed.

@@ -17,6 +17,7 @@
 #include "kernel/core/incoming_frames.h"
 #include "kernel/core/longest_turn.h"
 #include "kernel/core/threads.h"
+#include "kernel/core/timer.h"
 #include "kernel/core/watch_calls.h"
 #include "kernel/service/observers.h"
 
@@ -56,8 +57,7 @@ class Node {
   void OnFrame(const IncomingFrames::Frame& frame);
   std::atomic<uint64_t>& FrameBytesOf(uint32_t lane) { return frame_bytes_[lane != KW_LANE_CONTROL]; }
   void NoteRoundTrips();
-  void ArmTick();
-  static void OnTick(kw_completion* self, int32_t code, const kw_error* error);
+  void Tick();
   static void OnFrames(void* self, const kw_frame* frames, size_t count);
   static void OnPeerState(void* self, uint64_t peer, uint32_t state, kw_slice principal);
   void Post(std::function<void()> run) { inbox_.Push(new Command(std::move(run))); }
@@ -79,8 +79,7 @@ class Node {
   WatchCalls watch_calls_{&inbox_, clock_};
   std::map<uint64_t, uint64_t> round_trips_ns_;  // [core] To each peer, as seen last.
   kw_transport_sink sink_{};
-  kw_completion tick_{};
-  std::atomic<bool> tick_idle_{true};
+  Timer tick_;
   std::atomic<bool> running_{false};
   std::atomic<bool> failed_{false};
   std::atomic<bool> handed_over_{false};

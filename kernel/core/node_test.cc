@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// A member with its real threads, on plugins in memory.
+#include "kernel/core/node.h"
+
+#include <gtest/gtest.h>
+
+#include <atomic>
+#include <string>
+
+#include "kernel/service/service_test_util.h"
+
+namespace keyway::core {
+namespace {
+
+// Every timer is due at once: when a turn ends, the next tick is in the inbox.
+struct HastyClock : Clock {
+  uint64_t MonoNs() override { return 1'000'000'000; }
+  uint64_t WallNs() override { return MonoNs(); }
+  void After(uint64_t, kw_completion* completion) override {
+    completion->done(completion, KW_OK, nullptr);
+    has_fired = true;
+  }
+  void Cancel(kw_completion*) override {}
+  std::atomic<bool> has_fired = false;
+};
+
+TEST(Node, StopDoesNotWaitForATickThatIsLeftInTheInbox) {
+  for (int round = 0; round < 50; ++round) {
+    NullLogger logger;
+    MetricsRegistry metrics;
+    MemoryStore store;
+    MemoryLog log;
+    SentFrames sent;
+    kw_transport transport = *sent.table();
+    transport.listen = [](auto...) -> int32_t { return KW_OK; };
+    transport.stats = [](auto...) -> int32_t { return KW_NOT_FOUND; };
+    HastyClock clock;
+    Node node({.name = "a", .initial_members = {{"a", {"http://a:1"}}, {"b", {"http://b:1"}}}},
+              {.store_plugin = store.plugin().plugin,
+               .store = store.plugin().table,
+               .log_plugin = log.plugin().plugin,
+               .log = log.plugin().table,
+               .transport_plugin = sent.plugin(),
+               .transport = &transport,
+               .logger = &logger,
+               .metrics = &metrics},
+              &clock, []() -> uint64_t { return 0; }, {});
+    std::string error;
+    ASSERT_TRUE(node.Start(&error)) << error;
+    ASSERT_TRUE(clock.has_fired);
+
+    node.Stop();
+
+    EXPECT_FALSE(node.failed());
+  }
+}
+
+}  // namespace
+}  // namespace keyway::core
