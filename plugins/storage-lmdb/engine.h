@@ -115,6 +115,7 @@ class Engine {
   int Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops);
   int DeleteRange(MDB_txn* transaction, MDB_cursor* cursor, const kw_kv_op& op) const;
   int TryBatch(std::span<const kw_kv_op> ops);
+  int JudgeCommit(int result, std::span<const kw_kv_op> ops);
   bool DiskIsFull(std::span<const kw_kv_op> ops) const;
   void RefreshStats(MDB_txn* transaction);
   void RefreshDiskBytes();
@@ -156,8 +157,13 @@ class Engine {
   std::atomic<uint64_t> map_releases_ = 0;
 
   std::atomic<bool> reads_around_ = false;        // Until the first write.
-  int broken_ = 0;                                // [store] The result that ended all writing.
   mutable std::atomic<bool> has_failed_ = false;  // Anything: the page cache may not be what the disk has.
+
+  // [store] and the worker both commit, and Linux tells only one of them that a flush has failed.
+  struct {
+    std::mutex mutex;  // Held from a commit or a flush until its result is judged.
+    int broken = 0;    // The result that ended all writing.
+  } writer_;
 
   std::mutex idle_mutex_;
   std::vector<MDB_txn*> idle_;  // Reset read transactions.

@@ -7,16 +7,19 @@
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/vfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
 #include <chrono>
 #include <csignal>
 #include <cstdio>
 #include <filesystem>
 #include <fstream>
+#include <future>
 #include <latch>
 #include <map>
 #include <memory>
@@ -25,6 +28,14 @@
 #ifdef __SANITIZE_ADDRESS__
 #include <sanitizer/lsan_interface.h>
 #endif
+
+// In the place of the C library's, for LMDB. Like Linux it tells of a failure once, to whoever asks first.
+static std::atomic<bool> has_disk_failed = false;
+extern "C" __attribute__((visibility("default"))) int fdatasync(int descriptor) {
+  if (!has_disk_failed.exchange(false)) return static_cast<int>(::syscall(SYS_fdatasync, descriptor));
+  errno = EIO;
+  return -1;
+}
 
 namespace keyway::storage_lmdb {
 namespace {
@@ -285,7 +296,7 @@ TEST_F(EngineTest, ReportsAFileThatWasCutAtAnyPage) {
 // A start died of an assertion of LMDB or of SIGBUS, and each one after it, too.
 TEST_F(EngineTest, ADamagedPageIsAnErrorNotTheEndOfTheProcess) {
 #ifdef __SANITIZE_ADDRESS__
-  // A write that is left in the midst of LMDB may lose a page of memory. It is the last one: see Engine::broken_.
+  // A write that is left in the midst of LMDB may lose a page of memory. It is the last one: see Engine::writer_.
   const __lsan::ScopedDisabler leaks_are_expected;
 #endif
   ASSERT_EQ(Open(), KW_OK);
@@ -487,6 +498,25 @@ TEST_F(EngineTest, ScanOfAColdStartDoesNotWaitForEachPage) {
   double share = 0;
   while ((share = CachedShare()) < 0.75 && std::chrono::steady_clock::now() < end) ::usleep(1000);
   EXPECT_GE(share, 0.75);
+}
+
+TEST_F(EngineTest, ADefragmentationDoesNotSwallowTheFailureOfAFlush) {
+  struct Job : kw_completion {
+    std::promise<int32_t> code;
+  } job{};
+  job.done = [](kw_completion* self, int32_t code, const kw_error*) {
+    static_cast<Job*>(self)->code.set_value(code);
+  };
+  std::future<int32_t> code = job.code.get_future();
+  ASSERT_EQ(Open(), KW_OK);
+  ASSERT_EQ(Write(Batch().Put(0, "k", "v")), KW_OK);
+  has_disk_failed = true;
+
+  ASSERT_EQ(engine_->Reclaim(&job), KW_PENDING);
+
+  EXPECT_NE(code.get(), KW_OK);
+  EXPECT_NE(engine_->Sync(&error_), KW_OK);
+  engine_->Close();
 }
 
 // An operator who asks for a defragmentation read nothing but a code.

@@ -93,6 +93,8 @@ void Engine::UncacheFreedPages() {
 // What the newest transaction has freed is in use until the next one is there, since that one may be lost with the power:
 // one that puts an item and deletes it.
 int Engine::CommitAgain() {
+  std::lock_guard lock(writer_.mutex);
+  if (writer_.broken != 0) return writer_.broken;
   MDB_txn* writer = nullptr;
   int result = mdb_txn_begin(environment_, nullptr, 0, &writer);
   if (result != 0) return result;
@@ -104,7 +106,7 @@ int Engine::CommitAgain() {
   });
   if (result == 0) {
     result = Guarded([&] { return mdb_txn_commit(writer); });
-    if (result != kUnreadable) return result;
+    if (result != kUnreadable) return JudgeCommit(result, {});
   }
   mdb_txn_abort(writer);
   return result == MDB_KEYEXIST ? 0 : result;

@@ -22,31 +22,36 @@ std::string_view ToView(const MDB_val& value) {
 }  // namespace
 
 int32_t Engine::Write(std::span<const kw_kv_op> ops, kw_error* error) {
-  if (broken_ != 0) return Failed(error, "write after a failure", broken_);
+  std::lock_guard lock(writer_.mutex);
+  if (writer_.broken != 0) return Failed(error, "write after a failure", writer_.broken);
   if (reads_around_) ReadAround(false);
-  int result = TryBatch(ops);
-  // LMDB takes a write that was cut short by a full disk for an I/O error.
-  if (result == EIO && DiskIsFull(ops)) result = ENOSPC;
-  switch (result) {
-    case 0:
-      break;
-    case ENOSPC:
-    case EDQUOT:
-    case EFBIG:
-    case ENOMEM:
-    case MDB_MAP_FULL:
-    case MDB_TXN_FULL:
-      return Failed(error, "write", result);  // Nothing was applied; it may go better later.
-    default:
-      broken_ = result;  // What the file holds beyond the last sync is unknown.
-      return Failed(error, "write", result);
-  }
+  const int result = JudgeCommit(TryBatch(ops), ops);
+  if (result != 0) return Failed(error, "write", result);
   RefreshDiskBytes();
   uint64_t bytes = 0;
   for (const kw_kv_op& op : ops) bytes += op.key.len + op.value.len;
   Touched(bytes);
   if (std::ranges::any_of(ops, [](const kw_kv_op& op) { return op.kind != KW_KV_PUT; })) UncacheFreedPages();
   return KW_OK;
+}
+
+// Ends all writing unless `result` is harmless, and returns what to report. Needs the writer's mutex.
+int Engine::JudgeCommit(int result, std::span<const kw_kv_op> ops) {
+  // LMDB takes a write that was cut short by a full disk for an I/O error.
+  if (result == EIO && DiskIsFull(ops)) result = ENOSPC;
+  switch (result) {
+    case 0:
+    case ENOSPC:
+    case EDQUOT:
+    case EFBIG:
+    case ENOMEM:
+    case MDB_MAP_FULL:
+    case MDB_TXN_FULL:
+      break;  // All was applied, or nothing; then it may go better later.
+    default:
+      writer_.broken = result;  // What the file holds beyond the last sync is unknown.
+  }
+  return result;
 }
 
 // Whether the file cannot grow by what `ops` may take at most, found out by trying.
@@ -145,10 +150,11 @@ int Engine::DeleteRange(MDB_txn* transaction, MDB_cursor* cursor, const kw_kv_op
 }
 
 int32_t Engine::Sync(kw_error* error) {
-  if (broken_ != 0) return Failed(error, "sync after a failure", broken_);
+  std::lock_guard lock(writer_.mutex);
+  if (writer_.broken != 0) return Failed(error, "sync after a failure", writer_.broken);
   const int result = mdb_env_sync(environment_, 1);
   if (result == 0) return KW_OK;
-  broken_ = result;
+  writer_.broken = result;
   return Failed(error, "mdb_env_sync", result);
 }
 
