@@ -96,8 +96,8 @@ void Io::Stop() {
     {
       std::lock_guard lock(mutex_);
       must_stop_ = true;
+      Wake();  // Under the lock: once [io] has seen the stop, it shuts the queue down.
     }
-    Wake();
     thread_.join();
   } else {
     Drain();  // Never ran.
