@@ -154,8 +154,9 @@ void Observers::Push(std::unique_ptr<ObservedBatch> batch) {
 void Observers::Run() {
   pthread_setname_np(pthread_self(), "kw-observe");
   while (true) {
+    const bool is_stopping = is_stopping_.load();  // First: what came before the stop is still taken.
     InboxNode* node = full_.Take();
-    if (node == nullptr && is_stopping_.load()) return;
+    if (node == nullptr && is_stopping) return;
     if (node == nullptr) full_.Wait();
     while (node != nullptr) {
       std::unique_ptr<ObservedBatch> batch(static_cast<ObservedBatch*>(std::exchange(node, node->next)));

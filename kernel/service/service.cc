@@ -333,10 +333,16 @@ void Service::TakeUpState(const Applied& applied) {
   proposals.OnInstalled();
 }
 
+void Service::Close() {
+  is_closed_ = true;
+  snapshots.Close();
+}
+
 void Service::EndAll() {
   intake.BeginTurn(SIZE_MAX);
   while (kw_request* request = intake.Next()) requests.Open(request).Fail(Failure(KW_DETAIL_STOPPED));
   requests.FailAll(Failure(KW_DETAIL_STOPPED));
+  hashes.Step();  // Tells the one under way that nobody wants it.
   watches.hub().CancelAll(Failure(KW_DETAIL_STOPPED));
 }
 

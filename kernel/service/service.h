@@ -62,7 +62,7 @@ class Service {
   // A plugin asks. It hears an answer in any case.
   void Submit(kw_request* request);
   // This node ends: nothing new is taken.
-  void Close() { is_closed_ = true; }
+  void Close();
   bool is_closed() const { return is_closed_; }
   // Ends all that is owed, and the watches, with STOPPED: clients go to another member.
   void EndAll();

@@ -51,8 +51,14 @@ void Snapshots::Start(Answer answer) {
   Step();
 }
 
+void Snapshots::Close() {
+  for (Asked& asked : std::exchange(waiting_, {})) {
+    if (asked.answer) asked.answer.Fail(Failure(KW_DETAIL_STOPPED));
+  }
+}
+
 void Snapshots::Step() {
-  if (parts_.self->failed() || parts_.state->is_partial) return;
+  if (parts_.self->failed()) return;
   const uint64_t stored = parts_.checkpointer->stored().index;
   for (Asked& asked : std::exchange(waiting_, {})) {
     if (!asked.answer) continue;
@@ -60,7 +66,7 @@ void Snapshots::Step() {
       asked.answer.Fail(kLeft);
       continue;
     }
-    if (stored == 0 || stored < asked.index) {
+    if (parts_.state->is_partial || stored == 0 || stored < asked.index) {
       waiting_.push_back(std::move(asked));
       continue;
     }

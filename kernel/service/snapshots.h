@@ -52,6 +52,8 @@ class Snapshots {
   void Tick();
   // A snapshot of another member comes instead of the state. What is open stays as it is.
   void GiveUpState();
+  // This node ends. Those that are not open yet hear STOPPED: they have no time-out, and their plugin waits for them.
+  void Close();
 
  private:
   struct Asked {

@@ -148,5 +148,19 @@ TEST(Snapshots, AreNotForWhoSipsForEver) {
   EXPECT_EQ(chunks_until_refused(chunk_ms), 100);
 }
 
+TEST(Snapshots, OneThatWaitsForAnInstallDoesNotHoldUpTheEndOfTheNode) {
+  ServingMember member;
+  member.Lead();
+  member.state.is_partial = true;
+  AskedSnapshot asked;
+  member.service.Submit(asked.get());
+  member.service.snapshots.Step();
+  ASSERT_EQ(asked.answers, 0);
+
+  member.service.Close();
+
+  EXPECT_EQ(asked.outcome.detail, uint32_t{KW_DETAIL_STOPPED});
+}
+
 }  // namespace
 }  // namespace keyway::core
