@@ -30,11 +30,24 @@
 #endif
 
 // In the place of the C library's, for LMDB. Like Linux it tells of a failure once, to whoever asks first.
-static std::atomic<bool> has_disk_failed = false;
+static std::atomic<int> flush_errno = 0;
 extern "C" __attribute__((visibility("default"))) int fdatasync(int descriptor) {
-  if (!has_disk_failed.exchange(false)) return static_cast<int>(::syscall(SYS_fdatasync, descriptor));
-  errno = EIO;
+  const int number = flush_errno.exchange(0);
+  if (number == 0) return static_cast<int>(::syscall(SYS_fdatasync, descriptor));
+  errno = number;
   return -1;
+}
+
+// A disk that is slow to free space.
+static std::atomic<int> holes_begun = 0;
+extern "C" __attribute__((visibility("default"))) int fallocate(int descriptor, int mode, off_t at,
+                                                                off_t bytes) {
+  if ((mode & FALLOC_FL_PUNCH_HOLE) != 0) {
+    holes_begun += 1;
+    holes_begun.notify_all();
+    ::usleep(300'000);
+  }
+  return static_cast<int>(::syscall(SYS_fallocate, descriptor, mode, at, bytes));
 }
 
 namespace keyway::storage_lmdb {
@@ -103,6 +116,18 @@ class EngineTest : public ::testing::Test {
   int32_t Write(const Batch& batch) {
     const std::vector<kw_kv_op> ops = batch.Ops();
     return engine_->Write(ops, &error_);
+  }
+  std::future<int32_t> Reclaim() {
+    struct Job : kw_completion {
+      std::promise<int32_t> code;
+    };
+    Job* const job = new Job{};
+    job->done = [](kw_completion* self, int32_t code, const kw_error*) {
+      std::unique_ptr<Job>(static_cast<Job*>(self))->code.set_value(code);
+    };
+    std::future<int32_t> code = job->code.get_future();
+    EXPECT_EQ(engine_->Reclaim(job), KW_PENDING);
+    return code;
   }
   ReadView* OpenView() {
     ReadView* view = nullptr;
@@ -501,22 +526,30 @@ TEST_F(EngineTest, ScanOfAColdStartDoesNotWaitForEachPage) {
 }
 
 TEST_F(EngineTest, ADefragmentationDoesNotSwallowTheFailureOfAFlush) {
-  struct Job : kw_completion {
-    std::promise<int32_t> code;
-  } job{};
-  job.done = [](kw_completion* self, int32_t code, const kw_error*) {
-    static_cast<Job*>(self)->code.set_value(code);
-  };
-  std::future<int32_t> code = job.code.get_future();
+  for (const int number : {EIO, ENOSPC}) {
+    ASSERT_EQ(Open(), KW_OK);
+    ASSERT_EQ(Write(Batch().Put(0, "k", "v")), KW_OK);
+    flush_errno = number;
+
+    EXPECT_NE(Reclaim().get(), KW_OK);
+
+    EXPECT_NE(engine_->Sync(&error_), KW_OK) << number;
+  }
+}
+
+TEST_F(EngineTest, NeitherWritesNorAStopWaitForAWholeDefragmentation) {
   ASSERT_EQ(Open(), KW_OK);
-  ASSERT_EQ(Write(Batch().Put(0, "k", "v")), KW_OK);
-  has_disk_failed = true;
+  ASSERT_EQ(Write(Batch().Put(0, "k", std::string(64 << 20, 'v'))), KW_OK);  // Sixteen holes.
+  ASSERT_EQ(Write(Batch().Delete(0, "k")), KW_OK);
+  holes_begun = 0;
+  std::future<int32_t> code = Reclaim();
+  holes_begun.wait(0);
 
-  ASSERT_EQ(engine_->Reclaim(&job), KW_PENDING);
-
-  EXPECT_NE(code.get(), KW_OK);
-  EXPECT_NE(engine_->Sync(&error_), KW_OK);
+  EXPECT_EQ(Write(Batch().Put(0, "k", "v")), KW_OK);
+  EXPECT_LT(holes_begun, 8);
   engine_->Close();
+
+  EXPECT_EQ(code.get(), KW_CANCELLED);
 }
 
 // An operator who asks for a defragmentation read nothing but a code.

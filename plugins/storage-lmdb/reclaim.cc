@@ -12,6 +12,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <chrono>
 #include <cstdio>
 #include <cstring>
 
@@ -21,7 +22,7 @@
 namespace keyway::storage_lmdb {
 namespace {
 
-constexpr uint64_t kHoldNs = 20'000'000;  // Writes wait for so long, and for the list to be read.
+constexpr std::chrono::milliseconds kHold{20};  // Writes wait for so long, and for the list to be read.
 constexpr uint64_t kPunchedBytes =
     4 << 20;  // At once: the disk may take no flush of the log while it frees them.
 
@@ -94,6 +95,8 @@ void Engine::UncacheFreedPages() {
 // one that puts an item and deletes it.
 int Engine::CommitAgain() {
   std::lock_guard lock(writer_.mutex);
+  // The last batch first, as Sync() would: if the commit's own flush failed, that would pass for a full disk.
+  if (writer_.broken == 0) writer_.broken = mdb_env_sync(environment_, 1);
   if (writer_.broken != 0) return writer_.broken;
   MDB_txn* writer = nullptr;
   int result = mdb_txn_begin(environment_, nullptr, 0, &writer);
@@ -139,15 +142,18 @@ int Engine::FindFreePages(MDB_txn* view, std::vector<bool>* pages) const {
 // Goes on at `next_page`. Returns a result of LMDB or an errno.
 int Engine::PunchSome(uint64_t* next_page, bool* is_done) {
   MDB_txn *writer = nullptr, *view = nullptr;
+  // LMDB's lock goes to who had it last. A batch that waits for it holds ours, and so comes first.
+  std::unique_lock turn(writer_.mutex);
+  turn.unlock();
   int result = mdb_txn_begin(environment_, nullptr, 0, &writer);
   if (result != 0) return result;
   std::vector<bool> pages;
   result = mdb_txn_begin(environment_, nullptr, MDB_RDONLY, &view);
   if (result == 0) result = Guarded([&] { return FindFreePages(view, &pages); });
   if (view != nullptr) mdb_txn_abort(view);
-  const uint64_t end_ns = clock_.MonoNs() + kHoldNs;
+  const auto deadline = std::chrono::steady_clock::now() + kHold;
   uint64_t at = *next_page;
-  while (result == 0 && at < pages.size() && clock_.MonoNs() < end_ns) {
+  while (result == 0 && at < pages.size() && std::chrono::steady_clock::now() < deadline) {
     const auto begin = static_cast<uint64_t>(
         std::find(pages.begin() + static_cast<ptrdiff_t>(at), pages.end(), true) - pages.begin());
     const uint64_t end = std::min<uint64_t>(pages.size(), begin + kPunchedBytes / page_bytes_);
@@ -174,6 +180,8 @@ int32_t Engine::RunReclaim(kw_error* error) {
   const int committed = CommitAgain();
   if (committed != 0) return Failed(error, "giving disk space back", committed);
   for (bool is_done = false; !is_done;) {
+    if (std::lock_guard lock(worker_mutex_); stopping_)
+      return Fail(error, KW_CANCELLED, "the store was stopped");
     const int result = PunchSome(&next_page, &is_done);
     if (result == EOPNOTSUPP) {
       return Fail(error, KW_UNIMPLEMENTED, DataPath(), ": this file system gives no part of a file back");
