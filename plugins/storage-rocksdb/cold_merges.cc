@@ -1,9 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "cold_merges.h"
 
+#include <fcntl.h>
 #include <sys/resource.h>
+#include <unistd.h>
 
+#include <algorithm>
 #include <cstdint>
+#include <string>
 #include <utility>
 
 namespace keyway::storage_rocksdb {
@@ -11,6 +15,8 @@ namespace {
 
 constexpr uint64_t kColdBytesMin = 8 << 20;  // From the disk. Less does no harm.
 constexpr uint64_t kDropEveryBytes = 1 << 20;
+// The tables of a larger one leave step by step, as they are deleted (open.cc).
+constexpr uint64_t kSmallMergeBytesMax = 256 << 20;
 
 // By the calling thread, ever.
 uint64_t BytesFromDisk() {
@@ -90,6 +96,17 @@ std::unique_ptr<rocksdb::RandomAccessFile> DroppedByColdMerges(
 
 std::unique_ptr<rocksdb::WritableFile> DroppedByColdMerges(std::unique_ptr<rocksdb::WritableFile> file) {
   return std::make_unique<MergeOutput>(std::move(file));
+}
+
+void UncacheReplacedTables(const rocksdb::CompactionJobInfo& merge) {
+  if (!merge.status.ok() || merge.stats.total_input_bytes > kSmallMergeBytesMax) return;
+  for (const std::string& path : merge.input_files) {
+    if (std::ranges::count(merge.output_files, path) != 0) continue;  // Only moved to another level.
+    const int file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
+    if (file < 0) continue;
+    (void)::posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED);
+    ::close(file);
+  }
 }
 
 }  // namespace keyway::storage_rocksdb

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <rocksdb/env.h>
+#include <rocksdb/listener.h>
 
 #include <memory>
 
@@ -18,5 +19,9 @@ void RunMerge(void (*function)(void*), void* argument);
 std::unique_ptr<rocksdb::RandomAccessFile> DroppedByColdMerges(
     std::unique_ptr<rocksdb::RandomAccessFile> file);
 std::unique_ptr<rocksdb::WritableFile> DroppedByColdMerges(std::unique_ptr<rocksdb::WritableFile> file);
+
+// Takes the tables that a small merge has replaced out of the page cache. RocksDB deletes none that is younger than a
+// merge which still runs: beside a long one they would come to gigabytes. Only advice, so a failure is none. [any]
+void UncacheReplacedTables(const rocksdb::CompactionJobInfo& merge);
 
 }  // namespace keyway::storage_rocksdb

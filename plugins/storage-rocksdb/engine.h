@@ -122,6 +122,8 @@ class Engine {
   int32_t Enqueue(Job job);
   void RunWorker();
   int32_t RunJob(const Job& job, kw_error* error);
+  void EndReclaimIfDiskFills();
+  int32_t RunReclaim(kw_error* error);
   int32_t RunCheckpoint(const std::string& directory, kw_error* error);
 
   // Fills `error` from a status that is not OK.
@@ -139,6 +141,7 @@ class Engine {
   kw_error failure_ = {};  // [store] The first failed write or sync: all later ones fail with it.
 
   std::atomic<uint64_t> disk_bytes_ = 0, live_bytes_ = 0, views_open_ = 0;
+  std::atomic<bool> is_reclaim_cancelled_ = false;
 
   std::mutex worker_mutex_;  // Guards what follows.
   std::condition_variable work_;

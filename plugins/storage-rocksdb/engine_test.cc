@@ -62,18 +62,19 @@ class RocksdbEngineTest : public ::testing::Test {
     ASSERT_EQ(Put(1, key, value), KW_OK) << error_.text;
     ASSERT_EQ(engine_->Sync(&error_), KW_OK) << error_.text;
   }
-  void Reclaim() {
+  std::future<int32_t> BeginReclaim() {
     struct Job : kw_completion {
-      std::atomic<int32_t> code = KW_PENDING;
-    } job;
-    job.done = [](kw_completion* self, int32_t code, const kw_error*) {
-      static_cast<Job*>(self)->code = code;
-      static_cast<Job*>(self)->code.notify_all();
+      std::promise<int32_t> code;
     };
-    ASSERT_EQ(engine_->Reclaim(&job), KW_PENDING);
-    job.code.wait(KW_PENDING);
-    ASSERT_EQ(job.code, KW_OK);
+    Job* const job = new Job{};
+    job->done = [](kw_completion* self, int32_t code, const kw_error*) {
+      std::unique_ptr<Job>(static_cast<Job*>(self))->code.set_value(code);
+    };
+    std::future<int32_t> code = job->code.get_future();
+    EXPECT_EQ(engine_->Reclaim(job), KW_PENDING);
+    return code;
   }
+  void Reclaim() { ASSERT_EQ(BeginReclaim().get(), KW_OK); }
   int32_t Get(const std::string& key, std::string* value) {
     ReadView* view = nullptr;
     if (engine_->OpenView(&view, &error_) != KW_OK) return KW_INTERNAL;
@@ -107,6 +108,23 @@ class RocksdbEngineTest : public ::testing::Test {
       if (entry.path().filename().string().find(suffix) != std::string::npos) found.push_back(entry.path());
     }
     return found;
+  }
+  // Of all tables; `drops`: after they were told to leave.
+  size_t CachedMib(bool drops) const {
+    constexpr size_t kMiB = 1 << 20, kPageBytes = 4096;
+    size_t pages = 0;
+    for (const fs::path& path : Files(".sst")) {
+      const int file = ::open(path.c_str(), O_RDONLY);
+      const size_t bytes = fs::file_size(path);
+      if (drops) ::posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED);
+      void* const map = ::mmap(nullptr, bytes, PROT_READ, MAP_SHARED, file, 0);
+      std::vector<unsigned char> is_there((bytes + kPageBytes - 1) / kPageBytes);
+      EXPECT_EQ(::mincore(map, bytes, is_there.data()), 0);
+      for (const unsigned char page : is_there) pages += page & 1;
+      ::munmap(map, bytes);
+      ::close(file);
+    }
+    return pages * kPageBytes / kMiB;
   }
   static void FlipByte(const fs::path& path, uint64_t at) {
     std::fstream file(path, std::ios::in | std::ios::out | std::ios::binary);
@@ -218,6 +236,40 @@ TEST_F(RocksdbEngineTest, IsWholeWhenOpenedAgainAfterAFullDisk) {
   directory_ = disk;
 }
 
+// A write that meets a full disk ends the member.
+TEST_F(RocksdbEngineTest, ADefragmentationDoesNotFillTheDisk) {
+  const std::string disk = directory_;
+  if (::mount("tmpfs", disk.c_str(), "tmpfs", 0, "size=450m,mode=0700") != 0) GTEST_SKIP() << "needs root";
+  directory_ += "/store";
+  ASSERT_EQ(Open(), KW_OK) << error_.text;
+  const std::string value(1 << 20, 'v');
+  std::deque<std::string> keys;
+  std::vector<kw_kv_op> ops;
+  for (int i = 0; i < 280; ++i) {
+    ops.push_back({KW_KV_PUT, 1, Slice(keys.emplace_back(std::to_string(i))), Slice(value)});
+  }
+  ASSERT_EQ(engine_->Write(ops, &error_), KW_OK);
+  PutAndSync("1a", "v");
+
+  std::future<int32_t> code = BeginReclaim();
+  uintmax_t least_free = UINTMAX_MAX;
+  while (code.wait_for(std::chrono::milliseconds(1)) != std::future_status::ready)
+    least_free = std::min(least_free, fs::space(disk).available);
+
+  EXPECT_EQ(code.get(), KW_RESOURCE_EXHAUSTED);
+  EXPECT_GE(least_free, 16u << 20);
+  PutAndSync("after", "v");
+  // What it had written is deleted on a thread of RocksDB, which tells nobody.
+  for (int i = 0; i < 2000 && fs::space(disk).available < 160 << 20; ++i)
+    std::this_thread::sleep_for(std::chrono::milliseconds(10));
+  EXPECT_GE(fs::space(disk).available, 160u << 20);
+  EXPECT_EQ(::mount("tmpfs", disk.c_str(), "tmpfs", MS_REMOUNT, "size=1g"), 0);
+  Reclaim();
+  engine_.reset();
+  ::umount2(disk.c_str(), MNT_DETACH);
+  directory_ = disk;
+}
+
 TEST_F(RocksdbEngineTest, KeepsFewFilesAfterManySmallSyncs) {
   ASSERT_EQ(Open(), KW_OK);
   for (int i = 0; i < 300; ++i) PutAndSync(std::to_string(1000 + i), std::string(100, 'v'));
@@ -306,23 +358,6 @@ TEST_F(RocksdbEngineTest, DeletesALargeTableInSmallSteps) {
 
 // The merges after a compaction of 30 million revisions left 2.3 GB there that nobody read.
 TEST_F(RocksdbEngineTest, AMergeOfTablesThatNobodyReadsDoesNotFillThePageCache) {
-  constexpr size_t kMiB = 1 << 20, kPageBytes = 4096;
-  // Of all tables; `drops`: after they were told to leave.
-  const auto cached_mib = [&](bool drops) {
-    size_t pages = 0;
-    for (const fs::path& path : Files(".sst")) {
-      const int file = ::open(path.c_str(), O_RDONLY);
-      const size_t bytes = fs::file_size(path);
-      if (drops) ::posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED);
-      void* const map = ::mmap(nullptr, bytes, PROT_READ, MAP_SHARED, file, 0);
-      std::vector<unsigned char> is_there((bytes + kPageBytes - 1) / kPageBytes);
-      EXPECT_EQ(::mincore(map, bytes, is_there.data()), 0);
-      for (const unsigned char page : is_there) pages += page & 1;
-      ::munmap(map, bytes);
-      ::close(file);
-    }
-    return pages * kPageBytes / kMiB;
-  };
   const auto merge_all = [&] {
     PutAndSync("0", "v");
     PutAndSync("z", "v");
@@ -338,13 +373,33 @@ TEST_F(RocksdbEngineTest, AMergeOfTablesThatNobodyReadsDoesNotFillThePageCache) 
     size_t pairs = 0;
     ASSERT_EQ(Scan(&pairs), KW_OK);
     merge_all();
-    kept_mib = cached_mib(false);
+    kept_mib = CachedMib(false);
   }
   EXPECT_GE(kept_mib, 30u);
 
-  if (cached_mib(true) != 0) GTEST_SKIP() << "the file system is in memory";
+  if (CachedMib(true) != 0) GTEST_SKIP() << "the file system is in memory";
   merge_all();
-  EXPECT_LE(cached_mib(false), 4u);
+  EXPECT_LE(CachedMib(false), 4u);
+}
+
+// Beside a merge of the whole store they came to a gigabyte. Here it is a cursor that keeps them from being deleted.
+TEST_F(RocksdbEngineTest, ReplacedTablesDoNotPileUpInThePageCache) {
+  ASSERT_EQ(Open(), KW_OK);
+  for (int i = 0; i < 6; ++i) PutAndSync("k", std::string(2 << 20, 'v'));
+  ReadView* view = nullptr;
+  Cursor* cursor = nullptr;
+  ASSERT_EQ(engine_->OpenView(&view, &error_), KW_OK);
+  ASSERT_EQ(engine_->OpenCursor(view, 1, {}, {}, false, &cursor, &error_), KW_OK);
+
+  Reclaim();
+
+  EXPECT_GE(Files(".sst").size(), 7u);
+  const size_t cached_mib = CachedMib(false);
+  const bool is_in_memory = CachedMib(true) != 0;
+  engine_->CloseCursor(cursor);
+  engine_->CloseView(view);
+  if (is_in_memory) GTEST_SKIP() << "the file system is in memory";
+  EXPECT_LE(cached_mib, 3u);
 }
 
 TEST_F(RocksdbEngineTest, BoundsWhatOneNextCopies) {

@@ -2,7 +2,9 @@
 //
 // The worker thread: copies of the store, and giving disk space back.
 #include <rocksdb/utilities/checkpoint.h>
+#include <sys/statvfs.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <chrono>
 #include <cstring>
@@ -58,11 +60,35 @@ void Engine::RunWorker() {
 }
 
 int32_t Engine::RunJob(const Job& job, kw_error* error) {
-  if (!job.directory.empty()) return RunCheckpoint(job.directory, error);
+  return job.directory.empty() ? RunReclaim(error) : RunCheckpoint(job.directory, error);
+}
+
+// How much a reclaim will write is not known ahead. So it is asked before each table.
+void Engine::EndReclaimIfDiskFills() {
+  constexpr uint64_t kTwoTablesBytes = 128 << 20;
+  struct statvfs disk;
+  if (::statvfs(options_.directory.c_str(), &disk) != 0) return;
+  const uint64_t needed = std::min(disk_bytes_.load(), kTwoTablesBytes) + options_.write_buffer_bytes;
+  if (disk.f_bavail * disk.f_frsize < needed) is_reclaim_cancelled_ = true;
+}
+
+// Merges all tables. The old ones stay until the new ones are whole.
+int32_t Engine::RunReclaim(kw_error* error) {
+  is_reclaim_cancelled_ = false;
   rocksdb::CompactRangeOptions options;
   options.exclusive_manual_compaction = false;  // The others go on.
   options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;
+  options.canceled = &is_reclaim_cancelled_;
   const rocksdb::Status status = database_->CompactRange(options, nullptr, nullptr);
+  if (status.IsManualCompactionPaused()) {
+    if (std::lock_guard lock(worker_mutex_); stopping_)
+      return Fail(error, KW_CANCELLED, "the store was stopped");
+    // This makes RocksDB look for the tables that it has begun; by itself it would after six hours.
+    if (database_->DisableFileDeletions().ok()) database_->EnableFileDeletions(false).PermitUncheckedError();
+    return Fail(error, KW_RESOURCE_EXHAUSTED, options_.directory,
+                ": the disk has no room for a copy of what is in use, up to ", disk_bytes_.load(),
+                " bytes; make room and ask again");
+  }
   if (!status.ok()) return Failed(error, "compact", status);
   RefreshStats(database_.get());
   const auto files = database_->GetDBOptions().sst_file_manager;  // It deletes the old tables step by step.

@@ -10,6 +10,7 @@
 #include <algorithm>
 #include <cstring>
 
+#include "cold_merges.h"
 #include "engine.h"
 #include "environment.h"
 
@@ -75,11 +76,15 @@ int32_t CheckFiles(const std::string& path, bool is_cache_sound, bool* is_new, k
 
 }  // namespace
 
-// Compactions change how much is on the disk.
+// Compactions change how much is on the disk, and what of it is needed.
 class Engine::Events : public rocksdb::EventListener {
  public:
   explicit Events(Engine* engine) : engine_(engine) {}
-  void OnCompactionCompleted(rocksdb::DB* database, const rocksdb::CompactionJobInfo&) override {
+  void OnTableFileCreationStarted(const rocksdb::TableFileCreationBriefInfo&) override {
+    engine_->EndReclaimIfDiskFills();
+  }
+  void OnCompactionCompleted(rocksdb::DB* database, const rocksdb::CompactionJobInfo& merge) override {
+    UncacheReplacedTables(merge);
     engine_->RefreshStats(database);
   }
 
@@ -197,6 +202,7 @@ void Engine::Close() {
       stopping_ = true;
     }
     work_.notify_all();
+    database_->DisableManualCompaction();  // Ends a reclaim.
     worker_.join();
   }
   if (database_ != nullptr && views_open_ != 0) {
