@@ -37,11 +37,12 @@ inline constexpr uint64_t kRangesReplyBytesMax =
     256u << 20;  // Of a txn with more than two ranges, which may repeat.
 inline constexpr size_t kLongCommandsMax =
     1;  // On their way at once, of those that visit more keys than half a turn,
-inline constexpr size_t kLargeRecordsMax = 128;       // and the large records that the others need.
-inline constexpr size_t kReadBytes = 4u << 20;        // Of records, in one read of the engine; or one.
-inline constexpr size_t kLargeReadsMax = 4;           // Of several records, at the engine at once.
-inline constexpr size_t kRequestsWaitingMax = 65536;  // Submitted, not yet answered.
-inline constexpr size_t kHashesWaitingMax = 1024;     // Of those: they are looked at and answered together.
+inline constexpr size_t kLargeRecordsMax = 128;         // and the large records that the others need.
+inline constexpr size_t kReadBytes = 4u << 20;          // Of records, in one read of the engine; or one.
+inline constexpr size_t kLargeReadsMax = 4;             // Of several records, at the engine at once.
+inline constexpr size_t kRequestsWaitingMax = 65536;    // Submitted, not yet answered.
+inline constexpr size_t kHashesWaitingMax = 1024;       // Of those: they are looked at and answered together.
+inline constexpr size_t kDefragmentsWaitingMax = 1024;  // Likewise.
 inline constexpr size_t kSnapshotChunkBytes = 512u << 10;
 inline constexpr size_t kSnapshotChunksInflight = 8;
 inline constexpr size_t kClientSnapshotsMax = 4;  // Open at once: each keeps old pages in the engine.

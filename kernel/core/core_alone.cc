@@ -173,7 +173,7 @@ bool Core::ApplyAlone(raft::InitialState rest, std::string* error) {
   service_.watches.Begin();
   // From here on it is somebody else: what the log says of the old member does not concern it.
   self_.identity = {self_.random() | 1, self_.random() | 1, self_.random() | 1};
-  damage_.DisableScrubs();
+  damage_.EndScrubs();
   StartRaft(std::move(rest));
   while (!failed() && raft_->applied_index() < last) {
     if (!service_.applier.ApplyNext()) TakeInbox();

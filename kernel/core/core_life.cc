@@ -123,6 +123,7 @@ void Core::Finish() {
   service_.watches.Flush();
   service_.trails.Flush(true);
   snapshot_sender_.EndAll();
+  damage_.EndScrubs();
   if (!failed() && raft_ != nullptr) MaybeWriteStore(true);
   self_.End();
 }

@@ -33,7 +33,8 @@ class Node {
 
   // [control] Recovers, listens for peers, starts the threads. False with a reason; then nothing runs.
   [[nodiscard]] bool Start(std::string* error);
-  // [control] Hands leadership over, if this node leads and somebody can take it; at most `timeout_ms`.
+  // [control] Takes no more requests. Hands leadership over, if this node leads and somebody can take it, and
+  // waits for that for at most `timeout_ms`.
   void HandOver(uint64_t timeout_ms);
   // [control] Answers all requests with STOPPED, writes the engine, ends the threads. The transport must
   // be stopped after it, API plugins before.

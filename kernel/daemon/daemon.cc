@@ -348,7 +348,7 @@ class Daemon {
       status = plugins->StartApis();
       code = status.ok() ? WaitForEnd(&node, &silent) : Fail(std::string(status.message()));
       waits_for_.store("the stop of the API plugins");
-      if (code == kExitOk) node.HandOver(kHandOverMs);
+      node.HandOver(code == kExitOk ? kHandOverMs : 0);
       plugins->StopApis();
       waits_for_.store("the core, the observers and the jobs of the log and the store");
       node.Stop();

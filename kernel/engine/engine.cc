@@ -1,50 +1,38 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/engine/engine.h"
 
-#include <condition_variable>
-#include <mutex>
-
 namespace keyway::core {
 namespace {
 
-struct Reclaimed {
-  int32_t code = KW_PENDING;
-  std::string error;
-  std::mutex mutex;
-  std::condition_variable done;
-};
+// A call of the plugin's reclaim(). It owns itself, since it may end as late as with the plugin's stop.
+struct ReclaimCall : kw_completion {
+  explicit ReclaimCall(std::shared_ptr<Reclaimed> result) : kw_completion{}, out(std::move(result)) {
+    done = &End;
+  }
+  static void End(kw_completion* self, int32_t code, const kw_error* error) {
+    const std::unique_ptr<ReclaimCall> call(static_cast<ReclaimCall*>(self));
+    call->out->code = code;
+    if (error != nullptr) call->out->error = error->text;
+    call->out->is_done.store(true);
+  }
 
-// Waits for the plugin. Not on [core].
-void ReclaimNow(const StorePlugin& store, Reclaimed* out) {
-  kw_completion completion{};
-  completion.ctx = out;
-  completion.done = [](kw_completion* self, int32_t code, const kw_error* error) {
-    auto* const out = static_cast<Reclaimed*>(self->ctx);
-    std::lock_guard lock(out->mutex);
-    out->code = code;
-    if (error != nullptr) out->error = error->text;
-    out->done.notify_all();
-  };
-  const int32_t code = store.table->reclaim(store.plugin, &completion);
-  std::unique_lock lock(out->mutex);
-  if (code != KW_PENDING) out->code = code;
-  out->done.wait(lock, [&] { return out->code != KW_PENDING; });
-}
+  const std::shared_ptr<Reclaimed> out;
+};
 
 }  // namespace
 
-void Engine::Reclaim(std::function<void(int32_t code, const std::string& error)> then) {
+std::shared_ptr<const Reclaimed> Engine::Reclaim() {
   auto reclaimed = std::make_shared<Reclaimed>();
   executor_->Run(
-      Lane::kScan,  // Snapshots wait. On kSweep the scrub would, which is what ends a passing damage.
+      Lane::kScan,  // A plugin may do all of it in the call.
       [store = store_, reclaimed] {
-        if ((store.table->caps & KW_KV_CAP_RECLAIM) != 0) {
-          ReclaimNow(store, reclaimed.get());
-        } else {
-          reclaimed->code = KW_OK;
-        }
+        auto* const call = new ReclaimCall(reclaimed);
+        const bool is_able = (store.table->caps & KW_KV_CAP_RECLAIM) != 0;
+        const int32_t code = is_able ? store.table->reclaim(store.plugin, call) : KW_OK;
+        if (code != KW_PENDING) ReclaimCall::End(call, code, nullptr);
       },
-      [reclaimed, then = std::move(then)] { then(reclaimed->code, reclaimed->error); });
+      [] {});
+  return reclaimed;
 }
 
 void Engine::Write(StoreBatch batch, std::function<void()> then) {

@@ -3,6 +3,7 @@
 // Engine: the store plugin, seen from [core]. Each call runs on a lane, and says on [core] when it is done.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -18,6 +19,13 @@
 #include "kernel/state/store_batch.h"
 
 namespace keyway::core {
+
+// How Engine::Reclaim() has ended.
+struct Reclaimed {
+  std::atomic<bool> is_done = false;  // Until then the rest belongs to a thread of the plugin.
+  int32_t code = KW_OK;
+  std::string error;
+};
 
 class Engine {
  public:
@@ -66,9 +74,9 @@ class Engine {
     return writer_.Write(batch, error);
   }
 
-  // Gives disk space back that nothing uses, then calls `then` on [core]. Reads and writes go on meanwhile. A plugin that
-  // cannot do it never has any.
-  void Reclaim(std::function<void(int32_t code, const std::string& error)> then);
+  // Begins to give disk space back that nothing uses. That may take minutes, so no lane waits for it, and no stop: the
+  // caller looks now and then. Reads and writes go on meanwhile. A plugin that cannot do it never has any.
+  std::shared_ptr<const Reclaimed> Reclaim();
 
   // False if the plugin does not know.
   bool Stats(kw_kv_stats* stats) const;

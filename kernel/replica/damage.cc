@@ -72,16 +72,16 @@ void Damage::FenceLost(uint64_t leader) {
 
 void Damage::StartScrub() {
   const uint64_t now_ms = parts_.self->now_ms();
-  if (is_scrubbing_ || now_ms < scrub_not_before_ms_) return;
+  if (is_scrubbing_ || are_scrubs_over_ || now_ms < scrub_not_before_ms_) return;
   is_scrubbing_ = true;
   auto found = std::make_shared<Scrubbed>();
   parts_.executor->Run(
-      Lane::kSweep, [found, store = parts_.engine->store()] { *found = Scrub(store); },
+      Lane::kSweep, [this, found] { *found = Scrub(parts_.engine->store(), are_scrubs_over_); },
       [this, found, started_ms = now_ms] {
         const uint64_t now_ms = parts_.self->now_ms();
         is_scrubbing_ = false;
         scrub_not_before_ms_ = now_ms + (now_ms - started_ms) * kScrubRestFactor;
-        OnScrubbed(*found);
+        if (!are_scrubs_over_) OnScrubbed(*found);
       });
 }
 

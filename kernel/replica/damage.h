@@ -11,6 +11,7 @@
 // Members tell each other with the hello. Each one judges for itself.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -74,7 +75,8 @@ class Damage {
   // ---- scrub ----
   // The engine's tables, read in full, must add up to the digest that their last batch brought.
   void StartScrub();
-  void DisableScrubs() { is_scrubbing_ = true; }
+  // The one under way ends without a verdict, and there is no other.
+  void EndScrubs() { are_scrubs_over_ = true; }
 
   // Ends this member as soon as a majority of sound ones is there without it. Until then it reads everything
   // again.
@@ -91,6 +93,7 @@ class Damage {
   bool is_incomplete_ = false, is_apply_stuck_ = false;
   uint64_t found_tick_ = 0;
   bool is_scrubbing_ = false;
+  std::atomic<bool> are_scrubs_over_ = false;  // Read by [sweep].
   uint64_t scrub_not_before_ms_ = 0;
 };
 

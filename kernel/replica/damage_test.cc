@@ -75,6 +75,19 @@ TEST_F(DamageTest, AScrubFindsWhatTheDiskHasChanged) {
   EXPECT_TRUE(damage_.IsCorrupt());
 }
 
+TEST_F(DamageTest, AStopDoesNotWaitForAScrubOrTakeItsEarlyEndForDamage) {
+  Begin({1});
+  for (int i = 0; i < 5000; ++i) member_.Put(std::to_string(i));
+  Write();
+  damage_.StartScrub();
+
+  damage_.EndScrubs();
+  member_.Run();
+
+  EXPECT_LT(member_.store.scanned_pairs, 2000u);
+  EXPECT_EQ(damage_.what(), "");
+}
+
 // A leader with such a record never got a new member up: that refused each snapshot, and here all seemed to be in order.
 TEST_F(DamageTest, AScrubFindsADamagedSealBesideASoundRecord) {
   Begin({1});

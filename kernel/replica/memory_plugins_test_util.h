@@ -5,6 +5,7 @@
 #pragma once
 
 #include <array>
+#include <atomic>
 #include <cstdint>
 #include <deque>
 #include <map>
@@ -53,22 +54,36 @@ class MemoryStore {
           items.lower_bound(ToView(begin)), end.len == 0 ? items.end() : items.lower_bound(ToView(end))});
       return KW_OK;
     };
-    table_.cursor_next = [](kw_plugin*, kw_kv_cursor* opaque, kw_kv_pair* pairs, size_t capacity,
+    table_.cursor_next = [](kw_plugin* plugin, kw_kv_cursor* opaque, kw_kv_pair* pairs, size_t capacity,
                             size_t* count, kw_error*) -> int32_t {
       Cursor& cursor = *reinterpret_cast<Cursor*>(opaque);
       for (*count = 0; *count < capacity && cursor.at != cursor.end; ++cursor.at) {
         pairs[(*count)++] = {ToSlice(cursor.at->first), ToSlice(cursor.at->second)};
       }
+      Of(plugin)->scanned_pairs += *count;
       return KW_OK;
     };
     table_.cursor_close = [](kw_plugin*, kw_kv_cursor* cursor) { delete reinterpret_cast<Cursor*>(cursor); };
     table_.stats = [](kw_plugin*, kw_kv_stats*, kw_error*) -> int32_t { return KW_OK; };
+    table_.caps = KW_KV_CAP_RECLAIM;
+    table_.reclaim = [](kw_plugin* plugin, kw_completion* completion) -> int32_t {
+      Of(plugin)->reclaims.push_back(completion);
+      return KW_PENDING;
+    };
   }
   MemoryStore(const MemoryStore&) = delete;
   MemoryStore& operator=(const MemoryStore&) = delete;
 
   StorePlugin plugin() { return {&plugin_, &table_}; }
+  // The oldest one.
+  void EndReclaim(int32_t code) {
+    reclaims.at(0)->done(reclaims.at(0), code, nullptr);
+    reclaims.pop_front();
+  }
+
   Tables tables;
+  std::atomic<size_t> scanned_pairs = 0;
+  std::deque<kw_completion*> reclaims;  // Under way.
 
  private:
   struct Cursor {

@@ -12,9 +12,10 @@
 namespace keyway::core {
 namespace {
 
-void AddTable(const StorePlugin& store, kw_kv_view* view, uint32_t table, StateDigest* digest,
-              Scrubbed* out) {
+void AddTable(const StorePlugin& store, kw_kv_view* view, uint32_t table,
+              const std::atomic<bool>& is_unwanted, StateDigest* digest, Scrubbed* out) {
   const auto add = [&](std::string_view key, std::string_view value) {
+    if (is_unwanted.load(std::memory_order_relaxed)) return false;
     if (table != kTableRevisions || key.size() != mvcc::kRevisionKeyBytes) {
       digest->Add(table, key, value);
       return true;
@@ -31,7 +32,8 @@ void AddTable(const StorePlugin& store, kw_kv_view* view, uint32_t table, StateD
   ScanView(store, view, table, &out->error, add, &out->code);
 }
 
-void ScrubView(const StorePlugin& store, kw_kv_view* view, Scrubbed* out) {
+void ScrubView(const StorePlugin& store, kw_kv_view* view, const std::atomic<bool>& is_unwanted,
+               Scrubbed* out) {
   kw_error failure{};
   failure.size = sizeof failure;
   const kw_slice keys[] = {ToSlice(kMetaApplied), ToSlice(kMetaInstalling)};
@@ -52,14 +54,14 @@ void ScrubView(const StorePlugin& store, kw_kv_view* view, Scrubbed* out) {
   out->applied = *applied;
   StateDigest digest;
   for (Table table : kReplicatedTables) {
-    if (out->code == KW_OK) AddTable(store, view, table, &digest, out);
+    if (out->code == KW_OK) AddTable(store, view, table, is_unwanted, &digest, out);
   }
   out->digest = digest.value();
 }
 
 }  // namespace
 
-Scrubbed Scrub(const StorePlugin& store) {
+Scrubbed Scrub(const StorePlugin& store, const std::atomic<bool>& is_unwanted) {
   Scrubbed out;
   kw_error failure{};
   failure.size = sizeof failure;
@@ -69,7 +71,7 @@ Scrubbed Scrub(const StorePlugin& store) {
     out.error = failure.text;
     return out;
   }
-  ScrubView(store, view, &out);
+  ScrubView(store, view, is_unwanted, &out);
   store.table->view_close(store.plugin, view);
   return out;
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <string>
 
@@ -18,7 +19,8 @@ struct Scrubbed {
   std::string error;        // and why.
 };
 
-// Reads the replicated tables through one view. Not on [core].
-Scrubbed Scrub(const StorePlugin& store);
+// Reads the replicated tables through one view. Once `is_unwanted` it ends soon, and its result says nothing.
+// Not on [core].
+Scrubbed Scrub(const StorePlugin& store, const std::atomic<bool>& is_unwanted);
 
 }  // namespace keyway::core

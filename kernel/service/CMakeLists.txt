@@ -7,6 +7,6 @@ add_library(keyway_service STATIC
 target_link_libraries(keyway_service PUBLIC keyway_replica keyway_watch absl::flat_hash_map)
 keyway_test(NAME service_test
   SOURCES alarms_test.cc answer_test.cc applier_test.cc auto_compaction_test.cc autopilot_test.cc commands_test.cc
-          fair_queue_test.cc forwarded_ids_test.cc intake_test.cc lease_requests_test.cc proposals_test.cc service_test.cc
-          snapshots_test.cc trails_test.cc users_test.cc
+          fair_queue_test.cc forwarded_ids_test.cc intake_test.cc lease_requests_test.cc maintenance_test.cc
+          proposals_test.cc service_test.cc snapshots_test.cc trails_test.cc users_test.cc
   LIBS keyway_service)

@@ -36,15 +36,13 @@ void Hashes::Start(Answer answer) {
 }
 
 void Hashes::DropUnwanted() {
-  const auto is_left = [](const Asked& asked) { return !asked.answer || asked.answer.IsLeft(); };
-  if (is_hashing_ && std::all_of(hashing_.begin(), hashing_.end(), is_left)) {
-    is_unwanted_->store(true, std::memory_order_relaxed);
-  }
-  std::erase_if(waiting_, [&](Asked& asked) {
-    if (!is_left(asked)) return false;
-    if (asked.answer) asked.answer.Fail(kLeft);
-    return true;
-  });
+  const auto drop_if_left = [](Asked& asked) {
+    if (asked.answer && asked.answer.IsLeft()) asked.answer.Fail(kLeft);
+    return !asked.answer;
+  };
+  std::erase_if(waiting_, drop_if_left);
+  std::erase_if(hashing_, drop_if_left);
+  if (is_hashing_ && hashing_.empty()) is_unwanted_->store(true, std::memory_order_relaxed);
 }
 
 // One hash at a time. Those of the same revision share it.

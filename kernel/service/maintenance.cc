@@ -5,9 +5,20 @@
 #include <utility>
 #include <vector>
 
+#include "kernel/base/limits.h"
 #include "kernel/service/alarms.h"
 
 namespace keyway::core {
+namespace {
+
+void DropLeft(std::vector<Answer>* answers) {
+  for (Answer& answer : *answers) {
+    if (answer && answer.IsLeft()) answer.Fail(kLeft);
+  }
+  std::erase_if(*answers, [](const Answer& answer) { return !answer; });
+}
+
+}  // namespace
 
 void Maintenance::TellStatus(Answer answer) const {
   ReplyPtr reply = answer.NewReply();
@@ -54,27 +65,49 @@ void Maintenance::MoveLeader(Answer answer) {
   raft.TransferLeadership(target);
 }
 
-void Maintenance::Defragment(Answer answer) const {
-  kw_kv_stats before;
-  const uint64_t bytes_before = parts_.engine->Stats(&before) ? before.disk_bytes : 0;
+void Maintenance::Defragment(Answer answer) {
+  if (waiting_.size() >= kDefragmentsWaitingMax) return answer.Fail(Failure(KW_DETAIL_TOO_MANY_REQUESTS));
   answer.StopWaiting();
-  Add(parts_.metrics->is_defragmenting, 1);
-  parts_.engine->Reclaim(
-      [this, bytes_before, since_ns = parts_.self->now_ns,
-       owed = std::make_shared<Answer>(std::move(answer))](int32_t code, const std::string& error) {
-        Add(parts_.metrics->is_defragmenting, UINT64_MAX);  // One less.
-        parts_.metrics->defragmentations.ObserveNs(parts_.self->now_ns - since_ns);
-        kw_kv_stats after;
-        parts_.checkpointer->TakeStats();  // There may be room again.
-        Log(parts_.self->logger, code == KW_OK ? KW_LOG_INFO : KW_LOG_WARN, "defragmented",
-            {{"disk_bytes_before", bytes_before},
-             {"disk_bytes", parts_.engine->Stats(&after) ? after.disk_bytes : 0},
-             {"error", error}});
-        if (*owed) code == KW_OK ? owed->Ok(owed->NewReply()) : owed->Fail({code, KW_DETAIL_NONE}, error);
-      });
+  waiting_.push_back(std::move(answer));
+  MaybeBeginDefragmentation();
+}
+
+void Maintenance::MaybeBeginDefragmentation() {
+  if (defragmentation_.reclaimed != nullptr || waiting_.empty()) return;
+  const uint64_t disk_bytes = DiskBytes();
+  defragmentation_ = {parts_.engine->Reclaim(), std::exchange(waiting_, {}), disk_bytes, parts_.self->now_ns};
+  Set(parts_.metrics->is_defragmenting, 1);
+}
+
+void Maintenance::MaybeEndDefragmentation() {
+  if (defragmentation_.reclaimed == nullptr || !defragmentation_.reclaimed->is_done.load()) return;
+  Defragmentation ended = std::exchange(defragmentation_, {});
+  const int32_t code = ended.reclaimed->code;
+  const std::string& error = ended.reclaimed->error;
+  Set(parts_.metrics->is_defragmenting, 0);
+  parts_.metrics->defragmentations.ObserveNs(parts_.self->now_ns - ended.since_ns);
+  parts_.checkpointer->TakeStats();  // There may be room again.
+  Log(parts_.self->logger, code == KW_OK ? KW_LOG_INFO : KW_LOG_WARN, "defragmented",
+      {{"disk_bytes_before", ended.disk_bytes_before}, {"disk_bytes", DiskBytes()}, {"error", error}});
+  for (Answer& answer : ended.answers) {
+    code == KW_OK ? answer.Ok(answer.NewReply()) : answer.Fail({code, KW_DETAIL_NONE}, error);
+  }
+}
+
+uint64_t Maintenance::DiskBytes() const {
+  kw_kv_stats stats;
+  return parts_.engine->Stats(&stats) ? stats.disk_bytes : 0;
 }
 
 void Maintenance::Tick() {
+  TickMove();
+  DropLeft(&defragmentation_.answers);
+  DropLeft(&waiting_);
+  MaybeEndDefragmentation();
+  MaybeBeginDefragmentation();
+}
+
+void Maintenance::TickMove() {
   if (!move_) return;
   const bool is_under_way = parts_.raft->transferring() || parts_.raft->leader() == 0;  // On slow disks.
   if (parts_.raft->leader() == target_) {

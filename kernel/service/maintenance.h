@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <vector>
 
 #include "kernel/engine/engine.h"
 #include "kernel/raft/raft.h"
@@ -33,14 +34,27 @@ class Maintenance {
 
   void TellStatus(Answer answer) const;
   void MoveLeader(Answer answer);
-  void Defragment(Answer answer) const;
-  // Answers the move when it is done, or has taken too long.
+  // One at a time. Those that come meanwhile share the next one.
+  void Defragment(Answer answer);
+  // Answers what is done, has taken too long, or is not wanted any more.
   void Tick();
 
  private:
+  struct Defragmentation {
+    std::shared_ptr<const Reclaimed> reclaimed;  // Null: none is under way.
+    std::vector<Answer> answers;
+    uint64_t disk_bytes_before = 0, since_ns = 0;
+  };
+  void TickMove();
+  void MaybeBeginDefragmentation();
+  void MaybeEndDefragmentation();
+  uint64_t DiskBytes() const;
+
   const Parts parts_;
   Answer move_;  // At most one is under way.
   uint64_t target_ = 0, deadline_ms_ = 0;
+  Defragmentation defragmentation_;
+  std::vector<Answer> waiting_;  // For the next one.
 };
 
 }  // namespace keyway::core

@@ -20,7 +20,7 @@ ServiceMetrics::ServiceMetrics(MetricsRegistry* registry) {
       registry->Gauge("etcd_debugging_mvcc_slow_watcher_total", "Watches that still read old changes.");
   is_installing = registry->Gauge("etcd_server_snapshot_apply_in_progress_total",
                                   "1 while another member's snapshot replaces the state.");
-  is_defragmenting = registry->Gauge("etcd_disk_defrag_inflight", "Defragmentations under way.");
+  is_defragmenting = registry->Gauge("etcd_disk_defrag_inflight", "Whether a defragmentation is under way.");
   slow_applies = registry->Counter("etcd_server_slow_apply_total", "Entries that took over 100 ms to apply.");
   autopilot_promotions =
       registry->Counter("keyway_autopilot_promotions_total", "Learners that this member promoted by itself.");

@@ -542,6 +542,7 @@ TEST(Service, AHashThatNobodyWaitsForEnds) {
 
   kw_cancel(left.get());
   member.service.hashes.Step();
+  EXPECT_EQ(left.answers, 1);  // Its job may be behind a scrub, and a stop waits for the answer.
   member.Run();
 
   EXPECT_EQ(left.answers, 1);
