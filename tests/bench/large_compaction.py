@@ -14,7 +14,7 @@ from harness import loadgen
 from harness.client import rpc
 from harness.cluster import wait_until
 
-SETTLE_S = 70
+SETTLE_S = 100
 
 
 def measure(node, keys, versions):
@@ -31,7 +31,8 @@ def measure(node, keys, versions):
     def compact():
         node.client.KV.Compact(rpc.CompactionRequest(revision=node.client.revision()))
         wait_until("its end", lambda: "finished scheduled compaction" in node.log(), 1800, 0.5)
-        wait_for_rest(node, cores=0.3)  # RocksDB then merges the whole store, and deletes the old tables.
+        # RocksDB then merges the whole store, which takes a core, and deletes the old tables. The puts take up to half a one.
+        wait_for_rest(node, cores=0.7)
 
     yield "longest gap ms", longest_gap_ms(node, compact)
     yield "takes s", time.monotonic() - start
