@@ -233,7 +233,10 @@ void Connection::OnReadable() {
     if (!is_read_over_) Consume(buffer.data(), static_cast<size_t>(count));
     io_->MarkDirty(this);
     if (is_closed_) return;
-    if (ssl_ == nullptr && static_cast<size_t>(count) < buffer.size()) return;
+    // A short read has most likely taken all, and epoll tells if not: no system call just to learn that.
+    const bool is_short = ssl_ == nullptr ? static_cast<size_t>(count) < buffer.size()
+                                          : count < SSL3_RT_MAX_PLAIN_LENGTH && SSL_has_pending(ssl_) == 0;
+    if (is_short) return;
     if (io_->server().clock.MonoNs() - begin_ns > kReadNsPerTurnMax) break;
   }
   // OpenSSL may hold bytes that epoll does not know of.

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // TLS: ALPN, client certificates, principals, new material while running.
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <sys/socket.h>
@@ -25,7 +27,8 @@ struct TlsAnswer {
   std::string response;
 };
 
-TlsAnswer Ask(int port, const Identity* client, const std::string& request, int max_version = 0) {
+TlsAnswer Ask(int port, const Identity* client, const std::string& request, int max_version = 0,
+              size_t record_bytes = SSL3_RT_MAX_PLAIN_LENGTH) {
   TlsAnswer answer;
   SSL_CTX* const context = SSL_CTX_new(TLS_client_method());
   if (max_version != 0) SSL_CTX_set_max_proto_version(context, max_version);
@@ -47,7 +50,12 @@ TlsAnswer Ask(int port, const Identity* client, const std::string& request, int 
     unsigned int bytes = 0;
     SSL_get0_alpn_selected(ssl, &protocol, &bytes);
     answer.alpn.assign(reinterpret_cast<const char*>(protocol), bytes);
-    SSL_write(ssl, request.data(), static_cast<int>(request.size()));
+    const auto cork = [fd](int is_on) { setsockopt(fd, IPPROTO_TCP, TCP_CORK, &is_on, sizeof is_on); };
+    cork(1);  // The records arrive together.
+    for (size_t at = 0; at < request.size(); at += record_bytes) {
+      SSL_write(ssl, request.data() + at, static_cast<int>(std::min(record_bytes, request.size() - at)));
+    }
+    cork(0);
     char buffer[4096];
     int count = 0;
     while ((count = SSL_read(ssl, buffer, sizeof buffer)) > 0) {
@@ -96,6 +104,15 @@ TEST_F(TlsTest, ServesHttpAndNegotiatesTheProtocol) {
   EXPECT_EQ(answer.alpn, "http/1.1");
   EXPECT_TRUE(answer.response.ends_with("ok\n"));
   EXPECT_FALSE(Ask(port, nullptr, kLivez, TLS1_1_VERSION).is_connected);
+}
+
+// Of what OpenSSL has read ahead, epoll knows nothing.
+TEST_F(TlsTest, RequestInManyShortRecordsDoesNotHang) {
+  const auto api = StartApi(false);
+  const std::string request = "GET /livez HTTP/1.0\r\nX: " + std::string(2000, 'x') + "\r\n\r\n";
+  for (const size_t record_bytes : {1u, 50u, 1500u}) {
+    EXPECT_TRUE(Ask(port, nullptr, request, 0, record_bytes).response.ends_with("ok\n")) << record_bytes;
+  }
 }
 
 TEST_F(TlsTest, RequiresACertificateOfTheAuthorityIfToldTo) {
