@@ -4,6 +4,7 @@
 #pragma once
 
 #include <rocksdb/env.h>
+#include <rocksdb/perf_level.h>
 
 #include <memory>
 
@@ -18,6 +19,10 @@ namespace keyway::storage_rocksdb {
 // Merges keep several cores busy for a minute, so what clients wait for goes first. But not before those that begin while
 // they are behind: on a busy machine writes would soon wait for them. `pace` outlives this, and is told of each merge.
 std::unique_ptr<rocksdb::Env> NewEnvironment(MergePace* pace);
+
+// For the calling thread. By default RocksDB counts every comparison of keys, in thread-local storage that a loaded
+// library reaches by a call; nobody reads these counters.
+inline void DisablePerfCounters() { rocksdb::SetPerfLevel(rocksdb::PerfLevel::kDisable); }
 
 // RocksDB's own log lines from warnings upwards go to keyway.log/1; no LOG files are made.
 std::shared_ptr<rocksdb::Logger> NewInfoLog(const Logger& log);

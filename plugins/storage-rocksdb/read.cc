@@ -6,6 +6,7 @@
 #include <memory>
 
 #include "engine.h"
+#include "environment.h"
 
 namespace keyway::storage_rocksdb {
 namespace {
@@ -27,6 +28,7 @@ std::string TableKey(uint32_t table, std::string_view key) {
 }  // namespace
 
 int32_t Engine::OpenView(ReadView** out, kw_error* error) {
+  DisablePerfCounters();
   auto view = std::make_unique<ReadView>();
   view->snapshot = database_->GetSnapshot();
   if (view->snapshot == nullptr) return Fail(error, KW_INTERNAL, options_.directory, ": no snapshot");

@@ -8,6 +8,7 @@
 #include <cstring>
 
 #include "engine.h"
+#include "environment.h"
 
 namespace keyway::storage_rocksdb {
 namespace {
@@ -39,6 +40,7 @@ std::string EndKey(uint32_t table, kw_slice end) {
 
 int32_t Engine::Write(std::span<const kw_kv_op> ops, kw_error* error) {
   if (failure_.code != KW_OK) return FailAgain(error);
+  DisablePerfCounters();
   size_t bytes = 64;
   for (const kw_kv_op& op : ops) bytes += op.key.len + op.value.len + 16;
   rocksdb::WriteBatch batch(bytes);
