@@ -122,6 +122,7 @@ class Engine {
   int32_t Enqueue(Job job);
   void RunWorker();
   int32_t RunJob(const Job& job, kw_error* error);
+  uint64_t ReclaimMarginBytes() const;
   void EndReclaimIfDiskFills();
   int32_t RunReclaim(kw_error* error);
   int32_t RunCheckpoint(const std::string& directory, kw_error* error);

@@ -30,6 +30,18 @@ extern "C" __attribute__((visibility("default"))) int unlink(const char* path) n
   return static_cast<int>(::syscall(SYS_unlink, path));
 }
 
+static std::atomic<bool> is_disk_slow{false};
+static std::atomic<int> slow_reads{0};
+
+// And reads by this one.
+extern "C" __attribute__((visibility("default"))) ssize_t pread(int file, void* to, size_t bytes, off_t at) {
+  if (is_disk_slow) {
+    slow_reads += 1;
+    std::this_thread::sleep_for(std::chrono::milliseconds(5));
+  }
+  return ::syscall(SYS_pread64, file, to, bytes, at);
+}
+
 namespace keyway::storage_rocksdb {
 namespace {
 
@@ -42,6 +54,7 @@ class RocksdbEngineTest : public ::testing::Test {
     directory_ = ::mkdtemp(name);
   }
   ~RocksdbEngineTest() override {
+    is_disk_slow = false;
     engine_.reset();
     fs::remove_all(directory_);
   }
@@ -265,6 +278,53 @@ TEST_F(RocksdbEngineTest, ADefragmentationDoesNotFillTheDisk) {
   EXPECT_GE(fs::space(disk).available, 160u << 20);
   EXPECT_EQ(::mount("tmpfs", disk.c_str(), "tmpfs", MS_REMOUNT, "size=1g"), 0);
   Reclaim();
+  engine_.reset();
+  ::umount2(disk.c_str(), MNT_DETACH);
+  directory_ = disk;
+}
+
+// `etcdctl compact`, `etcdctl defrag`, SIGTERM.
+TEST_F(RocksdbEngineTest, AStopDoesNotWaitForTheMergeThatADefragmentationWaitsFor) {
+  constexpr int kTables = 8, kBlocksEach = 100;  // The last table begins a merge of all.
+  const auto has_read = [](int blocks) {
+    const int until = slow_reads + blocks;
+    for (int i = 0; i < 20'000 && slow_reads < until; ++i)
+      std::this_thread::sleep_for(std::chrono::milliseconds(1));
+    return slow_reads >= until;
+  };
+  ASSERT_EQ(Open(), KW_OK);
+  is_disk_slow = true;
+  for (int table = 0; table < kTables; ++table) {
+    for (int i = 0; i < kBlocksEach; ++i)
+      ASSERT_EQ(Put(1, std::to_string(i * kTables + table), std::string(8 << 10, 'v')), KW_OK);
+    ASSERT_EQ(engine_->Sync(&error_), KW_OK);
+  }
+  ASSERT_TRUE(has_read(20));
+  std::future<int32_t> code = BeginReclaim();
+  ASSERT_TRUE(has_read(50));
+  ASSERT_EQ(Put(1, "last", "v"), KW_OK);
+  slow_reads = 0;
+
+  engine_.reset();
+
+  EXPECT_LT(slow_reads, kTables * kBlocksEach / 2);
+  EXPECT_EQ(code.get(), KW_CANCELLED);
+  is_disk_slow = false;
+  size_t pairs = 0;
+  ASSERT_EQ(Open(), KW_OK);
+  ASSERT_EQ(Scan(&pairs), KW_OK);
+  EXPECT_EQ(pairs, size_t{kTables * kBlocksEach + 1});
+}
+
+TEST_F(RocksdbEngineTest, ADefragmentationOfASmallStoreLeavesRoomForASegmentOfTheLog) {
+  const std::string disk = directory_;
+  if (::mount("tmpfs", disk.c_str(), "tmpfs", 0, "size=100m,mode=0700") != 0) GTEST_SKIP() << "needs root";
+  directory_ += "/store";
+  ASSERT_EQ(Open(), KW_OK) << error_.text;
+  for (const char* key : {"a", "b", "a"}) PutAndSync(key, std::string(10 << 20, 'v'));
+
+  EXPECT_EQ(BeginReclaim().get(), KW_RESOURCE_EXHAUSTED);
+
   engine_.reset();
   ::umount2(disk.c_str(), MNT_DETACH);
   directory_ = disk;

@@ -63,13 +63,17 @@ int32_t Engine::RunJob(const Job& job, kw_error* error) {
   return job.directory.empty() ? RunReclaim(error) : RunCheckpoint(job.directory, error);
 }
 
+// Its next table, a memtable, and a segment of the node's log, which most likely is on the same disk.
+uint64_t Engine::ReclaimMarginBytes() const {
+  constexpr uint64_t kTableBytes = 64 << 20, kSegmentBytes = 64 << 20;
+  return std::min(disk_bytes_.load(), kTableBytes) + options_.write_buffer_bytes + kSegmentBytes;
+}
+
 // How much a reclaim will write is not known ahead. So it is asked before each table.
 void Engine::EndReclaimIfDiskFills() {
-  constexpr uint64_t kTwoTablesBytes = 128 << 20;
   struct statvfs disk;
   if (::statvfs(options_.directory.c_str(), &disk) != 0) return;
-  const uint64_t needed = std::min(disk_bytes_.load(), kTwoTablesBytes) + options_.write_buffer_bytes;
-  if (disk.f_bavail * disk.f_frsize < needed) is_reclaim_cancelled_ = true;
+  if (disk.f_bavail * disk.f_frsize < ReclaimMarginBytes()) is_reclaim_cancelled_ = true;
 }
 
 // Merges all tables. The old ones stay until the new ones are whole.
@@ -87,7 +91,7 @@ int32_t Engine::RunReclaim(kw_error* error) {
     if (database_->DisableFileDeletions().ok()) database_->EnableFileDeletions(false).PermitUncheckedError();
     return Fail(error, KW_RESOURCE_EXHAUSTED, options_.directory,
                 ": the disk has no room for a copy of what is in use, up to ", disk_bytes_.load(),
-                " bytes; make room and ask again");
+                " bytes, and a margin of ", ReclaimMarginBytes(), "; make room and ask again");
   }
   if (!status.ok()) return Failed(error, "compact", status);
   RefreshStats(database_.get());

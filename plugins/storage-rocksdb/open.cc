@@ -107,6 +107,8 @@ int32_t Engine::Failed(kw_error* error, const char* call, const rocksdb::Status&
     code = KW_DATA_LOSS;  // The text names the file.
   } else if (status.IsInvalidArgument()) {
     code = KW_INVALID_ARGUMENT;
+  } else if (status.IsShutdownInProgress()) {
+    code = KW_CANCELLED;
   } else if (status.IsNotSupported()) {
     code = KW_FAILED_PRECONDITION;  // A format that this RocksDB does not know.
   }
@@ -202,7 +204,9 @@ void Engine::Close() {
       stopping_ = true;
     }
     work_.notify_all();
-    database_->DisableManualCompaction();  // Ends a reclaim.
+    is_reclaim_cancelled_ = true;
+    // Writes the memtable to a file and ends all merges: a reclaim may be waiting for one.
+    rocksdb::CancelAllBackgroundWork(database_.get(), /*wait=*/false);
     worker_.join();
   }
   if (database_ != nullptr && views_open_ != 0) {
@@ -214,7 +218,7 @@ void Engine::Close() {
   }
   bool is_sound = database_ != nullptr && failure_.code == KW_OK;
   if (database_ != nullptr) {
-    const rocksdb::Status status = database_->Close();  // Writes the memtable to a file.
+    const rocksdb::Status status = database_->Close();
     is_sound = is_sound && status.ok();
     if (!status.ok()) log_.Error("store_close_failed", {{"error", std::string_view(status.ToString())}});
   }
