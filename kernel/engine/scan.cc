@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "kernel/base/bytes.h"
+#include "kernel/engine/read_ahead.h"
 #include "kernel/mvcc/key_index.h"
 #include "kernel/mvcc/record.h"
 #include "kernel/state/store_format.h"
@@ -70,10 +71,20 @@ bool ScanReadable(const StorePlugin& store, std::string* error,
                   const std::function<void(std::span<const kw_kv_pair>)>& maybe_next) {
   constexpr size_t kPairs = 256, kShown = mvcc::KeyIndex::kPrefetchedMax;
   constexpr int64_t kStepsOfOne = 4096, kStepMax = int64_t{1} << 50;  // A lost block has fewer records.
+  constexpr size_t kReadAheadAfterBytes = 8 << 20;                    // A small store is not worth a thread.
   std::vector<kw_kv_pair> pairs(kPairs);
   std::string last, begin(1, '\0');
   bool one_by_one = false;  // Near damage: what comes before it in the same call would be lost.
   int64_t step = 0;         // How far behind `last` the next try is, if it is in a gap.
+  size_t cursor_bytes = 0;
+  const auto take = [&](std::span<const kw_kv_pair> some) {
+    for (size_t i = 0; i < some.size(); ++i) {
+      if (maybe_next && i % kShown == 0) maybe_next(some.subspan(i, std::min(kShown, some.size() - i)));
+      visit(ToView(some[i].key), ToView(some[i].value));
+      cursor_bytes += some[i].value.len;
+    }
+    if (!some.empty()) last = ToView(some.back().key);
+  };
   kw_error failure{};
   failure.size = sizeof failure;
   kw_kv_view* view = nullptr;
@@ -82,19 +93,20 @@ bool ScanReadable(const StorePlugin& store, std::string* error,
     kw_kv_cursor* cursor = nullptr;
     code = store.table->cursor_open(store.plugin, view, kTableRevisions, ToSlice(begin), kw_slice{}, 0,
                                     &cursor, &failure);
-    while (code == KW_OK && !is_done) {
+    cursor_bytes = 0;
+    while (code == KW_OK && !is_done && (one_by_one || cursor_bytes < kReadAheadAfterBytes)) {
       size_t count = 0;
       code = store.table->cursor_next(store.plugin, cursor, pairs.data(), one_by_one ? 1 : kPairs, &count,
                                       &failure);
       if (code != KW_OK) break;
-      for (size_t i = 0; i < count; ++i) {
-        if (maybe_next && i % kShown == 0) maybe_next({&pairs[i], std::min(kShown, count - i)});
-        visit(ToView(pairs[i].key), ToView(pairs[i].value));
-      }
-      if (count != 0) last = ToView(pairs[count - 1].key);
+      take({pairs.data(), count});
       if (step != 0) one_by_one = false;
       step = 0;
       is_done = count == 0;
+    }
+    if (code == KW_OK && !is_done) {
+      code = ReadAhead(store, cursor, kPairs, take, &failure);
+      is_done = code == KW_OK;
     }
     if (cursor != nullptr) store.table->cursor_close(store.plugin, cursor);
     if (is_done || code != KW_DATA_LOSS) break;

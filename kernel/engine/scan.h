@@ -25,6 +25,7 @@ bool ScanView(const StorePlugin& store, kw_kv_view* view, uint32_t table, std::s
 
 // As ScanTable() of the revisions, but goes on behind what the engine cannot read, and calls `gap` for each such
 // place. False if it fails for another reason than damage. `maybe_next` is shown some pairs before they are visited.
+// All three are called on the calling thread, while a large table is read ahead on another.
 bool ScanReadable(const StorePlugin& store, std::string* error,
                   const std::function<void(std::string_view key, std::string_view value)>& visit,
                   const std::function<void(std::string_view why)>& gap,

@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "kernel/engine/scan.h"
+
+#include <gtest/gtest.h>
+
+#include <cstring>
+#include <set>
+#include <thread>
+#include <vector>
+
+#include "kernel/base/bytes.h"
+#include "kernel/mvcc/record.h"
+
+namespace keyway::core {
+namespace {
+
+// An engine with revisions 1 to kLast, some 40 MB. What it gives out is overwritten by the next call.
+class LargeScan : public ::testing::Test {
+ protected:
+  static constexpr int64_t kLast = 30'000;
+
+  static std::string ValueOf(int64_t revision) {
+    const int64_t bytes = revision % 5000 == 0 ? 1 << 20 : revision % 2500;
+    return std::string(static_cast<size_t>(bytes), static_cast<char>(revision));
+  }
+  static int32_t Open(kw_plugin* plugin, kw_kv_view*, uint32_t, kw_slice begin, kw_slice, uint32_t,
+                      kw_kv_cursor**, kw_error*) {
+    const mvcc::Revision from = begin.len == 1 ? mvcc::Revision{1} : mvcc::DecodeRevisionKey(ToView(begin));
+    static_cast<LargeScan*>(plugin->self)->next_ = from.main + (from.sub == 0 ? 0 : 1);
+    return KW_OK;
+  }
+  static int32_t Next(kw_plugin* plugin, kw_kv_cursor*, kw_kv_pair* pairs, size_t capacity, size_t* count,
+                      kw_error* error) {
+    LargeScan& self = *static_cast<LargeScan*>(plugin->self);
+    self.readers_.insert(std::this_thread::get_id());
+    self.given_.assign(capacity * 2, std::string(mvcc::kRevisionKeyBytes, '\0'));
+    for (*count = 0; *count < capacity && self.next_ <= kLast; ++*count, ++self.next_) {
+      if (self.bad_.contains(self.next_)) {
+        std::strcpy(error->text, "bad block");
+        return self.code_of_bad_;
+      }
+      std::string &key = self.given_[*count * 2], &value = self.given_[*count * 2 + 1];
+      mvcc::EncodeRevisionKey({self.next_}, key.data());
+      value = ValueOf(self.next_);
+      pairs[*count] = {ToSlice(key), ToSlice(value)};
+    }
+    return KW_OK;
+  }
+
+  bool Scan() {
+    kw_plugin plugin{};
+    plugin.self = this;
+    kw_kv_store table{};
+    table.view_open = [](kw_plugin*, kw_kv_view**, kw_error*) -> int32_t { return KW_OK; };
+    table.cursor_open = &Open;
+    table.cursor_next = &Next;
+    const auto visit = [this, caller = std::this_thread::get_id()](std::string_view key,
+                                                                   std::string_view value) {
+      seen_.push_back(mvcc::DecodeRevisionKey(key).main);
+      EXPECT_TRUE(value == ValueOf(seen_.back())) << seen_.back();
+      EXPECT_EQ(std::this_thread::get_id(), caller);
+    };
+    return ScanReadable({&plugin, &table}, &error_, visit, [this](std::string_view) { ++gaps_; });
+  }
+  std::vector<int64_t> Readable() const {
+    std::vector<int64_t> revisions;
+    for (int64_t revision = 1; revision <= kLast; ++revision) {
+      if (!bad_.contains(revision)) revisions.push_back(revision);
+    }
+    return revisions;
+  }
+
+  std::set<int64_t> bad_;
+  int32_t code_of_bad_ = KW_DATA_LOSS;
+  int64_t next_ = 0;
+  std::vector<std::string> given_;
+  std::set<std::thread::id> readers_;
+  std::vector<int64_t> seen_;
+  int gaps_ = 0;
+  std::string error_;
+};
+
+TEST_F(LargeScan, IsReadAheadAndVisitedInOrder) {
+  ASSERT_TRUE(Scan());
+  EXPECT_EQ(seen_, Readable());
+  EXPECT_EQ(readers_.size(), 2u);
+}
+
+TEST_F(LargeScan, LosesAndRepeatsNothingAroundDamage) {
+  bad_ = {100, 12'345, 12'346, 12'350, kLast};
+  ASSERT_TRUE(Scan());
+  EXPECT_EQ(seen_, Readable());
+  EXPECT_EQ(gaps_, 4);
+}
+
+TEST_F(LargeScan, DoesNotTakeAFailureForTheEnd) {
+  bad_ = {20'000};
+  code_of_bad_ = KW_INTERNAL;
+  EXPECT_FALSE(Scan());
+  EXPECT_EQ(error_, "bad block");
+}
+
+}  // namespace
+}  // namespace keyway::core
