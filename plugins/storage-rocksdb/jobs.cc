@@ -50,6 +50,7 @@ void Engine::RunWorker() {
     const Job job = std::move(jobs_.front());
     jobs_.pop_front();
     const bool cancelled = stopping_;
+    is_reclaim_cancelled_ = cancelled;
     lock.unlock();
     kw_error error = NoError();
     const int32_t code = cancelled ? Fail(&error, KW_CANCELLED, "the store was stopped")
@@ -63,7 +64,7 @@ int32_t Engine::RunJob(const Job& job, kw_error* error) {
   return job.directory.empty() ? RunReclaim(error) : RunCheckpoint(job.directory, error);
 }
 
-// Its next table, a memtable, and a segment of the node's log, which most likely is on the same disk.
+// Its next table, a memtable, and a segment (of the default size) of the node's log, which most likely is on the same disk.
 uint64_t Engine::ReclaimMarginBytes() const {
   constexpr uint64_t kTableBytes = 64 << 20, kSegmentBytes = 64 << 20;
   return std::min(disk_bytes_.load(), kTableBytes) + options_.write_buffer_bytes + kSegmentBytes;
@@ -78,7 +79,6 @@ void Engine::EndReclaimIfDiskFills() {
 
 // Merges all tables. The old ones stay until the new ones are whole.
 int32_t Engine::RunReclaim(kw_error* error) {
-  is_reclaim_cancelled_ = false;
   rocksdb::CompactRangeOptions options;
   options.exclusive_manual_compaction = false;  // The others go on.
   options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;

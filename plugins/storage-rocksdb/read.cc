@@ -28,7 +28,6 @@ std::string TableKey(uint32_t table, std::string_view key) {
 }  // namespace
 
 int32_t Engine::OpenView(ReadView** out, kw_error* error) {
-  DisablePerfCounters();
   auto view = std::make_unique<ReadView>();
   view->snapshot = database_->GetSnapshot();
   if (view->snapshot == nullptr) return Fail(error, KW_INTERNAL, options_.directory, ": no snapshot");
@@ -45,6 +44,7 @@ void Engine::CloseView(ReadView* view) {
 
 int32_t Engine::Get(ReadView* view, uint32_t table, std::span<const kw_slice> keys, kw_slice* values,
                     kw_error* error) {
+  DisablePerfCounters();
   view->copies.clear();
   view->pinned.clear();
   const rocksdb::ReadOptions options = ReadOf(*view);
@@ -103,6 +103,7 @@ int32_t Engine::OpenCursor(ReadView* view, uint32_t table, kw_slice begin, kw_sl
 void Engine::CloseCursor(Cursor* cursor) { delete cursor; }
 
 int32_t Engine::Next(Cursor* cursor, std::span<kw_kv_pair> pairs, size_t* count, kw_error* error) {
+  DisablePerfCounters();
   *count = 0;
   cursor->copies.clear();
   rocksdb::Iterator* const iterator = cursor->iterator.get();
