@@ -18,6 +18,7 @@ class PairQueue {
  public:
   // [producer] Waits while all chunks are full.
   void Push(const kw_kv_pair& pair) {
+    if (pair.value.len > kCopiedBytesMax) return Lend(pair);
     Chunk& chunk = chunks_[filled_ % kChunks];
     chunk.bytes.append(ToView(pair.key)).append(ToView(pair.value));
     chunk.pairs.push_back(pair);
@@ -42,11 +43,21 @@ class PairQueue {
   }
 
  private:
-  static constexpr size_t kChunks = 4, kChunkBytes = 256 << 10;
+  static constexpr size_t kChunks = 4, kChunkBytes = 256 << 10, kCopiedBytesMax = 2 << 20;
   struct Chunk {
     std::string bytes;
-    std::vector<kw_kv_pair> pairs;  // Point into `bytes` once it is published.
+    std::vector<kw_kv_pair> pairs;  // Point into `bytes` once it is published, but for one that is lent.
   };
+
+  // Without a copy: its length may be damaged, and gigabytes.
+  void Lend(const kw_kv_pair& pair) {
+    Publish(/*is_last=*/false);
+    chunks_[filled_ % kChunks].pairs.push_back(pair);
+    std::unique_lock lock(mutex_);
+    ++filled_;
+    changed_.notify_one();
+    changed_.wait(lock, [this] { return taken_ == filled_; });
+  }
 
   void Publish(bool is_last) {
     Chunk& chunk = chunks_[filled_ % kChunks];

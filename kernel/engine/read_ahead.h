@@ -14,7 +14,7 @@
 namespace keyway::core {
 
 // Gives all that is left of `cursor` to `take`, in order, on the calling thread; the pairs live for that call and are
-// never none. Asks the engine for `capacity` pairs at a time, and holds copies of 1 MiB and four pairs at most.
+// never none. Asks the engine for `capacity` pairs at a time, and holds copies of 9 MiB at most.
 // Returns the code of the last cursor_next, with `failure` filled, after all that came before it was taken. Not on [core].
 int32_t ReadAhead(const StorePlugin& store, kw_kv_cursor* cursor, size_t capacity,
                   const std::function<void(std::span<const kw_kv_pair>)>& take, kw_error* failure);

@@ -14,13 +14,13 @@
 namespace keyway::core {
 namespace {
 
-// An engine with revisions 1 to kLast, some 40 MB. What it gives out is overwritten by the next call.
+// An engine with revisions 1 to kLast, some 50 MB. What it gives out is overwritten by the next call.
 class LargeScan : public ::testing::Test {
  protected:
   static constexpr int64_t kLast = 30'000;
 
   static std::string ValueOf(int64_t revision) {
-    const int64_t bytes = revision % 5000 == 0 ? 1 << 20 : revision % 2500;
+    const int64_t bytes = revision % 5000 == 0 ? 3 << 20 : revision % 2500;
     return std::string(static_cast<size_t>(bytes), static_cast<char>(revision));
   }
   static int32_t Open(kw_plugin* plugin, kw_kv_view*, uint32_t, kw_slice begin, kw_slice, uint32_t,
@@ -42,6 +42,7 @@ class LargeScan : public ::testing::Test {
       std::string &key = self.given_[*count * 2], &value = self.given_[*count * 2 + 1];
       mvcc::EncodeRevisionKey({self.next_}, key.data());
       value = ValueOf(self.next_);
+      if (value.size() > 2 << 20) self.last_large_ = value.data();
       pairs[*count] = {ToSlice(key), ToSlice(value)};
     }
     return KW_OK;
@@ -59,6 +60,7 @@ class LargeScan : public ::testing::Test {
       seen_.push_back(mvcc::DecodeRevisionKey(key).main);
       EXPECT_TRUE(value == ValueOf(seen_.back())) << seen_.back();
       EXPECT_EQ(std::this_thread::get_id(), caller);
+      if (value.size() > 2 << 20 && value.data() != last_large_) ++large_copies_;
     };
     return ScanReadable({&plugin, &table}, &error_, visit, [this](std::string_view) { ++gaps_; });
   }
@@ -76,7 +78,8 @@ class LargeScan : public ::testing::Test {
   std::vector<std::string> given_;
   std::set<std::thread::id> readers_;
   std::vector<int64_t> seen_;
-  int gaps_ = 0;
+  const char* last_large_ = nullptr;
+  int gaps_ = 0, large_copies_ = 0;
   std::string error_;
 };
 
@@ -84,6 +87,11 @@ TEST_F(LargeScan, IsReadAheadAndVisitedInOrder) {
   ASSERT_TRUE(Scan());
   EXPECT_EQ(seen_, Readable());
   EXPECT_EQ(readers_.size(), 2u);
+}
+
+TEST_F(LargeScan, ADamagedLengthBecomesNoAllocation) {
+  ASSERT_TRUE(Scan());
+  EXPECT_EQ(large_copies_, 0);
 }
 
 TEST_F(LargeScan, LosesAndRepeatsNothingAroundDamage) {
