@@ -45,7 +45,7 @@ _OPTIONS = [
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.enable_retries", 0),
 ]
-CALL_TIMEOUT_S = 10
+CALL_TIMEOUT_S = 10 * paths.SLOWNESS
 
 
 def prefix_end(prefix):
