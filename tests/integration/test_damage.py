@@ -42,6 +42,10 @@ def fill(cluster):
 def make(make_cluster, size, storage):
     cluster = start(make_cluster(size, start=False, storage=storage, check="cheap"))
     fill(cluster)
+    if storage == "rocksdb":
+        # One table: else the clock decides where tables begin, and so which keys share a block with the meta table.
+        for node in cluster:
+            node.client.Maintenance.Defragment(rpc.DefragmentRequest())
     return cluster
 
 
