@@ -14,6 +14,7 @@ import pytest
 from harness import paths, peers
 from harness.client import grpc, rpc
 from harness.cluster import wait_until
+from harness.pki import replace_file
 
 DEBIANS = pathlib.Path("/usr/bin")
 CARGO = shutil.which("cargo", path=f"{DEBIANS}{os.pathsep}{os.environ['PATH']}")
@@ -77,8 +78,7 @@ def test_an_api_key_is_good_until_it_is_removed(cargo, start, need, tmp_path):
 
     def allow(**users):
         lines = [f"{hashlib.sha256(key.encode()).hexdigest()} {user} # a comment\n" for key, user in users.items()]
-        (tmp_path / "new").write_text("".join(lines))
-        (tmp_path / "new").rename(keys)
+        replace_file(keys, "".join(lines))
 
     allow(first="root", second="root")
     built = cargo(paths.ROOT / "sdk/examples/auth-api-keys", "build")
@@ -86,7 +86,7 @@ def test_an_api_key_is_good_until_it_is_removed(cargo, start, need, tmp_path):
 
     assert [put("first"), put("second")] == ["OK\n", "OK\n"]
     assert "invalid auth token" in put("third")
-    keys.write_text("nonsense\n")
+    replace_file(keys, "nonsense\n")  # Written over it would be empty for a moment, which takes all keys away.
     wait_until("the fault is told", lambda: f"{keys}:1: not a hash and a user" in node.log())
     assert put("first") == "OK\n"
     allow(second="root")
