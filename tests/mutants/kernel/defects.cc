@@ -37,6 +37,7 @@ constexpr Defect kDefects[] = {
     {mutant::kCompactionUnbounded, "ManyVersions.AreCompactedInBoundedBatches"},
     {mutant::kDeletesOutOfOrder, "ManyVersions.AreCompactedAlthoughTheProcessDies"},
     {mutant::kRecordsAheadBelieved, "ManyVersions.OfOneEntryAreWrittenInBoundedCalls"},
+    {mutant::kLaneGoesOn, "StoreWriterTest.FailsEverythingAfterAFailedWrite"},
     {mutant::kAskedAtTheDoorOnly, "Users.WhatWasRevokedIsOverAtEveryMember"},
     {mutant::kWatchOutlivesRight, "Users.WhatWasRevokedIsOverAtEveryMember"},
     {mutant::kUnprovenHeard, "Stranger.ChangesNothingUnderTheIdOfAMemberThatHasNotStarted"},

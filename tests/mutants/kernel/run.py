@@ -23,7 +23,7 @@ TABLE = FOLDER / "mutants.md"
 BINARY = FOLDER.parents[2] / "build" / "tests" / "keyway-sim-mutants"
 LIMIT_CPU_S = 100  # For each mutant; then it counts as not caught.
 QUICK_CPU_S = 3  # What is found within this is looked for in `make test`,
-QUICK_LIMIT_CPU_S = 20  # from its seed on and for so long, since seeds change with the simulator.
+QUICK_SEEDS = 500  # in so many seeds from its own on, since seeds change with the simulator. Alike on every machine.
 
 FOUND = re.compile(r"^seed (\d+) FAILED.*: ([\d.]+) s simulated in ([\d.]+) s", re.M)
 ABORTED = re.compile(r"^seed (\d+) FAILED: aborted after ([\d.]+) s simulated in ([\d.]+) CPU s", re.M)
@@ -83,8 +83,7 @@ def run_quick(binary):
     if missing := set(known(binary)) - listed:
         sys.exit(f"{TABLE} lacks {', '.join(sorted(missing))}: run `make mutants`")
     for name, seed, _ in quick:
-        seeds = f"{seed}..1000000"
-        found = look(binary, ["--mutant", name, "--seeds", seeds, "--cpu-seconds", str(QUICK_LIMIT_CPU_S)])
+        found = look(binary, ["--mutant", name, "--seeds", f"{seed}..{seed + QUICK_SEEDS}"])
         failed += found is None
         print(f"{name}: " + (f"seed {found.seed}, {found.message}" if found else "NOT CAUGHT"), flush=True)
     print(f"{len(quick) - failed} of {len(quick)} quick mutants caught")
