@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <cstring>
 #include <set>
 #include <thread>
@@ -21,11 +22,12 @@ class LargeScan : public ::testing::Test {
 
   static std::string ValueOf(int64_t revision) {
     const int64_t bytes = revision % 5000 == 0 ? 3 << 20 : revision % 2500;
-    return std::string(static_cast<size_t>(bytes), static_cast<char>(revision));
+    const std::string value(static_cast<size_t>(bytes), static_cast<char>(revision));
+    return std::string(ToView(mvcc::WithSeal(mvcc::EncodeSealed({"key", value, 1, revision, revision}))));
   }
   static int32_t Open(kw_plugin* plugin, kw_kv_view*, uint32_t, kw_slice begin, kw_slice, uint32_t,
                       kw_kv_cursor**, kw_error*) {
-    const mvcc::Revision from = begin.len == 1 ? mvcc::Revision{1} : mvcc::DecodeRevisionKey(ToView(begin));
+    const mvcc::Revision from = std::max(mvcc::Revision{1}, mvcc::DecodeRevisionKey(ToView(begin)));
     static_cast<LargeScan*>(plugin->self)->next_ = from.main + (from.sub == 0 ? 0 : 1);
     return KW_OK;
   }
@@ -106,6 +108,51 @@ TEST_F(LargeScan, DoesNotTakeAFailureForTheEnd) {
   code_of_bad_ = KW_INTERNAL;
   EXPECT_FALSE(Scan());
   EXPECT_EQ(error_, "bad block");
+}
+
+// Scans an engine that gives one pair a call. `written[damaged]` comes under another key.
+void ExpectOnlyThatIsLost(std::vector<mvcc::Revision> written, size_t damaged, mvcc::Revision key) {
+  struct Store {
+    std::vector<std::pair<std::string, SharedBytes>> pairs;
+    size_t next = 0;
+  } store;
+  for (size_t i = 0; i < written.size(); ++i) {
+    store.pairs.emplace_back(std::string(mvcc::kRevisionKeyBytes, '\0'),
+                             mvcc::EncodeSealed({"key", "", 0, written[i].main}));
+    mvcc::EncodeRevisionKey(i == damaged ? key : written[i], store.pairs.back().first.data());
+  }
+  kw_plugin plugin{};
+  plugin.self = &store;
+  kw_kv_store table{};
+  table.view_open = [](auto...) -> int32_t { return KW_OK; };
+  table.cursor_open = [](auto...) -> int32_t { return KW_OK; };
+  table.cursor_next = [](kw_plugin* of, kw_kv_cursor*, kw_kv_pair* pairs, size_t, size_t* count,
+                         kw_error*) -> int32_t {
+    Store& self = *static_cast<Store*>(of->self);
+    *count = self.next < self.pairs.size() ? 1 : 0;
+    if (*count == 0) return KW_OK;
+    const auto& pair = self.pairs[self.next++];
+    pairs[0] = {ToSlice(pair.first), mvcc::WithSeal(pair.second)};
+    return KW_OK;
+  };
+  std::vector<mvcc::Revision> seen;
+  const auto visit = [&](std::string_view at, std::string_view) {
+    seen.push_back(mvcc::DecodeRevisionKey(at));
+  };
+  std::string error;
+  int gaps = 0;
+
+  ASSERT_TRUE(ScanReadable({&plugin, &table}, &error, visit, [&](std::string_view) { ++gaps; }));
+
+  written.erase(written.begin() + static_cast<ptrdiff_t>(damaged));
+  EXPECT_EQ(seen, written);
+  EXPECT_EQ(gaps, 1);
+}
+
+TEST(ADamagedKey, DoesNotCostTheRecordBefore) { ExpectOnlyThatIsLost({{10}, {20}, {30}, {40}}, 2, {14}); }
+
+TEST(ADamagedKey, DoesNotCostTheRestOfItsRevision) {
+  ExpectOnlyThatIsLost({{5, 0}, {5, 1}, {5, 2}, {5, 3}}, 1, {5, 65537});
 }
 
 }  // namespace

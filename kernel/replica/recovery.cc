@@ -140,14 +140,20 @@ bool Recovery::Restart(std::string* error) {
   if (engine_->is_volatile() && (log_.first() != 1 || out_.meta.applied.has_value())) {
     return RestartWithoutState(error);
   }
+  bool is_ahead = false;
   if (!out_.meta.is_installing) {
     out_.stored = out_.meta.applied.value_or(Applied{});
-    if (!RestoreState(error)) return false;
+    if (!RestoreState(&is_ahead, error)) return false;
   } else {
     state_->is_partial = true;
     Log(self_->logger, KW_LOG_WARN, "snapshot_was_interrupted", {});
   }
   if (!FitTerm(error) || !FitLog(error)) return false;
+  if (is_ahead) {  // Of a batch whose end is missing. Only now: a start that is refused deletes nothing.
+    StoreBatch batch;
+    batch.ClearRecordsAbove(out_.stored.revision);
+    if (!engine_->WriteNow(batch, error)) return false;
+  }
   if (out_.meta.is_log_reset && !mutant::Is(mutant::kLogResetStays) && !ForgetLogReset(error)) return false;
   raft::InitialState& log = out_.log;
   log.configuration = state_->members.Configuration();
@@ -186,16 +192,14 @@ bool Recovery::RestartWithoutState(std::string* error) {
   return true;
 }
 
-bool Recovery::RestoreState(std::string* error) {
+bool Recovery::RestoreState(bool* is_ahead, std::string* error) {
   const Applied& stored = out_.stored;
   RestoredState restored(engine_->store(), self_->config.store_name, state_, /*drops_damaged=*/false);
   if (!restored.Read(stored.revision, error)) return false;
-  if (restored.is_ahead()) {  // Of a batch whose end is missing.
-    StoreBatch batch;
-    batch.ClearRecordsAbove(stored.revision);
-    if (!engine_->WriteNow(batch, error)) return false;
-  }
-  if (out_.meta.applied.has_value() && !JudgeState(restored.Damage(stored), error)) return false;
+  const std::string damage = restored.Damage(stored);
+  // If nothing is missing, what was skipped does not count.
+  *is_ahead = restored.is_ahead() || (restored.gaps() != 0 && damage.empty());
+  if (out_.meta.applied.has_value() && !JudgeState(damage, error)) return false;
   const LogPosition log{log_.hard_state().term, log_.last()};
   return CheckSettings(*self_, state_->members, log, error);
 }

@@ -55,7 +55,7 @@ class Recovery {
   bool WriteIdentity(std::string* error);
   bool Restart(std::string* error);
   bool RestartWithoutState(std::string* error);
-  bool RestoreState(std::string* error);
+  bool RestoreState(bool* is_ahead, std::string* error);
   bool JudgeState(const std::string& damage, std::string* error);
   bool FitLog(std::string* error);
   const char* ApartHint() const;

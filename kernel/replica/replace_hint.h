@@ -41,7 +41,8 @@ inline constexpr const char* kCopyHint =
 
 // Of one that goes on, read-only.
 inline constexpr const char* kDamageHint =
-    "this member reads everything again, in case it was an error that passes. If it stays, replace this "
+    "this member reads everything again, in case it was an error that passes; what a start could not read, "
+    "only another start takes in. If it stays, replace this "
     "member; only if no other one is sound, stop it and run `keywayctl member recover`, which goes on with "
     "what is intact";
 

@@ -76,7 +76,8 @@ void RestoredState::TakeDamaged(std::string_view key, std::string_view value) {
   const mvcc::SealedRecord sealed = mvcc::OpenSealed(value);
   mvcc::RecordFields fields;
   if (!sealed.is_named || key.size() != mvcc::kRevisionKeyBytes ||
-      !mvcc::DecodeRecord(sealed.record, &fields)) {
+      !mvcc::DecodeRecord(sealed.record, &fields) ||
+      fields.mod_revision != mvcc::DecodeRevisionKey(key).main) {
     ++lost_;
     return;
   }
@@ -103,6 +104,7 @@ std::string RestoredState::Damage(const Applied& applied) const {
   }
   if (lost_ != 0) add("items damaged beyond recognition: " + std::to_string(lost_));
   if (gaps_ != 0) add("a part cannot be read: " + why_);
+  if (gaps_ > 1) add("further such parts or records: " + std::to_string(gaps_ - 1));
   if (what.empty()) {
     add("the digest of its contents is " + HexId(digest) + ", it should be " + HexId(applied.digest));
   }

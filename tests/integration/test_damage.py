@@ -12,7 +12,7 @@ import pytest
 
 from harness import paths
 from harness.client import grpc, rpc
-from harness.cluster import wait_until
+from harness.cluster import outrun, wait_until
 from test_digest import flip, forge, put_needle, start
 from test_recover import RULED_OUT, ctl, join, recover
 
@@ -173,6 +173,71 @@ def test_single_node_with_a_damaged_block_tells_nothing_wrong(make_cluster, stor
     assert [pair.key for pair in node.client.prefix(b"k/")] == [b"k/%05d" % number for number in there]
     node.client.put(b"k", b"1")
     assert node.client.hash_kv(0).hash  # Reads all of it.
+
+
+def zeros(data, at):
+    data[page_of(at(1000))] = bytes(4096)
+
+
+def an_earlier_page(data, at):
+    data[page_of(at(1000))] = data[page_of(at(500))]
+
+
+def a_key_that_leaps_within_its_revision(data, at):
+    data[at(1000) + 9] ^= 1
+
+
+def a_key_that_leaps_before_zeros(data, at):
+    last = max(sub for sub in range(800, 1000) if page_of(at(sub)) != page_of(at(1000)))
+    data[at(last) + 5] ^= 1
+    zeros(data, at)
+
+
+def page_of(offset):
+    return slice(offset // 4096 * 4096, offset // 4096 * 4096 + 4096)
+
+
+@pytest.mark.parametrize(
+    "damage", [zeros, an_earlier_page, a_key_that_leaps_within_its_revision, a_key_that_leaps_before_zeros]
+)
+def test_a_damaged_page_of_a_large_delete_costs_no_other_page(make_cluster, damage):
+    """All keys behind it came back, or all later writes were lost, or each start and the recovery aborted."""
+    node = make_cluster(1, storage="lmdb", check="off").one
+    for first in range(0, 3000, 100):
+        puts = [rpc.PutRequest(key=b"gone/%04d" % number) for number in range(first, first + 100)]
+        node.client.KV.Txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=put) for put in puts]))
+    revision = node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"gone/", range_end=b"gone0")).header.revision
+    node.client.put(b"k/00000", value(0))
+    assert node.stop() == 0
+    path = node.data_dir / "storage" / "data.mdb"
+    data = bytearray(path.read_bytes())
+    damage(data, lambda sub: data.index(struct.pack(">QI", revision, sub) + b"\n\tgone/"))
+    path.write_bytes(data)
+
+    node.start()
+    wait_until("it answers", lambda: read(node, 0, serializable=True) == value(0))
+    is_read_only(node)
+    node.kill()
+    recover(node)
+    node.start().wait_ready()
+    assert 0 < len(node.client.prefix(b"gone/")) < 100  # Those of a page.
+    assert read(node, 0) == value(0)
+
+
+def test_a_start_that_is_refused_deletes_nothing(make_cluster):
+    """Without the mark of what is applied, all records were taken for those of a batch whose end is missing."""
+    cluster = make_cluster(1, storage="lmdb", check="cheap", snapshot_entries=100, log_options=['segment_bytes = "16KiB"'])
+    node = cluster.one
+    fill(cluster)
+    outrun(node)
+    assert node.stop() == 0
+    assert flip(node.data_dir / "storage", b"applied") > 0
+    assert node.start().wait_exit(30 * paths.SLOWNESS) != 0
+    assert "entries are missing" in node.log()
+
+    assert flip(node.data_dir / "storage", b"appmied") > 0
+    node.start().wait_ready()
+    assert len(node.client.prefix(b"k/")) == KEYS
 
 
 @pytest.mark.parametrize("storage", ["lmdb", "rocksdb"])
