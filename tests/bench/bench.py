@@ -297,7 +297,7 @@ class Bench:
                 self.measure(sides, "delete", run, turns=1)
 
     def compaction(self, kind):
-        """Puts of others while thirty versions of each key become one. A round takes a quarter of an hour: only if asked for."""
+        """Puts of others while thirty versions of each key become one. A round takes up to half an hour: only if asked for."""
         if kind != "keyway":
             return
         for storage in ("lmdb", "rocksdb"):

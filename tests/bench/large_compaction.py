@@ -14,7 +14,11 @@ from harness import loadgen
 from harness.client import rpc
 from harness.cluster import wait_until
 
-SETTLE_S = 100
+SETTLE_S = 20
+# Free page reporting: what a virtual machine has given back to its host, where Linux tells. Its disk may stand still
+# meanwhile, half a second for a gigabyte, and it may put that off for ten minutes.
+GIVEN_BACK_KIB = pathlib.Path("/sys/module/page_reporting/parameters/reported_kib")
+PUT_OFF_S = 620
 
 
 def measure(node, keys, versions):
@@ -86,6 +90,14 @@ def uncache(directory):
         with contextlib.suppress(FileNotFoundError, IsADirectoryError), open(path, "rb") as file:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
     time.sleep(SETTLE_S)
+    at_once, deadline = given_back_mib(), time.monotonic() + PUT_OFF_S
+    while at_once != 0 and given_back_mib() < at_once + 256 and time.monotonic() < deadline:
+        time.sleep(1)
+    time.sleep(SETTLE_S)
+
+
+def given_back_mib():
+    return int(GIVEN_BACK_KIB.read_text()) // 1024 if GIVEN_BACK_KIB.exists() else 0
 
 
 def read_all(directory):
@@ -99,7 +111,7 @@ def read_all(directory):
 
 def longest_gap_ms(node, action):
     """The longest time without an acknowledgement of 2000 puts a second beside `action`; 0 if below 20 ms."""
-    before = node.client.revision()
+    before, given_back = node.client.revision(), given_back_mib()
     puts = loadgen.Load(
         node.endpoint,
         *["--mode", "put", "--order", "random", "--prefix", "beside/", "-c", 3, "--value-size", 64],
@@ -112,7 +124,8 @@ def longest_gap_ms(node, action):
         raise RuntimeError(f"puts failed or stood still all the time: {report}")
     longest = sorted(report["gaps_ms"], key=lambda gap: -gap["length"])
     shown = (f"{gap['length']:.0f} ms at {gap['end'] / 1000:.1f} s" for gap in longest[:8])
-    print(f"    {len(longest)} gaps above 20 ms", *shown, sep="; ")
+    host = f"{given_back_mib() - given_back} MiB went back to the host"
+    print(f"    {len(longest)} gaps above 20 ms", *shown, host, sep="; ")
     return longest[0]["length"] if longest else 0
 
 
