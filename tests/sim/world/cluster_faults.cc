@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "kernel/replica/peer_wire.h"
+#include "kernel/service/autopilot.h"
 #include "keyway/crc32c.h"
 #include "tests/sim/world/cluster_internal.h"
 
@@ -307,7 +308,11 @@ void Cluster::Damage() {
         machines_[other].is_damaged || (HasMixedStores() && nodes_[other]->store().is_volatile());
     without_copy += other != slot && is_bare ? 1 : 0;
   }
-  if (!machines_[slot].is_damaged && without_copy > (swarm_.voters - 1) / 2) return;
+  // Autopilot may remove a sound member that is away, before anybody knows of the damage.
+  const size_t voters_min = swarm_.remove_after_ms == 0
+                                ? swarm_.voters
+                                : std::min<size_t>(swarm_.voters, core::kAutopilotVotersMin);
+  if (!machines_[slot].is_damaged && without_copy > (voters_min - 1) / 2) return;
   std::string what;
   if (random_.Chance(333'000) && IsRememberedByAll(slot)) {
     what = EmptyDirectory(slot);
