@@ -19,7 +19,7 @@
 #include "kernel/base/limits.h"
 #include "kernel/core/alone.h"
 #include "kernel/core/core.h"
-#include "kernel/engine/scan.h"
+#include "kernel/engine/salvage.h"
 #include "kernel/replica/log_owner.h"
 #include "kernel/replica/log_recovery.h"
 #include "kernel/replica/replace_hint.h"
@@ -126,7 +126,8 @@ bool Core::LoadAlone(AlonePlan* plan, std::string* error) {
         " has everything is damaged. What the log had beyond it, mostly of the last second, is lost.");
   }
   plan->is_ahead = restored.is_ahead();
-  plan->needs_copy = restored.gaps() != 0;
+  plan->needs_copy = restored.gaps() != 0 || restored.moved() != 0;
+  plan->intact_records = restored.intact();
   plan->damaged_keys = restored.damaged_keys();
 
   raft::InitialState rest;
@@ -247,22 +248,23 @@ bool Core::CopyIntact(const AlonePlan& plan, const CoreDeps& to, std::string* er
   StoreWriter writer(to.store_plugin, to.store, self_.config.steps.store_ops_per_call);
   StoreBatch batch;
   for (uint32_t table = 0; table < kTableEnd; ++table) batch.Clear(table);
-  auto damaged = plan.damaged_keys.begin();  // Ascending, as the scan.
   bool is_written = true;
-  const bool is_read = ScanReadable(
+  size_t copied = 0;
+  const bool is_read = SalvageRecords(
       engine_.store(), error,
-      [&](std::string_view key, std::string_view value) {
-        if (damaged != plan.damaged_keys.end() && *damaged == key) {
-          ++damaged;
-          return;
-        }
+      [&](std::string_view key, std::string_view value, bool /*is_moved*/) {
+        if (!mvcc::OpenSealed(value).is_intact || IsRecordAbove(plan.stored_revision, key)) return;
+        ++copied;
         batch.Put(kTableRevisions, key, SharedBytes::Copy(value));
         if (batch.bytes() < kStoreBatchBytes || !is_written) return;
         is_written = writer.Write(batch, error);
         batch = StoreBatch();
       },
       [](std::string_view) {});
-  return is_read && is_written && writer.Write(batch, error);
+  if (!is_written) return false;
+  if (is_read && copied == plan.intact_records) return writer.Write(batch, error);
+  *error = self_.config.store_name + " cannot be read: " + (is_read ? kReadsDiffer : *error) + kCopyHint;
+  return false;
 }
 
 bool Core::BeginAlone(const AlonePlan& plan, const CoreDeps& to, std::string* error) {

@@ -23,13 +23,10 @@ bool ScanView(const StorePlugin& store, kw_kv_view* view, uint32_t table, std::s
               const VisitPair& visit, int32_t* maybe_code = nullptr,
               std::string_view begin = std::string_view("\0", 1));
 
-// As ScanTable() of the revisions, but goes on behind what the engine cannot read or gives out of place, and calls `gap`
-// for each such place: the keys that are visited ascend.
-// False if it fails for another reason than damage. `maybe_next` is shown some pairs before they are visited.
-// All three are called on the calling thread, while a large table is read ahead on another.
-bool ScanReadable(const StorePlugin& store, std::string* error,
-                  const std::function<void(std::string_view key, std::string_view value)>& visit,
-                  const std::function<void(std::string_view why)>& gap,
-                  const std::function<void(std::span<const kw_kv_pair>)>& maybe_next = nullptr);
+// Gives all pairs of the table of revisions to `take`, as the engine gives them, some at a time and on the calling thread,
+// while a large table is read ahead on another. Returns the engine's code, with `error` set unless that is KW_OK. A table
+// that is damaged: salvage.h.
+int32_t ScanRecords(const StorePlugin& store, std::string* error,
+                    const std::function<void(std::span<const kw_kv_pair>)>& take);
 
 }  // namespace keyway::core

@@ -6,6 +6,7 @@
 
 #include "kernel/base/coding.h"
 #include "kernel/base/log.h"
+#include "kernel/engine/salvage.h"
 #include "kernel/engine/scan.h"
 #include "kernel/replica/replace_hint.h"
 
@@ -35,14 +36,14 @@ void Prefetch(const mvcc::Mvcc& mvcc, std::span<const kw_kv_pair> pairs) {
 }  // namespace
 
 void RestoredState::AddGap(std::string_view why) {
-  ++gaps_;
-  if (why_.empty()) why_ = why;
+  ++found_.gaps;
+  if (found_.why.empty()) found_.why = why;
 }
 
 bool RestoredState::ReadTable(uint32_t table, std::string* error) {
   int32_t code = KW_OK;
   const auto visit = [&](std::string_view key, std::string_view value) {
-    lost_ += state_->Restore(table, key, value, &state_->members, &state_->users) ? 0 : 1;
+    found_.lost += state_->Restore(table, key, value, &state_->members, &state_->users) ? 0 : 1;
     return true;
   };
   if (ScanTable(store_, table, error, visit, &code)) return true;
@@ -52,59 +53,93 @@ bool RestoredState::ReadTable(uint32_t table, std::string* error) {
 }
 
 bool RestoredState::Read(int64_t revision, std::string* error) {
-  const auto visit = [&](std::string_view key, std::string_view value) {
-    if (IsRecordAbove(revision, key)) {
-      is_ahead_ = true;
-    } else if (!state_->Restore(kTableRevisions, key, value, &state_->members, &state_->users)) {
-      TakeDamaged(key, value);
-    }
-  };
-  const bool is_read =
-      std::all_of(std::begin(kReplicatedTables), std::end(kReplicatedTables), [&](Table table) {
-        if (table != kTableRevisions) return ReadTable(table, error);
-        return ScanReadable(
-            store_, error, visit, [this](std::string_view why) { AddGap(why); },
-            [this](std::span<const kw_kv_pair> pairs) { Prefetch(*state_->mvcc, pairs); });
-      });
+  const bool is_read = std::all_of(kReplicatedTables.begin(), kReplicatedTables.end(), [&](Table table) {
+    return table == kTableRevisions ? ReadRecords(revision, error) : ReadTable(table, error);
+  });
   if (is_read) return true;
   *error = store_name_ + " cannot be read: " + *error + (drops_damaged_ ? kCopyHint : kReadHint);
   return false;
 }
 
+// Trusts the engine's order until it is wrong once. Then it begins again: what came before may have been the wrong part.
+bool RestoredState::ReadRecords(int64_t revision, std::string* error) {
+  constexpr size_t kPrefetched = mvcc::KeyIndex::kPrefetchedMax;
+  const Findings found_before = found_;
+  const StateDigest digest_before = state_->keys_digest;
+  mvcc::Revision last;
+  bool is_in_order = true;
+  const int32_t code = ScanRecords(store_, error, [&](std::span<const kw_kv_pair> pairs) {
+    for (size_t i = 0; i < pairs.size() && is_in_order; ++i) {
+      if (i % kPrefetched == 0)
+        Prefetch(*state_->mvcc, pairs.subspan(i, std::min(kPrefetched, pairs.size() - i)));
+      const std::string_view key = ToView(pairs[i].key);
+      const mvcc::Revision before = std::exchange(last, RevisionOfKey(key));
+      is_in_order = before < last && TakeRecord(revision, key, ToView(pairs[i].value));
+    }
+  });
+  if (code != KW_OK && code != KW_DATA_LOSS) return false;
+  if (code == KW_OK && is_in_order) return true;
+
+  error->clear();
+  found_ = found_before;
+  state_->ForgetRestoredRecords(digest_before);
+  const auto take = [&](std::string_view key, std::string_view value, bool is_moved) {
+    found_.moved += is_moved ? 1 : 0;
+    if (!TakeRecord(revision, key, value)) ++found_.lost;  // It has changed while it was read.
+  };
+  return SalvageRecords(store_, error, take, [this](std::string_view why) { AddGap(why); });
+}
+
+bool RestoredState::TakeRecord(int64_t revision, std::string_view key, std::string_view value) {
+  const bool is_ahead = IsRecordAbove(revision, key);
+  if (!is_ahead && state_->Restore(kTableRevisions, key, value, &state_->members, &state_->users)) {
+    ++found_.intact;
+    return true;
+  }
+  const int64_t written_at = RevisionOfValue(value);
+  if (written_at != 0 && written_at != RevisionOfKey(key).main) return false;
+  if (is_ahead) {
+    found_.is_ahead = true;
+  } else {
+    TakeDamaged(key, value);
+  }
+  return true;
+}
+
 void RestoredState::TakeDamaged(std::string_view key, std::string_view value) {
-  damaged_keys_.emplace_back(key);
+  found_.damaged_keys.emplace_back(key);
   const mvcc::SealedRecord sealed = mvcc::OpenSealed(value);
   mvcc::RecordFields fields;
-  if (!sealed.is_named || key.size() != mvcc::kRevisionKeyBytes ||
-      !mvcc::DecodeRecord(sealed.record, &fields) ||
+  if (!sealed.is_named || !mvcc::DecodeRecord(sealed.record, &fields) ||
       fields.mod_revision != mvcc::DecodeRevisionKey(key).main) {
-    ++lost_;
+    ++found_.lost;
     return;
   }
   mvcc::Revision revision = mvcc::DecodeRevisionKey(key);
   revision.crc32c = sealed.crc32c;
-  if (++changed_ <= kNamedMax) {
+  if (++found_.changed <= kNamedMax) {
     // Keys are for the operator who recovers, not for the log.
     const std::string name =
         drops_damaged_ ? "\"" + std::string(fields.key) + "\" at revision " : "revision ";
-    names_ += (names_.empty() ? "" : ", ") + name + std::to_string(revision.main);
+    found_.names += (found_.names.empty() ? "" : ", ") + name + std::to_string(revision.main);
   }
   if (!drops_damaged_) state_->keys_digest.Add(state_->mvcc->RestoreRecord(revision, sealed.record));
 }
 
 std::string RestoredState::Damage(const Applied& applied) const {
   const uint64_t digest = state_->digest();
-  if (digest == applied.digest && changed_ == 0) return "";
+  if (digest == applied.digest && found_.changed == 0 && found_.moved == 0) return "";
   std::string what;
   const auto add = [&what](const std::string& part) { what += (what.empty() ? "" : "; ") + part; };
-  if (changed_ != 0) {
-    const size_t unnamed = changed_ - std::min(changed_, kNamedMax);
-    add("the values of " + names_ + (unnamed == 0 ? "" : " and " + std::to_string(unnamed) + " more") +
+  if (found_.changed != 0) {
+    const size_t unnamed = found_.changed - std::min(found_.changed, kNamedMax);
+    add("the values of " + found_.names + (unnamed == 0 ? "" : " and " + std::to_string(unnamed) + " more") +
         " are damaged");
   }
-  if (lost_ != 0) add("items damaged beyond recognition: " + std::to_string(lost_));
-  if (gaps_ != 0) add("a part cannot be read: " + why_);
-  if (gaps_ > 1) add("further such parts or records: " + std::to_string(gaps_ - 1));
+  if (found_.lost != 0) add("items damaged beyond recognition: " + std::to_string(found_.lost));
+  if (found_.moved != 0) add("records that lie under a wrong revision: " + std::to_string(found_.moved));
+  if (found_.gaps != 0) add("a part cannot be read: " + found_.why);
+  if (found_.gaps > 1) add("further such parts or records: " + std::to_string(found_.gaps - 1));
   if (what.empty()) {
     add("the digest of its contents is " + HexId(digest) + ", it should be " + HexId(applied.digest));
   }

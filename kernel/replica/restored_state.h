@@ -27,15 +27,31 @@ class RestoredState {
   // What is not as `applied` says, in words; empty if all is as it was written.
   std::string Damage(const Applied& applied) const;
   // The engine has records of a batch whose end is missing.
-  bool is_ahead() const { return is_ahead_; }
-  // Places that the engine cannot read; items that tell nothing any more.
-  size_t gaps() const { return gaps_; }
-  size_t lost() const { return lost_; }
-  // Of damaged records, ascending.
-  const std::vector<std::string>& damaged_keys() const { return damaged_keys_; }
+  bool is_ahead() const { return found_.is_ahead; }
+  // Places that the engine cannot read, or where it gives what does not belong there.
+  size_t gaps() const { return found_.gaps; }
+  // Records that it has under another key than their revision.
+  size_t moved() const { return found_.moved; }
+  // Records up to the revision that are as they were written.
+  size_t intact() const { return found_.intact; }
+  // Of damaged records.
+  const std::vector<std::string>& damaged_keys() const { return found_.damaged_keys; }
 
  private:
+  struct Findings {
+    bool is_ahead = false;
+    size_t changed = 0;  // Records whose value is damaged,
+    std::string names;   // and the revisions of the first ones.
+    size_t lost = 0;     // Items that tell nothing any more.
+    size_t intact = 0, gaps = 0, moved = 0;
+    std::string why;  // Of the first gap.
+    std::vector<std::string> damaged_keys;
+  };
+
   bool ReadTable(uint32_t table, std::string* error);
+  bool ReadRecords(int64_t revision, std::string* error);
+  // False, and nothing is taken, if the record is of another revision than its key.
+  bool TakeRecord(int64_t revision, std::string_view key, std::string_view value);
   void TakeDamaged(std::string_view key, std::string_view value);
   void AddGap(std::string_view why);
 
@@ -43,13 +59,7 @@ class RestoredState {
   const std::string store_name_;
   State* const state_;
   const bool drops_damaged_;
-
-  bool is_ahead_ = false;
-  size_t changed_ = 0;  // Records whose value is damaged,
-  std::string names_;   // and the revisions of the first ones.
-  size_t lost_ = 0, gaps_ = 0;
-  std::string why_;  // What the engine says of the first gap.
-  std::vector<std::string> damaged_keys_;
+  Findings found_;
 };
 
 }  // namespace keyway::core

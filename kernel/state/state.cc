@@ -29,6 +29,11 @@ std::shared_ptr<void> State::ClearKeys() {
   return old;
 }
 
+void State::ForgetRestoredRecords(StateDigest before) {
+  mvcc = std::make_unique<mvcc::Mvcc>(options_, leases.get());
+  keys_digest = before;
+}
+
 bool State::CollectChanges(size_t max) {
   collected_.clear();
   const bool has_more = mvcc->TakeChanges(max, &collected_);

@@ -66,6 +66,8 @@ class State {
   void SaveAnew(Table table);
   // Forgets all but members and users. Returns what there was, to be given up on any thread: it may be millions of keys.
   [[nodiscard]] std::shared_ptr<void> ClearKeys();
+  // Forgets the records that Restore() took. `before`: keys_digest before the first of them.
+  void ForgetRestoredRecords(StateDigest before);
 
   // ---- commands; those that change keys: keys_run.h ----
   Outcome ApplyGrant(int64_t lease, int64_t ttl_s, uint64_t now_ms);

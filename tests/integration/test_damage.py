@@ -183,6 +183,14 @@ def an_earlier_page(data, at):
     data[page_of(at(1000))] = data[page_of(at(500))]
 
 
+def a_later_page(data, at):
+    data[page_of(at(1000))] = data[page_of(at(2500))]
+
+
+def a_key_that_leaps_to_a_later_revision(data, at):
+    data[at(1000) + 5] ^= 1
+
+
 def a_key_that_leaps_within_its_revision(data, at):
     data[at(1000) + 9] ^= 1
 
@@ -198,9 +206,17 @@ def page_of(offset):
 
 
 @pytest.mark.parametrize(
-    "damage", [zeros, an_earlier_page, a_key_that_leaps_within_its_revision, a_key_that_leaps_before_zeros]
+    "damage, lost_max",
+    [
+        (zeros, 99),
+        (an_earlier_page, 99),
+        (a_later_page, 99),
+        (a_key_that_leaps_to_a_later_revision, 0),
+        (a_key_that_leaps_within_its_revision, 0),
+        (a_key_that_leaps_before_zeros, 99),
+    ],
 )
-def test_a_damaged_page_of_a_large_delete_costs_no_other_page(make_cluster, damage):
+def test_a_damaged_page_of_a_large_delete_costs_no_other_page(make_cluster, damage, lost_max):
     """All keys behind it came back, or all later writes were lost, or each start and the recovery aborted."""
     node = make_cluster(1, storage="lmdb", check="off").one
     for first in range(0, 3000, 100):
@@ -220,8 +236,9 @@ def test_a_damaged_page_of_a_large_delete_costs_no_other_page(make_cluster, dama
     node.kill()
     recover(node)
     node.start().wait_ready()
-    assert 0 < len(node.client.prefix(b"gone/")) < 100  # Those of a page.
+    assert min(1, lost_max) <= len(node.client.prefix(b"gone/")) <= lost_max  # Those of a page.
     assert read(node, 0) == value(0)
+    node.client.put(b"k", b"1")
 
 
 def test_a_start_that_is_refused_deletes_nothing(make_cluster):
