@@ -27,14 +27,14 @@ struct AlonePlan {
   // index. Revisions do not tell: entries that were never committed raise them, too.
   uint64_t term = 0, index = 0;
   size_t keys = 0, leases = 0;
-  uint64_t committed = 0;   // Up to here it was known that a majority had everything.
-  bool is_whole = true;     // Nothing can be missing.
-  bool needs_copy = false;  // The engine cannot read its files in full and in order: see CopyIntact().
+  uint64_t committed = 0;  // Up to here it was known that a majority had everything.
+  bool is_whole = true;    // Nothing can be missing.
+  // The store is damaged, maybe more than is seen: nothing is written into it. See CopyIntact().
+  bool needs_copy = false;
   // Of what the engine holds: see RestoredState.
   int64_t stored_revision = 0;
   bool is_ahead = false;
   size_t intact_records = 0;
-  std::vector<std::string> damaged_keys;
   std::vector<std::string> other_urls;  // Where clients reach the other members of the old cluster.
   std::vector<std::string> notes;       // Sentences: what may be missing, and why.
   std::string outdated;                 // Why others have what it lacks, or "".

@@ -74,7 +74,7 @@ std::string WhyOutdated(const LogRecovery& log, const Applied& at) {
 
 void TellDamage(const MetaTable& meta, const std::string& damage, AlonePlan* plan) {
   if (!meta.fenced.empty()) plan->outdated = "this member has fenced itself: " + meta.fenced;
-  if (!damage.empty()) plan->notes.push_back(damage + ". That is lost; what is intact is kept.");
+  if (!damage.empty()) plan->notes.push_back(damage + ". That is lost; what can be read is kept.");
   for (const std::string& why : {meta.fenced, meta.disputed}) {
     if (!why.empty()) plan->notes.push_back("It was fenced: " + why + ". What it has is taken for true.");
   }
@@ -88,7 +88,14 @@ void TellDamage(const MetaTable& meta, const std::string& damage, AlonePlan* pla
 }  // namespace
 
 bool Core::PlanAlone(const std::vector<std::string>& peer_urls, AlonePlan* plan, std::string* error) {
-  return LoadAlone(plan, error) && NameAlone(peer_urls, plan, error);
+  if (!LoadAlone(plan, error)) return false;
+  std::string why;
+  if (!plan->needs_copy && !FindsAllRecords(engine_.store(), &why)) {
+    plan->needs_copy = true;
+    plan->notes.push_back(self_.config.store_name + " has all its records, but " + why +
+                          ". They are copied.");
+  }
+  return NameAlone(peer_urls, plan, error);
 }
 
 bool Core::PlanExport(AlonePlan* plan, std::string* error) {
@@ -126,9 +133,10 @@ bool Core::LoadAlone(AlonePlan* plan, std::string* error) {
         " has everything is damaged. What the log had beyond it, mostly of the last second, is lost.");
   }
   plan->is_ahead = restored.is_ahead();
-  plan->needs_copy = restored.gaps() != 0 || restored.moved() != 0;
+  // 0: nothing says what there should be.
+  const std::string damage = at.digest == 0 ? "" : restored.Damage(at);
+  plan->needs_copy = meta.is_damaged || restored.has_findings() || !damage.empty();
   plan->intact_records = restored.intact();
-  plan->damaged_keys = restored.damaged_keys();
 
   raft::InitialState rest;
   rest.base_index = rest.applied = rest.hard_state.commit = plan->committed = at.index;
@@ -148,8 +156,7 @@ bool Core::LoadAlone(AlonePlan* plan, std::string* error) {
   const bool has_others = state_.members.Configuration().voters.size() > 1;
   const bool is_log_intact = !is_of_others && !meta.is_log_reset && !log.is_salvaged();
   if (has_others && is_log_intact) plan->outdated = WhyOutdated(log, at);
-  // 0: nothing says what there should be.
-  TellDamage(meta, at.digest == 0 ? "" : restored.Damage(at), plan);
+  TellDamage(meta, damage, plan);
   if (state_.MendUsers(DrawTokenKey(&self_))) {
     plan->notes.push_back(
         std::string(
@@ -275,7 +282,6 @@ bool Core::BeginAlone(const AlonePlan& plan, const CoreDeps& to, std::string* er
     applied.revision = applied.compact_revision = plan.next_revision - 1;
     applied.compacted = false;
   }
-  for (const std::string& key : plan.damaged_keys) state_.changes.Delete(kTableRevisions, key);
   // Only keys were copied, if at all, and what they lie beside may be damaged.
   for (Table table : kReplicatedTables) {
     if (table != kTableRevisions) state_.SaveAnew(table);

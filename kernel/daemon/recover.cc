@@ -8,6 +8,7 @@
 #include <cerrno>
 #include <cstdio>
 #include <cstring>
+#include <filesystem>
 #include <optional>
 
 #include "kernel/core/alone.h"
@@ -63,7 +64,17 @@ class StoreCopy {
     plugins_.emplace(&config_, recovery.loader, recovery.services);
   }
 
+  // One that is not whole is of no use, and may have filled the disk.
+  ~StoreCopy() {
+    plugins_.reset();
+    std::error_code ignored;
+    if (!is_whole_) std::filesystem::remove_all(path(), ignored);
+  }
+
   std::string Open(core::CoreDeps* deps) {
+    std::error_code left_over;  // Of a recovery that was killed.
+    std::filesystem::remove_all(path(), left_over);
+    if (left_over) return path() + " cannot be removed: " + left_over.message();
     std::vector<ConfigError> errors;
     plugins_->Load(&errors);
     if (!errors.empty()) return FormatErrors(config_.file, errors);
@@ -74,12 +85,20 @@ class StoreCopy {
     return std::string(status.message());
   }
 
-  // Both stores are closed.
-  std::string TakeItsPlace() {
+  // Both stores are closed. `damaged`: where the old one is then.
+  std::string TakeItsPlace(std::string* damaged) {
     plugins_->Stop();
+    is_whole_ = true;
     if (renameat2(AT_FDCWD, path().c_str(), AT_FDCWD, directory_.c_str(), RENAME_EXCHANGE) != 0) {
       return directory_ + " and " + path() + " cannot change names: " + std::strerror(errno) +
              "; the second is what is to be used, the first is damaged";
+    }
+    for (int count = 1;; ++count) {  // That of an earlier recovery may still be there.
+      *damaged = directory_ + ".recovered" + (count == 1 ? "" : "." + std::to_string(count));
+      if (renameat2(AT_FDCWD, path().c_str(), AT_FDCWD, damaged->c_str(), RENAME_NOREPLACE) == 0) break;
+      if (errno == EEXIST) continue;
+      *damaged = path();
+      break;
     }
     const std::string parent = directory_.substr(0, directory_.find_last_of('/') + 1);
     const int file = open(parent.empty() ? "." : parent.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -88,12 +107,13 @@ class StoreCopy {
     return is_durable ? "" : parent + ": fsync: " + std::strerror(errno);
   }
 
-  std::string path() const { return directory_ + ".recovered"; }
-
  private:
+  std::string path() const { return directory_ + ".recovering"; }
+
   Config config_;
   std::string directory_;
   std::optional<PluginSet> plugins_;
+  bool is_whole_ = false;
 };
 
 }  // namespace
@@ -146,9 +166,10 @@ int RecoverAlone(const Recovery& recovery) {
   }
   recovery.plugins->Stop();
   if (copy.has_value()) {
-    error = copy->TakeItsPlace();
+    std::string damaged;
+    error = copy->TakeItsPlace(&damaged);
     if (!error.empty()) return RefuseRecovery(error);
-    Say("damaged_store", copy->path());
+    Say("damaged_store", damaged);
   }
   Say("done", "");
   return std::fflush(stdout) == 0 ? kExitOk : kExitRuntime;

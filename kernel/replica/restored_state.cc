@@ -107,7 +107,6 @@ bool RestoredState::TakeRecord(int64_t revision, std::string_view key, std::stri
 }
 
 void RestoredState::TakeDamaged(std::string_view key, std::string_view value) {
-  found_.damaged_keys.emplace_back(key);
   const mvcc::SealedRecord sealed = mvcc::OpenSealed(value);
   mvcc::RecordFields fields;
   if (!sealed.is_named || !mvcc::DecodeRecord(sealed.record, &fields) ||

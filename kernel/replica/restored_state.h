@@ -7,7 +7,6 @@
 #include <cstdint>
 #include <string>
 #include <string_view>
-#include <vector>
 
 #include "kernel/engine/store_plugin.h"
 #include "kernel/state/state.h"
@@ -30,12 +29,10 @@ class RestoredState {
   bool is_ahead() const { return found_.is_ahead; }
   // Places that the engine cannot read, or where it gives what does not belong there.
   size_t gaps() const { return found_.gaps; }
-  // Records that it has under another key than their revision.
-  size_t moved() const { return found_.moved; }
+  // Whether any item was found damaged, unreadable or under a wrong key.
+  bool has_findings() const { return found_.changed + found_.lost + found_.gaps + found_.moved != 0; }
   // Records up to the revision that are as they were written.
   size_t intact() const { return found_.intact; }
-  // Of damaged records.
-  const std::vector<std::string>& damaged_keys() const { return found_.damaged_keys; }
 
  private:
   struct Findings {
@@ -45,7 +42,6 @@ class RestoredState {
     size_t lost = 0;     // Items that tell nothing any more.
     size_t intact = 0, gaps = 0, moved = 0;
     std::string why;  // Of the first gap.
-    std::vector<std::string> damaged_keys;
   };
 
   bool ReadTable(uint32_t table, std::string* error);

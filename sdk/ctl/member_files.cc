@@ -22,6 +22,8 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr char kLock[] = "LOCK";  // Of each directory: who has it open holds it.
+// Beside a store: the damaged ones that were replaced, or a copy that was interrupted. No node opens them.
+constexpr char kLeftByRecovery[] = "storage.recover";
 
 // An engine by what it leaves in its directory.
 struct Engine {
@@ -96,6 +98,7 @@ std::string PluginOfDirectory(const std::string& directory, std::string* plugin)
   if (code) return directory + ": " + code.message();
   std::string stores;
   for (const auto& entry : fs::directory_iterator(data, code)) {
+    if (entry.path().filename().string().starts_with(kLeftByRecovery)) continue;
     for (const Engine& engine : kEngines) {
       std::error_code ignored;
       if (!fs::exists(entry.path() / engine.file, ignored)) continue;

@@ -126,6 +126,7 @@ def test_single_node_with_a_damaged_value_serves_the_others(make_cluster):
     node.kill()
     notes = recover(node)["notes"]
     assert any('"k/00100" at revision' in note for note in notes), notes
+    assert (node.data_dir / "storage.recovered").is_dir()  # Nothing is written into a damaged store.
     node.start().wait_ready()
     assert http(node, "/readyz")[0] == 200 and not node.client.status().errors
     assert {pair.key: pair.value for pair in node.client.prefix(b"k/")} == {
@@ -239,6 +240,31 @@ def test_a_damaged_page_of_a_large_delete_costs_no_other_page(make_cluster, dama
     assert min(1, lost_max) <= len(node.client.prefix(b"gone/")) <= lost_max  # Those of a page.
     assert read(node, 0) == value(0)
     node.client.put(b"k", b"1")
+
+
+def test_a_recovery_heals_a_store_that_does_not_find_what_it_has(make_cluster):
+    """All records were there, so it wrote into the damaged tree, and the node was corrupt again. The second time, the
+    damaged store of the first was in the way of the copy."""
+    node = make(make_cluster, 1, "lmdb").one
+    for kept in ("storage.recovered", "storage.recovered.2"):
+        assert node.stop() == 0
+        path = node.data_dir / "storage" / "data.mdb"
+        data = bytearray(path.read_bytes())
+        for page in range(0, len(data), 4096):
+            flags, lower, _, _, second = struct.unpack_from("5H", data, page + 10)
+            if flags == 1 and lower > 20:  # A branch: its second child now seems to begin one record later.
+                data[page + second + 8 + 11] ^= 1
+        path.write_bytes(data)
+        node.start()
+        wait_until("it answers", lambda: read(node, 0) == value(0))
+        assert "refused" in [read(node, number, serializable=True) for number in range(KEYS)]
+
+        node.kill()
+        assert any("does not find" in note for note in recover(node)["notes"])
+        assert (node.data_dir / kept / "data.mdb").read_bytes()[8192:] == data[8192:]
+        node.start().wait_ready()
+        assert [read(node, number) for number in range(KEYS)] == [value(number) for number in range(KEYS)]
+        node.client.put(b"k", b"1")
 
 
 def test_a_start_that_is_refused_deletes_nothing(make_cluster):
