@@ -52,6 +52,8 @@ class StoreCopy {
     for (size_t i = 0; i < options.size(); ++i) {
       if (config_.plugins[i].kind == "storage") directory_ = options[i].Text("dir");
     }
+    std::error_code code;  // Beside the store itself, not beside a link to it.
+    if (const auto real = std::filesystem::canonical(directory_, code); !code) directory_ = real;
     std::erase_if(config_.plugins, [](const PluginSection& section) { return section.kind != "storage"; });
     RawValue directory;
     directory.key = "dir";

@@ -267,6 +267,24 @@ def test_a_recovery_heals_a_store_that_does_not_find_what_it_has(make_cluster):
         node.client.put(b"k", b"1")
 
 
+def test_the_copy_of_a_damaged_store_lies_where_the_store_does(make_cluster):
+    """It was made inside the store if `dir` ended with a slash, and took the place of a link, on the link's disk."""
+    cluster = make_cluster(1, start=False, storage="lmdb", check="cheap")
+    node = cluster.one
+    store, link = node.directory / "disk" / "store", node.directory / "link"
+    store.mkdir(parents=True)
+    link.symlink_to(store)
+    node.storage_options = [f'dir = "{link}/"']
+    fill(start(cluster))
+    assert node.stop() == 0
+    assert flip(store, value(100)) > 0
+    ctl("member", "recover", "--config", node.config_path, "--yes")
+    assert link.is_symlink() and sorted(path.name for path in store.parent.iterdir()) == ["store", "store.recovered"]
+    node.start().wait_ready()
+    assert len(node.client.prefix(b"k/")) == KEYS - 1
+    node.client.put(b"k", b"1")
+
+
 def test_a_start_that_is_refused_deletes_nothing(make_cluster):
     """Without the mark of what is applied, all records were taken for those of a batch whose end is missing."""
     cluster = make_cluster(1, storage="lmdb", check="cheap", snapshot_entries=100, log_options=['segment_bytes = "16KiB"'])
