@@ -148,7 +148,7 @@ class Core {
 
   // ---- core_alone.cc ----
   bool LoadAlone(AlonePlan* plan, std::string* error);
-  bool ApplyAlone(raft::InitialState rest, std::string* error);
+  bool ApplyAlone(raft::InitialState rest, AlonePlan* plan, std::string* error);
   bool NameAlone(const std::vector<std::string>& peer_urls, AlonePlan* plan, std::string* error);
 
   // Who leads, as this member saw it last.

@@ -20,6 +20,7 @@
 #include "kernel/core/alone.h"
 #include "kernel/core/core.h"
 #include "kernel/engine/salvage.h"
+#include "kernel/engine/stray_records.h"
 #include "kernel/replica/log_owner.h"
 #include "kernel/replica/log_recovery.h"
 #include "kernel/replica/replace_hint.h"
@@ -88,14 +89,7 @@ void TellDamage(const MetaTable& meta, const std::string& damage, AlonePlan* pla
 }  // namespace
 
 bool Core::PlanAlone(const std::vector<std::string>& peer_urls, AlonePlan* plan, std::string* error) {
-  if (!LoadAlone(plan, error)) return false;
-  std::string why;
-  if (!plan->needs_copy && !FindsAllRecords(engine_.store(), &why)) {
-    plan->needs_copy = true;
-    plan->notes.push_back(self_.config.store_name + " has all its records, but " + why +
-                          ". They are copied.");
-  }
-  return NameAlone(peer_urls, plan, error);
+  return LoadAlone(plan, error) && NameAlone(peer_urls, plan, error);
 }
 
 bool Core::PlanExport(AlonePlan* plan, std::string* error) {
@@ -172,10 +166,16 @@ bool Core::LoadAlone(AlonePlan* plan, std::string* error) {
   }
   plan->index = rest.hard_state.commit;
   plan->term = rest.entries.empty() ? at.term : rest.entries.back().term;
-  return ApplyAlone(std::move(rest), error);
+  return ApplyAlone(std::move(rest), plan, error);
 }
 
-bool Core::ApplyAlone(raft::InitialState rest, std::string* error) {
+bool Core::ApplyAlone(raft::InitialState rest, AlonePlan* plan, std::string* error) {
+  if (std::string why; !plan->needs_copy && !FindsAllRecords(engine_.store(), &why)) {
+    plan->needs_copy = true;
+    plan->notes.push_back(self_.config.store_name + " has all its records, but " + why +
+                          ". They are copied.");
+  }
+  if (plan->needs_copy) engine_.LookForStrayRecords();
   const uint64_t last = rest.hard_state.commit;
   rest.configuration = state_.members.Configuration();
   service_.watches.Begin();

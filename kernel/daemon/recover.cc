@@ -2,6 +2,7 @@
 #include "kernel/daemon/recover.h"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -44,16 +45,35 @@ void Say(const core::AlonePlan& plan) {
   for (const std::string& note : plan.notes) Say("note", note);
 }
 
+// The store's own directory, not a link to it.
+std::filesystem::path StoreDirectory(const Recovery& recovery) {
+  const std::vector<Options> options = recovery.plugins->PluginOptions();
+  std::filesystem::path directory;
+  for (size_t i = 0; i < options.size(); ++i) {
+    if (recovery.config->plugins[i].kind == "storage") directory = options[i].Text("dir");
+  }
+  std::error_code code;
+  const std::filesystem::path real = std::filesystem::canonical(directory, code);
+  return code ? directory : real;
+}
+
+// Why no copy can be made beside the store and take its place, or "".
+std::string WhyNoCopy(const std::filesystem::path& store) {
+  struct statx status = {};
+  const bool is_mounted = statx(AT_FDCWD, store.c_str(), 0, 0, &status) == 0 &&
+                          (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+  if (!is_mounted && faccessat(AT_FDCWD, store.parent_path().c_str(), W_OK, AT_EACCESS) == 0) return "";
+  return store.string() + " is damaged, so a copy must take its place, but " +
+         (is_mounted ? "it is a mount point" : "its owner cannot write into the folder above") +
+         ". Move its files into a new folder within it, name that as dir in [storage], and run this again "
+         "with --config";
+}
+
 // A second, new store beside the member's own one, of the same engine.
 class StoreCopy {
  public:
-  explicit StoreCopy(const Recovery& recovery) : config_(*recovery.config) {
-    const std::vector<Options> options = recovery.plugins->PluginOptions();
-    for (size_t i = 0; i < options.size(); ++i) {
-      if (config_.plugins[i].kind == "storage") directory_ = options[i].Text("dir");
-    }
-    std::error_code code;  // Beside the store itself, not beside a link to it.
-    if (const auto real = std::filesystem::canonical(directory_, code); !code) directory_ = real;
+  explicit StoreCopy(const Recovery& recovery)
+      : config_(*recovery.config), directory_(StoreDirectory(recovery)) {
     std::erase_if(config_.plugins, [](const PluginSection& section) { return section.kind != "storage"; });
     RawValue directory;
     directory.key = "dir";
@@ -66,11 +86,11 @@ class StoreCopy {
     plugins_.emplace(&config_, recovery.loader, recovery.services);
   }
 
-  // One that is not whole is of no use, and may have filled the disk.
+  // One that has not taken the place is of no use, and may have filled the disk.
   ~StoreCopy() {
     plugins_.reset();
     std::error_code ignored;
-    if (!is_whole_) std::filesystem::remove_all(path(), ignored);
+    std::filesystem::remove_all(path(), ignored);
   }
 
   std::string Open(core::CoreDeps* deps) {
@@ -90,17 +110,17 @@ class StoreCopy {
   // Both stores are closed. `damaged`: where the old one is then.
   std::string TakeItsPlace(std::string* damaged) {
     plugins_->Stop();
-    is_whole_ = true;
-    if (renameat2(AT_FDCWD, path().c_str(), AT_FDCWD, directory_.c_str(), RENAME_EXCHANGE) != 0) {
-      return directory_ + " and " + path() + " cannot change names: " + std::strerror(errno) +
-             "; the second is what is to be used, the first is damaged";
+    // First the name that the old one is to have: at no moment does it have that of a left-over, which is removed.
+    *damaged = directory_ + ".recovered";
+    for (int count = 2; access(damaged->c_str(), F_OK) == 0; ++count) {  // Of an earlier recovery.
+      *damaged = directory_ + ".recovered." + std::to_string(count);
     }
-    for (int count = 1;; ++count) {  // That of an earlier recovery may still be there.
-      *damaged = directory_ + ".recovered" + (count == 1 ? "" : "." + std::to_string(count));
-      if (renameat2(AT_FDCWD, path().c_str(), AT_FDCWD, damaged->c_str(), RENAME_NOREPLACE) == 0) break;
-      if (errno == EEXIST) continue;
-      *damaged = path();
-      break;
+    if (std::rename(path().c_str(), damaged->c_str()) != 0) {
+      return path() + " cannot be renamed to " + *damaged + ": " + std::strerror(errno);
+    }
+    if (renameat2(AT_FDCWD, damaged->c_str(), AT_FDCWD, directory_.c_str(), RENAME_EXCHANGE) != 0) {
+      return directory_ + " and " + *damaged + " cannot change names: " + std::strerror(errno) +
+             "; the second is what is to be used, the first is damaged";
     }
     const std::string parent = directory_.substr(0, directory_.find_last_of('/') + 1);
     const int file = open(parent.empty() ? "." : parent.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -115,7 +135,6 @@ class StoreCopy {
   Config config_;
   std::string directory_;
   std::optional<PluginSet> plugins_;
-  bool is_whole_ = false;
 };
 
 }  // namespace
@@ -154,6 +173,8 @@ int RecoverAlone(const Recovery& recovery) {
           ". Recover one of the others: what was acknowledged without this one would be lost. "
           "If there are none, --force goes on with what it has");
     }
+    if (plan.needs_copy) error = WhyNoCopy(StoreDirectory(recovery));
+    if (!error.empty()) return RefuseRecovery(error);
     Say(plan);
     Say("ready", "");
     std::fflush(stdout);

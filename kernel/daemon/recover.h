@@ -6,8 +6,8 @@
 // stdout has lines NAME=VALUE: the plan, then `ready=`. After a line `yes` on stdin it is done, which `done=`
 // says; anything else, or the end of stdin, leaves everything as it was. `error=` says why it cannot be.
 //
-// A store that cannot be read in full is copied to DIR.recovered, which then changes names with DIR: whatever
-// lies in a damaged block or page would else be met again by the engine's own merging, and by each snapshot.
+// A damaged store is copied to DIR.recovering, which takes the place of DIR; the old one stays as DIR.recovered.
+// Whatever lies in a damaged block or page would else be met again by the engine's own merging, and by each snapshot.
 #pragma once
 
 #include <string>

@@ -7,15 +7,18 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 #include "kernel/base/executor.h"
 #include "kernel/engine/records.h"
 #include "kernel/engine/store_plugin.h"
 #include "kernel/engine/store_writer.h"
+#include "kernel/engine/stray_records.h"
 #include "kernel/state/store_batch.h"
 
 namespace keyway::core {
@@ -60,6 +63,13 @@ class Engine {
           then(result.get());
         });
   }
+  // [any lane] See records.h.
+  void ReadRecords(const std::vector<mvcc::Revision>& revisions, size_t bytes_max, Records* out) {
+    strays_.has_value() ? strays_->Read(revisions, out)
+                        : core::ReadRecords(store_, revisions, bytes_max, out);
+  }
+  // [control] From now on that also gives what the damaged store does not find. Only where all lanes are one thread.
+  void LookForStrayRecords() { strays_.emplace(store_); }
   // What a read needs that began before this is not to be deleted while IsReadBefore().
   uint64_t Now() const { return next_ticket_; }
   bool IsReadBefore(uint64_t moment) const { return !reads_.empty() && *reads_.begin() < moment; }
@@ -86,6 +96,7 @@ class Engine {
   Executor* const executor_;
   const std::function<void(const std::string& error)> fail_;
   StoreWriter writer_;  // [store]
+  std::optional<StrayRecords> strays_;
   uint64_t next_ticket_ = 1;
   std::set<uint64_t> reads_;  // Under way.
 };

@@ -8,7 +8,6 @@
 #include <vector>
 
 #include "kernel/base/bytes.h"
-#include "kernel/engine/scan.h"
 #include "kernel/state/store_format.h"
 
 namespace keyway::core {
@@ -24,12 +23,6 @@ Revision ClaimOf(const kw_kv_pair& pair) {
   Revision claim{main, RevisionOfKey(ToView(pair.key)).sub};
   std::memcpy(&claim.crc32c, value.data() + value.size() - mvcc::kSealBytes, sizeof claim.crc32c);
   return claim;
-}
-
-std::string KeyOfRevision(Revision revision) {
-  std::string key(mvcc::kRevisionKeyBytes, '\0');
-  mvcc::EncodeRevisionKey(revision, key.data());
-  return key;
 }
 
 // ---- around what cannot be read --------------------------------------------------------------------------
@@ -194,6 +187,12 @@ void PlaceRecords(std::span<Revision> claims) {
 
 }  // namespace
 
+std::string KeyOfRevision(mvcc::Revision revision) {
+  std::string key(mvcc::kRevisionKeyBytes, '\0');
+  mvcc::EncodeRevisionKey(revision, key.data());
+  return key;
+}
+
 mvcc::Revision RevisionOfKey(std::string_view key) {
   if (key.size() != mvcc::kRevisionKeyBytes) return {};
   const Revision revision = mvcc::DecodeRevisionKey(key);
@@ -205,27 +204,6 @@ int64_t RevisionOfValue(std::string_view value) {
   mvcc::RecordFields fields;
   if (!(sealed.is_intact || sealed.is_named) || !mvcc::DecodeRecord(sealed.record, &fields)) return 0;
   return std::max<int64_t>(fields.mod_revision, 0);
-}
-
-bool FindsAllRecords(const StorePlugin& store, std::string* why) {
-  kw_error failure{};
-  failure.size = sizeof failure;
-  kw_kv_view* view = nullptr;
-  int32_t code = store.table->view_open(store.plugin, &view, &failure);
-  bool finds_all = true;
-  const auto look_up = [&](std::string_view key, std::string_view value) {
-    const kw_slice wanted = ToSlice(key);
-    kw_slice found{};
-    code = store.table->get(store.plugin, view, kTableRevisions, &wanted, 1, &found, &failure);
-    finds_all = code == KW_OK && found.ptr != nullptr && ToView(found) == value;
-    return finds_all;
-  };
-  std::string error = "does not find some by their keys";
-  const bool is_scanned = code == KW_OK && ScanTable(store, kTableRevisions, &error, look_up);
-  if (view != nullptr) store.table->view_close(store.plugin, view);
-  *why = code == KW_OK && is_scanned ? error
-                                     : "fails to look for some: " + (code == KW_OK ? error : failure.text);
-  return is_scanned && finds_all;
 }
 
 bool SalvageRecords(const StorePlugin& store, std::string* error, const VisitSalvaged& visit,

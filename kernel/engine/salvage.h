@@ -14,13 +14,11 @@
 
 namespace keyway::core {
 
+std::string KeyOfRevision(mvcc::Revision revision);
 // The revision that a key of that table stands for; 0 if no record can have such a key.
 mvcc::Revision RevisionOfKey(std::string_view key);
 // The revision at which a value of that table was written, even if the user's value in it is damaged; 0 if it does not tell.
 int64_t RevisionOfValue(std::string_view value);
-
-// Whether the engine finds by its key each record that a scan gives: the way to it may be damaged. If not, `why` says so.
-bool FindsAllRecords(const StorePlugin& store, std::string* why);
 
 inline constexpr const char* kReadsDiffer = "read a second time, it has other records than at first";
 

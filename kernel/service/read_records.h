@@ -21,7 +21,7 @@ inline void ReadRecords(Engine* engine, Damage* damage, Lane lane, std::vector<m
   engine->Read<Records>(
       lane,
       [engine, revisions = std::move(revisions)](Records* out) {
-        ReadRecords(engine->store(), revisions, kReadBytes, out);
+        engine->ReadRecords(revisions, kReadBytes, out);
       },
       [damage, then = std::move(then)](Records* found) {
         if (found->code != KW_OK) damage->OnReadError(found->code, found->error);

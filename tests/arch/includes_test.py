@@ -46,7 +46,7 @@ SYSTEM_ALLOWED = {
     "kernel/daemon/daemon.cc": {"sys/random.h"},
     "kernel/daemon/last_words.cc": {"dlfcn.h", "execinfo.h", "link.h", "signal.h"},
     "kernel/daemon/main.cc": {"sys/stat.h"},  # umask
-    "kernel/daemon/recover.cc": {"fcntl.h", "filesystem"},  # It exchanges two stores, and removes a broken copy.
+    "kernel/daemon/recover.cc": {"fcntl.h", "filesystem", "sys/stat.h"},  # It exchanges two stores.
     "kernel/daemon/service_manager.cc": {"sys/socket.h", "sys/un.h"},
 }
 # As whom root's commands act, and whose files are trusted, is the same for keywayd and for keywayctl.

@@ -5,6 +5,7 @@ what is intact, says so, and `keywayctl member recover` ends that state."""
 import mmap
 import re
 import struct
+import subprocess
 import urllib.error
 import urllib.request
 
@@ -242,19 +243,25 @@ def test_a_damaged_page_of_a_large_delete_costs_no_other_page(make_cluster, dama
     node.client.put(b"k", b"1")
 
 
+def mislead_branches(node):
+    """LMDB still has all records, and does not find one by its key. Returns the file as it is then."""
+    path = node.data_dir / "storage" / "data.mdb"
+    data = bytearray(path.read_bytes())
+    for page in range(0, len(data), 4096):
+        flags, lower, _, _, second = struct.unpack_from("5H", data, page + 10)
+        if flags == 1 and lower > 20:  # A branch: its second child now seems to begin one record later.
+            data[page + second + 8 + 11] ^= 1
+    path.write_bytes(data)
+    return data
+
+
 def test_a_recovery_heals_a_store_that_does_not_find_what_it_has(make_cluster):
     """All records were there, so it wrote into the damaged tree, and the node was corrupt again. The second time, the
     damaged store of the first was in the way of the copy."""
     node = make(make_cluster, 1, "lmdb").one
     for kept in ("storage.recovered", "storage.recovered.2"):
         assert node.stop() == 0
-        path = node.data_dir / "storage" / "data.mdb"
-        data = bytearray(path.read_bytes())
-        for page in range(0, len(data), 4096):
-            flags, lower, _, _, second = struct.unpack_from("5H", data, page + 10)
-            if flags == 1 and lower > 20:  # A branch: its second child now seems to begin one record later.
-                data[page + second + 8 + 11] ^= 1
-        path.write_bytes(data)
+        data = mislead_branches(node)
         node.start()
         wait_until("it answers", lambda: read(node, 0) == value(0))
         assert "refused" in [read(node, number, serializable=True) for number in range(KEYS)]
@@ -265,6 +272,47 @@ def test_a_recovery_heals_a_store_that_does_not_find_what_it_has(make_cluster):
         node.start().wait_ready()
         assert [read(node, number) for number in range(KEYS)] == [value(number) for number in range(KEYS)]
         node.client.put(b"k", b"1")
+
+
+def test_an_entry_that_needs_a_record_which_is_not_found_does_not_fail_each_recovery(make_cluster):
+    node = make(make_cluster, 1, "lmdb").one
+    assert node.stop() == 0
+    mislead_branches(node)
+    node.start().wait_ready()
+    # It stays in the log: the member cannot tell whether all the values are not empty.
+    filled = rpc.Compare(key=b"k/", range_end=b"k0", target="VALUE", result="GREATER", value=b"")
+    put = rpc.RequestOp(request_put=rpc.PutRequest(key=b"k", value=b"1"))
+    with pytest.raises(grpc.RpcError):
+        node.client.KV.Txn(rpc.TxnRequest(compare=[filled], success=[put]), timeout=1)
+    wait_until("it has missed the record", lambda: "is missing from the store" in node.log())
+    node.kill()
+    assert any("does not find" in note for note in recover(node)["notes"])
+    node.start().wait_ready()
+    assert [read(node, number) for number in range(KEYS)] == [value(number) for number in range(KEYS)]
+    assert node.client.get(b"k").kvs[0].value == b"1"
+
+
+def test_a_damaged_store_that_is_a_mount_point_is_refused_before_it_is_copied(make_cluster):
+    node = make(make_cluster, 1, "lmdb").one
+    assert node.stop() == 0
+    store = node.data_dir / "storage"
+    assert flip(store, value(100)) > 0
+    inside = ["unshare", "--map-root-user", "--mount", "sh", "-c", f'mount --bind {store} {store} && exec "$@"', "sh"]
+    if subprocess.run([*inside, "true"], capture_output=True).returncode != 0:
+        pytest.skip("nothing can be mounted here")
+    command = [*inside, paths.KEYWAYCTL, "member", "recover", "--config", node.config_path, "--yes"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60 * paths.SLOWNESS)
+    assert done.returncode == 1 and "is a mount point. Move its files" in done.stderr, done.stderr
+    assert not list(node.data_dir.glob("storage.*"))
+
+    (store / "within").mkdir()  # As it says.
+    for file in list(store.glob("*.mdb")):
+        file.rename(store / "within" / file.name)
+    node.storage_options = [f'dir = "{store}/within"']
+    node.config_path.write_text(node.config())
+    subprocess.run(command, check=True, capture_output=True, timeout=60 * paths.SLOWNESS)
+    node.start().wait_ready()
+    assert len(node.client.prefix(b"k/")) == KEYS - 1
 
 
 def test_the_copy_of_a_damaged_store_lies_where_the_store_does(make_cluster):
