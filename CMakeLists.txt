@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 cmake_minimum_required(VERSION 3.25)
-project(keyway VERSION 0.1.0 LANGUAGES C CXX)
+project(keyway VERSION 0.2.0 LANGUAGES C CXX)
 
 option(KEYWAY_TESTS "build the tests" ON)
 option(KEYWAY_WERROR "warnings are errors" ON)

@@ -2,12 +2,13 @@
 //
 // Who asks, as it stands in front of each command in the log and behind a question between members:
 //
-//   u8 version | u8 kind | bytes name | in version 2: varint shown_at
+//   u8 version | u8 kind | bytes name | from version 2 on: varint shown_at
 //
 // The version is that of the whole command, the lowest that has what it says. A member that does not know it says so and applies nothing: two that
 // read the same bytes in two ways would hold different states from then on.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <string>
 
@@ -17,7 +18,7 @@
 
 namespace keyway {
 
-inline constexpr uint8_t kCommandVersion = 2;  // The highest that is known.
+inline constexpr uint8_t kCommandVersion = 3;  // The highest that is known.
 
 // Whether it says who asks, and nothing else.
 inline bool IsSound(const kw_caller& caller) {
@@ -30,12 +31,13 @@ inline bool IsSame(const kw_caller& a, const kw_caller& b) {
   return a.kind == b.kind && ToView(a.name) == ToView(b.name) && a.shown_at == b.shown_at;
 }
 
-inline void PutCaller(const kw_caller& caller, std::string* out) {
-  const bool has_token = caller.shown_at != 0;
-  out->push_back(has_token ? 2 : 1);
+// `version_min` is the version that introduced the command.
+inline void PutCaller(const kw_caller& caller, std::string* out, uint8_t version_min = 1) {
+  const uint8_t version = std::max<uint8_t>(version_min, caller.shown_at != 0 ? 2 : 1);
+  out->push_back(static_cast<char>(version));
   out->push_back(static_cast<char>(caller.kind));
   PutBytes(out, ToView(caller.name));
-  if (has_token) PutVarint(out, caller.shown_at);
+  if (version >= 2) PutVarint(out, caller.shown_at);
 }
 
 // False if it is malformed, or of an unknown `version`. The name points into what is read.
@@ -53,8 +55,8 @@ inline std::string NotUnderstood(uint8_t version) {
   if (version <= kCommandVersion) {
     return "cannot be decoded: it was written by an incompatible release, or is corrupt";
   }
-  return "is of version " + std::to_string(version) + " of the commands, and this release knows version " +
-         std::to_string(kCommandVersion) + " at most: run all members on the newer release";
+  return "has command version " + std::to_string(version) + ", but this release supports up to version " +
+         std::to_string(kCommandVersion) + ". Upgrade Keyway on this member";
 }
 
 }  // namespace keyway

@@ -7,7 +7,7 @@
 //   if (!mutant::Is(mutant::kAckBeforeSync)) WaitForTheDisk();
 //
 // The names are those of `keyway-sim-mutants --mutant`; D1, R8, ... stand for the kind of defect: D durability,
-// R Raft and reads, W watches, L leases, U users. `#1234` is an issue of etcd.
+// R Raft and reads, W watches, L leases, U users, V versions. `#1234` is an issue of etcd.
 #pragma once
 
 #include <string_view>
@@ -133,6 +133,10 @@ namespace keyway::mutant {
   X(kCheckpointStays, "checkpoint-stays",                                                                   \
     "L1: a renewal is told while a new leader would still end the lease at its old time")                   \
   X(kFollowerAnswersLease, "follower-answers-lease", "L1 #17704: a follower answers for a lease")           \
+  X(kFeatureBeforeFinalization, "feature-before-finalization",                                              \
+    "V1: a member writes the new store format before the upgrade is finalized")                             \
+  X(kFinalizedUnconfirmed, "finalized-unconfirmed",                                                         \
+    "V2: the leader finalizes on old reports, although a member was rolled back")                           \
   X(kAskedAtTheDoorOnly, "asked-at-the-door-only",                                                          \
     "U1: what a user may is not looked at when a command is applied")                                       \
   X(kWatchOutlivesRight, "watch-outlives-right", "U1: a watch goes on after the right to it was revoked")

@@ -18,6 +18,7 @@
 #include "kernel/daemon/signals.h"
 #include "kernel/daemon/static_plugins.h"
 #include "kernel/plugin/host_services.h"
+#include "keyway/build_info.h"
 
 namespace {
 
@@ -70,7 +71,7 @@ int Main(int argc, char** argv) {
     return app.exit(error) == 0 ? keyway::kExitOk : keyway::kExitUsage;
   }
   if (print_version) {
-    std::printf("%s\nABI %d.%d\n", keyway::kProduct, KW_ABI_MAJOR, KW_ABI_MINOR);
+    std::printf("%s\n%s", keyway::kProduct, keyway::DescribeBuild().c_str());
     return keyway::kExitOk;
   }
   if (has_etcd_flags) {

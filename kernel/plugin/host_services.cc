@@ -13,6 +13,9 @@
 #include "keyway/checker.h"
 
 namespace keyway {
+
+const char* const kProduct = "keyway " KEYWAY_VERSION;
+
 namespace {
 
 NodeServices& ServicesOf(const kw_host* host) { return PluginHost::From(host).services(); }

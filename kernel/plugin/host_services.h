@@ -21,7 +21,7 @@
 
 namespace keyway {
 
-inline constexpr char kProduct[] = "keyway 0.1.0";
+extern const char* const kProduct;  // "keyway" and the version of the release.
 inline constexpr int kExitBrokenPlugin = 3;
 
 struct NodeServices {

@@ -397,6 +397,14 @@ constexpr Verb kVerbs[] = {
      .touches = Needs<Right::kRoot>,
      .leaderless = KW_DETAIL_TIMEOUT,
      .encode = EncodeDowngrade},
+    {.kind = KW_REQ_CLUSTER_VERSION,
+     .way = Way::kRun,
+     .touches = Needs<Right::kSomebody>,
+     .run = [](Service*, Answer answer) { answer.Fail({KW_UNIMPLEMENTED, 0}); }},
+    {.kind = KW_REQ_FINALIZE_UPGRADE,
+     .way = Way::kRun,
+     .touches = Needs<Right::kRoot>,
+     .run = [](Service*, Answer answer) { answer.Fail({KW_UNIMPLEMENTED, 0}); }},
 };
 
 // Each kind is in its place, with what its way needs.

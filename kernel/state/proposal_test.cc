@@ -169,7 +169,7 @@ TEST(Proposal, OfAnUnknownVersionIsRefusedByName) {
   EXPECT_FALSE(reader.Next(&arena, &proposal));
 
   EXPECT_FALSE(reader.ok());
-  EXPECT_NE(reader.error().find("version 3 of the commands"), std::string::npos) << reader.error();
+  EXPECT_NE(reader.error().find("has command version 4, but"), std::string::npos) << reader.error();
 }
 
 TEST(Proposal, SaysWhoAsks) {

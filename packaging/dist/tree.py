@@ -145,5 +145,5 @@ def compose(spec, root):
 
 def keywayd_version():
     """Its own, and that of the ABI that it offers."""
-    product, abi = run(PREFIX / "bin/keywayd", "--version").splitlines()
+    product, abi = run(PREFIX / "bin/keywayd", "--version").splitlines()[:2]
     return product.split()[-1], abi.split()[-1]

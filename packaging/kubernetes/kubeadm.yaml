@@ -7,7 +7,7 @@ kind: ClusterConfiguration
 etcd:
   local:
     imageRepository: registry.example.com/keyway
-    imageTag: 0.1.0 # A version: `kubeadm upgrade` refuses others.
+    imageTag: 0.2.0 # A version: `kubeadm upgrade` refuses others.
     dataDir: /var/lib/keyway
     extraArgs:
       - {name: quota-backend-bytes, value: "8589934592"}

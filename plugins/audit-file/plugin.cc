@@ -176,7 +176,7 @@ constexpr kw_config_field kFields[] = {
      "if it cannot be written: go on without it, or refuse clients until it can be"},
 };
 constexpr kw_descriptor kDescriptor =
-    Describe<AuditPlugin>({"audit-file", "0.1.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kFields);
+    Describe<AuditPlugin>({"audit-file", "0.2.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kFields);
 
 }  // namespace
 }  // namespace keyway::audit_file

@@ -80,6 +80,18 @@ const kw_snapshot* Snapshot(To* to, const kw_snapshot& from) {
 }
 
 template <typename To>
+const kw_versions* CopyVersions(To* to, const kw_versions& from) {
+  kw_versions* versions = to->Array(&from, 1);
+  kw_member_version* members = to->Array(from.members, from.member_count);
+  for (size_t i = 0; i < from.member_count; ++i) members[i].name = to->Slice(from.members[i].name);
+  versions->members = members;
+  kw_feature* features = to->Array(from.features, from.feature_count);
+  for (size_t i = 0; i < from.feature_count; ++i) features[i].name = to->Slice(from.features[i].name);
+  versions->features = features;
+  return versions;
+}
+
+template <typename To>
 kw_reply* Copy(To* to, const kw_reply& from) {
   kw_reply* reply = to->Array(&from, 1);
   reply->results = Results(to, from.results, from.result_count);
@@ -113,6 +125,7 @@ kw_reply* Copy(To* to, const kw_reply& from) {
     auth->token_key = to->Slice(from.auth->token_key);
     reply->auth = auth;
   }
+  if (from.versions != nullptr) reply->versions = CopyVersions(to, *from.versions);
   return reply;
 }
 

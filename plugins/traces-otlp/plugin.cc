@@ -235,7 +235,7 @@ constexpr kw_config_field kFields[] = {
     {"queue_requests", "int(1..1000000)", "8192", "that wait for the collector; more are dropped"},
 };
 constexpr kw_descriptor kDescriptor =
-    Describe<TracesPlugin>({"traces-otlp", "0.1.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kFields);
+    Describe<TracesPlugin>({"traces-otlp", "0.2.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kFields);
 
 }  // namespace
 }  // namespace keyway::traces_otlp

@@ -436,7 +436,7 @@ LAYOUT(kw_snapshot_role, name, 0, 16);
 LAYOUT(kw_snapshot_role, permissions, 16, 8);
 LAYOUT(kw_snapshot_role, permission_count, 24, 8);
 
-SIZE(kw_snapshot, 136, 8);
+SIZE(kw_snapshot, 144, 8);
 LAYOUT(kw_snapshot, size, 0, 4);
 LAYOUT(kw_snapshot, is_last, 4, 4);
 LAYOUT(kw_snapshot, id, 8, 8);
@@ -455,8 +455,31 @@ LAYOUT(kw_snapshot, roles, 104, 8);
 LAYOUT(kw_snapshot, role_count, 112, 8);
 LAYOUT(kw_snapshot, is_auth_enabled, 120, 8);
 LAYOUT(kw_snapshot, auth_revision, 128, 8);
+LAYOUT(kw_snapshot, cluster_version, 136, 8);
 
-SIZE(kw_reply, 144, 8);
+SIZE(kw_member_version, 32, 8);
+LAYOUT(kw_member_version, id, 0, 8);
+LAYOUT(kw_member_version, name, 8, 16);
+LAYOUT(kw_member_version, supported, 24, 4);
+LAYOUT(kw_member_version, is_connected, 28, 4);
+
+SIZE(kw_feature, 24, 8);
+LAYOUT(kw_feature, name, 0, 16);
+LAYOUT(kw_feature, cluster_version, 16, 4);
+LAYOUT(kw_feature, reserved, 20, 4);
+
+SIZE(kw_versions, 56, 8);
+LAYOUT(kw_versions, size, 0, 4);
+LAYOUT(kw_versions, upgrade, 4, 4);
+LAYOUT(kw_versions, cluster_version, 8, 4);
+LAYOUT(kw_versions, target_version, 12, 4);
+LAYOUT(kw_versions, finalize_in_ms, 16, 8);
+LAYOUT(kw_versions, members, 24, 8);
+LAYOUT(kw_versions, member_count, 32, 8);
+LAYOUT(kw_versions, features, 40, 8);
+LAYOUT(kw_versions, feature_count, 48, 8);
+
+SIZE(kw_reply, 152, 8);
 LAYOUT(kw_reply, size, 0, 4);
 LAYOUT(kw_reply, succeeded, 4, 4);
 LAYOUT(kw_reply, cluster_id, 8, 8);
@@ -476,6 +499,7 @@ LAYOUT(kw_reply, alarms, 112, 8);
 LAYOUT(kw_reply, alarm_count, 120, 8);
 LAYOUT(kw_reply, snapshot, 128, 8);
 LAYOUT(kw_reply, release, 136, 8);
+LAYOUT(kw_reply, versions, 144, 8);
 
 SIZE(kw_event, 48, 8);
 LAYOUT(kw_event, kind, 0, 4);

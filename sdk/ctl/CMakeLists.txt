@@ -16,7 +16,7 @@ add_library(keyway_ctl STATIC context.cc command.cc discovery.cc socket.cc rpc.c
 target_include_directories(keyway_ctl PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 set_source_files_properties(plugin_try.cc PROPERTIES INCLUDE_DIRECTORIES ${CMAKE_SOURCE_DIR}
   SKIP_UNITY_BUILD_INCLUSION ON)
-target_link_libraries(keyway_ctl PUBLIC keyway_options keyway_sdk keyway_backup keyway_etcd_messages keyway_etcd_descriptors
+target_link_libraries(keyway_ctl PUBLIC keyway_options keyway_release keyway_sdk keyway_backup keyway_etcd_messages keyway_etcd_descriptors
                       protobuf::libprotobuf PkgConfig::KW_NGHTTP2 nlohmann_json::nlohmann_json OpenSSL::SSL
                       OpenSSL::Crypto Threads::Threads resolv ${KEYWAY_CARES_LIBRARY}
                       ${CMAKE_DL_LIBS})

@@ -10,8 +10,7 @@ target_link_libraries(keyway_etcd_flags PUBLIC keyway_options keyway_sdk yaml-cp
 
 # Not called etcd itself, so that it can be installed beside the real one.
 add_executable(keyway-etcd main.cc)
-target_compile_definitions(keyway-etcd PRIVATE KEYWAY_VERSION="${PROJECT_VERSION}")
-target_link_libraries(keyway-etcd PRIVATE keyway_etcd_flags)
+target_link_libraries(keyway-etcd PRIVATE keyway_etcd_flags keyway_build_info)
 keyway_relocatable(keyway-etcd)
 add_custom_command(TARGET keyway-etcd POST_BUILD
   COMMAND ${CMAKE_COMMAND} -E create_symlink keyway-etcd $<TARGET_FILE_DIR:keyway-etcd>/etcd)

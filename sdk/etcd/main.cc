@@ -16,6 +16,7 @@
 
 #include "config.h"
 #include "discovery.h"
+#include "keyway/build_info.h"
 #include "new_file.h"
 #include "self_signed.h"
 #include "toml.h"
@@ -130,8 +131,8 @@ int Main(const std::vector<std::string>& arguments) {
   if (settings.wants_help) return PrintHelp(), 0;
   const char* const version = std::getenv("KEYWAY_ETCD_COMPAT_VERSION");
   if (settings.wants_version) {
-    std::printf("etcd Version: %s\nKeyway Version: %s\n", version == nullptr ? kDefaultEtcdVersion : version,
-                KEYWAY_VERSION);
+    std::printf("etcd Version: %s\nKeyway Version: %s\n%s",
+                version == nullptr ? kDefaultEtcdVersion : version, kVersion, DescribeBuild().c_str());
     return 0;
   }
   Discovered discovered;

@@ -77,9 +77,16 @@ inline int32_t CodeOfErrno(int number) {
   }
 }
 
+// Returns the detail that tells the host of a full disk or a lack of memory.
+inline uint32_t DetailOfErrno(int number) {
+  if (number == ENOSPC || number == EDQUOT) return KW_DETAIL_NO_SPACE;
+  return number == ENOMEM ? KW_DETAIL_NO_MEMORY : KW_DETAIL_NONE;
+}
+
 // Fills `error` for a failed call on `path`.
 inline int32_t FailErrno(kw_error* error, const std::string& path, const char* call, int number) {
-  return Fail(error, CodeOfErrno(number), path, ": ", call, ": ", std::string_view(std::strerror(number)));
+  return FailDetail(error, CodeOfErrno(number), DetailOfErrno(number), path, ": ", call, ": ",
+                    std::string_view(std::strerror(number)));
 }
 
 // Closes a file, or a directory with all that is in it, to everybody but this user, and counts what was open in
@@ -186,7 +193,8 @@ class LockedDirectory {
     if (file_ < 0) return FailErrno(error, path, "open LOCK", errno);
     if (::flock(file_, LOCK_EX | LOCK_NB) != 0) {
       Close();
-      return Fail(error, KW_FAILED_PRECONDITION, lock, ": locked: another process uses this directory");
+      return FailDetail(error, KW_FAILED_PRECONDITION, KW_DETAIL_DIRECTORY_LOCKED, lock,
+                        ": locked: another process uses this directory");
     }
     code = CheckNames(path, own, error);
     struct stat info = {};

@@ -80,7 +80,7 @@ int32_t Guard(kw_error* maybe_error, Function&& function) noexcept {
   try {
     return function();
   } catch (const std::bad_alloc&) {
-    return Fail(maybe_error, KW_RESOURCE_EXHAUSTED, "out of memory");
+    return FailDetail(maybe_error, KW_RESOURCE_EXHAUSTED, KW_DETAIL_NO_MEMORY, "out of memory");
   } catch (const std::exception& exception) {
     return Fail(maybe_error, KW_INTERNAL, "exception: ", std::string_view(exception.what()));
   } catch (...) {

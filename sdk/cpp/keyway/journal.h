@@ -24,6 +24,7 @@
 
 #include "keyway/abi.h"
 #include "keyway/crc32c.h"
+#include "keyway/detail.h"
 
 #ifdef __cplusplus
 extern "C" {
@@ -46,7 +47,9 @@ static inline int32_t kw_journal_fail(const kw_journal *journal, kw_error *error
   const int number = errno;
   const int is_full = number == ENOSPC || number == EDQUOT || number == EFBIG || number == ENOMEM;
   error->code = number == EIO ? KW_DATA_LOSS : is_full ? KW_RESOURCE_EXHAUSTED : KW_INTERNAL;
-  error->detail = 0;
+  error->detail = KW_DETAIL_NONE;
+  if (number == ENOSPC || number == EDQUOT) error->detail = KW_DETAIL_NO_SPACE;
+  if (number == ENOMEM) error->detail = KW_DETAIL_NO_MEMORY;
   snprintf(error->text, sizeof error->text, "%.150s/journal: %s: %s", journal->path, call, strerror(number));
   return error->code;
 }

@@ -51,6 +51,8 @@ enum {
   KW_DETAIL_INVALID_DOWNGRADE_TARGET = 60,
   KW_DETAIL_DOWNGRADE_IN_PROCESS = 61,
   KW_DETAIL_NO_INFLIGHT_DOWNGRADE = 62,
+  KW_DETAIL_FEATURE_NOT_ACTIVE = 63, /* since 1.1: the request needs a newer cluster version */
+  KW_DETAIL_UPGRADE_NOT_READY = 64,  /* since 1.1: a member is unreachable, or runs an older release */
   /* watches */
   KW_DETAIL_WATCH_EMPTY_RANGE = 70,
   /* users and roles */
@@ -73,7 +75,11 @@ enum {
   KW_DETAIL_AUTH_OLD_REVISION = 116,
   /* plugins and files */
   KW_DETAIL_ABI_MISMATCH = 90,
-  KW_DETAIL_BAD_CONFIG = 91
+  KW_DETAIL_BAD_CONFIG = 91,
+  /* Since 1.1. The node chooses its exit code and its advice by these, and by NO_SPACE for a full disk. */
+  KW_DETAIL_NO_MEMORY = 92,
+  KW_DETAIL_DIRECTORY_LOCKED = 93, /* another process uses the plugin's directory */
+  KW_DETAIL_FORMAT_TOO_NEW = 94    /* a newer release wrote the data, which was left untouched */
 };
 
 #endif /* KEYWAY_DETAIL_H */

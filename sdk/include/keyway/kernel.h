@@ -68,7 +68,9 @@ extern "C" {
   KIND(KW_REQ_HASH, 35, "hash", "admin")                                    /* -         hash       */ \
   KIND(KW_REQ_DEFRAGMENT, 36, "defragment", "admin")                        /* -         -          */ \
   KIND(KW_REQ_SNAPSHOT, 37, "snapshot", "admin")                            /* snapshot  snapshot   */ \
-  KIND(KW_REQ_DOWNGRADE, 38, "downgrade", "admin")                          /* downgrade -          */
+  KIND(KW_REQ_DOWNGRADE, 38, "downgrade", "admin")                          /* downgrade -          */ \
+  KIND(KW_REQ_CLUSTER_VERSION, 39, "cluster_version", "reads")              /* -         versions   */ \
+  KIND(KW_REQ_FINALIZE_UPGRADE, 40, "finalize_upgrade", "admin")            /* -         versions   */
 #define KW_REQUEST_KIND_(constant, number, name, group) constant = number,
 enum {
   KW_REQUEST_KINDS(KW_REQUEST_KIND_)
@@ -78,7 +80,7 @@ enum {
 /* clang-format on */
 
 enum {
-  KW_REQ_SERIALIZABLE = 1, /* RANGE, TXN of ranges, MEMBER_LIST: from this member, maybe stale */
+  KW_REQ_SERIALIZABLE = 1, /* RANGE, TXN of ranges, MEMBER_LIST, CLUSTER_VERSION: local, maybe stale */
   KW_REQ_PHYSICAL = 2      /* COMPACT: done after the old versions are gone from the store */
 };
 
@@ -344,7 +346,37 @@ typedef struct kw_snapshot {
   const kw_snapshot_role *roles;
   size_t role_count;
   uint64_t is_auth_enabled, auth_revision; /* in one chunk alone; else 0 */
+  uint64_t cluster_version;                /* since 1.1 */
 } kw_snapshot;
+
+/* Since 1.1: the cluster version, and the members as the answering member sees them. FINALIZE_UPGRADE raises the
+ * cluster version to the newest one that every member supports, or fails with UPGRADE_NOT_READY. It cannot be undone. */
+typedef struct kw_member_version {
+  uint64_t id;
+  kw_slice name;
+  uint32_t supported; /* the newest cluster version that it reported last; 0: it has not reported */
+  uint32_t is_connected;
+} kw_member_version;
+typedef struct kw_feature {
+  kw_slice name;
+  uint32_t cluster_version, reserved; /* the feature is active from this version on */
+} kw_feature;
+enum {
+  KW_UPGRADE_NONE = 0,      /* no member is known to support a newer version */
+  KW_UPGRADE_BLOCKED = 1,   /* a member is unreachable, or does not support the newer version */
+  KW_UPGRADE_SCHEDULED = 2, /* all members support it, and the leader finalizes in finalize_in_ms */
+  KW_UPGRADE_MANUAL = 3     /* all members support it, and only FINALIZE_UPGRADE finalizes */
+};
+typedef struct kw_versions {
+  uint32_t size;
+  uint32_t upgrade; /* KW_UPGRADE_ */
+  uint32_t cluster_version, target_version;
+  uint64_t finalize_in_ms;
+  const kw_member_version *members;
+  size_t member_count;
+  const kw_feature *features;
+  size_t feature_count;
+} kw_versions;
 
 struct kw_reply {
   uint32_t size;
@@ -364,6 +396,7 @@ struct kw_reply {
   size_t alarm_count;
   const kw_snapshot *snapshot;
   void (*release)(kw_reply *reply); /* [any] frees the reply and all it points to */
+  const kw_versions *versions;      /* since 1.1 */
 };
 
 /* ---- watches ------------------------------------------------------------------------------------ */

@@ -21,7 +21,7 @@ macro_rules! zero {
 }
 
 pub const KW_ABI_MAJOR: u16 = 1;
-pub const KW_ABI_MINOR: u16 = 0;
+pub const KW_ABI_MINOR: u16 = 1;
 
 // ---- abi.h
 
@@ -199,6 +199,8 @@ pub const KW_DETAIL_WRONG_DOWNGRADE_VERSION: u32 = 59;
 pub const KW_DETAIL_INVALID_DOWNGRADE_TARGET: u32 = 60;
 pub const KW_DETAIL_DOWNGRADE_IN_PROCESS: u32 = 61;
 pub const KW_DETAIL_NO_INFLIGHT_DOWNGRADE: u32 = 62;
+pub const KW_DETAIL_FEATURE_NOT_ACTIVE: u32 = 63;
+pub const KW_DETAIL_UPGRADE_NOT_READY: u32 = 64;
 pub const KW_DETAIL_WATCH_EMPTY_RANGE: u32 = 70;
 pub const KW_DETAIL_ROOT_USER_NOT_EXIST: u32 = 100;
 pub const KW_DETAIL_ROOT_ROLE_NOT_EXIST: u32 = 101;
@@ -219,6 +221,9 @@ pub const KW_DETAIL_INVALID_AUTH_MANAGEMENT: u32 = 115;
 pub const KW_DETAIL_AUTH_OLD_REVISION: u32 = 116;
 pub const KW_DETAIL_ABI_MISMATCH: u32 = 90;
 pub const KW_DETAIL_BAD_CONFIG: u32 = 91;
+pub const KW_DETAIL_NO_MEMORY: u32 = 92;
+pub const KW_DETAIL_DIRECTORY_LOCKED: u32 = 93;
+pub const KW_DETAIL_FORMAT_TOO_NEW: u32 = 94;
 
 // ---- authenticator.h
 
@@ -648,7 +653,9 @@ pub const KW_REQ_HASH: u32 = 35;
 pub const KW_REQ_DEFRAGMENT: u32 = 36;
 pub const KW_REQ_SNAPSHOT: u32 = 37;
 pub const KW_REQ_DOWNGRADE: u32 = 38;
-pub const KW_REQ_END: u32 = 39;
+pub const KW_REQ_CLUSTER_VERSION: u32 = 39;
+pub const KW_REQ_FINALIZE_UPGRADE: u32 = 40;
+pub const KW_REQ_END: u32 = 41;
 
 pub const KW_REQ_SERIALIZABLE: u32 = 1;
 pub const KW_REQ_PHYSICAL: u32 = 2;
@@ -1031,6 +1038,43 @@ pub struct kw_snapshot {
     pub role_count: usize,
     pub is_auth_enabled: u64,
     pub auth_revision: u64,
+    pub cluster_version: u64,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_member_version {
+    pub id: u64,
+    pub name: kw_slice,
+    pub supported: u32,
+    pub is_connected: u32,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_feature {
+    pub name: kw_slice,
+    pub cluster_version: u32,
+    pub reserved: u32,
+}
+
+pub const KW_UPGRADE_NONE: u32 = 0;
+pub const KW_UPGRADE_BLOCKED: u32 = 1;
+pub const KW_UPGRADE_SCHEDULED: u32 = 2;
+pub const KW_UPGRADE_MANUAL: u32 = 3;
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_versions {
+    pub size: u32,
+    pub upgrade: u32,
+    pub cluster_version: u32,
+    pub target_version: u32,
+    pub finalize_in_ms: u64,
+    pub members: *const kw_member_version,
+    pub member_count: usize,
+    pub features: *const kw_feature,
+    pub feature_count: usize,
 }
 
 #[repr(C)]
@@ -1055,6 +1099,7 @@ pub struct kw_reply {
     pub alarm_count: usize,
     pub snapshot: *const kw_snapshot,
     pub release: Option<unsafe extern "C" fn(reply: *mut kw_reply)>,
+    pub versions: *const kw_versions,
 }
 
 pub const KW_EVENT_PUT: u32 = 0;
@@ -1343,6 +1388,7 @@ zero! {
     kw_txn_request kw_compact_request kw_lease_request kw_member_request kw_user_request kw_permission
     kw_role_request kw_alarm kw_alarm_request kw_downgrade_request kw_snapshot_request kw_op_result kw_member
     kw_lease_info kw_status kw_hash kw_auth_info kw_snapshot_lease kw_snapshot_record kw_snapshot_user
-    kw_snapshot_role kw_snapshot kw_reply kw_event kw_watch_batch kw_delivery kw_watch_sink kw_watch
-    kw_node_state kw_kernel kw_sample kw_observer kw_samples kw_touch kw_observed kw_request_observer
+    kw_snapshot_role kw_snapshot kw_member_version kw_feature kw_versions kw_reply kw_event kw_watch_batch
+    kw_delivery kw_watch_sink kw_watch kw_node_state kw_kernel kw_sample kw_observer kw_samples kw_touch
+    kw_observed kw_request_observer
 }

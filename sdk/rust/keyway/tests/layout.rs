@@ -91,14 +91,18 @@ fn structs_lie_as_in_c() {
     layout!(kw_snapshot_record, 32, 8, revision 0 8, sub 8 4, is_delete 12 4, record 16 16);
     layout!(kw_snapshot_user, 48, 8, name 0 16, secret 16 16, roles 32 8, role_count 40 8);
     layout!(kw_snapshot_role, 32, 8, name 0 16, permissions 16 8, permission_count 24 8);
-    layout!(kw_snapshot, 136, 8, size 0 4, is_last 4 4, id 8 8, raft_index 16 8, raft_term 24 8, revision 32
+    layout!(kw_snapshot, 144, 8, size 0 4, is_last 4 4, id 8 8, raft_index 16 8, raft_term 24 8, revision 32
         8, compact_revision 40 8, is_compacted 48 8, leases 56 8, lease_count 64 8, records 72 8, record_count
         80 8, users 88 8, user_count 96 8, roles 104 8, role_count 112 8, is_auth_enabled 120 8, auth_revision
-        128 8);
-    layout!(kw_reply, 144, 8, size 0 4, succeeded 4 4, cluster_id 8 8, member_id 16 8, raft_term 24 8,
+        128 8, cluster_version 136 8);
+    layout!(kw_member_version, 32, 8, id 0 8, name 8 16, supported 24 4, is_connected 28 4);
+    layout!(kw_feature, 24, 8, name 0 16, cluster_version 16 4, reserved 20 4);
+    layout!(kw_versions, 56, 8, size 0 4, upgrade 4 4, cluster_version 8 4, target_version 12 4,
+        finalize_in_ms 16 8, members 24 8, member_count 32 8, features 40 8, feature_count 48 8);
+    layout!(kw_reply, 152, 8, size 0 4, succeeded 4 4, cluster_id 8 8, member_id 16 8, raft_term 24 8,
         revision 32 8, results 40 8, result_count 48 8, members 56 8, member_count 64 8, new_member_id 72 8,
         lease 80 8, status 88 8, hash 96 8, auth 104 8, alarms 112 8, alarm_count 120 8, snapshot 128 8,
-        release 136 8);
+        release 136 8, versions 144 8);
     layout!(kw_event, 48, 8, kind 0 4, reserved 4 4, mod_revision 8 8, record 16 16, prev 32 16);
     layout!(kw_watch_batch, 64, 8, kind 0 4, code 4 4, detail 8 4, reserved 12 4, watch_ctx 16 8, revision 24
         8, compact_revision 32 8, events 40 8, event_count 48 8, credit_bytes 56 8);
