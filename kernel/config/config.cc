@@ -17,6 +17,9 @@ constexpr kw_config_field kNodeFields[] = {
 constexpr kw_config_field kClusterFields[] = {
     {"token", "secret", "keyway-cluster", "members with another token are refused"},
     {"state", "enum(new|existing)", "new", "existing: join a cluster that knows this member"},
+    {"force_new_cluster", "bool", "false",
+     "Remove all other members at the next start, after a majority is lost. Acts once; it is ignored from "
+     "then on, until the node has started without it."},
 };
 constexpr kw_config_field kRaftFields[] = {
     {"heartbeat_interval", "duration(1..10000)", "100ms", "between heartbeats of the leader"},
@@ -237,6 +240,7 @@ class Checker {
     config_.slow_request_ms = number("node", "slow_request");
     config_.cluster_token = options("cluster").Text("token");
     config_.join_existing = options("cluster").Text("state") == "existing";
+    config_.force_new_cluster = options("cluster").Text("force_new_cluster") == "true";
     config_.heartbeat_ms = number("raft", "heartbeat_interval");
     config_.election_ms = number("raft", "election_timeout");
     config_.log_entries_kept = number("raft", "log_entries_kept");

@@ -61,6 +61,7 @@ struct Config {
   uint64_t slow_request_ms = 0;                    // 0: none is logged.
   std::string cluster_token;
   bool join_existing = false;
+  bool force_new_cluster = false;
   std::vector<MemberConfig> members;  // Ordered by name; holds this node.
   std::vector<std::string> listen_peer_urls;
   uint64_t heartbeat_ms = 0;

@@ -48,6 +48,7 @@ struct CoreConfig {
   std::string name;
   std::string cluster_token = "keyway-cluster";
   bool join_existing = false;                  // Wait for a running cluster to name us.
+  bool force_new_cluster = false;              // See kMetaForced.
   std::vector<InitialMember> initial_members;  // With this node; peer URLs as configured.
   std::vector<std::string> advertise_client_urls;
   uint32_t tick_ms = 100;  // One heartbeat.

@@ -115,4 +115,46 @@ std::optional<Applied> DecodeApplied(std::string_view bytes) {
   return applied;
 }
 
+bool IsFormat1Applied(std::string_view bytes) {
+  constexpr size_t kFormat1Bytes = 6 * sizeof(uint64_t) + 1;
+  return Unsealed(bytes).size() == kFormat1Bytes;
+}
+
+std::string EncodeFormat(uint32_t format) {
+  std::string out;
+  PutFixed32(&out, format);
+  return Sealed(std::move(out));
+}
+
+std::optional<uint32_t> DecodeFormat(std::string_view bytes) {
+  Reader reader(Unsealed(bytes));
+  const uint32_t format = reader.Fixed32();
+  if (!reader.ok() || !reader.empty()) return std::nullopt;
+  return format;
+}
+
+std::string EncodeMigrationCursor(std::string_view next_key) { return Sealed(std::string(next_key)); }
+
+std::optional<std::string> DecodeMigrationCursor(std::string_view bytes) {
+  const std::string_view next_key = Unsealed(bytes);
+  if (next_key.empty()) return std::nullopt;
+  return std::string(next_key);
+}
+
+std::string EncodeKeyCount(const KeyCount& count) {
+  std::string out;
+  PutFixed64(&out, count.index);
+  PutFixed64(&out, count.keys);
+  return Sealed(std::move(out));
+}
+
+std::optional<KeyCount> DecodeKeyCount(std::string_view bytes) {
+  Reader reader(Unsealed(bytes));
+  KeyCount count;
+  count.index = reader.Fixed64();
+  count.keys = reader.Fixed64();
+  if (!reader.ok() || !reader.empty()) return std::nullopt;
+  return count;
+}
+
 }  // namespace keyway::core

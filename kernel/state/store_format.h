@@ -3,6 +3,10 @@
 // How replicated state lies in the engine's tables. All keys sort by their bytes.
 //
 //   table 0 meta       "identity"   Identity: written once, when the data directory is new
+//                      "format"     u32, CRC-32C: the store format. Without it the format is 1 or 2: see below
+//                      "migrating"  key of table 1, CRC-32C: the records before it have been migrated from format 1
+//                      "key-count"  KeyCount: lets a recovery report how many keys a damaged store has lost
+//                      "forced"     present if the last start had [cluster] force_new_cluster set
 //                      "named-by"   bytes member, each: who told this node its id, until it has applied more
 //                      "applied"    Applied: in the same batch as the changes that it counts
 //                      "fenced"     present after the members' digests differed: why
@@ -12,7 +16,7 @@
 //                      "log-reset"  present from the end of a snapshot until the log was reset to it
 //                      "log-promise" Promise: present while the log, once damaged, lacks what it had
 //                      "alone"      present from the moment in which this member has begun a new cluster until
-//                                   the log of the old one is dropped: core_alone.cc
+//                                   the log of the old one is dropped: kernel/offline
 //                      "peer/" id u64 BE -> u64: the incarnation that this member first came with
 //                      "gone/" id u64 BE -> member::Membership's bytes: removed, and still to be told
 //   table 1 revisions  main u64 BE, sub u32 BE -> record with its seal (mvcc/record.h). Those above Applied::revision
@@ -22,6 +26,9 @@
 //   table 4 users      id u64 BE -> a user or a role; id 0: what holds for all (auth/coding.h)
 //   table 5 upkeep     'a' kind u32 BE, member u64 BE -> nothing: an alarm that is on
 //                      'd' -> version: a downgrade is under way
+//
+// Format 1 has records without a seal, and an "applied" item that ends before Applied::members. That item has a
+// checksum, so damage to a later format cannot produce it. kernel/engine/format1.h migrates such a store.
 #pragma once
 
 #include <array>
@@ -52,6 +59,16 @@ inline constexpr auto kReplicatedTables = [] {
   return tables;
 }();
 
+// The format of a new or migrated store.
+inline constexpr uint32_t kStoreFormatBase = 2;
+// The newest format that this version reads. sdk/ctl/store_format.h repeats it.
+inline constexpr uint32_t kStoreFormatMax = 2;
+
+inline constexpr std::string_view kMetaFormat = "format";
+inline constexpr std::string_view kMetaMigrating = "migrating";
+inline constexpr std::string_view kMetaKeyCount = "key-count";
+// While this item exists, force_new_cluster has no effect. A start without the option deletes it.
+inline constexpr std::string_view kMetaForced = "forced";
 inline constexpr std::string_view kMetaIdentity = "identity";
 inline constexpr std::string_view kMetaNamedBy = "named-by";
 inline constexpr std::string_view kMetaApplied = "applied";
@@ -89,6 +106,23 @@ struct Applied {
 };
 std::string EncodeApplied(const Applied& applied);
 std::optional<Applied> DecodeApplied(std::string_view bytes);
+// Returns whether `bytes` are an intact "applied" item of format 1.
+bool IsFormat1Applied(std::string_view bytes);
+
+// The "format" item has this layout in every format, so that each version can name a format that it cannot read.
+std::string EncodeFormat(uint32_t format);
+std::optional<uint32_t> DecodeFormat(std::string_view bytes);
+
+std::string EncodeMigrationCursor(std::string_view next_key);
+std::optional<std::string> DecodeMigrationCursor(std::string_view bytes);
+
+// The number of live keys at an applied index. It is stale unless `index` equals Applied::index, because older
+// versions and snapshots do not update it.
+struct KeyCount {
+  uint64_t index = 0, keys = 0;
+};
+std::string EncodeKeyCount(const KeyCount& count);
+std::optional<KeyCount> DecodeKeyCount(std::string_view bytes);
 
 // Of a key of table 1: whether its main revision is above `revision`.
 bool IsRecordAbove(int64_t revision, std::string_view key);
