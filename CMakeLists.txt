@@ -2,34 +2,56 @@
 cmake_minimum_required(VERSION 3.25)
 project(keyway VERSION 0.2.0 LANGUAGES C CXX)
 
-option(KEYWAY_TESTS "build the tests" ON)
-option(KEYWAY_WERROR "warnings are errors" ON)
-option(KEYWAY_UNITY "compile several files of a library together: half the time" ON)
+# A project that adds Keyway with FetchContent or add_subdirectory() gets the SDK alone, which needs no library.
+if(NOT PROJECT_IS_TOP_LEVEL)
+  include(sdk/cmake/keyway-plugin.cmake)
+  keyway_define_sdk("${PROJECT_SOURCE_DIR}/cmake/plugin.version"
+    "${PROJECT_SOURCE_DIR}/sdk/include" "${PROJECT_SOURCE_DIR}/sdk/cpp")
+  return()
+endif()
+
+option(KEYWAY_TESTS "Build the tests" ON)
+option(KEYWAY_WERROR "Treat compiler warnings as errors" OFF)
+option(KEYWAY_REQUIRE_ALL "Fail if a library is missing, instead of leaving out the components that use it" OFF)
+option(KEYWAY_UNITY "Compile several files of a library together, which halves the build time" ON)
 set(KEYWAY_STATIC_PLUGINS check-host storage-lmdb log-segmented transport-tcp auth-password api-etcd
   metrics-prometheus
-  CACHE STRING "the plugins that are linked into keywayd-static")
-set(KEYWAY_SANITIZE "" CACHE STRING "empty, address (with undefined) or thread")
+  CACHE STRING "The plugins that are linked into keywayd-static")
+set(KEYWAY_SANITIZE "" CACHE STRING "The sanitizer: empty, address (includes undefined) or thread")
+set(KEYWAY_DEFAULT_PLUGINS check-host storage-lmdb log-segmented transport-tcp auth-password api-etcd
+  metrics-prometheus)
 
 list(APPEND CMAKE_MODULE_PATH ${CMAKE_CURRENT_SOURCE_DIR}/cmake)
+include(KeywayDependencies)
 include(KeywayTargets)
-
-find_package(Threads REQUIRED)
-find_package(absl REQUIRED)
-if(KEYWAY_TESTS)
-  enable_testing()
-  find_package(GTest REQUIRED)
-  include(GoogleTest)
-endif()
+include(KeywayTests)
 
 add_subdirectory(sdk)
 add_subdirectory(kernel)
 add_subdirectory(plugins)
 if(KEYWAY_TESTS)
-  add_subdirectory(tests)
+  keyway_component(tests NAME "The integration test suite"
+    NEEDS openssl zlib protobuf protoc curl expat json cli11 yaml pkgconfig nghttp2 cares crypt lmdb)
 endif()
+include(KeywayInstall)
+keyway_report_left_out()
 
-# What a node of the default plugins needs, and what the project ships. `all` has the tests as well.
-add_custom_target(node DEPENDS keywayd check-host storage-lmdb log-segmented transport-tcp api-etcd
-  metrics-prometheus)
+# `node` is what `make run` starts, and `product` is everything that is shipped. `all` adds the quick tests.
+add_custom_target(node)
+add_custom_target(product)
 get_property(plugins GLOBAL PROPERTY KEYWAY_PLUGINS)
-add_custom_target(product DEPENDS node keyway-etcd keywayctl keyway-plugin-test sdk ${plugins})
+foreach(target keywayd keyway-etcd keywayctl keyway-plugin-test sdk ${plugins})
+  if(TARGET ${target})
+    add_dependencies(product ${target})
+  endif()
+endforeach()
+foreach(target keywayd ${KEYWAY_DEFAULT_PLUGINS})
+  if(TARGET ${target})
+    add_dependencies(node ${target})
+  else()
+    add_custom_command(TARGET node POST_BUILD VERBATIM
+      COMMAND ${CMAKE_COMMAND} -E echo "A default node needs the plugin ${target}. Install its libraries:"
+      COMMAND ${CMAKE_COMMAND} -E cat ${CMAKE_BINARY_DIR}/left-out.txt
+      COMMAND ${CMAKE_COMMAND} -E false)
+  endif()
+endforeach()

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-# Compile options and the three kinds of targets: library, plugin, test.
+# Compile options and the functions that define programs and plugins.
 
 set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
 set(CMAKE_C_STANDARD 11)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
@@ -26,13 +27,19 @@ set(CMAKE_UNITY_BUILD_BATCH_SIZE 10)
 
 find_program(KEYWAY_CCACHE ccache)
 if(KEYWAY_CCACHE)
-  set(CMAKE_CXX_COMPILER_LAUNCHER ${KEYWAY_CCACHE})
+  # ccache does not cache a file that uses a precompiled header without these settings.
+  set(CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_SLOPPINESS=pch_defines,time_macros ${KEYWAY_CCACHE})
   set(CMAKE_C_COMPILER_LAUNCHER ${KEYWAY_CCACHE})
+  add_compile_options("$<$<COMPILE_LANG_AND_ID:CXX,Clang>:SHELL:-Xclang -fno-pch-timestamp>")
 endif()
 
 add_library(keyway_options INTERFACE)
 target_compile_options(keyway_options INTERFACE -Wall -Wextra -Wno-missing-field-initializers
   $<$<BOOL:${KEYWAY_WERROR}>:-Werror> -fstack-protector-strong)
+if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND CMAKE_CXX_COMPILER_VERSION MATCHES "^19\\.")
+  # clang 19 reports a deprecated call inside std::stable_sort of libstdc++ 12.
+  target_compile_options(keyway_options INTERFACE -Wno-deprecated-declarations)
+endif()
 target_link_options(keyway_options INTERFACE -Wl,-z,relro -Wl,-z,now)
 if(KEYWAY_SANITIZE STREQUAL "address")
   target_compile_options(keyway_options INTERFACE -fsanitize=address,undefined -fno-sanitize-recover=undefined
@@ -45,6 +52,13 @@ elseif(KEYWAY_SANITIZE STREQUAL "thread")
   target_compile_options(keyway_options INTERFACE -fsanitize=thread -Wno-tsan)
   target_link_options(keyway_options INTERFACE -fsanitize=thread)
 endif()
+
+# keyway_compile_quickly(TARGET): trades the run time of TARGET for its compile time in optimized builds. It is meant for
+# tests and test tools, which take longer to optimize than to run. gcc compiles faster with -Og than with -O0.
+function(keyway_compile_quickly NAME)
+  target_compile_options(${NAME} PRIVATE
+    "$<$<CONFIG:Release,RelWithDebInfo>:$<IF:$<CXX_COMPILER_ID:GNU>,-Og;-Wno-maybe-uninitialized,-O0>>")
+endfunction()
 
 # For programs: a distribution has its libraries beside them. The old tag (DT_RPATH) holds for what these libraries and
 # the plugins need in turn, too, so that they are taken as their makers built them.
@@ -88,7 +102,7 @@ function(keyway_plugin)
   target_compile_definitions(${P_NAME}_static PRIVATE KW_STATIC_PLUGINS)
   target_link_libraries(${P_NAME}_static PUBLIC keyway_options keyway_sdk ${P_LIBS} Threads::Threads)
   keyway_close_plugin(${P_NAME} kw_plugin_entry_${identifier})
-  if(P_NAME IN_LIST KEYWAY_STATIC_PLUGINS)
+  if(TARGET keywayd-static AND P_NAME IN_LIST KEYWAY_STATIC_PLUGINS)
     add_dependencies(keywayd-static ${P_NAME}_closed)
     target_link_libraries(keywayd-static PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/${P_NAME}_closed.a ${P_LIBS})
   endif()
@@ -107,24 +121,4 @@ function(keyway_close_plugin NAME ENTRY)
     COMMAND ${CMAKE_OBJCOPY} --keep-global-symbol=${ENTRY} ${NAME}.o
     COMMAND ${CMAKE_AR} rcs ${archive} ${NAME}.o)
   add_custom_target(${NAME}_closed DEPENDS ${archive})
-endfunction()
-
-# keyway_test(NAME raft_test SOURCES ... LIBS ...): one GoogleTest binary, run by ctest.
-function(keyway_test)
-  cmake_parse_arguments(T "" "NAME;TIMEOUT" "SOURCES;LIBS" ${ARGN})
-  if(NOT KEYWAY_TESTS)
-    return()
-  endif()
-  add_executable(${T_NAME} ${T_SOURCES})
-  target_link_libraries(${T_NAME} PRIVATE keyway_options ${T_LIBS} GTest::gtest_main Threads::Threads)
-  set_target_properties(${T_NAME} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
-  add_test(NAME ${T_NAME} COMMAND ${T_NAME})
-  if(NOT T_TIMEOUT)
-    set(T_TIMEOUT 120)
-  endif()
-  if(KEYWAY_SANITIZE)
-    math(EXPR T_TIMEOUT "8 * ${T_TIMEOUT}")
-  endif()
-  set_tests_properties(${T_NAME} PROPERTIES TIMEOUT ${T_TIMEOUT}
-    ENVIRONMENT "LSAN_OPTIONS=suppressions=${CMAKE_SOURCE_DIR}/tests/sanitizers/lsan.supp")
 endfunction()

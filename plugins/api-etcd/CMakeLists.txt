@@ -38,6 +38,7 @@ if(KEYWAY_TESTS)
   keyway_test(NAME api_etcd_greedy_test SOURCES tests/greedy_test.cc LIBS api-etcd-testing)
   add_executable(api_etcd_bench_server tests/bench_server.cc)
   target_link_libraries(api_etcd_bench_server PRIVATE api-etcd-testing)
+  keyway_slow_targets(api_etcd_bench_server)
   set_target_properties(api_etcd_bench_server PROPERTIES
                         RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
 endif()

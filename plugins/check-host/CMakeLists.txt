@@ -15,5 +15,7 @@ if(TARGET rules_test)
   target_compile_definitions(rules_test PRIVATE KEYWAY_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 endif()
 # No false alarm.
-keyway_test(NAME real_plugins_check_test SOURCES real_plugins_test.cc
-  LIBS check-host_static storage-lmdb_static log-segmented_static)
+if(TARGET storage-lmdb)
+  keyway_test(NAME real_plugins_check_test SOURCES real_plugins_test.cc
+    LIBS check-host_static storage-lmdb_static log-segmented_static)
+endif()

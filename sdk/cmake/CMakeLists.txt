@@ -8,7 +8,7 @@ install(DIRECTORY ${sdk}/include/keyway ${sdk}/cpp/keyway DESTINATION include CO
   FILES_MATCHING PATTERN "*.h" PATTERN "*.hpp" PATTERN bbolt EXCLUDE PATTERN etcd_file.hpp EXCLUDE)
 
 write_basic_package_version_file(keyway-config-version.cmake COMPATIBILITY SameMajorVersion ARCH_INDEPENDENT)
-install(FILES keyway-config.cmake ${CMAKE_CURRENT_BINARY_DIR}/keyway-config-version.cmake
+install(FILES keyway-config.cmake keyway-plugin.cmake ${CMAKE_CURRENT_BINARY_DIR}/keyway-config-version.cmake
   DESTINATION lib/cmake/keyway COMPONENT sdk)
 configure_file(keyway.pc.in keyway.pc @ONLY)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/keyway.pc DESTINATION lib/pkgconfig COMPONENT sdk)

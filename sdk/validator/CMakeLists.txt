@@ -9,6 +9,11 @@ add_executable(keyway-plugin-test main.cc runner.cc subject.cc life.cc kv_store.
   log_store.cc transport.cc authenticator.cc observer.cc node.cc node_process.cc kv_store_steps.cc shortest.cc
   crash.cc power_cut.cc bench.cc bench_clients.cc options_file.cc ${CMAKE_SOURCE_DIR}/sdk/ctl/plugin_options.cc)
 set_target_properties(keyway-plugin-test PROPERTIES UNITY_BUILD OFF)
+keyway_compile_quickly(keyway-plugin-test)
+target_precompile_headers(keyway-plugin-test PRIVATE ${KEYWAY_TEST_HEADERS})
+# These files measure a plugin's speed, so their own overhead must stay small.
+set_source_files_properties(bench.cc bench_clients.cc PROPERTIES SKIP_PRECOMPILE_HEADERS ON
+  COMPILE_OPTIONS $<$<CONFIG:Release,RelWithDebInfo>:-O2>)
 target_include_directories(keyway-plugin-test PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(keyway-plugin-test PRIVATE keyway_options keyway_sdk GTest::gtest CLI11::CLI11
   nlohmann_json::nlohmann_json Threads::Threads ${CMAKE_DL_LIBS})

@@ -2,6 +2,9 @@
 # What an interface of the ABI promises, of every plugin that provides it: sdk/validator, on the files that are shipped.
 # keyway_validate(NAME PLUGIN [OPTION=VALUE ...])
 function(keyway_validate name plugin)
+  if(NOT TARGET ${plugin})
+    return()
+  endif()
   set(words)
   foreach(option ${ARGN})
     list(APPEND words --option ${option})
@@ -19,9 +22,7 @@ keyway_validate(log log-segmented segment_bytes=64KiB)
 foreach(plugin transport-tcp auth-password metrics-prometheus audit-file traces-otlp backup)
   keyway_validate(${plugin} ${plugin})
 endforeach()
-if(NOT KEYWAY_SANITIZE STREQUAL "thread") # tests/sanitizers/README.md
-  keyway_validate(transport-grpc transport-grpc)
-endif()
+keyway_validate(transport-grpc transport-grpc)
 keyway_validate(api-etcd api-etcd listen=http://127.0.0.1:0)
 set(pki ${CMAKE_CURRENT_BINARY_DIR})
 add_test(NAME validator_certificate COMMAND openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost
@@ -30,10 +31,13 @@ set_tests_properties(validator_certificate PROPERTIES FIXTURES_SETUP certificate
 keyway_validate(auth-mtls auth-mtls cert_file=${pki}/cert.pem key_file=${pki}/key.pem ca_file=${pki}/cert.pem)
 set_tests_properties(validator_auth-mtls PROPERTIES FIXTURES_REQUIRED certificate)
 
-keyway_test(NAME abi_engines_test SOURCES engines_test.cc LIBS storage-lmdb_static storage-rocksdb_static)
-target_include_directories(abi_engines_test PRIVATE ${CMAKE_SOURCE_DIR})
+if(TARGET storage-rocksdb)
+  keyway_test(NAME abi_engines_test SOURCES engines_test.cc LIBS storage-lmdb_static storage-rocksdb_static)
+  target_include_directories(abi_engines_test PRIVATE ${CMAKE_SOURCE_DIR})
+endif()
 
 add_executable(crossing_bench crossing_bench.cc)
+keyway_slow_targets(crossing_bench)
 target_link_libraries(crossing_bench PRIVATE storage-lmdb_static transport-tcp_static ${CMAKE_DL_LIBS})
 add_dependencies(crossing_bench check-host storage-lmdb transport-tcp)
 set_target_properties(crossing_bench PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)

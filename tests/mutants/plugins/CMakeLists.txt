@@ -4,13 +4,15 @@ foreach(kind storage log transport auth api metrics backup)
   add_library(mutant-${kind} MODULE ${kind}.cc)
   target_link_libraries(mutant-${kind} PRIVATE keyway_options keyway_sdk Threads::Threads ${CMAKE_DL_LIBS})
   target_link_options(mutant-${kind} PRIVATE -Wl,--version-script=${CMAKE_SOURCE_DIR}/cmake/plugin.version)
+  keyway_slow_targets(mutant-${kind})
+  keyway_compile_quickly(mutant-${kind})
   set_target_properties(mutant-${kind} PROPERTIES PREFIX ""
     LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests/mutants)
 endforeach()
 
 find_package(Python3 COMPONENTS Interpreter)
 if(Python3_FOUND AND NOT KEYWAY_SANITIZE)
-  add_test(NAME mutants_plugins COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/run.py
+  add_test(NAME mutants_plugins CONFIGURATIONS Slow COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/run.py
     $<TARGET_FILE:keyway-plugin-test> ${KEYWAY_PLUGIN_DIR} ${CMAKE_BINARY_DIR}/tests/mutants)
   set_tests_properties(mutants_plugins PROPERTIES PROCESSORS 2 TIMEOUT 900)
 endif()

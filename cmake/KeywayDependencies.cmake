@@ -1,0 +1,98 @@
+# SPDX-License-Identifier: Apache-2.0
+# Looks for every library once, and leaves out the components whose libraries are missing.
+
+# keyway_dependency(NAME FOUND_VARIABLE DESCRIPTION DEBIAN_PACKAGE): records whether a library is installed.
+function(keyway_dependency name found description package)
+  if(NOT ${found})
+    set_property(GLOBAL PROPERTY KEYWAY_MISSING_${name} "${description} (Debian: ${package})")
+  endif()
+endfunction()
+
+# keyway_c_dependency(NAME HEADER LIBRARY DESCRIPTION DEBIAN_PACKAGE): the same for a library without a CMake package.
+# Sets KEYWAY_<NAME>_LIBRARY. LIBRARY is empty for a header-only library.
+function(keyway_c_dependency name header library description package)
+  string(TOUPPER ${name} upper)
+  find_path(KEYWAY_${upper}_INCLUDE_DIR ${header})
+  set(found ${KEYWAY_${upper}_INCLUDE_DIR})
+  if(found AND library)
+    find_library(KEYWAY_${upper}_LIBRARY ${library})
+    set(found ${KEYWAY_${upper}_LIBRARY})
+  endif()
+  if(found)
+    include_directories(SYSTEM ${KEYWAY_${upper}_INCLUDE_DIR})
+  endif()
+  keyway_dependency(${name} found "${description}" ${package})
+endfunction()
+
+# keyway_find_missing(RESULT NAME...): sets RESULT to the descriptions of the missing libraries among NAME...
+function(keyway_find_missing result)
+  set(missing)
+  foreach(name IN LISTS ARGN)
+    get_property(description GLOBAL PROPERTY KEYWAY_MISSING_${name})
+    list(APPEND missing ${description})
+  endforeach()
+  list(JOIN missing ", " missing)
+  set(${result} "${missing}" PARENT_SCOPE)
+endfunction()
+
+# keyway_component(FOLDER [NAME component] NEEDS library...): adds FOLDER to the build if its libraries are installed.
+function(keyway_component folder)
+  cmake_parse_arguments(C "" "NAME" "NEEDS" ${ARGN})
+  keyway_find_missing(missing ${C_NEEDS})
+  if(NOT missing)
+    add_subdirectory(${folder})
+    return()
+  endif()
+  if(NOT C_NAME)
+    set(C_NAME ${folder})
+  endif()
+  set_property(GLOBAL APPEND_STRING PROPERTY KEYWAY_LEFT_OUT "${C_NAME} is left out. It needs ${missing}.\n")
+endfunction()
+
+# Prints the components that were left out, and writes them to left-out.txt for the test runner.
+function(keyway_report_left_out)
+  get_property(left_out GLOBAL PROPERTY KEYWAY_LEFT_OUT)
+  file(WRITE ${CMAKE_BINARY_DIR}/left-out.txt "${left_out}")
+  if(left_out AND KEYWAY_REQUIRE_ALL)
+    message(FATAL_ERROR "This build requires every component (KEYWAY_REQUIRE_ALL). Install the missing libraries:\n"
+      "${left_out}")
+  elseif(left_out)
+    string(STRIP "${left_out}" left_out)
+    message(NOTICE "${left_out}")
+  endif()
+endfunction()
+
+find_package(Threads REQUIRED)
+foreach(package absl OpenSSL ZLIB Protobuf CURL nlohmann_json CLI11 EXPAT GTest PkgConfig)
+  find_package(${package} QUIET)
+endforeach()
+keyway_dependency(abseil absl_FOUND Abseil libabsl-dev)
+keyway_dependency(openssl OpenSSL_FOUND OpenSSL libssl-dev)
+keyway_dependency(zlib ZLIB_FOUND zlib zlib1g-dev)
+keyway_dependency(protobuf Protobuf_FOUND Protobuf libprotobuf-dev)
+keyway_dependency(protoc Protobuf_PROTOC_EXECUTABLE protoc protobuf-compiler)
+keyway_dependency(curl CURL_FOUND libcurl libcurl4-openssl-dev)
+keyway_dependency(json nlohmann_json_FOUND nlohmann-json nlohmann-json3-dev)
+keyway_dependency(cli11 CLI11_FOUND CLI11 libcli11-dev)
+keyway_dependency(expat EXPAT_FOUND Expat libexpat1-dev)
+keyway_dependency(gtest GTest_FOUND GoogleTest libgtest-dev)
+keyway_dependency(pkgconfig PKG_CONFIG_FOUND pkg-config pkg-config)
+keyway_c_dependency(toml toml++/toml.h "" toml++ libtomlplusplus-dev)
+keyway_c_dependency(nghttp2 nghttp2/nghttp2.h nghttp2 nghttp2 libnghttp2-dev)
+keyway_c_dependency(cares ares.h cares c-ares libc-ares-dev)
+keyway_c_dependency(yaml yaml.h yaml LibYAML libyaml-dev)
+keyway_c_dependency(crypt crypt.h crypt libxcrypt libcrypt-dev)
+keyway_c_dependency(lmdb lmdb.h lmdb LMDB liblmdb-dev)
+keyway_c_dependency(rocksdb rocksdb/db.h rocksdb RocksDB librocksdb-dev)
+keyway_c_dependency(grpcpp grpcpp/grpcpp.h grpc++ gRPC libgrpc++-dev)
+
+keyway_find_missing(missing abseil toml)
+if(missing)
+  keyway_find_missing(others openssl zlib protobuf protoc curl json cli11 yaml gtest pkgconfig nghttp2 cares crypt lmdb
+    rocksdb grpcpp expat)
+  if(others)
+    set(others "\nThese are missing too, and the plugins and tools that use them would be left out: ${others}.")
+  endif()
+  message(FATAL_ERROR "Keyway cannot be built without ${missing}.${others}\n"
+    "docs/start/install.md lists the dependencies.")
+endif()

@@ -1,0 +1,22 @@
+# SPDX-License-Identifier: Apache-2.0
+# The install component `server`: programs, plugins, manual and examples. sdk/cmake defines the component `sdk`.
+# The programs find the plugins and each other relative to their own path, so the layout is fixed and relocatable.
+
+foreach(program keywayd keywayctl keyway-etcd)
+  if(TARGET ${program})
+    install(PROGRAMS $<TARGET_FILE:${program}> DESTINATION bin COMPONENT server)
+  endif()
+endforeach()
+get_property(plugins GLOBAL PROPERTY KEYWAY_PLUGINS)
+foreach(plugin IN LISTS plugins)
+  install(FILES $<TARGET_FILE:${plugin}> DESTINATION lib/keyway/plugins COMPONENT server)
+endforeach()
+
+# `keywayctl dist build` runs these scripts, and copies the licences and the service files into its packages.
+install(DIRECTORY packaging/dist DESTINATION share/keyway COMPONENT server USE_SOURCE_PERMISSIONS
+  FILES_MATCHING PATTERN "*.py" PATTERN __pycache__ EXCLUDE)
+install(DIRECTORY ${CMAKE_BINARY_DIR}/share/keyway/licenses DESTINATION share/keyway COMPONENT server OPTIONAL)
+install(FILES packaging/debian/keyway.service packaging/debian/keyway.postinst packaging/debian/keyway.postrm
+  DESTINATION share/keyway/debian COMPONENT server)
+
+install(DIRECTORY docs/ packaging/examples DESTINATION share/doc/keyway COMPONENT server USE_SOURCE_PERMISSIONS)
