@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs Keyway and etcd in turn under the same load and prints medians, ratios and the floors.
 
-    bench.py [--quick] [--only GROUP ...] [--rounds N] [--kinds keyway before etcd]
+    bench.py [--quick] [--only GROUP ...] [--rounds N] [--kinds keyway before etcd] [--publish]
 
 Rules: the same load generator for both; A B A B ... with a fresh data directory on the same disk for
 every run; fsync on for both; ratios are taken within a pair and their median is reported. CPU is that
@@ -14,7 +14,7 @@ the same load in turn.
 The kind "before" compares this build with another one (--before KEYWAYD) in all rows that etcd has. A machine changes
 more within seconds than two builds differ, so both run at once and take many short turns; what a node does later, in the
 background, is in neither's figure of CPU. No row may be more than 3 % worse. Loads of which that is still uncertain after
-the rounds get more of them. Everything measured goes to build/bench.json.
+the rounds get more of them. Everything measured goes to build/bench.json, and a chart to build/bench.svg.
 """
 
 import argparse
@@ -26,6 +26,8 @@ import os
 import pathlib
 import platform
 import random
+import re
+import shlex
 import subprocess
 import sys
 import threading
@@ -36,9 +38,12 @@ import grpc
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 import large_compaction  # noqa: E402
+import results  # noqa: E402
+from chart import draw_chart  # noqa: E402
 from harness import loadgen, paths, peers  # noqa: E402
 from harness.client import prefix_end, rpc  # noqa: E402
 from harness.cluster import Cluster, wait_until  # noqa: E402
+from publish import publish  # noqa: E402
 from verdicts import is_uncertain, table, table_of_builds  # noqa: E402
 
 SHAPES = [("1x1", 1, 1), ("10x10", 10, 10), ("100x10", 100, 10)]
@@ -476,6 +481,19 @@ def sync_latency_us():
     return samples[150], samples[297]
 
 
+def describe_run(kinds):
+    """Returns the command, the hardware and the server versions, which a published figure must name."""
+    model = re.search(r"model name\s*: (.*)", pathlib.Path("/proc/cpuinfo").read_text())
+    programs = {"Keyway": paths.KEYWAYD} | ({"etcd": peers.etcd()} if "etcd" in kinds else {})
+    outputs = {name: subprocess.check_output([path, "--version"], text=True) for name, path in programs.items()}
+    return {
+        "command": "make bench" + (f" ARGS={shlex.quote(shlex.join(sys.argv[1:]))}" if sys.argv[1:] else ""),
+        "cpu_model": model[1] if model else platform.machine(),
+        "memory_gib": os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30,
+        "versions": [name + " " + re.search(r"\d+\.\d+\.\d+", text)[0] for name, text in outputs.items()],
+    }
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--quick", action="store_true", help="one short round, 100k keys: a look")
@@ -485,12 +503,14 @@ def main():
     parser.add_argument("--kinds", nargs="+", choices=["keyway", "before", "etcd"], default=["keyway", "etcd"])
     parser.add_argument("--before", type=pathlib.Path, metavar="KEYWAYD", help="of another build, for the kind \"before\"")
     parser.add_argument("--more", type=int, default=6, help="rounds at most for its uncertain rows (default 6)")
+    parser.add_argument("--publish", action="store_true", help="update docs/reference/benchmarks.md and README.md")
     arguments = parser.parse_args()
     if "before" in arguments.kinds and not arguments.before:
         parser.error("--kinds before needs --before KEYWAYD")
     rounds = arguments.rounds or (1 if arguments.quick else 3)
     if "etcd" in arguments.kinds:
         peers.etcd()
+    run = describe_run(arguments.kinds)
     bench = Bench(arguments)
     p50, p99 = sync_latency_us()
     print(f"{os.cpu_count()} CPUs, {platform.release()}; fdatasync p50 {p50:.0f} us, p99 {p99:.0f} us")
@@ -512,11 +532,17 @@ def main():
     output.write_text(
         json.dumps(
             {"cpus": os.cpu_count(), "kernel": platform.release(), "sync_us": [p50, p99],
-             "quick": arguments.quick, "rounds": rounds, "rows": rows}, indent=1,
+             "quick": arguments.quick, "rounds": rounds, "seconds": bench.seconds, **run, "rows": rows}, indent=1,
         )
     )  # fmt: skip
     missed = [row["row"] for row in rows if row["verdict"] == "MISS"]
     print(f"\nwritten to {output}" + (f"; missed: {', '.join(missed)}" if missed else ""))
+    measured = results.load(output)
+    if chart := draw_chart(measured):
+        output.with_suffix(".svg").write_text(chart)
+        print(f"chart: {output.with_suffix('.svg')}")
+    if arguments.publish:
+        publish(measured, paths.ROOT)
 
 
 main()

@@ -60,7 +60,7 @@ def metrics_of(node):
 def test_metrics_of_etcd_are_there_or_named_in_the_page(make_cluster, label, need):
     need(peers.etcd)
     page = (paths.ROOT / "docs" / "compatibility.md").read_text()
-    left_out = re.findall(r"`(etcd_[\w*]+)`", page[page.index("These of etcd's names are not there"):])
+    left_out = re.findall(r"`(etcd_[\w*]+)`", page[page.index("## Metrics"):])
     etcd, keyway = (make_cluster(3, name=f"{label}-{of}", of=of, tls="0").one for of in ("etcd", "keyway"))
     wait_until("the id, which it tells after a moment", lambda: "etcd_server_id" in metrics_of(keyway))
     theirs, ours = metrics_of(etcd), metrics_of(keyway)

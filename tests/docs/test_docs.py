@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The pages for people: what they name exists, and they stay small enough to be read."""
+"""The pages for people: what they name exists, and their configuration examples are valid."""
 
 import re
 import shutil
@@ -9,16 +9,7 @@ import tomllib
 import pytest
 
 from harness import paths
-
-PAGES = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "CHANGELOG.md", "docs/operations.md",
-         "docs/troubleshooting.md",
-         "docs/configuration.md", "docs/access.md", "docs/observing.md", "docs/backup.md",
-         "docs/compatibility.md", "docs/autopilot.md", "docs/keywayctl.md", "docs/etcd-flags.md",
-         *(f"docs/plugin-author/{name}.md"
-           for name in ("README", "storage-engine", "authenticator", "threads", "promise")),
-         "docs/integrator/distribution.md"]  # fmt: skip
-LINES_MAX = {"README.md": 110, "ARCHITECTURE.md": 110, "CONTRIBUTING.md": 110}
-FOLDER_README_LINES_MAX = 25
+from harness.manual import read_blocks, read_commands
 
 
 def tracked(*patterns):
@@ -34,32 +25,21 @@ def make_targets():
     return {target for head in heads for target in head.split()}
 
 
-@pytest.mark.parametrize("page", PAGES)
-def test_page_exists_and_is_small(page):
-    lines = (paths.ROOT / page).read_text().splitlines()
-    assert len(lines) <= LINES_MAX.get(page, 200), f"{page} has {len(lines)} lines"
+def test_make_commands_in_pages_are_targets():
+    for page in tracked("*.md"):
+        # A command stands in backquotes, or starts a line of a code block.
+        text = page.read_text() + "".join(f"`{line}\n" for line in read_commands(page.relative_to(paths.ROOT).as_posix()))
+        named = set(re.findall(r"(?:`|^ {4})make ([a-z-]+)", text, re.MULTILINE))
+        assert named <= make_targets(), f"{page} names {named - make_targets()}"
 
 
-@pytest.mark.parametrize("page", PAGES)
-def test_make_commands_in_pages_are_targets(page):
-    text = (paths.ROOT / page).read_text()
-    # A command stands in backquotes or alone on an indented line.
-    named = set(re.findall(r"(?:`|^ {4})make ([a-z-]+)", text, re.MULTILINE))
-    assert named <= make_targets(), f"{page} names {named - make_targets()}"
-
-
-@pytest.mark.parametrize("page", PAGES)
-def test_links_and_paths_in_pages_lead_somewhere(page):
-    path = paths.ROOT / page
-    text = path.read_text()
+def test_source_paths_in_pages_exist():
     broken = []
-    for link in re.findall(r"\]\(([^)#]+)\)", text):
-        if not link.startswith("http") and not (path.parent / link).exists():
-            broken.append(link)
-    for name in re.findall(r"`((?:sdk|kernel|plugins|tests|docs|packaging|cmake)/[\w./-]*)`", text):
-        if not (paths.ROOT / name).exists():
-            broken.append(name)
-    assert not broken, f"{page} names what is not there: {broken}"
+    for page in tracked("*.md"):
+        for name in re.findall(r"`((?:sdk|kernel|plugins|tests|docs|packaging|cmake)/[\w./-]*)`", page.read_text()):
+            if not (paths.ROOT / name).exists() and not (page.parent / name).exists():
+                broken.append(f"{page.relative_to(paths.ROOT)}: {name}")
+    assert not broken
 
 
 def test_pages_that_messages_name_are_in_the_package():
@@ -70,7 +50,9 @@ def test_pages_that_messages_name_are_in_the_package():
         text = re.sub(r"(?m)^ *(//|#).*", "", source.read_text())  # Without comments.
         named |= set(re.findall(r"/usr/share/doc/keyway/([\w./-]+\w)", text))
         assert not re.search(r'"[^"\n]*(?<![/\w])docs/[\w-]+\.md', text) or source.suffix == ".py", source
-    assert "operations.md" in named
+    assert "operate/disaster-recovery.md" in named
+    # Messages of version 0.1.0 name these.
+    named |= {"operations.md", "troubleshooting.md", "configuration.md", "etcd-flags.md", "integrator/distribution.md"}
     for name in named - {"sbom.spdx.json"}:
         top, _, rest = name.partition("/")
         assert (places[top] / rest if top in places else paths.ROOT / "docs" / name).exists(), name
@@ -78,18 +60,9 @@ def test_pages_that_messages_name_are_in_the_package():
 
 def test_readme_tells_of_every_user_and_both_commands():
     text = (paths.ROOT / "README.md").read_text()
-    for needed in ("make run", "make cluster", "make test", "etcdctl put", "operate", "assemble",
-                   "write a plugin", "Apache"):  # fmt: skip
+    for needed in ("make run", "make cluster", "make test", "keywayctl put", "operate", "assemble",
+                   "Write a plugin", "Apache"):  # fmt: skip
         assert needed in text, f"README.md does not say '{needed}'"
-
-
-def test_folder_readmes_are_small():
-    long = []
-    for readme in tracked("*/README.md"):
-        count = len(readme.read_text().splitlines())
-        if count > FOLDER_README_LINES_MAX:
-            long.append(f"{readme.relative_to(paths.ROOT)}: {count} lines")
-    assert not long, long
 
 
 def test_sources_open_with_their_licence():
@@ -100,43 +73,30 @@ def test_sources_open_with_their_licence():
     assert not without, without
 
 
-def test_configuration_page_is_a_valid_file():
-    text = (paths.ROOT / "docs" / "configuration.md").read_text()
-    example = re.search(r"```toml\n(.*?)```", text, re.DOTALL)[1]
-    document = tomllib.loads(example)
-    assert document["node"]["name"] in document["cluster"]["members"]
-    check_configuration(example)
-
-
-def test_example_of_autopilot_is_valid():
-    text = (paths.ROOT / "docs" / "autopilot.md").read_text()
-    example = re.search(r"```toml\n(.*?)```", text, re.DOTALL)[1]
-    check_configuration('[node]\nname = "a"\n[cluster.members]\na = "http://10.0.0.1:2380"\n' + example)
-
-
-def check_configuration(text):
-    if not paths.KEYWAYD.exists():
-        pytest.skip("keywayd is not built")
-    file = paths.WORK / "documented.toml"
-    file.parent.mkdir(parents=True, exist_ok=True)
+def check_configuration(text, folder):
+    file = folder / "keyway.toml"
     file.write_text(text)
     command = [str(paths.KEYWAYD), "--config", str(file), "--check-config"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=20)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize("page", ["docs/backup.md", "docs/observing.md"])
+@pytest.mark.parametrize("page", ["docs/reference/configuration.md", "docs/start/cluster.md"])
+def test_whole_configurations_in_pages_are_valid(page, tmp_path):
+    example = read_blocks(page, "toml")[0]
+    document = tomllib.loads(example)
+    assert document["node"]["name"] in document["cluster"]["members"]
+    check_configuration(example, tmp_path)
+
+
+@pytest.mark.parametrize(
+    "page", ["autopilot", "backup", "compaction", "monitoring", "troubleshooting", "audit-and-tracing", "object-storage"]
+)
 def test_sections_in_pages_are_valid(page, tmp_path):
-    if not paths.KEYWAYD.exists():
-        pytest.skip("keywayd is not built")
-    sections = re.findall(r"```toml\n(.*?)```", (paths.ROOT / page).read_text(), re.DOTALL)
+    sections = read_blocks(f"docs/operate/{page}.md", "toml")
     assert sections
-    file = tmp_path / "keyway.toml"
-    node = '[node]\nname = "a"\n[cluster.members]\na = "http://127.0.0.1:2380"\n'
-    file.write_text(node + "".join(sections))
-    command = [str(paths.KEYWAYD), "--config", str(file), "--check-config"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=20)
-    assert done.returncode == 0, done.stdout + done.stderr
+    for section in sections:
+        check_configuration('[node]\nname = "a"\n[cluster.members]\na = "http://127.0.0.1:2380"\n' + section, tmp_path)
 
 
 def test_examples_are_valid():

@@ -1,15 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The commands of docs/keywayctl.md, as they stand there."""
+"""The commands of docs/operate/keywayctl.md, as they stand there."""
 
 import os
-import re
 import subprocess
 
 import pytest
 
 from harness import paths
+from harness.manual import read_commands
 
-PAGE = paths.ROOT / "docs" / "keywayctl.md"
+PAGE = "docs/operate/keywayctl.md"
 
 
 def test_each_command_of_the_page_works(kind, make_cluster, tmp_path):
@@ -17,8 +17,7 @@ def test_each_command_of_the_page_works(kind, make_cluster, tmp_path):
         pytest.skip("about keywayctl")
     node = make_cluster(1).one
     node.flush_until_fast()
-    text = PAGE.read_text().replace("127.0.0.1:2379", node.endpoint)
-    commands = re.findall(r"^    (\w.*)$", text, re.MULTILINE)
+    commands = [command.replace("127.0.0.1:2379", node.endpoint) for command in read_commands(PAGE)]
     assert len(commands) > 6
     environment = {**os.environ, "PATH": f"{paths.KEYWAYCTL.parent}:{os.environ['PATH']}"}
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""keywayctl dist: the commands of docs/integrator, and what an integrator relies on."""
+"""keywayctl dist: the commands of docs/extend/distribution.md, and what an integrator relies on."""
 
 import hashlib
 import json
@@ -12,9 +12,10 @@ import tomllib
 import pytest
 
 from harness import paths, pki
+from harness.manual import read_blocks, read_commands
 from harness.root import Root, minimal_debian
 
-PAGE = paths.ROOT / "docs" / "integrator" / "distribution.md"
+PAGE = "docs/extend/distribution.md"
 NAME = "keyway-edge-1.0.0"
 PLUGINS = paths.BUILD / "lib" / "keyway" / "plugins"
 
@@ -29,7 +30,7 @@ def run(folder, *words, **environment):
 
 def write_files(folder, **changes):
     """The files of the page; `changes` are put in for what stands there."""
-    for block in re.findall(r"```toml\n(.*?)```", PAGE.read_text(), re.DOTALL):
+    for block in read_blocks(PAGE, "toml"):
         for old, new in changes.items():
             block = block.replace(old, new)
         (folder / block.split()[1]).write_text(block)
@@ -45,7 +46,7 @@ def add_to_files(folder, observer):
 
 def commands():
     """Those of the page. Its node listens on a port that all share, so it only reads its configuration."""
-    found = re.findall(r"^    (\w.*)$", PAGE.read_text(), re.MULTILINE)
+    found = read_commands(PAGE)
     return [f"{command} --check-config" if "bin/keywayd" in command else command for command in found]
 
 

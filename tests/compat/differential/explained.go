@@ -20,19 +20,19 @@ func explainError(op Op, expected, got string) string {
 		"unknown method", "downgrade", "no password user", "watcher range is empty", "password length exceeds"}
 	switch {
 	case hasAny(expected, mayNot...) && hasAny(got, isWrong...), hasAny(expected, isWrong...) && hasAny(got, mayNot...):
-		return "A request that is wrong in two ways"
+		return "A request that is both invalid and unauthorized"
 	case op.Name == "election" && hasAny(expected, "invalid auth token") && hasAny(got, "key is not provided"):
-		return "A request that is wrong in two ways"
+		return "A request that is both invalid and unauthorized"
 	case op.Name == "odd body" && hasAny(expected, "received multiple request messages"):
-		return "A second request to RangeStream"
+		return "A second request on a RangeStream"
 	case (op.Name == "learner" || op.Name == "own member") && hasAny(expected, "unhealthy cluster"):
 		return "Adding a learner"
 	case op.Name == "learner" && strings.HasPrefix(expected, "code 5: etcdserver: member not found"):
-		return "A member that is removed and comes again"
+		return "Adding a member within a second of its removal"
 	case hasAny(expected, "contains invalid UTF-8") && hasAny(got, "invalid wire-format data"):
-		return "Texts about malformed messages"
+		return "Error texts for malformed protobuf and JSON"
 	case strings.HasSuffix(op.Name, " as JSON") && hasAny(expected, `"code":3,"message":"proto:`, "EOF") && hasAny(got, `"code":3`):
-		return "Texts about malformed messages"
+		return "Error texts for malformed protobuf and JSON"
 	case op.Name == auth+"Authenticate" && hasAny(expected, "no password user") && hasAny(got, "authentication failed, invalid user"):
 		return "Login of a user without a password"
 	}
@@ -66,7 +66,7 @@ func explain(op Op, expected, got string) string {
 	case "etcdserverpb.KV/Range":
 		// The bytes behind it are a key that lies behind the end.
 		if hasAny(request, "and the bytes \n\x01?") && (hasAny(expected, "permission denied") || hasAny(got, "permission denied")) {
-			return "Who may ask for a range that ends before it begins"
+			return "Authorization of a range that ends before it begins"
 		}
 	case auth + "Authenticate":
 		if hasAny(request, strings.Repeat("u", 300)) && hasAny(got, "authentication failed, invalid user") {
@@ -74,7 +74,7 @@ func explain(op Op, expected, got string) string {
 		}
 	case auth + "RoleGet":
 		if slices.Equal(rangesOf(expected), rangesOf(got)) {
-			return "A role's permissions of the same key"
+			return "A role's permissions on the same key"
 		}
 	case "etcdserverpb.Maintenance/HashKV":
 		if !strings.Contains(expected, "hash:") {
@@ -97,10 +97,10 @@ func explain(op Op, expected, got string) string {
 		}
 	case "page":
 		if strings.HasPrefix(expected, "404") && strings.HasPrefix(got, "405") {
-			return "Checks that do not exist"
+			return "PUT on an unknown health check"
 		}
 		if strings.Contains(expected, "ALARM UNKNOWN") {
-			return "Alarms of kinds that do not exist"
+			return "Alarms of unknown types"
 		}
 	}
 	return ""

@@ -1,0 +1,82 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The chart and the tables that `make bench` generates, from invented sample results."""
+
+import json
+import shutil
+import subprocess
+import sys
+from xml.etree import ElementTree
+
+import pytest
+
+from harness import paths
+
+COPIED = ["README.md", "docs/reference/benchmarks.md"]
+ROWS = [
+    {"row": "put 100x10 per second", "keyway": [1000, 3000, 2000], "etcd": [400, 500, 600], "ratio": 4},
+    {"row": "put 1x1 mean us", "keyway": [250], "etcd": [1234.5], "ratio": 0.2},
+    {"row": "memory 100k keys MiB", "keyway": [50], "etcd": [100], "ratio": 0.5},
+    {"row": "abi linked ns/call", "keyway": [2], "etcd": [], "ratio": None},
+    {"row": "audit: put 100x10 per second", "with": [90], "without": [100], "ratio": 0.9},
+    {"row": "put 1x1 cpu us", "now": [1], "before": [1], "worse_by": [1, 1, 1]},
+]
+RUN = {
+    "command": "make bench",
+    "cpus": 2,
+    "cpu_model": "Sample CPU",
+    "memory_gib": 8,
+    "kernel": "6.1",
+    "sync_us": [100, 200],
+    "versions": ["keyway <1> & more", "etcd 2"],
+    "rounds": 3,
+    "seconds": 5,
+}
+
+
+@pytest.fixture
+def publish(tmp_path):
+    """Runs publish.py on a copy of the files that it changes."""
+    shutil.copytree(paths.ROOT / "tests/bench", tmp_path / "tests/bench")
+    (tmp_path / "docs/reference").mkdir(parents=True)
+    for name in COPIED:
+        shutil.copy(paths.ROOT / name, tmp_path / name)
+
+    def run(rows):
+        (tmp_path / "bench.json").write_text(json.dumps({**RUN, "rows": rows}))
+        command = [sys.executable, "tests/bench/publish.py", "bench.json"]
+        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+
+    return run
+
+
+def test_bars_are_proportional_to_the_medians(publish, tmp_path):
+    assert publish(ROWS).returncode == 0
+
+    chart = ElementTree.parse(tmp_path / "docs/reference/benchmarks.svg").getroot()
+    keyway, etcd = (
+        [float(bar.get("width")) for bar in chart.findall(f"*[@class='{name}']")] for name in ("Keyway", "etcd")
+    )
+    assert [a / b for a, b in zip(keyway, etcd, strict=True)] == pytest.approx([4, 0.2025, 0.5], rel=0.01)
+    texts = list(chart.itertext())
+    assert {"2,000", "1.23", "ms, lower is better", "Resident memory with 100k keys"} <= set(texts)
+    assert any(text.startswith("keyway <1> & more") for text in texts)
+
+
+def test_a_second_run_replaces_the_tables_and_keeps_the_other_text(publish, tmp_path):
+    assert publish([{**ROWS[0], "keyway": [777_000]}]).returncode == 0
+    assert publish(ROWS).returncode == 0
+
+    readme, page = ((tmp_path / name).read_text() for name in COPIED)
+    assert "777,000" not in readme + page
+    assert "| Put throughput, 1,000 in flight | 2,000 ops/s | 500 ops/s |" in readme
+    assert "| put 100x10 per second | 2,000 (1,000 to 3,000) | 500 (400 to 600) | 4.00 |" in page
+    assert "| abi linked ns/call | 2 (2 to 2) | - | - |" in page
+    assert "| audit: put 100x10 per second | 90 (90 to 90) | 100 (100 to 100) | 0.90 |" in page
+    assert "Sample CPU" in page and "## Method" in page and "make run" in readme
+
+
+def test_results_without_etcd_change_no_file(publish, tmp_path):
+    done = publish([{**ROWS[0], "etcd": []}])
+
+    assert done.returncode == 1 and "do not compare Keyway with etcd" in done.stderr
+    assert all((tmp_path / name).read_text() == (paths.ROOT / name).read_text() for name in COPIED)

@@ -1,0 +1,80 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Replays the manual's sessions on a real node, and compares the output with the page."""
+
+import os
+import re
+import subprocess
+
+import pytest
+
+from harness import paths
+from harness.manual import read_steps
+
+SEPARATOR = "--- next command ---"
+
+
+@pytest.fixture
+def replay(make_cluster, tmp_path):
+    """replay(page, ...) runs the pages' commands in one shell, and returns everything that they print."""
+    node = make_cluster(1, of="keyway", tls="0").one
+    node.flush_until_fast()
+    environment = {
+        **os.environ,
+        "PATH": f"{paths.KEYWAYCTL.parent}:{os.environ['PATH']}",
+        "KEYWAYCTL_ENDPOINTS": node.endpoint,
+    }
+
+    def adapt(step, changes):
+        command = step.command.replace("127.0.0.1:2379", node.endpoint).removeprefix("build/bin/")
+        for pattern, replacement in changes.items():
+            command = re.sub(pattern, replacement, command)
+        if command.startswith("keywayctl watch"):  # A watch runs until it is stopped.
+            return f"head -n {len(step.output)} < <(exec {command}); kill $!"
+        return command
+
+    def run(*pages, setup="", changes=None):
+        steps = [step for page in pages for step in read_steps(page) if not step.command.startswith("make ")]
+        assert steps
+        script = setup + "".join(f"\necho '{SEPARATOR}'\n{adapt(step, changes or {})}" for step in steps)
+        done = subprocess.run(
+            ["bash", "-euc", script],
+            cwd=tmp_path,
+            env=environment,
+            capture_output=True,
+            text=True,
+            timeout=120 * paths.SLOWNESS,
+            check=False,
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+        for step, output in zip(steps, done.stdout.split(f"{SEPARATOR}\n")[1:], strict=True):
+            if step.output is not None:
+                assert output.splitlines() == step.output, step.command
+        return done.stdout
+
+    return run
+
+
+def test_readme(replay):
+    assert "hello" in replay("README.md")
+
+
+def test_quick_start(replay):
+    assert '"value":"cmVk"' in replay("docs/start/quick-start.md")  # The last value, "red", in base64.
+
+
+def test_monitoring(replay):
+    assert "etcd_server_has_leader 1" in replay("docs/operate/monitoring.md")
+
+
+def test_compaction(replay):
+    output = replay("docs/operate/compaction.md", setup="keywayctl put a 1; keywayctl put a 2")
+    assert "compacted revision 3" in output
+
+
+def test_enabling_authentication(replay):
+    output = replay(
+        "docs/operate/authentication.md#Enable authentication",
+        setup="keywayctl put /app/name keyway",
+        changes={r"user add \w+": r"\g<0>:secret", "--user alice": "--user alice:secret"},
+    )
+    assert output.endswith("/app/name\nkeyway\n")
