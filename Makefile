@@ -1,76 +1,80 @@
 # SPDX-License-Identifier: Apache-2.0
-# A thin front door: every target does all of its own set-up. `make help` lists the targets.
+# Every target installs and builds what it needs. `make help` lists the targets.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help packages build build-all build-node package run cluster test test-unit test-integration test-compat test-variants sim sim-users sim-compilers mutants bench lint format \
-	asan tsan clean
+.NOTPARALLEL:
+.PHONY: help packages build build-all build-node build-tests test-tools package run cluster test test-all test-slow \
+	test-unit test-integration test-compat test-variants test-debian13 sim sim-users sim-compilers mutants bench \
+	bench-checks lint format fuzz fuzz-replay asan tsan clean
 
 JOBS ?= $(shell nproc)
 ARGS ?=
+CMAKE_ARGS ?=
 VENV := build/venv
 PYTEST := cd tests && ../$(VENV)/bin/pytest
+RUN_TESTS := $(VENV)/bin/python tests/run.py
+# CI turns warnings into errors, and requires every library.
+IN_CI := $(if $(CI),ON,OFF)
+REQUIRE_ALL := $(IN_CI)
 
-# Debian 12 packages: what the build links, and what the tests run.
-PACKAGES_BUILD := cmake ninja-build g++ pkg-config ccache git \
+# The packages of Debian 12 and 13. docs/start/install.md lists the same libraries for other systems.
+PACKAGES_BUILD := cmake ninja-build g++ pkgconf ccache git \
 	libabsl-dev libtomlplusplus-dev libcli11-dev libgtest-dev libgmock-dev \
 	liblmdb-dev librocksdb-dev libnghttp2-dev libssl-dev libcrypt-dev zlib1g-dev \
 	nlohmann-json3-dev libgrpc++-dev libprotobuf-dev protobuf-compiler protobuf-compiler-grpc libc-ares-dev \
-	libyaml-cpp-dev libcurl4-openssl-dev
+	libyaml-dev libcurl4-openssl-dev libexpat1-dev
 PACKAGES_PACKAGE := debhelper python3 binutils zstd ca-certificates
-PACKAGES_TEST := $(PACKAGES_PACKAGE) abigail-tools libsqlite3-dev redis-tools python3-venv openssl etcd-client strace util-linux iproute2 cargo \
-	$(if $(shell command -v npm),,nodejs npm)
-PACKAGES_LINT := clang-format-14
-PACKAGES_CLANG := clang-16
+PACKAGES_TEST := python3-venv ca-certificates abigail-tools libsqlite3-dev redis-tools openssl etcd-client strace \
+	util-linux iproute2 curl xz-utils
+PACKAGES_TEST_SLOW = $(PACKAGES_PACKAGE) e2fsprogs $(if $(shell command -v cargo),,cargo) \
+	$(if $(shell command -v npm),,nodejs npm) $(if $(shell command -v mvn),,default-jdk-headless maven)
+PACKAGES_CLANG := clang-19
+PACKAGES_LINT = $(PACKAGES_CLANG) clang-format-19 clang-tidy-19 shellcheck python3-venv \
+	$(if $(shell command -v cargo-clippy),,cargo rust-clippy)
+CLANG_SUFFIX ?= -19
+WITH_CLANG := -DCMAKE_C_COMPILER=clang$(CLANG_SUFFIX) -DCMAKE_CXX_COMPILER=clang++$(CLANG_SUFFIX)
 
-help: ## this list
-	@awk -F ':.*## ' '/^[a-z -]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+help: ## list the targets
+	@awk -F ':.*## ' '/^[a-z0-9 -]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-# $(call install,packages): asks once for what is missing; says what to type when not root.
-define install
-	@missing=""; for package in $(1); do \
-	  dpkg-query -W -f='$${db:Status-Status}\n' $$package 2>/dev/null | grep -q '^installed$$' || missing="$$missing $$package"; \
-	done; \
-	if [ -n "$$missing" ]; then \
-	  if [ "$$(id -u)" != 0 ]; then \
-	    echo "Packages are missing. Install them once, then run make again:"; \
-	    echo "  sudo apt-get install --yes --no-install-recommends$$missing"; exit 1; \
-	  fi; \
-	  echo "installing:$$missing"; \
-	  apt-get update -qq; \
-	  DEBIAN_FRONTEND=noninteractive apt-get install -qq --yes --no-install-recommends $$missing >/dev/null; \
-	fi
-endef
+install = @cmake/install-packages.sh $(1)
 
-packages: ## install the Debian packages that the build and the tests need
+packages: ## install the Debian packages that the build and `make test` need
 	$(call install,$(PACKAGES_BUILD) $(PACKAGES_TEST))
 
-# $(call compile,target): what it needs, and the target itself, as a release build in build/.
+# $(call compile,targets): builds these CMake targets as a release build in build/.
 define compile
 	$(call install,$(PACKAGES_BUILD))
-	@cmake --preset release >/dev/null
+	@cmake --preset release --log-level=NOTICE -DKEYWAY_WERROR=$(IN_CI) -DKEYWAY_REQUIRE_ALL=$(REQUIRE_ALL) \
+	  $(CMAKE_ARGS) >/dev/null
 	@cmake --build --preset release --target $(1) --parallel $(JOBS)
 endef
 
-build: ## release build: build/bin/keywayd, build/bin/keywayctl, build/lib/keyway/plugins/
+build: ## build the server, the tools and all plugins into build/bin and build/lib
 	$(call compile,product)
 
-build-all: ## that, and all tests and tools
-	$(call compile,all)
-
-build-node: ## only what a node of the default plugins runs
+build-node: ## build only the server and the default plugins
 	$(call compile,node)
 
-package: build ## Debian packages and a container image, in build/package/
+build-tests:
+	$(call compile,all)
+
+build-all: ## build the product, all tests and the benchmarks
+	$(call compile,all slow-tests)
+
+package: REQUIRE_ALL := ON
+package: ## build Debian packages and a container image into build/package
+	$(call compile,product)
 	$(call install,$(PACKAGES_PACKAGE))
 	@packaging/build.sh build build/package
 
-run: build-node ## one node on 127.0.0.1:2379, its data in ./keyway-data
+run: build-node ## start one node on 127.0.0.1:2379, with its data in ./keyway-data
 	@mkdir -p keyway-data
 	@exec build/bin/keywayd --config packaging/examples/single-node.toml
 
-cluster: build-node ## three nodes on 127.0.0.1:2379, 22379, 32379, data in ./keyway-a, b, c; Ctrl-C ends all
+cluster: build-node ## start three nodes on ports 2379, 22379 and 32379, with their data in ./keyway-a, -b and -c
 	@pids=(); trap 'kill "$${pids[@]}" 2>/dev/null || true; wait' EXIT; trap 'exit 130' INT TERM; \
 	for config in packaging/examples/three-nodes/*.toml; do \
 	  name=$$(basename $$config .toml); \
@@ -79,85 +83,109 @@ cluster: build-node ## three nodes on 127.0.0.1:2379, 22379, 32379, data in ./ke
 
 $(VENV)/.ready: tests/requirements.txt
 	@python3 -m venv $(VENV)
-	@$(VENV)/bin/pip install --quiet --requirement tests/requirements.txt
+	@$(VENV)/bin/pip install --quiet --disable-pip-version-check --requirement $<
 	@touch $@
 
-test: build-all ## unit tests, then the integration and compatibility suites
-	$(call install,$(PACKAGES_TEST))
-	@$(MAKE) --no-print-directory $(VENV)/.ready
-	@$(VENV)/bin/python tests/run.py $(ARGS)
+$(VENV)/.ready-lint: tests/lint/requirements.txt $(VENV)/.ready
+	@$(VENV)/bin/pip install --quiet --disable-pip-version-check --requirement $<
+	@touch $@
 
-test-unit: build-all ## unit tests only
+test-tools: packages $(VENV)/.ready
+	$(call install,$(PACKAGES_TEST_SLOW) $(PACKAGES_LINT))
+	@$(MAKE) --no-print-directory $(VENV)/.ready-lint
+
+test: packages $(VENV)/.ready build-tests ## run the unit tests, a short simulation and the quick integration tests
+	@$(RUN_TESTS) --tier quick $(ARGS)
+
+test-all: test-tools build-all ## run `make test`, the slow tests, and a cluster on RocksDB, gRPC and TLS
+	@$(RUN_TESTS) --tier all $(ARGS) --also rocksdb-grpc-mtls
+
+test-slow: test-tools build-all ## run only what `make test-all` adds to `make test`
+	@$(RUN_TESTS) --tier slow $(ARGS) --also rocksdb-grpc-mtls
+
+test-unit: build-tests ## run the unit tests; ARGS='-R raft'
 	@ctest --test-dir build --output-on-failure --parallel $(JOBS) $(ARGS)
 
-test-integration: build-all ## one suite: make test-integration ARGS='integration/test_kill.py -x'
-	$(call install,$(PACKAGES_TEST))
-	@$(MAKE) --no-print-directory $(VENV)/.ready
+test-integration: test-tools build-all ## run one suite; ARGS='integration/test_kill.py -x'
 	@$(PYTEST) $(if $(ARGS),$(ARGS),integration)
 
-test-compat: build-all ## the tours of etcd's clients only
-	$(call install,$(PACKAGES_TEST))
-	@$(MAKE) --no-print-directory $(VENV)/.ready
+test-compat: test-tools build-all ## compare Keyway with a real etcd, using unmodified clients
 	@$(PYTEST) $(if $(ARGS),$(ARGS),compat)
 
-test-variants: build-all ## the cluster's suites on every engine, transport and TLS; ARGS='rocksdb-grpc-mtls'
-	$(call install,$(PACKAGES_TEST))
-	@$(MAKE) --no-print-directory $(VENV)/.ready
-	@$(VENV)/bin/python tests/run.py --variants $(ARGS)
+test-variants: test-tools build-all ## run the cluster suites on every engine and transport; ARGS='lmdb-grpc-plain'
+	@$(RUN_TESTS) --variants $(ARGS)
 
-sim: build-all ## the deterministic simulator for SECONDS=600; or ARGS='--seed 7 --trace', ARGS='--seeds 1..1000'
+test-debian13: ## as root, build HEAD and start a node in a fresh Debian 13; ARGS='make test' runs there afterwards
+	$(call install,mmdebstrap git)
+	@tests/fresh-root.sh trixie build/debian13 $(ARGS)
+
+sim: build-all ## run the deterministic simulator; SECONDS=600, ARGS='--seeds 1..1000' or ARGS='--seed 7 --trace'
 	@build/bin/keyway-sim $(if $(ARGS),$(ARGS),--seconds $(or $(SECONDS),600))
 
-sim-users: build-all ## grants and revocations race with writes, watches and faults; SEEDS=20000
+sim-users: build-all ## simulate permission changes that race with writes, watches and faults; SEEDS=20000
 	@KEYWAY_USERS_SEEDS=$(or $(SEEDS),20000) build/tests/sim_users_test
 
-sim-compilers: build-all ## the simulator built by gcc and by clang: both must give the same trace hashes
+sim-compilers: build-all ## check that the simulator gives the same traces when built by gcc and by clang
 	$(call install,$(PACKAGES_CLANG))
-	@cmake -S . -B build/clang -G Ninja -DCMAKE_BUILD_TYPE=RelWithDebInfo -DKEYWAY_WERROR=OFF \
-	  -DCMAKE_C_COMPILER=clang-16 -DCMAKE_CXX_COMPILER=clang++-16 >/dev/null
+	@cmake -S . -B build/clang -G Ninja -DCMAKE_BUILD_TYPE=RelWithDebInfo $(WITH_CLANG) >/dev/null
 	@cmake --build build/clang --target keyway-sim --parallel $(JOBS)
 	@hashes() { $$1/bin/keyway-sim $(or $(ARGS),--seeds 1..20) --verbose | grep -o '^seed.* hash [0-9a-f]*'; }; \
 	diff <(hashes build) <(hashes build/clang) && echo "gcc and clang agree"
 
-mutants: build-all ## let the simulator find every historic bug of its bank; writes tests/mutants/kernel/mutants.md
+mutants: build-all ## check that the simulator finds every seeded bug, and write tests/mutants/kernel/mutants.md
 	@python3 tests/mutants/kernel/run.py $(ARGS)
 
-bench: build-all ## Keyway and etcd in turn under the same load; ARGS='--quick' or ARGS='--only put'
-	$(call install,$(PACKAGES_TEST))
-	@$(MAKE) --no-print-directory $(VENV)/.ready
+bench: packages $(VENV)/.ready ## measure Keyway and etcd under the same load; ARGS='--quick' or ARGS='--only put'
+	$(call compile,product keyway_loadgen)
 	@$(VENV)/bin/python tests/bench/bench.py $(ARGS)
 
-SOURCES = $(shell git ls-files '*.c' '*.cc' '*.h' '*.hpp')
+bench-checks: test-tools build-all ## run the checks of speed and latency, which need an idle machine
+	@ctest --test-dir build --output-on-failure --build-config Timed --label-regex timed
+	@$(PYTEST) -m timed $(ARGS)
 
-lint: ## layout of the sources (clang-format), include arrows, sizes of functions and classes
+lint: ## run the formatters, the linters and the type checker on new files, and the architecture checks
 	$(call install,$(PACKAGES_BUILD) $(PACKAGES_LINT))
-	@clang-format-14 --dry-run --Werror $(SOURCES)
-	@cmake --preset release >/dev/null
-	@ctest --test-dir build --output-on-failure -L lint $(ARGS)
+	@$(MAKE) --no-print-directory $(VENV)/.ready-lint
+	@KEYWAY_CLANG_SUFFIX=$(CLANG_SUFFIX) $(VENV)/bin/python tests/lint/lint.py $(ARGS)
+	@python3 tests/arch/includes_test.py .
+	@python3 tests/arch/sizes_test.py .
 
-format: ## let clang-format lay out the sources
+format: ## format the new C, C++ and Python files
 	$(call install,$(PACKAGES_LINT))
-	@clang-format-14 -i $(SOURCES)
+	@$(MAKE) --no-print-directory $(VENV)/.ready-lint
+	@KEYWAY_CLANG_SUFFIX=$(CLANG_SUFFIX) $(VENV)/bin/python tests/lint/lint.py --fix $(ARGS)
 
-asan: ## unit and integration tests under AddressSanitizer and UBSan; ARGS='integration/test_kill.py'
+# $(call fuzz,mode): builds the fuzz targets and runs them in a mode of tests/fuzz/run.sh.
+define fuzz
+	$(call install,$(PACKAGES_BUILD) $(PACKAGES_CLANG) libclang-rt-19-dev xz-utils)
+	@cmake --preset fuzz $(WITH_CLANG) >/dev/null
+	@cmake --build --preset fuzz --target fuzzers --parallel $(JOBS)
+	@tests/fuzz/run.sh build/fuzz $(1) $(ARGS)
+endef
+
+fuzz: ## fuzz each parser for SECONDS=300; ARGS='http1 bbolt' selects targets
+	$(call fuzz,$(or $(SECONDS),300))
+
+fuzz-replay: ## run the fuzz targets once on their stored corpus
+	$(call fuzz,replay)
+
+asan: test-tools ## run the unit and integration tests under ASan and UBSan; ARGS='integration/test_kill.py'
 	$(call sanitized,$@)
 
-tsan: ## the same under ThreadSanitizer, without what is linked with gRPC
+tsan: test-tools ## run the same tests under ThreadSanitizer, except those of transport-grpc
 	$(call sanitized,$@)
 
-# $(call sanitized,preset): builds it and runs the suites in ARGS. tests/sanitizers/README.md
+# $(call sanitized,preset): builds the preset and runs the suites in ARGS. See tests/sanitizers/README.md.
 define sanitized
-	$(call install,$(PACKAGES_BUILD) $(PACKAGES_TEST))
 	@cmake --preset $(1) >/dev/null
-	@cmake --build --preset $(1) --parallel $(JOBS)
-	@$(MAKE) --no-print-directory $(VENV)/.ready
+	@cmake --build --preset $(1) --target all slow-tests --parallel $(JOBS)
 	@LSAN_OPTIONS=suppressions=$(CURDIR)/tests/sanitizers/lsan.supp \
 	  ASAN_OPTIONS=handle_segv=0 \
 	  TSAN_OPTIONS="suppressions=$(CURDIR)/tests/sanitizers/tsan.supp report_thread_leaks=0 handle_segv=0 atexit_sleep_ms=0" \
 	  KEYWAY_BUILD=build/$(1) \
 	  KEYWAY_KILL_ROUNDS=$(or $(KEYWAY_KILL_ROUNDS),8) KEYWAY_SANITIZED=$(1) \
-	  $(VENV)/bin/python tests/run.py $(if $(ARGS),$(ARGS),integration)
+	  $(RUN_TESTS) $(if $(ARGS),$(ARGS),integration)
 endef
 
-clean: ## remove build/ (not ./keyway-data)
+clean: ## remove build/, and keep the data of `make run` and `make cluster`
 	@rm -rf build
