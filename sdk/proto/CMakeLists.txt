@@ -13,6 +13,7 @@ foreach(proto ${protos})
     DEPENDS ${protos} VERBATIM)
   list(APPEND sources ${out}/etcd/${name}.pb.cc ${out}/etcd/${name}.pb.h)
 endforeach()
+add_custom_target(keyway_etcd_headers DEPENDS ${sources})  # For clang-tidy.
 add_library(keyway_etcd_messages STATIC EXCLUDE_FROM_ALL ${sources})
 target_include_directories(keyway_etcd_messages SYSTEM PUBLIC ${out})
 target_link_libraries(keyway_etcd_messages PUBLIC protobuf::libprotobuf-lite)

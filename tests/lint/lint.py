@@ -1,0 +1,221 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Runs the formatters, linters and the type checker on every file that is not in baseline-files.txt.
+
+lint.py [--fix] [FILE ...]     --fix formats the files instead; FILE limits the run to these files
+"""
+
+import argparse
+import concurrent.futures
+import json
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tests"))
+
+from harness import peers  # noqa: E402
+
+WORK = ROOT / "build" / "lint"
+CLANG_VERSION = os.environ.get("KEYWAY_CLANG_SUFFIX", "-19")
+# These are verbatim copies of released headers, which must never change.
+FROZEN = "sdk/abi/history/"
+# Python below tests/ counts as test code, which needs no type annotations, except for these tools.
+TOOLS_IN_TESTS = ("tests/lint/", "tests/bench/", "tests/runner/")
+
+Word = str | Path
+
+
+def run(command: Sequence[Word], cwd: Path = ROOT) -> subprocess.CompletedProcess[str]:
+    try:
+        return subprocess.run(command, cwd=cwd, capture_output=True, text=True, stdin=subprocess.DEVNULL)
+    except FileNotFoundError:
+        message = f"{command[0]} is not installed. docs/internals/testing.md lists the linters.\n"
+        return subprocess.CompletedProcess(command, 127, "", message)
+
+
+def collect_findings(command: Sequence[Word], cwd: Path = ROOT) -> str:
+    """Returns the output of a command that fails, and an empty string otherwise."""
+    done = run(command, cwd)
+    if done.returncode == 0:
+        return ""
+    return done.stdout + done.stderr or f"{command[0]} exited with status {done.returncode}\n"
+
+
+def list_new_files() -> list[Path]:
+    baseline = set(Path(__file__).with_name("baseline-files.txt").read_text().splitlines())
+    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+    names = subprocess.check_output(command, cwd=ROOT, text=True).split("\0")
+    new = (ROOT / name for name in names if name not in baseline and not name.startswith(FROZEN))
+    return sorted(file for file in new if file.is_file())
+
+
+def group_by(files: Iterable[Path], key: Callable[[Path], Path]) -> dict[Path, list[Path]]:
+    groups: dict[Path, list[Path]] = {}
+    for file in files:
+        groups.setdefault(key(file), []).append(file)
+    return groups
+
+
+def find_project(file: Path, manifest: str) -> Path:
+    """Returns the nearest directory above the file that holds the manifest, or else the file itself."""
+    return next((folder for folder in file.parents if (folder / manifest).exists()), file)
+
+
+def is_c_or_cpp(file: Path) -> bool:
+    return file.suffix in {".c", ".cc", ".cpp", ".cxx", ".h", ".hpp"}
+
+
+def is_python(file: Path) -> bool:
+    return file.suffix == ".py" or (not file.suffix and has_interpreter(file, rb"python3?"))
+
+
+def is_python_source(file: Path) -> bool:
+    name = os.path.relpath(file, ROOT)
+    if not is_python(file) or re.fullmatch(r"test_.*|.*_test|conftest", file.stem):
+        return False
+    return not name.startswith("tests/") or name.startswith(TOOLS_IN_TESTS)
+
+
+def is_shell(file: Path) -> bool:
+    return file.suffix in {".sh", ".bash"} or has_interpreter(file, rb"(ba|da)?sh")
+
+
+def has_interpreter(file: Path, name: bytes) -> bool:
+    with file.open("rb") as stream:
+        return re.match(rb"#!.*[/ ]" + name + rb"\b", stream.readline(200)) is not None
+
+
+def run_clang_format(files: list[Path], mode: Sequence[str] = ("--dry-run", "--Werror")) -> str:
+    return collect_findings(
+        [f"clang-format{CLANG_VERSION}", f"--style=file:{ROOT}/.clang-format", *mode, *files]
+    )
+
+
+def run_clang_tidy(files: list[Path]) -> str:
+    # clang-tidy needs one compile command for each file, which the unity build does not have.
+    configure = ["cmake", "--preset=lint", f"-DCMAKE_CXX_COMPILER=clang++{CLANG_VERSION}"]
+    failure = collect_findings([*configure, f"-DCMAKE_C_COMPILER=clang{CLANG_VERSION}"])
+    failure = failure or collect_findings(["ninja", "-C", WORK, "keyway_etcd_headers"])
+    if failure:
+        return failure
+    headers = [file for file in files if file.suffix in {".h", ".hpp"}]
+    units = [file for file in files if file not in headers]
+    # A header is checked through a new source file beside it that includes it, or else on its own.
+    texts = {unit: unit.read_text(errors="replace") for unit in units}
+    for header in headers:
+        include = re.compile(rf'#include "([\w/-]+/)?{re.escape(header.name)}"')
+        if not any(unit.parent == header.parent and include.search(text) for unit, text in texts.items()):
+            units.append(header)
+    header_filter = "|".join(re.escape(str(header)) for header in headers) or "^$"
+    command: list[Word] = [f"clang-tidy{CLANG_VERSION}", "--quiet", "-p", WORK]
+    command += [f"--config-file={ROOT}/.clang-tidy", f"--header-filter={header_filter}"]
+    with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
+        return "".join(pool.map(lambda unit: collect_findings([*command, unit]), units))
+
+
+def call_ruff(files: list[Path], *words: str) -> str:
+    options = [f"--config={ROOT}/ruff.toml", "--no-cache", "--quiet"]
+    return collect_findings([sys.executable, "-m", "ruff", *words, *options, *files])
+
+
+def run_ruff(files: list[Path]) -> str:
+    return call_ruff(files, "check") + call_ruff(files, "format", "--diff")
+
+
+def run_mypy(files: list[Path]) -> str:
+    # New code may import and call older modules, which have no annotations.
+    command = [sys.executable, "-m", "mypy", "--strict", "--allow-untyped-calls", "--follow-imports=silent"]
+    command += ["--ignore-missing-imports", "--scripts-are-modules", f"--cache-dir={WORK}/mypy"]
+    groups = group_by(files, lambda file: file.parent)
+    return "".join(collect_findings([*command, *group], folder) for folder, group in groups.items())
+
+
+def run_shellcheck(files: list[Path]) -> str:
+    return collect_findings(["shellcheck", "--external-sources", *files])
+
+
+def run_clippy(files: list[Path]) -> str:
+    """Lints each crate that has a new file, and reports the findings in the new files."""
+    findings = ""
+    target = WORK / "cargo"
+    target.mkdir(parents=True, exist_ok=True)
+    for crate, group in group_by(files, lambda file: find_project(file, "Cargo.toml")).items():
+        compiled = ""
+        if crate.is_dir():
+            command = ["cargo", "clippy", "--all-targets", "--message-format=json", f"--target-dir={target}"]
+            done = run(command, crate)
+            for line in done.stdout.splitlines():
+                message = json.loads(line).get("message") or {}
+                if any(crate / span["file_name"] in group for span in message.get("spans", [])):
+                    findings += message["rendered"]
+            if done.returncode != 0:
+                findings += done.stderr
+            compiled = "".join(rule.read_text() for rule in target.glob("debug/deps/*.d"))
+        for file in group:
+            if not crate.is_dir() or str(file.relative_to(crate)) not in compiled:
+                alone = ["clippy-driver", "--edition=2021", "--crate-type=lib", "--crate-name=file"]
+                findings += collect_findings([*alone, "--emit=metadata", "-Dwarnings", file], target)
+    return findings
+
+
+def run_go_vet(files: list[Path]) -> str:
+    """Vets each package that has a new file, and drops the findings in its older files."""
+    findings = ""
+    for folder, group in group_by(files, lambda file: file.parent).items():
+        is_in_module = find_project(group[0], "go.mod").is_dir()
+        output = collect_findings([peers.go(), "vet", *(["."] if is_in_module else group)], folder)
+        older = tuple(f"{file.name}:" for file in folder.glob("*.go") if file not in group)
+        for line in output.splitlines(keepends=True):
+            if not line.removeprefix("./").startswith(("#", "go: downloading", *older)):
+                findings += f"{folder}: {line}"
+    return findings
+
+
+LINTERS: list[tuple[str, Callable[[Path], bool], Callable[[list[Path]], str]]] = [
+    ("clang-format", is_c_or_cpp, run_clang_format),
+    ("ruff", is_python, run_ruff),
+    ("mypy", is_python_source, run_mypy),
+    ("shellcheck", is_shell, run_shellcheck),
+    ("clippy", lambda file: file.suffix == ".rs", run_clippy),
+    ("go vet", lambda file: file.suffix == ".go", run_go_vet),
+    ("clang-tidy", is_c_or_cpp, run_clang_tidy),
+]
+
+
+def format_files(files: list[Path]) -> str:
+    failures = ""
+    if sources := list(filter(is_c_or_cpp, files)):
+        failures += run_clang_format(sources, ["-i"])
+    if scripts := list(filter(is_python, files)):
+        failures += call_ruff(scripts, "check", "--select=I", "--fix") + call_ruff(scripts, "format")
+    return failures
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("--fix", action="store_true")
+    parser.add_argument("files", nargs="*", type=Path)
+    arguments = parser.parse_args()
+    files = [file.resolve() for file in arguments.files] or list_new_files()
+    if arguments.fix:
+        failures = format_files(files)
+        print(failures, end="")
+        return 1 if failures else 0
+    failed = []
+    for name, applies, lint in LINTERS:
+        chosen = list(filter(applies, files))
+        findings = lint(chosen) if chosen else ""
+        print(f"{findings}{name}: {len(chosen)} files, {'FAILED' if findings else 'ok'}", flush=True)
+        if findings:
+            failed.append(name)
+    if failed:
+        print(f"These checks failed: {', '.join(failed)}. `make format` corrects the layout.")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
