@@ -13,6 +13,7 @@ endif()
 option(KEYWAY_TESTS "Build the tests" ON)
 option(KEYWAY_WERROR "Treat compiler warnings as errors" OFF)
 option(KEYWAY_REQUIRE_ALL "Fail if a library is missing, instead of leaving out the components that use it" OFF)
+option(KEYWAY_FUZZ "Build the libFuzzer targets; needs clang and KEYWAY_SANITIZE=address" OFF)
 option(KEYWAY_UNITY "Compile several files of a library together, which halves the build time" ON)
 set(KEYWAY_STATIC_PLUGINS check-host storage-lmdb log-segmented transport-tcp auth-password api-etcd
   metrics-prometheus
