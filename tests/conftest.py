@@ -17,6 +17,9 @@ from harness import paths, peers  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
 from harness.root import Root  # noqa: E402
 
+pytest_plugins = ["runner.tiers"]
+paths.WORK.mkdir(parents=True, exist_ok=True)
+
 # Whoever runs the suites in the background of a script has these ignored, and what the tests start would inherit that.
 for ignored in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
     if signal.getsignal(ignored) is signal.SIG_IGN:
@@ -32,7 +35,8 @@ def kind():
 @pytest.fixture
 def label(request):
     """A name for the directories of this test."""
-    return re.sub(r"[^A-Za-z0-9_.-]+", "-", request.node.name)
+    name = f"{request.path.stem.removeprefix('test_')}.{request.node.name.removeprefix('test_')}"
+    return re.sub(r"[^A-Za-z0-9_.-]+", "-", name)
 
 
 @pytest.fixture

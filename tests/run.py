@@ -1,35 +1,22 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Runs all tests: ctest for the unit tests, pytest for the rest; ends with one plain closing line.
+"""Runs ctest and pytest, and ends with the skipped tests and one line of totals.
 
-    tests/run.py [--no-unit] [suites or options of pytest]
+    tests/run.py [--tier quick|slow|all] [--no-unit] [suites or options of pytest] [--also VARIANT]
     tests/run.py --variants [NAME ...]     the kill, lifecycle, durability, digest and client suites on every
                                            other combination of engine, transport and TLS
+
+If the environment variable CI is set, a skip that runner/report.py does not expect is a failure.
 """
 
+import argparse
 import os
+import shutil
 import subprocess
 import sys
 import time
-import xml.etree.ElementTree
 
 from harness import paths
-
-
-class Totals:
-    """Counts over the JUnit reports of the runners."""
-
-    def __init__(self):
-        self.passed = self.failed = self.skipped = 0
-
-    def add(self, report):
-        for case in xml.etree.ElementTree.parse(report).getroot().iter("testcase"):
-            if case.find("failure") is not None or case.find("error") is not None:
-                self.failed += 1
-            elif case.find("skipped") is not None or case.get("status") in ("notrun", "disabled"):
-                self.skipped += 1
-            else:
-                self.passed += 1
-
+from runner.report import Report
 
 # Every combination of engine, transport and TLS, and a cluster of both engines. The first one is the
 # default: all suites run on it.
@@ -44,6 +31,10 @@ VARIANTS = [
 VARIANT_SUITES = ["compat"]
 VARIANT_SUITES += [f"integration/test_{name}.py" for name in ("kill", "lifecycle", "durability", "digest")]
 VARIANT_ENVIRONMENT = {"KEYWAY_KILL_ROUNDS": "6"}
+MARKERS = {"quick": "not slow and not timed", "slow": "slow and not timed", "all": "not timed"}
+# The tests mostly wait for timers and disks, so more of them run at once than there are cores.
+CORES = len(os.sched_getaffinity(0))
+JOBS = os.environ.get("KEYWAY_TEST_JOBS") or str(CORES if paths.SANITIZED else min(2 * CORES, 16))
 
 
 def name_of(variant):
@@ -51,55 +42,75 @@ def name_of(variant):
     return f"{variant['KEYWAY_STORAGE']}-{variant['KEYWAY_TRANSPORT']}-{tls}"
 
 
-def run_step(name, command, report, totals, cwd=None, environment=None):
+def run_step(name, command, junit, report, cwd=None, environment=None):
     """Runs one runner; a runner that fails without a failed test in its report counts as one."""
     print(f"== {name}", flush=True)
-    report.unlink(missing_ok=True)
+    junit.unlink(missing_ok=True)
     start = time.monotonic()
     code = subprocess.run(
         command, cwd=cwd, stdin=subprocess.DEVNULL, env={**os.environ, **(environment or {})}
     ).returncode
-    failed_before = totals.failed
-    if report.exists():
-        totals.add(report)
-    if code != 0 and totals.failed == failed_before:
-        totals.failed += 1
-        print(f"{name} ended with {code} and reported no failed test")
+    failed_before = len(report.failed)
+    if junit.exists():
+        report.add(junit)
+    if code != 0 and len(report.failed) == failed_before:
+        report.failed.append(f"{name}, which exited with status {code} and reported no failed test")
     print(f"== {name}: {time.monotonic() - start:.0f} s", flush=True)
 
 
+def run_ctest(tier, report):
+    junit, details = paths.BUILD / "junit-unit.xml", paths.BUILD / "test-reports"
+    shutil.rmtree(details, ignore_errors=True)
+    command = ["ctest", "--test-dir", str(paths.BUILD), "--output-on-failure"]
+    command += ["--parallel", JOBS, "--output-junit", str(junit)]
+    if tier != "quick":
+        command += ["--build-config", "Slow"]
+    if tier == "slow":
+        listed = subprocess.check_output(["ctest", "--test-dir", str(paths.BUILD), "--show-only"], text=True)
+        quick = [line.split()[-1] for line in listed.splitlines() if line.lstrip().startswith("Test ")]
+        command += ["--exclude-regex", f"^({'|'.join(quick)})$"]
+    if paths.SANITIZED == "tsan":
+        command += ["--label-exclude", "sim"]  # One thread.
+    run_step("unit tests (ctest)", command, junit, report)
+    for file in sorted(details.glob("*.xml")):
+        report.add(file, only_skips=True)
+
+
+def run_pytest(variant, tier, arguments, report):
+    name = name_of(variant)
+    junit = paths.BUILD / f"junit-{name}.xml"
+    command = [sys.executable, "-m", "pytest", f"--junit-xml={junit}", "-rfE", "-m", MARKERS[tier]]
+    command += ["--numprocesses", JOBS, "--dist=loadgroup", *arguments]
+    environment = variant if variant is VARIANTS[0] else {**variant, **VARIANT_ENVIRONMENT}
+    run_step(f"suites (pytest) on {name}", command, junit, report, paths.ROOT / "tests", environment)
+
+
 def main():
-    arguments = sys.argv[1:]
-    totals = Totals()
-    paths.BUILD.mkdir(exist_ok=True)
-    variants = VARIANTS[:1]
-    if "--variants" in arguments:
-        names = [argument for argument in arguments if argument != "--variants"]
-        variants = [variant for variant in VARIANTS[1:] if not names or name_of(variant) in names]
-        arguments = []
-    elif "--no-unit" in arguments:
-        arguments.remove("--no-unit")
+    parser = argparse.ArgumentParser(usage=__doc__, allow_abbrev=False)
+    parser.add_argument("--tier", choices=MARKERS, default="all")
+    parser.add_argument("--no-unit", action="store_true")
+    variants = {name_of(variant): variant for variant in VARIANTS[1:]}
+    parser.add_argument("--variants", nargs="*", choices=variants)
+    parser.add_argument("--also", choices=variants)
+    options, arguments = parser.parse_known_args()
+    report = Report()
+    left_out = paths.read_left_out()
+    for component, reason in left_out.items():
+        report.add_skip(reason, f"the unit tests of {component}")
+    if options.variants is not None:
+        for name in options.variants or variants:
+            run_pytest(variants[name], "all", [*VARIANT_SUITES, *arguments], report)
     else:
-        report = paths.BUILD / "junit-unit.xml"
-        command = ["ctest", "--test-dir", str(paths.BUILD), "--output-on-failure"]
-        if paths.SANITIZED == "tsan":
-            command += ["--label-exclude", "sim"]  # One thread.
-        command += ["--parallel", str(os.cpu_count()), "--output-junit", str(report)]
-        run_step("unit tests (ctest)", command, report, totals)
-    for variant in variants:
-        name = name_of(variant)
-        report = paths.BUILD / f"junit-{name}.xml"
-        command = [sys.executable, "-m", "pytest", f"--junit-xml={report}"]
-        environment = dict(variant)
-        if variant is not VARIANTS[0]:
-            command += ["-q", *VARIANT_SUITES]
-            environment.update(VARIANT_ENVIRONMENT)
-        command += arguments
-        step = f"suites (pytest) on {name}"
-        run_step(step, command, report, totals, cwd=paths.ROOT / "tests", environment=environment)
-    line = f"{totals.passed} passed, {totals.failed} failed, {totals.skipped} skipped"
-    print(line, flush=True)
-    return 1 if totals.failed or not totals.passed else 0
+        if not options.no_unit:
+            run_ctest(options.tier, report)
+        if not any(component.endswith("test suite") for component in left_out):
+            run_pytest(VARIANTS[0], options.tier, arguments, report)
+        if options.also:
+            run_pytest(variants[options.also], "all", VARIANT_SUITES, report)
+    if os.environ.get("CI"):
+        report.fail_unexpected_skips()
+    print(report.summarize(), flush=True)
+    return 1 if report.failed or not report.passed else 0
 
 
 sys.exit(main())

@@ -13,6 +13,7 @@ import grpc
 from harness import paths, pki
 
 
+@paths.lock("stubs")
 def _stubs():
     """Generates the Python messages with protoc when they are missing or older than the sources."""
     root = paths.ROOT / "sdk" / "proto"

@@ -15,6 +15,8 @@ import subprocess
 import time
 import urllib.request
 
+import pytest
+
 from harness import paths, peers, pki
 from harness.client import Client, grpc, rpc
 
@@ -24,13 +26,15 @@ BAD_LOG = re.compile(
     r"(Address|Thread|Leak|UndefinedBehavior)Sanitizer|runtime error:|CHECK failed|DCHECK failed"
     r"|broke the contract"
 )
-_used_ports = set()
+_used_ports = {}  # The keys are in the order of their use.
 
 
 def free_port():
     """A port below the ephemeral range, so that no client's own port can take it meanwhile."""
+    if len(_used_ports) > 6000 // paths.WORKER_COUNT:  # Half of this worker's ports: reuse the oldest.
+        del _used_ports[next(iter(_used_ports))]
     for _ in range(1000):
-        port = random.SystemRandom().randrange(20000, 32000)
+        port = random.SystemRandom().randrange(20000 + paths.WORKER, 32000, paths.WORKER_COUNT)
         if port in _used_ports:
             continue
         with socket.socket() as probe:
@@ -38,7 +42,7 @@ def free_port():
                 probe.bind(("127.0.0.1", port))
             except OSError:
                 continue
-        _used_ports.add(port)
+        _used_ports[port] = None
         return port
     raise RuntimeError("no free port between 20000 and 32000")
 
@@ -309,6 +313,9 @@ class KeywayNode(Node):
         self.storage_options = []  # Lines of [storage] beside the plugin.
         self.more_client_urls = []  # To listen at.
         self.transport = cluster.option("transport", "tcp")
+        for plugin in (f"storage-{self.storage}", f"transport-{self.transport}"):
+            if reason := paths.read_left_out().get(plugin):
+                pytest.skip(reason)
         self.peer_listen_port = self.peer_port  # Another one if a proxy stands before it.
 
     def flush_switches(self):

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Where things are. KEYWAY_BUILD names the build directory when it is not `build/`."""
 
+import contextlib
+import fcntl
 import os
 import pathlib
 
@@ -8,7 +10,10 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 BUILD = (ROOT / os.environ.get("KEYWAY_BUILD", "build")).resolve()
 PEERS = ROOT / "build" / "peers"
 LOGS = BUILD / "test-logs"
-WORK = BUILD / "test-work"
+# The number of this process among the parallel workers of pytest. Each has its own directory and ports.
+WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+WORKER_COUNT = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
+WORK = BUILD / "test-work" / str(WORKER)
 PACKAGES = ROOT / "build" / "package"
 STUBS = ROOT / "build" / "stubs"
 KEYWAYD = BUILD / "bin" / "keywayd"
@@ -20,3 +25,20 @@ LOADGEN = BUILD / "bin" / "keyway-loadgen"
 SLOWNESS = 8 if SANITIZED else 1
 # A start scans whole segments, which takes seconds with sanitizers.
 LOG_OPTIONS = ['segment_bytes = "1MiB"'] if SANITIZED else []
+
+
+def read_left_out():
+    """Returns the components that CMake left out for a missing library, each with CMake's message."""
+    file = BUILD / "left-out.txt"
+    lines = file.read_text().splitlines() if file.exists() else []
+    return {line.split(" is left out")[0]: line for line in lines}
+
+
+@contextlib.contextmanager
+def lock(name):
+    """Keeps other workers from making the same shared file at the same time."""
+    folder = ROOT / "build" / "locks"
+    folder.mkdir(parents=True, exist_ok=True)
+    with open(folder / name, "w") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield

@@ -48,6 +48,7 @@ def _go_version(binary):
 
 
 @functools.cache
+@paths.lock("go")
 def go():
     """The machine's Go if it is new enough, else the one of the PyPI wheel in the private venv."""
     own = shutil.which("go")
@@ -81,6 +82,7 @@ def _run_go(name, arguments, folder):
     return _run(name, [str(go()), *arguments], cwd=folder, env=environment, timeout=1200)
 
 
+@paths.lock("go_build")
 def go_build(name, package, sources=GO_SOURCES):
     """Builds a package of the Go module in `sources`; it is built anew only if a file there changed."""
     target = paths.PEERS / name
@@ -141,6 +143,7 @@ def debian_etcdctl():
 
 
 @functools.cache
+@paths.lock("node")
 def node():
     """Node with the pinned packages of tests/compat/node installed; returns (binary, directory)."""
     binary = shutil.which("node")
@@ -158,6 +161,7 @@ def node():
 
 
 @functools.cache
+@paths.lock("java")
 def java():
     """The tour with jetcd, compiled; returns what starts it."""
     tools = {name: shutil.which(name) for name in ("java", "javac", "mvn")}
@@ -176,6 +180,7 @@ def java():
 
 
 @functools.cache
+@paths.lock("rust_tour")
 def rust_tour():
     cargo = shutil.which("cargo")
     if cargo is None:
@@ -193,6 +198,7 @@ def rust_tour():
 
 
 @functools.cache
+@paths.lock("kubernetes")
 def kubernetes():
     """The folder with kube-apiserver, kube-controller-manager, kubeadm and kubectl, of conda-forge."""
     micromamba = shutil.which("micromamba")
@@ -209,6 +215,7 @@ def kubernetes():
 
 
 @functools.cache
+@paths.lock("kubernetes_storage_tests")
 def kubernetes_storage_tests():
     """The tests of k8s.io/apiserver/pkg/storage/etcd3, which start $KEYWAY_TEST_SERVER instead of their own etcd."""
     target, name = paths.PEERS / "kubernetes-storage", "kubernetes-storage"
@@ -228,6 +235,7 @@ def kubernetes_storage_tests():
 
 
 @functools.cache
+@paths.lock("minio")
 def minio():
     """MinIO's server, an S3-compatible object store."""
     target = paths.PEERS / "minio"

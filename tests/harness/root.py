@@ -153,6 +153,7 @@ class Root:
         self.holder.communicate()
 
 
+@paths.lock("minimal-debian")
 def minimal_debian():
     """The files of the packages that every Debian has, which are those of `debootstrap --variant=minbase`.
 

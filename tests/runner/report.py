@@ -1,0 +1,67 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Adds up the JUnit reports of ctest, GoogleTest and pytest, and judges the skipped tests."""
+
+import dataclasses
+import pathlib
+import re
+from xml.etree import ElementTree
+
+# The reasons for which CI accepts a skip. Any other skip means that a test lost a tool or a privilege.
+EXPECTED_SKIPS = {
+    r"the same with(out| TLS)$|in plain text$|encrypted connection show no keys": (
+        "The test does not depend on TLS, and runs in the variant with the other setting."
+    ),
+    r"no systemd of its own here|systemd is not installed": (
+        "Many containers cannot run a nested systemd. The other package tests use a stand-in for systemctl."
+    ),
+}
+# How to enable a skipped test, for reasons that do not say so themselves.
+HINTS = {
+    r"\broot\b|mount|loop device|disk of its own": "Run the tests as root, outside a container.",
+    r"peer not available": "Install the program; docs/internals/testing.md lists what each suite needs.",
+    r"left out": "Install the library, then run the tests again.",
+    r"in memory|page cache": "Set TMPDIR to a directory on a disk.",
+}
+
+
+@dataclasses.dataclass
+class Report:
+    passed: int = 0
+    failed: list[str] = dataclasses.field(default_factory=list)
+    skipped: dict[str, list[str]] = dataclasses.field(default_factory=dict)  # The tests, by reason.
+
+    def add(self, file: pathlib.Path, only_skips: bool = False) -> None:
+        for case in ElementTree.parse(file).getroot().iter("testcase"):
+            name = ".".join(dict.fromkeys(filter(None, (case.get("classname"), case.get("name")))))
+            skip = case.find("skipped")
+            if skip is not None or case.get("status") in ("notrun", "disabled"):
+                message = skip.get("message", "") if skip is not None else ""
+                # GoogleTest puts the file and line before the reason.
+                self.add_skip(re.sub(r"^\S+:\d+\n", "", message).strip() or "no reason given", name)
+            elif only_skips:
+                continue
+            elif case.find("failure") is not None or case.find("error") is not None:
+                self.failed.append(name)
+            else:
+                self.passed += 1
+
+    def add_skip(self, reason: str, name: str) -> None:
+        self.skipped.setdefault(reason, []).append(name)
+
+    def fail_unexpected_skips(self) -> None:
+        for reason in list(self.skipped):
+            if not any(re.search(pattern, reason) for pattern in EXPECTED_SKIPS):
+                self.failed += [
+                    f"{name} (CI allows no skip for: {reason})" for name in self.skipped.pop(reason)
+                ]
+
+    def summarize(self) -> str:
+        lines = []
+        advice = EXPECTED_SKIPS | HINTS
+        for reason, names in self.skipped.items():
+            hint = next((text for pattern, text in advice.items() if re.search(pattern, reason)), "")
+            others = f" and {len(names) - 1} more" if len(names) > 1 else ""
+            lines += [f"SKIPPED {names[0]}{others}", f"  {reason.rstrip('.')}. {hint}".rstrip()]
+        lines += [f"FAILED {name}" for name in self.failed]
+        skipped = sum(map(len, self.skipped.values()))
+        return "\n".join([*lines, f"{self.passed} passed, {len(self.failed)} failed, {skipped} skipped"])

@@ -1,0 +1,46 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The runner's verdict on skipped tests, and the patterns of tiers.txt."""
+
+import pytest
+
+from harness import paths
+from runner import tiers
+from runner.report import Report
+
+JUNIT = """<testsuite>
+<testcase classname="a" name="works"/>
+<testcase classname="a" name="plain"><skipped message="the same with TLS"/></testcase>
+<testcase classname="a" name="compares"><skipped message="peer not available: etcd"/></testcase>
+<testcase classname="Disk" name="Fills"><skipped message="/src/engine_test.cc:227&#x0A;needs root"/></testcase>
+</testsuite>"""
+
+
+@pytest.fixture
+def report(tmp_path):
+    (tmp_path / "junit.xml").write_text(JUNIT)
+    made = Report()
+    made.add(tmp_path / "junit.xml")
+    return made
+
+
+def test_the_summary_says_how_to_enable_a_skipped_test(report):
+    summary = report.summarize()
+
+    assert "SKIPPED Disk.Fills\n  needs root. Run the tests as root" in summary
+    assert summary.endswith("\n1 passed, 0 failed, 3 skipped")
+
+
+def test_an_unexpected_skip_fails_in_ci(report):
+    report.fail_unexpected_skips()
+
+    assert [name.split()[0] for name in report.failed] == ["a.compares", "Disk.Fills"]
+    assert report.summarize().endswith("\n1 passed, 2 failed, 1 skipped")
+
+
+def test_every_pattern_of_the_tiers_names_an_existing_test():
+    for marker, pattern in tiers.read_markers():
+        assert marker in ("quick", "slow", "timed")
+        file, _, test = pattern.partition("::")
+        sources = [source.read_text() for source in (paths.ROOT / "tests").glob(file)]
+        name = test.split("[")[0].split("*")[0]
+        assert any(f"def {name}" in source for source in sources), pattern

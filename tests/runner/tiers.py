@@ -1,0 +1,49 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A pytest plugin that puts tests into tiers, and keeps tests that share the build directory on one worker."""
+
+import fnmatch
+import pathlib
+import re
+
+import pytest
+
+from harness import paths
+
+# A test that uses one of these fixtures builds packages or needs root.
+SLOW_FIXTURES = {"packages", "make_root"}
+# These run make or ninja in the build directory, or write into the source tree.
+BUILD_USERS = ("integration/test_dist.py", "integration/test_rust_plugins.py")
+# Optional plugins, and the word in the name of a test that needs one.
+OPTIONAL_PLUGINS = {"storage-rocksdb": "rocksdb", "transport-grpc": r"\[.*grpc"}
+
+
+def read_markers() -> list[tuple[str, str]]:
+    """Returns the lines of tiers.txt as pairs of a marker and a pattern."""
+    lines = pathlib.Path(__file__).with_name("tiers.txt").read_text().splitlines()
+    rows = (line.split(maxsplit=1) for line in lines if line and not line.startswith("#"))
+    return [(marker, pattern) for marker, pattern in rows]
+
+
+def is_match(test_id: str, pattern: str) -> bool:
+    """Matches a file, a test, or one case of a test. Only `*` is special in the pattern."""
+    pattern = pattern.replace("[", "[[]")
+    return any(fnmatch.fnmatchcase(test_id, pattern + tail) for tail in ("", "::*", "[[]*"))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    markers = read_markers()
+    left_out = paths.read_left_out()
+    for item in items:
+        fixtures = set(getattr(item, "fixturenames", ()))
+        # The last matching line counts, so that `quick` can take one test out of a slow file.
+        tiers = [marker for marker, pattern in markers if is_match(item.nodeid, pattern)]
+        if tiers and tiers[-1] != "quick":
+            item.add_marker(tiers[-1])
+        if fixtures & SLOW_FIXTURES:
+            item.add_marker("slow")
+        if "packages" in fixtures or item.nodeid.startswith(BUILD_USERS):
+            item.add_marker(pytest.mark.xdist_group("build"))
+        for plugin, word in OPTIONAL_PLUGINS.items():
+            if plugin in left_out and re.search(word, item.name):
+                item.add_marker(pytest.mark.skip(left_out[plugin]))
