@@ -114,7 +114,8 @@ void Outbox::Flush(uint64_t cluster_id, uint64_t member_id, uint64_t raft_term) 
     delivery->batches = delivery->owned.data();
     delivery->batch_count = sink->last_count = delivery->owned.size();
     delivery->release = &Delivery::Release;
-    delivery->stores.swap(sink->stores);  // Empty until now.
+    delivery->stores = std::move(sink->stores);
+    sink->stores.clear();
     delivery->released = sink->released;
     ++sink->sent_deliveries;
     sink->sent_batches += delivery->batch_count;

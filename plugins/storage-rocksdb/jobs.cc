@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // The worker thread: copies of the store, and giving disk space back.
+#include <rocksdb/sst_file_manager.h>
 #include <rocksdb/utilities/checkpoint.h>
+#include <rocksdb/version.h>
 #include <sys/statvfs.h>
 
 #include <algorithm>
@@ -20,6 +22,15 @@ int SyncDirectory(const std::string& path) {
   const int result = ::fsync(directory) == 0 ? 0 : errno;
   ::close(directory);
   return result;
+}
+
+// Undoes one DisableFileDeletions(). Before RocksDB 9, the default argument undid those of all callers.
+rocksdb::Status EnableFileDeletions(rocksdb::DB* database) {
+#if ROCKSDB_MAJOR >= 9
+  return database->EnableFileDeletions();
+#else
+  return database->EnableFileDeletions(/*force=*/false);
+#endif
 }
 
 }  // namespace
@@ -88,7 +99,8 @@ int32_t Engine::RunReclaim(kw_error* error) {
     if (std::lock_guard lock(worker_mutex_); stopping_)
       return Fail(error, KW_CANCELLED, "the store was stopped");
     // This makes RocksDB look for the tables that it has begun; by itself it would after six hours.
-    if (database_->DisableFileDeletions().ok()) database_->EnableFileDeletions(false).PermitUncheckedError();
+    if (database_->DisableFileDeletions().ok())
+      EnableFileDeletions(database_.get()).PermitUncheckedError();
     return Fail(error, KW_RESOURCE_EXHAUSTED, options_.directory,
                 ": the disk has no room for a copy of what is in use, up to ", disk_bytes_.load(),
                 " bytes, and a margin of ", ReclaimMarginBytes(), "; make room and ask again");
