@@ -91,12 +91,13 @@ def load(path: pathlib.Path) -> Results:
         ]
 
     p50, p99 = document["sync_us"]
+    rounds = "1 round" if document["rounds"] == 1 else f"{document['rounds']} rounds"
     return Results(
         command=document["command"],
         machine=f"{document['cpus']} CPUs ({document['cpu_model']}), {document['memory_gib']:.0f} GiB of memory, "
         f"Linux {document['kernel']}, fdatasync p50 {p50:,.0f} µs and p99 {p99:,.0f} µs",
         versions=", ".join(document["versions"]),
-        method=f"{document['rounds']} round(s), {document['seconds']} s per load",
+        method=f"{rounds}, {document['seconds']} s per load",
         against_etcd=read_rows("keyway", "etcd"),
         features=read_rows("with", "without"),
     )

@@ -29,7 +29,7 @@ def replay(make_cluster, tmp_path):
         for pattern, replacement in changes.items():
             command = re.sub(pattern, replacement, command)
         if command.startswith("keywayctl watch"):  # A watch runs until it is stopped.
-            return f"head -n {len(step.output)} < <(exec {command}); kill $!"
+            return f"exec 3< <(exec {command}); head -n {len(step.output)} <&3; kill $!"
         return command
 
     def run(*pages, setup="", changes=None):
