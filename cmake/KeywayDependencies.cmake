@@ -86,9 +86,9 @@ keyway_c_dependency(lmdb lmdb.h lmdb LMDB liblmdb-dev)
 keyway_c_dependency(rocksdb rocksdb/db.h rocksdb RocksDB librocksdb-dev)
 keyway_c_dependency(grpcpp grpcpp/grpcpp.h grpc++ gRPC libgrpc++-dev)
 
-keyway_find_missing(missing abseil toml)
+keyway_find_missing(missing abseil toml cli11)
 if(missing)
-  keyway_find_missing(others openssl zlib protobuf protoc curl json cli11 yaml gtest pkgconfig nghttp2 cares crypt lmdb
+  keyway_find_missing(others openssl zlib protobuf protoc curl json yaml gtest pkgconfig nghttp2 cares crypt lmdb
     rocksdb grpcpp expat)
   if(others)
     set(others "\nThese are missing too, and the plugins and tools that use them would be left out: ${others}.")

@@ -29,9 +29,10 @@ function(keyway_slow_targets)
   add_dependencies(slow-tests ${ARGN})
 endfunction()
 
-# keyway_test(NAME raft_test [SLOW] [TIMEOUT seconds] SOURCES ... LIBS ...): one GoogleTest program, run by ctest.
+# keyway_test(NAME raft_test [SLOW] [TIMED] [TIMEOUT seconds] SOURCES ... LIBS ...): one GoogleTest program, run by ctest.
+# TIMED adds a second run for `make bench-checks`, in which the variable KEYWAY_TIMED enables assertions on durations.
 function(keyway_test)
-  cmake_parse_arguments(T "SLOW" "NAME;TIMEOUT" "SOURCES;LIBS" ${ARGN})
+  cmake_parse_arguments(T "SLOW;TIMED" "NAME;TIMEOUT" "SOURCES;LIBS" ${ARGN})
   if(NOT KEYWAY_TESTS)
     return()
   endif()
@@ -50,6 +51,10 @@ function(keyway_test)
     add_test(NAME ${T_NAME} CONFIGURATIONS Slow ${command})
   else()
     add_test(NAME ${T_NAME} ${command})
+  endif()
+  if(T_TIMED)
+    add_test(NAME ${T_NAME}_timed CONFIGURATIONS Timed COMMAND ${T_NAME})
+    set_tests_properties(${T_NAME}_timed PROPERTIES ENVIRONMENT KEYWAY_TIMED=1 LABELS timed)
   endif()
   if(NOT T_TIMEOUT)
     set(T_TIMEOUT 300)

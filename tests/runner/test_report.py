@@ -41,6 +41,6 @@ def test_every_pattern_of_the_tiers_names_an_existing_test():
     for marker, pattern in tiers.read_markers():
         assert marker in ("quick", "slow", "timed")
         file, _, test = pattern.partition("::")
-        sources = [source.read_text() for source in (paths.ROOT / "tests").glob(file)]
+        sources = [source.read_text() for source in (paths.ROOT / "tests").glob(file) if source.is_file()]
         name = test.split("[")[0].split("*")[0]
         assert any(f"def {name}" in source for source in sources), pattern

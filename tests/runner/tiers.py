@@ -9,8 +9,8 @@ import pytest
 
 from harness import paths
 
-# A test that uses one of these fixtures builds packages or needs root.
-SLOW_FIXTURES = {"packages", "make_root"}
+# A test that uses one of these fixtures builds another project's program, builds packages, or needs root.
+SLOW_FIXTURES = {"need", "packages", "make_root"}
 # These run make or ninja in the build directory, or write into the source tree.
 BUILD_USERS = ("integration/test_dist.py", "integration/test_rust_plugins.py")
 # Optional plugins, and the word in the name of a test that needs one.

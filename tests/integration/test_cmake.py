@@ -1,0 +1,92 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The build as CMake users meet it: installation, FetchContent, and missing libraries."""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from harness import paths
+
+# These hide every package that the server needs from CMake.
+NO_PACKAGES = [f"-DCMAKE_DISABLE_FIND_PACKAGE_{name}=ON" for name in ("absl", "OpenSSL", "Protobuf", "GTest")]
+
+
+def run(*command, **options):
+    return subprocess.run(command, capture_output=True, text=True, **options)
+
+
+def configure(source, build, *options):
+    return run("cmake", "-S", source, "-B", build, "-G", "Ninja", *options)
+
+
+def test_an_installed_tree_runs_after_a_move(make_cluster, tmp_path):
+    subprocess.run(["cmake", "--install", paths.BUILD, "--prefix", tmp_path / "first"], check=True)
+    prefix = (tmp_path / "first").rename(tmp_path / "moved")
+
+    node = make_cluster(1, of="keyway", program=prefix / "bin/keywayd").one
+    put = run(prefix / "bin/keywayctl", "--endpoints", node.client_url, "put", "key", "value")
+
+    assert put.stdout == "OK\n", put.stderr
+    plugins = "lib/keyway/plugins"
+    assert sorted(os.listdir(prefix / plugins)) == sorted(os.listdir(paths.BUILD / plugins))
+    assert run(prefix / "bin/keyway-etcd", "--version").returncode == 0
+    assert (prefix / "include/keyway/abi.h").exists()
+
+
+def test_fetchcontent_builds_a_plugin_without_the_libraries_of_the_server(tmp_path):
+    origin, project = tmp_path / "origin", tmp_path / "project"
+    for folder in ("cmake", "sdk/cmake", "sdk/include", "sdk/cpp"):
+        shutil.copytree(paths.ROOT / folder, origin / folder)
+    shutil.copy(paths.ROOT / "CMakeLists.txt", origin)
+    for words in ("init --initial-branch=main", "add .", "-c user.name=a -c user.email=a@a commit -m a"):
+        subprocess.run(["git", *words.split()], cwd=origin, check=True, capture_output=True)
+    page = (paths.ROOT / "docs/start/install.md").read_text()
+    example = page.split("```cmake\n")[1].split("```")[0]
+    project.mkdir()
+    (project / "CMakeLists.txt").write_text(example.replace("/path/to/keyway", str(origin)))
+    (project / "plugin.cc").write_text("#include <keyway/abi.h>\n#include <keyway/slice.hpp>\n")
+
+    configured = configure(project, project / "build", *NO_PACKAGES)
+    built = run("cmake", "--build", project / "build")
+
+    assert configured.returncode == 0, configured.stderr
+    assert built.returncode == 0, built.stdout
+    assert (project / "build/my-plugin.so").exists()
+
+
+@pytest.fixture
+def configure_without(tmp_path):
+    def configure_tree(packages, *options):
+        hidden = [f"-DCMAKE_DISABLE_FIND_PACKAGE_{name}=ON" for name in packages]
+        done = configure(paths.ROOT, tmp_path, *hidden, *options)
+        return done.returncode, " ".join(done.stderr.split())
+
+    return configure_tree
+
+
+def test_a_component_without_its_library_is_left_out(configure_without):
+    status, output = configure_without(["CURL"])
+    assert status == 0, output
+    assert "traces-otlp is left out. It needs libcurl (Debian: libcurl4-openssl-dev)." in output
+
+    status, output = configure_without(["CURL"], "-DKEYWAY_REQUIRE_ALL=ON")
+    assert status != 0
+    assert "requires every component" in output
+
+
+def test_every_missing_library_is_named_at_once(configure_without):
+    status, output = configure_without(["absl", "ZLIB", "OpenSSL"])
+
+    assert status != 0
+    for package in ("libabsl-dev", "zlib1g-dev", "libssl-dev"):
+        assert package in output
+
+
+def test_the_makefile_does_not_need_apt(tmp_path):
+    (tmp_path / "bash").symlink_to(shutil.which("bash"))
+
+    done = run(paths.ROOT / "cmake/install-packages.sh", "no-such-package", env={"PATH": str(tmp_path)})
+
+    assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
