@@ -11,7 +11,6 @@
 //   core_life.cc   the parts; the start; the end
 //   core_lead.cc   changes of the leader
 //   core_peers.cc  frames of other members
-//   core_alone.cc  a member that begins a new cluster with what it has
 //
 // What clients are owed is in kernel/service; what keeps this member one with the others and with its disk, in
 // kernel/replica. Here is who calls whom, in which order.
@@ -48,8 +47,6 @@
 
 namespace keyway::core {
 
-struct AlonePlan;
-
 class Core {
  public:
   // `inbox` is where finished jobs come back to; outlives this.
@@ -60,16 +57,17 @@ class Core {
 
   // [control] Reads the engine and the log back. False with a reason that says what to do.
   [[nodiscard]] bool Recover(std::string* error);
-  // [control] Instead of Recover(), and then nothing but BeginAlone(): what this member would begin a new cluster
-  // with. `peer_urls`: empty for those that it had. False with a reason.
-  [[nodiscard]] bool PlanAlone(const std::vector<std::string>& peer_urls, AlonePlan* plan,
-                               std::string* error);
-  // [control] Instead of PlanAlone(): the members and the revisions stay as they are. For a copy that no node starts on.
-  [[nodiscard]] bool PlanExport(AlonePlan* plan, std::string* error);
-  // [control] Before BeginAlone(), if the plan says so: what is intact into the new store of `to`.
-  [[nodiscard]] bool CopyIntact(const AlonePlan& plan, const CoreDeps& to, std::string* error);
-  // [control] Does it, durably and in one step, in the store of `to`.
-  [[nodiscard]] bool BeginAlone(const AlonePlan& plan, const CoreDeps& to, std::string* error);
+  // [control] Instead of Recover(), kernel/offline loads the state through these parts and then calls Replay().
+  struct OfflineParts {
+    Self* self;
+    State* state;
+    Engine* engine;
+  };
+  OfflineParts LendParts() { return {&self_, &state_, &engine_}; }
+  // [control] Applies the committed entries of `log` in memory, under a new random identity. The executor must run
+  // each job at once. Returns false and sets `error` if an entry cannot be applied.
+  [[nodiscard]] bool Replay(raft::InitialState log, std::string* error);
+  Applied applied() const { return checkpointer_.Current(); }
   // [core] First thing: joins the transport, stands for election if alone.
   void Begin(uint64_t now_ns);
   // [core] One turn. Returns whether there is more to do at once.
@@ -145,11 +143,6 @@ class Core {
   void OnRaftMessage(const FrameHeader& header, Reader* reader);
   void OnRefused(uint64_t from, const Peers::Refused& refused);
   void Leave();
-
-  // ---- core_alone.cc ----
-  bool LoadAlone(AlonePlan* plan, std::string* error);
-  bool ApplyAlone(raft::InitialState rest, AlonePlan* plan, std::string* error);
-  bool NameAlone(const std::vector<std::string>& peer_urls, AlonePlan* plan, std::string* error);
 
   // Who leads, as this member saw it last.
   struct Lead {

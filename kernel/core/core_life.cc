@@ -70,6 +70,25 @@ bool Core::Recover(std::string* error) {
   return true;
 }
 
+bool Core::Replay(raft::InitialState log, std::string* error) {
+  const uint64_t last = log.hard_state.commit;
+  log.configuration = state_.members.Configuration();
+  service_.watches.Begin();
+  // An entry that removes the old member must not stop the replay.
+  self_.identity = {self_.random() | 1, self_.random() | 1, self_.random() | 1};
+  damage_.EndScrubs();
+  StartRaft(std::move(log));
+  while (!failed() && raft_->applied_index() < last) {
+    if (!service_.applier.ApplyNext()) TakeInbox();
+    // The record was readable a moment ago, so the disk is unreliable.
+    if (damage_.is_apply_stuck()) {
+      self_.Fail(damage_.what() + ". Run the command again, or on a copy of the data on another disk");
+    }
+  }
+  if (failed()) *error = self_.failure();
+  return !failed();
+}
+
 void Core::StartRaft(raft::InitialState initial) {
   published_.Begin(initial.hard_state.commit);
   self_.rare_metrics.SetLogFirst(initial.base_index + 1);

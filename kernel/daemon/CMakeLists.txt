@@ -8,8 +8,8 @@ if(TARGET last_words_test)
 endif()
 
 add_library(keywayd_objects OBJECT main.cc daemon.cc recover.cc restore.cc export.cc signals.cc service_manager.cc
-  kernel_table.cc last_words.cc client_urls.cc silent_members.cc)
-target_link_libraries(keywayd_objects PUBLIC keyway_daemon_base keyway_core keyway_plugin_host keyway_config
+  kernel_table.cc last_words.cc client_urls.cc silent_members.cc data_directory.cc force_new_cluster.cc)
+target_link_libraries(keywayd_objects PUBLIC keyway_daemon_base keyway_offline keyway_plugin_host keyway_config
   keyway_build_info)
 
 # keyway_daemon(NAME PLUGINS...): the program, with these plugins in it; it loads the others.

@@ -6,6 +6,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <atomic>
 #include <cerrno>
 #include <condition_variable>
@@ -18,6 +19,8 @@
 #include "kernel/config/config.h"
 #include "kernel/core/node.h"
 #include "kernel/daemon/client_urls.h"
+#include "kernel/daemon/data_directory.h"
+#include "kernel/daemon/force_new_cluster.h"
 #include "kernel/daemon/kernel_table.h"
 #include "kernel/daemon/last_words.h"
 #include "kernel/daemon/real_clock.h"
@@ -104,6 +107,7 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core.name = config.name;
   core.cluster_token = config.cluster_token;
   core.join_existing = config.join_existing;
+  core.force_new_cluster = config.force_new_cluster;
   for (const MemberConfig& member : config.members) {
     core.initial_members.push_back({member.name, member.urls});
   }
@@ -220,13 +224,16 @@ class Daemon {
       WatchSignals(&logger_, 0, [] { _exit(kExitRuntime); });  // It may end anywhere.
       return WorkOffline(&plugins);
     }
+    const DataDirectory directory(config_, plugins.PluginOptions());
+    if (const std::string fault = directory.ActAsOwner(); !fault.empty()) return Fail(fault);
     StartLastGuard([this] { TellWhatHangs(); });
     WatchSignals(&logger_, kShutdownLimitS, [this] {
       is_terminating_.store(true);
       Wake();
       TellServiceManager("STOPPING=1");
     });
-    const int code = Serve(&plugins);
+    const int code = Serve(&plugins, directory);
+    if (!may_have_been_used_) directory.UndoFirstStart();
     if (code == kExitUsage) return code;  // What is wrong has been printed.
     // The last line says why.
     if (code == kExitOk) {
@@ -302,15 +309,19 @@ class Daemon {
       return RefuseRecovery(reason + (is_running ? "; stop the member first" : ""));
     }
     if ((plugins->store().table.caps & KW_KV_CAP_VOLATILE) != 0) {
-      return RefuseRecovery("the [storage] plugin keeps nothing over a restart: name one that does");
+      return RefuseRecovery(
+          "the [storage] plugin keeps nothing over a restart. Configure one that stores on disk");
     }
     const core::CoreConfig core = CoreConfigOf(config_, {});
-    if (options_.restore) return RestoreBackup(core, DepsOf(*plugins), plugins);
+    if (options_.restore) {
+      WriteEtcdGuard(DataDirectory(config_, plugins->PluginOptions()));
+      return RestoreBackup(core, DepsOf(*plugins), plugins);
+    }
     return RecoverAlone({&config_, core, DepsOf(*plugins), plugins, &loader_, &services_,
                          options_.recover_urls, options_.recover_fenced, options_.exports});
   }
 
-  int Serve(PluginSet* plugins) {
+  int Serve(PluginSet* plugins, const DataDirectory& directory) {
     Log(&logger_, KW_LOG_INFO, "node_starting",
         {{"product", kProduct},
          {"name", config_.name},
@@ -319,6 +330,10 @@ class Daemon {
     WarnOfLocalUrls(plugins->ListenClientUrls());
     WarnOfPlainUrls(plugins->ListenClientUrls());
     WarnOfOpenDataDir();
+    if (config_.force_new_cluster) {
+      const std::string fault = ForceNewCluster(config_, CoreConfigOf(config_, {}), &loader_, services_);
+      if (!fault.empty()) return Fail(fault);
+    }
     absl::Status status = plugins->Create();
     if (status.ok()) status = plugins->Start();
     if (!status.ok()) {
@@ -345,7 +360,9 @@ class Daemon {
         return failed;
       }
       services_.kernel_self.store(&node);
+      WriteEtcdGuard(directory);
       status = plugins->StartApis();
+      may_have_been_used_ = status.ok() || HasOtherWaysIn();
       code = status.ok() ? WaitForEnd(&node, &silent) : Fail(std::string(status.message()));
       waits_for_.store("the stop of the API plugins");
       node.HandOver(code == kExitOk ? kHandOverMs : 0);
@@ -357,6 +374,17 @@ class Daemon {
       plugins->Stop();
     }
     return code;
+  }
+
+  // Returns whether another member or a second API plugin may have used a node whose API plugin failed to start.
+  bool HasOtherWaysIn() const {
+    const auto serves = [](const PluginSection& one) { return one.kind == "api" || one.kind == "backup"; };
+    return config_.members.size() > 1 || std::ranges::count_if(config_.plugins, serves) > 1;
+  }
+
+  void WriteEtcdGuard(const DataDirectory& directory) {
+    const std::string fault = directory.WriteEtcdGuard();
+    if (!fault.empty()) Log(&logger_, KW_LOG_WARN, "etcd_guard_not_written", {{"reason", fault}});
   }
 
   // Clients of other machines are let in, and told an address at which they do not find this one.
@@ -477,6 +505,7 @@ class Daemon {
   PluginLoader loader_;
   NodeServices services_;
   Config config_;
+  bool may_have_been_used_ = false;  // A client or another member may have reached the node.
   std::mutex mutex_;
   std::condition_variable changed_;
   std::atomic<bool> is_terminating_{false};

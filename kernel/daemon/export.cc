@@ -6,9 +6,9 @@
 #include <string>
 
 #include "kernel/base/coding.h"
-#include "kernel/core/export.h"
 #include "kernel/daemon/daemon.h"
 #include "kernel/daemon/recover.h"
+#include "kernel/offline/export.h"
 
 namespace keyway {
 namespace {

@@ -12,23 +12,33 @@
 #include <filesystem>
 #include <optional>
 
-#include "kernel/core/alone.h"
-#include "kernel/core/core.h"
 #include "kernel/daemon/daemon.h"
 #include "kernel/daemon/export.h"
+#include "kernel/offline/offline_recovery.h"
 
 namespace keyway {
 namespace {
-
-// There are no peers.
-int32_t SetNoPeers(kw_plugin*, uint64_t, const kw_peer*, size_t, kw_error*) { return KW_OK; }
 
 void Say(const char* name, std::string value) {
   std::replace(value.begin(), value.end(), '\n', ' ');
   std::printf("%s=%s\n", name, value.c_str());
 }
 
-void Say(const core::AlonePlan& plan) {
+std::string ExplainLossRefusal(const core::RecoveryPlan& plan) {
+  return std::string(
+             plan.loss.is_unrecognized
+                 ? "none of the records in the store can be read: it is damaged, or not a Keyway store"
+                 : "most of this member's data would be lost") +
+         ". Nothing was changed. Use another member or a backup if you have one. To continue with the data "
+         "that is left, add --accept-data-loss";
+}
+
+std::string ReadAnswer() {
+  char answer[32] = {};
+  return std::fgets(answer, sizeof answer, stdin) == nullptr ? "" : answer;
+}
+
+void Say(const core::RecoveryPlan& plan) {
   Say("name", plan.name);
   Say("old_cluster", HexId(plan.old_cluster_id));
   Say("old_member", HexId(plan.old_member_id));
@@ -41,6 +51,12 @@ void Say(const core::AlonePlan& plan) {
   Say("index", std::to_string(plan.index));
   Say("keys", std::to_string(plan.keys));
   Say("leases", std::to_string(plan.leases));
+  Say("revisions", std::to_string(plan.revisions));
+  Say("keys_lost", std::to_string(plan.loss.keys));
+  Say("revisions_lost", std::to_string(plan.loss.revisions));
+  Say("log_entries_lost", std::to_string(plan.loss.log_entries));
+  Say("is_damaged", plan.loss.is_damaged ? "1" : "0");
+  if (plan.LosesMost()) Say("loss_refusal", ExplainLossRefusal(plan));
   for (const std::string& url : plan.other_urls) Say("other_url", url);
   for (const std::string& note : plan.notes) Say("note", note);
 }
@@ -63,9 +79,9 @@ std::string WhyNoCopy(const std::filesystem::path& store) {
   const bool is_mounted = statx(AT_FDCWD, store.c_str(), 0, 0, &status) == 0 &&
                           (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
   if (!is_mounted && faccessat(AT_FDCWD, store.parent_path().c_str(), W_OK, AT_EACCESS) == 0) return "";
-  return store.string() + " is damaged, so a copy must take its place, but " +
-         (is_mounted ? "it is a mount point" : "its owner cannot write into the folder above") +
-         ". Move its files into a new folder within it, name that as dir in [storage], and run this again "
+  return store.string() + " is damaged and must be replaced by a copy, but " +
+         (is_mounted ? "it is a mount point" : "its owner cannot write to the parent directory") +
+         ". Move its files into a new subdirectory, set [storage] dir to that, and run this command again "
          "with --config";
 }
 
@@ -119,8 +135,8 @@ class StoreCopy {
       return path() + " cannot be renamed to " + *damaged + ": " + std::strerror(errno);
     }
     if (renameat2(AT_FDCWD, damaged->c_str(), AT_FDCWD, directory_.c_str(), RENAME_EXCHANGE) != 0) {
-      return directory_ + " and " + *damaged + " cannot change names: " + std::strerror(errno) +
-             "; the second is what is to be used, the first is damaged";
+      return directory_ + " and " + *damaged + " cannot be exchanged: " + std::strerror(errno) +
+             ". The first is the damaged store, and the second is the recovered one. Swap them with mv";
     }
     const std::string parent = directory_.substr(0, directory_.find_last_of('/') + 1);
     const int file = open(parent.empty() ? "." : parent.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -145,46 +161,35 @@ int RefuseRecovery(const std::string& reason) {
   return kExitRuntime;
 }
 
-bool IsConfirmed() {
-  char answer[8] = {};
-  return std::fgets(answer, sizeof answer, stdin) != nullptr && std::strcmp(answer, "yes\n") == 0;
-}
+bool IsConfirmed() { return ReadAnswer() == "yes\n"; }
 
 int RecoverAlone(const Recovery& recovery) {
-  kw_transport transport{};
-  transport.size = sizeof transport;
-  transport.set_peers = SetNoPeers;
-  core::Inbox inbox;
-  core::InPlace executor(&inbox);
-  core::CoreDeps deps = recovery.deps;
-  deps.transport = &transport;
-  deps.executor = &executor;
-  core::AlonePlan plan;
   std::string error;
   std::optional<StoreCopy> copy;
   {
-    core::Core core(recovery.core, deps, &inbox);
-    const bool is_planned = recovery.is_export ? core.PlanExport(&plan, &error)
-                                               : core.PlanAlone(recovery.peer_urls, &plan, &error);
+    core::OfflineRecovery offline(recovery.core, recovery.deps);
+    const bool is_planned =
+        recovery.is_export ? offline.PlanExport(&error) : offline.PlanNewCluster(recovery.peer_urls, &error);
     if (!is_planned) return RefuseRecovery(error);
+    const core::RecoveryPlan& plan = offline.plan();
     if (!plan.outdated.empty() && !recovery.is_forced) {
       return RefuseRecovery(
           plan.outdated +
-          ". Recover one of the others: what was acknowledged without this one would be lost. "
-          "If there are none, --force goes on with what it has");
+          ". Recover one of the others: they hold acknowledged writes that this member lacks. "
+          "If no other member is left, add --force");
     }
     if (plan.needs_copy) error = WhyNoCopy(StoreDirectory(recovery));
     if (!error.empty()) return RefuseRecovery(error);
     Say(plan);
     Say("ready", "");
     std::fflush(stdout);
-    if (!IsConfirmed()) return RefuseRecovery("not confirmed: nothing was changed");
-    core::CoreDeps to = deps;
-    if (plan.needs_copy) {
-      error = copy.emplace(recovery).Open(&to);
-      if (!error.empty() || !core.CopyIntact(plan, to, &error)) return RefuseRecovery(error);
+    if (const std::string answer = ReadAnswer(); answer != "yes, accept data loss\n") {
+      if (answer != "yes\n") return RefuseRecovery("not confirmed: nothing was changed");
+      if (plan.LosesMost()) return RefuseRecovery(ExplainLossRefusal(plan));
     }
-    if (!core.BeginAlone(plan, to, &error)) return RefuseRecovery(error);
+    core::CoreDeps to = recovery.deps;
+    if (plan.needs_copy) error = copy.emplace(recovery).Open(&to);
+    if (!error.empty() || !offline.Commit({to.store_plugin, to.store}, &error)) return RefuseRecovery(error);
     if (recovery.is_export) return SendExport(recovery.core, to);
   }
   recovery.plugins->Stop();

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // keywayd --recover, which `keywayctl member recover` runs: a member begins a new cluster alone, with what it
-// has (kernel/core/alone.h). No port is opened.
+// has (kernel/offline). No port is opened.
 //
 // stdout has lines NAME=VALUE: the plan, then `ready=`. After a line `yes` on stdin it is done, which `done=`
 // says; anything else, or the end of stdin, leaves everything as it was. `error=` says why it cannot be.
+// A plan with a line `loss_refusal=` needs the line `yes, accept data loss` instead.
 //
 // A damaged store is copied to DIR.recovering, which takes the place of DIR; the old one stays as DIR.recovered.
 // Whatever lies in a damaged block or page would else be met again by the engine's own merging, and by each snapshot.

@@ -5,9 +5,9 @@
 #include <string>
 
 #include "kernel/base/coding.h"
-#include "kernel/core/restore.h"
 #include "kernel/daemon/daemon.h"
 #include "kernel/daemon/recover.h"
+#include "kernel/offline/restore.h"
 
 namespace keyway {
 namespace {

@@ -67,7 +67,7 @@ bool Checkpointer::IsDue(bool is_wanted) {
 void Checkpointer::Seal() {
   Compaction& compaction = *parts_.compaction;
   if (compaction.HasDeletes()) Add(parts_.self->metrics.compacted_versions, compaction.TakeDeletes());
-  sealed_ = Batch{std::exchange(parts_.state->changes, {}), Current()};
+  sealed_ = Batch{std::exchange(parts_.state->changes, {}), Current(), parts_.state->mvcc->key_count()};
   unwritten_since_ms_ = 0;
   writing_bytes_ = sealed_->changes.bytes();
 }
@@ -79,6 +79,10 @@ void Checkpointer::Write() {
         {{"index", parts_.raft->durable_index()}, {"promised", promised_->index}});
     batch.changes.Delete(kTableMeta, kMetaLogPromise);
     promised_.reset();
+  }
+  if (!parts_.engine->is_volatile()) {
+    const KeyCount count{batch.applied.index, batch.keys};
+    batch.changes.Put(kTableMeta, kMetaKeyCount, SharedBytes::Copy(EncodeKeyCount(count)));
   }
   batch.changes.Put(kTableMeta, kMetaApplied, SharedBytes::Copy(EncodeApplied(batch.applied)));
   writing_bytes_ = batch.changes.bytes();

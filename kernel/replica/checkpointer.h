@@ -77,6 +77,7 @@ class Checkpointer {
   struct Batch {
     StoreBatch changes;
     Applied applied;  // How far they reach.
+    uint64_t keys = 0;
   };
   bool IsDue(bool is_wanted);
   void Seal();

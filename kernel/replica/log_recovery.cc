@@ -128,6 +128,7 @@ int32_t LogRecovery::SalvageRest(const Applied& applied, kw_error* failure) {
   hard_state_ = rest.hard_state;
   bounds_ = rest.bounds;
   is_salvaged_ = true;
+  last_before_damage_ = rest.last;
   return code;
 }
 

@@ -42,8 +42,11 @@ class LogRecovery {
 
   // By OpenRest(): it was damaged, and has lost its end.
   bool is_salvaged() const { return is_salvaged_; }
-  // Never written.
-  bool IsNew() const { return bounds_.last < bounds_.first && hard_state_.term == 0 && bounds_.first == 1; }
+  // The last entry of such a log, as far as it is known.
+  uint64_t last_before_damage() const { return last_before_damage_; }
+  // Returns whether the log holds at most the first entry of a cluster, and the member has seen no election.
+  bool IsUnused() const { return bounds_.first == 1 && bounds_.last <= 1 && hard_state_.term <= 1; }
+  bool IsNew() const { return IsUnused() && bounds_.last == 0; }
   raft::HardState hard_state() const { return {hard_state_.term, hard_state_.vote, hard_state_.commit}; }
   uint64_t first() const { return bounds_.first; }
   uint64_t last() const { return bounds_.last; }
@@ -61,6 +64,7 @@ class LogRecovery {
   kw_hard_state hard_state_{};
   kw_log_bounds bounds_{};
   bool is_salvaged_ = false;
+  uint64_t last_before_damage_ = 0;
 };
 
 }  // namespace keyway::core

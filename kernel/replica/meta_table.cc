@@ -6,6 +6,7 @@
 
 #include "kernel/base/coding.h"
 #include "kernel/engine/scan.h"
+#include "keyway/formats.h"
 
 namespace keyway::core {
 namespace {
@@ -23,7 +24,17 @@ bool DecodeNamedBy(std::string_view value, MetaTable* out) {
 // False if the item is not what was written. Unknown ones are of a later version, and do not matter.
 bool DecodeItem(std::string_view key, std::string_view value, MetaTable* out) {
   if (key == kMetaIdentity) return (out->identity = DecodeIdentity(value)).has_value();
-  if (key == kMetaApplied) return (out->applied = DecodeApplied(value)).has_value();
+  if (key == kMetaApplied) {
+    out->is_format1 = IsFormat1Applied(value);
+    return (out->applied = DecodeApplied(value)).has_value();
+  }
+  if (key == kMetaFormat) return (out->format_mark = DecodeFormat(value)).has_value();
+  if (key == kMetaMigrating) {
+    out->migration_cursor = DecodeMigrationCursor(value).value_or("");
+    return !out->migration_cursor.empty();
+  }
+  if (key == kMetaKeyCount) out->key_count = DecodeKeyCount(value);  // No data depends on it.
+  if (key == kMetaForced) out->is_forced = true;
   if (key == kMetaLogPromise) return (out->promise = DecodePromise(value)).has_value();
   if (key == kMetaNamedBy) return DecodeNamedBy(value, out);
   if (key == kMetaInstalling) out->is_installing = true;
@@ -48,6 +59,16 @@ bool ReadMetaTable(const StorePlugin& store, MetaTable* out, std::string* error)
     if (!DecodeItem(key, value, out)) out->is_damaged = true;
     return true;
   });
+}
+
+bool CheckStoreFormat(const MetaTable& meta, std::string* error) {
+  const uint32_t format = meta.format_mark.value_or(kStoreFormatBase);
+  if (format <= kStoreFormat) return true;
+  *error = "the store has format " + std::to_string(format) +
+           ", and this version of Keyway reads formats 1 to " + std::to_string(kStoreFormat) +
+           ". Nothing was changed. Use the newer version that wrote it; see "
+           "/usr/share/doc/keyway/operate/upgrade.md";
+  return false;
 }
 
 }  // namespace keyway::core

@@ -24,10 +24,19 @@ struct MetaTable {
   std::map<uint64_t, uint64_t> incarnations;  // By member.
   std::vector<Member> removed;
 
+  std::optional<uint32_t> format_mark;
+  bool is_format1 = false;       // The "applied" item decides this: a release of format 1 ignores the mark.
+  std::string migration_cursor;  // Empty unless a migration from format 1 was interrupted.
+  std::optional<KeyCount> key_count;
+  bool is_forced = false;
+
   bool is_damaged = false;  // Some of it cannot be decoded.
 };
 
 // False if the engine cannot be read.
 [[nodiscard]] bool ReadMetaTable(const StorePlugin& store, MetaTable* out, std::string* error);
+
+// Returns false and sets `error` if the store has a newer format than this version reads.
+[[nodiscard]] bool CheckStoreFormat(const MetaTable& meta, std::string* error);
 
 }  // namespace keyway::core

@@ -2,9 +2,12 @@
 #include "kernel/replica/recovery.h"
 
 #include <algorithm>
+#include <optional>
 #include <utility>
 
+#include "kernel/base/limits.h"
 #include "kernel/base/mutant.h"
+#include "kernel/engine/format1.h"
 #include "kernel/replica/log_owner.h"
 #include "kernel/replica/replace_hint.h"
 #include "kernel/replica/restored_state.h"
@@ -30,13 +33,14 @@ bool Recovery::Run(Recovered* out, std::string* error) {
     return false;
   }
   if (!log_.Open(&out_.meta, error)) return false;
-  const bool has_applied = meta.applied.has_value() && meta.applied->index > 0;
   if (meta.identity.has_value()) self_->identity = *meta.identity;
+  if (IsBootstrapObsolete() && !DiscardBootstrap(error)) return false;
+  const bool has_applied = meta.applied.has_value() && meta.applied->index > 0;
   bool is_done = false;
   if (!meta.identity.has_value()) {
     is_done = BeginNew(error);
   } else if (self_->identity.member_id == 0) {  // Stopped while it waited to be named.
-    is_done = out_.is_waiting = true;
+    is_done = RestartUnnamed(error);
   } else if (log_.IsNew() && has_applied) {
     *error = std::string(
                  "the log is empty, but the store is not. If [log] dir is the right one and its disk "
@@ -48,6 +52,7 @@ bool Recovery::Run(Recovered* out, std::string* error) {
     is_done = Restart(error);
   }
   if (!is_done || (has_owner && !KeepLogOwner(log_plugin_, self_->identity, error))) return false;
+  if (out_.damage.empty() && !WriteWithMarks({}, error)) return false;
   const Applied& stored = out_.stored;
   state_->mvcc->FinishRestore(stored.revision, stored.compact_revision, stored.compacted);
   state_->mvcc->OnStored(stored.revision);
@@ -64,6 +69,7 @@ bool Recovery::ReadMeta(std::string* error) {
     *error = self_->config.store_name + " cannot be read: " + *error + kReadHint;
     return false;
   }
+  if (!CheckStoreFormat(out_.meta, error)) return false;
   if (out_.meta.is_damaged) {
     *error = std::string("the store's meta table cannot be decoded: it is of another version, or corrupt") +
              kReplaceHint;
@@ -101,7 +107,58 @@ bool Recovery::BeginNew(std::string* error) {
 bool Recovery::WriteIdentity(std::string* error) {
   StoreBatch batch;
   batch.Put(kTableMeta, kMetaIdentity, SharedBytes::Copy(EncodeIdentity(self_->identity)));
-  return engine_->WriteNow(batch, error);
+  return WriteWithMarks(std::move(batch), error);
+}
+
+// Writes `batch` together with the format mark and the force_new_cluster mark, where they have to change.
+bool Recovery::WriteWithMarks(StoreBatch batch, std::string* error) {
+  MetaTable& meta = out_.meta;
+  if (!meta.format_mark.has_value()) {
+    meta.format_mark = kStoreFormatBase;
+    batch.Put(kTableMeta, kMetaFormat, SharedBytes::Copy(EncodeFormat(kStoreFormatBase)));
+  }
+  // A node that is created with the option set must never act on it: it may have other members by its next start.
+  const bool is_forced = self_->config.force_new_cluster;
+  if (is_forced && !meta.is_forced) batch.Put(kTableMeta, kMetaForced, SharedBytes::Copy("1"));
+  if (!is_forced && meta.is_forced) batch.Delete(kTableMeta, kMetaForced);
+  meta.is_forced = is_forced;
+  return batch.empty() || engine_->WriteNow(batch, error);
+}
+
+// Returns whether an earlier start bootstrapped this directory with other [cluster] settings and got no further. Such
+// a member has never voted or acknowledged an entry, so the new settings can replace the old ones.
+bool Recovery::IsBootstrapObsolete() const {
+  const MetaTable& meta = out_.meta;
+  const Applied applied = meta.applied.value_or(Applied{});
+  const bool is_unused = log_.IsUnused() && log_.last() == kBootstrapIndex &&
+                         applied.index <= kBootstrapIndex && applied.revision == 1 && !meta.is_installing;
+  return is_unused && self_->identity.member_id != 0 &&
+         !BootstrapsCluster(self_->config, self_->identity.cluster_id);
+}
+
+// The incarnation stays, because other members may have recorded it. RestartUnnamed() then empties the log.
+bool Recovery::DiscardBootstrap(std::string* error) {
+  Log(self_->logger, KW_LOG_WARN, "unused_bootstrap_discarded",
+      {{"cluster", HexId(self_->identity.cluster_id)},
+       {"reason", "the [cluster] settings have changed, and this member has never voted or stored data"}});
+  self_->identity = {.incarnation = self_->identity.incarnation};
+  out_.meta = {};
+  out_.meta.identity = self_->identity;
+  StoreBatch batch;
+  batch.Clear(kTableMembers);
+  batch.Clear(kTableMeta);
+  batch.Put(kTableMeta, kMetaIdentity, SharedBytes::Copy(EncodeIdentity(self_->identity)));
+  return WriteWithMarks(std::move(batch), error);
+}
+
+// The node has no member id yet, so the current settings decide whether it bootstraps or joins.
+bool Recovery::RestartUnnamed(std::string* error) {
+  if (log_.IsUnused() && !log_.IsNew()) {
+    if (!log_.Append({}, {.term = log_.hard_state().term}, error) || !log_.Reset(0, 0, error)) return false;
+  }
+  if (!self_->config.join_existing && log_.IsNew()) return Bootstrap(error);
+  out_.is_waiting = true;
+  return true;
 }
 
 // A new cluster: every initial member writes the same first entry.
@@ -149,6 +206,7 @@ bool Recovery::Restart(std::string* error) {
     Log(self_->logger, KW_LOG_WARN, "snapshot_was_interrupted", {});
   }
   if (!FitTerm(error) || !FitLog(error)) return false;
+  if (out_.meta.is_format1 && !MigrateStore(error)) return false;
   if (is_ahead) {  // Of a batch whose end is missing. Only now: a start that is refused deletes nothing.
     StoreBatch batch;
     batch.ClearRecordsAbove(out_.stored.revision);
@@ -194,14 +252,42 @@ bool Recovery::RestartWithoutState(std::string* error) {
 
 bool Recovery::RestoreState(bool* is_ahead, std::string* error) {
   const Applied& stored = out_.stored;
-  RestoredState restored(engine_->store(), self_->config.store_name, state_, /*drops_damaged=*/false);
+  std::optional<Format1Reader> format1;
+  const StorePlugin store =
+      out_.meta.is_format1
+          ? format1.emplace(engine_->store(), out_.meta.migration_cursor, stored.revision).store()
+          : engine_->store();
+  RestoredState restored(store, self_->config.store_name, state_, /*drops_damaged=*/false);
   if (!restored.Read(stored.revision, error)) return false;
   const std::string damage = restored.Damage(stored);
+  if (out_.meta.is_format1 && !damage.empty()) {
+    *error = "the store has format 1 and is damaged, so it cannot be migrated: " + damage + kReplaceHint;
+    return false;
+  }
   // If nothing is missing, what was skipped does not count.
   *is_ahead = restored.is_ahead() || (restored.gaps() != 0 && damage.empty());
   if (out_.meta.applied.has_value() && !JudgeState(damage, error)) return false;
-  const LogPosition log{log_.hard_state().term, log_.last()};
-  return CheckSettings(*self_, state_->members, log, error);
+  return CheckSettings(*self_, state_->members, error);
+}
+
+// RestoreState() has verified the store, and no check is left that could refuse the start.
+bool Recovery::MigrateStore(std::string* error) {
+  MetaTable& meta = out_.meta;
+  Log(self_->logger, KW_LOG_INFO, "store_migration_started",
+      {{"from_format", 1}, {"to_format", kStoreFormatBase}, {"resumed", !meta.migration_cursor.empty()}});
+  const auto write = [this](const StoreBatch& batch, std::string* why) {
+    return engine_->WriteNow(batch, why);
+  };
+  const size_t batch_records = std::min(kStoreBatchOps, self_->config.steps.store_ops_per_call);
+  if (!MigrateFormat1(engine_->store(), out_.stored, meta.migration_cursor, batch_records, write, error)) {
+    *error = "the migration from store format 1 stopped, and continues at the next start: " + *error;
+    return false;
+  }
+  meta.format_mark = kStoreFormatBase;
+  out_.stored.members = State::DigestOfMembers(state_->members);
+  Log(self_->logger, KW_LOG_INFO, "store_migration_finished",
+      {{"format", kStoreFormatBase}, {"revision", out_.stored.revision}});
+  return true;
 }
 
 // Whether to go on with what the engine gave back.

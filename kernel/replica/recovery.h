@@ -51,8 +51,13 @@ class Recovery {
  private:
   bool ReadMeta(std::string* error);
   bool BeginNew(std::string* error);
+  bool IsBootstrapObsolete() const;
+  bool DiscardBootstrap(std::string* error);
+  bool RestartUnnamed(std::string* error);
   bool Bootstrap(std::string* error);
   bool WriteIdentity(std::string* error);
+  bool WriteWithMarks(StoreBatch batch, std::string* error);
+  bool MigrateStore(std::string* error);
   bool Restart(std::string* error);
   bool RestartWithoutState(std::string* error);
   bool RestoreState(bool* is_ahead, std::string* error);

@@ -83,6 +83,7 @@ bool RestoredState::ReadRecords(int64_t revision, std::string* error) {
   error->clear();
   found_ = found_before;
   state_->ForgetRestoredRecords(digest_before);
+  if (maybe_observer_ != nullptr) maybe_observer_->OnRestart();
   const auto take = [&](std::string_view key, std::string_view value, bool is_moved) {
     found_.moved += is_moved ? 1 : 0;
     if (!TakeRecord(revision, key, value)) ++found_.lost;  // It has changed while it was read.
@@ -94,6 +95,9 @@ bool RestoredState::TakeRecord(int64_t revision, std::string_view key, std::stri
   const bool is_ahead = IsRecordAbove(revision, key);
   if (!is_ahead && state_->Restore(kTableRevisions, key, value, &state_->members, &state_->users)) {
     ++found_.intact;
+    if (maybe_observer_ != nullptr) {
+      maybe_observer_->OnRecord(RevisionOfKey(key).main, mvcc::RecordKey(value), /*is_intact=*/true);
+    }
     return true;
   }
   const int64_t written_at = RevisionOfValue(value);
@@ -109,8 +113,12 @@ bool RestoredState::TakeRecord(int64_t revision, std::string_view key, std::stri
 void RestoredState::TakeDamaged(std::string_view key, std::string_view value) {
   const mvcc::SealedRecord sealed = mvcc::OpenSealed(value);
   mvcc::RecordFields fields;
-  if (!sealed.is_named || !mvcc::DecodeRecord(sealed.record, &fields) ||
-      fields.mod_revision != mvcc::DecodeRevisionKey(key).main) {
+  const bool is_named = sealed.is_named && mvcc::DecodeRecord(sealed.record, &fields) &&
+                        fields.mod_revision == mvcc::DecodeRevisionKey(key).main;
+  if (maybe_observer_ != nullptr) {
+    maybe_observer_->OnRecord(RevisionOfKey(key).main, is_named ? fields.key : "", /*is_intact=*/false);
+  }
+  if (!is_named) {
     ++found_.lost;
     return;
   }

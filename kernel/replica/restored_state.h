@@ -13,12 +13,27 @@
 
 namespace keyway::core {
 
+// Receives the records up to the applied revision, in order.
+class RecordObserver {
+ public:
+  virtual ~RecordObserver() = default;
+  // The records are read again from the first one.
+  virtual void OnRestart() = 0;
+  // `key` is the user's key. It is empty if the record is too damaged to tell.
+  virtual void OnRecord(int64_t revision, std::string_view key, bool is_intact) = 0;
+};
+
 class RestoredState {
  public:
   // Both outlive this. `drops_damaged`: the state goes on without what is damaged. Else the index keeps a
   // damaged record whose key is intact, and whoever reads it is refused.
-  RestoredState(const StorePlugin& store, std::string store_name, State* state, bool drops_damaged)
-      : store_(store), store_name_(std::move(store_name)), state_(state), drops_damaged_(drops_damaged) {}
+  RestoredState(const StorePlugin& store, std::string store_name, State* state, bool drops_damaged,
+                RecordObserver* maybe_observer = nullptr)
+      : store_(store),
+        store_name_(std::move(store_name)),
+        state_(state),
+        drops_damaged_(drops_damaged),
+        maybe_observer_(maybe_observer) {}
 
   // Takes in what the engine holds up to `revision`. False if it cannot be read, which may pass.
   [[nodiscard]] bool Read(int64_t revision, std::string* error);
@@ -55,6 +70,7 @@ class RestoredState {
   const std::string store_name_;
   State* const state_;
   const bool drops_damaged_;
+  RecordObserver* const maybe_observer_;
   Findings found_;
 };
 

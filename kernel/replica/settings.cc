@@ -19,29 +19,14 @@ std::vector<std::string> OwnPeerUrls(const CoreConfig& config) {
   return NormalizeUrls(&urls).ok() ? urls : std::vector<std::string>();
 }
 
-bool CheckSettings(const Self& self, const Membership& members, const LogPosition& log, std::string* error) {
-  const CoreConfig& config = self.config;
-  // Nobody has voted or written with it: no other member knows it, or ever will.
-  const bool is_unused = log.term <= 1 && log.index <= 1;
+bool BootstrapsCluster(const CoreConfig& config, uint64_t cluster_id) {
   Membership configured;
-  const bool is_configured =
-      is_unused && configured.Bootstrap(config.initial_members, config.cluster_token).ok();
-  const Member* founder = is_configured ? configured.FindByName(config.name) : nullptr;
-  if (config.join_existing && founder != nullptr && founder->id == self.identity.member_id) {
-    *error =
-        "the data directory was begun with state = \"new\" in [cluster], not in the cluster that this node "
-        "is to join, and holds nothing yet: delete it, and start again. If the member was in that cluster "
-        "before, replace it: `keywayctl member remove`, `keywayctl member add`";
-    return false;
-  }
-  if (is_configured && !config.join_existing && configured.cluster_id() != self.identity.cluster_id) {
-    *error =
-        "the data directory was begun with other settings of [cluster] (its token, or a name or URL of a "
-        "member): it belongs to cluster " +
-        HexId(self.identity.cluster_id) + ", these settings to " + HexId(configured.cluster_id()) +
-        ". It holds nothing yet: delete it, and start again";
-    return false;
-  }
+  return !config.join_existing && configured.Bootstrap(config.initial_members, config.cluster_token).ok() &&
+         configured.cluster_id() == cluster_id;
+}
+
+bool CheckSettings(const Self& self, const Membership& members, std::string* error) {
+  const CoreConfig& config = self.config;
   const Member* known = members.Find(self.identity.member_id);
   if (known == nullptr) return true;
   const bool is_named =

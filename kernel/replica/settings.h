@@ -9,7 +9,6 @@
 #include <vector>
 
 #include "kernel/member/membership.h"
-#include "kernel/replica/peer_wire.h"
 #include "kernel/replica/self.h"
 
 namespace keyway::core {
@@ -20,8 +19,10 @@ std::vector<std::string> OwnPeerUrls(const CoreConfig& config);
 // For a message.
 std::string Joined(const std::vector<std::string>& urls);
 
-// `log`: how far the log reaches. False with a reason.
-[[nodiscard]] bool CheckSettings(const Self& self, const Membership& members, const LogPosition& log,
-                                 std::string* error);
+// Returns whether bootstrapping with `config` yields the cluster `cluster_id`.
+bool BootstrapsCluster(const CoreConfig& config, uint64_t cluster_id);
+
+// False with a reason.
+[[nodiscard]] bool CheckSettings(const Self& self, const Membership& members, std::string* error);
 
 }  // namespace keyway::core

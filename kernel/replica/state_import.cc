@@ -24,7 +24,7 @@ static_assert(kReplicatedTables.size() == kTablesSeenTo, "a replicated table is 
 
 bool StateImport::Begin(std::string* error) {
   MetaTable meta;
-  if (!ReadMetaTable(engine_->store(), &meta, error)) return false;
+  if (!ReadMetaTable(engine_->store(), &meta, error) || !CheckStoreFormat(meta, error)) return false;
   const bool is_empty = !meta.identity.has_value() && !meta.applied.has_value() && !meta.is_damaged &&
                         !meta.is_restoring && !meta.is_installing;
   if (is_empty && !log_.Open(&meta, error)) return false;
@@ -32,6 +32,9 @@ bool StateImport::Begin(std::string* error) {
     *error = "the data directory of this member is in use: a backup is restored into a new one only";
     return false;
   }
+  batch_.Put(kTableMeta, kMetaFormat, SharedBytes::Copy(EncodeFormat(kStoreFormatBase)));
+  // An option that was left in the configuration must not split the restored cluster at its first start.
+  if (self_->config.force_new_cluster) batch_.Put(kTableMeta, kMetaForced, SharedBytes::Copy("1"));
   batch_.Put(kTableMeta, kMetaRestoring, SharedBytes::Copy("1"));
   return Write(error);
 }

@@ -112,9 +112,10 @@ void EncodeTxn(const kw_txn& txn, std::string* out) {
 
 // `owed`: bytes that what follows behind this txn takes at least, by the counts of the txns around it. So all
 // counts together are covered by the bytes that are there, before memory is taken for any.
-bool DecodeTxn(Reader* reader, Arena* arena, size_t depth, size_t owed, kw_txn* txn);
+bool DecodeTxn(Reader* reader, Arena* arena, size_t depth, size_t owed, bool is_format1, kw_txn* txn);
 
-bool DecodeOps(Reader* reader, Arena* arena, size_t depth, size_t owed, size_t count, const kw_op** out) {
+bool DecodeOps(Reader* reader, Arena* arena, size_t depth, size_t owed, bool is_format1, size_t count,
+               const kw_op** out) {
   kw_op* ops = arena->NewArray<kw_op>(count);
   for (size_t i = 0; i < count; ++i) {
     kw_op& op = ops[i];
@@ -140,7 +141,7 @@ bool DecodeOps(Reader* reader, Arena* arena, size_t depth, size_t owed, size_t c
       case KW_OP_TXN: {
         kw_txn* nested = arena->New<kw_txn>();
         const size_t owed_behind = owed + (count - i - 1) * kOpBytesMin;
-        if (!DecodeTxn(reader, arena, depth + 1, owed_behind, nested)) return false;
+        if (!DecodeTxn(reader, arena, depth + 1, owed_behind, is_format1, nested)) return false;
         op.txn = nested;
         break;
       }
@@ -153,7 +154,7 @@ bool DecodeOps(Reader* reader, Arena* arena, size_t depth, size_t owed, size_t c
   return true;
 }
 
-bool DecodeTxn(Reader* reader, Arena* arena, size_t depth, size_t owed, kw_txn* txn) {
+bool DecodeTxn(Reader* reader, Arena* arena, size_t depth, size_t owed, bool is_format1, kw_txn* txn) {
   if (depth > mvcc::kTxnDepthMax) return false;
   txn->cmp_count = reader->Varint();
   txn->then_count = reader->Varint();
@@ -165,8 +166,9 @@ bool DecodeTxn(Reader* reader, Arena* arena, size_t depth, size_t owed, kw_txn* 
   kw_cmp* cmps = arena->NewArray<kw_cmp>(txn->cmp_count);
   for (size_t i = 0; i < txn->cmp_count; ++i) {
     kw_cmp& cmp = cmps[i];
-    cmp.target = static_cast<uint32_t>(reader->Varint());
-    cmp.relation = static_cast<uint32_t>(reader->Varint());
+    // Format 1 wrote one byte each, even for the values above 127 that a client can send.
+    cmp.target = static_cast<uint32_t>(is_format1 ? reader->Byte() : reader->Varint());
+    cmp.relation = static_cast<uint32_t>(is_format1 ? reader->Byte() : reader->Varint());
     cmp.key = SliceOf(reader);
     cmp.end = SliceOf(reader);
     if (cmp.target == KW_CMP_VALUE) {
@@ -176,17 +178,18 @@ bool DecodeTxn(Reader* reader, Arena* arena, size_t depth, size_t owed, kw_txn* 
     }
   }
   txn->cmps = cmps;
-  return reader->ok() && DecodeOps(reader, arena, depth, owed_else, txn->then_count, &txn->then_ops) &&
-         DecodeOps(reader, arena, depth, owed, txn->else_count, &txn->else_ops);
+  return reader->ok() &&
+         DecodeOps(reader, arena, depth, owed_else, is_format1, txn->then_count, &txn->then_ops) &&
+         DecodeOps(reader, arena, depth, owed, is_format1, txn->else_count, &txn->else_ops);
 }
 
 // False: it is of no kind that is known here.
-bool DecodeBody(Reader* reader, Arena* arena, Proposal* proposal) {
+bool DecodeBody(Reader* reader, Arena* arena, bool is_format1, Proposal* proposal) {
   switch (proposal->kind) {
     case ProposalKind::kTxn:
       (void)reader->Byte();
       proposal->txn = {};
-      return DecodeTxn(reader, arena, 0, 0, &proposal->txn);
+      return DecodeTxn(reader, arena, 0, 0, is_format1, &proposal->txn);
     case ProposalKind::kCompact:
       proposal->revision = Signed(reader);
       return true;
@@ -324,7 +327,7 @@ bool ProposalReader::Next(Arena* arena, Proposal* proposal) {
   if ((kind & kNamesCaller) != 0 && !ReadCaller(&reader, &version_, &proposal->source.caller)) {
     return ok_ = false;
   }
-  const bool known = DecodeBody(&reader, arena, proposal);
+  const bool known = DecodeBody(&reader, arena, /*is_format1=*/(kind & kNamesCaller) == 0, proposal);
   ok_ = known && reader_.ok() && reader.ok() && reader.empty();
   return ok_;
 }

@@ -59,10 +59,8 @@ inline constexpr auto kReplicatedTables = [] {
   return tables;
 }();
 
-// The format of a new or migrated store.
+// The format of a store until its cluster has finalized an upgrade. keyway/formats.h has the newest format.
 inline constexpr uint32_t kStoreFormatBase = 2;
-// The newest format that this version reads. sdk/ctl/store_format.h repeats it.
-inline constexpr uint32_t kStoreFormatMax = 2;
 
 inline constexpr std::string_view kMetaFormat = "format";
 inline constexpr std::string_view kMetaMigrating = "migrating";

@@ -33,7 +33,8 @@ Status ErrnoStatus(const char* call, const std::string& path, int number) {
   }
   char buffer[128];
   const char* reason = ::strerror_r(number, buffer, sizeof buffer);
-  return Error(code, path + ": " + call + ": " + reason + " (errno " + std::to_string(number) + ")");
+  return Error(code, path + ": " + call + ": " + reason + " (errno " + std::to_string(number) + ")",
+               DetailOfErrno(number));
 }
 
 constexpr int kFileFlags = O_RDWR | O_NOFOLLOW;
@@ -259,7 +260,7 @@ class PosixFileSystem final : public FileSystem {
   Status CreateDirectory(const std::string& path) override {
     kw_error error = NoError();
     const int32_t code = OpenPrivateDirectory(path, log_, &error);
-    return code == KW_OK ? Status{} : Error(code, error.text);
+    return code == KW_OK ? Status{} : Error(code, error.text, error.detail);
   }
   Status List(const std::string& path, std::vector<std::string>* names) override {
     DIR* directory = ::opendir(path.c_str());
@@ -303,7 +304,8 @@ class PosixFileSystem final : public FileSystem {
       const int number = errno;
       ::close(descriptor);
       if (number != EWOULDBLOCK) return ErrnoStatus("flock", path, number);
-      return Error(KW_FAILED_PRECONDITION, path + ": locked: another process uses this directory");
+      return Error(KW_FAILED_PRECONDITION, path + ": locked: another process uses this directory",
+                   KW_DETAIL_DIRECTORY_LOCKED);
     }
     *lock = std::make_unique<PosixLock>(descriptor);
     return {};

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "kept.h"
+#include "keyway/formats.h"
 #include "mutant.h"
 #include "segment_pool.h"
 
@@ -55,6 +56,7 @@ class Recovery {
       if (const uint64_t number = SegmentNumber(name); number != 0) numbers.push_back(number);
     }
     std::sort(numbers.begin(), numbers.end());
+    Status damage;  // A newer format in any segment takes precedence, because damage leads to a rebuild.
     for (const uint64_t number : numbers) {
       auto segment = std::make_shared<Segment>();
       const std::string name = SegmentName(number);
@@ -65,14 +67,23 @@ class Recovery {
       status = segment->file->Read(0, bytes, &count);
       if (!status.ok()) return status;
       bytes.resize(count);
-      if (!DecodeHeader(bytes, &segment->header)) return Damage(name, 0, "damaged segment header");
-      if (segment->header.number != number) {
-        return Damage(name, 24,
-                      "this is segment " + std::to_string(segment->header.number) + " under another name");
+      if (const uint32_t format = DecodeHeaderVersion(bytes); format > kLogFormat) {
+        return Error(KW_FAILED_PRECONDITION,
+                     name + " has log format " + std::to_string(format) +
+                         ", and this version of Keyway reads format " + std::to_string(kLogFormat) +
+                         ". Nothing was changed. Use the newer version that wrote it (in " + directory_ + ")",
+                     KW_DETAIL_FORMAT_TOO_NEW);
+      }
+      if (!damage.ok()) continue;
+      if (!DecodeHeader(bytes, &segment->header)) {
+        damage = Damage(name, 0, "damaged segment header");
+      } else if (segment->header.number != number) {
+        damage = Damage(name, 24,
+                        "this is segment " + std::to_string(segment->header.number) + " under another name");
       }
       segments_.push_back(std::move(segment));
     }
-    return {};
+    return damage;
   }
 
   // A new log. Nothing is durable yet, so nothing can be lost.

@@ -7,6 +7,7 @@
 #include <cstring>
 
 #include "keyway/crc32c.h"
+#include "keyway/formats.h"
 #include "mutant.h"
 
 namespace keyway::log_segmented {
@@ -15,7 +16,7 @@ namespace {
 static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "integers are stored as they are in memory");
 
 constexpr char kMagic[8] = {'K', 'W', 'L', 'O', 'G', 'S', 'E', 'G'};
-constexpr uint32_t kVersion = 2;
+constexpr uint32_t kVersion = kLogFormat;
 constexpr uint64_t kHeaderFieldBytes = 40;
 
 template <typename Number>
@@ -155,11 +156,15 @@ void EncodeHeader(const SegmentHeader& header, std::span<uint8_t, kHeaderBytes> 
   Store<uint32_t>(out.data() + 12, HeaderCrc(out.data()));
 }
 
+uint32_t DecodeHeaderVersion(std::span<const uint8_t> bytes) {
+  if (bytes.size() < kHeaderFieldBytes) return 0;
+  if (std::memcmp(bytes.data(), kMagic, sizeof kMagic) != 0) return 0;
+  if (Load<uint32_t>(bytes.data() + 12) != HeaderCrc(bytes.data())) return 0;
+  return Load<uint32_t>(bytes.data() + 8);
+}
+
 bool DecodeHeader(std::span<const uint8_t> bytes, SegmentHeader* out) {
-  if (bytes.size() < kHeaderBytes) return false;
-  if (std::memcmp(bytes.data(), kMagic, sizeof kMagic) != 0) return false;
-  if (Load<uint32_t>(bytes.data() + 8) != kVersion) return false;
-  if (Load<uint32_t>(bytes.data() + 12) != HeaderCrc(bytes.data())) return false;
+  if (bytes.size() < kHeaderBytes || DecodeHeaderVersion(bytes) != kVersion) return false;
   out->id = Load<uint64_t>(bytes.data() + 16);
   out->number = Load<uint64_t>(bytes.data() + 24);
   out->file_bytes = Load<uint64_t>(bytes.data() + 32);

@@ -116,6 +116,8 @@ uint64_t SegmentNumber(const std::string& name);
 void EncodeHeader(const SegmentHeader& header, std::span<uint8_t, kHeaderBytes> out);
 // False if the bytes are no header of this version, or damaged.
 [[nodiscard]] bool DecodeHeader(std::span<const uint8_t> bytes, SegmentHeader* out);
+// Returns the version that an intact header states, or 0. Every version keeps the first 40 bytes and their checksum.
+uint32_t DecodeHeaderVersion(std::span<const uint8_t> bytes);
 
 // Builds one flush for a given place. Add records, then Close().
 class FlushEncoder {

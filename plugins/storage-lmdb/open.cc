@@ -60,6 +60,7 @@ int32_t Engine::Failed(kw_error* error, const char* call, int result) const {
     case EMFILE:
     case ENFILE:
       code = KW_RESOURCE_EXHAUSTED;
+      detail = DetailOfErrno(result);
       break;
     case MDB_BAD_VALSIZE:
       code = KW_INVALID_ARGUMENT;

@@ -101,6 +101,9 @@ int32_t Engine::Failed(kw_error* error, const char* call, const rocksdb::Status&
     detail = KW_DETAIL_NO_SPACE;
   } else if (IsErrno(text, EACCES) || IsErrno(text, EPERM) || IsErrno(text, EROFS)) {
     code = KW_PERMISSION_DENIED;
+  } else if (IsErrno(text, ENOMEM)) {
+    code = KW_RESOURCE_EXHAUSTED;
+    detail = KW_DETAIL_NO_MEMORY;
   } else if (status.IsMemoryLimit() || IsErrno(text, EMFILE) || IsErrno(text, ENFILE)) {
     code = KW_RESOURCE_EXHAUSTED;
   } else if (status.IsCorruption() || status.IsIOError()) {

@@ -62,8 +62,8 @@ TEST(EtcdFile, HasTheBucketsOfEtcd) {
   EXPECT_EQ(TextOf(reader, "cluster"), "clusterVersion=3.7.0 ");
   EXPECT_EQ(TextOf(reader, "meta"),
             "confState={\"voters\":[171],\"learners\":[5],\"auto_leave\":false} consistent_index=" + zeros +
-                ".4 finishedCompactRev=" + zeros + ".1_" + zeros + ".0 scheduledCompactRev=" + zeros + ".1_" +
-                zeros + ".0 storageVersion=3.7.0 term=" + zeros + ".2 ");
+                ".4 finishedCompactRev=" + zeros + ".1_" + zeros + ".0 keywayFormat=2 scheduledCompactRev=" +
+                zeros + ".1_" + zeros + ".0 storageVersion=3.7.0 term=" + zeros + ".2 ");
   EXPECT_EQ(TextOf(reader, "alarm"), ".8.5.16.2= ");
   EXPECT_EQ(TextOf(reader, "auth"), "authEnabled=.1 authRevision=" + zeros + ".9 ");
   EXPECT_EQ(TextOf(reader, "authUsers"),

@@ -10,6 +10,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <charconv>
 #include <cstring>
 #include <fstream>
 #include <unordered_map>
@@ -18,12 +19,34 @@
 
 #include "backup/increment.h"
 #include "keyway/crc32c.h"
+#include "keyway/etcd_file.hpp"
+#include "keyway/formats.h"
 
 namespace keyway::ctl {
 namespace {
 
 constexpr size_t kSectorBytes = 512;  // No database ends within one, so what does has a checksum behind it.
 constexpr size_t kRevisionBytes = 17;
+
+constexpr std::string_view kIncrementPrefix = "keyway increment ";
+constexpr std::pair<uint64_t, uint64_t> kEtcdStorageVersionMax = {3, 8};
+static_assert(EtcdFile::kFormat == kBackupFormat);
+static_assert(kIncrementMark == "keyway increment 1\n" && kIncrementalBackupFormat == 1);
+
+// Returns the decimal number at the start of `text`, or 0.
+uint64_t ParseVersionNumber(std::string_view text) {
+  uint64_t number = 0;
+  const std::errc error = std::from_chars(text.data(), text.data() + text.size(), number).ec;
+  return error == std::errc::result_out_of_range ? UINT64_MAX : number;
+}
+
+// Returns an error text if `found` is newer than `newest`.
+std::string CheckFormatNumber(const std::string& path, const char* kind, uint64_t found, uint64_t newest) {
+  if (found <= newest) return "";
+  return path + " has " + kind + " format " + std::to_string(found) +
+         ", and this version of Keyway reads up to format " + std::to_string(newest) +
+         ". Use the newer version that wrote it";
+}
 
 uint64_t BigEndian(std::string_view bytes) {
   uint64_t number = 0;
@@ -135,6 +158,10 @@ std::string BackupFile::TakeChecksum(Checksum checksum) {
 std::string BackupFile::Open(const std::string& path, Checksum checksum, const std::string& name) {
   path_ = name.empty() ? path : name;
   std::string error = Map(path);
+  if (error.empty() && bytes_.starts_with(kIncrementPrefix)) {
+    const uint64_t format = ParseVersionNumber(bytes_.substr(kIncrementPrefix.size()));
+    error = CheckFormatNumber(path_, "incremental backup", format, kIncrementalBackupFormat);
+  }
   if (error.empty()) error = TakeChecksum(checksum);
   if (!error.empty()) return error;
   if (content_.starts_with(kIncrementMark) && content_.size() > kIncrementHeadBytes) {
@@ -146,9 +173,27 @@ std::string BackupFile::Open(const std::string& path, Checksum checksum, const s
     content_.remove_prefix(kIncrementHeadBytes);
   }
   if (!database_.Open(content_, &error)) return path_ + ": " + error;
-  if (!database_.Has("key")) return path_ + " is no database of an etcd: it has no keys";
+  if (error = CheckFormat(); !error.empty()) return error;
+  if (!database_.Has("key")) return path_ + " is not an etcd database: it has no bucket \"key\"";
   error = Summarize();
   return error.empty() ? "" : path_ + ": " + error;
+}
+
+// Keyway reports a configurable etcd version, so etcd's storage version counts only in a file without Keyway's mark.
+std::string BackupFile::CheckFormat() const {
+  std::string_view mark, version;
+  Visit("meta", [&](std::string_view key, std::string_view value) {
+    if (key == EtcdFile::kFormatKey) mark = value;
+    if (key == "storageVersion") version = value;
+  });
+  if (!mark.empty()) return CheckFormatNumber(path_, "backup", ParseVersionNumber(mark), kBackupFormat);
+  const std::pair found(ParseVersionNumber(version),
+                        ParseVersionNumber(version.substr(version.find('.') + 1)));
+  if (found <= kEtcdStorageVersionMax) return "";
+  return path_ + " has etcd storage version " + std::to_string(found.first) + "." +
+         std::to_string(found.second) + ", and this version of Keyway reads up to " +
+         std::to_string(kEtcdStorageVersionMax.first) + "." + std::to_string(kEtcdStorageVersionMax.second) +
+         ". Use a newer Keyway, or downgrade that etcd first";
 }
 
 std::string BackupFile::Summarize() {

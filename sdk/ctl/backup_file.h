@@ -67,6 +67,7 @@ class BackupFile {
  private:
   std::string Map(const std::string& path);
   std::string TakeChecksum(Checksum checksum);
+  std::string CheckFormat() const;
   std::string Summarize();
 
   std::string path_;

@@ -14,6 +14,7 @@
 #include "member_files.h"
 #include "output.h"
 #include "progress_bar.h"
+#include "recovery_report.h"
 
 namespace keyway::ctl {
 namespace {
@@ -23,6 +24,7 @@ constexpr size_t kWrittenBytes = 1 << 20;
 
 struct ExportFlags {
   std::string data_directory, config_file;
+  bool accepts_loss = false;
 };
 
 // An item behind its kind. What was cut off reads as nothing.
@@ -172,7 +174,7 @@ std::string WriteFile(Keywayd* keywayd, BackupOutput* output) {
   std::string error = output->Open();
   if (error.empty()) error = ReadItems(keywayd, &file, &again, [&] { return write(kWrittenBytes); });
   if (error.empty() && again != layout)
-    error = "the member's data were not the same when they were read again";
+    error = "the member's data changed between two reads. Check the disk, and run the command again";
   if (error.empty()) error = write(0);
   if (error.empty()) error = output->Write(digest.End());
   if (error.empty()) error = output->Flush();
@@ -181,10 +183,12 @@ std::string WriteFile(Keywayd* keywayd, BackupOutput* output) {
 
 int RunExport(const std::string& path, const ExportFlags& flags) {
   if (!flags.data_directory.empty() && !flags.config_file.empty()) {
-    return Fail(kBadArguments, "give --data-dir or --config, not both");
+    return Fail(kBadArguments, "specify either --data-dir or --config, not both");
   }
   if (path == "-" || ParseS3Url(path))
-    return Fail(kBadArguments, "name a file: the member's data are copied beside it for a while");
+    return Fail(
+        kBadArguments,
+        "exporting a stopped member needs a local file, because its data is first copied next to that file");
   BackupOutput output(path);
   MemberCopy copy(path + ".data");
   std::string error = output.CheckPlace();
@@ -194,10 +198,14 @@ int RunExport(const std::string& path, const ExportFlags& flags) {
   Keywayd::Said said;
   error = keywayd.StartWith(copy.config(), {"--export", "--force", "--log-level", "error"});
   if (error.empty()) error = keywayd.ReadUntil("ready", &said);
-  if (error.empty() && keywayd.Write("yes\n") && keywayd.Flush()) error = keywayd.ReadUntil("done", &said);
+  if (!error.empty()) return Fail(kError, error);
+  std::fprintf(stderr, "%s\n", DescribeLoss(said).c_str());
+  for (const std::string& note : said["note"]) std::fprintf(stderr, "Note: %s\n", note.c_str());
+  keywayd.Write(flags.accepts_loss ? "yes, accept data loss\n" : "yes\n");
+  keywayd.Flush();
+  error = keywayd.ReadUntil("done", &said);
   if (error.empty()) error = WriteFile(&keywayd, &output);
   if (!error.empty()) return Fail(kError, error);
-  for (const std::string& note : said["note"]) std::fprintf(stderr, "Note: %s\n", note.c_str());
   PrintLine("Exported to " + path + ", up to revision " + Joined(said["revision"]) + "; last entry: term " +
             Joined(said["term"]) + ", index " + Joined(said["index"]));
   return kOk;
@@ -208,17 +216,19 @@ int RunExport(const std::string& path, const ExportFlags& flags) {
 Command* AddExportCommand(Command* root, const Command::Run& save) {
   auto flags = std::make_shared<ExportFlags>();
   return root
-      ->Add("export <file>",
-            "Save what an etcd can start from: of a member that runs, or of one that is stopped",
+      ->Add("export <file>", "Save a backup that etcd can restore, from a running or a stopped member",
             [=](const Arguments& arguments) {
               if (flags->data_directory.empty() && flags->config_file.empty()) return save(arguments);
-              if (arguments.size() != 1) return Fail(kBadArguments, "name one file");
+              if (arguments.size() != 1) return Fail(kBadArguments, "specify exactly one output file");
               return RunExport(arguments[0], *flags);
             })
       ->Add("data-dir", &flags->data_directory,
-            "of a stopped member: its data directory, which is left as it is")
+            "The data directory of a stopped member. It is read and not changed.")
       ->Add("config", &flags->config_file,
-            "or its configuration, if [storage] or [log] have a directory or plugin of their own");
+            "The configuration file of a stopped member. Use it instead of --data-dir if [storage] or [log] "
+            "sets dir or a custom plugin.")
+      ->Add("accept-data-loss", &flags->accepts_loss,
+            "Export even if most or all of the stopped member's data is unreadable.");
 }
 
 }  // namespace keyway::ctl

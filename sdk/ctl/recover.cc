@@ -17,6 +17,7 @@
 #include "keywayd.h"
 #include "member_files.h"
 #include "output.h"
+#include "recovery_report.h"
 #include "socket.h"
 
 namespace keyway::ctl {
@@ -27,7 +28,7 @@ constexpr std::chrono::seconds kAskedMax{2};  // What is down keeps nobody waiti
 struct RecoverFlags {
   std::vector<std::string> data_directories;
   std::string config_file, peer_urls;
-  bool yes = false, is_dry_run = false, is_forced = false;
+  bool yes = false, is_dry_run = false, is_forced = false, accepts_loss = false;
 };
 
 // `keywayd --recover`.
@@ -58,8 +59,10 @@ class Recovery {
   const std::vector<std::string>& Said(const std::string& name) { return said_[name]; }
   std::string One(const std::string& name) { return said_[name].empty() ? "" : said_[name][0]; }
 
-  void Confirm() {
-    keywayd_.Write("yes\n");
+  const Keywayd::Said& said() const { return said_; }
+
+  void Confirm(bool accepts_loss) {
+    keywayd_.Write(accepts_loss ? "yes, accept data loss\n" : "yes\n");
     keywayd_.Flush();
   }
 
@@ -72,9 +75,12 @@ Json AsJson(Recovery* plan) {
   Json json;
   for (const char* text : {"name", "old_cluster", "old_member", "cluster", "member"})
     json[text] = plan->One(text);
-  for (const char* number : {"revision", "next_revision", "term", "index", "keys", "leases"}) {
+  for (const char* number : {"revision", "next_revision", "term", "index", "keys", "leases", "revisions",
+                             "keys_lost", "revisions_lost", "log_entries_lost"}) {
     json[number] = plan->Number(number);
   }
+  json["is_damaged"] = plan->Number("is_damaged") != 0;
+  json["loses_most"] = !ExplainRefusedLoss(plan->said()).empty();
   json["peer_urls"] = plan->Said("peer_url");
   json["notes"] = plan->Said("note");
   return json;
@@ -85,13 +91,17 @@ void ExplainWhatItHas(Recovery* plan) {
   PrintLine(name + " (" + plan->One("old_member") + ") holds revision " + plan->One("revision") + ": " +
             plan->One("keys") + " keys, " + plan->One("leases") + " leases; last entry: term " +
             plan->One("term") + ", index " + plan->One("index") + ".");
+  PrintLine(DescribeLoss(plan->said()));
   for (const std::string& note : plan->Said("note")) PrintLine(" - " + note);
 }
 
 void Explain(Recovery* plan) {
   ExplainWhatItHas(plan);
-  PrintLine("It would be the only member of a new cluster, at " + Joined(plan->Said("peer_url")) +
+  PrintLine("It would become the only member of a new cluster, at " + Joined(plan->Said("peer_url")) +
             ". The next write gets revision " + plan->One("next_revision") + ".");
+  if (plan->Number("next_revision") != plan->Number("revision") + 1) {
+    PrintLine("The history is compacted at that point, so clients must read and watch again from there.");
+  }
 }
 
 // Which of several members has the most. A revision does not tell: what a leader took while it was cut off, and
@@ -99,18 +109,19 @@ void Explain(Recovery* plan) {
 int Compare(const Context& context, const RecoverFlags& flags) {
   Json all = Json::array();
   std::string latest, cluster;
-  std::pair<uint64_t, uint64_t> last_of_latest;
+  std::tuple<bool, uint64_t, uint64_t> last_of_latest;
   for (const std::string& directory : flags.data_directories) {
     Recovery recovery;
     std::string error = recovery.Start(flags, directory);
     if (error.empty()) error = recovery.ReadUntil("ready");
     if (!error.empty()) return Fail(kError, directory + ": " + error);
     if (!cluster.empty() && cluster != recovery.One("old_cluster")) {
-      return Fail(kError, directory + " is of cluster " + recovery.One("old_cluster") + ", " + latest +
-                              " of " + cluster + ": they cannot be compared");
+      return Fail(kError, directory + " belongs to cluster " + recovery.One("old_cluster") + " and " +
+                              latest + " to cluster " + cluster + ", so they cannot be compared");
     }
     cluster = recovery.One("old_cluster");
-    const std::pair last(recovery.Number("term"), recovery.Number("index"));
+    const bool keeps_most = ExplainRefusedLoss(recovery.said()).empty();
+    const std::tuple last(keeps_most, recovery.Number("term"), recovery.Number("index"));
     if (latest.empty() || last > last_of_latest) std::tie(latest, last_of_latest) = std::tie(directory, last);
     all.push_back(AsJson(&recovery));
     all.back()["data_dir"] = directory;
@@ -119,7 +130,8 @@ int Compare(const Context& context, const RecoverFlags& flags) {
     ExplainWhatItHas(&recovery);
   }
   for (Json& one : all) one["is_latest"] = one["data_dir"] == latest;
-  context.flags.is_json() ? PrintJson(all) : PrintLine("Recover " + latest + ": it has the latest entry.");
+  context.flags.is_json() ? PrintJson(all)
+                          : PrintLine("Recover " + latest + ": it has the newest usable data.");
   return kOk;
 }
 
@@ -135,7 +147,7 @@ std::string AskWhetherItServes(Context context, const std::string& url) {
   const Deadline deadline = std::chrono::steady_clock::now() + kAskedMax;
   if (Socket::Open(plain, context.flags, "http/1.1", deadline, &why) == nullptr) return "";
   return "a member runs at " + url +
-         ", and does not tell whether it serves clients (give --cacert, --cert and --key): " + error;
+         ", but its health cannot be checked without --cacert, --cert and --key: " + error;
 }
 
 // Why this member must not begin a cluster of its own. Nothing: no other one is known to serve.
@@ -149,12 +161,10 @@ std::string FindServing(const Context& context, const std::vector<std::string>& 
     const std::string answer = one.get();
     if (!answer.empty()) found += (found.empty() ? "" : "; ") + answer;
   }
-  return found.empty()
-             ? ""
-             : found +
-                   ". This member would begin a second cluster beside that one, and each would lack "
-                   "what clients write to the other: replace it instead (`keywayctl member remove`, "
-                   "`keywayctl member add`)";
+  return found.empty() ? ""
+                       : found +
+                             ". Recovering this member would create a second cluster with diverging data, so "
+                             "replace it instead (`keywayctl member remove`, then `keywayctl member add`)";
 }
 
 // Asks whoever is at stdin: a terminal, a pipe, or nobody, which is no.
@@ -171,10 +181,11 @@ bool IsWanted() {
 int RunRecover(const Context& context, const RecoverFlags& flags) {
   const std::vector<std::string>& directories = flags.data_directories;
   if (directories.empty() == flags.config_file.empty()) {
-    return Fail(kBadArguments, "give --data-dir or --config");
+    return Fail(kBadArguments, "specify either --data-dir or --config");
   }
   if (directories.size() > 1 && !flags.is_dry_run) {
-    return Fail(kBadArguments, "one member can begin a cluster; --dry-run tells which of them has the most");
+    return Fail(kBadArguments,
+                "only one member can be recovered. Add --dry-run to find the one with the newest data");
   }
   if (directories.size() > 1) return Compare(context, flags);
   Recovery recovery;
@@ -183,27 +194,36 @@ int RunRecover(const Context& context, const RecoverFlags& flags) {
   if (!error.empty()) return Fail(kError, error);
   context.flags.is_json() ? PrintJson(AsJson(&recovery)) : Explain(&recovery);
   const std::string serving = FindServing(context, recovery.Said("other_url"));
+  const std::string loss = flags.accepts_loss ? "" : ExplainRefusedLoss(recovery.said());
   if (flags.is_dry_run) {
+    if (!loss.empty()) std::fprintf(stderr, "Warning: %s\n", loss.c_str());
     if (!serving.empty()) std::fprintf(stderr, "Warning: %s\n", serving.c_str());
     if (context.flags.is_json()) return kOk;
     PrintLine(
-        "If several members are left, recover the one whose last entry has the highest term; of those, "
-        "the one with the highest index.");
+        "If several members are left, recover the one whose last entry has the highest term. If the terms "
+        "are equal, choose the highest index.");
     return kOk;
   }
-  if (!serving.empty() && !flags.is_forced) return Fail(kError, serving + "; --force does it all the same");
-  if (!flags.yes && !IsWanted()) return Fail(kError, "nothing was changed: that takes a yes, or --yes");
-  recovery.Confirm();
+  std::fflush(stdout);  // The plan is on record before anything changes.
+  if (!loss.empty()) return Fail(kError, loss);
+  if (!serving.empty() && !flags.is_forced)
+    return Fail(kError, serving + ". To recover it anyway, add --force");
+  if (!flags.yes && !IsWanted())
+    return Fail(kError, "nothing was changed. To confirm, type yes or add --yes");
+  recovery.Confirm(flags.accepts_loss);
   error = recovery.ReadUntil("done");
   if (!error.empty()) return Fail(kError, error);
   if (context.flags.is_json()) return kOk;
   if (const std::string damaged = recovery.One("damaged_store"); !damaged.empty()) {
-    PrintLine("The damaged store is in " + damaged + " now. Delete it when nothing is missed.");
+    PrintLine("The damaged store was moved to " + damaged + ". Keep it until you have checked the data.");
   }
   PrintLine(
-      "Done. Start this member as before. Then the other ones, one at a time: empty its data directory, "
-      "`keywayctl member add NAME --learner --peer-urls=URL`, start it with [cluster] state = \"existing\", "
-      "and when it has caught up `keywayctl member promote ID`, with the id that `add` has printed.");
+      "Done. Start this member with its usual configuration. Then add the other members, one at a time:\n"
+      "  1. Empty the member's data directory.\n"
+      "  2. Run `keywayctl member add NAME --learner --peer-urls=URL`, which prints the new member's ID.\n"
+      "  3. Start the member with [cluster] state = \"existing\".\n"
+      "  4. When it has caught up, run `keywayctl member promote ID`.\n"
+      "See /usr/share/doc/keyway/operate/disaster-recovery.md.");
   return kOk;
 }
 
@@ -212,18 +232,22 @@ int RunRecover(const Context& context, const RecoverFlags& flags) {
 void AddRecoverCommand(Command* member, const Context* context) {
   auto flags = std::make_shared<RecoverFlags>();
   member
-      ->Add("recover", "When no majority is left: begin a new cluster with what one stopped member has",
+      ->Add("recover", "Create a new cluster from one stopped member, after the majority is lost",
             [=](const Arguments&) { return RunRecover(*context, *flags); })
       ->Add("data-dir", &flags->data_directories,
-            "the member's data directory; with --dry-run several, to be told which has the most")
+            "The member's data directory. Repeat it with --dry-run to find the member with the newest data.")
       ->Add("config", &flags->config_file,
-            "or its configuration, if [storage] or [log] have a directory or plugin of their own")
-      ->Add("peer-urls", &flags->peer_urls, "its peer URLs from now on; default: those that it had")
-      ->Add("dry-run", &flags->is_dry_run, "tell what it would be, and change nothing")
-      ->Add("yes", &flags->yes, "do not ask")
+            "The member's configuration file. Use it instead of --data-dir if [storage] or [log] sets dir or "
+            "a custom plugin.")
+      ->Add("peer-urls", &flags->peer_urls,
+            "The member's new peer URLs, separated by commas. By default it keeps its URLs.")
+      ->Add("dry-run", &flags->is_dry_run, "Report what would be kept and lost, and change nothing.")
+      ->Add("yes", &flags->yes, "Do not ask for confirmation.")
       ->Add("force", &flags->is_forced,
-            "also beside other members that serve, and a member that has fenced itself: what they have "
-            "beyond it is lost");
+            "Recover even if other members are serving or this one is fenced. Writes that only they hold are "
+            "lost.")
+      ->Add("accept-data-loss", &flags->accepts_loss,
+            "Recover even if most or all of this member's data is unreadable. That data is lost.");
 }
 
 }  // namespace keyway::ctl

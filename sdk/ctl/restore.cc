@@ -476,6 +476,10 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
           return Fail(kBadArguments, "name the backup, and behind it its increments in their order");
         flags->files = arguments;
         flags->s3_endpoint = *s3_endpoint;
+        if (flags->data_directory.empty() &&
+            flags->config_file.empty()) {  // As etcdutl, and where etcd looks.
+          flags->data_directory = (flags->name.empty() ? "default" : flags->name) + ".etcd";
+        }
         return RunRestore(*context, *flags, BackupFile::Checksum::kNeeded);
       });
   AddRestoreFlags(restore, flags.get());

@@ -13,7 +13,9 @@
 #include <vector>
 
 #include "keyway/crc32c.h"
+#include "keyway/formats.h"
 #include "keyway/owner.hpp"
+#include "keyway/slice.hpp"
 
 namespace keyway::ctl {
 namespace {
@@ -133,6 +135,25 @@ std::string ScanAll(StoreEngine* engine, StoreSum* sum,
   return error;
 }
 
+// A newer format may keep data where a copy of the known tables would miss it. The item "format" of table 0 is a u32
+// and its CRC-32C (kernel/state/store_format.h).
+std::string CheckStoreFormat(StoreEngine* engine) {
+  kw_kv_view* view = nullptr;
+  std::string error = engine->OpenView(&view);
+  if (!error.empty()) return error;
+  error = engine->Scan(view, 0, [engine](kw_slice key, kw_slice value) -> std::string {
+    uint32_t mark[2];
+    if (View(key) != "format" || value.len != sizeof mark) return "";
+    std::memcpy(mark, value.ptr, sizeof mark);
+    if (mark[0] <= kStoreFormat || kw_crc32c(0, mark, sizeof mark[0]) != mark[1]) return "";
+    return engine->data_directory() + ": the store has format " + std::to_string(mark[0]) +
+           ", and this version of Keyway reads formats 1 to " + std::to_string(kStoreFormat) +
+           ". Nothing was changed. Use the newer version that wrote it";
+  });
+  engine->CloseView(view);
+  return error;
+}
+
 std::string Copy(StoreEngine* from, StoreEngine* to, const std::function<void(const TableSum&)>& progress,
                  StoreSum* sum) {
   // The bytes of a batch; slices are made when it is complete.
@@ -221,6 +242,7 @@ std::string RewriteStore(StoreEngine* from, StoreEngine* to,
   if (error.empty()) error = BecomeOwnerOf(from->data_directory());
   if (!error.empty()) return error;
   error = from->Start();  // Refused while a node uses it.
+  if (error.empty()) error = CheckStoreFormat(from);
   if (!error.empty()) return error;
   WorkDirectory work(destination);
   error = work.Open();

@@ -26,7 +26,8 @@ KERNEL = {
     "replica": {"auth", "base", "raft", "mvcc", "lease", "member", "state", "engine"},
     "service": {"auth", "base", "state", "engine", "replica", "raft", "mvcc", "watch", "lease", "member"},
     "core": {"base", "state", "engine", "replica", "service", "raft", "mvcc", "watch", "lease", "member"},
-    "daemon": {"base", "config", "plugin", "core"},
+    "offline": {"base", "state", "engine", "replica", "service", "raft", "mvcc", "member", "core"},
+    "daemon": {"base", "config", "plugin", "core", "offline"},
 }
 # Third-party headers of the kernel, each in one file.
 ONLY_IN = {"toml++/": "kernel/config/document.cc", "CLI/": "kernel/daemon/main.cc"}
@@ -47,11 +48,13 @@ SYSTEM_ALLOWED = {
     "kernel/daemon/last_words.cc": {"dlfcn.h", "execinfo.h", "link.h", "signal.h"},
     "kernel/daemon/main.cc": {"sys/stat.h"},  # umask
     "kernel/daemon/recover.cc": {"fcntl.h", "filesystem", "sys/stat.h"},  # It exchanges two stores.
+    "kernel/daemon/data_directory.cc": {"fcntl.h", "filesystem", "sys/file.h", "sys/stat.h"},
     "kernel/daemon/service_manager.cc": {"sys/socket.h", "sys/un.h"},
 }
 # As whom root's commands act, and whose files are trusted, is the same for keywayd and for keywayctl.
 HELPER_ALLOWED = {
     "kernel/daemon/daemon.cc": {"keyway/owner.hpp", "keyway/trust.hpp"},
+    "kernel/daemon/data_directory.cc": {"keyway/owner.hpp"},
     "kernel/plugin/loader.cc": {"keyway/trust.hpp"},
 }
 INCLUDE = re.compile(r'^\s*#\s*include\s*([<"])([^>"]+)[>"]', re.M)

@@ -23,18 +23,17 @@ def last_words(node):
 
 def test_settings_corrected_after_the_first_start_are_not_ignored(make_cluster):
     cluster = make_cluster(3, start=False)
-    first, other = cluster.nodes["a"], cluster.nodes["b"]
+    first = cluster.nodes["a"]
     right, cluster.token = cluster.token, "mistyped"
     first.start()
     wait_until("the directory is there", lambda: "cluster_bootstrapped" in first.log())
     first.stop()
     cluster.token = right
 
-    first.start()
+    cluster.start()
 
-    assert "begun with other settings of [cluster]" in last_words(first)
-    assert "delete it" in last_words(first)
-    assert not other.alive()
+    assert "unused_bootstrap_discarded" in first.log()
+    assert len({node.client.put(b"k", b"1").header.cluster_id for node in cluster}) == 1
 
 
 def test_a_cluster_founded_by_mistake_is_not_joined_with(make_cluster):
@@ -47,9 +46,12 @@ def test_a_cluster_founded_by_mistake_is_not_joined_with(make_cluster):
 
     a.start()
 
-    assert 'begun with state = \\"new\\"' in last_words(a)
-    assert "delete it" in last_words(a)
-    assert not b.alive()
+    wait_until("it gives up that cluster", lambda: "unused_bootstrap_discarded" in a.log())
+    for node in (b, cluster.nodes["c"]):
+        node.start()
+    b.wait_ready()
+    a.wait_ready()
+    assert "joined_cluster" in a.log()
 
 
 def test_the_data_of_an_etcd_is_not_taken_for_an_empty_directory(make_cluster):

@@ -7,7 +7,7 @@
 //   members   id in hexadecimal -> JSON
 //   cluster   clusterVersion -> "3.7.0"
 //   meta      consistent_index, term: u64 BE; confState: JSON; storageVersion; scheduledCompactRev and
-//             finishedCompactRev: as the keys of `key`
+//             finishedCompactRev: as the keys of `key`; keywayFormat: the backup format in decimal, which etcd ignores
 //   alarm     etcdserverpb.AlarmMember -> nothing
 //   auth      authEnabled: one byte; authRevision: u64 BE
 //   authUsers, authRoles
@@ -32,6 +32,9 @@ namespace keyway {
 // Made twice, as bbolt::Writer.
 class EtcdFile {
  public:
+  static constexpr std::string_view kFormatKey = "keywayFormat";
+  static constexpr uint32_t kFormat = 2;
+
   EtcdFile() = default;
   explicit EtcdFile(const bbolt::Layout& layout) : writer_(layout) {}
 
@@ -135,10 +138,10 @@ class EtcdFile {
     writer_.Begin("meta");
     writer_.Add("confState", members + ",\"auto_leave\":false}");
     writer_.Add("consistent_index", BigEndian(snapshot.raft_index));
-    if (snapshot.compact_revision != 0) {
-      if (snapshot.is_compacted != 0) writer_.Add("finishedCompactRev", compacted);
-      writer_.Add("scheduledCompactRev", compacted);
-    }
+    const bool has_compaction = snapshot.compact_revision != 0;
+    if (has_compaction && snapshot.is_compacted != 0) writer_.Add("finishedCompactRev", compacted);
+    writer_.Add(kFormatKey, std::to_string(kFormat));
+    if (has_compaction) writer_.Add("scheduledCompactRev", compacted);
     writer_.Add("storageVersion", version);
     writer_.Add("term", BigEndian(snapshot.raft_term));
   }

@@ -3,13 +3,12 @@
 // Exhaustive: a member begins a new cluster alone and loses its power at each call of a plugin, one at a time; the
 // same at the start that follows. It is then what it was or what it was to become, never a mixture, and being
 // asked again it has everything that it had.
-#include "kernel/core/alone.h"
-
 #include <gtest/gtest.h>
 
 #include <optional>
 #include <string>
 
+#include "kernel/offline/offline_recovery.h"
 #include "tests/sim/world/script.h"
 
 namespace keyway::sim {
@@ -37,19 +36,25 @@ class Process final : public Boundary {
     config.initial_members = {{"n1", {"http://n1:2380"}}};
     config.random_seed = die_at + 1;
     deps_ = deps;
+    recovery_.emplace(config, deps);
     core_.emplace(config, deps, &inbox_);
   }
   // What was not synced may be gone.
   ~Process() override {
     log_->Close();
     core_.reset();
+    recovery_.reset();
     if (is_dead_) node_.disk().PowerLoss();
     node_.store().Crash();
   }
 
-  bool Plan(core::AlonePlan* plan) { return log_->Open(&error) && core_->PlanAlone({}, plan, &error); }
-  bool BeginAlone(core::AlonePlan* plan) {
-    return Plan(plan) && core_->BeginAlone(*plan, deps_, &error) && !is_dead_;
+  bool Plan(core::RecoveryPlan* plan) {
+    const bool is_planned = log_->Open(&error) && recovery_->PlanNewCluster({}, &error);
+    *plan = recovery_->plan();
+    return is_planned;
+  }
+  bool BeginAlone(core::RecoveryPlan* plan) {
+    return Plan(plan) && recovery_->Commit({deps_.store_plugin, deps_.store}, &error) && !is_dead_;
   }
   bool Start() { return log_->Open(&error) && core_->Recover(&error) && !is_dead_; }
   core::Core& core() { return *core_; }
@@ -71,13 +76,14 @@ class Process final : public Boundary {
   bool is_dead_ = false;
   LogRecord record_;
   core::Inbox inbox_;
-  core::InPlace executor_;
+  core::InPlaceExecutor executor_;
   kw_transport transport_{};
   NullLogger logger_;
   MetricsRegistry metrics_;
   std::optional<SimLog> log_;
   core::CoreDeps deps_;
   std::optional<core::Core> core_;
+  std::optional<core::OfflineRecovery> recovery_;
 };
 
 // Three members, of which the first has some writes in its log only.
@@ -107,7 +113,7 @@ uint64_t InterruptAtEachCall(uint64_t seed, uint64_t* as_before) {
   for (uint64_t call = 1;; ++call) {
     const std::string what = "seed " + std::to_string(seed) + ", call " + std::to_string(call);
     Remains remains(seed);
-    core::AlonePlan plan;
+    core::RecoveryPlan plan;
     const bool is_done = Process(&remains.node(), call).BeginAlone(&plan);
     {
       Process restarted(&remains.node(), 0);
@@ -137,7 +143,7 @@ TEST(BeginAlone, PowerLossAtEachCall) {
 TEST(BeginAlone, PowerLossAtEachCallOfTheNextStart) {
   for (uint64_t call = 1;; ++call) {
     Remains remains(call);
-    core::AlonePlan plan;
+    core::RecoveryPlan plan;
     ASSERT_TRUE(Process(&remains.node(), 0).BeginAlone(&plan));
     const bool is_done = Process(&remains.node(), call).Start();
     Process restarted(&remains.node(), 0);
@@ -153,7 +159,7 @@ TEST(BeginAlone, PowerLossAtEachCallOfTheNextStart) {
 
 TEST(BeginAlone, RefusesAPartOfASnapshot) {
   Remains remains(1);
-  core::AlonePlan plan;
+  core::RecoveryPlan plan;
   {
     Process process(&remains.node(), 0);
     core::StoreBatch batch;
@@ -163,7 +169,7 @@ TEST(BeginAlone, RefusesAPartOfASnapshot) {
   }
   Process process(&remains.node(), 0);
   EXPECT_FALSE(process.Plan(&plan));
-  EXPECT_NE(process.error.find("has a part of it only"), std::string::npos) << process.error;
+  EXPECT_NE(process.error.find("its store is incomplete"), std::string::npos) << process.error;
 }
 
 TEST(Start, SaysWhatToTryFirstAfterAnErrorOfReading) {
@@ -203,7 +209,7 @@ TEST(BeginAlone, WithAnyBitOfTheEngineDamaged) {
     if (!flip()) break;
     ++places;
     Process process(&cluster.node(0), 0);
-    core::AlonePlan plan;
+    core::RecoveryPlan plan;
     const bool is_planned = process.Plan(&plan);
     ASSERT_TRUE(is_planned || process.error.find("--peer-urls") != std::string::npos) << at << process.error;
     if (is_planned) {

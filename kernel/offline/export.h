@@ -11,7 +11,7 @@
 namespace keyway::core {
 
 // [control] Shows `visit` all that a store holds, chunk by chunk: replies with a kw_snapshot, as clients get them. After
-// BeginAlone(). False with a reason.
+// OfflineRecovery::Commit(). False with a reason.
 inline bool ReadStore(const CoreConfig& config, const CoreDeps& deps,
                       const std::function<void(const kw_reply& chunk)>& visit, std::string* error) {
   SnapshotReader reader({deps.store_plugin, deps.store}, config.steps.snapshot_chunk_bytes);
@@ -22,7 +22,7 @@ inline bool ReadStore(const CoreConfig& config, const CoreDeps& deps,
     if (!is_read) break;
     const ReplyPtr reply(Reply::New());
     if (!FillChunk(items, reader.applied(), 0, is_last, reply.get())) {
-      *error = "a record was damaged while it was read: run it again";
+      *error = "a record failed its checksum during the export. Run the command again";
       return false;
     }
     visit(*reply);

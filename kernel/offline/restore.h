@@ -4,7 +4,7 @@
 #include <functional>
 #include <string>
 
-#include "kernel/core/alone.h"
+#include "kernel/offline/in_place_executor.h"
 #include "kernel/replica/state_import.h"
 
 namespace keyway::core {
@@ -14,7 +14,7 @@ namespace keyway::core {
 inline bool Restore(const CoreConfig& config, const CoreDeps& deps,
                     const std::function<bool(std::string* item)>& next, std::string* error) {
   Inbox inbox;
-  InPlace executor(&inbox);
+  InPlaceExecutor executor(&inbox);
   Self self(config, deps.logger, deps.metrics);
   Engine engine({deps.store_plugin, deps.store}, &executor, config.steps.store_ops_per_call,
                 [](const std::string&) {});
@@ -22,7 +22,7 @@ inline bool Restore(const CoreConfig& config, const CoreDeps& deps,
   if (!import.Begin(error)) return false;
   for (std::string item; !import.is_done();) {
     if (!next(&item)) {
-      *error = "the backup ended too early";
+      *error = "the backup is incomplete: the input ended before its last item";
       return false;
     }
     if (!import.Take(item, error)) return false;

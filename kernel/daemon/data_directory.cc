@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "kernel/daemon/data_directory.h"
+
+#include <fcntl.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstring>
+#include <filesystem>
+#include <optional>
+#include <string_view>
+
+#include "keyway/owner.hpp"
+
+namespace keyway {
+namespace {
+
+constexpr std::string_view kEtcdGuardName = "/proxy";
+constexpr std::string_view kEtcdGuardText =
+    "This is a Keyway data directory. etcd refuses to start on a directory that contains a file named\n"
+    "\"proxy\". Without this file, etcd would start here with an empty store.\n"
+    "To move the data to etcd, run `keywayctl export`, then `etcdutl snapshot restore`.\n";
+
+// Returns the owner of `path`, or of its nearest parent that exists.
+std::optional<uid_t> FindOwner(const std::string& path) {
+  std::error_code code;
+  struct stat status = {};
+  for (std::filesystem::path at = std::filesystem::absolute(path, code); !code; at = at.parent_path()) {
+    if (::stat(at.c_str(), &status) == 0) return status.st_uid;
+    if (!at.has_relative_path()) break;
+  }
+  return std::nullopt;
+}
+
+bool IsMissing(const std::string& path) {
+  struct stat status = {};
+  return ::lstat(path.c_str(), &status) != 0 && errno == ENOENT;
+}
+
+}  // namespace
+
+DataDirectory::DataDirectory(const Config& config, const std::vector<Options>& options)
+    : path_(config.data_dir), existed_(!IsMissing(path_)) {
+  for (size_t i = 0; i < options.size(); ++i) {
+    if (config.plugins[i].kind != "storage" && config.plugins[i].kind != "log") continue;
+    const bool has_directory = options[i].Find("dir") != nullptr && !options[i].Text("dir").empty();
+    if (has_directory) plugin_paths_.push_back(options[i].Text("dir"));
+    is_first_start_ = is_first_start_ && has_directory && IsMissing(plugin_paths_.back());
+  }
+}
+
+// A link counts too, because its owner could use it to redirect the node.
+bool DataDirectory::HasFilesOfRoot() const {
+  std::error_code code;
+  for (std::filesystem::directory_iterator at(path_, code), end; !code && at != end; at.increment(code)) {
+    struct stat status = {};
+    if (at->path().filename() == "lost+found" || ::lstat(at->path().c_str(), &status) != 0) continue;
+    if (status.st_uid == 0 || S_ISLNK(status.st_mode)) return true;
+  }
+  for (const std::string& path : plugin_paths_) {
+    if (FindOwner(path) == 0u) return true;
+  }
+  return false;
+}
+
+std::string DataDirectory::ActAsOwner() const {
+  struct stat status = {}, parent = {};
+  if (::stat(path_.c_str(), &status) != 0 || status.st_uid == 0) return "";
+  const std::string owner = std::to_string(status.st_uid);
+  if (::geteuid() != 0) {
+    for (const std::string& path : plugin_paths_) {
+      if (::geteuid() != status.st_uid || IsMissing(path) || FindOwner(path) != 0u) continue;
+      return std::string(path)
+          .append(" belongs to root, probably because root once ran keywayd here. Run as root: chown -R ")
+          .append(owner)
+          .append(" ")
+          .append(path);
+    }
+    return "";
+  }
+  if (HasFilesOfRoot()) return "";
+  if (::stat((path_ + "/..").c_str(), &parent) == 0 && (parent.st_mode & S_IWOTH) != 0) {
+    return path_ + " belongs to user " + owner +
+           ", and any user could have created it there. Run keywayd as that user, or chown the directory to "
+           "root";
+  }
+  return BecomeOwnerOf(path_);
+}
+
+std::string DataDirectory::WriteEtcdGuard() const {
+  const std::string path = path_ + std::string(kEtcdGuardName);
+  const int file = ::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+  if (file < 0) return errno == EEXIST || errno == ENOENT ? "" : path + ": " + std::strerror(errno);
+  // The name alone stops etcd, so the text may be lost on a full disk.
+  [[maybe_unused]] const ssize_t written = ::write(file, kEtcdGuardText.data(), kEtcdGuardText.size());
+  ::close(file);
+  return "";
+}
+
+void DataDirectory::UndoFirstStart() const {
+  if (!is_first_start_) return;
+  // The start may have failed because another process took these directories first.
+  std::vector<int> locks;
+  bool is_unused = true;
+  for (const std::string& path : plugin_paths_) {
+    const int lock = ::open((path + "/LOCK").c_str(), O_RDONLY | O_CLOEXEC);
+    if (lock < 0) continue;
+    locks.push_back(lock);
+    is_unused = is_unused && ::flock(lock, LOCK_EX | LOCK_NB) == 0;
+  }
+  if (is_unused) {
+    std::error_code ignored;
+    for (const std::string& path : plugin_paths_) std::filesystem::remove_all(path, ignored);
+    ::unlink((path_ + std::string(kEtcdGuardName)).c_str());
+    if (!existed_) ::rmdir(path_.c_str());
+  }
+  for (const int lock : locks) ::close(lock);
+}
+
+}  // namespace keyway
