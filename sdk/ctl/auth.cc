@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // auth, user, role.
-#include <iostream>
+#include <sstream>
 
 #include "client.h"
 #include "commands.h"
@@ -77,7 +77,8 @@ struct PasswordFlags {
 // Twice from a terminal, or once from stdin. kOk, or the exit code of a reported error.
 int ReadPassword(const std::string& user, bool is_interactive, std::string* out) {
   if (!is_interactive) {
-    std::cin >> *out;
+    // The first word is the password. The next line may hold that of --user.
+    for (std::string line; out->empty() && ReadInputLine(&line);) std::istringstream(line) >> *out;
     return kOk;
   }
   std::string again;
@@ -218,8 +219,8 @@ struct RightFlags {
   bool prefix = false, from_key = false;
 
   void AddTo(Command* command) {
-    command->Add("prefix", &prefix, "all keys that start with the key")
-        ->Add("from-key", &from_key, "all keys from the key on, by bytes");
+    command->Add("prefix", &prefix, "Cover all keys that start with <key>.")
+        ->Add("from-key", &from_key, "Cover <key> and all keys after it in byte order.");
   }
   // `words` are the key and maybe the end of its range. Returns an error text.
   std::string Resolve(const Arguments& words, std::string* key, std::string* end) const {
@@ -283,13 +284,15 @@ Command::Run Needs(size_t count, const char* missing, Command::Run run) {
 }
 
 void AddUserCommands(Command* root, const Context* context) {
-  Command* const user = root->Add("user", "Who may ask");
+  Command* const user = root->Add("user", "Manage users");
   auto flags = std::make_shared<PasswordFlags>();
   user->Add("add <name or name:password>", "Add a user",
             [=](const Arguments& words) { return RunUserAdd(*context, *flags, words); })
-      ->Add("interactive", &flags->is_interactive, "ask for the password at the terminal, else read stdin")
-      ->Add("new-user-password", &flags->given, "the password")
-      ->Add("no-password", &flags->has_none, "only a certificate can say that it is this user");
+      ->Add("interactive", &flags->is_interactive,
+            "Ask for the password twice. With --interactive=false, read it once from standard input.")
+      ->Add("new-user-password", &flags->given, "Password of the new user.")
+      ->Add("no-password", &flags->has_none,
+            "Create a user without a password, who authenticates with a client certificate.");
   user->Add("delete <name>", "Delete a user",
             Needs(1, "user delete command requires user name as its argument", [=](const Arguments& words) {
               etcdserverpb::AuthUserDeleteRequest request;
@@ -299,21 +302,22 @@ void AddUserCommands(Command* root, const Context* context) {
   auto with_roles = std::make_shared<bool>(false);
   user->Add("get <name>", "Show a user's roles",
             [=](const Arguments& words) { return RunUserGet(*context, *with_roles, words); })
-      ->Add("detail", with_roles.get(), "and what they allow");
+      ->Add("detail", with_roles.get(), "Also show the permissions of each role.");
   user->Add("list", "List all users",
             [=](const Arguments& words) { return RunNames(*context, kUserList, "user", words); });
   auto is_interactive = std::make_shared<bool>(true);
   user->Add("passwd <name>", "Change a user's password",
             [=](const Arguments& words) { return RunUserPassword(*context, *is_interactive, words); })
-      ->Add("interactive", is_interactive.get(), "ask for the password at the terminal, else read stdin");
-  user->Add("grant-role <name> <role>", "Give a role to a user",
+      ->Add("interactive", is_interactive.get(),
+            "Ask for the password twice. With --interactive=false, read it once from standard input.");
+  user->Add("grant-role <name> <role>", "Grant a role to a user",
             Needs(2, "user grant command requires user name and role name as its argument",
                   [=](const Arguments& words) {
                     etcdserverpb::AuthUserGrantRoleRequest request;
                     request.set_user(words[0]);
                     return ChangeRoleOfUser(*context, kUserGrantRole, request, words, "granted to");
                   }));
-  user->Add("revoke-role <name> <role>", "Take a role from a user",
+  user->Add("revoke-role <name> <role>", "Revoke a role from a user",
             Needs(2, "user revoke-role requires user name and role name as its argument",
                   [=](const Arguments& words) {
                     etcdserverpb::AuthUserRevokeRoleRequest request;
@@ -323,7 +327,7 @@ void AddUserCommands(Command* root, const Context* context) {
 }
 
 void AddRoleCommands(Command* root, const Context* context) {
-  Command* const role = root->Add("role", "What users may do");
+  Command* const role = root->Add("role", "Manage roles and their permissions (RBAC)");
   role->Add("add <role>", "Add a role",
             Needs(1, "role add command requires role name as its argument", [=](const Arguments& words) {
               etcdserverpb::AuthRoleAddRequest request;
@@ -336,32 +340,33 @@ void AddRoleCommands(Command* root, const Context* context) {
               request.set_role(words[0]);
               return CallAndSay(*context, kRoleDelete, request, "Role " + words[0] + " deleted");
             }));
-  role->Add("get <role>", "Show what a role allows",
+  role->Add("get <role>", "Show a role's permissions",
             [=](const Arguments& words) { return RunRoleGet(*context, words); });
   role->Add("list", "List all roles",
             [=](const Arguments& words) { return RunNames(*context, kRoleList, "role", words); });
   auto grant = std::make_shared<RightFlags>();
   grant->AddTo(role->Add("grant-permission <role> <read, write or readwrite> <key> [endkey]",
-                         "Allow a role to use a key or a range of keys",
+                         "Grant a role access to a key or a range of keys",
                          [=](const Arguments& words) { return RunGrantRight(*context, *grant, words); }));
   auto revoke = std::make_shared<RightFlags>();
-  revoke->AddTo(role->Add("revoke-permission <role> <key> [endkey]", "Take that back",
+  revoke->AddTo(role->Add("revoke-permission <role> <key> [endkey]",
+                          "Revoke a role's access to a key or a range of keys",
                           [=](const Arguments& words) { return RunRevokeRight(*context, *revoke, words); }));
 }
 
 }  // namespace
 
 void AddAuthCommands(Command* root, const Context* context) {
-  Command* const auth = root->Add("auth", "Whether users are asked who they are");
+  Command* const auth = root->Add("auth", "Enable or disable authentication");
   const auto add = [&](const char* name, const char* help, int (*run)(const Context&)) {
     auth->Add(name, help, [=](const Arguments& words) {
       if (words.empty()) return run(*context);
       return Fail(kBadArguments, std::string("auth ") + name + " command does not accept any arguments");
     });
   };
-  add("enable", "Ask them", RunAuthEnable);
-  add("disable", "Ask nobody", RunAuthDisable);
-  add("status", "Whether they are asked", RunAuthStatus);
+  add("enable", "Enable authentication", RunAuthEnable);
+  add("disable", "Disable authentication", RunAuthDisable);
+  add("status", "Show whether authentication is enabled", RunAuthStatus);
   AddUserCommands(root, context);
   AddRoleCommands(root, context);
 }

@@ -88,8 +88,18 @@ Json WithoutSecrets(const Json& json) {
   return out;
 }
 
+// Returns the member's name, or its ID if the name could lead out of the archive's directory or is too long for tar.
+std::string DirectoryNameOf(const MemberView& member) {
+  constexpr size_t kNameBytesMax = 54;
+  const std::string name = member.name();
+  const bool is_safe = name.size() <= kNameBytesMax && !name.starts_with('.') &&
+                       name.find('/') == std::string::npos && Quoted(name).size() == name.size() + 2;
+  return is_safe ? name : HexId(member.member.id());
+}
+
 int RunBundle(const Context& context, const Arguments& arguments) {
-  if (arguments.size() > 1) return Fail(kBadArguments, "support-bundle takes one file at most");
+  if (arguments.size() > 1)
+    return Fail(kBadArguments, "support-bundle accepts at most one argument, the output file");
   char folder[64];
   const std::time_t now = std::time(nullptr);
   std::strftime(folder, sizeof folder, "keyway-support-%Y%m%d-%H%M%S", std::gmtime(&now));
@@ -101,7 +111,7 @@ int RunBundle(const Context& context, const Arguments& arguments) {
   tar.Add("doctor.json", Diagnose(survey).dump(2) + "\n");
   Json list = Json::array();
   for (const MemberView& member : members) {
-    const std::string place = member.name() + "/";
+    const std::string place = DirectoryNameOf(member) + "/";
     list.push_back(ToJson(member.member));
     if (!member.answers()) {
       tar.Add(place + "error.txt", member.error + "\n");
@@ -115,16 +125,18 @@ int RunBundle(const Context& context, const Arguments& arguments) {
     tar.Add(place + "readyz.txt", code == kOk ? page : error + "\n");
   }
   tar.Add("members.json", list.dump(2) + "\n");
-  if (!tar.WriteTo(path)) return Fail(kError, path + ": " + std::strerror(errno));
-  PrintLine(path + ": " + std::to_string(members.size()) + " members. Logs are not in it: add what " +
-            "`journalctl -u keyway` says of the time in question.");
+  if (!tar.WriteTo(path)) return Fail(kError, "cannot create " + path + ": " + std::strerror(errno));
+  PrintLine("Wrote " + path + " with the state of " + std::to_string(members.size()) +
+            " members. It contains no logs: attach each member's log (`journalctl -u keyway`) for the time "
+            "of the problem.");
   return kOk;
 }
 
 }  // namespace
 
 void AddBundleCommand(Command* root, const Context* context) {
-  root->Add("support-bundle [file]", "Write down the state of the cluster, without keys, values and secrets",
+  root->Add("support-bundle [file]",
+            "Save cluster diagnostics to a tar file, without keys, values or secrets",
             [=](const Arguments& words) { return RunBundle(*context, words); });
 }
 

@@ -273,19 +273,21 @@ void AddCheck(Command* check, const char* name, const char* help, const char* pr
   auto flags = std::make_shared<CheckFlags>();
   flags->prefix = prefix;
   check->Add(name, help, [=](const Arguments&) { return run(*context, *flags); })
-      ->Add("load", &flags->load, "how much: s(small), m(medium), l(large), xl(xLarge)")
-      ->Add("prefix", &flags->prefix, "of the keys that are written and deleted")
-      ->Add("auto-compact", &flags->compacts, "compact when it is done")
-      ->Add("auto-defrag", &flags->defragments, "defragment when it is done");
+      ->Add("load", &flags->load, "Workload size: s (small), m (medium), l (large) or xl (xLarge).")
+      ->OfferValues({"s", "m", "l", "xl"})
+      ->Add("prefix", &flags->prefix, "Prefix of the test keys, which are deleted afterwards.")
+      ->Add("auto-compact", &flags->compacts,
+            "Compact after the test. This discards the history of all keys.")
+      ->Add("auto-defrag", &flags->defragments, "Defragment the endpoints after the test.");
 }
 
 }  // namespace
 
 void AddCheckCommands(Command* root, const Context* context) {
-  Command* const check = root->Add("check", "Measure what a cluster can do");
-  AddCheck(check, "perf", "Write for a minute, and judge the speed", "/etcdctl-check-perf/", context,
-           RunPerf);
-  AddCheck(check, "datascale", "Write many keys, and tell the memory that they take",
+  Command* const check = root->Add("check", "Measure a cluster's performance");
+  AddCheck(check, "perf", "Check write throughput and latency for 60 seconds", "/etcdctl-check-perf/",
+           context, RunPerf);
+  AddCheck(check, "datascale", "Measure the memory that a member needs for many keys",
            "/etcdctl-check-datascale/", context, RunDatascale);
 }
 

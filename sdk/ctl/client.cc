@@ -44,7 +44,7 @@ std::string WhySilent(const Context& context, const etcdserverpb::Member& member
     const int status = client.status().code;
     if (code == kOk && response.header().member_id() == member.id()) return "";
     if (code != kOk && status != RpcStatus::kUnavailable && status != RpcStatus::kDeadlineExceeded) return "";
-    why = code == kOk ? "another member is at " + url : client.error();
+    why = code == kOk ? "a different member responds at " + url : client.error();
   }
   return (member.name().empty() ? HexId(member.id()) : member.name()) + " (" + why + ")";
 }
@@ -57,11 +57,14 @@ int Client::Connect() {
   if (connection_ != nullptr && connection_->is_usable() && !was_silent) return kOk;
   connection_ = nullptr;
   std::string reasons;
+  has_tls_failure_ = false;
   for (size_t tried = 0; tried < endpoints_.size(); ++tried) {
     const std::string& endpoint = endpoints_[next_];
     next_ = (next_ + 1) % endpoints_.size();
     std::string why;
-    connection_ = Connection::Open(endpoint, context_, &why);
+    bool is_tls_failure = false;
+    connection_ = Connection::Open(endpoint, context_, &why, &is_tls_failure);
+    has_tls_failure_ = connection_ == nullptr && (has_tls_failure_ || is_tls_failure);
     endpoint_ = endpoint;
     if (connection_ != nullptr) {
       status_ = {};
@@ -71,7 +74,7 @@ int Client::Connect() {
     }
     reasons += (reasons.empty() ? "" : "; ") + endpoint + ": cannot connect: " + why;
   }
-  error_ = reasons.empty() ? "no endpoint is given" : reasons;
+  error_ = reasons.empty() ? "no endpoints were given: set --endpoints" : reasons;
   status_ = {RpcStatus::kUnavailable, error_};
   return kBadConnection;
 }
@@ -114,8 +117,8 @@ int Client::CallOnce(const char* path, const google::protobuf::MessageLite& requ
   const Flags& flags = context_.flags;
   const int64_t size = static_cast<int64_t>(request.ByteSizeLong());
   if (flags.request_bytes_max > 0 && size > flags.request_bytes_max) {
-    error_ = "the request has " + std::to_string(size) + " bytes, --max-request-bytes are " +
-             std::to_string(flags.request_bytes_max);
+    error_ = "the request has " + std::to_string(size) +
+             " bytes, which exceeds --max-request-bytes=" + std::to_string(flags.request_bytes_max);
     return kError;
   }
   Rpc rpc(connection_, path, token_, deadline);
@@ -124,12 +127,11 @@ int Client::CallOnce(const char* path, const google::protobuf::MessageLite& requ
   const bool has_response = rpc.Receive(into);
   if (has_response && flags.response_bytes_max > 0 &&
       static_cast<int64_t>(response->ByteSizeLong()) > flags.response_bytes_max) {
-    error_ = "the response has more than the " + std::to_string(flags.response_bytes_max) +
-             " bytes of --max-recv-bytes";
+    error_ = "the response exceeds --max-recv-bytes=" + std::to_string(flags.response_bytes_max);
     return kError;
   }
   if (has_response) return kOk;
-  if (rpc.status().ok()) return Keep({RpcStatus::kInternal, "the server ended the call without an answer"});
+  if (rpc.status().ok()) return Keep({RpcStatus::kInternal, "the server ended the call without a response"});
   return Keep(rpc.status());
 }
 
@@ -156,7 +158,7 @@ int Client::Keep(const RpcStatus& status) {
   if (status.code == RpcStatus::kDeadlineExceeded) {
     // A member without a leader gives a write up after some seconds, and says so in gRPC's words.
     error_ = endpoint_ + (status.text.empty() ? ": no answer within " + Duration(context_.command_timeout)
-                                              : ": gave the request up: " + status.text);
+                                              : ": the request timed out on the server: " + status.text);
     return kError;
   }
   if (status.code == RpcStatus::kUnavailable) {

@@ -55,6 +55,8 @@ class Client {
   const std::string& endpoint() const { return endpoint_; }
   const std::string& error() const { return error_; }
   const RpcStatus& status() const { return status_; }
+  // Whether the last Connect() failed and at least one endpoint refused it because of TLS.
+  bool has_tls_failure() const { return has_tls_failure_; }
 
  private:
   int Call(const char* path, const google::protobuf::MessageLite& request,
@@ -70,6 +72,7 @@ class Client {
   std::string endpoint_, error_, token_;
   RpcStatus status_;
   int wake_ = -1;
+  bool has_tls_failure_ = false;
 };
 
 }  // namespace keyway::ctl

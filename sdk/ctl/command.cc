@@ -4,12 +4,16 @@
 #include <algorithm>
 
 #include "context.h"
+#include "go_values.h"
 #include "output.h"
 
 namespace keyway::ctl {
 namespace {
 
-bool IsBool(const Command::Flag& flag) { return std::holds_alternative<bool*>(flag.value); }
+// A negative number is an argument, because no flag has a digit as its short form.
+bool IsFlagWord(const std::string& word) {
+  return word.size() > 1 && word[0] == '-' && (word[1] < '0' || word[1] > '9');
+}
 
 std::string DefaultOf(const Command::Flag& flag) {
   struct {
@@ -36,19 +40,21 @@ Command* Command::Add(const std::string& name, Value value, std::string help) {
   const size_t comma = name.find(',');
   const char letter = comma == std::string::npos ? '\0' : name[comma + 1];
   flags_.push_back({name.substr(0, comma), letter, value, std::move(help)});
+  flags_.back().default_text = DefaultOf(flags_.back());
   return this;
 }
 
 Command* Command::Find(const std::string& word) const {
-  Command* found = nullptr;
+  std::vector<Command*> matches, preferred;
   for (const auto& command : commands_) {
     const std::string name = command->name();
     if (name == word) return command.get();
-    if (word.empty() || name.rfind(word, 0) != 0) continue;
-    if (found != nullptr) return nullptr;
-    found = command.get();
+    if (word.empty() || !name.starts_with(word)) continue;
+    matches.push_back(command.get());
+    if (std::ranges::count(preferred_, name) != 0) preferred.push_back(command.get());
   }
-  return found;
+  if (!preferred.empty()) matches = preferred;
+  return matches.size() == 1 ? matches[0] : nullptr;
 }
 
 Command::Flag* Command::FindFlag(const std::string& name, char letter) {
@@ -62,12 +68,10 @@ std::string Command::Set(Flag* flag, const std::string& text) {
   const bool is_again = std::exchange(flag->is_set, true);
   const std::string invalid = "invalid argument \"" + text + "\" for \"--" + flag->name + "\" flag: ";
   if (auto* const value = std::get_if<bool*>(&flag->value)) {
-    const bool is_true = text == "true" || text == "1" || text == "t" || text == "TRUE" || text == "True";
-    const bool is_false = text == "false" || text == "0" || text == "f" || text == "FALSE" || text == "False";
-    if (!is_true && !is_false) return invalid + "neither true nor false";
-    **value = is_true;
+    const std::string why = ParseBool(text, *value);
+    if (!why.empty()) return invalid + why;
   } else if (auto* const number = std::get_if<int64_t*>(&flag->value)) {
-    const std::string why = ParseInteger(text, 10, *number);
+    const std::string why = ParseIntegerLiteral(text, *number);
     if (!why.empty()) return invalid + why;
   } else if (auto* const duration = std::get_if<std::chrono::nanoseconds*>(&flag->value)) {
     if (!ParseDuration(text, *duration)) return invalid + "time: invalid duration " + Quoted(text);
@@ -90,14 +94,17 @@ std::string Command::ParseFlag(const Arguments& words, size_t* at) {
   if (word[1] == '-') {
     const size_t equals = word.find('=');
     Flag* const flag = FindFlag(word.substr(2, equals == std::string::npos ? equals : equals - 2), 0);
-    if (flag == nullptr) return "unknown flag: " + word.substr(0, equals);
+    if (flag == nullptr) {
+      unknown_word_ = word.substr(0, equals);
+      return "unknown flag: " + unknown_word_;
+    }
     if (equals != std::string::npos) return Set(flag, word.substr(equals + 1));
-    return IsBool(*flag) ? Set(flag, "true") : take_next(flag);
+    return flag->takes_value() ? take_next(flag) : Set(flag, "true");
   }
   for (size_t i = 1; i < word.size(); ++i) {
     Flag* const flag = FindFlag("", word[i]);
     if (flag == nullptr) return "unknown shorthand flag: '" + word.substr(i, 1) + "' in " + word;
-    if (IsBool(*flag) && (i + 1 == word.size() || word[i + 1] != '=')) {
+    if (!flag->takes_value() && (i + 1 == word.size() || word[i + 1] != '=')) {
       Set(flag, "true");
       continue;
     }
@@ -107,81 +114,55 @@ std::string Command::ParseFlag(const Arguments& words, size_t* at) {
   return "";
 }
 
-std::string Command::Parse(const Arguments& words, Command** command, Arguments* arguments) {
+Command::Flag* Command::FindFlagOfWord(const std::string& word) {
+  if (word.starts_with("--")) return FindFlag(word.substr(2), 0);
+  return word.size() == 2 && word[0] == '-' ? FindFlag("", word[1]) : nullptr;
+}
+
+bool Command::TakesNextWord(const std::string& word) {
+  if (const Flag* const flag = FindFlagOfWord(word)) return flag->takes_value();
+  return std::ranges::any_of(commands_, [&](const auto& command) { return command->TakesNextWord(word); });
+}
+
+std::string Command::FindCommand(const Arguments& words, Command** command, Arguments* rest) {
   *command = this;
-  size_t dash_at = std::string::npos;
-  for (size_t at = 0; at < words.size(); ++at) {
+  size_t at = 0;
+  for (; at < words.size() && words[at] != "--" && !(*command)->commands_.empty(); ++at) {
     const std::string& word = words[at];
-    if (dash_at != std::string::npos) {
-      arguments->push_back(word);
-    } else if (word == "--") {
-      dash_at = arguments->size();
-    } else if (word.size() > 1 && word[0] == '-') {
-      const std::string error = (*command)->ParseFlag(words, &at);
-      if (!error.empty()) return error;
-    } else if (!(*command)->commands_.empty()) {
-      Command* const found = (*command)->Find(word);
-      if (found == nullptr) return "unknown command \"" + word + "\" for \"" + (*command)->path() + "\"";
+    if (IsFlagWord(word)) {
+      rest->push_back(word);
+      if (at + 1 < words.size() && (*command)->TakesNextWord(word)) rest->push_back(words[++at]);
+    } else if (Command* const found = (*command)->Find(word)) {
       *command = found;
+    } else {
+      (*command)->unknown_word_ = word;
+      return "unknown command \"" + word + "\" for \"" + (*command)->path() + "\"";
+    }
+  }
+  rest->insert(rest->end(), words.begin() + static_cast<std::ptrdiff_t>(at), words.end());
+  return "";
+}
+
+std::string Command::Parse(const Arguments& words, Command** command, Arguments* arguments) {
+  // The command is found first, because its flags may stand in front of its name.
+  Arguments rest;
+  std::string unknown_command = FindCommand(words, command, &rest);
+  size_t dash_at = std::string::npos;
+  for (size_t at = 0; at < rest.size(); ++at) {
+    const std::string& word = rest[at];
+    if (dash_at == std::string::npos && word == "--") {
+      dash_at = arguments->size();
+    } else if (dash_at == std::string::npos && IsFlagWord(word)) {
+      // The value of an unknown flag looks like an unknown command, so the flag is reported first.
+      std::string error = (*command)->ParseFlag(rest, &at);
+      if (!error.empty()) return error;
     } else {
       arguments->push_back(word);
     }
   }
+  if (!unknown_command.empty()) return unknown_command;
   (*command)->dash_at_ = std::min(dash_at, arguments->size());
   return "";
-}
-
-std::string Command::FlagsText() const {
-  std::string out;
-  for (const Flag& flag : flags_) {
-    std::string line =
-        (flag.letter == 0 ? "      --" : std::string("  -") + flag.letter + ", --") + flag.name;
-    if (!IsBool(flag)) line += "=VALUE";
-    line.resize(std::max<size_t>(line.size() + 2, 34), ' ');
-    const std::string standard = DefaultOf(flag);
-    out += line + flag.help + (standard.empty() ? "" : " (default " + standard + ")") + "\n";
-  }
-  return out;
-}
-
-std::string Command::HelpText() const {
-  std::string out = help_ + "\n\nUsage:\n  " + path();
-  if (usage_.find(' ') != std::string::npos) out += usage_.substr(usage_.find(' '));
-  if (!commands_.empty()) out += " COMMAND";
-  std::string flags;
-  for (const Command* at = this; at->parent_ != nullptr; at = at->parent_) flags += at->FlagsText();
-  if (!flags.empty()) out += " [flags]";
-  out += "\n";
-  if (!explanation_.empty()) out += "\n" + explanation_ + "\n";
-  if (!commands_.empty()) out += "\nCommands:\n";
-  for (const auto& command : commands_) {
-    if (command->help_.empty()) continue;  // Not for people.
-    std::string line = "  " + command->name();
-    line.resize(std::max<size_t>(line.size() + 2, 22), ' ');
-    out += line + command->help_ + "\n";
-  }
-  if (parent_ == nullptr) return out + "\nFlags of all commands: " + name() + " options\n";
-  if (!flags.empty()) out += "\nFlags:\n" + flags;
-  return out;
-}
-
-std::vector<std::string> Command::Candidates(Arguments words) {
-  const std::string last = words.empty() ? "" : words.back();
-  if (!words.empty()) words.pop_back();
-  Command* command = this;
-  Arguments ignored;
-  Parse(words, &command, &ignored);
-  std::vector<std::string> names;
-  for (const auto& each : command->commands_) {
-    if (!each->help_.empty()) names.push_back(each->name());
-  }
-  for (const Command* at = command; !last.empty() && at != nullptr; at = at->parent_) {
-    for (const Flag& flag : at->flags_) names.push_back("--" + flag.name);
-  }
-  names.erase(
-      std::remove_if(names.begin(), names.end(), [&](const auto& name) { return name.rfind(last, 0) != 0; }),
-      names.end());
-  return names;
 }
 
 }  // namespace keyway::ctl

@@ -29,6 +29,10 @@ class Command {
     Value value;       // What is there before is the default. Must live as long as the command.
     std::string help;
     bool is_set = false;
+    std::string default_text = {};          // The default as help shows it; empty for false, 0 and "".
+    std::vector<std::string> choices = {};  // The values that shell completion offers.
+
+    bool takes_value() const { return !std::holds_alternative<bool*>(value); }
   };
 
   // `usage` begins with the name: "get <key> [range_end]".
@@ -39,6 +43,13 @@ class Command {
   Command* Add(std::string usage, std::string help, Run run = nullptr);
   // `name` is "write-out" or "write-out,w". Subcommands take the flag as well.
   Command* Add(const std::string& name, Value value, std::string help);
+  // Sets the values that shell completion offers for the flag that was added last.
+  Command* OfferValues(std::vector<std::string> values) {
+    flags_.back().choices = std::move(values);
+    return this;
+  }
+  // Lets the named subcommands win when an abbreviation also matches others.
+  void PreferInAbbreviations(std::vector<std::string> names) { preferred_ = std::move(names); }
   // More to read in --help.
   void Explain(std::string text) { explanation_ = std::move(text); }
 
@@ -52,24 +63,38 @@ class Command {
   std::string HelpText() const;
   std::string FlagsText() const;
   std::vector<Flag>& flags() { return flags_; }
+  Command* parent() const { return parent_; }
+  // Returns whether the flag was given, even with an empty value.
+  bool IsSet(const std::string& name) { return FindFlag(name, 0)->is_set; }
   // Returns an error text.
   static std::string Set(Flag* flag, const std::string& text);
   // How many arguments stood before "--"; all of them if there was none.
   size_t dash_at() const { return dash_at_; }
   // What could stand behind these words, the last of which may be half written.
   std::vector<std::string> Candidates(Arguments words);
+  // After Parse() failed at this command, returns the commands or flags that resemble the unknown word.
+  std::vector<std::string> Suggestions() const;
 
  private:
   Command* Find(const std::string& word) const;
   Flag* FindFlag(const std::string& name, char letter);
   std::string ParseFlag(const Arguments& words, size_t* at);
+  // Returns the flag that `word` names if `word` is "--name" or "-n", and null otherwise.
+  Flag* FindFlagOfWord(const std::string& word);
+  // Returns whether `word`, a flag in front of a subcommand, takes the next word as its value.
+  bool TakesNextWord(const std::string& word);
+  // Follows the names of subcommands in `words`, and leaves all other words in `rest`. Returns an error text.
+  std::string FindCommand(const Arguments& words, Command** command, Arguments* rest);
+  // Returns the names of the visible subcommands, and on request those of the flags too.
+  std::vector<std::string> ListNames(bool with_flags) const;
 
   const std::string usage_, help_;
   const Run run_;
-  std::string explanation_;
+  std::string explanation_, unknown_word_;
   Command* parent_ = nullptr;
   std::vector<std::unique_ptr<Command>> commands_;
   std::vector<Flag> flags_;
+  std::vector<std::string> preferred_;
   size_t dash_at_ = 0;
 };
 

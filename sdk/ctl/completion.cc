@@ -28,16 +28,27 @@ constexpr const char* kFish = R"sh(# fish completion of keywayctl; use: keywayct
 complete -c keywayctl -a '(keywayctl __complete -- (commandline -opc)[2..] (commandline -ct) 2>/dev/null)'
 )sh";
 
+constexpr const char* kPowerShell =
+    R"sh(# PowerShell completion of keywayctl; use: keywayctl completion powershell | Out-String | Invoke-Expression
+Register-ArgumentCompleter -Native -CommandName keywayctl -ScriptBlock {
+  param($word, $line, $cursor)
+  $before = @($line.CommandElements | Select-Object -Skip 1 |
+    Where-Object { $_.Extent.EndOffset -lt $cursor } | ForEach-Object { $_.Extent.Text })
+  keywayctl __complete '--' @before "$word" 2>$null
+}
+)sh";
+
 }  // namespace
 
 void AddCompletionCommand(Command* root) {
   Command* const completion = root->Add("completion", "Print a completion script for a shell");
-  for (const auto& [shell, script] :
-       {std::pair("bash", kBash), std::pair("zsh", kZsh), std::pair("fish", kFish)}) {
-    completion->Add(shell, std::string("For ") + shell, [script = script](const Arguments&) {
-      Print(script);
-      return static_cast<int>(kOk);
-    });
+  for (const auto& [shell, script] : {std::pair("bash", kBash), std::pair("zsh", kZsh),
+                                      std::pair("fish", kFish), std::pair("powershell", kPowerShell)}) {
+    completion->Add(shell, std::string("Print the completion script for ") + shell,
+                    [script = script](const Arguments&) {
+                      Print(script);
+                      return static_cast<int>(kOk);
+                    });
   }
   root->Add("__complete", "", [=](const Arguments& words) {
     for (const std::string& candidate : root->Candidates(words)) PrintLine(candidate);

@@ -4,7 +4,6 @@
 #include <algorithm>
 #include <charconv>
 #include <cinttypes>
-#include <cmath>
 #include <cstdio>
 
 namespace keyway::ctl {
@@ -17,32 +16,6 @@ int Fail(int code, std::string_view text) {
   std::fflush(stdout);  // What was printed before comes before.
   std::fprintf(stderr, "Error: %s\n", line.c_str());
   return code;
-}
-
-bool ParseDuration(std::string_view text, std::chrono::nanoseconds* out) {
-  double total_ns = 0;
-  if (text.empty()) return false;
-  while (!text.empty()) {
-    double number = 0;
-    const auto parsed = std::from_chars(text.data(), text.data() + text.size(), number);
-    if (parsed.ec != std::errc() || number < 0 || !std::isfinite(number)) return false;
-    text.remove_prefix(static_cast<size_t>(parsed.ptr - text.data()));
-    const size_t unit_size = text.find_first_of("0123456789.");
-    const std::string_view unit = text.substr(0, unit_size);
-    double unit_ns = 0;
-    if (unit == "ns") unit_ns = 1;
-    if (unit == "us") unit_ns = 1e3;
-    if (unit == "ms") unit_ns = 1e6;
-    if (unit == "s" || unit.empty()) unit_ns = 1e9;
-    if (unit == "m") unit_ns = 60e9;
-    if (unit == "h") unit_ns = 3600e9;
-    if (unit_ns == 0) return false;
-    total_ns += number * unit_ns;
-    text.remove_prefix(unit.size());
-  }
-  if (total_ns < 1 || total_ns > 1e18) return false;
-  *out = std::chrono::nanoseconds(static_cast<int64_t>(total_ns));
-  return true;
 }
 
 std::string ParseInteger(const std::string& text, int base, int64_t* out) {
@@ -69,6 +42,14 @@ std::string ParseHexId(const std::string& text, uint64_t* out) {
   const bool is_decimal = again.ec == std::errc() && again.ptr == end;
   return what + "value out of range" +
          (is_decimal ? "; this is decimal, in hexadecimal it is " + HexId(decimal) : "");
+}
+
+std::string ParseLeaseId(const std::string& text, int64_t* out) {
+  std::string error = ParseInteger(text, 16, out);
+  uint64_t id = 0;
+  if (error.empty() || !ParseHexId(text, &id).empty()) return error;
+  *out = static_cast<int64_t>(id);
+  return "";
 }
 
 std::string HexId(uint64_t id) {

@@ -51,14 +51,13 @@ struct Context {
 // Prints "Error: ..." as one line on stderr and returns `code`.
 int Fail(int code, std::string_view text);
 
-// "5s", "100ms", "1m30s"; a plain number is seconds. False if malformed or not positive.
-bool ParseDuration(std::string_view text, std::chrono::nanoseconds* out);
-
 // Returns an error text in the words of Go's strconv, which are etcdctl's.
 std::string ParseInteger(const std::string& text, int base, int64_t* out);
 // An id in hexadecimal, with or without 0x. An id in decimal, as logs and alarms have them, is an error that says
 // what it is in hexadecimal.
 std::string ParseHexId(const std::string& text, uint64_t* out);
+// Reads a lease ID in hexadecimal, signed as etcdctl prints it or unsigned, with or without 0x. Returns an error text.
+std::string ParseLeaseId(const std::string& text, int64_t* out);
 std::string HexId(uint64_t id);        // "%x"
 std::string PaddedHexId(uint64_t id);  // "%016x", as leases are shown.
 

@@ -11,6 +11,7 @@
 #include <cstdio>
 #include <cstring>
 #include <filesystem>
+#include <fstream>
 #include <thread>
 
 #include "client.h"
@@ -45,8 +46,10 @@ class Demo {
       if (const std::string why = Start(&node); !why.empty()) return Fail(kError, why);
     }
     LocalNode* leader = WaitForLeader();
-    if (leader == nullptr) return Fail(kError, "no leader within 30 s; see " + (folder_ / "a.log").string());
-    Say("three nodes in " + folder_.string() + "; " + leader->name + " leads");
+    if (leader == nullptr)
+      return Fail(kError, "the nodes elected no leader within 30 s. The last log line of node a is: " +
+                              LastLogLine(nodes_[0]));
+    Say("started three nodes in " + folder_.string() + "; the leader is " + leader->name);
     std::thread writer([this, leader] { Write(*leader); });
     Pause(duration / 3);
     longest_pause_us_ = 0;
@@ -54,10 +57,10 @@ class Demo {
     leader->Kill();
     Pause(duration / 3);
     const LocalNode* const next = WaitForLeader();
-    Say("for " + Duration(std::chrono::microseconds(longest_pause_us_)) + " no write was acknowledged; " +
-        (next == nullptr ? "nobody" : next->name) + " leads");
+    Say("writes paused for " + Duration(std::chrono::microseconds(longest_pause_us_)) + "; " +
+        (next == nullptr ? "there is no leader" : "the new leader is " + next->name));
     const std::string why = Start(leader);
-    Say(leader->name + " starts again");
+    Say("restarted " + leader->name);
     Pause(duration / 3);
     is_done_ = true;
     writer.join();
@@ -71,6 +74,14 @@ class Demo {
                   std::chrono::duration<double>(std::chrono::steady_clock::now() - begin_).count());
     PrintLine(time + text);
     std::fflush(stdout);
+  }
+
+  // The log is deleted with the directory, so an error has to quote it.
+  std::string LastLogLine(const LocalNode& node) const {
+    std::ifstream log(folder_ / (node.name + ".log"));
+    std::string last;
+    for (std::string line; std::getline(log, line);) last = line;
+    return last;
   }
 
   void Pause(std::chrono::nanoseconds duration) {
@@ -135,7 +146,7 @@ class Demo {
     etcdserverpb::RangeResponse response;
     if (const int code = client.Call(kRange, request, &response); code != kOk) return client.Report(code);
     const std::string text = std::to_string(acknowledged_) + " writes were acknowledged, " +
-                             std::to_string(response.count()) + " are there";
+                             std::to_string(response.count()) + " are stored";
     if (response.count() < acknowledged_) return Fail(kError, text);
     Say(text);
     return kOk;
@@ -152,16 +163,17 @@ class Demo {
 
 void AddDemoCommand(Command* root) {
   auto duration = std::make_shared<std::chrono::nanoseconds>(std::chrono::seconds(9));
-  root->Add("demo", "Start three nodes, write, kill the leader, and show the pause",
+  root->Add("demo", "Demonstrate failover: start three temporary nodes and kill the leader during writes",
             [=](const Arguments&) {
               signal(SIGINT, [](int) { was_stopped = true; });
               signal(SIGTERM, [](int) { was_stopped = true; });
-              std::string folder = fs::temp_directory_path() / "keyway-demo-XXXXXX";
-              if (::mkdtemp(folder.data()) == nullptr)
-                return Fail(kError, folder + ": " + std::strerror(errno));
+              if (duration->count() <= 0) return Fail(kBadArguments, "--duration must be greater than 0");
+              fs::path folder;
+              if (const std::string error = MakeScratchDirectory("keyway-demo-", &folder); !error.empty())
+                return Fail(kError, error);
               return Demo(folder).Run(*duration);
             })
-      ->Add("duration", duration.get(), "how long it writes");
+      ->Add("duration", duration.get(), "Time to keep writing.");
 }
 
 }  // namespace keyway::ctl

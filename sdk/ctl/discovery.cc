@@ -5,6 +5,7 @@
 #include <netdb.h>
 #include <resolv.h>
 
+#include <algorithm>
 #include <array>
 #include <map>
 
@@ -42,15 +43,19 @@ std::string Discover(const std::string& domain, const std::string& service, bool
     if (!with_plain && std::string_view(scheme) == "http") continue;
     std::array<unsigned char, NS_MAXMSG> answer;
     const std::string record = name + suffix;
-    const int size = res_query(record.c_str(), ns_c_in, ns_t_srv, answer.data(), answer.size());
+    // Unlike res_query(), this tries the resolver's search list, as Go does for a domain that is not fully qualified.
+    const int size = res_search(record.c_str(), ns_c_in, ns_t_srv, answer.data(), answer.size());
     if (size < 0) {
       reasons += (reasons.empty() ? "" : "; ") + record + ": " + hstrerror(h_errno);
       continue;
     }
-    const std::string_view bytes(reinterpret_cast<const char*>(answer.data()), static_cast<size_t>(size));
+    const std::string_view bytes(reinterpret_cast<const char*>(answer.data()),
+                                 std::min(static_cast<size_t>(size), answer.size()));
     for (std::string& target : SrvTargets(bytes, scheme)) endpoints->push_back(std::move(target));
   }
-  return endpoints->empty() ? "no endpoints by DNS: " + reasons : "";
+  return endpoints->empty() ? "DNS discovery found no endpoints for " + domain + ": " +
+                                  (reasons.empty() ? "the response has no SRV records" : reasons)
+                            : "";
 }
 
 }  // namespace keyway::ctl

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "commands.h"
+#include "endpoint_address.h"
 #include "output.h"
 #include "survey.h"
 
@@ -21,9 +22,9 @@ constexpr double kCertificateDaysMin = 30;
 constexpr int64_t kClockSecondsMax = 2;  // HTTP tells the time in whole seconds.
 // Less is a full disk soon; a tenth of a large one is room enough.
 constexpr double kFreeShareMin = 0.1, kFreeBytesMin = 10e9;
-constexpr char kReplace[] = "replace it: /usr/share/doc/keyway/operations.md, \"Replace a member\"";
-constexpr char kMajority[] = "/usr/share/doc/keyway/operations.md, \"A majority is lost for good\"";
-constexpr char kStart[] = "start it, and see its log (`journalctl -u keyway`) if it ends again";
+constexpr char kReplace[] = "Replace the member: see /usr/share/doc/keyway/operate/members.md";
+constexpr char kMajority[] = "/usr/share/doc/keyway/operate/disaster-recovery.md";
+constexpr char kTlsPage[] = "/usr/share/doc/keyway/operate/tls.md";
 
 class Doctor {
  public:
@@ -35,6 +36,7 @@ class Doctor {
     CheckDamage();
     CheckQuorum();
     CheckStrangers();
+    CheckPeerEncryption();
     for (const MemberView& member : members_) {
       if (!member.answers()) continue;
       CheckPages(member);
@@ -42,6 +44,7 @@ class Doctor {
       CheckSpace(member);
       CheckDisks(member);
       CheckCertificates(member);
+      CheckPlainListeners(member);
       CheckBackup(member);
       CheckClock(member);
     }
@@ -52,7 +55,7 @@ class Doctor {
 
  private:
   void Find(const std::string& member, const std::string& what, const std::string& advice) {
-    findings_.push_back({{"member", member}, {"finding", what}, {"do", advice}});
+    findings_.push_back({{"member", member}, {"finding", what}, {"do", advice + "."}});
   }
 
   // Two clusters where one is meant: a member was recovered or restored by itself, or has another token.
@@ -61,9 +64,9 @@ class Doctor {
     size_t count = 0;
     for (const auto& [id, endpoints] : survey_.clusters) {
       if (id == 0) {
-        Find(Joined(endpoints), "has no cluster: nobody has told it yet who it is",
-             "its log says why: waiting_for_cluster or name_refused, which "
-             "/usr/share/doc/keyway/troubleshooting.md explains");
+        Find(Joined(endpoints), "has not joined a cluster: no existing member has accepted it",
+             "Look for waiting_for_cluster or name_refused in its log. See "
+             "/usr/share/doc/keyway/operate/troubleshooting.md");
         continue;
       }
       ++count;
@@ -71,9 +74,10 @@ class Doctor {
     }
     if (count < 2) return;
     Find("cluster",
-         "is not one: the endpoints belong to " + std::to_string(count) + " clusters (" + list +
-             "), and each lacks what clients write to the other",
-         "decide which one goes on, and replace the members of the other. What follows is about " +
+         "is split: the endpoints belong to " + std::to_string(count) + " clusters (" + list +
+             "), and writes to one do not reach the others",
+         "Choose the cluster to keep, and replace the members of the others. The remaining findings are "
+         "about cluster " +
              HexId(survey_.cluster_id));
   }
 
@@ -81,10 +85,11 @@ class Doctor {
   void CheckSharedIds() {
     for (const auto& [id, endpoints] : survey_.shared_ids) {
       Find("cluster",
-           "is not one: several nodes answer as member " + HexId(id) + " (" + Joined(endpoints) +
-               "), and each lacks what clients write to the others",
-           "stop them. Keep the data of one, or of none if you need none, and delete the others': "
-           "/usr/share/doc/keyway/operations.md, \"Grow\" or \"Start\". What follows is about one of them");
+           "is split: several nodes answer as member " + HexId(id) + " (" + Joined(endpoints) +
+               "), and writes to one do not reach the others",
+           "Stop these nodes and choose the one whose data you keep. Add the others to it as new members "
+           "with empty data directories: see /usr/share/doc/keyway/operate/members.md. The remaining "
+           "findings are about one of these nodes");
     }
   }
 
@@ -95,7 +100,7 @@ class Doctor {
     for (const MemberView& member : members_) {
       if (member.Damage().empty()) continue;
       Find(member.name(), "is damaged: " + member.Damage(),
-           are_all_there ? kReplace : std::string("first start those that do not answer; then ") + kReplace);
+           are_all_there ? kReplace : std::string("First start the members that do not answer. ") + kReplace);
     }
   }
 
@@ -104,6 +109,40 @@ class Doctor {
     for (const MemberView& each : members_)
       list += (list.empty() ? "" : "; ") + each.name() + ": " + Joined(each.member.peerurls());
     return list;
+  }
+
+  void ReportSilentMember(const MemberView& member, bool can_be_removed) {
+    const etcdserverpb::ResponseHeader& header = member.status.header();
+    if (header.member_id() != 0 && header.member_id() != member.member.id()) {
+      return Find(member.name(), "cannot be reached: " + member.error,
+                  "Set [[api]] listen and [node] advertise_client_urls in its configuration to a URL that "
+                  "other machines can reach, and restart it");
+    }
+    if (member.has_tls_failure) {
+      return Find(
+          member.name(), "is running, but TLS to its client port fails: " + member.error,
+          std::string(
+              "Check its cert_file and ca_file, and the --cacert, --cert and --key of this command. See ") +
+              kTlsPage);
+    }
+    if (member.status.has_header() && header.member_id() == 0) {
+      return Find(member.name(), "is not serving: " + member.error,
+                  std::string("Its log shows why the other members do not accept it. Check its peer URL, "
+                              "[cluster] token and peer certificate. See ") +
+                      kTlsPage);
+    }
+    std::string advice = kHowToStart;
+    if (member.member.clienturls().empty()) {
+      advice =
+          "If it is running, check its peer URL, [cluster] token and peer certificate, and read its log. "
+          "Otherwise: " +
+          advice;
+    }
+    Find(member.name(), "does not answer: " + member.error,
+         advice + (can_be_removed
+                       ? ". If it is permanently lost, run `keywayctl member remove " +
+                             HexId(member.member.id()) + "` and add a new member"
+                       : std::string(". Do not remove it: the healthy members are not a majority")));
   }
 
   void CheckQuorum() {
@@ -118,73 +157,71 @@ class Doctor {
     }
     for (const MemberView& each : members_) {
       if (each.answers()) continue;
-      if (const uint64_t other = each.status.header().member_id(); other != 0 && other != each.member.id()) {
-        Find(each.name(), "cannot be reached: " + each.error,
-             "in its configuration, write the URL that leads to it from here into [[api]] listen and "
-             "[node] advertise_client_urls; then restart the node");
-        continue;
-      }
       // Without a majority beside it the others could not write any more, or not even take the removal.
-      const bool may_go = 2 * sound > voters;
-      Find(each.name(), "does not answer: " + each.error,
-           kStart + (may_go ? "; if it is gone for good, `keywayctl member remove " +
-                                  HexId(each.member.id()) + "` and add another one"
-                            : std::string("; do not remove it: the others are no sound majority")));
+      ReportSilentMember(each, 2 * sound > voters);
     }
     if (!has_leader && voters != 0) {
       Find("cluster",
            "has no leader: " + std::to_string(answering) + " of " + std::to_string(voters) + " voters answer",
            2 * answering > voters
-               ? "if that lasts, they do not reach each other: is each at its peer URL (" + PeerUrls() +
-                     "), and its port open to the others? How to correct a URL: " + kMajority
-               : std::string("start members until a majority runs; if they are lost, ") + kMajority);
+               ? "If this persists, the members cannot reach each other. Check that each listens at its peer "
+                 "URL (" +
+                     PeerUrls() +
+                     ") and that no firewall blocks it. To correct a URL without a quorum, see " + kMajority
+               : std::string("Start members until a majority runs. If they are permanently lost, see ") +
+                     kMajority);
     }
     if (voters % 2 == 0 && voters != 0) {
       Find("cluster",
-           "has " + std::to_string(voters) + " voters, which survive no more than " +
-               std::to_string(voters - 1) + " would",
-           "add a member, or remove one");
+           "has " + std::to_string(voters) + " voters, which tolerate no more failures than " +
+               std::to_string(voters - 1),
+           "Add or remove a member to get an odd number of voters");
     }
   }
 
   void CheckStrangers() {
     for (const auto& [endpoint, error] : survey_.strangers) {
-      Find(endpoint, "does not answer, and is no member's URL: " + error,
-           kStart + std::string("; or correct --endpoints"));
+      Find(endpoint, "does not answer, and is not the client URL of any member: " + error,
+           std::string("Correct --endpoints, unless a node should run there. ") + kHowToStart);
     }
   }
 
   // What cannot be looked at is not well for that.
   void CheckPages(const MemberView& member) {
     const std::string advice =
-        "let this machine read that page: of the port for clients, with what it asks of them";
+        "Check that this machine can make HTTP requests to the member's client port, with a client "
+        "certificate if the port requires one";
     if (!member.metrics_error.empty()) {
-      Find(member.name(), "does not tell how its disk, certificates and clock are: " + member.metrics_error,
-           advice + "; /metrics needs [metrics] plugin = \"metrics-prometheus\"");
+      Find(member.name(),
+           "provides no metrics, so its disk, certificates and clock were not checked: " +
+               member.metrics_error,
+           "Add a section [[metrics]] with plugin = \"metrics-prometheus\" to its configuration if there is "
+           "none. " +
+               advice);
     }
     if (!member.plugins_error.empty()) {
-      Find(member.name(), "does not tell its plugins: " + member.plugins_error, advice);
+      Find(member.name(), "provides no list of its plugins: " + member.plugins_error, advice);
     }
   }
 
   void CheckState(const MemberView& member) {
     for (const std::string& error : member.status.errors()) {
       if (error == member.Damage()) continue;
-      Find(member.name(), "says " + error,
+      Find(member.name(), "reports an error: " + error,
            error.find("NOSPACE") != std::string::npos
-               ? "compact and delete, or raise [limits] quota_bytes; then `keywayctl alarm disarm`"
-               : "/usr/share/doc/keyway/troubleshooting.md");
+               ? "Delete keys and compact, or raise [limits] quota_bytes. Then run `keywayctl alarm disarm`"
+               : "See /usr/share/doc/keyway/operate/troubleshooting.md");
     }
     if (member.member.islearner()) {
-      Find(member.name(), "is a learner, and has no vote",
-           "`keywayctl member promote " + HexId(member.member.id()) + "` when it has caught up");
+      Find(member.name(), "is a learner and does not vote",
+           "Run `keywayctl member promote " + HexId(member.member.id()) + "` when it has caught up");
     }
     uint64_t newest = 0;
     for (const MemberView& each : members_) newest = std::max(newest, each.status.raftappliedindex());
     const uint64_t lag = newest - member.status.raftappliedindex();
     if (lag > kLagEntriesMax) {
-      Find(member.name(), "is " + std::to_string(lag) + " entries behind",
-           "wait if it has just started; else look at its disk, processor and network");
+      Find(member.name(), "is " + std::to_string(lag) + " log entries behind",
+           "Wait if it has just started. Otherwise check its disk, CPU and network");
     }
   }
 
@@ -195,7 +232,8 @@ class Doctor {
       Find(member.name(),
            "uses " + std::to_string(static_cast<int>(share * 100)) + " % of its quota of " +
                ByteSize(static_cast<uint64_t>(quota)),
-           "see `keywayctl usage --by-prefix`; compact and delete, or raise [limits] quota_bytes");
+           "Find the largest prefixes with `keywayctl usage --by-prefix`. Delete keys and compact, or raise "
+           "[limits] quota_bytes");
     }
   }
 
@@ -206,8 +244,8 @@ class Doctor {
     if (mean > kFlushSecondsMax) {
       Find(member.name(),
            "needs " + Duration(std::chrono::microseconds(std::llround(mean * 1e6))) +
-               " for a flush of its log, on average",
-           "give [log] dir a faster disk, or one that nobody else uses");
+               " on average to fsync its log",
+           "Move [log] dir to a faster or dedicated disk");
     }
     double other_free = -1;
     for (const std::string section : {"storage", "log"}) {
@@ -219,8 +257,8 @@ class Doctor {
       Find(member.name(),
            "has " + ByteSize(static_cast<uint64_t>(free)) + " left of " +
                ByteSize(static_cast<uint64_t>(size)) + " on the disk of [" + section + "]",
-           "make room: a node stops when its disk is full; /usr/share/doc/keyway/operations.md, \"A disk is "
-           "full\"");
+           "Free disk space, because a node stops when its disk is full. See "
+           "/usr/share/doc/keyway/operate/troubleshooting.md");
     }
   }
 
@@ -231,16 +269,40 @@ class Doctor {
       Find(member.name(),
            days < 0 ? "has a certificate that has expired"
                     : "has a certificate that expires in " + std::to_string(static_cast<int>(days)) + " days",
-           "replace the files that [auth] names; no restart is needed");
+           "Replace the certificate files named in [auth]. No restart is needed");
     }
     if (Earliest(member, "keyway_tls_crl_next_update_timestamp_seconds") < now_s) {
-      Find(member.name(), "has a revocation list past its next update: what was revoked since is let in",
-           "have the authority make a new one (`make-certs.sh lists`), and replace the file that [auth] "
-           "names");
+      Find(member.name(),
+           "has a revocation list past its next update, so it accepts certificates that were revoked since",
+           "Issue a new CRL (`make-certs.sh lists`) and replace the file named in [auth]");
     }
     if (member.Metric("keyway_tls_files_rejected") > 0) {
-      Find(member.name(), "cannot use the certificate files that it finds, and goes on with the old ones",
-           "its log names file and reason: tls_material_rejected");
+      Find(member.name(), "rejected its changed certificate files and still uses the previous ones",
+           "Look for tls_material_rejected in its log, which names the file and the reason");
+    }
+  }
+
+  void CheckPeerEncryption() {
+    bool has_tls = false;
+    for (const MemberView& each : members_) {
+      for (const std::string& url : each.member.peerurls()) has_tls = has_tls || url.starts_with("https://");
+    }
+    for (const MemberView& each : members_) {
+      for (const std::string& url : each.member.peerurls()) {
+        if (!has_tls || !url.starts_with("http://")) continue;
+        Find(each.name(), "has the unencrypted peer URL " + url + ", while other peer URLs use TLS",
+             "Give it a peer certificate, and run `keywayctl member update " + HexId(each.member.id()) +
+                 " --peer-urls=https" + url.substr(4) + "`. See " + kTlsPage);
+      }
+    }
+  }
+
+  void CheckPlainListeners(const MemberView& member) {
+    if (member.OptionValues("auth-mtls", "ca_file").empty()) return;
+    for (const std::string& url : member.OptionValues("api-etcd", "listen")) {
+      if (!url.starts_with("http://") || IsLocalEndpoint(url)) continue;
+      Find(member.name(), "accepts clients without a certificate at " + url + ", although ca_file is set",
+           "Change that URL to https:// in [[api]] listen, and restart the member");
     }
   }
 
@@ -261,10 +323,10 @@ class Doctor {
     }
     if (failure_s <= success_s) return;
     const std::time_t last = static_cast<std::time_t>(success_s);
-    char text[64] = "there is none yet";
-    if (last != 0) std::strftime(text, sizeof text, "the last one is of %F %R UTC", std::gmtime(&last));
+    char text[64] = "no backup has succeeded yet";
+    if (last != 0) std::strftime(text, sizeof text, "the last success was at %F %R UTC", std::gmtime(&last));
     Find(member.name(), std::string("fails to take its scheduled backup; ") + text,
-         "its log says why: backup_failed");
+         "Look for backup_failed in its log");
   }
 
   void CheckClock(const MemberView& member) {
@@ -273,7 +335,7 @@ class Doctor {
     Find(member.name(),
          "has a clock that is " + std::to_string(std::abs(ahead_s)) + " s " +
              (ahead_s < 0 ? "behind" : "ahead of") + " this machine's",
-         "set both by NTP: certificates and the times in logs depend on it");
+         "Synchronize both clocks with NTP. Certificate checks and log timestamps depend on them");
   }
 
   // Members may have other engines, but not other releases of a plugin, nor transports that do not mix.
@@ -295,7 +357,8 @@ class Doctor {
       for (const auto& [version, names] : versions)
         list += (list.empty() ? "" : "; ") + version + ":" + names;
       Find("cluster", "has members that differ in " + what + " (" + list + ")",
-           "the same release on all members, one at a time");
+           "Bring all members to the same release, one at a time. See "
+           "/usr/share/doc/keyway/operate/upgrade.md");
     }
   }
 
@@ -314,7 +377,7 @@ Json Diagnose(const Survey& survey) {
 
 void AddDoctorCommand(Command* root, const Context* context) {
   Command* const doctor =
-      root->Add("doctor", "Look at all members, and say what is wrong and what to do", [=](const Arguments&) {
+      root->Add("doctor", "Check all members for problems and suggest fixes", [=](const Arguments&) {
         Survey survey;
         if (const int code = TakeSurvey(*context, &survey); code != kOk) return code;
         const Json findings = Diagnose(survey);
@@ -330,7 +393,9 @@ void AddDoctorCommand(Command* root, const Context* context) {
         }
         return findings.empty() ? static_cast<int>(kOk) : static_cast<int>(kError);
       });
-  doctor->Explain("It ends with 1 if it finds something.");
+  doctor->Explain(
+      "The checks cover quorum, replication lag, alarms, quota, disks, certificates, unencrypted ports, "
+      "backups,\nclocks and versions. The exit status is 1 if a problem is found.");
 }
 
 }  // namespace keyway::ctl

@@ -48,7 +48,7 @@ TEST(Doctor, DamagedMemberIsNamedBeforeOneThatIsDownAndNobodyIsToBeRemoved) {
   const std::string text = TextOf(survey);
 
   EXPECT_TRUE(text.starts_with(std::string("c is damaged: ") + kFlipped)) << text;
-  EXPECT_TRUE(Has(text, "replace it")) << text;
+  EXPECT_TRUE(Has(text, "Replace the member")) << text;
   EXPECT_TRUE(Has(text, "b does not answer: connection refused")) << text;
   EXPECT_FALSE(Has(text, "member remove")) << text;
 }
@@ -74,7 +74,7 @@ TEST(Doctor, AMemberWhoseUrlLeadsToAnotherIsNotSaidToBeDown) {
   const std::string text = TextOf(survey);
 
   EXPECT_TRUE(Has(text, "c cannot be reached: at 127.0.0.1:2379 is member 1")) << text;
-  EXPECT_TRUE(Has(text, "advertise_client_urls") && !Has(text, "start it")) << text;
+  EXPECT_TRUE(Has(text, "advertise_client_urls") && !Has(text, "Start it")) << text;
 }
 
 TEST(Doctor, TwoClustersAreToldFirst) {
@@ -84,7 +84,7 @@ TEST(Doctor, TwoClustersAreToldFirst) {
 
   const std::string text = TextOf(survey);
 
-  EXPECT_TRUE(text.starts_with("cluster is not one: ")) << text;
+  EXPECT_TRUE(text.starts_with("cluster is split: ")) << text;
   EXPECT_TRUE(Has(text, "(7: 10.0.0.1:2379,10.0.0.2:2379; 8: 10.0.0.3:2379)")) << text;
 }
 
@@ -96,8 +96,7 @@ TEST(Doctor, NodesThatAnswerAsOneMemberAreNoSoundCluster) {
 
   const std::string text = TextOf(survey);
 
-  EXPECT_TRUE(
-      text.starts_with("cluster is not one: several nodes answer as member 1 (10.0.0.1:2379,10.0.0.2"))
+  EXPECT_TRUE(text.starts_with("cluster is split: several nodes answer as member 1 (10.0.0.1:2379,10.0.0.2"))
       << text;
 }
 
@@ -105,7 +104,8 @@ TEST(Doctor, EndpointThatNobodyAnswersAtIsTold) {
   Survey survey = ThreeMembers();
   survey.strangers = {{"10.0.0.9:2379", "connection refused"}};
 
-  EXPECT_TRUE(TextOf(survey).starts_with("10.0.0.9:2379 does not answer, and is no member's URL: "))
+  EXPECT_TRUE(
+      TextOf(survey).starts_with("10.0.0.9:2379 does not answer, and is not the client URL of any member: "))
       << TextOf(survey);
 }
 
@@ -120,10 +120,10 @@ TEST(Doctor, MajorityThatRunsWithoutALeaderIsToldItsPeerUrls) {
 
   const std::string text = TextOf(survey);
 
-  EXPECT_TRUE(Has(text, "has no leader: 2 of 3 voters answer -> if that lasts")) << text;
+  EXPECT_TRUE(Has(text, "has no leader: 2 of 3 voters answer -> If this persists")) << text;
   EXPECT_TRUE(Has(text, "(a: http://10.0.0.1:2380; b: http://10.0.0.2:2380; c: http://10.0.0.3:2380)"))
       << text;
-  EXPECT_FALSE(Has(text, "start members until")) << text;
+  EXPECT_FALSE(Has(text, "Start members until")) << text;
 }
 
 // All of these were "Nothing is wrong."
@@ -135,11 +135,11 @@ TEST(Doctor, WhatWillBreakIsFoundBeforeItDoes) {
        "b has 1.0 GB left of 100 GB on the disk of [log]"},
       {"keyway_backup_last_success_timestamp_seconds " + before +
            "\nkeyway_backup_last_failure_timestamp_seconds " + now,
-       "b fails to take its scheduled backup; the last one is of 20"},
+       "b fails to take its scheduled backup; the last success was at 20"},
       {"keyway_backup_last_success_timestamp_seconds 0\nkeyway_backup_last_failure_timestamp_seconds " + now,
-       "b fails to take its scheduled backup; there is none yet"},
+       "b fails to take its scheduled backup; no backup has succeeded yet"},
       {"keyway_tls_files_rejected{port=\"client\"} 0\nkeyway_tls_files_rejected{port=\"peer\"} 1",
-       "b cannot use the certificate files that it finds"},
+       "b rejected its changed certificate files"},
       {"keyway_tls_crl_next_update_timestamp_seconds{port=\"client\"} 0\n"
        "keyway_tls_crl_next_update_timestamp_seconds{port=\"peer\"} " +
            before,
@@ -147,11 +147,11 @@ TEST(Doctor, WhatWillBreakIsFoundBeforeItDoes) {
       {"keyway_tls_certificate_expiry_timestamp_seconds{port=\"client\"} 9e9\n"
        "keyway_tls_certificate_expiry_timestamp_seconds{port=\"peer\"} " +
            std::to_string(std::time(nullptr) + 10 * 86400 + 3600),
-       "b has a certificate that expires in 10 days -> replace the files that [auth] names"},
+       "b has a certificate that expires in 10 days -> Replace the certificate files named in [auth]"},
       {"keyway_tls_certificate_expiry_timestamp_seconds{port=\"client\"} " + before,
        "b has a certificate that has expired"},
       {"etcd_disk_wal_fsync_duration_seconds_sum 3\netcd_disk_wal_fsync_duration_seconds_count 200",
-       "b needs 15.000ms for a flush of its log, on average -> give [log] dir a faster disk"},
+       "b needs 15.000ms on average to fsync its log -> Move [log] dir to a faster"},
   };
   for (const auto& [metrics, finding] : cases) {
     Survey survey = ThreeMembers();
@@ -169,7 +169,7 @@ TEST(Doctor, MemberThatLagsIsTold) {
 
   survey.members[1].status.set_raftappliedindex(3999);
 
-  EXPECT_TRUE(TextOf(survey).starts_with("b is 1001 entries behind -> ")) << TextOf(survey);
+  EXPECT_TRUE(TextOf(survey).starts_with("b is 1001 log entries behind -> ")) << TextOf(survey);
 }
 
 TEST(Doctor, QuotaThatIsNearlyUsedUpIsTold) {
@@ -216,7 +216,8 @@ TEST(Doctor, MembersThatDifferInVersionOrTransportAreToldButNotInTheirEngine) {
 
   const std::string text = TextOf(survey);
   for (const char* finding :
-       {"cluster has members that differ in etcd's API (3.6.0: b; 3.7.0: a c) -> the same release",
+       {"cluster has members that differ in etcd's API (3.6.0: b; 3.7.0: a c) -> Bring all members to the "
+        "same release",
         "cluster has members that differ in plugin transport-tcp (1.0.0: a; 1.1.0: b) -> ",
         "cluster has members that differ in transport (transport-grpc: c; transport-tcp: a b) -> "}) {
     EXPECT_TRUE(Has(text, finding)) << finding << "\n" << text;
@@ -230,6 +231,44 @@ TEST(Doctor, BackupThatAnotherMemberHasTakenSinceCounts) {
   survey.members[2].metrics = "\nkeyway_backup_last_success_timestamp_seconds 2000\n";
 
   EXPECT_EQ(TextOf(survey), "");
+}
+
+TEST(Doctor, RunningMemberIsNotAdvisedToStartOrBeRemoved) {
+  Survey survey = ThreeMembers();
+  survey.members[1].error = "unknown_ca";
+  survey.members[1].has_tls_failure = true;
+  survey.members[2].error = "not joined";
+  survey.members[2].status.mutable_header();
+
+  const std::string text = TextOf(survey);
+
+  EXPECT_TRUE(Has(text, "b is running, but TLS to its client port fails: unknown_ca")) << text;
+  EXPECT_TRUE(Has(text, "c is not serving: not joined") && Has(text, "peer certificate")) << text;
+  EXPECT_FALSE(Has(text, "Start it") || Has(text, "member remove")) << text;
+}
+
+TEST(Doctor, PlainPeerUrlAmongEncryptedOnesIsReported) {
+  Survey survey = ThreeMembers();
+  survey.members[1].member.add_peerurls("http://b:2380");
+  EXPECT_EQ(TextOf(survey), "");
+
+  survey.members[0].member.add_peerurls("https://a:2380");
+
+  EXPECT_TRUE(TextOf(survey).starts_with("b has the unencrypted peer URL http://b:2380")) << TextOf(survey);
+}
+
+TEST(Doctor, PlainClientPortBesideACaFileIsReportedUnlessItIsLocal) {
+  const auto diagnose = [](const std::string& ca_file, const std::string& url) {
+    Survey survey = ThreeMembers();
+    survey.members[1].plugins = Json::parse(
+        R"({"plugins":[{"id":"auth-mtls","options":[{"key":"ca_file","value":")" + ca_file + R"("}]},)" +
+        R"({"id":"api-etcd","options":[{"key":"listen","value":["https://b:1",")" + url + R"("]}]}]})");
+    return TextOf(survey);
+  };
+  EXPECT_EQ(diagnose("", "http://0.0.0.0:2"), "");
+  EXPECT_EQ(diagnose("ca.pem", "http://127.0.0.1:2"), "");
+  EXPECT_TRUE(diagnose("ca.pem", "http://0.0.0.0:2")
+                  .starts_with("b accepts clients without a certificate at http://0.0.0.0:2"));
 }
 
 TEST(Doctor, LargeDiskMayBeNearlyFull) {

@@ -104,7 +104,7 @@ std::string ParseElf(std::string_view bytes, ElfFile* out) {
   if (header.e_ident[EI_CLASS] != ELFCLASS64 || header.e_type != ET_DYN) return "not a 64-bit shared library";
   std::vector<Elf64_Shdr> sections(header.e_shnum);
   for (size_t i = 0; i < sections.size(); ++i) {
-    if (!reader.Read(header.e_shoff + i * sizeof(Elf64_Shdr), &sections[i])) return "cut short";
+    if (!reader.Read(header.e_shoff + i * sizeof(Elf64_Shdr), &sections[i])) return "the file is truncated";
   }
   bool is_linked = false;
   for (const Elf64_Shdr& section : sections) {
@@ -115,7 +115,7 @@ std::string ParseElf(std::string_view bytes, ElfFile* out) {
     if (section.sh_type == SHT_GNU_verneed) ReadVersions(reader, section, texts, out);
     is_linked = is_linked || section.sh_type == SHT_DYNAMIC;
   }
-  return is_linked ? "" : "it has no section for the dynamic linker";
+  return is_linked ? "" : "the file has no dynamic section";
 }
 
 std::string ReadElf(const std::string& path, ElfFile* out) {
@@ -135,7 +135,7 @@ std::string FindMissing(const std::string& path, std::vector<std::string>* missi
         return 0;
       },
       &linker);
-  if (linker.empty()) return "this machine's dynamic linker is not known";
+  if (linker.empty()) return "cannot find this machine's dynamic linker";
   char* const real = realpath(path.c_str(), nullptr);
   if (real == nullptr) return "cannot be read";
   std::string quoted = "'";

@@ -201,18 +201,18 @@ int ListEndpoints(const Context& context, bool of_cluster, std::vector<std::stri
 }
 
 void AddEndpointCommands(Command* root, const Context* context) {
-  Command* const endpoint = root->Add("endpoint", "Ask the members themselves");
+  Command* const endpoint = root->Add("endpoint", "Query individual endpoints");
   auto of_cluster = std::make_shared<bool>(false);
-  endpoint->Add("cluster", of_cluster.get(), "all members of the cluster");
-  endpoint->Add("health", "Whether each endpoint can serve",
+  endpoint->Add("cluster", of_cluster.get(), "Query all members of the cluster instead of only --endpoints.");
+  endpoint->Add("health", "Check that each endpoint can serve requests",
                 [=](const Arguments&) { return RunHealth(*context, *of_cluster); });
-  endpoint->Add("status", "State of each endpoint",
+  endpoint->Add("status", "Show the status of each endpoint",
                 [=](const Arguments&) { return RunStatus(*context, *of_cluster); });
   auto revision = std::make_shared<int64_t>(0);
   endpoint
-      ->Add("hashkv", "Hash of the keys of each endpoint",
+      ->Add("hashkv", "Print a hash of each endpoint's key history",
             [=](const Arguments&) { return RunHashKv(*context, *of_cluster, *revision); })
-      ->Add("rev", revision.get(), "up to this revision");
+      ->Add("rev", revision.get(), "Hash the history up to this revision. 0 means the latest.");
 }
 
 }  // namespace keyway::ctl

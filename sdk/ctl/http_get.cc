@@ -29,14 +29,15 @@ int HttpGet(const Context& context, const std::string& endpoint, const std::stri
     moved = socket->Move(&request, &answer, deadline);
   }
   if (moved != Socket::Moved::kEnded || answer.empty()) {
-    *error = place + (moved == Socket::Moved::kEnded ? socket->why()
-                                                     : "the answer did not come in time, or not whole");
+    *error = place + (moved == Socket::Moved::kEnded
+                          ? socket->why()
+                          : "GET " + path + " timed out, or its response was too large");
     return kBadConnection;
   }
   const size_t head_end = answer.find("\r\n\r\n");
   const std::string status = answer.substr(0, answer.find("\r\n"));
   if (status.rfind("HTTP/1.1 200", 0) != 0 || head_end == std::string::npos) {
-    *error = place + "GET " + path + " was answered with \"" + status.substr(0, 100) + "\"";
+    *error = place + "GET " + path + " returned \"" + status.substr(0, 100) + "\"";
     return kError;
   }
   const size_t date = answer.find("\r\nDate: ");

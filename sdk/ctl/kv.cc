@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kv.h"
 
+#include <algorithm>
 #include <cstdio>
 #include <iostream>
 #include <iterator>
@@ -31,6 +32,37 @@ int CallStream(Client* client, const etcdserverpb::RangeRequest& request,
   return client->Keep(rpc->status());
 }
 
+// A table cell shows text with control characters or invalid UTF-8 in quotes, so that each row stays on one line.
+std::string ShownInCell(const std::string& bytes, bool hex) {
+  if (hex) return HexBytes(bytes);
+  const std::string quoted = Quoted(bytes);
+  const auto escaped = std::ranges::count_if(bytes, [](char c) { return c == '"' || c == '\\'; });
+  return quoted.size() == bytes.size() + 2 + static_cast<size_t>(escaped) ? bytes : quoted;
+}
+
+void PrintTable(const etcdserverpb::RangeResponse& response, bool hex) {
+  Table table({"KEY", "VALUE", "CREATE REVISION", "MOD REVISION", "VERSION", "LEASE"});
+  for (const auto& pair : response.kvs()) {
+    table.Add({ShownInCell(pair.key(), hex), ShownInCell(pair.value(), hex),
+               std::to_string(pair.create_revision()), std::to_string(pair.mod_revision()),
+               std::to_string(pair.version()),
+               pair.lease() == 0 ? "" : HexId(static_cast<uint64_t>(pair.lease()))});
+  }
+  Print(table.ToString());
+}
+
+// Applies --range-end, which is another way to give the second argument. An empty key then starts at the first key.
+Fault ApplyRangeEnd(const std::string& range_end, std::string* key, std::string* end) {
+  if (range_end.empty()) return {};
+  if (!end->empty()) {
+    return {kBadArguments,
+            "`--range-end` cannot be combined with a range_end argument, `--prefix` or `--from-key`"};
+  }
+  *end = range_end;
+  if (key->empty()) *key = kZeroByte;
+  return {};
+}
+
 int RunGet(const Context& context, const GetFlags& flags, const Arguments& arguments) {
   etcdserverpb::RangeRequest request;
   const Fault fault = flags.Make(arguments, &request);
@@ -44,6 +76,10 @@ int RunGet(const Context& context, const GetFlags& flags, const Arguments& argum
   const int code =
       flags.stream ? CallStream(&client, request, &response) : client.Call(kRange, request, &response);
   if (code != kOk) return client.Report(code);
+  if (context.flags.wants_table(false) && !flags.count_only) {
+    PrintTable(response, context.flags.hex);
+    return kOk;
+  }
   return Show(context, response, [&] { PrintSimple(response, flags, context.flags.hex); });
 }
 
@@ -97,7 +133,7 @@ Fault SetSort(const std::string& target, const std::string& order, etcdserverpb:
   }
   if (by == "CREATE") {
     out->set_sort_target(Request::CREATE);
-  } else if (by == "MODIFY") {
+  } else if (by == "MODIFY" || by == "MOD") {
     out->set_sort_target(Request::MOD);
   } else if (by == "VALUE") {
     out->set_sort_target(Request::VALUE);
@@ -131,21 +167,33 @@ Fault CheckConsistency(const std::string& consistency) {
 }
 
 void GetFlags::AddTo(Command* command) {
-  command->Add("consistency", &consistency, "Linearizable(l) or Serializable(s)")
-      ->Add("order", &order, "order of results: ASCEND or DESCEND")
-      ->Add("sort-by", &sort_by, "CREATE, KEY, MODIFY, VALUE or VERSION")
-      ->Add("limit", &limit, "at most this many keys")
-      ->Add("prefix", &prefix, "all keys that start with the key")
-      ->Add("from-key", &from_key, "all keys from the key on, by bytes")
-      ->Add("rev", &revision, "read at this revision")
-      ->Add("keys-only", &keys_only, "only the keys")
-      ->Add("count-only", &count_only, "only the number of keys")
-      ->Add("print-value-only", &values_only, "only the values, with --write-out=simple")
-      ->Add("min-create-rev", &create_revision_min, "only keys created at this revision or later")
-      ->Add("max-create-rev", &create_revision_max, "only keys created at this revision or earlier")
-      ->Add("min-mod-rev", &mod_revision_min, "only keys changed at this revision or later")
-      ->Add("max-mod-rev", &mod_revision_max, "only keys changed at this revision or earlier")
-      ->Add("stream", &stream, "have the answer in pieces, by RangeStream");
+  command
+      ->Add("consistency", &consistency,
+            "Read consistency: l (linearizable) or s (serializable, which may be stale).")
+      ->OfferValues({"l", "s"})
+      ->Add("serializable", &serializable,
+            "Read the member's local data, which may be stale. The same as --consistency=s.")
+      ->Add("order", &order, "Sort order: ASCEND or DESCEND.")
+      ->OfferValues({"ASCEND", "DESCEND"})
+      ->Add("sort-by", &sort_by, "Sort field: CREATE, KEY, MODIFY, VALUE or VERSION.")
+      ->OfferValues({"CREATE", "KEY", "MODIFY", "VALUE", "VERSION"})
+      ->Add("limit", &limit, "Return at most this many keys. 0 means no limit.")
+      ->Add("prefix", &prefix, "Read all keys that start with <key>.")
+      ->Add("from-key", &from_key, "Read <key> and all keys after it in byte order.")
+      ->Add("range-end", &range_end, "Read the keys from <key> up to, but not including, this key.")
+      ->Add("rev", &revision, "Read at this revision. 0 means the latest.")
+      ->Add("keys-only", &keys_only, "Return keys without their values.")
+      ->Add("count-only", &count_only, "Return only the number of keys.")
+      ->Add("print-value-only", &values_only, "Print only the values. Requires --write-out=simple.")
+      ->Add("min-create-rev", &create_revision_min,
+            "Return only keys created at or after this revision. 0 means no bound.")
+      ->Add("max-create-rev", &create_revision_max,
+            "Return only keys created at or before this revision. 0 means no bound.")
+      ->Add("min-mod-rev", &mod_revision_min,
+            "Return only keys modified at or after this revision. 0 means no bound.")
+      ->Add("max-mod-rev", &mod_revision_max,
+            "Return only keys modified at or before this revision. 0 means no bound.")
+      ->Add("stream", &stream, "Receive the result in chunks, with the RangeStream RPC.");
 }
 
 Fault GetFlags::Make(const Arguments& arguments, etcdserverpb::RangeRequest* out) const {
@@ -167,7 +215,8 @@ Fault GetFlags::Make(const Arguments& arguments, etcdserverpb::RangeRequest* out
   out->set_key(arguments[0]);
   if (arguments.size() > 1) out->set_range_end(arguments[1]);
   SetRange(prefix, from_key, out->mutable_key(), out->mutable_range_end());
-  out->set_serializable(consistency == "s");
+  if (out->key().empty() && !out->range_end().empty()) out->set_key(kZeroByte);
+  out->set_serializable(serializable || consistency == "s");
   out->set_limit(limit);
   out->set_revision(std::max<int64_t>(revision, 0));
   out->set_keys_only(keys_only);
@@ -176,14 +225,14 @@ Fault GetFlags::Make(const Arguments& arguments, etcdserverpb::RangeRequest* out
   out->set_max_create_revision(create_revision_max);
   out->set_min_mod_revision(mod_revision_min);
   out->set_max_mod_revision(mod_revision_max);
-  return {};
+  return ApplyRangeEnd(range_end, out->mutable_key(), out->mutable_range_end());
 }
 
 void PutFlags::AddTo(Command* command) {
-  command->Add("lease", &lease, "the lease to attach, in hexadecimal")
-      ->Add("prev-kv", &prev_kv, "show the pair that was there before")
-      ->Add("ignore-value", &ignore_value, "keep the value that is there")
-      ->Add("ignore-lease", &ignore_lease, "keep the lease that is there");
+  command->Add("lease", &lease, "Attach the key to the lease with this hexadecimal ID. 0 means no lease.")
+      ->Add("prev-kv", &prev_kv, "Print the previous key and value.")
+      ->Add("ignore-value", &ignore_value, "Keep the key's current value.")
+      ->Add("ignore-lease", &ignore_lease, "Keep the key's current lease.");
 }
 
 Fault PutFlags::Make(const Arguments& arguments, etcdserverpb::PutRequest* out) const {
@@ -201,7 +250,7 @@ Fault PutFlags::Make(const Arguments& arguments, etcdserverpb::PutRequest* out) 
     if (out->value().empty()) return wrong_count;
   }
   int64_t id = 0;
-  const std::string why = ParseInteger(lease, 16, &id);
+  const std::string why = lease.empty() ? "" : ParseLeaseId(lease, &id);
   if (!why.empty()) return {kBadArguments, "bad lease ID (" + why + "), expecting ID in Hex"};
   out->set_lease(id);
   out->set_prev_kv(prev_kv);
@@ -211,10 +260,12 @@ Fault PutFlags::Make(const Arguments& arguments, etcdserverpb::PutRequest* out) 
 }
 
 void DeleteFlags::AddTo(Command* command) {
-  command->Add("prefix", &prefix, "all keys that start with the key")
-      ->Add("from-key", &from_key, "all keys from the key on, by bytes")
-      ->Add("prev-kv", &prev_kv, "show the pairs that are deleted")
-      ->Add("range", &range, "delete a range without two seconds to think again");
+  command->Add("prefix", &prefix, "Delete all keys that start with <key>.")
+      ->Add("from-key", &from_key, "Delete <key> and all keys after it in byte order.")
+      ->Add("range-end", &range_end, "Delete the keys from <key> up to, but not including, this key.")
+      ->Add("prev-kv", &prev_kv, "Print the deleted keys and values.")
+      ->Add("range", &range,
+            "Skip the warning and the 2-second delay before a range_end argument takes effect.");
 }
 
 Fault DeleteFlags::Make(const Arguments& arguments, etcdserverpb::DeleteRangeRequest* out) const {
@@ -231,7 +282,7 @@ Fault DeleteFlags::Make(const Arguments& arguments, etcdserverpb::DeleteRangeReq
   out->set_key(arguments[0]);
   if (arguments.size() > 1) {
     out->set_range_end(arguments[1]);
-    if (!range) {
+    if (!range && range_end.empty()) {
       std::fprintf(
           stderr,
           "Warning: Keys between %s and %s will be deleted. Please interrupt the command within next 2 "
@@ -242,7 +293,7 @@ Fault DeleteFlags::Make(const Arguments& arguments, etcdserverpb::DeleteRangeReq
   }
   SetRange(prefix, from_key, out->mutable_key(), out->mutable_range_end());
   out->set_prev_kv(prev_kv);
-  return {};
+  return ApplyRangeEnd(range_end, out->mutable_key(), out->mutable_range_end());
 }
 
 void PrintSimple(const mvccpb::KeyValue& pair, bool hex) {
@@ -275,7 +326,8 @@ void AddKvCommands(Command* root, const Context* context) {
   Command* const put = root->Add("put <key> <value>", "Write a key",
                                  [=](const Arguments& words) { return RunPut(*context, *put_flags, words); });
   put->Explain(
-      "Without <value>, stdin is written. A <value> that begins with '-' stands behind \"--\":\n"
+      "Without <value>, the value is read from standard input. Put \"--\" before a value that starts with "
+      "'-':\n\n"
       "  put <key> -- <value>");
   put_flags->AddTo(put);
   auto delete_flags = std::make_shared<DeleteFlags>();
@@ -283,9 +335,10 @@ void AddKvCommands(Command* root, const Context* context) {
       root->Add("del <key> [range_end]", "Delete a key or a range of keys",
                 [=](const Arguments& words) { return RunDelete(*context, *delete_flags, words); }));
   auto is_physical = std::make_shared<bool>(false);
-  root->Add("compaction <revision>", "Forget the versions before a revision",
+  root->Add("compaction <revision>", "Permanently discard the key history before a revision",
             [=](const Arguments& words) { return RunCompact(*context, *is_physical, words); })
-      ->Add("physical", is_physical.get(), "wait until they are gone from the store");
+      ->Add("physical", is_physical.get(),
+            "Wait until the old versions are removed from the storage engine.");
 }
 
 }  // namespace keyway::ctl

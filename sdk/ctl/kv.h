@@ -18,11 +18,11 @@ struct Fault {
 };
 
 struct GetFlags {
-  std::string consistency = "l", order, sort_by;
+  std::string consistency = "l", order, sort_by, range_end;
   int64_t limit = 0, revision = 0;
   int64_t create_revision_min = 0, create_revision_max = 0, mod_revision_min = 0, mod_revision_max = 0;
   bool prefix = false, from_key = false, keys_only = false, count_only = false, values_only = false;
-  bool stream = false;
+  bool stream = false, serializable = false;
 
   void AddTo(Command* command);
   Fault Make(const Arguments& arguments, etcdserverpb::RangeRequest* out) const;
@@ -38,6 +38,7 @@ struct PutFlags {
 };
 
 struct DeleteFlags {
+  std::string range_end;
   bool prefix = false, from_key = false, prev_kv = false, range = false;
 
   void AddTo(Command* command);

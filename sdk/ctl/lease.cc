@@ -16,7 +16,7 @@ std::string LeaseText(int64_t id) { return PaddedHexId(static_cast<uint64_t>(id)
 
 // kOk, or the exit code of a reported error.
 int ParseLease(const std::string& text, int64_t* id) {
-  const std::string why = ParseInteger(text, 16, id);
+  const std::string why = ParseLeaseId(text, id);
   return why.empty() ? kOk : Fail(kBadArguments, "bad lease ID arg (" + why + "), expecting ID in Hex");
 }
 
@@ -78,6 +78,12 @@ int RunLeaseList(const Context& context) {
   etcdserverpb::LeaseLeasesResponse response;
   const int code = client.Call(kLeaseLeases, etcdserverpb::LeaseLeasesRequest(), &response);
   if (code != kOk) return client.Report(kBadConnection);
+  if (context.flags.wants_table(false)) {
+    Table table({"LEASE"});
+    for (const auto& lease : response.leases()) table.Add({LeaseText(lease.id())});
+    Print(table.ToString());
+    return kOk;
+  }
   return Show(context, response, [&] {
     PrintLine("found " + std::to_string(response.leases_size()) + " leases");
     for (const auto& lease : response.leases()) PrintLine(LeaseText(lease.id()));
@@ -117,22 +123,22 @@ int RunKeepAlive(const Context& context, bool once, const Arguments& arguments) 
 }  // namespace
 
 void AddLeaseCommands(Command* root, const Context* context) {
-  Command* const lease = root->Add("lease", "Grant, keep and revoke leases");
-  lease->Add("grant <ttl>", "Make a lease of so many seconds",
+  Command* const lease = root->Add("lease", "Manage leases");
+  lease->Add("grant <ttl>", "Create a lease with a time to live in seconds",
              [=](const Arguments& words) { return RunGrant(*context, words); });
-  lease->Add("revoke <leaseID>", "End a lease and delete its keys",
+  lease->Add("revoke <leaseID>", "Revoke a lease and delete its keys",
              [=](const Arguments& words) { return RunRevoke(*context, words); });
   auto with_keys = std::make_shared<bool>(false);
   lease
-      ->Add("timetolive <leaseID>", "Show what is left of a lease",
+      ->Add("timetolive <leaseID>", "Show the remaining time of a lease",
             [=](const Arguments& words) { return RunTimeToLive(*context, *with_keys, words); })
-      ->Add("keys", with_keys.get(), "the keys that are attached to it");
+      ->Add("keys", with_keys.get(), "Also list the keys attached to the lease.");
   lease->Add("list", "List all leases", [=](const Arguments&) { return RunLeaseList(*context); });
   auto once = std::make_shared<bool>(false);
   lease
       ->Add("keep-alive <leaseID>", "Keep a lease alive until interrupted",
             [=](const Arguments& words) { return RunKeepAlive(*context, *once, words); })
-      ->Add("once", once.get(), "only once");
+      ->Add("once", once.get(), "Renew the lease once and exit.");
 }
 
 }  // namespace keyway::ctl

@@ -10,12 +10,14 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <cstdlib>
 #include <cstring>
 #include <fstream>
 #include <utility>
 
 #include "client.h"
 #include "methods.h"
+#include "quoting.h"
 
 namespace keyway::ctl {
 
@@ -30,14 +32,14 @@ std::string LocalNode::Start(const fs::path& folder, const std::vector<LocalNode
                              const std::string& sections, int out) {
   const fs::path config = folder / (name + ".toml");
   std::ofstream file(config);
-  file << "[node]\nname = \"" << name << "\"\ndata_dir = \"" << (folder / name).string()
-       << "\"\n[cluster]\ntoken = \"" << folder.filename().string() << "\"\n[cluster.members]\n";
+  file << "[node]\nname = \"" << name << "\"\ndata_dir = " << QuoteForToml(folder / name)
+       << "\n[cluster]\ntoken = \"" << folder.filename().string() << "\"\n[cluster.members]\n";
   for (const LocalNode& each : members) file << each.name << " = \"" << each.peer_url << "\"\n";
   file << sections;
   file.close();
   std::error_code code;
   const std::string program = fs::read_symlink("/proc/self/exe", code).parent_path() / "keywayd";
-  if (!fs::exists(program, code)) return program + " is not there: this command needs the server";
+  if (!fs::exists(program, code)) return "cannot find the server " + program + ": install the package keyway";
   process = ::fork();
   if (process != 0) return process > 0 ? "" : std::strerror(errno);
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);
@@ -54,6 +56,23 @@ void LocalNode::Kill() {
   ::kill(process, SIGKILL);
   ::waitpid(process, nullptr, 0);
   process = 0;
+}
+
+std::string MakeScratchDirectory(const std::string& prefix, fs::path* out) {
+  const char* const chosen = std::getenv("TMPDIR");
+  std::vector<fs::path> parents = {"/tmp", "/var/tmp", "."};
+  if (chosen != nullptr && *chosen != '\0') parents = {chosen};
+  std::string reasons;
+  for (const fs::path& parent : parents) {
+    std::error_code ignored;
+    std::string path = fs::absolute(parent, ignored) / (prefix + "XXXXXX");
+    if (::mkdtemp(path.data()) != nullptr) {
+      *out = fs::path(path).lexically_normal();
+      return "";
+    }
+    reasons += (reasons.empty() ? "" : "; ") + parent.string() + ": " + std::strerror(errno);
+  }
+  return "cannot create a temporary directory (" + reasons + "): set TMPDIR to a writable directory";
 }
 
 int FreePort(int wanted) {

@@ -24,6 +24,10 @@ struct LocalNode {
   pid_t process = 0;  // 0: it does not run.
 };
 
+// Creates a new directory whose name starts with `prefix`, in $TMPDIR or else in the first of /tmp, /var/tmp and the
+// working directory that allows it. Returns an error text.
+std::string MakeScratchDirectory(const std::string& prefix, std::filesystem::path* out);
+
 // A port that is free now: `wanted`, or 0 if that is taken; any if none is wanted.
 int FreePort(int wanted = 0);
 

@@ -44,7 +44,7 @@ class Session {
 
   int Begin(int64_t ttl_s) {
     etcdserverpb::LeaseGrantRequest request;
-    request.set_ttl(ttl_s);
+    request.set_ttl(ttl_s > 0 ? ttl_s : kSessionSeconds);
     etcdserverpb::LeaseGrantResponse response;
     const int code = client_.Call(kLeaseGrant, request, &response);
     if (code != kOk) return client_.Report(code);
@@ -228,15 +228,15 @@ int RunElect(const Context& context, bool is_listening, const Arguments& argumen
 
 void AddLockCommands(Command* root, const Context* context) {
   auto ttl_s = std::make_shared<int64_t>(10);
-  Command* const lock =
-      root->Add("lock <lockname> [command arguments...]", "Hold a lock, or run a command with it",
-                [=](const Arguments& words) { return RunLock(*context, *ttl_s, words); });
-  lock->Add("ttl", ttl_s.get(), "seconds after which the lock is free if this tool is gone");
-  lock->Explain("The command finds ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment.");
+  Command* const lock = root->Add("lock <lockname> [command arguments...]",
+                                  "Acquire a lock, and hold it until interrupted or while a command runs",
+                                  [=](const Arguments& words) { return RunLock(*context, *ttl_s, words); });
+  lock->Add("ttl", ttl_s.get(), "Seconds until the lock is released if keywayctl dies. 0 means 60.");
+  lock->Explain("The command runs with ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment.");
   auto is_listening = std::make_shared<bool>(false);
-  root->Add("elect <election-name> [proposal]", "Stand for election, or watch who leads",
+  root->Add("elect <election-name> [proposal]", "Campaign in an election, or observe its leader",
             [=](const Arguments& words) { return RunElect(*context, *is_listening, words); })
-      ->Add("listen,l", is_listening.get(), "watch who leads");
+      ->Add("listen,l", is_listening.get(), "Print each new leader instead of campaigning.");
 }
 
 }  // namespace keyway::ctl

@@ -7,9 +7,11 @@
 #include <cerrno>
 #include <cstdio>
 #include <cstdlib>
+#include <exception>
 
 #include "commands.h"
 #include "discovery.h"
+#include "go_values.h"
 #include "output.h"
 #include "password.h"
 
@@ -27,36 +29,62 @@ struct IgnoredFlags {
 
 void AddGlobalFlags(Command* root, Context* context, DiscoveryFlags* where, IgnoredFlags* ignored) {
   Flags* const flags = &context->flags;
-  root->Add("endpoints", &flags->endpoints, "addresses of members, host:port with commas between")
-      ->Add("discovery-srv,d", &where->domain, "a domain whose SRV records name the endpoints")
-      ->Add("discovery-srv-name", &where->service, "if it has several clusters: the name in the records")
-      ->Add("insecure-discovery", &where->with_plain, "also endpoints without TLS")
-      ->Add("write-out,w", &flags->write_out, "how to print: fields, json, protobuf, simple or table")
-      ->Add("hex", &flags->hex, "keys and values as hexadecimal bytes")
-      ->Add("user", &flags->user, "user, or user:password")
-      ->Add("password", &flags->password, "his password; without it, a terminal asks")
-      ->Add("auth-jwt-token", &flags->token, "a token instead of a user")
-      ->Add("cacert", &flags->ca_file, "verify the servers with these roots (PEM)")
-      ->Add("cert", &flags->certificate_file, "the client's certificate chain (PEM)")
-      ->Add("key", &flags->key_file, "the client's key (PEM)")
+  root->Add("endpoints", &flags->endpoints,
+            "Client addresses of members, separated by commas: HOST:PORT, http(s)://HOST:PORT or "
+            "unix(s)://PATH.")
+      ->Add("discovery-srv,d", &where->domain, "Take the endpoints from the DNS SRV records of this domain.")
+      ->Add("discovery-srv-name", &where->service,
+            "Suffix of the SRV service name, for a domain with several clusters.")
+      ->Add("insecure-discovery", &where->with_plain, "Accept SRV records of endpoints without TLS.")
+      ->Add("write-out,w", &flags->write_out, "Output format: fields, json, protobuf, simple or table.")
+      ->OfferValues({"fields", "json", "protobuf", "simple", "table"})
+      ->Add("hex", &flags->hex, "Print keys and values as hexadecimal bytes.")
+      ->Add("user", &flags->user, "Authenticate as USER or USER:PASSWORD.")
+      ->Add("password", &flags->password,
+            "Password of --user. If it is not given, it is read from the terminal or from the first line of "
+            "standard input.")
+      ->Add("auth-jwt-token", &flags->token, "Authenticate with this token instead of --user.")
+      ->Add("cacert", &flags->ca_file,
+            "Verify server certificates with this CA bundle (PEM) instead of the system's.")
+      ->Add("cert", &flags->certificate_file, "Client certificate chain (PEM).")
+      ->Add("key", &flags->key_file, "Private key of the client certificate (PEM).")
       ->Add("insecure-transport", &flags->is_insecure,
-            "no TLS, unless https:// or a certificate says otherwise")
+            "Connect without TLS, unless the endpoint's scheme or a certificate flag requires TLS.")
       ->Add("insecure-skip-tls-verify", &flags->skips_tls_verify,
-            "take any certificate of a server; only for finding out what is wrong")
-      ->Add("dial-timeout", &context->dial_timeout, "for one connection")
-      ->Add("command-timeout", &context->command_timeout, "for one command, without the connection")
-      ->Add("keepalive-time", &context->keepalive_time, "ask a silent server for a sign of life after this")
-      ->Add("keepalive-timeout", &context->keepalive_timeout, "and give it this long")
-      ->Add("max-request-bytes", &flags->request_bytes_max, "refuse to send more; 0: no limit")
-      ->Add("max-recv-bytes", &flags->response_bytes_max, "refuse to take more; 0: no limit")
-      ->Add("debug", &ignored->debug, "changes nothing: errors always say what is wrong")
-      ->Add("timeout", &ignored->timeout, "changes nothing: files that somebody uses are an error at once");
+            "Accept any server certificate. This is unsafe: use it only for debugging.")
+      ->Add("dial-timeout", &context->dial_timeout,
+            "Time limit for connecting to one endpoint. 0 uses --command-timeout.")
+      ->Add("command-timeout", &context->command_timeout, "Time limit for one request. 0 means no limit.")
+      ->Add("keepalive-time", &context->keepalive_time,
+            "Ping a server that has been silent for this long, but at most once in 10s. 0 disables pings.")
+      ->Add("keepalive-timeout", &context->keepalive_timeout,
+            "Close the connection if a ping gets no response for this long. 0 means 20s.")
+      ->Add("max-request-bytes", &flags->request_bytes_max,
+            "Largest request to send, in bytes. 0 means no limit.")
+      ->Add("max-recv-bytes", &flags->response_bytes_max,
+            "Largest response to accept, in bytes. 0 means no limit.")
+      ->Add("debug", &ignored->debug, "Accepted for compatibility with etcdctl. It has no effect.")
+      ->Add("timeout", &ignored->timeout,
+            "Accepted for compatibility with etcdutl. It has no effect: a locked file is an error at once.");
+}
+
+// Replaces each timeout that is zero or negative with the limit that this stands for.
+void ResolveZeroTimeouts(Context* context) {
+  const auto replace = [](std::chrono::nanoseconds* timeout, std::chrono::nanoseconds with) {
+    if (timeout->count() <= 0) *timeout = with;
+  };
+  replace(&context->command_timeout, kNoTimeLimit);
+  replace(&context->dial_timeout, context->command_timeout);
+  replace(&context->keepalive_time, kNoTimeLimit);
+  replace(&context->keepalive_timeout, std::chrono::seconds(20));  // The default of gRPC.
 }
 
 // Flags that were not given come from KEYWAYCTL_NAME, or ETCDCTL_NAME; as for etcdctl, an empty variable is none.
 // Returns an error text.
-std::string ReadEnvironment(Command* root) {
-  for (Command::Flag& flag : root->flags()) {
+std::string ReadEnvironment(Command* group) {
+  for (Command::Flag& flag : group->flags()) {
+    // These two are actions. Image builds often set ETCDCTL_VERSION for a purpose of their own.
+    if (flag.name == "help" || flag.name == "version") continue;
     std::string name = flag.name;
     for (char& c : name) c = c == '-' ? '_' : static_cast<char>(std::toupper(static_cast<unsigned char>(c)));
     for (const char* prefix : {"KEYWAYCTL_", "ETCDCTL_"}) {
@@ -66,15 +94,29 @@ std::string ReadEnvironment(Command* root) {
       if (!error.empty()) return prefix + name + ": " + error;
     }
   }
-  return "";
+  return group->parent() == nullptr ? "" : ReadEnvironment(group->parent());
+}
+
+int ReportUsageError(const Command& command, const std::string& error) {
+  const int code = Fail(kError, error);
+  if (const std::vector<std::string> names = command.Suggestions(); !names.empty()) {
+    std::fprintf(stderr, "\nDid you mean this?\n\t%s\n\n", Joined(names, "\n\t").c_str());
+  }
+  std::fprintf(stderr, "Run '%s --help' for usage.\n", command.path().c_str());
+  return code;
 }
 
 int RunHelp(Command* root, const Arguments& words) {
   Command* command = root;
   Arguments ignored;
   const std::string error = root->Parse(words, &command, &ignored);
-  if (!error.empty()) return Fail(kError, error);
+  if (!error.empty()) return ReportUsageError(*command, error);
   Print(command->HelpText());
+  return kOk;
+}
+
+int PrintVersion() {
+  PrintLine("keywayctl version: " KEYWAY_VERSION "\nAPI version: 3.7");
   return kOk;
 }
 
@@ -100,45 +142,49 @@ void AddCommands(Command* root, const Context* context) {
   AddSnapshotCommands(root, context);
   AddMigrateCommand(root, context);
   AddCompletionCommand(root);
-  root->Add("version", "Print the version", [](const Arguments&) {
-    PrintLine("keywayctl version: " KEYWAY_VERSION "\nAPI version: 3.7");
-    return static_cast<int>(kOk);
-  });
-  root->Add("options", "List the flags that all commands have", [=](const Arguments&) {
+  root->Add("version", "Print the version", [](const Arguments&) { return PrintVersion(); });
+  root->Add("options", "List the global flags", [=](const Arguments&) {
     Print(
-        "Flags of all commands; each can also stand in the environment, as KEYWAYCTL_NAME or "
-        "ETCDCTL_NAME:\n\n" +
+        "Every command accepts these flags. Each can also be set in the environment: --dial-timeout, for "
+        "example,\nas KEYWAYCTL_DIAL_TIMEOUT or ETCDCTL_DIAL_TIMEOUT.\n\n" +
         root->FlagsText());
     return static_cast<int>(kOk);
   });
-  root->Add("help [command]", "Explain a command",
+  root->Add("help [command]", "Show the help of a command",
             [=](const Arguments& words) { return RunHelp(root, words); });
+  // An abbreviation that is unambiguous in etcdctl means the same here.
+  root->PreferInAbbreviations({"alarm",    "auth",        "check",     "compaction", "completion",
+                               "defrag",   "del",         "downgrade", "elect",      "endpoint",
+                               "get",      "help",        "lease",     "lock",       "make-mirror",
+                               "member",   "move-leader", "options",   "put",        "role",
+                               "snapshot", "txn",         "user",      "version",    "watch"});
 }
 
 int Run(const Arguments& words) {
   Context context;
   IgnoredFlags ignored;
   DiscoveryFlags where;
-  Command root("keywayctl", "The command line tool of Keyway; it takes the commands of etcdctl.");
+  Command root("keywayctl",
+               "Manage a Keyway cluster. keywayctl accepts the commands and flags of etcdctl and etcdutl.");
   AddGlobalFlags(&root, &context, &where, &ignored);
   AddCommands(&root, &context);
-  bool wants_help = false;
-  root.Add("help,h", &wants_help, "explain the command");
+  bool wants_help = false, wants_version = false;
+  root.Add("version", &wants_version, "Print the version and exit.");
+  root.Add("help,h", &wants_help, "Show the help of the command.");
   Command* command = nullptr;
   Arguments arguments;
   std::string error = root.Parse(words, &command, &arguments);
+  if (wants_version && error.empty()) return PrintVersion();
   if (wants_help || (error.empty() && !command->can_run())) {
     Print(command->HelpText());
     return kOk;
   }
-  if (error.empty()) error = ReadEnvironment(&root);
-  if (!error.empty()) {
-    const int code = Fail(kError, error);
-    std::fprintf(stderr, "Run '%s --help' for usage.\n", command->path().c_str());
-    return code;
-  }
+  // As in etcdctl, the environment sets the flags that the command inherits, and not its own.
+  if (error.empty()) error = ReadEnvironment(command->parent());
+  if (!error.empty()) return ReportUsageError(*command, error);
+  ResolveZeroTimeouts(&context);
   Flags* const flags = &context.flags;
-  flags->endpoints = SplitCommas(Joined(flags->endpoints));
+  flags->endpoints = SplitList(Joined(flags->endpoints));
   if (!where.domain.empty()) {
     flags->endpoints.clear();
     error = Discover(where.domain, where.service, where.with_plain, &flags->endpoints);
@@ -160,5 +206,9 @@ int Run(const Arguments& words) {
 
 int main(int argc, char** argv) {
   signal(SIGPIPE, SIG_IGN);  // A connection that ends is an error with words.
-  return keyway::ctl::Run({argv + 1, argv + argc});
+  try {
+    return keyway::ctl::Run({argv + 1, argv + argc});
+  } catch (const std::exception& error) {  // The standard library reports file system errors this way.
+    return keyway::ctl::Fail(keyway::ctl::kError, error.what());
+  }
 }

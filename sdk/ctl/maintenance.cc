@@ -5,6 +5,7 @@
 
 #include "commands.h"
 #include "endpoints.h"
+#include "member_id.h"
 #include "show.h"
 
 namespace keyway::ctl {
@@ -67,8 +68,10 @@ int RunDefrag(const Context& context, bool of_cluster) {
 int RunMoveLeader(const Context& context, const Arguments& arguments) {
   if (arguments.size() != 1) return Fail(kBadArguments, "move-leader command needs 1 argument");
   uint64_t target = 0;
-  const std::string why = ParseHexId(arguments[0], &target);
-  if (!why.empty()) return Fail(kBadArguments, why);
+  std::string why;
+  Client any_member(context);
+  if (const int code = ResolveMemberId(&any_member, arguments[0], &target, &why); code != kOk)
+    return Fail(code, why);
   // Only the leader can hand over: it is looked for among all endpoints.
   std::string last_error;
   int last_code = kOk;
@@ -116,30 +119,32 @@ int RunDowngrade(const Context& context, etcdserverpb::DowngradeRequest::Downgra
 }  // namespace
 
 void AddMaintenanceCommands(Command* root, const Context* context) {
-  Command* const alarm = root->Add("alarm", "What keeps members from writing");
+  Command* const alarm = root->Add("alarm", "List or clear the alarms that block writes");
   alarm->Add("list", "List all alarms",
              [=](const Arguments& words) { return RunAlarm(*context, false, words); });
-  alarm->Add("disarm", "End all alarms",
+  alarm->Add("disarm", "Clear all alarms",
              [=](const Arguments& words) { return RunAlarm(*context, true, words); });
   auto of_cluster = std::make_shared<bool>(false);
   auto directory = std::make_shared<std::string>();
-  root->Add("defrag", "Give back space that a store does not use any more",
+  root->Add("defrag", "Return the store's unused space to the file system",
             [=](const Arguments&) {
               return directory->empty() ? RunDefrag(*context, *of_cluster) : RunDefragOfDirectory(*directory);
             })
-      ->Add("cluster", of_cluster.get(), "all members of the cluster")
-      ->Add("data-dir", directory.get(), "of a stopped member: its data directory");
-  root->Add("move-leader <transferee-member-id>", "Hand the leadership over to a member",
+      ->Add("cluster", of_cluster.get(),
+            "Defragment all members of the cluster, one at a time, instead of only --endpoints.")
+      ->Add("data-dir", directory.get(), "Defragment this data directory of a stopped member.");
+  root->Add("move-leader <member ID or name>", "Transfer leadership to another member",
             [=](const Arguments& words) { return RunMoveLeader(*context, words); });
   using Request = etcdserverpb::DowngradeRequest;
-  Command* const downgrade = root->Add("downgrade", "Go back to an earlier version of etcd's API");
-  downgrade->Add("validate <TARGET_VERSION>", "Whether that is possible", [=](const Arguments& words) {
-    return RunDowngrade(*context, Request::VALIDATE, "validate", words);
-  });
-  downgrade->Add("enable <TARGET_VERSION>", "Begin with it", [=](const Arguments& words) {
-    return RunDowngrade(*context, Request::ENABLE, "enable", words);
-  });
-  downgrade->Add("cancel", "Stay with this version", [=](const Arguments& words) {
+  Command* const downgrade =
+      root->Add("downgrade", "Lower the etcd version that the cluster reports to clients");
+  downgrade->Add(
+      "validate <TARGET_VERSION>", "Check that a downgrade to an etcd version is possible",
+      [=](const Arguments& words) { return RunDowngrade(*context, Request::VALIDATE, "validate", words); });
+  downgrade->Add(
+      "enable <TARGET_VERSION>", "Start a downgrade to an etcd version",
+      [=](const Arguments& words) { return RunDowngrade(*context, Request::ENABLE, "enable", words); });
+  downgrade->Add("cancel", "Cancel the downgrade", [=](const Arguments& words) {
     return RunDowngrade(*context, Request::CANCEL, "cancel", words);
   });
 }

@@ -77,7 +77,7 @@ std::string ReadManifests(const std::string& path, std::vector<Manifest>* out) {
   fstat(fd, &status);
   if (!S_ISREG(status.st_mode) || status.st_size == 0) {
     close(fd);
-    return "not a file with content";
+    return "not a regular file, or empty";
   }
   const size_t size = static_cast<size_t>(status.st_size);
   void* mapped = mmap(nullptr, size, PROT_READ, MAP_PRIVATE, fd, 0);

@@ -8,7 +8,11 @@
 
 #include "client.h"
 #include "commands.h"
+#include "endpoint_address.h"
+#include "go_values.h"
 #include "kv.h"
+#include "member_id.h"
+#include "quoting.h"
 #include "show.h"
 
 namespace keyway::ctl {
@@ -56,28 +60,28 @@ int RunMemberList(const Context& context, const std::string& consistency) {
 
 std::string Toml(const google::protobuf::RepeatedPtrField<std::string>& urls) {
   std::string out;
-  for (const std::string& url : urls) out += (out.empty() ? "" : ", ") + Quoted(url);
+  for (const std::string& url : urls) out += (out.empty() ? "" : ", ") + QuoteForToml(url);
   return "[" + out + "]";
 }
 
 // What the new member needs: in the words of etcd, and for keywayd.
-void PrintConfiguration(const std::string& name, const std::string& peer_urls,
-                        const etcdserverpb::MemberAddResponse& response) {
+void PrintConfiguration(const std::string& name, const etcdserverpb::MemberAddResponse& response) {
   std::string cluster, members;
   for (const auto& member : response.members()) {
     const std::string& shown = member.id() == response.member().id() ? name : member.name();
     for (const auto& url : member.peerurls()) cluster += (cluster.empty() ? "" : ",") + shown + "=" + url;
     // One that was added and has never started has no name yet: its own configuration has it.
-    if (!shown.empty()) members += Quoted(shown) + " = " + Toml(member.peerurls()) + "\n";
+    if (!shown.empty()) members += QuoteForToml(shown) + " = " + Toml(member.peerurls()) + "\n";
   }
   PrintLine("");
-  PrintLine("ETCD_NAME=" + Quoted(name));
-  PrintLine("ETCD_INITIAL_CLUSTER=" + Quoted(cluster));
-  PrintLine("ETCD_INITIAL_ADVERTISE_PEER_URLS=" + Quoted(peer_urls));
+  PrintLine("ETCD_NAME=" + QuoteForShell(name));
+  PrintLine("ETCD_INITIAL_CLUSTER=" + QuoteForShell(cluster));
+  PrintLine("ETCD_INITIAL_ADVERTISE_PEER_URLS=" + QuoteForShell(Joined(response.member().peerurls())));
   PrintLine("ETCD_INITIAL_CLUSTER_STATE=\"existing\"");
-  PrintLine("\n# keyway.toml of " + name +
-            ": this, and the rest as on the other members, the token too; its data_dir is empty.");
-  PrintLine("[node]\nname = " + Quoted(name));
+  PrintLine(
+      "\n# keyway.toml for the new member. Start it with an empty data_dir.\n# Copy [cluster] token and all "
+      "other sections, such as [[api]] and [[auth]], from an existing member.");
+  PrintLine("[node]\nname = " + QuoteForToml(name));
   PrintLine("[cluster]\nstate = \"existing\"");
   PrintLine("[cluster.members]\n" + members +
             "[transport]\nlisten_urls = " + Toml(response.member().peerurls()));
@@ -100,32 +104,43 @@ std::string CheckUrl(const std::string& url) {
   return host == place ? "" : "URL must not contain a path: " + url;
 }
 
-// Whether no other machine can reach it.
-bool IsLocal(const std::string& url) {
-  const size_t scheme = url.find("://");
-  const std::string host = scheme == std::string::npos ? url : url.substr(scheme + 3);
-  return url.starts_with("unix") || host.starts_with("127.") || host.starts_with("localhost:") ||
-         host.starts_with("[::1]");
+bool IsPlainUrl(const std::string& url) { return url.starts_with("http://"); }
+
+// Returns an error text if a plain URL is about to enter a cluster whose members all use TLS.
+std::string CheckEncryption(const etcdserverpb::MemberListResponse& list,
+                            const etcdserverpb::MemberAddRequest& request) {
+  const auto plain = std::find_if(request.peerurls().begin(), request.peerurls().end(), IsPlainUrl);
+  if (plain == request.peerurls().end() || list.members().empty()) return "";
+  for (const auto& member : list.members()) {
+    for (const std::string& url : member.peerurls()) {
+      if (!url.starts_with("https://")) return "";
+    }
+  }
+  return "member not added: all members use TLS for peer traffic, but " + *plain + " does not. Use https" +
+         plain->substr(4) + ", or give --allow-plain-peer-urls to send the cluster's data to it unencrypted";
 }
 
 // A new member on another machine would never reach one that is known by local URLs alone, and as a voter it could end the
 // service. Empty, or what to do first.
-std::string CheckReach(Client* client, const etcdserverpb::MemberAddRequest& request) {
-  const auto are_local = [](const auto& urls) { return std::all_of(urls.begin(), urls.end(), IsLocal); };
-  const auto is_local = std::any_of(request.peerurls().begin(), request.peerurls().end(), IsLocal);
-  etcdserverpb::MemberListResponse list;
-  if (is_local || client->Call(kMemberList, etcdserverpb::MemberListRequest(), &list) != kOk) return "";
+std::string CheckReach(const etcdserverpb::MemberListResponse& list,
+                       const etcdserverpb::MemberAddRequest& request) {
+  const auto are_local = [](const auto& urls) {
+    return std::all_of(urls.begin(), urls.end(), IsLocalEndpoint);
+  };
+  if (std::any_of(request.peerurls().begin(), request.peerurls().end(), IsLocalEndpoint)) return "";
   for (const auto& member : list.members()) {
     if (member.peerurls().empty() || !are_local(member.peerurls())) continue;
-    return "the new member cannot reach " + (member.name().empty() ? HexId(member.id()) : member.name()) +
-           " at " + Joined(member.peerurls()) + ": first `keywayctl member update " + HexId(member.id()) +
-           " --peer-urls=URL` with one that it can reach; /usr/share/doc/keyway/operations.md, \"Grow\"";
+    return "member not added: the new member could not reach " +
+           (member.name().empty() ? HexId(member.id()) : member.name()) + " at " + Joined(member.peerurls()) +
+           ", which is a local address. First run `keywayctl member update " + HexId(member.id()) +
+           " --peer-urls=URL` with a URL that other machines can reach. See "
+           "/usr/share/doc/keyway/operate/members.md";
   }
   return "";
 }
 
 int RunMemberAdd(const Context& context, const std::string& peer_urls, bool is_learner,
-                 const Arguments& arguments) {
+                 bool allows_plain_urls, const Arguments& arguments) {
   if (arguments.empty()) return Fail(kBadArguments, "member name not provided");
   if (arguments.size() > 1) {
     std::string hint;
@@ -137,12 +152,18 @@ int RunMemberAdd(const Context& context, const std::string& peer_urls, bool is_l
   if (peer_urls.empty()) return Fail(kBadArguments, "member peer urls not provided");
   Client client(context);
   etcdserverpb::MemberAddRequest request;
-  for (const std::string& url : SplitCommas(peer_urls)) {
+  for (const std::string& url : SplitList(peer_urls)) {
     if (const std::string why = CheckUrl(url); !why.empty()) return Fail(kError, why);
     request.add_peerurls(url);
   }
   request.set_islearner(is_learner);
-  if (const std::string why = CheckReach(&client, request); !why.empty()) return Fail(kError, why);
+  etcdserverpb::MemberListResponse list;
+  // If only the list fails, the checks see no members and the request itself reports the error.
+  if (client.Call(kMemberList, etcdserverpb::MemberListRequest(), &list) == kBadConnection)
+    return client.Report(kBadConnection);
+  std::string refusal = CheckReach(list, request);
+  if (refusal.empty() && !allows_plain_urls) refusal = CheckEncryption(list, request);
+  if (!refusal.empty()) return Fail(kError, refusal);
   etcdserverpb::MemberAddResponse response;
   const int code = client.Call(kMemberAdd, request, &response);
   if (code != kOk) return client.Report(code);
@@ -151,7 +172,7 @@ int RunMemberAdd(const Context& context, const std::string& peer_urls, bool is_l
               (response.member().islearner() ? " as learner " : " ") + "to cluster " +
               Wide(response.header().cluster_id()));
   });
-  if (IsSimple(context)) PrintConfiguration(arguments[0], peer_urls, response);
+  if (IsSimple(context)) PrintConfiguration(arguments[0], response);
   return shown;
 }
 
@@ -160,10 +181,12 @@ template <typename Request, typename Response>
 int ChangeMember(const Context& context, const Method<Request, Response>& method, Request request,
                  const Arguments& arguments, const std::string& done) {
   uint64_t id = 0;
-  const std::string why = ParseHexId(arguments[0], &id);
-  if (!why.empty()) return Fail(kBadArguments, "bad member ID arg (" + why + "), expecting ID in Hex");
-  request.set_id(id);
+  std::string why;
   Client client(context);
+  if (const int code = ResolveMemberId(&client, arguments[0], &id, &why); code != kOk) {
+    return Fail(code, code == kBadArguments ? "bad member ID arg (" + why + "), expecting ID in Hex" : why);
+  }
+  request.set_id(id);
   Response response;
   const int code = client.Call(method, request, &response);
   if (code != kOk) return client.Report(code);
@@ -172,19 +195,34 @@ int ChangeMember(const Context& context, const Method<Request, Response>& method
   });
 }
 
+// An update may be one step of a rolling move to or from TLS, so a mix is allowed, with a warning.
+void WarnOfMixedEncryption(const Context& context) {
+  etcdserverpb::MemberListResponse list;
+  if (Client(context).Call(kMemberList, etcdserverpb::MemberListRequest(), &list) != kOk) return;
+  for (const auto& member : list.members()) {
+    for (const std::string& url : member.peerurls()) {
+      if (!url.starts_with("https://")) continue;
+      std::fputs("Warning: this member now has an unencrypted peer URL, while other peer URLs use TLS.\n",
+                 stderr);
+      return;
+    }
+  }
+}
+
 int RunMemberUpdate(const Context& context, const std::string& peer_urls, const Arguments& arguments) {
   if (arguments.size() != 1) return Fail(kBadArguments, "member ID is not provided");
-  uint64_t id = 0;
-  if (ParseHexId(arguments[0], &id).empty() && peer_urls.empty()) {
+  if (peer_urls.empty()) {
     return Fail(kBadArguments, "member peer urls not provided");
   }
   etcdserverpb::MemberUpdateRequest request;
-  for (const std::string& url : SplitCommas(peer_urls)) request.add_peerurls(url);
+  for (const std::string& url : SplitList(peer_urls)) request.add_peerurls(url);
   const int code = ChangeMember(context, kMemberUpdate, request, arguments, "updated in");
+  if (code == kOk && std::any_of(request.peerurls().begin(), request.peerurls().end(), IsPlainUrl))
+    WarnOfMixedEncryption(context);
   if (code == kOk && ::isatty(2) != 0) {  // Scripts get what etcdctl says.
     std::fputs(
-        "That is where the others look for it. If it listens elsewhere yet, write the new URL into "
-        "[cluster.members] of its own configuration, and restart it.\n",
+        "The other members now connect to the new URLs. If this member does not listen there yet, update "
+        "[cluster.members] in its configuration and restart it.\n",
         stderr);
   }
   return code;
@@ -193,33 +231,46 @@ int RunMemberUpdate(const Context& context, const std::string& peer_urls, const 
 }  // namespace
 
 void AddMemberCommands(Command* root, const Context* context) {
-  Command* const member = root->Add("member", "Show and change the members of the cluster");
+  Command* const member = root->Add("member", "Manage cluster membership");
   auto consistency = std::make_shared<std::string>("l");
+  auto is_serializable = std::make_shared<bool>(false);
   member
       ->Add("list", "List all members",
-            [=](const Arguments&) { return RunMemberList(*context, *consistency); })
-      ->Add("consistency", consistency.get(), "Linearizable(l) or Serializable(s)");
+            [=](const Arguments&) { return RunMemberList(*context, *is_serializable ? "s" : *consistency); })
+      ->Add("consistency", consistency.get(),
+            "Read consistency: l (linearizable) or s (serializable, which may be stale).")
+      ->OfferValues({"l", "s"})
+      ->Add("serializable", is_serializable.get(),
+            "Read the member's local list, which works without a quorum. The same as --consistency=s.");
   auto add_urls = std::make_shared<std::string>();
   auto is_learner = std::make_shared<bool>(false);
+  auto allows_plain_urls = std::make_shared<bool>(false);
   member
-      ->Add("add <memberName>", "Add a member, and print the configuration that it needs",
-            [=](const Arguments& words) { return RunMemberAdd(*context, *add_urls, *is_learner, words); })
-      ->Add("peer-urls", add_urls.get(), "its peer URLs, with commas between")
-      ->Add("learner", is_learner.get(), "without a vote until it is promoted");
-  member->Add("remove <memberID>", "Remove a member", [=](const Arguments& words) {
+      ->Add("add <memberName>", "Add a member and print the settings that it needs to join",
+            [=](const Arguments& words) {
+              return RunMemberAdd(*context, *add_urls, *is_learner, *allows_plain_urls, words);
+            })
+      ->Add("peer-urls", add_urls.get(), "Peer URLs of the new member, separated by commas.")
+      ->Add("learner", is_learner.get(),
+            "Add the member as a learner, which does not vote until it is promoted.")
+      ->Add("allow-plain-peer-urls", allows_plain_urls.get(),
+            "Accept http:// peer URLs although all current members use TLS.");
+  member->Add("remove <member ID or name>", "Remove a member permanently", [=](const Arguments& words) {
     if (words.size() != 1) return Fail(kBadArguments, "member ID is not provided");
     return ChangeMember(*context, kMemberRemove, etcdserverpb::MemberRemoveRequest(), words, "removed from");
   });
   auto update_urls = std::make_shared<std::string>();
   member
-      ->Add("update <memberID>", "Change the peer URLs of a member",
+      ->Add("update <member ID or name>", "Change the peer URLs of a member",
             [=](const Arguments& words) { return RunMemberUpdate(*context, *update_urls, words); })
       ->Add("peer-urls", update_urls.get(),
-            "its new peer URLs, with commas between; its own [cluster.members] needs them, too");
-  member->Add("promote <memberID>", "Give a learner a vote", [=](const Arguments& words) {
-    if (words.size() != 1) return Fail(kBadArguments, "member ID is not provided");
-    return ChangeMember(*context, kMemberPromote, etcdserverpb::MemberPromoteRequest(), words, "promoted in");
-  });
+            "New peer URLs, separated by commas. Also set them in the member's own [cluster.members].");
+  member->Add("promote <member ID or name>", "Promote a learner to a voting member",
+              [=](const Arguments& words) {
+                if (words.size() != 1) return Fail(kBadArguments, "member ID is not provided");
+                return ChangeMember(*context, kMemberPromote, etcdserverpb::MemberPromoteRequest(), words,
+                                    "promoted in");
+              });
   AddRecoverCommand(member, context);
 }
 

@@ -19,13 +19,14 @@
 
 #include "commands.h"
 #include "migrate_revision.h"
+#include "migrate_source.h"
 #include "output.h"
 
 namespace keyway::ctl {
 namespace {
 
 struct MigrateFlags {
-  std::string from;
+  MigrationSource source;
   RestoreFlags place;  // Of the copy.
   bool finishes = false;
   std::string target_version;  // Of etcdutl's command of this name,
@@ -34,6 +35,8 @@ struct MigrateFlags {
 
 constexpr size_t kRevisionsMax = 1000, kBytesMax = 8 << 20;  // Taken from the etcd before they are repeated.
 constexpr int64_t kLeftoverTtlS = 3600;
+constexpr char kStartOver[] =
+    ". Stop the new cluster, empty its data directories and start the migration over";
 
 // Why it does not go on. One that may pass is waited for: whatever was sent may be sent again.
 struct Fault {
@@ -99,8 +102,8 @@ class Leases {
       if (!TtlOf(&grants_to_, id, &ours)) return grants_to_.error();
       if (theirs == 0 || ours == theirs) continue;
       if (ours == 0 ? Grant(&grants_to_, id, theirs) : ours == LeastTtl(theirs)) continue;
-      return "lease " + PaddedHexId(static_cast<uint64_t>(id)) + " lives " + std::to_string(theirs) +
-             " s there and " + std::to_string(ours) + " s in the new cluster: restore that from a new backup";
+      return "lease " + PaddedHexId(static_cast<uint64_t>(id)) + " has a TTL of " + std::to_string(theirs) +
+             " s in the source and " + std::to_string(ours) + " s in the new cluster" + kStartOver;
     }
     return "";
   }
@@ -234,22 +237,12 @@ class Follower {
 
   // `waits`: the new cluster is about to be started.
   int Run(bool waits) {
-    for (bool is_told = false; !RevisionOf(&to_, &revision_); is_told = true) {
-      const int code = to_.status().code;
-      const bool may_not = code == RpcStatus::kInvalidArgument || code == RpcStatus::kPermissionDenied ||
-                           code == RpcStatus::kUnauthenticated;
-      if (!waits || may_not) return to_.Report(kBadConnection);
-      if (!is_told) {
-        PrintLine(
-            "Copied. Start the members of the new cluster now: the others get the data from this one. " +
-            std::string("Waiting for ") + Joined(to_.context().flags.endpoints) + " ...");
-        std::fflush(stdout);
-      }
-      std::this_thread::sleep_for(std::chrono::milliseconds(500));  // An operator starts it.
-    }
+    // The source comes first, so that two passwords on standard input have the same order in every run.
+    if (asked_.Connect() != kOk) return Fail(kBadConnection, DescribeSourceError(asked_));
+    if (const int code = ReachNewCluster(waits); code != kOk) return code;
     etcdserverpb::StatusResponse there, here;
-    if (asked_.Call(kStatus, {}, &there) != kOk) return asked_.Report(kBadConnection);
-    if (to_.Call(kStatus, {}, &here) != kOk) return to_.Report(kBadConnection);
+    if (asked_.Call(kStatus, {}, &there) != kOk) return Fail(kBadConnection, DescribeSourceError(asked_));
+    if (to_.Call(kStatus, {}, &here) != kOk) return ReportNewClusterError();
     if (there.header().cluster_id() == here.header().cluster_id()) {
       return Fail(kBadArguments, "--from and --endpoints name the same cluster");
     }
@@ -259,7 +252,7 @@ class Follower {
       const Fault fault = Watch();
       if (fault.text.empty()) break;
       if (!fault.may_pass) return Fail(kError, fault.text);
-      const std::string line = fault.text + "; going on from revision " + std::to_string(revision_) + "\n";
+      const std::string line = fault.text + "; resuming from revision " + std::to_string(revision_) + "\n";
       if (line != told) std::fputs(line.c_str(), stderr);
       told = line;
       std::this_thread::sleep_for(std::chrono::milliseconds(500));  // Spares a cluster that refuses at once.
@@ -268,6 +261,38 @@ class Follower {
   }
 
  private:
+  int ReportNewClusterError() const {
+    return Fail(kBadConnection, "cannot use the new cluster: " + to_.ErrorWithSilentMembers() +
+                                    ". Check --endpoints, --cacert, --cert, --key and --user, and run the "
+                                    "command again. A finished copy is kept");
+  }
+
+  // Reads the new cluster's revision. If `waits`, retries while the cluster may still be starting.
+  int ReachNewCluster(bool waits) {
+    // Errors of the first seconds are those of a normal start, and are not printed.
+    const auto quiet_until = std::chrono::steady_clock::now() + std::chrono::seconds(10);
+    std::string printed_error;
+    for (bool is_told = false; !RevisionOf(&to_, &revision_); is_told = true) {
+      const int code = to_.status().code;
+      const bool is_refused = to_.has_tls_failure() || code == RpcStatus::kInvalidArgument ||
+                              code == RpcStatus::kPermissionDenied || code == RpcStatus::kUnauthenticated;
+      if (!waits || is_refused) return ReportNewClusterError();
+      if (!is_told) {
+        PrintLine(
+            "Copied. Start the members of the new cluster now: the others get the data from this one. "
+            "Waiting for " +
+            Joined(to_.context().flags.endpoints) + " ...");
+        std::fflush(stdout);
+      }
+      if (std::chrono::steady_clock::now() >= quiet_until && to_.error() != printed_error) {
+        printed_error = to_.error();
+        std::fprintf(stderr, "Still waiting for the new cluster: %s\n", printed_error.c_str());
+      }
+      std::this_thread::sleep_for(std::chrono::milliseconds(500));  // An operator starts it.
+    }
+    return kOk;
+  }
+
   static bool RevisionOf(Client* client, int64_t* revision) {
     etcdserverpb::RangeRequest request;
     etcdserverpb::RangeResponse response;
@@ -286,17 +311,18 @@ class Follower {
   std::string Compare() {
     etcdserverpb::HashKVResponse there, here;
     if (!HashOf(&asked_, revision_, &there)) {
-      return asked_.error() + ": revision " + std::to_string(revision_) +
-             ", where the new cluster is, cannot be compared. Restore it from a new backup";
+      return "cannot compare the clusters at revision " + std::to_string(revision_) +
+             ": the source returned: " + asked_.error() +
+             ". If the source is unreachable or refuses this user, correct that and run the command again. "
+             "If it has compacted that revision, start the migration over";
     }
     if (there.compact_revision() > 0) Compact(there.compact_revision(), true);
     if (!HashOf(&to_, revision_, &here)) return to_.error();
     if (here.hash() == there.hash()) return "";
     // etcd tells the hash that its last compaction left, until something is written.
     if (here.compact_revision() != there.compact_revision() && HasSameEnd()) return "";
-    return "the new cluster does not have what " + asked_.endpoint() + " had at revision " +
-           std::to_string(revision_) +
-           ": it was written to, its leases ran out, or it is from elsewhere. Restore it from a new backup";
+    return "the new cluster differs from " + asked_.endpoint() + " at revision " + std::to_string(revision_) +
+           ": a client wrote to it, its leases expired, or it is a copy of another cluster" + kStartOver;
   }
 
   void Compact(int64_t revision, bool waits) {
@@ -353,8 +379,8 @@ class Follower {
     level_ = there;
     const bool is_level = revision_ == there;
     if (is_level && !was_level_ && !finishes_) {
-      PrintLine("Level at revision " + std::to_string(there) +
-                ", and following. To switch: stop the clients, and run this with --finish.");
+      PrintLine("Caught up at revision " + std::to_string(there) +
+                "; still replicating. To switch over, stop the clients and run this command with --finish.");
       std::fflush(stdout);
     }
     was_level_ = was_level_ || is_level;
@@ -376,12 +402,11 @@ class Follower {
     if (MayHaveUsers(&asked_) || MayHaveUsers(&to_)) {
       int changes = 0;
       error = CopyUsers(asked_.context(), to_.context(), &changes);
-      if (!error.empty())
-        return Fail(kError, "users or roles have changed since the copy, and are not the same yet: " + error);
-      if (changes != 0) PrintLine("Users and roles had changed since the copy, and are the same now.");
+      if (!error.empty()) return Fail(kError, "cannot copy the changes to users and roles: " + error);
+      if (changes != 0) PrintLine("Copied the changes to users and roles.");
     }
-    PrintLine("All is there: both clusters are the same at revision " + std::to_string(revision_) +
-              ". Let the clients begin with the new one.");
+    PrintLine("Migration complete: both clusters are the same at revision " + std::to_string(revision_) +
+              ". Point the clients at the new cluster.");
     return kOk;
   }
 
@@ -413,11 +438,10 @@ class Follower {
         looked_ = revision_;
       }
       if (response.compact_revision() != 0) {
-        return {"what came after revision " + std::to_string(revision_) +
-                " was compacted away: restore the new cluster from a new backup"};
+        return {"the source has compacted the changes after revision " + std::to_string(revision_) +
+                kStartOver};
       }
-      if (response.canceled())
-        return {from_.endpoint() + " has ended the watch: " + response.cancel_reason()};
+      if (response.canceled()) return {from_.endpoint() + " canceled the watch: " + response.cancel_reason()};
       if (IsLevel(&fault) && finishes_) return {};
       if (!fault.text.empty()) return fault;
     }
@@ -463,8 +487,9 @@ class Follower {
 
   static bool IsItself(const Revision& revision, int64_t became, Fault* fault) {
     if (became == revision.number) return true;
-    *fault = {"revision " + std::to_string(revision.number) + " became " + std::to_string(became) +
-              " in the new cluster: somebody else writes to it. Restore it from a new backup"};
+    *fault = {"revision " + std::to_string(revision.number) + " of the source became revision " +
+              std::to_string(became) + " in the new cluster: another client writes to the new cluster" +
+              kStartOver};
     return false;
   }
 
@@ -480,12 +505,13 @@ class Follower {
       fault->text += ": revision " + std::to_string(revision.number) + " changes " +
                      std::to_string(events.size()) + " keys";
       if (!fault->may_pass)
-        fault->text += ". If that is too much for the new cluster, run this again with higher [limits] there";
+        fault->text +=
+            ". If that exceeds a limit of the new cluster, raise its [limits] and run the command again";
     } else if (became != 0) {
       if (IsItself(revision, became, fault)) revision_ = became;
     } else if (!IsThere(revision, fault) && fault->text.empty()) {
-      *fault = {"the new cluster refuses revision " + std::to_string(revision.number) + " at its revision " +
-                std::to_string(revision_) + ": somebody else writes to it. Restore it from a new backup"};
+      *fault = {"the new cluster refused revision " + std::to_string(revision.number) + " at its revision " +
+                std::to_string(revision_) + ": another client writes to the new cluster" + kStartOver};
     }
   }
 
@@ -604,14 +630,14 @@ class Follower {
 
 int RunMigrate(const Context& context, const MigrateFlags& flags) {
   if (!flags.target_version.empty() || flags.is_forced) {
-    return Fail(
-        kBadArguments,
-        "`etcdutl migrate` changes the format of an etcd's files, of which Keyway has none. To go back to an "
-        "etcd: `keywayctl export FILE`, then `etcdutl snapshot restore FILE`");
+    return Fail(kBadArguments,
+                "--target-version and --force belong to `etcdutl migrate`, which converts etcd's own files "
+                "and does not apply to Keyway. To go back to etcd, run `keywayctl export FILE` and then "
+                "`etcdutl snapshot restore FILE`");
   }
-  if (flags.from.empty()) return Fail(kBadArguments, "name the etcd with --from");
-  Context from = context;
-  from.flags.endpoints = SplitCommas(flags.from);
+  const Context from = flags.source.MakeContext(context);
+  if (from.flags.endpoints.empty())
+    return Fail(kBadArguments, "--from is required: give the endpoints of the etcd cluster");
   const bool copies =
       !(flags.place.config_file + flags.place.data_directory + flags.place.WithoutConfig()).empty();
   const std::string error = copies ? CopyCluster(from, flags.place) : "";
@@ -622,19 +648,25 @@ int RunMigrate(const Context& context, const MigrateFlags& flags) {
 
 void AddMigrateCommand(Command* root, const Context* context) {
   auto flags = std::make_shared<MigrateFlags>();
-  Command* const migrate = root->Add("migrate", "Move a living etcd into a new cluster",
-                                     [=](const Arguments&) { return RunMigrate(*context, *flags); });
-  migrate->Add("from", &flags->from, "endpoints of the etcd; --endpoints are those of the new cluster")
-      ->Add("finish", &flags->finishes, "end when both are the same; nobody writes any more");
+  Command* const migrate =
+      root->Add("migrate", "Copy a running etcd cluster to a new Keyway cluster and replicate until cutover",
+                [=](const Arguments&) { return RunMigrate(*context, *flags); });
+  flags->source.AddFlagsTo(migrate);
+  migrate->Add("finish", &flags->finishes,
+               "Catch up, verify that both clusters match, and exit. Stop all writers first.");
   AddPlaceFlags(migrate, &flags->place);
-  migrate->Add("target-version", &flags->target_version, "of `etcdutl migrate`: says what to use instead")
-      ->Add("force", &flags->is_forced, "the same");
+  migrate
+      ->Add("target-version", &flags->target_version,
+            "Not supported. This flag of `etcdutl migrate` only prints how to go back to etcd.")
+      ->Add("force", &flags->is_forced,
+            "Not supported. This flag of `etcdutl migrate` only prints how to go back to etcd.");
   migrate->Explain(
-      "With --config, or --data-dir and what belongs to it, it first copies all that the etcd has to where\n"
-      "this member's data will be, and waits until the new cluster is started. Then the new cluster follows "
-      "the\n"
-      "etcd, until you say with --finish that nobody writes any more. Interrupted, the same command goes "
-      "on.");
+      "--from names the source cluster, and --endpoints the new one. With --config or --data-dir, the "
+      "command first\ncopies the source into this member's data directory and waits for you to start the new "
+      "cluster. It then\nreplicates every change until you run it with --finish. If it is interrupted, run "
+      "it again to resume.\n\nThe global TLS and user flags apply to both clusters. If any --from-* TLS flag "
+      "is given, the source uses none\nof the global TLS flags. The same holds for the user flags.\n\nSee "
+      "/usr/share/doc/keyway/start/migrate-from-etcd.md.");
 }
 
 }  // namespace keyway::ctl

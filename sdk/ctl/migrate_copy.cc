@@ -7,6 +7,7 @@
 
 #include "commands.h"
 #include "migrate.h"
+#include "migrate_source.h"
 
 namespace keyway::ctl {
 
@@ -22,14 +23,14 @@ std::string CopyCluster(const Context& from, const RestoreFlags& place) {
   if (is_there && !fs::exists(copy, code)) return "";
   if (is_there) {
     return "the copy into " + directory.string() +
-           " was interrupted: delete all that is in it, and run this again";
+           " was interrupted: empty that directory and run the command again";
   }
   error = CheckState(place);
   if (error.empty()) fs::create_directories(directory, code);
-  if (code) error = directory.string() + ": " + code.message();
+  if (code) error = "cannot create " + directory.string() + ": " + code.message();
   if (!error.empty()) return error;
   // What is typed here, the child knows as well; what is typed there, nobody else.
-  if (Client client(from); client.Connect() != kOk) return client.error();
+  if (Client client(from); client.Connect() != kOk) return DescribeSourceError(client);
   std::fflush(stdout);
   const pid_t child = ::fork();  // It becomes the owner of the directory, and is nice to others.
   if (child == 0) {
@@ -42,7 +43,8 @@ std::string CopyCluster(const Context& from, const RestoreFlags& place) {
     ::_exit(done);
   }
   int status = 0;
-  if (child < 0 || ::waitpid(child, &status, 0) != child || status != 0) return "nothing was copied";
+  if (child < 0 || ::waitpid(child, &status, 0) != child || status != 0)
+    return "the copy of the source cluster failed; see the error above";
   fs::remove(copy, code);
   return "";
 }

@@ -29,7 +29,9 @@ std::string ReadUsers(const Context& context, Users* out) {
   TemporaryFile copy;
   std::string error = copy.Make("");
   if (!error.empty()) return error;
-  if (SaveSnapshot(context, copy.path()) != kOk) return "users and roles have changed, and cannot be read";
+  if (SaveSnapshot(context, copy.path()) != kOk)
+    return "cannot take the snapshot of " + Joined(context.flags.endpoints) +
+           " that holds the password hashes";
   BackupFile file;
   error = file.Open(copy.path(), BackupFile::Checksum::kNeeded);
   if (!error.empty()) return error;

@@ -119,8 +119,8 @@ class Mirror {
   // What is there is written first if both are too much for a transaction.
   int Add(etcdserverpb::RequestOp op) {
     const size_t bytes = op.ByteSizeLong();
-    const bool is_full =
-        batch_.success_size() >= flags_.operations_max || batch_.ByteSizeLong() + bytes > kBatchBytesMax;
+    const bool is_full = (flags_.operations_max > 0 && batch_.success_size() >= flags_.operations_max) ||
+                         batch_.ByteSizeLong() + bytes > kBatchBytesMax;
     const int code = is_full ? Write() : static_cast<int>(kOk);
     *batch_.add_success() = std::move(op);
     return code;
@@ -158,6 +158,11 @@ int RunMirror(const Context& context, const MirrorFlags& flags, const Arguments&
   destination.flags.password = flags.password;
   destination.flags.password_prompt = "Destination Password: ";
   SplitUser(&destination.flags);
+  // etcdctl reads the destination's password first, which matters when both come from one pipe.
+  if (!flags.user.empty() && IsPasswordToBeAsked(destination.flags)) {
+    Client client(destination);
+    if (const int code = client.Connect(); code != kOk) return client.Report(code);
+  }
   return Mirror(context, destination, flags).Run();
 }
 
@@ -165,19 +170,23 @@ int RunMirror(const Context& context, const MirrorFlags& flags, const Arguments&
 
 void AddMirrorCommand(Command* root, const Context* context) {
   auto flags = std::make_shared<MirrorFlags>();
-  root->Add("make-mirror <destination>", "Copy keys to another cluster, and follow what changes",
+  root->Add("make-mirror <destination>", "Copy keys to another cluster and keep them up to date",
             [=](const Arguments& words) { return RunMirror(*context, *flags, words); })
-      ->Add("prefix", &flags->prefix, "keys that start with this")
-      ->Add("rev", &flags->revision, "copy nothing, and follow from this revision on")
-      ->Add("max-txn-ops", &flags->operations_max, "at most so many writes in one transaction")
-      ->Add("dest-prefix", &flags->destination_prefix, "what they start with at the destination")
-      ->Add("no-dest-prefix", &flags->without_prefix, "leave the prefix out at the destination")
-      ->Add("dest-cert", &flags->certificate_file, "the client's certificate chain for the destination (PEM)")
-      ->Add("dest-key", &flags->key_file, "its key (PEM)")
-      ->Add("dest-cacert", &flags->ca_file, "verify the destination with these roots (PEM)")
-      ->Add("dest-insecure-transport", &flags->is_insecure, "the destination has no TLS")
-      ->Add("dest-user", &flags->user, "user, or user:password, at the destination")
-      ->Add("dest-password", &flags->password, "his password");
+      ->Add("prefix", &flags->prefix, "Mirror only keys with this prefix.")
+      ->Add("rev", &flags->revision,
+            "Skip the initial copy and mirror changes from this revision on. 0 copies all keys first.")
+      ->Add("max-txn-ops", &flags->operations_max,
+            "Maximum number of writes in one transaction at the destination. 0 means no limit.")
+      ->Add("dest-prefix", &flags->destination_prefix,
+            "Replace --prefix with this prefix at the destination.")
+      ->Add("no-dest-prefix", &flags->without_prefix, "Remove --prefix from the keys at the destination.")
+      ->Add("dest-cert", &flags->certificate_file, "Client certificate chain for the destination (PEM).")
+      ->Add("dest-key", &flags->key_file, "Private key of --dest-cert (PEM).")
+      ->Add("dest-cacert", &flags->ca_file, "Verify the destination's certificate with this CA bundle (PEM).")
+      ->Add("dest-insecure-transport", &flags->is_insecure,
+            "Connect to the destination without TLS, unless its scheme or a certificate flag requires TLS.")
+      ->Add("dest-user", &flags->user, "Authenticate at the destination as USER or USER:PASSWORD.")
+      ->Add("dest-password", &flags->password, "Password of --dest-user.");
 }
 
 }  // namespace keyway::ctl

@@ -7,10 +7,10 @@
 #include <cerrno>
 #include <csignal>
 #include <cstdio>
-#include <cstring>
-#include <iostream>
 #include <map>
 #include <mutex>
+
+#include "go_values.h"
 
 namespace keyway::ctl {
 namespace {
@@ -36,8 +36,25 @@ void OnStop(int signal) {
 
 }  // namespace
 
+bool ReadInputLine(std::string* out) {
+  out->clear();
+  while (true) {
+    char c = 0;
+    const ssize_t count = read(STDIN_FILENO, &c, 1);
+    if (count < 0 && errno == EINTR) continue;
+    if (count <= 0) return !out->empty();
+    if (c == '\n') return true;
+    out->push_back(c);
+  }
+}
+
 std::string AskPassword(const std::string& prompt, std::string* out) {
-  if (tcgetattr(STDIN_FILENO, &shown) != 0) return std::strerror(errno);
+  if (tcgetattr(STDIN_FILENO, &shown) != 0) {
+    std::string line;
+    if (!ReadInputLine(&line)) return "standard input is not a terminal and has no line left";
+    *out = TrimSpace(line);
+    return "";
+  }
   constexpr int kStops[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT};
   std::map<int, void (*)(int)> before;
   for (const int signal : kStops) {
@@ -48,7 +65,7 @@ std::string AskPassword(const std::string& prompt, std::string* out) {
   silent.c_lflag &= ~static_cast<tcflag_t>(ECHO);
   tcsetattr(STDIN_FILENO, TCSAFLUSH, &silent);  // First: it forgets what has been typed.
   Say(prompt);
-  std::getline(std::cin, *out);
+  ReadInputLine(out);
   tcsetattr(STDIN_FILENO, TCSAFLUSH, &shown);
   for (const auto& [signal, handler] : before) std::signal(signal, handler);
   Say("\n");
@@ -74,7 +91,7 @@ std::string PasswordOf(const Flags& flags, std::string* out) {
   const std::lock_guard lock(typed_mutex);
   if (!typed.contains(flags.password_prompt)) {
     const std::string error = AskPassword(flags.password_prompt, out);
-    if (!error.empty()) return "the password of " + flags.user + " cannot be asked for: " + error;
+    if (!error.empty()) return "cannot read the password of user " + flags.user + ": " + error;
     typed[flags.password_prompt] = *out;
   }
   *out = typed[flags.password_prompt];

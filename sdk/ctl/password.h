@@ -7,7 +7,11 @@
 
 namespace keyway::ctl {
 
-// Asks at the terminal, which does not show what is typed. Returns an error text.
+// Reads one line of standard input, and nothing beyond it. Returns false if the input has ended.
+bool ReadInputLine(std::string* out);
+
+// Asks at the terminal, which does not show what is typed. If standard input is a pipe or a file, reads its next line
+// without a prompt. Returns an error text.
 std::string AskPassword(const std::string& prompt, std::string* out);
 
 // Splits a user of "user:password".

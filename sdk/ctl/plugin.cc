@@ -96,7 +96,7 @@ int RunInspect(const Context& context, const std::string& path, bool load) {
     Table options({"OPTION", "TYPE", "DEFAULT", "MEANING"});
     for (const Json& field : plugin["options"]) {
       options.Add({field["key"], field["type"],
-                   field["given_by_host"].get<bool>() ? "(given by the node)"
+                   field["given_by_host"].get<bool>() ? "(set by the node)"
                    : field["default"].is_null()       ? "(required)"
                                                       : field["default"].get<std::string>(),
                    field["doc"]});
@@ -135,7 +135,7 @@ int FetchRunning(const Context& context, Json* out) {
     if (code == kOk) {
       *out = Json::parse(body, nullptr, false);
       if (out->is_object() && (*out)["plugins"].is_array()) return kOk;
-      return Fail(kError, "endpoint " + endpoint + ": /keyway/plugins is not what this tool understands");
+      return Fail(kError, "endpoint " + endpoint + ": /keyway/plugins did not return a list of plugins");
     }
     reasons += (reasons.empty() ? "" : "; ") + error;
   }
@@ -208,46 +208,52 @@ std::string DefaultPluginDirectory() {
 }
 
 void AddPluginCommands(Command* root, const Context* context) {
-  Command* const plugin = root->Add("plugin", "Write plugins, and see what they say of themselves");
+  Command* const plugin = root->Add("plugin", "Create, test and inspect plugins");
   auto list_running = std::make_shared<bool>(false);
-  Command* const list =
-      plugin->Add("list [directory]", "List the plugins of a directory", [=](const Arguments& words) {
-        if (words.size() > 1) return Fail(kBadArguments, "plugin list takes one directory at most");
+  Command* const list = plugin->Add(
+      "list [directory]", "List the plugins in a directory or on a running node",
+      [=](const Arguments& words) {
+        if (words.size() > 1)
+          return Fail(kBadArguments, "plugin list accepts at most one argument, a directory");
         return *list_running ? RunListRunning(*context) : RunList(*context, words.empty() ? "" : words[0]);
       });
-  list->Explain("Without a directory: ../lib/keyway/plugins beside this tool.");
-  list->Add("running", list_running.get(), "those of the node behind --endpoints");
+  list->Explain("The default directory is ../lib/keyway/plugins, relative to keywayctl.");
+  list->Add("running", list_running.get(), "List the plugins that the node at --endpoints has loaded.");
   auto load = std::make_shared<bool>(false);
   auto inspect_running = std::make_shared<bool>(false);
   plugin
-      ->Add("inspect <file, or with --running a section or an id>", "Show one plugin",
-            [=](const Arguments& words) {
-              if (words.size() != 1)
-                return Fail(kBadArguments, "plugin inspect takes one library, section or id");
-              return *inspect_running ? RunInspectRunning(*context, words[0])
-                                      : RunInspect(*context, words[0], *load);
-            })
-      ->Add("running", inspect_running.get(), "of the node behind --endpoints, with options in effect")
+      ->Add(
+          "inspect <file, section or plugin ID>", "Show a plugin's manifest and options",
+          [=](const Arguments& words) {
+            if (words.size() != 1)
+              return Fail(
+                  kBadArguments,
+                  "plugin inspect needs one argument: a library, or with --running a section or a plugin ID");
+            return *inspect_running ? RunInspectRunning(*context, words[0])
+                                    : RunInspect(*context, words[0], *load);
+          })
+      ->Add("running", inspect_running.get(),
+            "Inspect a section or plugin ID of the node at --endpoints, with the options in effect.")
       ->Add("load", load.get(),
-            "run its code, whoever owns it, in a child process, and show its options too");
+            "Load the library in a child process to list its options. This runs its code: use it only on "
+            "files you trust.");
   AddPluginNewCommand(plugin);
   AddPluginDevCommand(plugin);
   auto options = std::make_shared<std::vector<std::string>>();
   auto json = std::make_shared<bool>(false);
-  Command* const check =
-      plugin->Add("check <file>", "Check a plugin without a node", [=](const Arguments& words) {
-        if (words.size() != 1) return Fail(kBadArguments, "plugin check takes one library");
+  Command* const check = plugin->Add(
+      "check <file>", "Check that a plugin library is well-formed and loads", [=](const Arguments& words) {
+        if (words.size() != 1)
+          return Fail(kBadArguments, "plugin check needs one argument, the plugin's library");
         return RunCheck(*context, words[0], *options, *json);
       });
   check->Explain(
-      "Looks at its manifest, ABI, exported symbols and libraries, and loads it in a child process: its "
-      "options, and\n"
-      "whether all mandatory functions are there. One line each, \"ok\" or \"wrong\" with how to mend it. "
-      "The exit code\n"
-      "is 0 only if all is well.");
+      "Checks the manifest, ABI version, exported symbols and library dependencies. Then loads the plugin in "
+      "a child\nprocess and checks its options and mandatory functions. Each check prints one line that "
+      "starts with \"ok\" or\n\"wrong\". The exit status is 0 only if all checks pass.");
   check->Add("option", options.get(),
-             "KEY=VALUE of the plugin, if it cannot be made without; may be repeated");
-  check->Add("json", json.get(), "the same as -w json");
+             "Set a plugin option as KEY=VALUE, if the plugin requires it. May be repeated.");
+  check->Add("json", json.get(), "Print JSON. The same as -w json.");
   AddPluginTryCommands(plugin);
 }
 

@@ -66,8 +66,9 @@ bool TellFaults(const std::string& name, const std::string& good, Check check) {
 
 // A host whose services are there, and must not be used yet.
 void UsedInCreate() {
-  TellFinding("create", false,
-              "create() uses a service of the host; it may only ask for it, and use it from start() on");
+  TellFinding(
+      "create", false,
+      "create() uses a service of the host. It may look services up, but must not call them before start()");
   _exit(0);
 }
 
@@ -106,9 +107,9 @@ void CheckInstance(const kw_descriptor& plugin, std::vector<std::string> given) 
   if (code != KW_OK) {
     return TellFinding("create", false,
                        id + ": create() fails with code " + std::to_string(code) + ": " + Text(error.text) +
-                           "; options that it needs are given as --option KEY=VALUE");
+                           "; if it needs options, give them as --option KEY=VALUE");
   }
-  if (!TellFaults("create", id + ": makes an instance",
+  if (!TellFaults("create", id + ": create() returns an instance",
                   [&](const kw_faults* faults) { kw_check_instance(instance, faults); }))
     return;
   for (size_t i = 0; plugin.provides[i] != nullptr && i < KW_IDS_MAX; ++i) {
@@ -118,10 +119,10 @@ void CheckInstance(const kw_descriptor& plugin, std::vector<std::string> given) 
     const void* const table = instance->get(instance, interface_id);
     // Also where it has no functions, and the check below none to miss.
     if (table == nullptr) {
-      TellFinding("functions", false, std::string(interface_id) + ": get() gave no table");
+      TellFinding("functions", false, std::string(interface_id) + ": get() returned no function table");
       continue;
     }
-    TellFaults("functions", std::string(interface_id) + ": all mandatory functions are there",
+    TellFaults("functions", std::string(interface_id) + ": all mandatory functions are present",
                [&](const kw_faults* faults) { kw_check_table(interface_id, table, faults); });
   }
   TellStep("destroy() of " + id + ", without a start()");
@@ -157,12 +158,12 @@ void RunChild(const std::string& path, const std::vector<Manifest>& manifests,
   TellStep(KW_PLUGIN_ENTRY_SYMBOL "()");
   const kw_entry* const entry = function();
   TellStep("reading its descriptor");
-  if (!TellFaults("descriptor", "ids, versions and options are sound",
+  if (!TellFaults("descriptor", "IDs, versions and options are valid",
                   [&](const kw_faults* faults) { kw_check_entry(entry, faults); }))
     return;
   std::vector<const char*> texts;
   for (const Manifest& one : manifests) texts.push_back(one.text.c_str());
-  TellFaults("manifest and descriptor", "they say the same",
+  TellFaults("manifest and descriptor", "they match",
              [&](const kw_faults* faults) { kw_check_manifests(texts.data(), texts.size(), entry, faults); });
   for (size_t i = 0; i < entry->plugin_count; ++i) {
     Tell({{"plugin", Described(*entry->plugins[i])}});
@@ -198,7 +199,7 @@ void CheckAbi(const std::vector<Manifest>& manifests, PluginReport* report) {
     const bool is_read = std::sscanf(one.abi.c_str(), "%u.%u", &major, &minor) == 2;
     if (!is_read)
       report->findings.push_back(
-          {"ABI", false, one.id + ": \"" + one.abi + "\" is no version: write abi=1.0"});
+          {"ABI", false, one.id + ": \"" + one.abi + "\" is not an ABI version: write abi=1.0"});
     if (!is_read || kw_check_abi(one.id.c_str(), one.version.c_str(), major, minor, &faults) != 0) continue;
     report->findings.push_back({"ABI", true,
                                 one.id + " needs " + one.abi + ", this Keyway offers " +
@@ -279,25 +280,25 @@ PluginReport CheckPlugin(const std::string& path, const std::vector<std::string>
   std::vector<std::string> others = file.exported;
   std::erase(others, wanted[0]);
   add("exported symbols", file.exported == wanted,
-      file.exported == wanted ? wanted[0] + " alone"
+      file.exported == wanted ? "only " + wanted[0]
       : others.empty()        ? wanted[0] + " is missing; write KW_PLUGIN_ENTRY(name) { ... }"
-                       : std::to_string(others.size()) + " beside " + wanted[0] + ", such as " + others[0] +
-                             ", which could meet those of other plugins; link with "
+                       : std::to_string(others.size()) + " besides " + wanted[0] + ", such as " + others[0] +
+                             ", which could clash with symbols of other plugins; link with "
                              "-Wl,--version-script=$(pkg-config --variable=version_script keyway)");
   add("text relocations", !file.has_text_relocations,
       file.has_text_relocations
-          ? "its code is changed when it is loaded, which hardened systems forbid; compile with -fPIC"
+          ? "the loader has to patch its code, which hardened systems forbid; compile with -fPIC"
           : "none");
   add("run path", true,
       file.run_path.empty() ? "none"
                             : file.run_path +
-                                  ": where it looks for libraries first, on every machine that it is "
-                                  "copied to; `keywayctl dist build` takes them along instead");
+                                  " is searched for libraries first, on every machine that the plugin is "
+                                  "copied to; `keywayctl dist build` bundles the libraries instead");
   for (const std::string& needed : file.needed) {
     if (needed.find('/') == std::string::npos) continue;
     add("library names", false,
         needed +
-            " is needed from that very place; link that library with -Wl,-soname,NAME, then this one again");
+            " is required by its path; link that library with -Wl,-soname,NAME, and then relink the plugin");
   }
   std::vector<std::string> missing;
   error = FindMissing(path, &missing);
@@ -309,7 +310,7 @@ PluginReport CheckPlugin(const std::string& path, const std::vector<std::string>
   const bool is_newer = IsNewer(file.glibc, own);
   add("glibc", !is_newer,
       "needs " + (file.glibc.empty() ? "no version" : file.glibc + " or later") + "; this machine has " +
-          own + (is_newer ? "; build it on a system as old as the oldest that it is to run on" : ""));
+          own + (is_newer ? "; build the plugin on the oldest system that it must run on" : ""));
   if (missing.empty()) CheckLoaded(path, options, &report);
   return report;
 }

@@ -25,6 +25,7 @@
 #include "manifest.h"
 #include "output.h"
 #include "process.h"
+#include "quoting.h"
 #include "sdk_prefix.h"
 
 namespace keyway::ctl {
@@ -58,8 +59,8 @@ std::string Build(fs::path* out) {
     return Run({"cargo", "build", "--release"});
   }
   if (!fs::exists("CMakeLists.txt")) {
-    return "there is neither a CMakeLists.txt nor a Cargo.toml here: go to the plugin's folder, or name its "
-           "library";
+    return "this directory has neither a CMakeLists.txt nor a Cargo.toml: run the command in the plugin's "
+           "directory, or give the path of its library";
   }
   *out = "build";
   if (!fs::exists("build/CMakeCache.txt")) {
@@ -80,7 +81,7 @@ std::string FindLibrary(const fs::path& folder, fs::path* out) {
   }
   if (found.size() == 1) return *out = found[0], "";
   return folder.string() + " has " +
-         (found.empty() ? "no plugin" : "several plugins, name one: " + Joined(found, ", "));
+         (found.empty() ? "no plugin" : "several plugins; give one as the argument: " + Joined(found, ", "));
 }
 
 // Where a plugin stands in the configuration of a node, by what it provides.
@@ -132,7 +133,7 @@ class DevNodes {
     while (!was_stopped && Follow()) {
       if (is_told || LeaderOf(&nodes_) == nullptr) continue;
       is_told = true;
-      PrintLine("ready: keywayctl --endpoints=" + Endpoints() + " put greeting hello. Ctrl-C ends it.");
+      PrintLine("ready: keywayctl --endpoints=" + Endpoints() + " put greeting hello. Press Ctrl-C to stop.");
       std::fflush(stdout);
     }
     return Stop();
@@ -183,7 +184,7 @@ class DevNodes {
         continue;
       }
       node.process = 0;
-      if (status != 0) code = Fail(kError, "node " + node.name + " failed; its last lines say why");
+      if (status != 0) code = Fail(kError, "node " + node.name + " failed: see its last log lines above");
     }
     Follow();
     return code;
@@ -202,15 +203,15 @@ class DevNodes {
 };
 
 int RunDev(const Arguments& words, const DevFlags& flags) {
-  if (words.size() > 1) return Fail(kBadArguments, "plugin dev takes one library at most");
-  if (flags.members < 1 || flags.members > 9) return Fail(kBadArguments, "--members is 1 to 9");
-  if (flags.port < 1 || flags.port > 65000) return Fail(kBadArguments, "--port is 1 to 65000");
+  if (words.size() > 1)
+    return Fail(kBadArguments, "plugin dev accepts at most one argument, the plugin's library");
+  if (flags.members < 1 || flags.members > 9) return Fail(kBadArguments, "--members must be between 1 and 9");
+  if (flags.port < 1 || flags.port > 65000) return Fail(kBadArguments, "--port must be between 1 and 65000");
   for (int64_t port = flags.port; port < flags.port + 2 * flags.members; ++port) {
     if (FreePort(static_cast<int>(port)) != 0) continue;
-    return Fail(kError,
-                "port " + std::to_string(port) +
-                    " is in use: end who has it, as `systemctl stop keyway` does with the service, or "
-                    "give another --port");
+    return Fail(kError, "port " + std::to_string(port) +
+                            " is in use: stop the process that listens there (for the service: `systemctl "
+                            "stop keyway`), or give another --port");
   }
   fs::path library = words.empty() ? "" : words[0];
   if (words.empty()) {
@@ -225,34 +226,37 @@ int RunDev(const Arguments& words, const DevFlags& flags) {
   const std::string section = SectionOf(manifest);
   if (section.empty()) {
     return Fail(kError, library.string() + " provides " + Joined(manifest.provides, ", ") +
-                            ", which no node asks for");
+                            ", and a node loads none of these interfaces");
   }
   ::signal(SIGINT, [](int) { was_stopped = true; });
   ::signal(SIGTERM, [](int) { was_stopped = true; });
-  std::string folder = fs::temp_directory_path() / "keyway-dev-XXXXXX";
-  if (::mkdtemp(folder.data()) == nullptr) return Fail(kError, folder + ": " + std::strerror(errno));
-  return DevNodes(folder, flags).Run(section + "\nplugin = \"" + fs::absolute(library).string() + "\"\n");
+  fs::path folder;
+  if (const std::string error = MakeScratchDirectory("keyway-dev-", &folder); !error.empty())
+    return Fail(kError, error);
+  return DevNodes(folder, flags).Run(section + "\nplugin = " + QuoteForToml(fs::absolute(library)) + "\n");
 }
 
 }  // namespace
 
 void AddPluginDevCommand(Command* plugin) {
   auto flags = std::make_shared<DevFlags>();
-  Command* const dev = plugin->Add("dev [library]", "Build the plugin of this folder, and run a node with it",
-                                   [=](const Arguments& words) {
-                                     try {
-                                       return RunDev(words, *flags);
-                                     } catch (const fs::filesystem_error& error) {
-                                       return Fail(kError, error.what());
-                                     }
-                                   });
-  dev->Add("members", &flags->members, "a cluster of so many nodes")
-      ->Add("port", &flags->port,
-            "where clients reach the first node; the next ports are for the members and the others");
+  Command* const dev =
+      plugin->Add("dev [library]", "Build the plugin in this directory and run temporary nodes with it",
+                  [=](const Arguments& words) {
+                    try {
+                      return RunDev(words, *flags);
+                    } catch (const fs::filesystem_error& error) {
+                      return Fail(kError, error.what());
+                    }
+                  });
+  dev->Add("members", &flags->members, "Number of nodes to run, from 1 to 9.")
+      ->Add(
+          "port", &flags->port,
+          "Client port of the first node. Each node uses two consecutive ports, for clients and for peers.");
   dev->Explain(
-      "All else is as by default, the plugin is held to the ABI at level \"full\", and Ctrl-C ends it all. "
-      "The plugin's\n"
-      "options stand in options.toml of the folder, with @MEMBER@ for the number of the node.");
+      "The nodes use default settings and check the plugin against the ABI at level \"full\". Ctrl-C stops "
+      "them and\ndeletes their data. Put the plugin's options in options.toml in this directory. In that "
+      "file, @MEMBER@ is\nreplaced with the node's number.");
 }
 
 }  // namespace keyway::ctl

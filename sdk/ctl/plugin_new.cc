@@ -77,25 +77,27 @@ int Make(const std::string& kind, const std::string& name, const NewFlags& flags
       flags.sdk.empty() ? SdkPrefix() : fs::absolute(flags.sdk).lexically_normal().string();
   const fs::path templates = prefix / kTemplates;
   if (prefix.empty() || !fs::exists(templates)) {
-    return Fail(kError, "the SDK is not " + (prefix.empty() ? "beside this tool" : "in " + prefix.string()) +
-                            ": install the package keyway-dev, or name its place with --sdk");
+    return Fail(kError, "cannot find the SDK " +
+                            (prefix.empty() ? "next to keywayctl" : "in " + prefix.string()) +
+                            ": install the package keyway-dev, or give its prefix with --sdk");
   }
   const std::vector<std::string> kinds = FoldersOf(templates);
   if (std::find(kinds.begin(), kinds.end(), kind) == kinds.end()) {
-    return Fail(kBadArguments,
-                "there is no kind of plugin \"" + kind + "\"; there are " + Joined(kinds, ", "));
+    return Fail(kBadArguments, "unknown plugin kind \"" + kind + "\": choose one of " + Joined(kinds, ", "));
   }
   const std::vector<std::string> languages = FoldersOf(templates / kind);
   if (std::find(languages.begin(), languages.end(), flags.language) == languages.end()) {
-    return Fail(kBadArguments, "no template of " + kind + " in \"" + flags.language + "\"; there are " +
-                                   Joined(languages, ", "));
+    return Fail(kBadArguments, "there is no " + kind + " template for the language \"" + flags.language +
+                                   "\": choose one of " + Joined(languages, ", "));
   }
   if (!IsName(name)) {
-    return Fail(kBadArguments, "\"" + name +
-                                   "\" cannot be a plugin's name: a small letter, then small letters, "
-                                   "digits, - and .");
+    return Fail(
+        kBadArguments,
+        "invalid plugin name \"" + name +
+            "\": start with a lowercase letter, and use at most 64 lowercase letters, digits, '-' and '.'");
   }
-  if (!fs::create_directory(name)) return Fail(kError, name + " is there already");
+  if (!fs::create_directory(name))
+    return Fail(kError, name + " already exists: choose another name or remove it");
   std::string id = name;
   std::replace_if(
       id.begin(), id.end(), [](char c) { return c == '-' || c == '.'; }, '_');
@@ -123,20 +125,22 @@ std::string SdkPrefix() {
 
 void AddPluginNewCommand(Command* plugin) {
   auto flags = std::make_shared<NewFlags>();
-  Command* const make =
-      plugin->Add("new <kind> <name>", "Write the files of a new plugin", [=](const Arguments& words) {
-        if (words.size() != 2) return Fail(kBadArguments, "plugin new takes a kind and a name");
+  Command* const make = plugin->Add(
+      "new <kind> <name>", "Create a new plugin project from a template", [=](const Arguments& words) {
+        if (words.size() != 2)
+          return Fail(kBadArguments, "plugin new needs two arguments, a kind and a name");
         try {
           return Make(words[0], words[1], *flags);
         } catch (const fs::filesystem_error& error) {
           return Fail(kError, error.what());
         }
       });
-  make->Add("lang", &flags->language, "c, cpp or rust")
-      ->Add("sdk", &flags->sdk, "where the SDK is installed, if it is not with this tool");
+  make->Add("lang", &flags->language, "Language of the plugin: c, cpp or rust.")
+      ->OfferValues({"c", "cpp", "rust"})
+      ->Add("sdk", &flags->sdk, "Installation prefix of the SDK, if it differs from that of keywayctl.");
   make->Explain(
-      "Kinds: storage, log, transport, api, auth, metrics. The plugin works as it is, in a folder of its "
-      "name.");
+      "<kind> is storage, log, transport, api, auth or metrics. The command creates the directory <name> "
+      "with a\nplugin that builds and runs without changes.");
 }
 
 }  // namespace keyway::ctl

@@ -53,7 +53,8 @@ std::string ConvertOption(const std::string& type, const std::string& text, std:
   if (kw_parse_option_type(type.c_str(), &parsed) == 0) return "the schema has the unknown type " + type;
   const bool is_secret = parsed.kind == KW_OPTION_SECRET;
   if (kw_is_option_value(&parsed, Slice(text), &number) == 0) {
-    return "expected " + type + ", got " + (is_secret ? "something else (a secret)" : "\"" + text + "\"");
+    return "expected " + type + ", got " +
+           (is_secret ? "an invalid value (hidden because it is a secret)" : "\"" + text + "\"");
   }
   const bool is_number = parsed.kind >= KW_OPTION_INT && parsed.kind <= KW_OPTION_DURATION;
   *out = is_number ? std::to_string(number) : text;

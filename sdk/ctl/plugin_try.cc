@@ -32,7 +32,7 @@ void AddWords(const std::string& name, const std::vector<std::string>& values, A
 
 // Becomes the program: the one beside this tool, or else of the PATH.
 int Run(validator::Flags* flags, bool is_bench, const Arguments& files) {
-  if (files.size() != 1) return Fail(kBadArguments, "give one plugin, a shared library");
+  if (files.size() != 1) return Fail(kBadArguments, "expected one argument, the plugin's shared library");
   Arguments words = {kProgram, files[0]};
   if (is_bench) words.push_back("--bench");
   validator::VisitFlags(flags, is_bench, [&](const std::string& name, const auto* value, const char*) {
@@ -45,8 +45,8 @@ int Run(validator::Flags* flags, bool is_bench, const Arguments& files) {
   const std::filesystem::path self = std::filesystem::read_symlink("/proc/self/exe", code);
   ::execv((self.parent_path() / kProgram).c_str(), arguments.data());
   ::execvp(kProgram, arguments.data());
-  return Fail(kError,
-              std::string(kProgram) + ": " + std::strerror(errno) + "; it is in the package keyway-dev");
+  return Fail(kError, std::string("cannot run ") + kProgram + ": " + std::strerror(errno) +
+                          ". Install the package keyway-dev");
 }
 
 void AddOne(Command* plugin, const char* usage, const char* help, bool is_bench) {
@@ -61,8 +61,8 @@ void AddOne(Command* plugin, const char* usage, const char* help, bool is_bench)
 }  // namespace
 
 void AddPluginTryCommands(Command* plugin) {
-  AddOne(plugin, "test <file>", "Hold a plugin to what the SDK promises of it", false);
-  AddOne(plugin, "bench <file>", "Measure a plugin beside the shipped one of its kind", true);
+  AddOne(plugin, "test <file>", "Run the SDK's conformance tests on a plugin", false);
+  AddOne(plugin, "bench <file>", "Benchmark a plugin against the standard plugin of the same kind", true);
 }
 
 }  // namespace keyway::ctl

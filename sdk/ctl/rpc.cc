@@ -52,20 +52,24 @@ bool SpeaksTls(const std::string& endpoint, std::string_view answer, const Conte
 
 // With TLS 1.3 the server judges the client's certificate when the client is done, and may already write. Then its
 // verdict is lost with the connection: once more, and only listen. Returns the verdict.
-std::string HearVerdict(const std::string& endpoint, const Context& context) {
+std::string HearVerdict(const std::string& endpoint, const Context& context, tls::Refusal* refusal) {
   const Deadline deadline = std::chrono::steady_clock::now() + context.dial_timeout;
   std::string why, nothing, heard;
-  const std::unique_ptr<Socket> socket = Socket::Open(endpoint, context.flags, "h2", deadline, &why);
+  const std::unique_ptr<Socket> socket = Socket::Open(endpoint, context.flags, "h2", deadline, &why, refusal);
   if (socket == nullptr) return why;
-  return socket->Move(&nothing, &heard, deadline) == Socket::Moved::kEnded ? socket->why() : "";
+  if (socket->Move(&nothing, &heard, deadline) != Socket::Moved::kEnded) return "";
+  *refusal = socket->refusal();
+  return socket->why();
 }
 
 }  // namespace
 
 std::unique_ptr<Connection> Connection::Open(const std::string& endpoint, const Context& context,
-                                             std::string* why) {
+                                             std::string* why, bool* is_tls_failure) {
   const Deadline deadline = std::chrono::steady_clock::now() + context.dial_timeout;
-  std::unique_ptr<Socket> socket = Socket::Open(endpoint, context.flags, "h2", deadline, why);
+  tls::Refusal refusal = tls::Refusal::kOther;
+  std::unique_ptr<Socket> socket = Socket::Open(endpoint, context.flags, "h2", deadline, why, &refusal);
+  *is_tls_failure = refusal != tls::Refusal::kOther;
   if (socket == nullptr) return nullptr;
   const bool is_tls = socket->is_tls();
   std::unique_ptr<Connection> connection(new Connection(std::move(socket), context));
@@ -74,10 +78,13 @@ std::unique_ptr<Connection> Connection::Open(const std::string& endpoint, const 
     if (stepped == Stepped::kMoved) continue;
     *why = stepped == Stepped::kTimedOut ? "no answer in time" : connection->why_;
     if (!is_tls && SpeaksTls(endpoint, connection->in_, context)) {
-      *why = "the server speaks TLS; use https:// or --cacert";
+      *why = "the server requires TLS: use an https:// endpoint or --cacert";
+      *is_tls_failure = true;
     }
     if (is_tls && stepped == Stepped::kBroken) {
-      if (const std::string verdict = HearVerdict(endpoint, context); !verdict.empty()) *why = verdict;
+      const std::string verdict = HearVerdict(endpoint, context, &refusal);
+      if (!verdict.empty()) *why = verdict;
+      *is_tls_failure = refusal != tls::Refusal::kOther;
     }
     return nullptr;
   }
@@ -165,7 +172,8 @@ Connection::Stepped Connection::StepOnce(Deadline deadline) {
     has_heard_ = true;
     const ssize_t taken =
         nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(in_.data()), in_.size());
-    if (taken < 0) return Break("the server does not speak HTTP/2");  // in_ stays, as evidence.
+    if (taken < 0)
+      return Break("the server does not support HTTP/2, which gRPC requires");  // in_ stays, as evidence.
     in_.clear();
   }
   return moved == Socket::Moved::kEnded ? Break(socket_->why()) : Stepped::kMoved;
@@ -185,7 +193,7 @@ Connection::Stepped Connection::Step(Deadline deadline) {
   } while (stepped == Stepped::kMoved && !has_heard_);
   return stepped != Stepped::kTimedOut || deadline <= patience
              ? stepped
-             : Break("the server is silent, also when asked");
+             : Break("the server did not respond to a keepalive ping");
 }
 
 Rpc::Rpc(std::shared_ptr<Connection> connection, const char* path, const std::string& token,
@@ -262,7 +270,7 @@ bool Rpc::TakeMessage(google::protobuf::MessageLite* out) {
   const char* const message = inbox_.data() + inbox_at_ + kFrameHeadBytes;
   inbox_at_ += kFrameHeadBytes + size;
   if (out->ParseFromArray(message, static_cast<int>(size))) return true;
-  End(RpcStatus::kInternal, "the server's answer is malformed");
+  End(RpcStatus::kInternal, "the server's response is malformed");
   return false;
 }
 
@@ -289,9 +297,10 @@ void Rpc::OnClose(uint32_t error_code) {
   if (has_grpc_status_) {
     has_ended_ = true;
   } else if (!http_status_.empty() && http_status_ != "200") {
-    End(RpcStatus::kUnavailable, "the server answered with HTTP status " + http_status_);
+    End(RpcStatus::kUnavailable, "the server responded with HTTP status " + http_status_);
   } else {
-    End(RpcStatus::kUnavailable, "the call was ended: " + std::string(nghttp2_http2_strerror(error_code)));
+    End(RpcStatus::kUnavailable,
+        "the server reset the stream: " + std::string(nghttp2_http2_strerror(error_code)));
   }
 }
 

@@ -28,9 +28,10 @@ struct RpcStatus {
 
 class Connection {
  public:
-  // Connects and hears the server's greeting. NULL: `*why` says why not.
+  // Connects and hears the server's greeting. NULL: `*why` says why not, and `*is_tls_failure` whether a server
+  // listens there but the TLS settings or certificates of the two sides do not match.
   static std::unique_ptr<Connection> Open(const std::string& endpoint, const Context& context,
-                                          std::string* why);
+                                          std::string* why, bool* is_tls_failure);
   ~Connection() { nghttp2_session_del(session_); }
   Connection(const Connection&) = delete;
   Connection& operator=(const Connection&) = delete;

@@ -60,7 +60,8 @@ int Show(const Context& context, const Response& response, const std::function<v
     PrintJson(ToJson(response));
   } else if (flags.write_out == "protobuf") {
     Print(response.SerializeAsString());
-  } else if (flags.write_out.empty() || flags.write_out == "simple") {
+  } else if (flags.write_out.empty() || flags.write_out == "simple" || flags.write_out == "table") {
+    // A response without a table form is printed as plain lines.
     simple();
   } else if (flags.write_out != "fields" || !PrintFields(response, flags.hex)) {
     return FailForm(flags);

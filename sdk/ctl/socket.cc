@@ -3,6 +3,7 @@
 
 #include <fcntl.h>
 #include <net/if.h>
+#include <netdb.h>
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <sys/socket.h>
@@ -12,9 +13,11 @@
 #include <algorithm>
 #include <cerrno>
 #include <charconv>
+#include <cstddef>
 #include <cstring>
 #include <vector>
 
+#include "endpoint_address.h"
 #include "keyway/resolve.hpp"
 
 namespace keyway::ctl {
@@ -22,52 +25,41 @@ namespace {
 
 constexpr size_t kReadBytes = 64 << 10;
 
-struct Target {
-  std::string host, port, path;  // `path`: of a Unix domain socket.
-  bool is_tls = false;
-};
+bool UsesTls(const EndpointAddress& address, const Flags& flags) {
+  if (address.tls != EndpointAddress::Tls::kIfConfigured) return address.tls == EndpointAddress::Tls::kAlways;
+  return !flags.ca_file.empty() || !flags.certificate_file.empty() || flags.skips_tls_verify ||
+         !flags.is_insecure;
+}
 
-bool ParseTarget(const std::string& endpoint, const Flags& flags, Target* out) {
-  std::string text = endpoint;
-  out->is_tls = !flags.ca_file.empty() || !flags.certificate_file.empty() || flags.skips_tls_verify ||
-                !flags.is_insecure;
-  if (text.rfind("unix:", 0) == 0) {
-    out->is_tls = false;
-    out->path = text.substr(text.rfind("unix://", 0) == 0 ? 7 : 5);
-    return !out->path.empty();
-  }
-  if (text.rfind("http://", 0) == 0) {
-    text = text.substr(7);
-    out->is_tls = false;
-  } else if (text.rfind("https://", 0) == 0) {
-    text = text.substr(8);
-    out->is_tls = true;
-  }
-  if (!text.empty() && text.back() == '/') text.pop_back();
-  const size_t colon = text.rfind(':');
-  if (colon == std::string::npos || colon == 0 || colon + 1 == text.size()) return false;
-  out->host = text.substr(0, colon);
-  out->port = text.substr(colon + 1);
-  if (out->host.size() > 2 && out->host.front() == '[' && out->host.back() == ']') {
-    out->host = out->host.substr(1, out->host.size() - 2);
-  }
-  return true;
+// Reads a port number or a service name of /etc/services.
+bool ParsePort(const std::string& text, uint16_t* port) {
+  const auto parsed = std::from_chars(text.data(), text.data() + text.size(), *port);
+  if (parsed.ptr == text.data() + text.size()) return parsed.ec == std::errc();
+  servent service = {};
+  servent* found = nullptr;
+  char buffer[1024];
+  ::getservbyname_r(text.c_str(), "tcp", &service, buffer, sizeof buffer, &found);
+  if (found != nullptr) *port = ntohs(static_cast<uint16_t>(found->s_port));
+  return found != nullptr;
 }
 
 // What the flags name, in a context. Returns an error text.
 std::string UseFiles(SSL_CTX* context, const Flags& flags) {
   if (!flags.skips_tls_verify) SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
+  // Go trusts every certificate of the bundle, including an intermediate CA without its root.
+  X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
   if (flags.ca_file.empty()) {
     if (!flags.skips_tls_verify) SSL_CTX_set_default_verify_paths(context);
   } else if (SSL_CTX_load_verify_locations(context, flags.ca_file.c_str(), nullptr) != 1) {
     return "no usable certificate in \"" + flags.ca_file + "\": " + tls::LastError();
   }
   if (flags.certificate_file.empty()) return "";
+  if (flags.key_file.empty()) return "the client certificate needs its private key: give --key with --cert";
   if (SSL_CTX_use_certificate_chain_file(context, flags.certificate_file.c_str()) != 1) {
     return "no usable certificate in \"" + flags.certificate_file + "\": " + tls::LastError();
   }
   if (SSL_CTX_use_PrivateKey_file(context, flags.key_file.c_str(), SSL_FILETYPE_PEM) != 1) {
-    return "\"" + flags.key_file + "\" is not the key of \"" + flags.certificate_file +
+    return "cannot use \"" + flags.key_file + "\" as the private key of \"" + flags.certificate_file +
            "\": " + tls::LastError();
   }
   return "";
@@ -81,7 +73,7 @@ std::string WordsOf(const tls::Failure& failure, int reason, const Flags& flags)
       }
       return "the server does not accept the certificate of --cert: " + failure.text;
     case tls::Refusal::kNotTls:
-      return "the server does not speak TLS; use http:// and no certificates";
+      return "the server does not use TLS on this port: use an http:// endpoint";
     case tls::Refusal::kOther:
       return "the connection was closed";
     default:
@@ -93,10 +85,15 @@ std::string WordsOf(const tls::Failure& failure, int reason, const Flags& flags)
 // The addresses of HOST:PORT. Empty: `*why` says why.
 std::vector<Address> AddressesOf(const std::string& host, const std::string& port, std::string* why) {
   Url url = {.host = host.substr(0, host.find('%'))};
-  const auto parsed = std::from_chars(port.data(), port.data() + port.size(), url.port);
-  if (parsed.ec != std::errc() || parsed.ptr != port.data() + port.size()) {
+  if (!ParsePort(port, &url.port)) {
     *why = "the port \"" + port + "\" is not a number in 1..65535";
     return {};
+  }
+  if (host.empty()) {  // An endpoint without a host is on this machine.
+    std::vector<Address> loopback(2);
+    NumericAddress(Url{.host = "127.0.0.1", .port = url.port}, &loopback[0]);
+    NumericAddress(Url{.host = "::1", .port = url.port}, &loopback[1]);
+    return loopback;
   }
   std::vector<Address> numeric(1);
   if (!NumericAddress(url, &numeric[0])) return ResolveHost(host, url.port, why);
@@ -112,17 +109,30 @@ std::vector<Address> AddressesOf(const std::string& host, const std::string& por
 std::unique_ptr<Socket> Socket::Open(const std::string& endpoint, const Flags& flags,
                                      const std::string& protocol, Deadline deadline, std::string* why,
                                      tls::Refusal* maybe_refusal) {
-  Target target;
-  if (!ParseTarget(endpoint, flags, &target)) {
-    *why = "it is not of the form host:port";
+  const std::optional<EndpointAddress> address = ParseEndpoint(endpoint);
+  if (!address.has_value()) {
+    *why = "the endpoint is not of the form HOST:PORT, http(s)://HOST:PORT or unix(s)://PATH";
     return nullptr;
   }
+  const bool is_unix = !address->path.empty();
+  std::string server_name = address->host.empty() ? "localhost" : address->host;
+  if (server_name.ends_with('.')) server_name.pop_back();  // Certificates name hosts without the root's dot.
   std::unique_ptr<Socket> socket(new Socket);
-  socket->host_ = target.path.empty() ? target.host : "localhost";
+  socket->host_ = is_unix ? "localhost" : server_name;
   socket->flags_ = &flags;
   const bool is_connected =
-      target.path.empty() ? socket->Connect(target.port, deadline) : socket->ConnectUnix(target.path);
-  if (is_connected && (!target.is_tls || socket->StartTls(flags, protocol, deadline))) return socket;
+      is_unix ? socket->ConnectUnix(address->path) : socket->Connect(address->host, address->port, deadline);
+  if (is_connected &&
+      (!UsesTls(*address, flags) || socket->StartTls(flags, server_name, protocol, deadline))) {
+    return socket;
+  }
+  // Earlier versions ignored the certificate flags for unix://, so a socket without TLS still works with them.
+  const bool lacks_tls =
+      socket->refusal_ == tls::Refusal::kNotTls || socket->refusal_ == tls::Refusal::kOther;
+  if (is_connected && is_unix && lacks_tls && address->tls == EndpointAddress::Tls::kIfConfigured) {
+    static const Flags kWithoutTls;
+    return Open(endpoint, kWithoutTls, protocol, deadline, why, maybe_refusal);
+  }
   *why = socket->why_;
   if (maybe_refusal != nullptr) *maybe_refusal = socket->refusal_;
   return nullptr;
@@ -139,7 +149,7 @@ bool Socket::WaitFor(short events, Deadline deadline) {
     pollfd polled[] = {{fd_, events, 0}, {wake_, POLLIN, 0}};
     const int count =
         ::poll(polled, 2, static_cast<int>(std::clamp<int64_t>(left.count(), 0, 1'000'000'000)));
-    if (count < 0 && errno == EINTR) continue;
+    if (count < 0 ? errno == EINTR : count == 0 && std::chrono::steady_clock::now() < deadline) continue;
     is_woken_ = polled[1].revents != 0;
     return count > 0 && !is_woken_;
   }
@@ -148,9 +158,15 @@ bool Socket::WaitFor(short events, Deadline deadline) {
 bool Socket::ConnectUnix(const std::string& path) {
   sockaddr_un address = {};
   address.sun_family = AF_UNIX;
-  path.copy(address.sun_path, sizeof address.sun_path - 1);
+  if (path.size() >= sizeof address.sun_path) {
+    why_ = "the socket path is longer than " + std::to_string(sizeof address.sun_path - 1) + " bytes";
+    return false;
+  }
+  path.copy(address.sun_path, path.size());
+  if (path.starts_with('@')) address.sun_path[0] = '\0';  // Go's spelling of an abstract socket.
+  const auto size = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + path.size());
   fd_ = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  if (::connect(fd_, reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0) {
+  if (::connect(fd_, reinterpret_cast<const sockaddr*>(&address), size) != 0) {
     why_ = std::strerror(errno);
     return false;
   }
@@ -159,10 +175,10 @@ bool Socket::ConnectUnix(const std::string& path) {
 }
 
 // Tries each address of the host. None takes the time of those behind it: it may be silent.
-bool Socket::Connect(const std::string& port, Deadline deadline) {
-  const std::vector<Address> addresses = AddressesOf(host_, port, &why_);
+bool Socket::Connect(const std::string& host, const std::string& port, Deadline deadline) {
+  const std::vector<Address> addresses = AddressesOf(host, port, &why_);
   if (!addresses.empty() && std::chrono::steady_clock::now() >= deadline) {
-    why_ = "the name server took all of --dial-timeout";
+    why_ = "the DNS lookup took longer than --dial-timeout";
     return false;
   }
   std::string reasons;
@@ -202,15 +218,19 @@ short Socket::EventsAfter(int result) const {
   return error == SSL_ERROR_WANT_READ ? POLLIN : error == SSL_ERROR_WANT_WRITE ? POLLOUT : 0;
 }
 
-bool Socket::StartTls(const Flags& flags, const std::string& protocol, Deadline deadline) {
+bool Socket::StartTls(const Flags& flags, const std::string& server_name, const std::string& protocol,
+                      Deadline deadline) {
   context_.reset(SSL_CTX_new(TLS_client_method()));
   SSL_CTX_set_min_proto_version(context_.get(), TLS1_2_VERSION);
   SSL_CTX_set_mode(context_.get(), SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
   why_ = UseFiles(context_.get(), flags);
-  if (!why_.empty()) return false;
+  if (!why_.empty()) {
+    refusal_ = tls::Refusal::kBadCertificate;
+    return false;
+  }
   ssl_.reset(SSL_new(context_.get()));
   SSL_set_fd(ssl_.get(), fd_);
-  if (!flags.skips_tls_verify) tls::ExpectHost(ssl_.get(), host_);
+  if (!flags.skips_tls_verify) tls::ExpectHost(ssl_.get(), server_name);
   const std::string offer = static_cast<char>(protocol.size()) + protocol;
   SSL_set_alpn_protos(ssl_.get(), reinterpret_cast<const unsigned char*>(offer.data()),
                       static_cast<unsigned>(offer.size()));

@@ -18,7 +18,7 @@ class Socket {
  public:
   enum class Moved { kSome, kNothingInTime, kWoken, kEnded };
 
-  // `endpoint` is host:port with or without http:// or https://, or unix:PATH. `protocol` is what TLS announces:
+  // `endpoint` has one of the forms in endpoint_address.h. `protocol` is what TLS announces:
   // "h2" or "http/1.1". NULL: `*why` says why not, and `*maybe_refusal` which kind of it TLS had.
   static std::unique_ptr<Socket> Open(const std::string& endpoint, const Flags& flags,
                                       const std::string& protocol, Deadline deadline, std::string* why,
@@ -36,12 +36,14 @@ class Socket {
   const std::string& host() const { return host_; }
   const std::string& why() const { return why_; }
   bool is_tls() const { return ssl_ != nullptr; }
+  tls::Refusal refusal() const { return refusal_; }
 
  private:
   Socket() = default;
-  bool Connect(const std::string& port, Deadline deadline);
+  bool Connect(const std::string& host, const std::string& port, Deadline deadline);
   bool ConnectUnix(const std::string& path);
-  bool StartTls(const Flags& flags, const std::string& protocol, Deadline deadline);
+  bool StartTls(const Flags& flags, const std::string& server_name, const std::string& protocol,
+                Deadline deadline);
   // After a call of OpenSSL that did not succeed.
   void NoteRefusal();
   // False: not in time, or woken.

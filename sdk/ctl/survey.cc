@@ -43,17 +43,22 @@ MemberView Look(const Context& context, const etcdserverpb::Member& member, uint
                 const std::vector<std::string>& endpoints) {
   MemberView view;
   view.member = member;
-  view.error = "it has not started in this cluster yet, or has not reached a majority since";
+  view.error = "it has not published a client URL, so it has never started or never reached a quorum";
   for (const std::string& endpoint : endpoints) {
     view.endpoint = endpoint;
     Client client(context, {endpoint});
     const int code = client.Call(kStatus, etcdserverpb::StatusRequest(), &view.status);
     const etcdserverpb::ResponseHeader& header = view.status.header();
     view.error = client.error();
+    view.has_tls_failure = client.has_tls_failure();
     if (code == kOk && header.member_id() == member.id() && header.cluster_id() == cluster_id) break;
     if (code != kOk) continue;
-    view.error = "at " + endpoint + " is member " + HexId(header.member_id()) +
-                 (header.cluster_id() == cluster_id ? "" : " of cluster " + HexId(header.cluster_id()));
+    if (header.member_id() == 0) {
+      view.error = "the node at " + endpoint + " is running but has not joined a cluster";
+      continue;
+    }
+    view.error = "the node at " + endpoint + " is a different member, " + HexId(header.member_id()) +
+                 (header.cluster_id() == cluster_id ? "" : ", of cluster " + HexId(header.cluster_id()));
   }
   if (view.answers()) ReadPages(context, &view);
   return view;
@@ -137,13 +142,13 @@ void FindStrangers(const std::vector<MemberList>& lists, Survey* out) {
 
 // What to do if nobody lists the members for these reasons.
 std::string AdviceFor(const std::string& errors) {
-  const std::pair<const char*, const char*> known[] = {
-      {kLearner, "a learner does not know: name a voter in --endpoints"},
-      {"etcdserver: user name is empty", "users are enabled: say who you are, with --user=NAME"},
-      {std::strerror(ECONNREFUSED), "no node runs there: `journalctl -u keyway` on its machine says why"}};
+  const std::pair<const char*, std::string> known[] = {
+      {kLearner, "A learner cannot list the members: name a voter in --endpoints"},
+      {"etcdserver: user name is empty", "Authentication is enabled: give --user=NAME"},
+      {std::strerror(ECONNREFUSED), std::string("No node listens at that address. ") + kHowToStart}};
   std::string advice;
   for (const auto& [error, what] : known) {
-    if (errors.find(error) != std::string::npos) advice += std::string("; ") + what;
+    if (errors.find(error) != std::string::npos) advice += ". " + what;
   }
   return advice;
 }
@@ -155,6 +160,24 @@ std::string MemberView::Damage() const {
     if (error.find("alarm:") == std::string::npos && !error.starts_with("etcdserver:")) return error;
   }
   return "";
+}
+
+std::vector<std::string> MemberView::OptionValues(const std::string& plugin_id,
+                                                  const std::string& key) const {
+  std::vector<std::string> values;
+  if (!plugins.is_object()) return values;
+  for (const Json& plugin : plugins.value("plugins", Json::array())) {
+    if (plugin.value("id", "") != plugin_id) continue;
+    for (const Json& option : plugin.value("options", Json::array())) {
+      if (option.value("key", "") != key) continue;
+      // Iterating over a single value yields that value.
+      for (const Json& value : option.value("value", Json::array())) {
+        if (value.is_string()) values.push_back(value.get<std::string>());
+      }
+    }
+  }
+  std::erase(values, "");
+  return values;
 }
 
 std::vector<double> MemberView::Series(const std::string& name, const std::string& label) const {

@@ -15,6 +15,7 @@ namespace keyway::ctl {
 struct MemberView {
   etcdserverpb::Member member;
   std::string endpoint, error;  // `error`: why there is no more than the member's entry.
+  bool has_tls_failure = false;  // A server listens at `endpoint`, but the TLS handshake with it failed.
   etcdserverpb::StatusResponse status;
   // Pages of the client port; empty if it has none.
   std::string metrics;
@@ -25,6 +26,8 @@ struct MemberView {
 
   std::string name() const { return member.name().empty() ? HexId(member.id()) : member.name(); }
   bool answers() const { return error.empty(); }
+  // The values of an option in all sections that run this plugin, without empty ones.
+  std::vector<std::string> OptionValues(const std::string& plugin_id, const std::string& key) const;
   // What it says of its own data, if they are damaged.
   std::string Damage() const;
   // The values of all series of a metric, or of those with this label (`section="log"`).
@@ -42,6 +45,11 @@ struct Survey {
   std::map<uint64_t, std::vector<std::string>> shared_ids;
   std::map<std::string, std::string> strangers;  // Endpoints without an answer that no member has, and why.
 };
+
+// How to start a member and where its log is, with and without systemd.
+inline constexpr char kHowToStart[] =
+    "Start it with `systemctl start keyway`, and read `journalctl -u keyway` if it exits. Without systemd, "
+    "run `runuser -u keyway -- keywayd --config /etc/keyway/keyway.toml`, which logs to standard error";
 
 // kOk, or the exit code of a reported error: nobody could list the members.
 int TakeSurvey(const Context& context, Survey* out);

@@ -120,13 +120,14 @@ std::string ReadBlock(std::istream* input, const std::function<std::string(const
   std::string line;
   for (size_t count = 0; count <= kItemsMax; ++count) {
     if (!std::getline(*input, line) || input->eof())
-      return "EOF: an empty line ends each of the three blocks";
+      return "EOF: the transaction is incomplete and was not run. End each of its three blocks with an empty "
+             "line";
     line.erase(line.find_last_not_of(kSpace) + 1);
     line.erase(0, line.find_first_not_of(kSpace));
     if (line.empty()) return "";
     if (const std::string error = parse(line); !error.empty()) return error;
   }
-  return "more than " + std::to_string(kItemsMax) + " lines in a block";
+  return "a block of the transaction has more than " + std::to_string(kItemsMax) + " lines";
 }
 
 }  // namespace
@@ -191,12 +192,12 @@ std::string ParseCompare(const std::string& line, etcdserverpb::Compare* out) {
 
 std::string ParseOperation(const std::string& line, etcdserverpb::RequestOp* out) {
   std::vector<std::string> words;
-  if (!SplitWords(line, &words)) return "a quote is not closed, or an escape in it is unknown: " + line;
+  if (!SplitWords(line, &words)) return "unclosed quote or unknown escape sequence in request: " + line;
   if (words.empty()) return "empty request";
   if (words[0] == "get") return MakeOperation<GetFlags>(words, line, out->mutable_request_range());
   if (words[0] == "put") return MakeOperation<PutFlags>(words, line, out->mutable_request_put());
   if (words[0] == "del") return MakeOperation<DeleteFlags>(words, line, out->mutable_request_delete_range());
-  return "unknown request \"" + words[0] + "\" (get, put or del)";
+  return "unknown request \"" + words[0] + "\": expected get, put or del";
 }
 
 std::string ParseTxn(std::istream* input, bool is_interactive, etcdserverpb::TxnRequest* out) {

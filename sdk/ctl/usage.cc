@@ -62,6 +62,7 @@ int CountKeys(Client* client, const UsageFlags& flags, Groups* groups) {
 
 // Watches for a while.
 int CountWrites(Client* client, const UsageFlags& flags, Groups* groups) {
+  if (flags.sample.count() <= 0) return kOk;
   if (const int code = client->Connect(); code != kOk) return code;
   etcdserverpb::WatchRequest request;
   auto* const create = request.mutable_create_request();
@@ -86,11 +87,12 @@ void TellHistory(Client* client, const Groups& groups) {
   const auto size = [](int64_t bytes) {
     return ByteSize(static_cast<uint64_t>(std::max<int64_t>(bytes, 0)));
   };
-  PrintLine("The store has " + size(status.dbsize()) + " of its quota of " + size(status.dbsizequota()) +
-            ". These keys are " + size(now) + " of it; " + size(status.dbsizeinuse() - now) +
-            " are earlier versions, other keys and what the store itself needs; " +
+  PrintLine("The store uses " + size(status.dbsize()) + " of its " + size(status.dbsizequota()) +
+            " quota: " + size(now) + " for these keys, " + size(status.dbsizeinuse() - now) +
+            " for earlier versions, other keys and overhead, and " +
             size(status.dbsize() - status.dbsizeinuse()) +
-            " are free.\n`compact REVISION` ends earlier versions; then `defrag` gives back what is free.");
+            " of free pages.\n`keywayctl compaction REVISION` discards earlier versions. `keywayctl defrag` "
+            "then returns free pages to the file system.");
 }
 
 int RunUsage(const Context& context, const UsageFlags& flags) {
@@ -108,7 +110,7 @@ int RunUsage(const Context& context, const UsageFlags& flags) {
   Table table({"PREFIX", "KEYS", "BYTES", "VERSIONS", "LEASES", "WRITES/S"});
   for (const auto& [prefix, usage] : rows) {
     char rate[32];
-    std::snprintf(rate, sizeof rate, "%.1f", static_cast<double>(usage.writes) / seconds);
+    std::snprintf(rate, sizeof rate, "%.1f", seconds > 0 ? static_cast<double>(usage.writes) / seconds : 0.0);
     json.push_back({{"prefix", prefix},
                     {"keys", usage.keys},
                     {"bytes", usage.bytes},
@@ -132,18 +134,17 @@ int RunUsage(const Context& context, const UsageFlags& flags) {
 
 void AddUsageCommand(Command* root, const Context* context) {
   auto flags = std::make_shared<UsageFlags>();
-  Command* const usage = root->Add("usage", "Which keys take the room, and which are written most",
+  Command* const usage = root->Add("usage", "Show which keys use the most space and get the most writes",
                                    [=](const Arguments&) { return RunUsage(*context, *flags); });
-  usage->Add("by-prefix", &flags->by_prefix, "a line for each prefix, the largest first")
-      ->Add("prefix", &flags->prefix, "only keys that start with this")
-      ->Add("depth", &flags->depth, "how many parts a prefix has")
-      ->Add("separator", &flags->separator, "what lies between the parts")
-      ->Add("rows", &flags->rows, "at most this many lines; 0: all")
-      ->Add("sample", &flags->sample, "how long writes are counted");
+  usage->Add("by-prefix", &flags->by_prefix, "Print one row for each prefix, largest first.")
+      ->Add("prefix", &flags->prefix, "Count only keys with this prefix.")
+      ->Add("depth", &flags->depth, "Number of key segments that form a prefix.")
+      ->Add("separator", &flags->separator, "Separator between key segments.")
+      ->Add("rows", &flags->rows, "Print at most this many rows. 0 prints all.")
+      ->Add("sample", &flags->sample, "Time to watch for writes. 0 skips the write rate.");
   usage->Explain(
-      "BYTES are those of the latest versions. VERSIONS are the writes that the keys have had since they "
-      "were "
-      "created; those since the last compaction take room, too.");
+      "BYTES counts the latest version of each key. VERSIONS counts the writes since each key was "
+      "created.\nVersions written since the last compaction also use space.");
 }
 
 }  // namespace keyway::ctl

@@ -19,15 +19,19 @@ namespace keyway::ctl {
 namespace {
 
 struct WatchFlags {
-  bool is_interactive = false, prefix = false, prev_kv = false, progress = false;
+  bool is_interactive = false, prefix = false, from_key = false, prev_kv = false, progress = false;
   int64_t revision = 0;
 
   void AddTo(Command* command) {
-    command->Add("interactive,i", &is_interactive, "read `watch KEY` and `progress` from stdin")
-        ->Add("prefix", &prefix, "all keys that start with the key")
-        ->Add("rev", &revision, "start with the changes of this revision")
-        ->Add("prev-kv", &prev_kv, "show the pair that was there before")
-        ->Add("progress-notify", &progress, "show revisions that passed without a change");
+    command
+        ->Add("interactive,i", &is_interactive,
+              "Read the commands `watch KEY` and `progress` from standard input.")
+        ->Add("prefix", &prefix, "Watch all keys that start with <key>.")
+        ->Add("from-key", &from_key, "Watch <key> and all keys after it in byte order.")
+        ->Add("rev", &revision, "Start with the events of this revision. 0 means the next revision.")
+        ->Add("prev-kv", &prev_kv, "Print the previous key and value with each event.")
+        ->Add("progress-notify", &progress,
+              "Print the current revision periodically while there are no events.");
   }
 
   // `arguments` are a key and maybe the end of its range. Without them the environment names the key.
@@ -45,9 +49,11 @@ struct WatchFlags {
     if (key != nullptr && end != nullptr) arguments.push_back(end);
     if (arguments.empty() || arguments.size() > 2) return "bad number of arguments";
     if (arguments.size() == 2 && prefix) return "`range_end` and `--prefix` are mutually exclusive";
+    if (from_key && (prefix || arguments.size() == 2))
+      return "`--from-key` cannot be combined with `range_end` or `--prefix`";
     out->set_key(arguments[0]);
     if (arguments.size() == 2) out->set_range_end(arguments[1]);
-    SetRange(prefix, false, out->mutable_key(), out->mutable_range_end());
+    SetRange(prefix, from_key, out->mutable_key(), out->mutable_range_end());
     if (out->key().empty()) out->set_key(std::string(1, '\0'));
     out->set_start_revision(revision);
     out->set_prev_kv(prev_kv);
@@ -176,7 +182,7 @@ void AddWatchCommand(Command* root, const Context* context) {
   auto self = std::make_shared<Command*>();
   *self =
       root->Add("watch <key> [range_end] [-- command arguments...]",
-                "Print changes of a key or a range of keys as they come", [=](const Arguments& arguments) {
+                "Print changes to a key or a range of keys as they happen", [=](const Arguments& arguments) {
                   WatchCommand watch(*context);
                   if (flags->is_interactive) return watch.Run(true);
                   const auto dash = arguments.begin() + static_cast<std::ptrdiff_t>((*self)->dash_at());
@@ -187,9 +193,9 @@ void AddWatchCommand(Command* root, const Context* context) {
                   return watch.Run(false);
                 });
   (*self)->Explain(
-      "The command is run for each change; it finds ETCD_WATCH_KEY, ETCD_WATCH_VALUE, ETCD_WATCH_EVENT_TYPE "
-      "and\n"
-      "ETCD_WATCH_REVISION in its environment. Without a key, ETCDCTL_WATCH_KEY names it.");
+      "A command after \"--\" runs once for each event, with ETCD_WATCH_KEY, ETCD_WATCH_VALUE, "
+      "ETCD_WATCH_EVENT_TYPE\nand ETCD_WATCH_REVISION in its environment. Without <key>, the watch uses "
+      "ETCDCTL_WATCH_KEY and\nETCDCTL_WATCH_RANGE_END.");
   flags->AddTo(*self);
 }
 

@@ -74,7 +74,7 @@ int Watcher::Next(etcdserverpb::WatchResponse* response) {
     const int code = client_.Keep(rpc_->status());
     if (code == kError || !has_worked_) return code == kOk ? static_cast<int>(kBadConnection) : code;
     rpc_ = nullptr;
-    std::fprintf(stderr, "Connection lost (%s); watching again\n", client_.error().c_str());
+    std::fprintf(stderr, "Connection lost (%s); resuming the watch\n", client_.error().c_str());
     std::this_thread::sleep_for(pause_);  // As in Begin().
   }
 }

@@ -515,7 +515,7 @@ def test_a_cluster_follows_a_living_etcd_until_the_switch(make_cluster, need, la
         process = subprocess.Popen(
             [*DIE_WITH_PARENT, paths.KEYWAYCTL, f"--endpoints={new.endpoint}", *command], stdout=subprocess.PIPE
         )
-        assert b"Level at revision" in process.stdout.readline()
+        assert b"Caught up at revision" in process.stdout.readline()
         old.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=77, TTL=2))
         old.client.KV.Put(rpc.PutRequest(key=b"short", value=b"v", lease=77))
         for number in range(100):
@@ -529,7 +529,7 @@ def test_a_cluster_follows_a_living_etcd_until_the_switch(make_cluster, need, la
 
     assert everything(new.client) == everything(old.client)
     new.client.put(b"mine", b"1")
-    assert "Restore it from a new backup" in ctl(*command, "--finish", node=new, code=1)
+    assert "start the migration over" in ctl(*command, "--finish", node=new, code=1)
 
 
 def follow(old, make_cluster, tmp_path):
@@ -542,7 +542,7 @@ def follow(old, make_cluster, tmp_path):
     def start():
         command = [*DIE_WITH_PARENT, paths.KEYWAYCTL, f"--endpoints={new.endpoint}", "migrate", f"--from={old.endpoint}"]
         process = subprocess.Popen(command, stdout=subprocess.PIPE)
-        assert b"Level at revision" in process.stdout.readline()
+        assert b"Caught up at revision" in process.stdout.readline()
         return process
 
     return new, start
@@ -656,7 +656,7 @@ def test_a_lease_lives_as_long_though_the_etcd_was_away_when_it_was_asked(make_c
     assert "both clusters are the same" in ctl(*finish, node=new)
     for client, ttl in ((old.client, 50), (new.client, 3600)):
         client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=79, TTL=ttl))
-    assert "lives 50 s there and 3600 s in the new cluster" in ctl(*finish, node=new, code=1)
+    assert "has a TTL of 50 s in the source and 3600 s in the new cluster" in ctl(*finish, node=new, code=1)
     old.server.stop(None)
 
 
@@ -669,8 +669,8 @@ def test_doctor_does_not_call_well_what_it_cannot_look_at(make_cluster):
     done = subprocess.run([paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "doctor"], capture_output=True, timeout=60)
 
     assert done.returncode == 1 and b"Nothing is wrong" not in done.stdout
-    assert b"does not tell how its disk, certificates and clock are" in done.stdout
-    assert b'needs [metrics] plugin = "metrics-prometheus"' in done.stdout
+    assert b"provides no metrics, so its disk, certificates and clock were not checked" in done.stdout
+    assert b'[[metrics]] with plugin = "metrics-prometheus"' in done.stdout
 
 
 def test_a_rewrite_does_not_copy_all_before_it_finds_the_target_unusable(make_cluster, tmp_path):

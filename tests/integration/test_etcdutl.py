@@ -72,4 +72,4 @@ def test_the_store_of_a_stopped_member_gives_back_its_room(make_cluster, tmp_pat
 
 def test_migrate_of_etcdutl_is_told_what_to_use():
     said = ctl("migrate", "--data-dir=/var/lib/etcd", "--target-version=3.6", code=128)
-    assert "changes the format of an etcd's files" in said and "keywayctl export" in said
+    assert "converts etcd's own files" in said and "keywayctl export" in said

@@ -58,7 +58,7 @@ def test_a_demo_loses_no_write():
     command = [paths.KEYWAYCTL, "demo", "--duration=3s"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60)
     assert done.returncode == 0 and "kill -9" in done.stdout, done.stdout + done.stderr
-    told = re.search(r"(\d+) writes were acknowledged, (\d+) are there", done.stdout)
+    told = re.search(r"(\d+) writes were acknowledged, (\d+) are stored", done.stdout)
     assert told and told[1] == told[2] and int(told[1]) > 0, done.stdout
 
 
@@ -496,7 +496,7 @@ def test_member_add_prints_a_configuration_that_is_valid(node, tmp_path):
 def test_member_add_refuses_one_that_could_never_reach_the_others(node):
     said = ctl(node, "member", "add", "d", "--peer-urls=http://10.0.0.4:2380", code=1)
     own_id = ctl(node, "member", "list").split(",")[0]
-    assert f"at {node.peer_url}: first `keywayctl member update {own_id} --peer-urls=" in said
+    assert f"at {node.peer_url}, which is a local address. First run `keywayctl member update {own_id} --peer-urls=" in said
     assert len(ctl(node, "member", "list").splitlines()) == 1
 
 
@@ -530,7 +530,7 @@ def test_usage_adds_up_prefixes(node):
     assert 1 < busy["writes_per_second"] <= 50 and {each["writes_per_second"] for each in told.values()} == {0}
     # A full quota was all that was said of earlier versions.
     said = ctl(node, "usage", "--sample=100ms")
-    assert "earlier versions, other keys" in said and "`compact REVISION` ends earlier versions" in said
+    assert "earlier versions, other keys" in said and "`keywayctl compaction REVISION` discards earlier versions" in said
 
 
 def test_doctor_names_a_member_that_is_gone(make_cluster):
@@ -546,7 +546,7 @@ def test_doctor_names_a_member_that_is_gone(make_cluster):
 
 # The clock was compared after the frozen one had been waited for, so the others were "behind".
 @pytest.mark.parametrize(
-    "asked, said", [("leader", "etcdserver: request timed out"), ("follower", "gave the request up: ")]
+    "asked, said", [("leader", "etcdserver: request timed out"), ("follower", "the request timed out on the server: ")]
 )
 def test_an_error_for_want_of_a_majority_says_who_does_not_answer(make_cluster, asked, said):
     """It was etcd's bare text, of a cluster with several suspects; or that the one asked had not answered."""
@@ -600,7 +600,7 @@ def test_doctor_names_a_node_that_nobody_has_added(make_cluster):
     for endpoints in (stranger.endpoint, f"{first.endpoint},{stranger.endpoint}"):
         wait_until("it answers", stranger.client.status)
         said = run_failing(first, "--endpoints", endpoints, "doctor")
-        assert said.startswith(f"{stranger.endpoint} has no cluster: "), said
+        assert said.startswith(f"{stranger.endpoint} has not joined a cluster: "), said
 
 
 # "Nothing is wrong": each had been started alone before its configuration named the others, so all had the same ids.
@@ -616,13 +616,13 @@ def test_doctor_does_not_take_nodes_that_serve_alone_for_one_member(make_cluster
         for _ in range(5):
             twin.one.client.put(b"k", b"only here")
         said = run_failing(first, f"--endpoints={first.endpoint},{twin.one.endpoint}", "doctor")
-        assert said.startswith("cluster is not one: several nodes answer as member "), said
+        assert said.startswith("cluster is split: several nodes answer as member "), said
 
 
 # "Nothing is wrong", with an exit code of 0.
 def test_doctor_does_not_ignore_an_endpoint_without_an_answer(node):
     said = run_failing(node, f"--endpoints={node.endpoint},127.0.0.1:1", "doctor")
-    assert said.startswith("127.0.0.1:1 does not answer, and is no member's URL: "), said
+    assert said.startswith("127.0.0.1:1 does not answer, and is not the client URL of any member: "), said
 
 
 # It was the bare error.

@@ -30,7 +30,7 @@ def start_migration(old, cluster):
     process = subprocess.Popen(migrate, stdout=subprocess.PIPE)
     assert b"Start the members of the new cluster now" in process.stdout.readline()
     cluster.start()
-    assert b"Level at revision" in process.stdout.readline()
+    assert b"Caught up at revision" in process.stdout.readline()
     return process
 
 
@@ -91,9 +91,9 @@ def test_users_that_change_during_a_migration_are_the_same_at_its_end(old, make_
     process.communicate()
     finish = ("migrate", f"--from={old.endpoint}", "--finish")
 
-    assert "Users and roles had changed since the copy, and are the same now." in ctl(*finish, node=new.one)
+    assert "Copied the changes to users and roles." in ctl(*finish, node=new.one)
 
-    assert "had changed" not in ctl(*finish, node=new.one)
+    assert "Copied the changes" not in ctl(*finish, node=new.one)
     mine = new.one.client.Auth
     for each in (mine, auth):
         users = each.UserList(rpc.AuthUserListRequest()).users
@@ -135,7 +135,7 @@ def test_a_migration_does_not_lose_a_revision_when_somebody_else_writes(old, mak
 
     said = ctl("migrate", f"--from={old.endpoint}", node=proxy, code=1)
 
-    assert "somebody else writes to it. Restore it from a new backup" in said
+    assert "another client writes to the new cluster. Stop the new cluster, empty" in said
     proxy.server.stop(None)
 
 
@@ -225,12 +225,12 @@ def test_a_migration_outlives_the_token_of_its_login(kind, make_cluster, need, l
     os.write(master, b"root's\n")
     assert b"Start the members of the new cluster now" in process.stdout.readline()
     new.start()
-    assert b"Level at revision" in process.stdout.readline()
+    assert b"Caught up at revision" in process.stdout.readline()
 
     time.sleep(3)  # The token has ended.
     new.stop()
     ctl("--user=root:root's", "put", "k/later", "1", node=old)
-    assert b"going on from revision" in process.stderr.readline() + process.stderr.readline()
+    assert b"resuming from revision" in process.stderr.readline() + process.stderr.readline()
     new.start()
     get = [paths.KEYWAYCTL, f"--endpoints={new.endpoint}", "--user=root:root's", "get", "k/later"]
     wait_until("it follows", lambda: subprocess.run(get, capture_output=True).stdout)
@@ -269,7 +269,7 @@ def test_a_copy_does_not_go_where_it_would_be_lost(old, make_cluster):
     (node.data_dir / "storage").mkdir(parents=True)
     (node.data_dir / "storage" / "data.mdb").write_bytes(b"half")
     (node.data_dir / "migration.db").write_bytes(b"")
-    assert "was interrupted: delete all that is in it" in ctl(*migrate, node=node, code=1)
+    assert "was interrupted: empty that directory" in ctl(*migrate, node=node, code=1)
 
 
 def change(client, begin, end):

@@ -41,7 +41,7 @@ def test_shipped_plugins_are_well(name):
         ("fixture-noteless", "manifest", "no Keyway manifest"),
         ("fixture-entryless", "exported symbols", "kw_plugin_entry"),
         ("fixture-short", "functions", "the mandatory function render is missing"),
-        ("fixture-tableless", "functions", "keyway.backup/1: get() gave no table"),
+        ("fixture-tableless", "functions", "keyway.backup/1: get() returned no function table"),
         ("fixture-options", "descriptor", "the option count is in the schema twice"),
         ("fixture-hasty", "create", "create() uses a service of the host"),
         ("fixture-throws-create", "load", "create() of fixture-throws-create crashed"),

@@ -163,7 +163,7 @@ def test_a_member_is_not_recovered_beside_a_majority_that_serves(make_cluster):
     endpoints = ",".join(node.endpoint for node in cluster)
     command = [paths.KEYWAYCTL, f"--endpoints={endpoints}", "doctor"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=30)
-    assert done.returncode == 1 and done.stdout.startswith("cluster is not one: "), done.stdout + done.stderr
+    assert done.returncode == 1 and done.stdout.startswith("cluster is split: "), done.stdout + done.stderr
     assert f": {lonely.endpoint}" in done.stdout.splitlines()[0]
 
 

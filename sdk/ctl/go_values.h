@@ -1,0 +1,34 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Flag values in the spellings that Go's standard library accepts, so that a command line written for etcdctl works.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace keyway::ctl {
+
+// The longest duration, about 31 years. It can be added to the current time without overflow.
+inline constexpr std::chrono::nanoseconds kNoTimeLimit{1'000'000'000'000'000'000};
+
+// Reads "5s", "-100ms" or "1m30s" as time.ParseDuration does. A number without a unit counts seconds, and durations are
+// capped at kNoTimeLimit. Returns false if the text is malformed or outside Go's range.
+bool ParseDuration(std::string_view text, std::chrono::nanoseconds* out);
+
+// Reads an integer with Go's base prefixes (0x, 0o, 0b, 0) and underscores. Returns strconv's error text, or "".
+std::string ParseIntegerLiteral(const std::string& text, int64_t* out);
+
+// Reads a boolean as strconv.ParseBool does. Returns strconv's error text, or "".
+std::string ParseBool(const std::string& text, bool* out);
+
+// Splits comma-separated values as pflag does. Each item loses its surrounding whitespace and CSV quotes, and empty
+// items are dropped.
+std::vector<std::string> SplitList(std::string_view text);
+
+// Returns `text` without leading and trailing whitespace.
+std::string_view TrimSpace(std::string_view text);
+
+}  // namespace keyway::ctl
