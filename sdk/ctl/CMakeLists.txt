@@ -27,8 +27,7 @@ target_precompile_headers(keyway_ctl PRIVATE <nlohmann/json.hpp> <etcd/rpc.pb.h>
 target_compile_options(keyway_ctl PRIVATE $<$<CONFIG:Release,RelWithDebInfo>:-O1>)
 
 add_executable(keywayctl main.cc)
-target_compile_definitions(keywayctl PRIVATE KEYWAY_VERSION="${PROJECT_VERSION}")
-target_link_libraries(keywayctl PRIVATE keyway_ctl)
+target_link_libraries(keywayctl PRIVATE keyway_ctl keyway_build_info)
 keyway_relocatable(keywayctl)
 # Where `dist build` finds what it runs, as when it is installed.
 file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/share/keyway)

@@ -12,6 +12,7 @@
 #include "commands.h"
 #include "discovery.h"
 #include "go_values.h"
+#include "keyway/build_info.h"
 #include "output.h"
 #include "password.h"
 
@@ -116,7 +117,8 @@ int RunHelp(Command* root, const Arguments& words) {
 }
 
 int PrintVersion() {
-  PrintLine("keywayctl version: " KEYWAY_VERSION "\nAPI version: 3.7");
+  PrintLine(std::string("keywayctl version: ") + kVersion + "\nAPI version: 3.7");
+  Print(DescribeBuild());
   return kOk;
 }
 

@@ -180,6 +180,7 @@ def without_what_may_differ(text):
     """etcdctl logs in JSON, both have a version of their own, and keywayctl counts keys for any format."""
     text = "".join(line for line in text.splitlines(keepends=True) if '"level"' not in line)
     text = re.sub(r"(?m)^\$ get .*--count-only.*\n(?:  .*\n)*", "", text.replace("keywayctl", "etcdctl"))
+    text = re.sub(r"(?m)^(   API version: .*\n)(?:   .*\n)*", r"\1", text)  # keywayctl adds its commit and formats.
     return re.sub(r"(?m)^(   etcdctl version: ).*", r"\1<version>", text)
 
 
