@@ -2,24 +2,24 @@
 # SPDX-License-Identifier: Apache-2.0
 """Writes the man pages: man.py BUILD FOLDER
 
-They are made from what is true already: the programs' own --help, docs/configuration.md, and the options
-that the plugins publish. Needs nothing but Python.
+They are made from what is true already: the programs' own --help, and the reference pages
+of the manual. Needs nothing but Python.
 """
 
-import json
 import pathlib
 import re
 import subprocess
 import sys
+import tomllib
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 
 SERVER = """
 # DESCRIPTION
-One node of a cluster that keeps keys and values, and speaks etcd's v3 API. Everything but logging is
-configured in one file, keyway.toml(5). The log goes to standard error.
+Runs one node of a Keyway cluster, a strongly consistent key-value store that serves etcd's v3 API. All settings except
+logging are in one file: see keyway.toml(5). The log goes to standard error.
 
-As a service it is `keyway.service`; `journalctl -u keyway` shows its log, and with `-p warning` what asks for a look.
+The systemd unit is `keyway.service`. `journalctl -u keyway` shows its log. Add `-p warning` to see only warnings and errors.
 
 # OPTIONS
 ```
@@ -27,31 +27,25 @@ As a service it is `keyway.service`; `journalctl -u keyway` shows its log, and w
 ```
 
 # SIGNALS
-SIGTERM and SIGINT hand leadership over, then end the node. SIGHUP does nothing: a new configuration is
-taken over by a restart.
+On SIGTERM or SIGINT, the node transfers leadership and exits. It ignores SIGHUP: restart it to apply a new configuration.
 
 # EXIT STATUS
-- 0: ended as asked.
-- 1: the node failed; the last line of the log says why.
-- 2: the flags or the configuration are wrong.
-- 3: a plugin broke the contract.
-- 4: out of memory.
-- 5: this member was removed, or must be replaced: another start ends in the same way.
+{exit_codes}
 
 # ENVIRONMENT
-`NOTIFY_SOCKET`: where a service manager hears that the node serves; see sd_notify(3).
+`NOTIFY_SOCKET`: the socket on which the node tells the service manager that it is ready. See sd_notify(3).
 
 # FILES
 - `/etc/keyway/keyway.toml`: the configuration of the service.
-- `/var/lib/keyway`: its data.
+- `/var/lib/keyway`: the data directory of the service.
 - `/usr/lib/keyway/lib/keyway/plugins`: the plugins.
-- `/usr/share/doc/keyway`: the pages for operators. `operations.md` says how to start, grow, repair and recover a
-cluster, `troubleshooting.md` what an error asks you to do; `examples` has configurations to begin with.
-- `/usr/lib/keyway/bin/etcd`: this program with etcd's flags, which `--etcd-flags` starts. Where a command has
-to be called etcd, link to it.
+- `/usr/share/doc/keyway`: the manual. Start with `README.md`, or with `operate/troubleshooting.md` during an outage.
+`examples` has example configurations.
+- `/usr/lib/keyway/bin/etcd`: the launcher that accepts etcd's flags, which `--etcd-flags` also runs. Link to it where a
+command must be named etcd.
 
 # SEE ALSO
-keyway.toml(5), keywayctl(1)
+keyway.toml(5), keywayctl(1), keyway-etcd(8)
 """
 
 
@@ -62,6 +56,7 @@ def run(*command):
 def inline(text):
     """`code`, **strong**, *emphasis* and [links](...) in a line of Markdown."""
     text = re.sub(r"\[([^]]+)\]\([^)]*\)", r"\1", text)
+    text = re.sub(r"\\([<*])", r"\1", text)
     text = text.replace("\\", "\\e").replace("-", "\\-")
     text = re.sub(r"`([^`]+)`|\*\*([^*]+)\*\*", lambda m: f"\\fB{m[1] or m[2]}\\fR", text)
     text = re.sub(r"(?<!\w)\*([^*\s][^*]*)\*(?!\w)", r"\\fI\1\\fR", text)
@@ -76,13 +71,16 @@ def verbatim(lines):
 def table(rows):
     """A row as an item: its first cell, then the others as sentences. Columns would not fit a terminal."""
     out = []
-    for row in rows:
+    for row in rows[2:]:  # The first two are the heading and the line below it.
         cells = [cell.strip() for cell in row.strip().strip("|").replace("\\|", "\0").split("|")]
-        if set("".join(cells)) <= set("-: ") or not cells[0].startswith("`"):
-            continue  # The line below the heading, and the heading.
         rest = "; ".join(cell.replace("\0", "|") for cell in cells[1:] if cell)
         out += [".TP", inline(cells[0]), inline(rest)]
     return out
+
+
+def title(level, text):
+    """Returns a section heading, or a subsection heading for the third level and below."""
+    return f".SS {inline(text)}" if len(level) > 2 else ".SH " + text.upper().replace("-", "\\-")
 
 
 def roff(markdown):
@@ -91,13 +89,13 @@ def roff(markdown):
     blocks = re.split(r"(```.*?```)|\n\n+|\n(?=[#-] |\d+\. )", markdown.strip(), flags=re.DOTALL)
     for block in filter(None, (block and block.strip("\n") for block in blocks)):
         lines = block.splitlines()
-        heading = re.match(r"#+ (.*)", lines[0])
+        heading = re.match(r"(#+) (.*)", lines[0])
         if block.startswith("```"):
             out += verbatim(lines[1:-1])
         elif lines[0].startswith("|"):
             out += table(lines)
         elif heading:
-            out += [".SH " + heading[1].upper().replace("-", "\\-"), *(inline(line) for line in lines[1:])]
+            out += [title(heading[1], heading[2]), *(inline(line) for line in lines[1:])]
         elif lines[0].startswith("- "):
             out += [".IP \\(bu 2", *(inline(line.strip()) for line in [lines[0][2:], *lines[1:]])]
         else:
@@ -125,20 +123,16 @@ def commands(program, path=()):
     return out
 
 
-def plugin_options(build):
-    """Every option of every plugin, as the plugins publish them."""
-    out = []
-    for library in sorted((build / "lib/keyway/plugins").glob("*.so")):
-        told = json.loads(run(build / "bin/keywayctl", "plugin", "inspect", "--load", library, "-w", "json"))
-        for plugin in told["plugins"]:
-            out += [f".SS Options of {inline(library.stem)}"] if plugin["options"] else []
-            for option in plugin["options"]:
-                default = (
-                    "required" if option["default"] is None else f"default {option['default'] or 'empty'}"
-                )
-                head = inline(f"`{option['key']}` ({option['type']}; {default})")
-                out += [".TP", head.replace("|", "|\\:"), inline(option["doc"])]
-    return "\n".join([".SH ALL OPTIONS OF PLUGINS", *out]) + "\n"
+def exit_codes():
+    descriptions = tomllib.loads((ROOT / "packaging/reference/descriptions.toml").read_text())
+    meanings = descriptions["exit-codes"]["keywayd"]
+    return "\n".join(f"- {code}: {text}" for code, text in meanings.items() if code.isdigit())
+
+
+def reference_page(name):
+    """Returns a page of docs/reference as roff, without its title and HTML comments."""
+    text = (ROOT / "docs/reference" / name).read_text().split("\n", 1)[1]
+    return roff(re.sub(r"<!--.*-->", "", text))
 
 
 def main():
@@ -152,42 +146,42 @@ def main():
         version,
         "keywayd",
         8,
-        "a node of the key-value store Keyway",
+        "run a node of the Keyway key-value store",
         "`keywayd --config` *FILE*",
-        roff(SERVER.format(options=options)),
+        roff(SERVER.format(options=options, exit_codes=exit_codes())),
     )
     page(
         folder,
         version,
         "keyway-etcd",
         8,
-        "a node of the key-value store Keyway, by etcd's flags",
+        "run a Keyway node configured with etcd's flags",
         "`keyway-etcd` [*flags*]",
         "\n".join([".SH FLAGS", *verbatim(run(build / "bin/keyway-etcd", "--help").splitlines())])
-        + "\n.SH SEE ALSO\nkeywayd(8), /usr/share/doc/keyway/etcd-flags.md\n",
+        + "\n.SH SEE ALSO\nkeywayd(8), /usr/share/doc/keyway/start/etcd-drop-in.md\n",
     )
     page(
         folder,
         version,
         "keywayctl",
         1,
-        "command line tool of the key-value store Keyway",
+        "manage a Keyway cluster and its keys",
         "`keywayctl` [*flags*] *command* [*arguments*]",
         ".SH COMMANDS\n"
         + "\n".join(commands(tool))
-        + "\n.SH SEE ALSO\nkeywayd(8), keyway.toml(5), /usr/share/doc/keyway/operations.md\n",
+        + "\n.SH SEE ALSO\nkeywayd(8), keyway.toml(5), /usr/share/doc/keyway/README.md\n",
     )
-    manual = (ROOT / "docs/configuration.md").read_text().split("\n", 1)[1]
     page(
         folder,
         version,
         "keyway.toml",
         5,
-        "configuration of a node of Keyway",
+        "configuration file of a Keyway node",
         "",
         ".SH DESCRIPTION\n"
-        + roff(manual)
-        + plugin_options(build)
+        + reference_page("configuration.md")
+        + ".SH OPTIONS\n"
+        + reference_page("options.md")
         + ".SH SEE ALSO\nkeywayd(8), keywayctl(1)\n",
     )
 

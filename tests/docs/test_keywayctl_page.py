@@ -27,5 +27,5 @@ def test_each_command_of_the_page_works(kind, make_cluster, tmp_path):
     )  # fmt: skip
 
     assert done.returncode == 0, done.stdout + done.stderr
-    for expected in ("Nothing is wrong.", "cluster.tar: 1 members", "no write was acknowledged", "are there"):
+    for expected in ("Nothing is wrong.", "Wrote cluster.tar with the state of 1 members", "writes paused for", "are stored"):
         assert expected in done.stdout, f"no {expected!r}: {done.stdout}"

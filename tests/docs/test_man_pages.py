@@ -24,7 +24,7 @@ shows() {
   return 1
 }
 keywayctl version; keywayctl help put; keywayctl options
-keywayctl completion bash; keywayctl completion zsh; keywayctl completion fish
+keywayctl completion bash; keywayctl completion zsh; keywayctl completion fish; keywayctl completion powershell
 
 keywayctl put greeting hello
 keywayctl get greeting

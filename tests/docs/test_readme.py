@@ -61,7 +61,7 @@ def install(page, packages, make_root):
     seconds = watch.seconds()
     assert seconds < INSTALL_SECONDS_MAX, f"from apt to the first put it took {seconds:.1f} s"
     run("keywayctl snapshot save")
-    assert "are there" in run("keywayctl demo")
+    assert "are stored" in run("keywayctl demo")
     assert watch.seconds() < NEWCOMER_SECONDS_MAX
     assert root.services_asked() == ["start"]
     run("systemctl stop")
