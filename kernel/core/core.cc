@@ -69,6 +69,7 @@ bool Core::Turn(uint64_t now_ns) {
     has_more_ |= service_.is_due() || raft_->HasOutput() || port_.has_waiting();
   }
   if (failed() && !mutant::Is(mutant::kFailedCoreIsSilent)) service_.EndAll();
+  SetMetrics();  // Before the watches are flushed, so that /metrics is never behind an event that a client has.
   service_.watches.Flush();
   service_.trails.Flush();
   published_.Update();
@@ -153,7 +154,7 @@ void Core::Tick() {
   } else {
     joining_.Tick();
   }
-  SetMetrics();
+  if (self_.ticks % 10 == 1) checkpointer_.TakeStats();
 }
 
 void Core::SetMetrics() {
@@ -167,7 +168,6 @@ void Core::SetMetrics() {
   Set(metrics.puts, static_cast<int64_t>(state_.puts));
   Set(metrics.put_bytes, static_cast<int64_t>(state_.put_bytes));
   Set(metrics.proposals_pending, static_cast<int64_t>(service_.proposals.size()));
-  if (self_.ticks % 10 == 1) checkpointer_.TakeStats();
 }
 
 // ---- engine and snapshots --------------------------------------------------------------------------------

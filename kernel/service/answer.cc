@@ -21,7 +21,15 @@ kw_request* Answer::Close() {
 ReplyPtr Answer::NewReply() const { return table_->NewReply(); }
 
 void Answer::Ok(ReplyPtr reply) {
-  table_->self_->PublishRevision(table_->state_->mvcc->revision());
+  const State& state = *table_->state_;
+  table_->self_->PublishRevision(state.mvcc->revision());
+  // A client that has this response and then reads /metrics must see the effect of its request.
+  const CoreMetrics& metrics = table_->self_->metrics;
+  Set(metrics.revision, state.mvcc->revision());
+  Set(metrics.compact_revision, state.mvcc->compact_revision());
+  Set(metrics.keys, static_cast<int64_t>(state.mvcc->key_count()));
+  Set(metrics.puts, static_cast<int64_t>(state.puts));
+  Set(metrics.put_bytes, static_cast<int64_t>(state.put_bytes));
   table_->trails_->End(OpenRequests::LinksOf(request_).trail, *request_, {}, reply.get());
   kw_request* request = Close();
   request->done(request, KW_OK, nullptr, reply.release());
