@@ -308,12 +308,15 @@ Applier::Progress Applier::ApplyAuthChange() {
     auth::Change change;
     if (!auth::Decode(at_->proposal.auth_change, &change)) {
       parts_.self->Fail("entry " + std::to_string(at_->entry.index) +
-                        " holds a change of users of another version");
+                        " contains a user or role change that this release cannot decode. Run the same "
+                        "release on all members.");
       return Progress::kDone;
     }
     outcome = parts_.state->ApplyAuthChange(change);
   }
-  return parts_.state->ChangeMoreUsers(keys_left_) ? Progress::kMore : End(outcome);
+  if (parts_.state->ChangeMoreUsers(keys_left_)) return Progress::kMore;
+  Set(parts_.metrics->auth_revision, static_cast<int64_t>(parts_.state->users.revision()));
+  return End(outcome);
 }
 
 Applier::Progress Applier::ApplyCompact() {

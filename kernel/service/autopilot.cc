@@ -12,10 +12,10 @@ namespace {
 
 // For the operator, who has to do it then.
 constexpr std::string_view kTooFewVoters =
-    "two voters would be left, which survive the loss of none; start it, or replace it";
+    "not removed: the two remaining voters could not tolerate a failure. Start the member or replace it.";
 constexpr std::string_view kNoMajority =
-    "too few of the voters that would be left are there and sound; start or replace them first";
-constexpr std::string_view kRefused = "the check of each change of members refuses it";
+    "not removed: too few of the remaining voters are reachable and healthy. Start or replace them first.";
+constexpr std::string_view kRefused = "the change failed the safety check for membership changes";
 constexpr uint64_t kAgainMs = 5000;  // What was refused is tried again then.
 
 uint64_t TicksOf(const CoreConfig& config, uint64_t ms) { return (ms + config.tick_ms - 1) / config.tick_ms; }

@@ -67,7 +67,7 @@ bool Forwarded::Sift(const FrameHeader& header, std::string_view proposals, Sift
     Outcome outcome = is_twice ? Outcome{} : Check(header, proposal, end - begin);
     if (outcome.ok() && is_lagging && id != 0) outcome = Failure(KW_DETAIL_TOO_MANY_REQUESTS);
     if (outcome == kNeverSent) {
-      parts_.peers->Ignore(header, "no member forwards such a proposal");
+      parts_.peers->Ignore(header, "the peer forwarded a kind of proposal that members never forward");
       return false;
     }
     if (outcome.ok() && !is_twice) {
@@ -79,7 +79,7 @@ bool Forwarded::Sift(const FrameHeader& header, std::string_view proposals, Sift
     if (!std::exchange(out->is_cut, true)) out->taken = proposals.substr(0, begin);
     if (!is_twice) out->refused.emplace_back(id, outcome);
   }
-  if (!reader.ok()) parts_.peers->Ignore(header, "what it forwards " + reader.error());
+  if (!reader.ok()) parts_.peers->Ignore(header, "the forwarded proposal " + reader.error());
   return reader.ok();
 }
 
@@ -145,13 +145,14 @@ void Forwarded::ProposeMemberChange(const FrameHeader& header, std::string_view 
   Proposal proposal;
   ProposalReader reader(bytes);
   if (!reader.Next(&arena, &proposal) || reader.remaining() != 0) {
-    return parts_.peers->Ignore(header, "what it forwards " + reader.error());
+    return parts_.peers->Ignore(header, "the forwarded proposal " + reader.error());
   }
   if (proposal.source.origin != header.from || known.IsFull()) return;
   if (!parts_.peers->IsProven(header) && !mutant::Is(mutant::kUnprovenHeard)) return;  // Until it says hello.
   if (known.Knows(proposal.source.id) && !mutant::Is(mutant::kGivenUpTaken)) return;
   const Outcome outcome = parts_.changes->Propose(bytes);
-  if (outcome == kNeverSent) return parts_.peers->Ignore(header, "no member forwards such a proposal");
+  if (outcome == kNeverSent)
+    return parts_.peers->Ignore(header, "the peer forwarded a kind of proposal that members never forward");
   if (!outcome.ok()) Refuse(header.from, proposal.source.id, outcome);
 }
 

@@ -129,7 +129,7 @@ void LeaseRequests::OnQuery(const FrameHeader& header, Reader* reader) {
   uint8_t version = 0;
   kw_caller caller{.kind = KW_CALLER_ANONYMOUS};
   if (!reader->empty() && !ReadCaller(reader, &version, &caller)) {
-    return parts_.peers->Ignore(header, "its question for a lease " + NotUnderstood(version));
+    return parts_.peers->Ignore(header, "the peer's lease request " + NotUnderstood(version));
   }
   if (!reader->ok() || parts_.raft->role() != raft::Role::kLeader) return;
   if (parts_.reads->confirm_count() >= kQueriesMax) return;  // The origin asks again.

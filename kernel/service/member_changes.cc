@@ -88,7 +88,8 @@ void MemberChanges::Apply(const Proposal& proposal, uint64_t index, Answer answe
   MemberChange change;
   if (!DecodeMemberChange(proposal.member_change, &change)) {
     return parts_.self->Fail("entry " + std::to_string(index) +
-                             " holds a membership change of another version");
+                             " contains a membership change that this release cannot decode. Run the same "
+                             "release on all members.");
   }
   const Membership& members = parts_.state->members;
   if (const Member* member = members.Find(change.member.id);
@@ -121,7 +122,9 @@ void MemberChanges::Apply(const Proposal& proposal, uint64_t index, Answer answe
 
 void MemberChanges::ApplyBootstrap(const Proposal& proposal) {
   if (parts_.state->ApplyBootstrap(proposal.member_change)) return;
-  parts_.self->Fail("the first entry of the log, the initial members, cannot be decoded");
+  parts_.self->Fail(
+      "cannot decode the first log entry, which lists the initial members: it is corrupt or was written by "
+      "an incompatible release");
 }
 
 void MemberChanges::Step() {

@@ -85,10 +85,11 @@ Observers::Observers(std::vector<ObserverRole> roles, Clock* clock, MetricsRegis
           std::any_of(roles_.begin(), roles_.end(),
                       [](const ObserverRole& role) { return role.table->needs_all(role.plugin) != 0; })),
       clock_(clock),
-      metric_dropped_(registry->Counter("keyway_observer_dropped_total",
-                                        "Ended requests that no observer was told of, for want of room.")),
+      metric_dropped_(registry->Counter(
+          "keyway_observer_dropped_total",
+          "Finished requests that were not passed to observers because their queue was full.")),
       metric_waiting_(registry->Gauge("keyway_observer_waiting_bytes",
-                                      "Memory of ended requests that observers have not taken yet.")) {
+                                      "Bytes of finished requests that are queued for observers.")) {
   thread_ = std::thread([this] { Run(); });
 }
 

@@ -161,9 +161,9 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
   PayForPermissions();
   if (task->reply->bytes() > task->reply_bytes_limit) {
     const std::string text =
-        (task->is_repeatable() ? "the reply of the transaction is above "
-                               : "the transaction was applied, but its reply is above ") +
-        std::to_string(task->reply_bytes_limit >> 20) + " MiB: ask for fewer ranges, or with a limit";
+        (task->is_repeatable() ? "the response to the transaction exceeds "
+                               : "the transaction was applied, but its response exceeds ") +
+        std::to_string(task->reply_bytes_limit >> 20) + " MiB. Request fewer ranges, or set a limit.";
     return GiveUp(std::move(task), {KW_RESOURCE_EXHAUSTED, 0}, text);
   }
   if (progress != ReadTask::Progress::kDone) {
@@ -176,7 +176,7 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
     case ReadTask::Progress::kDone: {
       const Outcome outcome = task->outcome();
       if (outcome.code == KW_DATA_LOSS) {
-        parts_.damage->Found("a record that the index names is not in the store");
+        parts_.damage->Found("a record that is in the key index is missing from the store");
       }
       if (!outcome.ok() && task->reply->bytes() > kReadBytes) return GiveUp(std::move(task), outcome);
       if (!outcome.ok()) return task->answer.Fail(outcome);

@@ -75,7 +75,8 @@ void Service::Take(kw_request* request) {
   Answer answer = requests.Open(request);
   if (parts_.self->failed() || is_closed_ || parts_.peers->is_leaving()) return;  // STOPPED
   if (!IsSound(request->caller)) {
-    return answer.Fail({KW_INVALID_ARGUMENT, 0}, "the request does not say who asks");
+    return answer.Fail({KW_INVALID_ARGUMENT, 0},
+                       "the request has no caller: the API plugin must set caller.kind");
   }
   if (trails.is_full() && request->caller.kind != KW_CALLER_INTERNAL) {
     return answer.Fail(Failure(KW_DETAIL_TOO_MANY_REQUESTS));
@@ -83,7 +84,7 @@ void Service::Take(kw_request* request) {
   if (answer.IsLeft()) return answer.Fail(kLeft);
   const Verb* verb = VerbOf(*request);
   if (verb == nullptr) {
-    return answer.Fail({KW_UNIMPLEMENTED, 0}, "this kernel does not know the request kind");
+    return answer.Fail({KW_UNIMPLEMENTED, 0}, "this release of keywayd does not support the request kind");
   }
   const bool is_at_once = verb->is_for_strangers;
   const Outcome outcome = is_at_once ? Permission(*parts_.state, *request) : CheckDoor(*request, *verb);

@@ -33,7 +33,7 @@ void ReadChunk(SnapshotReader* reader, bool is_new, bool is_from_start, uint64_t
   }
   if (FillChunk(items, reader->applied(), id, is_last, reply)) return;
   chunk->outcome = {KW_DATA_LOSS, 0};
-  chunk->error = "the store of this member is damaged: take the snapshot from another one";
+  chunk->error = "the store of this member is damaged. Take the snapshot from another member.";
 }
 
 }  // namespace
@@ -43,7 +43,9 @@ void Snapshots::Start(Answer answer) {
   if (!IsNew(answer.As<kw_snapshot_request>())) return Continue(std::move(answer));
   DropClosed();
   if (open_.size() + waiting_.size() >= kClientSnapshotsMax && !MakeRoom()) {
-    return answer.Fail({KW_RESOURCE_EXHAUSTED, 0}, "too many snapshots are being read from this member");
+    return answer.Fail(
+        {KW_RESOURCE_EXHAUSTED, 0},
+        "too many snapshots are being read from this member. Try again later, or use another member.");
   }
   // With the entry that is under way, of which some is answered already.
   const uint64_t under_way = parts_.applier->is_within_entry() ? 1 : 0;
@@ -90,10 +92,13 @@ void Snapshots::Continue(Answer answer) {
   std::shared_ptr<Source> source = at == open_.end() ? nullptr : at->second.source.lock();
   if (source == nullptr) {
     return answer.Fail({KW_ABORTED, 0},
-                       "the snapshot was given up: it was read too slowly, or rested while others waited");
+                       "the snapshot was aborted: it was read too slowly, or was idle while other snapshots "
+                       "waited. Restart the download.");
   }
   if (at->second.is_reading) {
-    return answer.Fail({KW_INVALID_ARGUMENT, 0}, "the snapshot's last chunk is still being read");
+    return answer.Fail(
+        {KW_INVALID_ARGUMENT, 0},
+        "the previous chunk of the snapshot is still being read. Wait for it before requesting the next.");
   }
   Read(id, std::move(source), std::move(answer));
 }

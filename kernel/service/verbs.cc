@@ -177,7 +177,7 @@ Outcome ChooseChange(const Chooser& by, const kw_request& request, Chosen* chose
     const Outcome outcome = NormalizeUrls(&change.member.peer_urls);
     if (!outcome.ok()) {
       if (!is_new && by.state->members.Find(asked.id) == nullptr) return Failure(KW_DETAIL_MEMBER_NOT_FOUND);
-      by.port->NoteUrlRefused("a member's URL has the form http(s)://host:port");
+      by.port->NoteUrlRefused("a peer URL must have the form http://HOST:PORT or https://HOST:PORT");
       return outcome;
     }
   }
