@@ -181,7 +181,7 @@ class Member {
 
 // ---- passwords
 
-constexpr char kNobody[] = "other: no such user, or another password";
+constexpr char kNobody[] = "other: unknown user or wrong password";
 
 TEST(AuthPassword, PasswordIsKnownByItsSeal) {
   Member member;
@@ -208,7 +208,7 @@ TEST(AuthPassword, PasswordThatBcryptWouldCutIsRefused) {
   Member member;
   EXPECT_EQ(member.Seal(std::string(73, 'x')), "bcrypt: password length exceeds 72 bytes");
   EXPECT_EQ(member.LogIn(std::string(72, 'x'), member.Seal(std::string(72, 'x'))), "alice");
-  EXPECT_EQ(member.Seal(std::string("a\0b", 3)), "bcrypt: a password cannot hold a zero byte");
+  EXPECT_EQ(member.Seal(std::string("a\0b", 3)), "bcrypt: a password must not contain a zero byte");
   EXPECT_EQ(member.LogIn(std::string("a\0b", 3), member.Seal("a")), kNobody);
 }
 
@@ -279,8 +279,9 @@ TEST(AuthPassword, TokenIsGoodOnEveryMember) {
   EXPECT_EQ(other.ShowToken(token), "alice");
   EXPECT_EQ(other.principal.shown_at, 7u);
   EXPECT_EQ(other.principal.holds_ns, 10 * kSecond);
-  EXPECT_EQ(other.ShowToken(token, "key of another cluster"), "other: the signature is not of this cluster");
-  EXPECT_EQ(other.ShowToken(token, ""), "other: the signature is not of this cluster");
+  EXPECT_EQ(other.ShowToken(token, "key of another cluster"),
+            "other: the token was not signed by this cluster");
+  EXPECT_EQ(other.ShowToken(token, ""), "other: the token was not signed by this cluster");
   for (size_t i = 0; i < token.size(); ++i) {
     std::string changed = token;
     changed[i] = changed[i] == 'A' ? 'B' : 'A';
@@ -289,7 +290,8 @@ TEST(AuthPassword, TokenIsGoodOnEveryMember) {
   for (const char* text : {"", ".", "abc", "a.b", "QUJD.QUJD"}) {
     EXPECT_TRUE(other.ShowToken(text).starts_with("other: ")) << text;
   }
-  EXPECT_EQ(one.Issue("alice", 7, ""), "the cluster has no token key");
+  EXPECT_EQ(one.Issue("alice", 7, ""),
+            "cannot issue a token: the cluster has not generated its token key yet");
 }
 
 TEST(AuthPassword, TokenEndsWhenItIsNotUsed) {
@@ -299,9 +301,10 @@ TEST(AuthPassword, TokenEndsWhenItIsNotUsed) {
     Host::now_s += kTtlS - 10;
     EXPECT_EQ(used.ShowToken(token), "alice") << i;
   }
-  EXPECT_EQ(unused.ShowToken(token), "expired: not used for too long") << "issued long ago, never seen";
+  EXPECT_EQ(unused.ShowToken(token), "expired: the token was idle for longer than token_ttl")
+      << "issued long ago, never seen";
   Host::now_s += kTtlS + 11;
-  EXPECT_EQ(used.ShowToken(token), "expired: not used for too long");
+  EXPECT_EQ(used.ShowToken(token), "expired: the token was idle for longer than token_ttl");
 }
 
 // ---- JWT
@@ -354,10 +357,10 @@ TEST_F(AuthPasswordJwt, EachMethodSignsAndKnowsItsSignature) {
       EXPECT_EQ(reader.principal.shown_at, 7u);
       std::string changed = token;
       changed[changed.size() - 9] = changed[changed.size() - 9] == 'A' ? 'B' : 'A';
-      EXPECT_EQ(reader.ShowToken(changed), "other: signed with another key") << method;
+      EXPECT_EQ(reader.ShowToken(changed), "other: the token's signature is invalid") << method;
       EXPECT_EQ(reader.Issue("alice", 7), "auth: token signing attempted with verify-only key");
       Host::now_s += kTtlS;
-      EXPECT_EQ(reader.ShowToken(token), "expired: by its claim exp");
+      EXPECT_EQ(reader.ShowToken(token), "expired: the exp claim is in the past");
     }
     EVP_PKEY_free(key);
   }
@@ -369,7 +372,7 @@ TEST_F(AuthPasswordJwt, ATokenOfNoRevisionIsNobodys) {
   Member member(With("HS256", true, false));
   EXPECT_EQ(member.ShowToken(member.Issue("alice", 1)), "alice");
   EXPECT_EQ(member.ShowToken(member.Issue("alice", 0)),
-            "no_identity: it lacks the claims username and revision");
+            "no_identity: the username or revision claim is missing or invalid");
 }
 
 // RFC 7515, appendix A.1: a token of somebody else, whose signature is good.
@@ -384,10 +387,10 @@ TEST_F(AuthPasswordJwt, TokenOfTheStandardIsUnderstood) {
       "eyJ0eXAiOiJKV1QiLA0KICJhbGciOiJIUzI1NiJ9."
       "eyJpc3MiOiJqb2UiLA0KICJleHAiOjEzMDA4MTkzODAsDQogImh0dHA6Ly9leGFtcGxlLmNvbS9pc19yb290Ijp0cnVlfQ."
       "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
-  EXPECT_EQ(member.ShowToken(token), "expired: by its claim exp");
-  EXPECT_EQ(member.ShowToken(token.substr(0, token.size() - 3)), "other: signed with another key");
+  EXPECT_EQ(member.ShowToken(token), "expired: the exp claim is in the past");
+  EXPECT_EQ(member.ShowToken(token.substr(0, token.size() - 3)), "other: the token's signature is invalid");
   // {"alg":"none"}
-  EXPECT_EQ(member.ShowToken("eyJhbGciOiJub25lIn0.e30."), "other: signed by another method");
+  EXPECT_EQ(member.ShowToken("eyJhbGciOiJub25lIn0.e30."), "other: the token's algorithm is not jwt_method");
 }
 
 TEST_F(AuthPasswordJwt, WhoHasFoundAKeySignsNothingOnceItIsReplaced) {
@@ -406,9 +409,9 @@ TEST_F(AuthPasswordJwt, WhoHasFoundAKeySignsNothingOnceItIsReplaced) {
 
   Member later(With("ES256"));
   EXPECT_EQ(later.ShowToken(new_token), "bob");
-  EXPECT_EQ(later.ShowToken(old_token), "other: signed with another key");
+  EXPECT_EQ(later.ShowToken(old_token), "other: the token's signature is invalid");
   EXPECT_EQ(member.ShowToken(new_token), "bob");
-  EXPECT_EQ(member.ShowToken(old_token), "other: signed with another key");
+  EXPECT_EQ(member.ShowToken(old_token), "other: the token's signature is invalid");
   EVP_PKEY_free(first);
   EVP_PKEY_free(second);
 }
@@ -427,11 +430,12 @@ TEST_F(AuthPasswordJwt, OptionsThatCannotWorkAreTold) {
   EVP_PKEY_free(key);
   EXPECT_EQ(FaultsOf(plugin, With("ES256")), "");
   EXPECT_EQ(FaultsOf(plugin, With("RS256")),
-            "jwt_private_key_file: \"" + Path("private") + "\": the key does not go with the method RS256\n");
+            "jwt_private_key_file: \"" + Path("private") +
+                "\": the key has the wrong type or curve for the method RS256\n");
   const testing::Certificate other("other");
   Save("public", other.CertificatePem());
-  EXPECT_EQ(FaultsOf(plugin, With("ES256")),
-            "jwt_public_key_file: \"" + Path("public") + "\": is not the public key of the private one\n");
+  EXPECT_EQ(FaultsOf(plugin, With("ES256")), "jwt_public_key_file: \"" + Path("public") +
+                                                 "\": the public key does not match the private key\n");
 }
 
 }  // namespace

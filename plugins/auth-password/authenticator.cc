@@ -4,7 +4,6 @@
 #include "authenticator.h"
 
 #include <pthread.h>
-#include <sys/resource.h>
 
 #include <algorithm>
 #include <chrono>
@@ -18,7 +17,8 @@
 namespace keyway::auth_password {
 namespace {
 
-constexpr int kNiceOfHashing = 10;
+constexpr const char* kOverloaded =
+    "too many authentication requests are waiting. Retry later, or raise the auth-password option `threads`.";
 
 bool Write(std::string_view name, kw_principal* out) {
   if (name.size() > sizeof out->name) return false;
@@ -56,10 +56,11 @@ int32_t Authenticator::Start(kw_error* error) {
   log_ = Logger(host_);
   clock_ = Clock(host_);
   if (HostService<kw_clock>(host_, KW_CLOCK) == nullptr) {
-    return Fail(error, KW_FAILED_PRECONDITION, "no clock service");
+    return Fail(error, KW_FAILED_PRECONDITION, "the host does not provide the service keyway.clock/1");
   }
   const auto counter = [&](const char* reason) {
-    return Counter(host_, "keyway_auth_refusals_total", "What the authenticators refused.",
+    return Counter(host_, "keyway_auth_refusals_total",
+                   "Passwords, tokens and certificates that an authenticator refused.",
                    {LogField("role", "client"), LogField("reason", reason)});
   };
   refused_passwords_ = counter("password");
@@ -70,6 +71,7 @@ int32_t Authenticator::Start(kw_error* error) {
     if (!fault.text.empty()) {
       return Fail(error, KW_INVALID_ARGUMENT, fault.option, ": ", std::string_view(fault.text));
     }
+    WarnIfWeak(*keys_);
   }
   is_running_ = true;
   for (size_t i = 0; i < options_.threads; ++i) {
@@ -110,13 +112,13 @@ int32_t Authenticator::Ask(Question question, Asked* asked) {
     left_over = asked->questions.Add(question);
   }
   asked->changed.notify_one();
-  if (left_over.has_value()) Refuse(left_over->completion, KW_RESOURCE_EXHAUSTED, "too many questions wait");
+  if (left_over.has_value()) Refuse(left_over->completion, KW_RESOURCE_EXHAUSTED, kOverloaded);
   return KW_PENDING;
 }
 
 void Authenticator::AnswerQuestions(Asked* asked) {
   pthread_setname_np(pthread_self(), "auth-password");
-  setpriority(PRIO_PROCESS, 0, kNiceOfHashing);  // On Linux that of this thread alone.
+  // The thread keeps normal priority: at a lower one, logins time out whenever other processes keep the CPUs busy.
   std::unique_lock<std::mutex> lock(mutex_);
   while (true) {
     asked->changed.wait(lock, [&] { return !is_running_ || !asked->questions.empty(); });
@@ -130,14 +132,15 @@ void Authenticator::AnswerQuestions(Asked* asked) {
 
 void Authenticator::Answer(const Question& question) {
   if (clock_.MonoNs() > question.asked_ns + kPatienceNs) {
-    Refuse(question.completion, KW_RESOURCE_EXHAUSTED, "too many questions wait");
+    Refuse(question.completion, KW_RESOURCE_EXHAUSTED, kOverloaded);
     return;
   }
   const std::string_view password = View(question.password);
   if (question.maybe_sealed != nullptr) {
     if (!Write(SealPassword(password, options_.bcrypt_cost), question.maybe_sealed) ||
         question.maybe_sealed->len == 0) {
-      Refuse(question.completion, KW_INTERNAL, "bcrypt: no memory or no randomness");
+      Refuse(question.completion, KW_INTERNAL,
+             "cannot hash the password: out of memory, or no random numbers are available");
       return;
     }
     return Complete(question.completion, KW_OK);
@@ -154,14 +157,14 @@ void Authenticator::Answer(const Question& question) {
   }
   refused_passwords_.Add();
   log_.Warn("password_refused", {{"user", View(evidence.primary)}, {"address", View(evidence.address)}});
-  Refuse(question.completion, KW_UNAUTHENTICATED, "other: no such user, or another password");
+  Refuse(question.completion, KW_UNAUTHENTICATED, "other: unknown user or wrong password");
 }
 
 int32_t Authenticator::Seal(kw_slice password, kw_credential* out, kw_completion* completion) {
   // The first text is that of etcd.
   const char* const why = password.len > kPasswordBytesMax ? "bcrypt: password length exceeds 72 bytes"
                           : View(password).find('\0') != std::string_view::npos
-                              ? "bcrypt: a password cannot hold a zero byte"
+                              ? "bcrypt: a password must not contain a zero byte"
                               : nullptr;
   if (why == nullptr) {
     return Ask({.completion = completion, .password = password, .maybe_sealed = out}, &passwords_);
@@ -193,14 +196,14 @@ void Authenticator::TellClocks(std::string_view why) {
   if (now_ns < next_ns || !clocks_told_ns_.compare_exchange_strong(next_ns, now_ns + kPauseNs)) return;
   log_.Warn(
       "clocks_differ",
-      {{"token", why}, {"hint", "the clock of the member that issued it is ahead, or this one's is late"}});
+      {{"token", why}, {"hint", "a token was issued in the future; synchronize the clocks of all members"}});
 }
 
 int32_t Authenticator::AnswerToken(const kw_evidence& evidence, kw_principal* out,
                                    kw_completion* completion) {
   TokenUser user;
   std::string why = JudgeToken(View(evidence.primary), View(evidence.token_key), &user);
-  if (why.empty() && !Write(user.name, out)) why = "no_identity: the name is too long";
+  if (why.empty() && !Write(user.name, out)) why = "no_identity: the user name is too long";
   if (!why.empty()) {
     refused_tokens_.Add();
     // Of one that seems old nobody can tell, but then the other member finds ours to be of later than now.
@@ -237,10 +240,13 @@ int32_t Authenticator::IssueToken(const kw_principal& principal, kw_slice token_
   } else if (token_key.len != 0) {
     token = SignedTokens::Issue(name, principal.shown_at, View(token_key), now);
   } else {
-    return Fail(error, KW_FAILED_PRECONDITION, "the cluster has no token key");
+    return Fail(error, KW_FAILED_PRECONDITION,
+                "cannot issue a token: the cluster has not generated its token key yet");
   }
   if (!token.empty() && Write(token, out)) return KW_OK;
-  return Fail(error, KW_INTERNAL, "a token of ", token.size(), " bytes cannot be given");
+  if (token.empty()) return Fail(error, KW_INTERNAL, "cannot issue a token: signing failed");
+  return Fail(error, KW_INTERNAL, "cannot issue a token of ", token.size(), " bytes: the limit is ",
+              sizeof out->text, ". Use a smaller key or a shorter user name.");
 }
 
 // ---- keys that change -----------------------------------------------------------------------------
@@ -267,7 +273,9 @@ void Authenticator::WatchKeys() {
     lock.unlock();
     const std::string trouble = look();
     if (!trouble.empty() && trouble != told) {
-      log_.Error("jwt_keys_rejected", {{"reason", trouble}, {"hint", "the last good keys stay in use"}});
+      log_.Error(
+          "jwt_keys_rejected",
+          {{"reason", trouble}, {"hint", "the previous keys stay in use until the files are corrected"}});
     }
     told = trouble;
     lock.lock();
@@ -281,6 +289,12 @@ void Authenticator::TakeKeys(std::shared_ptr<const JwtKeys> keys) {
     keys_ = keys;
   }
   log_.Info("jwt_keys_loaded", {{"method", keys->method_name()}, {"can_sign", keys->can_sign()}});
+  WarnIfWeak(*keys);
+}
+
+void Authenticator::WarnIfWeak(const JwtKeys& keys) {
+  if (keys.weakness().empty()) return;
+  log_.Warn("jwt_key_weak", {{"method", keys.method_name()}, {"reason", keys.weakness()}});
 }
 
 }  // namespace keyway::auth_password

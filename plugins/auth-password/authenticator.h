@@ -54,6 +54,7 @@ class Authenticator {
   void TellClocks(std::string_view why);
   void WatchKeys();
   void TakeKeys(std::shared_ptr<const JwtKeys> keys);
+  void WarnIfWeak(const JwtKeys& keys);
   std::shared_ptr<const JwtKeys> CurrentKeys();
   std::string JudgeToken(std::string_view token, std::string_view token_key, TokenUser* out);
   Now ReadClocks() const { return {clock_.WallNs(), clock_.MonoNs()}; }

@@ -2,65 +2,79 @@
 #include "jwt.h"
 
 #include <algorithm>
+#include <nlohmann/json.hpp>
 
 #include "base64.h"
-#include "json.h"
 
 namespace keyway::auth_password {
 namespace {
 
+using Json = nlohmann::json;
+
 constexpr double kNsPerSecond = 1e9;
 
-std::optional<JsonObject> ReadPart(std::string_view part) {
-  const std::optional<std::string> text = FromBase64(part);
-  return text ? ReadJsonObject(*text) : std::nullopt;
+// Returns a value that is not an object if `part` is malformed.
+Json ReadPart(std::string_view part) {
+  return Json::parse(FromBase64(part).value_or(""), nullptr, /*allow_exceptions=*/false);
 }
 
-const JsonValue* Find(const JsonObject& object, const char* name, JsonValue::Kind kind) {
+const std::string* FindString(const Json& object, const char* name) {
   const auto found = object.find(name);
-  return found == object.end() || found->second.kind != kind ? nullptr : &found->second;
+  return found == object.end() ? nullptr : found->get_ptr<const std::string*>();
+}
+
+std::optional<double> FindNumber(const Json& object, const char* name) {
+  const auto found = object.find(name);
+  if (found == object.end() || !found->is_number()) return std::nullopt;
+  return found->get<double>();
 }
 
 }  // namespace
 
 std::string IssueJwt(const JwtKeys& keys, std::string_view name, uint64_t revision, uint64_t expires_s) {
-  const std::string head = "{\"alg\":" + ToJson(keys.method_name()) + ",\"typ\":\"JWT\"}";
-  const std::string claims = "{\"exp\":" + std::to_string(expires_s) +
-                             ",\"revision\":" + std::to_string(revision) + ",\"username\":" + ToJson(name) +
-                             "}";
-  const std::string message = ToBase64(head) + "." + ToBase64(claims);
+  const Json head = {{"alg", std::string(keys.method_name())}, {"typ", "JWT"}};
+  const Json claims = {{"exp", expires_s}, {"revision", revision}, {"username", std::string(name)}};
+  std::string message;
+  try {
+    message = ToBase64(head.dump()) + "." + ToBase64(claims.dump());
+  } catch (const Json::type_error&) {
+    return "";  // The name is not UTF-8. Replacing its bytes could produce the name of another user.
+  }
   const std::string signature = keys.Sign(message);
   return signature.empty() ? "" : message + "." + ToBase64(signature);
 }
 
 std::string JudgeJwt(const JwtKeys& keys, std::string_view token, uint64_t wall_ns, TokenUser* out) {
+  constexpr const char* kMalformed = "other: the token is not a JWT";
   const size_t first = token.find('.'), last = token.rfind('.');
-  if (first == last) return "other: not a JWT";
+  if (first == last) return kMalformed;
   const std::optional<std::string> signature = FromBase64(token.substr(last + 1));
-  const std::optional<JsonObject> head = ReadPart(token.substr(0, first));
-  if (!signature || !head) return "other: not a JWT";
+  const Json head = ReadPart(token.substr(0, first));
+  if (!signature || !head.is_object()) return kMalformed;
   // A token never says by which method it is to be judged.
-  const JsonValue* const method = Find(*head, "alg", JsonValue::Kind::kString);
-  if (method == nullptr || method->text != keys.method_name()) return "other: signed by another method";
-  if (!keys.IsSignature(token.substr(0, last), *signature)) return "other: signed with another key";
-  const std::optional<JsonObject> claims = ReadPart(token.substr(first + 1, last - first - 1));
-  if (!claims) return "other: not a JWT";
+  const std::string* const method = FindString(head, "alg");
+  if (method == nullptr || *method != keys.method_name())
+    return "other: the token's algorithm is not jwt_method";
+  if (!keys.IsSignature(token.substr(0, last), *signature)) return "other: the token's signature is invalid";
+  const Json claims = ReadPart(token.substr(first + 1, last - first - 1));
+  if (!claims.is_object()) return kMalformed;
 
   const double now_s = static_cast<double>(wall_ns) / kNsPerSecond;
-  const JsonValue* const begin = Find(*claims, "nbf", JsonValue::Kind::kNumber);
-  if (begin != nullptr && now_s < begin->number) return "not_yet_valid: by its claim nbf";
-  const JsonValue* const end = Find(*claims, "exp", JsonValue::Kind::kNumber);
-  if (end == nullptr && claims->contains("exp")) return "other: its claim exp is no number";
-  if (end != nullptr && now_s >= end->number) return "expired: by its claim exp";
-  const JsonValue* const name = Find(*claims, "username", JsonValue::Kind::kString);
-  const JsonValue* const revision = Find(*claims, "revision", JsonValue::Kind::kNumber);
+  const std::optional<double> begin = FindNumber(claims, "nbf");
+  if (!begin && claims.contains("nbf")) return "other: the nbf claim is not a number";
+  if (begin && now_s < *begin) return "not_yet_valid: the nbf claim is in the future";
+  const std::optional<double> end = FindNumber(claims, "exp");
+  if (!end && claims.contains("exp")) return "other: the exp claim is not a number";
+  if (end && now_s >= *end) return "expired: the exp claim is in the past";
+  const std::string* const name = FindString(claims, "username");
+  const std::optional<double> revision = FindNumber(claims, "revision");
   constexpr double kRevisionEnd = 9.2e18;
-  if (name == nullptr || revision == nullptr || revision->number < 1 || revision->number > kRevisionEnd) {
-    return "no_identity: it lacks the claims username and revision";
+  if (name == nullptr || !revision || *revision < 1 || *revision > kRevisionEnd) {
+    return "no_identity: the username or revision claim is missing or invalid";
   }
-  const double left_s = end == nullptr ? 1e9 : end->number - now_s;
+  const double left_s = end ? *end - now_s : 1e9;
   const auto holds_ns = static_cast<uint64_t>(std::min(left_s * kNsPerSecond, double{kHoldsNsMax}));
-  *out = {name->text, static_cast<uint64_t>(revision->number), holds_ns};
+  *out = {*name, static_cast<uint64_t>(*revision), holds_ns};
   return "";
 }
 

@@ -12,7 +12,7 @@
 
 namespace keyway::auth_password {
 
-// `keys` can sign. Empty if OpenSSL fails.
+// `keys` can sign. Empty if OpenSSL fails or `name` is not UTF-8.
 std::string IssueJwt(const JwtKeys& keys, std::string_view name, uint64_t revision, uint64_t expires_s);
 
 // Why `token` is refused, or an empty text.

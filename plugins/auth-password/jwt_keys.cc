@@ -25,6 +25,11 @@ namespace {
 
 using Family = JwtMethod::Family;
 
+// Go, and therefore etcd, neither signs nor verifies with a shorter RSA key. Keys between the two sizes, like short HMAC
+// secrets, work with etcd, so they get a warning only.
+constexpr int kRsaBitsMin = 1024;
+constexpr int kRsaBitsRecommended = 2048;
+
 const EVP_MD* NoDigest() { return nullptr; }
 constexpr JwtMethod kMethods[] = {
     {"RS256", Family::kRsa, EVP_sha256, 0},    {"RS384", Family::kRsa, EVP_sha384, 0},
@@ -135,30 +140,43 @@ std::shared_ptr<const JwtKeys> JwtKeys::Make(std::string_view method_name, const
     return nullptr;
   };
   if (method->family == Family::kHmac) {
-    if (texts.private_key.empty()) return fail(false, "the secret is empty");
+    if (texts.private_key.empty()) return fail(false, "the file is empty; it must contain the HMAC secret");
     keys->private_key_.reset(EVP_PKEY_new_raw_private_key(
         EVP_PKEY_HMAC, nullptr, reinterpret_cast<const unsigned char*>(texts.private_key.data()),
         texts.private_key.size()));
+    const auto digest_bytes = static_cast<size_t>(EVP_MD_get_size(method->digest()));
+    if (texts.private_key.size() < digest_bytes) {
+      keys->weakness_ = "the HMAC secret has " + std::to_string(texts.private_key.size()) +
+                        " bytes; use at least " + std::to_string(digest_bytes) + " random bytes";
+    }
     return keys;
   }
-  const std::string misfit = "the key does not go with the method " + std::string(method->name);
+  const std::string misfit =
+      "the key has the wrong type or curve for the method " + std::string(method->name);
   if (!texts.private_key.empty()) {
     keys->private_key_ = ReadPrivateKey(texts.private_key);
-    if (keys->private_key_ == nullptr) return fail(false, "no readable key in it (PEM, without a password)");
+    if (keys->private_key_ == nullptr) return fail(false, "the file contains no unencrypted PEM private key");
     if (!Fits(*method, keys->private_key_.get())) return fail(false, misfit);
   }
   if (!texts.public_key.empty()) {
     keys->public_key_ = ReadPublicKey(texts.public_key);
-    if (keys->public_key_ == nullptr) return fail(true, "no public key or certificate in it (PEM)");
+    if (keys->public_key_ == nullptr) return fail(true, "the file contains no PEM public key or certificate");
     if (!Fits(*method, keys->public_key_.get())) return fail(true, misfit);
   }
   if (keys->public_key_ != nullptr && keys->private_key_ != nullptr &&
       EVP_PKEY_eq(keys->public_key_.get(), keys->private_key_.get()) != 1) {
-    return fail(true, "is not the public key of the private one");
+    return fail(true, "the public key does not match the private key");
   }
   if (keys->public_key_ == nullptr && keys->private_key_ != nullptr) {
     EVP_PKEY_up_ref(keys->private_key_.get());
     keys->public_key_.reset(keys->private_key_.get());
+  }
+  if (keys->public_key_ == nullptr) return fail(false, "the key file is empty");
+  const int bits = EVP_PKEY_get_bits(keys->public_key_.get());
+  if (EVP_PKEY_get_base_id(keys->public_key_.get()) == EVP_PKEY_RSA && bits < kRsaBitsRecommended) {
+    keys->weakness_ = "the RSA key has " + std::to_string(bits) + " bits; use at least " +
+                      std::to_string(kRsaBitsRecommended);
+    if (bits < kRsaBitsMin) return fail(!keys->can_sign(), keys->weakness_);
   }
   ERR_clear_error();
   return keys;

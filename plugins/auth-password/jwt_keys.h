@@ -33,6 +33,8 @@ class JwtKeys {
 
   std::string_view method_name() const;
   bool can_sign() const { return private_key_ != nullptr; }
+  // Describes how the key falls short of the size that RFC 7518 requires. Empty if it does not.
+  const std::string& weakness() const { return weakness_; }
   // Empty if OpenSSL cannot.
   std::string Sign(std::string_view message) const;
   bool IsSignature(std::string_view message, std::string_view signature) const;
@@ -43,6 +45,7 @@ class JwtKeys {
   const JwtMethod& method_;
   KeyPtr private_key_;  // NULL: this member can only look at tokens.
   KeyPtr public_key_;   // NULL of HS...
+  std::string weakness_;
 };
 
 }  // namespace keyway::auth_password

@@ -9,20 +9,30 @@ namespace keyway::auth_password {
 
 const kw_config_field kOptionFields[] = {
     {"tokens", "enum(simple|jwt)", "simple",
-     "What a client gets for its password: a token signed with a key that the cluster has made for itself, "
-     "or a JSON Web Token."},
-    {"token_ttl", "duration(1s..24h)", "5m",
-     "How long a simple token lives without being used, and a JWT at all."},
+     "The kind of token that a login returns. A simple token is signed with a key that the cluster "
+     "generates. A "
+     "JSON Web Token (JWT) is signed with jwt_private_key_file."},
+    {"token_ttl", "duration(1s..87600h)", "5m",
+     "Lifetime of a token. A simple token expires after this much idle time. A JWT expires this long after "
+     "login."},
     {"jwt_method", "enum(RS256|RS384|RS512|PS256|PS384|PS512|ES256|ES384|ES512|HS256|HS384|HS512|EdDSA)",
-     "RS256", "How JWTs are signed; others are refused."},
+     "RS256", "The JWT signature algorithm. Tokens that use another algorithm are refused."},
     {"jwt_public_key_file", "string", "",
-     "Public key or certificate (PEM). Without a private key this member knows tokens but gives none."},
+     "PEM file with the public key or certificate that verifies JWTs. Without a private key, this member "
+     "verifies "
+     "tokens but cannot issue them."},
     {"jwt_private_key_file", "string", "",
-     "Private key (PEM, without a password); of HS256, HS384 and HS512 the secret itself."},
-    {"bcrypt_cost", "int(4..18)", "10", "Of new passwords; each one more takes twice the time."},
-    {"threads", "int(1..64)", "2", "Threads that hash passwords, after all other work."},
+     "Unencrypted PEM file with the private key that signs JWTs. For HS256, HS384 and HS512, the file's "
+     "bytes are "
+     "the secret. RSA keys under 1024 bits are refused; keys under 2048 bits and short secrets cause a "
+     "warning."},
+    {"bcrypt_cost", "int(4..31)", "10",
+     "The bcrypt cost of new passwords. Each step doubles the time of a login. A stored hash with a cost "
+     "above both "
+     "18 and this value never matches."},
+    {"threads", "int(1..64)", "2", "Number of threads that hash passwords."},
     {"poll_interval", "duration(100..60000)", "500ms",
-     "How often key files are looked at; a change counts when two looks saw the same."},
+     "Interval between checks of the key files. A changed file is loaded once two checks in a row agree."},
 };
 
 namespace {
@@ -70,6 +80,7 @@ std::shared_ptr<const JwtKeys> MakeKeys(const Options& options, const KeyTexts& 
   bool is_public = false;
   std::shared_ptr<const JwtKeys> keys = JwtKeys::Make(options.jwt_method, texts, &why, &is_public);
   if (keys != nullptr) return keys;
+  is_public = is_public || options.jwt_private_key_file.empty();
   const std::string& path = is_public ? options.jwt_public_key_file : options.jwt_private_key_file;
   *fault = {is_public ? "jwt_public_key_file" : "jwt_private_key_file", "\"" + path + "\": " + why};
   return nullptr;

@@ -5,6 +5,7 @@
 #include <openssl/crypto.h>
 #include <openssl/rand.h>
 
+#include <algorithm>
 #include <charconv>
 #include <memory>
 
@@ -46,7 +47,7 @@ std::string SealPassword(std::string_view password, int cost) { return Hash(pass
 
 bool IsPassword(std::string_view password, std::string_view sealed, int cost) {
   const int sealed_cost = CostOf(sealed);
-  const bool is_seal = sealed_cost > 0 && sealed_cost <= kCostMax;
+  const bool is_seal = sealed_cost > 0 && sealed_cost <= std::max(kCostMax, cost);
   const std::string hash = Hash(password, is_seal ? std::string(sealed) : NewSetting(cost));
   // crypt_r() ends at a zero byte, so that another password would do.
   const bool is_whole = password.find('\0') == std::string_view::npos;

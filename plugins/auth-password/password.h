@@ -11,7 +11,7 @@ namespace keyway::auth_password {
 
 // bcrypt does not look at more.
 inline constexpr size_t kPasswordBytesMax = 72;
-// A quarter of a minute. Longer ones are not computed, whoever has made them.
+// A quarter of a minute. A hash of a higher cost is computed only if the configured cost is that high too.
 inline constexpr int kCostMax = 18;
 
 // Empty without randomness or memory.

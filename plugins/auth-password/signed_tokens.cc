@@ -48,24 +48,24 @@ std::string SignedTokens::Issue(std::string_view name, uint64_t revision, std::s
 std::string SignedTokens::Judge(std::string_view token, std::string_view key, const Now& now,
                                 TokenUser* out) {
   const size_t dot = token.find('.');
-  if (dot == std::string_view::npos) return "other: not a token of this cluster";
+  if (dot == std::string_view::npos) return "other: the token is malformed";
   const std::optional<std::string> body = FromBase64(token.substr(0, dot));
   const std::optional<std::string> signature = FromBase64(token.substr(dot + 1));
-  if (!body || !signature || body->size() < kHeadBytes) return "other: not a token of this cluster";
+  if (!body || !signature || body->size() < kHeadBytes) return "other: the token is malformed";
   // Without a key there are no users, and nobody has signed anything.
   const std::string expected = key.empty() ? "" : SignatureOf(*body, key);
   if (expected.empty() || signature->size() != expected.size() ||
       CRYPTO_memcmp(signature->data(), expected.data(), expected.size()) != 0) {
-    return "other: the signature is not of this cluster";
+    return "other: the token was not signed by this cluster";
   }
   const uint64_t issued_ns = NumberAt(*body, 0) * 1'000'000;
   // The members' clocks may differ, but not by more than a token lives.
   if (issued_ns > now.wall_ns + idle_ns_) {
-    return "not_yet_valid: issued " + std::to_string((issued_ns - now.wall_ns) / 1'000'000'000) +
-           " s later than now";
+    return "not_yet_valid: the token was issued " +
+           std::to_string((issued_ns - now.wall_ns) / 1'000'000'000) + " s in the future";
   }
   const uint64_t age_ns = now.wall_ns - std::min(issued_ns, now.wall_ns);
-  if (!TakeUse(expected, age_ns, now.mono_ns)) return "expired: not used for too long";
+  if (!TakeUse(expected, age_ns, now.mono_ns)) return "expired: the token was idle for longer than token_ttl";
   *out = {body->substr(kHeadBytes), NumberAt(*body, 8), HoldsNs()};
   return "";
 }
