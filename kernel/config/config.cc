@@ -112,7 +112,9 @@ struct UrlOption {
 };
 constexpr UrlOption kUrlOptions[] = {{"cluster", "members", "member_urls", "peer-client"},
                                      {"transport", "listen_urls", "listen_urls", "peer-server"},
-                                     {"api", "listen", nullptr, "client-server"}};
+                                     {"api", "listen", nullptr, "client-server"},
+                                     {"api", "http_listen", nullptr, "client-server"},
+                                     {"api", "probe_listen", nullptr, "client-server"}};
 
 constexpr size_t kListSectionsMax = 16;
 constexpr size_t kMembersMax = 64;
@@ -476,6 +478,14 @@ Options CheckPluginOptions(const Config& config, const PluginSection& section,
   std::map<std::string, std::string> supplied;
   supplied["dir"] = config.data_dir + (config.data_dir.ends_with('/') ? "" : "/") + section.kind;
   if (section.kind == "api") supplied["max_request_bytes"] = std::to_string(config.request_bytes_max);
+  if (section.kind == "api") {
+    std::vector<std::string> urls = config.advertise_client_urls;
+    for (const MemberConfig& member : config.members) {
+      if (member.name == config.name) urls.insert(urls.end(), member.urls.begin(), member.urls.end());
+    }
+    std::string& joined = supplied["node_advertised_urls"];
+    for (const std::string& url : urls) joined += (joined.empty() ? "" : " ") + url;
+  }
   const size_t ignored_count = section.kind == "transport" ? 2 : 1;
   return CheckSection(section.raw, fields, std::span(kIgnored).first(ignored_count), supplied, errors);
 }

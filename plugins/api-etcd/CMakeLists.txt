@@ -3,6 +3,7 @@ find_package(PkgConfig REQUIRED)
 pkg_check_modules(KW_NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2)
 find_package(OpenSSL REQUIRED)
 find_package(ZLIB REQUIRED)
+find_package(nlohmann_json REQUIRED)
 find_package(Protobuf REQUIRED)
 find_library(KEYWAY_CARES_LIBRARY cares REQUIRED)
 
@@ -13,9 +14,10 @@ keyway_plugin(NAME api-etcd
           body.cc encode.cc decode.cc errors.cc etcd_version.cc methods.cc server_metrics.cc refusals.cc rpc_unary.cc rpc_cold.cc
           rpc_snapshot.cc rpc_auth.cc identity_question.cc token.cc
           rpc_stream.cc watch_stream.cc local_client.cc gateway.cc json_messages.cc translation.cc websocket.cc
-          recipe.cc lock_election.cc reflection.cc
+          recipe.cc lock_election.cc reflection.cc endpoints.cc gateway_metadata.cc json_request.cc json_scalars.cc
   LIBS keyway_etcd_messages keyway_etcd_descriptors protobuf::libprotobuf PkgConfig::KW_NGHTTP2
-       OpenSSL::SSL OpenSSL::Crypto ZLIB::ZLIB ${KEYWAY_CARES_LIBRARY} absl::btree)
+       OpenSSL::SSL OpenSSL::Crypto ZLIB::ZLIB ${KEYWAY_CARES_LIBRARY} absl::btree
+       nlohmann_json::nlohmann_json)
 
 if(KEYWAY_TESTS)
   add_library(api-etcd-testing STATIC EXCLUDE_FROM_ALL tests/fake_kernel.cc tests/fake_users.cc
@@ -33,7 +35,7 @@ if(KEYWAY_TESTS)
               LIBS api-etcd-testing)
   keyway_test(NAME api_etcd_watch_test TIMEOUT 300 SOURCES tests/watch_test.cc LIBS api-etcd-testing)
   keyway_test(NAME api_etcd_abuse_test TIMEOUT 300 SOURCES tests/abuse_test.cc LIBS api-etcd-testing)
-  keyway_test(NAME api_etcd_budget_test TIMEOUT 300 SOURCES share_test.cc tests/budget_test.cc
+  keyway_test(NAME api_etcd_budget_test TIMEOUT 300 SOURCES share_test.cc tests/budget_test.cc tests/etcd_wire_test.cc
               LIBS api-etcd-testing)
   keyway_test(NAME api_etcd_greedy_test SOURCES tests/greedy_test.cc LIBS api-etcd-testing)
   add_executable(api_etcd_bench_server tests/bench_server.cc)

@@ -26,6 +26,9 @@ constexpr size_t kAnswersLeavePart = 4;
 constexpr size_t kLongerTimes = 4;
 // How many that have no room are passed by others behind them.
 constexpr int kPassedMax = 8;
+// The headroom for small responses is this fraction of the budget. It is always larger than the output buffer.
+constexpr size_t kHeadroomPart = 64;
+constexpr size_t kHeadroomBytesMin = 2 * kOutputBytesSoft;
 
 bool HasOnly(const kw_op* ops, size_t count, uint32_t kind) {
   return std::all_of(ops, ops + count, [kind](const kw_op& op) { return op.kind == kind; });
@@ -77,10 +80,12 @@ Account::Account(IoThread* io, Connection* connection, std::string address)
 
 void Account::Close() {
   maybe_connection_ = nullptr;
-  while (first_waiting_ != nullptr) {  // Those that outlive their connection, like the end of a lock.
-    Call* const call = first_waiting_;
-    StopWaiting(call);
-    Start(call);
+  for (const WaitQueue* queue : {&waiting_small_, &waiting_large_}) {
+    while (queue->first != nullptr) {  // Those that outlive their connection, like the end of a lock.
+      Call* const call = queue->first;
+      StopWaiting(call);
+      Start(call);
+    }
   }
   DestroyIfOver();
 }
@@ -98,6 +103,7 @@ void Account::CountUnread(Unread* counted, Unread now) {
   if (now.own == counted->own && now.shared == counted->shared) return;
   answers_.Replace(counted->own, now.own);
   answers_.ReplaceShared(counted->shared, now.shared);
+  LowerHeadroomBase();
   const bool had_unread = has_unread();
   const size_t before = counted->bytes();
   unread_bytes_ += now.bytes() - before;
@@ -200,11 +206,23 @@ bool Account::HasRoomFor(const Call& call) const {
   return call.answer_bytes == 0 || MayHold(call.answer_bytes);
 }
 
+bool Account::HasHeadroom() const {
+  const Budget& budget = io_->server().bytes;
+  const size_t headroom = std::max(budget.total() / kHeadroomPart, kHeadroomBytesMin);
+  return headroom_base_ > kSmallResponseBytesMax && answers_.held() <= headroom_base_ + headroom &&
+         budget.used() < 2 * budget.total();
+}
+
 void Account::Submit(Call* call) {
   call->answer_size = SizeOf(*call);
   call->places = PlacesOf(*call);
   call->is_scan = IsScan(*call);
   call->answer_bytes = Expect(call->answer_size);
+  // After a large response the next one is expected to be large too. Rather than wait for that much memory, a read
+  // first tries whether its response is small.
+  if (call->answer_bytes > kSmallResponseBytesMax && IsRepeatable(*call) && !MayHold(call->answer_bytes)) {
+    call->answer_bytes = kManyKeysBytesFirst;
+  }
   if (HasRoomFor(*call)) {
     Start(call);
   } else {
@@ -216,6 +234,7 @@ void Account::Start(Call* call) {
   places_.Add(call->places);
   scans_ += call->is_scan ? 1 : 0;
   answers_.Add(call->answer_bytes);
+  if (call->answer_bytes > kSmallResponseBytesMax) headroom_base_ = answers_.held();
   // One record is there at once, or it is not.
   SetReplyMax(&call->request, call->answer_size == Size::kManyKeys ? call->answer_bytes : 0);
   call->is_submitted = true;
@@ -225,31 +244,36 @@ void Account::Start(Call* call) {
 void Account::Wait(Call* call) {
   call->is_waiting = true;
   call->next_waiting = nullptr;
-  call->previous_waiting = last_waiting_;
-  (last_waiting_ == nullptr ? first_waiting_ : last_waiting_->next_waiting) = call;
-  last_waiting_ = call;
+  WaitQueue& queue = QueueOf(*call);
+  call->previous_waiting = queue.last;
+  (queue.last == nullptr ? queue.first : queue.last->next_waiting) = call;
+  queue.last = call;
   io_->StepLater(maybe_connection_);
 }
 
 void Account::StopWaiting(Call* call) {
+  WaitQueue& queue = QueueOf(*call);
   call->is_waiting = false;
-  (call->previous_waiting == nullptr ? first_waiting_ : call->previous_waiting->next_waiting) =
+  (call->previous_waiting == nullptr ? queue.first : call->previous_waiting->next_waiting) =
       call->next_waiting;
-  (call->next_waiting == nullptr ? last_waiting_ : call->next_waiting->previous_waiting) =
+  (call->next_waiting == nullptr ? queue.last : call->next_waiting->previous_waiting) =
       call->previous_waiting;
 }
 
 void Account::Step() {
-  int passed = 0;
-  for (Call* call = first_waiting_; call != nullptr && passed < kPassedMax;) {
-    Call* const next = call->next_waiting;
-    if (HasRoomFor(*call)) {
-      StopWaiting(call);
-      Start(call);
-    } else {
-      ++passed;
+  // Large calls go first, because a steady flow of small ones would otherwise take the memory that they wait for.
+  for (const WaitQueue* queue : {&waiting_large_, &waiting_small_}) {
+    int passed = 0;
+    for (Call* call = queue->first; call != nullptr && passed < kPassedMax;) {
+      Call* const next = call->next_waiting;
+      if (HasRoomFor(*call)) {
+        StopWaiting(call);
+        Start(call);
+      } else {
+        ++passed;
+      }
+      call = next;
     }
-    call = next;
   }
 }
 
@@ -266,24 +290,33 @@ void Account::Leave(Call* call) {
 bool Account::Accept(Call* call) {
   const size_t expected = std::exchange(call->answer_bytes, 0);
   answers_.Remove(expected);
+  LowerHeadroomBase();
   const Size size = call->answer_size;
   if (call->maybe_owner == nullptr) return true;
   if (call->detail == KW_DETAIL_REPLY_TOO_LARGE && size != Size::kSmall && expected < kAnswerBytesMax) {
-    AskAgain(call, std::min(expected * kLongerTimes, kAnswerBytesMax));
+    const size_t learned = expected_bytes_[static_cast<size_t>(size)];
+    AskAgain(call, std::min(std::max(expected * kLongerTimes, learned), kAnswerBytesMax));
     return false;
   }
   if (call->reply == nullptr) return true;
   const size_t bytes = ReplyBytes(*call->reply);
   if (size != Size::kSmall) Learn(size, bytes);
-  if ((size == Size::kSmall && bytes <= kOneKeyBytesMin) || MayHold(bytes)) return true;
+  if (size == Size::kSmall && bytes <= kOneKeyBytesMin) return true;
   // A write cannot be asked for again: it has the room that was kept for it, whatever others have taken since.
-  if (!IsRepeatable(*call) && bytes <= expected + kOneKeyBytesMin) return true;
+  // So has a large read, or the small responses in the headroom could make it start over for ever.
+  const bool is_large = bytes > kSmallResponseBytesMax;
+  if (MayHold(bytes) || ((is_large || !IsRepeatable(*call)) && bytes <= expected + kOneKeyBytesMin)) {
+    if (is_large) headroom_base_ = answers_.held() + bytes;
+    return true;
+  }
   call->reply->release(call->reply);
   call->reply = nullptr;
   if (!IsRepeatable(*call)) {
     call->code = KW_RESOURCE_EXHAUSTED;
-    call->text = "the request was done, but there is no room for its answer of " + std::to_string(bytes) +
-                 " bytes beside the unread ones of this connection";
+    call->text =
+        "the request was applied, but its response of " + std::to_string(bytes) +
+        " bytes was dropped: the connection's buffer is full of unread responses. Read them, or raise "
+        "client_buffer_bytes.";
     return true;
   }
   AskAgain(call, bytes);
@@ -309,6 +342,7 @@ void Account::Settle(Call* call) {
   requests_.Remove(call->input_bytes);
   if (!call->is_submitted) return;
   answers_.Remove(call->answer_bytes);
+  LowerHeadroomBase();
   RemovePlaces(*call);
   DestroyIfOver();
 }

@@ -8,8 +8,12 @@
 // The size of an answer is known only when it is there. Until then a read counts for what the connection's last
 // ones had, and more while there is plenty. The kernel collects no more than that: a longer answer is given up, and
 // asked for again when there is room for one that is several times as long.
+//
+// A large response can use up the connection's whole share. Small responses then use a fixed headroom above it, so that
+// a small read, a watch event or a health check never waits until the client has read the large one.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <string>
 
@@ -35,8 +39,8 @@ class Account {
   Share& answers() { return answers_; }    // Not sent yet, and what running reads may bring.
   // Whether an answer or events of so many bytes may be kept until they are read.
   bool MayHold(size_t bytes) const {
-    constexpr size_t kOneBytes = 2 << 20;
-    return answers_.HasRoomFor(bytes) || (bytes <= kOneBytes && answers_.HasRoomForOne());
+    return answers_.HasRoomFor(bytes) ||
+           (bytes <= kSmallResponseBytesMax && (answers_.HasRoomForOne() || HasHeadroom()));
   }
   // Output of one place, which has `counted` so far, that the client has not taken.
   struct Unread {
@@ -61,7 +65,7 @@ class Account {
   void AddPlace() { places_.Add(1); }
   void RemovePlace();
 
-  bool has_waiting() const { return first_waiting_ != nullptr; }
+  bool has_waiting() const { return waiting_small_.first != nullptr || waiting_large_.first != nullptr; }
   // Submits what waits and has room now.
   void Step();
   // Its requests fill its share. As long as the kernel works on some of them there will be room again, and
@@ -73,6 +77,12 @@ class Account {
  private:
   using Size = AnswerSize;
   static constexpr size_t kSizeCount = 3;
+  static constexpr size_t kSmallResponseBytesMax = 2 << 20;
+  // Calls that wait for memory or for a slot in the kernel, oldest first.
+  struct WaitQueue {
+    Call* first = nullptr;
+    Call* last = nullptr;
+  };
   ~Account() = default;
 
   static Size SizeOf(const Call& call);
@@ -84,6 +94,13 @@ class Account {
   size_t Expect(Size size) const;
   void AskAgain(Call* call, size_t answer_bytes);
   bool HasRoomFor(const Call& call) const;
+  // Returns whether a small response fits above the large ones that the connection holds.
+  bool HasHeadroom() const;
+  // Follows the held bytes down, so that the headroom never adds up with memory that was given back.
+  void LowerHeadroomBase() { headroom_base_ = std::min(headroom_base_, answers_.held()); }
+  WaitQueue& QueueOf(const Call& call) {
+    return call.answer_bytes <= kSmallResponseBytesMax ? waiting_small_ : waiting_large_;
+  }
   void Start(Call* call);
   void Wait(Call* call);
   void StopWaiting(Call* call);
@@ -98,8 +115,9 @@ class Account {
   Share places_;
   size_t scans_ = 0;                               // Of the calls that have places.
   std::array<size_t, kSizeCount> expected_bytes_;  // Of the next answer, by Size.
-  Call* first_waiting_ = nullptr;
-  Call* last_waiting_ = nullptr;
+  WaitQueue waiting_small_;
+  WaitQueue waiting_large_;
+  size_t headroom_base_ = 0;  // The least that was held since the last large response was admitted.
   size_t unread_bytes_ = 0;
   uint64_t unread_since_ns_ = 0;
   size_t taken_bytes_ = 0;  // Since then.

@@ -73,10 +73,12 @@ Connection::Connection(IoThread* io, Arrival* arrival)
     : io_(io),
       fd_(std::exchange(arrival->fd, -1)),
       is_tls_(arrival->is_tls),
-      is_for_probes_(arrival->is_for_probes),
+      role_(arrival->role),
       place_(std::move(arrival->place)),
       ssl_(std::exchange(arrival->maybe_ssl, nullptr)),
-      phase_(is_tls_ && ssl_ == nullptr ? Phase::kHandshake : Phase::kPreface),
+      phase_(arrival->may_be_tls          ? Phase::kDetectTls
+             : is_tls_ && ssl_ == nullptr ? Phase::kHandshake
+                                          : Phase::kPreface),
       account_(new Account(io, this, std::move(arrival->address))),
       principal_(std::move(arrival->principal)),
       identity_status_(std::move(arrival->identity_status)),
@@ -140,7 +142,8 @@ void Connection::Close() {
 
 void Connection::OnDeadline() {
   if (is_in_handshake()) {
-    io_->server().tls->NoteRefusal(tls::Refusal::kTimeout, address(), "no TLS handshake in time");
+    io_->server().tls->NoteRefusal(tls::Refusal::kTimeout, address(),
+                                   "the TLS handshake did not finish within handshake_timeout");
   }
   Close();
 }
@@ -209,8 +212,9 @@ void Connection::OnEvents(uint32_t events) {
 }
 
 void Connection::OnReadable() {
+  if (phase_ == Phase::kDetectTls) DetectTls();
   if (phase_ == Phase::kHandshake) Handshake();
-  if (is_closed_ || is_in_handshake()) return;
+  if (is_closed_ || phase_ == Phase::kDetectTls || is_in_handshake()) return;
   std::vector<uint8_t>& buffer = io_->read_buffer();
   const uint64_t begin_ns = io_->server().clock.MonoNs();
   for (int i = 0; i < kReadsPerTurnMax; ++i) {
@@ -241,6 +245,16 @@ void Connection::OnReadable() {
   }
   // OpenSSL may hold bytes that epoll does not know of.
   has_more_to_read_ = ssl_ != nullptr && SSL_has_pending(ssl_) != 0;
+}
+
+void Connection::DetectTls() {
+  constexpr uint8_t kTlsHandshakeRecord = 0x16;  // No HTTP request starts with this byte.
+  uint8_t first = 0;
+  const ssize_t count = recv(fd_, &first, 1, MSG_PEEK);
+  if (count < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR)) return;
+  if (count <= 0) return Close();
+  if (first == kTlsHandshakeRecord) return HandOver();
+  phase_ = Phase::kPreface;
 }
 
 void Connection::Handshake() {
@@ -276,7 +290,8 @@ void Connection::Handshake() {
   if (AskAuthenticator()) UpdateInterest();
 }
 
-// The socket and the session go to a thread that serves; this object ends.
+// The socket and the session go to a thread that serves; this object ends. A socket without a session goes to the
+// handshake thread first.
 void Connection::HandOver() {
   auto* const arrival = new Arrival();
   arrival->run = &Arrival::Run;
@@ -284,6 +299,7 @@ void Connection::HandOver() {
   io_->poller().Remove(fd_);
   arrival->fd = std::exchange(fd_, -1);
   arrival->is_tls = true;
+  arrival->role = role_;
   arrival->address = address();
   arrival->place = std::move(place_);
   arrival->maybe_ssl = std::exchange(ssl_, nullptr);
@@ -291,7 +307,7 @@ void Connection::HandOver() {
   arrival->identity_status = identity_status_;
   arrival->generation = generation_;
   Close();
-  io_->NextServingThread()->Post(arrival);
+  (arrival->maybe_ssl == nullptr ? io_->server().handshake_thread : io_->NextServingThread())->Post(arrival);
 }
 
 // False if the answer came, and was handled, at once.
@@ -318,7 +334,7 @@ bool Connection::AskAuthenticator() {
                                                             &question->principal, &question->completion);
   if (code == KW_PENDING) return true;
   question->code = code;
-  question->text = code == KW_OK ? "" : "client certificate not accepted";
+  question->text = code == KW_OK ? "" : "the authenticator refused the client certificate";
   Identification::Run(question, io_);
   return false;
 }
@@ -359,7 +375,8 @@ void Connection::Consume(const uint8_t* bytes, size_t count) {
   if (matches && compared < kPreface.size()) return;
   phase_ = Phase::kServing;
   SetDeadline(0);
-  if (matches && is_for_probes_) return Close();
+  // With TLS, ALPN offers HTTP/2 on every port. The session refuses gRPC where the role excludes it.
+  if (matches && role_ == PortRole::kProbes && !is_tls_) return Close();
   if (matches) {
     protocol_ = std::make_unique<Http2Session>(this);
   } else {

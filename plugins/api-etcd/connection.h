@@ -13,6 +13,7 @@
 
 #include "account.h"
 #include "buffer.h"
+#include "endpoints.h"
 #include "errors.h"
 #include "io_thread.h"
 #include "keyway/kernel.h"
@@ -50,7 +51,8 @@ struct Arrival final : Posted {
   Server* server = nullptr;
   int fd = -1;
   bool is_tls = false;
-  bool is_for_probes = false;
+  bool may_be_tls = false;  // The port accepts both plain and TLS connections. The first byte decides.
+  PortRole role = PortRole::kAll;
   std::string address;
   ConnectionPlaces::Place place;
   // After a handshake:
@@ -101,8 +103,7 @@ class Connection final : public Pollable {
   // For requests that are made of RPCs.
   LocalClient& local_client();
   bool is_tls() const { return is_tls_; }
-  // No RPC is asked here.
-  bool is_for_probes() const { return is_for_probes_; }
+  PortRole role() const { return role_; }
   int fd() const { return fd_; }
   uint64_t idle_since_ns() const { return protocol_ == nullptr ? 0 : protocol_->idle_since_ns(); }
   // Whether it keeps out another one of its address.
@@ -120,10 +121,11 @@ class Connection final : public Pollable {
   bool has_handshake_slot = false;
 
  private:
-  enum class Phase { kHandshake, kAuthenticate, kPreface, kServing };
+  enum class Phase { kDetectTls, kHandshake, kAuthenticate, kPreface, kServing };
   struct Identification;
 
   void OnReadable();
+  void DetectTls();
   void Handshake();
   void OnDeadline();
   bool AskAuthenticator();
@@ -142,7 +144,7 @@ class Connection final : public Pollable {
   IoThread* const io_;
   int fd_;
   const bool is_tls_;
-  const bool is_for_probes_;
+  const PortRole role_;
   ConnectionPlaces::Place place_;
   SSL* ssl_ = nullptr;
   Phase phase_;

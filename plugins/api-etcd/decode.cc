@@ -3,6 +3,9 @@
 // Decoding of RangeRequest, PutRequest, DeleteRangeRequest and TxnRequest.
 #include "decode.h"
 
+#include <algorithm>
+#include <utility>
+
 #include "options.h"
 #include "wire.h"
 
@@ -10,7 +13,10 @@ namespace keyway::api_etcd {
 namespace {
 
 // An enum of the wire as the kernel's byte; whatever does not fit is an unknown value.
-uint8_t EnumByte(uint64_t value) { return value > 254 ? 255 : static_cast<uint8_t>(value); }
+// Protobuf reads only the low 32 bits of an enum.
+uint8_t EnumByte(uint64_t value) {
+  return static_cast<uint8_t>(std::min(static_cast<uint32_t>(value), 255u));
+}
 
 void SetFlag(bool is_set, uint32_t flag, uint32_t* flags) {
   *flags = is_set ? *flags | flag : *flags & ~flag;
@@ -73,51 +79,57 @@ Decoded TxnDecoder::Compare(kw_slice message, kw_cmp* out) {
   return reader.ok() ? Decoded::kOk : Decoded::kMalformed;
 }
 
+// RequestOp is a oneof. As in protobuf, another member replaces the previous one, and a repeated member is merged.
 Decoded TxnDecoder::Op(kw_slice message, kw_op* out, uint32_t depth) {
+  const TxnInfo info_before = *info;
   WireReader reader(message);
-  uint32_t kind = 0;
-  kw_slice request = {};
+  uint32_t member = 0;
+  kw_range* range = nullptr;
+  kw_txn* txn = nullptr;
+  RangeInfo range_info;
   while (reader.Next()) {
-    if (reader.field() < 1 || reader.field() > 4) continue;
-    if (reader.Bytes(&request)) kind = reader.field();
-  }
-  if (!reader.ok()) return Decoded::kMalformed;
-  switch (kind) {
-    case 1: {
-      auto* const range = arena->Array<kw_range>(1);
-      RangeInfo range_info;
-      const Decoded decoded = DecodeRange(request, range, &range_info);
-      if (!range_info.is_serializable) info->is_serializable = false;
+    kw_slice request = {};
+    if (reader.field() > 4 || !reader.Bytes(&request)) continue;
+    const uint32_t previous = std::exchange(member, reader.field());
+    if (previous != 0 && previous != member) {
+      *out = {};
+      *info = info_before;
+      range_info = {};
+      if (range != nullptr) *range = {};
+      if (txn != nullptr) *txn = {};
+    }
+    Decoded decoded = Decoded::kOk;
+    if (member == 1) {
+      if (range == nullptr) range = arena->Array<kw_range>(1);
       out->kind = KW_OP_RANGE;
       out->range = range;
-      return decoded;
-    }
-    case 2:
-      info->is_read_only = false;
-      return DecodePut(request, out);
-    case 3:
-      info->is_read_only = false;
-      return DecodeDeleteRange(request, out);
-    case 4: {
-      info->is_read_only = false;
-      auto* const txn = arena->Array<kw_txn>(1);
+      decoded = DecodeRange(request, range, &range_info);
+    } else if (member == 4) {
+      if (txn == nullptr) txn = arena->Array<kw_txn>(1);
       out->kind = KW_OP_TXN;
       out->txn = txn;
-      return Txn(request, txn, depth + 1);
+      decoded = Txn(request, txn, depth + 1);
+    } else {
+      decoded = member == 2 ? DecodePut(request, out) : DecodeDeleteRange(request, out);
     }
-    default:
-      info->is_read_only = false;
-      out->kind = 0;  // The kernel answers KEY_NOT_FOUND, as etcd does for an unset operation.
-      return Decoded::kOk;
+    if (decoded != Decoded::kOk) return decoded;
   }
+  // Without a member the kind stays 0. The kernel answers KEY_NOT_FOUND, as etcd does for an unset operation.
+  if (member != 1) info->is_read_only = false;
+  if (member == 1 && !range_info.is_serializable) info->is_serializable = false;
+  return reader.ok() ? Decoded::kOk : Decoded::kMalformed;
 }
 
+// Appends to the elements that `out` already has. Their copies count against the limit again, which bounds the memory
+// that a transaction in many pieces can take.
 Decoded TxnDecoder::Txn(kw_slice message, kw_txn* out, uint32_t depth) {
   if (depth > kTxnDepthMax) return Decoded::kTooManyOps;
   WireReader counter(message);
-  size_t counts[4] = {};
+  size_t filled[4] = {0, out->cmp_count, out->then_count, out->else_count};
+  size_t counts[4] = {0, filled[1], filled[2], filled[3]};
+  kw_slice element = {};
   while (counter.Next()) {
-    if (counter.field() >= 1 && counter.field() <= 3) ++counts[counter.field()];
+    if (counter.field() <= 3 && counter.Bytes(&element)) ++counts[counter.field()];
   }
   if (!counter.ok()) return Decoded::kMalformed;
   if (counts[1] + counts[2] + counts[3] > kTxnElementsMax - elements) return Decoded::kTooManyOps;
@@ -126,14 +138,14 @@ Decoded TxnDecoder::Txn(kw_slice message, kw_txn* out, uint32_t depth) {
   auto* const cmps = arena->Array<kw_cmp>(counts[1]);
   auto* const then_ops = arena->Array<kw_op>(counts[2]);
   auto* const else_ops = arena->Array<kw_op>(counts[3]);
+  std::copy_n(out->cmps, filled[1], cmps);
+  std::copy_n(out->then_ops, filled[2], then_ops);
+  std::copy_n(out->else_ops, filled[3], else_ops);
   *out = {cmps, then_ops, else_ops, counts[1], counts[2], counts[3]};
-  size_t filled[4] = {};
   WireReader reader(message);
   while (reader.Next()) {
     const uint32_t field = reader.field();
-    if (field < 1 || field > 3) continue;
-    kw_slice element = {};
-    if (!reader.Bytes(&element)) break;
+    if (field > 3 || !reader.Bytes(&element)) continue;
     Decoded decoded = Decoded::kOk;
     if (field == 1) decoded = Compare(element, &cmps[filled[1]++]);
     if (field == 2) decoded = Op(element, &then_ops[filled[2]++], depth);
@@ -253,6 +265,7 @@ Decoded DecodeDeleteRange(kw_slice message, kw_op* out) {
 
 Decoded DecodeTxn(kw_slice message, Arena* arena, kw_txn* out, TxnInfo* info) {
   TxnDecoder decoder{arena, info};
+  *out = {};
   return decoder.Txn(message, out, 0);
 }
 

@@ -15,27 +15,6 @@ constexpr std::pair<std::string_view, Rpc> kOlderPaths[] = {
     {"/v3/kv/lease/leases", Rpc::kLeaseLeases},
 };
 
-// HTTP fields that an RPC gets as metadata, and their names there.
-constexpr std::pair<std::string_view, std::string_view> kMetadata[] = {
-    {"authorization", "authorization"},
-    {"grpc-metadata-authorization", "authorization"},
-    {"grpc-timeout", "grpc-timeout"},
-    {"traceparent", "traceparent"},
-    {"grpc-metadata-token", "token"},
-    {"grpc-metadata-hasleader", "hasleader"},
-    {"grpc-metadata-client-api-version", "client-api-version"},
-};
-
-LocalCall::Metadata MetadataOf(const HttpRequest& request) {
-  // As from etcd's gateway: whoever asks through it is known by a token only, never by the connection's certificate.
-  LocalCall::Metadata metadata = {{"grpcgateway-accept", "application/json"}};
-  for (const auto& [field, name] : kMetadata) {
-    const std::string_view value = request.Field(field);
-    if (!value.empty()) metadata.emplace_back(name, value);
-  }
-  return metadata;
-}
-
 // Takes less than a millisecond.
 constexpr size_t kTranslatedAtOnceMax = 32 << 10;
 
@@ -102,6 +81,10 @@ HttpResponse ErrorResponse(const Status& status) {
   response.status = HttpStatusOf(status.code);
   response.content_type = "application/json";
   response.body = ErrorJson(status);
+  if (status.code == KW_UNAUTHENTICATED) {
+    // etcd sends the error message as the challenge. The encoding keeps line breaks out of the header.
+    response.challenge = status.text.empty() ? "Bearer" : PercentEncode(status.text);
+  }
   return response;
 }
 
@@ -143,13 +126,13 @@ std::string_view JsonObjects::rest() const {
 
 // ---- one request ----------------------------------------------------------------------------------
 
-GatewayCall::GatewayCall(Connection* connection, std::string_view rpc, const HttpRequest& request,
+GatewayCall::GatewayCall(Connection* connection, std::string_view rpc, LocalCall::Metadata metadata,
                          HttpExchange* exchange)
     : connection_(connection),
       exchange_(exchange),
       rpc_(rpc),
       signature_(SignatureOf(rpc)),
-      metadata_(MetadataOf(request)) {}
+      metadata_(std::move(metadata)) {}
 
 GatewayCall::~GatewayCall() {
   for (Translation* const under_way : {maybe_request_, maybe_response_}) {
@@ -178,7 +161,9 @@ void GatewayCall::OnBody(std::string_view bytes) {
   const size_t bytes_max = connection_->io()->server().options.receive_bytes_max() * 2;
   const size_t unsent = call_ == nullptr ? 0 : call_->unsent_bytes();
   if (account.MustRefuse(bytes.size()) || unsent + body_.bytes() + bytes.size() > bytes_max) {
-    return Fail({KW_RESOURCE_EXHAUSTED, "the request is too large"});
+    return Fail({KW_RESOURCE_EXHAUSTED,
+                 "the request is too large: a JSON body may have " + std::to_string(bytes_max) +
+                     " bytes, and must fit into the connection's share of client_buffer_bytes"});
   }
   body_.Add(bytes);
   CountBody();
@@ -298,7 +283,10 @@ void GatewayCall::Refuse(const Status& status) {
   caller.address = Slice(connection_->address());
   Server& server = connection_->io()->server();
   server.refusals.Tell(server, caller, rpc_, status.code, connection_->io()->now_ns());
-  Fail(status);
+  if (signature_.streams_requests) return Fail(status);
+  // The RPC has not begun, so the error is not wrapped as an element of a response stream.
+  is_over_ = true;
+  exchange_->Respond(ErrorResponse(status));
 }
 
 // Of a stream, an error is a line like each result.

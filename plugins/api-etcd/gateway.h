@@ -49,7 +49,7 @@ class JsonObjects {
 // One request. Destroying it cancels its RPC.
 class GatewayCall final : public LocalCallOwner, public TranslationOwner {
  public:
-  GatewayCall(Connection* connection, std::string_view rpc, const HttpRequest& request,
+  GatewayCall(Connection* connection, std::string_view rpc, LocalCall::Metadata metadata,
               HttpExchange* exchange);
   ~GatewayCall();
 

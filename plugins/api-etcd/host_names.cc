@@ -29,14 +29,21 @@ std::string WithoutPort(std::string_view host) {
 
 }  // namespace
 
+bool IsListedName(std::string_view host, const std::vector<std::string>& names) {
+  const std::string name = WithoutPort(host);
+  return std::any_of(names.begin(), names.end(), [&name](std::string listed) {
+    if (listed.ends_with('.')) listed.pop_back();
+    return listed == "*" || strcasecmp(listed.c_str(), name.c_str()) == 0;
+  });
+}
+
 bool IsOwnName(std::string_view host, const std::vector<std::string>& more) {
   const std::string name = WithoutPort(host);
   if (name.empty() || IsAddress(name)) return true;
   const auto is = [&name](const std::string& own) { return strcasecmp(own.c_str(), name.c_str()) == 0; };
   char machine[256] = "";
   gethostname(machine, sizeof machine - 1);
-  return is("localhost") || is(machine) ||
-         std::any_of(more.begin(), more.end(), [&](const std::string& own) { return own == "*" || is(own); });
+  return is("localhost") || is(machine) || IsListedName(host, more);
 }
 
 bool IsOnLoopback(int fd) {

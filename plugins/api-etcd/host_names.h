@@ -11,6 +11,9 @@
 
 namespace keyway::api_etcd {
 
+// Returns whether `names` contains "*" or the name in `host`. The port, case and a trailing dot are ignored.
+bool IsListedName(std::string_view host, const std::vector<std::string>& names);
+
 // `host`: of a request, with or without a port. True for none, an IP address, localhost, this machine's name,
 // and `more`, in which "*" is any.
 bool IsOwnName(std::string_view host, const std::vector<std::string>& more);

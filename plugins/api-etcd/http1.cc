@@ -64,7 +64,7 @@ bool ParseField(std::string_view line, Http1Request* out) {
   const std::string_view name = line.substr(0, colon);
   const std::string_view value = Trim(line.substr(colon + 1));
   for (const char character : value) {
-    if (static_cast<uint8_t>(character) < 0x20 && character != '\t') return false;
+    if ((static_cast<uint8_t>(character) < 0x20 && character != '\t') || character == 0x7f) return false;
   }
   out->fields.emplace_back(name, value);
   if (EqualsIgnoringCase(name, "host")) {
@@ -334,6 +334,7 @@ void Http1::Write(HttpResponse response) {
   head += std::string("\r\nDate: ") + date;
   if (response.is_nosniff) head += "\r\nX-Content-Type-Options: nosniff";
   if (response.allows_get_only) head += "\r\nAllow: GET";
+  if (!response.challenge.empty()) head += "\r\nWWW-Authenticate: " + response.challenge;
   if (response.is_packed) head += "\r\nContent-Encoding: gzip";
   if (!response.allowed_origin.empty()) {
     head += "\r\nAccess-Control-Allow-Methods: " + std::string(kCorsMethods);

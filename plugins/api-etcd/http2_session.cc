@@ -163,6 +163,12 @@ int Http2Session::OnBeginFrame(nghttp2_session*, const nghttp2_frame_hd* head, v
   } else {
     self->continuation_count_ = 0;
   }
+  if (head->type == NGHTTP2_HEADERS) {
+    // Reusing a stream id is a connection error (RFC 9113, 5.1.1). nghttp2 would ignore the request silently.
+    const bool is_new = head->stream_id > self->highest_stream_id_;
+    if (!is_new && self->StreamOf(head->stream_id) == nullptr) return NGHTTP2_ERR_CALLBACK_FAILURE;
+    if (is_new) self->highest_stream_id_ = head->stream_id;
+  }
   // An empty DATA frame that does not end anything is noise as well.
   const bool is_noise =
       head->type == NGHTTP2_DATA && head->length == 0 && (head->flags & NGHTTP2_FLAG_END_STREAM) == 0;

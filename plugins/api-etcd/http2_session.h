@@ -38,6 +38,11 @@ class Http2Session final : public Protocol {
   nghttp2_session* raw() { return session_; }
   const nghttp2_data_provider& data_provider() const { return provider_; }
   bool is_draining() const { return is_draining_; }
+  // A port that is for HTTP only still serves the RPCs that its JSON gateway makes through a session in memory.
+  bool serves_grpc() const {
+    const PortRole role = connection_->role();
+    return role == PortRole::kAll || role == PortRole::kGrpcOnly || out_ != &connection_->out();
+  }
   // Output of a stream has become available.
   void Changed() { io()->MarkDirty(connection_); }
   Account& account() { return connection_->account(); }
@@ -81,6 +86,7 @@ class Http2Session final : public Protocol {
   uint64_t control_count_ = 0;
   uint64_t data_count_ = 0;
   uint32_t continuation_count_ = 0;
+  int32_t highest_stream_id_ = 0;  // Of the HEADERS frames received.
   bool is_draining_ = false;
   bool is_over_ = false;  // GOAWAY for abuse was queued: nothing more is read.
 };

@@ -36,6 +36,7 @@ struct HttpResponse {
   bool is_packed = false;        // The body is gzip.
   bool is_open = false;          // More of the body follows: HttpExchange::Append(), then End().
   std::string allowed_origin;    // Whose pages may read it; empty: none.
+  std::string challenge;         // The value of WWW-Authenticate; empty: none.
   std::string body;
 };
 

@@ -3,11 +3,15 @@
 // The routes, with etcd's bodies.
 #include "http_routes.h"
 
+#include <sys/resource.h>
+
 #include <algorithm>
+#include <sstream>
 
 #include "connection.h"
 #include "etcd_version.h"
 #include "gateway.h"
+#include "gateway_metadata.h"
 #include "host_names.h"
 #include "keyway/gzip.hpp"
 
@@ -116,16 +120,33 @@ HttpQuery::~HttpQuery() {
   if (maybe_call_ != nullptr) connection_->account().Leave(maybe_call_);
 }
 
+// Refuses a client whose certificate the authenticator has refused, and any request on a port that is for gRPC only.
+bool HttpQuery::CheckConnection() {
+  if (connection_->identity_status().code != KW_OK) {
+    Respond(ErrorResponse(connection_->identity_status()));
+    return false;
+  }
+  if (connection_->role() != PortRole::kGrpcOnly) return true;
+  HttpResponse response = NotFound();
+  response.body =
+      "This port serves only gRPC. Send HTTP requests to a URL in the api-etcd option http_listen.\n";
+  Respond(std::move(response));
+  return false;
+}
+
 bool HttpQuery::CheckHost(std::string_view host) {
-  if (connection_->is_tls() || IsOwnName(host, io_->server().options.host_names)) return true;
-  if (!IsOnLoopback(connection_->fd())) return true;
+  if (connection_->is_tls()) return true;
+  const Options& options = io_->server().options;
+  const bool is_allowed = options.host_names_enforced && connection_->role() != PortRole::kProbes
+                              ? IsListedName(host, options.host_names)
+                              : IsOwnName(host, options.own_host_names) || !IsOnLoopback(connection_->fd());
+  if (is_allowed) return true;
   HttpResponse response;
   response.status = 421;
   response.is_nosniff = true;
   response.body =
-      "This is not the server of that name: on a loopback address only localhost, this machine's name and IP "
-      "addresses are answered without TLS, so that no web page can read here. Other names: option host_names "
-      "of api-etcd.\n";
+      "The Host header of this request is not an allowed name of this node. The check prevents DNS rebinding "
+      "attacks. Use TLS, or add the name to the api-etcd option host_names (etcd flag: --host-whitelist).\n";
   Respond(std::move(response));
   return false;
 }
@@ -149,7 +170,9 @@ bool HttpQuery::CheckOrigin(const HttpRequest& request) {
   HttpResponse response;
   response.status = 403;
   response.is_nosniff = true;
-  response.body = "Pages of this origin may not ask here: see option cors_origins of api-etcd.\n";
+  response.body =
+      "Requests from this origin are not allowed. Add it to the api-etcd option cors_origins (etcd flag: "
+      "--cors).\n";
   Respond(std::move(response));
   return false;
 }
@@ -168,14 +191,18 @@ void HttpQuery::OnRoom() {
 }
 
 void HttpQuery::StartGateway(const HttpRequest& request, std::string_view path) {
+  if (!io_->server().options.json_gateway) return Respond(NotFound());
   const std::string_view rpc = RpcOfPath(path);
   if (rpc.empty()) return Respond(ErrorResponse({KW_NOT_FOUND, "Not Found"}));
   if (request.method != "POST") return Respond(ErrorResponse({KW_UNIMPLEMENTED, "Method Not Allowed"}));
-  gateway_ = std::make_unique<GatewayCall>(connection_, rpc, request, this);
+  LocalCall::Metadata metadata;
+  const Status status = ReadGatewayMetadata(request, &metadata);
+  if (status.code != KW_OK) return Respond(ErrorResponse(status));
+  gateway_ = std::make_unique<GatewayCall>(connection_, rpc, std::move(metadata), this);
 }
 
 void HttpQuery::Start(const HttpRequest& request) {
-  if (!CheckHost(request.host) || !CheckOrigin(request)) return;
+  if (!CheckConnection() || !CheckHost(request.host) || !CheckOrigin(request)) return;
   if (request.method == "OPTIONS") return Respond({});
   const std::string_view target = request.target;
   const size_t question = std::min(target.find('?'), target.size());
@@ -183,8 +210,8 @@ void HttpQuery::Start(const HttpRequest& request) {
   const std::string_view query = question < target.size() ? target.substr(question + 1) : std::string_view();
   constexpr std::string_view kOldRoot = "/v3beta/";
   const bool is_of_gateway = path.starts_with("/v3/") || path.starts_with(kOldRoot);
-  if ((is_of_gateway || path == "/keyway/plugins") && connection_->is_for_probes())
-    return Respond(NotFound());
+  const bool is_for_probes = !is_of_gateway && path != "/keyway/plugins" && path != "/debug/vars";
+  if (!is_for_probes && connection_->role() == PortRole::kProbes) return Respond(NotFound());
   if (path.starts_with("/v3/")) return StartGateway(request, path);
   if (path.starts_with(kOldRoot)) {
     return StartGateway(request, "/v3/" + std::string(path.substr(kOldRoot.size())));
@@ -194,19 +221,21 @@ void HttpQuery::Start(const HttpRequest& request) {
            (path.starts_with(root) && path[root.size()] == '/' && path.size() > root.size() + 1);
   };
   const bool is_known = path == "/health" || path == "/version" || path == "/metrics" ||
-                        path == "/keyway/plugins" || is_under("/livez") || is_under("/readyz");
+                        path == "/keyway/plugins" || path == "/debug/vars" || is_under("/livez") ||
+                        is_under("/readyz");
   if (!is_known) return Respond(NotFound());
   const bool is_long = path == "/metrics" || path == "/keyway/plugins";
-  if (is_long && !connection_->account().answers().HasRoomFor(kHttpBytes)) {
+  if (is_long && !connection_->account().MayHold(kHttpBytes)) {
     HttpResponse response;
     response.status = 503;
-    response.body = "too many bytes of unread answers on this connection\n";
+    response.body = "The connection's buffer is full of unread responses. Read them, then try again.\n";
     return Respond(std::move(response));
   }
   if (path == "/metrics")
     return Metrics(TakesGzip(request.Field("accept-encoding")));  // Any method, as etcd.
   if (request.method != "GET") return Respond(MethodNotAllowed());
-  if (path == "/version") return StartVersion();
+  if (path == "/version") return StartStatus(Kind::kVersion);
+  if (path == "/debug/vars") return StartStatus(Kind::kDebugVars);
   if (path == "/keyway/plugins") return Plugins();
   if (path == "/health") return StartHealth(query);
   if (is_under("/livez")) return StartChecks("livez", path, query);
@@ -214,8 +243,8 @@ void HttpQuery::Start(const HttpRequest& request) {
 }
 
 // The kernel knows whether the cluster goes back to an older one.
-void HttpQuery::StartVersion() {
-  kind_ = Kind::kVersion;
+void HttpQuery::StartStatus(Kind kind) {
+  kind_ = kind;
   Call* const call = io_->NewCall(&connection_->account(), this, Rpc::kStatus);
   call->Init(&call->request, KW_REQ_STATUS, io_->now_ns() + kProbeTimeoutNs);
   call->request.caller.kind = KW_CALLER_INTERNAL;
@@ -229,8 +258,28 @@ void HttpQuery::FinishVersion(const kw_reply* maybe_reply) {
   if (cluster.empty()) cluster = options.StorageVersion();
   HttpResponse response;
   response.content_type = "application/json";
-  response.body = "{\"etcdserver\":\"" + options.etcd_version + "\",\"etcdcluster\":\"" + cluster +
-                  "\",\"storage\":\"" + cluster + "\"}";
+  response.body = "{\"etcdserver\":" + JsonString(options.etcd_version) +
+                  ",\"etcdcluster\":" + JsonString(cluster) + ",\"storage\":" + JsonString(cluster) + "}";
+  Respond(std::move(response));
+}
+
+// Serves the variables that etcd itself publishes through Go's expvar package, without those of the Go runtime.
+void HttpQuery::FinishDebugVars(const kw_reply* maybe_reply) {
+  rlimit files = {};
+  getrlimit(RLIMIT_NOFILE, &files);
+  std::ostringstream body;
+  body << "{\n\"file_descriptor_limit\": " << files.rlim_cur;
+  if (maybe_reply != nullptr && maybe_reply->status != nullptr) {
+    const kw_status& status = *maybe_reply->status;
+    const uint64_t id = io_->server().member_id();
+    body << ",\n\"raft.status\": " << std::hex << R"({"id":")" << id << R"(","lead":")" << status.leader
+         << std::dec << R"(","term":)" << status.raft_term << R"(,"commit":)" << status.raft_index
+         << R"(,"applied":)" << status.raft_applied_index << R"(,"raftState":")"
+         << (id != 0 && status.leader == id ? "StateLeader" : "StateFollower") << "\"}";
+  }
+  HttpResponse response;
+  response.content_type = "application/json; charset=utf-8";
+  response.body = body.str() + "\n}\n";
   Respond(std::move(response));
 }
 
@@ -299,6 +348,7 @@ void HttpQuery::ReadKey(bool is_serializable) {
 void HttpQuery::OnCallDone(Call* call) {
   maybe_call_ = nullptr;
   if (kind_ == Kind::kVersion) return FinishVersion(call->reply);
+  if (kind_ == Kind::kDebugVars) return FinishDebugVars(call->reply);
   Status status = call->status();
   // A probe has no user: that the question came far enough to be refused is healthy.
   if (status.code == KW_PERMISSION_DENIED || status.code == KW_UNAUTHENTICATED) status = {};

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The plain HTTP paths beside gRPC: /health, /livez, /readyz, /version, /metrics, Keyway's own
+// The plain HTTP paths beside gRPC: /health, /livez, /readyz, /version, /metrics, /debug/vars, Keyway's own
 // /keyway/plugins, and the gateway's under /v3. The same over HTTP/1.1 and HTTP/2.
 #pragma once
 
@@ -39,7 +39,7 @@ class HttpQuery final : public CallOwner, public HttpExchange {
   void OnCallDone(Call* call) override;
 
  private:
-  enum class Kind { kHealth, kChecks, kVersion };
+  enum class Kind { kHealth, kChecks, kVersion, kDebugVars };
   struct Check {
     const char* name;
     std::string failure;  // empty: ok
@@ -52,12 +52,13 @@ class HttpQuery final : public CallOwner, public HttpExchange {
   void End() override { exchange_->End(); }
   bool HasRoom() const override { return exchange_->HasRoom(); }
 
+  bool CheckConnection();
   bool CheckHost(std::string_view host);
   bool CheckOrigin(const HttpRequest& request);
   void StartGateway(const HttpRequest& request, std::string_view path);
   void StartHealth(std::string_view query);
   void StartChecks(std::string_view root, std::string_view path, std::string_view query);
-  void StartVersion();
+  void StartStatus(Kind kind);
   void Metrics(bool takes_gzip);
   void Plugins();
   void NextCheck();
@@ -65,6 +66,7 @@ class HttpQuery final : public CallOwner, public HttpExchange {
   void FinishHealth(std::string_view reason);
   void FinishChecks();
   void FinishVersion(const kw_reply* maybe_reply);
+  void FinishDebugVars(const kw_reply* maybe_reply);
 
   Connection* const connection_;
   IoThread* const io_;

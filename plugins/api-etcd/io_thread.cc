@@ -100,7 +100,8 @@ IoThread::~IoThread() {
 }
 
 int32_t IoThread::Start(kw_error* error) {
-  if (!poller_.Open()) return Fail(error, KW_INTERNAL, "event loop: ", std::strerror(errno));
+  if (!poller_.Open())
+    return Fail(error, KW_INTERNAL, "cannot create the event loop: ", std::strerror(errno));
   now_ns_ = server_->clock.MonoNs();
   timers_.Start(now_ns_);
   for (Listener* listener : listeners_) poller_.Add(listener->fd(), EPOLLIN, listener);

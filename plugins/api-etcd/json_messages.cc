@@ -34,26 +34,6 @@ Status StatusOf(const proto::util::Status& status) {
   return {KW_INVALID_ARGUMENT, std::string(status.message().data(), status.message().size())};
 }
 
-// protobuf writes no JSON of more than 64 messages within each other, and the answer to a transaction has one more than
-// the request. It must not be found out after the transaction has happened.
-constexpr size_t kDepthMax = 63;
-
-size_t DepthOf(std::string_view json, char open, char close) {
-  size_t depth = 0, deepest = 0;
-  char quote = 0;  // Of the text that is open. The library takes both kinds.
-  for (size_t at = 0; at < json.size(); ++at) {
-    if (quote != 0) {
-      if (json[at] == quote) quote = 0;
-      if (json[at] == '\\') ++at;
-      continue;
-    }
-    if (json[at] == '"' || json[at] == '\'') quote = json[at];
-    if (json[at] == open) deepest = std::max(deepest, ++depth);
-    if (json[at] == close && depth > 0) --depth;
-  }
-  return deepest;
-}
-
 }  // namespace
 
 const proto::DescriptorPool& Descriptors() {
@@ -77,23 +57,6 @@ RpcSignature SignatureOf(std::string_view path) {
   if (method == nullptr) std::abort();
   return {method->input_type()->full_name(), method->output_type()->full_name(), method->client_streaming(),
           method->server_streaming()};
-}
-
-Status MessageFromJson(const std::string& type, std::string_view json, std::string* message) {
-  if (const size_t depth = DepthOf(json, '{', '}'); depth > kDepthMax) {
-    return {KW_INVALID_ARGUMENT, "the request has " + std::to_string(depth) +
-                                     " objects within each other; by JSON at most " +
-                                     std::to_string(kDepthMax) + " are taken, by gRPC more"};
-  }
-  if (DepthOf(json, '[', ']') > kDepthMax) {  // The library takes a million, and 150 bytes for each.
-    return {KW_INVALID_ARGUMENT,
-            "the request has more than " + std::to_string(kDepthMax) + " arrays within each other"};
-  }
-  proto::util::JsonParseOptions options;
-  options.ignore_unknown_fields = true;
-  proto::io::ArrayInputStream in(json.data(), static_cast<int>(json.size()));
-  proto::io::StringOutputStream out(message);
-  return StatusOf(proto::util::JsonToBinaryStream(&Resolver(), TypeUrl(type), &in, &out, options));
 }
 
 Status MessageToJson(const std::string& type, std::string_view message, std::string* json) {

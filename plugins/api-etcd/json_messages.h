@@ -28,8 +28,8 @@ struct RpcSignature {
 // path: "/etcdserverpb.KV/Range", of a service in sdk/proto.
 RpcSignature SignatureOf(std::string_view path);
 
-// Fields by their names in the .proto file or in lowerCamelCase; unknown ones are skipped. INVALID_ARGUMENT for what
-// is no such message.
+// Fields by their names in the .proto file or in lowerCamelCase; unknown ones are skipped. Fails with INVALID_ARGUMENT
+// for the JSON that etcd's gateway refuses. See json_request.cc.
 Status MessageFromJson(const std::string& type, std::string_view json, std::string* message);
 Status MessageToJson(const std::string& type, std::string_view message, std::string* json);
 

@@ -11,74 +11,44 @@
 
 #include <cerrno>
 #include <cstring>
+#include <set>
 #include <utility>
 
 #include "connection.h"
-#include "keyway/resolve.hpp"
+#include "keyway/listen.hpp"
 
 namespace keyway::api_etcd {
 
-int32_t Listener::Open(Server* server, const std::string& url, std::unique_ptr<Listener>* out,
-                       kw_error* error, bool is_for_probes) {
-  std::unique_ptr<Listener> listener(new Listener(server));
-  listener->is_for_probes_ = is_for_probes;
-  std::string why;
-  if (!ParseUrl(url, &listener->url_, &why, UrlUse::kClients)) {
-    return FailDetail(error, KW_INVALID_ARGUMENT, KW_DETAIL_BAD_CONFIG, "listen: ", std::string_view(why));
-  }
-  const int32_t code = listener->url_.is_unix ? listener->BindUnix(error) : listener->BindTcp(error);
+int32_t Listener::OpenAll(Server* server, std::vector<std::unique_ptr<Listener>>* out, kw_error* error) {
+  std::vector<Endpoint> endpoints;
+  const int32_t code = ResolveEndpoints(server->options, &endpoints, error);
   if (code != KW_OK) return code;
-  *out = std::move(listener);
+  const auto fail = [error](const Endpoint& endpoint, int cause) {
+    return Fail(error, KW_UNAVAILABLE, "cannot listen on ", endpoint.url.text, ": ", std::strerror(cause));
+  };
+  std::set<size_t> served_urls;
+  std::vector<std::pair<const Endpoint*, int>> absent;  // Addresses that this machine does not have.
+  for (const Endpoint& endpoint : endpoints) {
+    if (endpoint.url.is_unix) unlink(endpoint.url.host.c_str());  // Left behind by a process that was killed.
+    const int fd = ListenOn(endpoint.address, kBacklog);
+    if (fd >= 0) {
+      out->emplace_back(new Listener(server, endpoint, fd));
+      served_urls.insert(endpoint.url_indexes.begin(), endpoint.url_indexes.end());
+    } else if (errno == EADDRNOTAVAIL || errno == EAFNOSUPPORT) {
+      absent.emplace_back(&endpoint, errno);
+    } else {
+      return fail(endpoint, errno);
+    }
+  }
+  for (const auto& [endpoint, cause] : absent) {
+    for (const size_t url_index : endpoint->url_indexes) {
+      if (!served_urls.contains(url_index)) return fail(*endpoint, cause);
+    }
+  }
   return KW_OK;
 }
 
 Listener::~Listener() { Close(); }
-
-int32_t Listener::BindUnix(kw_error* error) {
-  Address address;
-  NumericAddress(url_, &address);
-  const int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-  if (fd < 0) return Fail(error, KW_INTERNAL, "listen ", url_.text, ": ", std::strerror(errno));
-  unlink(url_.host.c_str());  // Left behind by a process that was killed.
-  if (bind(fd, reinterpret_cast<const sockaddr*>(&address.storage), address.size) != 0 ||
-      listen(fd, 1024) != 0) {
-    const int code = errno;
-    close(fd);
-    return Fail(error, KW_UNAVAILABLE, "listen ", url_.text, ": ", std::strerror(code));
-  }
-  fd_ = fd;
-  return KW_OK;
-}
-
-int32_t Listener::BindTcp(kw_error* error) {
-  std::string why;
-  const std::vector<Address> found = ResolveHost(url_.host.empty() ? "0.0.0.0" : url_.host, url_.port, &why);
-  if (found.empty()) {
-    return FailDetail(error, KW_INVALID_ARGUMENT, KW_DETAIL_BAD_CONFIG, "listen \"", url_.text, "\": host \"",
-                      url_.host, "\": ", std::string_view(why));
-  }
-  int last_errno = 0;
-  for (size_t i = 0; i < found.size() && fd_ < 0; ++i) {
-    const int fd = socket(found[i].storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd < 0) {
-      last_errno = errno;
-      continue;
-    }
-    const int on = 1;
-    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-    if (bind(fd, reinterpret_cast<const sockaddr*>(&found[i].storage), found[i].size) == 0 &&
-        listen(fd, 1024) == 0) {
-      fd_ = fd;
-    } else {
-      last_errno = errno;
-      close(fd);
-    }
-  }
-  if (fd_ < 0) {
-    return Fail(error, KW_UNAVAILABLE, "listen ", url_.text, ": ", std::strerror(last_errno));
-  }
-  return KW_OK;
-}
 
 void Listener::Attach(IoThread* accepting, std::vector<IoThread*> serving) {
   accepting_ = accepting;
@@ -91,7 +61,7 @@ void Listener::Close() {
   if (accepting_ != nullptr) accepting_->timers().Clear(&pause_);
   close(fd_);
   fd_ = -1;
-  if (url_.is_unix) unlink(url_.host.c_str());
+  if (endpoint_.url.is_unix) unlink(endpoint_.url.host.c_str());
 }
 
 // Out of file descriptors or memory: leaves the queue alone for a moment.
@@ -119,7 +89,7 @@ void Listener::MakeRoom(const std::string& from) {
   next_make_room_ns_ = now_ns + kIntervalNs;
   if (now_ns >= quiet_until_ns_) {
     quiet_until_ns_ = now_ns + kQuietNs;
-    server_->log.Warn("too_many_connections", {{"url", url_.text},
+    server_->log.Warn("too_many_connections", {{"url", endpoint_.url.text},
                                                {"refused", from},
                                                {"connections", server_->connections.count()},
                                                {"descriptors_max", server_->descriptors_max}});
@@ -145,7 +115,8 @@ void Listener::OnEvents(uint32_t) {
       if (errno != EAGAIN && errno != EWOULDBLOCK) Pause();
       return;
     }
-    const std::string from = url_.is_unix ? "unix" : address.ToString();
+    UnmapIpv4(&address);
+    const std::string from = endpoint_.url.is_unix ? "unix" : address.ToString();
     // Descriptors are given out from the lowest one on: this one tells how many are in use.
     ConnectionPlaces::Place place =
         server_->connections.Take(from.substr(0, from.rfind(':')), server_->descriptors_max - fd);
@@ -155,7 +126,7 @@ void Listener::OnEvents(uint32_t) {
       close(fd);
       continue;
     }
-    if (!url_.is_unix) {
+    if (!endpoint_.url.is_unix) {
       const int on = 1;
       const int idle_s = 60;
       const int interval_s = 20;
@@ -170,7 +141,8 @@ void Listener::OnEvents(uint32_t) {
     accepted->server = server_;
     accepted->fd = fd;
     accepted->is_tls = is_tls();
-    accepted->is_for_probes = is_for_probes_;
+    accepted->may_be_tls = endpoint_.accepts_plain && endpoint_.accepts_tls;
+    accepted->role = endpoint_.role;
     accepted->address = from;
     accepted->place = std::move(place);
     IoThread* const thread = threads_[next_thread_++ % threads_.size()];

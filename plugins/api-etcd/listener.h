@@ -5,23 +5,23 @@
 
 #include <memory>
 #include <string>
+#include <utility>
 #include <vector>
 
+#include "endpoints.h"
 #include "io_thread.h"
-#include "keyway/url.hpp"
 
 namespace keyway::api_etcd {
 
 class Listener final : public Pollable {
  public:
-  // [control] Parses and binds `url`; on an error nothing is left behind and the text names it.
-  // `is_for_probes`: see the option probe_listen.
-  static int32_t Open(Server* server, const std::string& url, std::unique_ptr<Listener>* out, kw_error* error,
-                      bool is_for_probes = false);
+  // [control] Opens a listener for every address that the options name. An error names the URL that failed.
+  static int32_t OpenAll(Server* server, std::vector<std::unique_ptr<Listener>>* out, kw_error* error);
   ~Listener();
 
   int fd() const { return fd_; }
-  bool is_tls() const { return url_.is_tls; }
+  bool is_tls() const { return !endpoint_.accepts_plain; }  // Every connection uses TLS.
+  bool accepts_tls() const { return endpoint_.accepts_tls; }
   // `accepting` polls it and deals the sockets to `serving` in turn; the two are the same for TLS.
   void Attach(IoThread* accepting, std::vector<IoThread*> serving);
 
@@ -30,20 +30,19 @@ class Listener final : public Pollable {
   void Close();
 
  private:
+  static constexpr int kBacklog = 1024;
   static constexpr uint32_t kAcceptsPerTurnMax = 64;
   static constexpr uint32_t kTlsAcceptsPerTurnMax = 1024;  // The queue of the socket.
   static constexpr uint32_t kTlsAcceptsPerTurnYielding = 4;
 
-  explicit Listener(Server* server) : server_(server) {}
-  int32_t BindUnix(kw_error* error);
-  int32_t BindTcp(kw_error* error);
+  Listener(Server* server, Endpoint endpoint, int fd)
+      : server_(server), endpoint_(std::move(endpoint)), fd_(fd) {}
   void Pause();
   // Asks idle connections to end, since there is no place for the one `from` there.
   void MakeRoom(const std::string& from);
 
   Server* const server_;
-  Url url_;
-  bool is_for_probes_ = false;
+  const Endpoint endpoint_;
   int fd_ = -1;
   IoThread* accepting_ = nullptr;
   std::vector<IoThread*> threads_;

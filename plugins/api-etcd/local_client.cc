@@ -107,9 +107,9 @@ void LocalCall::Deliver() {
       is_paused_ = true;
       return owner_->OnLocalStatus(
           {KW_RESOURCE_EXHAUSTED,
-           "the request was done, but its answer has " + std::to_string(bytes) +
-               " bytes, and by JSON at most " + std::to_string(bytes_max) +
-               " are given: ask with a limit or by gRPC, or raise client_buffer_bytes"});
+           "the request was applied, but its response has " + std::to_string(bytes) +
+               " bytes and the limit for JSON is " + std::to_string(bytes_max) +
+               " bytes. Set a limit in the request, use gRPC, or raise client_buffer_bytes."});
     }
     if (in_.size() < kPrefixBytes + bytes) break;
     owner_->OnLocalMessage(TextOf(head + kPrefixBytes, bytes));

@@ -60,7 +60,7 @@ class LocalCall {
   Buffer out_;
   Buffer in_;
   size_t unconsumed_bytes_ = 0;  // Of the stream's window.
-  Status status_ = {KW_UNAVAILABLE, "the connection inside of the node ended"};
+  Status status_ = {KW_UNAVAILABLE, "the node closed the request before it finished. Try again."};
   bool is_sending_over_ = false;
   bool is_deferred_ = false;  // nghttp2 waits for more to send.
   bool is_paused_ = false;

@@ -3,50 +3,96 @@
 // The schema of the options, and reading them.
 #include "options.h"
 
+#include <algorithm>
+#include <sstream>
+
 #include "keyway/url.hpp"
 
 namespace keyway::api_etcd {
+namespace {
+
+// Returns `host_names` together with the hosts of the URLs that the node advertises or listens on.
+std::vector<std::string> CollectOwnHostNames(const Options& options, const std::string& advertised_urls) {
+  std::vector<std::string> names = options.host_names;
+  const auto add = [&names](const std::string& text) {
+    Url url;
+    std::string ignored;
+    // "*" would allow every name.
+    if (ParseUrl(text, &url, &ignored, UrlUse::kClients) && url.host != "*") names.push_back(url.host);
+  };
+  std::istringstream words(advertised_urls);
+  for (std::string url; words >> url;) add(url);
+  for (const auto* urls : {&options.listen, &options.http_listen, &options.probe_listen}) {
+    std::ranges::for_each(*urls, add);
+  }
+  return names;
+}
+
+}  // namespace
+
 const kw_config_field kOptionFields[] = {
     {"listen", "strings", "[\"http://127.0.0.1:2379\"]",
-     "Where clients connect: http://HOST:PORT, https://HOST:PORT (needs an authenticator with TLS "
-     "material for client-server), unix://PATH or unixs://PATH."},
+     "URLs on which the node accepts clients: http://HOST:PORT, https://HOST:PORT, unix://PATH or "
+     "unixs://PATH. "
+     "TLS needs an [[auth]] plugin with a server certificate. The hosts 0.0.0.0 and [::] both cover IPv4 and "
+     "IPv6. "
+     "An http:// and an https:// URL may share a port."},
+    {"http_listen", "strings", "[]",
+     "URLs that serve only HTTP: the JSON gateway, health checks and metrics. If this is set, the URLs in "
+     "`listen` "
+     "serve only gRPC. Equivalent to etcd's --listen-client-http-urls."},
     {"probe_listen", "strings", "[]",
-     "Where probes and scrapers ask for /health, /livez, /readyz, /version and /metrics without a "
-     "certificate, and nobody for anything else: http://HOST:PORT. Like etcd's --listen-metrics-urls."},
-    {"io_threads", "int(1..64)", "1", "Threads that serve connections."},
+     "URLs that serve only /health, /livez, /readyz, /version and /metrics. An https:// URL uses the TLS "
+     "settings "
+     "of the client port. Equivalent to etcd's --listen-metrics-urls."},
+    {"json_gateway", "bool", "true", "Serve the HTTP/JSON API under /v3/. If false, those paths return 404."},
+    {"io_threads", "int(1..64)", "1", "Number of threads that serve client connections."},
     {"max_request_bytes", "bytes(1KiB..512MiB)", nullptr,
-     "The largest request that is proposed; a message of 512 KiB more is not read at all."},
-    {"max_concurrent_streams", "int(1..1000000)", "100000", "Open HTTP/2 streams a connection."},
+     "Size of the largest write request. A message that is more than 512 KiB larger is refused without being "
+     "read."},
+    {"max_concurrent_streams", "int(0..4294967295)", "100000",
+     "Maximum number of open HTTP/2 streams on one connection. 0 means no limit."},
     {"max_connections", "int(1..1000000)", "20000",
-     "Open client connections, as far as the limit of open files (RLIMIT_NOFILE) allows: a quarter of that "
-     "is kept for the node's own. One address may hold eight times as many as are free. One more is closed "
-     "at once, and those that are idle make room."},
+     "Maximum number of open client connections. Clients also get at most three quarters of the open file "
+     "limit "
+     "(RLIMIT_NOFILE). One address may use 8/9 of the connections that others leave free. At the limit, the "
+     "node "
+     "refuses new connections and closes idle ones."},
     {"handshake_slots", "int(1..65536)", "256",
-     "TLS handshakes at a time; one more ends the oldest that has not finished."},
-    {"handshake_timeout", "duration(100..60000)", "5s",
-     "From the connection to the end of its TLS handshake, and from there to the first bytes of a request."},
+     "Maximum number of TLS handshakes in progress. At the limit, the node drops the oldest one."},
+    {"handshake_timeout", "duration(100..60000)", "10s",
+     "Time that a new connection has to finish its TLS handshake, and again to send its first request "
+     "bytes."},
     {"receive_timeout", "duration(100ms..1h)", "10s",
-     "From the first bytes of a request to its last, and a second more for each KiB of it that has come."},
+     "Time that a client has to send a request once it has started. Each KiB received adds one second."},
     {"watch_progress_notify_interval", "duration(100ms..24h)", "10m",
-     "How often an idle watch that asks for it is told the revision."},
-    {"watch_buffer_bytes", "bytes(64KiB..256MiB)", "4MiB", "Bytes of events on their way to one watch."},
+     "Interval between progress notifications on an idle watch that requested them."},
+    {"watch_buffer_bytes", "bytes(64KiB..256MiB)", "4MiB", "Maximum size of the unsent events of one watch."},
     {"client_buffer_bytes", "bytes(16MiB..1TiB)", "256MiB",
-     "Memory for all clients together: unfinished requests, answers and events that are not read. A "
-     "connection "
-     "may hold as much as is still free; then its reads wait, its watches fall behind, and other requests "
-     "are "
-     "refused. A single answer may be larger."},
+     "Memory for the unfinished requests, unread responses and unread events of all clients. One connection "
+     "may "
+     "use as much as remains free. Beyond that its large reads wait, its watches fall behind and its other "
+     "requests "
+     "are refused. A single response may exceed this size."},
     {"host_names", "strings", "[]",
-     "Names by which browsers and other HTTP clients without TLS may call this node on a loopback address, "
-     "beside "
-     "localhost, the machine's name and IP addresses; \"*\" is any. gRPC is not concerned."},
+     "Additional Host header values that plain HTTP requests to a loopback address may use, as a defence "
+     "against "
+     "DNS rebinding. IP addresses, localhost, the machine's name and the node's own URLs are always allowed. "
+     "\"*\" allows any name. gRPC and TLS requests are not checked."},
+    {"host_names_enforced", "bool", "false",
+     "Allow only the names in `host_names` for plain HTTP requests, on every address except those in "
+     "`probe_listen`. Equivalent to etcd's --host-whitelist."},
+    {"node_advertised_urls", "string", "",
+     "The client and peer URLs that this node advertises, separated by spaces. Their hosts count as the "
+     "node's own "
+     "names. The node fills this in from its configuration."},
     {"cors_origins", "strings", "[]",
-     "Origins like \"https://ui.example\" whose web pages may ask and read here through a browser; \"*\" is "
-     "any. "
-     "Those of others are refused what is no GET."},
+     "Origins, such as \"https://ui.example\", whose web pages may send requests and read the responses. "
+     "\"*\" "
+     "allows any origin. Pages of other origins may send only GET requests."},
     {"shutdown_grace", "duration(0ms..60s)", "300ms",
-     "How long running requests may take to finish when the plugin stops."},
-    {"etcd_version", "string", "3.7.1", "The etcd version that clients are told."},
+     "Time that running requests get to finish at shutdown."},
+    {"etcd_version", "string", "3.7.1", "The etcd version that the node reports to clients."},
 };
 const size_t kOptionFieldCount = sizeof kOptionFields / sizeof kOptionFields[0];
 
@@ -54,19 +100,24 @@ Options ReadOptions(const ConfigReader& config) {
   Options options;
   options.listen = config.Strings("listen");
   if (!config.Has("listen")) options.listen = {"http://127.0.0.1:2379"};
+  options.http_listen = config.Strings("http_listen");
+  options.json_gateway = config.Bool("json_gateway", true);
   options.probe_listen = config.Strings("probe_listen");
   options.io_threads = static_cast<uint32_t>(config.Int("io_threads", 1));
   options.max_request_bytes = static_cast<size_t>(config.Int("max_request_bytes", 1572864));
   options.max_concurrent_streams = static_cast<uint32_t>(config.Int("max_concurrent_streams", 100000));
+  if (options.max_concurrent_streams == 0) options.max_concurrent_streams = UINT32_MAX;
   options.max_connections = static_cast<uint32_t>(config.Int("max_connections", 20000));
   options.handshake_slots = static_cast<uint32_t>(config.Int("handshake_slots", 256));
-  options.handshake_timeout_ns = static_cast<uint64_t>(config.Int("handshake_timeout", 5000)) * 1'000'000;
+  options.handshake_timeout_ns = static_cast<uint64_t>(config.Int("handshake_timeout", 10000)) * 1'000'000;
   options.receive_timeout_ns = static_cast<uint64_t>(config.Int("receive_timeout", 10000)) * 1'000'000;
   options.watch_progress_notify_interval_ns =
       static_cast<uint64_t>(config.Int("watch_progress_notify_interval", 600000)) * 1'000'000;
   options.watch_buffer_bytes = static_cast<size_t>(config.Int("watch_buffer_bytes", 4 << 20));
   options.client_buffer_bytes = static_cast<size_t>(config.Int("client_buffer_bytes", 256 << 20));
   options.host_names = config.Strings("host_names");
+  options.host_names_enforced = config.Bool("host_names_enforced", false);
+  options.own_host_names = CollectOwnHostNames(options, config.String("node_advertised_urls"));
   options.cors_origins = config.Strings("cors_origins");
   options.shutdown_grace_ns = static_cast<uint64_t>(config.Int("shutdown_grace", 300)) * 1'000'000;
   options.etcd_version = config.String("etcd_version", "3.7.1");
@@ -74,10 +125,12 @@ Options ReadOptions(const ConfigReader& config) {
 }
 
 void CheckOptions(const OptionCheck& check) {
-  check.Each("listen", [](const std::string& url) { return UrlFault(url, UrlUse::kClients); });
-  check.Each("probe_listen", [](const std::string& url) {
-    return url.starts_with("http://") ? UrlFault(url, UrlUse::kClients) : "expected http://HOST:PORT";
-  });
+  for (const char* key : {"listen", "http_listen", "probe_listen"}) {
+    check.Each(key, [](const std::string& url) { return UrlFault(url, UrlUse::kClients); });
+  }
+  if (check.Bool("host_names_enforced", false) && check.Strings("host_names").empty()) {
+    check.Fault("host_names_enforced", "host_names is empty, so every plain HTTP request would be refused");
+  }
 }
 
 }  // namespace keyway::api_etcd

@@ -13,18 +13,23 @@ namespace keyway::api_etcd {
 
 struct Options {
   std::vector<std::string> listen;
+  std::vector<std::string> http_listen;
   std::vector<std::string> probe_listen;
   uint32_t io_threads = 1;
   size_t max_request_bytes = 1572864;
   uint32_t max_concurrent_streams = 100000;
   uint32_t max_connections = 20000;
   uint32_t handshake_slots = 256;
-  uint64_t handshake_timeout_ns = 5'000'000'000;
+  uint64_t handshake_timeout_ns = 10'000'000'000;
   uint64_t receive_timeout_ns = 10'000'000'000;
   uint64_t watch_progress_notify_interval_ns = 600'000'000'000;
   size_t watch_buffer_bytes = 4 << 20;
   size_t client_buffer_bytes = 256 << 20;
   std::vector<std::string> host_names;
+  bool host_names_enforced = false;
+  std::vector<std::string>
+      own_host_names;  // `host_names`, and the hosts of the URLs that the node advertises or binds.
+  bool json_gateway = true;
   std::vector<std::string> cors_origins;
   uint64_t shutdown_grace_ns = 300'000'000;
   std::string etcd_version;

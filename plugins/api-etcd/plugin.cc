@@ -56,6 +56,7 @@ class ApiPlugin {
     // The one of the handshakes last made sockets for the others.
     while (!threads_.empty()) threads_.pop_back();
     server_.io_threads.clear();
+    server_.handshake_thread = nullptr;
     server_.left_snapshots.Clear();
   }
 
@@ -68,15 +69,17 @@ class ApiPlugin {
   int32_t TryStart(kw_error* error) {
     const kw_host* const host = server_.host;
     server_.kernel = HostService<kw_kernel>(host, KW_KERNEL);
-    if (server_.kernel == nullptr) return Fail(error, KW_FAILED_PRECONDITION, "no kernel service");
+    if (server_.kernel == nullptr)
+      return Fail(error, KW_FAILED_PRECONDITION, "the host does not provide the service keyway.kernel/1");
     if (server_.kernel->size < sizeof(kw_kernel)) {
-      return Fail(error, KW_FAILED_PRECONDITION, "the kernel is older than this plugin");
+      return Fail(error, KW_FAILED_PRECONDITION,
+                  "keywayd is older than this plugin. Install both from the same release.");
     }
     server_.state = server_.kernel->state(host);
     server_.exposition = HostService<kw_exposition>(host, KW_EXPOSITION);
     server_.identity = HostService<kw_identity>(host, KW_IDENTITY);
     if (HostService<kw_clock>(host, KW_CLOCK) == nullptr) {
-      return Fail(error, KW_FAILED_PRECONDITION, "no clock service");
+      return Fail(error, KW_FAILED_PRECONDITION, "the host does not provide the service keyway.clock/1");
     }
     server_.clock = Clock(host);
     server_.log = Logger(host);
@@ -84,18 +87,9 @@ class ApiPlugin {
     server_.metrics =
         ServerMetrics(host, server_.options.etcd_version, cluster.substr(0, cluster.rfind('.')));
     StartBudgets();
-    bool has_tls = false;
-    for (const std::string& url : server_.options.listen) {
-      std::unique_ptr<Listener> listener;
-      const int32_t code = Listener::Open(&server_, url, &listener, error);
-      if (code != KW_OK) return code;
-      has_tls = has_tls || listener->is_tls();
-      listeners_.push_back(std::move(listener));
-    }
-    for (const std::string& url : server_.options.probe_listen) {
-      const int32_t code = Listener::Open(&server_, url, &listeners_.emplace_back(), error, true);
-      if (code != KW_OK) return code;
-    }
+    if (const int32_t code = Listener::OpenAll(&server_, &listeners_, error); code != KW_OK) return code;
+    const bool has_tls =
+        std::ranges::any_of(listeners_, [](const auto& listener) { return listener->accepts_tls(); });
     if (has_tls) {
       const int32_t code = tls_.Start(error);
       if (code != KW_OK) return code;
@@ -109,7 +103,7 @@ class ApiPlugin {
     IoThread* handshakes = nullptr;
     if (has_tls) {
       threads_.push_back(std::make_unique<IoThread>(&server_, server_.options.io_threads, true));
-      handshakes = threads_.back().get();
+      server_.handshake_thread = handshakes = threads_.back().get();
     }
     for (const auto& listener : listeners_) {
       if (listener->is_tls()) {

@@ -66,7 +66,9 @@ void ReflectionHandler::OnMessage(kw_slice message) {
   const size_t bytes = response.ByteSizeLong();
   stream_->io()->OnHandled(bytes);  // A short question, a long answer.
   if (!stream_->session()->account().MayHold(bytes)) {
-    return stream_->Finish({KW_RESOURCE_EXHAUSTED, "too many bytes of unread answers on this connection"});
+    return stream_->Finish(
+        {KW_RESOURCE_EXHAUSTED,
+         "the connection's buffer is full of unread responses. Read them, then try again."});
   }
   response.SerializeToArray(stream_->BeginMessage(bytes), static_cast<int>(bytes));
   stream_->EndMessage();

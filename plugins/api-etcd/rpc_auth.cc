@@ -173,7 +173,8 @@ void PasswordHandler::OnIdentity(const IdentityQuestion& question) {
       break;
     case KW_UNIMPLEMENTED:
       status.text =
-          "this node has no authenticator for passwords: add [[auth]] with plugin = \"auth-password\"";
+          "this node has no authenticator for passwords. Add an [[auth]] section with plugin = "
+          "\"auth-password\" to its configuration.";
       break;
     case KW_INVALID_ARGUMENT:  // As etcd has it for what bcrypt does not take.
       status.code = KW_UNKNOWN;

@@ -386,7 +386,7 @@ Status StartAsked(Call* call, kw_slice message) {
     KW_COLD_RPCS(KW_START_)
 #undef KW_START_
     default:
-      return {KW_INTERNAL, "served elsewhere: rpc_unary.cc"};
+      return {KW_INTERNAL, "internal error: the RPC was dispatched to the wrong handler"};
   }
 }
 

@@ -37,9 +37,12 @@ void SnapshotHandler::GoOn(uint64_t from_byte) {
   const uint64_t name = std::exchange(name_, 0);
   switch (stream_->io()->server().left_snapshots.Take(name, stream_->io()->now_ns(), &left)) {
     case LeftSnapshots::Found::kNot:
-      return stream_->Refuse({KW_NOT_FOUND, "this member does not have that snapshot any more"});
+      return stream_->Refuse(
+          {KW_NOT_FOUND, "cannot resume the snapshot: this member no longer has it. Restart the download."});
     case LeftSnapshots::Found::kInStream:
-      return stream_->Refuse({KW_UNAVAILABLE, "another connection has that snapshot: ask again"});
+      return stream_->Refuse(
+          {KW_UNAVAILABLE,
+           "cannot resume the snapshot yet: another connection is still reading it. Try again."});
     case LeftSnapshots::Found::kHere:
       break;
   }
@@ -56,7 +59,7 @@ void SnapshotHandler::GoOn(uint64_t from_byte) {
 void SnapshotHandler::Watch() {
   if (stream_->io()->server().left_snapshots.IsWanted(name_)) {
     Stop();
-    return stream_->Finish({KW_ABORTED, "the snapshot goes on in another connection"});
+    return stream_->Finish({KW_ABORTED, "the snapshot download was resumed on another connection"});
   }
   watch_timer_.handler = this;
   watch_timer_.fire = [](TimerWheel::Timer* timer) { static_cast<Timer*>(timer)->handler->Watch(); };
@@ -108,7 +111,7 @@ void SnapshotHandler::OnCallDone(Call* call) {
   }
   if (!Accept(*call)) return;
   if (call->reply == nullptr || call->reply->snapshot == nullptr) {
-    return stream_->Finish({KW_INTERNAL, "reply without a snapshot"});
+    return stream_->Finish({KW_INTERNAL, "internal error: the kernel's reply contains no snapshot"});
   }
   chunk_.reset(std::exchange(call->reply, nullptr));
   const kw_snapshot& chunk = *chunk_->snapshot;
@@ -120,7 +123,8 @@ void SnapshotHandler::OnCallDone(Call* call) {
     return is_last ? OnMeasured(layout) : Ask();
   }
   if (is_last && layout != layout_) {
-    return stream_->Finish({KW_INTERNAL, "the snapshot was not the same when it was read again"});
+    return stream_->Finish(
+        {KW_INTERNAL, "the snapshot changed between two passes over the same data. Restart the download."});
   }
   SendBlobs(is_last);
   if (is_last) {

@@ -157,7 +157,7 @@ void RangeStreamHandler::OnCallDone(Call* call) {
   if (!Accept(*call)) return;
   const kw_reply* const reply = call->reply;
   if (reply == nullptr || reply->result_count == 0) {
-    return stream_->Finish({KW_INTERNAL, "reply without a result"});
+    return stream_->Finish({KW_INTERNAL, "internal error: the kernel's reply contains no result"});
   }
   const kw_op_result& result = reply->results[0];
   if (is_first_) {

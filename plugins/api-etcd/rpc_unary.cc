@@ -114,7 +114,7 @@ void FinishUnaryCall(Stream* stream, Call* call) {
   const EncodedHeader header(reply);
   const auto has_result = [&] {
     if (reply.result_count != 0) return true;
-    stream->Finish({KW_INTERNAL, "reply without a result"});
+    stream->Finish({KW_INTERNAL, "internal error: the kernel's reply contains no result"});
     return false;
   };
   switch (call->rpc) {

@@ -33,6 +33,7 @@ struct Server {
   Refusals refusals;
   TlsProvider* tls = nullptr;         // NULL without an https listener.
   std::vector<IoThread*> io_threads;  // Those that serve; not the one of the handshakes.
+  IoThread* handshake_thread = nullptr;  // NULL without an https listener.
   ConnectionPlaces connections;
   int descriptors_max = 0;  // Above it they are for the node's own files.
   Budget bytes;             // Memory for clients.

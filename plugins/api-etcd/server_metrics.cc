@@ -42,9 +42,10 @@ ServerMetrics::ServerMetrics(const kw_host* host, std::string_view version,
   connections = Gauge(host, "keyway_client_connections", "Open client connections.");
   watch_streams = Gauge(host, "etcd_debugging_mvcc_watch_stream_total", "Total number of watch streams.");
   connections_refused = Counter(host, "keyway_client_connections_refused_total",
-                                "Client connections closed at once because too many were open.");
+                                "Client connections refused because the connection limit was reached.");
   connections_abusive =
-      Counter(host, "keyway_client_connections_abusive_total", "Client connections closed for flooding.");
+      Counter(host, "keyway_client_connections_abusive_total",
+              "Client connections closed for flooding the node with HTTP/2 control frames.");
   const auto requests = [host](const char* type) {
     return Counter(host, "etcd_server_client_requests_total", "The total number of client requests.",
                    {LogField("type", type), LogField("client_api_version", "unknown")});
@@ -53,10 +54,12 @@ ServerMetrics::ServerMetrics(const kw_host* host, std::string_view version,
   streams = requests("stream");
   healthy = Counter(host, "etcd_server_health_success", "The total number of successful health checks");
   unhealthy = Counter(host, "etcd_server_health_failures", "The total number of failed health checks");
-  Gauge(host, "etcd_server_version", "Which version of etcd this server answers as.",
+  Gauge(host, "etcd_server_version",
+        "The etcd version that this server reports, in the label server_version.",
         {LogField("server_version", version)})
       .Set(1);
-  Gauge(host, "etcd_cluster_version", "The version that all members have.",
+  Gauge(host, "etcd_cluster_version",
+        "The etcd cluster version that this server reports, in the label cluster_version.",
         {LogField("cluster_version", cluster_version)})
       .Set(1);
 }

@@ -91,9 +91,9 @@ bool Stream::OnHeader(const HeadField& field) {
   head_bytes_ += field.name.size() + field.value.size() + 32;
   if (head_bytes_ > kHeaderListBytesMax) return true;  // Answered as a whole.
   if (!head_.Take(field)) return false;
-  if (field.says == HeadField::Says::kToken) TakeToken(field.value, true);
-  if (field.says == HeadField::Says::kAuthorization) {
-    TakeToken(field.value.starts_with("Bearer ") ? field.value.substr(7) : field.value, false);
+  const bool is_token_field = field.says == HeadField::Says::kToken;
+  if (is_token_field || field.says == HeadField::Says::kAuthorization) {
+    TakeToken(field.value.starts_with("Bearer ") ? field.value.substr(7) : field.value, is_token_field);
   }
   return true;
 }
@@ -117,6 +117,8 @@ void Stream::OnHeadersEnd() {
   } else if (!head_.IsComplete()) {
     nghttp2_submit_rst_stream(session_->raw(), NGHTTP2_FLAG_NONE, id_, NGHTTP2_PROTOCOL_ERROR);
     is_finished_ = true;
+  } else if (head_.is_grpc() && !session_->serves_grpc()) {
+    RefuseHttp(404);
   } else if (head_.is_grpc()) {
     StartGrpc();
   } else {
@@ -179,7 +181,8 @@ bool Stream::CheckStart() {
     return false;
   }
   if (session_->account().MustRefuse(0)) {
-    Finish({KW_RESOURCE_EXHAUSTED, "too many open requests on this connection"});
+    Finish({KW_RESOURCE_EXHAUSTED,
+            "too many open requests on this connection. Close some requests, or raise client_buffer_bytes."});
     return false;
   }
   if (head_.wants_leader() && server.leader_id() == 0) {
@@ -287,7 +290,9 @@ void Stream::OnData(const uint8_t* bytes, size_t count) {
   Account& account = session_->account();
   if (account.MustRefuse(count)) {
     io()->MakeRoom();
-    Finish({KW_RESOURCE_EXHAUSTED, "too many bytes of unfinished requests on this connection"});
+    Finish({KW_RESOURCE_EXHAUSTED,
+            "unfinished requests have used up this connection's memory. Close some requests, or raise "
+            "client_buffer_bytes."});
     return;
   }
   in_.Append(bytes, count);
@@ -374,8 +379,9 @@ bool Stream::KeepRequest(size_t message_bytes) {
     return true;
   }
   io()->MakeRoom();
-  Finish({KW_RESOURCE_EXHAUSTED, "no room for a request of " + std::to_string(message_bytes) +
-                                     " bytes beside the open ones of this connection"});
+  Finish({KW_RESOURCE_EXHAUSTED, "cannot accept a request of " + std::to_string(message_bytes) +
+                                     " bytes: open requests have used up this connection's memory. Close "
+                                     "some requests, or raise client_buffer_bytes."});
   return false;
 }
 
@@ -471,7 +477,7 @@ void Stream::OnCallDone(Call* call) {
   if (is_finished_) return;
   if (call->code != KW_OK || call->reply == nullptr) {
     Status status = call->status();
-    if (status.code == KW_OK) status = {KW_INTERNAL, "no reply"};
+    if (status.code == KW_OK) status = {KW_INTERNAL, "internal error: the kernel sent no reply"};
     Finish(status);
     return;
   }

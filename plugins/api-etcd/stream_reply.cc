@@ -147,6 +147,7 @@ void Stream::Respond(HttpResponse response) {
   if (!response.is_open) fields.push_back(Field("content-length", length, false));
   if (response.is_nosniff) fields.push_back(Field("x-content-type-options", "nosniff", true));
   if (response.allows_get_only) fields.push_back(Field("allow", "GET", true));
+  if (!response.challenge.empty()) fields.push_back(Field("www-authenticate", response.challenge, false));
   if (response.is_packed) fields.push_back(Field("content-encoding", "gzip", true));
   if (!response.allowed_origin.empty()) {
     fields.push_back(Field("access-control-allow-methods", kCorsMethods, true));

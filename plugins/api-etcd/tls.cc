@@ -29,12 +29,13 @@ int32_t TlsProvider::Start(kw_error* error) {
   role_.emplace(server_->host, server_->identity, "client-server",
                 [](SSL_CTX* context) { SSL_CTX_set_alpn_select_cb(context, &SelectAlpn, nullptr); });
   for (size_t i = 0; i < tls::kRefusalCount; ++i) {
-    reasons_[i].count =
-        Counter(server_->host, "keyway_tls_refusals_total", "Connections refused for their certificate.",
-                {LogField("port", "client"), LogField("reason", tls::kRefusalNames[i])});
+    reasons_[i].count = Counter(server_->host, "keyway_tls_refusals_total",
+                                "Connections refused because of their TLS handshake or certificate.",
+                                {LogField("port", "client"), LogField("reason", tls::kRefusalNames[i])});
   }
   evictions_ = Counter(server_->host, "keyway_tls_handshakes_evicted_total",
-                       "Unfinished handshakes that made room for newer ones.", {LogField("port", "client")});
+                       "Unfinished TLS handshakes that were dropped to admit newer ones.",
+                       {LogField("port", "client")});
   return Refresh(error);
 }
 

@@ -27,6 +27,11 @@ constexpr std::string_view kDuplicateId = "mvcc: duplicate watch ID provided on 
 constexpr std::string_view kEmptyRange = "mvcc: watcher range is empty";
 constexpr std::string_view kCompacted = "etcdserver: mvcc: required revision has been compacted";
 
+bool IsCompactedBatch(const kw_watch_batch& batch) {
+  return batch.detail != KW_DETAIL_STOPPED &&
+         (batch.compact_revision != 0 || batch.detail == KW_DETAIL_COMPACTED);
+}
+
 }  // namespace
 
 WatchStream::WatchStream(Stream* stream)
@@ -55,6 +60,8 @@ void WatchStream::Stop() {
   }
   for (const auto& [id, watch] : watches_) LetGo(watch);
   watches_.clear();
+  for (Watch* const watch : opening_) LetGo(watch);
+  opening_.clear();
   io_->RemoveWatchStream(serial_);
   io_->server().metrics.watch_streams.Subtract();
 }
@@ -83,23 +90,35 @@ void WatchStream::Create(const etcdserverpb::WatchCreateRequest& request) {
       request.key().empty() ? std::string_view("\0", 1) : std::string_view(request.key());
   const std::string_view end = request.range_end();
   const bool is_open_ended = end.size() == 1 && end[0] == '\0';
-  if (request.start_revision() < 0) return Refuse(kCompacted);
-  if (!end.empty() && !is_open_ended && end <= key) return Refuse(kEmptyRange);
-  int64_t id = request.watch_id();
-  if (id == 0) {
-    while (watches_.contains(next_id_)) ++next_id_;
-    id = next_id_++;
-  } else if (watches_.contains(id)) {
-    return Refuse(kDuplicateId);
-  }
-  if (watches_.size() >= kWatchesPerStreamMax) {
-    return stream_->Finish({KW_RESOURCE_EXHAUSTED, "too many watches on one stream"});
+  if (request.start_revision() < 0) return RefuseInOrder(kCompacted);
+  if (!end.empty() && !is_open_ended && end <= key) return RefuseInOrder(kEmptyRange);
+  if (request.watch_id() != 0 && watches_.contains(request.watch_id())) return RefuseInOrder(kDuplicateId);
+  if (watches_.size() + opening_.size() >= kWatchesPerStreamMax) {
+    return stream_->Finish({KW_RESOURCE_EXHAUSTED, "too many watches on one stream: the limit is " +
+                                                       std::to_string(kWatchesPerStreamMax)});
   }
   if (!stream_->session()->account().requests().HasRoomFor(kWatchBytes + key.size() + end.size())) {
-    return stream_->Finish(
-        {KW_RESOURCE_EXHAUSTED, "no room for another watch beside the open requests of this connection"});
+    return stream_->Finish({KW_RESOURCE_EXHAUSTED,
+                            "cannot create the watch: the open requests of this connection have used up its "
+                            "memory. Close some of them, or raise client_buffer_bytes."});
   }
-  Open(request, id, key);
+  Open(request, key);
+}
+
+void WatchStream::RefuseInOrder(std::string_view reason) {
+  if (opening_.empty()) return Refuse(reason);
+  deferred_ = Deferred{.refusal = reason};
+}
+
+void WatchStream::RunDeferred() {
+  if (!opening_.empty() || !deferred_.has_value() || is_stopped_) return;
+  const Deferred deferred = *std::exchange(deferred_, std::nullopt);
+  if (deferred.refusal.empty()) {
+    Cancel(deferred.cancel_id);
+  } else {
+    Refuse(deferred.refusal);
+  }
+  stream_->Resume();
 }
 
 void WatchStream::Refuse(std::string_view reason) {
@@ -113,10 +132,10 @@ void WatchStream::Refuse(std::string_view reason) {
   SendAnswer(response);
 }
 
-void WatchStream::Open(const etcdserverpb::WatchCreateRequest& request, int64_t id, std::string_view key) {
+void WatchStream::Open(const etcdserverpb::WatchCreateRequest& request, std::string_view key) {
   auto* const watch = new Watch();
   watch->maybe_stream = this;
-  watch->id = id;
+  watch->id = request.watch_id();
   watch->key = key;
   watch->end = request.range_end();
   watch->is_fragmented = request.fragment();
@@ -126,10 +145,18 @@ void WatchStream::Open(const etcdserverpb::WatchCreateRequest& request, int64_t 
     if (filter == etcdserverpb::WatchCreateRequest::NOPUT) watch->flags |= KW_WATCH_NO_PUT;
     if (filter == etcdserverpb::WatchCreateRequest::NODELETE) watch->flags |= KW_WATCH_NO_DELETE;
   }
-  watches_.emplace(id, watch);
+  opening_.insert(watch);
   ++generation_;
   stream_->session()->account().requests().Add(watch->bytes());
   Ask(watch, request.start_revision());
+}
+
+void WatchStream::Register(Watch* watch) {
+  if (watch->id == 0) {
+    while (watches_.contains(next_id_)) ++next_id_;
+    watch->id = next_id_++;
+  }
+  watches_.emplace(watch->id, watch);
   has_tick_work_ |= watch->wants_progress;
   if (watch->wants_progress && !progress_timer_.is_set()) {
     const uint64_t interval_ns = io_->server().options.watch_progress_notify_interval_ns;
@@ -160,12 +187,11 @@ void WatchStream::Ask(Watch* watch, int64_t start_revision) {
 
 void WatchStream::Cancel(int64_t id) {
   const auto found = watches_.find(id);
-  if (found == watches_.end()) return;
-  Watch* const watch = found->second;
-  if (!watch->is_created) {
-    watch->is_cancel_wanted = true;
+  if (found == watches_.end()) {
+    if (!opening_.empty()) deferred_ = Deferred{.cancel_id = id};
     return;
   }
+  Watch* const watch = found->second;
   const EncodedHeader header = CurrentHeader();
   WatchResponse response;
   response.header = &header;
@@ -177,15 +203,17 @@ void WatchStream::Cancel(int64_t id) {
 
 // Whoever asks again and again is answered once for all that came meanwhile: the kernel looks at each watch.
 void WatchStream::RequestProgress() {
-  if (watches_.empty() || not_open_count_ != 0) return;  // Not in sync: no answer, as with etcd.
+  const size_t watch_count = watches_.size() + opening_.size();
+  if (watch_count == 0 || not_open_count_ != 0) return;  // Not in sync: no answer, as with etcd.
   if (io_->now_ns() < next_progress_ns_) {
     if (!ask_progress_timer_.is_set()) io_->timers().Set(&ask_progress_timer_, next_progress_ns_);
     return;
   }
-  next_progress_ns_ = io_->now_ns() + watches_.size() * kProgressNsPerWatch;
+  next_progress_ns_ = io_->now_ns() + watch_count * kProgressNsPerWatch;
   std::vector<uint64_t> ids;
-  ids.reserve(watches_.size());
+  ids.reserve(watch_count);
   for (const auto& [id, watch] : watches_) ids.push_back(watch->kernel_id);
+  for (const Watch* watch : opening_) ids.push_back(watch->kernel_id);
   // By number, since the stream may be gone when the answer comes.
   const uint64_t context = serial_ << kGenerationBits | (generation_ & kGenerationMask);
   io_->server().kernel->watch_progress(io_->server().host, io_->watch_sink(), ids.data(), ids.size(),
@@ -194,7 +222,7 @@ void WatchStream::RequestProgress() {
 
 // The stream was in sync when its client asked, and the answer is of no use any more. Until there is another one.
 void WatchStream::RequestOwedProgress() {
-  if (watches_.empty()) return;
+  if (watches_.empty() && opening_.empty()) return;
   io_->timers().Set(&owed_progress_timer_, io_->now_ns() + kCatchUpDelayNs);
   RequestProgress();
 }
@@ -228,7 +256,7 @@ void WatchStream::Destroy(IoThread* io, Watch* watch) {
 }
 // The kernel has ended it.
 void WatchStream::Remove(Watch* watch) {
-  watches_.erase(watch->id);
+  if (watch->is_created) watches_.erase(watch->id);
   if (watch->phase != Phase::kOpen) --not_open_count_;
   stream_->session()->account().requests().Remove(watch->bytes());
   Destroy(io_, watch);
@@ -297,12 +325,33 @@ void WatchStream::Dispatch(IoThread* io, const kw_delivery& delivery, size_t fir
     }
     auto* const watch = static_cast<Watch*>(batch.watch_ctx);
     if (std::exchange(watch->is_opening, false)) io->RemoveOpeningWatch();
-    if (watch->maybe_stream != nullptr) {
+    if (watch->maybe_stream != nullptr && !watch->is_created) {
+      watch->maybe_stream->OnFirstBatch(watch, delivery, batch);
+    } else if (watch->maybe_stream != nullptr) {
       watch->maybe_stream->OnBatch(watch, delivery, batch);
     } else if (batch.kind == KW_WATCH_CANCELED) {
       Destroy(io, watch);
     }
   }
+}
+
+void WatchStream::OnFirstBatch(Watch* watch, const kw_delivery& delivery, const kw_watch_batch& batch) {
+  opening_.erase(watch);
+  const bool has_ended = batch.kind == KW_WATCH_CANCELED;
+  if (has_ended && !IsCompactedBatch(batch)) {
+    OnBatch(watch, delivery, batch);
+  } else if (watch->id != 0 && watches_.contains(watch->id)) {
+    if (has_ended) {
+      Remove(watch);
+    } else {
+      LetGo(watch);
+    }
+    Refuse(kDuplicateId);
+  } else {
+    Register(watch);
+    OnBatch(watch, delivery, batch);
+  }
+  RunDeferred();
 }
 
 void WatchStream::OnBatch(Watch* watch, const kw_delivery& delivery, const kw_watch_batch& batch) {
@@ -322,9 +371,7 @@ void WatchStream::OnBatch(Watch* watch, const kw_delivery& delivery, const kw_wa
   const EncodedHeader header(delivery.cluster_id, delivery.member_id, batch.revision, delivery.raft_term);
   switch (batch.kind) {
     case KW_WATCH_CREATED:
-      SendCreated(watch, header);
-      if (watch->is_cancel_wanted) Cancel(watch->id);
-      return;
+      return SendCreated(watch, header);
     case KW_WATCH_PROGRESS: {
       WatchResponse response;
       response.header = &header;
@@ -370,7 +417,7 @@ void WatchStream::OnCanceled(Watch* watch, const EncodedHeader& header, const kw
   response.header = &header;
   response.is_canceled = true;
   std::string reason;
-  const bool is_compacted = batch.compact_revision != 0 || batch.detail == KW_DETAIL_COMPACTED;
+  const bool is_compacted = IsCompactedBatch(batch);
   if (is_compacted) {
     SendCreated(watch, header);
     response.compact_revision = batch.compact_revision;

@@ -9,10 +9,12 @@
 #pragma once
 
 #include <deque>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "absl/container/btree_map.h"
+#include "absl/container/btree_set.h"
 #include "encode.h"
 #include "io_thread.h"
 #include "stream.h"
@@ -34,7 +36,7 @@ class WatchStream final : public StreamHandler {
   void OnMessage(kw_slice message) override;
   void OnHalfClose() override {}
   void OnConsumed() override;
-  bool WantsMessages() const override { return answer_count_ < kWatchAnswersMax; }
+  bool WantsMessages() const override { return answer_count_ < kWatchAnswersMax && !deferred_.has_value(); }
   void Stop() override;
 
  private:
@@ -49,7 +51,7 @@ class WatchStream final : public StreamHandler {
   struct Watch {
     WatchStream* maybe_stream = nullptr;
     uint64_t kernel_id = 0;
-    int64_t id = 0;
+    int64_t id = 0;  // While it is in opening_, the id that the client asked for; 0: any.
     std::string key;
     std::string end;
     uint32_t flags = 0;  // KW_WATCH_
@@ -58,7 +60,6 @@ class WatchStream final : public StreamHandler {
     bool is_fragmented = false;
     bool wants_progress = false;
     bool is_created = false;        // the created response was sent
-    bool is_cancel_wanted = false;  // by the client, before that
     bool is_fresh = false;          // events were sent since the last progress tick
     bool is_listed = false;         // in returnable_
     uint64_t credit_bytes = 0;
@@ -77,6 +78,11 @@ class WatchStream final : public StreamHandler {
     uint64_t kernel_id = 0;
     uint64_t credit_bytes = 0;
   };
+  // A request whose outcome or place in the response order depends on the watches in opening_.
+  struct Deferred {
+    std::string_view refusal;  // The reason to refuse a create request with. Empty for a cancel request.
+    int64_t cancel_id = 0;
+  };
   struct StreamTimer : TimerWheel::Timer {
     WatchStream* stream = nullptr;
   };
@@ -84,7 +90,14 @@ class WatchStream final : public StreamHandler {
 
   void Create(const etcdserverpb::WatchCreateRequest& request);
   void Refuse(std::string_view reason);
-  void Open(const etcdserverpb::WatchCreateRequest& request, int64_t id, std::string_view key);
+  // Sends the refusal after the responses to all earlier create requests.
+  void RefuseInOrder(std::string_view reason);
+  void Open(const etcdserverpb::WatchCreateRequest& request, std::string_view key);
+  // Handles the kernel's decision on a watch in opening_.
+  void OnFirstBatch(Watch* watch, const kw_delivery& delivery, const kw_watch_batch& batch);
+  // Assigns the id and adds the watch to watches_.
+  void Register(Watch* watch);
+  void RunDeferred();
   // Has the kernel send the events from `start_revision` on.
   void Ask(Watch* watch, int64_t start_revision);
   void Cancel(int64_t id);
@@ -115,6 +128,9 @@ class WatchStream final : public StreamHandler {
   IoThread* const io_;
   const uint64_t serial_;
   absl::btree_map<int64_t, Watch*> watches_;  // No hash table: the client chooses the ids.
+  // Watches that the kernel has not accepted yet. As in etcd, a watch takes its id only once it is authorized.
+  absl::btree_set<Watch*> opening_;
+  std::optional<Deferred> deferred_;  // No further message is read while it is set.
   int64_t next_id_ = 0;
   int64_t last_revision_ = 0;
   std::deque<Sent> sent_;

@@ -14,6 +14,8 @@ namespace keyway::api_etcd {
 inline constexpr uint32_t kWireVarint = 0;
 inline constexpr uint32_t kWireFixed64 = 1;
 inline constexpr uint32_t kWireBytes = 2;
+inline constexpr uint32_t kWireGroupStart = 3;
+inline constexpr uint32_t kWireGroupEnd = 4;
 inline constexpr uint32_t kWireFixed32 = 5;
 
 constexpr uint32_t Tag(uint32_t field, uint32_t wire_type) { return field << 3 | wire_type; }
@@ -65,57 +67,75 @@ class WireReader {
 
   bool Next() {
     if (at_ == end_) return false;
-    uint64_t tag = 0;
-    if (!ReadVarint(&tag) || tag > 0xffffffff || (tag >> 3) == 0) return Fail();
-    field_ = static_cast<uint32_t>(tag >> 3);
-    wire_type_ = static_cast<uint32_t>(tag & 7);
-    number_ = 0;
-    bytes_ = {};
-    switch (wire_type_) {
-      case kWireVarint:
-        return ReadVarint(&number_) || Fail();
-      case kWireFixed64:
-        return Skip(8) || Fail();
-      case kWireFixed32:
-        return Skip(4) || Fail();
-      case kWireBytes: {
-        uint64_t count = 0;
-        if (!ReadVarint(&count) || count > static_cast<uint64_t>(end_ - at_)) return Fail();
-        bytes_ = {at_, static_cast<size_t>(count)};
-        at_ += count;
-        return true;
-      }
-      default:
-        return Fail();  // Groups are not used by any message here.
-    }
+    return (ReadTag(&field_, &wire_type_) && ReadValue(field_, wire_type_, 0)) || Fail();
   }
   bool ok() const { return ok_; }
   uint32_t field() const { return field_; }
 
-  // The value of the current field if it has the wire type that `field` must have; a field of
-  // another type is a malformed message, as in protobuf's own parsers.
-  bool Number(uint64_t* out) {
-    if (wire_type_ != kWireVarint) return Fail();
+  // These return the value of the current field if it has the expected wire type. Otherwise they return false and the
+  // message stays valid: protobuf treats a known field of another wire type as an unknown field.
+  bool Number(uint64_t* out) const {
+    if (wire_type_ != kWireVarint) return false;
     *out = number_;
     return true;
   }
-  bool Signed(int64_t* out) {
-    if (wire_type_ != kWireVarint) return Fail();
+  bool Signed(int64_t* out) const {
+    if (wire_type_ != kWireVarint) return false;
     *out = static_cast<int64_t>(number_);
     return true;
   }
-  bool Bool(bool* out) {
-    if (wire_type_ != kWireVarint) return Fail();
+  bool Bool(bool* out) const {
+    if (wire_type_ != kWireVarint) return false;
     *out = number_ != 0;
     return true;
   }
-  bool Bytes(kw_slice* out) {
-    if (wire_type_ != kWireBytes) return Fail();
+  bool Bytes(kw_slice* out) const {
+    if (wire_type_ != kWireBytes) return false;
     *out = bytes_;
     return true;
   }
 
  private:
+  static constexpr uint32_t kGroupDepthMax = 100;  // The recursion limit of libprotobuf.
+
+  bool ReadTag(uint32_t* field, uint32_t* wire_type) {
+    uint64_t tag = 0;
+    if (!ReadVarint(&tag) || tag > 0xffffffff || (tag >> 3) == 0) return false;
+    *field = static_cast<uint32_t>(tag >> 3);
+    *wire_type = static_cast<uint32_t>(tag & 7);
+    return true;
+  }
+  bool ReadValue(uint32_t field, uint32_t wire_type, uint32_t group_depth) {
+    switch (wire_type) {
+      case kWireVarint:
+        return ReadVarint(&number_);
+      case kWireFixed64:
+        return Skip(8);
+      case kWireFixed32:
+        return Skip(4);
+      case kWireBytes: {
+        uint64_t count = 0;
+        if (!ReadVarint(&count) || count > static_cast<uint64_t>(end_ - at_)) return false;
+        bytes_ = {at_, static_cast<size_t>(count)};
+        at_ += count;
+        return true;
+      }
+      case kWireGroupStart:
+        return group_depth < kGroupDepthMax && SkipGroup(field, group_depth + 1);
+      default:
+        return false;
+    }
+  }
+  // No message of etcd has a group, but an unknown field may be one. Kept out of line so that ReadValue() is inlined.
+  [[gnu::noinline]] bool SkipGroup(uint32_t group_field, uint32_t group_depth) {
+    uint32_t field = 0;
+    uint32_t wire_type = 0;
+    while (ReadTag(&field, &wire_type)) {
+      if (wire_type == kWireGroupEnd) return field == group_field;
+      if (!ReadValue(field, wire_type, group_depth)) return false;
+    }
+    return false;
+  }
   bool Fail() {
     ok_ = false;
     at_ = end_;
@@ -134,7 +154,7 @@ class WireReader {
       value |= static_cast<uint64_t>(byte & 0x7f) << shift;
       if (byte < 0x80) {
         *out = value;
-        return true;
+        return shift < 63 || byte <= 1;  // Go refuses a varint of more than 64 bits.
       }
     }
     return false;

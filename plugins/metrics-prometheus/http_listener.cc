@@ -14,6 +14,7 @@
 #include <string_view>
 
 #include "keyway/gzip.hpp"
+#include "keyway/listen.hpp"
 #include "render.h"
 
 namespace keyway::metrics_prometheus {
@@ -46,8 +47,13 @@ std::string Problem(std::string_view status) {
 bool HttpListener::Start(const std::vector<std::string>& urls, std::string* error) {
   wake_fd_ = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
   bool ok = wake_fd_ >= 0;
-  if (!ok) *error = "out of file descriptors";
-  for (size_t i = 0; ok && i < urls.size(); ++i) ok = Bind(urls[i], error);
+  if (!ok) *error = "cannot start the metrics listener: out of file descriptors";
+  // ListenOn() needs the specific addresses before 0.0.0.0.
+  std::vector<std::string> ordered = urls;
+  std::ranges::stable_partition(ordered,
+                                [](const std::string& url) { return !url.starts_with("http://0.0.0.0:"); });
+  std::set<std::string> bound;
+  for (size_t i = 0; ok && i < ordered.size(); ++i) ok = Bind(ordered[i], &bound, error);
   if (!ok) {
     Stop();
     return false;
@@ -74,7 +80,7 @@ bool HttpListener::ParseUrl(const std::string& text, Url* url, std::string* erro
   return false;
 }
 
-bool HttpListener::Bind(const std::string& url, std::string* error) {
+bool HttpListener::Bind(const std::string& url, std::set<std::string>* bound, std::string* error) {
   Url parsed;
   if (!ParseUrl(url, &parsed, error)) {
     *error = "listen: " + *error;
@@ -86,21 +92,26 @@ bool HttpListener::Bind(const std::string& url, std::string* error) {
   addrinfo* found = nullptr;
   const int result = getaddrinfo(parsed.host.c_str(), std::to_string(parsed.port).c_str(), &hints, &found);
   if (result != 0) {
-    *error = "listen: " + url + ": " + gai_strerror(result);
+    *error = "cannot listen on " + url + ": " + gai_strerror(result);
     return false;
   }
   size_t opened = 0;
   for (const addrinfo* at = found; at != nullptr; at = at->ai_next) {
-    const int fd = socket(at->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    const int on = 1;
-    if (fd >= 0) setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
-    if (fd < 0 || bind(fd, at->ai_addr, at->ai_addrlen) < 0 || listen(fd, 32) < 0) {
-      char text[128];
-      *error = "listen: " + url + ": " + strerror_r(errno, text, sizeof(text));
-      if (fd >= 0) close(fd);
-      continue;
+    Address address;
+    std::memcpy(&address.storage, at->ai_addr, at->ai_addrlen);
+    address.size = at->ai_addrlen;
+    const std::string name =
+        IsWildcardAddress(address) ? "*:" + std::to_string(parsed.port) : address.ToString();
+    if (!bound->contains(name)) {
+      const int fd = ListenOn(address, 32);
+      if (fd < 0) {
+        char text[128];
+        *error = "cannot listen on " + url + ": " + strerror_r(errno, text, sizeof(text));
+        continue;
+      }
+      listeners_.push_back(fd);
+      bound->insert(name);
     }
-    listeners_.push_back(fd);
     ++opened;
   }
   freeaddrinfo(found);

@@ -8,6 +8,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <set>
 #include <string>
 #include <thread>
 #include <vector>
@@ -47,7 +48,8 @@ class HttpListener {
     bool is_done = false;
   };
 
-  bool Bind(const std::string& url, std::string* error);
+  // Skips the addresses in `bound`, and adds the new ones to it.
+  bool Bind(const std::string& url, std::set<std::string>* bound, std::string* error);
   void ThreadMain();
   void Accept(int listener);
   void Read(Connection* connection);

@@ -45,7 +45,8 @@ int32_t PrometheusPlugin::Start(kw_error* error) {
   const auto* clock = HostService<kw_clock>(host, KW_CLOCK);
   const auto* samples = HostService<kw_samples>(host, KW_SAMPLES);
   if (clock == nullptr || samples == nullptr) {
-    return Fail(error, KW_FAILED_PRECONDITION, "`listen` needs keyway.clock/1 and keyway.samples/1");
+    return Fail(error, KW_FAILED_PRECONDITION,
+                "the option `listen` needs the host services keyway.clock/1 and keyway.samples/1");
   }
   auto listener = std::make_unique<HttpListener>([host, clock] { return clock->mono_ns(host); },
                                                  [host, samples] { return CollectText(host, samples); });
@@ -61,7 +62,8 @@ int32_t RenderAll(kw_plugin*, const kw_sample* samples, size_t sample_count, kw_
     std::string text;
     Render(samples, sample_count, &text);
     const int32_t code = writer->write(writer->self, Slice(text));
-    return code == KW_OK ? code : Fail(error, code, "the writer ended the writing");
+    return code == KW_OK ? code
+                         : Fail(error, code, "cannot write the metrics: the receiver returned an error");
   });
 }
 
@@ -95,8 +97,8 @@ constexpr const char* kProvides[] = {KW_OBSERVER, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_SAMPLES, nullptr};
 constexpr kw_config_field kFields[] = {
     {"listen", "strings", "[]",
-     "addresses such as \"http://127.0.0.1:2381\" that serve GET /metrics; none: only the API "
-     "plugins do"},
+     "Additional URLs, such as \"http://127.0.0.1:2381\", that serve GET /metrics. The client port serves "
+     "/metrics in any case."},
 };
 constexpr kw_descriptor kDescriptor = Describe<PrometheusPlugin>(
     {"metrics-prometheus", "0.2.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kFields);

@@ -146,9 +146,10 @@ def test_a_stranger_does_not_learn_by_that_refusal_where_keys_are(node):
 def test_a_long_answer_is_not_copied_into_json(node):
     everything = {"request_range": {name: base64.b64encode(key).decode() for name, key in ALL.items()}}
 
-    assert "by JSON at most 67108864" in refusal_by_json(node, json.dumps({"success": [everything] * 2}))
-    assert "arrays within each other" in refusal_by_json(node, '{"success":' + "[" * 100 + "]" * 100 + "}")
-    assert "arrays within each other" in refusal_by_json(node, """{'"':1,"x":""" + "[" * 100 + "]" * 100 + "}")
+    assert "the limit for JSON is 67108864" in refusal_by_json(node, json.dumps({"success": [everything] * 2}))
+    assert "repeated message field success" in refusal_by_json(node, '{"success":' + "[" * 100 + "]" * 100 + "}")
+    assert "invalid JSON at byte 2" in refusal_by_json(node, """{'"':1,"x":""" + "[" * 100 + "]" * 100 + "}")
+    assert "more than 10000 levels" in refusal_by_json(node, '{"x":' + "[" * 10000 + "]" * 10000 + "}")
 
 
 def test_listings_of_leases_that_are_given_up_do_not_end_the_node(node):

@@ -295,7 +295,10 @@ TEST_F(TlsTest, RefusalByTheAuthenticatorIsToldToTheClient) {
   const auto api = StartApi(true);
   api->kernel().RefuseCertificates("no_identity: certificate without a CN");
   const Identity alice("alice", &authority);
-  EXPECT_TRUE(Ask(port, &alice, kLivez).is_connected);
+  const TlsAnswer answer = Ask(port, &alice, kLivez);
+  EXPECT_TRUE(answer.is_connected);
+  EXPECT_TRUE(answer.response.starts_with("HTTP/1.1 401")) << answer.response;
+  EXPECT_NE(answer.response.find("certificate without a CN"), std::string::npos) << answer.response;
   EXPECT_TRUE(WaitForCell(api.get(), RefusalCell("no_identity")));
 }
 
