@@ -3,9 +3,9 @@
 """Compares the headers with those of each release (history/): what a plugin was built with goes on working.
 
   sdk/abi/promise.py              fails for what breaks plugins, and for additions without a higher minor
-  sdk/abi/promise.py --record     the headers as they are become the draft of their version
-  sdk/abi/promise.py --release    the same, and from now on it is a release: it never changes any more. It has
-                                  what plugins of its time are built from, too: helpers, templates, examples
+  sdk/abi/promise.py --release    records the headers of a new ABI version, with the helpers, templates and
+                                  examples that plugins are built from. A recorded version never changes
+  sdk/abi/promise.py --record     another name for --release
 
 The types are compared by abidiff, in two libraries that reach all of them.
 """
@@ -21,7 +21,6 @@ HERE = pathlib.Path(__file__).resolve().parent
 TODAY = HERE.parent / "include"
 HISTORY = HERE / "history"
 SOURCES = ["cpp/keyway", "rust/keyway", "templates", "examples"]  # Of the SDK.
-DRAFT = "DRAFT"  # Stands in the folder of a version that is not released.
 
 # What abidiff says of a type that goes on working: it has grown at its end (else offsets have changed, too),
 # has more constants, or a use for a reserved field.
@@ -108,13 +107,10 @@ def check():
         sys.exit(f"{HISTORY} is empty")
     faults = []
     for release in releases:
-        is_draft = (release / DRAFT).exists()
         breaks, additions = compare(release, TODAY)
-        what = f"ABI {release.name}" + (" (draft)" if is_draft else "")
+        what = f"ABI {release.name}"
         faults += [f"breaks plugins built for {what}: {line}" for line in breaks]
-        if breaks and is_draft:
-            faults.append("nobody has that draft yet: if it has to be, sdk/abi/promise.py --record")
-        if additions and not is_draft and version(TODAY) <= version(release):
+        if additions and version(TODAY) <= version(release):
             faults += [f"is new since {what}: {line}" for line in additions]
             faults.append("additions need a higher KW_ABI_MINOR in keyway/abi.h")
     if faults:
@@ -122,18 +118,14 @@ def check():
     print("goes on working:", ", ".join(release.name for release in releases))
 
 
-def record(is_release):
+def record():
     folder = HISTORY / ".".join(map(str, version(TODAY)))
-    if folder.exists() and not (folder / DRAFT).exists():
+    if folder.exists():
         sys.exit(f"ABI {folder.name} is released: it never changes")
-    shutil.rmtree(folder, ignore_errors=True)
     shutil.copytree(TODAY / "keyway", folder / "keyway")
-    if is_release:
-        for part in SOURCES:
-            made = shutil.ignore_patterns("target", "build")
-            shutil.copytree(HERE.parent / part, folder / part, ignore=made)
-    else:
-        (folder / DRAFT).write_text(f"ABI {folder.name} is not released yet: sdk/abi/promise.py --release\n")
+    for part in SOURCES:
+        made = shutil.ignore_patterns("target", "build", "README.md")
+        shutil.copytree(HERE.parent / part, folder / part, ignore=made)
 
 
 def main():
@@ -143,7 +135,7 @@ def main():
     parser.add_argument("--release", action="store_true")
     options = parser.parse_args()
     if options.record or options.release:
-        record(options.release)
+        record()
     else:
         check()
 

@@ -23,10 +23,10 @@ COMPILERS = {".c": ["cc", "-std=gnu11"], ".cc": ["c++", "-std=c++20"]}
 
 @pytest.fixture(params=RELEASES, ids=lambda release: release.name)
 def part(request):
-    """part(name): a folder of the SDK as that release had it. A draft has headers of its own alone."""
+    """part(name): a folder of the SDK as that release had it."""
 
     def find(name):
-        return request.param / name if (request.param / name).exists() else SDK / name
+        return request.param / name
 
     find.headers = request.param
     return find

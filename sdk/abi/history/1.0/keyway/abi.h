@@ -24,8 +24,8 @@
  * any moment without a stop().
  *
  * The process is the host's: its signals, working directory, environment, locale, umask and limits. A plugin changes
- * none of them, does not fork, and writes to no standard stream.
- *
+ * none of them, does not fork, and writes to no standard stream. One exception: who reads files through a map may
+ * handle SIGBUS and SIGSEGV, and hands on to the handler before his what did not come of a call of his own.
  * The rules that are checked while a plugin runs, each with an example: RULES.md in share/keyway, or in sdk. */
 #ifndef KEYWAY_ABI_H
 #define KEYWAY_ABI_H

@@ -49,9 +49,7 @@ static inline const kw_etcd_error *kw_find_etcd_error(uint32_t detail) {
       {KW_DETAIL_LEARNER_NOT_READY, KW_FAILED_PRECONDITION,
        "etcdserver: can only promote a learner member which is in sync with leader"},
       {KW_DETAIL_NO_TRANSPORT, KW_FAILED_PRECONDITION,
-       "keyway: this node has no [transport] plugin, so it can have no other members: install transport-tcp, "
-       "or "
-       "name another one in its configuration, and restart it"},
+       "keyway: this node has no [transport] plugin: install transport-tcp, and restart it"},
       {KW_DETAIL_TOO_MANY_LEARNERS, KW_FAILED_PRECONDITION,
        "etcdserver: too many learner members in cluster"},
       {KW_DETAIL_NOT_ENOUGH_STARTED_MEMBERS, KW_UNKNOWN,

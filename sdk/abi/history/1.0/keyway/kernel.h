@@ -10,7 +10,7 @@
  *
  * The service is granted to plugins of the sections [[api]] and [backup] alone. A node takes 65536 requests at a time;
  * what is above is done with TOO_MANY_REQUESTS. stop() of such a plugin waits for the done() of each of its requests,
- * and releases all replies and deliveries. */
+ * closes its watches and waits for the CANCELED of each, and releases all replies and deliveries. */
 #ifndef KEYWAY_KERNEL_H
 #define KEYWAY_KERNEL_H
 
@@ -27,48 +27,54 @@ extern "C" {
 
 /* ---- requests --------------------------------------------------------------------------------- */
 
+/* Each kind of request: KIND(constant, number, name, group), the last two as records name them. Behind it: its struct,
+ * kw_..._request or kw_request itself, and what of the reply is its own. A TXN that only reads is of "reads". */
 /* clang-format off */
-enum {                       /* request struct        reply                                        */
-  KW_REQ_RANGE = 1,          /* kw_range_request      results[0]                                   */
-  KW_REQ_TXN = 2,            /* kw_txn_request        succeeded, one result per op                 */
-  KW_REQ_COMPACT = 3,        /* kw_compact_request    -                                            */
-  KW_REQ_LEASE_GRANT = 4,    /* kw_lease_request      lease: id, ttl_s                             */
-  KW_REQ_LEASE_REVOKE = 5,   /* kw_lease_request      -                                            */
-  KW_REQ_LEASE_KEEP_ALIVE = 6,   /* kw_lease_request  lease: id, ttl_s (0: unknown or expired)     */
-  KW_REQ_LEASE_TIME_TO_LIVE = 7, /* kw_lease_request  lease: ttl_s (-1: unknown), granted, keys    */
-  KW_REQ_LEASE_LIST = 8,     /* kw_request            lease: ids                                   */
-  KW_REQ_MEMBER_LIST = 9,    /* kw_request            members                                      */
-  KW_REQ_MEMBER_ADD = 10,    /* kw_member_request     members, new_member_id                       */
-  KW_REQ_MEMBER_REMOVE = 11, /* kw_member_request     members                                      */
-  KW_REQ_MEMBER_UPDATE = 12, /* kw_member_request     members                                      */
-  KW_REQ_MEMBER_PROMOTE = 13, /* kw_member_request    members                                      */
-  KW_REQ_STATUS = 14,        /* kw_request            status                                       */
-  KW_REQ_HASH_KV = 15,       /* kw_compact_request    hash                                         */
-  KW_REQ_MOVE_LEADER = 16,   /* kw_member_request     -                                            */
-  KW_REQ_AUTH_ENABLE = 17,   /* kw_request            -                                            */
-  KW_REQ_AUTH_DISABLE = 18,  /* kw_request            -                                            */
-  KW_REQ_AUTH_STATUS = 19,   /* kw_request            auth: is_enabled, revision                   */
-  KW_REQ_USER_ADD = 20,      /* kw_user_request       -                                            */
-  KW_REQ_USER_GET = 21,      /* kw_user_request       auth: names are its roles                    */
-  KW_REQ_USER_LIST = 22,     /* kw_request            auth: names                                  */
-  KW_REQ_USER_DELETE = 23,   /* kw_user_request       -                                            */
-  KW_REQ_USER_CHANGE_PASSWORD = 24, /* kw_user_request -                                           */
-  KW_REQ_USER_GRANT_ROLE = 25,   /* kw_user_request   -                                            */
-  KW_REQ_USER_REVOKE_ROLE = 26,  /* kw_user_request   -                                            */
-  KW_REQ_ROLE_ADD = 27,      /* kw_role_request       -                                            */
-  KW_REQ_ROLE_GET = 28,      /* kw_role_request       auth: permissions                            */
-  KW_REQ_ROLE_LIST = 29,     /* kw_request            auth: names                                  */
-  KW_REQ_ROLE_DELETE = 30,   /* kw_role_request       -                                            */
-  KW_REQ_ROLE_GRANT_PERMISSION = 31,  /* kw_role_request -                                         */
-  KW_REQ_ROLE_REVOKE_PERMISSION = 32, /* kw_role_request -                                         */
-  KW_REQ_USER_SECRET = 33,   /* kw_user_request       auth: secret, token_key. INTERNAL only       */
-  KW_REQ_ALARM = 34,         /* kw_alarm_request      alarms                                       */
-  KW_REQ_HASH = 35,          /* kw_request            hash: of all that this member has            */
-  KW_REQ_DEFRAGMENT = 36,    /* kw_request            -                                            */
-  KW_REQ_SNAPSHOT = 37,      /* kw_snapshot_request   snapshot, members, alarms                    */
-  KW_REQ_DOWNGRADE = 38,     /* kw_downgrade_request  -                                            */
-  KW_REQ_END                 /* one more than the last; no kind                                    */
+#define KW_REQUEST_KINDS(KIND) \
+  KIND(KW_REQ_RANGE, 1, "range", "reads")                                   /* range     results[0] */ \
+  KIND(KW_REQ_TXN, 2, "txn", "writes")                                      /* txn       results    */ \
+  KIND(KW_REQ_COMPACT, 3, "compact", "admin")                               /* compact   -          */ \
+  KIND(KW_REQ_LEASE_GRANT, 4, "lease_grant", "writes")                      /* lease     lease      */ \
+  KIND(KW_REQ_LEASE_REVOKE, 5, "lease_revoke", "writes")                    /* lease     -          */ \
+  KIND(KW_REQ_LEASE_KEEP_ALIVE, 6, "lease_keep_alive", "reads")             /* lease     lease      */ \
+  KIND(KW_REQ_LEASE_TIME_TO_LIVE, 7, "lease_time_to_live", "reads")         /* lease     lease      */ \
+  KIND(KW_REQ_LEASE_LIST, 8, "lease_list", "reads")                         /* -         lease      */ \
+  KIND(KW_REQ_MEMBER_LIST, 9, "member_list", "reads")                       /* -         members    */ \
+  KIND(KW_REQ_MEMBER_ADD, 10, "member_add", "admin")                        /* member    members    */ \
+  KIND(KW_REQ_MEMBER_REMOVE, 11, "member_remove", "admin")                  /* member    members    */ \
+  KIND(KW_REQ_MEMBER_UPDATE, 12, "member_update", "admin")                  /* member    members    */ \
+  KIND(KW_REQ_MEMBER_PROMOTE, 13, "member_promote", "admin")                /* member    members    */ \
+  KIND(KW_REQ_STATUS, 14, "status", "reads")                                /* -         status     */ \
+  KIND(KW_REQ_HASH_KV, 15, "hash_kv", "admin")                              /* compact   hash       */ \
+  KIND(KW_REQ_MOVE_LEADER, 16, "move_leader", "admin")                      /* member    -          */ \
+  KIND(KW_REQ_AUTH_ENABLE, 17, "auth_enable", "auth")                       /* -         -          */ \
+  KIND(KW_REQ_AUTH_DISABLE, 18, "auth_disable", "auth")                     /* -         -          */ \
+  KIND(KW_REQ_AUTH_STATUS, 19, "auth_status", "auth")                       /* -         auth       */ \
+  KIND(KW_REQ_USER_ADD, 20, "user_add", "auth")                             /* user      -          */ \
+  KIND(KW_REQ_USER_GET, 21, "user_get", "auth")                             /* user      auth       */ \
+  KIND(KW_REQ_USER_LIST, 22, "user_list", "auth")                           /* -         auth       */ \
+  KIND(KW_REQ_USER_DELETE, 23, "user_delete", "auth")                       /* user      -          */ \
+  KIND(KW_REQ_USER_CHANGE_PASSWORD, 24, "user_change_password", "auth")     /* user      -          */ \
+  KIND(KW_REQ_USER_GRANT_ROLE, 25, "user_grant_role", "auth")               /* user      -          */ \
+  KIND(KW_REQ_USER_REVOKE_ROLE, 26, "user_revoke_role", "auth")             /* user      -          */ \
+  KIND(KW_REQ_ROLE_ADD, 27, "role_add", "auth")                             /* role      -          */ \
+  KIND(KW_REQ_ROLE_GET, 28, "role_get", "auth")                             /* role      auth       */ \
+  KIND(KW_REQ_ROLE_LIST, 29, "role_list", "auth")                           /* -         auth       */ \
+  KIND(KW_REQ_ROLE_DELETE, 30, "role_delete", "auth")                       /* role      -          */ \
+  KIND(KW_REQ_ROLE_GRANT_PERMISSION, 31, "role_grant_permission", "auth")   /* role      -          */ \
+  KIND(KW_REQ_ROLE_REVOKE_PERMISSION, 32, "role_revoke_permission", "auth") /* role      -          */ \
+  KIND(KW_REQ_USER_SECRET, 33, "user_secret", "auth")                       /* user      auth       */ \
+  KIND(KW_REQ_ALARM, 34, "alarm", "admin")                                  /* alarm     alarms     */ \
+  KIND(KW_REQ_HASH, 35, "hash", "admin")                                    /* -         hash       */ \
+  KIND(KW_REQ_DEFRAGMENT, 36, "defragment", "admin")                        /* -         -          */ \
+  KIND(KW_REQ_SNAPSHOT, 37, "snapshot", "admin")                            /* snapshot  snapshot   */ \
+  KIND(KW_REQ_DOWNGRADE, 38, "downgrade", "admin")                          /* downgrade -          */
+#define KW_REQUEST_KIND_(constant, number, name, group) constant = number,
+enum {
+  KW_REQUEST_KINDS(KW_REQUEST_KIND_)
+  KW_REQ_END /* one more than the last; no kind */
 };
+#undef KW_REQUEST_KIND_
 /* clang-format on */
 
 enum {
@@ -267,7 +273,9 @@ typedef struct kw_member { /* one member of the cluster */
 } kw_member;
 
 typedef struct kw_lease_info {
-  int64_t id, ttl_s, granted_ttl_s;
+  int64_t id;
+  int64_t ttl_s; /* KEEP_ALIVE: 0 if it is unknown or has expired; TIME_TO_LIVE: -1 */
+  int64_t granted_ttl_s;
   const kw_slice *keys; /* TIME_TO_LIVE with keys, in key order */
   size_t key_count;
   const int64_t *ids; /* LIST */
@@ -296,7 +304,7 @@ typedef struct kw_auth_info {
   size_t name_count;
   const kw_permission *permissions;
   size_t permission_count;
-  /* USER_SECRET: */
+  /* USER_SECRET, for an INTERNAL caller only: */
   kw_slice secret;    /* as it was sealed; empty: no password */
   kw_slice token_key; /* the same on every member, random, never shown to clients */
 } kw_auth_info;
@@ -366,15 +374,15 @@ typedef struct kw_event {
   uint32_t kind, reserved;
   int64_t mod_revision;
   kw_slice record; /* DELETE: a record of key and mod_revision only */
-  kw_slice prev;   /* the previous record; absent if there is none or it was compacted */
+  kw_slice prev;   /* with KW_WATCH_PREV_KV the record before; absent if there is none, or compacted */
 } kw_event;
 
 enum {
-  KW_WATCH_CREATED = 1,       /* first of a watch; `revision` is the header's */
+  KW_WATCH_CREATED = 1,       /* first of a watch that is not refused; `revision` is the header's */
   KW_WATCH_EVENTS = 2,        /* whole revisions, in order */
   KW_WATCH_PROGRESS = 3,      /* every event up to `revision` was delivered before */
   KW_WATCH_CANCELED = 4,      /* last of a watch: by watch_close, or for `code` and `detail` */
-  KW_WATCH_GROUP_PROGRESS = 5 /* the answer to watch_progress of a group; watch_ctx is its ctx */
+  KW_WATCH_GROUP_PROGRESS = 5 /* to watch_progress, before the group's last CANCELED; watch_ctx is its ctx */
 };
 typedef struct kw_watch_batch {
   uint32_t kind; /* KW_WATCH_ */
@@ -401,7 +409,8 @@ struct kw_delivery {
 /* Where deliveries go: one an I/O thread, or a client. Lives until the CANCELED of its last watch was delivered. */
 typedef struct kw_watch_sink {
   void *self;
-  /* [core] Only hands over; the receiver calls release() later. At most one call a core turn. */
+  /* [core] Only hands over, once a turn at most; the receiver calls release() later, in the same order. While
+   * tens of thousands of batches are not released, a watch gets more events only after its last ones were. */
   void (*deliver)(void *self, kw_delivery *delivery);
 } kw_watch_sink;
 
@@ -438,8 +447,8 @@ typedef struct kw_kernel {
   uint64_t (*watch_open)(const kw_host *host, const kw_watch *watch);
   /* [any] Gives back credit after events have left for the client. More come as long as any is left. */
   void (*watch_credit)(const kw_host *host, uint64_t watch_id, uint64_t bytes);
-  /* [any] One GROUP_PROGRESS batch with `ctx` if every watch of the group is at the current revision,
-   * else nothing. With one id and ctx == NULL: a PROGRESS batch of that watch. */
+  /* [any] One GROUP_PROGRESS with `ctx` if all open ones of `watch_ids` [call] are at the current revision, else nothing.
+   * It may come after the CREATED of a newer watch. With one id and ctx == NULL: a PROGRESS batch of that watch. */
   void (*watch_progress)(const kw_host *host, const kw_watch_sink *sink, const uint64_t *watch_ids,
                          size_t watch_count, void *ctx);
   /* [any] Ends a watch; a CANCELED batch is its last. */
@@ -448,7 +457,7 @@ typedef struct kw_kernel {
   /* [any] Writes one JSON object: the plugins of this node and their effective options, those with a
    * secret masked. For people and tools; its fields only grow. */
   int32_t (*plugins)(const kw_host *host, kw_writer *writer);
-  /* [any] Keeps the bytes of an event's `record` or `prev` beyond its delivery, until release_record() was
+  /* [any] Keeps an event's `record` or `prev` (whole, not absent) beyond its delivery, until release_record() was
    * called as often. For events that wait for a slow client: whoever waits, there is one copy. */
   void (*hold_record)(const kw_host *host, kw_slice record);
   void (*release_record)(const kw_host *host, kw_slice record);

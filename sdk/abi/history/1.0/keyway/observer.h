@@ -121,50 +121,14 @@ static inline const char *kw_phase_name(uint32_t at) {
 
 /* "put", "lease_grant", ...; NULL if it is unknown. [static] */
 static inline const char *kw_observed_name(uint32_t kind) {
-  static const char *const kRequests[] = {
-      NULL,
-      "range",
-      "txn",
-      "compact",
-      "lease_grant",
-      "lease_revoke",
-      "lease_keep_alive",
-      "lease_time_to_live",
-      "lease_list",
-      "member_list",
-      "member_add",
-      "member_remove",
-      "member_update",
-      "member_promote",
-      "status",
-      "hash_kv",
-      "move_leader",
-      "auth_enable",
-      "auth_disable",
-      "auth_status",
-      "user_add",
-      "user_get",
-      "user_list",
-      "user_delete",
-      "user_change_password",
-      "user_grant_role",
-      "user_revoke_role",
-      "role_add",
-      "role_get",
-      "role_list",
-      "role_delete",
-      "role_grant_permission",
-      "role_revoke_permission",
-      "user_secret",
-      "alarm",
-      "hash",
-      "defragment",
-      "snapshot",
-      "downgrade",
-  };
-  static_assert(sizeof kRequests / sizeof *kRequests == KW_REQ_END, "a kind of request has no name");
   static const char *const kOthers[] = {"put", "delete", "watch_create", "watch_cancel", "login", "refused"};
-  if (kind < KW_REQ_END) return kRequests[kind];
+  switch (kind) {
+#define KW_REQUEST_NAME_(constant, number, name, group) \
+  case constant:                                        \
+    return name;
+    KW_REQUEST_KINDS(KW_REQUEST_NAME_)
+#undef KW_REQUEST_NAME_
+  }
   return kind >= KW_OBSERVED_PUT && kind <= KW_OBSERVED_REFUSED ? kOthers[kind - KW_OBSERVED_PUT] : NULL;
 }
 

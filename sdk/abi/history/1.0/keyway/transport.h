@@ -27,7 +27,7 @@ typedef struct kw_frame {
 
 typedef struct kw_peer {
   uint64_t id;             /* 0: not known yet, see set_peers */
-  const char *const *urls; /* [call] tried in turn */
+  const char *const *urls; /* [call] tried in turn; one that works should stay until a new one has answered */
   size_t url_count;
 } kw_peer;
 
