@@ -256,14 +256,16 @@ TEST_F(AuthMtls, ReasonsOfARefusalAreTold) {
   const Certificate stranger_authority("stranger");
   const Certificate stranger("alice", &stranger_authority);
   const Certificate revoked("alice", &authority_);
-  const Certificate nameless("", &authority_);
+  const Certificate nameless("", &authority_), misnamed("ali\nce", &authority_);
   Save("crl.pem", authority_.ListPem({&revoked}));
   ASSERT_EQ(Start(), KW_OK) << ErrorText();
 
   EXPECT_EQ(Ask(alice).code, KW_OK);
   EXPECT_EQ(Ask(alice).principal, "alice");
   const std::pair<const Certificate*, const char*> cases[] = {
-      {&stranger, "unknown_ca: "}, {&revoked, "revoked: "}, {&nameless, "no_identity: "}};
+      {&stranger, "unknown_ca: "}, {&revoked, "revoked: "}, {&misnamed, "no_identity: "}};
+  EXPECT_EQ(Ask(nameless).code, KW_OK);
+  EXPECT_EQ(Ask(nameless).principal, "");
   for (const auto& [certificate, reason] : cases) {
     const Answer answer = Ask(*certificate);
     EXPECT_EQ(answer.code, KW_UNAUTHENTICATED) << reason;
@@ -344,7 +346,7 @@ TEST_F(AuthMtls, DamagedFilesLeaveTheLastGoodOnesInUse) {
   const Certificate second("second authority");
   const std::string bundle = authority_.CertificatePem() + second.CertificatePem();
   Save("ca.pem", bundle.substr(0, bundle.size() - 100));
-  ASSERT_TRUE(host_.WaitForLine(Path("ca.pem") + ": damaged or half written"));
+  ASSERT_TRUE(host_.WaitForLine(Path("ca.pem") + ": the file is damaged or incomplete"));
   unlink(Path("ca.pem").c_str());
   ASSERT_TRUE(host_.WaitForLine(Path("ca.pem") + ": No such file"));
   EXPECT_EQ(Generation(), 1u);
@@ -365,7 +367,8 @@ TEST_F(AuthMtls, RootsWithoutThatOfTheNodeItselfAreNotTakenOverForMembers) {
   Save("crl.pem", next.ListPem({}));
   Save("ca.pem", next.CertificatePem());
 
-  ASSERT_TRUE(host_.WaitForLine("the other members would refuse this node's own certificate CN=server"));
+  ASSERT_TRUE(host_.WaitForLine(
+      "members that trust the same CAs would refuse this node's own certificate CN=server"));
   EXPECT_EQ(Ask(other, "peer").code, KW_OK);
   Save("ca.pem", authority_.CertificatePem());
   Save("crl.pem", list);
@@ -401,14 +404,14 @@ TEST_F(AuthMtls, ListsOfAnotherAuthorityAreRefused) {
   for (const Certificate* wrong : {&other, &namesake}) {
     Save("crl.pem", wrong->ListPem({}));
     EXPECT_EQ(Start(), KW_INVALID_ARGUMENT);
-    EXPECT_NE(ErrorText().find("no authority in ca_file has signed the list of /CN="), std::string::npos)
+    EXPECT_NE(ErrorText().find("no CA in ca_file has signed the CRL of /CN="), std::string::npos)
         << ErrorText();
     plugin_->destroy(std::exchange(plugin_, nullptr));
   }
   // One among good ones is what a rotation leaves.
   Save("crl.pem", other.ListPem({}) + authority_.ListPem({&eve}));
   ASSERT_EQ(Start(), KW_OK) << ErrorText();
-  EXPECT_EQ(host_.CountLines("has signed the list of /CN=other authority"), 2);  // One for each port.
+  EXPECT_EQ(host_.CountLines("has signed the CRL of /CN=other authority"), 2);  // One for each port.
   EXPECT_EQ(Ask(eve).code, KW_UNAUTHENTICATED);
   Save("crl.pem", other.ListPem({}));
   ASSERT_TRUE(host_.WaitForLine("tls_material_rejected"));
@@ -458,8 +461,8 @@ TEST_F(AuthMtls, StartNamesOptionLineFileAndReason) {
   expect({{"key_file", Path("other-key.pem")}}, "is not the key of the certificate in");
   expect({{"key_file", Path("locked-key.pem")}}, "protected by a password");
   expect({{"ca_file", Path("empty.pem")}},
-         "ca_file (line 11) " + Path("empty.pem") + ": no certificate in it");
-  expect({{"crl_file", Path("ca.pem")}}, "no revocation list in it");
+         "ca_file (line 11) " + Path("empty.pem") + ": the file contains no PEM certificate");
+  expect({{"crl_file", Path("ca.pem")}}, "contains no complete CRL");
   expect({{"ciphers", "AES128-SHA:NOT-A-CIPHER"}}, "\"NOT-A-CIPHER\" is not a cipher");
   expect({{"key_file", ""}}, "key_file is not");
   expect({{"ca_file", ""}, {"crl_file", ""}}, "ca_file is not");
@@ -486,7 +489,7 @@ TEST_F(AuthMtls, CheckNamesEachFileThatIsMissingOrDoesNotFit) {
             "peer_key_file: \"" + Path("other-key.pem") + "\": is not the key of the certificate in " +
                 Path("cert.pem") + "\n");
   EXPECT_EQ(faults({{"key_file", ""}}),
-            "cert_file: \"" + Path("cert.pem") + "\": key_file is not set, and goes with it\n");
+            "cert_file: \"" + Path("cert.pem") + "\": key_file is not set, and this option needs it\n");
 }
 
 TEST_F(AuthMtls, CheckMissesCertificatesForAnEncryptedPort) {

@@ -10,6 +10,8 @@
 #include <chrono>
 #include <cstring>
 
+#include "keyway/url.hpp"
+
 namespace keyway::auth_mtls {
 namespace {
 
@@ -31,6 +33,40 @@ std::string DigestOf(const kw_evidence& evidence) {
   return digests;
 }
 
+constexpr char kSharedCaHint[] =
+    "ca_file and peer_ca_file trust the same CA, so a client certificate may be accepted on the peer port; "
+    "use a separate CA for members";
+
+// Reports what works but is probably a mistake. The host takes warnings through the item "keyway.warnings", and names
+// this member's peer URLs in "keyway.own_peer_urls".
+void ReportWarnings(const OptionCheck& check, const Options& options, const Material* maybe_client,
+                    const Material* maybe_peer) {
+  if (!check.Has("keyway.warnings")) return;
+  const auto warn = [&](const std::string& text) { check.Fault("keyway.warnings", text); };
+  for (const auto& [files, material] :
+       {std::pair(&options.client, maybe_client), std::pair(&options.peer, maybe_peer)}) {
+    if (material == nullptr) continue;
+    for (const std::string& warning : WarningsOf(*files, *material, time(nullptr))) warn(warning);
+  }
+  const std::vector<std::string> roles = check.Strings("tls_roles");
+  if (maybe_client != nullptr && std::ranges::count(roles, "client-server") == 0) {
+    warn("cert_file is set, but no [[api]] listens on https://, so clients are not asked for a certificate");
+  }
+  if (maybe_peer == nullptr) return;
+  if (std::ranges::none_of(roles, [](const std::string& role) { return role.starts_with("peer"); })) {
+    warn("peer_cert_file is set, but no peer URL is https://, so members are not asked for a certificate");
+  }
+  if (maybe_client != nullptr && !SharedRootOf(*maybe_client, *maybe_peer).empty()) warn(kSharedCaHint);
+  for (const std::string& text : check.Strings("keyway.own_peer_urls")) {
+    Url url;
+    std::string ignored;
+    if (!ParseUrl(text, &url, &ignored) || !url.is_tls || tls::IsFor(maybe_peer->leaf.get(), url.host))
+      continue;
+    warn(options.peer.chain.Text() + ": " + maybe_peer->description + " has no SAN for " + url.host +
+         ", so other members cannot connect to " + text + "; use this member's own certificate");
+  }
+}
+
 }  // namespace
 
 int32_t Authenticator::Create(const kw_host* host, const ConfigReader& config,
@@ -49,15 +85,19 @@ void Authenticator::Check(const OptionCheck& check) {
   };
   Options options;
   if (const std::optional<Fault> fault = ReadOptions(check, &options)) return tell(*fault);
-  for (const Files* files : {&options.client, &options.peer}) {
-    if (!files->chain.is_set()) continue;
+  const auto load = [&](const Files& files) -> std::shared_ptr<Material> {
+    if (!files.chain.is_set()) return nullptr;
     PemSet pem;
-    std::vector<Fault> faults = ReadPemSet(*files, &pem);
-    if (Fault fault; faults.empty() && MakeMaterial(*files, std::move(pem), &fault) == nullptr) {
-      faults.push_back(std::move(fault));
-    }
+    const std::vector<Fault> faults = ReadPemSet(files, &pem);
     for (const Fault& fault : faults) tell(fault);
-  }
+    if (!faults.empty()) return nullptr;
+    Fault fault;
+    std::shared_ptr<Material> material = MakeMaterial(files, std::move(pem), &fault);
+    if (material == nullptr) tell(fault);
+    return material;
+  };
+  const std::shared_ptr<Material> client = load(options.client), peer = load(options.peer);
+  ReportWarnings(check, options, client.get(), peer.get());
   check.Each("tls_roles", [&](const std::string& role) {
     const bool is_client = role.starts_with("client");
     if ((is_client ? options.client : options.peer).chain.is_set()) return "";
@@ -81,11 +121,7 @@ int32_t Authenticator::Start(kw_error* error) {
                                  ? ""
                                  : SharedRootOf(*client_.current, *peer_.current);
   if (!shared.empty()) {
-    log_.Warn("clients_could_be_members",
-              {{"authority", shared},
-               {"hint",
-                "ca_file and peer_ca_file trust the same one, so that a client's certificate may open the "
-                "members' port: give members an authority of their own"}});
+    log_.Warn("clients_could_be_members", {{"authority", shared}, {"hint", kSharedCaHint}});
   }
   is_running_ = true;
   thread_ = std::thread([this] { ThreadMain(); });
@@ -103,15 +139,18 @@ int32_t Authenticator::StartPort(Port* port, const char* name, const Files& file
   port->files = &files;
   const LogField label("port", name);
   port->expiry = Gauge(host_, "keyway_tls_certificate_expiry_timestamp_seconds",
-                       "End of this node's certificate, since 1970.", {label});
-  port->lists_due = Gauge(host_, "keyway_tls_crl_next_update_timestamp_seconds",
-                          "Earliest next update of a revocation list, since 1970; 0: no list.", {label});
+                       "Expiry of this node's certificate, in Unix time.", {label});
+  port->lists_due =
+      Gauge(host_, "keyway_tls_crl_next_update_timestamp_seconds",
+            "Earliest nextUpdate of the loaded CRLs, in Unix time; 0 if there is no CRL.", {label});
   port->is_rejected =
       Gauge(host_, "keyway_tls_files_rejected",
-            "1: the files have changed and are not usable; the last good ones are in use.", {label});
-  port->reloads = Counter(host_, "keyway_tls_reloads_total", "Changed files that were taken over.", {label});
-  port->reload_failures = Counter(host_, "keyway_tls_reload_failures_total",
-                                  "Changed files that were not usable; the last good ones stay.", {label});
+            "1 if the TLS files changed but are not usable, so that the previous ones stay in use.", {label});
+  port->reloads =
+      Counter(host_, "keyway_tls_reloads_total", "Successful reloads of changed TLS files.", {label});
+  port->reload_failures =
+      Counter(host_, "keyway_tls_reload_failures_total",
+              "Failed reloads of changed TLS files. The previous files stay in use.", {label});
   PemSet pem;
   const auto refuse = [&](const Fault& fault) {
     return Fail(error, KW_INVALID_ARGUMENT, std::string_view(fault.Text()));
@@ -207,7 +246,8 @@ void Authenticator::Look(Port* port) {
   if (pem == current->pem) {
     if (!std::exchange(port->logged_error, "").empty()) {
       port->is_rejected.Set(0);
-      log_.Info("tls_material_mended", {{"port", port->name}, {"hint", "the files are those in use again"}});
+      log_.Info("tls_material_mended",
+                {{"port", port->name}, {"hint", "the files on disk match the loaded ones again"}});
     }
     return;
   }
@@ -215,6 +255,10 @@ void Authenticator::Look(Port* port) {
   Fault fault;
   std::shared_ptr<Material> material = MakeMaterial(*port->files, std::move(pem), &fault);
   if (material == nullptr) return ReportTrouble(port, fault.Text());
+  // Files that would cut a working member off are not loaded, even where a start with them is allowed.
+  if (!material->own_refusal.empty() && current->own_refusal.empty()) {
+    return ReportTrouble(port, Fault{port->files->roots, material->own_refusal}.Text());
+  }
   Publish(port, std::move(material));
   port->reloads.Add();
   port->logged_error.clear();
@@ -227,7 +271,9 @@ void Authenticator::ReportTrouble(Port* port, const std::string& reason) {
   port->reload_failures.Add();
   port->is_rejected.Set(1);
   log_.Error("tls_material_rejected",
-             {{"port", port->name}, {"reason", reason}, {"hint", "the last good files stay in use"}});
+             {{"port", port->name},
+              {"reason", reason},
+              {"hint", "the previously loaded files stay in use; fix the files on disk"}});
 }
 
 int32_t Authenticator::Authenticate(const kw_evidence* evidence, kw_principal* out,
@@ -276,7 +322,7 @@ const Verdict& Authenticator::VerdictOf(Port* port, const kw_evidence& evidence,
     return verdict;
   }
   verdict = Judge(material == nullptr ? nullptr : material->store.get(), View(evidence.primary),
-                  View(evidence.secondary), is_peer, options_.identity);
+                  View(evidence.secondary), is_peer ? options_.peer_policy : options_.client_policy);
   return verdict;
 }
 
@@ -297,13 +343,17 @@ int32_t Authenticator::Tls(std::string_view role, kw_tls** out, kw_error* error)
   handed_out->min_version_text = options_.min_version;
   handed_out->ciphers_text = options_.ciphers;
   handed_out->size = sizeof(kw_tls);
-  handed_out->flags =
-      !is_client_port || options_.requires_client_certificate ? KW_TLS_REQUIRE_PEER_CERTIFICATE : 0;
+  const bool verifies = role != "peer-server" || options_.verifies_dialing_members;
+  const bool is_required = is_client_port ? options_.requires_client_certificate : verifies;
+  const bool has_dial_chain = role == "peer-client" && !material.pem.dial_chain.empty();
+  handed_out->flags = is_required ? KW_TLS_REQUIRE_PEER_CERTIFICATE : 0;
   handed_out->generation = material.generation;
-  handed_out->chain = Slice(material.pem.chain);
-  handed_out->key = Slice(material.pem.key);
-  handed_out->roots = Slice(material.pem.roots);
-  handed_out->crl = Slice(material.pem.lists);
+  handed_out->chain = Slice(has_dial_chain ? material.pem.dial_chain : material.pem.chain);
+  handed_out->key = Slice(has_dial_chain ? material.pem.dial_key : material.pem.key);
+  if (verifies) {
+    handed_out->roots = Slice(material.pem.roots);
+    handed_out->crl = Slice(material.lists_pem);
+  }
   handed_out->min_version = Slice(handed_out->min_version_text);
   handed_out->ciphers = Slice(handed_out->ciphers_text);
   handed_out->kw_tls::release = [](kw_tls* tls) { delete static_cast<HandedOut*>(tls); };

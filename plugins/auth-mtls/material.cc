@@ -6,12 +6,17 @@
 #include <sys/stat.h>
 #include <time.h>
 
+#include <algorithm>
 #include <utility>
 
 #include "keyway/files.hpp"
+#include "system_roots.h"
 
 namespace keyway::auth_mtls {
 namespace {
+
+constexpr char kIncomplete[] = "the file is damaged or incomplete";
+constexpr char kNoCertificate[] = "the file contains no PEM certificate";
 
 size_t CountOf(const std::string& text, const char* word) {
   size_t count = 0;
@@ -27,31 +32,56 @@ bool IsWhole(const std::string& pem, size_t readable, const char* block) {
 
 // Whether an authority of this bundle has signed the list. An equal name is not enough: authorities that follow
 // each other often share one.
-bool ComesFrom(X509_CRL* list, const std::string& roots) {
-  bool is_signed = false;
-  tls::ForEachCertificate(Slice(roots), [&](tls::X509Ptr root) {
-    is_signed =
-        is_signed || (X509_NAME_cmp(X509_get_subject_name(root.get()), X509_CRL_get_issuer(list)) == 0 &&
-                      X509_CRL_verify(list, X509_get0_pubkey(root.get())) == 1);
+bool ComesFrom(X509_CRL* list, const Material& material, const std::string& own_chain) {
+  const auto has_signed = [&](X509* issuer) {
+    return X509_NAME_cmp(X509_get_subject_name(issuer), X509_CRL_get_issuer(list)) == 0 &&
+           X509_CRL_verify(list, X509_get0_pubkey(issuer)) == 1;
+  };
+  for (const auto& [digest, root] : material.roots) {
+    if (has_signed(root.get())) return true;
+  }
+  // The list may come from an intermediate CA of a trusted root. This node's own chain is the place to find one.
+  bool is_signed = false, is_trusted = false;
+  tls::ForEachCertificate(Slice(own_chain), [&](tls::X509Ptr link) {
+    is_signed = is_signed || has_signed(link.get());
+    for (const auto& [digest, root] : material.roots) {
+      is_trusted = is_trusted || (is_signed && X509_check_issued(root.get(), link.get()) == X509_V_OK &&
+                                  X509_verify(link.get(), X509_get0_pubkey(root.get())) == 1);
+    }
     return true;
   });
-  return is_signed;
+  return is_trusted;
 }
 
 Fault StrayList(const Files& files, const std::string& issuer) {
-  return {files.lists,
-          std::string("no authority in ") + files.roots.option + " has signed the list of " + issuer};
+  return {files.lists, std::string("no CA in ") + files.roots.option + " has signed the CRL of " + issuer};
+}
+
+// Converts one or more CRLs in DER to PEM. Returns an empty string if `der` holds anything else.
+std::string ConvertListsToPem(const std::string& der) {
+  const tls::BioPtr out(BIO_new(BIO_s_mem()));
+  const auto* const begin = reinterpret_cast<const unsigned char*>(der.data());
+  const unsigned char* at = begin;
+  while (der.find_first_not_of(" \r\n", static_cast<size_t>(at - begin)) != std::string::npos) {
+    const tls::CrlPtr list(d2i_X509_CRL(nullptr, &at, begin + der.size() - at));
+    if (list == nullptr || PEM_write_bio_X509_CRL(out.get(), list.get()) != 1) return "";
+  }
+  char* text = nullptr;
+  const long size = BIO_get_mem_data(out.get(), &text);
+  return size > 0 ? std::string(text, static_cast<size_t>(size)) : "";
 }
 
 // A certificate whose authority has no list here counts as not revoked, so lists of other authorities only
 // would let everybody in, unnoticed.
 bool ReadLists(const Files& files, const PemSet& pem, Material* out, Fault* fault) {
-  const tls::BioPtr bio = tls::Memory(Slice(pem.lists));
+  out->lists_pem =
+      pem.lists.find("-----BEGIN ") == std::string::npos ? ConvertListsToPem(pem.lists) : pem.lists;
+  const tls::BioPtr bio = tls::Memory(Slice(out->lists_pem));
   size_t list_count = 0;
   while (X509_CRL* const next = PEM_read_bio_X509_CRL(bio.get(), nullptr, nullptr, nullptr)) {
     const tls::CrlPtr list(next);
     ++list_count;
-    if (!ComesFrom(next, pem.roots)) {
+    if (!ComesFrom(next, *out, pem.chain)) {
       char issuer[128];
       out->stray_lists.emplace_back(X509_NAME_oneline(X509_CRL_get_issuer(next), issuer, sizeof issuer));
     }
@@ -60,9 +90,9 @@ bool ReadLists(const Files& files, const PemSet& pem, Material* out, Fault* faul
   }
   ERR_clear_error();
   if (list_count == 0) {
-    *fault = {files.lists, "no revocation list in it"};
-  } else if (!IsWhole(pem.lists, list_count, "X509 CRL-----")) {
-    *fault = {files.lists, "damaged or half written"};
+    *fault = {files.lists, "the file contains no complete CRL in PEM or DER format"};
+  } else if (!IsWhole(out->lists_pem, list_count, "X509 CRL-----")) {
+    *fault = {files.lists, kIncomplete};
   } else if (out->stray_lists.size() == list_count) {
     *fault = StrayList(files, out->stray_lists[0]);
   } else {
@@ -73,12 +103,12 @@ bool ReadLists(const Files& files, const PemSet& pem, Material* out, Fault* faul
 
 // Why the other members would not accept the node's own certificate, if they had the same roots and lists; empty: they
 // would. Taken over everywhere, such a set would part all members. One that is revoked is right: the others see to it.
-std::string WhyOthersRefuse(X509* leaf, const PemSet& pem, X509_STORE* store) {
+std::string WhyOthersRefuse(X509* leaf, const std::string& chain_pem, X509_STORE* store) {
   using Certificates =
       std::unique_ptr<STACK_OF(X509),
                       decltype([](STACK_OF(X509) * stack) { sk_X509_pop_free(stack, X509_free); })>;
   const Certificates chain(sk_X509_new_null());
-  tls::ForEachCertificate(Slice(pem.chain),
+  tls::ForEachCertificate(Slice(chain_pem),
                           [&](tls::X509Ptr next) { return sk_X509_push(chain.get(), next.release()) > 0; });
   const std::unique_ptr<X509_STORE_CTX, tls::Deleter<X509_STORE_CTX_free>> context(X509_STORE_CTX_new());
   if (context == nullptr || X509_STORE_CTX_init(context.get(), store, leaf, chain.get()) != 1) {
@@ -88,7 +118,86 @@ std::string WhyOthersRefuse(X509* leaf, const PemSet& pem, X509_STORE* store) {
   X509_STORE_CTX_set_verify_cb(context.get(), &tls::VerifyCallback);
   if (X509_verify_cert(context.get()) == 1) return "";
   const int code = X509_STORE_CTX_get_error(context.get());
-  return code == X509_V_ERR_CERT_REVOKED ? "" : X509_verify_cert_error_string(code);
+  if (code == X509_V_ERR_CERT_REVOKED) return "";
+  return "members that trust the same CAs would refuse this node's own " + tls::Describe(leaf) + ": " +
+         X509_verify_cert_error_string(code);
+}
+
+// Returns the leaf of a complete chain whose private key matches. Otherwise returns NULL and sets `fault`.
+tls::X509Ptr ReadKeyPair(const File& chain_file, const std::string& chain, const File& key_file,
+                         const std::string& key_pem, Fault* fault) {
+  const auto fail = [&](const File& file, const std::string& why) {
+    *fault = {file, why};
+    return nullptr;
+  };
+  tls::X509Ptr leaf;
+  const int chain_length = tls::ForEachCertificate(Slice(chain), [&](tls::X509Ptr next) {
+    if (leaf == nullptr) leaf = std::move(next);
+    return true;
+  });
+  if (leaf == nullptr) return fail(chain_file, kNoCertificate);
+  if (!IsWhole(chain, static_cast<size_t>(chain_length), "CERTIFICATE-----"))
+    return fail(chain_file, kIncomplete);
+  const tls::BioPtr key_bio = tls::Memory(Slice(key_pem));
+  const tls::KeyPtr key(PEM_read_bio_PrivateKey(key_bio.get(), nullptr, &tls::NoPassword, nullptr));
+  if (key == nullptr) {
+    if (key_pem.find("ENCRYPTED") != std::string::npos) {
+      return fail(key_file,
+                  "the key is protected by a password; store it without one (openssl pkey -in ...)");
+    }
+    return fail(key_file, "the file contains no readable PEM private key");
+  }
+  if (X509_check_private_key(leaf.get(), key.get()) != 1) {
+    return fail(key_file, "is not the key of the certificate in " + chain_file.path);
+  }
+  return leaf;
+}
+
+// Fills the CA certificates, the CRLs and the store of `out`.
+bool ReadTrust(const Files& files, const PemSet& pem, Material* out, Fault* fault) {
+  const int root_count = tls::ForEachCertificate(Slice(pem.roots), [&](tls::X509Ptr root) {
+    std::string digest(EVP_MAX_MD_SIZE, '\0');
+    X509_digest(root.get(), EVP_sha256(), reinterpret_cast<unsigned char*>(digest.data()), nullptr);
+    out->roots.emplace(std::move(digest), std::move(root));
+    return true;
+  });
+  if (root_count == 0 || !IsWhole(pem.roots, static_cast<size_t>(root_count), "CERTIFICATE-----")) {
+    *fault = {files.roots, root_count == 0 ? kNoCertificate : kIncomplete};
+    return false;
+  }
+  if (files.lists.is_set() && !ReadLists(files, pem, out, fault)) return false;
+  out->store.reset(X509_STORE_new());
+  *fault = {files.roots, ""};
+  return tls::FillStore(out->store.get(), Slice(pem.roots), Slice(out->lists_pem), &fault->why);
+}
+
+std::string FirstCertificateOf(const std::string& pem) {
+  constexpr std::string_view kEnd = "-----END CERTIFICATE-----";
+  const size_t begin = pem.find("-----BEGIN CERTIFICATE-----");
+  const size_t end = pem.find(kEnd, begin);
+  return end == std::string::npos ? "" : pem.substr(begin, end + kEnd.size() - begin) + "\n";
+}
+
+bool FillMaterial(const Files& files, const PemSet& pem, Material* out, Fault* fault) {
+  out->leaf = ReadKeyPair(files.chain, pem.chain, files.key, pem.key, fault);
+  if (out->leaf == nullptr) return false;
+  out->expires_s = SecondsOf(X509_get0_notAfter(out->leaf.get()));
+  out->description = tls::Describe(out->leaf.get());
+  tls::X509Ptr dial_leaf;
+  if (files.dial_chain.is_set()) {
+    dial_leaf = ReadKeyPair(files.dial_chain, pem.dial_chain, files.dial_key, pem.dial_key, fault);
+    if (dial_leaf == nullptr) return false;
+    out->expires_s = std::min(out->expires_s, SecondsOf(X509_get0_notAfter(dial_leaf.get())));
+  }
+  if (!files.has_roots()) return true;
+  if (!ReadTrust(files, pem, out, fault)) return false;
+  if (!files.is_of_members) return true;
+  out->own_refusal = WhyOthersRefuse(out->leaf.get(), pem.chain, out->store.get());
+  if (out->own_refusal.empty() && dial_leaf != nullptr) {
+    out->own_refusal = WhyOthersRefuse(dial_leaf.get(), pem.dial_chain, out->store.get());
+  }
+  *fault = {files.roots, out->own_refusal};
+  return out->own_refusal.empty() || !files.must_trust_itself;
 }
 
 }  // namespace
@@ -100,99 +209,62 @@ int64_t SecondsOf(const ASN1_TIME* time) {
 }
 
 std::vector<Fault> ReadPemSet(const Files& files, PemSet* out) {
-  const std::pair<const File*, std::string*> all[] = {{&files.chain, &out->chain},
-                                                      {&files.key, &out->key},
-                                                      {&files.roots, &out->roots},
-                                                      {&files.lists, &out->lists}};
+  const std::pair<const File*, std::string*> all[] = {
+      {&files.chain, &out->chain},           {&files.key, &out->key},
+      {&files.roots, &out->roots},           {&files.lists, &out->lists},
+      {&files.dial_chain, &out->dial_chain}, {&files.dial_key, &out->dial_key}};
   std::vector<Fault> faults;
   for (const auto& [file, text] : all) {
     if (!file->is_set()) continue;
     std::string why = ReadNamedFile(file->path, kPemBytesMax, text);
     if (!why.empty()) faults.push_back({*file, std::move(why)});
   }
+  if (files.uses_system_roots) {
+    // A system without CA certificates trusts only this node's own certificate. A single member needs no more.
+    const std::string& roots = SystemRoots();
+    out->roots = roots.empty() ? FirstCertificateOf(out->chain) : roots;
+  }
   return faults;
 }
 
 std::shared_ptr<Material> MakeMaterial(const Files& files, PemSet pem, Fault* fault) {
   auto material = std::make_shared<Material>();
-  const auto fail = [&](const File& file, const std::string& why) {
-    ERR_clear_error();
-    *fault = {file, why};
-    return nullptr;
-  };
   ERR_clear_error();
-  tls::X509Ptr leaf;
-  const int chain_length = tls::ForEachCertificate(Slice(pem.chain), [&](tls::X509Ptr next) {
-    if (leaf == nullptr) leaf = std::move(next);
-    return true;
-  });
-  if (leaf == nullptr) return fail(files.chain, "no certificate in it");
-  if (!IsWhole(pem.chain, static_cast<size_t>(chain_length), "CERTIFICATE-----")) {
-    return fail(files.chain, "damaged or half written");
-  }
-  const tls::BioPtr key_bio = tls::Memory(Slice(pem.key));
-  const tls::KeyPtr key(PEM_read_bio_PrivateKey(key_bio.get(), nullptr, &tls::NoPassword, nullptr));
-  if (key == nullptr) {
-    if (pem.key.find("ENCRYPTED") != std::string::npos) {
-      return fail(files.key,
-                  "the key is protected by a password; store it without one (openssl pkey -in ...)");
-    }
-    return fail(files.key, "no readable key in it");
-  }
-  if (X509_check_private_key(leaf.get(), key.get()) != 1) {
-    return fail(files.key, "is not the key of the certificate in " + files.chain.path);
-  }
-  if (files.roots.is_set()) {
-    const int root_count = tls::ForEachCertificate(Slice(pem.roots), [](tls::X509Ptr) { return true; });
-    if (root_count == 0) return fail(files.roots, "no certificate in it");
-    if (!IsWhole(pem.roots, static_cast<size_t>(root_count), "CERTIFICATE-----")) {
-      return fail(files.roots, "damaged or half written");
-    }
-    if (files.lists.is_set() && !ReadLists(files, pem, material.get(), fault)) return nullptr;
-    material->store.reset(X509_STORE_new());
-    std::string why;
-    if (!tls::FillStore(material->store.get(), Slice(pem.roots), Slice(pem.lists), &why)) {
-      return fail(files.roots, why);
-    }
-    why = files.is_of_members ? WhyOthersRefuse(leaf.get(), pem, material->store.get()) : "";
-    if (!why.empty()) {
-      return fail(files.roots,
-                  "with it and its revocation lists the other members would refuse this node's own " +
-                      tls::Describe(leaf.get()) + ": " + why);
-    }
-  }
+  const bool is_usable = FillMaterial(files, pem, material.get(), fault);
   ERR_clear_error();
-  material->expires_s = SecondsOf(X509_get0_notAfter(leaf.get()));
-  material->description = tls::Describe(leaf.get());
+  if (!is_usable) return nullptr;
   material->pem = std::move(pem);
   return material;
 }
 
 std::string SharedRootOf(const Material& one, const Material& other) {
-  std::string shared;
-  tls::ForEachCertificate(Slice(one.pem.roots), [&](tls::X509Ptr root) {
-    tls::ForEachCertificate(Slice(other.pem.roots), [&](tls::X509Ptr candidate) {
-      if (X509_cmp(root.get(), candidate.get()) == 0) shared = tls::Describe(root.get());
-      return true;
-    });
-    return true;
-  });
-  ERR_clear_error();
-  return shared;
+  for (const auto& [digest, root] : one.roots) {
+    if (other.roots.contains(digest)) return tls::Describe(root.get());
+  }
+  return "";
 }
 
 std::vector<std::string> WarningsOf(const Files& files, const Material& material, int64_t now_s) {
   std::vector<std::string> warnings;
-  if (material.expires_s <= now_s) warnings.push_back(files.chain.Text() + ": the certificate has expired");
+  if (material.expires_s <= now_s) {
+    const bool is_dial_leaf = SecondsOf(X509_get0_notAfter(material.leaf.get())) > now_s;
+    warnings.push_back((is_dial_leaf ? files.dial_chain : files.chain).Text() +
+                       ": the certificate has expired");
+  }
+  if (!material.own_refusal.empty()) warnings.push_back(Fault{files.roots, material.own_refusal}.Text());
   if (material.lists_due_s != 0 && material.lists_due_s <= now_s) {
-    warnings.push_back(files.lists.Text() + ": a revocation list is past its next update; it is used still");
+    warnings.push_back(
+        files.lists.Text() +
+        ": a revocation list is past its next update; it is still enforced, but issue a new one");
   }
   for (const std::string& issuer : material.stray_lists) {
     warnings.push_back(StrayList(files, issuer).Text());
   }
-  struct stat status = {};
-  if (stat(files.key.path.c_str(), &status) == 0 && (status.st_mode & (S_IROTH | S_IWOTH)) != 0) {
-    warnings.push_back(files.key.Text() + ": the key can be read or written by everybody on this machine");
+  for (const File* key : {&files.key, &files.dial_key}) {
+    struct stat status = {};
+    if (stat(key->path.c_str(), &status) != 0 || (status.st_mode & (S_IROTH | S_IWOTH)) == 0) continue;
+    warnings.push_back(key->Text() +
+                       ": the key can be read or written by everybody on this machine; run chmod o-rw");
   }
   return warnings;
 }

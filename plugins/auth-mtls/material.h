@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <string>
 #include <vector>
@@ -13,9 +14,9 @@
 
 namespace keyway::auth_mtls {
 
-// The contents of the four files; empty where none is configured.
+// The contents of the files; empty where none is configured.
 struct PemSet {
-  std::string chain, key, roots, lists;
+  std::string chain, key, roots, lists, dial_chain, dial_key;
   bool operator==(const PemSet&) const = default;
 };
 
@@ -27,6 +28,10 @@ std::vector<Fault> ReadPemSet(const Files& files, PemSet* out);
 struct Material {
   uint64_t generation = 0;
   PemSet pem;
+  std::string lists_pem;                      // The CRLs in PEM, also if the file has DER.
+  std::map<std::string, tls::X509Ptr> roots;  // The CA certificates by their SHA-256 digest.
+  tls::X509Ptr leaf;
+  std::string own_refusal;  // Why members with the same CAs would refuse this node. Empty if they would not.
   tls::StorePtr store;                   // Roots and lists; NULL without roots.
   int64_t expires_s = 0;                 // Since 1970: the end of the leaf,
   int64_t lists_due_s = 0;               // and the earliest next update of a list, 0 if none.

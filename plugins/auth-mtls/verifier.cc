@@ -17,7 +17,6 @@ using StackPtr =
     std::unique_ptr<STACK_OF(X509),
                     decltype([](STACK_OF(X509) * stack) { sk_X509_pop_free(stack, X509_free); })>;
 using StoreContextPtr = std::unique_ptr<X509_STORE_CTX, tls::Deleter<X509_STORE_CTX_free>>;
-using NamesPtr = std::unique_ptr<GENERAL_NAMES, tls::Deleter<GENERAL_NAMES_free>>;
 
 tls::X509Ptr TakeDer(std::string_view* der) {
   const auto* at = reinterpret_cast<const unsigned char*>(der->data());
@@ -41,45 +40,31 @@ bool IsPlain(std::string_view name) {
          std::none_of(name.begin(), name.end(), [](char c) { return static_cast<unsigned char>(c) < 0x20; });
 }
 
-std::string CommonName(X509* leaf) {
-  X509_NAME* const subject = X509_get_subject_name(leaf);
-  const int at = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
-  if (at < 0) return "";
-  unsigned char* text = nullptr;
-  const int bytes = ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
-  if (bytes < 0) return "";
-  const std::string name(reinterpret_cast<char*>(text), static_cast<size_t>(bytes));
-  OPENSSL_free(text);
-  return name;
-}
-
 // The first SAN of the type, a GEN_ number.
 std::string AlternativeName(X509* leaf, int type) {
-  const NamesPtr names(
-      static_cast<GENERAL_NAMES*>(X509_get_ext_d2i(leaf, NID_subject_alt_name, nullptr, nullptr)));
-  for (int i = 0; names != nullptr && i < sk_GENERAL_NAME_num(names.get()); ++i) {
-    const GENERAL_NAME* const name = sk_GENERAL_NAME_value(names.get(), i);
-    if (name->type != type) continue;
-    const ASN1_STRING* const text = type == GEN_DNS ? name->d.dNSName : name->d.uniformResourceIdentifier;
-    return {reinterpret_cast<const char*>(ASN1_STRING_get0_data(text)),
-            static_cast<size_t>(ASN1_STRING_length(text))};
-  }
-  return "";
+  std::string first;
+  tls::AnyAlternativeName(leaf, type, [&](std::string_view name) {
+    first = name;
+    return true;
+  });
+  return first;
 }
 
-bool NameOf(X509* leaf, bool is_peer, IdentityKind identity, std::string* name, std::string* why) {
-  if (is_peer) {
+bool NameOf(X509* leaf, const Policy& policy, std::string* name, std::string* why) {
+  if (policy.is_peer) {
     // Members are known by their addresses, which the transport compares; this is for the log.
-    *name = CommonName(leaf);
+    *name = tls::CommonNameOf(leaf);
     if (!IsPlain(*name)) *name = AlternativeName(leaf, GEN_DNS);
     if (!IsPlain(*name)) name->clear();
     return true;
   }
-  switch (identity) {
+  switch (policy.identity) {
+    case IdentityKind::kNone:
+      return true;
     case IdentityKind::kCommonName:
-      *name = CommonName(leaf);
-      *why = "the certificate has no usable CN";
-      return IsPlain(*name);
+      *name = tls::CommonNameOf(leaf);
+      *why = "the CN is longer than 248 bytes or contains a control character";
+      return name->empty() || IsPlain(*name);
     case IdentityKind::kDnsName:
       *name = AlternativeName(leaf, GEN_DNS);
       *why = "the certificate has no usable DNS SAN";
@@ -92,10 +77,36 @@ bool NameOf(X509* leaf, bool is_peer, IdentityKind identity, std::string* name, 
   return false;
 }
 
+// Returns why the extended key usages of the verified chain do not suffice, or an empty string. The transport's
+// handshake has checked the usage for the direction of a member's connection, which is not known here.
+std::string CheckUsages(STACK_OF(X509) * chain, const Policy& policy) {
+  bool can_dial = true, can_accept = true;
+  for (int i = 0; i < sk_X509_num(chain); ++i) {
+    can_dial = can_dial && tls::AllowsUsage(sk_X509_value(chain, i), XKU_SSL_CLIENT);
+    can_accept = can_accept && tls::AllowsUsage(sk_X509_value(chain, i), XKU_SSL_SERVER);
+  }
+  if (policy.is_peer && !policy.needs_both_usages && can_accept) return "";
+  if (!can_dial) return "the extended key usage does not allow clientAuth";
+  if (policy.needs_both_usages && !tls::AllowsUsage(sk_X509_value(chain, 0), XKU_SSL_SERVER)) {
+    return "the extended key usage does not allow serverAuth, and a member certificate needs both usages";
+  }
+  return "";
+}
+
+// Returns why the allow lists exclude the certificate, or an empty string.
+std::string CheckAllowedNames(X509* leaf, const Policy& policy) {
+  if (!policy.allowed_cns.empty() && std::ranges::count(policy.allowed_cns, tls::CommonNameOf(leaf)) == 0) {
+    return policy.is_peer ? "the CN is not in peer_allowed_cns" : "the CN is not in allowed_cns";
+  }
+  const auto matches = [&](const std::string& host) { return tls::MatchesHost(leaf, host); };
+  if (policy.allowed_hostnames.empty() || std::ranges::any_of(policy.allowed_hostnames, matches)) return "";
+  return policy.is_peer ? "no SAN matches peer_allowed_hostnames" : "no SAN matches allowed_hostnames";
+}
+
 }  // namespace
 
-Verdict Judge(X509_STORE* store, std::string_view leaf_der, std::string_view chain_der, bool is_peer,
-              IdentityKind identity) {
+Verdict Judge(X509_STORE* store, std::string_view leaf_der, std::string_view chain_der,
+              const Policy& policy) {
   ERR_clear_error();
   const tls::X509Ptr leaf = TakeDer(&leaf_der);
   if (leaf == nullptr || !leaf_der.empty()) {
@@ -109,24 +120,23 @@ Verdict Judge(X509_STORE* store, std::string_view leaf_der, std::string_view cha
   }
   const std::string description = tls::Describe(leaf.get());
   if (store == nullptr)
-    return Refuse(tls::Refusal::kUnknownAuthority, description + ": no roots are configured");
+    return Refuse(tls::Refusal::kUnknownAuthority, description + ": no CA certificates are configured");
   const StoreContextPtr context(X509_STORE_CTX_new());
   if (context == nullptr || X509_STORE_CTX_init(context.get(), store, leaf.get(), chain.get()) != 1) {
     return Refuse(tls::Refusal::kOther, description + ": " + tls::LastError());
   }
-  X509_STORE_CTX_set_purpose(context.get(), X509_PURPOSE_SSL_CLIENT);
   X509_STORE_CTX_set_flags(context.get(), X509_V_FLAG_NO_CHECK_TIME);
   X509_STORE_CTX_set_verify_cb(context.get(), &tls::VerifyCallback);
   if (X509_verify_cert(context.get()) != 1) {
     const int code = X509_STORE_CTX_get_error(context.get());
     return Refuse(tls::RefusalOfVerify(code), description + ": " + X509_verify_cert_error_string(code));
   }
-  if (is_peer && X509_check_purpose(leaf.get(), X509_PURPOSE_SSL_SERVER, 0) != 1) {
-    return Refuse(tls::Refusal::kBadCertificate, description + ": not usable as a server certificate");
-  }
+  std::string why = CheckUsages(X509_STORE_CTX_get0_chain(context.get()), policy);
+  if (!why.empty()) return Refuse(tls::Refusal::kBadCertificate, description + ": " + why);
+  why = CheckAllowedNames(leaf.get(), policy);
+  if (!why.empty()) return Refuse(tls::Refusal::kBadCertificate, description + ": " + why);
   Verdict verdict;
-  std::string why;
-  if (!NameOf(leaf.get(), is_peer, identity, &verdict.principal, &why)) {
+  if (!NameOf(leaf.get(), policy, &verdict.principal, &why)) {
     return Refuse(tls::Refusal::kNoIdentity, description + ": " + why);
   }
   ERR_clear_error();

@@ -25,9 +25,8 @@ struct Verdict {
 //
 // store     roots and revocation lists; its users are serialized by the caller.
 // leaf      DER. chain: the rest of what was shown, DER after DER.
-// is_peer   a member: usable on both ends of a connection; its principal is the CN, else a SAN. A client
-//           is named by `identity`, and refused without such a name.
-Verdict Judge(X509_STORE* store, std::string_view leaf, std::string_view chain, bool is_peer,
-              IdentityKind identity);
+// policy    A member's principal is its CN, else a SAN. A client is named by `identity`. It is anonymous without a CN,
+//           and refused without the SAN that `identity` asks for.
+Verdict Judge(X509_STORE* store, std::string_view leaf, std::string_view chain, const Policy& policy);
 
 }  // namespace keyway::auth_mtls

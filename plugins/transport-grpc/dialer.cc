@@ -39,14 +39,14 @@ void Dialer::SetUrls(std::vector<Url> urls) {
   if (state_ == State::kWaiting) {
     WaitBeforeRound(true);
   } else if (!is_kept && state_ == State::kUp) {
-    Lose("the URL was removed");
+    Lose("the URL was removed from the member");
   } else if (!is_kept) {
     Restart();
   }
 }
 
 void Dialer::Restart() {
-  if (state_ == State::kUp) return Lose("this member has another id");
+  if (state_ == State::kUp) return Lose("this member's id has changed");
   CloseChannel();
   WaitBeforeRound(true);
 }
@@ -80,10 +80,10 @@ void Dialer::OnTime(uint64_t now) {
       url_index_ = 0;
       return Advance();
     case State::kOpening:
-      return Fail("no connection and no answer to the greeting in time");
+      return Fail("connection and handshake timed out");
     case State::kAuthenticating:
     case State::kOpeningBulk:
-      return Fail("no answer to the greeting in time");
+      return Fail("no response to the handshake in time");
     case State::kUp:
       return CheckPulse();
   }
@@ -165,7 +165,7 @@ void Dialer::OnOpened(Stream* stream) {
     return Fail("a node without a member id is at this address");
   if (stream->lane() == KW_LANE_BULK) {
     const bool is_same = stream->AuthProperty(GRPC_X509_PEM_CERT_PROPERTY_NAME) == leaf_pem_;
-    return is_same ? GoUp() : Fail("its second connection shows another certificate");
+    return is_same ? GoUp() : Fail("the peer presented a different certificate on its second connection");
   }
   address_ = PlainAddress(stream->Peer());
   state_ = State::kAuthenticating;
@@ -275,7 +275,7 @@ void Dialer::OnMessage(Stream*, std::string_view bytes) {
     }
   }
   if (result == ParseResult::kEnd) return;
-  const std::string reason = result == ParseResult::kBad ? error : "a frame out of place";
+  const std::string reason = result == ParseResult::kBad ? error : "unexpected frame type";
   state_ == State::kUp ? Lose(reason) : Fail(reason);
 }
 

@@ -33,7 +33,7 @@ void Inbound::Close() {
 }
 
 std::string Inbound::CheckHello(const Hello& hello) const {
-  if (!hello.has_version) return "no greeting";
+  if (!hello.has_version) return "the first message is not a handshake";
   if (hello.version != kVersion) {
     return "protocol version " + std::to_string(hello.version) + "; this member speaks version " +
            std::to_string(kVersion);
@@ -54,7 +54,7 @@ std::string Inbound::CheckHello(const Hello& hello) const {
 std::string Inbound::CheckCertificate() const {
   const std::shared_ptr<const Material> material = io_->tls_server().current();
   const std::string refusal = CheckChain(*material, chain_, false, is_welcome_);
-  return refusal.empty() ? io_->NameMismatch(peer_, chain_) : refusal;
+  return refusal.empty() ? io_->NameMismatch(peer_, chain_, address_) : refusal;
 }
 
 void Inbound::Greet(const Hello& hello) {
@@ -86,7 +86,7 @@ void Inbound::CheckAgain() {
 }
 
 void Inbound::CheckName() {
-  const std::string refusal = io_->NameMismatch(peer_, chain_);
+  const std::string refusal = io_->NameMismatch(peer_, chain_, address_);
   if (!refusal.empty()) is_welcome_ ? End(false, refusal) : Refuse(refusal);
 }
 
@@ -122,7 +122,7 @@ bool Inbound::TakeBulk(Stream* stream, const Hello& hello) {
 
 void Inbound::OnTime(uint64_t now) {
   if (deadline_ns_ == kNever) return;
-  if (now >= deadline_ns_) return End(false, "no complete greeting in time");
+  if (now >= deadline_ns_) return End(false, "no complete handshake in time");
   io_->NoteDeadline(deadline_ns_);
 }
 
@@ -168,7 +168,7 @@ void Inbound::OnMessage(Stream* stream, std::string_view bytes) {
       SendAnswers();
     } else {
       Deliver();
-      return End(false, "a frame out of place");
+      return End(false, "unexpected frame type");
     }
   }
 }
@@ -195,7 +195,7 @@ void Inbound::SendAnswers() {
 void Inbound::OnSent(Stream*) { SendAnswers(); }
 
 void Inbound::OnClosed(Stream*, grpc_status_code, const std::string&) {
-  End(true, is_welcome_ ? "" : "closed before its greeting was answered");
+  End(true, is_welcome_ ? "" : "closed before the handshake was answered");
 }
 
 void Inbound::Refuse(const std::string& reason) {

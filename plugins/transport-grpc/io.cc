@@ -80,7 +80,9 @@ std::vector<grpc_arg> Io::CommonArguments() const {
   return args;
 }
 
-bool Io::Listen(const Url& url, std::string* error) { return server_->Listen(url, error); }
+bool Io::Listen(const std::vector<keyway::Url>& urls, std::string* error) {
+  return server_->Listen(urls, error);
+}
 
 void Io::Run(uint64_t self_id, std::string token, const kw_transport_sink* sink) {
   self_id_ = self_id;
@@ -267,7 +269,7 @@ void Io::CheckMaterial() {
 void Io::OnCall(Stream* stream, const Hello& hello) {
   const std::string address = PlainAddress(stream->Peer());
   if (hello.lane >= std::size(kPaths)) {
-    NoteRejected(address, "a call of another service");
+    NoteRejected(address, "call to an unknown gRPC service");
     stream->Refuse(GRPC_STATUS_UNIMPLEMENTED, "this port is for members of a Keyway cluster");
     return stream->Release();
   }
@@ -280,7 +282,7 @@ void Io::OnCall(Stream* stream, const Hello& hello) {
     for (const auto& [inbound, owned] : inbounds_) {
       if (inbound->TakeBulk(stream, hello)) return;
     }
-    stream->Refuse(GRPC_STATUS_FAILED_PRECONDITION, "no control stream goes with it");
+    stream->Refuse(GRPC_STATUS_FAILED_PRECONDITION, "the bulk stream has no matching control stream");
     return stream->Release();
   }
   auto inbound = std::make_unique<Inbound>(this, stream, address, ++last_arrival_);
@@ -301,7 +303,7 @@ void Io::EvictStranger() {
     if (oldest == nullptr || inbound->arrival() < oldest->arrival()) oldest = inbound;
   }
   if (count <= kStrangersMax + dialers_.size()) return;
-  NoteRejected(oldest->address(), "too many sessions of senders that are not known to be members");
+  NoteRejected(oldest->address(), "too many sessions from senders that are not known members");
   OnInboundEnded(oldest, false);
 }
 
@@ -372,8 +374,10 @@ Peer* Io::FindPeer(uint64_t id) const {
   return found == dialers_.end() ? nullptr : found->second->peer();
 }
 
-std::string Io::NameMismatch(uint64_t id, const PeerChain& shown) const {
+std::string Io::NameMismatch(uint64_t id, const PeerChain& shown, const std::string& address) const {
   if (shown.empty()) return "";
+  if (tls::IsExemptFromNameCheck(options_.peer_name_check, shown.certificates.front().get(), address))
+    return "";
   const auto dialer = dialers_.find(id);
   const bool is_peer = dialer != dialers_.end();
   if (!is_peer && expected_.empty()) return "";
@@ -384,7 +388,7 @@ std::string Io::NameMismatch(uint64_t id, const PeerChain& shown) const {
     hosts += (hosts.empty() ? "" : ", ") + url.host;
   }
   return "name_mismatch: the certificate is for " + shown.Names() + ", but " +
-         (is_peer ? "member " + Hex(id) + " is" : "the members that are configured are") + " at " +
+         (is_peer ? "member " + Hex(id) + " is" : "the configured members are") + " at " +
          (hosts.empty() ? "no known host" : hosts);
 }
 

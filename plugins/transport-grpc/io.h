@@ -36,6 +36,7 @@ struct Options {
   uint64_t connect_timeout_ns = 1'000'000'000;
   uint64_t keepalive_interval_ns = 1'000'000'000;
   size_t send_buffer_bytes = 32u << 20;
+  tls::PeerNameCheck peer_name_check = tls::PeerNameCheck::kMember;
 };
 
 inline constexpr uint64_t kNever = UINT64_MAX;
@@ -92,7 +93,7 @@ class Io {
   ~Io();
 
   // [control] In this order; Stop() undoes all.
-  bool Listen(const Url& url, std::string* error);
+  bool Listen(const std::vector<keyway::Url>& urls, std::string* error);
   void Run(uint64_t self_id, std::string token, const kw_transport_sink* sink);
   void Stop();
   // [core] The newest post counts.
@@ -140,7 +141,7 @@ class Io {
   void OnInboundEnded(Inbound* inbound, bool by_peer);
   Peer* FindPeer(uint64_t id) const;
   // Empty, or why the certificate is not one of the member `id`: it is for the host of none of its URLs.
-  std::string NameMismatch(uint64_t id, const PeerChain& shown) const;
+  std::string NameMismatch(uint64_t id, const PeerChain& shown, const std::string& address) const;
   // Counts and, now and then, logs a connection that this side rejects.
   void NoteRejected(const std::string& address, const std::string& reason);
   // Asks for TLS material again from time to time, from now on.

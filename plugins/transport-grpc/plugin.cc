@@ -79,6 +79,7 @@ int32_t GrpcPlugin::Create(const kw_host* host, const ConfigReader& config, std:
   options.connect_timeout_ns = static_cast<uint64_t>(config.Int("connect_timeout", 1000)) * kNsPerMs;
   options.keepalive_interval_ns = static_cast<uint64_t>(config.Int("keepalive_interval", 1000)) * kNsPerMs;
   options.send_buffer_bytes = static_cast<size_t>(config.Int("send_buffer_bytes", int64_t{32} << 20));
+  options.peer_name_check = tls::ParsePeerNameCheck(config.String("peer_name_check"));
   auto plugin = std::make_unique<GrpcPlugin>();
   plugin->transport_ = std::make_unique<Transport>(host, options);
   *out = std::move(plugin);
@@ -86,23 +87,24 @@ int32_t GrpcPlugin::Create(const kw_host* host, const ConfigReader& config, std:
 }
 
 void GrpcPlugin::Check(const OptionCheck& check) {
-  const auto fault_of = [](const std::string& text) {
+  const auto fault_of = [](const std::string& text, UrlUse use) {
     Url url;
     std::string fault;
-    return ParseUrl(text, &url, &fault) ? "" : fault;
+    return ParseUrl(text, &url, &fault, use) ? "" : fault;
   };
-  check.Each("listen_urls", fault_of);
-  check.Each("member_urls", fault_of);
+  check.Each("listen_urls", [&](const std::string& url) { return fault_of(url, UrlUse::kPeerListener); });
+  check.Each("member_urls", [&](const std::string& url) { return fault_of(url, UrlUse::kPeers); });
 }
 
 constexpr const char* kProvides[] = {KW_TRANSPORT, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, KW_IDENTITY, nullptr};
 constexpr kw_config_field kFields[] = {
-    {"connect_timeout", "duration(10..60000)", "1s", "how long one address of a peer may take to connect"},
+    {"connect_timeout", "duration(10..60000)", "1s", "Time limit for connecting to one address of a peer."},
     {"keepalive_interval", "duration(100..60000)", "1s",
-     "between two pings; the connection to a host that vanished ends after five of them"},
+     "Time between pings. A connection is closed after five intervals without a response."},
     {"send_buffer_bytes", "bytes(1048576..1073741824)", "32MiB",
-     "bulk frames that may wait for one peer; more are left to the core"},
+     "Bulk data (log entries and snapshots) that may be queued for one peer before sending pauses."},
+    tls::kPeerNameCheckField,
 };
 constexpr kw_descriptor kDescriptor = {
     .size = sizeof(kw_descriptor),

@@ -29,16 +29,36 @@ std::string ErrnoText(int code) {
   return strerror_r(code, text, sizeof(text));
 }
 
-// Why `address` cannot be bound; gRPC only says that it cannot.
-std::string WhyUnbound(const addrinfo& address) {
-  const int fd = socket(address.ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+// Why `address` cannot be bound, or empty if it can; gRPC only says that it cannot.
+std::string WhyUnbound(const Address& address) {
+  const int fd = socket(address.storage.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
   if (fd < 0) return ErrnoText(errno);
   const int yes = 1;
   setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof(yes));
-  const bool ok = bind(fd, address.ai_addr, address.ai_addrlen) == 0 && listen(fd, 1) == 0;
+  const bool ok =
+      bind(fd, reinterpret_cast<const sockaddr*>(&address.storage), address.size) == 0 && listen(fd, 1) == 0;
   const int code = errno;
   close(fd);
-  return ok ? "gRPC cannot listen there" : ErrnoText(code);
+  return ok ? "" : ErrnoText(code);
+}
+
+std::vector<Address> ResolveListener(const keyway::Url& url, std::string* error) {
+  addrinfo hints = {};
+  hints.ai_socktype = SOCK_STREAM;
+  addrinfo* found = nullptr;
+  const int result = getaddrinfo(url.host.c_str(), std::to_string(url.port).c_str(), &hints, &found);
+  std::vector<Address> addresses;
+  if (result != 0) {
+    *error = gai_strerror(result);
+    return addresses;
+  }
+  for (const addrinfo* at = found; at != nullptr; at = at->ai_next) {
+    Address& address = addresses.emplace_back();
+    std::memcpy(&address.storage, at->ai_addr, at->ai_addrlen);
+    address.size = at->ai_addrlen;
+  }
+  freeaddrinfo(found);
+  return addresses;
 }
 
 // A socket file that nobody listens on is left of a crash, and gRPC replaces it.
@@ -57,7 +77,7 @@ grpc_server* NewServer(Io* io) {
   args.push_back(Number(GRPC_ARG_ALLOW_REUSEPORT, 0));
   args.push_back(Number(GRPC_ARG_MAX_CONCURRENT_STREAMS, 8));
   args.push_back(
-      Number(GRPC_ARG_SERVER_HANDSHAKE_TIMEOUT_MS, static_cast<int>(kGreetingTimeoutNs / 1'000'000)));
+      Number(GRPC_ARG_SERVER_HANDSHAKE_TIMEOUT_MS, static_cast<int>(tls::kHandshakeTimeoutNs / 1'000'000)));
   args.push_back(Number(GRPC_ARG_MAX_CONNECTION_IDLE_MS, kIdleConnectionMs));
   args.push_back(Number(GRPC_ARG_HTTP2_MIN_RECV_PING_INTERVAL_WITHOUT_DATA_MS, 50));
   args.push_back(Number(GRPC_ARG_HTTP2_MAX_PING_STRIKES, 0));
@@ -82,44 +102,36 @@ bool Server::AddPort(const std::string& address, bool is_tls, std::string* error
   return port != 0;
 }
 
-bool Server::Listen(const Url& url, std::string* error) {
-  if (url.is_tls && io_->tls_server().Refresh(error) == nullptr) return false;
-  if (url.is_unix) {
-    if (IsUnixSocketTaken(url.host)) {
-      *error = "address already in use";
-      return false;
-    }
-    return AddPort(url.ListenAddress(), false, error);
-  }
-  addrinfo hints = {};
-  hints.ai_socktype = SOCK_STREAM;
-  hints.ai_flags = AI_PASSIVE | (url.IsNumeric() ? AI_NUMERICHOST : 0);
-  addrinfo* found = nullptr;
-  const int result = getaddrinfo(url.host.c_str(), std::to_string(url.port).c_str(), &hints, &found);
-  if (result != 0) {
-    *error = "name \"" + url.host + "\": " + gai_strerror(result);
-    return false;
-  }
-  size_t opened = 0;
-  bool ok = true;
-  for (const addrinfo* at = found; ok && at != nullptr; at = at->ai_next) {
-    char host[INET6_ADDRSTRLEN] = "";
-    getnameinfo(at->ai_addr, at->ai_addrlen, host, sizeof(host), nullptr, 0, NI_NUMERICHOST);
-    const std::string address =
-        (at->ai_family == AF_INET6 ? "[" + std::string(host) + "]" : std::string(host)) + ":" +
-        std::to_string(url.port);
-    // Asked before gRPC, which says no reason and takes the other family where one is taken.
-    const std::string why = WhyUnbound(*at);
-    if (why == "gRPC cannot listen there" && AddPort(address, url.is_tls, error)) {
-      ++opened;
+bool Server::Listen(const std::vector<keyway::Url>& urls, std::string* error) {
+  std::vector<ListenAddress> plan;
+  if (!PlanListeners(urls, ResolveListener, &plan, error)) return false;
+  bool is_any_bound = plan.empty();
+  for (const ListenAddress& planned : plan) {
+    if (Bind(planned, error)) {
+      is_any_bound = true;
       continue;
     }
-    *error = address + ": " + why;
-    // A name may have an IPv6 address on a machine without IPv6; one address is enough then.
-    ok = at->ai_family == AF_INET6 && found->ai_next != nullptr;
+    *error = "cannot listen on " + planned.url.text + ": " + *error;
+    if (!planned.is_optional) return false;
   }
-  freeaddrinfo(found);
-  return ok && opened > 0;
+  return is_any_bound;
+}
+
+// gRPC binds a wildcard address in both IP families.
+bool Server::Bind(const ListenAddress& planned, std::string* error) {
+  const keyway::Url& url = planned.url;
+  if (url.is_tls && io_->tls_server().Refresh(error) == nullptr) return false;
+  const std::string address = planned.address.ToString();
+  if (url.is_unix) {
+    if (!IsUnixSocketTaken(url.host)) return AddPort(address, false, error);
+    *error = "address already in use";
+    return false;
+  }
+  // Asked before gRPC, which says no reason and takes the other family where one is taken.
+  *error = WhyUnbound(planned.address);
+  if (error->empty() && AddPort(address, url.is_tls, error)) return true;
+  *error = address + ": " + *error;
+  return false;
 }
 
 void Server::Run() {

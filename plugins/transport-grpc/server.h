@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "keyway/listen_plan.hpp"
 #include "stream.h"
 #include "url.h"
 
@@ -23,7 +24,7 @@ class Server {
   ~Server();
 
   // [control] Binds the addresses of the URL. False: `*error` names the address and the fault.
-  bool Listen(const Url& url, std::string* error);
+  bool Listen(const std::vector<keyway::Url>& urls, std::string* error);
   // [control] Calls are taken from now on, by the I/O thread.
   void Run();
 
@@ -52,6 +53,7 @@ class Server {
     bool is_complete = false;
     void Complete(bool) override { is_complete = true; }
   };
+  bool Bind(const ListenAddress& planned, std::string* error);
   bool AddPort(const std::string& address, bool is_tls, std::string* error);
 
   Io* const io_;

@@ -106,10 +106,12 @@ std::string PeerChain::Names() const {
 
 std::string CheckChain(const Material& material, const PeerChain& peer, bool is_server, bool is_open) {
   if (peer.empty()) {
-    return material.must_show_certificate || is_server ? "no_certificate: none was shown" : "";
+    return material.must_show_certificate || is_server
+               ? "no_certificate: the other side presented no certificate"
+               : "";
   }
   if (material.store == nullptr) {
-    return is_server ? "unknown_ca: there are no roots to verify it with" : "";
+    return is_server ? "unknown_ca: no CA certificates are configured" : "";
   }
   struct Context {
     X509_STORE_CTX* context = X509_STORE_CTX_new();
@@ -124,7 +126,8 @@ std::string CheckChain(const Material& material, const PeerChain& peer, bool is_
   if (X509_STORE_CTX_init(check.context, material.store.get(), leaf, check.rest) != 1) return LastError();
   X509_STORE_CTX_set_default(check.context, is_server ? "ssl_server" : "ssl_client");
   if (is_open) X509_STORE_CTX_set_flags(check.context, X509_V_FLAG_NO_CHECK_TIME);
-  X509_STORE_CTX_set_verify_cb(check.context, &tls::VerifyCallback);
+  X509_STORE_CTX_set_verify_cb(check.context, is_server ? &tls::VerifyCallbackFor<XKU_SSL_SERVER>
+                                                        : &tls::VerifyCallbackFor<XKU_SSL_CLIENT>);
   const bool is_good = X509_verify_cert(check.context) == 1;
   const int error = X509_STORE_CTX_get_error(check.context);
   ERR_clear_error();
@@ -184,20 +187,20 @@ std::shared_ptr<Material> TlsRole::Build(const kw_tls& given, std::string* error
   material->roots = View(given.roots);
   if (View(given.min_version) == "1.3") {
     return fail(
-        "min_version 1.3 cannot be enforced by this gRPC; use 1.2 (members still agree on 1.3) or "
+        "min_version 1.3 cannot be enforced by transport-grpc; use 1.2 (members still agree on 1.3) or "
         "transport-tcp");
   }
   if (given.ciphers.len > 0) {
     return fail(
-        "a list of ciphers cannot be given to this gRPC (its own is strict); leave it empty or use "
+        "a list of ciphers or a max_version cannot be enforced by transport-grpc; remove them or use "
         "transport-tcp");
   }
   if (!material->chain.empty() ? !KeyFits(material->chain, material->key) : is_server) {
     return fail(material->chain.empty() ? "no certificate chain"
-                                        : "the private key does not fit the certificate: " + LastError());
+                                        : "the private key does not match the certificate: " + LastError());
   }
   const bool must_verify = !is_server || material->must_show_certificate;
-  if (must_verify && given.roots.len == 0) return fail("no roots to verify the other end with");
+  if (must_verify && given.roots.len == 0) return fail("no CA certificates to verify the other side with");
   if (given.roots.len > 0) {
     material->store.reset(X509_STORE_new());
     std::string why;
@@ -219,7 +222,8 @@ grpc_ssl_certificate_config_reload_status TlsRole::Fetch(void* raw,
   }
   const grpc_ssl_pem_key_cert_pair pair = {material->key.c_str(), material->chain.c_str()};
   // gRPC insists on roots. It only names them to clients, to help them choose a certificate.
-  const std::string& named = material->roots.empty() ? material->chain : material->roots;
+  const bool names_roots = !material->roots.empty() && material->roots.size() <= tls::kNamedRootsBytesMax;
+  const std::string& named = names_roots ? material->roots : material->chain;
   *config = grpc_ssl_server_certificate_config_create(named.c_str(), &pair, 1);
   served->is_any = true;
   served->generation = material->generation;

@@ -314,7 +314,7 @@ TEST_F(Tls, OneThatJoinsHearsOnlyTheHostsThatAreConfigured) {
   Pair pair(&identity, &identity);
   pair.two.SetPeers(0, {{0, {"https://127.0.0.7:2380"}}});
   pair.one.SetPeers({{2, {pair.two.url()}}});
-  EXPECT_TRUE(pair.one.host().WaitForLog("but the members that are configured are at 127.0.0.7"));
+  EXPECT_TRUE(pair.one.host().WaitForLog("but the configured members are at 127.0.0.7"));
   EXPECT_EQ(pair.two.sink().TakeFrames().size(), 0u);
   pair.two.SetPeers(0, {{0, {"https://127.0.0.7:2380", pair.one.url()}}});
   EXPECT_TRUE(pair.one.sink().WaitForState(2, KW_PEER_UP));

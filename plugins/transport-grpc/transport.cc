@@ -26,20 +26,20 @@ void Transport::Stop() {
 int32_t Transport::Listen(uint64_t self_id, const char* token, const char* const* urls, size_t url_count,
                           const kw_transport_sink* sink, kw_error* error) {
   if (io_ == nullptr || is_listening_)
-    return Fail(error, KW_FAILED_PRECONDITION, "listen: once, after start");
+    return Fail(error, KW_FAILED_PRECONDITION, "listen() must be called once, after start()");
   const std::string token_text = token == nullptr ? "" : token;
   if (token_text.size() > kTokenBytesMax) {
     return Fail(error, KW_INVALID_ARGUMENT, "the cluster token has ", std::to_string(token_text.size()),
                 " bytes; at most 1024 are possible");
   }
+  std::vector<keyway::Url> parsed;
+  std::string text;
   for (size_t i = 0; i < url_count; ++i) {
     Url url;
-    std::string text;
-    if (!ParseUrl(urls[i], &url, &text)) return Fail(error, KW_INVALID_ARGUMENT, text);
-    if (!io_->Listen(url, &text)) {
-      return Fail(error, KW_UNAVAILABLE, "cannot listen on ", url.text, ": ", text);
-    }
+    if (!ParseUrl(urls[i], &url, &text, UrlUse::kPeerListener)) return Fail(error, KW_INVALID_ARGUMENT, text);
+    parsed.push_back(url);
   }
+  if (!io_->Listen(parsed, &text)) return Fail(error, KW_UNAVAILABLE, text);
   io_->Run(self_id, token_text, sink);
   is_listening_ = true;
   return KW_OK;
@@ -82,7 +82,7 @@ std::vector<Url> Transport::UsableUrls(const kw_peer& peer, std::string* first_f
 }
 
 int32_t Transport::SetPeers(uint64_t self_id, const kw_peer* peers, size_t peer_count, kw_error* error) {
-  if (!is_listening_) return Fail(error, KW_FAILED_PRECONDITION, "set_peers: after listen");
+  if (!is_listening_) return Fail(error, KW_FAILED_PRECONDITION, "set_peers() must be called after listen()");
   std::map<uint64_t, std::shared_ptr<Peer>> next;
   Io::Plan plan;
   plan.self_id = self_id;

@@ -128,13 +128,13 @@ TEST(Greeting, AnotherProtocolVersionIsRefusedByName) {
 
 TEST(Greeting, FaultsAreRefusedByName) {
   const std::pair<RawCall::Greeting, const char*> cases[] = {
-      {{.version = ""}, "no greeting"},
+      {{.version = ""}, "the first message is not a handshake"},
       {{.token = "other"},
        "another cluster token: the [cluster] token of the node that dials is not that of member 1"},
       {{.target = "3"}, "this is member 1, not 3"},
       {{.sender = "1"}, "member 1 is this one"},
       {{.path = "/etcdserverpb.KV/Put"}, "this port is for members of a Keyway cluster"},
-      {{.path = kPaths[KW_LANE_BULK]}, "no control stream goes with it"}};
+      {{.path = kPaths[KW_LANE_BULK]}, "the bulk stream has no matching control stream"}};
   for (const auto& [greeting, reason] : cases) {
     Member member(1, LocalUrl(FreePort()));
     RawCall call(member.url(), greeting);
@@ -195,7 +195,7 @@ TEST(Session, ThoseOfUnknownSendersAreFew) {
     ASSERT_TRUE(strangers.back()->is_welcome());
   }
   strangers.front()->WaitForEnd();  // The oldest.
-  EXPECT_TRUE(members[0]->host().WaitForLog("too many sessions of senders that are not known to be members"));
+  EXPECT_TRUE(members[0]->host().WaitForLog("too many sessions from senders that are not known members"));
   EXPECT_TRUE(members[1]->Send(1, std::string(10 << 20, 'm')));
   EXPECT_TRUE(members[0]->sink().WaitForFrames(1));
   EXPECT_EQ(members[0]->sink().StateCount(2, KW_PEER_DOWN), 0);

@@ -7,8 +7,8 @@
 
 namespace keyway::transport_grpc {
 
-bool ParseUrl(std::string_view text, Url* out, std::string* error) {
-  if (!keyway::ParseUrl(text, out, error)) return false;
+bool ParseUrl(std::string_view text, Url* out, std::string* error, UrlUse use) {
+  if (!keyway::ParseUrl(text, out, error, use)) return false;
   if (!out->is_unix || out->host.front() == '/') return true;
   *error = "URL \"" + std::string(text) + "\": the path is not absolute";
   return false;

@@ -20,7 +20,7 @@ struct Url : keyway::Url {
 };
 
 // False: `*error` names the URL and the fault.
-bool ParseUrl(std::string_view text, Url* out, std::string* error);
+bool ParseUrl(std::string_view text, Url* out, std::string* error, UrlUse use = UrlUse::kPeers);
 
 // "ipv4:127.0.0.1:40312" (of gRPC, percent-encoded) as "127.0.0.1:40312".
 std::string PlainAddress(std::string_view grpc_address);

@@ -40,7 +40,7 @@ ParseResult Parse(std::string_view* bytes, Header* header, std::string_view* pay
     *error = why;
     return ParseResult::kBad;
   };
-  if (bytes->size() < kHeaderBytes) return bad("a cut frame header");
+  if (bytes->size() < kHeaderBytes) return bad("truncated frame header");
   const char* at = bytes->data();
   header->size = Load<uint32_t>(at);
   const uint8_t kind = Load<uint8_t>(at + 4);
@@ -52,7 +52,7 @@ ParseResult Parse(std::string_view* bytes, Header* header, std::string_view* pay
   if (header->lane > KW_LANE_BULK || Load<uint16_t>(at + 6) != 0)
     return bad("unknown lane or flags of a frame");
   if (header->size > kFrameBytesMax) return bad("frame over the size limit");
-  if (header->size > bytes->size() - kHeaderBytes) return bad("a cut frame");
+  if (header->size > bytes->size() - kHeaderBytes) return bad("truncated frame");
   *payload = bytes->substr(kHeaderBytes, header->size);
   if (Load<uint32_t>(at + 8) != kw_crc32c(kw_crc32c(0, at, 8), payload->data(), payload->size())) {
     return bad("wrong checksum");

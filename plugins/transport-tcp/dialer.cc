@@ -47,14 +47,14 @@ void Dialer::SetUrls(std::vector<Url> urls) {
   if (state_ == State::kWaiting) {
     if (!urls_.empty()) WaitBeforeRound(true);
   } else if (!is_kept && state_ == State::kUp) {
-    Lose("the URL was removed");
+    Lose("the URL was removed from the member");
   } else if (!is_kept) {
     Restart();
   }
 }
 
 void Dialer::Restart() {
-  if (state_ == State::kUp) return Lose("this member has another id");
+  if (state_ == State::kUp) return Lose("this member's id has changed");
   if (resolve_ticket_ != 0) io_->resolver().Forget(std::exchange(resolve_ticket_, 0));
   CloseStream();
   addresses_.clear();
@@ -90,13 +90,13 @@ void Dialer::OnTime(uint64_t now_ns) {
       return BeginRound();
     case State::kResolving:
       io_->resolver().Forget(std::exchange(resolve_ticket_, 0));
-      return Fail("no answer to the name query for \"" + url_.host + "\"");
+      return Fail("DNS lookup timed out for \"" + url_.host + "\"");
     case State::kConnecting:
       return Fail("connect: timed out");
     case State::kTls:
     case State::kAuthenticating:
     case State::kGreeting:
-      return Fail("no answer to the greeting in time");
+      return Fail("no response to the handshake in time");
     case State::kUp:
       return CheckPulse();
   }
@@ -203,7 +203,7 @@ void Dialer::OnConnected() {
     char text[128];
     return Fail(std::string("connect: ") + strerror_r(code, text, sizeof(text)));
   }
-  SetDeadline(kGreetingTimeoutNs);
+  SetDeadline(stream_->is_tls() ? tls::kHandshakeTimeoutNs : kGreetingTimeoutNs);
   if (stream_->is_tls()) {
     state_ = State::kTls;
     return AdvanceTls();
@@ -253,7 +253,7 @@ void Dialer::SendHello() {
   const std::string hello = EncodeHello(io_->token(), io_->self_id(), peer_->id);
   const iovec piece = {const_cast<char*>(hello.data()), hello.size()};
   if (stream_->Write(&piece, 1) != static_cast<ssize_t>(hello.size()) || stream_->has_pending()) {
-    return Fail("the greeting could not be sent");
+    return Fail("the handshake could not be sent");
   }
   state_ = State::kGreeting;
   io_->loop().Change(stream_->fd(), kReadEvents, this);
@@ -264,14 +264,15 @@ void Dialer::ReadAnswer() {
   char bytes[kHeaderBytes + kGreetingBytesMax];
   const ssize_t got = stream_->Read(bytes, sizeof(bytes));
   if (got == -EAGAIN) return;
-  if (got == 0 && !stream_->is_tls()) return Fail("closed at the greeting, as by a member that has https://");
-  if (got <= 0) return Fail(got == 0 ? "closed without an answer to the greeting" : stream_->error());
+  if (got == 0 && !stream_->is_tls())
+    return Fail("closed during the handshake; the member may be listening on https://");
+  if (got <= 0) return Fail(got == 0 ? "closed without a response to the handshake" : stream_->error());
   received_.append(bytes, static_cast<size_t>(got));
   Message message;
   const char* error = nullptr;
   const ParseResult result = Parse(received_, kGreetingBytesMax, &message, &error);
   if (result == ParseResult::kNeedMore) return;
-  if (result == ParseResult::kBad) return Fail(std::string("answer to the greeting: ") + error);
+  if (result == ParseResult::kBad) return Fail(std::string("response to the handshake: ") + error);
   uint64_t acceptor = 0;
   uint64_t number = 0;
   std::string_view reason;
@@ -282,7 +283,7 @@ void Dialer::ReadAnswer() {
     return Fail("the peer speaks protocol version " + std::to_string(message.header.version));
   }
   if (message.header.kind != Kind::kWelcome || !DecodeWelcome(message.payload, &acceptor, &number)) {
-    return Fail("a message out of place in answer to the greeting");
+    return Fail("unexpected message in response to the handshake");
   }
   if (acceptor != 0 && peer_->id != 0 && acceptor != peer_->id) {
     return Fail("member " + Hex(acceptor) + " is at this address");
@@ -336,7 +337,7 @@ bool Dialer::IsLinkBusy() const {
 
 void Dialer::CheckPulse() {
   const uint64_t now = io_->loop().now_ns();
-  if (IsUnanswered(now)) return Lose("no answer to a ping");
+  if (IsUnanswered(now)) return Lose("no response to a ping");
   const Pulse::Beat beat = peer_->pulse.OnTime(now, peer_->round_trip_ns.load(std::memory_order_relaxed),
                                                io_->options().keepalive_interval_ns, IsLinkBusy());
   if (beat.is_silent && is_reported_up_) {
@@ -381,7 +382,7 @@ void Dialer::HandleAnswers() {
     const Kind kind = message.header.kind;
     uint64_t number;
     if ((kind != Kind::kPong && kind != Kind::kMine) || !DecodeNumber(message.payload, &number)) {
-      return Lose("a message out of place");
+      return Lose("unexpected message type");
     }
     if (kind == Kind::kMine) {
       io_->OnMine(peer_->id, number);

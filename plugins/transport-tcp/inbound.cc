@@ -73,7 +73,7 @@ Inbound::Inbound(Io* io, std::unique_ptr<Stream> stream, std::string address, ui
       address_(std::move(address)),
       arrival_(arrival),
       state_(stream_->is_tls() ? State::kTls : State::kGreeting),
-      deadline_ns_(io->loop().now_ns() + kGreetingTimeoutNs),
+      deadline_ns_(io->loop().now_ns() + (stream_->is_tls() ? tls::kHandshakeTimeoutNs : kGreetingTimeoutNs)),
       buffer_(kGreetingBufferBytes) {
   io_->loop().NoteDeadline(deadline_ns_);
 }
@@ -90,7 +90,7 @@ void Inbound::OnTime(uint64_t now_ns) {
     io_->NoteRefused(address_, tls::Refusal::kTimeout, "no TLS handshake in time");
     End(false, "");
   } else if (now_ns >= deadline_ns_) {
-    End(false, "no greeting in time");
+    End(false, "no handshake in time");
   } else {
     io_->loop().NoteDeadline(deadline_ns_);
   }
@@ -98,7 +98,7 @@ void Inbound::OnTime(uint64_t now_ns) {
 
 void Inbound::OnEvents(uint32_t events) {
   if (state_ == State::kAuthenticating && (events & (EPOLLERR | EPOLLHUP)) != 0) {
-    return End(true, "closed before its greeting");
+    return End(true, "closed before the handshake");
   }
   if (rest_until_ns_ != 0) return End(true, "");  // Nothing else is asked for.
   if (state_ == State::kTls && io_->TakeHandshakeStep()) AdvanceTls();
@@ -145,7 +145,7 @@ void Inbound::Reauthenticate() {
 }
 
 bool Inbound::HasName(uint64_t id, std::string* why) const {
-  *why = io_->NameMismatch(id, shown_);
+  *why = io_->NameMismatch(id, shown_, address_);
   return why->empty();
 }
 
@@ -164,7 +164,7 @@ void Inbound::Believe() {
 }
 
 void Inbound::TellMine(uint64_t number) {
-  if (!Send(EncodeNumber(Kind::kMine, number))) End(false, "does not read what it is told");
+  if (!Send(EncodeNumber(Kind::kMine, number))) End(false, "the sender does not read responses");
 }
 
 void Inbound::ReadAll() {
@@ -187,7 +187,7 @@ void Inbound::ReadAll() {
     const ssize_t got = stream_->Read(to, size);
     if (got == -EAGAIN) return;
     if (got <= 0) {
-      return End(true, state_ == State::kGreeting ? "closed before its greeting" : "");
+      return End(true, state_ == State::kGreeting ? "closed before the handshake" : "");
     }
     buffer_.Filled(static_cast<size_t>(got));
     if (!HandleMessages()) return;
@@ -213,7 +213,7 @@ void Inbound::ReadStranger() {
   if (frame_bytes > kHeaderBytes + kStrangerFrameBytesMax) {
     const uint64_t now = io_->loop().now_ns();
     if (large_until_ns_ == 0) large_until_ns_ = now + kStrangerLargeNs;
-    if (now >= large_until_ns_) return End(false, "a large frame of a sender that is no member");
+    if (now >= large_until_ns_) return End(false, "large frame from a sender that is not a known member");
     return Rest();
   }
   large_until_ns_ = 0;
@@ -266,7 +266,7 @@ bool Inbound::HandleMessages() {
       case Kind::kPing:
         if (!Send(Encode(Kind::kPong, message.payload))) {
           Deliver();
-          End(false, "does not read its pongs");
+          End(false, "the sender does not read ping responses");
           return false;
         }
         break;
@@ -276,7 +276,7 @@ bool Inbound::HandleMessages() {
       case Kind::kPong:
       case Kind::kMine:
         Deliver();
-        End(false, "a message out of place");
+        End(false, "unexpected message type");
         return false;
     }
   }
@@ -323,7 +323,7 @@ bool Inbound::HandleHello(const Header& header, std::string_view payload) {
     return false;
   }
   if (header.kind != Kind::kHello || !DecodeHello(payload, &hello)) {
-    End(false, "no greeting");
+    End(false, "the first message is not a handshake");
     return false;
   }
   const uint64_t self = io_->self_id();
@@ -349,7 +349,7 @@ bool Inbound::HandleHello(const Header& header, std::string_view payload) {
     return false;
   }
   if (!Send(EncodeWelcome(self, arrival_))) {
-    End(false, "cannot be answered");
+    End(false, "the handshake response could not be sent");
     return false;
   }
   peer_ = hello.sender;

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <cstring>
 #include <set>
 #include <utility>
@@ -53,7 +54,8 @@ void Io::MakeMetrics() {
   }
   const kw_field port = field("port", "peer");
   evictions_.set_cell(metrics->cell(host_, KW_METRIC_COUNTER, "keyway_tls_handshakes_evicted_total",
-                                    "Unfinished handshakes that made room for newer ones.", &port, 1));
+                                    "Unfinished TLS handshakes that were closed to admit newer ones.", &port,
+                                    1));
 }
 
 bool Io::Open(std::string* error) {
@@ -70,35 +72,42 @@ int Io::dead_after_ms() const {
       std::clamp<uint64_t>(options_.keepalive_interval_ns * 5 / 1'000'000, 1000, 300'000));
 }
 
-bool Io::Listen(const Url& url, std::string* error) {
+bool Io::Listen(const std::vector<Url>& urls, std::string* error) {
+  const auto resolve = [this](const Url& url, std::string* why) {
+    return ResolveHost(url.host, url.port, why,
+                       options_.name_servers.empty() ? nullptr : options_.name_servers.c_str());
+  };
+  std::vector<ListenAddress> plan;
+  if (!PlanListeners(urls, resolve, &plan, error)) return false;
+  for (const ListenAddress& planned : plan) {
+    if (OpenListeners(planned, error) || planned.is_optional) continue;
+    *error = "cannot listen on " + planned.url.text + ": " + *error;
+    return false;
+  }
+  return plan.empty() || !listeners_.empty();
+}
+
+bool Io::OpenListeners(const ListenAddress& planned, std::string* error) {
+  const Url& url = planned.url;
   if (url.is_tls) {
     // Told now, rather than at the first connection.
     if (NewTlsSession(&tls_server_, "", error) == nullptr) return false;
     uses_tls_ = true;
   }
-  std::vector<Address> addresses(1);
-  if (!NumericAddress(url, &addresses[0])) {
-    std::string why;
-    addresses = ResolveHost(url.host, url.port, &why,
-                            options_.name_servers.empty() ? nullptr : options_.name_servers.c_str());
-    if (addresses.empty()) {
-      *error = "name \"" + url.host + "\": " + why;
-      return false;
-    }
-  }
-  size_t opened = 0;
+  std::vector<Address> addresses = {planned.address};
+  if (planned.is_wildcard) NumericAddress(Url{.host = "::", .port = url.port}, &addresses.emplace_back());
   for (const Address& address : addresses) {
     const int fd = OpenListener(address, error);
-    if (fd < 0) {
-      *error = address.ToString() + ": " + *error;
-      // A name may have an IPv6 address on a machine without IPv6; one address is enough then.
-      if (address.storage.ss_family == AF_INET6 && addresses.size() > 1) continue;
-      return false;
+    if (fd >= 0) {
+      listeners_.push_back(std::make_unique<Listener>(this, fd, url.is_tls, url.is_unix ? url.host : ""));
+      continue;
     }
-    listeners_.push_back(std::make_unique<Listener>(this, fd, url.is_tls, url.is_unix ? url.host : ""));
-    ++opened;
+    // On a machine without IPv6, a wildcard listener has IPv4 only.
+    if (planned.is_wildcard && address.storage.ss_family == AF_INET6 && fd != -EADDRINUSE) continue;
+    *error = address.ToString() + ": " + *error;
+    return false;
   }
-  return opened > 0;
+  return true;
 }
 
 void Io::Run(uint64_t self_id, std::string token, const kw_transport_sink* sink) {
@@ -322,20 +331,21 @@ void Io::NoteRefused(const std::string& address, tls::Refusal refusal, const std
               {"suppressed", std::to_string(refusal_mufflers_[index].TakeSuppressed())}});
 }
 
-std::string Io::NameMismatch(uint64_t id, const tls::Evidence& shown) const {
+std::string Io::NameMismatch(uint64_t id, const tls::Evidence& shown, const std::string& address) const {
   if (shown.leaf.empty()) return "";
   const auto dialer = dialers_.find(id);
   const bool is_peer = dialer != dialers_.end();
   if (!is_peer && expected_.empty()) return "";
   const tls::X509Ptr leaf = tls::LeafOf(shown);
+  if (leaf != nullptr && tls::IsExemptFromNameCheck(options_.peer_name_check, leaf.get(), address)) return "";
   std::string hosts;
   for (const Url& url : is_peer ? dialer->second.urls() : expected_) {
     if (url.is_unix) continue;
     if (leaf != nullptr && tls::IsFor(leaf.get(), url.host)) return "";
     hosts += (hosts.empty() ? "" : ", ") + url.host;
   }
-  return tls::Describe(leaf.get()) + ", has no name of " +
-         (is_peer ? "member " + Hex(id) : "a member that is configured") + " (" +
+  return tls::Describe(leaf.get()) + ", has no SAN for a host of " +
+         (is_peer ? "member " + Hex(id) : "any configured member") + " (" +
          (hosts.empty() ? "no host is known" : hosts) + ")";
 }
 
@@ -361,7 +371,7 @@ void Io::EvictStranger() {
     if (oldest == nullptr || inbound->arrival() < oldest->arrival()) oldest = inbound;
   }
   if (count <= kStrangersMax + dialers_.size()) return;
-  NoteRejected(oldest->address(), "too many connections of senders that are not known to be members");
+  NoteRejected(oldest->address(), "too many connections from senders that are not known members");
   oldest->Evict();
 }
 

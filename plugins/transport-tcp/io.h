@@ -16,6 +16,7 @@
 
 #include "keyway/handover.hpp"
 #include "keyway/host.h"
+#include "keyway/listen_plan.hpp"
 #include "keyway/pulse.hpp"
 #include "keyway/transport.h"
 #include "keyway/url.hpp"
@@ -31,6 +32,7 @@ struct Options {
   uint64_t connect_timeout_ns = 1'000'000'000;
   uint64_t keepalive_interval_ns = 1'000'000'000;
   size_t send_buffer_bytes = 32u << 20;
+  tls::PeerNameCheck peer_name_check = tls::PeerNameCheck::kMember;
   std::string name_servers;  // For tests; empty: those of the system.
 };
 
@@ -81,7 +83,7 @@ class Io {
 
   // [control] In this order; Stop() undoes all.
   bool Open(std::string* error);
-  bool Listen(const Url& url, std::string* error);
+  bool Listen(const std::vector<Url>& urls, std::string* error);
   void Run(uint64_t self_id, std::string token, const kw_transport_sink* sink);
   void Stop();
   // [core] The newest post counts.
@@ -123,7 +125,7 @@ class Io {
   // False: enough handshakes for this turn; epoll tells of the connection again.
   bool TakeHandshakeStep() { return handshake_steps_left_-- > 0; }
   // Empty, or why the certificate is not one of the member `id`: it is for the host of none of its URLs.
-  std::string NameMismatch(uint64_t id, const tls::Evidence& shown) const;
+  std::string NameMismatch(uint64_t id, const tls::Evidence& shown, const std::string& address) const;
 
   // Asks the authenticator about the certificate of a TLS connection. `done` is called once, unless
   // Forget(ticket) comes first; if that was before the return, the ticket is 0. An error text means:
@@ -134,6 +136,7 @@ class Io {
 
  private:
   struct AuthCall;
+  bool OpenListeners(const ListenAddress& planned, std::string* error);
   void ThreadMain();
   void TakePosts();
   void ApplyPeers(Plan plan);

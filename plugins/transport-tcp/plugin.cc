@@ -95,6 +95,7 @@ int32_t TcpPlugin::Create(const kw_host* host, const ConfigReader& config, std::
   options.connect_timeout_ns = static_cast<uint64_t>(config.Int("connect_timeout", 1000)) * kNsPerMs;
   options.keepalive_interval_ns = static_cast<uint64_t>(config.Int("keepalive_interval", 1000)) * kNsPerMs;
   options.send_buffer_bytes = static_cast<uint64_t>(config.Int("send_buffer_bytes", int64_t{32} << 20));
+  options.peer_name_check = tls::ParsePeerNameCheck(config.String("peer_name_check"));
   auto plugin = std::make_unique<TcpPlugin>();
   plugin->transport_ = std::make_unique<Transport>(host, options);
   *out = std::move(plugin);
@@ -102,19 +103,19 @@ int32_t TcpPlugin::Create(const kw_host* host, const ConfigReader& config, std::
 }
 
 void TcpPlugin::Check(const OptionCheck& check) {
-  for (const char* key : {"listen_urls", "member_urls"}) {
-    check.Each(key, [](const std::string& url) { return UrlFault(url); });
-  }
+  check.Each("listen_urls", [](const std::string& url) { return UrlFault(url, UrlUse::kPeerListener); });
+  check.Each("member_urls", [](const std::string& url) { return UrlFault(url); });
 }
 
 constexpr const char* kProvides[] = {KW_TRANSPORT, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, KW_IDENTITY, nullptr};
 constexpr kw_config_field kFields[] = {
-    {"connect_timeout", "duration(10..60000)", "1s", "how long one address of a peer may take to connect"},
+    {"connect_timeout", "duration(10..60000)", "1s", "Time limit for connecting to one address of a peer."},
     {"keepalive_interval", "duration(100..60000)", "1s",
-     "between two pings; the connection to a host that vanished ends after five of them"},
+     "Time between pings. A connection is closed after five intervals without a response."},
     {"send_buffer_bytes", "bytes(1048576..1073741824)", "32MiB",
-     "bulk frames that may wait for one peer; more are left to the core"},
+     "Bulk data (log entries and snapshots) that may be queued for one peer before sending pauses."},
+    tls::kPeerNameCheckField,
 };
 constexpr kw_descriptor kDescriptor = {
     .size = sizeof(kw_descriptor),

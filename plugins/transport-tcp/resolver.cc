@@ -7,6 +7,8 @@
 #include <cstring>
 #include <utility>
 
+#include "keyway/resolve.hpp"
+
 namespace keyway::transport_tcp {
 namespace {
 
@@ -74,6 +76,9 @@ void Resolver::OnSocketState(void* self, int fd, int readable, int writable) {
 
 void Resolver::Resolve(const std::string& host, uint16_t port, Done done, uint64_t* ticket) {
   *ticket = ++last_ticket_;
+  if (std::vector<Address> known = FindAbsoluteNameInHostsFile(channel_, host, port); !known.empty()) {
+    return done(std::move(known), "");
+  }
   waiting_[last_ticket_] = std::move(done);
   ares_addrinfo_hints hints = {};
   hints.ai_family = AF_UNSPEC;

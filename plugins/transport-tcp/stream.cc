@@ -156,8 +156,9 @@ int OpenListener(const Address& address, std::string* error) {
   const auto* where = reinterpret_cast<const sockaddr*>(&address.storage);
   const int fd = socket(family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   if (fd < 0) {
-    *error = ErrnoText("socket", errno);
-    return -1;
+    const int code = errno;
+    *error = ErrnoText("socket", code);
+    return -code;
   }
   const int on = 1;
   if (family == AF_UNIX) {
@@ -174,9 +175,10 @@ int OpenListener(const Address& address, std::string* error) {
     if (family == AF_INET6) setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof(on));
   }
   if (bind(fd, where, address.size) < 0 || listen(fd, 128) < 0) {
-    *error = ErrnoText("bind", errno);
+    const int code = errno;
+    *error = ErrnoText("bind", code);
     close(fd);
-    return -1;
+    return -code;
   }
   return fd;
 }

@@ -56,7 +56,7 @@ class Stream {
   tls::Refusal refusal_ = tls::Refusal::kOther;
 };
 
-// A socket that listens on `address`. Returns the descriptor, or -1 and `*error`.
+// A socket that listens on `address`. Returns the descriptor, or the negated errno and `*error`.
 int OpenListener(const Address& address, std::string* error);
 // Starts to connect. Returns the descriptor, or -1 and `*error`.
 int StartConnect(const Address& address, int dead_after_ms, std::string* error);

@@ -255,7 +255,7 @@ TEST(Tls, DialerMustHaveANameOfTheMemberThatItClaimsToBe) {
   one.SetPeers({{2, {two.url()}}});
   ASSERT_TRUE(one.sink().WaitForState(2, KW_PEER_UP));
   two.SetPeers({{1, {"https://127.0.0.7:" + std::to_string(FreePort())}}});
-  EXPECT_TRUE(two.host().WaitForLog("has no name of member 1 (127.0.0.7)"));
+  EXPECT_TRUE(two.host().WaitForLog("has no SAN for a host of member 1 (127.0.0.7)"));
   EXPECT_TRUE(one.sink().WaitForState(2, KW_PEER_DOWN));
   EXPECT_TRUE(one.host().WaitForLog("refused: name_mismatch"));
   two.SetPeers({{1, {"https://127.0.0.7:" + std::to_string(FreePort()), one.url()}}});
@@ -271,7 +271,7 @@ TEST(Tls, OneThatJoinsHearsOnlyTheHostsThatAreConfigured) {
   Member two(0, TlsUrl(), "token", identity.table());
   two.SetPeers(0, {{0, {"https://127.0.0.7:2380"}}});
   one.SetPeers({{2, {two.url()}}});
-  EXPECT_TRUE(two.host().WaitForLog("has no name of a member that is configured (127.0.0.7)"));
+  EXPECT_TRUE(two.host().WaitForLog("has no SAN for a host of any configured member (127.0.0.7)"));
   EXPECT_TRUE(one.host().WaitForLog("refused: name_mismatch"));
   two.SetPeers(0, {{0, {"https://127.0.0.7:2380", one.url()}}});
   EXPECT_TRUE(one.sink().WaitForState(2, KW_PEER_UP));
@@ -314,9 +314,10 @@ TEST(Tls, HttpOnOneSideAndHttpsOnTheOtherIsTold) {
   Member encrypted(2, TlsUrl(), "token", identity.table());
   plain.SetPeers({{2, {"http" + encrypted.url().substr(5)}}});
   encrypted.SetPeers({{1, {"https" + plain.url().substr(4)}}});
-  EXPECT_TRUE(plain.host().WaitForLog("closed at the greeting, as by a member that has https://"));
-  EXPECT_TRUE(plain.host().WaitForLog("TLS on a connection without it"));
-  EXPECT_TRUE(encrypted.host().WaitForLog("closed at the TLS greeting, as by one that has http://"));
+  EXPECT_TRUE(
+      plain.host().WaitForLog("closed during the handshake; the member may be listening on https://"));
+  EXPECT_TRUE(plain.host().WaitForLog("received TLS on a plaintext connection"));
+  EXPECT_TRUE(encrypted.host().WaitForLog("during the TLS handshake; it may be listening on http://"));
   EXPECT_TRUE(encrypted.host().WaitForLog("reason=not_tls"));
 }
 

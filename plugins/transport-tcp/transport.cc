@@ -26,7 +26,7 @@ void Transport::Stop() {
 int32_t Transport::Listen(uint64_t self_id, const char* token, const char* const* urls, size_t url_count,
                           const kw_transport_sink* sink, std::string* error) {
   if (io_ == nullptr || is_listening_) {
-    *error = "listen: once, after start";
+    *error = "listen() must be called once, after start()";
     return KW_FAILED_PRECONDITION;
   }
   const std::string token_text = token == nullptr ? "" : token;
@@ -34,14 +34,11 @@ int32_t Transport::Listen(uint64_t self_id, const char* token, const char* const
     *error = "the cluster token is longer than 1024 bytes";
     return KW_INVALID_ARGUMENT;
   }
+  std::vector<Url> parsed(url_count);
   for (size_t i = 0; i < url_count; ++i) {
-    Url url;
-    if (!ParseUrl(urls[i], &url, error)) return KW_INVALID_ARGUMENT;
-    if (!io_->Listen(url, error)) {
-      *error = "cannot listen on " + url.text + ": " + *error;
-      return KW_UNAVAILABLE;
-    }
+    if (!ParseUrl(urls[i], &parsed[i], error, UrlUse::kPeerListener)) return KW_INVALID_ARGUMENT;
   }
+  if (!io_->Listen(parsed, error)) return KW_UNAVAILABLE;
   io_->Run(self_id, token_text, sink);
   is_listening_ = true;
   return KW_OK;
@@ -91,7 +88,7 @@ std::vector<Url> Transport::UsableUrls(const kw_peer& peer, std::string* first_f
 
 int32_t Transport::SetPeers(uint64_t self_id, const kw_peer* peers, size_t peer_count, std::string* error) {
   if (!is_listening_) {
-    *error = "set_peers: after listen";
+    *error = "set_peers() must be called after listen()";
     return KW_FAILED_PRECONDITION;
   }
   std::map<uint64_t, std::shared_ptr<Peer>> next;

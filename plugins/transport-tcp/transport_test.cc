@@ -91,7 +91,7 @@ TEST(Transport, HalfOpenConnectionIsGivenUpWhileThePeerIsHeard) {
 
   relay.Forget();
 
-  ASSERT_TRUE(one.host().WaitForLog("no answer to a ping"));
+  ASSERT_TRUE(one.host().WaitForLog("no response to a ping"));
   EXPECT_TRUE(SendUntilItArrives(&one, &two, "through a new one"));
 }
 
@@ -280,7 +280,7 @@ TEST(Transport, UnresolvableNameDoesNotHoldUpOtherPeers) {
 
   EXPECT_TRUE(sink.WaitForState(3, KW_PEER_UP, 1000));
   EXPECT_TRUE(host.WaitForLog("name \"keyway-test.invalid\"", 15000) ||
-              host.WaitForLog("no answer to the name query for \"keyway-test.invalid\""));
+              host.WaitForLog("DNS lookup timed out for \"keyway-test.invalid\""));
   transport.Stop();
   close(dns);
 }

@@ -36,8 +36,9 @@ void Put(std::string* out, T value) {
 // alert, and the major version 3.
 const char* WhatElse(std::string_view bytes) {
   const bool is_tls = (bytes[0] == 0x16 || bytes[0] == 0x15) && (bytes.size() < 2 || bytes[1] == 3);
-  return is_tls ? "TLS on a connection without it: one member has https:// where the other has http://"
-                : "not this protocol";
+  return is_tls
+             ? "received TLS on a plaintext connection: one member uses https:// where the other uses http://"
+             : "not the Keyway peer protocol";
 }
 
 }  // namespace

@@ -71,7 +71,7 @@ TEST(Wire, AnotherProtocolIsToldByItsFirstByte) {
   Message message;
   const char* error = nullptr;
   EXPECT_EQ(Parse("G", kFrameBytesMax, &message, &error), ParseResult::kBad);
-  EXPECT_STREQ(error, "not this protocol");
+  EXPECT_STREQ(error, "not the Keyway peer protocol");
   for (const char* greeting : {"\x16", "\x16\x03\x01", "\x15\x03\x03 a whole header and more"}) {
     EXPECT_EQ(Parse(greeting, kFrameBytesMax, &message, &error), ParseResult::kBad);
     EXPECT_EQ(std::string_view(error).substr(0, 4), "TLS ");

@@ -5,6 +5,7 @@
 #pragma once
 
 #include <ares.h>
+#include <netdb.h>
 #include <netinet/in.h>
 #include <poll.h>
 #include <sys/socket.h>
@@ -101,6 +102,29 @@ inline int Ask(const char* maybe_servers, const std::function<void(ares_channel)
 
 }  // namespace resolve_detail
 
+// Looks up an absolute name ("host.example.") in the hosts file, whose entries have no trailing dot. Go finds such an
+// entry and c-ares does not. Returns nothing for other names.
+inline std::vector<Address> FindAbsoluteNameInHostsFile(ares_channel channel, const std::string& host,
+                                                        uint16_t port) {
+  std::vector<Address> addresses;
+  if (!host.ends_with('.')) return addresses;
+  for (const int family : {AF_INET, AF_INET6}) {
+    hostent* entry = nullptr;
+    if (ares_gethostbyname_file(channel, host.substr(0, host.size() - 1).c_str(), family, &entry) !=
+        ARES_SUCCESS) {
+      continue;
+    }
+    for (char** bytes = entry->h_addr_list; *bytes != nullptr; ++bytes) {
+      char text[INET6_ADDRSTRLEN] = "";
+      inet_ntop(entry->h_addrtype, *bytes, text, sizeof text);
+      Address address;
+      if (NumericAddress(Url{.host = text, .port = port}, &address)) addresses.push_back(address);
+    }
+    ares_free_hostent(entry);
+  }
+  return addresses;
+}
+
 // [control] Blocks for at most about six seconds. Empty: `*error` says why. `maybe_servers` is for
 // tests: name servers instead of the system's, "127.0.0.1:5353".
 inline std::vector<Address> ResolveHost(const std::string& host, uint16_t port, std::string* error,
@@ -111,6 +135,9 @@ inline std::vector<Address> ResolveHost(const std::string& host, uint16_t port, 
   resolve_detail::Query query;
   query.port = port;
   const auto ask = [&](ares_channel channel) {
+    query.addresses = FindAbsoluteNameInHostsFile(channel, host, port);
+    query.is_done = !query.addresses.empty();
+    if (query.is_done) return;
     ares_addrinfo_hints hints = {};
     hints.ai_family = AF_UNSPEC;
     hints.ai_socktype = SOCK_STREAM;

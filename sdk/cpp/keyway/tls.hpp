@@ -16,6 +16,7 @@
 #include <openssl/x509v3.h>
 
 #include <algorithm>
+#include <cstdint>
 #include <initializer_list>
 #include <iterator>
 #include <memory>
@@ -42,6 +43,10 @@ using KeyPtr = std::unique_ptr<EVP_PKEY, Deleter<EVP_PKEY_free>>;
 using StorePtr = std::unique_ptr<X509_STORE, Deleter<X509_STORE_free>>;
 using ContextPtr = std::unique_ptr<SSL_CTX, Deleter<SSL_CTX_free>>;
 using SessionPtr = std::unique_ptr<SSL, Deleter<SSL_free>>;
+using GeneralNamesPtr = std::unique_ptr<GENERAL_NAMES, Deleter<GENERAL_NAMES_free>>;
+
+// The time that the other end gets to complete its TLS handshake, as in etcd.
+inline constexpr uint64_t kHandshakeTimeoutNs = 10'000'000'000;
 
 // ---- reasons ------------------------------------------------------------------------------------
 
@@ -103,14 +108,26 @@ inline Refusal RefusalOfVerify(long code) {
   }
 }
 
+// Returns the subject's CN in UTF-8, or an empty string. Of several CNs the last one counts, as in Go.
+inline std::string CommonNameOf(X509* certificate) {
+  X509_NAME* const subject = X509_get_subject_name(certificate);
+  int last = -1;
+  for (int at = -1; (at = X509_NAME_get_index_by_NID(subject, NID_commonName, at)) >= 0;) last = at;
+  if (last < 0) return "";
+  unsigned char* text = nullptr;
+  const int bytes = ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, last)));
+  if (bytes < 0) return "";
+  std::string name(reinterpret_cast<char*>(text), static_cast<size_t>(bytes));
+  OPENSSL_free(text);
+  return name;
+}
+
 // "certificate CN=alice, serial 1A"
 inline std::string Describe(X509* certificate) {
   if (certificate == nullptr) return "no certificate";
-  char name[128] = "";
-  const int length =
-      X509_NAME_get_text_by_NID(X509_get_subject_name(certificate), NID_commonName, name, sizeof name);
+  const std::string name = CommonNameOf(certificate).substr(0, 127);
   std::string text = "certificate ";
-  text += length > 0 ? "CN=" + std::string(name) : "without a CN";
+  text += name.empty() ? "without a CN" : "CN=" + name;
   BIGNUM* const number = ASN1_INTEGER_to_BN(X509_get0_serialNumber(certificate), nullptr);
   char* const hex = number == nullptr ? nullptr : BN_bn2hex(number);
   if (hex != nullptr) text += std::string(", serial ") + hex;
@@ -165,7 +182,8 @@ inline Failure FailureOf(SSL* ssl) {
              reason == SSL_R_BAD_PACKET_LENGTH) {
     failure.refusal = Refusal::kNotTls;
   } else if (reason == SSL_R_UNEXPECTED_EOF_WHILE_READING && SSL_get_state(ssl) == TLS_ST_CW_CLNT_HELLO) {
-    failure.text = "closed at the TLS greeting, as by one that has http://";
+    failure.text =
+        "the other side closed the connection during the TLS handshake; it may be listening on http://";
   }
   return failure;
 }
@@ -191,15 +209,126 @@ int ForEachCertificate(kw_slice pem, Take take) {
   return count;
 }
 
+// ---- names ----------------------------------------------------------------------------------------
+
+// Returns the address in 16 bytes, with IPv4 mapped into IPv6. Returns an empty string if `host` is a name.
+inline std::string IpBytesOf(std::string_view host) {
+  if (host.starts_with('[') && host.ends_with(']')) host = host.substr(1, host.size() - 2);
+  const std::string text(host.substr(0, host.find('%')));
+  std::string bytes(16, '\0');
+  if (inet_pton(AF_INET6, text.c_str(), bytes.data()) == 1) return bytes;
+  bytes.replace(0, 12, std::string(10, '\0') + "\xff\xff");
+  return inet_pton(AF_INET, text.c_str(), &bytes[12]) == 1 ? bytes : "";
+}
+
+inline bool IsIpAddress(const std::string& host) { return !IpBytesOf(host).empty(); }
+
+inline std::string_view BytesOf(const ASN1_STRING* text) {
+  return {reinterpret_cast<const char*>(ASN1_STRING_get0_data(text)),
+          static_cast<size_t>(ASN1_STRING_length(text))};
+}
+
+// Calls `test` with the bytes of each SAN of `type` (GEN_DNS, GEN_URI or GEN_IPADD) until it returns true.
+template <typename Test>
+bool AnyAlternativeName(X509* certificate, int type, Test test) {
+  const GeneralNamesPtr names(
+      static_cast<GENERAL_NAMES*>(X509_get_ext_d2i(certificate, NID_subject_alt_name, nullptr, nullptr)));
+  for (int i = 0; names != nullptr && i < sk_GENERAL_NAME_num(names.get()); ++i) {
+    int found = 0;
+    const void* const value = GENERAL_NAME_get0_value(sk_GENERAL_NAME_value(names.get(), i), &found);
+    if (found == type && test(BytesOf(static_cast<const ASN1_STRING*>(value)))) return true;
+  }
+  return false;
+}
+
+// Compares a DNS SAN with a host name. Case and a trailing dot are ignored. "*." matches exactly one label.
+inline bool MatchesDnsName(std::string_view pattern, std::string_view host) {
+  if (pattern.ends_with('.')) pattern.remove_suffix(1);
+  if (host.ends_with('.')) host.remove_suffix(1);
+  if (pattern.starts_with("*.")) {
+    const size_t dot = host.find('.');
+    if (dot == 0 || dot == std::string_view::npos) return false;
+    pattern.remove_prefix(1);
+    host.remove_prefix(dot);
+  }
+  const auto lower = [](char c) { return c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c; };
+  return !host.empty() && std::ranges::equal(pattern, host, {}, lower, lower);
+}
+
+// Returns whether a SAN of the certificate matches `host`, by the rules of Go's VerifyHostname.
+inline bool MatchesHost(X509* certificate, std::string_view host) {
+  const std::string ip = IpBytesOf(host);
+  if (ip.empty()) {
+    return AnyAlternativeName(certificate, GEN_DNS,
+                              [&](std::string_view name) { return MatchesDnsName(name, host); });
+  }
+  return AnyAlternativeName(certificate, GEN_IPADD, [&](std::string_view bytes) {
+    return ip == (bytes.size() == 4 ? std::string(10, '\0') + "\xff\xff" : "") + std::string(bytes);
+  });
+}
+
 // ---- verification ---------------------------------------------------------------------------------
 
-// An authority without a revocation list revokes nothing (others of the bundle may have one), and a
-// list that is past its next update still counts: refusing every member at once because a job did not
-// run would be the greater harm. The authenticator warns of it.
+// Returns whether a CRL in the store revokes a certificate of the verified chain.
+//
+// OpenSSL's own check is not used: it consults one CRL for each issuer, and skips or rejects CRLs because of their
+// dates, scope or the issuer's key usage. Here every CRL that the issuer signed counts, also after its next update.
+// A CA without a CRL revokes nothing.
+inline bool IsChainRevoked(X509_STORE_CTX* context) {
+  STACK_OF(X509)* const chain = X509_STORE_CTX_get0_chain(context);
+  const int length = sk_X509_num(chain);
+  bool is_revoked = false;
+  ERR_set_mark();
+  for (int i = 0; i < length && !is_revoked; ++i) {
+    X509* const certificate = sk_X509_value(chain, i);
+    STACK_OF(X509_CRL)* const lists = X509_STORE_CTX_get1_crls(context, X509_get_issuer_name(certificate));
+    for (int j = 0; j < sk_X509_CRL_num(lists) && !is_revoked; ++j) {
+      X509_CRL* const list = sk_X509_CRL_value(lists, j);
+      X509_REVOKED* entry = nullptr;
+      // Successive CAs often share a name, so the signature decides. The issuer of the trust anchor is not known.
+      is_revoked = X509_CRL_get0_by_cert(list, &entry, certificate) == 1 &&
+                   (i + 1 < length ? X509_CRL_verify(list, X509_get0_pubkey(sk_X509_value(chain, i + 1))) == 1
+                                   : X509_self_signed(certificate, 0) != 1 ||
+                                         X509_CRL_verify(list, X509_get0_pubkey(certificate)) == 1);
+    }
+    sk_X509_CRL_pop_free(lists, X509_CRL_free);
+  }
+  ERR_pop_to_mark();
+  return is_revoked;
+}
+
+// Returns whether the certificate may be used for `usage`, XKU_SSL_SERVER or XKU_SSL_CLIENT. As in Go, only the
+// extended key usage counts, and anyExtendedKeyUsage or a missing extension allows everything.
+inline bool AllowsUsage(X509* certificate, uint32_t usage) {
+  return (X509_get_extended_key_usage(certificate) & (usage | XKU_ANYEKU)) != 0;
+}
+
+// A verify callback that accepts the host name forms that Go accepts and OpenSSL does not.
 inline int VerifyCallback(int is_ok, X509_STORE_CTX* context) {
-  const int error = X509_STORE_CTX_get_error(context);
   if (is_ok == 1) return 1;
-  if (error != X509_V_ERR_UNABLE_TO_GET_CRL && error != X509_V_ERR_CRL_HAS_EXPIRED) return 0;
+  const int error = X509_STORE_CTX_get_error(context);
+  X509_VERIFY_PARAM* const expected = X509_STORE_CTX_get0_param(context);
+  X509* const leaf = X509_STORE_CTX_get0_cert(context);
+  bool is_accepted = false;
+  if (error == X509_V_ERR_HOSTNAME_MISMATCH) {
+    const char* const host = X509_VERIFY_PARAM_get0_host(expected, 0);
+    is_accepted = host != nullptr && MatchesHost(leaf, host);
+  } else if (error == X509_V_ERR_IP_ADDRESS_MISMATCH) {
+    char* const ip = X509_VERIFY_PARAM_get1_ip_asc(expected);
+    is_accepted = ip != nullptr && MatchesHost(leaf, ip);
+    OPENSSL_free(ip);
+  }
+  if (is_accepted) X509_STORE_CTX_set_error(context, X509_V_OK);
+  return is_accepted ? 1 : 0;
+}
+
+// VerifyCallback for a verification with a purpose, which AllowsUsage() decides instead of OpenSSL.
+template <uint32_t kUsage>
+int VerifyCallbackFor(int is_ok, X509_STORE_CTX* context) {
+  if (is_ok == 1 || X509_STORE_CTX_get_error(context) != X509_V_ERR_INVALID_PURPOSE) {
+    return VerifyCallback(is_ok, context);
+  }
+  if (!AllowsUsage(X509_STORE_CTX_get_current_cert(context), kUsage)) return 0;
   X509_STORE_CTX_set_error(context, X509_V_OK);
   return 1;
 }
@@ -230,14 +359,31 @@ inline bool FillStore(X509_STORE* store, kw_slice roots, kw_slice lists, std::st
   }
   ERR_clear_error();
   if (list_count == 0) {
-    *error = "revocation list: nothing in it";
+    *error = "revocation list: no CRL found";
     return false;
   }
-  X509_STORE_set_flags(store, X509_V_FLAG_CRL_CHECK | X509_V_FLAG_CRL_CHECK_ALL);
+  X509_STORE_set_check_revocation(store, [](X509_STORE_CTX* context) {
+    if (!IsChainRevoked(context)) return 1;
+    X509_STORE_CTX_set_error(context, X509_V_ERR_CERT_REVOKED);
+    return 0;
+  });
   return true;
 }
 
 // ---- contexts -------------------------------------------------------------------------------------
+
+// An entry of a cipher list that disables TLS 1.3.
+inline constexpr std::string_view kWithoutTls13 = "!TLSv1.3";
+
+// Returns OpenSSL's name for a TLS 1.2 cipher that is given by its IANA name, and `name` itself otherwise.
+inline std::string OpenSslCipherName(const std::string& name) {
+  if (!name.starts_with("TLS_")) return name;
+  for (const std::string& standard : {name, name + "_SHA256"}) {  // Go omits the suffix of two names.
+    const std::string_view found = OPENSSL_cipher_name(standard.c_str());
+    if (found != "(NONE)") return std::string(found);
+  }
+  return name;
+}
 
 // `list` mixes TLS 1.2 names of OpenSSL and TLS 1.3 suites ("TLS_..."); a group without a name keeps
 // its default. False: `*error` holds the name that is not known.
@@ -245,9 +391,13 @@ inline bool SetCiphers(SSL_CTX* context, std::string_view list, std::string* err
   std::string old_names, suites;
   for (size_t at = 0; at < list.size();) {
     const size_t end = std::min(list.find(':', at), list.size());
-    const std::string name(list.substr(at, end - at));
+    const std::string name = OpenSslCipherName(std::string(list.substr(at, end - at)));
     at = end + 1;
     if (name.empty()) continue;
+    if (name == kWithoutTls13) {
+      SSL_CTX_set_max_proto_version(context, TLS1_2_VERSION);
+      continue;
+    }
     const bool is_suite = name.rfind("TLS_", 0) == 0;
     const int known = is_suite ? SSL_CTX_set_ciphersuites(context, name.c_str())
                                : SSL_CTX_set_cipher_list(context, name.c_str());
@@ -298,6 +448,10 @@ inline int OfferFastGroups(SSL* ssl, int*, void*) {
   return SSL_CLIENT_HELLO_SUCCESS;
 }
 
+// The most PEM text of CA certificates that a server names to its clients. The names must fit into one handshake
+// message; a client that is given no names offers whichever certificate it has.
+inline constexpr size_t kNamedRootsBytesMax = 32 << 10;
+
 // A context for the accepting or the dialing end. NULL: `*error` says what is wrong with the material.
 inline ContextPtr NewContext(const kw_tls& material, bool is_server, std::string* error) {
   ERR_clear_error();
@@ -336,14 +490,14 @@ inline ContextPtr NewContext(const kw_tls& material, bool is_server, std::string
   const bool is_required = !is_server || (material.flags & KW_TLS_REQUIRE_PEER_CERTIFICATE) != 0;
   if (material.roots.len != 0) {
     if (!FillStore(SSL_CTX_get_cert_store(raw), material.roots, material.crl, error)) return ContextPtr();
-    if (is_server) {
+    if (is_server && material.roots.len <= kNamedRootsBytesMax) {
       ForEachCertificate(material.roots,
                          [&](X509Ptr root) { return SSL_CTX_add_client_CA(raw, root.get()) == 1; });
     }
     SSL_CTX_set_verify(raw, SSL_VERIFY_PEER | (is_required ? SSL_VERIFY_FAIL_IF_NO_PEER_CERT : 0),
-                       &VerifyCallback);
+                       is_server ? &VerifyCallbackFor<XKU_SSL_CLIENT> : &VerifyCallbackFor<XKU_SSL_SERVER>);
   } else if (is_required) {
-    return fail("certificates of the other end are required, but there are no roots");
+    return fail("the other side's certificate must be verified, but there are no CA certificates");
   }
   ERR_clear_error();
   return context;
@@ -383,27 +537,52 @@ inline X509Ptr LeafOf(const Evidence& evidence) {
   return X509Ptr(d2i_X509(nullptr, &der, static_cast<long>(evidence.leaf.size())));
 }
 
-inline bool IsIpAddress(const std::string& host) {
-  unsigned char scratch[16];
-  return inet_pton(AF_INET, host.c_str(), scratch) == 1 || inet_pton(AF_INET6, host.c_str(), scratch) == 1;
-}
-
 // Whether the certificate is for `host`: an IP SAN for an address, else a DNS SAN. A CN does not count.
 inline bool IsFor(X509* certificate, const std::string& host) {
-  if (IsIpAddress(host)) return X509_check_ip_asc(certificate, host.c_str(), 0) == 1;
-  return X509_check_host(certificate, host.data(), host.size(), X509_CHECK_FLAG_NEVER_CHECK_SUBJECT,
-                         nullptr) == 1;
+  if (MatchesHost(certificate, host)) return true;
+  // OpenSSL also accepts partial wildcards such as "node*.example.com", and so does the handshake.
+  return !IsIpAddress(host) && X509_check_host(certificate, host.data(), host.size(),
+                                               X509_CHECK_FLAG_NEVER_CHECK_SUBJECT, nullptr) == 1;
 }
 
 // The dialing end accepts a certificate of `host` only.
 inline void ExpectHost(SSL* ssl, const std::string& host) {
-  if (IsIpAddress(host)) {
-    X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), host.c_str());
+  if (const std::string ip = IpBytesOf(host); !ip.empty()) {
+    const size_t skipped = ip.starts_with(std::string(10, '\0') + "\xff\xff") ? 12 : 0;
+    X509_VERIFY_PARAM_set1_ip(SSL_get0_param(ssl),
+                              reinterpret_cast<const unsigned char*>(ip.data()) + skipped,
+                              ip.size() - skipped);
     return;
   }
-  SSL_set_tlsext_host_name(ssl, host.c_str());
+  const std::string name = host.size() > 1 && host.ends_with('.') ? host.substr(0, host.size() - 1) : host;
+  SSL_set_tlsext_host_name(ssl, name.c_str());
   SSL_set_hostflags(ssl, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT);
-  SSL_set1_host(ssl, host.c_str());
+  SSL_set1_host(ssl, name.c_str());
+}
+
+// How a transport checks the SANs of a member that dials it: the option `peer_name_check`.
+enum class PeerNameCheck : uint8_t { kMember, kAddress, kOff };
+
+inline constexpr kw_config_field kPeerNameCheckField = {
+    "peer_name_check", "enum(member|address|off)", "member",
+    "SANs that the certificate of a dialing member needs. member: a host of its peer URLs. address: that, "
+    "its source "
+    "IP address, or no DNS or IP SAN at all, as in etcd. off: any."};
+
+inline PeerNameCheck ParsePeerNameCheck(std::string_view text) {
+  return text == "off"       ? PeerNameCheck::kOff
+         : text == "address" ? PeerNameCheck::kAddress
+                             : PeerNameCheck::kMember;
+}
+
+// Returns whether a member that dials from `address` ("10.0.0.1:40312") needs no SAN for a host of its peer URLs.
+inline bool IsExemptFromNameCheck(PeerNameCheck check, X509* certificate, std::string_view address) {
+  if (check != PeerNameCheck::kAddress) return check == PeerNameCheck::kOff;
+  const auto any = [](std::string_view) { return true; };
+  if (!AnyAlternativeName(certificate, GEN_DNS, any) && !AnyAlternativeName(certificate, GEN_IPADD, any))
+    return true;
+  const std::string source(address.substr(0, address.rfind(':')));
+  return IsIpAddress(source) && MatchesHost(certificate, source);
 }
 
 }  // namespace keyway::tls

@@ -84,7 +84,7 @@ class Role {
   MaterialPtr Ask(std::string* error) const {
     if (maybe_identity_ == nullptr) {
       *error = std::string("https:// needs an [auth] plugin with TLS material for ") + role_ +
-               "; none is granted to this plugin";
+               ", but this plugin has no access to keyway.identity/1";
       return nullptr;
     }
     kw_tls* material = nullptr;
@@ -95,8 +95,8 @@ class Role {
       return nullptr;
     }
     if (material == nullptr) {
-      *error =
-          std::string("https:// needs TLS material for ") + role_ + "; there is no [auth] plugin that has it";
+      *error = std::string("https:// needs TLS material for ") + role_ +
+               ", but no [auth] plugin provides it; configure auth-mtls";
     }
     return MaterialPtr(material);
   }

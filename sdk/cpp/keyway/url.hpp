@@ -5,6 +5,7 @@
 #pragma once
 
 #include <arpa/inet.h>
+#include <net/if.h>
 #include <netinet/in.h>
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -29,8 +30,9 @@ struct Url {
 };
 
 enum class UrlUse {
-  kPeers,   // http or tcp, https, unix: every host and port is one that others can dial.
-  kClients  // http, https, unix, unixs: where clients connect. No host: every address; port 0: any.
+  kPeers,        // http or tcp, https, unix: every host and port is one that others can dial.
+  kClients,      // http, https, unix, unixs: where clients connect. No host: every address; port 0: any.
+  kPeerListener  // The schemes of kPeers, with the hosts and ports of kClients.
 };
 
 // False: `*error` names the URL and what is wrong with it.
@@ -40,6 +42,7 @@ inline bool ParseUrl(std::string_view text, Url* out, std::string* error, UrlUse
     return false;
   };
   const bool is_for_clients = use == UrlUse::kClients;
+  const bool is_dialed = use == UrlUse::kPeers;
   *out = Url{};
   out->text = std::string(text);
   const size_t colon = text.find("://");
@@ -66,13 +69,13 @@ inline bool ParseUrl(std::string_view text, Url* out, std::string* error, UrlUse
   const std::string_view port = rest.substr(port_at + 1);
   const auto parsed = std::from_chars(port.data(), port.data() + port.size(), out->port);
   const bool is_number = parsed.ec == std::errc() && parsed.ptr == port.data() + port.size();
-  if (!is_number || (out->port == 0 && !is_for_clients)) return fail("the port is not a number in 1..65535");
+  if (!is_number || (out->port == 0 && is_dialed)) return fail("the port is not a number in 1..65535");
   if (host.size() >= 2 && host.front() == '[' && host.back() == ']') {
     host = host.substr(1, host.size() - 2);
   } else if (host.find_first_of(":/@[]%") != std::string_view::npos) {
     return fail("the host is not a name, an IPv4 address or an IPv6 address in brackets");
   }
-  if (host.size() > 253 || (host.empty() && !is_for_clients)) return fail("the host is empty or too long");
+  if (host.size() > 253 || (host.empty() && is_dialed)) return fail("the host is empty or too long");
   out->host = std::string(host);
   return true;
 }
@@ -126,7 +129,14 @@ inline bool NumericAddress(const Url& url, Address* out) {
     return true;
   }
   auto* const in6 = reinterpret_cast<sockaddr_in6*>(&out->storage);
-  if (inet_pton(AF_INET6, url.host.c_str(), &in6->sin6_addr) != 1) return false;
+  const size_t zone_at = url.host.find('%');
+  if (inet_pton(AF_INET6, url.host.substr(0, zone_at).c_str(), &in6->sin6_addr) != 1) return false;
+  if (zone_at != std::string::npos) {
+    // A URL writes the percent sign before a zone as "%25" (RFC 6874).
+    const std::string zone = url.host.substr(zone_at + (url.host.compare(zone_at, 3, "%25") == 0 ? 3 : 1));
+    in6->sin6_scope_id = if_nametoindex(zone.c_str());
+    if (in6->sin6_scope_id == 0) std::from_chars(zone.data(), zone.data() + zone.size(), in6->sin6_scope_id);
+  }
   in6->sin6_family = AF_INET6;
   in6->sin6_port = htons(url.port);
   out->size = sizeof(sockaddr_in6);
