@@ -9,54 +9,74 @@ namespace keyway {
 namespace {
 
 constexpr kw_config_field kNodeFields[] = {
-    {"name", "string", nullptr, "this node's name, one of [cluster.members]"},
-    {"data_dir", "path", "keyway-data", "where plugins keep their files"},
-    {"advertise_client_urls", "strings", "[]", "told to clients; empty: what [[api]] listens on"},
-    {"slow_request", "duration(0..3600000)", "300ms", "a request that takes longer is logged; 0s: none"},
+    {"name", "string", nullptr, "Name of this member. It must be a key of [cluster.members]."},
+    {"data_dir", "path", "keyway-data", "Directory for this member's store and Raft log."},
+    {"advertise_client_urls", "strings", "[]",
+     "Client URLs that the member list reports for this member. Empty: the URLs that [[api]] listens on."},
+    {"slow_request", "duration(0..3600000)", "300ms",
+     "Log requests that take longer than this. 0s disables the log entry."},
 };
 constexpr kw_config_field kClusterFields[] = {
-    {"token", "secret", "keyway-cluster", "members with another token are refused"},
-    {"state", "enum(new|existing)", "new", "existing: join a cluster that knows this member"},
+    {"token", "secret", "keyway-cluster",
+     "Shared secret of the cluster. Members with a different token are refused."},
+    {"state", "enum(new|existing)", "new",
+     "Action at the first start. new: bootstrap a cluster. existing: join a cluster that has added this "
+     "member."},
     {"force_new_cluster", "bool", "false",
      "Remove all other members at the next start, after a majority is lost. Acts once; it is ignored from "
      "then on, until the node has started without it."},
 };
 constexpr kw_config_field kRaftFields[] = {
-    {"heartbeat_interval", "duration(1..10000)", "100ms", "between heartbeats of the leader"},
-    {"election_timeout", "duration(10..50000)", "1000ms", "without a heartbeat until an election"},
-    {"log_entries_kept", "int(0..100000000)", "5000", "for followers that lag; more need a snapshot"},
+    {"heartbeat_interval", "duration(1..10000)", "100ms", "Time between the leader's heartbeats."},
+    {"election_timeout", "duration(10..50000)", "1000ms",
+     "Time without a heartbeat after which a follower starts an election. At least five heartbeat "
+     "intervals."},
+    {"log_entries_kept", "int(0..100000000)", "5000",
+     "Raft log entries kept for lagging followers. A follower that lags further receives a snapshot."},
 };
 constexpr kw_config_field kLimitsFields[] = {
-    {"request_bytes_max", "bytes(1KiB..3MiB)", "1.5MiB", "largest write request"},
-    {"txn_ops_max", "int(1..100000)", "128", "operations of one transaction"},
-    {"quota_bytes", "bytes(0..1024TiB)", "2GiB", "size of the store that raises the alarm; 0: none"},
+    {"request_bytes_max", "bytes(1KiB..3MiB)", "1.5MiB", "Maximum size of a write request."},
+    {"txn_ops_max", "int(1..100000)", "128", "Maximum number of operations in a transaction."},
+    {"quota_bytes", "bytes(0..1024TiB)", "2GiB",
+     "Store size that raises the NOSPACE alarm. 0 disables the quota."},
 };
 constexpr kw_config_field kCompactionFields[] = {
-    {"history_kept", "duration(0..315360000000)", "0s", "older versions of keys are removed; 0s: none"},
-    {"revisions_kept", "int(0..9000000000000000000)", "0", "the same by number; 0: none"},
+    {"history_kept", "duration(0..315360000000)", "0s",
+     "Compact revisions that are older than this. 0s disables compaction by age."},
+    {"revisions_kept", "int(0..9000000000000000000)", "0",
+     "Compact all but this many recent revisions. 0 disables compaction by count."},
 };
 constexpr kw_config_field kAutopilotFields[] = {
     {"promote_after", "duration(0..86400000)", "0s",
-     "a learner that has kept up for so long gets its vote; 0s: none"},
+     "Promote a learner that has kept up with the leader for this long. 0s disables automatic promotion."},
     {"remove_after", "duration(0..315360000000)", "0s",
-     "a member that has been away for so long is removed; 0s: none"},
+     "Remove a member that has been unreachable for this long. 0s disables automatic removal."},
 };
 constexpr kw_config_field kCacheFields[] = {
-    {"bytes", "bytes(1MiB..1TiB)", "64MiB", "memory for records that were read or written"},
+    {"bytes", "bytes(1MiB..1TiB)", "64MiB", "Memory for caching recently read or written records."},
 };
 constexpr kw_config_field kCheckFields[] = {
     {"digest_interval", "duration(0..86400000)", "60s",
-     "between two comparisons of the members' state, each with a full read of the store; 0s: none"},
+     "Time between consistency checks across the members. Each check reads the whole store. 0s disables "
+     "them."},
     {"level", "enum(off|cheap|full)", "off",
-     "how closely plugins are held to the ABI; a deadline asks for cheap; full is for tests"},
-    {"deadline_core_warn", "duration(25..60000)", "50ms", "a call on the core thread that is logged"},
-    {"deadline_warn", "duration(25..3600000)", "5s", "any other call or completion that is logged"},
-    {"deadline_stop", "duration(100..86400000)", "60s", "a call on the core thread that ends the node"},
-    {"deadline_disk_stop", "duration(100..86400000)", "10m", "any other, which may wait for a disk"},
-    {"deadline_control_stop", "duration(100..86400000)", "10m", "the same for start, stop and recovery"},
+     "How thoroughly plugin calls are validated against the ABI. Setting a deadline implies cheap. full is "
+     "for tests."},
+    {"deadline_core_warn", "duration(25..60000)", "50ms",
+     "Log a plugin call on the core thread that takes longer than this."},
+    {"deadline_warn", "duration(25..3600000)", "5s",
+     "Log a plugin call or completion on another thread that takes longer than this."},
+    {"deadline_stop", "duration(100..86400000)", "60s",
+     "Stop the node if a plugin call on the core thread takes longer than this."},
+    {"deadline_disk_stop", "duration(100..86400000)", "10m",
+     "Stop the node if a plugin call that may use the disk takes longer than this."},
+    {"deadline_control_stop", "duration(100..86400000)", "10m",
+     "Stop the node if a plugin's start, stop or recovery takes longer than this."},
 };
 constexpr kw_config_field kTransportFields[] = {
-    {"listen_urls", "strings", "[]", "where peers connect; empty: this node's URLs in the members"},
+    {"listen_urls", "strings", "[]",
+     "URLs to listen on for other members. 0.0.0.0 and [::] mean all addresses. Empty: this member's URLs in "
+     "[cluster.members]."},
 };
 
 // Only the checker keeps deadlines: a [check] that sets one and names no level asks for the checker.
@@ -134,13 +154,13 @@ std::vector<std::string> SectionNames() {
   return names;
 }
 
-// The bounds of names match what etcd accepts plus a length.
-bool IsPeerUrl(std::string_view url) {
+// The bounds of names match what etcd accepts plus a length. `is_dialed`: the URL needs a host and a port other than 0.
+bool IsPeerUrl(std::string_view url, bool is_dialed) {
   for (std::string_view scheme : {"http://", "https://"}) {
     if (!url.starts_with(scheme)) continue;
     url.remove_prefix(scheme.size());
     const size_t colon = url.rfind(':');
-    if (colon == std::string_view::npos || colon == 0) return false;
+    if (colon == std::string_view::npos || (colon == 0 && is_dialed)) return false;
     std::string_view port = url.substr(colon + 1);
     if (port.empty() || port.size() > 5) return false;
     uint32_t number = 0;
@@ -148,7 +168,7 @@ bool IsPeerUrl(std::string_view url) {
       if (c < '0' || c > '9') return false;
       number = number * 10 + static_cast<uint32_t>(c - '0');
     }
-    return number >= 1 && number <= 65535 && url.find('/') == std::string_view::npos;
+    return (number >= 1 || !is_dialed) && number <= 65535 && url.find('/') == std::string_view::npos;
   }
   return url.starts_with("unix://") || url.starts_with("unixs://");
 }
@@ -377,7 +397,7 @@ class Checker {
     }
     if (config_.history_kept_ms != 0 && config_.revisions_kept != 0) {
       Fail(PlaceOf("compaction", "revisions_kept"),
-           "compaction.revisions_kept: expected 0, since history_kept is set: it is one or the other");
+           "compaction.revisions_kept: expected 0, because history_kept is set; set only one of the two");
     }
     // Sooner a restart would cost a member its place.
     const uint64_t remove_after_ms_min = kElectionsUntilRemoved * config_.election_ms;
@@ -385,10 +405,10 @@ class Checker {
       Fail(PlaceOf("autopilot", "remove_after"),
            "autopilot.remove_after: expected \"0s\" or at least ten times raft.election_timeout (" +
                std::to_string(remove_after_ms_min) + "ms), got " + std::to_string(config_.remove_after_ms) +
-               "ms; longer than a machine takes to start anew is sensible, such as \"1h\"");
+               "ms; choose more than a machine needs to reboot, such as \"1h\"");
     }
     for (const std::string& url : config_.advertise_client_urls) {
-      if (IsPeerUrl(url)) continue;
+      if (IsPeerUrl(url, /*is_dialed=*/false)) continue;
       Fail(PlaceOf("node", "advertise_client_urls"),
            "node.advertise_client_urls: expected URLs such as \"http://10.0.0.1:2379\", got " +
                QuoteToml(url));
@@ -415,17 +435,22 @@ class Checker {
   void CheckUrl(const UrlOption& option, const std::string& label, const std::string& url,
                 SourcePlace place) {
     const std::string quoted = QuoteToml(url);
-    if (option.demand != nullptr && !IsPeerUrl(url)) {
+    // Nobody dials the only member of a new cluster, so the system may choose its port.
+    const bool is_undialed_member =
+        config_.members.size() == 1 && !config_.join_existing && url.ends_with(":0");
+    const bool is_dialed = option.key == "members" && !is_undialed_member;
+    if (option.demand != nullptr && !IsPeerUrl(url, is_dialed)) {
       return Fail(place, label + ": expected a URL such as \"http://10.0.0.1:2380\", got " + quoted);
     }
-    if (option.demand != nullptr) Ask("transport", {option.demand, url, label, place});
+    if (option.demand != nullptr)
+      Ask("transport", {is_dialed ? option.demand : "listen_urls", url, label, place});
     if (!url.starts_with("https://") && !url.starts_with("unixs://")) return;
     if (Section("auth") != nullptr) {
       return Ask("auth", {"tls_roles", option.tls_role, label + ": " + quoted, place});
     }
     // Without a plugin that has the certificates this would be noticed only at the start.
     Fail(place,
-         label + ": " + quoted + " needs certificates; add a section [auth] with plugin = \"auth-mtls\"");
+         label + ": " + quoted + " needs certificates; add a section [[auth]] with plugin = \"auth-mtls\"");
   }
 
   void Ask(std::string_view kind, const Demand& demand) {

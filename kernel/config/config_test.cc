@@ -87,8 +87,9 @@ TEST(Config, NobodyIsShownASecret) {
 
   const Options options = CheckPluginOptions(config, config.plugins.at(1), kFields, &errors);
 
-  EXPECT_EQ(FormatErrors("keyway.toml", errors),
-            "keyway.toml:10:7: storage.bad: expected a string, got something else (a secret)\n");
+  EXPECT_EQ(
+      FormatErrors("keyway.toml", errors),
+      "keyway.toml:10:7: storage.bad: expected a string, got another value (secret)\n");
   EXPECT_EQ(options.Text("pin"), "hunter1");
   EXPECT_EQ(options.Strings("api_tokens"), std::vector<std::string>{"hunter2"});
   EXPECT_EQ(config.cluster_token, "hunter4");
@@ -181,8 +182,8 @@ TEST(Config, ElectionTimeoutMustBeFiveHeartbeats) {
 TEST(Config, ARestartDoesNotCostAMemberItsPlace) {
   EXPECT_EQ(Errors(WithMembers("[autopilot]\nremove_after = \"5s\"\n")),
             "keyway.toml:6:16: autopilot.remove_after: expected \"0s\" or at least ten times "
-            "raft.election_timeout (10000ms), got 5000ms; longer than a machine takes to start anew is "
-            "sensible, such as \"1h\"\n");
+            "raft.election_timeout (10000ms), got 5000ms; choose more than a machine needs to reboot, "
+            "such as \"1h\"\n");
   EXPECT_EQ(Errors(WithMembers("[autopilot]\nremove_after = \"10s\"\n")), "");
 }
 
@@ -192,9 +193,9 @@ TEST(Config, EncryptedUrlsNeedAnAuthSection) {
       "[[api]]\nplugin = \"x\"\nlisten = [\"http://10.0.0.1:2379\", \"https://10.0.0.1:2378\"]\n";
   EXPECT_EQ(Errors(WithMembers(text)),
             "keyway.toml:6:16: transport.listen_urls: \"https://10.0.0.1:2380\" needs certificates; add a "
-            "section [auth] with plugin = \"auth-mtls\"\n"
+            "section [[auth]] with plugin = \"auth-mtls\"\n"
             "keyway.toml:9:35: api.listen: \"https://10.0.0.1:2378\" needs certificates; add a section "
-            "[auth] with plugin = \"auth-mtls\"\n");
+            "[[auth]] with plugin = \"auth-mtls\"\n");
   EXPECT_EQ(Errors(WithMembers(text + "[auth]\nplugin = \"z\"\n")), "");
 }
 
@@ -321,7 +322,7 @@ TEST(PluginOptions, MissingRequiredOptionCarriesItsDoc) {
 
   EXPECT_EQ(FormatErrors("keyway.toml", errors),
             "keyway.toml:5:1: log.url: missing; expected a string (where to go)\n"
-            "keyway.toml:5:1: log.odd: the schema has the unknown type \"float(1)\" (a fault of the "
+            "keyway.toml:5:1: log.odd: the schema has the unknown type \"float(1)\" (a bug in the "
             "plugin)\n");
 }
 

@@ -6,6 +6,8 @@
 #include <algorithm>
 #include <sstream>
 
+#include "kernel/config/bounds.h"
+
 #define TOML_HEADER_ONLY 1
 #define TOML_EXCEPTIONS 0
 #define TOML_ENABLE_FORMATTERS 0
@@ -30,7 +32,7 @@ const char* KindName(const toml::node& node) {
     case toml::node_type::table:
       return "a table";
     case toml::node_type::array:
-      return "an array that holds more than strings";
+      return "an array with elements that are not strings";
     default:
       return "a value";
   }
@@ -67,7 +69,41 @@ void ReadValue(const toml::node& node, RawValue* out) {
   }
 }
 
-// Flattens `table`; toml++ bounds the depth of nesting.
+// Returns the place of the first key that is too long, counting the `bytes_above` of the tables above it.
+std::optional<SourcePlace> FindOverlongKey(const toml::node& node, size_t bytes_above) {
+  if (const toml::array* array = node.as_array()) {
+    for (const toml::node& element : *array) {
+      if (const auto place = FindOverlongKey(element, bytes_above)) return place;
+    }
+  } else if (const toml::table* table = node.as_table()) {
+    for (auto&& [key, value] : *table) {
+      const size_t bytes = bytes_above + key.str().size();
+      if (bytes > kTomlKeyBytesMax) return PlaceOf(key.source());
+      if (const auto place = FindOverlongKey(value, bytes + 1)) return place;
+    }
+  }
+  return std::nullopt;
+}
+
+// Explains a syntax error in a line that has an [auth] or [[auth]] header after another one.
+std::optional<std::string> ExplainRepeatedAuth(std::string_view text, uint32_t error_line) {
+  bool has_table = false, has_element = false;
+  std::istringstream lines{std::string(text)};
+  std::string line;
+  for (uint32_t number = 1; number <= error_line && std::getline(lines, line); ++number) {
+    line.resize(std::min(line.size(), line.find('#')));
+    std::erase_if(line, [](char c) { return c == ' ' || c == '\t' || c == '\r'; });
+    const bool is_table = line == "[auth]", is_element = line == "[[auth]]";
+    if (number == error_line && ((has_table && (is_table || is_element)) || (has_element && is_table))) {
+      return "[auth] allows only one authenticator; to configure several, write [[auth]] above each of them";
+    }
+    has_table = has_table || is_table;
+    has_element = has_element || is_element;
+  }
+  return std::nullopt;
+}
+
+// Flattens `table`; CheckTomlBounds() has bounded the depth of nesting.
 void ReadTable(const toml::table& table, const std::vector<std::string>& parents,
                std::vector<RawValue>* out) {
   for (auto&& [key, node] : table) {
@@ -165,6 +201,10 @@ std::string RawValue::Shown() const {
 
 Document ParseDocument(std::string_view text, std::vector<ConfigError>* errors) {
   Document document;
+  if (std::optional<ConfigError> error = CheckTomlBounds(text)) {
+    errors->push_back(*std::move(error));
+    return document;
+  }
   toml::parse_result result = toml::parse(text);
   if (!result) {
     const toml::parse_error& error = result.error();
@@ -174,7 +214,12 @@ Document ParseDocument(std::string_view text, std::vector<ConfigError>* errors) 
       const size_t end = message.find(rest), begin = message.find('\'');
       if (end != std::string::npos && begin < end) message.replace(begin, end + 1 - begin, "the value");
     }
-    errors->push_back({PlaceOf(error.source()), std::move(message)});
+    const SourcePlace place = PlaceOf(error.source());
+    errors->push_back({place, ExplainRepeatedAuth(text, place.line).value_or(message)});
+    return document;
+  }
+  if (const std::optional<SourcePlace> place = FindOverlongKey(result.table(), 0)) {
+    errors->push_back({*place, "a key is longer than " + std::to_string(kTomlKeyBytesMax) + " bytes"});
     return document;
   }
   for (auto&& [key, node] : result.table()) {
@@ -191,7 +236,8 @@ Document ParseDocument(std::string_view text, std::vector<ConfigError>* errors) 
         document.sections.push_back(std::move(section));
       }
     } else {
-      errors->push_back({PlaceOf(key.source()), std::string(key.str()) + ": a key outside of any [section]"});
+      errors->push_back(
+          {PlaceOf(key.source()), std::string(key.str()) + ": this key is outside any [section]"});
     }
   }
   std::stable_sort(document.sections.begin(), document.sections.end(),

@@ -232,7 +232,7 @@ Options CheckSection(const RawSection& section, std::span<const kw_config_field>
     const auto type = ParseOptionType(field.type);
     if (!type) {
       errors->push_back({section.place, name + ": the schema has the unknown type \"" + field.type +
-                                            "\" (a fault of the plugin)"});
+                                            "\" (a bug in the plugin)"});
       continue;
     }
     const RawValue* set = nullptr;
@@ -261,14 +261,14 @@ Options CheckSection(const RawSection& section, std::span<const kw_config_field>
       continue;  // Of one that is told.
     if (is_secret && set != nullptr && set->text == "***") {
       errors->push_back(
-          {set->place, name + ": \"***\" is what is printed instead of a secret; write the secret itself"});
+          {set->place, name + ": \"***\" is the printed placeholder for a secret; write the secret itself"});
       continue;
     }
     if (!values) {
       errors->push_back({raw.place.line != 0 ? raw.place : section.place,
                          name + ": expected " + type->Describe() + ", got " +
-                             (is_secret ? "something else (a secret)" : raw.Shown()) +
-                             (set == nullptr ? " as the default (a fault of the plugin)" : "")});
+                             (is_secret ? "another value (secret)" : raw.Shown()) +
+                             (set == nullptr ? " as the default (a bug in the plugin)" : "")});
       continue;
     }
     Option& option = options.list.emplace_back();

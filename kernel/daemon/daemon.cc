@@ -17,6 +17,7 @@
 
 #include "kernel/base/check.h"
 #include "kernel/config/config.h"
+#include "kernel/config/deployment.h"
 #include "kernel/core/node.h"
 #include "kernel/daemon/client_urls.h"
 #include "kernel/daemon/data_directory.h"
@@ -211,6 +212,7 @@ class Daemon {
     PluginSet plugins(&config_, &loader_, &services_);
     // After a syntax error there is nothing to load.
     if (!config_.plugins.empty()) plugins.Load(&errors);
+    if (options_.check_only && errors.empty()) ReviewDeployment(plugins, &errors);
     if (!errors.empty()) {
       std::fputs(FormatErrors(options_.config_file, errors).c_str(), stderr);
       return kExitUsage;
@@ -414,12 +416,21 @@ class Daemon {
     }
   }
 
+  // Adds the errors and prints the warnings that only --check-config looks for.
+  void ReviewDeployment(const PluginSet& plugins, std::vector<ConfigError>* errors) const {
+    std::vector<ConfigError> warnings = plugins.warnings();
+    CheckDeployment(config_, plugins.ListenClientUrls(), errors, &warnings);
+    for (ConfigError& warning : warnings) warning.message.insert(0, "warning: ");
+    std::fputs(FormatErrors(options_.config_file, warnings).c_str(), stderr);
+  }
+
   // The configuration knows the form of a URL, the transport whether it can use it.
   std::vector<ConfigError> CheckMemberUrls(const Role<kw_transport>& transport) const {
     std::vector<ConfigError> errors;
     if (transport.plugin == nullptr) return errors;
     for (const MemberConfig& member : config_.members) {
       for (const std::string& url : member.urls) {
+        if (url.ends_with(":0")) continue;  // The configuration allows it for a member that nobody dials.
         kw_error error{};
         error.size = sizeof error;
         if (transport.table.check_url(transport.plugin, url.c_str(), &error) == KW_OK) continue;

@@ -23,7 +23,7 @@ namespace fs = std::filesystem;
 constexpr char kSeal[] = "# sha256 of all lines below: ";
 constexpr size_t kLockBytesMax = 1u << 20;
 constexpr char kRemedy[] =
-    ": install it again; or, if you meant to change it, build the distribution anew or give your plugin "
+    ": install it again; or, if you meant to change it, rebuild the distribution or give your plugin "
     "another name";
 
 // `visit` gets the bytes in order. False with errno's reason.
@@ -72,7 +72,7 @@ absl::Status DistLock::ReadPackages() {
     if (absl::Status read = ReadOne(entry->path()); !read.ok()) return read;
   }
   if (!error) return absl::OkStatus();
-  return absl::NotFoundError(absl::StrCat(folder, ": cannot be looked through: ", error.message()));
+  return absl::NotFoundError(absl::StrCat(folder, ": cannot be listed: ", error.message()));
 }
 
 absl::Status DistLock::ReadOne(const std::string& file) {
@@ -84,12 +84,12 @@ absl::Status DistLock::ReadOne(const std::string& file) {
   const int error = errno;
   if (fd >= 0) close(fd);
   if (!is_read) {
-    return absl::NotFoundError(absl::StrCat(
-        file, ": ", std::strerror(error), ": nothing was verified; copy the distribution again, all of it"));
+    return absl::NotFoundError(absl::StrCat(file, ": ", std::strerror(error),
+                                            ": nothing was verified; copy the whole distribution again"));
   }
   const size_t line_bytes = text.find('\n') + 1;
   if (text.substr(0, line_bytes) != absl::StrCat(kSeal, HashOf(text.substr(line_bytes)), "\n")) {
-    return Damaged(file, "was changed: its first line has not the hash of the others");
+    return Damaged(file, "was changed: the hash in its first line does not match the other lines");
   }
   std::vector<ConfigError> errors;
   for (const RawSection& section : ParseDocument(text, &errors).sections) {
@@ -162,7 +162,7 @@ std::vector<std::string> DistLock::FindFaults() const {
       faults.push_back(absl::StrCat(path, ": is not in ", kDistLockPath, ": remove it"));
     }
     if (error && error != std::errc::no_such_file_or_directory) {
-      faults.push_back(absl::StrCat(folder, ": cannot be looked through: ", error.message()));
+      faults.push_back(absl::StrCat(folder, ": cannot be listed: ", error.message()));
     }
   }
   return faults;

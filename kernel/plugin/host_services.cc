@@ -10,6 +10,7 @@
 
 #include "kernel/base/bytes.h"
 #include "kernel/base/thread_role.h"
+#include "kernel/plugin/first_layout.h"
 #include "keyway/checker.h"
 
 namespace keyway {
@@ -114,7 +115,7 @@ const Role<kw_authenticator>* AuthenticatorOf(const kw_host* host, uint32_t evid
 int32_t IdentityAuthenticate(const kw_host* host, const kw_evidence* evidence, kw_principal* out,
                              kw_completion* completion) noexcept {
   const Role<kw_authenticator>* const by = AuthenticatorOf(host, evidence->kind);
-  if (by != nullptr) return by->table.authenticate(by->plugin, evidence, out, completion);
+  if (by != nullptr) return AuthenticateInAnyLayout(by->plugin, by->table, evidence, out, completion);
   out->len = 0;
   return evidence->kind == KW_EVIDENCE_X509 ? KW_OK : KW_UNIMPLEMENTED;
 }
@@ -169,7 +170,11 @@ PluginHost::PluginHost(NodeServices* services, const kw_descriptor* descriptor, 
       descriptor_(descriptor),
       granted_(granted),
       log_{sizeof(kw_log), services->log_level_min, LogWrite},
-      host_{sizeof(kw_host), KW_ABI_MAJOR, KW_ABI_MINOR, this, kProduct, &PluginHost::Get} {}
+      host_{sizeof(kw_host), KW_ABI_MAJOR, KW_ABI_MINOR, this, kProduct, &PluginHost::Get} {
+  if (granted == KW_KERNEL && services->kernel != nullptr && MayUseFirstLayout(*descriptor)) {
+    adapted_kernel_ = AdaptKernelToFirstLayout(*services->kernel);
+  }
+}
 
 const void* PluginHost::Get(const kw_host* host, const char* service_id) {
   const PluginHost& self = From(host);
@@ -187,6 +192,7 @@ const void* PluginHost::Get(const kw_host* host, const char* service_id) {
   if (id == KW_SAMPLES) return &kSamplesTable;
   if (id == KW_IDENTITY) return &kIdentityTable;
   if (id != self.granted_) return nullptr;
+  if (self.adapted_kernel_.size != 0) return &self.adapted_kernel_;
   return id == KW_SUPERVISOR ? &kSupervisorTable : static_cast<const void*>(self.services_->kernel);
 }
 

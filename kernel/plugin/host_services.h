@@ -69,6 +69,8 @@ class PluginHost {
   const std::string_view granted_;
   const kw_log log_;
   const kw_host host_;
+  kw_kernel adapted_kernel_ =
+      {};  // Filled in only for a plugin that may use the first layout (first_layout.h).
 };
 
 // For the functions of the kernel's table: the node that a host belongs to.

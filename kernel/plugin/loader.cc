@@ -146,7 +146,8 @@ std::string PluginLoader::NamesPresent() const {
   for (const auto& file : std::filesystem::directory_iterator(plugin_dir_, error)) {
     if (file.path().extension() == ".so") names.push_back(file.path().stem());
   }
-  if (names.empty()) return "there is no plugin at all: install some there, or give the path of one";
+  if (names.empty())
+    return "no plugins are installed in that directory; install one, or give a plugin's absolute path";
   std::sort(names.begin(), names.end());
   return absl::StrCat("there are ", absl::StrJoin(names, ", "));
 }
@@ -170,8 +171,8 @@ absl::StatusOr<const kw_descriptor*> PluginLoader::Load(const std::string& plugi
   if (const kw_descriptor* found = FindById(**entry, Stem(path))) return found;
   if (is_path && (*entry)->plugin_count == 1) return (*entry)->plugins[0];
   return absl::FailedPreconditionError(
-      absl::StrCat(path, ": holds the plugin ", (*entry)->plugins[0]->id,
-                   ", not one with the name of the file: rename the file, or give its path"));
+      absl::StrCat(path, ": contains the plugin ", (*entry)->plugins[0]->id,
+                   ", whose id differs from the file name; rename the file, or give its absolute path"));
 }
 
 absl::StatusOr<const kw_entry*> PluginLoader::LoadLibrary(const std::string& path) {
@@ -191,7 +192,8 @@ absl::StatusOr<const kw_entry*> PluginLoader::LoadLibrary(const std::string& pat
   }
   const char* const file = inspected->path.c_str();
   if (dlopen(file, RTLD_NOW | RTLD_LOCAL | RTLD_NOLOAD) != nullptr) {
-    return absl::AlreadyExistsError(path + ": is in this process already, and not as a plugin of this node");
+    return absl::AlreadyExistsError(
+        path + ": the library is already loaded in this process, but not as a plugin of this node");
   }
   void* handle = dlopen(file, RTLD_NOW | RTLD_LOCAL | RTLD_NODELETE);
   if (handle == nullptr) {
@@ -199,7 +201,7 @@ absl::StatusOr<const kw_entry*> PluginLoader::LoadLibrary(const std::string& pat
     return absl::FailedPreconditionError(absl::StrCat("cannot load ", reason == nullptr ? file : reason));
   }
   if (!IsUnchanged(*inspected)) {
-    return absl::AbortedError(path + ": was replaced while it was loaded; start again");
+    return absl::AbortedError(path + ": the file changed while it was being loaded; start the node again");
   }
   void* symbol = dlsym(handle, KW_PLUGIN_ENTRY_SYMBOL);
   if (symbol == nullptr) {

@@ -99,8 +99,10 @@ TEST(Loader, MissingFileIsNamed) {
   const std::string error = LoadError("nothing");
   EXPECT_TRUE(error.starts_with(InFolder("nothing.so: No such file or directory; there are "))) << error;
   EXPECT_NE(error.find(", fixture-good, "), std::string::npos) << error;
-  EXPECT_TRUE(std::string(PluginLoader("/nowhere").Load("nothing").status().message())
-                  .ends_with("; there is no plugin at all: install some there, or give the path of one"));
+  EXPECT_TRUE(
+      std::string(PluginLoader("/nowhere").Load("nothing").status().message())
+          .ends_with(
+              "; no plugins are installed in that directory; install one, or give a plugin's absolute path"));
   EXPECT_EQ(LoadError("/nowhere/x.so"), "/nowhere/x.so: No such file or directory");
   EXPECT_NE(LoadError(FIXTURE_DIR).find("not a regular file"), std::string::npos);
 }
@@ -125,7 +127,7 @@ TEST(Loader, RefusesWhatWasReplacedWhileItWasLoaded) {
   const std::string path = folder.CopyOf("fixture-replaced.so", "fixture-replaced.so");
   folder.CopyOf("fixture-replaced.so", "fixture-replaced.so.next");
 
-  EXPECT_EQ(LoadError(path), path + ": was replaced while it was loaded; start again");
+  EXPECT_EQ(LoadError(path), path + ": the file changed while it was being loaded; start the node again");
 }
 
 // Who may write a folder above can put another folder, with another library, in the place of this one.

@@ -110,7 +110,8 @@ absl::StatusOr<std::vector<Manifest>> ReadManifests(const ByteSource& source) {
     return Damaged(absl::StrCat("built for another machine (ELF machine ", header.e_machine, ", this one is ",
                                 kMachine, ")"));
   }
-  if (!IsWhole(source, header)) return Damaged("cut short: it ends before what it declares");
+  if (!IsWhole(source, header))
+    return Damaged("the file is truncated: it is shorter than its ELF headers declare");
   if (texts.empty()) {
     return absl::NotFoundError("not a plugin: it has no manifest (ELF note of owner \"" KW_MANIFEST_OWNER
                                "\")");

@@ -11,8 +11,9 @@ namespace {
 
 class Question {
  public:
-  Question(const PluginSection& section, const Options& options, std::vector<ConfigError>* errors)
-      : section_(section), errors_(*errors), items_(options.Items()) {
+  Question(const PluginSection& section, const Options& options, std::vector<ConfigError>* errors,
+           const Advice* maybe_advice)
+      : section_(section), errors_(*errors), maybe_advice_(maybe_advice), items_(options.Items()) {
     for (const Option& option : options.list) {
       for (size_t i = 0; i < option.values.size(); ++i) {
         const SourcePlace place = i < option.places.size() ? option.places[i] : section.place;
@@ -23,6 +24,13 @@ class Question {
       items_.push_back({demand.key, ToSlice(demand.value), demand.place.line, 0});
       sources_.push_back({demand.label, demand.place});
     }
+    if (maybe_advice == nullptr) return;
+    for (const std::string& url : maybe_advice->own_peer_urls) {
+      items_.push_back({"keyway.own_peer_urls", ToSlice(url), 0, 0});
+      sources_.push_back({section.label, section.place});
+    }
+    items_.push_back({"keyway.warnings", ToSlice(std::string_view("")), 0, 0});
+    sources_.push_back({section.label, section.place});
   }
 
   void Ask(const kw_descriptor& plugin) {
@@ -39,6 +47,9 @@ class Question {
   };
 
   void Add(const kw_config_item* item, const char* text) {
+    if (maybe_advice_ != nullptr && item == &items_.back()) {
+      return maybe_advice_->warnings->push_back({section_.place, section_.label + ": " + text});
+    }
     for (size_t i = 0; i < items_.size(); ++i) {
       if (&items_[i] != item) continue;
       errors_.push_back({sources_[i].place, sources_[i].label + ": " + text});
@@ -49,6 +60,7 @@ class Question {
 
   const PluginSection& section_;
   std::vector<ConfigError>& errors_;
+  const Advice* const maybe_advice_;
   std::vector<kw_config_item> items_;
   std::vector<Source> sources_;  // [i] is where items_[i] comes from.
 };
@@ -56,9 +68,9 @@ class Question {
 }  // namespace
 
 void FindOptionFaults(const kw_descriptor& plugin, const PluginSection& section, const Options& options,
-                      std::vector<ConfigError>* errors) {
+                      std::vector<ConfigError>* errors, const Advice* maybe_advice) {
   const bool has_check = plugin.size >= offsetof(kw_descriptor, check) + sizeof plugin.check;
-  if (has_check && plugin.check != nullptr) Question(section, options, errors).Ask(plugin);
+  if (has_check && plugin.check != nullptr) Question(section, options, errors, maybe_advice).Ask(plugin);
 }
 
 }  // namespace keyway

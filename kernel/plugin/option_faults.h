@@ -10,9 +10,16 @@
 
 namespace keyway {
 
+// Lets an authenticator's check() give warnings. It gets an item "keyway.own_peer_urls" for each peer URL of this
+// member, and a last item "keyway.warnings". A fault that it adds for that item is a warning and stops nothing.
+struct Advice {
+  std::vector<std::string> own_peer_urls;
+  std::vector<ConfigError>* warnings = nullptr;
+};
+
 // `options` are those of `section`, well-formed by the plugin's schema. Each fault becomes an error at the place of
 // the value. Does nothing if the plugin has no check(). [control]
 void FindOptionFaults(const kw_descriptor& plugin, const PluginSection& section, const Options& options,
-                      std::vector<ConfigError>* errors);
+                      std::vector<ConfigError>* errors, const Advice* maybe_advice = nullptr);
 
 }  // namespace keyway

@@ -15,6 +15,7 @@
 #include "absl/strings/strip.h"
 #include "kernel/base/check.h"
 #include "kernel/base/thread_role.h"
+#include "kernel/plugin/first_layout.h"
 #include "kernel/plugin/inventory.h"
 #include "kernel/plugin/manifest.h"
 #include "kernel/plugin/option_faults.h"
@@ -106,6 +107,10 @@ absl::Status PluginSet::Failed(const Instance& instance, const std::string& what
 void PluginSet::Load(std::vector<ConfigError>* errors) {
   KW_CHECK(instances_.empty());
   if (config_.check_level != "off") LoadChecker(errors);
+  Advice advice = {{}, &warnings_};
+  for (const MemberConfig& member : config_.members) {
+    if (member.name == config_.name) advice.own_peer_urls = member.urls;
+  }
   for (const PluginSection& section : config_.plugins) {
     auto fail = [&](std::string message) {
       errors->push_back({section.place, absl::StrCat(section.label, ".plugin: ", message)});
@@ -142,7 +147,8 @@ void PluginSet::Load(std::vector<ConfigError>* errors) {
     if (errors->size() != error_count) continue;
     kw_error error = EmptyError();
     const int32_t code = Guarded(&error, [&] {
-      FindOptionFaults(*instance.descriptor, section, instance.options, errors);
+      FindOptionFaults(*instance.descriptor, section, instance.options, errors,
+                       section.kind == "auth" ? &advice : nullptr);
       return KW_OK + 0;
     });
     if (code != KW_OK) fail(absl::StrCat(manifest.id, ": check: ", error.text));
@@ -161,8 +167,8 @@ void PluginSet::CheckDirectories(std::vector<ConfigError>* errors) const {
     const auto [at, is_first] = owners.emplace(absl::StripSuffix(dir->values[0], "/"), &section);
     if (is_first) continue;
     errors->push_back(
-        {section.place, absl::StrCat(section.label, ".dir: \"", dir->values[0], "\" is the folder of ",
-                                     at->second->label, " already; give each a dir of its own")});
+        {section.place, absl::StrCat(section.label, ".dir: \"", dir->values[0], "\" is the directory of ",
+                                     at->second->label, " already; give each section its own dir")});
   }
 }
 
@@ -202,20 +208,24 @@ void PluginSet::CheckAuthenticators(std::vector<ConfigError>* errors) {
       const Instance* const other = std::exchange(knowing[kind], &instance);
       if (other == nullptr) continue;
       fail(absl::StrCat(section.plugin, " and ", other->section->plugin, " (line ",
-                        other->section->place.line, ") both know ", kEvidenceNames[kind],
+                        other->section->place.line, ") both authenticate ", kEvidenceNames[kind],
                         "; remove one of these sections"));
       break;
     }
-    if (kinds == KW_KNOWS(KW_EVIDENCE_X509) && section.demands.empty()) {
+    // Members get their certificates before the first peer URL of a running cluster moves to https://.
+    const bool prepares_peer_tls =
+        !instance.options.Text("peer_cert_file").empty() && instance.options.Text("cert_file").empty();
+    if (kinds == KW_KNOWS(KW_EVIDENCE_X509) && section.demands.empty() && !prepares_peer_tls) {
       fail(absl::StrCat(section.plugin,
-                        " knows people by certificates alone, and no URL is https://: it would "
+                        " authenticates by certificate only, and no URL is https://, so it would "
                         "have no effect. Use https:// in [[api]] listen, or the plugin auth-password"));
     }
   }
   if (asked == nullptr || knowing[KW_EVIDENCE_X509] != nullptr) return;
   for (const Demand& demand : asked->demands) {
-    errors->push_back({demand.place, absl::StrCat(demand.label, " needs certificates, which ", asked->plugin,
-                                                  " has not; add [[auth]] with plugin = \"auth-mtls\"")});
+    errors->push_back(
+        {demand.place, absl::StrCat(demand.label, " needs certificates, which ", asked->plugin,
+                                    " does not provide; add [[auth]] with plugin = \"auth-mtls\"")});
   }
 }
 
@@ -317,9 +327,18 @@ absl::Status PluginSet::CreateOne(Instance* instance) {
   const std::vector<kw_config_item> items = instance->options.Items();
   kw_error error = EmptyError();
   kw_plugin* plugin = nullptr;
+  // The checker knows only the current layout of requests and replies.
+  const bool is_checkable = !AsksKernel(*instance->section) || !MayUseFirstLayout(*descriptor);
+  if (checker_.role.plugin != nullptr && !is_checkable) {
+    Log(services_.logger, KW_LOG_WARN, "plugin_unchecked",
+        {{"plugin", NameOf(*instance)},
+         {"hint",
+          "it was built with early ABI 1.0 headers, so [check] does not cover it; rebuild it with a newer "
+          "SDK"}});
+  }
   const int32_t code = Guarded(&error, [&] {
     const Role<kw_checker>& checker = checker_.role;
-    if (checker.plugin == nullptr) {
+    if (checker.plugin == nullptr || !is_checkable) {
       return descriptor->create(host, items.data(), items.size(), &plugin, &error);
     }
     return checker.table.create(checker.plugin, descriptor, host, items.data(), items.size(), &plugin,

@@ -43,6 +43,8 @@ class PluginSet {
 
   // [i] belongs to config.plugins[i]; complete after a Load() without errors.
   std::vector<Options> PluginOptions() const;
+  // Settings that the plugins accept but consider likely mistakes; complete after Load().
+  const std::vector<ConfigError>& warnings() const { return warnings_; }
   // The plugins and their options as JSON: see inventory.h.
   std::string Inventory() const;
   // What all [[api]] sections name in their option `listen`: the client URLs of this node.
@@ -98,6 +100,7 @@ class PluginSet {
   const Config& config_;
   PluginLoader& loader_;
   NodeServices& services_;
+  std::vector<ConfigError> warnings_;
   Checker checker_;
   std::vector<Instance> instances_;  // In starting order; fixed after Load().
   Role<kw_kv_store> store_;

@@ -416,15 +416,16 @@ TEST_F(PluginSetTest, EvidenceGoesToTheAuthenticatorThatKnowsItsKind) {
 TEST_F(PluginSetTest, TwoAuthenticatorsOfOneKindAreRefused) {
   Load(WithAuth(std::string(kAuth) + kTokens + kTokens));
   EXPECT_EQ(errors_,
-            "keyway.toml:22:1: auth[2].plugin: r-tokens and r-tokens (line 19) both know tokens; remove one "
+            "keyway.toml:22:1: auth[2].plugin: r-tokens and r-tokens (line 19) both authenticate tokens; "
+            "remove one "
             "of these sections\n");
 }
 
 TEST_F(PluginSetTest, AuthenticatorThatNobodyCanAskIsRefused) {
   Load(WithAuth(kAuth, "http"));
   EXPECT_EQ(errors_,
-            "keyway.toml:17:1: auth.plugin: r-auth knows people by certificates alone, and no URL is "
-            "https://: it would have no effect. Use https:// in [[api]] listen, or the plugin "
+            "keyway.toml:17:1: auth.plugin: r-auth authenticates by certificate only, and no URL is "
+            "https://, so it would have no effect. Use https:// in [[api]] listen, or the plugin "
             "auth-password\n");
   Load(WithAuth(kTokens, "http"));
   EXPECT_EQ(errors_, "");

@@ -84,7 +84,8 @@ Role<kw_transport> NoTransport() {
                     kw_error*) -> int32_t { return KW_OK; };
   table.set_peers = [](kw_plugin*, uint64_t, const kw_peer*, size_t count, kw_error* error) -> int32_t {
     if (count == 0) return KW_OK;
-    std::strncpy(error->text, "this member has others, and no [transport] plugin to reach them: install it",
+    std::strncpy(error->text,
+                 "the cluster has other members, but no [transport] plugin is installed to reach them",
                  sizeof error->text - 1);
     return error->code = KW_INVALID_ARGUMENT;
   };

@@ -13,7 +13,7 @@ TYPOS = {
     "a bucket became a local folder": (BACKUP + 'to = "S3://backups"', "got another URL"),
     "a password in a bucket": (BACKUP + 'to = "s3://bob:4711@backups"', "has a user in it"),
     "a member without client URL": ('advertise_client_urls = ["http://10.0.0.1:2379/"]', "expected URLs such as"),
-    "audit logs rotate each other away": (AUDIT * 2, "give each a dir of its own"),
+    "audit logs rotate each other away": (AUDIT * 2, "give each section its own dir"),
     "the mask as the token": ('[cluster]\ntoken = "***"', "write the secret itself"),
     "a token without quotes": ("[cluster]\ntoken = 47114711471147114711471", "the value is not representable"),
     "a password of the collector": (

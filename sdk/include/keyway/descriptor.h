@@ -130,7 +130,9 @@ static inline size_t kw_check_field(const kw_descriptor *plugin, size_t index, c
                    "%s: the option %s has the unknown type \"%s\"; kw_config_field in abi.h lists them",
                    plugin->id, field->key, field->type);
   }
-  const kw_host_key *const own = kw_find_host_key(field->key, plugin->provides);
+  /* The first plugins predate these rules. The host's value takes the place of their default. */
+  const kw_host_key *const own =
+      plugin->size > KW_DESCRIPTOR_BYTES_MIN ? kw_find_host_key(field->key, plugin->provides) : NULL;
   if (own != NULL && own->type == NULL) {
     return kw_tell(faults,
                    "%s: the option %s has a name that the host keeps for itself: it %s; rename the option",

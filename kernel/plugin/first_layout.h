@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Adapters for plugins that were built with the first layout of ABI 1.0 (sdk/abi/history/3d2d571).
+//
+// That layout uses the same ABI version and interface ids as the released one. It differs in these structs:
+//
+//   kw_request, kw_watch       have `principal` (16 bytes) where `caller` (48 bytes) is now
+//   kw_reply                   has `release` directly after `hash`
+//   kw_evidence, kw_principal  lack the fields for passwords and tokens at their end
+//
+// Every other struct is unchanged, or has grown at its end and is read by its size.
+#pragma once
+
+#include "keyway/authenticator.h"
+#include "keyway/kernel.h"
+
+namespace keyway {
+
+// Returns whether the plugin may use the first layout. Its descriptor ends before `check`, which every later
+// layout has. A newer plugin may declare such a size too, so the adapters also examine each struct.
+bool MayUseFirstLayout(const kw_descriptor& descriptor);
+
+// Returns `kernel` with a submit() and a watch_open() that accept both layouts. The table must be called with the
+// kw_host of a PluginHost.
+kw_kernel AdaptKernelToFirstLayout(const kw_kernel& kernel);
+
+// Calls the authenticator with complete structs, even if `evidence` and `out` have the first layout.
+int32_t AuthenticateInAnyLayout(kw_plugin* plugin, const kw_authenticator& authenticator,
+                                const kw_evidence* evidence, kw_principal* out, kw_completion* completion);
+
+}  // namespace keyway
