@@ -34,7 +34,7 @@ def is_good(folder, auth, port, certificate):
 
 @pytest.mark.parametrize("name", ["a", "b", "c"])
 def test_no_certificate_of_a_client_is_good_for_the_members_port(folder, name):
-    auth = tomllib.loads((EXAMPLE / f"{name}.toml").read_text())["auth"]
+    auth = tomllib.loads((EXAMPLE / f"{name}.toml").read_text())["auth"][-1]
     (alice,) = make_certs(folder, "client", "alice")
 
     for client in (alice, "certs/client-root.pem"):
@@ -44,7 +44,7 @@ def test_no_certificate_of_a_client_is_good_for_the_members_port(folder, name):
 
 
 def test_revoking_the_path_that_was_printed_revokes(folder):
-    auth = tomllib.loads((EXAMPLE / "a.toml").read_text())["auth"]
+    auth = tomllib.loads((EXAMPLE / "a.toml").read_text())["auth"][-1]
     (mallory,) = make_certs(folder, "client", "mallory")
     (node,) = make_certs(folder, "node", "d", "10.0.0.4")
 
@@ -64,7 +64,7 @@ def serial(folder, certificate):
 @pytest.mark.parametrize(("stem", "port"), [("node-a", "peer_"), ("client-root", "")])
 def test_renewing_makes_a_new_certificate_for_the_same_names(folder, stem, port):
     """The page said to sign a new one, and the script did nothing, with exit code 0."""
-    auth = tomllib.loads((EXAMPLE / "a.toml").read_text())["auth"]
+    auth = tomllib.loads((EXAMPLE / "a.toml").read_text())["auth"][-1]
     file = f"certs/{stem}.pem"
     before, key = serial(folder, file), (folder / f"certs/{stem}-key.pem").read_text()
 
@@ -103,8 +103,41 @@ def test_two_authorities_of_one_name_are_told_apart(folder):
 @pytest.mark.parametrize("words", [["revok", "certs/client-root.pem"], ["list"]])
 def test_a_mistyped_verb_makes_no_authority(folder, words):
     done = subprocess.run([EXAMPLE / "make-certs.sh", *words], cwd=folder, capture_output=True, text=True)
-    assert done.returncode != 0 and f'there is no "{words[0]}"' in done.stderr
+    assert done.returncode != 0 and f'unknown command "{words[0]}"' in done.stderr
     assert not (folder / words[0]).exists()
+
+
+def alternative_names(folder, certificate):
+    command = ["openssl", "x509", "-in", certificate, "-noout", "-ext", "subjectAltName"]
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=True)
+    return done.stdout.splitlines()[1].strip()
+
+
+def test_help_prints_the_commands_and_writes_nothing(tmp_path):
+    assert {"init", "node", "revoke"} <= set(make_certs(tmp_path, "--help"))
+    assert not list(tmp_path.iterdir())
+
+
+def test_a_node_gets_all_its_hosts_and_keeps_them_when_renewed(tmp_path):
+    make_certs(tmp_path, "init")
+    (first,) = make_certs(tmp_path, "node", "a", "10.0.0.1,fd00::1,a.example.")
+    (second,) = make_certs(tmp_path, "node", "b", "b.example")
+    make_certs(tmp_path, "renew", second)
+
+    assert alternative_names(tmp_path, first) == "IP Address:10.0.0.1, IP Address:FD00:0:0:0:0:0:0:1, DNS:a.example"
+    assert alternative_names(tmp_path, second) == "DNS:b.example"
+
+
+def test_replace_changes_the_hosts_of_a_node(folder):
+    assert make_certs(folder, "node", "--replace", "a", "10.0.0.1") == ["certs/node-a.pem"]
+    assert alternative_names(folder, "certs/node-a.pem") == "IP Address:10.0.0.1"
+
+
+@pytest.mark.parametrize("words", [["client", "eve/CN=root"], ["node", "d", "10.0.0.4", "d.example"]])
+def test_a_malformed_name_or_host_list_creates_nothing(tmp_path, words):
+    done = subprocess.run([EXAMPLE / "make-certs.sh", *words], cwd=tmp_path, capture_output=True, text=True)
+    assert done.returncode == 1
+    assert not list(tmp_path.iterdir())
 
 
 def test_revoking_what_is_not_there_fails(folder):
