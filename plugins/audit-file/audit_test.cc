@@ -11,6 +11,7 @@
 #include <filesystem>
 #include <fstream>
 #include <sstream>
+#include <vector>
 
 #include "keyway/slice.hpp"
 #include "keyway/testing/faults.hpp"
@@ -59,6 +60,44 @@ TEST_F(AuditTest, LineHasNoByteThatCouldMeanSomethingElse) {
             R"("address":"10.0.0.7:4000","traceparent":"-trace","reads":[["a\"b","\\x00"]],)"
             R"("writes":["\\xff\\x5cx\\x0a"],"took_us":1500})"
             "\n");
+}
+
+TEST_F(AuditTest, ShortLineFitsWhateverTheRequestHolds) {
+  for (const char byte : {'k', '"', '\xff'}) {
+    for (const size_t count : {1, 20, 256}) {
+      const std::string text(10'000, byte);
+      const kw_slice key = Slice(std::string_view(text).substr(0, 2100));
+      std::vector<kw_touch> touches(count, {KW_TOUCH_READ, 0, key, key});
+      for (size_t i = count / 2; i < count; ++i) touches[i].kind = KW_TOUCH_WRITE;
+      kw_observed request = {};
+      request.caller = {KW_CALLER_USER, 200, Slice(text), 0, Slice(std::string_view(text).substr(0, 5000))};
+      request.subject = request.role = Slice(text);
+      request.touches = touches.data();
+      request.touch_count = count;
+      std::string line;
+
+      AppendShortLine(request, &line);
+
+      EXPECT_LE(line.size(), kShortLineBytesMax);
+      EXPECT_NE(line.find(R"(\\..."]],"truncated":true)"), std::string::npos) << line;
+      EXPECT_NE(line.find(R"("writes":[[")"), std::string::npos) << line;
+      EXPECT_EQ(line.find(R"("keys_left_out":224)") != std::string::npos, count == 256) << line;
+    }
+  }
+}
+
+TEST_F(AuditTest, ShortLineIsCompleteIfItFits) {
+  const std::string key(7000, 'k');
+  const kw_touch touch = {KW_TOUCH_WRITE, 0, Slice(key), {}};
+  kw_observed request = {};
+  request.touches = &touch;
+  request.touch_count = 1;
+  std::string whole = "earlier\n", shortened = whole;
+
+  AppendLine(request, &whole);
+  AppendShortLine(request, &shortened);
+
+  EXPECT_EQ(shortened, whole);
 }
 
 TEST_F(AuditTest, TransactionThatOnlyReadsIsNoWrite) {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "line.h"
 
+#include <algorithm>
 #include <array>
 #include <charconv>
 #include <chrono>
@@ -24,8 +25,25 @@ constexpr auto kIsPlain = [] {
   return is_plain;
 }();
 
-void AppendText(std::string_view text, std::string* out) {
+// How much of a request a line may show.
+struct Limits {
+  size_t name_bytes = SIZE_MAX, key_bytes = SIZE_MAX;  // After escaping.
+  size_t keys = SIZE_MAX;                              // For reads, and again for writes.
+};
+
+// Returns the longest prefix of `text` that takes at most `bytes_max` bytes after escaping.
+std::string_view CutText(std::string_view text, size_t bytes_max) {
+  if (bytes_max == SIZE_MAX) return text;
+  for (size_t at = 0, bytes = 0; at < text.size(); ++at) {
+    bytes += kIsPlain[static_cast<uint8_t>(text[at])] ? 1 : text[at] == '"' ? 2 : 5;
+    if (bytes > bytes_max) return text.substr(0, at);
+  }
+  return text;
+}
+
+void AppendText(std::string_view whole, size_t bytes_max, std::string* out) {
   constexpr char kDigits[] = "0123456789abcdef";
+  const std::string_view text = CutText(whole, bytes_max);
   out->push_back('"');
   for (size_t begin = 0, at = 0; at <= text.size(); ++at) {
     const uint8_t byte = at == text.size() ? 0 : static_cast<uint8_t>(text[at]);
@@ -39,6 +57,8 @@ void AppendText(std::string_view text, std::string* out) {
       out->append({'\\', '\\', 'x', kDigits[byte >> 4], kDigits[byte & 15]});
     }
   }
+  // A backslash of the text itself is written as \x5c, so this mark is unambiguous.
+  if (text.size() != whole.size()) out->append("\\\\...");
   out->push_back('"');
 }
 
@@ -49,10 +69,10 @@ void AppendDigits(int64_t number, std::string* out) {
 }
 
 // `name` comes with its comma, quotes and colon.
-void AppendField(std::string_view name, std::string_view text, std::string* out) {
+void AppendField(std::string_view name, std::string_view text, const Limits& limits, std::string* out) {
   if (text.empty()) return;
   out->append(name);
-  AppendText(text, out);
+  AppendText(text, limits.name_bytes, out);
 }
 
 void AppendNumber(std::string_view name, int64_t number, std::string* out) {
@@ -83,21 +103,25 @@ void AppendTime(uint64_t wall_ns, std::string* out) {
   out->append(text, sizeof text - 1);
 }
 
-void AppendKeys(std::string_view name, uint32_t kind, const kw_observed& request, std::string* out) {
+// Returns the number of keys that were left out.
+size_t AppendKeys(std::string_view name, uint32_t kind, const kw_observed& request, const Limits& limits,
+                  std::string* out) {
   bool is_first = true;
+  size_t count = 0;
   for (size_t i = 0; i < request.touch_count; ++i) {
     const kw_touch& touch = request.touches[i];
-    if (touch.kind != kind) continue;
+    if (touch.kind != kind || ++count > limits.keys) continue;
     out->append(is_first ? name : ",");
     is_first = false;
     if (touch.end.len != 0) out->push_back('[');
-    AppendText(View(touch.key), out);
+    AppendText(View(touch.key), limits.key_bytes, out);
     if (touch.end.len == 0) continue;
     out->push_back(',');
-    AppendText(View(touch.end), out);
+    AppendText(View(touch.end), limits.key_bytes, out);
     out->push_back(']');
   }
   if (!is_first) out->push_back(']');
+  return count - std::min(count, limits.keys);
 }
 
 uint32_t GroupOf(const kw_observed& request) {
@@ -132,13 +156,7 @@ bool IsDenied(const kw_observed& request) {
          (request.kind == KW_OBSERVED_LOGIN && request.code != KW_OK);
 }
 
-}  // namespace
-
-uint32_t GroupsOf(const kw_observed& request) {
-  return GroupOf(request) | (IsDenied(request) ? uint32_t{kDenied} : 0);
-}
-
-void AppendLine(const kw_observed& request, std::string* out) {
+void AppendLimitedLine(const kw_observed& request, const Limits& limits, std::string* out) {
   const kw_caller& caller = request.caller;
   const char* const kind = kw_observed_name(request.kind);
   out->append("{\"time\":\"");
@@ -147,20 +165,43 @@ void AppendLine(const kw_observed& request, std::string* out) {
   const bool is_code = request.code >= 0 && request.code < static_cast<int32_t>(std::size(kCodes));
   out->append("\",\"code\":\"").append(is_code ? kCodes[request.code] : "UNKNOWN").append("\"");
   AppendNumber(",\"detail\":", request.detail, out);
-  AppendField(",\"user\":", View(caller.name), out);
-  AppendField(",\"address\":", View(caller.address), out);
-  AppendField(",\"traceparent\":", View({caller.address.ptr + caller.address.len, caller.trace_bytes}), out);
-  AppendField(",\"subject\":", View(request.subject), out);
-  AppendField(",\"role\":", View(request.role), out);
+  AppendField(",\"user\":", View(caller.name), limits, out);
+  AppendField(",\"address\":", View(caller.address), limits, out);
+  AppendField(",\"traceparent\":", View({caller.address.ptr + caller.address.len, caller.trace_bytes}),
+              limits, out);
+  AppendField(",\"subject\":", View(request.subject), limits, out);
+  AppendField(",\"role\":", View(request.role), limits, out);
   AppendNumber(",\"id\":", request.id, out);
-  AppendKeys(",\"reads\":[", KW_TOUCH_READ, request, out);
-  AppendKeys(",\"writes\":[", KW_TOUCH_WRITE, request, out);
-  AppendNumber(",\"keys_left_out\":", static_cast<int64_t>(request.touches_left_out), out);
+  uint64_t left_out = request.touches_left_out;
+  left_out += AppendKeys(",\"reads\":[", KW_TOUCH_READ, request, limits, out);
+  left_out += AppendKeys(",\"writes\":[", KW_TOUCH_WRITE, request, limits, out);
+  if (limits.key_bytes != SIZE_MAX) out->append(",\"truncated\":true");
+  AppendNumber(",\"keys_left_out\":", static_cast<int64_t>(left_out), out);
   AppendNumber(",\"revision\":", request.revision, out);
   const uint64_t took_ns = request.at_ns[KW_AT_ANSWER] - request.at_ns[KW_AT_SUBMIT];
   out->append(",\"took_us\":");
   AppendDigits(static_cast<int64_t>(took_ns / 1000), out);
   out->append("}\n");
+}
+
+}  // namespace
+
+uint32_t GroupsOf(const kw_observed& request) {
+  return GroupOf(request) | (IsDenied(request) ? uint32_t{kDenied} : 0);
+}
+
+void AppendLine(const kw_observed& request, std::string* out) { AppendLimitedLine(request, {}, out); }
+
+void AppendShortLine(const kw_observed& request, std::string* out) {
+  // Keys are shortened before any is left out. The last step fits whatever the request holds.
+  constexpr Limits kSteps[] = {
+      {}, {512, 2048, SIZE_MAX}, {512, 256, SIZE_MAX}, {512, 48, SIZE_MAX}, {512, 48, 64}, {512, 48, 16}};
+  const size_t begin = out->size();
+  for (const Limits& limits : kSteps) {
+    out->resize(begin);
+    AppendLimitedLine(request, limits, out);
+    if (out->size() - begin <= kShortLineBytesMax) return;
+  }
 }
 
 }  // namespace keyway::audit_file

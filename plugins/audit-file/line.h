@@ -36,4 +36,10 @@ uint32_t GroupsOf(const kw_observed& request);
 
 void AppendLine(const kw_observed& request, std::string* out);
 
+// One datagram must hold a whole line. With its syslog header, this also fits rsyslog's default limit of 8 KiB.
+inline constexpr size_t kShortLineBytesMax = 8000;
+// Like AppendLine(), but shortens keys and names until the line fits. A shortened text ends with \... and the line gets
+// "truncated":true.
+void AppendShortLine(const kw_observed& request, std::string* out);
+
 }  // namespace keyway::audit_file

@@ -96,7 +96,7 @@ int32_t AuditPlugin::OpenOutput(kw_error* error) {
 int32_t AuditPlugin::Start(kw_error* error) {
   log_ = Logger(host_);
   lines_ = Counter(host_, "keyway_audit_lines_total", "Lines written to the audit log.");
-  lost_ = Counter(host_, "keyway_audit_lost_total", "Requests that are missing in the audit log.");
+  lost_ = Counter(host_, "keyway_audit_lost_total", "Requests that could not be written to the audit log.");
   failing_ = Gauge(host_, "keyway_audit_failing", "1 while the audit log cannot be written.");
   return OpenOutput(error);
 }
@@ -114,8 +114,8 @@ void AuditPlugin::NoteFault(int fault, size_t lost) {
   } else {
     log_.Error("audit_not_written", {{"to", to},
                                      {"error", std::strerror(fault)},
-                                     {"effect", waits_ ? "clients are refused soon, until it can be written"
-                                                       : "requests are missing in it"}});
+                                     {"effect", waits_ ? "client requests are refused once the buffer is full"
+                                                       : "requests are served but not audited"}});
   }
 }
 
@@ -129,11 +129,12 @@ void Prefetch(const kw_observed* request) {
 
 size_t AuditPlugin::Observe(const kw_observed* const* requests, size_t count) {
   constexpr size_t kAhead = 4;
+  const auto append_line = is_syslog_ ? AppendShortLine : AppendLine;
   text_.clear();
   ends_.clear();
   for (size_t i = 0; i < count; ++i) {
     if (i + kAhead < count) Prefetch(requests[i + kAhead]);
-    if ((GroupsOf(*requests[i]) & groups_) != 0) AppendLine(*requests[i], &text_);
+    if ((GroupsOf(*requests[i]) & groups_) != 0) append_line(*requests[i], &text_);
     ends_.push_back(text_.size());
   }
   if (text_.empty()) return count;
@@ -164,16 +165,16 @@ constexpr const char* kProvides[] = {KW_REQUEST_OBSERVER, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_METRICS, nullptr};
 constexpr kw_config_field kFields[] = {
     {"log", "strings", R"(["writes", "auth", "admin", "denied"])",
-     "which requests: \"reads\", \"writes\", \"watches\", \"auth\", \"admin\"; \"denied\": whatever was "
-     "refused to its "
-     "caller"},
-    {"output", "enum(file|syslog)", "file", "where to"},
-    {"dir", "path", nullptr, "directory of audit.log and its older files"},
-    {"file_bytes", "bytes(4KiB..1TiB)", "64MiB", "size from which a new file is begun"},
-    {"files_kept", "int(0..10000)", "10", "older files"},
-    {"syslog_socket", "path", "/dev/log", "of the system's log"},
+     "Groups of requests to log: \"reads\", \"writes\", \"watches\", \"auth\", \"admin\" and \"denied\" "
+     "(unauthenticated, unauthorized or malformed)."},
+    {"output", "enum(file|syslog)", "file", "Destination of the audit log."},
+    {"dir", "path", nullptr, "Directory for audit.log and its rotated files."},
+    {"file_bytes", "bytes(4KiB..1TiB)", "64MiB", "Size at which audit.log is rotated."},
+    {"files_kept", "int(0..10000)", "10", "Number of rotated files to keep. 0 keeps only audit.log."},
+    {"syslog_socket", "path", "/dev/log", "Datagram socket of the syslog daemon."},
     {"when_full", "enum(drop|wait)", "drop",
-     "if it cannot be written: go on without it, or refuse clients until it can be"},
+     "Action when the audit log cannot be written: \"drop\" serves requests without auditing them, and "
+     "\"wait\" refuses client requests until writing works again."},
 };
 constexpr kw_descriptor kDescriptor =
     Describe<AuditPlugin>({"audit-file", "0.2.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kFields);
