@@ -39,6 +39,24 @@ constexpr int64_t kFirstRetryS = 5, kLastRetryS = 600;
 // A cell of kw_node_state, which the kernel keeps current.
 uint64_t Read(const uint64_t& cell) { return __atomic_load_n(&cell, __ATOMIC_RELAXED); }
 
+S3Access ReadS3Options(const ConfigReader& config) {
+  return {.endpoint = config.String("s3_endpoint"),
+          .region = config.String("s3_region"),
+          .access_key = config.String("s3_access_key"),
+          .secret_key = config.String("s3_secret_key"),
+          .ca_file = config.String("s3_ca_file"),
+          .addressing_style = config.String("s3_addressing_style"),
+          .upload_mbit_per_s = config.Int("s3_upload_mbit_per_s")};
+}
+
+// Returns an error text if the options and the environment cannot work. It does not use the network.
+std::string CheckBucketAccess(const S3Access& access, const std::string& bucket) {
+  s3::Settings settings;
+  s3::CredentialSource source;
+  const std::string error = s3::ResolveSettings(access, bucket, &settings);
+  return error.empty() ? s3::FindCredentialSource(access, &source) : error;
+}
+
 class BackupPlugin {
  public:
   static int32_t Create(const kw_host* host, const ConfigReader& config, std::unique_ptr<BackupPlugin>* out,
@@ -93,26 +111,26 @@ int32_t BackupPlugin::Create(const kw_host* host, const ConfigReader& config,
   plugin->rules_.full_every_s = config.Int("full_every") / 1000;
   plugin->rules_.full_kept = static_cast<size_t>(config.Int("keep", 1));
   plugin->is_on_all_ = config.String("members") == "all";
-  plugin->access_ = {.endpoint = config.String("s3_endpoint"),
-                     .region = config.String("s3_region"),
-                     .access_key = config.String("s3_access_key"),
-                     .secret_key = config.String("s3_secret_key"),
-                     .ca_file = config.String("s3_ca_file"),
-                     .upload_mbit_per_s = config.Int("s3_upload_mbit_per_s")};
+  plugin->access_ = ReadS3Options(config);
   *out = std::move(plugin);
   return KW_OK;
 }
 
 void BackupPlugin::Check(const OptionCheck& check) {
-  check.Each("s3_endpoint", [](const std::string& url) -> std::string {
-    if (url.find('@') == std::string::npos) return "";
-    return "has a user in it, and is shown in the log: give s3_access_key and s3_secret_key instead";
+  static constexpr char kHasUser[] =
+      "the URL must not contain a user name or password, because it appears in logs: use s3_access_key and "
+      "s3_secret_key";
+  bool is_endpoint_valid = true;
+  check.Each("s3_endpoint", [&](const std::string& text) {
+    http::Url url;
+    std::string error = text.find('@') == std::string::npos ? "" : kHasUser;
+    if (error.empty() && !text.empty() && ParseS3Url(check.String("to"))) error = http::ParseUrl(text, &url);
+    is_endpoint_valid = error.empty();
+    return error;
   });
   check.Each("to", [&](const std::string& to) -> std::string {
     const auto url = ParseS3Url(to);
-    if (url && url->bucket.find('@') != std::string::npos) {
-      return "has a user in it, and is shown in the log: give s3_access_key and s3_secret_key instead";
-    }
+    if (url && url->bucket.find('@') != std::string::npos) return kHasUser;
     if (const size_t slash = to.find('/');
         !url && slash != std::string::npos && slash > 0 && to[slash - 1] == ':') {
       return "expected a directory or s3://BUCKET/FOLDER, got another URL: it begins with \"" +
@@ -120,16 +138,7 @@ void BackupPlugin::Check(const OptionCheck& check) {
     }
     if (!url) return to.empty() ? "expected a directory or s3://BUCKET/FOLDER, got \"\"" : DirectoryFault(to);
     if (url->bucket.empty()) return "expected s3://BUCKET/FOLDER, got \"" + to + "\"";
-    S3Access access = {.access_key = check.String("s3_access_key"),
-                       .secret_key = check.String("s3_secret_key")};
-    access.FillFromEnvironment();
-    if (access.access_key.empty() || access.secret_key.empty()) {
-      return "a bucket needs s3_access_key and s3_secret_key, or both of AWS_ACCESS_KEY_ID and "
-             "AWS_SECRET_ACCESS_KEY in the environment";
-    }
-    std::string error;
-    LoadCurl(&error);
-    return error;
+    return is_endpoint_valid ? CheckBucketAccess(ReadS3Options(check), url->bucket) : "";
   });
 }
 
@@ -137,15 +146,14 @@ int32_t BackupPlugin::Start(kw_error* error) {
   log_ = Logger(host_);
   clock_ = Clock(host_);
   last_success_ = Gauge(host_, "keyway_backup_last_success_timestamp_seconds",
-                        "When the newest backup was begun that this member knows of.");
+                        "Start time of the newest backup that this member knows of.");
   last_failure_ = Gauge(host_, "keyway_backup_last_failure_timestamp_seconds",
-                        "When this member last failed to take a backup.");
-  last_bytes_ = Gauge(host_, "keyway_backup_bytes", "Size of the last backup that this member has taken.");
+                        "Time of this member's last failed backup.");
+  last_bytes_ = Gauge(host_, "keyway_backup_bytes", "Size of this member's last backup.");
   state_ = HostService<kw_kernel>(host_, KW_KERNEL)->state(host_);
   stop_ = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
   if (stop_ < 0)
     return Fail(error, KW_RESOURCE_EXHAUSTED, "eventfd: ", std::string_view(std::strerror(errno)));
-  access_.FillFromEnvironment();
   place_ = BackupPlace::Of(to_, access_, stop_);
   // Signals are the daemon's; a server that hangs up must not raise SIGPIPE here either.
   sigset_t all;
@@ -175,7 +183,7 @@ void BackupPlugin::Run() {
     if (wait_s > 0 && wait_s <= rules_.every_s) continue;  // More than that: the clock was set back.
     std::string error;
     const int32_t code = Guard(nullptr, [&] { return error = TakeIfDue(), KW_OK + 0; });
-    if (code != KW_OK) error = "no memory is left for it";
+    if (code != KW_OK) error = "out of memory";
     if (::poll(&stop, 1, 0) != 0) break;  // What was interrupted has not failed.
     if (!error.empty()) NoteFault(error);
   }
@@ -225,8 +233,7 @@ std::string BackupPlugin::TakeIfDue() {
   if (NowS() < next_look_s_) return "";
   // Old backups would make room for what may be wrong.
   if (Read(state_->corrupt) != 0) {
-    return "the alarm CORRUPT is on: see keywayctl doctor. Until it is off, no backup is taken and none "
-           "deleted";
+    return "the CORRUPT alarm is active, so no backup is taken or deleted: run keywayctl doctor";
   }
   BackupName taken;
   error = Take(schedule, &taken);
@@ -247,7 +254,7 @@ std::string BackupPlugin::MeasureNext(const Schedule& schedule, SnapshotFile* fi
   if (error.empty()) {
     error = file->Measure(std::move(base));
     if (!error.empty() || file->follows_base()) return error;
-    error = "the cluster was compacted beyond it";
+    error = "the cluster was compacted past the revision of the previous backup";
   }
   log_.Info("backup_is_full", {{"not_after", maybe_base->ToText()}, {"reason", error}});
   *is_increment = false;
@@ -259,10 +266,10 @@ std::string BackupPlugin::CheckRoom(uint64_t bytes) const {
   if (::statvfs(work_dir_.c_str(), &disk) != 0) return work_dir_ + ": " + std::strerror(errno);
   const uint64_t free_bytes = uint64_t{disk.f_bavail} * disk.f_frsize;
   if (free_bytes / 2 >= bytes) return "";
-  return work_dir_ + " has " + std::to_string(free_bytes >> 20) + " MiB left, and a backup of " +
+  return work_dir_ + " has " + std::to_string(free_bytes >> 20) + " MiB free, but a backup of " +
          std::to_string(bytes >> 20) +
-         " MiB may take half of that, since a full disk would end a node: make room, or name another "
-         "directory";
+         " MiB needs twice its size, so that it cannot fill the node's disk: free disk space, or choose "
+         "another directory";
 }
 
 std::string BackupPlugin::Take(const Schedule& schedule, BackupName* taken) {
@@ -296,7 +303,9 @@ std::string BackupPlugin::DeleteExpired(const BackupName& taken) {
   std::vector<BackupName> kept;
   std::string error = LookWhatIsThere(&kept);
   if (error.empty() && std::find(kept.begin(), kept.end(), taken) == kept.end()) {
-    return taken.ToText() + " was taken, but is not there: no older one is deleted. Check the place";
+    return taken.ToText() +
+           " was written but is missing from the destination, so no older backup is deleted: check the "
+           "destination";
   }
   if (error.empty()) {
     // An increment without its base is of no use, so that goes last.
@@ -317,20 +326,30 @@ const void* BackupPlugin::Get(std::string_view interface_id) {
 constexpr const char* kProvides[] = {KW_BACKUP, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, KW_KERNEL, nullptr};
 constexpr kw_config_field kFields[] = {
-    {"to", "string", nullptr, "a directory, or s3://BUCKET/FOLDER"},
-    {"every", "duration(1000..31536000000)", "6h", "from one backup to the next"},
+    {"to", "string", nullptr, "Destination of the backups: a directory, or s3://BUCKET/FOLDER."},
+    {"every", "duration(1000..31536000000)", "6h",
+     "Time from the start of one backup to the start of the next."},
     {"full_every", "duration(0..31536000000)", "0s",
-     "between two full ones, if those between are to be increments; 0s: all are full"},
+     "Time between full backups. The backups in between are incremental. With 0s, every backup is full."},
     {"keep", "int(1..100000)", "28",
-     "full backups that stay, each with its increments; older ones are deleted"},
-    {"members", "enum(leader|all)", "leader", "who takes them; all: each its own"},
-    {"dir", "path", nullptr, "where one is put together before it goes to a bucket"},
-    {"s3_endpoint", "string", "", "http://HOST:PORT or https://HOST; empty: AWS_ENDPOINT_URL, or Amazon's"},
-    {"s3_region", "string", "", "empty: AWS_REGION, or us-east-1"},
-    {"s3_access_key", "string", "", "empty: AWS_ACCESS_KEY_ID"},
-    {"s3_secret_key", "secret", "", "empty: AWS_SECRET_ACCESS_KEY"},
-    {"s3_ca_file", "string", "", "authorities (PEM) of the endpoint; empty: AWS_CA_BUNDLE, or the system's"},
-    {"s3_upload_mbit_per_s", "int(0..1000000)", "0", "no upload is faster, in Mbit/s; 0: no limit"},
+     "Number of full backups to keep, each with its incremental backups. Older ones are deleted."},
+    {"members", "enum(leader|all)", "leader",
+     "Which members take backups: only the leader, or every member on its own schedule."},
+    {"dir", "path", nullptr, "Directory in which a backup is assembled before its upload to a bucket."},
+    {"s3_endpoint", "string", "",
+     "URL of the object store, with https:// or http://. If empty: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, "
+     "the AWS profile, then Amazon S3."},
+    {"s3_region", "string", "",
+     "Region of the bucket. If empty: AWS_REGION, AWS_DEFAULT_REGION, the AWS profile, then us-east-1."},
+    {"s3_access_key", "string", "", "Access key ID. If empty, the standard AWS credential chain is used."},
+    {"s3_secret_key", "secret", "", "Secret access key. Required together with s3_access_key."},
+    {"s3_ca_file", "string", "",
+     "PEM file with the only CAs trusted for the endpoint. If empty: AWS_CA_BUNDLE, the AWS profile, then "
+     "the system's CAs."},
+    {"s3_addressing_style", "string", "",
+     "Where URLs carry the bucket name: \"path\", \"virtual\" (in the host name) or \"auto\". If empty: "
+     "AWS_S3_ADDRESSING_STYLE, the AWS profile, then auto."},
+    {"s3_upload_mbit_per_s", "int(0..1000000)", "0", "Upload rate limit in Mbit/s. 0 means no limit."},
 };
 constexpr kw_descriptor kDescriptor =
     Describe<BackupPlugin>({"backup", "0.2.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kFields);

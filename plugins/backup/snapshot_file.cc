@@ -26,7 +26,7 @@ constexpr char kEtcdVersion[] = "3.7.0";  // Whose format it is.
 // and the kernel gives up a snapshot that is read too slowly.
 constexpr int kRestFactor = 9;
 constexpr std::chrono::milliseconds kRestMax{100};
-constexpr char kIsEnding[] = "this member ends";
+constexpr char kIsEnding[] = "the member is shutting down";
 
 struct Question {
   kw_snapshot_request request = {};
@@ -117,7 +117,7 @@ std::string SnapshotFile::Ask(uint64_t id, uint64_t flags) {
     std::unique_lock lock(question.mutex);
     question.changed.wait(lock, [&] { return question.is_done; });
   }
-  if (question.code != KW_OK) return std::string("the kernel gives no snapshot: ") + question.error.text;
+  if (question.code != KW_OK) return std::string("cannot take a snapshot: ") + question.error.text;
   Hold(question.reply);
   return "";
 }
@@ -133,7 +133,7 @@ std::string SnapshotFile::ReadAll(EtcdFile* file, Output* maybe_output) {
     if (is_last) {
       const bbolt::Layout layout = file->Finish(chunk, kEtcdVersion);
       if (maybe_output == nullptr) layout_ = layout;
-      if (layout != layout_) return "the snapshot was not the same when it was read again";
+      if (layout != layout_) return "the snapshot changed between the two passes that read it";
     }
     std::string error = maybe_output == nullptr ? "" : maybe_output->Put(file->output());
     file->output().clear();

@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 find_package(OpenSSL REQUIRED)
-find_package(CURL REQUIRED)  # Its headers: curl.h loads it.
+find_package(EXPAT REQUIRED)
+find_package(nlohmann_json REQUIRED)
 
-add_library(keyway_backup STATIC name.cc curl.cc bucket.cc place.cc)
-target_include_directories(keyway_backup PUBLIC ${CMAKE_SOURCE_DIR}/sdk ${CURL_INCLUDE_DIRS})
-target_link_libraries(keyway_backup PUBLIC keyway_options keyway_sdk OpenSSL::Crypto ${CMAKE_DL_LIBS})
+add_library(keyway_backup STATIC name.cc bucket.cc place.cc s3/xml.cc s3/profiles.cc s3/settings.cc s3/reply.cc
+  s3/credential_source.cc s3/credentials.cc s3/client.cc)
+target_link_libraries(keyway_backup PUBLIC keyway_options keyway_sdk keyway_http OpenSSL::Crypto
+  PRIVATE EXPAT::EXPAT nlohmann_json::nlohmann_json)
 
-keyway_test(NAME backup_test SOURCES backup_test.cc LIBS keyway_backup)
+keyway_test(NAME backup_test SOURCES backup_test.cc s3/s3_test.cc LIBS keyway_backup GTest::gmock)

@@ -13,21 +13,9 @@
 #include <string_view>
 #include <vector>
 
-#include "backup/curl.h"
+#include "backup/s3/client.h"
 
 namespace keyway {
-
-struct S3Access {
-  std::string endpoint;  // "https://s3.example.org:9000"; empty: Amazon's of the region.
-  std::string region;
-  std::string access_key, secret_key, session_token;
-  std::string ca_file;            // Authorities (PEM); empty: the system's.
-  int64_t upload_mbit_per_s = 0;  // At most; 0: as fast as it goes.
-
-  // What is empty comes from AWS_ENDPOINT_URL, AWS_REGION or AWS_DEFAULT_REGION, AWS_ACCESS_KEY_ID,
-  // AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN and AWS_CA_BUNDLE. The keys belong together: one of them alone is kept.
-  void FillFromEnvironment();
-};
 
 struct S3Url {
   std::string bucket, key;  // "s3://BUCKET/KEY"; the key may be empty.
@@ -58,23 +46,21 @@ class Bucket {
   // Also if it is not there.
   std::string Remove(const std::string& key);
 
- private:
-  struct Request;
-  struct Answer;
-  class Transfer;
+  // Whether the last call failed because the credentials lack the permission.
+  bool was_denied() const { return was_denied_; }
 
-  Answer Send(const Request& request) const;
-  // Again and again, if it may succeed later.
-  Answer SendUntilTaken(const Request& request) const;
+ private:
   std::string LookFor(const std::string& key, uint64_t bytes);
   std::string PutParts(int file, uint64_t bytes, size_t part_bytes, const std::string& key);
   std::string SendParts(int file, uint64_t bytes, size_t part_bytes, const std::string& key,
                         const std::string& upload);
-  std::string Fault(const Answer& answer) const;
+  bool HasSameEnd(int file, uint64_t bytes, const std::string& key);
+  // Returns the error text for a reply, and records whether it is a denial.
+  std::string Fault(const s3::Reply& reply);
 
-  const S3Access access_;
   const std::string name_;
-  const int stop_;
+  s3::Client client_;
+  bool was_denied_ = false;
 };
 
 }  // namespace keyway

@@ -13,8 +13,6 @@
 namespace keyway {
 namespace {
 
-std::string Why(const std::string& path) { return path + ": " + std::strerror(errno); }
-
 class Directory final : public BackupPlace {
  public:
   explicit Directory(std::string path) : path_(std::move(path)) {}
@@ -29,6 +27,7 @@ class Directory final : public BackupPlace {
       if (!is_gone) out->push_back({at->path().filename(), bytes});
     }
     std::sort(out->begin(), out->end(), [](const File& a, const File& b) { return a.name < b.name; });
+    was_denied_ = error == std::errc::permission_denied;
     return error ? path_ + ": " + error.message() : "";
   }
 
@@ -66,10 +65,17 @@ class Directory final : public BackupPlace {
     return ::unlink(PathOf(name).c_str()) == 0 || errno == ENOENT ? "" : Why(PathOf(name));
   }
 
+  bool WasDenied() const override { return was_denied_; }
+
  private:
   std::string PathOf(const std::string& name) const { return path_ + "/" + name; }
+  std::string Why(const std::string& path) {
+    was_denied_ = errno == EACCES;
+    return path + ": " + std::strerror(errno);
+  }
 
   const std::string path_;
+  bool was_denied_ = false;
 };
 
 class BucketFolder final : public BackupPlace {
@@ -99,6 +105,7 @@ class BucketFolder final : public BackupPlace {
     return bucket_.ReadEnd(prefix_ + name, count, out);
   }
   std::string Remove(const std::string& name) override { return bucket_.Remove(prefix_ + name); }
+  bool WasDenied() const override { return bucket_.was_denied(); }
 
  private:
   const std::string prefix_;

@@ -34,6 +34,9 @@ class BackupPlace {
   virtual std::string ReadBegin(const std::string& name, size_t count, std::string* out) = 0;
   virtual std::string ReadEnd(const std::string& name, size_t count, std::string* out) = 0;
   virtual std::string Remove(const std::string& name) = 0;
+
+  // After a call has failed: whether it failed for lack of permission.
+  virtual bool WasDenied() const = 0;
 };
 
 }  // namespace keyway

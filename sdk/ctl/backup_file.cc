@@ -283,7 +283,12 @@ bool LooksLikeBackup(const std::string& path) {
   std::ifstream file(path, std::ios::binary);
   std::string head(bbolt::kHeadBytes + sizeof bbolt::kMagic, '\0');
   file.read(head.data(), static_cast<std::streamsize>(head.size()));
+  return IsBackupHead(head);
+}
+
+bool IsBackupHead(std::string_view head) {
   uint32_t magic = 0;
+  if (head.size() < bbolt::kHeadBytes + sizeof magic) return false;
   std::memcpy(&magic, head.data() + bbolt::kHeadBytes, sizeof magic);
   return magic == bbolt::kMagic || head.starts_with(kIncrementMark);
 }

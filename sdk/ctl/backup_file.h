@@ -81,6 +81,8 @@ class BackupFile {
 
 // Whether a file begins as a backup does, whatever else is in it.
 bool LooksLikeBackup(const std::string& path);
+// The same for the first bytes of a file.
+bool IsBackupHead(std::string_view head);
 
 // Whether an increment goes on where the other backup ends. An error text if not.
 std::string CheckFollows(const BackupFile& increment, const BackupFile& base);

@@ -58,15 +58,41 @@ std::string ReadLink(BackupPlace* place, const std::string& name, Link* out) {
   return place->ReadEnd(name, kBackupDigestBytes, &out->id);
 }
 
-// Who writes backups often may not read them.
-bool MayNotLook(const std::string& error) {
-  return error.find(": AccessDenied: ") != std::string::npos || error.ends_with(std::strerror(EACCES));
+std::string RefuseToOverwrite(const std::string& file) {
+  return file + " exists and is not a backup: choose another name, or delete it first";
+}
+
+// Returns an error text if the object exists and is not a backup. Credentials that may only write cannot tell, and pass.
+std::string CheckObjectIsReplaceable(const std::string& file, const S3Url& url, const std::string& endpoint) {
+  constexpr size_t kHeadBytes = 512;
+  Bucket bucket(S3AccessOf(endpoint), url.bucket);
+  std::vector<Bucket::Object> objects;
+  std::string error = bucket.List(url.key, &objects);
+  if (!error.empty() && !bucket.was_denied()) return error;
+  const auto listed = std::find_if(objects.begin(), objects.end(),
+                                   [&](const Bucket::Object& object) { return object.key == url.key; });
+  const bool is_listed = listed != objects.end();
+  if (error.empty() && (!is_listed || listed->bytes == 0)) return "";
+  std::string head;
+  error = bucket.ReadBegin(url.key, kHeadBytes, &head);
+  if (error.empty()) return IsBackupHead(head) ? "" : RefuseToOverwrite(file);
+  if (!is_listed) return "";
+  if (!bucket.was_denied()) return error;
+  return IsBackupSize(listed->bytes) ? "" : RefuseToOverwrite(file);
 }
 
 }  // namespace
 
+std::string BackupOutput::CheckPlace() const {
+  if (const auto url = ParseS3Url(file_)) return CheckObjectIsReplaceable(file_, *url, endpoint_);
+  struct stat status = {};
+  if (is_stdout() || ::stat(file_.c_str(), &status) != 0) return "";
+  if (S_ISREG(status.st_mode) && (status.st_size == 0 || LooksLikeBackup(file_))) return "";
+  return RefuseToOverwrite(file_);
+}
+
 std::string BackupOutput::CheckIncrementPlace(const BackupFile& base) const {
-  const std::string is_needed = file_ + " is needed to restore the increment: name another file for that";
+  const std::string is_needed = file_ + " is needed to restore the new incremental backup: name another file";
   if (file_ == base.path()) return is_needed;
   const std::unique_ptr<BackupPlace> place = PlaceAt(FolderOf(file_), endpoint_);
   std::vector<BackupPlace::File> files;
@@ -76,10 +102,10 @@ std::string BackupOutput::CheckIncrementPlace(const BackupFile& base) const {
   });
   Link old;
   if (is_there) error = ReadLink(place.get(), NameOf(file_), &old);
-  if (MayNotLook(error)) return "";
+  if (!error.empty() && place->WasDenied()) return "";  // Backup credentials often may only write.
   if (!error.empty() || !is_there) return error;
   if (old.base_id.empty()) {
-    return file_ + " is a full backup, which no increment may replace: name another file for that";
+    return file_ + " is a full backup, and an incremental backup must not replace it: name another file";
   }
   std::map<std::string, std::string> base_ids = {{base.id(), base.base_id()}};  // By their own.
   std::set<std::string> folders;

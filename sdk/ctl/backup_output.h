@@ -53,12 +53,7 @@ class BackupOutput {
   // Each returns an error text.
 
   // Whether nothing is lost that is no backup. To be asked before all work.
-  std::string CheckPlace() const {
-    struct stat status = {};
-    if (is_stdout() || ParseS3Url(file_) || ::stat(file_.c_str(), &status) != 0) return "";
-    if (S_ISREG(status.st_mode) && (status.st_size == 0 || LooksLikeBackup(file_))) return "";
-    return file_ + ": File exists, and is no backup: name another one, or remove it first";
-  }
+  std::string CheckPlace() const;
   // Whether an increment on `base` takes the place of no full backup, and of nothing that it needs itself: what `base` follows
   // is looked for beside both. To be asked before all work, too.
   std::string CheckIncrementPlace(const BackupFile& base) const;
@@ -67,7 +62,9 @@ class BackupOutput {
   bool TakeUp(int64_t age_s);
   // Again: what was written is forgotten.
   std::string Open() {
-    if (is_stdout() && has_begun_) return "a part of the backup is in stdout already: begin anew";
+    if (is_stdout() && has_begun_)
+      return "the download must restart, but stdout already has a part of it: discard the output and try "
+             "again";
     if (is_stdout()) descriptor_ = 1;
     if (descriptor_ > 2) {
       return ::ftruncate(descriptor_, 0) == 0 && ::lseek(descriptor_, 0, SEEK_SET) == 0 ? "" : Why(part_);
@@ -113,7 +110,8 @@ class BackupOutput {
     }
   }
   static void OnStop(int signal) {
-    static constexpr char kNote[] = "\nThe same command goes on from here if it runs within a minute.\n";
+    static constexpr char kNote[] =
+        "\nInterrupted. Run the same command within a minute to resume the download.\n";
     const char* const part = stopped_part_;
     if (part != nullptr && stop_leaves_part_) (void)!::write(2, kNote, sizeof kNote - 1);
     if (part != nullptr && !stop_leaves_part_) ::unlink(part);

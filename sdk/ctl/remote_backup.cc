@@ -12,14 +12,14 @@
 namespace keyway::ctl {
 
 void AddS3Flag(Command* command, std::string* endpoint) {
-  command->Add("s3-endpoint", endpoint, "of s3://; default: AWS_ENDPOINT_URL, or Amazon's");
+  command->Add("s3-endpoint", endpoint,
+               "URL of the store for s3:// paths, with https:// or http://. Default: AWS_ENDPOINT_URL_S3, "
+               "AWS_ENDPOINT_URL, the AWS profile, then Amazon S3");
 }
 
 S3Access S3AccessOf(const std::string& endpoint) {
-  S3Access access = {.endpoint = endpoint};
-  access.FillFromEnvironment();
   std::signal(SIGPIPE, SIG_IGN);
-  return access;
+  return {.endpoint = endpoint};
 }
 
 TemporaryFile::~TemporaryFile() {
@@ -35,7 +35,10 @@ std::string TemporaryFile::Make(std::string directory) {
     above = above.parent_path();
   std::string path = above / "keyway-backup-XXXXXX";
   const int file = ::mkstemp(path.data());
-  if (file < 0) return path + ": " + std::strerror(errno);
+  if (file < 0) {
+    return "cannot create a temporary file in " + above.string() + ": " + std::strerror(errno) +
+           ": set TMPDIR to a writable directory";
+  }
   ::close(file);
   path_ = path;
   return "";

@@ -302,11 +302,11 @@ def test_saving_replaces_nothing_but_a_backup(make_cluster, tmp_path):
     config, full, work = tmp_path / "keyway.toml", tmp_path / "full.db", tmp_path / "full.db.data"
     config.write_text("[node]\n")
     for command in (("export",), ("snapshot", "save")):
-        assert "File exists, and is no backup" in ctl(*command, config, node=node, code=1)
+        assert "exists and is not a backup" in ctl(*command, config, node=node, code=1)
         ctl(*command, full, node=node)  # The second one takes the place of the first.
     node.stop()
     work.mkdir()
-    for target, why in ((config, "File exists, and is no backup"), (full, f"{work}: File exists")):
+    for target, why in ((config, "exists and is not a backup"), (full, f"{work}: File exists")):
         assert why in ctl("export", target, "--data-dir", node.data_dir, code=1)
     assert config.read_text() == "[node]\n"
     assert {path.name for path in tmp_path.iterdir()} == {config.name, full.name, work.name}

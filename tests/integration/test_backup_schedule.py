@@ -11,7 +11,7 @@ import types
 
 import pytest
 
-from harness import paths, peers
+from harness import manual, paths, peers
 from harness.cluster import free_port, wait_until
 from harness.proxy import CuttingProxy
 from harness.s3 import ACCESS_KEY, BUCKET, SECRET_KEY, ObjectStore, WrongStore
@@ -174,7 +174,7 @@ def test_it_never_fills_the_disk(make_cluster, tmp_path):
         node = make_cluster(1, tls="0", observers=section(to)).one
         for number in range(6):
             node.client.put(b"k/%d" % number, os.urandom(1_000_000))
-        wait_until("it refuses", lambda: "make room, or name another directory" in node.log())
+        wait_until("it refuses", lambda: "free disk space, or choose another directory" in node.log())
         assert sum(path.stat().st_size for path in to.iterdir()) < 6_000_000
         node.stop()
     finally:
@@ -214,9 +214,9 @@ def test_a_bucket_that_refuses_says_how_to_mend_it(make_cluster, store):
     status = ["snapshot", "status", f"s3://{BUCKET}/none.db"]
     assert "NoSuchKey" in ctl(*status, env=environment, code=3)
     assert "check the access key" in ctl(*status, env={**environment, "AWS_SECRET_ACCESS_KEY": "x"}, code=3)
-    assert "make it first" in ctl("snapshot", "list", "s3://no-such-bucket", env=environment, code=3)
+    assert "create the bucket" in ctl("snapshot", "list", "s3://no-such-bucket", env=environment, code=3)
     store.kill()
-    assert "Couldn't connect" in ctl(*status, env=environment, code=3)
+    assert "Couldn't connect" in ctl(*status, env={**environment, "AWS_MAX_ATTEMPTS": "1"}, code=3)
 
 
 # A backup took all of a line that clients needed.
@@ -250,7 +250,8 @@ def cut_off(store, cuts):
     """A way to the store that breaks off in the middle of a part, so many times; and who takes it."""
     way = types.SimpleNamespace(peer_host="127.0.0.1", peer_listen_port=store.port, peer_port=free_port())
     proxy = CuttingProxy(way, 5_000_000, cuts)
-    return proxy, {**store.environment, "AWS_ENDPOINT_URL": f"http://127.0.0.1:{way.peer_port}"}
+    endpoint = f"http://127.0.0.1:{way.peer_port}"
+    return proxy, {**store.environment, "AWS_ENDPOINT_URL": endpoint, "AWS_MAX_ATTEMPTS": "3"}
 
 
 def test_a_part_that_breaks_off_is_sent_again(large_node, store):
@@ -285,8 +286,7 @@ def test_a_server_that_dies_on_the_way_has_nothing_that_looks_complete(large_nod
 
 def test_the_commands_of_the_page_work(make_cluster, store):
     node = make_cluster(1, tls="0").one
-    page = (paths.ROOT / "docs" / "backup.md").read_text()
-    commands = re.findall(r"^    (\w.*)$", page.partition("## In a bucket")[2].partition("\n## ")[0], re.MULTILINE)
+    commands = manual.read_commands("docs/operate/object-storage.md")
     script = "\n".join(commands).replace("https://s3.example.org", store.endpoint)
     script = script.replace("=backup ", f"={ACCESS_KEY} ").replace("=...", f"={SECRET_KEY}")
     environment = {**os.environ, "PATH": f"{paths.KEYWAYCTL.parent}:{os.environ['PATH']}",

@@ -139,4 +139,4 @@ def test_a_password_in_the_endpoint_of_a_bucket_is_refused_and_not_shown(node):
 
     said = refusal(*node.command())
 
-    assert "has a user in it" in said and "HUNTER2" not in said
+    assert "must not contain a user name or password" in said and "HUNTER2" not in said

@@ -11,7 +11,7 @@ import tarfile
 import pytest
 
 import test_dist
-from harness import paths
+from harness import NO_CLOUD, paths
 from harness.root import Root
 
 
@@ -44,16 +44,30 @@ def install(root, packages, *names):
 def test_the_pages_that_messages_name_come_with_the_server(packages):
     """They were on no machine, and an operator without a network had the messages alone."""
     modes = contents(packages["keyway"])
-    pages = ["operations.md", "troubleshooting.md", "backup.md", "integrator/distribution.md"]
+    docs = paths.ROOT / "docs"
+    pages = [str(path.relative_to(docs)) for path in docs.rglob("*") if path.is_file()]
+    assert {"operations.md", "troubleshooting.md", "operate/backup.md", "integrator/distribution.md"} < set(pages)
     assert {f"/usr/share/doc/keyway/{page}" for page in [*pages, "licenses/keyway"]} <= set(modes)
     assert modes["/usr/share/doc/keyway/examples/mtls/make-certs.sh"] == "-rwxr-xr-x"
 
 
+def test_no_installed_page_has_a_dead_link(packages, tmp_path):
+    for package in packages.values():
+        subprocess.run(["dpkg-deb", "--extract", package, tmp_path], check=True)
+    links = [
+        (page, link)
+        for page in tmp_path.rglob("*.md")
+        for link in re.findall(r"\]\(([^)#:\s]+)[)#]", page.read_text())
+    ]
+    assert len(links) > 100
+    assert [(page, link) for page, link in links if not (page.parent / link).exists()] == []
+
+
 def test_an_author_who_has_the_packages_alone_has_guide_rules_and_examples(packages, make_root):
-    files = set(contents(packages["keyway-dev"]))
-    pages = "".join(path.read_text() for path in (paths.ROOT / "docs/plugin-author").iterdir())
-    named = {f"/usr/share/doc/keyway/plugin-author/{link}" for link in re.findall(r"\]\((\w[^)]*)", pages)}
-    named |= set(re.findall("`(/usr/share/[^`]*)`", pages))
+    files = {*contents(packages["keyway"]), *contents(packages["keyway-dev"])}
+    guides = list((paths.ROOT / "docs/extend").iterdir())
+    named = {f"/usr/share/doc/keyway/extend/{guide.name}" for guide in guides}
+    named |= set(re.findall("`(/usr/share/[^`]*)`", "".join(guide.read_text() for guide in guides)))
     assert len(named) > 5
     for example in ("storage-memory/memory.c", "storage-sqlite/CMakeLists.txt", "auth-api-keys/src/lib.rs"):
         named.add(f"/usr/share/doc/keyway-dev/examples/{example}")
@@ -248,6 +262,7 @@ def test_the_image_serves_with_nothing_but_what_is_in_it(packages, make_root, tm
         root.run(f"{programs}/etcd", "--version")  # Kubernetes starts it by this name.
         # It has the library that speaks to buckets, which no program is linked with.
         bucket = root.command(f"{programs}/keywayctl", "snapshot", "list", "s3://b", "--s3-endpoint=https://127.0.0.1:1")
-        told = subprocess.run(bucket, capture_output=True, text=True, timeout=60, env={}).stderr
+        keys = {**NO_CLOUD, "AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_MAX_ATTEMPTS": "1"}
+        told = subprocess.run(bucket, capture_output=True, text=True, timeout=60, env=keys).stderr
         assert "Couldn't connect" in told, told
     assert (tmp_path / "image/etc/ssl/certs/ca-certificates.crt").stat().st_size > 100_000

@@ -11,14 +11,14 @@ AUDIT = '[[observer]]\nplugin = "audit-file"\n'
 BACKUP = '[backup]\ns3_access_key = "a"\ns3_secret_key = "b"\n'
 TYPOS = {
     "a bucket became a local folder": (BACKUP + 'to = "S3://backups"', "got another URL"),
-    "a password in a bucket": (BACKUP + 'to = "s3://bob:4711@backups"', "has a user in it"),
+    "a password in a bucket": (BACKUP + 'to = "s3://bob:4711@backups"', "must not contain a user name or password"),
     "a member without client URL": ('advertise_client_urls = ["http://10.0.0.1:2379/"]', "expected URLs such as"),
     "audit logs rotate each other away": (AUDIT * 2, "give each section its own dir"),
     "the mask as the token": ('[cluster]\ntoken = "***"', "write the secret itself"),
     "a token without quotes": ("[cluster]\ntoken = 47114711471147114711471", "the value is not representable"),
     "a password of the collector": (
         '[[observer]]\nplugin = "traces-otlp"\ncollector = "http://bob:4711@127.0.0.1:1"',
-        "without a user",
+        "must not contain a user name or password",
     ),
     "a limit blamed on the plugin": ('[limits]\nrequest_bytes_max = "10MiB"', "limits.request_bytes_max"),
 }

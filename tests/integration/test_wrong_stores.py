@@ -38,12 +38,13 @@ def test_files_that_are_only_called_backups_delete_none(make_cluster, tmp_path):
     ctl("snapshot", "status", to / kept[-1])
 
 
-def test_a_store_that_forgets_what_it_took_costs_no_older_backup(make_cluster):
+def test_a_store_that_forgets_what_it_took_costs_no_older_backup(make_cluster, monkeypatch):
+    monkeypatch.setenv("AWS_MAX_ATTEMPTS", "2")
     with WrongStore() as store:
         node = make_cluster(1, tls="0", observers=bucket(store)).one
         wait_until("two are there", lambda: len(store.objects) == 2)
         store.wrong = "forgetful"
-        wait_until("it says so", lambda: "is not listed there with its" in node.log())
+        wait_until("it says so", lambda: "does not list it with its size of" in node.log())
 
         assert len(store.objects) >= 2 and "backup_failed" in node.log()
         node.stop()
@@ -66,7 +67,7 @@ def test_a_web_server_is_no_place_for_backups(make_cluster):
         saved = ctl("snapshot", "save", f"s3://{BUCKET}/full.db", node=node, env=store.environment, code=1)
         listed = ctl("snapshot", "list", f"s3://{BUCKET}", env=store.environment, code=3)
     for said in (saved, listed):
-        assert "is no S3-compatible store: check the endpoint" in said
+        assert "is not from an S3-compatible store: check the endpoint" in said
 
 
 def test_a_listing_that_never_ends_is_given_up():

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "backup/curl.h"
+#include "http/curl.h"
 
 #include <dlfcn.h>
 
@@ -24,7 +24,10 @@ bool Load(Curl* curl) {
          Find(library, "curl_easy_perform", &curl->easy_perform) &&
          Find(library, "curl_easy_strerror", &curl->easy_strerror) &&
          Find(library, "curl_slist_append", &curl->slist_append) &&
-         Find(library, "curl_slist_free_all", &curl->slist_free_all);
+         Find(library, "curl_slist_free_all", &curl->slist_free_all) &&
+         Find(library, "curl_url", &curl->url) && Find(library, "curl_url_cleanup", &curl->url_cleanup) &&
+         Find(library, "curl_url_set", &curl->url_set) && Find(library, "curl_url_get", &curl->url_get) &&
+         Find(library, "curl_free", &curl->free);
 }
 
 }  // namespace
@@ -33,7 +36,7 @@ const Curl* LoadCurl(std::string* error) {
   static Curl curl;
   static const bool is_loaded = Load(&curl);
   if (is_loaded) return &curl;
-  *error = "s3:// needs libcurl, which is not installed here: install the package libcurl4";
+  *error = "cannot load libcurl.so.4, which S3 and OTLP need: install the package libcurl4";
   return nullptr;
 }
 

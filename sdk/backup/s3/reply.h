@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// A response of S3, STS or a credential endpoint, and the retry policy for all three.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "backup/s3/xml.h"
+#include "http/client.h"
+
+namespace keyway::s3 {
+
+struct Reply {
+  http::Response http;
+  XmlElement document;        // Empty if the body is not XML.
+  std::string code, message;  // Of an XML error document, which S3 may also send with status 200.
+
+  static Reply FromResponse(http::Response response);
+  // Returns the reply to a request that could not be sent.
+  static Reply FromError(std::string error);
+
+  [[nodiscard]] bool IsSuccess() const { return http.IsSuccess() && code.empty(); }
+  // Returns whether the same request may succeed later.
+  [[nodiscard]] bool IsTransient() const;
+  // Describes the failure, as in "NoSuchKey: The specified key does not exist".
+  [[nodiscard]] std::string DescribeFailure() const;
+};
+
+// Exponential backoff with jitter between the attempts of one request.
+class Backoff {
+ public:
+  // Waiting ends early when `stop_fd` becomes readable; -1 means never.
+  Backoff(int attempts_max, int stop_fd) : attempts_max_(attempts_max), stop_fd_(stop_fd) {}
+
+  // Waits before the next attempt, for at least `retry_after_s` up to a limit. Returns false if no attempt is left or
+  // the caller is stopping.
+  bool Wait(int64_t retry_after_s = 0);
+
+ private:
+  const int attempts_max_, stop_fd_;
+  int attempts_ = 1;
+};
+
+}  // namespace keyway::s3

@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Resolves the endpoint, region and other connection settings of S3. Options override environment variables, and
+// those override the selected AWS profile. Nothing here uses the network.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "http/url.h"
+
+namespace keyway {
+
+// The options that the user gave. An empty one is taken from the environment or from the AWS profile.
+struct S3Access {
+  std::string endpoint;  // "https://s3.example.org:9000"
+  std::string region;
+  std::string access_key, secret_key;
+  std::string ca_file;            // CA certificates (PEM).
+  std::string addressing_style;   // "auto", "path" or "virtual".
+  int64_t upload_mbit_per_s = 0;  // 0 means no limit.
+};
+
+namespace s3 {
+
+// Whether the bucket's name goes into the path of a URL or into its host name.
+enum class Addressing : uint8_t { kAuto, kPath, kVirtual };
+
+struct Settings {
+  std::string endpoint;  // As configured, for messages.
+  http::Url url;         // The parsed endpoint.
+  bool is_default_endpoint = false;
+  std::string region, ca_file;
+  Addressing addressing = Addressing::kAuto;
+  int attempts_max = 0;
+  std::string sts_endpoint, sts_ca_file;
+};
+
+// Returns an error text that names the option or variable at fault.
+std::string ResolveSettings(const S3Access& access, const std::string& bucket, Settings* out);
+
+// Returns whether `bucket` can be a part of the endpoint's host name.
+bool SupportsVirtualHost(const Settings& settings, const std::string& bucket);
+// Returns whether the first request to `bucket` uses a virtual-host URL.
+bool PrefersVirtualHost(const Settings& settings, const std::string& bucket);
+std::string BuildObjectUrl(const Settings& settings, bool is_virtual_host, const std::string& bucket,
+                           const std::string& key);
+
+}  // namespace s3
+}  // namespace keyway
