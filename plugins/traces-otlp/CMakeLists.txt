@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 find_package(OpenSSL REQUIRED)
-find_library(KEYWAY_CARES_LIBRARY cares REQUIRED)
+find_package(ZLIB REQUIRED)
+find_package(nlohmann_json REQUIRED)
 
-keyway_plugin(NAME traces-otlp SOURCES plugin.cc collector.cc spans.cc
-  LIBS OpenSSL::SSL OpenSSL::Crypto ${KEYWAY_CARES_LIBRARY})
+keyway_plugin(NAME traces-otlp SOURCES plugin.cc collector.cc settings.cc spans.cc
+  LIBS keyway_http OpenSSL::Crypto ZLIB::ZLIB nlohmann_json::nlohmann_json)
 
-keyway_test(NAME traces_otlp_test SOURCES traces_test.cc LIBS traces-otlp_static)
+keyway_test(NAME traces_otlp_test SOURCES traces_test.cc settings_test.cc LIBS traces-otlp_static)

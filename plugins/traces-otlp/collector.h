@@ -1,42 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// A collector of traces that is reached by HTTP, or HTTPS, one connection a post. Of one thread.
+// Posts spans to a collector over OTLP/HTTP, and interprets the response as the OTLP specification requires.
 #pragma once
 
+#include <cstdint>
 #include <string>
-#include <string_view>
-#include <utility>
 
-#include "keyway/tls.hpp"
-#include "keyway/url.hpp"
+#include "settings.h"
 
 namespace keyway::traces_otlp {
 
-// For an https:// collector, whose certificate must come from an authority in `ca_file`. NULL with a reason.
-tls::ContextPtr ReadAuthorities(const std::string& ca_file, std::string* error);
+struct ExportResult {
+  enum class Outcome : uint8_t {
+    kAccepted,  // Except for `rejected_spans`.
+    kRetry,     // The collector is unreachable or overloaded.
+    kRefused    // Sending the same spans again would fail again.
+  };
 
-class Collector {
- public:
-  // `stop` becomes readable when nothing is to be waited for any more; it outlives this.
-  Collector(Url url, std::string ca_file, int stop)
-      : url_(std::move(url)), ca_file_(std::move(ca_file)), stop_(stop) {}
-
-  // The status of the answer; 0 with a reason if there was none.
-  int Post(std::string_view body, std::string* error);
-
- private:
-  int Connect(std::string* error) const;
-  tls::BioPtr Open(std::string* error);
-  bool Send(BIO* connection, std::string_view text) const;
-  std::string Receive(BIO* connection, size_t count) const;
-  bool WaitFor(int socket, short events) const;
-  bool MayRetry(BIO* connection) const;
-
-  const Url url_;
-  const std::string ca_file_;
-  const int stop_;
-  tls::ContextPtr
-      authorities_;  // NULL: to be read, also after a failure, since the file may be another one by then.
+  Outcome outcome = Outcome::kAccepted;
+  uint64_t rejected_spans = 0;
+  int64_t retry_after_s = 0;
+  std::string error;  // Empty if every span was accepted.
 };
+
+// Blocks until the response arrives, the timeout passes or `stop_fd` becomes readable.
+ExportResult PostSpans(const Settings& settings, std::string body, int stop_fd);
 
 }  // namespace keyway::traces_otlp

@@ -13,6 +13,7 @@
 #include <chrono>
 #include <condition_variable>
 #include <cstring>
+#include <deque>
 #include <iterator>
 #include <memory>
 #include <mutex>
@@ -32,8 +33,7 @@
 namespace keyway::traces_otlp {
 namespace {
 
-constexpr size_t kBatchRequests = 512;
-constexpr std::chrono::seconds kBatchWait{1}, kRetryWaitMax{30};
+constexpr std::chrono::seconds kRetryWaitMax{30}, kRetryAfterMax{600};
 constexpr std::chrono::milliseconds kLastSendMax{500};  // Of what is left at the end.
 
 uint64_t Draw() {
@@ -58,20 +58,19 @@ class TracesPlugin {
 
  private:
   bool IsTraced(const std::optional<TraceParent>& maybe_parent) const {
-    return maybe_parent ? maybe_parent->is_sampled : Draw() % 1'000'000 < rate_;
+    if (maybe_parent && settings_.follows_parent) return maybe_parent->is_sampled;
+    return Draw() % kSampleAll < settings_.sampling_rate;
   }
   // With mutex_: so much that nobody waits for more.
-  bool HasBatch() const { return queue_.size() >= std::min(kBatchRequests, queue_max_ / 2 + 1); }
+  bool HasBatch() const {
+    return std::ssize(queue_) >= std::min(settings_.batch_requests, settings_.queue_requests / 2 + 1);
+  }
   void Run();
   bool TakeBatch(std::vector<std::string>* batch);
-  bool Send(const std::vector<std::string>& batch);
+  ExportResult Send(const std::vector<std::string>& batch);
 
   const kw_host* host_ = nullptr;
-  Url url_;
-  std::string ca_file_;
-  std::string service_, instance_;
-  uint64_t rate_ = 0;  // Of a million.
-  size_t queue_max_ = 0;
+  Settings settings_;
 
   Logger log_;
   Counter sent_, dropped_;
@@ -79,55 +78,40 @@ class TracesPlugin {
   int stop_ = -1;            // Readable when it ends.
   std::mutex mutex_;
   std::condition_variable changed_;
-  std::vector<std::string> queue_;        // The spans of a request each. Guarded by mutex_.
-  bool is_stopping_ = false;              // The same.
-  bool has_ended_ = false;                // The same, of the thread.
-  std::unique_ptr<Collector> collector_;  // Of the thread.
+  std::deque<std::string> queue_;  // The spans of a request each. Guarded by mutex_.
+  bool is_stopping_ = false;       // The same.
+  bool has_ended_ = false;         // The same, of the thread.
   std::thread thread_;
 };
 
 int32_t TracesPlugin::Create(const kw_host* host, const ConfigReader& config,
                              std::unique_ptr<TracesPlugin>* out, kw_error* error) {
   auto plugin = std::make_unique<TracesPlugin>();
-  std::string fault;
-  if (!ParseUrl(config.String("collector"), &plugin->url_, &fault)) {
-    return Fail(error, KW_INVALID_ARGUMENT, std::string_view(fault));
-  }
+  const std::string fault = ReadSettings(config, &plugin->settings_);
+  if (!fault.empty()) return Fail(error, KW_INVALID_ARGUMENT, std::string_view(fault));
   plugin->host_ = host;
-  plugin->ca_file_ = config.String("ca_file");
-  plugin->service_ = config.String("service_name");
-  plugin->instance_ = config.String("instance_id");
-  plugin->rate_ = static_cast<uint64_t>(config.Int("sampling_rate"));
-  plugin->queue_max_ = static_cast<size_t>(config.Int("queue_requests"));
   *out = std::move(plugin);
   return KW_OK;
 }
 
 void TracesPlugin::Check(const OptionCheck& check) {
-  check.Each("collector", [&](const std::string& text) {
-    Url url;
-    std::string fault;
-    if (text.find_first_of("@?") != std::string::npos) {  // Not shown: it may be a password.
-      return std::string(
-          "expected http://HOST:PORT or https://HOST:PORT, without a user and without a query");
-    }
-    if (!ParseUrl(text, &url, &fault)) return fault;
-    if (url.is_unix) return "URL \"" + text + "\": expected http://HOST:PORT or https://HOST:PORT";
-    const std::string ca_file = check.String("ca_file");
-    if (!url.is_tls || ReadAuthorities(ca_file, &fault) != nullptr) return std::string();
-    return "its authorities, ca_file = \"" + ca_file + "\": " + fault;
-  });
+  Settings settings;
+  const std::string fault = ReadSettings(check, &settings);
+  if (!fault.empty()) check.Fault("collector", fault);
 }
 
 int32_t TracesPlugin::Start(kw_error* error) {
   log_ = Logger(host_);
-  sent_ = Counter(host_, "keyway_traces_sent_total", "Requests of which the collector has taken the spans.");
-  dropped_ = Counter(host_, "keyway_traces_dropped_total",
-                     "Traced requests that were dropped: the collector is away, too slow, or refuses them.");
+  sent_ = Counter(host_, "keyway_traces_sent_total", "Traced requests whose spans the collector accepted.");
+  dropped_ =
+      Counter(host_, "keyway_traces_dropped_total",
+              "Traced requests dropped because the collector was unreachable, too slow or refused them.");
   stop_ = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
   if (stop_ < 0)
     return Fail(error, KW_RESOURCE_EXHAUSTED, "eventfd: ", std::string_view(std::strerror(errno)));
-  collector_ = std::make_unique<Collector>(url_, ca_file_, stop_);
+  for (const std::string& reason : settings_.ignored) {
+    log_.Warn("traces_setting_ignored", {{"reason", std::string_view(reason)}});
+  }
   // Signals are the daemon's; a collector that hangs up must not raise SIGPIPE here either.
   sigset_t all;
   sigset_t before;
@@ -164,7 +148,7 @@ void TracesPlugin::Observe(const kw_observed* const* requests, size_t count) {
   }
   if (traced.empty()) return;
   std::lock_guard lock(mutex_);
-  const size_t taken = std::min(traced.size(), queue_max_ - std::min(queue_max_, queue_.size()));
+  const size_t taken = std::min(traced.size(), static_cast<size_t>(settings_.queue_requests) - queue_.size());
   std::move(traced.begin(), traced.begin() + static_cast<ptrdiff_t>(taken), std::back_inserter(queue_));
   dropped_.Add(traced.size() - taken);
   if (HasBatch()) changed_.notify_all();
@@ -173,38 +157,54 @@ void TracesPlugin::Observe(const kw_observed* const* requests, size_t count) {
 // False: it ends.
 bool TracesPlugin::TakeBatch(std::vector<std::string>* batch) {
   std::unique_lock lock(mutex_);
-  changed_.wait_for(lock, kBatchWait, [this] { return is_stopping_ || HasBatch(); });
-  batch->swap(queue_);
+  changed_.wait_for(lock, std::chrono::milliseconds(settings_.batch_delay_ms),
+                    [this] { return is_stopping_ || HasBatch(); });
+  const auto end = queue_.begin() + std::min<int64_t>(std::ssize(queue_), settings_.batch_requests);
+  std::move(queue_.begin(), end, std::back_inserter(*batch));
+  queue_.erase(queue_.begin(), end);
   return !is_stopping_ || !batch->empty();
 }
 
-// False: the same once more, later.
-bool TracesPlugin::Send(const std::vector<std::string>& batch) {
-  std::string spans, error;
+// Posts a batch once, updates the counters, and logs the start and the end of a period of failures.
+ExportResult TracesPlugin::Send(const std::vector<std::string>& batch) {
+  std::string spans;
   for (const std::string& each : batch) spans.append(spans.empty() ? "" : ",").append(each);
-  const int status = collector_->Post(Envelope(service_, instance_, spans), &error);
-  const bool is_taken = status >= 200 && status < 300;
-  const bool is_for_good = is_taken || (status >= 400 && status < 500 && status != 429);
-  (is_taken ? sent_ : dropped_).Add(is_for_good ? batch.size() : 0);
-  if (is_taken != is_failing_) return is_for_good;
-  is_failing_ = !is_taken;
-  if (is_taken) {
-    log_.Info("traces_sent_again", {{"collector", std::string_view(url_.text)}});
-  } else {
-    if (status != 0) error = "status " + std::to_string(status);
-    log_.Warn("traces_not_sent",
-              {{"collector", std::string_view(url_.text)}, {"error", std::string_view(error)}});
+  ExportResult result = PostSpans(settings_, Envelope(settings_.resource, spans), stop_);
+  if (result.outcome != ExportResult::Outcome::kRetry) {
+    size_t dropped = result.outcome == ExportResult::Outcome::kRefused ? batch.size() : 0;
+    if (result.rejected_spans != 0) {
+      // The collector does not say which spans it rejected, so the same share of the requests counts as dropped.
+      const size_t total = CountSpans(spans);
+      dropped = (std::min<size_t>(result.rejected_spans, total) * batch.size() + total - 1) / total;
+    }
+    dropped_.Add(dropped);
+    sent_.Add(batch.size() - dropped);
   }
-  return is_for_good;
+  if (result.error.empty() != is_failing_) return result;
+  is_failing_ = !result.error.empty();
+  const std::string_view collector = settings_.collector;
+  if (is_failing_) {
+    log_.Warn("traces_not_sent", {{"collector", collector}, {"error", std::string_view(result.error)}});
+  } else {
+    log_.Info("traces_sent_again", {{"collector", collector}});
+  }
+  return result;
 }
 
 void TracesPlugin::Run() {
   pthread_setname_np(pthread_self(), "kw-traces");
   for (std::vector<std::string> batch; TakeBatch(&batch); batch.clear()) {
     if (batch.empty()) continue;
-    for (std::chrono::seconds wait{1}; !Send(batch); wait = std::min(2 * wait, kRetryWaitMax)) {
+    for (std::chrono::milliseconds backoff{1000};;
+         backoff = std::min<decltype(backoff)>(2 * backoff, kRetryWaitMax)) {
+      const ExportResult result = Send(batch);
+      if (result.outcome != ExportResult::Outcome::kRetry) break;
+      const auto jittered = backoff * static_cast<int>(50 + Draw() % 51) / 100;
+      const auto requested = std::min(std::chrono::seconds(result.retry_after_s), kRetryAfterMax);
       std::unique_lock lock(mutex_);
-      if (!changed_.wait_for(lock, wait, [this] { return is_stopping_; })) continue;
+      if (!changed_.wait_for(lock, std::max<decltype(backoff)>(jittered, requested),
+                             [this] { return is_stopping_; }))
+        continue;
       return dropped_.Add(batch.size() + queue_.size());
     }
   }
@@ -225,14 +225,22 @@ constexpr const char* kProvides[] = {KW_REQUEST_OBSERVER, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_METRICS, nullptr};
 constexpr kw_config_field kFields[] = {
     {"collector", "string", "http://127.0.0.1:4318",
-     "that takes OTLP over HTTP or HTTPS; /v1/traces is added"},
+     "Base URL of an OTLP/HTTP collector, to which /v1/traces is appended. Overrides "
+     "OTEL_EXPORTER_OTLP_ENDPOINT."},
+    {"headers", "secret", "",
+     "HTTP headers for the collector, such as an API key: NAME=VALUE pairs, separated by commas. Overrides "
+     "OTEL_EXPORTER_OTLP_HEADERS."},
     {"ca_file", "string", "/etc/ssl/certs/ca-certificates.crt",
-     "authorities (PEM) of which the certificate of an https:// collector is"},
+     "PEM file with the only CAs trusted for an https:// collector. Overrides "
+     "OTEL_EXPORTER_OTLP_CERTIFICATE."},
     {"sampling_rate", "int(0..1000000)", "0",
-     "so many of a million requests are traced; those whose client sends a traceparent as that says"},
-    {"service_name", "string", "keyway", "service.name of the spans"},
-    {"instance_id", "string", "", "service.instance.id; empty: none"},
-    {"queue_requests", "int(1..1000000)", "8192", "that wait for the collector; more are dropped"},
+     "Requests traced per million. A client's traceparent overrides it. If unset, OTEL_TRACES_SAMPLER "
+     "applies."},
+    {"service_name", "string", "keyway",
+     "The service.name attribute of the spans. Overrides OTEL_SERVICE_NAME."},
+    {"instance_id", "string", "", "The service.instance.id attribute of the spans. If empty, it is omitted."},
+    {"queue_requests", "int(1..1000000)", "8192",
+     "Number of traced requests that may wait for the collector. Further ones are dropped."},
 };
 constexpr kw_descriptor kDescriptor =
     Describe<TracesPlugin>({"traces-otlp", "0.2.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kFields);

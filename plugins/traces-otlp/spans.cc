@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <cstddef>
+#include <nlohmann/json.hpp>
 
 #include "keyway/slice.hpp"
 
@@ -15,24 +16,17 @@ void AppendHex(uint64_t number, std::string* out) {
   for (int shift = 60; shift >= 0; shift -= 4) out->push_back("0123456789abcdef"[number >> shift & 15]);
 }
 
-// Bytes beyond ASCII as Latin-1, so that it is JSON whatever they are.
+// Bytes that are not valid UTF-8 become U+FFFD, because a collector rejects the whole batch for them.
 void AppendText(std::string_view text, std::string* out) {
-  out->push_back('"');
-  for (const char c : text) {
-    const auto byte = static_cast<uint8_t>(c);
-    if (byte >= 0x20 && byte < 0x7f && c != '"' && c != '\\') {
-      out->push_back(c);
-    } else {
-      out->append("\\u00").append({"0123456789abcdef"[byte >> 4], "0123456789abcdef"[byte & 15]});
-    }
-  }
-  out->push_back('"');
+  out->append(nlohmann::json(text).dump(-1, ' ', false, nlohmann::json::error_handler_t::replace));
 }
 
 void AppendAttribute(std::string_view key, std::string_view value, std::string* out) {
   if (value.empty()) return;
   if (out->back() == '}') out->push_back(',');
-  out->append("{\"key\":\"").append(key).append("\",\"value\":{\"stringValue\":");
+  out->append("{\"key\":");
+  AppendText(key, out);
+  out->append(",\"value\":{\"stringValue\":");
   AppendText(value, out);
   out->append("}}");
 }
@@ -123,10 +117,16 @@ void AppendSpans(const kw_observed& request, const std::optional<TraceParent>& m
   }
 }
 
-std::string Envelope(std::string_view service, std::string_view instance, std::string_view spans) {
+size_t CountSpans(std::string_view spans) {
+  constexpr std::string_view kStart = "{\"traceId\":";  // Within a string, its quotes would be escaped.
+  size_t count = 0;
+  for (size_t at = spans.find(kStart); at != std::string_view::npos; at = spans.find(kStart, at + 1)) ++count;
+  return count;
+}
+
+std::string Envelope(const std::map<std::string, std::string>& resource, std::string_view spans) {
   std::string out = R"({"resourceSpans":[{"resource":{"attributes":[)";
-  AppendAttribute("service.name", service, &out);
-  AppendAttribute("service.instance.id", instance, &out);
+  for (const auto& [key, value] : resource) AppendAttribute(key, value, &out);
   out.append(R"(]},"scopeSpans":[{"scope":{"name":"keyway"},"spans":[)").append(spans).append("]}]}]}");
   return out;
 }

@@ -6,6 +6,7 @@
 
 #include <array>
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -27,7 +28,10 @@ std::optional<TraceParent> ParseTraceParent(std::string_view text);
 void AppendSpans(const kw_observed& request, const std::optional<TraceParent>& maybe_parent,
                  uint64_t (*draw)(), std::string* out);
 
+// Returns the number of spans in the output of AppendSpans().
+size_t CountSpans(std::string_view spans);
+
 // What is posted: `spans` in their envelope.
-std::string Envelope(std::string_view service, std::string_view instance, std::string_view spans);
+std::string Envelope(const std::map<std::string, std::string>& resource, std::string_view spans);
 
 }  // namespace keyway::traces_otlp

@@ -53,7 +53,7 @@ TEST(Spans, PhasesAreBelowTheirRequestAndLeaveNoGap) {
       spans,
       trace +
           R"(1","parentSpanId":"00f067aa0ba902b7","name":"put","kind":2,"startTimeUnixNano":"1000000100",)"
-          R"("endTimeUnixNano":"1000000900","attributes":[{"key":"enduser.id","value":{"stringValue":"al\u0022ice"}},)"
+          R"("endTimeUnixNano":"1000000900","attributes":[{"key":"enduser.id","value":{"stringValue":"al\"ice"}},)"
           R"({"key":"rpc.grpc.status_code","value":{"stringValue":"14"}}],"status":{"code":2}},)" +
           trace +
           R"(2","parentSpanId":"0000000000000001","name":"inbox","kind":1,"startTimeUnixNano":"1000000100",)"
@@ -61,6 +61,17 @@ TEST(Spans, PhasesAreBelowTheirRequestAndLeaveNoGap) {
           trace +
           R"(3","parentSpanId":"0000000000000001","name":"raft","kind":1,"startTimeUnixNano":"1000000300",)"
           R"("endTimeUnixNano":"1000000900"})");
+}
+
+TEST(Spans, Utf8StaysIntactAndOtherBytesAreReplaced) {
+  kw_observed request = {};
+  request.caller.name = Slice("Jürgen 李\xff{\"traceId\":");
+  std::string spans;
+
+  AppendSpans(request, std::nullopt, [] { return uint64_t{1}; }, &spans);
+
+  EXPECT_NE(spans.find("\"Jürgen 李\xef\xbf\xbd{"), std::string::npos) << spans;
+  EXPECT_EQ(CountSpans(spans), 1u);
 }
 
 // What a put waited for: the disk of this member, and then the others.
@@ -91,11 +102,10 @@ TEST(TracesPlugin, CollectorThatCannotBeReachedIsRefusedBeforeTheStart) {
   const kw_descriptor& plugin = *kw_plugin_entry_traces_otlp()->plugins[0];
   EXPECT_EQ(FaultsOf(plugin, {{"collector", "http://127.0.0.1:4318"}}), "");
   EXPECT_EQ(FaultsOf(plugin, {{"collector", "unix:///run/collector"}}),
-            "collector: URL \"unix:///run/collector\": expected http://HOST:PORT or https://HOST:PORT\n");
-  EXPECT_EQ(
-      FaultsOf(plugin, {{"collector", "https://collector:4318"}, {"ca_file", "/nowhere"}}),
-      "collector: its authorities, ca_file = \"/nowhere\": No such file or directory: put the file there, or "
-      "correct the path\n");
+            "collector: the URL must begin with https://, or with http:// for an unencrypted connection\n");
+  EXPECT_EQ(FaultsOf(plugin, {{"collector", "https://collector:4318"}, {"ca_file", "/nowhere"}}),
+            "collector: ca_file: cannot read /nowhere: No such file or directory: put the file there, or "
+            "correct the path\n");
 }
 
 }  // namespace
