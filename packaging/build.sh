@@ -30,7 +30,7 @@ mv "$source/keyway-$version" "$source/built"
 cat >"$source/debian/changelog" <<END
 keyway ($version-1) unstable; urgency=medium
 
-  * What is new: changelog.gz.
+  * See changelog.gz for the changes.
 
  -- The Keyway authors <keyway@example.org>  $(date --utc --rfc-email --date="@$commit_time")
 END

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Puts a distribution together: see docs/integrator. `keywayctl dist build` runs it."""
+"""Puts a distribution together: see docs/extend/distribution.md. `keywayctl dist build` runs it."""
 
 import argparse
 import os
@@ -25,7 +25,7 @@ def refuse_missing_tools(spec):
     if spec.checks.conformance != "off":
         is_there["keyway-dev"] = (tree.PREFIX / "bin/keyway-plugin-test").exists()
     if missing := [package for package in is_there if not is_there[package]]:
-        raise Refused(f"this build needs what is in the Debian package {' and '.join(missing)}: install it")
+        raise Refused(f"this build needs the Debian package {' and '.join(missing)}: install it")
 
 
 def build(spec, output, is_locked):
@@ -66,8 +66,8 @@ def refuse_strangers(spec, target):
     """Somebody may run a node from an older result, and have its data or his own configuration there."""
     if "dir" in spec.dist.formats and (found := lock.strangers(target)):
         raise Refused(
-            f"{target} would be replaced, and {found[0]} was not built ({len(found)} such files): move it "
-            "elsewhere, remove the folder, or name another one with --output"
+            f"cannot replace {target}: {found[0]} was not built by `dist build` or has changed since "
+            f"({len(found)} such files). Move these files away, or choose another directory with --output"
         )
 
 

@@ -31,15 +31,15 @@ def needed_libraries(programs, **environment):
         listing = run("ldd", program, env={**os.environ, **environment})
         if missing := re.findall(r"(\S+) => not found", listing):
             raise Refused(
-                f"{program} needs {', '.join(missing)}, which this machine lacks: install the library, or "
+                f"{program} needs {', '.join(missing)}, which is not installed: install the library, or "
                 "link it statically"
             )
         for path in map(pathlib.Path, re.findall(r"(/\S+) \(0x", listing)):
             other = found.setdefault(path.name, path)
             if other.resolve() != path.resolve() and lock.digest(other) != lock.digest(path):
                 raise Refused(
-                    f"{program} needs {path}, and another file needs {other}: a node can load one "
-                    f"{path.name} only; build the plugins against the same, or link it statically"
+                    f"{program} needs {path}, and another file needs {other}: a node can load only one "
+                    f"{path.name}. Build the plugins against the same version, or link it statically"
                 )
     own = {name: path for name, path in sorted(found.items()) if GLIBC.fullmatch(name)}
     return {name: path for name, path in sorted(found.items()) if name not in own}, own
@@ -49,7 +49,7 @@ def find_loaded(name):
     """The file of a library that no program is linked with: some load it by its name when they need it."""
     found, _ = needed_libraries([sys.executable], LD_PRELOAD=name)
     if name not in found:
-        raise Refused(f"[dist] libraries: this machine lacks {name}: install the package that has it")
+        raise Refused(f"the distribution needs {name}, which is not installed: install its package")
     return found[name]
 
 

@@ -15,13 +15,35 @@ from spec import Refused
 
 # The service and what is done at installation are those of Keyway's own package.
 SERVICE = pathlib.Path(__file__).resolve().parents[1] / "debian"
-START = """if [ -d /run/systemd/system ]; then
-  systemctl daemon-reload
-  systemctl enable --now keyway.service
-fi"""
-STOP = """if [ -d /run/systemd/system ]; then
-  systemctl daemon-reload
-fi"""
+# These take the place of #DEBHELPER# in the maintainer scripts. deb-systemd-helper remembers whether the
+# administrator disabled the unit, and deb-systemd-invoke obeys policy-rc.d.
+SERVICE_STEPS = {
+    "postinst": """case "$1" in configure | abort-upgrade | abort-deconfigure | abort-remove)
+  state=update-state
+  # An upgrade from a package that kept no record leaves the unit enabled or disabled as it is.
+  if [ -z "$2" ] || deb-systemd-helper debian-installed keyway.service; then
+    if deb-systemd-helper --quiet was-enabled keyway.service; then state=enable; fi
+  fi
+  deb-systemd-helper "$state" keyway.service >/dev/null || true
+  if [ -d /run/systemd/system ]; then
+    action=start
+    if [ -n "$2" ]; then action=restart; fi
+    systemctl --system daemon-reload || true
+    deb-systemd-invoke "$action" keyway.service || true
+  fi
+esac""",
+    "prerm": """if [ "$1" = remove ] && [ -d /run/systemd/system ]; then
+  deb-systemd-invoke stop keyway.service || true
+fi""",
+    "postrm": """if [ "$1" = remove ] && [ -d /run/systemd/system ]; then
+  systemctl --system daemon-reload || true
+fi
+# Another Keyway package may have taken over the unit.
+if [ "$1" = purge ] && [ ! -e /lib/systemd/system/keyway.service ]; then
+  deb-systemd-helper purge keyway.service >/dev/null || true
+fi""",
+}
+EMPTY_SCRIPT = "#!/bin/sh\nset -e\n\n#DEBHELPER#\n"
 
 
 def tar_zst(root, target, time):
@@ -62,13 +84,13 @@ Version: {spec.dist.version}
 Architecture: {architecture.strip()}
 Maintainer: {spec.dist.maintainer}
 Installed-Size: {kilobytes}
-Depends: adduser, libc6 (>= {glibc})
+Depends: adduser, init-system-helpers, libc6 (>= {glibc})
 Provides: keyway, keyway-ctl
 Conflicts: keyway, keyway-ctl
 Replaces: keyway, keyway-ctl
 Section: database
 Priority: optional
-Description: the key-value store Keyway with {len(spec.plugins)} chosen plugins
+Description: Keyway key-value store with {len(spec.plugins)} selected plugins
  {", ".join(plugin.id for plugin in spec.plugins)}
 """
 
@@ -86,9 +108,10 @@ def deb(spec, root, target, glibc, time):
         (machine / "DEBIAN").mkdir()
         (machine / "DEBIAN/control").write_text(text)
         (machine / "DEBIAN/conffiles").write_text("/etc/keyway/keyway.toml\n")
-        for script, words in (("postinst", START), ("postrm", STOP)):
+        for script, words in SERVICE_STEPS.items():
+            template = EMPTY_SCRIPT if script == "prerm" else (SERVICE / f"keyway.{script}").read_text()
             target_script = machine / "DEBIAN" / script
-            target_script.write_text((SERVICE / f"keyway.{script}").read_text().replace("#DEBHELPER#", words))
+            target_script.write_text(template.replace("#DEBHELPER#", words))
             target_script.chmod(0o755)
         subprocess.run(
             ["dpkg-deb", "--root-owner-group", "-Zxz", "-z1", "--build", machine, target],

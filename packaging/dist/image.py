@@ -26,7 +26,7 @@ from spec import Refused
 # data of a control plane belong to root.
 USER = 65532
 DATA = "var/lib/keyway"
-SCRATCH = "var/tmp"
+SCRATCH = ("tmp", "var/tmp")
 AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"  # Of the package ca-certificates.
 OCI = "application/vnd.oci.image"
 LOOPBACK = re.compile(r"^(\w+://|)(localhost|127(\.\d+){3}|\[::1\])(?=[:/]|$)")
@@ -42,7 +42,8 @@ def add_system(root, libraries):
     if os.path.exists(AUTHORITIES):
         (root / AUTHORITIES[1:]).parent.mkdir(parents=True)
         shutil.copyfile(AUTHORITIES, root / AUTHORITIES[1:])
-    (root / SCRATCH).mkdir(parents=True)
+    for folder in SCRATCH:
+        (root / folder).mkdir(parents=True)
     (root / DATA).mkdir(parents=True)
     (root / "etc/passwd").write_text(f"root:x:0:0::/:/\nkeyway:x:{USER}:{USER}::/{DATA}:/\n")
     (root / "etc/group").write_text(f"root:x:0:\nkeyway:x:{USER}:\n")
@@ -83,8 +84,9 @@ def refuse_loopback(config):
         value = table.get(key, [])
         if open_ports(value) != value:
             raise Refused(
-                f"{table['plugin']} would listen on {json.dumps(value)}, where nobody reaches a container: "
-                f"write {key} = {json.dumps(open_ports(value))} into the configuration, in a line of its own"
+                f"{table['plugin']} would listen on {json.dumps(value)}, which is unreachable from outside "
+                f"a container: write {key} = {json.dumps(open_ports(value))} into the configuration, "
+                "on a line of its own"
             )
 
 
@@ -105,7 +107,7 @@ def pack(root, time):
         entry.uid, entry.gid = USER if entry.name == DATA else 0, 0
         entry.mode = 0o755 if entry.isdir() or entry.mode & 0o100 else 0o644
         # Group 0 has root without capabilities, and whoever OpenShift or `--user 1000` makes the user.
-        entry.mode = {DATA: 0o770, SCRATCH: 0o1777}.get(entry.name, entry.mode)
+        entry.mode = {DATA: 0o770, **dict.fromkeys(SCRATCH, 0o1777)}.get(entry.name, entry.mode)
         return entry
 
     out = io.BytesIO()

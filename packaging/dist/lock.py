@@ -8,7 +8,7 @@ import hashlib
 import json
 import tomllib
 
-from spec import Refused
+from spec import Refused, parse_toml, read_text
 
 PLACE = "share/keyway/dist.lock"
 SEAL = "# sha256 of all lines below: "
@@ -59,10 +59,14 @@ def strangers(root):
 def compare(kept, text):
     """Refuses with the names of what is not as it was."""
     if not kept.exists():
-        raise Refused(f"--locked needs {kept}; a build without --locked writes it")
-    if kept.read_text() == text:
+        raise Refused(f"--locked needs {kept}, which does not exist: build once without --locked")
+    try:
+        kept_text = read_text(kept)
+        old, new = parse_toml(kept_text), tomllib.loads(text)
+    except Refused as reason:
+        raise Refused(f"{kept}: {reason}") from reason
+    if kept_text == text:
         return
-    old, new = tomllib.loads(kept.read_text()), tomllib.loads(text)
     changes = [f"[dist] {key}" for key in new["dist"] if new["dist"][key] != old.get("dist", {}).get(key)]
     for kind, key in (("plugin", "id"), ("library", "name"), ("file", "path")):
         before, now = ({item[key]: item for item in lock.get(kind, [])} for lock in (old, new))
@@ -71,11 +75,11 @@ def compare(kept, text):
                 continue
             was, is_now = (describe(found.get(name)) for found in (before, now))
             changes.append(f"{kind} {name}: was {was}, is {is_now}")
-    raise Refused(f"not what {kept} says; build without --locked if this is meant:\n  "
-                  + "\n  ".join(changes or ["the file itself was changed"]))  # fmt: skip
+    raise Refused(f"the build differs from {kept}. If that is intended, build without --locked:\n  "
+                  + "\n  ".join(changes or ["the lock file itself was edited"]))  # fmt: skip
 
 
 def describe(item):
     if item is None:
-        return "not there"
+        return "absent"
     return " ".join(str(item[key])[:19] for key in ("version", "sha256") if key in item)

@@ -1,10 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """What dist.toml asks for."""
 
+import codecs
 import dataclasses
 import pathlib
 import re
 import tomllib
+import typing
+import unicodedata
 
 
 class Refused(Exception):
@@ -30,6 +33,7 @@ class Dist:
     formats: list = dataclasses.field(default_factory=lambda: ["dir"])
     programs: list = dataclasses.field(default_factory=lambda: ["keywayd", "keywayctl"])
     libraries: list = dataclasses.field(default_factory=list)  # Which plugins load by their names.
+    strip: bool = True  # False keeps the debug symbols of programs and plugins.
     maintainer: str = "nobody <nobody@localhost>"
 
 
@@ -44,14 +48,55 @@ CHOICES = {"link": ["dynamic", "static"], "conformance": ["off", "quick", "full"
 FORMATS = ["dir", "tar.zst", "deb", "oci"]
 
 
+TYPE_NAMES = {str: "a string in quotes", int: "a whole number", bool: "true or false", list: "an array of strings"}
+FILE_BYTES_MAX = 1 << 20
+
+
+def read_text(path):
+    """Returns the text of a TOML file, without the byte order mark that some editors write."""
+    try:
+        with open(path, "rb") as file:
+            data = file.read(FILE_BYTES_MAX + 1)
+    except OSError as error:
+        raise Refused(f"cannot read {path}: {error.strerror}") from error
+    if len(data) > FILE_BYTES_MAX:
+        raise Refused("the file is larger than 1 MiB: check the path")
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) or b"\0" in data[:2]:
+        raise Refused("the file is encoded as UTF-16, but TOML must be UTF-8: save it as UTF-8")
+    try:
+        return re.sub(r"\r\n?", "\n", data.decode().removeprefix("\ufeff"))
+    except UnicodeDecodeError as error:
+        line = data.count(b"\n", 0, error.start) + 1
+        raise Refused(f"line {line} is not valid UTF-8: save the file as UTF-8") from error
+
+
+def parse_toml(text):
+    try:
+        return tomllib.loads(text)
+    except RecursionError as error:
+        raise Refused("invalid TOML: arrays or tables are nested too deeply") from error
+    except ValueError as error:
+        # The usual causes are invisible or look right: a no-break space, or typographic quotes.
+        strange = re.search(r'(?m)^(?:[ -!$-~\t]|"[^"\n]*")*([^\0-\x7f])', text)
+        hint = ""
+        if strange:
+            line = text.count("\n", 0, strange.start(1)) + 1
+            hint = f"; line {line} has the character {unicodedata.name(strange[1], ascii(strange[1]))} outside a string"
+        raise Refused(f"invalid TOML: {error}{hint}") from error
+
+
 def fill(kind, where, table):
     """An object of this class; what it does not know, lacks or cannot take is refused by name."""
+    if not isinstance(table, dict):
+        raise Refused(f"{where.strip('[]')} has the wrong form: write a section that begins with {where}")
     fields = {field.name: field for field in dataclasses.fields(kind)}
     for key, value in table.items():
         if key not in fields:
-            raise Refused(f"{where} does not know {key}; it knows {', '.join(fields)}")
-        if not isinstance(value, fields[key].type):
-            raise Refused(f"{where} {key} = {value!r}: expected {fields[key].type}")
+            raise Refused(f"{where} has the unknown key {key}; the valid keys are {', '.join(fields)}")
+        types = typing.get_args(fields[key].type) or [fields[key].type]
+        items = value if isinstance(value, list) else []
+        if type(value) not in types or not all(isinstance(item, str) for item in items):
+            raise Refused(f"{where} {key} = {value!r}: expected {', or '.join(TYPE_NAMES[one] for one in types)}")
         if value not in CHOICES.get(key, [value]):
             raise Refused(f"{where} {key} = {value!r}: expected one of {', '.join(CHOICES[key])}")
     for name, field in fields.items():
@@ -59,32 +104,38 @@ def fill(kind, where, table):
             field.default is not dataclasses.MISSING or field.default_factory is not dataclasses.MISSING
         )
         if name not in table and not optional:
-            raise Refused(f"{where} lacks {name}")
+            raise Refused(f"{where} is missing the required key {name}")
     return kind(**table)
 
 
 class Spec:
     def __init__(self, file):
         self.file = pathlib.Path(file)
-        try:
-            self.text = self.file.read_text()
-            tables = tomllib.loads(self.text)
-        except (OSError, tomllib.TOMLDecodeError) as error:
-            raise Refused(error) from error
+        self.text = read_text(self.file)
+        tables = parse_toml(self.text)
         if unknown := set(tables) - {"dist", "plugin", "checks"}:
-            raise Refused(f"unknown [{unknown.pop()}]; there are [dist], [[plugin]] and [checks]")
+            raise Refused(f"unknown section [{unknown.pop()}]; the sections are [dist], [[plugin]] and [checks]")
         self.dist = fill(Dist, "[dist]", tables.get("dist", {}))
         self.checks = fill(Checks, "[checks]", tables.get("checks", {}))
+        if not isinstance(tables.get("plugin", []), list):
+            raise Refused("plugin has the wrong form: write a [[plugin]] section, with double brackets")
         self.plugins = [fill(Plugin, "[[plugin]]", table) for table in tables.get("plugin", [])]
+        if not re.fullmatch(r"([0-9]+(\.[0-9]+)*)?", self.dist.glibc):
+            raise Refused(f'[dist] glibc = {self.dist.glibc!r}: expected a version such as "2.36"')
+        if not self.dist.maintainer.isprintable():  # It becomes a line of the package's control file.
+            raise Refused(f"[dist] maintainer = {self.dist.maintainer!r}: expected one line of text")
         # They become names of files and of a Debian package.
-        for key, form in (("name", "[a-z0-9][a-z0-9+.-]+"), ("version", "[0-9][A-Za-z0-9.+~-]*")):
+        for key, form, expected in (
+            ("name", "[a-z0-9][a-z0-9+.-]+", "a Debian package name: two or more of a-z, 0-9, +, . and -"),
+            ("version", "[0-9][A-Za-z0-9.+~-]*", "a digit, followed by letters, digits, ., +, ~ or -"),
+        ):
             if not re.fullmatch(form, getattr(self.dist, key)):
-                raise Refused(f"[dist] {key} = {getattr(self.dist, key)!r}: expected the form {form}")
+                raise Refused(f"[dist] {key} = {getattr(self.dist, key)!r}: expected {expected}")
         if unknown := set(self.dist.formats) - set(FORMATS):
-            raise Refused(f"[dist] formats: {unknown.pop()!r} is none of {', '.join(FORMATS)}")
+            raise Refused(f"[dist] formats: unknown format {unknown.pop()!r}; the formats are {', '.join(FORMATS)}")
         ids = [plugin.id for plugin in self.plugins]
         if not ids or len(set(ids)) < len(ids):
-            raise Refused("it needs a [[plugin]] for each plugin, and names each once")
+            raise Refused("write one [[plugin]] section for each plugin: at least one, and no id twice")
 
     def path(self, name):
         """Of what the file names."""

@@ -20,7 +20,7 @@ def compile_parts(source, programs, plugins):
     """All that is linked; returns the build folder, which is laid out as an installation."""
     for name in plugins:
         if not (source / "plugins" / name).is_dir():
-            raise Refused(f'plugin {name} is not in {source}/plugins: a plugin of others needs file = "PATH"')
+            raise Refused(f'plugin {name} is not in {source}/plugins: a third-party plugin needs file = "PATH"')
     targets = [PROGRAMS.get(name, name) for name in programs]
     targets += [*plugins, *(f"{name}_closed" for name in plugins)]
     elf.run("cmake", "--preset", "release", cwd=source)

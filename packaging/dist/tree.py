@@ -25,6 +25,8 @@ from spec import Refused
 PREFIX = pathlib.Path(sys.argv[0]).absolute().parents[3]
 # What `conformance = "quick"` tries: the tests that find most in a few seconds.
 QUICK = ["Plugin.*", "*.KeepsTheContract", "*.BehavesLike*", "Node.*"]
+# Plugins that cannot start without a library that they load with dlopen(), so that ldd does not list it.
+LOADED_AT_RUN_TIME = {"traces-otlp": "libcurl.so.4"}
 
 
 def keywayctl(*words):
@@ -37,15 +39,15 @@ def find_plugin(spec, plugin, home):
     if not plugin.file and not shipped.exists():
         there = ", ".join(sorted(path.stem for path in shipped.parent.glob("*.so")))
         raise Refused(
-            f"plugin {plugin.id} did not come with this keywayctl; these did: {there}. Name the file of "
-            'another one: file = "PATH"'
+            f"plugin {plugin.id} is not bundled with this keywayctl. The bundled plugins are {there}. "
+            'For any other plugin, set file = "PATH"'
         )
     file = spec.path(plugin.file) if plugin.file else shipped
     if plugin.sha256 not in ("", found := lock.digest(file)):
-        raise Refused(f"plugin {plugin.id}: {file} has the sha256 {found}, {spec.file} says {plugin.sha256}")
+        raise Refused(f"plugin {plugin.id}: {file} has the sha256 {found}, but {spec.file} says {plugin.sha256}")
     manifest = json.loads(keywayctl("plugin", "inspect", file, "-w", "json"))
     if manifest["id"] != plugin.id:
-        raise Refused(f'plugin {plugin.id}: {file} holds {manifest["id"]}: write id = "{manifest["id"]}"')
+        raise Refused(f'plugin {plugin.id}: {file} contains the plugin {manifest["id"]}: write id = "{manifest["id"]}"')
     return file, manifest
 
 
@@ -69,13 +71,13 @@ def check_plugin(plugin, file, manifest, checks):
     try:
         tests = json.loads(done.stdout)["tests"]
     except ValueError:
-        raise Refused(f"plugin {plugin.id}: no verdict: {done.stderr}") from None
+        raise Refused(f"plugin {plugin.id}: `keywayctl plugin test` printed no results: {done.stderr}") from None
     wrong = [f"{test['name']}: {test['verdict']}: {test['reason']}" for test in tests
              if test["verdict"] not in ("passed", "skipped")]  # fmt: skip
     if wrong:
         raise Refused(
             f"plugin {plugin.id} fails {len(wrong)} of {len(tests)} tests; `keywayctl plugin test {file}` "
-            "says more:\n  " + "\n  ".join(wrong).replace("--time-limit", "[checks] time_limit")
+            "shows the details:\n  " + "\n  ".join(wrong).replace("--time-limit", "[checks] time_limit")
         )
     return f"{checks.conformance}: {sum(test['verdict'] == 'passed' for test in tests)} tests passed"
 
@@ -88,16 +90,16 @@ def check_glibc(root, wanted):
     version = ".".join(map(str, needs[newest]))
     if wanted and needs[newest] > tuple(map(int, wanted.split("."))):
         raise Refused(
-            f"{newest.relative_to(root)} needs glibc {version}, [dist] glibc is {wanted}: build it on a "
-            f"system with glibc {wanted}, or say that no older one than {version} is needed"
+            f"{newest.relative_to(root)} needs glibc {version}, but [dist] glibc is {wanted}: build on a "
+            f"system with glibc {wanted}, or raise [dist] glibc to {version}"
         )
     return version
 
 
-def copy(source, target, strip=False):
+def copy(source, target, executable=False, strip=False):
     target.parent.mkdir(parents=True, exist_ok=True)
     shutil.copyfile(source, target)  # Also of a link.
-    target.chmod(0o755 if strip else 0o644)
+    target.chmod(0o755 if executable else 0o644)
     if strip:
         run("strip", "--strip-unneeded", target)
 
@@ -108,7 +110,7 @@ def compose(spec, root):
     home, source, inner = PREFIX, None, []
     if spec.dist.link == "static":
         if not spec.dist.source:
-            raise Refused('[dist] link = "static" needs source = "PATH" of Keyway\'s sources')
+            raise Refused('[dist] link = "static" needs source = "PATH", the path of Keyway\'s source tree')
         source = (spec.file.parent / spec.dist.source).resolve()
         inner = [plugin.id for plugin in spec.plugins if not plugin.file]
         home = static.compile_parts(source, spec.dist.programs, inner)
@@ -120,7 +122,7 @@ def compose(spec, root):
         plugins.append({key: manifest[key] for key in keys} | {"verdict": verdict})
         if plugin.id not in inner:
             copied = root / f"lib/keyway/plugins/{plugin.id}.so"
-            copy(file, copied, strip=True)
+            copy(file, copied, executable=True, strip=spec.dist.strip)
             drop_run_path(copied)
             originals.append(file)
     for program in spec.dist.programs:
@@ -130,9 +132,10 @@ def compose(spec, root):
             archives |= static.link(source, home, program, inner if program == "keywayd" else [], original)
         elif not original.exists():
             raise Refused(f"[dist] programs: {original} does not exist")
-        copy(original, root / "bin" / program, strip=True)
+        copy(original, root / "bin" / program, executable=True, strip=spec.dist.strip)
     # As the plugins were built: what they name beyond the system is found there, and not by the copies.
-    loaded = {name: find_loaded(name) for name in spec.dist.libraries}
+    implied = [LOADED_AT_RUN_TIME[plugin.id] for plugin in spec.plugins if plugin.id in LOADED_AT_RUN_TIME]
+    loaded = {name: find_loaded(name) for name in [*spec.dist.libraries, *implied]}
     libraries, _ = needed_libraries([*root.glob("bin/*"), *originals, *loaded.values()])
     libraries |= loaded
     for name, path in libraries.items():

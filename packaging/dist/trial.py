@@ -22,7 +22,7 @@ def check_config(root, config):
     if done.returncode != 0:
         faults = done.stderr.replace(f"{root.resolve()}/", "").replace(f"{root}/", "")
         raise Refused(
-            "the configuration does not fit the plugins: change it, or name what is missing in a [[plugin]]\n"
+            "the configuration does not fit the plugins: correct it, or add a [[plugin]] for each missing plugin\n"
             + faults.rstrip()
         )
     effective = tomllib.loads(done.stdout)
@@ -31,8 +31,8 @@ def check_config(root, config):
             plugin = section.get("plugin", "") if isinstance(section, dict) else ""
             if "/" in plugin:
                 raise Refused(
-                    f"{config} [{name}] plugin = {plugin!r} is a file of this machine: name it in a "
-                    "[[plugin]] as its file, and in the configuration by its id"
+                    f"{config} [{name}] plugin = {plugin!r} is a path on the build machine: set it as the "
+                    "file of a [[plugin]], and refer to the plugin by its id in the configuration"
                 )
     return effective
 
@@ -51,8 +51,8 @@ def run(root, config):
     effective = check_config(root, config)
     if len(effective["cluster"]["members"]) > 1 or "https" in str(effective["api"]):
         raise Refused(
-            f"{config} is of several members, or has TLS, so it cannot be tried alone: name the "
-            "configuration of a single node in [checks] smoke, or set it to false"
+            f"the smoke test cannot run {config}, because it has several members or uses TLS: set "
+            "[checks] smoke to the path of a single-node configuration, or to false"
         )
     with tempfile.TemporaryDirectory() as folder:
         trial = f"{folder}/keyway.toml"
@@ -71,7 +71,7 @@ def run(root, config):
                     break
             else:
                 raise Refused(
-                    "the node does not start, in a folder of its own, where relative paths lead nowhere:\n"
+                    "the smoke test's node did not start. It runs in an empty directory, so check relative paths:\n"
                     + "".join(log[-5:])
                 )
             use(root / "bin/keywayctl", endpoint)
@@ -93,4 +93,4 @@ def use(keywayctl, endpoint):
     watch.terminate()
     watch.communicate()
     if (put, got, seen) != ("OK\n", "trial\nworks\n", "PUT\ntrial\nworks\n"):
-        raise Refused(f"the node starts, but put, get and watch say {put!r}, {got!r}, {seen!r}")
+        raise Refused(f"the smoke test failed: put, get and watch printed {put!r}, {got!r}, {seen!r}")

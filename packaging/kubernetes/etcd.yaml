@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
-# Keyway as the etcd of a new control plane: the static pod that kubeadm writes, with another image. Put it into
-# /etc/kubernetes/manifests/ with the address and the name of your node instead of 10.0.0.1 and control-plane. Then
+# Runs Keyway as the etcd of a new control plane. This is kubeadm's static pod with Keyway's image.
+# Replace 10.0.0.1 and control-plane with your node's address and name, copy the file to /etc/kubernetes/manifests/, and run
 # `kubeadm init --skip-phases=etcd --ignore-preflight-errors=FileAvailable--etc-kubernetes-manifests-etcd.yaml`.
 apiVersion: v1
 kind: Pod

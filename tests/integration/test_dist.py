@@ -99,7 +99,7 @@ def test_a_plugin_that_timed_out_is_told_with_the_key_that_gives_it_longer(monke
     compile_plugin(tmp_path, "#include <unistd.h>\n__attribute__((constructor)) static void wait(void) { sleep(2); }")
     plugin, manifest = spec.Plugin("my-metrics"), {"provides": ["keyway.observer/1"]}
 
-    with pytest.raises(spec.Refused, match=r"timed out: it was not done after 1 s \(\[checks\] time_limit\)"):
+    with pytest.raises(spec.Refused, match=r"timed out: the test did not finish within 1 s \(\[checks\] time_limit\)"):
         tree.check_plugin(plugin, tmp_path / "my-metrics.so", manifest, spec.Checks(time_limit=1))
 
 
@@ -253,12 +253,12 @@ def test_what_differs_from_the_lock_is_not_built(built, tmp_path):
 
 
 @pytest.mark.parametrize("old, new, told", [
-    ('id = "storage-lmdb"', 'id = "storage-lmbd"', "plugin storage-lmbd did not come with this keywayctl"),
+    ('id = "storage-lmdb"', 'id = "storage-lmbd"', "plugin storage-lmbd is not bundled with this keywayctl"),
     ('id = "storage-lmdb"', 'id = "storage-lmdb"\nsha256 = "00"', "dist.toml says 00"),
     ('id = "storage-lmdb"', 'id = "mine"\nfile = "mine.so"', "mine.so does not exist; paths are relative to"),
     ('id = "storage-lmdb"', 'id = "storage-rocksdb"', "lib/keyway/plugins/storage-lmdb.so: No such"),
     ('name = "keyway-edge"', 'name = "keyway-edge"\nglibc = "2.4"', "needs glibc 2."),
-    ('name = "keyway-edge"', 'name = "keyway-edge"\nnmae = ""', "[dist] does not know nmae"),
+    ('name = "keyway-edge"', 'name = "keyway-edge"\nnmae = ""', "[dist] has the unknown key nmae"),
 ])  # fmt: skip
 def test_what_is_wrong_is_named_with_its_remedy(built, tmp_path, old, new, told):
     write_files(tmp_path, **{old: new, "formats = [": 'formats = ["dir"] # ['})
@@ -321,7 +321,7 @@ key_file = "authority-key.pem"
 
 @pytest.mark.parametrize("section, told", [
     (SECURE, "authority.pem"),
-    (f'[storage]\nplugin = "{PLUGINS}/storage-lmdb.so"\n', "is a file of this machine"),
+    (f'[storage]\nplugin = "{PLUGINS}/storage-lmdb.so"\n', "is a path on the build machine"),
 ])  # fmt: skip
 def test_what_is_only_on_the_builders_machine_is_refused(built, tmp_path, section, told):
     pki.Authority(tmp_path, "authority")
