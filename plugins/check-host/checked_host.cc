@@ -277,7 +277,7 @@ kw_tls* HostCheck::Track(kw_tls* given) {
 void HostCheck::CheckStopped() const {
   if (requests_.load() != 0) {
     subject_.Condemn("kw_plugin.stop", "done-before-stop",
-                     absl::StrCat("returned with ", requests_.load(), " requests that were not done"));
+                     absl::StrCat("returned with ", requests_.load(), " requests still pending"));
   }
   const auto check = [&](const std::atomic<int64_t>& count, const char* what) {
     if (count.load() == 0) return;
@@ -347,7 +347,7 @@ void HostCheck::Submit(const kw_host* host, kw_request* const* requests, size_t 
     std::lock_guard lock(map.mutex);
     for (size_t i = 0; i < request_count; ++i) {
       if (!map.requests.try_emplace(requests[i], InKernelMap::Entry{requests[i]->done, this}).second) {
-        subject_.Condemn(kSubmit, "request-owned-by-kernel", "was given a request that is not done yet");
+        subject_.Condemn(kSubmit, "request-owned-by-kernel", "was given a request that is still pending");
       }
       requests[i]->done = &HostCheck::OnDone;
       requests_.fetch_add(1);

@@ -20,15 +20,15 @@ constexpr Function kNeedsAll{"request-observer.needs_all", KW_THREAD_CONTROL};
 void CheckPrincipal(const Subject& subject, const kw_principal& principal) {
   if (principal.len <= sizeof principal.name) return;
   subject.Condemn(kAuthenticate.name, "principal-within-bounds",
-                  absl::StrCat("gave a principal of ", principal.len, " bytes; ", sizeof principal.name,
-                               " are the most"));
+                  absl::StrCat("returned a principal of ", principal.len, " bytes; ", sizeof principal.name,
+                               " is the maximum"));
 }
 
 void CheckCredential(const Subject& subject, const Function& function, const kw_credential& credential) {
   if (credential.len <= sizeof credential.text) return;
-  subject.Condemn(
-      function.name, "credential-within-bounds",
-      absl::StrCat("gave a text of ", credential.len, " bytes; ", sizeof credential.text, " are the most"));
+  subject.Condemn(function.name, "credential-within-bounds",
+                  absl::StrCat("returned a text of ", credential.len, " bytes; ", sizeof credential.text,
+                               " is the maximum"));
 }
 
 // Material as the host gets it at level full.
@@ -54,7 +54,7 @@ struct KeptMaterial {
   static void Release(kw_tls* given) {
     const std::unique_ptr<KeptMaterial> material(reinterpret_cast<KeptMaterial*>(given));
     if (Hash(*material->inner) != material->hash) {
-      material->subject->Condemn(kTls.name, "results-keep", "changed material before its release");
+      material->subject->Condemn(kTls.name, "results-keep", "changed TLS material before its release");
     }
     material->inner->release(material->inner);
   }
@@ -151,7 +151,7 @@ int32_t CheckedAuthenticator::Tls(kw_plugin* plugin, const char* role, kw_tls** 
                         IsSound(given->min_version) && IsSound(given->ciphers);
   if (!is_sound || (given->chain.len != 0 && given->key.len == 0)) {
     self.subject_.Condemn(kTls.name, "sound-material",
-                          absl::StrCat("gave unusable material for the role ", role));
+                          absl::StrCat("returned invalid TLS material for the role ", role));
   }
   if (self.subject_.is_full()) *out = KeptMaterial::Of(given, &self.subject_);
   return code;
@@ -224,7 +224,7 @@ size_t CheckedRequestObserver::Observe(kw_plugin* plugin, const kw_observed* con
                                [&] { return self.table_.observe(self.inner_, requests, request_count); });
   if (taken <= request_count) return taken;
   self.subject_.Condemn(kObserve.name, "takes-what-is-offered",
-                        absl::StrCat("took ", taken, " requests of ", request_count));
+                        absl::StrCat("reported accepting ", taken, " requests out of ", request_count));
 }
 
 }  // namespace keyway::check

@@ -131,7 +131,7 @@ void CheckedLog::CheckStopped() const {
   pending_.CheckNoneIsPending();
   if (batches_open_.load() != 0) {
     subject_.CondemnKernel("kw_plugin.stop", "batches-released",
-                           absl::StrCat("came with ", batches_open_.load(), " batches not released"));
+                           absl::StrCat("was called with ", batches_open_.load(), " batches not released"));
   }
 }
 
@@ -164,7 +164,7 @@ int32_t CheckedLog::Rebuild(kw_error* error) {
 void CheckedLog::StartFrom(const Function& function, const kw_log_bounds& bounds) {
   if (bounds.first == 0 || bounds.last + 1 < bounds.first || (bounds.first > 1 && bounds.base_term == 0)) {
     subject_.Condemn(function.name, "sound-bounds",
-                     absl::StrCat("gave the bounds first ", bounds.first, ", last ", bounds.last,
+                     absl::StrCat("returned the invalid bounds first ", bounds.first, ", last ", bounds.last,
                                   ", base_term ", bounds.base_term));
   }
   first_ = bounds.first;
@@ -252,7 +252,7 @@ int32_t CheckedLog::Append(const Function& function, bool may_refuse, const kw_l
   if (may_refuse && code != KW_PENDING && code != KW_OK) {
     if (code != KW_UNAVAILABLE) {
       CheckCode(subject_, function.name, code);
-      subject_.Condemn(function.name, "refuses-with-unavailable", absl::StrCat("answered ", code));
+      subject_.Condemn(function.name, "refuses-with-unavailable", absl::StrCat("returned ", code));
     }
     submitted_last_.store(last_before, std::memory_order_relaxed);
   }
@@ -334,12 +334,12 @@ int32_t CheckedLog::Read(uint64_t begin, uint64_t end, uint64_t bytes_max, kw_lo
     const bool is_missing = code == KW_OUT_OF_RANGE || code == KW_NOT_FOUND;
     if (is_missing && must_be_there && IsAcknowledged(begin, end) && epoch == epoch_.load()) {
       subject_.Condemn(kRead.name, "acknowledged-is-readable",
-                       absl::StrCat("answered ", code, " for the acknowledged entries ", Range(begin, end)));
+                       absl::StrCat("returned ", code, " for the acknowledged entries ", Range(begin, end)));
     }
     return code;
   }
   if (inner == nullptr || inner->size < sizeof(kw_log_batch) || inner->release == nullptr) {
-    subject_.Condemn(kRead.name, "result-given", "answered KW_OK without a sound batch");
+    subject_.Condemn(kRead.name, "result-given", "returned KW_OK without a valid batch");
   }
   CheckBatch(*inner, begin, end, bytes_max);
   auto batch = std::make_unique<Batch>();
@@ -362,23 +362,24 @@ void CheckedLog::CheckBatch(const kw_log_batch& batch, uint64_t begin, uint64_t 
   CallScope scope(subject_, kRead);  // A fault is the plugin's.
   if (batch.entry_count == 0 || batch.entries == nullptr || batch.entry_count > end - begin) {
     subject_.Condemn(kRead.name, "at-least-one-entry",
-                     absl::StrCat("gave ", batch.entry_count, " entries of ", Range(begin, end)));
+                     absl::StrCat("returned ", batch.entry_count, " entries of ", Range(begin, end)));
   }
   uint64_t bytes = 0;
   for (size_t i = 0; i < batch.entry_count; ++i) {
     const kw_log_entry& entry = batch.entries[i];
     if (entry.index != begin + i || (i != 0 && entry.term < batch.entries[i - 1].term)) {
       subject_.Condemn(kRead.name, "entries-consecutive",
-                       absl::StrCat("gave entry ", entry.index, " of term ", entry.term, " where ", begin + i,
-                                    " comes next"));
+                       absl::StrCat("returned entry ", entry.index, " of term ", entry.term, " where ",
+                                    begin + i, " was expected"));
     }
     if (!IsSound(entry.data)) {
-      subject_.Condemn(kRead.name, "sound-slices", absl::StrCat("gave entry ", entry.index, " without data"));
+      subject_.Condemn(kRead.name, "sound-slices",
+                       absl::StrCat("returned entry ", entry.index, " without data"));
     }
     bytes += entry.data.len;
     if (i != 0 && bytes > bytes_max) {
       subject_.Condemn(kRead.name, "at-least-one-entry",
-                       absl::StrCat("gave ", bytes, " bytes where ", bytes_max, " were the most"));
+                       absl::StrCat("returned ", bytes, " bytes where ", bytes_max, " was the maximum"));
     }
   }
 }
@@ -393,9 +394,10 @@ void CheckedLog::CheckIdentity(const kw_log_entry& entry, uint64_t epoch) const 
   const uint32_t crc32c = kw_crc32c(0, entry.data.ptr, entry.data.len);
   if (known.term == entry.term && known.crc32c == entry.crc32c && known.crc32c == crc32c) return;
   if (epoch != epoch_.load()) return;  // Overwritten meanwhile.
-  subject_.Condemn(kRead.name, "entry-unchanged",
-                   absl::StrCat("gave entry ", entry.index, " of term ", entry.term, " with checksum ",
-                                crc32c, "; acknowledged were term ", known.term, " and ", known.crc32c));
+  subject_.Condemn(
+      kRead.name, "entry-unchanged",
+      absl::StrCat("returned entry ", entry.index, " of term ", entry.term, " with checksum ", crc32c,
+                   "; the acknowledged entry had term ", known.term, " and checksum ", known.crc32c));
 }
 
 // ---- reading back --------------------------------------------------------------------------------

@@ -44,7 +44,7 @@ struct StoreThunks {
                                      [&] { return self.table_.view_open(self.inner_, &view->inner, error); });
     if (code != KW_OK) return code;
     if (view->inner == nullptr) {
-      self.subject_.Condemn(kViewOpen.name, "result-given", "answered KW_OK without a view");
+      self.subject_.Condemn(kViewOpen.name, "result-given", "returned KW_OK without a view");
     }
     self.views_open_.fetch_add(1, std::memory_order_relaxed);
     *out = reinterpret_cast<kw_kv_view*>(view.release());
@@ -54,7 +54,8 @@ struct StoreThunks {
     CheckedStore& self = CheckedStore::Self(plugin);
     const std::unique_ptr<CheckedStore::ReadView> view(reinterpret_cast<CheckedStore::ReadView*>(given));
     if (view->cursors.load() != 0) {
-      self.subject_.CondemnKernel(kViewClose.name, "closed-before-stop", "came before its cursors' close");
+      self.subject_.CondemnKernel(kViewClose.name, "closed-before-stop",
+                                  "was called while the view had open cursors");
     }
     self.CheckKept(view->kept, kGet);
     Guarded(self.subject_, kViewClose, [&] { self.table_.view_close(self.inner_, view->inner); });
@@ -89,7 +90,7 @@ struct StoreThunks {
     });
     if (code != KW_OK) return code;
     if (cursor->inner == nullptr) {
-      self.subject_.Condemn(kCursorOpen.name, "result-given", "answered KW_OK without a cursor");
+      self.subject_.Condemn(kCursorOpen.name, "result-given", "returned KW_OK without a cursor");
     }
     cursor->view->cursors.fetch_add(1, std::memory_order_relaxed);
     *out = reinterpret_cast<kw_kv_cursor*>(cursor.release());
@@ -148,7 +149,7 @@ void CheckedStore::CheckStopped() const {
   pending_.CheckNoneIsPending();
   if (views_open_.load() != 0) {
     subject_.CondemnKernel("kw_plugin.stop", "closed-before-stop",
-                           absl::StrCat("came with ", views_open_.load(), " views open"));
+                           absl::StrCat("was called with ", views_open_.load(), " views open"));
   }
 }
 
@@ -229,7 +230,7 @@ void CheckedStore::CheckSeen(const ReadView& view, uint32_t table, kw_slice key,
   if (known->is_there && !is_there) fault = "does not show a key that was written";
   if (!known->is_there && is_there) fault = "shows a key that was deleted";
   if (known->is_there && is_there && HashOf(value) != known->hash) {
-    fault = "shows another value than the one that was written";
+    fault = "shows a value different from the one written";
   }
   if (fault == nullptr) return;
   subject_.Condemn(function.name, "reads-see-writes",
@@ -258,7 +259,8 @@ int32_t CheckedStore::Get(ReadView* view, uint32_t table, const kw_slice* keys, 
   if (code != KW_OK) return code;
   for (size_t i = 0; i < key_count; ++i) {
     if (!IsSound(values[i]) || values[i].len > table_.value_bytes_max) {
-      subject_.Condemn(kGet.name, "sound-slices", absl::StrCat("gave a value of ", values[i].len, " bytes"));
+      subject_.Condemn(kGet.name, "sound-slices",
+                       absl::StrCat("returned an invalid value of ", values[i].len, " bytes"));
     }
     if (!subject_.is_full()) continue;
     CallScope scope(subject_, kGet);  // A fault is the plugin's.
@@ -272,16 +274,16 @@ int32_t CheckedStore::Get(ReadView* view, uint32_t table, const kw_slice* keys, 
 void CheckedStore::CheckPair(Cursor* cursor, const kw_kv_pair& pair) const {
   if (pair.key.ptr == nullptr || pair.key.len == 0 || pair.key.len > table_.key_bytes_max ||
       !IsSound(pair.value) || pair.value.len > table_.value_bytes_max) {
-    subject_.Condemn(kCursorNext.name, "sound-slices",
-                     absl::StrCat("gave a pair of ", pair.key.len, " and ", pair.value.len, " bytes"));
+    subject_.Condemn(
+        kCursorNext.name, "sound-slices",
+        absl::StrCat("returned an invalid pair of ", pair.key.len, " and ", pair.value.len, " bytes"));
   }
   const std::string_view key = View(pair.key);
   if (key < cursor->begin || (!cursor->end.empty() && key >= cursor->end)) {
-    subject_.Condemn(kCursorNext.name, "pairs-in-order", "gave a key outside of the cursor's bounds");
+    subject_.Condemn(kCursorNext.name, "pairs-in-order", "returned a key outside the cursor's bounds");
   }
   if (cursor->has_last && (cursor->is_descending ? key >= cursor->last : key <= cursor->last)) {
-    subject_.Condemn(kCursorNext.name, "pairs-in-order",
-                     "gave a key that does not come after the one before");
+    subject_.Condemn(kCursorNext.name, "pairs-in-order", "returned a key out of order");
   }
 }
 
@@ -290,7 +292,7 @@ void CheckedStore::CheckNoGap(const Cursor& cursor, const std::string& before) c
                                             !cursor.has_last, before, cursor.view->batch);
   if (!missing.has_value()) return;
   subject_.Condemn(kCursorNext.name, "reads-see-writes",
-                   absl::StrCat("left out a key of ", missing->size(), " bytes in table ", cursor.table,
+                   absl::StrCat("skipped a key of ", missing->size(), " bytes in table ", cursor.table,
                                 " that was written before the view was opened"));
 }
 
@@ -307,7 +309,7 @@ int32_t CheckedStore::CursorNext(Cursor* cursor, kw_kv_pair* pairs, size_t capac
   if (code != KW_OK) return code;
   if (*count > capacity) {
     subject_.Condemn(kCursorNext.name, "count-within-capacity",
-                     absl::StrCat("gave ", *count, " pairs for a capacity of ", capacity));
+                     absl::StrCat("returned ", *count, " pairs for a capacity of ", capacity));
   }
   CallScope scope(subject_, kCursorNext);  // A fault is the plugin's.
   // At level cheap the ends of the run stand for all of it.

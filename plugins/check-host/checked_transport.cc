@@ -156,7 +156,7 @@ size_t CheckedTransport::Send(const kw_frame* frames, size_t frame_count) {
   const size_t taken = Guarded(subject_, kSend, [&] { return table_.send(inner_, frames, frame_count); });
   if (taken > frame_count) [[unlikely]] {
     subject_.Condemn(kSend.name, "taken-within-given",
-                     absl::StrCat("took ", taken, " frames of ", frame_count));
+                     absl::StrCat("reported accepting ", taken, " frames out of ", frame_count));
   }
   return taken;
 }
@@ -185,7 +185,7 @@ void CheckedTransport::OnPeerState(void* context, uint64_t peer, uint32_t state,
   CheckNotStopped(self->subject_, kPeerState);
   PeerScope scope(self, peer, kPeerState);
   if (state > KW_PEER_SILENT || !IsSound(principal)) {
-    self->subject_.Condemn(kPeerState, "sound-frames", absl::StrCat("was given the state ", state));
+    self->subject_.Condemn(kPeerState, "sound-frames", absl::StrCat("was given the invalid state ", state));
   }
   self->sink_->peer_state(self->sink_->self, peer, state, principal);
 }

@@ -93,7 +93,7 @@ TEST_F(TransportCheck, TakenWithinGiven) {
   Make(Level::kCheap);
   sending = [](const kw_frame*, size_t count) { return count + 4; };
   EXPECT_EXIT(Send(), kCondemned,
-              "plugin transport-x broke the contract: transport.send took 5 frames of 1 "
+              "plugin transport-x broke the contract: transport.send reported accepting 5 frames out of 1 "
               "\\(rule taken-within-given\\)");
 }
 
@@ -108,7 +108,7 @@ TEST_F(TransportCheck, SoundFrames) {
   EXPECT_EXIT(Receive(5), kCondemned, "in lane 5 \\(rule sound-frames\\)");
   EXPECT_EXIT(Receive(0, "body"), kCondemned, "rule sound-frames");
   EXPECT_EXIT(given_sink->peer_state(given_sink->self, 2, 9, {}), kCondemned,
-              "the state 9 \\(rule sound-frames");
+              "the invalid state 9 \\(rule sound-frames");
 }
 
 TEST_F(TransportCheck, NoCallAfterStop) {
@@ -162,7 +162,7 @@ TEST(AuthenticatorCheck, PrincipalWithinBounds) {
     EXPECT_EQ(ask(), KW_PENDING);
     length = 300;
     EXPECT_EXIT(ask(), kCondemned,
-                "gave a principal of 300 bytes; 248 are the most "
+                "returned a principal of 300 bytes; 248 is the maximum "
                 "\\(rule principal-within-bounds\\)");
     length = 301;
     EXPECT_EXIT(ask(), kCondemned, "rule principal-within-bounds");
@@ -185,7 +185,7 @@ TEST(AuthenticatorCheck, SoundMaterial) {
   material.release = [](kw_tls*) {};
   kw_tls* tls = nullptr;
   EXPECT_EXIT(checked.table().tls(&facade.plugin, "peer-server", &tls, nullptr), kCondemned,
-              "authenticator.tls gave unusable material .*\\(rule sound-material\\)");
+              "authenticator.tls returned invalid TLS material .*\\(rule sound-material\\)");
 }
 
 TEST(AuthenticatorCheck, MaterialIsKept) {
@@ -230,8 +230,9 @@ TEST(RequestObserverCheck, TakesWhatIsOffered) {
   table.observe = [](kw_plugin*, const kw_observed* const*, size_t count) { return count + 1; };
   CheckedRequestObserver checked(Subject::Make("audit-x", Level::kCheap, TestSupervisor()), &plugin, table,
                                  &facade);
-  EXPECT_EXIT(checked.table().observe(&facade.plugin, nullptr, 2), kCondemned,
-              "request-observer.observe took 3 requests of 2 \\(rule takes-what-is-offered\\)");
+  EXPECT_EXIT(
+      checked.table().observe(&facade.plugin, nullptr, 2), kCondemned,
+      "request-observer.observe reported accepting 3 requests out of 2 \\(rule takes-what-is-offered\\)");
 }
 
 TEST(RequestObserverCheck, ArgumentLifetime) {
@@ -404,7 +405,7 @@ TEST_F(HostCheckTest, RequestOwnedByKernel) {
   Make(Level::kFull);
   Submit();
   EXPECT_EXIT(Submit(), kCondemned, "rule request-owned-by-kernel");
-  EXPECT_EXIT(check_->CheckStopped(), kCondemned, "1 requests that were not done \\(rule done-before-stop");
+  EXPECT_EXIT(check_->CheckStopped(), kCondemned, "1 requests still pending \\(rule done-before-stop");
   Answer();
   EXPECT_EXIT(check_->CheckStopped(), kCondemned, "1 replies .*\\(rule released-before-stop\\)");
   reply_->release(reply_);

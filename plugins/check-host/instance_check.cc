@@ -81,9 +81,9 @@ void InstanceCheck::Stop(kw_plugin* plugin) {
   if (self.subject_.is_full()) {
     const std::string left = self.threads_.Find(reinterpret_cast<const void*>(self.inner_->stop));
     if (!left.empty()) {
-      self.subject_.Condemn(
-          kStop.name, "threads-joined",
-          absl::StrCat("returned, and a thread of the plugin still runs: \"", left, "\"; join it in stop()"));
+      self.subject_.Condemn(kStop.name, "threads-joined",
+                            absl::StrCat("returned while a thread of the plugin was still running: \"", left,
+                                         "\"; join it in stop()"));
     }
   }
   if (self.store_ != nullptr) self.store_->CheckStopped();

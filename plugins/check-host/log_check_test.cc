@@ -80,7 +80,7 @@ TEST_F(LogCheck, SoundBounds) {
   Make(Level::kCheap);
   log_.bounds = {5, 2, 1};
   EXPECT_EXIT(Recover(), kCondemned,
-              "log-store.recover gave the bounds first 5, last 2.*\\(rule sound-bounds");
+              "log-store.recover returned the invalid bounds first 5, last 2.*\\(rule sound-bounds");
 }
 
 TEST_F(LogCheck, CompletionsInOrder) {
@@ -147,11 +147,11 @@ TEST_F(LogCheck, EntriesConsecutive) {
   for (uint64_t i = 1; i <= 5; ++i) Append(i);
   log_.reading = [](std::vector<kw_log_entry>* entries) { (*entries)[1].index = 9; };
   EXPECT_EXIT(Read(1, 4), kCondemned,
-              "gave entry 9 of term 1 where 2 comes next \\(rule entries-consecutive");
+              "returned entry 9 of term 1 where 2 was expected \\(rule entries-consecutive");
   log_.reading = [](std::vector<kw_log_entry>* entries) { (*entries)[1].term = 0; };
   EXPECT_EXIT(Read(1, 4), kCondemned, "rule entries-consecutive");
   log_.reading = [](std::vector<kw_log_entry>* entries) { entries->push_back(entries->back()); };
-  EXPECT_EXIT(Read(1, 4), kCondemned, "gave 4 entries .*\\(rule at-least-one-entry");
+  EXPECT_EXIT(Read(1, 4), kCondemned, "returned 4 entries .*\\(rule at-least-one-entry");
 }
 
 TEST_F(LogCheck, AcknowledgedIsReadable) {
@@ -164,7 +164,7 @@ TEST_F(LogCheck, AcknowledgedIsReadable) {
   log_.Complete();
   log_.Complete();
   EXPECT_EXIT(Read(2, 3), kCondemned,
-              "log-store.read answered 11 for the acknowledged entries \\[2, 3\\) "
+              "log-store.read returned 11 for the acknowledged entries \\[2, 3\\) "
               "\\(rule acknowledged-is-readable\\)");
 }
 
@@ -191,7 +191,7 @@ TEST_F(LogCheck, EntryUnchanged) {
         log_.Complete();
         while (true) pause();
       },
-      kCondemned, "gave entry 1 of term 1 with checksum .*\\(rule entry-unchanged\\)");
+      kCondemned, "returned entry 1 of term 1 with checksum .*\\(rule entry-unchanged\\)");
 }
 
 TEST_F(LogCheck, ResetDropsAll) {

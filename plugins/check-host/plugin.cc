@@ -35,7 +35,7 @@ class CheckHost {
   int32_t Start(kw_error* error) {
     supervisor_ = Supervisor(host_);
     if (!supervisor_.is_there()) {
-      return Fail(error, KW_FAILED_PRECONDITION, "this host does not grant " KW_SUPERVISOR);
+      return Fail(error, KW_FAILED_PRECONDITION, "this host does not provide the service " KW_SUPERVISOR);
     }
     watchdog_ = std::make_unique<Watchdog>(supervisor_.clock(), supervisor_.log(), deadlines_);
     InstallCrashHandlers();
@@ -70,12 +70,19 @@ const void* CheckHost::Get(std::string_view interface_id) {
 }
 
 constexpr kw_config_field kFields[] = {
-    {"level", "enum(cheap|full)", "full", "How closely plugins are held to the ABI."},
-    {"deadline_core_warn", "duration(25..60000)", "50ms", "A call on the core thread that is logged."},
-    {"deadline_warn", "duration(25..3600000)", "5s", "Any other call or completion that is logged."},
-    {"deadline_stop", "duration(100..86400000)", "60s", "A call on the core thread that ends the process."},
-    {"deadline_disk_stop", "duration(100..86400000)", "10m", "Any other, which may wait for a disk."},
-    {"deadline_control_stop", "duration(100..86400000)", "10m", "The same for start, stop and recovery."},
+    {"level", "enum(cheap|full)", "full",
+     "How thoroughly plugin calls are checked. \"full\" also copies arguments and verifies results, which is "
+     "slower."},
+    {"deadline_core_warn", "duration(25..60000)", "50ms",
+     "Log a warning if a plugin call on the core thread takes longer than this."},
+    {"deadline_warn", "duration(25..3600000)", "5s",
+     "Log a warning if any other plugin call or completion takes longer than this."},
+    {"deadline_stop", "duration(100..86400000)", "60s",
+     "Stop the node if a plugin call on the core thread takes longer than this."},
+    {"deadline_disk_stop", "duration(100..86400000)", "10m",
+     "Stop the node if a plugin call that may use the disk takes longer than this."},
+    {"deadline_control_stop", "duration(100..86400000)", "10m",
+     "Stop the node if a plugin's start, stop or recovery takes longer than this."},
 };
 constexpr const char* kProvides[] = {KW_CHECKER, nullptr};
 constexpr const char* kNeeds[] = {KW_SUPERVISOR, KW_LOG, KW_CLOCK, nullptr};

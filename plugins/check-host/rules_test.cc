@@ -27,16 +27,16 @@ std::string Text(const std::filesystem::path& path) {
 
 constexpr char kHead[] = R"(# The rules of the plugin ABI
 
-What a plugin is held to while it runs. A node does it with `[check] level = "cheap"` or `"full"`, and `keywayctl plugin
-test` without a node. A plugin that breaks a rule is named, and the process ends:
+These rules apply to every running plugin. A node enforces them with `[check] level = "cheap"` or `"full"`, and
+`keywayctl plugin test` checks them without a node. On a violation, the process names the plugin and the rule, and exits:
 
-    plugin storage-x broke the contract: kv-store.cursor_next gave 70 pairs for a capacity of 64 (rule count-within-capacity)
+    plugin storage-x broke the contract: kv-store.cursor_next returned 70 pairs for a capacity of 64 (rule count-within-capacity)
 
-Behind each rule stands the level from which on it is found. What functions do, and how long pointers live, say the headers
-in `keyway/`; start with `abi.h`. This page is made of the checker's own table, `plugins/check-host/rules.h`.
+Each rule is followed by the lowest check level that detects it. The headers in `keyway/` define the functions and the
+lifetimes of their arguments; start with `abi.h`. This page is generated from `plugins/check-host/rules.h`.
 )";
 constexpr char kOfTheHost[] = R"(
-Plugins can count on these. A verdict says that the kernel broke the contract: please report it.
+Plugins can rely on these rules. A violation is a bug in the kernel, so please report it.
 )";
 
 std::string Page() {
@@ -53,7 +53,7 @@ std::string Page() {
     absl::StrAppend(&page, "- **`", rule.name, "`** (", kFoundNames[static_cast<size_t>(rule.found)], ") ",
                     rule.meaning, "\n");
     if (*rule.breaks == '\0') continue;
-    absl::StrAppend(&page, "  - breaks it: ", rule.breaks, "\n  - mends it: ", rule.mends, "\n");
+    absl::StrAppend(&page, "  - Violation: ", rule.breaks, "\n  - Fix: ", rule.mends, "\n");
   }
   return page;
 }
@@ -62,7 +62,7 @@ TEST(RulesPage, SaysWhatTheTableSays) {
   const std::filesystem::path path = kSource / "sdk/RULES.md";
   if (std::getenv("KEYWAY_WRITE") != nullptr) std::ofstream(path) << Page();
 
-  EXPECT_EQ(Text(path), Page()) << "write it anew: KEYWAY_WRITE=1 build/tests/rules_test";
+  EXPECT_EQ(Text(path), Page()) << "regenerate it: KEYWAY_WRITE=1 build/tests/rules_test";
 }
 
 TEST(Rules, EachIsNamedByAVerdict) {

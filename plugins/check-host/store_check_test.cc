@@ -83,9 +83,10 @@ TEST_F(StoreCheck, KeepsQuietAboutAGoodStore) {
 TEST_F(StoreCheck, CountWithinCapacity) {
   Make(Level::kCheap);
   store_.next = [](kw_kv_pair*, size_t* count) { *count = 70; };
-  EXPECT_EXIT(Scan("a", ""), kCondemned,
-              "plugin store-x broke the contract: kv-store.cursor_next gave 70 pairs for a capacity of 64 "
-              "\\(rule count-within-capacity\\)");
+  EXPECT_EXIT(
+      Scan("a", ""), kCondemned,
+      "plugin store-x broke the contract: kv-store.cursor_next returned 70 pairs for a capacity of 64 "
+      "\\(rule count-within-capacity\\)");
 }
 
 TEST_F(StoreCheck, PairsInOrder) {
@@ -100,7 +101,7 @@ TEST_F(StoreCheck, PairsWithinTheBounds) {
   Make(Level::kCheap);
   Put("a", "1");
   store_.next = [](kw_kv_pair* pairs, size_t*) { pairs[0].key = Slice("z"); };
-  EXPECT_EXIT(Scan("a", "b"), kCondemned, "outside of the cursor's bounds \\(rule pairs-in-order");
+  EXPECT_EXIT(Scan("a", "b"), kCondemned, "outside the cursor's bounds \\(rule pairs-in-order");
 }
 
 TEST_F(StoreCheck, SoundSlices) {
@@ -109,14 +110,14 @@ TEST_F(StoreCheck, SoundSlices) {
   store_.next = [](kw_kv_pair* pairs, size_t*) { pairs[0].key.len = 1 << 20; };
   EXPECT_EXIT(Scan("a", ""), kCondemned, "rule sound-slices");
   store_.value = [](kw_slice* value) { *value = {nullptr, 7}; };
-  EXPECT_EXIT(Get(Open(), "a"), kCondemned, "kv-store.get gave .* \\(rule sound-slices");
+  EXPECT_EXIT(Get(Open(), "a"), kCondemned, "kv-store.get returned an invalid value .* \\(rule sound-slices");
 }
 
 TEST_F(StoreCheck, CodeOfTheEnum) {
   Make(Level::kCheap);
   store_.sync = [](kw_error*) { return 99; };
   EXPECT_EXIT(checked_->table().sync(&facade_.plugin, &error_), kCondemned,
-              "kv-store.sync answered 99, which is no result code \\(rule code-of-the-enum\\)");
+              "kv-store.sync returned 99, which is not a result code \\(rule code-of-the-enum\\)");
   store_.sync = [](kw_error*) { return KW_PENDING + 0; };
   EXPECT_EXIT(checked_->table().sync(&facade_.plugin, &error_), kCondemned, "rule code-of-the-enum");
 }
@@ -131,7 +132,7 @@ TEST_F(StoreCheck, ErrorFilled) {
     return KW_INTERNAL + 0;
   };
   EXPECT_EXIT(checked_->table().sync(&facade_.plugin, &error_), kCondemned,
-              "not terminated \\(rule error-filled");
+              "not NUL-terminated \\(rule error-filled");
   store_.sync = [](kw_error* error) {
     FailWith(error, KW_RESOURCE_EXHAUSTED, "the disk is full");
     return KW_RESOURCE_EXHAUSTED + 0;
@@ -190,16 +191,17 @@ TEST_F(StoreCheck, ReadsSeeWrites) {
   Put("a", "old");
   store_.write = [](const kw_kv_op*, size_t, kw_error*) { return KW_OK + 0; };
   EXPECT_EXIT(Put("a", "new"), kCondemned,
-              "kv-store.write shows another value than the one that was written in batch 2 .*"
+              "kv-store.write shows a value different from the one written in batch 2 .*"
               "\\(rule reads-see-writes\\)");
   EXPECT_EXIT(Put("b", "new"), kCondemned, "does not show a key that was written");
   store_.write = nullptr;
   Put("b", "1");
   store_.next = [](kw_kv_pair* pairs, size_t* count) { pairs[0] = pairs[--*count]; };
-  EXPECT_EXIT(Scan("a", ""), kCondemned, "left out a key .*\\(rule reads-see-writes");
+  EXPECT_EXIT(Scan("a", ""), kCondemned, "skipped a key .*\\(rule reads-see-writes");
   store_.next = nullptr;
   store_.pairs[{0, "a"}] = "damaged behind the back";
-  EXPECT_EXIT(Get(Open(), "a"), kCondemned, "kv-store.get shows another value .*\\(rule reads-see-writes");
+  EXPECT_EXIT(Get(Open(), "a"), kCondemned,
+              "kv-store.get shows a value different .*\\(rule reads-see-writes");
 }
 
 TEST_F(StoreCheck, ResultsKeep) {

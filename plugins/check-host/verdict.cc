@@ -76,19 +76,20 @@ void EnterOwnThread(const char* name) {
 void CheckCode(const Subject& subject, const char* function, int32_t code) {
   if (code >= KW_OK && code <= KW_UNAUTHENTICATED) return;
   if (code == KW_PENDING) {
-    subject.Condemn(function, "code-of-the-enum", "answered KW_PENDING where nothing can complete");
+    subject.Condemn(function, "code-of-the-enum", "returned KW_PENDING but takes no completion");
   }
-  subject.Condemn(function, "code-of-the-enum", absl::StrCat("answered ", code, ", which is no result code"));
+  subject.Condemn(function, "code-of-the-enum",
+                  absl::StrCat("returned ", code, ", which is not a result code"));
 }
 
 void CheckError(const Subject& subject, const char* function, int32_t code, const kw_error* maybe_error) {
   if (maybe_error == nullptr || code == KW_OK) return;
   if (std::memchr(maybe_error->text, '\0', sizeof maybe_error->text) == nullptr) {
-    subject.Condemn(function, "error-filled", "left an error text that is not terminated");
+    subject.Condemn(function, "error-filled", "left an error text that is not NUL-terminated");
   }
   if (maybe_error->code != code) {
     subject.Condemn(function, "error-filled",
-                    absl::StrCat("answered ", code, " but filled the error with ", maybe_error->code));
+                    absl::StrCat("returned ", code, " but filled the error with ", maybe_error->code));
   }
 }
 

@@ -69,7 +69,7 @@ void EnterOwnThread(const char* name);
 inline void CheckStarted(const Subject& subject, const char* function) {
   if (subject.is_unstarted()) [[unlikely]] {
     subject.Condemn(function, "no-call-before-start",
-                    "was called before start(); create() may ask for a service, and not use it");
+                    "was called before start(); create() may look up a service, but not call it");
   }
 }
 // The same after its stop().
@@ -119,7 +119,8 @@ class SerialLane {
    public:
     Scope(SerialLane* lane, const Subject& subject, const Function& function) : lane_(*lane) {
       if (lane_.is_busy_.exchange(true, std::memory_order_acquire)) [[unlikely]] {
-        subject.CondemnKernel(function.name, "serial-on-its-thread", "was called while its lane was busy");
+        subject.CondemnKernel(function.name, "serial-on-its-thread",
+                              "was called concurrently with another call that must be serial");
       }
     }
     ~Scope() { lane_.is_busy_.store(false, std::memory_order_release); }

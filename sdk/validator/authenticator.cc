@@ -18,12 +18,13 @@ class Authenticator : public ::testing::Test, protected Identity {
     for (const std::string& other : others) {
       if (other == token) continue;  // It has one character.
       EXPECT_EQ(Ask(KW_EVIDENCE_TOKEN, other), KW_UNAUTHENTICATED)
-          << "a token of " << token.size() << " bytes, cut or lengthened to " << other.size();
+          << "a token of " << token.size() << " bytes, shortened or extended to " << other.size();
     }
     for (size_t at = 0; at < token.size(); at += 1 + token.size() / 16) {
       std::string changed = token;
       changed[at] = changed[at] == 'A' ? 'B' : 'A';
-      EXPECT_EQ(Ask(KW_EVIDENCE_TOKEN, changed), KW_UNAUTHENTICATED) << "with another character at " << at;
+      EXPECT_EQ(Ask(KW_EVIDENCE_TOKEN, changed), KW_UNAUTHENTICATED)
+          << "with a changed character at offset " << at;
     }
   }
   void CheckTls(const char* role) {
@@ -31,15 +32,17 @@ class Authenticator : public ::testing::Test, protected Identity {
     kw_error error = NoError();
     ASSERT_EQ(table.tls(running.plugin, role, &tls, &error), KW_OK) << role << ": " << error.text;
     if (tls == nullptr) return;  // Plain text.
-    EXPECT_NE(View(tls->chain).find("-----BEGIN"), std::string::npos) << role << ": the chain is no PEM";
-    EXPECT_NE(View(tls->key).find("-----BEGIN"), std::string::npos) << role << ": the key is no PEM";
+    EXPECT_NE(View(tls->chain).find("-----BEGIN"), std::string::npos)
+        << role << ": the chain is not in PEM format";
+    EXPECT_NE(View(tls->key).find("-----BEGIN"), std::string::npos)
+        << role << ": the key is not in PEM format";
     EXPECT_TRUE(View(tls->min_version) == "1.2" || View(tls->min_version) == "1.3") << View(tls->min_version);
     tls->release(tls);
   }
 };
 
 PROMISE(Authenticator, KeepsTheContract,
-        "abi.h: threads, lifetimes, codes and errors, as the checking host sees them") {
+        "abi.h: the rules for threads, lifetimes, result codes and errors (see RULES.md)") {
   Begin(CheckedProvider(KW_AUTHENTICATOR));
   if (HasFailure()) return;
   std::string text;
@@ -57,7 +60,8 @@ PROMISE(Authenticator, KeepsTheContract,
   if (Knows(KW_EVIDENCE_TOKEN)) Issue("root", &text);
 }
 
-PROMISE(Authenticator, RefusesWhatProvesNothing, "authenticate: UNAUTHENTICATED, whoever asks") {
+PROMISE(Authenticator, RefusesWhatProvesNothing,
+        "authenticate: returns UNAUTHENTICATED for invalid evidence") {
   Begin();
   if (HasFailure()) return;
   for (const uint32_t kind : {KW_EVIDENCE_X509, KW_EVIDENCE_PASSWORD, KW_EVIDENCE_TOKEN}) {
@@ -71,33 +75,33 @@ PROMISE(Authenticator, RefusesWhatProvesNothing, "authenticate: UNAUTHENTICATED,
   }
 }
 
-PROMISE(Authenticator, KnowsAPasswordThatItSealed, "seal: as good as nobody finds the password by it") {
+PROMISE(Authenticator, KnowsAPasswordThatItSealed,
+        "seal: the result verifies the password without revealing it") {
   Begin();
   if (HasFailure()) return;
-  if (!Knows(KW_EVIDENCE_PASSWORD)) GTEST_SKIP() << "knows no passwords";
+  if (!Knows(KW_EVIDENCE_PASSWORD)) GTEST_SKIP() << "the plugin does not accept passwords";
   std::string sealed, again;
   ASSERT_EQ(Seal("correct horse", &sealed), KW_OK);
   ASSERT_EQ(Seal("correct horse", &again), KW_OK);
-  EXPECT_EQ(sealed.find("correct horse"), std::string::npos) << "the password stands in what is kept of it";
-  EXPECT_NE(sealed, again)
-      << "two users with the same password can be told by what is kept of it: add a salt";
+  EXPECT_EQ(sealed.find("correct horse"), std::string::npos) << "the sealed password contains the plain text";
+  EXPECT_NE(sealed, again) << "equal passwords give equal sealed values: add a salt";
   EXPECT_EQ(Ask(KW_EVIDENCE_PASSWORD, "ada", "correct horse", sealed), KW_OK);
   EXPECT_EQ(Name(), "ada");
   EXPECT_EQ(Ask(KW_EVIDENCE_PASSWORD, "ada", "correct hors", sealed), KW_UNAUTHENTICATED)
       << "a wrong password";
   EXPECT_EQ(Ask(KW_EVIDENCE_PASSWORD, "ada", "correct horse", ""), KW_UNAUTHENTICATED)
-      << "a user who may not use one";
+      << "a user without a password";
 }
 
 PROMISE(Authenticator, KnowsATokenThatItIssued,
-        "issue_token: a token by which every member knows `principal`") {
+        "issue_token: every member accepts the token as `principal`") {
   Begin();
   if (HasFailure()) return;
-  if (!Knows(KW_EVIDENCE_TOKEN)) GTEST_SKIP() << "knows no tokens";
+  if (!Knows(KW_EVIDENCE_TOKEN)) GTEST_SKIP() << "the plugin does not accept tokens";
   std::string token;
   const int32_t code = Issue("ada", &token);
   if (code == KW_FAILED_PRECONDITION || code == KW_UNIMPLEMENTED)
-    GTEST_SKIP() << "issues none, as it is configured";
+    GTEST_SKIP() << "the plugin issues no tokens with these options";
   ASSERT_EQ(code, KW_OK);
   EXPECT_EQ(Ask(KW_EVIDENCE_TOKEN, token), KW_OK);
   EXPECT_EQ(Name(), "ada");
@@ -105,19 +109,22 @@ PROMISE(Authenticator, KnowsATokenThatItIssued,
   ExpectNothingButTheWhole(token);
 }
 
-PROMISE(Authenticator, KnowsATokenByAllOfIt, "authenticate: UNAUTHENTICATED for any other than the token") {
+PROMISE(Authenticator, KnowsATokenByAllOfIt,
+        "authenticate: returns UNAUTHENTICATED unless the whole token matches") {
   Begin();
   if (HasFailure()) return;
-  if (!Knows(KW_EVIDENCE_TOKEN)) GTEST_SKIP() << "knows no tokens";
-  if (flags.token.empty()) GTEST_SKIP() << "no token is known to the test: --token";
-  ASSERT_EQ(Ask(KW_EVIDENCE_TOKEN, flags.token), KW_OK) << "the token that --token gives";
+  if (!Knows(KW_EVIDENCE_TOKEN)) GTEST_SKIP() << "the plugin does not accept tokens";
+  if (flags.token.empty()) GTEST_SKIP() << "the test needs a valid token: pass --token";
+  ASSERT_EQ(Ask(KW_EVIDENCE_TOKEN, flags.token), KW_OK) << "the token from --token";
   ExpectNothingButTheWhole(flags.token);
 }
 
-PROMISE(Authenticator, GivesSoundTlsMaterial, "tls: PEM of chain and key, or *out == NULL for plain text") {
+PROMISE(Authenticator, GivesSoundTlsMaterial,
+        "tls: returns the chain and key as PEM, or *out == NULL for no encryption") {
   Begin();
   if (HasFailure()) return;
-  if (!Knows(KW_EVIDENCE_X509) || table.tls == nullptr) GTEST_SKIP() << "knows no certificates";
+  if (!Knows(KW_EVIDENCE_X509) || table.tls == nullptr)
+    GTEST_SKIP() << "the plugin does not accept certificates";
   for (const char* role : {"client-server", "peer-server", "peer-client"}) CheckTls(role);
 }
 

@@ -9,6 +9,7 @@
 #include "bench_figures.h"
 #include "identity.h"
 #include "log.h"
+#include "scratch.h"
 #include "subject.h"
 #include "transport_host.h"
 
@@ -136,7 +137,7 @@ Figures MeasureTransport(const Measured& measured) {
       }
     }
   });
-  Time("frame of 1 MiB, one behind the other", kLarge, &figures, [&] {
+  Time("frame of 1 MiB, back to back", kLarge, &figures, [&] {
     const std::string body(1 << 20, 'x');
     size_t arrived = 0;
     for (int sent = 0; arrived < kLarge;) {
@@ -193,10 +194,11 @@ int Bench(const Manifest& manifest) {
   const auto kind = std::find_if(std::begin(kKinds), std::end(kKinds), [&](const Kind& each) {
     return std::count(manifest.provides.begin(), manifest.provides.end(), each.interface_id) != 0;
   });
-  std::string folder = std::filesystem::temp_directory_path() / "keyway-bench-XXXXXX";
+  std::string folder = ScratchTemplate("keyway-bench-");
   if (kind == std::end(kKinds))
-    Stop(manifest.id + " provides " + manifest.provides[0] + ", for which there is no measurement");
-  if (::mkdtemp(folder.data()) == nullptr) Stop("cannot make a directory in " + folder);
+    Stop(manifest.id + " provides " + manifest.provides[0] + ", which has no benchmark");
+  if (::mkdtemp(folder.data()) == nullptr)
+    Stop("cannot create " + folder + ": set TMPDIR to a writable directory");
   work = folder;
   const kw_descriptor& own = Provider(kind->interface_id);
   const bool is_tls = kind->measure == MeasureAuthenticator && Identity::KnowsCertificatesAlone(own);

@@ -81,7 +81,7 @@ class BenchClient {
     const std::string end = like.substr(like.size() - std::min<size_t>(like.size(), 2));
     for (std::string text; !text.ends_with(end) || text.empty();) {
       if (!Receive(static_cast<int>(flags.time_limit_s) * 1000, &text))
-        Stop("the plugin has ended a connection");
+        Stop("the plugin closed a connection");
     }
   }
 
@@ -156,8 +156,7 @@ struct OwnCertificate {
     kw_error error = NoError();
     if (identity->table.tls != nullptr)
       Require(identity->table.tls(identity->running.plugin, "client-server", &tls, &error), error);
-    if (tls == nullptr)
-      Stop("there is no certificate to show: tls() gives none as the plugin is configured (--option)");
+    if (tls == nullptr) Stop("tls() returns no certificate: configure one with --option");
     std::ofstream(chain) << View(tls->chain);
     std::ofstream(key) << View(tls->key);
     std::ofstream(roots) << View(tls->roots.len == 0 ? tls->chain : tls->roots);
@@ -176,7 +175,7 @@ void TimePasswords(Identity* identity, Figures* figures) {
   Time("authenticate a password", kPasswords, figures, [&] {
     for (int i = 0; i < kPasswords; ++i) {
       if (identity->Ask(KW_EVIDENCE_PASSWORD, "ada", "correct horse", sealed) != KW_OK)
-        Stop("a password that was sealed is refused");
+        Stop("the plugin rejected a password that it had sealed");
     }
   });
 }
@@ -204,9 +203,8 @@ Figures MeasureApi(const Measured& measured) {
     }
   }
   Stop(std::string(measured.plugin.id) +
-       " speaks none of the protocols that are known here: say with --put and --get what its clients send to "
-       "put "
-       "\"ratio\" at the key \"bench\", and to get it");
+       " uses an unknown protocol: pass --put with the request that stores \"ratio\" under the key "
+       "\"bench\", and --get with the request that reads it");
 }
 
 Figures MeasureAuthenticator(const Measured& measured) {
@@ -225,8 +223,9 @@ Figures MeasureAuthenticator(const Measured& measured) {
   }
   if (identity.Knows(KW_EVIDENCE_TOKEN)) {
     std::string token = measured.token;
-    if (token.empty() && identity.Issue("ada", &token) != KW_OK) Stop("no token is known: --token");
-    if (identity.Ask(KW_EVIDENCE_TOKEN, token) != KW_OK) Stop("the token \"" + token + "\" is refused");
+    if (token.empty() && identity.Issue("ada", &token) != KW_OK)
+      Stop("the benchmark needs a valid token: pass --token");
+    if (identity.Ask(KW_EVIDENCE_TOKEN, token) != KW_OK) Stop("the token \"" + token + "\" was rejected");
     time_questions("authenticate a token", KW_EVIDENCE_TOKEN, token);
     time_questions("refuse a token", KW_EVIDENCE_TOKEN, token + "x");
   }
@@ -268,7 +267,7 @@ Figures MeasureRequestObserver(const Measured& measured) {
   Require(running.Start(measured.plugin), running.error);
   Time("take a request", kRequests, &figures, [&] {
     if (ObserveAll(running.plugin, kRequests, flags.time_limit_s * 1000) != 0)
-      Stop("requests were never taken");
+      Stop("observe() never accepted some requests");
   });
   return figures;
 }
@@ -297,7 +296,9 @@ Figures MeasureBackup(const Measured& measured) {
   const uint16_t port = start(kApi + ("[backup]\n" + measured.section));
   const uint64_t end_ns = Alarms::Now() + static_cast<uint64_t>(flags.time_limit_s) * 1'000'000'000;
   while (MetricAt(port, std::string(kSeconds) + "_count") == 0) {
-    if (Alarms::Now() > end_ns) Stop("it has taken no backup: --time-limit, --option");
+    if (Alarms::Now() > end_ns)
+      Stop(
+          "the plugin took no backup in time: raise --time-limit, or make a backup due sooner with --option");
   }
   figures.emplace_back("backup of all records", MetricAt(port, std::string(kSeconds) + "_sum") * 1e6);
   return figures;

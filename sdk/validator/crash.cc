@@ -38,7 +38,7 @@ uint64_t RunUntilCrash(End end, const std::string& directory, uint64_t from, uin
   }
   ::close(ends[0]);
   if (!WIFSIGNALED(status) || WTERMSIG(status) != SIGKILL) {
-    ADD_FAILURE() << "the process did not last until it was killed";
+    ADD_FAILURE() << "the process exited before the test could kill it";
     return 0;
   }
   if (end == End::kPowerCut) CutPower(directory, copy);

@@ -20,26 +20,30 @@ struct Flags {
 // Calls add(name, pointer to the value, help) for each flag of a test, or with `is_bench` of a measurement.
 template <typename Add>
 void VisitFlags(Flags* flags, bool is_bench, Add add) {
-  add("option", &flags->options, "KEY=VALUE, an option of the plugin as in keyway.toml; may be repeated");
+  add("option", &flags->options, "Set a plugin option as KEY=VALUE. May be repeated.");
   add("plugins", &flags->plugins,
-      "where the shipped plugins are that it is compared with; default: ../lib/keyway/plugins");
-  add("json", &flags->json, "print JSON");
+      "Directory of the bundled plugins to compare with. Default: the installed plugin directory.");
+  add("json", &flags->json, "Print the results as JSON.");
   add("token", &flags->token,
-      "a token that an authenticator knows as it is configured; a test shows it whole, cut and lengthened");
+      "A token that the authenticator accepts. A test also tries altered copies of it.");
   if (is_bench) {
-    add("rounds", &flags->rounds, "how often each of the two is measured; the median counts");
-    add("put", &flags->put, "what a client of an API sends to put \"ratio\" at \"bench\", with \\r and \\n");
-    add("get", &flags->get, "what it sends to get that; without both, some protocols are tried");
-    add("records", &flags->records, "of 300 bytes, that a storage is filled with");
+    add("rounds", &flags->rounds, "Number of measurements of each plugin. The median is reported.");
+    add("put", &flags->put,
+        "For an API plugin: the request that stores \"ratio\" under the key \"bench\". \\r and \\n are "
+        "expanded.");
+    add("get", &flags->get,
+        "For an API plugin: the request that reads the key \"bench\". Without --put and --get, known "
+        "protocols are tried.");
+    add("records", &flags->records, "Number of 300-byte records to write to a storage engine.");
     return;
   }
   add("only", &flags->only,
-      "run these tests alone: a name, or a pattern such as 'KvStore.*'; may be repeated");
-  add("fail-fast", &flags->fail_fast, "end with the first test that does not pass");
-  add("seed", &flags->seed, "of all that is random, to see the same again; default: another one each time");
-  add("time-limit", &flags->time_limit_s, "seconds that one test may take");
-  add("junit", &flags->junit, "write the results to this file, as JUnit does");
-  add("list", &flags->list, "say what would be tested, and do nothing");
+      "Run only the tests that match a name or a pattern such as 'KvStore.*'. May be repeated.");
+  add("fail-fast", &flags->fail_fast, "Stop at the first failed test.");
+  add("seed", &flags->seed, "Random seed, to reproduce a run. Default: a new seed for each run.");
+  add("time-limit", &flags->time_limit_s, "Time limit for each test, in seconds.");
+  add("junit", &flags->junit, "Write the results to this file as JUnit XML.");
+  add("list", &flags->list, "List the tests without running them.");
 }
 
 }  // namespace keyway::validator

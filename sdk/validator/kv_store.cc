@@ -17,14 +17,14 @@ namespace {
 namespace fs = std::filesystem;
 
 PROMISE(KvStore, KeepsTheContract,
-        "abi.h: threads, lifetimes, codes and errors, as the checking host sees them") {
+        "abi.h: the rules for threads, lifetimes, result codes and errors (see RULES.md)") {
   StorePlayer player(CheckedProvider(KW_KV_STORE), directory_);
   for (const Step& step : RandomSteps(static_cast<uint64_t>(flags.seed), 150, 1)) player.Do(step);
   player.Do({Step::kReopen});
 }
 
 PROMISE(KvStore, GetsWhatItsViewSaw,
-        "view_open: a view is a snapshot; write: seen by views opened afterwards") {
+        "view_open: a view is a snapshot; write: visible to views opened afterwards") {
   ASSERT_EQ(Open(), KW_OK) << store_.error.text;
   ASSERT_EQ(store_.Write(Batch().Put(1, "a", "1").Put(1, "b", "").Put(2, "a", "two").Delete(1, "zz")), KW_OK)
       << store_.error.text;
@@ -134,7 +134,7 @@ PROMISE(KvStore, CursorsKeepToTheirBounds, "cursor_open: the keys of [begin, end
   store_.CloseView(view);
 }
 
-PROMISE(KvStore, CursorsOfOneViewGoTheirOwnWays, "cursor_open: a view may have several at a time") {
+PROMISE(KvStore, CursorsOfOneViewGoTheirOwnWays, "cursor_open: a view may have several open cursors") {
   ASSERT_EQ(Open(), KW_OK) << store_.error.text;
   ASSERT_EQ(
       store_.Write(Batch().Put(1, "a", "").Put(1, "b", "").Put(1, "c", "").Put(2, "x", "").Put(2, "y", "")),
@@ -157,12 +157,12 @@ PROMISE(KvStore, CursorsOfOneViewGoTheirOwnWays, "cursor_open: a view may have s
     }
   }
 
-  EXPECT_EQ(seen, "acxbbyca----") << "the keys that three cursors gave in turn";
+  EXPECT_EQ(seen, "acxbbyca----") << "the keys that three interleaved cursors returned";
   for (kw_kv_cursor* const cursor : cursors) store_.table->cursor_close(store_.plugin(), cursor);
   store_.CloseView(view);
 }
 
-PROMISE(KvStore, WritesTheLargestBatch, "a write of up to 131072 ops") {
+PROMISE(KvStore, WritesTheLargestBatch, "write: accepts up to 131072 ops") {
   constexpr size_t kOps = 131072;
   ASSERT_EQ(Open(), KW_OK) << store_.error.text;
   Batch batch;
@@ -171,7 +171,8 @@ PROMISE(KvStore, WritesTheLargestBatch, "a write of up to 131072 ops") {
   ASSERT_EQ(store_.Write(batch), KW_OK) << store_.error.text;
 
   kw_kv_view* const view = store_.OpenView();
-  EXPECT_EQ(store_.Scan(view, 0, {}, {}, false, 256).size(), kOps) << "keys, of as many in one write";
+  EXPECT_EQ(store_.Scan(view, 0, {}, {}, false, 256).size(), kOps)
+      << "the number of keys after one large write";
   store_.CloseView(view);
 }
 
@@ -208,15 +209,15 @@ PROMISE(KvStore, HoldsLargeValues, "value_bytes_max: at least 4 MiB") {
 }
 
 // A view that is kept holds back what it could still read.
-PROMISE(KvStore, FreesTheViewsThatWereClosed,
-        "view_close: the view, what it holds in memory and on disk, is free") {
+PROMISE(KvStore, FreesTheViewsThatWereClosed, "view_close: frees the view's memory and disk space") {
   ASSERT_EQ(Open(), KW_OK) << store_.error.text;
   constexpr size_t kViews = 3000;
   const auto use_views = [&](size_t count, size_t writes) {
     for (size_t i = 0; i < count && !HasFatalFailure(); ++i) {
       if (i < writes) store_.Write(Batch().Put(0, "key", std::string(4000, 'v')));
       kw_kv_view* view = store_.OpenView();
-      ASSERT_NE(view, nullptr) << "view " << i << " of one at a time: " << store_.error.text;
+      ASSERT_NE(view, nullptr) << "view " << i
+                               << ", opened after closing the previous view: " << store_.error.text;
       ASSERT_EQ(store_.Get(view, 0, {"key"}).size(), 1u);
       store_.CloseView(view);
     }
@@ -239,12 +240,13 @@ PROMISE(KvStore, FreesTheViewsThatWereClosed,
   }
 
   EXPECT_EQ(store_.Stats().views_open, 0u);
-  EXPECT_FALSE(is_kept) << views << " views have left " << ::mallinfo2().uordblks - memory_before << " bytes";
+  EXPECT_FALSE(is_kept) << views << " closed views leaked " << ::mallinfo2().uordblks - memory_before
+                        << " bytes";
   EXPECT_LT(store_.Stats().disk_bytes, disk_between + alone + (1 << 20))
       << "bytes on disk, for a key of 4000 bytes";
 }
 
-PROMISE(KvStore, CountsWhatItHolds, "stats: bytes on disk, of them in use, and open views") {
+PROMISE(KvStore, CountsWhatItHolds, "stats: reports the bytes on disk, the bytes in use and the open views") {
   ASSERT_EQ(Open(), KW_OK) << store_.error.text;
   ASSERT_EQ(store_.Write(Batch().Put(1, "a", std::string(10000, 'v'))), KW_OK);
   ASSERT_EQ(store_.Sync(), KW_OK);
@@ -285,7 +287,8 @@ void ReadUntil(const std::atomic<bool>& is_done, Store* store, std::atomic<uint6
   }
 }
 
-PROMISE(KvStore, ReadersSeeWholeBatchesWhileItWrites, "[read] functions are called while [store] ones run") {
+PROMISE(KvStore, ReadersSeeWholeBatchesWhileItWrites,
+        "[read] functions may run concurrently with [store] functions") {
   ASSERT_EQ(Open(), KW_OK) << store_.error.text;
   std::atomic<bool> is_done = false;
   std::atomic<uint64_t> reads = 0;
@@ -304,11 +307,11 @@ PROMISE(KvStore, ReadersSeeWholeBatchesWhileItWrites, "[read] functions are call
   for (std::thread& reader : readers) reader.join();
 }
 
-PROMISE(KvStore, KeepsEverythingOverAStop, "a stop is no crash: also what was not synced is there again") {
+PROMISE(KvStore, KeepsEverythingOverAStop, "stop: a clean stop also preserves unsynced writes") {
   Model model;
   for (int round = 0; round < 4; ++round) {
     ASSERT_EQ(Open(), KW_OK) << store_.error.text;
-    if (Has(KW_KV_CAP_VOLATILE)) GTEST_SKIP() << "is volatile";
+    if (Has(KW_KV_CAP_VOLATILE)) GTEST_SKIP() << "the engine is volatile";
     ExpectEqual(model);
     Batch batch;
     for (int i = 0; i < 100; ++i) batch.Put(i % 8, std::to_string(round * 100 + i), std::string(i, 'r'));
@@ -321,7 +324,7 @@ PROMISE(KvStore, KeepsEverythingOverAStop, "a stop is no crash: also what was no
 
 PROMISE(KvStore, BeginsEmptyWhenItIsVolatile, "VOLATILE: each start() begins empty") {
   ASSERT_EQ(Open(), KW_OK) << store_.error.text;
-  if (!Has(KW_KV_CAP_VOLATILE)) GTEST_SKIP() << "keeps what it holds";
+  if (!Has(KW_KV_CAP_VOLATILE)) GTEST_SKIP() << "the engine is not volatile";
   ASSERT_EQ(store_.Write(Batch().Put(0, "key", "value")), KW_OK);
   ASSERT_EQ(store_.Sync(), KW_OK);
   ASSERT_EQ(Open(), KW_OK) << store_.error.text;
@@ -354,9 +357,9 @@ PROMISE(KvStore, LeavesNoThreadBehind, "stop: returns after every thread of the 
   }
 }
 
-PROMISE(KvStore, MakesACopyThatCanBeOpened, "checkpoint: a copy that can be opened, in an empty directory") {
+PROMISE(KvStore, MakesACopyThatCanBeOpened, "checkpoint: writes a usable copy into an empty directory") {
   ASSERT_EQ(Open(), KW_OK) << store_.error.text;
-  if (!Has(KW_KV_CAP_CHECKPOINT)) GTEST_SKIP() << "makes no checkpoints";
+  if (!Has(KW_KV_CAP_CHECKPOINT)) GTEST_SKIP() << "the engine does not support checkpoint";
   Batch batch;
   Model model;
   for (int i = 0; i < 500; ++i) batch.Put(3, "k" + std::to_string(i), std::string(1000, 'c'));
@@ -367,8 +370,8 @@ PROMISE(KvStore, MakesACopyThatCanBeOpened, "checkpoint: a copy that can be open
   fs::permissions(copy, fs::perms::owner_all);
 
   ASSERT_EQ(store_.Checkpoint(copy), KW_OK);
-  EXPECT_NE(store_.Checkpoint(copy), KW_OK) << "into a directory that is in use";
-  EXPECT_NE(store_.Checkpoint(Scratch() + "/none/none"), KW_OK) << "into a directory that is not there";
+  EXPECT_NE(store_.Checkpoint(copy), KW_OK) << "a checkpoint into a directory that is not empty";
+  EXPECT_NE(store_.Checkpoint(Scratch() + "/none/none"), KW_OK) << "a checkpoint into a missing directory";
   ASSERT_EQ(store_.Write(Batch().Put(3, "later", "x").DeleteRange(3, "k", "l")), KW_OK);
   ASSERT_EQ(store_.Sync(), KW_OK);
 
@@ -376,9 +379,9 @@ PROMISE(KvStore, MakesACopyThatCanBeOpened, "checkpoint: a copy that can be open
   ExpectEqual(model);
 }
 
-PROMISE(KvStore, GivesDiskSpaceBack, "reclaim: gives unused disk space back") {
+PROMISE(KvStore, GivesDiskSpaceBack, "reclaim: returns unused disk space to the file system") {
   ASSERT_EQ(Open(), KW_OK) << store_.error.text;
-  if (!Has(KW_KV_CAP_RECLAIM)) GTEST_SKIP() << "has no reclaim";
+  if (!Has(KW_KV_CAP_RECLAIM)) GTEST_SKIP() << "the engine does not support reclaim";
   std::mt19937_64 random(3);
   for (int i = 0; i < 10; ++i) {
     std::string value(1 << 20, 0);
@@ -391,7 +394,7 @@ PROMISE(KvStore, GivesDiskSpaceBack, "reclaim: gives unused disk space back") {
 
   ASSERT_EQ(store_.Reclaim(), KW_OK);
 
-  EXPECT_LT(store_.Stats().disk_bytes, 2u << 20) << "bytes, for one value of 1 MiB";
+  EXPECT_LT(store_.Stats().disk_bytes, 2u << 20) << "bytes on disk, for one value of 1 MiB";
   kw_kv_view* view = store_.OpenView();
   EXPECT_EQ(store_.Scan(view, 1).size(), 1u);
   store_.CloseView(view);

@@ -53,8 +53,8 @@ class KvStoreCrash : public KvStore {
     const auto numbers = store_.Get(view, 0, {"last"});
     const std::string text = numbers.size() == 1 ? numbers[0].value_or("0") : "0";
     *last = std::stoull(text);
-    ASSERT_GE(*last, synced) << "sync() had returned for batch " << synced << ", and batch " << *last
-                             << " is the last one";
+    ASSERT_GE(*last, synced) << "sync() had returned for batch " << synced
+                             << ", but the last recovered batch is " << *last;
     store_.CloseView(view);
     Model whole;
     for (const uint32_t table : {0u, 1u, 2u}) {
@@ -68,11 +68,12 @@ class KvStoreCrash : public KvStore {
   }
   // This process never opens a store itself: an engine may keep threads, which a fork would lose.
   void CrashOften(End end, int rounds) {
-    if (end == End::kPowerCut && !kCanCutPower) GTEST_SKIP() << "is built with a sanitizer";
+    if (end == End::kPowerCut && !kCanCutPower)
+      GTEST_SKIP() << "a sanitizer build cannot simulate a power cut";
     const auto volatility = [&]() -> std::string {
       return Open() == KW_OK && Has(KW_KV_CAP_VOLATILE) ? "is volatile" : "";
     };
-    if (InAChild(volatility) == "is volatile") GTEST_SKIP() << "is volatile";
+    if (InAChild(volatility) == "is volatile") GTEST_SKIP() << "the engine is volatile";
     std::mt19937_64 random(static_cast<uint64_t>(flags.seed));
     uint64_t last = 0;
     for (int round = 0; round < rounds; ++round) {
@@ -92,7 +93,7 @@ class KvStoreCrash : public KvStore {
 };
 
 PROMISE(KvStoreCrash, ComesBackAsOfAWholeBatchAfterKill,
-        "after a crash: some whole batch at or after the last sync") {
+        "after a crash, the store ends with a whole batch, no older than the last sync") {
   CrashOften(End::kKill, 12);
 }
 
@@ -174,7 +175,7 @@ class KvStoreFullDisk : public KvStore {
   }
   void Try(FullDisk* disk, size_t value_bytes) {
     ASSERT_EQ(Open(), KW_OK) << store_.error.text;
-    if (Has(KW_KV_CAP_VOLATILE)) GTEST_SKIP() << "is volatile";
+    if (Has(KW_KV_CAP_VOLATILE)) GTEST_SKIP() << "the engine is volatile";
     Fill(value_bytes);
     store_.Stop();
     disk->Lift();
@@ -186,15 +187,16 @@ class KvStoreFullDisk : public KvStore {
 };
 
 PROMISE(KvStoreFullDisk, KeepsWhatWasSynced,
-        "write: RESOURCE_EXHAUSTED when the disk is full, and nothing applied") {
+        "write: returns RESOURCE_EXHAUSTED and applies nothing when the disk is full") {
   const std::unique_ptr<FullDisk> disk = SmallFileSystem::Make(Scratch() + "/small");
-  if (disk == nullptr) GTEST_SKIP() << "only root can make a small file system";
+  if (disk == nullptr) GTEST_SKIP() << "mounting a small file system needs root";
   directory_ = Scratch() + "/small/store";
   Try(disk.get(), 300000);
   store_.Stop();
 }
 
-PROMISE(KvStoreFullDisk, KeepsWhatWasSyncedWhenFilesMayNotGrow, "the same for a limit of a file's size") {
+PROMISE(KvStoreFullDisk, KeepsWhatWasSyncedWhenFilesMayNotGrow,
+        "write: the same applies when a file reaches its size limit") {
   SmallFiles disk;
   Try(&disk, 3000000);
 }

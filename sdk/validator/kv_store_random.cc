@@ -21,7 +21,8 @@ std::string FaultOf(const std::vector<Step>& steps, const kw_descriptor& engine,
   return "";
 }
 
-PROMISE(KvStore, BehavesLikeAMap, "all of keyway.kv-store/1 while nothing fails") {
+PROMISE(KvStore, BehavesLikeAMap,
+        "keyway.kv-store/1: random operations give the same results as an ordered map") {
   ASSERT_EQ(Open(), KW_OK) << store_.error.text;
   const bool is_volatile = Has(KW_KV_CAP_VOLATILE);
   store_.Stop();
@@ -36,12 +37,12 @@ PROMISE(KvStore, BehavesLikeAMap, "all of keyway.kv-store/1 while nothing fails"
 }
 
 PROMISE(KvStore, AnswersAsTheShippedEngine,
-        "the same use gives the same with storage-lmdb, up to the limits") {
+        "the same operations give the same results as with storage-lmdb") {
   const kw_descriptor* const shipped = MaybeShipped("storage-lmdb");
   if (shipped == nullptr)
     GTEST_SKIP() << "storage-lmdb.so is not in " << flags.plugins << " (--plugins DIRECTORY)";
   ASSERT_EQ(Open(), KW_OK) << store_.error.text;
-  if (Has(KW_KV_CAP_VOLATILE)) GTEST_SKIP() << "is volatile";
+  if (Has(KW_KV_CAP_VOLATILE)) GTEST_SKIP() << "the engine is volatile";
   store_.Stop();
   const std::string fault = ShortestFault<Step>(RandomSteps(static_cast<uint64_t>(flags.seed), 150, 20),
                                                 [&](const std::vector<Step>& steps) {

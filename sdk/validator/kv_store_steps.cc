@@ -11,7 +11,7 @@ std::string Step::ToString() const {
     case kSync:
       return "sync";
     case kReopen:
-      return "stop and start";
+      return "restart";
     case kPin:
       return "view_open";
     case kUnpin:
@@ -84,7 +84,7 @@ StorePlayer::StorePlayer(const kw_descriptor& engine, std::string directory)
 }
 
 Pairs StorePlayer::Fault(const std::string& what) const {
-  return {{what + " answers " + std::to_string(store_.error.code), store_.error.text}};
+  return {{what + " returned " + std::to_string(store_.error.code), store_.error.text}};
 }
 
 void StorePlayer::Unpin() {

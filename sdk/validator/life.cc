@@ -46,9 +46,9 @@ ProcessState StateNow() {
     struct sigaction action;
     if (::sigaction(signal, nullptr, &action) != 0) continue;
     const auto handler = reinterpret_cast<uintptr_t>(action.sa_handler);
-    state["what signal " + std::to_string(signal) + " does"] =
+    state["the action for signal " + std::to_string(signal)] =
         (handler == 0   ? "the default"
-         : handler == 1 ? "nothing"
+         : handler == 1 ? "ignored"
                         : "a handler " + std::to_string(handler)) +
         std::string(::sigismember(&blocked, signal) == 1 ? ", blocked" : "");
   }
@@ -79,7 +79,7 @@ class HandedOn {
       last_ = 0;
       ::raise(signal);
       EXPECT_EQ(last_, signal) << "a " << ::strsignal(signal)
-                               << " of others does not reach the host's handler";
+                               << " raised outside the plugin does not reach the host's handler";
     }
   }
 
@@ -88,9 +88,9 @@ class HandedOn {
 };
 // The first difference; empty if there is none.
 std::string Change(ProcessState before, ProcessState now) {
-  for (const auto& [name, value] : now) before.try_emplace(name, "not there");
+  for (const auto& [name, value] : now) before.try_emplace(name, "unset");
   for (const auto& [name, value] : before) {
-    const std::string& is_now = now.try_emplace(name, "not there").first->second;
+    const std::string& is_now = now.try_emplace(name, "unset").first->second;
     if (is_now != value) return name + ": was " + value + ", is " + is_now;
   }
   return "";
@@ -106,27 +106,28 @@ std::string Output() {
   return all;
 }
 
-PROMISE(Plugin, CanBeDestroyedWithoutAStart, "destroy: after stop(), or instead of start()") {
+PROMISE(Plugin, CanBeDestroyedWithoutAStart, "destroy: may be called after stop() or without start()") {
   ASSERT_EQ(Create(), KW_OK) << error_.text;
   plugin_->destroy(plugin_);
 }
 
-PROMISE(Plugin, StartsAndStopsAgainAndAgain, "start, stop, destroy: nothing is left behind") {
+PROMISE(Plugin, StartsAndStopsAgainAndAgain, "start, stop, destroy: nothing is leaked") {
   for (int i = 0; i < 3; ++i) {
     ASSERT_EQ(Create(), KW_OK) << error_.text;
     ASSERT_EQ(plugin_->start(plugin_, &error_), KW_OK) << error_.text;
     EXPECT_EQ(plugin_->get(plugin_, "org.example.unknown/1"), nullptr) << "get: NULL if unknown";
     for (const char* const* id = Provider(nullptr).provides; *id != nullptr; ++id) {
-      EXPECT_NE(plugin_->get(plugin_, *id), nullptr) << "the descriptor says that it provides " << *id;
+      EXPECT_NE(plugin_->get(plugin_, *id), nullptr)
+          << "get() returns NULL, but the descriptor lists " << *id;
     }
     plugin_->stop(plugin_);
     plugin_->destroy(plugin_);
   }
 }
 
-PROMISE(
-    Plugin, LeavesTheProcessAsItIs,
-    "the process is the host's: signals, folder, environment, locale, umask, limits and standard streams") {
+PROMISE(Plugin, LeavesTheProcessAsItIs,
+        "a plugin must not change signals, working directory, environment, locale, umask or limits, or use "
+        "the standard streams") {
   const HandedOn handed_on;
   const ProcessState before = StateNow();
   const std::string said = Output();
@@ -137,11 +138,11 @@ PROMISE(
   plugin_->stop(plugin_);
   plugin_->destroy(plugin_);
 
-  if (!change.empty()) FAIL() << "when it has started, " << change;
+  if (!change.empty()) FAIL() << "start() changed " << change;
   const std::string late_change = Change(before, StateNow());
-  if (!late_change.empty()) FAIL() << "when it has stopped, " << late_change;
+  if (!late_change.empty()) FAIL() << "stop() changed " << late_change;
   const std::string written = Output().substr(said.size());
-  if (!written.empty()) FAIL() << "it writes to a standard stream: " << written << "use " KW_LOG;
+  if (!written.empty()) FAIL() << "the plugin wrote to stdout or stderr: " << written << "use " KW_LOG;
 }
 
 }  // namespace

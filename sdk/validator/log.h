@@ -101,12 +101,13 @@ class Log {
       const kw_log_entry& entry = batch->entries[i];
       entries.push_back({entry.term, entry.kind, std::string(View(entry.data))});
       if (entry.index != begin + i || entry.crc32c != kw_crc32c(0, entry.data.ptr, entry.data.len)) {
-        code = Fail(&error, KW_DATA_LOSS, "read gave entry ", entry.index, " in the place of ", begin + i,
-                    ", or another checksum than it was given");
+        code = Fail(&error, KW_DATA_LOSS, "read returned entry ", entry.index, " instead of ", begin + i,
+                    ", or with a wrong checksum");
       }
     }
     if (entries.empty() || entries.size() > end - begin) {
-      code = Fail(&error, KW_INTERNAL, "read of [", begin, ", ", end, ") gave ", entries.size(), " entries");
+      code =
+          Fail(&error, KW_INTERNAL, "read of [", begin, ", ", end, ") returned ", entries.size(), " entries");
     }
     batch->release(batch);
     return entries;

@@ -51,9 +51,9 @@ struct LogStep {
 
   std::string ToString() const {
     const std::string number = std::to_string(back);
-    if (kind == kReopen) return "stop and start";
-    if (kind == kTruncate) return "truncate_prefix but for " + number + " entries";
-    if (kind == kReset) return "reset to " + number + " behind the next index";
+    if (kind == kReopen) return "restart";
+    if (kind == kTruncate) return "truncate_prefix, keeping " + number + " entries";
+    if (kind == kReset) return "reset to " + number + " past the next index";
     return "append " + std::to_string(ops.size()) + " entries" +
            (back == 0 ? "" : " over the last " + number);
   }
@@ -111,7 +111,7 @@ class LogPlayer {
       if (code_ == KW_OK) code_ = log_.Reset(base_, base_term_);
     } else if (code_ == KW_OK) {
       code_ = log_.Open(plugin_, directory_);
-      if (code_ == KW_OK && !IsRecovered()) return "recover() gives other bounds, or another hard state";
+      if (code_ == KW_OK && !IsRecovered()) return "recover() returned wrong bounds or a wrong hard state";
     }
     return code_ == KW_OK ? "" : "code " + std::to_string(code_) + " " + log_.error.text;
   }
@@ -129,15 +129,15 @@ class LogPlayer {
     }
     text += ", then code " + std::to_string(log_.code);
     log_.ReadOnce(end, end + 1, 1);
-    return text + ", behind the end " + std::to_string(log_.code);
+    return text + ", reading past the end: code " + std::to_string(log_.code);
   }
   std::string Compare() {
     const uint64_t end = base_ + entries_.size() + 1;
     const std::vector<Entry> got = log_.Read(first_kept_, end);
-    if (log_.code != KW_OK) return "read answers " + std::to_string(log_.code) + " " + log_.error.text;
+    if (log_.code != KW_OK) return "read returned " + std::to_string(log_.code) + " " + log_.error.text;
     for (size_t i = 0; i < got.size(); ++i) {
       if (got[i] == entries_[first_kept_ + i - base_ - 1]) continue;
-      return "read gives another entry " + std::to_string(first_kept_ + i) + " than was appended";
+      return "entry " + std::to_string(first_kept_ + i) + " differs from the appended entry";
     }
     return "";
   }
@@ -164,7 +164,7 @@ class LogPlayer {
 
 // Completions are seen by the checking host.
 PROMISE(LogStore, KeepsTheContract,
-        "abi.h: threads, lifetimes, codes and errors, as the checking host sees them") {
+        "abi.h: the rules for threads, lifetimes, result codes and errors (see RULES.md)") {
   const kw_descriptor& checked = CheckedProvider(KW_LOG_STORE);
   ASSERT_EQ(log_.Open(checked, directory_), KW_OK) << log_.error.text;
   std::deque<Log::Appending> together(100);
@@ -185,20 +185,20 @@ PROMISE(LogStore, KeepsTheContract,
 
 // ---- one promise at a time ---------------------------------------------------------------------------
 
-PROMISE(LogStore, BeginsEmpty, "recover: a new store answers {0,0,0} and {1,0,0}") {
+PROMISE(LogStore, BeginsEmpty, "recover: a new log returns {0,0,0} and {1,0,0}") {
   ASSERT_EQ(Open(), KW_OK) << log_.error.text;
   ExpectBounds(1, 0, 0);
   ExpectState({0, 0, 0});
 }
 
 PROMISE(LogStore, ReadsWhatWasAppended,
-        "read: entries of [begin, end): at least one, then no more than fit bytes_max") {
+        "read: returns at least one entry of [begin, end), and more only within bytes_max") {
   ASSERT_EQ(Open(), KW_OK) << log_.error.text;
   const std::vector<Entry> entries = Numbered(1, 301, 1);
   ASSERT_EQ(log_.Append(1, entries), KW_OK);
 
   EXPECT_TRUE(log_.Read(1, 301) == entries) << log_.error.text;
-  EXPECT_EQ(log_.ReadOnce(300, 301, 0).size(), 1u) << "one is given, however large it is";
+  EXPECT_EQ(log_.ReadOnce(300, 301, 0).size(), 1u) << "the first entry must be returned, whatever its size";
   size_t bytes = 0;
   for (const Entry& entry : log_.ReadOnce(100, 301, 5000)) bytes += entry.data.size();
   EXPECT_LE(bytes, 5000u);
@@ -241,12 +241,12 @@ PROMISE(LogStore, KeepsTheHardState, "append: stores *hard_state unless NULL, al
   }
   ASSERT_EQ(log_.Append(next, Numbered(next, next + 1, 4)), KW_OK);
   ASSERT_EQ(Open(), KW_OK) << log_.error.text;
-  EXPECT_EQ(log_.state.vote, 7u) << "an append without a hard state changes none";
+  EXPECT_EQ(log_.state.vote, 7u) << "an append without a hard state must keep the stored one";
 }
 
 // What is sent to a slow member is read long before it is on its way.
 PROMISE(LogStore, KeepsTheEntriesOfABatchUntilItsRelease,
-        "kw_log_batch.entries [release]: whatever becomes of the log meanwhile") {
+        "kw_log_batch.entries [release]: stay valid until release, even if the log changes") {
   ASSERT_EQ(Open(), KW_OK) << log_.error.text;
   const auto filled = [](char letter) { return std::vector<Entry>(20, {1, 1, std::string(500, letter)}); };
   ASSERT_EQ(log_.Append(1, filled('a')), KW_OK);
@@ -262,13 +262,13 @@ PROMISE(LogStore, KeepsTheEntriesOfABatchUntilItsRelease,
   for (size_t i = 0; i < batch->entry_count; ++i) {
     ASSERT_EQ(batch->entries[i].index, i + 1);
     ASSERT_TRUE(View(batch->entries[i].data) == std::string(500, 'a'))
-        << "entry " << i + 1 << " of a batch that is not released changed when the log was overwritten";
+        << "entry " << i + 1 << " of an unreleased batch changed when the log was overwritten";
   }
   batch->release(batch);
 }
 
 PROMISE(LogStore, KeepsWhatIsBehindATruncatedPrefix,
-        "truncate_prefix: entries below first_kept alone may be dropped") {
+        "truncate_prefix: only entries below first_kept may be dropped") {
   ASSERT_EQ(Open(), KW_OK) << log_.error.text;
   ASSERT_EQ(log_.Append(1, Numbered(1, 1001, 5)), KW_OK);
   ASSERT_EQ(log_.TruncatePrefix(500), KW_OK);
@@ -291,7 +291,7 @@ PROMISE(LogStore, IsEmptyBehindItsBaseAfterAReset, "reset: first = base_index + 
   EXPECT_TRUE(log_.Read(5001, 5003) == Numbered(5001, 5003, 7)) << log_.error.text;
 }
 
-PROMISE(LogStore, BehavesLikeAList, "all of keyway.log-store/1 while nothing fails") {
+PROMISE(LogStore, BehavesLikeAList, "keyway.log-store/1: random operations give the same results as a list") {
   for (uint64_t i = 0; i < 3; ++i) {
     const std::string fault =
         ShortestFault<LogStep>(RandomLogSteps(static_cast<uint64_t>(flags.seed) + i, 200),
@@ -315,10 +315,11 @@ std::string DifferenceOf(const std::string& own, const std::string& shipped) {
   const auto at = std::mismatch(own.begin(), own.end(), shipped.begin(), shipped.end()).first - own.begin();
   const size_t comma = own.rfind(", ", static_cast<size_t>(at)),
                begin = comma == std::string::npos ? 0 : comma + 2;
-  return "it says \"" + own.substr(begin, 80) + "\", and log-segmented \"" + shipped.substr(begin, 80) + "\"";
+  return "the plugin returned \"" + own.substr(begin, 80) + "\", but log-segmented returned \"" +
+         shipped.substr(begin, 80) + "\"";
 }
 
-PROMISE(LogStore, AnswersAsTheShippedLog, "the same use gives the same with log-segmented") {
+PROMISE(LogStore, AnswersAsTheShippedLog, "the same operations give the same results as with log-segmented") {
   const kw_descriptor* const shipped = MaybeShipped("log-segmented");
   if (shipped == nullptr)
     GTEST_SKIP() << "log-segmented.so is not in " << flags.plugins << " (--plugins DIRECTORY)";
@@ -356,7 +357,8 @@ class LogStoreCrash : public LogStore {
     }
   }
   void CrashOften(End end, int rounds) {
-    if (end == End::kPowerCut && !kCanCutPower) GTEST_SKIP() << "is built with a sanitizer";
+    if (end == End::kPowerCut && !kCanCutPower)
+      GTEST_SKIP() << "a sanitizer build cannot simulate a power cut";
     std::mt19937_64 random(static_cast<uint64_t>(flags.seed));
     uint64_t last = 0;
     for (int round = 0; round < rounds; ++round) {
@@ -366,8 +368,8 @@ class LogStoreCrash : public LogStore {
       if (HasFailure()) return;
       ASSERT_EQ(Open(), KW_OK) << "after the crash: " << log_.error.text;
       last = log_.bounds.last;
-      ASSERT_GE(last, durable) << "append() was done for entry " << durable << ", and " << last
-                               << " is the last one";
+      ASSERT_GE(last, durable) << "append() had completed for entry " << durable
+                               << ", but the last recovered entry is " << last;
       ASSERT_GE(log_.state.vote, durable) << "the hard state is older than entry " << durable;
       const uint64_t first = std::max(log_.bounds.first, last < 30 ? 1 : last - 30);
       ASSERT_TRUE(log_.Read(first, last + 1) == Numbered(first, last + 1, 1)) << log_.error.text;
@@ -376,11 +378,13 @@ class LogStoreCrash : public LogStore {
   }
 };
 
-PROMISE(LogStoreCrash, KeepsWhatItCompletedOverAKill, "append: completes when all of it is durable") {
+PROMISE(LogStoreCrash, KeepsWhatItCompletedOverAKill,
+        "append: completes only when the entries and the hard state are durable") {
   CrashOften(End::kKill, 12);
 }
 
-PROMISE(LogStoreCrash, KeepsWhatItCompletedOverAPowerCut, "append: completes when all of it is durable") {
+PROMISE(LogStoreCrash, KeepsWhatItCompletedOverAPowerCut,
+        "append: completes only when the entries and the hard state are durable") {
   CrashOften(End::kPowerCut, 8);
 }
 

@@ -29,7 +29,8 @@ int List(const std::vector<std::string>& tests) {
 
 int RunAll(const Manifest& manifest) {
   const std::vector<std::string> tests = TestsFor(manifest, flags);
-  if (tests.empty()) return FailWith("no test is named so; --list names all for this plugin");
+  if (tests.empty())
+    return FailWith("no test matches --only: run with --list to see the tests for this plugin");
   if (flags.list) return List(tests);
   if (flags.seed == 0) flags.seed = static_cast<int64_t>(std::random_device()() % 1000000 + 1);
   std::vector<Outcome> outcomes;
@@ -57,13 +58,13 @@ int RunAll(const Manifest& manifest) {
 }
 
 int Main(int argc, char** argv) {
-  CLI::App app("Tests a Keyway plugin.");
+  CLI::App app("Run the conformance tests on a Keyway plugin.");
   std::string test;
   bool is_bench = false;
-  app.add_option("file", flags.file, "the plugin, a shared library")->required();
+  app.add_option("file", flags.file, "Path of the plugin's shared library.")->required();
   app.add_option("--run", test)->group("");  // In a child, with --work.
   app.add_option("--work", work)->group("");
-  app.add_flag("--bench", is_bench, "measure it beside the shipped plugin instead");
+  app.add_flag("--bench", is_bench, "Benchmark the plugin against the bundled one instead of testing it.");
   const auto add = [&](const std::string& name, auto* value, const char* help) {
     if (app.get_option_no_throw("--" + name) != nullptr) return;  // Of both.
     if constexpr (std::is_same_v<decltype(value), bool*>) {

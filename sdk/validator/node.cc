@@ -75,12 +75,12 @@ std::string Difference(const std::string& before, const std::string& now) {
 }
 
 PROMISE(Node, StartsServesAndStops,
-        "a node with this plugin, the others as shipped, and [check] level = \"full\"") {
+        "a node starts, serves and stops with this plugin at [check] level = \"full\"") {
   const char* const section = SectionOf(Provider(nullptr).provides[0]);
   const std::string program = NodeProcess::Program("keywayd");
-  if (section == nullptr)
-    GTEST_SKIP() << "no section of keyway.toml is for " << Provider(nullptr).provides[0];
-  if (!std::filesystem::exists(program)) GTEST_SKIP() << program << " is not there";
+  if (section == nullptr) GTEST_SKIP() << "keyway.toml has no section for " << Provider(nullptr).provides[0];
+  if (!std::filesystem::exists(program))
+    GTEST_SKIP() << program << " does not exist: install the package keyway";
   const bool is_api = std::string_view(section) == "[[api]]";
   // Who knows people by certificates alone is of no use without encryption, and the node says so.
   const bool is_encrypted =
@@ -95,12 +95,12 @@ PROMISE(Node, StartsServesAndStops,
   }
   if (is_api) ConnectClients();
   if (std::string_view(section) == "[backup]" && !WaitForBackup())
-    ADD_FAILURE()
-        << "it has asked for no snapshot (KW_REQ_SNAPSHOT in keyway/kernel.h); options with which a "
-           "backup is due at once are given as --option KEY=VALUE";
+    ADD_FAILURE() << "the plugin requested no snapshot (KW_REQ_SNAPSHOT in keyway/kernel.h): pass --option "
+                     "KEY=VALUE so that a backup is due immediately";
   const std::string change = Difference(before, node_.State());
   EXPECT_EQ(node_.Stop(), 0) << node_.LastWords();
-  if (!change.empty()) FAIL() << "the process is the host's, and clients have changed it: " << change;
+  if (!change.empty())
+    FAIL() << "the plugin changed the state of the process while serving clients: " << change;
 }
 
 }  // namespace

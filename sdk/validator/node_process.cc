@@ -76,7 +76,8 @@ std::string NodeProcess::Start(const std::string& sections) {
   const std::string name = directory_ + "/ready";
   sockaddr_un address = {};
   address.sun_family = AF_UNIX;
-  if (name.size() >= sizeof address.sun_path) return name + " is too long for a socket: set TMPDIR";
+  if (name.size() >= sizeof address.sun_path)
+    return name + " is too long for a socket path: set TMPDIR to a shorter directory";
   name.copy(address.sun_path, name.size());
   const int notices = ::socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
   if (::bind(notices, reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0)
@@ -103,7 +104,7 @@ std::string NodeProcess::Start(const std::string& sections) {
   }
   ::close(notices);
   ::unlink(name.c_str());
-  return is_ready ? "" : "the node does not serve: " + LastWords();
+  return is_ready ? "" : "the node did not become ready: " + LastWords();
 }
 
 int NodeProcess::Stop() {

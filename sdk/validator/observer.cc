@@ -43,7 +43,7 @@ class Observer : public ObserverTest {
 };
 
 PROMISE(Observer, KeepsTheContract,
-        "abi.h: threads, lifetimes, codes and errors, as the checking host sees them") {
+        "abi.h: the rules for threads, lifetimes, result codes and errors (see RULES.md)") {
   Start(CheckedProvider(KW_OBSERVER));
   Page page;
   if (!HasFailure()) Render(&page);
@@ -60,7 +60,7 @@ PROMISE(Observer, RendersEverySample, "render: writes the text form of the sampl
 }
 
 PROMISE(Observer, EndsWhenItsReaderHasGone,
-        "kw_writer: a code ends the writing, and is what render() returns") {
+        "kw_writer: if the writer fails, render() stops and returns its code") {
   Start(Provider(KW_OBSERVER));
   if (HasFailure()) return;
   Page page = {"", 0};
@@ -73,15 +73,16 @@ class RequestObserver : public ObserverTest {
 };
 
 PROMISE(RequestObserver, KeepsTheContract,
-        "abi.h: threads, lifetimes, codes and errors, as the checking host sees them") {
+        "abi.h: the rules for threads, lifetimes, result codes and errors (see RULES.md)") {
   Start(CheckedProvider(KW_REQUEST_OBSERVER));
   if (!HasFailure()) Observe(100);
 }
 
-PROMISE(RequestObserver, TakesAllRequestsInTheEnd, "observe: how many were taken, a prefix") {
+PROMISE(RequestObserver, TakesAllRequestsInTheEnd,
+        "observe: returns the number of accepted requests, and eventually accepts all") {
   Start(Provider(KW_REQUEST_OBSERVER));
   if (HasFailure()) return;
-  EXPECT_EQ(Observe(20000), 0u) << "requests were never taken";
+  EXPECT_EQ(Observe(20000), 0u) << "observe() never accepted some requests";
 }
 
 }  // namespace

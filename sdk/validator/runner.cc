@@ -25,6 +25,7 @@
 #include "keyway/log_store.h"
 #include "keyway/manifest.h"
 #include "keyway/transport.h"
+#include "scratch.h"
 #include "subject.h"
 
 namespace keyway::validator {
@@ -98,6 +99,9 @@ pid_t Start(const std::string& name, const Flags& flags, const std::string& fold
   std::vector<char*> arguments;
   for (std::string& word : words) arguments.push_back(word.data());
   arguments.push_back(nullptr);
+  // After unshare(), /proc/self/exe refers to a mount of the old namespace. A test that was started through it would,
+  // in a chroot, see its own path as it is outside, and find no keywayd there.
+  const fs::path program = fs::read_symlink("/proc/self/exe");
   const pid_t child = ::fork();
   if (child != 0) return child;
   ::setpgid(0, 0);  // It is ended with all that it has started.
@@ -109,7 +113,7 @@ pid_t Start(const std::string& name, const Flags& flags, const std::string& fold
   const int said = ::open((folder + "/said").c_str(), O_WRONLY | O_CREAT | O_APPEND, 0600);
   ::dup2(said, 1);
   ::dup2(said, 2);
-  ::execv("/proc/self/exe", arguments.data());
+  ::execv(program.c_str(), arguments.data());
   ::_exit(127);
 }
 
@@ -148,7 +152,8 @@ void Judge(const std::string& folder, bool is_in_time, int status, int64_t limit
     last_words += "; " + said[i];
   if (!is_in_time) {
     out->verdict = "timed out";
-    out->reason = "it was not done after " + std::to_string(limit_s) + " s (--time-limit)" + last_words;
+    out->reason =
+        "the test did not finish within " + std::to_string(limit_s) + " s (--time-limit)" + last_words;
   } else if (status != 0) {
     out->verdict = "crashed";
     out->reason = (WIFSIGNALED(status) ? std::string(::strsignal(WTERMSIG(status)))
@@ -210,10 +215,11 @@ std::vector<std::string> TestsFor(const Manifest& manifest, const Flags& flags) 
 
 Outcome RunTest(const std::string& name, const Flags& flags) {
   Outcome outcome = {name};
-  std::string folder = fs::temp_directory_path() / "keyway-test-XXXXXX";
+  std::string folder = ScratchTemplate("keyway-test-");
   if (::mkdtemp(folder.data()) == nullptr) {
     outcome.verdict = "failed";
-    outcome.reason = folder + ": " + std::strerror(errno);
+    outcome.reason =
+        "cannot create " + folder + ": " + std::strerror(errno) + ": set TMPDIR to a writable directory";
     return outcome;
   }
   fs::create_directory(folder + "/scratch");
@@ -247,7 +253,7 @@ std::string OutcomeText(const Outcome& outcome) {
                 outcome.seconds);
   if (outcome.reason.empty()) return line;
   const std::string promise =
-      outcome.verdict == "skipped" ? "" : "          promised: " + Promises()[outcome.name] + "\n";
+      outcome.verdict == "skipped" ? "" : "          contract: " + Promises()[outcome.name] + "\n";
   return line + promise + "          " + outcome.reason + "\n";
 }
 

@@ -33,9 +33,10 @@ std::string InAChild(const std::function<std::string()>& run, unsigned limit_s) 
   int status = 0;
   ::waitpid(child, &status, 0);
   if (!text.empty() || status == 0) return text;
-  if (!WIFSIGNALED(status)) return "it ended the process with code " + std::to_string(WEXITSTATUS(status));
+  if (!WIFSIGNALED(status))
+    return "the plugin exited the process with status " + std::to_string(WEXITSTATUS(status));
   if (WTERMSIG(status) == SIGALRM) return "";
-  return std::string("it crashed: ") + ::strsignal(WTERMSIG(status));
+  return std::string("the plugin crashed: ") + ::strsignal(WTERMSIG(status));
 }
 
 }  // namespace keyway::validator

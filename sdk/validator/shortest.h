@@ -50,7 +50,8 @@ std::string ShortestFault(std::vector<Step> steps,
     }
   }
   // The fault first: long lines are cut.
-  std::string text = fault + "; the shortest part found of " + std::to_string(count) + " random steps: ";
+  std::string text =
+      fault + "; shortest failing sequence found among " + std::to_string(count) + " random steps: ";
   for (const Step& step : steps) text += step.ToString() + "; ";
   return text;
 }

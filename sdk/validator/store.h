@@ -159,7 +159,8 @@ class Store {
       code = table->cursor_next(plugin_, cursor, pairs.data(), capacity, &count, &error);
       if (code != KW_OK) break;
       if (count > capacity) {
-        code = Fail(&error, KW_INTERNAL, "cursor_next gave ", count, " pairs for a capacity of ", capacity);
+        code =
+            Fail(&error, KW_INTERNAL, "cursor_next returned ", count, " pairs for a capacity of ", capacity);
         break;
       }
       for (size_t i = 0; i < count; ++i) {

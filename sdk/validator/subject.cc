@@ -146,7 +146,7 @@ const kw_entry* Load(const std::string& file, std::string* why) {
 
 const kw_descriptor* Real(const char* maybe_interface_id) {
   const std::string_view wanted = maybe_interface_id == nullptr ? "" : maybe_interface_id;
-  std::string why = "its entry has no plugin that provides " + std::string(wanted);
+  std::string why = "the library contains no plugin that provides " + std::string(wanted);
   static const kw_entry* const entry = Load(flags.file, &why);
   for (size_t i = 0; entry != nullptr && i < entry->plugin_count; ++i) {
     for (const char* const* provided = entry->plugins[i]->provides; *provided != nullptr; ++provided) {

@@ -25,7 +25,7 @@ const kw_descriptor& TransportUnderTest() {
 namespace {
 
 PROMISE(Transport, KeepsTheContract,
-        "abi.h: threads, lifetimes, codes and errors, as the checking host sees them") {
+        "abi.h: the rules for threads, lifetimes, result codes and errors (see RULES.md)") {
   transport_under_test = &validator::CheckedProvider(KW_TRANSPORT);
   auto members = Connected(2);
   for (int i = 0; i < 100; ++i) {
@@ -44,7 +44,8 @@ PROMISE(Transport, AnotherTokenIsRefusedAndLogged,
   Member two(2, LocalUrl(FreePort()), "other");
   one.SetPeers({{2, {two.url()}}});
   EXPECT_TRUE(two.host().WaitForLog(""));
-  EXPECT_EQ(two.host().CountLog("s3cret"), 0) << "it may be the secret of another cluster";
+  EXPECT_EQ(two.host().CountLog("s3cret"), 0)
+      << "the log must not contain the peer's token, which may be another cluster's secret";
   EXPECT_EQ(one.sink().StateCount(2, KW_PEER_UP), 0);
 }
 
@@ -90,7 +91,7 @@ PROMISE(Transport, FramesOfEverySizeArriveUnchanged,
 }
 
 PROMISE(Transport, FrameOverTheMaximumIsDroppedAndCounted,
-        "send: what can never be sent is dropped for good, and counted in send_failures") {
+        "send: an oversized frame is dropped and counted in send_failures") {
   auto members = Connected(2);
   EXPECT_TRUE(members[0]->Send(2, std::string(members[0]->table()->frame_bytes_max + 1, 'x')));
   EXPECT_TRUE(members[0]->Send(2, "next"));
@@ -154,7 +155,7 @@ PROMISE(Transport, RestartedPeerIsConnectedAgain, "set_peers: keeps connections 
 }
 
 PROMISE(Transport, PeerThatClosesItsOwnConnectionIsDoubtedUntilItAnswers,
-        "peer_state DOWN: the peer itself ended the connection that it had opened to us") {
+        "peer_state DOWN: reported when the peer closes its inbound connection") {
   Member one(1, LocalUrl(FreePort())), two(2, LocalUrl(FreePort()));
   auto relay = std::make_unique<Relay>(one.url());
   one.SetPeers({{2, {two.url()}}});
@@ -172,7 +173,7 @@ PROMISE(Transport, PeerThatClosesItsOwnConnectionIsDoubtedUntilItAnswers,
   EXPECT_EQ(one.host().CountLog("peer_lost"), 0);
 }
 
-PROMISE(Transport, KilledProcessIsDownAtOnce, "peer_state DOWN: the connection was lost") {
+PROMISE(Transport, KilledProcessIsDownAtOnce, "peer_state DOWN: reported when the connection is lost") {
   const std::string urls[] = {LocalUrl(FreePort()), LocalUrl(FreePort())};
   const pid_t child = fork();  // Before this process has a transport, which it would share.
   if (child == 0) {
@@ -244,7 +245,8 @@ PROMISE(Transport, UrlThatCannotBeUsedHidesNoOther,
   EXPECT_EQ(one.SetPeers({{2, {two.url()}}}), KW_OK) << one.error();
 }
 
-PROMISE(Transport, RemovedPeerIsClosedWithoutADownReport, "set_peers: connections to others are closed") {
+PROMISE(Transport, RemovedPeerIsClosedWithoutADownReport,
+        "set_peers: connections to removed peers are closed") {
   auto members = Connected(2);
   members[0]->SetPeers({});
   EXPECT_TRUE(members[1]->sink().WaitForReport(1, KW_PEER_DOWN));  // It dials anew, and is a stranger.
@@ -254,7 +256,7 @@ PROMISE(Transport, RemovedPeerIsClosedWithoutADownReport, "set_peers: connection
 
 // Removals meet connections that are being made, greeted and told whose they are, from both sides at once.
 PROMISE(Transport, PeersThatAreRemovedAndNamedAgainAtOnceAreKnownAgain,
-        "set_peers: at any time, from both sides") {
+        "set_peers: both sides may call it at any time") {
   auto members = Connected(2);
   std::mt19937 random(11);
   for (int round = 0; round < 200; ++round) {
@@ -268,7 +270,7 @@ PROMISE(Transport, PeersThatAreRemovedAndNamedAgainAtOnceAreKnownAgain,
   EXPECT_TRUE(SendUntilItArrives(members[1].get(), members[0].get(), large, 100));
 }
 
-PROMISE(Transport, StopsWithOpenConnectionsAndFramesOnTheirWay, "stop: at any time") {
+PROMISE(Transport, StopsWithOpenConnectionsAndFramesOnTheirWay, "stop: may be called at any time") {
   for (int round = 0; round < 10; ++round) {
     auto members = Connected(3);
     for (int i = 0; i < 100; ++i) {

@@ -68,7 +68,7 @@ def test_the_steps_to_a_fault_do_not_hide_it():
 
 def test_an_engine_that_is_too_slow_is_not_called_wrong():
     verdict, reason = verdict_of("hangs-in-write", "--time-limit=3")
-    assert verdict == "timed out" and "not done after 3 s" in reason, reason
+    assert verdict == "timed out" and "did not finish within 3 s" in reason, reason
 
 
 def test_a_library_that_is_not_there_is_named(tmp_path):
@@ -147,4 +147,4 @@ def test_bench_compares_a_plugin_of_each_kind_with_the_shipped_one(name, figures
 def test_bench_says_what_it_cannot_measure():
     command = [str(paths.KEYWAYCTL), "plugin", "bench", str(PLUGINS / "check-host.so")]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60)
-    assert "check-host provides keyway.checker/1, for which there is no measurement" in done.stderr
+    assert "check-host provides keyway.checker/1, which has no benchmark" in done.stderr

@@ -140,7 +140,7 @@ def test_options_of_every_type_are_made_up_for_a_plugin_under_test(tmp_path):
              "int(-3..5)", "bool"]  # fmt: skip
     fields = "".join(f', {{"o{i}", "{kind}", NULL, "x"}}' for i, kind in enumerate(types))
     source = (TEMPLATES / "storage/c/@NAME@.c").read_text().replace("@NAME@", "my-store")
-    last = 'made if missing."}'
+    last = 'created if missing."}'
     assert last in source and ".field_count = 1" in source
     source = source.replace(last, last + fields).replace(".field_count = 1", f".field_count = {1 + len(types)}")
     (tmp_path / "plugin.c").write_text(source)

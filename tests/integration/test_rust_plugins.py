@@ -87,7 +87,7 @@ def test_an_api_key_is_good_until_it_is_removed(cargo, start, need, tmp_path):
     assert [put("first"), put("second")] == ["OK\n", "OK\n"]
     assert "invalid auth token" in put("third")
     replace_file(keys, "nonsense\n")  # Written over it would be empty for a moment, which takes all keys away.
-    wait_until("the fault is told", lambda: f"{keys}:1: not a hash and a user" in node.log())
+    wait_until("the fault is told", lambda: f"{keys}:1: expected HASH USER" in node.log())
     assert put("first") == "OK\n"
     allow(second="root")
 

@@ -196,7 +196,7 @@ void Scan(Client& client, const Arguments& arguments) {
   }
   const auto known = client.scans.find(cursor);
   if (!is_sound || count <= 0 || (cursor != 0 && known == client.scans.end())) {
-    return client.answer.Error("syntax error, or a cursor that this connection was not given");
+    return client.answer.Error("syntax error, or unknown cursor for this connection");
   }
   const Pattern pattern(glob);
   const Answer reply = List(client, pattern, cursor == 0 ? pattern.begin : known->second, count);
@@ -217,7 +217,7 @@ void Scan(Client& client, const Arguments& arguments) {
 void Subscribe(Client& client, const Arguments& arguments) {
   for (size_t i = 1; i < arguments.size(); ++i) {
     if (!arguments[i].starts_with(kChannel) || client.subscriptions.size() == kSubscriptionsMax) {
-      return client.answer.Error("there are channels __keyspace@0__:KEY alone, and 1000 for a connection");
+      return client.answer.Error("expected __keyspace@0__:KEY channels, at most 1000 per connection");
     }
     Pattern& pattern = client.subscriptions.emplace_back(arguments[i].substr(kChannel.size()));
     if (!client.watches.Open(Slice(pattern.begin), Slice(pattern.end), &pattern)) {
@@ -294,7 +294,7 @@ void Client::Run() {
     }
     const bool is_malformed = parsed == Parsed::kMalformed, is_deaf = watches.open() < subscriptions.size();
     if (is_malformed) answer.Error("Protocol error, or a command that is too long");
-    if (is_deaf) answer.Error("a subscription has ended: it is not permitted, or too far behind");
+    if (is_deaf) answer.Error("a subscription has ended: permission denied, or the client fell behind");
     if (!stream.Flush() || is_malformed || is_deaf) return;
     pollfd ready[] = {{stream.socket(), POLLIN, 0}, {watches.event(), POLLIN, 0}};
     ::poll(ready, 2, -1);
@@ -307,7 +307,7 @@ void Client::Run() {
 
 constexpr kw_config_field kFields[] = {
     KEYWAY_LISTEN_FIELDS(6379),
-    {"max_request_bytes", "bytes(1KiB..512MiB)", nullptr, "The longest command."},
+    {"max_request_bytes", "bytes(1KiB..512MiB)", nullptr, "Maximum size of a command."},
 };
 constexpr const char* kProvides[] = {KW_API, nullptr};
 constexpr const char* kNeeds[] = {KW_KERNEL, nullptr};

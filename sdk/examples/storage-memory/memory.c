@@ -207,7 +207,7 @@ static int32_t write_batch(kw_plugin *plugin, const kw_kv_op *ops, size_t op_cou
     if (ops[i].kind > KW_KV_DELETE_RANGE || ops[i].table >= KW_KV_TABLE_COUNT || ops[i].key.len == 0 ||
         ops[i].key.len > KEY_BYTES_MAX || ops[i].value.len > VALUE_BYTES_MAX) {
       return kw_fail(error, KW_INVALID_ARGUMENT,
-                     "write: a kind, a table, a key or a value is out of its limits");
+                     "write: invalid kind, table, key size or value size");
     }
   }
   struct kw_kv_view next = store->now, old;

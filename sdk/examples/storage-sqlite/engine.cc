@@ -324,7 +324,7 @@ class Engine {
 };
 
 constexpr kw_config_field kFields[] = {
-    {"dir", "path", nullptr, "Directory of the store; made if missing."},
+    {"dir", "path", nullptr, "Directory of the store, created if missing."},
 };
 constexpr const char* kProvides[] = {KW_KV_STORE, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, nullptr};

@@ -35,16 +35,16 @@ fn parse(path: &str, text: &str) -> std::result::Result<Keys, String> {
         let (hash, user) = match words[..] {
             [] => continue,
             [hash, user] => (hash, user),
-            _ => return Err(format!("{path}:{}: not a hash and a user", index + 1)),
+            _ => return Err(format!("{path}:{}: expected HASH USER", index + 1)),
         };
         let hash = sha256::from_hex(hash).ok_or_else(|| {
             format!(
-                "{path}:{}: the first word is no SHA-256 of 64 hexadecimal digits: printf %s KEY | sha256sum",
+                "{path}:{}: the first word is not a SHA-256 of 64 hexadecimal digits: printf %s KEY | sha256sum",
                 index + 1
             )
         })?;
         if let Some(other) = keys.insert(hash, user.into()) {
-            return Err(format!("{path}:{}: this key is that of {other}, too", index + 1));
+            return Err(format!("{path}:{}: this key already belongs to {other}", index + 1));
         }
     }
     Ok(keys)
@@ -71,7 +71,7 @@ impl KeyFile {
             Err(fault) => fault,
         };
         if !fault.is_empty() && fault != *last_fault {
-            self.log.error("api_keys_rejected", &[("error", &fault), ("effect", &"the keys before it stay")]);
+            self.log.error("api_keys_rejected", &[("error", &fault), ("effect", &"the previous keys stay in use")]);
         }
         *last_fault = fault;
     }
@@ -87,7 +87,7 @@ impl Plugin for ApiKeys {
     fn start(host: Host, options: &Options) -> Result<ApiKeys> {
         let path = options.text("file");
         let (text, keys) = read(path).map_err(|fault| Error::new(Code::InvalidArgument, format!("file: {fault}")))?;
-        let count = host.gauge("auth_api_keys", "API keys that are known.", &[]);
+        let count = host.gauge("auth_api_keys", "Number of configured API keys.", &[]);
         count.set(keys.len() as u64);
         let file = Arc::new(KeyFile {
             path: path.into(),
@@ -101,7 +101,7 @@ impl Plugin for ApiKeys {
         Ok(ApiKeys {
             file,
             poll_interval,
-            refused: host.counter("auth_api_keys_refused_total", "API keys that are nobody's.", &[]),
+            refused: host.counter("auth_api_keys_refused_total", "Requests with an unknown API key.", &[]),
             _reader: Worker::every("api-keys", poll_interval, move || read_again.look(&mut last_fault))?,
         })
     }
@@ -114,7 +114,7 @@ impl Authenticator for ApiKeys {
         // Only hashes are compared: how long that takes tells nothing of a key.
         let hash = match question.evidence() {
             Evidence::Token { token, .. } => sha256::hash(token),
-            _ => return question.answer(Err(Error::new(Code::InvalidArgument, "only API keys are known here"))),
+            _ => return question.answer(Err(Error::new(Code::InvalidArgument, "this plugin accepts only API keys"))),
         };
         let user = self.file.keys.read().unwrap().get(&hash).cloned();
         question.answer(match user {
@@ -135,9 +135,9 @@ keyway::plugin! {
     provides: [authenticator],
     needs: [log, metrics],
     options: {
-        /// The hashes of the keys: a line each, with the user behind it.
+        /// File with the hash of one key and its user on each line.
         file: "path",
-        /// How often the file is looked at. A removed key ends after twice that time at the latest.
+        /// Time between checks of the file. A removed key stops working within twice this time.
         poll_interval: "duration(10..3600000)" = "1s",
     }
 }

@@ -29,7 +29,7 @@ pub trait Authenticator: Plugin {
 
     /// `[any]` For who knows PASSWORD: what the members keep of a new one, and show to `authenticate` as `sealed`.
     fn seal(&self, sealing: Sealing) {
-        sealing.answer(Err(Error::new(Code::Unimplemented, "this node keeps no passwords")));
+        sealing.answer(Err(Error::new(Code::Unimplemented, "this node does not support passwords")));
     }
 
     /// `[any]` For who knows TOKEN: one by which every member knows `principal` again. `token_key` is the same on all
@@ -126,7 +126,7 @@ impl Question {
             // SAFETY: as above.
             let out = unsafe { &mut *self.out };
             if who.name.len() > out.name.len() {
-                let text = format!("other: a name of {} bytes, {} are the most", who.name.len(), out.name.len());
+                let text = format!("other: a name of {} bytes, the maximum is {}", who.name.len(), out.name.len());
                 return Err(Error::new(Code::Unauthenticated, text));
             }
             out.len = fill(&mut out.name, &who.name);
@@ -170,7 +170,7 @@ fn fill(out: &mut [c_char], text: &str) -> u32 {
 
 fn fill_credential(out: &mut kw_credential, text: &str) -> Result<()> {
     if text.len() > out.text.len() {
-        let text = format!("a credential of {} bytes, {} are the most", text.len(), out.text.len());
+        let text = format!("a credential of {} bytes, the maximum is {}", text.len(), out.text.len());
         return Err(Error::new(Code::Internal, text));
     }
     out.len = fill(&mut out.text, text);

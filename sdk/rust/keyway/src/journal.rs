@@ -51,7 +51,7 @@ impl Journal {
             Ok(_) => {
                 close_to_others(&lock, &path)?; // First: then nobody changes what the name means.
                 if name.is_symlink() {
-                    return refuse("its journal is a link; put the file itself there");
+                    return refuse("the journal is a symbolic link: replace it with the file");
                 }
                 let file = OpenOptions::new().read(true).write(true).open(&name).map_err(failed)?;
                 close_to_others(&file, &name)?;
@@ -60,7 +60,7 @@ impl Journal {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 for entry in fs::read_dir(&path).map_err(failed)? {
                     if entry.map_err(failed)?.file_name() != "journal.new" {
-                        return refuse("holds files of something else; give an empty directory");
+                        return refuse("contains unrelated files: use an empty directory");
                     }
                 }
                 close_to_others(&lock, &path)?;
@@ -126,7 +126,7 @@ impl Journal {
         let (durable, file_bytes) = self.read(&mut replay).map_err(|error| at(&self.path, error))?;
         if durable == 0 || self.bytes < durable {
             let text = format!(
-                "{}/journal: damaged at byte {}, and more was durable: replace this member, or restore the file",
+                "{}/journal: damaged at byte {}, within data that was synced: replace this member, or restore the file",
                 self.path.display(),
                 self.bytes
             );
@@ -190,7 +190,7 @@ fn close_to_others(file: &File, path: &Path) -> Result<()> {
     let info = file.metadata()?;
     // SAFETY: it has no preconditions.
     if info.uid() != unsafe { geteuid() } {
-        let text = format!("{}: belongs to user {}: chown it to this one", path.display(), info.uid());
+        let text = format!("{}: belongs to user {}: chown it to the node's user", path.display(), info.uid());
         return Err(Error::new(Code::FailedPrecondition, text));
     }
     Ok(file.set_permissions(fs::Permissions::from_mode(info.mode() & 0o7700))?)

@@ -106,7 +106,7 @@ impl Kernel {
         let raw = (request as *mut T).cast::<kw_request>();
         let mut pending = self.0.pending.lock().unwrap();
         if pending.is_over {
-            return Err(Error::new(Code::Unavailable, "the plugin stops"));
+            return Err(Error::new(Code::Unavailable, "the plugin is stopping"));
         }
         pending.requests.push(raw);
         drop(pending);

@@ -100,7 +100,7 @@ impl<'a> Iterator for Changes<'a> {
             KW_KV_PUT => Change::Put { table, key, value },
             KW_KV_DELETE => Change::Delete { table, key },
             KW_KV_DELETE_RANGE => Change::DeleteRange { table, begin: key, end: end_of(value) },
-            kind => panic!("a change of the kind {kind}, which ABI 1 has not"),
+            kind => panic!("unknown kind of change {kind}"),
         })
     }
 }

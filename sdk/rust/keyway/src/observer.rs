@@ -92,7 +92,7 @@ impl io::Write for Writer<'_> {
             return Ok(text.len());
         }
         self.1.set(code);
-        Err(io::Error::new(io::ErrorKind::Other, format!("the reader has ended it: code {code}")))
+        Err(io::Error::new(io::ErrorKind::Other, format!("the writer failed with code {code}")))
     }
     fn flush(&mut self) -> io::Result<()> {
         Ok(())

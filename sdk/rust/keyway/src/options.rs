@@ -30,7 +30,7 @@ impl Options {
     /// One of the types "int(...)" and "bytes(...)".
     pub fn number(&self, key: &str) -> i64 {
         let text = self.text(key);
-        text.parse().unwrap_or_else(|_| panic!("the option `{key}` is {text:?}: its type in plugin! has no numbers"))
+        text.parse().unwrap_or_else(|_| panic!("the option `{key}` is {text:?}: its type in plugin! is not numeric"))
     }
 
     /// One of the type "duration(...)".

@@ -117,7 +117,7 @@ impl<P: Interfaces> Instance<P> {
 pub(crate) unsafe fn running<'a, P: 'a>(plugin: *mut kw_plugin) -> Result<&'a P> {
     // SAFETY: the host calls functions of a plugin with what its create() gave, between start() and stop().
     let instance = unsafe { &*plugin.cast::<Instance<P>>() };
-    instance.running.as_ref().ok_or_else(|| Error::new(Code::FailedPrecondition, "the plugin does not run"))
+    instance.running.as_ref().ok_or_else(|| Error::new(Code::FailedPrecondition, "the plugin is not running"))
 }
 
 /// How many views of the plugin are open.

@@ -39,7 +39,7 @@ impl Server {
         clients_max: usize,
         serve: impl Fn(&TcpStream, SocketAddr) + Send + Sync + 'static,
     ) -> Result<Server> {
-        let refused = |error| Error::new(Code::Unavailable, format!("cannot listen at {address}: {error}"));
+        let refused = |error| Error::new(Code::Unavailable, format!("cannot listen on {address}: {error}"));
         let listener = TcpListener::bind(address).map_err(refused)?;
         let port = Arc::new(Port { listener, is_stopping: AtomicBool::new(false) });
         let (own, serve) = (port.clone(), Arc::new(serve));

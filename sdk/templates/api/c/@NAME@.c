@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * @NAME@: a protocol for clients, in lines. Each line is answered by one, and what clients of etcd write is the same data:
+ * @NAME@: a line-based client protocol for the same data that etcd clients see. Each request line gets one
+ * response line:
  *
- *   PUT KEY VALUE    OK
- *   GET KEY          VALUE, or (none)
- *   DEL KEY          OK
+ *     PUT KEY VALUE      OK
+ *     GET KEY            VALUE, or (none)
+ *     DEL KEY            OK
  *
- * A thread serves each client, and waits for the kernel. keyway/kernel.h says what else can be asked. */
-#define _GNU_SOURCE /* accept4() */
+ * Each client has a thread, which blocks on the kernel. keyway/kernel.h lists the other requests. */
+#define _GNU_SOURCE /* For accept4(). */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/in.h>
@@ -32,24 +33,24 @@ enum { CLIENTS_MAX = 256, LINE_BYTES_MAX = 1 << 20 };
 struct client {
   struct api *api;
   pthread_t thread;
-  int socket; /* -1: this place is free. The thread is joined when the next client takes it, or at the end. */
+  int socket; /* -1 if the slot is free. Its thread is joined when the slot is reused, or in stop(). */
   int has_thread, is_over;
-  kw_request *asked; /* What the kernel has to answer. */
+  kw_request *asked; /* A pending request to the kernel. */
 };
 
 struct api {
-  kw_plugin plugin; /* First, so that its address is the whole's. */
+  kw_plugin plugin; /* Must be first, so that the pointers can be cast. */
   const kw_host *host;
   const kw_kernel *kernel;
   char listen[64];
   int listener;
   pthread_t acceptor;
-  pthread_mutex_t mutex; /* Guards what follows. */
+  pthread_mutex_t mutex; /* Guards the fields below. */
   int is_stopping;
   struct client clients[CLIENTS_MAX];
 };
 
-/* ---- asking the kernel --------------------------------------------------------------------------- */
+/* ---- kernel requests ------------------------------------------------------------------------------- */
 
 struct question {
   sem_t answered;
@@ -58,7 +59,7 @@ struct question {
   kw_reply *reply;
 };
 
-/* [core] */
+/* Runs on the [core] thread. */
 static void on_done(kw_request *request, int32_t code, const kw_error *error, kw_reply *reply) {
   struct question *const question = request->ctx;
   question->code = code;
@@ -67,7 +68,7 @@ static void on_done(kw_request *request, int32_t code, const kw_error *error, kw
   sem_post(&question->answered);
 }
 
-/* Returns when the answer is there. `question->reply` is to be released unless it is NULL. */
+/* Blocks until the reply arrives. The caller must release `question->reply` unless it is NULL. */
 static void ask(struct client *client, kw_request *request, struct question *question) {
   struct api *const api = client->api;
   memset(question, 0, sizeof *question);
@@ -134,7 +135,7 @@ static int change_key(struct client *client, uint32_t kind, const char *key, con
 }
 
 static int answer(struct client *client, char *line) {
-  static const char kHelp[] = "ERROR PUT KEY VALUE, GET KEY and DEL KEY are known\n";
+  static const char kHelp[] = "ERROR expected PUT KEY VALUE, GET KEY or DEL KEY\n";
   char *rest = line;
   const char *const command = strsep(&rest, " "), *const key = strsep(&rest, " ");
   if (key != NULL && strcmp(command, "GET") == 0) return get_key(client, key);
@@ -150,7 +151,7 @@ static void *serve(void *self) {
   FILE *const in = fdopen(dup(client->socket), "r");
   while (line != NULL && in != NULL && fgets(line, LINE_BYTES_MAX, in) != NULL) {
     char *const end = line + strcspn(line, "\r\n");
-    if (*end == '\0') break; /* Too long, or cut off. */
+    if (*end == '\0') break; /* The line is too long or incomplete. */
     *end = '\0';
     if (!answer(client, line)) break;
   }
@@ -176,9 +177,9 @@ static void *accept_all(void *self) {
   for (;;) {
     struct client *place = NULL;
     const int socket = accept4(api->listener, NULL, NULL, SOCK_CLOEXEC);
-    if (socket < 0 && errno == EINVAL) return NULL; /* stop() has shut it down. */
+    if (socket < 0 && errno == EINVAL) return NULL; /* stop() has shut down the socket. */
     if (socket < 0) {
-      usleep(10000); /* Out of descriptors, for instance. */
+      usleep(10000); /* For example, no file descriptor is free. */
       continue;
     }
     if (socket >= kw_client_descriptors_max()) {
@@ -205,12 +206,12 @@ static int32_t start(kw_plugin *plugin, kw_error *error) {
   struct sockaddr_in address = {.sin_family = AF_INET};
   const int on = 1;
   char *const colon = strrchr(api->listen, ':');
-  if (colon == NULL) return kw_fail(error, KW_INVALID_ARGUMENT, "listen: not of the form ADDRESS:PORT");
+  if (colon == NULL) return kw_fail(error, KW_INVALID_ARGUMENT, "listen: expected ADDRESS:PORT");
   *colon = '\0';
   address.sin_port = htons((uint16_t)atoi(colon + 1));
   const int is_address = inet_pton(AF_INET, api->listen, &address.sin_addr) == 1;
   *colon = ':';
-  if (!is_address) return kw_fail(error, KW_INVALID_ARGUMENT, "listen: not an IPv4 address and a port");
+  if (!is_address) return kw_fail(error, KW_INVALID_ARGUMENT, "listen: expected an IPv4 address and a port");
   api->kernel = api->host->get(api->host, KW_KERNEL);
   api->listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   setsockopt(api->listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
@@ -224,7 +225,7 @@ static int32_t start(kw_plugin *plugin, kw_error *error) {
 
 static void stop(kw_plugin *plugin) {
   struct api *const api = (struct api *)plugin;
-  shutdown(api->listener, SHUT_RDWR); /* Ends accept4(). */
+  shutdown(api->listener, SHUT_RDWR); /* Unblocks accept4(). */
   pthread_join(api->acceptor, NULL);
   close(api->listener);
   pthread_mutex_lock(&api->mutex);
@@ -266,7 +267,7 @@ static int32_t create(const kw_host *host, const kw_config_item *items, size_t i
 }
 
 static const kw_config_field FIELDS[] = {
-    {"listen", "string", "127.0.0.1:7000", "Where clients connect: an IPv4 address and a port."}};
+    {"listen", "string", "127.0.0.1:7000", "IPv4 address and port on which to accept clients."}};
 
 KW_PLUGIN(PLUGIN_ID, "@NAME@", "0.1.0", "Apache-2.0", "alpha", (KW_API), (KW_KERNEL), .fields = FIELDS,
           .field_count = 1, .create = create)

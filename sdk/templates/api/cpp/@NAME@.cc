@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// @NAME@: a protocol for clients, in lines. Each line is answered by one, and what clients of etcd write is the same data:
+// @NAME@: a line-based client protocol for the same data that etcd clients see. Each request line gets one
+// response line:
 //
-//   PUT KEY VALUE    OK
-//   GET KEY          VALUE, or (none)
-//   DEL KEY          OK
+//     PUT KEY VALUE      OK
+//     GET KEY            VALUE, or (none)
+//     DEL KEY            OK
 //
-// A thread serves each client; keyway/ask.hpp asks the kernel for it, and knows more questions than these.
+// Each client has a thread. keyway/ask.hpp sends the requests to the kernel, and offers more kinds.
 #include <algorithm>
 #include <string>
 #include <string_view>
@@ -19,7 +20,7 @@ namespace {
 
 using namespace keyway;
 
-// Takes the first word off.
+// Removes and returns the first word.
 std::string_view TakeWord(std::string_view* line) {
   const std::string_view word = line->substr(0, line->find(' '));
   line->remove_prefix(std::min(line->size(), word.size() + 1));
@@ -44,7 +45,7 @@ class Client {
       if (line.ends_with('\r')) line.remove_suffix(1);
       stream_.output().append(AnswerTo(line)).append("\n");
       stream_.Take(end + 1);
-      // Each by itself: a client that does not read holds one answer, not thousands.
+      // Send each response at once, so that a client that does not read cannot pile up responses.
       if (!stream_.Flush()) return;
     }
   }
@@ -61,7 +62,7 @@ class Client {
       const kw_op_result& found = answer->results[0];
       return found.record_count == 0 ? "(none)" : std::string(View(RecordOf(found.records[0]).value));
     }
-    if (command != "PUT" && command != "DEL") return "ERROR PUT KEY VALUE, GET KEY and DEL KEY are known";
+    if (command != "PUT" && command != "DEL") return "ERROR expected PUT KEY VALUE, GET KEY or DEL KEY";
     const kw_op op = {
         .kind = command == "PUT" ? KW_OP_PUT : KW_OP_DELETE, .key = Slice(key), .value = Slice(line)};
     const Answer answer = asker_.Transact({}, {&op, 1});

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * @NAME@: clients show a token instead of a password. A file has the tokens, each with the user who it stands for:
+ * @NAME@: authenticates clients by token instead of password. A file maps each token to a user:
  *
- *   # token         user
- *   9f2c61d0b7e4    alice
+ *     # token        user
+ *     9f2c61d0b7e4   alice
  *
- * Who a client is, is said here; what he may do, the cluster keeps (keywayctl user, role). keyway/authenticator.h says what
- * else an authenticator can know: certificates and passwords. */
+ * This plugin only identifies the caller. The cluster stores the permissions (`keywayctl user`, `keywayctl
+ * role`). keyway/authenticator.h describes the other kinds of evidence: certificates and passwords. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,22 +17,22 @@
 #include "keyway/error.h"
 #include "keyway/host.h"
 
-#define HOLDS_NS 60000000000u /* Whoever asks may keep an answer for so long. */
+#define HOLDS_NS 60000000000u /* How long the host may cache a result. */
 enum { TOKENS_MAX = 10000 };
 
 struct token {
   char text[129], user[129];
 };
 struct tokens {
-  kw_plugin plugin; /* First, so that its address is that of all. */
+  kw_plugin plugin; /* Must be first, so that the pointers can be cast. */
   char *path;
-  struct token *list; /* Constant from the start on, so that any thread may read it. */
+  struct token *list; /* Constant after start(), so any thread may read it. */
   size_t count;
 };
 
 static struct tokens *tokens_of(kw_plugin *plugin) { return (struct tokens *)plugin; }
 
-/* Takes as long whether they differ in the first byte or in the last. */
+/* Compares in constant time, so that timing does not reveal a token. */
 static int is_same(const char *text, kw_slice shown) {
   unsigned difference = strlen(text) != shown.len;
   for (size_t i = 0; i < shown.len && text[i] != '\0'; ++i)
@@ -58,7 +58,7 @@ static int32_t authenticate(kw_plugin *plugin, const kw_evidence *evidence, kw_p
 static int32_t issue_token(kw_plugin *plugin, const kw_principal *principal, kw_slice token_key,
                            kw_credential *out, kw_error *error) {
   (void)plugin, (void)principal, (void)token_key, (void)out;
-  return kw_fail(error, KW_FAILED_PRECONDITION, "tokens are given out in the file of this plugin alone");
+  return kw_fail(error, KW_FAILED_PRECONDITION, "cannot issue tokens: add them to the token file");
 }
 
 static const kw_authenticator TABLE = {.size = sizeof(kw_authenticator),
@@ -85,7 +85,7 @@ static int32_t start(kw_plugin *plugin, kw_error *error) {
     const int words = sscanf(line, "%128s %128s %1s", token->text, token->user, more);
     if (words <= 0) continue;
     if (words != 2) {
-      code = fail_at(tokens, number, "not a token and a user, of 128 bytes at most", error);
+      code = fail_at(tokens, number, "expected TOKEN USER, of at most 128 bytes", error);
     } else if (++tokens->count == TOKENS_MAX) {
       code = fail_at(tokens, number, "too many tokens", error);
     }
@@ -110,7 +110,7 @@ static int32_t create(const kw_host *host, const kw_config_item *items, size_t i
   struct tokens *const made = calloc(1, sizeof *made);
   if (made == NULL) return kw_fail(error, KW_RESOURCE_EXHAUSTED, "create: out of memory");
   for (size_t i = 0; i < item_count;
-       ++i) { /* There is one option, and the host has checked that it is given. */
+       ++i) { /* The host has checked that the only option is set. */
     if (strcmp(items[i].key, "file") == 0)
       made->path = strndup((const char *)items[i].value.ptr, items[i].value.len);
   }
@@ -120,7 +120,7 @@ static int32_t create(const kw_host *host, const kw_config_item *items, size_t i
 }
 
 static const kw_config_field FIELDS[] = {
-    {"file", "path", NULL, "The tokens: a line each, with a user behind it."}};
+    {"file", "path", NULL, "File with one token and its user on each line."}};
 
 KW_PLUGIN(PLUGIN_ID, "@NAME@", "0.1.0", "Apache-2.0", "alpha", (KW_AUTHENTICATOR), (KW_LOG), .fields = FIELDS,
           .field_count = 1, .create = create)

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// @NAME@: clients show a token instead of a password. A file has the tokens, each with the user who it stands for:
+// @NAME@: authenticates clients by token instead of password. A file maps each token to a user:
 //
-//   # token         user
-//   9f2c61d0b7e4    alice
+//     # token        user
+//     9f2c61d0b7e4   alice
 //
-// Who a client is, is said here; what he may do, the cluster keeps (keywayctl user, role). keyway/authenticator.h says what
-// else an authenticator can know: certificates and passwords.
+// This plugin only identifies the caller. The cluster stores the permissions (`keywayctl user`, `keywayctl
+// role`). keyway/authenticator.h describes the other kinds of evidence: certificates and passwords.
 #include <cstring>
 #include <memory>
 #include <sstream>
@@ -25,14 +25,14 @@ namespace {
 
 using namespace keyway;
 
-constexpr uint64_t kHoldsNs = 60'000'000'000;  // Whoever asks may keep an answer for so long.
+constexpr uint64_t kHoldsNs = 60'000'000'000;  // How long the host may cache a result.
 constexpr size_t kFileBytesMax = 1 << 20;
 
 struct Token {
   std::string text, user;
 };
 
-// Returns what is wrong with the file; an empty text: nothing.
+// Returns an error text, or an empty string on success.
 std::string ReadTokens(const std::string& path, std::vector<Token>* out) {
   std::string contents;
   const std::string fault = ReadNamedFile(path, kFileBytesMax, &contents);
@@ -45,14 +45,14 @@ std::string ReadTokens(const std::string& path, std::vector<Token>* out) {
     std::string more;
     if (!(words >> token.text)) continue;
     if (!(words >> token.user) || words >> more || token.user.size() > sizeof kw_principal().name) {
-      return "line " + std::to_string(number) + " is not a token and a user";
+      return "line " + std::to_string(number) + ": expected TOKEN USER";
     }
     out->push_back(std::move(token));
   }
   return "";
 }
 
-// Takes as long whether they differ in the first byte or in the last.
+// Compares in constant time, so that timing does not reveal a token.
 bool IsSame(std::string_view a, std::string_view b) {
   if (a.size() != b.size()) return false;
   unsigned difference = 0;
@@ -92,12 +92,12 @@ class Tokens {
     return KW_OK;
   }
   int32_t IssueToken(const kw_principal*, kw_slice, kw_credential*, kw_error* error) {
-    return Fail(error, KW_FAILED_PRECONDITION, "tokens are given out in ", std::string_view(path_), " alone");
+    return Fail(error, KW_FAILED_PRECONDITION, "cannot issue tokens: add them to ", std::string_view(path_));
   }
 
  private:
   std::string path_;
-  std::vector<Token> tokens_;  // Constant from the start on, so that any thread may read it.
+  std::vector<Token> tokens_;  // Constant after start(), so any thread may read it.
 };
 
 constexpr kw_authenticator kTable = {.size = sizeof(kw_authenticator),
@@ -109,7 +109,7 @@ const void* Tokens::Get(std::string_view interface_id) {
 }
 
 constexpr kw_config_field kFields[] = {
-    {"file", "path", nullptr, "The tokens: a line each, with a user behind it."}};
+    {"file", "path", nullptr, "File with one token and its user on each line."}};
 constexpr const char* kProvides[] = {KW_AUTHENTICATOR, nullptr};
 constexpr const char* kNeeds[] = {nullptr};
 constexpr kw_descriptor kDescriptor =

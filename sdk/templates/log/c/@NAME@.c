@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * @NAME@: the log of a member. The kernel cuts it from time to time, so all of it is in memory; on disk is a journal of the
- * calls that changed it, flushed by each of them. keyway/log_store.h says what each must do, and on which thread. */
+ * @NAME@: a member's Raft log. The kernel truncates the log regularly, so all entries fit in memory. Every
+ * change is appended to a journal on disk and fsynced. keyway/log_store.h defines each function and its
+ * thread. */
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -16,34 +17,34 @@
 
 enum { WASTE_BYTES_MAX = 64 << 20 };
 
-struct entry { /* Never changes. */
+struct entry { /* An immutable log entry. */
   atomic_size_t references;
-  kw_log_entry head; /* Its data is behind it. */
+  kw_log_entry head; /* The data follows the struct. */
   uint8_t data[];
 };
 
-/* What a record of the journal begins with. Behind it are `entry_count` entries, each a kw_log_entry and its data. */
+/* The header of a journal record. `entry_count` entries follow, each a kw_log_entry and its data. */
 struct change {
   kw_hard_state hard_state;
-  uint64_t first, base_term; /* The log begins there; what is below is dropped. */
-  uint64_t last_kept;        /* What is above is dropped. */
+  uint64_t first, base_term; /* Entries below this index are dropped. */
+  uint64_t last_kept;        /* Entries above this index are dropped. */
   uint64_t entry_count;
 };
 
 struct log {
-  kw_plugin plugin; /* First, so that its address is the log's. */
+  kw_plugin plugin; /* Must be first, so that the pointers can be cast. */
   char *directory;
-  kw_journal journal;    /* [log] */
-  pthread_mutex_t mutex; /* Guards what follows. The [log] thread alone changes it, and reads it without. */
+  kw_journal journal;    /* Used on the [log] thread. */
+  pthread_mutex_t mutex; /* Guards the fields below. Only the [log] thread writes them, so it may read them without the lock. */
   struct change now;
-  struct entry **entries; /* From now.first on. */
+  struct entry **entries; /* Starts at index now.first. */
   size_t count, capacity;
   uint64_t live_bytes;
 };
 
-/* What read() gives, until it is released. */
+/* The result of read(), valid until it is released. */
 struct batch {
-  kw_log_batch batch; /* First, so that its address is the whole's. */
+  kw_log_batch batch; /* Must be first, so that the pointers can be cast. */
   struct entry **held;
   kw_log_entry listed[];
 };
@@ -57,7 +58,7 @@ static void drop(struct entry *entry) {
 
 /* ---- changes ------------------------------------------------------------------------------------- */
 
-/* The next entry of a record, and `record` becomes what is behind it. NULL: out of memory. */
+/* Decodes the next entry and advances `record`. Returns NULL if out of memory. */
 static struct entry *take_entry(kw_slice *record) {
   kw_log_entry head;
   memcpy(&head, record->ptr, sizeof head);
@@ -80,7 +81,7 @@ static void remove_entries(struct log *log, size_t begin, size_t end) {
   log->count -= end - begin;
 }
 
-/* Applies a record of the journal: all of it or, for want of memory, nothing. */
+/* Applies a journal record completely or, if out of memory, not at all. */
 static int32_t apply(void *self, kw_slice record) {
   struct log *const log = self;
   struct change change;
@@ -116,7 +117,7 @@ static int32_t apply(void *self, kw_slice record) {
   return has_memory ? KW_OK : KW_RESOURCE_EXHAUSTED;
 }
 
-/* A record of the journal, to be freed. `out->ptr` is NULL: out of memory. */
+/* Encodes a journal record, which the caller frees. `out->ptr` is NULL if out of memory. */
 static kw_slice encode(const struct change *change, const kw_log_entry *entries) {
   size_t bytes = sizeof *change;
   for (size_t i = 0; i < change->entry_count; ++i) bytes += sizeof *entries + entries[i].data.len;
@@ -157,7 +158,7 @@ static int32_t append_all(void *self, kw_journal *next, kw_error *error) {
   return code;
 }
 
-/* Durable when it returns, so that nothing is left to complete; the kernel brings what came meanwhile all at once. */
+/* The change is durable on return. The kernel batches the entries that arrive in the meantime. */
 static int32_t keep(struct log *log, const struct change *change, const kw_log_entry *entries,
                     kw_completion *completion) {
   kw_error error = {.size = sizeof error};
@@ -277,7 +278,7 @@ static int32_t create(const kw_host *host, const kw_config_item *items, size_t i
   struct log *const made = calloc(1, sizeof *made);
   if (made == NULL) return kw_fail(error, KW_RESOURCE_EXHAUSTED, "create: out of memory");
   for (size_t i = 0; i < item_count;
-       ++i) { /* There is one option, and the host has checked that it is given. */
+       ++i) { /* The host has checked that the only option is set. */
     if (strcmp(items[i].key, "dir") == 0)
       made->directory = strndup((const char *)items[i].value.ptr, items[i].value.len);
   }
@@ -288,7 +289,7 @@ static int32_t create(const kw_host *host, const kw_config_item *items, size_t i
   return KW_OK;
 }
 
-static const kw_config_field FIELDS[] = {{"dir", "path", NULL, "Directory of the log; made if missing."}};
+static const kw_config_field FIELDS[] = {{"dir", "path", NULL, "Directory of the log, created if missing."}};
 
 KW_PLUGIN(PLUGIN_ID, "@NAME@", "0.1.0", "Apache-2.0", "alpha", (KW_LOG_STORE), (KW_LOG), .fields = FIELDS,
           .field_count = 1, .create = create)

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// @NAME@: the log of a member. The kernel cuts it from time to time, so all of it is in memory; on disk is a journal of the
-// calls that changed it, flushed by each of them. keyway/log_store.h says what each must do, and on which thread.
+// @NAME@: a member's Raft log. The kernel truncates the log regularly, so all entries fit in memory. Every
+// change is appended to a journal on disk and fsynced. keyway/log_store.h defines each function and its
+// thread.
 #include <cstring>
 #include <deque>
 #include <memory>
@@ -21,20 +22,20 @@ namespace {
 using namespace keyway;
 
 struct Entry {
-  kw_log_entry head;  // Its data is in `data`.
+  kw_log_entry head;  // Points into `data`.
   std::string data;
 };
 using EntryPtr = std::shared_ptr<const Entry>;
 
-// What a record of the journal begins with. Behind it are `entry_count` entries, each a kw_log_entry and its data.
+// The header of a journal record. `entry_count` entries follow, each a kw_log_entry and its data.
 struct Change {
   kw_hard_state hard_state;
-  uint64_t first, base_term;  // The log begins there; what is below is dropped.
-  uint64_t last_kept;         // What is above is dropped.
+  uint64_t first, base_term;  // Entries below this index are dropped.
+  uint64_t last_kept;         // Entries above this index are dropped.
   uint64_t entry_count;
 };
 
-// What read() gives, until it is released.
+// The result of read(), valid until it is released.
 struct Batch : kw_log_batch {
   std::vector<EntryPtr> held;
   std::vector<kw_log_entry> listed;
@@ -114,7 +115,7 @@ class Log {
 
   uint64_t last() const { return now_.first + entries_.size() - 1; }
 
-  // Durable when it returns, so that nothing is left to complete; the kernel brings what came meanwhile all at once.
+  // The change is durable on return. The kernel batches the entries that arrive in the meantime.
   int32_t Keep(const Change& change, const kw_log_entry* entries, kw_completion* completion) {
     std::string record = Encode(change);
     for (size_t i = 0; i < change.entry_count; ++i) EncodeEntry(entries[i], &record);
@@ -183,7 +184,7 @@ class Log {
 
   std::string directory_;
   Journal journal_;
-  std::mutex mutex_;  // Guards what follows. The [log] thread alone changes it, and reads it without.
+  std::mutex mutex_;  // Guards the fields below. Only the [log] thread writes them, so it may read them without the lock.
   Change now_ = {{0, 0, 0}, 1, 0, 0, 0};
   std::deque<EntryPtr> entries_;
   uint64_t live_bytes_ = 0;
@@ -199,7 +200,7 @@ const void* Log::Get(std::string_view interface_id) {
   return interface_id == KW_LOG_STORE ? &kTable : nullptr;
 }
 
-constexpr kw_config_field kFields[] = {{"dir", "path", nullptr, "Directory of the log; made if missing."}};
+constexpr kw_config_field kFields[] = {{"dir", "path", nullptr, "Directory of the log, created if missing."}};
 constexpr const char* kProvides[] = {KW_LOG_STORE, nullptr};
 constexpr const char* kNeeds[] = {nullptr};
 constexpr kw_descriptor kDescriptor =

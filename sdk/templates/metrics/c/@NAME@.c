@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * @NAME@: the metrics of a node as lines for people, at /metrics of its clients' port:
+ * @NAME@: renders a node's metrics as readable lines, served at /metrics on the client port:
  *
- *   keyway_requests_total{kind="put"} 1200
+ *     keyway_requests_total{kind="put"} 1200
  *
- * keyway/observer.h says what a sample has. */
+ * keyway/observer.h defines the samples. */
 #include <stdio.h>
 #include <string.h>
 
@@ -13,7 +13,7 @@
 
 enum { HISTOGRAM = 2 };
 
-/* A line that is longer is cut. */
+/* A longer line is truncated. */
 struct line {
   char text[1024];
   size_t bytes;
@@ -30,7 +30,7 @@ static void add_value(struct line *line, const kw_sample *sample) {
   double count = 0;
   for (size_t i = 0; sample->kind == HISTOGRAM && i <= sample->bound_count; ++i)
     count += (double)sample->buckets[i];
-  if (sample->kind == HISTOGRAM) { /* How many, and their mean in seconds. */
+  if (sample->kind == HISTOGRAM) { /* For a histogram, print the count and the mean in seconds. */
     snprintf(value, sizeof value, " %.15g mean %.6g", count, count == 0 ? 0 : sample->sum / count);
   } else {
     snprintf(value, sizeof value, " %.15g", sample->value);
@@ -60,7 +60,7 @@ static int32_t render(kw_plugin *plugin, const kw_sample *samples, size_t sample
 
 static const kw_observer TABLE = {.size = sizeof(kw_observer), .render = render};
 
-/* It has no state, so one instance does for all. */
+/* The plugin has no state, so one static instance is enough. */
 static int32_t start(kw_plugin *plugin, kw_error *error) { return (void)plugin, (void)error, KW_OK; }
 static void end(kw_plugin *plugin) { (void)plugin; }
 static const void *interface_of(kw_plugin *plugin, const char *interface_id) {

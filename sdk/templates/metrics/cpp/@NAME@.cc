@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// @NAME@: the metrics of a node as lines for people, at /metrics of its clients' port:
+// @NAME@: renders a node's metrics as readable lines, served at /metrics on the client port:
 //
-//   keyway_requests_total{kind="put"} 1200
+//     keyway_requests_total{kind="put"} 1200
 //
-// keyway/observer.h says what a sample has.
+// keyway/observer.h defines the samples.
 #include <charconv>
 #include <memory>
 #include <numeric>
@@ -47,7 +47,7 @@ class Page {
         page.append(View(sample.labels[j].value)).append("\"");
       }
       page += sample.label_count == 0 ? " " : "} ";
-      if (sample.kind == kHistogram) {  // How many, and their mean in seconds.
+      if (sample.kind == kHistogram) {  // For a histogram, print the count and the mean in seconds.
         const uint64_t* const end = sample.buckets + sample.bound_count + 1;
         const auto count = static_cast<double>(std::accumulate(sample.buckets, end, uint64_t{0}));
         AppendNumber(count, &page);

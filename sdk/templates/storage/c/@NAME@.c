@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * @NAME@: a storage engine. All keys are in memory, and on disk is a journal of the batches that were written.
+ * @NAME@: a storage engine that keeps all keys in memory, and a journal of the written batches on disk.
  *
- * A table is a sorted array of pairs. A view keeps the arrays of its moment, so a write copies the array that somebody else
- * keeps: simple, and good for some 100 000 keys. To build upon another store, replace struct table and the functions that
- * use it; keyway/kv_store.h says what each must do, and on which thread. */
+ * A table is a sorted array of pairs. A view shares the arrays that existed when it was opened, and a
+ * write copies a shared array. This suits about 100,000 keys. To wrap another store, replace struct table
+ * and the functions that use it. keyway/kv_store.h defines each function and its thread. */
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -19,10 +19,10 @@
 
 enum { KEY_BYTES_MAX = 64 << 10, VALUE_BYTES_MAX = 1 << 30, WASTE_BYTES_MAX = 64 << 20 };
 
-struct pair { /* Never changes. */
+struct pair { /* An immutable log entry. */
   atomic_size_t references;
   size_t key_bytes, value_bytes;
-  uint8_t bytes[]; /* Of the key, then of the value. */
+  uint8_t bytes[]; /* The key, followed by the value. */
 };
 struct table {
   atomic_size_t references;
@@ -30,25 +30,25 @@ struct table {
   struct pair *pairs[];
 };
 struct kw_kv_view {
-  struct table *tables[KW_KV_TABLE_COUNT]; /* NULL: empty. */
+  struct table *tables[KW_KV_TABLE_COUNT]; /* NULL means empty. */
 };
 struct kw_kv_cursor {
-  struct table *table; /* The view keeps it. */
-  size_t begin, end;   /* What is left. */
+  struct table *table; /* The view keeps this alive. */
+  size_t begin, end;   /* The remaining range. */
   bool is_descending;
 };
-/* In the journal, and then its key and its value. */
+/* The header of an operation in the journal. Its key and value follow. */
 struct record_head {
   uint32_t kind, table, key_bytes, value_bytes;
 };
 
 struct store {
-  kw_plugin plugin; /* First, so that its address is the store's. */
+  kw_plugin plugin; /* Must be first, so that the pointers can be cast. */
   char *directory;
-  kw_journal journal;              /* [store] */
-  atomic_uint_fast64_t live_bytes; /* That the journal needs for all pairs. */
+  kw_journal journal;              /* Used on the [store] thread. */
+  atomic_uint_fast64_t live_bytes; /* Journal space that the live pairs need. */
   atomic_size_t views_open;
-  pthread_mutex_t mutex; /* Guards what follows. The [store] thread alone changes it, and reads it without. */
+  pthread_mutex_t mutex; /* Guards the fields below. Only the [store] thread writes them, so it may read them without the lock. */
   struct kw_kv_view now;
 };
 
@@ -70,7 +70,7 @@ static int compare(kw_slice a, kw_slice b) {
   return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
 }
 
-/* How many keys are below `key`. */
+/* Returns the number of keys below `key`. */
 static size_t rank_of(const struct table *table, kw_slice key) {
   size_t low = 0, high = table == NULL ? 0 : table->count;
   while (low < high) {
@@ -96,7 +96,7 @@ static void drop_table(struct table *table) {
   free(table);
 }
 
-/* Makes a table ours alone, with room for `more` pairs. */
+/* Copies the table if it is shared, and reserves space for `more` pairs. */
 static bool prepare(struct table **place, size_t more) {
   struct table *const old = *place;
   const size_t count = old == NULL ? 0 : old->count;
@@ -116,7 +116,7 @@ static bool prepare(struct table **place, size_t more) {
   return true;
 }
 
-/* Puts `maybe_pair` into the place of the pairs from rank `begin` to `end`. */
+/* Replaces the pairs from rank `begin` to `end` with `maybe_pair`. */
 static void replace(struct store *store, struct table *table, size_t begin, size_t end,
                     struct pair *maybe_pair) {
   const size_t added = maybe_pair != NULL;
@@ -133,7 +133,7 @@ static void replace(struct store *store, struct table *table, size_t begin, size
 
 /* ---- writing ------------------------------------------------------------------------------------- */
 
-/* One operation of a record; `record` becomes what is behind it. */
+/* Decodes one operation and advances `record`. */
 static kw_kv_op take_op(kw_slice *record) {
   struct record_head head;
   memcpy(&head, record->ptr, sizeof head);
@@ -161,7 +161,7 @@ static struct pair *new_pair(const kw_kv_op *op) {
   return made;
 }
 
-/* Applies a record of the journal: all of it or, for want of memory, nothing. */
+/* Applies a journal record completely or, if out of memory, not at all. */
 static int32_t apply(void *self, kw_slice record) {
   struct store *const store = self;
   size_t puts[KW_KV_TABLE_COUNT] = {0}, count = 0, made = 0;
@@ -199,7 +199,7 @@ static int32_t write_batch(kw_plugin *plugin, const kw_kv_op *ops, size_t op_cou
     if (ops[i].kind > KW_KV_DELETE_RANGE || ops[i].table >= KW_KV_TABLE_COUNT || ops[i].key.len == 0 ||
         ops[i].key.len > KEY_BYTES_MAX || ops[i].value.len > VALUE_BYTES_MAX) {
       return kw_fail(error, KW_INVALID_ARGUMENT,
-                     "write: a kind, a table, a key or a value is out of its limits");
+                     "write: invalid kind, table, key size or value size");
     }
     bytes += sizeof(struct record_head) + ops[i].key.len + ops[i].value.len;
   }
@@ -351,7 +351,7 @@ static int32_t create(const kw_host *host, const kw_config_item *items, size_t i
   struct store *const made = calloc(1, sizeof *made);
   if (made == NULL) return kw_fail(error, KW_RESOURCE_EXHAUSTED, "create: out of memory");
   for (size_t i = 0; i < item_count;
-       ++i) { /* There is one option, and the host has checked that it is given. */
+       ++i) { /* The host has checked that the only option is set. */
     if (strcmp(items[i].key, "dir") == 0)
       made->directory = strndup((const char *)items[i].value.ptr, items[i].value.len);
   }
@@ -361,7 +361,7 @@ static int32_t create(const kw_host *host, const kw_config_item *items, size_t i
   return KW_OK;
 }
 
-static const kw_config_field FIELDS[] = {{"dir", "path", NULL, "Directory of the store; made if missing."}};
+static const kw_config_field FIELDS[] = {{"dir", "path", NULL, "Directory of the store, created if missing."}};
 
 KW_PLUGIN(PLUGIN_ID, "@NAME@", "0.1.0", "Apache-2.0", "alpha", (KW_KV_STORE), (KW_LOG), .fields = FIELDS,
           .field_count = 1, .create = create)

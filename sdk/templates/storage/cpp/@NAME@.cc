@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// @NAME@: a storage engine. All keys are in memory, and on disk is a journal of the batches that were written.
+// @NAME@: a storage engine that keeps all keys in memory, and a journal of the written batches on disk.
 //
-// A table is a tree whose nodes never change: a write makes new ones on the way down to its key, and a view keeps the root
-// of its moment. To build upon another store, replace Tables and the functions that use it; keyway/kv_store.h says what
-// each must do, and on which thread.
+// A table is a tree of immutable nodes. A write copies the path to its key, and a view keeps the root that
+// existed when it was opened. To wrap another store, replace Tables and the functions that use it.
+// keyway/kv_store.h defines each function and its thread.
 #include <array>
 #include <cstring>
 #include <memory>
@@ -25,14 +25,14 @@ using namespace keyway;
 
 struct Pair {
   std::string key, value;
-  uint64_t priority;  // Random. No node is above one with a higher priority: that keeps the tree flat.
+  uint64_t priority;  // Random. A parent never has a lower priority than its child, which balances the tree.
 };
 struct Node;
-using Tree = std::shared_ptr<const Node>;  // Null: empty.
+using Tree = std::shared_ptr<const Node>;  // Null means empty.
 struct Node {
   std::shared_ptr<const Pair> pair;
   Tree left, right;
-  uint64_t bytes;  // That the journal needs for all pairs from here on.
+  uint64_t bytes;  // Journal space that the pairs in this subtree need.
 };
 using Tables = std::array<Tree, KW_KV_TABLE_COUNT>;
 
@@ -43,7 +43,7 @@ Tree MakeNode(const std::shared_ptr<const Pair>& pair, const Tree& left, const T
   return std::make_shared<const Node>(Node{pair, left, right, bytes});
 }
 
-// Those below `key`, and the others.
+// Splits the tree into the keys below `key` and the rest.
 std::pair<Tree, Tree> Split(const Tree& tree, std::string_view key) {
   if (tree == nullptr) return {};
   if (tree->pair->key < key) {
@@ -62,7 +62,8 @@ Tree Join(const Tree& low, const Tree& high) {
   return MakeNode(high->pair, Join(low, high->left), high->right);
 }
 
-// The first pair from `key` on, and the last one before it (empty: the last of all). Null: there is none.
+// These find the first pair at or after `key`, and the last pair before it (the very last if `key` is
+// empty). They return null if there is none.
 const Pair* From(const Node* at, std::string_view key) {
   const Pair* found = nullptr;
   while (at != nullptr) {
@@ -81,7 +82,7 @@ const Pair* Before(const Node* at, std::string_view key) {
   return found;
 }
 
-// In the journal, an operation is its kind, its table, the lengths of key and value, and these.
+// The journal stores an operation as its kind, table, key length, value length, key and value.
 void Encode(const kw_kv_op& op, std::string* out) {
   const uint32_t head[] = {op.kind, op.table, static_cast<uint32_t>(op.key.len),
                            static_cast<uint32_t>(op.value.len)};
@@ -96,7 +97,7 @@ class Engine {
   using ReadView = Tables;
   struct Cursor {
     Tree tree;
-    std::string begin, end;  // What is left.
+    std::string begin, end;  // The remaining range.
     bool is_descending;
   };
   static constexpr uint32_t kCaps = KW_KV_CAP_PINNED_CURSOR, kKeyBytesMax = 64 << 10;
@@ -162,7 +163,7 @@ class Engine {
       if (cursor->is_descending) {
         end = pair->key;
       } else {
-        begin = pair->key + '\0';  // The next key that there can be.
+        begin = pair->key + '\0';  // The smallest possible next key.
       }
     }
     return KW_OK;
@@ -179,7 +180,7 @@ class Engine {
  private:
   static constexpr uint64_t kWasteBytes = 64 << 20;
 
-  // Of the whole batch or, for want of memory, of nothing.
+  // Applies the whole batch or, if out of memory, nothing.
   void Apply(std::string_view batch) {
     Tables next = tables_;
     while (!batch.empty()) {
@@ -220,14 +221,14 @@ class Engine {
   }
 
   const Options options_;
-  Journal journal_;  // Of the [store] thread, as all that writes.
+  Journal journal_;  // Used on the [store] thread, like all writes.
   std::minstd_rand random_;
-  std::mutex mutex_;  // Guards what follows. The [store] thread alone changes tables_, and reads it without.
+  std::mutex mutex_;  // Guards the fields below. Only the [store] thread writes tables_, so it may read it without the lock.
   Tables tables_;
   uint64_t views_open_ = 0;
 };
 
-constexpr kw_config_field kFields[] = {{"dir", "path", nullptr, "Directory of the store; made if missing."}};
+constexpr kw_config_field kFields[] = {{"dir", "path", nullptr, "Directory of the store, created if missing."}};
 constexpr const char* kProvides[] = {KW_KV_STORE, nullptr};
 constexpr const char* kNeeds[] = {nullptr};
 constexpr kw_descriptor kDescriptor =

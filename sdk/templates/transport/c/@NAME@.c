@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * @NAME@: what the members say to each other, over TCP. Each member connects to every other and only writes there; what
- * comes in is read from the connections that the others have opened. A thread for each connection, no encryption.
+ * @NAME@: an unencrypted TCP transport between members. Each member opens a connection to every peer for
+ * sending, and receives on the connections that its peers opened. Each connection has a thread.
  *
- *   hello   struct hello, the cluster's token; answered by one byte
- *   frame   struct frame_head, the bytes; a ping is answered by one byte
+ *     handshake   struct hello and the cluster token; acknowledged with one byte
+ *     frame       struct frame_head and the payload; a ping is acknowledged with one byte
  *
- * keyway/transport.h says what each function must do, and on which thread. */
-#define _GNU_SOURCE /* accept4() */
+ * keyway/transport.h defines each function and its thread. */
+#define _GNU_SOURCE /* For accept4(). */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/in.h>
@@ -36,10 +36,10 @@ enum {
   ADDRESSES_MAX = 4,
   READERS_MAX = 64,
   RETRY_MS = 100,
-  LOST_MS = 10000, /* After which a host that confirms nothing is gone. */
-  PING = 2         /* Beside the lanes. */
+  LOST_MS = 10000, /* Time after which a peer that acknowledges nothing is disconnected. */
+  PING = 2         /* A lane number that no real lane has. */
 };
-/* For a hello; for all else. */
+/* Timeouts for the handshake and for everything else. */
 static const struct timeval PATIENCE = {1, 0}, FOREVER = {0, 0};
 
 struct hello {
@@ -58,7 +58,7 @@ struct queue {
   struct frame *first, **end;
 };
 
-/* Another member, and the connection to it. */
+/* A peer and the outbound connection to it. */
 struct peer {
   struct peer *next;
   struct transport *transport;
@@ -68,14 +68,14 @@ struct peer {
   int wake;
   atomic_int is_over;
   pthread_t thread;
-  pthread_mutex_t mutex; /* Guards what follows. */
+  pthread_mutex_t mutex; /* Guards the fields below. */
   int socket, is_connected, is_doubted;
-  struct queue queues[2]; /* By lane. */
+  struct queue queues[2]; /* One for each lane. */
   uint64_t queued_bytes;
   kw_transport_stats stats;
 };
 
-/* A connection of another member to us. */
+/* An inbound connection from a peer. */
 struct reader {
   struct transport *transport;
   pthread_t thread;
@@ -84,18 +84,18 @@ struct reader {
 };
 
 struct transport {
-  kw_plugin plugin; /* First, so that its address is the transport's. */
+  kw_plugin plugin; /* Must be first, so that the pointers can be cast. */
   const kw_host *host;
   atomic_uint_fast64_t self_id;
   char token[TOKEN_BYTES_MAX];
   const kw_transport_sink *sink;
-  struct pollfd listeners[LISTENERS_MAX + 1]; /* The last one is that of stop(). */
+  struct pollfd listeners[LISTENERS_MAX + 1]; /* stop() uses the last one. */
   size_t listener_count;
   int has_acceptor;
   pthread_t acceptor;
-  struct reader readers[READERS_MAX]; /* Of the acceptor, while there is one. */
-  pthread_mutex_t sink_mutex; /* One speaks at a time of a peer, be it a reader or the thread that writes. */
-  pthread_mutex_t mutex;      /* Guards what follows. */
+  struct reader readers[READERS_MAX]; /* Owned by the acceptor thread while it runs. */
+  pthread_mutex_t sink_mutex; /* Serializes the calls to the sink from the reader and writer threads. */
+  pthread_mutex_t mutex;      /* Guards the fields below. */
   struct peer *peers, *retired;
 };
 
@@ -103,7 +103,8 @@ static struct transport *transport_of(kw_plugin *plugin) { return (struct transp
 
 /* ---- addresses and sockets ----------------------------------------------------------------------- */
 
-/* http://ADDRESS:PORT or tcp://, an IPv4 address: names are not resolved, and nothing is encrypted. */
+/* Parses http://ADDRESS:PORT or tcp://ADDRESS:PORT with an IPv4 address. Host names and TLS are not
+ * supported. */
 static int parse_url(const char *url, struct sockaddr_in *out) {
   char host[64], more;
   unsigned port;
@@ -137,7 +138,7 @@ static int receive_all(int socket, void *out, size_t count) {
   return count == 0 || recv(socket, out, count, MSG_WAITALL) == (ssize_t)count;
 }
 
-/* ---- to another member --------------------------------------------------------------------------- */
+/* ---- outbound connections -------------------------------------------------------------------------- */
 
 static void clear_queues(struct peer *peer) {
   for (size_t i = 0; i < 2; ++i) {
@@ -150,7 +151,7 @@ static void clear_queues(struct peer *peer) {
   peer->queued_bytes = 0;
 }
 
-/* 0: there is no room now. Without a connection the frame is dropped. */
+/* Returns 0 if the queue is full. Without a connection, the frame is dropped. */
 static int queue_frame(struct peer *peer, uint64_t from, const kw_frame *given) {
   const uint64_t bytes = given->head.len + given->body.len;
   int is_taken = 1;
@@ -213,7 +214,7 @@ static void set_socket(struct peer *peer, int socket) {
   pthread_mutex_unlock(&peer->mutex);
 }
 
-/* It has ended its connection to us: it is down until it answers. */
+/* The peer closed its inbound connection, so it counts as down until it answers a ping. */
 static void doubt(struct peer *peer) {
   const kw_frame ping = {peer->id, PING, 0, {NULL, 0}, {NULL, 0}};
   pthread_mutex_lock(&peer->mutex);
@@ -224,7 +225,7 @@ static void doubt(struct peer *peer) {
   report(peer, KW_PEER_DOWN);
   queue_frame(peer, peer->transport->self_id, &ping);
 }
-/* The other side says nothing here but that it is there. 0: it has ended the connection. */
+/* The peer sends only acknowledgements here. Returns 0 if it closed the connection. */
 static int has_answered(struct peer *peer, int socket) {
   char answers[16];
   if (recv(socket, answers, sizeof answers, MSG_DONTWAIT) <= 0) return 0;
@@ -321,14 +322,14 @@ static void delete_peers(struct peer *peer) {
   }
 }
 
-/* The mutex is locked. */
+/* The caller holds the mutex. */
 static struct peer *find_peer(struct transport *transport, uint64_t id) {
   struct peer *peer = transport->peers;
   while (peer != NULL && peer->id != id) peer = peer->next;
   return peer;
 }
 
-/* ---- from other members -------------------------------------------------------------------------- */
+/* ---- inbound connections --------------------------------------------------------------------------- */
 
 static void count_received(struct transport *transport, uint64_t from, uint64_t bytes) {
   pthread_mutex_lock(&transport->mutex);
@@ -441,7 +442,7 @@ static int32_t listen_at(kw_plugin *plugin, uint64_t self_id, const char *cluste
     if (!parse_url(urls[i], &address)) return fail_url(error, KW_INVALID_ARGUMENT, urls[i], BAD_URL);
     const int listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     transport->listeners[transport->listener_count++] =
-        (struct pollfd){listener, POLLIN, 0}; /* stop() closes it. */
+        (struct pollfd){listener, POLLIN, 0}; /* stop() is closing the listener. */
     setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
     if (bind(listener, (const struct sockaddr *)&address, sizeof address) != 0 ||
         listen(listener, 128) != 0) {
@@ -450,7 +451,7 @@ static int32_t listen_at(kw_plugin *plugin, uint64_t self_id, const char *cluste
   }
   transport->listeners[transport->listener_count] = (struct pollfd){eventfd(0, EFD_CLOEXEC), POLLIN, 0};
   transport->has_acceptor = pthread_create(&transport->acceptor, NULL, accept_all, transport) == 0;
-  return transport->has_acceptor ? KW_OK : kw_fail(error, KW_RESOURCE_EXHAUSTED, "there is no thread left");
+  return transport->has_acceptor ? KW_OK : kw_fail(error, KW_RESOURCE_EXHAUSTED, "cannot start a thread");
 }
 
 static int32_t set_peers(kw_plugin *plugin, uint64_t self_id, const kw_peer *peers, size_t peer_count,
@@ -475,7 +476,7 @@ static int32_t set_peers(kw_plugin *plugin, uint64_t self_id, const kw_peer *pee
             memcmp(peer->addresses, addresses, count * sizeof addresses[0]) != 0)) {
       place = &peer->next;
     }
-    if (peer != NULL) *place = peer->next; /* It stays. */
+    if (peer != NULL) *place = peer->next; /* This peer is kept. */
     if (peer == NULL) peer = new_peer(transport, peers[i].id, addresses, count);
     if (peer == NULL) continue;
     peer->next = next;
@@ -483,7 +484,7 @@ static int32_t set_peers(kw_plugin *plugin, uint64_t self_id, const kw_peer *pee
   }
   struct peer **end = &transport->peers;
   for (; *end != NULL; end = &(*end)->next) end_peer(*end);
-  *end = transport->retired; /* Their threads may take a while, and the core does not wait. */
+  *end = transport->retired; /* Their threads may take time to exit, and the core thread must not block. */
   transport->retired = transport->peers;
   transport->peers = next;
   pthread_mutex_unlock(&transport->mutex);

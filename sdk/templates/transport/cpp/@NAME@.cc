@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// @NAME@: what the members say to each other, over TCP. Each member connects to every other and only writes there; what
-// comes in is read from the connections that the others have opened. A thread for each connection, no encryption.
+// @NAME@: an unencrypted TCP transport between members. Each member opens a connection to every peer for
+// sending, and receives on the connections that its peers opened. Each connection has a thread.
 //
-//   hello   Hello, the cluster's token; answered by one byte
-//   frame   FrameHead, the bytes; a ping is answered by one byte
+//     handshake   Hello and the cluster token; acknowledged with one byte
+//     frame       FrameHead and the payload; a ping is acknowledged with one byte
 //
-// keyway/transport.h says what each function must do, and on which thread.
+// keyway/transport.h defines each function and its thread.
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <sys/eventfd.h>
@@ -41,9 +41,9 @@ using namespace keyway;
 
 constexpr uint64_t kFrameBytesMax = 64 << 20, kQueueBytesMax = 64 << 20, kTokenBytesMax = 4096;
 constexpr int kRetryMs = 100;
-constexpr timeval kPatience = {1, 0}, kForever = {0, 0};  // For a hello; for all else.
-constexpr int kLostMs = 10'000;                           // After which a host that confirms nothing is gone.
-constexpr uint32_t kPing = 2;                             // Beside the lanes.
+constexpr timeval kPatience = {1, 0}, kForever = {0, 0};  // Timeouts for the handshake and for everything else.
+constexpr int kLostMs = 10'000;                           // Time after which a peer that acknowledges nothing is disconnected.
+constexpr uint32_t kPing = 2;                             // A lane number that no real lane has.
 
 struct Hello {
   uint64_t from, token_bytes;
@@ -70,18 +70,18 @@ bool ReceiveAll(int socket, void* out, size_t bytes) {
   return bytes == 0 || ::recv(socket, out, bytes, MSG_WAITALL) == static_cast<ssize_t>(bytes);
 }
 
-// What is wrong with a URL for this transport. Empty: nothing, and `out` is its address.
+// Parses a URL into `out`. Returns an error text, or an empty string on success.
 std::string AddressFault(const char* text, Address* out) {
   Url url;
   std::string fault;
   if (!ParseUrl(text, &url, &fault)) return fault;
-  if (url.is_tls) return "URL \"" + url.text + "\": this transport does not encrypt: http://";
+  if (url.is_tls) return "URL \"" + url.text + "\": this transport has no TLS, so use http://";
   return NumericAddress(url, out)
              ? ""
-             : "URL \"" + url.text + "\": an IP address is needed, names are not resolved";
+             : "URL \"" + url.text + "\": expected an IP address, not a host name";
 }
 
-// Another member, and the connection to it.
+// A peer and the outbound connection to it.
 class Peer {
  public:
   Peer(uint64_t id, std::vector<Address> addresses, std::string token, const std::atomic<uint64_t>& self_id,
@@ -104,7 +104,7 @@ class Peer {
     const std::lock_guard lock(mutex_);
     if (socket_ >= 0) ::shutdown(socket_, SHUT_RDWR);
   }
-  // It has ended its connection to us: it is down until it answers.
+  // The peer closed its inbound connection, so it counts as down until it answers a ping.
   void Doubt() {
     {
       const std::lock_guard lock(mutex_);
@@ -118,7 +118,7 @@ class Peer {
     return std::equal(addresses.begin(), addresses.end(), addresses_.begin(), addresses_.end(),
                       [](const Address& a, const Address& b) { return a.ToString() == b.ToString(); });
   }
-  // False: there is no room now. Without a connection the frame is dropped.
+  // Returns false if the queue is full. Without a connection, the frame is dropped.
   bool Send(uint64_t from, const kw_frame& frame) {
     const std::lock_guard lock(mutex_);
     const uint64_t bytes = frame.head.len + frame.body.len;
@@ -180,7 +180,7 @@ class Peer {
     }
     SetConnected(false);
   }
-  // The other side says nothing here but that it is there. False: it has ended the connection.
+  // The peer sends only acknowledgements here. Returns false if it closed the connection.
   bool HasAnswered(int socket) {
     char answers[16];
     if (::recv(socket, answers, sizeof answers, MSG_DONTWAIT) <= 0) return false;
@@ -227,13 +227,13 @@ class Peer {
   std::mutex& sink_mutex_;
   const Wake wake_;
   std::atomic<bool> is_over_{false};
-  std::mutex mutex_;  // Guards what follows.
+  std::mutex mutex_;  // Guards the fields below.
   int socket_ = -1;
   bool is_connected_ = false, is_doubted_ = false;
-  std::array<std::deque<std::string>, 2> queues_;  // By lane.
+  std::array<std::deque<std::string>, 2> queues_;  // One for each lane.
   uint64_t queued_bytes_ = 0;
   kw_transport_stats stats_ = {};
-  std::thread thread_;  // Last, since it uses all others.
+  std::thread thread_;  // Declared last, because it uses the other members.
 };
 
 class Transport {
@@ -270,11 +270,11 @@ class Transport {
       if (!fault.empty()) return Fail(error, KW_INVALID_ARGUMENT, std::string_view(fault));
       const int on = 1;
       const int socket = ::socket(address.storage.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-      listeners_.push_back({socket, POLLIN, 0});  // Stop() closes it.
+      listeners_.push_back({socket, POLLIN, 0});  // Stop() is closing the listener.
       ::setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
       if (::bind(socket, reinterpret_cast<const sockaddr*>(&address.storage), address.size) != 0 ||
           ::listen(socket, 128) != 0) {
-        return Fail(error, KW_UNAVAILABLE, "cannot listen at ", urls[i], ": ",
+        return Fail(error, KW_UNAVAILABLE, "cannot listen on ", urls[i], ": ",
                     std::string_view(std::strerror(errno)));
       }
     }
@@ -308,7 +308,7 @@ class Transport {
     for (auto& [id, peer] : next) {
       if (peer == nullptr) continue;
       peer->End();
-      retired_.push_back(std::move(peer));  // Its thread may take a while, and the core does not wait.
+      retired_.push_back(std::move(peer));  // Its thread may take time to exit, and the core thread must not block.
     }
     return code;
   }
@@ -376,7 +376,7 @@ class Transport {
     std::string token(hello.token_bytes, '\0');
     if (!ReceiveAll(socket, token.data(), token.size())) return;
     if (token != token_)
-      return Logger(host_).Warn("peer_refused", {{"reason", "it has another cluster token"}});
+      return Logger(host_).Warn("peer_refused", {{"reason", "another cluster token"}});
     ::setsockopt(socket, SOL_SOCKET, SO_RCVTIMEO, &kForever, sizeof kForever);
     if (SendAll(socket, "+")) ReadFrames(socket, &hello.from);
     const std::lock_guard lock(mutex_);
@@ -404,17 +404,17 @@ class Transport {
   }
 
   const kw_host* host_ = nullptr;
-  std::string token_;  // Constant once it listens, as the next two.
+  std::string token_;  // This and the next two members are constant once listening starts.
   const kw_transport_sink* sink_ = nullptr;
   std::vector<pollfd> listeners_;
   const Wake wake_;
   std::atomic<bool> is_stopping_{false};
   std::atomic<uint64_t> self_id_{0};
   std::thread acceptor_;
-  std::list<Reader> readers_;  // Of the acceptor, while there is one.
-  std::mutex sink_mutex_;      // One speaks at a time of a peer, be it a reader or the thread that writes.
-  std::map<uint64_t, uint64_t> received_bytes_;  // Guarded by it.
-  std::mutex mutex_;                             // Guards what follows.
+  std::list<Reader> readers_;  // Owned by the acceptor thread while it runs.
+  std::mutex sink_mutex_;      // Serializes the calls to the sink from the reader and writer threads.
+  std::map<uint64_t, uint64_t> received_bytes_;  // Guarded by the mutex.
+  std::mutex mutex_;                             // Guards the fields below.
   std::map<uint64_t, std::unique_ptr<Peer>> peers_;
   std::vector<std::unique_ptr<Peer>> retired_;
 };

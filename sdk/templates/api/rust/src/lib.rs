@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! @NAME@: a protocol for clients, in lines. Each line is answered by one, and what clients of etcd write is the same
-//! data:
+//! @NAME@: a line-based client protocol for the same data that etcd clients see. Each request line gets one
+//! response line:
 //!
-//!     PUT KEY VALUE    OK
-//!     GET KEY          VALUE, or (none)
-//!     DEL KEY          OK
+//!     PUT KEY VALUE      OK
+//!     GET KEY            VALUE, or (none)
+//!     DEL KEY            OK
 //!
-//! A thread serves each client, and waits for the kernel: `keyway::kernel` says what can be asked.
+//! Each client has a thread, which blocks on the kernel. `keyway::kernel` lists the other requests.
 use keyway::api::Api;
 use keyway::kernel::{Caller, Kernel, Range};
 use keyway::{Host, Options, Plugin, Result, Server};
@@ -18,7 +18,7 @@ const LINE_BYTES_MAX: u64 = 1 << 20;
 
 struct Lines {
     kernel: Kernel,
-    _server: Server, // Dropped, it waits for its threads.
+    _server: Server, // Joins its threads when dropped.
 }
 impl Drop for Lines {
     fn drop(&mut self) {
@@ -32,7 +32,7 @@ impl Plugin for Lines {
         let own = kernel.clone();
         let serve = move |client: &TcpStream, address| {
             let address = format!("{address}");
-            let _ = converse(client, &own, Caller { user: None, address: &address }); // An error: it has gone.
+            let _ = converse(client, &own, Caller { user: None, address: &address }); // An error means that the client has disconnected.
         };
         Ok(Lines { kernel, _server: Server::listen(options.text("listen"), CLIENTS_MAX, serve)? })
     }
@@ -45,7 +45,7 @@ fn converse(mut client: &TcpStream, kernel: &Kernel, caller: Caller) -> std::io:
         let mut line = Vec::new();
         input.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
         if line.pop() != Some(b'\n') {
-            return Ok(()); // Too long, or cut off.
+            return Ok(()); // The line is too long or incomplete.
         }
         let mut reply = answer(line.strip_suffix(b"\r").unwrap_or(&line), kernel, caller)
             .unwrap_or_else(|error| format!("ERROR {}", error.text).into());
@@ -64,7 +64,7 @@ fn answer(line: &[u8], kernel: &Kernel, caller: Caller) -> Result<Vec<u8>> {
         }
         [b"PUT", key, value] => kernel.put(caller, key, value, 0).map(|_| b"OK".to_vec()),
         [b"DEL", key] => kernel.delete(caller, key, b"").map(|_| b"OK".to_vec()),
-        _ => Ok(b"ERROR PUT KEY VALUE, GET KEY and DEL KEY are known".to_vec()),
+        _ => Ok(b"ERROR expected PUT KEY VALUE, GET KEY or DEL KEY".to_vec()),
     }
 }
 
@@ -75,7 +75,7 @@ keyway::plugin! {
     provides: [api],
     needs: [kernel],
     options: {
-        /// Where clients connect: an address and a port.
+        /// Address and port on which to accept clients.
         listen: "string" = "127.0.0.1:7000",
     }
 }

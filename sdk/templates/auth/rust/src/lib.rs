@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-//! @NAME@: clients show a token instead of a password. A file has the tokens, each with the user who it stands for:
+//! @NAME@: authenticates clients by token instead of password. A file maps each token to a user:
 //!
-//!     # token         user
-//!     9f2c61d0b7e4    alice
+//!     # token        user
+//!     9f2c61d0b7e4   alice
 //!
-//! Who a client is, is said here; what he may do, the cluster keeps (keywayctl user, role). `keyway::authenticator`
-//! says what else an authenticator can know: certificates and passwords.
+//! This plugin only identifies the caller. The cluster stores the permissions (`keywayctl user`, `keywayctl
+//! role`). `keyway::authenticator` describes the other kinds of evidence: certificates and passwords.
 use keyway::authenticator::{Authenticator, Evidence, Principal, Question};
 use keyway::sys::KW_EVIDENCE_TOKEN;
 use keyway::{Code, Error, Host, Options, Plugin, Result};
 use std::time::Duration;
 
-/// Whoever asks may keep an answer for so long.
+/// How long the host may cache a result.
 const HOLDS: Duration = Duration::from_secs(60);
 
 struct Tokens(Vec<(String, String)>);
@@ -28,7 +28,7 @@ impl Plugin for Tokens {
                 [] => {}
                 [token, user] => tokens.push((token.into(), user.into())),
                 _ => {
-                    let text = format!("file: {file}:{}: not a token and a user", number + 1);
+                    let text = format!("file: {file}:{}: expected TOKEN USER", number + 1);
                     return Err(Error::new(Code::InvalidArgument, text));
                 }
             }
@@ -37,7 +37,7 @@ impl Plugin for Tokens {
     }
 }
 
-/// Takes as long whether they differ in the first byte or in the last.
+/// Compares in constant time, so that timing does not reveal a token.
 fn is_same(token: &[u8], shown: &[u8]) -> bool {
     token.len() == shown.len() && token.iter().zip(shown).fold(0, |all, (a, b)| all | (a ^ b)) == 0
 }
@@ -53,7 +53,7 @@ impl Authenticator for Tokens {
         let user = self.0.iter().filter(|(token, _)| is_same(token.as_bytes(), shown)).last();
         let who = match user {
             Some((_, user)) => Ok(Principal { name: user.clone(), shown_at: 0, holds: HOLDS }),
-            None => Err(Error::new(Code::Unauthenticated, "other: nobody has this token")),
+            None => Err(Error::new(Code::Unauthenticated, "other: unknown token")),
         };
         question.answer(who);
     }
@@ -66,7 +66,7 @@ keyway::plugin! {
     provides: [authenticator],
     needs: [],
     options: {
-        /// The tokens: a line each, with a user behind it.
+        /// File with one token and its user on each line.
         file: "path",
     }
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! @NAME@: the log of a member. The kernel cuts it from time to time, so all of it is in memory; on disk is a journal
-//! of the calls that changed it, flushed by each of them. `keyway::log_store` says what each must do, and on which
+//! @NAME@: a member's Raft log. The kernel truncates the log regularly, so all entries fit in memory. Every
+//! change is appended to a journal on disk and fsynced. `keyway::log_store` defines each function and its
 //! thread.
 use keyway::journal::Journal;
 use keyway::log_store::{Bounds, Entries, Entry, HardState, LogStore};
@@ -11,13 +11,13 @@ use std::sync::{Mutex, RwLock};
 const WASTE_BYTES_MAX: u64 = 64 << 20;
 const ENTRY_HEAD_BYTES: u64 = 32;
 
-/// What a call changes: a record of the journal, and then `entries`.
+/// The change that one call makes. The journal stores it, followed by `entries`.
 #[derive(Clone)]
 struct Change {
     hard_state: HardState,
-    first: u64, // The log begins there: what is below is dropped.
+    first: u64, // Entries below this index are dropped.
     base_term: u64,
-    last_kept: u64, // What is above is dropped.
+    last_kept: u64, // Entries above this index are dropped.
     entries: Vec<Entry>,
 }
 
@@ -26,13 +26,13 @@ struct State {
     hard_state: HardState,
     first: u64,
     base_term: u64,
-    entries: VecDeque<Entry>, // From `first` on.
+    entries: VecDeque<Entry>, // Starts at index `first`.
     bytes: u64,
 }
 
 struct Log {
     journal: Mutex<Journal>,
-    state: RwLock<State>, // The [log] thread alone changes it.
+    state: RwLock<State>, // Only the [log] thread writes this.
 }
 
 fn bytes_of(entry: &Entry) -> u64 {
@@ -43,7 +43,7 @@ impl State {
     fn last(&self) -> u64 {
         self.first + self.entries.len() as u64 - 1
     }
-    /// One that changes nothing yet.
+    /// Returns a change that has no effect yet.
     fn change(&self) -> Change {
         let State { hard_state, first, base_term, .. } = *self;
         Change { hard_state, first, base_term, last_kept: self.last(), entries: Vec::new() }
@@ -100,7 +100,7 @@ fn decode(mut record: &[u8]) -> Change {
 }
 
 impl Log {
-    /// Durable when it returns; the kernel brings what came meanwhile all at once.
+    /// The change is durable on return. The kernel batches the entries that arrive in the meantime.
     fn keep(&self, change: Change) -> Result<()> {
         let mut journal = self.journal.lock().unwrap();
         journal.append(&encode(&change))?;
@@ -168,7 +168,7 @@ impl LogStore for Log {
     }
     fn reset(&self, base_index: u64, base_term: u64) -> Result<()> {
         let hard_state = self.change().hard_state;
-        // Nothing is above 0, so that all entries are dropped.
+        // Keeping entries up to index 0 drops all of them.
         self.keep(Change { hard_state, first: base_index + 1, base_term, last_kept: 0, entries: Vec::new() })
     }
 }
@@ -180,7 +180,7 @@ keyway::plugin! {
     provides: [log_store],
     needs: [],
     options: {
-        /// Directory of the log; made if missing.
+        /// Directory of the log. It is created if missing.
         dir: "path",
     }
 }

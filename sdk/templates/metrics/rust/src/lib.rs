@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! @NAME@: the metrics of a node as lines for people, at /metrics of its clients' port:
+//! @NAME@: renders a node's metrics as readable lines, served at /metrics on the client port:
 //!
 //!     keyway_requests_total{kind="put"} 1200
 use keyway::observer::{Observer, Sample, Value};

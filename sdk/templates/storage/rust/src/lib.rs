@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! @NAME@: a storage engine. All keys are in memory, and on disk is a journal of the batches that were written.
+//! @NAME@: a storage engine that keeps all keys in memory, and a journal of the written batches on disk.
 //!
-//! A view keeps the tables of its moment, so a write copies the table that somebody else keeps: simple, and good for
-//! some 100 000 keys. `keyway::kv_store` says what each function must do, and on which thread.
+//! A view shares the tables that existed when it was opened, and a write copies a shared table. This suits
+//! about 100,000 keys. `keyway::kv_store` defines each function and its thread.
 use keyway::journal::Journal;
 use keyway::kv_store::{Change, Changes, KvStore, Pairs, Stats, View, TABLE_COUNT};
 use keyway::{Host, Options, Plugin, Result};
@@ -16,11 +16,11 @@ const WASTE_BYTES_MAX: u64 = 64 << 20;
 type Bytes = Arc<[u8]>;
 type Table = BTreeMap<Bytes, Bytes>;
 
-/// All tables as of one moment.
+/// A snapshot of all tables.
 #[derive(Clone, Default)]
 struct Tables {
     tables: [Arc<Table>; TABLE_COUNT],
-    bytes: u64, // Of all pairs.
+    bytes: u64, // Total size of all pairs.
 }
 
 struct Store {
@@ -29,7 +29,7 @@ struct Store {
 }
 
 fn pairs<'a>(table: &'a Table, begin: &[u8], end: Option<&[u8]>) -> btree_map::Range<'a, Bytes, Bytes> {
-    let end = end.map(|end| end.max(begin)); // An end before the begin is an empty range.
+    let end = end.map(|end| end.max(begin)); // A range that ends before it begins is empty.
     table.range::<[u8], _>((Included(begin), end.map_or(Unbounded, Excluded)))
 }
 
@@ -56,7 +56,7 @@ impl Tables {
     }
 }
 
-// ---- the journal: of each change its kind, its table, the lengths of two parts, and these
+// ---- the journal: each change is its kind, its table, two lengths and two byte strings
 
 fn encode(change: Change, out: &mut Vec<u8>) {
     let (kind, table, first, second) = match change {
@@ -94,7 +94,7 @@ impl Plugin for Store {
         let mut now = Tables::default();
         let journal = Journal::open(options.text("dir"), |mut record| {
             while !record.is_empty() {
-                now.apply(decode(&mut record).expect("the journal is of another plugin"));
+                now.apply(decode(&mut record).expect("another plugin wrote this journal"));
             }
         })?;
         Ok(Store { journal: Mutex::new(journal), now: Mutex::new(now) })
@@ -155,7 +155,7 @@ keyway::plugin! {
     provides: [kv_store],
     needs: [],
     options: {
-        /// Directory of the store; made if missing.
+        /// Directory of the store. It is created if missing.
         dir: "path",
     }
 }

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! @NAME@: frames between members over TCP, not encrypted: one connection to each peer, with a thread that writes and
-//! one that listens whether the peer is still there.
+//! @NAME@: an unencrypted TCP transport between members. Each peer has one outbound connection, with a
+//! writer thread and a thread that detects a lost peer.
 //!
-//! A connection begins with the sender's id (u64) and the cluster's token (u32 length, bytes), which is answered by a
-//! byte. A frame is u64 sender, u32 lane, u32 length, u32 CRC-32C of these and of the bytes that follow. One of the lane
-//! PING is answered by a byte. `keyway::transport` says what each function must do.
+//! A connection starts with the sender's id (u64) and the cluster token (u32 length, bytes), and is
+//! acknowledged with one byte. A frame is a u64 sender, a u32 lane, a u32 length, a u32 CRC-32C of those
+//! fields and the payload, and then the payload. A frame on the PING lane is acknowledged with one byte.
+//! `keyway::transport` defines each function.
 use keyway::host::Log;
 use keyway::journal::crc32c;
 use keyway::sys::kw_transport_stats;
@@ -20,11 +21,11 @@ use std::time::Duration;
 
 const QUEUED_BYTES_MAX: usize = 64 << 20;
 const CONNECTIONS_MAX: usize = 256;
-const PING: u32 = 2; // Beside the lanes.
-const PATIENCE: Duration = Duration::from_millis(500); // With one that does not answer.
-const PAUSE: Duration = Duration::from_millis(50); // Between two tries.
+const PING: u32 = 2; // A lane number that no real lane has.
+const PATIENCE: Duration = Duration::from_millis(500); // Timeout for an unresponsive peer.
+const PAUSE: Duration = Duration::from_millis(50); // Delay between connection attempts.
 
-/// A peer and the frames for it.
+/// A peer and its queued frames.
 struct Link {
     id: u64,
     self_id: Arc<AtomicU64>,
@@ -36,8 +37,8 @@ struct Link {
 struct Queue {
     lanes: [VecDeque<Vec<u8>>; 2],
     bytes: usize,
-    socket: Option<TcpStream>, // None: not connected, and frames are dropped.
-    is_doubted: bool,          // Told as down until it answers.
+    socket: Option<TcpStream>, // None while disconnected; frames are then dropped.
+    is_doubted: bool,          // Reported as down until the peer answers.
     is_lost: bool,
     is_closed: bool,
     stats: kw_transport_stats,
@@ -53,19 +54,19 @@ struct Tcp {
 #[derive(Default)]
 struct Net {
     token: String,
-    sink: Option<Arc<Mutex<Sink>>>, // One call at a time.
+    sink: Option<Arc<Mutex<Sink>>>, // Serializes the calls to the sink.
     servers: Vec<Server>,
-    threads: Vec<JoinHandle<()>>, // Also of links that are closed.
+    threads: Vec<JoinHandle<()>>, // Includes closed links.
 }
 
 fn address_of(url: &str) -> Result<SocketAddr> {
     let address = url.strip_prefix("http://").or_else(|| url.strip_prefix("tcp://")).and_then(|at| at.parse().ok());
     address.ok_or_else(|| {
-        Error::new(Code::InvalidArgument, format!("{url}: this transport needs http://ADDRESS:PORT, without a name"))
+        Error::new(Code::InvalidArgument, format!("{url}: this transport needs http://ADDRESS:PORT with an IP address"))
     })
 }
 
-// ---- what goes out
+// ---- outbound connections
 
 fn wire(self_id: u64, lane: u32, head: &[u8], body: &[u8]) -> Vec<u8> {
     let length = head.len() + body.len();
@@ -89,7 +90,7 @@ impl Link {
         }
         self.changed.notify_all();
     }
-    /// False: there is no room now.
+    /// Returns false if the queue is full.
     fn add(&self, frame: &Frame) -> bool {
         let mut queue = self.queue.lock().unwrap();
         let length = frame.head().len() + frame.body().len();
@@ -105,10 +106,10 @@ impl Link {
     }
     fn push(&self, queue: &mut Queue, wire: Vec<u8>) {
         queue.bytes += wire.len();
-        queue.lanes[wire[8].min(1) as usize].push_back(wire); // By the lane.
+        queue.lanes[wire[8].min(1) as usize].push_back(wire); // The limit depends on the lane.
         self.changed.notify_all();
     }
-    /// Waits for a frame. None: the link is closed, or its connection lost.
+    /// Waits for a frame. Returns None if the link is closed or the connection is lost.
     fn take(&self) -> Option<Vec<u8>> {
         let mut queue = self.queue.lock().unwrap();
         while !queue.is_closed && !queue.is_lost {
@@ -121,7 +122,7 @@ impl Link {
         }
         None
     }
-    /// The peer has ended its connection to us: it is down until it answers.
+    /// The peer closed its inbound connection, so it counts as down until it answers a ping.
     fn doubt(&self, sink: &Mutex<Sink>) {
         let mut queue = self.queue.lock().unwrap();
         if queue.socket.is_none() || std::mem::replace(&mut queue.is_doubted, true) {
@@ -131,7 +132,7 @@ impl Link {
         sink.lock().unwrap().peer_is_up(self.id, false);
         self.push(&mut self.queue.lock().unwrap(), wire(self.self_id.load(SeqCst), PING, &[], &[]));
     }
-    /// The peer says nothing on this connection but that it is there.
+    /// The peer sends only acknowledgements on this connection.
     fn hear(&self, mut socket: &TcpStream, sink: &Mutex<Sink>) {
         while let Ok(1) = socket.read(&mut [0]) {
             let was_doubted = std::mem::take(&mut self.queue.lock().unwrap().is_doubted);
@@ -149,11 +150,11 @@ impl Link {
         socket.write_all(&(token.len() as u32).to_le_bytes())?;
         socket.write_all(token.as_bytes())?;
         socket.set_read_timeout(Some(PATIENCE))?;
-        socket.read_exact(&mut [0])?; // The other end takes it.
+        socket.read_exact(&mut [0])?; // Wait for the peer to accept the handshake.
         socket.set_read_timeout(None)?;
         Ok(socket)
     }
-    /// Until the connection is lost, or the link closed.
+    /// Send until the connection is lost or the link is closed.
     fn write_all(&self, token: &str, sink: &Mutex<Sink>) -> io::Result<()> {
         let found = self.addresses.iter().find_map(|address| self.greet(address, token).ok());
         let mut socket = found.ok_or(io::ErrorKind::NotConnected)?;
@@ -167,12 +168,12 @@ impl Link {
                     break;
                 }
             }
-            socket.shutdown(Shutdown::Both) // Ends hear().
+            socket.shutdown(Shutdown::Both) // Unblocks hear().
         })
     }
     fn run(&self, token: &str, sink: &Mutex<Sink>) {
         while !self.queue.lock().unwrap().is_closed {
-            let _ = self.write_all(token, sink); // The node sends again what matters.
+            let _ = self.write_all(token, sink); // The kernel retransmits lost frames.
             let mut queue = self.queue.lock().unwrap();
             let (was_up, is_closed) = (queue.socket.is_some(), queue.is_closed);
             *queue = Queue { is_closed, stats: queue.stats, ..Queue::default() };
@@ -188,7 +189,7 @@ impl Link {
     }
 }
 
-// ---- what comes in
+// ---- inbound connections
 
 struct Incoming {
     token: String,
@@ -204,7 +205,7 @@ impl Incoming {
         let link = self.links.lock().unwrap().get(&sender).cloned();
         link.iter().for_each(|link| link.doubt(&self.sink));
     }
-    /// Reads to the end. `sender`: who the other side says it is.
+    /// Reads until the connection closes. `sender` is the id that the peer claims.
     fn receive(&self, mut socket: &TcpStream, sender: &mut u64) -> io::Result<()> {
         let mut input = BufReader::with_capacity(1 << 16, socket);
         let (mut id, mut length, mut shown) = ([0; 8], [0; 4], vec![0; self.token.len()]);
@@ -214,7 +215,7 @@ impl Incoming {
             input.read_exact(&mut shown)?;
         }
         if shown != self.token.as_bytes() {
-            let reason = "it has another cluster token";
+            let reason = "another cluster token";
             self.log.warn("peer_refused", &[("address", &socket.peer_addr()?), ("reason", &reason)]);
             return Ok(());
         }
@@ -228,7 +229,7 @@ impl Incoming {
             if length as u64 > Tcp::FRAME_BYTES_MAX {
                 return Ok(());
             }
-            let mut frame = Vec::new(); // Grows with what comes, whatever the length says.
+            let mut frame = Vec::new(); // Grow the buffer as data arrives, because the length is untrusted.
             input.by_ref().take(length as u64).read_to_end(&mut frame)?;
             if crc32c(crc32c(0, &head[..16]), &frame) != sum {
                 return Ok(());
@@ -305,13 +306,13 @@ impl Transport for Tcp {
             net.threads.push(Builder::new().spawn(move || own.run(&token, &sink))?);
             links.insert(peer.id, link);
         }
-        before.values().for_each(|link| link.close()); // Their threads end soon, and the core does not wait.
+        before.values().for_each(|link| link.close()); // Their threads exit soon, and the core thread must not block.
         outcome
     }
 
     fn send(&self, frames: &[Frame]) -> usize {
         let links = self.links.lock().unwrap();
-        // Dropped if nobody is there.
+        // The frame is dropped if the peer is unknown.
         frames.iter().take_while(|frame| links.get(&frame.peer()).map_or(true, |link| link.add(frame))).count()
     }
 
