@@ -46,7 +46,8 @@ if(KEYWAY_SANITIZE STREQUAL "address")
     # With these gcc 12 takes no function's address for a constant, and tables of functions are checked at compile time.
     -fno-sanitize=null,nonnull-attribute,returns-nonnull-attribute
     -O1  # With all that the sanitizers add, -O2 takes very long.
-    -fno-omit-frame-pointer -Wno-maybe-uninitialized)  # gcc 12 warns of Abseil's inlined vector there.
+    -fno-omit-frame-pointer
+    $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)  # gcc 12 warns of Abseil's inlined vector there.
   target_link_options(keyway_options INTERFACE -fsanitize=address,undefined)
 elseif(KEYWAY_SANITIZE STREQUAL "thread")
   target_compile_options(keyway_options INTERFACE -fsanitize=thread -Wno-tsan)
