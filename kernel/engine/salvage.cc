@@ -224,7 +224,7 @@ bool SalvageRecords(const StorePlugin& store, std::string* error, const VisitSal
       const std::string key = KeyOfRevision(last = place);
       visit(key, ToView(pair.value), key != ToView(pair.key));
     } else if (!is_in_run) {
-      gap("what follows revision " + std::to_string(last.main) + " is out of place or beyond recognition");
+      gap("the records after revision " + std::to_string(last.main) + " are out of order or unreadable");
     }
     is_in_run = is_left_out;
   };

@@ -20,7 +20,7 @@ mvcc::Revision RevisionOfKey(std::string_view key);
 // The revision at which a value of that table was written, even if the user's value in it is damaged; 0 if it does not tell.
 int64_t RevisionOfValue(std::string_view value);
 
-inline constexpr const char* kReadsDiffer = "read a second time, it has other records than at first";
+inline constexpr const char* kReadsDiffer = "two reads of the store returned different records";
 
 // `is_moved`: the engine has it under another key than this one.
 using VisitSalvaged = std::function<void(std::string_view key, std::string_view value, bool is_moved)>;

@@ -54,7 +54,7 @@ bool FindsAllRecords(const StorePlugin& store, std::string* why) {
   };
   const bool is_scanned = ScanTable(store, kTableRevisions, &error, look_up);
   if (!finds_all) error = lookup.error();
-  *why = error.empty() ? "does not find some by their keys" : "fails to look for some: " + error;
+  *why = error.empty() ? "lookups by key miss some of them" : "some lookups fail: " + error;
   return is_scanned && finds_all;
 }
 

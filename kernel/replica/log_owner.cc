@@ -44,10 +44,9 @@ bool CheckLogOwner(const LogPlugin& log, const Identity& identity, std::string* 
     if (key != kOwner && key != kMetaIdentity) continue;
     const std::optional<Identity> owner = DecodeIdentity(value);
     if (!owner.has_value() || owner->incarnation == identity.incarnation) continue;
-    *error = "the log is of another data directory than the store: it is that of " + Name(*owner) +
-             ", the store is that of " + Name(identity) +
-             ". Nothing was changed. Look whether [log] dir and [storage] dir are the right ones, and their "
-             "disks mounted";
+    *error = "the log and the store come from different data directories: the log belongs to " +
+             Name(*owner) + ", and the store to " + Name(identity) +
+             ". Nothing was changed. Check [log] dir and [storage] dir, and that their disks are mounted";
     return false;
   }
   return true;
@@ -60,7 +59,7 @@ bool KeepLogOwner(const LogPlugin& log, const Identity& identity, std::string* e
   kw_error failure{};
   failure.size = sizeof failure;
   if (log.table->keep(log.plugin, ToSlice(owner), &failure) == KW_OK) return true;
-  *error = std::string("whose log it is cannot be written: ") + failure.text;
+  *error = std::string("the member's identity cannot be written to the log directory: ") + failure.text;
   return false;
 }
 

@@ -67,11 +67,11 @@ bool LogRecovery::Salvage(MetaTable* meta, const std::string& damage, std::strin
   kw_error failure{};
   failure.size = sizeof failure;
   if (log_.table->salvage(log_.plugin, applied.index, applied.term, &found, &failure) != KW_OK) {
-    *error = what + "; and what it held cannot be told: " + failure.text + kReadHint;
+    *error = what + "; its last entry cannot be determined: " + failure.text + kReadHint;
     return false;
   }
   if (found.hard_state.term < applied.term || found.last < applied.index) {
-    *error = what + "; and what is left of it ends with entry " + std::to_string(found.last) + " of term " +
+    *error = what + "; its intact part ends at entry " + std::to_string(found.last) + " of term " +
              std::to_string(found.hard_state.term) + ", but the store has applied entry " +
              std::to_string(applied.index) + " of term " + std::to_string(applied.term) + kReadHint;
     return false;
@@ -106,9 +106,10 @@ bool LogRecovery::KeepPromise(const Promise& promise, MetaTable* meta, std::stri
   bool is_only_voter = false;
   if (!IsOnlyVoter(engine_->store(), meta->identity->member_id, &is_only_voter, error)) return false;
   if (is_only_voter) {
-    *error = "entries up to " + std::to_string(promise.index) +
-             " were acknowledged, the store has them up to " + std::to_string(meta->applied->index) +
-             ", and no other voter has the rest. `keywayctl member recover` goes on with what is intact";
+    *error =
+        "entries up to " + std::to_string(promise.index) +
+        " were acknowledged, but the store ends at entry " + std::to_string(meta->applied->index) +
+        ", and no other voter has the rest. Run `keywayctl member recover` to continue with the intact data";
     return false;
   }
   StoreBatch batch;
@@ -138,7 +139,7 @@ bool LogRecovery::OpenRest(const Applied& applied, std::vector<std::string>* not
   int32_t code = log_.table->recover(log_.plugin, &hard_state_, &bounds_, &failure);
   if (code == KW_DATA_LOSS && log_.table->salvage != nullptr) {
     notes->push_back(std::string("The log is damaged: ") + failure.text +
-                     ". What it had from there on and the store had not yet is lost.");
+                     ". Later entries are lost unless the store had applied them.");
     code = SalvageRest(applied, &failure);
   }
   if (code != KW_OK) *error = std::string("the log cannot be read: ") + failure.text;
@@ -187,7 +188,7 @@ bool LogRecovery::Read(uint64_t needed, raft::InitialState* log, std::string* er
       return false;
     }
     if (entries.empty()) {
-      *error = "the log store gave no entry for index " + std::to_string(next);
+      *error = "the log plugin returned no entry for index " + std::to_string(next);
       return false;
     }
     next += entries.size();

@@ -142,7 +142,7 @@ TEST_F(RecoveryTest, RefusesTheLogOfAnotherDataDirectory) {
   ASSERT_NE(own, of_another);
 
   member_->log.kept = of_another;
-  EXPECT_NE(Start().find("the log is of another data directory"), std::string::npos);
+  EXPECT_NE(Start().find("the log and the store come from different data directories"), std::string::npos);
 
   member_->log.kept = own;
   EXPECT_EQ(Start(), "");

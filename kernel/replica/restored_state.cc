@@ -143,12 +143,12 @@ std::string RestoredState::Damage(const Applied& applied) const {
     add("the values of " + found_.names + (unnamed == 0 ? "" : " and " + std::to_string(unnamed) + " more") +
         " are damaged");
   }
-  if (found_.lost != 0) add("items damaged beyond recognition: " + std::to_string(found_.lost));
-  if (found_.moved != 0) add("records that lie under a wrong revision: " + std::to_string(found_.moved));
+  if (found_.lost != 0) add("unreadable items: " + std::to_string(found_.lost));
+  if (found_.moved != 0) add("records stored under a wrong revision: " + std::to_string(found_.moved));
   if (found_.gaps != 0) add("a part cannot be read: " + found_.why);
-  if (found_.gaps > 1) add("further such parts or records: " + std::to_string(found_.gaps - 1));
+  if (found_.gaps > 1) add("other unreadable parts or records: " + std::to_string(found_.gaps - 1));
   if (what.empty()) {
-    add("the digest of its contents is " + HexId(digest) + ", it should be " + HexId(applied.digest));
+    add("the digest of its contents is " + HexId(digest) + " instead of " + HexId(applied.digest));
   }
   return store_name_ + " does not hold what was applied up to index " + std::to_string(applied.index) + ": " +
          what;

@@ -33,19 +33,19 @@ bool CheckSettings(const Self& self, const Membership& members, std::string* err
       std::any_of(config.initial_members.begin(), config.initial_members.end(),
                   [known](const InitialMember& member) { return member.name == known->name; });
   if (known->name != config.name && is_named) {
-    *error = "the data directory is that of member \"" + known->name + "\", and this node is \"" +
-             config.name + "\": look at data_dir and name in [node]";
+    *error = "the data directory belongs to member \"" + known->name + "\", but this node is \"" +
+             config.name + "\". Check data_dir and name in [node]";
     return false;
   }
   const bool was_always_alone = members.members().size() == 1 && !members.HasRemoved();
   if (was_always_alone && config.initial_members.size() > 1) {
     const std::string remedy =
-        "To begin or to join the cluster of these settings, stop the node and empty its data directory. To "
-        "let its old cluster grow instead, use `keywayctl member add`";
+        "To bootstrap or join the configured cluster, stop the node and empty its data directory. To add "
+        "members to its existing cluster instead, use `keywayctl member add`";
     if (!is_named) {
-      *error = "the data directory is that of a cluster whose only member ever was \"" + known->name +
-               "\", which is not in [cluster.members]: this node would serve alone, with data that the "
-               "others do not have. " +
+      *error = "the data directory belongs to a single-member cluster of \"" + known->name +
+               "\", which is not in [cluster.members]. This node would serve alone, with data that the other "
+               "members do not have. " +
                remedy;
       return false;
     }

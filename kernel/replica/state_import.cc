@@ -29,7 +29,7 @@ bool StateImport::Begin(std::string* error) {
                         !meta.is_restoring && !meta.is_installing;
   if (is_empty && !log_.Open(&meta, error)) return false;
   if (!is_empty || !log_.IsNew()) {
-    *error = "the data directory of this member is in use: a backup is restored into a new one only";
+    *error = "this member's data directory already holds data. Restore into an empty directory";
     return false;
   }
   batch_.Put(kTableMeta, kMetaFormat, SharedBytes::Copy(EncodeFormat(kStoreFormatBase)));
@@ -66,8 +66,8 @@ bool StateImport::Take(std::string_view item, std::string* error) {
       break;
   }
   if (!is_sound || !reader.ok()) {
-    *error = std::string("the backup has an item of the kind '") + kind +
-             "' that cannot be used, behind revision " + std::to_string(last_.main);
+    *error = std::string("the backup has an invalid item of kind '") + kind + "' after revision " +
+             std::to_string(last_.main);
     return false;
   }
   return batch_.bytes() < kStoreBatchBytes || Write(error);
@@ -94,7 +94,7 @@ bool StateImport::FoundCluster(std::string* error) {
   const Member* own = is_named ? members_.FindByName(config.name) : nullptr;
   if (own == nullptr) {
     *error = "[cluster.members] does not name this node (\"" + config.name +
-             "\"), or has URLs that are not of the form http(s)://host:port, or one twice";
+             "\"), or lists a URL twice, or has a URL that is not of the form http(s)://host:port";
     return false;
   }
   applied_.index = kIndex;

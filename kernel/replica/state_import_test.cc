@@ -121,7 +121,7 @@ TEST_F(StateImportTest, NothingIsOverwritten) {
   ASSERT_EQ(Import(member.get(), Backup()), "");
   const MemoryStore::Tables before = member->store.tables;
 
-  EXPECT_NE(Import(member.get(), Backup()).find("into a new one only"), std::string::npos);
+  EXPECT_NE(Import(member.get(), Backup()).find("Restore into an empty directory"), std::string::npos);
 
   EXPECT_EQ(member->store.tables, before);
 }

@@ -50,7 +50,7 @@ Status Recall(FileSystem& file_system, const std::string& directory, std::vector
   PutChecksum(std::span(*bytes).subspan(std::min<size_t>(size, kChecksumBytes)), checksum);
   if (read_bytes != size || size < kChecksumBytes ||
       !std::equal(checksum, std::end(checksum), bytes->begin())) {
-    return Error(KW_DATA_LOSS, path + ": its checksum is wrong");
+    return Error(KW_DATA_LOSS, path + ": checksum mismatch");
   }
   bytes->erase(bytes->begin(), bytes->begin() + kChecksumBytes);
   return {};

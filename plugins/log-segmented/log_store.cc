@@ -101,7 +101,7 @@ Status LogStore::Rebuild() {
   status = Recover(&hard_state, &bounds);
   const kw_log_bounds& wanted = salvage->result.bounds;
   if (status.ok() && (bounds.first != wanted.first || bounds.last != wanted.last)) {
-    return Error(KW_INTERNAL, "the rebuilt log is not what was to be built");
+    return Error(KW_INTERNAL, "the rebuilt log does not have the expected bounds");
   }
   return status;
 }

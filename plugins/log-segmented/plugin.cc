@@ -41,7 +41,7 @@ class LogPlugin {
     const Status status = log_segmented::Recall(*file_system_, options_.directory, &bytes);
     if (!status.ok() || bytes.empty()) return status;
     const int32_t code = writer->write(writer->self, {bytes.data(), bytes.size()});
-    return code == KW_OK ? Status() : Error(code, "recall: the writer took nothing");
+    return code == KW_OK ? Status() : Error(code, "recall: the writer rejected the data");
   }
 
  private:
@@ -129,9 +129,10 @@ int32_t LogPlugin::Create(const kw_host* host, const ConfigReader& config, std::
 }
 
 constexpr kw_config_field kFields[] = {
-    {"dir", "path", nullptr, "Directory of the log; made if missing. On a disk with low flush latency."},
+    {"dir", "path", nullptr,
+     "Directory of the Raft log. It is created if it is missing. Use a disk with low fsync latency."},
     {"segment_bytes", "bytes(16384..2147483648)", "64MiB",
-     "Size of one segment file; up to three more than needed are kept."},
+     "Size of one segment file. Up to three spare segments are kept."},
 };
 constexpr const char* kProvides[] = {KW_LOG_STORE, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, nullptr};

@@ -142,7 +142,7 @@ TEST_F(LogPluginTest, KeepsWhatAVolatileStoreForgets) {
   kw_plugin* plugin = Create();
   ASSERT_EQ(plugin->start(plugin, &error_), KW_OK) << error_.text;
   EXPECT_EQ(Table(plugin).recall(plugin, &writer, &error_), KW_DATA_LOSS);
-  EXPECT_NE(std::string(error_.text).find("/KEPT: its checksum is wrong"), std::string::npos) << error_.text;
+  EXPECT_NE(std::string(error_.text).find("/KEPT: checksum mismatch"), std::string::npos) << error_.text;
   End(plugin);
 }
 
@@ -162,7 +162,7 @@ TEST_F(LogPluginTest, ALogWhoseFilesAreGoneIsNotANewOne) {
   plugin = Create();
   ASSERT_EQ(plugin->start(plugin, &error_), KW_OK) << error_.text;
   EXPECT_EQ(Table(plugin).recover(plugin, &state, &bounds, &error_), KW_DATA_LOSS);
-  EXPECT_NE(std::string(error_.text).find("the files of the log are gone"), std::string::npos) << error_.text;
+  EXPECT_NE(std::string(error_.text).find("all segment files are missing"), std::string::npos) << error_.text;
 
   // As after `keywayctl member recover`, which goes on without it.
   kw_log_salvage rest{};

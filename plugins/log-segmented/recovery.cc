@@ -26,9 +26,9 @@ class Recovery {
   Status Run() {
     if (Status status = OpenSegments(); !status.ok()) return status;
     if (segments_.empty() && has_kept_) {  // Which is written later than the first segment.
-      return Error(KW_DATA_LOSS, "the files of the log are gone, all but " + std::string(kKeptName) +
-                                     " (in " + directory_ +
-                                     "), and with them votes and acknowledged entries");
+      return Error(KW_DATA_LOSS, "all segment files are missing; the only file left is " +
+                                     std::string(kKeptName) + " (in " + directory_ +
+                                     "). Votes and acknowledged entries are lost");
     }
     if (segments_.empty()) return StartNew();
     if (Status status = FindEnd(); !status.ok()) return status;
@@ -119,8 +119,8 @@ class Recovery {
       if (MayHaveLostRecords(segment.header, bytes_.size(), result.end_offset,
                              result.stray_sequence_max != 0)) {
         return Damage(segment.name(), bytes_.size(),
-                      "the file ends here; it had " + std::to_string(segment.header.file_bytes) +
-                          " bytes, and records may have been among them");
+                      "the file is truncated; it had " + std::to_string(segment.header.file_bytes) +
+                          " bytes, and the missing part may have held records");
       }
       if (result.flush_count > 0) {
         last_ = result;

@@ -35,11 +35,11 @@ class Finder {
     }
     if (unreadable_number_ > newest.segment->header.number) {
       return Damage(SegmentName(unreadable_number_) +
-                    ", the last segment, has a damaged header: what was in it cannot be known");
+                    ", the last segment, has a damaged header, so its entries are unknown");
     }
     if (cut_number_ >= newest.segment->header.number) {
       return Damage(SegmentName(cut_number_) +
-                    ", the last segment, has lost its end: what was in it cannot be known");
+                    ", the last segment, is truncated, so its entries are unknown");
     }
     out_.chain = newest.after;
     out_.result.hard_state = newest.commit.hard_state;
@@ -179,7 +179,7 @@ class Finder {
   std::vector<Salvage::Entry> entries_;
   uint64_t sequence_max_ = 0;
   uint64_t unreadable_number_ = 0;  // The highest one,
-  uint64_t cut_number_ = 0;         // and the highest that has lost its end.
+  uint64_t cut_number_ = 0;         // and the highest that is truncated.
 };
 
 }  // namespace

@@ -236,7 +236,7 @@ TEST_F(EngineTest, SaysWhatToDoWhenTheMapIsFullAndGoesOnThen) {
 #endif
   EXPECT_EXIT((std::fputs(FillUnderALimitOnAddressSpace(directory_).c_str(), stderr), ::_exit(0)),
               ::testing::ExitedWithCode(0),
-              "has filled its map of 8388608 bytes; each start adds room: map_size");
+              "has filled its map of 8388608 bytes. Restart the node to extend the map by map_size");
 
   ASSERT_EQ(Open(), KW_OK) << error_.text;
   EXPECT_EQ(Write(Batch().Put(1, "more", std::string(64 << 20, 'v'))), KW_OK) << error_.text;
@@ -397,7 +397,7 @@ TEST_F(EngineTest, NamesThePageThatTheDiskDoesNotGive) {
   fs::resize_file(DataPath(), fs::file_size(DataPath()) / 8192 * 4096);  // What lies behind is a SIGBUS now.
 
   EXPECT_EQ(ScanAll(1), KW_DATA_LOSS);
-  EXPECT_NE(std::string(error_.text).find("the disk does not give page "), std::string::npos) << error_.text;
+  EXPECT_NE(std::string(error_.text).find("the disk cannot read page "), std::string::npos) << error_.text;
   EXPECT_EQ(ScanAll(0), KW_OK) << "the others are read still";
 }
 
@@ -578,7 +578,7 @@ TEST_F(EngineTest, SaysWhyItTakesNoMoreJobs) {
   }
 
   EXPECT_EQ(jobs.back().code, KW_RESOURCE_EXHAUSTED);
-  EXPECT_EQ(jobs.back().error, "8 copies and reclaims wait already");
+  EXPECT_EQ(jobs.back().error, "8 checkpoints or defragmentations are already queued. Try again later");
   all_asked.count_down();
   engine_->Close();
   for (const Job& job : jobs) EXPECT_NE(job.code, KW_PENDING);

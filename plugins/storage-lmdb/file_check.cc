@@ -71,9 +71,9 @@ class Checker {
     pages_left_ -= 1;
     std::vector<uint8_t> page;
     if (number > file_bytes_ / page_bytes_ || !Read(number * page_bytes_, page_bytes_, &page)) {
-      return Problem(number, "behind the end of the file");
+      return Problem(number, "beyond the end of the file");
     }
-    if (Load<uint64_t>(page.data()) != number) return Problem(number, "has another number");
+    if (Load<uint64_t>(page.data()) != number) return Problem(number, "has a wrong page number");
     const uint16_t kind = Load<uint16_t>(page.data() + 10) & kKindMask;
     if (kind != kBranch && kind != kLeaf) return Problem(number, "is neither branch nor leaf");
     const uint16_t lower = Load<uint16_t>(page.data() + 12);
@@ -106,15 +106,15 @@ class Checker {
   void Overflow(uint64_t number, uint64_t data_bytes) {
     std::vector<uint8_t> header;
     if (number > file_bytes_ / page_bytes_ || !Read(number * page_bytes_, kPageHeaderBytes, &header)) {
-      return Problem(number, "behind the end of the file");
+      return Problem(number, "beyond the end of the file");
     }
     if ((Load<uint16_t>(header.data() + 10) & kKindMask) != kOverflow) {
-      return Problem(number, "is no overflow page");
+      return Problem(number, "is not an overflow page");
     }
     const uint64_t pages = Load<uint32_t>(header.data() + 12);
     if (pages * page_bytes_ < kPageHeaderBytes + data_bytes) return Problem(number, "is too short");
     if ((number + pages) * page_bytes_ > file_bytes_) {
-      Problem(number, "ends behind the end of the file");
+      Problem(number, "ends beyond the end of the file");
     }
   }
 

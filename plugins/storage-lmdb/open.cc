@@ -78,12 +78,12 @@ int32_t Engine::Failed(kw_error* error, const char* call, int result) const {
   }
   if (result == MDB_MAP_FULL) {
     return Fail(error, code, DataPath(), ": the file has filled its map of ", map_bytes_,
-                " bytes; each start adds room: map_size, as far as ulimit -v allows");
+                " bytes. Restart the node to extend the map by map_size, and check ulimit -v");
   }
   if (result == kUnreadable) {
     if (bad_address == 0 || map_ == nullptr)
       return Fail(error, code, DataPath(), ": ", call, ": a page is damaged");
-    return Fail(error, code, DataPath(), ": ", call, ": the disk does not give page ",
+    return Fail(error, code, DataPath(), ": ", call, ": the disk cannot read page ",
                 (bad_address - reinterpret_cast<uintptr_t>(map_)) / page_bytes_);
   }
   return FailDetail(error, code, detail, DataPath(), ": ", call, ": ", std::string_view(mdb_strerror(result)),

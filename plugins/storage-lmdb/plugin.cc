@@ -28,11 +28,12 @@ void Engine::Check(const OptionCheck& check) {
 namespace {
 
 constexpr kw_config_field kFields[] = {
-    {"dir", "path", nullptr, "Directory of the store; made if missing."},
+    {"dir", "path", nullptr, "Directory of the store. It is created if it is missing."},
     {"map_size", "bytes(1048576..70368744177664)", "64GiB",
-     "Address space for the file to grow in, not memory and not disk; twice the size of the disk if that is "
-     "more."},
-    {"max_readers", "int(16..65536)", "1024", "Views that can be open at the same time."},
+     "Minimum address space that is reserved for the file to grow. It uses no memory or disk space. Twice "
+     "the size of the disk is reserved if that is larger."},
+    {"max_readers", "int(16..65536)", "1024",
+     "Maximum number of read transactions that are open at the same time."},
 };
 constexpr const char* kProvides[] = {KW_KV_STORE, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, nullptr};

@@ -219,7 +219,8 @@ int32_t Engine::Enqueue(Job job) {
   const bool is_stopping = stopping_;
   lock.unlock();
   if (is_stopping) return Refuse(job.completion, KW_UNAVAILABLE, "the store is stopping");
-  return Refuse(job.completion, KW_RESOURCE_EXHAUSTED, kJobsMax, " copies and reclaims wait already");
+  return Refuse(job.completion, KW_RESOURCE_EXHAUSTED, kJobsMax,
+                " checkpoints or defragmentations are already queued. Try again later");
 }
 
 void Engine::RunWorker() {

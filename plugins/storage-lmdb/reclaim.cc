@@ -178,15 +178,17 @@ int32_t Engine::RunReclaim(kw_error* error) {
   const uint64_t before = disk_bytes_;
   uint64_t next_page = 0;
   const int committed = CommitAgain();
-  if (committed != 0) return Failed(error, "giving disk space back", committed);
+  if (committed != 0) return Failed(error, "releasing disk space", committed);
   for (bool is_done = false; !is_done;) {
     if (std::lock_guard lock(worker_mutex_); stopping_)
       return Fail(error, KW_CANCELLED, "the store was stopped");
     const int result = PunchSome(&next_page, &is_done);
     if (result == EOPNOTSUPP) {
-      return Fail(error, KW_UNIMPLEMENTED, DataPath(), ": this file system gives no part of a file back");
+      return Fail(error, KW_UNIMPLEMENTED, DataPath(),
+                  ": this file system cannot release parts of a file. Stop the member and run `keywayctl "
+                  "defrag --data-dir`");
     }
-    if (result != 0) return Failed(error, "giving disk space back", result);
+    if (result != 0) return Failed(error, "releasing disk space", result);
   }
   RefreshDiskBytes();
   log_.Info("space_given_back", {{"disk_bytes_before", before}, {"disk_bytes", disk_bytes_.load()}});

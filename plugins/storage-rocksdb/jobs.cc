@@ -50,7 +50,8 @@ int32_t Engine::Enqueue(Job job) {
   const bool is_stopping = stopping_;
   lock.unlock();
   if (is_stopping) return Refuse(job.completion, KW_UNAVAILABLE, "the store is stopping");
-  return Refuse(job.completion, KW_RESOURCE_EXHAUSTED, kJobsMax, " copies and reclaims wait already");
+  return Refuse(job.completion, KW_RESOURCE_EXHAUSTED, kJobsMax,
+                " checkpoints or defragmentations are already queued. Try again later");
 }
 
 void Engine::RunWorker() {
@@ -102,8 +103,8 @@ int32_t Engine::RunReclaim(kw_error* error) {
     if (database_->DisableFileDeletions().ok())
       EnableFileDeletions(database_.get()).PermitUncheckedError();
     return Fail(error, KW_RESOURCE_EXHAUSTED, options_.directory,
-                ": the disk has no room for a copy of what is in use, up to ", disk_bytes_.load(),
-                " bytes, and a margin of ", ReclaimMarginBytes(), "; make room and ask again");
+                ": not enough disk space to defragment: it needs up to ", disk_bytes_.load(),
+                " bytes plus a margin of ", ReclaimMarginBytes(), ". Free some space and try again");
   }
   if (!status.ok()) return Failed(error, "compact", status);
   RefreshStats(database_.get());

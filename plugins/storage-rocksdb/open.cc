@@ -67,7 +67,8 @@ int32_t CheckFiles(const std::string& path, bool is_cache_sound, bool* is_new, k
   *is_new = !has_current && !has_tables;
   if (*is_new || (has_current && !rocksdb::ReadFileToString(files, current, &text).ok())) return KW_OK;
   if (text == manifest || (has_current && manifests != 1)) return KW_OK;
-  if (manifests != 1) return Fail(error, KW_DATA_LOSS, current, ": missing, but there are tables beside it");
+  if (manifests != 1)
+    return Fail(error, KW_DATA_LOSS, current, ": missing, although the directory holds table files");
   rocksdb::Status status = rocksdb::WriteStringToFile(files, manifest, draft, /*should_sync=*/true);
   if (status.ok()) status = files->RenameFile(draft, current);
   if (status.ok()) return KW_OK;

@@ -35,7 +35,7 @@ std::string CompressionFault(const std::string& name) {
   const auto there = rocksdb::GetSupportedCompressions();
   rocksdb::CompressionType type;
   if (FindCompression(name, &type) && std::find(there.begin(), there.end(), type) != there.end()) return "";
-  return "\"" + name + "\": this RocksDB was built without it; \"none\" is always there";
+  return "\"" + name + "\": this RocksDB was built without it; \"none\" is always available";
 }
 
 }  // namespace
@@ -67,18 +67,18 @@ void Engine::Check(const OptionCheck& check) {
 namespace {
 
 constexpr kw_config_field kFields[] = {
-    {"dir", "path", nullptr, "Directory of the store; made if missing."},
+    {"dir", "path", nullptr, "Directory of the store. It is created if it is missing."},
     {"compression", "enum(none|snappy|zlib|bzip2|lz4|lz4hc|zstd)", "lz4",
-     "How blocks of tables are compressed from now on; older ones stay as they are."},
+     "Compression of new table files. Existing files stay as they are."},
     {"block_cache", "bytes(1048576..1099511627776)", "32MiB",
-     "Memory for blocks of tables, their indexes and filters; the kernel caches records beside it."},
+     "Size of the block cache, including indexes and filters. It is separate from [cache] bytes."},
     {"write_buffer", "bytes(1048576..1073741824)", "16MiB",
-     "Memory for what is not yet in a table; twice this while one is written."},
-    {"max_background_jobs", "int(2..64)", "4", "Threads that write and merge tables."},
-    {"max_open_files", "int(64..1000000)", "512", "Tables kept open."},
+     "Size of the memtable. Memory use doubles while one is flushed."},
+    {"max_background_jobs", "int(2..64)", "4", "Number of threads for flushes and compactions."},
+    {"max_open_files", "int(64..1000000)", "512", "Maximum number of table files that are kept open."},
     {"wal", "bool", "false",
-     "Sync a log of RocksDB's own instead of writing a table at each sync: fewer small tables, but what "
-     "is written goes to the disk twice."},
+     "Use RocksDB's write-ahead log instead of flushing a table file at each sync. This creates fewer small "
+     "files, but writes all data twice."},
 };
 constexpr const char* kProvides[] = {KW_KV_STORE, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, nullptr};

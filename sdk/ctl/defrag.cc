@@ -61,17 +61,20 @@ std::string Defrag(const fs::path& directory, const std::string& plugin) {
 int RunDefragOfDirectory(const std::string& name) {
   std::string plugin;
   std::string error = PluginOfDirectory(name, &plugin);
-  if (!error.empty()) return Fail(kError, error + ": `store rewrite` copies a store from wherever it is");
+  if (!error.empty())
+    return Fail(kError, error + ". For a store in another location, use `keywayctl store rewrite`");
   const fs::path directory = fs::canonical(name);
   const int lock = ::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (lock < 0 || ::flock(lock, LOCK_EX | LOCK_NB) != 0) {
-    return Fail(kError, name + ": " + (lock < 0 ? std::strerror(errno) : "another defrag is at work here"));
+    return Fail(
+        kError,
+        name + ": " + (lock < 0 ? std::strerror(errno) : "another defrag is running in this directory"));
   }
   const uint64_t before = BytesOf(directory / "storage");
   error = Defrag(directory, plugin);
   if (error.empty()) {
-    PrintLine("Finished defragmenting " + name + ": its store takes " +
-              ByteSize(BytesOf(directory / "storage")) + ", and took " + ByteSize(before));
+    PrintLine("Finished defragmenting " + name + ": the store takes " +
+              ByteSize(BytesOf(directory / "storage")) + " instead of " + ByteSize(before));
   }
   ::close(lock);
   return error.empty() ? static_cast<int>(kOk) : Fail(kError, error);

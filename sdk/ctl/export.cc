@@ -111,9 +111,11 @@ std::string ReadItems(Keywayd* keywayd, EtcdFile* file, bbolt::Layout* layout,
   std::string error;
   for (std::string bytes; error.empty();) {
     unsigned char head[4];
-    if (!keywayd->ReadBytes(reinterpret_cast<char*>(head), sizeof head)) return "keywayd ended too early";
+    if (!keywayd->ReadBytes(reinterpret_cast<char*>(head), sizeof head))
+      return "keywayd exited before the export was complete";
     bytes.resize(head[0] | head[1] << 8 | head[2] << 16 | static_cast<size_t>(head[3]) << 24);
-    if (bytes.empty() || !keywayd->ReadBytes(bytes.data(), bytes.size())) return "keywayd ended too early";
+    if (bytes.empty() || !keywayd->ReadBytes(bytes.data(), bytes.size()))
+      return "keywayd exited before the export was complete";
     ItemReader item(std::string_view(bytes).substr(1));
     switch (bytes[0]) {
       case 'l':

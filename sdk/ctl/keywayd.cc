@@ -84,7 +84,7 @@ std::string Keywayd::ReadUntil(std::string_view end, Said* said) {
     if (name == end || name == "error") return value;
     (*said)[name].push_back(value);
   }
-  return "keywayd ended without an answer";
+  return "keywayd exited without a result";
 }
 
 void VisitConfig(Keywayd* check, const std::function<void(const ConfigLine&)>& visit) {
@@ -113,7 +113,7 @@ std::string StoreOf(const std::string& config_file, std::vector<std::string> wor
     const bool is_store = line.section == "[storage]" && line.key == "dir";
     if ((is_data || is_store) && !line.value.empty()) *out = line.value;
   });
-  return out->empty() ? config_file + " has errors, so it is not known whose data it names" : "";
+  return out->empty() ? config_file + " has errors, so its data directory cannot be determined" : "";
 }
 
 }  // namespace keyway::ctl

@@ -72,8 +72,7 @@ std::string CopyDirectory(const fs::path& from, const fs::path& to) {
   const Descriptor lock(from / kLock, O_RDONLY);
   if (lock < 0 && errno != ENOENT) return Why(from / kLock);
   if (lock >= 0 && ::flock(lock, LOCK_SH | LOCK_NB) != 0) {
-    return from.string() +
-           " is in use: a node runs with it. Take a backup of that with --endpoints, or stop it first";
+    return from.string() + " is in use by a running node. Stop the node, or back it up with --endpoints";
   }
   std::error_code code;
   std::string error;
@@ -117,7 +116,7 @@ std::string PluginOfDirectory(const std::string& directory, std::string* plugin)
 std::string ConfigOfDirectory(const std::string& directory, std::string* out) {
   std::string plugin;
   if (const std::string error = PluginOfDirectory(directory, &plugin); !error.empty()) {
-    return error + ": name the member's configuration instead, with --config FILE";
+    return error + ". Specify the member's configuration instead, with --config FILE";
   }
   std::error_code code;
   const fs::path data = fs::canonical(directory, code);
@@ -164,8 +163,8 @@ std::string MemberCopy::Make(const std::string& data_directory, const std::strin
   is_made_ = fs::create_directory(place_, code);
   if (!is_made_) {
     return place_ + ": " + (code ? code.message() : "File exists") +
-           ": the member's data are copied there for a while. Name another file, or remove what a killed "
-           "export has left";
+           ". The export needs this directory for a temporary copy of the data. Choose another file name, or "
+           "delete the directory if an interrupted export left it";
   }
   DeleteWhenStopped(place_);
   error = CopyDirectory(store_, fs::path(place_) / "storage");
@@ -197,9 +196,9 @@ std::string MemberCopy::ReadConfig(const std::string& data_directory, const std:
       config_ += line.text + "\n";
     }
   });
-  if (config_.empty()) return config_file + " has errors, so it is not known whose data it names";
+  if (config_.empty()) return config_file + " has errors, so its data directory cannot be determined";
   return store_.empty() || log_.empty()
-             ? "[storage] or [log] has no `dir`: what its plugin keeps cannot be copied"
+             ? "the [storage] or [log] plugin has no option `dir`, so its files cannot be copied"
              : "";
 }
 

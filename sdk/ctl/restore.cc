@@ -44,7 +44,9 @@ class Chain {
       std::string error = OpenBackup(path, checksum, endpoint, directory, file.get());
       if (error.empty() && !files_.empty()) error = CheckFollows(*file, *files_.back());
       if (error.empty() && files_.empty() && file->is_increment()) {
-        error = path + " is an increment: name the backups that it follows before it, the full one first";
+        error =
+            path +
+            " is an incremental backup. List the full backup first, then each incremental backup in order";
       }
       if (!error.empty()) return error;
       files_.push_back(std::move(file));
@@ -55,12 +57,12 @@ class Chain {
   std::string CutAt(int64_t revision) {
     revision_ = revision == 0 ? last().summary().end() : revision;
     if (revision_ > last().summary().end()) {
-      return "revision " + std::to_string(revision_) + " is not there yet: " + last().path() + " ends at " +
-             std::to_string(last().summary().end());
+      return "revision " + std::to_string(revision_) + " is not in the backup: " + last().path() +
+             " ends at " + std::to_string(last().summary().end());
     }
     while (files_.size() > 1 && last().base_end() >= revision_) files_.pop_back();
     if (revision_ >= last().summary().compact_revision) return "";
-    return "revision " + std::to_string(revision_) + " is not there any more: " + last().path() +
+    return "revision " + std::to_string(revision_) + " is no longer in the backup: " + last().path() +
            " was compacted up to " + std::to_string(last().summary().compact_revision);
   }
   const BackupFile& last() const { return *files_.back(); }
@@ -242,7 +244,7 @@ std::string ReadLog(const fs::path& path, uint64_t* last) {
     const bool is_known = kind != 0 && kind <= kLastKind && !(kind == kState && has_command);
     if (!is_record || !is_known || sum != checksum) {
       return path.string() + " is damaged at byte " + std::to_string(at) +
-             ": what was written last may be behind that, and only there";
+             ", so the latest writes may be missing from the database";
     }
     at += sizeof head + count + padding;
     if (kind == kEntry) *last = index;
@@ -266,14 +268,14 @@ std::string CheckLog(const BackupFile& file) {
   });
   const fs::path directory = folder.parent_path() / "wal";
   const std::string advice =
-      ". Start that etcd once more and stop it in order, or take a backup of it with `snapshot save`; "
-      "--skip-log-check takes what the database has";
+      ". Start that etcd again and stop it cleanly, or back it up with `snapshot save`; --skip-log-check "
+      "imports the database as it is";
   std::set<fs::path> files;  // Their names ascend.
   for (fs::directory_iterator at(directory, code), end; !code && at != end; at.increment(code)) {
     if (at->path().extension() == ".wal") files.insert(at->path());
   }
   if (files.empty()) {
-    return "what was written last may be in the log only, and " + directory.string() + " has none" +
+    return "the latest writes may be only in etcd's WAL, but " + directory.string() + " has no WAL files" +
            (code ? ": " + code.message() : "") + advice;
   }
   for (auto path = files.rbegin(); path != files.rend() && last == 0; ++path) {
@@ -281,12 +283,12 @@ std::string CheckLog(const BackupFile& file) {
   }
   if (last <= applied) return "";
   if (!is_exact && applied != 0) {
-    std::fprintf(stderr, "Note: the latest writes are missing if this etcd was not stopped in order%s\n",
+    std::fprintf(stderr, "Note: the latest writes are missing if this etcd was not stopped cleanly%s\n",
                  advice.substr(0, advice.find(';')).c_str());
     return "";
   }
   return file.path() + " lacks the latest writes: it ends at entry " + std::to_string(applied) +
-         " of the log, which has " + std::to_string(last) + advice;
+         ", but the WAL ends at entry " + std::to_string(last) + advice;
 }
 
 // The configuration that the flags of etcdutl stand for. An error text, or nothing and `out`.
@@ -306,7 +308,7 @@ std::string ConfigOf(const RestoreFlags& flags, std::string* out) {
       (!members.contains(name) || std::set<std::string>(urls.begin(), urls.end()) !=
                                       std::set<std::string>(members[name].begin(), members[name].end()))) {
     return "--initial-advertise-peer-urls has " + flags.peer_urls +
-           ", which is not what --initial-cluster has for \"" + name + "\"";
+           ", which differs from the URLs in --initial-cluster for \"" + name + "\"";
   }
   *out = "[node]\nname = " + Json(name).dump() + "\ndata_dir = " + Json(flags.data_directory).dump() +
          "\n[cluster]\ntoken = " + Json(given(flags.token, "keyway-cluster")).dump() +
@@ -321,7 +323,7 @@ std::string ConfigOf(const RestoreFlags& flags, std::string* out) {
 std::string TakePlace(fs::path store) {
   std::error_code code;
   if (fs::exists(store, code) && !fs::is_empty(store, code)) {
-    return store.string() + " is not empty: a backup is restored into a new directory only";
+    return store.string() + " is not empty. Restore into an empty or new directory";
   }
   for (store = fs::absolute(store, code); !fs::exists(store, code) && store.has_relative_path();) {
     store = store.parent_path();
@@ -331,8 +333,8 @@ std::string TakePlace(fs::path store) {
   const std::string fault = WalkPath(store, [&](const std::string& place, const struct stat& info) {
     if (::geteuid() == 0 && is_in_open_folder && !IsTrusted(info.st_uid)) {
       return place + " belongs to user " + std::to_string(info.st_uid) +
-             ", who would get the data, and anybody may have made it there: restore as that user, or "
-             "elsewhere";
+             ", who would get the data, and any user could have created it there. Restore as that user, or "
+             "choose another directory";
     }
     if (!S_ISLNK(info.st_mode)) is_in_open_folder = (info.st_mode & S_IWOTH) != 0;
     return std::string();
@@ -359,7 +361,7 @@ std::string Restore(const Chain& chain, const RestoreFlags& flags) {
   if (!error.empty()) return error;
   Sender(&keywayd).SendAll(chain, flags);
   std::string answer;
-  if (!keywayd.Read(&answer)) return "keywayd ended without an answer";
+  if (!keywayd.Read(&answer)) return "keywayd exited without a result";
   return answer.starts_with("error=") ? answer.substr(6) : "";
 }
 
@@ -367,10 +369,11 @@ std::string Restore(const Chain& chain, const RestoreFlags& flags) {
 
 std::string CheckPlaceFlags(const RestoreFlags& flags) {
   if (flags.data_directory.empty() && flags.config_file.empty()) {
-    return "give --config, or --data-dir and what [cluster.members] would say";
+    return "specify --config, or --data-dir with --name and --initial-cluster";
   }
   if (!flags.config_file.empty() && !flags.WithoutConfig().empty()) {
-    return "the name, the members, the token and the log's directory are those of --config";
+    return "--config cannot be combined with --name, --initial-cluster, --initial-cluster-token, "
+           "--initial-advertise-peer-urls or --wal-dir";
   }
   return "";
 }
@@ -396,15 +399,17 @@ std::string CheckState(const RestoreFlags& flags) {
   });
   if (member_count < 2 || state != "new") return "";
   return "write [cluster] state = \"existing\" into " + flags.config_file +
-         " and into the configuration of each other member first: with \"new\", those without data would " +
-         "found a cluster of their own";
+         " and into the configuration of every other member first. With \"new\", members without data "
+         "would " +
+         "bootstrap a separate, empty cluster";
 }
 
 int RunRestore(const Context& context, const RestoreFlags& flags, BackupFile::Checksum checksum) {
   const std::string fault = CheckPlaceFlags(flags);
   if (!fault.empty()) return Fail(kBadArguments, fault);
   if (flags.bump < 0 || (flags.bump != 0) != flags.marks_compacted) {
-    return Fail(kBadArguments, "--bump-revision and --mark-compacted belong together");
+    return Fail(kBadArguments,
+                "--bump-revision needs a positive value and must be used together with --mark-compacted");
   }
   // What comes from a bucket is put beside the new data, where there has to be room for as much.
   std::string store, error;
@@ -417,8 +422,8 @@ int RunRestore(const Context& context, const RestoreFlags& flags, BackupFile::Ch
   if (error.empty()) error = chain.CutAt(flags.revision);
   if (error.empty() && flags.bump > kRevisionMax - chain.revision()) {
     error = "revision " + std::to_string(chain.revision()) + " and --bump-revision " +
-            std::to_string(flags.bump) + " are more than the " + std::to_string(kRevisionMax) +
-            " that leave room to write";
+            std::to_string(flags.bump) + " exceed the limit of " + std::to_string(kRevisionMax) +
+            " for a restored revision";
   }
   if (!error.empty()) return Fail(kInvalidInput, error);
   error = Restore(chain, flags);
@@ -430,9 +435,9 @@ int RunRestore(const Context& context, const RestoreFlags& flags, BackupFile::Ch
     return kOk;
   }
   PrintLine("Restored up to revision " + std::to_string(chain.revision()) +
-            ". Do the same for each member of the new cluster, with the same files, before any of them "
-            "starts, and write [cluster] state = \"existing\" into the configuration of each: with "
-            "\"new\", those that were not restored would serve an empty store.");
+            ". Restore the same files on every member of the new cluster before you start any of them. Set "
+            "[cluster] state = \"existing\" on every member: with \"new\", members that were not restored "
+            "would serve an empty store.");
   if (!flags.log_directory.empty()) {
     PrintLine("The log is not in the data directory: write [log] dir = " + Json(flags.log_directory).dump() +
               " into the configuration, too.");
@@ -441,15 +446,18 @@ int RunRestore(const Context& context, const RestoreFlags& flags, BackupFile::Ch
 }
 
 void AddPlaceFlags(Command* command, RestoreFlags* flags) {
-  command->Add("config", &flags->config_file, "the configuration of the member (TOML)")
-      ->Add("data-dir", &flags->data_directory, "where to, if not as configured; empty or not there")
-      ->Add("name", &flags->name, "without --config: the member's name")
+  command->Add("config", &flags->config_file, "The member's configuration file.")
+      ->Add("data-dir", &flags->data_directory,
+            "The data directory to create. It must be empty or missing. The default comes from --config; "
+            "without that, `snapshot restore` uses NAME.etcd.")
+      ->Add("name", &flags->name, "The member's name, if there is no --config. The default is \"default\".")
       ->Add("initial-cluster", &flags->cluster,
-            "without --config: NAME=URL of all members, with commas between")
-      ->Add("initial-cluster-token", &flags->token, "without --config: the token of [cluster]")
+            "All members as NAME=PEER_URL, separated by commas, if there is no --config.")
+      ->Add("initial-cluster-token", &flags->token, "The cluster token, if there is no --config.")
       ->Add("initial-advertise-peer-urls", &flags->peer_urls,
-            "without --config: this member's URLs, as --initial-cluster has them")
-      ->Add("wal-dir", &flags->log_directory, "without --config: where the log goes, if not into --data-dir");
+            "This member's peer URLs, if there is no --config. They must match --initial-cluster.")
+      ->Add("wal-dir", &flags->log_directory,
+            "The directory of the Raft log, if there is no --config. The default is inside --data-dir.");
 }
 
 namespace {
@@ -458,10 +466,12 @@ void AddRestoreFlags(Command* command, RestoreFlags* flags) {
   AddPlaceFlags(command, flags);
   command
       ->Add("skip-log-check", &flags->skips_log,
-            "of an etcd's directory: take it though its log has more, which is lost")
-      ->Add("bump-revision", &flags->bump, "raise the revision by this, so that no client has seen it yet")
+            "Import even if etcd's WAL is ahead of its database. Those writes are lost.")
+      ->Add("bump-revision", &flags->bump,
+            "Add this number to the revision, so that it exceeds every revision that clients have seen. It "
+            "needs --mark-compacted.")
       ->Add("mark-compacted", &flags->marks_compacted,
-            "with --bump-revision: whoever watches or reads earlier revisions is told to begin anew");
+            "Mark all revisions before the bumped one as compacted, so that clients read everything again.");
 }
 
 }  // namespace
@@ -470,10 +480,10 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
                         const Context* context) {
   auto flags = std::make_shared<RestoreFlags>();
   Command* const restore = snapshot->Add(
-      "restore <file> [increments]", "Make a data directory out of a backup",
+      "restore <file> [increments]", "Create a data directory from a backup",
       [=](const Arguments& arguments) {
         if (arguments.empty())
-          return Fail(kBadArguments, "name the backup, and behind it its increments in their order");
+          return Fail(kBadArguments, "specify the full backup, followed by any incremental backups in order");
         flags->files = arguments;
         flags->s3_endpoint = *s3_endpoint;
         if (flags->data_directory.empty() &&
@@ -483,21 +493,21 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
         return RunRestore(*context, *flags, BackupFile::Checksum::kNeeded);
       });
   AddRestoreFlags(restore, flags.get());
-  restore->Add("revision", &flags->revision, "go back to this revision")
+  restore->Add("revision", &flags->revision, "Restore up to this revision. 0 means the newest one.")
       ->Add("initial-memory-map-size", &flags->ignored_map_bytes,
-            "changes nothing: the store grows as it needs")
-      ->Add("skip-hash-check", &flags->skips_checksum, "take it without its checksum, or with a wrong one");
+            "Accepted for compatibility with etcdutl. It has no effect.")
+      ->Add("skip-hash-check", &flags->skips_checksum, "Restore even if the checksum is missing or wrong.");
   auto from = std::make_shared<RestoreFlags>();
-  Command* const import =
-      root->Add("import <file>", "Make a data directory out of an etcd's, which is stopped",
-                [=](const Arguments& arguments) {
-                  if (arguments.size() != 1)
-                    return Fail(kBadArguments, "name its data directory, its member/snap/db, or a backup");
-                  std::error_code code;
-                  const bool is_directory = fs::is_directory(arguments[0], code);
-                  from->files = {arguments[0] + (is_directory ? "/member/snap/db" : "")};
-                  return RunRestore(*context, *from, BackupFile::Checksum::kIfThere);
-                });
+  Command* const import = root->Add(
+      "import <file>", "Create a data directory from the data of a stopped etcd",
+      [=](const Arguments& arguments) {
+        if (arguments.size() != 1)
+          return Fail(kBadArguments, "specify etcd's data directory, its member/snap/db, or a backup");
+        std::error_code code;
+        const bool is_directory = fs::is_directory(arguments[0], code);
+        from->files = {arguments[0] + (is_directory ? "/member/snap/db" : "")};
+        return RunRestore(*context, *from, BackupFile::Checksum::kIfThere);
+      });
   AddRestoreFlags(import, from.get());
 }
 

@@ -71,7 +71,9 @@ class WorkDirectory {
     struct stat info;
     if (::lstat(path_.c_str(), &info) != 0) return ErrnoText(path_, "lstat");
     if (!S_ISDIR(info.st_mode) || info.st_uid != ::geteuid() || (info.st_mode & 022) != 0) {
-      return path_ + ": is needed for the work, and was not left by a rewrite of this user: remove it";
+      return path_ +
+             ": the rewrite needs this path as its work directory, but it was not created by a rewrite of "
+             "this user. Remove it";
     }
     const std::string lock = path_ + "/LOCK";
     lock_ = ::open(lock.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
@@ -79,7 +81,7 @@ class WorkDirectory {
     if (::flock(lock_, LOCK_EX | LOCK_NB) != 0) {
       ::close(lock_);
       lock_ = -1;
-      return path_ + ": another rewrite is at work here";
+      return path_ + ": another rewrite is running in this directory";
     }
     std::error_code code;
     fs::remove_all(store(), code);
@@ -106,14 +108,14 @@ std::string CheckPlaces(const std::string& from, const std::string& to) {
   std::error_code code;
   if (!fs::is_directory(from, code)) return from + ": no such directory";
   if (fs::is_empty(from, code)) return from + ": an empty directory, not a store";
-  if (fs::is_symlink(to, code)) return to + ": a link to what is not there";  // Others are resolved.
-  if (fs::exists(to, code) && !fs::is_directory(to, code)) return to + ": is no directory";
+  if (fs::is_symlink(to, code)) return to + ": a link whose target does not exist";  // Others are resolved.
+  if (fs::exists(to, code) && !fs::is_directory(to, code)) return to + ": not a directory";
   if (IsMountPoint(to)) {
     return to +
-           ": a file system is mounted here, and the copy takes the place of a directory; name one in it";
+           ": a file system is mounted here, so the copy cannot be renamed to it. Specify a subdirectory";
   }
   if (fs::is_directory(to, code) && !fs::is_empty(to, code)) {
-    return to + ": not empty; give a directory that is empty or does not exist";
+    return to + ": not empty. Specify a directory that is empty or does not exist";
   }
   if (!fs::is_directory(ParentOf(to), code)) return ParentOf(to) + ": no such directory";
   return "";
@@ -180,8 +182,8 @@ std::string Copy(StoreEngine* from, StoreEngine* to, const std::function<void(co
       ScanAll(from, sum, [&](uint32_t table, kw_slice key, kw_slice value) -> std::string {
         if (key.len > to->table().key_bytes_max || value.len > to->table().value_bytes_max) {
           return "table " + std::to_string(table) + " holds a key of " + std::to_string(key.len) +
-                 " bytes with a value of " + std::to_string(value.len) + "; " + to->id() + " takes " +
-                 std::to_string(to->table().key_bytes_max) + " and " +
+                 " bytes with a value of " + std::to_string(value.len) + "; " + to->id() +
+                 " accepts at most " + std::to_string(to->table().key_bytes_max) + " and " +
                  std::to_string(to->table().value_bytes_max);
         }
         items.push_back({table, key.len, value.len});
@@ -250,7 +252,7 @@ std::string RewriteStore(StoreEngine* from, StoreEngine* to,
   to->set_data_directory(work.store());
   error = to->Start();
   if (error.empty()) error = Copy(from, to, progress, out);
-  if (error.empty() && out->Total().pairs == 0) error = from->data_directory() + ": holds nothing";
+  if (error.empty() && out->Total().pairs == 0) error = from->data_directory() + ": the store is empty";
   to->Stop();
   if (error.empty()) error = to->Start();  // What is on the disk counts.
   if (error.empty()) error = Verify(to, *out);

@@ -67,7 +67,7 @@ class Download {
     part.read(bytes.data(), static_cast<std::streamsize>(bytes.size()));
     bytes.resize(static_cast<size_t>(part.gcount()));
     if (bytes.starts_with(kIncrementMark) != (maybe_base_ != nullptr) || !bytes.starts_with(head)) {
-      return output_->part() + " is a part of another backup";
+      return output_->part() + " belongs to another backup";
     }
     written_.Add(head);
     for (bytes.erase(0, head.size()); !bytes.empty(); bytes.resize(static_cast<size_t>(part.gcount()))) {
@@ -108,13 +108,13 @@ class Download {
       patience = kSilenceMax;
     }
     if (error.empty() && !call->has_ended()) {
-      error = client->endpoint() + ": nothing has come for " + Duration(patience);
+      error = client->endpoint() + ": no data received for " + Duration(patience);
     }
     const bool is_lost = error.empty() && client->Keep(call->status()) != kOk;
     if (is_lost && call->status().code != RpcStatus::kDeadlineExceeded) return client->error();
     if (is_lost) error = client->error();
     if (error.empty() && sent_.End() != last_) {
-      error = "what came is not what was sent: its checksum differs";
+      error = "the download is corrupt: its checksum does not match";
     }
     if (error.empty() && is_kept) Thank(client);
     if (error.empty()) error = output_->Write(maybe_base_ == nullptr ? last_ : written_.End());
@@ -214,11 +214,11 @@ std::string Save(const Context& context, BackupOutput* output, Download* downloa
     if (error.empty()) return "";
     errors += (errors.empty() ? "" : "; ") + error;
     if (!is_connected || client.status().code != RpcStatus::kUnavailable) continue;
-    std::fprintf(stderr, "%s: going on behind %s\n", error.c_str(), ByteSize(download->sent_bytes()).c_str());
+    std::fprintf(stderr, "%s: resuming after %s\n", error.c_str(), ByteSize(download->sent_bytes()).c_str());
     if (GoOn(context, download)) return "";
     if (endpoints.size() == context.flags.endpoints.size()) endpoints.push_back(endpoints[at]);  // Once more.
   }
-  return errors.empty() ? "no endpoint is given" : errors;
+  return errors.empty() ? "no endpoint was specified" : errors;
 }
 
 int RunSave(const Context& context, const SaveFlags& flags) {
@@ -228,7 +228,9 @@ int RunSave(const Context& context, const SaveFlags& flags) {
   BackupFile base;
   if (!flags.base.empty()) {
     if (output.is_stdout())
-      return Fail(kBadArguments, "an increment is checked before it is kept: name a file");
+      return Fail(kBadArguments,
+                  "an incremental backup cannot go to standard output, because it is verified before it is "
+                  "kept. Specify a file");
     std::string error = OpenBackup(flags.base, BackupFile::Checksum::kNeeded, flags.endpoint, "", &base);
     if (!error.empty()) return Fail(kInvalidInput, error);
     error = output.CheckIncrementPlace(base);
@@ -273,8 +275,8 @@ int RunStatus(const Context& context, const std::string& name, const std::string
   table.Add({hash, std::to_string(of.revision), std::to_string(of.keys), ByteSize(of.bytes), of.version});
   Print(context.flags.wants_table(false) ? table.ToString() : table.ToLines());
   if (file.is_increment()) {
-    PrintLine("An increment: what came after revision " + std::to_string(file.base_end()) +
-              " of another backup.");
+    PrintLine("This is an incremental backup. It holds the changes after revision " +
+              std::to_string(file.base_end()) + ".");
   }
   return kOk;
 }
@@ -284,7 +286,8 @@ int RunHashKv(const Context& context, const std::string& name, int64_t revision,
   BackupFile file;
   std::string error = OpenBackup(name, BackupFile::Checksum::kIfThere, endpoint, "", &file);
   if (error.empty() && file.is_increment())
-    error = name + " is an increment: restore it with what it follows first";
+    error = name +
+            " is an incremental backup, which cannot be hashed alone. Restore it with its full backup first";
   if (!error.empty()) return Fail(kInvalidInput, error);
   const int64_t compacted = file.summary().compact_revision, last = file.summary().end();
   if (revision == 0) revision = last;
@@ -344,15 +347,16 @@ int SaveSnapshot(const Context& context, const std::string& file) {
 }
 
 void AddSnapshotCommands(Command* root, const Context* context) {
-  Command* const snapshot = root->Add("snapshot", "Back up a cluster, and restore it");
+  Command* const snapshot = root->Add("snapshot", "Back up and restore a cluster");
   auto flags = std::make_shared<SaveFlags>();
   const auto save = [=](const Arguments& arguments) {
     flags->file = arguments.size() == 1 ? arguments[0] : "";
     const auto url = ParseS3Url(flags->file);
     if (flags->file.empty() || flags->file.ends_with('/') || (url && url->key.empty())) {
-      return Fail(kBadArguments, "name one file or s3://BUCKET/KEY, or - for stdout");
+      return Fail(kBadArguments, "specify one file, s3://BUCKET/KEY, or - for standard output");
     }
-    if (flags->upload_mbit_per_s < 0) return Fail(kBadArguments, "--s3-upload-mbit-per-s is less than 0");
+    if (flags->upload_mbit_per_s < 0)
+      return Fail(kBadArguments, "--s3-upload-mbit-per-s must not be negative");
     flags->has_timeout =
         std::any_of(root->flags().begin(), root->flags().end(),
                     [](const Command::Flag& flag) { return flag.name == "command-timeout" && flag.is_set; });
@@ -360,29 +364,30 @@ void AddSnapshotCommands(Command* root, const Context* context) {
   };
   AddS3Flag(snapshot, &flags->endpoint);
   Command* const to_save =
-      snapshot->Add("save <file>", "Save all that a member has, while it serves; - is stdout", save)
-          ->Add("base", &flags->base, "an earlier backup: save only what came since");
+      snapshot->Add("save <file>", "Save a backup from a running member (- is standard output)", save)
+          ->Add("base", &flags->base, "An earlier backup. Only the changes since that backup are saved.");
   Command* const to_export = AddExportCommand(root, save);
   AddS3Flag(to_export, &flags->endpoint);
   for (Command* const command : {to_save, to_export}) {
     command->Add("s3-upload-mbit-per-s", &flags->upload_mbit_per_s,
-                 "upload no faster, in Mbit/s; 0: no limit");
+                 "The upload rate limit in Mbit/s. 0 means no limit.");
   }
-  snapshot->Add("status <file>", "Check a backup, and tell what is in it", [=](const Arguments& arguments) {
-    if (arguments.size() != 1) return Fail(kBadArguments, "name one file");
-    return RunStatus(*context, arguments[0], flags->endpoint);
-  });
+  snapshot->Add("status <file>", "Verify a backup and print its hash, revision and size",
+                [=](const Arguments& arguments) {
+                  if (arguments.size() != 1) return Fail(kBadArguments, "specify exactly one file");
+                  return RunStatus(*context, arguments[0], flags->endpoint);
+                });
   auto revision = std::make_shared<int64_t>(0);
-  root->Add("hashkv <file>", "Hash of the keys of a backup, as `endpoint hashkv` has it",
+  root->Add("hashkv <file>", "Print the hash of the keys in a backup, as `endpoint hashkv` does",
             [=](const Arguments& arguments) {
-              if (arguments.size() != 1) return Fail(kBadArguments, "name one file");
+              if (arguments.size() != 1) return Fail(kBadArguments, "specify exactly one file");
               return RunHashKv(*context, arguments[0], *revision, flags->endpoint);
             })
-      ->Add("rev", revision.get(), "up to this revision");
-  snapshot->Add("list <directory>", "Tell which backups there are, also in s3://BUCKET/FOLDER",
+      ->Add("rev", revision.get(), "Hash up to this revision. 0 means the newest one.");
+  snapshot->Add("list <directory>", "List the backups in a directory or in s3://BUCKET/FOLDER",
                 [=](const Arguments& arguments) {
                   if (arguments.size() != 1)
-                    return Fail(kBadArguments, "name one directory or s3://BUCKET/FOLDER");
+                    return Fail(kBadArguments, "specify one directory or s3://BUCKET/FOLDER");
                   return RunList(*context, arguments[0], flags->endpoint);
                 });
   AddRestoreCommands(root, snapshot, &flags->endpoint, context);

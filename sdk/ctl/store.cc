@@ -82,17 +82,18 @@ int RunRewrite(const Context& context, const RewriteFlags& flags) {
   }
   Print(context.flags.wants_table(true) ? table.ToString() : table.ToLines());
   PrintLine(std::to_string(total.pairs) + " pairs copied and compared: " + destination + " (" + to.id() +
-            ") is what " + source + " (" + from.id() + ") was. Name it in [storage] before the next start.");
+            ") is identical to " + source + " (" + from.id() +
+            "). Set plugin and dir in [storage] to the copy before the next start.");
   return kOk;
 }
 
 }  // namespace
 
 void AddStoreCommands(Command* root, const Context* context) {
-  Command* const store = root->Add("store", "The store of a member that is stopped");
+  Command* const store = root->Add("store", "Manage the store of a stopped member");
   auto flags = std::make_shared<RewriteFlags>();
   store
-      ->Add("rewrite", "Copy a store into another engine, and compare",
+      ->Add("rewrite", "Copy a store to another storage engine and verify the copy",
             [=](const Arguments&) {
               if (flags->from_plugin.empty() || flags->from.empty() || flags->to_plugin.empty() ||
                   flags->to.empty()) {
@@ -100,11 +101,16 @@ void AddStoreCommands(Command* root, const Context* context) {
               }
               return RunRewrite(*context, *flags);
             })
-      ->Add("from-plugin", &flags->from_plugin, "the engine it has, or the path of its library")
-      ->Add("from", &flags->from, "an option of that engine: dir=PATH, as in [storage]")
-      ->Add("to-plugin", &flags->to_plugin, "the engine it gets, or the path of its library")
-      ->Add("to", &flags->to, "an option of the new engine: dir=PATH, empty or not there")
-      ->Add("plugin-dir", &flags->plugin_directory, "default: ../lib/keyway/plugins beside this tool");
+      ->Add("from-plugin", &flags->from_plugin,
+            "The current storage plugin, by name or by the path of its library.")
+      ->Add("from", &flags->from,
+            "An option of the current plugin as KEY=VALUE, as in [storage]. dir=PATH is required. Repeat the "
+            "flag for more options.")
+      ->Add("to-plugin", &flags->to_plugin, "The new storage plugin, by name or by the path of its library.")
+      ->Add("to", &flags->to,
+            "An option of the new plugin as KEY=VALUE. dir=PATH is required, and must be empty or missing.")
+      ->Add("plugin-dir", &flags->plugin_directory,
+            "The directory of the plugins. The default is ../lib/keyway/plugins, relative to keywayctl.");
 }
 
 }  // namespace keyway::ctl

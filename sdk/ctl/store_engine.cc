@@ -121,7 +121,7 @@ std::string PluginsIn(const std::string& directory) {
     if (file.path().extension() == ".so") names.push_back(file.path().stem());
   }
   std::sort(names.begin(), names.end());
-  return names.empty() ? "there is no plugin at all" : "there are " + Joined(names, ", ");
+  return names.empty() ? "the directory holds no plugins" : "available plugins: " + Joined(names, ", ");
 }
 
 }  // namespace
@@ -140,7 +140,8 @@ std::string StoreEngine::Load(const std::string& directory, const std::string& n
   if (library == nullptr) return dlerror();
   const auto entry = reinterpret_cast<const kw_entry* (*)()>(dlsym(library, KW_PLUGIN_ENTRY_SYMBOL));
   const kw_entry* table = entry == nullptr ? nullptr : entry();
-  if (table == nullptr || table->size < sizeof(kw_entry)) return path + ": the entry function gives no table";
+  if (table == nullptr || table->size < sizeof(kw_entry))
+    return path + ": the entry function returned no valid table";
   if (table->abi_major != KW_ABI_MAJOR) {
     return path + ": ABI major " + std::to_string(table->abi_major) + ", this tool has " +
            std::to_string(KW_ABI_MAJOR);
@@ -153,7 +154,7 @@ std::string StoreEngine::Load(const std::string& directory, const std::string& n
   for (const char* const* id = descriptor_->provides; *id != nullptr; ++id) {
     is_store = is_store || std::string_view(*id) == KW_KV_STORE;
   }
-  if (!is_store) return id_ + " provides no " KW_KV_STORE;
+  if (!is_store) return id_ + " does not provide " KW_KV_STORE;
   error = ReadOptions(*descriptor_, options, &options_);
   if (!error.empty()) return id_ + ": option " + error;
   return data_directory().empty() ? id_ + " has no option \"dir\"" : "";
@@ -196,7 +197,7 @@ std::string StoreEngine::Open() {
   }
   plugin_->destroy(plugin_);
   plugin_ = nullptr;
-  return id_ + ": " + (code == KW_OK ? "gives no table of " KW_KV_STORE : TextOf(error, code));
+  return id_ + ": " + (code == KW_OK ? "does not provide " KW_KV_STORE : TextOf(error, code));
 }
 
 void StoreEngine::Stop() {

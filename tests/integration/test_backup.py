@@ -150,7 +150,7 @@ def test_import_does_not_lose_what_only_the_log_of_a_crashed_etcd_has(make_clust
 
     for source in (old.data_dir, old.data_dir / "member/snap/db"):
         said = restore(target, source, command=("import",), code=3)
-        assert "lacks the latest writes" in said and "Start that etcd once more and stop it in order" in said
+        assert "lacks the latest writes" in said and "Start that etcd again and stop it cleanly" in said
     assert not target.data_dir.exists()
     old.start().wait_ready()
     old.stop()
@@ -264,11 +264,11 @@ def test_what_does_not_fit_is_refused_and_nothing_is_written(make_cluster, tmp_p
         ("database",): "keywayctl import",
         ("empty",): "is empty",
         ("none",): "No such file",
-        ("1.inc",): "the full one first",
+        ("1.inc",): "List the full backup first",
         ("other.db", "1.inc"): "increment of another backup",
         ("full.db", "full.db"): "is no increment",
-        ("full.db", "--revision=999"): "is not there yet",
-        ("full.db", "--mark-compacted", f"--bump-revision={2**63 - 1}"): "that leave room to write",
+        ("full.db", "--revision=999"): "is not in the backup",
+        ("full.db", "--mark-compacted", f"--bump-revision={2**63 - 1}"): "for a restored revision",
     }.items():
         names = [name if name.startswith("--") else tmp_path / name for name in files]
         assert why in restore(target, *names, code=3)
@@ -422,7 +422,7 @@ def test_a_backup_becomes_a_member_without_a_configuration(make_cluster, tmp_pat
                     "--wal-dir", log, "--initial-memory-map-size", "1000000"]  # fmt: skip
 
     wrong = ctl(*restore_line, "--initial-advertise-peer-urls=http://127.0.0.1:1", code=1)
-    assert f'not what --initial-cluster has for "{node.name}"' in wrong and not node.data_dir.exists()
+    assert f'differs from the URLs in --initial-cluster for "{node.name}"' in wrong and not node.data_dir.exists()
     said = ctl(*restore_line, "--initial-advertise-peer-urls", node.peer_url)
     assert f'write [log] dir = "{log}"' in said
 
@@ -441,7 +441,7 @@ def test_an_etcd_starts_from_a_member_that_cannot(make_cluster, need, label, tmp
     cluster = make_cluster(3, storage=storage, tls="0")
     last = cluster.followers()[0]
     put_all(last.client)
-    assert "is in use: a node runs with it" in ctl("export", tmp_path / "no.db", "--data-dir", last.data_dir, code=1)
+    assert "is in use by a running node" in ctl("export", tmp_path / "no.db", "--data-dir", last.data_dir, code=1)
     for number in range(100):
         last.client.put(b"late/%d" % number, b"v")
     expected = everything(last.client)
@@ -688,7 +688,7 @@ def test_a_rewrite_does_not_copy_all_before_it_finds_the_target_unusable(make_cl
                    "--to-plugin=storage-lmdb", f"--to=dir={to}"]  # fmt: skip
         return subprocess.run([*before, *command], capture_output=True, text=True, timeout=60)
 
-    assert "a link to what is not there" in rewrite(lost).stderr
+    assert "a link whose target does not exist" in rewrite(lost).stderr
     assert rewrite(link).returncode == 0 and link.is_symlink() and any(real.iterdir())
     for kind in ("-t tmpfs none", f"--bind {mounted}"):
         inside = ["unshare", "--map-root-user", "--mount", "sh", "-c", f'mount {kind} {mounted} && exec "$@"', "sh"]

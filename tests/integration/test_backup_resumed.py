@@ -40,7 +40,7 @@ def test_saving_goes_on_where_it_was_when_the_connection_is_lost(node, tmp_path,
     done = save(proxy.endpoint, file, "--keepalive-timeout=1s")
 
     proxy.close()
-    assert proxy.cut_count == cuts and done.stderr.count(b"going on behind") == 1
+    assert proxy.cut_count == cuts and done.stderr.count(b"resuming after") == 1
     assert proxy.passed_bytes < file.stat().st_size + MB
     ctl("snapshot", "status", file)
     assert list(tmp_path.iterdir()) == [file]

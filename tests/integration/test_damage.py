@@ -267,7 +267,7 @@ def test_a_recovery_heals_a_store_that_does_not_find_what_it_has(make_cluster):
         assert "refused" in [read(node, number, serializable=True) for number in range(KEYS)]
 
         node.kill()
-        assert any("does not find" in note for note in recover(node)["notes"])
+        assert any("lookups by key miss" in note for note in recover(node)["notes"])
         assert (node.data_dir / kept / "data.mdb").read_bytes()[8192:] == data[8192:]
         node.start().wait_ready()
         assert [read(node, number) for number in range(KEYS)] == [value(number) for number in range(KEYS)]
@@ -286,7 +286,7 @@ def test_an_entry_that_needs_a_record_which_is_not_found_does_not_fail_each_reco
         node.client.KV.Txn(rpc.TxnRequest(compare=[filled], success=[put]), timeout=1)
     wait_until("it has missed the record", lambda: "is missing from the store" in node.log())
     node.kill()
-    assert any("does not find" in note for note in recover(node)["notes"])
+    assert any("lookups by key miss" in note for note in recover(node)["notes"])
     node.start().wait_ready()
     assert [read(node, number) for number in range(KEYS)] == [value(number) for number in range(KEYS)]
     assert node.client.get(b"k").kvs[0].value == b"1"

@@ -62,7 +62,7 @@ def test_the_store_of_a_stopped_member_gives_back_its_room(make_cluster, tmp_pat
         return sum(path.stat().st_blocks * 512 for path in (node.data_dir / "storage").rglob("*"))
 
     before = room()
-    assert "its store takes" in ctl("defrag", "--data-dir", node.data_dir)
+    assert "the store takes" in ctl("defrag", "--data-dir", node.data_dir)
 
     assert room() < before / 2 or storage == "rocksdb"  # That one has compacted by itself.
     assert {path.name for path in node.data_dir.iterdir()} == {"storage", "log"}

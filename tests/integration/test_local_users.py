@@ -128,7 +128,7 @@ def test_a_rewrite_does_not_work_where_they_have_pointed(node, tmp_path):
     (tmp_path / "roots" / "store").mkdir(parents=True)
     (tmp_path / "to.rewrite").symlink_to(tmp_path / "roots")
 
-    assert "was not left by a rewrite" in refusal(*rewrite(stopped_store(node), tmp_path / "to"))
+    assert "was not created by a rewrite" in refusal(*rewrite(stopped_store(node), tmp_path / "to"))
     assert (tmp_path / "roots" / "store").exists()
 
 

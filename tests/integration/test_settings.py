@@ -73,7 +73,7 @@ def test_directories_of_two_members_exchanged(make_cluster):
 
     a.start()
 
-    assert 'is that of member \\"b\\"' in last_words(a)
+    assert 'belongs to member \\"b\\"' in last_words(a)
 
 
 def test_a_node_that_was_alone_does_not_serve_as_one_of_three(make_cluster):
@@ -85,7 +85,7 @@ def test_a_node_that_was_alone_does_not_serve_as_one_of_three(make_cluster):
 
     a.start()
 
-    assert "whose only member ever was" in last_words(a)
+    assert "belongs to a single-member cluster of" in last_words(a)
     assert "empty its data directory" in last_words(a)
 
 

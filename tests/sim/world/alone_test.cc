@@ -177,7 +177,7 @@ TEST(Start, SaysWhatToTryFirstAfterAnErrorOfReading) {
   Process failing(&remains.node(), 0);
   failing.fails_at = 2;  // The first call opens a view.
   ASSERT_FALSE(failing.Start());
-  EXPECT_NE(failing.error.find("may pass: start it again first"), std::string::npos) << failing.error;
+  EXPECT_NE(failing.error.find("so check the disk and restart first"), std::string::npos) << failing.error;
 }
 
 // A single node of which any one bit of the engine has flipped can be recovered, with all keys but that one, and
