@@ -67,6 +67,7 @@ struct Cursor {
   std::unique_ptr<rocksdb::Iterator> iterator;
   bool descending = false;
   bool started = false;
+  std::vector<std::string> file_starts;  // The ones still ahead, in descending order. See SeekAtFileStarts().
   std::string copies;  // What the last Next() gave out.
 };
 

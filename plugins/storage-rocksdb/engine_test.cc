@@ -176,6 +176,46 @@ TEST_F(RocksdbEngineTest, NamesTheTableOfADamagedBlock) {
   EXPECT_TRUE(ErrorNames(table.filename())) << error_.text;
 }
 
+// RocksDB 7.8 itself ends such a scan early, and reports success.
+TEST_F(RocksdbEngineTest, ReportsDamageAtTheStartOfALaterFileOfALevel) {
+  ASSERT_EQ(Open(), KW_OK) << error_.text;
+  for (int i = 100; i < 200; ++i) ASSERT_EQ(Put(1, std::to_string(i), std::string(10000, 'v')), KW_OK);
+  ASSERT_EQ(engine_->Sync(&error_), KW_OK);
+  engine_.reset();
+  std::vector<rocksdb::LiveFileMetaData> files;
+  {
+    rocksdb::Options options;
+    options.compression = rocksdb::kNoCompression;
+    rocksdb::DB* opened = nullptr;
+    ASSERT_TRUE(rocksdb::DB::Open(options, directory_ + "/db", &opened).ok());
+    const std::unique_ptr<rocksdb::DB> database(opened);
+    rocksdb::CompactionOptions split;
+    split.compression = rocksdb::kNoCompression;
+    split.output_file_size_limit = 200 << 10;
+    std::vector<std::string> names;
+    for (const fs::path& path : Files(".sst")) names.push_back(path.filename());
+    ASSERT_TRUE(database->CompactFiles(split, names, 6).ok());
+    database->GetLiveFilesMetaData(&files);
+  }
+  ASSERT_GE(files.size(), 3u);
+  size_t count = 0;
+  ASSERT_EQ(Open(), KW_OK) << error_.text;
+  ASSERT_EQ(Scan(&count), KW_OK);
+  EXPECT_EQ(count, 100u);
+  engine_.reset();
+  FlipByte(directory_ + "/db" + files[1].name, 100);
+
+  ASSERT_EQ(Open(), KW_OK) << error_.text;
+
+  EXPECT_EQ(Scan(&count), KW_DATA_LOSS);
+  EXPECT_TRUE(ErrorNames(files[1].name)) << error_.text;
+  PutAndSync("150", "a newer run to merge with");
+  EXPECT_NE(BeginReclaim().get(), KW_OK);  // A merge must not drop the files behind the damage.
+  std::string value;
+  EXPECT_EQ(Get("199", &value), KW_OK);
+  EXPECT_EQ(value.size(), 10000u);
+}
+
 TEST_F(RocksdbEngineTest, RefusesADatabaseWithMissingOrCutFiles) {
   ASSERT_EQ(Open(), KW_OK);
   PutAndSync("a", std::string(5000, 'a'));

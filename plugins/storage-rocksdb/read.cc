@@ -2,7 +2,10 @@
 //
 // Views, gets and cursors. What they give out is copied: an iterator's pair is gone when it moves on, and
 // keeping its blocks would keep a whole scan in memory.
+#include <rocksdb/version.h>
+
 #include <algorithm>
+#include <functional>
 #include <memory>
 
 #include "engine.h"
@@ -23,6 +26,32 @@ std::string TableKey(uint32_t table, std::string_view key) {
   std::string out(1, static_cast<char>(table));
   out.append(key);
   return out;
+}
+
+// Before RocksDB 8.7, Iterator::Next() ignores an error at the first block of a level's next file, and skips the rest
+// of that level (facebook/rocksdb, pull request 11782). Seek() reports the error.
+constexpr bool kNextMayHideErrors = ROCKSDB_MAJOR * 100 + ROCKSDB_MINOR < 807;
+
+std::vector<std::string> ListFileStarts(rocksdb::DB* database, const Cursor& cursor) {
+  std::vector<rocksdb::LiveFileMetaData> files;
+  database->GetLiveFilesMetaData(&files);
+  std::vector<std::string> starts;
+  for (rocksdb::LiveFileMetaData& file : files) {
+    const bool is_in_range = file.smallestkey > cursor.begin && file.smallestkey < cursor.end;
+    if (file.level > 0 && is_in_range) starts.push_back(std::move(file.smallestkey));
+  }
+  std::sort(starts.begin(), starts.end(), std::greater<>());
+  return starts;
+}
+
+// Seeks to each file start that the iterator has just passed. If nothing was skipped, it ends where it was.
+void SeekAtFileStarts(Cursor* cursor) {
+  rocksdb::Iterator* const iterator = cursor->iterator.get();
+  std::vector<std::string>& starts = cursor->file_starts;
+  for (; !starts.empty(); starts.pop_back()) {
+    if (iterator->Valid() ? iterator->key().compare(starts.back()) < 0 : !iterator->status().ok()) return;
+    iterator->Seek(starts.back());
+  }
 }
 
 }  // namespace
@@ -95,6 +124,7 @@ int32_t Engine::OpenCursor(ReadView* view, uint32_t table, kw_slice begin, kw_sl
     options.iterate_upper_bound = &cursor->end_slice;
     options.fill_cache = false;  // A scan must not push out what is read by key.
     cursor->iterator.reset(database_->NewIterator(options));
+    if (kNextMayHideErrors && !descending) cursor->file_starts = ListFileStarts(database_.get(), *cursor);
   }
   *out = cursor.release();
   return KW_OK;
@@ -115,6 +145,7 @@ int32_t Engine::Next(Cursor* cursor, std::span<kw_kv_pair> pairs, size_t* count,
     } else if (iterator->Valid()) {
       cursor->descending ? iterator->Prev() : iterator->Next();
     }
+    SeekAtFileStarts(cursor);
     if (!iterator->Valid()) break;
     const rocksdb::Slice key = iterator->key(), value = iterator->value();
     cursor->copies.append(key.data() + 1, key.size() - 1);
