@@ -19,6 +19,7 @@ std::string ForceNewCluster(Config config, const core::CoreConfig& core, PluginL
   services.logger = node_services.logger;
   services.log_level_min = node_services.log_level_min;
   services.metrics = &metrics;
+  services.kernel = node_services.kernel;
   PluginSet plugins(&config, loader, &services);
   std::vector<ConfigError> errors;
   plugins.Load(&errors);

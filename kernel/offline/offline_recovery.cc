@@ -17,6 +17,9 @@
 namespace keyway::core {
 namespace {
 
+constexpr const char* kOthersMayHoldMore =
+    "This member lacks any writes that the other members acknowledged without it. They cannot be counted.";
+
 std::string DescribeMember(const Member& member) {
   return member.name.empty() ? HexId(member.id) : member.name + " (" + HexId(member.id) + ")";
 }
@@ -74,7 +77,11 @@ bool OfflineRecovery::PlanNewCluster(const std::vector<std::string>& peer_urls, 
   return true;
 }
 
-bool OfflineRecovery::PlanExport(std::string* error) { return Load(error); }
+bool OfflineRecovery::PlanExport(std::string* error) {
+  if (!Load(error)) return false;
+  if (parts_.state->members.Configuration().voters.size() > 1) plan_.notes.emplace_back(kOthersMayHoldMore);
+  return true;
+}
 
 bool OfflineRecovery::PlanForcedCluster(std::string* error) {
   if (!Load(error)) return false;
@@ -129,9 +136,7 @@ void OfflineRecovery::NoteOtherMembers(uint64_t own_id) {
     plan_.notes.emplace_back("This member was removed from its cluster. All later writes are missing.");
     plan_.is_whole = false;
   } else if (has_voters) {
-    plan_.notes.emplace_back(
-        "This member lacks any writes that the other members acknowledged without it. They cannot be "
-        "counted.");
+    plan_.notes.emplace_back(kOthersMayHoldMore);
     plan_.is_whole = false;
   }
   if (!others.empty()) {
