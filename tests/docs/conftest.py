@@ -3,12 +3,14 @@
 
 import re
 import shutil
+import tomllib
 
 import pytest
 
 from harness import paths
 from page import Page
 
+CONFIGURATION = "/etc/keyway/keyway.toml"
 LIMIT_S = 180  # Of one command, on a machine that others keep busy.
 
 
@@ -27,21 +29,28 @@ class Machine:
     def run(self, start, more="", before="", **values):
         return self.sh(f"{before} {self.page.take(start, **values)} {more}")
 
-    def configure(self, old, new):
-        file = "/etc/keyway/keyway.toml"
-        text = self.root.run("cat", file)
-        assert old in text
-        (self.root.folder / "changed").write_text(text.replace(old, new, 1))
-        self.sh(f"cat changed >{file}")  # Its owner and mode stay.
+    def read_configuration(self):
+        return self.root.run("cat", CONFIGURATION)
 
-    def start_other(self, name, address, told, command="keywayd --config FILE"):
+    def write_configuration(self, text):
+        (self.root.folder / "changed").write_text(text)
+        self.sh(f"cat changed >{CONFIGURATION}")  # Its owner and mode stay.
+
+    def configure(self, old, new):
+        text = self.read_configuration()
+        assert old in text
+        self.write_configuration(text.replace(old, new, 1))
+
+    def start_other(self, name, address, told):
         """A new member, with the configuration that `member add` has printed. Returns its id."""
         text = told[told.index("# keyway.toml") :]
-        text = text.replace("[node]", f'[node]\ndata_dir = "/run/test/{name}"')
-        text = text.replace("[cluster]", '[cluster]\ntoken = "keyway-default"')
+        text = text.replace("[node]\n", f'[node]\ndata_dir = "/run/test/{name}"\n')
+        if "token" not in tomllib.loads(text)["cluster"]:
+            token = tomllib.loads(self.read_configuration())["cluster"]["token"]
+            text = text.replace("[cluster]\n", f'[cluster]\ntoken = "{token}"\n')
         text += f'\n[[api]]\nplugin = "api-etcd"\nlisten = ["http://{address}:2379"]\n'
         (self.root.folder / f"{name}.toml").write_text(text)
-        self.others.append(self.root.serve(*command.replace("FILE", f"/run/test/{name}.toml").split()))
+        self.others.append(self.root.serve("keywayd", "--config", f"/run/test/{name}.toml"))
         return re.search(r"Member +(\w+) added", told)[1]
 
     def check_key(self):

@@ -3,30 +3,26 @@
 
 import re
 
-from harness import paths
+from harness.manual import FENCE, read_commands, read_page
 
 PROGRAM = (
-    r"(?:(?:keywayctl|keywayd|etcd|etcdctl|etcdutl|apt|curl|docker|dmesg|journalctl|make|man|mv|rm|smartctl"
+    r"(?:(?:keywayctl|keywayd|etcd|etcdctl|etcdutl|apt|curl|docker|dmesg|journalctl|make|man|mkdir|mv|rm|smartctl"
     r"|systemctl)|(?:\S*/)?make-certs\.sh)"
 )
 ENGINE = "needs a container engine; integration/test_packages.py runs the image without one"
-BUCKET = "integration/test_backup_schedule.py runs it, with an object store"
-PLUGINS = "integration/test_packages.py runs the pages for authors of plugins, which have it"
+PLUGINS = "integration/test_packages.py runs the guides in docs/extend, which have it"
+DIST = "integration/test_dist.py runs docs/extend/distribution.md, which has it"
 # The one place for them: each as it stands in its page, and why.
 NOT_RUN = {
     "docker load --input build/package/keyway-image.tar": ENGINE,
-    "docker run -p 2379:2379 -v keyway:/var/lib/keyway keyway": ENGINE,
+    "docker run --detach --name keyway -p 127.0.0.1:2379:2379 -v keyway:/var/lib/keyway keyway": ENGINE,
+    "docker exec keyway keywayctl put greeting hello": ENGINE,
     "journalctl -u keyway": "needs systemd",
     "make bench": "takes ten minutes of a quiet machine; CONTRIBUTING.md says when it is run",
     "make test": "runs this",
-    "man keyway.toml": "a minimal Debian has no man; that the page is there is tested",
-    "keywayctl snapshot save s3://backups/full.db": BUCKET,
-    "keywayctl snapshot list s3://backups": BUCKET,
-    "keywayctl migrate": "needs an etcd; integration/test_migrate.py has one",
     "keywayctl hashkv": "needs a backup; integration/test_etcdutl.py compares it with etcdutl",
-    "keywayctl dist build": "integration/test_dist.py runs docs/integrator/distribution.md, which has it",
-    "keywayctl dist verify": "integration/test_dist.py runs docs/integrator/distribution.md, which has it",
-    "keywayctl plugin new storage my-store": PLUGINS,
+    "keywayctl dist build": DIST,
+    "keywayctl dist verify": DIST,
     "keywayctl plugin new": PLUGINS,
     "keywayctl plugin dev": PLUGINS,
     "keywayctl plugin test": PLUGINS,
@@ -43,11 +39,11 @@ class Page:
 
     @staticmethod
     def shown_in(*names, lines_only=False):
-        text = "".join((paths.ROOT / name).read_text() for name in names)
-        text = re.sub(r"```toml.*?```", "", text, flags=re.DOTALL)
-        # In a line of their own, or between backquotes. A program alone is only spoken of.
-        found = re.findall(rf"(?m)^ {{4,}}({PROGRAM} \S.*)$|`({PROGRAM}\s[^`]+)`", text)
-        texts = [line or inline for line, inline in found if line or not lines_only]
+        # In code blocks, or between backquotes. A program alone is only spoken of.
+        texts = [command.removeprefix("build/bin/") for name in names for command in read_commands(name)]
+        if not lines_only:
+            prose = FENCE.sub("", "".join(read_page(name) for name in names))
+            texts += re.findall(rf"`({PROGRAM}\s[^`]+)`", prose)
         commands = (" ".join(re.sub(r"\s#.*", "", text).split()) for text in texts)
         return list(dict.fromkeys(commands))
 

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The commands of docs/backup.md and docs/access.md, as they stand there."""
+"""Follows the pages on backups, migration and users, with the commands that they show."""
 
 import shutil
 import subprocess
 
 from harness import peers
+from harness.manual import read_blocks
 
 
 def move_from_etcd(machine, need):
@@ -21,10 +22,13 @@ def move_from_etcd(machine, need):
       until keywayctl --endpoints={url} put greeting old; do sleep 0.1; done
       keywayctl --endpoints={url} snapshot save etcd.db
       keywayctl --endpoints={url} put greeting hello
-      systemctl stop keyway; rm -r /var/lib/keyway/*
+      {machine.page.take("systemctl stop keyway")}; {machine.page.take("rm -r")}
       keywayctl snapshot restore etcd.db --config /etc/keyway/keyway.toml
       systemctl start keyway""")
     machine.run("keywayctl migrate", "--finish")
+    assert "Migration complete" in machine.run("keywayctl migrate")
+    hashes = [line.split(", ", 1)[1] for line in machine.run("keywayctl --endpoints").splitlines()]
+    assert len(hashes) == 2 and hashes[0] == hashes[1]
     machine.check_key()
     etcd.terminate()
     etcd.wait(30)
@@ -34,38 +38,54 @@ def move_from_etcd(machine, need):
     machine.check_key()
 
 
-def test_every_command_of_the_page_about_backups_works(follow, need):
-    machine = follow("docs/backup.md", lines_only=True)
+def prepare_for_restore(machine):
     machine.configure("[cluster]", '[cluster]\nstate = "existing"')
     machine.configure('["http://127.0.0.1:2379"]', '["http://127.0.0.1:2379", "http://10.0.0.1:2379"]')
-    move_from_etcd(machine, need)
 
+
+def test_every_command_of_the_page_about_migration_works(follow, need):
+    machine = follow("docs/start/migrate-from-etcd.md", lines_only=True)
+    prepare_for_restore(machine)
+    move_from_etcd(machine, need)
+    assert "Snapshot saved" in machine.run("keywayctl export")
+    machine.page.check_all_were_taken()
+
+
+def test_every_command_of_the_page_about_backups_works(follow):
+    machine = follow("docs/operate/backup.md", lines_only=True)
+    prepare_for_restore(machine)
+    machine.sh("systemctl restart keyway")
     machine.run("keywayctl snapshot save full.db")
     machine.sh("keywayctl put day monday")
     machine.run("keywayctl snapshot save monday.inc")
     machine.sh("keywayctl put day tuesday")
     machine.run("keywayctl snapshot save tuesday.inc")
     machine.run("keywayctl snapshot status")
-    machine.sh("keywayctl put day wednesday; systemctl stop keyway; rm -r /var/lib/keyway/*")
-    machine.run("keywayctl snapshot restore")
-    machine.sh("systemctl start keyway")
+    machine.sh("keywayctl put day wednesday")
+    for command in ("systemctl stop", "mkdir", "mv", "keywayctl snapshot restore", "systemctl start"):
+        machine.run(command)
     assert machine.sh("keywayctl get day") == "day\ntuesday\n"
-    machine.run("keywayctl export full.db --endpoints")
-    machine.sh("systemctl stop keyway")
-    machine.run("keywayctl export full.db --data-dir")
     machine.page.check_all_were_taken()
 
 
 def test_every_command_of_the_page_about_users_works(follow):
-    machine = follow("docs/access.md", lines_only=True)
+    page = "docs/operate/authentication.md"
+    machine = follow(page, lines_only=True)
     machine.sh("keywayctl put /app/name keyway")
     no_terminal = {"before": "echo secret |", "more": "--interactive=false"}
-    machine.run("etcdctl user add root", **no_terminal)
-    machine.run("etcdctl user grant-role root")
-    machine.run("etcdctl role add")
-    machine.run("etcdctl role grant-permission")
-    machine.run("etcdctl user add alice", **no_terminal)
-    machine.run("etcdctl user grant-role alice")
-    machine.run("etcdctl auth enable")
-    assert machine.run("etcdctl --user alice get", "--password=secret") == "/app/name\nkeyway\n"
+    machine.run("keywayctl user add root", **no_terminal)
+    machine.run("keywayctl user grant-role root")
+    machine.run("keywayctl role add")
+    machine.run("keywayctl role grant-permission")
+    machine.run("keywayctl user add alice", **no_terminal)
+    machine.run("keywayctl user grant-role alice")
+    machine.run("keywayctl auth enable")
+    assert machine.run("keywayctl --user alice get", "--password=secret") == "/app/name\nkeyway\n"
+
+    # Reset the root password.
+    machine.sh("make-certs.sh; cp -r certs /etc/keyway; chown -R keyway /etc/keyway/certs")
+    machine.write_configuration(machine.read_configuration() + read_blocks(page, "toml")[0])
+    machine.sh("systemctl restart keyway")
+    machine.run("keywayctl --endpoints=https", before="echo changed |", more="--interactive=false")
+    assert machine.sh("keywayctl --user root:changed put greeting hello") == "OK\n"
     machine.page.check_all_were_taken()

@@ -1,10 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Every link and anchor resolves, in the repository and in the installed packages."""
+"""Every link and anchor resolves. integration/test_packages.py checks the installed copy."""
 
 import re
 import subprocess
-
-import pytest
 
 from harness import paths
 from harness.links import find_dead_links
@@ -42,12 +40,3 @@ def test_the_table_of_contents_lists_every_page():
     listed |= {f"adr/{name}" for name in re.findall(r"\]\(([^)#]+)", (DOCS / "adr/README.md").read_text())}
     pages = [page for page in DOCS.rglob("*.md") if "This page has moved." not in page.read_text()]
     assert {str(page.relative_to(DOCS)) for page in pages} - listed == {"README.md"}
-
-
-@pytest.mark.slow
-def test_links_in_the_installed_packages_resolve(packages, tmp_path):
-    for package in packages.values():
-        subprocess.run(["dpkg-deb", "--extract", package, tmp_path], check=True)
-    installed = tmp_path / "usr/share/doc/keyway"
-    assert [page for page in DOCS.rglob("*.md") if not (installed / page.relative_to(DOCS)).exists()] == []
-    assert report_dead_links(tmp_path.rglob("*.md"), tmp_path) == []

@@ -12,7 +12,9 @@ from harness.cluster import DIE_WITH_PARENT
 from page import NOT_RUN, Page
 
 # Pages whose commands are run, each by a test of its own.
-RUN_PAGES = ["README.md", "docs/operations.md"]
+RUN_PAGES = ["README.md", "docs/start/install.md", "docs/start/cluster.md", "docs/start/migrate-from-etcd.md",
+             *(f"docs/operate/{name}.md"
+               for name in ("members", "disaster-recovery", "storage-engines", "backup", "keywayctl"))]  # fmt: skip
 # The others. $other is a second node; `shows TEXT COMMAND` ends a command that goes on, after that text.
 SCRIPT = """
 shows() {
@@ -97,11 +99,11 @@ def commands_of_keywayctl(*words):
 
 def test_every_command_of_the_man_pages_is_run_or_listed():
     """It was enough that a test had the words, be it in a comment that said that they are left out."""
-    run = [*Page(*RUN_PAGES).left, *re.findall(r"(?=(keywayctl [^;|)\n]*))", SCRIPT), PERF]
+    run = [*Page(*RUN_PAGES, lines_only=True).left, *re.findall(r"(?=(keywayctl [^;|)\n]*))", SCRIPT), PERF]
     commands = commands_of_keywayctl()
     assert len(commands) > 60
     # Of keywayd(8) and keyway.toml(5).
-    commands += Page("packaging/man.py", "docs/configuration.md").left
+    commands += Page("packaging/man.py", "docs/reference/configuration.md").left
     unknown = [
         command for command in commands
         if command not in NOT_RUN and not any(f"{one} ".startswith(f"{command} ") for one in run)
@@ -110,7 +112,7 @@ def test_every_command_of_the_man_pages_is_run_or_listed():
 
 
 def test_what_is_listed_as_not_run_is_in_a_page():
-    pages = [*RUN_PAGES, "docs/backup.md", "packaging/man.py", "docs/configuration.md"]
+    pages = [*RUN_PAGES, "docs/start/docker.md", "docs/reference/benchmarks.md", "packaging/man.py"]
     shown = Page.shown_in(*pages) + commands_of_keywayctl()
     assert not [command for command in NOT_RUN if command not in shown]
 

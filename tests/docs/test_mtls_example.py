@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The certificates of packaging/examples/mtls do what its configurations and docs/operations.md say."""
+"""The certificates of packaging/examples/mtls do what its configurations and docs/operate/tls.md say."""
 
 import subprocess
 import tomllib

@@ -1,76 +1,125 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The commands of docs/operations.md, as they stand there: an operator's way through the page."""
+"""Follows the operator's procedures on a machine with the packages, with the commands that the pages show."""
+
+import subprocess
 
 from harness.cluster import wait_until
+from harness.manual import read_blocks, read_steps
 
+CLUSTER = "docs/start/cluster.md"
+RECOVERY = "docs/operate/disaster-recovery.md"
 STORE = "/var/lib/keyway"
+RETRY = {"before": "until", "more": "; do sleep 0.1; done"}
+# The member IDs in the pages' examples.
+ADDED_ID, READDED_ID = "ca0e729f5af71f52", "27f5333f467b0ef4"
 
 
-def start_and_grow(machine):
+def start_three_members(machine):
+    """The service is member a. The members share one machine, so each listens on its own address."""
+    example = read_blocks(CLUSTER, "toml")[0]
+    own = example.replace('"http://0.0.0.0:2379"', '"http://127.0.0.1:2379", "http://10.0.0.1:2379"')
+    machine.write_configuration(own)
+    for name, url in (("b", "http://10.0.0.2:2379"), ("c", "http://10.0.0.3:2379")):
+        text = example.replace('name = "a"', f'name = "{name}"').replace(STORE, f"/run/test/first-{name}")
+        text = text.replace("http://10.0.0.1:2379", url).replace("http://0.0.0.0:2379", url)
+        (machine.root.folder / f"first-{name}.toml").write_text(text)
+        machine.others.append(subprocess.Popen(machine.root.command("keywayd", "--config", f"/run/test/first-{name}.toml")))
+
+
+def follow_cluster_page(machine):
     machine.run("systemctl stop keyway")
     machine.run("rm -r /var/lib/keyway/*")
-    machine.run("keywayd --config keyway.toml --check-config", before="cd /etc/keyway;")
-    machine.sh("systemctl start keyway; keywayctl put greeting hello")
-    machine.run("curl http://127.0.0.1:2379/readyz", "--fail")
-    assert machine.run("keywayctl doctor") == "Nothing is wrong.\n"
+    start_three_members(machine)
+    machine.run("keywayd --config")
+    machine.run("systemctl start keyway")
+    machine.configure('state = "new"', 'state = "existing"')
+    for step in read_steps(f"{CLUSTER}#Check the cluster"):
+        # The members publish their client URLs a moment after the election.
+        command = machine.page.take(step.command) + " || :"
+        wait_until(step.command, lambda: machine.sh(command).splitlines() == step.output)  # noqa: B023
 
-    own_id = machine.sh("keywayctl member list").split(",")[0]
-    machine.run("keywayctl member update", ID=own_id)
+
+def test_a_cluster_is_started_and_its_members_are_changed(follow):
+    machine = follow(CLUSTER, "docs/operate/members.md", lines_only=True)
+    follow_cluster_page(machine)
+    machine.run("systemctl restart keyway")
+    assert machine.run("curl", "--fail") == "ok\n"
+
+    member = machine.start_other("d", "10.0.0.4", machine.run("keywayctl member add d"))
+    machine.run("keywayctl member promote", **RETRY, **{ADDED_ID: member})
+    started = f"{int(member, 16):x}, started, d, http://10.0.0.4:2380, http://10.0.0.4:2379, false"
+    wait_until("the new voter is listed", lambda: started in machine.sh("keywayctl member list"))
+    machine.run("keywayctl member remove", **RETRY, **{ADDED_ID: member})
+    assert machine.others[-1].wait(30) == 5
+    machine.check_key()
+    machine.run("systemctl disable --now keyway")
+    machine.page.take("keywayctl member update")  # The next test runs it.
+    machine.page.check_all_were_taken()
+
+
+def test_the_packaged_node_changes_its_peer_url_and_gets_a_second_member(follow):
+    machine = follow("docs/operate/members.md", lines_only=True)
+    machine.sh("keywayctl put greeting hello")
+    machine.run("keywayctl member update", ID=machine.sh("keywayctl member list").split(",")[0])
     machine.configure("http://127.0.0.1:2380", "http://10.0.0.1:2380")
     machine.run("systemctl restart keyway")
-    told = machine.run("keywayctl member add d")
-    member = machine.start_other("d", "10.0.0.4", told, machine.page.take("keywayd --config FILE"))
-    machine.run("etcdctl member promote", before="until", more="; do sleep 0.1; done", ID=member)
+    member = machine.start_other("d", "10.0.0.4", machine.run("keywayctl member add d"))
+    machine.run("keywayctl member promote", **RETRY, **{ADDED_ID: member})
+    assert machine.sh("keywayctl --endpoints=10.0.0.4:2379 get greeting") == "greeting\nhello\n"
 
 
-def lose_the_majority(machine):
-    """Of two members one is lost; the other goes on alone, and gets a new one."""
-    machine.run("keywayctl endpoint status -w json")
-    machine.others[0].kill()
-    machine.run("systemctl disable --now keyway")
-    assert "last entry: term" in machine.run(f"keywayctl member recover --data-dir {STORE} --dry-run")
+def test_a_cluster_is_recovered_from_a_lost_majority(follow):
+    machine = follow(CLUSTER, lines_only=True)
+    follow_cluster_page(machine)
+    machine = follow(RECOVERY, lines_only=True)
+    machine.run("keywayctl endpoint status")
+    for node in machine.others:
+        node.kill()
+        node.wait()
+
+    machine.run("systemctl stop keyway")
     machine.run("systemctl disable keyway")
+    assert "last entry: term" in machine.run(f"keywayctl member recover --data-dir {STORE} --dry-run")
+    machine.run("keywayctl export")
     machine.run(f"keywayctl member recover --data-dir {STORE}", "--yes")
-    machine.sh("systemctl start keyway")
-    machine.check_key()
-    member = machine.start_other("b", "10.0.0.2", machine.run("keywayctl member add b"))
-    machine.run("keywayctl member promote", before="until", more="; do sleep 0.1; done", ID=member)
-    machine.run("etcdctl member list")
-    started = f"{int(member, 16):x}, started, b, http://10.0.0.2:2380"  # It tells its name after a moment.
-    wait_until("it has told its name", lambda: started in machine.sh("etcdctl member list"))
-    machine.run("etcdctl member remove", ID=member)
-    assert machine.others[1].wait(30) == 5
+    machine.run("systemctl start keyway")
+    assert machine.run("keywayctl put recovered") == "OK\n"
     machine.check_key()
 
+    added = machine.run("keywayctl member add b")
+    machine.sh(machine.page.take("rm -rf").replace(STORE, "/run/test/first-b"))
+    machine.page.take("systemctl enable --now keyway")  # On b, which is not a service here.
+    member = machine.start_other("b", "10.0.0.2", added)
+    machine.run("keywayctl member promote", **RETRY, **{READDED_ID: member})
+    started, members = f"{int(member, 16):x}, started, b, http://10.0.0.2:2380", machine.page.take("keywayctl member list")
+    wait_until("the new voter is listed", lambda: started in machine.sh(members))
+    hashes = [line.split(", ", 1)[1] for line in machine.run("keywayctl endpoint hashkv").splitlines()]
+    assert len(hashes) == 2 and hashes[0] == hashes[1]
+    machine.page.check_all_were_taken()
 
-def move_the_data(machine):
-    """The log to another disk, then the store to another engine."""
-    machine.sh("systemctl stop keyway")
+
+def test_the_log_moves_to_another_disk(follow):
+    page = "docs/operate/troubleshooting.md"
+    machine = follow(page, lines_only=True)
+    machine.sh("keywayctl put greeting hello")
+    machine.run("systemctl stop keyway")
     machine.run("mv /var/lib/keyway/log")
-    machine.configure("[[api]]", '[log]\ndir = "/mnt/other/keyway-log"\n\n[[api]]')
-    machine.sh("systemctl start keyway")
+    machine.configure("[[api]]", read_blocks(page, "toml")[0] + "[[api]]")
+    machine.run("systemctl start keyway")
+    assert machine.run("keywayctl doctor") == "Nothing is wrong.\n"
     machine.check_key()
-    machine.sh("systemctl stop keyway")
-    machine.run("keywayctl store rewrite", DATA=STORE)
-    section = f'[storage]\nplugin = "storage-rocksdb"\ndir = "{STORE}/storage-rocksdb"\n\n'
-    machine.configure("[[api]]", f"{section}[[api]]")
-    machine.sh(f"systemctl start keyway; rm -r {STORE}/storage")
+    machine.page.check_all_were_taken()
+
+
+def test_the_store_moves_to_another_engine(follow):
+    page = "docs/operate/storage-engines.md"
+    machine = follow(page, lines_only=True)
+    machine.sh("keywayctl put greeting hello")
+    machine.run("systemctl stop keyway")
+    machine.run("keywayctl store rewrite")
+    machine.configure("[[api]]", read_blocks(page, "toml")[0] + "[[api]]")
+    machine.run("systemctl start keyway")
+    assert machine.run("curl", "--fail") == "ok\n"
+    machine.run("rm -r")
     machine.check_key()
-
-
-def replace_certificates(machine):
-    """test_mtls_example.py says what that does."""
-    machine.sh("make-certs.sh")
-    machine.run("make-certs.sh renew", FILE="certs/node-a.pem")
-    machine.run("make-certs.sh revoke", FILE="certs/client-root.pem")
-    machine.run("make-certs.sh lists")
-    machine.run("mv new.pem node.pem", before="cp certs/node-a.pem new.pem;")
-
-
-def test_every_command_of_the_page_works(follow):
-    machine = follow("docs/operations.md")
-    start_and_grow(machine)
-    lose_the_majority(machine)
-    move_the_data(machine)
-    replace_certificates(machine)
     machine.page.check_all_were_taken()

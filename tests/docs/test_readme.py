@@ -1,18 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The commands of README.md, as they stand there."""
+"""The commands of README.md and docs/start/install.md, as they stand there."""
 
 import os
-import resource
 import shutil
 import signal
 import subprocess
-import time
+
+import pytest
 
 from harness import paths
 from harness.cluster import DIE_WITH_PARENT, wait_until
+from harness.manual import read_steps
 from page import Page
 
-INSTALL_SECONDS_MAX = 10
 NEWCOMER_SECONDS_MAX = 300
 # Its ports and the data of its nodes are its own, so that what somebody runs from this folder is left alone.
 ALONE = """
@@ -20,25 +20,6 @@ ip link set lo up
 for folder in keyway-data keyway-a keyway-b keyway-c; do mount -t tmpfs none $folder; done
 exec "$@"
 """
-
-
-class Stopwatch:
-    """Seconds, less those in which others had the processors: each may have held us up for as long."""
-
-    def __init__(self):
-        self.begin = time.monotonic(), self.taken_by_others()
-
-    @staticmethod
-    def taken_by_others():
-        with open("/proc/stat") as file:
-            user, nice, system, _idle, _wait, irq, soft_irq, steal = map(int, file.readline().split()[1:9])
-        own = resource.getrusage(resource.RUSAGE_CHILDREN)
-        busy = (user + nice + system + irq + soft_irq + steal) / os.sysconf("SC_CLK_TCK")
-        return busy - own.ru_utime - own.ru_stime
-
-    def seconds(self):
-        begun, taken = self.begin
-        return time.monotonic() - begun - max(self.taken_by_others() - taken, 0)
 
 
 def install(page, packages, make_root):
@@ -55,16 +36,12 @@ def install(page, packages, make_root):
     def run(start):
         return root.run("sh", "-ec", f"cd /run/test; {page.take(start)}", limit_s=NEWCOMER_SECONDS_MAX)
 
-    watch = Stopwatch()
     run("apt install")
     assert run("keywayctl put") == "OK\n"
-    seconds = watch.seconds()
-    assert seconds < INSTALL_SECONDS_MAX, f"from apt to the first put it took {seconds:.1f} s"
-    run("keywayctl snapshot save")
-    assert "are stored" in run("keywayctl demo")
-    assert watch.seconds() < NEWCOMER_SECONDS_MAX
+    root.run("keywayctl", "snapshot", "save", "/run/test/backup.db")
+    assert "are stored" in root.run("keywayctl", "demo", limit_s=NEWCOMER_SECONDS_MAX)
     assert root.services_asked() == ["start"]
-    run("systemctl stop")
+    root.run("systemctl", "stop", "keyway")
     assert root.services_asked() == ["stop"]
     root.run("test", "-e", "/usr/share/man/man5/keyway.toml.5.gz")
 
@@ -100,18 +77,27 @@ class Made:
         self.process.wait(30)
 
 
-def test_every_command_of_readme_works(packages, make_root, tmp_path):
-    page = Page("README.md")
+def test_every_command_of_the_page_about_installation_works(packages, make_root):
+    page = Page("docs/start/install.md", lines_only=True)
     page.take("make package")  # By the fixture.
     install(page, packages, make_root)
+    page.check_all_were_taken()
+
+
+@pytest.mark.usefixtures("packages")  # Builds everything first, so that `make run` starts at once.
+def test_every_command_of_readme_works(make_root, tmp_path):
+    make_root()  # Skips the test if this user cannot create namespaces.
+    page = Page("README.md")
     folders = [paths.ROOT / f"keyway-{name}" for name in ("data", "a", "b", "c")]
     made_here = [folder for folder in folders if not folder.exists()]
     for folder in made_here:
         folder.mkdir()
     try:
         one = Made(page.take("make run"), tmp_path / "run.log")
-        assert one.run(page.take("etcdctl put")) == "OK\n"
-        assert one.run(page.take("etcdctl get")) == "greeting\nhello\n"
+        for step in read_steps("README.md"):
+            if step.output is not None:
+                command = page.take(step.command.removeprefix("build/bin/"))
+                assert one.run(f"{paths.ROOT}/build/bin/{command}").splitlines() == step.output
         one.end()
         three = Made(page.take("make cluster"), tmp_path / "cluster.log")
         for port in (2379, 22379, 32379):

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Plugins that were built with the SDK of each release of the ABI run in today's node. The promise:
-docs/plugin-author/promise.md."""
+docs/extend/abi-stability.md."""
 
 import hashlib
 import os

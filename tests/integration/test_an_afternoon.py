@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """One afternoon: a real etcd moves to three members of Keyway, is backed up there, loses two of them, is recovered, and
 goes back to a real etcd. Clients write all the time, but for the two moments in which they are led to other servers,
-and each write that was acknowledged is there after each step, at its revision. docs/backup.md and docs/operations.md
+and each write that was acknowledged is there after each step, at its revision. The pages in docs/operate
 have the commands.
 """
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What the leader does about the members by itself: docs/autopilot.md."""
+"""What the leader does about the members by itself: docs/operate/autopilot.md."""
 
 import json
 import re

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Backups, and the door to etcd in both directions. docs/backup.md has the commands that are run here."""
+"""Backups, and the door to etcd in both directions. docs/operate/backup.md has the commands that are run here."""
 
 import collections
 import json

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`keywayctl member recover`, step by step as docs/operations.md has it."""
+"""`keywayctl member recover`, step by step as docs/operate/disaster-recovery.md has it."""
 
 import json
 import os
