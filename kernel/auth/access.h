@@ -85,4 +85,11 @@ class Access {
       written_leases_;  // Their keys may be written: many puts name the same.
 };
 
+// Returns whether the caller's token names a revision that `users` has not reached. On a current state, such a token
+// is from before a restore, and a change of the password would not invalidate it. This is checked when a request is
+// admitted and not when it is applied, because members of release 0.1 would apply the same command.
+inline bool IsTokenAhead(const Users& users, const kw_caller& caller) {
+  return users.is_enabled() && caller.shown_at > users.revision();
+}
+
 }  // namespace keyway::auth

@@ -53,7 +53,7 @@ inline bool ReadCaller(Reader* reader, uint8_t* version, kw_caller* caller) {
 // Why bytes that members send or keep are not understood. `version`: as they name it, 0 if they do not.
 inline std::string NotUnderstood(uint8_t version) {
   if (version <= kCommandVersion) {
-    return "cannot be decoded: it was written by an incompatible release, or is corrupt";
+    return "cannot be decoded: it is corrupt, or an incompatible release wrote it";
   }
   return "has command version " + std::to_string(version) + ", but this release supports up to version " +
          std::to_string(kCommandVersion) + ". Upgrade Keyway on this member";

@@ -25,6 +25,12 @@ constexpr kw_config_field kClusterFields[] = {
     {"force_new_cluster", "bool", "false",
      "Remove all other members at the next start, after a majority is lost. Acts once; it is ignored from "
      "then on, until the node has started without it."},
+    {"strict_reconfig_check", "bool", "true",
+     "Refuse a membership change that would leave fewer started or reachable voters than a quorum. The "
+     "leader's setting applies."},
+    {"finalize_after", "duration(0..315360000000)", "24h",
+     "Finalize an upgrade once all members have run the new release for this long. The longest setting of "
+     "all members applies. 0s on any member means that only `keywayctl cluster finalize` finalizes."},
 };
 constexpr kw_config_field kRaftFields[] = {
     {"heartbeat_interval", "duration(1..10000)", "100ms", "Time between the leader's heartbeats."},
@@ -263,6 +269,8 @@ class Checker {
     config_.cluster_token = options("cluster").Text("token");
     config_.join_existing = options("cluster").Text("state") == "existing";
     config_.force_new_cluster = options("cluster").Text("force_new_cluster") == "true";
+    config_.policy.strict_reconfig_check = options("cluster").Text("strict_reconfig_check") == "true";
+    config_.policy.finalize_after_ms = number("cluster", "finalize_after");
     config_.heartbeat_ms = number("raft", "heartbeat_interval");
     config_.election_ms = number("raft", "election_timeout");
     config_.log_entries_kept = number("raft", "log_entries_kept");
@@ -271,8 +279,8 @@ class Checker {
     config_.quota_bytes = number("limits", "quota_bytes");
     config_.history_kept_ms = number("compaction", "history_kept");
     config_.revisions_kept = number("compaction", "revisions_kept");
-    config_.promote_after_ms = number("autopilot", "promote_after");
-    config_.remove_after_ms = number("autopilot", "remove_after");
+    config_.policy.promote_after_ms = number("autopilot", "promote_after");
+    config_.policy.remove_after_ms = number("autopilot", "remove_after");
     config_.cache_bytes = number("cache", "bytes");
     config_.digest_interval_ms = number("check", "digest_interval");
     config_.check_level = options("check").Text("level");
@@ -401,10 +409,11 @@ class Checker {
     }
     // Sooner a restart would cost a member its place.
     const uint64_t remove_after_ms_min = kElectionsUntilRemoved * config_.election_ms;
-    if (config_.remove_after_ms != 0 && config_.remove_after_ms < remove_after_ms_min) {
+    if (config_.policy.remove_after_ms != 0 && config_.policy.remove_after_ms < remove_after_ms_min) {
       Fail(PlaceOf("autopilot", "remove_after"),
            "autopilot.remove_after: expected \"0s\" or at least ten times raft.election_timeout (" +
-               std::to_string(remove_after_ms_min) + "ms), got " + std::to_string(config_.remove_after_ms) +
+               std::to_string(remove_after_ms_min) + "ms), got " +
+               std::to_string(config_.policy.remove_after_ms) +
                "ms; choose more than a machine needs to reboot, such as \"1h\"");
     }
     for (const std::string& url : config_.advertise_client_urls) {

@@ -4,7 +4,8 @@
 // options are checked by CheckPluginOptions() once its library, and with it its schema, is known.
 //
 //   [node]             name, data_dir, advertise_client_urls, slow_request
-//   [cluster]          token, state; [cluster.members] NAME = "URL" or ["URL", ...]
+//   [cluster]          token, state, strict_reconfig_check, finalize_after
+//   [cluster.members]  NAME = "URL" or ["URL", ...]
 //   [raft]             heartbeat_interval, election_timeout, log_entries_kept
 //   [limits]           request_bytes_max, txn_ops_max, quota_bytes
 //   [compaction]       history_kept, revisions_kept
@@ -71,7 +72,11 @@ struct Config {
   uint64_t txn_ops_max = 0;
   uint64_t quota_bytes = 0;                            // 0: no quota.
   uint64_t history_kept_ms = 0, revisions_kept = 0;    // By compactions of its own; 0: there are none.
-  uint64_t promote_after_ms = 0, remove_after_ms = 0;  // By the leader itself; 0: never.
+  struct {
+    uint64_t promote_after_ms = 0, remove_after_ms = 0;  // By the leader itself; 0: never.
+    bool strict_reconfig_check = true;
+    uint64_t finalize_after_ms = 0;  // 0 means that upgrades are finalized manually.
+  } policy;
   uint64_t cache_bytes = 0;
   uint64_t digest_interval_ms = 0;  // 0: no digests.
   std::string check_level = "off";  // "off", "cheap" or "full": see keyway/checker.h.

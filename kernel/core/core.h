@@ -91,6 +91,7 @@ class Core {
   const kw_node_state* state() const { return published_.state(); }
   bool failed() const { return self_.failed(); }
   const std::string& failure() const { return self_.failure(); }
+  FailureReason failure_reason() const { return self_.failure_reason(); }  // Also after Recover() has failed.
   uint64_t member_id() const { return self_.identity.member_id; }  // 0: not named yet.
 
   // For tests and the simulator. The digest is that of the applied index only when compactions are

@@ -19,7 +19,8 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
       port_(&self_, deps.transport_plugin, deps.transport),
       engine_({deps.store_plugin, deps.store}, deps.executor, self_.config.steps.store_ops_per_call,
               [this](const std::string& error) {
-                self_.Fail(self_.config.store_name + " cannot be written: " + error);
+                self_.Fail(self_.config.store_name + " cannot be written: " + error,
+                           engine_.write_failure_reason());
               }),
       log_(&self_, raft_, {deps.log_plugin, deps.log}, deps.executor),
       compaction_(self_.config, &state_, &engine_, deps.executor),
@@ -42,7 +43,7 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
           {&self_, raft_, &state_, &engine_, &port_, &compaction_, &checkpointer_, &damage_, &marks_, &peers_,
            &farewells_, &incarnations_, deps.executor, deps.metrics, deps.clock, deps.observing},
           [this](const raft::Entry& entry) { OnApplied(entry); }),
-      published_({&self_, raft_, &state_, &damage_, &service_.reads, inbox}) {
+      published_({&self_, raft_, &state_, &damage_, &service_.reads, &service_.upgrade, inbox}) {
   self_.has_volatile_store = engine_.is_volatile();
   Set(self_.metrics.quota_bytes, static_cast<int64_t>(self_.config.quota_bytes));
 }
@@ -53,7 +54,13 @@ Core::~Core() = default;
 
 bool Core::Recover(std::string* error) {
   Recovered found;
-  if (!Recovery(&self_, &state_, &engine_, log_.log()).Run(&found, error)) return false;
+  if (Recovery recovery(&self_, &state_, &engine_, log_.log()); !recovery.Run(&found, error)) {
+    for (const FailureReason reason :
+         {recovery.log_failure_reason(), engine_.write_failure_reason(), engine_.read_failure_reason()}) {
+      if (self_.failure_reason() == FailureReason::kOther) self_.SetFailureReason(reason);
+    }
+    return false;
+  }
   service_.watches.Begin();
   MetaTable& meta = found.meta;
   roster_.SetAhead({0, std::move(meta.named_by)});
@@ -90,7 +97,7 @@ bool Core::Replay(raft::InitialState log, std::string* error) {
 }
 
 void Core::StartRaft(raft::InitialState initial) {
-  published_.Begin(initial.hard_state.commit);
+  const uint64_t committed = initial.hard_state.commit;
   self_.rare_metrics.SetLogFirst(initial.base_index + 1);
   LogPosition found{initial.hard_state.term, initial.base_index + initial.entries.size()};
   if (initial.promised_index != 0) found.index = kIndexUnknown;  // What it lacks is known, and being sent.
@@ -107,6 +114,7 @@ void Core::StartRaft(raft::InitialState initial) {
   options.cache_bytes = kRaftCacheBytes;
   options.held_bytes_max = config.held_entries_bytes_max;
   raft_ = std::make_unique<raft::Raft>(options, std::move(initial));
+  published_.Begin(committed);
   if (state_.is_partial) raft_->SetNeedsSnapshot(true);
   if (state_.members.IsRemoved(member_id())) Leave();
 }

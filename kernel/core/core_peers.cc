@@ -32,7 +32,8 @@ void Core::OnPeerState(uint64_t peer, uint32_t state) {
 // This node was removed. It stays until the leader refuses it: see farewells.h.
 void Core::Leave() {
   if (state_.members.Configuration().voters.empty()) {
-    return self_.Fail("this member (" + HexId(member_id()) + ") was removed from the cluster");
+    return self_.Fail("this member (" + HexId(member_id()) + ") was removed from the cluster",
+                      FailureReason::kRemoved);
   }
   peers_.Leave();
   Log(self_.logger, KW_LOG_WARN, "member_removed", {{"member", HexId(member_id())}});
@@ -40,14 +41,20 @@ void Core::Leave() {
 
 void Core::OnRefused(uint64_t from, const Peers::Refused& refused) {
   if (refused.is_for_good) {
-    return damage_.Fence("member " + HexId(from) + " refuses it: " + refused.reason, kOutdatedHint);
+    return damage_.Fence("member " + HexId(from) + " refused this member: " + refused.reason, kOutdatedHint);
   }
   service_.changes.AnswerRemovals();
-  self_.Fail("refused by member " + HexId(from) + ": " + refused.reason);
+  self_.Fail("refused by member " + HexId(from) + ": " + refused.reason, ToFailureReason(refused.code));
 }
 
 void Core::OnFrame(uint64_t peer, std::string_view bytes) {
   if (failed() || bytes.size() > kFrameBytesMax) return;
+  if (const uint8_t protocol = Reader(bytes).Byte(); protocol > kPeerWireVersion) {
+    return peers_.Ignore({.from = peer}, "the sender uses peer protocol " + std::to_string(protocol) +
+                                             ", but this release supports up to version " +
+                                             std::to_string(kPeerWireVersion) +
+                                             ". Upgrade Keyway on this member");
+  }
   Reader reader(bytes);
   FrameHeader header;
   if (!DecodeFrameHeader(&reader, &header) || header.from == 0) return;
@@ -55,13 +62,18 @@ void Core::OnFrame(uint64_t peer, std::string_view bytes) {
   if (header.from != peer && !is_joining) return;
   if (raft_ == nullptr) return joining_.OnFrame(header, &reader);
   if (header.cluster_id != self_.identity.cluster_id)
-    return peers_.Ignore(header, "it is of another cluster");
+    return peers_.Ignore(
+        header,
+        "the sender belongs to a different cluster. Check its [cluster.members] and its data directory");
   if (header.to != member_id()) {  // For who was at this address before.
     // A founder that has lost its data directory may know nobody who is there now: we know it.
     if (roster_.Find(header.from) != nullptr) peers_.CheckSender(header);
     return;
   }
-  if (header.from == member_id()) return peers_.Ignore(header, "it speaks under this member's own id");
+  if (header.from == member_id())
+    return peers_.Ignore(
+        header,
+        "the sender uses this member's own ID. Check whether the data directory was copied to another node");
   if (header.kind == FrameKind::kHello) return peers_.OnHello(header, &reader);
   if (header.kind == FrameKind::kRefused) {
     const std::optional<Peers::Refused> refused = peers_.OnRefusal(header, &reader);

@@ -18,11 +18,12 @@ class LongestTurn {
   // `metrics` outlives this. `cpu_ns` gives the processor time of the calling thread.
   LongestTurn(MetricsRegistry* metrics, uint64_t (*cpu_ns)())
       : cpu_ns_(cpu_ns),
-        wall_{metrics->Gauge("keyway_core_longest_turn_microseconds",
-                             "The longest turn of the core thread in the last 30 to 60 s.")},
-        cpu_{metrics->Gauge(
-            "keyway_core_longest_turn_cpu_microseconds",
-            "The most processor time of a turn in the last 30 to 60 s; 1 ms too much at most.")} {}
+        wall_{metrics->Gauge(
+            "keyway_core_longest_turn_microseconds",
+            "The longest event-loop iteration of the core thread in the last 30 to 60 seconds.")},
+        cpu_{metrics->Gauge("keyway_core_longest_turn_cpu_microseconds",
+                            "The highest CPU time of one event-loop iteration in the last 30 to 60 seconds. "
+                            "It may be up to 1 ms too high.")} {}
 
   // After each turn. [core]
   void Note(uint64_t begin_ns, uint64_t end_ns) {

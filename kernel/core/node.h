@@ -52,6 +52,8 @@ class Node {
   // [any] Whether the core has stopped for a reason of its own; failure() then says why.
   bool failed() const { return failed_.load(std::memory_order_acquire); }
   std::string failure() const { return failed() ? core_->failure() : ""; }
+  // Valid once failed() is true, or Start() has returned false.
+  FailureReason failure_reason() const { return core_->failure_reason(); }
 
  private:
   void Run();

@@ -4,6 +4,7 @@
 #include <atomic>
 
 #include "kernel/base/executor.h"
+#include "kernel/replica/recovery.h"
 
 namespace keyway::core {
 namespace {
@@ -14,6 +15,22 @@ void Store(T* field, T value) {
 }
 
 }  // namespace
+
+void PublishedState::Begin(uint64_t committed) {
+  committed_ = committed;
+  // A member publishes itself through the log, so one that has applied that also has all data from before its first
+  // start. A restored member has its data without having applied any entry of an elected leader.
+  const raft::Raft& raft = *parts_.raft;
+  const Identity& identity = parts_.self->identity;
+  const Member* const own = parts_.state->members.Find(identity.member_id);
+  const bool is_published = own != nullptr && own->incarnation == identity.incarnation;
+  const bool is_restored =
+      own != nullptr && raft.applied_index() > kBootstrapIndex && raft.TermAt(raft.applied_index()) == 1;
+  const CoreConfig& config = parts_.self->config;
+  const bool started_alone =
+      !config.join_existing && config.initial_members.size() == 1 && raft.applied_index() <= kBootstrapIndex;
+  parts_.self->awaits_data = !is_published && !is_restored && !started_alone;
+}
 
 void PublishedState::Update() {
   const Identity& identity = parts_.self->identity;
@@ -27,6 +44,7 @@ void PublishedState::Update() {
   Store<uint64_t>(&state_.corrupt, is_corrupt ? 1 : 0);
   Store<uint64_t>(&state_.no_space, upkeep.HasAlarm(KW_ALARM_NO_SPACE) ? 1 : 0);
   UpdateLeader();
+  if (parts_.reads->has_confirmed()) parts_.self->awaits_data = false;
   if (state_.serving == 0) UpdateServing();
 }
 
@@ -51,13 +69,20 @@ void PublishedState::UpdateLeader() {
 
 void PublishedState::UpdateServing() {
   const raft::Raft& raft = *parts_.raft;
+  if (confirmed_ != 0) {
+    // The leader promotes a learner by what it has acknowledged, and a ready one is expected to qualify.
+    const bool is_acknowledged = raft.IsVoter() || raft.durable_index() >= confirmed_;
+    if (is_acknowledged && !parts_.upgrade->IsFinalizingNewCluster()) Store<uint64_t>(&state_.serving, 1);
+    return;
+  }
   if (is_asking_ || raft.leader() == 0 || parts_.state->is_partial || raft.applied_index() < committed_)
     return;
-  if (!raft.IsVoter()) return Store<uint64_t>(&state_.serving, 1);  // A learner serves what a learner may.
+  // A learner that has its data serves what a learner may.
+  if (!raft.IsVoter() && !parts_.self->awaits_data) return Store<uint64_t>(&state_.serving, 1);
   is_asking_ = true;
   parts_.reads->Confirm([this](bool is_confirmed) {
     is_asking_ = false;
-    if (is_confirmed) Store<uint64_t>(&state_.serving, 1);
+    if (is_confirmed) confirmed_ = parts_.raft->applied_index();
   });
   parts_.inbox->Push(new Command([] {}));  // Another turn, to ask.
 }

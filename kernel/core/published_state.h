@@ -10,6 +10,7 @@
 #include "kernel/raft/raft.h"
 #include "kernel/replica/damage.h"
 #include "kernel/replica/self.h"
+#include "kernel/service/cluster_upgrade.h"
 #include "kernel/service/reads.h"
 #include "kernel/state/state.h"
 #include "keyway/kernel.h"
@@ -25,13 +26,14 @@ class PublishedState {
     const State* state;
     const Damage* damage;
     Reads* reads;
+    const ClusterUpgrade* upgrade;
     Inbox* inbox;
   };
   explicit PublishedState(const Parts& parts) : parts_(parts), state_(parts.self->node) {}
 
   const kw_node_state* state() const { return &state_; }
   // What was committed when it started. It serves once it has applied that, and a quorum knows it.
-  void Begin(uint64_t committed) { committed_ = committed; }
+  void Begin(uint64_t committed);
   // After each turn.
   void Update();
 
@@ -43,6 +45,7 @@ class PublishedState {
   kw_node_state& state_;
   uint64_t committed_ = 0;
   bool is_asking_ = false;  // A quorum.
+  uint64_t confirmed_ = 0;  // The applied index when a quorum confirmed it, or 0.
 };
 
 }  // namespace keyway::core

@@ -48,9 +48,9 @@ constexpr std::chrono::milliseconds kReadinessPoll{5};
 // never would. So one that waits for the others counts as started after this.
 constexpr uint64_t kAloneMaxNs = 10'000'000'000;
 constexpr uint64_t kLookEveryNs = 2'000'000'000;  // For members that are silent.
-constexpr char kNoMemoryHint[] = "; the node is out of memory: give it more, or lower [cache] bytes";
+constexpr char kNoMemoryHint[] = ". The node is out of memory. Give it more memory, or lower [cache] bytes";
 constexpr char kFullDiskHint[] =
-    "; make room on that disk and start the node again: it keeps all that was acknowledged";
+    ". The disk is full: make room on that disk and start the node again. No acknowledged write was lost";
 
 // The whole file, or false with errno's text.
 bool ReadFile(const std::string& path, std::string* out, std::string* error) {
@@ -65,7 +65,7 @@ bool ReadFile(const std::string& path, std::string* out, std::string* error) {
   if (failed) *error = std::strerror(errno);
   std::fclose(file);
   out->resize(bytes);
-  if (!failed && bytes > kConfigBytesMax) *error = "larger than 1 MiB";
+  if (!failed && bytes > kConfigBytesMax) *error = "the configuration file is larger than the limit of 1 MiB";
   return !failed && bytes <= kConfigBytesMax;
 }
 
@@ -98,9 +98,9 @@ bool IsOpenToNetwork(std::string_view url) { return url.starts_with("http://") &
 
 // As a service manager shows it, of a node that has no leader.
 std::string WaitingStatus(const SilentMembers::Names& names) {
-  return "STATUS=does not serve: waits for a majority of the members" +
-         (names.silent.empty() ? "" : "; no answer from " + names.silent) +
-         (names.one_way.empty() ? "" : "; not reached by " + names.one_way);
+  return "STATUS=not ready: waiting for a majority of the members" +
+         (names.silent.empty() ? "" : "; no response from " + names.silent) +
+         (names.one_way.empty() ? "" : "; no incoming connection from " + names.one_way);
 }
 
 core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::string>& listen_client_urls) {
@@ -122,8 +122,10 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core.quota_bytes = config.quota_bytes;
   core.history_kept_ms = config.history_kept_ms;
   core.revisions_kept = config.revisions_kept;
-  core.promote_after_ms = config.promote_after_ms;
-  core.remove_after_ms = config.remove_after_ms;
+  core.policy.promote_after_ms = config.policy.promote_after_ms;
+  core.policy.remove_after_ms = config.policy.remove_after_ms;
+  core.policy.strict_reconfig_check = config.policy.strict_reconfig_check;
+  core.policy.finalize_after_ms = config.policy.finalize_after_ms;
   core.log_entries_kept = config.log_entries_kept;
   core.digest_interval_ms = config.digest_interval_ms;
   core.slow_request_ms = config.slow_request_ms;
@@ -135,15 +137,10 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   return core;
 }
 
-// Whether a member ends for a reason that another start would meet again, for good: what others hold against its
-// data directory, or itself. Texts of other members arrive as they are, so their words tell.
-bool IsRuledOut(std::string_view reason) {
-  for (const std::string_view verdict :
-       {"this member fences itself: ", "this member has fenced itself: ", "was removed from the cluster",
-        "comes with another data directory than before"}) {
-    if (reason.find(verdict) != std::string_view::npos) return true;
-  }
-  return false;
+// Returns the advice that follows a failure's message. The other reasons have theirs in the message.
+const char* AdviceFor(FailureReason reason) {
+  if (reason == FailureReason::kDiskFull) return kFullDiskHint;
+  return reason == FailureReason::kOutOfMemory ? kNoMemoryHint : "";
 }
 
 // What is left on the disks of the data and of the log, whenever somebody collects metrics.
@@ -159,9 +156,11 @@ void ReportDisks(const Config& config, const std::vector<Options>& options, Metr
       struct statvfs disk = {};
       if (statvfs(directory.c_str(), &disk) != 0) continue;
       const auto unit_bytes = static_cast<double>(disk.f_frsize);
-      sink.Gauge("keyway_disk_free_bytes", "What a node may still write on the disk of its [section].",
+      sink.Gauge("keyway_disk_free_bytes",
+                 "Free bytes on the disk that holds the directory of this configuration section.",
                  unit_bytes * static_cast<double>(disk.f_bavail), {{"section", section}});
-      sink.Gauge("keyway_disk_size_bytes", "The size of that disk.",
+      sink.Gauge("keyway_disk_size_bytes",
+                 "Total bytes of the disk that holds the directory of this configuration section.",
                  unit_bytes * static_cast<double>(disk.f_blocks), {{"section", section}});
     }
   });
@@ -202,11 +201,10 @@ class Daemon {
     LeaveOutAbsent();
     // An empty store beside etcd's would say that all is well.
     if (access((config_.data_dir + "/member/snap/db").c_str(), F_OK) == 0) {
-      errors.push_back(
-          {{},
-           "node.data_dir: \"" + config_.data_dir +
-               "\" holds the data of an etcd: name another directory, and take the data over with "
-               "\"keywayctl import\""});
+      errors.push_back({{},
+                        "node.data_dir: \"" + config_.data_dir +
+                            "\" holds the data of an etcd, which Keyway cannot open in place. Choose another "
+                            "directory, and import the data with \"keywayctl import\""});
     }
     if (options_.check_only) StandInForService();
     PluginSet plugins(&config_, &loader_, &services_);
@@ -264,24 +262,27 @@ class Daemon {
   }
 
   // Whatever hangs afterwards, a failed node ends soon, so that it can be started anew.
-  int Fail(const std::string& reason) {
+  int Fail(const std::string& message, FailureReason reason = FailureReason::kOther) {
     EndWithin(kFailureLimitS);
-    const bool is_disk_full = reason.find(std::strerror(ENOSPC)) != std::string::npos;
-    const bool wants_memory = IsWantOfMemory(reason);
-    waits_for_.store("the stop of the plugins");
-    failure_.store(new std::string(reason + (is_disk_full   ? kFullDiskHint
-                                             : wants_memory ? kNoMemoryHint
-                                                            : "")));
+    waits_for_.store("the shutdown of the plugins");
+    failure_.store(new std::string(message + AdviceFor(reason)));
+    if (reason == FailureReason::kRemoved) {  // Scripts that were written for etcd wait for this line.
+      Log(&logger_, KW_LOG_WARN, "the member has been permanently removed from the cluster", {});
+    }
     Log(&logger_, KW_LOG_ERROR, "node_failed", {{"reason", *failure_.load()}});
-    if (wants_memory) return kExitNoMemory;
-    return IsRuledOut(reason) ? kExitRuledOut : kExitRuntime;
+    if (reason == FailureReason::kOutOfMemory) return kExitNoMemory;
+    return RequiresReplacement(reason) ? kExitRuledOut : kExitRuntime;
+  }
+  int Fail(const absl::Status& status) {
+    return Fail(std::string(status.message()), FailureReasonOf(status));
   }
 
   // The last line of a node that does not end by itself.
   void TellWhatHangs() {
     const std::string* failure = failure_.load();
     Log(&logger_, KW_LOG_ERROR, "shutdown_timed_out",
-        {{"waits_for", waits_for_.load()}, {"reason", failure == nullptr ? "asked to end" : *failure}});
+        {{"waits_for", waits_for_.load()},
+         {"reason", failure == nullptr ? "a signal requested the shutdown" : *failure}});
   }
 
   // The tables of Role are this node's own completed copies.
@@ -307,7 +308,7 @@ class Daemon {
     if (status.ok()) status = plugins->Start();
     if (!status.ok()) {
       const std::string reason(status.message());
-      const bool is_running = reason.find(": locked: ") != std::string::npos;
+      const bool is_running = FailureReasonOf(status) == FailureReason::kDirectoryLocked;
       return RefuseRecovery(reason + (is_running ? "; stop the member first" : ""));
     }
     if ((plugins->store().table.caps & KW_KV_CAP_VOLATILE) != 0) {
@@ -339,7 +340,7 @@ class Daemon {
     absl::Status status = plugins->Create();
     if (status.ok()) status = plugins->Start();
     if (!status.ok()) {
-      const int failed = Fail(std::string(status.message()));
+      const int failed = Fail(status);
       plugins->Stop();
       return failed;
     }
@@ -357,7 +358,7 @@ class Daemon {
                       &RealClock::ThreadCpuNs, config_.listen_peer_urls);
       std::string error;
       if (!node.Start(&error)) {
-        const int failed = Fail(error);
+        const int failed = Fail(error, node.failure_reason());
         plugins->Stop();
         return failed;
       }
@@ -365,14 +366,14 @@ class Daemon {
       WriteEtcdGuard(directory);
       status = plugins->StartApis();
       may_have_been_used_ = status.ok() || HasOtherWaysIn();
-      code = status.ok() ? WaitForEnd(&node, &silent) : Fail(std::string(status.message()));
-      waits_for_.store("the stop of the API plugins");
+      code = status.ok() ? WaitForEnd(&node, &silent) : Fail(status);
+      waits_for_.store("the shutdown of the API plugins");
       node.HandOver(code == kExitOk ? kHandOverMs : 0);
       plugins->StopApis();
-      waits_for_.store("the core, the observers and the jobs of the log and the store");
+      waits_for_.store("the core thread, the observers, and pending log and store operations");
       node.Stop();
-      if (code == kExitOk && node.failed()) code = Fail(node.failure());
-      waits_for_.store("the stop of the store, the log and the other plugins");
+      if (code == kExitOk && node.failed()) code = Fail(node.failure(), node.failure_reason());
+      waits_for_.store("the shutdown of the storage, log and remaining plugins");
       plugins->Stop();
     }
     return code;
@@ -399,7 +400,9 @@ class Daemon {
       Log(&logger_, KW_LOG_WARN, "client_url_is_local",
           {{"listen", listen_client_urls[i]},
            {"told_to_clients", told[i]},
-           {"hint", "set [node] advertise_client_urls to what other machines reach"}});
+           {"hint",
+            "clients on other machines cannot use the advertised URL; set [node] advertise_client_urls to a "
+            "URL that they can reach"}});
     }
   }
 
@@ -412,7 +415,9 @@ class Daemon {
     for (const std::string& url : listen_client_urls) {
       if (!url.starts_with("http://") || IsLocalUrl(url)) continue;
       Log(&logger_, KW_LOG_WARN, "client_url_is_plain",
-          {{"listen", url}, {"hint", "no certificate is asked for there; use https:// in [[api]] listen"}});
+          {{"listen", url},
+           {"hint",
+            "this listener has no TLS and requires no client certificate; use https:// in [[api]] listen"}});
     }
   }
 
@@ -447,17 +452,17 @@ class Daemon {
       Log(&logger_, KW_LOG_WARN, "peers_unprotected",
           {{"url", url},
            {"risk",
-            "whoever is on this network can read what the members tell each other, the cluster's token "
-            "too, and with it read, change and delete all data"},
+            "peer traffic is not encrypted: anyone on this network can read the cluster token, and use it to "
+            "read, change and delete all data"},
            {"hint",
-            "https:// in [cluster.members] and [transport] listen_urls with an [auth] plugin "
-            "(/usr/share/doc/keyway/examples/mtls), or a network of the members alone"}});
+            "use https:// in [cluster.members] and [transport] listen_urls (see "
+            "/usr/share/doc/keyway/operate/tls.md), or a network that only the members can reach"}});
     }
   }
 
   // No refusal, as with etcd: the volume of a container is often open to all.
   void WarnOfOpenDataDir() {
-    const std::string fault = FaultOfFolder(config_.data_dir, "take this member's data away, or get at it");
+    const std::string fault = FaultOfFolder(config_.data_dir, "remove or read this member's data");
     if (!fault.empty()) Log(&logger_, KW_LOG_WARN, "data_dir_unprotected", {{"reason", fault}});
   }
 
@@ -466,7 +471,7 @@ class Daemon {
     const uint64_t told_at_ns = clock_.MonoNs() + kAloneMaxNs;
     std::unique_lock lock(mutex_);
     while (!is_terminating_.load()) {
-      if (node->failed()) return Fail(node->failure());
+      if (node->failed()) return Fail(node->failure(), node->failure_reason());
       const kw_node_state& state = *node->state();
       if (!is_ready && __atomic_load_n(&state.serving, __ATOMIC_RELAXED) != 0) {
         is_ready = is_told = true;
@@ -492,14 +497,15 @@ class Daemon {
     TellServiceManager(WaitingStatus(names));
     if (!names.silent.empty()) {
       Log(&logger_, KW_LOG_WARN, "waiting_for_majority",
-          {{"no_answer_from", names.silent}, {"hint", "start them, or look at the network between"}});
+          {{"no_answer_from", names.silent},
+           {"hint", "these members are unreachable; start them, or check the network"}});
     }
     if (!names.one_way.empty()) {
       Log(&logger_, KW_LOG_WARN, "waiting_for_majority",
           {{"not_reached_by", names.one_way},
            {"hint",
-            "they answer this member, but cannot begin to speak to it: look at its firewall, and whether "
-            "`keywayctl member list` has the right peer URL of it"}});
+            "these peers cannot open connections to this member; check its firewall, and its peer URL in "
+            "`keywayctl member list`"}});
     }
   }
 
@@ -521,7 +527,7 @@ class Daemon {
   std::condition_variable changed_;
   std::atomic<bool> is_terminating_{false};
   std::atomic<const std::string*> failure_{nullptr};  // Why; once set it stays.
-  std::atomic<const char*> waits_for_{"the start"};   // What is under way on the control thread.
+  std::atomic<const char*> waits_for_{"the startup"};  // What is under way on the control thread.
 };
 
 }  // namespace

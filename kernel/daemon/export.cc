@@ -99,6 +99,7 @@ void Send(const kw_reply& reply) {
       .Number(static_cast<uint64_t>(chunk.revision))
       .Number(static_cast<uint64_t>(chunk.compact_revision))
       .Number(chunk.is_compacted)
+      .Number(chunk.cluster_version)
       .Send();
 }
 

@@ -246,7 +246,7 @@ listen = ["https://127.0.0.1:3"]
                                        env={"NOTIFY_SOCKET": str(self.folder / "notify")})
             self.addCleanup(process.wait)
             self.addCleanup(process.kill)
-            status = f"STATUS=does not serve: waits for a majority of the members; no answer from b ({other})"
+            status = f"STATUS=not ready: waiting for a majority of the members; no response from b ({other})"
             self.assertEqual(manager.recv(4096).decode(), status)
             self.assertEqual(manager.recv(4096).decode(), "READY=1\n" + status)
             told = (self.folder / "log").read_text()

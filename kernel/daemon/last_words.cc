@@ -130,7 +130,7 @@ void OnSignal(int number, siginfo_t* info, void*) {
   } catch (const std::exception& caught) {
     what = caught.what();
   } catch (...) {
-    what = "something that is not a std::exception";
+    what = "an exception that is not a std::exception";
   }
   const std::string_view culprit = Culprit();
   Line line;
@@ -188,11 +188,6 @@ void EndForMemory(size_t bytes) {
         {{"code", kExitNoMemory}, {"reason", line.text().substr(0, reason_bytes)}});
   }
   _exit(kExitNoMemory);
-}
-
-bool IsWantOfMemory(const std::string& reason) {
-  return reason.find(std::strerror(ENOMEM)) != std::string::npos ||
-         reason.find("out of memory") != std::string::npos;
 }
 
 }  // namespace keyway

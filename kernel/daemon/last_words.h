@@ -5,7 +5,6 @@
 #pragma once
 
 #include <cstddef>
-#include <string>
 
 #include "kernel/base/log.h"
 
@@ -24,8 +23,5 @@ void RememberPlugins();
 
 // [any] Ends the process for want of `bytes`; 0: nobody knows how many.
 [[noreturn]] void EndForMemory(size_t bytes);
-
-// Whether a reason, of a failed write say, is want of memory.
-bool IsWantOfMemory(const std::string& reason);
 
 }  // namespace keyway

@@ -36,33 +36,38 @@ int StartWithEtcdFlags(char** arguments) {
 
 int Main(int argc, char** argv) {
   keyway::DaemonOptions options;
-  CLI::App app("One node of a Keyway cluster. Everything but logging is configured in the file.", "keywayd");
+  CLI::App app("Run one node of a Keyway cluster. All settings except logging are in the configuration file.",
+               "keywayd");
   bool print_version = false;
-  app.add_flag("--version", print_version, "Print the version and the ABI that plugins find");
-  app.add_option("--config", options.config_file, "The configuration (TOML)");
+  app.add_flag("--version", print_version,
+               "Print the version, the plugin ABI, the commit and the supported formats");
+  app.add_option("--config", options.config_file, "Path of the configuration file (TOML)");
   app.add_flag("--check-config", options.check_only,
-               "Check the configuration against all plugins and print it with every default");
+               "Validate the configuration, print it with all defaults, and exit");
   bool has_etcd_flags = false;
   app.add_flag("--etcd-flags", has_etcd_flags,
-               "As the first one: those after it are etcd's (/usr/share/doc/keyway/etcd-flags.md)");
-  app.add_flag("--recover", options.recover, "What `keywayctl member recover` runs: use that");
+               "Read the remaining arguments as etcd's flags. Must be the first argument. See "
+               "/usr/share/doc/keyway/start/etcd-drop-in.md");
+  app.add_flag("--recover", options.recover, "Internal. Run `keywayctl member recover` instead");
   app.add_option("--peer-urls", options.recover_urls,
-                 "With --recover: this member's own, with commas between")
+                 "Internal, with --recover: this member's peer URLs, separated by commas")
       ->delimiter(',');
-  app.add_flag("--restore", options.restore, "What `keywayctl snapshot restore` runs: use that");
-  app.add_option("--data-dir", options.data_dir, "With --restore: instead of the one in the configuration");
-  app.add_flag("--export", options.exports, "What `keywayctl export --data-dir` runs: use that");
-  app.add_flag("--force", options.recover_fenced, "With --recover: also a member that has fenced itself");
+  app.add_flag("--restore", options.restore, "Internal. Run `keywayctl snapshot restore` instead");
+  app.add_option("--data-dir", options.data_dir, "Internal, with --restore: override [node] data_dir");
+  app.add_flag("--export", options.exports, "Internal. Run `keywayctl export --data-dir` instead");
+  app.add_flag("--force", options.recover_fenced,
+               "Internal, with --recover: recover even if the member is fenced");
   std::string distribution, lock_file;
-  app.add_option("--verify", distribution, "What `keywayctl dist verify` runs: use that");
-  app.add_option("--lock", lock_file, "With --verify: another lock than that in the distribution");
+  app.add_option("--verify", distribution, "Internal. Run `keywayctl dist verify` instead");
+  app.add_option("--lock", lock_file,
+                 "Internal, with --verify: use this lock file instead of the distribution's own");
   const std::map<std::string, uint32_t> levels = {
       {"debug", KW_LOG_DEBUG}, {"info", KW_LOG_INFO}, {"warn", KW_LOG_WARN}, {"error", KW_LOG_ERROR}};
   std::string level = "info", format = "console";
-  app.add_option("--log-level", level, "debug, info, warn or error")
+  app.add_option("--log-level", level, "Lowest level to log: debug, info, warn or error")
       ->check(CLI::IsMember({"debug", "info", "warn", "error"}))
       ->capture_default_str();
-  app.add_option("--log-format", format, "console or json")
+  app.add_option("--log-format", format, "Format of log lines: console or json")
       ->check(CLI::IsMember({"console", "json"}))
       ->capture_default_str();
   try {
@@ -75,18 +80,18 @@ int Main(int argc, char** argv) {
     return keyway::kExitOk;
   }
   if (has_etcd_flags) {
-    std::fputs("keywayd: --etcd-flags must come first\n", stderr);
+    std::fputs("keywayd: --etcd-flags must be the first argument\n", stderr);
     return keyway::kExitUsage;
   }
   if (!distribution.empty()) {
     if (lock_file.empty()) lock_file = distribution + "/" + keyway::kDistLockPath;
     keyway::DistLock lock;
     const int code = keyway::VerifyDistribution(distribution, lock_file, &lock);
-    if (code == keyway::kExitOk) std::printf("%zu files are as in the lock\n", lock.file_count());
+    if (code == keyway::kExitOk) std::printf("%zu files match the lock file\n", lock.file_count());
     return code;
   }
   if (options.config_file.empty()) {
-    std::fputs("keywayd: --config FILE is needed; see --help\n", stderr);
+    std::fputs("keywayd: --config FILE is required; see --help\n", stderr);
     return keyway::kExitUsage;
   }
   options.log_level_min = levels.at(level);

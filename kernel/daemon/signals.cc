@@ -40,7 +40,8 @@ void Wait(Logger* logger, int limit_s, const std::function<void()>& on_terminate
     const int signal = WaitFor(signals);
     if (signal == SIGHUP) {
       Log(logger, KW_LOG_WARN, "signal_ignored",
-          {{"signal", "SIGHUP"}, {"hint", "a new configuration is taken over by a restart"}});
+          {{"signal", "SIGHUP"},
+           {"hint", "the configuration is not reloaded; restart the node to apply changes"}});
       continue;
     }
     if (!is_ending) EndWithin(limit_s);  // First: who reads the log may be what hangs.

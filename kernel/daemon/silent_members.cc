@@ -1,15 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/daemon/silent_members.h"
 
+#include <algorithm>
+
 #include "kernel/base/log.h"
 
 namespace keyway {
 namespace {
 
 void Add(const kw_member& member, std::string* names) {
+  const size_t begin = names->size();
   names->append(names->empty() ? "" : ", ");
   names->append(member.name.len == 0 ? HexId(member.id) : ToView(member.name));
   if (member.peer_url_count != 0) names->append(" (").append(ToView(member.peer_urls[0])).append(")");
+  // The names go to the service manager, which takes each line as an assignment of its own.
+  std::replace_if(
+      names->begin() + static_cast<ptrdiff_t>(begin), names->end(),
+      [](unsigned char c) { return c < 0x20 || c == 0x7f; }, '?');
 }
 
 }  // namespace

@@ -35,7 +35,7 @@ class Engine {
   // `store` and `executor` outlive this. `fail` is told on [core] that a batch could not be written: the node ends.
   Engine(const StorePlugin& store, Executor* executor, size_t ops_per_call,
          std::function<void(const std::string& error)> fail)
-      : store_(store),
+      : store_{store.plugin, store.table, &read_failure_},
         executor_(executor),
         fail_(std::move(fail)),
         writer_(store.plugin, store.table, ops_per_call) {}
@@ -88,10 +88,15 @@ class Engine {
   // caller looks now and then. Reads and writes go on meanwhile. A plugin that cannot do it never has any.
   std::shared_ptr<const Reclaimed> Reclaim();
 
+  // The reason for the last read that failed, and for the write that failed. Ask after the job has completed.
+  FailureReason read_failure_reason() const { return read_failure_.load(); }
+  FailureReason write_failure_reason() const { return writer_.failure_reason(); }
+
   // False if the plugin does not know.
   bool Stats(kw_kv_stats* stats) const;
 
  private:
+  std::atomic<FailureReason> read_failure_ = FailureReason::kOther;
   const StorePlugin store_;
   Executor* const executor_;
   const std::function<void(const std::string& error)> fail_;

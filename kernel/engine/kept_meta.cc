@@ -79,6 +79,7 @@ bool KeptMeta::OnWritten(const kw_kv_op* ops, size_t count, std::string* error) 
   kw_error failure{};
   failure.size = sizeof failure;
   if (log_->keep(log_plugin_, ToSlice(bytes), &failure) != KW_OK) {
+    failure_reason_ = ClassifyPluginError(failure);
     *error = std::string("the log plugin did not keep who this member is: ") + failure.text;
     return false;
   }

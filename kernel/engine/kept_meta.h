@@ -11,6 +11,7 @@
 #include <map>
 #include <string>
 
+#include "kernel/base/failure.h"
 #include "keyway/kv_store.h"
 #include "keyway/log_store.h"
 
@@ -31,6 +32,7 @@ class KeptMeta {
                              std::string* error);
   // [store] The engine has this, durably as far as it can. Then the log has what matters of it.
   [[nodiscard]] bool OnWritten(const kw_kv_op* ops, size_t count, std::string* error);
+  FailureReason failure_reason() const { return failure_reason_; }
 
  private:
   void Apply(const kw_kv_op& op);
@@ -40,6 +42,7 @@ class KeptMeta {
   const kw_log_store* const log_;
   std::map<std::string, std::string, std::less<>> items_;
   std::string kept_;
+  FailureReason failure_reason_ = FailureReason::kOther;
 };
 
 }  // namespace keyway::core

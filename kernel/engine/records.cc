@@ -24,7 +24,7 @@ void ReadRecords(const StorePlugin& store, const std::vector<mvcc::Revision>& re
   kw_kv_view* view = nullptr;
   out->code = store.table->view_open(store.plugin, &view, &failure);
   if (out->code != KW_OK) {
-    out->error = failure.text;
+    out->error = store.NoteReadFailure(failure);
     return;
   }
   constexpr size_t kGroup = 256, kFirstGroup = 4;
@@ -49,7 +49,7 @@ void ReadRecords(const StorePlugin& store, const std::vector<mvcc::Revision>& re
     out->code = store.table->get(store.plugin, view, kTableRevisions, key_slices.data(), count, values.data(),
                                  &failure);
     if (out->code != KW_OK) {
-      out->error = failure.text;
+      out->error = store.NoteReadFailure(failure);
       break;
     }
     for (size_t i = 0; i < count; ++i) {
@@ -99,7 +99,7 @@ void ReadHistory(const StorePlugin& store, const Span& read, History* out) {
                                          ToSlice({end, sizeof end}), 0, &cursor, &failure);
   }
   if (out->code != KW_OK) {
-    out->error = failure.text;
+    out->error = store.NoteReadFailure(failure);
     if (view != nullptr) store.table->view_close(store.plugin, view);
     return;
   }
@@ -113,7 +113,7 @@ void ReadHistory(const StorePlugin& store, const Span& read, History* out) {
   while (!full && count != 0) {
     out->code = store.table->cursor_next(store.plugin, cursor, pairs, kPairs, &count, &failure);
     if (out->code != KW_OK) {
-      out->error = failure.text;
+      out->error = store.NoteReadFailure(failure);
       break;
     }
     for (size_t i = 0; i < count; ++i) {

@@ -22,7 +22,7 @@ bool ScanTable(const StorePlugin& store, uint32_t table, std::string* error,
   kw_kv_view* view = nullptr;
   const int32_t code = store.table->view_open(store.plugin, &view, &failure);
   if (code != KW_OK) {
-    *error = failure.text;
+    *error = store.NoteReadFailure(failure);
     if (maybe_code != nullptr) *maybe_code = code;
     return false;
   }
@@ -50,7 +50,7 @@ bool ScanView(const StorePlugin& store, kw_kv_view* view, uint32_t table, std::s
     going = going && count != 0;
   }
   if (cursor != nullptr) store.table->cursor_close(store.plugin, cursor);
-  if (code != KW_OK) *error = failure.text;
+  if (code != KW_OK) *error = store.NoteReadFailure(failure);
   if (maybe_code != nullptr) *maybe_code = code;
   return code == KW_OK;
 }
@@ -81,7 +81,7 @@ int32_t ScanRecords(const StorePlugin& store, std::string* error,
   }
   if (cursor != nullptr) store.table->cursor_close(store.plugin, cursor);
   if (view != nullptr) store.table->view_close(store.plugin, view);
-  if (code != KW_OK) *error = failure.text;
+  if (code != KW_OK) *error = store.NoteReadFailure(failure);
   return code;
 }
 

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 #pragma once
 
+#include <atomic>
+
+#include "kernel/base/failure.h"
 #include "keyway/kv_store.h"
 
 namespace keyway::core {
@@ -9,6 +12,13 @@ namespace keyway::core {
 struct StorePlugin {
   kw_plugin* plugin = nullptr;
   const kw_kv_store* table = nullptr;
+  std::atomic<FailureReason>* maybe_read_failure = nullptr;  // See Engine::read_failure_reason().
+
+  // Records the reason for a failed read, and returns the plugin's message.
+  const char* NoteReadFailure(const kw_error& error) const {
+    if (maybe_read_failure != nullptr) maybe_read_failure->store(ClassifyPluginError(error));
+    return error.text;
+  }
 };
 
 }  // namespace keyway::core

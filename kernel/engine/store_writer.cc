@@ -44,10 +44,13 @@ bool StoreWriter::Write(const StoreBatch& batch, std::string* error) {
 bool StoreWriter::Call(const kw_kv_op* ops, size_t count, std::string* error) {
   kw_error failure{};
   failure.size = sizeof failure;
-  if (store_->write(plugin_, ops, count, &failure) != KW_OK) return Fail(failure.text, error);
-  if (store_->sync(plugin_, &failure) != KW_OK) return Fail(failure.text, error);
+  if (store_->write(plugin_, ops, count, &failure) != KW_OK || store_->sync(plugin_, &failure) != KW_OK) {
+    failure_reason_ = ClassifyPluginError(failure);
+    return Fail(failure.text, error);
+  }
   std::string reason;
   if (maybe_kept_ == nullptr || maybe_kept_->OnWritten(ops, count, &reason)) return true;
+  failure_reason_ = maybe_kept_->failure_reason();
   return Fail(reason.c_str(), error);
 }
 

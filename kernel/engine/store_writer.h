@@ -7,6 +7,7 @@
 #include <memory>
 #include <string>
 
+#include "kernel/base/failure.h"
 #include "kernel/engine/kept_meta.h"
 #include "kernel/state/store_batch.h"
 #include "keyway/kv_store.h"
@@ -31,6 +32,8 @@ class StoreWriter {
   // has kept of its meta table. From then on that is kept there with each write.
   [[nodiscard]] bool KeepMetaIn(kw_plugin* log_plugin, const kw_log_store* log, std::string* error);
 
+  FailureReason failure_reason() const { return failure_reason_; }
+
  private:
   bool Call(const kw_kv_op* ops, size_t count, std::string* error);
   bool Fail(const char* reason, std::string* error);
@@ -40,6 +43,7 @@ class StoreWriter {
   const size_t ops_per_call_;
   std::unique_ptr<KeptMeta> maybe_kept_;
   std::string failure_;  // Of the first batch that failed.
+  FailureReason failure_reason_ = FailureReason::kOther;
 };
 
 }  // namespace keyway::core

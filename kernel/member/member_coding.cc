@@ -4,6 +4,7 @@
 //   member:  1 | id | name | peer urls (count, each) | client urls | learner (0, 1) | incarnation
 //   change:  1 | kind | member without its version byte
 //   cluster: 1 | cluster id | removed ids (count, each)
+//        or: 2 | cluster version | cluster id | removed ids, once kFeatureVersionedState is active
 // Written by one engine or log write each, so a torn one is the engine's or the log's to detect.
 #include "kernel/base/coding.h"
 #include "kernel/member/membership.h"
@@ -12,6 +13,7 @@ namespace keyway {
 namespace {
 
 constexpr uint8_t kVersion = 1;
+constexpr uint8_t kWithClusterVersion = 2;
 
 void PutUrls(std::string* out, const std::vector<std::string>& urls) {
   PutVarint(out, urls.size());
@@ -81,7 +83,9 @@ bool DecodeMember(std::string_view bytes, Member* member) {
 
 std::string Membership::EncodeCluster() const {
   std::string out;
-  out.push_back(kVersion);
+  const bool is_versioned = IsActive(kFeatureVersionedState);
+  out.push_back(static_cast<char>(is_versioned ? kWithClusterVersion : kVersion));
+  if (is_versioned) PutFixed32(&out, version_);
   PutFixed64(&out, cluster_id_);
   PutVarint(&out, removed_.size());
   for (uint64_t id : removed_) PutFixed64(&out, id);
@@ -90,7 +94,10 @@ std::string Membership::EncodeCluster() const {
 
 bool Membership::RestoreCluster(std::string_view bytes) {
   Reader reader(bytes);
-  if (reader.Byte() != kVersion) return false;
+  const uint8_t coding = reader.Byte();
+  if (coding != kVersion && coding != kWithClusterVersion) return false;
+  const uint32_t version = coding == kVersion ? kClusterVersionOldest : reader.Fixed32();
+  if (coding == kWithClusterVersion && version <= kClusterVersionOldest) return false;
   uint64_t cluster_id = reader.Fixed64();
   uint64_t count = reader.Varint();
   if (!reader.ok() || cluster_id == 0 || count != reader.remaining() / 8) return false;
@@ -98,6 +105,7 @@ bool Membership::RestoreCluster(std::string_view bytes) {
   while (!reader.empty()) removed.insert(removed.end(), reader.Fixed64());
   if (!reader.ok() || removed.size() != count) return false;
   cluster_id_ = cluster_id;
+  version_ = version;
   removed_ = std::move(removed);
   return true;
 }

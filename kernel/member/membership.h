@@ -3,6 +3,7 @@
 // The members of the cluster, replicated: changed only by applied entries, the same on every member.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <map>
 #include <set>
@@ -13,6 +14,7 @@
 #include "kernel/base/outcome.h"
 #include "kernel/base/reply.h"
 #include "kernel/raft/types.h"
+#include "keyway/features.h"
 
 namespace keyway {
 
@@ -85,6 +87,11 @@ class Membership {
   // Checks again, then changes. Deterministic.
   Outcome Apply(const MemberChange& change);
 
+  // The cluster version decides which gated features are active. It never decreases.
+  uint32_t version() const { return version_; }
+  void RaiseVersion(uint32_t version) { version_ = std::max(version_, version); }
+  bool IsActive(const Feature& feature) const { return version_ >= feature.cluster_version; }
+
   uint64_t cluster_id() const { return cluster_id_; }
   const Member* Find(uint64_t id) const;  // Null if unknown; valid until the next change.
   const Member* FindByName(std::string_view name) const;
@@ -108,6 +115,7 @@ class Membership {
   bool PeerUrlTaken(const std::vector<std::string>& urls, uint64_t except_id) const;
 
   uint64_t cluster_id_ = 0;
+  uint32_t version_ = kClusterVersionOldest;
   std::map<uint64_t, Member> members_;
   std::set<uint64_t> removed_;
 };

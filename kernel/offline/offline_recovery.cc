@@ -161,6 +161,10 @@ bool OfflineRecovery::Load(std::string* error) {
     return false;
   }
   stored_ = meta_.applied.value_or(Applied{});
+  if (stored_.cluster_version > kClusterVersionNewest) {
+    *error = ExplainTooNew("the store", stored_.cluster_version, kClusterVersionNewest);
+    return false;
+  }
   if (meta_.is_format1) {
     const StorePlugin sealed = format1_.emplace(store, meta_.migration_cursor, stored_.revision).store();
     deps_.store_plugin = sealed.plugin;
@@ -352,6 +356,7 @@ bool OfflineRecovery::Commit(const StorePlugin& target, std::string* error) {
     ahead.ClearRecordsAbove(stored_.revision);
     if (!writer.Write(ahead, error)) return false;
   }
+  parts_.state->members.RaiseVersion(stored_.cluster_version);  // The table of members may have been damaged.
   Applied applied = core_->applied();  // NOLINT(bugprone-unchecked-optional-access): checked above.
   if (plan_.next_revision != plan_.revision + 1) {
     // Clients may know revisions that are lost. A compaction at the new revision makes them read everything again.
@@ -367,7 +372,7 @@ bool OfflineRecovery::Commit(const StorePlugin& target, std::string* error) {
   batch.Put(kTableMeta, kMetaFormat,
             SharedBytes::Copy(EncodeFormat(meta_.format_mark.value_or(kStoreFormatBase))));
   batch.Put(kTableMeta, kMetaIdentity, SharedBytes::Copy(EncodeIdentity(parts_.self->identity)));
-  batch.Put(kTableMeta, kMetaApplied, SharedBytes::Copy(EncodeApplied(applied)));
+  PutApplied(applied, &batch);
   batch.Put(kTableMeta, kMetaAlone, SharedBytes::Copy("1"));
   if (is_forced_) batch.Put(kTableMeta, kMetaForced, SharedBytes::Copy("1"));
   return writer.Write(batch, error);

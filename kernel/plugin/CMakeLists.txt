@@ -2,7 +2,7 @@
 add_library(keyway_plugin_host STATIC manifest.cc dist_lock.cc loader.cc tables.cc host_services.cc option_faults.cc
   plugin_set.cc inventory.cc first_layout.cc)
 target_link_libraries(keyway_plugin_host PUBLIC keyway_config absl::status
-  absl::statusor absl::strings ${CMAKE_DL_LIBS})
+  absl::cord absl::statusor absl::strings ${CMAKE_DL_LIBS})
 target_compile_definitions(keyway_plugin_host PRIVATE KEYWAY_VERSION="${PROJECT_VERSION}")
 
 if(KEYWAY_TESTS)

@@ -11,6 +11,7 @@
 #include <map>
 #include <utility>
 
+#include "absl/strings/cord.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "kernel/base/check.h"
@@ -95,13 +96,24 @@ std::string PluginSet::NameOf(const Instance& instance) const {
   return text.append(")");
 }
 
+// The payload of a status under this name is one byte, a FailureReason.
+constexpr char kReasonPayload[] = "keyway/failure-reason";
+
+FailureReason FailureReasonOf(const absl::Status& status) {
+  const auto payload = status.GetPayload(kReasonPayload);
+  return payload.has_value() ? static_cast<FailureReason>((*payload)[0]) : FailureReason::kOther;
+}
+
 absl::Status PluginSet::Failed(const Instance& instance, const std::string& what, int32_t code,
                                const kw_error& error) const {
   const size_t text_bytes = strnlen(error.text, sizeof error.text);
   const std::string text(error.text, text_bytes);
-  return absl::Status(
+  absl::Status status(
       static_cast<absl::StatusCode>(code > 0 ? code : KW_INTERNAL),
       absl::StrCat(NameOf(instance), ": ", what, ": ", CodeName(code), text.empty() ? "" : ": ", text));
+  const char reason = static_cast<char>(ClassifyPluginError(error));
+  status.SetPayload(kReasonPayload, absl::Cord(absl::string_view(&reason, 1)));
+  return status;
 }
 
 void PluginSet::Load(std::vector<ConfigError>* errors) {

@@ -19,12 +19,16 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "kernel/base/failure.h"
 #include "kernel/config/config.h"
 #include "kernel/plugin/host_services.h"
 #include "kernel/plugin/loader.h"
 #include "kernel/plugin/tables.h"
 
 namespace keyway {
+
+// Returns the reason for a status that a function of PluginSet returned.
+FailureReason FailureReasonOf(const absl::Status& status);
 
 class PluginSet {
  public:

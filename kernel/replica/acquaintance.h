@@ -26,6 +26,9 @@ class Acquaintance {
   uint32_t hellos_sent = 0;
   // Since when there is a connection to it; 0: there is none.
   uint64_t connected_ms = 0;
+  // From its last hello, and whether the connection has been up since.
+  VersionReport versions;
+  bool are_versions_current = false;
 
   // Whether the process has said hello. Those before it may have frames under way still, and were right.
   bool IsGreeted(uint64_t start) const {

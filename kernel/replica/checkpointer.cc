@@ -24,6 +24,9 @@ Applied Checkpointer::Current() const {
   applied.compacted = parts_.compaction->IsDone() || mutant::Is(mutant::kCompactionForgotten);
   applied.digest = state.digest();
   applied.members = State::DigestOfMembers(state.members);
+  applied.cluster_version = state.members.version();
+  if (mutant::Is(mutant::kFeatureBeforeFinalization))
+    applied.cluster_version = parts_.self->supported_version;
   return applied;
 }
 
@@ -84,7 +87,7 @@ void Checkpointer::Write() {
     const KeyCount count{batch.applied.index, batch.keys};
     batch.changes.Put(kTableMeta, kMetaKeyCount, SharedBytes::Copy(EncodeKeyCount(count)));
   }
-  batch.changes.Put(kTableMeta, kMetaApplied, SharedBytes::Copy(EncodeApplied(batch.applied)));
+  PutApplied(batch.applied, &batch.changes);
   writing_bytes_ = batch.changes.bytes();
   is_writing_ = true;
   parts_.engine->Write(std::move(batch.changes),

@@ -6,6 +6,7 @@
 #include <array>
 #include <cstdint>
 #include <functional>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -15,6 +16,7 @@
 #include "kernel/base/log.h"
 #include "kernel/base/metrics.h"
 #include "kernel/member/membership.h"
+#include "keyway/features.h"
 #include "keyway/kv_store.h"
 #include "keyway/log_store.h"
 #include "keyway/observer.h"
@@ -44,6 +46,19 @@ struct StepSizes {
   uint64_t write_reply_bytes_max = kWriteReplyBytesMax;  // Of all its steps.
 };
 
+// How the leader changes the membership and the cluster version.
+struct MemberPolicy {
+  // What the leader does with the members by itself; 0: nothing.
+  uint64_t promote_after_ms = 0;  // A learner that has kept up for so long.
+  uint64_t remove_after_ms = 0;   // A member that has been away for so long.
+  // Whether the leader refuses a client's membership change that could leave the cluster without a quorum.
+  bool strict_reconfig_check = true;
+  // How long all members must support a newer cluster version before the leader finalizes it. 0 means manually.
+  uint64_t finalize_after_ms = 86'400'000;
+  // The simulator passes other tables to act as other releases. An empty one is release 0.1.
+  std::span<const Feature> features = kFeatures;
+};
+
 struct CoreConfig {
   std::string name;
   std::string cluster_token = "keyway-cluster";
@@ -61,9 +76,7 @@ struct CoreConfig {
   // What compactions that nobody asks for leave of the history: either of them, or neither.
   uint64_t history_kept_ms = 0;
   uint64_t revisions_kept = 0;
-  // What the leader does with the members by itself; 0: nothing.
-  uint64_t promote_after_ms = 0;  // A learner that has kept up for so long.
-  uint64_t remove_after_ms = 0;   // A member that has been away for so long.
+  MemberPolicy policy;
   size_t held_entries_bytes_max = kHeldEntriesBytesMax;
   uint64_t log_entries_kept = 5000;      // For followers that lag, beyond what the engine has.
   uint64_t digest_interval_ms = 60'000;  // Between two comparisons of the members' state; 0: none.

@@ -19,7 +19,7 @@ CoreMetrics::CoreMetrics(MetricsRegistry* registry) {
       registry->Counter("etcd_server_proposals_failed_total", "Proposals that failed or timed out.");
   leader_changes = registry->Counter("etcd_server_leader_changes_seen_total", "Leader changes seen.");
   has_leader = registry->Gauge("etcd_server_has_leader", "1 if a leader is known.");
-  is_leader = registry->Gauge("etcd_server_is_leader", "1 if this member leads.");
+  is_leader = registry->Gauge("etcd_server_is_leader", "1 if this member is the leader.");
   is_learner = registry->Gauge("etcd_server_is_learner", "1 if this member is a learner.");
   reads_failed = registry->Counter("etcd_server_read_indexes_failed_total",
                                    "Linearizable reads that were not confirmed.");
@@ -28,25 +28,27 @@ CoreMetrics::CoreMetrics(MetricsRegistry* registry) {
       registry->Gauge("etcd_debugging_mvcc_compact_revision", "The last compaction's revision.");
   keys = registry->Gauge("etcd_debugging_mvcc_keys_total", "Live keys.");
   watchers = registry->Gauge("etcd_debugging_mvcc_watcher_total", "Open watches.");
-  puts = registry->Counter("etcd_mvcc_put_total", "Puts applied, those of transactions too.");
-  put_bytes = registry->Gauge("etcd_debugging_mvcc_total_put_size_in_bytes", "Bytes of all records put.");
+  puts = registry->Counter("etcd_mvcc_put_total", "Puts applied, including those in transactions.");
+  put_bytes = registry->Gauge("etcd_debugging_mvcc_total_put_size_in_bytes",
+                              "Total bytes of the records that puts have written.");
   ranges = registry->Counter("etcd_mvcc_range_total", "Ranges served.");
-  events = registry->Counter("etcd_debugging_mvcc_events_total", "Events given to watches.");
+  events = registry->Counter("etcd_debugging_mvcc_events_total", "Events delivered to watches.");
   late_heartbeats =
       registry->Counter("etcd_server_heartbeat_send_failures_total",
-                        "Heartbeats that this leader sent later than two intervals after the last.");
+                        "Heartbeats that this leader sent more than two intervals after the previous one.");
   promotions = registry->Counter("etcd_server_learner_promote_successes",
-                                 "Learners that became voters while this member led.");
+                                 "Learners that became voters while this member was the leader.");
   leases_renewed =
       registry->Counter("etcd_debugging_lease_renewed_total", "Leases that this leader renewed.");
   compacted_versions = registry->Counter("etcd_debugging_mvcc_db_compaction_keys_total",
-                                         "Old versions of keys that compactions took out of the engine.");
-  compactions =
-      registry->Histogram("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
-                          "How long compactions took until the engine had them.", {}, kCompactionBounds);
-  db_bytes = registry->Gauge("etcd_mvcc_db_total_size_in_bytes", "Bytes of the engine on disk.");
-  db_bytes_in_use = registry->Gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of the engine in use.");
-  quota_bytes = registry->Gauge("etcd_server_quota_backend_bytes", "The quota of the engine.");
+                                         "Old key versions that compactions removed from the store.");
+  compactions = registry->Histogram(
+      "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
+      "Time from the start of a compaction until the store has made it durable.", {}, kCompactionBounds);
+  db_bytes = registry->Gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the store on disk, in bytes.");
+  db_bytes_in_use =
+      registry->Gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of the store that hold data.");
+  quota_bytes = registry->Gauge("etcd_server_quota_backend_bytes", "The storage quota, in bytes.");
 }
 
 }  // namespace keyway::core

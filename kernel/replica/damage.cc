@@ -47,7 +47,7 @@ void Damage::RestoreDispute(const std::string& what) {
 
 void Damage::OnReadError(int32_t code, const std::string& error) {
   const std::string what = parts_.self->config.store_name + " cannot be read: " + error;
-  code == KW_DATA_LOSS ? Found(what) : parts_.self->Fail(what);
+  code == KW_DATA_LOSS ? Found(what) : parts_.self->Fail(what, parts_.engine->read_failure_reason());
 }
 
 void Damage::OnMissing(int64_t revision) {
@@ -56,7 +56,7 @@ void Damage::OnMissing(int64_t revision) {
 }
 
 void Damage::Fence(const std::string& reason, const char* what_to_do) {
-  parts_.self->Fail("this member fences itself: " + reason + what_to_do);
+  parts_.self->Fail("this member fences itself: " + reason + what_to_do, FailureReason::kFenced);
   parts_.engine->WriteMeta(kMetaFenced, reason, [] {});
 }
 
@@ -91,7 +91,7 @@ void Damage::OnScrubbed(const Scrubbed& found) {
   if (found.digest == found.applied.digest) return OnSound();
   Found(parts_.self->config.store_name + " does not hold what was applied up to index " +
         std::to_string(found.applied.index) + ": the digest of its contents is " + HexId(found.digest) +
-        ", it should be " + HexId(found.applied.digest));
+        ", but the expected digest is " + HexId(found.applied.digest));
 }
 
 // The engine was read in full, and holds what was written: it was an error that has passed.
@@ -126,7 +126,7 @@ void Damage::Tick() {
   std::copy_if(voters.begin(), voters.end(), std::back_inserter(sound),
                [this](raft::NodeId id) { return parts_.peers->sound().contains(id); });
   if (sound.size() > voters.size() / 2 || mutant::Is(mutant::kDamagedEndsAlways)) {
-    return parts_.self->Fail("this member fences itself: " + what_ + kReplaceHint);
+    return parts_.self->Fail("this member fences itself: " + what_ + kReplaceHint, FailureReason::kFenced);
   }
   // If it stands still, leases do, too.
   const raft::Raft& raft = *parts_.raft;

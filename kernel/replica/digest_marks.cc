@@ -116,12 +116,12 @@ void DigestMarks::Judge(const Mark& mark, const DigestVerdict& verdict) {
   if (!verdict.agreed) {
     // Nobody can tell which one is right, so nobody may go: all become read-only.
     parts_.damage->Dispute("the members' states differ at index " + std::to_string(mark.index) +
-                           ", and no majority has the same one. This member, on " + store_name +
+                           ", and no majority agrees on one state. This member, which uses " + store_name +
                            ", has the digest " + HexId(mark.digest));
   } else if (mark.digest != verdict.digest) {
     parts_.damage->Fence("its state differs from that of the majority at index " +
-                         std::to_string(mark.index) + ": the digest is " + HexId(mark.digest) + ", theirs " +
-                         HexId(verdict.digest) + " (" + store_name + ")");
+                         std::to_string(mark.index) + ": its digest is " + HexId(mark.digest) +
+                         ", and the majority's is " + HexId(verdict.digest) + " (" + store_name + ")");
   }
 }
 

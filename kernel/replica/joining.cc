@@ -21,8 +21,8 @@ bool Shares(const std::vector<std::string>& a, const std::vector<std::string>& b
 }
 
 constexpr char kNobodyConfigured[] =
-    "[cluster.members] names no other member, and this node believes only those: write all of them into it, "
-    "as `keywayctl member list` has them, and itself";
+    "cannot join: [cluster.members] lists no other member. List all members there, including this one, with "
+    "the peer URLs from `keywayctl member list`";
 
 // Where the other members are, as configured.
 std::vector<std::string> ConfiguredUrls(const CoreConfig& config) {
@@ -41,7 +41,7 @@ void Joining::OnFrame(const FrameHeader& header, Reader* reader) {
   if (is_adopting_) return;
   if (header.kind == FrameKind::kRefused) {
     const std::optional<Refusal> refusal = DecodeRefusal(reader);
-    if (refusal.has_value() && IsMeant(*refusal, *parts_.self)) OnRefused(header, refusal->reason);
+    if (refusal.has_value() && IsMeant(*refusal, *parts_.self)) OnRefused(header, *refusal);
   }
   if (header.kind != FrameKind::kHello) return;
   std::optional<Hello> hello = DecodeHello(reader);
@@ -49,11 +49,15 @@ void Joining::OnFrame(const FrameHeader& header, Reader* reader) {
   // The first configuration alone makes no cluster: a member whose directory was emptied may have begun with it
   // again, long after the cluster has moved on. Whoever was added was so by a leader, with a later entry.
   if (hello->applied <= kBootstrapIndex && !mutant::Is(mutant::kFirstConfigurationJoined)) {
-    return parts_.peers->Ignore(header, "it knows the first configuration only, and nobody who leads");
+    return parts_.peers->Ignore(header,
+                                "the sender has applied only the initial membership and knows no leader, so "
+                                "this node cannot join through it");
   }
   const auto self = hello->members.find(header.to);
   if (self == hello->members.end() || self->second.peer_urls != OwnPeerUrls(parts_.self->config)) {
-    return parts_.peers->Ignore(header, "its hello is for somebody else than this node");
+    return parts_.peers->Ignore(header,
+                                "the sender expects a member with different peer URLs at this address. "
+                                "Compare [cluster.members] with `keywayctl member list`");
   }
   if (refused_names_.contains(header.to)) return;
   if (hello->your_start == parts_.self->start) return Adopt(header, std::move(*hello));
@@ -111,12 +115,12 @@ void Joining::GiveUpName() {
   parts_.peers->Update();
 }
 
-void Joining::OnRefused(const FrameHeader& header, const std::string& reason) {
+void Joining::OnRefused(const FrameHeader& header, const Refusal& refusal) {
   const uint64_t name = header.to;
   Log(parts_.self->logger, KW_LOG_WARN, "name_refused",
-      {{"member", HexId(name)}, {"by", HexId(header.from)}, {"reason", reason}});
+      {{"member", HexId(name)}, {"by", HexId(header.from)}, {"reason", refusal.reason}});
   if (refused_names_.empty()) refused_ms_ = parts_.self->now_ms();
-  refused_names_[name] = "the cluster refused this node: " + reason;
+  refused_names_[name] = refusal;
   GiveUpName();
 }
 
@@ -124,7 +128,9 @@ void Joining::Tick() {
   if (is_adopting_) return;
   const uint64_t now_ms = parts_.self->now_ms();
   if (!refused_names_.empty() && now_ms >= refused_ms_ + kBetterNameMs) {
-    return parts_.self->Fail(refused_names_.begin()->second);
+    const Refusal& refusal = refused_names_.begin()->second;
+    return parts_.self->Fail("the cluster refused this node: " + refusal.reason,
+                             ToFailureReason(refusal.code));
   }
   const CoreConfig& config = parts_.self->config;
   const uint64_t answer_ms = 2 * config.election_ticks * config.tick_ms;
@@ -163,9 +169,10 @@ void Joining::TellWhatIsMissing() {
   const std::string reason =
       ConfiguredUrls(parts_.self->config).empty()
           ? kNobodyConfigured
-          : "no member has told this node who it is: the cluster knows none at " +
+          : "no member has contacted this node. Either the cluster has no member with the peer URL " +
                 Joined(OwnPeerUrls(parts_.self->config)) +
-                ", or cannot be reached. See `keywayctl member list`, then `member add` or `member update`";
+                ", or it is unreachable. Check `keywayctl member list`, then run `keywayctl member add` or "
+                "`keywayctl member update`";
   Log(parts_.self->logger, KW_LOG_WARN, "waiting_for_cluster",
       {{"name", parts_.self->config.name}, {"reason", reason}});
 }

@@ -41,7 +41,7 @@ class Joining {
  private:
   void Try(const FrameHeader& header, Hello hello);
   void Ask(const Hello& hello);
-  void OnRefused(const FrameHeader& header, const std::string& reason);
+  void OnRefused(const FrameHeader& header, const Refusal& refusal);
   void GiveUpName();
   void Adopt(const FrameHeader& header, Hello hello);
   void TellWhatIsMissing();
@@ -51,7 +51,7 @@ class Joining {
   bool is_adopting_ = false;                       // It has a name, and that is being made durable.
   uint64_t tried_ms_ = 0;                          // When it was told self->tried, the last one.
   std::map<uint64_t, Member> asked_;               // Who may be at the configured addresses, by all names.
-  std::map<uint64_t, std::string> refused_names_;  // And why.
+  std::map<uint64_t, Refusal> refused_names_;      // And why.
   uint64_t refused_ms_ = 0;                        // The first one.
   uint64_t told_ms_ = 0;
 };

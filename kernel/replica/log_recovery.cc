@@ -45,6 +45,7 @@ bool LogRecovery::Open(MetaTable* meta, std::string* error) {
   const int32_t code = log_.table->recover(log_.plugin, &hard_state_, &bounds_, &failure);
   if (meta->is_alone && meta->applied.has_value()) return DropOld(meta, code, &failure, error);
   if (code == KW_OK) return true;
+  failure_reason_ = ClassifyPluginError(failure);
   const bool is_engine_whole =
       meta->identity.has_value() && meta->applied.has_value() && !meta->is_installing && !meta->is_log_reset;
   if (code == KW_DATA_LOSS && is_engine_whole) return Salvage(meta, failure.text, error);
@@ -212,6 +213,7 @@ bool LogRecovery::Reset(uint64_t index, uint64_t term, std::string* error) {
   job.index = index;
   job.term = term;
   RunLogJob(log_.plugin, log_.table, &job);
+  failure_reason_ = job.reason;
   bounds_ = {index + 1, index, term};
   if (job.code != KW_OK) *error = "the log cannot be reset: " + job.error;
   return job.code == KW_OK;
@@ -223,6 +225,7 @@ bool LogRecovery::Append(const std::vector<raft::Entry>& entries, const raft::Ha
   job.entries = entries;
   job.hard_state = hard_state_ = {state.term, state.vote, state.commit};
   RunLogJob(log_.plugin, log_.table, &job);
+  failure_reason_ = job.reason;
   if (!entries.empty()) bounds_.last = entries.back().index;
   if (job.code != KW_OK) *error = "the log cannot be written: " + job.error;
   return job.code == KW_OK;

@@ -40,6 +40,8 @@ class LogRecovery {
   [[nodiscard]] bool Append(const std::vector<raft::Entry>& entries, const raft::HardState& state,
                             std::string* error);
 
+  // The reason for which the log plugin failed in Open(), Reset() or Append().
+  FailureReason failure_reason() const { return failure_reason_; }
   // By OpenRest(): it was damaged, and has lost its end.
   bool is_salvaged() const { return is_salvaged_; }
   // The last entry of such a log, as far as it is known.
@@ -64,6 +66,7 @@ class LogRecovery {
   kw_hard_state hard_state_{};
   kw_log_bounds bounds_{};
   bool is_salvaged_ = false;
+  FailureReason failure_reason_ = FailureReason::kOther;
   uint64_t last_before_damage_ = 0;
 };
 

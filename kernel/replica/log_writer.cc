@@ -70,7 +70,7 @@ bool LogWriter::TrySubmit(LogJob* job) {
 void LogWriter::Start(std::unique_ptr<LogCall> owned) {
   LogCall* call = owned.release();  // Complete() gives it to a job.
   if (failed_.load(std::memory_order_acquire)) {
-    return Complete(call, failed_code_, failed_error_.c_str());
+    return Complete(call, failed_code_, failed_error_.c_str(), failed_reason_);
   }
   call->writer = this;
   call->completion.ctx = call;
@@ -96,20 +96,23 @@ void LogWriter::Start(std::unique_ptr<LogCall> owned) {
 
 void LogWriter::OnDone(kw_completion* completion, int32_t code, const kw_error* error) {
   LogCall* call = static_cast<LogCall*>(completion->ctx);
-  call->writer->Complete(call, code, error == nullptr ? nullptr : error->text);
+  if (error == nullptr) return call->writer->Complete(call, code, nullptr);
+  call->writer->Complete(call, code, error->text, ClassifyPluginError(*error));
 }
 
-void LogWriter::Complete(LogCall* call, int32_t code, const char* error) {
-  const std::string text = error == nullptr ? "the log store gave no reason" : error;
+void LogWriter::Complete(LogCall* call, int32_t code, const char* error, FailureReason reason) {
+  const std::string text = error == nullptr ? "the log plugin returned an error without a message" : error;
   if (code != KW_OK && !failing_.exchange(true)) {
     failed_code_ = code;
     failed_error_ = text;
+    failed_reason_ = reason;
     failed_.store(true, std::memory_order_release);
   }
   const size_t count = call->jobs.size();
   for (size_t i = 0; i < count; ++i) {
     LogJob* job = call->jobs[i];
     job->code = code;
+    job->reason = reason;
     if (code != KW_OK) job->error = text;
     if (i + 1 == count) job->call.reset(call);
     done_(job);  // After the last one the call may be gone.

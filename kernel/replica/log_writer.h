@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "kernel/base/executor.h"
+#include "kernel/base/failure.h"
 #include "kernel/raft/types.h"
 #include "keyway/log_store.h"
 
@@ -36,6 +37,7 @@ struct LogJob : public Job {
   uint64_t index = 0, term = 0;             // kTruncatePrefix: first kept. kReset: base.
   int32_t code = KW_OK;                     // Result.
   std::string error;
+  FailureReason reason = FailureReason::kOther;
   std::function<void(LogJob*)> on_complete;
   // What it was written with, once it has its result. Freed with the job, by the thread that made both: the
   // store's thread would contend for the allocator with [core], which it has just woken.
@@ -67,7 +69,7 @@ class LogWriter {
   static const kw_hard_state* Gather(LogCall* call);
   void Start(std::unique_ptr<LogCall> call);
   static void OnDone(kw_completion* completion, int32_t code, const kw_error* error);
-  void Complete(LogCall* call, int32_t code, const char* error);
+  void Complete(LogCall* call, int32_t code, const char* error, FailureReason reason = FailureReason::kOther);
 
   kw_plugin* const plugin_;
   const kw_log_store* const store_;
@@ -76,10 +78,11 @@ class LogWriter {
   // system call only then.
   static constexpr int32_t kWaits = 1, kOneJob = 2;
   std::atomic<int32_t> outstanding_{0};
-  std::atomic<bool> failing_{false};  // Somebody writes the next two.
+  std::atomic<bool> failing_{false};  // Somebody writes the next three.
   std::atomic<bool> failed_{false};   // They are written.
   int32_t failed_code_ = KW_OK;
   std::string failed_error_;
+  FailureReason failed_reason_ = FailureReason::kOther;
 };
 
 // Runs one job and waits for it. [control]

@@ -29,6 +29,7 @@ struct MetaTable {
   std::string migration_cursor;  // Empty unless a migration from format 1 was interrupted.
   std::optional<KeyCount> key_count;
   bool is_forced = false;
+  uint32_t bootstrapped_with = 0;
 
   bool is_damaged = false;  // Some of it cannot be decoded.
 };

@@ -10,6 +10,13 @@ constexpr size_t kHelloMembersMax = 256;
 constexpr size_t kMemberBytesMin = 22;  // With its length.
 constexpr uint8_t kAsks = 1, kJoins = 2, kDamaged = 4, kPartial = 8, kVolatile = 16;
 
+// Returns the code for a refusal from release 0.1, which sends only text.
+RefusalCode InferRefusalCode(std::string_view text) {
+  if (text.find(kRemovedPhrase) != std::string_view::npos) return RefusalCode::kRemoved;
+  const bool is_replaced = text.find(kDataDirectoryReplacedPhrase) != std::string_view::npos;
+  return is_replaced ? RefusalCode::kDataDirectoryReplaced : RefusalCode::kOther;
+}
+
 }  // namespace
 
 void EncodeFrameHeader(const FrameHeader& header, std::string* out) {
@@ -46,6 +53,13 @@ void EncodeHello(const Hello& hello, std::string* out) {
   out->push_back(static_cast<char>((hello.asks ? kAsks : 0) | (hello.joins ? kJoins : 0) |
                                    (hello.is_damaged ? kDamaged : 0) | (hello.is_partial ? kPartial : 0) |
                                    (hello.is_volatile ? kVolatile : 0)));
+  if (!hello.versions.has_value()) return;
+  PutFixed32(out, hello.versions->supported);
+  PutFixed32(out, hello.versions->bootstrapped_with);
+  PutFixed64(out, hello.versions->finalize_after_ms);
+  PutFixed64(out, hello.versions->challenge);
+  PutFixed64(out, hello.versions->confirms);
+  out->push_back(hello.versions->requests_finalization ? 1 : 0);
 }
 
 std::optional<Hello> DecodeHello(Reader* reader) {
@@ -60,7 +74,8 @@ std::optional<Hello> DecodeHello(Reader* reader) {
     hello.members.insert_or_assign(id, std::move(member));
   }
   if (!reader->ok()) return std::nullopt;
-  if (reader->empty()) return hello;
+  hello.is_format_1 = reader->empty();
+  if (hello.is_format_1) return hello;
   hello.your_start = reader->Fixed64();
   hello.applied = reader->Fixed64();
   hello.found.term = reader->Fixed64();
@@ -71,6 +86,10 @@ std::optional<Hello> DecodeHello(Reader* reader) {
   hello.is_damaged = (flags & kDamaged) != 0;
   hello.is_partial = (flags & kPartial) != 0;
   hello.is_volatile = (flags & kVolatile) != 0;
+  if (!reader->empty()) {
+    hello.versions = VersionReport{reader->Fixed32(), reader->Fixed32(), reader->Fixed64(),
+                                   reader->Fixed64(), reader->Fixed64(), reader->Byte() != 0};
+  }
   if (!reader->ok()) return std::nullopt;
   return hello;
 }
@@ -80,6 +99,20 @@ void EncodeRefusal(const Refusal& refusal, std::string* out) {
   PutFixed64(out, refusal.incarnation);
   PutFixed64(out, refusal.start);
   out->push_back(refusal.lost_data ? 1 : 0);
+  out->push_back(static_cast<char>(refusal.code));
+}
+
+FailureReason ToFailureReason(RefusalCode code) {
+  switch (code) {
+    case RefusalCode::kRemoved:
+      return FailureReason::kRemoved;
+    case RefusalCode::kDataDirectoryReplaced:
+      return FailureReason::kDataDirectoryReplaced;
+    case RefusalCode::kVersionTooOld:
+      return FailureReason::kFormatTooNew;
+    default:  // This includes the codes of later releases.
+      return FailureReason::kOther;
+  }
 }
 
 std::optional<Refusal> DecodeRefusal(Reader* reader) {
@@ -91,6 +124,8 @@ std::optional<Refusal> DecodeRefusal(Reader* reader) {
   refusal.start = reader->Fixed64();
   refusal.lost_data = reader->Byte() != 0;
   if (!reader->ok()) return std::nullopt;
+  refusal.code =
+      reader->empty() ? InferRefusalCode(refusal.reason) : static_cast<RefusalCode>(reader->Byte());
   return refusal;
 }
 

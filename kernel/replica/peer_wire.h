@@ -19,11 +19,13 @@
 #include <string_view>
 
 #include "kernel/base/coding.h"
+#include "kernel/base/failure.h"
 #include "kernel/member/membership.h"
+#include "keyway/formats.h"
 
 namespace keyway::core {
 
-inline constexpr uint8_t kPeerWireVersion = 1;
+inline constexpr uint8_t kPeerWireVersion = kPeerProtocol;
 inline constexpr size_t kPeerHeaderBytes = 40;
 inline constexpr uint64_t kStartMax = (uint64_t{1} << 48) - 1;
 
@@ -58,10 +60,22 @@ struct LogPosition {
 };
 inline constexpr uint64_t kIndexUnknown = UINT64_MAX;
 
+// The end of a hello, which release 0.1 neither sends nor reads. See service/cluster_upgrade.h.
+//   u32 supported | u32 bootstrapped with | u64 finalize after | u64 challenge | u64 confirms | u8 requests finalization
+// A later release may append fields.
+struct VersionReport {
+  uint32_t supported = 0;          // The newest cluster version that the sender supports.
+  uint32_t bootstrapped_with = 0;  // See Self.
+  uint64_t finalize_after_ms = 0;  // The sender's setting.
+  uint64_t challenge = 0;          // The sender's last challenge, or 0.
+  uint64_t confirms = 0;           // The receiver's last challenge that reached the sender's process, or 0.
+  bool requests_finalization = false;
+};
+
 // Who the sender is, and whom it knows. Begins a conversation.
 //   u64 your incarnation | u32 count | bytes member, each | u64 your start | u64 applied | u64 found term |
 //   u64 found index | u8 flags: 1 asks, 2 joins, 4 is damaged, 8 has no state,
-//   16 keeps none
+//   16 keeps none | VersionReport
 struct Hello {
   uint64_t your_incarnation = 0;  // Of the receiver, as the sender knows it; 0: it does not.
   std::map<uint64_t, Member> members;
@@ -73,17 +87,27 @@ struct Hello {
   bool is_damaged = false;   // The sender's state is not to be trusted: damage.h.
   bool is_partial = false;   // It has none: it waits for a snapshot.
   bool is_volatile = false;  // Its store keeps nothing over a restart.
+  bool is_format_1 =
+      false;  // Set by DecodeHello(): it ends after the members, as in builds with store format 1.
+  std::optional<VersionReport> versions;
 };
 void EncodeHello(const Hello& hello, std::string* out);
 std::optional<Hello> DecodeHello(Reader* reader);
 
 // The receiver is not to take part under this id.
-//   bytes reason | u64 incarnation | u64 start | u8 lost data
+//   bytes reason | u64 incarnation | u64 start | u8 lost data | u8 code
+// Release 0.1 sends no code and ignores it. It searches the text instead, which must keep the phrases below.
+enum class RefusalCode : uint8_t { kOther = 0, kRemoved = 1, kDataDirectoryReplaced = 2, kVersionTooOld = 3 };
+inline constexpr char kRemovedPhrase[] = "was removed from the cluster";
+inline constexpr char kDataDirectoryReplacedPhrase[] = "comes with another data directory than before";
 struct Refusal {
   std::string reason;
   uint64_t incarnation = 0, start = 0;  // Whom it is meant for: others have had this id before, or claim it.
   bool lost_data = false;               // It must not come back either, whoever leads then.
+  RefusalCode code = RefusalCode::kOther;
 };
+// Returns the reason with which a refused member stops.
+FailureReason ToFailureReason(RefusalCode code);
 void EncodeRefusal(const Refusal& refusal, std::string* out);
 std::optional<Refusal> DecodeRefusal(Reader* reader);
 

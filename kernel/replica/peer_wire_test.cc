@@ -99,5 +99,27 @@ TEST(PeerWire, RefusalNamesWhomItIsMeantFor) {
   EXPECT_EQ(nobodys->incarnation, 0u);
 }
 
+RefusalCode CodeOf(const Refusal& refusal, bool is_from_release_0_1) {
+  std::string bytes;
+  EncodeRefusal(refusal, &bytes);
+  if (is_from_release_0_1) bytes.pop_back();
+  Reader reader(bytes);
+  return DecodeRefusal(&reader).value().code;
+}
+
+TEST(PeerWire, TheCodeOfARefusalDecidesWhateverItsTextSays) {
+  EXPECT_EQ(CodeOf({.reason = "reworded", .code = RefusalCode::kRemoved}, false), RefusalCode::kRemoved);
+  EXPECT_EQ(CodeOf({.reason = "member 1 was removed from the cluster"}, false), RefusalCode::kOther);
+  EXPECT_EQ(ToFailureReason(CodeOf({.code = static_cast<RefusalCode>(200)}, false)), FailureReason::kOther);
+}
+
+TEST(PeerWire, RefusalsOfRelease01AreUnderstood) {
+  EXPECT_EQ(CodeOf({.reason = "member 1 was removed from the cluster; to take part again"}, true),
+            RefusalCode::kRemoved);
+  EXPECT_EQ(CodeOf({.reason = "member 1 comes with another data directory than before: the old one"}, true),
+            RefusalCode::kDataDirectoryReplaced);
+  EXPECT_EQ(CodeOf({.reason = "its log reaches to entry 1 in term 1"}, true), RefusalCode::kOther);
+}
+
 }  // namespace
 }  // namespace keyway::core

@@ -46,24 +46,25 @@ void Peers::Update() {
 bool Peers::CheckSender(const FrameHeader& header) {
   if (parts_.roster->applied().IsRemoved(header.from)) {
     if (!parts_.farewells->MayLeave(header.from)) return false;
-    Refuse(header, "member " + HexId(header.from) +
-                       " was removed from the cluster; to take part again, add it as a new member "
-                       "and start it with an empty data directory and [cluster] state = \"existing\"");
+    Refuse(header, RefusalCode::kRemoved,
+           "member " + HexId(header.from) + " " + kRemovedPhrase +
+               ". To rejoin, add it with `keywayctl member add`, then start it with an empty data directory "
+               "and [cluster] state = \"existing\"");
     return false;
   }
   if (parts_.roster->Find(header.from) == nullptr && !mutant::Is(mutant::kStrangerHeard)) {
-    Ignore(header, "it is no member that is known here");
+    Ignore(header, "the sender is not a known member of this cluster");
     AskAround();
     return false;
   }
   const uint64_t known = parts_.incarnations->Of(header.from);
   if (known == 0 || known == header.incarnation || mutant::Is(mutant::kIncarnationIgnored)) return true;
-  Refuse(header, "member " + HexId(header.from) +
-                     " comes with another data directory than before: the old one was emptied or replaced. "
-                     "It may have voted and acknowledged writes that it no longer knows, so it cannot take "
-                     "part under this id. If this is not the directory that it should have (data_dir in "
-                     "[node]; is its disk mounted?), start it with the right one; else" +
-                     kReplaceLostHint);
+  Refuse(header, RefusalCode::kDataDirectoryReplaced,
+         "member " + HexId(header.from) + " " + kDataDirectoryReplacedPhrase +
+             ": the previous directory was emptied or replaced. The member may have lost votes and "
+             "acknowledged writes, so it cannot rejoin under this ID. Check that [node] data_dir is correct "
+             "and that its disk is mounted. If the data is lost," +
+             kReplaceLostHint);
   return false;
 }
 
@@ -90,8 +91,8 @@ bool Peers::IsHeard(const FrameHeader& header) {
 bool Peers::IsTermPossible(const FrameHeader& header, uint64_t term) {
   const uint64_t own = parts_.raft->term();
   if (term <= own + kTermLeapMax || mutant::Is(mutant::kTermLeaps)) return true;
-  Ignore(header, "it is in term " + std::to_string(term) + ", this member in " + std::to_string(own) +
-                     ": the disk or the memory of one of them is damaged");
+  Ignore(header, "the sender is in term " + std::to_string(term) + ", but this member is in term " +
+                     std::to_string(own) + ". The disk or memory of one of the two members is corrupt");
   return false;
 }
 
@@ -110,7 +111,7 @@ void Peers::Ignore(const FrameHeader& header, std::string_view reason) {
 // ---- refusals --------------------------------------------------------------------------------------------
 
 // It names whom it is meant for, so that only that process obeys.
-void Peers::Refuse(const FrameHeader& sender, std::string_view reason, bool lost_data) {
+void Peers::Refuse(const FrameHeader& sender, RefusalCode code, std::string_view reason, bool lost_data) {
   const uint64_t now_ms = parts_.self->now_ms();
   uint64_t& told_ms = refused_ms_[sender.from];
   if (told_ms != 0 && now_ms < told_ms + kRefusalMs) return;
@@ -119,7 +120,7 @@ void Peers::Refuse(const FrameHeader& sender, std::string_view reason, bool lost
   }
   told_ms = std::max<uint64_t>(now_ms, 1);
   std::string frame = parts_.port->Frame(FrameKind::kRefused, sender.from);
-  EncodeRefusal({std::string(reason), sender.incarnation, sender.start, lost_data}, &frame);
+  EncodeRefusal({std::string(reason), sender.incarnation, sender.start, lost_data, code}, &frame);
   parts_.port->Send(sender.from, KW_LANE_CONTROL, frame);
 }
 
@@ -131,7 +132,7 @@ std::optional<Peers::Refused> Peers::OnRefusal(const FrameHeader& header, Reader
   const Member* sender = parts_.roster->Find(header.from);
   const bool is_voter = sender != nullptr && (!sender->is_learner || mutant::Is(mutant::kLearnerFences)) &&
                         parts_.incarnations->Of(header.from) == header.incarnation;
-  return Refused{refusal->reason, refusal->lost_data && is_voter};
+  return Refused{refusal->reason, refusal->lost_data && is_voter, refusal->code};
 }
 
 bool IsMeant(const Refusal& refusal, const Self& self) {
@@ -145,17 +146,30 @@ void Peers::SendHello(uint64_t peer, bool asks, uint64_t heard) {
   Acquaintance& acquaintance = acquaintances_[peer];
   // One that joins answers each that it is sent: else who sends many would keep it from those that are true.
   if (++acquaintance.hellos_sent > kHellosMax && parts_.raft != nullptr) return;
+  Hello hello = MakeHello(peer);
+  hello.your_start = heard != 0 ? heard : acquaintance.start();
+  hello.asks = asks;
+  Send(peer, hello);
+}
+
+Hello Peers::MakeHello(uint64_t peer) const {
   Hello hello;
   hello.your_incarnation = parts_.incarnations->Of(peer);
   hello.members = parts_.roster->applied().members();
-  hello.your_start = heard != 0 ? heard : acquaintance.start();
   hello.applied = parts_.raft == nullptr ? 0 : parts_.raft->applied_index();
   hello.found = found_;
-  hello.asks = asks;
   hello.joins = parts_.raft == nullptr;
   hello.is_damaged = is_damaged_;
   hello.is_partial = parts_.raft != nullptr && parts_.raft->needs_snapshot();
   hello.is_volatile = parts_.self->has_volatile_store;
+  if (parts_.self->supported_version > kClusterVersionOldest) {
+    hello.versions = OwnReport();
+    if (is_confirming_) hello.versions->confirms = VersionsOf(peer).report.challenge;
+  }
+  return hello;
+}
+
+void Peers::Send(uint64_t peer, const Hello& hello) const {
   std::string frame = parts_.port->Frame(FrameKind::kHello, peer);
   EncodeHello(hello, &frame);
   parts_.port->Send(peer, KW_LANE_CONTROL, frame);
@@ -170,6 +184,7 @@ void Peers::OnConnection(uint64_t peer, bool is_up) {
   const uint64_t self = parts_.self->identity.member_id;
   if (!is_up && acquaintance.connected_ms != 0 && self != 0) parts_.self->rare_metrics.OnPeerLost(self, peer);
   acquaintance.knows_us = false;  // It may be another process.
+  if (!is_up) acquaintance.are_versions_current = false;
   acquaintance.connected_ms = is_up ? std::max<uint64_t>(parts_.self->now_ms(), 1) : 0;
   TellMetrics();
   if (!is_up) sound_.erase(peer);  // Until it says hello, which may come before the next connection.
@@ -228,15 +243,80 @@ void Peers::OnHello(const FrameHeader& header, Reader* reader) {
     // True if the directory was emptied and all others were replaced since it was new. Anybody could say so.
     return Ignore(
         header,
-        "it is no member that is known here, and knows this member with another data directory. If data_dir "
-        "in [node] is the wrong one, or was emptied: start with the right one, or replace this member");
+        "the sender is not a known member, and it knows this member with another data directory. If [node] "
+        "data_dir is wrong, correct it. If the directory was emptied, replace this member");
   }
-  if (!CheckSender(header)) return;
+  if (!CheckSender(header) || !CheckVersions(header, *hello, is_proven)) return;
   if (is_proven) NoteHealth(header.from, *hello);
   Acquaintance& peer = acquaintances_[header.from];
   peer.knows_us = peer.knows_us || names_us;
   if (hello->asks) SendHello(header.from, !peer.knows_us, header.start);
   if (is_proven && !hello->joins && !peer.IsGreeted(header.start)) Greet(header, *hello);
+}
+
+// ---- cluster versions ----------------------------------------------------------------------------------------
+
+// Records the sender's report, and returns whether its release may take part in this cluster.
+bool Peers::CheckVersions(const FrameHeader& header, const Hello& hello, bool is_proven) {
+  if (hello.is_format_1 && header.start == 0) {
+    Ignore(
+        header,
+        "the sender runs a build with store format 1, which cannot take part in a rolling upgrade. Stop all "
+        "members, then start all of them with this release");
+    return false;
+  }
+  const VersionReport report = hello.versions.value_or(VersionReport{.supported = kClusterVersionOldest});
+  const uint32_t needed = parts_.roster->applied().version();
+  const bool is_too_old = report.supported < needed;
+  if (is_proven) {
+    Acquaintance& peer = acquaintances_[header.from];
+    peer.versions = report;
+    peer.are_versions_current = !hello.joins && !is_too_old;
+    has_finalization_request_ = has_finalization_request_ || report.requests_finalization;
+  }
+  if (!is_too_old) return true;
+  Refuse(header, RefusalCode::kVersionTooOld,
+         "member " + HexId(header.from) + " runs a release that supports cluster version " +
+             std::to_string(report.supported) + ", but the cluster has finalized version " +
+             std::to_string(needed) +
+             ". Upgrade Keyway on that member and start it again. Keep its data directory");
+  return false;
+}
+
+Peers::Versions Peers::VersionsOf(uint64_t peer) const {
+  const auto at = acquaintances_.find(peer);
+  if (at == acquaintances_.end()) return {};
+  return {at->second.versions, at->second.are_versions_current && at->second.connected_ms != 0};
+}
+
+VersionReport Peers::OwnReport() const {
+  const Self& self = *parts_.self;
+  return {.supported = self.supported_version,
+          .bootstrapped_with = self.bootstrapped_with,
+          .finalize_after_ms = self.config.policy.finalize_after_ms,
+          .challenge = challenge_};
+}
+
+void Peers::SendChallenge(uint64_t challenge) {
+  challenge_ = challenge;
+  GreetAll();
+}
+
+void Peers::RequestFinalization() {
+  const uint64_t leader = parts_.raft->leader();
+  if (leader == 0 || leader == parts_.self->identity.member_id) return;
+  Hello hello = MakeHello(leader);
+  hello.your_start = acquaintances_[leader].start();
+  if (hello.versions.has_value()) hello.versions->requests_finalization = true;
+  Send(leader, hello);
+}
+
+// ---- whose state is to be trusted ----------------------------------------------------------------------------
+
+void Peers::OnSilent(uint64_t peer) {
+  sound_.erase(peer);
+  if (const auto at = acquaintances_.find(peer); at != acquaintances_.end())
+    at->second.are_versions_current = false;
 }
 
 void Peers::SetDamaged(bool is_damaged) {
@@ -269,8 +349,8 @@ bool Peers::MayVote(const std::vector<uint64_t>& before, const std::vector<uint6
   if (!may) {
     Log(parts_.self->logger, KW_LOG_WARN, "member_change_refused",
         {{"reason",
-          "most of the voters need a storage plugin that keeps its data over a restart: add such a member "
-          "first"}});
+          "a majority of the voters must have a durable storage plugin, and this change would leave too few; "
+          "add such a member first"}});
   }
   return may;
 }
@@ -285,7 +365,8 @@ bool Peers::MayTakeSnapshot(uint64_t peer) {
     Log(parts_.self->logger, KW_LOG_WARN, "snapshot_withheld",
         {{"to", HexId(peer)},
          {"reason",
-          "its storage plugin keeps nothing over a restart; half of the voters need one that does"}});
+          "the member's storage plugin is volatile, and it receives a snapshot only if at least half of the "
+          "voters have a durable one"}});
   }
   return false;
 }
@@ -310,15 +391,15 @@ void Peers::Greet(const FrameHeader& header, const Hello& hello) {
   Acquaintance& peer = acquaintances_[id];
   const bool is_checked = !mutant::Is(mutant::kOldCopyTaken) && !mutant::Is(mutant::kIncarnationIgnored);
   if (peer.HasLost(hello.found) && is_checked) {
-    return Refuse(header, LostText(hello.found, peer.told()), true);
+    return Refuse(header, RefusalCode::kOther, LostText(hello.found, peer.told()), true);
   }
   peer.Greet(header.start, hello.found);
 }
 
 std::string LostText(const LogPosition& has, const LogPosition& had, const std::string& whom) {
-  return "its log reaches to " + TextOf(has) + ", but it had acknowledged " + TextOf(had) + whom +
-         ": its data directory is an older copy, or its disk has lost what was written. It may have "
-         "voted and acknowledged writes that it no longer knows";
+  return "its log ends at " + TextOf(has) + ", but it had acknowledged " + TextOf(had) + whom +
+         ": its data directory is an older copy, or its disk has lost writes. The member may have lost votes "
+         "and acknowledged writes";
 }
 
 }  // namespace keyway::core

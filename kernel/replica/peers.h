@@ -18,6 +18,7 @@
 #include <set>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "kernel/raft/raft.h"
 #include "kernel/replica/acquaintance.h"
@@ -68,6 +69,7 @@ class Peers {
   struct Refused {
     std::string reason;
     bool is_for_good = false;
+    RefusalCode code = RefusalCode::kOther;
   };
   std::optional<Refused> OnRefusal(const FrameHeader& header, Reader* reader) const;
 
@@ -86,11 +88,27 @@ class Peers {
   void Leave() { is_leaving_ = true; }
   bool is_leaving() const { return is_leaving_; }
 
+  // ---- cluster versions: see service/cluster_upgrade.h ----
+  struct Versions {
+    VersionReport report;     // From the member's last hello. It is all zero if there was none.
+    bool is_current = false;  // The connection has been up since that hello.
+  };
+  Versions VersionsOf(uint64_t peer) const;
+  VersionReport OwnReport() const;
+  // Asks every member to return `challenge` in a hello.
+  void SendChallenge(uint64_t challenge);
+  // Returns no challenge from now on.
+  void StopConfirming() { is_confirming_ = false; }
+  // Asks the leader, if that is another member, to finalize the upgrade. The request may be lost.
+  void RequestFinalization();
+  // Returns whether a member has sent such a request since the last call.
+  bool TakeFinalizationRequest() { return std::exchange(has_finalization_request_, false); }
+
   // ---- whose state is to be trusted ----
   // What our hellos say. The others are to say anew whether they are sound: what they said may be long ago.
   void SetDamaged(bool is_damaged);
   // The peer is connected, and nothing comes from it.
-  void OnSilent(uint64_t peer) { sound_.erase(peer); }
+  void OnSilent(uint64_t peer);
   // Connected, and say that they are sound and have a state; said last that they are not sound.
   const std::set<uint64_t>& sound() const { return sound_; }
   const std::set<uint64_t>& damaged() const { return damaged_; }
@@ -103,8 +121,11 @@ class Peers {
  private:
   void TellMetrics() const;
   bool IsGreeted(const FrameHeader& header) const;
-  void Refuse(const FrameHeader& sender, std::string_view reason, bool lost_data = false);
+  void Refuse(const FrameHeader& sender, RefusalCode code, std::string_view reason, bool lost_data = false);
   void AskAround();
+  Hello MakeHello(uint64_t peer) const;
+  void Send(uint64_t peer, const Hello& hello) const;
+  bool CheckVersions(const FrameHeader& header, const Hello& hello, bool is_proven);
   void NoteHealth(uint64_t peer, const Hello& hello);
   void Greet(const FrameHeader& header, const Hello& hello);
   // Of the voters, those whose stores keep what they hold. One that was not heard yet counts.
@@ -118,6 +139,8 @@ class Peers {
   std::map<uint64_t, uint64_t> refused_ms_;  // When each was told last.
   uint64_t ignored_frames_ = 0, ignored_logged_ms_ = 0, asked_around_ms_ = 0, withheld_ms_ = 0;
   bool is_damaged_ = false, is_leaving_ = false;
+  uint64_t challenge_ = 0;
+  bool is_confirming_ = true, has_finalization_request_ = false;
 };
 
 // Whether a refusal is for this process: whoever comes under a member's id need not be that member, and a

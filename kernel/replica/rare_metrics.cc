@@ -14,20 +14,23 @@ MetricLabels BetweenPeers(uint64_t self, uint64_t peer) {
   return {{"Local", HexId(self)}, {"Remote", HexId(peer)}};
 }
 
-std::string SnapshotName(RareMetrics::Way way, std::string_view what) {
-  const bool sends = way == RareMetrics::Way::kSend;
-  return (sends ? "etcd_network_snapshot_send_" : "etcd_network_snapshot_receive_") + std::string(what);
-}
-
 MetricLabels SnapshotLabel(RareMetrics::Way way, uint64_t peer) {
   return {{way == RareMetrics::Way::kSend ? "To" : "From", HexId(peer)}};
+}
+
+uint64_t* SnapshotsInProgress(MetricsRegistry* registry, RareMetrics::Way way, uint64_t peer) {
+  const bool sends = way == RareMetrics::Way::kSend;
+  return registry->Gauge(
+      sends ? "etcd_network_snapshot_send_inflights_total" : "etcd_network_snapshot_receive_inflights_total",
+      "Snapshot transfers between members that are in progress.", SnapshotLabel(way, peer));
 }
 
 }  // namespace
 
 void RareMetrics::SetLogFirst(uint64_t index) const {
   Set(registry_->Gauge("keyway_log_first_index",
-                       "Where the log on disk begins. A member that lacks more gets a snapshot."),
+                       "Index of the first entry in the log on disk. A member that needs earlier entries "
+                       "receives a snapshot."),
       static_cast<int64_t>(index));
 }
 
@@ -36,7 +39,7 @@ void RareMetrics::SetServerId(uint64_t id) const {
 }
 
 void RareMetrics::SetAlarm(uint64_t member, std::string_view kind, bool is_on) const {
-  Set(registry_->Gauge("etcd_debugging_server_alarms", "1 for each alarm that is on.",
+  Set(registry_->Gauge("etcd_debugging_server_alarms", "1 for each active alarm.",
                        {{"server_id", HexId(member)}, {"alarm_type", std::string(kind)}}),
       is_on ? 1 : 0);
 }
@@ -61,22 +64,27 @@ void RareMetrics::OnPeerLost(uint64_t self, uint64_t peer) const {
 }
 
 void RareMetrics::OnSnapshotBegun(Way way, uint64_t peer) const {
-  Add(registry_->Gauge(SnapshotName(way, "inflights_total"), "Snapshots between members that are under way.",
-                       SnapshotLabel(way, peer)),
-      1);
+  Add(SnapshotsInProgress(registry_, way, peer), 1);
 }
 
 void RareMetrics::OnSnapshotEnded(Way way, uint64_t peer, bool is_ok, uint64_t took_ns) const {
   const MetricLabels label = SnapshotLabel(way, peer);
-  Add(registry_->Gauge(SnapshotName(way, "inflights_total"), "", label), UINT64_MAX);  // One less.
-  Add(registry_->Counter(SnapshotName(way, is_ok ? "success" : "failures"),
-                         is_ok ? "Snapshots between members that have arrived." : "Those that have not.",
-                         label),
+  const bool sends = way == Way::kSend;
+  Add(SnapshotsInProgress(registry_, way, peer), UINT64_MAX);  // One less.
+  if (!is_ok) {
+    return Add(registry_->Counter(
+                   sends ? "etcd_network_snapshot_send_failures" : "etcd_network_snapshot_receive_failures",
+                   "Snapshot transfers between members that failed.", label),
+               1);
+  }
+  Add(registry_->Counter(
+          sends ? "etcd_network_snapshot_send_success" : "etcd_network_snapshot_receive_success",
+          "Snapshot transfers between members that succeeded.", label),
       1);
-  if (!is_ok) return;
   registry_
-      ->Histogram(SnapshotName(way, "total_duration_seconds"), "How long those took that have arrived.",
-                  label, kSnapshotBounds)
+      ->Histogram(sends ? "etcd_network_snapshot_send_total_duration_seconds"
+                        : "etcd_network_snapshot_receive_total_duration_seconds",
+                  "Duration of the snapshot transfers that succeeded.", label, kSnapshotBounds)
       .ObserveNs(took_ns);
 }
 

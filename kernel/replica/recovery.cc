@@ -53,6 +53,7 @@ bool Recovery::Run(Recovered* out, std::string* error) {
   }
   if (!is_done || (has_owner && !KeepLogOwner(log_plugin_, self_->identity, error))) return false;
   if (out_.damage.empty() && !WriteWithMarks({}, error)) return false;
+  self_->bootstrapped_with = meta.bootstrapped_with;
   const Applied& stored = out_.stored;
   state_->mvcc->FinishRestore(stored.revision, stored.compact_revision, stored.compacted);
   state_->mvcc->OnStored(stored.revision);
@@ -69,7 +70,13 @@ bool Recovery::ReadMeta(std::string* error) {
     *error = self_->config.store_name + " cannot be read: " + *error + kReadHint;
     return false;
   }
-  if (!CheckStoreFormat(out_.meta, error)) return false;
+  const uint32_t version = out_.meta.applied.value_or(Applied{}).cluster_version;
+  if (version > self_->supported_version)
+    *error = ExplainTooNew("the store", version, self_->supported_version);
+  if (!CheckStoreFormat(out_.meta, error) || version > self_->supported_version) {
+    self_->SetFailureReason(FailureReason::kFormatTooNew);
+    return false;
+  }
   if (out_.meta.is_damaged) {
     *error = std::string("the store's meta table cannot be decoded: it is of another version, or corrupt") +
              kReplaceHint;
@@ -81,8 +88,10 @@ bool Recovery::ReadMeta(std::string* error) {
         "and restore again";
     return false;
   }
-  if (!out_.meta.fenced.empty())
+  if (!out_.meta.fenced.empty()) {
     *error = "this member has fenced itself: " + out_.meta.fenced + kOutdatedHint;
+    self_->SetFailureReason(FailureReason::kFenced);
+  }
   return out_.meta.fenced.empty();
 }
 
@@ -107,6 +116,10 @@ bool Recovery::BeginNew(std::string* error) {
 bool Recovery::WriteIdentity(std::string* error) {
   StoreBatch batch;
   batch.Put(kTableMeta, kMetaIdentity, SharedBytes::Copy(EncodeIdentity(self_->identity)));
+  if (self_->identity.member_id != 0) {  // It bootstraps a cluster.
+    out_.meta.bootstrapped_with = self_->supported_version;
+    batch.Put(kTableMeta, kMetaBootstrappedWith, SharedBytes::Copy(EncodeFormat(self_->supported_version)));
+  }
   return WriteWithMarks(std::move(batch), error);
 }
 

@@ -47,6 +47,7 @@ class Recovery {
 
   // False with a reason that says what to do.
   [[nodiscard]] bool Run(Recovered* out, std::string* error);
+  FailureReason log_failure_reason() const { return log_.failure_reason(); }
 
  private:
   bool ReadMeta(std::string* error);

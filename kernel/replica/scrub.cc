@@ -40,7 +40,7 @@ void ScrubView(const StorePlugin& store, kw_kv_view* view, const std::atomic<boo
   kw_slice values[2] = {};
   out->code = store.table->get(store.plugin, view, kTableMeta, keys, 2, values, &failure);
   if (out->code != KW_OK) {
-    out->error = failure.text;
+    out->error = store.NoteReadFailure(failure);
     return;
   }
   out->is_partial = values[0].ptr == nullptr || values[1].ptr != nullptr;
@@ -68,7 +68,7 @@ Scrubbed Scrub(const StorePlugin& store, const std::atomic<bool>& is_unwanted) {
   kw_kv_view* view = nullptr;
   out.code = store.table->view_open(store.plugin, &view, &failure);
   if (out.code != KW_OK) {
-    out.error = failure.text;
+    out.error = store.NoteReadFailure(failure);
     return out;
   }
   ScrubView(store, view, is_unwanted, &out);

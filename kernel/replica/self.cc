@@ -17,11 +17,18 @@ Self::Self(CoreConfig told, Logger* logger, MetricsRegistry* registry)
       public_random(random()),
       start((random() & kStartMax) | 1) {}
 
-void Self::Fail(std::string reason) {
-  KW_CHECK(!reason.empty());
+void Self::Fail(std::string message, FailureReason reason) {
+  KW_CHECK(!message.empty());
   if (failed()) return;
-  failure_ = std::move(reason);
+  failure_ = std::move(message);
+  failure_reason_ = reason;
   Log(logger, KW_LOG_ERROR, "node_failed", {{"reason", failure_}});
+}
+
+std::string ExplainTooNew(std::string_view subject, uint64_t cluster_version, uint32_t supported) {
+  return std::string(subject) + " has cluster version " + std::to_string(cluster_version) +
+         ", but this release supports up to version " + std::to_string(supported) +
+         ". No data was changed. Upgrade Keyway on this member";
 }
 
 void Self::End() {

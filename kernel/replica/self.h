@@ -9,6 +9,7 @@
 #include <random>
 #include <string>
 
+#include "kernel/base/failure.h"
 #include "kernel/replica/core_config.h"
 #include "kernel/replica/core_metrics.h"
 #include "kernel/replica/rare_metrics.h"
@@ -35,6 +36,14 @@ class Self {
 
   bool has_volatile_store = false;  // It keeps nothing over a restart: docs/adr/0021.
 
+  const uint32_t supported_version =
+      NewestClusterVersion(config.policy.features);  // The newest cluster version.
+  // The supported version of the release that bootstrapped the cluster in this data directory, or restored it there.
+  // It is 0 if the member joined a running cluster, or if release 0.1 created the directory.
+  uint32_t bootstrapped_with = 0;
+  // This member is new, and may lack data that was written before it started. It serves no local reads meanwhile.
+  bool awaits_data = false;
+
   Identity identity;  // member_id 0: not named yet,
   Identity tried;     // and then the name that it tries, if it was told one.
   // What others are to know it by.
@@ -51,14 +60,21 @@ class Self {
   uint64_t now_ms() const { return now_ns / 1'000'000; }
 
   // This member cannot go on: it acts on nothing any more, and the node ends. The first reason counts.
-  void Fail(std::string reason);
+  void Fail(std::string message, FailureReason reason = FailureReason::kOther);
+  // Records the reason for a failed start, whose message is returned to the caller.
+  void SetFailureReason(FailureReason reason) { failure_reason_ = reason; }
   // It ends in order. Jobs that complete from now on find it failed as well.
   void End();
   bool failed() const { return !failure_.empty(); }
   const std::string& failure() const { return failure_; }
+  FailureReason failure_reason() const { return failure_reason_; }
 
  private:
   std::string failure_;
+  FailureReason failure_reason_ = FailureReason::kOther;
 };
+
+// Returns the message for `subject`, such as "the store", which has a newer cluster version than is `supported`.
+std::string ExplainTooNew(std::string_view subject, uint64_t cluster_version, uint32_t supported);
 
 }  // namespace keyway::core

@@ -39,7 +39,7 @@ bool SnapshotReader::Open() {
   std::optional<Applied> applied;
   if (value.ptr != nullptr) applied = DecodeApplied(ToView(value));
   if (!applied.has_value()) {
-    error_ = "the store holds no applied point yet";
+    error_ = "the store has no applied index yet";
     return false;
   }
   applied_ = *applied;

@@ -6,7 +6,8 @@
 //   u64 term of the leader | u64 chunk number | u8 last | bytes applied | u32 crc32c of the rest |
 //   items: u8 table | bytes key | bytes value
 //
-// `applied` (store_format.h) names the point of the log that the snapshot stands for. Tables come in
+// `applied` (store_format.h) names the point of the log that the snapshot stands for, and its cluster version, which is
+// the version of the stream. The fields up to the items stay the same in all versions. Tables come in
 // the order leases, members, revisions; keys ascend. The receiver writes each chunk and acknowledges
 // it, and only kSnapshotChunksInflight are on their way: a slow receiver slows the sender. Those are kept
 // until they are acknowledged, and sent again after a lost connection: the transfer resumes.

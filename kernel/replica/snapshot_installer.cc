@@ -32,6 +32,11 @@ void SnapshotInstaller::OnChunk(const FrameHeader& header, Reader* reader) {
   const std::optional<Chunk> chunk = Decode(reader);
   if (!chunk.has_value() || chunk->applied.term > chunk->term) return;
   if (!parts_.raft->OnSnapshotChunk(header.from, chunk->term)) return;
+  if (Self& self = *parts_.self; chunk->applied.cluster_version > self.supported_version) {
+    const std::string subject = "the snapshot from member " + HexId(header.from);
+    return self.Fail(ExplainTooNew(subject, chunk->applied.cluster_version, self.supported_version),
+                     FailureReason::kFormatTooNew);
+  }
   // After a crash the engine would be of a term that the log does not know, and the log look like an older
   // copy.
   if (chunk->is_last && !parts_.raft->IsTermDurable()) return;  // The chunk is sent again.
@@ -150,7 +155,7 @@ bool SnapshotInstaller::TakeItem(Reader* reader) {
 void SnapshotInstaller::Write(bool is_last) {
   StoreBatch batch = std::exchange(parts_.state->changes, {});
   if (is_last) {
-    batch.Put(kTableMeta, kMetaApplied, SharedBytes::Copy(EncodeApplied(install_->applied)));
+    PutApplied(install_->applied, &batch);
     batch.Delete(kTableMeta, kMetaInstalling);
     if (!mutant::Is(mutant::kLogResetUnmarked)) batch.Put(kTableMeta, kMetaLogReset, SharedBytes::Copy("1"));
   }

@@ -140,7 +140,9 @@ void SnapshotSender::EndOutrun(uint64_t first_in_log) {
     if (transfer.is_done || transfer.index() == 0 || transfer.index() + 1 >= first_in_log) continue;
     Log(self_->logger, KW_LOG_WARN, "snapshot_send_failed",
         {{"to", HexId(peer)},
-         {"reason", "clients write faster than the member takes it: see its disk and link"}});
+         {"reason",
+          "the log was truncated past the snapshot, because clients write faster than the member receives "
+          "it; check the member's disk and network"}});
     End(peer, 0);
   }
 }

@@ -81,6 +81,7 @@ bool StateImport::TakeHead(Reader* reader) {
   applied_.compacted = applied_.compact_revision == 0;
   users_.is_enabled = reader->Varint() != 0;
   users_.revision = std::max<uint64_t>(reader->Varint(), 1);
+  cluster_version_ = reader->empty() ? kClusterVersionOldest : reader->Varint();
   // Beyond that there would soon be no other revision.
   constexpr int64_t kRevisionMax = int64_t{1} << 62;
   return reader->ok() && applied_.revision >= 1 && applied_.revision <= kRevisionMax &&
@@ -90,7 +91,15 @@ bool StateImport::TakeHead(Reader* reader) {
 // Who this member is, from now on.
 bool StateImport::FoundCluster(std::string* error) {
   const CoreConfig& config = self_->config;
+  if (cluster_version_ > self_->supported_version) {
+    *error = ExplainTooNew("the backup", cluster_version_, self_->supported_version);
+    return false;
+  }
+  // Release 0.1 ignores the version in a backup. A member that it restores must not get the same cluster id.
+  if (cluster_version_ > kClusterVersionOldest) name_ += "\n" + std::to_string(cluster_version_);
   const bool is_named = members_.Bootstrap(config.initial_members, config.cluster_token + "\n" + name_).ok();
+  members_.RaiseVersion(static_cast<uint32_t>(cluster_version_));
+  applied_.cluster_version = members_.version();
   const Member* own = is_named ? members_.FindByName(config.name) : nullptr;
   if (own == nullptr) {
     *error = "[cluster.members] does not name this node (\"" + config.name +
@@ -183,7 +192,8 @@ bool StateImport::Finish(std::string* error) {
     return false;
   }
   batch_.Put(kTableMeta, kMetaIdentity, SharedBytes::Copy(EncodeIdentity(self_->identity)));
-  batch_.Put(kTableMeta, kMetaApplied, SharedBytes::Copy(EncodeApplied(applied_)));
+  batch_.Put(kTableMeta, kMetaBootstrappedWith, SharedBytes::Copy(EncodeFormat(self_->supported_version)));
+  PutApplied(applied_, &batch_);
   batch_.Delete(kTableMeta, kMetaRestoring);
   is_done_ = Write(error);
   return is_done_;

@@ -5,7 +5,8 @@
 //
 // The backup comes as items, each a byte for its kind, then varints and length-prefixed bytes:
 //
-//   h head       its name | revision | compacted revision | 1 if users are enabled | revision of the users
+//   h head       its name | revision | compacted revision | 1 if users are enabled | revision of the users |
+//                cluster version, if the backup has one
 //   l lease      id | granted ttl in seconds | what is left of it, 0: all
 //   u user       name | secret | 1 if it has no password | count of roles, each
 //   r role       name | count of permissions, each: kind | key | end
@@ -64,6 +65,7 @@ class StateImport {
   std::string name_;  // Of the backup.
   Membership members_;
   Applied applied_;
+  uint64_t cluster_version_ = kClusterVersionOldest;
   auth::Settings users_;
   mvcc::Revision last_;  // Of the records.
   StateDigest digest_;   // Of all but the members.

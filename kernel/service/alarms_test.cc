@@ -126,6 +126,31 @@ TEST(SpaceAlarm, IsNotRaisedByAnAnonymousPutAfterRootHasDisarmedIt) {
   EXPECT_FALSE(member.state.upkeep.HasAlarm(KW_ALARM_NO_SPACE));
 }
 
+// An operator must be able to give somebody the permission to delete keys.
+TEST(SpaceAlarm, DoesNotRefuseUsersAndRoles) {
+  FullMember member;
+  member.Lead();
+  member.Fill();
+  AskedPut put("k");
+  member.Ask(put.get());
+  ASSERT_TRUE(member.state.upkeep.HasAlarm(KW_ALARM_NO_SPACE));
+  const kw_permission permission = {.kind = KW_PERMISSION_WRITE, .key = ToSlice("large")};
+
+  for (const uint16_t kind : {KW_REQ_ROLE_ADD, KW_REQ_ROLE_GRANT_PERMISSION}) {
+    Asked<kw_role_request> role(kind);
+    role.request.name = ToSlice("cleaner");
+    role.request.permission = &permission;
+    member.Ask(role.get());
+    EXPECT_TRUE(role.is_ok()) << kind;
+  }
+  for (const uint16_t kind : {KW_REQ_USER_ADD, KW_REQ_USER_GRANT_ROLE}) {
+    Asked<kw_user_request> user(kind);
+    user.request.name = user.request.role = ToSlice("cleaner");
+    member.Ask(user.get());
+    EXPECT_TRUE(user.is_ok()) << kind;
+  }
+}
+
 TEST(SpaceAlarm, WaitsForALeaderToRefuse) {
   FullMember member({1, 2});
   member.Fill();

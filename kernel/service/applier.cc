@@ -125,7 +125,10 @@ bool Applier::NextProposal() {
     if (at_->prefetched != 0) --at_->prefetched;
     if (at_->prefetched == 0) PrefetchKeys();
     at_->answer = parts_.proposals->Take(at_->proposal.source);
-    if (at_->answer) at_->answer.OnBegun(at_->times);
+    if (at_->answer) {
+      at_->answer.OnBegun(at_->times);
+      parts_.self->awaits_data = false;  // This process proposed it, so all earlier data has been applied.
+    }
   } else if (!at_->reader.ok()) {
     parts_.self->Fail("entry " + std::to_string(at_->entry.index) + " of term " +
                       std::to_string(at_->entry.term) + " " + at_->reader.error());
@@ -269,6 +272,21 @@ Applier::Progress Applier::ApplyDigestVerdict() {
 
 Applier::Progress Applier::ApplyDowngrade() {
   return End(parts_.state->ApplyDowngrade(at_->proposal.action, at_->proposal.version));
+}
+
+Applier::Progress Applier::ApplyClusterVersion() {
+  Self& self = *parts_.self;
+  const uint32_t version = at_->proposal.cluster_version;
+  if (version > self.supported_version) {
+    const std::string subject = "log entry " + std::to_string(at_->entry.index);
+    self.Fail(ExplainTooNew(subject, version, self.supported_version), FailureReason::kFormatTooNew);
+  } else if (version > parts_.state->members.version()) {
+    parts_.state->members.RaiseVersion(version);
+    parts_.state->SaveMember(0);
+    Log(self.logger, KW_LOG_INFO, "upgrade_finalized",
+        {{"cluster_version", version}, {"index", at_->entry.index}});
+  }
+  return Progress::kDone;
 }
 
 // By an alarm, or since the caller may not.

@@ -88,6 +88,7 @@ class Applier {
   Progress ApplyAuthChange();
   Progress ApplyAlarm();
   Progress ApplyDowngrade();
+  Progress ApplyClusterVersion();
 
  private:
   // The entry that it stands at, and the proposal in it.

@@ -82,8 +82,8 @@ std::vector<MemberWatch::Step> MemberWatch::OnTick(const Look& look) {
 
 Autopilot::Autopilot(const Parts& parts)
     : parts_(parts),
-      watch_({.promote_ticks = TicksOf(parts.self->config, parts.self->config.promote_after_ms),
-              .remove_ticks = TicksOf(parts.self->config, parts.self->config.remove_after_ms),
+      watch_({.promote_ticks = TicksOf(parts.self->config, parts.self->config.policy.promote_after_ms),
+              .remove_ticks = TicksOf(parts.self->config, parts.self->config.policy.remove_after_ms),
               .election_ticks = parts.self->config.election_ticks}) {}
 
 MemberWatch::Look Autopilot::Look() const {
@@ -118,7 +118,8 @@ std::string_view Autopilot::Propose(const MemberWatch::Step& step) {
 }
 
 void Autopilot::Tick() {
-  if (parts_.self->config.promote_after_ms == 0 && parts_.self->config.remove_after_ms == 0) return;
+  if (parts_.self->config.policy.promote_after_ms == 0 && parts_.self->config.policy.remove_after_ms == 0)
+    return;
   const std::map<uint64_t, std::string_view> before = std::exchange(held_, {});
   bool is_proposed = false;  // One at a time.
   const bool asks_again = parts_.self->ticks % TicksOf(parts_.self->config, kAgainMs) == 0;

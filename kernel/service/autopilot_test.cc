@@ -191,7 +191,7 @@ struct Leader : ServingMember {
 };
 
 TEST(Autopilot, RemovesALearnerThatIsGone) {
-  Leader member({.remove_after_ms = 5000});
+  Leader member({.policy = {.remove_after_ms = 5000}});
 
   member.PassTicks(50, false);
   EXPECT_NE(member.state.members.Find(2), nullptr);
@@ -203,7 +203,7 @@ TEST(Autopilot, RemovesALearnerThatIsGone) {
 
 // The clock alone makes nobody late: this process may have stood still.
 TEST(Autopilot, DoesNotCountTheTimeInWhichItStoodStill) {
-  Leader member({.remove_after_ms = 5000});
+  Leader member({.policy = {.remove_after_ms = 5000}});
   member.PassTicks(30, false);
 
   member.Pass(3'600'000);
@@ -213,7 +213,7 @@ TEST(Autopilot, DoesNotCountTheTimeInWhichItStoodStill) {
 }
 
 TEST(Autopilot, PromotesALearnerThatKeepsUp) {
-  Leader member({.promote_after_ms = 3000});
+  Leader member({.policy = {.promote_after_ms = 3000}});
 
   member.PassTicks(29, true);
   EXPECT_TRUE(member.state.members.Find(2)->is_learner);

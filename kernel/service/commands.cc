@@ -77,6 +77,7 @@ constexpr CommandRow kRows[] = {
      .touches = AskedByNobody,
      .check = &Forwarded::CheckLeaseCheckpoint,
      .apply = &Applier::ApplyLeaseCheckpoint},
+    {.kind = ProposalKind::kClusterVersion, .touches = AskedByNobody, .apply = &Applier::ApplyClusterVersion},
 };
 
 constexpr size_t kKindsEnd = static_cast<size_t>(ProposalKind::kEnd);

@@ -77,7 +77,7 @@ int32_t HashAsEtcd(const StorePlugin& store, int64_t revision, int64_t compact_r
   kw_kv_view* view = nullptr;
   int32_t code = store.table->view_open(store.plugin, &view, &failure);
   if (code != KW_OK) {
-    *error = failure.text;
+    *error = store.NoteReadFailure(failure);
     return code;
   }
   Hasher hasher(revision, compact_revision, is_unwanted);

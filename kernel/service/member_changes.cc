@@ -20,12 +20,13 @@ Outcome MemberChanges::Propose(std::string_view proposal) {
     return {KW_INVALID_ARGUMENT, KW_DETAIL_NONE};
   }
   raft::Raft& raft = *parts_.raft;
-  const Outcome outcome = Check(change);
+  const bool is_of_client =
+      decoded.source.id != 0;  // Autopilot asks at each tick, and is always checked strictly.
+  const Outcome outcome = Check(change, parts_.self->config.policy.strict_reconfig_check || !is_of_client);
   // Another member may have applied an earlier change already, and told its client, before this one has.
   const bool is_behind = raft.applied_index() < raft.commit_index();
   if (!outcome.ok() && !is_behind) {
     const kw_etcd_error* const known = kw_find_etcd_error(outcome.detail);
-    const bool is_of_client = decoded.source.id != 0;  // Autopilot asks at each tick.
     if (change.kind == ChangeKind::kPromote && is_of_client && known != nullptr) {
       parts_.self->rare_metrics.OnPromotionRefused(known->text);
     }
@@ -40,19 +41,19 @@ Outcome MemberChanges::Propose(std::string_view proposal) {
   return index != 0 ? Outcome{} : Failure(KW_DETAIL_LEADER_CHANGED);
 }
 
-Outcome MemberChanges::Check(const MemberChange& change) const {
+Outcome MemberChanges::Check(const MemberChange& change, bool is_strict) const {
   const Membership& members = parts_.state->members;
   Outcome outcome = members.Check(change);
   if (outcome.ok() && change.NamesPeerUrls()) outcome = parts_.port->CheckUrls(change.member.peer_urls);
   if (!outcome.ok() || !change.Reconfigures()) return outcome;
-  outcome = members.CheckStarted(change);
+  if (is_strict) outcome = members.CheckStarted(change);
   // This leader does not know yet who is there, and does not propose it yet either: it is checked again.
-  return outcome.ok() && parts_.raft->committed_in_term() ? CheckQuorum(change) : outcome;
+  return outcome.ok() && parts_.raft->committed_in_term() ? CheckQuorum(change, is_strict) : outcome;
 }
 
 // The change must not be able to stop the cluster. A learner has no vote: for that, a majority of now will do.
 // Source: etcd, server/etcdserver/server.go, mayAddMember and mayRemoveMember.
-Outcome MemberChanges::CheckQuorum(const MemberChange& change) const {
+Outcome MemberChanges::CheckQuorum(const MemberChange& change, bool is_strict) const {
   const raft::Raft& raft = *parts_.raft;
   const uint64_t self = parts_.self->identity.member_id;
   size_t active = raft.IsVoter() && change.member.id != self ? 1 : 0;
@@ -74,6 +75,7 @@ Outcome MemberChanges::CheckQuorum(const MemberChange& change) const {
   if (change.kind == ChangeKind::kPromote || change.kind == ChangeKind::kAdd)
     then.push_back(change.member.id);
   if (!parts_.peers->MayVote(now, then)) return Failure(KW_DETAIL_UNHEALTHY_CLUSTER);
+  if (!is_strict) return {};
   // A new voter counts from now on, and has not even started. One that is alone can grow in no other way.
   const bool adds = change.kind == ChangeKind::kAdd || change.kind == ChangeKind::kAddLearner;
   const bool is_asked =

@@ -63,8 +63,8 @@ class MemberChanges {
     ReplyPtr reply;
     uint64_t index = 0;
   };
-  Outcome Check(const MemberChange& change) const;
-  Outcome CheckQuorum(const MemberChange& change) const;
+  Outcome Check(const MemberChange& change, bool is_strict) const;
+  Outcome CheckQuorum(const MemberChange& change, bool is_strict) const;
 
   const Parts parts_;
   const OnOwnChange on_own_change_;

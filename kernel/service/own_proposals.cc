@@ -34,7 +34,9 @@ void OwnProposals::PublishSelf() {
   if (change.member == *known) return;
   if (known->incarnation != 0 && known->incarnation != identity.incarnation) {
     return parts_.self->Fail("member " + HexId(identity.member_id) +
-                             " has started before with another data directory");
+                                 " first started with another data directory, so it may have lost "
+                                 "acknowledged writes. Correct [node] data_dir, or replace this member",
+                             FailureReason::kDataDirectoryReplaced);
   }
   const uint64_t now_ms = std::max<uint64_t>(parts_.self->now_ms(), 1);
   if (published_ms_ != 0 && now_ms < published_ms_ + kPublishAgainMs) return;

@@ -39,6 +39,7 @@ bool ReadQueue::TakeReady(uint64_t applied, size_t waiters_max, std::deque<Answe
   while (!confirmed_.empty() && (confirmed_.front().index <= applied || mutant::Is(mutant::kReadNotWaited))) {
     Round round = std::move(confirmed_.front());
     confirmed_.pop_front();
+    has_confirmed_ = true;
     ready->insert(ready->end(), std::make_move_iterator(round.answers.begin()),
                   std::make_move_iterator(round.answers.end()));
     round.answers.clear();

@@ -30,6 +30,8 @@ class ReadQueue {
     Gather(now_ms).waiters.push_back(std::move(waiter));
     ++waiter_count_;
   }
+  // Returns whether a quorum has confirmed any round of this process, and its index has been applied.
+  bool has_confirmed() const { return has_confirmed_; }
   size_t waiter_count() const { return waiter_count_; }
   // Asks for those that have come, if no round is under way. `tick` counts up.
   void Start(raft::Raft* raft, uint64_t tick);
@@ -61,6 +63,7 @@ class ReadQueue {
   std::deque<std::pair<uint64_t, Waiter>>
       due_;  // That a turn had no room for, with the start of their round.
   size_t waiter_count_ = 0;
+  bool has_confirmed_ = false;
   std::vector<Answer> spare_;  // Empty; its memory is for the next round.
   uint64_t next_context_;
   uint64_t retry_tick_ = 0;  // Not before this tick.

@@ -55,6 +55,7 @@ class Reads {
   // Calls `then` once this member is known to have all that is committed now.
   void Confirm(ReadQueue::Waiter then) { queue_.Add(std::move(then), parts_.self->now_ms()); }
   size_t confirm_count() const { return queue_.waiter_count(); }  // Of those, not called yet.
+  bool has_confirmed() const { return queue_.has_confirmed(); }
   void Continue(std::shared_ptr<ReadTask> task);
   // What is left of transactions. One at a time, as all whose answers may be as long as they like; and beside it one of
   // those that read little.

@@ -17,6 +17,12 @@ bool Writes(const Verb& verb, const kw_request& request) {
   return verb.way == Way::kPropose && (verb.only_reads == nullptr || !verb.only_reads(request));
 }
 
+// Whether it is a liveness probe of this node, or asks for the members. Both are needed while there is no quorum.
+bool IsProbe(const kw_request& request) {
+  return request.kind == KW_REQ_MEMBER_LIST ||
+         (request.kind == KW_REQ_RANGE && request.caller.kind == KW_CALLER_INTERNAL);
+}
+
 }  // namespace
 
 Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_applied)
@@ -51,7 +57,8 @@ Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_
       snapshots({parts.self, parts.raft, parts.state, parts.engine, parts.checkpointer, &applier,
                  parts.executor, &metrics_}),
       maintenance(
-          {parts.self, parts.raft, parts.state, parts.engine, parts.checkpointer, parts.damage, &metrics_}) {}
+          {parts.self, parts.raft, parts.state, parts.engine, parts.checkpointer, parts.damage, &metrics_}),
+      upgrade({parts.self, parts.raft, parts.state, parts.peers}, parts.metrics) {}
 
 // ---- the door --------------------------------------------------------------------------------------------
 
@@ -127,8 +134,11 @@ void Service::Admit(const Verb& verb, Answer&& answer, bool has_room) {
 // meanwhile: it is asked again on a state that has everything up to now, and so is what tells of a lease.
 bool Service::IsAskedFirst(const Verb& verb, const kw_request& request) const {
   const auth::Users& users = parts_.state->users;
-  if (verb.begin != nullptr && !Writes(verb, request)) return false;
+  if (upgrade.FindInactiveFeature(request) != nullptr) return true;  // Another member may know it as active.
+  if (verb.is_linearizable && (request.flags & KW_REQ_SERIALIZABLE) == 0) return true;
   if (request.caller.shown_at > users.revision()) return true;  // Of a user that is not known here yet.
+  if (parts_.self->awaits_data && !Writes(verb, request) && !IsProbe(request)) return true;
+  if (verb.begin != nullptr && !Writes(verb, request)) return false;
   // Its keys are those of this member. A leader asks its quorum for the lease anyway.
   const bool asks_keys =
       verb.way == Way::kAskLease && (AsKind<kw_lease_request>(request).lease_flags & KW_LEASE_WITH_KEYS) != 0;
@@ -140,9 +150,7 @@ bool Service::IsAskedFirst(const Verb& verb, const kw_request& request) const {
 
 void Service::Go(const Verb& verb, Answer&& answer) {
   const kw_request& request = answer.request();
-  // Of a user that this member does not know yet: it waits for it.
-  const bool is_ahead = request.caller.shown_at > parts_.state->users.revision();
-  const bool is_serializable = (request.flags & KW_REQ_SERIALIZABLE) != 0 && !is_ahead;
+  const bool is_serializable = (request.flags & KW_REQ_SERIALIZABLE) != 0;
   switch (verb.way) {
     case Way::kRead:
       return StartRead(verb, std::move(answer), is_serializable);
@@ -202,8 +210,14 @@ void Service::Begin(Answer answer) {
   answer.OnBegun();
   const Verb& verb = *VerbOf(answer.request());
   if (!IsAnswerKnown(verb, answer.request())) return answer.Fail(Failure(KW_DETAIL_CORRUPT));
+  if (auth::IsTokenAhead(parts_.state->users, answer.request().caller)) {
+    return answer.Fail(Failure(KW_DETAIL_INVALID_AUTH_TOKEN));
+  }
   const Outcome permission = Permission(*parts_.state, answer.request());
   if (!permission.ok()) return answer.Fail(permission);
+  if (const Feature* feature = upgrade.FindInactiveFeature(answer.request()); feature != nullptr) {
+    return upgrade.RefuseInactive(*feature, std::move(answer));
+  }
   if (verb.way == Way::kRenewLease || verb.way == Way::kAskLease) return leases.Run(std::move(answer));
   const bool writes = Writes(verb, answer.request());
   // Limits that tell of keys were not asked while it might not.
@@ -220,6 +234,7 @@ void Service::Begin(Answer answer) {
 bool Service::Step() {
   if (requests.has_overdue()) Expire();
   space_alarm.Step();
+  upgrade.Step();
   const bool has_restarted = reads.RestartHeld();
   return leases.Step() || has_restarted;
 }
@@ -241,6 +256,7 @@ void Service::Tick() {
   space_alarm.Tick();
   auto_compaction.Tick();
   autopilot.Tick();
+  upgrade.Tick();
   hashes.Step();
   snapshots.Tick();
   SetMetrics();
@@ -249,13 +265,13 @@ void Service::Tick() {
 void Service::SetMetrics() {
   const RareMetrics& rare = parts_.self->rare_metrics;
   const uint64_t id = parts_.self->identity.member_id;  // It is not known from the start.
-  if (std::exchange(told_id_, id) != id) rare.SetServerId(id);
+  if (std::exchange(told_.id, id) != id) rare.SetServerId(id);
   if (std::vector<Alarm> alarms = ActiveAlarms(parts_.state->upkeep, *parts_.damage);
-      alarms != told_alarms_) {
-    for (const Alarm& over : std::exchange(told_alarms_, std::move(alarms))) {
+      alarms != told_.alarms) {
+    for (const Alarm& over : std::exchange(told_.alarms, std::move(alarms))) {
       rare.SetAlarm(over.member, AlarmName(over.kind), false);
     }
-    for (const Alarm& alarm : told_alarms_) rare.SetAlarm(alarm.member, AlarmName(alarm.kind), true);
+    for (const Alarm& alarm : told_.alarms) rare.SetAlarm(alarm.member, AlarmName(alarm.kind), true);
   }
   Set(metrics_.auth_revision, static_cast<int64_t>(parts_.state->users.revision()));
   Set(metrics_.lagging_watches, static_cast<int64_t>(watches.hub().stats().lagging));
@@ -337,6 +353,7 @@ void Service::TakeUpState(const Applied& applied) {
 void Service::Close() {
   is_closed_ = true;
   snapshots.Close();
+  upgrade.Close();
 }
 
 void Service::EndAll() {

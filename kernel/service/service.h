@@ -16,6 +16,7 @@
 #include "kernel/service/applier.h"
 #include "kernel/service/auto_compaction.h"
 #include "kernel/service/autopilot.h"
+#include "kernel/service/cluster_upgrade.h"
 #include "kernel/service/forwarded.h"
 #include "kernel/service/hashes.h"
 #include "kernel/service/intake.h"
@@ -110,6 +111,7 @@ class Service {
   Hashes hashes;
   Snapshots snapshots;
   Maintenance maintenance;
+  ClusterUpgrade upgrade;
 
  private:
   void Take(kw_request* request);
@@ -134,8 +136,10 @@ class Service {
   bool is_closed_ = false;
   uint64_t leader_since_ms_ = 0;
   uint64_t leader_lost_ms_ = 0;
-  uint64_t told_id_ = 0;  // By the metrics,
-  std::vector<Alarm> told_alarms_;
+  struct {
+    uint64_t id = 0;
+    std::vector<Alarm> alarms;
+  } told_;  // By the metrics.
 };
 
 }  // namespace keyway::core

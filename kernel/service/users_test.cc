@@ -247,6 +247,30 @@ TEST_F(UsersInService, AVoidTokenIsRefusedAlsoWhereNoKeyIsTouched) {
   EXPECT_EQ(Ask(&again, kNobody), 0u);
 }
 
+// Such a token is from before a restore, and no later change of the password would be newer than it.
+TEST_F(UsersInService, ATokenFromAFutureRevisionIsRefused) {
+  kw_caller caller = ByUser("root");
+  const kw_op put = {.kind = KW_OP_PUT, .key = ToSlice("k")};
+  for (const uint64_t ahead : {0, 1}) {
+    caller.shown_at = member_.state.users.revision() + ahead;
+    const uint32_t expected = ahead == 0 ? KW_DETAIL_NONE : KW_DETAIL_INVALID_AUTH_TOKEN;
+    AskedRange serializable("k"), linearizable("k");
+    serializable.get()->flags = KW_REQ_SERIALIZABLE;
+    Asked<kw_request> leases(KW_REQ_LEASE_LIST);
+    EXPECT_EQ(Ask(&serializable, caller), expected);
+    EXPECT_EQ(Ask(&linearizable, caller), expected);
+    EXPECT_EQ(Ask(&leases, caller), expected);
+    EXPECT_EQ(Do(caller, put), expected);
+
+    WatchSink heard;
+    member_.service.watches.Open(1 + ahead,
+                                 {.size = sizeof(kw_watch), .caller = caller, .sink = &heard.sink});
+    member_.service.watches.hub().Close(1 + ahead);
+    member_.service.watches.Flush();
+    EXPECT_EQ(heard.heard.at(0).second, expected);
+  }
+}
+
 // Between the door and its turn somebody has taken the right away.
 TEST_F(UsersInService, ACommandIsAskedForAgainWhenItIsApplied) {
   Add("eve");

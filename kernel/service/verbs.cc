@@ -123,10 +123,6 @@ std::shared_ptr<ReadTask> BeginLeaseList(Answer answer, const State& state) {
 
 // ---- users -----------------------------------------------------------------------------------------------
 
-// Of what adds to them.
-Outcome CheckQuota(const Admission& admission, const kw_request&) {
-  return admission.IsOverQuota() ? Failure(KW_DETAIL_NO_SPACE) : Outcome{};
-}
 void AboutUser(const kw_request& request, const kw_reply*, kw_observed* out, std::vector<kw_touch>*) {
   out->subject = AsKind<kw_user_request>(request).name;
   out->role = AsKind<kw_user_request>(request).role;
@@ -324,7 +320,6 @@ constexpr Verb kVerbs[] = {
     {.kind = KW_REQ_AUTH_STATUS, .way = Way::kRead, .touches = Needs<Right::kNone>, .begin = BeginAuthStatus},
     ChangesUsers({.kind = KW_REQ_USER_ADD,
                   .about = AboutUser,
-                  .check = CheckQuota,
                   .choose = ChooseAuthChange<auth::ChangeKind::kAddUser, kw_user_request>}),
     {.kind = KW_REQ_USER_GET,
      .way = Way::kRead,
@@ -340,14 +335,12 @@ constexpr Verb kVerbs[] = {
                   .choose = ChooseAuthChange<auth::ChangeKind::kChangePassword, kw_user_request>}),
     ChangesUsers({.kind = KW_REQ_USER_GRANT_ROLE,
                   .about = AboutUser,
-                  .check = CheckQuota,
                   .choose = ChooseAuthChange<auth::ChangeKind::kGrantRole, kw_user_request>}),
     ChangesUsers({.kind = KW_REQ_USER_REVOKE_ROLE,
                   .about = AboutUser,
                   .choose = ChooseAuthChange<auth::ChangeKind::kRevokeRole, kw_user_request>}),
     ChangesUsers({.kind = KW_REQ_ROLE_ADD,
                   .about = AboutRole,
-                  .check = CheckQuota,
                   .choose = ChooseAuthChange<auth::ChangeKind::kAddRole, kw_role_request>}),
     {.kind = KW_REQ_ROLE_GET,
      .way = Way::kRead,
@@ -360,7 +353,6 @@ constexpr Verb kVerbs[] = {
                   .choose = ChooseAuthChange<auth::ChangeKind::kDeleteRole, kw_role_request>}),
     ChangesUsers({.kind = KW_REQ_ROLE_GRANT_PERMISSION,
                   .about = AboutPermission,
-                  .check = CheckQuota,
                   .choose = ChooseAuthChange<auth::ChangeKind::kGrantPermission, kw_role_request>}),
     ChangesUsers({.kind = KW_REQ_ROLE_REVOKE_PERMISSION,
                   .about = AboutPermission,
@@ -399,12 +391,17 @@ constexpr Verb kVerbs[] = {
      .encode = EncodeDowngrade},
     {.kind = KW_REQ_CLUSTER_VERSION,
      .way = Way::kRun,
+     .is_for_learners = true,
+     .is_linearizable = true,
      .touches = Needs<Right::kSomebody>,
-     .run = [](Service*, Answer answer) { answer.Fail({KW_UNIMPLEMENTED, 0}); }},
+     .leaderless = KW_DETAIL_NO_LEADER,
+     .run = [](Service* service, Answer answer) { service->upgrade.AnswerVersions(std::move(answer)); }},
     {.kind = KW_REQ_FINALIZE_UPGRADE,
      .way = Way::kRun,
+     .is_linearizable = true,
      .touches = Needs<Right::kRoot>,
-     .run = [](Service*, Answer answer) { answer.Fail({KW_UNIMPLEMENTED, 0}); }},
+     .leaderless = KW_DETAIL_NO_LEADER,
+     .run = [](Service* service, Answer answer) { service->upgrade.Finalize(std::move(answer)); }},
 };
 
 // Each kind is in its place, with what its way needs.

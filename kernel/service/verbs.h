@@ -56,6 +56,8 @@ struct Verb {
   bool is_for_learners = false;   // If it is serializable.
   bool is_for_strangers = false;  // Run also by a member that knows no other one yet.
   bool heals = false;             // It is proposed also where damage keeps all else from being written.
+  bool is_linearizable =
+      false;  // Of the way kRun: it runs on a current state, unless it is KW_REQ_SERIALIZABLE.
   // Who may ask for it: touches.h.
   Outcome (*touches)(const kw_request& request, auth::Ask ask) = nullptr;
   // What it is about beside what it touches, for who is told of it: observers.h. Null: nothing.

@@ -17,14 +17,15 @@ int64_t Signed(Reader* reader) { return static_cast<int64_t>(reader->Varint()); 
 kw_slice SliceOf(Reader* reader) { return ToSlice(reader->Bytes()); }
 
 // Starts a proposal; the returned offset is for EndProposal.
-size_t BeginProposal(const ProposalSource& source, ProposalKind kind, std::string* out) {
+size_t BeginProposal(const ProposalSource& source, ProposalKind kind, std::string* out,
+                     uint8_t version_min = 1) {
   size_t start = out->size();
   char head[4 + 8 + 8 + 1] = {};
   std::memcpy(head + 4, &source.origin, 8);
   std::memcpy(head + 12, &source.id, 8);
   head[20] = static_cast<char>(static_cast<uint8_t>(kind) | kNamesCaller);
   out->append(head, sizeof head);
-  PutCaller(source.caller, out);
+  PutCaller(source.caller, out, version_min);
   return start;
 }
 
@@ -225,6 +226,9 @@ bool DecodeBody(Reader* reader, Arena* arena, bool is_format1, Proposal* proposa
     case ProposalKind::kAuthChange:
       proposal->auth_change = reader->Bytes();
       return true;
+    case ProposalKind::kClusterVersion:
+      proposal->cluster_version = reader->Fixed32();
+      return true;
     case ProposalKind::kEnd:
       break;
   }
@@ -300,6 +304,13 @@ void EncodeDigestVerdictProposal(const DigestVerdict& verdict, std::string* out)
 void EncodeAuthProposal(const ProposalSource& source, std::string_view change, std::string* out) {
   size_t start = BeginProposal(source, ProposalKind::kAuthChange, out);
   PutBytes(out, change);
+  EndProposal(start, out);
+}
+
+// Release 0.1 names the command version when it stops at this entry, instead of reporting a corrupt log.
+void EncodeClusterVersionProposal(uint32_t cluster_version, std::string* out) {
+  const size_t start = BeginProposal({}, ProposalKind::kClusterVersion, out, /*version_min=*/3);
+  PutFixed32(out, cluster_version);
   EndProposal(start, out);
 }
 

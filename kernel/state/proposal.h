@@ -34,6 +34,7 @@ enum class ProposalKind : uint8_t {
   kAlarm = 20,            // Raises, clears or asks for alarms.
   kDowngrade = 21,        // Begins or ends a downgrade, or asks whether one could begin.
   kLeaseCheckpoint = 22,  // By the leader: LeaseTable::SetCheckpoint().
+  kClusterVersion = 23,   // By the leader: raises the cluster version. It is of command version 3.
   kEnd
 };
 
@@ -63,6 +64,7 @@ struct Proposal {
   kw_alarm alarm{};                // kAlarm
   std::string_view version;        // kDowngrade
   std::string_view auth_change;    // kAuthChange
+  uint32_t cluster_version = 0;    // kClusterVersion
 };
 
 // Appends one proposal to an entry's bytes. The length prefix is part of it.
@@ -81,6 +83,7 @@ void EncodeDowngradeProposal(const ProposalSource& source, uint64_t action, std:
 void EncodeMemberProposal(const ProposalSource& source, ProposalKind kind, std::string_view change,
                           std::string* out);
 void EncodeAuthProposal(const ProposalSource& source, std::string_view change, std::string* out);
+void EncodeClusterVersionProposal(uint32_t cluster_version, std::string* out);
 
 // Reads the proposals of one entry in turn.
 class ProposalReader {

@@ -105,4 +105,12 @@ class StoreBatch {
   size_t bytes_ = 0;
 };
 
+// Adds the applied point to `batch`, and the format mark if a finalized upgrade has raised the format.
+inline void PutApplied(const Applied& applied, StoreBatch* batch) {
+  if (const uint32_t format = StoreFormatAt(applied.cluster_version); format != kStoreFormatBase) {
+    batch->Put(kTableMeta, kMetaFormat, SharedBytes::Copy(EncodeFormat(format)));
+  }
+  batch->Put(kTableMeta, kMetaApplied, SharedBytes::Copy(EncodeApplied(applied)));
+}
+
 }  // namespace keyway::core

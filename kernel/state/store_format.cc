@@ -97,6 +97,7 @@ std::string EncodeApplied(const Applied& applied) {
   PutFixed64(&out, 0);  // It once was the cluster, which Identity names.
   PutFixed64(&out, applied.digest);
   PutFixed64(&out, applied.members);
+  if (applied.cluster_version != kClusterVersionOldest) PutFixed32(&out, applied.cluster_version);
   return Sealed(std::move(out));
 }
 
@@ -111,6 +112,9 @@ std::optional<Applied> DecodeApplied(std::string_view bytes) {
   (void)reader.Fixed64();
   applied.digest = reader.Fixed64();
   if (!reader.empty()) applied.members = reader.Fixed64();
+  if (!reader.empty()) applied.cluster_version = reader.Fixed32();
+  // A later release may append fields. The caller refuses its version by name.
+  if (applied.cluster_version > kClusterVersionNewest) return applied;
   if (!reader.ok() || !reader.empty()) return std::nullopt;
   return applied;
 }

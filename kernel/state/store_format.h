@@ -6,6 +6,7 @@
 //                      "format"     u32, CRC-32C: the store format. Without it the format is 1 or 2: see below
 //                      "migrating"  key of table 1, CRC-32C: the records before it have been migrated from format 1
 //                      "key-count"  KeyCount: lets a recovery report how many keys a damaged store has lost
+//                      "bootstrapped" u32, CRC-32C: the cluster version that the bootstrapping release supported
 //                      "forced"     present if the last start had [cluster] force_new_cluster set
 //                      "named-by"   bytes member, each: who told this node its id, until it has applied more
 //                      "applied"    Applied: in the same batch as the changes that it counts
@@ -37,6 +38,8 @@
 #include <string>
 #include <string_view>
 
+#include "keyway/features.h"
+
 namespace keyway::core {
 
 // A new one stands here, and in tables.cc with what the state does with it.
@@ -61,12 +64,19 @@ inline constexpr auto kReplicatedTables = [] {
 
 // The format of a store until its cluster has finalized an upgrade. keyway/formats.h has the newest format.
 inline constexpr uint32_t kStoreFormatBase = 2;
+// Returns the format of a store at this cluster version. Format 3 records the cluster version in the "applied" item
+// and in the cluster's item of table 3.
+constexpr uint32_t StoreFormatAt(uint32_t cluster_version) {
+  return cluster_version >= kFeatureVersionedState.cluster_version ? 3 : kStoreFormatBase;
+}
 
 inline constexpr std::string_view kMetaFormat = "format";
 inline constexpr std::string_view kMetaMigrating = "migrating";
 inline constexpr std::string_view kMetaKeyCount = "key-count";
 // While this item exists, force_new_cluster has no effect. A start without the option deletes it.
 inline constexpr std::string_view kMetaForced = "forced";
+// Self::bootstrapped_with, encoded like the format mark. It is absent if that is 0.
+inline constexpr std::string_view kMetaBootstrappedWith = "bootstrapped";
 inline constexpr std::string_view kMetaIdentity = "identity";
 inline constexpr std::string_view kMetaNamedBy = "named-by";
 inline constexpr std::string_view kMetaApplied = "applied";
@@ -101,6 +111,9 @@ struct Applied {
   bool compacted = true;  // The compaction to compact_revision has finished.
   uint64_t digest = 0;    // Of the items of the replicated tables: StateDigest.
   uint64_t members = 0;   // Of those of the members alone.
+  // A copy of Membership::version(), which a start and a snapshot's receiver check before they read any table. It is
+  // encoded only if it is above the oldest, and release 0.1 then refuses the value as one of another version.
+  uint32_t cluster_version = kClusterVersionOldest;
 };
 std::string EncodeApplied(const Applied& applied);
 std::optional<Applied> DecodeApplied(std::string_view bytes);

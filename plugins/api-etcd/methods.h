@@ -40,6 +40,8 @@ enum RpcTraits {
   RPC(Defragment, "etcdserverpb.Maintenance", "/v3/maintenance/defragment", kUnary, 0, kSmall)             \
   RPC(MoveLeader, "etcdserverpb.Maintenance", "/v3/maintenance/transfer-leadership", kUnary, 0, kSmall)    \
   RPC(Downgrade, "etcdserverpb.Maintenance", "/v3/maintenance/downgrade", kUnary, kProposed, kSmall)       \
+  RPC(ClusterVersion, "keywaypb.Upgrade", "/v3/keyway/cluster/version", kUnary, kOnLearner, kSmall)        \
+  RPC(FinalizeUpgrade, "keywaypb.Upgrade", "/v3/keyway/cluster/finalize", kUnary, 0, kSmall)               \
   RPC(AuthEnable, "etcdserverpb.Auth", "/v3/auth/enable", kUnary, kProposed, kSmall)                       \
   RPC(AuthDisable, "etcdserverpb.Auth", "/v3/auth/disable", kUnary, kProposed, kSmall)                     \
   RPC(AuthStatus, "etcdserverpb.Auth", "/v3/auth/status", kUnary, 0, kSmall)                               \

@@ -14,6 +14,7 @@
 #include "messages.h"
 #include "rpc_auth.h"
 #include "rpc_unary.h"
+#include "rpc_upgrade.h"
 
 namespace keyway::api_etcd {
 namespace {

@@ -7,6 +7,7 @@
 #include <map>
 #include <utility>
 
+#include "cluster_version.h"
 #include "commands.h"
 #include "endpoint_address.h"
 #include "output.h"
@@ -391,6 +392,8 @@ void AddDoctorCommand(Command* root, const Context* context) {
           PrintLine(finding.value("member", "") + " " + finding.value("finding", ""));
           PrintLine("    " + finding.value("do", ""));
         }
+        const std::string upgrade = context->flags.is_json() ? "" : DescribePendingUpgrade(*context, survey);
+        if (!upgrade.empty()) PrintLine(upgrade);
         return findings.empty() ? static_cast<int>(kOk) : static_cast<int>(kError);
       });
   doctor->Explain(

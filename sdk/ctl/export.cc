@@ -95,11 +95,13 @@ void AddRecord(ItemReader* item, EtcdFile* file) {
 }
 
 bbolt::Layout Finish(ItemReader* item, EtcdFile* file) {
-  return file->Finish({.raft_index = item->Number(),
+  return file->Finish({.size = sizeof(kw_snapshot),
+                       .raft_index = item->Number(),
                        .raft_term = item->Number(),
                        .revision = item->Signed(),
                        .compact_revision = item->Signed(),
-                       .is_compacted = item->Number()},
+                       .is_compacted = item->Number(),
+                       .cluster_version = item->Number()},
                       kEtcdVersion);
 }
 

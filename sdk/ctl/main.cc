@@ -9,6 +9,7 @@
 #include <cstdlib>
 #include <exception>
 
+#include "cluster_version.h"
 #include "commands.h"
 #include "discovery.h"
 #include "go_values.h"
@@ -143,6 +144,7 @@ void AddCommands(Command* root, const Context* context) {
   AddStoreCommands(root, context);
   AddSnapshotCommands(root, context);
   AddMigrateCommand(root, context);
+  AddClusterCommands(root, context);
   AddCompletionCommand(root);
   root->Add("version", "Print the version", [](const Arguments&) { return PrintVersion(); });
   root->Add("options", "List the global flags", [=](const Arguments&) {

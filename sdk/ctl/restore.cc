@@ -5,6 +5,7 @@
 #include "restore.h"
 
 #include <algorithm>
+#include <charconv>
 #include <csignal>
 #include <filesystem>
 #include <fstream>
@@ -18,6 +19,7 @@
 #include "etcd/auth.pb.h"
 #include "json.h"
 #include "keyway/crc32c.h"
+#include "keyway/etcd_file.hpp"
 #include "keyway/owner.hpp"
 #include "keyway/trust.hpp"
 #include "keywayd.h"
@@ -162,6 +164,11 @@ class Sender {
       if (key != "authRevision") return;
       for (const char byte : value) auth_revision = auth_revision << 8 | static_cast<uint8_t>(byte);
     });
+    uint64_t cluster_version = 1;
+    chain.last().Visit("meta", [&](std::string_view key, std::string_view value) {
+      if (key == EtcdFile::kClusterVersionKey)
+        std::from_chars(value.data(), value.data() + value.size(), cluster_version);
+    });
     // Two clusters that are restored differently are not the same one.
     Item name('n');
     name.Bytes(chain.last().id()).Number(revision).Number(flags.marks_compacted ? 1 : 0);
@@ -170,7 +177,8 @@ class Sender {
              .Number(revision)
              .Number(flags.marks_compacted ? revision : static_cast<uint64_t>(compacted))
              .Number(is_enabled ? 1 : 0)
-             .Number(auth_revision));
+             .Number(auth_revision)
+             .Number(cluster_version));
   }
   void SendLeases(const Chain& chain) {
     std::set<uint64_t> missing = chain.LeasesOfKeys();

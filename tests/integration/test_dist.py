@@ -74,7 +74,7 @@ def test_it_runs_on_a_minimal_debian_wherever_it_is_copied(built, make_root):
     assert root.run(f"{programs}/keywayctl", "put", "greeting", "hello") == "OK\n"
     assert root.run(f"{programs}/keywayctl", "get", "greeting") == "greeting\nhello\n"
     assert root.run(f"{programs}/keywayctl", "dist", "verify", "/run/test/copied").endswith(
-        "as in the lock\n"
+        "match the lock file\n"
     )
     Root.stop(node)
 

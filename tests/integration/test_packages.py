@@ -100,7 +100,7 @@ def test_a_changed_byte_in_an_installed_plugin_is_refused_and_a_plugin_beside_it
     root.run("sh", "-c", "printf '[transport]\nplugin = \"transport-grpc\"\n' >>/etc/keyway/keyway.toml")
 
     assert "transport-grpc" in root.run("sh", "-c", check)
-    assert "as in the lock" in root.run("keywayctl", "dist", "verify", "/usr/lib/keyway")
+    assert "match the lock file" in root.run("keywayctl", "dist", "verify", "/usr/lib/keyway")
 
 
 def test_the_integrators_page_works_with_the_packages_that_it_names(packages, make_root):
@@ -116,7 +116,7 @@ def test_the_integrators_page_works_with_the_packages_that_it_names(packages, ma
     script = "\n".join(["cd /run/test/empty; set -ex", *test_dist.commands()])
     told = root.run("bash", "-c", script, limit_s=300)
 
-    assert "as in the lock" in told, told
+    assert "match the lock file" in told, told
 
 
 def test_data_and_configuration_outlive_upgrade_and_removal(packages, make_root):

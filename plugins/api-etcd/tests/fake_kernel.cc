@@ -450,6 +450,9 @@ uint32_t FakeKernel::Fill(kw_request* request, Reply* reply) {
       return reinterpret_cast<kw_downgrade_request*>(request)->action == KW_DOWNGRADE_CANCEL
                  ? KW_DETAIL_NO_INFLIGHT_DOWNGRADE
                  : 0;
+    case KW_REQ_CLUSTER_VERSION:
+    case KW_REQ_FINALIZE_UPGRADE:
+      return 0;
     case KW_REQ_MOVE_LEADER:
       return KW_DETAIL_BAD_LEADER_TRANSFEREE;
     case KW_REQ_MEMBER_LIST:

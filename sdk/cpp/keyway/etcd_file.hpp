@@ -17,6 +17,7 @@
 // Source: go.etcd.io/etcd/server/v3 3.7, storage/schema.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <map>
 #include <string>
@@ -34,6 +35,8 @@ class EtcdFile {
  public:
   static constexpr std::string_view kFormatKey = "keywayFormat";
   static constexpr uint32_t kFormat = 2;
+  // The cluster version in decimal. It is absent until the cluster has finalized an upgrade to version 2.
+  static constexpr std::string_view kClusterVersionKey = "keywayClusterVersion";
 
   EtcdFile() = default;
   explicit EtcdFile(const bbolt::Layout& layout) : writer_(layout) {}
@@ -140,6 +143,10 @@ class EtcdFile {
     writer_.Add("consistent_index", BigEndian(snapshot.raft_index));
     const bool has_compaction = snapshot.compact_revision != 0;
     if (has_compaction && snapshot.is_compacted != 0) writer_.Add("finishedCompactRev", compacted);
+    const bool has_version = snapshot.size >= offsetof(kw_snapshot, cluster_version) + sizeof(uint64_t);
+    if (has_version && snapshot.cluster_version > 1) {
+      writer_.Add(kClusterVersionKey, std::to_string(snapshot.cluster_version));
+    }
     writer_.Add(kFormatKey, std::to_string(kFormat));
     if (has_compaction) writer_.Add("scheduledCompactRev", compacted);
     writer_.Add("storageVersion", version);

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 add_library(keyway_sim STATIC
   cluster.cc cluster_clients.cc cluster_draws.cc cluster_faults.cc cluster_mishaps.cc cluster_operator.cc draws.cc raft_checker.cc script.cc run_seed.cc sim_disk.cc
-  sim_log.cc sim_network.cc sim_node.cc sim_store.cc swarm.cc)
+  sim_log.cc sim_network.cc sim_node.cc sim_store.cc swarm.cc cluster_releases.cc version_checker.cc)
 # It sees the plugin and the kernel, which have names in common that no other program sees together.
 set_source_files_properties(sim_log.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 target_link_libraries(keyway_sim PUBLIC keyway_sim_history keyway_core log-segmented_static)
@@ -26,6 +26,7 @@ keyway_test(NAME sim_stranger_test SLOW SOURCES stranger_test.cc LIBS keyway_sim
 keyway_test(NAME sim_slowness_test SLOW SOURCES slowness_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_old_copy_test SLOW SOURCES old_copy_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_engine_damage_test SLOW SOURCES engine_damage_test.cc LIBS keyway_sim TIMEOUT 300)
+keyway_test(NAME sim_upgrade_test SLOW SOURCES upgrade_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_alone_test SLOW SOURCES alone_test.cc LIBS keyway_offline keyway_sim TIMEOUT 300)
 
 # A fixed set of seeds; some of them twice, for the same trace.
@@ -39,4 +40,4 @@ set_tests_properties(sim_seeds sim_more_seeds sim_same_trace sim_same_trace_of_p
 set_tests_properties(sim_log_damage_test sim_engine_damage_test sim_damaged_snapshot_test sim_membership_test
   sim_apply_test sim_hash_test sim_compaction_test sim_install_test sim_old_copy_test sim_stranger_test sim_abi_failure_test
   sim_link_graphs_test sim_slowness_test sim_alone_test sim_caller_test sim_users_test
-  sim_half_applied_test sim_reads_test PROPERTIES LABELS sim)
+  sim_half_applied_test sim_reads_test sim_upgrade_test PROPERTIES LABELS sim)

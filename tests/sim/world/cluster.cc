@@ -62,6 +62,7 @@ Cluster::Cluster(uint64_t seed, const Swarm& swarm, bool trace_text)
                                                      bool is_installed) {
       std::optional<core::Applied> applied = core::DecodeApplied(bytes);
       if (!applied.has_value()) return;
+      version_checker_.OnStored(bytes);
       const core::Core* core = nodes_[slot]->core();
       if (core != nullptr && core->is_incomplete()) applied->compacted = false;  // Known to differ.
       uint64_t& installed = machines_[slot].installed_index;
@@ -78,6 +79,7 @@ Cluster::Cluster(uint64_t seed, const Swarm& swarm, bool trace_text)
   for (size_t slot = 0; slot < swarm.voters; ++slot) {
     machines_[slot].role = Role::kMember;
     machines_[slot].is_founder = true;
+    if (swarm.release_ns != 0) InstallRelease(slot, {});
   }
 }
 
@@ -142,8 +144,10 @@ bool Cluster::StartAlone(size_t slot) {
   config.recent_bytes = swarm_.recent_bytes;
   config.held_entries_bytes_max = swarm_.held_entries_bytes_max;
   config.lease_checkpoint_s_min = 1;
-  config.promote_after_ms = swarm_.promote_after_ms;
-  config.remove_after_ms = swarm_.remove_after_ms;
+  config.policy.promote_after_ms = swarm_.promote_after_ms;
+  config.policy.remove_after_ms = swarm_.remove_after_ms;
+  config.policy.finalize_after_ms = swarm_.finalize_after_ms;
+  config.policy.features = machine.features;
   config.store_name = "the sim store";
   if (chaos_ && random_.Chance(swarm_.crash_in_recovery_ppm)) node.DieAtCall(random_.Between(1, 40));
   raft_checker_.OnStart(slot);
@@ -214,6 +218,8 @@ void Cluster::OnTurned(size_t slot) {
   if (raft_checker_.terms() != terms) Disturb();  // A new leader.
   if (core->raft() != nullptr && (IsAlone(*core->raft()) || IsReplaying(*core->raft()))) Disturb();
   if (!raft_checker_.violation().empty()) Fail(raft_checker_.violation());
+  version_checker_.OnTurn(*core);
+  if (!version_checker_.violation().empty()) Fail(version_checker_.violation());
   if (swarm_.removes_leader && !machine.is_told && core->membership().IsRemoved(core->member_id())) {
     machine.is_told = true;
     scheduler_.After(0, [this, slot] { OnRemoved(slot); });
@@ -225,6 +231,7 @@ void Cluster::OnTurned(size_t slot) {
 
 // What Raft promises to others must be durable by then. And faults that belong to a message.
 void Cluster::OnSend(size_t slot, const kw_frame& frame) {
+  version_checker_.OnFrame(ToView(frame.head), scheduler_.now_ns());
   const bool is_bulk = frame.lane != KW_LANE_CONTROL;
   const bool is_watched =
       swarm_.install_error_ppm != 0 || swarm_.links.bytes_per_s != 0 || swarm_.mad_ns != 0;
@@ -397,7 +404,9 @@ void Cluster::Explain(size_t slot) {
   Machine& machine = machines_[slot];
   const std::string& why = nodes_[slot]->failure();
   const auto says = [&](const char* text) { return why.find(text) != std::string::npos; };
-  if (says("was removed from the cluster") && MayBeRemoved(machine)) return Retire(slot);
+  const bool is_removed = nodes_[slot]->failure_reason() == FailureReason::kRemoved;
+  if (is_removed && MayBeRemoved(machine)) return Retire(slot);
+  if (UpgradeIfRefused(slot)) return;
   // Who joins may hear of the machine's earlier life from a member that lags: it tries again, from empty.
   if (machine.role == Role::kJoining && ++machine.joining_tries < 50) return nodes_[slot]->Wipe();
   if (machine.is_damaged) {
@@ -407,7 +416,7 @@ void Cluster::Explain(size_t slot) {
                        says("cannot be decoded") || says("impossible") || says("another data directory") ||
                        says("older copy") ||
                        // Of a time when it had not joined yet, and another one was at its address.
-                       (machine.lost_log != nullptr && says("was removed from the cluster"));
+                       (machine.lost_log != nullptr && is_removed);
     if (named) {
       machine.role = Role::kGone;
       return;
@@ -471,6 +480,7 @@ uint64_t Cluster::CatchUpNs() const {
 void Cluster::Settle() {
   chaos_ = false;
   settling_ = true;
+  UpgradeAll();
   EndFaults();
   // Members that are replaced meanwhile would change what a quorum is.
   const bool is_steady = swarm_.member_ns == 0 && swarm_.damage_ns == 0;

@@ -9,6 +9,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -21,6 +22,7 @@
 #include "tests/sim/world/sim_node.h"
 #include "tests/sim/world/swarm.h"
 #include "tests/sim/world/trace.h"
+#include "tests/sim/world/version_checker.h"
 
 namespace keyway::sim {
 
@@ -46,6 +48,8 @@ class Cluster final : public World {
   void StartAll();
   // Starts one process; false if it does not come up. It is not started again then.
   bool StartAlone(size_t slot);
+  // From its next start on, the machine runs the release with these features. Release 0.1 has none.
+  void InstallRelease(size_t slot, std::span<const Feature> features);
   // The process dies, and its machine with it if the power is lost.
   void KillMachine(size_t slot, bool power_loss);
   void PlanRestart(size_t slot, uint64_t delay_ns);
@@ -119,6 +123,7 @@ class Cluster final : public World {
     int joining_tries = 0;
     bool stays_down = false;  // In the end.
     bool restart_planned = false;
+    std::span<const Feature> features = kFeatures;  // Of the installed release.
   };
   // Since when a leader's log has not become durable any further.
   struct Stall {
@@ -202,6 +207,11 @@ class Cluster final : public World {
   void SpeakAsMad();
   bool DamageRecord(size_t slot);
   bool IsStoreSound(size_t slot);
+  // ---- cluster_releases.cc ----
+  void SwitchRelease(size_t slot, std::span<const Feature> features, uint64_t restart_ns);
+  void ChangeRelease();
+  void UpgradeAll();
+  bool UpgradeIfRefused(size_t slot);
   // ---- cluster_operator.cc ----
   struct MemberCall;
   struct HashCall;
@@ -227,6 +237,7 @@ class Cluster final : public World {
   Random random_;
   SimNetwork network_;
   RaftChecker raft_checker_;
+  VersionChecker version_checker_;
   std::vector<std::unique_ptr<SimNode>> nodes_;
   std::vector<Machine> machines_;
   std::vector<Stall> stalls_;

@@ -109,6 +109,12 @@ void DrawSilences(Random* random, Swarm* swarm) {
   swarm->links.false_silence_ppm = static_cast<uint32_t>(random->Between(5'000, 200'000));
 }
 
+// The delay is short enough for most runs to finalize. A quarter of them finalize only on request.
+void DrawMixedVersions(Random* random, Swarm* swarm) {
+  swarm->release_ns = random->Between(300, 2500) * kMillisecond;
+  swarm->finalize_after_ms = random->Chance(250'000) ? 0 : random->Between(1, 8000);
+}
+
 }  // namespace
 
 void AddDraws(uint64_t seed, const Draws& draws, Swarm* swarm) {
@@ -133,6 +139,7 @@ void AddDraws(uint64_t seed, const Draws& draws, Swarm* swarm) {
   draw(Draw::kAutopilot, 100'000, DrawAutopilot);
   draw(Draw::kVolatileStores, 100'000, DrawVolatileStores);
   draw(Draw::kSilences, 300'000, DrawSilences);
+  draw(Draw::kMixedVersions, 200'000, DrawMixedVersions);
 }
 
 }  // namespace keyway::sim

@@ -36,7 +36,9 @@ struct Swarm;
     "the leader promotes learners and removes who is away, besides the operator")                           \
   X(kVolatileStores, "volatile-stores", true,                                                               \
     "engines of one member, or of all, that keep nothing over a restart")                                   \
-  X(kSilences, "silences", true, "the transport tells of no frozen member, or also of those that are not")
+  X(kSilences, "silences", true, "the transport tells of no frozen member, or also of those that are not")  \
+  X(kMixedVersions, "mixed-versions", true,                                                                 \
+    "the cluster starts on release 0.1; members are upgraded and rolled back")
 
 enum class Draw : uint8_t {
 #define KW_SIM_DRAW_ID(id, name, is_on, what) id,

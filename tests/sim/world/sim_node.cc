@@ -103,6 +103,7 @@ bool SimNode::Start(core::CoreConfig config) {
   dying_ = had_fault_ = false;
   disk_faults_before_ = disk_.faults_injected();
   failure_.clear();
+  failure_reason_ = FailureReason::kOther;
   turn_scheduled_ = log_lane_scheduled_ = flushing_ = store_lane_scheduled_ = in_turn_ = false;
   paused_until_ns_ = core_busy_until_ns_ = 0;
   tick_ns_ = config.tick_ms * kMillisecond;
@@ -168,6 +169,7 @@ bool SimNode::Start(core::CoreConfig config) {
   }
   if (!up || dying_) {
     failure_ = up ? "died while it started" : error;
+    failure_reason_ = core_->failure_reason();
     trace_->Note(scheduler_->now_ns(), slot_ + 1, "did not start: " + failure_);
     return false;
   }
@@ -295,6 +297,7 @@ void SimNode::Turn() {
 // The core has stopped for a reason of its own: the daemon exits then.
 void SimNode::Fail(std::string why) {
   failure_ = std::move(why);
+  failure_reason_ = core_->failure_reason();
   trace_->Note(scheduler_->now_ns(), slot_ + 1, "failed: " + failure_);
   scheduler_->After(0, [this, life = life_] {
     if (life == life_) hooks_.died(slot_);

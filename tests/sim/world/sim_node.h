@@ -81,6 +81,7 @@ class SimNode final : public Boundary, private core::Executor {
   uint64_t clock_rate_ppm() const { return clock_rate_ppm_; }
   bool is_paused() const { return scheduler_->now_ns() < paused_until_ns_; }
   const std::string& failure() const { return failure_; }
+  FailureReason failure_reason() const { return failure_reason_; }
   const core::Core* core() const { return core_.get(); }
   uint64_t life() const { return life_; }
 
@@ -190,6 +191,7 @@ class SimNode final : public Boundary, private core::Executor {
   uint64_t tick_ns_ = 0;
   uint64_t ticks_ = 0;
   std::string failure_;
+  FailureReason failure_reason_ = FailureReason::kOther;
   std::string log_violation_;
 
   uint64_t calls_ = 0, die_at_call_ = 0;

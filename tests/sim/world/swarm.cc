@@ -134,6 +134,7 @@ std::string Swarm::Text() const {
   if (slow_flush_ns != 0) text += ", flushes of " + std::to_string(slow_flush_ns / kMillisecond) + " ms";
   add("stranger", stranger_ns);
   add("mad member", mad_ns);
+  add("upgrade or rollback", release_ns);
   if (makes_mistakes) text += ", an operator who errs";
   if (volatile_stores != 0) text += ", " + std::to_string(volatile_stores) + " volatile stores";
   if (damages_most) text += ", most are damaged at last";

@@ -79,6 +79,9 @@ struct Swarm {
   uint32_t install_error_ppm = 0;  // Of the chunks of a snapshot: a write of the engine fails soon.
   uint32_t install_crash_ppm = 0;  // Of the snapshots that were installed: the machine crashes soon.
 
+  uint64_t release_ns = 0;  // The mean time between two upgrades or rollbacks. 0: all run today's release.
+  uint64_t finalize_after_ms = 86'400'000;
+
   // The default mix of a seed.
   static Swarm Draw(uint64_t seed, const Draws& draws = {});
   // What its clients do.

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "tests/sim/world/version_checker.h"
+
+#include <algorithm>
+#include <optional>
+
+#include "kernel/replica/peer_wire.h"
+#include "kernel/state/proposal.h"
+
+namespace keyway::sim {
+namespace {
+
+// The formats of release 0.1.
+constexpr uint8_t kOldPeerProtocol = 1;
+constexpr uint8_t kOldFrameKindMax = 12;
+constexpr uint8_t kOldCommandVersionMax = 2;
+constexpr size_t kOldAppliedBytes = 61;
+constexpr bool IsOldCommandKind(int kind) { return (kind >= 1 && kind <= 10) || (kind >= 20 && kind <= 22); }
+
+}  // namespace
+
+void VersionChecker::RequireFinalization(const std::string& what) {
+  if (has_finalization_begun_ || !violation_.empty()) return;
+  violation_ = "cluster version: release 0.1 cannot read " + what + ", and the upgrade is not finalized";
+}
+
+void VersionChecker::OnFrame(std::string_view frame, uint64_t now_ns) {
+  Reader start(frame);
+  if (start.Byte() != kOldPeerProtocol || start.Byte() > kOldFrameKindMax) {
+    // The append that carries the new version is an old frame, so this holds until it is applied.
+    RequireFinalization("a frame");
+  }
+  Reader reader(frame);
+  core::FrameHeader header;
+  if (!core::DecodeFrameHeader(&reader, &header) || header.kind != core::FrameKind::kHello) return;
+  const std::optional<core::Hello> hello = core::DecodeHello(&reader);
+  if (!hello.has_value() || !hello->versions.has_value()) return;
+  Seen& seen = seen_[header.from];
+  seen.supported = hello->versions->supported;
+  seen.reported_ns = now_ns;
+  if (seen.challenge == hello->versions->challenge) return;
+  seen.challenge = hello->versions->challenge;
+  seen.challenged_ns = now_ns;
+}
+
+void VersionChecker::OnStored(std::string_view applied) {
+  if (applied.size() != kOldAppliedBytes) RequireFinalization("the applied point in a store");
+}
+
+void VersionChecker::OnTurn(const core::Core& core) {
+  const raft::Raft* const raft = core.raft();
+  if (raft == nullptr) return;
+  Seen& seen = seen_[core.member_id()];
+  if (raft->TermAt(seen.checked_index) != seen.checked_term)
+    seen.checked_index = 0;  // The tail was replaced.
+  for (uint64_t index = std::max(seen.checked_index, raft->applied_index()) + 1; index <= raft->last_index();
+       ++index) {
+    CheckEntry(core, raft->EntryAt(index));
+  }
+  seen.checked_index = raft->last_index();
+  seen.checked_term = raft->TermAt(seen.checked_index).value_or(0);
+}
+
+void VersionChecker::CheckEntry(const core::Core& core, const raft::Entry& entry) {
+  for (Reader commands(entry.data.view()); !commands.empty();) {
+    Reader command(commands.Raw(commands.Fixed32()));
+    (void)command.Raw(2 * sizeof(uint64_t));  // The origin and the id.
+    const int kind = command.Byte() & 0x7f;
+    const uint8_t version = command.Byte();
+    if (kind == static_cast<int>(core::ProposalKind::kClusterVersion)) {
+      has_finalization_begun_ = true;
+      Arena arena;
+      core::Proposal proposal;
+      KW_CHECK(core::ProposalReader(entry.data.view()).Next(&arena, &proposal));
+      const bool is_proposer =
+          core.raft()->role() == raft::Role::kLeader && entry.term == core.raft()->term();
+      if (is_proposer) CheckFinalization(core, proposal.cluster_version);
+    } else if (!IsOldCommandKind(kind) || version > kOldCommandVersionMax) {
+      RequireFinalization("a command in entry " + std::to_string(entry.index));
+    }
+  }
+}
+
+void VersionChecker::CheckFinalization(const core::Core& leader, uint32_t version) {
+  const uint64_t challenged_ns = seen_[leader.member_id()].challenged_ns;
+  for (const auto& [id, member] : leader.membership().members()) {
+    const Seen& seen = seen_[id];
+    const bool has_confirmed = seen.supported >= version && seen.reported_ns >= challenged_ns;
+    if (id == leader.member_id() || has_confirmed || !violation_.empty()) continue;
+    violation_ = "cluster version: the leader finalizes version " + std::to_string(version) +
+                 " without a confirmation from member " + HexId(id);
+  }
+}
+
+}  // namespace keyway::sim
