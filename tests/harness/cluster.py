@@ -311,6 +311,8 @@ class KeywayNode(Node):
         if self.storage == "mixed":  # The first member on one engine, the others on the other.
             self.storage = "rocksdb" if cluster.nodes else "lmdb"
         self.storage_options = []  # Lines of [storage] beside the plugin.
+        self.cluster_options = list(cluster.options.get("cluster_options", []))  # More lines of [cluster].
+        self.program = cluster.options.get("program", paths.KEYWAYD)
         self.more_client_urls = []  # To listen at.
         self.transport = cluster.option("transport", "tcp")
         for plugin in (f"storage-{self.storage}", f"transport-{self.transport}"):
@@ -369,6 +371,7 @@ class KeywayNode(Node):
             "[cluster]",
             f'token = "{self.cluster.token}"',
             f'state = "{self.state}"',
+            *self.cluster_options,
             "",
             "[cluster.members]",
         ]
@@ -411,7 +414,7 @@ class KeywayNode(Node):
 
     def command(self):
         self.config_path.write_text(self.config())
-        return [str(self.cluster.options.get("program", paths.KEYWAYD)), "--config", str(self.config_path)]
+        return [str(self.program), "--config", str(self.config_path)]
 
 
 class Cluster:

@@ -1,0 +1,55 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Builds earlier releases from the git history, for tests that run them beside today's."""
+
+import fcntl
+import os
+import pathlib
+import shutil
+import subprocess
+
+from harness import paths, peers
+
+RELEASE_0_1 = "9c961b27"
+TARGETS = ["node", "auth-password", "auth-mtls"]
+
+
+def build_release(commit: str = RELEASE_0_1) -> pathlib.Path:
+    """Returns a folder with bin/ and lib/ of that commit. The build is cached under build/releases.
+
+    KEYWAY_RELEASE_<COMMIT> names a build that is ready, such as KEYWAY_RELEASE_9C961B27=/opt/keyway-0.1.
+    """
+    if ready := os.environ.get(f"KEYWAY_RELEASE_{commit.upper()}"):
+        return pathlib.Path(ready)
+    folder = paths.ROOT / "build" / "releases" / commit
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    with folder.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # Tests run in parallel.
+        if not (folder / "done").exists():
+            shutil.rmtree(folder, ignore_errors=True)
+            _extract(commit, folder / "source")
+            _compile(folder / "source", folder / "build")
+            (folder / "done").touch()
+    return folder / "build"
+
+
+def _extract(commit: str, source: pathlib.Path) -> None:
+    if shutil.which("git") is None:
+        raise peers.Unavailable("git is not installed")
+    archive = subprocess.run(["git", "archive", commit], cwd=paths.ROOT, capture_output=True, check=False)
+    if archive.returncode != 0:
+        raise peers.Unavailable(f"the git history lacks {commit}: {archive.stderr.decode().strip()}")
+    source.mkdir(parents=True)
+    subprocess.run(["tar", "-x", "-C", str(source)], input=archive.stdout, check=True)
+
+
+def _compile(source: pathlib.Path, build: pathlib.Path) -> None:
+    configure = ["cmake", "-S", str(source), "-B", str(build), "-G", "Ninja"]
+    configure += ["-DKEYWAY_TESTS=OFF", "-DKEYWAY_WERROR=OFF", "-DCMAKE_BUILD_TYPE=Quick"]
+    configure += [f"-DCMAKE_{language}_FLAGS_QUICK=-O0 -DNDEBUG" for language in ("C", "CXX")]
+    jobs = str(len(os.sched_getaffinity(0)))
+    for command in (configure, ["cmake", "--build", str(build), "-j", jobs, "--target", *TARGETS]):
+        done = subprocess.run(
+            command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
+        )
+        if done.returncode != 0:
+            raise RuntimeError(f"{' '.join(command)} failed:\n{done.stdout[-4000:]}")

@@ -1,0 +1,22 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Shows and finalizes the cluster version with keywayctl."""
+
+import json
+import subprocess
+from typing import Any
+
+from harness import paths
+
+
+def run_ctl(endpoints: str, *arguments: object, code: int = 0) -> str:
+    """Returns the output of keywayctl, or its error output if `code` is not 0."""
+    command = [str(paths.KEYWAYCTL), f"--endpoints={endpoints}", *map(str, arguments)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == code, f"{arguments}: {done.returncode}: {done.stdout}{done.stderr}"
+    return done.stdout if code == 0 else done.stderr
+
+
+def read_versions(endpoints: str, *flags: str) -> dict[str, Any]:
+    """Returns the answer of `keywayctl cluster version`. It leaves out the fields that are zero."""
+    answer: dict[str, Any] = json.loads(run_ctl(endpoints, "cluster", "version", "-w", "json", *flags))
+    return answer

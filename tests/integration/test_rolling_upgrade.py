@@ -1,0 +1,166 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Upgrades from release 0.1, which is built from the git history, with real processes."""
+
+import contextlib
+import itertools
+import threading
+
+import pytest
+
+from harness import paths
+from harness.client import Client, grpc, rpc
+from harness.cluster import add_member, outrun, wait_until
+from harness.releases import build_release
+from harness.versions import read_versions, run_ctl
+from harness.watcher import Watcher
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def old(need):
+    return need(build_release) / "bin" / "keywayd"
+
+
+@pytest.fixture
+def make_old_cluster(make_cluster, old):
+    """The old release is built with LMDB and the TCP transport only."""
+    return lambda size, **options: make_cluster(
+        size, of="keyway", program=old, storage="lmdb", transport="tcp", **options
+    )
+
+
+class Writer:
+    """Puts new keys through each member in turn, and remembers the revisions that were acknowledged."""
+
+    def __init__(self, cluster):
+        self.acknowledged = {}
+        self._clients = [Client(node.endpoint, cluster.client_files) for node in cluster]
+        self._ended = threading.Event()
+        self._thread = threading.Thread(target=self._run, daemon=True)
+        self._thread.start()
+
+    def _run(self):
+        for number, client in enumerate(itertools.cycle(self._clients)):
+            key = b"k%06d" % number
+            # While a member restarts, a write may fail, and may or may not be applied.
+            with contextlib.suppress(grpc.RpcError):
+                self.acknowledged[key] = client.put(key, key, timeout=2).header.revision
+            if self._ended.wait(0.002):
+                return
+
+    def wait_for_progress(self):
+        count = len(self.acknowledged)
+        wait_until("more writes", lambda: len(self.acknowledged) >= count + 30)
+
+    def stop(self):
+        self._ended.set()
+        self._thread.join()
+        for client in self._clients:
+            client.close()
+
+
+def restart(node, program):
+    if node.alive():
+        assert node.stop() == 0
+    node.program = program
+    node.start().wait_ready()
+
+
+def wait_for_state(cluster, text):
+    wait_until(text, lambda: text in run_ctl(cluster.endpoints, "cluster", "version"))
+
+
+def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cluster, old):
+    cluster = make_old_cluster(3, snapshot_entries=10, check_options=['digest_interval = "1s"'])
+    a, b, c = cluster
+    assert "Keyway 0.1" in run_ctl(cluster.endpoints, "cluster", "version", code=1)
+    writer = Writer(cluster)
+    watchers = [Watcher(node, b"k") for node in cluster]
+    try:
+        for node in (a, b):
+            writer.wait_for_progress()
+            restart(node, paths.KEYWAYD)
+        wait_for_state(cluster, "It waits for: c (older release).")
+        refusal = run_ctl(cluster.endpoints, "cluster", "finalize", code=1)
+        assert "member c supports only cluster version 1" in refusal
+        writer.wait_for_progress()
+        restart(c, paths.KEYWAYD)
+        wait_for_state(cluster, "The leader finalizes it in 2")
+
+        # The old release opens what the new one wrote, and installs a snapshot that a new leader sends.
+        writer.wait_for_progress()
+        assert b.stop() == 0
+        wait_for_state(cluster, "b (unreachable)")
+        outrun(a, c)
+        log_size = len(b.log())
+        restart(b, old)
+        assert "applied snapshot" in b.log()[log_size:]
+        wait_for_state(cluster, "It waits for: b (older release).")
+        assert "member b supports only" in run_ctl(a.endpoint, "cluster", "finalize", code=1)
+
+        # It can lead the upgraded members too.
+        if (leader := cluster.leader()) is not b:
+            leader.client.Maintenance.MoveLeader(rpc.MoveLeaderRequest(targetID=cluster.member_id(b)))
+        writer.wait_for_progress()
+
+        restart(b, paths.KEYWAYD)
+        wait_for_state(cluster, "The leader finalizes it in")
+        follower = cluster.followers()[0]
+        assert (
+            run_ctl(follower.endpoint, "cluster", "finalize") == "Cluster version 2. No upgrade is pending.\n"
+        )
+        writer.wait_for_progress()
+        writer.stop()
+
+        stored = sorted((pair.mod_revision, pair.key) for pair in a.client.prefix(b"k"))
+        assert {(revision, key) for key, revision in writer.acknowledged.items()} <= set(stored)
+        wait_until("all events", lambda: all(len(watcher.seen) >= len(stored) for watcher in watchers))
+        for watcher in watchers:
+            assert watcher.seen == stored
+    finally:
+        writer.stop()
+        for watcher in watchers:
+            watcher.stop()
+    cluster.hashes_agree()
+    for node in cluster:
+        assert read_versions(node.endpoint)["cluster_version"] == 2
+        assert "state_digests_differ" not in node.log()
+
+    # A rollback is refused from now on, and does no harm.
+    assert c.stop() == 0
+    c.program = old
+    assert c.start().wait_exit() == 1
+    assert "of another version" in c.log().splitlines()[-1]
+    restart(c, paths.KEYWAYD)
+    cluster.hashes_agree()
+
+
+def test_upgrade_is_finalized_after_the_delay_and_an_old_member_cannot_join(make_old_cluster):
+    cluster = make_old_cluster(1)
+    node = cluster.one
+    node.client.put(b"key", b"value")
+    node.cluster_options = ['finalize_after = "500ms"']
+    restart(node, paths.KEYWAYD)
+    wait_for_state(cluster, "Cluster version 2.")
+
+    joiner = add_member(cluster, "b")
+    assert joiner.start().wait_exit() == 1
+    assert (
+        "supports cluster version 1, but the cluster has finalized version 2" in joiner.log().splitlines()[-1]
+    )
+
+    joiner.program = paths.KEYWAYD
+    assert joiner.start().wait_serving()
+    assert joiner.client.get(b"key", serializable=True).kvs[0].value == b"value"
+
+
+@pytest.mark.parametrize("removed_is_old", [True, False])
+def test_removal_has_the_same_exit_code_between_releases(make_old_cluster, removed_is_old):
+    cluster = make_old_cluster(3)
+    a, b, c = cluster
+    for node in (a, b) if removed_is_old else (c,):
+        restart(node, paths.KEYWAYD)
+    request = rpc.MemberRemoveRequest(ID=cluster.member_id(c))
+    wait_until("the removal", lambda: a.client.Cluster.MemberRemove(request))
+    assert c.wait_exit() == 5
