@@ -39,7 +39,8 @@ Body ReadBody(const Http1Request& request, std::string_view text, size_t step) {
 
 void CheckHead(const Http1Request& request, std::string_view head) {
   Require(head.ends_with("\n"), "a head ends with a line break");
-  Require(!(request.is_chunked && request.has_length), "a body has one framing");
+  Require(!(request.is_chunked && request.has_length && request.keeps_alive),
+          "no request follows a body with two framings");
   Require(!request.method.empty() && IsInside(request.method, head), "the method is in the head");
   for (const auto& [name, value] : request.fields) {
     Require(IsInside(name, head) && IsInside(value, head), "a field is in the head");
