@@ -37,7 +37,7 @@ endif()
 include(KeywayInstall)
 keyway_report_left_out()
 
-# `node` is what `make run` starts, and `product` is everything that is shipped. `all` adds the quick tests.
+# `node` is what `make run` needs, and `product` is everything that is shipped. `all` adds the quick tests.
 add_custom_target(node)
 add_custom_target(product)
 get_property(plugins GLOBAL PROPERTY KEYWAY_PLUGINS)
@@ -46,6 +46,9 @@ foreach(target keywayd keyway-etcd keywayctl keyway-plugin-test sdk ${plugins})
     add_dependencies(product ${target})
   endif()
 endforeach()
+if(TARGET keywayctl)
+  add_dependencies(node keywayctl)
+endif()
 foreach(target keywayd ${KEYWAY_DEFAULT_PLUGINS})
   if(TARGET ${target})
     add_dependencies(node ${target})

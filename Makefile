@@ -55,7 +55,7 @@ endef
 build: ## build the server, the tools and all plugins into build/bin and build/lib
 	$(call compile,product)
 
-build-node: ## build only the server and the default plugins
+build-node: ## build only the server, the default plugins and keywayctl
 	$(call compile,node)
 
 build-tests:

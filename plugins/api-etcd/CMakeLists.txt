@@ -34,7 +34,7 @@ if(KEYWAY_TESTS)
   keyway_test(NAME api_etcd_recipe_test SOURCES tests/recipe_test.cc tests/reflection_test.cc
               LIBS api-etcd-testing)
   keyway_test(NAME api_etcd_watch_test TIMEOUT 300 SOURCES tests/watch_test.cc LIBS api-etcd-testing)
-  keyway_test(NAME api_etcd_abuse_test TIMEOUT 300 SOURCES tests/abuse_test.cc LIBS api-etcd-testing)
+  keyway_test(NAME api_etcd_abuse_test TIMED TIMEOUT 300 SOURCES tests/abuse_test.cc LIBS api-etcd-testing)
   keyway_test(NAME api_etcd_budget_test TIMEOUT 300 SOURCES share_test.cc tests/budget_test.cc tests/etcd_wire_test.cc
               LIBS api-etcd-testing)
   keyway_test(NAME api_etcd_greedy_test SOURCES tests/greedy_test.cc LIBS api-etcd-testing)

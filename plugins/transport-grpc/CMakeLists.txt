@@ -12,7 +12,7 @@ keyway_plugin(NAME transport-grpc
        OpenSSL::Crypto)
 
 keyway_test(NAME transport_grpc_unit_test SOURCES wire_test.cc outbox_test.cc LIBS transport-grpc_static)
-keyway_test(NAME transport_grpc_abi_test SOURCES ${CMAKE_SOURCE_DIR}/tests/abi/transport_test.cc
+keyway_test(NAME transport_grpc_abi_test TIMED SOURCES ${CMAKE_SOURCE_DIR}/tests/abi/transport_test.cc
   LIBS transport-grpc_static)
 keyway_test(NAME transport_grpc_test SOURCES transport_test.cc tls_test.cc LIBS transport-grpc_static)
 if(KEYWAY_TESTS)

@@ -12,7 +12,7 @@ keyway_test(NAME transport_tcp_outbox_test SOURCES outbox_test.cc LIBS transport
 keyway_test(NAME transport_tcp_test SOURCES transport_test.cc LIBS transport-tcp_static)
 keyway_test(NAME transport_tcp_tls_test SOURCES tls_test.cc LIBS transport-tcp_static)
 
-keyway_test(NAME transport_tcp_abi_test SOURCES ${CMAKE_SOURCE_DIR}/tests/abi/transport_test.cc
+keyway_test(NAME transport_tcp_abi_test TIMED SOURCES ${CMAKE_SOURCE_DIR}/tests/abi/transport_test.cc
   LIBS transport-tcp_static)
 if(KEYWAY_TESTS)
   target_compile_definitions(transport_tcp_abi_test PRIVATE

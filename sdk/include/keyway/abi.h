@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The Keyway plugin ABI, major 1 (draft): values, errors, completions, and the life of a plugin.
+ * The Keyway plugin ABI, major 1: values, errors, completions, and the life of a plugin.
  * Pure C11. Each interface has a header of its own beside this one.
  *
  * Lifetime tag after a pointer               Thread tag of a function
