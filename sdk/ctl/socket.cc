@@ -45,7 +45,9 @@ bool ParsePort(const std::string& text, uint16_t* port) {
 
 // What the flags name, in a context. Returns an error text.
 std::string UseFiles(SSL_CTX* context, const Flags& flags) {
-  if (!flags.skips_tls_verify) SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
+  if (!flags.skips_tls_verify) {
+    SSL_CTX_set_verify(context, SSL_VERIFY_PEER, &tls::VerifyCallbackFor<XKU_SSL_SERVER>);
+  }
   // Go trusts every certificate of the bundle, including an intermediate CA without its root.
   X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
   if (flags.ca_file.empty()) {

@@ -12,6 +12,7 @@ import pytest
 from harness import paths, pki
 from harness.client import rpc
 from harness.cluster import DIE_WITH_PARENT, free_port, wait_until
+from harness.handmade import alone, configure, issue
 
 
 @pytest.fixture
@@ -319,3 +320,29 @@ def test_mistakes_get_an_error_that_says_what_to_do(tmp_path):
     assert "set TMPDIR" in keywayctl("demo", environment={"TMPDIR": str(tmp_path / "missing")}, code=1)
     assert "install the package python3" in keywayctl("dist", "build", "x", environment={"PATH": ""}, code=1)
     assert "secret" not in keywayctl("--password=secret", "options")
+
+
+@pytest.mark.parametrize(("usage", "code"), [("anyExtendedKeyUsage", 0), ("clientAuth", 2)])
+def test_server_certificate_is_judged_as_etcdctl_judges_it(make_cluster, tmp_path, usage, code):
+    root = pki.Authority(tmp_path, "root")
+    issuer = issue(root, "/CN=issuer", "basicConstraints=CA:TRUE")
+    own = issue(issuer, "/CN=server", "subjectAltName=IP:127.0.0.1", f"extendedKeyUsage={usage}")
+    auth = {"cert_file": own.cert, "key_file": own.key, "client_certificate": "optional"}
+    node = configure(make_cluster(1, start=False, tls="0").one, alone(), "https", auth=auth).start()
+    wait_until("the node is ready", lambda: "ready to serve client requests" in node.log())
+    # The bundle has the intermediate CA without its root.
+    output = ctl(node, "--cacert", issuer.cert, "put", "k", "v", code=code)
+    assert output == "OK\n" if code == 0 else "the certificate of the server is not accepted" in output
+
+
+def test_keywayd_joins_with_the_output_of_member_add_and_the_token(make_cluster):
+    cluster = make_cluster(1, tls="0", transport="tcp")
+    first, new = cluster.one, cluster.new_node("b")
+    ctl(first, "put", "k", "v")
+    output = ctl(first, "member", "add", "b", "--learner", "--peer-urls", new.peer_url)
+    config = output[output.index("# keyway.toml") :]
+    config = config.replace("[node]\n", f'[node]\ndata_dir = "{new.data_dir}"\n')
+    config = config.replace("[cluster]\n", f'[cluster]\ntoken = "{cluster.token}"\n')
+    new.config = lambda: config + f'[[api]]\nplugin = "api-etcd"\nlisten = ["{new.client_url}"]\n'
+    new.start()
+    wait_until("it has the data", lambda: ctl(new, "get", "k", "--serializable") == "k\nv\n", interval=0.1)
