@@ -33,7 +33,8 @@ std::string ForceNewCluster(Config config, const core::CoreConfig& core, PluginL
   const core::StorePlugin store{plugins.store().plugin, &plugins.store().table};
   if (!core::OfflineRecovery::IsForcePending(store)) {
     Log(services.logger, KW_LOG_WARN, "force_new_cluster_ignored",
-        {{"reason", "the option was set at the previous start too, or this node has no cluster to take over"},
+        {{"reason",
+          "the option was set at the previous start too, or the data directory is new or just restored"},
          {"hint", "remove force_new_cluster; it acts again only after one start without it"}});
     return "";
   }

@@ -25,8 +25,8 @@ bool KeptMeta::Restore(const std::function<bool(const kw_kv_op* ops, size_t coun
                        std::string* error) {
   if (log_->keep == nullptr) {
     *error =
-        "it keeps nothing over a restart, and the [log] plugin cannot keep who this member is (keep() in "
-        "keyway/log_store.h); log-segmented can";
+        "the store is volatile, and the [log] plugin cannot store the member's identity (keep() in "
+        "keyway/log_store.h). Use log-segmented";
     return false;
   }
   if (!RecallKept(log_plugin_, log_, &kept_, error)) return false;
@@ -37,7 +37,7 @@ bool KeptMeta::Restore(const std::function<bool(const kw_kv_op* ops, size_t coun
   for (Reader reader(kept_); !reader.empty();) {
     const std::string_view key = reader.Bytes(), value = reader.Bytes();
     if (!reader.ok()) {
-      *error = "what the log keeps of this member cannot be decoded";
+      *error = "the member metadata that the log plugin stores cannot be decoded";
       return false;
     }
     items_.emplace(key, value);
@@ -80,7 +80,7 @@ bool KeptMeta::OnWritten(const kw_kv_op* ops, size_t count, std::string* error) 
   failure.size = sizeof failure;
   if (log_->keep(log_plugin_, ToSlice(bytes), &failure) != KW_OK) {
     failure_reason_ = ClassifyPluginError(failure);
-    *error = std::string("the log plugin did not keep who this member is: ") + failure.text;
+    *error = std::string("the log plugin failed to store the member's identity: ") + failure.text;
     return false;
   }
   kept_ = std::move(bytes);

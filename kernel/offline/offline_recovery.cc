@@ -341,7 +341,6 @@ bool OfflineRecovery::CopyIntactRecords(StoreWriter* writer, std::string* error)
 }
 
 bool OfflineRecovery::Commit(const StorePlugin& target, std::string* error) {
-  KW_CHECK(core_.has_value());
   StoreWriter writer(target.plugin, target.table, config_.steps.store_ops_per_call);
   const auto write = [&writer](const StoreBatch& batch, std::string* why) {
     return writer.Write(batch, why);
@@ -357,7 +356,7 @@ bool OfflineRecovery::Commit(const StorePlugin& target, std::string* error) {
     if (!writer.Write(ahead, error)) return false;
   }
   parts_.state->members.RaiseVersion(stored_.cluster_version);  // The table of members may have been damaged.
-  Applied applied = core_->applied();  // NOLINT(bugprone-unchecked-optional-access): checked above.
+  Applied applied = core_->applied();
   if (plan_.next_revision != plan_.revision + 1) {
     // Clients may know revisions that are lost. A compaction at the new revision makes them read everything again.
     applied.revision = applied.compact_revision = plan_.next_revision - 1;

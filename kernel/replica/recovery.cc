@@ -21,7 +21,7 @@ bool Recovery::Run(Recovered* out, std::string* error) {
   const CoreConfig& config = self_->config;
   if (OwnPeerUrls(config).empty()) {
     *error = "[cluster.members] does not name this node (\"" + config.name +
-             "\"), or not with URLs of the form http(s)://host:port";
+             "\"), or its URLs are not of the form http(s)://host:port";
     return false;
   }
   if (!ReadMeta(error)) return false;
@@ -43,8 +43,8 @@ bool Recovery::Run(Recovered* out, std::string* error) {
     is_done = RestartUnnamed(error);
   } else if (log_.IsNew() && has_applied) {
     *error = std::string(
-                 "the log is empty, but the store is not. If [log] dir is the right one and its disk "
-                 "mounted, the log was lost, and with it votes and acknowledged entries") +
+                 "the log is empty, but the store is not. Check [log] dir and that its disk is mounted. If "
+                 "both are right, the log was lost, including votes and acknowledged entries") +
              kReplaceHint;
   } else if (log_.IsNew() && !meta.applied.has_value() && !config.join_existing && !meta.is_installing) {
     is_done = Bootstrap(error);  // The first start ended between the identity and the first entry.
@@ -78,14 +78,11 @@ bool Recovery::ReadMeta(std::string* error) {
     return false;
   }
   if (out_.meta.is_damaged) {
-    *error = std::string("the store's meta table cannot be decoded: it is of another version, or corrupt") +
-             kReplaceHint;
+    *error = std::string("the store's meta table is corrupt") + kReplaceHint;
     return false;
   }
   if (out_.meta.is_restoring) {
-    *error =
-        "a backup was being restored into this data directory, and that did not end: delete the directory, "
-        "and restore again";
+    *error = "a restore into this data directory was interrupted. Delete the directory and restore again";
     return false;
   }
   if (!out_.meta.fenced.empty()) {
@@ -101,8 +98,8 @@ bool Recovery::BeginNew(std::string* error) {
   if (!log_.IsNew()) {
     // One that begins with the first entry holds all that there was.
     *error = std::string(
-                 "the store is empty, but the log is not. If [storage] dir is the right one and its disk "
-                 "mounted, the store was lost") +
+                 "the store is empty, but the log is not. Check [storage] dir and that its disk is mounted. "
+                 "If both are right, the store was lost") +
              (log_.first() == kBootstrapIndex ? kReplaceHint : kLostStoreHint);
     return false;
   }
@@ -178,7 +175,7 @@ bool Recovery::RestartUnnamed(std::string* error) {
 bool Recovery::Bootstrap(std::string* error) {
   Membership membership;
   if (!membership.Bootstrap(self_->config.initial_members, self_->config.cluster_token).ok()) {
-    *error = "[cluster.members] names a peer URL twice, or one that is not http(s)://host:port";
+    *error = "[cluster.members] lists a peer URL twice, or a URL that is not of the form http(s)://host:port";
     return false;
   }
   const Member* own = membership.FindByName(self_->config.name);
@@ -258,7 +255,8 @@ bool Recovery::RestartWithoutState(std::string* error) {
   Log(self_->logger, KW_LOG_WARN, "store_is_empty",
       {{"store", self_->config.store_name},
        {"reason",
-        "it keeps nothing over a restart, and the log begins with a snapshot: waits for another one"},
+        "the store is volatile and the log does not go back to the first entry, so this member waits for a "
+        "snapshot"},
        {"log_first", log_.first()}});
   return true;
 }
@@ -312,7 +310,7 @@ bool Recovery::JudgeState(const std::string& damage, std::string* error) {
   out_.is_incomplete = digest != stored.digest;
   // By another list of members this one could think that it decides alone.
   if (out_.is_incomplete && State::DigestOfMembers(state_->members) != stored.members) {
-    *error = damage + "; the list of members is damaged, too" + kReplaceHint;
+    *error = damage + "; the member list is damaged too" + kReplaceHint;
     return false;
   }
   state_->keys_digest.AddLost(stored.digest - digest);  // Else the next batch would vouch for what is left.
@@ -336,9 +334,9 @@ bool Recovery::FitTerm(std::string* error) {
     state.vote = 0;
     return true;
   }
-  *error = "the log is of an earlier time than the store: it knows term " + std::to_string(state.term) +
-           ", the store has applied entries of term " + std::to_string(applied_term) +
-           ". Votes and acknowledged entries were lost with the right one" + ApartHint();
+  *error = "the log is older than the store: the log is at term " + std::to_string(state.term) +
+           ", but the store has applied entries of term " + std::to_string(applied_term) +
+           ". Votes and acknowledged entries are missing" + ApartHint();
   return false;
 }
 
@@ -348,7 +346,7 @@ bool Recovery::FitLog(std::string* error) {
   const uint64_t base = log_.first() - 1;
   bool is_behind = stored.index > log_.last();
   if (!is_behind && !state_->is_partial && stored.index < base) {
-    *error = "the log begins at " + std::to_string(log_.first()) + ", but the store holds only up to " +
+    *error = "the log begins at " + std::to_string(log_.first()) + ", but the store ends at entry " +
              std::to_string(stored.index) + ": entries are missing" + ApartHint();
     return false;
   }
@@ -362,7 +360,7 @@ bool Recovery::FitLog(std::string* error) {
   if (is_behind && !out_.meta.is_log_reset) {
     *error = "the log ends at " + std::to_string(log_.last()) + ", but the store has applied entry " +
              std::to_string(stored.index) + " of term " + std::to_string(stored.term) +
-             ": they are not of the same time, and entries or votes were lost" + ApartHint();
+             ": the log is older than the store, so entries or votes were lost" + ApartHint();
     return false;
   }
   if (is_behind) {  // A snapshot was installed and the log not yet reset to it.

@@ -33,8 +33,8 @@ bool StateImport::Begin(std::string* error) {
     return false;
   }
   batch_.Put(kTableMeta, kMetaFormat, SharedBytes::Copy(EncodeFormat(kStoreFormatBase)));
-  // An option that was left in the configuration must not split the restored cluster at its first start.
-  if (self_->config.force_new_cluster) batch_.Put(kTableMeta, kMetaForced, SharedBytes::Copy("1"));
+  // A force_new_cluster that was left in a unit file must not split the restored cluster at its first start.
+  batch_.Put(kTableMeta, kMetaForced, SharedBytes::Copy("1"));
   batch_.Put(kTableMeta, kMetaRestoring, SharedBytes::Copy("1"));
   return Write(error);
 }

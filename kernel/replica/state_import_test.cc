@@ -134,7 +134,7 @@ TEST_F(StateImportTest, NobodyStartsWithAPartOfIt) {
 
   EXPECT_EQ(Import(member.get(), items), "not done");
 
-  EXPECT_NE(Start(member.get(), &found).find("did not end"), std::string::npos);
+  EXPECT_NE(Start(member.get(), &found).find("was interrupted"), std::string::npos);
 }
 
 TEST_F(StateImportTest, RefusesWhatTheStateCouldNotHold) {

@@ -7,7 +7,7 @@
 //                      "migrating"  key of table 1, CRC-32C: the records before it have been migrated from format 1
 //                      "key-count"  KeyCount: lets a recovery report how many keys a damaged store has lost
 //                      "bootstrapped" u32, CRC-32C: the cluster version that the bootstrapping release supported
-//                      "forced"     present if the last start had [cluster] force_new_cluster set
+//                      "forced"     present after a restore, and if the last start had [cluster] force_new_cluster set
 //                      "named-by"   bytes member, each: who told this node its id, until it has applied more
 //                      "applied"    Applied: in the same batch as the changes that it counts
 //                      "fenced"     present after the members' digests differed: why

@@ -126,9 +126,10 @@ std::string BackupFile::Map(const std::string& path) {
   struct stat status = {};
   std::string error;
   if (::fstat(file, &status) != 0 || !S_ISREG(status.st_mode)) {
-    error = path_ + " is no file";
+    error = path_ + " is not a regular file";
   } else if (::flock(file, LOCK_SH | LOCK_NB) != 0) {
-    error = path_ + " is in use by an etcd: stop that first, or take a backup of it with `snapshot save`";
+    error =
+        path_ + " is in use by a running etcd. Stop it first, or back it up with `keywayctl snapshot save`";
   } else if (status.st_size == 0) {
     error = path_ + " is empty";
   } else {
@@ -147,11 +148,11 @@ std::string BackupFile::TakeChecksum(Checksum checksum) {
   id_ = Sha256(content_);
   if (checksum == Checksum::kIgnored) return "";
   if (has_checksum && id_ != bytes_.substr(content_.size())) {
-    return path_ + " is damaged: its checksum is not that of its contents";
+    return path_ + " is damaged: its checksum does not match its contents";
   }
   if (has_checksum || checksum == Checksum::kIfThere) return "";
   return path_ +
-         " is cut off, or no backup: there is no checksum behind it. Of a member/snap/db there is none: "
+         " is truncated or not a backup: it does not end with a checksum. For etcd's member/snap/db, use "
          "`keywayctl import`";
 }
 
@@ -216,7 +217,8 @@ std::string BackupFile::Summarize() {
       if (bucket != "key") return true;
       BackupRecord record;
       if (!ReadRecord(key, value, &record))
-        fault = "what follows revision " + std::to_string(summary_.revision) + " is no version of a key";
+        fault = "the record after revision " + std::to_string(summary_.revision) +
+                " is not a valid key-value record";
       summary_.revision = record.revision;
       if (record.is_tombstone) {
         keys.erase(record.key);
@@ -295,17 +297,18 @@ bool IsBackupHead(std::string_view head) {
 
 std::string CheckFollows(const BackupFile& increment, const BackupFile& base) {
   const std::string &path = increment.path(), end = std::to_string(increment.base_end());
-  if (!increment.is_increment()) return path + " is no increment, but a backup of its own";
+  if (!increment.is_increment()) return path + " is a full backup, not an incremental one";
   if (increment.base_id() != base.id())
-    return path + " is an increment of another backup than " + base.path();
+    return path + " is an incremental backup that does not follow " + base.path();
   const int64_t compacted = increment.summary().compact_revision;
   if (compacted > increment.base_end()) {
     return "the cluster was compacted up to revision " + std::to_string(compacted) + " since " + base.path() +
-           ", which ends at " + end + ": what was between is lost to an increment. Take a full backup";
+           ", which ends at " + end +
+           ". An incremental backup would miss the revisions in between. Take a full backup";
   }
   if (increment.RecordsAt(increment.base_end()) != base.RecordsAt(increment.base_end())) {
-    return "what the member has at revision " + end + " is not what " + base.path() +
-           " ends with: it is of another cluster, or has not got that far yet";
+    return "the member's data at revision " + end + " differs from the end of " + base.path() +
+           ". The member belongs to another cluster, or has not reached that revision yet";
   }
   return "";
 }

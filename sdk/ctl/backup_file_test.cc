@@ -73,8 +73,8 @@ TEST_F(BackupFileTest, AnIncrementFollowsItsBaseAlone) {
 
   EXPECT_EQ(increment.base_end(), 9);
   EXPECT_EQ(CheckFollows(increment, base), "");
-  EXPECT_NE(CheckFollows(base, base).find("is no increment"), std::string::npos);
-  EXPECT_NE(CheckFollows(increment, increment).find("another backup"), std::string::npos);
+  EXPECT_NE(CheckFollows(base, base).find("is a full backup"), std::string::npos);
+  EXPECT_NE(CheckFollows(increment, increment).find("does not follow"), std::string::npos);
   EXPECT_NE(CheckFollows(stranger, base).find("another cluster"), std::string::npos);
   EXPECT_NE(CheckFollows(gap, base).find("compacted up to revision 10"), std::string::npos);
 }

@@ -120,7 +120,7 @@ def test_the_files_of_a_stopped_etcd_are_imported(make_cluster, need, label):
     before = everything(old.client)
     hashes = hash_at(old, before[0])
     cluster = make_cluster(1, start=False, tls="0")
-    assert "in use by an etcd" in restore(cluster.one, old.data_dir, command=("import",), code=3)
+    assert "in use by a running etcd" in restore(cluster.one, old.data_dir, command=("import",), code=3)
     old.stop()
 
     restore(cluster.one, old.data_dir, command=("import",))
@@ -258,15 +258,15 @@ def test_what_does_not_fit_is_refused_and_nothing_is_written(make_cluster, tmp_p
 
     target = make_cluster(1, start=False, name=f"{label}-target", tls="0").one
     for files, why in {
-        ("cut",): "checksum is not that of its contents",
-        ("damaged",): "checksum is not that of its contents",
-        ("text",): "no checksum behind it",
+        ("cut",): "checksum does not match its contents",
+        ("damaged",): "checksum does not match its contents",
+        ("text",): "does not end with a checksum",
         ("database",): "keywayctl import",
         ("empty",): "is empty",
         ("none",): "No such file",
         ("1.inc",): "List the full backup first",
-        ("other.db", "1.inc"): "increment of another backup",
-        ("full.db", "full.db"): "is no increment",
+        ("other.db", "1.inc"): "incremental backup that does not follow",
+        ("full.db", "full.db"): "is a full backup",
         ("full.db", "--revision=999"): "is not in the backup",
         ("full.db", "--mark-compacted", f"--bump-revision={2**63 - 1}"): "for a restored revision",
     }.items():
@@ -275,7 +275,7 @@ def test_what_does_not_fit_is_refused_and_nothing_is_written(make_cluster, tmp_p
         assert not target.data_dir.exists()
 
     kept = increment.read_bytes()
-    assert "of another cluster" in ctl("snapshot", "save", increment, "--base", full, node=other, code=1)
+    assert "belongs to another cluster" in ctl("snapshot", "save", increment, "--base", full, node=other, code=1)
     node.client.KV.Compact(rpc.CompactionRequest(revision=node.client.revision()))
     assert "Take a full backup" in ctl("snapshot", "save", increment, "--base", full, node=node, code=1)
     assert increment.read_bytes() == kept

@@ -242,4 +242,4 @@ def test_log_of_an_earlier_time_than_the_store_is_refused(make_cluster, kind, ne
     shutil.copytree(node.directory / "old-log", node.data_dir / "log")
     node.start()
     assert node.wait_exit() == 1
-    assert re.search(r"node_failed reason=.*(not of the same time|of an earlier time)", node.log())
+    assert re.search(r"node_failed reason=.*the log is older than the store", node.log())
