@@ -1,0 +1,169 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Makes the stored data sets and backups of one format with the binaries of the release that wrote it.
+
+    build/venv/bin/python tests/integration/stored_data/make_fixtures.py FORMAT BUILD_DIRECTORY
+
+Format 1 is commit 3d2d571, and format 2 is commit 9c961b27. Run this once for each new format. Do not replace the
+files of an existing format: they stand for data that users have.
+"""
+
+import itertools
+import json
+import pathlib
+import subprocess
+import sys
+import tarfile
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2]))
+
+from harness.client import Client, grpc, rpc  # noqa: E402
+from harness.cluster import wait_until  # noqa: E402
+from harness.stored_data import FIXTURES, StoredCluster, hash_contents, list_members  # noqa: E402
+
+COMPACT_REVISION = 290
+
+
+def put_op(key: bytes, value: bytes = b"", **fields: Any) -> Any:
+    return rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=value, **fields))
+
+
+def write_early(client: Client) -> None:
+    """Writes enough entries to truncate the log, and waits until the store holds them."""
+    for lease in (1, 2, -3):
+        client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=lease, TTL=100000 + lease))
+        client.KV.Put(rpc.PutRequest(key=b"leased/%d" % lease, value=b"1", lease=lease))
+    for number in range(300):
+        client.put(b"key/%02d" % (number % 40), b"value %d" % number)
+    client.put(b"empty", b"")
+    client.put(bytes(range(256)), bytes(range(256)) * 40)
+    client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"key/00", range_end=b"key/05"))
+    client.KV.Compact(rpc.CompactionRequest(revision=100, physical=True))
+
+
+def change_members(client: Client, network: str) -> None:
+    request = rpc.MemberAddRequest(peerURLs=[f"http://{network}.9:19380"], isLearner=True)
+    added = wait_until("a learner is added", lambda: client.Cluster.MemberAdd(request), interval=0.2)
+    removal = rpc.MemberRemoveRequest(ID=added.member.ID)
+    wait_until("it is removed", lambda: client.Cluster.MemberRemove(removal), interval=0.2)
+
+
+def write_users(client: Client) -> None:
+    client.Auth.RoleAdd(rpc.AuthRoleAddRequest(name="reader"))
+    client.Auth.UserAdd(rpc.AuthUserAddRequest(name="alice", password="secret"))
+    client.Auth.UserGrantRole(rpc.AuthUserGrantRoleRequest(user="alice", role="reader"))
+
+
+def write_late(client: Client) -> None:
+    """Sends every kind of write. After kill -9, only the log holds these."""
+    client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=4, TTL=200000))
+    client.KV.Put(rpc.PutRequest(key=b"key/10", ignore_value=True, lease=4))
+    client.KV.Put(rpc.PutRequest(key=b"leased/1", value=b"2", ignore_lease=True))
+    client.Lease.LeaseRevoke(rpc.LeaseRevokeRequest(ID=2))
+    is_current = rpc.Compare(key=b"key/11", target=rpc.Compare.VALUE, value=b"value 291")
+    delete = rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=b"key/20", range_end=b"key/23"))
+    read = rpc.RequestOp(request_range=rpc.RangeRequest(key=b"key/", range_end=b"key0", limit=2))
+    nested = rpc.RequestOp(
+        request_txn=rpc.TxnRequest(compare=[is_current], success=[put_op(b"nested", b"1")])
+    )
+    assert client.KV.Txn(rpc.TxnRequest(compare=[is_current], success=[delete, read, nested])).succeeded
+    unknown_target = rpc.Compare(key=b"key/12", target=200)
+    client.KV.Txn(
+        rpc.TxnRequest(compare=[unknown_target], success=[put_op(b"then")], failure=[put_op(b"else")])
+    )
+    client.KV.Compact(rpc.CompactionRequest(revision=COMPACT_REVISION))
+    client.put(b"last", b"acknowledged")
+
+
+def describe(client: Client, store_format: int) -> dict[str, Any]:
+    revision = client.revision()
+    return {
+        "revision": revision,
+        "compact_revision": COMPACT_REVISION,
+        "sha256": hash_contents(client, revision, COMPACT_REVISION),
+        "members": list_members(client),
+        "users": ["alice"] if store_format >= 2 else [],
+    }
+
+
+def pack(paths: dict[str, pathlib.Path], archive_path: pathlib.Path) -> None:
+    def strip_owner(info: tarfile.TarInfo) -> tarfile.TarInfo:
+        info.uid = info.gid = info.mtime = 0
+        info.uname = info.gname = ""
+        return info
+
+    with tarfile.open(archive_path, "w:xz", format=tarfile.GNU_FORMAT) as archive:
+        for name, path in paths.items():
+            archive.add(path, name, filter=strip_owner)
+
+
+def make_data_set(cluster: StoredCluster, store_format: int, is_killed: bool) -> dict[str, Any]:
+    """Leaves the cluster stopped. The members of a killed cluster are at three different indexes."""
+    leader = cluster.start().leader()
+    followers = cluster.followers()
+    client = leader.client
+    change_members(client, cluster.network)
+    if store_format >= 2:
+        write_users(client)
+    if is_killed and followers and leader.storage == "rocksdb":
+        followers.pop().kill()  # It will need a snapshot.
+    write_early(client)
+    if is_killed and len(followers) == 2:
+        followers.pop().kill()  # It will catch up from the log.
+    client.hash_kv(0)  # The store is up to date afterwards.
+    write_late(client)
+    record = describe(client, store_format)
+    if not is_killed:
+        record["hash_kv"] = client.hash_kv(record["revision"]).hash if store_format >= 2 else None
+        assert [node.stop() for node in (*followers, leader)] == [0] * len(cluster.nodes)
+        return record
+    if followers:
+        followers.pop().kill()
+        try:
+            client.put(b"uncommitted", b"1", timeout=0.2)
+        except grpc.RpcError:
+            record["has_uncommitted_put"] = True
+    leader.kill()
+    return record
+
+
+def make_backups(
+    cluster: StoredCluster, keywayctl: pathlib.Path, archive_path: pathlib.Path
+) -> dict[str, Any]:
+    node = cluster.start().one
+    files = {name: cluster.directory / name for name in ("full.db", "next.inc")}
+    save = [str(keywayctl), f"--endpoints={node.endpoint}", "snapshot", "save"]
+    write_users(node.client)
+    write_early(node.client)
+    subprocess.run([*save, str(files["full.db"])], check=True)
+    write_late(node.client)
+    record = describe(node.client, 2)
+    record["hash_kv"] = node.client.hash_kv(record["revision"]).hash
+    subprocess.run([*save, str(files["next.inc"]), "--base", str(files["full.db"])], check=True)
+    pack(files, archive_path)
+    del record["members"]
+    return record
+
+
+def main() -> None:
+    store_format, build = int(sys.argv[1]), pathlib.Path(sys.argv[2]).resolve()
+    folder = FIXTURES / f"format{store_format}"
+    folder.mkdir()
+    program = build / "bin" / "keywayd"
+    records = {}
+    variants = itertools.product(("lmdb", "rocksdb"), ("clean", "killed"), (1, 3))
+    for number, (storage, stop, size) in enumerate(variants):
+        name, network = f"{storage}-{stop}-{size}", f"127.{100 + store_format}.{number}"
+        with StoredCluster(size, "stored-data", network, storage=storage, program=program) as cluster:
+            record = make_data_set(cluster, store_format, stop == "killed")
+            pack({f"{node.name}/data": node.data_dir for node in cluster}, folder / f"{name}.tar.xz")
+        records[name] = {"size": size, "storage": storage, "network": network, **record}
+    if store_format >= 2:  # Format 1 had no backups.
+        with StoredCluster(1, "stored-data", "127.100.0", program=program) as cluster:
+            records["backups"] = make_backups(cluster, build / "bin" / "keywayctl", folder / "backups.tar.xz")
+    (folder / "recorded.json").write_text(json.dumps(records, indent=2) + "\n")
+
+
+if __name__ == "__main__":
+    main()
