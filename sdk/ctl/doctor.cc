@@ -183,7 +183,7 @@ class Doctor {
   void CheckStrangers() {
     for (const auto& [endpoint, error] : survey_.strangers) {
       Find(endpoint, "does not answer, and is not the client URL of any member: " + error,
-           std::string("Correct --endpoints, unless a node should run there. ") + kHowToStart);
+           std::string("Correct --endpoints, unless a node should run there. ").append(kHowToStart));
     }
   }
 
