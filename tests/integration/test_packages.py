@@ -12,6 +12,8 @@ import pytest
 
 import test_dist
 from harness import NO_CLOUD, paths
+from harness.links import LINK, find_dead_links
+from harness.manual import read_commands
 from harness.root import Root
 
 
@@ -54,13 +56,9 @@ def test_the_pages_that_messages_name_come_with_the_server(packages):
 def test_no_installed_page_has_a_dead_link(packages, tmp_path):
     for package in packages.values():
         subprocess.run(["dpkg-deb", "--extract", package, tmp_path], check=True)
-    links = [
-        (page, link)
-        for page in tmp_path.rglob("*.md")
-        for link in re.findall(r"\]\(([^)#:\s]+)[)#]", page.read_text())
-    ]
-    assert len(links) > 100
-    assert [(page, link) for page, link in links if not (page.parent / link).exists()] == []
+    pages = list(tmp_path.rglob("*.md"))
+    assert sum(len(LINK.findall(page.read_text())) for page in pages) > 100
+    assert [(page, link) for page in pages for link in find_dead_links(page, tmp_path)] == []
 
 
 def test_an_author_who_has_the_packages_alone_has_guide_rules_and_examples(packages, make_root):
@@ -190,10 +188,10 @@ members() { keywayctl "$@" member list | grep --count started; }
 """
 # Of the three nodes that each page ends with.
 HOLDS = {
-    "README.md": """
+    "first-plugin.md": """
 says 3 members
 says hello keywayctl --endpoints=127.0.0.1:2381 get greeting --print-value-only""",
-    "storage-engine.md": """
+    "storage.md": """
 says 3 members
 says OK keywayctl put greeting again
 says again keywayctl --endpoints=127.0.0.1:2383 get greeting --print-value-only""",
@@ -205,6 +203,7 @@ says '*invalid auth token*' keywayctl --auth-jwt-token=secret-of-boot put greeti
 says '*user name is empty*' keywayctl put greeting bye
 says hello keywayctl $root get greeting --print-value-only""",
 }
+HOLDS |= dict.fromkeys(["log.md", "transport.md", "api.md", "observer.md"], HOLDS["first-plugin.md"])
 
 
 @pytest.mark.parametrize("page", HOLDS)
@@ -213,8 +212,7 @@ def test_a_plugin_author_gets_to_a_cluster_in_ten_commands_and_five_minutes(pack
     for name in ("keyway", "keyway-ctl", "keyway-dev"):
         shutil.copy(packages[name], root.folder / f"{name}.deb")
     root.run("sh", "-c", "dpkg --no-triggers --install /run/test/*.deb && mkdir /run/test/empty")
-    text = (paths.ROOT / "docs/plugin-author" / page).read_text()
-    commands = re.findall(r"^    (\w.*)$", text, re.MULTILINE)
+    commands = read_commands(f"docs/extend/{page}")
     assert 3 <= len(commands) <= 10
 
     script = [IN_ANOTHER_TERMINAL, "cd /run/test/empty; set -ex", *commands]
