@@ -250,7 +250,7 @@ void Dialer::Reauthenticate() {
 }
 
 void Dialer::SendHello() {
-  const std::string hello = EncodeHello(io_->token(), io_->self_id(), peer_->id);
+  const std::string hello = EncodeHello(io_->token().Offer(peer_->id), io_->self_id(), peer_->id);
   const iovec piece = {const_cast<char*>(hello.data()), hello.size()};
   if (stream_->Write(&piece, 1) != static_cast<ssize_t>(hello.size()) || stream_->has_pending()) {
     return Fail("the handshake could not be sent");
@@ -291,6 +291,7 @@ void Dialer::ReadAnswer() {
   if (acceptor == 0 && io_->IsReachedElsewhere(this))
     return Fail("a node without a member id is at this address");
   received_.erase(0, message.bytes);
+  io_->OnTokenAccepted(peer_->id);
   GoUp(number);
   if (state_ == State::kUp) HandleAnswers();
 }

@@ -327,7 +327,7 @@ bool Inbound::HandleHello(const Header& header, std::string_view payload) {
     return false;
   }
   const uint64_t self = io_->self_id();
-  if (hello.token != io_->token()) {
+  if (!io_->AdmitToken(hello.token)) {
     Refuse("another cluster token: the [cluster] token of the node that dials is not that of member " +
            Hex(self));
     return false;

@@ -110,7 +110,7 @@ bool Io::OpenListeners(const ListenAddress& planned, std::string* error) {
   return true;
 }
 
-void Io::Run(uint64_t self_id, std::string token, const kw_transport_sink* sink) {
+void Io::Run(uint64_t self_id, ClusterToken token, const kw_transport_sink* sink) {
   self_id_ = self_id;
   token_ = std::move(token);
   sink_ = sink;
@@ -292,6 +292,27 @@ void Io::EndInbounds(uint64_t peer) {
     Inbound* inbound = (it++)->first;  // It leaves the table.
     if (inbound->peer() == peer) inbound->Evict();
   }
+}
+
+// These connections were accepted with a token that has since been replaced.
+void Io::EvictGreeted() {
+  for (auto it = inbounds_.begin(); it != inbounds_.end();) {
+    Inbound* inbound = (it++)->first;  // Evict() removes it from the table.
+    if (inbound->is_greeted()) inbound->Evict();
+  }
+}
+
+bool Io::AdmitToken(std::string_view token) {
+  if (token == token_.text()) return true;
+  if (!token_.Adopt(token)) return false;
+  EvictGreeted();
+  return true;
+}
+
+void Io::OnTokenAccepted(uint64_t peer) {
+  if (token_.Confirm(peer)) EvictGreeted();
+  const std::string error = token_.Save();
+  if (!error.empty()) log_.Write(KW_LOG_ERROR, "token_not_saved", {{"reason", error}});
 }
 
 void Io::OnInboundEnded(Inbound* inbound, bool by_peer) {

@@ -14,6 +14,7 @@
 #include <thread>
 #include <vector>
 
+#include "cluster_token.h"
 #include "keyway/handover.hpp"
 #include "keyway/host.h"
 #include "keyway/listen_plan.hpp"
@@ -33,6 +34,7 @@ struct Options {
   uint64_t keepalive_interval_ns = 1'000'000'000;
   size_t send_buffer_bytes = 32u << 20;
   tls::PeerNameCheck peer_name_check = tls::PeerNameCheck::kMember;
+  std::string token_file;    // See cluster_token.h.
   std::string name_servers;  // For tests; empty: those of the system.
 };
 
@@ -84,7 +86,7 @@ class Io {
   // [control] In this order; Stop() undoes all.
   bool Open(std::string* error);
   bool Listen(const std::vector<Url>& urls, std::string* error);
-  void Run(uint64_t self_id, std::string token, const kw_transport_sink* sink);
+  void Run(uint64_t self_id, ClusterToken token, const kw_transport_sink* sink);
   void Stop();
   // [core] The newest post counts.
   void PostPeers(Plan plan);
@@ -98,7 +100,11 @@ class Io {
   const Options& options() const { return options_; }
   const kw_transport_sink& sink() const { return *sink_; }
   uint64_t self_id() const { return self_id_; }
-  const std::string& token() const { return token_; }
+  ClusterToken& token() { return token_; }
+  // Whether an inbound connection with this cluster token is accepted.
+  bool AdmitToken(std::string_view token);
+  // `peer` has accepted the handshake of an outbound connection.
+  void OnTokenAccepted(uint64_t peer);
   tls::Role& tls_client() { return tls_client_; }
   tls::Role& tls_server() { return tls_server_; }
   int dead_after_ms() const;
@@ -145,6 +151,7 @@ class Io {
   void RefreshTls(uint64_t now_ns);
   void EvictHalfOpen();
   void EvictStranger();
+  void EvictGreeted();
   Inbound* FindInbound(uint64_t peer) const;
   // Those that are the peer's, and those that nobody has called its own yet.
   void EndInbounds(uint64_t peer);
@@ -158,8 +165,8 @@ class Io {
   Resolver resolver_;
   tls::Role tls_client_, tls_server_;
   std::thread thread_;
-  const kw_transport_sink* sink_ = nullptr;  // Constant once the thread runs; so is the token.
-  std::string token_;
+  const kw_transport_sink* sink_ = nullptr;  // Constant once the thread runs.
+  ClusterToken token_;
   std::vector<std::unique_ptr<Listener>> listeners_;
 
   // [io]

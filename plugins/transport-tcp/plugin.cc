@@ -96,6 +96,7 @@ int32_t TcpPlugin::Create(const kw_host* host, const ConfigReader& config, std::
   options.keepalive_interval_ns = static_cast<uint64_t>(config.Int("keepalive_interval", 1000)) * kNsPerMs;
   options.send_buffer_bytes = static_cast<uint64_t>(config.Int("send_buffer_bytes", int64_t{32} << 20));
   options.peer_name_check = tls::ParsePeerNameCheck(config.String("peer_name_check"));
+  options.token_file = config.String("token_file");
   auto plugin = std::make_unique<TcpPlugin>();
   plugin->transport_ = std::make_unique<Transport>(host, options);
   *out = std::move(plugin);
@@ -110,6 +111,10 @@ void TcpPlugin::Check(const OptionCheck& check) {
 constexpr const char* kProvides[] = {KW_TRANSPORT, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, KW_IDENTITY, nullptr};
 constexpr kw_config_field kFields[] = {
+    {"token_file", "string", "",
+     "File in which the cluster token is saved once a peer has accepted it. The file then overrides "
+     "[cluster] token, and a joining node learns the token from the cluster. Empty: [cluster] token is "
+     "always used."},
     {"connect_timeout", "duration(10..60000)", "1s", "Time limit for connecting to one address of a peer."},
     {"keepalive_interval", "duration(100..60000)", "1s",
      "Time between pings. A connection is closed after five intervals without a response."},

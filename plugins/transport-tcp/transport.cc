@@ -34,12 +34,14 @@ int32_t Transport::Listen(uint64_t self_id, const char* token, const char* const
     *error = "the cluster token is longer than 1024 bytes";
     return KW_INVALID_ARGUMENT;
   }
+  ClusterToken cluster_token;
+  if (!cluster_token.Open(token_text, io_->options().token_file, self_id == 0, error)) return KW_UNAVAILABLE;
   std::vector<Url> parsed(url_count);
   for (size_t i = 0; i < url_count; ++i) {
     if (!ParseUrl(urls[i], &parsed[i], error, UrlUse::kPeerListener)) return KW_INVALID_ARGUMENT;
   }
   if (!io_->Listen(parsed, error)) return KW_UNAVAILABLE;
-  io_->Run(self_id, token_text, sink);
+  io_->Run(self_id, std::move(cluster_token), sink);
   is_listening_ = true;
   return KW_OK;
 }
