@@ -476,6 +476,9 @@ class Daemon {
       if (!is_ready && __atomic_load_n(&state.serving, __ATOMIC_RELAXED) != 0) {
         is_ready = is_told = true;
         TellServiceManager("READY=1\nSTATUS=serves clients");
+        // Start scripts wait for these two lines of etcd.
+        Log(&logger_, KW_LOG_INFO, "published local member to cluster through raft",
+            {{"name", config_.name}});
         Log(&logger_, KW_LOG_INFO, "ready to serve client requests",
             {{"name", config_.name},
              {"member_id", HexId(__atomic_load_n(&state.member_id, __ATOMIC_RELAXED))},

@@ -3,12 +3,14 @@
 // keywayd: flags and exit codes. 0: ended as asked; 1: the node failed; 2: flags or configuration;
 // 3: a plugin broke the contract; 4: out of memory; 5: this member must be replaced.
 #include <malloc.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <CLI/CLI.hpp>
 #include <cerrno>
 #include <cstdio>
+#include <cstdlib>
 #include <cstring>
 #include <map>
 #include <string>
@@ -99,6 +101,23 @@ int Main(int argc, char** argv) {
   return keyway::RunDaemon(options);
 }
 
+// The program `etcd` keeps its own command line when it becomes keywayd, because scripts find etcd by its process name
+// and its flags. It passes keywayd's arguments in the environment instead.
+int MainOfLauncher(const char* program) {
+  std::string words[] = {"keywayd", "--config=", "--log-level=", "--log-format="};
+  size_t count = 1;
+  for (const char* name :
+       {"KEYWAY_LAUNCHER_CONFIG", "KEYWAY_LAUNCHER_LOG_LEVEL", "KEYWAY_LAUNCHER_LOG_FORMAT"}) {
+    if (const char* const value = std::getenv(name)) words[count] += value;
+    unsetenv(name);
+    ++count;
+  }
+  const char* const slash = std::strrchr(program, '/');
+  prctl(PR_SET_NAME, slash == nullptr ? program : slash + 1);
+  char* arguments[] = {words[0].data(), words[1].data(), words[2].data(), words[3].data(), nullptr};
+  return Main(static_cast<int>(count), arguments);
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
@@ -114,7 +133,8 @@ int main(int argc, char** argv) {
   keyway::BlockSignals();
   keyway::RegisterStaticPlugins();
   umask(077);  // Plugins write what all clients store; not each of them chooses the mode of its files.
-  const int code = Main(argc, argv);
+  const int code =
+      std::getenv("KEYWAY_LAUNCHER_CONFIG") != nullptr ? MainOfLauncher(argv[0]) : Main(argc, argv);
   std::fflush(nullptr);
   // Libraries are never unloaded, and their static destructors have nothing to save.
   _exit(code);

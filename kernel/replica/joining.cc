@@ -54,7 +54,9 @@ void Joining::OnFrame(const FrameHeader& header, Reader* reader) {
                                 "this node cannot join through it");
   }
   const auto self = hello->members.find(header.to);
-  if (self == hello->members.end() || self->second.peer_urls != OwnPeerUrls(parts_.self->config)) {
+  // The configuration may also list other names of this node's host. Both lists are sorted.
+  if (self == hello->members.end() || self->second.peer_urls.empty() ||
+      !std::ranges::includes(OwnPeerUrls(parts_.self->config), self->second.peer_urls)) {
     return parts_.peers->Ignore(header,
                                 "the sender expects a member with different peer URLs at this address. "
                                 "Compare [cluster.members] with `keywayctl member list`");

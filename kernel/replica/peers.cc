@@ -237,6 +237,7 @@ void Peers::OnHello(const FrameHeader& header, Reader* reader) {
   std::optional<Hello> hello = DecodeHello(reader);
   if (!hello.has_value()) return;
   const bool names_us = hello->your_start == parts_.self->start;
+  const bool lists_us = hello->members.contains(parts_.self->identity.member_id);
   const bool is_proven = names_us || hello->your_incarnation == parts_.self->identity.incarnation;
   if (is_proven && parts_.roster->Learn(header.from, {hello->applied, std::move(hello->members)})) Update();
   if (parts_.roster->Find(header.from) == nullptr && hello->your_incarnation != 0 && !is_proven) {
@@ -249,6 +250,11 @@ void Peers::OnHello(const FrameHeader& header, Reader* reader) {
   if (!CheckSender(header) || !CheckVersions(header, *hello, is_proven)) return;
   if (is_proven) NoteHealth(header.from, *hello);
   Acquaintance& peer = acquaintances_[header.from];
+  if (names_us && !peer.knows_us && lists_us && !is_leaving_) {
+    // Start scripts take this line of etcd as proof that the node is still a member.
+    Log(parts_.self->logger, KW_LOG_INFO, "established TCP streaming connection with remote peer",
+        {{"remote-peer-id", HexId(header.from)}});
+  }
   peer.knows_us = peer.knows_us || names_us;
   if (hello->asks) SendHello(header.from, !peer.knows_us, header.start);
   if (is_proven && !hello->joins && !peer.IsGreeted(header.start)) Greet(header, *hello);
