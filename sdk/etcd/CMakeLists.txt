@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 find_package(OpenSSL REQUIRED)
-find_package(yaml-cpp REQUIRED)
+find_package(PkgConfig REQUIRED)
+pkg_check_modules(KW_YAML REQUIRED IMPORTED_TARGET yaml-0.1)
 find_library(KEYWAY_CARES_LIBRARY cares REQUIRED)
 
-add_library(keyway_etcd_flags STATIC flags.cc table.cc toml.cc config.cc tls.cc discovery.cc self_signed.cc)
+add_library(keyway_etcd_flags STATIC flags.cc table.cc toml.cc config.cc tls.cc discovery.cc self_signed.cc
+            go_values.cc yaml_tree.cc config_file.cc members.cc data_dir.cc subprocess.cc discovery_service.cc)
 target_include_directories(keyway_etcd_flags PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
-target_link_libraries(keyway_etcd_flags PUBLIC keyway_options keyway_sdk yaml-cpp OpenSSL::SSL OpenSSL::Crypto
+target_link_libraries(keyway_etcd_flags PUBLIC keyway_options keyway_sdk PkgConfig::KW_YAML OpenSSL::SSL OpenSSL::Crypto
                       ${KEYWAY_CARES_LIBRARY})
 
 # Not called etcd itself, so that it can be installed beside the real one.
@@ -15,4 +17,4 @@ keyway_relocatable(keyway-etcd)
 add_custom_command(TARGET keyway-etcd POST_BUILD
   COMMAND ${CMAKE_COMMAND} -E create_symlink keyway-etcd $<TARGET_FILE_DIR:keyway-etcd>/etcd)
 
-keyway_test(NAME etcd_flags_test SOURCES etcd_flags_test.cc LIBS keyway_etcd_flags)
+keyway_test(NAME etcd_flags_test SOURCES etcd_flags_test.cc settings_test.cc LIBS keyway_etcd_flags)

@@ -4,11 +4,20 @@
 #include "config.h"
 
 #include <algorithm>
+#include <set>
 
 #include "draft.h"
 
 namespace keyway::etcd_flags {
 namespace {
+
+constexpr int64_t kHourMs = 3'600'000;
+constexpr int64_t kTenYearsMs = 87'600 * kHourMs;
+
+struct Bounds {
+  int64_t min, max;
+  std::string_view unit = "";
+};
 
 struct Gate {
   std::string_view name, fallback;
@@ -22,29 +31,36 @@ constexpr Gate kGates[] = {
     {"InitialCorruptCheck", "false", true},
     {"LeaseCheckpoint", "false", true},
     {"LeaseCheckpointPersist", "false", true},
+    {"NonBlockingDefrag", "false", true},
     {"PriorityRequest", "false", false},
     {"SetMemberLocalAddr", "false", false},
     {"StopGRPCServiceOnDefrag", "false", false},
     {"TxnModeWriteWithSharedBuffer", "true", false},
 };
 
-// The option's value in the file, within Keyway's bounds.
-std::string Literal(Draft* draft, const Flag& flag, const std::string& value) {
-  if (flag.kind == Kind::kText) return Quoted(value);
-  if (flag.kind == Kind::kBool) return value;
-  int64_t number = 0;
-  const bool is_duration = flag.kind == Kind::kDuration;
-  if (is_duration) {
-    ParseDuration(value, &number);
-  } else {
-    ParseNumber(value, &number);
+// Sets a numeric option to the nearest value that Keyway allows. `option` is "section.key".
+void SetNumber(Draft* draft, std::string_view flag, std::string_view option, int64_t number,
+               const Bounds& bounds) {
+  const std::string unit(bounds.unit);
+  const std::string taken = std::to_string(std::clamp(number, bounds.min, bounds.max));
+  if (number < bounds.min || number > bounds.max) {
+    draft->Warn(flag, std::to_string(number) + unit + " is outside Keyway's range; using " + taken + unit);
   }
-  const std::string unit(is_duration ? "ms" : flag.unit);
-  const int64_t taken = std::clamp(number, flag.min, flag.max);
-  if (taken != number) {
-    draft->Warn(flag.name, value + " is out of bounds here: " + std::to_string(taken) + unit + " is taken");
+  const size_t dot = option.rfind('.');
+  draft->toml.Set(option.substr(0, dot), option.substr(dot + 1), unit.empty() ? taken : Quoted(taken + unit),
+                  draft->Source(flag));
+}
+
+void SetOption(Draft* draft, const Flag& flag, const Given& given) {
+  if (flag.kind == Kind::kText || flag.kind == Kind::kBool) {
+    const size_t dot = flag.text.rfind('.');
+    return draft->toml.Set(flag.text.substr(0, dot), flag.text.substr(dot + 1),
+                           flag.kind == Kind::kText ? Quoted(given.value) : given.value, given.source);
   }
-  return unit.empty() ? std::to_string(taken) : Quoted(std::to_string(taken) + unit);
+  const int64_t number = draft->settings.Number(flag.name);
+  if (number <= 0 && flag.zero_is_default) return;
+  SetNumber(draft, flag.name, flag.text, number,
+            {flag.min, flag.max, flag.kind == Kind::kDuration ? "ms" : flag.unit});
 }
 
 void TakeTable(Draft* draft) {
@@ -52,13 +68,9 @@ void TakeTable(Draft* draft) {
     const Flag& flag = *FindFlag(name);
     const bool is_default = given.value == flag.fallback;
     switch (flag.fate) {
-      case Fate::kOption: {
-        if (is_default && flag.name != "name") break;
-        const size_t dot = flag.text.rfind('.');
-        draft->toml.Set(flag.text.substr(0, dot), flag.text.substr(dot + 1),
-                        Literal(draft, flag, given.value), given.source);
+      case Fate::kOption:
+        if (!is_default || flag.name == "name") SetOption(draft, flag, given);
         break;
-      }
       case Fate::kNothing:
         if (!is_default) draft->Warn(name, "no effect: " + std::string(flag.text));
         break;
@@ -75,183 +87,199 @@ void TakeTable(Draft* draft) {
 void TakeNode(Draft* draft) {
   draft->name = draft->settings.Value("name");
   if (!draft->settings.IsGiven("name")) draft->toml.Set("node", "name", Quoted(draft->name), "");
-  draft->plan.data_dir = draft->settings.Value("data-dir");
-  if (draft->plan.data_dir.empty()) draft->plan.data_dir = draft->name + ".etcd";
+  draft->plan.data_dir = DataDirOf(draft->settings);
   draft->toml.Set("node", "data_dir", Quoted(draft->plan.data_dir), draft->Source("data-dir"));
   draft->toml.Set("check", "level", Quoted("cheap"), "");  // As in the packages' keyway.toml.
   if (draft->settings.IsGiven("advertise-client-urls")) {  // By default it is where the node listens.
     draft->SetList("node", "advertise_client_urls", "advertise-client-urls");
   }
-  int64_t quota = 0;
-  ParseNumber(draft->settings.Value("quota-backend-bytes"), &quota);
-  if (quota != 0) {  // etcd's "no limit" is below 0.
-    draft->toml.Set("limits", "quota_bytes", std::to_string(std::max<int64_t>(quota, 0)),
-                    draft->Source("quota-backend-bytes"));
+  if (const int64_t quota = draft->settings.Number("quota-backend-bytes"); quota != 0) {
+    // etcd's "no limit" is below 0.
+    SetNumber(draft, "quota-backend-bytes", "limits.quota_bytes", std::max<int64_t>(quota, 0),
+              {0, int64_t{1} << 50});
+  }
+  if (draft->settings.IsGiven("corrupt-check-time")) {
+    SetNumber(draft, "corrupt-check-time", "check.digest_interval",
+              draft->settings.Number("corrupt-check-time"), {0, 24 * kHourMs, "ms"});
   }
 }
 
-// The records have hosts and no names, and all members must know each other by the same.
-std::vector<Member> Discover(Draft* draft, const Outside& outside) {
-  Discovered found = outside.discover(draft->settings, draft->plan.data_dir);
-  if (found.own_name.empty()) {
-    draft->Fail(draft->Source("discovery-srv") + ": " + found.error);
-    return {};
+// These are the ranges that etcd enforces.
+void CheckRanges(Draft* draft) {
+  const int64_t heartbeat = draft->settings.Number("heartbeat-interval");
+  const int64_t election = draft->settings.Number("election-timeout");
+  if (heartbeat == 0) draft->Reject("heartbeat-interval", "expected at least 1 millisecond");
+  if (election > 50'000) draft->Reject("election-timeout", "expected at most 50000 milliseconds");
+  if (heartbeat > election / 5) {
+    draft->Fail("--election-timeout (" + std::to_string(election) +
+                " ms) must be at least 5 times --heartbeat-interval (" + std::to_string(heartbeat) + " ms)");
   }
-  if (draft->settings.IsGiven("name") && found.own_name != draft->name) {
-    draft->Warn("name",
-                "members that come from DNS have the names of their hosts: this is " + found.own_name);
+  if (draft->settings.Number("compact-hash-check-time") <= 0) {
+    draft->Reject("compact-hash-check-time", "expected a duration above 0");
   }
-  draft->name = found.own_name;
-  draft->toml.Set("node", "name", Quoted(draft->name), draft->Source("discovery-srv"));
-  return std::move(found.members);
 }
 
-void TakeMembers(Draft* draft, const Outside& outside) {
-  const std::vector<std::string> own_urls = draft->settings.List("initial-advertise-peer-urls");
-  std::vector<Member> members = {{draft->name, own_urls}};
-  std::string source = draft->Source("initial-advertise-peer-urls");
-  if (!draft->settings.Value("discovery-srv").empty() && !draft->settings.IsGiven("initial-cluster")) {
-    source = draft->Source("discovery-srv");
-    members = Discover(draft, outside);
-    if (members.empty()) return;
-  } else if (draft->settings.IsGiven("initial-cluster")) {
-    source = draft->Source("initial-cluster");
-    members.clear();
-    if (!ParseMembers(draft->settings.Value("initial-cluster"), &members)) {
-      return draft->Fail(source + ": expected NAME=URL,NAME=URL,...");
+// Like etcd, this accepts only "*" or origins with a scheme. A misspelt origin would never match.
+void TakeOrigins(Draft* draft) {
+  if (!draft->settings.IsGiven("cors")) return;
+  for (const std::string& origin : draft->settings.List("cors")) {
+    if (origin != "*" && origin.find("://") == std::string::npos) {
+      draft->Reject("cors", "expected * or origins such as https://example.com:443");
     }
   }
-  const auto self = std::find_if(members.begin(), members.end(),
-                                 [&](const Member& one) { return one.name == draft->name; });
-  if (self == members.end()) {
-    return draft->Fail(source + ": has no member \"" + draft->name + "\", which --name says this is");
-  }
-  if (draft->settings.IsGiven("initial-advertise-peer-urls") && self->urls != own_urls &&
-      draft->settings.IsGiven("initial-cluster")) {
-    draft->Warn("initial-advertise-peer-urls", "--initial-cluster has other URLs of this member, and counts");
-  }
-  for (const Member& member : members) {
-    draft->toml.Set("cluster.members", member.name, Quoted(member.urls), source);
-    draft->all_peer_urls.insert(draft->all_peer_urls.end(), member.urls.begin(), member.urls.end());
-  }
-  draft->own_peer_urls = self->urls;
-  draft->toml.Set("cluster", "token", Quoted(draft->settings.Value("initial-cluster-token")),
-                  draft->Source("initial-cluster-token"));
-  draft->SetList("transport", "listen_urls", "listen-peer-urls");
+  draft->SetList("api", "cors_origins", "cors");
 }
 
 void TakeClients(Draft* draft, const std::string& etcd_version) {
-  draft->client_urls = draft->settings.List("listen-client-urls");
-  for (const std::string& url : draft->settings.List("listen-client-http-urls")) {
-    draft->client_urls.push_back(url);
+  constexpr std::pair<std::string_view, std::string_view> kListeners[] = {
+      {"listen-client-urls", "listen"},
+      {"listen-client-http-urls", "http_listen"},
+      {"listen-metrics-urls", "probe_listen"}};
+  for (const auto& [flag, option] : kListeners) {
+    const std::vector<std::string> urls = draft->settings.List(flag);
+    if (!urls.empty()) draft->SetList("api", option, flag);
+    draft->client_urls.insert(draft->client_urls.end(), urls.begin(), urls.end());
   }
-  // Who can show a certificate needs no port with less than all.
-  std::vector<std::string> probe_urls;
-  for (const std::string& url : draft->settings.List("listen-metrics-urls")) {
-    (url.starts_with("https://") ? draft->client_urls : probe_urls).push_back(url);
+  if (draft->settings.IsGiven("host-whitelist")) {
+    draft->SetList("api", "host_names", "host-whitelist");
+    const std::vector<std::string> names = draft->settings.List("host-whitelist");
+    if (std::count(names.begin(), names.end(), "*") == 0) {
+      draft->toml.Set("api", "host_names_enforced", "true", draft->Source("host-whitelist"));
+    }
   }
-  draft->toml.Set("api", "listen", Quoted(draft->client_urls), draft->Source("listen-client-urls"));
-  if (!probe_urls.empty()) {
-    draft->toml.Set("api", "probe_listen", Quoted(probe_urls), draft->Source("listen-metrics-urls"));
+  TakeOrigins(draft);
+  if (const int64_t streams = draft->settings.Number("max-concurrent-streams"); streams != UINT32_MAX) {
+    SetNumber(draft, "max-concurrent-streams", "api.max_concurrent_streams", streams, {0, UINT32_MAX});
   }
-  if (draft->settings.IsGiven("host-whitelist")) draft->SetList("api", "host_names", "host-whitelist");
-  if (draft->settings.IsGiven("cors")) draft->SetList("api", "cors_origins", "cors");
   if (!etcd_version.empty()) draft->toml.Set("api", "etcd_version", Quoted(etcd_version), "");
+}
+
+void TakeJwtOption(Draft* draft, const std::string& name, const std::string& value) {
+  constexpr std::pair<std::string_view, std::string_view> kOptions[] = {{"pub-key", "jwt_public_key_file"},
+                                                                        {"priv-key", "jwt_private_key_file"},
+                                                                        {"sign-method", "jwt_method"}};
+  if (value.empty()) return;
+  if (name == "ttl") {
+    int64_t ms = 0;
+    if (!ParseDuration(value, &ms)) return draft->Reject("auth-token", "ttl must be a duration such as 10m");
+    return SetNumber(draft, "auth-token", "auth-password.token_ttl", ms, {1000, kTenYearsMs, "ms"});
+  }
+  for (const auto& [known, option] : kOptions) {
+    if (known == name)
+      return draft->toml.Set("auth-password", option, Quoted(value), draft->Source("auth-token"));
+  }
+  draft->Warn("auth-token", "the unknown JWT option " + name + " is ignored, as in etcd");
 }
 
 // "jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m"
 void TakeTokens(Draft* draft) {
-  constexpr std::pair<std::string_view, std::string_view> kOptions[] = {{"pub-key", "jwt_public_key_file"},
-                                                                        {"priv-key", "jwt_private_key_file"},
-                                                                        {"sign-method", "jwt_method"},
-                                                                        {"ttl", "token_ttl"}};
   const std::vector<std::string> parts = draft->settings.List("auth-token");
-  const std::string source = draft->Source("auth-token");
-  if (parts.empty() || parts[0] == "simple") return;
-  if (parts[0] != "jwt") return draft->Fail(source + ": expected simple or jwt");
-  draft->toml.Set("auth-password", "tokens", Quoted("jwt"), source);
+  if (parts.empty() || (parts[0] != "simple" && parts[0] != "jwt")) {
+    return draft->Reject("auth-token", "expected simple or jwt");
+  }
+  const bool is_jwt = parts[0] == "jwt";
+  if (is_jwt) draft->toml.Set("auth-password", "tokens", Quoted("jwt"), draft->Source("auth-token"));
+  std::set<std::string> seen;
   for (size_t i = 1; i < parts.size(); ++i) {
-    const size_t equals = std::min(parts[i].find('='), parts[i].size() - 1);
-    const auto* const option = std::find_if(std::begin(kOptions), std::end(kOptions), [&](const auto& one) {
-      return one.first == std::string_view(parts[i]).substr(0, equals);
-    });
-    if (option == std::end(kOptions)) return draft->Fail(source + ": " + parts[i] + " is no option of jwt");
-    draft->toml.Set("auth-password", option->second, Quoted(parts[i].substr(equals + 1)), source);
+    const std::string name = parts[i].substr(0, parts[i].find('='));
+    if (std::count(parts[i].begin(), parts[i].end(), '=') != 1 || !seen.insert(name).second) {
+      return draft->Reject("auth-token", "expected each option once, as NAME=VALUE");
+    }
+    if (is_jwt) TakeJwtOption(draft, name, parts[i].substr(name.size() + 1));
+  }
+  const int64_t ttl_s = draft->settings.Number("auth-token-ttl");
+  if (ttl_s == 0 || ttl_s == 300) return;
+  if (is_jwt) return draft->Warn("auth-token-ttl", "no effect on JWTs, as in etcd; add ttl= to --auth-token");
+  SetNumber(draft, "auth-token-ttl", "auth-password.token_ttl", ttl_s, {1, kTenYearsMs / 1000, "s"});
+}
+
+void TakeBcryptCost(Draft* draft) {
+  const int64_t cost = draft->settings.Number("bcrypt-cost");
+  if (cost < 4 || cost > 31) {
+    draft->Warn("bcrypt-cost", std::to_string(cost) + " is not between 4 and 31; using 10, as etcd does");
+  } else if (cost != 10) {
+    draft->toml.Set("auth-password", "bcrypt_cost", std::to_string(cost), draft->Source("bcrypt-cost"));
   }
 }
 
 void TakeCompaction(Draft* draft) {
-  const std::string text = draft->settings.Value("auto-compaction-retention");
-  const std::string mode = draft->settings.Value("auto-compaction-mode");
-  int64_t number = 0;
-  const bool is_number = ParseNumber(text, &number);
-  if (mode == "revision") {
-    if (!is_number || number < 0) {
-      return draft->Fail("--auto-compaction-retention: expected a number of revisions");
-    }
-    if (number > 0) {
-      draft->toml.Set("compaction", "revisions_kept", text, draft->Source("auto-compaction-retention"));
-    }
-  } else if (mode == "periodic") {
-    constexpr int64_t kHourMs = 3'600'000;
-    if (!is_number && !ParseDuration(text, &number)) {
-      return draft->Fail("--auto-compaction-retention: expected hours or a duration");
-    }
-    if (is_number) number *= kHourMs;
-    if (number <= 0) return;
-    draft->toml.Set("compaction", "history_kept", Quoted(std::to_string(number) + "ms"),
-                    draft->Source("auto-compaction-retention"));
-  } else {
-    draft->Fail("--auto-compaction-mode: expected periodic or revision");
+  constexpr std::string_view kFlag = "auto-compaction-retention";
+  const std::string text = draft->settings.Value(kFlag), mode = draft->settings.Value("auto-compaction-mode");
+  if (mode != "revision" && mode != "periodic") {
+    return draft->Reject("auto-compaction-mode", "expected periodic or revision");
   }
+  int64_t number = 0;
+  const bool is_number = ParseNumber(text, &number) && number >= 0;
+  if (!is_number && !ParseDuration(text, &number)) {
+    return draft->Reject(kFlag, "expected a number of hours or revisions, or a duration such as 30m");
+  }
+  if (number <= 0) return;
+  if (mode == "periodic") {
+    if (is_number) number = std::min(number, INT64_MAX / kHourMs) * kHourMs;
+    return SetNumber(draft, kFlag, "compaction.history_kept", number, {0, kTenYearsMs, "ms"});
+  }
+  if (!is_number) {
+    number = std::min<int64_t>(number, INT64_MAX / 1'000'000) * 1'000'000;
+    draft->Warn(kFlag, "as in etcd, the duration " + text + " means " + std::to_string(number) +
+                           " revisions; set --auto-compaction-mode=periodic to keep history by time");
+  }
+  SetNumber(draft, kFlag, "compaction.revisions_kept", number, {0, 9'000'000'000'000'000'000});
 }
 
 void TakeGates(Draft* draft) {
   for (const std::string& part : draft->settings.List("feature-gates")) {
     const size_t equals = std::min(part.find('='), part.size());
-    const std::string name = part.substr(0, equals);
+    const std::string name(TrimSpace(std::string_view(part).substr(0, equals)));
     const auto* const gate =
         std::find_if(std::begin(kGates), std::end(kGates), [&](const Gate& one) { return one.name == name; });
-    if (gate == std::end(kGates)) {
-      return draft->Fail(draft->Source("feature-gates") + ": unrecognized feature gate: " + name);
+    if (gate == std::end(kGates)) return draft->Reject("feature-gates", "unrecognized feature gate: " + name);
+    bool is_on = false;
+    if (equals == part.size() || !ParseBool(TrimSpace(std::string_view(part).substr(equals + 1)), &is_on)) {
+      return draft->Reject("feature-gates", "the gate " + name + " needs =true or =false");
     }
-    const std::string value = equals < part.size() ? part.substr(equals + 1) : "";
-    if (value != "true" && value != "false") {
-      return draft->Fail(draft->Source("feature-gates") + ": " + name + " is neither true nor false");
+    if (is_on != (gate->fallback == "true") && !gate->is_anyway) {
+      draft->Warn("feature-gates", part + " has no effect");
     }
-    if (value != gate->fallback && !gate->is_anyway) draft->Warn("feature-gates", part + " has no effect");
   }
 }
 
 void TakeLog(Draft* draft) {
-  const std::string level = draft->settings.Value("log-level");
-  const bool is_low = level == "debug" || level == "info" || level == "warn" || level == "error";
-  if (!is_low && level != "dpanic" && level != "panic" && level != "fatal") {
-    return draft->Fail("--log-level: there is no level " + level);
+  const std::string logger = draft->settings.Value("logger");
+  if (logger != "zap" && logger != "capnslog") return draft->Reject("logger", "expected zap");
+  std::string level = Lowercase(draft->settings.Value("log-level"));
+  if (level == "warning") level = "warn";
+  if (level == "dpanic" || level == "panic" || level == "fatal") level = "error";
+  if (level != "debug" && level != "info" && level != "warn" && level != "error") {
+    return draft->Reject("log-level", "expected debug, info, warn, error, panic or fatal");
   }
-  draft->plan.log_level = is_low ? level : "error";
+  draft->plan.log_level = level;
   draft->plan.log_format = draft->settings.Value("log-format");
   if (draft->plan.log_format != "json" && draft->plan.log_format != "console") {
-    return draft->Fail("--log-format: expected json or console");
+    return draft->Reject("log-format", "expected json or console");
   }
   const std::vector<std::string> outputs = draft->settings.List("log-outputs");
-  if (outputs.size() > 1) draft->Warn("log-outputs", "one is enough: " + outputs[0] + " is taken");
+  if (outputs.size() > 1) draft->Warn("log-outputs", "Keyway logs to one destination; using " + outputs[0]);
   if (outputs.empty() || outputs[0] == "default" || outputs[0] == "stderr") return;
   if (outputs[0] == "systemd/journal") {
-    return draft->Warn("log-outputs", "systemd takes what comes on stderr");
+    return draft->Warn("log-outputs", "logging to stderr, which systemd forwards to the journal");
   }
+  constexpr std::string_view kFileScheme = "file://";
   draft->plan.log_file = outputs[0] == "stdout" ? "/dev/stdout" : outputs[0];
+  if (outputs[0].starts_with(kFileScheme)) draft->plan.log_file.erase(0, kFileScheme.size());
 }
 
 void TakeTraces(Draft* draft) {
   if (!draft->settings.IsOn("enable-distributed-tracing")) return;
+  const int64_t rate = draft->settings.Number("distributed-tracing-sampling-rate");
+  if (rate < 0 || rate > 1'000'000)
+    draft->Reject("distributed-tracing-sampling-rate", "expected 0 to 1000000");
   const std::string address = draft->settings.Value("distributed-tracing-address");
   std::string collector = "http://" + address;
   constexpr std::string_view kGrpcPort = ":4317";
   if (address.ends_with(kGrpcPort)) {
     collector.resize(collector.size() - kGrpcPort.size());
     collector += ":4318";
-    draft->Warn("enable-distributed-tracing", "spans go by HTTP, to " + collector);
+    draft->Warn("enable-distributed-tracing", "Keyway sends spans with OTLP over HTTP, to " + collector);
   }
   draft->toml.Set("observer", "collector", Quoted(collector), draft->Source("distributed-tracing-address"));
   draft->SetText("observer", "service_name", "distributed-tracing-service-name");
@@ -262,34 +290,24 @@ void TakeTraces(Draft* draft) {
 
 }  // namespace
 
-bool ParseMembers(const std::string& text, std::vector<Member>* out) {
-  for (const std::string& part : Split(text, ',')) {
-    const size_t equals = part.find('=');
-    if (equals == std::string::npos || equals == 0 || equals + 1 == part.size()) return false;
-    const std::string name = part.substr(0, equals), url = part.substr(equals + 1);
-    const auto known =
-        std::find_if(out->begin(), out->end(), [&](const Member& one) { return one.name == name; });
-    if (known == out->end()) {
-      out->push_back({name, {url}});
-    } else {
-      known->urls.push_back(url);
-    }
-  }
-  return !out->empty();
+std::string DataDirOf(const Settings& settings) {
+  return settings.IsGiven("data-dir") ? settings.Value("data-dir") : settings.Value("name") + ".etcd";
 }
 
 Failure MakePlan(Settings* settings, const Outside& outside, Plan* out) {
   Draft draft = {*settings, *out};
+  CheckRanges(&draft);
   TakeTable(&draft);
   TakeNode(&draft);
-  TakeMembers(&draft, outside);
   TakeClients(&draft, outside.etcd_version);
-  TakeTls(&draft);
   TakeTokens(&draft);
+  TakeBcryptCost(&draft);
   TakeCompaction(&draft);
   TakeGates(&draft);
   TakeLog(&draft);
   TakeTraces(&draft);
+  TakeMembers(&draft, outside);
+  TakeTls(&draft);
   out->toml = draft.toml.Text();
   return draft.failure;
 }

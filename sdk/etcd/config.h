@@ -4,6 +4,7 @@
 #pragma once
 
 #include <functional>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -18,6 +19,7 @@ struct SelfSigned {
   int64_t years = 1;
   bool is_for_members = false;
   std::string cluster_token = {};  // Members have one authority, made from it.
+  bool is_renewed = false;         // Replace a certificate that is still valid.
 };
 
 struct Member {
@@ -30,12 +32,29 @@ struct Discovered {
   std::vector<Member> members;
   std::string own_name;  // Empty: `error` says why.
   std::string error;
+  std::vector<std::string> skipped = {};  // Targets of records that have no address.
+};
+
+// The values of the --initial-* flags that a start has used. An empty field is unknown.
+struct InitialCluster {
+  std::string members, state, token;
+};
+
+// What earlier starts have left in the data directory.
+struct History {
+  bool is_initialized = false;  // The directory holds data, so this is not the first start.
+  InitialCluster last_start;
+  std::optional<std::string> accepted_token;  // The token that another member has accepted.
+  Discovered from_dns;
 };
 
 struct Plan {
   std::string toml;  // keyway.toml
   std::string data_dir;
   std::vector<SelfSigned> certificates;
+  InitialCluster initial_cluster;
+  Discovered from_dns;                   // Set if the members come from --discovery-srv.
+  bool needs_discovery_service = false;  // The plan lists only this member until that service was asked.
   std::string log_level = "info", log_format = "json", log_file;  // No file: stderr.
 };
 
@@ -44,12 +63,22 @@ struct Outside {
   // By --discovery-srv.
   std::function<Discovered(const Settings& settings, const std::string& data_dir)> discover;
   std::string etcd_version;  // That clients are told; empty: the default.
+  History history = {};
+  std::string default_address = {};  // The IPv4 address on the default route, if there is one.
+  // Returns other URLs that lead to the same place as a peer URL. It may be null.
+  std::function<std::vector<std::string>(const std::string& url)> find_aliases = nullptr;
 };
+
+// The file in the data directory in which the transport saves the cluster's token.
+inline constexpr char kTokenFile[] = "cluster-token";
+
+std::string DataDirOf(const Settings& settings);
 
 // Warnings go to `settings`.
 Failure MakePlan(Settings* settings, const Outside& outside, Plan* out);
 
-// "a=http://x,b=http://y,a=http://z", as --initial-cluster.
-bool ParseMembers(const std::string& text, std::vector<Member>* out);
+// "a=http://x,b=http://y,a=http://z", as --initial-cluster. Returns what is wrong with it, or an empty string.
+std::string ParseMembers(const std::string& text, std::vector<Member>* out);
+std::string FormatMembers(const std::vector<Member>& members);
 
 }  // namespace keyway::etcd_flags

@@ -33,6 +33,9 @@ struct Draft {
   void Fail(std::string text) {
     if (failure.exit_code == 0) failure = {1, std::move(text)};
   }
+  void Reject(std::string_view flag, const std::string& why) {
+    Fail("invalid value " + Quoted(settings.Value(flag)) + " for " + Source(flag) + ": " + why);
+  }
   // The option is the flag's value; an empty text is left out.
   void SetText(std::string_view section, std::string_view key, std::string_view flag) {
     const std::string value = settings.Value(flag);
@@ -43,6 +46,8 @@ struct Draft {
   }
 };
 
+// Sets [cluster] and the peer listeners; in members.cc.
+void TakeMembers(Draft* draft, const Outside& outside);
 // [[auth]] auth-mtls, from the flags about certificates; in tls.cc.
 void TakeTls(Draft* draft);
 

@@ -91,7 +91,7 @@ TEST(EtcdFlags, FaultsEndAsWithEtcd) {
   EXPECT_EQ(Planned({"--client-cert-auth", "true"}).failure.exit_code, 1);
   EXPECT_EQ(Planned({}, {"ETCD_HEARTBEAT_INTERVAL=x"}).failure.exit_code, 1);
   EXPECT_EQ(Planned({"--feature-gates=Nonsense=true"}).failure.exit_code, 1);
-  EXPECT_EQ(Planned({"--force-new-cluster"}).failure.exit_code, 1);
+  EXPECT_EQ(Planned({"--discovery=https://example.test/token"}).failure.exit_code, 1);
   EXPECT_EQ(Planned({"--name=a", "--initial-cluster=b=http://x:1"}).failure.exit_code, 1);
 }
 
@@ -117,6 +117,7 @@ plugin = "auth-password"
 [transport]
 plugin = "transport-tcp"
 listen_urls = ["http://localhost:2380"]
+token_file = "default.etcd/cluster-token"
 
 [[api]]
 plugin = "api-etcd"
@@ -137,7 +138,7 @@ TEST(EtcdFlags, OptionsSayWhereTheyComeFrom) {
   EXPECT_TRUE(result.Has("quota_bytes = 8589934592  # ETCD_QUOTA_BACKEND_BYTES\n")) << result.plan.toml;
   EXPECT_TRUE(result.Has("history_kept = \"28800000ms\"")) << result.plan.toml;
   EXPECT_TRUE(result.Has("request_bytes_max = 3145728")) << result.plan.toml;
-  EXPECT_EQ(result.Warnings(), "--max-request-bytes: 33554432 is out of bounds here: 3145728 is taken\n");
+  EXPECT_EQ(result.Warnings(), "--max-request-bytes: 33554432 is outside Keyway's range; using 3145728\n");
 }
 
 TEST(EtcdFlags, AnEmptyTextIsAsGoodAsNone) {
@@ -156,8 +157,8 @@ TEST(EtcdFlags, RemovedOnesAreTakenWithAWarning) {
   EXPECT_EQ(result.failure.exit_code, 0) << result.failure.text;
   EXPECT_TRUE(result.Has("watch_progress_notify_interval = \"5000ms\"")) << result.plan.toml;
   EXPECT_NE(
-      result.Warnings().find("--experimental-watch-progress-notify-interval: etcd has removed it; it is "
-                             "--watch-progress-notify-interval now\n"),
+      result.Warnings().find("--experimental-watch-progress-notify-interval: etcd has removed this flag; use "
+                             "--watch-progress-notify-interval\n"),
       std::string::npos);
 }
 
@@ -165,8 +166,8 @@ TEST(EtcdFlags, TheCommandLineCountsMoreThanTheEnvironment) {
   const Result result = Planned({"--name=a"}, {"ETCD_NAME=b", "ETCD_SERVICE_HOST=10.0.0.1"});
   EXPECT_TRUE(result.Has("name = \"a\""));
   EXPECT_EQ(result.Warnings(),
-            "ETCD_NAME: the command line has --name, which counts\n"
-            "ETCD_SERVICE_HOST: no flag of etcd has this name\n");
+            "ETCD_NAME: ignored: --name takes precedence\n"
+            "ETCD_SERVICE_HOST: ignored: etcd has no such flag\n");
 }
 
 TEST(EtcdFlags, MembersWithSeveralUrls) {
@@ -180,12 +181,16 @@ TEST(EtcdFlags, MembersWithSeveralUrls) {
 
 TEST(EtcdFlags, Durations) {
   int64_t ms = 0;
-  for (const auto& [text, expected] :
-       {std::pair("1h30m", 5'400'000), {"1.5s", 1500}, {"0", 0}, {"100ms", 100}, {"5000000ns", 5}}) {
+  for (const auto& [text, expected] : {std::pair("1h30m", 5'400'000),
+                                       {"1.5s", 1500},
+                                       {"0", 0},
+                                       {"100ms", 100},
+                                       {"5000000ns", 5},
+                                       {"-1s", -1000}}) {
     EXPECT_TRUE(ParseDuration(text, &ms)) << text;
     EXPECT_EQ(ms, expected) << text;
   }
-  for (const char* text : {"", "5", "s", "5x", "-1s", "1s5", "1e3s"}) {
+  for (const char* text : {"", "5", "s", "5x", "--1s", "1s5", "1e3s"}) {
     EXPECT_FALSE(ParseDuration(text, &ms)) << text;
   }
 }
@@ -203,7 +208,8 @@ TEST(EtcdTls, EncryptionWithoutAskingClientsForCertificates) {
   EXPECT_FALSE(Planned(with_roots).Has("client_certificate"));
   Words without_roots = words;
   without_roots.push_back("--client-cert-auth");
-  EXPECT_EQ(Planned(without_roots).failure.exit_code, 1);
+  EXPECT_TRUE(Planned(without_roots).Has("system_roots = true"));  // As in etcd.
+  EXPECT_FALSE(Planned(without_roots).Has("client_certificate"));
 }
 
 TEST(EtcdTls, CipherNamesAreThoseOfGo) {
@@ -225,6 +231,7 @@ TEST_F(EtcdFile, CountsAlone) {
   const std::string path = Write("etcd.yaml", R"(
 name: 'm1'
 data-dir: /data
+initial-cluster-token: secret
 watch-progress-notify-interval: 5000000000
 listen-client-urls: https://10.0.0.1:2379
 client-transport-security:
@@ -245,7 +252,7 @@ nonsense: 1
   EXPECT_TRUE(result.Has("ca_file = \"ca.pem\"")) << result.plan.toml;
   EXPECT_TRUE(result.Has("ciphers = \"TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384\"")) << result.plan.toml;
   EXPECT_EQ(result.Warnings(), "--name: ignored, since --config-file is set\nnonsense in " + path +
-                                   ": etcd's flags have nothing of this name\n");
+                                   ": ignored: etcd has no such setting\n");
   EXPECT_EQ(Planned({}, {"ETCD_CONFIG_FILE=" + path}).plan.data_dir, "/data");
   EXPECT_EQ(Planned({"--config-file=/nowhere"}).failure.exit_code, 1);
   EXPECT_EQ(Planned({"--config-file=" + Write("bad.yaml", "a: [")}).failure.exit_code, 1);
@@ -281,7 +288,8 @@ TEST_F(SelfSignedFiles, MembersWithOneTokenTrustEachOther) {
   EXPECT_EQ(X509_cmp(leaf.get(), ReadCertificate(a + "/cert.pem").get()), 0);
 }
 
-// Answers SRV questions for _etcd-server._tcp.example.test with two records, and others with "no such name".
+// Answers SRV questions for _etcd-server._tcp.example.test with three records, of which stale.example.test has no address.
+// broken.test has a record whose target cannot be looked up. Any other question gets "no such name".
 class NameServer {
  public:
   NameServer() : fd_(socket(AF_INET, SOCK_DGRAM, 0)) {
@@ -321,13 +329,29 @@ class NameServer {
     while ((count = recvfrom(fd_, buffer, sizeof buffer, 0, reinterpret_cast<sockaddr*>(&from), &size)) >
            12) {
       const std::string query(buffer, static_cast<size_t>(count));
-      const std::string question = Name("_etcd-server._tcp.example.test") + std::string("\0\x21\0\x01", 4);
-      const bool is_known = query.compare(12, question.size(), question) == 0;
-      const size_t question_bytes = query.find('\0', 12) + 5 - 12;
-      std::string reply = query.substr(0, 2) + (is_known ? "\x81\x80" : "\x81\x83") +
-                          std::string("\0\x01\0", 3) + (is_known ? '\x02' : '\0') + std::string(4, '\0') +
-                          query.substr(12, question_bytes);
-      if (is_known) reply += Record("b.example.test", 2380) + Record("a.example.test", 2380);
+      const std::string question = query.substr(12, query.find('\0', 12) + 5 - 12);
+      const auto asks = [&](const char* name, char type) {
+        return question == Name(name) + '\0' + type + std::string("\0\x01", 2);
+      };
+      const std::string address_record("\xc0\x0c\0\x01\0\x01\0\0\0\x3c\0\x04\x7f\0\0", 15);
+      Words records;
+      if (asks("_etcd-server._tcp.example.test", 33)) {
+        records = {Record("b.example.test", 2380), Record("stale.example.test", 2380),
+                   Record("a.example.test", 2380)};
+      }
+      if (asks("_etcd-server._tcp.broken.test", 33)) {
+        records = {Record("a.example.test", 2380), Record("x.broken.test", 2380)};
+      }
+      if (asks("a.example.test", 1)) records = {address_record + '\x02'};
+      if (asks("b.example.test", 1)) records = {address_record + '\x03'};
+      const bool is_broken = question.starts_with(Name("x.broken.test"));
+      std::string reply = query.substr(0, 2) +
+                          (is_broken         ? "\x81\x82"
+                           : records.empty() ? "\x81\x83"
+                                             : "\x81\x80") +
+                          std::string("\0\x01\0", 3) + static_cast<char>(records.size()) +
+                          std::string(4, '\0') + question;
+      for (const std::string& record : records) reply += record;
       sendto(fd_, reply.data(), reply.size(), 0, reinterpret_cast<sockaddr*>(&from), size);
     }
   }
@@ -366,6 +390,36 @@ TEST_F(Dns, MembersAreTheRecordsOfTheServiceAlsoLater) {
   EXPECT_NE(unknown.failure.text.find("_etcd-server-ssl._tcp.other.test: Domain name not found"),
             std::string::npos)
       << unknown.failure.text;
+}
+
+// Source: etcd's client/pkg/srv, which uses Go's resolver.
+TEST_F(Dns, AShortDomainIsCompletedByTheSearchList) {
+  const NameServer server;
+  Settings settings;
+  ASSERT_EQ(ReadSettings({"--discovery-srv=example", "--initial-advertise-peer-urls=http://127.0.0.3:2380"},
+                         {}, &settings)
+                .exit_code,
+            0);
+  setenv("LOCALDOMAIN", "other test", 1);
+  const Discovered found = DiscoverMembers(settings, server.text().c_str());
+  unsetenv("LOCALDOMAIN");
+  EXPECT_EQ(found.own_name, "b.example.test") << found.error;
+  EXPECT_EQ(FormatMembers(found.members),
+            "a.example.test=http://a.example.test:2380,b.example.test=http://b.example.test:2380");
+  EXPECT_EQ(found.skipped, Words{"stale.example.test"});
+}
+
+TEST_F(Dns, AFailedLookupOfATargetDoesNotShrinkTheCluster) {
+  const NameServer server;
+  Settings settings;
+  ASSERT_EQ(ReadSettings(
+                {"--discovery-srv=broken.test", "--initial-advertise-peer-urls=http://a.example.test:2380"},
+                {}, &settings)
+                .exit_code,
+            0);
+  const Discovered found = DiscoverMembers(settings, server.text().c_str());
+  EXPECT_EQ(found.own_name, "");
+  EXPECT_TRUE(found.error.starts_with("cannot resolve the SRV target x.broken.test: ")) << found.error;
 }
 
 // A node that listened on 0.0.0.0 took three seconds longer to start where no name server answered.

@@ -3,16 +3,23 @@
 // Reading what was given, by the rules of Go's flag package and of etcd.
 #include "flags.h"
 
-#include <yaml-cpp/yaml.h>
-
 #include <algorithm>
-#include <charconv>
-#include <cstring>
+#include <set>
+
+#include "config_file.h"
+#include "toml.h"
 
 namespace keyway::etcd_flags {
 namespace {
 
 constexpr std::string_view kEnvironmentPrefix = "ETCD_";
+
+// The flags that take one of a few words.
+constexpr std::pair<std::string_view, std::string_view> kChoices[] = {
+    {"initial-cluster-state", "new, existing"},
+    {"discovery-fallback", "exit, proxy"},
+    {"v2-deprecation", "not-yet, write-only, write-only-skip-check, write-only-drop-data, gone"},
+};
 
 std::string EnvironmentName(std::string_view flag) {
   std::string name(kEnvironmentPrefix);
@@ -22,49 +29,66 @@ std::string EnvironmentName(std::string_view flag) {
   return name;
 }
 
-// As strconv.ParseBool.
-bool ParseBool(std::string_view text, std::string* out) {
-  for (const std::string_view yes : {"1", "t", "T", "true", "TRUE", "True"}) {
-    if (text == yes) return *out = "true", true;
+// Each Canonicalize function returns what is wrong with `value`, or an empty string.
+std::string CanonicalizeUrls(std::string* value) {
+  std::vector<std::string> urls;
+  std::set<std::string> seen;
+  for (std::string url : Split(*value, ',')) {
+    if (std::string why = NormalizeUrl(&url); !why.empty()) return why;
+    if (seen.insert(url).second) urls.push_back(url);
   }
-  for (const std::string_view no : {"0", "f", "F", "false", "FALSE", "False"}) {
-    if (text == no) return *out = "false", true;
-  }
-  return false;
+  *value = Join(urls, ',');
+  return urls.empty() ? "expected at least one URL" : "";
 }
 
-// False: `value` is not of the flag's kind.
-bool Take(const Flag& flag, std::string value, std::string source, Settings* out) {
-  if (flag.kind == Kind::kText && value.empty()) return true;  // Templates write "--wal-dir=" for none.
+std::string CanonicalizeNumber(Kind kind, std::string* value) {
   int64_t number = 0;
-  const bool is_sound = flag.kind == Kind::kBool       ? ParseBool(value, &value)
-                        : flag.kind == Kind::kNumber   ? ParseNumber(value, &number)
-                        : flag.kind == Kind::kDuration ? ParseDuration(value, &number)
-                                                       : true;
-  if (is_sound) {
-    out->given.insert_or_assign(std::string(flag.name), Given{std::move(value), std::move(source)});
+  uint64_t magnitude = 0;
+  if (kind == Kind::kSigned) {
+    if (!ParseSignedLiteral(*value, &number)) return "expected a whole number that fits 64 bits";
+  } else {
+    const uint64_t most = kind == Kind::kUint32 ? UINT32_MAX : UINT64_MAX;
+    if (!ParseUnsignedLiteral(*value, &magnitude) || magnitude > most) {
+      return "expected a whole number from 0 to " + std::to_string(most);
+    }
+    number = static_cast<int64_t>(std::min<uint64_t>(magnitude, INT64_MAX));
   }
-  return is_sound;
+  *value = std::to_string(number);
+  return "";
 }
 
-void WarnIfRemoved(std::string_view name, const Flag& flag, const std::string& source, Settings* out) {
-  if (!IsRemoved(name)) return;
-  out->warnings.push_back(source + ": etcd has removed it" +
-                          (flag.name == name ? "" : "; it is --" + std::string(flag.name) + " now"));
-}
-
-Failure Unusable(const std::string& value, const std::string& source, int exit_code) {
-  return {exit_code, "invalid value \"" + value + "\" for " + source};
+std::string Canonicalize(const Flag& flag, std::string* value) {
+  if (value->find('\0') != std::string::npos) return "it contains a NUL character";
+  for (const auto& [name, choices] : kChoices) {
+    if (name != flag.name) continue;
+    const std::vector<std::string> words = Split(choices, ',');
+    if (std::count(words.begin(), words.end(), *value) == 0) return "expected one of " + std::string(choices);
+  }
+  if (flag.kind == Kind::kUrls) return CanonicalizeUrls(value);
+  if (IsTextual(flag.kind)) return "";
+  if (flag.kind == Kind::kBool) {
+    bool is_on = false;
+    if (!ParseBool(*value, &is_on)) return "expected true or false";
+    *value = is_on ? "true" : "false";
+    return "";
+  }
+  if (flag.kind != Kind::kDuration) return CanonicalizeNumber(flag.kind, value);
+  int64_t ms = 0, default_ms = 0;
+  if (!ParseDuration(*value, &ms)) return "expected a duration with a unit, such as 500ms, 10s or 1h30m";
+  if (ParseDuration(flag.fallback, &default_ms) && ms == default_ms) *value = flag.fallback;
+  return "";
 }
 
 Failure ReadArguments(const std::vector<std::string>& arguments, Settings* out) {
+  const auto not_a_flag = [](const std::string& word) {
+    return Failure{1, "\"" + word + "\" is not a valid flag. Write a boolean flag as --flag or --flag=false"};
+  };
   for (size_t i = 0; i < arguments.size(); ++i) {
     std::string_view text = arguments[i];
-    if (text.size() < 2 || text[0] != '-') return {1, "\"" + arguments[i] + "\" is not a valid flag"};
+    if (text.size() < 2 || text[0] != '-') return not_a_flag(arguments[i]);
     text.remove_prefix(text.starts_with("--") ? 2 : 1);
     if (text.empty()) {  // "--" ends the flags.
-      if (i + 1 == arguments.size()) return {};
-      return {1, "\"" + arguments[i + 1] + "\" is not a valid flag"};
+      return i + 1 == arguments.size() ? Failure{} : not_a_flag(arguments[i + 1]);
     }
     const size_t equals = text.find('=');
     const std::string_view name = text.substr(0, equals);
@@ -75,6 +99,10 @@ Failure ReadArguments(const std::vector<std::string>& arguments, Settings* out) 
     }
     const Flag* const flag = FindFlag(name);
     const std::string source = "--" + std::string(name);
+    if (IsIgnored(name)) {
+      out->warnings.push_back(source + ": ignored, as in etcd");
+      continue;
+    }
     if (flag == nullptr) return {2, "flag provided but not defined: " + source};
     std::string value = "true";
     if (equals != std::string_view::npos) {
@@ -84,139 +112,77 @@ Failure ReadArguments(const std::vector<std::string>& arguments, Settings* out) 
       value = arguments[i];
     }
     WarnIfRemoved(name, *flag, source, out);
-    if (!Take(*flag, value, source, out)) return Unusable(value, source, 2);
+    if (const std::string error = SetFlag(*flag, value, source, out); !error.empty()) return {2, error};
   }
   return {};
+}
+
+Failure ReadVariable(const std::string& name, const std::string& value, Settings* out) {
+  std::string flag_name = Lowercase(name.substr(kEnvironmentPrefix.size()));
+  std::replace(flag_name.begin(), flag_name.end(), '_', '-');
+  const Flag* const flag = EnvironmentName(flag_name) == name ? FindFlag(flag_name) : nullptr;
+  if (flag == nullptr || flag->name == "version") {
+    out->warnings.push_back(name + ": ignored: etcd has no such flag");
+    return {};
+  }
+  Settings alone;
+  const std::string error = SetFlag(*flag, value, name, &alone);
+  if (out->IsGiven(flag->name)) {
+    const std::string other = out->given.find(flag->name)->second.source;
+    if (IsSecurityFlag(flag->name) && !IsRemoved(flag_name) &&
+        alone.Value(flag->name) != out->Value(flag->name)) {
+      return {1, name + " and " + other + " give a security setting different values. Remove one of them"};
+    }
+    out->warnings.push_back(name + ": ignored: " + other + " takes precedence");
+    return {};
+  }
+  WarnIfRemoved(flag_name, *flag, name, out);
+  out->given.merge(alone.given);
+  // etcd does not look at the variables of removed flags.
+  return error.empty() || IsRemoved(flag_name) ? Failure{} : Failure{1, error};
 }
 
 Failure ReadEnvironment(const std::vector<std::string>& environment, Settings* out) {
-  std::map<std::string, std::string, std::less<>> names;  // Of the environment, to flags.
-  for (const Flag& flag : AllFlags()) names.emplace(EnvironmentName(flag.name), flag.name);
-  for (const std::string& line : environment) {
-    const size_t equals = line.find('=');
-    if (!line.starts_with(kEnvironmentPrefix) || equals == std::string::npos) continue;
-    const std::string name = line.substr(0, equals), value = line.substr(equals + 1);
-    if (value.empty() || name == "ETCD_UNSUPPORTED_ARCH") continue;
-    std::string flag_name(name.substr(kEnvironmentPrefix.size()));
-    for (char& c : flag_name) {
-      c = c == '_' ? '-' : static_cast<char>(c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c);
-    }
-    const Flag* const flag = FindFlag(flag_name);
-    if (flag == nullptr || flag->name == "version") {
-      out->warnings.push_back(name + ": no flag of etcd has this name");
-    } else if (out->IsGiven(flag->name)) {
-      out->warnings.push_back(name + ": the command line has " + out->given.find(flag->name)->second.source +
-                              ", which counts");
-    } else {
-      WarnIfRemoved(flag_name, *flag, name, out);
-      if (!Take(*flag, value, name, out)) return Unusable(value, name, 1);
+  // ETCD_EXPERIMENTAL_X is read last, because ETCD_X replaces it.
+  for (const bool wants_experimental : {false, true}) {
+    for (const std::string& line : environment) {
+      const size_t equals = line.find('=');
+      if (!line.starts_with(kEnvironmentPrefix) || equals == std::string::npos) continue;
+      if (line.starts_with("ETCD_EXPERIMENTAL_") != wants_experimental) continue;
+      const std::string name = line.substr(0, equals), value = line.substr(equals + 1);
+      if (value.empty() || name == "ETCD_UNSUPPORTED_ARCH") continue;
+      if (Failure failure = ReadVariable(name, value, out); failure.exit_code != 0) return failure;
     }
   }
   return {};
-}
-
-// A value of the file as a flag would have it: lists with commas between, durations as nanoseconds.
-std::string FlagText(const Flag& flag, const YAML::Node& node) {
-  if (node.IsSequence()) {
-    std::string all;
-    for (const YAML::Node& one : node) all += (all.empty() ? "" : ",") + one.as<std::string>();
-    return all;
-  }
-  std::string text = node.as<std::string>();
-  int64_t nanoseconds = 0;
-  if (flag.kind == Kind::kDuration && ParseNumber(text, &nanoseconds)) text += "ns";
-  return text;
-}
-
-// The names of a group differ from those of its flags by what stands before them, but for a few.
-std::string FlagOfGroup(std::string_view group, const std::string& key) {
-  const std::string prefix = group == "peer-transport-security" ? "peer-" : "";
-  if (key == "allowed-cn" || key == "allowed-hostname") {
-    return (prefix.empty() ? "client-" : prefix) + "cert-" + key;
-  }
-  return prefix + key;
-}
-
-Failure ReadMap(const YAML::Node& map, const std::string& group, const std::string& path, Settings* out) {
-  for (const auto& item : map) {
-    const std::string key = item.first.as<std::string>();
-    const std::string source = (group.empty() ? "" : group + ".") + key + " in " + path;
-    if (item.second.IsNull()) continue;
-    if (item.second.IsMap() && group.empty() && key.ends_with("-transport-security")) {
-      const Failure failure = ReadMap(item.second, key, path, out);
-      if (failure.exit_code != 0) return failure;
-      continue;
-    }
-    const std::string name = FlagOfGroup(group, key);
-    const Flag* const flag = item.second.IsMap() ? nullptr : FindFlag(name);
-    if (flag == nullptr) {
-      out->warnings.push_back(source + ": etcd's flags have nothing of this name");
-      continue;
-    }
-    const std::string value = FlagText(*flag, item.second);
-    if (value.empty()) continue;
-    WarnIfRemoved(name, *flag, source, out);
-    if (!Take(*flag, value, source, out)) return Unusable(value, source, 1);
-  }
-  return {};
-}
-
-Failure ReadFile(const std::string& path, Settings* out) {
-  try {
-    const YAML::Node root = YAML::LoadFile(path);
-    if (!root.IsMap()) return {1, path + ": not a map of etcd's settings"};
-    return ReadMap(root, "", path, out);
-  } catch (const YAML::BadFile&) {
-    return {1, path + ": cannot be read"};
-  } catch (const YAML::Exception& error) {
-    return {1, path + ": " + error.what()};
-  }
 }
 
 }  // namespace
 
-std::vector<std::string> Split(std::string_view text, char separator) {
-  std::vector<std::string> parts;
-  while (!text.empty()) {
-    const size_t end = std::min(text.find(separator), text.size());
-    std::string_view part = text.substr(0, end);
-    text.remove_prefix(std::min(end + 1, text.size()));
-    while (part.starts_with(' ')) part.remove_prefix(1);
-    while (part.ends_with(' ')) part.remove_suffix(1);
-    if (!part.empty()) parts.emplace_back(part);
+std::string SetFlag(const Flag& flag, const std::string& value, const std::string& source, Settings* out) {
+  if (IsTextual(flag.kind) && value.empty()) {  // Templates write "--wal-dir=" for none.
+    if (flag.name == "auth-token") {
+      out->warnings.push_back(source +
+                              ": an empty value selects simple tokens; in etcd it disables password logins");
+    }
+    out->given.erase(std::string(flag.name));
+    return "";
   }
-  return parts;
+  Given given = {value, source};
+  if (const std::string why = Canonicalize(flag, &given.value); !why.empty()) {
+    return "invalid value " + Quoted(value.substr(0, 200)) + " for " + source + ": " + why;
+  }
+  for (size_t at = 0; flag.kind == Kind::kList && at <= value.size(); at += given.items.back().size() + 1) {
+    given.items.push_back(value.substr(at, value.find(',', at) - at));
+  }
+  out->given.insert_or_assign(std::string(flag.name), std::move(given));
+  return "";
 }
 
-bool ParseNumber(std::string_view text, int64_t* number) {
-  const auto parsed = std::from_chars(text.data(), text.data() + text.size(), *number);
-  return parsed.ec == std::errc() && parsed.ptr == text.data() + text.size();
-}
-
-bool ParseDuration(std::string_view text, int64_t* ms) {
-  constexpr struct {
-    std::string_view name;
-    double ms;
-  } kUnits[] = {{"ns", 1e-6}, {"us", 1e-3}, {"µs", 1e-3}, {"ms", 1}, {"s", 1e3}, {"m", 6e4}, {"h", 3.6e6}};
-  if (text == "0") return *ms = 0, true;
-  double sum = 0;
-  bool is_sound = !text.empty();
-  while (is_sound && !text.empty()) {
-    double number = 0;
-    const auto parsed =
-        std::from_chars(text.data(), text.data() + text.size(), number, std::chars_format::fixed);
-    text.remove_prefix(static_cast<size_t>(parsed.ptr - text.data()));
-    const size_t unit_bytes = std::min(text.find_first_of("0123456789."), text.size());
-    const auto* const unit = std::find_if(std::begin(kUnits), std::end(kUnits), [&](const auto& one) {
-      return one.name == text.substr(0, unit_bytes);
-    });
-    is_sound = parsed.ec == std::errc() && unit != std::end(kUnits) && number >= 0;
-    if (is_sound) sum += number * unit->ms;
-    text.remove_prefix(unit_bytes);
-  }
-  if (!is_sound || sum > 1e15) return false;
-  *ms = static_cast<int64_t>(sum + 0.5);
-  return true;
+void WarnIfRemoved(std::string_view name, const Flag& flag, const std::string& source, Settings* out) {
+  if (!IsRemoved(name)) return;
+  out->warnings.push_back(source + ": etcd has removed this flag" +
+                          (flag.name == name ? "" : "; use --" + std::string(flag.name)));
 }
 
 std::string Settings::Value(std::string_view name) const {
@@ -224,6 +190,12 @@ std::string Settings::Value(std::string_view name) const {
   if (found != given.end()) return found->second.value;
   const Flag* const flag = FindFlag(name);
   return flag == nullptr ? "" : std::string(flag->fallback);
+}
+
+int64_t Settings::Number(std::string_view name) const {
+  const std::string text = Value(name);
+  int64_t number = 0;
+  return ParseNumber(text, &number) || ParseDuration(text, &number) ? number : 0;
 }
 
 std::vector<std::string> Settings::List(std::string_view name) const { return Split(Value(name), ','); }
@@ -235,20 +207,21 @@ Failure ReadSettings(const std::vector<std::string>& arguments, const std::vecto
   out->wants_version = out->IsOn("version");
   if (out->wants_version) return {};
   std::string path = out->Value("config-file");
+  constexpr std::string_view kPathVariable = "ETCD_CONFIG_FILE=";
   for (const std::string& line : environment) {
-    if (path.empty() && line.starts_with("ETCD_CONFIG_FILE=")) {
-      path = line.substr(std::strlen("ETCD_CONFIG_FILE="));
-    }
+    if (path.empty() && line.starts_with(kPathVariable)) path = line.substr(kPathVariable.size());
   }
   if (path.empty()) return ReadEnvironment(environment, out);
   // As with etcd, the file is then all that counts.
-  for (const auto& [name, given] : out->given) {
-    if (name != "config-file") {
+  Settings ignored = *out;
+  (void)ReadEnvironment(environment, &ignored);
+  for (const auto& [name, given] : ignored.given) {
+    if (name != "config-file" && (out->IsGiven(name) || IsSecurityFlag(name))) {
       out->warnings.push_back(given.source + ": ignored, since --config-file is set");
     }
   }
   out->given.clear();
-  return ReadFile(path, out);
+  return ReadConfigFile(path, out);
 }
 
 }  // namespace keyway::etcd_flags

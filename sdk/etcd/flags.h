@@ -11,9 +11,23 @@
 #include <string_view>
 #include <vector>
 
+#include "go_values.h"
+
 namespace keyway::etcd_flags {
 
-enum class Kind { kText, kBool, kNumber, kDuration };
+enum class Kind {
+  kText,
+  kList,  // Strings, separated by commas.
+  kUrls,  // URLs, separated by commas.
+  kBool,
+  kNumber,  // Go's uint64.
+  kUint32,
+  kSigned,  // Go's int64.
+  kDuration,
+};
+constexpr bool IsTextual(Kind kind) {
+  return kind == Kind::kText || kind == Kind::kList || kind == Kind::kUrls;
+}
 
 enum class Fate {
   kOption,   // `text` is Keyway's option, "section.key".
@@ -32,16 +46,22 @@ struct Flag {
   std::string_view unit = "";  // Of a number that becomes a duration: "ms" or "s".
   int64_t min = 0;  // Keyway's bounds, in the flag's unit, a duration's in ms; the nearest is taken.
   int64_t max = INT64_MAX;
+  bool zero_is_default = false;  // etcd replaces 0 and negative values by its default.
 };
 
 std::span<const Flag> AllFlags();
 const Flag* FindFlag(std::string_view name);
 // Those of older versions of etcd: they are taken, with a warning.
 bool IsRemoved(std::string_view name);
+// Whether the flag affects who may connect, or how connections are protected.
+bool IsSecurityFlag(std::string_view name);
+// Whether the flag is one of etcd 0.4, which every later etcd accepts and ignores.
+bool IsIgnored(std::string_view name);
 
 struct Given {
   std::string value;
   std::string source;  // "--name", "ETCD_NAME" or "name in etcd.yaml".
+  std::vector<std::string> items = {};  // Of a Kind::kList: its parts, exactly as given.
 };
 
 struct Settings {
@@ -55,6 +75,8 @@ struct Settings {
   std::string Value(std::string_view name) const;
   bool IsGiven(std::string_view name) const { return given.find(name) != given.end(); }
   bool IsOn(std::string_view name) const { return Value(name) == "true"; }
+  // Returns the value of a numeric flag, or of a duration in milliseconds.
+  int64_t Number(std::string_view name) const;
   // With commas between; empty parts are left out.
   std::vector<std::string> List(std::string_view name) const;
 };
@@ -68,9 +90,9 @@ struct Failure {
 Failure ReadSettings(const std::vector<std::string>& arguments, const std::vector<std::string>& environment,
                      Settings* out);
 
-std::vector<std::string> Split(std::string_view text, char separator);
-// "1h30m", as Go writes durations, in milliseconds. False: it is none.
-bool ParseDuration(std::string_view text, int64_t* ms);
-bool ParseNumber(std::string_view text, int64_t* number);
+// Checks `value` and stores it in its canonical spelling. Returns an error message, or an empty string.
+std::string SetFlag(const Flag& flag, const std::string& value, const std::string& source, Settings* out);
+// `name` is the name under which `flag` was given.
+void WarnIfRemoved(std::string_view name, const Flag& flag, const std::string& source, Settings* out);
 
 }  // namespace keyway::etcd_flags

@@ -6,8 +6,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <chrono>
+#include <csignal>
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
@@ -15,10 +17,11 @@
 #include <filesystem>
 
 #include "config.h"
+#include "data_dir.h"
 #include "discovery.h"
+#include "discovery_service.h"
 #include "keyway/build_info.h"
-#include "new_file.h"
-#include "self_signed.h"
+#include "subprocess.h"
 #include "toml.h"
 
 namespace keyway::etcd_flags {
@@ -47,51 +50,34 @@ void Warn(const std::string& text, bool is_json) {
                time, Quoted(text).c_str());
 }
 
+std::string DescribeOption(const Flag& flag) {
+  const size_t dot = flag.text.rfind('.');
+  const std::string section(flag.text.substr(0, dot));
+  std::string text = "Sets " + (section == "api" ? "[[api]] " : "[" + section + "] ");
+  text += flag.text.substr(dot + 1);
+  if (flag.max != INT64_MAX) {
+    text += ", from " + std::to_string(flag.min) + " to " + std::to_string(flag.max);
+    if (flag.kind == Kind::kDuration || !flag.unit.empty()) text += " ms";
+  }
+  return text + (flag.zero_is_default ? ". 0 selects the default." : ".");
+}
+
 void PrintHelp() {
   std::puts(
       "Usage: etcd [flags]\n"
-      "One node of a Keyway cluster, set up by etcd's flags, environment (ETCD_NAME for --name) or "
-      "--config-file.\n"
-      "  --print-config\n    Print the same as a keyway.toml, and start nothing.\n");
+      "Runs a Keyway node that is configured with etcd's flags, environment variables (ETCD_NAME for --name) "
+      "or\n"
+      "configuration file. Each flag is listed with etcd's default.\n"
+      "  --print-config\n    Prints the equivalent keyway.toml and exits.\n");
   for (const Flag& flag : AllFlags()) {
     if (IsRemoved(flag.name)) continue;
     std::string text(flag.text);
-    if (flag.fate == Fate::kOption) text = "[" + text.replace(text.rfind('.'), 1, "] ");
-    if (flag.fate == Fate::kNothing) text = "No effect: " + text;
-    if (flag.fate == Fate::kRefused) text = "Not possible: " + text;
+    if (flag.fate == Fate::kOption) text = DescribeOption(flag);
+    if (flag.fate == Fate::kNothing) text = "No effect: " + text + ".";
+    if (flag.fate == Fate::kRefused) text = "Refused: " + text + ".";
     std::printf("  --%s '%s'\n    %s\n", std::string(flag.name).c_str(), std::string(flag.fallback).c_str(),
                 text.c_str());
   }
-}
-
-std::string FolderOfProgram() {
-  std::error_code failure;
-  return std::filesystem::read_symlink("/proc/self/exe", failure).parent_path();
-}
-
-// What is in the folder of a real etcd stays as it is.
-std::string FaultOfDataDir(const std::string& data_dir) {
-  std::error_code failure;
-  const std::string member = data_dir + "/member";
-  for (const char* part : {"/snap", "/wal"}) {
-    if (!std::filesystem::exists(member + part, failure)) continue;
-    return data_dir +
-           " is the data of an etcd, which is left alone. To take it over, choose another --data-dir, "
-           "write keyway.toml with --print-config, and run: keywayctl import " +
-           data_dir + " --config keyway.toml";
-  }
-  std::filesystem::create_directories(data_dir, failure);
-  return failure ? data_dir + ": " + failure.message() : "";
-}
-
-// In place of an older one, at once: who starts a second node by mistake leaves the first one's whole.
-std::string WriteConfig(const std::string& path, const std::string& toml) {
-  const std::string fresh = path + ".new";
-  const std::string head =
-      "# Written anew from etcd's flags at each start: changes are lost. See "
-      "/usr/share/doc/keyway/etcd-flags.md.\n";
-  if (WriteNewFile(fresh, head + toml) && std::rename(fresh.c_str(), path.c_str()) == 0) return "";
-  return path + ": " + std::strerror(errno);
 }
 
 // The node logs to stderr, wherever that leads.
@@ -102,31 +88,87 @@ bool SendLogTo(const std::string& path) {
   return fd >= 0 && dup2(fd, STDERR_FILENO) >= 0;
 }
 
-int Start(const Plan& plan, const Settings& settings, const Discovered& discovered) {
-  if (const std::string fault = FaultOfDataDir(plan.data_dir); !fault.empty()) return Fail(fault);
-  for (const SelfSigned& certificate : plan.certificates) {
-    if (const std::string fault = MakeCertificate(certificate); !fault.empty()) return Fail(fault);
+// Replaces this process by keywayd. Under a name such as "etcd", the process keeps that name and its flags, because
+// scripts look for them.
+int BecomeNode(const Plan& plan, const std::string& config, char** argv) {
+  const std::string program = SiblingPath("keywayd");
+  const std::string called = std::filesystem::path(argv[0]).filename();
+  if (called == "keyway-etcd" || called == "--etcd-flags") {
+    execl(program.c_str(), "keywayd", "--config", config.c_str(), "--log-level", plan.log_level.c_str(),
+          "--log-format", plan.log_format.c_str(), nullptr);
+  } else {
+    setenv("KEYWAY_LAUNCHER_CONFIG", config.c_str(), 1);
+    setenv("KEYWAY_LAUNCHER_LOG_LEVEL", plan.log_level.c_str(), 1);
+    setenv("KEYWAY_LAUNCHER_LOG_FORMAT", plan.log_format.c_str(), 1);
+    execv(program.c_str(), argv);
   }
-  if (!discovered.own_name.empty()) Remember(discovered, plan.data_dir + "/members-of-dns");
-  const std::string config = plan.data_dir + "/keyway.toml";
-  if (const std::string fault = WriteConfig(config, plan.toml); !fault.empty()) return Fail(fault);
-  if (!SendLogTo(plan.log_file)) return Fail("--log-outputs: " + plan.log_file + ": " + std::strerror(errno));
-  for (const std::string& text : settings.warnings) Warn(text, plan.log_format == "json");
-  const std::string program = FolderOfProgram() + "/keywayd";
-  execl(program.c_str(), "keywayd", "--config", config.c_str(), "--log-level", plan.log_level.c_str(),
-        "--log-format", plan.log_format.c_str(), nullptr);
-  return Fail(program + ": " + std::strerror(errno));
+  return Fail("cannot run " + program + ": " + std::strerror(errno));
 }
 
-int Main(const std::vector<std::string>& arguments) {
-  if (!arguments.empty() && (arguments[0] == "gateway" || arguments[0] == "grpc-proxy")) {
-    return Fail("there is no " + arguments[0] +
-                " here: clients can be given all members, and etcd's own works in front of them");
+// Lets keywayd check the configuration, so that a mistake is found before the member registers or writes anything.
+Failure CheckConfig(const std::string& config) {
+  const ProgramResult result =
+      RunSibling("keywayd", {"--check-config", "--config", config}, CurrentEnvironment());
+  if (result.exit_code == 0) return {};
+  return {std::max(result.exit_code, 1),
+          "keywayd rejects the configuration that these flags produce (--print-config shows it):\n" +
+              std::string(TrimSpace(result.errors))};
+}
+
+// Waits for the other initial members, and makes `plan` again with all of them.
+Failure AskDiscoveryService(Settings settings, const Outside& outside, Plan* plan) {
+  const std::string source = settings.given.at("discovery-endpoints").source;
+  const auto report = [&](const std::string& text) {
+    Warn(source + ": " + text, plan->log_format == "json");
+  };
+  std::string members;
+  const std::string error = JoinByDiscoveryService(settings, plan->initial_cluster.members, report, &members);
+  if (!error.empty()) return {1, source + ": " + error};
+  settings.given["initial-cluster"] = {members, source};
+  settings.given["initial-cluster-token"] = settings.given.at("discovery-token");
+  settings.given.erase("discovery-endpoints");
+  settings.given.erase("discovery-token");
+  *plan = {};
+  return MakePlan(&settings, outside, plan);
+}
+
+Failure PrepareStart(const Settings& settings, const Outside& outside, DataDir* data_dir, Plan* plan) {
+  const auto failure_of = [](const std::string& error) { return Failure{error.empty() ? 0 : 1, error}; };
+  Failure failure = failure_of(data_dir->Prepare(*plan));
+  if (failure.exit_code == 0 && !outside.history.is_initialized)
+    failure = CheckConfig(data_dir->ConfigPath());
+  if (failure.exit_code != 0) return failure;
+  if (!SendLogTo(plan->log_file)) {
+    return {1, "cannot open --log-outputs " + plan->log_file + ": " + std::strerror(errno)};
   }
-  std::vector<std::string> environment;
-  for (char** line = environ; *line != nullptr; ++line) environment.emplace_back(*line);
+  for (const std::string& text : settings.warnings) Warn(text, plan->log_format == "json");
+  if (plan->needs_discovery_service) {
+    data_dir->Rollback();  // The wait has no limit, and may be interrupted.
+    failure = AskDiscoveryService(settings, outside, plan);
+    if (failure.exit_code == 0) failure = failure_of(data_dir->Prepare(*plan));
+  }
+  return failure.exit_code == 0 ? failure_of(data_dir->Commit(*plan)) : failure;
+}
+
+int PrintConfig(const Settings& settings, const Plan& plan) {
+  if (plan.needs_discovery_service) {
+    return Fail(
+        "--print-config cannot list the members before discovery has run. Use --initial-cluster instead");
+  }
+  for (const std::string& text : settings.warnings) Warn(text, false);
+  std::fputs(plan.toml.c_str() + 1, stdout);  // Without the empty line before the first section.
+  return std::fflush(stdout) == 0 ? 0 : 1;
+}
+
+int Main(int argc, char** argv) {
+  const std::vector<std::string> arguments(argv + 1, argv + argc);
+  if (!arguments.empty() && (arguments[0] == "gateway" || arguments[0] == "grpc-proxy")) {
+    return Fail("Keyway has no " + arguments[0] +
+                " command. Give clients the URLs of all members, or run etcd's own " + arguments[0] +
+                " in front of Keyway");
+  }
   Settings settings;
-  Failure failure = ReadSettings(arguments, environment, &settings);
+  Failure failure = ReadSettings(arguments, CurrentEnvironment(), &settings);
   if (failure.exit_code != 0) return Fail(failure.text, failure.exit_code);
   if (settings.wants_help) return PrintHelp(), 0;
   const char* const version = std::getenv("KEYWAY_ETCD_COMPAT_VERSION");
@@ -135,21 +177,22 @@ int Main(const std::vector<std::string>& arguments) {
                 version == nullptr ? kDefaultEtcdVersion : version, kVersion, DescribeBuild().c_str());
     return 0;
   }
-  Discovered discovered;
-  const Outside outside = {[&](const Settings& all, const std::string& data_dir) {
-                             if (!Recall(data_dir + "/members-of-dns", &discovered)) {
-                               discovered = DiscoverMembers(all);
-                             }
-                             return discovered;
-                           },
-                           version == nullptr ? "" : version};
+  DataDir data_dir(DataDirOf(settings), settings.Value("wal-dir"));
+  Outside outside = {[](const Settings& all, const std::string&) { return DiscoverMembers(all); },
+                     version == nullptr ? "" : version, data_dir.history(), DefaultRouteAddress()};
+  AliasFinder aliases;
+  if (!settings.wants_config) {
+    if (const std::string error = data_dir.Check(); !error.empty()) return Fail(error);
+    outside.find_aliases = [&aliases](const std::string& url) { return aliases.Find(url); };
+  }
   Plan plan;
   failure = MakePlan(&settings, outside, &plan);
   if (failure.exit_code != 0) return Fail(failure.text, failure.exit_code);
-  if (!settings.wants_config) return Start(plan, settings, discovered);
-  for (const std::string& text : settings.warnings) Warn(text, false);
-  std::fputs(plan.toml.c_str() + 1, stdout);  // Without the empty line before the first section.
-  return std::fflush(stdout) == 0 ? 0 : 1;
+  if (settings.wants_config) return PrintConfig(settings, plan);
+  failure = PrepareStart(settings, outside, &data_dir, &plan);
+  if (failure.exit_code == 0) return BecomeNode(plan, data_dir.ConfigPath(), argv);
+  data_dir.Rollback();
+  return Fail(failure.text, failure.exit_code);
 }
 
 }  // namespace
@@ -157,5 +200,7 @@ int Main(const std::vector<std::string>& arguments) {
 
 int main(int argc, char** argv) {
   umask(077);
-  return keyway::etcd_flags::Main({argv + 1, argv + argc});
+  // As process 1 of a container, this program would otherwise ignore these signals while it waits for discovery.
+  for (const int number : {SIGTERM, SIGINT}) std::signal(number, [](int) { _exit(0); });
+  return keyway::etcd_flags::Main(argc, argv);
 }

@@ -17,12 +17,4 @@ inline std::FILE* OpenNewFile(const std::string& path) {
   return std::fopen(path.c_str(), "wxe");
 }
 
-// False: errno says why.
-inline bool WriteNewFile(const std::string& path, const std::string& text) {
-  std::FILE* const file = OpenNewFile(path);
-  if (file == nullptr) return false;
-  const bool is_written = std::fwrite(text.data(), 1, text.size(), file) == text.size();
-  return std::fclose(file) == 0 && is_written;
-}
-
 }  // namespace keyway::etcd_flags

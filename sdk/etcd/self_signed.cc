@@ -121,17 +121,17 @@ bool IsValid(const std::string& path) {
 std::string MakeCertificate(const SelfSigned& wanted) {
   const std::string chain = wanted.folder + "/cert.pem", key_path = wanted.folder + "/key.pem";
   std::error_code failure;
-  if (IsValid(chain) && std::filesystem::exists(key_path, failure)) return "";
+  if (!wanted.is_renewed && IsValid(chain) && std::filesystem::exists(key_path, failure)) return "";
   std::filesystem::create_directories(wanted.folder, failure);
-  if (failure) return wanted.folder + ": " + failure.message();
+  if (failure) return "cannot create the directory " + wanted.folder + ": " + failure.message();
   const bool is_member = wanted.is_for_members;
   Authority authority;
   const tls::KeyPtr key(EVP_EC_gen("P-256"));
   if (key == nullptr || (is_member && !MakeAuthority(wanted.cluster_token, &authority))) {
-    return "OpenSSL: " + tls::LastError();
+    return "cannot generate a key: " + tls::LastError();
   }
   const tls::X509Ptr leaf = MakeLeaf(wanted, key.get(), is_member ? &authority : nullptr);
-  if (leaf == nullptr) return "OpenSSL: " + tls::LastError();
+  if (leaf == nullptr) return "cannot generate a certificate: " + tls::LastError();
   // The certificate last: it says that the rest is there.
   const auto write_key = [&](std::FILE* file) {
     return PEM_write_PrivateKey(file, key.get(), nullptr, nullptr, 0, nullptr, nullptr);
@@ -143,7 +143,7 @@ std::string MakeCertificate(const SelfSigned& wanted) {
   if (!WriteFile(key_path, write_key) ||
       (is_member && !WriteFile(wanted.folder + "/ca.pem", write_authority)) ||
       !WriteFile(chain, write_leaf)) {
-    return wanted.folder + ": " + std::strerror(errno);
+    return "cannot write the certificate into " + wanted.folder + ": " + std::strerror(errno);
   }
   return "";
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The table. A test compares it with what the real etcd takes, docs/etcd-flags.md explains what operators set most.
+// The table. A test compares it with what the real etcd takes. Its texts are printed by --help and in warnings.
 #include <algorithm>
 
 #include "flags.h"
@@ -8,192 +8,230 @@
 namespace keyway::etcd_flags {
 namespace {
 
-constexpr Kind kText = Kind::kText, kBool = Kind::kBool, kNumber = Kind::kNumber, kDuration = Kind::kDuration;
+constexpr Kind kText = Kind::kText, kList = Kind::kList, kUrls = Kind::kUrls, kBool = Kind::kBool,
+               kNumber = Kind::kNumber, kUint32 = Kind::kUint32, kSigned = Kind::kSigned,
+               kDuration = Kind::kDuration;
 constexpr Fate kOption = Fate::kOption, kRule = Fate::kRule, kAnyway = Fate::kAnyway,
                kNothing = Fate::kNothing, kRefused = Fate::kRefused;
+constexpr bool kZeroIsDefault = true;
 
-constexpr char kNoWal[] = "the log is truncated by itself";
-constexpr char kNoBolt[] = "there is no bbolt here: see [storage] in /usr/share/doc/keyway/configuration.md";
-constexpr char kNoDiscovery[] =
-    "there is no discovery service here: use --initial-cluster or --discovery-srv";
-constexpr char kPeerTimeouts[] = "a silent connection between members ends after five pings: [transport]";
-constexpr char kBothUsages[] =
-    "one certificate is shown to clients and to members alike: it needs both extended usages";
-constexpr char kPeerHosts[] =
-    "a member's certificate must have a host of that member's peer URLs, whatever else it has";
-constexpr char kSmallCompactions[] = "compactions are done in small steps that hold nobody up";
+constexpr char kNoBolt[] = "Keyway does not use bbolt";
+constexpr char kNoV2Discovery[] =
+    "v2 discovery is not supported; use --initial-cluster, --discovery-srv or --discovery-endpoints";
+constexpr char kNoV2Api[] = "Keyway has no v2 API";
+constexpr char kNoV2Proxy[] = "Keyway has no v2 proxy";
+constexpr char kPeerTimeouts[] = "a peer connection is closed after five unanswered pings";
+constexpr char kTcpKeepalive[] = "TCP keepalive checks idle client connections every minute";
+constexpr char kNoOwnClient[] = "the node never connects to its own client port";
+constexpr char kNoRotation[] = "Keyway does not rotate its log; use logrotate with copytruncate";
+constexpr char kSmallCompactions[] = "compaction runs in small steps that do not block requests";
+constexpr char kDigests[] = "Members compare their state periodically in any case.";
+constexpr char kLeaseTimes[] = "Leases always keep their remaining time when the leader changes.";
 
 constexpr Flag kFlags[] = {
     // Member.
     {"name", kText, "default", kOption, "node.name"},
-    {"data-dir", kText, "", kRule, "[node] data_dir; by default NAME.etcd"},
+    {"data-dir", kText, "", kRule, "Sets [node] data_dir. The default is NAME.etcd."},
     {"wal-dir", kText, "", kOption, "log.dir"},
-    {"snapshot-count", kNumber, "10000", kNothing,
-     "the store is written all the time, not each so many entries"},
-    {"snapshot-catchup-entries", kNumber, "5000", kOption, "raft.log_entries_kept", "", 0, 100'000'000},
+    {"snapshot-count", kNumber, "10000", kNothing, "the store is written continuously, not in snapshots"},
+    {"snapshot-catchup-entries", kNumber, "5000", kOption, "raft.log_entries_kept", "", 0, 100'000'000,
+     kZeroIsDefault},
     {"heartbeat-interval", kNumber, "100", kOption, "raft.heartbeat_interval", "ms", 1, 10'000},
     {"election-timeout", kNumber, "1000", kOption, "raft.election_timeout", "ms", 10, 50'000},
     {"initial-election-tick-advance", kBool, "true", kNothing,
-     "when a starting member may stand for election cannot be set"},
-    {"listen-peer-urls", kText, "http://localhost:2380", kRule, "[transport] listen_urls"},
-    {"listen-client-urls", kText, "http://localhost:2379", kRule, "[[api]] listen"},
-    {"listen-client-http-urls", kText, "", kRule, "[[api]] listen: each port has both, gRPC and HTTP"},
-    {"max-snapshots", kNumber, "5", kNothing, "there are no snapshot files"},
-    {"max-wals", kNumber, "5", kNothing, kNoWal},
-    {"memory-mlock", kBool, "false", kNothing,
-     "lock memory with the service manager (LimitMEMLOCK) if you must"},
-    {"quota-backend-bytes", kNumber, "0", kRule, "[limits] quota_bytes"},
+     "the time of a starting member's first election is not configurable"},
+    {"listen-peer-urls", kUrls, "http://localhost:2380", kRule, "Sets [transport] listen_urls."},
+    {"listen-client-urls", kUrls, "http://localhost:2379", kRule, "Sets [[api]] listen."},
+    {"listen-client-http-urls", kUrls, "", kRule,
+     "Sets [[api]] http_listen. --listen-client-urls then serves only gRPC."},
+    {"max-snapshots", kNumber, "5", kNothing, "Keyway writes no snapshot files"},
+    {"max-wals", kNumber, "5", kNothing, "the Raft log is truncated automatically"},
+    {"memory-mlock", kBool, "false", kNothing, "Keyway does not lock its memory; disable swap instead"},
+    {"quota-backend-bytes", kSigned, "0", kRule,
+     "Sets [limits] quota_bytes. 0 means 2 GiB, and a negative value means no quota."},
     {"backend-bbolt-freelist-type", kText, "map", kNothing, kNoBolt},
     {"backend-batch-interval", kDuration, "0s", kNothing, kNoBolt},
-    {"backend-batch-limit", kNumber, "0", kNothing, kNoBolt},
+    {"backend-batch-limit", kSigned, "0", kNothing, kNoBolt},
     {"max-txn-ops", kNumber, "128", kOption, "limits.txn_ops_max", "", 1, 100'000},
     {"max-request-bytes", kNumber, "1572864", kOption, "limits.request_bytes_max", "", 1024, 3 << 20},
-    {"max-concurrent-streams", kNumber, "4294967295", kOption, "api.max_concurrent_streams", "", 1,
-     1'000'000},
-    {"grpc-keepalive-min-time", kDuration, "5s", kNothing, "clients may ping as often as they like"},
-    {"grpc-keepalive-interval", kDuration, "2h", kNothing,
-     "the system looks after silent connections each minute"},
-    {"grpc-keepalive-timeout", kDuration, "20s", kNothing,
-     "the system looks after silent connections each minute"},
-    {"socket-reuse-port", kBool, "false", kNothing,
-     "two processes on one port would share clients by chance"},
-    {"socket-reuse-address", kBool, "false", kAnyway, "always so"},
-    {"enable-grpc-gateway", kBool, "true", kNothing, "the gateway is part of the client port"},
+    {"max-concurrent-streams", kUint32, "4294967295", kRule,
+     "Sets [[api]] max_concurrent_streams. 0 means no limit."},
+    {"grpc-keepalive-min-time", kDuration, "5s", kNothing, "clients may send pings at any rate"},
+    {"grpc-keepalive-interval", kDuration, "2h", kNothing, kTcpKeepalive},
+    {"grpc-keepalive-timeout", kDuration, "20s", kNothing, kTcpKeepalive},
+    {"socket-reuse-port", kBool, "false", kNothing, "Keyway does not share a port with another process"},
+    {"socket-reuse-address", kBool, "false", kAnyway, "Listeners always use SO_REUSEADDR."},
+    {"enable-grpc-gateway", kBool, "true", kOption, "api.json_gateway"},
     {"raft-read-timeout", kDuration, "5s", kNothing, kPeerTimeouts},
     {"raft-write-timeout", kDuration, "5s", kNothing, kPeerTimeouts},
-    {"feature-gates", kText, "", kRule, "checked; what they switch on holds anyway or means nothing"},
+    {"feature-gates", kText, "", kRule,
+     "Accepts etcd's gates as NAME=true or NAME=false. Each is always on in Keyway or has no effect."},
     // Clustering.
-    {"initial-advertise-peer-urls", kText, "http://localhost:2380", kRule,
-     "this member's URLs in [cluster.members]"},
-    {"initial-cluster", kText, "", kRule, "[cluster.members]"},
-    {"initial-cluster-state", kText, "new", kOption, "cluster.state"},
-    {"initial-cluster-token", kText, "etcd-cluster", kRule, "[cluster] token"},
-    {"advertise-client-urls", kText, "http://localhost:2379", kRule, "[node] advertise_client_urls"},
-    {"discovery", kText, "", kRefused, kNoDiscovery},
-    {"discovery-token", kText, "", kRefused, kNoDiscovery},
-    {"discovery-endpoints", kText, "", kRefused, kNoDiscovery},
-    {"discovery-dial-timeout", kDuration, "2s", kNothing, kNoDiscovery},
-    {"discovery-request-timeout", kDuration, "5s", kNothing, kNoDiscovery},
-    {"discovery-keepalive-time", kDuration, "2s", kNothing, kNoDiscovery},
-    {"discovery-keepalive-timeout", kDuration, "6s", kNothing, kNoDiscovery},
-    {"discovery-insecure-transport", kBool, "true", kNothing, kNoDiscovery},
-    {"discovery-insecure-skip-tls-verify", kBool, "false", kNothing, kNoDiscovery},
-    {"discovery-cert", kText, "", kNothing, kNoDiscovery},
-    {"discovery-key", kText, "", kNothing, kNoDiscovery},
-    {"discovery-cacert", kText, "", kNothing, kNoDiscovery},
-    {"discovery-user", kText, "", kNothing, kNoDiscovery},
-    {"discovery-password", kText, "", kNothing, kNoDiscovery},
-    {"discovery-fallback", kText, "exit", kNothing, kNoDiscovery},
-    {"discovery-proxy", kText, "", kNothing, kNoDiscovery},
-    {"discovery-srv", kText, "", kRule, "[cluster.members], from DNS at the first start"},
-    {"discovery-srv-name", kText, "", kRule, "goes with --discovery-srv"},
-    {"strict-reconfig-check", kBool, "true", kNothing, "no change of members may cost the majority"},
-    {"pre-vote", kBool, "true", kNothing, "members always ask before they stand for election"},
-    {"auto-compaction-retention", kText, "0", kRule, "[compaction] history_kept or revisions_kept"},
-    {"auto-compaction-mode", kText, "periodic", kRule, "which of the two"},
-    {"v2-deprecation", kText, "write-only", kAnyway, "there is no v2 store"},
+    {"initial-advertise-peer-urls", kUrls, "http://localhost:2380", kRule,
+     "Sets this member's URLs in [cluster.members] if --initial-cluster is not given."},
+    {"initial-cluster", kText, "", kRule,
+     "Sets [cluster.members], as NAME=URL,NAME=URL. It matters only at the first start."},
+    {"initial-cluster-state", kText, "new", kRule,
+     "Sets [cluster] state: new or existing. It matters only at the first start."},
+    {"initial-cluster-token", kText, "etcd-cluster", kRule,
+     "Sets [cluster] token for a new cluster. A joining member learns the token from the cluster."},
+    {"advertise-client-urls", kUrls, "http://localhost:2379", kRule,
+     "Sets [node] advertise_client_urls. Without it, the listen URLs are advertised."},
+    {"discovery", kText, "", kRefused, kNoV2Discovery},
+    {"discovery-token", kText, "", kRule, "Names the new cluster in the discovery service."},
+    {"discovery-endpoints", kList, "", kRule,
+     "Finds the initial members through this etcd or Keyway cluster, at the first start."},
+    {"discovery-dial-timeout", kDuration, "2s", kRule,
+     "Limits the time to connect to the discovery service."},
+    {"discovery-request-timeout", kDuration, "5s", kRule,
+     "Limits the time of one request to the discovery service."},
+    {"discovery-keepalive-time", kDuration, "2s", kRule,
+     "Sets the idle time after which the discovery service is pinged."},
+    {"discovery-keepalive-timeout", kDuration, "6s", kRule,
+     "Limits the time for the discovery service to answer a ping."},
+    {"discovery-insecure-transport", kBool, "true", kRule,
+     "If false, uses TLS for discovery endpoints that have no scheme."},
+    {"discovery-insecure-skip-tls-verify", kBool, "false", kRule,
+     "Accepts any certificate from the discovery service."},
+    {"discovery-cert", kText, "", kRule, "Names the client certificate file for the discovery service."},
+    {"discovery-key", kText, "", kRule, "Names the key file of --discovery-cert."},
+    {"discovery-cacert", kText, "", kRule, "Names the CA file that verifies the discovery service."},
+    {"discovery-user", kText, "", kRule, "Logs in to the discovery service as this user."},
+    {"discovery-password", kText, "", kRule, "Gives the password of --discovery-user."},
+    {"discovery-fallback", kText, "exit", kNothing, kNoV2Proxy},
+    {"discovery-proxy", kText, "", kNothing, kNoV2Discovery},
+    {"discovery-srv", kText, "", kRule,
+     "Finds the initial members in the SRV records of this DNS domain, at the first start."},
+    {"discovery-srv-name", kText, "", kRule, "Adds a suffix to the service name of --discovery-srv."},
+    {"strict-reconfig-check", kBool, "true", kOption, "cluster.strict_reconfig_check"},
+    {"pre-vote", kBool, "true", kNothing, "Raft's pre-vote phase is always on"},
+    {"auto-compaction-retention", kText, "0", kRule,
+     "Sets [compaction] history_kept (hours or a duration) or revisions_kept. 0 disables compaction."},
+    {"auto-compaction-mode", kText, "periodic", kRule,
+     "Selects the unit of --auto-compaction-retention: periodic or revision."},
+    {"v2-deprecation", kText, "write-only", kAnyway, "Keyway has no v2 store."},
     // Security.
-    {"cert-file", kText, "", kRule, "auth-mtls cert_file"},
-    {"key-file", kText, "", kRule, "auth-mtls key_file"},
-    {"client-cert-auth", kBool, "false", kRule, "auth-mtls client_certificate"},
-    {"client-cert-file", kText, "", kNothing, "the node has no need to be its own client"},
-    {"client-key-file", kText, "", kNothing, "the node has no need to be its own client"},
-    {"client-crl-file", kText, "", kRule, "auth-mtls crl_file"},
-    {"client-cert-allowed-hostname", kText, "", kRefused,
-     "clients cannot be told apart by SAN at the door: give them an authority of their own "
-     "(--trusted-ca-file) or "
-     "users with roles"},
-    {"trusted-ca-file", kText, "", kRule, "auth-mtls ca_file; clients need a certificate then, as with etcd"},
-    {"auto-tls", kBool, "false", kRule, "a certificate is made in DATA_DIR/fixtures/client"},
-    {"peer-cert-file", kText, "", kRule, "auth-mtls peer_cert_file"},
-    {"peer-key-file", kText, "", kRule, "auth-mtls peer_key_file"},
-    {"peer-client-cert-auth", kBool, "false", kAnyway, "members always show each other certificates"},
-    {"peer-client-cert-file", kText, "", kNothing, kBothUsages},
-    {"peer-client-key-file", kText, "", kNothing, kBothUsages},
-    {"peer-trusted-ca-file", kText, "", kRule, "auth-mtls peer_ca_file"},
-    {"peer-cert-allowed-cn", kText, "", kNothing, kPeerHosts},
-    {"peer-cert-allowed-hostname", kText, "", kNothing, kPeerHosts},
+    {"cert-file", kText, "", kRule, "Sets cert_file of auth-mtls: the certificate of the client port."},
+    {"key-file", kText, "", kRule, "Sets key_file of auth-mtls."},
+    {"client-cert-auth", kBool, "false", kRule,
+     "Requires a client certificate on TLS listeners, and uses its CN as the user name."},
+    {"client-cert-file", kText, "", kNothing, kNoOwnClient},
+    {"client-key-file", kText, "", kNothing, kNoOwnClient},
+    {"client-crl-file", kText, "", kRule, "Sets crl_file of auth-mtls. The CRL may be DER or PEM."},
+    {"client-cert-allowed-cn", kList, "", kRule,
+     "Admits only client certificates with one of these CNs. etcd has it only as allowed-cn in its file."},
+    {"client-cert-allowed-hostname", kList, "", kRule,
+     "Admits only client certificates that are valid for one of these host names."},
+    {"trusted-ca-file", kText, "", kRule,
+     "Sets ca_file of auth-mtls and requires a client certificate on TLS listeners."},
+    {"auto-tls", kBool, "false", kRule, "Generates a self-signed certificate in DATA_DIR/fixtures/client."},
+    {"peer-cert-file", kText, "", kRule,
+     "Sets peer_cert_file of auth-mtls: the certificate of the peer port."},
+    {"peer-key-file", kText, "", kRule, "Sets peer_key_file of auth-mtls."},
+    {"peer-client-cert-auth", kBool, "false", kRule, "Requires a certificate from peers on TLS listeners."},
+    {"peer-client-cert-file", kText, "", kRule,
+     "Sets peer_client_cert_file of auth-mtls: the certificate for outbound peer connections."},
+    {"peer-client-key-file", kText, "", kRule, "Sets peer_client_key_file of auth-mtls."},
+    {"peer-trusted-ca-file", kText, "", kRule,
+     "Sets peer_ca_file of auth-mtls and requires a certificate from peers. The default is the system's "
+     "CAs."},
+    {"peer-cert-allowed-cn", kList, "", kRule, "Admits only peer certificates with one of these CNs."},
+    {"peer-cert-allowed-hostname", kList, "", kRule,
+     "Admits only peer certificates that are valid for one of these host names."},
     {"peer-auto-tls", kBool, "false", kRule,
-     "certificates are made in DATA_DIR/fixtures/peer, from the cluster's token"},
-    {"self-signed-cert-validity", kNumber, "1", kRule, "years, of certificates that are made"},
-    {"peer-crl-file", kText, "", kRule, "auth-mtls peer_crl_file"},
-    {"peer-skip-client-san-verification", kBool, "false", kNothing, kPeerHosts},
-    {"cipher-suites", kText, "", kRule, "auth-mtls ciphers"},
-    {"cors", kText, "*", kRule, "[[api]] cors_origins; by default none but the page's own, unlike etcd"},
-    {"host-whitelist", kText, "*", kRule, "[[api]] host_names"},
-    {"tls-min-version", kText, "TLS1.2", kRule, "auth-mtls min_version"},
-    {"tls-max-version", kText, "", kNothing, "the newest version that both ends know is taken"},
+     "Generates a certificate in DATA_DIR/fixtures/peer, with a CA derived from the cluster token."},
+    {"self-signed-cert-validity", kNumber, "1", kRule,
+     "Sets the lifetime of generated certificates, in years."},
+    {"peer-crl-file", kText, "", kRule, "Sets peer_crl_file of auth-mtls. The CRL may be DER or PEM."},
+    {"peer-skip-client-san-verification", kBool, "false", kRule,
+     "Does not check the names in the certificate of a connecting peer."},
+    {"cipher-suites", kList, "", kRule, "Sets ciphers of auth-mtls, by their IANA names."},
+    {"cors", kList, "*", kRule,
+     "Sets [[api]] cors_origins. Unlike in etcd, other origins are limited to GET unless it is given."},
+    {"host-whitelist", kList, "*", kRule,
+     "Answers HTTP requests without TLS only if their Host header is one of these names."},
+    {"tls-min-version", kText, "TLS1.2", kRule, "Sets the oldest TLS version: TLS1.2 or TLS1.3."},
+    {"tls-max-version", kText, "", kRule, "Sets the newest TLS version: TLS1.2 or TLS1.3."},
     // Auth.
-    {"auth-token", kText, "simple", kRule, "auth-password tokens, and its jwt_* options"},
-    {"bcrypt-cost", kNumber, "10", kOption, "auth-password.bcrypt_cost", "", 4, 18},
-    {"auth-token-ttl", kNumber, "300", kOption, "auth-password.token_ttl", "s", 1, 86'400},
+    {"auth-token", kText, "simple", kRule,
+     "Selects the token type: simple, or jwt with the options pub-key, priv-key, sign-method and ttl."},
+    {"bcrypt-cost", kNumber, "10", kRule,
+     "Sets bcrypt_cost of auth-password. A value outside 4 to 31 selects the default."},
+    {"auth-token-ttl", kNumber, "300", kRule,
+     "Sets the lifetime of simple tokens, in seconds. 0 selects the default."},
     // Profiling, monitoring, logging.
     {"enable-pprof", kBool, "false", kNothing, "there is no Go runtime to profile: use perf"},
-    {"metrics", kText, "basic", kAnyway, "all metrics are always there"},
-    {"listen-metrics-urls", kText, "", kRule, "[[api]] probe_listen; with https://, listen"},
-    {"logger", kText, "zap", kNothing, "there is one kind of log"},
-    {"log-outputs", kText, "default", kRule, "stderr, stdout, or a file to append to"},
-    {"log-level", kText, "info", kRule, "keywayd --log-level"},
-    {"log-format", kText, "json", kRule, "keywayd --log-format"},
-    {"enable-log-rotation", kBool, "false", kNothing, "rotate the file with logrotate and copytruncate"},
+    {"metrics", kText, "basic", kAnyway, "All metrics are always exported."},
+    {"listen-metrics-urls", kUrls, "", kRule,
+     "Sets [[api]] probe_listen, which serves only metrics and health checks."},
+    {"logger", kText, "zap", kNothing, "Keyway has one logger"},
+    {"log-outputs", kList, "default", kRule, "Selects one log destination: stderr, stdout or a file."},
+    {"log-level", kText, "info", kRule, "Sets the log level: debug, info, warn, error, panic or fatal."},
+    {"log-format", kText, "json", kRule, "Sets the log format: json or console."},
+    {"enable-log-rotation", kBool, "false", kNothing, kNoRotation},
     {"log-rotation-config-json", kText,
      "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}",
-     kNothing, "rotate the file with logrotate and copytruncate"},
-    {"warning-unary-request-duration", kDuration, "300ms", kOption, "node.slow_request", "", 0, 3'600'000},
+     kNothing, kNoRotation},
+    {"warning-unary-request-duration", kDuration, "300ms", kOption, "node.slow_request", "", 0, 3'600'000,
+     kZeroIsDefault},
     {"warning-apply-duration", kDuration, "100ms", kNothing,
-     "--warning-unary-request-duration tells the time to apply, too"},
-    {"enable-distributed-tracing", kBool, "false", kRule, "[[observer]] traces-otlp"},
-    {"distributed-tracing-address", kText, "localhost:4317", kRule, "its collector, by HTTP on port 4318"},
-    {"distributed-tracing-service-name", kText, "etcd", kRule, "its service_name"},
-    {"distributed-tracing-instance-id", kText, "", kRule, "its instance_id"},
-    {"distributed-tracing-sampling-rate", kNumber, "0", kRule, "its sampling_rate"},
+     "--warning-unary-request-duration also reports slow applies"},
+    {"enable-distributed-tracing", kBool, "false", kRule, "Enables the plugin traces-otlp."},
+    {"distributed-tracing-address", kText, "localhost:4317", kRule,
+     "Sets collector of traces-otlp. Keyway sends OTLP over HTTP, so port 4317 becomes 4318."},
+    {"distributed-tracing-service-name", kText, "etcd", kRule, "Sets service_name of traces-otlp."},
+    {"distributed-tracing-instance-id", kText, "", kRule, "Sets instance_id of traces-otlp."},
+    {"distributed-tracing-sampling-rate", kSigned, "0", kRule,
+     "Sets sampling_rate of traces-otlp: the requests traced per million."},
     // Features.
-    {"corrupt-check-time", kDuration, "0s", kOption, "check.digest_interval", "", 0, 86'400'000},
+    {"corrupt-check-time", kDuration, "0s", kRule,
+     "Sets [check] digest_interval. 0 disables the check. Without the flag, it runs every minute."},
     {"compact-hash-check-time", kDuration, "1m", kNothing,
-     "members compare all of their state: --corrupt-check-time"},
-    {"compaction-batch-limit", kNumber, "1000", kNothing, kSmallCompactions},
+     "members compare their whole state; use --corrupt-check-time"},
+    {"compaction-batch-limit", kSigned, "1000", kNothing, kSmallCompactions},
     {"compaction-sleep-interval", kDuration, "10ms", kNothing, kSmallCompactions},
     {"watch-progress-notify-interval", kDuration, "10m", kOption, "api.watch_progress_notify_interval", "",
-     100, 86'400'000},
+     100, 86'400'000, kZeroIsDefault},
     {"bootstrap-defrag-threshold-megabytes", kNumber, "0", kNothing,
-     "space of deleted keys is used again by itself"},
-    {"max-learners", kNumber, "1", kNothing, "one learner at a time"},
-    {"downgrade-check-time", kDuration, "5s", kNothing, "a downgrade is known at once"},
+     "the space of deleted keys is reused automatically"},
+    {"max-learners", kSigned, "1", kNothing, "a cluster has at most one learner"},
+    {"downgrade-check-time", kDuration, "5s", kNothing, "members learn of a downgrade immediately"},
     // Unsafe.
-    {"force-new-cluster", kBool, "false", kRefused,
-     "a member goes on alone with `keywayctl member recover`: see /usr/share/doc/keyway/operations.md"},
-    {"unsafe-no-fsync", kBool, "false", kNothing, "what was acknowledged is always on disk"},
+    {"force-new-cluster", kBool, "false", kOption, "cluster.force_new_cluster"},
+    {"unsafe-no-fsync", kBool, "false", kNothing, "acknowledged writes are always synced to disk"},
     // The program's own.
-    {"config-file", kText, "", kRule, "etcd's configuration file"},
-    {"version", kBool, "false", kRule, "prints the version"},
+    {"config-file", kText, "", kRule,
+     "Reads etcd's YAML or JSON configuration file. Other flags and ETCD_ variables are then ignored."},
+    {"version", kBool, "false", kRule, "Prints the version and exits."},
     // Of older versions, beside those --experimental-X that --X has replaced.
-    {"experimental-initial-corrupt-check", kBool, "false", kAnyway, "members always compare their state"},
-    {"experimental-compact-hash-check-enabled", kBool, "false", kAnyway,
-     "members always compare their state"},
-    {"experimental-enable-lease-checkpoint", kBool, "false", kAnyway,
-     "leases always keep their time across leaders"},
-    {"experimental-enable-lease-checkpoint-persist", kBool, "false", kAnyway,
-     "leases always keep their time across leaders"},
+    {"experimental-initial-corrupt-check", kBool, "false", kAnyway, kDigests},
+    {"experimental-compact-hash-check-enabled", kBool, "false", kAnyway, kDigests},
+    {"experimental-enable-lease-checkpoint", kBool, "false", kAnyway, kLeaseTimes},
+    {"experimental-enable-lease-checkpoint-persist", kBool, "false", kAnyway, kLeaseTimes},
     {"experimental-txn-mode-write-with-shared-buffer", kBool, "true", kNothing, kNoBolt},
     {"experimental-stop-grpc-service-on-defrag", kBool, "false", kNothing,
-     "a member serves while it is defragmented"},
+     "a member keeps serving during defragmentation"},
     {"experimental-set-member-localaddr", kBool, "false", kNothing,
-     "the system chooses the address to dial from"},
+     "the operating system chooses the source address"},
     {"experimental-snapshot-catch-up-entries", kNumber, "5000", kOption, "raft.log_entries_kept", "", 0,
-     100'000'000},
-    {"experimental-enable-v2v3", kText, "", kNothing, "there is no v2 API"},
-    {"enable-v2", kBool, "false", kNothing, "there is no v2 API"},
+     100'000'000, kZeroIsDefault},
+    {"experimental-enable-v2v3", kText, "", kNothing, kNoV2Api},
+    {"enable-v2", kBool, "false", kNothing, kNoV2Api},
     {"debug", kBool, "false", kNothing, "use --log-level=debug"},
     {"log-package-levels", kText, "", kNothing, "use --log-level"},
-    {"proxy", kText, "off", kRefused, "there is no v2 proxy"},
-    {"proxy-failure-wait", kNumber, "5000", kNothing, "there is no v2 proxy"},
-    {"proxy-refresh-interval", kNumber, "30000", kNothing, "there is no v2 proxy"},
-    {"proxy-dial-timeout", kNumber, "1000", kNothing, "there is no v2 proxy"},
-    {"proxy-write-timeout", kNumber, "5000", kNothing, "there is no v2 proxy"},
-    {"proxy-read-timeout", kNumber, "0", kNothing, "there is no v2 proxy"},
+    {"proxy", kText, "off", kRefused, "Keyway has no v2 proxy; remove this setting"},
+    {"proxy-failure-wait", kNumber, "5000", kNothing, kNoV2Proxy},
+    {"proxy-refresh-interval", kNumber, "30000", kNothing, kNoV2Proxy},
+    {"proxy-dial-timeout", kNumber, "1000", kNothing, kNoV2Proxy},
+    {"proxy-write-timeout", kNumber, "5000", kNothing, kNoV2Proxy},
+    {"proxy-read-timeout", kNumber, "0", kNothing, kNoV2Proxy},
 };
 
 constexpr std::string_view kExperimental = "experimental-";
+
+bool IsAmong(std::string_view name, std::initializer_list<std::string_view> names) {
+  return std::find(names.begin(), names.end(), name) != names.end();
+}
 
 }  // namespace
 
@@ -213,6 +251,21 @@ const Flag* FindFlag(std::string_view name) {
 bool IsRemoved(std::string_view name) {
   return name.starts_with(kExperimental) || name.starts_with("proxy") || name == "enable-v2" ||
          name == "debug" || name == "log-package-levels";
+}
+
+bool IsSecurityFlag(std::string_view name) {
+  return name.starts_with("peer-") || name.starts_with("client-") || name.starts_with("tls-") ||
+         IsAmong(name,
+                 {"cert-file", "key-file", "trusted-ca-file", "auto-tls", "self-signed-cert-validity",
+                  "cipher-suites", "cors", "host-whitelist", "auth-token", "auth-token-ttl", "bcrypt-cost",
+                  "discovery-insecure-transport", "discovery-insecure-skip-tls-verify", "discovery-cacert"});
+}
+
+bool IsIgnored(std::string_view name) {
+  return IsAmong(
+      name, {"cluster-active-size", "cluster-remove-delay", "cluster-sync-interval", "config", "force",
+             "max-result-buffer", "max-retry-attempts", "peer-heartbeat-interval", "peer-election-timeout",
+             "retry-interval", "snapshot", "v", "vv", "test.coverprofile", "test.outputdir"});
 }
 
 }  // namespace keyway::etcd_flags

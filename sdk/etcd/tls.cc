@@ -17,19 +17,91 @@ std::vector<std::string> HostsOf(const std::vector<std::string>& urls) {
   for (const std::string& text : urls) {
     Url url;
     std::string error;
-    if (ParseUrl(text, &url, &error, UrlUse::kClients) && !url.is_unix) hosts.push_back(url.host);
+    if (ParseUrl(text, &url, &error, UrlUse::kClients) && !url.is_unix && !url.host.empty()) {
+      hosts.push_back(url.host);
+    }
   }
   return hosts;
 }
 
-// OpenSSL has names of its own for what TLS 1.2 has.
-std::string CipherName(Draft* draft, const std::string& name) {
-  for (const std::string& standard : {name, name + "_SHA256"}) {  // Go leaves it out of two names.
-    const std::string_view found = OPENSSL_cipher_name(standard.c_str());
-    if (found != "(NONE)") return std::string(found);
+// Go knows these suites, but OpenSSL may be built without them.
+bool IsObsoleteCipher(std::string_view name) {
+  constexpr std::string_view kNames[] = {"TLS_RSA_WITH_RC4_128_SHA", "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
+                                         "TLS_ECDHE_ECDSA_WITH_RC4_128_SHA", "TLS_ECDHE_RSA_WITH_RC4_128_SHA",
+                                         "TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA"};
+  return std::find(std::begin(kNames), std::end(kNames), name) != std::end(kNames);
+}
+
+// Returns the OpenSSL names of --cipher-suites. Only the names of TLS 1.3 suites begin with "TLS_".
+std::vector<std::string> CipherNames(Draft* draft) {
+  std::vector<std::string> names;
+  for (const std::string& name : draft->settings.List("cipher-suites")) {
+    if (IsObsoleteCipher(name)) {
+      draft->Warn("cipher-suites", name + " is insecure and stays disabled");
+      continue;
+    }
+    std::string_view found = OPENSSL_cipher_name(name.c_str());
+    if (found == "(NONE)" && name.ends_with("_POLY1305")) {  // Go also accepts these without their suffix.
+      found = OPENSSL_cipher_name((name + "_SHA256").c_str());
+    }
+    if (found == "(NONE)") draft->Reject("cipher-suites", "unknown cipher suite " + name);
+    names.emplace_back(found);
   }
-  draft->Fail(draft->Source("cipher-suites") + ": there is no cipher " + name);
-  return name;
+  return names;
+}
+
+// Returns "1.2" or "1.3", or `fallback` if the flag is not given.
+std::string VersionOf(Draft* draft, std::string_view flag, const char* fallback) {
+  if (!draft->settings.IsGiven(flag)) return fallback;
+  const std::string value = draft->settings.Value(flag);
+  if (value == "TLS1.2" || value == "TLS1.3") return value.substr(3);
+  draft->Reject(flag, "expected the TLS version TLS1.2 or TLS1.3");
+  return fallback;
+}
+
+// Like etcd, this checks the flags even if no listener uses TLS.
+void TakeProtocol(Draft* draft, bool is_encrypted) {
+  std::string min = VersionOf(draft, "tls-min-version", "1.2"), min_source = draft->Source("tls-min-version");
+  const std::string max = VersionOf(draft, "tls-max-version", "1.3");
+  if (min > max) draft->Reject("tls-max-version", "it is lower than --tls-min-version");
+  const std::vector<std::string> ciphers = CipherNames(draft);
+  if (draft->settings.IsGiven("cipher-suites")) {
+    const auto new_count = static_cast<size_t>(std::count_if(
+        ciphers.begin(), ciphers.end(), [](const std::string& name) { return name.starts_with("TLS_"); }));
+    if (min == "1.3" && new_count == 0) {
+      draft->Reject("cipher-suites", "it lists no TLS 1.3 suite, and --tls-min-version is TLS1.3");
+    }
+    if (new_count == ciphers.size()) {  // Without a suite of TLS 1.2, that version must not be offered.
+      if (max == "1.2")
+        draft->Reject("cipher-suites", "it lists no usable suite for --tls-max-version=TLS1.2");
+      min = "1.3";
+      min_source = draft->Source("cipher-suites");
+    }
+  }
+  if (!is_encrypted) return;
+  if (min != "1.2") draft->toml.Set("auth-mtls", "min_version", Quoted(min), min_source);
+  if (max != "1.3")
+    draft->toml.Set("auth-mtls", "max_version", Quoted(max), draft->Source("tls-max-version"));
+  if (!ciphers.empty()) {
+    draft->toml.Set("auth-mtls", "ciphers", Quoted(Join(ciphers, ':')), draft->Source("cipher-suites"));
+  }
+}
+
+// The items are not trimmed: etcd compares them exactly as given.
+void SetAllowList(Draft* draft, std::string_view option, std::string_view flag) {
+  const auto found = draft->settings.given.find(flag);
+  if (found == draft->settings.given.end()) return;
+  draft->toml.Set("auth-mtls", option, Quoted(found->second.items), found->second.source);
+}
+
+// Returns those of `flags` that are set to something other than their default.
+std::vector<std::string_view> FlagsInUse(const Draft& draft, std::initializer_list<std::string_view> flags) {
+  std::vector<std::string_view> used;
+  for (const std::string_view flag : flags) {
+    const bool is_off = FindFlag(flag)->kind == Kind::kBool && !draft.settings.IsOn(flag);
+    if (draft.settings.IsGiven(flag) && !is_off) used.push_back(flag);
+  }
+  return used;
 }
 
 void UseSelfSigned(Draft* draft, const std::string& port, const std::string& prefix,
@@ -43,89 +115,137 @@ void UseSelfSigned(Draft* draft, const std::string& port, const std::string& pre
     }
     for (const char* host : {"localhost", "127.0.0.1", "::1"}) wanted.hosts.emplace_back(host);
   }
-  ParseNumber(draft->settings.Value("self-signed-cert-validity"), &wanted.years);
-  if (wanted.years < 1 || wanted.years > 1000) {
-    draft->Fail("--self-signed-cert-validity: expected years from 1 to 1000");
-  }
+  if (wanted.hosts.empty()) wanted.hosts.emplace_back("localhost");
+  wanted.years = std::min<int64_t>(draft->settings.Number("self-signed-cert-validity"), 1000);
+  if (wanted.years == 0) draft->Reject("self-signed-cert-validity", "expected at least 1 year");
   wanted.is_for_members = port == "peer";
-  wanted.cluster_token = draft->settings.Value("initial-cluster-token");
+  wanted.cluster_token = draft->plan.initial_cluster.token;
   draft->toml.Set("auth-mtls", prefix + "cert_file", Quoted(wanted.folder + "/cert.pem"), source);
   draft->toml.Set("auth-mtls", prefix + "key_file", Quoted(wanted.folder + "/key.pem"), source);
   draft->plan.certificates.push_back(std::move(wanted));
 }
 
-void TakeClientTls(Draft* draft) {
-  const bool has_roots = !draft->settings.Value("trusted-ca-file").empty();
-  if (!draft->settings.Value("cert-file").empty()) {
-    draft->SetText("auth-mtls", "cert_file", "cert-file");
-    draft->SetText("auth-mtls", "key_file", "key-file");
-  } else if (draft->settings.IsOn("auto-tls")) {
-    UseSelfSigned(draft, "client", "", draft->client_urls, draft->Source("auto-tls"));
-  } else {
-    return draft->Fail("a URL for clients is https://: set --cert-file and --key-file, or --auto-tls");
-  }
+void TakeClientVerification(Draft* draft) {
+  const bool has_roots = draft->settings.IsGiven("trusted-ca-file");
   draft->SetText("auth-mtls", "ca_file", "trusted-ca-file");
   draft->SetText("auth-mtls", "crl_file", "client-crl-file");
-  if (draft->settings.IsOn("client-cert-auth") && !has_roots) {
-    return draft->Fail(draft->Source("client-cert-auth") +
-                       ": set --trusted-ca-file, which client certificates must come from");
+  SetAllowList(draft, "allowed_cns", "client-cert-allowed-cn");
+  SetAllowList(draft, "allowed_hostnames", "client-cert-allowed-hostname");
+  if (draft->settings.IsOn("client-cert-auth")) {
+    if (has_roots) return;
+    draft->toml.Set("auth-mtls", "system_roots", "true", "no --trusted-ca-file");
+    return draft->Warn("client-cert-auth",
+                       "without --trusted-ca-file, a certificate from any CA of the system is accepted");
   }
-  if (!has_roots) {
-    draft->toml.Set("auth-mtls", "client_certificate", Quoted("optional"), "no --trusted-ca-file");
+  if (has_roots) {  // etcd then verifies the certificate, but takes no user from it.
+    return draft->toml.Set("auth-mtls", "identity", Quoted("none"), "no --client-cert-auth");
+  }
+  draft->toml.Set("auth-mtls", "client_certificate", Quoted("optional"), "no --trusted-ca-file");
+  for (const std::string_view flag :
+       FlagsInUse(*draft, {"client-crl-file", "client-cert-allowed-cn", "client-cert-allowed-hostname"})) {
+    draft->Fail(draft->Source(flag) +
+                " cannot be enforced, because clients need no certificate. Set --trusted-ca-file");
   }
 }
 
-void TakePeerTls(Draft* draft) {
-  if (!draft->settings.Value("peer-cert-file").empty()) {
-    draft->SetText("auth-mtls", "peer_cert_file", "peer-cert-file");
-    draft->SetText("auth-mtls", "peer_key_file", "peer-key-file");
-    draft->SetText("auth-mtls", "peer_ca_file", "peer-trusted-ca-file");
-    draft->SetText("auth-mtls", "peer_crl_file", "peer-crl-file");
-    if (!draft->settings.Value("peer-trusted-ca-file").empty()) return;
-    return draft->Fail(draft->Source("peer-cert-file") +
-                       ": set --peer-trusted-ca-file, which the members' certificates come from");
+void TakeClientTls(Draft* draft) {
+  if (draft->settings.IsGiven("cert-file") && draft->settings.IsGiven("key-file")) {
+    draft->SetText("auth-mtls", "cert_file", "cert-file");
+    draft->SetText("auth-mtls", "key_file", "key-file");
+  } else if (FlagsInUse(*draft, {"cert-file", "key-file"}).empty() && draft->settings.IsOn("auto-tls")) {
+    UseSelfSigned(draft, "client", "", draft->client_urls, draft->Source("auto-tls"));
+  } else {
+    return draft->Fail("a client listener uses TLS: set both --cert-file and --key-file, or only --auto-tls");
   }
-  if (!draft->settings.IsOn("peer-auto-tls")) {
-    return draft->Fail(
-        "a URL of a member is https://: set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, "
-        "or --peer-auto-tls");
+  TakeClientVerification(draft);
+}
+
+void TakePeerFiles(Draft* draft) {
+  if (FlagsInUse(*draft, {"peer-cert-file", "peer-key-file"}).size() != 2) {
+    return draft->Fail("--peer-cert-file and --peer-key-file must be set together");
   }
+  draft->SetText("auth-mtls", "peer_cert_file", "peer-cert-file");
+  draft->SetText("auth-mtls", "peer_key_file", "peer-key-file");
+  draft->SetText("auth-mtls", "peer_client_cert_file", "peer-client-cert-file");
+  draft->SetText("auth-mtls", "peer_client_key_file", "peer-client-key-file");
+  draft->SetText("auth-mtls", "peer_ca_file", "peer-trusted-ca-file");
+  draft->SetText("auth-mtls", "peer_crl_file", "peer-crl-file");
+  SetAllowList(draft, "peer_allowed_cns", "peer-cert-allowed-cn");
+  SetAllowList(draft, "peer_allowed_hostnames", "peer-cert-allowed-hostname");
+  if (!draft->settings.IsGiven("peer-trusted-ca-file")) {
+    draft->toml.Set("auth-mtls", "peer_system_roots", "true", "no --peer-trusted-ca-file");
+  }
+  const bool verifies_dialers =
+      !FlagsInUse(*draft, {"peer-trusted-ca-file", "peer-client-cert-auth", "peer-crl-file",
+                           "peer-cert-allowed-cn", "peer-cert-allowed-hostname"})
+           .empty();
+  draft->toml.Set("auth-mtls", "peer_verification", Quoted(verifies_dialers ? "directional" : "server-only"),
+                  "");
+  draft->toml.Set("transport", "peer_name_check", Quoted("address"), "");
+}
+
+void TakePeerAutoTls(Draft* draft) {
   const std::string source = draft->Source("peer-auto-tls");
   UseSelfSigned(draft, "peer", "peer_", draft->own_peer_urls, source);
   draft->toml.Set("auth-mtls", "peer_ca_file", Quoted(draft->plan.certificates.back().folder + "/ca.pem"),
                   source);
-  if (draft->settings.Value("initial-cluster-token") == FindFlag("initial-cluster-token")->fallback) {
+  if (draft->plan.initial_cluster.token == FindFlag("initial-cluster-token")->fallback) {
     draft->Warn(
         "peer-auto-tls",
-        "whoever knows the cluster's token can speak as a member: set a secret --initial-cluster-token");
+        "anyone who knows the cluster token can act as a member; set a secret --initial-cluster-token");
   }
+  for (const std::string_view flag :
+       FlagsInUse(*draft, {"peer-crl-file", "peer-cert-allowed-cn", "peer-cert-allowed-hostname"})) {
+    draft->Fail(draft->Source(flag) + " cannot be enforced with the generated certificates of " + source +
+                ". Set --peer-cert-file and --peer-key-file");
+  }
+  for (const std::string_view flag : FlagsInUse(*draft, {"peer-trusted-ca-file", "peer-client-cert-file"})) {
+    draft->Warn(flag, "no effect with " + source + ", as in etcd");
+  }
+}
+
+// Certificates are loaded even if no URL uses TLS yet, so that the members can move to TLS one at a time.
+bool TakePeerTls(Draft* draft) {
+  const bool listens_with_tls = HasTls(draft->settings.List("listen-peer-urls"));
+  if (!listens_with_tls) {
+    for (const std::string_view flag :
+         FlagsInUse(*draft, {"peer-client-cert-auth", "peer-trusted-ca-file", "peer-crl-file",
+                             "peer-cert-allowed-cn", "peer-cert-allowed-hostname"})) {
+      draft->Warn(flag, "does not protect the peer port, because no URL in --listen-peer-urls uses TLS");
+    }
+  }
+  if (!FlagsInUse(*draft, {"peer-cert-file", "peer-key-file"}).empty()) {
+    TakePeerFiles(draft);
+  } else if (draft->settings.IsOn("peer-auto-tls")) {
+    TakePeerAutoTls(draft);
+  } else {
+    if (listens_with_tls || HasTls(draft->all_peer_urls)) {
+      draft->Fail("a peer URL uses TLS: set --peer-cert-file and --peer-key-file, or --peer-auto-tls");
+    }
+    return false;
+  }
+  if (draft->settings.IsOn("peer-skip-client-san-verification")) {
+    draft->toml.Set("transport", "peer_name_check", Quoted("off"),
+                    draft->Source("peer-skip-client-san-verification"));
+  }
+  return true;
 }
 
 }  // namespace
 
 void TakeTls(Draft* draft) {
-  bool is_encrypted = HasTls(draft->client_urls);
-  if (is_encrypted) {
+  const bool has_client_tls = HasTls(draft->client_urls);
+  if (has_client_tls) {
     TakeClientTls(draft);
-  } else if (!draft->settings.Value("cert-file").empty()) {
-    draft->Warn("cert-file", "no effect: no URL for clients is https://");
+  } else {
+    for (const std::string_view flag :
+         FlagsInUse(*draft, {"cert-file", "auto-tls", "client-cert-auth", "trusted-ca-file",
+                             "client-crl-file", "client-cert-allowed-cn", "client-cert-allowed-hostname"})) {
+      draft->Warn(flag, "no effect: no client listener uses TLS");
+    }
   }
-  const std::vector<std::string> urls = draft->settings.List("listen-peer-urls");
-  if (HasTls(urls) || HasTls(draft->all_peer_urls)) {
-    is_encrypted = true;
-    TakePeerTls(draft);
-  } else if (!draft->settings.Value("peer-cert-file").empty()) {
-    draft->Warn("peer-cert-file", "no effect: no URL of a member is https://");
-  }
-  if (!is_encrypted) return;
-  if (draft->settings.Value("tls-min-version") == "TLS1.3") {
-    draft->toml.Set("auth-mtls", "min_version", Quoted("1.3"), draft->Source("tls-min-version"));
-  }
-  std::vector<std::string> ciphers = draft->settings.List("cipher-suites");
-  for (std::string& name : ciphers) name = CipherName(draft, name);
-  std::string all;
-  for (const std::string& name : ciphers) all += (all.empty() ? "" : ":") + name;
-  if (!all.empty()) draft->toml.Set("auth-mtls", "ciphers", Quoted(all), draft->Source("cipher-suites"));
+  const bool has_peer_tls = TakePeerTls(draft);
+  TakeProtocol(draft, has_client_tls || has_peer_tls);
 }
 
 }  // namespace keyway::etcd_flags

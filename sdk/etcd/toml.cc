@@ -36,6 +36,12 @@ std::string Key(std::string_view key) {
   return is_bare ? std::string(key) : Quoted(key);
 }
 
+// A source may contain a file name, which must not end the comment or make the file invalid UTF-8.
+std::string Comment(std::string source) {
+  std::replace_if(source.begin(), source.end(), [](char c) { return c < ' ' || c > '~'; }, '?');
+  return source.empty() ? "" : "  # " + source;
+}
+
 }  // namespace
 
 std::string Quoted(std::string_view text) {
@@ -76,7 +82,7 @@ std::string Toml::Text() const {
     text += "\n" + std::string(kSections[i].header) + "\n";
     if (!kSections[i].plugin.empty()) text += "plugin = " + Quoted(kSections[i].plugin) + "\n";
     for (const Line& line : sections_[i]) {
-      text += Key(line.key) + " = " + line.literal + (line.source.empty() ? "" : "  # " + line.source) + "\n";
+      text += Key(line.key) + " = " + line.literal + Comment(line.source) + "\n";
     }
   }
   return text;

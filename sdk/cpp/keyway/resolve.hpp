@@ -126,9 +126,11 @@ inline std::vector<Address> FindAbsoluteNameInHostsFile(ares_channel channel, co
 }
 
 // [control] Blocks for at most about six seconds. Empty: `*error` says why. `maybe_servers` is for
-// tests: name servers instead of the system's, "127.0.0.1:5353".
+// tests: name servers instead of the system's, "127.0.0.1:5353". `*maybe_is_absent` tells an answer that
+// the name has no address from a failed lookup.
 inline std::vector<Address> ResolveHost(const std::string& host, uint16_t port, std::string* error,
-                                        const char* maybe_servers = nullptr) {
+                                        const char* maybe_servers = nullptr,
+                                        bool* maybe_is_absent = nullptr) {
   std::vector<Address> numeric(1);
   // c-ares asks the name servers for an address, too, and waits for them.
   if (NumericAddress(Url{.host = host, .port = port}, &numeric[0])) return numeric;
@@ -146,6 +148,10 @@ inline std::vector<Address> ResolveHost(const std::string& host, uint16_t port, 
   };
   int status = resolve_detail::Ask(maybe_servers, ask, &query.is_done);
   if (status == ARES_SUCCESS) status = query.status;
+  if (maybe_is_absent != nullptr) {
+    *maybe_is_absent = query.addresses.empty() &&
+                       (status == ARES_SUCCESS || status == ARES_ENOTFOUND || status == ARES_ENODATA);
+  }
   if (status != ARES_SUCCESS) {
     query.addresses.clear();
     *error = ares_strerror(status);
@@ -153,6 +159,38 @@ inline std::vector<Address> ResolveHost(const std::string& host, uint16_t port, 
     *error = "the name has no address";
   }
   return query.addresses;
+}
+
+// Returns the names of an IP address, from the hosts file or from DNS. Blocks like ResolveHost(). `*is_answered` is false
+// if the lookup failed.
+inline std::vector<std::string> ResolveNames(const Address& address, bool* is_answered) {
+  struct Answer {
+    bool is_done = false;
+    int status = ARES_SUCCESS;
+    std::vector<std::string> names;
+  } answer;
+  const auto done = [](void* raw, int status, int, hostent* host) {
+    auto* const to = static_cast<Answer*>(raw);
+    to->is_done = true;
+    to->status = status;
+    if (status != ARES_SUCCESS) return;
+    if (host->h_name != nullptr) to->names.emplace_back(host->h_name);
+    for (char** name = host->h_aliases; name != nullptr && *name != nullptr; ++name)
+      to->names.emplace_back(*name);
+  };
+  const auto ask = [&](ares_channel channel) {
+    const auto& in4 = reinterpret_cast<const sockaddr_in*>(&address.storage)->sin_addr;
+    const auto& in6 = reinterpret_cast<const sockaddr_in6*>(&address.storage)->sin6_addr;
+    if (address.storage.ss_family == AF_INET) {
+      ares_gethostbyaddr(channel, &in4, sizeof in4, AF_INET, done, &answer);
+    } else {
+      ares_gethostbyaddr(channel, &in6, sizeof in6, AF_INET6, done, &answer);
+    }
+  };
+  *is_answered =
+      resolve_detail::Ask(nullptr, ask, &answer.is_done) == ARES_SUCCESS &&
+      (answer.status == ARES_SUCCESS || answer.status == ARES_ENOTFOUND || answer.status == ARES_ENODATA);
+  return answer.names;
 }
 
 // Where a service is, by a name's SRV records.
@@ -185,7 +223,7 @@ inline std::vector<ServiceHost> ResolveService(const std::string& name, std::str
   };
   constexpr int kInternet = 1, kSrv = 33;  // RFC 1035, RFC 2782.
   const auto ask = [&](ares_channel channel) {
-    ares_query(channel, name.c_str(), kInternet, kSrv, done, &answer);
+    ares_search(channel, name.c_str(), kInternet, kSrv, done, &answer);  // With the search list, as Go.
   };
   int status = resolve_detail::Ask(maybe_servers, ask, &answer.is_done);
   if (status == ARES_SUCCESS) status = answer.status;

@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "data_dir.h"
+
+#include <algorithm>
+#include <cerrno>
+#include <cstring>
+#include <filesystem>
+#include <random>
+#include <utility>
+
+#include "config_file.h"
+#include "discovery.h"
+#include "keyway/files.hpp"
+#include "keyway/replace_file.hpp"
+#include "self_signed.h"
+#include "toml.h"
+
+namespace keyway::etcd_flags {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr char kInitialClusterFile[] = "/initial-cluster.yaml";
+constexpr char kDnsFile[] = "/members-of-dns";
+constexpr char kMemberStampFile[] = "/member/keyway-stamp";
+constexpr char kExpectedStampsFile[] = "/member-stamp";
+constexpr size_t kSmallFileBytesMax = 4096;
+
+bool Exists(const std::string& path) {
+  std::error_code failure;
+  return fs::exists(fs::symlink_status(path, failure));
+}
+
+// Whether the directory has an entry that `matches`. A path that exists and cannot be listed gives `if_unreadable`.
+template <typename Predicate>
+bool HasEntry(const std::string& directory, bool if_unreadable, Predicate matches) {
+  std::error_code failure;
+  for (fs::directory_iterator it(directory, failure); !failure && it != fs::directory_iterator();
+       it.increment(failure)) {
+    if (matches(it->path())) return true;
+  }
+  return failure && if_unreadable && Exists(directory);
+}
+
+bool HasData(const std::string& directory) {
+  return HasEntry(directory, true, [](const fs::path& entry) { return entry.filename() != "lost+found"; });
+}
+
+bool HasEtcdWal(const std::string& directory) {
+  return HasEntry(directory, false, [](const fs::path& entry) { return entry.extension() == ".wal"; });
+}
+
+std::vector<std::string> ReadLines(const std::string& path) {
+  std::string text;
+  return ReadNamedFile(path, kSmallFileBytesMax, &text).empty() ? Split(text, '\n')
+                                                                : std::vector<std::string>();
+}
+
+std::string WriteText(const std::string& path, const std::string& text) {
+  return ReplaceFile(path, text) ? "" : "cannot write " + path + ": " + std::strerror(errno);
+}
+
+std::string MakeDirectory(const std::string& path) {
+  std::error_code failure;
+  fs::create_directories(path, failure);
+  return failure ? "cannot create the directory " + path + ": " + failure.message() : "";
+}
+
+}  // namespace
+
+DataDir::DataDir(std::string path, std::string wal_dir)
+    : path_(std::move(path)), wal_dir_(std::move(wal_dir)) {
+  history_.is_initialized = HasData(path_ + "/storage") || (wal_dir_.empty() && HasData(path_ + "/log"));
+  if (!history_.is_initialized) return;
+  Settings last;
+  if (ReadConfigFile(path_ + kInitialClusterFile, &last).exit_code == 0) {
+    history_.last_start = {last.Value("initial-cluster"), last.Value("initial-cluster-state"),
+                           last.Value("initial-cluster-token")};
+  }
+  std::string token;
+  if (ReadNamedFile(path_ + "/" + kTokenFile, kSmallFileBytesMax, &token).empty())
+    history_.accepted_token = token;
+  if (!Recall(path_ + kDnsFile, &history_.from_dns)) history_.from_dns = {};
+}
+
+std::string DataDir::Check() const {
+  if (Exists(path_ + "/member/snap") || HasEtcdWal(path_ + "/member/wal")) {
+    return path_ +
+           " holds the data of an etcd, which Keyway does not open or change. To import it, choose another "
+           "--data-dir, write keyway.toml with --print-config, and run: keywayctl import " +
+           path_ + " --config keyway.toml";
+  }
+  if (!wal_dir_.empty() && HasEtcdWal(wal_dir_)) {
+    return "--wal-dir " + wal_dir_ + " holds the write-ahead log of an etcd. Choose an empty directory";
+  }
+  const std::string expected_path = path_ + kExpectedStampsFile;
+  if (!history_.is_initialized || !Exists(expected_path)) return "";
+  const std::vector<std::string> expected = ReadLines(expected_path),
+                                 found = ReadLines(path_ + kMemberStampFile);
+  if (!found.empty() && std::count(expected.begin(), expected.end(), found[0]) != 0) return "";
+  return path_ + "/member was " + (found.empty() ? "removed, emptied or made unreadable" : "replaced") +
+         " after the last start. Unlike etcd, Keyway keeps its data outside member/, so the old data is "
+         "still in " +
+         path_ + ". To start without the old data, move or empty all of " + path_ +
+         (wal_dir_.empty() ? "" : " and " + wal_dir_) +
+         ". To restore a backup, run keywayctl snapshot restore with an empty --data-dir. To keep the old "
+         "data, "
+         "delete " +
+         expected_path;
+}
+
+std::string DataDir::Prepare(const Plan& plan) {
+  for (const std::string& path : {ConfigPath(), path_ + "/fixtures", path_}) {
+    if (!Exists(path)) created_.push_back(path);
+  }
+  std::string error = MakeDirectory(path_);
+  std::error_code ignored;
+  if (!history_.is_initialized) {  // These would tie a new member to the cluster of an earlier attempt.
+    for (const char* name : {kTokenFile, "members-of-dns"}) fs::remove(path_ + "/" + name, ignored);
+  }
+  const bool has_new_token =
+      !history_.last_start.token.empty() && history_.last_start.token != plan.initial_cluster.token;
+  for (SelfSigned certificate : plan.certificates) {
+    certificate.is_renewed = certificate.is_for_members && (!history_.is_initialized || has_new_token);
+    if (error.empty()) error = MakeCertificate(certificate);
+  }
+  if (!error.empty()) return error;
+  return WriteText(ConfigPath(),
+                   "# Generated from etcd's flags at every start. Changes to this file are lost.\n"
+                   "# See /usr/share/doc/keyway/start/etcd-drop-in.md.\n" +
+                       plan.toml);
+}
+
+void DataDir::Rollback() const {
+  std::error_code ignored;
+  for (const std::string& path : created_) {
+    if (path == path_) {
+      fs::remove(path, ignored);  // This fails if another process has put something there.
+    } else {
+      fs::remove_all(path, ignored);
+    }
+  }
+}
+
+std::string DataDir::Commit(const Plan& plan) const {
+  if (!plan.from_dns.members.empty() && !Remember(plan.from_dns, path_ + kDnsFile)) {
+    return "cannot write " + path_ + kDnsFile + ": " + std::strerror(errno);
+  }
+  const InitialCluster& initial = plan.initial_cluster;
+  const std::string error =
+      WriteText(path_ + kInitialClusterFile, "initial-cluster: " + Quoted(initial.members) +
+                                                 "\ninitial-cluster-state: " + Quoted(initial.state) +
+                                                 "\ninitial-cluster-token: " + Quoted(initial.token) + "\n");
+  return error.empty() ? RenewStamp() : error;
+}
+
+std::string DataDir::RenewStamp() const {
+  std::random_device random;
+  const std::string stamp = std::to_string(random()) + "-" + std::to_string(random()) + "\n";
+  const std::vector<std::string> old = ReadLines(path_ + kMemberStampFile);
+  std::string error = MakeDirectory(path_ + "/member");
+  if (error.empty() && !old.empty()) error = WriteText(path_ + kExpectedStampsFile, stamp + old[0] + "\n");
+  if (!error.empty()) return error;
+  error =
+      WriteText(path_ + kMemberStampFile,
+                stamp +
+                    "Keyway keeps its data in the parent directory. A copy of member/ is not a backup: use "
+                    "keywayctl snapshot save.\n");
+  return error.empty() ? WriteText(path_ + kExpectedStampsFile, stamp) : error;
+}
+
+}  // namespace keyway::etcd_flags

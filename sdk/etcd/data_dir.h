@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The files that this program keeps in the data directory, beside keywayd's storage/ and log/:
+//
+//   keyway.toml           The configuration of the current start.
+//   initial-cluster.yaml  The --initial-* values of the last start, as an etcd configuration file.
+//   cluster-token         The token that a peer has accepted. transport-tcp writes it.
+//   members-of-dns        The answer of --discovery-srv at the first start.
+//   fixtures/             Generated certificates.
+//   member/keyway-stamp   A line with a random stamp, followed by a note for operators.
+//   member-stamp          The stamps that member/keyway-stamp may have, one on each line.
+//
+// etcd keeps its data in member/, and runbooks delete, move or replace that directory. The stamps reveal this, so that
+// the node refuses to start instead of serving the old data. Each start draws a new stamp. member-stamp lists the old and
+// the new stamp while the other file is replaced, so a crash at any point leaves a matching pair. A directory without
+// member-stamp comes from a restore or from an older version, and is accepted.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "config.h"
+
+namespace keyway::etcd_flags {
+
+// Methods that return a string return an error message, or an empty string on success.
+class DataDir {
+ public:
+  // `wal_dir` may be empty. The constructor only reads.
+  DataDir(std::string path, std::string wal_dir);
+
+  const History& history() const { return history_; }
+  std::string ConfigPath() const { return path_ + "/keyway.toml"; }
+
+  // Refuses the data of a real etcd, and data whose member/ directory was removed or replaced.
+  std::string Check() const;
+  // Creates the directory and writes the certificates and keyway.toml.
+  std::string Prepare(const Plan& plan);
+  // Records the start. This is the last step before keywayd runs.
+  std::string Commit(const Plan& plan) const;
+  // Removes the files that Prepare() created.
+  void Rollback() const;
+
+ private:
+  std::string RenewStamp() const;
+
+  const std::string path_;
+  const std::string wal_dir_;
+  History history_;
+  std::vector<std::string> created_;
+};
+
+}  // namespace keyway::etcd_flags

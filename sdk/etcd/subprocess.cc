@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "subprocess.h"
+
+#include <fcntl.h>
+#include <spawn.h>
+#include <sys/mman.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <csignal>
+#include <cstring>
+#include <filesystem>
+
+namespace keyway::etcd_flags {
+namespace {
+
+std::vector<char*> PointersTo(std::vector<std::string>* words) {
+  std::vector<char*> pointers;
+  pointers.reserve(words->size() + 1);
+  for (std::string& word : *words) pointers.push_back(word.data());
+  pointers.push_back(nullptr);
+  return pointers;
+}
+
+std::string ReadAndClose(int fd) {
+  std::string text;
+  if (fd < 0) return text;
+  char buffer[4096];
+  ssize_t count = 0;
+  while ((count = pread(fd, buffer, sizeof buffer, static_cast<off_t>(text.size()))) > 0) {
+    text.append(buffer, static_cast<size_t>(count));
+  }
+  close(fd);
+  return text;
+}
+
+}  // namespace
+
+std::string SiblingPath(const std::string& program) {
+  std::error_code failure;
+  return std::filesystem::read_symlink("/proc/self/exe", failure).parent_path() / program;
+}
+
+std::vector<std::string> CurrentEnvironment() {
+  std::vector<std::string> environment;
+  for (char** line = environ; *line != nullptr; ++line) environment.emplace_back(*line);
+  return environment;
+}
+
+ProgramResult RunSibling(const std::string& program, std::vector<std::string> arguments,
+                         std::vector<std::string> environment) {
+  const std::string path = SiblingPath(program);
+  arguments.insert(arguments.begin(), program);
+  std::signal(SIGCHLD, SIG_DFL);  // An inherited SIG_IGN would discard the exit status.
+  const int output = memfd_create("output", MFD_CLOEXEC), errors = memfd_create("errors", MFD_CLOEXEC);
+  int failure = output < 0 || errors < 0 ? errno : 0;
+  pid_t pid = 0;
+  if (failure == 0) {
+    posix_spawn_file_actions_t actions;
+    posix_spawn_file_actions_init(&actions);
+    posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
+    posix_spawn_file_actions_adddup2(&actions, errors, STDERR_FILENO);
+    posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+    failure = posix_spawn(&pid, path.c_str(), &actions, nullptr, PointersTo(&arguments).data(),
+                          PointersTo(&environment).data());
+    posix_spawn_file_actions_destroy(&actions);
+  }
+  int status = 0;
+  while (failure == 0 && waitpid(pid, &status, 0) < 0) failure = errno == EINTR ? 0 : errno;
+  ProgramResult result = {-1, ReadAndClose(output), ReadAndClose(errors)};
+  if (failure != 0) {
+    result.errors = "cannot run " + path + ": " + std::strerror(failure);
+  } else if (WIFEXITED(status)) {
+    result.exit_code = WEXITSTATUS(status);
+  } else {
+    result.errors += path + " was killed by signal " + std::to_string(WTERMSIG(status));
+  }
+  return result;
+}
+
+}  // namespace keyway::etcd_flags

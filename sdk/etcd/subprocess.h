@@ -1,0 +1,24 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Runs the programs that are installed beside this one.
+#pragma once
+
+#include <string>
+#include <vector>
+
+namespace keyway::etcd_flags {
+
+struct ProgramResult {
+  int exit_code = -1;  // -1 if the program could not be started or was killed.
+  std::string output;
+  std::string errors;
+};
+
+std::string SiblingPath(const std::string& program);
+std::vector<std::string> CurrentEnvironment();
+
+// Runs `program` without a shell and with an empty standard input, and waits until it exits.
+ProgramResult RunSibling(const std::string& program, std::vector<std::string> arguments,
+                         std::vector<std::string> environment);
+
+}  // namespace keyway::etcd_flags

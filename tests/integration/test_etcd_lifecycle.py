@@ -1,0 +1,241 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The life of a member that is started with etcd's flags: first start, restart, join, discovery, runbooks."""
+
+import pathlib
+import re
+import resource
+import shutil
+import socket
+import subprocess
+
+import pytest
+
+from harness import paths, peers, pki
+from harness.client import Client
+from harness.cluster import free_port, wait_until
+from harness.launcher import KEYWAY_ETCD, Launched
+
+JOINED = "established TCP streaming connection with remote peer"
+REMOVED = "the member has been permanently removed from the cluster"
+
+
+class Member:
+    def __init__(self, directory, name, running):
+        self.name, self.data_dir, self._running = name, directory / name, running
+        self.client_port = free_port()
+        self.endpoint = f"127.0.0.1:{self.client_port}"
+        self.peer_url = f"http://127.0.0.1:{free_port()}"
+        self.entry = f"{name}={self.peer_url}"
+
+    def start(self, *flags, program=KEYWAY_ETCD):
+        own = [
+            f"--name={self.name}",
+            f"--data-dir={self.data_dir}",
+            f"--listen-client-urls=http://{self.endpoint}",
+            f"--advertise-client-urls=http://{self.endpoint}",
+            f"--listen-peer-urls={self.peer_url}",
+            f"--initial-advertise-peer-urls={self.peer_url}",
+            "--heartbeat-interval=50",
+            "--election-timeout=250",
+        ]
+        self.run = Launched(self.data_dir.with_suffix(".log"), [*own, *flags], program=program)
+        self._running.append(self.run)
+        return self.run
+
+    def ctl(self, *words):
+        done = subprocess.run(
+            [paths.KEYWAYCTL, f"--endpoints={self.endpoint}", *words], capture_output=True, text=True, env={}
+        )
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def values(self, key=b"k"):
+        with Client(self.endpoint) as client:
+            return [one.value for one in client.get(key, serializable=True).kvs]
+
+
+@pytest.fixture
+def member(tmp_path):
+    running = []
+    yield lambda name: Member(tmp_path, name, running)
+    for run in running:
+        run.kill()
+
+
+@pytest.fixture
+def stopped(member):
+    """A stopped single member whose key k is v."""
+    a = member("a")
+    a.start().wait_ready()
+    a.ctl("put", "k", "v")
+    a.run.kill()
+    return a
+
+
+def test_the_process_keeps_its_name_and_flags(member):
+    run = member("a").start().wait_ready()
+    process = pathlib.Path(f"/proc/{run.process.pid}")
+    assert (process / "comm").read_text() == "etcd\n"
+    assert (process / "cmdline").read_text().split("\0")[:2] == [str(KEYWAY_ETCD), "--name=a"]
+    assert "published local member to cluster through raft" in run.output()
+
+
+def test_the_output_of_member_add_is_enough_to_join(member):
+    a, b = member("a"), member("b")
+    a.start("--initial-cluster-token=secret").wait_ready()
+    a.ctl("put", "k", "v")
+    printed = a.ctl("member", "add", "b", "--learner", f"--peer-urls={b.peer_url}")
+    members = re.search(r'^ETCD_INITIAL_CLUSTER="(.*)"$', printed, re.MULTILINE)[1]
+    b.start(f"--initial-cluster={members}", "--initial-cluster-state=existing").wait_for(JOINED)
+    wait_until("b has the data", lambda: b.values() == [b"v"])
+    assert (b.data_dir / "cluster-token").read_text() == "secret"
+
+    b.run.kill()
+    a.ctl("put", "k", "w")
+    b.start("--initial-cluster-token=other", "--initial-cluster=x=http://127.0.0.1:1")
+    wait_until("b follows after a restart with other flags", lambda: b.values() == [b"w"])
+
+    a.ctl("member", "remove", re.search(r"Member +([0-9a-f]+) added", printed)[1])
+    b.run.wait_for(REMOVED).wait_exit()
+    assert JOINED not in b.start().wait_for(REMOVED).output()
+
+
+def test_a_bootstrapping_member_does_not_adopt_another_token(member):
+    a, b = member("a"), member("b")
+    members = f"--initial-cluster={a.entry},{b.entry}"
+    a.start(members, "--initial-cluster-token=secret")
+    b.start(members).wait_for("token of the node")
+    assert not (a.data_dir / "cluster-token").exists() and not (b.data_dir / "cluster-token").exists()
+
+
+@pytest.mark.parametrize("in_cluster, in_flags", [("127.0.0.1", "localhost"), ("localhost", "127.0.0.1")])
+def test_a_member_joins_under_other_names_of_the_hosts(member, in_cluster, in_flags):
+    a, b = member("a"), member("b")
+    a.start("--initial-cluster=" + a.entry.replace("127.0.0.1", in_cluster)).wait_ready()
+    a.ctl("put", "k", "v")
+    a.ctl("member", "add", "b", "--learner", "--peer-urls=" + b.peer_url.replace("127.0.0.1", in_cluster))
+    members = f"{a.entry},{b.entry}".replace("127.0.0.1", in_flags)
+    b.start(f"--initial-cluster={members}", "--initial-cluster-state=existing")
+    wait_until("b has the data", lambda: b.values() == [b"v"])
+
+
+def test_a_start_with_a_bad_configuration_leaves_nothing_behind(member):
+    a = member("a")
+    run = a.start("--peer-auto-tls", "--auth-token=jwt,sign-method=XS256")
+    assert run.wait_exit() != 0 and "XS256" in run.output()
+    assert not a.data_dir.exists()
+
+
+def test_a_failed_first_start_does_not_fix_the_members(member):
+    a, b = member("a"), member("b")
+    with socket.create_server(("127.0.0.1", a.client_port)):
+        assert a.start().wait_exit() == 1
+    for one in (a, b):
+        one.start(f"--initial-cluster={a.entry},{b.entry}")
+    a.run.wait_ready()
+    assert len(a.ctl("member", "list").splitlines()) == 2
+
+
+def test_a_deleted_member_directory_is_refused(stopped):
+    shutil.rmtree(stopped.data_dir / "member")
+    assert stopped.start().wait_exit() == 1 and "member was removed" in stopped.run.output()
+    (stopped.data_dir / "member-stamp").unlink()  # The message offers this.
+    stopped.start().wait_ready()
+    assert stopped.values() == [b"v"]
+
+
+def test_an_older_copy_of_the_member_directory_is_refused(stopped, tmp_path):
+    shutil.copytree(stopped.data_dir / "member", tmp_path / "copy")
+    stopped.start().wait_ready().kill()
+    shutil.copytree(tmp_path / "copy", stopped.data_dir / "member", dirs_exist_ok=True)
+    assert stopped.start().wait_exit() == 1 and "member was replaced" in stopped.run.output()
+
+
+def test_a_copy_of_the_whole_directory_starts(stopped, tmp_path):
+    shutil.copytree(stopped.data_dir, tmp_path / "copy")
+    stopped.start(f"--data-dir={tmp_path / 'copy'}").wait_ready()
+    assert stopped.values() == [b"v"]
+
+
+def test_the_log_may_be_in_etcds_own_place(member):
+    a = member("a")
+    flag = f"--wal-dir={a.data_dir}/member/wal"
+    a.start(flag).wait_ready()
+    a.ctl("put", "k", "v")
+    a.run.kill()
+    a.start(flag).wait_ready()
+    assert a.values() == [b"v"]
+
+
+@pytest.mark.slow
+def test_a_real_etcd_refuses_the_directory(stopped, need):
+    assert stopped.start(program=need(peers.etcd)).wait_exit() != 0
+    stopped.start().wait_ready()
+    assert stopped.values() == [b"v"]
+
+
+def test_discovery_forms_one_cluster_of_the_registered_size(member):
+    service, a, b, late = (member(name) for name in ("service", "a", "b", "late"))
+    service.start().wait_ready()
+    flags = [f"--discovery-endpoints={service.endpoint}", "--discovery-token=t"]
+    assert a.start(*flags).wait_exit() == 1 and "_config/size" in a.run.output()
+    service.ctl("put", "/_etcd/registry/t/_config/size", "2")
+    a.start(*flags).wait_for("1 of 2 have registered").kill()
+    assert not a.data_dir.exists()
+    a.start(*flags)
+    b.start(*flags).wait_ready()
+    assert len(b.ctl("member", "list").splitlines()) == 2
+    assert late.start(*flags).wait_exit() == 1 and "the cluster is full" in late.run.output()
+
+    service.run.kill()
+    b.run.kill()
+    b.start(*flags).wait_ready()
+
+
+def test_discovery_with_tls_and_a_password(member, tmp_path):
+    authority = pki.Authority(tmp_path, "ca")
+    own = authority.issue("service")
+    service, a = member("service"), member("a")
+    secure = f"127.0.0.1:{free_port()}"
+    service.start(
+        f"--listen-client-urls=http://{service.endpoint},https://{secure}",
+        f"--cert-file={own.cert}",
+        f"--key-file={own.key}",
+        f"--trusted-ca-file={authority.cert}",
+        "--bcrypt-cost=4",
+    ).wait_ready()
+    service.ctl("put", "/_etcd/registry/t/_config/size", "1")
+    for words in ("user add root:pw", "user grant-role root root", "auth enable"):
+        service.ctl(*words.split())
+    a.start(
+        f"--discovery-endpoints={secure}",
+        "--discovery-token=t",
+        f"--discovery-cacert={authority.cert}",
+        f"--discovery-cert={own.cert}",
+        f"--discovery-key={own.key}",
+        "--discovery-user=root",
+        "--discovery-password=pw",
+    ).wait_ready()
+    assert a.entry in service.ctl("--user=root:pw", "get", "--prefix", "/_etcd/registry/t/members/")
+
+
+@pytest.mark.skipif(paths.SANITIZED, reason="sanitizers reserve more address space than the limit")
+@pytest.mark.parametrize("shape", ["endless", "nested", "wide", "aliases"])
+def test_a_hostile_configuration_file_is_refused_in_little_memory(tmp_path, shape):
+    texts = {
+        "nested": "{a: " * 200_000,
+        "wide": "a: [" + "x," * 500_000 + "]",
+        "aliases": f"a: &a {'x' * 500_000}\ncipher-suites: [{'*a,' * 100_000}]",
+    }
+    path = pathlib.Path("/dev/zero")
+    if shape in texts:
+        path = tmp_path / "etcd.yaml"
+        path.write_text(texts[shape])
+    done = subprocess.run(
+        [KEYWAY_ETCD, "--print-config", f"--config-file={path}"],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_AS, (64 << 20, 64 << 20)),
+    )
+    assert done.returncode == 1 and f"cannot read {path}: " in done.stderr
