@@ -15,6 +15,15 @@
 namespace keyway::core {
 namespace {
 
+// Keeps the values of all fields that are logged.
+struct FieldLogger final : Logger {
+  bool Enabled(uint32_t) const override { return true; }
+  void Write(uint32_t, std::string_view, std::string_view, std::span<const kw_field> fields) override {
+    for (const kw_field& field : fields) values.append(ToView(field.value)).append("\n");
+  }
+  std::string values;
+};
+
 class TurnTest : public testing::Test {
  protected:
   TurnTest() { Start(); }
@@ -53,7 +62,7 @@ class TurnTest : public testing::Test {
     while (Turn() || lanes_.waiting() != 0) lanes_.Run();
   }
 
-  NullLogger logger_;
+  FieldLogger logger_;
   std::optional<MetricsRegistry> metrics_;
   MemoryStore store_;
   MemoryLog log_;
@@ -63,6 +72,20 @@ class TurnTest : public testing::Test {
   uint64_t now_ns_ = 1'000'000'000;
   std::optional<Core> core_;
 };
+
+TEST_F(TurnTest, AFrameOfANewerPeerProtocolIsRefusedByName) {
+  std::string frame;
+  EncodeFrameHeader({.cluster_id = core_->membership().cluster_id(), .from = 2, .to = core_->member_id()},
+                    &frame);
+  frame[0] = static_cast<char>(kPeerProtocol + 1);
+
+  core_->OnFrame(2, frame);
+
+  const std::string named = "uses peer protocol " + std::to_string(kPeerProtocol + 1);
+  EXPECT_NE(logger_.values.find(named), std::string::npos) << logger_.values;
+  EXPECT_TRUE(sent_.Take().empty());
+  EXPECT_FALSE(core_->failed());
+}
 
 TEST_F(TurnTest, AWriteIsAnsweredOnlyWhenTheLogHasIt) {
   AskedPut put("k");

@@ -56,6 +56,34 @@ TEST_F(PeersTest, HearsAMemberOnceItHasShownWhoItIs) {
   EXPECT_FALSE(peers_.IsHeard(From(2, FrameKind::kRaft, 12, 78)));  // Another process.
 }
 
+TEST_F(PeersTest, AMemberThatIsRolledBackStopsCountingAsUpgraded) {
+  peers_.OnConnection(2, true);
+  Hello upgraded = Knowing();
+  upgraded.versions = VersionReport{.supported = 2};
+  Hear(From(2, FrameKind::kHello), upgraded);
+  EXPECT_EQ(peers_.VersionsOf(2).report.supported, 2u);
+  EXPECT_TRUE(peers_.VersionsOf(2).is_current);
+
+  peers_.OnConnection(2, false);
+  peers_.OnConnection(2, true);
+  EXPECT_FALSE(peers_.VersionsOf(2).is_current);
+
+  Hear(From(2, FrameKind::kHello, 12, 78), Knowing());
+  EXPECT_EQ(peers_.VersionsOf(2).report.supported, 1u);
+}
+
+TEST_F(PeersTest, AMemberOfStoreFormat1IsNotHeard) {
+  std::string body;
+  PutFixed64(&body, 11);
+  PutFixed32(&body, 0);
+  for (int i = 0; i < 2; ++i) {
+    Reader reader(body);
+    peers_.OnHello(From(2, FrameKind::kHello, 12, 0), &reader);
+    member_.Run();
+  }
+  EXPECT_FALSE(peers_.IsHeard(From(2, FrameKind::kRaft, 12, 0)));
+}
+
 // Ids stand in every reply to a client.
 TEST_F(PeersTest, AStrangerIsNotHeardAndCausesNoMoreThanAQuestion) {
   EXPECT_FALSE(peers_.IsHeard(From(9)));

@@ -106,6 +106,20 @@ TEST_F(SnapshotTransfer, BringsTheStateAndItsPlaceInTheLog) {
   EXPECT_EQ(Counted("success"), std::pair(uint64_t{1}, uint64_t{1}));
 }
 
+TEST_F(SnapshotTransfer, OfANewerClusterVersionIsRefusedByNameBeforeTheStateIsDiscarded) {
+  applied_.cluster_version = kClusterVersionNewest + 1;
+  Store();
+  const auto tables = follower_.store.tables[kTableRevisions];
+  sender_.Start(2);
+  Carry();
+
+  EXPECT_EQ(follower_.self.failure_reason(), FailureReason::kFormatTooNew);
+  const std::string named = "has cluster version " + std::to_string(applied_.cluster_version);
+  EXPECT_NE(follower_.self.failure().find(named), std::string::npos) << follower_.self.failure();
+  EXPECT_EQ(begun_, 0);
+  EXPECT_EQ(follower_.store.tables[kTableRevisions], tables);
+}
+
 // A crash in the middle must find out that the engine holds a part only.
 // A follower with a slow disk kept the leader's old pages, until the leader's disk was full.
 TEST_F(SnapshotTransfer, EndsWhenTheLogDoesNotGoOnAfterItAnyMore) {
