@@ -24,7 +24,7 @@ inline constexpr int kUnreadable = -30600;
 extern constinit thread_local uintptr_t bad_address;
 
 // Once for the process, and once for each environment. The one change that a plugin may make to signals, since it hands on
-// those of others: docs/plugin-author/threads.md.
+// those of others: docs/extend/threads.md.
 void InstallMapGuard();
 void InstallMapGuard(MDB_env* environment);
 
