@@ -66,7 +66,9 @@ def test_wildcards_cover_both_ip_families(make_node):
     hosts = [["0.0.0.0"], ["[::]"], [""], ["0.0.0.0", "[::]"], ["0.0.0.0", "[::1]"]]
     ports = [free_port() for _ in hosts]
     node = make_node()
-    node.more_client_urls = [f"http://{host}:{port}" for port, some in zip(ports, hosts, strict=True) for host in some]
+    node.more_client_urls = [
+        f"http://{host}:{port}" for port, some in zip(ports, hosts, strict=True) for host in some
+    ]
     start(node)
     for port in ports:
         assert [status_of(port, address=address) for address in ("127.0.0.1", "::1")] == [200, 200]
@@ -116,7 +118,9 @@ def test_the_json_gateway_can_be_disabled(make_node):
 
 def test_advertised_names_are_allowed_hosts(make_node):
     def advertise(text):
-        return text.replace("advertise_client_urls = [", 'advertise_client_urls = ["http://db1.example.test.:1", ')
+        return text.replace(
+            "advertise_client_urls = [", 'advertise_client_urls = ["http://db1.example.test.:1", '
+        )
 
     port = start(make_node(edit=advertise)).client_port
     expected = {"db1.example.test": 200, f"DB1.example.test.:{port}": 200, "db2.example.test": 421}
@@ -138,7 +142,12 @@ def test_zero_streams_means_no_limit(make_node):
 
 
 def jwt_options(method, key):
-    return ['tokens = "jwt"', f'jwt_method = "{method}"', f'jwt_private_key_file = "{key}"', 'token_ttl = "168h"']
+    return [
+        'tokens = "jwt"',
+        f'jwt_method = "{method}"',
+        f'jwt_private_key_file = "{key}"',
+        'token_ttl = "168h"',
+    ]
 
 
 def test_jwt_claims_must_have_the_right_type(make_node, tmp_path):
@@ -149,7 +158,9 @@ def test_jwt_claims_must_have_the_right_type(make_node, tmp_path):
         message = encode(b'{"alg":"HS256"}') + b"." + encode(json.dumps({**issued, **claims}).encode())
         token = message + b"." + encode(hmac.digest(b"short", message, hashlib.sha256))
         try:
-            return bool(node.client.KV.Range(rpc.RangeRequest(key=b"a"), metadata=[("token", token.decode())]))
+            return bool(
+                node.client.KV.Range(rpc.RangeRequest(key=b"a"), metadata=[("token", token.decode())])
+            )
         except grpc.RpcError as error:
             assert error.details() == "etcdserver: invalid auth token"
             return False
@@ -184,4 +195,6 @@ def test_passwords_are_hashed_at_normal_priority(make_node):
     node.client.Auth.UserAdd(rpc.AuthUserAddRequest(name="root", password="secret"))
     tasks = pathlib.Path(f"/proc/{node.pid}/task").iterdir()
     hashing = [int(task.name) for task in tasks if (task / "comm").read_text() == "auth-password\n"]
-    assert {os.getpriority(os.PRIO_PROCESS, task) for task in hashing} == {os.getpriority(os.PRIO_PROCESS, node.pid)}
+    assert {os.getpriority(os.PRIO_PROCESS, task) for task in hashing} == {
+        os.getpriority(os.PRIO_PROCESS, node.pid)
+    }
