@@ -59,7 +59,7 @@ def test_list_matches_a_running_node(interface, make_cluster):
     assert metrics.items() - {(name, metric.type) for name, metric in interface.metrics.items()} == set()
     assert get("/no/such/route")[0] == get("/v3/kv/no-such-route")[0] == 404
     assert [route for route in interface.routes if not route.endswith("/") and get(route)[0] == 404] == []
-    logged = re.findall(r'^\S+ [A-Z]+ +"?(.*?)"? \w+=', node.log(), re.MULTILINE)
+    logged = re.findall(r'^\S+ [A-Z]+ +"?(.*?)"? [\w-]+=', node.log(), re.MULTILINE)
     assert "node_starting" in logged
     assert set(logged) - set(interface.events) == set()
 

@@ -345,4 +345,5 @@ def test_keywayd_joins_with_the_output_of_member_add_and_the_token(make_cluster)
     config = config.replace("[cluster]\n", f'[cluster]\ntoken = "{cluster.token}"\n')
     new.config = lambda: config + f'[[api]]\nplugin = "api-etcd"\nlisten = ["{new.client_url}"]\n'
     new.start()
-    wait_until("it has the data", lambda: ctl(new, "get", "k", "--serializable") == "k\nv\n", interval=0.1)
+    wait_until("the new member is ready", lambda: "ready to serve client requests" in new.log())
+    assert ctl(new, "get", "k", "--serializable") == "k\nv\n"
