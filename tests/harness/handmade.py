@@ -11,31 +11,14 @@ from harness.cluster import free_port
 _numbers = itertools.count(1)
 
 
-def issue(authority, subject, *extensions):
+def issue(authority, subject, *extensions, is_rsa=False):
     """Returns a pki.Certificate with exactly these extensions. `authority` is a pki.Authority or a Certificate."""
     stem = authority.cert.parent / f"handmade-{next(_numbers)}"
     made = pki.Certificate(stem.with_suffix(".pem"), stem.with_suffix(".key"))
     signing_key = getattr(authority, "key", None) or authority.directory / f"{authority.name}-key.pem"
-    command = [
-        "openssl",
-        "req",
-        "-x509",
-        "-config",
-        "/dev/null",
-        "-newkey",
-        "ec",
-        "-nodes",
-        "-days",
-        "2",
-    ]
-    command += [
-        "-pkeyopt",
-        "ec_paramgen_curve:P-256",
-        "-CA",
-        authority.cert,
-        "-CAkey",
-        signing_key,
-    ]
+    command = ["openssl", "req", "-x509", "-config", "/dev/null", "-nodes", "-days", "2"]
+    command += ["-newkey", "rsa:2048"] if is_rsa else ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
+    command += ["-CA", authority.cert, "-CAkey", signing_key]
     command += ["-subj", subject, "-keyout", made.key, "-out", made.cert]
     for extension in extensions:
         command += ["-addext", extension]

@@ -66,7 +66,7 @@ def test_only_the_extended_key_usage_counts(serve, ca):
         "extendedKeyUsage=anyExtendedKeyUsage",
         "nsCertType=server",
     ):
-        assert put_as(node, ca, issue(ca, "/CN=client", extension)) == "OK", extension
+        assert put_as(node, ca, issue(ca, "/CN=client", extension, is_rsa=True)) == "OK", extension
     for extension in (SERVER, "extendedKeyUsage=codeSigning"):
         assert put_as(node, ca, issue(ca, "/CN=client", extension)) != "OK", extension
 
@@ -82,6 +82,34 @@ def test_an_intermediate_ca_restricts_the_usage_and_a_leaf_is_no_ca(serve, ca):
         leaf = issue(issuer, "/CN=client", CLIENT)
         leaf.cert.write_text(leaf.cert.read_text() + issuer.cert.read_text())
         assert (put_as(node, ca, leaf) == "OK") == is_accepted, extensions
+
+
+def test_a_certificate_may_have_the_subject_of_its_ca(serve, ca, tmp_path):
+    no_key_ids = ("authorityKeyIdentifier=none", "subjectKeyIdentifier=none")
+    good, revoked = (issue(ca, "/CN=ca", CLIENT, *no_key_ids) for _ in range(2))
+    foreign = issue(pki.Authority(tmp_path / "foreign", "ca"), "/CN=ca", CLIENT, *no_key_ids)
+    ca.revoke(revoked)
+    (tmp_path / "crl.pem").write_text(ca.list_text())
+
+    node = serve(crl_file=tmp_path / "crl.pem")
+
+    assert put_as(node, ca, good) == "OK"
+    for refused in (
+        revoked,
+        foreign,
+        issue(ca, "/CN=ca", SERVER, *no_key_ids),
+        issue(good, "/CN=ca", *no_key_ids),
+    ):
+        assert put_as(node, ca, refused) != "OK"
+
+
+def test_name_constraints_apply_to_sans_and_not_to_the_cn(serve, ca):
+    node = serve()
+    issuer = issue(ca, "/CN=issuer", "basicConstraints=CA:TRUE", "nameConstraints=permitted;DNS:example.com")
+    for extension, is_accepted in [(CLIENT, True), ("subjectAltName=DNS:app.other.org", False)]:
+        leaf = issue(issuer, "/CN=app.other.org", extension)
+        leaf.cert.write_text(leaf.cert.read_text() + issuer.cert.read_text())
+        assert (put_as(node, ca, leaf) == "OK") == is_accepted, extension
 
 
 def test_the_last_cn_is_the_user_and_without_one_the_client_is_anonymous(serve, ca):

@@ -156,7 +156,7 @@ REFUSED_FILES = {
         f"[node.{'x' * 500_000}]\n" + "".join(f"k{n}=1\n" for n in range(9000)),
         "longer than 1024",
     ),
-    "oversized": ("#" * (2 << 20), "larger than 1 MiB"),
+    "oversized": ("#" * (2 << 20), "larger than the limit of 1 MiB"),
     "UTF-16": ("[node]".encode("utf-16"), "save it as UTF-8"),
     "[[auth]] after [auth]": (
         "[auth]\n[[auth]] # x",

@@ -288,7 +288,7 @@ inline bool IsChainRevoked(X509_STORE_CTX* context) {
       // Successive CAs often share a name, so the signature decides. The issuer of the trust anchor is not known.
       is_revoked = X509_CRL_get0_by_cert(list, &entry, certificate) == 1 &&
                    (i + 1 < length ? X509_CRL_verify(list, X509_get0_pubkey(sk_X509_value(chain, i + 1))) == 1
-                                   : X509_self_signed(certificate, 0) != 1 ||
+                                   : X509_self_signed(certificate, 1) != 1 ||
                                          X509_CRL_verify(list, X509_get0_pubkey(certificate)) == 1);
     }
     sk_X509_CRL_pop_free(lists, X509_CRL_free);
@@ -303,7 +303,32 @@ inline bool AllowsUsage(X509* certificate, uint32_t usage) {
   return (X509_get_extended_key_usage(certificate) & (usage | XKU_ANYEKU)) != 0;
 }
 
-// A verify callback that accepts the host name forms that Go accepts and OpenSSL does not.
+// Returns whether a valid and unrestricted CA of the store has signed the leaf. OpenSSL takes a leaf with the subject
+// of its CA and no authority key identifier for self-signed, and does not look for the CA.
+inline bool IsSignedByNamesake(X509_STORE_CTX* context) {
+  constexpr int kSignatureBitsMin = 112;
+  X509* const leaf = X509_STORE_CTX_get0_cert(context);
+  int bits = 0;
+  if (X509_get_signature_info(leaf, nullptr, nullptr, &bits, nullptr) != 1 || bits < kSignatureBitsMin)
+    return false;
+  const X509_VERIFY_PARAM* const parameters = X509_STORE_CTX_get0_param(context);
+  ERR_set_mark();
+  STACK_OF(X509)* const candidates = X509_STORE_CTX_get1_certs(context, X509_get_issuer_name(leaf));
+  bool is_signed = false;
+  for (int i = 0; i < sk_X509_num(candidates) && !is_signed; ++i) {
+    X509* const issuer = sk_X509_value(candidates, i);
+    is_signed =
+        X509_check_ca(issuer) != 0 && X509_get_ext_by_NID(issuer, NID_name_constraints, -1) < 0 &&
+        (X509_get_extension_flags(issuer) & (EXFLAG_XKUSAGE | EXFLAG_CRITICAL)) == 0 &&
+        X509_cmp_timeframe(parameters, X509_get0_notBefore(issuer), X509_get0_notAfter(issuer)) == 0 &&
+        X509_verify(leaf, X509_get0_pubkey(issuer)) == 1;
+  }
+  sk_X509_pop_free(candidates, X509_free);
+  ERR_pop_to_mark();
+  return is_signed;
+}
+
+// A verify callback that accepts the host name forms and subjects that Go accepts and OpenSSL does not.
 inline int VerifyCallback(int is_ok, X509_STORE_CTX* context) {
   if (is_ok == 1) return 1;
   const int error = X509_STORE_CTX_get_error(context);
@@ -317,6 +342,8 @@ inline int VerifyCallback(int is_ok, X509_STORE_CTX* context) {
     char* const ip = X509_VERIFY_PARAM_get1_ip_asc(expected);
     is_accepted = ip != nullptr && MatchesHost(leaf, ip);
     OPENSSL_free(ip);
+  } else if (error == X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT) {
+    is_accepted = IsSignedByNamesake(context);
   }
   if (is_accepted) X509_STORE_CTX_set_error(context, X509_V_OK);
   return is_accepted ? 1 : 0;
@@ -343,6 +370,8 @@ inline bool FillStore(X509_STORE* store, kw_slice roots, kw_slice lists, std::st
     return false;
   }
   X509_STORE_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN);
+  // A CN is not a host name, so the DNS name constraints of a CA do not apply to it.
+  X509_VERIFY_PARAM_set_hostflags(X509_STORE_get0_param(store), X509_CHECK_FLAG_NEVER_CHECK_SUBJECT);
   if (lists.len == 0) {
     ERR_clear_error();
     return true;
