@@ -31,7 +31,7 @@ GENERAL = {
     "heartbeat-interval": ([10, 20], [0, -1, 1000, "20ms"]),
     "snapshot-count": ([0, 100_000, 2**63], [-1, "many"]),
     "snapshot-catchup-entries": ([0, 100], [-5]),
-    "quota-backend-bytes": ([0, -1, 2**33, 2**62], [2**63, "8Gi"]),
+    "quota-backend-bytes": ([0, -1, 2**33, 2**34], [2**63, "8Gi"]),
     "max-txn-ops": ([1, 10_000_000], [-1, 1.5]),
     "max-request-bytes": ([4096, 2**25], [-1]),
     "max-concurrent-streams": ([0, 100, 2**32 - 1], [2**32]),

@@ -10,7 +10,7 @@ import subprocess
 from harness import paths, peers
 
 RELEASE_0_1 = "9c961b27"
-TARGETS = ["node", "auth-password", "auth-mtls"]
+TARGETS = ["node", "auth-password", "auth-mtls", "keyway-etcd"]
 
 
 def build_release(commit: str = RELEASE_0_1) -> pathlib.Path:

@@ -10,7 +10,7 @@ import subprocess
 
 import pytest
 
-from harness import paths, peers, pki
+from harness import paths, peers, pki, releases
 from harness.client import Client
 from harness.cluster import free_port, wait_until
 from harness.launcher import KEYWAY_ETCD, Launched
@@ -172,6 +172,39 @@ def test_a_real_etcd_refuses_the_directory(stopped, need):
     assert stopped.start(program=need(peers.etcd)).wait_exit() != 0
     stopped.start().wait_ready()
     assert stopped.values() == [b"v"]
+
+
+@pytest.mark.slow
+def test_the_launcher_of_release_0_1_shares_directories_and_clusters(member, need):
+    old = need(releases.build_release) / "bin" / "keyway-etcd"
+    a, b = member("a"), member("b")
+    flags = [f"--initial-cluster={a.entry},{b.entry}", "--initial-cluster-token=secret"]
+    a.start(*flags, program=old)
+    b.start(*flags, program=old).wait_ready()
+    for value, program in (("upgraded", KEYWAY_ETCD), ("rolled back", old), ("upgraded again", KEYWAY_ETCD)):
+        b.ctl("put", "k", value)
+        b.run.kill()
+        b.start(*flags, program=program).wait_ready()
+        wait_until("b has the value", lambda value=value: b.values() == [value.encode()])
+
+
+@pytest.mark.parametrize("allowed, forms", [("a,b", True), ("a", False)])
+def test_peer_cert_allowed_cn_is_enforced(member, tmp_path, allowed, forms):
+    authority = pki.Authority(tmp_path, "ca")
+    a, b = member("a"), member("b")
+    for one in (a, b):
+        one.peer_url = one.peer_url.replace("http", "https")
+    for one, names in ((a, allowed), (b, "a,b")):
+        own = authority.issue(one.name)
+        one.start(
+            f"--initial-cluster=a={a.peer_url},b={b.peer_url}",
+            f"--peer-cert-file={own.cert}",
+            f"--peer-key-file={own.key}",
+            f"--peer-trusted-ca-file={authority.cert}",
+            f"--peer-cert-allowed-cn={names}",
+        )
+    a.run.wait_for(JOINED if forms else "peer_allowed_cns")
+    assert (JOINED in a.run.output()) == forms
 
 
 def test_discovery_forms_one_cluster_of_the_registered_size(member):
