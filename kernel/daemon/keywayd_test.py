@@ -176,7 +176,7 @@ listen = ["https://127.0.0.1:3"]
             process.wait()
             warnings = [line for line in lines if "peers_unprotected" in line]
             self.assertEqual(len(warnings), int(is_open), lines)
-        self.assertIn("examples/mtls", warnings[0])
+        self.assertIn("operate/tls.md", warnings[0])
 
     def test_files_are_closed_to_others_also_in_folders_that_were_open(self):
         before = os.umask(0o022)

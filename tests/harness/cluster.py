@@ -312,7 +312,7 @@ class KeywayNode(Node):
             self.storage = "rocksdb" if cluster.nodes else "lmdb"
         self.storage_options = []  # Lines of [storage] beside the plugin.
         self.cluster_options = list(cluster.options.get("cluster_options", []))  # More lines of [cluster].
-        self.program = cluster.options.get("program", paths.KEYWAYD)
+        self.program = cluster.options.get("program")  # None means paths.KEYWAYD.
         self.more_client_urls = []  # To listen at.
         self.transport = cluster.option("transport", "tcp")
         for plugin in (f"storage-{self.storage}", f"transport-{self.transport}"):
@@ -414,7 +414,7 @@ class KeywayNode(Node):
 
     def command(self):
         self.config_path.write_text(self.config())
-        return [str(self.program), "--config", str(self.config_path)]
+        return [str(self.program or paths.KEYWAYD), "--config", str(self.config_path)]
 
 
 class Cluster:
