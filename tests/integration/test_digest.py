@@ -140,11 +140,11 @@ def forge(data_dir):
             record, rest = record[:-8], record[-4:]
             changed = record.replace(b"needle", b"nettle")
             transaction.put(key, changed + struct.pack("<I", crc32c(changed)) + rest, db=revisions)
-            # It ends with the digest, that of the members and a checksum: kernel/state/store_format.cc.
+            # Bytes 41 to 48 are the digest, and it ends with a checksum: kernel/state/store_format.cc.
             applied = transaction.get(b"applied", db=meta)
-            digest = struct.unpack("<Q", applied[-20:-12])[0]
+            digest = struct.unpack("<Q", applied[41:49])[0]
             digest += item_hash(1, key, changed) - item_hash(1, key, record)
-            applied = applied[:-20] + struct.pack("<Q", digest & MASK) + applied[-12:-4]
+            applied = applied[:41] + struct.pack("<Q", digest & MASK) + applied[49:-4]
             applied += struct.pack("<I", crc32c(applied))
             transaction.put(b"applied", applied, db=meta)
 
