@@ -13,11 +13,11 @@ add_library(keyway_ctl STATIC context.cc command.cc discovery.cc socket.cc rpc.c
             plugin_check.cc elf_file.cc plugin_options.cc
             store_engine.cc rewrite.cc store.cc defrag.cc keywayd.cc member_files.cc recover.cc backup_file.cc
             backup_output.cc remote_backup.cc snapshot.cc export.cc restore.cc migrate.cc migrate_copy.cc migrate_users.cc completion.cc plugin_try.cc)
-target_sources(keyway_ctl PRIVATE cluster_version.cc command_help.cc endpoint_address.cc go_values.cc member_id.cc migrate_source.cc quoting.cc)
+target_sources(keyway_ctl PRIVATE cluster_version.cc command_help.cc endpoint_address.cc flag_values.cc member_id.cc migrate_source.cc quoting.cc)
 target_include_directories(keyway_ctl PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 set_source_files_properties(plugin_try.cc PROPERTIES INCLUDE_DIRECTORIES ${CMAKE_SOURCE_DIR}
   SKIP_UNITY_BUILD_INCLUSION ON)
-target_link_libraries(keyway_ctl PUBLIC keyway_options keyway_release keyway_sdk keyway_backup keyway_etcd_messages keyway_etcd_descriptors
+target_link_libraries(keyway_ctl PUBLIC keyway_options keyway_release keyway_sdk keyway_backup keyway_go_syntax keyway_etcd_messages keyway_etcd_descriptors
                       protobuf::libprotobuf PkgConfig::KW_NGHTTP2 nlohmann_json::nlohmann_json OpenSSL::SSL
                       OpenSSL::Crypto Threads::Threads resolv ${KEYWAY_CARES_LIBRARY}
                       ${CMAKE_DL_LIBS})

@@ -4,7 +4,7 @@
 #include <algorithm>
 
 #include "context.h"
-#include "go_values.h"
+#include "flag_values.h"
 #include "output.h"
 
 namespace keyway::ctl {

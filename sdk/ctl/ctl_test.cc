@@ -9,7 +9,7 @@
 #include "commands.h"
 #include "discovery.h"
 #include "elf_file.h"
-#include "go_values.h"
+#include "flag_values.h"
 #include "json.h"
 #include "kv.h"
 #include "manifest.h"

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // The values and positions of flags that etcdctl accepts.
+#include "flag_values.h"
+
 #include <gtest/gtest.h>
 
 #include "command.h"
 #include "endpoint_address.h"
-#include "go_values.h"
 #include "quoting.h"
 
 namespace keyway::ctl {
@@ -21,6 +22,9 @@ TEST(GoValues, DurationsMayBeZeroSignedOrInMicroseconds) {
                                                    {"3\u03bcs", 3000},
                                                    {".5s", 500'000'000},
                                                    {"1.ms", 1'000'000},
+                                                   {"5", 5'000'000'000},
+                                                   {"1m30", 90'000'000'000},
+                                                   {"1e3ms", 1'000'000'000},
                                                    {"2562047h", kNoTimeLimit.count()}};
   for (const auto& [text, expected_ns] : cases) {
     std::chrono::nanoseconds value{1};

@@ -12,7 +12,7 @@
 #include "cluster_version.h"
 #include "commands.h"
 #include "discovery.h"
-#include "go_values.h"
+#include "flag_values.h"
 #include "keyway/build_info.h"
 #include "output.h"
 #include "password.h"

@@ -9,7 +9,7 @@
 #include "client.h"
 #include "commands.h"
 #include "endpoint_address.h"
-#include "go_values.h"
+#include "flag_values.h"
 #include "kv.h"
 #include "member_id.h"
 #include "quoting.h"

@@ -5,7 +5,7 @@
 #include <initializer_list>
 #include <utility>
 
-#include "go_values.h"
+#include "flag_values.h"
 #include "password.h"
 
 namespace keyway::ctl {

@@ -10,7 +10,7 @@
 #include <map>
 #include <mutex>
 
-#include "go_values.h"
+#include "flag_values.h"
 
 namespace keyway::ctl {
 namespace {

@@ -9,7 +9,7 @@
 
 #include "client.h"
 #include "commands.h"
-#include "go_values.h"
+#include "flag_values.h"
 #include "kv.h"
 #include "password.h"
 #include "show.h"

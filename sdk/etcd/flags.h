@@ -11,7 +11,7 @@
 #include <string_view>
 #include <vector>
 
-#include "go_values.h"
+#include "flag_values.h"
 
 namespace keyway::etcd_flags {
 

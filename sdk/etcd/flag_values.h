@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Parsers for the values of flags. Each accepts the spellings that etcd accepts through Go's standard library.
+// The lists, numbers, durations and URLs of etcd's flags.
 #pragma once
 
 #include <cstdint>
@@ -8,25 +8,31 @@
 #include <string_view>
 #include <vector>
 
+#include "go_syntax/values.h"
+
 namespace keyway::etcd_flags {
 
-std::string_view TrimSpace(std::string_view text);
+using go_syntax::ParseBool;
+using go_syntax::TrimSpace;
+
 std::string Lowercase(std::string_view text);
 
 // Splits at `separator`, trims white space around each part, and leaves out empty parts.
 std::vector<std::string> Split(std::string_view text, char separator);
 std::string Join(const std::vector<std::string>& parts, char separator);
 
-// Follows strconv.ParseBool.
-bool ParseBool(std::string_view text, bool* value);
+// Reads a decimal number with an optional sign.
+inline bool ParseNumber(std::string_view text, int64_t* number) {
+  return go_syntax::ParseInt(text, 10, number) == std::errc();
+}
 
-// Follows strconv.Atoi: a decimal number with an optional sign.
-bool ParseNumber(std::string_view text, int64_t* number);
-
-// These follow strconv.ParseUint and strconv.ParseInt with base 0: the prefixes 0x, 0o, 0b and 0 select the base, and
-// underscores may separate digits.
-bool ParseUnsignedLiteral(std::string_view text, uint64_t* number);
-bool ParseSignedLiteral(std::string_view text, int64_t* number);
+// These also accept base prefixes and underscores.
+inline bool ParseUnsignedLiteral(std::string_view text, uint64_t* number) {
+  return go_syntax::ParseUint(text, 0, number) == std::errc();
+}
+inline bool ParseSignedLiteral(std::string_view text, int64_t* number) {
+  return go_syntax::ParseInt(text, 0, number) == std::errc();
+}
 
 // Follows time.ParseDuration. The result is rounded away from zero, because 0 often means "disabled".
 bool ParseDuration(std::string_view text, int64_t* ms);

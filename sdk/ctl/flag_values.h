@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Flag values in the spellings that Go's standard library accepts, so that a command line written for etcdctl works.
+// The values of keywayctl's flags: Go's spellings with etcdctl's error texts, and a few spellings of its own.
 #pragma once
 
 #include <chrono>
@@ -8,6 +8,8 @@
 #include <string>
 #include <string_view>
 #include <vector>
+
+#include "go_syntax/values.h"
 
 namespace keyway::ctl {
 
@@ -28,7 +30,6 @@ std::string ParseBool(const std::string& text, bool* out);
 // items are dropped.
 std::vector<std::string> SplitList(std::string_view text);
 
-// Returns `text` without leading and trailing whitespace.
-std::string_view TrimSpace(std::string_view text);
+using go_syntax::TrimSpace;
 
 }  // namespace keyway::ctl
