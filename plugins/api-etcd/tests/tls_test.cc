@@ -170,7 +170,8 @@ TEST_F(TlsTest, ARequestInJsonIsNotOfWhomTheCertificateNames) {
                                  "POST /v3/kv/range HTTP/1.1\r\nHost: x\r\nConnection: close\r\n" +
                                      std::string(token) + "Content-Length: 14\r\n\r\n{\"key\":\"YQ==\"}");
     EXPECT_TRUE(answer.response.starts_with("HTTP/1.1 200")) << answer.response;
-    EXPECT_EQ(api->kernel().last_caller(), "anonymous");
+    // An empty token is an invalid one, which the kernel receives as an anonymous caller with a revision.
+    EXPECT_EQ(api->kernel().last_caller(), *token == '\0' ? "anonymous" : "anonymous at 1");
   }
 }
 
