@@ -14,7 +14,9 @@ NAME_WIDTH, BAR_WIDTH_MAX, BAR_HEIGHT = 58, 220, 18
 KEYWAY_COLOR, ETCD_COLOR, TEXT_COLOR, NOTE_COLOR = "#1f6fb5", "#a9b0b8", "#1b1f24", "#59636e"
 
 
-def draw_text(x: float, y: float, text: str, size: int = 13, color: str = TEXT_COLOR, weight: int = 400) -> str:
+def draw_text(
+    x: float, y: float, text: str, size: int = 13, color: str = TEXT_COLOR, weight: int = 400
+) -> str:
     return (
         f'<text x="{x:.1f}" y="{y:.1f}" font-size="{size}" font-weight="{weight}" fill="{color}">'
         f"{html.escape(text)}</text>"
@@ -61,5 +63,7 @@ def draw_chart(results: Results) -> str | None:
     ]
     for index, (figure, row) in enumerate(figures):
         line, column = divmod(index, COLUMNS)
-        parts += draw_panel(MARGIN + column * PANEL_WIDTH, HEADER_HEIGHT + 12 + line * PANEL_HEIGHT, figure, row)
+        parts += draw_panel(
+            MARGIN + column * PANEL_WIDTH, HEADER_HEIGHT + 12 + line * PANEL_HEIGHT, figure, row
+        )
     return "\n".join([*parts, "</svg>", ""])

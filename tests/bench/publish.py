@@ -28,7 +28,9 @@ def format_table(rows: list[Row], subject: str, baseline: str) -> list[str]:
     lines = ["", f"| Measurement | {subject} | {baseline} | Ratio |", "| --- | ---: | ---: | ---: |"]
     for row in rows:
         ratio = "-" if row.ratio is None else f"{row.ratio:.2f}"
-        lines.append(f"| {row.name} | {format_spread(row.subject)} | {format_spread(row.baseline)} | {ratio} |")
+        lines.append(
+            f"| {row.name} | {format_spread(row.subject)} | {format_spread(row.baseline)} | {ratio} |"
+        )
     return lines
 
 

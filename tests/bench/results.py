@@ -68,7 +68,9 @@ def select_figures(results: Results) -> list[tuple[Figure, Row]]:
             match = re.fullmatch(figure.pattern, row.name)
             if match and row.subject and row.baseline:
                 subject, baseline = ([v * figure.scale for v in side] for side in (row.subject, row.baseline))
-                selected.append((figure, Row(figure.title.format(*match.groups()), subject, baseline, row.ratio)))
+                selected.append(
+                    (figure, Row(figure.title.format(*match.groups()), subject, baseline, row.ratio))
+                )
     return selected
 
 
@@ -87,7 +89,9 @@ def load(path: pathlib.Path) -> Results:
 
     def read_rows(subject: str, baseline: str) -> list[Row]:
         return [
-            Row(row["row"], row[subject], row[baseline], row["ratio"]) for row in document["rows"] if subject in row
+            Row(row["row"], row[subject], row[baseline], row["ratio"])
+            for row in document["rows"]
+            if subject in row
         ]
 
     p50, p99 = document["sync_us"]

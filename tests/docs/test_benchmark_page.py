@@ -54,7 +54,8 @@ def test_bars_are_proportional_to_the_medians(publish, tmp_path):
 
     chart = ElementTree.parse(tmp_path / "docs/reference/benchmarks.svg").getroot()
     keyway, etcd = (
-        [float(bar.get("width")) for bar in chart.findall(f"*[@class='{name}']")] for name in ("Keyway", "etcd")
+        [float(bar.get("width")) for bar in chart.findall(f"*[@class='{name}']")]
+        for name in ("Keyway", "etcd")
     )
     assert [a / b for a, b in zip(keyway, etcd, strict=True)] == pytest.approx([4, 0.2025, 0.5], rel=0.01)
     texts = list(chart.itertext())

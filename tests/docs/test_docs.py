@@ -21,7 +21,7 @@ def tracked(*patterns):
 
 def make_targets():
     text = (paths.ROOT / "Makefile").read_text()
-    heads = re.findall(r"^([a-z][a-z -]*):(?!=)", text, re.MULTILINE)
+    heads = re.findall(r"^([a-z][a-z0-9 -]*):(?!=)", text, re.MULTILINE)
     return {target for head in heads for target in head.split()}
 
 
@@ -29,7 +29,7 @@ def test_make_commands_in_pages_are_targets():
     for page in tracked("*.md"):
         # A command stands in backquotes, or starts a line of a code block.
         text = page.read_text() + "".join(f"`{line}\n" for line in read_commands(page.relative_to(paths.ROOT).as_posix()))
-        named = set(re.findall(r"(?:`|^ {4})make ([a-z-]+)", text, re.MULTILINE))
+        named = set(re.findall(r"(?:`|^ {4})make ([a-z0-9-]+)", text, re.MULTILINE))
         assert named <= make_targets(), f"{page} names {named - make_targets()}"
 
 

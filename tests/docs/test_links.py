@@ -20,7 +20,9 @@ def test_the_checker_finds_missing_files_and_headings(tmp_path):
     (tmp_path / "docs/b.md").write_text("# A `title`, here\n## Steps\n## Steps\n```sh\n# Comment\n```\n")
     good = ["b.md", "b.md#a-title-here", "b.md#steps-1", "#top", "https://example.com/x"]
     bad = ["c.md", "b.md#comment", "b.md#steps-2", "#steps", "../outside.md"]
-    (tmp_path / "docs/a.md").write_text("# Top\n`[code](x)` " + " ".join(f"[`a`]({link})" for link in good + bad))
+    (tmp_path / "docs/a.md").write_text(
+        "# Top\n`[code](x)` " + " ".join(f"[`a`]({link})" for link in good + bad)
+    )
 
     assert find_dead_links(tmp_path / "docs/a.md", tmp_path / "docs") == bad
 

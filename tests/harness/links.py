@@ -33,6 +33,8 @@ def find_dead_links(page: pathlib.Path, root: pathlib.Path) -> list[str]:
             continue
         target = (page.parent / url.path if url.path else page).resolve()
         exists = target.exists() and target.is_relative_to(root.resolve())
-        if not exists or (url.fragment and target.suffix == ".md" and url.fragment not in find_anchors(target)):
+        if not exists or (
+            url.fragment and target.suffix == ".md" and url.fragment not in find_anchors(target)
+        ):
             dead.append(link)
     return dead
