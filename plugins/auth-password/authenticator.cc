@@ -177,14 +177,19 @@ int32_t Authenticator::Seal(kw_slice password, kw_credential* out, kw_completion
 int32_t Authenticator::Authenticate(const kw_evidence* evidence, kw_principal* out,
                                     kw_completion* completion) {
   out->len = 0;
-  if (evidence->kind == KW_EVIDENCE_PASSWORD) {
+  const bool is_password = evidence->kind == KW_EVIDENCE_PASSWORD;
+  if (!is_password && evidence->kind != KW_EVIDENCE_TOKEN) return KW_INVALID_ARGUMENT;
+  if (!options_.accepts_logins) {
+    (is_password ? refused_passwords_ : refused_tokens_).Add();
+    return Refuse(completion, KW_UNAUTHENTICATED, "other: password logins are disabled by tokens = \"none\"");
+  }
+  if (is_password) {
     return Ask({.completion = completion,
                 .password = evidence->secondary,
                 .maybe_evidence = evidence,
                 .principal = out},
                &passwords_);
   }
-  if (evidence->kind != KW_EVIDENCE_TOKEN) return KW_INVALID_ARGUMENT;
   if (!options_.has_jwt) return AnswerToken(*evidence, out, completion);
   return Ask({.completion = completion, .maybe_evidence = evidence, .principal = out}, &tokens_);
 }

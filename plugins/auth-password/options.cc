@@ -8,10 +8,11 @@
 namespace keyway::auth_password {
 
 const kw_config_field kOptionFields[] = {
-    {"tokens", "enum(simple|jwt)", "simple",
+    {"tokens", "enum(simple|jwt|none)", "simple",
      "The kind of token that a login returns. A simple token is signed with a key that the cluster "
      "generates. A "
-     "JSON Web Token (JWT) is signed with jwt_private_key_file."},
+     "JSON Web Token (JWT) is signed with jwt_private_key_file. With none, every password and token is "
+     "refused."},
     {"token_ttl", "duration(1s..87600h)", "5m",
      "Lifetime of a token. A simple token expires after this much idle time. A JWT expires this long after "
      "login."},
@@ -44,6 +45,7 @@ constexpr size_t kKeyBytesMax = 64 << 10;
 Options ReadOptions(const ConfigReader& config) {
   Options options;
   options.has_jwt = config.String("tokens") == "jwt";
+  options.accepts_logins = config.String("tokens") != "none";
   options.token_ttl_ns = static_cast<uint64_t>(config.Int("token_ttl", 300'000)) * 1'000'000;
   options.jwt_method = config.String("jwt_method", "RS256");
   options.jwt_public_key_file = config.String("jwt_public_key_file");

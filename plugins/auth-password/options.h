@@ -14,6 +14,7 @@ namespace keyway::auth_password {
 
 struct Options {
   bool has_jwt = false;
+  bool accepts_logins = true;  // If false, every password and token is refused.
   uint64_t token_ttl_ns = 0;
   std::string jwt_method;
   std::string jwt_public_key_file, jwt_private_key_file;  // Empty: not given.

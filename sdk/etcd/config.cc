@@ -173,6 +173,10 @@ void TakeJwtOption(Draft* draft, const std::string& name, const std::string& val
 
 // "jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m"
 void TakeTokens(Draft* draft) {
+  if (draft->settings.Value("auth-token").empty()) {
+    draft->Warn("auth-token", "the empty value disables password logins, as in etcd");
+    return draft->toml.Set("auth-password", "tokens", Quoted("none"), draft->Source("auth-token"));
+  }
   const std::vector<std::string> parts = draft->settings.List("auth-token");
   if (parts.empty() || (parts[0] != "simple" && parts[0] != "jwt")) {
     return draft->Reject("auth-token", "expected simple or jwt");

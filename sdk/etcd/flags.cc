@@ -160,11 +160,8 @@ Failure ReadEnvironment(const std::vector<std::string>& environment, Settings* o
 }  // namespace
 
 std::string SetFlag(const Flag& flag, const std::string& value, const std::string& source, Settings* out) {
-  if (IsTextual(flag.kind) && value.empty()) {  // Templates write "--wal-dir=" for none.
-    if (flag.name == "auth-token") {
-      out->warnings.push_back(source +
-                              ": an empty value selects simple tokens; in etcd it disables password logins");
-    }
+  // Templates write "--wal-dir=" for none. An empty --auth-token is a setting of its own.
+  if (IsTextual(flag.kind) && value.empty() && flag.name != "auth-token") {
     out->given.erase(std::string(flag.name));
     return "";
   }

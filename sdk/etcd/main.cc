@@ -88,6 +88,24 @@ bool SendLogTo(const std::string& path) {
   return fd >= 0 && dup2(fd, STDERR_FILENO) >= 0;
 }
 
+// Overwrites the values of secret flags, because every local user can read a process's arguments.
+void MaskSecretArguments(int argc, char** argv) {
+  for (int i = 1; i < argc; ++i) {
+    std::string_view word = argv[i];
+    if (!word.starts_with('-')) continue;
+    word.remove_prefix(word.starts_with("--") ? 2 : 1);
+    const size_t equals = word.find('=');
+    const Flag* const flag = FindFlag(word.substr(0, equals));
+    if (flag == nullptr || flag->kind == Kind::kBool) continue;
+    if (equals == std::string_view::npos && ++i == argc) return;
+    char* const value = equals == std::string_view::npos ? argv[i] : std::strchr(argv[i], '=') + 1;
+    if (flag->name == "initial-cluster-token" || flag->name == "discovery-token" ||
+        flag->name == "discovery-password") {
+      std::memset(value, '*', std::strlen(value));
+    }
+  }
+}
+
 // Replaces this process by keywayd. Under a name such as "etcd", the process keeps that name and its flags, because
 // scripts look for them.
 int BecomeNode(const Plan& plan, const std::string& config, char** argv) {
@@ -162,6 +180,7 @@ int PrintConfig(const Settings& settings, const Plan& plan) {
 
 int Main(int argc, char** argv) {
   const std::vector<std::string> arguments(argv + 1, argv + argc);
+  MaskSecretArguments(argc, argv);
   if (!arguments.empty() && (arguments[0] == "gateway" || arguments[0] == "grpc-proxy")) {
     return Fail("Keyway has no " + arguments[0] +
                 " command. Give clients the URLs of all members, or run etcd's own " + arguments[0] +

@@ -154,7 +154,8 @@ constexpr Flag kFlags[] = {
     {"tls-max-version", kText, "", kRule, "Sets the newest TLS version: TLS1.2 or TLS1.3."},
     // Auth.
     {"auth-token", kText, "simple", kRule,
-     "Selects the token type: simple, or jwt with the options pub-key, priv-key, sign-method and ttl."},
+     "Selects the token type: simple, or jwt with the options pub-key, priv-key, sign-method and ttl. "
+     "An empty value disables password logins."},
     {"bcrypt-cost", kNumber, "10", kRule,
      "Sets bcrypt_cost of auth-password. A value outside 4 to 31 selects the default."},
     {"auth-token-ttl", kNumber, "300", kRule,

@@ -199,6 +199,12 @@ void TakePeerAutoTls(Draft* draft) {
     draft->Fail(draft->Source(flag) + " cannot be enforced with the generated certificates of " + source +
                 ". Set --peer-cert-file and --peer-key-file");
   }
+  // Without a TLS listener the CA protects nothing in any case, and TakePeerTls() has warned about that.
+  if (draft->settings.IsGiven("peer-trusted-ca-file") && HasTls(draft->settings.List("listen-peer-urls"))) {
+    draft->Fail(draft->Source("peer-trusted-ca-file") +
+                " cannot be enforced with the generated certificates of " + source +
+                ". Remove it, or set --peer-cert-file and --peer-key-file");
+  }
   for (const std::string_view flag : FlagsInUse(*draft, {"peer-trusted-ca-file", "peer-client-cert-file"})) {
     draft->Warn(flag, "no effect with " + source + ", as in etcd");
   }
