@@ -94,8 +94,18 @@ bool OfflineRecovery::PlanForcedCluster(std::string* error) {
     *error += " Choose another member, or run `keywayctl member recover`, which reports the loss first";
     return false;
   }
-  parts_.self->identity = *meta_.identity;
+  // The ids stay, but the incarnation is the new one that Core::Replay() has drawn. The old cluster may have added
+  // members that are unknown here, and so cannot be removed. This member would follow one that names its incarnation.
+  Identity& identity = parts_.self->identity;
+  identity.cluster_id = plan_.old_cluster_id;
+  identity.member_id = plan_.old_member_id;
   if (!CheckSettings(*parts_.self, membership, error)) return false;
+  Member published = *own;
+  published.incarnation = identity.incarnation;
+  if (!membership.Apply({.kind = ChangeKind::kPublish, .member = published}).ok()) {
+    *error = "the name of this member is too long. Run `keywayctl member recover` instead";
+    return false;
+  }
   plan_.cluster_id = plan_.old_cluster_id;
   plan_.member_id = plan_.old_member_id;
   if (own->is_learner) KW_CHECK(membership.Apply({.kind = ChangeKind::kPromote, .member = *own}).ok());

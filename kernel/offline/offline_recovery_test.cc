@@ -103,7 +103,9 @@ TEST_F(OfflineRecoveryTest, AForcedClusterKeepsItsIdsAndItsHistoryAndIsForcedOnc
   EXPECT_FALSE(IsForcePending());
   ASSERT_EQ(Start(), "");
   EXPECT_EQ(found_.damage, "");
-  EXPECT_EQ(EncodeIdentity(member_->self.identity), EncodeIdentity(identity));
+  EXPECT_EQ(member_->self.identity.cluster_id, identity.cluster_id);
+  EXPECT_EQ(member_->self.identity.member_id, identity.member_id);
+  EXPECT_NE(member_->self.identity.incarnation, identity.incarnation);
   EXPECT_EQ(found_.log.configuration.voters, std::vector{identity.member_id});
   EXPECT_EQ(found_.stored.revision, 5);
   EXPECT_EQ(found_.stored.compact_revision, 0);

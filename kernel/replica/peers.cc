@@ -245,7 +245,8 @@ void Peers::OnHello(const FrameHeader& header, Reader* reader) {
     return Ignore(
         header,
         "the sender is not a known member, and it knows this member with another data directory. If [node] "
-        "data_dir is wrong, correct it. If the directory was emptied, replace this member");
+        "data_dir is wrong, correct it. If the directory was emptied, replace this member. If this member "
+        "was started with force_new_cluster, stop the sender and empty its data directory");
   }
   if (!CheckSender(header) || !CheckVersions(header, *hello, is_proven)) return;
   if (is_proven) NoteHealth(header.from, *hello);

@@ -10,7 +10,7 @@ import pytest
 
 from harness import paths, peers
 from harness.client import rpc
-from harness.cluster import add_member, free_port, wait_until
+from harness.cluster import add_member, free_port, outrun, wait_until
 
 NOBODY = 65534
 SMALL_LOG = ['segment_bytes = "64KiB"']
@@ -56,6 +56,35 @@ def test_force_new_cluster_keeps_ids_and_history_and_acts_once(make_cluster):
     assert list_member_ids(survivor) == {first.member_id, added.member_id}
     assert survivor.log().count("new_cluster_forced") == 1 and "force_new_cluster_ignored" in survivor.log()
     assert "new_cluster_forced" not in added.log()
+
+
+def test_forced_member_does_not_follow_a_member_that_the_old_cluster_added(make_cluster):
+    """The forced member cannot have removed a member that it never knew."""
+    cluster = make_cluster(3, snapshot_entries=10, log_options=SMALL_LOG)
+    leader, forced = cluster.leader(), cluster.followers()[0]
+    forced.wait_published()
+    forced_id = cluster.member_id(forced)
+    assert forced.stop() == 0
+    added = add_member(cluster, "d", via=leader).start()
+    added.wait_serving()
+    promotion = rpc.MemberPromoteRequest(ID=added.member_id)
+    wait_until("the promotion", lambda: leader.client.Cluster.MemberPromote(promotion))
+    leader.client.Maintenance.MoveLeader(rpc.MoveLeaderRequest(targetID=added.member_id))
+    outrun(added)
+    for node in cluster:
+        if node is not forced:
+            node.pause()
+    set_force_new_cluster(forced)
+    forced.start().wait_ready()
+    forced.client.put(b"forced", b"acknowledged")
+
+    added.resume()
+    wait_until("a frame from the old leader", lambda: f"{added.member_id:x}" in forced.log())
+
+    assert f"peer_connected peer={added.member_id:x}" not in forced.log()
+    forced.client.put(b"after", b"1")
+    assert forced.client.get(b"forced").kvs[0].value == b"acknowledged"
+    assert list_member_ids(forced) == {forced_id}
 
 
 def test_a_member_that_was_refused_joins_without_another_wipe(make_cluster):
