@@ -434,7 +434,8 @@ TEST_F(PluginSetTest, AuthenticatorThatNobodyCanAskIsRefused) {
 TEST_F(PluginSetTest, EncryptedUrlNeedsAnAuthenticatorWithCertificates) {
   Load(WithAuth(kTokens));
   EXPECT_EQ(errors_,
-            "keyway.toml:4:5: cluster.members.a: \"https://h:1\" needs certificates, which r-tokens has not; "
+            "keyway.toml:4:5: cluster.members.a: \"https://h:1\" needs certificates, which r-tokens does not "
+            "provide; "
             "add [[auth]] with plugin = \"auth-mtls\"\n");
 }
 

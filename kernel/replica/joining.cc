@@ -81,11 +81,10 @@ void Joining::Try(const FrameHeader& header, Hello hello) {
     });
   }
   if (hello.members.empty() || hello.members.size() > kAskedMax) {
-    return parts_.peers->Ignore(
-        header, "the cluster has it at \"" + urls.substr(0, 200) +
-                    "\", and [cluster.members] has no member there. Write the same URL in both: correct "
-                    "[cluster.members], or `keywayctl member update " +
-                    HexId(header.from) + " --peer-urls=...` if others cannot reach it there");
+    return parts_.peers->Ignore(header, "cannot join: the sender's peer URL is \"" + urls.substr(0, 200) +
+                                            "\", which is not in [cluster.members]. Correct "
+                                            "[cluster.members], or run `keywayctl member update " +
+                                            HexId(header.from) + " --peer-urls=...` if that URL is wrong");
   }
   parts_.self->tried = {.cluster_id = header.cluster_id,
                         .member_id = header.to,

@@ -201,4 +201,4 @@ def test_no_alarm_under_load_compaction_and_snapshots(make_cluster):
     writers.stop()
     cluster.hashes_agree()
     assert all(node.alive() for node in cluster)
-    assert not any("digest" in node.log() for node in cluster)
+    assert not any("digest" in node.log().replace(str(cluster.directory), "") for node in cluster)

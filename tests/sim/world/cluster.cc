@@ -414,7 +414,7 @@ void Cluster::Explain(size_t slot) {
     const bool named = says("damage") || says("corrupt") || says("digest") || says("not what was written") ||
                        says("is missing") || says("checksum") || says("under another name") ||
                        says("cannot be decoded") || says("impossible") || says("another data directory") ||
-                       says("older copy") ||
+                       says("older copy") || says("unreadable") ||
                        // Of a time when it had not joined yet, and another one was at its address.
                        (machine.lost_log != nullptr && is_removed);
     if (named) {
