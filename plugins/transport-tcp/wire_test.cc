@@ -74,7 +74,7 @@ TEST(Wire, AnotherProtocolIsToldByItsFirstByte) {
   EXPECT_STREQ(error, "not the Keyway peer protocol");
   for (const char* greeting : {"\x16", "\x16\x03\x01", "\x15\x03\x03 a whole header and more"}) {
     EXPECT_EQ(Parse(greeting, kFrameBytesMax, &message, &error), ParseResult::kBad);
-    EXPECT_EQ(std::string_view(error).substr(0, 4), "TLS ");
+    EXPECT_EQ(std::string_view(error).substr(0, 13), "received TLS ");
   }
 }
 
