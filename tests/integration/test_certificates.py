@@ -2,6 +2,7 @@
 """The certificates that etcd accepts are accepted, and every restriction of auth-mtls is enforced."""
 
 import functools
+import select
 import socket
 import ssl
 import subprocess
@@ -320,6 +321,22 @@ def test_a_running_cluster_moves_from_plain_peers_to_tls(make_cluster, ca, trans
     listed = cluster.one.client.Cluster.MemberList(rpc.MemberListRequest()).members
     assert sorted(url for member in listed for url in member.peerURLs) == sorted(members.values())
     cluster.hashes_agree()
+
+
+@pytest.mark.slow
+@both_transports
+def test_a_peer_may_begin_its_handshake_after_six_seconds(make_cluster, ca, transport):
+    own = issue(ca, "/CN=member", LOOPBACK)
+    node = make_cluster(1, start=False, tls="0").one
+    members = {"a": f"https://127.0.0.1:{node.peer_port}"}
+    configure(node, members, auth=peer_options(ca, own), transport={"plugin": transport}).start().wait_ready()
+    context = pki.ClientFiles(ca.cert, own).context()
+    context.set_alpn_protocols(["h2"])
+
+    with socket.create_connection(("127.0.0.1", node.peer_port), 10) as plain:
+        assert select.select([plain], [], [], 6)[0] == [], "the node closed the connection"
+        with context.wrap_socket(plain, server_hostname="127.0.0.1") as secure:
+            assert secure.getpeercert()["subject"] == ((("commonName", "member"),),)
 
 
 def has_ipv6():

@@ -340,8 +340,11 @@ def bad_clients_are_told(day, authority):
         assert code != 0, f"{reason}: accepted"
         wait_until(f"the log says {reason}", lambda: refused_lines(node, reason, size))  # noqa: B023
         assert "certificate" in said, f"{reason}: keywayctl only says: {said}"
-    # A name that the server cannot use as a user is told to the client in words.
+    # A certificate without a CN is anonymous, which is enough while authentication is off.
     code, said = ctl(node, pki.ClientFiles(authority.cert, authority.issue("", ())), "get", "k")
+    assert code == 0, said
+    # A name that the server cannot use as a user is told to the client in words.
+    code, said = ctl(node, pki.ClientFiles(authority.cert, authority.issue("ali\tce", ())), "get", "k")
     assert code != 0 and "no_identity" in said, said
     # The client refuses a server of another authority, and one that has another name.
     code, said = ctl(node, pki.ClientFiles(stranger.cert, day.cluster.client_files.own), "get", "k")
