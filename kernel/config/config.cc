@@ -494,6 +494,14 @@ void SortErrors(std::vector<ConfigError>* errors) {
   });
 }
 
+bool HasConfiguredToken(const Config& config) {
+  return std::any_of(
+      config.kernel_sections.begin(), config.kernel_sections.end(), [](const Config::KernelSection& section) {
+        const Option* const token = section.label == "cluster" ? section.options.Find("token") : nullptr;
+        return token != nullptr && token->line != 0;
+      });
+}
+
 }  // namespace
 
 Config ParseConfig(std::string_view text, std::string_view file, std::vector<ConfigError>* errors) {
@@ -519,6 +527,10 @@ Options CheckPluginOptions(const Config& config, const PluginSection& section,
     }
     std::string& joined = supplied["node_advertised_urls"];
     for (const std::string& url : urls) joined += (joined.empty() ? "" : " ") + url;
+  }
+  // A joining node that was given no token learns it from the cluster, and saves it for its restarts.
+  if (section.plugin == "transport-tcp" && config.join_existing && !HasConfiguredToken(config)) {
+    supplied["token_file"] = config.data_dir + "/cluster-token";
   }
   const size_t ignored_count = section.kind == "transport" ? 2 : 1;
   return CheckSection(section.raw, fields, std::span(kIgnored).first(ignored_count), supplied, errors);

@@ -114,7 +114,7 @@ constexpr kw_config_field kFields[] = {
     {"token_file", "string", "",
      "File in which the cluster token is saved once a peer has accepted it. The file then overrides "
      "[cluster] token, and a joining node learns the token from the cluster. Empty: [cluster] token is "
-     "always used."},
+     "always used. The default is DATA_DIR/cluster-token if [cluster] has state = existing and no token."},
     {"connect_timeout", "duration(10..60000)", "1s", "Time limit for connecting to one address of a peer."},
     {"keepalive_interval", "duration(100..60000)", "1s",
      "Time between pings. A connection is closed after five intervals without a response."},

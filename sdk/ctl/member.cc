@@ -79,8 +79,9 @@ void PrintConfiguration(const std::string& name, const etcdserverpb::MemberAddRe
   PrintLine("ETCD_INITIAL_ADVERTISE_PEER_URLS=" + QuoteForShell(Joined(response.member().peerurls())));
   PrintLine("ETCD_INITIAL_CLUSTER_STATE=\"existing\"");
   PrintLine(
-      "\n# keyway.toml for the new member. Start it with an empty data_dir.\n# Copy [cluster] token and all "
-      "other sections, such as [[api]] and [[auth]], from an existing member.");
+      "\n# keyway.toml for the new member. Start it with an empty data_dir.\n# Copy all other sections, such "
+      "as [[api]] and [[auth]], from an existing member.\n# With transport-tcp, the member learns [cluster] "
+      "token from the cluster. With another transport, copy it too.");
   PrintLine("[node]\nname = " + QuoteForToml(name));
   PrintLine("[cluster]\nstate = \"existing\"");
   PrintLine("[cluster.members]\n" + members +

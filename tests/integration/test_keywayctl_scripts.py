@@ -335,15 +335,24 @@ def test_server_certificate_is_judged_as_etcdctl_judges_it(make_cluster, tmp_pat
     assert output == "OK\n" if code == 0 else "the certificate of the server is not accepted" in output
 
 
-def test_keywayd_joins_with_the_output_of_member_add_and_the_token(make_cluster):
+@pytest.mark.parametrize("has_token", [True, False])
+def test_keywayd_joins_with_the_output_of_member_add(make_cluster, has_token):
     cluster = make_cluster(1, tls="0", transport="tcp")
     first, new = cluster.one, cluster.new_node("b")
     ctl(first, "put", "k", "v")
     output = ctl(first, "member", "add", "b", "--learner", "--peer-urls", new.peer_url)
     config = output[output.index("# keyway.toml") :]
     config = config.replace("[node]\n", f'[node]\ndata_dir = "{new.data_dir}"\n')
-    config = config.replace("[cluster]\n", f'[cluster]\ntoken = "{cluster.token}"\n')
+    if has_token:
+        config = config.replace("[cluster]\n", f'[cluster]\ntoken = "{cluster.token}"\n')
     new.config = lambda: config + f'[[api]]\nplugin = "api-etcd"\nlisten = ["{new.client_url}"]\n'
     new.start()
     wait_until("the new member is ready", lambda: "ready to serve client requests" in new.log())
     assert ctl(new, "get", "k", "--serializable") == "k\nv\n"
+    assert (new.data_dir / "cluster-token").exists() != has_token
+
+    new.stop()
+    ctl(first, "put", "k", "w")
+    new.start()
+    wait_until("the member follows after a restart", lambda: new.log().count("ready to serve client") == 2)
+    wait_until("it has the write", lambda: ctl(new, "get", "k", "--serializable") == "k\nw\n")
