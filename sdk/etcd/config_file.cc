@@ -123,6 +123,23 @@ std::string TakeValue(const Flag& flag, const YamlNode& node, const std::string&
   return error;
 }
 
+bool IsUnset(const YamlNode& node) {
+  return node.type == YamlNode::Type::kNull ||
+         (node.type == YamlNode::Type::kScalar && (node.text.empty() || node.text == "false"));
+}
+
+// Whether an unknown key of `map` is in a transport-security group, or looks like the name of one. etcd ignores such a
+// key, so a typing error can leave a port open.
+bool IsMisspeltSecurityKey(const std::string& key, const YamlNode& map) {
+  if (!key.starts_with("client") && !key.starts_with("peer")) return false;
+  if (key.find("transport") == std::string::npos && key.find("secur") == std::string::npos) return false;
+  if (key == "client-transport-security.skip-client-san-verification")
+    return false;  // It has no effect in etcd.
+  // Files from older versions of etcd have ca-file beside its replacement.
+  const auto trusted = map.entries.find("trusted-ca-file");
+  return !key.ends_with(".ca-file") || trusted == map.entries.end() || IsUnset(*trusted->second);
+}
+
 // `key` is in lower case, because etcd matches keys without regard to case.
 std::string TakeEntry(const std::string& key, const YamlNode& node, const std::string& source,
                       Settings* out) {
@@ -130,8 +147,8 @@ std::string TakeEntry(const std::string& key, const YamlNode& node, const std::s
   if (flag == nullptr) {
     const bool is_strict = std::any_of(std::begin(kStrictGroups), std::end(kStrictGroups),
                                        [&](std::string_view group) { return key.starts_with(group); });
-    const bool is_unset = node.type == YamlNode::Type::kScalar && (node.text.empty() || node.text == "false");
-    if (is_strict && !is_unset) return source + ": Keyway cannot enforce this security setting. Remove it";
+    if (is_strict && !IsUnset(node))
+      return source + ": Keyway cannot enforce this security setting. Remove it";
     out->warnings.push_back(source + ": ignored: etcd has no such setting");
     return "";
   }
@@ -151,7 +168,13 @@ std::string ReadMap(const YamlNode& map, const std::string& prefix, const std::s
       std::string source = key;
       source += " in " + path;
       std::string error;
-      if (name.find('.') != std::string::npos) {
+      const bool has_dot = name.find('.') != std::string::npos;
+      const bool is_unknown = has_dot || (!wants_groups && FlagOfKey(key) == nullptr);
+      if (is_unknown && !IsUnset(*node) && IsMisspeltSecurityKey(key, map)) {
+        error = source +
+                ": unknown security setting, which cannot be enforced. Correct its spelling or nesting, or "
+                "remove it";
+      } else if (has_dot) {
         out->warnings.push_back(source + ": ignored: write nested keys on separate, indented lines");
       } else if (!wants_groups) {
         error = TakeEntry(key, *node, source, out);

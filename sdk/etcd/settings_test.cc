@@ -190,6 +190,21 @@ TEST(Security, NoFormOfTheFileDropsClientAuthentication) {
              "allowed_cns = [\"a, b\"]");
 }
 
+TEST(Security, AMisspeltTransportSecurityKeyIsRefused) {
+  for (const char* body :
+       {"client-transport-security: {client-cert-auht: true}", "client-transport-security: {ca-file: r}",
+        "peer-transport-security: {trusted-ca-file: r, allowed_cn: [a]}",
+        "peer-transport-securty: {client-cert-auth: true}",
+        "client-transport-security.client-cert-auth: true"}) {
+    EXPECT_HAS(TranslateFile(body), "unknown security setting") << body;
+  }
+  for (const char* body :
+       {"client-transport-security: {ca-file: r, trusted-ca-file: r}",
+        "peer-transport-security: {ca-file: ''}", "peer-transport-security: {peer-client-cert-auth: true}"}) {
+    EXPECT_HAS(TranslateFile(body), "data_dir = ") << body;
+  }
+}
+
 TEST(Security, ACertificateNamesAUserOnlyWithClientCertAuth) {
   EXPECT_HAS(WithClientTls({"--trusted-ca-file=r"}), "identity = \"none\"");
   EXPECT_LACKS(WithClientTls({"--trusted-ca-file=r", "--client-cert-auth"}), "identity");
