@@ -14,9 +14,12 @@
 #include <cstring>
 #include <map>
 #include <string>
+#include <vector>
 
+#include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
 #include "kernel/daemon/daemon.h"
+#include "kernel/daemon/real_clock.h"
 #include "kernel/daemon/signals.h"
 #include "kernel/daemon/static_plugins.h"
 #include "kernel/plugin/host_services.h"
@@ -101,6 +104,25 @@ int Main(int argc, char** argv) {
   return keyway::RunDaemon(options);
 }
 
+// Start scripts that were written for etcd wait for a line of this level, which the node's logger does not have.
+void LogFatalLine(int code) {
+  keyway::RealClock clock;
+  std::string line = keyway::FormatLine(keyway::LogFormat::kJson, clock.WallNs(), KW_LOG_ERROR, "etcd",
+                                        "the server failed", {});
+  line.replace(0, line.find(','), R"({"level":"fatal")");
+  line.insert(line.size() - 1, R"(,"error":"exit status )" + std::to_string(code) +
+                                   R"(; the preceding lines give the cause")");
+  (void)keyway::WriteWithin(STDERR_FILENO, line + "\n", 100);
+}
+
+// Removes the launcher's files after a failed first start, because scripts take them for a member's data. The first line
+// of `list` is the store's directory. If that exists, nothing is removed.
+void UndoLauncher(const std::string& list) {
+  const std::vector<std::string> paths = absl::StrSplit(list, '\n');
+  if (access(paths[0].c_str(), F_OK) == 0 || errno != ENOENT) return;
+  for (size_t i = 1; i < paths.size(); ++i) (void)std::remove(paths[i].c_str());
+}
+
 // The program `etcd` keeps its own command line when it becomes keywayd, because scripts find etcd by its process name
 // and its flags. It passes keywayd's arguments in the environment instead.
 int MainOfLauncher(const char* program) {
@@ -115,7 +137,14 @@ int MainOfLauncher(const char* program) {
   const char* const slash = std::strrchr(program, '/');
   prctl(PR_SET_NAME, slash == nullptr ? program : slash + 1);
   char* arguments[] = {words[0].data(), words[1].data(), words[2].data(), words[3].data(), nullptr};
-  return Main(static_cast<int>(count), arguments);
+  const char* const undo = std::getenv("KEYWAY_LAUNCHER_UNDO");
+  const std::string undo_list = undo == nullptr ? "" : undo;
+  unsetenv("KEYWAY_LAUNCHER_UNDO");
+  const int code = Main(static_cast<int>(count), arguments);
+  if (code == keyway::kExitOk) return code;
+  UndoLauncher(undo_list);
+  if (words[3] == "--log-format=json") LogFatalLine(code);
+  return code;
 }
 
 }  // namespace

@@ -21,6 +21,7 @@
 #include "keyway/crc32c.h"
 #include "keyway/etcd_file.hpp"
 #include "keyway/owner.hpp"
+#include "keyway/replace_file.hpp"
 #include "keyway/trust.hpp"
 #include "keywayd.h"
 #include "output.h"
@@ -350,6 +351,20 @@ std::string TakePlace(fs::path store) {
   return fault.empty() ? BecomeOwnerOf(store) : fault;
 }
 
+// Runbooks for etcd move only member/ out of a restored directory. With this stamp in it, keyway-etcd refuses the result
+// instead of serving the old data or an empty store. See sdk/etcd/data_dir.h.
+void WriteMemberStamp(const fs::path& data_directory) {
+  std::error_code ignored;
+  fs::remove(data_directory / "member-stamp", ignored);
+  if (fs::create_directory(data_directory / "member", ignored))
+    fs::permissions(data_directory / "member", fs::perms::owner_all, ignored);
+  const std::string path = data_directory / "member/keyway-stamp";
+  if (!ReplaceFile(path,
+                   "restored\nKeyway keeps its data in the parent directory. Move that directory whole.\n")) {
+    std::fprintf(stderr, "Warning: cannot write %s. The restored data is complete.\n", path.c_str());
+  }
+}
+
 std::string Restore(const Chain& chain, const RestoreFlags& flags) {
   std::vector<std::string> words = {"--restore", "--log-level", "error"};
   std::string text, store, error = StorePath(flags, &store);
@@ -437,6 +452,7 @@ int RunRestore(const Context& context, const RestoreFlags& flags, BackupFile::Ch
   error = Restore(chain, flags);
   if (!error.empty()) return Fail(kError, error);
   if (flags.is_quiet) return kOk;
+  if (flags.config_file.empty()) WriteMemberStamp(flags.data_directory);
   const int64_t revision = chain.revision() + flags.bump;
   if (context.flags.is_json()) {
     PrintJson({{"revision", revision}});

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "data_dir.h"
 
+#include <fcntl.h>
+#include <sys/stat.h>
+
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
@@ -60,6 +63,30 @@ std::string WriteText(const std::string& path, const std::string& text) {
   return ReplaceFile(path, text) ? "" : "cannot write " + path + ": " + std::strerror(errno);
 }
 
+// Returns a text that changes when the file is replaced by a copy, but not when it is moved or gets another owner.
+std::string IdentityOf(const std::string& path) {
+  struct statx status = {};
+  if (statx(AT_FDCWD, path.c_str(), 0, STATX_INO | STATX_BTIME | STATX_MTIME, &status) != 0) return "unknown";
+  if ((status.stx_mask & STATX_BTIME) == 0) status.stx_btime = {};
+  std::string text = std::to_string(status.stx_ino);
+  for (const statx_timestamp& time : {status.stx_btime, status.stx_mtime}) {
+    text += ":" + std::to_string(time.tv_sec) + "." + std::to_string(time.tv_nsec);
+  }
+  return text;
+}
+
+// Returns the last two lines of member-stamp: the identities of a file outside member/ and of a file inside it.
+std::vector<std::string> IdentitiesIn(const std::string& data_dir) {
+  return {IdentityOf(data_dir + kInitialClusterFile), IdentityOf(data_dir + kMemberStampFile)};
+}
+
+// A copy of member/ that was made since the last start has the right stamp, but in another file. If the file outside
+// member/ has changed too, the whole data directory was copied.
+bool IsMemberACopy(const std::string& data_dir, const std::vector<std::string>& expected) {
+  const std::vector<std::string> now = IdentitiesIn(data_dir);
+  return expected.size() == 3 && expected[1] == now[0] && expected[2] != now[1];
+}
+
 std::string MakeDirectory(const std::string& path) {
   std::error_code failure;
   fs::create_directories(path, failure);
@@ -94,18 +121,24 @@ std::string DataDir::Check() const {
     return "--wal-dir " + wal_dir_ + " holds the write-ahead log of an etcd. Choose an empty directory";
   }
   const std::string expected_path = path_ + kExpectedStampsFile;
-  if (!history_.is_initialized || !Exists(expected_path)) return "";
   const std::vector<std::string> expected = ReadLines(expected_path),
                                  found = ReadLines(path_ + kMemberStampFile);
-  if (!found.empty() && std::count(expected.begin(), expected.end(), found[0]) != 0) return "";
+  const bool is_expected = !found.empty() && std::count(expected.begin(), expected.end(), found[0]) != 0;
+  if (!history_.is_initialized) {
+    if (found.empty() || is_expected) return "";
+    return path_ +
+           "/member comes from another data directory, and holds no data. Unlike etcd, Keyway keeps its data "
+           "outside member/. Copy or move the whole data directory. To start with an empty store, delete " +
+           path_ + "/member";
+  }
+  if (!Exists(expected_path) || (is_expected && !IsMemberACopy(path_, expected))) return "";
   return path_ + "/member was " + (found.empty() ? "removed, emptied or made unreadable" : "replaced") +
          " after the last start. Unlike etcd, Keyway keeps its data outside member/, so the old data is "
          "still in " +
          path_ + ". To start without the old data, move or empty all of " + path_ +
          (wal_dir_.empty() ? "" : " and " + wal_dir_) +
-         ". To restore a backup, run keywayctl snapshot restore with an empty --data-dir. To keep the old "
-         "data, "
-         "delete " +
+         ". To restore a backup, run keywayctl snapshot restore with an empty --data-dir, and use that whole "
+         "directory. To keep the old data, delete " +
          expected_path;
 }
 
@@ -159,14 +192,37 @@ std::string DataDir::RenewStamp() const {
   const std::string stamp = std::to_string(random()) + "-" + std::to_string(random()) + "\n";
   const std::vector<std::string> old = ReadLines(path_ + kMemberStampFile);
   std::string error = MakeDirectory(path_ + "/member");
-  if (error.empty() && !old.empty()) error = WriteText(path_ + kExpectedStampsFile, stamp + old[0] + "\n");
+  if (error.empty() && (!old.empty() || !history_.is_initialized)) {
+    error = WriteText(path_ + kExpectedStampsFile, stamp + (old.empty() ? "" : old[0] + "\n"));
+  }
   if (!error.empty()) return error;
   error =
       WriteText(path_ + kMemberStampFile,
                 stamp +
                     "Keyway keeps its data in the parent directory. A copy of member/ is not a backup: use "
                     "keywayctl snapshot save.\n");
-  return error.empty() ? WriteText(path_ + kExpectedStampsFile, stamp) : error;
+  return error.empty()
+             ? WriteText(path_ + kExpectedStampsFile, stamp + Join(IdentitiesIn(path_), '\n') + "\n")
+             : error;
+}
+
+std::vector<std::string> DataDir::UndoList() const {
+  if (history_.is_initialized) return {};
+  std::vector<std::string> paths;
+  for (const char* name :
+       {"/storage", kMemberStampFile, "/member", kExpectedStampsFile, kInitialClusterFile, kDnsFile}) {
+    paths.push_back(path_ + name);
+  }
+  for (const std::string& path : created_) {
+    std::vector<std::string> tree = {path};
+    std::error_code failure;
+    for (fs::recursive_directory_iterator it(path, failure), end; path != path_ && !failure && it != end;
+         it.increment(failure)) {
+      tree.push_back(it->path());
+    }
+    paths.insert(paths.end(), tree.rbegin(), tree.rend());
+  }
+  return paths;
 }
 
 }  // namespace keyway::etcd_flags

@@ -8,12 +8,13 @@
 //   members-of-dns        The answer of --discovery-srv at the first start.
 //   fixtures/             Generated certificates.
 //   member/keyway-stamp   A line with a random stamp, followed by a note for operators.
-//   member-stamp          The stamps that member/keyway-stamp may have, one on each line.
+//   member-stamp          The stamps that member/keyway-stamp may have, one on each line, then the identities of two files.
 //
 // etcd keeps its data in member/, and runbooks delete, move or replace that directory. The stamps reveal this, so that
 // the node refuses to start instead of serving the old data. Each start draws a new stamp. member-stamp lists the old and
 // the new stamp while the other file is replaced, so a crash at any point leaves a matching pair. A directory without
-// member-stamp comes from a restore or from an older version, and is accepted.
+// member-stamp comes from a restore or from an older version, and is accepted. A restore without --config writes
+// member/keyway-stamp too, so that moving only its member/ is refused.
 #pragma once
 
 #include <string>
@@ -40,6 +41,9 @@ class DataDir {
   std::string Commit(const Plan& plan) const;
   // Removes the files that Prepare() created.
   void Rollback() const;
+  // Returns nothing unless this is a first start. Then it returns the store's directory, followed by the paths that keywayd
+  // removes, in order, if it fails without leaving a store.
+  std::vector<std::string> UndoList() const;
 
  private:
   std::string RenewStamp() const;

@@ -34,20 +34,35 @@ int Fail(const std::string& text, int exit_code = 1) {
   return exit_code;
 }
 
+std::string FormatNow() {
+  const std::time_t now = std::chrono::system_clock::to_time_t(std::chrono::system_clock::now());
+  char time[32];
+  std::strftime(time, sizeof time, "%Y-%m-%dT%H:%M:%SZ", std::gmtime(&now));
+  return time;
+}
+
+// Like etcd, this also logs a fatal line, because start scripts wait for one.
+int FailStart(const Settings& settings, const Failure& failure) {
+  Fail(failure.text);
+  if (settings.wants_config || settings.Value("log-format") == "console") return failure.exit_code;
+  std::fprintf(stderr,
+               R"({"level":"fatal","ts":"%s","caller":"etcd","msg":"the server failed","error":%s})"
+               "\n",
+               FormatNow().c_str(), Quoted(failure.text).c_str());
+  return failure.exit_code;
+}
+
 // A line as those of the node that follows.
 void Warn(const std::string& text, bool is_json) {
   if (!is_json) {
     std::fprintf(stderr, "warning: %s\n", text.c_str());
     return;
   }
-  const std::time_t now = std::chrono::system_clock::to_time_t(std::chrono::system_clock::now());
-  char time[32];
-  std::strftime(time, sizeof time, "%Y-%m-%dT%H:%M:%SZ", std::gmtime(&now));
   // A string of TOML is one of JSON, too.
   std::fprintf(stderr,
                R"({"level":"warn","ts":"%s","caller":"etcd","msg":"etcd_flag","hint":%s})"
                "\n",
-               time, Quoted(text).c_str());
+               FormatNow().c_str(), Quoted(text).c_str());
 }
 
 std::string DescribeOption(const Flag& flag) {
@@ -108,7 +123,8 @@ void MaskSecretArguments(int argc, char** argv) {
 
 // Replaces this process by keywayd. Under a name such as "etcd", the process keeps that name and its flags, because
 // scripts look for them.
-int BecomeNode(const Plan& plan, const std::string& config, char** argv) {
+int BecomeNode(const Plan& plan, const DataDir& data_dir, char** argv) {
+  const std::string config = data_dir.ConfigPath();
   const std::string program = SiblingPath("keywayd");
   const std::string called = std::filesystem::path(argv[0]).filename();
   if (called == "keyway-etcd" || called == "--etcd-flags") {
@@ -118,6 +134,8 @@ int BecomeNode(const Plan& plan, const std::string& config, char** argv) {
     setenv("KEYWAY_LAUNCHER_CONFIG", config.c_str(), 1);
     setenv("KEYWAY_LAUNCHER_LOG_LEVEL", plan.log_level.c_str(), 1);
     setenv("KEYWAY_LAUNCHER_LOG_FORMAT", plan.log_format.c_str(), 1);
+    if (config.find('\n') == std::string::npos)
+      setenv("KEYWAY_LAUNCHER_UNDO", Join(data_dir.UndoList(), '\n').c_str(), 1);
     execv(program.c_str(), argv);
   }
   return Fail("cannot run " + program + ": " + std::strerror(errno));
@@ -201,17 +219,17 @@ int Main(int argc, char** argv) {
                      version == nullptr ? "" : version, data_dir.history(), DefaultRouteAddress()};
   AliasFinder aliases;
   if (!settings.wants_config) {
-    if (const std::string error = data_dir.Check(); !error.empty()) return Fail(error);
+    if (const std::string error = data_dir.Check(); !error.empty()) return FailStart(settings, {1, error});
     outside.find_aliases = [&aliases](const std::string& url) { return aliases.Find(url); };
   }
   Plan plan;
   failure = MakePlan(&settings, outside, &plan);
-  if (failure.exit_code != 0) return Fail(failure.text, failure.exit_code);
+  if (failure.exit_code != 0) return FailStart(settings, failure);
   if (settings.wants_config) return PrintConfig(settings, plan);
   failure = PrepareStart(settings, outside, &data_dir, &plan);
-  if (failure.exit_code == 0) return BecomeNode(plan, data_dir.ConfigPath(), argv);
+  if (failure.exit_code == 0) return BecomeNode(plan, data_dir, argv);
   data_dir.Rollback();
-  return Fail(failure.text, failure.exit_code);
+  return FailStart(settings, failure);
 }
 
 }  // namespace

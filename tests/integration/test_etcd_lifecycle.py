@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The life of a member that is started with etcd's flags: first start, restart, join, discovery, runbooks."""
 
+import json
 import pathlib
 import re
 import resource
@@ -129,7 +130,8 @@ def test_a_start_with_a_bad_configuration_leaves_nothing_behind(member):
 def test_a_failed_first_start_does_not_fix_the_members(member):
     a, b = member("a"), member("b")
     with socket.create_server(("127.0.0.1", a.client_port)):
-        assert a.start().wait_exit() == 1
+        assert a.start("--peer-auto-tls").wait_exit() == 1
+    assert not a.data_dir.exists()
     for one in (a, b):
         one.start(f"--initial-cluster={a.entry},{b.entry}")
     a.run.wait_ready()
@@ -149,6 +151,45 @@ def test_an_older_copy_of_the_member_directory_is_refused(stopped, tmp_path):
     stopped.start().wait_ready().kill()
     shutil.copytree(tmp_path / "copy", stopped.data_dir / "member", dirs_exist_ok=True)
     assert stopped.start().wait_exit() == 1 and "member was replaced" in stopped.run.output()
+
+
+def test_a_copy_of_the_member_directory_from_the_last_run_is_refused(stopped, tmp_path):
+    shutil.copytree(stopped.data_dir / "member", tmp_path / "copy")
+    shutil.rmtree(stopped.data_dir / "member")
+    shutil.copytree(tmp_path / "copy", stopped.data_dir / "member")
+    assert stopped.start().wait_exit() == 1 and "member was replaced" in stopped.run.output()
+
+
+def test_a_member_directory_alone_does_not_start_an_empty_store(stopped, member):
+    b = member("b")
+    shutil.copytree(stopped.data_dir / "member", b.data_dir / "member")
+    assert b.start().wait_exit() == 1 and "comes from another data directory" in b.run.output()
+
+
+def test_only_the_whole_of_a_restored_directory_starts(member, tmp_path):
+    a, b = member("a"), member("b")
+    a.start().wait_ready()
+    a.ctl("put", "k", "saved")
+    a.ctl("snapshot", "save", tmp_path / "backup.db")
+    restored = tmp_path / "restored"
+    place = [f"--data-dir={restored}", "--name=a", f"--initial-cluster={a.entry}"]
+    a.ctl("snapshot", "restore", tmp_path / "backup.db", *place)
+    a.run.kill()
+    for one, reason in ((a, "member was replaced"), (b, "comes from another data directory")):
+        shutil.copytree(restored / "member", one.data_dir / "member", dirs_exist_ok=True)
+        assert one.start().wait_exit() == 1 and reason in one.run.output()
+    a.start(f"--data-dir={restored}").wait_ready()
+    assert a.values() == [b"saved"]
+
+
+@pytest.mark.parametrize("flags", [[], ["--election-timeout=1"], ["--auth-token=jwt,sign-method=XS256"]])
+def test_a_failed_start_ends_with_a_fatal_line_and_keeps_the_data(stopped, flags):
+    with socket.create_server(("127.0.0.1", stopped.client_port)):
+        assert stopped.start(*flags).wait_exit() != 0
+    last = stopped.run.output().splitlines()[-1]
+    assert last.startswith('{"level":"fatal",') and json.loads(last)["error"]
+    stopped.start().wait_ready()
+    assert stopped.values() == [b"v"]
 
 
 def test_a_copy_of_the_whole_directory_starts(stopped, tmp_path):
