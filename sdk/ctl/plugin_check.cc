@@ -233,7 +233,8 @@ void CheckLoaded(const std::string& path, const std::vector<std::string>& option
   if (child == 0) {
     close(pipe_fds[0]);
     answer_fd = pipe_fds[1];
-    RunChild(path, manifests, options);
+    // An exception must abort the child, and not unwind into the copy of the parent's stack.
+    [&]() noexcept { RunChild(path, manifests, options); }();
     Tell({{"end", true}});
     _exit(0);
   }
