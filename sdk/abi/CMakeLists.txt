@@ -39,6 +39,7 @@ if(KEYWAY_TESTS)
       COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/make_layout_test.py --check)
     # What was built with the headers of a release goes on working: docs/extend/abi-stability.md.
     add_test(NAME abi_keeps_its_promise COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/promise.py)
-    add_test(NAME abi_breaks_are_named COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/promise_test.py)
+    add_test(NAME abi_breaks_are_named CONFIGURATIONS Slow
+      COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/promise_test.py)
   endif()
 endif()

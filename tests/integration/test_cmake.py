@@ -90,3 +90,15 @@ def test_the_makefile_does_not_need_apt(tmp_path):
     done = run(paths.ROOT / "cmake/install-packages.sh", "no-such-package", env={"PATH": str(tmp_path)})
 
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
+
+
+def test_a_new_plugin_builds_with_the_installed_sdk(sdk, tmp_path):
+    created = run(paths.KEYWAYCTL, "plugin", "new", "metrics", "my-metrics", "--lang", "c", cwd=tmp_path)
+    assert created.returncode == 0, created.stderr
+    project = tmp_path / "my-metrics"
+
+    configure(project, project / "build", f"-DCMAKE_PREFIX_PATH={sdk}").check_returncode()
+    run("cmake", "--build", project / "build").check_returncode()
+    checked = run(paths.KEYWAYCTL, "plugin", "check", project / "build/my-metrics.so")
+
+    assert checked.returncode == 0, checked.stdout + checked.stderr

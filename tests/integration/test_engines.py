@@ -183,7 +183,7 @@ def test_rewrite_refuses_wrong_places_and_options(node):
     assert "no such option" in rewrite(engine, old, other, new, "--to", "sise=1", code=3)
     assert "dir" in rewrite(engine, old, other, new, "--to", "dir=x", code=3)
     refusal = rewrite("none", old, other, new, code=3)
-    assert "storage-none.so: No such file or directory; there are " in refusal and ", storage-lmdb, " in refusal
+    assert "storage-none.so: No such file or directory; available plugins: " in refusal and ", storage-lmdb, " in refusal
     log = paths.KEYWAYCTL.parents[1] / "lib" / "keyway" / "plugins" / "log-segmented.so"
     command = rewrite_command(engine, old, other, new)
     command[command.index("--to-plugin") + 1] = str(log)

@@ -9,7 +9,7 @@ import pytest
 
 from harness import paths
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("lint")]
+pytestmark = pytest.mark.slow
 
 GO = 'package main\n\nimport "fmt"\n\nfunc main() { fmt.Printf("%d", 1) }\n'
 RUST = "pub fn is_empty(text: &str) -> bool {\n    text.is_empty()\n}\n"

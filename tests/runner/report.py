@@ -33,6 +33,8 @@ class Report:
     def add(self, file: pathlib.Path, only_skips: bool = False) -> None:
         for case in ElementTree.parse(file).getroot().iter("testcase"):
             name = ".".join(dict.fromkeys(filter(None, (case.get("classname"), case.get("name")))))
+            if name.startswith("Child.DISABLED_"):
+                continue  # This is the main function of a test's child process.
             skip = case.find("skipped")
             if skip is not None or case.get("status") in ("notrun", "disabled"):
                 message = skip.get("message", "") if skip is not None else ""

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A pytest plugin that puts tests into tiers, and keeps tests that share the build directory on one worker."""
+"""A pytest plugin that puts tests into tiers, and keeps tests that share state on one worker."""
 
 import fnmatch
 import pathlib
@@ -44,6 +44,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker("slow")
         if "packages" in fixtures or item.nodeid.startswith(BUILD_USERS):
             item.add_marker(pytest.mark.xdist_group("build"))
+        else:  # The tests of a file share its module fixtures.
+            item.add_marker(pytest.mark.xdist_group(item.path.stem))
         for plugin, word in OPTIONAL_PLUGINS.items():
             if plugin in left_out and re.search(word, item.name):
                 item.add_marker(pytest.mark.skip(left_out[plugin]))

@@ -4,7 +4,6 @@ foreach(kind storage log transport auth api metrics backup)
   add_library(mutant-${kind} MODULE ${kind}.cc)
   target_link_libraries(mutant-${kind} PRIVATE keyway_options keyway_sdk Threads::Threads ${CMAKE_DL_LIBS})
   target_link_options(mutant-${kind} PRIVATE -Wl,--version-script=${CMAKE_SOURCE_DIR}/cmake/plugin.version)
-  keyway_slow_targets(mutant-${kind})
   keyway_compile_quickly(mutant-${kind})
   set_target_properties(mutant-${kind} PROPERTIES PREFIX ""
     LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests/mutants)
