@@ -50,7 +50,7 @@ constexpr uint64_t kAloneMaxNs = 10'000'000'000;
 constexpr uint64_t kLookEveryNs = 2'000'000'000;  // For members that are silent.
 constexpr char kNoMemoryHint[] = ". The node is out of memory. Give it more memory, or lower [cache] bytes";
 constexpr char kFullDiskHint[] =
-    ". The disk is full: make room on that disk and start the node again. No acknowledged write was lost";
+    ". The disk is full: free space on that disk and start the node again. No acknowledged write was lost";
 
 // The whole file, or false with errno's text.
 bool ReadFile(const std::string& path, std::string* out, std::string* error) {
@@ -312,8 +312,7 @@ class Daemon {
       return RefuseRecovery(reason + (is_running ? "; stop the member first" : ""));
     }
     if ((plugins->store().table.caps & KW_KV_CAP_VOLATILE) != 0) {
-      return RefuseRecovery(
-          "the [storage] plugin keeps nothing over a restart. Configure one that stores on disk");
+      return RefuseRecovery("the [storage] plugin is not durable. Configure one that stores on disk");
     }
     const core::CoreConfig core = CoreConfigOf(config_, {});
     if (options_.restore) {

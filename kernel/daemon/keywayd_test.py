@@ -134,7 +134,7 @@ listen = ["https://127.0.0.1:3"]
                 '6:5: cluster.members.b: URL "http://[::1:2380": the host is not a name, an IPv4 address or an IPv6 '
                 'address in brackets',
                 '12:11: api.listen: URL "http://127.0.0.1": has no port (http://host:port)',
-                '14:7: storage.dir: "/dev/null" is not a directory: give the path of one, or a new path',
+                '14:7: storage.dir: "/dev/null" is not a directory: use an existing directory or a new path',
                 '16:38: transport.listen_urls: "https://127.0.0.1:2": there is no certificate for members: set '
                 'peer_cert_file, peer_key_file and peer_ca_file of [auth]',
                 f'19:13: auth.cert_file: "nothing.pem": {missing}',

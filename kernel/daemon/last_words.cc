@@ -177,7 +177,7 @@ void EndForMemory(size_t bytes) {
   while (is_ending.exchange(true)) pause();  // Another thread is at it.
   Line line;
   line << "out of memory";
-  if (bytes != 0) line << ": " << bytes << " bytes were asked for";
+  if (bytes != 0) line << ": " << bytes << " bytes were requested";
   const size_t reason_bytes = line.text().size();
   line << "\n";
   WriteWithin(STDERR_FILENO, line.text(), 100);

@@ -16,7 +16,7 @@ volatile size_t too_much = size_t{1} << 60;
 
 #if !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
 TEST(LastWords, WantOfMemoryIsNamedWithWhatWasAskedFor) {
-  const char* const words = "out of memory: 1152921504606846976 bytes were asked for";
+  const char* const words = "out of memory: 1152921504606846976 bytes were requested";
   EXPECT_EXIT(::operator delete(::operator new(too_much)), kNoMemory, words);
   EXPECT_EXIT(std::vector<char> bytes(too_much), kNoMemory, words);
   EXPECT_EXIT(::operator delete (::operator new (too_much, std::align_val_t{64}), std::align_val_t{64}),

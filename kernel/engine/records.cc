@@ -12,7 +12,7 @@ namespace keyway::core {
 
 std::string Changed(mvcc::Revision revision) {
   return "the record of revision " + std::to_string(revision.main) + "." + std::to_string(revision.sub) +
-         " is not what was written";
+         " is corrupt";
 }
 
 void ReadRecords(const StorePlugin& store, const std::vector<mvcc::Revision>& revisions, size_t bytes_max,

@@ -114,9 +114,9 @@ absl::Status DistLock::Check(const std::string& path, int fd) const {
   const auto found = files_.find(path.substr(root_.size() + 1));
   if (found == files_.end()) {
     if (is_of_packages_) return absl::OkStatus();
-    return absl::FailedPreconditionError(absl::StrCat(
-        path, ": is not in ", kDistLockPath,
-        ": name it in dist.toml and build the distribution again, or keep it outside of this folder"));
+    return absl::FailedPreconditionError(
+        absl::StrCat(path, ": is not in ", kDistLockPath,
+                     ": add it to dist.toml and rebuild the distribution, or move it out of this directory"));
   }
   struct stat info;
   if (fstat(fd, &info) != 0) return absl::NotFoundError(absl::StrCat(path, ": ", std::strerror(errno)));

@@ -78,13 +78,13 @@ TEST(Loader, RefusesManifestThatDiffersFromDescriptor) {
 TEST(Loader, RefusesOptionsThatCannotBeByTheirNames) {
   const std::string error = LoadError("fixture-options");
   for (const char* text :
-       {"the option plugin has a name that the host keeps for itself: it names the plugin of a section",
-        "the option dir is a folder for the plugin's files, which the host gives where the file names none, "
+       {"the option plugin has a name that the host reserves: it names the plugin of a section",
+        "the option dir is the directory for the plugin's files, which the host sets by default, "
         "so its "
         "type is path, not string",
         "the option ratio has the unknown type \"float(0..1)\"",
         "the option size has the unknown type \"bytes(2KiB..1KiB)\"",
-        "the default of the option count, 9, is no value of its type, int(1..5)",
+        "the default of the option count, 9, is not a valid value of type int(1..5)",
         "the option count is in the schema twice"}) {
     EXPECT_NE(error.find(text), std::string::npos) << text << "\n" << error;
   }
@@ -116,7 +116,7 @@ TEST(Loader, RefusesWhatOthersCanWrite) {
                                  "code: chmod o-w");
   chmod(path.c_str(), 0644);
   chmod(folder.path().c_str(), 0777);
-  EXPECT_EQ(LoadError(path), "the folder " + folder.path() +
+  EXPECT_EQ(LoadError(path), "the directory " + folder.path() +
                                  " is writable by other users, who could make this process run their "
                                  "code: chmod o-w");
 }
@@ -137,7 +137,7 @@ TEST(Loader, RefusesAFolderAboveThatOthersCanWrite) {
   std::filesystem::create_directory(below);
   folder.CopyOf("fixture-good.so", "lib/fixture-good.so");
   chmod(folder.path().c_str(), 0777);
-  const std::string refusal = "the folder " + folder.path() +
+  const std::string refusal = "the directory " + folder.path() +
                               " is writable by other users, who could make this process run their code: "
                               "chmod o-w";
 
@@ -165,8 +165,8 @@ TEST(Loader, RefusesALinkThatOthersCanReplace) {
 
   chmod(open.path().c_str(), 0777);
 
-  EXPECT_TRUE(
-      LoadError(open.path() + "/fixture-good.so").starts_with("the folder " + open.path() + " is writable"));
+  EXPECT_TRUE(LoadError(open.path() + "/fixture-good.so")
+                  .starts_with("the directory " + open.path() + " is writable"));
 }
 
 TEST(Loader, RefusesWhatBelongsToAnotherUser) {
@@ -178,7 +178,7 @@ TEST(Loader, RefusesWhatBelongsToAnotherUser) {
   EXPECT_EQ(LoadError(path), path + why);
   ASSERT_EQ(chown(path.c_str(), 0, 0), 0);
   ASSERT_EQ(chown(folder.path().c_str(), 12345, 0), 0);
-  EXPECT_EQ(LoadError(path), "the folder " + folder.path() + why);
+  EXPECT_EQ(LoadError(path), "the directory " + folder.path() + why);
 }
 
 TEST(Loader, RefusesSamePluginFromTwoFiles) {

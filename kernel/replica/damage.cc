@@ -89,7 +89,7 @@ void Damage::OnScrubbed(const Scrubbed& found) {
   if (found.code != KW_OK) return OnReadError(found.code, found.error);
   if (found.is_partial) return;
   if (found.digest == found.applied.digest) return OnSound();
-  Found(parts_.self->config.store_name + " does not hold what was applied up to index " +
+  Found(parts_.self->config.store_name + " does not match the entries applied up to index " +
         std::to_string(found.applied.index) + ": the digest of its contents is " + HexId(found.digest) +
         ", but the expected digest is " + HexId(found.applied.digest));
 }

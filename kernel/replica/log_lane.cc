@@ -21,7 +21,7 @@ int32_t ReadEntries(const LogPlugin& log, uint64_t begin, uint64_t end, size_t b
   for (size_t i = 0; i < batch->entry_count; ++i) {
     const kw_log_entry& entry = batch->entries[i];
     if (entry.index != begin + i || kw_crc32c(0, entry.data.ptr, entry.data.len) != entry.crc32c) {
-      *error = "entry " + std::to_string(begin + i) + " is corrupt: its index or checksum does not match";
+      *error = "log entry " + std::to_string(begin + i) + " is corrupt: its index or checksum does not match";
       code = KW_DATA_LOSS;
       break;
     }

@@ -150,8 +150,8 @@ std::string RestoredState::Damage(const Applied& applied) const {
   if (what.empty()) {
     add("the digest of its contents is " + HexId(digest) + " instead of " + HexId(applied.digest));
   }
-  return store_name_ + " does not hold what was applied up to index " + std::to_string(applied.index) + ": " +
-         what;
+  return store_name_ + " does not match the entries applied up to index " + std::to_string(applied.index) +
+         ": " + what;
 }
 
 }  // namespace keyway::core

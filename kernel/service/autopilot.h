@@ -2,7 +2,7 @@
 //
 // Autopilot: changes of the members that nobody asks for. The leader promotes a learner that has kept up for a set
 // time, and removes a member that has been away for one, if the others are well without it. Off unless it is
-// configured. What it does and why, as operators know it: docs/autopilot.md.
+// configured. What it does and why, as operators know it: docs/operate/autopilot.md.
 //
 // Time is counted in ticks of this leader, from its election on. A process that stood still, or whose clock has
 // jumped, has seen one tick, not thousands: it misses nobody for having been away itself.

@@ -89,7 +89,7 @@ TEST(BackupOptions, FaultsSayWhatIsMissing) {
 
   EXPECT_EQ(FaultsOf(plugin, {{"to", "/tmp/new"}}), "");
   EXPECT_EQ(FaultsOf(plugin, {{"to", "/dev/null/x"}}),
-            "to: \"/dev/null\" is not a directory: give the path of one, or a new path\n");
+            "to: \"/dev/null\" is not a directory: use an existing directory or a new path\n");
   EXPECT_EQ(FaultsOf(plugin, {{"to", "s3:///x"}}), "to: expected s3://BUCKET/FOLDER, got \"s3:///x\"\n");
   EXPECT_NE(FaultsOf(plugin, {{"to", "s3://b"}}).find("no S3 credentials found"), std::string::npos);
   EXPECT_NE(FaultsOf(plugin, {{"to", "s3://b"}, {"s3_access_key", "a"}}).find("s3_secret_key is not set"),

@@ -181,7 +181,7 @@ TEST_F(LogPluginTest, ALogWhoseFilesAreGoneIsNotANewOne) {
 TEST_F(LogPluginTest, DirectoryThatCannotBeOneIsToldBeforeTheStart) {
   std::ofstream(root_ + "/a") << "x";
   EXPECT_EQ(FaultsOf(*kw_plugin_entry_log_segmented()->plugins[0], {{"dir", directory_}}),
-            "dir: \"" + root_ + "/a\" is not a directory: give the path of one, or a new path\n");
+            "dir: \"" + root_ + "/a\" is not a directory: use an existing directory or a new path\n");
 }
 
 TEST_F(LogPluginTest, RefusesASecondOpenerByName) {

@@ -180,7 +180,7 @@ class Recovery {
         if (!continues && result.flush_count > 0) {
           return Damage(segments_[i - 1]->name(), out_.write_offset,
                         "damaged record: segment " + std::to_string(segment->header.number) +
-                            " continues from a later one");
+                            " continues from a later record");
         }
       }
       if (!status.ok()) return status;

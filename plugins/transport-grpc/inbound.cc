@@ -40,7 +40,7 @@ std::string Inbound::CheckHello(const Hello& hello) const {
   }
   const uint64_t self = io_->self_id();
   if (hello.token != io_->token()) {
-    return "another cluster token: the [cluster] token of the node that dials is not that of member " +
+    return "another cluster token: the [cluster] token of the connecting node differs from that of member " +
            Hex(self);
   }
   if (hello.target != 0 && self != 0 && hello.target != self) {

@@ -130,7 +130,7 @@ TEST(Greeting, FaultsAreRefusedByName) {
   const std::pair<RawCall::Greeting, const char*> cases[] = {
       {{.version = ""}, "the first message is not a handshake"},
       {{.token = "other"},
-       "another cluster token: the [cluster] token of the node that dials is not that of member 1"},
+       "another cluster token: the [cluster] token of the connecting node differs from that of member 1"},
       {{.target = "3"}, "this is member 1, not 3"},
       {{.sender = "1"}, "member 1 is this one"},
       {{.path = "/etcdserverpb.KV/Put"}, "this port is for members of a Keyway cluster"},

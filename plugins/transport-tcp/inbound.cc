@@ -328,7 +328,7 @@ bool Inbound::HandleHello(const Header& header, std::string_view payload) {
   }
   const uint64_t self = io_->self_id();
   if (!io_->AdmitToken(hello.token)) {
-    Refuse("another cluster token: the [cluster] token of the node that dials is not that of member " +
+    Refuse("another cluster token: the [cluster] token of the connecting node differs from that of member " +
            Hex(self));
     return false;
   }

@@ -108,16 +108,17 @@ TEST(Bbolt, SaysWhatIsWrongWithAFile) {
   Buckets none;
 
   EXPECT_FALSE(Read("", &none, &error));
-  EXPECT_EQ(error, "this is no file of bbolt, or both of its first pages are damaged");
+  EXPECT_EQ(error, "the file is not a bbolt database, or both of its meta pages are damaged");
   EXPECT_FALSE(Read(std::string_view(file).substr(0, file.size() - 1), &none, &error));
-  EXPECT_EQ(error.substr(0, 19), "the file is cut off");
-  EXPECT_EQ(error_of(leaf, 9), "page 3 has the number of another one");
+  EXPECT_EQ(error.substr(0, 21), "the file is truncated");
+  EXPECT_EQ(error_of(leaf, 9), "page 3 has the wrong page number in its header");
   EXPECT_EQ(error_of(leaf + 8, kMetaPage), "page 3 is neither branch nor leaf");
   EXPECT_EQ(error_of(leaf + 11, 2), "page 3 has too many elements");
-  EXPECT_EQ(error_of(leaf + 15, 1), "page 3 is longer than the file");
-  EXPECT_EQ(error_of(leaf + kHeadBytes + 10, 1), "page 3 has an element that ends behind it");
+  EXPECT_EQ(error_of(leaf + 15, 1), "page 3 extends past the end of the file");
+  EXPECT_EQ(error_of(leaf + kHeadBytes + 10, 1),
+            "page 3 has an element that extends past the end of the page");
   EXPECT_EQ(error_of(root + kHeadBytes, 0).substr(5 + std::to_string(root / kPageBytes).size()),
-            " has an item outside of the buckets");
+            " has a key outside any bucket");
 }
 
 // No byte of a file can lead a reader out of it, or into a loop.

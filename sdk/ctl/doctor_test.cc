@@ -10,7 +10,7 @@
 namespace keyway::ctl {
 namespace {
 
-constexpr char kFlipped[] = "storage-lmdb does not hold what was applied up to index 9";
+constexpr char kFlipped[] = "storage-lmdb does not match the entries applied up to index 9";
 
 // Three voters that are well, 1 leading: "a", "b" and "c".
 Survey ThreeMembers() {

@@ -187,7 +187,7 @@ def main():
         if "--check" not in sys.argv[1:]:
             path.write_text(text)
         elif path.read_text() != text:
-            sys.exit(f"{path} is not what the headers say; run sdk/rust/make_sys.py")
+            sys.exit(f"{path} does not match the headers; run sdk/rust/make_sys.py")
 
 
 main()

@@ -117,7 +117,7 @@ TEST_P(EngineTest, RefusesASecondOpener) {
 TEST_P(EngineTest, DirectoryThatCannotBeOneIsToldBeforeTheStart) {
   std::ofstream(root_ + "/file") << "x";
   EXPECT_EQ(FaultsOf(engine(), {{"dir", root_ + "/file/store"}}),
-            "dir: \"" + root_ + "/file\" is not a directory: give the path of one, or a new path\n");
+            "dir: \"" + root_ + "/file\" is not a directory: use an existing directory or a new path\n");
   EXPECT_EQ(FaultsOf(engine(), {{"dir", root_ + "/new/store"}}), "");
 }
 
@@ -132,7 +132,7 @@ TEST_P(EngineTest, RefusesTheDirectoryOfAnotherEngine) {
     first.Stop();
 
     EXPECT_EQ(Open(), KW_FAILED_PRECONDITION);
-    EXPECT_NE(std::string(store_.error.text).find("not of this engine"), std::string::npos)
+    EXPECT_NE(std::string(store_.error.text).find("this plugin did not write"), std::string::npos)
         << store_.error.text;
     EXPECT_EQ(FaultsOf(engine(), {{"dir", directory_}}).rfind("dir: " + directory_ + ": holds \"", 0), 0u);
     EXPECT_EQ(first.Open(other, {{"dir", directory_}}), KW_OK) << first.error.text;

@@ -145,7 +145,7 @@ TEST(Transport, AnotherTokenIsRefusedAndLoggedOnBothSides) {
   EXPECT_TRUE(one.host().WaitForLog("peer_unreachable peer=2"));
   EXPECT_TRUE(one.host().WaitForLog("refused: another cluster token"));
   EXPECT_TRUE(
-      two.host().WaitForLog("reason=another cluster token: the [cluster] token of the node that dials"));
+      two.host().WaitForLog("reason=another cluster token: the [cluster] token of the connecting node"));
   // It may be the secret of another cluster.
   EXPECT_EQ(two.host().CountLog("s3cret"), 0);
   EXPECT_EQ(one.sink().StateCount(2, KW_PEER_UP), 0);

@@ -179,7 +179,7 @@ def test_rewrite_refuses_wrong_places_and_options(node):
     assert (taken / "file").read_text() == "x"
     assert "not empty" in rewrite(engine, old, other, old, code=1)
     assert "no such directory" in rewrite(engine, node.data_dir / "none", other, new, code=1)
-    assert "not of this engine" in rewrite(other, old, engine, new, code=1)
+    assert "this plugin did not write" in rewrite(other, old, engine, new, code=1)
     assert "no such option" in rewrite(engine, old, other, new, "--to", "sise=1", code=3)
     assert "dir" in rewrite(engine, old, other, new, "--to", "dir=x", code=3)
     refusal = rewrite("none", old, other, new, code=3)

@@ -105,7 +105,7 @@ def test_a_bootstrapping_member_does_not_adopt_another_token(member):
     a, b = member("a"), member("b")
     members = f"--initial-cluster={a.entry},{b.entry}"
     a.start(members, "--initial-cluster-token=secret")
-    b.start(members).wait_for("token of the node")
+    b.start(members).wait_for("token of the connecting node")
     assert not (a.data_dir / "cluster-token").exists() and not (b.data_dir / "cluster-token").exists()
 
 

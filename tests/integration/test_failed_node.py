@@ -131,7 +131,7 @@ def test_full_disk_ends_the_node_and_loses_nothing(make_cluster, kind, small_dis
 
     last = failure_of(node)
     clients.end()
-    assert "No space left on device" in last and "make room on that disk" in last
+    assert "No space left on device" in last and "free space on that disk" in last
     assert set(clients.watch_ends) == {grpc.StatusCode.UNAVAILABLE}
 
     # As a supervisor would do it: again and again on the disk that is still full.
@@ -230,5 +230,5 @@ def test_want_of_memory_is_said_with_what_was_asked_for_and_blames_no_plugin(mak
             node.client.put(b"k", bytes(1_400_000), timeout=5)
 
     assert node.wait_exit(END_S) == 4, node.log()[-2000:]
-    assert re.search(r"^out of memory: \d+ bytes were asked for$", node.log(), re.MULTILINE), node.log()[-2000:]
+    assert re.search(r"^out of memory: \d+ bytes were requested$", node.log(), re.MULTILINE), node.log()[-2000:]
     assert "broke the contract" not in node.log()

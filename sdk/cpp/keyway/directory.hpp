@@ -52,8 +52,9 @@ inline std::string DirectoryFault(const std::string& path) {
     if (slash == std::string::npos || slash == 0) return "";
     part.resize(slash);
   }
-  return S_ISDIR(info.st_mode) ? ""
-                               : "\"" + part + "\" is not a directory: give the path of one, or a new path";
+  return S_ISDIR(info.st_mode)
+             ? ""
+             : "\"" + part + "\" is not a directory: use an existing directory or a new path";
 }
 
 // The code for an errno of a file's operation.
@@ -112,7 +113,7 @@ inline int32_t CloseToOthers(int file, const std::string& path, uint64_t* open_c
     const std::string below_path = path + "/" + entry->d_name;
     if (info.st_uid != ::geteuid() && !S_ISDIR(info.st_mode) && !S_ISREG(info.st_mode)) {
       code = Fail(error, KW_FAILED_PRECONDITION, below_path, ": belongs to user ", info.st_uid,
-                  " and is a link or a special file, by which the data could go anywhere: remove it");
+                  " and is a link or a special file, which could redirect the data: remove it");
       break;
     }
     const bool is_closed = (info.st_mode & 077) == 0 && info.st_uid == ::geteuid();
@@ -134,7 +135,8 @@ inline int32_t OpenPrivateDirectory(const std::string& path, const Logger& log, 
   struct stat opened = {}, last = {};
   const auto check_link = [&last](const std::string& place, const struct stat& info) {
     last = info;
-    return S_ISLNK(info.st_mode) ? FaultOfPlace(place, info, false, "lead this process anywhere") : "";
+    return S_ISLNK(info.st_mode) ? FaultOfPlace(place, info, false, "redirect the data to another directory")
+                                 : "";
   };
   std::string fault = WalkPath(path, check_link);
   if (!fault.empty()) return Fail(error, KW_FAILED_PRECONDITION, std::string_view(fault));
@@ -240,7 +242,7 @@ class LockedDirectory {
     ::closedir(directory);
     if (holds_own || foreign.empty()) return KW_OK;
     return Fail(error, KW_FAILED_PRECONDITION, path, ": holds \"", std::string_view(foreign),
-                "\", which is not of this engine; give an empty directory, or bring the data over with "
+                "\", which this plugin did not write; use an empty directory, or convert the store with "
                 "keywayctl store rewrite");
   }
 

@@ -146,7 +146,7 @@ static inline int32_t kw_journal_replay(kw_journal *journal, const kw_writer *re
     if (next[1] > capacity) {
       free(record);
       record = (uint8_t *)malloc(capacity = next[1]);
-      if (record == NULL) code = kw_journal_fail(journal, error, "memory for a record");
+      if (record == NULL) code = kw_journal_fail(journal, error, "allocate a record");
     }
     if (code != KW_OK || fread(record, 1, next[1], in) != next[1] ||
         kw_crc32c(kw_crc32c(0, &next[1], sizeof next[1]), record, next[1]) != next[0]) {
@@ -160,13 +160,13 @@ static inline int32_t kw_journal_replay(kw_journal *journal, const kw_writer *re
   fclose(in);
   journal->bytes = bytes;
   if (code != KW_OK) {
-    snprintf(error->text, sizeof error->text, "%.150s/journal: the record before byte %llu was not taken",
+    snprintf(error->text, sizeof error->text, "%.150s/journal: cannot replay the record before byte %llu",
              journal->path, (unsigned long long)bytes);
     return error->code = code;
   }
   if (!has_head || bytes < head.durable_bytes) {
     snprintf(error->text, sizeof error->text,
-             "%.100s/journal: damaged at byte %llu, and more was durable: replace this member, or restore "
+             "%.100s/journal: damaged at byte %llu, within fsynced data: replace this member, or restore "
              "the file",
              journal->path, has_head ? (unsigned long long)bytes : 0ull);
     return error->code = KW_DATA_LOSS;
@@ -220,10 +220,10 @@ static inline int32_t kw_journal_open(kw_journal *journal, const char *directory
   if (flock(journal->directory, LOCK_EX | LOCK_NB) != 0) {
     fault = "another process uses this directory";
   } else if (journal->file < 0 && kw_journal_finds_others(journal)) {
-    fault = "holds files of something else; give an empty directory";
+    fault = "contains files that this plugin did not write; use an empty directory";
   } else if (!kw_journal_close_to_others(journal->directory) ||
              (journal->file >= 0 && !kw_journal_close_to_others(journal->file))) {
-    fault = "it or its journal cannot be closed to other users: chown both to this one";
+    fault = "cannot make the directory and its journal private: chown both to the node's user";
   }
   if (fault != NULL) {
     snprintf(error->text, sizeof error->text, "%.150s: %s", journal->path, fault);

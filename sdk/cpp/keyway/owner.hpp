@@ -29,7 +29,7 @@ inline std::string BecomeOwnerOf(const std::string& directory) {
       user == nullptr ? ::setgroups(1, &status.st_gid) : ::initgroups(user->pw_name, status.st_gid);
   if (grouped == 0 && ::setgid(status.st_gid) == 0 && ::setuid(status.st_uid) == 0) return "";
   return directory + " belongs to user " + std::to_string(status.st_uid) +
-         ", whom root cannot stand in for here: " + std::strerror(errno);
+         ", but this process cannot switch from root to that user: " + std::strerror(errno);
 }
 
 // For root: whether the owner of `directory` can read `file`. While there is one thread.

@@ -56,7 +56,7 @@ std::string WalkPath(const std::string& path, const Visit& visit) {
 // closed one, such as /tmp: only its owner can replace that. `risk`: what they could do.
 inline std::string FaultOfPlace(const std::string& place, const struct stat& info, bool is_above,
                                 const std::string& risk) {
-  const std::string what = (S_ISDIR(info.st_mode)   ? "the folder "
+  const std::string what = (S_ISDIR(info.st_mode)   ? "the directory "
                             : S_ISLNK(info.st_mode) ? "the link "
                                                     : "") +
                            place;

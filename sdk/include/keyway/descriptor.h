@@ -95,9 +95,8 @@ typedef struct kw_host_key {
 
 static const kw_host_key kw_host_keys[] = {
     {"plugin", NULL, NULL, "names the plugin of a section"},
-    {"dir", NULL, "path",
-     "is a folder for the plugin's files, which the host gives where the file names none"},
-    {"max_request_bytes", KW_API, "bytes", "is limits.request_bytes_max where the file says nothing else"},
+    {"dir", NULL, "path", "is the directory for the plugin's files, which the host sets by default"},
+    {"max_request_bytes", KW_API, "bytes", "defaults to limits.request_bytes_max"},
     {"listen_urls", KW_TRANSPORT, NULL, "is given to listen() and check()"},
     {"member_urls", KW_TRANSPORT, NULL, "is given to check()"},
     {"tls_roles", KW_AUTHENTICATOR, NULL, "is given to check()"},
@@ -134,22 +133,21 @@ static inline size_t kw_check_field(const kw_descriptor *plugin, size_t index, c
   const kw_host_key *const own =
       plugin->size > KW_DESCRIPTOR_BYTES_MIN ? kw_find_host_key(field->key, plugin->provides) : NULL;
   if (own != NULL && own->type == NULL) {
-    return kw_tell(faults,
-                   "%s: the option %s has a name that the host keeps for itself: it %s; rename the option",
+    return kw_tell(faults, "%s: the option %s has a name that the host reserves: it %s; rename the option",
                    plugin->id, field->key, own->meaning);
   }
   if (own != NULL && strncmp(field->type, own->type, strlen(own->type)) != 0) {
     return kw_tell(
         faults,
-        "%s: the option %s %s, so its type is %s, not %s; rename the option if it means another thing",
+        "%s: the option %s %s, so its type is %s, not %s; rename the option if it has another meaning",
         plugin->id, field->key, own->meaning, own->type, field->type);
   }
   if (own != NULL && field->fallback != NULL) {
-    return kw_tell(faults, "%s: the option %s %s, so a default of its own never counts: give it none",
+    return kw_tell(faults, "%s: the option %s %s, so the plugin's default is never used: remove the default",
                    plugin->id, field->key, own->meaning);
   }
   if (field->fallback == NULL || kw_is_option_default(&type, field->fallback)) return 0;
-  return kw_tell(faults, "%s: the default of the option %s, %s, is no value of its type, %s", plugin->id,
+  return kw_tell(faults, "%s: the default of the option %s, %s, is not a valid value of type %s", plugin->id,
                  field->key, field->fallback, field->type);
 }
 
@@ -365,12 +363,12 @@ static inline size_t kw_check_manifests(const char *const *texts, size_t text_co
 /* What the entry function of a library gave, with all its descriptors. */
 static inline size_t kw_check_entry(const kw_entry *entry, const kw_faults *faults) {
   if (entry == NULL || entry->size < sizeof(kw_entry))
-    return kw_tell(faults, "its entry function gives no entry");
+    return kw_tell(faults, "its entry function returned NULL or a kw_entry whose size is too small");
   /* Minor versions are the descriptors' matter. */
   size_t count = kw_check_abi("library", "entry", entry->abi_major, 0, faults);
   if (count != 0) return count;
   if (entry->plugins == NULL || entry->plugin_count == 0 || entry->plugin_count > KW_PLUGINS_MAX) {
-    return kw_tell(faults, "its entry names no plugin, or too many");
+    return kw_tell(faults, "its kw_entry lists no plugins, or more than KW_PLUGINS_MAX");
   }
   for (size_t i = 0; i < entry->plugin_count; ++i) count += kw_check_descriptor(entry->plugins[i], faults);
   return count;

@@ -411,10 +411,10 @@ void Cluster::Explain(size_t slot) {
   if (machine.role == Role::kJoining && ++machine.joining_tries < 50) return nodes_[slot]->Wipe();
   if (machine.is_damaged) {
     // What it says must name what is wrong; then it is for the operator to replace it.
-    const bool named = says("damage") || says("corrupt") || says("digest") || says("not what was written") ||
-                       says("is missing") || says("checksum") || says("under another name") ||
-                       says("cannot be decoded") || says("impossible") || says("another data directory") ||
-                       says("older copy") || says("unreadable") ||
+    const bool named = says("damage") || says("corrupt") || says("digest") || says("is missing") ||
+                       says("checksum") || says("under another name") || says("cannot be decoded") ||
+                       says("impossible") || says("another data directory") || says("older copy") ||
+                       says("unreadable") ||
                        // Of a time when it had not joined yet, and another one was at its address.
                        (machine.lost_log != nullptr && is_removed);
     if (named) {

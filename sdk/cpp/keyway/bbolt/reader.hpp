@@ -26,10 +26,12 @@ class Reader {
   [[nodiscard]] bool Open(std::string_view file, std::string* error) {
     file_ = file;
     buckets_.clear();
-    if (!FindMeta()) return Fail(error, "this is no file of bbolt, or both of its first pages are damaged");
+    if (!FindMeta())
+      return Fail(error, "the file is not a bbolt database, or both of its meta pages are damaged");
     if (page_count_ > file.size() / page_bytes_) {
-      return Fail(error, "the file is cut off: it has " + std::to_string(file.size()) + " bytes of " +
-                             std::to_string(page_count_) + " pages of " + std::to_string(page_bytes_));
+      return Fail(error, "the file is truncated: it has " + std::to_string(file.size()) +
+                             " bytes, but needs " + std::to_string(page_count_) + " pages of " +
+                             std::to_string(page_bytes_) + " bytes");
     }
     Walk walk{.error = error, .is_root = true, .pages_left = page_count_};
     walk.visit = [&](std::string_view name, std::string_view value) {
@@ -120,11 +122,12 @@ class Reader {
   }
 
   bool VisitPage(uint64_t page, int depth, Walk* walk) const {
-    if (page < 2 || page >= page_count_) return Fail(*walk, page, "is referred to, and not in the file");
+    if (page < 2 || page >= page_count_) return Fail(*walk, page, "is referenced, but is outside the file");
     const std::string_view head = file_.substr(page * page_bytes_, kHeadBytes);
     const uint64_t count = uint64_t{Number<uint32_t>(head, 12)} + 1;
-    if (Number<uint64_t>(head, 0) != page) return Fail(*walk, page, "has the number of another one");
-    if (count > page_count_ - page) return Fail(*walk, page, "is longer than the file");
+    if (Number<uint64_t>(head, 0) != page)
+      return Fail(*walk, page, "has the wrong page number in its header");
+    if (count > page_count_ - page) return Fail(*walk, page, "extends past the end of the file");
     if (count > walk->pages_left || depth > kDepthMax) return Fail(*walk, page, "is in the tree twice");
     walk->pages_left -= count;
     return VisitElements(page, file_.substr(page * page_bytes_, count * page_bytes_), depth, walk);
@@ -132,7 +135,7 @@ class Reader {
 
   // `page`: for errors; `bytes`: all that belongs to it.
   bool VisitElements(uint64_t page, std::string_view bytes, int depth, Walk* walk) const {
-    if (bytes.size() < kHeadBytes) return Fail(*walk, page, "has no head");
+    if (bytes.size() < kHeadBytes) return Fail(*walk, page, "has a truncated header");
     const auto kind = Number<uint16_t>(bytes, 8);
     const size_t count = Number<uint16_t>(bytes, 10);
     const bool is_leaf = kind == kLeafPage;
@@ -146,7 +149,7 @@ class Reader {
       const uint64_t key_bytes = Number<uint32_t>(from_here, is_leaf ? 8 : 4);
       const uint64_t value_bytes = is_leaf ? Number<uint32_t>(from_here, 12) : 0;
       if (position + key_bytes + value_bytes > from_here.size()) {
-        return Fail(*walk, page, "has an element that ends behind it");
+        return Fail(*walk, page, "has an element that extends past the end of the page");
       }
       const std::string_view key = from_here.substr(position, key_bytes);
       if (!is_leaf) {
@@ -161,10 +164,9 @@ class Reader {
 
   static bool VisitItem(uint64_t page, uint32_t flags, std::string_view key, std::string_view value,
                         Walk* walk) {
-    if (key <= walk->last_key) return Fail(*walk, page, "has keys that do not ascend");
+    if (key <= walk->last_key) return Fail(*walk, page, "has keys that are not in ascending order");
     if (((flags & kIsBucket) != 0) != walk->is_root) {
-      return Fail(*walk, page,
-                  walk->is_root ? "has an item outside of the buckets" : "has a bucket in a bucket");
+      return Fail(*walk, page, walk->is_root ? "has a key outside any bucket" : "has a nested bucket");
     }
     if (walk->is_root && value.size() < kBucketBytes) return Fail(*walk, page, "has a bucket without a root");
     walk->last_key = key;

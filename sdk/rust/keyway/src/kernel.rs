@@ -118,7 +118,7 @@ impl Kernel {
             let all: [*mut kw_request; 1] = [raw];
             (self.0.table.submit.expect("a kernel takes requests"))(self.0.host.raw(), all.as_ptr(), 1);
         }
-        let answer = receiver.recv().expect("the kernel ends each request");
+        let answer = receiver.recv().expect("the kernel completes every request");
         self.0.pending.lock().unwrap().requests.retain(|request| *request != raw);
         answer
     }
