@@ -39,15 +39,30 @@ bool IsMissing(const std::string& path) {
   return ::lstat(path.c_str(), &status) != 0 && errno == ENOENT;
 }
 
+// Returns whether `path` can only name something new. "missing/../data" is missing too, but it names the existing
+// directory "data" as soon as a plugin has created "missing".
+bool IsNewPath(const std::string& path) {
+  std::filesystem::path prefix;
+  bool is_missing = false;
+  for (const std::filesystem::path& part : std::filesystem::path(path)) {
+    if (is_missing && part == "..") return false;
+    prefix /= part;
+    is_missing = is_missing || IsMissing(prefix);
+  }
+  return is_missing;
+}
+
 }  // namespace
 
 DataDirectory::DataDirectory(const Config& config, const std::vector<Options>& options)
-    : path_(config.data_dir), existed_(!IsMissing(path_)) {
+    : path_(config.data_dir),
+      existed_(!IsNewPath(path_)),
+      had_guard_(!IsNewPath(path_ + std::string(kEtcdGuardName))) {
   for (size_t i = 0; i < options.size(); ++i) {
     if (config.plugins[i].kind != "storage" && config.plugins[i].kind != "log") continue;
     const bool has_directory = options[i].Find("dir") != nullptr && !options[i].Text("dir").empty();
     if (has_directory) plugin_paths_.push_back(options[i].Text("dir"));
-    is_first_start_ = is_first_start_ && has_directory && IsMissing(plugin_paths_.back());
+    is_first_start_ = is_first_start_ && has_directory && IsNewPath(plugin_paths_.back());
   }
 }
 
@@ -113,7 +128,7 @@ void DataDirectory::UndoFirstStart() const {
   if (is_unused) {
     std::error_code ignored;
     for (const std::string& path : plugin_paths_) std::filesystem::remove_all(path, ignored);
-    ::unlink((path_ + std::string(kEtcdGuardName)).c_str());
+    if (!had_guard_) ::unlink((path_ + std::string(kEtcdGuardName)).c_str());
     if (!existed_) ::rmdir(path_.c_str());
   }
   for (const int lock : locks) ::close(lock);

@@ -32,7 +32,7 @@ class DataDirectory {
 
   const std::string path_;
   std::vector<std::string> plugin_paths_;
-  bool existed_ = false, is_first_start_ = true;
+  bool existed_ = false, had_guard_ = false, is_first_start_ = true;
 };
 
 }  // namespace keyway

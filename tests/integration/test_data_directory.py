@@ -126,6 +126,30 @@ def test_a_first_start_that_cannot_listen_leaves_nothing_behind(make_cluster, po
     assert node.client.get(b"k").kvs[0].value == b"1"
 
 
+def test_a_failed_first_start_keeps_a_users_file_named_proxy(make_cluster):
+    node = make_cluster(1, start=False, log_options=SMALL_LOG).one
+    node.data_dir.mkdir(parents=True)
+    (node.data_dir / "proxy").write_text("the user's file")
+
+    with socket.create_server(("127.0.0.1", node.client_port)):
+        assert node.start().wait_exit() == 1
+
+    assert {path.name: path.read_text() for path in node.data_dir.iterdir()} == {"proxy": "the user's file"}
+
+
+def test_a_failed_start_keeps_data_that_it_reached_through_a_missing_directory(make_cluster):
+    node = make_cluster(1, log_options=SMALL_LOG).one
+    node.client.put(b"k", b"1")
+    node.kill()
+    node.data_dir = node.directory / "missing" / ".." / node.data_dir.name
+
+    with socket.create_server(("127.0.0.1", node.client_port)):
+        assert node.start().wait_exit() == 1
+
+    node.start().wait_ready()
+    assert [pair.value for pair in node.client.get(b"k").kvs] == [b"1"]
+
+
 def test_root_leaves_only_files_of_the_directorys_owner(make_cluster):
     if os.geteuid() != 0:
         pytest.skip("only root can give a directory away")
