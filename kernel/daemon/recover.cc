@@ -25,10 +25,13 @@ void Say(const char* name, std::string value) {
 }
 
 std::string ExplainLossRefusal(const core::RecoveryPlan& plan) {
-  return std::string(
-             plan.loss.is_unrecognized
-                 ? "none of the records in the store can be read: it is damaged, or not a Keyway store"
-                 : "most of this member's data would be lost") +
+  std::string reason = "most of this member's data would be lost";
+  if (plan.loss.is_unrecognized) {
+    reason = "none of the records in the store can be read: it is damaged, or not a Keyway store";
+  } else if (plan.loss.is_uncounted) {
+    reason = "the lost keys cannot be counted, and may be most of this member's data";
+  }
+  return reason +
          ". Nothing was changed. Use another member or a backup if you have one. To continue with the data "
          "that is left, add --accept-data-loss";
 }

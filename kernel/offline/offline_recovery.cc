@@ -240,6 +240,12 @@ bool OfflineRecovery::ReadStore(std::string* error) {
   loss.keys = counter.CountDamagedKeys();
   if (const auto& count = meta_.key_count; count.has_value() && count->index == stored_.index) {
     loss.keys = std::max(loss.keys, count->keys - std::min<uint64_t>(count->keys, state.mvcc->key_count()));
+  } else if (restored.gaps() != 0 || (!damage.empty() && counter.CountDamagedRevisions() == 0)) {
+    // A missing record leaves no trace if its revision is compacted or has other records.
+    loss.is_uncounted = true;
+    plan_.notes.emplace_back(
+        "The store does not record how many keys it had, so the loss may be much larger than these counts. "
+        "Compare the number of kept keys with the number that you expect.");
   }
   return true;
 }

@@ -57,6 +57,23 @@ TEST_F(OfflineRecoveryTest, LosingMostRevisionsNeedsConsentEvenWithoutAKeyCount)
   EXPECT_TRUE(plan.LosesMost());
 }
 
+TEST_F(OfflineRecoveryTest, MissingCompactedRecordsNeedConsentWithoutAKeyCount) {
+  StoreKeys(10);
+  Applied applied = DecodeApplied(Meta(kMetaApplied)).value_or(Applied{});
+  applied.compact_revision = applied.revision;
+  Meta(kMetaApplied) = EncodeApplied(applied);
+  Tables()[kTableMeta].erase(std::string(kMetaKeyCount));
+  for (int64_t revision = 2; revision < 11; ++revision) {
+    Tables()[kTableRevisions].erase(KeyOfRevision({revision}));
+  }
+
+  const RecoveryPlan plan = PlanExport();
+
+  EXPECT_EQ(plan.keys, 1u);
+  EXPECT_TRUE(plan.loss.is_uncounted);
+  EXPECT_TRUE(plan.LosesMost());
+}
+
 TEST_F(OfflineRecoveryTest, AStoreWithoutAnyReadableRecordIsNotRecognized) {
   StoreKeys(5);
   for (auto& [key, value] : Tables()[kTableRevisions]) value = "garbage";

@@ -19,12 +19,14 @@ struct DataLoss {
   uint64_t keys = 0, revisions = 0, log_entries = 0;
   bool is_damaged = false;       // The store or the log is damaged, so the counts are lower bounds.
   bool is_unrecognized = false;  // The store should hold records, but none of them can be read.
+  bool is_uncounted = false;     // Records are missing, and nothing tells how many. It may be most of them.
 };
 
 struct RecoveryPlan {
   // Returns whether the operator must explicitly accept the loss.
   bool LosesMost() const {
-    return loss.is_unrecognized || loss.keys > keys || loss.revisions > revisions || loss.log_entries > index;
+    return loss.is_unrecognized || loss.is_uncounted || loss.keys > keys || loss.revisions > revisions ||
+           loss.log_entries > index;
   }
 
   uint64_t old_cluster_id = 0, old_member_id = 0;
