@@ -76,7 +76,11 @@ keyway_dependency(json nlohmann_json_FOUND nlohmann-json nlohmann-json3-dev)
 keyway_dependency(cli11 CLI11_FOUND CLI11 libcli11-dev)
 keyway_dependency(expat EXPAT_FOUND Expat libexpat1-dev)
 keyway_dependency(gtest GTest_FOUND GoogleTest libgtest-dev)
-keyway_dependency(pkgconfig PKG_CONFIG_FOUND pkg-config pkg-config)
+if(TARGET GTest::gmock) # Distributions package it separately from GoogleTest.
+  set(gmock_found ON)
+endif()
+keyway_dependency(gmock gmock_found GoogleMock libgmock-dev)
+keyway_dependency(pkgconfig PKG_CONFIG_FOUND pkg-config pkgconf)
 keyway_c_dependency(toml toml++/toml.h "" toml++ libtomlplusplus-dev)
 keyway_c_dependency(nghttp2 nghttp2/nghttp2.h nghttp2 nghttp2 libnghttp2-dev)
 keyway_c_dependency(cares ares.h cares c-ares libc-ares-dev)
@@ -88,8 +92,8 @@ keyway_c_dependency(grpcpp grpcpp/grpcpp.h grpc++ gRPC libgrpc++-dev)
 
 keyway_find_missing(missing abseil toml cli11)
 if(missing)
-  keyway_find_missing(others openssl zlib protobuf protoc curl json yaml gtest pkgconfig nghttp2 cares crypt lmdb
-    rocksdb grpcpp expat)
+  keyway_find_missing(others openssl zlib protobuf protoc curl json yaml gtest gmock pkgconfig nghttp2 cares crypt
+    lmdb rocksdb grpcpp expat)
   if(others)
     set(others "\nThese are missing too, and the plugins and tools that use them would be left out: ${others}.")
   endif()

@@ -8,7 +8,7 @@ set(KEYWAY_TEST_HEADERS <gtest/gtest.h> <algorithm> <atomic> <chrono> <condition
 
 add_custom_target(slow-tests)
 
-keyway_find_missing(missing gtest)
+keyway_find_missing(missing gtest gmock)
 if(KEYWAY_TESTS AND missing)
   set_property(GLOBAL APPEND_STRING PROPERTY KEYWAY_LEFT_OUT "The test suite is left out. It needs ${missing}.\n")
   set(KEYWAY_TESTS OFF)

@@ -76,6 +76,21 @@ def test_a_component_without_its_library_is_left_out(configure_without):
     assert "requires every component" in output
 
 
+def test_googlemock_and_pkg_config_are_optional(configure_without, tmp_path):
+    package = tmp_path / "googletest-without-googlemock"
+    package.mkdir()
+    (package / "GTestConfig.cmake").write_text(
+        "add_library(GTest::gtest INTERFACE IMPORTED)\nadd_library(GTest::gtest_main INTERFACE IMPORTED)\n"
+    )
+
+    # CMake's modules for the other three packages fail if PkgConfig is disabled rather than missing.
+    status, output = configure_without(["PkgConfig", "OpenSSL", "EXPAT", "CURL"], f"-DGTest_DIR={package}")
+
+    assert status == 0, output
+    assert "The test suite is left out. It needs GoogleMock (Debian: libgmock-dev)." in output
+    assert "keyway-etcd is left out. It needs OpenSSL (Debian: libssl-dev), pkg-config" in output
+
+
 def test_every_missing_library_is_named_at_once(configure_without):
     status, output = configure_without(["absl", "ZLIB", "OpenSSL"])
 
