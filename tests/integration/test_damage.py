@@ -261,12 +261,13 @@ def test_a_recovery_heals_a_store_that_does_not_find_what_it_has(make_cluster):
     node = make(make_cluster, 1, "lmdb").one
     for kept in ("storage.recovered", "storage.recovered.2"):
         assert node.stop() == 0
-        data = mislead_branches(node)
+        mislead_branches(node)
         node.start()
         wait_until("it answers", lambda: read(node, 0) == value(0))
         assert "refused" in [read(node, number, serializable=True) for number in range(KEYS)]
 
         node.kill()
+        data = (node.data_dir / "storage" / "data.mdb").read_bytes()  # The node may have written a checkpoint.
         assert any("lookups by key miss" in note for note in recover(node)["notes"])
         assert (node.data_dir / kept / "data.mdb").read_bytes()[8192:] == data[8192:]
         node.start().wait_ready()
