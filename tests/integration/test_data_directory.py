@@ -10,7 +10,7 @@ import pytest
 
 from harness import paths, peers
 from harness.client import rpc
-from harness.cluster import add_member, free_port, outrun, wait_until
+from harness.cluster import add_member, free_port, wait_until
 
 NOBODY = 65534
 SMALL_LOG = ['segment_bytes = "64KiB"']
@@ -60,7 +60,7 @@ def test_force_new_cluster_keeps_ids_and_history_and_acts_once(make_cluster):
 
 def test_forced_member_does_not_follow_a_member_that_the_old_cluster_added(make_cluster):
     """The forced member cannot have removed a member that it never knew."""
-    cluster = make_cluster(3, snapshot_entries=10, log_options=SMALL_LOG)
+    cluster = make_cluster(3, log_options=SMALL_LOG)
     leader, forced = cluster.leader(), cluster.followers()[0]
     forced.wait_published()
     forced_id = cluster.member_id(forced)
@@ -70,7 +70,7 @@ def test_forced_member_does_not_follow_a_member_that_the_old_cluster_added(make_
     promotion = rpc.MemberPromoteRequest(ID=added.member_id)
     wait_until("the promotion", lambda: leader.client.Cluster.MemberPromote(promotion))
     leader.client.Maintenance.MoveLeader(rpc.MoveLeaderRequest(targetID=added.member_id))
-    outrun(added)
+    added.client.put(b"old", b"1")
     for node in cluster:
         if node is not forced:
             node.pause()
