@@ -20,7 +20,7 @@ fi
 rm -rf --one-file-system "$root"
 mkdir -p "$root"
 touch "$root/.keyway-fresh-root"
-mmdebstrap --quiet --skip=check/empty --variant=apt --include=make,git,ca-certificates,curl,iproute2 "$suite" "$root"
+mmdebstrap --quiet --skip=check/empty --variant=apt --include=make,git,ca-certificates,curl,iproute2,mount "$suite" "$root"
 # The root downloads packages as this machine does: with its name resolution, local CAs and mirrors.
 for path in /etc/hosts /etc/resolv.conf /etc/pip.conf /usr/local/share/ca-certificates; do
   [ ! -e "$path" ] || cp --recursive --dereference --parents "$path" "$root"
