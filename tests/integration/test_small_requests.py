@@ -110,7 +110,7 @@ def test_a_request_does_not_wait_for_all_that_another_client_has_sent(node, shap
 def test_a_transaction_does_not_get_the_store_a_hundred_times(node):
     ranges = [rpc.RequestOp(request_range=rpc.RangeRequest(**ALL))] * 100
 
-    assert "is above 256 MiB" in refusal(node.client.KV.Txn, rpc.TxnRequest(success=ranges))
+    assert "exceeds 256 MiB" in refusal(node.client.KV.Txn, rpc.TxnRequest(success=ranges))
     assert "was applied" in refusal(node.client.KV.Txn, rpc.TxnRequest(success=[PUT, *ranges]))
 
     assert node.client.get(b"other").count == 1
@@ -124,7 +124,7 @@ def test_a_transaction_does_not_get_what_is_in_memory_a_hundred_times(node, make
         client.put(b"v%d" % i, os.urandom(1 << 20))
     ranges = [rpc.RequestOp(request_range=rpc.RangeRequest(**ALL))] * 100
 
-    assert "is above 256 MiB" in refusal(client.KV.Txn, rpc.TxnRequest(success=ranges))
+    assert "exceeds 256 MiB" in refusal(client.KV.Txn, rpc.TxnRequest(success=ranges))
 
 
 def test_a_write_cannot_have_all_values_sorted_a_hundred_times(node):
