@@ -36,8 +36,10 @@ def link_words(build, file):
 
 def archive_of(library):
     """Of the same package; a library without one stays a file of its own."""
-    archive = library.resolve().parent / (library.name.split(".so")[0] + ".a")
-    return archive if archive.exists() else library
+    stem = library.name.split(".so")[0]
+    names = (stem, re.sub(r"-[\d.]+$", "", stem))  # The archive of libyaml-0.so.2 is libyaml.a.
+    archives = (library.resolve().parent / f"{name}.a" for name in names)
+    return next((archive for archive in archives if archive.exists()), library)
 
 
 def link(source, build, program, plugins, target):

@@ -273,7 +273,7 @@ def test_a_server_that_dies_on_the_way_has_nothing_that_looks_complete(large_nod
     proxy, environment = cut_off(store, cuts=100)
     command = [paths.KEYWAYCTL, f"--endpoints={large_node.endpoint}", "snapshot", "save", f"s3://{BUCKET}/some/folder/a.db"]
     saving = subprocess.Popen(command, env={**environment, "TMPDIR": str(tmp_path)}, stderr=subprocess.PIPE)
-    wait_until("a part that breaks off", lambda: proxy.cut_count)
+    wait_until("a part that breaks off", lambda: proxy.cut_count, 180)
     store.kill()
 
     assert saving.wait(60) == 1

@@ -283,7 +283,7 @@ def foreign(built, tmp_path_factory):
     more = "extern int greet(void);\nint (*const greets)(void) = greet;\n"
     compile_plugin(folder, more, "-Lvendor", "-lgreet", f"-Wl,-rpath,{vendor}")
     code, text = run(folder, "keywayctl", "plugin", "check", "my-metrics.so")
-    assert code == 0 and f"run path: {vendor}: " in text, text
+    assert code == 0 and f"run path: {vendor} is searched" in text, text
     code, text = run(folder, "keywayctl", "dist", "build", "dist.toml")
     assert code == 0, text
     shutil.rmtree(vendor)

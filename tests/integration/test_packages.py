@@ -103,7 +103,7 @@ def test_a_changed_byte_in_an_installed_plugin_is_refused_and_a_plugin_beside_it
 
 def test_the_integrators_page_works_with_the_packages_that_it_names(packages, make_root):
     root = make_root()
-    text = test_dist.PAGE.read_text()
+    text = (paths.ROOT / test_dist.PAGE).read_text()
     (root.folder / "empty").mkdir()
     test_dist.write_files(root.folder / "empty")
     install(root, packages, "keyway", "keyway-ctl")
@@ -138,7 +138,7 @@ def test_data_and_configuration_outlive_upgrade_and_removal(packages, make_root)
     assert root.services_asked() == ["stop"]
     assert root.run("tail", "-n1", "/etc/keyway/keyway.toml") == "# mine\n"
     assert "The data in /var/lib/keyway is kept" in root.run("dpkg", "--purge", "keyway")
-    assert root.run("ls", "/var/lib/keyway") == "log\nstorage\n"
+    assert root.run("ls", "/var/lib/keyway") == "log\nproxy\nstorage\n"
     assert root.run("sh", "-c", "ls /etc/keyway 2>&1 || true").endswith("No such file or directory\n")
 
 
