@@ -28,7 +28,7 @@ VARIANTS = [
 ] + [{"KEYWAY_STORAGE": "mixed", "KEYWAY_TRANSPORT": "tcp", "KEYWAY_TLS": "1"}]
 # What the variants beyond the first run, with fewer rounds of kill -9. The other suites are about the
 # configuration, the tool and the host, or choose their variants themselves.
-VARIANT_SUITES = ["compat"]
+VARIANT_SUITES = ["compat/test_tour.py::test_tour_is_the_same_as_on_etcd", "compat/test_three_nodes.py"]
 VARIANT_SUITES += [f"integration/test_{name}.py" for name in ("kill", "lifecycle", "durability", "digest")]
 VARIANT_ENVIRONMENT = {"KEYWAY_KILL_ROUNDS": "6"}
 MARKERS = {"quick": "not slow and not timed", "slow": "slow and not timed", "all": "not timed"}

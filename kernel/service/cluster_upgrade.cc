@@ -214,7 +214,7 @@ void ClusterUpgrade::Tick() {
   const Self& self = *parts_.self;
   if (self.ticks % self.config.election_ticks != 0) return;
   if (!waiters_.empty()) parts_.peers->RequestFinalization();
-  if (self.config.policy.features.empty()) return;
+  if (self.config.policy.features.empty() || mutant::Is(mutant::kHelloOnce)) return;
   for (const auto& [id, member] : parts_.state->members.members()) {
     const auto [report, is_current] = VersionsOf(id);
     // A member that is too old answers with a hello, and is then refused.

@@ -4,6 +4,8 @@
 #include <span>
 #include <string>
 
+#include "keyway/slice.hpp"
+
 namespace keyway::api_etcd {
 
 void AskClusterVersion(const keywaypb::ClusterVersionRequest& from, Call* call) {

@@ -12,6 +12,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import threading
 import time
 import urllib.request
 
@@ -26,6 +27,7 @@ BAD_LOG = re.compile(
     r"(Address|Thread|Leak|UndefinedBehavior)Sanitizer|runtime error:|CHECK failed|DCHECK failed"
     r"|broke the contract"
 )
+_certificates_lock = threading.Lock()  # Clusters that start side by side share one authority.
 _used_ports = {}  # The keys are in the order of their use.
 
 
@@ -153,7 +155,8 @@ class Node:
         assert not self.alive(), f"{self.name} runs already"
         self.directory.mkdir(parents=True, exist_ok=True)
         self.log_path.parent.mkdir(parents=True, exist_ok=True)
-        self.write_certificates()
+        with _certificates_lock:
+            self.write_certificates()
         command = self.wrapper + self.command()
         with open(self.log_path, "ab") as log:
             log.write(f"--- {' '.join(map(str, command))}\n".encode())

@@ -113,6 +113,10 @@ def run_clang_tidy(files: list[Path]) -> str:
     header_filter = "|".join(re.escape(str(header)) for header in headers) or "^$"
     command: list[Word] = [f"clang-tidy{CLANG_VERSION}", "--quiet", "-p", WORK]
     command += [f"--config-file={ROOT}/.clang-tidy", f"--header-filter={header_filter}"]
+    # A header has no compile command, and may borrow one from a target with other include directories.
+    command += [
+        f"--extra-arg=-I{ROOT / folder}" for folder in ("", "sdk", "sdk/include", "sdk/cpp", "sdk/release")
+    ]
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
         return "".join(pool.map(lambda unit: collect_findings([*command, unit]), units))
 

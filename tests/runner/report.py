@@ -11,7 +11,7 @@ EXPECTED_SKIPS = {
     r"the same with(out| TLS)$|in plain text$|encrypted connection show no keys": (
         "The test does not depend on TLS, and runs in the variant with the other setting."
     ),
-    r"^there is none$|chooses its variant itself": "This combination does not exist, or runs in the first variant.",
+    r"^there is none$": "etcdctl has no output of this format for this command.",
     r"^KEYWAY_KUBE": "These tests take many minutes or need a container runtime, so they run only on request.",
     r"no systemd of its own here|systemd is not installed": (
         "Many containers cannot run a nested systemd. The other package tests use a stand-in for systemctl."

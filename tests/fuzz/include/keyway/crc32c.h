@@ -4,8 +4,12 @@
 // behind the checksum.
 #pragma once
 
-#include <cstddef>
-#include <cstdint>
+#include <stddef.h>
+#include <stdint.h>
 
-// NOLINTNEXTLINE(readability-identifier-naming): the SDK chooses this name.
-inline uint32_t kw_crc32c(uint32_t /*crc*/, const void* /*bytes*/, size_t /*size*/) { return 0; }
+static inline uint32_t kw_crc32c(uint32_t crc, const void* bytes, size_t size) {
+  (void)crc;
+  (void)bytes;
+  (void)size;
+  return 0;
+}
