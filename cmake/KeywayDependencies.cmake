@@ -90,6 +90,14 @@ keyway_c_dependency(lmdb lmdb.h lmdb LMDB liblmdb-dev)
 keyway_c_dependency(rocksdb rocksdb/db.h rocksdb RocksDB librocksdb-dev)
 keyway_c_dependency(grpcpp grpcpp/grpcpp.h grpc++ gRPC libgrpc++-dev)
 
+# Newer versions of c-ares deprecate functions whose replacements Debian 12 does not have.
+if(KEYWAY_CARES_INCLUDE_DIR)
+  file(STRINGS ${KEYWAY_CARES_INCLUDE_DIR}/ares.h deprecations REGEX CARES_NO_DEPRECATED)
+  if(deprecations)
+    add_compile_definitions(CARES_NO_DEPRECATED)
+  endif()
+endif()
+
 keyway_find_missing(missing abseil toml cli11)
 if(missing)
   keyway_find_missing(others openssl zlib protobuf protoc curl json yaml gtest gmock pkgconfig nghttp2 cares crypt

@@ -80,7 +80,10 @@ def test_googlemock_and_pkg_config_are_optional(configure_without, tmp_path):
     package = tmp_path / "googletest-without-googlemock"
     package.mkdir()
     (package / "GTestConfig.cmake").write_text(
-        "add_library(GTest::gtest INTERFACE IMPORTED)\nadd_library(GTest::gtest_main INTERFACE IMPORTED)\n"
+        "if(NOT TARGET GTest::gtest)\n"
+        "  add_library(GTest::gtest INTERFACE IMPORTED)\n"
+        "  add_library(GTest::gtest_main INTERFACE IMPORTED)\n"
+        "endif()\n"
     )
 
     # CMake's modules for the other three packages fail if PkgConfig is disabled rather than missing.
