@@ -36,6 +36,7 @@ for target in "$@"; do
     continue
   fi
   if [ "$mode" = store ]; then
+    mkdir -p "$here/corpus"
     tar --create --xz --file "$stored" --sort=name --mtime=@0 --owner=0 --group=0 --directory "$work/minimized" .
   fi
 done

@@ -117,6 +117,8 @@ def run_clang_tidy(files: list[Path]) -> str:
     command += [
         f"--extra-arg=-I{ROOT / folder}" for folder in ("", "sdk", "sdk/include", "sdk/cpp", "sdk/release")
     ]
+    # A C file that is in no target borrows a C++ command, which clang calls deprecated.
+    command.append("--extra-arg=-Wno-deprecated")
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
         return "".join(pool.map(lambda unit: collect_findings([*command, unit]), units))
 

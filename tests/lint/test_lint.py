@@ -12,7 +12,7 @@ from harness import paths
 pytestmark = pytest.mark.slow
 
 GO = 'package main\n\nimport "fmt"\n\nfunc main() { fmt.Printf("%d", 1) }\n'
-RUST = "pub fn is_empty(text: &str) -> bool {\n    text.is_empty()\n}\n"
+RUST = "pub fn is_blank(text: &str) -> bool {\n    text.is_empty()\n}\n"
 # The linter, a program that it needs, a file name, clean content, and the replacement that breaks it.
 CASES = [
     (
