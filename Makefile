@@ -27,9 +27,9 @@ PACKAGES_BUILD := cmake ninja-build g++ pkgconf ccache git \
 	libyaml-dev libcurl4-openssl-dev libexpat1-dev
 PACKAGES_PACKAGE := debhelper python3 binutils zstd ca-certificates
 PACKAGES_TEST := python3-venv ca-certificates abigail-tools libsqlite3-dev redis-tools openssl etcd-client strace \
-	util-linux iproute2 curl xz-utils
+	util-linux iproute2 curl xz-utils zstd binutils e2fsprogs
 # The upgrade tests build release 0.1, which uses yaml-cpp.
-PACKAGES_TEST_SLOW = $(PACKAGES_PACKAGE) e2fsprogs libyaml-cpp-dev $(if $(shell command -v cargo),,cargo) \
+PACKAGES_TEST_SLOW = $(PACKAGES_PACKAGE) libyaml-cpp-dev $(if $(shell command -v cargo),,cargo) \
 	$(if $(shell command -v npm),,nodejs npm) $(if $(shell command -v mvn),,default-jdk-headless maven)
 PACKAGES_CLANG := clang-19
 PACKAGES_LINT = $(PACKAGES_CLANG) clang-format-19 clang-tidy-19 shellcheck python3-venv \

@@ -82,7 +82,7 @@ def compare(old, new):
     may_grow = {name for header in headers(old) for name in re.findall(headed, text_of(header))}
     breaks, additions, subject = [], [], ""
     for line in map(str.strip, done.stdout.splitlines()):
-        if changed := re.match(r"'(?:struct|enum) (\S+) at .* changed:$", line):
+        if changed := re.match(r"'(?:struct|enum) (\S+|\{.*\}) at .* changed:$", line):
             subject = changed[1]
         elif gone := re.match(r"\[D\] .*\{witness_(\w+)\}", line):
             breaks.append(f"{gone[1]}: is gone")

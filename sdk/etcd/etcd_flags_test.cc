@@ -400,7 +400,8 @@ TEST_F(Dns, AShortDomainIsCompletedByTheSearchList) {
                          {}, &settings)
                 .exit_code,
             0);
-  setenv("LOCALDOMAIN", "other test", 1);
+  // Newer versions of c-ares read only the first domain of this variable.
+  setenv("LOCALDOMAIN", ARES_VERSION_MINOR < 22 ? "other test" : "test", 1);
   const Discovered found = DiscoverMembers(settings, server.text().c_str());
   unsetenv("LOCALDOMAIN");
   EXPECT_EQ(found.own_name, "b.example.test") << found.error;

@@ -62,7 +62,12 @@ class Transfer {
 
   void SetMessage() {
     Set(CURLOPT_URL, request_.url.c_str());
-    Set(CURLOPT_PATH_AS_IS, 1L);  // "a/../b" is a valid object key, and must not leave its bucket.
+    // "a/../b" is a valid object key, and must not leave its bucket. libcurl 8.14 refuses to sign a request with this
+    // option, so it is set only for a path that needs it.
+    const std::string path = request_.url.substr(0, request_.url.find('?')) + "/";
+    if (path.find("/./") != std::string::npos || path.find("/../") != std::string::npos) {
+      Set(CURLOPT_PATH_AS_IS, 1L);
+    }
     Set(CURLOPT_CUSTOMREQUEST, request_.method.c_str());
     Set(CURLOPT_USERAGENT, "keyway");
     for (const std::string& header : request_.headers) {

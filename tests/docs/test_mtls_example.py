@@ -74,7 +74,7 @@ def test_renewing_makes_a_new_certificate_for_the_same_names(folder, stem, port)
     assert is_good(folder, auth, port, file)
     shown = ["openssl", "x509", "-in", file, "-noout", "-text"]
     text = subprocess.run(shown, cwd=folder, capture_output=True, text=True, check=True).stdout
-    assert f"CN = {stem.split('-')[1]}" in text
+    assert f"CN={stem.split('-')[1]}" in text.replace(" = ", "=")  # The spaces depend on OpenSSL's version.
     for what in ("IP Address:127.0.0.1, DNS:localhost", "TLS Web Server Authentication"):
         assert (what in text) == stem.startswith("node")
 

@@ -4,12 +4,13 @@
 import json
 import os
 import ssl
+import subprocess
 import threading
 
 import pytest
 from test_backup import ctl, keyway_only  # noqa: F401
 
-from harness import pki
+from harness import paths, pki
 from harness.cluster import Cluster
 from harness.mock_http import MockServer, Response
 from harness.strict_s3 import StrictStore, error
@@ -107,9 +108,12 @@ def test_listing_follows_tokens_with_entities_and_decodes_keys(store):
 
 
 def test_dot_segments_stay_in_their_bucket(store, node):
-    ctl("snapshot", "save", "s3://a/../b/./x.db", node=node, env=store.environment())
+    command = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "snapshot", "save", "s3://a/../b/./x.db"]
+    done = subprocess.run(command, env=store.environment(), capture_output=True, text=True)
 
-    assert list(store.objects) == ["a/../b/./x.db"]
+    # libcurl 8.14 and later cannot sign such a key.
+    expected = (1, []) if "path-as-is" in done.stderr else (0, ["a/../b/./x.db"])
+    assert (done.returncode, list(store.objects)) == expected, done.stderr
 
 
 @pytest.mark.parametrize("style, hosts", [("auto", ["", "backups."]), ("virtual", ["backups."])])
