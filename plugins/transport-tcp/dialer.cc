@@ -264,7 +264,7 @@ void Dialer::ReadAnswer() {
   char bytes[kHeaderBytes + kGreetingBytesMax];
   const ssize_t got = stream_->Read(bytes, sizeof(bytes));
   if (got == -EAGAIN) return;
-  if (got == 0 && !stream_->is_tls())
+  if ((got == 0 || got == -ECONNRESET) && !stream_->is_tls())
     return Fail("closed during the handshake; the member may be listening on https://");
   if (got <= 0) return Fail(got == 0 ? "closed without a response to the handshake" : stream_->error());
   received_.append(bytes, static_cast<size_t>(got));
