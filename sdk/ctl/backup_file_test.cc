@@ -2,6 +2,7 @@
 #include "backup_file.h"
 
 #include <gtest/gtest.h>
+#include <unistd.h>
 
 #include <fstream>
 
@@ -39,7 +40,7 @@ std::string Database(int64_t from, int64_t to, int64_t compacted = 0, std::strin
 class BackupFileTest : public testing::Test {
  protected:
   std::string Write(const std::string& name, std::string content, bool has_checksum = true) {
-    const std::string path = testing::TempDir() + "/backup_file_test." + name;
+    const std::string path = testing::TempDir() + "/backup_file_test." + std::to_string(getuid()) + name;
     if (has_checksum) content += Sha256(content);
     std::ofstream(path, std::ios::binary) << content;
     return path;
