@@ -177,7 +177,7 @@ constexpr kw_config_field kFields[] = {
      "\"wait\" refuses client requests until writing works again."},
 };
 constexpr kw_descriptor kDescriptor =
-    Describe<AuditPlugin>({"audit-file", "0.2.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kFields);
+    Describe<AuditPlugin>({"audit-file", "0.3.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kFields);
 
 }  // namespace
 }  // namespace keyway::audit_file

@@ -352,7 +352,7 @@ constexpr kw_config_field kFields[] = {
     {"s3_upload_mbit_per_s", "int(0..1000000)", "0", "Upload rate limit in Mbit/s. 0 means no limit."},
 };
 constexpr kw_descriptor kDescriptor =
-    Describe<BackupPlugin>({"backup", "0.2.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kFields);
+    Describe<BackupPlugin>({"backup", "0.3.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kFields);
 
 }  // namespace
 }  // namespace keyway::backup

@@ -76,7 +76,7 @@ class Promise(unittest.TestCase):
         for *_, said in ADDITIONS:
             self.assertRegex(output, f"is new since ABI 1.1: .*{said}")
 
-        self.change("abi.h", "#define KW_ABI_MINOR 1", "#define KW_ABI_MINOR 2")
+        self.change("abi.h", "#define KW_ABI_MINOR 2", "#define KW_ABI_MINOR 3")
         self.assertEqual(self.run_it(), (0, "goes on working: 1.1\n"))
 
     def test_a_release_keeps_what_its_plugins_are_built_from(self):

@@ -24,7 +24,12 @@ struct Feature {
 };
 
 // FEATURE(constant, name, cluster version, request kind)
-#define KW_FEATURES(FEATURE) FEATURE(kFeatureVersionedState, "versioned-state", 2, 0)
+#define KW_FEATURES(FEATURE)                                   \
+  FEATURE(kFeatureVersionedState, "versioned-state", 2, 0)     \
+  FEATURE(kFeatureAutoJoin, "auto-join", 3, 0)                 \
+  FEATURE(kFeatureIndexCheckpoints, "index-checkpoints", 3, 0) \
+  FEATURE(kFeatureReadReplicas, "read-replicas", 3, 0)         \
+  FEATURE(kFeatureExternalRoles, "external-roles", 3, 0)
 
 #define KW_DEFINE_FEATURE(constant, ...) inline constexpr Feature constant = {__VA_ARGS__};
 KW_FEATURES(KW_DEFINE_FEATURE)

@@ -21,7 +21,7 @@ macro_rules! zero {
 }
 
 pub const KW_ABI_MAJOR: u16 = 1;
-pub const KW_ABI_MINOR: u16 = 1;
+pub const KW_ABI_MINOR: u16 = 2;
 
 // ---- abi.h
 
