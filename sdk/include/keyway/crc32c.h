@@ -1,13 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * CRC-32C (Castagnoli, reflected 0x82F63B78), as in RFC 3720: kw_crc32c(0, "123456789", 9) is
- * 0xE3069283. With SSE4.2 where the processor has it, decided once at run time. */
+ * 0xE3069283. It uses the CRC instructions of SSE4.2 or ARMv8 if the processor has them,
+ * which is checked at run time. */
 #ifndef KEYWAY_CRC32C_H
 #define KEYWAY_CRC32C_H
 
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
+
+#if defined(__aarch64__) && defined(__AARCH64EL__) && defined(__linux__)
+#include <sys/auxv.h>
+#define KW_CRC32C_ARMV8 1
+#endif
 
 #ifdef __cplusplus
 extern "C" {
@@ -43,11 +49,30 @@ __attribute__((target("sse4.2"))) static inline uint32_t kw_crc32c_sse42(uint32_
 }
 #endif
 
+#if defined(KW_CRC32C_ARMV8)
+/* The CRC instructions are optional in ARMv8.0. The directive enables them without a compiler flag, and unlike the
+ * intrinsics it is spelled the same for gcc and clang. */
+static inline uint32_t kw_crc32c_armv8(uint32_t state, const uint8_t *at, size_t size) {
+  for (; size >= 8; size -= 8, at += 8) {
+    uint64_t word;
+    memcpy(&word, at, 8);
+    __asm__ volatile(".arch_extension crc\n\tcrc32cx %w0, %w0, %x1" : "+r"(state) : "r"(word));
+  }
+  for (; size > 0; --size, ++at) {
+    const uint32_t byte = *at;
+    __asm__ volatile(".arch_extension crc\n\tcrc32cb %w0, %w0, %w1" : "+r"(state) : "r"(byte));
+  }
+  return state;
+}
+#endif
+
 /* Continues `crc` (0 to start) over `size` bytes. */
 static inline uint32_t kw_crc32c(uint32_t crc, const void *bytes, size_t size) {
   const uint8_t *at = (const uint8_t *)bytes;
 #if defined(__x86_64__)
   if (__builtin_cpu_supports("sse4.2")) return ~kw_crc32c_sse42(~crc, at, size);
+#elif defined(KW_CRC32C_ARMV8)
+  if ((getauxval(AT_HWCAP) & HWCAP_CRC32) != 0) return ~kw_crc32c_armv8(~crc, at, size);
 #endif
   return ~kw_crc32c_portable(~crc, at, size);
 }
