@@ -132,5 +132,6 @@ def oci(spec, root, target, packages, time):
         image.refuse_loopback(trial.check_config(root, config))
         _, glibc = elf.needed_libraries(programs, LD_LIBRARY_PATH=str((root / "lib").absolute()))
         image.add_system(machine, glibc.values())
+        image.add_etcd_commands(machine, spec.dist.name)
         image.add_packages(machine, packages)
         image.write(target, machine, spec.dist.name, spec.dist.version, time)

@@ -27,6 +27,12 @@ from spec import Refused
 USER = 65532
 DATA = "var/lib/keyway"
 SCRATCH = ("tmp", "var/tmp")
+# The working directories of etcd's image, on which its users mount their volumes.
+ETCD_DIRECTORIES = ("var/lib/etcd", "var/etcd")
+ETCD_PROGRAMS = {"etcd": "keyway-etcd", "etcdctl": "keywayctl", "etcdutl": "keywayctl"}
+# sdk/etcd/container.cc implements the entry point, and relies on these two paths.
+ENTRY_POINT = "usr/bin/keyway-entrypoint"
+DEFAULT_CONFIG_COPY = "usr/share/keyway/image-default.toml"
 AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"  # Of the package ca-certificates.
 OCI = "application/vnd.oci.image"
 LOOPBACK = re.compile(r"^(\w+://|)(localhost|127(\.\d+){3}|\[::1\])(?=[:/]|$)")
@@ -47,6 +53,23 @@ def add_system(root, libraries):
     (root / DATA).mkdir(parents=True)
     (root / "etc/passwd").write_text(f"root:x:0:0::/:/\nkeyway:x:{USER}:{USER}::/{DATA}:/\n")
     (root / "etc/group").write_text(f"root:x:0:\nkeyway:x:{USER}:\n")
+    (root / "etc/nsswitch.conf").write_text("passwd: files\ngroup: files\nhosts: files dns\n")
+
+
+def add_etcd_commands(root, name):
+    """Makes the image a replacement for etcd's, if the distribution has keyway-etcd."""
+    programs = root / "usr/lib" / name / "bin"
+    if not (programs / "keyway-etcd").exists():
+        return
+    (root / "usr/local/bin").mkdir(parents=True)
+    for link, program in ETCD_PROGRAMS.items():
+        if (programs / program).exists():
+            (root / "usr/local/bin" / link).symlink_to(f"../../lib/{name}/bin/{program}")
+    (root / ENTRY_POINT).symlink_to(f"../lib/{name}/bin/keyway-etcd")
+    (root / DEFAULT_CONFIG_COPY).parent.mkdir(parents=True)
+    shutil.copyfile(root / "etc/keyway/keyway.toml", root / DEFAULT_CONFIG_COPY)
+    for folder in ETCD_DIRECTORIES:
+        (root / folder).mkdir()
 
 
 def listen_everywhere(text):
@@ -106,8 +129,9 @@ def pack(root, time):
         entry.mtime, entry.uname, entry.gname = time, "", ""
         entry.uid, entry.gid = USER if entry.name == DATA else 0, 0
         entry.mode = 0o755 if entry.isdir() or entry.mode & 0o100 else 0o644
-        # Group 0 has root without capabilities, and whoever OpenShift or `--user 1000` makes the user.
-        entry.mode = {DATA: 0o770, **dict.fromkeys(SCRATCH, 0o1777)}.get(entry.name, entry.mode)
+        # A new volume gets the mode of its mount point, and the container may run as any user and group.
+        if entry.name in (DATA, *SCRATCH, *ETCD_DIRECTORIES):
+            entry.mode = 0o1777
         return entry
 
     out = io.BytesIO()
@@ -117,15 +141,18 @@ def pack(root, time):
     return out.getvalue()
 
 
-def config_of(layer, name, version, created):
+def config_of(layer, name, version, created, has_entry_point):
+    start = {"Entrypoint": ["/usr/bin/keywayd"], "Cmd": ["--config", "/etc/keyway/keyway.toml"]}
+    if has_entry_point:
+        start = {"Entrypoint": ["/" + ENTRY_POINT], "Cmd": []}
     label = "org.opencontainers.image"
     return {
         "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[os.uname().machine], "os": "linux",
         "created": created,
         "config": {
             "WorkingDir": "/" + DATA, "Volumes": {"/" + DATA: {}},
-            "Env": [f"PATH=/usr/lib/{name}/bin"], "ExposedPorts": {"2379/tcp": {}, "2380/tcp": {}},
-            "Entrypoint": ["/usr/bin/keywayd"], "Cmd": ["--config", "/etc/keyway/keyway.toml"],
+            "Env": [f"PATH=/usr/lib/{name}/bin:/usr/local/bin:/usr/bin"],
+            "ExposedPorts": {"2379/tcp": {}, "2380/tcp": {}}, **start,
             "Labels": {f"{label}.title": name, f"{label}.version": version},
         },
         "rootfs": {"type": "layers", "diff_ids": ["sha256:" + hashlib.sha256(layer).hexdigest()]},
@@ -142,7 +169,8 @@ def write(path, root, name, version, time):
         return {"mediaType": f"{OCI}.{kind}", "digest": "sha256:" + digest, "size": len(data)}
 
     created = datetime.datetime.fromtimestamp(time, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    config = blob(json.dumps(config_of(layer, name, version, created)).encode(), "config.v1+json")
+    settings = config_of(layer, name, version, created, (root / ENTRY_POINT).exists())
+    config = blob(json.dumps(settings).encode(), "config.v1+json")
     packed = blob(gzip.compress(layer, 6, mtime=0), "layer.v1.tar+gzip")
     manifest = {
         "schemaVersion": 2,

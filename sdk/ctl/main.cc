@@ -118,6 +118,9 @@ int RunHelp(Command* root, const Arguments& words) {
 }
 
 int PrintVersion() {
+  // Scripts that run the program under one of etcd's names read etcd's version from the first line.
+  const std::string name = program_invocation_short_name;
+  if (name == "etcdctl" || name == "etcdutl") PrintLine(name + " version: 3.7.1");
   PrintLine(std::string("keywayctl version: ") + kVersion + "\nAPI version: 3.7");
   Print(DescribeBuild());
   return kOk;

@@ -11,7 +11,7 @@ target_link_libraries(keyway_etcd_flags PUBLIC keyway_options keyway_sdk keyway_
                       ${KEYWAY_CARES_LIBRARY})
 
 # Not called etcd itself, so that it can be installed beside the real one.
-add_executable(keyway-etcd main.cc)
+add_executable(keyway-etcd main.cc container.cc)
 target_link_libraries(keyway-etcd PRIVATE keyway_etcd_flags keyway_build_info)
 keyway_relocatable(keyway-etcd)
 add_custom_command(TARGET keyway-etcd POST_BUILD

@@ -17,6 +17,7 @@
 #include <filesystem>
 
 #include "config.h"
+#include "container.h"
 #include "data_dir.h"
 #include "discovery.h"
 #include "discovery_service.h"
@@ -236,6 +237,10 @@ int Main(int argc, char** argv) {
 }  // namespace keyway::etcd_flags
 
 int main(int argc, char** argv) {
+  if (argc > 0 && std::filesystem::path(argv[0]).filename() == keyway::etcd_flags::kEntryPointName) {
+    return keyway::etcd_flags::RunEntryPoint({argv + 1, argv + argc});
+  }
+  keyway::etcd_flags::EnterEtcdVolume();
   umask(077);
   // As process 1 of a container, this program would otherwise ignore these signals while it waits for discovery.
   for (const int number : {SIGTERM, SIGINT}) std::signal(number, [](int) { _exit(0); });

@@ -249,7 +249,7 @@ def test_the_image_serves_with_nothing_but_what_is_in_it(packages, make_root, tm
     assert len({item["SPDXID"] for item in listed}) == len(listed) > 20  # Also of one that is called keyway.
     for folder in ("proc", "dev", "run"):  # Whoever runs an image makes them.
         (tmp_path / "image" / folder).mkdir()
-    programs = config["Env"][0].removeprefix("PATH=")
+    programs = config["Env"][0].removeprefix("PATH=").split(":")[0]
     for user in ([], ["--setgid=65532", "--setuid=65532"], ["--setgid=0", "--setuid=1000"]):
         root = make_root(tmp_path / "image")
 
