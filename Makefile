@@ -137,7 +137,7 @@ mutants: build-all ## check that the simulator finds every seeded bug, and write
 	@python3 tests/mutants/kernel/run.py $(ARGS)
 
 bench: packages $(VENV)/.ready ## measure Keyway and etcd under the same load; ARGS='--quick' or ARGS='--only put'
-	$(call compile,product keyway_loadgen)
+	$(call compile,product keyway_loadgen keyway_kubeload)
 	@$(VENV)/bin/python tests/bench/bench.py $(ARGS)
 
 bench-checks: test-tools build-all ## run the checks of speed and latency, which need an idle machine

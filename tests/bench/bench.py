@@ -44,6 +44,7 @@ from harness import loadgen, paths, peers  # noqa: E402
 from harness.client import prefix_end, rpc  # noqa: E402
 from harness.cluster import Cluster, wait_until  # noqa: E402
 from publish import publish  # noqa: E402
+from scale_groups import SCALE_GROUPS, ScaleGroups  # noqa: E402
 from verdicts import is_uncertain, table, table_of_builds  # noqa: E402
 
 SHAPES = [("1x1", 1, 1), ("10x10", 10, 10), ("100x10", 100, 10)]
@@ -437,7 +438,7 @@ class Bench:
 
 GROUPS = ["put", "range", "txn", "list", "watch", "memory", "delete", "three", "failover"]
 GROUPS += ["rocksdb", "grpc", "tls", "boundary", "idle_watch", "auth", "audit", "backup", "abi", "sim"]
-LONG_GROUPS = ["compaction"]
+LONG_GROUPS = ["compaction", *SCALE_GROUPS]
 
 
 def log_in(node):
@@ -504,14 +505,16 @@ def main():
     parser.add_argument("--before", type=pathlib.Path, metavar="KEYWAYD", help="of another build, for the kind \"before\"")
     parser.add_argument("--more", type=int, default=6, help="rounds at most for its uncertain rows (default 6)")
     parser.add_argument("--publish", action="store_true", help="update docs/reference/benchmarks.md and README.md")
+    ScaleGroups.add_arguments(parser)
     arguments = parser.parse_args()
     if "before" in arguments.kinds and not arguments.before:
         parser.error("--kinds before needs --before KEYWAYD")
-    rounds = arguments.rounds or (1 if arguments.quick else 3)
+    rounds = arguments.rounds or (1 if arguments.quick or set(arguments.only) <= set(SCALE_GROUPS) else 3)
     if "etcd" in arguments.kinds:
         peers.etcd()
     run = describe_run(arguments.kinds)
     bench = Bench(arguments)
+    scale = ScaleGroups(arguments, bench.record)
     p50, p99 = sync_latency_us()
     print(f"{os.cpu_count()} CPUs, {platform.release()}; fdatasync p50 {p50:.0f} us, p99 {p99:.0f} us")
     for round_number in range(rounds):
@@ -520,19 +523,21 @@ def main():
             # The order within the pair alternates, so that neither always meets the fresher disk.
             kinds = arguments.kinds if round_number % 2 == 0 else arguments.kinds[::-1]
             for kind in kinds:
-                getattr(bench, group)(kind)
+                getattr(scale if group in SCALE_GROUPS else bench, group)(kind)
     bench.is_settling = True
     for round_number in range(arguments.more if "before" in arguments.kinds and not arguments.quick else 0):
         print(f"  round {rounds + round_number + 1}: what is uncertain", flush=True)
         for group in arguments.only:
-            getattr(bench, group)("before")
+            if group not in SCALE_GROUPS:
+                getattr(bench, group)("before")
     rows = table(bench.results, "keyway", "etcd") + table(bench.results, "with", "without")
     rows += table_of_builds(bench.results)
     output = paths.BUILD / "bench.json"
     output.write_text(
         json.dumps(
             {"cpus": os.cpu_count(), "kernel": platform.release(), "sync_us": [p50, p99],
-             "quick": arguments.quick, "rounds": rounds, "seconds": bench.seconds, **run, "rows": rows}, indent=1,
+             "quick": arguments.quick, "rounds": rounds, "seconds": bench.seconds, **run, "rows": rows,
+             "trials": scale.describe_trials()}, indent=1,
         )
     )  # fmt: skip
     missed = [row["row"] for row in rows if row["verdict"] == "MISS"]

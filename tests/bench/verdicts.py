@@ -50,6 +50,11 @@ FLOORS = {
     "audit: range 100x10 per second": Floor(ratio=0.90),
     "backup: put 100x10 per second": Floor(ratio=0.95),
     "backup: range 100x10 per second": Floor(ratio=0.95),
+    "kubernetes: largest sustained cluster, nodes": Floor(ratio=8.0),
+    "absent: snapshots received": Floor(absolute=0, at_least=False),
+    "join: new member with 1,000,000 keys ms": Floor(ratio=1 / 3, at_least=False),
+    "level: top level ms": Floor(ratio=10, at_least=False),
+    "level: page of 200 entries ms": Floor(ratio=10, at_least=False),
 }
 
 

@@ -271,7 +271,7 @@ class EtcdNode(Node):
             f"--name={self.name}",
             f"--data-dir={self.data_dir}",
             "--log-level=error",
-            "--quota-backend-bytes=8589934592",
+            f"--quota-backend-bytes={self.cluster.options.get('quota_bytes', 8 << 30)}",
             "--bcrypt-cost=4",
             f"--listen-client-urls={self.client_url}",
             f"--advertise-client-urls={self.client_url}",

@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "fill.h"
+
+#include <algorithm>
+#include <string>
+
+#include "messages.h"
+
+namespace keyway::kubeload {
+namespace {
+
+constexpr size_t kFillCallsMax = 16;
+constexpr uint64_t kFillOperationsMax = 125;  // etcd allows 128.
+constexpr uint64_t kFillBytesMax = 500'000;
+constexpr uint64_t kEventsPerLease = 1000;
+constexpr uint64_t kShortestTtlSeconds = 10;
+constexpr double kFillTimeoutSeconds = 120;
+
+bool PutObjects(Model* model, Connection* connection, Kind kind, uint64_t begin, uint64_t end,
+                uint64_t lease) {
+  const uint64_t batch =
+      std::clamp<uint64_t>(kFillBytesMax / model->objects.value_bytes(kind), 1, kFillOperationsMax);
+  Client& client = model->client;
+  for (uint64_t first = begin; first < end; first += batch) {
+    const uint64_t limit = std::min(end, first + batch);
+    std::string txn;
+    for (uint64_t number = first; number < limit; ++number) {
+      const std::string key = model->objects.MakeKey(kind, number);
+      PutBytes(&txn, 2, EncodePutOp(key, model->objects.MakeValue(kind, number, 1, 0), lease));
+    }
+    if (!client.PollUntil("the fill", kFillTimeoutSeconds,
+                          [&] { return client.open_calls() < kFillCallsMax; }))
+      break;
+    client.Call(connection, kTxnPath, txn, [=](std::string_view reply) {
+      const int64_t revision = ReplyRevision(reply);
+      model->NoteRevision(revision);
+      for (uint64_t number = first; number < limit && kind != kEvent; ++number)
+        model->states[kind][number] = {revision, 1};
+    });
+  }
+  return client.ok();
+}
+
+// The leases expire evenly over one TTL. The shortest ones are granted last, so that they outlast the fill.
+bool PutEvents(Model* model, Connection* connection) {
+  const Shape& shape = model->shape;
+  for (uint64_t first = 0; first < shape.events; first += kEventsPerLease) {
+    const uint64_t elapsed_s = shape.duration_s == 0 ? 0 : shape.event_ttl_s * first / shape.events;
+    uint64_t lease = 0;
+    model->client.Call(connection, kGrantPath,
+                       EncodeGrant(std::max(kShortestTtlSeconds, shape.event_ttl_s - elapsed_s)),
+                       [&lease](std::string_view reply) { lease = GrantedLease(reply); });
+    if (!model->client.PollUntil("a lease grant", kFillTimeoutSeconds, [&] { return lease != 0; }))
+      return false;
+    PutObjects(model, connection, kEvent, first, std::min(shape.events, first + kEventsPerLease), lease);
+  }
+  return model->client.ok();
+}
+
+}  // namespace
+
+bool FillStore(Model* model, Connection* connection) {
+  const Shape& shape = model->shape;
+  return PutObjects(model, connection, kPod, 0, shape.pods, 0) &&
+         PutObjects(model, connection, kNode, 0, shape.nodes, 0) &&
+         PutObjects(model, connection, kNodeLease, 0, shape.nodes, 0) && PutEvents(model, connection) &&
+         model->client.PollUntil("the fill", kFillTimeoutSeconds,
+                                 [&] { return model->client.open_calls() == 0; });
+}
+
+}  // namespace keyway::kubeload

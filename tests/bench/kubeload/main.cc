@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// keyway-kubeload: the storage traffic of a Kubernetes cluster, for any server with etcd's API.
+//
+// The program fills an empty store, prints "filled", and waits for a line or the end of its standard input. It then sends
+// the traffic and prints its measurements as JSON. It exits with 1 after a wrong result, and with 3 if the server failed a
+// request or fell too far behind.
+#include <CLI/CLI.hpp>
+#include <cinttypes>
+#include <csignal>
+#include <cstdio>
+#include <iostream>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "fill.h"
+#include "traffic.h"
+
+namespace keyway::kubeload {
+namespace {
+
+void PrintLatency(const char* name, const loadgen::Histogram& histogram) {
+  printf("\"%s\": {\"count\": %" PRIu64 ", \"p50_us\": %" PRIu64 ", \"p99_us\": %" PRIu64
+         ", \"p999_us\": %" PRIu64 ", \"max_us\": %" PRIu64 "}, ",
+         name, histogram.count(), histogram.Quantile(0.5), histogram.Quantile(0.99),
+         histogram.Quantile(0.999), histogram.max());
+}
+
+void PrintReport(const Measurements& measured) {
+  printf("{");
+  PrintLatency("write", measured.write);
+  PrintLatency("read", measured.read);
+  PrintLatency("watch_lag", measured.watch_lag);
+  PrintLatency("consistent_read", measured.consistent_read);
+  PrintLatency("list", measured.list);
+  PrintLatency("count", measured.count);
+  printf("\"longest_gap_us\": %" PRIu64 ", \"watch_bytes\": %" PRIu64 ", \"list_bytes\": %" PRIu64
+         ", \"lists_overtaken\": %" PRIu64 ", \"compactions\": %" PRIu64 "}\n",
+         measured.longest_gap_ns / 1000, measured.watch_bytes, measured.list_bytes, measured.lists_overtaken,
+         measured.compactions);
+}
+
+void AddShapeOptions(CLI::App* app, Shape* shape) {
+  app->add_option("--nodes", shape->nodes, "Number of nodes");
+  app->add_option("--pods", shape->pods, "Number of pods");
+  app->add_option("--events", shape->events, "Number of events at the start");
+  app->add_option("--api-servers", shape->api_servers, "Number of API servers")->check(CLI::Range(1, 100));
+  app->add_option("--pod-rate", shape->pod_lives_per_second, "Pods created and deleted per second")
+      ->check(CLI::PositiveNumber);
+  app->add_option("--object-bytes", shape->object_bytes, "Size of a node or pod")
+      ->check(CLI::Range(300, 1'000'000));
+  app->add_option("--event-bytes", shape->event_bytes, "Size of an event")->check(CLI::Range(300, 1'000'000));
+  app->add_option("--event-ttl", shape->event_ttl_s, "Lifetime of an event, in seconds")
+      ->check(CLI::Range(10, 1'000'000));
+  app->add_option("--compaction-interval", shape->compaction_interval_s, "Seconds between compactions")
+      ->check(CLI::PositiveNumber);
+  app->add_option("--duration", shape->duration_s, "Seconds of traffic; 0 only fills the store")
+      ->check(CLI::NonNegativeNumber);
+}
+
+int RunWorkload(int argc, char** argv) {
+  Shape shape;
+  std::vector<std::string> endpoints;
+  std::string ca_file, certificate_file, key_file;
+  bool stops_early = false;
+  CLI::App app{
+      "Send the storage traffic of a Kubernetes cluster to an empty store, and check every watch event."};
+  AddShapeOptions(&app, &shape);
+  app.add_option("--endpoints", endpoints, "Members as IPV4:PORT, separated by commas")
+      ->delimiter(',')
+      ->required();
+  app.add_flag("--stop-early", stops_early, "Stop when the write p99 can no longer be under 100 ms");
+  app.add_option("--cacert", ca_file, "Use TLS, and verify the servers with this CA");
+  app.add_option("--cert", certificate_file, "Client certificate");
+  app.add_option("--key", key_file, "Client key");
+  CLI11_PARSE(app, argc, argv);
+  if (shape.duration_s > 0 &&
+      (shape.nodes == 0 || static_cast<double>(shape.pods) < 2 * shape.pod_lives_per_second)) {
+    fprintf(stderr, "traffic needs at least one node, and at least twice as many --pods as --pod-rate\n");
+    return 2;
+  }
+  if (!ca_file.empty()) Connection::UseTls(ca_file, certificate_file, key_file);
+
+  const auto model = std::make_unique<Model>(shape);
+  Traffic traffic(model.get());
+  if (FillStore(model.get(), model->client.Connect(endpoints.front())) && shape.duration_s > 0 &&
+      traffic.Connect(endpoints)) {
+    std::cout << "filled" << std::endl;
+    std::string line;
+    std::getline(std::cin, line);
+    traffic.Run(stops_early);
+    PrintReport(model->measured);
+  }
+  return static_cast<int>(model->client.outcome());
+}
+
+}  // namespace
+}  // namespace keyway::kubeload
+
+int main(int argc, char** argv) {
+  signal(SIGPIPE, SIG_IGN);
+  return keyway::kubeload::RunWorkload(argc, argv);
+}

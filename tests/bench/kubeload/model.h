@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The state that the writers, watchers and listers share: the acknowledged contents of the store, and the measurements.
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <cstdint>
+#include <vector>
+
+#include "../loadgen/histogram.h"
+#include "client.h"
+#include "objects.h"
+
+namespace keyway::kubeload {
+
+// Summarizes a set of changes in a form that does not depend on their order.
+struct ChangeDigest {
+  uint64_t count = 0, sum = 0;
+
+  void Add(uint64_t number, int64_t revision) {
+    ++count;
+    sum += MixBits(MixBits(number) + static_cast<uint64_t>(revision));
+  }
+  bool operator==(const ChangeDigest&) const = default;
+};
+
+struct ObjectState {
+  int64_t mod_revision = 0, version = 0;
+  uint64_t delete_planned_ns = 0;
+};
+
+// Latencies are in microseconds, and count from the time at which the request was planned.
+struct Measurements {
+  loadgen::Histogram write, read, watch_lag, consistent_read, list, count;
+  uint64_t slow_writes = 0, longest_gap_ns = 0, last_write_ns = 0;
+  uint64_t watch_bytes = 0, list_bytes = 0, lists_overtaken = 0, compactions = 0;
+};
+
+struct Model {
+  explicit Model(const Shape& cluster) : shape(cluster), objects(cluster) {
+    states[kNodeLease].resize(shape.nodes);
+    states[kNode].resize(shape.nodes);
+    states[kPod].resize(shape.pods + static_cast<uint64_t>(shape.pod_lives_per_second * shape.duration_s) +
+                        1);
+  }
+  void NoteRevision(int64_t seen) { revision = std::max(revision, seen); }
+
+  const Shape shape;
+  Objects objects;
+  Client client;
+  std::array<std::vector<ObjectState>, kWatchedKinds.size()> states;
+  std::array<ChangeDigest, kWatchedKinds.size()> acknowledged;  // Since the fill.
+  int64_t revision = 0;
+  Measurements measured;
+};
+
+inline uint64_t MicrosecondsSince(uint64_t time_ns) { return (NowNs() - time_ns) / 1000; }
+
+}  // namespace keyway::kubeload

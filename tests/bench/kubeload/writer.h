@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Writes objects as an API server does: one transaction for each change, guarded by the key's last mod_revision.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <unordered_map>
+
+#include "model.h"
+
+namespace keyway::kubeload {
+
+inline constexpr uint64_t kWriteLimitUs = 100'000;
+
+class Writer {
+ public:
+  enum class Action : uint8_t { kPut, kStalePut, kDelete };
+  struct Change {
+    Connection* connection;
+    Kind kind;
+    uint64_t number;
+    uint64_t planned_ns;
+    Action action = Action::kPut;  // A stale put fails its comparison, and is then repeated.
+  };
+
+  explicit Writer(Model* model) : model_(model) {}
+
+  // Changes of one object are sent in order, each after the response to the previous one.
+  void Write(const Change& change);
+  void CreateEvent(Connection* connection, uint64_t number, uint64_t lease, uint64_t planned_ns);
+
+ private:
+  void Send(uint64_t object_id);
+  void Finish(uint64_t object_id, std::string_view reply);
+  void RecordWrite(uint64_t planned_ns, std::string_view reply);
+
+  Model* const model_;
+  std::unordered_map<uint64_t, std::deque<Change>> queues_;  // The first change of each queue is in flight.
+};
+
+}  // namespace keyway::kubeload
