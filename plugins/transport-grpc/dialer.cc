@@ -146,7 +146,7 @@ void Dialer::StartStream(uint32_t lane) {
   streams_[lane]->Dial({{"kw-version", std::to_string(kVersion)},
                         {"kw-token-bin", io_->token()},
                         {"kw-sender", Hex(io_->self_id())},
-                        {"kw-target", id_text_},
+                        {"kw-target", peer_->id < KW_PEER_ALIAS_MIN ? id_text_ : Hex(0)},
                         {"kw-session", Hex(session_)}});
 }
 
@@ -158,7 +158,7 @@ void Dialer::OnOpened(Stream* stream) {
   if (version == nullptr || member == nullptr || !ParseHex(*member, &acceptor)) return;
   if (*version != std::to_string(kVersion))
     return Fail("the peer speaks protocol version " + version->substr(0, 16));
-  if (acceptor != 0 && peer_->id != 0 && acceptor != peer_->id) {
+  if (acceptor != 0 && peer_->id < KW_PEER_ALIAS_MIN && acceptor != peer_->id) {
     return Fail("member " + Hex(acceptor) + " is at this address");
   }
   if (acceptor == 0 && io_->IsReachedElsewhere(this))

@@ -74,6 +74,7 @@ void Inbound::Greet(const Hello& hello) {
 
 void Inbound::CheckAgain() {
   if (!is_tls_ || is_ended_) return;
+  if (!io_->knows_peers()) return;  // The certificate is checked against their hosts. ApplyPeers() continues.
   const std::string refusal = CheckCertificate();
   if (!refusal.empty()) return is_welcome_ ? End(false, refusal) : Refuse(refusal);
   if (auth_ticket_ != 0) io_->ForgetAuthentication(std::exchange(auth_ticket_, 0));

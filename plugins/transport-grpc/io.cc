@@ -213,6 +213,7 @@ void Io::ApplyPeers(Plan plan) {
     it = dialers_.erase(it);
   }
   const bool is_renamed = std::exchange(self_id_, plan.self_id) != plan.self_id;
+  const bool is_first_plan = !knows_peers();
   expected_ = std::move(plan.expected);
   for (auto& planned : plan.peers) {
     auto& dialers = dialers_[planned.peer->id];
@@ -221,7 +222,7 @@ void Io::ApplyPeers(Plan plan) {
   }
   for (auto it = inbounds_.begin(); it != inbounds_.end();) {
     Inbound* inbound = (it++)->first;  // It may end, and leave the table.
-    inbound->CheckName();
+    is_first_plan ? inbound->CheckAgain() : inbound->CheckName();
   }
 }
 
@@ -380,9 +381,9 @@ std::string Io::NameMismatch(uint64_t id, const PeerChain& shown, const std::str
     return "";
   const auto dialer = dialers_.find(id);
   const bool is_peer = dialer != dialers_.end();
-  if (!is_peer && expected_.empty()) return "";
+  if (!is_peer && expected_->empty()) return "";
   std::string hosts;
-  for (const Url& url : is_peer ? dialer->second.urls() : expected_) {
+  for (const Url& url : is_peer ? dialer->second.urls() : *expected_) {
     if (url.is_unix) continue;
     if (shown.IsFor(url.host)) return "";
     hosts += (hosts.empty() ? "" : ", ") + url.host;

@@ -14,6 +14,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <thread>
 #include <vector>
@@ -140,6 +141,7 @@ class Io {
   // `by_peer`: the other side ended it.
   void OnInboundEnded(Inbound* inbound, bool by_peer);
   Peer* FindPeer(uint64_t id) const;
+  bool knows_peers() const { return expected_.has_value(); }
   // Empty, or why the certificate is not one of the member `id`: it is for the host of none of its URLs.
   std::string NameMismatch(uint64_t id, const PeerChain& shown, const std::string& address) const;
   // Counts and, now and then, logs a connection that this side rejects.
@@ -199,7 +201,7 @@ class Io {
   size_t stream_count_ = 0;
   std::vector<std::unique_ptr<Stream::Owner>> retired_;
   std::map<uint64_t, Handover<Dialer, Url>> dialers_;  // By peer.
-  std::vector<Url> expected_;
+  std::optional<std::vector<Url>> expected_;  // Empty until the first plan is applied.
   std::map<Inbound*, std::unique_ptr<Inbound>> inbounds_;
   uint64_t last_arrival_ = 0;
   uint64_t rejected_ = 0;

@@ -58,7 +58,7 @@ int32_t CheckUrl(kw_plugin* plugin, const char* url, kw_error* error) noexcept {
 
 const kw_transport kTransportTable = {
     .size = sizeof(kw_transport),
-    .caps = 0,
+    .caps = KW_TRANSPORT_CAP_ALIASES,
     .frame_bytes_max = kFrameBytesMax,
     .listen = Listen,
     .set_peers = SetPeers,

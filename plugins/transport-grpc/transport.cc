@@ -47,6 +47,7 @@ int32_t Transport::Listen(uint64_t self_id, const char* token, const char* const
 
 std::shared_ptr<Peer> Transport::NewPeer(uint64_t id) const {
   auto peer = std::make_shared<Peer>(id, options_.send_buffer_bytes);
+  if (id >= KW_PEER_ALIAS_MIN) return peer;  // The metrics are by member.
   const std::string hex = Hex(id);
   peer->sent_bytes.set_counter(Counter(host_, "etcd_network_peer_sent_bytes_total",
                                        "The total number of bytes sent to peers.", {{"To", hex}}));

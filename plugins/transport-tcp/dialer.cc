@@ -250,7 +250,8 @@ void Dialer::Reauthenticate() {
 }
 
 void Dialer::SendHello() {
-  const std::string hello = EncodeHello(io_->token().Offer(peer_->id), io_->self_id(), peer_->id);
+  const uint64_t target = peer_->id < KW_PEER_ALIAS_MIN ? peer_->id : 0;
+  const std::string hello = EncodeHello(io_->token().Offer(peer_->id), io_->self_id(), target);
   const iovec piece = {const_cast<char*>(hello.data()), hello.size()};
   if (stream_->Write(&piece, 1) != static_cast<ssize_t>(hello.size()) || stream_->has_pending()) {
     return Fail("the handshake could not be sent");
@@ -285,7 +286,7 @@ void Dialer::ReadAnswer() {
   if (message.header.kind != Kind::kWelcome || !DecodeWelcome(message.payload, &acceptor, &number)) {
     return Fail("unexpected message in response to the handshake");
   }
-  if (acceptor != 0 && peer_->id != 0 && acceptor != peer_->id) {
+  if (acceptor != 0 && peer_->id < KW_PEER_ALIAS_MIN && acceptor != peer_->id) {
     return Fail("member " + Hex(acceptor) + " is at this address");
   }
   if (acceptor == 0 && io_->IsReachedElsewhere(this))

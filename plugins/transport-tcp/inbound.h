@@ -22,6 +22,7 @@ class Listener : public Pollable {
   Listener(Io* io, int fd, bool is_tls, std::string unix_path);
   ~Listener() override;
 
+  bool is_tls() const { return is_tls_; }
   void Start();
   void OnEvents(uint32_t events) override;
   // Accepts again after it had run out of descriptors.

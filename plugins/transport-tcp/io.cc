@@ -115,7 +115,10 @@ void Io::Run(uint64_t self_id, ClusterToken token, const kw_transport_sink* sink
   token_ = std::move(token);
   sink_ = sink;
   last_arrival_ = loop_.ReadClock();  // No number is one that an earlier process has given.
-  for (const auto& listener : listeners_) listener->Start();
+  // Certificates are checked against the peers' hosts, so TLS connections stay in the backlog until ApplyPeers().
+  for (const auto& listener : listeners_) {
+    if (!listener->is_tls()) listener->Start();
+  }
   thread_ = std::thread([this] { ThreadMain(); });
 }
 
@@ -192,6 +195,9 @@ void Io::ApplyPeers(Plan plan) {
     it = dialers_.erase(it);
   }
   const bool is_renamed = std::exchange(self_id_, plan.self_id) != plan.self_id;
+  for (const auto& listener : listeners_) {
+    if (listener->is_tls() && !expected_.has_value()) listener->Start();
+  }
   expected_ = std::move(plan.expected);
   for (auto& planned : plan.peers) {
     auto& dialers = dialers_[planned.peer->id];
@@ -356,11 +362,11 @@ std::string Io::NameMismatch(uint64_t id, const tls::Evidence& shown, const std:
   if (shown.leaf.empty()) return "";
   const auto dialer = dialers_.find(id);
   const bool is_peer = dialer != dialers_.end();
-  if (!is_peer && expected_.empty()) return "";
+  if (!is_peer && expected_->empty()) return "";
   const tls::X509Ptr leaf = tls::LeafOf(shown);
   if (leaf != nullptr && tls::IsExemptFromNameCheck(options_.peer_name_check, leaf.get(), address)) return "";
   std::string hosts;
-  for (const Url& url : is_peer ? dialer->second.urls() : expected_) {
+  for (const Url& url : is_peer ? dialer->second.urls() : *expected_) {
     if (url.is_unix) continue;
     if (leaf != nullptr && tls::IsFor(leaf.get(), url.host)) return "";
     hosts += (hosts.empty() ? "" : ", ") + url.host;

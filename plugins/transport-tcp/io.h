@@ -10,6 +10,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <thread>
 #include <vector>
@@ -172,7 +173,7 @@ class Io {
   // [io]
   uint64_t self_id_ = 0;
   std::map<uint64_t, Handover<Dialer, Url>> dialers_;  // By peer.
-  std::vector<Url> expected_;
+  std::optional<std::vector<Url>> expected_;  // Empty until the first plan is applied.
   std::map<Inbound*, std::unique_ptr<Inbound>> inbounds_;
   size_t half_open_ = 0;
   int handshake_steps_left_ = kHandshakeStepsPerTurn;

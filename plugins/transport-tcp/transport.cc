@@ -49,7 +49,7 @@ int32_t Transport::Listen(uint64_t self_id, const char* token, const char* const
 std::shared_ptr<Peer> Transport::NewPeer(uint64_t id) const {
   auto peer = std::make_shared<Peer>(id, options_.send_buffer_bytes);
   const auto* metrics = static_cast<const kw_metrics*>(host_->get(host_, KW_METRICS));
-  if (metrics == nullptr) return peer;
+  if (metrics == nullptr || id >= KW_PEER_ALIAS_MIN) return peer;  // The metrics are by member.
   const std::string hex = Hex(id);
   const kw_slice value = {reinterpret_cast<const uint8_t*>(hex.data()), hex.size()};
   const kw_field to = {"To", value};

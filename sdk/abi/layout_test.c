@@ -546,7 +546,7 @@ LAYOUT(kw_watch, credit_bytes, 96, 8);
 LAYOUT(kw_watch, sink, 104, 8);
 LAYOUT(kw_watch, ctx, 112, 8);
 
-SIZE(kw_node_state, 88, 8);
+SIZE(kw_node_state, 104, 8);
 LAYOUT(kw_node_state, size, 0, 4);
 LAYOUT(kw_node_state, reserved, 4, 4);
 LAYOUT(kw_node_state, cluster_id, 8, 8);
@@ -559,6 +559,8 @@ LAYOUT(kw_node_state, leader_lost_ns, 56, 8);
 LAYOUT(kw_node_state, serving, 64, 8);
 LAYOUT(kw_node_state, corrupt, 72, 8);
 LAYOUT(kw_node_state, no_space, 80, 8);
+LAYOUT(kw_node_state, loading, 88, 8);
+LAYOUT(kw_node_state, safe_to_stop, 96, 8);
 
 SIZE(kw_kernel, 88, 8);
 LAYOUT(kw_kernel, size, 0, 4);

@@ -256,10 +256,9 @@ def test_a_separate_certificate_for_dialing(make_cluster, ca, transport, names, 
     if is_accepted:
         assert_replicates(nodes)
     else:
-        # A node that is still starting may welcome a dialer, and refuses it once it knows the members.
         for node in nodes:
             wait_until("the refusal is logged", lambda n=node: "refused: name_mismatch" in n.log())
-        assert "leader_elected" not in nodes[0].log() + nodes[1].log()
+        assert "peer_connected" not in nodes[0].log() + nodes[1].log()
 
 
 @both_transports

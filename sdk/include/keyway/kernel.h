@@ -468,6 +468,9 @@ typedef struct kw_node_state {
   uint64_t serving;        /* 1 once this node has joined and applied what it had at start */
   uint64_t corrupt;        /* 1 while the alarm CORRUPT is on: see kw_status.errors */
   uint64_t no_space;       /* 1 while the alarm NOSPACE is on */
+  /* Since ABI 1.2. */
+  uint64_t loading;      /* 1 while the node still reads its store at startup; requests wait until then */
+  uint64_t safe_to_stop; /* 1 if stopping this node now would not cost the cluster its quorum */
 } kw_node_state;
 
 typedef struct kw_observed kw_observed; /* keyway/observer.h */

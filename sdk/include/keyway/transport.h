@@ -31,6 +31,12 @@ typedef struct kw_peer {
   size_t url_count;
 } kw_peer;
 
+/* kw_transport.caps, since ABI 1.2. ALIASES: a peer whose id is KW_PEER_ALIAS_MIN or higher stands for whichever node
+ * answers at its URLs. The transport dials it like any other peer, and accepts any member id, or none, at the other end.
+ * Frames from that node still arrive under the id that it names itself. [cluster] state = "auto" needs this. */
+enum { KW_TRANSPORT_CAP_ALIASES = 1 };
+#define KW_PEER_ALIAS_MIN (UINT64_MAX - 255)
+
 enum { KW_PEER_DOWN = 0, KW_PEER_UP = 1, KW_PEER_SILENT = 2 };
 
 /* Where a transport hands over what arrives. Given by the kernel, valid until stop() returns. */
@@ -66,7 +72,8 @@ typedef struct kw_transport {
    * Where the other end shows a certificate, it must be for a host of the peer that the sender says it
    * is, also for connections that were there before. A peer with the id 0 is not dialled: while there
    * is one, who is no other peer needs a certificate for one of its hosts. Of senders not known as peers
-   * only small frames of the control lane are sure to be read: anybody may be one. */
+   * only small frames of the control lane are sure to be read: anybody may be one. A sender with a certificate
+   * should not be accepted before the first call, because its certificate cannot be checked until then. */
   int32_t (*set_peers)(kw_plugin *plugin, uint64_t self_id, const kw_peer *peers, size_t peer_count,
                        kw_error *error);
   /* [core] Queues the frames that fit and returns how many were taken or dropped for good (unknown or

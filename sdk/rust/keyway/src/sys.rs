@@ -564,6 +564,8 @@ pub struct kw_peer {
     pub url_count: usize,
 }
 
+pub const KW_TRANSPORT_CAP_ALIASES: u32 = 1;
+
 pub const KW_PEER_DOWN: u32 = 0;
 pub const KW_PEER_UP: u32 = 1;
 pub const KW_PEER_SILENT: u32 = 2;
@@ -1190,6 +1192,8 @@ pub struct kw_node_state {
     pub serving: u64,
     pub corrupt: u64,
     pub no_space: u64,
+    pub loading: u64,
+    pub safe_to_stop: u64,
 }
 
 #[repr(C)]
