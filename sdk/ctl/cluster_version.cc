@@ -8,6 +8,7 @@
 #include "client.h"
 #include "etcd/keyway.pb.h"
 #include "keyway/abi.h"
+#include "setup/setup_commands.h"
 #include "show.h"
 
 namespace keyway::ctl {
@@ -121,7 +122,8 @@ int RunClusterFinalize(const Context& context, const Arguments& arguments) {
 
 void AddClusterCommands(Command* root, const Context* context) {
   const auto is_serializable = std::make_shared<bool>(false);
-  Command* const cluster = root->Add("cluster", "Show the cluster version and finalize an upgrade");
+  Command* const cluster = root->Add("cluster", "Set up a cluster, manage its certificates, and finalize upgrades");
+  AddSetupCommands(cluster);
   Command* const version = cluster->Add(
       "version", "Show the cluster version, the state of an upgrade and each member's supported version",
       [=](const Arguments& arguments) { return RunClusterVersion(*context, *is_serializable, arguments); });

@@ -6,7 +6,7 @@ import subprocess
 from harness.cluster import wait_until
 from harness.manual import read_blocks, read_steps
 
-CLUSTER = "docs/start/cluster.md"
+CLUSTER = "docs/start/cluster-without-tls.md"
 RECOVERY = "docs/operate/disaster-recovery.md"
 STORE = "/var/lib/keyway"
 RETRY = {"before": "until", "more": "; do sleep 0.1; done"}
@@ -32,7 +32,6 @@ def follow_cluster_page(machine):
     start_three_members(machine)
     machine.run("keywayd --config")
     machine.run("systemctl start keyway")
-    machine.configure('state = "new"', 'state = "existing"')
     for step in read_steps(f"{CLUSTER}#Check the cluster"):
         # The members publish their client URLs a moment after the election. `doctor` judges the mean time of an fsync,
         # and one slow fsync on a busy machine is outweighed by those that `alarm list` causes.

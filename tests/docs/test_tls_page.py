@@ -1,119 +1,89 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The commands and the configuration of docs/operate/tls.md work as the page shows."""
+"""The commands of docs/start/cluster.md and docs/operate/tls.md work as the pages show."""
 
-import os
-import re
 import shutil
-import subprocess
 
 import pytest
 
-from harness import manual, paths, pki
-from harness.cluster import free_port, wait_until
+from harness import manual
+from harness.admin_machine import AdminMachine
+from harness.cluster import wait_until
 
-PAGE = "docs/operate/tls.md"
-SETUP = f"{PAGE}#Set up a three-node mTLS cluster with users"
+START, PAGE = "docs/start/cluster.md", "docs/operate/tls.md"
+INSTALL_ALL = "for host in 10.0.0.1 10.0.0.2 10.0.0.3; do ssh root@$host sh < keyway-cluster/members/$host/install.sh; done"
 
 
-class Admin:
-    """The admin machine. The members run on 127.0.0.x and read their files from its directory."""
+@pytest.fixture
+def admin(make_cluster, tmp_path):
+    return AdminMachine(tmp_path, make_cluster(4, start=False, tls="0"))
 
-    def __init__(self, folder):
-        self.folder = folder
-        self.ports = {":2379": f":{free_port()}", ":2380": f":{free_port()}"}
-        self.environment = {"PATH": f"{paths.BUILD / 'bin'}:{os.environ['PATH']}"}
-        shutil.copy(paths.ROOT / "packaging/examples/mtls/make-certs.sh", folder)
 
-    def localize(self, text):
-        for port, free in self.ports.items():
-            text = text.replace(port, free)
-        return text.replace("10.0.0.", "127.0.0.").replace("/etc/keyway/certs", f"{self.folder}/certs")
-
-    def run(self, command):
-        return subprocess.run(
-            ["sh", "-c", self.localize(command)],
-            cwd=self.folder,
-            env=self.environment,
-            check=False,
-            text=True,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-        )
-
-    def follow(self, step):
-        if step.command.startswith("export "):
-            self.environment |= dict(re.findall(r"(\w+)=(\S+)", self.localize(step.command)))
-            return
-        done = self.run(step.command)
-        if step.output is None:
-            assert done.returncode == 0, done.stdout
+def follow(admin, section):
+    for step in manual.read_steps(section):
+        if step.command == "keywayctl endpoint health":
+            wait_until_healthy(admin)
+        elif step.output is None:
+            admin.check(step.command)
         else:
-            assert done.stdout.splitlines() == step.output
+            assert admin.run(step.command).stdout.splitlines() == list(map(admin.localize, step.output))
 
 
-def start_members(cluster, admin):
-    (page_text,) = manual.read_blocks(SETUP, "toml")
-    for node in cluster:
-        text = page_text.replace('name = "a"', f'name = "{node.name}"').replace("node-a", f"node-{node.name}")
-        text = re.sub(r"(10\.0\.0\.1|0\.0\.0\.0):2379", f"10.0.0.{node.number}:2379", text)
-        text = admin.localize(text.replace("/var/lib/keyway", str(node.data_dir)))
-        node.config = lambda text=text: text
-        node.start()
-        checked = admin.run(f"keywayd --config {node.config_path} --check-config >/dev/null")
-        assert (checked.returncode, checked.stdout) == (0, "")
-    wait_until("all are ready", lambda: all("ready to serve" in node.log() for node in cluster))
+def wait_until_healthy(admin):
+    wait_until("the cluster is healthy", lambda: admin.run("keywayctl endpoint health").returncode == 0)
 
 
-def wait_for_reload(cluster, change):
-    """Runs `change` and waits until every member has loaded new files for both ports."""
+def wait_for_reload(admin, change):
+    """Runs `change` and waits until every running member has loaded new files for both ports."""
 
     def counts():
-        return [
-            node.log().count(f"tls_material_loaded port={port}")
-            for node in cluster
-            for port in ("client", "peer")
-        ]
+        logs = [node.log() for node in admin.cluster if node.alive()]
+        return [log.count(f"tls_material_loaded port={port}") for log in logs for port in ("client", "peer")]
 
     before = counts()
     change()
     wait_until("the files are loaded", lambda: all(map(int.__gt__, counts(), before)))
 
 
-def rotate_authorities(cluster, admin):
-    old, new = admin.folder / "certs", admin.folder / "new"
-    trust = ["ca.pem", "clients-ca.pem", "crl.pem", "clients-crl.pem"]
-    commands = ["init", "client root", *(f"node {node.name} 10.0.0.{node.number}" for node in cluster)]
-    for command in commands:
-        assert admin.run(f"./make-certs.sh {command} ./new").returncode == 0
+def test_six_commands_start_a_cluster_with_tls_and_users(admin):
+    assert len(manual.read_steps(f"{START}#Steps")) == 6
+    follow(admin, f"{START}#Steps")
+    assert "Authentication Status: true" in admin.check("keywayctl auth status")
+    for node in list(admin.cluster)[:3]:
+        assert admin.check(f"keywayd --config {node.config_path} --check-config >/dev/null") == ""
 
-    def install(names, keeps_old=False):
-        for name in names:
-            kept = (old / name).read_text() if keeps_old else ""
-            pki.replace_file(old / name, kept + (new / name).read_text())
+    follow(admin, f"{START}#Give an application access")
+    # Neither certificate of a member identifies a client.
+    for stem in ("keyway-cluster/members/10.0.0.1/tls/server", "keyway-cluster/members/10.0.0.1/tls/peer"):
+        assert admin.run(f"keywayctl --cert {stem}.pem --key {stem}-key.pem endpoint status").returncode != 0
 
-    wait_for_reload(cluster, lambda: install(trust, keeps_old=True))
-    wait_for_reload(cluster, lambda: install(path.name for path in new.glob("node-*.pem")))
-    wait_for_reload(cluster, lambda: install(trust))
+    follow(admin, f"{START}#Add or replace a machine")
+    wait_until(
+        "there are four voters",
+        lambda: admin.run("keywayctl member list").stdout.count(":" + admin.client_port + ", false") == 4,
+    )
 
 
 @pytest.mark.slow
-def test_setup_renewal_revocation_and_rotation(make_cluster, tmp_path):
-    admin, cluster = Admin(tmp_path), make_cluster(3, start=False, tls="0")
-    for step in manual.read_steps(SETUP):
-        if step.command.startswith("systemctl"):
-            start_members(cluster, admin)
-        elif not step.command.startswith(("ssh", "scp", "keywayd")):
-            admin.follow(step)
+def test_renewal_revocation_and_rotation(admin):
+    follow(admin, f"{START}#Steps")
+    follow(admin, f"{START}#Give an application access")
+    clients = admin.folder / "keyway-cluster/clients"
+    shutil.copytree(clients, admin.folder / "first")
 
-    for heading in ("Renew a certificate", "Revoke a certificate"):
-        for step in manual.read_steps(f"{PAGE}#{heading}"):
-            admin.follow(step)
-    wait_until("alice is refused", lambda: admin.run("keywayctl put /app/k v").returncode != 0)
-    assert any("reason=revoked" in node.log() for node in cluster)
+    def put(folder):
+        return admin.run(f"keywayctl --cert {folder}/cert.pem --key {folder}/key.pem put /app/k v").returncode
 
-    rotate_authorities(cluster, admin)
-    health = (
-        "KEYWAYCTL_CERT={0}/client-root.pem KEYWAYCTL_KEY={0}/client-root-key.pem keywayctl endpoint health"
-    )
-    wait_until("the cluster is healthy", lambda: admin.run(health.format("new")).returncode == 0)
-    assert admin.run(health.format("certs")).returncode != 0
+    wait_for_reload(admin, lambda: follow(admin, f"{PAGE}#Renew certificates"))
+    assert (clients / "app/key.pem").read_text() != (admin.folder / "first/app/key.pem").read_text()
+    assert put("first/app") == put(clients / "app") == 0
+
+    wait_for_reload(admin, lambda: follow(admin, f"{PAGE}#Revoke a certificate"))
+    assert put("first/app") != 0 and put(clients / "app") != 0 and put("first/root") == 0
+    assert any("reason=revoked" in node.log() for node in admin.cluster if node.alive())
+
+    for step in manual.read_steps(f"{PAGE}#Rotate the CAs"):
+        admin.check(step.command)
+        wait_for_reload(admin, lambda: admin.check(INSTALL_ALL))
+        wait_until_healthy(admin)
+    assert put("first/root") != 0
+    wait_until("the new certificate can write", lambda: put(clients / "root") == 0)

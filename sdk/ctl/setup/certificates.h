@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Creates CAs, certificates and revocation lists with P-256 keys. Every function throws std::runtime_error on failure.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+namespace keyway::ctl {
+
+// A certificate and its private key, both as PEM.
+struct KeyPair {
+  std::string certificate, key;
+};
+
+struct CertificateRequest {
+  std::string common_name;
+  std::string extended_key_usage;  // In OpenSSL's syntax, such as "serverAuth,clientAuth".
+  std::vector<std::string> hosts;  // DNS names and IP addresses.
+  int64_t days = 0;                // The certificate never outlives its CA.
+};
+
+bool IsIpAddress(const std::string& host);
+// Returns `bytes` random bytes in hexadecimal.
+std::string MakeRandomHex(int bytes);
+
+KeyPair CreateCa(const std::string& common_name);
+KeyPair IssueCertificate(const KeyPair& ca, const CertificateRequest& request);
+// Returns a CRL of `ca`, which lists those of the PEM `certificates` that `ca` issued. It is valid as long as the CA.
+std::string IssueCrl(const KeyPair& ca, const std::vector<std::string>& certificates, int64_t number);
+
+}  // namespace keyway::ctl

@@ -1,0 +1,176 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "setup/cluster_state.h"
+
+#include <algorithm>
+#include <cctype>
+#include <nlohmann/json.hpp>
+#include <stdexcept>
+#include <string_view>
+#include <utility>
+
+#include "context.h"
+#include "quoting.h"
+
+namespace keyway::ctl {
+
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(KeyPair, certificate, key)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(CertificateHolder, hosts, client_port, peer_port, issued)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(CaPair, client, peer, client_crl, peer_crl)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ClusterState, format, token, config_dir, data_dir, client_port, peer_port,
+                                   days, cas, signing_ca, crl_number, holders, revoked)
+
+namespace {
+
+constexpr size_t kCommonNameBytesMax = 64;
+
+bool IsPlainName(std::string_view name) {
+  return !name.empty() && std::isalnum(static_cast<unsigned char>(name.front())) != 0 &&
+         std::ranges::all_of(
+             name, [](unsigned char c) { return std::isalnum(c) != 0 || c == '-' || c == '_' || c == '.'; });
+}
+
+std::string NormalizeMemberHost(const std::string& text) {
+  std::string host = text;
+  if (host.size() > 2 && host.front() == '[' && host.back() == ']') host = host.substr(1, host.size() - 2);
+  if (host.ends_with('.')) host.pop_back();
+  std::ranges::transform(host, host.begin(),
+                         [](unsigned char c) { return static_cast<char>(std::tolower(c)); });
+  const bool is_numeric = host.find_first_not_of("0123456789.") == std::string::npos;
+  const bool is_dns_name =
+      IsPlainName(host) && !is_numeric && host.size() <= 253 && host.find("..") == std::string::npos;
+  if ((!IsIpAddress(host) && !is_dns_name) || host == "0.0.0.0" || host == "::") {
+    throw std::runtime_error(
+        QuoteForToml(text) +
+        " is not a host name or an IP address that others can connect to. Leave out the scheme, "
+        "user and port; `cluster init` takes --client-port and --peer-port");
+  }
+  return host;
+}
+
+}  // namespace
+
+ClusterState ClusterState::Parse(const std::string& json) {
+  const nlohmann::json document = nlohmann::json::parse(json);
+  if (document.at("format") != kFormat) {
+    throw std::runtime_error("it has format " + document.at("format").dump() +
+                             ", which needs a newer keywayctl");
+  }
+  auto state = document.get<ClusterState>();
+  if (state.signing_ca >= state.cas.size()) throw std::runtime_error("it has no CA");
+  return state;
+}
+
+std::string ClusterState::Serialize() const { return nlohmann::json(*this).dump(1) + "\n"; }
+
+void ClusterState::AddCas() {
+  // The suffix distinguishes these CAs from those of other clusters and of earlier rotations.
+  const std::string suffix = MakeRandomHex(4);
+  cas.push_back({CreateCa("keyway client CA " + suffix), CreateCa("keyway peer CA " + suffix)});
+  IssueCrls();
+}
+
+void ClusterState::IssueCrls() {
+  ++crl_number;
+  for (CaPair& pair : cas) {
+    pair.client_crl = IssueCrl(pair.client, revoked, crl_number);
+    pair.peer_crl = IssueCrl(pair.peer, revoked, crl_number);
+  }
+}
+
+std::string ClusterState::AddMember(const std::string& argument) {
+  const size_t equals = argument.find('=');
+  const bool has_name = equals != std::string::npos;
+  std::vector<std::string> hosts = SplitCommas(has_name ? argument.substr(equals + 1) : argument);
+  if (hosts.empty())
+    throw std::runtime_error(QuoteForToml(argument) + " has no host. Write HOST or NAME=HOST");
+  std::ranges::transform(hosts, hosts.begin(), NormalizeMemberHost);
+  std::string name = has_name ? argument.substr(0, equals) : hosts.front();
+  if (!has_name && name.find(':') != std::string::npos) {
+    std::ranges::replace(name, ':', '-');
+    name.insert(0, "ip-");
+  }
+  if (!IsPlainName(name) || name.size() > kCommonNameBytesMax) {
+    throw std::runtime_error(
+        "cannot name a member " + QuoteForToml(name) +
+        ". Write NAME=HOST, with a name of up to 64 letters, digits, dots, hyphens and underscores");
+  }
+  for (const auto& [other, holder] : holders) {
+    if (holder.is_member() && holder.hosts.front() == hosts.front()) {
+      throw std::runtime_error(
+          "the host " + hosts.front() + " already belongs to the member " + other +
+          ". Each member needs its own host, such as 127.0.0.1 and 127.0.0.2 on one machine");
+    }
+  }
+  AddHolder(name, std::move(hosts));
+  return name;
+}
+
+void ClusterState::AddClient(const std::string& name) {
+  const bool has_bad_byte =
+      std::ranges::any_of(name, [](unsigned char c) { return c < ' ' || c == 0x7f || c == '/'; });
+  if (name.empty() || name.front() == '.' || has_bad_byte) {
+    throw std::runtime_error(
+        "cannot name a client " + QuoteForToml(name) +
+        ": the name is also a directory name, so it must not be empty, start with a dot, or contain "
+        "a slash or a control character");
+  }
+  AddHolder(name, {});
+}
+
+void ClusterState::AddHolder(const std::string& name, std::vector<std::string> hosts) {
+  if (!holders.emplace(name, CertificateHolder{.hosts = std::move(hosts)}).second) {
+    throw std::runtime_error(
+        "a member or client named " + QuoteForToml(name) +
+        " exists already. Choose another name, or use `cluster renew` for a new certificate");
+  }
+  Renew(name);
+}
+
+CertificateHolder& ClusterState::FindHolder(const std::string& name) {
+  const auto found = holders.find(name);
+  if (found != holders.end()) return found->second;
+  std::string names;
+  for (const auto& holder : holders) names.append(names.empty() ? "" : ", ").append(holder.first);
+  throw std::runtime_error("no member or client is named " + QuoteForToml(name) +
+                           ". The names are: " + names);
+}
+
+void ClusterState::Renew(const std::string& name) {
+  CertificateHolder& holder = FindHolder(name);
+  const CaPair& ca = cas[signing_ca];
+  // A member's certificate from the client CA lacks clientAuth, so it cannot log in as a user.
+  holder.client_port = IssueCertificate(
+      ca.client, {name, holder.is_member() ? "serverAuth" : "clientAuth", holder.hosts, days});
+  holder.issued.push_back(holder.client_port.certificate);
+  if (!holder.is_member()) return;
+  holder.peer_port = IssueCertificate(ca.peer, {name, "serverAuth,clientAuth", holder.hosts, days});
+  holder.issued.push_back(holder.peer_port.certificate);
+}
+
+void ClusterState::RenewAll() {
+  for (const auto& holder : holders) Renew(holder.first);
+}
+
+void ClusterState::Revoke(const std::string& name) {
+  const CertificateHolder& holder = FindHolder(name);
+  revoked.insert(revoked.end(), holder.issued.begin(), holder.issued.end());
+  holders.erase(name);
+  IssueCrls();
+}
+
+int ClusterState::RotateCas() {
+  if (cas.size() == 1) {
+    AddCas();
+    return 1;
+  }
+  if (signing_ca == 0) {
+    signing_ca = 1;
+    RenewAll();
+    return 2;
+  }
+  cas.erase(cas.begin());
+  signing_ca = 0;
+  return 3;
+}
+
+}  // namespace keyway::ctl

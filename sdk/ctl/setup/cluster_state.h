@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The settings, CAs and certificates of a cluster that `keywayctl cluster init` has set up. They are stored as JSON in
+// one file, with the field names below. All other files of the cluster's directory are derived from that file.
+// Every function throws std::runtime_error on failure.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "setup/certificates.h"
+
+namespace keyway::ctl {
+
+// A member or a client.
+struct CertificateHolder {
+  std::vector<std::string> hosts;  // Empty for a client. The first one is in a member's URLs.
+  KeyPair client_port;  // Issued by the client CA: a member's server certificate, or a client's own.
+  KeyPair peer_port;    // Issued by the peer CA, to members only.
+  std::vector<std::string>
+      issued;  // All of the holder's certificates, since a renewal leaves the earlier ones valid.
+
+  bool is_member() const { return !hosts.empty(); }
+};
+
+struct CaPair {
+  KeyPair client, peer;
+  std::string client_crl, peer_crl;
+};
+
+struct ClusterState {
+  static constexpr int64_t kFormat = 1;
+
+  int64_t format = kFormat;
+  std::string token;
+  std::string config_dir = "/etc/keyway", data_dir = "/var/lib/keyway";
+  int64_t client_port = 2379, peer_port = 2380, days = 365;
+  std::vector<CaPair> cas;  // All are trusted. There are two pairs during a rotation, the older one first.
+  size_t signing_ca = 0;
+  int64_t crl_number = 0;
+  std::map<std::string, CertificateHolder> holders;
+  std::vector<std::string> revoked;
+
+  static ClusterState Parse(const std::string& json);
+  std::string Serialize() const;
+
+  void AddCas();
+  // `argument` is [NAME=]HOST[,HOST...]. Returns the name.
+  std::string AddMember(const std::string& argument);
+  void AddClient(const std::string& name);
+  void Renew(const std::string& name);
+  void RenewAll();
+  // Revokes every certificate that was issued to `name`, and forgets the holder.
+  void Revoke(const std::string& name);
+  // Takes the next of the three steps of a CA rotation, and returns its number.
+  int RotateCas();
+
+ private:
+  void AddHolder(const std::string& name, std::vector<std::string> hosts);
+  CertificateHolder& FindHolder(const std::string& name);
+  void IssueCrls();
+};
+
+}  // namespace keyway::ctl

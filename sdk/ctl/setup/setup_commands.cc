@@ -1,0 +1,195 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "setup/setup_commands.h"
+
+#include <algorithm>
+#include <cctype>
+#include <filesystem>
+#include <memory>
+#include <string>
+#include <string_view>
+
+#include "context.h"
+#include "output.h"
+#include "quoting.h"
+#include "setup/cluster_directory.h"
+
+namespace keyway::ctl {
+namespace {
+
+struct SetupFlags {
+  std::string directory = "keyway-cluster";
+  ClusterState settings;
+};
+
+std::string FormatSetupPath(const std::string& directory, const std::string& relative) {
+  const std::string path = std::filesystem::path(directory) / relative;
+  const bool is_plain = std::ranges::all_of(path, [](unsigned char c) {
+    return std::isalnum(c) != 0 ||
+           std::string_view("/._-").find(static_cast<char>(c)) != std::string_view::npos;
+  });
+  return is_plain ? path : QuoteForShell(path);
+}
+
+// Prints the install commands of the members in `names`, or of all members if `names` is empty.
+void PrintInstallCommands(const std::string& directory, const ClusterState& state,
+                          const Arguments& names = {}) {
+  for (const auto& [name, holder] : state.holders) {
+    if (!holder.is_member() || (!names.empty() && std::ranges::find(names, name) == names.end())) continue;
+    PrintLine("  ssh root@" + holder.hosts.front() + " sh < " +
+              FormatSetupPath(directory, "members/" + name + "/install.sh"));
+  }
+}
+
+std::string CheckSetupSettings(const ClusterState& settings) {
+  for (const int64_t port : {settings.client_port, settings.peer_port}) {
+    if (port < 1 || port > 65535) return "a port must be between 1 and 65535, got " + std::to_string(port);
+  }
+  if (settings.client_port == settings.peer_port) return "--client-port and --peer-port must differ";
+  if (settings.days < 1 || settings.days > 3650) return "--days must be between 1 and 3650";
+  if (settings.config_dir.empty() || settings.data_dir.empty())
+    return "--config-dir and --data-dir must not be empty";
+  // The install script sets the contents of the data directory aside, so that directory must hold nothing else.
+  const std::string data = (std::filesystem::path(settings.data_dir) / "").lexically_normal();
+  if (std::string((std::filesystem::path(settings.config_dir) / "").lexically_normal()).starts_with(data) ||
+      data == "./") {
+    return "--data-dir must be a directory of its own, and must not contain --config-dir";
+  }
+  return "";
+}
+
+int RunClusterInit(const SetupFlags& flags, const Arguments& hosts) {
+  if (hosts.empty())
+    return Fail(kBadArguments, "cluster init needs the host of each member, as in: cluster init db1 db2 db3");
+  if (const std::string error = CheckSetupSettings(flags.settings); !error.empty())
+    return Fail(kBadArguments, error);
+  ClusterState state = flags.settings;
+  state.token = MakeRandomHex(16);
+  state.AddCas();
+  state.AddClient("root");
+  for (const std::string& host : hosts) state.AddMember(host);
+  ClusterDirectory(flags.directory, ClusterDirectory::Mode::kCreate).Save(state);
+  if (hosts.size() == 1 && hosts.front().find(',') != std::string::npos) {
+    PrintLine("Note: this cluster has one member with several addresses. Separate members by spaces.");
+  } else if (hosts.size() % 2 == 0) {
+    PrintLine("Note: an even number of members tolerates no more failures than one member fewer.");
+  }
+  PrintLine("Wrote " + flags.directory + ". It contains the CA keys: keep it private and back it up.");
+  PrintLine("Start the members:");
+  PrintInstallCommands(flags.directory, state);
+  PrintLine("Connect as root:\n  . " + FormatSetupPath(flags.directory, "clients/root/env") +
+            "\n  keywayctl endpoint health");
+  return kOk;
+}
+
+int RunClusterAddHost(const std::string& path, const Arguments& hosts) {
+  if (hosts.empty()) return Fail(kBadArguments, "cluster add-host needs the host of the new member");
+  const ClusterDirectory directory(path, ClusterDirectory::Mode::kOpen);
+  ClusterState state = directory.Load();
+  Arguments names;
+  for (const std::string& host : hosts) names.push_back(state.AddMember(host));
+  directory.Save(state);
+  PrintLine("Start each new member. It joins the cluster by itself:");
+  PrintInstallCommands(path, state, names);
+  return kOk;
+}
+
+int RunClusterAddClient(const std::string& path, const Arguments& names) {
+  if (names.empty()) return Fail(kBadArguments, "cluster add-client needs the name of a user");
+  const ClusterDirectory directory(path, ClusterDirectory::Mode::kOpen);
+  ClusterState state = directory.Load();
+  for (const std::string& name : names) state.AddClient(name);
+  directory.Save(state);
+  for (const std::string& name : names) PrintLine("Wrote " + FormatSetupPath(path, "clients/" + name) + ".");
+  return kOk;
+}
+
+int RunClusterRenew(const std::string& path, const Arguments& names) {
+  const ClusterDirectory directory(path, ClusterDirectory::Mode::kOpen);
+  ClusterState state = directory.Load();
+  if (names.empty()) state.RenewAll();
+  for (const std::string& name : names) state.Renew(name);
+  directory.Save(state);
+  const auto is_member = [&](const std::string& name) { return state.holders.at(name).is_member(); };
+  if (names.empty() || !std::ranges::all_of(names, is_member)) {
+    PrintLine("The renewed client certificates are in " + FormatSetupPath(path, "clients") + ".");
+  }
+  if (names.empty() || std::ranges::any_of(names, is_member))
+    PrintLine("Install the renewed member certificates:");
+  PrintInstallCommands(path, state, names);
+  return kOk;
+}
+
+int RunClusterRevoke(const std::string& path, const Arguments& names) {
+  if (names.empty()) return Fail(kBadArguments, "cluster revoke needs the name of a client or a member");
+  const ClusterDirectory directory(path, ClusterDirectory::Mode::kOpen);
+  ClusterState state = directory.Load();
+  for (const std::string& name : names) state.Revoke(name);
+  directory.Save(state);
+  PrintLine("The revocation takes effect when every member has the new revocation lists:");
+  PrintInstallCommands(path, state);
+  return kOk;
+}
+
+int RunClusterRotateCa(const std::string& path, int64_t step, const Arguments& arguments) {
+  constexpr std::string_view kNextActions[] = {
+      "Step 1 of 3 added new CAs. Give every client its new ca.pem, and update every member:",
+      "Step 2 of 3 renewed all certificates with the new CAs. Give every client its new files, and update "
+      "every member:",
+      "Step 3 of 3 removed the old CAs. Give every client its new ca.pem, and update every member:"};
+  if (!arguments.empty()) return Fail(kBadArguments, "cluster rotate-ca accepts no arguments. Use --step");
+  const ClusterDirectory directory(path, ClusterDirectory::Mode::kOpen);
+  ClusterState state = directory.Load();
+  const int next_step = state.RotateCas();
+  // A command that is repeated by mistake must not skip the installation of a step.
+  if (step != next_step) {
+    return Fail(
+        kBadArguments,
+        "the next step is --step " + std::to_string(next_step) +
+            ". Run it only after all members and clients have the current files. Nothing was changed");
+  }
+  directory.Save(state);
+  PrintLine(std::string(kNextActions[next_step - 1]));
+  PrintInstallCommands(path, state);
+  return kOk;
+}
+
+}  // namespace
+
+void AddSetupCommands(Command* cluster) {
+  const auto flags = std::make_shared<SetupFlags>();
+  const auto step = std::make_shared<int64_t>(0);
+  const auto add = [&](const char* usage, const char* help, const Command::Run& run) {
+    return cluster->Add(usage, help, run)
+        ->Add("dir", &flags->directory, "Directory for the cluster's CAs, certificates and configurations.");
+  };
+  Command* const init = add("init <[name=]host[,host...]>...",
+                            "Create the configurations and certificates of a new cluster with mutual TLS",
+                            [=](const Arguments& hosts) { return RunClusterInit(*flags, hosts); });
+  ClusterState& settings = flags->settings;
+  init->Add("client-port", &settings.client_port, "Port on which members accept clients.")
+      ->Add("peer-port", &settings.peer_port, "Port on which members accept each other.")
+      ->Add("config-dir", &settings.config_dir, "Directory on each member for keyway.toml and tls/.")
+      ->Add("data-dir", &settings.data_dir, "Data directory on each member.")
+      ->Add("days", &settings.days,
+            "Validity of member and client certificates, in days. The CAs are valid for ten years.");
+  init->Explain(
+      "Each argument is one member. Its first host name or IP address goes into its URLs, and further ones, "
+      "such as a load "
+      "balancer's, into its certificates only. The command contacts no machine. See "
+      "/usr/share/doc/keyway/start/cluster.md.");
+  add("add-host <[name=]host[,host...]>...",
+      "Create the configuration and certificates of an additional member",
+      [=](const Arguments& hosts) { return RunClusterAddHost(flags->directory, hosts); });
+  add("add-client <user>...", "Issue a client certificate for a user",
+      [=](const Arguments& names) { return RunClusterAddClient(flags->directory, names); });
+  add("renew [name...]", "Issue new certificates and keys for these members and clients, or for all",
+      [=](const Arguments& names) { return RunClusterRenew(flags->directory, names); });
+  add("revoke <name>...", "Revoke all certificates of a member or client",
+      [=](const Arguments& names) { return RunClusterRevoke(flags->directory, names); });
+  add("rotate-ca", "Replace both CAs in three steps, without a restart",
+      [=](const Arguments& arguments) { return RunClusterRotateCa(flags->directory, *step, arguments); })
+      ->Add("step", step.get(),
+            "The step to take: 1 trusts new CAs, 2 renews all certificates, 3 removes the old CAs.");
+}
+
+}  // namespace keyway::ctl

@@ -1,0 +1,147 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The files that `keywayctl cluster init` writes. tests/docs/test_tls_page.py runs clusters with them."""
+
+import json
+import shlex
+import shutil
+import tomllib
+
+import pytest
+
+from harness import paths
+from harness.admin_machine import AdminMachine
+
+INSTALL = "ssh root@10.0.0.1 sh < keyway-cluster/members/10.0.0.1/install.sh"
+
+
+@pytest.fixture
+def admin(tmp_path):
+    return AdminMachine(tmp_path)
+
+
+def read_files(folder):
+    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+
+def test_hosts_of_every_form_get_valid_certificates(admin):
+    admin.check("keywayctl cluster init DB1.Example.com.,lb.example.com b=192.0.2.2 '[2001:db8::3]'")
+
+    members = admin.folder / "keyway-cluster/members"
+    assert tomllib.loads((members / "b/keyway.toml").read_text())["cluster"]["members"] == {
+        "db1.example.com": "https://db1.example.com:2380",
+        "b": "https://192.0.2.2:2380",
+        "ip-2001-db8--3": "https://[2001:db8::3]:2380",
+    }
+    for name, host in [("db1.example.com", "hostname lb.example.com"), ("ip-2001-db8--3", "ip 2001:db8::3")]:
+        verify = f"cd {members / name}/tls; openssl verify -x509_strict -crl_check -verify_{host}"
+        admin.check(f"{verify} -CAfile client-ca.pem -CRLfile client-crl.pem -purpose sslserver server.pem")
+        admin.check(f"{verify} -CAfile peer-ca.pem -CRLfile peer-crl.pem -purpose sslclient peer.pem")
+        assert admin.run(f"{verify} -CAfile peer-ca.pem -CRLfile peer-crl.pem server.pem").returncode != 0
+
+
+def test_files_are_private_and_members_get_no_ca_key(admin):
+    admin.check("keywayctl cluster init a b c")
+
+    folder = admin.folder / "keyway-cluster"
+    assert [path for path in [folder, *folder.rglob("*")] if path.stat().st_mode & 0o077] == []
+    (cas,) = json.loads((folder / "cluster.json").read_text())["cas"]
+    handed_out = b"".join((read_files(folder / "members") | read_files(folder / "clients")).values()).decode()
+    assert cas["peer"]["certificate"] in handed_out
+    assert cas["peer"]["key"] not in handed_out and cas["client"]["key"] not in handed_out
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("", "needs the host"),
+        ("https://a:2380", "Leave out the scheme"),
+        ("a:2380", "Leave out the scheme"),
+        ("root@a", "Leave out the scheme"),
+        ("192.0.2.256", "not a host name"),
+        ("0.0.0.0", "not a host name"),
+        ("a b A", "already belongs to the member a"),
+        ("x=a x=b", "exists already"),
+        ("../x=a", "cannot name a member"),
+        ("x=", "has no host"),
+        ("a --peer-port 2379", "must differ"),
+        ("a --days 0", "--days"),
+        ("a --data-dir /", "directory of its own"),
+    ],
+)
+def test_bad_arguments_write_nothing(admin, arguments, message):
+    done = admin.run(f"keywayctl cluster init {arguments}")
+
+    assert done.returncode != 0 and message in done.stdout
+    assert not (admin.folder / "keyway-cluster").exists()
+
+
+def test_refused_commands_change_nothing(admin):
+    assert "Set --dir" in admin.run("keywayctl cluster renew").stdout
+    admin.check("keywayctl cluster init a b c")
+    before = read_files(admin.folder / "keyway-cluster")
+
+    for command, message in [
+        ("init a b c", "is not empty"),
+        ("revoke a typo", "The names are: b, c, root"),
+        ("add-client new root", "exists already"),
+        ("add-client ../outside", "cannot name a client"),
+        (f"add-client {'x' * 65}", "at most 64 characters"),
+        ("rotate-ca --step 2", "the next step is --step 1"),
+    ]:
+        done = admin.run(f"keywayctl cluster {command}")
+        assert done.returncode != 0 and message in done.stdout, done.stdout
+    assert read_files(admin.folder / "keyway-cluster") == before
+
+
+def test_names_and_paths_stay_text(admin):
+    user, data = "a'b\"$(touch x) `touch x` é:{token}", '/var/lib/keyway/$(touch x) "{name}\\'
+    admin.check(f"keywayctl cluster init 10.0.0.1 --data-dir {shlex.quote(data)}")
+    admin.check(f"keywayctl cluster add-client {shlex.quote(user)}; {INSTALL}")
+
+    env = shlex.quote(f"keyway-cluster/clients/{user}/env")
+    subject = admin.check(
+        f'. {env}; openssl x509 -in "$ETCDCTL_CERT" -noout -subject -nameopt utf8,sep_multiline'
+    )
+    assert subject.splitlines()[1].strip() == f"CN={user}"
+    expected = data.replace("/var/lib/keyway", str(admin.host(1) / "data"))
+    assert tomllib.loads((admin.host(1) / "etc/keyway.toml").read_text())["node"]["data_dir"] == expected
+    assert not list(admin.folder.rglob("x"))
+
+
+def test_the_install_script_keeps_data_and_edits(admin):
+    host = admin.host(1)
+    (host / "data/store").mkdir(parents=True)
+    (host / "data/store/file").write_text("old keys")
+    (host / "etc").mkdir()
+    shutil.copy(paths.ROOT / "packaging/keyway.toml", host / "etc")
+    admin.check("keywayctl cluster init 10.0.0.1 10.0.0.2 10.0.0.3")
+
+    assert "Moved the previous data" in admin.check(INSTALL)
+    assert [path.read_text() for path in host.glob("data/before-cluster-*/store/file")] == ["old keys"]
+
+    (host / "data/store").mkdir()
+    config = host / "etc/keyway.toml"
+    config.write_text(config.read_text() + "# edited\n")
+    assert "Updated the certificates" in admin.check(f"keywayctl cluster renew; {INSTALL}")
+    assert config.read_text().endswith("# edited\n") and (host / "data/store").is_dir()
+    assert (host / "systemctl.log").read_text().split().count("stop") == 1
+
+
+def test_the_install_script_refuses_the_wrong_machine(admin):
+    admin.check(f"keywayctl cluster init 10.0.0.1 10.0.0.2 10.0.0.3; {INSTALL}")
+    admin.check("keywayctl cluster init 10.0.0.1 --dir other")
+    (admin.host(2) / "data").mkdir(parents=True)
+    (admin.host(2) / "data/photos").touch()
+    before = read_files(admin.folder / "hosts")
+
+    for host, script, message in [
+        (1, "keyway-cluster/members/10.0.0.2", "this machine is another member"),
+        (1, "other/members/10.0.0.1", "belongs to another cluster"),
+        (2, "keyway-cluster/members/10.0.0.2", "which is not Keyway's"),
+    ]:
+        done = admin.run(f"ssh root@10.0.0.{host} sh < {script}/install.sh")
+        assert done.returncode == 1 and message in done.stdout, done.stdout
+    assert read_files(admin.folder / "hosts") == before
+    assert "Started" in admin.check(
+        "ssh root@10.0.0.1 sh -s -- --replace < other/members/10.0.0.1/install.sh"
+    )
