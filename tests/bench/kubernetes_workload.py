@@ -30,7 +30,7 @@ ANCHORS = [
 ]
 # The search tries these sizes, each about 1.4 times the previous one.
 SIZES = [n * scale // 100 for scale in (1, 16, 256) for n in (31_250, 43_750, 62_500, 87_500, 125_000, 175_000, 250_000, 350_000)]  # fmt: skip
-FIRST_GUESS = {"etcd": 5_000, "keyway": 40_000}
+FIRST_GUESS = {"etcd": 2_500, "keyway": 20_000}
 
 
 @dataclasses.dataclass(frozen=True)

@@ -5,15 +5,25 @@ publish.py [RESULTS]    default: build/bench.json
 """
 
 import pathlib
-import re
 import sys
+from typing import Any
 
 from chart import draw_chart
 from results import Results, Row, format_median, format_number, load, select_figures
 
-GENERATED = re.compile(r"(?s)(<!-- benchmark results: begin -->\n).*?(<!-- benchmark results: end -->)")
 PAGE = "docs/reference/benchmarks.md"
 CHART = "docs/reference/benchmarks.svg"
+LONG_SECTIONS = ("kubernetes", "absent", "join", "large", "level")
+TRIAL_COLUMNS = {
+    "writes_per_second": "Writes/s",
+    "write_p99_ms": "Write p99, ms",
+    "watch_lag_p99_ms": "Watch lag p99, ms",
+    "list_max_s": "Longest list, s",
+    "cores": "Cores",
+    "heap_mib": "Heap, MiB",
+    "disk_gb": "Disk, GB",
+    "disk_mb_per_second": "Disk writes, MB/s",
+}
 
 
 def format_spread(samples: list[float]) -> str:
@@ -27,24 +37,62 @@ def format_table(rows: list[Row], subject: str, baseline: str) -> list[str]:
         return []
     lines = ["", f"| Measurement | {subject} | {baseline} | Ratio |", "| --- | ---: | ---: | ---: |"]
     for row in rows:
-        ratio = "-" if row.ratio is None else f"{row.ratio:.2f}"
+        ratio = "-" if row.ratio is None else f"{row.ratio:.2f}" if row.ratio >= 0.1 else f"{row.ratio:.2g}"
         lines.append(
             f"| {row.name} | {format_spread(row.subject)} | {format_spread(row.baseline)} | {ratio} |"
         )
     return lines
 
 
-def format_page(results: Results) -> list[str]:
-    return [
-        "![Bar chart of the main results in the table below](benchmarks.svg)",
-        "",
+def format_trials(trials: list[dict[str, Any]]) -> list[str]:
+    if not trials:
+        return []
+    lines = ["", f"| Server | Members | Nodes | Result | {' | '.join(TRIAL_COLUMNS.values())} |"]
+    lines.append("| --- | ---: | ---: | --- |" + " ---: |" * len(TRIAL_COLUMNS))
+    for trial in sorted(trials, key=lambda trial: (trial["server"], trial["nodes"])):
+        figures = [
+            format_number(trial["figures"][name]) if trial["figures"] else "-" for name in TRIAL_COLUMNS
+        ]
+        result = " ".join((trial["failure"] or "sustained").replace("|", "/").split())
+        lines.append(
+            f"| {trial['server']} | {trial['members']} | {trial['nodes']:,} | {result} | {' | '.join(figures)} |"
+        )
+    return lines
+
+
+def format_sections(results: Results) -> dict[str, list[str]]:
+    """Returns the page's sections for which the run has figures. Each long group has a section of its own."""
+
+    def select(rows: list[Row], section: str) -> list[Row]:
+        def find_section(row: Row) -> str:
+            group = row.name.partition(":")[0]
+            return group if group in LONG_SECTIONS else ""
+
+        return [row for row in rows if find_section(row) == section]
+
+    tables = {
+        name: format_table(select(results.against_etcd, name), "Keyway", "etcd")
+        + format_table(select(results.builds, name), "Now", "Before")
+        + format_table(select(results.features, name), "Large store", "1,000 keys")
+        for name in LONG_SECTIONS
+    }
+    tables["kubernetes"] += format_trials(results.trials)
+    tables["features"] = format_table(select(results.features, ""), "With the feature", "Without")
+    tables["builds"] = format_table(select(results.builds, ""), "Now", "Before")
+    if select_figures(results):
+        chart = ["", "![Bar chart of the main results in the table below](benchmarks.svg)"]
+        tables["benchmark"] = [
+            "",
+            f"Duration: {results.method}.",
+            *chart,
+            *format_table(select(results.against_etcd, ""), "Keyway", "etcd"),
+        ]
+    run = [
         f"- Command: `{results.command}`",
         f"- Machine: {results.machine}",
         f"- Versions: {results.versions}",
-        f"- Duration: {results.method}",
-        *format_table(results.against_etcd, "Keyway", "etcd"),
-        *format_table(results.features, "With the feature", "Without"),
     ]
+    return {name: run + lines for name, lines in tables.items() if lines}
 
 
 def format_headlines(results: Results) -> list[str]:
@@ -56,36 +104,38 @@ def format_headlines(results: Results) -> list[str]:
     return [*lines, "", f"Measured with {results.versions} on {results.machine}."]
 
 
-def replace_generated(path: pathlib.Path, lines: list[str]) -> str:
-    body = "\n".join(lines) + "\n"
-    text, count = GENERATED.subn(lambda match: match[1] + body + match[2], path.read_text())
-    if count != 1:
-        raise ValueError(f"{path} must have one pair of 'benchmark results' comments, but has {count}")
+def replace_generated(path: pathlib.Path, sections: dict[str, list[str]]) -> str:
+    text = path.read_text()
+    for name, lines in sections.items():
+        begin, end = f"<!-- {name} results: begin -->\n", f"<!-- {name} results: end -->"
+        if (text.count(begin), text.count(end)) != (1, 1):
+            raise ValueError(f"{path} must have one pair of '{name} results' comments")
+        text = text.partition(begin)[0] + begin + "\n".join(lines) + "\n" + end + text.partition(end)[2]
     return text
 
 
-def publish(results: Results, root: pathlib.Path) -> None:
-    """Rewrites the chart, the page and the README below `root`. Changes no file if one cannot be generated."""
-    chart = draw_chart(results)
-    if chart is None:
+def publish(results: Results, root: pathlib.Path) -> list[str]:
+    """Rewrites the measured sections below `root`, and returns the changed files. Changes no file after an error."""
+    sections = format_sections(results)
+    if not sections:
         raise ValueError("the results do not compare Keyway with etcd; run at least the group 'put' on both")
-    files = {
-        CHART: chart,
-        PAGE: replace_generated(root / PAGE, format_page(results)),
-        "README.md": replace_generated(root / "README.md", format_headlines(results)),
-    }
+    files = {PAGE: replace_generated(root / PAGE, sections)}
+    if chart := draw_chart(results):
+        files[CHART] = chart
+        files["README.md"] = replace_generated(root / "README.md", {"benchmark": format_headlines(results)})
     for name, text in files.items():
         (root / name).write_text(text)
+    return list(files)
 
 
 def main() -> None:
     root = pathlib.Path(__file__).resolve().parents[2]
     path = pathlib.Path(sys.argv[1]) if len(sys.argv) > 1 else root / "build" / "bench.json"
     try:
-        publish(load(path), root)
+        files = publish(load(path), root)
     except (OSError, ValueError) as error:
         sys.exit(f"cannot publish {path}: {error}")
-    print(f"updated {PAGE}, {CHART} and README.md")
+    print(f"updated {', '.join(files)}")
 
 
 if __name__ == "__main__":

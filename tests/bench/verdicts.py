@@ -57,6 +57,16 @@ FLOORS = {
     "level: page of 200 entries ms": Floor(ratio=10, at_least=False),
 }
 
+# The rows of the kind "before" that must have improved since release 0.1, with the largest ratio allowed.
+IMPROVED = {
+    "10,000,000 keys, heap MiB": 0.4,
+    "10,000,000 keys, page of 500 ms": 0.01,
+    "10,000,000 keys, page of 500 at an older revision ms": 0.01,
+    "10,000,000 keys, count ms": 0.01,
+    "10,000,000 keys, restart after kill -9 ms": 0.1,
+    "10,000,000 keys, restart after SIGTERM ms": 0.1,
+}
+
 
 def spread(values):
     return f"{statistics.median(values):,.1f} [{min(values):,.1f}-{max(values):,.1f}]"
@@ -114,7 +124,7 @@ def table_of_builds(results):
     for row, by_kind in results.items():
         now, before = by_kind["now"], by_kind["before"]
         ratio, least, most = worse_by(row, by_kind)
-        verdict = "PASS" if ratio <= WORSE_MAX else "MISS"
+        verdict = "PASS" if ratio <= IMPROVED.get(row.removeprefix("large: "), WORSE_MAX) else "MISS"
         print(
             f"{row:44} {statistics.median(now):14,.1f} {statistics.median(before):14,.1f} {len(now):6}  "
             f"{ratio:.3f} [{least:.2f}-{most:.2f}] {verdict}{', uncertain' if is_uncertain(row, by_kind) else ''}"

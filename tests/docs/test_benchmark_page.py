@@ -41,8 +41,8 @@ def publish(tmp_path):
     for name in COPIED:
         shutil.copy(paths.ROOT / name, tmp_path / name)
 
-    def run(rows):
-        (tmp_path / "bench.json").write_text(json.dumps({**RUN, "rows": rows}))
+    def run(rows, **more):
+        (tmp_path / "bench.json").write_text(json.dumps({**RUN, "rows": rows, **more}))
         command = [sys.executable, "tests/bench/publish.py", "bench.json"]
         return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
 
@@ -81,3 +81,17 @@ def test_results_without_etcd_change_no_file(publish, tmp_path):
 
     assert done.returncode == 1 and "do not compare Keyway with etcd" in done.stderr
     assert all((tmp_path / name).read_text() == (paths.ROOT / name).read_text() for name in COPIED)
+
+
+def test_a_long_group_replaces_only_its_own_section(publish, tmp_path):
+    assert publish(ROWS).returncode == 0
+    readme = (tmp_path / "README.md").read_text()
+    rows = [{"row": "large: 1,000 keys, count ms", "now": [2], "before": [400]}]
+    trial = {"server": "etcd", "members": 3, "nodes": 5000, "failure": "not run: a|b", "figures": {}}
+
+    assert publish(rows, trials=[trial]).returncode == 0
+
+    page = (tmp_path / "docs/reference/benchmarks.md").read_text()
+    assert "| large: 1,000 keys, count ms | 2 (2 to 2) | 400 (400 to 400) | 0.005 |" in page
+    assert "| etcd | 3 | 5,000 | not run: a/b | - |" in page
+    assert "| put 100x10 per second | 2,000 " in page and (tmp_path / "README.md").read_text() == readme

@@ -1,0 +1,66 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The Kubernetes benchmark at a small size. Its checks pass on Keyway, and notice events that nobody planned."""
+
+import dataclasses
+import sys
+
+import pytest
+
+from harness import paths
+from harness.client import rpc
+
+sys.path.insert(0, str(paths.ROOT / "tests/bench"))
+
+import kubernetes_workload as workloads  # noqa: E402
+
+SMALL = workloads.Workload(
+    nodes=2000,
+    pods=300,
+    pod_rate=50,
+    api_servers=3,
+    object_bytes=2000,
+    compaction_interval_s=1,
+    duration_s=3.5,
+)
+NODE_KEY = b"/registry/minions/node-0001999"
+
+
+@pytest.mark.slow
+def test_every_watcher_receives_every_change(make_cluster):
+    trial = workloads.drive(list(make_cluster(3)), SMALL, stops_early=False)
+
+    # A busy machine may miss the latency limits, but every request must succeed.
+    assert trial.failure == workloads.find_missed_limit(trial.figures)
+    assert trial.figures["watch_events"] > 3000 and trial.figures["lists"] == 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("action", ["put", "delete"])
+def test_an_unplanned_change_fails_the_run(make_cluster, action):
+    node = make_cluster(1).one
+
+    def change():
+        if action == "put":
+            node.client.put(NODE_KEY, b"other")
+        else:
+            node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=NODE_KEY))
+
+    with pytest.raises(RuntimeError, match="a wrong value|differ from the|a wrong record"):
+        workloads.drive([node], dataclasses.replace(SMALL, duration_s=1.5), stops_early=False, beside=change)
+
+
+@pytest.mark.parametrize("limit", [0, 312, 3_000, 20_000, 56_000, 10**7])
+def test_the_search_finds_the_largest_size(limit):
+    trials = workloads.search_largest(
+        20_000, lambda nodes: workloads.Trial("", 3, nodes, "" if nodes <= limit else "slow")
+    )
+
+    sustained = max((trial.nodes for trial in trials if not trial.failure), default=0)
+    assert sustained == max((size for size in workloads.SIZES if size <= limit), default=0)
+
+
+def test_the_workload_has_the_published_rates():
+    rates = [
+        workloads.Workload.for_nodes(nodes, 60).writes_per_second for nodes in (5_000, 100_000, 1_000_000)
+    ]
+    assert list(map(round, rates)) == [1_117, 16_333, 115_333]
