@@ -2,6 +2,7 @@
 add_subdirectory(abi)
 keyway_component(backup NAME "The backup library" NEEDS openssl curl expat json)
 add_subdirectory(cmake)
+add_subdirectory(console)
 add_subdirectory(cpp)
 add_subdirectory(go_syntax)
 keyway_component(http NAME "The HTTP client library" NEEDS curl)

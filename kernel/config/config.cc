@@ -127,6 +127,7 @@ constexpr PluginKind kPluginKinds[] = {{"auth", "auth-password", PluginKind::kOn
                                        {"transport", "transport-tcp", PluginKind::kOne, true},
                                        {"metrics", "", PluginKind::kList, false},
                                        {"observer", "", PluginKind::kList, false},
+                                       {"http", "", PluginKind::kList, false},
                                        {"api", "", PluginKind::kList, false},
                                        {"backup", "backup", PluginKind::kOne, false}};
 

@@ -45,7 +45,8 @@ struct Demand {
 
 // A section that names a plugin.
 struct PluginSection {
-  std::string kind;    // "storage", "log", "transport", "auth", "metrics", "observer", "api" or "backup"
+  std::string
+      kind;  // "storage", "log", "transport", "auth", "metrics", "observer", "http", "api" or "backup"
   std::string label;   // For messages: the kind, or "api[1]" of several.
   std::string plugin;  // As configured: a name, or an absolute path.
   SourcePlace place;   // Of the key `plugin`, or of the section.

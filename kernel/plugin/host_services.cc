@@ -147,6 +147,14 @@ constexpr kw_identity kIdentityTable = {
     sizeof(kw_identity), 0, IdentityAuthenticate, IdentityTls, IdentitySeal, IdentityIssueToken,
     IdentityTlsSource};
 
+// ---- keyway.http-mounts/1
+
+size_t ListHttpMounts(const kw_host* host, const kw_http_mount** out) noexcept {
+  *out = ServicesOf(host).http_mounts.data();
+  return ServicesOf(host).http_mounts.size();
+}
+constexpr kw_http_mounts kHttpMountsTable = {sizeof(kw_http_mounts), 0, ListHttpMounts};
+
 // ---- keyway.supervisor/1: also in signal handlers
 
 static_assert(static_cast<int>(ThreadRole::kControl) == KW_THREAD_CONTROL &&
@@ -189,6 +197,7 @@ const void* PluginHost::Get(const kw_host* host, const char* service_id) {
   if (id == KW_CLOCK) return self.services_->clock == nullptr ? nullptr : &kClockTable;
   if (id == KW_METRICS) return &kMetricsTable;
   if (id == KW_EXPOSITION) return &kExpositionTable;
+  if (id == KW_HTTP_MOUNTS) return &kHttpMountsTable;
   if (id == KW_SAMPLES) return &kSamplesTable;
   if (id == KW_IDENTITY) return &kIdentityTable;
   if (id != self.granted_) return nullptr;

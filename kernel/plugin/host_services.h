@@ -8,6 +8,7 @@
 #include <atomic>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "kernel/base/clock.h"
 #include "kernel/base/log.h"
@@ -37,6 +38,8 @@ struct NodeServices {
 
   // What kw_kernel.plugins() writes; set before an API plugin starts.
   std::string inventory;
+  // The handlers of the [[http]] sections; set before an API plugin starts.
+  std::vector<kw_http_mount> http_mounts;
 
   // Who knows a kind of evidence (KW_EVIDENCE_), and the first [[metrics]] plugin; NULL while there is none.
   // Set between their start and the start of plugins that use them.

@@ -34,6 +34,7 @@ const char* InterfaceOf(std::string_view kind) {
   if (kind == "auth") return KW_AUTHENTICATOR;
   if (kind == "metrics") return KW_OBSERVER;
   if (kind == "observer") return KW_REQUEST_OBSERVER;
+  if (kind == "http") return KW_HTTP_HANDLER;
   if (kind == "backup") return KW_BACKUP;
   return KW_API;
 }
@@ -378,6 +379,7 @@ absl::Status PluginSet::TakeTables(Instance* instance) {
   if (kind == "transport") complete(transport_);
   if (kind == "auth") complete(instance->authenticator);
   if (kind == "observer") complete(instance->request_observer);
+  if (kind == "http") complete(instance->http_handler);
   if (kind == "metrics") {
     // The first one serves the exposition; the others are only checked.
     Role<kw_observer> other;
@@ -423,9 +425,27 @@ absl::Status PluginSet::Start() {
   return absl::OkStatus();
 }
 
+absl::Status PluginSet::PublishHttpMounts() {
+  std::map<std::string, const Instance*> owners;
+  services_.http_mounts.clear();
+  for (const Instance& instance : instances_) {
+    if (instance.section->kind != "http") continue;
+    const kw_http_handler& handler = instance.http_handler.table;
+    const auto [owner, is_first] = owners.emplace(handler.mount_path, &instance);
+    if (!is_first) {
+      return absl::FailedPreconditionError(absl::StrCat(NameOf(instance), " and ", NameOf(*owner->second),
+                                                        " both handle ", handler.mount_path,
+                                                        ". Remove one of these sections."));
+    }
+    services_.http_mounts.push_back({instance.descriptor->id, instance.plugin, &handler});
+  }
+  return absl::OkStatus();
+}
+
 absl::Status PluginSet::StartApis() {
   KW_CHECK(services_.kernel_self.load() != nullptr);
   services_.inventory = Inventory();
+  if (absl::Status published = PublishHttpMounts(); !published.ok()) return published;
   for (Instance& instance : instances_) {
     if (!AsksKernel(*instance.section)) continue;
     absl::Status started = StartOne(&instance);

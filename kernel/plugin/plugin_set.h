@@ -6,7 +6,7 @@
 //   Load()          libraries, and their options against their schemas and what the plugins themselves say of
 //                   them; collects configuration errors
 //   Create()        an instance for each section, its tables completed
-//   Start()         auth, storage, log, transport, metrics, observer
+//   Start()         auth, storage, log, transport, metrics, observer, http
 //   StartApis()     api, backup: after kernel_self is set in NodeServices
 //   StopApis()      backup, api
 //   Stop()          the rest, in reverse; then every instance is destroyed
@@ -70,6 +70,7 @@ class PluginSet {
     kw_plugin* plugin = nullptr;
     Role<kw_authenticator> authenticator;        // Of an [auth].
     Role<kw_request_observer> request_observer;  // Of an [[observer]].
+    Role<kw_http_handler> http_handler;          // Of an [[http]].
     bool is_started = false;
   };
   // The plugin that holds all others to the ABI.
@@ -97,6 +98,7 @@ class PluginSet {
   absl::Status StartOne(Instance* instance);
   absl::Status TakeTables(Instance* instance);
   void Publish(const Instance& instance);
+  absl::Status PublishHttpMounts();
   void End(const Instance& instance, const char* function, void (*end)(kw_plugin* plugin));
   void StopOne(Instance* instance);
   void DestroyAll();

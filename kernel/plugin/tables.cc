@@ -74,6 +74,12 @@ absl::Status CompleteTable(const void* given, kw_request_observer* out) {
   return copied;
 }
 
+absl::Status CompleteTable(const void* given, kw_http_handler* out) {
+  absl::Status copied = Copy(KW_HTTP_HANDLER, given, out);
+  if (out->confines_pages == nullptr) out->confines_pages = [](kw_plugin*) -> int32_t { return 0; };
+  return copied;
+}
+
 absl::Status CompleteTable(const void* given, kw_checker* out) { return Copy(KW_CHECKER, given, out); }
 
 Role<kw_transport> NoTransport() {

@@ -11,6 +11,7 @@
 #include "keyway/abi.h"
 #include "keyway/authenticator.h"
 #include "keyway/checker.h"
+#include "keyway/http.h"
 #include "keyway/kv_store.h"
 #include "keyway/log_store.h"
 #include "keyway/observer.h"
@@ -34,6 +35,7 @@ absl::Status CompleteTable(const void* given, kw_transport* out);
 absl::Status CompleteTable(const void* given, kw_authenticator* out);
 absl::Status CompleteTable(const void* given, kw_observer* out);
 absl::Status CompleteTable(const void* given, kw_request_observer* out);
+absl::Status CompleteTable(const void* given, kw_http_handler* out);
 absl::Status CompleteTable(const void* given, kw_checker* out);
 
 // For a node that is alone and has no plugin for it: no member can be added.

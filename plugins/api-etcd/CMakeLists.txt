@@ -9,7 +9,7 @@ find_library(KEYWAY_CARES_LIBRARY cares REQUIRED)
 
 keyway_plugin(NAME api-etcd
   SOURCES plugin.cc options.cc listener.cc io_thread.cc poller.cc connection.cc account.cc tls.cc http1.cc
-          http_routes.cc host_names.cc http2_session.cc request_head.cc header_values.cc
+          http_routes.cc http_mounts.cc host_names.cc http2_session.cc request_head.cc header_values.cc
           stream.cc stream_reply.cc gzip.cc
           body.cc encode.cc decode.cc errors.cc etcd_version.cc methods.cc server_metrics.cc refusals.cc rpc_unary.cc rpc_cold.cc
           rpc_snapshot.cc rpc_upgrade.cc rpc_auth.cc identity_question.cc token.cc

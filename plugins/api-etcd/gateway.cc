@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "connection.h"
+#include "etcd/rpc.pb.h"
 
 namespace keyway::api_etcd {
 namespace {
@@ -240,22 +241,38 @@ void GatewayCall::OnRoom() {
   if (call_ != nullptr && maybe_response_ == nullptr && exchange_->HasRoom()) call_->Resume();
 }
 
-void GatewayCall::OnLocalMessage(std::string_view message) { Translate(true, message); }
+void GatewayCall::OnLocalMessage(std::string_view message) {
+  if (is_file_) return AddBlob(message);
+  Translate(true, message);
+}
+
+void GatewayCall::AddBlob(std::string_view message) {
+  etcdserverpb::SnapshotResponse piece;
+  if (!piece.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
+    return Fail({KW_INTERNAL, "internal error: a part of the snapshot is malformed"});
+  }
+  if (!piece.blob().empty()) AddToStream(piece.blob());
+}
 
 void GatewayCall::AddResult(std::string json) {
   if (!signature_.streams_responses) {
     answer_ = std::move(json);
     return call_->Resume();
   }
-  const std::string line = "{\"result\":" + json + "}\n";
+  AddToStream("{\"result\":" + json + "}\n");
+}
+
+void GatewayCall::AddToStream(std::string_view bytes) {
   if (has_answer_begun_) {
-    exchange_->Append(line);
+    exchange_->Append(bytes);
   } else {
     has_answer_begun_ = true;
     HttpResponse response;
-    response.content_type = "application/json";
+    response.content_type = is_file_ ? "application/octet-stream" : "application/json";
+    if (is_file_)
+      response.headers.emplace_back("content-disposition", "attachment; filename=\"keyway-backup.db\"");
     response.is_open = true;
-    response.body = line;
+    response.body = bytes;
     exchange_->Respond(std::move(response));
   }
   if (exchange_->HasRoom()) {
@@ -294,12 +311,13 @@ void GatewayCall::Fail(const Status& status) {
   is_over_ = true;
   call_.reset();
   const std::string line = "{\"error\":" + ErrorJson(status) + "}\n";
+  if (has_answer_begun_ && is_file_) return exchange_->Abort();
   if (has_answer_begun_) {
     exchange_->Append(line);
     return exchange_->End();
   }
   HttpResponse response = ErrorResponse(status);
-  if (signature_.streams_responses) response.body = line;
+  if (signature_.streams_responses && !is_file_) response.body = line;
   exchange_->Respond(std::move(response));
 }
 

@@ -15,6 +15,9 @@
 
 namespace keyway::api_etcd {
 
+// This path returns the blobs of the RPC Snapshot as a file instead of JSON.
+inline constexpr std::string_view kBackupPath = "/v3/keyway/backup";
+
 // The RPC behind a path of the gateway, as "/service/method"; empty if there is none.
 std::string_view RpcOfPath(std::string_view path);
 
@@ -53,6 +56,9 @@ class GatewayCall final : public LocalCallOwner, public TranslationOwner {
               HttpExchange* exchange);
   ~GatewayCall();
 
+  // Makes the response a download of the snapshot. Call it before the body arrives.
+  void SendAsFile() { is_file_ = true; }
+
   // The request's body, which may come while the answer already goes out.
   void OnBody(std::string_view bytes);
   void OnBodyEnd();
@@ -73,6 +79,8 @@ class GatewayCall final : public LocalCallOwner, public TranslationOwner {
   void Take(Translation* translation);
   void TranslateStream();
   void AddResult(std::string json);
+  void AddBlob(std::string_view message);
+  void AddToStream(std::string_view bytes);
   // Begins the RPC, whose time starts then, if it has not begun.
   LocalCall& Begin();
   void Fail(const Status& status);
@@ -93,6 +101,7 @@ class GatewayCall final : public LocalCallOwner, public TranslationOwner {
   Translation* maybe_response_ = nullptr;  // and this.
   std::string answer_;                     // Of a unary RPC.
   bool has_answer_begun_ = false;
+  bool is_file_ = false;
 };
 
 }  // namespace keyway::api_etcd

@@ -46,8 +46,6 @@ bool IsPrintableAscii(std::string_view text) {
 }  // namespace
 
 Status ReadGatewayMetadata(const HttpRequest& request, LocalCall::Metadata* out) {
-  // This marker makes the RPC identify its caller by token only, never by the connection's certificate, as in etcd.
-  out->emplace_back("grpcgateway-accept", "application/json");
   if (const std::string_view field = request.Field("grpc-timeout"); !field.empty()) {
     const std::optional<std::string> timeout = NormalizeTimeout(field);
     if (!timeout) return {KW_INVALID_ARGUMENT, "invalid grpc-timeout: " + std::string(field)};

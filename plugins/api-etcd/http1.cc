@@ -307,6 +307,13 @@ void Http1::End() {
   EndAnswer();
 }
 
+void Http1::Abort() {
+  is_answer_open_ = false;
+  keeps_alive_ = false;
+  finished_ = std::move(query_);
+  EndAnswer();
+}
+
 void Http1::EndAnswer() {
   if (!keeps_alive_) is_closing_ = true;
   body_ = {};
@@ -332,7 +339,9 @@ void Http1::Write(HttpResponse response) {
     head += "\r\nTransfer-Encoding: chunked";
   }
   head += std::string("\r\nDate: ") + date;
-  if (response.is_nosniff) head += "\r\nX-Content-Type-Options: nosniff";
+  head += "\r\nX-Content-Type-Options: nosniff";
+  for (const auto& [name, value] : response.headers)
+    head.append("\r\n").append(name).append(": ").append(value);
   if (response.allows_get_only) head += "\r\nAllow: GET";
   if (!response.challenge.empty()) head += "\r\nWWW-Authenticate: " + response.challenge;
   if (response.is_packed) head += "\r\nContent-Encoding: gzip";

@@ -46,6 +46,7 @@ class Http1 final : public Protocol, public HttpExchange {
   void Respond(HttpResponse response) override;
   void Append(std::string_view bytes) override;
   void End() override;
+  void Abort() override;
   bool HasRoom() const override { return connection_->out().size() < kOutputBytesSoft; }
 
  private:

@@ -30,13 +30,14 @@ struct HttpRequest {
 
 struct HttpResponse {
   int status = 200;
-  std::string_view content_type = "text/plain; charset=utf-8";  // Outlives the response.
-  bool is_nosniff = false;
+  std::string content_type = "text/plain; charset=utf-8";  // It is always sent with "nosniff".
   bool allows_get_only = false;  // Adds "allow: GET".
   bool is_packed = false;        // The body is gzip.
   bool is_open = false;          // More of the body follows: HttpExchange::Append(), then End().
   std::string allowed_origin;    // Whose pages may read it; empty: none.
   std::string challenge;         // The value of WWW-Authenticate; empty: none.
+  std::vector<std::pair<std::string_view, std::string_view>>
+      headers;  // Further ones. They outlive the response.
   std::string body;
 };
 
@@ -50,6 +51,8 @@ class HttpExchange {
   virtual void Respond(HttpResponse response) = 0;
   virtual void Append(std::string_view bytes) = 0;
   virtual void End() = 0;
+  // Breaks off an open response, so that the client cannot take it for complete.
+  virtual void Abort() = 0;
   // False: the client has much to take of what was appended.
   virtual bool HasRoom() const = 0;
 

@@ -28,17 +28,24 @@ constexpr const char* kLinearizableRead = "linearizable_read";
 HttpResponse NotFound() {
   HttpResponse response;
   response.status = 404;
-  response.is_nosniff = true;
   response.body = "404 page not found\n";
   return response;
 }
 HttpResponse MethodNotAllowed() {
   HttpResponse response;
   response.status = 405;
-  response.is_nosniff = true;
   response.allows_get_only = true;
   response.body = "Method Not Allowed\n";
   return response;
+}
+
+// A page that was loaded without TLS does not have the origin of a TLS port. The reverse is allowed, because a proxy may
+// have ended the TLS connection.
+bool IsOwnOrigin(const HttpRequest& request, bool is_tls) {
+  const std::string_view origin = request.Field("origin");
+  const size_t scheme = origin.find("://");
+  if (scheme == std::string_view::npos || origin.substr(scheme + 3) != request.host) return false;
+  return !is_tls || origin.starts_with("https://");
 }
 
 int32_t AppendToString(void* self, kw_slice bytes) {
@@ -62,6 +69,8 @@ std::string_view ReasonPhrase(int status) {
   switch (status) {
     case 200:
       return "OK";
+    case 308:
+      return "Permanent Redirect";
     case 400:
       return "Bad Request";
     case 401:
@@ -143,7 +152,6 @@ bool HttpQuery::CheckHost(std::string_view host) {
   if (is_allowed) return true;
   HttpResponse response;
   response.status = 421;
-  response.is_nosniff = true;
   response.body =
       "The Host header of this request is not an allowed name of this node. The check prevents DNS rebinding "
       "attacks. Use TLS, or add the name to the api-etcd option host_names (etcd flag: --host-whitelist).\n";
@@ -169,7 +177,6 @@ bool HttpQuery::CheckOrigin(const HttpRequest& request) {
   if (origin.empty() || is_own || !allowed_origin_.empty() || request.method == "GET") return true;
   HttpResponse response;
   response.status = 403;
-  response.is_nosniff = true;
   response.body =
       "Requests from this origin are not allowed. Add it to the api-etcd option cors_origins (etcd flag: "
       "--cors).\n";
@@ -179,6 +186,7 @@ bool HttpQuery::CheckOrigin(const HttpRequest& request) {
 
 void HttpQuery::Respond(HttpResponse response) {
   response.allowed_origin = allowed_origin_;
+  if (maybe_mount_ != nullptr) AddMountHeaders(*maybe_mount_, &response);
   exchange_->Respond(std::move(response));
 }
 
@@ -190,24 +198,66 @@ void HttpQuery::OnRoom() {
   if (gateway_ != nullptr) gateway_->OnRoom();
 }
 
+// A browser names the origin in every POST and WebSocket request, and a page cannot prevent that. The page can only
+// turn it into "null". Sec-Fetch-Site also covers a proxy that rewrites the Host header.
+bool HttpQuery::CheckConfinement(const HttpRequest& request) {
+  if (maybe_mount_ != nullptr || !io_->server().mounts.confines_pages()) return true;
+  const bool is_from_own_page = IsOwnOrigin(request, false) || request.Field("origin") == "null" ||
+                                request.Field("sec-fetch-site") == "same-origin";
+  if (!is_from_own_page) return true;
+  Respond(ErrorResponse({KW_PERMISSION_DENIED,
+                         "web pages of this node may not call /v3/, because an [[http]] plugin such as the "
+                         "read-only console restricts them"}));
+  return false;
+}
+
+// The option cors_origins does not apply here, because a forwarded request can use the browser's certificate.
+void HttpQuery::StartMount(const HttpRequest& request, std::string_view path, std::string_view query) {
+  if (request.method != "GET" && !request.Field("origin").empty() &&
+      !IsOwnOrigin(request, connection_->is_tls())) {
+    return Respond(
+        ErrorResponse({KW_PERMISSION_DENIED, "requests from pages of other origins are not allowed"}));
+  }
+  MountAnswer answer = CallMount(*maybe_mount_, request.method, path, query);
+  if (!answer.forward_to.empty()) {
+    if (io_->server().options.json_gateway) return StartGateway(request, answer.forward_to);
+    return Respond(
+        ErrorResponse({KW_UNIMPLEMENTED,
+                       "the api-etcd option json_gateway is false. Enable it, or run `keywayctl console`."}));
+  }
+  if (!connection_->account().MayHold(answer.response.body.size())) {
+    return Respond(ErrorResponse(
+        {KW_UNAVAILABLE, "the connection's buffer is full of unread responses. Read them, then try again."}));
+  }
+  Respond(std::move(answer.response));
+}
+
 void HttpQuery::StartGateway(const HttpRequest& request, std::string_view path) {
   if (!io_->server().options.json_gateway) return Respond(NotFound());
-  const std::string_view rpc = RpcOfPath(path);
+  if (!CheckConfinement(request)) return;
+  const bool is_backup = path == kBackupPath;
+  const std::string_view rpc = is_backup ? MethodOf(Rpc::kSnapshot).path : RpcOfPath(path);
   if (rpc.empty()) return Respond(ErrorResponse({KW_NOT_FOUND, "Not Found"}));
   if (request.method != "POST") return Respond(ErrorResponse({KW_UNIMPLEMENTED, "Method Not Allowed"}));
   LocalCall::Metadata metadata;
+  // This marker makes the RPC identify its caller by token only, never by the connection's certificate, as in etcd.
+  if (maybe_mount_ == nullptr) metadata.emplace_back("grpcgateway-accept", "application/json");
   const Status status = ReadGatewayMetadata(request, &metadata);
   if (status.code != KW_OK) return Respond(ErrorResponse(status));
   gateway_ = std::make_unique<GatewayCall>(connection_, rpc, std::move(metadata), this);
+  if (is_backup) gateway_->SendAsFile();
 }
 
 void HttpQuery::Start(const HttpRequest& request) {
-  if (!CheckConnection() || !CheckHost(request.host) || !CheckOrigin(request)) return;
-  if (request.method == "OPTIONS") return Respond({});
   const std::string_view target = request.target;
   const size_t question = std::min(target.find('?'), target.size());
   const std::string_view path = target.substr(0, question);
   const std::string_view query = question < target.size() ? target.substr(question + 1) : std::string_view();
+  if (connection_->role() != PortRole::kProbes) maybe_mount_ = io_->server().mounts.Find(path);
+  if (!CheckConnection() || !CheckHost(request.host)) return;
+  if (maybe_mount_ != nullptr) return StartMount(request, path, query);
+  if (!CheckOrigin(request)) return;
+  if (request.method == "OPTIONS") return Respond({});
   constexpr std::string_view kOldRoot = "/v3beta/";
   const bool is_of_gateway = path.starts_with("/v3/") || path.starts_with(kOldRoot);
   const bool is_for_probes = !is_of_gateway && path != "/keyway/plugins" && path != "/debug/vars";
@@ -369,7 +419,6 @@ void HttpQuery::FinishHealth(std::string_view reason) {
   response.body = "{\"health\":\"true\",\"reason\":\"\"}";
   if (!reason.empty()) {
     response.status = 503;
-    response.is_nosniff = true;
     response.body = "{\"health\":\"false\",\"reason\":" + JsonString(reason) + "}\n";
   }
   Respond(std::move(response));
@@ -414,7 +463,6 @@ void HttpQuery::NextCheck() {
 
 void HttpQuery::FinishChecks() {
   HttpResponse response;
-  response.is_nosniff = true;
   bool has_failed = false;
   std::string lines;
   for (const Check& check : checks_) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // The plain HTTP paths beside gRPC: /health, /livez, /readyz, /version, /metrics, /debug/vars, Keyway's own
-// /keyway/plugins, and the gateway's under /v3. The same over HTTP/1.1 and HTTP/2.
+// /keyway/plugins, the gateway's under /v3, and those of other plugins (http_mounts.h). The same over HTTP/1.1 and HTTP/2.
 #pragma once
 
 #include <memory>
@@ -11,6 +11,7 @@
 
 #include "call.h"
 #include "http_exchange.h"
+#include "keyway/http.h"
 
 namespace keyway::api_etcd {
 
@@ -50,11 +51,14 @@ class HttpQuery final : public CallOwner, public HttpExchange {
   void Respond(HttpResponse response) override;
   void Append(std::string_view bytes) override { exchange_->Append(bytes); }
   void End() override { exchange_->End(); }
+  void Abort() override { exchange_->Abort(); }
   bool HasRoom() const override { return exchange_->HasRoom(); }
 
   bool CheckConnection();
   bool CheckHost(std::string_view host);
   bool CheckOrigin(const HttpRequest& request);
+  bool CheckConfinement(const HttpRequest& request);
+  void StartMount(const HttpRequest& request, std::string_view path, std::string_view query);
   void StartGateway(const HttpRequest& request, std::string_view path);
   void StartHealth(std::string_view query);
   void StartChecks(std::string_view root, std::string_view path, std::string_view query);
@@ -71,6 +75,7 @@ class HttpQuery final : public CallOwner, public HttpExchange {
   Connection* const connection_;
   IoThread* const io_;
   HttpExchange* const exchange_;
+  const kw_http_mount* maybe_mount_ = nullptr;  // The handler of the request's path.
   std::string allowed_origin_;
   std::unique_ptr<GatewayCall> gateway_;
   Kind kind_ = Kind::kHealth;

@@ -18,7 +18,7 @@
 KW_PLUGIN_MANIFEST(
     "id=api-etcd;version=0.3.0;abi=1.2;license=Apache-2.0;stability=alpha;provides=keyway.api/1;"
     "needs=keyway.kernel/1,keyway.clock/1,keyway.log/1,keyway.metrics/1,keyway.exposition/1,"
-    "keyway.identity/1");
+    "keyway.identity/1,keyway.http-mounts/1");
 
 namespace keyway::api_etcd {
 namespace {
@@ -87,6 +87,7 @@ class ApiPlugin {
     server_.metrics =
         ServerMetrics(host, server_.options.etcd_version, cluster.substr(0, cluster.rfind('.')));
     StartBudgets();
+    if (const int32_t code = server_.mounts.Load(host, error); code != KW_OK) return code;
     if (const int32_t code = Listener::OpenAll(&server_, &listeners_, error); code != KW_OK) return code;
     const bool has_tls =
         std::ranges::any_of(listeners_, [](const auto& listener) { return listener->accepts_tls(); });
@@ -120,7 +121,21 @@ class ApiPlugin {
     for (const std::string& url : server_.options.listen) {
       server_.log.Info("api_listening", {{"url", url}});
     }
+    LogMounts();
     return KW_OK;
+  }
+
+  // Browsers cannot open unix sockets, or ports that serve only gRPC.
+  void LogMounts() const {
+    const Options& options = server_.options;
+    for (std::string url : options.http_listen.empty() ? options.listen : options.http_listen) {
+      if (!url.starts_with("http")) continue;
+      if (url.ends_with('/')) url.pop_back();
+      for (const kw_http_mount& mount : server_.mounts.all()) {
+        const std::string address = url + mount.handler->mount_path;
+        server_.log.Info("serving_pages", {{"name", mount.plugin_id}, {"url", address}});
+      }
+    }
   }
 
   void StartBudgets() {
@@ -141,8 +156,8 @@ class ApiPlugin {
 };
 
 constexpr const char* kProvides[] = {KW_API, nullptr};
-constexpr const char* kNeeds[] = {KW_KERNEL,     KW_CLOCK,    KW_LOG, KW_METRICS,
-                                  KW_EXPOSITION, KW_IDENTITY, nullptr};
+constexpr const char* kNeeds[] = {KW_KERNEL,     KW_CLOCK,    KW_LOG,         KW_METRICS,
+                                  KW_EXPOSITION, KW_IDENTITY, KW_HTTP_MOUNTS, nullptr};
 
 const kw_descriptor kDescriptor = {sizeof(kw_descriptor),
                                    KW_ABI_MAJOR,

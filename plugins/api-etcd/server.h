@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "connection_places.h"
+#include "http_mounts.h"
 #include "keyway/observer.h"
 #include "left_snapshots.h"
 #include "options.h"
@@ -27,6 +28,7 @@ struct Server {
   const kw_node_state* state = nullptr;
   const kw_exposition* exposition = nullptr;
   const kw_identity* identity = nullptr;
+  HttpMounts mounts;
   Clock clock;
   Logger log;
   ServerMetrics metrics;

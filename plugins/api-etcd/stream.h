@@ -96,6 +96,7 @@ class Stream final : public CallOwner, public HttpExchange {
   void Respond(HttpResponse response) override;
   void Append(std::string_view bytes) override;
   void End() override;
+  void Abort() override;
   bool HasRoom() const override { return body_.pending_bytes() < kOutputBytesSoft; }
 
   IoThread* io();

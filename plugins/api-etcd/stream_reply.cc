@@ -145,7 +145,8 @@ void Stream::Respond(HttpResponse response) {
   std::vector<nghttp2_nv> fields = {Field(":status", status, false),
                                     Field("content-type", response.content_type, false)};
   if (!response.is_open) fields.push_back(Field("content-length", length, false));
-  if (response.is_nosniff) fields.push_back(Field("x-content-type-options", "nosniff", true));
+  fields.push_back(Field("x-content-type-options", "nosniff", true));
+  for (const auto& [name, value] : response.headers) fields.push_back(Field(name, value, false));
   if (response.allows_get_only) fields.push_back(Field("allow", "GET", true));
   if (!response.challenge.empty()) fields.push_back(Field("www-authenticate", response.challenge, false));
   if (response.is_packed) fields.push_back(Field("content-encoding", "gzip", true));
@@ -172,6 +173,12 @@ void Stream::Append(std::string_view bytes) {
 void Stream::End() {
   is_finished_ = true;
   Send();
+}
+
+void Stream::Abort() {
+  is_finished_ = true;
+  nghttp2_submit_rst_stream(session_->raw(), NGHTTP2_FLAG_NONE, id_, NGHTTP2_INTERNAL_ERROR);
+  session_->Changed();
 }
 
 ssize_t Stream::ReadBody(size_t count, uint32_t* flags) {

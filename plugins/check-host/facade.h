@@ -9,6 +9,7 @@
 namespace keyway::check {
 
 class CheckedAuthenticator;
+class CheckedHttpHandler;
 class CheckedLog;
 class CheckedObserver;
 class CheckedRequestObserver;
@@ -26,6 +27,7 @@ struct Facade {
   CheckedAuthenticator* authenticator = nullptr;
   CheckedObserver* observer = nullptr;
   CheckedRequestObserver* request_observer = nullptr;
+  CheckedHttpHandler* http_handler = nullptr;
 
   static Facade& Of(kw_plugin* plugin) { return *reinterpret_cast<Facade*>(plugin); }
 };

@@ -8,6 +8,7 @@
 #include <mutex>
 
 #include "checked_host.h"
+#include "checked_http.h"
 #include "checked_identity.h"
 #include "checked_log.h"
 #include "checked_store.h"
@@ -51,6 +52,7 @@ class InstanceCheck {
   std::unique_ptr<CheckedAuthenticator> authenticator_;
   std::unique_ptr<CheckedObserver> observer_;
   std::unique_ptr<CheckedRequestObserver> request_observer_;
+  std::unique_ptr<CheckedHttpHandler> http_handler_;
 };
 
 }  // namespace keyway::check

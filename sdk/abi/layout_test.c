@@ -14,6 +14,7 @@
 #include <keyway/error.h>
 #include <keyway/etcd_error.h>
 #include <keyway/host.h>
+#include <keyway/http.h>
 #include <keyway/kernel.h>
 #include <keyway/kv_store.h>
 #include <keyway/log_store.h>
@@ -230,6 +231,45 @@ LAYOUT(kw_identity, tls, 16, 8);
 LAYOUT(kw_identity, seal, 24, 8);
 LAYOUT(kw_identity, issue_token, 32, 8);
 LAYOUT(kw_identity, tls_source, 40, 8);
+
+/* ---- http.h */
+
+SIZE(kw_http_request, 56, 8);
+LAYOUT(kw_http_request, size, 0, 4);
+LAYOUT(kw_http_request, reserved, 4, 4);
+LAYOUT(kw_http_request, method, 8, 16);
+LAYOUT(kw_http_request, path, 24, 16);
+LAYOUT(kw_http_request, query, 40, 16);
+
+SIZE(kw_http_response, 56, 8);
+LAYOUT(kw_http_response, size, 0, 4);
+LAYOUT(kw_http_response, status, 4, 4);
+LAYOUT(kw_http_response, content_type, 8, 16);
+LAYOUT(kw_http_response, body, 24, 16);
+LAYOUT(kw_http_response, forward_to, 40, 16);
+
+SIZE(kw_http_responder, 16, 8);
+LAYOUT(kw_http_responder, self, 0, 8);
+LAYOUT(kw_http_responder, respond, 8, 8);
+
+SIZE(kw_http_handler, 48, 8);
+LAYOUT(kw_http_handler, size, 0, 4);
+LAYOUT(kw_http_handler, caps, 4, 4);
+LAYOUT(kw_http_handler, mount_path, 8, 8);
+LAYOUT(kw_http_handler, headers, 16, 8);
+LAYOUT(kw_http_handler, header_count, 24, 8);
+LAYOUT(kw_http_handler, handle, 32, 8);
+LAYOUT(kw_http_handler, confines_pages, 40, 8);
+
+SIZE(kw_http_mount, 24, 8);
+LAYOUT(kw_http_mount, plugin_id, 0, 8);
+LAYOUT(kw_http_mount, plugin, 8, 8);
+LAYOUT(kw_http_mount, handler, 16, 8);
+
+SIZE(kw_http_mounts, 16, 8);
+LAYOUT(kw_http_mounts, size, 0, 4);
+LAYOUT(kw_http_mounts, reserved, 4, 4);
+LAYOUT(kw_http_mounts, list, 8, 8);
 
 /* ---- kernel.h */
 

@@ -94,6 +94,7 @@ std::string SectionOf(const Manifest& manifest) {
       {KW_API, "[[api]]"},
       {KW_OBSERVER, "[[metrics]]"},
       {KW_REQUEST_OBSERVER, "[[observer]]"},
+      {KW_HTTP_HANDLER, "[[http]]"},
       {KW_BACKUP, "[backup]"}};
   for (const auto& [interface_id, section] : kSections) {
     for (const std::string& provided : manifest.provides) {

@@ -34,6 +34,7 @@ const char* SectionOf(const std::string& provided) {
   if (provided == KW_AUTHENTICATOR) return "[[auth]]";
   if (provided == KW_OBSERVER) return "[[metrics]]";
   if (provided == KW_REQUEST_OBSERVER) return "[[observer]]";
+  if (provided == KW_HTTP_HANDLER) return "[[http]]";
   if (provided == KW_API) return "[[api]]";
   return provided == KW_BACKUP ? "[backup]" : nullptr;
 }

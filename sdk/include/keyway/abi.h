@@ -20,7 +20,7 @@
  * instance of its own, and there may be one more that is created, asked for its table and destroyed without a start.
  * Tables are asked for after create() and again after start(), on which what they promise may depend; their functions
  * are called between start() and stop() only. After a start() that failed there is no stop(). Started are in turn auth,
- * storage, log, transport, metrics and observer, then api and backup; stopped in reverse. The process may also end at
+ * storage, log, transport, metrics, observer and http, then api and backup; stopped in reverse. The process may also end at
  * any moment without a stop().
  *
  * The process is the host's: its signals, working directory, environment, locale, umask and limits. A plugin changes

@@ -15,6 +15,7 @@
 #include "keyway/authenticator.h"
 #include "keyway/checker.h"
 #include "keyway/host.h"
+#include "keyway/http.h"
 #include "keyway/kernel.h"
 #include "keyway/kv_store.h"
 #include "keyway/log_store.h"
@@ -70,16 +71,16 @@ static inline size_t kw_check_abi(const char *id, const char *version, uint32_t 
 }
 
 static inline int kw_is_known_interface(const char *id) {
-  static const char *const kKnown[] = {
-      KW_KV_STORE,         KW_LOG_STORE, KW_TRANSPORT, KW_AUTHENTICATOR, KW_OBSERVER,
-      KW_REQUEST_OBSERVER, KW_API,       KW_BACKUP,    KW_CHECKER,       NULL};
+  static const char *const kKnown[] = {KW_KV_STORE, KW_LOG_STORE,        KW_TRANSPORT, KW_AUTHENTICATOR,
+                                       KW_OBSERVER, KW_REQUEST_OBSERVER, KW_API,       KW_BACKUP,
+                                       KW_CHECKER,  KW_HTTP_HANDLER,     NULL};
   return kw_has_id(kKnown, id);
 }
 
 /* Services that a host can offer. KERNEL is granted to who provides API or BACKUP, SUPERVISOR to a CHECKER. */
 static inline int kw_is_known_service(const char *id) {
-  static const char *const kKnown[] = {KW_LOG,      KW_CLOCK,  KW_METRICS,    KW_EXPOSITION, KW_SAMPLES,
-                                       KW_IDENTITY, KW_KERNEL, KW_SUPERVISOR, NULL};
+  static const char *const kKnown[] = {KW_LOG,      KW_CLOCK,  KW_METRICS,    KW_EXPOSITION,  KW_SAMPLES,
+                                       KW_IDENTITY, KW_KERNEL, KW_SUPERVISOR, KW_HTTP_MOUNTS, NULL};
   return kw_has_id(kKnown, id);
 }
 
@@ -189,6 +190,7 @@ static const kw_mandatory kw_mandatory_functions[] = {
     KW_MANDATORY(KW_AUTHENTICATOR, kw_authenticator, issue_token, KW_KNOWS(KW_EVIDENCE_TOKEN)),
     KW_MANDATORY(KW_OBSERVER, kw_observer, render, 0),
     KW_MANDATORY(KW_REQUEST_OBSERVER, kw_request_observer, observe, 0),
+    KW_MANDATORY(KW_HTTP_HANDLER, kw_http_handler, handle, 0),
     KW_MANDATORY(KW_CHECKER, kw_checker, create, 0),
 };
 #undef KW_MANDATORY
@@ -214,6 +216,28 @@ static inline size_t kw_check_least(const char *id, const char *name, uint64_t v
                  (unsigned long long)min);
 }
 
+/* The mount path and the headers of a table that has handle(). */
+static inline size_t kw_check_http_handler(const kw_http_handler *handler, const kw_faults *faults) {
+  const char *const name_bytes = "abcdefghijklmnopqrstuvwxyz0123456789-";
+  const char *const path = handler->mount_path == NULL ? "" : handler->mount_path;
+  const size_t name_length = *path == '/' ? strspn(path + 1, name_bytes) : 0;
+  if (name_length == 0 || strcmp(path + 1 + name_length, "/") != 0) {
+    return kw_tell(faults, "%s: mount_path is \"%s\", and must have the form /NAME/", KW_HTTP_HANDLER, path);
+  }
+  for (size_t i = 0; i < handler->header_count; ++i) {
+    const kw_field *const header = &handler->headers[i];
+    int is_valid =
+        header->key != NULL && *header->key != '\0' && header->key[strspn(header->key, name_bytes)] == '\0';
+    for (size_t at = 0; at < header->value.len; ++at) {
+      if (header->value.ptr[at] < 0x20 || header->value.ptr[at] > 0x7e) is_valid = 0;
+    }
+    if (is_valid) continue;
+    return kw_tell(faults, "%s: header %zu needs a lower-case name and a printable ASCII value",
+                   KW_HTTP_HANDLER, i);
+  }
+  return 0;
+}
+
 /* The table that get() gave for an interface, which may be NULL. */
 static inline size_t kw_check_table(const char *interface_id, const void *table, const kw_faults *faults) {
   const uint64_t entry_bytes_max = 4u << 20; /* one full Raft entry in a frame, one record in a store */
@@ -236,6 +260,8 @@ static inline size_t kw_check_table(const char *interface_id, const void *table,
                      must->caps == 0 ? "" : ", which caps promise");
   }
   if (count != 0) return count;
+  if (strcmp(interface_id, KW_HTTP_HANDLER) == 0)
+    return kw_check_http_handler((const kw_http_handler *)table, faults);
   if (strcmp(interface_id, KW_KV_STORE) == 0) {
     const kw_kv_store *const store = (const kw_kv_store *)table;
     count += kw_check_least(interface_id, "key_bytes_max", store->key_bytes_max, 511, faults);

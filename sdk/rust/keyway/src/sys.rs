@@ -1321,6 +1321,68 @@ pub struct kw_request_observer {
     pub needs_all: Option<unsafe extern "C" fn(plugin: *mut kw_plugin) -> i32>,
 }
 
+// ---- http.h
+
+pub const KW_HTTP_HANDLER: &str = "keyway.http-handler/1\0";
+
+pub const KW_HTTP_MOUNTS: &str = "keyway.http-mounts/1\0";
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_http_request {
+    pub size: u32,
+    pub reserved: u32,
+    pub method: kw_slice,
+    pub path: kw_slice,
+    pub query: kw_slice,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_http_response {
+    pub size: u32,
+    pub status: u32,
+    pub content_type: kw_slice,
+    pub body: kw_slice,
+    pub forward_to: kw_slice,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_http_responder {
+    pub this: *mut c_void,
+    pub respond: Option<unsafe extern "C" fn(this: *mut c_void, response: *const kw_http_response)>,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_http_handler {
+    pub size: u32,
+    pub caps: u32,
+    pub mount_path: *const c_char,
+    pub headers: *const kw_field,
+    pub header_count: usize,
+    pub handle: Option<unsafe extern "C" fn(plugin: *mut kw_plugin, request: *const kw_http_request,
+        responder: *const kw_http_responder)>,
+    pub confines_pages: Option<unsafe extern "C" fn(plugin: *mut kw_plugin) -> i32>,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_http_mount {
+    pub plugin_id: *const c_char,
+    pub plugin: *mut kw_plugin,
+    pub handler: *const kw_http_handler,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_http_mounts {
+    pub size: u32,
+    pub reserved: u32,
+    pub list: Option<unsafe extern "C" fn(host: *const kw_host, out: *mut *const kw_http_mount) -> usize>,
+}
+
 /// Details of errors as etcd tells them: a code and a text, of etcd_error.h.
 pub const ETCD_ERRORS: &[(u32, i32, &str)] = &[
     (KW_DETAIL_EMPTY_KEY, KW_INVALID_ARGUMENT, "etcdserver: key is not provided"),
@@ -1394,5 +1456,6 @@ zero! {
     kw_lease_info kw_status kw_hash kw_auth_info kw_snapshot_lease kw_snapshot_record kw_snapshot_user
     kw_snapshot_role kw_snapshot kw_member_version kw_feature kw_versions kw_reply kw_event kw_watch_batch
     kw_delivery kw_watch_sink kw_watch kw_node_state kw_kernel kw_sample kw_observer kw_samples kw_touch
-    kw_observed kw_request_observer
+    kw_observed kw_request_observer kw_http_request kw_http_response kw_http_responder kw_http_handler
+    kw_http_mount kw_http_mounts
 }

@@ -52,6 +52,13 @@ fn structs_lie_as_in_c() {
     layout!(kw_exposition, 24, 8, size 0 4, reserved 4 4, render 8 8, content_type 16 8);
     layout!(kw_identity, 48, 8, size 0 4, reserved 4 4, authenticate 8 8, tls 16 8, seal 24 8, issue_token 32
         8, tls_source 40 8);
+    layout!(kw_http_request, 56, 8, size 0 4, reserved 4 4, method 8 16, path 24 16, query 40 16);
+    layout!(kw_http_response, 56, 8, size 0 4, status 4 4, content_type 8 16, body 24 16, forward_to 40 16);
+    layout!(kw_http_responder, 16, 8, this 0 8, respond 8 8);
+    layout!(kw_http_handler, 48, 8, size 0 4, caps 4 4, mount_path 8 8, headers 16 8, header_count 24 8,
+        handle 32 8, confines_pages 40 8);
+    layout!(kw_http_mount, 24, 8, plugin_id 0 8, plugin 8 8, handler 16 8);
+    layout!(kw_http_mounts, 16, 8, size 0 4, reserved 4 4, list 8 8);
     layout!(kw_caller, 48, 8, kind 0 4, trace_bytes 4 4, name 8 16, shown_at 24 8, address 32 16);
     layout!(kw_request, 112, 8, size 0 4, kind 4 2, flags 6 2, deadline_ns 8 8, caller 16 48, done 64 8, ctx
         72 8, kernel 80 32);

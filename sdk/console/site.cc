@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "console/site.h"
+
+#include <algorithm>
+#include <cstdint>
+#include <utility>
+
+#include "console/assets.h"
+
+namespace keyway::console {
+namespace {
+
+constexpr std::string_view kJson = "application/json";
+constexpr std::string_view kText = "text/plain; charset=utf-8";
+constexpr std::string_view kGatewayRoot = "/v3/";
+constexpr char kKubernetesSecrets[] = "/registry/secrets/";
+
+// A route is a read only if no request body can make it change anything. Txn and Alarm therefore count as writes.
+constexpr std::string_view kReadRoutes[] = {
+    "/v3/auth/authenticate",      "/v3/auth/role/get",          "/v3/auth/role/list",
+    "/v3/auth/user/get",          "/v3/auth/user/list",         "/v3/keyway/backup",
+    "/v3/keyway/cluster/inspect", "/v3/keyway/cluster/version", "/v3/keyway/keys/find",
+    "/v3/keyway/keys/list",       "/v3/keyway/whoami",          "/v3/kv/range",
+    "/v3/lease/leases",           "/v3/lease/timetolive",       "/v3/watch",
+};
+constexpr std::string_view kWriteRoutes[] = {
+    "/v3/cluster/member/remove", "/v3/kv/compaction",     "/v3/kv/txn",
+    "/v3/lease/revoke",          "/v3/maintenance/alarm", "/v3/maintenance/defragment",
+};
+
+constexpr std::pair<std::string_view, std::string_view> kContentTypes[] = {
+    {".html", "text/html; charset=utf-8"},
+    {".css", "text/css; charset=utf-8"},
+    {".js", "text/javascript; charset=utf-8"},
+    {".svg", "image/svg+xml"},
+    {".json", kJson},
+};
+
+// The plugin links no library, so it has its own encoder.
+std::string EncodeBase64(std::string_view bytes) {
+  constexpr char kDigits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+  std::string text;
+  for (size_t at = 0; at < bytes.size(); at += 3) {
+    const size_t count = std::min<size_t>(3, bytes.size() - at);
+    uint32_t group = 0;
+    for (size_t i = 0; i < 3; ++i) group = group << 8 | (i < count ? static_cast<uint8_t>(bytes[at + i]) : 0);
+    for (size_t i = 0; i < 4; ++i) text += i <= count ? kDigits[group >> (18 - 6 * i) & 63] : '=';
+  }
+  return text;
+}
+
+std::string MakeConfigJson(const SiteOptions& options) {
+  std::string json = R"({"version":")" KEYWAY_CONSOLE_VERSION R"(","read_only":)";
+  json.append(options.is_read_only ? "true" : "false");
+  json.append(R"(,"proxy":)").append(options.is_proxy ? "true" : "false");
+  json.append(R"(,"secret_prefixes":[")").append(EncodeBase64(kKubernetesSecrets));
+  for (const std::string& prefix : options.secret_prefixes) {
+    if (prefix != kKubernetesSecrets) json.append(R"(",")").append(EncodeBase64(prefix));
+  }
+  return json.append(R"("]})");
+}
+
+Decision RouteFile(std::string_view method, std::string_view path) {
+  if (method != "GET" && method != "HEAD") return {405, kText, "Use GET for the console's files.\n"};
+  if (path.empty()) path = "index.html";
+  for (const Asset& asset : ListAssets()) {
+    if (asset.path != path) continue;
+    for (const auto& [extension, type] : kContentTypes) {
+      if (path.ends_with(extension)) return {200, type, asset.bytes};
+    }
+  }
+  return {404, kText, "The console has no such file. Its start page is /ui/.\n"};
+}
+
+}  // namespace
+
+Site::Site(const SiteOptions& options)
+    : is_read_only_(options.is_read_only), config_json_(MakeConfigJson(options)) {}
+
+Decision Site::Route(std::string_view method, std::string_view path) const {
+  if (path.starts_with(kApiPrefix)) return RouteCall(method, path.substr(kApiPrefix.size()));
+  return RouteFile(method, path);
+}
+
+Decision Site::RouteCall(std::string_view method, std::string_view name) const {
+  if (method != "POST") return {405, kJson, R"({"code":12,"message":"use POST for the console's API"})"};
+  if (name == "config") return {200, kJson, config_json_};
+  for (const std::string_view route : kReadRoutes) {
+    if (route.substr(kGatewayRoot.size()) == name) return {.forward_to = route};
+  }
+  for (const std::string_view route : kWriteRoutes) {
+    if (route.substr(kGatewayRoot.size()) != name) continue;
+    if (!is_read_only_) return {.forward_to = route};
+    return {403, kJson, R"({"code":7,"message":"the console is read-only. Use keywayctl for changes."})"};
+  }
+  return {404, kJson, R"({"code":5,"message":"the console's API has no such path"})"};
+}
+
+}  // namespace keyway::console

@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The web console's routes: which request gets an embedded file, and which may reach the JSON API. The plugin `console`
+// and `keywayctl console` share them. plugins/console/README.md describes the API that the pages use.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace keyway::console {
+
+inline constexpr char kMountPath[] = "/ui/";
+// Paths below the mount path that start with this are calls, and all others are files.
+inline constexpr std::string_view kApiPrefix = "api/";
+
+struct Header {
+  const char* name;
+  std::string_view value;
+};
+// Every response has these headers, errors included. The server adds `X-Content-Type-Options: nosniff`.
+inline constexpr Header kHeaders[] = {
+    {"content-security-policy",
+     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
+     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"},
+    {"cache-control", "no-store"},
+    {"referrer-policy", "no-referrer"},
+    {"cross-origin-opener-policy", "same-origin"},
+    {"cross-origin-resource-policy", "same-origin"},
+};
+
+struct SiteOptions {
+  bool is_read_only = false;
+  bool is_proxy = false;  // `keywayctl console` serves the site.
+  std::vector<std::string> secret_prefixes;
+};
+
+// The views are valid as long as the Site.
+struct Decision {
+  int status = 200;
+  std::string_view content_type = {};
+  std::string_view body = {};
+  std::string_view forward_to = {};  // If not empty, this path of the JSON API answers instead.
+};
+
+// A Site never changes, so any thread may use it.
+class Site {
+ public:
+  explicit Site(const SiteOptions& options);
+
+  // `path` is the part after the mount path, without the query.
+  [[nodiscard]] Decision Route(std::string_view method, std::string_view path) const;
+  [[nodiscard]] bool is_read_only() const { return is_read_only_; }
+
+ private:
+  [[nodiscard]] Decision RouteCall(std::string_view method, std::string_view name) const;
+
+  const bool is_read_only_;
+  const std::string config_json_;
+};
+
+}  // namespace keyway::console
