@@ -20,6 +20,7 @@ constexpr Function kTruncatePrefix{"log-store.truncate_prefix", KW_THREAD_LOG};
 constexpr Function kReset{"log-store.reset", KW_THREAD_LOG};
 constexpr Function kKeep{"log-store.keep", KW_THREAD_STORE};
 constexpr Function kRecall{"log-store.recall", KW_THREAD_STORE};
+constexpr Function kUsage{"log-store.usage"};
 constexpr Function kRelease{"log-batch.release"};
 
 constexpr size_t kShadowMax = 65536;  // Entries.
@@ -80,6 +81,11 @@ struct LogThunks {
     return CheckedCall(self.subject_, kRecall, error,
                        [&] { return self.table_.recall(self.inner_, writer, error); });
   }
+  static int32_t Usage(kw_plugin* plugin, uint64_t bytes_max, kw_log_usage* out, kw_error* error) {
+    const CheckedLog& self = CheckedLog::Self(plugin);
+    return CheckedCall(self.subject_, kUsage, error,
+                       [&] { return self.table_.usage(self.inner_, bytes_max, out, error); });
+  }
   static int32_t Append(kw_plugin* plugin, const kw_log_entry* entries, size_t entry_count,
                         const kw_hard_state* hard_state, kw_completion* completion) {
     return CheckedLog::Self(plugin).Append(kAppend, false, entries, entry_count, hard_state, completion);
@@ -109,6 +115,7 @@ CheckedLog::CheckedLog(const Subject* subject, kw_plugin* inner, const kw_log_st
   Replace(&outer_.rebuild, &LogThunks::Rebuild);
   Replace(&outer_.keep, &LogThunks::Keep);
   Replace(&outer_.recall, &LogThunks::Recall);
+  Replace(&outer_.usage, &LogThunks::Usage);
   Replace(&outer_.append, &LogThunks::Append);
   Replace(&outer_.try_append, &LogThunks::TryAppend);
   Replace(&outer_.read, &LogThunks::Read);

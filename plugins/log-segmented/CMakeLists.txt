@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 keyway_plugin(NAME log-segmented
-  SOURCES plugin.cc log_store.cc recovery.cc salvage.cc kept.cc segment_pool.cc segment_format.cc posix_file_system.cc
+  SOURCES plugin.cc log_store.cc recovery.cc salvage.cc kept.cc checkpoint.cc
+          segment_pool.cc segment_format.cc posix_file_system.cc
   LIBS keyway_release)
 
 keyway_test(NAME log_segmented_recovery_test SOURCES recovery_test.cc LIBS log-segmented_static)
 keyway_test(NAME log_segmented_plugin_test SOURCES plugin_test.cc LIBS log-segmented_static)
-keyway_test(NAME log_segmented_store_test SOURCES log_store_test.cc LIBS log-segmented_static
+keyway_test(NAME log_segmented_store_test SOURCES log_store_test.cc checkpoint_test.cc LIBS log-segmented_static
   TIMEOUT 300)
 if(KEYWAY_TESTS)
   add_executable(log_bench EXCLUDE_FROM_ALL log_bench.cc)

@@ -51,6 +51,11 @@ class FileSystem {
   virtual Status Rename(const std::string& from, const std::string& to) = 0;
   virtual Status Remove(const std::string& path) = 0;
   virtual Status SyncDirectory(const std::string& path) = 0;
+  // The space that is still available on the disk of the directory `path`. A disk in memory has no end.
+  virtual Status FreeBytes(const std::string& /*path*/, uint64_t* bytes) {
+    *bytes = UINT64_MAX / 2;
+    return {};
+  }
   // FAILED_PRECONDITION if another process, or another instance in this one, holds it.
   virtual Status Lock(const std::string& path, std::unique_ptr<FileLock>* lock) = 0;
 };

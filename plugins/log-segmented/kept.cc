@@ -18,8 +18,9 @@ void PutChecksum(std::span<const uint8_t> bytes, uint8_t* out) {
 
 }  // namespace
 
-Status Keep(FileSystem& file_system, const std::string& directory, std::span<const uint8_t> bytes) {
-  const std::string path = directory + "/" + kKeptName, next = path + ".new";
+Status Keep(FileSystem& file_system, const std::string& directory, std::span<const uint8_t> bytes,
+            const char* name) {
+  const std::string path = directory + "/" + name, next = path + ".new";
   std::vector<uint8_t> all(kChecksumBytes);
   PutChecksum(bytes, all.data());
   all.insert(all.end(), bytes.begin(), bytes.end());
@@ -31,12 +32,13 @@ Status Keep(FileSystem& file_system, const std::string& directory, std::span<con
   return status.ok() ? file_system.SyncDirectory(directory) : status;
 }
 
-Status Recall(FileSystem& file_system, const std::string& directory, std::vector<uint8_t>* bytes) {
-  const std::string path = directory + "/" + kKeptName;
+Status Recall(FileSystem& file_system, const std::string& directory, std::vector<uint8_t>* bytes,
+              const char* name) {
+  const std::string path = directory + "/" + name;
   std::vector<std::string> names;
   Status status = file_system.List(directory, &names);
   bytes->clear();
-  if (!status.ok() || std::find(names.begin(), names.end(), kKeptName) == names.end()) return status;
+  if (!status.ok() || std::find(names.begin(), names.end(), name) == names.end()) return status;
   std::unique_ptr<File> file;
   uint64_t size = 0;
   size_t read_bytes = 0;

@@ -19,8 +19,10 @@ namespace keyway::log_segmented {
 
 inline constexpr const char* kKeptName = "KEPT";
 
-Status Keep(FileSystem& file_system, const std::string& directory, std::span<const uint8_t> bytes);
+Status Keep(FileSystem& file_system, const std::string& directory, std::span<const uint8_t> bytes,
+            const char* name = kKeptName);
 // Empty if there is nothing. DATA_LOSS names the file.
-Status Recall(FileSystem& file_system, const std::string& directory, std::vector<uint8_t>* bytes);
+Status Recall(FileSystem& file_system, const std::string& directory, std::vector<uint8_t>* bytes,
+              const char* name = kKeptName);
 
 }  // namespace keyway::log_segmented

@@ -1,13 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Where each entry of the log is: 8 bytes an entry, by segment. And the terms, by runs.
+// Where the entries of the log are, and their terms. The index is sparse: it takes about 24 bytes for each 128 KiB of log,
+// however small the entries are.
 #pragma once
 
 #include <algorithm>
 #include <cstdint>
 #include <deque>
+#include <iterator>
 #include <memory>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "file_system.h"
@@ -54,61 +57,83 @@ class TermRuns {
 // Not thread-safe.
 class LogIndex {
  public:
-  // Entries [first, last] that lie one after the other in a segment.
-  struct Place {
-    SegmentRef segment;
-    uint64_t offset;  // Of the entry's record,
-    uint64_t bytes;   // header and padded data.
-    uint32_t data_bytes;
-  };
+  static constexpr uint64_t kExtentBytes = 128 << 10;
 
-  uint64_t first() const { return first_; }
-  uint64_t last() const { return last_; }
-
-  void Reset(uint64_t base_index) {
-    spans_.clear();
-    first_ = base_index + 1;
-    last_ = base_index;
-  }
-  // `index` is at most last() + 1; entries at and after it are dropped first.
-  void Append(const SegmentRef& segment, uint64_t index, uint64_t offset, uint32_t data_bytes) {
-    while (!spans_.empty() && spans_.back().first >= index) spans_.pop_back();
-    if (!spans_.empty())
-      spans_.back().places.resize(
-          std::min<uint64_t>(spans_.back().places.size(), index - spans_.back().first));
-    if (spans_.empty() || spans_.back().segment != segment) spans_.push_back({segment, index, {}});
-    spans_.back().places.push_back({static_cast<uint32_t>(offset / 8), data_bytes});
-    last_ = index;
-    if (index < first_) first_ = index;
-  }
-  // Entries below `first` go; `first` is at most last() + 1.
-  void TruncatePrefix(uint64_t first) {
-    first_ = std::max(first_, first);
-    while (!spans_.empty() && spans_.front().first + spans_.front().places.size() <= first_) {
-      spans_.pop_front();
-    }
-  }
-  // Of an entry of [first, last].
-  Place Find(uint64_t index) const {
-    auto span = std::upper_bound(spans_.begin(), spans_.end(), index,
-                                 [](uint64_t at, const Span& other) { return at < other.first; });
-    --span;
-    const Location location = span->places[index - span->first];
-    return {span->segment, uint64_t{location.offset_words} * 8, FlushEncoder::EntryBytes(location.data_bytes),
-            location.data_bytes};
-  }
-
- private:
-  struct Location {
-    uint32_t offset_words;  // In units of 8 bytes.
-    uint32_t data_bytes;
+  // Bytes of a segment that hold consecutive entries of one term, from `first` up to the next extent. Records of other
+  // types lie between them, and replaced entries may follow them. Only an extent of one entry exceeds kExtentBytes.
+  struct Extent {
+    uint64_t first, term;
+    uint32_t offset, bytes;
   };
   struct Span {
     SegmentRef segment;
-    uint64_t first;
-    std::deque<Location> places;
+    std::vector<Extent> extents;  // Never empty.
   };
-  uint64_t first_ = 1, last_ = 0;
+  // An extent to be read, whose entries end before `end`.
+  struct Place {
+    SegmentRef segment;
+    Extent extent;
+    uint64_t end;
+  };
+
+  LogIndex() = default;
+  LogIndex(uint64_t first, uint64_t last, uint64_t base_term, std::deque<Span> spans)
+      : first_(first), last_(last), base_term_(base_term), spans_(std::move(spans)) {}
+
+  uint64_t first() const { return first_; }
+  uint64_t last() const { return last_; }
+  uint64_t base_term() const { return base_term_; }
+  const std::deque<Span>& spans() const { return spans_; }
+
+  void Reset(uint64_t base_index, uint64_t base_term) {
+    *this = LogIndex(base_index + 1, base_index, base_term, {});
+  }
+  // The entry's index is from first() to last() + 1; entries at and after it are dropped first. `follows_last` says that
+  // no other entry was written since the previous call.
+  void Append(const SegmentRef& segment, const ScannedRecord& entry, bool follows_last = true) {
+    if (entry.index <= last_) {
+      DropFrom(entry.index);
+      follows_last = false;
+    }
+    last_ = entry.index;
+    const uint64_t end = entry.offset + FlushEncoder::EntryBytes(entry.data_bytes);
+    if (spans_.empty() || spans_.back().segment != segment) {
+      spans_.push_back({segment, {}});
+    } else if (Extent& extent = spans_.back().extents.back();
+               follows_last && extent.term == entry.term && end - extent.offset <= kExtentBytes) {
+      extent.bytes = static_cast<uint32_t>(end - extent.offset);
+      return;
+    }
+    spans_.back().extents.push_back({entry.index, entry.term, static_cast<uint32_t>(entry.offset),
+                                     static_cast<uint32_t>(end - entry.offset)});
+  }
+  // Entries up to `base_index` go, which is at most last().
+  void TruncatePrefix(uint64_t base_index, uint64_t base_term) {
+    if (base_index < first_) return;
+    first_ = base_index + 1;
+    base_term_ = base_term;
+    if (first_ > last_) spans_.clear();
+    while (spans_.size() > 1 && spans_[1].extents.front().first <= first_) spans_.pop_front();
+  }
+  // Of an entry of [first, last].
+  Place Find(uint64_t index) const {
+    const auto next_span =
+        std::upper_bound(spans_.begin(), spans_.end(), index,
+                         [](uint64_t at, const Span& other) { return at < other.extents.front().first; });
+    const Span& span = *std::prev(next_span);
+    const auto next = std::upper_bound(span.extents.begin(), span.extents.end(), index,
+                                       [](uint64_t at, const Extent& other) { return at < other.first; });
+    const uint64_t span_end = next_span == spans_.end() ? last_ + 1 : next_span->extents.front().first;
+    return {span.segment, *std::prev(next), next == span.extents.end() ? span_end : next->first};
+  }
+
+ private:
+  void DropFrom(uint64_t index) {
+    while (!spans_.empty() && spans_.back().extents.front().first >= index) spans_.pop_back();
+    while (!spans_.empty() && spans_.back().extents.back().first >= index) spans_.back().extents.pop_back();
+  }
+
+  uint64_t first_ = 1, last_ = 0, base_term_ = 0;
   std::deque<Span> spans_;
 };
 

@@ -43,11 +43,11 @@ Status LogStore::Recover(kw_hard_state* hard_state, kw_log_bounds* bounds) {
   if (pool_ != nullptr) return Error(KW_FAILED_PRECONDITION, "recover: called twice");
   RecoveredLog log;
   Status status = log_segmented::Recover(file_system_, options_.directory, options_.segment_bytes,
-                                         options_.ids, log_, &log);
+                                         options_.ids, log_, &log, options_.checkpoint_interval_bytes);
   if (!status.ok()) return status;
   *hard_state = log.hard_state;
   *bounds = log.bounds;
-  torn_bytes_ = log.torn_bytes;
+  startup_.torn_bytes = log.torn_bytes;
   pending_.hard_state = log.hard_state;
   pending_.first = log.bounds.first;
   pending_.last = log.bounds.last;
@@ -64,13 +64,15 @@ Status LogStore::Recover(kw_hard_state* hard_state, kw_log_bounds* bounds) {
                                           options_.has_threads};
   pool_ = std::make_unique<SegmentPool>(file_system_, pool_options, next_number, std::move(log.spare), log_);
   pool_->Retire(std::move(log.leftovers));
+  checkpoint_.is_on_disk = log.has_used_checkpoint || !log.checkpoint.empty();
+  pool_->WriteCheckpoint(std::move(log.checkpoint));
   if (options_.has_threads) flusher_ = std::thread([this] { RunFlusher(); });
   log_.Info("log_recovered", {{"dir", std::string_view(options_.directory)},
                               {"first", bounds->first},
                               {"last", bounds->last},
                               {"term", hard_state->term},
                               {"segments", log.segments.size()},
-                              {"torn_bytes", torn_bytes_}});
+                              {"torn_bytes", startup_.torn_bytes}});
   return {};
 }
 
@@ -82,17 +84,18 @@ Status LogStore::FindSalvage(uint64_t base_index, uint64_t base_term, kw_log_sal
       log_segmented::FindSalvage(file_system_, options_.directory, base_index, base_term, salvage.get());
   if (!status.ok()) return status;
   *out = salvage->result;
-  index_.Reset(base_index);  // For Read().
+  index_.Reset(base_index, base_term);  // For Read().
   for (const Salvage::Entry& entry : salvage->entries) {
-    index_.Append(entry.segment, entry.record.index, entry.record.offset, entry.record.data_bytes);
+    index_.Append(entry.segment, entry.record, /*follows_last=*/false);
   }
-  maybe_salvage_ = std::move(salvage);
+  startup_.maybe_salvage = std::move(salvage);
   return {};
 }
 
 Status LogStore::Rebuild() {
-  if (maybe_salvage_ == nullptr) return Error(KW_FAILED_PRECONDITION, "rebuild: nothing was salvaged");
-  const std::unique_ptr<Salvage> salvage = std::move(maybe_salvage_);
+  if (startup_.maybe_salvage == nullptr)
+    return Error(KW_FAILED_PRECONDITION, "rebuild: nothing was salvaged");
+  const std::unique_ptr<Salvage> salvage = std::move(startup_.maybe_salvage);
   Status status = log_segmented::Rebuild(file_system_, options_.directory, options_.segment_bytes,
                                          options_.ids, *salvage);
   if (!status.ok()) return status;
@@ -420,20 +423,50 @@ void LogStore::WriteFlush(Flush& flush) {
   Publish(flush);
 }
 
+// Needs index_mutex_. The index holds nothing of the next segment yet.
+void LogStore::OnSegmentFilled(const SegmentHeader& filled, Chain chain) {
+  checkpoint_.later_bytes += filled.file_bytes;
+  if (checkpoint_.later_bytes < options_.checkpoint_interval_bytes) return;
+  if (checkpoint_.segment_number >= segments_.front()->header.number) {  // Otherwise the log is short.
+    checkpoint_.is_on_disk = true;
+    pool_->WriteCheckpoint(std::move(checkpoint_.bytes));
+  }
+  checkpoint_.bytes = EncodeCheckpoint(filled, chain, index_);
+  checkpoint_.segment_number = filled.number;
+  checkpoint_.later_bytes = 0;
+}
+
+Status LogStore::MeasureUsage(uint64_t bytes_max, kw_log_usage* out) {
+  if (Status status = file_system_.FreeBytes(options_.directory, &out->free_bytes); !status.ok())
+    return status;
+  std::lock_guard lock(index_mutex_);
+  out->disk_bytes = 0;
+  out->first_within = index_.last() + 1;
+  const std::deque<LogIndex::Span>& spans = index_.spans();
+  for (auto span = spans.rbegin(); span != spans.rend(); ++span) {
+    out->disk_bytes += span->segment->header.file_bytes;
+    if (out->disk_bytes > bytes_max && span != spans.rbegin()) continue;
+    out->first_within = std::max(span->extents.front().first, index_.first());
+  }
+  return {};
+}
+
 void LogStore::Publish(const Flush& flush) {
   std::vector<SegmentRef> retired;
   {
     std::lock_guard lock(index_mutex_);
+    if (segments_.back() != flush.segment)
+      OnSegmentFilled(segments_.back()->header, flush.encoder.previous_chain());
     for (const ScannedRecord& record : flush.encoder.records()) {
       switch (record.type) {
         case RecordType::kEntry:
-          index_.Append(flush.segment, record.index, record.offset, record.data_bytes);
+          index_.Append(flush.segment, record);
           break;
         case RecordType::kReset:
-          index_.Reset(record.index);
+          index_.Reset(record.index, record.term);
           break;
         case RecordType::kTruncate:
-          index_.TruncatePrefix(record.index + 1);
+          index_.TruncatePrefix(record.index, record.term);
           break;
         case RecordType::kBase:
         case RecordType::kCommit:
@@ -463,26 +496,49 @@ struct Batch {
 };
 static_assert(offsetof(Batch, base) == 0);
 
-// Reads places[begin, end), which lie close to each other in one segment, with one read.
-Status ReadRun(std::span<const LogIndex::Place> places, uint64_t first_index, Batch* batch) {
-  const Segment& segment = *places.front().segment;
-  const uint64_t offset = places.front().offset;
-  const uint64_t bytes = places.back().offset + places.back().bytes - offset;
-  auto buffer = std::make_unique_for_overwrite<uint8_t[]>(bytes);
-  size_t count = 0;
-  Status status = segment.file->Read(offset, {buffer.get(), bytes}, &count);
-  if (!status.ok()) return status;
-  for (size_t i = 0; i < places.size(); ++i) {
-    const uint64_t at = places[i].offset - offset;
-    kw_log_entry entry;
-    if (at + places[i].bytes > count || !DecodeEntry({buffer.get() + at, places[i].bytes}, segment.header,
-                                                     places[i].offset, first_index + i, &entry)) {
-      return Error(KW_DATA_LOSS, segment.name() + " at offset " + std::to_string(places[i].offset) +
-                                     ": entry " + std::to_string(first_index + i) + " is damaged");
-    }
-    batch->entries.push_back(entry);
+// What is left to do of a read.
+struct Wanted {
+  uint64_t next, end;
+  uint64_t bytes_left;
+};
+
+// Adds the wanted entries of one extent to `batch`. Sets wanted->end once the next entry does not fit.
+Status ReadExtent(const LogIndex::Place& place, Wanted* wanted, Batch* batch) {
+  const Segment& segment = *place.segment;
+  const LogIndex::Extent& extent = place.extent;
+  const auto fits = [&](uint64_t data_bytes) {
+    return batch->entries.empty() || data_bytes <= wanted->bytes_left;
+  };
+  if (extent.bytes > LogIndex::kExtentBytes && !fits(extent.bytes - FlushEncoder::EntryBytes(1))) {
+    wanted->end = wanted->next;  // The extent is one large entry, which is not even read.
+    return {};
   }
-  batch->buffers.push_back(std::move(buffer));
+  uint8_t* const buffer =
+      batch->buffers.emplace_back(std::make_unique_for_overwrite<uint8_t[]>(extent.bytes)).get();
+  size_t count = 0;
+  if (Status status = segment.file->Read(extent.offset, {buffer, extent.bytes}, &count); !status.ok())
+    return status;
+  for (uint64_t at = 0; wanted->next < std::min(place.end, wanted->end);) {
+    const std::span<const uint8_t> rest = std::span(buffer, count).subspan(std::min<uint64_t>(at, count));
+    const auto damaged = [&] {
+      return Error(KW_DATA_LOSS, segment.name() + " at offset " + std::to_string(extent.offset + at) +
+                                     ": entry " + std::to_string(wanted->next) + " is damaged");
+    };
+    ScannedRecord record;
+    if (!DecodeRecord(rest, segment.header, extent.offset + at, &record)) return damaged();
+    if (record.type == RecordType::kEntry && record.index >= wanted->next) {
+      if (!fits(record.data_bytes)) {
+        wanted->end = wanted->next;
+        break;
+      }
+      kw_log_entry entry;
+      if (!DecodeEntry(rest, segment.header, record.offset, wanted->next, &entry)) return damaged();
+      batch->entries.push_back(entry);
+      wanted->bytes_left -= std::min<uint64_t>(wanted->bytes_left, record.data_bytes);
+      ++wanted->next;
+    }
+    at += FlushEncoder::EntryBytes(record.data_bytes);
+  }
   return {};
 }
 
@@ -498,26 +554,26 @@ Status LogStore::Read(uint64_t begin, uint64_t end, uint64_t bytes_max, kw_log_b
                                         ") of the log [" + std::to_string(index_.first()) + ", " +
                                         std::to_string(index_.last()) + "]");
     }
-    uint64_t bytes = 0;
     end = std::min(end, begin + kReadEntriesMax);
-    for (uint64_t index = begin; index < end; ++index) {
-      LogIndex::Place place = index_.Find(index);
-      bytes += place.data_bytes;
-      if (index > begin && bytes > bytes_max) break;
-      places.push_back(std::move(place));
+    places.push_back(index_.Find(begin));
+    for (uint64_t data_bytes = 0; places.back().end < end && data_bytes <= bytes_max;) {
+      const LogIndex::Place& place = places.emplace_back(index_.Find(places.back().end));
+      // Each entry may come with its padding, a LAST and a COMMIT, so this is a lower bound as a rule.
+      const uint64_t overhead = (place.end - place.extent.first) * (kFlushOverheadBytes + 8);
+      data_bytes += place.extent.bytes - std::min<uint64_t>(place.extent.bytes, overhead);
     }
+    end = std::min(end, places.back().end);
   }
   auto batch = std::make_unique<Batch>();
-  batch->entries.reserve(places.size());
-  for (size_t i = 0; i < places.size();) {
-    size_t next = i + 1;
-    while (next < places.size() && places[next].segment == places[i].segment &&
-           places[next].offset - (places[next - 1].offset + places[next - 1].bytes) <= kReadGapBytesMax) {
-      ++next;
+  Wanted wanted = {begin, end, bytes_max};
+  for (size_t i = 0; wanted.next < wanted.end; ++i) {
+    Status status = ReadExtent(places[i], &wanted, batch.get());
+    if (status.ok()) continue;
+    // Without a checkpoint the next start finds the damage, and can repair the log.
+    if (status.code == KW_DATA_LOSS && checkpoint_.is_on_disk.exchange(false)) {
+      (void)file_system_.Remove(options_.directory + "/" + kCheckpointName);
     }
-    Status status = ReadRun(std::span(places).subspan(i, next - i), begin + i, batch.get());
-    if (!status.ok()) return status;
-    i = next;
+    return status;
   }
   batch->base = {sizeof(kw_log_batch), 0, batch->entries.data(), batch->entries.size(), &Batch::Release};
   *out = &batch.release()->base;

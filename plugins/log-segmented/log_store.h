@@ -7,6 +7,7 @@
 // and completes it; what comes meanwhile forms the next flush. No timer holds a flush back.
 #pragma once
 
+#include <atomic>
 #include <condition_variable>
 #include <cstdint>
 #include <deque>
@@ -31,7 +32,6 @@ inline constexpr uint64_t kQueuedBytesMax = 16 << 20;   // Append waits above th
 inline constexpr uint64_t kAppendBytesMax = 1 << 30;    // In one append; it must fit one segment.
 inline constexpr uint64_t kReadEntriesMax = 16384;      // In one read.
 inline constexpr uint64_t kSectorBytes = 512;           // What a disk may lose at once.
-inline constexpr uint64_t kReadGapBytesMax = 64 << 10;  // Dead bytes read along between two entries.
 
 struct Options {
   std::string directory;
@@ -40,6 +40,7 @@ struct Options {
   // Else the owner drives the log with BeginFlush(), EndFlush(), Mark() and MakeSegments(), from one
   // thread: for a simulator.
   bool has_threads = true;
+  uint64_t checkpoint_interval_bytes = kCheckpointIntervalBytes;
 };
 
 class LogStore {
@@ -69,6 +70,8 @@ class LogStore {
 
   // [read]
   Status Read(uint64_t begin, uint64_t end, uint64_t bytes_max, kw_log_batch** out);
+  // [any] See usage in keyway/log_store.h. Whole segments are counted, and the last one is always within the limit.
+  Status MeasureUsage(uint64_t bytes_max, kw_log_usage* out);
 
   // ---- without threads: a step of the flush thread, and of the one that makes segments ----
   // Takes the next flush, if there is one and none is begun; EndFlush() writes it and completes it.
@@ -81,7 +84,7 @@ class LogStore {
 
   // For tests: a segment is ready and dropped ones are gone, or that has failed.
   Status WaitPoolIdle() { return pool_->WaitIdle(); }
-  uint64_t torn_bytes() const { return torn_bytes_; }
+  uint64_t torn_bytes() const { return startup_.torn_bytes; }
 
  private:
   // A flush that forms, waits or is being written.
@@ -124,6 +127,7 @@ class LogStore {
   void FinishFlush(std::unique_ptr<Flush> flush, std::unique_lock<std::mutex>& lock);
   void WriteFlush(Flush& flush);
   void Publish(const Flush& flush);
+  void OnSegmentFilled(const SegmentHeader& filled, Chain chain);
 
   FileSystem& file_system_;  // Constant after Open or Recover.
   const Options options_;
@@ -135,8 +139,16 @@ class LogStore {
   } metrics_;
   std::unique_ptr<FileLock> lock_;
   std::unique_ptr<SegmentPool> pool_;
-  uint64_t torn_bytes_ = 0;
-  std::unique_ptr<Salvage> maybe_salvage_;  // Between FindSalvage and Rebuild.
+  struct {
+    uint64_t torn_bytes = 0;
+    std::unique_ptr<Salvage> maybe_salvage;  // Between FindSalvage and Rebuild.
+  } startup_;
+  struct {
+    std::vector<uint8_t> bytes;   // [flusher] The last one that was taken, and is not written yet,
+    uint64_t segment_number = 0;  // the last segment that it covers,
+    uint64_t later_bytes = 0;     // and the size of the segments that were filled since.
+    std::atomic<bool> is_on_disk = false;
+  } checkpoint_;
 
   std::mutex mutex_;  // Guards the queue.
   std::condition_variable work_;

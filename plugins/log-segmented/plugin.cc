@@ -92,6 +92,9 @@ int32_t KeepBytes(kw_plugin* plugin, kw_slice bytes, kw_error* error) noexcept {
 int32_t RecallBytes(kw_plugin* plugin, kw_writer* writer, kw_error* error) noexcept {
   return Guard(error, [&] { return SelfOf<LogPlugin>(plugin).Recall(writer).Fill(error); });
 }
+int32_t Usage(kw_plugin* plugin, uint64_t bytes_max, kw_log_usage* out, kw_error* error) noexcept {
+  return Guard(error, [&] { return Self(plugin).MeasureUsage(bytes_max, out).Fill(error); });
+}
 
 constexpr kw_log_store kLogStore = {sizeof(kw_log_store),
                                     0,
@@ -104,7 +107,8 @@ constexpr kw_log_store kLogStore = {sizeof(kw_log_store),
                                     Salvage,
                                     Rebuild,
                                     KeepBytes,
-                                    RecallBytes};
+                                    RecallBytes,
+                                    Usage};
 
 const void* LogPlugin::Get(std::string_view interface_id) {
   return interface_id == KW_LOG_STORE ? &kLogStore : nullptr;

@@ -7,6 +7,7 @@
 #include <fcntl.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -296,6 +297,12 @@ class PosixFileSystem final : public FileSystem {
     const int number = ::fsync(descriptor) == 0 ? 0 : errno;
     ::close(descriptor);
     return number == 0 ? Status{} : ErrnoStatus("fsync", path, number);
+  }
+  Status FreeBytes(const std::string& path, uint64_t* bytes) override {
+    struct statvfs info;
+    if (::statvfs(path.c_str(), &info) != 0) return ErrnoStatus("statvfs", path, errno);
+    *bytes = uint64_t{info.f_bavail} * info.f_frsize;
+    return {};
   }
   Status Lock(const std::string& path, std::unique_ptr<FileLock>* lock) override {
     const int descriptor = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);

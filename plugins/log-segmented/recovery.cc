@@ -2,6 +2,8 @@
 #include "recovery.h"
 
 #include <algorithm>
+#include <optional>
+#include <span>
 #include <utility>
 
 #include "kept.h"
@@ -15,12 +17,13 @@ namespace {
 class Recovery {
  public:
   Recovery(FileSystem& file_system, const std::string& directory, uint64_t segment_bytes,
-           const SegmentIds& ids, const Logger& log, RecoveredLog* out)
+           const SegmentIds& ids, const Logger& log, uint64_t checkpoint_interval_bytes, RecoveredLog* out)
       : file_system_(file_system),
         directory_(directory),
         segment_bytes_(segment_bytes),
         ids_(ids),
         log_(log),
+        checkpoint_interval_bytes_(checkpoint_interval_bytes),
         out_(*out) {}
 
   Status Run() {
@@ -32,7 +35,10 @@ class Recovery {
     }
     if (segments_.empty()) return StartNew();
     if (Status status = FindEnd(); !status.ok()) return status;
-    if (Status status = Replay(); !status.ok()) return status;
+    if (!ReplayFromCheckpoint()) {
+      out_ = RecoveredLog();
+      if (Status status = Replay(begin_); !status.ok()) return status;
+    }
     if (Status status = CheckTail(); !status.ok()) return status;
     // From here on nothing can be DATA_LOSS: the disk may be changed.
     if (Status status = RemoveUnused(); !status.ok()) return status;
@@ -53,6 +59,7 @@ class Recovery {
     for (const std::string& name : names) {
       if (name == kSpareName) has_spare_file_ = true;
       if (name == kKeptName) has_kept_ = true;
+      if (name == kCheckpointName) has_checkpoint_ = true;
       if (const uint64_t number = SegmentNumber(name); number != 0) numbers.push_back(number);
     }
     std::sort(numbers.begin(), numbers.end());
@@ -157,9 +164,50 @@ class Recovery {
     return {};
   }
 
-  Status Replay() {
-    for (size_t i = begin_; i < end_; ++i) {
+  // Returns false if there is no usable checkpoint, or if anything is wrong: a full scan then says what.
+  bool ReplayFromCheckpoint() {
+    std::vector<uint8_t> bytes;
+    if (!has_checkpoint_ || !Recall(file_system_, directory_, &bytes, kCheckpointName).ok()) return false;
+    const std::span<const SegmentRef> live = std::span(segments_).subspan(begin_, end_ - begin_);
+    std::optional<Checkpoint> checkpoint = DecodeCheckpoint(bytes, live);
+    if (!checkpoint.has_value()) return false;
+    for (const SegmentRef& segment :
+         live.first(checkpoint->segment.number - live.front()->header.number + 1)) {
+      uint64_t file_bytes = 0;
+      if (!segment->file->Size(&file_bytes).ok() || file_bytes != segment->header.file_bytes) return false;
+      out_.segments.push_back(segment);
+    }
+    out_.has_used_checkpoint = true;
+    out_.chain = checkpoint->chain;
+    const LogIndex& index = out_.index = std::move(checkpoint->index);
+    out_.terms.Reset(index.first() - 1, index.base_term());
+    for (const LogIndex::Span& span : index.spans()) {
+      out_.spans.Append(span.segment->header.number, span.extents.front().first);
+      for (const LogIndex::Extent& extent : span.extents) {
+        out_.terms.Set(std::max(extent.first, index.first()), extent.term);
+      }
+    }
+    return Replay(begin_ + out_.segments.size()).ok() &&
+           std::ranges::all_of(index.spans(),
+                               [](const LogIndex::Span& span) { return span.segment->file != nullptr; });
+  }
+
+  // Returns the segment before which a scan that starts at `from` takes a new checkpoint, or end_ if the scan is short.
+  size_t ChooseCheckpoint(size_t from) const {
+    size_t at = end_ - 1;
+    uint64_t after_bytes = 0, before_bytes = 0;
+    while (at > from && after_bytes < checkpoint_interval_bytes_)
+      after_bytes += segments_[--at]->header.file_bytes;
+    for (size_t i = from; i < at; ++i) before_bytes += segments_[i]->header.file_bytes;
+    return before_bytes >= checkpoint_interval_bytes_ ? at : end_;
+  }
+
+  Status Replay(size_t from) {
+    const size_t checkpoint_before = ChooseCheckpoint(from);
+    for (size_t i = from; i < end_; ++i) {
       const SegmentRef& segment = segments_[i];
+      if (i == checkpoint_before)
+        out_.checkpoint = EncodeCheckpoint(segments_[i - 1]->header, out_.chain, out_.index);
       Status status;
       const FlushVisitor visitor = [&](std::span<const ScannedRecord> records, const Commit& commit) {
         for (const ScannedRecord& record : records) {
@@ -197,7 +245,7 @@ class Recovery {
   Status Apply(const SegmentRef& segment, const ScannedRecord& record, bool is_oldest) {
     LogIndex& index = out_.index;
     const auto rebase = [&](uint64_t base_index, uint64_t base_term) {
-      index.Reset(base_index);
+      index.Reset(base_index, base_term);
       out_.terms.Reset(base_index, base_term);
       out_.spans.Clear();
     };
@@ -218,7 +266,7 @@ class Recovery {
         if (record.index > index.last()) {
           return Damage(segment->name(), record.offset, "truncated above the last entry");
         }
-        index.TruncatePrefix(record.index + 1);
+        index.TruncatePrefix(record.index, record.term);
         out_.terms.DropBelow(index.first() - 1);
         out_.spans.TruncatePrefix(index.first(), index.last());
         return {};
@@ -230,7 +278,7 @@ class Recovery {
         }
         // In the oldest segment: the entries before this one were in a dropped segment.
         if (record.index < index.first()) rebase(record.index - 1, record.prev_term);
-        index.Append(segment, record.index, record.offset, record.data_bytes);
+        index.Append(segment, record);
         out_.terms.Set(record.index, record.term);
         out_.spans.Append(segment->header.number, record.index);
         return {};
@@ -305,12 +353,13 @@ class Recovery {
   const uint64_t segment_bytes_;
   const SegmentIds& ids_;
   const Logger& log_;
+  const uint64_t checkpoint_interval_bytes_;
   RecoveredLog& out_;
   std::vector<SegmentRef> segments_;  // All that were found, by number.
   size_t begin_ = 0, end_ = 0;        // Those of the log.
   std::vector<ScanResult> trailing_;  // Of segments_[end_ ...]: they have no flush.
   ScanResult last_;                   // Of segments_[end_ - 1].
-  bool has_spare_file_ = false, has_kept_ = false;
+  bool has_spare_file_ = false, has_kept_ = false, has_checkpoint_ = false;
   const Segment* at_hand_ = nullptr;  // The one that was read last,
   std::vector<uint8_t> bytes_;        // and all that its file has.
 };
@@ -318,8 +367,9 @@ class Recovery {
 }  // namespace
 
 Status Recover(FileSystem& file_system, const std::string& directory, uint64_t segment_bytes,
-               const SegmentIds& ids, const Logger& log, RecoveredLog* out) {
-  return Recovery(file_system, directory, segment_bytes, ids, log, out).Run();
+               const SegmentIds& ids, const Logger& log, RecoveredLog* out,
+               uint64_t checkpoint_interval_bytes) {
+  return Recovery(file_system, directory, segment_bytes, ids, log, checkpoint_interval_bytes, out).Run();
 }
 
 }  // namespace keyway::log_segmented

@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "checkpoint.h"
 #include "file_system.h"
 #include "keyway/log.hpp"
 #include "log_index.h"
@@ -27,11 +28,14 @@ struct RecoveredLog {
   SegmentRef spare;                   // The prepared next segment, or null.
   std::vector<SegmentRef> leftovers;  // Dropped ones that a crash left behind.
   uint64_t torn_bytes = 0;            // Of an unacknowledged flush, dropped.
+  bool has_used_checkpoint = false;   // Older segments were not scanned.
+  std::vector<uint8_t> checkpoint;    // A newer one that is worth writing, or empty.
 };
 
 // Recovers the log in `directory`, which exists and is locked; an empty one gets a first segment of
 // `segment_bytes`, with an id of `ids`. On DATA_LOSS nothing has been changed.
 Status Recover(FileSystem& file_system, const std::string& directory, uint64_t segment_bytes,
-               const SegmentIds& ids, const Logger& log, RecoveredLog* out);
+               const SegmentIds& ids, const Logger& log, RecoveredLog* out,
+               uint64_t checkpoint_interval_bytes = kCheckpointIntervalBytes);
 
 }  // namespace keyway::log_segmented

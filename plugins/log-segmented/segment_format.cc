@@ -173,7 +173,7 @@ bool DecodeHeader(std::span<const uint8_t> bytes, SegmentHeader* out) {
 
 FlushEncoder::FlushEncoder(const SegmentHeader& segment, uint64_t offset, Chain chain,
                            std::vector<uint8_t> buffer)
-    : segment_(segment), offset_(offset), chain_(chain), bytes_(std::move(buffer)) {
+    : segment_(segment), offset_(offset), previous_chain_(chain), chain_(chain), bytes_(std::move(buffer)) {
   bytes_.clear();
 }
 
@@ -302,11 +302,16 @@ uint64_t ScanIntact(std::span<const uint8_t> bytes, const SegmentHeader& header,
   return sequence_max;
 }
 
+bool DecodeRecord(std::span<const uint8_t> bytes, const SegmentHeader& header, uint64_t offset,
+                  ScannedRecord* out) {
+  return bytes.size() >= kRecordBytes && RecordChecksOut(header, offset, bytes.data()) &&
+         Decode(bytes.data(), offset, out);
+}
+
 bool DecodeEntry(std::span<const uint8_t> bytes, const SegmentHeader& header, uint64_t offset, uint64_t index,
                  kw_log_entry* out) {
-  if (bytes.size() < kRecordBytes || !RecordChecksOut(header, offset, bytes.data())) return false;
   ScannedRecord record;
-  if (!Decode(bytes.data(), offset, &record)) return false;
+  if (!DecodeRecord(bytes, header, offset, &record)) return false;
   if (record.type != RecordType::kEntry || record.index != index) return false;
   if (record.data_bytes > bytes.size() - kRecordBytes) return false;
   out->index = record.index;

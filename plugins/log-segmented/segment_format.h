@@ -136,6 +136,7 @@ class FlushEncoder {
   const Commit& commit() const { return commit_; }
   // What the next flush continues. Only when closed.
   Chain chain() const { return chain_; }
+  Chain previous_chain() const { return previous_chain_; }  // What this flush continues.
   std::span<const uint8_t> bytes() const { return bytes_; }
   std::span<const ScannedRecord> records() const { return records_; }
   size_t capacity() const { return bytes_.capacity(); }  // Of the buffer, in bytes.
@@ -150,6 +151,7 @@ class FlushEncoder {
 
   const SegmentHeader segment_;
   const uint64_t offset_;
+  const Chain previous_chain_;
   Chain chain_;
   Commit commit_;
   bool closed_ = false;
@@ -193,6 +195,10 @@ using IntactVisitor = std::function<void(std::span<const ScannedRecord> records,
 // of their offsets. Returns the highest sequence of any record that checks out, 0 if there is none.
 uint64_t ScanIntact(std::span<const uint8_t> bytes, const SegmentHeader& header,
                     const IntactVisitor& visitor);
+
+// Decodes the 64 bytes of any record at `offset` of a segment, with which `bytes` start. False if they are damaged.
+[[nodiscard]] bool DecodeRecord(std::span<const uint8_t> bytes, const SegmentHeader& header, uint64_t offset,
+                                ScannedRecord* out);
 
 // Checks one ENTRY record that an index points to, `bytes` starting at its header; fills `out`, whose
 // data points into `bytes`. False if the record or its data are damaged or another entry's.

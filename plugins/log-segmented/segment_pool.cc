@@ -5,7 +5,10 @@
 #include <atomic>
 #include <iterator>
 #include <random>
+#include <utility>
 
+#include "checkpoint.h"
+#include "kept.h"
 #include "mutant.h"
 
 namespace keyway::log_segmented {
@@ -123,9 +126,30 @@ void SegmentPool::Retire(std::vector<SegmentRef> segments) {
   work_.notify_all();
 }
 
+void SegmentPool::WriteCheckpoint(std::vector<uint8_t> bytes) {
+  if (bytes.empty()) return;
+  std::lock_guard lock(mutex_);
+  checkpoint_ = std::move(bytes);
+  work_.notify_all();
+}
+
+// A failure only costs time at the next start.
+void SegmentPool::StepCheckpoint(std::unique_lock<std::mutex>& lock) {
+  if (checkpoint_.empty()) return;
+  const std::vector<uint8_t> bytes = std::exchange(checkpoint_, {});
+  busy_ = true;
+  lock.unlock();
+  if (const Status status = Keep(file_system_, options_.directory, bytes, kCheckpointName); !status.ok()) {
+    log_.Warn("log_checkpoint_failed", {{"error", std::string_view(status.text)}});
+  }
+  lock.lock();
+  busy_ = false;
+  ready_.notify_all();
+}
+
 Status SegmentPool::WaitIdle() {
   std::unique_lock lock(mutex_);
-  const auto has_dropped = [&] { return !retired_.empty() || !removed_.empty(); };
+  const auto has_dropped = [&] { return !retired_.empty() || !removed_.empty() || !checkpoint_.empty(); };
   ready_.wait(lock, [&] { return !busy_ && (!failure_.ok() || (spare_ != nullptr && !has_dropped())); });
   return failure_;
 }
@@ -145,15 +169,17 @@ FillGoal SegmentPool::Goal() const {
 void SegmentPool::Run() {
   std::unique_lock lock(mutex_);
   while (true) {
-    work_.wait(lock, [&] { return stopping_ || HasWork(); });
+    work_.wait(lock, [&] { return stopping_ || HasWork() || !checkpoint_.empty(); });
+    if (!stopping_ && HasWork()) Step(lock);
+    StepCheckpoint(lock);
     if (stopping_) return;
-    Step(lock);
   }
 }
 
 void SegmentPool::RunOnce() {
   std::unique_lock lock(mutex_);
   if (HasWork()) Step(lock);
+  StepCheckpoint(lock);
 }
 
 // Sorts out what was dropped and makes a segment if there is none, else gives some space of a removed one back. The disk

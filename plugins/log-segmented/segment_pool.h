@@ -59,6 +59,9 @@ class SegmentPool {
   // [any] Segments that the durable log does not need any more.
   void Retire(std::vector<SegmentRef> segments);
 
+  // [any] Writes the log's checkpoint in the background, unless a newer one comes first.
+  void WriteCheckpoint(std::vector<uint8_t> bytes);
+
   // Without a thread: makes the next segment and removes dropped ones, if there is a wish for that.
   void RunOnce();
 
@@ -70,6 +73,7 @@ class SegmentPool {
   bool HasWork() const;
   FillGoal Goal() const;
   void Step(std::unique_lock<std::mutex>& lock);
+  void StepCheckpoint(std::unique_lock<std::mutex>& lock);
   Status Remove(const std::vector<SegmentRef>& segments);
   Status Make(uint64_t number, SegmentRef maybe_old, SegmentRef* segment);
   std::string Path(const std::string& name) const { return options_.directory + "/" + name; }
@@ -86,6 +90,7 @@ class SegmentPool {
   SegmentRef spare_;
   Status failure_;  // Of the last try; cleared by the next wish.
   std::vector<SegmentRef> retired_;
+  std::vector<uint8_t> checkpoint_;  // To be written, unless it is empty.
   std::vector<SegmentRef> reserve_;  // Dropped ones, still under their old names, for next spares.
   std::vector<SegmentRef> removed_;  // Their space is given back when they are closed, which takes a while.
   bool busy_ = false;

@@ -586,7 +586,7 @@ LAYOUT(kw_watch, credit_bytes, 96, 8);
 LAYOUT(kw_watch, sink, 104, 8);
 LAYOUT(kw_watch, ctx, 112, 8);
 
-SIZE(kw_node_state, 104, 8);
+SIZE(kw_node_state, 112, 8);
 LAYOUT(kw_node_state, size, 0, 4);
 LAYOUT(kw_node_state, reserved, 4, 4);
 LAYOUT(kw_node_state, cluster_id, 8, 8);
@@ -601,6 +601,7 @@ LAYOUT(kw_node_state, corrupt, 72, 8);
 LAYOUT(kw_node_state, no_space, 80, 8);
 LAYOUT(kw_node_state, loading, 88, 8);
 LAYOUT(kw_node_state, safe_to_stop, 96, 8);
+LAYOUT(kw_node_state, is_read_replica, 104, 8);
 
 SIZE(kw_kernel, 88, 8);
 LAYOUT(kw_kernel, size, 0, 4);
@@ -680,6 +681,13 @@ LAYOUT(kw_log_salvage, last, 32, 8);
 LAYOUT(kw_log_salvage, last_term, 40, 8);
 LAYOUT(kw_log_salvage, bounds, 48, 24);
 
+SIZE(kw_log_usage, 32, 8);
+LAYOUT(kw_log_usage, size, 0, 4);
+LAYOUT(kw_log_usage, reserved, 4, 4);
+LAYOUT(kw_log_usage, disk_bytes, 8, 8);
+LAYOUT(kw_log_usage, free_bytes, 16, 8);
+LAYOUT(kw_log_usage, first_within, 24, 8);
+
 SIZE(kw_log_batch, 32, 8);
 LAYOUT(kw_log_batch, size, 0, 4);
 LAYOUT(kw_log_batch, reserved, 4, 4);
@@ -687,7 +695,7 @@ LAYOUT(kw_log_batch, entries, 8, 8);
 LAYOUT(kw_log_batch, entry_count, 16, 8);
 LAYOUT(kw_log_batch, release, 24, 8);
 
-SIZE(kw_log_store, 88, 8);
+SIZE(kw_log_store, 96, 8);
 LAYOUT(kw_log_store, size, 0, 4);
 LAYOUT(kw_log_store, caps, 4, 4);
 LAYOUT(kw_log_store, recover, 8, 8);
@@ -700,6 +708,7 @@ LAYOUT(kw_log_store, salvage, 56, 8);
 LAYOUT(kw_log_store, rebuild, 64, 8);
 LAYOUT(kw_log_store, keep, 72, 8);
 LAYOUT(kw_log_store, recall, 80, 8);
+LAYOUT(kw_log_store, usage, 88, 8);
 
 /* ---- manifest.h */
 

@@ -29,5 +29,6 @@ keyway_fuzzer(peer_frames SOURCES plugins/transport-tcp/wire.cc plugins/transpor
   kernel/replica/peer_wire.cc kernel/member/member_coding.cc kernel/state/proposal.cc kernel/base/bytes.cc kernel/base/reply.cc
   kernel/mvcc/txn_check.cc LIBS absl::inlined_vector absl::flat_hash_map absl::btree)
 keyway_fuzzer(log_segments SOURCES plugins/log-segmented/recovery.cc plugins/log-segmented/salvage.cc
-  plugins/log-segmented/segment_format.cc plugins/log-segmented/segment_pool.cc)
+  plugins/log-segmented/segment_format.cc plugins/log-segmented/segment_pool.cc
+  plugins/log-segmented/checkpoint.cc plugins/log-segmented/kept.cc)
 keyway_fuzzer(bbolt)

@@ -471,6 +471,7 @@ typedef struct kw_node_state {
   /* Since ABI 1.2. */
   uint64_t loading;      /* 1 while the node still reads its store at startup; requests wait until then */
   uint64_t safe_to_stop; /* 1 if stopping this node now would not cost the cluster its quorum */
+  uint64_t is_read_replica; /* 1 if this learner serves every request, as a follower does */
 } kw_node_state;
 
 typedef struct kw_observed kw_observed; /* keyway/observer.h */

@@ -51,6 +51,14 @@ typedef struct kw_log_salvage {
   kw_log_bounds bounds;     /* what rebuild() leaves; last is that above, or the base */
 } kw_log_salvage;
 
+/* The disk space of a log. Since ABI 1.2. */
+typedef struct kw_log_usage {
+  uint32_t size, reserved; /* set by the caller */
+  uint64_t disk_bytes;     /* taken by the entries [first, last] */
+  uint64_t free_bytes;     /* still available on the log's disk */
+  uint64_t first_within;   /* see usage() */
+} kw_log_usage;
+
 typedef struct kw_log_batch kw_log_batch;
 struct kw_log_batch {
   uint32_t size, reserved;
@@ -96,6 +104,11 @@ typedef struct kw_log_store {
   int32_t (*keep)(kw_plugin *plugin, kw_slice bytes, kw_error *error);
   /* Optional. [store], as keep(). Writes what was kept last; nothing if there is nothing. */
   int32_t (*recall)(kw_plugin *plugin, kw_writer *writer, kw_error *error);
+  /* Optional, since ABI 1.2. [any], after recover(), concurrent with the calls above; the kernel never calls it on
+   * [core]. `first_within` is the lowest index, from first to last + 1, to which the log can be truncated so that it takes
+   * at most `bytes_max` of the disk. A store may round that to its unit of allocation. The kernel keeps entries for
+   * unreachable members only in a store that has this function. */
+  int32_t (*usage)(kw_plugin *plugin, uint64_t bytes_max, kw_log_usage *out, kw_error *error);
 } kw_log_store;
 
 #ifdef __cplusplus

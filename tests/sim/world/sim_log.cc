@@ -343,6 +343,9 @@ const kw_log_store* SimLog::table() const {
         std::vector<uint8_t> bytes;
         const log_segmented::Status status = log_segmented::Recall(*log.disk_, kDirectory, &bytes);
         return status.ok() ? writer->write(writer->self, {bytes.data(), bytes.size()}) : status.Fill(error);
+      },
+      [](kw_plugin* plugin, uint64_t bytes_max, kw_log_usage* out, kw_error* error) -> int32_t {
+        return Self(plugin).real_->store.MeasureUsage(bytes_max, out).Fill(error);
       }};
   return &kTable;
 }

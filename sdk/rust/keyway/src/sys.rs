@@ -505,6 +505,16 @@ pub struct kw_log_salvage {
 
 #[repr(C)]
 #[derive(Clone, Copy)]
+pub struct kw_log_usage {
+    pub size: u32,
+    pub reserved: u32,
+    pub disk_bytes: u64,
+    pub free_bytes: u64,
+    pub first_within: u64,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
 pub struct kw_log_batch {
     pub size: u32,
     pub reserved: u32,
@@ -537,6 +547,8 @@ pub struct kw_log_store {
         i32>,
     pub recall: Option<unsafe extern "C" fn(plugin: *mut kw_plugin, writer: *mut kw_writer, error: *mut
         kw_error) -> i32>,
+    pub usage: Option<unsafe extern "C" fn(plugin: *mut kw_plugin, bytes_max: u64, out: *mut kw_log_usage,
+        error: *mut kw_error) -> i32>,
 }
 
 // ---- transport.h
@@ -1194,6 +1206,7 @@ pub struct kw_node_state {
     pub no_space: u64,
     pub loading: u64,
     pub safe_to_stop: u64,
+    pub is_read_replica: u64,
 }
 
 #[repr(C)]
@@ -1449,13 +1462,13 @@ zero! {
     kw_slice kw_error kw_writer kw_completion kw_config_field kw_config_item kw_faults kw_host kw_plugin
     kw_descriptor kw_entry kw_evidence kw_principal kw_credential kw_tls kw_authenticator kw_field kw_log
     kw_clock kw_metrics kw_exposition kw_identity kw_kv_op kw_kv_pair kw_kv_stats kw_kv_store kw_log_entry
-    kw_hard_state kw_log_bounds kw_log_salvage kw_log_batch kw_log_store kw_frame kw_peer kw_transport_sink
-    kw_transport_stats kw_transport kw_caller kw_request kw_range kw_range_request kw_cmp kw_op kw_txn
-    kw_txn_request kw_compact_request kw_lease_request kw_member_request kw_user_request kw_permission
-    kw_role_request kw_alarm kw_alarm_request kw_downgrade_request kw_snapshot_request kw_op_result kw_member
-    kw_lease_info kw_status kw_hash kw_auth_info kw_snapshot_lease kw_snapshot_record kw_snapshot_user
-    kw_snapshot_role kw_snapshot kw_member_version kw_feature kw_versions kw_reply kw_event kw_watch_batch
-    kw_delivery kw_watch_sink kw_watch kw_node_state kw_kernel kw_sample kw_observer kw_samples kw_touch
-    kw_observed kw_request_observer kw_http_request kw_http_response kw_http_responder kw_http_handler
-    kw_http_mount kw_http_mounts
+    kw_hard_state kw_log_bounds kw_log_salvage kw_log_usage kw_log_batch kw_log_store kw_frame kw_peer
+    kw_transport_sink kw_transport_stats kw_transport kw_caller kw_request kw_range kw_range_request kw_cmp
+    kw_op kw_txn kw_txn_request kw_compact_request kw_lease_request kw_member_request kw_user_request
+    kw_permission kw_role_request kw_alarm kw_alarm_request kw_downgrade_request kw_snapshot_request
+    kw_op_result kw_member kw_lease_info kw_status kw_hash kw_auth_info kw_snapshot_lease kw_snapshot_record
+    kw_snapshot_user kw_snapshot_role kw_snapshot kw_member_version kw_feature kw_versions kw_reply kw_event
+    kw_watch_batch kw_delivery kw_watch_sink kw_watch kw_node_state kw_kernel kw_sample kw_observer kw_samples
+    kw_touch kw_observed kw_request_observer kw_http_request kw_http_response kw_http_responder
+    kw_http_handler kw_http_mount kw_http_mounts
 }

@@ -118,9 +118,9 @@ fn structs_lie_as_in_c() {
     layout!(kw_watch_sink, 16, 8, this 0 8, deliver 8 8);
     layout!(kw_watch, 120, 8, size 0 4, flags 4 4, caller 8 48, key 56 16, end 72 16, start_revision 88 8,
         credit_bytes 96 8, sink 104 8, ctx 112 8);
-    layout!(kw_node_state, 104, 8, size 0 4, reserved 4 4, cluster_id 8 8, member_id 16 8, leader_id 24 8,
+    layout!(kw_node_state, 112, 8, size 0 4, reserved 4 4, cluster_id 8 8, member_id 16 8, leader_id 24 8,
         raft_term 32 8, revision 40 8, is_learner 48 8, leader_lost_ns 56 8, serving 64 8, corrupt 72 8,
-        no_space 80 8, loading 88 8, safe_to_stop 96 8);
+        no_space 80 8, loading 88 8, safe_to_stop 96 8, is_read_replica 104 8);
     layout!(kw_kernel, 88, 8, size 0 4, reserved 4 4, submit 8 8, watch_open 16 8, watch_credit 24 8,
         watch_progress 32 8, watch_close 40 8, state 48 8, plugins 56 8, hold_record 64 8, release_record 72
         8, observe 80 8);
@@ -135,9 +135,10 @@ fn structs_lie_as_in_c() {
     layout!(kw_log_bounds, 24, 8, first 0 8, last 8 8, base_term 16 8);
     layout!(kw_log_salvage, 72, 8, size 0 4, flags 4 4, hard_state 8 24, last 32 8, last_term 40 8, bounds 48
         24);
+    layout!(kw_log_usage, 32, 8, size 0 4, reserved 4 4, disk_bytes 8 8, free_bytes 16 8, first_within 24 8);
     layout!(kw_log_batch, 32, 8, size 0 4, reserved 4 4, entries 8 8, entry_count 16 8, release 24 8);
-    layout!(kw_log_store, 88, 8, size 0 4, caps 4 4, recover 8 8, append 16 8, read 24 8, truncate_prefix 32
-        8, reset 40 8, try_append 48 8, salvage 56 8, rebuild 64 8, keep 72 8, recall 80 8);
+    layout!(kw_log_store, 96, 8, size 0 4, caps 4 4, recover 8 8, append 16 8, read 24 8, truncate_prefix 32
+        8, reset 40 8, try_append 48 8, salvage 56 8, rebuild 64 8, keep 72 8, recall 80 8, usage 88 8);
     layout!(kw_sample, 80, 8, name 0 8, help 8 8, labels 16 8, label_count 24 8, kind 32 4, reserved 36 4,
         value 40 8, bounds 48 8, buckets 56 8, bound_count 64 8, sum 72 8);
     layout!(kw_observer, 24, 8, size 0 4, caps 4 4, render 8 8, content_type 16 8);
