@@ -47,6 +47,36 @@ __attribute__((target("sse4.2"))) static inline uint32_t kw_crc32c_sse42(uint32_
   for (; size > 0; --size, ++at) state = __builtin_ia32_crc32qi(state, *at);
   return state;
 }
+
+#define KW_CRC32C_STRIPE_BYTES ((size_t)128)
+
+/* One CRC instruction takes three cycles, but three can run at once. This function therefore computes three adjacent
+ * stripes independently, and shifts the first two results over the rest with a carry-less multiplication. The factor for
+ * a shift by n bytes is x^(8n - 33) modulo the polynomial, bit-reflected. */
+__attribute__((target("sse4.2,pclmul"))) static inline uint32_t kw_crc32c_striped(uint32_t state,
+                                                                                  const uint8_t *at,
+                                                                                  size_t size) {
+  typedef long long kw_pair __attribute__((vector_size(16)));
+  const kw_pair factors = {0xb9e02b86, 0x0d3b6092}; /* two stripes, one stripe */
+  const size_t block = 3 * KW_CRC32C_STRIPE_BYTES;
+  for (; size >= block; size -= block, at += block) {
+    uint64_t first = state, second = 0, third = 0;
+    for (size_t i = 0; i < KW_CRC32C_STRIPE_BYTES; i += 8) {
+      uint64_t word;
+      memcpy(&word, at + i, 8);
+      first = __builtin_ia32_crc32di(first, word);
+      memcpy(&word, at + KW_CRC32C_STRIPE_BYTES + i, 8);
+      second = __builtin_ia32_crc32di(second, word);
+      memcpy(&word, at + 2 * KW_CRC32C_STRIPE_BYTES + i, 8);
+      third = __builtin_ia32_crc32di(third, word);
+    }
+    const kw_pair both = {(long long)first, (long long)second};
+    const kw_pair shifted =
+        __builtin_ia32_pclmulqdq128(both, factors, 0x00) ^ __builtin_ia32_pclmulqdq128(both, factors, 0x11);
+    state = (uint32_t)(__builtin_ia32_crc32di(0, (uint64_t)shifted[0]) ^ third);
+  }
+  return kw_crc32c_sse42(state, at, size);
+}
 #endif
 
 #if defined(KW_CRC32C_ARMV8)
@@ -70,7 +100,10 @@ static inline uint32_t kw_crc32c_armv8(uint32_t state, const uint8_t *at, size_t
 static inline uint32_t kw_crc32c(uint32_t crc, const void *bytes, size_t size) {
   const uint8_t *at = (const uint8_t *)bytes;
 #if defined(__x86_64__)
-  if (__builtin_cpu_supports("sse4.2")) return ~kw_crc32c_sse42(~crc, at, size);
+  if (__builtin_cpu_supports("sse4.2")) {
+    const int is_long = size >= 3 * KW_CRC32C_STRIPE_BYTES && __builtin_cpu_supports("pclmul");
+    return is_long ? ~kw_crc32c_striped(~crc, at, size) : ~kw_crc32c_sse42(~crc, at, size);
+  }
 #elif defined(KW_CRC32C_ARMV8)
   if ((getauxval(AT_HWCAP) & HWCAP_CRC32) != 0) return ~kw_crc32c_armv8(~crc, at, size);
 #endif
