@@ -3,7 +3,16 @@
 
 #include <cstring>
 
+#include "kernel/base/reply_reaper.h"
+
 namespace keyway {
+
+void Reply::Free(kw_reply* reply) {
+  auto* const own = static_cast<Reply*>(reply);
+  const bool is_large = own->held.size() >= kReapedRecordsMin || own->bytes() >= kReapedBytesMin;
+  // A companion may hold a view of the engine, which must be closed before the engine stops.
+  if (!is_large || own->companion != nullptr || !ReplyReaper::TryTake(own)) delete own;
+}
 
 void* Arena::Allocate(size_t bytes) {
   bytes = (bytes + 15) & ~size_t{15};

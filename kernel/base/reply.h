@@ -55,7 +55,7 @@ class Arena {
 class Reply : public kw_reply {
  public:
   static Reply* New() { return new Reply; }
-  static void Free(kw_reply* reply) { delete static_cast<Reply*>(reply); }
+  static void Free(kw_reply* reply);
 
   Arena arena;
   // Keeps alive what slices of this reply point to: mostly one record.
@@ -66,6 +66,7 @@ class Reply : public kw_reply {
   size_t bytes() const { return record_bytes + arena.bytes(); }
 
  private:
+  friend class ReplyReaper;
   Reply() : kw_reply{} {
     size = sizeof(kw_reply);
     release = &Reply::Free;

@@ -28,6 +28,10 @@ constexpr kw_config_field kClusterFields[] = {
     {"strict_reconfig_check", "bool", "true",
      "Refuse a membership change that would leave fewer started or reachable voters than a quorum. The "
      "leader's setting applies."},
+    {"learners_max", "int(0..64)", "1",
+     "Maximum number of learners, including read replicas. The leader's setting applies."},
+    {"read_replica", "bool", "false",
+     "While this member is a learner, serve all client requests and never be promoted automatically."},
     {"finalize_after", "duration(0..315360000000)", "24h",
      "Finalize an upgrade once all members have run the new release for this long. The longest setting of "
      "all members applies. 0s on any member means that only `keywayctl cluster finalize` finalizes."},
@@ -38,7 +42,11 @@ constexpr kw_config_field kRaftFields[] = {
      "Time without a heartbeat after which a follower starts an election. At least five heartbeat "
      "intervals."},
     {"log_entries_kept", "int(0..100000000)", "5000",
-     "Raft log entries kept for lagging followers. A follower that lags further receives a snapshot."},
+     "Raft log entries that are always kept for lagging followers."},
+    {"log_retention_bytes", "bytes(0..1024TiB)", "4GiB",
+     "Disk space that the Raft log may take while a member is unreachable or lags. A member that has missed "
+     "more receives a snapshot. 0 disables this retention, and is the default if log_entries_kept is below "
+     "5000."},
 };
 constexpr kw_config_field kLimitsFields[] = {
     {"request_bytes_max", "bytes(1KiB..3MiB)", "1.5MiB", "Maximum size of a write request."},
@@ -180,6 +188,16 @@ bool IsPeerUrl(std::string_view url, bool is_dialed) {
   return url.starts_with("unix://") || url.starts_with("unixs://");
 }
 
+// A [raft] section that lowers log_entries_kept asks for a short log, so it retains nothing by default.
+std::map<std::string, std::string> ImpliedDefaults(const KernelSchema& schema, const RawSection& section) {
+  constexpr int64_t kLogEntriesKeptDefault = 5000;
+  if (schema.name != "raft") return {};
+  std::vector<ConfigError> ignored;
+  const Options options = CheckSection(section, schema.fields, {}, {}, &ignored);
+  if (!ignored.empty() || options.Number("log_entries_kept") >= kLogEntriesKeptDefault) return {};
+  return {{"log_retention_bytes", "0"}};
+}
+
 class Checker {
  public:
   Checker(const Document& document, Config* config, std::vector<ConfigError>* errors)
@@ -249,7 +267,8 @@ class Checker {
     });
     if (schema.name == "check") AddImpliedLevel(&section);
     config_.kernel_sections.push_back(
-        {std::string(schema.name), CheckSection(section, schema.fields, {}, {}, &errors_)});
+        {std::string(schema.name),
+         CheckSection(section, schema.fields, {}, ImpliedDefaults(schema, section), &errors_)});
   }
 
   void TakeValues() {
@@ -275,6 +294,9 @@ class Checker {
     config_.heartbeat_ms = number("raft", "heartbeat_interval");
     config_.election_ms = number("raft", "election_timeout");
     config_.log_entries_kept = number("raft", "log_entries_kept");
+    config_.log_retention_bytes = number("raft", "log_retention_bytes");
+    config_.policy.learners_max = number("cluster", "learners_max");
+    config_.policy.is_read_replica = options("cluster").Text("read_replica") == "true";
     config_.request_bytes_max = number("limits", "request_bytes_max");
     config_.txn_ops_max = number("limits", "txn_ops_max");
     config_.quota_bytes = number("limits", "quota_bytes");

@@ -4,9 +4,9 @@
 // options are checked by CheckPluginOptions() once its library, and with it its schema, is known.
 //
 //   [node]             name, data_dir, advertise_client_urls, slow_request
-//   [cluster]          token, state, strict_reconfig_check, finalize_after
+//   [cluster]          token, state, strict_reconfig_check, learners_max, read_replica, finalize_after
 //   [cluster.members]  NAME = "URL" or ["URL", ...]
-//   [raft]             heartbeat_interval, election_timeout, log_entries_kept
+//   [raft]             heartbeat_interval, election_timeout, log_entries_kept, log_retention_bytes
 //   [limits]           request_bytes_max, txn_ops_max, quota_bytes
 //   [compaction]       history_kept, revisions_kept
 //   [autopilot]        promote_after, remove_after
@@ -69,6 +69,7 @@ struct Config {
   uint64_t heartbeat_ms = 0;
   uint64_t election_ms = 0;
   uint64_t log_entries_kept = 0;
+  uint64_t log_retention_bytes = 0;
   uint64_t request_bytes_max = 0;
   uint64_t txn_ops_max = 0;
   uint64_t quota_bytes = 0;                            // 0: no quota.
@@ -76,6 +77,8 @@ struct Config {
   struct {
     uint64_t promote_after_ms = 0, remove_after_ms = 0;  // By the leader itself; 0: never.
     bool strict_reconfig_check = true;
+    uint64_t learners_max = 1;
+    bool is_read_replica = false;
     uint64_t finalize_after_ms = 0;  // 0 means that upgrades are finalized manually.
   } policy;
   uint64_t cache_bytes = 0;

@@ -150,6 +150,8 @@ void Core::Tick() {
     if (farewells_.Tick()) peers_.Update();
     snapshot_sender_.Tick();
     snapshot_installer_.Tick();
+    // The disk may fill up, or the member may catch up, while no client writes.
+    if (self_.ticks % 10 == 0 && checkpointer_.is_retaining_log() && !state_.is_partial) TruncateLog();
     MaybeWriteStore(false);
   } else {
     joining_.Tick();
@@ -178,9 +180,13 @@ void Core::MaybeWriteStore(bool is_wanted) {
   checkpointer_.MaybeWrite(is_wanted || service_.wants_store());
 }
 
-void Core::OnStoreWritten() {
+void Core::TruncateLog() {
   checkpointer_.MaybeTruncateLog(snapshot_sender_.FirstNeeded());
   snapshot_sender_.EndOutrun(checkpointer_.given_up());
+}
+
+void Core::OnStoreWritten() {
+  TruncateLog();
   service_.OnStored();
   marks_.Finish();
 }

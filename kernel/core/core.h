@@ -126,6 +126,7 @@ class Core {
   void DrainRaft();
   void OnApplied(const raft::Entry& entry);
   void MaybeWriteStore(bool is_wanted);
+  void TruncateLog();
   void OnStoreWritten();
   void GiveUpState();
   void TakeUpState(const Applied& applied);

@@ -98,7 +98,6 @@ bool Core::Replay(raft::InitialState log, std::string* error) {
 
 void Core::StartRaft(raft::InitialState initial) {
   const uint64_t committed = initial.hard_state.commit;
-  self_.rare_metrics.SetLogFirst(initial.base_index + 1);
   LogPosition found{initial.hard_state.term, initial.base_index + initial.entries.size()};
   if (initial.promised_index != 0) found.index = kIndexUnknown;  // What it lacks is known, and being sent.
   peers_.Begin(found);
@@ -114,6 +113,9 @@ void Core::StartRaft(raft::InitialState initial) {
   options.cache_bytes = kRaftCacheBytes;
   options.held_bytes_max = config.held_entries_bytes_max;
   raft_ = std::make_unique<raft::Raft>(options, std::move(initial));
+  self_.rare_metrics.SetLogFirst(raft_->first_index());
+  self_.rare_metrics.SetLogRetained(0);
+  self_.rare_metrics.SetReadReplica(false);
   published_.Begin(committed);
   if (state_.is_partial) raft_->SetNeedsSnapshot(true);
   if (state_.members.IsRemoved(member_id())) Leave();

@@ -54,6 +54,10 @@ void PublishedState::UpdateLeader() {
   Store(&state_.leader_id, leader);
   Store(&state_.raft_term, raft.term());
   Store<uint64_t>(&state_.is_learner, raft.IsVoter() ? 0 : 1);
+  const bool is_read_replica = parts_.self->config.policy.IsReadReplica(parts_.state->members, raft.id());
+  if (is_read_replica != (state_.is_read_replica != 0))
+    parts_.self->rare_metrics.SetReadReplica(is_read_replica);
+  Store<uint64_t>(&state_.is_read_replica, is_read_replica ? 1 : 0);
   if (leader != 0) {
     Store<uint64_t>(&state_.leader_lost_ns, 0);
   } else if (state_.leader_lost_ns == 0) {
@@ -67,18 +71,29 @@ void PublishedState::UpdateLeader() {
   Set(metrics.proposals_applied, static_cast<int64_t>(raft.applied_index()));
 }
 
+void PublishedState::StartServing() {
+  Store<uint64_t>(&state_.serving, 1);
+  if (!parts_.self->config.policy.is_read_replica || state_.is_read_replica != 0) return;
+  Log(parts_.self->logger, KW_LOG_WARN, "read_replica_inactive",
+      {{"reason",
+        parts_.raft->IsVoter()
+            ? "[cluster] read_replica has no effect on a voter. Remove the member, and add it as a learner"
+            : "this member is an ordinary learner until the upgrade is finalized, and autopilot may "
+              "promote it. Run `keywayctl cluster finalize`"}});
+}
+
 void PublishedState::UpdateServing() {
   const raft::Raft& raft = *parts_.raft;
   if (confirmed_ != 0) {
     // The leader promotes a learner by what it has acknowledged, and a ready one is expected to qualify.
     const bool is_acknowledged = raft.IsVoter() || raft.durable_index() >= confirmed_;
-    if (is_acknowledged && !parts_.upgrade->IsFinalizingNewCluster()) Store<uint64_t>(&state_.serving, 1);
+    if (is_acknowledged && !parts_.upgrade->IsFinalizingNewCluster()) StartServing();
     return;
   }
   if (is_asking_ || raft.leader() == 0 || parts_.state->is_partial || raft.applied_index() < committed_)
     return;
   // A learner that has its data serves what a learner may.
-  if (!raft.IsVoter() && !parts_.self->awaits_data) return Store<uint64_t>(&state_.serving, 1);
+  if (!raft.IsVoter() && state_.is_read_replica == 0 && !parts_.self->awaits_data) return StartServing();
   is_asking_ = true;
   parts_.reads->Confirm([this](bool is_confirmed) {
     is_asking_ = false;

@@ -40,6 +40,7 @@ class PublishedState {
  private:
   void UpdateLeader();
   void UpdateServing();
+  void StartServing();
 
   const Parts parts_;
   kw_node_state& state_;

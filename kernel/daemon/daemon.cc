@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "kernel/base/check.h"
+#include "kernel/base/reply_reaper.h"
 #include "kernel/config/config.h"
 #include "kernel/config/deployment.h"
 #include "kernel/core/node.h"
@@ -127,6 +128,9 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core.policy.strict_reconfig_check = config.policy.strict_reconfig_check;
   core.policy.finalize_after_ms = config.policy.finalize_after_ms;
   core.log_entries_kept = config.log_entries_kept;
+  core.policy.log_retention_bytes = config.log_retention_bytes;
+  core.policy.learners_max = config.policy.learners_max;
+  core.policy.is_read_replica = config.policy.is_read_replica;
   core.digest_interval_ms = config.digest_interval_ms;
   core.slow_request_ms = config.slow_request_ms;
   for (const PluginSection& section : config.plugins) {
@@ -353,6 +357,7 @@ class Daemon {
     int code = kExitOk;
     {
       SilentMembers silent(plugins->transport(), std::max(kLookEveryNs, 2'000'000 * config_.election_ms));
+      const ReplyReaper reaper;
       core::Node node(CoreConfigOf(config_, plugins->ListenClientUrls()), DepsOf(*plugins), &clock_,
                       &RealClock::ThreadCpuNs, config_.listen_peer_urls);
       std::string error;

@@ -58,7 +58,9 @@ void ReadRecords(const StorePlugin& store, const std::vector<mvcc::Revision>& re
         break;
       }
       if (values[i].ptr == nullptr) continue;
-      const std::string_view record = mvcc::OpenSealed(ToView(values[i])).record;
+      // The index has the checksum, so the seal is not verified as well.
+      const std::string_view record =
+          ToView(values[i]).substr(0, values[i].len - std::min(values[i].len, mvcc::kSealBytes));
       if (mvcc::RecordChecksum(record) == revisions[at + i].crc32c || mutant::Is(mutant::kRecordUnchecked)) {
         records[at + i] = SharedBytes::Copy(record);
         bytes += record.size();

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Bytes of members and changes: a version byte (1), then varints and length-prefixed strings.
-//   member:  1 | id | name | peer urls (count, each) | client urls | learner (0, 1) | incarnation
+//   member:  1 | id | name | peer urls (count, each) | client urls | role | incarnation
+//   role:    0 voter, 1 learner, or 2 read replica once kFeatureReadReplicas is active
 //   change:  1 | kind | member without its version byte
 //   cluster: 1 | cluster id | removed ids (count, each)
 //        or: 2 | cluster version | cluster id | removed ids, once kFeatureVersionedState is active
@@ -14,6 +15,7 @@ namespace {
 
 constexpr uint8_t kVersion = 1;
 constexpr uint8_t kWithClusterVersion = 2;
+constexpr uint64_t kRoleVoter = 0, kRoleLearner = 1, kRoleReadReplica = 2;
 
 void PutUrls(std::string* out, const std::vector<std::string>& urls) {
   PutVarint(out, urls.size());
@@ -33,7 +35,8 @@ void PutMember(std::string* out, const Member& member) {
   PutBytes(out, member.name);
   PutUrls(out, member.peer_urls);
   PutUrls(out, member.client_urls);
-  PutVarint(out, member.is_learner ? 1 : 0);
+  const uint64_t learner_role = member.is_read_replica ? kRoleReadReplica : kRoleLearner;
+  PutVarint(out, member.is_learner ? learner_role : kRoleVoter);
   PutFixed64(out, member.incarnation);
 }
 
@@ -42,10 +45,11 @@ bool ReadMember(Reader* reader, Member* member) {
   member->name = reader->Bytes();
   if (!ReadUrls(reader, &member->peer_urls)) return false;
   if (!ReadUrls(reader, &member->client_urls)) return false;
-  uint64_t is_learner = reader->Varint();
-  member->is_learner = is_learner == 1;
+  const uint64_t role = reader->Varint();
+  member->is_learner = role != kRoleVoter;
+  member->is_read_replica = role == kRoleReadReplica;
   member->incarnation = reader->Fixed64();
-  return reader->ok() && reader->empty() && is_learner <= 1 && member->id != 0;
+  return reader->ok() && reader->empty() && role <= kRoleReadReplica && member->id != 0;
 }
 
 }  // namespace

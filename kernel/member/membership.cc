@@ -163,10 +163,8 @@ Outcome Membership::Check(const MemberChange& change) const {
   raft::Configuration configuration = Configuration();
   switch (change.kind) {
     case ChangeKind::kAddLearner:
-      if (configuration.learners.size() >= kLearnersMax) {
-        return Failure(KW_DETAIL_TOO_MANY_LEARNERS);
-      }
-      return {};
+      // Earlier releases refuse a second learner when they apply the change.
+      return CheckLearnerLimit(change, IsActive(kFeatureReadReplicas) ? kLearnersMax : 1);
     case ChangeKind::kRemove:
       if (!known->is_learner && configuration.voters.size() == 1) {
         return Failure(KW_DETAIL_NOT_ENOUGH_STARTED_MEMBERS);
@@ -184,6 +182,12 @@ Outcome Membership::Check(const MemberChange& change) const {
       return {};
   }
   KW_UNREACHABLE();
+}
+
+Outcome Membership::CheckLearnerLimit(const MemberChange& change, size_t learners_max) const {
+  const bool is_over =
+      change.kind == ChangeKind::kAddLearner && Configuration().learners.size() >= learners_max;
+  return is_over ? Failure(KW_DETAIL_TOO_MANY_LEARNERS) : Outcome{};
 }
 
 // Source: etcd, server/etcdserver/api/membership/cluster.go, IsReadyToAddVotingMember and others.
@@ -238,6 +242,7 @@ Outcome Membership::Apply(const MemberChange& change) {
       break;
     case ChangeKind::kPromote:
       members_[given.id].is_learner = false;
+      members_[given.id].is_read_replica = false;
       break;
     case ChangeKind::kUpdateUrls: {
       Member& member = members_[given.id];
@@ -252,6 +257,7 @@ Outcome Membership::Apply(const MemberChange& change) {
       std::sort(member.client_urls.begin(), member.client_urls.end());
       member.incarnation = given.incarnation;
       if (mutant::Is(mutant::kLearnerPromoted)) member.is_learner = false;
+      member.is_read_replica = given.is_read_replica && member.is_learner && IsActive(kFeatureReadReplicas);
       break;
     }
   }

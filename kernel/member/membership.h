@@ -18,7 +18,7 @@
 
 namespace keyway {
 
-inline constexpr size_t kLearnersMax = 1;           // etcd's default.
+inline constexpr size_t kLearnersMax = 64;          // The upper bound of [cluster] learners_max.
 inline constexpr size_t kMemberUrlsMax = 32;        // Of one list of one member.
 inline constexpr size_t kMemberUrlBytesMax = 2048;  // Of one URL, or the name.
 
@@ -28,6 +28,9 @@ struct Member {
   std::vector<std::string> peer_urls, client_urls;  // Sorted.
   bool is_learner = false;
   uint64_t incarnation = 0;  // Random number of its data directory; 0: never started.
+  bool is_read_replica = false;  // A permanent learner that serves clients. The member publishes this itself.
+  // A learner that has not published itself yet may turn out to be a read replica.
+  bool MayBePromotedAutomatically() const { return is_learner && incarnation != 0 && !is_read_replica; }
   friend bool operator==(const Member&, const Member&) = default;
 };
 
@@ -37,7 +40,7 @@ enum class ChangeKind : uint8_t {
   kRemove = 3,      // id
   kPromote = 4,     // id
   kUpdateUrls = 5,  // id, peer_urls
-  kPublish = 6,     // id, name, client_urls, incarnation: what a member says about itself.
+  kPublish = 6,     // id, name, client_urls, incarnation, is_read_replica: what a member says about itself.
 };
 
 struct MemberChange {
@@ -84,6 +87,9 @@ class Membership {
   // etcd's strict reconfiguration check, for the leader before it proposes: a quorum of the voters after
   // the change has started. Errors: NOT_ENOUGH_STARTED_MEMBERS. Presumes Check().
   Outcome CheckStarted(const MemberChange& change) const;
+  // Checks the leader's configured limit, which is not replicated and so cannot be part of Check().
+  // Errors: TOO_MANY_LEARNERS.
+  Outcome CheckLearnerLimit(const MemberChange& change, size_t learners_max) const;
   // Checks again, then changes. Deterministic.
   Outcome Apply(const MemberChange& change);
 

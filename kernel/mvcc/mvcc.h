@@ -125,6 +125,8 @@ class Mvcc {
   // Whether an engine's record is the one that was written at this revision. A revision that a
   // compaction has removed from the index is taken on trust: nobody is given it any more.
   bool IsIntact(Revision revision, std::string_view record) const;
+  // A record as the engine gave it: false if it is lost or malformed. Goes into the cache if it is its key's newest.
+  bool TakeRead(Revision revision, const SharedBytes& record);
 
  private:
   // What is run on the store. Nobody else changes keys.
@@ -144,8 +146,6 @@ class Mvcc {
     if (item.record().has_value() && item.revision() == revision) return item.record();
     return recent_.Find(revision);
   }
-  // A record as the engine gave it: false if it is lost or malformed. Goes into the cache if it is its key's newest.
-  bool TakeRead(Revision revision, const SharedBytes& record);
 
   // ---- changes: BeginWrite(), any number of them, Commit() ----
   // Until Commit() they are above revision(): what reads there sees none of them.

@@ -69,6 +69,7 @@ struct Progress {
   bool is_full = false;          // It wants no entries before it has applied some.
   bool log_read_pending = false;
   uint64_t log_read_begin = 0;
+  uint64_t inherited_need = 0;      // While `match` is unknown: the previous leader's Raft::needed_index().
   uint32_t transfer_ticks_max = 0;  // For which a transfer of leadership to it is waited for.
   Inflights inflights;
 

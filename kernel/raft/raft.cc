@@ -53,6 +53,8 @@ Raft::Raft(const Options& options, InitialState state)
       saved_commit_(state.hard_state.commit) {
   KW_CHECK(term_ >= log_.last_term());
   KW_CHECK(configuration_.IsSorted());
+  log_.ExtendBack(state.stored_terms);
+  log_.SetNeededIndex(log_.first_index());
   forward_round_ = Random(uint64_t{1} << 48) + 1;
   ResetElectionTimer();
   CheckPromise();
@@ -119,6 +121,7 @@ void Raft::BecomeFollower(uint64_t term, NodeId leader) {
     term_ = term;
     vote_ = 0;
   }
+  log_.SetNeededIndex(needed_index());
   const bool was_leader = role_ == Role::kLeader;
   role_ = Role::kFollower;
   SetLeader(leader);

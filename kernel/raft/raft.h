@@ -60,6 +60,9 @@ struct InitialState {
   // The last entry that was durable before the log was damaged and what is left was kept; 0, 0 for none.
   // What this node acknowledged and voted by must not be forgotten: see Raft::IsBehindPromise().
   uint64_t promised_index = 0, promised_term = 0;
+  // The terms of older entries that the log store has retained, up to base_index. The first run begins at the base of the
+  // log store. Empty if there are no such entries.
+  std::vector<TermRun> stored_terms;
 };
 
 // For the log store. Entries may begin below the last one given before: then the tail is replaced.
@@ -205,6 +208,9 @@ class Raft {
   // Removals by entries up to this index are settled, as far as this node knows. A follower hears it with the
   // heartbeats.
   uint64_t settled_index() const;
+  // The first entry that some member may still need from the leader's log, or 0 if there is none. Followers learn it with
+  // each append, so that the next leader has these entries too.
+  uint64_t needed_index() const;
   // Leader: one per other member. Else empty.
   std::vector<PeerProgress> progress() const;
 

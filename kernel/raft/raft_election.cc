@@ -57,7 +57,10 @@ void Raft::BecomeLeader() {
   transferee_ = 0;
   peers_.clear();
   UpdatePeers();
-  for (Progress& peer : peers_) peer.recently_active = peer.was_active = false;
+  for (Progress& peer : peers_) {
+    peer.recently_active = peer.was_active = false;
+    if (log_.needed_index() != 0) peer.inherited_need = std::max(log_.needed_index(), log_.first_index());
+  }
   // Whether an unapplied change is among the entries up to here is not worth a search.
   pending_configuration_index_ = log_.last_index();
   removed_since_index_ = log_.last_index();

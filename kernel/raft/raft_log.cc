@@ -33,6 +33,16 @@ RaftLog::RaftLog(uint64_t base_index, uint64_t base_term, std::vector<Entry>&& e
   Evict();
 }
 
+void RaftLog::ExtendBack(const std::vector<TermRun>& stored_terms) {
+  if (stored_terms.empty() || stored_terms.front().first == base_index_) return;
+  KW_CHECK(stored_terms.back().first <= base_index_ && stored_terms.back().term == base_term_);
+  base_index_ = stored_terms.front().first;
+  base_term_ = stored_terms.front().term;
+  runs_.insert(runs_.begin(), stored_terms.begin(), stored_terms.end());
+  if (runs_.size() > 1 && runs_[1].first == first_index()) runs_.pop_front();
+  runs_.front().first = first_index();
+}
+
 void RaftLog::Index(const Entry& entry) {
   if (entry.term != last_term() || runs_.empty()) runs_.push_back({entry.index, entry.term});
   if (entry.kind == EntryKind::kConfiguration && entry.index > applied_) {

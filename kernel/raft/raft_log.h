@@ -40,6 +40,9 @@ class RaftLog {
   uint64_t commit_index() const { return commit_; }
   uint64_t applied_index() const { return applied_; }
   uint64_t durable_index() const { return durable_; }
+  // The last leader's Raft::needed_index(). After a restart, all entries count as needed until a leader says otherwise.
+  uint64_t needed_index() const { return needed_; }
+  void SetNeededIndex(uint64_t index) { needed_ = index; }
 
   // Of [base_index(), last_index()]; nullopt outside.
   std::optional<uint64_t> TermAt(uint64_t index) const;
@@ -60,6 +63,8 @@ class RaftLog {
     return configurations_.empty() || configurations_.front() > commit_ ? 0 : configurations_.front();
   }
 
+  // Moves the base back over applied entries that only the log store has. See InitialState::stored_terms.
+  void ExtendBack(const std::vector<TermRun>& stored_terms);
   // entry.index == last_index() + 1.
   void Append(Entry entry);
   // Drops entries from `index` on, which is above the commit index.
@@ -85,10 +90,6 @@ class RaftLog {
   static size_t Cost(const std::vector<Entry>& entries);
 
  private:
-  struct TermRun {
-    uint64_t first;
-    uint64_t term;
-  };
   struct Write {
     uint64_t seq;
     uint64_t last;  // Entries up to here are on disk, and still these, once seq is durable.
@@ -106,6 +107,7 @@ class RaftLog {
   uint64_t commit_;
   uint64_t applied_;
   uint64_t durable_;
+  uint64_t needed_ = 0;
   uint64_t untaken_;  // First entry that the log store has not been given.
   std::deque<Write> writes_;
   uint64_t evictable_;          // Up to here applied and durable; counted in evictable_bytes_.

@@ -30,6 +30,17 @@ Progress* Raft::FindPeer(NodeId id) {
   return nullptr;
 }
 
+uint64_t Raft::needed_index() const {
+  if (role_ != Role::kLeader) return log_.needed_index();
+  uint64_t needed = 0;
+  for (const Progress& peer : peers_) {
+    const uint64_t of_peer = peer.match != 0 ? peer.match + 1 : peer.inherited_need;
+    // A member that is behind the log needs a snapshot in any case.
+    if (of_peer >= log_.first_index() && (needed == 0 || of_peer < needed)) needed = of_peer;
+  }
+  return needed;
+}
+
 // ---- follower ----
 
 void Raft::Acknowledge(uint64_t index) {
@@ -48,6 +59,7 @@ bool Raft::IsFull(size_t more) const {
 // Raft paper, figure 2, AppendEntries. Everything up to our commit index is known to be equal.
 void Raft::HandleAppend(Message message) {
   if (!HearLeader(message.from)) return;
+  log_.SetNeededIndex(message.hint);
   if (needs_snapshot_) {
     Message response = NewMessage(MessageKind::kAppendResponse, message.from);
     response.reject = true;
@@ -268,6 +280,7 @@ void Raft::SendAppend(Progress& peer, std::vector<Entry> entries) {
   KW_CHECK(log_term.has_value());
   append.log_term = *log_term;
   append.commit = log_.commit_index();
+  append.hint = needed_index();
   if (entries.empty() && peer.state == ProgressState::kReplicate && !peer.probe_now)
     append.context = kCommitOnly;
   peer.sent_commit = append.commit;

@@ -32,6 +32,12 @@ struct HardState {
   friend bool operator==(const HardState&, const HardState&) = default;
 };
 
+// The entries from `first` up to the next run have this term.
+struct TermRun {
+  uint64_t first;
+  uint64_t term;
+};
+
 // Voters and learners, sorted, disjoint.
 struct Configuration {
   std::vector<NodeId> voters;
@@ -75,7 +81,8 @@ struct Message {
   uint64_t commit = 0;   // Append, Heartbeat: leader's commit index (Heartbeat: bounded by the match).
                          // VoteResponse and PreVoteResponse: what the sender knows to be committed.
   uint64_t hint = 0;     // AppendResponse with reject: where the leader should probe next. Heartbeat: what
-                         // is durable of the leader's own log.
+      // is durable of the leader's own log. Append: the leader's Raft::needed_index(), which
+  // releases before 0.3 send as 0 and ignore.
   uint64_t context = 0;  // Heartbeat and response: read round. ReadIndex and response: caller's number.
                          // Append: kCommitOnly or 0.
   bool reject = false;

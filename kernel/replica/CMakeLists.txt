@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 add_library(keyway_replica STATIC
   checkpointer.cc compaction.cc core_metrics.cc damage.cc digest_marks.cc disk_stall.cc farewells.cc
-  incarnations.cc joining.cc log_lane.cc log_owner.cc log_recovery.cc log_writer.cc meta_table.cc
+  incarnations.cc joining.cc log_lane.cc log_owner.cc log_recovery.cc log_retention.cc log_writer.cc meta_table.cc
   peer_port.cc peer_wire.cc peers.cc rare_metrics.cc recovery.cc restored_state.cc roster.cc scrub.cc
   self.cc settings.cc snapshot.cc snapshot_installer.cc snapshot_sender.cc state_import.cc)
 target_link_libraries(keyway_replica PUBLIC keyway_engine keyway_raft)

@@ -141,7 +141,11 @@ void Checkpointer::MaybeTruncateLog(uint64_t needed) {
   if (parts_.engine->is_volatile()) return;  // The next start has nothing but the log.
   if (!mutant::Is(mutant::kLogReleasedEarly)) first_kept = std::min(first_kept, stored_.index + 1);
   if (needed >= kept_.given_up()) first_kept = std::min(first_kept, needed);
-  if (first_kept < parts_.raft->first_index() + config.steps.log_entries_per_truncation) return;
+  const uint64_t first = parts_.raft->first_index();
+  uint64_t retained = parts_.raft->needed_index();
+  if (needed != UINT64_MAX && (retained == 0 || needed < retained)) retained = std::max(needed, first);
+  first_kept = retention_.ChooseFirstKept(first_kept, retained);
+  if (first_kept < first + (retention_.is_exhausted() ? 1 : config.steps.log_entries_per_truncation)) return;
   parts_.raft->TruncatePrefix(first_kept - 1);
   parts_.log->TruncatePrefix(first_kept);
 }

@@ -5,6 +5,7 @@
 // member needs it.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -16,6 +17,7 @@
 #include "kernel/replica/compaction.h"
 #include "kernel/replica/kept_entries.h"
 #include "kernel/replica/log_lane.h"
+#include "kernel/replica/log_retention.h"
 #include "kernel/replica/self.h"
 #include "kernel/state/state.h"
 
@@ -59,7 +61,8 @@ class Checkpointer {
   void MaybeTruncateLog(uint64_t needed);
 
   // Entries below are not kept for those who need them: they had become more than a snapshot would be.
-  uint64_t given_up() const { return kept_.given_up(); }
+  uint64_t given_up() const { return std::min(kept_.given_up(), retention_.first_retained()); }
+  bool is_retaining_log() const { return retention_.is_active(); }
 
   const Applied& stored() const { return stored_; }
   // Whether the engine has nothing any more of what the last compaction has removed.
@@ -91,6 +94,7 @@ class Checkpointer {
   Applied stored_;  // The engine has everything up to it, durably.
   std::optional<Promise> promised_;
   KeptEntries kept_;
+  LogRetention retention_{parts_.self, parts_.log};
   std::optional<Batch> sealed_;  // Waits for the log.
   bool is_writing_ = false;
   size_t writing_bytes_ = 0;  // Of the batch that is sealed or being written.

@@ -46,7 +46,7 @@ struct StepSizes {
   uint64_t write_reply_bytes_max = kWriteReplyBytesMax;  // Of all its steps.
 };
 
-// How the leader changes the membership and the cluster version.
+// How this member treats the others, and how the leader changes the membership and the cluster version.
 struct MemberPolicy {
   // What the leader does with the members by itself; 0: nothing.
   uint64_t promote_after_ms = 0;  // A learner that has kept up for so long.
@@ -57,6 +57,16 @@ struct MemberPolicy {
   uint64_t finalize_after_ms = 86'400'000;
   // The simulator passes other tables to act as other releases. An empty one is release 0.1.
   std::span<const Feature> features = kFeatures;
+  uint64_t log_retention_bytes =
+      0;                         // The disk budget of the log while a member is unreachable or lags; 0: none.
+  size_t learners_max = 1;       // Read replicas count as learners.
+  bool is_read_replica = false;  // This member wants to remain a learner, and to serve clients as one.
+
+  // Returns whether `own_id`, the member that has this policy, is a read replica now.
+  bool IsReadReplica(const Membership& members, uint64_t own_id) const {
+    const Member* const own = is_read_replica ? members.Find(own_id) : nullptr;
+    return own != nullptr && own->is_learner && members.IsActive(kFeatureReadReplicas);
+  }
 };
 
 struct CoreConfig {

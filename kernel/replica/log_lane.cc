@@ -32,6 +32,14 @@ int32_t ReadEntries(const LogPlugin& log, uint64_t begin, uint64_t end, size_t b
   return code;
 }
 
+bool ReadLogUsage(const LogPlugin& log, uint64_t bytes_max, kw_log_usage* usage) {
+  *usage = {};
+  usage->size = sizeof *usage;
+  kw_error failure{};
+  failure.size = sizeof failure;
+  return log.table->usage != nullptr && log.table->usage(log.plugin, bytes_max, usage, &failure) == KW_OK;
+}
+
 bool LogLane::IsWritten(const LogJob& job) {
   if (job.code != KW_OK && !mutant::Is(mutant::kLogErrorIgnored)) {
     self_->Fail("the log cannot be written: " + job.error, job.reason);

@@ -28,6 +28,9 @@ struct LogPlugin {
 int32_t ReadEntries(const LogPlugin& log, uint64_t begin, uint64_t end, size_t bytes_max,
                     std::vector<raft::Entry>* entries, std::string* error);
 
+// Calls the plugin's usage(). Returns false if the plugin lacks that function, or if it fails. Not on [core].
+bool ReadLogUsage(const LogPlugin& log, uint64_t bytes_max, kw_log_usage* usage);
+
 class LogLane {
  public:
   // All outlive this. There is a `raft` before anything is asked for.
@@ -35,6 +38,7 @@ class LogLane {
       : self_(self), raft_(raft), log_(log), executor_(executor) {}
 
   const LogPlugin& log() const { return log_; }
+  Executor* executor() const { return executor_; }
 
   void Append(raft::Append append);
   void Read(const raft::LogRead& read);

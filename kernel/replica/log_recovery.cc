@@ -176,12 +176,54 @@ bool LogRecovery::DropOld(MetaTable* meta, int32_t code, kw_error* failure, std:
 
 // ---- reading and writing it ------------------------------------------------------------------------------
 
+// Returns nothing if the entry cannot be read.
+std::optional<uint64_t> LogRecovery::ReadTerm(uint64_t index) const {
+  std::vector<raft::Entry> entries;
+  std::string ignored;
+  if (ReadEntries(log_, index, index + 1, 1, &entries, &ignored) != KW_OK || entries.empty())
+    return std::nullopt;
+  return entries.front().term;
+}
+
+// Moves the base of `log` over the entries that were only retained for other members, so that they are not read.
+void LogRecovery::SkipRetained(uint64_t needed, raft::InitialState* log) const {
+  kw_log_usage usage{};
+  if (!ReadLogUsage(log_, 2 * kLogBytesKept, &usage)) return;
+  const uint64_t begin = std::min({usage.first_within, needed, last()});
+  if (begin <= first()) return;
+  if (const std::optional<uint64_t> term = ReadTerm(begin - 1)) {
+    log->base_index = begin - 1;
+    log->base_term = *term;
+  }
+}
+
+// Terms never decrease, so a binary search finds each change. After a failed read the entries count as truncated.
+std::vector<raft::TermRun> LogRecovery::FindStoredTerms(uint64_t end_index, uint64_t end_term) const {
+  std::vector<raft::TermRun> runs = {{first() - 1, base_term()}};
+  while (runs.back().term < end_term) {
+    raft::TermRun next = {end_index, end_term};
+    for (uint64_t low = runs.back().first; low + 1 < next.first;) {
+      const uint64_t middle = low + ((next.first - low) / 2);
+      const std::optional<uint64_t> term = ReadTerm(middle);
+      if (!term.has_value() || *term < runs.back().term || *term > next.term) return {};
+      if (*term == runs.back().term) {
+        low = middle;
+      } else {
+        next = {middle, *term};
+      }
+    }
+    runs.push_back(next);
+  }
+  return runs.back().term == end_term ? runs : std::vector<raft::TermRun>();
+}
+
 bool LogRecovery::Read(uint64_t needed, raft::InitialState* log, std::string* error) const {
   log->base_index = first() - 1;
   log->base_term = base_term();
   std::deque<raft::Entry> kept;
   uint64_t kept_bytes = 0;
-  for (uint64_t next = first(); next <= last();) {
+  SkipRetained(needed, log);
+  for (uint64_t next = log->base_index + 1; next <= last();) {
     std::vector<raft::Entry> entries;
     const int32_t code = ReadEntries(log_, next, last() + 1, kReadBytes, &entries, error);
     if (code != KW_OK) {
@@ -204,6 +246,7 @@ bool LogRecovery::Read(uint64_t needed, raft::InitialState* log, std::string* er
     }
   }
   log->entries.assign(std::make_move_iterator(kept.begin()), std::make_move_iterator(kept.end()));
+  if (log->base_index >= first()) log->stored_terms = FindStoredTerms(log->base_index, log->base_term);
   return true;
 }
 

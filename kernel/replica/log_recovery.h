@@ -10,6 +10,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -33,7 +34,7 @@ class LogRecovery {
   // What is left of one that nothing depends on any more. Adds to `notes` what is lost.
   [[nodiscard]] bool OpenRest(const Applied& applied, std::vector<std::string>* notes, std::string* error);
   // The entries, and what lies before them. Of those before `needed`, which the engine has, only the last
-  // kLogBytesKept: the log may be as long as the store is big.
+  // kLogBytesKept: the log may be gigabytes long. Of the entries before those, only the terms are determined.
   [[nodiscard]] bool Read(uint64_t needed, raft::InitialState* log, std::string* error) const;
   // Empties it, behind this entry.
   [[nodiscard]] bool Reset(uint64_t index, uint64_t term, std::string* error);
@@ -55,6 +56,9 @@ class LogRecovery {
   uint64_t base_term() const { return bounds_.base_term; }  // Of the entry before the first.
 
  private:
+  std::optional<uint64_t> ReadTerm(uint64_t index) const;
+  void SkipRetained(uint64_t needed, raft::InitialState* log) const;
+  std::vector<raft::TermRun> FindStoredTerms(uint64_t end_index, uint64_t end_term) const;
   bool Salvage(MetaTable* meta, const std::string& damage, std::string* error);
   bool KeepPromise(const Promise& promise, MetaTable* meta, std::string* error);
   bool DropOld(MetaTable* meta, int32_t code, kw_error* failure, std::string* error);

@@ -24,13 +24,13 @@ std::string PeerPort::Frame(FrameKind kind, uint64_t to) const {
   return head;
 }
 
-void PeerPort::Send(uint64_t to, uint32_t lane, std::string_view head, std::string_view body) const {
+bool PeerPort::Send(uint64_t to, uint32_t lane, std::string_view head, std::string_view body) const {
   kw_frame frame{};
   frame.peer = to;
   frame.lane = lane;
   frame.head = ToSlice(head);
   frame.body = ToSlice(body);
-  transport_->send(plugin_, &frame, 1);
+  return transport_->send(plugin_, &frame, 1) == 1;
 }
 
 void PeerPort::Send(raft::Message message) {

@@ -26,8 +26,8 @@ class PeerPort {
   // The begin of a frame: the header, to which the caller appends the body.
   std::string Frame(FrameKind kind, uint64_t to) const;
   // `lane` is one of KW_LANE_. Frames may be lost: whoever needs an answer sends again. The bytes are taken
-  // or copied before this returns.
-  void Send(uint64_t to, uint32_t lane, std::string_view head, std::string_view body = {}) const;
+  // or copied before this returns. Returns false if the transport's buffer is full.
+  bool Send(uint64_t to, uint32_t lane, std::string_view head, std::string_view body = {}) const;
   // A window that opens has room for megabytes, which are copied twice here. So appends wait, in order, once this turn
   // has sent its share. To Raft that is a slower network; they are as many as its windows hold.
   void Send(raft::Message message);

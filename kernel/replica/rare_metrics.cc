@@ -27,6 +27,18 @@ uint64_t* SnapshotsInProgress(MetricsRegistry* registry, RareMetrics::Way way, u
 
 }  // namespace
 
+void RareMetrics::SetLogRetained(uint64_t bytes) const {
+  Set(registry_->Gauge("keyway_log_retained_bytes",
+                       "Disk space of the Raft log while it is retained for an unreachable or lagging "
+                       "member, otherwise 0."),
+      static_cast<int64_t>(bytes));
+}
+
+void RareMetrics::SetReadReplica(bool is_read_replica) const {
+  Set(registry_->Gauge("keyway_is_read_replica", "1 if this member is a read replica."),
+      is_read_replica ? 1 : 0);
+}
+
 void RareMetrics::SetLogFirst(uint64_t index) const {
   Set(registry_->Gauge("keyway_log_first_index",
                        "Index of the first entry in the log on disk. A member that needs earlier entries "

@@ -351,10 +351,11 @@ bool Recovery::FitLog(std::string* error) {
     return false;
   }
   if (!is_behind) {
-    if (!log_.Read(state_->is_partial ? 0 : stored.index, &log, error)) return false;
+    // A partial state applies nothing before its snapshot, which is at least as new as the commit index.
+    if (!log_.Read(state_->is_partial ? log.hard_state.commit : stored.index, &log, error)) return false;
     uint64_t term = stored.term;
     if (stored.index == base) term = log_.base_term();
-    if (stored.index > base) term = log.entries[stored.index - log.base_index - 1].term;
+    if (stored.index > log.base_index) term = log.entries[stored.index - log.base_index - 1].term;
     is_behind = !state_->is_partial && stored.index > 0 && term != stored.term;
   }
   if (is_behind && !out_.meta.is_log_reset) {
@@ -365,6 +366,7 @@ bool Recovery::FitLog(std::string* error) {
   }
   if (is_behind) {  // A snapshot was installed and the log not yet reset to it.
     log.entries.clear();
+    log.stored_terms.clear();
     if (!log_.Reset(stored.index, stored.term, error)) return false;
     log.hard_state.commit = stored.index;
     log.base_index = log_.first() - 1;

@@ -20,7 +20,8 @@ void SnapshotReader::CloseCursor() {
 void SnapshotReader::Rewind() {
   CloseCursor();
   table_ = 0;
-  items_.clear();
+  pairs_.clear();
+  next_pair_ = 0;
 }
 
 bool SnapshotReader::Open() {
@@ -66,20 +67,18 @@ bool SnapshotReader::Fill() {
   kw_error failure{};
   failure.size = sizeof failure;
   constexpr size_t kTables = std::size(kReplicatedTables);
-  while (items_.empty() && table_ < kTables) {
+  while (next_pair_ == pairs_.size() && table_ < kTables) {
     if (cursor_ == nullptr && !OpenCursor(kReplicatedTables[table_])) return false;
     constexpr size_t kPairs = 64;
-    kw_kv_pair pairs[kPairs];
+    pairs_.resize(kPairs);
+    next_pair_ = 0;
     size_t count = 0;
-    if (store_.table->cursor_next(store_.plugin, cursor_, pairs, kPairs, &count, &failure) != KW_OK) {
+    const int32_t code =
+        store_.table->cursor_next(store_.plugin, cursor_, pairs_.data(), kPairs, &count, &failure);
+    pairs_.resize(code == KW_OK ? count : 0);
+    if (code != KW_OK) {
       error_ = failure.text;
       return false;
-    }
-    for (size_t i = 0; i < count; ++i) {
-      std::string& item = items_.emplace_back();
-      item.push_back(static_cast<char>(kReplicatedTables[table_]));
-      PutBytes(&item, ToView(pairs[i].key));
-      PutBytes(&item, ToView(pairs[i].value));
     }
     if (count == 0) {
       CloseCursor();
@@ -92,13 +91,15 @@ bool SnapshotReader::Fill() {
 bool SnapshotReader::Next(std::string* items, bool* last) {
   items->reserve(chunk_bytes_ + chunk_bytes_ / 8);  // Growing costs a copy each time.
   while (items->size() < chunk_bytes_) {
-    if (items_.empty() && !Fill()) return false;
-    if (items_.empty()) {
+    if (next_pair_ == pairs_.size() && !Fill()) return false;
+    if (pairs_.empty()) {
       *last = true;
       return true;
     }
-    items->append(items_.front());
-    items_.pop_front();
+    const kw_kv_pair& pair = pairs_[next_pair_++];
+    items->push_back(static_cast<char>(kReplicatedTables[table_]));
+    PutBytes(items, ToView(pair.key));
+    PutBytes(items, ToView(pair.value));
   }
   *last = false;
   return true;

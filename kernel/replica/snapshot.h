@@ -9,13 +9,13 @@
 // `applied` (store_format.h) names the point of the log that the snapshot stands for, and its cluster version, which is
 // the version of the stream. The fields up to the items stay the same in all versions. Tables come in
 // the order leases, members, revisions; keys ascend. The receiver writes each chunk and acknowledges
-// it, and only kSnapshotChunksInflight are on their way: a slow receiver slows the sender. Those are kept
+// it, and only a window of chunks is on its way: a slow receiver slows the sender. Those are kept
 // until they are acknowledged, and sent again after a lost connection: the transfer resumes.
 #pragma once
 
 #include <cstdint>
-#include <deque>
 #include <string>
+#include <vector>
 
 #include "kernel/base/coding.h"
 #include "kernel/engine/store_plugin.h"
@@ -63,7 +63,8 @@ class SnapshotReader {
   kw_kv_view* view_ = nullptr;
   kw_kv_cursor* cursor_ = nullptr;
   size_t table_ = 0;               // Of kReplicatedTables.
-  std::deque<std::string> items_;  // Read, not yet in a chunk.
+  std::vector<kw_kv_pair> pairs_;  // From the cursor's last call, and valid until its next one.
+  size_t next_pair_ = 0;           // The first of them that is not in a chunk yet.
   Applied applied_;
   std::string error_;
 };

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "kernel/base/limits.h"
 #include "kernel/base/mutant.h"
 #include "keyway/crc32c.h"
 
@@ -11,6 +12,7 @@ namespace keyway::core {
 namespace {
 
 constexpr size_t kItemsPerTurn = 1000;  // Some 2 us each.
+constexpr size_t kInstallBatchBytes = 8u << 20;  // The engine expects no more in one call.
 
 }  // namespace
 
@@ -44,7 +46,7 @@ void SnapshotInstaller::OnChunk(const FrameHeader& header, Reader* reader) {
   if (!install_.has_value()) Begin(header.from, chunk->applied);
   ++install_->next_chunk;
   install_->last_ms = parts_.self->now_ms();
-  install_->taking.push_back({chunk->number, chunk->is_last, std::string(chunk->items)});
+  install_->taking.push_back({chunk->number, chunk->is_last, SharedBytes::Copy(chunk->items)});
 }
 
 // Whether it is the chunk that is to come now. If not, the sender is told what it has to know.
@@ -126,21 +128,23 @@ bool SnapshotInstaller::TakeSome() {
 
 bool SnapshotInstaller::TakeOfFirst(size_t* items_left) {
   Taking& chunk = install_->taking.front();
-  Reader rest(std::string_view(chunk.items).substr(chunk.done));
+  Reader rest(chunk.items.view().substr(chunk.done));
   for (; *items_left != 0 && !rest.empty(); --*items_left) {
-    if (!TakeItem(&rest)) return false;
+    if (!TakeItem(chunk.items, &rest)) return false;
   }
   chunk.done = chunk.items.size() - rest.remaining();
   if (!rest.empty()) return true;
   if (chunk.is_last && !IsSound()) return false;
   install_->taken = chunk.number + 1;
   // What comes during a write shares the next one: with a flush for each chunk a slow disk never caught up with the log.
-  if (writes_ == 0 || chunk.is_last) Write(chunk.is_last);
+  const StoreBatch& batch = parts_.state->changes;
+  const bool is_full = batch.bytes() >= kInstallBatchBytes || batch.size() >= kStoreCallOps / 2;
+  if (writes_ == 0 || is_full || chunk.is_last) Write(chunk.is_last);
   install_->taking.pop_front();
   return true;
 }
 
-bool SnapshotInstaller::TakeItem(Reader* reader) {
+bool SnapshotInstaller::TakeItem(const SharedBytes& items, Reader* reader) {
   const uint32_t table = reader->Byte();
   const std::string_view key = reader->Bytes();
   const std::string_view value = reader->Bytes();
@@ -148,7 +152,7 @@ bool SnapshotInstaller::TakeItem(Reader* reader) {
       !parts_.state->Restore(table, key, value, &install_->membership, &install_->users)) {
     return false;
   }
-  parts_.state->changes.Put(table, key, SharedBytes::Copy(value));
+  parts_.state->changes.PutPart(table, key, items, value);
   return true;
 }
 

@@ -63,7 +63,7 @@ class SnapshotInstaller {
   struct Taking {
     uint64_t number = 0;
     bool is_last = false;
-    std::string items;
+    SharedBytes items;  // The engine's batch points into them.
     size_t done = 0;  // Bytes of them.
   };
   struct Install {
@@ -82,7 +82,7 @@ class SnapshotInstaller {
   void Begin(uint64_t from, const Applied& applied);
   bool TakeSome();
   bool TakeOfFirst(size_t* items_left);
-  bool TakeItem(Reader* reader);
+  bool TakeItem(const SharedBytes& items, Reader* reader);
   void Write(bool is_last);
   bool IsSound();
   void OnWritten(uint64_t chunk, bool is_last);

@@ -9,6 +9,12 @@
 #include "keyway/crc32c.h"
 
 namespace keyway::core {
+namespace {
+
+constexpr size_t kChunksPerRead = 4;  // One turn of the core copies them to the transport.
+constexpr uint64_t kWindowPeriodMs = 1000;
+
+}  // namespace
 
 void SnapshotSender::Start(uint64_t peer) {
   if (transfers_.contains(peer)) return;
@@ -26,21 +32,27 @@ void SnapshotSender::Start(uint64_t peer) {
 
 void SnapshotSender::Pump(uint64_t peer, Transfer* transfer) {
   const uint64_t inflight = transfer->next_chunk - transfer->acknowledged;
-  if (transfer->is_reading || transfer->is_done || inflight >= kSnapshotChunksInflight) return;
+  if (transfer->is_reading || transfer->is_done || inflight >= transfer->window()) return;
   transfer->is_reading = true;
+  const size_t count = std::min<size_t>(transfer->window() - inflight, kChunksPerRead);
   engine_->Read<Work>(
       Lane::kScan,
-      [reader = transfer->reader, is_first = transfer->next_chunk == 0](Work* work) {
-        work->is_ok = (!is_first || reader->Open()) && reader->Next(&work->items, &work->is_last);
+      [reader = transfer->reader, is_first = transfer->next_chunk == 0, count](Work* work) {
+        work->is_ok = !is_first || reader->Open();
+        while (work->is_ok && !work->is_last && work->chunks.size() < count) {
+          ReadChunk& chunk = work->chunks.emplace_back();
+          work->is_ok = reader->Next(&chunk.items, &work->is_last);
+          chunk.crc32c = kw_crc32c(0, chunk.items.data(), chunk.items.size());
+        }
       },
       [this, peer, id = transfer->id](Work* work) {
         const auto at = transfers_.find(peer);
         if (!self_->failed() && at != transfers_.end() && at->second.id == id)
-          SendChunk(peer, &at->second, work);
+          OnRead(peer, &at->second, work);
       });
 }
 
-void SnapshotSender::SendChunk(uint64_t peer, Transfer* transfer, Work* work) {
+void SnapshotSender::OnRead(uint64_t peer, Transfer* transfer, Work* work) {
   transfer->is_reading = false;
   if (!work->is_ok) {
     Log(self_->logger, KW_LOG_WARN, "snapshot_send_failed",
@@ -54,19 +66,29 @@ void SnapshotSender::SendChunk(uint64_t peer, Transfer* transfer, Work* work) {
       transfer->applied.term = *raft_->TermAt(raft_->applied_index());
     }
   }
-  std::string head = port_->Frame(FrameKind::kSnapshotChunk, peer);
-  PutFixed64(&head, transfer->term);
-  PutFixed64(&head, transfer->next_chunk++);
-  head.push_back(work->is_last ? 1 : 0);
-  PutBytes(&head, EncodeApplied(transfer->applied));
-  PutFixed32(&head, kw_crc32c(0, work->items.data(), work->items.size()));
+  for (ReadChunk& chunk : work->chunks) {
+    std::string head = port_->Frame(FrameKind::kSnapshotChunk, peer);
+    PutFixed64(&head, transfer->term);
+    PutFixed64(&head, transfer->next_chunk++);
+    head.push_back(work->is_last && &chunk == &work->chunks.back() ? 1 : 0);
+    PutBytes(&head, EncodeApplied(transfer->applied));
+    PutFixed32(&head, chunk.crc32c);
+    transfer->unacknowledged.push_back({std::move(head), std::move(chunk.items)});
+  }
   transfer->is_done = work->is_last;
   if (transfer->is_done) transfer->reader.reset();
   transfer->progress_ms = self_->now_ms();
-  transfer->unacknowledged.push_back({std::move(head), std::move(work->items)});
-  const Chunk& chunk = transfer->unacknowledged.back();
-  port_->Send(peer, KW_LANE_BULK, chunk.head, chunk.items);
   Pump(peer, transfer);
+  SendChunks(peer, transfer);
+}
+
+// Chunks that do not fit the transport's buffer follow with the next acknowledgement or tick.
+void SnapshotSender::SendChunks(uint64_t peer, Transfer* transfer) {
+  const size_t end = std::min(transfer->unacknowledged.size(), transfer->window());
+  for (; transfer->sent < end; ++transfer->sent) {
+    const Chunk& chunk = transfer->unacknowledged[transfer->sent];
+    if (!port_->Send(peer, KW_LANE_BULK, chunk.head, chunk.items)) return;
+  }
 }
 
 bool SnapshotSender::OnAck(const FrameHeader& header, Reader* reader) {
@@ -88,8 +110,11 @@ bool SnapshotSender::OnAck(const FrameHeader& header, Reader* reader) {
   }
   for (; transfer.acknowledged <= chunk && !transfer.unacknowledged.empty(); ++transfer.acknowledged) {
     transfer.unacknowledged.pop_front();
+    transfer.sent -= std::min<size_t>(transfer.sent, 1);
+    transfer.recent_acks_ms.push_back(self_->now_ms());
   }
   transfer.NoteProgress(self_->now_ms());
+  SendChunks(header.from, &transfer);
   Pump(header.from, &transfer);
   return false;
 }
@@ -98,21 +123,25 @@ void SnapshotSender::Resend(uint64_t peer) {
   const auto at = transfers_.find(peer);
   if (at == transfers_.end()) return;
   at->second.resent_ms = self_->now_ms();
-  for (const Chunk& chunk : at->second.unacknowledged) {
-    port_->Send(peer, KW_LANE_BULK, chunk.head, chunk.items);
-  }
+  at->second.sent = 0;
+  at->second.recent_acks_ms.clear();
+  SendChunks(peer, &at->second);
 }
 
 void SnapshotSender::Tick() {
   const uint64_t now_ms = self_->now_ms();
   std::vector<uint64_t> stalled;
   for (auto& [peer, transfer] : transfers_) {
+    std::deque<uint64_t>& acks_ms = transfer.recent_acks_ms;
+    while (!acks_ms.empty() && acks_ms.front() + kWindowPeriodMs < now_ms) acks_ms.pop_front();
     if (transfer.IsStalled(now_ms)) {
       stalled.push_back(peer);
     } else if (transfer.IsResendDue(now_ms)) {
       // It may only be slow, and gets slower by this. But one that is writing must be asked in time to say so.
       transfer.patience_ms = std::min(2 * transfer.patience_ms, kSnapshotStallMs / 2);
       Resend(peer);
+    } else {
+      SendChunks(peer, &transfer);
     }
   }
   for (uint64_t peer : stalled) End(peer, 0);

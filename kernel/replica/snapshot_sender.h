@@ -9,7 +9,9 @@
 #include <map>
 #include <memory>
 #include <string>
+#include <vector>
 
+#include "kernel/base/limits.h"
 #include "kernel/engine/engine.h"
 #include "kernel/raft/raft.h"
 #include "kernel/replica/peer_port.h"
@@ -55,6 +57,11 @@ class SnapshotSender {
       patience_ms = std::clamp(4 * (now_ms - progress_ms), kSnapshotResendMinMs, kSnapshotResendMaxMs);
       progress_ms = now_ms;
     }
+    // The window holds twice what the receiver has acknowledged within the last second. It doubles with each round trip until
+    // the disk or the link is the limit, and a slow link never has to carry much again.
+    size_t window() const {
+      return std::clamp(2 * recent_acks_ms.size(), kSnapshotChunksInflight, kSnapshotChunksInflightMax);
+    }
 
     uint64_t begun_ns = 0;
     uint64_t term = 0;  // Of this leadership: a later one is not ours to claim.
@@ -64,17 +71,24 @@ class SnapshotSender {
     bool is_reading = false;                    // A job has the reader.
     bool is_done = false;                       // The last chunk was sent.
     uint64_t next_chunk = 0, acknowledged = 0;  // Chunks below are acknowledged.
-    std::deque<Chunk> unacknowledged;  // From chunk `acknowledged` on; at most kSnapshotChunksInflight.
+    std::deque<Chunk> unacknowledged;           // From chunk `acknowledged` on; at most a window.
+    size_t sent = 0;                            // So many of them were taken by the transport.
+    std::deque<uint64_t> recent_acks_ms;        // When the last chunks were acknowledged.
     uint64_t progress_ms = 0, resent_ms = 0, patience_ms = kSnapshotResendMaxMs;
   };
-  struct Work {  // Of one job.
+  struct ReadChunk {
     std::string items;
+    uint32_t crc32c = 0;
+  };
+  struct Work {  // Of one job.
+    std::vector<ReadChunk> chunks;
     bool is_last = false, is_ok = false;
   };
 
-  // Reads the next chunk, if the receiver is to have more.
+  // Reads the next chunks, if the receiver is to have more.
   void Pump(uint64_t peer, Transfer* transfer);
-  void SendChunk(uint64_t peer, Transfer* transfer, Work* work);
+  void OnRead(uint64_t peer, Transfer* transfer, Work* work);
+  void SendChunks(uint64_t peer, Transfer* transfer);
   void End(uint64_t peer, uint64_t index);
 
   const Self* const self_;

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 add_library(keyway_service STATIC
-  admission.cc alarms.cc answer.cc applier.cc auto_compaction.cc autopilot.cc commands.cc forwarded.cc
+  admission.cc alarms.cc answer.cc applier.cc apply_read_ahead.cc auto_compaction.cc autopilot.cc commands.cc forwarded.cc
   etcd_hash.cc hashes.cc intake.cc lease_requests.cc maintenance.cc member_changes.cc observers.cc own_proposals.cc
   proposals.cc read_queue.cc reads.cc service.cc service_metrics.cc snapshot_chunk.cc snapshots.cc
   cluster_upgrade.cc touches.cc trails.cc user_requests.cc verbs.cc watches.cc)

@@ -8,6 +8,7 @@
 #include "kernel/base/limits.h"
 #include "kernel/base/mutant.h"
 #include "kernel/service/alarms.h"
+#include "kernel/service/apply_read_ahead.h"
 #include "kernel/service/commands.h"
 #include "kernel/service/read_records.h"
 
@@ -123,6 +124,7 @@ bool Applier::NextProposal() {
   at_->proposal_bytes = remaining - at_->reader.remaining();
   if (at_->has_proposal) {
     if (at_->prefetched != 0) --at_->prefetched;
+    if (read_ahead_left_ != 0) --read_ahead_left_;
     if (at_->prefetched == 0) PrefetchKeys();
     at_->answer = parts_.proposals->Take(at_->proposal.source);
     if (at_->answer) {
@@ -220,9 +222,26 @@ void Applier::CountKeys() const {
 // The run goes on when the records are there. Without one of them nobody knows what the others do.
 void Applier::ReadMissing() {
   at_->is_blocked = true;
-  ReadRecords(parts_.engine, parts_.damage, Lane::kApply, at_->run->missing(),
-              [this, epoch = parts_.state->epoch](std::vector<SharedBytes> records) {
+  std::vector<mvcc::Revision> revisions = at_->run->missing();
+  std::vector<mvcc::Revision> ahead;
+  if (read_ahead_left_ == 0) {
+    UpcomingReads upcoming = FindUpcomingReads(*parts_.state->mvcc, *parts_.raft, at_->reader);
+    read_ahead_left_ = upcoming.proposals + 1;
+    ahead = std::move(upcoming.revisions);
+    revisions.insert(revisions.end(), ahead.begin(), ahead.end());
+  }
+  ReadRecords(parts_.engine, parts_.damage, Lane::kApply, std::move(revisions),
+              [this, ahead, epoch = parts_.state->epoch](std::vector<SharedBytes> records) {
                 if (parts_.self->failed() || epoch != parts_.state->epoch) return;
+                const size_t needed = std::min(records.size(), at_->run->missing().size());
+                const auto is_there = [](const SharedBytes& record) { return record.has_value(); };
+                // One damaged record may fail the whole read, so it is repeated without the others.
+                if (!ahead.empty() && !std::ranges::all_of(records, is_there)) return ReadMissing();
+                for (size_t i = needed; i < records.size(); ++i) {
+                  (void)parts_.state->mvcc->TakeRead(ahead[i - needed], records[i]);
+                }
+                if (records.size() < needed + ahead.size()) read_ahead_left_ = 0;  // They were large.
+                records.resize(needed);
                 for (size_t i = 0; i < records.size(); ++i) {
                   if (!records[i].has_value()) return parts_.damage->OnMissing(at_->run->missing()[i].main);
                 }

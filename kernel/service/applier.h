@@ -128,6 +128,7 @@ class Applier {
   const std::function<void(const raft::Entry&)> on_applied_;
   std::optional<Place> at_;
   size_t keys_left_ = 0;          // In this turn.
+  size_t read_ahead_left_ = 0;    // Of the next proposals, those whose records were read ahead.
   std::vector<Answer> physical_;  // For compactions of which the engine has still to hear.
 };
 

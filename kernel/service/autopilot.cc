@@ -68,7 +68,8 @@ std::vector<MemberWatch::Step> MemberWatch::OnTick(const Look& look) {
   std::vector<Step> due;
   for (const Other& other : look.others) {
     const bool is_steady = rules_.promote_ticks != 0 && seen_[other.id].steady_ticks >= rules_.promote_ticks;
-    if (other.is_learner && is_steady) due.push_back({ChangeKind::kPromote, other.id, {}});
+    if (other.is_learner && other.may_be_promoted && is_steady)
+      due.push_back({ChangeKind::kPromote, other.id, {}});
   }
   for (const Other& other : look.others) {
     const bool is_gone = rules_.remove_ticks != 0 && seen_[other.id].away_ticks >= rules_.remove_ticks;
@@ -99,7 +100,8 @@ MemberWatch::Look Autopilot::Look() const {
                            .is_learner = peer.is_learner,
                            .has_started = member != nullptr && member->incarnation != 0,
                            .is_there = peer.recently_active,
-                           .is_sound = !parts_.peers->damaged().contains(peer.id)});
+                           .is_sound = !parts_.peers->damaged().contains(peer.id),
+                           .may_be_promoted = member != nullptr && member->MayBePromotedAutomatically()});
   }
   return look;
 }

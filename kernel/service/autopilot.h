@@ -46,6 +46,7 @@ class MemberWatch {
     bool has_started = true;  // Ever. One that has not is awaited, not away.
     bool is_there = true;     // It was heard of lately.
     bool is_sound = true;     // Its state is not known to be damaged.
+    bool may_be_promoted = true;  // See Member::MayBePromotedAutomatically().
   };
   struct Look {
     uint64_t term = 0;  // In which this member leads; 0: it does not.

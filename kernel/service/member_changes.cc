@@ -44,6 +44,7 @@ Outcome MemberChanges::Propose(std::string_view proposal) {
 Outcome MemberChanges::Check(const MemberChange& change, bool is_strict) const {
   const Membership& members = parts_.state->members;
   Outcome outcome = members.Check(change);
+  if (outcome.ok()) outcome = members.CheckLearnerLimit(change, parts_.self->config.policy.learners_max);
   if (outcome.ok() && change.NamesPeerUrls()) outcome = parts_.port->CheckUrls(change.member.peer_urls);
   if (!outcome.ok() || !change.Reconfigures()) return outcome;
   if (is_strict) outcome = members.CheckStarted(change);

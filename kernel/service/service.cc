@@ -103,8 +103,10 @@ Outcome Service::CheckDoor(const kw_request& request, const Verb& verb) const {
   if (requests.size() + intake.size() > kRequestsWaitingMax) return Failure(KW_DETAIL_TOO_MANY_REQUESTS);
   if (parts_.raft == nullptr) return Failure(KW_DETAIL_NO_LEADER);
   const bool is_for_learners = verb.is_for_learners && (request.flags & KW_REQ_SERIALIZABLE) != 0;
-  if (!parts_.raft->IsVoter() && !is_for_learners) return Failure(KW_DETAIL_NOT_SUPPORTED_FOR_LEARNER);
-  return {};
+  if (parts_.raft->IsVoter() || is_for_learners) return {};
+  const Self& self = *parts_.self;
+  if (self.config.policy.IsReadReplica(parts_.state->members, self.identity.member_id)) return {};
+  return Failure(KW_DETAIL_NOT_SUPPORTED_FOR_LEARNER);
 }
 
 void Service::Start(const Verb& verb, Answer&& answer) {

@@ -27,6 +27,13 @@ class StoreBatch {
   void Put(uint32_t table, std::string_view key, SharedBytes value) {
     Add(&ops_, KW_KV_PUT, table, key, std::move(value));
   }
+  // As Put(), without a copy, for a `value` that lies within `owner`.
+  void PutPart(uint32_t table, std::string_view key, const SharedBytes& owner, std::string_view value) {
+    if (owners_.empty() || owners_.back().data() != owner.data()) owners_.push_back(owner);
+    Add(&ops_, KW_KV_PUT, table, key, {});
+    ops_.back().part = value;
+    bytes_ += value.size();
+  }
   void Delete(uint32_t table, std::string_view key) { Add(&ops_, KW_KV_DELETE, table, key, {}); }
   // Everything in the table.
   void Clear(uint32_t table) { Add(&ops_, KW_KV_DELETE_RANGE, table, std::string_view("\0", 1), {}); }
@@ -83,9 +90,12 @@ class StoreBatch {
     uint8_t kind = 0, table = 0, key_bytes = 0;
     char key[kKeyBytesMax];
     SharedBytes value;
+    std::string_view part;  // Instead of `value`: see PutPart().
     kw_kv_op ToAbi() const {
       return {kind, table, ToSlice({key, key_bytes}),
-              kind == KW_KV_DELETE_RANGE ? kw_slice{} : value.slice()};
+              kind == KW_KV_DELETE_RANGE ? kw_slice{}
+              : value.has_value()        ? value.slice()
+                                         : ToSlice(part)};
     }
   };
   void Add(std::deque<Op>* ops, uint32_t kind, uint32_t table, std::string_view key, SharedBytes value) {
@@ -102,6 +112,7 @@ class StoreBatch {
   std::deque<Op> records_;  // A vector would be copied as it grows, a million of them in one turn.
   std::vector<mvcc::Revision> deleted_;
   std::deque<Op> ops_;
+  std::vector<SharedBytes> owners_;
   size_t bytes_ = 0;
 };
 

@@ -47,7 +47,13 @@ struct Server {
 
   uint64_t leader_id() const { return __atomic_load_n(&state->leader_id, __ATOMIC_RELAXED); }
   uint64_t leader_lost_ns() const { return __atomic_load_n(&state->leader_lost_ns, __ATOMIC_RELAXED); }
-  bool is_learner() const { return __atomic_load_n(&state->is_learner, __ATOMIC_RELAXED) != 0; }
+  // Returns whether this member is a learner that refuses most RPCs, as etcd's learners do. A read replica is not.
+  bool is_learner() const {
+    if (__atomic_load_n(&state->is_learner, __ATOMIC_RELAXED) == 0) return false;
+    const bool is_known =
+        state->size >= offsetof(kw_node_state, is_read_replica) + sizeof(state->is_read_replica);
+    return !is_known || __atomic_load_n(&state->is_read_replica, __ATOMIC_RELAXED) == 0;
+  }
   bool is_corrupt() const {
     const bool is_known = state->size >= offsetof(kw_node_state, corrupt) + sizeof(state->corrupt);
     return is_known && __atomic_load_n(&state->corrupt, __ATOMIC_RELAXED) != 0;

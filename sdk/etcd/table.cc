@@ -195,7 +195,7 @@ constexpr Flag kFlags[] = {
      100, 86'400'000, kZeroIsDefault},
     {"bootstrap-defrag-threshold-megabytes", kNumber, "0", kNothing,
      "the space of deleted keys is reused automatically"},
-    {"max-learners", kSigned, "1", kNothing, "a cluster has at most one learner"},
+    {"max-learners", kSigned, "1", kOption, "cluster.learners_max", "", 0, 64},
     {"downgrade-check-time", kDuration, "5s", kNothing, "members learn of a downgrade immediately"},
     // Unsafe.
     {"force-new-cluster", kBool, "false", kOption, "cluster.force_new_cluster"},
