@@ -234,7 +234,7 @@ void Account::Start(Call* call) {
   places_.Add(call->places);
   scans_ += call->is_scan ? 1 : 0;
   answers_.Add(call->answer_bytes);
-  if (call->answer_bytes > kSmallResponseBytesMax) headroom_base_ = answers_.held();
+  if (call->answer_bytes > kSmallResponseBytesMax) SetHeadroomBase(answers_.held());
   // One record is there at once, or it is not.
   SetReplyMax(&call->request, call->answer_size == Size::kManyKeys ? call->answer_bytes : 0);
   call->is_submitted = true;
@@ -306,7 +306,7 @@ bool Account::Accept(Call* call) {
   // So has a large read, or the small responses in the headroom could make it start over for ever.
   const bool is_large = bytes > kSmallResponseBytesMax;
   if (MayHold(bytes) || ((is_large || !IsRepeatable(*call)) && bytes <= expected + kOneKeyBytesMin)) {
-    if (is_large) headroom_base_ = answers_.held() + bytes;
+    if (is_large) SetHeadroomBase(answers_.held() + bytes);
     return true;
   }
   call->reply->release(call->reply);
@@ -351,7 +351,10 @@ void Account::Settle(Call* call) {
 void Account::Learn(Size size, size_t bytes) {
   const size_t least = size == Size::kOneKey ? kOneKeyBytesMin : kManyKeysBytesMin;
   size_t& expected = expected_bytes_[static_cast<size_t>(size)];
-  expected = std::max({bytes, expected / 2, least});
+  // The next page of a list is about as long. With no margin, every other page would be given up and read again.
+  const size_t with_margin =
+      bytes > kSmallResponseBytesMax ? std::min(bytes + bytes / 8, kAnswerBytesMax) : bytes;
+  expected = std::max({with_margin, expected / 2, least});
 }
 
 }  // namespace keyway::api_etcd

@@ -77,7 +77,6 @@ class Account {
  private:
   using Size = AnswerSize;
   static constexpr size_t kSizeCount = 3;
-  static constexpr size_t kSmallResponseBytesMax = 2 << 20;
   // Calls that wait for memory or for a slot in the kernel, oldest first.
   struct WaitQueue {
     Call* first = nullptr;
@@ -97,7 +96,11 @@ class Account {
   // Returns whether a small response fits above the large ones that the connection holds.
   bool HasHeadroom() const;
   // Follows the held bytes down, so that the headroom never adds up with memory that was given back.
-  void LowerHeadroomBase() { headroom_base_ = std::min(headroom_base_, answers_.held()); }
+  void LowerHeadroomBase() { SetHeadroomBase(std::min(headroom_base_, answers_.held())); }
+  void SetHeadroomBase(size_t bytes) {
+    headroom_base_ = bytes;
+    answers_.SetLarge(bytes > kSmallResponseBytesMax ? bytes : 0);
+  }
   WaitQueue& QueueOf(const Call& call) {
     return call.answer_bytes <= kSmallResponseBytesMax ? waiting_small_ : waiting_large_;
   }

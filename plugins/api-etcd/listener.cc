@@ -131,6 +131,10 @@ void Listener::OnEvents(uint32_t) {
       const int idle_s = 60;
       const int interval_s = 20;
       setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+      // HTTP/2 can interleave only the bytes that are not in the socket yet. Without this bound, a small response would
+      // wait behind megabytes of a large one on the same connection.
+      const int unsent_bytes_max = kOutputBytesSoft;
+      setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent_bytes_max, sizeof unsent_bytes_max);
       setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
       setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle_s, sizeof idle_s);
       setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &interval_s, sizeof interval_s);

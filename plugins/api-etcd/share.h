@@ -6,17 +6,23 @@
 // Source: Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches", 1998.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <atomic>
 #include <cstddef>
+#include <utility>
 
 namespace keyway::api_etcd {
+
+// A longer response is a large one.
+inline constexpr size_t kSmallResponseBytesMax = 2 << 20;
 
 // [any] thread reads, each I/O thread writes its own cell: no request waits for a foreign cache line.
 class Budget {
  public:
   struct alignas(64) Cell {
     std::atomic<size_t> used = 0;
+    std::atomic<size_t> large = 0;  // Of `used`, for large responses.
   };
 
   // Before the threads start. `always`: what every connection may hold whatever the others have.
@@ -34,6 +40,16 @@ class Budget {
     for (size_t i = 0; i < thread_count_; ++i) used += cells_[i].used.load(std::memory_order_relaxed);
     return used;
   }
+  // As used(), but all large responses together count for half of the budget at most. Each of them was admitted against
+  // used(), and the last one may have been of any size: a few must not take what writes and watch events need.
+  size_t used_beside_large() const {
+    size_t used = 0, large = 0;
+    for (size_t i = 0; i < thread_count_; ++i) {
+      used += cells_[i].used.load(std::memory_order_relaxed);
+      large += cells_[i].large.load(std::memory_order_relaxed);
+    }
+    return used - std::min(used, large - std::min(large, total_ / 2));
+  }
 
  private:
   static constexpr size_t kThreadsMax = 65;  // The option's 64, and that of the handshakes.
@@ -50,7 +66,10 @@ class Share {
   // `left_part`: one in so many of the whole is left to the other kind of shares; 0: nothing.
   Share(const Budget* budget, Budget::Cell* cell, size_t left_part = 0)
       : budget_(budget), cell_(cell), left_(left_part == 0 ? 0 : budget->total() / left_part) {}
-  ~Share() { Remove(held_); }
+  ~Share() {
+    SetLarge(0);
+    Remove(held_);
+  }
   Share(const Share&) = delete;
   Share& operator=(const Share&) = delete;
 
@@ -62,6 +81,13 @@ class Share {
   // Of what is held for others as well, and counted elsewhere for all of them together.
   void ReplaceShared(size_t before, size_t now) { shared_ += now - before; }
   size_t held() const { return held_ + shared_; }
+  // Of what is held, so much is for large responses.
+  void SetLarge(size_t bytes) {
+    const size_t before = std::exchange(large_, Counted(std::min(bytes, held_)));
+    if (before == large_) return;
+    cell_->large.store(cell_->large.load(std::memory_order_relaxed) + large_ - before,
+                       std::memory_order_relaxed);
+  }
 
   // Whether one thing more may be had by who holds nothing, whatever the others hold: else those who do not read
   // would keep out those who do.
@@ -73,7 +99,7 @@ class Share {
     const size_t held = this->held();
     if (held + count <= budget_->always()) return true;
     const size_t total = budget_->total() - left_;
-    const size_t used = budget_->used();
+    const size_t used = count <= kSmallResponseBytesMax ? budget_->used_beside_large() : budget_->used();
     if (held <= total / kLittlePart && used < total / 2) return true;
     if (used >= total) return false;
     const size_t free = total - used;
@@ -97,6 +123,7 @@ class Share {
   const size_t left_;
   size_t held_ = 0;
   size_t shared_ = 0;
+  size_t large_ = 0;
 };
 
 }  // namespace keyway::api_etcd
