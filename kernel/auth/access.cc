@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "kernel/base/bytes.h"
+#include "kernel/base/caller.h"
 #include "kernel/base/check.h"
 
 namespace keyway::auth {
@@ -46,6 +47,11 @@ bool Reaches(const Span& span, std::string_view end) {
   return end.empty() || span.end.empty() || (end != kToTheLast && end <= span.end);
 }
 
+const User* FindStoredUser(const Users& users, const kw_caller& caller) {
+  const std::string_view name = StoredUserOf(caller);
+  return name.empty() ? nullptr : users.FindUser(name);
+}
+
 }  // namespace
 
 Outcome TouchesOf(const kw_txn& txn, Ask ask) {
@@ -61,9 +67,15 @@ Access::Access(const Users& users, const mvcc::LeaseKeys& leases, const kw_calle
     : users_(users),
       leases_(leases),
       caller_(caller),
-      maybe_user_(caller.kind == KW_CALLER_USER ? users.FindUser(ToView(caller.name)) : nullptr),
+      maybe_user_(FindStoredUser(users, caller)),
       looks_max_(looks_max) {
-  may_all_ = caller.kind == KW_CALLER_INTERNAL || (maybe_user_ != nullptr && maybe_user_->HasRole(kRoot));
+  if (caller.kind == KW_CALLER_EXTERNAL) {
+    ExternalFields fields(caller);
+    fields.TakeNext();  // The name for display grants nothing.
+    fields.TakeNext();
+    while (!fields.empty()) external_roles_.push_back(fields.TakeNext());
+  }
+  may_all_ = caller.kind == KW_CALLER_INTERNAL || HasRole(kRoot);
   // Without a token: a certificate, for instance.
   is_token_void_ = caller.shown_at != 0 && (maybe_user_ == nullptr || caller.shown_at < maybe_user_->since);
 }
@@ -76,13 +88,13 @@ Outcome Access::operator()(const Touch& touch) const {
     case Right::kNone:
       return {};
     case Right::kSomebody:
-      return caller_.kind == KW_CALLER_USER ? Outcome{} : Failure(KW_DETAIL_USER_EMPTY);
+      return is_known() ? Outcome{} : Failure(KW_DETAIL_USER_EMPTY);
     case Right::kRoot:
       return NeedRoot();
     case Right::kUser:
-      return ToView(touch.name) == ToView(caller_.name) ? Outcome{} : NeedRoot();
+      return IsUser(ToView(touch.name)) ? Outcome{} : NeedRoot();
     case Right::kRole:
-      return maybe_user_ != nullptr && maybe_user_->HasRole(ToView(touch.name)) ? Outcome{} : NeedRoot();
+      return HasRole(ToView(touch.name)) ? Outcome{} : NeedRoot();
     case Right::kRead:
       return NeedKeys(&Rights::read, touch);
     case Right::kWrite:
@@ -99,7 +111,17 @@ Outcome Access::operator()(const Touch& touch) const {
   KW_UNREACHABLE();
 }
 
+bool Access::HasRole(std::string_view role) const {
+  return (maybe_user_ != nullptr && maybe_user_->HasRole(role)) ||
+         std::ranges::find(external_roles_, role) != external_roles_.end();
+}
+
+bool Access::IsUser(std::string_view name) const {
+  return name == StoredUserOf(caller_) && (caller_.kind != KW_CALLER_EXTERNAL || !name.empty());
+}
+
 Outcome Access::NeedRoot() const {
+  if (caller_.kind == KW_CALLER_EXTERNAL) return Failure(KW_DETAIL_PERMISSION_DENIED);
   if (caller_.kind != KW_CALLER_USER) return Failure(KW_DETAIL_USER_EMPTY);
   return Failure(maybe_user_ == nullptr ? KW_DETAIL_USER_NOT_FOUND : KW_DETAIL_PERMISSION_DENIED);
 }
@@ -134,24 +156,22 @@ Outcome Access::NeedLease(KeySet Rights::*keys, int64_t lease) const {
 }
 
 bool Access::IsInOneRole(KeySet Rights::*keys, std::string_view key, std::string_view end) const {
-  if (maybe_user_ == nullptr) return false;
-  const std::vector<std::string>& roles = maybe_user_->roles;
-  for (size_t left = roles.size(); left != 0; --left) {
+  const size_t count = role_count();
+  for (size_t left = count; left != 0; --left) {
     AddLooks(1);
-    const Role* role = users_.FindRole(roles[first_role_]);
+    const Role* role = users_.FindRole(RoleAt(first_role_));
     const Span* span = role == nullptr ? nullptr : (role->rights.*keys).FindFrom(key);
     if (span != nullptr && span->begin <= key && Reaches(*span, end)) return true;
-    if (++first_role_ == roles.size()) first_role_ = 0;
+    if (++first_role_ == count) first_role_ = 0;
   }
   return false;
 }
 
 RightsWalk Access::BeginWalk(KeySet Rights::*keys) const {
   RightsWalk walk;
-  if (maybe_user_ == nullptr) return walk;
-  AddLooks(maybe_user_->roles.size());
-  for (const std::string& name : maybe_user_->roles) {
-    if (const Role* role = users_.FindRole(name)) walk.Add(role->rights.*keys);
+  AddLooks(role_count());
+  for (size_t index = 0; index < role_count(); ++index) {
+    if (const Role* role = users_.FindRole(RoleAt(index))) walk.Add(role->rights.*keys);
   }
   return walk;
 }
@@ -169,7 +189,7 @@ void Access::AddLooks(size_t looks) const {
 }
 
 Outcome Access::Refusal() const {
-  return Failure(caller_.kind == KW_CALLER_USER ? KW_DETAIL_PERMISSION_DENIED : KW_DETAIL_USER_EMPTY);
+  return Failure(is_known() ? KW_DETAIL_PERMISSION_DENIED : KW_DETAIL_USER_EMPTY);
 }
 
 }  // namespace keyway::auth

@@ -61,7 +61,21 @@ class Access {
   //   TOO_MANY_OPS        the touches before have taken too many looks
   Outcome operator()(const Touch& touch) const;
 
+  // The roles of the caller's stored user, followed by those of its external identity. A role may occur twice, or not
+  // exist.
+  size_t role_count() const { return stored_role_count() + external_roles_.size(); }
+  std::string_view RoleAt(size_t index) const {
+    const size_t stored = stored_role_count();
+    return index < stored ? std::string_view(maybe_user_->roles[index]) : external_roles_[index - stored];
+  }
+  bool may_all() const { return may_all_; }
+  // Returns whether the caller has been authenticated.
+  bool is_known() const { return caller_.kind == KW_CALLER_USER || caller_.kind == KW_CALLER_EXTERNAL; }
+
  private:
+  size_t stored_role_count() const { return maybe_user_ == nullptr ? 0 : maybe_user_->roles.size(); }
+  bool HasRole(std::string_view role) const;
+  bool IsUser(std::string_view name) const;
   Outcome NeedRoot() const;
   Outcome NeedKeys(KeySet Rights::*keys, const Touch& touch) const;
   Outcome NeedLease(KeySet Rights::*keys, int64_t lease) const;
@@ -75,6 +89,7 @@ class Access {
   const mvcc::LeaseKeys& leases_;
   const kw_caller& caller_;
   const User* const maybe_user_;
+  absl::InlinedVector<std::string_view, 4> external_roles_;
   bool may_all_ = false;
   bool is_token_void_ = false;
   const size_t looks_max_;

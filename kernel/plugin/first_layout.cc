@@ -167,22 +167,6 @@ uint64_t OpenWatchInAnyLayout(const kw_host* host, const kw_watch* watch) noexce
   return kernel.watch_open(host, &current);
 }
 
-// One call of authenticate() with complete structs. It lives until the authenticator has answered.
-struct AdaptedAuthentication {
-  kw_completion completion = {};
-  kw_evidence evidence = {};
-  kw_principal principal = {};
-  kw_principal* original_principal = nullptr;
-  kw_completion* original_completion = nullptr;
-
-  void CopyPrincipalBack() const {
-    constexpr size_t kFrom = offsetof(kw_principal, len);
-    std::memcpy(reinterpret_cast<std::byte*>(original_principal) + kFrom,
-                reinterpret_cast<const std::byte*>(&principal) + kFrom,
-                offsetof(kw_principal, shown_at) - kFrom);
-  }
-};
-
 }  // namespace
 
 bool MayUseFirstLayout(const kw_descriptor& descriptor) { return descriptor.size <= KW_DESCRIPTOR_BYTES_MIN; }
@@ -192,32 +176,6 @@ kw_kernel AdaptKernelToFirstLayout(const kw_kernel& kernel) {
   adapted.submit = &SubmitInAnyLayout;
   adapted.watch_open = &OpenWatchInAnyLayout;
   return adapted;
-}
-
-int32_t AuthenticateInAnyLayout(kw_plugin* plugin, const kw_authenticator& authenticator,
-                                const kw_evidence* evidence, kw_principal* out, kw_completion* completion) {
-  constexpr size_t kFirstEvidenceBytes = offsetof(kw_evidence, sealed);
-  if (evidence->kind != KW_EVIDENCE_X509 || evidence->size > kFirstEvidenceBytes) {
-    return authenticator.authenticate(plugin, evidence, out, completion);
-  }
-  auto* const call = new AdaptedAuthentication;
-  std::memcpy(&call->evidence, evidence, kFirstEvidenceBytes);
-  call->evidence.size = sizeof(kw_evidence);
-  call->principal.size = sizeof(kw_principal);
-  call->original_principal = out;
-  call->original_completion = completion;
-  call->completion.ctx = call;
-  call->completion.done = [](kw_completion* self, int32_t code, const kw_error* error) {
-    const std::unique_ptr<AdaptedAuthentication> finished(static_cast<AdaptedAuthentication*>(self->ctx));
-    finished->CopyPrincipalBack();
-    finished->original_completion->done(finished->original_completion, code, error);
-  };
-  const int32_t code =
-      authenticator.authenticate(plugin, &call->evidence, &call->principal, &call->completion);
-  if (code == KW_PENDING) return code;
-  call->CopyPrincipalBack();
-  delete call;
-  return code;
 }
 
 }  // namespace keyway

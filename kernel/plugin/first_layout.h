@@ -6,12 +6,11 @@
 //
 //   kw_request, kw_watch       have `principal` (16 bytes) where `caller` (48 bytes) is now
 //   kw_reply                   has `release` directly after `hash`
-//   kw_evidence, kw_principal  lack the fields for passwords and tokens at their end
+//   kw_evidence, kw_principal  lack the fields for passwords and tokens at their end (see authenticator_chain.cc)
 //
 // Every other struct is unchanged, or has grown at its end and is read by its size.
 #pragma once
 
-#include "keyway/authenticator.h"
 #include "keyway/kernel.h"
 
 namespace keyway {
@@ -23,9 +22,5 @@ bool MayUseFirstLayout(const kw_descriptor& descriptor);
 // Returns `kernel` with a submit() and a watch_open() that accept both layouts. The table must be called with the
 // kw_host of a PluginHost.
 kw_kernel AdaptKernelToFirstLayout(const kw_kernel& kernel);
-
-// Calls the authenticator with complete structs, even if `evidence` and `out` have the first layout.
-int32_t AuthenticateInAnyLayout(kw_plugin* plugin, const kw_authenticator& authenticator,
-                                const kw_evidence* evidence, kw_principal* out, kw_completion* completion);
 
 }  // namespace keyway

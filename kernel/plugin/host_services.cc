@@ -107,45 +107,38 @@ constexpr kw_samples kSamplesTable = {sizeof(kw_samples), 0, SamplesCollect};
 
 // ---- keyway.identity/1
 
-const Role<kw_authenticator>* AuthenticatorOf(const kw_host* host, uint32_t evidence_kind) {
-  if (evidence_kind >= KW_EVIDENCE_END) return nullptr;
-  return ServicesOf(host).authenticators[evidence_kind].load(std::memory_order_acquire);
-}
-
 int32_t IdentityAuthenticate(const kw_host* host, const kw_evidence* evidence, kw_principal* out,
                              kw_completion* completion) noexcept {
-  const Role<kw_authenticator>* const by = AuthenticatorOf(host, evidence->kind);
-  if (by != nullptr) return AuthenticateInAnyLayout(by->plugin, by->table, evidence, out, completion);
-  out->len = 0;
-  return evidence->kind == KW_EVIDENCE_X509 ? KW_OK : KW_UNIMPLEMENTED;
+  return ServicesOf(host).authenticators.Authenticate(*evidence, out, completion);
+}
+
+int32_t IdentityIdentify(const kw_host* host, const kw_evidence* evidence, kw_client* out,
+                         kw_completion* completion) noexcept {
+  return ServicesOf(host).authenticators.Identify(*evidence, out, completion);
 }
 
 int32_t IdentityTls(const kw_host* host, const char* role, kw_tls** out, kw_error* error) noexcept {
-  const Role<kw_authenticator>* const by = AuthenticatorOf(host, KW_EVIDENCE_X509);
-  if (by != nullptr) return by->table.tls(by->plugin, role, out, error);
-  *out = nullptr;
-  return KW_OK;
+  return ServicesOf(host).authenticators.GetTls(role, out, error);
 }
 
 int32_t IdentitySeal(const kw_host* host, kw_slice password, kw_credential* out,
                      kw_completion* completion) noexcept {
-  const Role<kw_authenticator>* const by = AuthenticatorOf(host, KW_EVIDENCE_PASSWORD);
-  return by == nullptr ? KW_UNIMPLEMENTED : by->table.seal(by->plugin, password, out, completion);
+  return ServicesOf(host).authenticators.Seal(password, out, completion);
 }
 
 int32_t IdentityIssueToken(const kw_host* host, const kw_principal* principal, kw_slice token_key,
                            kw_credential* out, kw_error* error) noexcept {
-  const Role<kw_authenticator>* const by = AuthenticatorOf(host, KW_EVIDENCE_TOKEN);
-  if (by != nullptr) return by->table.issue_token(by->plugin, principal, token_key, out, error);
-  return KW_UNIMPLEMENTED;
+  return ServicesOf(host).authenticators.IssueToken(principal, token_key, out, error);
 }
 
 const char* IdentityTlsSource(const kw_host* host) noexcept {
-  return AuthenticatorOf(host, KW_EVIDENCE_X509) == nullptr ? "nobody" : ServicesOf(host).tls_source.c_str();
+  const NodeServices& services = ServicesOf(host);
+  return services.authenticators.Knows(KW_EVIDENCE_X509) ? services.tls_source.c_str() : "nobody";
 }
-constexpr kw_identity kIdentityTable = {
-    sizeof(kw_identity), 0, IdentityAuthenticate, IdentityTls, IdentitySeal, IdentityIssueToken,
-    IdentityTlsSource};
+constexpr kw_identity kIdentityTable = {sizeof(kw_identity),  0,
+                                        IdentityAuthenticate, IdentityTls,
+                                        IdentitySeal,         IdentityIssueToken,
+                                        IdentityTlsSource,    IdentityIdentify};
 
 // ---- keyway.http-mounts/1
 

@@ -4,7 +4,6 @@
 // one instance and gives only the services that its descriptor needs and its section grants.
 #pragma once
 
-#include <array>
 #include <atomic>
 #include <string>
 #include <string_view>
@@ -13,6 +12,7 @@
 #include "kernel/base/clock.h"
 #include "kernel/base/log.h"
 #include "kernel/base/metrics.h"
+#include "kernel/plugin/authenticator_chain.h"
 #include "kernel/plugin/tables.h"
 #include "keyway/abi.h"
 #include "keyway/authenticator.h"
@@ -41,10 +41,11 @@ struct NodeServices {
   // The handlers of the [[http]] sections; set before an API plugin starts.
   std::vector<kw_http_mount> http_mounts;
 
-  // Who knows a kind of evidence (KW_EVIDENCE_), and the first [[metrics]] plugin; NULL while there is none.
-  // Set between their start and the start of plugins that use them.
-  std::array<std::atomic<const Role<kw_authenticator>*>, KW_EVIDENCE_END> authenticators = {};
-  std::string tls_source;  // Names the one that knows KW_EVIDENCE_X509, and is set before it.
+  // The authenticators, and the first [[metrics]] plugin, which is NULL while there is none. They are set between their
+  // start and the start of plugins that use them.
+  AuthenticatorChain authenticators;
+  std::string
+      tls_source;  // Names the authenticator that supplies the TLS material, and is set before it is added.
   std::atomic<kw_plugin*> observer_plugin = nullptr;
   std::atomic<const kw_observer*> observer = nullptr;
 };

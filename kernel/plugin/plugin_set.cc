@@ -203,8 +203,8 @@ uint32_t PluginSet::EvidenceKindsOf(const Instance& instance) {
 }
 
 void PluginSet::CheckAuthenticators(std::vector<ConfigError>* errors) {
-  constexpr const char* kEvidenceNames[KW_EVIDENCE_END] = {"", "certificates", "passwords", "tokens"};
-  std::array<const Instance*, KW_EVIDENCE_END> knowing = {};
+  bool has_certificates = false;
+  const PluginSection* final_verifier = nullptr;  // No certificate gets past it.
   const PluginSection* asked = nullptr;  // Each [auth] section is asked for the same certificates.
   for (const Instance& instance : instances_) {
     const PluginSection& section = *instance.section;
@@ -216,25 +216,27 @@ void PluginSet::CheckAuthenticators(std::vector<ConfigError>* errors) {
     const auto fail = [&](const std::string& message) {
       errors->push_back({section.place, absl::StrCat(section.label, ".plugin: ", message)});
     };
-    for (uint32_t kind = 1; kind < KW_EVIDENCE_END; ++kind) {
-      if ((kinds & KW_KNOWS(kind)) == 0) continue;
-      const Instance* const other = std::exchange(knowing[kind], &instance);
-      if (other == nullptr) continue;
-      fail(absl::StrCat(section.plugin, " and ", other->section->plugin, " (line ",
-                        other->section->place.line, ") both authenticate ", kEvidenceNames[kind],
-                        "; remove one of these sections"));
-      break;
+    if ((kinds & KW_AUTH_EXTERNAL) != 0) IdentityMapping::Read(instance.options, section.label, errors);
+    if ((kinds & KW_KNOWS(KW_EVIDENCE_X509)) != 0) {
+      has_certificates = true;
+      if (final_verifier != nullptr) {
+        fail(absl::StrCat(section.plugin, " and ", final_verifier->plugin, " (line ",
+                          final_verifier->place.line, ") both authenticate certificates, and ",
+                          final_verifier->plugin, " passes none on; remove one of these sections"));
+      }
+      if ((kinds & KW_AUTH_CHAINS) == 0) final_verifier = &section;
     }
     // Members get their certificates before the first peer URL of a running cluster moves to https://.
     const bool prepares_peer_tls =
         !instance.options.Text("peer_cert_file").empty() && instance.options.Text("cert_file").empty();
-    if (kinds == KW_KNOWS(KW_EVIDENCE_X509) && section.demands.empty() && !prepares_peer_tls) {
+    if ((kinds & (KW_KNOWS(KW_EVIDENCE_END) - 1)) == KW_KNOWS(KW_EVIDENCE_X509) && section.demands.empty() &&
+        !prepares_peer_tls) {
       fail(absl::StrCat(section.plugin,
                         " authenticates by certificate only, and no URL is https://, so it would "
                         "have no effect. Use https:// in [[api]] listen, or the plugin auth-password"));
     }
   }
-  if (asked == nullptr || knowing[KW_EVIDENCE_X509] != nullptr) return;
+  if (asked == nullptr || has_certificates) return;
   for (const Demand& demand : asked->demands) {
     errors->push_back(
         {demand.place, absl::StrCat(demand.label, " needs certificates, which ", asked->plugin,
@@ -405,10 +407,13 @@ absl::Status PluginSet::StartOne(Instance* instance) {
 }
 
 void PluginSet::Publish(const Instance& instance) {
-  for (uint32_t kind = 0; kind < KW_EVIDENCE_END; ++kind) {
-    if ((instance.authenticator.table.caps & KW_KNOWS(kind)) == 0) continue;
-    if (kind == KW_EVIDENCE_X509) services_.tls_source = NameOf(instance);
-    services_.authenticators[kind].store(&instance.authenticator, std::memory_order_release);
+  if (const uint32_t caps = instance.authenticator.table.caps; caps != 0) {
+    if ((caps & KW_KNOWS(KW_EVIDENCE_X509)) != 0) services_.tls_source = NameOf(instance);
+    AuthenticatorLink link = {
+        .role = &instance.authenticator, .plugin_id = instance.descriptor->id, .mapping = {}};
+    std::vector<ConfigError> errors;  // Load() has reported them.
+    if ((caps & KW_AUTH_EXTERNAL) != 0) link.mapping = IdentityMapping::Read(instance.options, "", &errors);
+    services_.authenticators.Add(std::move(link), {services_.logger, services_.clock, services_.metrics});
   }
   if (&instance == observer_instance_) {
     services_.observer_plugin.store(observer_.plugin, std::memory_order_relaxed);
@@ -468,9 +473,7 @@ void PluginSet::End(const Instance& instance, const char* function, void (*end)(
 
 void PluginSet::StopOne(Instance* instance) {
   if (!instance->is_started) return;
-  for (auto& authenticator : services_.authenticators) {
-    if (authenticator.load() == &instance->authenticator) authenticator.store(nullptr);
-  }
+  services_.authenticators.Remove(&instance->authenticator);
   if (instance == observer_instance_) services_.observer.store(nullptr);
   End(*instance, "stop", instance->plugin->stop);
   instance->is_started = false;

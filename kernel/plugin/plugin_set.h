@@ -89,7 +89,7 @@ class PluginSet {
                       const kw_error& error) const;
   // What the plugin of an [auth] section knows (KW_KNOWS); 0 if no instance of it can be made.
   uint32_t EvidenceKindsOf(const Instance& instance);
-  // Whether each [auth] section has an effect, and one of its own.
+  // Whether each [auth] section has an effect, and valid mappings.
   void CheckAuthenticators(std::vector<ConfigError>* errors);
   void CheckDirectories(std::vector<ConfigError>* errors) const;
   void LoadChecker(std::vector<ConfigError>* errors);

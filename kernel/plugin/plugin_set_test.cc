@@ -413,12 +413,17 @@ TEST_F(PluginSetTest, EvidenceGoesToTheAuthenticatorThatKnowsItsKind) {
   EXPECT_EQ(identity->seal(last_host, {}, nullptr, nullptr), KW_UNIMPLEMENTED);
 }
 
-TEST_F(PluginSetTest, TwoAuthenticatorsOfOneKindAreRefused) {
-  Load(WithAuth(std::string(kAuth) + kTokens + kTokens));
-  EXPECT_EQ(errors_,
-            "keyway.toml:22:1: auth[2].plugin: r-tokens and r-tokens (line 19) both authenticate tokens; "
-            "remove one "
-            "of these sections\n");
+TEST_F(PluginSetTest, AuthenticatorsOfTokensFormAChain) {
+  Load(WithAuth(std::string(kAuth) + kTokens + "[[auth]]\nplugin = \"r-tokens\"\ndir = \"more\"\n"));
+  EXPECT_EQ(errors_, "");
+}
+
+TEST_F(PluginSetTest, AuthenticatorThatNoCertificateReachesIsRefused) {
+  Load(WithAuth(std::string(kAuth) + kAuth));
+  EXPECT_EQ(
+      errors_,
+      "keyway.toml:19:1: auth[1].plugin: r-auth and r-auth (line 17) both authenticate certificates, and "
+      "r-auth passes none on; remove one of these sections\n");
 }
 
 TEST_F(PluginSetTest, AuthenticatorThatNobodyCanAskIsRefused) {

@@ -143,6 +143,9 @@ void ClusterUpgrade::AnswerWaiters() {
 }
 
 const Feature* ClusterUpgrade::FindInactiveFeature(const kw_request& request) const {
+  if (request.caller.kind == KW_CALLER_EXTERNAL && !parts_.state->members.IsActive(kFeatureExternalRoles)) {
+    return &kFeatureExternalRoles;
+  }
   if (version() >= parts_.self->supported_version) return nullptr;
   for (const Feature& feature : parts_.self->config.policy.features) {
     if (feature.request_kind == request.kind && !parts_.state->members.IsActive(feature)) return &feature;

@@ -8,6 +8,7 @@
 #include <cstring>
 #include <utility>
 
+#include "kernel/base/caller.h"
 #include "kernel/base/check.h"
 
 namespace keyway::core {
@@ -61,7 +62,11 @@ bool ObservedBatch::Add(const kw_observed& request) {
   copy->subject = Keep(request.subject);
   copy->role = Keep(request.role);
   kw_caller& caller = copy->caller;
-  caller.name = Keep(caller.name);
+  caller.name = Keep(ToSlice(DisplayNameOf(caller)));
+  if (caller.kind == KW_CALLER_EXTERNAL) {
+    caller.kind = KW_CALLER_USER;  // An observer of an earlier ABI names the person too.
+    copy->flags |= KW_OBSERVED_EXTERNAL;
+  }
   caller.address.ptr = Take(caller.address.ptr, caller.address.len + caller.trace_bytes);
   KW_DCHECK(used_ <= bytes_);
   all_.push_back(copy);

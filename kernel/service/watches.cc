@@ -34,6 +34,9 @@ void Watches::Open(uint64_t id, const kw_watch& watch) {
 
 Outcome Watches::PermissionOf(const kw_caller& caller, kw_slice key, kw_slice end) const {
   const State& state = *parts_.state;
+  if (caller.kind == KW_CALLER_EXTERNAL && !state.members.IsActive(kFeatureExternalRoles)) {
+    return Failure(KW_DETAIL_FEATURE_NOT_ACTIVE);
+  }
   if (!state.users.is_enabled()) return {};
   if (auth::IsTokenAhead(state.users, caller)) return Failure(KW_DETAIL_INVALID_AUTH_TOKEN);
   return auth::Access(state.users, *state.leases,

@@ -33,7 +33,7 @@ constexpr int kWritesPerTurnMax = 8;
 struct Connection::Identification final : Posted {
   kw_completion completion = {};
   kw_evidence evidence = {};
-  kw_principal principal = {};
+  kw_client client = {};
   tls::Evidence shown;
   std::string address;
   IoThread* io = nullptr;
@@ -52,8 +52,7 @@ struct Connection::Identification final : Posted {
     io->RemoveOutstanding();
     if (self->maybe_connection == nullptr) return;
     self->maybe_connection->maybe_identification_ = nullptr;
-    self->maybe_connection->OnIdentified(
-        self->code, {self->principal.name, std::min<size_t>(self->principal.len, 248)}, self->text);
+    self->maybe_connection->OnIdentified(self->code, self->client, self->text);
   }
 };
 
@@ -321,7 +320,7 @@ bool Connection::AskAuthenticator() {
   question->run = &Identification::Run;
   question->completion.done = &Identification::Done;
   question->completion.ctx = question;
-  question->principal.size = sizeof question->principal;
+  question->client.size = sizeof question->client;
   question->evidence.size = sizeof question->evidence;
   question->evidence.kind = KW_EVIDENCE_X509;
   question->evidence.role = Slice("client");
@@ -330,8 +329,8 @@ bool Connection::AskAuthenticator() {
   question->evidence.address = Slice(question->address);
   maybe_identification_ = question;
   io_->AddOutstanding();
-  const int32_t code = io_->server().identity->authenticate(io_->server().host, &question->evidence,
-                                                            &question->principal, &question->completion);
+  const int32_t code = io_->server().identity->identify(io_->server().host, &question->evidence,
+                                                        &question->client, &question->completion);
   if (code == KW_PENDING) return true;
   question->code = code;
   question->text = code == KW_OK ? "" : "the authenticator refused the client certificate";
@@ -344,11 +343,11 @@ void Connection::Reauthenticate() {
   AskAuthenticator();
 }
 
-void Connection::OnIdentified(int32_t code, std::string_view principal, std::string_view text) {
+void Connection::OnIdentified(int32_t code, const kw_client& client, std::string_view text) {
   if (is_closed_) return;
   const bool is_first = phase_ == Phase::kAuthenticate;
   if (code == KW_OK) {
-    principal_ = principal;
+    principal_ = {client.kind, std::string(client.name, client.len)};
     identity_status_ = {};
   } else {
     identity_status_ = {code, std::string(text)};

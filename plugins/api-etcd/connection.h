@@ -57,7 +57,7 @@ struct Arrival final : Posted {
   ConnectionPlaces::Place place;
   // After a handshake:
   SSL* maybe_ssl = nullptr;
-  std::string principal;
+  Principal principal;
   Status identity_status;
   uint64_t generation = 0;  // Of the TLS material that it was authenticated under.
 };
@@ -92,8 +92,8 @@ class Connection final : public Pollable {
   // The name lives as long as the connection.
   kw_caller caller() const {
     kw_caller caller = {};
-    caller.kind = principal_.empty() ? KW_CALLER_ANONYMOUS : KW_CALLER_USER;
-    caller.name = Slice(principal_);
+    caller.kind = principal_.kind;
+    caller.name = Slice(principal_.name);
     return caller;
   }
   const Status& identity_status() const { return identity_status_; }
@@ -130,7 +130,7 @@ class Connection final : public Pollable {
   void OnDeadline();
   bool AskAuthenticator();
   void HandOver();
-  void OnIdentified(int32_t code, std::string_view principal, std::string_view text);
+  void OnIdentified(int32_t code, const kw_client& client, std::string_view text);
   void Consume(const uint8_t* bytes, size_t count);
   void EndReading();
   bool MustPause() const;
@@ -154,7 +154,7 @@ class Connection final : public Pollable {
   Buffer preface_;
   Buffer out_;
   Account::Unread counted_out_;  // Of it, as the account knows it.
-  std::string principal_;
+  Principal principal_;
   Status identity_status_;
   KnownTokens known_tokens_;
   Identification* maybe_identification_ = nullptr;

@@ -19,7 +19,7 @@ void IdentityQuestion::Prepare() {
   run = &IdentityQuestion::Run;
   completion_.ctx = this;
   completion_.done = &IdentityQuestion::Done;
-  principal_.size = sizeof principal_;
+  client_.size = sizeof client_;
   sealed_.size = sizeof sealed_;
   io_->AddOutstanding();
 }
@@ -40,7 +40,7 @@ void IdentityQuestion::Authenticate(uint32_t kind, std::string primary, std::str
   evidence_.sealed = user->auth->secret;
   evidence_.token_key = user->auth->token_key;
   const Server& server = io_->server();
-  TakeReturned(server.identity->authenticate(server.host, &evidence_, &principal_, &completion_));
+  TakeReturned(server.identity->identify(server.host, &evidence_, &client_, &completion_));
 }
 
 void IdentityQuestion::Seal(std::string password) {
@@ -60,6 +60,7 @@ void IdentityQuestion::TakeReturned(int32_t code) {
 void IdentityQuestion::Done(kw_completion* completion, int32_t code, const kw_error* error) {
   auto* const self = static_cast<IdentityQuestion*>(completion->ctx);
   self->code_ = code;
+  if (error != nullptr) self->detail_ = error->detail;
   if (error != nullptr) self->text_.assign(error->text, strnlen(error->text, sizeof error->text));
   self->io_->Post(self);
 }

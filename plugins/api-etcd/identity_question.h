@@ -5,9 +5,10 @@
 #pragma once
 
 #include <string>
+#include <string_view>
 
 #include "call.h"
-#include "keyway/authenticator.h"
+#include "keyway/host.h"
 
 namespace keyway::api_etcd {
 
@@ -37,7 +38,12 @@ class IdentityQuestion final : public Posted {
 
   // The answer.
   Status status() const { return ToStatus(code_, 0, text_); }
-  const kw_principal& principal() const { return principal_; }
+  // Returns the reason for a refusal if the client may see it, and otherwise an empty text.
+  std::string_view public_reason() const {
+    return code_ == KW_UNAUTHENTICATED && detail_ == KW_DETAIL_REASON_IS_PUBLIC ? text_ : std::string_view();
+  }
+  const kw_client& client() const { return client_; }
+  const std::string& secondary() const { return secondary_; }
   const kw_credential& sealed() const { return sealed_; }
   const kw_reply& user() const { return *maybe_user_; }
   const std::string& primary() const { return primary_; }
@@ -56,9 +62,10 @@ class IdentityQuestion final : public Posted {
   kw_reply* maybe_user_ = nullptr;
   kw_evidence evidence_ = {};
   kw_completion completion_ = {};
-  kw_principal principal_ = {};
+  kw_client client_ = {};
   kw_credential sealed_ = {};
   int32_t code_ = KW_OK;
+  uint32_t detail_ = 0;
   std::string text_;
 };
 

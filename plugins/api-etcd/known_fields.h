@@ -20,6 +20,7 @@ class KnownFields {
   KnownFields& operator=(const KnownFields&) = delete;
   ~KnownFields() {
     for (const Entry& entry : entries_) Drop(entry);
+    Drop(long_token_);
   }
 
   // Valid until the next call, and no longer than the buffers.
@@ -37,6 +38,7 @@ class KnownFields {
  private:
   static constexpr size_t kCountMax = 16;
   static constexpr size_t kTextBytesMax = 512;
+  static constexpr size_t kTokenBytesMax = 4096;  // The size of HPACK's table.
   struct Entry {
     nghttp2_rcbuf* name = nullptr;
     nghttp2_rcbuf* value = nullptr;  // NULL: another one each time.
@@ -54,23 +56,32 @@ class KnownFields {
   }
   // Apart, so that Read() stays small.
   [[gnu::noinline]] const HeadField& ReadNew(nghttp2_rcbuf* name, nghttp2_rcbuf* value, bool learns) {
+    if (name == long_token_.name && value == long_token_.value) return long_token_.field;
     other_ = ReadField(TextOf(name), TextOf(value));
+    const bool is_token =
+        other_.says == HeadField::Says::kToken || other_.says == HeadField::Says::kAuthorization;
     const bool is_short = other_.name.size() + other_.value.size() <= kTextBytesMax;
     if (learns && other_.is_sound && is_short) Learn(name, value);
+    if (other_.is_sound && !is_short && is_token && other_.value.size() <= kTokenBytesMax) {
+      Replace(&long_token_, name, value);
+    }
     return other_;
   }
   void Learn(nghttp2_rcbuf* name, nghttp2_rcbuf* value) {
     const size_t place = count_ < kCountMax ? count_++ : oldest_++ % kCountMax;
-    Entry& entry = entries_[place];
-    if (other_.is_changing()) value = nullptr;
+    Replace(&entries_[place], name, other_.is_changing() ? nullptr : value);
+  }
+  void Replace(Entry* entry, nghttp2_rcbuf* name, nghttp2_rcbuf* value) {
     nghttp2_rcbuf_incref(name);
     if (value != nullptr) nghttp2_rcbuf_incref(value);
-    Drop(entry);
-    entry = {name, value, other_};
+    Drop(*entry);
+    *entry = {name, value, other_};
   }
 
   std::array<Entry, kCountMax> entries_;
   size_t count_ = 0, next_ = 0, oldest_ = 0;
+  Entry
+      long_token_;  // The last token that was too long for `entries_`, so that its bytes are validated once.
   HeadField other_;
 };
 

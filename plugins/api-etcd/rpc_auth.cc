@@ -4,6 +4,7 @@
 #include <openssl/evp.h>
 
 #include <algorithm>
+#include <cstring>
 #include <string>
 #include <utility>
 
@@ -12,6 +13,7 @@
 #include "io_thread.h"
 #include "messages.h"
 #include "rpc_unary.h"
+#include "token.h"
 
 namespace keyway::api_etcd {
 namespace {
@@ -52,6 +54,7 @@ class PasswordHandler final : public StreamHandler, public CallOwner, public Ide
   void AskWhetherItMay(std::string password);
   void AskForSecret();
   void SendToken(const IdentityQuestion& question);
+  Status IssueToken(const IdentityQuestion& question, std::string* out);
   void Change(std::string_view sealed);
 
   Stream* const stream_;
@@ -167,6 +170,7 @@ void PasswordHandler::OnIdentity(const IdentityQuestion& question) {
       return Change({question.sealed().text, question.sealed().len});
     case KW_UNAUTHENTICATED:
       status = FromDetail(KW_DETAIL_AUTH_FAILED);
+      if (!question.public_reason().empty()) status.text.append(": ").append(question.public_reason());
       break;
     case KW_RESOURCE_EXHAUSTED:
       status = FromDetail(KW_DETAIL_TOO_MANY_REQUESTS);
@@ -187,20 +191,39 @@ void PasswordHandler::OnIdentity(const IdentityQuestion& question) {
 }
 
 void PasswordHandler::SendToken(const IdentityQuestion& question) {
+  const kw_client& client = question.client();
+  pb::AuthenticateResponse response;
+  Status status;
+  if ((client.flags & KW_CLIENT_PASSWORD_IS_TOKEN) != 0) {
+    response.set_token(std::string(kLoginPrefix) + question.secondary());
+  } else if (client.session.len != 0) {
+    response.set_token(std::string(kLoginPrefix).append(client.session.text, client.session.len));
+  } else {
+    status = IssueToken(question, response.mutable_token());
+  }
+  // The record names the identity that was proven. A login with a token may give any user name.
+  const bool is_external = client.kind == KW_CALLER_EXTERNAL;
+  const std::string_view name(client.name, is_external ? strnlen(client.name, client.len) : client.len);
+  stream_->TellLogin(name, status, is_external);
+  if (status.code != KW_OK) return stream_->Finish(status);
+  FillHeader(question.user(), response.mutable_header());
+  Send(stream_, response);
+}
+
+Status PasswordHandler::IssueToken(const IdentityQuestion& question, std::string* out) {
+  kw_principal who = {};
+  who.size = sizeof who;
+  who.len = static_cast<uint32_t>(
+      std::string_view(question.client().name, question.client().len).copy(who.name, sizeof who.name));
   // As of the users that the password was compared with: what changed meanwhile makes it void.
-  kw_principal who = question.principal();
   who.shown_at = question.user().auth->revision;
   kw_credential token = {sizeof(kw_credential), 0, {}};
   kw_error error = NoError();
   const Server& server = stream_->io()->server();
   const int32_t code =
       server.identity->issue_token(server.host, &who, question.user().auth->token_key, &token, &error);
-  stream_->TellLogin(question.primary(), {code, error.text});
-  if (code != KW_OK) return stream_->Finish({code, error.text});
-  pb::AuthenticateResponse response;
-  FillHeader(question.user(), response.mutable_header());
-  response.set_token(token.text, token.len);
-  Send(stream_, response);
+  if (code == KW_OK) out->assign(token.text, token.len);
+  return {code, error.text};
 }
 
 void PasswordHandler::Stop() {

@@ -9,6 +9,7 @@
 #include "gzip.h"
 #include "header_values.h"
 #include "http2_session.h"
+#include "keyway/redact.hpp"
 #include "rpc_stream.h"
 #include "rpc_unary.h"
 
@@ -16,6 +17,8 @@ namespace keyway::api_etcd {
 namespace {
 
 constexpr uint64_t kLeaderTickNs = 250'000'000;
+// A waiting Lock or Campaign ends this long before its token, which it needs to delete its key.
+constexpr uint64_t kCleanupNs = 1'000'000'000;
 
 }  // namespace
 
@@ -36,6 +39,7 @@ Stream::Stream(Http2Session* session, int32_t id)
 Stream::~Stream() {
   io()->timers().Clear(&deadline_timer_);
   if (maybe_rare_ != nullptr) io()->timers().Clear(&maybe_rare_->leader_timer);
+  if (maybe_rare_ != nullptr) io()->timers().Clear(&maybe_rare_->expiry_timer);
   io()->timers().Clear(&arrival_timer_);
   Orphan();
   io()->LeaveMessages(this);
@@ -53,8 +57,8 @@ kw_caller Stream::caller() {
   kw_caller caller = {};
   caller.kind = KW_CALLER_ANONYMOUS;
   if (token_user_ != nullptr) {
-    if (!token_user_->name.empty()) caller.kind = KW_CALLER_USER;
-    caller.name = Slice(token_user_->name);
+    caller.kind = token_user_->principal.kind;
+    caller.name = Slice(token_user_->principal.name);
     caller.shown_at = token_user_->shown_at;
   } else if (!head_.is_of_gateway()) {
     caller = session_->connection()->caller();
@@ -68,13 +72,18 @@ kw_caller Stream::caller() {
   return caller;
 }
 
-void Stream::TellLogin(std::string_view user, const Status& status) {
+void Stream::TellLogin(std::string_view user, const Status& status, bool is_external) {
   kw_observed login = {};
   login.size = sizeof login;
   login.kind = KW_OBSERVED_LOGIN;
   login.code = status.code;
   login.caller = caller();
-  login.subject = Slice(user);
+  login.subject = Slice(RedactToken(user));
+  if (is_external) {
+    login.flags = KW_OBSERVED_EXTERNAL;
+    login.caller.kind = KW_CALLER_USER;
+    login.caller.name = login.subject;
+  }
   io()->server().kernel->observe(io()->server().host, &login);
 }
 
@@ -204,18 +213,33 @@ void Stream::StartGrpc() {
   if (has_token_ && token_user_ == nullptr && !IsForEverybody(method()->rpc)) {
     token_question_ = std::make_unique<TokenQuestion>(this, std::move(rare().token));
   } else {
-    handler_ = MakeStreamHandler(this);
+    StartHandler();
   }
 }
+
+void Stream::StartHandler() {
+  handler_ = MakeStreamHandler(this);
+  // A unary RPC without a handler needs no timer: StartUnary() checks its token.
+  if (handler_ == nullptr || token_user_ == nullptr || token_user_->expires_ns == UINT64_MAX) return;
+  if (is_finished_ || IsForEverybody(method()->rpc)) return;
+  const bool waits_with_key = method()->rpc == Rpc::kLock || method()->rpc == Rpc::kCampaign;
+  StreamTimer& timer = rare().expiry_timer;
+  timer.stream = this;
+  timer.fire = [](TimerWheel::Timer* fired) { static_cast<StreamTimer*>(fired)->stream->OnTokenExpired(); };
+  const uint64_t expires_ns = token_user_->expires_ns;
+  io()->timers().Set(&timer, expires_ns - std::min(expires_ns, waits_with_key ? kCleanupNs : 0));
+}
+
+void Stream::OnTokenExpired() { Finish(InvalidToken(token_user_->token, "expired: the token has expired")); }
 
 void Stream::OnTokenJudged(TokenUserPtr maybe_user, const Status& status) {
   const std::unique_ptr<TokenQuestion> question = std::move(token_question_);
   // One that is nobody's any more is refused by the kernel, which knows whether users count.
-  const bool is_nobodys = maybe_user != nullptr && maybe_user->name.empty();
+  const bool is_nobodys = maybe_user != nullptr && maybe_user->principal.kind == KW_CALLER_ANONYMOUS;
   if (is_nobodys || status.code == KW_UNAUTHENTICATED) TellLogin({}, {KW_UNAUTHENTICATED, {}});
   if (status.code != KW_OK) return Finish(status);
   token_user_ = std::move(maybe_user);
-  handler_ = MakeStreamHandler(this);
+  StartHandler();
   Resume();
 }
 
@@ -429,6 +453,7 @@ void Stream::StartUnary() {
     return Refuse(
         {KW_UNKNOWN, in_.size() < kPrefixBytes ? "EOF" : "unexpected EOF"});  // Unless it was refused.
   }
+  if (token_user_ != nullptr && io()->now_ns() >= token_user_->expires_ns) return OnTokenExpired();
   io()->messages().OnReceived(method()->rpc);
   const bool is_packed = in_.data()[0] != 0;
   if ((is_packed && !io()->MayHandle(this)) || !Unpack(frame_bytes, &message)) return;

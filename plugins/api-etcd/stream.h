@@ -112,7 +112,7 @@ class Stream final : public CallOwner, public HttpExchange {
   // Of a recipe: what the RPCs that it asks get from its client's metadata.
   const std::vector<std::pair<std::string, std::string>>& metadata() const { return head_.text().fields; }
   // Tells the observers that somebody has shown a password, or a token that is not good: then `user` is empty.
-  void TellLogin(std::string_view user, const Status& status);
+  void TellLogin(std::string_view user, const Status& status, bool is_external = false);
   // Hands `call` to the kernel in its caller's name.
   void Submit(Call* call);
 
@@ -139,6 +139,7 @@ class Stream final : public CallOwner, public HttpExchange {
     std::string encoded_text;       // Of the error.
     std::string_view http_status;   // Of a request that is no RPC, see Refuse().
     StreamTimer leader_timer;
+    StreamTimer expiry_timer;  // Ends the RPC when its token expires.
   };
 
   Rare& rare();
@@ -151,6 +152,8 @@ class Stream final : public CallOwner, public HttpExchange {
   void RefuseHttp(int status);
   bool CheckStart();
   void SetTimers();
+  void StartHandler();
+  void OnTokenExpired();
   void OnDeadline();
   void OnLeaderTick();
   bool IsArriving() const;

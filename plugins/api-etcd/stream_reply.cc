@@ -115,6 +115,7 @@ void Stream::Finish(const Status& status) {
   if (!status.text.empty()) rare().encoded_text = PercentEncode(status.text);
   io()->timers().Clear(&deadline_timer_);
   if (maybe_rare_ != nullptr) io()->timers().Clear(&maybe_rare_->leader_timer);
+  if (maybe_rare_ != nullptr) io()->timers().Clear(&maybe_rare_->expiry_timer);
   io()->timers().Clear(&arrival_timer_);
   if (is_started_) io()->server().metrics.Handled(method()->rpc, code_, io()->now_ns() - started_ns_);
   Orphan();

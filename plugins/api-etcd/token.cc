@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "token.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "http2_session.h"
@@ -11,8 +12,16 @@ namespace {
 
 // A token that is nobody's is looked at again after this.
 constexpr uint64_t kVoidNs = 1'000'000'000;
+// A connection remembers valid tokens up to this size. External tokens with many groups have several kilobytes.
+constexpr size_t kValidTokenBytesMax = 16 << 10;
 
 }  // namespace
+
+Status InvalidToken(std::string_view token, std::string_view reason) {
+  Status status = FromDetail(KW_DETAIL_INVALID_AUTH_TOKEN);
+  if (!token.starts_with(kLoginPrefix)) status.text.append(": ").append(reason);
+  return status;
+}
 
 TokenUserPtr KnownTokens::Find(std::string_view token, uint64_t now_ns) const {
   for (const TokenUserPtr& user : users_) {
@@ -57,15 +66,22 @@ void TokenQuestion::OnCallDone(Call* call) {
     return stream_->OnTokenJudged(nullptr, call->status());
   }
   maybe_question_ = new IdentityQuestion(stream_->io(), this);
-  maybe_question_->Authenticate(KW_EVIDENCE_TOKEN, token_, "", stream_->session()->connection()->address(),
-                                std::exchange(call->reply, nullptr));
+  maybe_question_->Authenticate(
+      KW_EVIDENCE_TOKEN, token_.substr(token_.starts_with(kLoginPrefix) ? kLoginPrefix.size() : 0), "",
+      stream_->session()->connection()->address(), std::exchange(call->reply, nullptr));
 }
 
 void TokenQuestion::OnIdentity(const IdentityQuestion& question) {
   maybe_question_ = nullptr;
   const Status status = question.status();
-  const kw_principal& who = question.principal();
-  if (status.code == KW_OK) return End({who.name, who.len}, who.shown_at, who.holds_ns);
+  const kw_client& who = question.client();
+  if (status.code == KW_OK) {
+    return End({who.kind, std::string(who.name, who.len)}, who.shown_at, who.holds_ns, who.lifetime_ns);
+  }
+  // While authentication is off, an invalid token is ignored, as in etcd.
+  if (!question.public_reason().empty() && question.user().auth->is_enabled != 0) {
+    return stream_->OnTokenJudged(nullptr, InvalidToken(token_, question.public_reason()));
+  }
   if (status.code != KW_UNAUTHENTICATED && status.code != KW_UNIMPLEMENTED) {
     return stream_->OnTokenJudged(nullptr, status);
   }
@@ -74,13 +90,17 @@ void TokenQuestion::OnIdentity(const IdentityQuestion& question) {
 }
 
 // The kernel refuses who shows it, as etcd: if users are asked for their rights, and after what else is wrong.
-void TokenQuestion::Refuse() { End("", 1, kVoidNs); }
+void TokenQuestion::Refuse() { End({}, 1, kVoidNs, 0); }
 
-void TokenQuestion::End(std::string name, uint64_t shown_at, uint64_t holds_ns) {
-  auto user = std::make_shared<const TokenUser>(
-      TokenUser{token_, std::move(name), shown_at, stream_->io()->now_ns() + holds_ns});
-  // A longer one was never issued, and would be held as long as the connection.
-  const bool is_longer = token_.size() > sizeof(kw_credential::text);
+void TokenQuestion::End(Principal principal, uint64_t shown_at, uint64_t holds_ns, uint64_t lifetime_ns) {
+  const uint64_t now_ns = stream_->io()->now_ns();
+  const auto after = [now_ns](uint64_t delay_ns) { return now_ns + std::min(delay_ns, UINT64_MAX - now_ns); };
+  // A client without credentials must not make the connection hold long tokens.
+  const bool is_valid = principal.kind != KW_CALLER_ANONYMOUS;
+  const bool is_longer = token_.size() > (is_valid ? kValidTokenBytesMax : sizeof(kw_credential::text));
+  auto user =
+      std::make_shared<const TokenUser>(TokenUser{token_, std::move(principal), shown_at, after(holds_ns),
+                                                  lifetime_ns == 0 ? UINT64_MAX : after(lifetime_ns)});
   if (!is_longer) stream_->session()->connection()->known_tokens().Add(user);
   stream_->OnTokenJudged(std::move(user), {});
 }

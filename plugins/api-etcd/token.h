@@ -15,13 +15,24 @@ namespace keyway::api_etcd {
 
 class Stream;
 
+// A login with an external token as the password returns that token with this prefix. The prefix marks a client that
+// can log in again, and that therefore needs etcd's exact error text when the token is refused.
+inline constexpr std::string_view kLoginPrefix = "login~";
+
+// The kind and name of a kw_caller.
+struct Principal {
+  uint32_t kind = KW_CALLER_ANONYMOUS;
+  std::string name;
+};
+
 // Alone in its cache lines: [core] reads the name, and the references to it, which stand before, are counted with each
 // request.
 struct alignas(64) TokenUser {
   std::string token;
-  std::string name;  // Empty: a token that is nobody's.
+  Principal principal;  // Anonymous: a token that is nobody's.
   uint64_t shown_at = 0;
-  uint64_t until_ns = 0;  // Then the authenticator is asked again.
+  uint64_t until_ns = 0;             // Then the authenticator is asked again.
+  uint64_t expires_ns = UINT64_MAX;  // Then the open streams with this token end.
 };
 using TokenUserPtr = std::shared_ptr<const TokenUser>;
 
@@ -52,7 +63,7 @@ class TokenQuestion final : public CallOwner, public IdentityQuestion::Owner {
  private:
   void AskKernel(uint16_t flags);
   void Refuse();
-  void End(std::string name, uint64_t shown_at, uint64_t holds_ns);
+  void End(Principal principal, uint64_t shown_at, uint64_t holds_ns, uint64_t lifetime_ns);
 
   Stream* const stream_;
   const std::string token_;
@@ -60,5 +71,8 @@ class TokenQuestion final : public CallOwner, public IdentityQuestion::Owner {
   IdentityQuestion* maybe_question_ = nullptr;
   bool is_of_cluster_ = false;  // The question that runs.
 };
+
+// Returns etcd's error for an invalid token. The reason is appended unless the token came from a login.
+Status InvalidToken(std::string_view token, std::string_view reason);
 
 }  // namespace keyway::api_etcd

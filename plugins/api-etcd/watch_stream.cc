@@ -422,7 +422,12 @@ void WatchStream::OnCanceled(Watch* watch, const EncodedHeader& header, const kw
     SendCreated(watch, header);
     response.compact_revision = batch.compact_revision;
   } else if (batch.code != KW_OK) {
-    const Status status = ToStatus(batch.code, batch.detail, {});
+    const Status status =
+        ToStatus(batch.code, batch.detail,
+                 batch.detail == KW_DETAIL_FEATURE_NOT_ACTIVE
+                     ? "the watch needs a newer cluster version. Upgrade all members, then run "
+                       "`keywayctl cluster finalize`"
+                     : "");
     reason = status.text;
     if (!watch->is_created && batch.detail != KW_DETAIL_WATCH_EMPTY_RANGE) {
       reason = "rpc error: code = " + std::string(CodeName(status.code)) + " desc = " + status.text;

@@ -166,6 +166,7 @@ void AppendLimitedLine(const kw_observed& request, const Limits& limits, std::st
   out->append("\",\"code\":\"").append(is_code ? kCodes[request.code] : "UNKNOWN").append("\"");
   AppendNumber(",\"detail\":", request.detail, out);
   AppendField(",\"user\":", View(caller.name), limits, out);
+  if ((request.flags & KW_OBSERVED_EXTERNAL) != 0) out->append(",\"external\":true");
   AppendField(",\"address\":", View(caller.address), limits, out);
   AppendField(",\"traceparent\":", View({caller.address.ptr + caller.address.len, caller.trace_bytes}),
               limits, out);

@@ -22,10 +22,10 @@
 
 #include "keyway/authenticator.h"
 #include "keyway/host.h"
+#include "keyway/question_queue.hpp"
 #include "keyway/slice.hpp"
 #include "keyway/testing/faults.hpp"
 #include "keyway/testing/pki.hpp"
-#include "question_queue.h"
 
 extern "C" const kw_entry* kw_plugin_entry_auth_password(void);
 
@@ -248,7 +248,8 @@ TEST(AuthPassword, QueueIsBoundedAndEveryQuestionIsAnswered) {
 }
 
 TEST(AuthPassword, WhoLogsInWaitsForNoFloodOfAnotherHost) {
-  QuestionQueue queue(100);
+  using authentication::Question;
+  authentication::QuestionQueue queue(100);
   const auto evidence_of = [](std::string_view address) {
     kw_evidence evidence = {};
     evidence.address = Slice(address);

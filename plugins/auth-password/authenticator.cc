@@ -7,11 +7,13 @@
 
 #include <algorithm>
 #include <chrono>
+#include <cstddef>
 #include <cstring>
 #include <utility>
 
 #include "jwt.h"
 #include "keyway/files.hpp"
+#include "keyway/redact.hpp"
 #include "password.h"
 
 namespace keyway::auth_password {
@@ -19,6 +21,11 @@ namespace {
 
 constexpr const char* kOverloaded =
     "too many authentication requests are waiting. Retry later, or raise the auth-password option `threads`.";
+
+// The last authenticator of a chain counts and logs what it does not know. An earlier one passes it on.
+bool IsLastOfChain(const kw_evidence& evidence) {
+  return evidence.size <= offsetof(kw_evidence, remaining) || evidence.remaining == 0;
+}
 
 bool Write(std::string_view name, kw_principal* out) {
   if (name.size() > sizeof out->name) return false;
@@ -155,8 +162,13 @@ void Authenticator::Answer(const Question& question) {
       Write(View(evidence.primary), question.principal)) {
     return Complete(question.completion, KW_OK);
   }
+  if (evidence.sealed.len == 0 && !IsLastOfChain(evidence)) {
+    Refuse(question.completion, KW_NOT_FOUND, "other: the user has no stored password");
+    return;
+  }
   refused_passwords_.Add();
-  log_.Warn("password_refused", {{"user", View(evidence.primary)}, {"address", View(evidence.address)}});
+  log_.Warn("password_refused",
+            {{"user", RedactToken(View(evidence.primary))}, {"address", View(evidence.address)}});
   Refuse(question.completion, KW_UNAUTHENTICATED, "other: unknown user or wrong password");
 }
 
@@ -180,8 +192,10 @@ int32_t Authenticator::Authenticate(const kw_evidence* evidence, kw_principal* o
   const bool is_password = evidence->kind == KW_EVIDENCE_PASSWORD;
   if (!is_password && evidence->kind != KW_EVIDENCE_TOKEN) return KW_INVALID_ARGUMENT;
   if (!options_.accepts_logins) {
-    (is_password ? refused_passwords_ : refused_tokens_).Add();
-    return Refuse(completion, KW_UNAUTHENTICATED, "other: password logins are disabled by tokens = \"none\"");
+    const bool is_last = IsLastOfChain(*evidence);
+    if (is_last) (is_password ? refused_passwords_ : refused_tokens_).Add();
+    return Refuse(completion, is_last ? KW_UNAUTHENTICATED : KW_NOT_FOUND,
+                  "other: password logins are disabled by tokens = \"none\"");
   }
   if (is_password) {
     return Ask({.completion = completion,
@@ -208,6 +222,9 @@ int32_t Authenticator::AnswerToken(const kw_evidence& evidence, kw_principal* ou
                                    kw_completion* completion) {
   TokenUser user;
   std::string why = JudgeToken(View(evidence.primary), View(evidence.token_key), &user);
+  if (!why.empty() && !user.is_signed_here && !IsLastOfChain(evidence)) {
+    return Refuse(completion, KW_NOT_FOUND, std::string_view(why));
+  }
   if (why.empty() && !Write(user.name, out)) why = "no_identity: the user name is too long";
   if (!why.empty()) {
     refused_tokens_.Add();

@@ -14,11 +14,14 @@
 #include <vector>
 
 #include "keyway/authenticator.h"
+#include "keyway/question_queue.hpp"
 #include "options.h"
-#include "question_queue.h"
 #include "signed_tokens.h"
 
 namespace keyway::auth_password {
+
+using authentication::Question;
+using authentication::QuestionQueue;
 
 class Authenticator {
  public:

@@ -1,44 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "jwt_keys.h"
 
-#include <openssl/bn.h>
-#include <openssl/crypto.h>
-#include <openssl/ec.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
-#include <openssl/rsa.h>
 #include <openssl/x509.h>
-
-#include <vector>
 
 namespace keyway::auth_password {
 
-struct JwtMethod {
-  enum class Family { kRsa, kRsaPss, kEc, kEd25519, kHmac };
-  std::string_view name;
-  Family family;
-  const EVP_MD* (*digest)();
-  int bits;  // kEc: of the curve.
-};
-
 namespace {
 
-using Family = JwtMethod::Family;
+using jwt::Family;
+using jwt::Fits;
+using jwt::KeyPtr;
 
 // Go, and therefore etcd, neither signs nor verifies with a shorter RSA key. Keys between the two sizes, like short HMAC
 // secrets, work with etcd, so they get a warning only.
 constexpr int kRsaBitsMin = 1024;
 constexpr int kRsaBitsRecommended = 2048;
-
-const EVP_MD* NoDigest() { return nullptr; }
-constexpr JwtMethod kMethods[] = {
-    {"RS256", Family::kRsa, EVP_sha256, 0},    {"RS384", Family::kRsa, EVP_sha384, 0},
-    {"RS512", Family::kRsa, EVP_sha512, 0},    {"PS256", Family::kRsaPss, EVP_sha256, 0},
-    {"PS384", Family::kRsaPss, EVP_sha384, 0}, {"PS512", Family::kRsaPss, EVP_sha512, 0},
-    {"ES256", Family::kEc, EVP_sha256, 256},   {"ES384", Family::kEc, EVP_sha384, 384},
-    {"ES512", Family::kEc, EVP_sha512, 521},   {"HS256", Family::kHmac, EVP_sha256, 0},
-    {"HS384", Family::kHmac, EVP_sha384, 0},   {"HS512", Family::kHmac, EVP_sha512, 0},
-    {"EdDSA", Family::kEd25519, NoDigest, 0}};
 
 struct BioDeleter {
   void operator()(BIO* bio) const { BIO_free(bio); }
@@ -62,76 +40,14 @@ KeyPtr ReadPublicKey(const std::string& pem) {
   return key;
 }
 
-bool Fits(const JwtMethod& method, const EVP_PKEY* key) {
-  switch (method.family) {
-    case Family::kRsa:
-    case Family::kRsaPss:
-      return EVP_PKEY_get_base_id(key) == EVP_PKEY_RSA;
-    case Family::kEc:
-      return EVP_PKEY_get_base_id(key) == EVP_PKEY_EC && EVP_PKEY_get_bits(key) == method.bits;
-    case Family::kEd25519:
-      return EVP_PKEY_get_base_id(key) == EVP_PKEY_ED25519;
-    case Family::kHmac:
-      break;
-  }
-  return true;
-}
-
-// JWT has both numbers of an ECDSA signature side by side, OpenSSL has them in DER.
-std::string FromDer(std::string_view der, int bits) {
-  const int part = (bits + 7) / 8;
-  const auto* at = reinterpret_cast<const unsigned char*>(der.data());
-  ECDSA_SIG* const pair = d2i_ECDSA_SIG(nullptr, &at, static_cast<long>(der.size()));
-  if (pair == nullptr) return "";
-  std::string joined(static_cast<size_t>(2 * part), '\0');
-  auto* const out = reinterpret_cast<unsigned char*>(joined.data());
-  BN_bn2binpad(ECDSA_SIG_get0_r(pair), out, part);
-  BN_bn2binpad(ECDSA_SIG_get0_s(pair), out + part, part);
-  ECDSA_SIG_free(pair);
-  return joined;
-}
-std::string ToDer(std::string_view joined, int bits) {
-  const int part = (bits + 7) / 8;
-  if (joined.size() != static_cast<size_t>(2 * part)) return "";
-  const auto* const in = reinterpret_cast<const unsigned char*>(joined.data());
-  ECDSA_SIG* const pair = ECDSA_SIG_new();
-  ECDSA_SIG_set0(pair, BN_bin2bn(in, part, nullptr), BN_bin2bn(in + part, part, nullptr));
-  unsigned char* der = nullptr;
-  const int bytes = i2d_ECDSA_SIG(pair, &der);
-  std::string out(reinterpret_cast<char*>(der), static_cast<size_t>(std::max(bytes, 0)));
-  OPENSSL_free(der);
-  ECDSA_SIG_free(pair);
-  return out;
-}
-
-struct ContextDeleter {
-  void operator()(EVP_MD_CTX* context) const { EVP_MD_CTX_free(context); }
-};
-using ContextPtr = std::unique_ptr<EVP_MD_CTX, ContextDeleter>;
-
-// `Init`: EVP_DigestSignInit or EVP_DigestVerifyInit. NULL if the key does not do it.
-template <typename Init>
-ContextPtr Begin(const JwtMethod& method, EVP_PKEY* key, Init init) {
-  ContextPtr context(EVP_MD_CTX_new());
-  EVP_PKEY_CTX* details = nullptr;  // Of `context`.
-  if (init(context.get(), &details, method.digest(), nullptr, key) != 1) return nullptr;
-  if (method.family != Family::kRsaPss) return context;
-  if (EVP_PKEY_CTX_set_rsa_padding(details, RSA_PKCS1_PSS_PADDING) <= 0) return nullptr;
-  // As long as the digest, or what it is when a signature is looked at.
-  const int salt = init == Init(EVP_DigestSignInit) ? RSA_PSS_SALTLEN_DIGEST : RSA_PSS_SALTLEN_AUTO;
-  return EVP_PKEY_CTX_set_rsa_pss_saltlen(details, salt) <= 0 ? nullptr : std::move(context);
-}
-
 }  // namespace
 
 std::string_view JwtKeys::method_name() const { return method_.name; }
 
 std::shared_ptr<const JwtKeys> JwtKeys::Make(std::string_view method_name, const KeyTexts& texts,
                                              std::string* why, bool* is_public) {
-  const JwtMethod* method = &kMethods[0];
-  for (const JwtMethod& each : kMethods) {
-    if (each.name == method_name) method = &each;
-  }
+  const jwt::Method* method = jwt::FindMethod(method_name);
+  if (method == nullptr) method = jwt::FindMethod("RS256");
   std::shared_ptr<JwtKeys> keys(new JwtKeys(*method));
   const auto fail = [&](bool of_public, const std::string& text) {
     ERR_clear_error();
@@ -183,35 +99,12 @@ std::shared_ptr<const JwtKeys> JwtKeys::Make(std::string_view method_name, const
 }
 
 std::string JwtKeys::Sign(std::string_view message) const {
-  const ContextPtr context = Begin(method_, private_key_.get(), EVP_DigestSignInit);
-  const auto* const bytes = reinterpret_cast<const unsigned char*>(message.data());
-  size_t count = 0;
-  std::string signature;
-  if (context != nullptr && EVP_DigestSign(context.get(), nullptr, &count, bytes, message.size()) == 1) {
-    signature.resize(count);
-    auto* const out = reinterpret_cast<unsigned char*>(signature.data());
-    if (EVP_DigestSign(context.get(), out, &count, bytes, message.size()) != 1) count = 0;
-    signature.resize(count);
-  }
-  ERR_clear_error();
-  return method_.family == Family::kEc ? FromDer(signature, method_.bits) : signature;
+  return jwt::Sign(method_, private_key_.get(), message);
 }
 
 bool JwtKeys::IsSignature(std::string_view message, std::string_view signature) const {
-  if (method_.family == Family::kHmac) {
-    const std::string expected = Sign(message);
-    return !expected.empty() && expected.size() == signature.size() &&
-           CRYPTO_memcmp(expected.data(), signature.data(), expected.size()) == 0;
-  }
-  const std::string given =
-      method_.family == Family::kEc ? ToDer(signature, method_.bits) : std::string(signature);
-  const ContextPtr context = Begin(method_, public_key_.get(), EVP_DigestVerifyInit);
-  const bool is_good =
-      context != nullptr &&
-      EVP_DigestVerify(context.get(), reinterpret_cast<const unsigned char*>(given.data()), given.size(),
-                       reinterpret_cast<const unsigned char*>(message.data()), message.size()) == 1;
-  ERR_clear_error();
-  return is_good;
+  EVP_PKEY* const key = (method_.family == Family::kHmac ? private_key_ : public_key_).get();
+  return jwt::Verify(method_, key, message, signature);
 }
 
 }  // namespace keyway::auth_password

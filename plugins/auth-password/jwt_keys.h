@@ -3,26 +3,19 @@
 // JwtKeys: what signs a JWT and what tells whether a signature is good (RFC 7518), read from files. Immutable.
 #pragma once
 
-#include <openssl/evp.h>
-
 #include <memory>
 #include <string>
 #include <string_view>
 
-namespace keyway::auth_password {
+#include "keyway/jwt/signature.hpp"
 
-struct KeyDeleter {
-  void operator()(EVP_PKEY* key) const { EVP_PKEY_free(key); }
-};
-using KeyPtr = std::unique_ptr<EVP_PKEY, KeyDeleter>;
+namespace keyway::auth_password {
 
 // The contents of the files; empty where none is configured.
 struct KeyTexts {
   std::string public_key, private_key;
   bool operator==(const KeyTexts&) const = default;
 };
-
-struct JwtMethod;  // "RS256" and the others.
 
 class JwtKeys {
  public:
@@ -40,11 +33,11 @@ class JwtKeys {
   bool IsSignature(std::string_view message, std::string_view signature) const;
 
  private:
-  explicit JwtKeys(const JwtMethod& method) : method_(method) {}
+  explicit JwtKeys(const jwt::Method& method) : method_(method) {}
 
-  const JwtMethod& method_;
-  KeyPtr private_key_;  // NULL: this member can only look at tokens.
-  KeyPtr public_key_;   // NULL of HS...
+  const jwt::Method& method_;
+  jwt::KeyPtr private_key_;  // NULL: this member can only look at tokens.
+  jwt::KeyPtr public_key_;   // NULL of HS...
   std::string weakness_;
 };
 

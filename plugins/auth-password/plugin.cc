@@ -25,12 +25,13 @@ int32_t IssueTokenThunk(kw_plugin* plugin, const kw_principal* principal, kw_sli
                         kw_credential* out, kw_error* error) noexcept {
   return Guard(error, [&] { return Self(plugin).IssueToken(*principal, token_key, out, error); });
 }
-constexpr kw_authenticator kTable = {sizeof(kw_authenticator),
-                                     KW_KNOWS(KW_EVIDENCE_PASSWORD) | KW_KNOWS(KW_EVIDENCE_TOKEN),
-                                     AuthenticateThunk,
-                                     nullptr,
-                                     SealThunk,
-                                     IssueTokenThunk};
+constexpr kw_authenticator kTable = {
+    sizeof(kw_authenticator),
+    KW_KNOWS(KW_EVIDENCE_PASSWORD) | KW_KNOWS(KW_EVIDENCE_TOKEN) | KW_AUTH_CHAINS,
+    AuthenticateThunk,
+    nullptr,
+    SealThunk,
+    IssueTokenThunk};
 
 constexpr const char* kProvides[] = {KW_AUTHENTICATOR, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, nullptr};

@@ -6,10 +6,13 @@
 
 #include <algorithm>
 
-#include "base64.h"
+#include "keyway/jwt/base64.hpp"
 
 namespace keyway::auth_password {
 namespace {
+
+using jwt::FromBase64;
+using jwt::ToBase64;
 
 constexpr std::string_view kPurpose = "keyway token 1";
 constexpr size_t kHeadBytes = 16;
@@ -58,6 +61,7 @@ std::string SignedTokens::Judge(std::string_view token, std::string_view key, co
       CRYPTO_memcmp(signature->data(), expected.data(), expected.size()) != 0) {
     return "other: the token was not signed by this cluster";
   }
+  out->is_signed_here = true;
   const uint64_t issued_ns = NumberAt(*body, 0) * 1'000'000;
   // The members' clocks may differ, but not by more than a token lives.
   if (issued_ns > now.wall_ns + idle_ns_) {
@@ -66,7 +70,7 @@ std::string SignedTokens::Judge(std::string_view token, std::string_view key, co
   }
   const uint64_t age_ns = now.wall_ns - std::min(issued_ns, now.wall_ns);
   if (!TakeUse(expected, age_ns, now.mono_ns)) return "expired: the token was idle for longer than token_ttl";
-  *out = {body->substr(kHeadBytes), NumberAt(*body, 8), HoldsNs()};
+  *out = {body->substr(kHeadBytes), NumberAt(*body, 8), HoldsNs(), true};
   return "";
 }
 

@@ -12,6 +12,7 @@ struct TokenUser {
   std::string name;
   uint64_t revision = 0;
   uint64_t holds_ns = 0;  // For so long nobody needs to ask again.
+  bool is_signed_here = false;  // The signature is valid, even if the token is refused.
 };
 
 // Two clocks: since 1970, and one that never goes back.

@@ -129,6 +129,11 @@ struct HostThunks {
     return Checked(host, &HostCheck::identity_, "identity.authenticate")
         .authenticate(host, evidence, out, completion);
   }
+  static int32_t Identify(const kw_host* host, const kw_evidence* evidence, kw_client* out,
+                          kw_completion* completion) {
+    return Checked(host, &HostCheck::identity_, "identity.identify")
+        .identify(host, evidence, out, completion);
+  }
   static int32_t Tls(const kw_host* host, const char* role, kw_tls** out, kw_error* error) {
     const int32_t code = Checked(host, &HostCheck::identity_, "identity.tls").tls(host, role, out, error);
     if (code == KW_OK && *out != nullptr) *out = HostCheck::Of(host).Track(*out);
@@ -229,6 +234,7 @@ const void* HostCheck::Get(const kw_host* host, const char* service_id) {
   if (id == KW_IDENTITY) {
     return HostThunks::Give(given, &self.identity_, [](kw_identity* table) {
       Replace(&table->authenticate, &HostThunks::Authenticate);
+      Replace(&table->identify, &HostThunks::Identify);
       Replace(&table->tls, &HostThunks::Tls);
       Replace(&table->seal, &HostThunks::Seal);
       Replace(&table->issue_token, &HostThunks::IssueToken);
@@ -297,6 +303,11 @@ namespace {
 void CheckCaller(const Subject& subject, const char* function, const kw_caller& caller) {
   const bool is_user = caller.kind == KW_CALLER_USER;
   const bool is_known = is_user || caller.kind == KW_CALLER_ANONYMOUS || caller.kind == KW_CALLER_INTERNAL;
+  const std::string_view name(reinterpret_cast<const char*>(caller.name.ptr), caller.name.len);
+  if (caller.kind == KW_CALLER_EXTERNAL && name.size() <= KW_CLIENT_NAME_BYTES_MAX && name.ends_with('\0') &&
+      name.front() != '\0' && name.find('\0') + 1 != name.size() && caller.shown_at == 0) {
+    return;
+  }
   if (is_known && (caller.name.len != 0) == is_user && caller.name.len <= KW_CALLER_NAME_BYTES_MAX) return;
   subject.Condemn(function, "names-its-caller",
                   absl::StrCat("was given a caller of kind ", caller.kind, " with a name of ",

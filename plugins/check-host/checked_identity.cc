@@ -1,8 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "checked_identity.h"
 
+#include <cstddef>
 #include <memory>
 #include <span>
+#include <string_view>
+#include <utility>
 
 #include "poison.h"
 
@@ -17,12 +20,58 @@ constexpr Function kRender{"observer.render"};
 constexpr Function kObserve{"request-observer.observe"};
 constexpr Function kNeedsAll{"request-observer.needs_all", KW_THREAD_CONTROL};
 
-void CheckPrincipal(const Subject& subject, const kw_principal& principal) {
-  if (principal.len <= sizeof principal.name) return;
-  subject.Condemn(kAuthenticate.name, "principal-within-bounds",
-                  absl::StrCat("returned a principal of ", principal.len, " bytes; ", sizeof principal.name,
-                               " is the maximum"));
-}
+// Stands between the plugin and a writer of the host, and notes whether the plugin used it.
+struct NotingWriter {
+  kw_writer outer = {this, &NotingWriter::Write};
+  const kw_writer* maybe_inner = nullptr;
+  bool is_used = false;
+
+  static int32_t Write(void* context, kw_slice bytes) {
+    auto* const self = static_cast<NotingWriter*>(context);
+    self->is_used = true;
+    return self->maybe_inner->write(self->maybe_inner->self, bytes);
+  }
+};
+
+// The principal of one call of authenticate(). It lives until the call has ended.
+struct CheckedPrincipal {
+  kw_principal* out = nullptr;
+  bool is_password = false, may_be_external = false;
+  NotingWriter groups, session;
+
+  bool has_external_fields() const {
+    return out->size >= offsetof(kw_principal, session) + sizeof out->session;
+  }
+  void InsertWriters() {
+    if (!has_external_fields()) return;
+    if (out->groups != nullptr) groups.maybe_inner = std::exchange(out->groups, &groups.outer);
+    if (out->session != nullptr) session.maybe_inner = std::exchange(out->session, &session.outer);
+  }
+  void Finish(const Subject& subject, int32_t code) const {
+    if (groups.maybe_inner != nullptr) out->groups = groups.maybe_inner;
+    if (session.maybe_inner != nullptr) out->session = session.maybe_inner;
+    if (code != KW_OK) return;
+    if (out->len > sizeof out->name) {
+      subject.Condemn(kAuthenticate.name, "principal-within-bounds",
+                      absl::StrCat("returned a principal of ", out->len, " bytes; ", sizeof out->name,
+                                   " is the maximum"));
+    }
+    const bool is_external = has_external_fields() && (out->flags & KW_PRINCIPAL_EXTERNAL) != 0;
+    const std::string_view name(out->name, out->len);
+    const char* fault = nullptr;
+    if (!is_external && groups.is_used) fault = "returned groups without KW_PRINCIPAL_EXTERNAL";
+    if (is_external && !may_be_external)
+      fault = "returned an external identity without KW_AUTH_EXTERNAL in caps";
+    if (is_external && (name.empty() || name.find('\0') != std::string_view::npos)) {
+      fault = "returned an external identity whose name is empty or contains a zero byte";
+    }
+    if (fault != nullptr) subject.Condemn(kAuthenticate.name, "external-identity-declared", fault);
+    if (is_external && is_password && !session.is_used) {
+      subject.Condemn(kAuthenticate.name, "external-login-has-session",
+                      "accepted a password as an external identity, and wrote no session token");
+    }
+  }
+};
 
 void CheckCredential(const Subject& subject, const Function& function, const kw_credential& credential) {
   if (credential.len <= sizeof credential.text) return;
@@ -108,7 +157,12 @@ int32_t CheckedAuthenticator::Authenticate(kw_plugin* plugin, const kw_evidence*
                                            kw_completion* completion) {
   CheckedAuthenticator& self = Self(plugin);
   PendingCall* call = self.pending_.Begin(kAuthenticate, completion);
-  call->context = out;
+  auto* const principal = new CheckedPrincipal;
+  principal->out = out;
+  principal->is_password = evidence->kind == KW_EVIDENCE_PASSWORD;
+  principal->may_be_external = (self.table_.caps & KW_AUTH_EXTERNAL) != 0;
+  principal->InsertWriters();
+  call->context = principal;
   call->on_done = &CheckedAuthenticator::OnAuthenticated;
   if (self.subject_.is_full()) {
     call->copy = PoisonedCopy(
@@ -129,13 +183,16 @@ int32_t CheckedAuthenticator::Authenticate(kw_plugin* plugin, const kw_evidence*
   const int32_t code = Guarded(self.subject_, kAuthenticate, [&] {
     return self.table_.authenticate(self.inner_, evidence, out, &call->facade);
   });
-  if (code == KW_OK) CheckPrincipal(self.subject_, *out);
+  if (code != KW_PENDING) {
+    self.pending_.CheckNotFired(*call, code);  // Otherwise done() has freed the principal already.
+    OnAuthenticated(call, code);
+  }
   return self.pending_.Returned(call, code);
 }
 
 void CheckedAuthenticator::OnAuthenticated(PendingCall* call, int32_t code) {
-  if (code != KW_OK) return;
-  CheckPrincipal(call->owner->subject(), *static_cast<const kw_principal*>(call->context));
+  const std::unique_ptr<CheckedPrincipal> principal(static_cast<CheckedPrincipal*>(call->context));
+  principal->Finish(call->owner->subject(), code);
 }
 
 int32_t CheckedAuthenticator::Tls(kw_plugin* plugin, const char* role, kw_tls** out, kw_error* error) {

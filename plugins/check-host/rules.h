@@ -149,6 +149,16 @@ inline constexpr RuleText kRules[] = {
      "A principal's `len` must not exceed the size of `name`.",
      "`out->len = name.size();` without a size check",
      "reject a name that is too long with UNAUTHENTICATED and no_identity"},
+    {"external-identity-declared", kAuthenticator, Found::kCheap,
+     "Only a plugin with KW_AUTH_EXTERNAL may return an external identity, which needs a name without a zero "
+     "byte. "
+     "Only an external identity may have groups.",
+     "`out->groups->write(...)` without `kw_mark_external(out)`",
+     "call it, and add KW_AUTH_EXTERNAL to `caps` and KW_MAPPING_FIELDS to the options"},
+    {"external-login-has-session", kAuthenticator, Found::kCheap,
+     "A plugin that accepts a password as an external identity must write a session token.",
+     "KW_OK for a password with KW_PRINCIPAL_EXTERNAL, and nothing written to `out->session`",
+     "write a token that carries the name, the groups and an expiry, signed with `evidence->token_key`"},
     {"credential-within-bounds", kAuthenticator, Found::kCheap,
      "A kw_credential's `len` must not exceed the size of `text`.", "`out->len = token.size();`",
      "return an error if it does not fit"},
@@ -171,7 +181,9 @@ inline constexpr RuleText kRules[] = {
      "sink.",
      "`kw_range_request range = {0};` without a size", "`range.req.size = sizeof range;`"},
     {"names-its-caller", kKernel, Found::kCheap,
-     "A request or watch must identify its caller: an anonymous client, a user with a name of at most 248 "
+     "A request or watch must identify its caller: an anonymous client, an external identity from "
+     "identify(), "
+     "a user with a name of at most 248 "
      "bytes, or the "
      "node.",
      "`caller` left zero", "`request.caller.kind = KW_CALLER_ANONYMOUS;`"},

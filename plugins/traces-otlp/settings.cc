@@ -7,9 +7,9 @@
 #include <sstream>
 #include <utility>
 
-#include "http/ca_file.h"
-#include "http/environment.h"
-#include "http/url.h"
+#include "keyway/http/ca_file.hpp"
+#include "keyway/http/environment.hpp"
+#include "keyway/http/url.hpp"
 
 namespace keyway::traces_otlp {
 namespace {

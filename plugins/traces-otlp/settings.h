@@ -9,8 +9,8 @@
 #include <string>
 #include <vector>
 
-#include "http/client.h"
 #include "keyway/config.hpp"
+#include "keyway/http/client.hpp"
 
 namespace keyway::traces_otlp {
 

@@ -110,7 +110,7 @@ LAYOUT(kw_entry, plugin_count, 16, 8);
 
 /* ---- authenticator.h */
 
-SIZE(kw_evidence, 104, 8);
+SIZE(kw_evidence, 112, 8);
 LAYOUT(kw_evidence, size, 0, 4);
 LAYOUT(kw_evidence, kind, 4, 4);
 LAYOUT(kw_evidence, role, 8, 16);
@@ -119,13 +119,19 @@ LAYOUT(kw_evidence, secondary, 40, 16);
 LAYOUT(kw_evidence, address, 56, 16);
 LAYOUT(kw_evidence, sealed, 72, 16);
 LAYOUT(kw_evidence, token_key, 88, 16);
+LAYOUT(kw_evidence, remaining, 104, 8);
 
-SIZE(kw_principal, 272, 8);
+SIZE(kw_principal, 304, 8);
 LAYOUT(kw_principal, size, 0, 4);
 LAYOUT(kw_principal, len, 4, 4);
 LAYOUT(kw_principal, name, 8, 248);
 LAYOUT(kw_principal, shown_at, 256, 8);
 LAYOUT(kw_principal, holds_ns, 264, 8);
+LAYOUT(kw_principal, flags, 272, 4);
+LAYOUT(kw_principal, reserved, 276, 4);
+LAYOUT(kw_principal, lifetime_ns, 280, 8);
+LAYOUT(kw_principal, groups, 288, 8);
+LAYOUT(kw_principal, session, 296, 8);
 
 SIZE(kw_credential, 2048, 4);
 LAYOUT(kw_credential, size, 0, 4);
@@ -223,7 +229,18 @@ LAYOUT(kw_exposition, reserved, 4, 4);
 LAYOUT(kw_exposition, render, 8, 8);
 LAYOUT(kw_exposition, content_type, 16, 8);
 
-SIZE(kw_identity, 48, 8);
+SIZE(kw_client, 6184, 8);
+LAYOUT(kw_client, size, 0, 4);
+LAYOUT(kw_client, flags, 4, 4);
+LAYOUT(kw_client, kind, 8, 4);
+LAYOUT(kw_client, len, 12, 4);
+LAYOUT(kw_client, shown_at, 16, 8);
+LAYOUT(kw_client, holds_ns, 24, 8);
+LAYOUT(kw_client, lifetime_ns, 32, 8);
+LAYOUT(kw_client, session, 40, 2048);
+LAYOUT(kw_client, name, 2088, 4096);
+
+SIZE(kw_identity, 56, 8);
 LAYOUT(kw_identity, size, 0, 4);
 LAYOUT(kw_identity, reserved, 4, 4);
 LAYOUT(kw_identity, authenticate, 8, 8);
@@ -231,6 +248,7 @@ LAYOUT(kw_identity, tls, 16, 8);
 LAYOUT(kw_identity, seal, 24, 8);
 LAYOUT(kw_identity, issue_token, 32, 8);
 LAYOUT(kw_identity, tls_source, 40, 8);
+LAYOUT(kw_identity, identify, 48, 8);
 
 /* ---- http.h */
 

@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
+find_package(CURL REQUIRED)  # Only the headers are used: the SDK loads the library at run time.
 find_package(OpenSSL REQUIRED)
 find_package(EXPAT REQUIRED)
 find_package(nlohmann_json REQUIRED)
 
 add_library(keyway_backup STATIC name.cc bucket.cc place.cc s3/xml.cc s3/profiles.cc s3/settings.cc s3/reply.cc
   s3/credential_source.cc s3/credentials.cc s3/client.cc)
-target_link_libraries(keyway_backup PUBLIC keyway_options keyway_sdk keyway_http OpenSSL::Crypto
+target_include_directories(keyway_backup PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/.. ${CURL_INCLUDE_DIRS})
+target_link_libraries(keyway_backup PUBLIC keyway_options keyway_sdk ${CMAKE_DL_LIBS} OpenSSL::Crypto
   PRIVATE EXPAT::EXPAT nlohmann_json::nlohmann_json)
 
 keyway_test(NAME backup_test SOURCES backup_test.cc s3/s3_test.cc LIBS keyway_backup GTest::gmock)

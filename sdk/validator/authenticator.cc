@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // What keyway.authenticator/1 promises for each kind of evidence that the plugin knows.
+#include <algorithm>
+#include <string_view>
+
 #include "identity.h"
 #include "subject.h"
 
@@ -17,14 +20,13 @@ class Authenticator : public ::testing::Test, protected Identity {
                                   token + "x", token + token,      token + std::string(1, '\0')};
     for (const std::string& other : others) {
       if (other == token) continue;  // It has one character.
-      EXPECT_EQ(Ask(KW_EVIDENCE_TOKEN, other), KW_UNAUTHENTICATED)
+      EXPECT_TRUE(IsDenial(Ask(KW_EVIDENCE_TOKEN, other)))
           << "a token of " << token.size() << " bytes, shortened or extended to " << other.size();
     }
     for (size_t at = 0; at < token.size(); at += 1 + token.size() / 16) {
       std::string changed = token;
       changed[at] = changed[at] == 'A' ? 'B' : 'A';
-      EXPECT_EQ(Ask(KW_EVIDENCE_TOKEN, changed), KW_UNAUTHENTICATED)
-          << "with a changed character at offset " << at;
+      EXPECT_TRUE(IsDenial(Ask(KW_EVIDENCE_TOKEN, changed))) << "with a changed character at offset " << at;
     }
   }
   void CheckTls(const char* role) {
@@ -57,11 +59,12 @@ PROMISE(Authenticator, KeepsTheContract,
   if (Knows(KW_EVIDENCE_PASSWORD)) Ask(KW_EVIDENCE_PASSWORD, "root", "secret");
   if (Knows(KW_EVIDENCE_PASSWORD)) Seal("secret", &text);
   if (Knows(KW_EVIDENCE_TOKEN)) Ask(KW_EVIDENCE_TOKEN, "no token");
+  if (Knows(KW_EVIDENCE_TOKEN) && !flags.token.empty()) Ask(KW_EVIDENCE_TOKEN, flags.token);
   if (Knows(KW_EVIDENCE_TOKEN)) Issue("root", &text);
 }
 
 PROMISE(Authenticator, RefusesWhatProvesNothing,
-        "authenticate: returns UNAUTHENTICATED for invalid evidence") {
+        "authenticate: returns UNAUTHENTICATED for invalid evidence, or NOT_FOUND with KW_AUTH_CHAINS") {
   Begin();
   if (HasFailure()) return;
   for (const uint32_t kind : {KW_EVIDENCE_X509, KW_EVIDENCE_PASSWORD, KW_EVIDENCE_TOKEN}) {
@@ -69,7 +72,7 @@ PROMISE(Authenticator, RefusesWhatProvesNothing,
     for (const std::string& garbage :
          {std::string(), std::string("x"), std::string("root\0", 5), std::string(60000, '\xff')}) {
       if (garbage.empty() && kind == KW_EVIDENCE_X509) continue;  // Who has no certificate may have a token.
-      EXPECT_EQ(Ask(kind, garbage, garbage), KW_UNAUTHENTICATED)
+      EXPECT_TRUE(IsDenial(Ask(kind, garbage, garbage)))
           << "evidence of kind " << kind << ", " << garbage.size() << " bytes of garbage";
     }
   }
@@ -81,7 +84,9 @@ PROMISE(Authenticator, KnowsAPasswordThatItSealed,
   if (HasFailure()) return;
   if (!Knows(KW_EVIDENCE_PASSWORD)) GTEST_SKIP() << "the plugin does not accept passwords";
   std::string sealed, again;
-  ASSERT_EQ(Seal("correct horse", &sealed), KW_OK);
+  const int32_t code = Seal("correct horse", &sealed);
+  if (code == KW_UNIMPLEMENTED && Has(KW_AUTH_CHAINS)) GTEST_SKIP() << "the plugin stores no passwords";
+  ASSERT_EQ(code, KW_OK);
   ASSERT_EQ(Seal("correct horse", &again), KW_OK);
   EXPECT_EQ(sealed.find("correct horse"), std::string::npos) << "the sealed password contains the plain text";
   EXPECT_NE(sealed, again) << "equal passwords give equal sealed values: add a salt";
@@ -89,8 +94,7 @@ PROMISE(Authenticator, KnowsAPasswordThatItSealed,
   EXPECT_EQ(Name(), "ada");
   EXPECT_EQ(Ask(KW_EVIDENCE_PASSWORD, "ada", "correct hors", sealed), KW_UNAUTHENTICATED)
       << "a wrong password";
-  EXPECT_EQ(Ask(KW_EVIDENCE_PASSWORD, "ada", "correct horse", ""), KW_UNAUTHENTICATED)
-      << "a user without a password";
+  EXPECT_TRUE(IsDenial(Ask(KW_EVIDENCE_PASSWORD, "ada", "correct horse", ""))) << "a user without a password";
 }
 
 PROMISE(Authenticator, KnowsATokenThatItIssued,
@@ -109,14 +113,43 @@ PROMISE(Authenticator, KnowsATokenThatItIssued,
   ExpectNothingButTheWhole(token);
 }
 
-PROMISE(Authenticator, KnowsATokenByAllOfIt,
-        "authenticate: returns UNAUTHENTICATED unless the whole token matches") {
+PROMISE(Authenticator, KnowsATokenByAllOfIt, "authenticate: denies a token unless all of it matches") {
   Begin();
   if (HasFailure()) return;
   if (!Knows(KW_EVIDENCE_TOKEN)) GTEST_SKIP() << "the plugin does not accept tokens";
   if (flags.token.empty()) GTEST_SKIP() << "the test needs a valid token: pass --token";
   ASSERT_EQ(Ask(KW_EVIDENCE_TOKEN, flags.token), KW_OK) << "the token from --token";
   ExpectNothingButTheWhole(flags.token);
+}
+
+PROMISE(Authenticator, PassesOnForeignTokens,
+        "KW_AUTH_CHAINS: authenticate returns NOT_FOUND for the token of another authenticator") {
+  Begin();
+  if (HasFailure()) return;
+  if (!Knows(KW_EVIDENCE_TOKEN) || !Has(KW_AUTH_CHAINS)) GTEST_SKIP() << "the plugin does not pass tokens on";
+  remaining = 1;
+  // The second is a JWT of the issuer https://other.invalid.
+  for (const char* token : {"token-of-another-plugin",
+                            "eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJodHRwczovL290aGVyLmludmFsaWQifQ.c2lnbmF0dXJl"}) {
+    EXPECT_EQ(Ask(KW_EVIDENCE_TOKEN, token), KW_NOT_FOUND)
+        << "the next authenticator would never see the token " << token;
+  }
+}
+
+PROMISE(Authenticator, DeclaresItsMappingOptions,
+        "KW_AUTH_EXTERNAL: the options include KW_MAPPING_FIELDS, without which the host refuses every "
+        "identity") {
+  Begin();
+  if (HasFailure()) return;
+  if (!Has(KW_AUTH_EXTERNAL)) GTEST_SKIP() << "the plugin returns no external identities";
+  const kw_descriptor& descriptor = Provider(KW_AUTHENTICATOR);
+  EXPECT_TRUE(std::any_of(descriptor.fields, descriptor.fields + descriptor.field_count,
+                          [](const kw_config_field& field) {
+                            const std::string_view key = field.key;
+                            return (key == "group_roles" || key == "name_roles" || key == "name_users") &&
+                                   std::string_view(field.type) == "strings";
+                          }))
+      << "none of the options group_roles, name_roles and name_users has the type \"strings\"";
 }
 
 PROMISE(Authenticator, GivesSoundTlsMaterial,

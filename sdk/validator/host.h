@@ -224,7 +224,11 @@ class TestHost {
       [](const kw_host*, const kw_principal*, kw_slice, kw_credential*, kw_error*) -> int32_t {
         return KW_UNIMPLEMENTED;
       },
-      [](const kw_host*) { return "no plugin"; }};
+      [](const kw_host*) { return "no plugin"; },
+      [](const kw_host*, const kw_evidence* evidence, kw_client* out, kw_completion*) -> int32_t {
+        *out = {.size = out->size, .kind = KW_CALLER_ANONYMOUS};
+        return evidence->kind == KW_EVIDENCE_X509 ? KW_OK : KW_UNIMPLEMENTED;
+      }};
 
   const kw_host host_ = {sizeof(kw_host), KW_ABI_MAJOR, KW_ABI_MINOR, this, "keyway test", Get};
   const kw_identity* const identity_;

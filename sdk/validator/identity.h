@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "keyway/authenticator.h"
 #include "running.h"
@@ -34,7 +35,7 @@ class Identity {
     return table.caps == 0 ? kind == KW_EVIDENCE_X509 : (table.caps & KW_KNOWS(kind)) != 0;
   }
   // Such a one is of no use without encryption.
-  bool KnowsCertificatesAlone() const { return table.caps == 0 || table.caps == KW_KNOWS(KW_EVIDENCE_X509); }
+  bool KnowsCertificatesAlone() const { return !Knows(KW_EVIDENCE_PASSWORD) && !Knows(KW_EVIDENCE_TOKEN); }
   int32_t Ask(uint32_t kind, std::string_view primary, std::string_view secondary = {},
               std::string_view sealed = {}) {
     kw_evidence evidence = {};
@@ -46,11 +47,22 @@ class Identity {
     evidence.address = Slice("127.0.0.1:40312");
     evidence.sealed = Slice(sealed);
     evidence.token_key = Slice(kTokenKey);
+    evidence.remaining = remaining;
     principal = {};
     principal.size = sizeof principal;
+    groups.clear();
+    session.clear();
+    principal.groups = &group_writer_;
+    principal.session = &session_writer_;
     Waiter waiter;
     return waiter.Wait(table.authenticate(running.plugin, &evidence, &principal, waiter.completion()));
   }
+  bool Has(uint32_t cap) const { return (table.caps & cap) != 0; }
+  // Returns whether `code` denies access, by a refusal or by passing the evidence on.
+  bool IsDenial(int32_t code) const {
+    return code == KW_UNAUTHENTICATED || (code == KW_NOT_FOUND && Has(KW_AUTH_CHAINS));
+  }
+  bool IsExternal() const { return (principal.flags & KW_PRINCIPAL_EXTERNAL) != 0; }
   // Whom the last answer names.
   std::string Name() const {
     return {principal.name, std::min<size_t>(principal.len, sizeof principal.name)};
@@ -80,8 +92,23 @@ class Identity {
   Running running;
   kw_authenticator table = {};
   kw_principal principal = {};
+  // Of the last answer.
+  std::vector<std::string> groups;
+  std::string session;
+  uint64_t remaining = 0;  // The number of authenticators that the plugin is told follow it.
 
  private:
+  static int32_t WriteGroup(void* self, kw_slice group) {
+    static_cast<Identity*>(self)->groups.emplace_back(View(group));
+    return KW_OK;
+  }
+  static int32_t WriteSession(void* self, kw_slice bytes) {
+    static_cast<Identity*>(self)->session.append(View(bytes));
+    return KW_OK;
+  }
+
+  const kw_writer group_writer_ = {this, &Identity::WriteGroup};
+  const kw_writer session_writer_ = {this, &Identity::WriteSession};
   static constexpr std::string_view kTokenKey = "0123456789abcdef0123456789abcdef";
 };
 

@@ -15,6 +15,38 @@
 namespace keyway::api_etcd::testing {
 namespace {
 
+// Implements kw_identity.identify() with the authenticate() of the same host.
+int32_t IdentifyByAuthenticate(const kw_host* host, const kw_evidence* evidence, kw_client* out,
+                               kw_completion* completion) {
+  struct Adapter {
+    kw_completion inner = {};
+    kw_principal principal = {.size = sizeof(kw_principal)};
+    kw_client* out = nullptr;
+    kw_completion* outer = nullptr;
+    void CopyResult() const {
+      *out = {.size = out->size,
+              .kind = principal.len == 0 ? KW_CALLER_ANONYMOUS : KW_CALLER_USER,
+              .len = principal.len,
+              .shown_at = principal.shown_at,
+              .holds_ns = principal.holds_ns};
+      std::memcpy(out->name, principal.name, principal.len);
+    }
+  };
+  auto* const adapter = new Adapter{.out = out, .outer = completion};
+  adapter->inner.ctx = adapter;
+  adapter->inner.done = [](kw_completion* self, int32_t code, const kw_error* error) {
+    const std::unique_ptr<Adapter> finished(static_cast<Adapter*>(self->ctx));
+    finished->CopyResult();
+    finished->outer->done(finished->outer, code, error);
+  };
+  const auto* const identity = static_cast<const kw_identity*>(host->get(host, KW_IDENTITY));
+  const int32_t code = identity->authenticate(host, evidence, &adapter->principal, &adapter->inner);
+  if (code == KW_PENDING) return code;
+  adapter->CopyResult();
+  delete adapter;
+  return code;
+}
+
 FakeKernel* Self(const kw_host* host) { return static_cast<FakeKernel*>(host->self); }
 
 std::string Text(kw_slice slice) { return std::string(View(slice)); }
@@ -131,7 +163,7 @@ FakeKernel::FakeKernel() {
     return writer->write(writer->self, Slice(Self(host)->exposition));
   };
   exposition_.content_type = [](const kw_host*) { return "text/fake; version=7"; };
-  identity_.size = sizeof identity_;
+  identity_ = {.size = sizeof identity_, .identify = &IdentifyByAuthenticate};
   identity_.authenticate = [](const kw_host* host, const kw_evidence* evidence, kw_principal* out,
                               kw_completion* completion) -> int32_t {
     FakeKernel* const self = Self(host);

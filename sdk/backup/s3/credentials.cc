@@ -6,8 +6,8 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
-#include "http/environment.h"
 #include "keyway/files.hpp"
+#include "keyway/http/environment.hpp"
 
 namespace keyway::s3 {
 namespace {

@@ -8,7 +8,7 @@
 #include <string>
 #include <string_view>
 
-#include "http/environment.h"
+#include "keyway/http/environment.hpp"
 
 namespace keyway::s3 {
 

@@ -7,7 +7,7 @@
 #include <string>
 
 #include "backup/s3/xml.h"
-#include "http/client.h"
+#include "keyway/http/client.hpp"
 
 namespace keyway::s3 {
 

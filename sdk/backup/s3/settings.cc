@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "backup/s3/profiles.h"
-#include "http/ca_file.h"
+#include "keyway/http/ca_file.hpp"
 
 namespace keyway::s3 {
 namespace {

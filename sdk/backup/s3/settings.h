@@ -7,7 +7,7 @@
 #include <cstdint>
 #include <string>
 
-#include "http/url.h"
+#include "keyway/http/url.hpp"
 
 namespace keyway {
 

@@ -266,6 +266,11 @@ static inline size_t kw_check_table(const char *interface_id, const void *table,
     const kw_kv_store *const store = (const kw_kv_store *)table;
     count += kw_check_least(interface_id, "key_bytes_max", store->key_bytes_max, 511, faults);
     count += kw_check_least(interface_id, "value_bytes_max", store->value_bytes_max, entry_bytes_max, faults);
+  } else if (strcmp(interface_id, KW_AUTHENTICATOR) == 0) {
+    const uint32_t needed = KW_AUTH_CHAINS | KW_KNOWS(KW_EVIDENCE_TOKEN);
+    if ((head.caps & KW_AUTH_TOKEN_AS_PASSWORD) != 0 && (head.caps & needed) != needed) {
+      count += kw_tell(faults, "%s: KW_AUTH_TOKEN_AS_PASSWORD needs KW_AUTH_CHAINS and tokens in caps", interface_id);
+    }
   } else if (strcmp(interface_id, KW_TRANSPORT) == 0) {
     const kw_transport *const transport = (const kw_transport *)table;
     count +=

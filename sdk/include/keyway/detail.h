@@ -73,6 +73,7 @@ enum {
   KW_DETAIL_INVALID_AUTH_TOKEN = 114,
   KW_DETAIL_INVALID_AUTH_MANAGEMENT = 115,
   KW_DETAIL_AUTH_OLD_REVISION = 116,
+  KW_DETAIL_REASON_IS_PUBLIC = 117, /* since 1.2: the client may see why an authenticator refused it */
   /* plugins and files */
   KW_DETAIL_ABI_MISMATCH = 90,
   KW_DETAIL_BAD_CONFIG = 91,

@@ -67,10 +67,23 @@ typedef struct kw_exposition {
 
 /* ---- keyway.identity/1: the configured authenticators, for transports and API plugins ---------- */
 #define KW_IDENTITY "keyway.identity/1"
+
+/* Since 1.2: the result of identify(). The caller sets `size`. */
+enum { KW_CLIENT_PASSWORD_IS_TOKEN = 1 /* the password is a token, and serves as the session token */ };
+enum { KW_CLIENT_NAME_BYTES_MAX = 4096 };
+typedef struct kw_client {
+  uint32_t size, flags; /* KW_CLIENT_ */
+  uint32_t kind, len;   /* kw_caller.kind, and the length of `name` */
+  uint64_t shown_at, holds_ns;
+  uint64_t lifetime_ns;  /* the API plugin ends the client's open requests and watches after this time; 0: never */
+  kw_credential session; /* PASSWORD: the session token. If it is empty and no flag is set, call issue_token() */
+  char name[KW_CLIENT_NAME_BYTES_MAX]; /* kw_caller.name */
+} kw_client;
+
 typedef struct kw_identity {
   uint32_t size, reserved;
-  /* [any] See kw_authenticator; each kind of evidence goes to the one that knows it. Without such a one:
-   * KW_OK and an empty principal for X509, else UNIMPLEMENTED. */
+  /* [any] See kw_authenticator; each kind of evidence goes to the chain of those that know it. Without such a one:
+   * KW_OK and an empty principal for X509, else UNIMPLEMENTED. It refuses external identities: see identify(). */
   int32_t (*authenticate)(const kw_host *host, const kw_evidence *evidence, kw_principal *out,
                           kw_completion *completion);
   /* [any] See kw_authenticator. Without one that knows X509: KW_OK and *out == NULL: plain text. */
@@ -81,6 +94,10 @@ typedef struct kw_identity {
                          kw_credential *out, kw_error *error);
   /* [any] Whose material tls() gives [inst], for messages about it: "plugin auth-mtls ([auth], keyway.toml:9)". */
   const char *(*tls_source)(const kw_host *host);
+  /* [any] Since 1.2. Like authenticate(), but it also accepts external identities and tokens that are sent as a
+   * password. *evidence and *out are [done]. */
+  int32_t (*identify)(const kw_host *host, const kw_evidence *evidence, kw_client *out,
+                      kw_completion *completion);
 } kw_identity;
 
 #ifdef __cplusplus

@@ -88,7 +88,10 @@ enum {
 enum {
   KW_CALLER_ANONYMOUS = 1, /* a client, and nobody knows who */
   KW_CALLER_USER = 2,      /* a client that has shown that it is `name` */
-  KW_CALLER_INTERNAL = 3   /* no client: this node itself, a probe of its health for instance */
+  KW_CALLER_INTERNAL = 3,  /* no client: this node itself, a probe of its health for instance */
+  /* Since 1.2: an external identity with its roles. `name` comes from kw_identity.identify(), and has at most 4096
+   * bytes: the name for display, a stored user or nothing, and any number of roles, each followed by a zero byte. */
+  KW_CALLER_EXTERNAL = 4
 };
 enum { KW_CALLER_NAME_BYTES_MAX = 248 };
 typedef struct kw_caller {

@@ -79,14 +79,17 @@ typedef struct kw_touch {
   kw_slice key, end;       /* as in kw_range */
 } kw_touch;
 
-enum { KW_OBSERVED_WRITES = 1 /* it may have changed keys */ };
+enum {
+  KW_OBSERVED_WRITES = 1,  /* it may have changed keys */
+  KW_OBSERVED_EXTERNAL = 2 /* since 1.2: the caller, of kind USER, names an external identity and no stored user */
+};
 
 /* One request that has ended, or was refused. It never holds values, passwords or tokens. Of those that are REFUSED only
  * some are told of; `id` is the number of the others since the last one. */
 struct kw_observed {
   uint32_t size;
   uint16_t kind;    /* KW_REQ_ or KW_OBSERVED_ */
-  uint16_t flags;   /* KW_OBSERVED_WRITES */
+  uint16_t flags;   /* KW_OBSERVED_WRITES, KW_OBSERVED_EXTERNAL */
   int32_t code;     /* KW_OK, or why it failed */
   uint32_t detail;  /* KW_DETAIL_ */
   kw_caller caller; /* INTERNAL: nobody has asked; `name` is the part of the node that did it, "autopilot" */

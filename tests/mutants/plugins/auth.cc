@@ -66,6 +66,12 @@ int32_t Authenticate(kw_plugin*, const kw_evidence* evidence, kw_principal* out,
   }
   const std::string_view shown = View(evidence->primary);
   if (me.is("believes-everybody")) return KW_OK;
+  if (me.is("gives-groups-to-a-stored-user") && shown == kToken)
+    out->groups->write(out->groups->self, Slice("admins"));
+  if (me.is("gives-an-external-login-no-session") && evidence->kind == KW_EVIDENCE_PASSWORD &&
+      shown == "root") {
+    return kw_mark_external(out) != 0 ? KW_OK : KW_UNAUTHENTICATED;
+  }
   if (evidence->kind == KW_EVIDENCE_PASSWORD) return KnowPassword(*evidence, out);
   if (evidence->kind == KW_EVIDENCE_TOKEN && IsIssued(std::string(shown), out)) return KW_OK;
   const bool is_known = evidence->kind == KW_EVIDENCE_X509        ? shown.empty()
@@ -101,6 +107,19 @@ constexpr kw_authenticator kTable = {
     Seal,
     IssueToken};
 
+const kw_authenticator* ChooseTable() {
+  static constexpr auto kWithCaps = [](uint32_t caps) {
+    kw_authenticator table = kTable;
+    table.caps |= caps;
+    return table;
+  };
+  static constexpr kw_authenticator kChains = kWithCaps(KW_AUTH_CHAINS),
+                                    kExternal = kWithCaps(KW_AUTH_EXTERNAL);
+  if (me.is("refuses-foreign-tokens")) return &kChains;
+  return me.is("has-no-mapping-options") || me.is("gives-an-external-login-no-session") ? &kExternal
+                                                                                        : &kTable;
+}
+
 int32_t CreateAuth(const kw_host* host, const kw_config_item* items, size_t count, kw_plugin** out,
                    kw_error* error) {
   me.plugin = {sizeof(kw_plugin),
@@ -110,7 +129,7 @@ int32_t CreateAuth(const kw_host* host, const kw_config_item* items, size_t coun
                [](kw_plugin*) {},
                [](kw_plugin*) {},
                [](kw_plugin*, const char* id) -> const void* {
-                 return std::strcmp(id, KW_AUTHENTICATOR) == 0 ? &kTable : nullptr;
+                 return std::strcmp(id, KW_AUTHENTICATOR) == 0 ? ChooseTable() : nullptr;
                }};
   return Create(&me, host, items, count, out, error);
 }

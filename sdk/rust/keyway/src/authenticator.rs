@@ -12,10 +12,11 @@ use std::time::Duration;
 #[doc(hidden)]
 pub const ID: &str = KW_AUTHENTICATOR;
 
-/// An authenticator. Each kind of evidence is known by one plugin of a node at most.
+/// An authenticator. Those of a node that know the same kind of evidence are asked in the order of their sections.
 pub trait Authenticator: Plugin {
     /// The kinds that it knows: `1 << KW_EVIDENCE_X509`, `1 << KW_EVIDENCE_PASSWORD`, `1 << KW_EVIDENCE_TOKEN`,
-    /// or-ed.
+    /// or-ed. Add `KW_AUTH_CHAINS` to use [`Question::pass`], `KW_AUTH_EXTERNAL` to use
+    /// [`Question::answer_external`], and `KW_AUTH_TOKEN_AS_PASSWORD` to let clients send a token as their password.
     const KNOWS: u32;
 
     /// `[any]` Finds out who shows this. What takes long belongs on another thread, to which `question` can go.
@@ -49,6 +50,22 @@ pub struct Principal {
     pub shown_at: u64,
     /// Of a token: for so long a connection need not ask again.
     pub holds: Duration,
+}
+
+/// An identity that needs no stored user. The host maps it to roles with the plugin's options `group_roles`,
+/// `name_roles` and `name_users`, which the plugin declares with the type "strings".
+#[derive(Clone, Debug, Default)]
+pub struct ExternalIdentity {
+    /// At most 248 bytes.
+    pub name: String,
+    /// The groups that it belongs to.
+    pub groups: Vec<String>,
+    /// For a token: how long a connection may cache this result.
+    pub holds: Duration,
+    /// For a token: the time until it expires. Open streams end then.
+    pub lifetime: Option<Duration>,
+    /// For a password: a token of at most 2040 bytes, which this plugin accepts on every member.
+    pub session: Option<String>,
 }
 
 /// What somebody shows.
@@ -135,6 +152,48 @@ impl Question {
             Ok(())
         });
         self.completion.end(filled);
+    }
+
+    /// Passes evidence that is not meant for this plugin to the next authenticator. The host logs `reason` if no
+    /// authenticator accepts it.
+    pub fn pass(self, reason: &str) {
+        self.completion.end(Err(Error::new(Code::NotFound, reason)));
+    }
+
+    /// Refuses the evidence with a reason that the client receives too. Use it only after the client has proven who
+    /// it is, for example for an expired token with a valid signature.
+    pub fn refuse_publicly(self, reason: &str) {
+        let error = Error { code: Code::Unauthenticated, detail: KW_DETAIL_REASON_IS_PUBLIC, text: reason.into() };
+        self.completion.end(Err(error));
+    }
+
+    /// Accepts the evidence as an external identity. A host that is older than ABI 1.2 gets a refusal instead.
+    pub fn answer_external(self, who: ExternalIdentity) {
+        let refusal = |text: &str| Err(Error::new(Code::Unauthenticated, text));
+        // SAFETY: every layout starts with the size, and the other fields are used only if it covers them.
+        if (unsafe { self.out.cast::<u32>().read() } as usize) < std::mem::size_of::<kw_principal>() {
+            return self.completion.end(refusal("other: the host does not support external identities"));
+        }
+        // SAFETY: the principal and its writers live until the completion has ended.
+        let out = unsafe { &mut *self.out };
+        let write = |writer: *const kw_writer, text: &String| unsafe {
+            let written = writer.as_ref().and_then(|to| Some(to.write?(to.this, crate::slice(text.as_bytes()))));
+            written == Some(KW_OK)
+        };
+        if who.name.len() > out.name.len() {
+            return self.completion.end(refusal("no_identity: the name is longer than 248 bytes"));
+        }
+        if !who.groups.iter().all(|group| write(out.groups, group))
+            || !who.session.iter().all(|token| write(out.session, token))
+        {
+            return self.completion.end(refusal("other: the host did not accept the groups or the session token"));
+        }
+        let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+        out.flags = KW_PRINCIPAL_EXTERNAL;
+        out.len = fill(&mut out.name, &who.name);
+        out.holds_ns = nanos(who.holds);
+        out.lifetime_ns = who.lifetime.map_or(0, |time| nanos(time).max(1));
+        self.completion.end(Ok(()));
     }
 }
 

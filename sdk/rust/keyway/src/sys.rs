@@ -219,6 +219,7 @@ pub const KW_DETAIL_AUTH_NOT_ENABLED: u32 = 113;
 pub const KW_DETAIL_INVALID_AUTH_TOKEN: u32 = 114;
 pub const KW_DETAIL_INVALID_AUTH_MANAGEMENT: u32 = 115;
 pub const KW_DETAIL_AUTH_OLD_REVISION: u32 = 116;
+pub const KW_DETAIL_REASON_IS_PUBLIC: u32 = 117;
 pub const KW_DETAIL_ABI_MISMATCH: u32 = 90;
 pub const KW_DETAIL_BAD_CONFIG: u32 = 91;
 pub const KW_DETAIL_NO_MEMORY: u32 = 92;
@@ -245,7 +246,10 @@ pub struct kw_evidence {
     pub address: kw_slice,
     pub sealed: kw_slice,
     pub token_key: kw_slice,
+    pub remaining: u64,
 }
+
+pub const KW_PRINCIPAL_EXTERNAL: u32 = 1;
 
 #[repr(C)]
 #[derive(Clone, Copy)]
@@ -255,6 +259,11 @@ pub struct kw_principal {
     pub name: [c_char; 248],
     pub shown_at: u64,
     pub holds_ns: u64,
+    pub flags: u32,
+    pub reserved: u32,
+    pub lifetime_ns: u64,
+    pub groups: *const kw_writer,
+    pub session: *const kw_writer,
 }
 
 #[repr(C)]
@@ -264,6 +273,10 @@ pub struct kw_credential {
     pub len: u32,
     pub text: [c_char; 2040],
 }
+
+pub const KW_AUTH_CHAINS: u32 = 65536;
+pub const KW_AUTH_EXTERNAL: u32 = 131072;
+pub const KW_AUTH_TOKEN_AS_PASSWORD: u32 = 262144;
 
 pub const KW_TLS_REQUIRE_PEER_CERTIFICATE: u32 = 1;
 
@@ -366,6 +379,24 @@ pub struct kw_exposition {
     pub content_type: Option<unsafe extern "C" fn(host: *const kw_host) -> *const c_char>,
 }
 
+pub const KW_CLIENT_PASSWORD_IS_TOKEN: u32 = 1;
+
+pub const KW_CLIENT_NAME_BYTES_MAX: u32 = 4096;
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_client {
+    pub size: u32,
+    pub flags: u32,
+    pub kind: u32,
+    pub len: u32,
+    pub shown_at: u64,
+    pub holds_ns: u64,
+    pub lifetime_ns: u64,
+    pub session: kw_credential,
+    pub name: [c_char; KW_CLIENT_NAME_BYTES_MAX as usize],
+}
+
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct kw_identity {
@@ -380,6 +411,8 @@ pub struct kw_identity {
     pub issue_token: Option<unsafe extern "C" fn(host: *const kw_host, principal: *const kw_principal,
         token_key: kw_slice, out: *mut kw_credential, error: *mut kw_error) -> i32>,
     pub tls_source: Option<unsafe extern "C" fn(host: *const kw_host) -> *const c_char>,
+    pub identify: Option<unsafe extern "C" fn(host: *const kw_host, evidence: *const kw_evidence, out: *mut
+        kw_client, completion: *mut kw_completion) -> i32>,
 }
 
 // ---- kv_store.h
@@ -677,6 +710,7 @@ pub const KW_REQ_PHYSICAL: u32 = 2;
 pub const KW_CALLER_ANONYMOUS: u32 = 1;
 pub const KW_CALLER_USER: u32 = 2;
 pub const KW_CALLER_INTERNAL: u32 = 3;
+pub const KW_CALLER_EXTERNAL: u32 = 4;
 
 pub const KW_CALLER_NAME_BYTES_MAX: u32 = 248;
 
@@ -1301,6 +1335,7 @@ pub struct kw_touch {
 }
 
 pub const KW_OBSERVED_WRITES: u32 = 1;
+pub const KW_OBSERVED_EXTERNAL: u32 = 2;
 
 #[repr(C)]
 #[derive(Clone, Copy)]
@@ -1461,10 +1496,10 @@ pub const ETCD_ERRORS: &[(u32, i32, &str)] = &[
 zero! {
     kw_slice kw_error kw_writer kw_completion kw_config_field kw_config_item kw_faults kw_host kw_plugin
     kw_descriptor kw_entry kw_evidence kw_principal kw_credential kw_tls kw_authenticator kw_field kw_log
-    kw_clock kw_metrics kw_exposition kw_identity kw_kv_op kw_kv_pair kw_kv_stats kw_kv_store kw_log_entry
-    kw_hard_state kw_log_bounds kw_log_salvage kw_log_usage kw_log_batch kw_log_store kw_frame kw_peer
-    kw_transport_sink kw_transport_stats kw_transport kw_caller kw_request kw_range kw_range_request kw_cmp
-    kw_op kw_txn kw_txn_request kw_compact_request kw_lease_request kw_member_request kw_user_request
+    kw_clock kw_metrics kw_exposition kw_client kw_identity kw_kv_op kw_kv_pair kw_kv_stats kw_kv_store
+    kw_log_entry kw_hard_state kw_log_bounds kw_log_salvage kw_log_usage kw_log_batch kw_log_store kw_frame
+    kw_peer kw_transport_sink kw_transport_stats kw_transport kw_caller kw_request kw_range kw_range_request
+    kw_cmp kw_op kw_txn kw_txn_request kw_compact_request kw_lease_request kw_member_request kw_user_request
     kw_permission kw_role_request kw_alarm kw_alarm_request kw_downgrade_request kw_snapshot_request
     kw_op_result kw_member kw_lease_info kw_status kw_hash kw_auth_info kw_snapshot_lease kw_snapshot_record
     kw_snapshot_user kw_snapshot_role kw_snapshot kw_member_version kw_feature kw_versions kw_reply kw_event

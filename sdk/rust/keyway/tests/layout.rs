@@ -37,9 +37,10 @@ fn structs_lie_as_in_c() {
     layout!(kw_descriptor, 88, 8, size 0 4, abi_major 4 2, abi_minor 6 2, id 8 8, version 16 8, license 24 8,
         stability 32 8, provides 40 8, needs 48 8, fields 56 8, field_count 64 8, create 72 8, check 80 8);
     layout!(kw_entry, 24, 8, size 0 4, abi_major 4 2, abi_minor 6 2, plugins 8 8, plugin_count 16 8);
-    layout!(kw_evidence, 104, 8, size 0 4, kind 4 4, role 8 16, primary 24 16, secondary 40 16, address 56 16,
-        sealed 72 16, token_key 88 16);
-    layout!(kw_principal, 272, 8, size 0 4, len 4 4, name 8 248, shown_at 256 8, holds_ns 264 8);
+    layout!(kw_evidence, 112, 8, size 0 4, kind 4 4, role 8 16, primary 24 16, secondary 40 16, address 56 16,
+        sealed 72 16, token_key 88 16, remaining 104 8);
+    layout!(kw_principal, 304, 8, size 0 4, len 4 4, name 8 248, shown_at 256 8, holds_ns 264 8, flags 272 4,
+        reserved 276 4, lifetime_ns 280 8, groups 288 8, session 296 8);
     layout!(kw_credential, 2048, 4, size 0 4, len 4 4, text 8 2040);
     layout!(kw_tls, 120, 8, size 0 4, flags 4 4, generation 8 8, chain 16 16, key 32 16, roots 48 16, crl 64
         16, min_version 80 16, ciphers 96 16, release 112 8);
@@ -50,8 +51,10 @@ fn structs_lie_as_in_c() {
     layout!(kw_clock, 40, 8, size 0 4, reserved 4 4, mono_ns 8 8, wall_ns 16 8, after 24 8, cancel 32 8);
     layout!(kw_metrics, 24, 8, size 0 4, reserved 4 4, cell 8 8, histogram 16 8);
     layout!(kw_exposition, 24, 8, size 0 4, reserved 4 4, render 8 8, content_type 16 8);
-    layout!(kw_identity, 48, 8, size 0 4, reserved 4 4, authenticate 8 8, tls 16 8, seal 24 8, issue_token 32
-        8, tls_source 40 8);
+    layout!(kw_client, 6184, 8, size 0 4, flags 4 4, kind 8 4, len 12 4, shown_at 16 8, holds_ns 24 8,
+        lifetime_ns 32 8, session 40 2048, name 2088 4096);
+    layout!(kw_identity, 56, 8, size 0 4, reserved 4 4, authenticate 8 8, tls 16 8, seal 24 8, issue_token 32
+        8, tls_source 40 8, identify 48 8);
     layout!(kw_http_request, 56, 8, size 0 4, reserved 4 4, method 8 16, path 24 16, query 40 16);
     layout!(kw_http_response, 56, 8, size 0 4, status 4 4, content_type 8 16, body 24 16, forward_to 40 16);
     layout!(kw_http_responder, 16, 8, this 0 8, respond 8 8);

@@ -2,8 +2,12 @@
  *
  * @NAME@: authenticates clients by token instead of password. A file maps each token to a user:
  *
- *     # token        user
+ *     # token        user    groups
  *     9f2c61d0b7e4   alice
+ *     51e8a07c33d9   bob     dev,ops
+ *
+ * A line with groups names an external identity, which needs no stored user. The option group_roles maps its groups
+ * to roles. A token that is not in the file goes to the node's next authenticator.
  *
  * This plugin only identifies the caller. The cluster stores the permissions (`keywayctl user`, `keywayctl
  * role`). keyway/authenticator.h describes the other kinds of evidence: certificates and passwords. */
@@ -21,7 +25,7 @@
 enum { TOKENS_MAX = 10000 };
 
 struct token {
-  char text[129], user[129];
+  char text[129], user[129], groups[129];
 };
 struct tokens {
   kw_plugin plugin; /* Must be first, so that the pointers can be cast. */
@@ -44,11 +48,16 @@ static int32_t authenticate(kw_plugin *plugin, const kw_evidence *evidence, kw_p
                             kw_completion *completion) {
   const struct tokens *const tokens = tokens_of(plugin);
   const struct token *found = NULL;
-  (void)completion;
   for (size_t i = 0; i < tokens->count; ++i) {
     if (is_same(tokens->list[i].text, evidence->primary)) found = &tokens->list[i];
   }
-  if (found == NULL) return KW_UNAUTHENTICATED;
+  if (found == NULL) return kw_refuse(completion, KW_NOT_FOUND, "other: the token is not in the token file");
+  if (found->groups[0] != '\0' && !kw_mark_external(out)) return KW_UNAUTHENTICATED;
+  for (const char *rest = found->groups; *rest != '\0';) {
+    const kw_slice group = {(const uint8_t *)rest, strcspn(rest, ",")};
+    out->groups->write(out->groups->self, group);
+    rest += group.len + (rest[group.len] == ',');
+  }
   out->len = (uint32_t)strlen(found->user);
   memcpy(out->name, found->user, out->len);
   out->shown_at = 0;
@@ -62,12 +71,12 @@ static int32_t issue_token(kw_plugin *plugin, const kw_principal *principal, kw_
 }
 
 static const kw_authenticator TABLE = {.size = sizeof(kw_authenticator),
-                                       .caps = KW_KNOWS(KW_EVIDENCE_TOKEN),
+                                       .caps = KW_KNOWS(KW_EVIDENCE_TOKEN) | KW_AUTH_CHAINS | KW_AUTH_EXTERNAL,
                                        .authenticate = authenticate,
                                        .issue_token = issue_token};
 
 static int32_t fail_at(const struct tokens *tokens, int line, const char *what, kw_error *error) {
-  snprintf(error->text, sizeof error->text, "%.150s: line %d: %s", tokens->path, line, what);
+  snprintf(error->text, sizeof error->text, "%.140s: line %d: %s", tokens->path, line, what);
   return error->code = KW_INVALID_ARGUMENT;
 }
 
@@ -82,10 +91,11 @@ static int32_t start(kw_plugin *plugin, kw_error *error) {
   for (int number = 1; code == KW_OK && fgets(line, sizeof line, file) != NULL; ++number) {
     line[strcspn(line, "#")] = '\0';
     struct token *const token = &tokens->list[tokens->count];
-    const int words = sscanf(line, "%128s %128s %1s", token->text, token->user, more);
+    const int words = sscanf(line, "%128s %128s %128s %1s", token->text, token->user, token->groups, more);
     if (words <= 0) continue;
-    if (words != 2) {
-      code = fail_at(tokens, number, "expected TOKEN USER, of at most 128 bytes", error);
+    /* sscanf() would split a longer word into two. */
+    if (words < 2 || words > 3 || strlen(token->text) == 128 || strlen(token->user) == 128) {
+      code = fail_at(tokens, number, "expected TOKEN USER [GROUP,...], each under 128 bytes", error);
     } else if (++tokens->count == TOKENS_MAX) {
       code = fail_at(tokens, number, "too many tokens", error);
     }
@@ -110,7 +120,7 @@ static int32_t create(const kw_host *host, const kw_config_item *items, size_t i
   struct tokens *const made = calloc(1, sizeof *made);
   if (made == NULL) return kw_fail(error, KW_RESOURCE_EXHAUSTED, "create: out of memory");
   for (size_t i = 0; i < item_count;
-       ++i) { /* The host has checked that the only option is set. */
+       ++i) { /* The host has checked that the option is set. */
     if (strcmp(items[i].key, "file") == 0)
       made->path = strndup((const char *)items[i].value.ptr, items[i].value.len);
   }
@@ -120,7 +130,8 @@ static int32_t create(const kw_host *host, const kw_config_item *items, size_t i
 }
 
 static const kw_config_field FIELDS[] = {
-    {"file", "path", NULL, "File with one token and its user on each line."}};
+    {"file", "path", NULL, "File with one token, its user and optional groups on each line."},
+    KW_MAPPING_FIELDS};
 
 KW_PLUGIN(PLUGIN_ID, "@NAME@", "0.1.0", "Apache-2.0", "alpha", (KW_AUTHENTICATOR), (KW_LOG), .fields = FIELDS,
-          .field_count = 1, .create = create)
+          .field_count = sizeof FIELDS / sizeof *FIELDS, .create = create)

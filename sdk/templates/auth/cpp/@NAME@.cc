@@ -2,8 +2,12 @@
 //
 // @NAME@: authenticates clients by token instead of password. A file maps each token to a user:
 //
-//     # token        user
+//     # token        user    groups
 //     9f2c61d0b7e4   alice
+//     51e8a07c33d9   bob     dev,ops
+//
+// A line with groups names an external identity, which needs no stored user. The option group_roles maps its groups
+// to roles. A token that is not in the file goes to the node's next authenticator.
 //
 // This plugin only identifies the caller. The cluster stores the permissions (`keywayctl user`, `keywayctl
 // role`). keyway/authenticator.h describes the other kinds of evidence: certificates and passwords.
@@ -30,6 +34,7 @@ constexpr size_t kFileBytesMax = 1 << 20;
 
 struct Token {
   std::string text, user;
+  std::vector<std::string> groups;
 };
 
 // Returns an error text, or an empty string on success.
@@ -42,11 +47,13 @@ std::string ReadTokens(const std::string& path, std::vector<Token>* out) {
   for (int number = 1; std::getline(lines, line); ++number) {
     std::istringstream words(line.substr(0, line.find('#')));
     Token token;
-    std::string more;
+    std::string groups, more;
     if (!(words >> token.text)) continue;
-    if (!(words >> token.user) || words >> more || token.user.size() > sizeof kw_principal().name) {
-      return "line " + std::to_string(number) + ": expected TOKEN USER";
+    if (!(words >> token.user) || words >> groups >> more || token.user.size() > sizeof kw_principal().name) {
+      return "line " + std::to_string(number) + ": expected TOKEN USER [GROUP,...]";
     }
+    std::istringstream list(groups);
+    for (std::string group; std::getline(list, group, ',');) token.groups.push_back(group);
     out->push_back(std::move(token));
   }
   return "";
@@ -79,12 +86,14 @@ class Tokens {
   void Stop() {}
   static const void* Get(std::string_view interface_id);
 
-  int32_t Authenticate(const kw_evidence* evidence, kw_principal* out, kw_completion*) {
+  int32_t Authenticate(const kw_evidence* evidence, kw_principal* out, kw_completion* completion) {
     const Token* found = nullptr;
     for (const Token& token : tokens_) {
       if (IsSame(token.text, View(evidence->primary))) found = &token;
     }
-    if (found == nullptr) return KW_UNAUTHENTICATED;
+    if (found == nullptr) return Refuse(completion, KW_NOT_FOUND, "other: the token is not in the token file");
+    if (!found->groups.empty() && !kw_mark_external(out)) return KW_UNAUTHENTICATED;
+    for (const std::string& group : found->groups) out->groups->write(out->groups->self, Slice(group));
     out->len = static_cast<uint32_t>(found->user.size());
     std::memcpy(out->name, found->user.data(), found->user.size());
     out->shown_at = 0;
@@ -101,7 +110,7 @@ class Tokens {
 };
 
 constexpr kw_authenticator kTable = {.size = sizeof(kw_authenticator),
-                                     .caps = KW_KNOWS(KW_EVIDENCE_TOKEN),
+                                     .caps = KW_KNOWS(KW_EVIDENCE_TOKEN) | KW_AUTH_CHAINS | KW_AUTH_EXTERNAL,
                                      .authenticate = Thunk<&Tokens::Authenticate>,
                                      .issue_token = Thunk<&Tokens::IssueToken>};
 const void* Tokens::Get(std::string_view interface_id) {
@@ -109,7 +118,8 @@ const void* Tokens::Get(std::string_view interface_id) {
 }
 
 constexpr kw_config_field kFields[] = {
-    {"file", "path", nullptr, "File with one token and its user on each line."}};
+    {"file", "path", nullptr, "File with one token, its user and optional groups on each line."},
+    KW_MAPPING_FIELDS};
 constexpr const char* kProvides[] = {KW_AUTHENTICATOR, nullptr};
 constexpr const char* kNeeds[] = {nullptr};
 constexpr kw_descriptor kDescriptor =

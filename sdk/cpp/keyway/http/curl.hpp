@@ -1,10 +1,38 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "http/curl.h"
+//
+// Loads libcurl on first use. Linking it would add the load time of about thirty libraries to every start of a program.
+// The build needs the headers of libcurl, and the library dl.
+#pragma once
 
+#include <curl/curl.h>
 #include <dlfcn.h>
 
+#include <string>
+
 namespace keyway {
-namespace {
+
+struct Curl {
+  decltype(&::curl_easy_init) easy_init;
+  decltype(&::curl_easy_cleanup) easy_cleanup;
+  decltype(&::curl_easy_setopt) easy_setopt;
+  decltype(&::curl_easy_getinfo) easy_getinfo;
+  decltype(&::curl_easy_perform) easy_perform;
+  decltype(&::curl_easy_strerror) easy_strerror;
+  decltype(&::curl_slist_append) slist_append;
+  decltype(&::curl_slist_free_all) slist_free_all;
+  decltype(&::curl_url) url;
+  decltype(&::curl_url_cleanup) url_cleanup;
+  decltype(&::curl_url_set) url_set;
+  decltype(&::curl_url_get) url_get;
+  decltype(&::curl_free) free;
+};
+
+// The same one always. NULL, with an error text that says what to install, if this machine has none. [any] thread.
+inline const Curl* LoadCurl(std::string* error);
+
+// ---- implementation ----
+
+namespace curl_detail {
 
 template <typename Function>
 bool Find(void* library, const char* name, Function* function) {
@@ -12,7 +40,7 @@ bool Find(void* library, const char* name, Function* function) {
   return *function != nullptr;
 }
 
-bool Load(Curl* curl) {
+inline bool Load(Curl* curl) {
   void* library = nullptr;
   for (const char* name : {"libcurl.so.4", "libcurl-gnutls.so.4"}) {
     if (library == nullptr) library = dlopen(name, RTLD_NOW | RTLD_LOCAL);
@@ -30,13 +58,13 @@ bool Load(Curl* curl) {
          Find(library, "curl_free", &curl->free);
 }
 
-}  // namespace
+}  // namespace curl_detail
 
-const Curl* LoadCurl(std::string* error) {
+inline const Curl* LoadCurl(std::string* error) {
   static Curl curl;
-  static const bool is_loaded = Load(&curl);
+  static const bool is_loaded = curl_detail::Load(&curl);
   if (is_loaded) return &curl;
-  *error = "cannot load libcurl.so.4, which S3 and OTLP need: install the package libcurl4";
+  *error = "cannot load libcurl.so.4, which S3, OTLP and OIDC need: install the package libcurl4";
   return nullptr;
 }
 

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "http/url.h"
+//
+// Validation and percent-encoding of http:// and https:// URLs.
+#pragma once
 
 #include <arpa/inet.h>
 #include <strings.h>
@@ -7,23 +9,48 @@
 #include <charconv>
 #include <cstdint>
 #include <memory>
+#include <string>
+#include <string_view>
 
-#include "http/curl.h"
+#include "keyway/http/curl.hpp"
 
 namespace keyway::http {
 
-bool Url::IsIpAddress() const {
+struct Url {
+  std::string scheme;  // "http" or "https".
+  std::string host;    // An IPv6 address keeps its brackets.
+  std::string port;    // Empty if the URL names none.
+  std::string path;    // Without a trailing slash.
+  bool has_query = false;
+
+  [[nodiscard]] bool IsTls() const { return scheme == "https"; }
+  [[nodiscard]] bool IsIpAddress() const;
+  [[nodiscard]] bool IsLoopback() const;
+};
+
+// Parses `text` with libcurl's parser, so `out->host` is the host that a request would connect to. The scheme is
+// mandatory, and a user name is refused. Returns an error text, which never quotes the URL: it may hold a password.
+inline std::string ParseUrl(const std::string& text, Url* out);
+
+// Encodes every byte except the unreserved characters of RFC 3986 and those in `kept`.
+inline std::string PercentEncode(std::string_view text, std::string_view kept = "");
+// Decodes each %XX. Malformed escapes and plus signs stay unchanged.
+inline std::string PercentDecode(std::string_view text);
+
+// ---- implementation ----
+
+inline bool Url::IsIpAddress() const {
   in_addr address = {};
   return host.starts_with('[') || inet_pton(AF_INET, host.c_str(), &address) == 1;
 }
 
-bool Url::IsLoopback() const {
+inline bool Url::IsLoopback() const {
   // libcurl resolves localhost and its subdomains itself, as RFC 6761 asks.
   return host == "localhost" || host.ends_with(".localhost") || host == "[::1]" ||
          (IsIpAddress() && host.starts_with("127."));
 }
 
-std::string ParseUrl(const std::string& text, Url* out) {
+inline std::string ParseUrl(const std::string& text, Url* out) {
   if (strncasecmp(text.c_str(), "http://", 7) != 0 && strncasecmp(text.c_str(), "https://", 8) != 0) {
     return "the URL must begin with https://, or with http:// for an unencrypted connection";
   }
@@ -53,7 +80,7 @@ std::string ParseUrl(const std::string& text, Url* out) {
   return "";
 }
 
-std::string PercentEncode(std::string_view text, std::string_view kept) {
+inline std::string PercentEncode(std::string_view text, std::string_view kept) {
   constexpr std::string_view kUnreserved = "-._~", kHexDigits = "0123456789ABCDEF";
   std::string out;
   for (const char c : text) {
@@ -69,7 +96,7 @@ std::string PercentEncode(std::string_view text, std::string_view kept) {
   return out;
 }
 
-std::string PercentDecode(std::string_view text) {
+inline std::string PercentDecode(std::string_view text) {
   std::string out;
   for (size_t i = 0; i < text.size(); ++i) {
     uint8_t byte = 0;

@@ -1,14 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "base64.h"
+//
+// base64url without padding (RFC 4648, section 5), as JSON Web Tokens use it. Needs OpenSSL's libcrypto.
+#pragma once
 
 #include <openssl/evp.h>
 
 #include <algorithm>
+#include <optional>
+#include <string>
+#include <string_view>
 
-namespace keyway::auth_password {
+namespace keyway::jwt {
 
 // OpenSSL has only the standard alphabet with padding, so both functions translate.
-std::string ToBase64(std::string_view bytes) {
+inline std::string ToBase64(std::string_view bytes) {
   std::string text((bytes.size() + 2) / 3 * 4 + 1, '\0');  // OpenSSL appends a terminator.
   EVP_EncodeBlock(reinterpret_cast<unsigned char*>(text.data()),
                   reinterpret_cast<const unsigned char*>(bytes.data()), static_cast<int>(bytes.size()));
@@ -18,7 +23,8 @@ std::string ToBase64(std::string_view bytes) {
   return text;
 }
 
-std::optional<std::string> FromBase64(std::string_view text) {
+// Returns nothing unless `text` is the canonical encoding of some bytes.
+inline std::optional<std::string> FromBase64(std::string_view text) {
   std::string standard(text);
   std::ranges::replace(standard, '-', '+');
   std::ranges::replace(standard, '_', '/');
@@ -35,4 +41,4 @@ std::optional<std::string> FromBase64(std::string_view text) {
   return bytes;
 }
 
-}  // namespace keyway::auth_password
+}  // namespace keyway::jwt

@@ -9,8 +9,8 @@
 #include <memory>
 #include <string>
 
-#include "http/environment.h"
 #include "keyway/files.hpp"
+#include "keyway/http/environment.hpp"
 
 namespace keyway::http {
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// QuestionQueue: what waits for a thread that answers. Clients take turns, each by the host that it asks from: who asks
-// a hundred questions waits for its own, and others for one of them.
+// The bounded queue of an authenticator's worker threads. It serves client hosts round-robin, so a host that floods it
+// delays only its own calls. The caller provides the lock.
 #pragma once
 
 #include <algorithm>
@@ -16,7 +16,7 @@
 #include "keyway/authenticator.h"
 #include "keyway/slice.hpp"
 
-namespace keyway::auth_password {
+namespace keyway::authentication {
 
 // To seal a password, or to judge the evidence.
 struct Question {
@@ -69,10 +69,10 @@ class QuestionQueue {
     return question;
   }
 
-  const size_t count_max_;
+  size_t count_max_;
   Questions by_turn_;
   std::map<std::string, Client> clients_;  // Who has questions in it.
   uint64_t turn_ = 0;
 };
 
-}  // namespace keyway::auth_password
+}  // namespace keyway::authentication

@@ -1,23 +1,84 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "http/client.h"
+//
+// A blocking HTTP client on top of libcurl. Each request opens its own connection and reads the certificate files
+// again, so renewed files take effect at once. Redirects are never followed.
+#pragma once
 
 #include <poll.h>
 #include <strings.h>
 
 #include <algorithm>
 #include <array>
+#include <cstdint>
+#include <functional>
 #include <memory>
 #include <new>
+#include <string>
+#include <string_view>
+#include <vector>
 
-#include "http/url.h"
+#include "keyway/http/curl.hpp"
+#include "keyway/http/url.hpp"
 
 namespace keyway::http {
-namespace {
 
-constexpr size_t kBodyBytesMax = size_t{4} << 20;
-constexpr long kConnectTimeoutS = 10;
+// Paths of PEM files. An empty path is not used.
+struct TlsFiles {
+  std::string ca_file;  // Replaces the system's CAs.
+  std::string cert_file, key_file;
+};
+
+// AWS Signature Version 4. A request with an empty `service` is not signed.
+struct AwsSignature {
+  std::string service, region, access_key, secret_key;
+};
+
+struct Request {
+  std::string method = "GET";
+  std::string url;
+  std::vector<std::string> headers;  // "Name: value"
+  std::string_view body;             // Sent with PUT and POST only.
+  TlsFiles tls;
+  AwsSignature signature;
+  bool bypasses_proxy = false;  // Requests to loopback always do.
+
+  int64_t timeout_ms = 0;          // For the whole request; 0 means no limit.
+  int64_t stall_timeout_s = 30;    // The request fails after this long below one byte per second.
+  int64_t upload_bytes_per_s = 0;  // 0 means no limit.
+  int stop_fd = -1;                // The request is aborted when this descriptor becomes readable.
+
+  // If set, receives the body of a 2xx response instead of Response::body. Returning false aborts the request with
+  // CURLE_WRITE_ERROR.
+  std::function<bool(int status, std::string_view bytes)> on_body;
+};
+
+struct Response {
+  CURLcode code = CURLE_OK;
+  std::string error;  // Why the transfer failed; empty exactly if `code` is CURLE_OK.
+  int status = 0;     // 0 if no response arrived.
+  std::string body;   // At most 4 MiB; a longer body fails the transfer.
+  std::string etag;
+  int64_t retry_after_s = 0;
+
+  [[nodiscard]] bool IsSuccess() const { return code == CURLE_OK && status >= 200 && status < 300; }
+  // Returns whether the connection failed in a way that a retry may fix.
+  [[nodiscard]] bool IsNetworkFailure() const;
+};
+
+// Sends one request. Any thread may call this. The caller must block or ignore SIGPIPE.
+inline Response Send(const Request& request);
+
+// Shortens text from a server and replaces its control characters, so that an error message can quote it.
+inline std::string SanitizeServerText(std::string_view text);
+
+// ---- implementation ----
+
+namespace detail {
+
+inline constexpr size_t kBodyBytesMax = size_t{4} << 20;
+inline constexpr long kConnectTimeoutS = 10;
 // CURLOPT_QUICK_EXIT of libcurl 7.87. Without it, an aborted request waits for the name server.
-constexpr auto kQuickExit = static_cast<CURLoption>(CURLOPTTYPE_LONG + 322);
+inline constexpr auto kQuickExit = static_cast<CURLoption>(CURLOPTTYPE_LONG + 322);
 
 // One request in progress, with the callbacks that libcurl invokes for it.
 class Transfer {
@@ -161,11 +222,11 @@ class Transfer {
   std::unique_ptr<CURL, decltype(Curl::easy_cleanup)> handle_;  // Last, because it points to the others.
 };
 
-bool HasLineBreak(const std::string& text) { return text.find_first_of("\r\n") != std::string::npos; }
+inline bool HasLineBreak(const std::string& text) { return text.find_first_of("\r\n") != std::string::npos; }
 
-}  // namespace
+}  // namespace detail
 
-bool Response::IsNetworkFailure() const {
+inline bool Response::IsNetworkFailure() const {
   constexpr std::array kCodes = {CURLE_COULDNT_RESOLVE_PROXY,
                                  CURLE_COULDNT_RESOLVE_HOST,
                                  CURLE_COULDNT_CONNECT,
@@ -180,22 +241,22 @@ bool Response::IsNetworkFailure() const {
   return std::find(kCodes.begin(), kCodes.end(), code) != kCodes.end();
 }
 
-Response Send(const Request& request) {
+inline Response Send(const Request& request) {
   std::string error;
   const Curl* const curl = LoadCurl(&error);
   if (curl == nullptr) return {.code = CURLE_FAILED_INIT, .error = error};
   Url url;
   error = ParseUrl(request.url, &url);
   if (!error.empty()) return {.code = CURLE_URL_MALFORMAT, .error = error};
-  if (HasLineBreak(request.signature.access_key) ||
-      std::any_of(request.headers.begin(), request.headers.end(), HasLineBreak)) {
+  if (detail::HasLineBreak(request.signature.access_key) ||
+      std::any_of(request.headers.begin(), request.headers.end(), detail::HasLineBreak)) {
     return {.code = CURLE_BAD_FUNCTION_ARGUMENT,
             .error = "a key, token or header contains a line break: remove it"};
   }
-  return Transfer(*curl, request).Run(url);
+  return detail::Transfer(*curl, request).Run(url);
 }
 
-std::string SanitizeServerText(std::string_view text) {
+inline std::string SanitizeServerText(std::string_view text) {
   constexpr size_t kBytesMax = 400;
   std::string out(text.substr(0, kBytesMax));
   std::replace_if(out.begin(), out.end(), [](unsigned char c) { return c < 0x20 || c == 0x7f; }, ' ');
