@@ -542,6 +542,13 @@ Options CheckPluginOptions(const Config& config, const PluginSection& section,
   constexpr std::string_view kIgnored[] = {"plugin", "listen_urls"};
   std::map<std::string, std::string> supplied;
   supplied["dir"] = config.data_dir + (config.data_dir.ends_with('/') ? "" : "/") + section.kind;
+  if (section.kind == "auth") {  // Further sections of the same plugin get auth-2, auth-3 and so on.
+    const auto number = 1 + std::ranges::count_if(config.plugins, [&](const PluginSection& other) {
+                          return other.kind == "auth" && other.plugin == section.plugin &&
+                                 other.place.line < section.place.line;
+                        });
+    if (number > 1) supplied["dir"].append("-").append(std::to_string(number));
+  }
   if (section.kind == "api") supplied["max_request_bytes"] = std::to_string(config.request_bytes_max);
   if (section.kind == "api") {
     std::vector<std::string> urls = config.advertise_client_urls;

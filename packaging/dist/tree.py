@@ -26,7 +26,7 @@ PREFIX = pathlib.Path(sys.argv[0]).absolute().parents[3]
 # What `conformance = "quick"` tries: the tests that find most in a few seconds.
 QUICK = ["Plugin.*", "*.KeepsTheContract", "*.BehavesLike*", "Node.*"]
 # Plugins that cannot start without a library that they load with dlopen(), so that ldd does not list it.
-LOADED_AT_RUN_TIME = {"traces-otlp": "libcurl.so.4"}
+LOADED_AT_RUN_TIME = {"auth-oidc": "libcurl.so.4", "traces-otlp": "libcurl.so.4"}
 
 
 def keywayctl(*words):

@@ -22,6 +22,8 @@ keyway_validate(log log-segmented segment_bytes=64KiB)
 foreach(plugin transport-tcp auth-password metrics-prometheus audit-file traces-otlp backup)
   keyway_validate(${plugin} ${plugin})
 endforeach()
+keyway_validate(auth-oidc auth-oidc issuer=https://issuer.invalid audiences=keyway group_roles=dev=developers
+  jwks_file=${CMAKE_CURRENT_SOURCE_DIR}/jwks.json)
 keyway_validate(transport-grpc transport-grpc)
 keyway_validate(api-etcd api-etcd listen=http://127.0.0.1:0)
 set(pki ${CMAKE_CURRENT_BINARY_DIR})

@@ -1,0 +1,301 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "authenticator.h"
+
+#include <pthread.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <chrono>
+#include <optional>
+#include <vector>
+
+namespace keyway::auth_oidc {
+namespace {
+
+constexpr size_t kTokenBytesMax = size_t{32} << 10;
+constexpr size_t kVerifiedBytesMax = size_t{16} << 20;
+// A connection asks again after this time, which bounds how long a withdrawn key keeps working.
+constexpr uint64_t kHoldNs = 10'000'000'000;
+constexpr uint64_t kFailureLogIntervalNs = 300'000'000'000;
+constexpr double kNsPerSecond = 1e9;
+constexpr double kLifetimeMaxS = 1e9;
+
+size_t EstimateBytes(const Identity& identity) {
+  size_t bytes = 256 + identity.name.size();
+  for (const std::string& group : identity.groups) bytes += sizeof(std::string) + group.size();
+  return bytes;
+}
+
+void RefuseOverload(const std::optional<authentication::Question>& dropped) {
+  if (!dropped) return;
+  Refuse(dropped->completion, KW_RESOURCE_EXHAUSTED,
+         "too many tokens are waiting for verification. Retry later.");
+}
+
+}  // namespace
+
+int32_t Authenticator::Create(const kw_host* host, const ConfigReader& config,
+                              std::unique_ptr<Authenticator>* out, kw_error*) {
+  *out = std::make_unique<Authenticator>(host, ReadOptions(config));
+  return KW_OK;
+}
+
+int32_t Authenticator::Start(kw_error* error) {
+  if (HostService<kw_clock>(host_, KW_CLOCK) == nullptr) {
+    return Fail(error, KW_FAILED_PRECONDITION, "the host does not provide the service keyway.clock/1");
+  }
+  log_ = Logger(host_);
+  clock_ = Clock(host_);
+  refusals_ = Counter(host_, "keyway_auth_refusals_total",
+                      "Passwords, tokens and certificates that an authenticator refused.",
+                      {LogField("role", "client"), LogField("reason", "token")});
+  refresh_failures_ =
+      Counter(host_, "keyway_oidc_refresh_failures_total",
+              "Failed attempts to load the keys of an OIDC issuer.", {{"issuer", options_.issuer}});
+  key_count_ = Gauge(host_, "keyway_oidc_keys", "Signature keys of an OIDC issuer that this member trusts.",
+                     {{"issuer", options_.issuer}});
+  auto keys = std::make_shared<KeySet>();
+  const KeySource source(options_, /*stop_fd=*/-1);
+  if (!options_.jwks_file.empty()) {
+    const std::string failure = source.Fetch(keys.get());
+    if (!failure.empty()) return Fail(error, KW_INVALID_ARGUMENT, "jwks_file: ", std::string_view(failure));
+    InstallKeys(std::move(keys), "file");
+  } else if (source.LoadCopy(log_, keys.get()).empty()) {
+    is_copy_current_ = true;
+    InstallKeys(std::move(keys), "cache");
+  }
+  stop_fd_ = eventfd(0, EFD_CLOEXEC);
+  if (stop_fd_ < 0) return Fail(error, KW_RESOURCE_EXHAUSTED, "eventfd failed with errno ", errno);
+  is_running_ = true;
+  const int32_t code = Guard(error, [this]() -> int32_t {
+    verifier_ = std::thread([this] { RunVerifier(); });
+    refresher_ = std::thread([this] { RunRefresher(); });
+    return KW_OK;
+  });
+  if (code != KW_OK) Stop();
+  return code;
+}
+
+void Authenticator::Stop() {
+  {
+    const std::lock_guard lock(mutex_);
+    is_running_ = false;
+  }
+  eventfd_write(stop_fd_, 1);
+  verifier_wakeup_.notify_all();
+  refresher_wakeup_.notify_all();
+  for (std::thread* thread : {&verifier_, &refresher_}) {
+    if (thread->joinable()) thread->join();
+  }
+  close(std::exchange(stop_fd_, -1));
+  for (QuestionQueue* queue : {&unverified_, &awaiting_keys_}) {
+    while (!queue->empty()) Refuse(queue->Take().completion, KW_UNAVAILABLE, "the authenticator is stopping");
+  }
+}
+
+int32_t Authenticator::IssueToken(const kw_principal*, kw_slice, kw_credential*, kw_error* error) {
+  return Fail(error, KW_UNIMPLEMENTED, "auth-oidc issues no tokens; the issuer does");
+}
+
+// ---- tokens -----------------------------------------------------------------------------------------------
+
+int32_t Authenticator::Authenticate(const kw_evidence* evidence, kw_principal* out,
+                                    kw_completion* completion) {
+  if (evidence->kind != KW_EVIDENCE_TOKEN) return KW_INVALID_ARGUMENT;
+  const std::string_view text = View(evidence->primary);
+  if (text.size() > kTokenBytesMax)
+    return Refuse(completion, KW_NOT_FOUND, "other: the token is longer than 32 KiB");
+  const Question question = {.completion = completion, .maybe_evidence = evidence, .principal = out};
+  if (AnswerFromCache(question)) return KW_PENDING;
+  const std::optional<jwt::Token> token = jwt::ParseToken(text);
+  if (!token) return Refuse(completion, KW_NOT_FOUND, "other: the token is not a JWT");
+  if (const std::string reason = CheckIssuer(options_, *token); !reason.empty()) {
+    return Refuse(completion, KW_NOT_FOUND, std::string_view(reason));
+  }
+  if (const std::string reason = CheckHeader(options_, *token); !reason.empty()) {
+    Deny(question, reason, /*is_public=*/false);
+    return KW_PENDING;
+  }
+  std::optional<Question> dropped;
+  {
+    const std::lock_guard lock(mutex_);
+    if (!is_running_) return KW_UNAVAILABLE;
+    dropped = unverified_.Add(question);
+  }
+  verifier_wakeup_.notify_one();
+  RefuseOverload(dropped);
+  return KW_PENDING;
+}
+
+bool Authenticator::AnswerFromCache(const Question& question) {
+  const std::string hash = HashText(View(question.maybe_evidence->primary));
+  std::shared_ptr<const Identity> identity;
+  {
+    const std::lock_guard lock(mutex_);
+    const auto found = trust_.verified.find(hash);
+    if (found == trust_.verified.end()) return false;
+    identity = found->second;
+  }
+  Accept(question, *identity);
+  return true;
+}
+
+void Authenticator::RunVerifier() {
+  pthread_setname_np(pthread_self(), "auth-oidc");
+  std::unique_lock lock(mutex_);
+  while (true) {
+    verifier_wakeup_.wait(lock, [this] { return !is_running_ || !unverified_.empty(); });
+    if (!is_running_) return;
+    const Question question = unverified_.Take();
+    lock.unlock();
+    VerifyOrFail(question, /*may_refresh=*/true);
+    lock.lock();
+  }
+}
+
+void Authenticator::VerifyOrFail(const Question& question, bool may_refresh) {
+  kw_error error = NoError();
+  const int32_t code = Guard(&error, [&]() -> int32_t {
+    Verify(question, may_refresh);
+    return KW_OK;
+  });
+  if (code != KW_OK) Complete(question.completion, code, &error);
+}
+
+void Authenticator::Verify(const Question& question, bool may_refresh) {
+  // A client often sends many requests with a new token at once.
+  if (AnswerFromCache(question)) return;
+  const std::string_view text = View(question.maybe_evidence->primary);
+  const jwt::Token token = jwt::ParseToken(text).value();
+  std::unique_lock lock(mutex_);
+  const std::shared_ptr<const KeySet> keys = trust_.keys;
+  lock.unlock();
+  std::string reason = keys == nullptr ? "" : CheckSignature(token, keys->keys);
+  if (keys == nullptr || !reason.empty()) {
+    if (may_refresh && WaitForRefresh(question, keys.get())) return;
+    if (keys != nullptr) return Deny(question, reason, /*is_public=*/false);
+    Refuse(question.completion, KW_UNAVAILABLE,
+           "cannot verify the token: this member has not loaded the issuer's keys. See oidc_refresh_failed "
+           "in its log.");
+    return;
+  }
+  auto identity = std::make_shared<Identity>();
+  reason = ReadIdentity(options_, token.claims, identity.get());
+  if (!reason.empty()) return Deny(question, reason, /*is_public=*/true);
+  std::string hash = HashText(text);
+  lock.lock();
+  if (trust_.keys == keys) {
+    if (trust_.verified_bytes > kVerifiedBytesMax) trust_ = {.keys = keys};
+    trust_.verified_bytes += EstimateBytes(*identity);
+    trust_.verified.emplace(std::move(hash), identity);
+  }
+  lock.unlock();
+  Accept(question, *identity);
+}
+
+void Authenticator::Accept(const Question& question, const Identity& identity) {
+  const double now_s = static_cast<double>(clock_.WallNs()) / kNsPerSecond;
+  const std::string reason = CheckTimes(options_, identity, now_s);
+  if (!reason.empty()) return Deny(question, reason, /*is_public=*/true);
+  kw_principal* const out = question.principal;
+  if (kw_mark_external(out) == 0) {
+    return Deny(question, "other: the host does not support external identities", /*is_public=*/false);
+  }
+  out->len = static_cast<uint32_t>(identity.name.copy(out->name, sizeof out->name));
+  const double lifetime_s = std::min(identity.expires_s - now_s, kLifetimeMaxS);
+  out->lifetime_ns = std::max<uint64_t>(1, static_cast<uint64_t>(lifetime_s * kNsPerSecond));
+  out->holds_ns = std::min(kHoldNs, out->lifetime_ns);
+  for (const std::string& group : identity.groups) out->groups->write(out->groups->self, Slice(group));
+  Complete(question.completion, KW_OK);
+}
+
+void Authenticator::Deny(const Question& question, const std::string& reason, bool is_public) {
+  refusals_.Add();
+  kw_error error = NoError();
+  FailDetail(&error, KW_UNAUTHENTICATED, is_public ? KW_DETAIL_REASON_IS_PUBLIC : KW_DETAIL_NONE,
+             std::string_view(reason));
+  Complete(question.completion, KW_UNAUTHENTICATED, &error);
+}
+
+// ---- keys -------------------------------------------------------------------------------------------------
+
+bool Authenticator::WaitForRefresh(const Question& question, const KeySet* maybe_tried) {
+  std::optional<Question> dropped;
+  {
+    const std::lock_guard lock(mutex_);
+    const bool has_new_keys = trust_.keys.get() != maybe_tried;
+    if (!has_new_keys && clock_.MonoNs() < refresh_allowed_ns_) return false;
+    dropped = (has_new_keys ? unverified_ : awaiting_keys_).Add(question);
+  }
+  refresher_wakeup_.notify_one();
+  RefuseOverload(dropped);
+  return true;
+}
+
+void Authenticator::RunRefresher() {
+  pthread_setname_np(pthread_self(), "auth-oidc-keys");
+  while (true) {
+    bool is_refreshed = false;
+    Guard(nullptr, [&]() -> int32_t {
+      is_refreshed = RefreshKeys();
+      return KW_OK;
+    });
+    std::unique_lock lock(mutex_);
+    if (!is_running_) return;
+    refresh_allowed_ns_ = clock_.MonoNs() + options_.retry_interval_ns;
+    QuestionQueue waiting = std::exchange(awaiting_keys_, QuestionQueue(kQuestionsMax));
+    lock.unlock();
+    while (!waiting.empty()) VerifyOrFail(waiting.Take(), /*may_refresh=*/false);
+    const bool is_relaxed = is_refreshed && options_.jwks_file.empty();
+    const std::chrono::nanoseconds pause(is_relaxed ? options_.refresh_interval_ns
+                                                    : options_.retry_interval_ns);
+    lock.lock();
+    refresher_wakeup_.wait_for(lock, pause, [this] { return !is_running_ || !awaiting_keys_.empty(); });
+    if (!is_running_) return;
+  }
+}
+
+bool Authenticator::RefreshKeys() {
+  const KeySource source(options_, stop_fd_);
+  auto keys = std::make_shared<KeySet>();
+  const std::string failure = source.Fetch(keys.get());
+  std::unique_lock lock(mutex_);
+  if (!is_running_) return false;
+  const std::shared_ptr<const KeySet> previous = trust_.keys;
+  lock.unlock();
+  if (!failure.empty()) {
+    refresh_failures_.Add();
+    if (clock_.MonoNs() < next_failure_log_ns_) return false;
+    next_failure_log_ns_ = clock_.MonoNs() + kFailureLogIntervalNs;
+    log_.Warn("oidc_refresh_failed", {{"issuer", options_.issuer},
+                                      {"reason", failure},
+                                      {"cached_keys", previous == nullptr ? 0 : previous->keys.size()}});
+    return false;
+  }
+  const bool had_failed = std::exchange(next_failure_log_ns_, 0) != 0;
+  const bool is_changed = previous == nullptr || previous->text != keys->text;
+  const bool is_file = !options_.jwks_file.empty();
+  if (is_changed || had_failed) InstallKeys(keys, is_file ? "file" : "issuer");
+  if (is_file || (is_copy_current_ && !is_changed)) return true;
+  const std::string save_failure = source.SaveCopy(log_, *keys);
+  is_copy_current_ = save_failure.empty();
+  if (!is_copy_current_)
+    log_.Warn("oidc_keys_not_saved", {{"issuer", options_.issuer}, {"reason", save_failure}});
+  return true;
+}
+
+// The tokens that the previous keys verified are forgotten, because the issuer may have withdrawn a key.
+void Authenticator::InstallKeys(std::shared_ptr<const KeySet> keys, std::string_view source) {
+  const size_t count = keys->keys.size();
+  Trust previous;  // It is freed outside the lock.
+  {
+    const std::lock_guard lock(mutex_);
+    previous = std::exchange(trust_, Trust{.keys = std::move(keys)});
+  }
+  key_count_.Set(count);
+  log_.Info("oidc_keys_loaded", {{"issuer", options_.issuer}, {"source", source}, {"keys", count}});
+}
+
+}  // namespace keyway::auth_oidc

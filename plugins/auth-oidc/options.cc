@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "options.h"
+
+#include "key_source.h"
+#include "keyway/http/ca_file.hpp"
+#include "keyway/jwt/signature.hpp"
+
+namespace keyway::auth_oidc {
+namespace {
+
+void CheckKeySource(const OptionCheck& check, const Options& options) {
+  const char* source = nullptr;
+  for (const char* key : {"discovery_url", "jwks_url", "jwks_file"}) {
+    if (check.String(key).empty()) continue;
+    if (source != nullptr)
+      return check.Fault(key, std::string("cannot be combined with ") + source + "; remove one");
+    source = key;
+  }
+  if (!options.jwks_file.empty()) {
+    for (const char* key : {"ca_file", "bearer_token_file"}) {
+      if (!check.String(key).empty()) check.Fault(key, "has no effect with jwks_file; remove it");
+    }
+    KeySet keys;
+    std::string error = KeySource(options, /*stop_fd=*/-1).Fetch(&keys);
+    if (error.empty() && keys.keys.empty()) {
+      error = "the file has no public signature key of the types RSA (2048 bits or more), EC or Ed25519";
+    }
+    if (!error.empty()) check.Fault("jwks_file", error);
+    return;
+  }
+  const std::string url_error = CheckUrl(options.jwks_url.empty() ? options.discovery_url : options.jwks_url);
+  if (!url_error.empty()) check.Fault(source == nullptr ? "issuer" : source, url_error);
+  if (!options.ca_file.empty()) {
+    const std::string error = http::CheckCaFile({"invalid CA file", options.ca_file});
+    if (!error.empty()) check.Fault("ca_file", error);
+  }
+  std::string token;
+  const std::string token_error = ReadBearerToken(options, &token);
+  if (!token_error.empty()) check.Fault("bearer_token_file", token_error);
+}
+
+}  // namespace
+
+Options ReadOptions(const ConfigReader& config) {
+  Options options;
+  options.issuer = config.String("issuer");
+  options.audiences = config.Strings("audiences");
+  options.algorithms = config.Strings("algorithms");
+  options.required_claims = config.Strings("required_claims");
+  options.name_claim = config.String("name_claim", "sub");
+  options.groups_claim = config.String("groups_claim");
+  options.clock_skew_ms = config.Int("clock_skew");
+  options.discovery_url = config.String("discovery_url");
+  options.jwks_url = config.String("jwks_url");
+  options.jwks_file = config.String("jwks_file");
+  if (options.discovery_url.empty() && options.jwks_url.empty() && options.jwks_file.empty()) {
+    options.discovery_url = options.issuer.substr(0, options.issuer.find_last_not_of('/') + 1);
+    options.discovery_url.append("/.well-known/openid-configuration");
+  }
+  options.ca_file = config.String("ca_file");
+  options.bearer_token_file = config.String("bearer_token_file");
+  options.dir = config.String("dir");
+  options.refresh_interval_ns = static_cast<uint64_t>(config.Int("refresh_interval", 600'000)) * 1'000'000;
+  options.retry_interval_ns = static_cast<uint64_t>(config.Int("retry_interval", 10'000)) * 1'000'000;
+  return options;
+}
+
+void CheckOptions(const OptionCheck& check) {
+  const Options options = ReadOptions(check);
+  const auto check_not_empty = [](const std::string& value) {
+    return value.empty() ? "must not be empty" : "";
+  };
+  for (const char* key : {"issuer", "audiences", "name_claim"}) check.Each(key, check_not_empty);
+  if (options.audiences.empty())
+    check.Fault("audiences", "list at least one audience, such as the client ID");
+  if (options.algorithms.empty()) check.Fault("algorithms", "list at least one algorithm, such as \"RS256\"");
+  check.Each("algorithms", [](const std::string& name) -> std::string {
+    const jwt::Method* const method = jwt::FindMethod(name);
+    if (method != nullptr && method->family != jwt::Family::kHmac) return "";
+    return "expected a public-key algorithm such as RS256, PS256, ES256 or EdDSA";
+  });
+  check.Each("required_claims", [](const std::string& rule) {
+    const size_t sign = rule.find('=');
+    return sign == 0 || sign == std::string::npos ? "expected CLAIM=VALUE" : "";
+  });
+  if (!check.Has("group_roles") && !check.Has("name_roles") && !check.Has("name_users")) {
+    check.Fault("group_roles",
+                "every token would be refused; add a rule to group_roles, name_roles or name_users");
+  }
+  if (!options.issuer.empty()) CheckKeySource(check, options);
+}
+
+}  // namespace keyway::auth_oidc

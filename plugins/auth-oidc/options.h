@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The options of auth-oidc.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "keyway/authenticator.h"
+#include "keyway/config.hpp"
+
+namespace keyway::auth_oidc {
+
+inline constexpr kw_config_field kOptionFields[] = {
+    {"issuer", "string", nullptr,
+     "The exact value of the iss claim. Tokens of other issuers go to the next authenticator."},
+    {"audiences", "strings", nullptr,
+     "Accepted values of the aud claim. A token must name at least one of them."},
+    {"algorithms", "strings", R"(["RS256", "ES256"])",
+     "Accepted signature algorithms, of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512 and "
+     "EdDSA."},
+    {"name_claim", "string", "sub", "The claim that names the identity. Dots select a nested claim."},
+    {"groups_claim", "string", "groups",
+     "The claim with the groups, as an array of strings or one string. Dots select a nested claim."},
+    {"required_claims", "strings", "[]", "Rules of the form CLAIM=VALUE. A token must satisfy all of them."},
+    KW_MAPPING_FIELDS,
+    {"clock_skew", "duration(0..1h)", "1m",
+     "How far the nbf and iat claims may lie in the future. The exp claim is enforced without tolerance."},
+    {"discovery_url", "string", "",
+     "URL of the discovery document. The default is the issuer followed by "
+     "/.well-known/openid-configuration."},
+    {"jwks_url", "string", "", "URL of the issuer's keys. It replaces discovery."},
+    {"jwks_file", "string", "", "File with the issuer's keys as a JSON Web Key Set. It replaces discovery."},
+    {"ca_file", "string", "",
+     "PEM file with the CAs that sign the issuer's certificate. The default is the system's CAs."},
+    {"bearer_token_file", "string", "",
+     "File with a token that authorizes the requests for the discovery document and the keys. It is read for "
+     "each request."},
+    {"refresh_interval", "duration(1s..24h)", "10m", "Interval between downloads of the issuer's keys."},
+    {"retry_interval", "duration(100..1h)", "10s",
+     "Minimum interval between downloads after a failure or a token with an unknown key. It is also the "
+     "interval "
+     "between checks of jwks_file."},
+    {"dir", "path", nullptr,
+     "Directory for a copy of the downloaded keys, which is used if the issuer is down at startup."},
+};
+
+struct Options {
+  std::string issuer;
+  std::vector<std::string> audiences, algorithms, required_claims;
+  std::string name_claim, groups_claim;
+  int64_t clock_skew_ms = 0;
+  // Exactly one of these three is set.
+  std::string discovery_url, jwks_url, jwks_file;
+  std::string ca_file, bearer_token_file, dir;
+  uint64_t refresh_interval_ns = 0, retry_interval_ns = 0;
+};
+
+Options ReadOptions(const ConfigReader& config);
+void CheckOptions(const OptionCheck& check);
+
+}  // namespace keyway::auth_oidc
