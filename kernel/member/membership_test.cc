@@ -236,5 +236,28 @@ TEST(Membership, ReplyListsMembersById) {
   for (size_t i = 1; i < 4; ++i) EXPECT_LT(reply->members[i - 1].id, reply->members[i].id);
 }
 
+TEST(Membership, SecondLearnerAndReadReplicasWaitForTheClusterVersion) {
+  Membership membership = Cluster(3);
+  MemberChange publish = Change(ChangeKind::kPublish, 1);
+  publish.member.incarnation = 7;
+  publish.member.is_learner = publish.member.is_read_replica = true;
+  const MemberChange second = Change(ChangeKind::kAddLearner, 2, {"http://l2:2380"});
+  ASSERT_TRUE(membership.Apply(Change(ChangeKind::kAddLearner, 1, {"http://l1:2380"})).ok());
+  EXPECT_FALSE(membership.Find(1)->MayBePromotedAutomatically());
+  EXPECT_EQ(membership.Apply(second).detail, KW_DETAIL_TOO_MANY_LEARNERS);
+  ASSERT_TRUE(membership.Apply(publish).ok());
+  EXPECT_TRUE(membership.Find(1)->MayBePromotedAutomatically());
+
+  membership.RaiseVersion(kFeatureReadReplicas.cluster_version);
+  EXPECT_EQ(membership.CheckLearnerLimit(second, 1).detail, KW_DETAIL_TOO_MANY_LEARNERS);
+  EXPECT_TRUE(membership.CheckLearnerLimit(second, 2).ok());
+  EXPECT_TRUE(membership.Apply(second).ok());
+  ASSERT_TRUE(membership.Apply(publish).ok());
+  Member stored;
+  ASSERT_TRUE(DecodeMember(EncodeMember(*membership.Find(1)), &stored));
+  EXPECT_TRUE(stored.is_learner && stored.is_read_replica);
+  EXPECT_FALSE(stored.MayBePromotedAutomatically());
+}
+
 }  // namespace
 }  // namespace keyway

@@ -7,6 +7,6 @@ add_library(keyway_replica STATIC
 target_link_libraries(keyway_replica PUBLIC keyway_engine keyway_raft)
 keyway_test(NAME replica_test SOURCES
   acquaintance_test.cc checkpointer_test.cc compaction_test.cc damage_test.cc disk_stall_test.cc joining_test.cc
-  kept_entries_test.cc peer_wire_test.cc peers_test.cc recovery_test.cc roster_test.cc self_test.cc
+  kept_entries_test.cc log_retention_test.cc peer_wire_test.cc peers_test.cc recovery_test.cc roster_test.cc self_test.cc
   snapshot_transfer_test.cc state_import_test.cc
   LIBS keyway_replica)

@@ -106,6 +106,27 @@ TEST_F(SnapshotTransfer, BringsTheStateAndItsPlaceInTheLog) {
   EXPECT_EQ(Counted("success"), std::pair(uint64_t{1}, uint64_t{1}));
 }
 
+TEST_F(SnapshotTransfer, WindowGrowsWithAFastReceiverAndShrinksAfterALoss) {
+  for (int i = 0; i < 2000; ++i) leader_.Put("more" + std::to_string(i), std::string(100, 'x'));
+  Store();
+  sender_.Start(2);
+  std::vector<int> windows;
+  int before = 0;
+  is_enough_ = [&] {
+    if (chunks_ != before) windows.push_back(chunks_ - std::exchange(before, chunks_));
+    return windows.size() == 5;
+  };
+  Carry();
+  EXPECT_EQ(windows, (std::vector<int>{8, 16, 48, 64, 64}));
+
+  sender_.Resend(2);
+  EXPECT_EQ(leader_.sent.Take().size(), kSnapshotChunksInflight);
+  is_enough_ = [] { return false; };
+  Carry();
+  EXPECT_EQ(ended_, 1);
+  EXPECT_EQ(follower_.store.tables[kTableRevisions], leader_.store.tables[kTableRevisions]);
+}
+
 TEST_F(SnapshotTransfer, OfANewerClusterVersionIsRefusedByNameBeforeTheStateIsDiscarded) {
   applied_.cluster_version = kClusterVersionNewest + 1;
   Store();

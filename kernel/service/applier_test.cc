@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include <deque>
 #include <string>
 
 #include "kernel/service/service_test_util.h"
@@ -27,6 +28,38 @@ class ApplierTest : public testing::Test {
 
   ServingMember member_;
 };
+
+TEST_F(ApplierTest, ReadsThePreviousValuesOfManyProposalsAtOnce) {
+  constexpr int kKeys = 100;
+  std::vector<std::string> keys;
+  for (int i = 0; i < kKeys; ++i) member_.Put(keys.emplace_back("k" + std::to_string(i)), "old");
+  member_.engine.Write(std::exchange(member_.state.changes, {}), [] {});
+  member_.lanes.Run();
+  ServingMember cold;
+  cold.store.tables[kTableRevisions] = member_.store.tables[kTableRevisions];
+  for (const auto& [key, value] : cold.store.tables[kTableRevisions]) {
+    ASSERT_TRUE(cold.state.Restore(kTableRevisions, key, value, &cold.state.members, &cold.state.users));
+  }
+  cold.state.mvcc->FinishRestore(member_.state.mvcc->revision(), 0, true);
+  cold.Lead();
+  std::deque<AskedPut> puts;
+  for (const std::string& key : keys) {
+    puts.emplace_back(key).op.flags = KW_PUT_PREV_KV;
+    cold.service.Submit(puts.back().get());
+  }
+
+  int turns = 0;
+  while (cold.Turn()) ++turns;
+
+  EXPECT_LT(turns, 10);
+  for (int i = 0; i < kKeys; ++i) {
+    ASSERT_TRUE(puts[i].is_ok());
+    mvcc::RecordFields previous;
+    ASSERT_TRUE(mvcc::DecodeRecord(ToView(puts[i].reply->results[0].records[0]), &previous));
+    EXPECT_EQ(previous.key, keys[i]);
+    EXPECT_EQ(previous.value, "old");
+  }
+}
 
 TEST_F(ApplierTest, GoesOnInTheNextTurn) {
   for (int i = 0; i < 5; ++i) Put("k" + std::to_string(i));

@@ -41,6 +41,27 @@ TEST(Share, LeavesAsMuchFreeAsTheLargestHolderHas) {
   }
 }
 
+TEST(Share, ListPagesOfSeveralClientsLeaveRoomForWritesAndEvents) {
+  constexpr size_t kMiB = 1 << 20;
+  Budget budget;
+  budget.Start(256 * kMiB, 16 << 10, 1);
+  {
+    std::deque<Share> lists;
+    for (const size_t page : {45 * kMiB, 45 * kMiB, 128 * kMiB}) {
+      Share& list = lists.emplace_back(&budget, budget.CellOf(0), 4);
+      ASSERT_TRUE(list.HasRoomFor(page));
+      list.Add(page);
+      list.SetLarge(page);
+    }
+    Share other(&budget, budget.CellOf(0), 4);
+    other.Add(4 * kMiB);
+
+    EXPECT_TRUE(other.HasRoomFor(kMiB));
+    EXPECT_FALSE(other.HasRoomFor(40 * kMiB));
+  }
+  EXPECT_EQ(budget.CellOf(0)->large, 0u);
+}
+
 TEST(Share, OneThingOfAnySizeLeavesHalfToTheOthers) {
   Budget budget;
   budget.Start(kTotal, kAlways, 1);

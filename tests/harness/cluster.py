@@ -385,6 +385,7 @@ class KeywayNode(Node):
             'heartbeat_interval = "100ms"',
             'election_timeout = "1000ms"',
             f"log_entries_kept = {self.cluster.options.get('snapshot_entries', 5000)}",
+            *self.cluster.options.get("raft_options", []),
             "",
             *self.auth_section(),
             "[storage]",

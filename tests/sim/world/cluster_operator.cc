@@ -232,7 +232,8 @@ void Cluster::TakeStep(const Membership& membership) {
   size_t learners = 0;
   for (const auto& [id, member] : membership.members()) learners += member.is_learner ? 1 : 0;
   const size_t voters = membership.members().size() - learners;
-  const bool wants_learner = swarm_.keeps_learner && chaos_ && voters == swarm_.voters && learners == 0;
+  const bool wants_learner = swarm_.keeps_learner && chaos_ && voters == swarm_.voters &&
+                             learners < std::max<size_t>(swarm_.read_replicas, 1);
   if (membership.members().size() < swarm_.voters || wants_learner) {
     std::vector<size_t> spares;
     for (size_t slot = 0; slot < machines_.size(); ++slot) {

@@ -115,6 +115,19 @@ void DrawMixedVersions(Random* random, Swarm* swarm) {
   swarm->finalize_after_ms = random->Chance(250'000) ? 0 : random->Between(1, 8000);
 }
 
+// Some absences fit into the budget, and others end with a snapshot.
+void DrawLogRetention(Random* random, Swarm* swarm) {
+  swarm->log_retention_bytes = random->Between(1, 12) * swarm->segment_bytes;
+  swarm->log_entries_kept = random->Between(0, 20);
+  swarm->log_entries_per_truncation = random->Between(1, 20);
+}
+
+void DrawReadReplicas(Random* random, Swarm* swarm) {
+  swarm->read_replicas = random->Between(1, 2);
+  swarm->keeps_learner = true;
+  if (swarm->member_ns == 0) swarm->member_ns = random->Between(1500, 6000) * kMillisecond;
+}
+
 }  // namespace
 
 void AddDraws(uint64_t seed, const Draws& draws, Swarm* swarm) {
@@ -140,6 +153,8 @@ void AddDraws(uint64_t seed, const Draws& draws, Swarm* swarm) {
   draw(Draw::kVolatileStores, 100'000, DrawVolatileStores);
   draw(Draw::kSilences, 300'000, DrawSilences);
   draw(Draw::kMixedVersions, 200'000, DrawMixedVersions);
+  draw(Draw::kLogRetention, 250'000, DrawLogRetention);
+  draw(Draw::kReadReplicas, 200'000, DrawReadReplicas);
 }
 
 }  // namespace keyway::sim

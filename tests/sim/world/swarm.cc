@@ -124,6 +124,8 @@ std::string Swarm::Text() const {
   add("hash", hash_ns);
   if (moves_leader) text += ", leadership moves";
   if (keeps_learner) text += ", a learner";
+  if (read_replicas != 0) text += ", read replicas " + std::to_string(read_replicas);
+  if (log_retention_bytes != 0) text += ", log retention " + std::to_string(log_retention_bytes);
   if (compact_ahead_percent != 0) text += ", compactions ahead";
   if (!links.tells_silence) {
     text += ", no word of silences";

@@ -79,6 +79,9 @@ struct Swarm {
   uint32_t install_error_ppm = 0;  // Of the chunks of a snapshot: a write of the engine fails soon.
   uint32_t install_crash_ppm = 0;  // Of the snapshots that were installed: the machine crashes soon.
 
+  uint64_t log_retention_bytes = 0;
+  size_t read_replicas = 0;  // So many learners are allowed, and each learner is a read replica.
+
   uint64_t release_ns = 0;  // The mean time between two upgrades or rollbacks. 0: all run today's release.
   uint64_t finalize_after_ms = 86'400'000;
 
