@@ -2,6 +2,7 @@
 add_subdirectory(log-segmented)
 keyway_component(storage-lmdb NEEDS lmdb)
 keyway_component(storage-rocksdb NEEDS rocksdb)
+keyway_component(encryption NEEDS openssl)
 add_subdirectory(check-host)
 keyway_component(transport-tcp NEEDS openssl cares)
 keyway_component(auth-mtls NEEDS openssl)

@@ -5,6 +5,8 @@
 
 #include <algorithm>
 
+#include "kernel/config/stacks.h"
+
 namespace keyway {
 namespace {
 
@@ -87,6 +89,22 @@ constexpr kw_config_field kCheckFields[] = {
     {"deadline_control_stop", "duration(100..86400000)", "10m",
      "Stop the node if a plugin's start, stop or recovery takes longer than this."},
 };
+constexpr kw_config_field kEncryptionFields[] = {
+    {"key_file", "string", "\"\"",
+     "File with the master keys: 32 bytes in base64 or hexadecimal on each line. The first key is the "
+     "current "
+     "one. Encryption is on if this section exists."},
+    {"key_command", "strings", "[]",
+     "Program and arguments that print the master keys, instead of key_file. It runs once at each start, "
+     "without a shell."},
+    {"key_command_timeout", "duration(100..3600000)", "30s", "Time after which key_command is killed."},
+    {"mode", "enum(encrypt|decrypt)", "encrypt",
+     "encrypt: convert data in clear text at the next start. decrypt: convert encrypted data back, to turn "
+     "encryption off."},
+    {"backups", "enum(encrypted|clear)", "encrypted",
+     "Whether the plugin of [backup] must encrypt its files."},
+    {"plugin", "string", "encryption", "The wrapper that encrypts the store and the log."},
+};
 constexpr kw_config_field kTransportFields[] = {
     {"listen_urls", "strings", "[]",
      "URLs to listen on for other members. 0.0.0.0 and [::] mean all addresses. Empty: this member's URLs in "
@@ -113,14 +131,10 @@ struct KernelSchema {
   std::string_view name;
   std::span<const kw_config_field> fields;
 };
-constexpr KernelSchema kKernelSchemas[] = {{"node", kNodeFields},
-                                           {"cluster", kClusterFields},
-                                           {"raft", kRaftFields},
-                                           {"limits", kLimitsFields},
-                                           {"compaction", kCompactionFields},
-                                           {"autopilot", kAutopilotFields},
-                                           {"cache", kCacheFields},
-                                           {"check", kCheckFields}};
+constexpr KernelSchema kKernelSchemas[] = {
+    {"node", kNodeFields},     {"cluster", kClusterFields},       {"raft", kRaftFields},
+    {"limits", kLimitsFields}, {"compaction", kCompactionFields}, {"autopilot", kAutopilotFields},
+    {"cache", kCacheFields},   {"encryption", kEncryptionFields}, {"check", kCheckFields}};
 
 // In starting order.
 struct PluginKind {
@@ -208,6 +222,7 @@ class Checker {
     for (const KernelSchema& schema : kKernelSchemas) CheckKernelSection(schema);
     TakeValues();
     CheckPluginSections();
+    ReadStacks(document_, &config_, &errors_);
     CheckMembers();
     CheckRules();
   }
@@ -258,6 +273,7 @@ class Checker {
       Fail({}, "the section [node] is missing; add:\n  [node]\n  name = \"a\"");
       return;
     }
+    if (found == nullptr && schema.name == "encryption") return;  // Its presence turns encryption on.
     RawSection section;
     section.label = schema.name;
     if (found != nullptr) section = *found;
@@ -340,12 +356,7 @@ class Checker {
       if (value.key != "plugin") continue;
       section.place = value.key_place;
       section.plugin = value.text;
-      // Nothing is searched: a name is a file of the one plugin folder.
-      const bool is_name = !value.text.empty() && value.text.size() <= 128 &&
-                           value.text.find('/') == std::string::npos && value.text[0] != '.';
-      const bool is_path = value.text.starts_with('/') && value.text.size() <= 4096;
-      if (value.kind != RawValue::Kind::kString || (!is_name && !is_path) ||
-          value.text.find('\0') != std::string::npos) {
+      if (value.kind != RawValue::Kind::kString || !IsPluginName(value.text)) {
         Fail(value.place,
              raw.label + ".plugin: expected a plugin's name or an absolute path, got " + value.Shown());
         return;
@@ -526,6 +537,14 @@ bool HasConfiguredToken(const Config& config) {
 }
 
 }  // namespace
+
+// Nothing is searched: a name is a file of the one plugin folder.
+bool IsPluginName(std::string_view text) {
+  const bool is_name =
+      !text.empty() && text.size() <= 128 && text.find('/') == std::string_view::npos && text[0] != '.';
+  const bool is_path = text.starts_with('/') && text.size() <= 4096;
+  return (is_name || is_path) && text.find('\0') == std::string_view::npos;
+}
 
 Config ParseConfig(std::string_view text, std::string_view file, std::vector<ConfigError>* errors) {
   Config config;

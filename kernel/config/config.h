@@ -16,9 +16,11 @@
 //   [storage] [log] [transport] [auth] or [[auth]] [[metrics]] [[observer]] [[api]] [backup]
 //                      plugin = "NAME" or "/absolute/path.so"; all other keys are the plugin's,
 //                      but for listen_urls of [transport]
+//   [storage.wrapper] [log.wrapper] [encryption]   See stacks.h.
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -52,6 +54,20 @@ struct PluginSection {
   SourcePlace place;   // Of the key `plugin`, or of the section.
   RawSection raw;
   std::vector<Demand> demands;
+  std::vector<PluginSection> wrappers;  // Around a storage or log plugin, from the inside out.
+  bool is_encryption = false;           // This is the wrapper that [encryption] adds.
+};
+
+// Returns whether `text` is a plugin's name or an absolute path.
+bool IsPluginName(std::string_view text);
+
+struct EncryptionConfig {
+  SourcePlace place;
+  std::string key_file;  // Exactly one of key_file and key_command is set.
+  std::vector<std::string> key_command;
+  uint64_t key_command_timeout_ms = 0;
+  bool decrypts = false;
+  bool covers_backups = false;
 };
 
 struct Config {
@@ -87,6 +103,7 @@ struct Config {
 
   // In starting order: auth, storage, log, transport, metrics..., observer..., api..., backup
   std::vector<PluginSection> plugins;
+  std::optional<EncryptionConfig> encryption;
 
   // The kernel's sections as checked, for printing.
   struct KernelSection {

@@ -25,6 +25,7 @@
 #include "kernel/daemon/force_new_cluster.h"
 #include "kernel/daemon/kernel_table.h"
 #include "kernel/daemon/last_words.h"
+#include "kernel/daemon/master_keys.h"
 #include "kernel/daemon/real_clock.h"
 #include "kernel/daemon/recover.h"
 #include "kernel/daemon/restore.h"
@@ -181,6 +182,7 @@ class Daemon {
     services_.log_level_min = options.log_level_min;
     services_.metrics = &metrics_;
     services_.kernel = KernelTable();
+    services_.keys = keys_.table();
   }
 
   int Run() {
@@ -308,6 +310,9 @@ class Daemon {
 
   // On the data alone, for keywayctl.
   int WorkOffline(PluginSet* plugins) {
+    if (const std::string fault = LoadMasterKeys(config_, /*keeps_form=*/true, &keys_); !fault.empty()) {
+      return RefuseRecovery(fault);
+    }
     absl::Status status = plugins->Create();
     if (status.ok()) status = plugins->Start();
     if (!status.ok()) {
@@ -336,6 +341,7 @@ class Daemon {
     WarnOfLocalUrls(plugins->ListenClientUrls());
     WarnOfPlainUrls(plugins->ListenClientUrls());
     WarnOfOpenDataDir();
+    if (const std::string fault = PrepareEncryption(); !fault.empty()) return Fail(fault);
     if (config_.force_new_cluster) {
       const std::string fault = ForceNewCluster(config_, CoreConfigOf(config_, {}), &loader_, services_);
       if (!fault.empty()) return Fail(fault);
@@ -381,6 +387,11 @@ class Daemon {
       plugins->Stop();
     }
     return code;
+  }
+
+  std::string PrepareEncryption() {
+    const std::string fault = FindClearLeftovers(config_);
+    return fault.empty() ? LoadMasterKeys(config_, /*keeps_form=*/false, &keys_) : fault;
   }
 
   // Returns whether another member or a second API plugin may have used a node whose API plugin failed to start.
@@ -429,6 +440,7 @@ class Daemon {
   void ReviewDeployment(const PluginSet& plugins, std::vector<ConfigError>* errors) const {
     std::vector<ConfigError> warnings = plugins.warnings();
     CheckDeployment(config_, plugins.ListenClientUrls(), errors, &warnings);
+    CheckMasterKeyFile(config_, errors);
     for (ConfigError& warning : warnings) warning.message.insert(0, "warning: ");
     std::fputs(FormatErrors(options_.config_file, warnings).c_str(), stderr);
   }
@@ -527,6 +539,7 @@ class Daemon {
   MetricsRegistry metrics_;
   DistLock lock_;
   PluginLoader loader_;
+  KeySource keys_;
   NodeServices services_;
   Config config_;
   bool may_have_been_used_ = false;  // A client or another member may have reached the node.

@@ -20,6 +20,7 @@ std::string ForceNewCluster(Config config, const core::CoreConfig& core, PluginL
   services.log_level_min = node_services.log_level_min;
   services.metrics = &metrics;
   services.kernel = node_services.kernel;
+  services.keys = node_services.keys;
   PluginSet plugins(&config, loader, &services);
   std::vector<ConfigError> errors;
   plugins.Load(&errors);

@@ -3,6 +3,7 @@ add_library(keyway_plugin_host STATIC manifest.cc dist_lock.cc loader.cc tables.
   plugin_set.cc inventory.cc first_layout.cc authenticator_chain.cc identity_mapping.cc refusal_log.cc)
 target_link_libraries(keyway_plugin_host PUBLIC keyway_config absl::status
   absl::cord absl::statusor absl::strings ${CMAKE_DL_LIBS})
+target_sources(keyway_plugin_host PRIVATE plugin_stack.cc)
 target_compile_definitions(keyway_plugin_host PRIVATE KEYWAY_VERSION="${PROJECT_VERSION}")
 
 if(KEYWAY_TESTS)

@@ -186,6 +186,9 @@ const void* PluginHost::Get(const kw_host* host, const char* service_id) {
     if (id == *need) is_needed = true;
   }
   if (!is_needed) return nullptr;
+  for (const auto& [offered_id, table] : self.offered_) {
+    if (id == offered_id) return table;
+  }
   if (id == KW_LOG) return &self.log_;
   if (id == KW_CLOCK) return self.services_->clock == nullptr ? nullptr : &kClockTable;
   if (id == KW_METRICS) return &kMetricsTable;

@@ -7,6 +7,7 @@
 #include <atomic>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "kernel/base/clock.h"
@@ -18,6 +19,7 @@
 #include "keyway/authenticator.h"
 #include "keyway/host.h"
 #include "keyway/kernel.h"
+#include "keyway/keys.h"
 #include "keyway/observer.h"
 
 namespace keyway {
@@ -32,6 +34,8 @@ struct NodeServices {
   uint32_t log_level_min = KW_LOG_INFO;
   MetricsRegistry* metrics = nullptr;
   const kw_kernel* kernel = nullptr;
+  const kw_keys* keys =
+      nullptr;  // The master keys of [encryption]. They are loaded before any plugin starts.
 
   // What the kernel's functions find with KernelSelf(); set before an API plugin starts.
   std::atomic<void*> kernel_self = nullptr;
@@ -59,6 +63,8 @@ class PluginHost {
   PluginHost& operator=(const PluginHost&) = delete;
 
   const kw_host* host() const { return &host_; }
+  // Grants a service that only this instance gets. Call it before create(). Both arguments outlive this object.
+  void Offer(const char* service_id, const void* table) { offered_.emplace_back(service_id, table); }
 
   // The host of a pointer that a plugin hands back. Under check that is another kw_host with this `self`.
   static const PluginHost& From(const kw_host* host) { return *static_cast<const PluginHost*>(host->self); }
@@ -73,6 +79,7 @@ class PluginHost {
   const std::string_view granted_;
   const kw_log log_;
   const kw_host host_;
+  std::vector<std::pair<std::string_view, const void*>> offered_;
   kw_kernel adapted_kernel_ =
       {};  // Filled in only for a plugin that may use the first layout (first_layout.h).
 };

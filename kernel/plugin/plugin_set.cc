@@ -92,7 +92,8 @@ PluginSet::~PluginSet() {
 
 std::string PluginSet::NameOf(const Instance& instance) const {
   const PluginSection& section = *instance.section;
-  std::string text = absl::StrCat("plugin ", section.plugin, " ([", section.label, "], ", config_.file);
+  const std::string name = instance.stack == nullptr ? section.plugin : instance.stack->Name();
+  std::string text = absl::StrCat("plugin ", name, " ([", section.label, "], ", config_.file);
   if (section.place.line != 0) absl::StrAppend(&text, ":", section.place.line);
   return text.append(")");
 }
@@ -157,10 +158,11 @@ void PluginSet::Load(std::vector<ConfigError>* errors) {
     const size_t error_count = errors->size();
     instance.options = CheckPluginOptions(
         config_, section, {instance.descriptor->fields, instance.descriptor->field_count}, errors);
-    if (errors->size() != error_count) continue;
+    if (errors->size() != error_count || !LoadStack(&instance, errors)) continue;
+    const Options checked = instance.stack == nullptr ? instance.options : instance.stack->OptionsForCheck();
     kw_error error = EmptyError();
     const int32_t code = Guarded(&error, [&] {
-      FindOptionFaults(*instance.descriptor, section, instance.options, errors,
+      FindOptionFaults(*instance.descriptor, section, checked, errors,
                        section.kind == "auth" ? &advice : nullptr);
       return KW_OK + 0;
     });
@@ -168,6 +170,24 @@ void PluginSet::Load(std::vector<ConfigError>* errors) {
   }
   CheckAuthenticators(errors);
   if (errors->empty()) CheckDirectories(errors);
+}
+
+// Returns false if the section's own plugin is in the wrong place.
+bool PluginSet::LoadStack(Instance* instance, std::vector<ConfigError>* errors) {
+  const PluginSection& section = *instance->section;
+  const std::string fault = CheckPlaceInStack(config_, section, *instance->descriptor, instance->options);
+  if (!fault.empty()) {
+    errors->push_back({section.place, absl::StrCat(section.label, ": ", fault)});
+    return false;
+  }
+  if (section.wrappers.empty()) return true;
+  instance->stack =
+      std::make_unique<PluginStack>(config_, section, *instance->descriptor, instance->options, &services_);
+  kw_error error = EmptyError();
+  if (Guarded(&error, [&] { return instance->stack->Load(config_, &loader_, errors), KW_OK + 0; }) != KW_OK) {
+    errors->push_back({section.place, absl::StrCat(section.label, ".wrapper: check: ", error.text)});
+  }
+  return true;
 }
 
 // Two audit logs in one folder rotate each other's files away.
@@ -259,7 +279,10 @@ void PluginSet::LoadChecker(std::vector<ConfigError>* errors) {
 
 std::vector<Options> PluginSet::PluginOptions() const {
   std::vector<Options> all;
-  for (const Instance& instance : instances_) all.push_back(instance.options);
+  for (const Instance& instance : instances_) {
+    all.push_back(instance.options);
+    if (instance.stack != nullptr) instance.stack->AddWrappersTo(&all.back());
+  }
   return all;
 }
 
@@ -267,6 +290,7 @@ std::string PluginSet::Inventory() const {
   std::vector<InventoryItem> items;
   for (const Instance& instance : instances_) {
     items.push_back({instance.section->label, ManifestOf(*instance.descriptor), instance.options});
+    if (instance.stack != nullptr) instance.stack->AddWrappersTo(&items);
   }
   return InventoryJson(config_.check_level, items);
 }
@@ -338,8 +362,9 @@ absl::Status PluginSet::CreateOne(Instance* instance) {
   const kw_descriptor* const descriptor = instance->descriptor;
   instance->host =
       std::make_unique<PluginHost>(&services_, descriptor, AsksKernel(*instance->section) ? KW_KERNEL : "");
-  const kw_host* const host = instance->host->host();
-  const std::vector<kw_config_item> items = instance->options.Items();
+  if (instance->section->kind == "backup" && config_.encryption && config_.encryption->covers_backups) {
+    instance->host->Offer(KW_KEYS, services_.keys);
+  }
   kw_error error = EmptyError();
   kw_plugin* plugin = nullptr;
   // The checker knows only the current layout of requests and replies.
@@ -351,13 +376,18 @@ absl::Status PluginSet::CreateOne(Instance* instance) {
           "it was built with early ABI 1.0 headers, so [check] does not cover it; rebuild it with a newer "
           "SDK"}});
   }
-  const int32_t code = Guarded(&error, [&] {
+  const auto create = [this, is_checkable](const kw_descriptor& of, const kw_host* host,
+                                           const Options& options, kw_plugin** out, kw_error* failure) {
+    const std::vector<kw_config_item> items = options.Items();
     const Role<kw_checker>& checker = checker_.role;
     if (checker.plugin == nullptr || !is_checkable) {
-      return descriptor->create(host, items.data(), items.size(), &plugin, &error);
+      return of.create(host, items.data(), items.size(), out, failure);
     }
-    return checker.table.create(checker.plugin, descriptor, host, items.data(), items.size(), &plugin,
-                                &error);
+    return checker.table.create(checker.plugin, &of, host, items.data(), items.size(), out, failure);
+  };
+  const int32_t code = Guarded(&error, [&] {
+    if (instance->stack != nullptr) return instance->stack->Create(create, &plugin, &error);
+    return create(*descriptor, instance->host->host(), instance->options, &plugin, &error);
   });
   if (code != KW_OK) return Failed(*instance, "cannot be created", code, error);
   absl::Status checked = CheckInstance(plugin);

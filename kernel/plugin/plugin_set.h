@@ -23,6 +23,7 @@
 #include "kernel/config/config.h"
 #include "kernel/plugin/host_services.h"
 #include "kernel/plugin/loader.h"
+#include "kernel/plugin/plugin_stack.h"
 #include "kernel/plugin/tables.h"
 
 namespace keyway {
@@ -67,6 +68,7 @@ class PluginSet {
     const kw_descriptor* descriptor = nullptr;
     Options options;
     std::unique_ptr<PluginHost> host;
+    std::unique_ptr<PluginStack> stack;  // NULL without wrappers. Otherwise `plugin` is the outermost one.
     kw_plugin* plugin = nullptr;
     Role<kw_authenticator> authenticator;        // Of an [auth].
     Role<kw_request_observer> request_observer;  // Of an [[observer]].
@@ -93,6 +95,7 @@ class PluginSet {
   void CheckAuthenticators(std::vector<ConfigError>* errors);
   void CheckDirectories(std::vector<ConfigError>* errors) const;
   void LoadChecker(std::vector<ConfigError>* errors);
+  bool LoadStack(Instance* instance, std::vector<ConfigError>* errors);
   absl::Status StartChecker();
   absl::Status CreateOne(Instance* instance);
   absl::Status StartOne(Instance* instance);

@@ -15,7 +15,9 @@
 #include <keyway/etcd_error.h>
 #include <keyway/host.h>
 #include <keyway/http.h>
+#include <keyway/inner.h>
 #include <keyway/kernel.h>
+#include <keyway/keys.h>
 #include <keyway/kv_store.h>
 #include <keyway/log_store.h>
 #include <keyway/manifest.h>
@@ -288,6 +290,16 @@ SIZE(kw_http_mounts, 16, 8);
 LAYOUT(kw_http_mounts, size, 0, 4);
 LAYOUT(kw_http_mounts, reserved, 4, 4);
 LAYOUT(kw_http_mounts, list, 8, 8);
+
+/* ---- inner.h */
+
+SIZE(kw_inner, 40, 8);
+LAYOUT(kw_inner, size, 0, 4);
+LAYOUT(kw_inner, flags, 4, 4);
+LAYOUT(kw_inner, self, 8, 8);
+LAYOUT(kw_inner, interface_id, 16, 8);
+LAYOUT(kw_inner, open, 24, 8);
+LAYOUT(kw_inner, close, 32, 8);
 
 /* ---- kernel.h */
 
@@ -634,6 +646,14 @@ LAYOUT(kw_kernel, plugins, 56, 8);
 LAYOUT(kw_kernel, hold_record, 64, 8);
 LAYOUT(kw_kernel, release_record, 72, 8);
 LAYOUT(kw_kernel, observe, 80, 8);
+
+/* ---- keys.h */
+
+SIZE(kw_keys, 24, 8);
+LAYOUT(kw_keys, size, 0, 4);
+LAYOUT(kw_keys, flags, 4, 4);
+LAYOUT(kw_keys, keys, 8, 8);
+LAYOUT(kw_keys, key_count, 16, 8);
 
 /* ---- kv_store.h */
 

@@ -72,7 +72,9 @@ void UsedInCreate() {
   _exit(0);
 }
 
-const void* GiveUnusable(const kw_host*, const char* service_id) {
+// `host->self` is the table of keyway.inner/1, whose interface a wrapper may read in create().
+const void* GiveUnusable(const kw_host* host, const char* service_id) {
+  if (std::strcmp(service_id, KW_INNER) == 0) return host->self;
   struct Service {
     uint32_t size, reserved;
     void (*functions[64])();
@@ -83,7 +85,8 @@ const void* GiveUnusable(const kw_host*, const char* service_id) {
   return kw_is_known_service(service_id) ? &service : nullptr;
 }
 
-void CheckInstance(const kw_descriptor& plugin, std::vector<std::string> given) {
+// `maybe_wrapped` is the interface that an instance of a wrapper gives. It is NULL for other plugins.
+void CheckInstance(const kw_descriptor& plugin, std::vector<std::string> given, const char* maybe_wrapped) {
   const std::string id = plugin.id;
   for (size_t i = 0; i < plugin.field_count; ++i) {
     const kw_config_field& field = plugin.fields[i];
@@ -98,7 +101,14 @@ void CheckInstance(const kw_descriptor& plugin, std::vector<std::string> given) 
   }
   std::vector<kw_config_item> items;
   for (const auto& [key, value] : options) items.push_back({key.c_str(), Slice(value), 0, 0});
-  const kw_host host = {sizeof(kw_host), KW_ABI_MAJOR, KW_ABI_MINOR, nullptr, "keywayctl", GiveUnusable};
+  kw_inner inner = {
+      sizeof(kw_inner),
+      KW_INNER_HAS_DIR,
+      nullptr,
+      maybe_wrapped,
+      [](const kw_inner*, const char*, kw_plugin**, kw_error*) { return UsedInCreate(), int32_t{0}; },
+      [](const kw_inner*, kw_plugin*) { UsedInCreate(); }};
+  const kw_host host = {sizeof(kw_host), KW_ABI_MAJOR, KW_ABI_MINOR, &inner, "keywayctl", GiveUnusable};
   kw_plugin* instance = nullptr;
   kw_error error = {};
   error.size = sizeof error;
@@ -115,6 +125,7 @@ void CheckInstance(const kw_descriptor& plugin, std::vector<std::string> given) 
   for (size_t i = 0; plugin.provides[i] != nullptr && i < KW_IDS_MAX; ++i) {
     const char* const interface_id = plugin.provides[i];
     if (!kw_is_known_interface(interface_id)) continue;
+    if (maybe_wrapped != nullptr && std::strcmp(interface_id, maybe_wrapped) != 0) continue;
     TellStep("get() of " + id);
     const void* const table = instance->get(instance, interface_id);
     // Also where it has no functions, and the check below none to miss.
@@ -166,8 +177,15 @@ void RunChild(const std::string& path, const std::vector<Manifest>& manifests,
   TellFaults("manifest and descriptor", "they match",
              [&](const kw_faults* faults) { kw_check_manifests(texts.data(), texts.size(), entry, faults); });
   for (size_t i = 0; i < entry->plugin_count; ++i) {
-    Tell({{"plugin", Described(*entry->plugins[i])}});
-    CheckInstance(*entry->plugins[i], options);
+    const kw_descriptor& plugin = *entry->plugins[i];
+    Tell({{"plugin", Described(plugin)}});
+    if (kw_has_id(plugin.needs, KW_INNER) == 0) {
+      CheckInstance(plugin, options, nullptr);
+      continue;
+    }
+    for (const char* const interface_id : {KW_KV_STORE, KW_LOG_STORE}) {
+      if (kw_has_id(plugin.provides, interface_id) != 0) CheckInstance(plugin, options, interface_id);
+    }
   }
 }
 

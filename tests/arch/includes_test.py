@@ -49,6 +49,7 @@ SYSTEM_ALLOWED = {
     "kernel/daemon/main.cc": {"sys/stat.h"},  # umask
     "kernel/daemon/recover.cc": {"fcntl.h", "filesystem", "sys/stat.h"},  # It exchanges two stores.
     "kernel/daemon/data_directory.cc": {"fcntl.h", "filesystem", "sys/file.h", "sys/stat.h"},
+    "kernel/daemon/master_keys.cc": {"chrono", "filesystem"},
     "kernel/daemon/service_manager.cc": {"sys/socket.h", "sys/un.h"},
 }
 # As whom root's commands act, and whose files are trusted, is the same for keywayd and for keywayctl.
@@ -56,6 +57,10 @@ HELPER_ALLOWED = {
     "kernel/daemon/daemon.cc": {"keyway/owner.hpp", "keyway/trust.hpp"},
     "kernel/daemon/data_directory.cc": {"keyway/owner.hpp"},
     "kernel/plugin/loader.cc": {"keyway/trust.hpp"},
+    # The server and the offline tools share the host's side of these two services.
+    "kernel/daemon/master_keys.h": {"keyway/key_source.hpp"},
+    "kernel/plugin/plugin_stack.cc": {"keyway/key_source.hpp"},
+    "kernel/plugin/plugin_stack.h": {"keyway/inner_service.hpp"},
 }
 INCLUDE = re.compile(r'^\s*#\s*include\s*([<"])([^>"]+)[>"]', re.M)
 SUFFIXES = {".h", ".hpp", ".c", ".cc", ".cpp"}

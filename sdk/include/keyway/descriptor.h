@@ -16,7 +16,9 @@
 #include "keyway/checker.h"
 #include "keyway/host.h"
 #include "keyway/http.h"
+#include "keyway/inner.h"
 #include "keyway/kernel.h"
+#include "keyway/keys.h"
 #include "keyway/kv_store.h"
 #include "keyway/log_store.h"
 #include "keyway/observer.h"
@@ -79,8 +81,9 @@ static inline int kw_is_known_interface(const char *id) {
 
 /* Services that a host can offer. KERNEL is granted to who provides API or BACKUP, SUPERVISOR to a CHECKER. */
 static inline int kw_is_known_service(const char *id) {
-  static const char *const kKnown[] = {KW_LOG,      KW_CLOCK,  KW_METRICS,    KW_EXPOSITION,  KW_SAMPLES,
-                                       KW_IDENTITY, KW_KERNEL, KW_SUPERVISOR, KW_HTTP_MOUNTS, NULL};
+  static const char *const kKnown[] = {KW_LOG,         KW_CLOCK,    KW_METRICS, KW_EXPOSITION,
+                                       KW_SAMPLES,     KW_IDENTITY, KW_KERNEL,  KW_SUPERVISOR,
+                                       KW_HTTP_MOUNTS, KW_INNER,    KW_KEYS,    NULL};
   return kw_has_id(kKnown, id);
 }
 
@@ -303,6 +306,10 @@ static inline size_t kw_check_needs(const kw_descriptor *plugin, const kw_faults
     } else if (strcmp(need, KW_KERNEL) == 0 && !kw_has_id(provides, KW_API) &&
                !kw_has_id(provides, KW_BACKUP)) {
       count += kw_tell(faults, "%s needs " KW_KERNEL ", which is granted to [[api]] and [backup] only",
+                       plugin->id);
+    } else if (strcmp(need, KW_INNER) == 0 && !kw_has_id(provides, KW_KV_STORE) &&
+               !kw_has_id(provides, KW_LOG_STORE)) {
+      count += kw_tell(faults, "%s needs " KW_INNER ", but only storage and log plugins can wrap another one",
                        plugin->id);
     }
   }

@@ -1431,6 +1431,42 @@ pub struct kw_http_mounts {
     pub list: Option<unsafe extern "C" fn(host: *const kw_host, out: *mut *const kw_http_mount) -> usize>,
 }
 
+// ---- inner.h
+
+pub const KW_INNER: &str = "keyway.inner/1\0";
+
+pub const KW_INNER_HAS_DIR: u32 = 1;
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_inner {
+    pub size: u32,
+    pub flags: u32,
+    pub this: *mut c_void,
+    pub interface_id: *const c_char,
+    pub open: Option<unsafe extern "C" fn(inner: *const kw_inner, dir: *const c_char, out: *mut *mut
+        kw_plugin, error: *mut kw_error) -> i32>,
+    pub close: Option<unsafe extern "C" fn(inner: *const kw_inner, plugin: *mut kw_plugin)>,
+}
+
+// ---- keys.h
+
+pub const KW_KEYS: &str = "keyway.keys/1\0";
+
+pub const KW_KEY_BYTES: u32 = 32;
+
+pub const KW_KEYS_DECRYPT: u32 = 1;
+pub const KW_KEYS_KEEP_FORM: u32 = 2;
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_keys {
+    pub size: u32,
+    pub flags: u32,
+    pub keys: *const kw_slice,
+    pub key_count: usize,
+}
+
 /// Details of errors as etcd tells them: a code and a text, of etcd_error.h.
 pub const ETCD_ERRORS: &[(u32, i32, &str)] = &[
     (KW_DETAIL_EMPTY_KEY, KW_INVALID_ARGUMENT, "etcdserver: key is not provided"),
@@ -1505,5 +1541,5 @@ zero! {
     kw_snapshot_user kw_snapshot_role kw_snapshot kw_member_version kw_feature kw_versions kw_reply kw_event
     kw_watch_batch kw_delivery kw_watch_sink kw_watch kw_node_state kw_kernel kw_sample kw_observer kw_samples
     kw_touch kw_observed kw_request_observer kw_http_request kw_http_response kw_http_responder
-    kw_http_handler kw_http_mount kw_http_mounts
+    kw_http_handler kw_http_mount kw_http_mounts kw_inner kw_keys
 }

@@ -62,6 +62,7 @@ fn structs_lie_as_in_c() {
         handle 32 8, confines_pages 40 8);
     layout!(kw_http_mount, 24, 8, plugin_id 0 8, plugin 8 8, handler 16 8);
     layout!(kw_http_mounts, 16, 8, size 0 4, reserved 4 4, list 8 8);
+    layout!(kw_inner, 40, 8, size 0 4, flags 4 4, this 8 8, interface_id 16 8, open 24 8, close 32 8);
     layout!(kw_caller, 48, 8, kind 0 4, trace_bytes 4 4, name 8 16, shown_at 24 8, address 32 16);
     layout!(kw_request, 112, 8, size 0 4, kind 4 2, flags 6 2, deadline_ns 8 8, caller 16 48, done 64 8, ctx
         72 8, kernel 80 32);
@@ -127,6 +128,7 @@ fn structs_lie_as_in_c() {
     layout!(kw_kernel, 88, 8, size 0 4, reserved 4 4, submit 8 8, watch_open 16 8, watch_credit 24 8,
         watch_progress 32 8, watch_close 40 8, state 48 8, plugins 56 8, hold_record 64 8, release_record 72
         8, observe 80 8);
+    layout!(kw_keys, 24, 8, size 0 4, flags 4 4, keys 8 8, key_count 16 8);
     layout!(kw_kv_op, 40, 8, kind 0 4, table 4 4, key 8 16, value 24 16);
     layout!(kw_kv_pair, 32, 8, key 0 16, value 16 16);
     layout!(kw_kv_stats, 32, 8, size 0 4, reserved 4 4, disk_bytes 8 8, live_bytes 16 8, views_open 24 8);

@@ -1,0 +1,24 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The daemon's part of [encryption]: loading the master keys, and finding clear text that a start would leave behind.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "kernel/config/config.h"
+#include "keyway/key_source.hpp"
+
+namespace keyway {
+
+// Reads the key file or runs the key command, if the configuration has [encryption]. `keeps_form` is for commands that must
+// not convert existing data. Returns an error text.
+std::string LoadMasterKeys(const Config& config, bool keeps_form, KeySource* keys);
+
+// Validates the key file for --check-config. The key command is not run, because it may have side effects.
+void CheckMasterKeyFile(const Config& config, std::vector<ConfigError>* errors);
+
+// Returns an error text if encryption is on, and a recovery, rewrite or defragmentation has left a store in clear text.
+std::string FindClearLeftovers(const Config& config);
+
+}  // namespace keyway

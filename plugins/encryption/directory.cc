@@ -1,0 +1,286 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "directory.h"
+
+#include <fcntl.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstdio>
+#include <filesystem>
+#include <string_view>
+#include <system_error>
+#include <vector>
+
+#include "keyway/error.hpp"
+
+namespace keyway::encryption {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr char kLockName[] = "LOCK";
+constexpr char kEncrypting[] = "encrypting", kDecrypting[] = "decrypting", kDecrypted[] = "decrypted";
+constexpr std::string_view kOwnNames[] = {KW_ENCRYPTED_KEY_FILE,
+                                          KW_ENCRYPTED_KEY_FILE ".new",
+                                          KW_ENCRYPTED_DATA_DIR,
+                                          kLockName,
+                                          kEncrypting,
+                                          kDecrypting,
+                                          kDecrypted,
+                                          "lost+found"};
+
+// Returns the entries of `dir` that are not this plugin's own. Throws if the directory cannot be read.
+std::vector<fs::path> ListEngineFiles(const std::string& dir) {
+  std::vector<fs::path> files;
+  for (const fs::directory_entry& entry : fs::directory_iterator(dir)) {
+    if (std::ranges::count(kOwnNames, entry.path().filename().string()) == 0) files.push_back(entry.path());
+  }
+  return files;
+}
+
+// An operator may keep unrelated files in a plugin's directory, and they must never be deleted. A file counts as the engine's
+// if the engine has made one of the same type and name in the copy, apart from numbers, or if it is a temporary file.
+bool IsFileOfEngine(const fs::path& file, const std::vector<fs::path>& copied) {
+  const auto pattern_of = [](const fs::path& path) {
+    std::string name = path.filename();
+    const size_t first = name.find_first_of("0123456789");
+    if (first != std::string::npos)
+      name.replace(first, name.find_first_not_of("0123456789abcdef", first) - first, "/");
+    return name;
+  };
+  const fs::file_type type = fs::symlink_status(file).type();
+  if (type == fs::file_type::regular && file.extension() == ".tmp") return true;
+  const std::string pattern = pattern_of(file.extension() == ".new" ? file.stem() : file);
+  return std::ranges::any_of(copied, [&](const fs::path& other) {
+    return pattern_of(other) == pattern && fs::symlink_status(other).type() == type;
+  });
+}
+
+int32_t SyncPath(const std::string& path, kw_error* error) {
+  const int file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+  const int number = file < 0 || ::fsync(file) != 0 ? errno : 0;
+  if (file >= 0) ::close(file);
+  return number == 0 ? KW_OK : FailErrno(error, path, "fsync", number);
+}
+
+int32_t SyncTree(const std::string& root, kw_error* error) {
+  for (const fs::directory_entry& entry : fs::recursive_directory_iterator(root)) {
+    if (const int32_t code = SyncPath(entry.path(), error); code != KW_OK) return code;
+  }
+  return SyncPath(root, error);
+}
+
+int32_t RemoveTree(const std::string& path, kw_error* error) {
+  std::error_code code;
+  fs::remove_all(path, code);
+  return code ? FailErrno(error, path, "remove", code.value()) : KW_OK;
+}
+
+int32_t RenamePath(const std::string& from, const std::string& to, kw_error* error) {
+  return std::rename(from.c_str(), to.c_str()) == 0 ? KW_OK : FailErrno(error, from, "rename", errno);
+}
+
+int32_t LockPath(const std::string& path, int flags, int* file, kw_error* error) {
+  *file = ::open(path.c_str(), flags | O_CLOEXEC, 0600);
+  if (*file < 0) return FailErrno(error, path, "open", errno);
+  if (::flock(*file, LOCK_EX | LOCK_NB) == 0) return KW_OK;
+  if (errno != EWOULDBLOCK) return FailErrno(error, path, "flock", errno);
+  return FailDetail(error, KW_FAILED_PRECONDITION, KW_DETAIL_DIRECTORY_LOCKED, path,
+                    ": locked: another process uses this directory");
+}
+
+// Puts `context` in front of the text of a failed step, and keeps its detail.
+int32_t AddContext(int32_t code, std::string_view context, kw_error* error) {
+  if (code == KW_OK || error == nullptr) return code;
+  return FailDetail(error, code, error->detail, context, ": ", std::string(error->text));
+}
+
+}  // namespace
+
+Directory::~Directory() {
+  if (engine_lock_ >= 0) ::close(engine_lock_);
+  if (directory_lock_ >= 0) ::close(directory_lock_);
+}
+
+bool Directory::Has(const std::string& name) const { return fs::exists(PathOf(name)); }
+
+int32_t Directory::Open(Layer* layer, kw_error* error) {
+  int32_t code = Claim(error);
+  if (code == KW_OK) code = FinishInterruptedConversion(error);
+  if (code == KW_OK) code = ApplyFlags(error);
+  if (code != KW_OK) return code;
+  if (!data_key_) {
+    if (engine_lock_ >= 0) ::close(std::exchange(engine_lock_, -1));
+    return layer->Open(path_, std::nullopt, error);
+  }
+  return layer->Open(PathOf(KW_ENCRYPTED_DATA_DIR), data_key_->key, error);
+}
+
+int32_t Directory::Claim(kw_error* error) {
+  int32_t code = fs::exists(path_) ? KW_OK : OpenPrivateDirectory(path_, log_, error);
+  if (code == KW_OK) code = LockPath(path_, O_RDONLY | O_DIRECTORY, &directory_lock_, error);
+  if (code != KW_OK) return code;
+  if (Has(KW_ENCRYPTED_KEY_FILE)) {
+    code = ReadKeyFile(path_, section_, master_keys_, &data_key_.emplace(), error);
+  } else if (Has(KW_ENCRYPTED_DATA_DIR)) {
+    return Fail(error, KW_DATA_LOSS,
+                "the data key is lost, so the data cannot be read. Replace this member. ",
+                PathOf(KW_ENCRYPTED_KEY_FILE), " is missing");
+  }
+  if (code == KW_OK) code = OpenPrivateDirectory(path_, log_, error);
+  return code == KW_OK && data_key_ ? TakeEngineLock(error) : code;
+}
+
+// Engines keep a mark of a clean stop in the size of LOCK. It must not outlast their files.
+int32_t Directory::TakeEngineLock(kw_error* error) {
+  if (engine_lock_ >= 0) return KW_OK;
+  const int32_t code = LockPath(PathOf(kLockName), O_RDWR | O_CREAT | O_NOFOLLOW, &engine_lock_, error);
+  if (code != KW_OK || ::ftruncate(engine_lock_, 0) == 0) return code;
+  return FailErrno(error, PathOf(kLockName), "ftruncate", errno);
+}
+
+int32_t Directory::FinishInterruptedConversion(kw_error* error) {
+  if (!data_key_) {
+    ::rmdir(PathOf(kDecrypted).c_str());
+    if (Has(kDecrypted)) {
+      return Fail(error, KW_DATA_LOSS, PathOf(KW_ENCRYPTED_KEY_FILE),
+                  " was deleted during a decryption. Move the ",
+                  "files of the subdirectory \"decrypted\" up, and delete that subdirectory");
+    }
+    // The original is deleted only after ENCRYPTED was written, so a copy without an original has lost its data key.
+    if (Has(kEncrypting) && ListEngineFiles(path_).empty()) {
+      return Fail(error, KW_DATA_LOSS, PathOf(KW_ENCRYPTED_KEY_FILE), " is missing. Replace this member");
+    }
+    return RemoveTree(PathOf(kEncrypting), error);
+  }
+  if (Has(kDecrypted)) return FinishDecrypting(error);
+  if (Has(kEncrypting)) return FinishEncrypting(error);
+  if (const std::vector<fs::path> strangers = ListEngineFiles(path_);
+      !strangers.empty() && !Has(KW_ENCRYPTED_DATA_DIR)) {
+    return Fail(error, KW_FAILED_PRECONDITION, path_, " has a data key and the file ",
+                strangers[0].filename().string(),
+                ", but no encrypted data. If the directory is in clear text, delete " KW_ENCRYPTED_KEY_FILE);
+  }
+  return RemoveTree(PathOf(kDecrypting), error);
+}
+
+int32_t Directory::ApplyFlags(kw_error* error) {
+  const bool wants_clear = (master_keys_.flags & KW_KEYS_DECRYPT) != 0;
+  const bool is_new = !data_key_ && ListEngineFiles(path_).empty();
+  if (is_new && !wants_clear) {
+    data_key_.emplace().key = cipher::MakeRandomKey();
+    const int32_t code = TakeEngineLock(error);
+    return code == KW_OK ? WriteKeyFile(path_, section_, master_keys_, &*data_key_, error) : code;
+  }
+  if ((master_keys_.flags & KW_KEYS_KEEP_FORM) != 0) return KW_OK;
+  if (wants_clear) return data_key_ ? Decrypt(error) : KW_OK;
+  if (!data_key_) return Encrypt(error);
+  const std::string old_id = data_key_->master_key_id;
+  if (old_id == CurrentKeyId(master_keys_)) return KW_OK;
+  const int32_t code = WriteKeyFile(path_, section_, master_keys_, &*data_key_, error);
+  if (code == KW_OK) {
+    log_.Info("master_key_rotated", {{"section", section_},
+                                     {"old_key", std::string_view(old_id)},
+                                     {"key", std::string_view(data_key_->master_key_id)}});
+  }
+  return code;
+}
+
+int32_t Directory::CopyInto(Layer* source, const char* name, const std::optional<cipher::Key>& key,
+                            kw_error* error) {
+  log_.Info("encryption_conversion_started",
+            {{"section", section_}, {"dir", std::string_view(path_)}, {"to", key ? "encrypted" : "clear"}});
+  const std::string path = PathOf(name);
+  uint32_t read = 0, written = 0;
+  std::unique_ptr<Layer> copy = make_layer_();
+  int32_t code = copy->Open(path, key, error);
+  if (code == KW_OK) code = source->CopyTo(copy.get(), &read, error);
+  copy->Close();
+  if (code == KW_OK) code = copy->Open(path, key, error);
+  if (code == KW_OK) code = copy->CopyTo(nullptr, &written, error);
+  copy->Close();
+  if (code == KW_OK && read != written) code = Fail(error, KW_INTERNAL, "the copy differs from the original");
+  if (code == KW_OK) code = SyncTree(path, error);
+  if (code == KW_OK) code = SyncPath(path_, error);
+  if (code != KW_OK) RemoveTree(path, nullptr);
+  return AddContext(code,
+                    code == KW_DATA_LOSS
+                        ? "damaged data cannot be converted; undo the change to [encryption] first"
+                        : "the conversion failed, and the data is unchanged",
+                    error);
+}
+
+int32_t Directory::Encrypt(kw_error* error) {
+  DataKey data_key = {cipher::MakeRandomKey(), ""};
+  const std::unique_ptr<Layer> source = make_layer_();
+  int32_t code = source->Open(path_, std::nullopt, error);
+  if (code == KW_OK) code = CopyInto(source.get(), kEncrypting, data_key.key, error);
+  source->Close();
+  if (code != KW_OK) return code;
+  code = TakeEngineLock(error);
+  const std::vector<fs::path> copied = ListEngineFiles(PathOf(kEncrypting));
+  for (const fs::path& file : ListEngineFiles(path_)) {
+    if (code != KW_OK || IsFileOfEngine(file, copied)) continue;
+    code = Fail(
+        error, KW_FAILED_PRECONDITION, "cannot encrypt a directory with a file that is not the plugin's, ",
+        "because that may hold clear text. The data is unchanged. Move this file elsewhere: ", file.string());
+  }
+  if (code != KW_OK) {
+    RemoveTree(PathOf(kEncrypting), nullptr);
+    return code;
+  }
+  code = WriteKeyFile(path_, section_, master_keys_, &data_key, error);
+  data_key_ = data_key;
+  return code == KW_OK ? FinishEncrypting(error) : code;
+}
+
+int32_t Directory::FinishEncrypting(kw_error* error) {
+  const std::vector<fs::path> copied = ListEngineFiles(PathOf(kEncrypting));
+  int32_t code = KW_OK;
+  for (const fs::path& file : ListEngineFiles(path_)) {
+    if (code == KW_OK && IsFileOfEngine(file, copied)) code = RemoveTree(file, error);
+  }
+  if (code == KW_OK) code = SyncPath(path_, error);
+  if (code == KW_OK) code = RenamePath(PathOf(kEncrypting), PathOf(KW_ENCRYPTED_DATA_DIR), error);
+  if (code == KW_OK) code = SyncPath(path_, error);
+  if (code == KW_OK)
+    log_.Info("encryption_conversion_finished", {{"section", section_}, {"to", "encrypted"}});
+  return code;
+}
+
+int32_t Directory::Decrypt(kw_error* error) {
+  if (const std::vector<fs::path> strangers = ListEngineFiles(path_); !strangers.empty()) {
+    return Fail(error, KW_FAILED_PRECONDITION,
+                "cannot decrypt a directory with a file that is not the plugin's. ",
+                "Nothing was changed. Move this file elsewhere: ", strangers[0].string());
+  }
+  const std::unique_ptr<Layer> source = make_layer_();
+  int32_t code = source->Open(PathOf(KW_ENCRYPTED_DATA_DIR), data_key_->key, error);
+  if (code == KW_OK) code = CopyInto(source.get(), kDecrypting, std::nullopt, error);
+  source->Close();
+  if (code == KW_OK) code = RenamePath(PathOf(kDecrypting), PathOf(kDecrypted), error);
+  if (code == KW_OK) code = SyncPath(path_, error);
+  return code == KW_OK ? FinishDecrypting(error) : code;
+}
+
+int32_t Directory::FinishDecrypting(kw_error* error) {
+  int32_t code = RemoveTree(PathOf(KW_ENCRYPTED_DATA_DIR), error);
+  for (const fs::path& file : ListEngineFiles(PathOf(kDecrypted))) {
+    if (code == KW_OK) code = RenamePath(file, PathOf(file.filename()), error);
+  }
+  if (code == KW_OK) code = RemoveTree(PathOf(kDecrypted) + "/" + kLockName, error);
+  if (code == KW_OK) code = SyncPath(PathOf(kDecrypted), error);
+  if (code == KW_OK) code = RemoveTree(PathOf(KW_ENCRYPTED_KEY_FILE ".new"), error);
+  if (code == KW_OK) code = SyncPath(path_, error);
+  if (code == KW_OK) code = RemoveTree(PathOf(KW_ENCRYPTED_KEY_FILE), error);
+  if (code == KW_OK) code = SyncPath(path_, error);
+  if (code == KW_OK) code = RemoveTree(PathOf(kDecrypted), error);
+  if (code != KW_OK) return code;
+  data_key_.reset();
+  log_.Info("encryption_conversion_finished", {{"section", section_}, {"to", "clear"}});
+  return KW_OK;
+}
+
+}  // namespace keyway::encryption
