@@ -21,9 +21,22 @@ constexpr kw_config_field kNodeFields[] = {
 constexpr kw_config_field kClusterFields[] = {
     {"token", "secret", "keyway-cluster",
      "Shared secret of the cluster. Members with a different token are refused."},
-    {"state", "enum(new|existing)", "new",
-     "Action at the first start. new: bootstrap a cluster. existing: join a cluster that has added this "
-     "member."},
+    {"state", "enum(new|existing|auto)", "new",
+     "Action of a node without data. new: bootstrap a cluster. existing: join a cluster that has added this "
+     "member. auto: ask the other members, and then bootstrap, join, or replace the former member."},
+    {"initial_auth", "bool", "false",
+     "If the cluster has no root user, create one and enable authentication before any client is served."},
+    {"initial_root_password_file", "string", "",
+     "File with the password of that root user. It implies initial_auth. Empty: root has no password and "
+     "authenticates by certificate."},
+    {"restore_from", "strings", "[]",
+     "With state = auto: the backup, as paths or s3:// URLs, from which a new cluster starts. The full "
+     "backup "
+     "comes first, then any incremental ones."},
+    {"restore_flags", "strings", "[]", "Flags of `keywayctl snapshot restore` for restore_from."},
+    {"safe_stop_timeout", "duration(0..604800000)", "0s",
+     "After SIGTERM, keep serving for at most this long while stopping would cost the cluster its quorum. 0s "
+     "stops at once."},
     {"force_new_cluster", "bool", "false",
      "Remove all other members at the next start, after a majority is lost. Acts once; it is ignored from "
      "then on, until the node has started without it."},
@@ -304,6 +317,7 @@ class Checker {
     config_.slow_request_ms = number("node", "slow_request");
     config_.cluster_token = options("cluster").Text("token");
     config_.join_existing = options("cluster").Text("state") == "existing";
+    TakeStartValues(options("cluster"));
     config_.force_new_cluster = options("cluster").Text("force_new_cluster") == "true";
     config_.policy.strict_reconfig_check = options("cluster").Text("strict_reconfig_check") == "true";
     config_.policy.finalize_after_ms = number("cluster", "finalize_after");
@@ -323,6 +337,20 @@ class Checker {
     config_.cache_bytes = number("cache", "bytes");
     config_.digest_interval_ms = number("check", "digest_interval");
     config_.check_level = options("check").Text("level");
+  }
+
+  void TakeStartValues(const Options& cluster) {
+    StartConfig& start = config_.policy.start;
+    start.is_auto = cluster.Text("state") == "auto";
+    start.root_password_file = cluster.Text("initial_root_password_file");
+    start.initial_auth = cluster.Text("initial_auth") == "true" || !start.root_password_file.empty();
+    start.restore_from = cluster.Strings("restore_from");
+    start.restore_flags = cluster.Strings("restore_flags");
+    start.safe_stop_ms = static_cast<uint64_t>(cluster.Number("safe_stop_timeout"));
+    if (!start.restore_from.empty() && !start.is_auto) {
+      Fail(PlaceOf("cluster", "restore_from"),
+           "cluster.restore_from: needs state = \"auto\"; otherwise run `keywayctl snapshot restore`");
+    }
   }
 
   void CheckPluginSections() {
@@ -479,8 +507,8 @@ class Checker {
                 SourcePlace place) {
     const std::string quoted = QuoteToml(url);
     // Nobody dials the only member of a new cluster, so the system may choose its port.
-    const bool is_undialed_member =
-        config_.members.size() == 1 && !config_.join_existing && url.ends_with(":0");
+    const bool is_undialed_member = config_.members.size() == 1 && !config_.join_existing &&
+                                    !config_.policy.start.is_auto && url.ends_with(":0");
     const bool is_dialed = option.key == "members" && !is_undialed_member;
     if (option.demand != nullptr && !IsPeerUrl(url, is_dialed)) {
       return Fail(place, label + ": expected a URL such as \"http://10.0.0.1:2380\", got " + quoted);
@@ -518,7 +546,11 @@ void PrintOptions(const Options& options, std::string* out) {
       rest.remove_prefix(dot + 1);
     }
     out->append(key).append(" = ").append(option.literal);
-    out->append(option.line == 0 ? "  # default\n" : "  # line " + std::to_string(option.line) + "\n");
+    if (option.line == kOverrideLine) {
+      out->append("  # environment\n");
+    } else {
+      out->append(option.line == 0 ? "  # default\n" : "  # line " + std::to_string(option.line) + "\n");
+    }
   }
 }
 
@@ -546,11 +578,13 @@ bool IsPluginName(std::string_view text) {
   return (is_name || is_path) && text.find('\0') == std::string_view::npos;
 }
 
-Config ParseConfig(std::string_view text, std::string_view file, std::vector<ConfigError>* errors) {
+Config ParseConfig(std::string_view text, std::string_view file, std::vector<ConfigError>* errors,
+                   std::span<const Override> overrides) {
   Config config;
   config.file = file;
-  const Document document = ParseDocument(text, errors);
+  Document document = ParseDocument(text, errors);
   if (!errors->empty() && document.sections.empty()) return config;
+  for (const Override& given : overrides) ApplyOverride(given, &document);
   Checker(document, &config, errors).Check();
   SortErrors(errors);
   return config;

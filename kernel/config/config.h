@@ -4,7 +4,8 @@
 // options are checked by CheckPluginOptions() once its library, and with it its schema, is known.
 //
 //   [node]             name, data_dir, advertise_client_urls, slow_request
-//   [cluster]          token, state, strict_reconfig_check, learners_max, read_replica, finalize_after
+//   [cluster]          token, state, strict_reconfig_check, learners_max, read_replica, finalize_after,
+//                      initial_auth, initial_root_password_file, restore_from, restore_flags, safe_stop_timeout
 //   [cluster.members]  NAME = "URL" or ["URL", ...]
 //   [raft]             heartbeat_interval, election_timeout, log_entries_kept, log_retention_bytes
 //   [limits]           request_bytes_max, txn_ops_max, quota_bytes
@@ -70,6 +71,15 @@ struct EncryptionConfig {
   bool covers_backups = false;
 };
 
+// The options of [cluster] by which a node starts and stops without manual steps.
+struct StartConfig {
+  bool is_auto = false;  // state = "auto"
+  bool initial_auth = false;
+  std::string root_password_file;
+  std::vector<std::string> restore_from, restore_flags;
+  uint64_t safe_stop_ms = 0;
+};
+
 struct Config {
   std::string file;  // For messages.
 
@@ -92,6 +102,7 @@ struct Config {
   uint64_t history_kept_ms = 0, revisions_kept = 0;    // By compactions of its own; 0: there are none.
   struct {
     uint64_t promote_after_ms = 0, remove_after_ms = 0;  // By the leader itself; 0: never.
+    StartConfig start;
     bool strict_reconfig_check = true;
     uint64_t learners_max = 1;
     bool is_read_replica = false;
@@ -115,7 +126,9 @@ struct Config {
 
 // Reads and checks `text`. `file` is what messages call it. The result is complete only if `errors`
 // stays empty; errors are in the order of the file.
-Config ParseConfig(std::string_view text, std::string_view file, std::vector<ConfigError>* errors);
+// `overrides` replace values of the file.
+Config ParseConfig(std::string_view text, std::string_view file, std::vector<ConfigError>* errors,
+                   std::span<const Override> overrides = {});
 
 // The options of a plugin, checked against its schema. What the kernel knows better than a default it
 // gives where the file is silent: a field `dir` becomes DATA_DIR/KIND, the place of a plugin with state,

@@ -138,9 +138,32 @@ RawSection ReadSection(std::string_view name, const toml::table& table) {
 
 }  // namespace
 
+void ApplyOverride(const Override& given, Document* document) {
+  auto section = std::ranges::find(document->sections, given.section, &RawSection::name);
+  if (section == document->sections.end()) {
+    section = document->sections.emplace(section);
+    section->name = section->label = given.section;
+  }
+  std::erase_if(section->values, [&](const RawValue& value) { return value.key == given.key; });
+  RawValue& value = section->values.emplace_back();
+  value.key = given.key;
+  value.path = {given.key};
+  value.kind = given.is_list ? RawValue::Kind::kStrings : RawValue::Kind::kString;
+  value.key_place = value.place = {.line = kOverrideLine};
+  if (!given.is_list) value.text = given.text;
+  for (size_t begin = 0; given.is_list && begin < given.text.size();) {
+    const size_t end = std::min(given.text.find(',', begin), given.text.size());
+    value.elements.push_back(given.text.substr(begin, end - begin));
+    begin = end + 1;
+  }
+  value.places.assign(given.is_list ? value.elements.size() : 1, value.place);
+}
+
 std::string FormatError(std::string_view file, const ConfigError& error) {
   std::string text(file);
-  if (error.place.line != 0) {
+  if (error.place.line == kOverrideLine) {
+    text.append(" (overridden by a KEYWAY_ environment variable)");
+  } else if (error.place.line != 0) {
     text.append(":").append(std::to_string(error.place.line));
     text.append(":").append(std::to_string(error.place.column));
   }

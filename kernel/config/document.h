@@ -17,6 +17,9 @@ struct SourcePlace {
   uint32_t column = 0;
 };
 
+// The line of a value that comes from an Override.
+inline constexpr uint32_t kOverrideLine = UINT32_MAX;
+
 // What is wrong at a place. Printed as "FILE:LINE:COLUMN: message", without a place "FILE: message".
 struct ConfigError {
   SourcePlace place;
@@ -53,6 +56,14 @@ struct RawSection {
 struct Document {
   std::vector<RawSection> sections;  // In the order of the file.
 };
+
+// A value from the environment that takes the place of one in the file.
+struct Override {
+  std::string section, key;
+  std::string text;
+  bool is_list = false;  // `text` is separated by commas.
+};
+void ApplyOverride(const Override& given, Document* document);
 
 // Reads `text`. A syntax error is the only error then, and the document is empty.
 Document ParseDocument(std::string_view text, std::vector<ConfigError>* errors);

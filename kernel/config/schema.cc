@@ -207,6 +207,7 @@ std::string DidYouMean(std::string_view word, std::span<const std::string> names
 }
 
 bool HasSecretName(std::string_view key) {
+  if (key == "initial_root_password_file") return false;  // It is a path that may be empty.
   for (std::string_view word : {"password", "passphrase", "secret", "token"}) {
     if (key.find(word) != std::string_view::npos) return true;
   }

@@ -154,8 +154,9 @@ void Core::Tick() {
     if (self_.ticks % 10 == 0 && checkpointer_.is_retaining_log() && !state_.is_partial) TruncateLog();
     MaybeWriteStore(false);
   } else {
-    joining_.Tick();
+    lifecycle_.joining.Tick();
   }
+  if (!failed()) lifecycle_.Tick();
   if (self_.ticks % 10 == 1) checkpointer_.TakeStats();
 }
 

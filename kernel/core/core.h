@@ -24,6 +24,7 @@
 
 #include "kernel/base/executor.h"
 #include "kernel/core/inbox_reader.h"
+#include "kernel/core/member_lifecycle.h"
 #include "kernel/core/published_state.h"
 #include "kernel/engine/engine.h"
 #include "kernel/raft/raft.h"
@@ -34,7 +35,6 @@
 #include "kernel/replica/disk_stall.h"
 #include "kernel/replica/farewells.h"
 #include "kernel/replica/incarnations.h"
-#include "kernel/replica/joining.h"
 #include "kernel/replica/log_lane.h"
 #include "kernel/replica/peer_port.h"
 #include "kernel/replica/peers.h"
@@ -79,6 +79,9 @@ class Core {
   void OnFrame(uint64_t peer, std::string_view bytes);
   void OpenWatch(uint64_t id, const kw_watch& watch) { service_.watches.Open(id, watch); }
   watch::WatchHub& watches() { return service_.watches.hub(); }
+  // Starts to wait until a stop would not cost the quorum. may_stop() says when. See replica/safe_stop.h.
+  void RequestStop() { lifecycle_.safe_stop.RequestStop(); }
+  bool may_stop() const { return failed() || lifecycle_.safe_stop.may_stop(); }
   // Hands leadership over if there is somebody; handed_over() says when it is gone, or that there is nobody.
   void BeginShutdown();
   bool handed_over() const {
@@ -89,6 +92,8 @@ class Core {
   void Finish();
 
   const kw_node_state* state() const { return published_.state(); }
+  void SetLoading(bool is_loading);  // [control] See kw_node_state.
+  const Discovery& discovery() const { return lifecycle_.discovery; }
   bool failed() const { return self_.failed(); }
   const std::string& failure() const { return self_.failure(); }
   FailureReason failure_reason() const { return self_.failure_reason(); }  // Also after Recover() has failed.
@@ -135,6 +140,9 @@ class Core {
   // ---- core_life.cc ----
   void StartRaft(raft::InitialState initial);
   void OnNamed();
+  void OnBootstrapped(raft::InitialState log);
+  void BeginRaft();
+  MemberLifecycle MakeLifecycle();
 
   // ---- core_lead.cc ----
   void OnRoleMayHaveChanged();
@@ -173,12 +181,12 @@ class Core {
   Farewells farewells_;
   Incarnations incarnations_;
   Peers peers_;
-  Joining joining_;
   Damage damage_;
   DigestMarks marks_;
   DiskStall stall_;
 
   Service service_;
+  MemberLifecycle lifecycle_;
   PublishedState published_;
   Lead lead_;
   bool has_more_ = false;   // To be done in the next turn.

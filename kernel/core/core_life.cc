@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // How a member is put together, starts and ends.
+#include <atomic>
 #include <utility>
 
 #include "kernel/base/limits.h"
 #include "kernel/core/core.h"
 #include "kernel/replica/recovery.h"
+#include "kernel/service/initial_auth.h"
 
 namespace keyway::core {
 
@@ -33,7 +35,6 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
       farewells_(&self_, raft_, &state_),
       incarnations_(&roster_, &state_, &engine_),
       peers_({&self_, raft_, &roster_, &farewells_, &incarnations_, &port_}),
-      joining_({&self_, &roster_, &peers_, &engine_}, [this] { OnNamed(); }),
       damage_({&self_, raft_, &roster_, &peers_, &engine_, deps.executor},
               [this] { service_.applier.ReadAgain(); }),
       marks_({&self_, raft_, &state_, &compaction_, &damage_, &port_},
@@ -43,12 +44,26 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
           {&self_, raft_, &state_, &engine_, &port_, &compaction_, &checkpointer_, &damage_, &marks_, &peers_,
            &farewells_, &incarnations_, deps.executor, deps.metrics, deps.clock, deps.observing},
           [this](const raft::Entry& entry) { OnApplied(entry); }),
+      lifecycle_(MakeLifecycle()),
       published_({&self_, raft_, &state_, &damage_, &service_.reads, &service_.upgrade, inbox}) {
   self_.has_volatile_store = engine_.is_volatile();
   Set(self_.metrics.quota_bytes, static_cast<int64_t>(self_.config.quota_bytes));
 }
 
 Core::~Core() = default;
+
+MemberLifecycle Core::MakeLifecycle() {
+  return {
+      Discovery({&self_, raft_, &peers_, &port_, &engine_, &log_},
+                [this](raft::InitialState log) { OnBootstrapped(std::move(log)); }),
+      Joining({&self_, &roster_, &peers_, &engine_, &lifecycle_.discovery}, [this] { OnNamed(); }),
+      JoinRequests({&self_, raft_, &state_, &peers_, &port_, &farewells_, &incarnations_, &service_.changes}),
+      SafeStop({&self_, raft_, &state_, &damage_, &peers_, &port_})};
+}
+
+void Core::SetLoading(bool is_loading) {
+  std::atomic_ref<uint64_t>(self_.node.loading).store(is_loading ? 1 : 0, std::memory_order_release);
+}
 
 // ---- the start -------------------------------------------------------------------------------------------
 
@@ -117,6 +132,7 @@ void Core::StartRaft(raft::InitialState initial) {
   self_.rare_metrics.SetLogRetained(0);
   self_.rare_metrics.SetReadReplica(false);
   published_.Begin(committed);
+  UpdateAwaitsAuth(state_, &self_);
   if (state_.is_partial) raft_->SetNeedsSnapshot(true);
   if (state_.members.IsRemoved(member_id())) Leave();
 }
@@ -128,12 +144,20 @@ void Core::OnNamed() {
   peers_.GreetAll();
 }
 
+void Core::OnBootstrapped(raft::InitialState log) {
+  StartRaft(std::move(log));
+  BeginRaft();
+}
+
 void Core::Begin(uint64_t now_ns) {
   self_.now_ns = now_ns;
   service_.BeginTurn(self_.config.steps.apply_keys_per_turn);
   peers_.Update();
   published_.Update();
-  if (raft_ == nullptr) return;
+  if (raft_ != nullptr) BeginRaft();
+}
+
+void Core::BeginRaft() {
   DrainRaft();  // Applies what is committed, the initial members among it.
   if (raft_->IsVoter() && raft_->configuration().voters.size() == 1) raft_->Campaign();
 }
@@ -141,6 +165,7 @@ void Core::Begin(uint64_t now_ns) {
 // ---- the end ---------------------------------------------------------------------------------------------
 
 void Core::BeginShutdown() {
+  lifecycle_.safe_stop.AnnounceStop();
   service_.Close();
   HandOver();
 }

@@ -10,7 +10,7 @@
 namespace keyway::core {
 
 void Core::OnPeerState(uint64_t peer, uint32_t state) {
-  if (failed() || peer == 0) return;
+  if (failed() || peer == 0 || peer >= KW_PEER_ALIAS_MIN) return;
   if (state == KW_PEER_SILENT) {
     if (mutant::Is(mutant::kSilenceIgnored)) return;
     peers_.OnSilent(peer);
@@ -57,10 +57,11 @@ void Core::OnFrame(uint64_t peer, std::string_view bytes) {
   }
   Reader reader(bytes);
   FrameHeader header;
-  if (!DecodeFrameHeader(&reader, &header) || header.from == 0) return;
+  if (!DecodeFrameHeader(&reader, &header)) return;
+  if (lifecycle_.TakeDiscoveryFrame(header.kind, raft_ != nullptr, &reader) || header.from == 0) return;
   const bool is_joining = peer == 0 && header.kind == FrameKind::kHello;  // It only tries the name yet.
   if (header.from != peer && !is_joining) return;
-  if (raft_ == nullptr) return joining_.OnFrame(header, &reader);
+  if (raft_ == nullptr) return lifecycle_.joining.OnFrame(header, &reader);
   if (header.cluster_id != self_.identity.cluster_id)
     return peers_.Ignore(
         header,
@@ -105,6 +106,10 @@ void Core::OnFrame(uint64_t peer, std::string_view bytes) {
       return;
     case FrameKind::kDigestReport:
       return marks_.OnReport(header.from, &reader);
+    case FrameKind::kVoterStatus:
+      return lifecycle_.safe_stop.OnStatus(header.from, &reader);
+    case FrameKind::kDiscoveryRequest:
+    case FrameKind::kDiscoveryReply:
     case FrameKind::kHello:
     case FrameKind::kRefused:
       return;

@@ -38,6 +38,7 @@ Node::Node(CoreConfig config, CoreDeps deps, Clock* clock, uint64_t (*thread_cpu
   deps_.clock = clock_;
   deps_.observing = observers_.get();
   core_ = std::make_unique<Core>(std::move(config), deps_, &inbox_);
+  core_->SetLoading(true);
   sink_.size = sizeof sink_;
   sink_.self = this;
   sink_.frames = &Node::OnFrames;
@@ -58,6 +59,8 @@ bool Node::Start(std::string* error) {
     return false;
   }
   running_.store(true);
+  started_empty_ = core_->member_id() == 0;
+  core_->SetLoading(false);
   thread_ = std::thread([this] { Run(); });
   tick_.Start(tick_ns_);
   return true;
@@ -76,6 +79,7 @@ void Node::Run() {
     more = core_->Turn(begin_ns);
     longest_turn_.Note(begin_ns, clock_->MonoNs());
     if (core_->failed()) failed_.store(true, std::memory_order_release);
+    may_stop_.store(core_->may_stop(), std::memory_order_release);
     handed_over_.store(core_->handed_over(), std::memory_order_release);
   }
   core_->Finish();

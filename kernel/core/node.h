@@ -33,6 +33,11 @@ class Node {
 
   // [control] Recovers, listens for peers, starts the threads. False with a reason; then nothing runs.
   [[nodiscard]] bool Start(std::string* error);
+  // [control] Starts to wait until a stop would not cost the quorum. The node goes on serving, and may_stop() says when.
+  void RequestStop() {
+    Post([this] { core_->RequestStop(); });
+  }
+  bool may_stop() const { return may_stop_.load(std::memory_order_acquire); }
   // [control] Takes no more requests. Hands leadership over, if this node leads and somebody can take it, and
   // waits for that for at most `timeout_ms`.
   void HandOver(uint64_t timeout_ms);
@@ -54,6 +59,12 @@ class Node {
   std::string failure() const { return failed() ? core_->failure() : ""; }
   // Valid once failed() is true, or Start() has returned false.
   FailureReason failure_reason() const { return core_->failure_reason(); }
+  // [control] Whether the node had no member ID at Start().
+  bool started_empty() const { return started_empty_; }
+  // Valid if that reason is kRestoreNeeded.
+  const std::map<std::string, uint64_t>& initial_incarnations() const {
+    return core_->discovery().incarnations();
+  }
 
  private:
   void Run();
@@ -83,9 +94,11 @@ class Node {
   std::map<uint64_t, uint64_t> round_trips_ns_;  // [core] To each peer, as seen last.
   kw_transport_sink sink_{};
   Timer tick_;
+  bool started_empty_ = false;
   std::atomic<bool> running_{false};
   std::atomic<bool> failed_{false};
   std::atomic<bool> handed_over_{false};
+  std::atomic<bool> may_stop_{false};
   std::atomic<uint64_t> next_watch_id_{1};
   std::atomic<uint64_t> frame_bytes_[2] = {};  // Not in the core yet. Bulk leaves room for heartbeats.
 };

@@ -37,6 +37,7 @@ void PublishedState::Update() {
   Store(&state_.cluster_id, identity.cluster_id);
   Store(&state_.member_id, identity.member_id);
   parts_.self->PublishRevision(parts_.state->mvcc->revision());
+  if (parts_.self->failed()) Store<uint64_t>(&state_.safe_to_stop, 1);
   if (parts_.raft == nullptr) return;
   const Upkeep& upkeep = parts_.state->upkeep;
   const bool is_corrupt =
@@ -45,7 +46,7 @@ void PublishedState::Update() {
   Store<uint64_t>(&state_.no_space, upkeep.HasAlarm(KW_ALARM_NO_SPACE) ? 1 : 0);
   UpdateLeader();
   if (parts_.reads->has_confirmed()) parts_.self->awaits_data = false;
-  if (state_.serving == 0) UpdateServing();
+  if (state_.serving == 0 && !parts_.self->awaits_auth) UpdateServing();
 }
 
 void PublishedState::UpdateLeader() {

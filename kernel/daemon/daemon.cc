@@ -13,6 +13,8 @@
 #include <cstdio>
 #include <cstring>
 #include <mutex>
+#include <thread>
+#include <utility>
 #include <vector>
 
 #include "kernel/base/check.h"
@@ -20,8 +22,10 @@
 #include "kernel/config/config.h"
 #include "kernel/config/deployment.h"
 #include "kernel/core/node.h"
+#include "kernel/daemon/auto_restore.h"
 #include "kernel/daemon/client_urls.h"
 #include "kernel/daemon/data_directory.h"
+#include "kernel/daemon/data_swap.h"
 #include "kernel/daemon/force_new_cluster.h"
 #include "kernel/daemon/kernel_table.h"
 #include "kernel/daemon/last_words.h"
@@ -32,6 +36,7 @@
 #include "kernel/daemon/service_manager.h"
 #include "kernel/daemon/signals.h"
 #include "kernel/daemon/silent_members.h"
+#include "kernel/daemon/start_policy.h"
 #include "kernel/plugin/plugin_set.h"
 #include "keyway/owner.hpp"
 #include "keyway/trust.hpp"
@@ -109,7 +114,11 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core::CoreConfig core;
   core.name = config.name;
   core.cluster_token = config.cluster_token;
-  core.join_existing = config.join_existing;
+  const StartConfig& start = config.policy.start;
+  core.join_existing = config.join_existing || start.is_auto;
+  core.policy.start.is_auto = start.is_auto;
+  core.policy.start.restores_backup = !start.restore_from.empty();
+  core.policy.start.reports_safe_stop = true;
   core.force_new_cluster = config.force_new_cluster;
   for (const MemberConfig& member : config.members) {
     core.initial_members.push_back({member.name, member.urls});
@@ -125,6 +134,7 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core.history_kept_ms = config.history_kept_ms;
   core.revisions_kept = config.revisions_kept;
   core.policy.promote_after_ms = config.policy.promote_after_ms;
+  if (start.is_auto && core.policy.promote_after_ms == 0) core.policy.promote_after_ms = config.election_ms;
   core.policy.remove_after_ms = config.policy.remove_after_ms;
   core.policy.strict_reconfig_check = config.policy.strict_reconfig_check;
   core.policy.finalize_after_ms = config.policy.finalize_after_ms;
@@ -195,7 +205,7 @@ class Daemon {
       return kExitUsage;
     }
     std::vector<ConfigError> errors;
-    config_ = ParseConfig(text, options_.config_file, &errors);
+    config_ = ParseConfig(text, options_.config_file, &errors, ReadEnvironmentOverrides());
     if (!options_.data_dir.empty()) config_.data_dir = options_.data_dir;
     const bool is_offline = options_.recover || options_.restore || options_.exports;
     if (is_offline) {  // Nothing but the data, however long a call takes.
@@ -216,6 +226,7 @@ class Daemon {
     PluginSet plugins(&config_, &loader_, &services_);
     // After a syntax error there is nothing to load.
     if (!config_.plugins.empty()) plugins.Load(&errors);
+    if (!is_offline && errors.empty()) CheckRestoreDirectories(plugins, &errors);
     if (options_.check_only && errors.empty()) ReviewDeployment(plugins, &errors);
     if (!errors.empty()) {
       std::fputs(FormatErrors(options_.config_file, errors).c_str(), stderr);
@@ -230,15 +241,25 @@ class Daemon {
       WatchSignals(&logger_, 0, [] { _exit(kExitRuntime); });  // It may end anywhere.
       return WorkOffline(&plugins);
     }
-    const DataDirectory directory(config_, plugins.PluginOptions());
+    return RunNode(&plugins);
+  }
+
+ private:
+  int RunNode(PluginSet* plugins) {
+    const DataDirectory directory(config_, plugins->PluginOptions());
     if (const std::string fault = directory.ActAsOwner(); !fault.empty()) return Fail(fault);
     StartLastGuard([this] { TellWhatHangs(); });
-    WatchSignals(&logger_, kShutdownLimitS, [this] {
+    const int safe_stop_s = static_cast<int>((config_.policy.start.safe_stop_ms + 999) / 1000);
+    WatchSignals(&logger_, kShutdownLimitS + safe_stop_s, [this] {
       is_terminating_.store(true);
       Wake();
       TellServiceManager("STOPPING=1");
     });
-    const int code = Serve(&plugins, directory);
+    const DataSwap swap(config_, plugins->PluginOptions());
+    if (const std::string fault = swap.FinishPending(); !fault.empty()) return Fail(fault);
+    int code = Serve(plugins, directory, swap);
+    if (code == kRestartInPlace && !is_terminating_.load()) return code;
+    if (code == kRestartInPlace) code = kExitOk;
     if (!may_have_been_used_) directory.UndoFirstStart();
     if (code == kExitUsage) return code;  // What is wrong has been printed.
     // The last line says why.
@@ -250,11 +271,20 @@ class Daemon {
     return code;
   }
 
- private:
+  void CheckRestoreDirectories(const PluginSet& plugins, std::vector<ConfigError>* errors) const {
+    if (config_.policy.start.restore_from.empty()) return;
+    if (DataSwap(config_, plugins.PluginOptions()).HasDefaultDirectories()) return;
+    errors->push_back(
+        {{},
+         "cluster.restore_from: the store and the log must be in their default directories inside "
+         "[node] data_dir. Remove the `dir` options, or run `keywayctl snapshot restore` instead"});
+  }
+
   // A node that is alone needs no transport, and one without users no authenticator. Where the default ones are
   // installed it has them, so that members and users can be added.
   void LeaveOutAbsent() {
-    const bool is_alone = config_.members.size() == 1 && !config_.join_existing;
+    const bool is_alone =
+        config_.members.size() == 1 && !config_.join_existing && !config_.policy.start.is_auto;
     std::erase_if(config_.plugins, [&](const PluginSection& section) {
       const bool is_optional = section.kind == "auth" || (section.kind == "transport" && is_alone);
       return is_optional && section.place.line == 0 && !loader_.Has(section.plugin);
@@ -323,8 +353,9 @@ class Daemon {
     if ((plugins->store().table.caps & KW_KV_CAP_VOLATILE) != 0) {
       return RefuseRecovery("the [storage] plugin is not durable. Configure one that stores on disk");
     }
-    const core::CoreConfig core = CoreConfigOf(config_, {});
+    core::CoreConfig core = CoreConfigOf(config_, {});
     if (options_.restore) {
+      core.policy.start.restore_incarnations = ReadRestoreIncarnations(config_);
       WriteEtcdGuard(DataDirectory(config_, plugins->PluginOptions()));
       return RestoreBackup(core, DepsOf(*plugins), plugins);
     }
@@ -332,7 +363,7 @@ class Daemon {
                          options_.recover_urls, options_.recover_fenced, options_.exports});
   }
 
-  int Serve(PluginSet* plugins, const DataDirectory& directory) {
+  int Serve(PluginSet* plugins, const DataDirectory& directory, const DataSwap& swap) {
     Log(&logger_, KW_LOG_INFO, "node_starting",
         {{"product", kProduct},
          {"name", config_.name},
@@ -354,39 +385,125 @@ class Daemon {
       return failed;
     }
     ReportDisks(config_, plugins->PluginOptions(), &metrics_);
-    if (const std::vector<ConfigError> errors = CheckMemberUrls(plugins->transport()); !errors.empty()) {
+    core::CoreConfig core = CoreConfigOf(config_, plugins->ListenClientUrls());
+    std::vector<ConfigError> errors = CheckMemberUrls(plugins->transport());
+    const std::string unmet =
+        CompleteStartPolicy(config_, services_, plugins->transport(), &core.policy.start);
+    if (!unmet.empty()) errors.push_back({{}, unmet});
+    if (!errors.empty()) {
       std::fputs(FormatErrors(options_.config_file, errors).c_str(), stderr);
       plugins->Stop();
       return kExitUsage;
     }
     if (plugins->transport().plugin != nullptr) WarnOfOpenPeerPort();
-    int code = kExitOk;
-    {
-      SilentMembers silent(plugins->transport(), std::max(kLookEveryNs, 2'000'000 * config_.election_ms));
-      const ReplyReaper reaper;
-      core::Node node(CoreConfigOf(config_, plugins->ListenClientUrls()), DepsOf(*plugins), &clock_,
-                      &RealClock::ThreadCpuNs, config_.listen_peer_urls);
-      std::string error;
-      if (!node.Start(&error)) {
-        const int failed = Fail(error, node.failure_reason());
-        plugins->Stop();
-        return failed;
-      }
-      services_.kernel_self.store(&node);
-      WriteEtcdGuard(directory);
-      status = plugins->StartApis();
-      may_have_been_used_ = status.ok() || HasOtherWaysIn();
-      code = status.ok() ? WaitForEnd(&node, &silent) : Fail(status);
-      waits_for_.store("the shutdown of the API plugins");
-      node.HandOver(code == kExitOk ? kHandOverMs : 0);
-      plugins->StopApis();
-      waits_for_.store("the core thread, the observers, and pending log and store operations");
-      node.Stop();
-      if (code == kExitOk && node.failed()) code = Fail(node.failure(), node.failure_reason());
-      waits_for_.store("the shutdown of the storage, log and remaining plugins");
-      plugins->Stop();
+    if (core.policy.start.is_auto && !core.policy.start.authenticates_peers) {
+      Log(&logger_, KW_LOG_WARN, "auto_join_disabled",
+          {{"reason", "peers are not authenticated, so this member will admit and replace no node"},
+           {"hint", "use peer certificates, or set a secret [cluster] token on all members"}});
     }
+    return RunCore(std::move(core), plugins, directory, swap);
+  }
+
+  int RunCore(core::CoreConfig core, PluginSet* plugins, const DataDirectory& directory,
+              const DataSwap& swap) {
+    SilentMembers silent(plugins->transport(), std::max(kLookEveryNs, 2'000'000 * config_.election_ms));
+    const ReplyReaper reaper;
+    core::Node node(std::move(core), DepsOf(*plugins), &clock_, &RealClock::ThreadCpuNs,
+                    config_.listen_peer_urls);
+    services_.kernel_self.store(&node);
+    // An orchestrator's liveness probe must be answered while a large store loads.
+    absl::Status status = config_.policy.start.is_auto ? plugins->StartProbes() : absl::OkStatus();
+    std::string error;
+    if (!status.ok() || !node.Start(&error)) {
+      const int failed = status.ok() ? Fail(error, node.failure_reason()) : Fail(status);
+      plugins->StopApis();
+      plugins->Stop();
+      return failed;
+    }
+    WriteEtcdGuard(directory);
+    status = plugins->StartApis();
+    may_have_been_used_ = status.ok() || HasOtherWaysIn();
+    int code = status.ok() ? WaitForEnd(&node, &silent, swap) : Fail(status);
+    EndWithin(kShutdownLimitS);
+    waits_for_.store("the shutdown of the API plugins");
+    const bool had_failed = node.failed();
+    node.HandOver(code == kExitOk ? kHandOverMs : 0);
+    plugins->StopApis();
+    waits_for_.store("the core thread, the observers, and pending log and store operations");
+    node.Stop();
+    const bool is_expected = had_failed && IsHandledAutomatically(node.failure_reason());
+    if (code == kExitOk && node.failed() && !is_expected) code = Fail(node.failure(), node.failure_reason());
+    waits_for_.store("the shutdown of the storage, log and remaining plugins");
+    plugins->Stop();
     return code;
+  }
+
+  bool IsHandledAutomatically(FailureReason reason) const {
+    return config_.policy.start.is_auto &&
+           (reason == FailureReason::kRemoved || reason == FailureReason::kRestoreNeeded);
+  }
+
+  // The core has stopped, and the API plugins still answer probes. `was_active`: this process has served as a member,
+  // or has joined the cluster. Returns an exit code or kRestartInPlace.
+  int HandleCoreFailure(const core::Node& node, const DataSwap& swap, bool was_active) {
+    if (!IsHandledAutomatically(node.failure_reason()) || !swap.HasDirectories()) {
+      return Fail(node.failure(), node.failure_reason());
+    }
+    if (node.failure_reason() == FailureReason::kRestoreNeeded) return RestoreFirstMember(node, swap);
+    if (was_active) {
+      // A supervisor would restart a process that exits, and the node would then undo its removal.
+      Log(&logger_, KW_LOG_WARN, "removed_member_idle",
+          {{"hint",
+            "stop this node. If it is started again, it moves its data aside and joins as a new member"}});
+      TellServiceManager("STATUS=removed from the cluster; restart it to join again");
+      std::unique_lock lock(mutex_);
+      changed_.wait(lock, [this] { return is_terminating_.load(); });
+      return kExitOk;
+    }
+    std::string path;
+    if (const std::string fault = swap.CommitSetAside(&path); !fault.empty()) return Fail(fault);
+    Log(&logger_, KW_LOG_WARN, "removed_data_set_aside",
+        {{"directory", path},
+         {"hint",
+          "this node joins as a new member. Delete the directory when you no longer need the old data"}});
+    return kRestartInPlace;
+  }
+
+  int RestoreFirstMember(const core::Node& node, const DataSwap& swap) {
+    Log(&logger_, KW_LOG_INFO, "restore_started", {{"files", config_.policy.start.restore_from.size()}});
+    std::string fault = swap.DiscardRestore();
+    if (fault.empty()) {
+      fault = RunAutoRestore(config_, RootDir() + "/bin/keywayctl", swap.restoring_path(),
+                             node.initial_incarnations(), [this] { return is_terminating_.load(); });
+    }
+    if (is_terminating_.load()) return kExitOk;
+    if (fault.empty()) fault = swap.CommitRestore();
+    if (!fault.empty()) return Fail(fault);
+    Log(&logger_, KW_LOG_INFO, "restore_finished", {});
+    return kRestartInPlace;
+  }
+
+  // Keeps the node serving until it can stop without costing the quorum, or until [cluster] safe_stop_timeout.
+  void WaitUntilSafeToStop(core::Node* node) {
+    constexpr uint64_t kFirstLogNs = 1'000'000'000, kLogEveryNs = 10'000'000'000;
+    const uint64_t timeout_ms = config_.policy.start.safe_stop_ms;
+    if (timeout_ms == 0) return;
+    const uint64_t deadline_ns = clock_.MonoNs() + timeout_ms * 1'000'000;
+    node->RequestStop();
+    for (uint64_t log_ns = clock_.MonoNs() + kFirstLogNs; !node->may_stop();) {
+      const uint64_t now_ns = clock_.MonoNs();
+      if (now_ns >= deadline_ns) {
+        return Log(&logger_, KW_LOG_WARN, "safe_stop_timed_out", {{"timeout_ms", timeout_ms}});
+      }
+      if (now_ns >= log_ns) {
+        log_ns = now_ns + kLogEveryNs;
+        Log(&logger_, KW_LOG_WARN, "stop_delayed",
+            {{"reason", "the other voters do not form a healthy quorum without this member"},
+             {"remaining_ms", (deadline_ns - now_ns) / 1'000'000},
+             {"hint", "start the members that are down. A second signal stops this node at once"}});
+      }
+      std::this_thread::sleep_for(kReadinessPoll);
+    }
   }
 
   std::string PrepareEncryption() {
@@ -482,12 +599,11 @@ class Daemon {
     if (!fault.empty()) Log(&logger_, KW_LOG_WARN, "data_dir_unprotected", {{"reason", fault}});
   }
 
-  int WaitForEnd(core::Node* node, SilentMembers* silent) {
+  int WaitForEnd(core::Node* node, SilentMembers* silent, const DataSwap& swap) {
     bool is_ready = false, is_told = false;
     const uint64_t told_at_ns = clock_.MonoNs() + kAloneMaxNs;
     std::unique_lock lock(mutex_);
-    while (!is_terminating_.load()) {
-      if (node->failed()) return Fail(node->failure(), node->failure_reason());
+    while (!is_terminating_.load() && !node->failed()) {
       const kw_node_state& state = *node->state();
       if (!is_ready && __atomic_load_n(&state.serving, __ATOMIC_RELAXED) != 0) {
         is_ready = is_told = true;
@@ -508,6 +624,9 @@ class Daemon {
       // Readiness is looked for closely, a failure of the core a few times a second.
       changed_.wait_for(lock, is_ready ? std::chrono::milliseconds(200) : kReadinessPoll);
     }
+    lock.unlock();
+    if (node->failed()) return HandleCoreFailure(*node, swap, is_ready || node->started_empty());
+    WaitUntilSafeToStop(node);
     return kExitOk;
   }
 

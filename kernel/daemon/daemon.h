@@ -18,6 +18,8 @@ inline constexpr int kExitRuntime = 1;  // The node could not start, or failed.
 inline constexpr int kExitUsage = 2;    // Flags or configuration.
 // 3: a plugin broke the contract (kExitBrokenPlugin of host_services.h); 4: no memory (last_words.h).
 inline constexpr int kExitRuledOut = 5;  // It may not take part again: another start changes nothing.
+inline constexpr int kRestartInPlace =
+    -1;  // No exit code: the data was swapped, and main() runs the program again.
 
 struct DaemonOptions {
   std::string config_file;

@@ -141,10 +141,21 @@ int MainOfLauncher(const char* program) {
   const std::string undo_list = undo == nullptr ? "" : undo;
   unsetenv("KEYWAY_LAUNCHER_UNDO");
   const int code = Main(static_cast<int>(count), arguments);
-  if (code == keyway::kExitOk) return code;
+  if (code == keyway::kExitOk || code == keyway::kRestartInPlace) return code;
   UndoLauncher(undo_list);
   if (words[3] == "--log-format=json") LogFatalLine(code);
   return code;
+}
+
+// Runs this program again with the arguments and the environment that it started with, under the same process ID.
+int RestartInPlace(char** argv, std::vector<char*> environment) {
+  alarm(0);
+  environment.push_back(nullptr);
+  std::string program(4096, '\0');
+  if (readlink("/proc/self/exe", program.data(), program.size() - 1) > 0)
+    execve(program.c_str(), argv, environment.data());
+  std::fprintf(stderr, "keywayd: cannot restart itself: %s. Start it again.\n", std::strerror(errno));
+  return keyway::kExitRuntime;
 }
 
 }  // namespace
@@ -162,9 +173,11 @@ int main(int argc, char** argv) {
   keyway::BlockSignals();
   keyway::RegisterStaticPlugins();
   umask(077);  // Plugins write what all clients store; not each of them chooses the mode of its files.
-  const int code =
-      std::getenv("KEYWAY_LAUNCHER_CONFIG") != nullptr ? MainOfLauncher(argv[0]) : Main(argc, argv);
+  std::vector<char*> environment;
+  for (char** variable = environ; *variable != nullptr; ++variable) environment.push_back(*variable);
+  int code = std::getenv("KEYWAY_LAUNCHER_CONFIG") != nullptr ? MainOfLauncher(argv[0]) : Main(argc, argv);
   std::fflush(nullptr);
+  if (code == keyway::kRestartInPlace) code = RestartInPlace(argv, environment);
   // Libraries are never unloaded, and their static destructors have nothing to save.
   _exit(code);
 }

@@ -67,7 +67,8 @@ bool DecodeMemberChange(std::string_view bytes, MemberChange* change) {
   if (reader.Byte() != kVersion) return false;
   uint8_t kind = reader.Byte();
   if (kind < static_cast<uint8_t>(ChangeKind::kAdd)) return false;
-  if (kind > static_cast<uint8_t>(ChangeKind::kPublish)) return false;
+  if (kind > static_cast<uint8_t>(ChangeKind::kPublish) && kind != static_cast<uint8_t>(ChangeKind::kAdmit))
+    return false;
   change->kind = static_cast<ChangeKind>(kind);
   return ReadMember(&reader, &change->member);
 }

@@ -84,8 +84,6 @@ std::string_view Trim(std::string_view text) {
   return text.substr(begin, text.find_last_not_of(kSpace) - begin + 1);
 }
 
-bool IsAdd(ChangeKind kind) { return kind == ChangeKind::kAdd || kind == ChangeKind::kAddLearner; }
-
 bool IsStarted(const Member& member) { return member.incarnation != 0 || !member.name.empty(); }
 
 }  // namespace
@@ -111,6 +109,7 @@ Outcome Membership::Bootstrap(const std::vector<InitialMember>& initial, std::st
     Member member;
     member.name = given.name;
     member.peer_urls = given.peer_urls;
+    member.incarnation = given.incarnation;
     Outcome outcome = NormalizeUrls(&member.peer_urls);
     if (!outcome.ok()) return outcome;
     if (result.FindByName(member.name) != nullptr) return Failure(KW_DETAIL_MEMBER_EXISTS);
@@ -149,7 +148,7 @@ Outcome Membership::Check(const MemberChange& change) const {
   const Member& given = change.member;
   if (given.id == 0 || IsRemoved(given.id)) return Failure(KW_DETAIL_MEMBER_NOT_FOUND);
   const Member* known = Find(given.id);
-  if (IsAdd(change.kind)) {
+  if (change.Adds()) {
     if (known != nullptr) return Failure(KW_DETAIL_MEMBER_EXISTS);
   } else if (known == nullptr) {
     return Failure(KW_DETAIL_MEMBER_NOT_FOUND);
@@ -165,6 +164,9 @@ Outcome Membership::Check(const MemberChange& change) const {
     case ChangeKind::kAddLearner:
       // Earlier releases refuse a second learner when they apply the change.
       return CheckLearnerLimit(change, IsActive(kFeatureReadReplicas) ? kLearnersMax : 1);
+    case ChangeKind::kAdmit:
+      if (!IsActive(kFeatureAutoJoin)) return Failure(KW_DETAIL_FEATURE_NOT_ACTIVE);
+      return FindByName(given.name) == nullptr ? Outcome{} : Failure(KW_DETAIL_MEMBER_EXISTS);
     case ChangeKind::kRemove:
       if (!known->is_learner && configuration.voters.size() == 1) {
         return Failure(KW_DETAIL_NOT_ENOUGH_STARTED_MEMBERS);
@@ -214,6 +216,7 @@ Outcome Membership::CheckStarted(const MemberChange& change) const {
       if (known == nullptr || known->is_learner) return {};
       break;
     case ChangeKind::kAddLearner:
+    case ChangeKind::kAdmit:
     case ChangeKind::kUpdateUrls:
     case ChangeKind::kPublish:
       return {};
@@ -234,6 +237,12 @@ Outcome Membership::Apply(const MemberChange& change) {
       member.peer_urls = given.peer_urls;
       outcome = NormalizeUrls(&member.peer_urls);
       member.is_learner = change.kind == ChangeKind::kAddLearner;
+      break;
+    }
+    case ChangeKind::kAdmit: {
+      Member& member = members_[given.id] = given;
+      outcome = NormalizeUrls(&member.peer_urls);
+      member.is_learner = true;
       break;
     }
     case ChangeKind::kRemove:

@@ -41,6 +41,9 @@ enum class ChangeKind : uint8_t {
   kPromote = 4,     // id
   kUpdateUrls = 5,  // id, peer_urls
   kPublish = 6,     // id, name, client_urls, incarnation, is_read_replica: what a member says about itself.
+  // id, name, peer_urls, incarnation, is_read_replica: a learner that only this data directory can be. It needs
+  // kFeatureAutoJoin.
+  kAdmit = 16,
 };
 
 struct MemberChange {
@@ -48,8 +51,9 @@ struct MemberChange {
   Member member;  // The fields that the kind names; the others are ignored.
   // Whether Raft's configuration changes with it.
   bool Reconfigures() const { return kind != ChangeKind::kUpdateUrls && kind != ChangeKind::kPublish; }
-  bool NamesPeerUrls() const {
-    return kind == ChangeKind::kAdd || kind == ChangeKind::kAddLearner || kind == ChangeKind::kUpdateUrls;
+  bool NamesPeerUrls() const { return Adds() || kind == ChangeKind::kUpdateUrls; }
+  bool Adds() const {
+    return kind == ChangeKind::kAdd || kind == ChangeKind::kAddLearner || kind == ChangeKind::kAdmit;
   }
 };
 
@@ -67,6 +71,7 @@ Outcome NormalizeUrls(std::vector<std::string>* urls);
 struct InitialMember {
   std::string name;
   std::vector<std::string> peer_urls;
+  uint64_t incarnation = 0;  // Known in advance only with state = "auto".
 };
 
 class Membership {

@@ -477,12 +477,16 @@ absl::Status PluginSet::PublishHttpMounts() {
   return absl::OkStatus();
 }
 
-absl::Status PluginSet::StartApis() {
+absl::Status PluginSet::StartApis(bool probes_only) {
   KW_CHECK(services_.kernel_self.load() != nullptr);
-  services_.inventory = Inventory();
-  if (absl::Status published = PublishHttpMounts(); !published.ok()) return published;
+  const auto is_running_api = [](const Instance& one) { return one.is_started && AsksKernel(*one.section); };
+  if (std::ranges::none_of(instances_, is_running_api)) {  // A running plugin may be reading these.
+    services_.inventory = Inventory();
+    if (absl::Status published = PublishHttpMounts(); !published.ok()) return published;
+  }
   for (Instance& instance : instances_) {
-    if (!AsksKernel(*instance.section)) continue;
+    if (!AsksKernel(*instance.section) || instance.is_started) continue;
+    if (probes_only && instance.options.Strings("probe_listen").empty()) continue;
     absl::Status started = StartOne(&instance);
     if (!started.ok()) return started;
   }

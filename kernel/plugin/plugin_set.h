@@ -42,7 +42,9 @@ class PluginSet {
   void Load(std::vector<ConfigError>* errors);
   absl::Status Create();
   absl::Status Start();
-  absl::Status StartApis();
+  // Starts only the API plugins with a `probe_listen` URL. They must submit no request while kw_node_state.loading is set.
+  absl::Status StartProbes() { return StartApis(/*probes_only=*/true); }
+  absl::Status StartApis(bool probes_only = false);
   void StopApis();
   void Stop();
 

@@ -6,6 +6,8 @@
 #include <array>
 #include <cstdint>
 #include <functional>
+#include <map>
+#include <optional>
 #include <span>
 #include <string>
 #include <vector>
@@ -46,8 +48,21 @@ struct StepSizes {
   uint64_t write_reply_bytes_max = kWriteReplyBytesMax;  // Of all its steps.
 };
 
+// How a node enters its cluster, and how it stops.
+struct StartPolicy {
+  bool is_auto = false;  // [cluster] state = "auto". CoreConfig::join_existing is then true as well.
+  bool authenticates_peers = false;  // Every peer has shown a certificate, or a token that is not public.
+  bool restores_backup = false;      // A new cluster starts from [cluster] restore_from.
+  // For the process that restores that backup: Discovery::incarnations() of the node that runs it.
+  std::map<std::string, uint64_t> restore_incarnations;
+  // With [cluster] initial_auth: the sealed password of the root user, or an empty string for no password.
+  std::optional<std::string> root_secret;
+  bool reports_safe_stop = false;  // Voters exchange the status frames of safe_stop.h.
+};
+
 // How this member treats the others, and how the leader changes the membership and the cluster version.
 struct MemberPolicy {
+  StartPolicy start;
   // What the leader does with the members by itself; 0: nothing.
   uint64_t promote_after_ms = 0;  // A learner that has kept up for so long.
   uint64_t remove_after_ms = 0;   // A member that has been away for so long.

@@ -46,6 +46,7 @@ void Joining::OnFrame(const FrameHeader& header, Reader* reader) {
   if (header.kind != FrameKind::kHello) return;
   std::optional<Hello> hello = DecodeHello(reader);
   if (!hello.has_value()) return;
+  if (parts_.self->config.policy.start.is_auto && !parts_.discovery->CheckOffer(header, *hello)) return;
   // The first configuration alone makes no cluster: a member whose directory was emptied may have begun with it
   // again, long after the cluster has moved on. Whoever was added was so by a leader, with a later entry.
   if (hello->applied <= kBootstrapIndex && !mutant::Is(mutant::kFirstConfigurationJoined)) {
@@ -128,7 +129,9 @@ void Joining::OnRefused(const FrameHeader& header, const Refusal& refusal) {
 void Joining::Tick() {
   if (is_adopting_) return;
   const uint64_t now_ms = parts_.self->now_ms();
-  if (!refused_names_.empty() && now_ms >= refused_ms_ + kBetterNameMs) {
+  // With state = "auto" the leader replaces a member ID that was refused, and Discovery reports the progress.
+  const bool is_auto = parts_.self->config.policy.start.is_auto;
+  if (!is_auto && !refused_names_.empty() && now_ms >= refused_ms_ + kBetterNameMs) {
     const Refusal& refusal = refused_names_.begin()->second;
     return parts_.self->Fail("the cluster refused this node: " + refusal.reason,
                              ToFailureReason(refusal.code));
@@ -137,7 +140,7 @@ void Joining::Tick() {
   const uint64_t answer_ms = 2 * config.election_ticks * config.tick_ms;
   // Nobody has confirmed the name.
   if (parts_.self->tried.member_id != 0 && now_ms >= tried_ms_ + answer_ms) GiveUpName();
-  TellWhatIsMissing();
+  if (!is_auto) TellWhatIsMissing();
   parts_.peers->Tick();
 }
 

@@ -16,6 +16,7 @@
 #include <string>
 
 #include "kernel/engine/engine.h"
+#include "kernel/replica/discovery.h"
 #include "kernel/replica/peers.h"
 #include "kernel/replica/roster.h"
 #include "kernel/replica/self.h"
@@ -30,6 +31,7 @@ class Joining {
     Roster* roster;
     Peers* peers;
     Engine* engine;
+    Discovery* discovery = nullptr;  // It is needed with state = "auto".
   };
   // `on_named`: self->identity is complete and durable.
   Joining(const Parts& parts, std::function<void()> on_named)

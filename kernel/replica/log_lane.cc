@@ -62,6 +62,16 @@ void LogLane::Append(raft::Append append) {
   if (mutant::Is(mutant::kAckBeforeSync)) raft_->OnDurable(append.seq);
 }
 
+void LogLane::WriteBootstrap(const raft::InitialState& log, std::function<void()> then) {
+  auto job = std::make_unique<LogJob>();
+  job->entries = log.entries;
+  job->hard_state = kw_hard_state{log.hard_state.term, log.hard_state.vote, log.hard_state.commit};
+  job->on_complete = [this, then = std::move(then)](LogJob* done) {
+    if (IsWritten(*done)) then();
+  };
+  executor_->Submit(Lane::kLog, std::move(job));
+}
+
 void LogLane::Read(const raft::LogRead& read) {
   struct Result {
     std::vector<raft::Entry> entries;

@@ -41,6 +41,8 @@ class LogLane {
   Executor* executor() const { return executor_; }
 
   void Append(raft::Append append);
+  // Writes the first entry of a new cluster, before there is a Raft instance, and then calls `then`.
+  void WriteBootstrap(const raft::InitialState& log, std::function<void()> then);
   void Read(const raft::LogRead& read);
   // Gives up all below.
   void TruncatePrefix(uint64_t first_kept);

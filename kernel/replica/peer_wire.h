@@ -37,11 +37,14 @@ enum class FrameKind : uint8_t {
   kProposeResult = 5,  // u64 term | u64 proposal id | i32 code | u32 detail: refused by its leader
   kLeaseQuery = 6,     // u64 query id | u8 renew | i64 lease | version and caller, as in base/caller.h
   kLeaseAnswer = 7,  // u64 query id | i64 ttl in s, -1: none | i64 granted ttl in s | u32 detail, if refused
-  kSnapshotChunk = 8,  // see snapshot.h
-  kSnapshotAck = 9,    // u64 snapshot index | u64 chunk | u8 ok
-  kDigestReport = 10,  // u64 index of the mark | u64 digest
-  kProposeQuery = 11,  // u64 term | u32 count | u64 ids: which of these have not come?
-  kProposeLost = 12,   // u64 term | u32 count | u64 ids: these, and they will not be taken any more
+  kSnapshotChunk = 8,      // see snapshot.h
+  kSnapshotAck = 9,        // u64 snapshot index | u64 chunk | u8 ok
+  kDigestReport = 10,      // u64 index of the mark | u64 digest
+  kProposeQuery = 11,      // u64 term | u32 count | u64 ids: which of these have not come?
+  kProposeLost = 12,       // u64 term | u32 count | u64 ids: these, and they will not be taken any more
+  kDiscoveryRequest = 32,  // See discovery_wire.h.
+  kDiscoveryReply = 33,
+  kVoterStatus = 34,  // See safe_stop.h.
 };
 
 struct FrameHeader {

@@ -38,6 +38,12 @@ void Peers::Update() {
     if (parts_.raft != nullptr || member.name == parts_.self->config.name) continue;
     configured.insert(configured.end(), member.peer_urls.begin(), member.peer_urls.end());
   }
+  for (const auto& [alias, alias_urls] : aliases_) {
+    urls[alias] = alias_urls;
+    if (parts_.raft == nullptr) configured.insert(configured.end(), alias_urls.begin(), alias_urls.end());
+  }
+  std::ranges::sort(configured);
+  configured.erase(std::unique(configured.begin(), configured.end()), configured.end());
   parts_.port->SetPeers(urls, configured);
 }
 

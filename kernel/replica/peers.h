@@ -19,6 +19,7 @@
 #include <string>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 #include "kernel/raft/raft.h"
 #include "kernel/replica/acquaintance.h"
@@ -48,6 +49,9 @@ class Peers {
   // Tells the transport whom to connect to: the members, and those that were removed and are still to be
   // told.
   void Update();
+  // From the next Update() on, the transport also connects to whichever node is at `urls`. See keyway/transport.h.
+  void AddAlias(uint64_t alias, std::vector<std::string> urls) { aliases_[alias] = std::move(urls); }
+  void RemoveAlias(uint64_t alias) { aliases_.erase(alias); }
 
   // ---- frames ----
   // Whether a frame is heard, which is no hello. If not, the sender or the log may be told why.
@@ -135,6 +139,7 @@ class Peers {
   LogPosition found_;
   // About members only: ids that are not are counted, no more.
   std::map<uint64_t, Acquaintance> acquaintances_;
+  std::map<uint64_t, std::vector<std::string>> aliases_;
   std::set<uint64_t> sound_, damaged_, volatile_;
   std::map<uint64_t, uint64_t> refused_ms_;  // When each was told last.
   uint64_t ignored_frames_ = 0, ignored_logged_ms_ = 0, asked_around_ms_ = 0, withheld_ms_ = 0;

@@ -17,6 +17,21 @@
 
 namespace keyway::core {
 
+raft::InitialState MakeBootstrapLog(const Membership& members) {
+  raft::InitialState log;
+  std::string proposal;
+  EncodeMemberProposal({}, ProposalKind::kBootstrap, EncodeMembers(members), &proposal);
+  raft::Entry entry;
+  entry.index = kBootstrapIndex;
+  entry.term = 1;
+  entry.kind = raft::EntryKind::kConfiguration;
+  entry.data = SharedBytes::Copy(proposal);
+  entry.crc32c = kw_crc32c(0, proposal.data(), proposal.size());
+  log.hard_state = {.term = 1, .vote = 0, .commit = kBootstrapIndex};
+  log.entries.push_back(entry);
+  return log;
+}
+
 bool Recovery::Run(Recovered* out, std::string* error) {
   const CoreConfig& config = self_->config;
   if (OwnPeerUrls(config).empty()) {
@@ -150,7 +165,9 @@ bool Recovery::IsBootstrapObsolete() const {
 bool Recovery::DiscardBootstrap(std::string* error) {
   Log(self_->logger, KW_LOG_WARN, "unused_bootstrap_discarded",
       {{"cluster", HexId(self_->identity.cluster_id)},
-       {"reason", "the [cluster] settings have changed, and this member has never voted or stored data"}});
+       {"reason",
+        "this member has never voted or stored data, and the [cluster] settings have changed or state is "
+        "\"auto\""}});
   self_->identity = {.incarnation = self_->identity.incarnation};
   out_.meta = {};
   out_.meta.identity = self_->identity;
@@ -184,16 +201,7 @@ bool Recovery::Bootstrap(std::string* error) {
   self_->identity.member_id = own->id;
   if (!WriteIdentity(error)) return false;
 
-  std::string proposal;
-  EncodeMemberProposal({}, ProposalKind::kBootstrap, EncodeMembers(membership), &proposal);
-  raft::Entry entry;
-  entry.index = kBootstrapIndex;
-  entry.term = 1;
-  entry.kind = raft::EntryKind::kConfiguration;
-  entry.data = SharedBytes::Copy(proposal);
-  entry.crc32c = kw_crc32c(0, proposal.data(), proposal.size());
-  out_.log.hard_state = {.term = 1, .vote = 0, .commit = kBootstrapIndex};
-  out_.log.entries.push_back(entry);
+  out_.log = MakeBootstrapLog(membership);
   Log(self_->logger, KW_LOG_INFO, "cluster_bootstrapped",
       {{"cluster", HexId(self_->identity.cluster_id)},
        {"member", HexId(self_->identity.member_id)},

@@ -28,6 +28,11 @@ namespace keyway::core {
 
 // Of the entry that every first member writes by itself: who the first members are.
 inline constexpr uint64_t kBootstrapIndex = 1;
+// The applied index of a member that was just restored from a backup.
+inline constexpr uint64_t kRestoreIndex = 2;
+
+// Returns the log of a new cluster with these members.
+raft::InitialState MakeBootstrapLog(const Membership& members);
 
 // What a start begins with. The rest is in `self` and `state`.
 struct Recovered {

@@ -18,11 +18,16 @@ Self::Self(CoreConfig told, Logger* logger, MetricsRegistry* registry)
       start((random() & kStartMax) | 1) {}
 
 void Self::Fail(std::string message, FailureReason reason) {
+  if (failed()) return;
+  Suspend(std::move(message), reason);
+  Log(logger, KW_LOG_ERROR, "node_failed", {{"reason", failure_}});
+}
+
+void Self::Suspend(std::string message, FailureReason reason) {
   KW_CHECK(!message.empty());
   if (failed()) return;
   failure_ = std::move(message);
   failure_reason_ = reason;
-  Log(logger, KW_LOG_ERROR, "node_failed", {{"reason", failure_}});
 }
 
 std::string ExplainTooNew(std::string_view subject, uint64_t cluster_version, uint32_t supported) {

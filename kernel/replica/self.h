@@ -43,6 +43,8 @@ class Self {
   uint32_t bootstrapped_with = 0;
   // This member is new, and may lack data that was written before it started. It serves no local reads meanwhile.
   bool awaits_data = false;
+  // [cluster] initial_auth has not been applied yet, so no client is served. See service/initial_auth.h.
+  bool awaits_auth = config.policy.start.root_secret.has_value();
 
   Identity identity;  // member_id 0: not named yet,
   Identity tried;     // and then the name that it tries, if it was told one.
@@ -61,6 +63,8 @@ class Self {
 
   // This member cannot go on: it acts on nothing any more, and the node ends. The first reason counts.
   void Fail(std::string message, FailureReason reason = FailureReason::kOther);
+  // Stops the member like Fail(), but logs no error, because the daemon has work to do and then starts it again.
+  void Suspend(std::string message, FailureReason reason);
   // Records the reason for a failed start, whose message is returned to the caller.
   void SetFailureReason(FailureReason reason) { failure_reason_ = reason; }
   // It ends in order. Jobs that complete from now on find it failed as well.

@@ -6,7 +6,9 @@
 
 #include "kernel/base/limits.h"
 #include "kernel/mvcc/record.h"
+#include "kernel/replica/discovery.h"
 #include "kernel/replica/meta_table.h"
+#include "kernel/replica/recovery.h"
 #include "kernel/replica/settings.h"
 #include "kernel/state/state.h"
 
@@ -14,7 +16,7 @@ namespace keyway::core {
 namespace {
 
 // Of the last entry, which nobody ever had. Not that of a cluster's first one: that would be one that is unused.
-constexpr uint64_t kIndex = 2, kTerm = 1;
+constexpr uint64_t kIndex = kRestoreIndex, kTerm = 1;
 
 // Take() fills revisions, leases and users, Finish() the members. A new cluster has no upkeep.
 constexpr uint32_t kTablesSeenTo = 5;
@@ -98,6 +100,9 @@ bool StateImport::FoundCluster(std::string* error) {
   // Release 0.1 ignores the version in a backup. A member that it restores must not get the same cluster id.
   if (cluster_version_ > kClusterVersionOldest) name_ += "\n" + std::to_string(cluster_version_);
   const bool is_named = members_.Bootstrap(config.initial_members, config.cluster_token + "\n" + name_).ok();
+  const auto& incarnations = config.policy.start.restore_incarnations;
+  if (is_named && !incarnations.empty())
+    members_ = PlanMembership(config, incarnations).value_or(Membership());
   members_.RaiseVersion(static_cast<uint32_t>(cluster_version_));
   applied_.cluster_version = members_.version();
   const Member* own = is_named ? members_.FindByName(config.name) : nullptr;
@@ -108,7 +113,8 @@ bool StateImport::FoundCluster(std::string* error) {
   }
   applied_.index = kIndex;
   applied_.term = kTerm;
-  self_->identity = {members_.cluster_id(), own->id, self_->random() | 1};
+  self_->identity = {members_.cluster_id(), own->id,
+                     own->incarnation != 0 ? own->incarnation : self_->random() | 1};
   return true;
 }
 

@@ -145,6 +145,15 @@ void Autopilot::Tick() {
 }
 
 void Autopilot::OnApplied(const ProposalSource& source, const MemberChange& change) {
+  if (change.kind == ChangeKind::kAdmit) {
+    Log(parts_.self->logger, KW_LOG_INFO, "member_admitted",
+        {{"member", HexId(change.member.id)},
+         {"name", change.member.name},
+         {"leader", HexId(source.origin)}});
+    if (source.origin == parts_.self->identity.member_id)
+      parts_.trails->OnOwnStep("autopilot", KW_REQ_MEMBER_ADD, change.member.id);
+    return;
+  }
   const bool is_removal = change.kind == ChangeKind::kRemove;
   Log(parts_.self->logger, is_removal ? KW_LOG_WARN : KW_LOG_INFO,
       is_removal ? "autopilot_removed" : "autopilot_promoted",

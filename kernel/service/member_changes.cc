@@ -19,6 +19,9 @@ Outcome MemberChanges::Propose(std::string_view proposal) {
       !DecodeMemberChange(decoded.member_change, &change) || change.kind == ChangeKind::kPublish) {
     return {KW_INVALID_ARGUMENT, KW_DETAIL_NONE};
   }
+  if (change.kind == ChangeKind::kAdmit && decoded.source.origin != parts_.self->identity.member_id) {
+    return {KW_INVALID_ARGUMENT, KW_DETAIL_NONE};  // Only the leader has verified the node.
+  }
   raft::Raft& raft = *parts_.raft;
   const bool is_of_client =
       decoded.source.id != 0;  // Autopilot asks at each tick, and is always checked strictly.
@@ -78,9 +81,8 @@ Outcome MemberChanges::CheckQuorum(const MemberChange& change, bool is_strict) c
   if (!parts_.peers->MayVote(now, then)) return Failure(KW_DETAIL_UNHEALTHY_CLUSTER);
   if (!is_strict) return {};
   // A new voter counts from now on, and has not even started. One that is alone can grow in no other way.
-  const bool adds = change.kind == ChangeKind::kAdd || change.kind == ChangeKind::kAddLearner;
   const bool is_asked =
-      adds ? now.size() > 1 && !mutant::Is(mutant::kAddedToUnhealthy) : then.size() < now.size();
+      change.Adds() ? now.size() > 1 && !mutant::Is(mutant::kAddedToUnhealthy) : then.size() < now.size();
   return is_asked && active < raft::QuorumSize(then.size()) ? Failure(KW_DETAIL_UNHEALTHY_CLUSTER)
                                                             : Outcome{};
 }

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "kernel/auth/coding.h"
+#include "kernel/service/initial_auth.h"
 #include "kernel/service/user_requests.h"
 
 namespace keyway::core {
@@ -85,6 +86,13 @@ void OwnProposals::CheckpointLeases() {
     EncodeLeaseProposal({}, ProposalKind::kLeaseCheckpoint, lease, left_s, &commands);
   }
   parts_.proposals->ProposeAlone(commands);  // Never to another leader.
+}
+
+void OwnProposals::EnableInitialAuth() {
+  const raft::Raft& raft = *parts_.raft;
+  if (!parts_.self->awaits_auth) auth_term_ = 0;
+  if (auth_term_ != raft.term() && ProposeInitialAuth(raft, *parts_.state, parts_.self, parts_.proposals))
+    auth_term_ = raft.term();
 }
 
 void OwnProposals::GiveTokenKey() {

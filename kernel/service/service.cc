@@ -5,6 +5,7 @@
 
 #include "kernel/base/caller.h"
 #include "kernel/base/limits.h"
+#include "kernel/service/initial_auth.h"
 #include "kernel/service/touches.h"
 
 namespace keyway::core {
@@ -102,6 +103,10 @@ void Service::Take(kw_request* request) {
 Outcome Service::CheckDoor(const kw_request& request, const Verb& verb) const {
   if (requests.size() + intake.size() > kRequestsWaitingMax) return Failure(KW_DETAIL_TOO_MANY_REQUESTS);
   if (parts_.raft == nullptr) return Failure(KW_DETAIL_NO_LEADER);
+  const bool is_local =
+      request.caller.kind == KW_CALLER_INTERNAL && (request.flags & KW_REQ_SERIALIZABLE) != 0;
+  if (parts_.self->awaits_auth && !is_local)
+    return Failure(KW_DETAIL_NO_LEADER);  // Clients retry after this.
   const bool is_for_learners = verb.is_for_learners && (request.flags & KW_REQ_SERIALIZABLE) != 0;
   if (parts_.raft->IsVoter() || is_for_learners) return {};
   const Self& self = *parts_.self;
@@ -254,6 +259,7 @@ void Service::Tick() {
   own_proposals.ExpireLeases();
   own_proposals.CheckpointLeases();
   own_proposals.GiveTokenKey();
+  own_proposals.EnableInitialAuth();
   own_proposals.PublishSelf();
   space_alarm.Tick();
   auto_compaction.Tick();
@@ -326,6 +332,7 @@ void Service::OnLeader() {
 }
 
 void Service::OnApplied() {
+  UpdateAwaitsAuth(*parts_.state, parts_.self);
   watches.Publish();
   space_alarm.OnApplied();
   reads.OnApplied();
@@ -348,6 +355,7 @@ void Service::GiveUpState() {
 }
 
 void Service::TakeUpState(const Applied& applied) {
+  UpdateAwaitsAuth(*parts_.state, parts_.self);
   watches.TakeUpState(applied);
   proposals.OnInstalled();
 }

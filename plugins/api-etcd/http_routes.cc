@@ -31,6 +31,12 @@ HttpResponse NotFound() {
   response.body = "404 page not found\n";
   return response;
 }
+HttpResponse ProbeResponse(std::string_view failure) {
+  HttpResponse response;
+  response.status = failure.empty() ? 200 : 503;
+  response.body = std::string(failure.empty() ? "ok" : failure) + "\n";
+  return response;
+}
 HttpResponse MethodNotAllowed() {
   HttpResponse response;
   response.status = 405;
@@ -253,6 +259,7 @@ void HttpQuery::Start(const HttpRequest& request) {
   const size_t question = std::min(target.find('?'), target.size());
   const std::string_view path = target.substr(0, question);
   const std::string_view query = question < target.size() ? target.substr(question + 1) : std::string_view();
+  if (StartLifecycleProbe(path)) return;
   if (connection_->role() != PortRole::kProbes) maybe_mount_ = io_->server().mounts.Find(path);
   if (!CheckConnection() || !CheckHost(request.host)) return;
   if (maybe_mount_ != nullptr) return StartMount(request, path, query);
@@ -290,6 +297,21 @@ void HttpQuery::Start(const HttpRequest& request) {
   if (path == "/health") return StartHealth(query);
   if (is_under("/livez")) return StartChecks("livez", path, query);
   StartChecks("readyz", path, query);
+}
+
+// Handles the probes for orchestrators, and every request while the node loads its store. Returns false for the rest.
+bool HttpQuery::StartLifecycleProbe(std::string_view path) {
+  const Server& server = io_->server();
+  if (server.is_loading()) {
+    Respond(ProbeResponse(path == "/keyway/alive" ? "" : "the node is loading its store"));
+  } else if (path == "/keyway/alive") {
+    StartStatus(Kind::kAlive);
+  } else if (path == "/keyway/safe-to-stop") {
+    Respond(ProbeResponse(server.is_safe_to_stop() ? "" : "the other voters do not form a healthy quorum"));
+  } else {
+    return false;
+  }
+  return true;
 }
 
 // The kernel knows whether the cluster goes back to an older one.
@@ -397,6 +419,8 @@ void HttpQuery::ReadKey(bool is_serializable) {
 
 void HttpQuery::OnCallDone(Call* call) {
   maybe_call_ = nullptr;
+  // Any response of the core thread counts, even a refusal. The probe's own timeout detects a core that hangs.
+  if (kind_ == Kind::kAlive) return Respond(ProbeResponse(""));
   if (kind_ == Kind::kVersion) return FinishVersion(call->reply);
   if (kind_ == Kind::kDebugVars) return FinishDebugVars(call->reply);
   Status status = call->status();

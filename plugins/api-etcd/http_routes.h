@@ -40,7 +40,7 @@ class HttpQuery final : public CallOwner, public HttpExchange {
   void OnCallDone(Call* call) override;
 
  private:
-  enum class Kind { kHealth, kChecks, kVersion, kDebugVars };
+  enum class Kind { kHealth, kChecks, kVersion, kDebugVars, kAlive };
   struct Check {
     const char* name;
     std::string failure;  // empty: ok
@@ -62,6 +62,7 @@ class HttpQuery final : public CallOwner, public HttpExchange {
   void StartGateway(const HttpRequest& request, std::string_view path);
   void StartHealth(std::string_view query);
   void StartChecks(std::string_view root, std::string_view path, std::string_view query);
+  bool StartLifecycleProbe(std::string_view path);
   void StartStatus(Kind kind);
   void Metrics(bool takes_gzip);
   void Plugins();

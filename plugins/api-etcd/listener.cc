@@ -115,6 +115,10 @@ void Listener::OnEvents(uint32_t) {
       if (errno != EAGAIN && errno != EWOULDBLOCK) Pause();
       return;
     }
+    if (endpoint_.role != PortRole::kProbes && server_->is_loading()) {  // The client tries another member.
+      close(fd);
+      continue;
+    }
     UnmapIpv4(&address);
     const std::string from = endpoint_.url.is_unix ? "unix" : address.ToString();
     // Descriptors are given out from the lowest one on: this one tells how many are in use.

@@ -42,7 +42,7 @@ const kw_config_field kOptionFields[] = {
      "`listen` "
      "serve only gRPC. Equivalent to etcd's --listen-client-http-urls."},
     {"probe_listen", "strings", "[]",
-     "URLs that serve only /health, /livez, /readyz, /version and /metrics. An https:// URL uses the TLS "
+     "URLs that serve only the health probes, /version and /metrics. An https:// URL uses the TLS "
      "settings "
      "of the client port. Equivalent to etcd's --listen-metrics-urls."},
     {"json_gateway", "bool", "true", "Serve the HTTP/JSON API under /v3/. If false, those paths return 404."},

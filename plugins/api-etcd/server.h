@@ -54,6 +54,14 @@ struct Server {
         state->size >= offsetof(kw_node_state, is_read_replica) + sizeof(state->is_read_replica);
     return !is_known || __atomic_load_n(&state->is_read_replica, __ATOMIC_RELAXED) == 0;
   }
+  bool is_loading() const {
+    const bool is_known = state->size >= offsetof(kw_node_state, loading) + sizeof(state->loading);
+    return is_known && __atomic_load_n(&state->loading, __ATOMIC_ACQUIRE) != 0;
+  }
+  bool is_safe_to_stop() const {
+    const bool is_known = state->size >= offsetof(kw_node_state, safe_to_stop) + sizeof(state->safe_to_stop);
+    return is_known && __atomic_load_n(&state->safe_to_stop, __ATOMIC_RELAXED) != 0;
+  }
   bool is_corrupt() const {
     const bool is_known = state->size >= offsetof(kw_node_state, corrupt) + sizeof(state->corrupt);
     return is_known && __atomic_load_n(&state->corrupt, __ATOMIC_RELAXED) != 0;

@@ -16,6 +16,7 @@ add_library(keyway_ctl STATIC context.cc command.cc discovery.cc socket.cc rpc.c
 target_sources(keyway_ctl PRIVATE cluster_version.cc command_help.cc endpoint_address.cc flag_values.cc member_id.cc migrate_source.cc quoting.cc)
 target_sources(keyway_ctl PRIVATE setup/certificates.cc setup/cluster_directory.cc setup/cluster_files.cc
   setup/cluster_state.cc setup/setup_commands.cc)
+target_sources(keyway_ctl PRIVATE member_prune.cc)
 target_include_directories(keyway_ctl PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 set_source_files_properties(plugin_try.cc PROPERTIES INCLUDE_DIRECTORIES ${CMAKE_SOURCE_DIR}
   SKIP_UNITY_BUILD_INCLUSION ON)

@@ -12,6 +12,7 @@
 #include "flag_values.h"
 #include "kv.h"
 #include "member_id.h"
+#include "member_prune.h"
 #include "quoting.h"
 #include "show.h"
 
@@ -272,6 +273,7 @@ void AddMemberCommands(Command* root, const Context* context) {
                 return ChangeMember(*context, kMemberPromote, etcdserverpb::MemberPromoteRequest(), words,
                                     "promoted in");
               });
+  AddPruneCommand(member, context);
   AddRecoverCommand(member, context);
 }
 

@@ -16,7 +16,7 @@ constexpr std::string_view kEnvironmentPrefix = "ETCD_";
 
 // The flags that take one of a few words.
 constexpr std::pair<std::string_view, std::string_view> kChoices[] = {
-    {"initial-cluster-state", "new, existing"},
+    {"initial-cluster-state", "new, existing, auto"},
     {"discovery-fallback", "exit, proxy"},
     {"v2-deprecation", "not-yet, write-only, write-only-skip-check, write-only-drop-data, gone"},
 };

@@ -146,7 +146,9 @@ void TakeToken(Draft* draft, const History& history) {
   }
   draft->plan.initial_cluster.token = token;
   draft->toml.Set("cluster", "token", Quoted(token), source);
-  draft->toml.Set("transport", "token_file", Quoted(file), "");
+  // With a token file, an empty node adopts the token of whoever connects. With auto it must know the token itself.
+  if (draft->plan.initial_cluster.state != "auto")
+    draft->toml.Set("transport", "token_file", Quoted(file), "");
 }
 
 // etcd compares peer URLs by address, and the kernel compares them as text. A joining member therefore lists every name
@@ -203,16 +205,20 @@ void TakeMembers(Draft* draft, const Outside& outside) {
   InitialCluster& initial = draft->plan.initial_cluster;
   CheckDiscoveryFlags(draft);
   if (draft->failure.exit_code != 0) return;
-  const bool keeps_state = !draft->settings.IsGiven(kStateFlag) && history.last_start.state == "existing";
-  initial.state = keeps_state ? "existing" : draft->settings.Value(kStateFlag);
+  const std::string& last_state = history.last_start.state;
+  const bool keeps_state =
+      !draft->settings.IsGiven(kStateFlag) && (last_state == "existing" || last_state == "auto");
+  initial.state = keeps_state ? last_state : draft->settings.Value(kStateFlag);
   std::string source;
   std::vector<Member> members = ChooseMembers(draft, outside, &source);
   const Member* const self = FindMember(&members, draft->name);
   if (self == nullptr) return draft->Fail("the initial cluster has no member " + Quoted(draft->name));
   draft->own_peer_urls = self->urls;
   initial.members = FormatMembers(members);
-  if (initial.state == "existing") {
+  if (initial.state != "new") {
     draft->toml.Set("cluster", "state", Quoted(initial.state), draft->Source(kStateFlag));
+  }
+  if (initial.state == "existing") {
     const bool may_be_joining = !history.accepted_token.has_value() && members.size() > 1;
     if (may_be_joining && outside.find_aliases != nullptr) AddAliases(outside, &members);
   }

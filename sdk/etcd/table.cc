@@ -72,7 +72,7 @@ constexpr Flag kFlags[] = {
     {"initial-cluster", kText, "", kRule,
      "Sets [cluster.members], as NAME=URL,NAME=URL. It matters only at the first start."},
     {"initial-cluster-state", kText, "new", kRule,
-     "Sets [cluster] state: new or existing. It matters only at the first start."},
+     "Sets [cluster] state: new, existing or auto. etcd has no auto."},
     {"initial-cluster-token", kText, "etcd-cluster", kRule,
      "Sets [cluster] token for a new cluster. A joining member learns the token from the cluster."},
     {"advertise-client-urls", kUrls, "http://localhost:2379", kRule,

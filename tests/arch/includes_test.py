@@ -50,12 +50,16 @@ SYSTEM_ALLOWED = {
     "kernel/daemon/recover.cc": {"fcntl.h", "filesystem", "sys/stat.h"},  # It exchanges two stores.
     "kernel/daemon/data_directory.cc": {"fcntl.h", "filesystem", "sys/file.h", "sys/stat.h"},
     "kernel/daemon/master_keys.cc": {"chrono", "filesystem"},
+    "kernel/daemon/data_swap.cc": {"fcntl.h", "filesystem"},
+    "kernel/daemon/auto_restore.cc": {"signal.h"},
     "kernel/daemon/service_manager.cc": {"sys/socket.h", "sys/un.h"},
 }
 # As whom root's commands act, and whose files are trusted, is the same for keywayd and for keywayctl.
 HELPER_ALLOWED = {
     "kernel/daemon/daemon.cc": {"keyway/owner.hpp", "keyway/trust.hpp"},
     "kernel/daemon/data_directory.cc": {"keyway/owner.hpp"},
+    "kernel/daemon/data_swap.cc": {"keyway/files.hpp", "keyway/replace_file.hpp"},
+    "kernel/daemon/start_policy.cc": {"keyway/files.hpp"},
     "kernel/plugin/loader.cc": {"keyway/trust.hpp"},
     # The server and the offline tools share the host's side of these two services.
     "kernel/daemon/master_keys.h": {"keyway/key_source.hpp"},

@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// MemberLifecycle groups the components by which nodes enter a cluster and stop in it, and routes their frames. It
+// belongs to the core thread.
+#pragma once
+
+#include "kernel/base/coding.h"
+#include "kernel/replica/discovery.h"
+#include "kernel/replica/joining.h"
+#include "kernel/replica/peer_wire.h"
+#include "kernel/replica/safe_stop.h"
+#include "kernel/service/join_requests.h"
+
+namespace keyway::core {
+
+struct MemberLifecycle {
+  // Handles a frame of discovery_wire.h, and returns false for any other kind. `is_member`: this node has a member ID.
+  bool TakeDiscoveryFrame(FrameKind kind, bool is_member, Reader* reader) {
+    if (kind == FrameKind::kDiscoveryRequest) {
+      if (const auto request = DecodeDiscoveryRequest(reader); request.has_value()) {
+        is_member ? join_requests.OnRequest(*request) : discovery.OnRequest(*request);
+      }
+    } else if (kind == FrameKind::kDiscoveryReply) {
+      if (const auto reply = DecodeDiscoveryReply(reader); reply.has_value()) discovery.OnReply(*reply);
+    }
+    return kind == FrameKind::kDiscoveryRequest || kind == FrameKind::kDiscoveryReply;
+  }
+
+  void Tick() {
+    discovery.Tick();
+    join_requests.Tick();
+    safe_stop.Tick();
+  }
+
+  Discovery discovery;
+  Joining joining;
+  JoinRequests join_requests;
+  SafeStop safe_stop;
+};
+
+}  // namespace keyway::core

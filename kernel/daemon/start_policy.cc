@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "kernel/daemon/start_policy.h"
+
+#include <algorithm>
+#include <cstdlib>
+#include <future>
+#include <string_view>
+#include <utility>
+
+#include "kernel/base/bytes.h"
+#include "keyway/files.hpp"
+
+namespace keyway {
+namespace {
+
+constexpr size_t kPasswordFileBytesMax = 4096;
+// The defaults of keywayd and of etcd.
+constexpr std::string_view kPublicTokens[] = {"", "keyway-cluster", "etcd-cluster"};
+
+bool RequiresPeerCertificates(const Config& config, const NodeServices& services) {
+  const auto is_tls = [](const std::string& url) {
+    return url.starts_with("https://") || url.starts_with("unixs://");
+  };
+  if (!std::ranges::all_of(config.listen_peer_urls, is_tls)) return false;
+  kw_tls* tls = nullptr;
+  kw_error error{};
+  error.size = sizeof error;
+  if (services.authenticators.GetTls("peer-server", &tls, &error) != KW_OK || tls == nullptr) return false;
+  const bool is_required = (tls->flags & KW_TLS_REQUIRE_PEER_CERTIFICATE) != 0;
+  tls->release(tls);
+  return is_required;
+}
+
+// Returns an error text, or an empty string.
+std::string SealPassword(const AuthenticatorChain& by, std::string_view password, std::string* secret) {
+  kw_credential sealed{};
+  sealed.size = sizeof sealed;
+  std::promise<std::string> fault;
+  std::future<std::string> result = fault.get_future();
+  kw_completion completion{};
+  completion.ctx = &fault;
+  completion.done = [](kw_completion* self, int32_t code, const kw_error* error) {
+    // The waiting thread may return as soon as the value is set, so the promise must not stay on its stack.
+    std::promise<std::string> own = std::move(*static_cast<std::promise<std::string>*>(self->ctx));
+    own.set_value(code == KW_OK ? "" : std::string("the authenticator refuses it: ") + error->text);
+  };
+  const int32_t code = by.Seal(ToSlice(password), &sealed, &completion);
+  if (code != KW_OK && code != KW_PENDING) return "the authenticator refuses it as a password";
+  if (std::string why = code == KW_PENDING ? result.get() : ""; !why.empty()) return why;
+  secret->assign(sealed.text, std::min<size_t>(sealed.len, sizeof sealed.text));
+  return "";
+}
+
+std::string MakeRootSecret(const StartConfig& start, const NodeServices& services, std::string* secret) {
+  if (start.root_password_file.empty()) {
+    if (services.authenticators.Knows(KW_EVIDENCE_X509)) return "";
+    return "cluster.initial_auth: root would have no way to log in. Set initial_root_password_file, or add "
+           "an "
+           "[[auth]] section with plugin = \"auth-mtls\"";
+  }
+  std::string password;
+  std::string fault = ReadNamedFile(start.root_password_file, kPasswordFileBytesMax, &password);
+  if (password.ends_with('\n')) password.resize(password.size() - (password.ends_with("\r\n") ? 2 : 1));
+  if (fault.empty() && password.empty()) fault = "the file is empty. Write the password into it";
+  if (fault.empty() && !services.authenticators.Knows(KW_EVIDENCE_PASSWORD)) {
+    fault = "no authenticator accepts passwords. Add an [[auth]] section with plugin = \"auth-password\"";
+  }
+  if (fault.empty()) fault = SealPassword(services.authenticators, password, secret);
+  return fault.empty() ? ""
+                       : "cluster.initial_root_password_file: " + start.root_password_file + ": " + fault;
+}
+
+}  // namespace
+
+std::vector<Override> ReadEnvironmentOverrides() {
+  const std::pair<const char*, Override> known[] = {
+      {"KEYWAY_NODE_NAME", {"node", "name", "", false}},
+      {"KEYWAY_ADVERTISE_CLIENT_URLS", {"node", "advertise_client_urls", "", true}},
+      {"KEYWAY_CLUSTER_TOKEN", {"cluster", "token", "", false}},
+      {"KEYWAY_CLUSTER_STATE", {"cluster", "state", "", false}}};
+  std::vector<Override> overrides;
+  for (const auto& [variable, option] : known) {
+    const char* const value = std::getenv(variable);
+    if (value != nullptr && *value != '\0') overrides.emplace_back(option).text = value;
+  }
+  return overrides;
+}
+
+std::string CompleteStartPolicy(const Config& config, const NodeServices& services,
+                                const Role<kw_transport>& transport, core::StartPolicy* policy) {
+  const StartConfig& start = config.policy.start;
+  if (start.is_auto && (transport.table.caps & KW_TRANSPORT_CAP_ALIASES) == 0) {
+    return "cluster.state: \"auto\" needs a [transport] plugin with KW_TRANSPORT_CAP_ALIASES, such as "
+           "transport-tcp. Use \"new\" or \"existing\" with this one";
+  }
+  policy->authenticates_peers = std::ranges::count(kPublicTokens, config.cluster_token) == 0 ||
+                                RequiresPeerCertificates(config, services);
+  return start.initial_auth ? MakeRootSecret(start, services, &policy->root_secret.emplace()) : "";
+}
+
+}  // namespace keyway

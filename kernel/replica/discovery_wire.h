@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The frames of [cluster] state = "auto". See discovery.h for the protocol.
+//
+// Their header has only the kind, and zeros elsewhere: the sender may have no member ID, and the receiver may not be a
+// member and must not learn the sender's secrets. Earlier releases drop a frame whose sender is 0.
+//
+//   request: u64 nonce | u64 challenge | u64 member ID | u64 incarnation | u8 is read replica | bytes name | URLs
+//   reply:   u64 nonce | u64 challenge | u8 state | u64 cluster ID | u64 incarnation | u64 settings | bytes reason |
+//            URLs of the leader | u32 count | (bytes name | u64 incarnation), each
+//   URLs:    u32 count | bytes, each
+//
+// A later release may append fields.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "kernel/base/coding.h"
+
+namespace keyway::core {
+
+struct DiscoveryRequest {
+  uint64_t nonce = 0;        // Random. The sender tells it only to the node at one URL, which returns it.
+  uint64_t challenge = 0;    // From the receiver's last reply. It proves that the sender owns `peer_urls`.
+  uint64_t member_id = 0;    // 0 if the sender is empty. Otherwise it asks whether this member was removed.
+  uint64_t incarnation = 0;  // Of an empty sender.
+  bool is_read_replica = false;
+  std::string name;
+  std::vector<std::string> peer_urls;  // The reply goes there.
+};
+
+struct DiscoveryReply {
+  enum class State : uint8_t {
+    kEmpty = 0,      // The responder belongs to no cluster.
+    kInCluster = 1,  // It is a member of `cluster_id`.
+    kRemoved = 2,    // It leads a cluster that has removed the requester's member ID.
+  };
+
+  uint64_t nonce = 0;
+  uint64_t challenge = 0;
+  State state = State::kEmpty;
+  uint64_t cluster_id = 0;   // From an empty node: the cluster that it agrees to bootstrap, or 0.
+  uint64_t incarnation = 0;  // Of an empty node.
+  uint64_t settings = 0;  // From an empty node: a hash of the settings that all initial members must share.
+  std::string reason;     // For the requester's log: why it has not been admitted yet.
+  std::vector<std::string> leader_urls;  // From a follower.
+  // The incarnations of all members by name. Only a requester that is among them gets them.
+  std::map<std::string, uint64_t> incarnations;
+};
+
+// These return a whole frame, with its header.
+std::string EncodeDiscoveryRequest(const DiscoveryRequest& request);
+std::string EncodeDiscoveryReply(const DiscoveryReply& reply);
+// These read what follows the header. The URLs of the result are normalized.
+std::optional<DiscoveryRequest> DecodeDiscoveryRequest(Reader* reader);
+std::optional<DiscoveryReply> DecodeDiscoveryReply(Reader* reader);
+
+}  // namespace keyway::core

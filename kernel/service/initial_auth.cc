@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "kernel/service/initial_auth.h"
+
+#include <string>
+
+#include "kernel/auth/coding.h"
+#include "kernel/service/user_requests.h"
+#include "kernel/state/proposal.h"
+
+namespace keyway::core {
+
+void UpdateAwaitsAuth(const State& state, Self* self) {
+  if (!self->config.policy.start.root_secret.has_value()) return;
+  self->awaits_auth = state.users.FindUser(auth::kRoot) == nullptr;
+}
+
+bool ProposeInitialAuth(const raft::Raft& raft, const State& state, Self* self, Proposals* proposals) {
+  if (!self->awaits_auth || state.is_partial || raft.role() != raft::Role::kLeader || raft.transferring()) {
+    return false;
+  }
+  // An entry of an earlier leader may still create the user.
+  if (raft.TermAt(raft.applied_index()) != raft.term()) return false;
+  auth::Change change;
+  change.user = change.role = auth::kRoot;
+  change.secret = *self->config.policy.start.root_secret;
+  change.no_password = change.secret.empty();
+  change.token_key = DrawTokenKey(self);
+  std::string commands;
+  for (const auth::ChangeKind kind : {auth::ChangeKind::kAddUser, auth::ChangeKind::kAddRole,
+                                      auth::ChangeKind::kGrantRole, auth::ChangeKind::kEnable}) {
+    change.kind = kind;
+    EncodeAuthProposal({}, auth::Encode(change), &commands);
+    change.secret.clear();
+    change.token_key.clear();
+  }
+  proposals->ProposeAlone(commands);
+  Log(self->logger, KW_LOG_INFO, "initial_auth_proposed", {{"has_password", !change.no_password}});
+  return true;
+}
+
+}  // namespace keyway::core

@@ -1,0 +1,21 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// [cluster] initial_auth: a cluster without a root user gets one, and authentication is enabled, before any client is
+// served. The leader proposes ordinary auth changes in one log entry, so this needs no gated feature. Until a member has
+// applied that entry, Self::awaits_auth makes it refuse clients.
+#pragma once
+
+#include "kernel/raft/raft.h"
+#include "kernel/replica/self.h"
+#include "kernel/service/proposals.h"
+#include "kernel/state/state.h"
+
+namespace keyway::core {
+
+// Updates Self::awaits_auth. It must be called only between two log entries.
+void UpdateAwaitsAuth(const State& state, Self* self);
+
+// Proposes the root user if this member leads and one is needed. Returns whether it has proposed.
+bool ProposeInitialAuth(const raft::Raft& raft, const State& state, Self* self, Proposals* proposals);
+
+}  // namespace keyway::core
