@@ -94,7 +94,7 @@ TEST_F(ApplierTest, EndsTheMemberAtACommandOfAnUnknownVersion) {
   member_.service.applier.BeginTurn(100);
   member_.service.applier.Run();
 
-  EXPECT_NE(member_.self.failure().find("has command version 4, but"), std::string::npos)
+  EXPECT_NE(member_.self.failure().find("has command version 5, but"), std::string::npos)
       << member_.self.failure();
 }
 

@@ -19,9 +19,15 @@
 namespace keyway::core {
 namespace {
 
+using std::literals::operator""sv;
+
 constexpr std::string_view kOnward("\0", 1);
 
 kw_caller ByUser(std::string_view name) { return {.kind = KW_CALLER_USER, .name = ToSlice(name)}; }
+// `fields` has the name, the stored user and the roles, each followed by a zero byte.
+kw_caller ByExternal(std::string_view fields) {
+  return {.kind = KW_CALLER_EXTERNAL, .name = ToSlice(fields)};
+}
 const kw_caller kItself{.kind = KW_CALLER_INTERNAL};
 const kw_caller kNobody{.kind = KW_CALLER_ANONYMOUS};
 
@@ -395,6 +401,51 @@ TEST_F(UsersInService, AListOfManyUsersHoldsNoTurn) {
   EXPECT_EQ(found, names);
 }
 
+// ---- external identities ---------------------------------------------------------------------------------
+
+TEST_F(UsersInService, AnExternalCallerIsRefusedUntilTheClusterVersionAllowsIt) {
+  const kw_caller admin = ByExternal("ada\0\0root\0"sv);
+  constexpr uint32_t kInactive = KW_DETAIL_FEATURE_NOT_ACTIVE;
+  member_.state.members.RaiseVersion(kFeatureExternalRoles.cluster_version - 1);
+
+  EXPECT_EQ(Do(admin, kPutSecret), kInactive);
+  OpenWatch(1, admin, "secret", "");
+  EXPECT_EQ(Heard(), (Batches{{KW_WATCH_CANCELED, kInactive}}));
+  Enable(false);  // The caller would still be written to the log.
+  EXPECT_EQ(Do(admin, kPutSecret), kInactive);
+
+  member_.state.members.RaiseVersion(kFeatureExternalRoles.cluster_version);
+  Enable(true);
+  EXPECT_EQ(Do(admin, kPutSecret), 0u);
+}
+
+TEST_F(UsersInService, AnExternalNameGrantsNothingOfTheStoredUserWithThatName) {
+  member_.state.members.RaiseVersion(kFeatureExternalRoles.cluster_version);
+  Add("alice");
+  ASSERT_EQ(Role(KW_REQ_ROLE_ADD, "dev"), 0u);
+  const auto ask_user = [this](uint16_t kind, std::string_view name, std::string_view fields) {
+    Asked<kw_user_request> asked(kind);
+    asked.request.name = ToSlice(name);
+    return Ask(&asked, ByExternal(fields));
+  };
+  const auto get_role = [this](std::string_view name, std::string_view fields) {
+    Asked<kw_role_request> asked(KW_REQ_ROLE_GET);
+    asked.request.name = ToSlice(name);
+    return Ask(&asked, ByExternal(fields));
+  };
+
+  EXPECT_EQ(Do(ByExternal("root\0\0dev\0"sv), kPutSecret), kDenied);
+  EXPECT_EQ(ask_user(KW_REQ_USER_GET, "alice", "alice\0\0dev\0"sv), kDenied);
+  EXPECT_EQ(ask_user(KW_REQ_USER_GET, "", "alice\0\0dev\0"sv), kDenied);
+  EXPECT_EQ(ask_user(KW_REQ_USER_CHANGE_PASSWORD, "alice", "alice\0\0dev\0"sv), kDenied);
+  EXPECT_EQ(get_role("alice", "alice\0\0dev\0"sv), kDenied);
+  EXPECT_EQ(get_role("dev", "alice\0\0dev\0"sv), 0u);
+  // These are mapped to a stored user.
+  EXPECT_EQ(ask_user(KW_REQ_USER_GET, "alice", "ada\0alice\0"sv), 0u);
+  EXPECT_EQ(Do(ByExternal("ada\0root\0"sv), kPutSecret), 0u);
+  EXPECT_EQ(Do(ByExternal("ada\0deleted\0"sv), kPutSecret), kDenied);
+}
+
 // ---- nobody observes or changes more than was granted ----------------------------------------------------
 
 // Right and key by key, from the changes alone.
@@ -407,12 +458,20 @@ struct NaiveRights {
       return of >= key && (end == kOnward || of < end);
     }
   };
-  std::map<std::string, std::vector<Range>, std::less<>> ranges;  // By user.
+  std::map<std::string, std::vector<Range>, std::less<>> ranges;  // By role.
+  // By the name in the caller. The external identities have the names of stored users, whose rights they must not get.
+  const std::map<std::string_view, std::vector<std::string>> roles = {
+      {"alice", {"alice"}},
+      {"bob", {"bob"}},
+      {"root\0\0bob\0ops\0unknown\0"sv, {"bob", "ops"}},
+      {"alice\0\0ops\0"sv, {"ops"}},
+      {"bob\0alice\0ops\0"sv, {"alice", "ops"}}};
   bool May(std::string_view user, uint32_t kind, std::string_view key) const {
-    const auto at = ranges.find(user);
-    if (at == ranges.end()) return false;
-    return std::any_of(at->second.begin(), at->second.end(), [&](const Range& range) {
-      return (range.kind == kind || range.kind == KW_PERMISSION_READ_WRITE) && range.Has(key);
+    return std::ranges::any_of(roles.at(user), [&](const std::string& role) {
+      const auto at = ranges.find(role);
+      return at != ranges.end() && std::any_of(at->second.begin(), at->second.end(), [&](const Range& range) {
+               return (range.kind == kind || range.kind == KW_PERMISSION_READ_WRITE) && range.Has(key);
+             });
     });
   }
 };
@@ -425,6 +484,7 @@ class UsersAgainstAModel : public UsersInService {
   };
   using Pairs = std::map<std::string, Pair>;
 
+  kw_caller caller() const { return user_.ends_with('\0') ? ByExternal(user_) : ByUser(user_); }
   size_t Draw(size_t below) { return random_() % below; }
   std::string DrawKey() { return std::string(1, static_cast<char>('a' + Draw(6))); }
   std::string DrawEnd(std::string_view key) {
@@ -499,7 +559,7 @@ class UsersAgainstAModel : public UsersInService {
     Asked<kw_lease_request> asked(KW_REQ_LEASE_TIME_TO_LIVE);
     asked.request.id = static_cast<int64_t>(1 + Draw(2));
     asked.request.lease_flags = KW_LEASE_WITH_KEYS;
-    if (Ask(&asked, ByUser(user_)) != 0) return;
+    if (Ask(&asked, caller()) != 0) return;
     for (size_t i = 0; i < asked.reply->lease->key_count; ++i) {
       const std::string_view key = ToView(asked.reply->lease->keys[i]);
       EXPECT_TRUE(model_.May(user_, KW_PERMISSION_READ, key)) << user_ << " is told of " << key;
@@ -512,7 +572,7 @@ class UsersAgainstAModel : public UsersInService {
     range.request.range.flags = Draw(2) == 0 ? KW_RANGE_COUNT_ONLY : 0;
     range.get()->flags = Draw(2) == 0 ? KW_REQ_SERIALIZABLE : 0;
     const Pairs all = Everything();
-    const uint32_t detail = Ask(&range, ByUser(user_));
+    const uint32_t detail = Ask(&range, caller());
     const bool may = model_.May(user_, KW_PERMISSION_READ, key);
     EXPECT_TRUE(!end.empty() || (detail == 0) == may) << user_ << " asks for " << key << ": " << detail;
     if (detail != 0) return;
@@ -530,19 +590,21 @@ class UsersAgainstAModel : public UsersInService {
   }
   void AskForLeases() {
     const int64_t lease = static_cast<int64_t>(1 + Draw(2));
-    ExpectOfLeases(AskLease(ByUser(user_), KW_REQ_LEASE_KEEP_ALIVE, lease), KW_PERMISSION_WRITE, {lease});
+    ExpectOfLeases(AskLease(caller(), KW_REQ_LEASE_KEEP_ALIVE, lease), KW_PERMISSION_WRITE, {lease});
     Asked<kw_request> list(KW_REQ_LEASE_LIST);
-    ExpectOfLeases(Ask(&list, ByUser(user_)), KW_PERMISSION_READ, {1, 2});
+    ExpectOfLeases(Ask(&list, caller()), KW_PERMISSION_READ, {1, 2});
   }
   void ChangeRights() {
     NaiveRights::Range range{static_cast<uint32_t>(Draw(3)), DrawKey(), ""};
     range.end = DrawEnd(range.key);
-    std::vector<NaiveRights::Range>& ranges = model_.ranges[user_];
+    const std::vector<std::string>& roles = model_.roles.at(user_);
+    const std::string& role = roles[Draw(roles.size())];
+    std::vector<NaiveRights::Range>& ranges = model_.ranges[role];
     const auto known = std::find_if(ranges.begin(), ranges.end(), [&](const NaiveRights::Range& one) {
       return one.key == range.key && one.end == range.end;
     });
     if (Draw(2) == 0) {
-      Grant(user_, range.kind, range.key, range.end);
+      Grant(role, range.kind, range.key, range.end);
       if (known == ranges.end()) {
         ranges.push_back(range);
       } else {
@@ -550,7 +612,7 @@ class UsersAgainstAModel : public UsersInService {
       }
       return;
     }
-    const uint32_t detail = Role(KW_REQ_ROLE_REVOKE_PERMISSION, user_, 0, range.key, range.end);
+    const uint32_t detail = Role(KW_REQ_ROLE_REVOKE_PERMISSION, role, 0, range.key, range.end);
     EXPECT_EQ(detail == 0, known != ranges.end());
     if (known != ranges.end()) ranges.erase(known);
   }
@@ -572,7 +634,7 @@ class UsersAgainstAModel : public UsersInService {
     asked.request.txn = Draw(2) == 0 ? inner : kw_txn{.then_ops = &nested, .then_count = 1};
     const Pairs before = Everything();
 
-    const uint32_t detail = Ask(&asked, ByUser(user_));
+    const uint32_t detail = Ask(&asked, caller());
 
     if (asked.is_ok()) {
       CheckSeen(asked.reply->results, asked.reply->result_count);
@@ -607,25 +669,26 @@ class UsersAgainstAModel : public UsersInService {
 
 TEST_F(UsersAgainstAModel, NobodyObservesOrChangesMoreThanWasGranted) {
   SCOPED_TRACE("KEYWAY_SEED=" + std::to_string(Seed()));
-  const std::string users[] = {"alice", "bob"};
-  for (const std::string& user : users) Add(user);
+  member_.state.members.RaiseVersion(kFeatureExternalRoles.cluster_version);
+  for (const char* user : {"alice", "bob"}) Add(user);
+  ASSERT_EQ(Role(KW_REQ_ROLE_ADD, "ops"), 0u);
   for (int64_t lease : {1, 2}) ASSERT_EQ(AskLease(kItself, KW_REQ_LEASE_GRANT, lease), 0u);
-  for (int step = 0; step < 4000 && !HasFailure(); ++step) {
-    user_ = users[Draw(2)];
+  for (int step = 0; step < 6000 && !HasFailure(); ++step) {
+    user_ = std::next(model_.roles.begin(), static_cast<ptrdiff_t>(Draw(model_.roles.size())))->first;
     const size_t what = Draw(17);
     if (what < 3) {
       ChangeRights();
     } else if (what == 3) {
       const Pairs before = Everything();
       const int64_t lease = static_cast<int64_t>(1 + Draw(2));
-      (void)AskLease(ByUser(user_), KW_REQ_LEASE_REVOKE, lease);
+      (void)AskLease(caller(), KW_REQ_LEASE_REVOKE, lease);
       CheckChanged(before);
       (void)AskLease(kItself, KW_REQ_LEASE_GRANT, lease);
     } else if (what == 4) {
       AskForKeysOfALease();
     } else if (what == 5) {
       const std::string key = DrawKey();
-      OpenWatch(static_cast<uint64_t>(step + 1), ByUser(user_), key, DrawEnd(key), &sinks_[user_],
+      OpenWatch(static_cast<uint64_t>(step + 1), caller(), key, DrawEnd(key), &sinks_[user_],
                 Draw(2) == 0 ? KW_WATCH_PREV_KV : 0);
     } else if (what == 6) {
       AskForLeases();

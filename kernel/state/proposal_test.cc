@@ -169,7 +169,26 @@ TEST(Proposal, OfAnUnknownVersionIsRefusedByName) {
   EXPECT_FALSE(reader.Next(&arena, &proposal));
 
   EXPECT_FALSE(reader.ok());
-  EXPECT_NE(reader.error().find("has command version 4, but"), std::string::npos) << reader.error();
+  EXPECT_NE(reader.error().find("has command version 5, but"), std::string::npos) << reader.error();
+}
+
+TEST(Proposal, CarriesTheRolesOfAnExternalCallerFromVersionFourOn) {
+  using std::literals::operator""sv;
+  const kw_caller caller = {.kind = KW_CALLER_EXTERNAL, .name = ToSlice("ada\0\0dev\0"sv)};
+  std::string entry;
+  EncodeCompactProposal({2, 101, caller}, 55, &entry);
+  Arena arena;
+  Proposal proposal;
+
+  ASSERT_TRUE(ProposalReader(entry).Next(&arena, &proposal));
+
+  EXPECT_TRUE(IsSame(proposal.source.caller, caller));
+  EXPECT_EQ(entry[21], 4);
+  entry[21] = 3;
+  EXPECT_FALSE(ProposalReader(entry).Next(&arena, &proposal));
+  for (const std::string_view name : {""sv, "ada"sv, "ada\0"sv, "\0root\0"sv, "ada\0\0dev"sv}) {
+    EXPECT_FALSE(IsSound(kw_caller{.kind = KW_CALLER_EXTERNAL, .name = ToSlice(name)})) << name;
+  }
 }
 
 TEST(Proposal, SaysWhoAsks) {

@@ -7,7 +7,7 @@
 Rules: the same load generator for both; A B A B ... with a fresh data directory on the same disk for
 every run; fsync on for both; ratios are taken within a pair and their median is reported. CPU is that
 of the server processes (utime + stime). A run with a failed reply is void and stops the benchmark.
-The groups boundary, idle_watch, auth, audit and backup compare Keyway with itself: two nodes at once, one of them
+The groups boundary, idle_watch, auth, oidc, audit and backup compare Keyway with itself: two nodes at once, one of them
 with its plugins as libraries, with an idle watch, users and tokens, an audit log, or one backup after the other, under
 the same load in turn.
 
@@ -38,6 +38,7 @@ import grpc
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 import large_compaction  # noqa: E402
+import oidc_tokens  # noqa: E402
 import results  # noqa: E402
 from chart import draw_chart  # noqa: E402
 from harness import loadgen, paths, peers  # noqa: E402
@@ -313,7 +314,7 @@ class Bench:
 
     def compare(
         self, name, observers=(), has_users=False, keys=LIST_KEYS, beside=contextlib.nullcontext,
-        limits=(), modes=("put", "range"), without=(),
+        limits=(), modes=("put", "range"), without=(), login=None,
     ):  # fmt: skip
         """The same loads in turn on two nodes, of which one has what is measured, or has it done `beside` the load."""
         with contextlib.ExitStack() as stack:
@@ -324,7 +325,7 @@ class Bench:
                 cluster = Cluster("keyway", 1, f"bench-{name}-{side}", check="cheap", **options)
                 stack.enter_context(cluster.start())
                 self.fill(cluster.one, keys)
-                user = ["--token", log_in(cluster.one)] if has_users and side == "with" else []
+                user = ["--token", (login or log_in)(cluster.one)] if has_users and side == "with" else []
                 sides[side] = cluster, user
             for pair in range(PAIRS):
                 for mode in modes:
@@ -345,6 +346,11 @@ class Bench:
     def auth(self, kind):
         if kind == "keyway":
             self.compare("auth", has_users=True)
+
+    def oidc(self, kind):
+        if kind == "keyway":
+            with oidc_tokens.prepare_issuer() as (sections, log_in_external):
+                self.compare("oidc", observers=sections, has_users=True, modes=["put"], login=log_in_external)
 
     def audit(self, kind):
         if kind == "keyway":
@@ -437,7 +443,7 @@ class Bench:
 
 
 GROUPS = ["put", "range", "txn", "list", "watch", "memory", "delete", "three", "failover"]
-GROUPS += ["rocksdb", "grpc", "tls", "boundary", "idle_watch", "auth", "audit", "backup", "abi", "sim"]
+GROUPS += ["rocksdb", "grpc", "tls", "boundary", "idle_watch", "auth", "oidc", "audit", "backup", "abi", "sim"]
 LONG_GROUPS = ["compaction", *SCALE_GROUPS]
 
 

@@ -46,6 +46,7 @@ FLOORS = {
     "rocksdb: compaction of 30M, longest gap ms": Floor(absolute=50, at_least=False),
     "auth: put 100x10 per second": Floor(ratio=0.95),
     "auth: range 100x10 per second": Floor(ratio=0.95),
+    "oidc: put 100x10 per second": Floor(ratio=0.90),
     "audit: put 100x10 per second": Floor(ratio=0.90),
     "audit: range 100x10 per second": Floor(ratio=0.90),
     "backup: put 100x10 per second": Floor(ratio=0.95),

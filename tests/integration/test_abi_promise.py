@@ -110,6 +110,27 @@ def put_as(node, token):
     node.client.KV.Put(rpc.PutRequest(key=b"a", value=b"1"), metadata=[("token", token)], timeout=10)
 
 
+def test_an_old_authenticator_works_in_a_chain_and_passes_its_tests(make_cluster, part, build):
+    library = build(part("templates") / "auth" / "c" / "@NAME@.c")
+    tokens = part("templates") / "auth" / "c" / "tokens"
+    cluster = make_cluster(1, start=False)
+    shipped = cluster.one.auth_section()
+    cluster.one.auth_section = lambda: ["[[auth]]", f'plugin = "{library}"', f'file = "{tokens}"', *shipped]
+    node = cluster.start().one
+    node.client.Auth.UserAdd(rpc.AuthUserAddRequest(name="ada", password="secret"))
+    node.client.Auth.UserGrantRole(rpc.AuthUserGrantRoleRequest(user="ada", role="root"))
+    enable_auth(node.client)
+
+    put_as(node, "secret-of-root")
+    # The old plugin issues no tokens and refuses this one, so auth-password does both.
+    put_as(node, node.client.Auth.Authenticate(rpc.AuthenticateRequest(name="ada", password="secret")).token)
+
+    stop(node)
+    command = [paths.KEYWAYCTL, "plugin", "test", library, f"--option=file={tokens}", "--token=secret-of-root"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
 def test_an_old_log_transport_authenticator_and_metrics_run(make_cluster, part, build):
     cluster = make_cluster(2, start=False, transport="tcp", tls="0", log_options=[])
     kinds = ["log", "transport", "auth", "metrics"]

@@ -242,7 +242,7 @@ def test_new_metrics_are_the_page_of_the_node(start, language):
 def test_a_new_authenticator_knows_who_shows_a_token(start, language, tmp_path):
     tokens = tmp_path / "tokens"
     shutil.copy(TEMPLATES / "auth" / language / "tokens", tokens)
-    node = start("auth", language, "[[auth]]", options=f'file = "{tokens}"').one
+    node = start("auth", language, "[[auth]]", options=f'file = "{tokens}"\ngroup_roles = ["ops=b"]').one
 
     def ctl(*words):
         command = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", *words]
@@ -256,3 +256,8 @@ def test_a_new_authenticator_knows_who_shows_a_token(start, language, tmp_path):
     assert "invalid auth token" in ctl("--auth-jwt-token=secret-of-boot", "put", "a", "2").stderr
     assert ctl("put", "a", "3").returncode != 0
     assert ctl("--auth-jwt-token=secret-of-root", "get", "a", "--print-value-only").stdout == "1\n"
+    for command in ("role add b", "role grant-permission b write b"):
+        assert ctl("--auth-jwt-token=secret-of-root", *command.split()).returncode == 0
+    assert ctl("--auth-jwt-token=secret-of-bob", "put", "b", "1").stdout == "OK\n"
+    assert "permission denied" in ctl("--auth-jwt-token=secret-of-bob", "put", "a", "4").stderr
+    assert "the token is not in the token file" in node.log()

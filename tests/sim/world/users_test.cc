@@ -27,6 +27,13 @@ constexpr uint32_t kDenied = KW_DETAIL_PERMISSION_DENIED;
 constexpr std::array<std::string_view, 3> kUsers = {"alice", "bob",
                                                     "carol"};  // Each with a role and a key of that name.
 
+// Carol is an external identity, whose role travels with her commands. She has the name "root", which must grant nothing.
+kw_caller CallerOf(std::string_view user) {
+  using std::literals::operator""sv;
+  if (user == "carol") return {.kind = KW_CALLER_EXTERNAL, .name = ToSlice("root\0\0carol\0"sv)};
+  return {.kind = user.empty() ? KW_CALLER_INTERNAL : KW_CALLER_USER, .name = ToSlice(user)};
+}
+
 // A watch, and what it has heard. Whoever is granted a key again may read all that was in it, so a secret is told too early
 // only if its round is after that of the last grant.
 struct Watched {
@@ -62,6 +69,8 @@ class UsersInCluster {
       EXPECT_EQ(Ask(0, &role), Answer::kDone);
       EXPECT_EQ(Ask(0, &grant), Answer::kDone);
     }
+    Asked<kw_request> finalize(KW_REQ_FINALIZE_UPGRADE);
+    EXPECT_EQ(Ask(0, &finalize), Answer::kDone);
     Asked<kw_request> enable(KW_REQ_AUTH_ENABLE);
     EXPECT_EQ(Ask(0, &enable), Answer::kDone);
   }
@@ -90,7 +99,7 @@ class UsersInCluster {
   void Watch(size_t node, std::string_view user, const size_t* granted) {
     if (!cluster_.IsUp(node)) return;
     kw_watch watch{.size = sizeof watch, .key = ToSlice(user), .credit_bytes = 1 << 20, .sink = &sink_};
-    watch.caller = {.kind = KW_CALLER_USER, .name = ToSlice(user)};
+    watch.caller = CallerOf(user);
     watch.ctx = &watches_.emplace_back(Watched{.node = node, .granted = granted});
     cluster_.WatchOpen(node, watch);
   }
@@ -163,9 +172,7 @@ class UsersInCluster {
   // By a user, or by the kernel itself.
   template <typename Request>
   Answer Ask(size_t node, Asked<Request>* asked, std::string_view by = {}) {
-    kw_caller& caller = asked->get()->caller;
-    caller.kind = by.empty() ? KW_CALLER_INTERNAL : KW_CALLER_USER;
-    caller.name = ToSlice(by);
+    asked->get()->caller = CallerOf(by);
     cluster_.Submit(node, asked->get());
     // Each request is answered, at the latest when it has waited for too long.
     cluster_.RunUntil(cluster_.scheduler().now_ns() + 60 * kSecond, [&] { return asked->answers != 0; });
