@@ -139,16 +139,16 @@ class AuthenticationCall final : public ChainedCall {
     const bool chains = (link().role->table.caps & KW_AUTH_CHAINS) != 0;
     const bool is_foreign = chains && result_.code == KW_NOT_FOUND;
     if (!is_foreign && result_.code != KW_UNAUTHENTICATED) return true;
-    if (chains && !is_foreign) {
+    // The last authenticator may refuse foreign evidence instead of passing it on, so its reason alone can mislead.
+    if (chains && !is_foreign && (remaining() != 0 || result_.detail == KW_DETAIL_REASON_IS_PUBLIC)) {
       LogRefusal(link().plugin_id, result_.text);
       return true;
     }
     // It is not known which authenticator the client meant, so the log gets the reason of each.
-    if (!is_password_a_token() || remaining() == 0) {
-      absl::StrAppend(&plugins_, plugins_.empty() ? "" : ",", link().plugin_id);
-      absl::StrAppend(&reasons_, reasons_.empty() ? "" : "; ",
-                      result_.text[0] == '\0' ? "other: no reason given" : result_.text);
-    }
+    absl::StrAppend(&plugins_, plugins_.empty() ? "" : ",", link().plugin_id);
+    absl::StrAppend(&reasons_, reasons_.empty() ? "" : "; ",
+                    result_.text[0] == '\0' ? "other: no reason given" : result_.text,
+                    is_password_a_token() ? " (the password was tried as a token)" : "");
     if (remaining() != 0) return false;
     result_.code = KW_UNAUTHENTICATED;
     if (is_foreign) CountRefusal();

@@ -35,6 +35,11 @@ def prepare_issuer() -> Iterator[tuple[list[str], Callable[[Any], str]]]:
             auth.RoleGrantPermission(grant)
             auth.AuthEnable(rpc.AuthEnableRequest())
             groups = [f"department-{number}" for number in range(20)]
-            return key.issue(ISSUER, sub="system:serviceaccount:bench:loadgen", groups=groups, exp=time.time() + 86400)
+            return key.issue(
+                ISSUER, sub="system:serviceaccount:bench:loadgen", groups=groups, exp=time.time() + 86400
+            )
 
-        yield oidc.make_section(ISSUER, jwks_file=folder / "keys.json", group_roles=["department-7=bench"]), log_in
+        yield (
+            oidc.make_section(ISSUER, jwks_file=folder / "keys.json", group_roles=["department-7=bench"]),
+            log_in,
+        )

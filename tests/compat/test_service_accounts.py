@@ -33,11 +33,17 @@ def run_api_server(programs, store, folder, authority):
         "--service-cluster-ip-range=10.0.0.0/24",
     ]  # fmt: skip
     if files := store.cluster.client_files:
-        command += [f"--etcd-cafile={files.ca}", f"--etcd-certfile={files.own.cert}", f"--etcd-keyfile={files.own.key}"]
+        command += [
+            f"--etcd-cafile={files.ca}",
+            f"--etcd-certfile={files.own.cert}",
+            f"--etcd-keyfile={files.own.key}",
+        ]
 
     def kubectl(*arguments):
         connection = [f"--server={url}", f"--certificate-authority={authority.cert}", "--token=secret"]
-        return run(programs / "kubectl", "--kubeconfig=/dev/null", f"--cache-dir={folder}", *connection, *arguments)
+        return run(
+            programs / "kubectl", "--kubeconfig=/dev/null", f"--cache-dir={folder}", *connection, *arguments
+        )
 
     with (folder / "kube-apiserver.log").open("wb") as log:
         process = subprocess.Popen([*DIE_WITH_PARENT, *command], stdout=log, stderr=subprocess.STDOUT)
@@ -59,7 +65,9 @@ def test_a_service_account_reads_its_own_prefix_and_nothing_else(kind, make_clus
         kubectl("create", "namespace", "shop")
         for account in ("web", "batch"):
             kubectl("-n", "shop", "create", "serviceaccount", account)
-        web, batch = (kubectl("-n", "shop", "create", "token", name, "--audience=keyway") for name in ("web", "batch"))
+        web, batch = (
+            kubectl("-n", "shop", "create", "token", name, "--audience=keyway") for name in ("web", "batch")
+        )
         for_kubernetes = kubectl("-n", "shop", "create", "token", "web")
         (tmp_path / "bearer").write_text(for_kubernetes)
         section = oidc.make_section(

@@ -20,13 +20,17 @@ def encode(data: bytes) -> str:
 
 
 def run_openssl(*arguments: object, data: bytes = b"") -> bytes:
-    return subprocess.run(["openssl", *map(str, arguments)], input=data, capture_output=True, check=True).stdout
+    return subprocess.run(
+        ["openssl", *map(str, arguments)], input=data, capture_output=True, check=True
+    ).stdout
 
 
 class Key:
     """A private key for one family of algorithms."""
 
-    def __init__(self, folder: pathlib.Path, kid: str, algorithm: str = "ES256", rsa_bits: int = 2048) -> None:
+    def __init__(
+        self, folder: pathlib.Path, kid: str, algorithm: str = "ES256", rsa_bits: int = 2048
+    ) -> None:
         self.kid, self.algorithm, self.path = kid, algorithm, folder / f"{kid}.pem"
         if algorithm in CURVES:
             kind = ["EC", "-pkeyopt", f"ec_paramgen_curve:{CURVES[algorithm]}"]
@@ -66,7 +70,13 @@ class Key:
     def issue(self, issuer: str, header: dict[str, Any] | None = None, **claims: Any) -> str:
         """Returns a token of ada in the group dev. A claim or header field with the value None is left out."""
         header = {"alg": self.algorithm, "kid": self.kid, **(header or {})}
-        claims = {"iss": issuer, "aud": "keyway", "sub": "ada", "groups": ["dev"], "exp": time.time() + 3600} | claims
+        claims = {
+            "iss": issuer,
+            "aud": "keyway",
+            "sub": "ada",
+            "groups": ["dev"],
+            "exp": time.time() + 3600,
+        } | claims
         message = join_parts(header, claims)
         return f"{message}.{encode(self.sign(message.encode(), header['alg']))}"
 

@@ -5,6 +5,7 @@ import base64
 import hashlib
 import hmac
 import json
+import socket
 import ssl
 import subprocess
 import time
@@ -89,6 +90,37 @@ def to_base64(text):
     return base64.b64encode(text.encode()).decode()
 
 
+def read_until(connection, text):
+    received = b""
+    while text not in received:
+        more = connection.recv(4096)
+        assert more, received
+        received += more
+
+
+def open_websocket_watch(node, token):
+    connection = socket.create_connection(("127.0.0.1", node.client_port), 30 * paths.SLOWNESS)
+    if files := node.cluster.client_files:
+        connection = files.context().wrap_socket(connection, server_hostname="127.0.0.1")
+    head = [
+        "GET /v3/watch HTTP/1.1",
+        f"Host: {node.endpoint}",
+        "Connection: Upgrade",
+        "Upgrade: websocket",
+        "Sec-WebSocket-Version: 13",
+        f"Sec-WebSocket-Key: {to_base64('0123456789abcdef')}",
+        f"Sec-WebSocket-Protocol: Bearer, {token}",
+    ]
+    connection.sendall("\r\n".join([*head, "", ""]).encode())
+    read_until(connection, b"\r\n\r\n")
+    request = json.dumps({"create_request": {"key": to_base64("a1")}}).encode()
+    connection.sendall(
+        bytes([0x81, 0x80 | len(request), 0, 0, 0, 0]) + request
+    )  # A text frame with a mask of zeros.
+    read_until(connection, b'"created":true')
+    return connection
+
+
 def test_roles_travel_with_the_command_although_the_members_map_differently(make_cluster, key, tmp_path):
     cluster = make_cluster(3, start=False, observers=AUDIT)
     for node, role in zip(cluster, "abb", strict=True):
@@ -107,7 +139,10 @@ def test_roles_travel_with_the_command_although_the_members_map_differently(make
     renewal = [rpc.LeaseKeepAliveRequest(ID=lease)]
     assert next(a.client.Lease.LeaseKeepAlive(iter(renewal), metadata=[("token", token)])).TTL > 0
     for node in (b, c):  # At least one of them has to ask the leader.
-        assert outcome(next, node.client.Lease.LeaseKeepAlive(iter(renewal), metadata=[("token", token)])) == DENIED
+        assert (
+            outcome(next, node.client.Lease.LeaseKeepAlive(iter(renewal), metadata=[("token", token)]))
+            == DENIED
+        )
 
     root = [("token", log_in(b, "root", "secret"))]
     for node in cluster:
@@ -189,7 +224,12 @@ def test_invalid_tokens_are_refused_with_a_reason_and_never_logged(make_cluster,
     for text in ("", "..", "a.b.c", "e30.e30.", "W10.W10.", issue() + "A", "x" * 5000):
         assert put(node, text) == INVALID
     assert "authentication failed" in outcome(log_in, node, issue(), "the token is in the wrong field")
-    valid = [issue(nbf=now + 50, aud=["other", "keyway"]), issue(rsa), issue(header={"kid": None}), issue(exp=1e300)]
+    valid = [
+        issue(nbf=now + 50, aud=["other", "keyway"]),
+        issue(rsa),
+        issue(header={"kid": None}),
+        issue(exp=1e300),
+    ]
     assert [put(node, token) for token in valid] == ["OK"] * len(valid)
     assert put(node, issue(groups=[f"group-{number}" for number in range(300)] + ["dev"])) == "OK"
 
@@ -204,7 +244,9 @@ def test_several_issuers_and_algorithms_work_beside_passwords(make_cluster, key,
     claims = {"name_claim": "email", "groups_claim": "https://a.invalid/access.roles"}
     cluster = make_cluster(1, start=False)
     lines = [
-        *static_section(tmp_path, *others, issuer=second, algorithms=algorithms, group_roles=["dev=b"], **claims),
+        *static_section(
+            tmp_path, *others, issuer=second, algorithms=algorithms, group_roles=["dev=b"], **claims
+        ),
         *cluster.one.auth_section(),
         *static_section(tmp_path, key),
     ]
@@ -222,13 +264,18 @@ def test_several_issuers_and_algorithms_work_beside_passwords(make_cluster, key,
     assert put(node, key.issue(second, **nested), b"b") == INVALID
     assert "not verified" in put(node, others[1].issue(second, email_verified=False, **nested), b"b")
     assert "authentication failed" in outcome(log_in, node, "bob", "wrong")
+    assert "authentication failed" in outcome(log_in, node, "sso", key.issue("https://third.invalid"))
+    wait_until("the reason of auth-oidc", lambda: "https://third.invalid" in node.log())
 
 
+@pytest.mark.slow
 def test_streams_and_sessions_end_when_the_token_expires(make_cluster, key, tmp_path):
     node = enable_auth(make_cluster(1, observers=static_section(tmp_path, key)).one)
     lasting = key.issue(STATIC)
     metadata = [("token", lasting)]
-    leases = [node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=600), metadata=metadata).ID for _ in range(2)]
+    leases = [
+        node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=600), metadata=metadata).ID for _ in range(2)
+    ]
     assert post(node, "/v3/lock/lock", {"name": to_base64("a/lock"), "lease": leases[0]}, lasting)[0] == 200
     create = [rpc.WatchRequest(create_request={"key": b"a1"})]
     unaffected = node.client.Watch.Watch(iter(create), metadata=metadata)
@@ -237,12 +284,18 @@ def test_streams_and_sessions_end_when_the_token_expires(make_cluster, key, tmp_
     session = log_in(node, "ada", token)
     watches = [node.client.Watch.Watch(iter(create), metadata=[("token", each)]) for each in (token, session)]
     assert all(next(watch).created for watch in watches)
+    websocket = open_websocket_watch(node, token)
 
     status, error = post(node, "/v3/lock/lock", {"name": to_base64("a/lock"), "lease": leases[1]}, token)
 
     assert status == 401 and "expired" in error["message"]
     # A client that has logged in gets etcd's exact text, on which it logs in again.
-    assert [outcome(next, watch) for watch in watches] == [f"{INVALID}: expired: the token has expired", INVALID]
+    assert [outcome(next, watch) for watch in watches] == [
+        f"{INVALID}: expired: the token has expired",
+        INVALID,
+    ]
+    with websocket:
+        read_until(websocket, b"the token has expired")
     assert put(node, session) == INVALID and "expired" in put(node, token)
     queue = rpc.RangeRequest(key=b"a/lock/", range_end=prefix_end(b"a/lock/"))
     assert [pair.lease for pair in node.client.KV.Range(queue, metadata=metadata).kvs] == leases[:1]
@@ -297,7 +350,9 @@ def test_discovery_checks_the_ca_the_bearer_token_and_the_document(make_cluster,
     token_file.write_text("bearer-of-yesterday\n")
     with oidc.Issuer(key, tls=context) as issuer, oidc.Issuer(key) as plain:
         issuer.bearer_token, correct = "bearer-of-today", issuer.discovery
-        section = oidc.make_section(issuer.url, ca_file=ca_file, bearer_token_file=token_file, retry_interval="100ms")
+        section = oidc.make_section(
+            issuer.url, ca_file=ca_file, bearer_token_file=token_file, retry_interval="100ms"
+        )
         node = enable_auth(make_cluster(1, observers=section).one)
         token = key.issue(issuer.url)
 
@@ -322,6 +377,7 @@ def test_discovery_checks_the_ca_the_bearer_token_and_the_document(make_cluster,
         assert not plain.requests and "bearer-of" not in node.log()
 
 
+@pytest.mark.slow
 def test_external_identities_are_refused_until_the_upgrade_is_finalized(make_cluster, key, tmp_path):
     """An initial member that has not started keeps the cluster at version 1."""
     cluster = make_cluster(3, start=False, observers=static_section(tmp_path, key))
@@ -332,7 +388,10 @@ def test_external_identities_are_refused_until_the_upgrade_is_finalized(make_clu
     create = [rpc.WatchRequest(create_request={"key": b"a1"})]
 
     assert "external-roles needs cluster version 3" in put(a, token)
-    assert "cluster finalize" in next(a.client.Watch.Watch(iter(create), metadata=[("token", token)])).cancel_reason
+    assert (
+        "cluster finalize"
+        in next(a.client.Watch.Watch(iter(create), metadata=[("token", token)])).cancel_reason
+    )
 
     c.start().wait_ready()
     run_ctl(a.client_url, "cluster", "finalize")
@@ -363,3 +422,14 @@ def test_settings_that_cannot_be_enforced_are_configuration_errors(make_cluster,
         command = [paths.KEYWAYD, "--check-config", "--config", tmp_path / "keyway.toml"]
         done = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
         assert done.returncode != 0 and error in done.stderr, done.stderr
+
+
+@pytest.mark.slow
+def test_the_plugin_includes_only_the_installed_sdk():
+    sources = sorted((paths.ROOT / "plugins" / "auth-oidc").glob("*.cc"))
+    command = ["c++", "-std=c++20", "-M", f"-I{paths.BUILD / 'include'}", *sources]
+
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+
+    assert done.returncode == 0, done.stderr
+    assert "keyway/jwt/key_set.hpp" in done.stdout and "keyway/http/client.hpp" in done.stdout
