@@ -330,8 +330,8 @@ class Checker {
     config_.request_bytes_max = number("limits", "request_bytes_max");
     config_.txn_ops_max = number("limits", "txn_ops_max");
     config_.quota_bytes = number("limits", "quota_bytes");
-    config_.history_kept_ms = number("compaction", "history_kept");
-    config_.revisions_kept = number("compaction", "revisions_kept");
+    config_.compaction.history_kept_ms = number("compaction", "history_kept");
+    config_.compaction.revisions_kept = number("compaction", "revisions_kept");
     config_.policy.promote_after_ms = number("autopilot", "promote_after");
     config_.policy.remove_after_ms = number("autopilot", "remove_after");
     config_.cache_bytes = number("cache", "bytes");
@@ -465,7 +465,7 @@ class Checker {
                std::to_string(config_.heartbeat_ms) + "ms), got " + std::to_string(config_.election_ms) +
                "ms");
     }
-    if (config_.history_kept_ms != 0 && config_.revisions_kept != 0) {
+    if (config_.compaction.history_kept_ms != 0 && config_.compaction.revisions_kept != 0) {
       Fail(PlaceOf("compaction", "revisions_kept"),
            "compaction.revisions_kept: expected 0, because history_kept is set; set only one of the two");
     }

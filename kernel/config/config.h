@@ -99,7 +99,9 @@ struct Config {
   uint64_t request_bytes_max = 0;
   uint64_t txn_ops_max = 0;
   uint64_t quota_bytes = 0;                            // 0: no quota.
-  uint64_t history_kept_ms = 0, revisions_kept = 0;    // By compactions of its own; 0: there are none.
+  struct {
+    uint64_t history_kept_ms = 0, revisions_kept = 0;  // By compactions of its own; 0: there are none.
+  } compaction;
   struct {
     uint64_t promote_after_ms = 0, remove_after_ms = 0;  // By the leader itself; 0: never.
     StartConfig start;

@@ -131,8 +131,8 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core.txn_ops_max = config.txn_ops_max;
   core.cache_bytes = config.cache_bytes;
   core.quota_bytes = config.quota_bytes;
-  core.history_kept_ms = config.history_kept_ms;
-  core.revisions_kept = config.revisions_kept;
+  core.history_kept_ms = config.compaction.history_kept_ms;
+  core.revisions_kept = config.compaction.revisions_kept;
   core.policy.promote_after_ms = config.policy.promote_after_ms;
   if (start.is_auto && core.policy.promote_after_ms == 0) core.policy.promote_after_ms = config.election_ms;
   core.policy.remove_after_ms = config.policy.remove_after_ms;

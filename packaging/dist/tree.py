@@ -51,7 +51,7 @@ def find_plugin(spec, plugin, home):
     return file, manifest
 
 
-def check_plugin(plugin, file, manifest, checks):
+def check_plugin(plugin, file, manifest, checks, engines):
     """The verdict for the lock."""
     options = [word for option in plugin.options for word in ("--option", option)]
     command = [PREFIX / "bin/keywayctl", "plugin", "check", file, *options]
@@ -65,6 +65,12 @@ def check_plugin(plugin, file, manifest, checks):
     # What is random is the same each time, so that a build can be repeated.
     command = [PREFIX / "bin/keywayctl", "plugin", "test", file, "--json", "--seed=1",
                f"--time-limit={checks.time_limit}", *options]  # fmt: skip
+    if "keyway.inner/1" in manifest["needs"]:  # A wrapper is tested around an engine of this distribution.
+        for inner, inner_file, inner_manifest in engines:
+            if set(inner_manifest["provides"]) & set(manifest["provides"]):
+                command += [f"--inner={pathlib.Path(inner_file).absolute()}"]
+                command += [f"--inner-option={option}" for option in inner.options]
+                break
     if checks.conformance == "quick":
         command += [f"--only={pattern}" for pattern in QUICK]
     done = subprocess.run([str(word) for word in command], capture_output=True, text=True)
@@ -115,9 +121,10 @@ def compose(spec, root):
         inner = [plugin.id for plugin in spec.plugins if not plugin.file]
         home = static.compile_parts(source, spec.dist.programs, inner)
     plugins, originals, archives = [], [], {}
-    for plugin in spec.plugins:
-        file, manifest = find_plugin(spec, plugin, home)
-        verdict = check_plugin(plugin, file, manifest, spec.checks)
+    found = [(plugin, *find_plugin(spec, plugin, home)) for plugin in spec.plugins]
+    engines = [one for one in found if "keyway.inner/1" not in one[2]["needs"]]
+    for plugin, file, manifest in found:
+        verdict = check_plugin(plugin, file, manifest, spec.checks, engines)
         keys = ("id", "version", "abi", "license", "stability", "provides", "needs")
         plugins.append({key: manifest[key] for key in keys} | {"verdict": verdict})
         if plugin.id not in inner:

@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Whether a distribution works: a node of its own with a put, a get and a watch."""
 
+import contextlib
 import pathlib
 import re
+import secrets
 import socket
 import subprocess
 import tempfile
@@ -14,20 +16,50 @@ from spec import Refused
 LIMIT_S = 30
 
 
+def with_trial_key(text, folder):
+    """Returns the configuration with a throwaway master key, because the real one does not belong on a build machine."""
+    try:
+        encryption = tomllib.loads(text).get("encryption")
+    except ValueError:
+        return text  # keywayd reports the error.
+    if not isinstance(encryption, dict):
+        return text
+    key = pathlib.Path(folder) / "trial.key"
+    key.write_text(secrets.token_hex(32))
+    string = r"""(?:"(?:[^"\\\n]|\\.)*"|'[^'\n]*')"""
+    setting = rf"\bkey_(?:file|command)\s*=\s*(?:{string}|\[(?:{string}|#.*\n|[\s,])*\])"
+    wanted = {name: value for name, value in encryption.items() if name not in ("key_file", "key_command")}
+    # Other sections have a key_file too. The right match is the one whose replacement changes [encryption].
+    for found in re.finditer(setting, text):
+        changed = f'{text[: found.start()]}key_file = "{key}"{text[found.end() :]}'
+        with contextlib.suppress(ValueError):
+            if tomllib.loads(changed).get("encryption") == wanted | {"key_file": str(key)}:
+                return changed
+    return text
+
+
 def check_config(root, config):
     """The configuration with all defaults, as the plugins of the distribution see it."""
-    command = [root.absolute() / "bin/keywayd", "--check-config", "--config", pathlib.Path(config).absolute()]
-    with tempfile.TemporaryDirectory() as elsewhere:
+    original = pathlib.Path(config).absolute()
+    with tempfile.TemporaryDirectory() as elsewhere, tempfile.TemporaryDirectory() as folder:
+        checked = pathlib.Path(folder) / original.name
+        text = original.read_bytes().decode(errors="surrogateescape")
+        checked.write_bytes(with_trial_key(text, folder).encode(errors="surrogateescape"))
+        command = [root.absolute() / "bin/keywayd", "--check-config", "--config", checked]
         done = subprocess.run(command, capture_output=True, text=True, cwd=elsewhere)
     if done.returncode != 0:
-        faults = done.stderr.replace(f"{root.resolve()}/", "").replace(f"{root}/", "")
+        faults = done.stderr.replace(str(checked), str(original))
+        faults = faults.replace(f"{root.resolve()}/", "").replace(f"{root}/", "")
         raise Refused(
             "the configuration does not fit the plugins: correct it, or add a [[plugin]] for each missing plugin\n"
             + faults.rstrip()
         )
     effective = tomllib.loads(done.stdout)
     for name, value in effective.items():
-        for section in value if isinstance(value, list) else [value]:
+        sections = list(value) if isinstance(value, list) else [value]
+        for section in sections:
+            if isinstance(section, dict) and "wrapper" in section:
+                sections.append(section["wrapper"])
             plugin = section.get("plugin", "") if isinstance(section, dict) else ""
             if "/" in plugin:
                 raise Refused(
@@ -57,7 +89,7 @@ def run(root, config):
     with tempfile.TemporaryDirectory() as folder:
         trial = f"{folder}/keyway.toml"
         with open(trial, "w") as file:
-            file.write(on_free_ports(config.read_text()))
+            file.write(with_trial_key(on_free_ports(config.read_text()), folder))
         endpoint = check_config(root, trial)["api"][0]["listen"][0]
         command = [root.absolute() / "bin/keywayd", "--config", trial, "--data-dir", f"{folder}/data"]
         node = subprocess.Popen(command, cwd=folder, stderr=subprocess.PIPE, text=True)

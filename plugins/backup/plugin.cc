@@ -22,11 +22,13 @@
 #include <utility>
 #include <vector>
 
+#include "backup/encrypted_file.h"
 #include "backup/increment.h"
 #include "backup/place.h"
 #include "keyway/directory.hpp"
 #include "keyway/entry.hpp"
 #include "keyway/kernel.h"
+#include "keyway/keys.h"
 #include "schedule.h"
 #include "snapshot_file.h"
 
@@ -79,6 +81,7 @@ class BackupPlugin {
   std::string TakeIfDue();
   std::string Take(const Schedule& schedule, BackupName* taken);
   std::string MeasureNext(const Schedule& schedule, SnapshotFile* file, bool* is_increment);
+  std::string CheckSameKey(const BackupName& base);
   std::string CheckRoom(uint64_t bytes) const;
   std::string DeleteExpired(const BackupName& taken);
 
@@ -92,6 +95,7 @@ class BackupPlugin {
   Clock clock_;
   Gauge last_success_, last_failure_, last_bytes_;
   const kw_node_state* state_ = nullptr;
+  const kw_keys* maybe_keys_ = nullptr;  // Backups are encrypted if the host grants keys.
   int stop_ = -1;  // Readable when it ends.
   std::thread thread_;
 
@@ -151,6 +155,7 @@ int32_t BackupPlugin::Start(kw_error* error) {
                         "Time of this member's last failed backup.");
   last_bytes_ = Gauge(host_, "keyway_backup_bytes", "Size of this member's last backup.");
   state_ = HostService<kw_kernel>(host_, KW_KERNEL)->state(host_);
+  maybe_keys_ = HostService<kw_keys>(host_, KW_KEYS);
   stop_ = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
   if (stop_ < 0)
     return Fail(error, KW_RESOURCE_EXHAUSTED, "eventfd: ", std::string_view(std::strerror(errno)));
@@ -174,7 +179,10 @@ void BackupPlugin::Stop() {
 void BackupPlugin::Run() {
   pthread_setname_np(pthread_self(), "kw-backup");
   (void)::setpriority(PRIO_PROCESS, 0, 10);  // Of this thread alone: what clients need goes first.
+  bool may_have_old_part = true;
   for (pollfd stop = {stop_, POLLIN, 0}; ::poll(&stop, 1, kLookMs) == 0;) {
+    // A part that a crash has left may be in clear text, and this member may never lead again.
+    if (Read(state_->serving) != 0 && std::exchange(may_have_old_part, false)) ::unlink(PartPath().c_str());
     if (!IsMyTurn()) {
       next_look_s_ = 0;  // Another one takes them meanwhile.
       continue;
@@ -251,6 +259,7 @@ std::string BackupPlugin::MeasureNext(const Schedule& schedule, SnapshotFile* fi
   if (!maybe_base) return file->Measure(std::nullopt);
   SnapshotFile::Base base = {.end = maybe_base->revision};
   std::string error = place_->ReadEnd(maybe_base->ToText(), kBackupDigestBytes, &base.digest);
+  if (error.empty()) error = CheckSameKey(*maybe_base);
   if (error.empty()) {
     error = file->Measure(std::move(base));
     if (!error.empty() || file->follows_base()) return error;
@@ -259,6 +268,19 @@ std::string BackupPlugin::MeasureNext(const Schedule& schedule, SnapshotFile* fi
   log_.Info("backup_is_full", {{"not_after", maybe_base->ToText()}, {"reason", error}});
   *is_increment = false;
   return file->Measure(std::nullopt);
+}
+
+// A full backup and its incremental backups share one master key, so that this key alone restores them.
+std::string BackupPlugin::CheckSameKey(const BackupName& base) {
+  std::string head;
+  if (std::string error = place_->ReadBegin(base.ToText(), kEncryptedBackupHeadBytes, &head);
+      !error.empty()) {
+    return error;
+  }
+  const std::string current = maybe_keys_ == nullptr ? "" : cipher::CurrentKeyId(*maybe_keys_);
+  return MasterKeyOfBackup(head) == current
+             ? ""
+             : "encryption was turned on or off, or the master key has changed";
 }
 
 std::string BackupPlugin::CheckRoom(uint64_t bytes) const {
@@ -282,7 +304,7 @@ std::string BackupPlugin::Take(const Schedule& schedule, BackupName* taken) {
   if (!error.empty()) return error;
   name.revision = file.revision();
   const std::string path = PartPath();
-  error = file.Write(path);
+  error = file.Write(path, maybe_keys_);
   if (error.empty()) error = place_->Take(path, name.ToText());
   if (!error.empty()) {
     ::unlink(path.c_str());
@@ -293,6 +315,7 @@ std::string BackupPlugin::Take(const Schedule& schedule, BackupName* taken) {
                              {"name", name.ToText()},
                              {"revision", name.revision},
                              {"bytes", file.bytes()},
+                             {"encrypted", maybe_keys_ != nullptr},
                              {"elapsed_ms", (clock_.MonoNs() - begun_ns) / 1'000'000}});
   return "";
 }
@@ -324,7 +347,7 @@ const void* BackupPlugin::Get(std::string_view interface_id) {
 }
 
 constexpr const char* kProvides[] = {KW_BACKUP, nullptr};
-constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, KW_KERNEL, nullptr};
+constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, KW_KERNEL, KW_KEYS, nullptr};
 constexpr kw_config_field kFields[] = {
     {"to", "string", nullptr, "Destination of the backups: a directory, or s3://BUCKET/FOLDER."},
     {"every", "duration(1000..31536000000)", "6h",

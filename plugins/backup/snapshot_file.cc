@@ -14,6 +14,7 @@
 #include <utility>
 
 #include "backup/digest.h"
+#include "backup/encrypted_file.h"
 #include "keyway/error.hpp"
 #include "keyway/log.hpp"
 #include "keyway/slice.hpp"
@@ -61,6 +62,9 @@ class SnapshotFile::Output {
   Output(const Output&) = delete;
   Output& operator=(const Output&) = delete;
 
+  // Call it before the first Put().
+  void Encrypt(const kw_keys& keys, std::string_view base_id) { encryptor_.emplace(keys, base_id); }
+
   // Each returns an error text.
   // A new file: who has made or opened an old one would read the backup.
   std::string Open() {
@@ -69,15 +73,19 @@ class SnapshotFile::Output {
   }
   std::string Put(std::string_view bytes) {
     digest_.Add(bytes);
-    return Write(bytes);
+    return WritePlain(bytes);
   }
   std::string End() {
-    std::string error = Write(digest_.End());
+    std::string error = WritePlain(digest_.End());
+    if (error.empty() && encryptor_) error = Write(encryptor_->Finish());
     return !error.empty() || ::fsync(file_) == 0 ? error : Why();
   }
 
  private:
   std::string Why() const { return path_ + ": " + std::strerror(errno); }
+  std::string WritePlain(std::string_view bytes) {
+    return encryptor_ ? Write(encryptor_->Add(bytes)) : Write(bytes);
+  }
   std::string Write(std::string_view bytes) {
     while (!bytes.empty()) {
       const ssize_t count = ::write(file_, bytes.data(), bytes.size());
@@ -91,6 +99,7 @@ class SnapshotFile::Output {
   const std::string path_;
   int file_ = -1;
   BackupDigest digest_;
+  std::optional<BackupEncryptor> encryptor_;
 };
 
 SnapshotFile::SnapshotFile(const kw_host* host, int stop)
@@ -159,8 +168,9 @@ std::string SnapshotFile::Measure(std::optional<Base> base) {
   return ReadAll(&file, nullptr);
 }
 
-std::string SnapshotFile::Write(const std::string& path) {
+std::string SnapshotFile::Write(const std::string& path, const kw_keys* maybe_keys) {
   Output output(path);
+  if (maybe_keys != nullptr) output.Encrypt(*maybe_keys, base_ ? base_->digest : "");
   std::string error = output.Open();
   if (error.empty() && base_) error = output.Put(IncrementHead(base_->digest, base_->end));
   if (error.empty()) error = Ask(maybe_chunk_->snapshot->id, KW_SNAPSHOT_FROM_START);

@@ -11,6 +11,7 @@
 
 #include "keyway/etcd_file.hpp"
 #include "keyway/kernel.h"
+#include "keyway/keys.h"
 
 namespace keyway::backup {
 
@@ -32,8 +33,9 @@ class SnapshotFile {
   std::string Measure(std::optional<Base> base);
   // Whether all that came since the base is still there; else an increment would have a gap.
   bool follows_base() const { return !base_ || (compact_revision_ <= base_->end && revision_ >= base_->end); }
-  // After Measure(): writes it, durably. Nothing is at `path` yet. Returns an error text.
-  std::string Write(const std::string& path);
+  // After Measure(): writes it, durably. Nothing is at `path` yet. The file is encrypted if there are
+  // `maybe_keys`. Returns an error text.
+  std::string Write(const std::string& path, const kw_keys* maybe_keys);
 
   int64_t revision() const { return revision_; }
   uint64_t bytes() const { return layout_.bytes(); }

@@ -178,7 +178,7 @@ int32_t Directory::ApplyFlags(kw_error* error) {
   if (wants_clear) return data_key_ ? Decrypt(error) : KW_OK;
   if (!data_key_) return Encrypt(error);
   const std::string old_id = data_key_->master_key_id;
-  if (old_id == CurrentKeyId(master_keys_)) return KW_OK;
+  if (old_id == cipher::CurrentKeyId(master_keys_)) return KW_OK;
   const int32_t code = WriteKeyFile(path_, section_, master_keys_, &*data_key_, error);
   if (code == KW_OK) {
     log_.Info("master_key_rotated", {{"section", section_},

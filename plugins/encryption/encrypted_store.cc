@@ -28,8 +28,7 @@ bool OpenValue(cipher::Opener& opener, std::string_view position, kw_slice* valu
 }
 
 int32_t FailDamagedValue(uint32_t table, kw_slice key, kw_error* error) {
-  std::string hex;
-  for (const char byte : View(key).substr(0, 24)) hex += cipher::ShowKeyId({&byte, 1});
+  const std::string hex = cipher::ToHex(View(key).substr(0, 24));
   return Fail(error, KW_DATA_LOSS, "the encrypted value of table ", table, ", key 0x", hex,
               " is damaged: it fails authentication");
 }

@@ -31,10 +31,6 @@ int32_t ReadBytes(const std::string& path, std::string* out, kw_error* error) {
 
 }  // namespace
 
-std::string CurrentKeyId(const kw_keys& master_keys) {
-  return cipher::ShowKeyId(cipher::KeyIdOf(cipher::MasterKeyAt(master_keys, 0)));
-}
-
 int32_t ReadKeyFile(const std::string& dir, std::string_view section, const kw_keys& master_keys,
                     DataKey* out, kw_error* error) {
   const std::string path = dir + "/" KW_ENCRYPTED_KEY_FILE;
@@ -61,7 +57,7 @@ int32_t ReadKeyFile(const std::string& dir, std::string_view section, const kw_k
     case cipher::Unwrapped::kUnknownMasterKey:
       return FailDetail(error, KW_FAILED_PRECONDITION, KW_DETAIL_BAD_CONFIG,
                         "wrong master key: the data needs key ", out->master_key_id,
-                        ", and the current key is ", CurrentKeyId(master_keys),
+                        ", and the current key is ", cipher::CurrentKeyId(master_keys),
                         ". Nothing was changed. Add the needed key to the master keys of ", dir);
     case cipher::Unwrapped::kNotAuthentic:
       break;
@@ -77,7 +73,7 @@ int32_t WriteKeyFile(const std::string& dir, std::string_view section, const kw_
   bytes += cipher::WrapKey(master_keys, section, data_key->key);
   bytes += cipher::HashSha256(bytes);
   if (!ReplaceFile(path, bytes)) return FailErrno(error, path, "write", errno);
-  data_key->master_key_id = CurrentKeyId(master_keys);
+  data_key->master_key_id = cipher::CurrentKeyId(master_keys);
   return KW_OK;
 }
 

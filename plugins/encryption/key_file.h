@@ -30,7 +30,4 @@ int32_t ReadKeyFile(const std::string& dir, std::string_view section, const kw_k
 int32_t WriteKeyFile(const std::string& dir, std::string_view section, const kw_keys& master_keys,
                      DataKey* data_key, kw_error* error);
 
-// Returns the ID of the current master key in hexadecimal.
-std::string CurrentKeyId(const kw_keys& master_keys);
-
 }  // namespace keyway::encryption

@@ -10,4 +10,6 @@ target_include_directories(keyway_backup PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/.. $
 target_link_libraries(keyway_backup PUBLIC keyway_options keyway_sdk ${CMAKE_DL_LIBS} OpenSSL::Crypto
   PRIVATE EXPAT::EXPAT nlohmann_json::nlohmann_json)
 
-keyway_test(NAME backup_test SOURCES backup_test.cc s3/s3_test.cc LIBS keyway_backup GTest::gmock)
+target_sources(keyway_backup PRIVATE encrypted_file.cc)
+
+keyway_test(NAME backup_test SOURCES backup_test.cc encrypted_file_test.cc s3/s3_test.cc LIBS keyway_backup GTest::gmock)

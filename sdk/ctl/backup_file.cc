@@ -17,10 +17,12 @@
 #include <unordered_set>
 #include <utility>
 
+#include "backup/encrypted_file.h"
 #include "backup/increment.h"
 #include "keyway/crc32c.h"
 #include "keyway/etcd_file.hpp"
 #include "keyway/formats.h"
+#include "master_keys.h"
 
 namespace keyway::ctl {
 namespace {
@@ -32,6 +34,7 @@ constexpr std::string_view kIncrementPrefix = "keyway increment ";
 constexpr std::pair<uint64_t, uint64_t> kEtcdStorageVersionMax = {3, 8};
 static_assert(EtcdFile::kFormat == kBackupFormat);
 static_assert(kIncrementMark == "keyway increment 1\n" && kIncrementalBackupFormat == 1);
+static_assert(kEncryptedBackupMark == "keyway encrypted backup 1\n" && kEncryptedBackupFormat == 1);
 
 // Returns the decimal number at the start of `text`, or 0.
 uint64_t ParseVersionNumber(std::string_view text) {
@@ -117,7 +120,7 @@ std::string Sha256(std::string_view bytes) {
 }
 
 BackupFile::~BackupFile() {
-  if (!bytes_.empty()) ::munmap(const_cast<char*>(bytes_.data()), bytes_.size());
+  if (mapped_bytes_ != 0) ::munmap(const_cast<char*>(bytes_.data()), mapped_bytes_);
 }
 
 std::string BackupFile::Map(const std::string& path) {
@@ -137,6 +140,7 @@ std::string BackupFile::Map(const std::string& path) {
     void* const bytes = ::mmap(nullptr, size, PROT_READ, MAP_PRIVATE, file, 0);
     if (bytes == MAP_FAILED) error = path_ + ": " + std::strerror(errno);
     if (error.empty()) bytes_ = {static_cast<const char*>(bytes), size};
+    mapped_bytes_ = bytes_.size();
   }
   ::close(file);
   return error;
@@ -156,14 +160,42 @@ std::string BackupFile::TakeChecksum(Checksum checksum) {
          "`keywayctl import`";
 }
 
+// The plain text stays in memory, so that it never reaches a file. The ID remains that of the encrypted file.
+std::string BackupFile::Decrypt() {
+  master_key_id_ = MasterKeyOfBackup(bytes_);
+  if (master_key_id_.empty()) return path_ + " is damaged: the header of its encryption is invalid";
+  const kw_keys* keys = nullptr;
+  if (std::string error = GetMasterKeys(&keys); !error.empty()) return error;
+  if (keys == nullptr) return ExplainMissingKey(path_) + " with master key " + master_key_id_;
+  void* const memory =
+      ::mmap(nullptr, mapped_bytes_, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+  if (memory == MAP_FAILED) {
+    return path_ + " needs " + std::to_string(mapped_bytes_ >> 20) +
+           " MiB of memory to be decrypted: " + std::strerror(errno);
+  }
+  size_t size = 0;
+  const std::string error = DecryptBackup(bytes_, *keys, static_cast<char*>(memory), &size);
+  ::munmap(const_cast<char*>(bytes_.data()), mapped_bytes_);
+  bytes_ = {static_cast<const char*>(memory), error.empty() ? size : 0};
+  content_ = bytes_.substr(0, bytes_.size() - std::min(bytes_.size(), kBackupDigestBytes));
+  return error.empty() ? "" : path_ + " " + error;
+}
+
 std::string BackupFile::Open(const std::string& path, Checksum checksum, const std::string& name) {
   path_ = name.empty() ? path : name;
   std::string error = Map(path);
+  const bool is_encrypted = bytes_.starts_with(kEncryptedBackupPrefix);
+  if (is_encrypted) {
+    const uint64_t format = ParseVersionNumber(bytes_.substr(kEncryptedBackupPrefix.size()));
+    error = CheckFormatNumber(path_, "encrypted backup", format, kEncryptedBackupFormat);
+    if (error.empty()) error = TakeChecksum(checksum);
+    if (error.empty()) error = Decrypt();
+  }
   if (error.empty() && bytes_.starts_with(kIncrementPrefix)) {
     const uint64_t format = ParseVersionNumber(bytes_.substr(kIncrementPrefix.size()));
     error = CheckFormatNumber(path_, "incremental backup", format, kIncrementalBackupFormat);
   }
-  if (error.empty()) error = TakeChecksum(checksum);
+  if (error.empty() && !is_encrypted) error = TakeChecksum(checksum);
   if (!error.empty()) return error;
   if (content_.starts_with(kIncrementMark) && content_.size() > kIncrementHeadBytes) {
     base_id_ = content_.substr(kIncrementMark.size(), kBackupDigestBytes);
@@ -292,7 +324,8 @@ bool IsBackupHead(std::string_view head) {
   uint32_t magic = 0;
   if (head.size() < bbolt::kHeadBytes + sizeof magic) return false;
   std::memcpy(&magic, head.data() + bbolt::kHeadBytes, sizeof magic);
-  return magic == bbolt::kMagic || head.starts_with(kIncrementMark);
+  return magic == bbolt::kMagic || head.starts_with(kIncrementMark) ||
+         head.starts_with(kEncryptedBackupPrefix.substr(0, bbolt::kHeadBytes + sizeof magic));
 }
 
 std::string CheckFollows(const BackupFile& increment, const BackupFile& base) {

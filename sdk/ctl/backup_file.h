@@ -48,6 +48,10 @@ class BackupFile {
 
   const std::string& path() const { return path_; }
   const std::string& id() const { return id_; }  // SHA-256 of all but the checksum.
+  // The ID of the master key in hexadecimal, or "" if the file is not encrypted.
+  const std::string& master_key_id() const { return master_key_id_; }
+  // The whole file as it would be without encryption.
+  std::string_view plain_bytes() const { return bytes_; }
   const BackupSummary& summary() const { return summary_; }
   bool is_increment() const { return !base_id_.empty(); }
   const std::string& base_id() const { return base_id_; }
@@ -67,13 +71,15 @@ class BackupFile {
  private:
   std::string Map(const std::string& path);
   std::string TakeChecksum(Checksum checksum);
+  std::string Decrypt();
   std::string CheckFormat() const;
   std::string Summarize();
 
   std::string path_;
-  std::string_view bytes_;  // Mapped.
+  std::string_view bytes_;  // Mapped. The plain text of an encrypted file is in anonymous memory.
+  size_t mapped_bytes_ = 0;
   std::string_view content_;
-  std::string id_, base_id_;
+  std::string id_, base_id_, master_key_id_;
   int64_t base_end_ = 0;
   bbolt::Reader database_;
   BackupSummary summary_;

@@ -52,9 +52,11 @@ struct Link {
 
 std::string ReadLink(BackupPlace* place, const std::string& name, Link* out) {
   std::string head;
-  std::string error = place->ReadBegin(name, kIncrementMark.size() + kBackupDigestBytes, &head);
-  if (!error.empty() || !head.starts_with(kIncrementMark)) return error;
-  out->base_id = head.substr(kIncrementMark.size());
+  std::string error = place->ReadBegin(name, kEncryptedBackupHeadBytes, &head);
+  if (!error.empty()) return error;
+  out->base_id = head.starts_with(kIncrementMark) ? head.substr(kIncrementMark.size(), kBackupDigestBytes)
+                                                  : BaseOfEncryptedBackup(head);
+  if (out->base_id.empty()) return "";
   return place->ReadEnd(name, kBackupDigestBytes, &out->id);
 }
 
@@ -134,7 +136,8 @@ std::string BackupOutput::Keep() {
 }
 
 bool BackupOutput::TakeUp(int64_t age_s) {
-  if (is_stdout() || ParseS3Url(file_)) return false;
+  // The part of an earlier run is either in clear text, or encrypted with a data key that this run does not have.
+  if (is_stdout() || ParseS3Url(file_) || maybe_keys_ != nullptr) return false;
   leaves_part_ = true;
   const fs::path file = file_;
   const std::string begin = file.filename().string() + ".";

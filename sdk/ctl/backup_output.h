@@ -14,10 +14,12 @@
 #include <cerrno>
 #include <csignal>
 #include <cstring>
+#include <optional>
 #include <random>
 #include <string>
 #include <string_view>
 
+#include "backup/encrypted_file.h"
 #include "context.h"
 #include "remote_backup.h"
 
@@ -50,6 +52,12 @@ class BackupOutput {
   // Of the part, and of nothing else.
   uint64_t name() const { return name_; }
 
+  // Encrypts all that is written. `keys` outlive this object. `base_id` is empty for a full backup. Call it before Open().
+  void Encrypt(const kw_keys& keys, const std::string& base_id) {
+    maybe_keys_ = &keys;
+    base_id_ = base_id;
+  }
+
   // Each returns an error text.
 
   // Whether nothing is lost that is no backup. To be asked before all work.
@@ -65,6 +73,7 @@ class BackupOutput {
     if (is_stdout() && has_begun_)
       return "the download must restart, but stdout already has a part of it: discard the output and try "
              "again";
+    if (maybe_keys_ != nullptr) encryptor_.emplace(*maybe_keys_, base_id_);
     if (is_stdout()) descriptor_ = 1;
     if (descriptor_ > 2) {
       return ::ftruncate(descriptor_, 0) == 0 && ::lseek(descriptor_, 0, SEEK_SET) == 0 ? "" : Why(part_);
@@ -84,6 +93,17 @@ class BackupOutput {
     return "";
   }
   std::string Write(std::string_view bytes) {
+    return encryptor_ ? WriteToFile(encryptor_->Add(bytes)) : WriteToFile(bytes);
+  }
+  // Ends the file, and makes it durable.
+  std::string Flush() {
+    if (std::string error = encryptor_ ? WriteToFile(encryptor_->Finish()) : ""; !error.empty()) return error;
+    return is_stdout() || ::fsync(descriptor_) == 0 ? "" : Why(part_);
+  }
+  std::string Keep();
+
+ private:
+  std::string WriteToFile(std::string_view bytes) {
     has_begun_ = true;
     while (!bytes.empty()) {
       const ssize_t written = ::write(descriptor_, bytes.data(), bytes.size());
@@ -92,10 +112,6 @@ class BackupOutput {
     }
     return "";
   }
-  std::string Flush() { return is_stdout() || ::fsync(descriptor_) == 0 ? "" : Why(part_); }
-  std::string Keep();
-
- private:
   static std::string Why(const std::string& path) { return path + ": " + std::strerror(errno); }
   static uint64_t NewName() {
     std::random_device random;
@@ -125,6 +141,9 @@ class BackupOutput {
   const int64_t upload_mbit_per_s_;
   std::string part_;
   TemporaryFile remote_part_;
+  const kw_keys* maybe_keys_ = nullptr;
+  std::string base_id_;
+  std::optional<BackupEncryptor> encryptor_;
   uint64_t name_ = NewName();
   int descriptor_ = -1;
   bool is_part_there_ = false, has_begun_ = false, leaves_part_ = false;

@@ -13,7 +13,9 @@
 #include <filesystem>
 
 #include "commands.h"
+#include "keyway/key_source.hpp"
 #include "keyway/owner.hpp"
+#include "master_keys.h"
 #include "member_files.h"
 #include "output.h"
 #include "rewrite.h"
@@ -34,7 +36,7 @@ uint64_t BytesOf(const fs::path& directory) {
   return bytes;
 }
 
-std::string Defrag(const fs::path& directory, const std::string& plugin) {
+std::string Defrag(const fs::path& directory, const std::string& plugin, const kw_keys* maybe_keys) {
   const std::string store = directory / "storage", work = directory / "defrag", copy = work + "/storage";
   std::string error = BecomeOwnerOf(store);
   std::error_code code;
@@ -42,8 +44,8 @@ std::string Defrag(const fs::path& directory, const std::string& plugin) {
   if (!code) fs::create_directory(work, code);
   if (code) return work + ": " + code.message();
   StoreEngine from, to;
-  if (error.empty()) error = from.Load(DefaultPluginDirectory(), plugin, {"dir=" + store});
-  if (error.empty()) error = to.Load(DefaultPluginDirectory(), plugin, {"dir=" + copy});
+  if (error.empty()) error = from.Load(DefaultPluginDirectory(), plugin, {"dir=" + store}, maybe_keys);
+  if (error.empty()) error = to.Load(DefaultPluginDirectory(), plugin, {"dir=" + copy}, maybe_keys);
   StoreSum sum;
   if (error.empty())
     error = RewriteStore(
@@ -64,6 +66,11 @@ int RunDefragOfDirectory(const std::string& name) {
   if (!error.empty())
     return Fail(kError, error + ". For a store in another location, use `keywayctl store rewrite`");
   const fs::path directory = fs::canonical(name);
+  const kw_keys* keys = nullptr;
+  if (IsEncryptedDirectory(directory / "storage")) {
+    error = GetMasterKeys(&keys);
+    if (keys == nullptr) return Fail(kError, error.empty() ? ExplainMissingKey(name) : error);
+  }
   const int lock = ::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (lock < 0 || ::flock(lock, LOCK_EX | LOCK_NB) != 0) {
     return Fail(
@@ -71,7 +78,7 @@ int RunDefragOfDirectory(const std::string& name) {
         name + ": " + (lock < 0 ? std::strerror(errno) : "another defrag is running in this directory"));
   }
   const uint64_t before = BytesOf(directory / "storage");
-  error = Defrag(directory, plugin);
+  error = Defrag(directory, plugin, keys);
   if (error.empty()) {
     PrintLine("Finished defragmenting " + name + ": the store takes " +
               ByteSize(BytesOf(directory / "storage")) + " instead of " + ByteSize(before));

@@ -5,6 +5,7 @@
 
 #include "commands.h"
 #include "endpoints.h"
+#include "master_keys.h"
 #include "member_id.h"
 #include "show.h"
 
@@ -126,13 +127,16 @@ void AddMaintenanceCommands(Command* root, const Context* context) {
              [=](const Arguments& words) { return RunAlarm(*context, true, words); });
   auto of_cluster = std::make_shared<bool>(false);
   auto directory = std::make_shared<std::string>();
-  root->Add("defrag", "Return the store's unused space to the file system",
-            [=](const Arguments&) {
-              return directory->empty() ? RunDefrag(*context, *of_cluster) : RunDefragOfDirectory(*directory);
-            })
-      ->Add("cluster", of_cluster.get(),
-            "Defragment all members of the cluster, one at a time, instead of only --endpoints.")
-      ->Add("data-dir", directory.get(), "Defragment this data directory of a stopped member.");
+  Command* const defrag =
+      root->Add("defrag", "Return the store's unused space to the file system",
+                [=](const Arguments&) {
+                  return directory->empty() ? RunDefrag(*context, *of_cluster)
+                                            : RunDefragOfDirectory(*directory);
+                })
+          ->Add("cluster", of_cluster.get(),
+                "Defragment all members of the cluster, one at a time, instead of only --endpoints.")
+          ->Add("data-dir", directory.get(), "Defragment this data directory of a stopped member.");
+  AddKeyFileFlag(defrag, "Master keys that open an encrypted --data-dir.");
   root->Add("move-leader <member ID or name>", "Transfer leadership to another member",
             [=](const Arguments& words) { return RunMoveLeader(*context, words); });
   using Request = etcdserverpb::DowngradeRequest;

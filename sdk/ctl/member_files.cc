@@ -14,7 +14,9 @@
 #include <thread>
 
 #include "json.h"
+#include "keyway/key_source.hpp"
 #include "keywayd.h"
+#include "master_keys.h"
 
 namespace keyway::ctl {
 namespace {
@@ -100,7 +102,15 @@ std::string PluginOfDirectory(const std::string& directory, std::string* plugin)
     if (entry.path().filename().string().starts_with(kLeftByRecovery)) continue;
     for (const Engine& engine : kEngines) {
       std::error_code ignored;
-      if (!fs::exists(entry.path() / engine.file, ignored)) continue;
+      // An encrypted store has the engine's files in a subdirectory, which an unfinished conversion names differently.
+      const auto is_in = [&](const char* below) {
+        return fs::exists(entry.path() / below / engine.file, ignored);
+      };
+      const bool is_encrypted = IsEncryptedDirectory(entry.path());
+      if (!is_in("") &&
+          !(is_encrypted && (is_in(KW_ENCRYPTED_DATA_DIR) || is_in("encrypting") || is_in("decrypted")))) {
+        continue;
+      }
       stores += (stores.empty() ? "" : " and ") + entry.path().filename().string();
       if (entry.path().filename() == "storage") *plugin = engine.plugin;
     }
@@ -122,7 +132,10 @@ std::string ConfigOfDirectory(const std::string& directory, std::string* out) {
   const fs::path data = fs::canonical(directory, code);
   *out = "[node]\nname = \"recovered\"\ndata_dir = " + Json(data.string()).dump() +
          "\n[cluster.members]\nrecovered = \"http://127.0.0.1:1\"\n[storage]\nplugin = \"" + plugin + "\"\n";
-  return "";
+  if (!IsEncryptedDirectory(data / "storage") && !IsEncryptedDirectory(data / "log")) return "";
+  const kw_keys* keys = nullptr;
+  if (std::string error = GetMasterKeys(&keys); !error.empty()) return error;
+  return keys == nullptr ? ExplainMissingKey(directory) : AppendEncryptionSection(out);
 }
 
 namespace {

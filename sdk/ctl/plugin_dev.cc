@@ -17,6 +17,7 @@
 
 #include "commands.h"
 #include "keyway/authenticator.h"
+#include "keyway/inner.h"
 #include "keyway/kv_store.h"
 #include "keyway/log_store.h"
 #include "keyway/observer.h"
@@ -224,7 +225,7 @@ int RunDev(const Arguments& words, const DevFlags& flags) {
   if (const std::string error = ReadManifest(library, &manifest); !error.empty()) {
     return Fail(kError, library.string() + ": " + error);
   }
-  const std::string section = SectionOf(manifest);
+  std::string section = SectionOf(manifest);
   if (section.empty()) {
     return Fail(kError, library.string() + " provides " + Joined(manifest.provides, ", ") +
                             ", and a node loads none of these interfaces");
@@ -234,6 +235,7 @@ int RunDev(const Arguments& words, const DevFlags& flags) {
   fs::path folder;
   if (const std::string error = MakeScratchDirectory("keyway-dev-", &folder); !error.empty())
     return Fail(kError, error);
+  if (std::ranges::count(manifest.needs, KW_INNER) != 0) section.insert(section.size() - 1, ".wrapper");
   return DevNodes(folder, flags).Run(section + "\nplugin = " + QuoteForToml(fs::absolute(library)) + "\n");
 }
 

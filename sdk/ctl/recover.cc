@@ -15,6 +15,7 @@
 #include "json.h"
 #include "keyway/owner.hpp"
 #include "keywayd.h"
+#include "master_keys.h"
 #include "member_files.h"
 #include "output.h"
 #include "recovery_report.h"
@@ -231,23 +232,28 @@ int RunRecover(const Context& context, const RecoverFlags& flags) {
 
 void AddRecoverCommand(Command* member, const Context* context) {
   auto flags = std::make_shared<RecoverFlags>();
-  member
-      ->Add("recover", "Create a new cluster from one stopped member, after the majority is lost",
-            [=](const Arguments&) { return RunRecover(*context, *flags); })
-      ->Add("data-dir", &flags->data_directories,
-            "The member's data directory. Repeat it with --dry-run to find the member with the newest data.")
-      ->Add("config", &flags->config_file,
-            "The member's configuration file. Use it instead of --data-dir if [storage] or [log] sets dir or "
-            "a custom plugin.")
-      ->Add("peer-urls", &flags->peer_urls,
-            "The member's new peer URLs, separated by commas. By default it keeps its URLs.")
-      ->Add("dry-run", &flags->is_dry_run, "Report what would be kept and lost, and change nothing.")
-      ->Add("yes", &flags->yes, "Do not ask for confirmation.")
-      ->Add("force", &flags->is_forced,
-            "Recover even if other members are serving or this one is fenced. Writes that only they hold are "
-            "lost.")
-      ->Add("accept-data-loss", &flags->accepts_loss,
-            "Recover even if most or all of this member's data is unreadable. That data is lost.");
+  Command* const recover =
+      member
+          ->Add("recover", "Create a new cluster from one stopped member, after the majority is lost",
+                [=](const Arguments&) { return RunRecover(*context, *flags); })
+          ->Add("data-dir", &flags->data_directories,
+                "The member's data directory. Repeat it with --dry-run to find the member with the newest "
+                "data.")
+          ->Add("config", &flags->config_file,
+                "The member's configuration file. Use it instead of --data-dir if [storage] or [log] sets "
+                "dir or "
+                "a custom plugin.")
+          ->Add("peer-urls", &flags->peer_urls,
+                "The member's new peer URLs, separated by commas. By default it keeps its URLs.")
+          ->Add("dry-run", &flags->is_dry_run, "Report what would be kept and lost, and change nothing.")
+          ->Add("yes", &flags->yes, "Do not ask for confirmation.")
+          ->Add("force", &flags->is_forced,
+                "Recover even if other members are serving or this one is fenced. Writes that only they hold "
+                "are "
+                "lost.")
+          ->Add("accept-data-loss", &flags->accepts_loss,
+                "Recover even if most or all of this member's data is unreadable. That data is lost.");
+  AddKeyFileFlag(recover, "Master keys that open an encrypted --data-dir.");
 }
 
 }  // namespace keyway::ctl

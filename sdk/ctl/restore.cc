@@ -24,6 +24,7 @@
 #include "keyway/replace_file.hpp"
 #include "keyway/trust.hpp"
 #include "keywayd.h"
+#include "master_keys.h"
 #include "output.h"
 #include "progress_bar.h"
 #include "remote_backup.h"
@@ -325,7 +326,7 @@ std::string ConfigOf(const RestoreFlags& flags, std::string* out) {
   for (const auto& [name, urls] : members) *out += Json(name).dump() + " = " + Json(urls).dump() + "\n";
   *out += "[storage]\nplugin = \"storage-lmdb\"\n";
   if (!flags.log_directory.empty()) *out += "[log]\ndir = " + Json(flags.log_directory).dump() + "\n";
-  return "";
+  return AppendEncryptionSection(out);
 }
 
 // Whether a folder can be taken for the store; and this process becomes whoever has to own it.
@@ -438,6 +439,7 @@ int RunRestore(const Context& context, const RestoreFlags& flags, BackupFile::Ch
   std::string store, error;
   if (std::any_of(flags.files.begin(), flags.files.end(), ParseS3Url)) error = StorePath(flags, &store);
   if (!error.empty()) return Fail(kError, error);
+  UseKeysOfConfig(flags.config_file);
   Chain chain;
   error = chain.Open(flags.files, flags.skips_checksum ? BackupFile::Checksum::kIgnored : checksum,
                      flags.s3_endpoint, store);
@@ -533,6 +535,8 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
         return RunRestore(*context, *from, BackupFile::Checksum::kIfThere);
       });
   AddRestoreFlags(import, from.get());
+  AddKeyFileFlag(import,
+                 "Master keys with which the new data directory is encrypted, if there is no --config.");
 }
 
 }  // namespace keyway::ctl

@@ -17,9 +17,11 @@
 #include "backup_output.h"
 #include "client.h"
 #include "commands.h"
+#include "master_keys.h"
 #include "progress_bar.h"
 #include "remote_backup.h"
 #include "show.h"
+#include "snapshot_encryption.h"
 
 namespace keyway::ctl {
 namespace {
@@ -29,6 +31,7 @@ struct SaveFlags {
   int64_t upload_mbit_per_s = 0;
   bool has_timeout = false;  // Somebody said how long it may take.
   bool is_quiet = false;
+  bool is_plain = false;  // The file is for etcd, so it is never encrypted.
 };
 
 constexpr std::chrono::seconds kSilenceMax{60};
@@ -237,12 +240,17 @@ int RunSave(const Context& context, const SaveFlags& flags) {
     if (!error.empty()) return Fail(kError, error);
   }
   const BackupFile* const maybe_base = flags.base.empty() ? nullptr : &base;
+  const kw_keys* keys = nullptr;
+  std::string error = flags.is_plain ? "" : GetMasterKeys(&keys);
+  if (!error.empty()) return Fail(kInvalidInput, error);
+  if (keys != nullptr) output.Encrypt(*keys, base.id());
   Download download(&output, maybe_base, flags.has_timeout);
-  std::string error = Save(context, &output, &download);
+  error = Save(context, &output, &download);
   if (error.empty() && maybe_base != nullptr) error = CheckPart(output.part(), base);
   if (error.empty()) error = output.Keep();
   if (!error.empty()) return Fail(kError, error);
   if (!output.is_stdout() && !flags.is_quiet) PrintLine("Snapshot saved at " + flags.file);
+  if (keys == nullptr && !flags.is_plain) WarnOfClearBackup(context);
   return kOk;
 }
 
@@ -260,6 +268,7 @@ int RunStatus(const Context& context, const std::string& name, const std::string
                  {"totalSize", of.bytes},
                  {"version", of.version}};
     if (file.is_increment()) json["after"] = file.base_end();
+    if (!file.master_key_id().empty()) json["masterKey"] = file.master_key_id();
     PrintJson(json);
     return kOk;
   }
@@ -278,6 +287,8 @@ int RunStatus(const Context& context, const std::string& name, const std::string
     PrintLine("This is an incremental backup. It holds the changes after revision " +
               std::to_string(file.base_end()) + ".");
   }
+  if (!file.master_key_id().empty())
+    PrintLine("It is encrypted with master key " + file.master_key_id() + ".");
   return kOk;
 }
 
@@ -342,7 +353,7 @@ int RunList(const Context& context, const std::string& where, const std::string&
 int SaveSnapshot(const Context& context, const std::string& file) {
   SaveFlags flags;
   flags.file = file;
-  flags.is_quiet = true;
+  flags.is_quiet = flags.is_plain = true;
   return RunSave(context, flags);
 }
 
@@ -363,10 +374,19 @@ void AddSnapshotCommands(Command* root, const Context* context) {
     return RunSave(*context, *flags);
   };
   AddS3Flag(snapshot, &flags->endpoint);
+  AddKeyFileFlag(snapshot,
+                 "Master keys that open encrypted backups. `save` and `restore` also encrypt their output "
+                 "with the first one.");
+  AddDecryptCommand(snapshot, &flags->endpoint);
   Command* const to_save =
       snapshot->Add("save <file>", "Save a backup from a running member (- is standard output)", save)
           ->Add("base", &flags->base, "An earlier backup. Only the changes since that backup are saved.");
-  Command* const to_export = AddExportCommand(root, save);
+  Command* const to_export = AddExportCommand(root, [=](const Arguments& arguments) {
+    flags->is_plain = true;
+    return save(arguments);
+  });
+  AddKeyFileFlag(to_export,
+                 "Master keys that open an encrypted --data-dir. The exported file is always in clear text.");
   AddS3Flag(to_export, &flags->endpoint);
   for (Command* const command : {to_save, to_export}) {
     command->Add("s3-upload-mbit-per-s", &flags->upload_mbit_per_s,
@@ -378,12 +398,14 @@ void AddSnapshotCommands(Command* root, const Context* context) {
                   return RunStatus(*context, arguments[0], flags->endpoint);
                 });
   auto revision = std::make_shared<int64_t>(0);
-  root->Add("hashkv <file>", "Print the hash of the keys in a backup, as `endpoint hashkv` does",
-            [=](const Arguments& arguments) {
-              if (arguments.size() != 1) return Fail(kBadArguments, "specify exactly one file");
-              return RunHashKv(*context, arguments[0], *revision, flags->endpoint);
-            })
-      ->Add("rev", revision.get(), "Hash up to this revision. 0 means the newest one.");
+  Command* const hashkv =
+      root->Add("hashkv <file>", "Print the hash of the keys in a backup, as `endpoint hashkv` does",
+                [=](const Arguments& arguments) {
+                  if (arguments.size() != 1) return Fail(kBadArguments, "specify exactly one file");
+                  return RunHashKv(*context, arguments[0], *revision, flags->endpoint);
+                })
+          ->Add("rev", revision.get(), "Hash up to this revision. 0 means the newest one.");
+  AddKeyFileFlag(hashkv, "Master keys that open an encrypted backup.");
   snapshot->Add("list <directory>", "List the backups in a directory or in s3://BUCKET/FOLDER",
                 [=](const Arguments& arguments) {
                   if (arguments.size() != 1)

@@ -8,6 +8,8 @@
 
 #include "commands.h"
 #include "json.h"
+#include "keyway/key_source.hpp"
+#include "master_keys.h"
 #include "output.h"
 #include "rewrite.h"
 
@@ -50,8 +52,13 @@ int RunRewrite(const Context& context, const RewriteFlags& flags) {
   const std::string directory =
       flags.plugin_directory.empty() ? DefaultPluginDirectory() : flags.plugin_directory;
   StoreEngine from, to;
-  std::string error = from.Load(directory, flags.from_plugin, flags.from);
-  if (error.empty()) error = to.Load(directory, flags.to_plugin, flags.to);
+  const kw_keys* keys = nullptr;
+  std::string error = GetMasterKeys(&keys);
+  if (error.empty()) error = from.Load(directory, flags.from_plugin, flags.from, keys);
+  if (error.empty() && keys == nullptr && IsEncryptedDirectory(from.data_directory())) {
+    error = ExplainMissingKey(from.data_directory());
+  }
+  if (error.empty()) error = to.Load(directory, flags.to_plugin, flags.to, keys);
   if (!error.empty()) return Fail(kInvalidInput, error);
   const std::string source = from.data_directory(), destination = to.data_directory();
   StoreSum sum;
@@ -92,25 +99,33 @@ int RunRewrite(const Context& context, const RewriteFlags& flags) {
 void AddStoreCommands(Command* root, const Context* context) {
   Command* const store = root->Add("store", "Manage the store of a stopped member");
   auto flags = std::make_shared<RewriteFlags>();
-  store
-      ->Add("rewrite", "Copy a store to another storage engine and verify the copy",
-            [=](const Arguments&) {
-              if (flags->from_plugin.empty() || flags->from.empty() || flags->to_plugin.empty() ||
-                  flags->to.empty()) {
-                return Fail(kBadArguments, "store rewrite needs --from-plugin, --from, --to-plugin and --to");
-              }
-              return RunRewrite(*context, *flags);
-            })
-      ->Add("from-plugin", &flags->from_plugin,
-            "The current storage plugin, by name or by the path of its library.")
-      ->Add("from", &flags->from,
-            "An option of the current plugin as KEY=VALUE, as in [storage]. dir=PATH is required. Repeat the "
-            "flag for more options.")
-      ->Add("to-plugin", &flags->to_plugin, "The new storage plugin, by name or by the path of its library.")
-      ->Add("to", &flags->to,
-            "An option of the new plugin as KEY=VALUE. dir=PATH is required, and must be empty or missing.")
-      ->Add("plugin-dir", &flags->plugin_directory,
-            "The directory of the plugins. The default is ../lib/keyway/plugins, relative to keywayctl.");
+  Command* const rewrite =
+      store
+          ->Add("rewrite", "Copy a store to another storage engine and verify the copy",
+                [=](const Arguments&) {
+                  if (flags->from_plugin.empty() || flags->from.empty() || flags->to_plugin.empty() ||
+                      flags->to.empty()) {
+                    return Fail(kBadArguments,
+                                "store rewrite needs --from-plugin, --from, --to-plugin and --to");
+                  }
+                  return RunRewrite(*context, *flags);
+                })
+          ->Add("from-plugin", &flags->from_plugin,
+                "The current storage plugin, by name or by the path of its library.")
+          ->Add("from", &flags->from,
+                "An option of the current plugin as KEY=VALUE, as in [storage]. dir=PATH is required. Repeat "
+                "the "
+                "flag for more options. wrapper.plugin=NAME adds a wrapper, and wrapper.KEY=VALUE sets its "
+                "options.")
+          ->Add("to-plugin", &flags->to_plugin,
+                "The new storage plugin, by name or by the path of its library.")
+          ->Add(
+              "to", &flags->to,
+              "An option of the new plugin as KEY=VALUE. dir=PATH is required, and must be empty or missing.")
+          ->Add("plugin-dir", &flags->plugin_directory,
+                "The directory of the plugins. The default is ../lib/keyway/plugins, relative to keywayctl.");
+  AddKeyFileFlag(rewrite,
+                 "Master keys that open an encrypted store. The copy is then encrypted with the first one.");
 }
 
 }  // namespace keyway::ctl

@@ -1,22 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "store_engine.h"
 
-#include <dlfcn.h>
-#include <unistd.h>
-
-#include <algorithm>
 #include <chrono>
 #include <cstdio>
 #include <deque>
-#include <filesystem>
 #include <mutex>
 
 #include "keyway/error.hpp"
 #include "keyway/host.h"
 #include "keyway/slice.hpp"
-#include "keyway/trust.hpp"
-#include "manifest.h"
-#include "output.h"
 
 namespace keyway::ctl {
 namespace {
@@ -111,66 +103,15 @@ std::string TextOf(const kw_error& error, int32_t code) {
   return error.text[0] != '\0' ? error.text : "code " + std::to_string(code);
 }
 
-constexpr char kDirectoryOption[] = "dir";
-
-// What there is instead of a plugin that is missing.
-std::string PluginsIn(const std::string& directory) {
-  std::vector<std::string> names;
-  std::error_code error;
-  for (const auto& file : std::filesystem::directory_iterator(directory, error)) {
-    if (file.path().extension() == ".so") names.push_back(file.path().stem());
-  }
-  std::sort(names.begin(), names.end());
-  return names.empty() ? "the directory holds no plugins" : "available plugins: " + Joined(names, ", ");
-}
-
 }  // namespace
 
 std::string StoreEngine::Load(const std::string& directory, const std::string& name,
-                              const std::vector<std::string>& options) {
-  const bool is_path = name.find('/') != std::string::npos;
-  const std::string path = is_path ? name : directory + "/" + name + ".so";
-  Manifest manifest;
-  std::string error = ReadManifest(path, &manifest);
-  if (!error.empty() && !is_path && access(path.c_str(), F_OK) != 0) error += "; " + PluginsIn(directory);
-  if (!error.empty()) return path + ": " + error;
-  if (error = FaultOfLibrary(path); !error.empty()) return error;
-  id_ = manifest.id;
-  void* library = dlopen(path.c_str(), RTLD_NOW | RTLD_LOCAL);
-  if (library == nullptr) return dlerror();
-  const auto entry = reinterpret_cast<const kw_entry* (*)()>(dlsym(library, KW_PLUGIN_ENTRY_SYMBOL));
-  const kw_entry* table = entry == nullptr ? nullptr : entry();
-  if (table == nullptr || table->size < sizeof(kw_entry))
-    return path + ": the entry function returned no valid table";
-  if (table->abi_major != KW_ABI_MAJOR) {
-    return path + ": ABI major " + std::to_string(table->abi_major) + ", this tool has " +
-           std::to_string(KW_ABI_MAJOR);
-  }
-  for (size_t i = 0; i < table->plugin_count && i < 64; ++i) {
-    if (table->plugins[i]->id == id_) descriptor_ = table->plugins[i];
-  }
-  if (descriptor_ == nullptr) return path + ": holds no plugin " + id_;
-  bool is_store = false;
-  for (const char* const* id = descriptor_->provides; *id != nullptr; ++id) {
-    is_store = is_store || std::string_view(*id) == KW_KV_STORE;
-  }
-  if (!is_store) return id_ + " does not provide " KW_KV_STORE;
-  error = ReadOptions(*descriptor_, options, &options_);
-  if (!error.empty()) return id_ + ": option " + error;
-  return data_directory().empty() ? id_ + " has no option \"dir\"" : "";
-}
-
-std::string StoreEngine::data_directory() const {
-  for (const auto& [key, value] : options_) {
-    if (key == kDirectoryOption) return value;
-  }
+                              const std::vector<std::string>& options, const kw_keys* maybe_keys) {
+  std::string error = stack_.Load(directory, name, options, maybe_keys);
+  if (!error.empty()) return error;
+  id_ = stack_.Name();
+  directory_ = stack_.Directory();
   return "";
-}
-
-void StoreEngine::set_data_directory(const std::string& directory) {
-  for (auto& [key, value] : options_) {
-    if (key == kDirectoryOption) value = directory;
-  }
 }
 
 std::string StoreEngine::Start() {
@@ -181,10 +122,8 @@ std::string StoreEngine::Start() {
 }
 
 std::string StoreEngine::Open() {
-  std::vector<kw_config_item> items;
-  for (const auto& [key, value] : options_) items.push_back({key.c_str(), Slice(value), 0, 0});
   kw_error error = NoError();
-  int32_t code = descriptor_->create(Host(), items.data(), items.size(), &plugin_, &error);
+  int32_t code = stack_.Create(Host(), directory_, &plugin_, &error);
   if (code != KW_OK) {
     plugin_ = nullptr;
     return id_ + ": " + TextOf(error, code);

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "keyway/kv_store.h"
-#include "plugin_options.h"
+#include "store_stack.h"
 
 namespace keyway::ctl {
 
@@ -21,14 +21,13 @@ class StoreEngine {
   StoreEngine& operator=(const StoreEngine&) = delete;
   ~StoreEngine() { Stop(); }
 
-  // Loads `name` (a path if it has a slash, else NAME.so in `directory`) and checks the options. The
-  // library stays loaded until the process ends.
+  // See StoreStack::Load().
   std::string Load(const std::string& directory, const std::string& name,
-                   const std::vector<std::string>& options);
+                   const std::vector<std::string>& options, const kw_keys* maybe_keys);
   const std::string& id() const { return id_; }
   // The option `dir`: where the engine keeps its files.
-  std::string data_directory() const;
-  void set_data_directory(const std::string& directory);
+  std::string data_directory() const { return directory_; }
+  void set_data_directory(const std::string& directory) { directory_ = directory; }
 
   std::string Start();
   void Stop();
@@ -46,9 +45,8 @@ class StoreEngine {
  private:
   std::string Open();
 
-  std::string id_;
-  const kw_descriptor* descriptor_ = nullptr;
-  PluginOptions options_;
+  StoreStack stack_;
+  std::string id_, directory_;
   kw_plugin* plugin_ = nullptr;
   const kw_kv_store* table_ = nullptr;
 };

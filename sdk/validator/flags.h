@@ -11,8 +11,8 @@ namespace keyway::validator {
 
 struct Flags {
   std::string file;  // The plugin.
-  std::vector<std::string> options, only;
-  std::string plugins, junit, token, put, get;
+  std::vector<std::string> options, inner_options, only;
+  std::string inner, plugins, junit, token, put, get;
   int64_t seed = 0, time_limit_s = 60, records = 50000, rounds = 3;
   bool json = false, list = false, fail_fast = false;
 };
@@ -21,6 +21,10 @@ struct Flags {
 template <typename Add>
 void VisitFlags(Flags* flags, bool is_bench, Add add) {
   add("option", &flags->options, "Set a plugin option as KEY=VALUE. May be repeated.");
+  add("inner", &flags->inner,
+      "For a wrapper: the plugin that it wraps, by name or path. Default: storage-lmdb or log-segmented.");
+  add("inner-option", &flags->inner_options,
+      "Set an option of the --inner plugin as KEY=VALUE. May be repeated.");
   add("plugins", &flags->plugins,
       "Directory of the bundled plugins to compare with. Default: the installed plugin directory.");
   add("json", &flags->json, "Print the results as JSON.");

@@ -15,6 +15,7 @@
 
 #include "host.h"
 #include "keyway/error.hpp"
+#include "keyway/inner_service.hpp"
 #include "subject.h"
 
 namespace keyway::validator {
@@ -117,6 +118,8 @@ PROMISE(Plugin, StartsAndStopsAgainAndAgain, "start, stop, destroy: nothing is l
     ASSERT_EQ(plugin_->start(plugin_, &error_), KW_OK) << error_.text;
     EXPECT_EQ(plugin_->get(plugin_, "org.example.unknown/1"), nullptr) << "get: NULL if unknown";
     for (const char* const* id = Provider(nullptr).provides; *id != nullptr; ++id) {
+      // An instance of a wrapper gives only the interface that it wraps, which is the first one here.
+      if (IsWrapper(Provider(nullptr)) && id != Provider(nullptr).provides) break;
       EXPECT_NE(plugin_->get(plugin_, *id), nullptr)
           << "get() returns NULL, but the descriptor lists " << *id;
     }

@@ -88,7 +88,17 @@ int Main(int argc, char** argv) {
     flags.plugins = self.parent_path().parent_path() / "lib/keyway/plugins";
   }
   flags.plugins = std::filesystem::absolute(flags.plugins);
+  if (!flags.inner.empty()) {
+    const bool is_path = flags.inner.find('/') != std::string::npos;
+    flags.inner =
+        is_path ? std::filesystem::absolute(flags.inner).string() : flags.plugins + "/" + flags.inner + ".so";
+  }
   if (!test.empty()) return RunHere(test);
+  Manifest inner;
+  if (const std::string fault = flags.inner.empty() ? "" : ReadManifest(flags.inner, &inner);
+      !fault.empty()) {
+    return FailWith("--inner: " + fault);
+  }
   Manifest manifest;
   const std::string fault = ReadManifest(flags.file, &manifest);
   if (!fault.empty()) return FailWith(fault);

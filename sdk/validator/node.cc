@@ -24,8 +24,7 @@ class Node : public ::testing::Test {
   std::string Sections(const std::string& section, const char* scheme) const {
     std::string text = "[check]\nlevel = 'full'\ndeadline_stop = '" + QuickCallLimitMs() +
                        "ms'\ndeadline_control_stop = '" + std::to_string(flags.time_limit_s * 1000 / 3) +
-                       "ms'\n" + section + "\nplugin = '" + std::filesystem::absolute(flags.file).string() +
-                       "'\n" + OptionsAsToml();
+                       "ms'\n" + SectionAsToml(section);
     if (section != "[[api]]")
       text += "[[api]]\nplugin = 'api-etcd'\nlisten = ['" + (scheme + client_) + "']\n";
     if (section == "[backup]") text += "[[metrics]]\nplugin = 'metrics-prometheus'\n";

@@ -95,6 +95,8 @@ pid_t Start(const std::string& name, const Flags& flags, const std::string& fold
   for (const std::string& option : flags.options) words.insert(words.end(), {"--option", option});
   words.insert(words.end(), {"--plugins", flags.plugins, "--seed", std::to_string(flags.seed), "--time-limit",
                              std::to_string(flags.time_limit_s)});
+  if (!flags.inner.empty()) words.insert(words.end(), {"--inner", flags.inner});
+  for (const std::string& option : flags.inner_options) words.insert(words.end(), {"--inner-option", option});
   if (!flags.token.empty()) words.insert(words.end(), {"--token", flags.token});
   std::vector<char*> arguments;
   for (std::string& word : words) arguments.push_back(word.data());

@@ -9,10 +9,13 @@
 #include <cstring>
 #include <deque>
 #include <filesystem>
+#include <fstream>
 #include <nlohmann/json.hpp>
 
 #include "host.h"
 #include "keyway/error.hpp"
+#include "keyway/inner_service.hpp"
+#include "keyway/key_source.hpp"
 #include "sdk/ctl/plugin_options.h"
 
 namespace keyway::validator {
@@ -25,6 +28,7 @@ struct Origin {
   const kw_descriptor* real = nullptr;
   std::vector<std::string> options;  // KEY=VALUE
   kw_plugin* maybe_checker = nullptr;
+  const char* wrapped_id = nullptr;  // The interface that a wrapper is tested with.
   kw_descriptor outer = {};
 };
 Origin plain, checked, shipped;
@@ -39,17 +43,30 @@ struct Grant {
   kw_host host = {};  // First.
   const kw_host* real = nullptr;
   const char* const* needs = nullptr;
+  const kw_inner* maybe_inner = nullptr;
 };
+
+// The master key of every test.
+constexpr char kTestKey[] = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f\n";
+const kw_keys* TestKeys() {
+  static auto* const keys = new KeySource;
+  if (keys->empty()) keys->Parse(kTestKey);
+  return keys->table();
+}
+
 const void* GetGranted(const kw_host* host, const char* service) {
   const auto& grant = *reinterpret_cast<const Grant*>(host);
   for (const char* const* need = grant.needs; need != nullptr && *need != nullptr; ++need) {
-    if (std::string_view(*need) == service) return grant.real->get(grant.real, service);
+    const std::string_view id = *need;
+    if (id != service) continue;
+    if (id == KW_INNER) return grant.maybe_inner;
+    return id == KW_KEYS ? TestKeys() : grant.real->get(grant.real, service);
   }
   return nullptr;
 }
-const kw_host* HostFor(const kw_descriptor& plugin, const kw_host* real) {
+const kw_host* HostFor(const kw_descriptor& plugin, const kw_host* real, const kw_inner* maybe_inner) {
   static auto* const all = new std::deque<Grant>;  // They live as long as the plugin's threads may.
-  all->push_back({*real, real, plugin.needs});
+  all->push_back({*real, real, plugin.needs, maybe_inner});
   all->back().host.get = GetGranted;
   return &all->back().host;
 }
@@ -60,8 +77,8 @@ std::string Quoted(const std::string& text) {
 }
 
 // The options of the command line, whose paths begin where it was typed.
-std::vector<std::string> GivenOptions(const kw_descriptor& plugin) {
-  std::vector<std::string> words = flags.options;
+std::vector<std::string> GivenOptions(const kw_descriptor& plugin,
+                                      std::vector<std::string> words = flags.options) {
   for (std::string& word : words) {
     const size_t mark = word.find('=');
     for (size_t i = 0; i < plugin.field_count && mark != std::string::npos; ++i) {
@@ -105,6 +122,58 @@ std::string CompleteOptions(const Origin& origin, const kw_config_item* items, s
   return ctl::ReadOptions(plugin, words, out);
 }
 
+const kw_entry* Load(const std::string& file, std::string* why);
+
+// The plugin that a wrapper is tested around.
+struct Wrapped {
+  std::string file;
+  Origin origin;
+};
+
+// Returns --inner if it provides the interface, and otherwise the bundled plugin.
+Wrapped FindWrapped(const char* interface_id) {
+  const std::string bundled =
+      std::string_view(interface_id) == KW_LOG_STORE ? "log-segmented" : "storage-lmdb";
+  for (const std::string& file : {flags.inner, flags.plugins + "/" + bundled + ".so"}) {
+    if (file.empty()) continue;
+    std::string why;
+    const kw_entry* const entry = Load(file, &why);
+    if (entry == nullptr) GiveUp("fail", "cannot load the inner plugin: " + why + " (--inner, --plugins)");
+    const kw_descriptor& plugin = *entry->plugins[0];
+    if (IsWrapper(plugin))
+      GiveUp("fail", "--inner must name an engine or a log, but " + file + " is a wrapper");
+    if (kw_has_id(plugin.provides, interface_id) == 0) continue;
+    Wrapped wrapped = {file, {}};
+    wrapped.origin.real = &plugin;
+    if (file == flags.inner) wrapped.origin.options = GivenOptions(plugin, flags.inner_options);
+    return wrapped;
+  }
+  GiveUp("fail", std::string("no inner plugin provides ") + interface_id);
+}
+
+int32_t CreateFrom(const Origin& origin, const kw_host* host, const kw_config_item* items, size_t count,
+                   kw_plugin** out, kw_error* error);
+
+// Returns keyway.inner/1 for a new instance of a wrapper. The inner plugin is checked whenever the wrapper is.
+const kw_inner* MakeInnerService(const Origin& wrapper, const kw_host* host, const kw_config_item* items,
+                                 size_t count) {
+  static auto* const all = new std::deque<InnerService>;
+  Origin inner = FindWrapped(wrapper.wrapped_id).origin;
+  inner.maybe_checker = wrapper.maybe_checker;
+  std::string directory = Scratch() + "/made-up/dir";
+  for (size_t i = 0; i < count; ++i) {
+    if (std::string_view(items[i].key) == "dir") directory = View(items[i].value);
+  }
+  const bool has_dir =
+      std::any_of(inner.real->fields, inner.real->fields + inner.real->field_count,
+                  [](const kw_config_field& field) { return std::string_view(field.key) == "dir"; });
+  const auto create = [inner, host](const std::string& dir, kw_plugin** out, kw_error* error) {
+    const kw_config_item item = {"dir", Slice(dir), 1, 0};
+    return CreateFrom(inner, host, &item, 1, out, error);
+  };
+  return all->emplace_back(wrapper.wrapped_id, directory, has_dir, create).table();
+}
+
 int32_t CreateFrom(const Origin& origin, const kw_host* host, const kw_config_item* items, size_t count,
                    kw_plugin** out, kw_error* error) {
   ctl::PluginOptions options;
@@ -112,7 +181,8 @@ int32_t CreateFrom(const Origin& origin, const kw_host* host, const kw_config_it
   if (!fault.empty()) GiveUp("fail", "option " + fault + " (--option KEY=VALUE, or options.toml)");
   std::vector<kw_config_item> all;
   for (const auto& [key, value] : options) all.push_back({key.c_str(), Slice(value), 1, 0});
-  const kw_host* const granted = HostFor(*origin.real, host);
+  const kw_host* const granted = HostFor(
+      *origin.real, host, IsWrapper(*origin.real) ? MakeInnerService(origin, host, items, count) : nullptr);
   if (origin.maybe_checker == nullptr) {
     return origin.real->create(granted, all.data(), all.size(), out, error);
   }
@@ -193,16 +263,16 @@ kw_plugin* StartChecker() {
 const kw_descriptor& Provider(const char* maybe_interface_id) {
   const kw_descriptor* const real = Real(maybe_interface_id);
   plain.options = GivenOptions(*real);
+  plain.wrapped_id = maybe_interface_id == nullptr ? real->provides[0] : maybe_interface_id;
   return Outer<&plain>(real);
 }
 
-std::string OptionsAsToml() {
-  const kw_descriptor& plugin = *Real(nullptr);
-  const std::vector<std::string> given = GivenOptions(plugin);
+static std::string OptionsAsToml(const kw_descriptor& plugin, const std::vector<std::string>& given) {
   std::string lines;
   for (size_t i = 0; i < plugin.field_count; ++i) {
     const kw_config_field& field = plugin.fields[i];
     const std::string type = field.type, key = std::string(field.key) + "=";
+    if (key == "dir=" && IsWrapper(plugin)) continue;  // The node gives it the directory of the stack.
     std::string values;
     const bool is_bare = type == "bool" || type.starts_with("int(");
     const auto add = [&](const std::string& value) {
@@ -217,9 +287,26 @@ std::string OptionsAsToml() {
   return lines;
 }
 
+std::string OptionsAsToml() { return OptionsAsToml(*Real(nullptr), GivenOptions(*Real(nullptr))); }
+
+std::string SectionAsToml(const std::string& section) {
+  const kw_descriptor& plugin = *Real(nullptr);
+  const std::string own = "\nplugin = " + Quoted(flags.file) + "\n" + OptionsAsToml();
+  if (!IsWrapper(plugin)) return section + own;
+  const Wrapped inner = FindWrapped(plugin.provides[0]);
+  std::string text = section + "\nplugin = " + Quoted(inner.file) + "\n" +
+                     OptionsAsToml(*inner.origin.real, inner.origin.options);
+  if (kw_has_id(plugin.needs, KW_KEYS) == 0)
+    return text + section.substr(0, section.size() - 1) + ".wrapper]" + own;
+  const std::string key_file = Scratch() + "/master.key";
+  std::ofstream(key_file) << kTestKey;
+  return text + "[encryption]" + own + "key_file = " + Quoted(key_file) + "\n";
+}
+
 const kw_descriptor& CheckedProvider(const char* interface_id) {
   const kw_descriptor* const real = Real(interface_id);
   checked.options = GivenOptions(*real);
+  checked.wrapped_id = interface_id;
   if (checked.maybe_checker == nullptr) checked.maybe_checker = StartChecker();
   return Outer<&checked>(real);
 }

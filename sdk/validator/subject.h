@@ -27,6 +27,9 @@ const kw_descriptor& Provider(const char* maybe_interface_id);
 const kw_descriptor& CheckedProvider(const char* interface_id);
 // The options of Provider(), as they stand in keyway.toml.
 std::string OptionsAsToml();
+// Returns the lines of keyway.toml that configure Provider(). `section` is the header for its interface. A wrapper comes with
+// the plugin that it wraps.
+std::string SectionAsToml(const std::string& section);
 // A plugin that the project ships, with its defaults; NULL if it is not there.
 const kw_descriptor* MaybeShipped(const std::string& name);
 

@@ -183,20 +183,20 @@ inline std::string KeyIdOf(const Key& master) {
   return {digest.begin(), digest.begin() + kKeyIdBytes};
 }
 
-// Returns the ID at the start of `bytes` in hexadecimal. `bytes` is an ID or a wrapped key.
-inline std::string ShowKeyId(std::string_view bytes) {
+inline std::string ToHex(std::string_view bytes) {
   std::string text;
-  for (const char byte : bytes.substr(0, kKeyIdBytes)) {
+  for (const char byte : bytes) {
     text += "0123456789abcdef"[static_cast<uint8_t>(byte) >> 4];
     text += "0123456789abcdef"[byte & 15];
   }
   return text;
 }
 
-// Returns whether the current master key has wrapped `wrapped`.
-inline bool UsesCurrentKey(const kw_keys& keys, std::string_view wrapped) {
-  return wrapped.starts_with(KeyIdOf(MasterKeyAt(keys, 0)));
-}
+// Returns the ID of the master key of a wrapped key, in hexadecimal.
+inline std::string ShowKeyId(std::string_view wrapped) { return ToHex(wrapped.substr(0, kKeyIdBytes)); }
+
+// Returns the ID of the current master key, in hexadecimal.
+inline std::string CurrentKeyId(const kw_keys& keys) { return ToHex(KeyIdOf(MasterKeyAt(keys, 0))); }
 
 // Wraps a data key with the current master key. It unwraps only for the same `purpose`.
 inline std::string WrapKey(const kw_keys& keys, std::string_view purpose, const Key& data_key) {

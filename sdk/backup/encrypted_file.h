@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// An encrypted backup, full or incremental. Its plain text is the file that would have been written without encryption.
+//
+//   header     4096 bytes: "keyway encrypted backup 1\n" | wrapped data key | ID of the base, or 32 zeros | zeros
+//   chunks     sealed records of 64 KiB (keyway/cipher.hpp). The last one is a multiple of 4096 bytes, up to that size.
+//   checksum   SHA-256 of all bytes before it. It is the ID by which an incremental backup names this one.
+//
+// Each file has its own data key. The position of a chunk is the SHA-256 of the header, its number as a little-endian u64,
+// and a byte that is 1 for the last chunk. The plain text of the last chunk is padded with the byte 0x80 and zeros. The
+// checksum covers only ciphertext, so it reveals nothing, and damage can be told from a wrong key.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "backup/digest.h"
+#include "keyway/cipher.hpp"
+
+namespace keyway {
+
+inline constexpr std::string_view kEncryptedBackupPrefix = "keyway encrypted backup ";
+inline constexpr std::string_view kEncryptedBackupMark = "keyway encrypted backup 1\n";
+// The first bytes of a file that the next two functions need.
+inline constexpr size_t kEncryptedBackupHeadBytes =
+    kEncryptedBackupMark.size() + cipher::kWrappedKeyBytes + kBackupDigestBytes;
+
+// Returns the ID of the master key in hexadecimal, or "" if `head` does not start an encrypted backup of this format.
+std::string MasterKeyOfBackup(std::string_view head);
+// Returns the ID of the backup that an encrypted incremental backup follows, or "".
+std::string BaseOfEncryptedBackup(std::string_view head);
+
+// Encrypts one backup as a stream. It belongs to one thread.
+class BackupEncryptor {
+ public:
+  // Uses the current key of `master_keys`. `base_id` is empty for a full backup.
+  BackupEncryptor(const kw_keys& master_keys, std::string_view base_id)
+      : BackupEncryptor(master_keys, base_id, cipher::MakeRandomKey()) {}
+
+  // Each returns the next bytes of the file, which may be none.
+  std::string Add(std::string_view plain);
+  std::string Finish();
+
+ private:
+  BackupEncryptor(const kw_keys& master_keys, std::string_view base_id, const cipher::Key& data_key);
+  void SealChunk(bool is_last);
+  std::string TakeOutput();
+
+  cipher::Sealer sealer_;
+  std::string header_digest_, chunk_, output_;
+  uint64_t chunk_count_ = 0;
+  BackupDigest digest_;
+};
+
+// Decrypts a whole file, including its checksum, which it does not verify. `out` has space for file.size() bytes. Returns an
+// error text that continues a sentence whose subject is the file.
+std::string DecryptBackup(std::string_view file, const kw_keys& master_keys, char* out, size_t* out_bytes);
+
+}  // namespace keyway
