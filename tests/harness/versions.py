@@ -7,6 +7,8 @@ from typing import Any
 
 from harness import paths
 
+NEWEST_VERSION = 3  # The highest row of sdk/release/keyway/features.h.
+
 
 def run_ctl(endpoints: str, *arguments: object, code: int = 0) -> str:
     """Returns the output of keywayctl, or its error output if `code` is not 0."""

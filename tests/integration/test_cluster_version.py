@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The cluster version and the identity of a build. test_rolling_upgrade.py adds members of release 0.1."""
+"""The cluster version and the identity of a build. test_rolling_upgrade.py adds members of earlier releases."""
 
 import re
 import subprocess
@@ -9,7 +9,7 @@ import pytest
 from harness import paths
 from harness.client import rpc
 from harness.cluster import add_member, wait_until
-from harness.versions import read_versions, run_ctl
+from harness.versions import NEWEST_VERSION, read_versions, run_ctl
 
 
 @pytest.mark.parametrize(
@@ -33,10 +33,13 @@ def test_new_cluster_is_finalized_when_it_is_ready(make_cluster):
     wait_until("readiness", lambda: "ready to serve client requests" in node.log())
     assert node.log().index("upgrade_finalized") < node.log().index("ready to serve client requests")
     shown = run_ctl(node.endpoint, "cluster", "version")
-    assert shown.startswith("Cluster version 2. No upgrade is pending.\n")
+    assert shown.startswith(f"Cluster version {NEWEST_VERSION}. No upgrade is pending.\n")
     assert "Feature versioned-state: active" in shown
-    assert run_ctl(node.endpoint, "cluster", "finalize") == "Cluster version 2. No upgrade is pending.\n"
-    wait_until("the metric", lambda: node.metric("keyway_cluster_version") == 2)
+    assert (
+        run_ctl(node.endpoint, "cluster", "finalize")
+        == f"Cluster version {NEWEST_VERSION}. No upgrade is pending.\n"
+    )
+    wait_until("the metric", lambda: node.metric("keyway_cluster_version") == NEWEST_VERSION)
 
 
 def test_one_member_can_hold_the_finalization_for_the_operator(make_cluster):
@@ -54,33 +57,43 @@ def test_one_member_can_hold_the_finalization_for_the_operator(make_cluster):
     absent = next(member for member in read_versions(a.endpoint)["members"] if member.get("name") == c.name)
     a.client.Cluster.MemberRemove(rpc.MemberRemoveRequest(ID=absent["ID"]))
 
-    advice = "Cluster version 1. The upgrade to version 2 is not finalized. Run `keywayctl cluster finalize`"
+    advice = (
+        f"Cluster version 1. The upgrade to version {NEWEST_VERSION} is not finalized. "
+        "Run `keywayctl cluster finalize`"
+    )
     wait_until("the advice", lambda: advice in run_ctl(a.endpoint, "cluster", "version"))
     doctor = subprocess.run(
         [paths.KEYWAYCTL, "--endpoints", a.endpoint, "doctor"], capture_output=True, text=True, check=False
     )
     assert advice in doctor.stdout
-    assert run_ctl(f"{learner.endpoint},{b.endpoint}", "cluster", "finalize").startswith("Cluster version 2.")
+    assert run_ctl(f"{learner.endpoint},{b.endpoint}", "cluster", "finalize").startswith(
+        f"Cluster version {NEWEST_VERSION}."
+    )
     wait_until(
-        "the learner", lambda: read_versions(learner.endpoint, "--serializable")["cluster_version"] == 2
+        "the learner",
+        lambda: read_versions(learner.endpoint, "--serializable")["cluster_version"] == NEWEST_VERSION,
     )
 
 
 def test_version_survives_recovery(make_cluster):
     node = make_cluster(1, of="keyway", cluster_options=['finalize_after = "0s"']).one
-    wait_until("version 2", lambda: read_versions(node.endpoint)["cluster_version"] == 2)
+    wait_until(
+        "the newest version", lambda: read_versions(node.endpoint)["cluster_version"] == NEWEST_VERSION
+    )
     assert node.stop() == 0
     run_ctl(node.endpoint, "member", "recover", "--config", node.config_path, "--yes")
     log_size = len(node.log())
     node.start().wait_ready()
-    assert read_versions(node.endpoint)["cluster_version"] == 2
+    assert read_versions(node.endpoint)["cluster_version"] == NEWEST_VERSION
     assert "upgrade_finalized" not in node.log()[log_size:]
 
 
 @pytest.mark.parametrize("source", ["snapshot", "export"])
 def test_version_survives_a_backup_although_a_member_is_missing(make_cluster, label, tmp_path, source):
     node = make_cluster(1, of="keyway").one
-    wait_until("version 2", lambda: read_versions(node.endpoint)["cluster_version"] == 2)
+    wait_until(
+        "the newest version", lambda: read_versions(node.endpoint)["cluster_version"] == NEWEST_VERSION
+    )
     backup = tmp_path / "backup.db"
     if source == "snapshot":
         run_ctl(node.endpoint, "snapshot", "save", backup)
@@ -95,4 +108,4 @@ def test_version_survives_a_backup_although_a_member_is_missing(make_cluster, la
     restored.command()  # Writes the configuration.
     run_ctl(node.endpoint, "snapshot", "restore", backup, "--config", restored.config_path)
     restored.start().wait_serving()
-    assert read_versions(restored.endpoint, "--serializable")["cluster_version"] == 2
+    assert read_versions(restored.endpoint, "--serializable")["cluster_version"] == NEWEST_VERSION

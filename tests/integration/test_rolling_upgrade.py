@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Upgrades from release 0.1, which is built from the git history, with real processes."""
+"""Upgrades from earlier releases, which are built from the git history, with real processes."""
 
 import contextlib
 import itertools
@@ -8,18 +8,29 @@ import threading
 import pytest
 
 from harness import paths
+from harness.auto import add_auto_nodes, wait_for_log, wait_for_voters
 from harness.client import Client, grpc, rpc
 from harness.cluster import add_member, outrun, wait_until
-from harness.releases import build_release
-from harness.versions import read_versions, run_ctl
+from harness.releases import RELEASE_0_1, RELEASE_0_2, build_release, list_tested_releases
+from harness.versions import NEWEST_VERSION, read_versions, run_ctl
 from harness.watcher import Watcher
 
 pytestmark = pytest.mark.slow
 
 
+@pytest.fixture(params=list_tested_releases())
+def release(request):
+    return request.param
+
+
 @pytest.fixture
-def old(need):
-    return need(build_release) / "bin" / "keywayd"
+def old_version(release):
+    return {RELEASE_0_1: 1, RELEASE_0_2: 2}[release]
+
+
+@pytest.fixture
+def old(need, release):
+    return need(lambda: build_release(release)) / "bin" / "keywayd"
 
 
 @pytest.fixture
@@ -71,10 +82,13 @@ def wait_for_state(cluster, text):
     wait_until(text, lambda: text in run_ctl(cluster.endpoints, "cluster", "version"))
 
 
-def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cluster, old):
+def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cluster, old, old_version):
     cluster = make_old_cluster(3, snapshot_entries=10, check_options=['digest_interval = "1s"'])
     a, b, c = cluster
-    assert "Keyway 0.1" in run_ctl(cluster.endpoints, "cluster", "version", code=1)
+    if old_version == 1:
+        assert "Keyway 0.1" in run_ctl(cluster.endpoints, "cluster", "version", code=1)
+    else:
+        wait_for_state(cluster, f"Cluster version {old_version}. No upgrade is pending.")
     writer = Writer(cluster)
     watchers = [Watcher(node, b"k") for node in cluster]
     try:
@@ -83,7 +97,7 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
             restart(node, paths.KEYWAYD)
         wait_for_state(cluster, "It waits for: c (older release).")
         refusal = run_ctl(cluster.endpoints, "cluster", "finalize", code=1)
-        assert "member c supports only cluster version 1" in refusal
+        assert f"member c supports only cluster version {old_version}" in refusal
         writer.wait_for_progress()
         restart(c, paths.KEYWAYD)
         wait_for_state(cluster, "The leader finalizes it in 2")
@@ -108,7 +122,8 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
         wait_for_state(cluster, "The leader finalizes it in")
         follower = cluster.followers()[0]
         assert (
-            run_ctl(follower.endpoint, "cluster", "finalize") == "Cluster version 2. No upgrade is pending.\n"
+            run_ctl(follower.endpoint, "cluster", "finalize")
+            == f"Cluster version {NEWEST_VERSION}. No upgrade is pending.\n"
         )
         writer.wait_for_progress()
         writer.stop()
@@ -124,35 +139,52 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
             watcher.stop()
     cluster.hashes_agree()
     for node in cluster:
-        assert read_versions(node.endpoint)["cluster_version"] == 2
+        assert read_versions(node.endpoint)["cluster_version"] == NEWEST_VERSION
         assert "state_digests_differ" not in node.log()
 
     # A rollback is refused from now on, and does no harm.
     assert c.stop() == 0
     c.program = old
     assert c.start().wait_exit() == 1
-    assert "of another version" in c.log().splitlines()[-1]
+    assert ("of another version" if old_version == 1 else "Upgrade Keyway") in c.log().splitlines()[-1]
     restart(c, paths.KEYWAYD)
     cluster.hashes_agree()
 
 
-def test_upgrade_is_finalized_after_the_delay_and_an_old_member_cannot_join(make_old_cluster):
+def test_upgrade_is_finalized_after_the_delay_and_an_old_member_cannot_join(make_old_cluster, old_version):
     cluster = make_old_cluster(1)
     node = cluster.one
     node.client.put(b"key", b"value")
     node.cluster_options = ['finalize_after = "500ms"']
     restart(node, paths.KEYWAYD)
-    wait_for_state(cluster, "Cluster version 2.")
+    wait_for_state(cluster, f"Cluster version {NEWEST_VERSION}.")
 
     joiner = add_member(cluster, "b")
     assert joiner.start().wait_exit() == 1
-    assert (
-        "supports cluster version 1, but the cluster has finalized version 2" in joiner.log().splitlines()[-1]
+    refusal = (
+        f"supports cluster version {old_version}, but the cluster has finalized version {NEWEST_VERSION}"
     )
+    assert refusal in joiner.log().splitlines()[-1]
 
     joiner.program = paths.KEYWAYD
     assert joiner.start().wait_serving()
     assert joiner.client.get(b"key", serializable=True).kvs[0].value == b"value"
+
+
+def test_automatic_join_waits_for_the_finalization(make_old_cluster, old_version):
+    cluster = make_old_cluster(1)
+    node = cluster.one
+    wait_for_log(node, "ready to serve client requests")
+    node.initial_members = dict(cluster.nodes)
+    [joiner] = add_auto_nodes(cluster, "b")
+    joiner.program = paths.KEYWAYD
+    wait_for_log(joiner.start(), "run Keyway 0.3 or later")
+
+    node.state = "auto"
+    restart(node, paths.KEYWAYD)
+    wait_for_log(joiner, f"auto-join needs cluster version 3, but the cluster is at version {old_version}")
+    run_ctl(node.endpoint, "cluster", "finalize")
+    wait_for_voters(joiner, node)
 
 
 @pytest.mark.parametrize("removed_is_old", [True, False])

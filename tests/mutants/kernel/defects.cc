@@ -23,6 +23,8 @@ struct Defect {
 constexpr Defect kDefects[] = {
     {mutant::kHelloOnce, "Membership.AnEmptiedMemberIsToldAlthoughTheFirstHelloWasLost"},
     {mutant::kFirstConfigurationJoined, "JoiningTest.AMemberThatBeganAnewBesideItsClusterNamesNobody"},
+    {mutant::kSilentMemberEmpty, "AutoState.EmptyNodesWaitWhileTheOnlyMemberWithDataIsAway"},
+    {mutant::kLiveMemberReplaced, "AutoState.ASecondNodeWithTheSameNameWaitsUntilTheFirstIsUnreachable"},
     {mutant::kRemovedLeavesEarly, "Membership.ARemovalIsAnsweredByAFollowerWhenItIsSettled"},
     {mutant::kOldCopyTaken, "OldCopy.ALeaderThatWasKilledIsRefused"},
     {mutant::kOthersForgotten, "RaftRead.SeesWhatOnlyAnotherMemberHasApplied"},

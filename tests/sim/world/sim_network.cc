@@ -90,12 +90,12 @@ void SimNetwork::SetPeers(Endpoint& endpoint, uint64_t self_id, const kw_peer* p
     if (peers[i].id == 0) continue;  // Nobody to dial.
     const size_t slot = peers[i].url_count > 0 ? SlotOf(peers[i].urls[0]) : SIZE_MAX;
     const auto at = before.find(peers[i].id);
-    if (at != before.end() && at->second.slot == slot) {
+    if (at != before.end() && at->second.named_slot == slot) {
       endpoint.connections.emplace(peers[i].id, at->second);
       continue;
     }
     Connection connection;
-    connection.slot = slot;
+    connection.slot = connection.named_slot = slot;
     connection.epoch = next_epoch_++;
     endpoint.connections.emplace(peers[i].id, connection);
     if (slot != SIZE_MAX) {
@@ -113,6 +113,7 @@ void SimNetwork::TryConnect(size_t slot, uint64_t peer, uint64_t epoch) {
   const auto at = endpoint.connections.find(peer);
   if (!endpoint.is_open || at == endpoint.connections.end() || at->second.epoch != epoch) return;
   Connection& connection = at->second;
+  connection.slot = resolve ? resolve(connection.named_slot) : connection.named_slot;
   const Endpoint& target = *endpoints_[connection.slot];
   if (!target.is_listening || IsBlocked(slot, connection.slot) || IsBlocked(connection.slot, slot)) {
     return Connect(slot, peer, epoch, random_.Between(kRetryMinNs, kRetryMaxNs));
@@ -360,7 +361,7 @@ void SimNetwork::Deliver(size_t from, size_t to, uint64_t life, uint64_t sender,
 const kw_transport* SimNetwork::table() const {
   static constexpr kw_transport kTable = {
       sizeof(kw_transport),
-      0,
+      KW_TRANSPORT_CAP_ALIASES,
       16u << 20,
       [](kw_plugin* plugin, uint64_t self_id, const char*, const char* const*, size_t,
          const kw_transport_sink* sink, kw_error* error) -> int32_t {

@@ -51,6 +51,8 @@ class SimNetwork {
   std::function<uint64_t(size_t slot)> paused_until_ns;
   // A lane stops for so long.
   std::function<void(uint64_t stall_ns)> on_stall;
+  // Chooses the slot that a new connection to the URL of slot `named` reaches. It may be empty.
+  std::function<size_t(size_t named)> resolve;
   void Block(size_t from, size_t to, bool is_blocked);
   bool IsBlocked(size_t from, size_t to) const { return blocked_[from * slots_ + to]; }
   void HealAll();
@@ -79,6 +81,7 @@ class SimNetwork {
   };
   struct Connection {
     size_t slot = SIZE_MAX;  // Where it goes to.
+    size_t named_slot = SIZE_MAX;  // Whose URL it has.
     bool is_up = false;
     uint64_t epoch = 0;        // Counts its lives.
     uint64_t target_life = 0;  // Of the process at the other end.

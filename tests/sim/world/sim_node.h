@@ -83,6 +83,7 @@ class SimNode final : public Boundary, private core::Executor {
   const std::string& failure() const { return failure_; }
   FailureReason failure_reason() const { return failure_reason_; }
   const core::Core* core() const { return core_.get(); }
+  const core::Identity& identity() const { return core_->LendParts().self->identity; }  // While it runs.
   uint64_t life() const { return life_; }
 
   // ---- faults ----

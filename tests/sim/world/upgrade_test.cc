@@ -145,6 +145,20 @@ TEST_F(Upgrade, IsFinalizedManuallyThroughAFollower) {
     EXPECT_EQ(Ask(slot, KW_REQ_CLUSTER_VERSION).versions.cluster_version, kToday);
 }
 
+TEST_F(Upgrade, GoesFromVersion2WithARollback) {
+  const std::span<const Feature> release02(&kFeatureVersionedState, 1);
+  Start(release02, 0);
+  Pass(kSecond);
+  ExpectAllAt(2);
+  RestartAll(kFeatures);
+  Restart(FindFollower(), release02);
+  EXPECT_NE(Ask(FindLeader(), KW_REQ_FINALIZE_UPGRADE).text.find("only cluster version 2"),
+            std::string::npos);
+  RestartAll(kFeatures);
+  ExpectAllAt(2);
+  EXPECT_EQ(Ask(0, KW_REQ_FINALIZE_UPGRADE).versions.cluster_version, kToday);
+}
+
 TEST_F(Upgrade, WaitsForALearner) {
   Start(kRelease01);
   ASSERT_TRUE(script_->AddLearner(0, SimNetwork::UrlOf(3)));

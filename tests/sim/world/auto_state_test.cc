@@ -1,0 +1,309 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// [cluster] state = "auto" and safe stops, in scripted scenarios and under random faults. KEYWAY_AUTO_SEEDS sets the number
+// of random runs.
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <cstdlib>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "tests/sim/world/auto_world.h"
+
+namespace keyway::sim {
+namespace {
+
+constexpr uint64_t kAutoSettleNs = 90 * kSecond;
+
+testing::AssertionResult ReachesVoters(AutoWorld* world, size_t count) {
+  if (!world->RunUntil(kAutoSettleNs, [&] { return world->AreVoters(count); })) {
+    return testing::AssertionFailure() << "no cluster of " << count << " voters: " << world->failure();
+  }
+  for (size_t slot = 0; slot < count; ++slot) {
+    const std::string lost = world->FindLostWrite(slot);
+    if (!lost.empty()) return testing::AssertionFailure() << "lost write: " << lost << world->failure();
+  }
+  return testing::AssertionSuccess();
+}
+
+void StartWithData(AutoWorld* world, size_t count) {
+  for (size_t slot = 0; slot < count; ++slot) world->Start(slot);
+  ASSERT_TRUE(ReachesVoters(world, count));
+  for (int i = 0; i < 30; ++i) world->SubmitPut(0);
+  ASSERT_TRUE(world->RunUntil(kAutoSettleNs, [&] { return world->acknowledged_count() == 30; }));
+}
+
+TEST(AutoState, BootstrapsOnlyWhenAllMembersHaveConfirmed) {
+  AutoWorld world(1, 3, 3);
+  world.Start(0);
+  world.Start(1);
+  world.Start(2);
+  world.Isolate(2);
+  world.Pass(60 * kSecond);
+  EXPECT_EQ(world.MemberIdOf(0) | world.MemberIdOf(1) | world.MemberIdOf(2), 0U);
+
+  world.network().HealAll();
+  ASSERT_TRUE(ReachesVoters(&world, 3));
+  EXPECT_TRUE(world.latest_membership()->IsActive(kFeatureAutoJoin));
+}
+
+TEST(AutoState, AMemberThatCrashesDuringTheBootstrapFinishesIt) {
+  size_t interrupted = 0;
+  for (uint64_t call = 1; call < 60; ++call) {
+    AutoWorld world(call, 2, 2);
+    world.Start(0);
+    world.Start(1);
+    world.node(1).DieAtCall(call);
+    interrupted +=
+        world.RunUntil(5 * kSecond, [&] { return world.MemberIdOf(0) != 0 && !world.node(1).is_running(); });
+    ASSERT_TRUE(ReachesVoters(&world, 2)) << call;
+  }
+  EXPECT_GT(interrupted, 0U);
+}
+
+TEST(AutoState, TheLeaderThatLosesItsDiskReturnsAtOnceAsANewMember) {
+  AutoWorld world(1, 3, 3);
+  ASSERT_NO_FATAL_FAILURE(StartWithData(&world, 3));
+  const size_t leader = world.FindLeader().value();
+  const uint64_t old_id = world.MemberIdOf(leader);
+  world.LoseDisk(leader);
+  world.Start(leader);
+  ASSERT_TRUE(ReachesVoters(&world, 3));
+  EXPECT_TRUE(world.latest_membership()->IsRemoved(old_id));
+}
+
+TEST(AutoState, EmptyNodesWaitWhileTheOnlyMemberWithDataIsAway) {
+  AutoWorld world(1, 3, 3);
+  ASSERT_NO_FATAL_FAILURE(StartWithData(&world, 3));
+  world.Stop(0);
+  for (const size_t slot : {size_t{1}, size_t{2}}) {
+    world.LoseDisk(slot);
+    world.Start(slot);
+  }
+  world.Pass(60 * kSecond);
+  world.Start(0);
+  world.Pass(60 * kSecond);
+  EXPECT_EQ(world.failure(), "");
+  EXPECT_EQ(world.MemberIdOf(1) | world.MemberIdOf(2), 0U);
+}
+
+TEST(AutoState, ASecondNodeWithTheSameNameWaitsUntilTheFirstIsUnreachable) {
+  AutoWorld world(1, 4, 3);
+  ASSERT_NO_FATAL_FAILURE(StartWithData(&world, 3));
+  const size_t first = (world.FindLeader().value() + 1) % 3;
+  const uint64_t first_id = world.MemberIdOf(first);
+  world.machine(3).name_of = first;
+  world.Start(3);
+  world.Pass(60 * kSecond);
+  EXPECT_EQ(world.MemberIdOf(3), 0U);
+  ASSERT_EQ(world.MemberIdOf(first), first_id);
+
+  world.Stop(first);
+  ASSERT_TRUE(world.RunUntil(kAutoSettleNs, [&] { return world.MemberIdOf(3) != 0; }));
+  // The first one returns after the members have stopped dialing it, and has to find out by itself.
+  world.Pass(120 * kSecond);
+  const uint64_t second_id = world.MemberIdOf(3);
+  world.Start(first);
+  world.Pass(60 * kSecond);
+  EXPECT_EQ(world.failure(), "");
+  EXPECT_EQ(world.MemberIdOf(first), 0U);
+  EXPECT_EQ(world.MemberIdOf(3), second_id);
+}
+
+TEST(AutoState, NodesWithALongerListJoinTogetherAndNeverBootstrap) {
+  for (const size_t initial : {size_t{1}, size_t{3}}) {
+    AutoWorld world(1, 7, initial);
+    ASSERT_NO_FATAL_FAILURE(StartWithData(&world, initial));
+    for (size_t slot = 0; slot < initial; ++slot) world.Isolate(slot);
+    for (size_t slot = initial; slot < 7; ++slot) {
+      world.machine(slot).listed = 7;
+      world.Start(slot);
+    }
+    world.Pass(20 * kSecond);
+    world.network().HealAll();
+    ASSERT_TRUE(ReachesVoters(&world, 7)) << initial;
+  }
+}
+
+TEST(AutoState, ANodeThatListsOnlyItselfDoesNotBootstrapBesideItsCluster) {
+  AutoWorld world(1, 3, 3);
+  ASSERT_NO_FATAL_FAILURE(StartWithData(&world, 3));
+  world.LoseDisk(0);
+  world.machine(0).listed = 1;
+  world.Start(0);
+  world.Pass(60 * kSecond);
+  EXPECT_EQ(world.failure(), "");
+  EXPECT_EQ(world.MemberIdOf(0), 0U);
+}
+
+TEST(AutoState, ANodeJoinsThroughALeaderThatItsListLacks) {
+  AutoWorld world(1, 5, 3);
+  ASSERT_NO_FATAL_FAILURE(StartWithData(&world, 3));
+  for (const size_t slot : {size_t{3}, size_t{4}}) {
+    world.machine(slot).listed = 5;
+    world.Start(slot);
+  }
+  ASSERT_TRUE(ReachesVoters(&world, 5));
+  while (world.FindLeader().value() < 3) {
+    const size_t leader = world.FindLeader().value();
+    world.Stop(leader);
+    world.Pass(5 * kSecond);
+    world.Start(leader);
+    ASSERT_TRUE(ReachesVoters(&world, 5));
+  }
+  world.LoseDisk(0);
+  world.Start(0);
+  ASSERT_TRUE(ReachesVoters(&world, 5));
+}
+
+TEST(AutoState, NoNodeIsAdmittedWithoutAuthenticatedPeers) {
+  AutoWorld world(1, 4, 3);
+  for (size_t slot = 0; slot < 3; ++slot) {
+    world.machine(slot).adjust = [](core::CoreConfig* config) {
+      config->policy.start.authenticates_peers = false;
+    };
+  }
+  ASSERT_NO_FATAL_FAILURE(StartWithData(&world, 3));
+  world.machine(3).listed = 4;
+  world.LoseDisk(0);
+  world.Start(0);
+  world.Start(3);
+  world.Pass(60 * kSecond);
+  EXPECT_EQ(world.MemberIdOf(0) | world.MemberIdOf(3), 0U);
+  EXPECT_FALSE(world.latest_membership()->HasRemoved());
+}
+
+TEST(SafeStop, OfTwoVotersThatAskAtOnceOneWaitsUntilTheOtherIsBack) {
+  for (uint64_t seed = 1; seed <= 10; ++seed) {
+    AutoWorld world(seed, 3, 3);
+    ASSERT_NO_FATAL_FAILURE(StartWithData(&world, 3));
+    world.Pass(2 * kSecond);
+    const auto may_stop = [&](size_t slot) { return world.node(slot).core()->may_stop(); };
+    for (size_t slot = 0; slot < 2; ++slot)
+      world.node(slot).Post([](core::Core& core) { core.RequestStop(); });
+    ASSERT_TRUE(world.RunUntil(kAutoSettleNs, [&] { return may_stop(0) || may_stop(1); })) << seed;
+    const size_t first = may_stop(0) ? 0 : 1, second = 1 - first;
+    world.Pass(kSecond);
+    world.Stop(first);
+    world.Pass(20 * kSecond);
+    EXPECT_FALSE(may_stop(second)) << seed;
+    EXPECT_EQ(world.node(2).core()->state()->safe_to_stop, 0U) << seed;
+    world.Start(first);
+    EXPECT_TRUE(world.RunUntil(kAutoSettleNs, [&] { return may_stop(second); })) << seed;
+  }
+}
+
+// One random run. Faults begin with the first start, so many of them hit the bootstrap.
+class AutoChaos {
+ public:
+  explicit AutoChaos(uint64_t seed) : world_(seed, kSlots, 0), random_(world_.random()) {
+    initial_ = std::vector<size_t>{1, 2, 3, 3, 3, 5}[random_.Below(6)];
+    final_ = initial_ < 5 && random_.Coin() ? 5 : initial_;
+    has_twin_ = initial_ >= 3 && random_.Chance(400'000);
+    for (size_t slot = 0; slot < kSlots; ++slot)
+      world_.machine(slot).listed = slot < initial_ ? initial_ : final_;
+    world_.network().faults.loss_ppm = random_.Coin() ? 0 : 50'000;
+    world_.network().faults.stall_ppm = random_.Coin() ? 0 : 2000;
+    if (has_twin_) AddTwin();
+  }
+
+  testing::AssertionResult Run() {
+    for (size_t slot = 0; slot < kSlots; ++slot) {
+      if (slot < initial_ || (slot == kTwin && has_twin_)) world_.Start(slot);
+    }
+    for (int step = 0; step < 60 && world_.failure().empty(); ++step) {
+      InjectFault();
+      world_.SubmitPut(random_.Below(final_));
+      world_.Pass(random_.Below((world_.latest_membership() == nullptr ? 150 : 2000) * kMillisecond));
+    }
+    world_.network().HealAll();
+    world_.network().faults = {};
+    world_.network().resolve = nullptr;
+    world_.Stop(kTwin);
+    // A restart discards a bootstrap that can never get a quorum, because the other disks were lost in the meantime.
+    for (size_t slot = 0; slot < final_; ++slot) {
+      world_.node(slot).DieAtCall(0);
+      if (world_.latest_membership() == nullptr || has_twin_) world_.Stop(slot);
+      world_.Start(slot);
+    }
+    return ReachesVoters(&world_, final_);
+  }
+
+ private:
+  static constexpr size_t kSlots = 6, kTwin = 5;
+
+  // A second machine has the first one's name. Half of the time it also has its URL, which then resolves to either.
+  void AddTwin() {
+    AutoWorld::Machine& twin = world_.machine(kTwin);
+    twin.listed = initial_;
+    twin.name_of = 0;
+    if (random_.Coin()) return;
+    twin.url_of = 0;
+    world_.network().resolve = [this](size_t named) { return named == 0 && random_.Coin() ? kTwin : named; };
+  }
+
+  // Returns whether a quorum of the disks remains without this one. A learner counts, because it may be promoted.
+  bool MayLoseDisk(size_t victim) const {
+    const Membership* const members = world_.latest_membership();
+    if (has_twin_) return false;  // The twin is switched off in the end, which is a loss already.
+    if (members == nullptr) {
+      for (size_t slot = 0; slot < kSlots; ++slot) {
+        if (bootstrapped_[slot]) return initial_ >= 3 && losses_since_bootstrap_ == 0;
+      }
+      return true;
+    }
+    size_t lost = 0;
+    for (const auto& [id, member] : members->members()) {
+      bool is_kept = false;
+      for (size_t slot = 0; slot < kSlots; ++slot) {
+        is_kept = is_kept || (slot != victim && world_.IncarnationOf(slot) == member.incarnation);
+      }
+      lost += is_kept ? 0 : 1;
+    }
+    return 2 * lost < members->Configuration().voters.size();
+  }
+
+  void InjectFault() {
+    for (size_t slot = 0; slot < kSlots; ++slot) bootstrapped_[slot] |= world_.MemberIdOf(slot) != 0;
+    const size_t slot = has_twin_ && random_.Chance(200'000) ? kTwin : random_.Below(final_);
+    const size_t other = random_.Below(kSlots);
+    switch (random_.Below(10)) {
+      case 0:
+        return world_.Stop(slot);
+      case 1:
+        return world_.node(slot).DieAtCall(random_.Between(1, 30));
+      case 2:
+        if (!MayLoseDisk(slot)) return;
+        losses_since_bootstrap_ += std::ranges::count(bootstrapped_, true) != 0 ? 1U : 0U;
+        world_.LoseDisk(slot);
+        return world_.Start(slot);
+      case 3:
+        return random_.Coin() ? world_.Isolate(slot) : world_.network().Block(slot, other, true);
+      case 4:
+        return world_.network().Reset(slot, other, random_.Below(kSecond));
+      case 5:
+      case 6:
+        return world_.network().HealAll();
+      default:
+        return world_.Start(slot);
+    }
+  }
+
+  AutoWorld world_;
+  Random& random_;
+  size_t initial_ = 0, final_ = 0;
+  bool has_twin_ = false;
+  bool bootstrapped_[kSlots] = {};
+  size_t losses_since_bootstrap_ = 0;
+};
+
+TEST(AutoState, OneClusterResultsFromLostDisksPartitionsAndTwins) {
+  const char* const given = std::getenv("KEYWAY_AUTO_SEEDS");
+  const uint64_t seeds = given == nullptr ? 60 : std::strtoull(given, nullptr, 10);
+  for (uint64_t seed = 1; seed <= seeds; ++seed) EXPECT_TRUE(AutoChaos(seed).Run()) << "seed " << seed;
+}
+
+}  // namespace
+}  // namespace keyway::sim
