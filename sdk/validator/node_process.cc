@@ -16,6 +16,7 @@
 #include <set>
 
 #include "keyway/authenticator.h"
+#include "keyway/http.h"
 #include "keyway/kv_store.h"
 #include "keyway/log_store.h"
 #include "subject.h"
