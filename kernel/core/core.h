@@ -150,6 +150,7 @@ class Core {
   void HandOver();
 
   // ---- core_peers.cc ----
+  void DispatchFrame(const FrameHeader& header, Reader reader);
   void OnRaftMessage(const FrameHeader& header, Reader* reader);
   void OnRefused(uint64_t from, const Peers::Refused& refused);
   void Leave();

@@ -40,10 +40,10 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
       marks_({&self_, raft_, &state_, &compaction_, &damage_, &port_},
              [this](const std::string& command) { service_.proposals.ProposeAlone(command); }),
       stall_(uint64_t{self_.config.election_ticks} * self_.config.tick_ms),
-      service_(
-          {&self_, raft_, &state_, &engine_, &port_, &compaction_, &checkpointer_, &damage_, &marks_, &peers_,
-           &farewells_, &incarnations_, deps.executor, deps.metrics, deps.clock, deps.observing},
-          [this](const raft::Entry& entry) { OnApplied(entry); }),
+      service_({&self_, raft_, &state_, &engine_, &port_, &compaction_, &checkpointer_, &damage_, &marks_,
+                &peers_, &farewells_, &incarnations_, deps.executor, deps.metrics, deps.clock, deps.observing,
+                deps.software},
+               [this](const raft::Entry& entry) { OnApplied(entry); }),
       lifecycle_(MakeLifecycle()),
       published_({&self_, raft_, &state_, &damage_, &service_.reads, &service_.upgrade, inbox}) {
   self_.has_volatile_store = engine_.is_volatile();

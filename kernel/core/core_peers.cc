@@ -80,7 +80,10 @@ void Core::OnFrame(uint64_t peer, std::string_view bytes) {
     const std::optional<Peers::Refused> refused = peers_.OnRefusal(header, &reader);
     return refused.has_value() ? OnRefused(header.from, *refused) : void();
   }
-  if (!peers_.IsHeard(header)) return;
+  if (peers_.IsHeard(header)) DispatchFrame(header, reader);
+}
+
+void Core::DispatchFrame(const FrameHeader& header, Reader reader) {
   switch (header.kind) {
     case FrameKind::kRaft:
       return OnRaftMessage(header, &reader);
@@ -104,6 +107,10 @@ void Core::OnFrame(uint64_t peer, std::string_view bytes) {
       if (snapshot_sender_.OnAck(header, &reader) && !mutant::Is(mutant::kRefusalUnheard))
         damage_.StartScrub();
       return;
+    case FrameKind::kReportQuery:
+      return service_.reports.OnQuery(header.from, &reader);
+    case FrameKind::kReportAnswer:
+      return service_.reports.OnAnswer(header.from, &reader);
     case FrameKind::kDigestReport:
       return marks_.OnReport(header.from, &reader);
     case FrameKind::kVoterStatus:

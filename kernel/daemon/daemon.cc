@@ -408,8 +408,9 @@ class Daemon {
               const DataSwap& swap) {
     SilentMembers silent(plugins->transport(), std::max(kLookEveryNs, 2'000'000 * config_.election_ms));
     const ReplyReaper reaper;
-    core::Node node(std::move(core), DepsOf(*plugins), &clock_, &RealClock::ThreadCpuNs,
-                    config_.listen_peer_urls);
+    core::CoreDeps deps = DepsOf(*plugins);
+    deps.software = {kProduct, plugins->Inventory()};
+    core::Node node(std::move(core), deps, &clock_, &RealClock::ThreadCpuNs, config_.listen_peer_urls);
     services_.kernel_self.store(&node);
     // An orchestrator's liveness probe must be answered while a large store loads.
     absl::Status status = config_.policy.start.is_auto ? plugins->StartProbes() : absl::OkStatus();

@@ -119,6 +119,12 @@ struct ObserverRole {
   const kw_request_observer* table;
 };
 
+// What a member's report says about its software.
+struct SoftwareInfo {
+  std::string product;
+  std::string plugins_json = "{}";
+};
+
 // Plugins and services; all outlive the core.
 struct CoreDeps {
   kw_plugin* store_plugin = nullptr;
@@ -134,6 +140,7 @@ struct CoreDeps {
   // Of the node, for those whom it tells how long requests took: no state depends on them. Both may be null.
   Clock* clock = nullptr;
   Observers* observing = nullptr;
+  SoftwareInfo software;
   // For the simulator; may be empty. [core] An entry was applied in full.
   std::function<void(uint64_t index)> on_applied;
 };

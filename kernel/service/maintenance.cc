@@ -22,7 +22,12 @@ void DropLeft(std::vector<Answer>* answers) {
 
 void Maintenance::TellStatus(Answer answer) const {
   ReplyPtr reply = answer.NewReply();
-  kw_status* status = reply->arena.New<kw_status>();
+  reply->status = MakeStatus(&reply->arena);
+  answer.Ok(std::move(reply));
+}
+
+const kw_status* Maintenance::MakeStatus(Arena* arena) const {
+  kw_status* status = arena->New<kw_status>();
   status->size = sizeof *status;
   kw_kv_stats stats;
   if (parts_.engine->Stats(&stats)) {
@@ -30,7 +35,7 @@ void Maintenance::TellStatus(Answer answer) const {
     status->db_bytes_in_use = stats.live_bytes;
   }
   status->db_bytes_quota = parts_.self->config.quota_bytes;
-  status->downgrade = reply->arena.CopyOf(parts_.state->upkeep.downgrade);
+  status->downgrade = arena->CopyOf(parts_.state->upkeep.downgrade);
   if (const raft::Raft* raft = parts_.raft.get(); raft != nullptr) {
     status->leader = raft->leader();
     status->raft_index = raft->commit_index();
@@ -39,14 +44,13 @@ void Maintenance::TellStatus(Answer answer) const {
     status->is_learner = raft->IsVoter() ? 0 : 1;
   }
   const std::vector<Alarm> alarms = ActiveAlarms(parts_.state->upkeep, *parts_.damage);
-  kw_slice* errors = reply->arena.NewArray<kw_slice>(alarms.size() + 2);
+  kw_slice* errors = arena->NewArray<kw_slice>(alarms.size() + 2);
   status->errors = errors;
   if (status->leader == 0) errors[status->error_count++] = ToSlice("etcdserver: no leader");
-  for (const Alarm& alarm : alarms) errors[status->error_count++] = reply->arena.CopyOf(AlarmText(alarm));
+  for (const Alarm& alarm : alarms) errors[status->error_count++] = arena->CopyOf(AlarmText(alarm));
   const std::string& damage = parts_.damage->what();
-  if (!damage.empty()) errors[status->error_count++] = reply->arena.CopyOf(damage);
-  reply->status = status;
-  answer.Ok(std::move(reply));
+  if (!damage.empty()) errors[status->error_count++] = arena->CopyOf(damage);
+  return status;
 }
 
 void Maintenance::MoveLeader(Answer answer) {

@@ -33,6 +33,8 @@ class Maintenance {
   explicit Maintenance(const Parts& parts) : parts_(parts) {}
 
   void TellStatus(Answer answer) const;
+  // Returns this member's status, allocated in `arena`.
+  const kw_status* MakeStatus(Arena* arena) const;
   void MoveLeader(Answer answer);
   // One at a time. Those that come meanwhile share the next one.
   void Defragment(Answer answer);

@@ -20,7 +20,7 @@ bool Writes(const Verb& verb, const kw_request& request) {
 
 // Whether it is a liveness probe of this node, or asks for the members. Both are needed while there is no quorum.
 bool IsProbe(const kw_request& request) {
-  return request.kind == KW_REQ_MEMBER_LIST ||
+  return request.kind == KW_REQ_MEMBER_LIST || request.kind == KW_REQ_INSPECT_CLUSTER ||
          (request.kind == KW_REQ_RANGE && request.caller.kind == KW_CALLER_INTERNAL);
 }
 
@@ -59,6 +59,8 @@ Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_
                  parts.executor, &metrics_}),
       maintenance(
           {parts.self, parts.raft, parts.state, parts.engine, parts.checkpointer, parts.damage, &metrics_}),
+      reports({parts.self, parts.state, parts.port, parts.damage, &maintenance, &trails.slow_requests(),
+               parts.executor, parts.metrics, parts.maybe_clock, &parts_.software}),
       upgrade({parts.self, parts.raft, parts.state, parts.peers}, parts.metrics) {}
 
 // ---- the door --------------------------------------------------------------------------------------------
@@ -255,6 +257,7 @@ void Service::Tick() {
   Expire();
   leases.Tick();
   maintenance.Tick();
+  reports.Tick();
   proposals.Tick();
   own_proposals.ExpireLeases();
   own_proposals.CheckpointLeases();
@@ -308,17 +311,17 @@ Outcome Service::TimeOutOf(const kw_request& request, uint64_t since_ms) const {
   const Verb& verb = *VerbOf(request);
   const bool only_reads = verb.only_reads != nullptr && verb.only_reads(request);
   const uint32_t leaderless = only_reads ? uint32_t{KW_DETAIL_TIMEOUT} : verb.leaderless;
-  const bool was_leaderless = parts_.raft->leader() == 0 && leader_lost_ms_ <= since_ms;
+  const bool was_leaderless = parts_.raft->leader() == 0 && leader_.lost_ms <= since_ms;
   if (was_leaderless) return leaderless == KW_DETAIL_NONE ? kLeft : Failure(leaderless);
   const bool is_command = leaderless == KW_DETAIL_NONE;
-  const bool came_before = since_ms < leader_since_ms_ && leader_since_ms_ < since_ms + 2 * ElectionMs();
+  const bool came_before = since_ms < leader_.since_ms && leader_.since_ms < since_ms + 2 * ElectionMs();
   return Failure(is_command && came_before ? KW_DETAIL_TIMEOUT_LEADER_FAILED : KW_DETAIL_TIMEOUT);
 }
 
 // An election takes less. One that has just started is still looking for its leader.
 bool Service::IsWithoutQuorum() const {
-  return parts_.raft->leader() == 0 && leader_lost_ms_ != 0 &&
-         leader_lost_ms_ + 2 * ElectionMs() < parts_.self->now_ms();
+  return parts_.raft->leader() == 0 && leader_.lost_ms != 0 &&
+         leader_.lost_ms + 2 * ElectionMs() < parts_.self->now_ms();
 }
 
 uint64_t Service::ElectionMs() const {
@@ -326,7 +329,7 @@ uint64_t Service::ElectionMs() const {
 }
 
 void Service::OnLeader() {
-  leader_since_ms_ = parts_.self->now_ms();
+  leader_.since_ms = parts_.self->now_ms();
   leases.OnLeader();
   proposals.AskFor(0);
 }

@@ -23,6 +23,7 @@
 #include "kernel/service/lease_requests.h"
 #include "kernel/service/maintenance.h"
 #include "kernel/service/member_changes.h"
+#include "kernel/service/member_reports.h"
 #include "kernel/service/own_proposals.h"
 #include "kernel/service/proposals.h"
 #include "kernel/service/reads.h"
@@ -54,6 +55,7 @@ class Service {
     MetricsRegistry* metrics;
     Clock* maybe_clock = nullptr;
     Observers* maybe_observers = nullptr;
+    SoftwareInfo software = {};
   };
   // `on_applied`: all of this entry is in the state.
   Service(const Parts& parts, std::function<void(const raft::Entry&)> on_applied);
@@ -76,7 +78,7 @@ class Service {
   void Tick();
   // There is another leader, or another term; or the same again, after the connection to it broke.
   void OnLeader();
-  void OnLeaderLost() { leader_lost_ms_ = parts_.self->now_ms(); }
+  void OnLeaderLost() { leader_.lost_ms = parts_.self->now_ms(); }
   // An entry was applied in full.
   void OnApplied();
   // A snapshot comes instead of the state, and then it is there.
@@ -111,6 +113,7 @@ class Service {
   Hashes hashes;
   Snapshots snapshots;
   Maintenance maintenance;
+  MemberReports reports;
   ClusterUpgrade upgrade;
 
  private:
@@ -134,8 +137,9 @@ class Service {
   uint64_t ElectionMs() const;
 
   bool is_closed_ = false;
-  uint64_t leader_since_ms_ = 0;
-  uint64_t leader_lost_ms_ = 0;
+  struct {
+    uint64_t since_ms = 0, lost_ms = 0;
+  } leader_;
   struct {
     uint64_t id = 0;
     std::vector<Alarm> alarms;

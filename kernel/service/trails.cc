@@ -57,7 +57,11 @@ void Trails::End(uint32_t trail, const kw_request& request, Outcome outcome, con
   std::copy_n(trails_[trail].at_ns, size_t{KW_AT_END}, ended.at_ns);
   TakeLogTimes(trails_[trail], &ended);
   ended.at_ns[KW_AT_ANSWER] = clock_->MonoNs();
-  LogIfSlow(ended);
+  // An inspection waits for unreachable members by design.
+  if (request.kind != KW_REQ_INSPECT_CLUSTER) {
+    KeepIfSlow(request, ended);
+    LogIfSlow(ended);
+  }
   if (maybe_observers_ == nullptr) return;
   touches_.clear();
   const Verb* const verb = VerbOf(request);
@@ -84,6 +88,18 @@ void Trails::TakeLogTimes(const Trail& trail, kw_observed* out) {
   out->log_begin_ns = std::clamp(trail.log_begin_ns, proposed_ns, committed_ns);
   const uint64_t end_ns = trail.log_end_ns == 0 ? committed_ns : trail.log_end_ns;
   out->log_end_ns = std::clamp(end_ns, out->log_begin_ns, committed_ns);
+}
+
+void Trails::KeepIfSlow(const kw_request& request, const kw_observed& ended) {
+  const uint64_t limit_ns = self_->config.slow_request_ms * 1'000'000;
+  if (limit_ns == 0 || ended.at_ns[KW_AT_ANSWER] - ended.at_ns[KW_AT_SUBMIT] < limit_ns) return;
+  std::string_view key;
+  const auto take_first_key = [&key](const auth::Touch& touch) {
+    key = ToView(touch.key);
+    return key.empty() ? Outcome{} : Outcome{KW_CANCELLED, KW_DETAIL_NONE};  // A failure ends the walk.
+  };
+  if (const Verb* const verb = VerbOf(request); verb != nullptr) (void)verb->touches(request, take_first_key);
+  slow_requests_.Add(ended, key, clock_->WallNs());
 }
 
 void Trails::LogIfSlow(const kw_observed& request) {

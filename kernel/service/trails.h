@@ -17,6 +17,7 @@
 #include "kernel/raft/raft.h"
 #include "kernel/replica/self.h"
 #include "kernel/service/observers.h"
+#include "kernel/service/slow_requests.h"
 #include "keyway/observer.h"
 
 namespace keyway::core {
@@ -76,6 +77,8 @@ class Trails {
   // `part` of this member has done by itself what a client may ask for with `kind`. `id`: what it is about.
   void OnOwnStep(std::string_view part, uint16_t kind, uint64_t id);
 
+  const SlowRequests& slow_requests() const { return slow_requests_; }
+
   // The end of a turn.
   void Flush(bool is_last = false) {
     if (maybe_observers_ != nullptr) maybe_observers_->Flush(is_last);
@@ -108,6 +111,7 @@ class Trails {
   void Mark(uint32_t trail, int at) { trails_[trail].at_ns[at] = self_->now_ns; }
   void TellWatch(kw_observed* watch, Outcome outcome, kw_slice key, kw_slice end);
   static void TakeLogTimes(const Trail& trail, kw_observed* out);
+  void KeepIfSlow(const kw_request& request, const kw_observed& ended);
   void LogIfSlow(const kw_observed& request);
 
   const Self* const self_;
@@ -117,6 +121,7 @@ class Trails {
   std::vector<uint32_t> unused_;
   Milestone given_, logged_, committed_;
   std::vector<kw_touch> touches_;
+  SlowRequests slow_requests_;
   uint64_t logged_ns_ = 0;
   uint64_t suppressed_ = 0;
 };

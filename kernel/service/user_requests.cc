@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/service/user_requests.h"
 
+#include <algorithm>
 #include <string_view>
 #include <utility>
 #include <vector>
 
 #include "kernel/auth/coding.h"
+#include "kernel/base/caller.h"
 #include "kernel/base/check.h"
 #include "kernel/base/coding.h"
 #include "kernel/service/touches.h"
@@ -60,6 +62,32 @@ class AuthInfoTask final : public ReadTask {
       permissions[info_->permission_count++] = {one.kind, 0, reply->arena.CopyOf(one.key),
                                                 reply->arena.CopyOf(one.end)};
     }
+    return Progress::kDone;
+  }
+  Progress FillCaller(size_t) {
+    const kw_caller& caller = answer.request().caller;
+    const auth::Access access(users_, *state_.leases, caller);
+    info_->caller_name = reply->arena.CopyOf(DisplayNameOf(caller));
+    info_->is_admin = !users_.is_enabled() || access.may_all() ? 1 : 0;
+    std::vector<std::string_view> roles;
+    for (size_t i = 0; i < access.role_count(); ++i) roles.push_back(access.RoleAt(i));
+    std::ranges::sort(roles);
+    roles.erase(std::unique(roles.begin(), roles.end()), roles.end());
+    info_->names = names_ = reply->arena.NewArray<kw_slice>(roles.size());
+    std::vector<kw_permission> permissions;
+    for (const std::string_view name : roles) {
+      const auth::Role* role = users_.FindRole(name);
+      if (role != nullptr || name == auth::kRoot) names_[info_->name_count++] = reply->arena.CopyOf(name);
+      if (role == nullptr || info_->is_admin != 0) continue;
+      for (const auth::Permission& one : role->permissions) {
+        if (permissions.size() == kCallerPermissionsMax) break;
+        permissions.push_back({one.kind, 0, reply->arena.CopyOf(one.key), reply->arena.CopyOf(one.end)});
+      }
+    }
+    kw_permission* const copies = reply->arena.NewArray<kw_permission>(permissions.size());
+    std::ranges::copy(permissions, copies);
+    info_->permissions = copies;
+    info_->permission_count = permissions.size();
     return Progress::kDone;
   }
 
@@ -150,6 +178,9 @@ Outcome CheckIsInternal(const Admission&, const kw_request& request) {
 
 std::shared_ptr<ReadTask> BeginAuthStatus(Answer answer, const State& state) {
   return Begin(std::move(answer), state, &AuthInfoTask::FillStatus);
+}
+std::shared_ptr<ReadTask> BeginWhoAmI(Answer answer, const State& state) {
+  return Begin(std::move(answer), state, &AuthInfoTask::FillCaller);
 }
 std::shared_ptr<ReadTask> BeginUser(Answer answer, const State& state) {
   return Begin(std::move(answer), state, &AuthInfoTask::FillUser);

@@ -36,6 +36,6 @@ void EncodeAuthChange(const ProposalSource& source, const kw_request& request, c
 // USER_SECRET: whom a password or a token belongs to is this node's own business.
 Outcome CheckIsInternal(const Admission& admission, const kw_request& request);
 using BeginAuthInfo = std::shared_ptr<ReadTask>(Answer answer, const State& state);
-BeginAuthInfo BeginAuthStatus, BeginUser, BeginUsers, BeginUserSecret, BeginRole, BeginRoles;
+BeginAuthInfo BeginAuthStatus, BeginUser, BeginUsers, BeginUserSecret, BeginRole, BeginRoles, BeginWhoAmI;
 
 }  // namespace keyway::core

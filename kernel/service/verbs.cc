@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "kernel/member/membership.h"
+#include "kernel/service/browse.h"
 #include "kernel/service/intake.h"
 #include "kernel/service/service.h"
 #include "kernel/service/touches.h"
@@ -86,6 +87,18 @@ void EncodeCompact(const ProposalSource& source, const kw_request& request, cons
 }
 void AboutRevision(const kw_request& request, const kw_reply*, kw_observed* out, std::vector<kw_touch>*) {
   out->id = AsKind<kw_compact_request>(request).revision;
+}
+
+// The task itself cuts the prefix to the keys that the caller may read.
+constexpr Verb BrowsesKeys(uint16_t kind) {
+  return {.kind = kind,
+          .way = Way::kRead,
+          .is_of_keys = true,
+          .is_for_learners = true,
+          .touches = Needs<auth::Right::kSomebody>,
+          .about = DescribeBrowse,
+          .leaderless = KW_DETAIL_TIMEOUT,
+          .begin = BeginBrowse};
 }
 
 // ---- leases ----------------------------------------------------------------------------------------------
@@ -402,6 +415,20 @@ constexpr Verb kVerbs[] = {
      .touches = Needs<Right::kRoot>,
      .leaderless = KW_DETAIL_NO_LEADER,
      .run = [](Service* service, Answer answer) { service->upgrade.Finalize(std::move(answer)); }},
+    BrowsesKeys(KW_REQ_LIST_KEYS),
+    BrowsesKeys(KW_REQ_FIND_KEYS),
+    {.kind = KW_REQ_WHO_AM_I,
+     .way = Way::kRead,
+     .is_for_learners = true,
+     .touches = Needs<Right::kNone>,
+     .leaderless = KW_DETAIL_TIMEOUT,
+     .begin = BeginWhoAmI},
+    {.kind = KW_REQ_INSPECT_CLUSTER,
+     .way = Way::kRun,
+     .is_for_learners = true,
+     .touches = Needs<Right::kSomebody>,
+     .leaderless = KW_DETAIL_NO_LEADER,
+     .run = [](Service* service, Answer answer) { service->reports.Start(std::move(answer)); }},
 };
 
 // Each kind is in its place, with what its way needs.

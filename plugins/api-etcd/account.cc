@@ -59,7 +59,13 @@ size_t ReplyBytes(const kw_reply& reply) {
       bytes += sizeof(kw_permission) + auth->permissions[i].key.len + auth->permissions[i].end.len;
     }
   }
+  if (const kw_listing* const listing = reply.listing; listing != nullptr) {
+    bytes += listing->next.len;
+    for (size_t i = 0; i < listing->entry_count; ++i)
+      bytes += sizeof(kw_key_entry) + listing->entries[i].key.len;
+  }
   for (size_t i = 0; i < reply.member_count; ++i) {
+    if (reply.reports != nullptr) bytes += reply.reports[i].json.len;
     const kw_member& member = reply.members[i];
     bytes += sizeof member + member.name.len + TextsBytes(member.peer_urls, member.peer_url_count) +
              TextsBytes(member.client_urls, member.client_url_count);

@@ -59,6 +59,8 @@ struct Call final : Posted {
     kw_snapshot_request snapshot;
     kw_alarm_request alarm;
     kw_downgrade_request downgrade;
+    kw_browse_request browse;
+    kw_inspect_request inspect;
   };
   kw_op op = {};  // the operation of a plain put or delete
   Buffer input;   // what the request's slices point into

@@ -3,6 +3,8 @@
 // The rare RPCs: generated messages of a request, and their answers.
 #pragma once
 
+#include <string>
+
 #include "etcd/rpc.pb.h"
 #include "server.h"
 #include "stream.h"
@@ -42,6 +44,18 @@ inline void FillHeader(const Server& server, etcdserverpb::ResponseHeader* out) 
   out->set_member_id(server.member_id());
   out->set_revision(server.revision());
   out->set_raft_term(server.raft_term());
+}
+
+inline void FillMember(const kw_member& member, etcdserverpb::Member* out) {
+  out->set_id(member.id);
+  out->set_name(std::string(View(member.name)));
+  for (size_t i = 0; i < member.peer_url_count; ++i) {
+    out->add_peerurls(std::string(View(member.peer_urls[i])));
+  }
+  for (size_t i = 0; i < member.client_url_count; ++i) {
+    out->add_clienturls(std::string(View(member.client_urls[i])));
+  }
+  out->set_islearner(member.is_learner != 0);
 }
 
 template <typename Response>

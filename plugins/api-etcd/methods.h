@@ -42,6 +42,10 @@ enum RpcTraits {
   RPC(Downgrade, "etcdserverpb.Maintenance", "/v3/maintenance/downgrade", kUnary, kProposed, kSmall)       \
   RPC(ClusterVersion, "keywaypb.Upgrade", "/v3/keyway/cluster/version", kUnary, kOnLearner, kSmall)        \
   RPC(FinalizeUpgrade, "keywaypb.Upgrade", "/v3/keyway/cluster/finalize", kUnary, 0, kSmall)               \
+  RPC(ListKeys, "keywaypb.Keys", "/v3/keyway/keys/list", kUnary, kOnLearner, kManyKeys)                    \
+  RPC(FindKeys, "keywaypb.Keys", "/v3/keyway/keys/find", kUnary, kOnLearner, kManyKeys)                    \
+  RPC(WhoAmI, "keywaypb.Inspect", "/v3/keyway/whoami", kUnary, kOnLearner, kOneKey)                        \
+  RPC(InspectCluster, "keywaypb.Inspect", "/v3/keyway/cluster/inspect", kUnary, kOnLearner, kOneKey)       \
   RPC(AuthEnable, "etcdserverpb.Auth", "/v3/auth/enable", kUnary, kProposed, kSmall)                       \
   RPC(AuthDisable, "etcdserverpb.Auth", "/v3/auth/disable", kUnary, kProposed, kSmall)                     \
   RPC(AuthStatus, "etcdserverpb.Auth", "/v3/auth/status", kUnary, 0, kSmall)                               \

@@ -13,6 +13,8 @@
 #include "io_thread.h"
 #include "messages.h"
 #include "rpc_auth.h"
+#include "rpc_browse.h"
+#include "rpc_inspect.h"
 #include "rpc_unary.h"
 #include "rpc_upgrade.h"
 
@@ -87,18 +89,6 @@ void KeepUrls(const Strings& urls, Call* call, kw_member_request* request) {
   for (int i = 0; i < count; ++i) slices[i] = call->Keep(urls[i]);
   request->peer_urls = slices;
   request->peer_url_count = static_cast<size_t>(count);
-}
-
-void FillMember(const kw_member& member, pb::Member* out) {
-  out->set_id(member.id);
-  out->set_name(std::string(View(member.name)));
-  for (size_t i = 0; i < member.peer_url_count; ++i) {
-    out->add_peerurls(std::string(View(member.peer_urls[i])));
-  }
-  for (size_t i = 0; i < member.client_url_count; ++i) {
-    out->add_clienturls(std::string(View(member.client_urls[i])));
-  }
-  out->set_islearner(member.is_learner != 0);
 }
 
 template <typename Response>

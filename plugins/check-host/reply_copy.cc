@@ -92,6 +92,16 @@ const kw_versions* CopyVersions(To* to, const kw_versions& from) {
 }
 
 template <typename To>
+const kw_listing* CopyListing(To* to, const kw_listing& from) {
+  kw_listing* listing = to->Array(&from, 1);
+  kw_key_entry* entries = to->Array(from.entries, from.entry_count);
+  for (size_t i = 0; i < from.entry_count; ++i) entries[i].key = to->Slice(from.entries[i].key);
+  listing->entries = entries;
+  listing->next = to->Slice(from.next);
+  return listing;
+}
+
+template <typename To>
 kw_reply* Copy(To* to, const kw_reply& from) {
   kw_reply* reply = to->Array(&from, 1);
   reply->results = Results(to, from.results, from.result_count);
@@ -123,9 +133,16 @@ kw_reply* Copy(To* to, const kw_reply& from) {
     auth->permissions = Permissions(to, from.auth->permissions, from.auth->permission_count);
     auth->secret = to->Slice(from.auth->secret);
     auth->token_key = to->Slice(from.auth->token_key);
+    auth->caller_name = to->Slice(from.auth->caller_name);
     reply->auth = auth;
   }
   if (from.versions != nullptr) reply->versions = CopyVersions(to, *from.versions);
+  if (from.listing != nullptr) reply->listing = CopyListing(to, *from.listing);
+  if (from.reports != nullptr) {
+    kw_member_report* reports = to->Array(from.reports, from.member_count);
+    for (size_t i = 0; i < from.member_count; ++i) reports[i].json = to->Slice(from.reports[i].json);
+    reply->reports = reports;
+  }
   return reply;
 }
 

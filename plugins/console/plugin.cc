@@ -49,11 +49,12 @@ class ConsolePlugin {
                      const kw_http_responder* responder) noexcept {
     const Decision decision =
         SelfOf<ConsolePlugin>(plugin).site_.Route(View(request->method), View(request->path));
-    const kw_http_response response = {.size = sizeof(kw_http_response),
-                                       .status = static_cast<uint32_t>(decision.status),
-                                       .content_type = Slice(decision.content_type),
-                                       .body = Slice(decision.body),
-                                       .forward_to = Slice(decision.forward_to)};
+    const kw_http_response response = {
+        .size = sizeof(kw_http_response),
+        .status = static_cast<uint32_t>(decision.status),
+        .content_type = Slice(decision.content_type),
+        .body = Slice(decision.body),
+        .forward_to = Slice(decision.maybe_route == nullptr ? "" : decision.maybe_route->json_path)};
     responder->respond(responder->self, &response);
   }
   // A read-only console's pages could otherwise write through /v3/, which has the same origin.

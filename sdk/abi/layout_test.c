@@ -426,6 +426,23 @@ LAYOUT(kw_snapshot_request, req, 0, 112);
 LAYOUT(kw_snapshot_request, id, 112, 8);
 LAYOUT(kw_snapshot_request, snapshot_flags, 120, 8);
 
+SIZE(kw_browse_request, 208, 8);
+LAYOUT(kw_browse_request, req, 0, 112);
+LAYOUT(kw_browse_request, prefix, 112, 16);
+LAYOUT(kw_browse_request, start, 128, 16);
+LAYOUT(kw_browse_request, separator, 144, 16);
+LAYOUT(kw_browse_request, text, 160, 16);
+LAYOUT(kw_browse_request, limit, 176, 4);
+LAYOUT(kw_browse_request, budget, 180, 4);
+LAYOUT(kw_browse_request, find_flags, 184, 4);
+LAYOUT(kw_browse_request, reserved, 188, 4);
+LAYOUT(kw_browse_request, skipped_prefixes, 192, 8);
+LAYOUT(kw_browse_request, skipped_prefix_count, 200, 8);
+
+SIZE(kw_inspect_request, 128, 8);
+LAYOUT(kw_inspect_request, req, 0, 112);
+LAYOUT(kw_inspect_request, metric_prefixes, 112, 16);
+
 SIZE(kw_op_result, 48, 8);
 LAYOUT(kw_op_result, kind, 0, 4);
 LAYOUT(kw_op_result, flags, 4, 4);
@@ -474,7 +491,7 @@ LAYOUT(kw_hash, reserved, 4, 4);
 LAYOUT(kw_hash, compact_revision, 8, 8);
 LAYOUT(kw_hash, hash_revision, 16, 8);
 
-SIZE(kw_auth_info, 80, 8);
+SIZE(kw_auth_info, 104, 8);
 LAYOUT(kw_auth_info, size, 0, 4);
 LAYOUT(kw_auth_info, is_enabled, 4, 4);
 LAYOUT(kw_auth_info, revision, 8, 8);
@@ -484,6 +501,8 @@ LAYOUT(kw_auth_info, permissions, 32, 8);
 LAYOUT(kw_auth_info, permission_count, 40, 8);
 LAYOUT(kw_auth_info, secret, 48, 16);
 LAYOUT(kw_auth_info, token_key, 64, 16);
+LAYOUT(kw_auth_info, caller_name, 80, 16);
+LAYOUT(kw_auth_info, is_admin, 96, 8);
 
 SIZE(kw_snapshot_lease, 16, 8);
 LAYOUT(kw_snapshot_lease, id, 0, 8);
@@ -549,7 +568,28 @@ LAYOUT(kw_versions, member_count, 32, 8);
 LAYOUT(kw_versions, features, 40, 8);
 LAYOUT(kw_versions, feature_count, 48, 8);
 
-SIZE(kw_reply, 152, 8);
+SIZE(kw_key_entry, 56, 8);
+LAYOUT(kw_key_entry, key, 0, 16);
+LAYOUT(kw_key_entry, flags, 16, 4);
+LAYOUT(kw_key_entry, reserved, 20, 4);
+LAYOUT(kw_key_entry, count, 24, 8);
+LAYOUT(kw_key_entry, bytes, 32, 8);
+LAYOUT(kw_key_entry, mod_revision, 40, 8);
+LAYOUT(kw_key_entry, version, 48, 8);
+
+SIZE(kw_listing, 40, 8);
+LAYOUT(kw_listing, size, 0, 4);
+LAYOUT(kw_listing, examined, 4, 4);
+LAYOUT(kw_listing, entries, 8, 8);
+LAYOUT(kw_listing, entry_count, 16, 8);
+LAYOUT(kw_listing, next, 24, 16);
+
+SIZE(kw_member_report, 24, 8);
+LAYOUT(kw_member_report, state, 0, 4);
+LAYOUT(kw_member_report, reserved, 4, 4);
+LAYOUT(kw_member_report, json, 8, 16);
+
+SIZE(kw_reply, 168, 8);
 LAYOUT(kw_reply, size, 0, 4);
 LAYOUT(kw_reply, succeeded, 4, 4);
 LAYOUT(kw_reply, cluster_id, 8, 8);
@@ -570,6 +610,8 @@ LAYOUT(kw_reply, alarm_count, 120, 8);
 LAYOUT(kw_reply, snapshot, 128, 8);
 LAYOUT(kw_reply, release, 136, 8);
 LAYOUT(kw_reply, versions, 144, 8);
+LAYOUT(kw_reply, listing, 152, 8);
+LAYOUT(kw_reply, reports, 160, 8);
 
 SIZE(kw_event, 48, 8);
 LAYOUT(kw_event, kind, 0, 4);

@@ -16,16 +16,30 @@ constexpr std::string_view kGatewayRoot = "/v3/";
 constexpr char kKubernetesSecrets[] = "/registry/secrets/";
 
 // A route is a read only if no request body can make it change anything. Txn and Alarm therefore count as writes.
-constexpr std::string_view kReadRoutes[] = {
-    "/v3/auth/authenticate",      "/v3/auth/role/get",          "/v3/auth/role/list",
-    "/v3/auth/user/get",          "/v3/auth/user/list",         "/v3/keyway/backup",
-    "/v3/keyway/cluster/inspect", "/v3/keyway/cluster/version", "/v3/keyway/keys/find",
-    "/v3/keyway/keys/list",       "/v3/keyway/whoami",          "/v3/kv/range",
-    "/v3/lease/leases",           "/v3/lease/timetolive",       "/v3/watch",
+constexpr ApiRoute kReadRoutes[] = {
+    {"/v3/auth/authenticate", "/etcdserverpb.Auth/Authenticate"},
+    {"/v3/auth/role/get", "/etcdserverpb.Auth/RoleGet"},
+    {"/v3/auth/role/list", "/etcdserverpb.Auth/RoleList"},
+    {"/v3/auth/user/get", "/etcdserverpb.Auth/UserGet"},
+    {"/v3/auth/user/list", "/etcdserverpb.Auth/UserList"},
+    {"/v3/keyway/backup", "/etcdserverpb.Maintenance/Snapshot"},
+    {"/v3/keyway/cluster/inspect", "/keywaypb.Inspect/InspectCluster"},
+    {"/v3/keyway/cluster/version", "/keywaypb.Upgrade/ClusterVersion"},
+    {"/v3/keyway/keys/find", "/keywaypb.Keys/FindKeys"},
+    {"/v3/keyway/keys/list", "/keywaypb.Keys/ListKeys"},
+    {"/v3/keyway/whoami", "/keywaypb.Inspect/WhoAmI"},
+    {"/v3/kv/range", "/etcdserverpb.KV/Range"},
+    {"/v3/lease/leases", "/etcdserverpb.Lease/LeaseLeases"},
+    {"/v3/lease/timetolive", "/etcdserverpb.Lease/LeaseTimeToLive"},
+    {"/v3/watch", "/etcdserverpb.Watch/Watch"},
 };
-constexpr std::string_view kWriteRoutes[] = {
-    "/v3/cluster/member/remove", "/v3/kv/compaction",     "/v3/kv/txn",
-    "/v3/lease/revoke",          "/v3/maintenance/alarm", "/v3/maintenance/defragment",
+constexpr ApiRoute kWriteRoutes[] = {
+    {"/v3/cluster/member/remove", "/etcdserverpb.Cluster/MemberRemove"},
+    {"/v3/kv/compaction", "/etcdserverpb.KV/Compact"},
+    {"/v3/kv/txn", "/etcdserverpb.KV/Txn"},
+    {"/v3/lease/revoke", "/etcdserverpb.Lease/LeaseRevoke"},
+    {"/v3/maintenance/alarm", "/etcdserverpb.Maintenance/Alarm"},
+    {"/v3/maintenance/defragment", "/etcdserverpb.Maintenance/Defragment"},
 };
 
 constexpr std::pair<std::string_view, std::string_view> kContentTypes[] = {
@@ -85,12 +99,12 @@ Decision Site::Route(std::string_view method, std::string_view path) const {
 Decision Site::RouteCall(std::string_view method, std::string_view name) const {
   if (method != "POST") return {405, kJson, R"({"code":12,"message":"use POST for the console's API"})"};
   if (name == "config") return {200, kJson, config_json_};
-  for (const std::string_view route : kReadRoutes) {
-    if (route.substr(kGatewayRoot.size()) == name) return {.forward_to = route};
+  for (const ApiRoute& route : kReadRoutes) {
+    if (route.json_path.substr(kGatewayRoot.size()) == name) return {.maybe_route = &route};
   }
-  for (const std::string_view route : kWriteRoutes) {
-    if (route.substr(kGatewayRoot.size()) != name) continue;
-    if (!is_read_only_) return {.forward_to = route};
+  for (const ApiRoute& route : kWriteRoutes) {
+    if (route.json_path.substr(kGatewayRoot.size()) != name) continue;
+    if (!is_read_only_) return {.maybe_route = &route};
     return {403, kJson, R"({"code":7,"message":"the console is read-only. Use keywayctl for changes."})"};
   }
   return {404, kJson, R"({"code":5,"message":"the console's API has no such path"})"};

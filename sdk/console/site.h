@@ -35,12 +35,17 @@ struct SiteOptions {
   std::vector<std::string> secret_prefixes;
 };
 
+struct ApiRoute {
+  std::string_view json_path;  // The path on the JSON gateway.
+  const char* rpc;             // The gRPC method behind it, as "/service/method".
+};
+
 // The views are valid as long as the Site.
 struct Decision {
   int status = 200;
   std::string_view content_type = {};
   std::string_view body = {};
-  std::string_view forward_to = {};  // If not empty, this path of the JSON API answers instead.
+  const ApiRoute* maybe_route = nullptr;  // If it is set, the cluster answers instead.
 };
 
 // A Site never changes, so any thread may use it.

@@ -18,6 +18,8 @@ target_sources(keyway_ctl PRIVATE setup/certificates.cc setup/cluster_directory.
   setup/cluster_state.cc setup/setup_commands.cc)
 target_sources(keyway_ctl PRIVATE member_prune.cc)
 target_sources(keyway_ctl PRIVATE master_keys.cc snapshot_encryption.cc store_stack.cc)
+target_sources(keyway_ctl PRIVATE browse.cc console.cc console_calls.cc console_http.cc)
+target_link_libraries(keyway_ctl PUBLIC keyway_console keyway_doctor)
 target_include_directories(keyway_ctl PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 set_source_files_properties(plugin_try.cc PROPERTIES INCLUDE_DIRECTORIES ${CMAKE_SOURCE_DIR}
   SKIP_UNITY_BUILD_INCLUSION ON)

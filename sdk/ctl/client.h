@@ -37,6 +37,10 @@ class Client {
   std::unique_ptr<Rpc> Start(const Method<Request, Response>& method, Deadline deadline = Deadline::max()) {
     return std::make_unique<Rpc>(connection_, method.path, token_, deadline);
   }
+  // The same for a method that is chosen at run time. A `token` that is not empty replaces the client's own.
+  std::unique_ptr<Rpc> StartAs(const std::string& token, const char* path, Deadline deadline) {
+    return std::make_unique<Rpc>(connection_, path, token.empty() ? token_ : token, deadline);
+  }
   // Keeps the error of a call that has ended: Connect() has to know.
   int Keep(const RpcStatus& status);
   // error(), and of one that comes of a missing majority, which members do not answer. It asks them, for a second.

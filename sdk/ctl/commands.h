@@ -24,6 +24,8 @@ void AddLockCommands(Command* root, const Context* context);         // lock, el
 void AddMirrorCommand(Command* root, const Context* context);        // make-mirror
 void AddCheckCommands(Command* root, const Context* context);        // check perf, check datascale
 void AddUsageCommand(Command* root, const Context* context);         // usage
+void AddBrowseCommands(Command* root, const Context* context);       // ls, find
+void AddConsoleCommand(Command* root, const Context* context);       // console
 void AddDoctorCommand(Command* root, const Context* context);        // doctor
 void AddBundleCommand(Command* root, const Context* context);        // support-bundle
 void AddDemoCommand(Command* root);                                  // demo

@@ -52,12 +52,6 @@ std::string ParseLeaseId(const std::string& text, int64_t* out) {
   return "";
 }
 
-std::string HexId(uint64_t id) {
-  char text[20];
-  std::snprintf(text, sizeof text, "%" PRIx64, id);
-  return text;
-}
-
 std::string PaddedHexId(uint64_t id) {
   char text[20];
   std::snprintf(text, sizeof text, "%016" PRIx64, id);

@@ -8,6 +8,8 @@
 #include <string_view>
 #include <vector>
 
+#include "doctor/format.h"
+
 namespace keyway::ctl {
 
 // Those of etcdctl.
@@ -58,7 +60,7 @@ std::string ParseInteger(const std::string& text, int base, int64_t* out);
 std::string ParseHexId(const std::string& text, uint64_t* out);
 // Reads a lease ID in hexadecimal, signed as etcdctl prints it or unsigned, with or without 0x. Returns an error text.
 std::string ParseLeaseId(const std::string& text, int64_t* out);
-std::string HexId(uint64_t id);        // "%x"
+using doctor::HexId;
 std::string PaddedHexId(uint64_t id);  // "%016x", as leases are shown.
 
 // The parts between commas, without empty ones.

@@ -16,19 +16,6 @@ namespace {
 
 namespace proto = google::protobuf;
 
-// What the messages look like: their generated code does not know it.
-const proto::DescriptorPool& Descriptors() {
-  static const std::unique_ptr<proto::DescriptorPool> pool = [] {
-    auto made = std::make_unique<proto::DescriptorPool>();
-    proto::FileDescriptorSet files;
-    const std::string_view bytes = EtcdDescriptorSet();
-    files.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
-    for (const proto::FileDescriptorProto& file : files.file()) made->BuildFile(file);
-    return made;
-  }();
-  return *pool;
-}
-
 Json FromMessage(const proto::Message& message);
 
 // One value of a field: the only one, or that at `index` of a repeated one.
@@ -83,6 +70,18 @@ Json FromMessage(const proto::Message& message) {
 }
 
 }  // namespace
+
+const proto::DescriptorPool& Descriptors() {
+  static const std::unique_ptr<proto::DescriptorPool> pool = [] {
+    auto made = std::make_unique<proto::DescriptorPool>();
+    proto::FileDescriptorSet files;
+    const std::string_view bytes = EtcdDescriptorSet();
+    files.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
+    for (const proto::FileDescriptorProto& file : files.file()) made->BuildFile(file);
+    return made;
+  }();
+  return *pool;
+}
 
 Json ToJson(const proto::MessageLite& message) {
   static proto::DynamicMessageFactory factory;

@@ -4,6 +4,7 @@
 // bytes are base64, zero fields are left out.
 #pragma once
 
+#include <google/protobuf/descriptor.h>
 #include <google/protobuf/message_lite.h>
 
 #include <nlohmann/json.hpp>
@@ -14,6 +15,9 @@
 namespace keyway::ctl {
 
 using Json = nlohmann::ordered_json;
+
+// Describes the messages and services, which their generated code cannot do.
+const google::protobuf::DescriptorPool& Descriptors();
 
 Json ToJson(const google::protobuf::MessageLite& message);
 // Of these etcdctl prints what its library made of the message.

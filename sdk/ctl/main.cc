@@ -138,6 +138,8 @@ void AddCommands(Command* root, const Context* context) {
   AddAuthCommands(root, context);
   AddMirrorCommand(root, context);
   AddCheckCommands(root, context);
+  AddBrowseCommands(root, context);
+  AddConsoleCommand(root, context);
   AddUsageCommand(root, context);
   AddDoctorCommand(root, context);
   AddBundleCommand(root, context);

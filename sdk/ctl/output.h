@@ -8,6 +8,8 @@
 #include <string_view>
 #include <vector>
 
+#include "doctor/format.h"
+
 namespace keyway::ctl {
 
 // Columns as wide as their widest cell, in the frame that etcdctl draws. It has all cells at the right; tables that
@@ -40,14 +42,8 @@ std::string Shown(std::string_view bytes, bool hex);
 std::string Quoted(std::string_view bytes);
 
 std::string Base64(std::string_view bytes);
-std::string ByteSize(uint64_t bytes);                     // "20 kB", "2.1 GB"
-std::string Duration(std::chrono::nanoseconds duration);  // "3.674ms"
-
-template <typename Texts>
-std::string Joined(const Texts& texts, const char* between = ",") {
-  std::string out;
-  for (const auto& text : texts) out.append(out.empty() ? "" : between).append(text);
-  return out;
-}
+using doctor::ByteSize;
+using doctor::Duration;
+using doctor::Joined;
 
 }  // namespace keyway::ctl

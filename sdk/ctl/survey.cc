@@ -155,50 +155,6 @@ std::string AdviceFor(const std::string& errors) {
 
 }  // namespace
 
-std::string MemberView::Damage() const {
-  for (const std::string& error : status.errors()) {
-    if (error.find("alarm:") == std::string::npos && !error.starts_with("etcdserver:")) return error;
-  }
-  return "";
-}
-
-std::vector<std::string> MemberView::OptionValues(const std::string& plugin_id,
-                                                  const std::string& key) const {
-  std::vector<std::string> values;
-  if (!plugins.is_object()) return values;
-  for (const Json& plugin : plugins.value("plugins", Json::array())) {
-    if (plugin.value("id", "") != plugin_id) continue;
-    for (const Json& option : plugin.value("options", Json::array())) {
-      if (option.value("key", "") != key) continue;
-      // Iterating over a single value yields that value.
-      for (const Json& value : option.value("value", Json::array())) {
-        if (value.is_string()) values.push_back(value.get<std::string>());
-      }
-    }
-  }
-  std::erase(values, "");
-  return values;
-}
-
-std::vector<double> MemberView::Series(const std::string& name, const std::string& label) const {
-  std::vector<double> values;
-  for (size_t at = 0; (at = metrics.find("\n" + name, at)) != std::string::npos;) {
-    at += name.size() + 1;
-    if (metrics[at] != ' ' && metrics[at] != '{') continue;
-    const size_t value = metrics[at] == ' ' ? at : metrics.find("} ", at) + 1;
-    if (metrics.substr(at, value - at).find(label) == std::string::npos) continue;
-    values.push_back(std::strtod(metrics.c_str() + value, nullptr));
-  }
-  return values;
-}
-
-double MemberView::Metric(const std::string& name, const std::string& label) const {
-  const std::vector<double> values = Series(name, label);
-  double sum = values.empty() ? -1 : 0;
-  for (const double value : values) sum += value;
-  return sum;
-}
-
 int TakeSurvey(const Context& context, Survey* out) {
   // Not linearizable: it must also work without a majority.
   const auto lists = AskAll<etcdserverpb::MemberListResponse>(

@@ -3,58 +3,18 @@
 // Survey: what all members say about themselves, for commands that look at the whole cluster.
 #pragma once
 
-#include <map>
-#include <string>
-#include <vector>
-
 #include "client.h"
+#include "doctor/doctor.h"
 #include "json.h"
 
 namespace keyway::ctl {
 
-struct MemberView {
-  etcdserverpb::Member member;
-  std::string endpoint, error;  // `error`: why there is no more than the member's entry.
-  bool has_tls_failure = false;  // A server listens at `endpoint`, but the TLS handshake with it failed.
-  etcdserverpb::StatusResponse status;
-  // Pages of the client port; empty if it has none.
-  std::string metrics;
-  Json plugins;
-  int64_t clock_ahead_s = 0;  // Of this machine's, at the moment of its answer.
-  // Why one of the pages could not be had. That an etcd has no plugins is no error.
-  std::string metrics_error, plugins_error;
-
-  std::string name() const { return member.name().empty() ? HexId(member.id()) : member.name(); }
-  bool answers() const { return error.empty(); }
-  // The values of an option in all sections that run this plugin, without empty ones.
-  std::vector<std::string> OptionValues(const std::string& plugin_id, const std::string& key) const;
-  // What it says of its own data, if they are damaged.
-  std::string Damage() const;
-  // The values of all series of a metric, or of those with this label (`section="log"`).
-  std::vector<double> Series(const std::string& name, const std::string& label = "") const;
-  // Their sum; -1: there is none.
-  double Metric(const std::string& name, const std::string& label = "") const;
-};
-
-struct Survey {
-  // Which of the endpoints given belong to which cluster; 0: to none yet.
-  std::map<uint64_t, std::vector<std::string>> clusters;
-  uint64_t cluster_id = 0;          // The one that most of them belong to,
-  std::vector<MemberView> members;  // and all its members, by the newest list that any of them has.
-  // Of that cluster, the endpoints where nodes with data of their own answer as one and the same member, by its id.
-  std::map<uint64_t, std::vector<std::string>> shared_ids;
-  std::map<std::string, std::string> strangers;  // Endpoints without an answer that no member has, and why.
-};
-
-// How to start a member and where its log is, with and without systemd.
-inline constexpr char kHowToStart[] =
-    "Start it with `systemctl start keyway`, and read `journalctl -u keyway` if it exits. Without systemd, "
-    "run `runuser -u keyway -- keywayd --config /etc/keyway/keyway.toml`, which logs to standard error";
+using doctor::Diagnose;
+using doctor::kHowToStart;
+using doctor::MemberView;
+using doctor::Survey;
 
 // kOk, or the exit code of a reported error: nobody could list the members.
 int TakeSurvey(const Context& context, Survey* out);
-
-// What `doctor` finds: objects of member, finding and do.
-Json Diagnose(const Survey& survey);
 
 }  // namespace keyway::ctl

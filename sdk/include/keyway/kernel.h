@@ -70,7 +70,11 @@ extern "C" {
   KIND(KW_REQ_SNAPSHOT, 37, "snapshot", "admin")                            /* snapshot  snapshot   */ \
   KIND(KW_REQ_DOWNGRADE, 38, "downgrade", "admin")                          /* downgrade -          */ \
   KIND(KW_REQ_CLUSTER_VERSION, 39, "cluster_version", "reads")              /* -         versions   */ \
-  KIND(KW_REQ_FINALIZE_UPGRADE, 40, "finalize_upgrade", "admin")            /* -         versions   */
+  KIND(KW_REQ_FINALIZE_UPGRADE, 40, "finalize_upgrade", "admin")            /* -         versions   */ \
+  KIND(KW_REQ_LIST_KEYS, 41, "list_keys", "reads")                          /* browse    listing    */ \
+  KIND(KW_REQ_FIND_KEYS, 42, "find_keys", "reads")                          /* browse    listing    */ \
+  KIND(KW_REQ_WHO_AM_I, 43, "who_am_i", "reads")                            /* -         auth       */ \
+  KIND(KW_REQ_INSPECT_CLUSTER, 44, "inspect_cluster", "reads")              /* inspect   reports    */
 #define KW_REQUEST_KIND_(constant, number, name, group) constant = number,
 enum {
   KW_REQUEST_KINDS(KW_REQUEST_KIND_)
@@ -255,6 +259,30 @@ typedef struct kw_snapshot_request {
   uint64_t snapshot_flags;
 } kw_snapshot_request;
 
+/* Since 1.2. LIST_KEYS returns the children of `prefix`: each key that has no separator after the prefix, and each
+ * prefix up to the next separator. FIND_KEYS returns the keys under `prefix` that contain `text`. Both see only the keys
+ * that the caller may read, and fail with PERMISSION_DENIED if the caller may read nothing under `prefix`. */
+enum { KW_FIND_IN_KEYS = 1, KW_FIND_IN_VALUES = 2, KW_FIND_IGNORE_CASE = 4 /* of ASCII letters */ };
+typedef struct kw_browse_request {
+  kw_request req;
+  kw_slice prefix;
+  kw_slice start;     /* kw_listing.next of the previous reply; empty for the first */
+  kw_slice separator; /* LIST; empty: "/" */
+  kw_slice text;      /* FIND: 1 to 1024 bytes */
+  uint32_t limit;     /* the most entries; 0: 200. More than 1000 count as 1000 */
+  uint32_t budget;    /* FIND: the most keys to examine; 0: 10,000. More than 100,000 count as 100,000 */
+  uint32_t find_flags, reserved;    /* FIND: KW_FIND_ */
+  const kw_slice *skipped_prefixes; /* FIND: at most 64 prefixes under which no value is searched */
+  size_t skipped_prefix_count;
+} kw_browse_request;
+
+/* Since 1.2. Collects a report from each member over the peer transport, and needs no leader. The reply has `members`,
+ * `reports`, `alarms` and this member's `status`. */
+typedef struct kw_inspect_request {
+  kw_request req;
+  kw_slice metric_prefixes; /* selects metrics by name; separated by spaces, at most 1024 bytes */
+} kw_inspect_request;
+
 /* ---- replies ------------------------------------------------------------------------------------ */
 
 enum { KW_RESULT_MORE = 1, KW_RESULT_SUCCEEDED = 2 };
@@ -312,6 +340,9 @@ typedef struct kw_auth_info {
   /* USER_SECRET, for an INTERNAL caller only: */
   kw_slice secret;    /* as it was sealed; empty: no password */
   kw_slice token_key; /* the same on every member, random, never shown to clients */
+  /* Since 1.2. WHO_AM_I: `names` and `permissions` are those of the caller's roles. */
+  kw_slice caller_name; /* empty for an anonymous caller */
+  uint64_t is_admin;    /* the caller has the role root, or authentication is disabled */
 } kw_auth_info;
 
 typedef struct kw_snapshot_lease {
@@ -381,6 +412,36 @@ typedef struct kw_versions {
   size_t feature_count;
 } kw_versions;
 
+enum { KW_ENTRY_IS_PREFIX = 1, KW_ENTRY_KEY_MATCHES = 2, KW_ENTRY_VALUE_MATCHES = 4 };
+typedef struct kw_key_entry {    /* since 1.2 */
+  kw_slice key;                  /* a whole key, or a whole prefix that ends with the separator */
+  uint32_t flags, reserved;      /* KW_ENTRY_ */
+  int64_t count;                 /* the number of keys */
+  int64_t bytes;                 /* LIST_KEYS: the size of their newest records */
+  int64_t mod_revision, version; /* of a single key */
+} kw_key_entry;
+typedef struct kw_listing { /* since 1.2 */
+  uint32_t size;
+  uint32_t examined;           /* FIND_KEYS: the number of keys that it looked at */
+  const kw_key_entry *entries; /* in key order */
+  size_t entry_count;
+  kw_slice next; /* the continuation token; empty in the last reply */
+} kw_listing;
+
+enum {
+  KW_REPORT_OK = 0,
+  KW_REPORT_TIMED_OUT = 1,
+  KW_REPORT_NOT_ASKED = 2 /* other members are asked only while the feature "member-reports" is active */
+};
+/* Since 1.2. `json` is one object, whose fields only grow: "product", "time_ms", "revision", "is_for_admin", "status"
+ * (fields of kw_status), "inventory" (as kw_kernel.plugins writes it), "metrics" (each with "name", "labels", and "value"
+ * or "bounds", "counts" and "sum") and "slow_requests" (each with "kind", "code", "time_ms", "phases", and for an
+ * administrator "user_hex" and "key_hex"). It comes from another machine, so parse it defensively. */
+typedef struct kw_member_report {
+  uint32_t state, reserved; /* KW_REPORT_ */
+  kw_slice json;
+} kw_member_report;
+
 struct kw_reply {
   uint32_t size;
   uint32_t succeeded; /* TXN: which branch ran */
@@ -400,6 +461,8 @@ struct kw_reply {
   const kw_snapshot *snapshot;
   void (*release)(kw_reply *reply); /* [any] frees the reply and all it points to */
   const kw_versions *versions;      /* since 1.1 */
+  const kw_listing *listing;        /* since 1.2 */
+  const kw_member_report *reports;  /* since 1.2: one for each of `members` */
 };
 
 /* ---- watches ------------------------------------------------------------------------------------ */

@@ -28,6 +28,7 @@ struct Feature {
   FEATURE(kFeatureVersionedState, "versioned-state", 2, 0)     \
   FEATURE(kFeatureAutoJoin, "auto-join", 3, 0)                 \
   FEATURE(kFeatureIndexCheckpoints, "index-checkpoints", 3, 0) \
+  FEATURE(kFeatureMemberReports, "member-reports", 3, 0)       \
   FEATURE(kFeatureReadReplicas, "read-replicas", 3, 0)         \
   FEATURE(kFeatureExternalRoles, "external-roles", 3, 0)
 

@@ -702,7 +702,11 @@ pub const KW_REQ_SNAPSHOT: u32 = 37;
 pub const KW_REQ_DOWNGRADE: u32 = 38;
 pub const KW_REQ_CLUSTER_VERSION: u32 = 39;
 pub const KW_REQ_FINALIZE_UPGRADE: u32 = 40;
-pub const KW_REQ_END: u32 = 41;
+pub const KW_REQ_LIST_KEYS: u32 = 41;
+pub const KW_REQ_FIND_KEYS: u32 = 42;
+pub const KW_REQ_WHO_AM_I: u32 = 43;
+pub const KW_REQ_INSPECT_CLUSTER: u32 = 44;
+pub const KW_REQ_END: u32 = 45;
 
 pub const KW_REQ_SERIALIZABLE: u32 = 1;
 pub const KW_REQ_PHYSICAL: u32 = 2;
@@ -952,6 +956,33 @@ pub struct kw_snapshot_request {
     pub snapshot_flags: u64,
 }
 
+pub const KW_FIND_IN_KEYS: u32 = 1;
+pub const KW_FIND_IN_VALUES: u32 = 2;
+pub const KW_FIND_IGNORE_CASE: u32 = 4;
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_browse_request {
+    pub req: kw_request,
+    pub prefix: kw_slice,
+    pub start: kw_slice,
+    pub separator: kw_slice,
+    pub text: kw_slice,
+    pub limit: u32,
+    pub budget: u32,
+    pub find_flags: u32,
+    pub reserved: u32,
+    pub skipped_prefixes: *const kw_slice,
+    pub skipped_prefix_count: usize,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_inspect_request {
+    pub req: kw_request,
+    pub metric_prefixes: kw_slice,
+}
+
 pub const KW_RESULT_MORE: u32 = 1;
 pub const KW_RESULT_SUCCEEDED: u32 = 2;
 
@@ -1030,6 +1061,8 @@ pub struct kw_auth_info {
     pub permission_count: usize,
     pub secret: kw_slice,
     pub token_key: kw_slice,
+    pub caller_name: kw_slice,
+    pub is_admin: u64,
 }
 
 #[repr(C)]
@@ -1125,6 +1158,44 @@ pub struct kw_versions {
     pub feature_count: usize,
 }
 
+pub const KW_ENTRY_IS_PREFIX: u32 = 1;
+pub const KW_ENTRY_KEY_MATCHES: u32 = 2;
+pub const KW_ENTRY_VALUE_MATCHES: u32 = 4;
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_key_entry {
+    pub key: kw_slice,
+    pub flags: u32,
+    pub reserved: u32,
+    pub count: i64,
+    pub bytes: i64,
+    pub mod_revision: i64,
+    pub version: i64,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_listing {
+    pub size: u32,
+    pub examined: u32,
+    pub entries: *const kw_key_entry,
+    pub entry_count: usize,
+    pub next: kw_slice,
+}
+
+pub const KW_REPORT_OK: u32 = 0;
+pub const KW_REPORT_TIMED_OUT: u32 = 1;
+pub const KW_REPORT_NOT_ASKED: u32 = 2;
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_member_report {
+    pub state: u32,
+    pub reserved: u32,
+    pub json: kw_slice,
+}
+
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct kw_reply {
@@ -1148,6 +1219,8 @@ pub struct kw_reply {
     pub snapshot: *const kw_snapshot,
     pub release: Option<unsafe extern "C" fn(reply: *mut kw_reply)>,
     pub versions: *const kw_versions,
+    pub listing: *const kw_listing,
+    pub reports: *const kw_member_report,
 }
 
 pub const KW_EVENT_PUT: u32 = 0;
@@ -1537,9 +1610,10 @@ zero! {
     kw_peer kw_transport_sink kw_transport_stats kw_transport kw_caller kw_request kw_range kw_range_request
     kw_cmp kw_op kw_txn kw_txn_request kw_compact_request kw_lease_request kw_member_request kw_user_request
     kw_permission kw_role_request kw_alarm kw_alarm_request kw_downgrade_request kw_snapshot_request
-    kw_op_result kw_member kw_lease_info kw_status kw_hash kw_auth_info kw_snapshot_lease kw_snapshot_record
-    kw_snapshot_user kw_snapshot_role kw_snapshot kw_member_version kw_feature kw_versions kw_reply kw_event
-    kw_watch_batch kw_delivery kw_watch_sink kw_watch kw_node_state kw_kernel kw_sample kw_observer kw_samples
-    kw_touch kw_observed kw_request_observer kw_http_request kw_http_response kw_http_responder
-    kw_http_handler kw_http_mount kw_http_mounts kw_inner kw_keys
+    kw_browse_request kw_inspect_request kw_op_result kw_member kw_lease_info kw_status kw_hash kw_auth_info
+    kw_snapshot_lease kw_snapshot_record kw_snapshot_user kw_snapshot_role kw_snapshot kw_member_version
+    kw_feature kw_versions kw_key_entry kw_listing kw_member_report kw_reply kw_event kw_watch_batch
+    kw_delivery kw_watch_sink kw_watch kw_node_state kw_kernel kw_sample kw_observer kw_samples kw_touch
+    kw_observed kw_request_observer kw_http_request kw_http_response kw_http_responder kw_http_handler
+    kw_http_mount kw_http_mounts kw_inner kw_keys
 }

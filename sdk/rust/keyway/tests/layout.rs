@@ -86,6 +86,10 @@ fn structs_lie_as_in_c() {
     layout!(kw_alarm_request, 136, 8, req 0 112, alarm 112 16, action 128 8);
     layout!(kw_downgrade_request, 136, 8, req 0 112, action 112 8, version 120 16);
     layout!(kw_snapshot_request, 128, 8, req 0 112, id 112 8, snapshot_flags 120 8);
+    layout!(kw_browse_request, 208, 8, req 0 112, prefix 112 16, start 128 16, separator 144 16, text 160 16,
+        limit 176 4, budget 180 4, find_flags 184 4, reserved 188 4, skipped_prefixes 192 8,
+        skipped_prefix_count 200 8);
+    layout!(kw_inspect_request, 128, 8, req 0 112, metric_prefixes 112 16);
     layout!(kw_op_result, 48, 8, kind 0 4, flags 4 4, count 8 8, records 16 8, record_count 24 8, nested 32 8,
         nested_count 40 8);
     layout!(kw_member, 64, 8, id 0 8, name 8 16, peer_urls 24 8, client_urls 32 8, peer_url_count 40 8,
@@ -96,8 +100,9 @@ fn structs_lie_as_in_c() {
         raft_applied_index 32 8, db_bytes 40 8, db_bytes_in_use 48 8, db_bytes_quota 56 8, is_learner 64 8,
         errors 72 8, error_count 80 8, downgrade 88 16);
     layout!(kw_hash, 24, 8, hash 0 4, reserved 4 4, compact_revision 8 8, hash_revision 16 8);
-    layout!(kw_auth_info, 80, 8, size 0 4, is_enabled 4 4, revision 8 8, names 16 8, name_count 24 8,
-        permissions 32 8, permission_count 40 8, secret 48 16, token_key 64 16);
+    layout!(kw_auth_info, 104, 8, size 0 4, is_enabled 4 4, revision 8 8, names 16 8, name_count 24 8,
+        permissions 32 8, permission_count 40 8, secret 48 16, token_key 64 16, caller_name 80 16, is_admin 96
+        8);
     layout!(kw_snapshot_lease, 16, 8, id 0 8, granted_ttl_s 8 8);
     layout!(kw_snapshot_record, 32, 8, revision 0 8, sub 8 4, is_delete 12 4, record 16 16);
     layout!(kw_snapshot_user, 48, 8, name 0 16, secret 16 16, roles 32 8, role_count 40 8);
@@ -110,10 +115,14 @@ fn structs_lie_as_in_c() {
     layout!(kw_feature, 24, 8, name 0 16, cluster_version 16 4, reserved 20 4);
     layout!(kw_versions, 56, 8, size 0 4, upgrade 4 4, cluster_version 8 4, target_version 12 4,
         finalize_in_ms 16 8, members 24 8, member_count 32 8, features 40 8, feature_count 48 8);
-    layout!(kw_reply, 152, 8, size 0 4, succeeded 4 4, cluster_id 8 8, member_id 16 8, raft_term 24 8,
+    layout!(kw_key_entry, 56, 8, key 0 16, flags 16 4, reserved 20 4, count 24 8, bytes 32 8, mod_revision 40
+        8, version 48 8);
+    layout!(kw_listing, 40, 8, size 0 4, examined 4 4, entries 8 8, entry_count 16 8, next 24 16);
+    layout!(kw_member_report, 24, 8, state 0 4, reserved 4 4, json 8 16);
+    layout!(kw_reply, 168, 8, size 0 4, succeeded 4 4, cluster_id 8 8, member_id 16 8, raft_term 24 8,
         revision 32 8, results 40 8, result_count 48 8, members 56 8, member_count 64 8, new_member_id 72 8,
         lease 80 8, status 88 8, hash 96 8, auth 104 8, alarms 112 8, alarm_count 120 8, snapshot 128 8,
-        release 136 8, versions 144 8);
+        release 136 8, versions 144 8, listing 152 8, reports 160 8);
     layout!(kw_event, 48, 8, kind 0 4, reserved 4 4, mod_revision 8 8, record 16 16, prev 32 16);
     layout!(kw_watch_batch, 64, 8, kind 0 4, code 4 4, detail 8 4, reserved 12 4, watch_ctx 16 8, revision 24
         8, compact_revision 32 8, events 40 8, event_count 48 8, credit_bytes 56 8);

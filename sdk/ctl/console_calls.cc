@@ -1,0 +1,174 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "console_calls.h"
+
+#include <google/protobuf/dynamic_message.h>
+#include <google/protobuf/util/json_util.h>
+
+#include <algorithm>
+#include <iterator>
+#include <sstream>
+#include <string_view>
+#include <utility>
+
+#include "json.h"
+#include "keyway/abi.h"
+
+namespace keyway::ctl {
+namespace {
+
+using DynamicPtr = std::unique_ptr<google::protobuf::Message>;
+
+constexpr size_t kIdleClientsMax = 6;
+// Nobody reads from an idle connection, so it could have been closed unnoticed.
+constexpr std::chrono::seconds kClientIdleMax{10};
+
+// One call of the pages.
+struct PageCall {
+  const char* rpc = nullptr;
+  const google::protobuf::MethodDescriptor* method = nullptr;
+  std::string token;  // It is empty if the page has not logged in.
+  std::vector<DynamicPtr> requests;
+  BrowserConnection* browser = nullptr;
+};
+
+// The JSON gateway uses the same statuses.
+int TranslateToHttpStatus(int code) {
+  constexpr int kByCode[] = {200, 499, 500, 400, 504, 404, 409, 403, 429,
+                             400, 409, 400, 501, 500, 503, 500, 401};
+  return code > 0 && code < static_cast<int>(std::size(kByCode)) ? kByCode[code] : 500;
+}
+
+DynamicPtr NewDynamicMessage(const google::protobuf::Descriptor* type) {
+  // Threads may still use the factory while the process exits.
+  static auto* const factory = new google::protobuf::DynamicMessageFactory;
+  return DynamicPtr(factory->GetPrototype(type)->New());
+}
+
+std::string FormatGatewayJson(const google::protobuf::Message& message) {
+  google::protobuf::util::JsonPrintOptions options;
+  options.preserve_proto_field_names = true;
+  std::string json;
+  return google::protobuf::util::MessageToJsonString(message, &json, options).ok() ? json : "{}";
+}
+
+// A body is one JSON object, or several for a stream of requests. Returns an error text.
+std::string ParsePageRequests(const std::string& body, PageCall* call) {
+  const std::string text = body.find_first_not_of(" \t\r\n") == std::string::npos ? "{}" : body;
+  google::protobuf::util::JsonParseOptions options;
+  options.ignore_unknown_fields = true;
+  std::istringstream input(text);
+  do {
+    const auto begin = static_cast<size_t>(input.tellg());
+    nlohmann::json object;
+    try {
+      input >> object;
+    } catch (const nlohmann::json::exception&) {
+      return "the request is not valid JSON";
+    }
+    if (!object.is_object()) return "the request is not a JSON object";
+    const std::string one = text.substr(begin, static_cast<size_t>(input.tellg()) - begin);
+    DynamicPtr& request = call->requests.emplace_back(NewDynamicMessage(call->method->input_type()));
+    const auto status = google::protobuf::util::JsonStringToMessage(one, request.get(), options);
+    if (!status.ok()) return status.ToString();
+  } while (call->method->client_streaming() && !(input >> std::ws).eof());
+  return {};
+}
+
+// Sends the snapshot's bytes. After an error the response stays unfinished, so the browser discards it.
+RpcStatus RelayBackup(Rpc* rpc, BrowserConnection* browser) {
+  etcdserverpb::SnapshotResponse piece;
+  if (!rpc->Receive(&piece)) return rpc->status();
+  browser->BeginStream("application/octet-stream",
+                       "content-disposition: attachment; filename=\"keyway-backup.db\"\r\n");
+  while (browser->AppendToStream(piece.blob())) {
+    if (rpc->Receive(&piece)) continue;
+    if (rpc->has_ended() && rpc->status().ok()) browser->EndStream();
+    break;
+  }
+  return {};
+}
+
+RpcStatus RelayStream(Rpc* rpc, google::protobuf::Message* response, BrowserConnection* browser) {
+  if (!rpc->Receive(response)) return rpc->status();
+  browser->BeginStream("application/json");
+  do {
+    if (!browser->AppendToStream(
+            std::string(R"({"result":)").append(FormatGatewayJson(*response)).append("}\n"))) {
+      return {};
+    }
+  } while (rpc->Receive(response));
+  const RpcStatus& status = rpc->status();
+  if (!status.ok()) {
+    browser->AppendToStream(
+        std::string(R"({"error":)").append(FormatErrorJson(status.code, status.text)).append("}\n"));
+  }
+  browser->EndStream();
+  return {};
+}
+
+// Returns an error only if nothing has been sent to the browser.
+RpcStatus RunPageCall(Client* client, const PageCall& call) {
+  if (client->Connect() != kOk) {
+    return {client->status().ok() ? RpcStatus::kUnavailable : client->status().code, client->error()};
+  }
+  const bool is_stream = call.method->server_streaming();
+  // The socket becomes readable when the browser closes it, and that cancels the stream.
+  if (is_stream) client->WakeAt(call.browser->descriptor());
+  const std::string_view path = call.rpc;
+  const bool may_take_long = is_stream || path == kDefragment.path || path == kCompact.path;
+  const std::unique_ptr<Rpc> rpc =
+      client->StartAs(call.token, call.rpc, may_take_long ? Deadline::max() : client->Timeout());
+  for (const DynamicPtr& request : call.requests) rpc->Send(*request, request == call.requests.back());
+  if (path == kSnapshot.path) return RelayBackup(rpc.get(), call.browser);
+  const DynamicPtr response = NewDynamicMessage(call.method->output_type());
+  if (is_stream) return RelayStream(rpc.get(), response.get(), call.browser);
+  if (rpc->Receive(response.get())) {
+    call.browser->Respond(200, "application/json", FormatGatewayJson(*response));
+    return {};
+  }
+  RpcStatus status = rpc->status();
+  if (status.ok()) status = {RpcStatus::kInternal, "the server ended the call without a response"};
+  client->Keep(status);
+  if (status.text.empty()) status.text = client->error();
+  return status;
+}
+
+}  // namespace
+
+void ConsoleCalls::Forward(const char* rpc, const std::string& body, BrowserConnection* browser) {
+  std::string name = rpc + 1;
+  std::ranges::replace(name, '/', '.');
+  PageCall call = {
+      rpc, Descriptors().FindMethodByName(name), browser->FindHeader("authorization"), {}, browser};
+  if (call.token.starts_with("Bearer ")) call.token.erase(0, call.token.find(' ') + 1);
+  if (const std::string error = ParsePageRequests(body, &call); !error.empty()) {
+    return browser->RespondError(400, KW_INVALID_ARGUMENT, error);
+  }
+  std::unique_ptr<Client> client = TakeClient();
+  RpcStatus status = RunPageCall(client.get(), call);
+  if (status.code == RpcStatus::kUnauthenticated && call.token.empty() && !context_.flags.user.empty()) {
+    // The command's own token has expired, and a new client logs in again.
+    client = std::make_unique<Client>(context_);
+    status = RunPageCall(client.get(), call);
+  }
+  if (!status.ok()) browser->RespondError(TranslateToHttpStatus(status.code), status.code, status.text);
+  if (!call.method->server_streaming()) ReturnClient(std::move(client));
+}
+
+std::unique_ptr<Client> ConsoleCalls::TakeClient() {
+  const std::lock_guard lock(mutex_);
+  const auto now = std::chrono::steady_clock::now();
+  std::erase_if(idle_, [now](const IdleClient& idle) { return now - idle.since > kClientIdleMax; });
+  if (idle_.empty()) return std::make_unique<Client>(context_);
+  std::unique_ptr<Client> client = std::move(idle_.back().client);
+  idle_.pop_back();
+  return client;
+}
+
+// A client whose member has failed is kept too, because it tries the next endpoint by itself.
+void ConsoleCalls::ReturnClient(std::unique_ptr<Client> client) {
+  const std::lock_guard lock(mutex_);
+  if (idle_.size() < kIdleClientsMax) idle_.push_back({std::move(client), std::chrono::steady_clock::now()});
+}
+
+}  // namespace keyway::ctl

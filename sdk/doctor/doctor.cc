@@ -1,0 +1,430 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "doctor/doctor.h"
+
+#include <algorithm>
+#include <cmath>
+#include <cstdlib>
+#include <ctime>
+#include <map>
+#include <utility>
+
+#include "doctor/format.h"
+#include "keyway/url.hpp"
+
+namespace keyway::doctor {
+namespace {
+
+constexpr uint64_t kLagEntriesMax = 1000;
+constexpr double kFlushSecondsMax = 0.010;  // On average; etcd's own advice for the slowest hundredth.
+constexpr double kQuotaShareMax = 0.8;
+constexpr double kCertificateDaysMin = 30;
+constexpr int64_t kClockSecondsMax = 2;  // HTTP tells the time in whole seconds.
+// Less is a full disk soon; a tenth of a large one is room enough.
+constexpr double kFreeShareMin = 0.1, kFreeBytesMin = 10e9;
+constexpr char kReplace[] = "Replace the member: see /usr/share/doc/keyway/operate/members.md";
+constexpr char kMajority[] = "/usr/share/doc/keyway/operate/disaster-recovery.md";
+constexpr char kTlsPage[] = "/usr/share/doc/keyway/operate/tls.md";
+
+bool IsLoopbackUrl(const std::string& text) {
+  Url url;
+  std::string ignored;
+  return ParseUrl(text, &url, &ignored, UrlUse::kClients) &&
+         (url.host.starts_with("127.") || url.host == "localhost" || url.host == "::1");
+}
+
+class Doctor {
+ public:
+  explicit Doctor(const Survey& survey) : survey_(survey), members_(survey.members) {}
+
+  void Look() {
+    CheckClusters();
+    CheckSharedIds();
+    CheckDamage();
+    if (!survey_.is_partial) CheckQuorum();
+    CheckStrangers();
+    CheckPeerEncryption();
+    for (const MemberView& member : members_) {
+      if (!member.answers()) continue;
+      CheckPages(member);
+      CheckState(member);
+      CheckSpace(member);
+      CheckDisks(member);
+      CheckCertificates(member);
+      CheckPlainListeners(member);
+      CheckBackup(member);
+      CheckClock(member);
+    }
+    CheckVersions();
+  }
+
+  const Json& findings() const { return findings_; }
+
+ private:
+  void Find(const std::string& member, const std::string& what, const std::string& advice) {
+    findings_.push_back({{"member", member}, {"finding", what}, {"do", advice + "."}});
+  }
+
+  // Two clusters where one is meant: a member was recovered or restored by itself, or has another token.
+  void CheckClusters() {
+    std::string list;
+    size_t count = 0;
+    for (const auto& [id, endpoints] : survey_.clusters) {
+      if (id == 0) {
+        Find(Joined(endpoints), "has not joined a cluster: no existing member has accepted it",
+             "Look for waiting_for_cluster or name_refused in its log. See "
+             "/usr/share/doc/keyway/operate/troubleshooting.md");
+        continue;
+      }
+      ++count;
+      list += (list.empty() ? "" : "; ") + HexId(id) + ": " + Joined(endpoints);
+    }
+    if (count < 2) return;
+    Find("cluster",
+         "is split: the endpoints belong to " + std::to_string(count) + " clusters (" + list +
+             "), and writes to one do not reach the others",
+         "Choose the cluster to keep, and replace the members of the others. The remaining findings are "
+         "about cluster " +
+             HexId(survey_.cluster_id));
+  }
+
+  // Each was started alone before its configuration named the others, or has a copy of another one's data.
+  void CheckSharedIds() {
+    for (const auto& [id, endpoints] : survey_.shared_ids) {
+      Find("cluster",
+           "is split: several nodes answer as member " + HexId(id) + " (" + Joined(endpoints) +
+               "), and writes to one do not reach the others",
+           "Stop these nodes and choose the one whose data you keep. Add the others to it as new members "
+           "with empty data directories: see /usr/share/doc/keyway/operate/members.md. The remaining "
+           "findings are about one of these nodes");
+    }
+  }
+
+  // Before what advises to remove others.
+  void CheckDamage() {
+    bool are_all_there = true;
+    for (const MemberView& each : members_) are_all_there = are_all_there && each.answers();
+    for (const MemberView& member : members_) {
+      if (member.Damage().empty()) continue;
+      Find(member.name(), "is damaged: " + member.Damage(),
+           are_all_there ? kReplace : std::string("First start the members that do not answer. ") + kReplace);
+    }
+  }
+
+  std::string PeerUrls() const {
+    std::string list;
+    for (const MemberView& each : members_)
+      list += (list.empty() ? "" : "; ") + each.name() + ": " + Joined(each.member.peerurls());
+    return list;
+  }
+
+  void ReportSilentMember(const MemberView& member, bool can_be_removed) {
+    const etcdserverpb::ResponseHeader& header = member.status.header();
+    if (header.member_id() != 0 && header.member_id() != member.member.id()) {
+      return Find(member.name(), "cannot be reached: " + member.error,
+                  "Set [[api]] listen and [node] advertise_client_urls in its configuration to a URL that "
+                  "other machines can reach, and restart it");
+    }
+    if (member.has_tls_failure) {
+      return Find(
+          member.name(), "is running, but TLS to its client port fails: " + member.error,
+          std::string(
+              "Check its cert_file and ca_file, and the --cacert, --cert and --key of this command. See ") +
+              kTlsPage);
+    }
+    if (member.status.has_header() && header.member_id() == 0) {
+      return Find(member.name(), "is not serving: " + member.error,
+                  std::string("Its log shows why the other members do not accept it. Check its peer URL, "
+                              "[cluster] token and peer certificate. See ") +
+                      kTlsPage);
+    }
+    std::string advice = kHowToStart;
+    if (member.member.clienturls().empty()) {
+      advice =
+          "If it is running, check its peer URL, [cluster] token and peer certificate, and read its log. "
+          "Otherwise: " +
+          advice;
+    }
+    Find(member.name(), "does not answer: " + member.error,
+         advice + (can_be_removed
+                       ? ". If it is permanently lost, run `keywayctl member remove " +
+                             HexId(member.member.id()) + "` and add a new member"
+                       : std::string(". Do not remove it: the healthy members are not a majority")));
+  }
+
+  void CheckQuorum() {
+    size_t voters = 0, sound = 0, answering = 0;
+    bool has_leader = false;
+    for (const MemberView& each : members_) {
+      has_leader = has_leader || (each.answers() && each.status.leader() != 0);
+      if (each.member.islearner()) continue;
+      ++voters;
+      answering += each.answers() ? 1 : 0;
+      sound += each.answers() && each.Damage().empty() ? 1 : 0;
+    }
+    for (const MemberView& each : members_) {
+      if (each.answers()) continue;
+      // Without a majority beside it the others could not write any more, or not even take the removal.
+      ReportSilentMember(each, 2 * sound > voters);
+    }
+    if (!has_leader && voters != 0) {
+      Find("cluster",
+           "has no leader: " + std::to_string(answering) + " of " + std::to_string(voters) + " voters answer",
+           2 * answering > voters
+               ? "If this persists, the members cannot reach each other. Check that each listens at its peer "
+                 "URL (" +
+                     PeerUrls() +
+                     ") and that no firewall blocks it. To correct a URL without a quorum, see " + kMajority
+               : std::string("Start members until a majority runs. If they are permanently lost, see ") +
+                     kMajority);
+    }
+    if (voters % 2 == 0 && voters != 0) {
+      Find("cluster",
+           "has " + std::to_string(voters) + " voters, which tolerate no more failures than " +
+               std::to_string(voters - 1),
+           "Add or remove a member to get an odd number of voters");
+    }
+  }
+
+  void CheckStrangers() {
+    for (const auto& [endpoint, error] : survey_.strangers) {
+      Find(endpoint, "does not answer, and is not the client URL of any member: " + error,
+           std::string("Correct --endpoints, unless a node should run there. ").append(kHowToStart));
+    }
+  }
+
+  // What cannot be looked at is not well for that.
+  void CheckPages(const MemberView& member) {
+    const std::string advice =
+        "Check that this machine can make HTTP requests to the member's client port, with a client "
+        "certificate if the port requires one";
+    if (!member.metrics_error.empty()) {
+      Find(member.name(),
+           "provides no metrics, so its disk, certificates and clock were not checked: " +
+               member.metrics_error,
+           "Add a section [[metrics]] with plugin = \"metrics-prometheus\" to its configuration if there is "
+           "none. " +
+               advice);
+    }
+    if (!member.plugins_error.empty()) {
+      Find(member.name(), "provides no list of its plugins: " + member.plugins_error, advice);
+    }
+  }
+
+  void CheckState(const MemberView& member) {
+    for (const std::string& error : member.status.errors()) {
+      if (error == member.Damage()) continue;
+      Find(member.name(), "reports an error: " + error,
+           error.find("NOSPACE") != std::string::npos
+               ? "Delete keys and compact, or raise [limits] quota_bytes. Then run `keywayctl alarm disarm`"
+               : "See /usr/share/doc/keyway/operate/troubleshooting.md");
+    }
+    if (member.member.islearner() && member.Metric("keyway_is_read_replica") <= 0) {
+      Find(member.name(), "is a learner and does not vote",
+           "Run `keywayctl member promote " + HexId(member.member.id()) + "` when it has caught up");
+    }
+    uint64_t newest = 0;
+    for (const MemberView& each : members_) newest = std::max(newest, each.status.raftappliedindex());
+    const uint64_t lag = newest - member.status.raftappliedindex();
+    if (lag > kLagEntriesMax) {
+      Find(member.name(), "is " + std::to_string(lag) + " log entries behind",
+           "Wait if it has just started. Otherwise check its disk, CPU and network");
+    }
+  }
+
+  void CheckSpace(const MemberView& member) {
+    const double quota = static_cast<double>(member.status.dbsizequota());
+    const double share = static_cast<double>(member.status.dbsizeinuse()) / std::max(quota, 1.0);
+    if (quota > 0 && share > kQuotaShareMax) {
+      Find(member.name(),
+           "uses " + std::to_string(static_cast<int>(share * 100)) + " % of its quota of " +
+               ByteSize(static_cast<uint64_t>(quota)),
+           "Find the largest prefixes with `keywayctl usage --by-prefix`. Delete keys and compact, or raise "
+           "[limits] quota_bytes");
+    }
+  }
+
+  void CheckDisks(const MemberView& member) {
+    const std::string name = "etcd_disk_wal_fsync_duration_seconds";
+    const double count = member.Metric(name + "_count");
+    const double mean = count > 0 ? member.Metric(name + "_sum") / count : 0;
+    if (mean > kFlushSecondsMax) {
+      Find(member.name(),
+           "needs " + Duration(std::chrono::microseconds(std::llround(mean * 1e6))) +
+               " on average to fsync its log",
+           "Move [log] dir to a faster or dedicated disk");
+    }
+    double other_free = -1;
+    for (const std::string section : {"storage", "log"}) {
+      const std::string label = "section=\"" + section + "\"";
+      const double free = member.Metric("keyway_disk_free_bytes", label);
+      const double size = member.Metric("keyway_disk_size_bytes", label);
+      const bool is_same_disk = free == std::exchange(other_free, free);
+      if (is_same_disk || free < 0 || free > kFreeBytesMin || free > size * kFreeShareMin) continue;
+      Find(member.name(),
+           "has " + ByteSize(static_cast<uint64_t>(free)) + " left of " +
+               ByteSize(static_cast<uint64_t>(size)) + " on the disk of [" + section + "]",
+           "Free disk space, because a node stops when its disk is full. See "
+           "/usr/share/doc/keyway/operate/troubleshooting.md");
+    }
+  }
+
+  void CheckCertificates(const MemberView& member) {
+    const double now_s = static_cast<double>(std::time(nullptr));
+    const double days = (Earliest(member, "keyway_tls_certificate_expiry_timestamp_seconds") - now_s) / 86400;
+    if (days < kCertificateDaysMin) {
+      Find(member.name(),
+           days < 0 ? "has a certificate that has expired"
+                    : "has a certificate that expires in " + std::to_string(static_cast<int>(days)) + " days",
+           "Replace the certificate files named in [auth]. No restart is needed");
+    }
+    if (Earliest(member, "keyway_tls_crl_next_update_timestamp_seconds") < now_s) {
+      Find(member.name(),
+           "has a revocation list past its next update, so it accepts certificates that were revoked since",
+           "Issue a new CRL (`make-certs.sh lists`) and replace the file named in [auth]");
+    }
+    if (member.Metric("keyway_tls_files_rejected") > 0) {
+      Find(member.name(), "rejected its changed certificate files and still uses the previous ones",
+           "Look for tls_material_rejected in its log, which names the file and the reason");
+    }
+  }
+
+  void CheckPeerEncryption() {
+    bool has_tls = false;
+    for (const MemberView& each : members_) {
+      for (const std::string& url : each.member.peerurls()) has_tls = has_tls || url.starts_with("https://");
+    }
+    for (const MemberView& each : members_) {
+      for (const std::string& url : each.member.peerurls()) {
+        if (!has_tls || !url.starts_with("http://")) continue;
+        Find(each.name(), "has the unencrypted peer URL " + url + ", while other peer URLs use TLS",
+             "Give it a peer certificate, and run `keywayctl member update " + HexId(each.member.id()) +
+                 " --peer-urls=https" + url.substr(4) + "`. See " + kTlsPage);
+      }
+    }
+  }
+
+  void CheckPlainListeners(const MemberView& member) {
+    if (member.OptionValues("auth-mtls", "ca_file").empty()) return;
+    for (const std::string& url : member.OptionValues("api-etcd", "listen")) {
+      if (!url.starts_with("http://") || IsLoopbackUrl(url)) continue;
+      Find(member.name(), "accepts clients without a certificate at " + url + ", although ca_file is set",
+           "Change that URL to https:// in [[api]] listen, and restart the member");
+    }
+  }
+
+  // Of several times since 1970; far away if there are none.
+  static double Earliest(const MemberView& member, const std::string& name) {
+    double earliest = 1e18;
+    for (const double time_s : member.Series(name))
+      earliest = time_s > 0 ? std::min(earliest, time_s) : earliest;
+    return earliest;
+  }
+
+  // Mostly the leader alone takes them, and each may have been it.
+  void CheckBackup(const MemberView& member) {
+    const double failure_s = member.Metric("keyway_backup_last_failure_timestamp_seconds");
+    double success_s = 0;
+    for (const MemberView& each : members_) {
+      success_s = std::max(success_s, each.Metric("keyway_backup_last_success_timestamp_seconds"));
+    }
+    if (failure_s <= success_s) return;
+    const std::time_t last = static_cast<std::time_t>(success_s);
+    char text[64] = "no backup has succeeded yet";
+    std::tm utc = {};
+    if (last != 0 && gmtime_r(&last, &utc) != nullptr)
+      std::strftime(text, sizeof text, "the last success was at %F %R UTC", &utc);
+    Find(member.name(), std::string("fails to take its scheduled backup; ") + text,
+         "Look for backup_failed in its log");
+  }
+
+  void CheckClock(const MemberView& member) {
+    const int64_t ahead_s = member.clock_ahead_s;
+    if (std::abs(ahead_s) <= kClockSecondsMax) return;
+    Find(member.name(),
+         "has a clock that is " + std::to_string(std::abs(ahead_s)) + " s " +
+             (ahead_s < 0 ? "behind" : "ahead of") + " this machine's",
+         "Synchronize both clocks with NTP. Certificate checks and log timestamps depend on them");
+  }
+
+  // Members may have other engines, but not other releases of a plugin, nor transports that do not mix.
+  void CheckVersions() {
+    std::map<std::string, std::map<std::string, std::string>> seen;  // What, which version, whose.
+    for (const MemberView& member : members_) {
+      if (!member.answers()) continue;
+      seen["etcd's API"][member.status.version()] += " " + member.name();
+      if (!member.plugins.is_object() || !member.plugins.contains("plugins")) continue;
+      for (const Json& plugin : member.plugins["plugins"]) {
+        const std::string id = plugin.value("id", ""), section = plugin.value("section", "");
+        seen["plugin " + id][plugin.value("version", "")] += " " + member.name();
+        if (section == "transport") seen["transport"][id] += " " + member.name();
+      }
+    }
+    for (const auto& [what, versions] : seen) {
+      if (versions.size() < 2) continue;
+      std::string list;
+      for (const auto& [version, names] : versions)
+        list += (list.empty() ? "" : "; ") + version + ":" + names;
+      Find("cluster", "has members that differ in " + what + " (" + list + ")",
+           "Bring all members to the same release, one at a time. See "
+           "/usr/share/doc/keyway/operate/upgrade.md");
+    }
+  }
+
+  const Survey& survey_;
+  const std::vector<MemberView>& members_;
+  Json findings_ = Json::array();
+};
+
+}  // namespace
+
+std::string MemberView::Damage() const {
+  for (const std::string& error : status.errors()) {
+    if (error.find("alarm:") == std::string::npos && !error.starts_with("etcdserver:")) return error;
+  }
+  return "";
+}
+
+std::vector<std::string> MemberView::OptionValues(const std::string& plugin_id,
+                                                  const std::string& key) const {
+  std::vector<std::string> values;
+  if (!plugins.is_object()) return values;
+  for (const Json& plugin : plugins.value("plugins", Json::array())) {
+    if (plugin.value("id", "") != plugin_id) continue;
+    for (const Json& option : plugin.value("options", Json::array())) {
+      if (option.value("key", "") != key) continue;
+      // Iterating over a single value yields that value.
+      for (const Json& value : option.value("value", Json::array())) {
+        if (value.is_string()) values.push_back(value.get<std::string>());
+      }
+    }
+  }
+  std::erase(values, "");
+  return values;
+}
+
+std::vector<double> MemberView::Series(const std::string& name, const std::string& label) const {
+  std::vector<double> values;
+  for (size_t at = 0; (at = metrics.find("\n" + name, at)) != std::string::npos;) {
+    at += name.size() + 1;
+    if (metrics[at] != ' ' && metrics[at] != '{') continue;
+    const size_t value = metrics[at] == ' ' ? at : metrics.find("} ", at) + 1;
+    if (metrics.substr(at, value - at).find(label) == std::string::npos) continue;
+    values.push_back(std::strtod(metrics.c_str() + value, nullptr));
+  }
+  return values;
+}
+
+double MemberView::Metric(const std::string& name, const std::string& label) const {
+  const std::vector<double> values = Series(name, label);
+  double sum = values.empty() ? -1 : 0;
+  for (const double value : values) sum += value;
+  return sum;
+}
+
+Json Diagnose(const Survey& survey) {
+  Doctor doctor(survey);
+  doctor.Look();
+  return doctor.findings();
+}
+
+}  // namespace keyway::doctor

@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Formats IDs, sizes and durations for findings, and for the other output of keywayctl.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <string>
+
+namespace keyway::doctor {
+
+std::string HexId(uint64_t id);                           // "%x"
+std::string ByteSize(uint64_t bytes);                     // "20 kB", "2.1 GB"
+std::string Duration(std::chrono::nanoseconds duration);  // "3.674ms"
+
+template <typename Texts>
+std::string Joined(const Texts& texts, const char* between = ",") {
+  std::string out;
+  for (const auto& text : texts) out.append(out.empty() ? "" : between).append(text);
+  return out;
+}
+
+}  // namespace keyway::doctor

@@ -1,0 +1,238 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The server side of the web console: the plugin, the cluster inspection, and `keywayctl console`."""
+
+import contextlib
+import hashlib
+import http.client
+import json
+import re
+import socket
+import subprocess
+
+import pytest
+
+from harness import paths, pki
+from harness.cluster import DIE_WITH_PARENT, wait_until
+from harness.console_api import CONSOLE, add_reader, b64, log_in, require_login, send
+
+PUT = {"success": [{"request_put": {"key": b"k", "value": b"v"}}]}
+WRITES = (
+    "kv/txn",
+    "kv/compaction",
+    "lease/revoke",
+    "maintenance/alarm",
+    "maintenance/defragment",
+    "cluster/member/remove",
+)
+
+
+@pytest.fixture(autouse=True)
+def keyway_only(kind):
+    if kind == "etcd":
+        pytest.skip("about Keyway's own options")
+
+
+@pytest.fixture
+def closed_url():
+    """The URL of a port that this test holds without listening on it."""
+    with socket.socket() as held:
+        held.bind(("127.0.0.1", 0))
+        yield f"http://127.0.0.1:{held.getsockname()[1]}"
+
+
+def expect(reply, status):
+    """Checks the status, and the headers that every response must have."""
+    assert reply.status == status, reply.body
+    policy = reply.headers["content-security-policy"]
+    for rule in ("default-src 'none'", "frame-ancestors 'none'", "require-trusted-types-for 'script'"):
+        assert rule in policy
+    assert "unsafe" not in policy
+    assert reply.headers["content-type"]
+    assert reply.headers["x-content-type-options"] == "nosniff"
+    assert reply.headers["cache-control"] == "no-store"
+    assert reply.headers["referrer-policy"] == "no-referrer"
+    assert "access-control-allow-origin" not in reply.headers
+    return reply
+
+
+def check_site(endpoint, headers):
+    """Checks what the plugin and `keywayctl console` have in common."""
+    web = paths.ROOT / "plugins" / "console" / "web"
+    page = expect(send(endpoint, "/ui/?x=1", method="GET"), 200)
+    assert (page.body, page.headers["content-type"]) == ((web / "index.html").read_bytes(), "text/html; charset=utf-8")
+    assert expect(send(endpoint, "/ui", method="GET"), 308).headers["location"].endswith("ui/")
+    for path in ("/ui/../metrics", "/ui/%2e%2e/", "/ui/<script>"):
+        assert b"script" not in expect(send(endpoint, path, method="GET"), 404).body
+    expect(send(endpoint, "/ui/api/kv/txn", None, headers, method="GET"), 405)
+    for path in ("auth/disable", "kv/put", "../v3/kv/put", "kv/range/../txn"):
+        expect(send(endpoint, f"/ui/api/{path}", {}, headers), 404)
+    for body in ("{", "[]", '{"key": 5}', "[" * 100_000):
+        expect(send(endpoint, "/ui/api/kv/range", body, headers), 400)
+    expect(send(endpoint, "/ui/api/kv/txn", PUT, {**headers, "Host": "rebound.example"}), 421)
+    for origin in ("http://other.example", "null", "http://127.0.0.1:1"):
+        expect(send(endpoint, "/ui/api/kv/txn", PUT, {**headers, "Origin": origin}), 403)
+    own = {**headers, "Origin": f"http://{endpoint}"}
+    assert "kvs" not in expect(send(endpoint, "/ui/api/kv/range", {"key": b"k"}, own), 200).json
+
+    with contextlib.closing(http.client.HTTPConnection(endpoint, timeout=30)) as watch:
+        watches = "\n".join(json.dumps({"create_request": {"key": b64(key)}}) for key in (b"j", b"k"))
+        watch.request("POST", "/ui/api/watch", watches, own)
+        events = watch.getresponse()
+        assert all(json.loads(events.readline())["result"]["created"] for _ in range(2))
+        expect(send(endpoint, "/ui/api/kv/txn", PUT, own), 200)
+        assert json.loads(events.readline())["result"]["events"][0]["kv"]["value"] == b64(b"v")
+
+    backup = expect(send(endpoint, "/ui/api/keyway/backup", {}, own), 200)
+    assert backup.headers["content-type"] == "application/octet-stream"
+    assert backup.headers["content-disposition"].startswith("attachment")
+    assert hashlib.sha256(backup.body[:-32]).digest() == backup.body[-32:]
+
+
+@contextlib.contextmanager
+def serve_console(node, *arguments):
+    command = [*DIE_WITH_PARENT, paths.KEYWAYCTL, f"--endpoints={node.client_url}", "console", *arguments]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            address = re.fullmatch(r"http://(127\.0\.0\.1:\d+)/ui/#secret=([0-9a-f]{64})\n", process.stdout.readline())
+            yield address[1], {"Keyway-Console-Secret": address[2]}
+        finally:
+            process.kill()
+
+
+def test_plugin_serves_the_site_and_ignores_cors_origins(make_cluster):
+    cluster = make_cluster(1, start=False, tls="0", observers=CONSOLE)
+    node = cluster.one
+    config = node.config
+    node.config = lambda: config().replace('plugin = "api-etcd"', 'plugin = "api-etcd"\ncors_origins = ["*"]')
+    cluster.start()
+
+    check_site(node.endpoint, {})
+    assert re.search(rf"serving_pages .*url={node.client_url}/ui/", node.log())
+    assert send(node.endpoint, "/ui/api/config").json["read_only"] is False
+
+
+def test_read_only_console_refuses_writes_on_every_path_of_its_pages(make_cluster):
+    node = make_cluster(1, tls="0", observers=[*CONSOLE, "read_only = true", 'secret_prefixes = ["/a\\"b/"]']).one
+
+    config = send(node.endpoint, "/ui/api/config").json
+    assert (config["read_only"], config["secret_prefixes"]) == (True, [b64(b"/registry/secrets/"), b64(b'/a"b/')])
+    for path in WRITES:
+        expect(send(node.endpoint, f"/ui/api/{path}", PUT), 403)
+    upgrade = {"Upgrade": "websocket", "Connection": "Upgrade", "Sec-WebSocket-Key": "x"}
+    for page in ({"Origin": node.client_url}, {"Origin": "null"}, {"Sec-Fetch-Site": "same-origin"}):
+        for root in ("/v3", "/v3beta"):
+            assert send(node.endpoint, f"{root}/kv/txn", PUT, page).status == 403
+        assert send(node.endpoint, "/v3/lease/keepalive", None, {**page, **upgrade}, method="GET").status == 403
+    assert "kvs" not in expect(send(node.endpoint, "/ui/api/kv/range", {"key": b"k"}), 200).json
+    assert send(node.endpoint, "/v3/kv/txn", PUT).status == 200  # Programs are not affected.
+
+
+def test_two_handlers_of_one_path_stop_the_start(make_cluster):
+    node = make_cluster(1, start=False, observers=[*CONSOLE, *CONSOLE, "read_only = true"]).one
+
+    assert node.start().wait_exit() != 0
+    assert "both handle /ui/" in node.log()
+
+
+def test_inspection_follows_the_callers_rights_and_needs_no_leader(make_cluster, closed_url):
+    secret = ["[[observer]]", 'plugin = "traces-otlp"', f'collector = "{closed_url}"', 'headers = "key=hidden"']
+    cluster = make_cluster(3, start=False, tls="0", observers=[*CONSOLE, *secret])
+    node = cluster.one
+    for member in cluster:  # Every write takes longer than this.
+        member.config = lambda config=member.config: config().replace("[node]", '[node]\nslow_request = "1ms"')
+    stalls = [member.flush_switches()[0] for member in cluster]
+    cluster.start()
+    add_reader(node.client, "alice", b"/app/")
+    require_login(node.client)
+    alice, root = log_in(node.client, "alice"), log_in(node.client, "root")
+    for stall in stalls:
+        stall.write_text("20")
+    expect(send(node.endpoint, "/ui/api/kv/txn", PUT, root), 200)
+    for stall in stalls:
+        stall.unlink()
+
+    def call(path, headers=None, status=200):
+        return expect(send(node.endpoint, f"/ui/api/keyway/{path}", {}, headers), status).json
+
+    def inspect_all(headers):
+        found = call("cluster/inspect", headers)
+        return all("error" not in member for member in found["members"]) and found
+
+    assert {**call("whoami"), "header": None} == {"auth_enabled": True, "header": None}
+    assert call("whoami", root)["is_admin"]
+    caller = call("whoami", alice)
+    assert (caller["user"], caller["roles"], "is_admin" in caller) == ("alice", ["alice-0"], False)
+    assert caller["permissions"] == [{"key": b64(b"/app/"), "range_end": b64(b"/app0")}]
+    call("cluster/inspect", status=400)
+    call("backup", alice, status=403)
+    for path in ("whoami", "cluster/inspect", "backup"):
+        call(path, {"Authorization": "Bearer forged"}, status=401)
+
+    found = wait_until("all reports", lambda: inspect_all(root))
+    assert sorted(member["role"] for member in found["members"]) == ["follower", "follower", "leader"]
+    for member in found["members"]:
+        assert int(member["status"]["dbSize"]) > 0
+        assert sum(member["fsync_seconds"]["counts"]) > 0
+        assert re.fullmatch(r"\d+\.\d+\.\d+", member["version"])
+        assert "console" in [plugin["id"] for plugin in member["plugins"]]
+    assert "hidden" not in json.dumps(found)
+    own = next(member for member in found["members"] if member["member"]["name"] == node.name)
+    assert own["figures"]["requests_total"] == sum(own["request_seconds"]["counts"]) > 0
+    slow = next(slow for slow in own["slow_requests"] if slow["kind"] == "txn")
+    assert (slow["key"], slow["user"], slow["took_ms"] >= 20) == (b64(b"k"), b64(b"root"), True)
+    for member in wait_until("all reports", lambda: inspect_all(alice))["members"]:
+        assert "keys" not in member["figures"]
+        assert not any("key" in slow or "user" in slow for slow in member.get("slow_requests", []))
+
+    for other in list(cluster)[1:]:
+        other.kill()
+    found = wait_until("no leader", lambda: "leader" not in (found := call("cluster/inspect", alice)) and found)
+    assert sorted("error" in member for member in found["members"]) == [False, True, True]
+    assert "has no leader: 1 of 3 voters answer" in [finding["finding"] for finding in found["findings"]]
+    assert call("whoami", alice)["user"] == "alice"
+
+
+def test_keywayctl_serves_a_cluster_that_requires_certificates(make_cluster):
+    cluster = make_cluster(1, pki=pki.session())
+    node = cluster.one
+    add_reader(node.client, "alice", b"/app/")
+    require_login(node.client)
+    certificate = cluster.client_files.ctl_arguments()
+
+    with serve_console(node, *certificate) as (endpoint, secret):
+        for wrong in ({}, {"Keyway-Console-Secret": "0" * 64}, {"Keyway-Console-Secret": ""}):
+            for path in ("config", "kv/txn", "keyway/backup"):
+                expect(send(endpoint, f"/ui/api/{path}", PUT, wrong), 401)
+        expect(send(endpoint, "/v3/kv/txn", PUT, secret), 404)
+        check_site(endpoint, secret)
+        assert send(endpoint, "/ui/api/keyway/whoami", {}, secret).json["user"] == "root"
+        assert send(endpoint, "/ui/api/keyway/cluster/inspect", {}, secret).json["members"][0]["figures"]["keys"] == 1
+        login = send(endpoint, "/ui/api/auth/authenticate", {"name": "alice", "password": "alice"}, secret)
+        alice = {**secret, "Authorization": f"Bearer {login.json['token']}"}
+        expect(send(endpoint, "/ui/api/kv/range", {"key": b"k"}, alice), 403)
+        expect(send(endpoint, "/ui/api/kv/range", {"key": b"k"}, {**secret, "Authorization": "Bearer forged"}), 401)
+
+    with serve_console(node, *certificate, "--read-only", "--secret-prefix=/vault/") as (endpoint, other_secret):
+        assert other_secret != secret
+        assert b64(b"/vault/") in send(endpoint, "/ui/api/config", {}, other_secret).json["secret_prefixes"]
+        for path in WRITES:
+            expect(send(endpoint, f"/ui/api/{path}", PUT, other_secret), 403)
+        assert send(endpoint, "/ui/api/kv/range", {"key": b"k"}, other_secret).json["kvs"][0]["version"] == "1"
+
+
+def test_a_browsers_certificate_names_the_caller_only_in_the_console(make_cluster):
+    cluster = make_cluster(1, pki=pki.session(), observers=CONSOLE)
+    node, tls = cluster.one, cluster.client_files.context()
+    require_login(node.client)
+
+    assert send(node.endpoint, "/ui/api/keyway/whoami", {}, {"Origin": node.client_url}, tls=tls).json["user"] == "root"
+    assert "user" not in send(node.endpoint, "/v3/keyway/whoami", {}, tls=tls).json
+    expect(send(node.endpoint, "/ui/api/kv/txn", PUT, {"Origin": f"http://{node.endpoint}"}, tls=tls), 403)
+
+
+@pytest.mark.parametrize("address", ["0.0.0.0:0", ":0", "[::]:0", "127.0.0.1", "127.0.0.1:70000"])
+def test_keywayctl_console_listens_only_on_loopback(address, closed_url):
+    command = [paths.KEYWAYCTL, f"--endpoints={closed_url}", "console", f"--listen={address}"]
+    done = subprocess.run(command, capture_output=True, timeout=30)
+
+    assert (done.returncode, b"must be a loopback address" in done.stderr) == (128, True)
