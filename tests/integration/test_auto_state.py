@@ -224,7 +224,8 @@ def test_initial_root_password_is_applied_once_and_before_any_client(make_cluste
         return "user name is empty" in refusal.value.details()
 
     wait_until("authentication", is_refused, interval=0)
-    run_ctl(node.endpoint, "--user=root:first secret", "user", "passwd", "root:second")
+    change = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "--user=root:first secret", "user", "passwd"]
+    subprocess.run([*change, "root", "--interactive=false"], input=b"second\n", check=True)
     run_ctl(node.endpoint, "--user=root:second", "auth", "disable")
     assert node.stop() == 0
     node.start().wait_ready()

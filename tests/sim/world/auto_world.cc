@@ -17,7 +17,11 @@ AutoWorld::AutoWorld(uint64_t seed, size_t slots, size_t listed)
   hooks.applied = [](size_t, uint64_t) {};
   hooks.entry = [](size_t, uint64_t, uint64_t, uint64_t, uint32_t) {};
   hooks.configuration = [](size_t, uint64_t, uint64_t) {};
-  hooks.loss = [this](size_t slot, uint64_t) { Fail("node " + std::to_string(slot + 1) + " drops entries"); };
+  hooks.loss = [this](size_t slot, uint64_t base_index) {
+    // A node empties its log when it discards a bootstrap that it has never used.
+    const bool is_unused = base_index == 0 && nodes_[slot]->log_record().acknowledged.hard_state.term <= 1;
+    if (!is_unused) Fail("node " + std::to_string(slot + 1) + " drops entries");
+  };
   hooks.stalled = [] {};
   hooks.died = [this](size_t slot) { OnDied(slot); };
   for (size_t slot = 0; slot < slots; ++slot) {
