@@ -30,10 +30,11 @@ PACKAGES_TEST := python3-venv ca-certificates abigail-tools libsqlite3-dev redis
 	util-linux iproute2 curl xz-utils zstd binutils e2fsprogs
 # The upgrade tests build release 0.1, which uses yaml-cpp.
 PACKAGES_TEST_SLOW = $(PACKAGES_PACKAGE) libyaml-cpp-dev $(if $(shell command -v cargo),,cargo) \
-	$(if $(shell command -v npm),,nodejs npm) $(if $(shell command -v mvn),,default-jdk-headless maven)
+	$(if $(shell command -v npm),,nodejs npm) $(if $(shell command -v mvn),,default-jdk-headless maven) \
+	$(if $(shell command -v chromium),,chromium)
 PACKAGES_CLANG := clang-19
 PACKAGES_LINT = $(PACKAGES_CLANG) clang-format-19 clang-tidy-19 shellcheck python3-venv \
-	$(if $(shell command -v cargo-clippy),,cargo rust-clippy)
+	$(if $(shell command -v cargo-clippy),,cargo rust-clippy) $(if $(shell command -v npm),,nodejs npm)
 CLANG_SUFFIX ?= -19
 WITH_CLANG := -DCMAKE_C_COMPILER=clang$(CLANG_SUFFIX) -DCMAKE_CXX_COMPILER=clang++$(CLANG_SUFFIX)
 
@@ -91,7 +92,11 @@ $(VENV)/.ready-lint: tests/lint/requirements.txt $(VENV)/.ready
 	@$(VENV)/bin/pip install --quiet --disable-pip-version-check --requirement $<
 	@touch $@
 
-test-tools: packages $(VENV)/.ready
+$(VENV)/.ready-browser: tests/harness/requirements-browser.txt $(VENV)/.ready
+	@$(VENV)/bin/pip install --quiet --disable-pip-version-check --requirement $<
+	@touch $@
+
+test-tools: packages $(VENV)/.ready $(VENV)/.ready-browser
 	$(call install,$(PACKAGES_TEST_SLOW) $(PACKAGES_LINT))
 	@$(MAKE) --no-print-directory $(VENV)/.ready-lint
 
@@ -151,7 +156,7 @@ lint: ## run the formatters, the linters and the type checker on new files, and 
 	@python3 tests/arch/includes_test.py .
 	@python3 tests/arch/sizes_test.py .
 
-format: ## format the new C, C++ and Python files
+format: ## format the new C, C++, Python and web files
 	$(call install,$(PACKAGES_LINT))
 	@$(MAKE) --no-print-directory $(VENV)/.ready-lint
 	@KEYWAY_CLANG_SUFFIX=$(CLANG_SUFFIX) $(VENV)/bin/python tests/lint/lint.py --fix $(ARGS)

@@ -9,17 +9,20 @@ import concurrent.futures
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests"))
 
-from harness import peers  # noqa: E402
+from harness import paths, peers  # noqa: E402
 
 WORK = ROOT / "build" / "lint"
+NODE_TOOLS = WORK / "node"
 CLANG_VERSION = os.environ.get("KEYWAY_CLANG_SUFFIX", "-19")
 # These are verbatim copies of released headers, which must never change.
 FROZEN = "sdk/abi/history/"
@@ -82,6 +85,14 @@ def is_python_source(file: Path) -> bool:
 
 def is_shell(file: Path) -> bool:
     return file.suffix in {".sh", ".bash"} or has_interpreter(file, rb"(ba|da)?sh")
+
+
+def is_javascript(file: Path) -> bool:
+    return file.suffix in {".js", ".mjs"} and not file.is_relative_to(Path(__file__).with_name("node"))
+
+
+def is_web_source(file: Path) -> bool:
+    return is_javascript(file) or file.suffix in {".css", ".html"}
 
 
 def has_interpreter(file: Path, name: bytes) -> bool:
@@ -181,6 +192,38 @@ def run_go_vet(files: list[Path]) -> str:
     return findings
 
 
+def call_node_tool(name: str, words: Sequence[Word], cwd: Path = ROOT) -> str:
+    """Runs a tool of node/package.json. The first call after a change of the lock file installs the tools."""
+    source = Path(__file__).with_name("node")
+    lock, installed = (source / "package-lock.json").read_text(), NODE_TOOLS / "installed-lock.json"
+    with paths.lock("lint-node"):
+        shutil.copytree(source, NODE_TOOLS, dirs_exist_ok=True)
+        if not installed.exists() or installed.read_text() != lock:
+            if failure := collect_findings(["npm", "ci", "--no-audit", "--no-fund"], NODE_TOOLS):
+                return failure
+            installed.write_text(lock)
+        return collect_findings([NODE_TOOLS / "node_modules" / ".bin" / name, *words], cwd)
+
+
+def run_prettier(files: list[Path], mode: str = "--check") -> str:
+    return call_node_tool("prettier", [mode, "--no-config", "--print-width=110", *files])
+
+
+def run_eslint(files: list[Path]) -> str:
+    # ESLint ignores files outside its working directory.
+    folder = Path(os.path.commonpath([file.parent for file in files]))
+    options = [f"--config={NODE_TOOLS}/eslint.config.js", "--max-warnings=0"]
+    return call_node_tool("eslint", [*options, *files], folder)
+
+
+def run_tsc(files: list[Path]) -> str:
+    NODE_TOOLS.mkdir(parents=True, exist_ok=True)
+    with tempfile.NamedTemporaryFile("w", suffix=".json", dir=NODE_TOOLS) as project:
+        json.dump({"extends": "./tsconfig.json", "files": [str(file) for file in files]}, project)
+        project.flush()
+        return call_node_tool("tsc", ["--project", project.name])
+
+
 LINTERS: list[tuple[str, Callable[[Path], bool], Callable[[list[Path]], str]]] = [
     ("clang-format", is_c_or_cpp, run_clang_format),
     ("ruff", is_python, run_ruff),
@@ -188,6 +231,9 @@ LINTERS: list[tuple[str, Callable[[Path], bool], Callable[[list[Path]], str]]] =
     ("shellcheck", is_shell, run_shellcheck),
     ("clippy", lambda file: file.suffix == ".rs", run_clippy),
     ("go vet", lambda file: file.suffix == ".go", run_go_vet),
+    ("prettier", is_web_source, run_prettier),
+    ("eslint", is_javascript, run_eslint),
+    ("tsc", is_javascript, run_tsc),
     ("clang-tidy", is_c_or_cpp, run_clang_tidy),
 ]
 
@@ -198,6 +244,8 @@ def format_files(files: list[Path]) -> str:
         failures += run_clang_format(sources, ["-i"])
     if scripts := list(filter(is_python, files)):
         failures += call_ruff(scripts, "check", "--select=I", "--fix") + call_ruff(scripts, "format")
+    if pages := list(filter(is_web_source, files)):
+        failures += run_prettier(pages, "--write")
     return failures
 
 

@@ -29,6 +29,9 @@ CASES = [
     ("shellcheck", "shellcheck", "new", '#!/bin/sh\nrm "$1"\n', ('"$1"', "$1")),
     ("clippy", "cargo-clippy", "new.rs", RUST, ("text.is_empty()", "text.len() == 0")),
     ("go vet", "python3", "new.go", GO, ("%d", "%s")),
+    ("prettier", "npm", "new.css", "a {\n  color: red;\n}\n", ("  color", "color")),
+    ("eslint", "npm", "page.js", 'document.body.textContent = "text";\n', ("textContent", "innerHTML")),
+    ("tsc", "npm", "new.js", "/** @type {number} */\nexport const COUNT = 1;\n", ("1", '"one"')),
 ]
 
 

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+// The JSON messages of the console's API. Bytes are base64, 64-bit numbers are strings, and default values are omitted.
+
+/** @typedef {{member_id?: string, revision?: string}} Header */
+/** @typedef {{read_only?: boolean, secret_prefixes?: string[], version?: string, proxy?: boolean}} Config */
+/** @typedef {{permType?: "READ" | "WRITE" | "READWRITE", key?: string, range_end?: string}} Permission */
+/**
+ * @typedef {object} Identity
+ * @property {Header} [header]
+ * @property {boolean} [auth_enabled]
+ * @property {string} [user]
+ * @property {string[]} [roles]
+ * @property {boolean} [is_admin]
+ * @property {Permission[]} [permissions]
+ */
+/**
+ * @typedef {object} KeyValue
+ * @property {string} [key]
+ * @property {string} [value]
+ * @property {string} [create_revision]
+ * @property {string} [mod_revision]
+ * @property {string} [version]
+ * @property {string} [lease]
+ */
+/** @typedef {{header?: Header, kvs?: KeyValue[], count?: string}} RangeResponse */
+/** @typedef {{header?: Header, succeeded?: boolean}} TxnResponse */
+/**
+ * @typedef {object} KeyEntry
+ * @property {string} [key]
+ * @property {boolean} [is_prefix]
+ * @property {string} [count]
+ * @property {string} [size]
+ * @property {string} [mod_revision]
+ * @property {boolean} [key_matches]
+ * @property {boolean} [value_matches]
+ */
+/** @typedef {{header?: Header, entries?: KeyEntry[], next?: string, examined?: string}} KeysResponse */
+/**
+ * @typedef {object} WatchResponse
+ * @property {Header} [header]
+ * @property {string} [watch_id]
+ * @property {boolean} [created]
+ * @property {boolean} [canceled]
+ * @property {string} [compact_revision]
+ * @property {string} [cancel_reason]
+ * @property {{type?: "PUT" | "DELETE", kv: KeyValue}[]} [events]
+ */
+/** @typedef {{bounds?: number[], counts?: number[], sum?: number}} Histogram */
+/** @typedef {{key?: string, values?: string[], is_default?: boolean}} PluginOption */
+/** @typedef {{section?: string, id?: string, version?: string, options?: PluginOption[]}} Plugin */
+/**
+ * @typedef {object} SlowRequest
+ * @property {string} [time_ms]
+ * @property {string} [kind]
+ * @property {number} [took_ms]
+ * @property {{name?: string, ms?: number}[]} [phases]
+ * @property {number} [code]
+ * @property {string} [user]
+ * @property {string} [key]
+ */
+/**
+ * @typedef {object} Status
+ * @property {Header} [header]
+ * @property {string} [dbSize]
+ * @property {string} [dbSizeInUse]
+ * @property {string} [dbSizeQuota]
+ * @property {string} [raftTerm]
+ * @property {string} [raftAppliedIndex]
+ */
+/**
+ * @typedef {object} MemberReport
+ * @property {{ID?: string, name?: string, peerURLs?: string[], clientURLs?: string[], isLearner?: boolean}} member
+ * @property {string} [role]
+ * @property {string} [error]
+ * @property {string} [lag]
+ * @property {string} [version]
+ * @property {string} [time_ms]
+ * @property {Status} [status]
+ * @property {Partial<Record<string, number>>} [figures]
+ * @property {Histogram} [request_seconds]
+ * @property {Histogram} [fsync_seconds]
+ * @property {Plugin[]} [plugins]
+ * @property {SlowRequest[]} [slow_requests]
+ */
+/** @typedef {{memberID?: string, alarm?: string}} Alarm */
+/**
+ * @typedef {object} ClusterReport
+ * @property {Header} [header]
+ * @property {string} [leader]
+ * @property {MemberReport[]} [members]
+ * @property {Alarm[]} [alarms]
+ * @property {{member?: string, finding?: string, advice?: string}[]} [findings]
+ */
+
+export {};

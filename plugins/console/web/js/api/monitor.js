@@ -1,0 +1,126 @@
+// SPDX-License-Identifier: Apache-2.0
+// Polls the member that serves the page, and keeps the recent cluster reports for the charts.
+import { repeat } from "../lib/tasks.js";
+import { ApiError, call, Code, hasCode } from "./http.js";
+import { localWrites } from "./keys.js";
+import { fetchIdentity, isAnonymous, session } from "./session.js";
+
+/** @import { ClusterReport, MemberReport } from "./messages.js" */
+/** @typedef {{timeMs: number, members: MemberReport[]}} Sample */
+
+const POLL_INTERVAL_MS = 2000;
+export const CHART_WINDOW_MS = 300_000;
+
+/**
+ * Dispatches "report" when `report` or an error has changed, "revision" when keys may have changed, and "expired" when the
+ * caller must log in.
+ */
+class Monitor extends EventTarget {
+  /** @type {ClusterReport | null} */
+  report = null;
+  /** @type {unknown} Why the last attempt to get a report failed. */
+  reportError = null;
+  /** @type {unknown} Why the member did not respond. */
+  connectionError = null;
+  /** @type {Sample[]} */
+  samples = [];
+
+  /** @param {AbortSignal} signal */
+  async #pollIdentity(signal) {
+    try {
+      const identity = await fetchIdentity(undefined, signal);
+      if (isAnonymous(identity)) throw new ApiError(Code.UNAUTHENTICATED, "authentication is enabled");
+      const hasChanged =
+        this.connectionError || identity.header?.revision !== session.identity.header?.revision;
+      session.identity = identity;
+      this.connectionError = null;
+      if (hasChanged) this.dispatchEvent(new Event("revision"));
+    } catch (error) {
+      if (signal.aborted) return;
+      this.connectionError = error;
+      this.dispatchEvent(new Event(hasCode(error, Code.UNAUTHENTICATED) ? "expired" : "report"));
+    }
+  }
+
+  /** @param {AbortSignal} [signal] */
+  async pollCluster(signal) {
+    try {
+      this.report = /** @type {ClusterReport} */ (await call("keyway/cluster/inspect", {}, { signal }));
+      this.reportError = null;
+      const timeMs = Date.now();
+      const members = listMembers().map((member) => ({ ...member, plugins: [], slow_requests: [] }));
+      this.samples = [
+        ...this.samples.filter((old) => old.timeMs > timeMs - CHART_WINDOW_MS),
+        { timeMs, members },
+      ];
+    } catch (error) {
+      if (signal?.aborted) return;
+      this.reportError = error;
+      if (hasCode(error, Code.PERMISSION_DENIED)) this.report = null;
+    }
+    this.dispatchEvent(new Event("report"));
+  }
+
+  /**
+   * Forgets what an earlier login has seen, and polls until the signal aborts.
+   * @param {AbortSignal} signal
+   */
+  start(signal) {
+    this.report = this.reportError = null;
+    this.samples = [];
+    localWrites.addEventListener("write", () => this.dispatchEvent(new Event("revision")), { signal });
+    void repeat(POLL_INTERVAL_MS, signal, () => this.#pollIdentity(signal));
+    void repeat(POLL_INTERVAL_MS, signal, async () => {
+      // A caller without the right would only fill the audit log with refusals.
+      if (!hasCode(this.reportError, Code.PERMISSION_DENIED) || session.identity.is_admin)
+        await this.pollCluster(signal);
+    });
+  }
+
+  /**
+   * Runs a step now, and again whenever keys may have changed. Steps do not overlap.
+   * @param {AbortSignal} signal
+   * @param {() => Promise<void>} step It must handle its own errors.
+   */
+  refreshOnRevision(signal, step) {
+    let [isRunning, isDue] = [false, false];
+    const refresh = async () => {
+      isDue = true;
+      if (isRunning) return;
+      for (isRunning = true; isDue && !signal.aborted; await step()) isDue = false;
+      isRunning = false;
+    };
+    this.addEventListener("revision", refresh, { signal });
+    void refresh();
+    return refresh;
+  }
+}
+
+export const monitor = new Monitor();
+
+/** @param {MemberReport} report */
+export const getMemberId = (report) => BigInt(report.member.ID ?? 0);
+
+/** @param {MemberReport} report */
+export const getMemberName = (report) => report.member.name || getMemberId(report).toString(16);
+
+export const listMembers = () =>
+  (monitor.report?.members ?? []).toSorted((left, right) =>
+    getMemberName(left).localeCompare(getMemberName(right)),
+  );
+
+export const findServingMember = () =>
+  listMembers().find((report) => report.member.ID === monitor.report?.header?.member_id);
+
+/** @returns {{tone: "good" | "warn" | "bad" | "neutral", text: string}} */
+export function summarizeHealth() {
+  const { report, reportError, connectionError } = monitor;
+  if (connectionError) return { tone: "bad", text: "Disconnected" };
+  if (!report || reportError) return { tone: "neutral", text: "Connected" };
+  if (!report.leader) return { tone: "bad", text: "No leader" };
+  if (report.alarms?.length) return { tone: "bad", text: "Alarm" };
+  if (listMembers().some((member) => member.error)) return { tone: "warn", text: "Degraded" };
+  return report.findings?.length
+    ? { tone: "warn", text: "Needs attention" }
+    : { tone: "good", text: "Healthy" };
+}

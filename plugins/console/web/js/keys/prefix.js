@@ -1,0 +1,198 @@
+// SPDX-License-Identifier: Apache-2.0
+// The view of a prefix: one level of its contents, or its live changes. The empty prefix is the overview of the store.
+import { scanKeys } from "../api/keys.js";
+import { findServingMember, listMembers, monitor, summarizeHealth } from "../api/monitor.js";
+import { mayChange, mayCreateUnder, session, toPrefixRange } from "../api/session.js";
+import { concatBytes, EMPTY } from "../lib/bytes.js";
+import { formatBytes, formatCount, formatPercent, formatPlural } from "../lib/format.js";
+import { formatRoute } from "../lib/route.js";
+import { escapeName } from "../lib/text.js";
+import { h, setChildren, updateChildren } from "../ui/dom.js";
+import { renderIcon } from "../ui/icons.js";
+import { navigate } from "../ui/navigation.js";
+import { describeError, loadInto, renderEmpty, renderNotice } from "../ui/states.js";
+import { renderBar, renderButton, renderStats, renderTable, renderTabs } from "../ui/widgets.js";
+import { showChanges } from "./changes.js";
+import { confirmPrefixDeletion } from "./deletion.js";
+import { listExpanded } from "./levels.js";
+import { renderEntryLink, renderPath } from "./links.js";
+import { createLiveIndicator } from "./live.js";
+import { parseTyped } from "./search.js";
+
+/** @import { Listing } from "../api/keys.js" */
+/** @import { Route } from "../lib/route.js" */
+
+const PAGE_ENTRIES = 100;
+
+/** @param {Uint8Array} prefix */
+const renderCreateLink = (prefix) =>
+  mayCreateUnder(prefix) &&
+  h(
+    "a",
+    { class: "button primary", href: formatRoute("keys", { prefix, tab: "new" }) },
+    renderIcon("plus"),
+    "New key",
+  );
+
+/** @param {Listing} listing The first page of the top level. */
+function renderOverview({ entries, next, revision }) {
+  const member = findServingMember();
+  const counted = entries.reduce((sum, entry) => sum + entry.count, 0);
+  const total = next && session.identity.is_admin ? member?.figures?.keys : undefined;
+  const keys = total === undefined ? `${formatCount(counted)}${next ? "+" : ""}` : formatCount(total);
+  const [used, quota] = [Number(member?.status?.dbSizeInUse ?? 0), Number(member?.status?.dbSizeQuota ?? 0)];
+  const compacted = member?.figures?.compact_revision ?? 0;
+  /** @type {Parameters<typeof renderStats>[0]} */
+  const stats = [
+    ["Keys", keys, session.identity.is_admin ? "in the store" : "that you may read"],
+    [
+      "Revision",
+      formatCount(revision),
+      member && (compacted > 0 ? `history from ${formatCount(compacted)}` : "never compacted"),
+    ],
+  ];
+  if (quota > 0) {
+    stats.push(["Size", formatBytes(used), `${formatPercent(used / quota)} of ${formatBytes(quota)}`]);
+    stats.push([
+      "Cluster",
+      h("a", { href: formatRoute("cluster") }, summarizeHealth().text),
+      formatPlural(listMembers().length, "member"),
+    ]);
+  }
+  return renderStats(stats);
+}
+
+/**
+ * @param {Uint8Array} prefix
+ * @param {Listing} listing
+ */
+function renderEntries(prefix, { entries }) {
+  const largest = Math.max(1, ...entries.map((entry) => entry.count));
+  const hasPrefixes = entries.some((entry) => entry.isPrefix);
+  const rows = entries.map((entry) => [
+    renderEntryLink(entry, prefix.length),
+    hasPrefixes
+      ? entry.isPrefix &&
+        h("span", { class: "measure" }, formatCount(entry.count), renderBar(entry.count / largest))
+      : String(entry.modRevision),
+    formatBytes(entry.size),
+  ]);
+  return renderTable(["Name", hasPrefixes ? ">Keys" : ">Modified at revision", ">Size"], rows);
+}
+
+/**
+ * @param {Uint8Array} prefix
+ * @param {boolean} isFiltered
+ */
+function renderNoKeys(prefix, isFiltered) {
+  if (isFiltered)
+    return renderEmpty("search", "No such names", "No name in this level starts with that text.");
+  if (prefix.length > 0 || !session.identity.is_admin) {
+    return renderEmpty("folder", "No keys here", "No key that you may read starts with this prefix.");
+  }
+  const hint = [
+    "Create the first key here, or run ",
+    h("code", {}, "keywayctl put greeting hello"),
+    ". It appears at once.",
+  ];
+  return renderEmpty("keys", "The store is empty", hint);
+}
+
+/**
+ * @param {HTMLElement} container
+ * @param {HTMLElement} overview
+ * @param {Uint8Array} prefix
+ * @param {Route} route
+ * @param {AbortSignal} signal
+ */
+function showContents(container, overview, prefix, route, signal) {
+  const name = route.getBytes("name");
+  const start = /^[\w+/]*={0,2}$/.test(route.getText("start")) ? route.getText("start") : "";
+  const isTop = prefix.length === 0 && !name && !start;
+  /** @type {Listing | undefined} */
+  let top;
+  const showOverview = () => top && updateChildren(overview, renderOverview(top));
+  monitor.addEventListener("report", showOverview, { signal });
+
+  const label = "Name starts with…";
+  const filter = h("input", {
+    type: "search",
+    "aria-label": label,
+    placeholder: label,
+    value: escapeName(name ?? ""),
+  });
+  /** @param {Event} event */
+  const onsubmit = (event) => {
+    event.preventDefault();
+    navigate(formatRoute("keys", { prefix, name: filter.value ? parseTyped(filter.value) : undefined }));
+  };
+  const filterBar = h("header", { hidden: !name }, h("form", { class: "grow", onsubmit }, filter));
+  const table = h("div");
+  container.append(h("div", { class: "card" }, filterBar, table));
+  if (name) filter.focus();
+
+  const render = async () => {
+    const request = { limit: PAGE_ENTRIES, start };
+    const listing = await (isTop
+      ? listExpanded(prefix, request, signal)
+      : scanKeys("list", concatBytes([prefix, name ?? EMPTY]), request, signal));
+    if (isTop) top = listing;
+    showOverview();
+    if (listing.next || start) filterBar.hidden = false;
+    const pager = [
+      start && h("a", { class: "button", href: formatRoute("keys", { prefix, name }) }, "First page"),
+      listing.next &&
+        h(
+          "a",
+          { class: "button", href: formatRoute("keys", { prefix, name, start: listing.next }) },
+          "Next page",
+        ),
+    ];
+    const content =
+      listing.entries.length > 0 ? renderEntries(prefix, listing) : renderNoKeys(prefix, Boolean(name));
+    return [content, (start || listing.next) && h("footer", {}, pager)];
+  };
+  monitor.refreshOnRevision(signal, () => loadInto(table, signal, render));
+}
+
+/**
+ * @param {HTMLElement} container
+ * @param {Uint8Array} prefix
+ * @param {Route} route
+ * @param {AbortSignal} signal
+ */
+export function showPrefix(container, prefix, route, signal) {
+  const isChanges = route.getText("tab") === "changes";
+  const overview = h("div");
+  const remove = () =>
+    confirmPrefixDeletion(prefix).catch((error) =>
+      setChildren(overview, renderNotice("bad", describeError(error))),
+    );
+  const mayDelete = prefix.length > 0 && mayChange(toPrefixRange(prefix));
+  const live = isChanges ? createLiveIndicator() : null;
+  setChildren(
+    container,
+    h(
+      "header",
+      { class: "detail-header" },
+      h("h2", {}, prefix.length > 0 ? renderPath(prefix) : "All keys"),
+      h(
+        "div",
+        { class: "row" },
+        renderCreateLink(prefix),
+        mayDelete && renderButton("Delete all", remove, { kind: "danger", icon: "trash" }),
+      ),
+    ),
+    overview,
+    renderTabs(
+      "Views of the prefix",
+      [
+        ["Contents", formatRoute("keys", { prefix }), !isChanges],
+        ["Live changes", formatRoute("keys", { prefix, tab: "changes" }), isChanges],
+      ],
+      live?.element,
+    ),
+  );
+  if (live) showChanges(container, prefix, live, signal);
+  else showContents(container, overview, prefix, route, signal);
+}

@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+// Formats numbers, sizes and times for people.
+
+const INTEGER = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
+const THREE_DIGITS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 3 });
+const COMPACT = new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 3 });
+
+/** @param {number | bigint} count */
+export const formatCount = (count) => INTEGER.format(count);
+
+/** @param {number} number */
+export const formatCompact = (number) => COMPACT.format(number);
+
+/**
+ * @param {number | bigint} count
+ * @param {string} noun The singular of a noun whose plural ends in s.
+ */
+export const formatPlural = (count, noun) => `${formatCount(count)} ${noun}${Number(count) === 1 ? "" : "s"}`;
+
+/** @param {number} bytes */
+export function formatBytes(bytes) {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  let unit = 0;
+  for (; bytes >= 1024 && unit < units.length - 1; ++unit) bytes /= 1024;
+  return `${bytes >= 100 ? formatCount(bytes) : THREE_DIGITS.format(bytes)} ${units[unit]}`;
+}
+
+/** @param {number} share A number from 0 to 1. */
+export const formatPercent = (share) =>
+  share > 0 && share < 0.001 ? "<0.1%" : `${+(share * 100).toFixed(1)}%`;
+
+/** @param {number} seconds */
+export function formatDuration(seconds) {
+  if (seconds === 0) return "0 s";
+  if (seconds < 0.001) return `${THREE_DIGITS.format(seconds * 1e6)} µs`;
+  if (seconds < 1) return `${THREE_DIGITS.format(seconds * 1e3)} ms`;
+  if (seconds < 60) return `${THREE_DIGITS.format(seconds)} s`;
+  if (seconds < 3600) return `${Math.floor(seconds / 60)} min ${Math.floor(seconds % 60)} s`;
+  if (seconds < 86400) return `${Math.floor(seconds / 3600)} h ${Math.floor((seconds % 3600) / 60)} min`;
+  return `${formatCount(Math.floor(seconds / 86400))} d ${Math.floor((seconds % 86400) / 3600)} h`;
+}
+
+/** @param {number} unixMs */
+export const formatClock = (unixMs) => new Date(unixMs).toLocaleTimeString("en-GB");
+
+/** @param {number} unixMs */
+export const formatAge = (unixMs) =>
+  `${formatDuration(Math.max(0, Math.round((Date.now() - unixMs) / 1000)))} ago`;
+
+/**
+ * Returns the ID of a member or a lease in hex, as keywayctl prints it.
+ * @param {bigint} id
+ */
+export const formatId = (id) => BigInt.asUintN(64, id).toString(16).padStart(16, "0");

@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+// Helpers for background work that ends with its view.
+
+/**
+ * Resolves after the delay, or as soon as the signal aborts.
+ * @param {number} delayMs
+ * @param {AbortSignal} signal
+ * @returns {Promise<void>}
+ */
+export function sleep(delayMs, signal) {
+  return new Promise((resolve) => {
+    const wake = () => {
+      clearTimeout(timer);
+      signal.removeEventListener("abort", wake);
+      resolve();
+    };
+    const timer = setTimeout(wake, signal.aborted ? 0 : delayMs);
+    signal.addEventListener("abort", wake);
+  });
+}
+
+/**
+ * Runs a step now and then at intervals, until the signal aborts. A hidden tab sends no requests.
+ * @param {number} intervalMs
+ * @param {AbortSignal} signal
+ * @param {() => Promise<void>} step It must handle its own errors.
+ */
+export async function repeat(intervalMs, signal, step) {
+  for (let isFirst = true; !signal.aborted; isFirst = false) {
+    if (isFirst || !document.hidden) await step();
+    await sleep(intervalMs, signal);
+  }
+}
+
+/**
+ * Returns a function that makes a new signal and aborts the previous one. The parent signal aborts all of them.
+ * @param {AbortSignal} parent
+ */
+export function createSignalSequence(parent) {
+  let current = new AbortController();
+  parent.addEventListener("abort", () => current.abort());
+  return () => {
+    current.abort();
+    current = new AbortController();
+    if (parent.aborted) current.abort();
+    return current.signal;
+  };
+}
+
+/**
+ * Maps items with at most four calls in flight, because a browser opens only six connections to a host.
+ * @template Item, Result
+ * @param {Item[]} items
+ * @param {(item: Item) => Promise<Result>} convert
+ */
+export async function mapConcurrently(items, convert) {
+  /** @type {Result[]} */
+  const results = [];
+  const pending = items.entries();
+  const work = async () => {
+    for (const [index, item] of pending) results[index] = await convert(item);
+  };
+  await Promise.all([work(), work(), work(), work()]);
+  return results;
+}

@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+// The Keys page: a search form, the tree, and the view that the URL selects.
+import { showCreator, showEditor } from "../keys/editor.js";
+import { showKey } from "../keys/key.js";
+import { showPrefix } from "../keys/prefix.js";
+import { createSearchForm, showSearch } from "../keys/search.js";
+import { KeyTree } from "../keys/tree.js";
+import { EMPTY } from "../lib/bytes.js";
+import { formatRoute } from "../lib/route.js";
+import { createSignalSequence } from "../lib/tasks.js";
+import { h, setChildren } from "../ui/dom.js";
+
+/** @import { Route } from "../lib/route.js" */
+
+/**
+ * @param {HTMLElement} container
+ * @param {Route} firstRoute
+ * @param {AbortSignal} pageSignal
+ */
+export function showKeys(container, firstRoute, pageSignal) {
+  const search = createSearchForm(pageSignal);
+  const tree = new KeyTree(pageSignal);
+  const pane = h("section", { class: "detail", "aria-label": "Selection", tabindex: -1 });
+  const nextSignal = createSignalSequence(pageSignal);
+  const root = h("a", { class: "tree-root", href: formatRoute("keys") }, "All keys");
+  setChildren(
+    container,
+    h("header", { class: "keys-header" }, h("h1", {}, "Keys"), search.element),
+    h("div", { class: "tree-pane" }, root, tree.element),
+    pane,
+  );
+
+  /** @param {Route} route */
+  function showView(route) {
+    const signal = nextSignal();
+    const [key, text, tab] = [route.getBytes("key"), route.getBytes("find"), route.getText("tab")];
+    const prefix = route.getBytes("prefix") ?? EMPTY;
+    const view = h("div", { class: "stack" });
+    if (pane.contains(document.activeElement)) pane.focus({ preventScroll: true });
+    pane.replaceChildren(view);
+    pane.scrollTop = 0;
+    search.showRoute(route);
+    tree.select(key?.length ? key : prefix, !key?.length);
+    if (text?.length) showSearch(view, text, route, signal);
+    else if (key?.length && tab === "edit") void showEditor(view, key, signal);
+    else if (key?.length) showKey(view, key, route, signal);
+    else if (tab === "new") showCreator(view, prefix, signal);
+    else showPrefix(view, prefix, route, signal);
+  }
+
+  showView(firstRoute);
+  return showView;
+}
