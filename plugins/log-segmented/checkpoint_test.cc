@@ -144,6 +144,16 @@ TEST_F(LongLogTest, RecoversTheSameLogAfterRandomChanges) {
   EXPECT_GT(with_checkpoint, 20);
 }
 
+TEST_F(LongLogTest, AnEntryAboveTheLimitIsReadWithoutTheEmptyEntryAfterIt) {
+  Append(1, 1, 2000);
+  Append(2, 1, 0);
+  Entries found;
+
+  ASSERT_TRUE(Read(1, 1000, &found).ok());
+
+  EXPECT_EQ(found.size(), 1U);
+}
+
 TEST_F(LongLogTest, StartSkipsOldSegmentsAndAReadFindsTheirDamage) {
   Fill(200);
   store_.reset();

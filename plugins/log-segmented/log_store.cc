@@ -499,7 +499,8 @@ static_assert(offsetof(Batch, base) == 0);
 // What is left to do of a read.
 struct Wanted {
   uint64_t next, end;
-  uint64_t bytes_left;
+  uint64_t bytes_max;
+  uint64_t bytes_read = 0;
 };
 
 // Adds the wanted entries of one extent to `batch`. Sets wanted->end once the next entry does not fit.
@@ -507,7 +508,7 @@ Status ReadExtent(const LogIndex::Place& place, Wanted* wanted, Batch* batch) {
   const Segment& segment = *place.segment;
   const LogIndex::Extent& extent = place.extent;
   const auto fits = [&](uint64_t data_bytes) {
-    return batch->entries.empty() || data_bytes <= wanted->bytes_left;
+    return batch->entries.empty() || wanted->bytes_read + data_bytes <= wanted->bytes_max;
   };
   if (extent.bytes > LogIndex::kExtentBytes && !fits(extent.bytes - FlushEncoder::EntryBytes(1))) {
     wanted->end = wanted->next;  // The extent is one large entry, which is not even read.
@@ -534,7 +535,7 @@ Status ReadExtent(const LogIndex::Place& place, Wanted* wanted, Batch* batch) {
       kw_log_entry entry;
       if (!DecodeEntry(rest, segment.header, record.offset, wanted->next, &entry)) return damaged();
       batch->entries.push_back(entry);
-      wanted->bytes_left -= std::min<uint64_t>(wanted->bytes_left, record.data_bytes);
+      wanted->bytes_read += record.data_bytes;
       ++wanted->next;
     }
     at += FlushEncoder::EntryBytes(record.data_bytes);
