@@ -203,6 +203,9 @@ class LogWrapper : public Wrapper {
   virtual int32_t Recall(kw_writer* writer, kw_error* error) {
     return inner_table_.recall(inner(), writer, error);
   }
+  virtual int32_t Usage(uint64_t bytes_max, kw_log_usage* out, kw_error* error) {
+    return inner_table_.usage(inner(), bytes_max, out, error);
+  }
 
  protected:
   // The table that the host gets.
@@ -230,6 +233,7 @@ class LogWrapper : public Wrapper {
     table_.rebuild = can_salvage ? Virtual<&LogWrapper::Rebuild>::Run : nullptr;
     table_.keep = can_keep ? Virtual<&LogWrapper::Keep>::Run : nullptr;
     table_.recall = can_keep ? Virtual<&LogWrapper::Recall>::Run : nullptr;
+    table_.usage = has.usage != nullptr ? Virtual<&LogWrapper::Usage>::Run : nullptr;
   }
   const void* FindTable(std::string_view interface_id) const override {
     return interface_id == KW_LOG_STORE ? &table_ : nullptr;
