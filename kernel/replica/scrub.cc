@@ -23,9 +23,8 @@ void AddTable(const StorePlugin& store, kw_kv_view* view, uint32_t table,
     if (IsRecordAbove(out->applied.revision, key)) return false;
     mvcc::Revision revision = mvcc::DecodeRevisionKey(key);
     const mvcc::SealedRecord sealed = mvcc::OpenSealed(value);
-    revision.crc32c = mvcc::RecordChecksum(sealed.record);
     // Nobody takes a record whose seal is damaged: neither this member's next start nor a new member.
-    if (!sealed.is_intact) revision.crc32c = ~revision.crc32c;
+    revision.crc32c = sealed.is_intact ? sealed.crc32c : ~mvcc::RecordChecksum(sealed.record);
     digest->Add(revision);
     return true;
   };
