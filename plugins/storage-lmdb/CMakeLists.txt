@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 find_library(KEYWAY_LMDB_LIBRARY lmdb REQUIRED)
 keyway_plugin(NAME storage-lmdb
-  SOURCES plugin.cc open.cc write.cc read.cc reclaim.cc file_check.cc map_guard.cc LIBS ${KEYWAY_LMDB_LIBRARY})
+  SOURCES plugin.cc open.cc write.cc read.cc reclaim.cc file_check.cc map_guard.cc prefetcher.cc
+  LIBS ${KEYWAY_LMDB_LIBRARY})
 
 keyway_test(NAME storage_lmdb_test
   SOURCES engine_test.cc LIBS storage-lmdb_static)

@@ -28,6 +28,7 @@
 #include "keyway/directory.hpp"
 #include "keyway/kv_store.h"
 #include "keyway/plugin.hpp"
+#include "prefetcher.h"
 
 namespace keyway::storage_lmdb {
 
@@ -57,6 +58,7 @@ struct Cursor {
   bool descending = false;
   bool started = false;
   bool done = false;
+  Prefetcher prefetcher;
 };
 
 // All functions return a code and fill `error`. Threads as in keyway/kv_store.h.
@@ -113,6 +115,7 @@ class Engine {
   void ReadAround(bool is_wanted);
   // write.cc
   int Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops);
+  int PrefetchDeletes(MDB_txn* transaction, std::span<const kw_kv_op> ops) const;
   int DeleteRange(MDB_txn* transaction, MDB_cursor* cursor, const kw_kv_op& op) const;
   int TryBatch(std::span<const kw_kv_op> ops);
   int JudgeCommit(int result, std::span<const kw_kv_op> ops);
@@ -120,6 +123,7 @@ class Engine {
   void RefreshStats(MDB_txn* transaction);
   void RefreshDiskBytes();
   // read.cc
+  Prefetcher NewPrefetcher() const;
   bool GoesOn(ReadView* view) const;
   void Touched(uint64_t bytes);
   int32_t Enqueue(Job job);

@@ -525,6 +525,69 @@ TEST_F(EngineTest, ScanOfAColdStartDoesNotWaitForEachPage) {
   EXPECT_GE(share, 0.75);
 }
 
+// A store that has been written to and has then left the page cache.
+class ColdEngineTest : public EngineTest {
+ protected:
+  static constexpr int kValues = 1000;
+
+  void SetUp() override {
+    if (IsInMemory()) GTEST_SKIP() << "the page cache is all that this file system has";
+  }
+  static std::string Key(int i) { return std::to_string(100'000 + i); }
+  void Fill(size_t value_bytes) {
+    ASSERT_EQ(Open(), KW_OK);
+    Batch puts;
+    for (int i = 0; i < kValues; ++i) puts.Put(1, Key(i), std::string(value_bytes, 'v'));
+    ASSERT_EQ(Write(puts), KW_OK);
+    ASSERT_EQ(ReadFromDisk(DataPath(), &error_), KW_OK);
+    faults_before_ = MajorFaults();
+  }
+  // Returns how many page faults of this thread have had to start a disk read since Fill().
+  int64_t NewMajorFaults() const { return MajorFaults() - faults_before_; }
+
+ private:
+  static int64_t MajorFaults() {
+    rusage usage = {};
+    EXPECT_EQ(::getrusage(RUSAGE_THREAD, &usage), 0);
+    return usage.ru_majflt;
+  }
+
+  int64_t faults_before_ = 0;
+};
+
+TEST_F(ColdEngineTest, AScanReadsAhead) {
+  Fill(1500);
+
+  EXPECT_EQ(ScanAll(1), KW_OK);
+
+  EXPECT_LT(NewMajorFaults(), kValues / 4);
+}
+
+TEST_F(ColdEngineTest, AGetDoesNotWaitForEachPageOfALargeValue) {
+  Fill(15'000);
+  ReadView* const view = OpenView();
+
+  for (int i = kValues - 1; i >= 0; --i) {
+    const std::string key = Key(i);
+    const kw_slice keys[] = {Slice(key)};
+    kw_slice value = {};
+    EXPECT_EQ(engine_->Get(view, 1, keys, &value, &error_), KW_OK);
+  }
+
+  EXPECT_LT(NewMajorFaults(), kValues * 3 / 2);
+  engine_->CloseView(view);
+}
+
+TEST_F(ColdEngineTest, DeletesDoNotWaitForEachLargeValue) {
+  Fill(5000);
+  Batch deletes;
+  for (int i = 0; i < kValues; ++i) deletes.Delete(1, Key(i));
+
+  EXPECT_EQ(Write(deletes), KW_OK);
+
+  EXPECT_LT(NewMajorFaults(), kValues / 2);
+}
+
 TEST_F(EngineTest, ADefragmentationDoesNotSwallowTheFailureOfAFlush) {
   for (const int number : {EIO, ENOSPC}) {
     ASSERT_EQ(Open(), KW_OK);

@@ -74,24 +74,32 @@ bool Engine::GoesOn(ReadView* view) const {
   return is_same;
 }
 
+Prefetcher Engine::NewPrefetcher() const {
+  if (map_ == nullptr) return {};
+  return {data_file_, {map_, map_bytes_}, page_bytes_};
+}
+
+// All values are requested before the first one is touched, so that the disk reads them in parallel.
 int32_t Engine::Get(ReadView* view, uint32_t table, std::span<const kw_slice> keys, kw_slice* values,
                     kw_error* error) {
+  Prefetcher prefetcher = NewPrefetcher();
   for (size_t i = 0; i < keys.size(); ++i) {
     values[i] = {nullptr, 0};
     if (keys[i].len == 0 || keys[i].len > kKeyBytesMax) continue;  // Cannot exist.
     MDB_val key = ToVal(View(keys[i]));
     MDB_val value = {};
-    const int result = Guarded([&] {
-      const int found = mdb_get(view->transaction, tables_[table], &key, &value);
-      if (found == 0) TouchPages(value);
-      return found;
-    });
+    const int result = Guarded([&] { return mdb_get(view->transaction, tables_[table], &key, &value); });
     if (result == MDB_NOTFOUND) continue;
     if (result == MDB_BAD_TXN && GoesOn(view)) return Get(view, table, keys, values, error);
     if (result != 0) return Failed(error, "mdb_get", result);
     values[i] = ToSlice(value);
+    prefetcher.WillRead(value);
   }
-  return KW_OK;
+  const int result = Guarded([&] {
+    for (const kw_slice value : std::span(values, keys.size())) TouchPages(ToVal(View(value)));
+    return 0;
+  });
+  return result == 0 ? KW_OK : Failed(error, "mdb_get", result);
 }
 
 int32_t Engine::OpenCursor(ReadView* view, uint32_t table, kw_slice begin, kw_slice end, bool descending,
@@ -101,6 +109,7 @@ int32_t Engine::OpenCursor(ReadView* view, uint32_t table, kw_slice begin, kw_sl
   cursor->begin = View(begin);
   cursor->end = View(end);
   cursor->descending = descending;
+  cursor->prefetcher = NewPrefetcher();
   const auto open = [&] { return mdb_cursor_open(view->transaction, tables_[table], &cursor->cursor); };
   int result = Guarded(open);
   if (result == MDB_BAD_TXN && GoesOn(view)) result = Guarded(open);
@@ -143,8 +152,10 @@ int32_t Engine::Next(Cursor* cursor, std::span<kw_kv_pair> pairs, size_t* count,
     const int result = Guarded([&] {
       const int found =
           cursor->started ? mdb_cursor_get(cursor->cursor, &key, &value, step) : First(*cursor, &key, &value);
-      if (found == 0) TouchPages(value);
-      return found;
+      if (found != 0) return found;
+      cursor->prefetcher.WillRead(value);
+      TouchPages(value);
+      return 0;
     });
     cursor->started = true;
     if (result == MDB_NOTFOUND) {

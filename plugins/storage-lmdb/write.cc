@@ -14,6 +14,8 @@
 namespace keyway::storage_lmdb {
 namespace {
 
+constexpr size_t kPrefetchedDeletesMax = 256;
+
 MDB_val ToVal(kw_slice slice) { return {slice.len, const_cast<uint8_t*>(slice.ptr)}; }
 std::string_view ToView(const MDB_val& value) {
   return {static_cast<const char*>(value.mv_data), value.mv_size};
@@ -92,8 +94,11 @@ int Engine::Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops) {
   bool appends[KW_KV_TABLE_COUNT];
   for (bool& one : appends) one = true;
   uint64_t deleted_bytes = 0;
+  const Prefetcher prefetcher = NewPrefetcher();
+  size_t prefetched_end = 0;
 
-  for (const kw_kv_op& op : ops) {
+  for (size_t i = 0; i < ops.size(); ++i) {
+    const kw_kv_op& op = ops[i];
     MDB_cursor*& cursor = cursors[op.table];
     if (cursor == nullptr) {
       const int result = mdb_cursor_open(transaction, tables_[op.table], &cursor);
@@ -115,6 +120,10 @@ int Engine::Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops) {
       case KW_KV_DELETE:
         result = mdb_cursor_get(cursor, &key, &value, MDB_SET);
         if (result == 0) deleted_bytes += value.mv_size;
+        if (result == 0 && i >= prefetched_end && prefetcher.IsLarge(value)) {
+          prefetched_end = std::min(ops.size(), i + kPrefetchedDeletesMax);
+          result = PrefetchDeletes(transaction, ops.subspan(i, prefetched_end - i));
+        }
         if (result == 0) result = mdb_cursor_del(cursor, 0);
         if (result == MDB_NOTFOUND) result = 0;
         break;
@@ -127,6 +136,21 @@ int Engine::Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops) {
     if (result != 0) return result;
   }
   Touched(deleted_bytes);
+  return 0;
+}
+
+// A compaction deletes old values, which have often left the page cache. Later batches wait for it.
+int Engine::PrefetchDeletes(MDB_txn* transaction, std::span<const kw_kv_op> ops) const {
+  const Prefetcher prefetcher = NewPrefetcher();
+  for (const kw_kv_op& op : ops) {
+    if (op.kind != KW_KV_DELETE) continue;
+    MDB_val key = ToVal(op.key);
+    MDB_val value = {};
+    const int result = mdb_get(transaction, tables_[op.table], &key, &value);
+    if (result == MDB_NOTFOUND) continue;
+    if (result != 0) return result;
+    prefetcher.WillDelete(value);
+  }
   return 0;
 }
 
