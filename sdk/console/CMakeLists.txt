@@ -18,3 +18,5 @@ add_library(keyway_console STATIC site.cc ${CMAKE_CURRENT_BINARY_DIR}/assets.cc)
 target_include_directories(keyway_console PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/..)
 target_compile_definitions(keyway_console PRIVATE KEYWAY_CONSOLE_VERSION="${PROJECT_VERSION}")
 target_link_libraries(keyway_console PUBLIC keyway_options)
+# A compiler cache does not notice that a file included by the assembler has changed.
+set_target_properties(keyway_console PROPERTIES CXX_COMPILER_LAUNCHER "")
