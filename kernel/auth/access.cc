@@ -126,7 +126,7 @@ Outcome Access::NeedRoot() const {
   return Failure(maybe_user_ == nullptr ? KW_DETAIL_USER_NOT_FOUND : KW_DETAIL_PERMISSION_DENIED);
 }
 
-Outcome Access::NeedKeys(KeySet Rights::*keys, const Touch& touch) const {
+Outcome Access::NeedKeys(KeySet Rights::* keys, const Touch& touch) const {
   const std::string_view key = ToView(touch.key), end = ToView(touch.end);
   if (IsInOneRole(keys, key, end)) return {};
   if (end.empty()) return Refusal();
@@ -139,14 +139,14 @@ Outcome Access::NeedKeys(KeySet Rights::*keys, const Touch& touch) const {
 }
 
 // A lease may hold a million keys. Those within one range that is granted are passed over in one step.
-Outcome Access::NeedLease(KeySet Rights::*keys, int64_t lease) const {
+Outcome Access::NeedLease(KeySet Rights::* keys, int64_t lease) const {
   if (!leases_.Exists(lease)) return {};
   RightsWalk walk = BeginWalk(keys);
-  std::vector<std::string_view> found;
+  std::vector<std::string> found;
   for (std::string_view from;;) {
     found.clear();
     AddLooks(1);
-    leases_.KeysFrom(lease, from, 1, &found);
+    leases_.attached_keys().KeysFrom(lease, from, 1, &found);
     if (found.empty()) return {};
     const Span* span = Find(&walk, found[0]);
     if (span == nullptr) return Refusal();
@@ -155,7 +155,7 @@ Outcome Access::NeedLease(KeySet Rights::*keys, int64_t lease) const {
   }
 }
 
-bool Access::IsInOneRole(KeySet Rights::*keys, std::string_view key, std::string_view end) const {
+bool Access::IsInOneRole(KeySet Rights::* keys, std::string_view key, std::string_view end) const {
   const size_t count = role_count();
   for (size_t left = count; left != 0; --left) {
     AddLooks(1);
@@ -167,7 +167,7 @@ bool Access::IsInOneRole(KeySet Rights::*keys, std::string_view key, std::string
   return false;
 }
 
-RightsWalk Access::BeginWalk(KeySet Rights::*keys) const {
+RightsWalk Access::BeginWalk(KeySet Rights::* keys) const {
   RightsWalk walk;
   AddLooks(role_count());
   for (size_t index = 0; index < role_count(); ++index) {

@@ -14,20 +14,22 @@ namespace {
 constexpr std::string_view kOnward("\0", 1);
 
 // Holds one lease, 7.
-class Lease7 final : public mvcc::LeaseKeys {
+class Lease7 final : public mvcc::LeaseKeys, public mvcc::AttachedKeys {
  public:
+  Lease7() { Bind(this); }
+
   std::set<std::string, std::less<>> keys;
   mutable size_t looks = 0;
 
   bool Exists(int64_t lease) const override { return lease == 7; }
   void Attach(int64_t, std::string_view key) override { keys.emplace(key); }
   void Detach(int64_t, std::string_view) override {}
-  void KeysFrom(int64_t, std::string_view from, size_t max,
-                std::vector<std::string_view>* out) const override {
+  void KeysFrom(int64_t, std::string_view from, size_t max, std::vector<std::string>* out) const override {
     ++looks;
     for (auto at = keys.lower_bound(from); at != keys.end() && max > 0; ++at, --max) out->push_back(*at);
   }
-  bool Forget(int64_t, size_t) override { return false; }
+  size_t attached_count() const override { return keys.size(); }
+  void Forget(int64_t) override {}
 };
 
 class AccessTest : public ::testing::Test {

@@ -27,6 +27,8 @@ namespace keyway::mutant {
   X(kDeletesOutOfOrder, "deletes-out-of-order", "D4: a compaction deletes the newest versions first")        \
   X(kCompactionUnbounded, "compaction-unbounded", "D4: a compaction goes to the engine in one batch")        \
   X(kCompactionTooFar, "compaction-too-far", "D4: a compaction takes the version that is current at it")     \
+  X(kCheckpointTailCompacted, "checkpoint-tail-compacted",                                                   \
+    "D4: a compaction deletes records that the index checkpoint still needs")                                \
   X(kSnapshotUnmarked, "snapshot-unmarked", "D5: a snapshot that is being installed leaves no mark")         \
   X(kLogResetUnmarked, "log-reset-unmarked",                                                                 \
     "D5 #10219: an installed snapshot does not say that the log is old")                                     \

@@ -84,6 +84,11 @@ constexpr kw_config_field kAutopilotFields[] = {
 constexpr kw_config_field kCacheFields[] = {
     {"bytes", "bytes(1MiB..1TiB)", "64MiB", "Memory for caching recently read or written records."},
 };
+constexpr kw_config_field kIndexFields[] = {
+    {"checkpoint_after", "int(0..1000000000000)", "250000",
+     "Update the checkpoint of the key index after this many written records, which a restart then replays. "
+     "0 disables checkpoints, so that every start reads and verifies the whole store."},
+};
 constexpr kw_config_field kCheckFields[] = {
     {"digest_interval", "duration(0..86400000)", "60s",
      "Time between consistency checks across the members. Each check reads the whole store. 0s disables "
@@ -147,7 +152,8 @@ struct KernelSchema {
 constexpr KernelSchema kKernelSchemas[] = {
     {"node", kNodeFields},     {"cluster", kClusterFields},       {"raft", kRaftFields},
     {"limits", kLimitsFields}, {"compaction", kCompactionFields}, {"autopilot", kAutopilotFields},
-    {"cache", kCacheFields},   {"encryption", kEncryptionFields}, {"check", kCheckFields}};
+    {"cache", kCacheFields},   {"encryption", kEncryptionFields}, {"check", kCheckFields},
+    {"index", kIndexFields}};
 
 // In starting order.
 struct PluginKind {
@@ -335,6 +341,7 @@ class Checker {
     config_.policy.promote_after_ms = number("autopilot", "promote_after");
     config_.policy.remove_after_ms = number("autopilot", "remove_after");
     config_.cache_bytes = number("cache", "bytes");
+    config_.index_checkpoint_after = number("index", "checkpoint_after");
     config_.digest_interval_ms = number("check", "digest_interval");
     config_.check_level = options("check").Text("level");
   }

@@ -111,6 +111,7 @@ struct Config {
     uint64_t finalize_after_ms = 0;  // 0 means that upgrades are finalized manually.
   } policy;
   uint64_t cache_bytes = 0;
+  uint64_t index_checkpoint_after = 0;
   uint64_t digest_interval_ms = 0;  // 0: no digests.
   std::string check_level = "off";  // "off", "cheap" or "full": see keyway/checker.h.
 

@@ -81,8 +81,7 @@ bool Core::StepAll() {
   service_.changes.Step();
   bool has_more = snapshot_installer_.Step();
   has_more |= service_.Step();
-  const bool is_whole = !state_.is_partial && !damage_.is_incomplete();
-  if (is_whole && !service_.reads.KeepsHistory()) has_more |= compaction_.Step();
+  has_more |= StepStore();
   has_more |= state_.mvcc->DropStored(self_.config.steps.apply_keys_per_turn);
   has_more |= service_.watches.Step();
   has_more |= service_.own_proposals.ExpireMoreLeases();
@@ -90,6 +89,19 @@ bool Core::StepAll() {
   service_.proposals.Flush();
   DrainRaft();
   return has_more;
+}
+
+// Runs a step of the compaction and of the index checkpoint, which wait for each other.
+bool Core::StepStore() {
+  if (state_.is_partial) return false;
+  const bool is_damaged = !damage_.what().empty();
+  if (is_damaged) index_checkpoint_.Invalidate();
+  if (damage_.is_incomplete()) return false;
+  if (!is_damaged) sweep_.Step();
+  const bool is_held = index_checkpoint_.is_within_key();
+  const bool may_compact = !service_.reads.KeepsHistory() && !sweep_.is_active() && !is_held;
+  const bool has_more = may_compact && compaction_.Step();
+  return (!is_damaged && index_checkpoint_.Step()) || has_more;
 }
 
 void Core::DrainRaft() {
@@ -144,6 +156,7 @@ void Core::Tick() {
     service_.Tick();
     marks_.Tick();
     marks_.Finish();
+    if (std::exchange(has_unverified_records_, false)) damage_.StartScrub();
     damage_.Tick();
     LeaveIfDiskStalls();
     peers_.Tick();
@@ -178,7 +191,7 @@ void Core::SetMetrics() {
 void Core::MaybeWriteStore(bool is_wanted) {
   if (state_.is_partial) return;
   if (service_.applier.is_within_entry() && !mutant::Is(mutant::kMidEntryWrite)) return;
-  checkpointer_.MaybeWrite(is_wanted || service_.wants_store());
+  checkpointer_.MaybeWrite(is_wanted || service_.wants_store() || index_checkpoint_.wants_store());
 }
 
 void Core::TruncateLog() {
@@ -196,6 +209,8 @@ void Core::OnStoreWritten() {
 void Core::GiveUpState() {
   service_.GiveUpState();
   compaction_.Clear();
+  sweep_.Cancel();
+  index_checkpoint_.Reset();
   checkpointer_.OnInstall();
   marks_.Clear();
 }

@@ -29,6 +29,7 @@
 #include "kernel/engine/engine.h"
 #include "kernel/raft/raft.h"
 #include "kernel/replica/checkpointer.h"
+#include "kernel/replica/compacted_sweep.h"
 #include "kernel/replica/compaction.h"
 #include "kernel/replica/damage.h"
 #include "kernel/replica/digest_marks.h"
@@ -97,7 +98,7 @@ class Core {
   bool failed() const { return self_.failed(); }
   const std::string& failure() const { return self_.failure(); }
   FailureReason failure_reason() const { return self_.failure_reason(); }  // Also after Recover() has failed.
-  uint64_t member_id() const { return self_.identity.member_id; }  // 0: not named yet.
+  uint64_t member_id() const { return self_.identity.member_id; }          // 0: not named yet.
 
   // For tests and the simulator. The digest is that of the applied index only when compactions are
   // done (they run in the background, at a pace of their own on each member), and not while apply waits
@@ -128,6 +129,7 @@ class Core {
   bool TakeInbox();
   size_t Take(InboxNode* item);
   bool StepAll();
+  bool StepStore();
   void DrainRaft();
   void OnApplied(const raft::Entry& entry);
   void MaybeWriteStore(bool is_wanted);
@@ -170,11 +172,14 @@ class Core {
   State state_;
   std::unique_ptr<raft::Raft> raft_;  // Null until this node knows who it is.
 
+  bool has_unverified_records_ = false;  // The start has loaded an index checkpoint instead of reading them.
+
   // kernel/replica.
   PeerPort port_;
   Engine engine_;
   LogLane log_;
   Compaction compaction_;
+  IndexCheckpointWriter index_checkpoint_{&self_, &state_, &compaction_};
   Checkpointer checkpointer_;
   SnapshotSender snapshot_sender_;
   SnapshotInstaller snapshot_installer_;
@@ -183,6 +188,8 @@ class Core {
   Incarnations incarnations_;
   Peers peers_;
   Damage damage_;
+  CompactedSweep sweep_{{self_.config, &state_, &engine_, &compaction_},
+                        [this](int32_t code, const std::string& error) { damage_.OnReadError(code, error); }};
   DigestMarks marks_;
   DiskStall stall_;
 

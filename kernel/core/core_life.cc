@@ -17,7 +17,8 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
       inbox_(inbox),
       state_({.cache_bytes = self_.config.cache_bytes,
               .recent_bytes = self_.config.recent_bytes,
-              .txn_range_keys = self_.config.steps.apply_keys_per_turn / 8}),
+              .txn_range_keys = self_.config.steps.apply_keys_per_turn / 8,
+              .index_fanout = self_.config.steps.index_fanout}),
       port_(&self_, deps.transport_plugin, deps.transport),
       engine_({deps.store_plugin, deps.store}, deps.executor, self_.config.steps.store_ops_per_call,
               [this](const std::string& error) {
@@ -26,7 +27,8 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
               }),
       log_(&self_, raft_, {deps.log_plugin, deps.log}, deps.executor),
       compaction_(self_.config, &state_, &engine_, deps.executor),
-      checkpointer_({&self_, raft_, &state_, &engine_, &compaction_, &log_}, [this] { OnStoreWritten(); }),
+      checkpointer_({&self_, raft_, &state_, &engine_, &compaction_, &log_, &index_checkpoint_},
+                    [this] { OnStoreWritten(); }),
       snapshot_sender_(&self_, raft_, &engine_, &port_),
       snapshot_installer_(
           {&self_, raft_, &state_, &engine_, &log_, &port_, deps.executor},
@@ -84,6 +86,9 @@ bool Core::Recover(std::string* error) {
   for (Member& member : meta.removed) farewells_.Restore(std::move(member));
   if (!found.damage.empty()) damage_.FoundAtStart(std::move(found.damage), found.is_incomplete);
   if (!meta.disputed.empty() && !state_.is_partial) damage_.RestoreDispute(meta.disputed);
+  has_unverified_records_ = found.index_checkpoint.status == FoundIndexCheckpoint::Status::kLoaded;
+  sweep_.Begin(found.index_checkpoint.compacted_digest);
+  index_checkpoint_.Begin(std::move(found.index_checkpoint));
   checkpointer_.Begin(found.stored, meta.promise);
   for (const raft::Entry& entry : found.log.entries) {
     if (entry.index <= found.stored.index) checkpointer_.OnApplied(entry.index, entry.data.size());

@@ -130,6 +130,7 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core.request_bytes_max = config.request_bytes_max;
   core.txn_ops_max = config.txn_ops_max;
   core.cache_bytes = config.cache_bytes;
+  core.index_checkpoint_after = config.index_checkpoint_after;
   core.quota_bytes = config.quota_bytes;
   core.history_kept_ms = config.compaction.history_kept_ms;
   core.revisions_kept = config.compaction.revisions_kept;
@@ -666,7 +667,7 @@ class Daemon {
   std::mutex mutex_;
   std::condition_variable changed_;
   std::atomic<bool> is_terminating_{false};
-  std::atomic<const std::string*> failure_{nullptr};  // Why; once set it stays.
+  std::atomic<const std::string*> failure_{nullptr};   // Why; once set it stays.
   std::atomic<const char*> waits_for_{"the startup"};  // What is under way on the control thread.
 };
 

@@ -16,7 +16,8 @@ constexpr size_t kPairs = 256;  // In one call of the engine.
 }  // namespace
 
 bool ScanTable(const StorePlugin& store, uint32_t table, std::string* error,
-               const std::function<bool(std::string_view, std::string_view)>& visit, int32_t* maybe_code) {
+               const std::function<bool(std::string_view, std::string_view)>& visit, int32_t* maybe_code,
+               std::string_view begin) {
   kw_error failure{};
   failure.size = sizeof failure;
   kw_kv_view* view = nullptr;
@@ -26,7 +27,7 @@ bool ScanTable(const StorePlugin& store, uint32_t table, std::string* error,
     if (maybe_code != nullptr) *maybe_code = code;
     return false;
   }
-  const bool scanned = ScanView(store, view, table, error, visit, maybe_code);
+  const bool scanned = ScanView(store, view, table, error, visit, maybe_code, begin);
   store.table->view_close(store.plugin, view);
   return scanned;
 }
@@ -56,7 +57,7 @@ bool ScanView(const StorePlugin& store, kw_kv_view* view, uint32_t table, std::s
 }
 
 int32_t ScanRecords(const StorePlugin& store, std::string* error,
-                    const std::function<void(std::span<const kw_kv_pair>)>& take) {
+                    const std::function<void(std::span<const kw_kv_pair>)>& take, int64_t first_main) {
   constexpr size_t kReadAheadAfterBytes = 8 << 20;  // A small store is not worth a thread.
   kw_error failure{};
   failure.size = sizeof failure;
@@ -64,7 +65,8 @@ int32_t ScanRecords(const StorePlugin& store, std::string* error,
   kw_kv_cursor* cursor = nullptr;
   int32_t code = store.table->view_open(store.plugin, &view, &failure);
   if (code == KW_OK) {
-    const std::string first(mvcc::kRevisionKeyBytes, '\0');
+    std::string first(mvcc::kRevisionKeyBytes, '\0');
+    mvcc::EncodeRevisionKey({.main = first_main}, first.data());
     code = store.table->cursor_open(store.plugin, view, kTableRevisions, ToSlice(first), kw_slice{}, 0,
                                     &cursor, &failure);
   }

@@ -33,7 +33,7 @@ Outcome LeaseTable::Grant(int64_t id, int64_t ttl_s, int64_t now_ms) {
   return {};
 }
 
-bool LeaseTable::Forget(int64_t id, size_t keys_max) {
+void LeaseTable::Forget(int64_t id) {
   if (auto at = leases_.find(id); at != leases_.end()) {
     TakeOut(id, at->second);
     leases_.erase(at);
@@ -41,37 +41,17 @@ bool LeaseTable::Forget(int64_t id, size_t keys_max) {
     coming_.erase(id);
     for (LeaseIdReader* reader : id_readers_) reader->OnRemove(id);
   }
-  const auto first = keys_.lower_bound({id, {}});
-  auto last = first;
-  for (; last != keys_.end() && last->first == id && keys_max > 0; ++last, --keys_max) {
-    for (LeaseKeyReader* reader : key_readers_) {
-      if (reader->lease() == id) reader->OnRemove(std::string(last->second));
-    }
-  }
-  const auto next = keys_.erase(first, last);
-  return next != keys_.end() && next->first == id;
 }
 
 void LeaseTable::Attach(int64_t id, std::string_view key) {
-  if (!Exists(id) || !keys_.emplace(id, key).second) return;
   for (LeaseKeyReader* reader : key_readers_) {
     if (reader->lease() == id) reader->OnAdd(std::string(key));
   }
 }
 
 void LeaseTable::Detach(int64_t id, std::string_view key) {
-  if (keys_.erase({id, key}) == 0) return;
-  if (mutant::Is(mutant::kOldLeaseKeepsKey)) keys_.emplace(id, *new std::string(key));  // Never freed.
   for (LeaseKeyReader* reader : key_readers_) {
     if (reader->lease() == id) reader->OnRemove(std::string(key));
-  }
-}
-
-void LeaseTable::KeysFrom(int64_t id, std::string_view from, size_t max,
-                          std::vector<std::string_view>* keys) const {
-  for (auto at = keys_.lower_bound({id, from}); at != keys_.end() && at->first == id && max > 0;
-       ++at, --max) {
-    keys->push_back(at->second);
   }
 }
 

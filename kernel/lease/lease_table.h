@@ -13,7 +13,7 @@
 // Nothing here takes longer the more leases there are, but Ids(), which LeaseIdReader does in slices. To forget
 // all, replace the table together with the store and destroy the old ones on any thread.
 //
-// Memory: 40 bytes a lease and 24 a key, beside the slack of trees (a third, or none for ascending ids).
+// Memory: 40 bytes a lease, beside the slack of trees (a third, or none for ascending ids).
 #pragma once
 
 #include <cstdint>
@@ -45,19 +45,16 @@ class LeaseTable final : public mvcc::LeaseKeys {
   // Errors: LEASE_EXISTS, LEASE_TTL_TOO_LARGE (a negative one, too).
   Outcome Grant(int64_t id, int64_t ttl_s, int64_t now_ms);
   bool Exists(int64_t id) const override { return leases_.contains(id); }
-  // Keeps the view, not the bytes: they are those of the store's index, and stay there while the key lives.
-  // Unknown leases are ignored: at restore, old versions of a key may name a lease that is gone.
+  // The store's index holds the keys: see attached_keys(). These two only notify the readers.
   void Attach(int64_t id, std::string_view key) override;
   void Detach(int64_t id, std::string_view key) override;
-  void KeysFrom(int64_t id, std::string_view from, size_t max,
-                std::vector<std::string_view>* keys) const override;
-  bool Forget(int64_t id, size_t keys_max) override;
+  void Forget(int64_t id) override;
   // The TTL as granted, 0 if unknown.
   int64_t GrantedTtl(int64_t id) const;
   std::vector<int64_t> Ids() const;  // Ascending. In slices: LeaseIdReader.
   size_t count() const { return leases_.size(); }
-  size_t key_count() const { return keys_.size(); }  // Of all leases.
-  // A lease as the engine has it. Before Promote(); keys come through Attach().
+  size_t key_count() const { return attached_keys().attached_count(); }  // Of all leases.
+  // A lease as the engine has it. Before Promote().
   void Restore(int64_t id, int64_t ttl_s, int64_t checkpoint_s);
   // Seconds that a new leader gives the lease; 0: its full TTL.
   int64_t Checkpoint(int64_t id) const;
@@ -123,7 +120,6 @@ class LeaseTable final : public mvcc::LeaseKeys {
   std::pair<Place, bool> Next() const;
 
   absl::btree_map<int64_t, Lease> leases_;
-  absl::btree_set<std::pair<int64_t, std::string_view>> keys_;  // Of all leases.
   absl::btree_set<Place> by_ttl_, by_time_;
   absl::btree_map<int64_t, int64_t> checkpoints_;  // In seconds.
   absl::flat_hash_set<int64_t> expected_;          // Grants in the log, since the promotion.
@@ -148,8 +144,7 @@ class LeaseIdReader : public SetReader<int64_t> {
   template <typename Emit>
   bool Step(size_t max, Emit emit) {
     auto at = has_last() ? table_->leases_.upper_bound(last()) : table_->leases_.begin();
-    return Read(
-        at, table_->leases_.end(), [](const auto& at) { return at->first; }, max, emit);
+    return Read(at, table_->leases_.end(), [](const auto& at) { return at->first; }, max, emit);
   }
 
  private:
@@ -166,17 +161,18 @@ class LeaseKeyReader : public SetReader<std::string> {
   // Calls emit(const std::string&) for up to `max` keys; its bytes are gone afterwards. False: that was all.
   template <typename Emit>
   bool Step(size_t max, Emit emit) {
-    const auto& keys = table_->keys_;
-    auto at = has_last() ? keys.upper_bound({lease_, last()}) : keys.lower_bound({lease_, {}});
-    const auto end = lease_ == INT64_MAX ? keys.end() : keys.lower_bound({lease_ + 1, {}});
+    found_.clear();
+    const std::string from = has_last() ? last() + '\0' : std::string();
+    table_->attached_keys().KeysFrom(lease_, from, max, &found_);
     return Read(
-        at, end, [](const auto& at) { return at->second; }, max, emit);
+        found_.begin(), found_.end(), [](const auto& at) -> const std::string& { return *at; }, max, emit);
   }
   int64_t lease() const { return lease_; }
 
  private:
   LeaseTable* const table_;
   const int64_t lease_;
+  std::vector<std::string> found_;
 };
 
 }  // namespace keyway

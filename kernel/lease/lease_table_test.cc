@@ -8,27 +8,47 @@
 #include <random>
 #include <set>
 #include <string>
+#include <vector>
+
+#include "kernel/mvcc/revoke_run.h"
+#include "kernel/mvcc/test_support.h"
+#include "kernel/mvcc/txn_run.h"
 
 namespace keyway {
 namespace {
 
-// The table keeps views of the keys; here they stay for good.
-std::string_view Keep(const std::string& key) {
-  static std::set<std::string> kept;
-  return *kept.insert(key).first;
-}
+// A table with the store that holds its keys.
+class TableWithKeys {
+ public:
+  // A key has one lease, so the same name under two leases stands for two keys.
+  void Attach(int64_t id, const std::string& key) { Run(mvcc::TxnBuilder().Put(NameOf(id, key), "", 0, id)); }
+  void Detach(int64_t id, const std::string& key) { Run(mvcc::TxnBuilder().Put(NameOf(id, key), "")); }
+  void Revoke(int64_t id) {
+    mvcc::RevokeRun run(&store_, id);
+    while (run.Step(2) != mvcc::Progress::kDone) {
+    }
+  }
+  std::vector<std::string> KeysOf(int64_t id) const {
+    std::vector<std::string> keys;
+    table.attached_keys().KeysFrom(id, {}, SIZE_MAX, &keys);
+    for (std::string& key : keys) key = WithoutLease(key);
+    return keys;
+  }
+  static std::string WithoutLease(const std::string& name) { return name.substr(0, name.find(' ')); }
 
-std::vector<std::string_view> KeysOf(const LeaseTable& table, int64_t id) {
-  std::vector<std::string_view> keys;
-  table.KeysFrom(id, {}, SIZE_MAX, &keys);
-  return keys;
-}
+  LeaseTable table;
 
-// In one slice.
-void Forget(LeaseTable* table, int64_t id) {
-  const bool has_more = table->Forget(id, SIZE_MAX);
-  EXPECT_FALSE(has_more);
-}
+ private:
+  static std::string NameOf(int64_t id, const std::string& key) { return key + ' ' + std::to_string(id); }
+  void Run(const mvcc::TxnBuilder& builder) {
+    mvcc::TxnRun run(&store_, builder.txn(), nullptr);
+    ASSERT_EQ(run.Step(SIZE_MAX), mvcc::Progress::kDone);
+  }
+
+  mvcc::Mvcc store_{{.index_fanout = 4}, &table};
+};
+
+void Forget(LeaseTable* table, int64_t id) { table->Forget(id); }
 
 TEST(LeaseTable, GrantRefusesWhatEtcdRefuses) {
   LeaseTable table;
@@ -44,18 +64,19 @@ TEST(LeaseTable, GrantRefusesWhatEtcdRefuses) {
 }
 
 TEST(LeaseTable, KeysAreSortedAndUnique) {
-  LeaseTable table;
-  ASSERT_TRUE(table.Grant(1, 10, 0).ok());
-  for (std::string_view key : {"b", "a", "c", "b", ""}) table.Attach(1, key);
-  table.Detach(1, "c");
-  table.Detach(1, "nothing");
-  table.Attach(99, "lost");  // Unknown lease.
+  TableWithKeys store;
+  ASSERT_TRUE(store.table.Grant(1, 10, 0).ok());
+  for (const char* key : {"b", "a", "c", "b", ""}) store.Attach(1, key);
+  store.Detach(1, "c");
+  store.Detach(1, "nothing");
+  store.Attach(99, "lost");  // Unknown lease.
 
-  EXPECT_EQ(KeysOf(table, 1), (std::vector<std::string_view>{"", "a", "b"}));
-  Forget(&table, 1);
-  EXPECT_FALSE(table.Exists(1));
-  EXPECT_TRUE(KeysOf(table, 1).empty());
-  Forget(&table, 1);
+  EXPECT_EQ(store.KeysOf(1), (std::vector<std::string>{"", "a", "b"}));
+  EXPECT_EQ(store.table.key_count(), 3u);
+  store.Revoke(1);
+  EXPECT_FALSE(store.table.Exists(1));
+  EXPECT_TRUE(store.KeysOf(1).empty());
+  store.Revoke(1);
 }
 
 TEST(LeaseTable, OnlyThePrimaryExpires) {
@@ -209,32 +230,33 @@ TEST(LeaseTable, ReadersSeeOneMomentWhateverChanges) {
   for (uint32_t seed = 1; seed <= 200; ++seed) {
     SCOPED_TRACE(seed);
     std::mt19937 random(seed);
-    LeaseTable table;
+    TableWithKeys store;
+    LeaseTable& table = store.table;
     auto change = [&] {
       const int64_t id = 1 + random() % 30;
-      const std::string_view key = Keep(std::to_string(random() % 30));
+      const std::string key = std::to_string(random() % 30);
       switch (random() % 4) {
         case 0:
           return (void)table.Grant(id, 10, 0);
         case 1:
-          return (void)(random() % 4 == 0 && table.Forget(id, random() % 3));
+          return random() % 4 == 0 ? store.Revoke(id) : void();
         case 2:
-          return table.Detach(1, key);
+          return store.Detach(1, key);
         default:
-          return table.Attach(1, key);
+          return store.Attach(1, key);
       }
     };
     for (int i = 0; i < 60; ++i) change();
     const std::vector<int64_t> ids = table.Ids();
-    std::vector<std::string> keys;
-    for (std::string_view key : KeysOf(table, 1)) keys.emplace_back(key);
+    const std::vector<std::string> keys = store.KeysOf(1);
 
     LeaseIdReader id_reader(&table);
     LeaseKeyReader key_reader(&table, 1);
     std::vector<int64_t> read_ids;
     std::vector<std::string> read_keys;
     while (id_reader.Step(1 + random() % 4, [&](int64_t id) { read_ids.push_back(id); })) change();
-    while (key_reader.Step(1 + random() % 4, [&](const std::string& key) { read_keys.push_back(key); })) {
+    while (key_reader.Step(1 + random() % 4,
+                           [&](const std::string& key) { read_keys.push_back(store.WithoutLease(key)); })) {
       change();
     }
 
@@ -253,7 +275,8 @@ TEST(LeaseTable, AgreesWithModel) {
       std::set<std::string> keys;
     };
     std::map<int64_t, ModelLease> model;
-    LeaseTable table;
+    TableWithKeys store;
+    LeaseTable& table = store.table;
     table.Promote(0, 0);
     int64_t now_ms = 0;
     for (int step = 0; step < 3000; ++step) {
@@ -276,13 +299,13 @@ TEST(LeaseTable, AgreesWithModel) {
         }
         case 2: {
           std::string key = std::to_string(random() % 20);
-          table.Attach(id, Keep(key));
+          store.Attach(id, key);
           if (at != model.end()) at->second.keys.insert(key);
           break;
         }
         case 3: {
           std::string key = std::to_string(random() % 20);
-          table.Detach(id, key);
+          store.Detach(id, key);
           if (at != model.end()) at->second.keys.erase(key);
           break;
         }
@@ -299,9 +322,8 @@ TEST(LeaseTable, AgreesWithModel) {
         }
         case 5: {
           if (at == model.end() || now_ms < at->second.expiry_ms) break;
-          std::vector<std::string> keys;
-          for (std::string_view key : KeysOf(table, id)) keys.emplace_back(key);
-          Forget(&table, id);
+          const std::vector<std::string> keys = store.KeysOf(id);
+          store.Revoke(id);
           EXPECT_EQ(keys, std::vector<std::string>(at->second.keys.begin(), at->second.keys.end()));
           model.erase(at);
           break;

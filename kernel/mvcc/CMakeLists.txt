@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 add_library(keyway_mvcc STATIC
-  compaction.cc key_index.cc mvcc.cc range_reader.cc range_scan.cc recent_changes.cc record.cc
+  compaction.cc index_leaf.cc index_node.cc index_segment.cc item.cc key_index.cc key_index_counts.cc key_index_tree.cc
+  lease_leaves.cc mvcc.cc range_reader.cc range_scan.cc recent_changes.cc record.cc
   late_ranges.cc record_cache.cc revoke_run.cc run_records.cc txn_check.cc txn_plan.cc txn_run.cc txn_visits.cc)
 target_link_libraries(keyway_mvcc PUBLIC keyway_base absl::btree absl::flat_hash_map absl::flat_hash_set
   absl::inlined_vector absl::hash)
 
 keyway_test(NAME mvcc_record_test SOURCES record_test.cc LIBS keyway_mvcc)
-keyway_test(NAME mvcc_key_index_test SOURCES key_index_test.cc LIBS keyway_mvcc)
+keyway_test(NAME mvcc_key_index_test SOURCES key_index_test.cc key_index_model_test.cc LIBS keyway_mvcc)
 keyway_test(NAME mvcc_txn_check_test SOURCES txn_check_test.cc LIBS keyway_mvcc)
 
 add_executable(mvcc_bench EXCLUDE_FROM_ALL mvcc_bench.cc)

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
+//
+// Lookups in the key index, and changes of single entries.
 #include "kernel/mvcc/key_index.h"
 
 #include <algorithm>
-#include <new>
-#include <utility>
+#include <bit>
 
 #include "absl/hash/hash.h"
 #include "absl/strings/string_view.h"
@@ -11,312 +12,296 @@
 #include "kernel/base/mutant.h"
 
 namespace keyway::mvcc {
+namespace {
 
-// ---- History ----
+// A hint holds the top 4 bits of the key's hash, 6 bits of a slot and 22 bits of a leaf's number. It may be wrong in any
+// way, because each use checks it against the leaf.
+constexpr int kHintTagShift = 28, kHintSlotShift = 22;
+constexpr uint32_t kHintLeafMask = (1u << kHintSlotShift) - 1;
+constexpr size_t kHintsMin = 64, kHintsMax = 1u << 19;
 
-constexpr uint32_t kLargeBlockEntries = 1024;
-
-History::~History() { Free(); }
-
-void History::Free() {
-  if (block_ == nullptr) return;
-  block_->~Block();
-  ::operator delete(std::exchange(block_, nullptr));
-}
-
-History::Rare& History::MakeRare() {
-  if (block_->rare == nullptr) block_->rare = std::make_unique<Rare>();
-  return *block_->rare;
-}
-
-size_t History::CountBefore(Revision revision) const {
-  if (empty()) return 0;
-  const auto count_in = [revision](auto first, auto last) {
-    const auto is_before = [revision](const Entry& entry) { return entry.revision() < revision; };
-    return static_cast<size_t>(std::partition_point(first, last, is_before) - first);
-  };
-  const size_t older = older_count(), in_block = count_in(begin(), end());
-  if (in_block != 0 || older == 0) return older + in_block;
-  return count_in(block_->rare->older->begin(), block_->rare->older->end());
-}
-
-const History::Ended* History::FindEnded(Revision live) const {
-  if (empty() || block_->rare == nullptr) return nullptr;
-  const auto at = block_->rare->ended.upper_bound({live});
-  return at == block_->rare->ended.end() ? nullptr : &*at;
-}
-
-size_t History::IndexOf(Revision revision) const {
-  const size_t index = CountBefore(revision);
-  KW_CHECK(index < size() && at(index).revision() == revision);
-  return index;
-}
-
-void History::Push(Revision revision, bool is_tombstone) {
-  if (block_ == nullptr) {
-    Move(2);
-  } else if (block_->end == block_->capacity && block_count() < kLargeBlockEntries) {
-    // By 1.5 to 2.5: keys that are written in turn do not all move in the same turn.
-    const uint32_t count = block_count();
-    Move(count + (count < 16 ? count : count / 2 + count * (revision.crc32c & 255) / 256));
-  } else if (block_->end == block_->capacity) {
-    std::unique_ptr<std::deque<Entry>>& older = MakeRare().older;
-    if (older == nullptr) older = std::make_unique<std::deque<Entry>>();
-    older->insert(older->end(), begin(), end());
-    block_->begin = block_->end = 0;
-  }
-  Entry& entry = block_->entries()[block_->end++];
-  entry.main = revision.main;
-  entry.crc32c = revision.crc32c;
-  entry.sub = static_cast<uint32_t>(revision.sub);
-  entry.tombstone = is_tombstone ? 1 : 0;
-}
-
-void History::PushTombstone(Revision revision, int64_t create_revision, int64_t version) {
-  Push(revision, true);
-  MakeRare().ended.insert({revision, create_revision, version});
-}
-
-// Into a block for `capacity` entries, without those that are dropped.
-void History::Move(uint32_t capacity) {
-  const uint32_t count = block_ == nullptr ? 0 : block_count();
-  KW_CHECK(count <= capacity);
-  void* memory = ::operator new(sizeof(Block) + capacity * sizeof(Entry));
-  Block* block = new (memory) Block;
-  block->end = count;
-  block->capacity = capacity;
-  if (block_ != nullptr) {
-    std::copy(begin(), end(), block->entries());
-    block->rare = std::move(block_->rare);
-    Free();
-  }
-  block_ = block;
-}
-
-void History::DropFirst(size_t count) {
-  KW_CHECK(count <= size());
-  if (count == 0) return;
-  if (count == size()) return Free();
-  const size_t older = std::min(count, older_count());
-  block_->begin += static_cast<uint32_t>(count - older);
-  if (Rare* const rare = block_->rare.get()) {
-    if (older == older_count()) {
-      rare->older.reset();
-    } else {
-      rare->older->erase(rare->older->begin(), rare->older->begin() + static_cast<ptrdiff_t>(older));
-    }
-    rare->ended.erase(rare->ended.begin(), rare->ended.lower_bound({at(0).revision()}));
-    if (rare->ended.empty() && rare->older == nullptr) block_->rare.reset();
-  }
-  if (block_->begin * 2 >= block_->end) Move(block_count());
-}
-
-size_t History::memory_bytes() const {
-  if (block_ == nullptr) return 0;
-  const size_t rare_bytes =
-      block_->rare == nullptr ? 0 : sizeof(Rare) + block_->rare->ended.size() * sizeof(Ended);
-  return sizeof(Block) + (block_->capacity + older_count()) * sizeof(Entry) + rare_bytes;
-}
-
-// ---- Item ----
-
-constexpr size_t Item::kHeaderBytes = sizeof(Item) - sizeof(Item::key_begin_);
-
-bool Item::AmongOlder(Revision end, VersionInfo* info) const {
-  size_t count = history_.CountBefore(end);
-  if (count == 0) return false;
-  size_t index = count - 1;
-  const History::Entry& entry = history_.at(index);
-  if (entry.tombstone != 0) return false;
-
-  info->revision = entry.revision();
-  if (const History::Ended* ended = history_.FindEnded(entry.revision())) {
-    size_t newer = history_.IndexOf(ended->tombstone) - 1 - index;
-    info->create_revision = ended->create_revision;
-    info->version = ended->version - static_cast<int64_t>(newer);
-  } else {
-    // With a tombstone as the newest version the last entry is the live one that version_ describes.
-    size_t newer = history_.size() - index - (tombstone_ != 0 ? 1 : 0);
-    info->create_revision = create_revision_;
-    info->version = version_ - static_cast<int64_t>(newer);
-  }
-  return true;
-}
-
-bool Item::FindChecksum(Revision revision, uint32_t* crc32c) const {
-  if (revision == this->revision()) {
-    *crc32c = crc32c_;
-    return true;
-  }
-  const size_t count = history_.CountUpTo(revision.main);
-  for (size_t i = count; i-- > 0 && history_.at(i).main == revision.main;) {
-    if (history_.at(i).revision() != revision) continue;
-    *crc32c = history_.at(i).crc32c;
-    return true;
-  }
-  return false;
-}
-
-// ---- KeyIndex ----
-
-size_t KeyIndex::Hash::operator()(std::string_view key) const {
+uint64_t HashKey(std::string_view key) {
   return absl::Hash<absl::string_view>()(absl::string_view(key.data(), key.size()));
 }
-
-[[gnu::always_inline]] static inline void PrefetchWithKey(const Item* item) {
-  __builtin_prefetch(item);
-  __builtin_prefetch(item + 1);
+// No tag is 0, so an unused hint matches no key.
+uint32_t TagOfHash(uint64_t hash) { return std::max(static_cast<uint32_t>(hash >> 60), 1u); }
+uint32_t MakeHint(uint64_t hash, Position at) {
+  return TagOfHash(hash) << kHintTagShift | (at.slot % kFanoutMax) << kHintSlotShift |
+         (at.leaf & kHintLeafMask);
+}
+Position ReadHint(uint32_t hint, uint64_t hash) {
+  if (hint >> kHintTagShift != TagOfHash(hash)) return {};
+  return {hint & kHintLeafMask, (hint >> kHintSlotShift) % kFanoutMax};
 }
 
-KeyIndex::~KeyIndex() {
-  for (Item* item : ordered_) Destroy(item);
+}  // namespace
+
+// ---- lookups ----
+
+const KeyIndex::Child& KeyIndex::Descend(std::string_view key) const {
+  const InnerNode* node = root_;
+  while (!node->has_leaves) node = node->children[node->FindChild(key)].inner();
+  return node->children[node->FindChild(key)];
 }
 
-Item* KeyIndex::Find(std::string_view key) const {
-  size_t hash = Hash()(key);
-  const Shard& shard = shards_.Of(hash);
-  auto at = shard.find(key, hash);
-  return at == shard.end() ? nullptr : *at;
+KeyIndex::Located KeyIndex::Locate(std::string_view key) const {
+  const uint64_t hash = HashKey(key);
+  uint32_t& hint = hints_[hash & (hints_.size() - 1)];
+  Located located{ReadHint(hint, hash)};
+  bool is_located = false;
+  if (leaves_.Contains(located.at.leaf)) {
+    const Leaf& leaf = LeafAt(located.at);
+    if (leaf.HasKeyAt(located.at.slot, key)) return {located.at, true};
+    located.at.slot = leaf.LowerBound(key, &located.is_found);
+    is_located = located.is_found || (located.at.slot != 0 && located.at.slot != leaf.count());
+  }
+  if (!is_located) {
+    const Child& child = Descend(key);
+    Leaf::PrefetchAll(child.leaf());
+    located.at = {child.leaf_id, child.leaf()->LowerBound(key, &located.is_found)};
+  }
+  hint = MakeHint(hash, located.at);
+  return located;
+}
+
+void KeyIndex::ResizeHints() {
+  const size_t wanted = std::clamp(std::bit_ceil(4 * item_count_), kHintsMin, kHintsMax);
+  if (wanted > hints_.size() || wanted * 8 <= hints_.size()) hints_ = std::vector<uint32_t>(wanted);
+}
+
+std::optional<Item> KeyIndex::Find(std::string_view key) const {
+  const Located located = Locate(key);
+  if (!located.is_found) return std::nullopt;
+  return ItemAt(located.at);
+}
+
+Item KeyIndex::FindOrNew(std::string_view key) const {
+  const Located located = Locate(key);
+  if (located.is_found) return ItemAt(located.at);
+  Item item;
+  item.position_ = located.at;
+  return item;
 }
 
 void KeyIndex::Prefetch(std::span<const std::string_view> keys) const {
   KW_DCHECK(keys.size() <= kPrefetchedMax);
-  Hashed hashed[kPrefetchedMax];
-  const Item* items[kPrefetchedMax];
-  size_t found = 0;
+  uint64_t hashes[kPrefetchedMax];
+  Position hinted[kPrefetchedMax];
   for (size_t i = 0; i < keys.size(); ++i) {
-    hashed[i] = {Hash()(keys[i])};
-    shards_.Of(hashed[i].hash).prefetch(hashed[i]);
+    hashes[i] = HashKey(keys[i]);
+    __builtin_prefetch(&hints_[hashes[i] & (hints_.size() - 1)]);
   }
-  for (const Hashed key : std::span(hashed, keys.size())) {
-    const Shard& shard = shards_.Of(key.hash);
-    const auto at = shard.find(key, key.hash);
-    if (at == shard.end()) continue;
-    items[found++] = *at;
-    PrefetchWithKey(*at);
+  for (size_t i = 0; i < keys.size(); ++i) {
+    uint32_t& hint = hints_[hashes[i] & (hints_.size() - 1)];
+    hinted[i] = ReadHint(hint, hashes[i]);
+    if (leaves_.Contains(hinted[i].leaf)) {
+      constexpr size_t kLineBytes = 64;
+      const auto* const header = reinterpret_cast<const char*>(&LeafAt(hinted[i]));
+      for (size_t offset = 0; offset <= sizeof(Leaf); offset += kLineBytes)
+        __builtin_prefetch(header + offset);
+      continue;
+    }
+    hinted[i] = {};
+    const Child& child = Descend(keys[i]);
+    Leaf::PrefetchAll(child.leaf());
+    __builtin_prefetch(&leaves_[child.leaf_id]);
+    hint = MakeHint(hashes[i], {child.leaf_id, 0});
   }
-  for (const Item* item : std::span(items, found)) item->Prefetch();
-  asm volatile("");  // Else gcc finds that this has no effect.
+  for (const Position at : std::span(hinted, keys.size())) {
+    if (at != Position() && at.slot < LeafAt(at).count()) LeafAt(at).PrefetchEntry(at.slot);
+  }
 }
 
-Item* KeyIndex::FindOrAdd(std::string_view key) {
-  size_t hash = Hash()(key);
-  Shard& shard = shards_.Of(hash);
-  auto found = shard.find(key, hash);
-  if (found != shard.end()) return *found;
-
-  KW_CHECK(key.size() < (1u << 30));
-  size_t bytes = std::max(sizeof(Item), Item::kHeaderBytes + key.size());
-  void* memory = ::operator new(bytes);
-  Item* item = new (memory) Item(key.size());
-  std::memcpy(static_cast<char*>(memory) + Item::kHeaderBytes, key.data(), key.size());
-  // It is about to grow, and reads the key of each item for that.
-  if (shard.size() == shard.capacity() - shard.capacity() / 8) {
-    for (const Item* other : shard) PrefetchWithKey(other);
-  }
-  shard.insert(item);
-  ordered_.insert(item);
-  return item;
+Position KeyIndex::LowerBound(std::string_view key) const {
+  const Child& child = Descend(key);
+  bool is_equal = false;
+  const uint32_t slot = child.leaf()->LowerBound(key, &is_equal);
+  return slot < child.leaf()->count() ? Position{child.leaf_id, slot} : Position{NextLeaf(child.leaf_id), 0};
 }
 
 KeyIndex::Span KeyIndex::SpanOf(std::string_view key, std::string_view end) const {
-  if (end.size() == 1 && end[0] == '\0') return {ordered_.lower_bound(key), ordered_.end()};
-  if (end <= key) return {ordered_.end(), ordered_.end()};
-  return {ordered_.lower_bound(key), ordered_.lower_bound(end)};
+  if (end.size() == 1 && end[0] == '\0') return {LowerBound(key), {}};
+  if (end <= key) return {};
+  return {LowerBound(key), LowerBound(end)};
 }
 
-// The newest version becomes one of the older ones.
-void KeyIndex::PushNewest(Item* item) {
-  if (item->tombstone()) {
-    item->history_.PushTombstone(item->revision(), item->create_revision_, item->version_);
-  } else {
-    item->history_.PushLive(item->revision());
+size_t KeyIndex::Skip(Span* span, size_t max) const {
+  size_t skipped = 0;
+  for (Position& at = span->begin; !span->empty() && skipped < max;) {
+    const uint32_t end_slot = at.leaf == span->end.leaf ? span->end.slot : LeafAt(at).count();
+    const auto count = static_cast<uint32_t>(std::min<size_t>(end_slot - at.slot, max - skipped));
+    skipped += count;
+    at = Next({at.leaf, at.slot + count - 1});
+  }
+  return skipped;
+}
+
+bool KeyIndex::SkipCompactLeaf(Span* span) const {
+  if (span->begin.leaf == span->end.leaf || LeafAt(span->begin).has_old_versions()) return false;
+  span->begin = {NextLeaf(span->begin.leaf), 0};
+  return true;
+}
+
+bool KeyIndex::HasChanged(std::string_view first, std::optional<std::string_view> last, uint64_t since,
+                          size_t* work) const {
+  const uint32_t last_id = last.has_value() ? Descend(*last).leaf_id : Position::kNoLeaf;
+  for (uint32_t id = Descend(first).leaf_id; id != Position::kNoLeaf; id = NextLeaf(id)) {
+    ++*work;
+    if (leaves_[id].leaf->changed_at > since) return true;
+    if (id == last_id) break;
+  }
+  return false;
+}
+
+// ---- leases ----
+
+std::optional<Item> KeyIndex::FindFirstOfLease(int64_t lease) const {
+  const uint32_t handle = leases_.FindHandle(lease);
+  if (handle == 0) return std::nullopt;
+  Position at{leases_.FindFirst(handle), 0};
+  const Leaf& leaf = LeafAt(at);
+  while (at.slot < leaf.count() && leaf.LeaseHandle(at.slot) != handle) ++at.slot;
+  KW_CHECK(at.slot < leaf.count());
+  return ItemAt(at);
+}
+
+void KeyIndex::KeysFrom(int64_t lease, std::string_view from, size_t max,
+                        std::vector<std::string>* keys) const {
+  const uint32_t handle = leases_.FindHandle(lease);
+  if (handle == 0) return;
+  for (Position at = LowerBound(from); at != Position() && max > 0; at = {NextLeaf(at.leaf), 0}) {
+    if (const uint32_t listed = leases_.FindFrom(handle, at.leaf); listed != at.leaf) at = {listed, 0};
+    if (at == Position()) return;
+    for (const Leaf& leaf = LeafAt(at); at.slot < leaf.count() && max > 0; ++at.slot) {
+      if (leaf.LeaseHandle(at.slot) != handle) continue;
+      leaf.CopyKey(at.slot, &keys->emplace_back());
+      --max;
+    }
   }
 }
 
-void KeyIndex::Put(Item* item, Revision revision, int64_t lease) {
-  KW_CHECK(item->revision() < revision);
-  bool is_new = item->main_ == 0;
-  if (!is_new) PushNewest(item);
-  if (!is_new && !item->tombstone()) {
-    ++item->version_;
-  } else {
-    item->create_revision_ = revision.main;
-    item->version_ = 1;
-    item->tombstone_ = 0;
-    ++live_count_;
+// The entry at `at` has had this lease until now.
+void KeyIndex::DetachFromLease(uint32_t handle, Position at) {
+  --attached_count_;
+  const Leaf& leaf = LeafAt(at);
+  for (uint32_t slot = leaf.count(); slot-- > 0;) {
+    if (leaf.LeaseHandle(slot) == handle) return;
   }
-  item->main_ = revision.main;
-  item->sub_ = revision.sub;
-  item->crc32c_ = revision.crc32c;
-  item->lease_ = lease;
+  leases_.Remove(handle, at.leaf);
+}
+
+// ---- changes ----
+
+// Writes `item`, which has got a new version since it was `before`, to its leaf. Only a new item needs `key`.
+void KeyIndex::Store(std::string_view key, const Item& before, Item* item) {
+  const bool is_new = before.revision_.main == 0;
+  Position& at = item->position_;
+  if (is_new && LeafAt(at).count() == fanout_) SplitLeaf(&at, key);
+  if (item->lease_ != before.lease_) {
+    item->lease_handle_ = item->lease_ == 0 ? 0 : leases_.FindOrAddHandle(item->lease_);
+  }
+  Leaf* const leaf = leaves_[at.leaf].leaf;
+  leaf->changed_at = ++change_count_;
+  Leaf* const changed = is_new ? leaf->Insert(at.slot, key, *item) : leaf->Update(at.slot, *item);
+  if (changed != leaves_[at.leaf].leaf) SetLeaf(at.leaf, changed);
+  if (is_new && ++item_count_ * 4 > hints_.size() && hints_.size() < kHintsMax) ResizeHints();
+
+  if (item->lease_ != before.lease_) {
+    if (before.lease_ != 0) DetachFromLease(before.lease_handle_, at);
+    if (item->lease_ != 0) {
+      leases_.Add(item->lease_handle_, at.leaf);
+      ++attached_count_;
+    }
+  }
+  const KeyTotals change{int64_t{item->is_live()} - int64_t{before.is_live()},
+                         int64_t{item->record_bytes_} - int64_t{before.record_bytes_}};
+  if (change.keys != 0 || change.record_bytes != 0) AddToTotals(at.leaf, change, item->revision_.main);
+}
+
+void KeyIndex::AddToTotals(uint32_t leaf, const KeyTotals& change, int64_t main) {
+  live_count_ += static_cast<size_t>(change.keys);
+  uint32_t position = leaves_[leaf].position;
+  for (InnerNode* node = leaves_[leaf].parent; node != nullptr;
+       position = node->position, node = node->parent) {
+    Child& child = node->children[position];
+    child.totals.Add(change);
+    if (change.keys == 0) continue;
+    if (!node->has_leaves) child.inner()->log.Append(child.count_changed_main, main, change.keys);
+    child.count_changed_main = std::max(child.count_changed_main, main);
+  }
+}
+
+void KeyIndex::Put(std::string_view key, Item* item, const Version& version) {
+  const Item before = *item;
+  item->Put(version.revision, version.lease, version.record_bytes);
+  item->cache_slot_ = version.cache_slot;
+  Store(key, before, item);
 }
 
 void KeyIndex::Delete(Item* item, Revision revision) {
-  KW_CHECK(item->main_ != 0 && !item->tombstone());
-  KW_CHECK(item->revision() < revision);
-  PushNewest(item);
-  item->main_ = revision.main;
-  item->sub_ = revision.sub;
-  item->crc32c_ = revision.crc32c;
-  item->tombstone_ = 1;
-  item->lease_ = 0;
-  --live_count_;
+  KW_CHECK(item->is_live());
+  const Item before = *item;
+  item->Delete(revision);
+  Store({}, before, item);
 }
 
-void KeyIndex::Restore(std::string_view record_key, Revision revision, const RecordFields& fields) {
-  Item* item = FindOrAdd(record_key);
-  if (fields.create_revision != 0) {
-    Put(item, revision, fields.lease);
-    item->create_revision_ = fields.create_revision;
-    item->version_ = fields.version;
-  } else if (item->main_ != 0 && !item->tombstone()) {
-    Delete(item, revision);
-  } else {
-    // The versions before it were compacted away: nothing is known but the delete.
-    KW_CHECK(item->revision() < revision);
-    if (item->main_ != 0) PushNewest(item);
-    item->main_ = revision.main;
-    item->sub_ = revision.sub;
-    item->crc32c_ = revision.crc32c;
-    item->create_revision_ = item->version_ = 0;
-    item->tombstone_ = 1;
-  }
+bool KeyIndex::Restore(Revision revision, const RecordFields& fields, uint32_t record_bytes) {
+  const Item before = FindOrNew(fields.key);
+  if (revision <= before.revision_) return false;
+  Item item = before;
+  item.Restore(revision, fields, record_bytes);
+  Store(fields.key, before, &item);
+  return true;
+}
+
+void KeyIndex::SetCacheSlot(Item* item, uint32_t cache_slot) {
+  item->cache_slot_ = cache_slot;
+  const Position at = item->position_;
+  Leaf* const leaf = leaves_[at.leaf].leaf;
+  const Leaf* const changed = leaf->Update(at.slot, *item);
+  KW_CHECK(changed == leaf);  // The slot has a fixed size.
 }
 
 KeyIndex::Compacted KeyIndex::Compact(Item* item, int64_t main, size_t max, std::vector<Revision>* deleted) {
-  const bool newest = item->main_ <= main;  // Then all older versions go.
+  const int64_t newest_main = item->revision_.main;
+  const bool newest = newest_main <= main;  // Then all older versions go.
   const bool keeps_deletes = !mutant::Is(mutant::kTombstoneCompacted);
-  const bool gone = newest && item->tombstone() && (item->main_ < main || !keeps_deletes);
+  const bool gone = newest && item->tombstone() && (newest_main < main || !keeps_deletes);
   History& history = item->history_;
   // What was made at `main` itself stays, all of it: a watch may begin there. Else the version that is
   // current there, if it lives.
   size_t drop = history.CountUpTo(main - 1);
-  const bool has_main = item->main_ == main || history.CountUpTo(main) > drop;
+  const bool has_main = newest_main == main || history.CountUpTo(main) > drop;
   const bool is_current = !newest && !has_main && drop > 0 && history.at(drop - 1).tombstone == 0;
   if (is_current && !mutant::Is(mutant::kCompactionTooFar)) --drop;
   if (gone) drop = history.size();
   bool more = drop > max;
   if (more) drop = max;
-  for (size_t i = 0; i < drop; ++i) deleted->push_back(history.at(i).revision());
-  history.DropFirst(drop);
+  if (drop != 0) {
+    for (size_t i = 0; i < drop; ++i) deleted->push_back(history.at(i).revision());
+    history.DropFirst(drop);
+    const Position at = item->position_;
+    SetLeaf(at.leaf, leaves_[at.leaf].leaf->Update(at.slot, *item));
+    MarkChanged(at.leaf);
+  }
   if (more) return Compacted::kMore;
   if (!gone) return Compacted::kDone;
   deleted->push_back(item->revision());
   return Compacted::kGone;
 }
 
-void KeyIndex::Erase(Item* item) {
-  KW_CHECK(item->tombstone() && item->cache_slot_ == Item::kNotCached);
-  KW_CHECK(item->history_.empty());
-  shards_.Of(Hash()(item->key())).erase(item);
-  ordered_.erase(item);
-  Destroy(item);
-}
-
-void KeyIndex::Destroy(Item* item) {
-  item->~Item();
-  ::operator delete(item);
+void KeyIndex::Erase(std::string_view key) {
+  const Child& child = Descend(key);
+  bool is_found = false;
+  const Position at{child.leaf_id, child.leaf()->LowerBound(key, &is_found)};
+  KW_CHECK(is_found);
+  const Item item = ItemAt(at);
+  KW_CHECK(item.tombstone() && item.history().empty());
+  SetLeaf(at.leaf, child.leaf()->Erase(at.slot));
+  MarkChanged(at.leaf);
+  --item_count_;
+  ShrinkLeaf(at.leaf);
+  ResizeHints();
 }
 
 }  // namespace keyway::mvcc

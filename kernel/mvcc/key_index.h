@@ -1,242 +1,170 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // The index of keys: for each key the facts of its newest version and the revisions of its older ones.
-// Two structures share the same items: an ordered set for ranges and a hash set for single keys.
 //
-// Memory of a key with one version, beyond its own bytes: an item of 64 bytes, about 12 bytes in the
-// ordered set and about 14 in the hash set. The hash set is cut into shards that grow each at its own time,
-// so that growing is never a stall of more than a 180th of the items.
+// It is a B+tree. A leaf stores the prefix of its keys once and packs the rest (index_leaf.h). An inner node knows how
+// many live keys each child has, and logs the latest changes of its own count (index_node.h), so a range is counted
+// without visiting its keys. A small table of hints leads from a key's hash to its entry, so that a key in frequent use
+// needs no search. lease_leaves.h leads from a lease to its keys.
+//
+// The index belongs to one thread, also for reads, because they update the hints. Hints never change a result.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
-#include <deque>
-#include <memory>
+#include <optional>
 #include <span>
+#include <string>
 #include <string_view>
 #include <vector>
 
-#include "absl/container/btree_set.h"
-#include "absl/container/flat_hash_set.h"
-#include "absl/types/compare.h"
-#include "kernel/base/bytes.h"
-#include "kernel/base/shards.h"
+#include "kernel/mvcc/index_leaf.h"
+#include "kernel/mvcc/index_node.h"
+#include "kernel/mvcc/item.h"
+#include "kernel/mvcc/leaf_table.h"
+#include "kernel/mvcc/lease_keys.h"
+#include "kernel/mvcc/lease_leaves.h"
 #include "kernel/mvcc/record.h"
 
 namespace keyway::mvcc {
 
-// What the index knows of one live version of a key.
-struct VersionInfo {
-  Revision revision;
-  int64_t create_revision = 0, version = 0;
-};
-
-// The versions of a key before its newest one, oldest first, in one block of memory. A live one needs 16
-// bytes: its create revision and version follow from the generation that it belongs to. A generation is
-// what lies between two tombstones; that of the newest live versions is described by the item itself.
-//
-// A key may have millions, which no turn can move. So a block that is large and full passes its entries on to a deque.
-class History {
+class KeyIndex final : public AttachedKeys {
  public:
-  struct Entry {
-    int64_t main;
-    uint32_t crc32c;  // Of the record.
-    uint32_t sub : 31;
-    uint32_t tombstone : 1;
-    Revision revision() const { return {main, static_cast<int32_t>(sub), crc32c}; }
-  };
-  // A generation that ended before the newest one: its create revision and last version.
-  struct Ended {
-    Revision tombstone;
-    int64_t create_revision = 0, version = 0;
-    bool operator<(const Ended& other) const { return tombstone < other.tombstone; }
-  };
-
-  History() = default;
-  ~History();
-  History(const History&) = delete;
-  History& operator=(const History&) = delete;
-
-  size_t size() const { return block_ == nullptr ? 0 : older_count() + block_count(); }
-  bool empty() const { return block_ == nullptr; }
-  const Entry& at(size_t index) const {
-    const size_t older = older_count();
-    return index < older ? (*block_->rare->older)[index] : begin()[index - older];
-  }
-  // Index one past the newest entry with main <= `main`; 0 if there is none.
-  size_t CountUpTo(int64_t main) const { return CountBefore({main + 1}); }
-  size_t CountBefore(Revision end) const;
-  // The ended generation of a live entry, or nullptr if it belongs to the newest one.
-  const Ended* FindEnded(Revision live) const;
-  // Index of the entry with exactly this revision.
-  size_t IndexOf(Revision revision) const;
-
-  void PushLive(Revision revision) { Push(revision, false); }
-  void PushTombstone(Revision revision, int64_t create_revision, int64_t version);
-  void DropFirst(size_t count);
-  size_t memory_bytes() const;
-  void Prefetch() const { __builtin_prefetch(block_, 1); }
-
- private:
-  // What most keys do not have.
-  struct Rare {
-    absl::btree_set<Ended> ended;
-    std::unique_ptr<std::deque<Entry>> older;  // Than those of the block; not empty.
-  };
-  struct Block {
-    uint32_t begin = 0;  // Entries before it are dropped; they go when they are the half.
-    uint32_t end = 0, capacity = 0;
-    std::unique_ptr<Rare> rare;
-    Entry* entries() { return reinterpret_cast<Entry*>(this + 1); }
-  };
-
-  const Entry* begin() const { return block_->entries() + block_->begin; }
-  const Entry* end() const { return block_->entries() + block_->end; }
-  void Push(Revision revision, bool is_tombstone);
-  void Move(uint32_t capacity);
-  void Free();
-  Rare& MakeRare();
-  uint32_t block_count() const { return block_->end - block_->begin; }
-  size_t older_count() const {
-    return block_->rare == nullptr || block_->rare->older == nullptr ? 0 : block_->rare->older->size();
-  }
-
-  Block* block_ = nullptr;  // None: empty.
-};
-
-// One key. Allocated with its bytes behind it; addresses are stable until Erase().
-class Item {
- public:
-  std::string_view key() const { return {reinterpret_cast<const char*>(this) + kHeaderBytes, key_size_}; }
-  Revision revision() const { return {main_, sub_, crc32c_}; }
-  bool tombstone() const { return tombstone_ != 0; }
-  // Of the newest version; with a tombstone, of the last live one before it (0 if that is unknown).
-  int64_t create_revision() const { return create_revision_; }
-  int64_t version() const { return version_; }
-  int64_t lease() const { return lease_; }
-  const History& history() const { return history_; }
-  // The newest record, if the cache holds it.
-  const SharedBytes& record() const { return record_; }
-  void MarkUsed() { used_ = 1; }
-  // Before a change: what it touches beside the item.
-  void Prefetch() const {
-    if (record_.has_value()) __builtin_prefetch(record_.data() - 8, 1);
-    history_.Prefetch();
-  }
-
-  // The version that a reader at `main` sees. False: the key does not exist there.
-  bool At(int64_t main, VersionInfo* info) const { return Before({main + 1}, info); }
-  // The one of the changes before `end`, which may be within a transaction.
-  bool Before(Revision end, VersionInfo* info) const {
-    if (!(revision() < end)) return AmongOlder(end, info);
-    if (tombstone_ != 0) return false;
-    *info = {revision(), create_revision_, version_};
-    return true;
-  }
-  // The checksum of the record of exactly this version; false if the index has no such version.
-  bool FindChecksum(Revision revision, uint32_t* crc32c) const;
-
- private:
-  friend class KeyIndex;
-  friend class RecordCache;
-  static constexpr uint32_t kNotCached = ~0u;
-  static const size_t kHeaderBytes;
-
-  explicit Item(size_t key_size) : key_size_(static_cast<uint32_t>(key_size)), tombstone_(0), used_(0) {}
-  bool AmongOlder(Revision end, VersionInfo* info) const;
-
-  int64_t main_ = 0;  // 0: new, has no version yet.
-  int64_t create_revision_ = 0;
-  int64_t version_ = 0;
-  int64_t lease_ = 0;
-  SharedBytes record_;
-  History history_;
-  int32_t sub_ = 0;
-  uint32_t crc32c_ = 0;  // Of the newest record.
-  uint32_t key_size_ : 30;
-  uint32_t tombstone_ : 1;
-  uint32_t used_ : 1;  // Of the cache: read since the clock's hand came by.
-  uint32_t cache_slot_ = kNotCached;
-  char key_begin_[4];  // The key's bytes begin here and go on behind the struct.
-};
-
-class KeyIndex {
-  struct Order {
-    using is_transparent = void;
-    static std::string_view Key(const Item* item) { return item->key(); }
-    static std::string_view Key(std::string_view key) { return key; }
-    template <typename A, typename B>
-    absl::weak_ordering operator()(const A& a, const B& b) const {
-      int order = Key(a).compare(Key(b));
-      return order < 0   ? absl::weak_ordering::less
-             : order > 0 ? absl::weak_ordering::greater
-                         : absl::weak_ordering::equivalent;
-    }
-  };
-  using Ordered = absl::btree_set<Item*, Order>;
-
- public:
-  using Iterator = Ordered::const_iterator;
   struct Span {
-    Iterator begin, end;
+    Position begin, end;
+    bool empty() const { return begin == end; }
   };
 
-  KeyIndex() = default;
-  ~KeyIndex();
+  // `fanout` is the size of the nodes, from 4 to kFanoutMax. Tests make it small.
+  explicit KeyIndex(uint32_t fanout = kFanoutMax);
+  ~KeyIndex() override;
   KeyIndex(const KeyIndex&) = delete;
   KeyIndex& operator=(const KeyIndex&) = delete;
 
-  Item* Find(std::string_view key) const;
-  // Brings what reads and puts of these keys touch into the processor's cache. Each misses three times in a row; here
-  // all take each of these steps together. Source: Chen et al., "Improving hash join performance through
-  // prefetching", 2004 (group prefetching).
+  // ---- single keys ----
+  std::optional<Item> Find(std::string_view key) const;
+  // Returns an item without a version if the key is unknown. Put() adds it to the index.
+  Item FindOrNew(std::string_view key) const;
+  // Starts to load the entries of these keys into the processor's cache. All keys take each step together, so that
+  // their cache misses overlap. Source: Chen et al., "Improving hash join performance through prefetching", 2004.
   static constexpr size_t kPrefetchedMax = 8;
   void Prefetch(std::span<const std::string_view> keys) const;
-  // A new item has no version until Put() or Restore().
-  Item* FindOrAdd(std::string_view key);
-  // Items of [key, end) as kw_range has it, but for the single key, which is Find()'s. Valid until the
-  // next FindOrAdd() or Erase().
-  Span SpanOf(std::string_view key, std::string_view end) const;
 
-  // Each makes `revision`, which brings its record's checksum, the newest version; it must be above the
-  // one before.
-  void Put(Item* item, Revision revision, int64_t lease);
-  void Delete(Item* item, Revision revision);  // The newest version must be live.
-  void Restore(std::string_view record_key, Revision revision, const RecordFields& fields);
+  // ---- keys in order, including the deleted keys that are still known ----
+  Position LowerBound(std::string_view key) const;
+  // Returns the keys of [key, end) as kw_range defines it, except for a single key, which Find() looks up.
+  Span SpanOf(std::string_view key, std::string_view end) const;
+  Position Next(Position at) const {
+    return at.slot + 1 < LeafAt(at).count() ? Position{at.leaf, at.slot + 1} : Position{NextLeaf(at.leaf), 0};
+  }
+  Item ItemAt(Position at) const {
+    Item item;
+    LeafAt(at).Unpack(at.slot, &item);
+    item.position_ = at;
+    item.lease_ = leases_.LeaseOf(item.lease_handle_);
+    return item;
+  }
+  void CopyKey(Position at, std::string* key) const { LeafAt(at).CopyKey(at.slot, key); }
+  size_t KeySize(Position at) const { return LeafAt(at).KeySize(at.slot); }
+  // Moves the start of `span` over at most `max` keys, and returns their number.
+  size_t Skip(Span* span, size_t max) const;
+  // Moves the start of `span` to the next leaf and returns true, if no compaction can remove anything on the way.
+  bool SkipCompactLeaf(Span* span) const;
+
+  // ---- counts ----
+  // Counts the keys of `span` that are live before `end`, and moves the start of `span` behind them. It adds its cost,
+  // in keys visited, to `*work`, and stops early once that has reached `work_max`. The cost is logarithmic, unless a
+  // part of the span has had more than some hundred creations and deletions since `end`.
+  int64_t CountLive(Span* span, Revision end, size_t work_max, size_t* work) const;
+  // Moves the start of `span`, in the same way, over subtrees in which no key is live before `end`.
+  void SkipAbsent(Span* span, Revision end, size_t work_max, size_t* work) const;
+  // Returns the totals of the newest versions, at logarithmic cost.
+  KeyTotals SumLive(Span span) const;
+
+  size_t live_count() const { return live_count_; }
+  size_t item_count() const { return item_count_; }
+
+  // ---- leases ----
+  std::optional<Item> FindFirstOfLease(int64_t lease) const;
+  void KeysFrom(int64_t lease, std::string_view from, size_t max,
+                std::vector<std::string>* keys) const override;
+  size_t attached_count() const override { return attached_count_; }
+
+  // ---- changes; each keeps `item` valid ----
+  // A new version. Its revision brings the checksum of its record, and must be above the key's newest revision.
+  struct Version {
+    Revision revision;
+    int64_t lease = 0;
+    uint32_t record_bytes = 0;
+    uint32_t cache_slot = 0;
+  };
+  void Put(std::string_view key, Item* item, const Version& version);
+  // The newest version must be live.
+  void Delete(Item* item, Revision revision);
+  // Adds a stored version. Returns false, and changes nothing, if the key has this version or a newer one.
+  bool Restore(Revision revision, const RecordFields& fields, uint32_t record_bytes);
+  void SetCacheSlot(Item* item, uint32_t cache_slot);
 
   // Appends to `deleted` up to `max` revisions of `item` that a compaction at `main` removes, oldest
   // first, and forgets them.
   enum class Compacted { kDone, kMore, kGone /* nothing is left: Erase() it */ };
   Compacted Compact(Item* item, int64_t main, size_t max, std::vector<Revision>* deleted);
-  void Erase(Item* item);
+  void Erase(std::string_view key);
 
-  size_t live_count() const { return live_count_; }
-  size_t item_count() const { return ordered_.size(); }
+  // ---- checkpoints ----
+  uint64_t change_count() const { return change_count_; }
+  // Returns false only if no key of [first, last] was added, changed or erased since change_count() was `since`. A
+  // missing `last` means the end of the index. It adds the number of leaves that it has visited to `*work`.
+  bool HasChanged(std::string_view first, std::optional<std::string_view> last, uint64_t since,
+                  size_t* work) const;
 
  private:
-  struct Hashed {  // Equal to the first item that may have its key: none is read for that.
-    size_t hash;
+  friend class IndexLoader;
+  using Child = InnerNode::Child;
+  struct Located {
+    Position at;  // The slot may be the leaf's count.
+    bool is_found = false;
   };
-  struct Hash {
-    using is_transparent = void;
-    size_t operator()(Hashed key) const { return key.hash; }
-    size_t operator()(std::string_view key) const;
-    size_t operator()(const Item* item) const { return (*this)(item->key()); }
-  };
-  struct Equal {
-    using is_transparent = void;
-    bool operator()(const Item* a, const Item* b) const { return a == b; }
-    bool operator()(const Item*, Hashed) const { return true; }
-    bool operator()(const Item* a, std::string_view b) const { return a->key() == b; }
-    bool operator()(std::string_view a, const Item* b) const { return a == b->key(); }
-  };
-  using Shard = absl::flat_hash_set<Item*, Hash, Equal>;
+  enum class WalkGoal { kCount, kFirstLive };
 
-  static void PushNewest(Item* item);
-  void Destroy(Item* item);
+  const Leaf& LeafAt(Position at) const { return *leaves_[at.leaf].leaf; }
 
-  Shards<Shard> shards_;
-  Ordered ordered_;
-  size_t live_count_ = 0;
+  // ---- key_index.cc: lookups and entries ----
+  const Child& Descend(std::string_view key) const;
+  Located Locate(std::string_view key) const;
+  void ResizeHints();
+  void Store(std::string_view key, const Item& before, Item* item);
+  void AddToTotals(uint32_t leaf, const KeyTotals& change, int64_t main);
+  void DetachFromLease(uint32_t handle, Position at);
+
+  // ---- key_index_tree.cc: the shape of the tree ----
+  uint32_t NextLeaf(uint32_t id) const;
+  uint32_t PreviousLeaf(uint32_t id) const;
+  void SetLeaf(uint32_t id, Leaf* leaf);
+  void MarkChanged(uint32_t id);
+  void Adopt(InnerNode* node, uint32_t first);
+  void MakeRoomIn(InnerNode* node, bool is_appending);
+  void InsertChild(InnerNode* node, uint32_t position, const Child& child, std::string bound);
+  void RemoveChild(InnerNode* node, uint32_t position);
+  uint32_t InsertLeafAfter(uint32_t id, Leaf* leaf, Child summary);
+  void SplitLeaf(Position* at, std::string_view key);
+  void ShrinkLeaf(uint32_t id);
+  void MergeLeaves(uint32_t left_id, uint32_t right_id);
+  void MergeNodes(InnerNode* left, InnerNode* right);
+  void AppendLeaf(std::span<const std::string> keys, std::span<Item> items);
+  static void FreeSubtree(InnerNode* node);
+
+  // ---- key_index_counts.cc ----
+  KeyTotals Walk(WalkGoal goal, Span* span, Revision end, size_t work_max, size_t* work) const;
+
+  const uint32_t fanout_;
+  InnerNode*
+      root_;  // Every leaf has an inner node above it. Only the single leaf of an empty index is empty.
+  LeafTable leaves_;
+  LeaseLeaves leases_{&leaves_};
+  mutable std::vector<uint32_t> hints_;  // By the low bits of a key's hash. The size is a power of two.
+  size_t live_count_ = 0, item_count_ = 0, attached_count_ = 0;
+  uint64_t change_count_ = 0;
 };
 
 }  // namespace keyway::mvcc

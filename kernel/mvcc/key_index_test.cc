@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include <optional>
 #include <string>
 
 #include "kernel/mvcc/record_cache.h"
@@ -18,20 +19,37 @@ struct Seen {
 
 Seen At(const KeyIndex& index, std::string_view key, int64_t main) {
   VersionInfo info;
-  const Item* item = index.Find(key);
-  if (item == nullptr || !item->At(main, &info)) return {};
+  const std::optional<Item> item = index.Find(key);
+  if (!item.has_value() || !item->At(main, &info)) return {};
   return {true, info.revision.main, info.create_revision, info.version};
 }
 
 std::vector<std::string> KeysOf(const KeyIndex& index, std::string_view key, std::string_view end) {
   std::vector<std::string> keys;
   const KeyIndex::Span span = index.SpanOf(key, end);
-  for (KeyIndex::Iterator at = span.begin; at != span.end; ++at) keys.emplace_back((*at)->key());
+  for (Position at = span.begin; at != span.end; at = index.Next(at)) index.CopyKey(at, &keys.emplace_back());
   return keys;
 }
 
 void Put(KeyIndex* index, std::string_view key, Revision revision) {
-  index->Put(index->FindOrAdd(key), revision, 0);
+  Item item = index->FindOrNew(key);
+  index->Put(key, &item, {.revision = revision});
+}
+
+void Delete(KeyIndex* index, std::string_view key, Revision revision) {
+  Item item = *index->Find(key);
+  index->Delete(&item, revision);
+}
+
+KeyIndex::Compacted CompactKey(KeyIndex* index, std::string_view key, int64_t main, size_t max,
+                               std::vector<Revision>* deleted) {
+  Item item = *index->Find(key);
+  return index->Compact(&item, main, max, deleted);
+}
+
+void Cache(KeyIndex* index, RecordCache* cache, std::string_view key, std::string_view record, bool used) {
+  Item item = *index->Find(key);
+  index->SetCacheSlot(&item, cache->Insert(item, item.revision(), SharedBytes::Copy(record), used));
 }
 
 // etcd's own example (server/storage/mvcc/key_index.go): put 1.0, put 2.0, delete 3.0, put 4.0,
@@ -41,12 +59,12 @@ class EtcdExample : public testing::Test {
   EtcdExample() {
     Put(&index_, "foo", {1, 0});
     Put(&index_, "foo", {2, 0});
-    index_.Delete(index_.Find("foo"), {3, 0});
+    Delete(&index_, "foo", {3, 0});
     Put(&index_, "foo", {4, 0});
-    index_.Delete(index_.Find("foo"), {5, 0});
+    Delete(&index_, "foo", {5, 0});
   }
   KeyIndex::Compacted Compact(int64_t main, std::vector<Revision>* deleted) {
-    return index_.Compact(index_.Find("foo"), main, 100, deleted);
+    return CompactKey(&index_, "foo", main, 100, deleted);
   }
   KeyIndex index_;
 };
@@ -85,18 +103,18 @@ TEST_F(EtcdExample, CompactsAsEtcdDoes) {
   deleted.clear();
   EXPECT_EQ(Compact(6, &deleted), KeyIndex::Compacted::kGone);
   EXPECT_EQ(deleted, (std::vector<Revision>{{5, 0}}));
-  index_.Erase(index_.Find("foo"));
-  EXPECT_EQ(index_.Find("foo"), nullptr);
+  index_.Erase("foo");
+  EXPECT_FALSE(index_.Find("foo").has_value());
   EXPECT_EQ(index_.item_count(), 0u);
 }
 
 TEST_F(EtcdExample, CompactsInPieces) {
   std::vector<Revision> deleted;
 
-  EXPECT_EQ(index_.Compact(index_.Find("foo"), 6, 3, &deleted), KeyIndex::Compacted::kMore);
+  EXPECT_EQ(CompactKey(&index_, "foo", 6, 3, &deleted), KeyIndex::Compacted::kMore);
   EXPECT_EQ(deleted, (std::vector<Revision>{{1, 0}, {2, 0}, {3, 0}}));
   EXPECT_EQ(At(index_, "foo", 4), (Seen{true, 4, 4, 1}));  // Untouched so far.
-  EXPECT_EQ(index_.Compact(index_.Find("foo"), 6, 3, &deleted), KeyIndex::Compacted::kGone);
+  EXPECT_EQ(CompactKey(&index_, "foo", 6, 3, &deleted), KeyIndex::Compacted::kGone);
   EXPECT_EQ(deleted.size(), 5u);
 }
 
@@ -107,13 +125,13 @@ TEST(KeyIndex, AWatchFromACompactionSeesAllThatItsRevisionDid) {
     KeyIndex index;
     Put(&index, "foo", {1, 0});
     Put(&index, "foo", {2, 0});
-    index.Delete(index.Find("foo"), {2, 1});
+    Delete(&index, "foo", {2, 1});
     if (!is_newest) Put(&index, "foo", {4, 0});
     std::vector<Revision> deleted;
-    EXPECT_EQ(index.Compact(index.Find("foo"), 2, 100, &deleted), KeyIndex::Compacted::kDone);
+    EXPECT_EQ(CompactKey(&index, "foo", 2, 100, &deleted), KeyIndex::Compacted::kDone);
     EXPECT_EQ(deleted, (std::vector<Revision>{{1, 0}}));
     deleted.clear();
-    EXPECT_EQ(index.Compact(index.Find("foo"), 3, 100, &deleted),
+    EXPECT_EQ(CompactKey(&index, "foo", 3, 100, &deleted),
               is_newest ? KeyIndex::Compacted::kGone : KeyIndex::Compacted::kDone);
     EXPECT_EQ(deleted, (std::vector<Revision>{{2, 0}, {2, 1}}));
   }
@@ -122,7 +140,7 @@ TEST(KeyIndex, AWatchFromACompactionSeesAllThatItsRevisionDid) {
 TEST(KeyIndex, OneRevisionMayDeleteAndPutAKey) {
   KeyIndex index;
   Put(&index, "k", {2, 0});
-  index.Delete(index.Find("k"), {3, 0});
+  Delete(&index, "k", {3, 0});
   Put(&index, "k", {3, 1});
 
   EXPECT_EQ(At(index, "k", 2), (Seen{true, 2, 2, 1}));
@@ -144,9 +162,9 @@ TEST(KeyIndex, RangesInKeyOrder) {
 
 TEST(KeyIndex, RestoresWithoutTheVersionsThatWereCompacted) {
   KeyIndex index;
-  index.Restore("k", {7, 0}, {.key = "k", .create_revision = 2, .mod_revision = 7, .version = 5});
-  index.Restore("k", {9, 1}, {.key = "k", .create_revision = 2, .mod_revision = 9, .version = 6});
-  index.Restore("gone", {4, 0}, {.key = "gone", .mod_revision = 4});
+  index.Restore({7, 0}, {.key = "k", .create_revision = 2, .mod_revision = 7, .version = 5}, 0);
+  index.Restore({9, 1}, {.key = "k", .create_revision = 2, .mod_revision = 9, .version = 6}, 0);
+  index.Restore({4, 0}, {.key = "gone", .mod_revision = 4}, 0);
 
   EXPECT_EQ(At(index, "k", 8), (Seen{true, 7, 2, 5}));
   EXPECT_EQ(At(index, "k", 9), (Seen{true, 9, 2, 6}));
@@ -161,13 +179,12 @@ TEST(KeyIndex, RestoresWithoutTheVersionsThatWereCompacted) {
 TEST(KeyIndex, AHistoryGivesBackWhatACompactionFrees) {
   KeyIndex index;
   for (int64_t main = 2; main < 102; ++main) Put(&index, "k", {main, 0});
-  const History& history = index.Find("k")->history();
-  EXPECT_GE(history.memory_bytes(), 99u * 16);
+  EXPECT_GE(index.Find("k")->history().memory_bytes(), 99u * 16);
   std::vector<Revision> deleted;
-  index.Compact(index.Find("k"), 99, 1000, &deleted);
+  CompactKey(&index, "k", 99, 1000, &deleted);
 
   EXPECT_EQ(deleted.size(), 97u);
-  EXPECT_LT(history.memory_bytes(), 100u);
+  EXPECT_LT(index.Find("k")->history().memory_bytes(), 100u);
 }
 
 // Most of it is in the deque then.
@@ -183,11 +200,11 @@ TEST(KeyIndex, AHistoryOfManyVersionsGrowsAndShrinksAtBothEnds) {
   for (const auto& [written, kept] :
        {std::pair{200'000, 150'000}, {300'000, 40'000}, {50'000, 50}, {70'000, 33'000}}) {
     for (int i = 0; i < written; ++i) {
-      ++main % 100 == 0 ? index.Delete(index.Find("k"), {main, 0}) : Put(&index, "k", {main, 0});
+      ++main % 100 == 0 ? Delete(&index, "k", {main, 0}) : Put(&index, "k", {main, 0});
     }
     expect_from(compacted + 1);
     compacted = main - kept;
-    while (index.Compact(index.Find("k"), compacted, 777, &deleted) == KeyIndex::Compacted::kMore) {
+    while (CompactKey(&index, "k", compacted, 777, &deleted) == KeyIndex::Compacted::kMore) {
     }
     expect_from(compacted);
     EXPECT_EQ(deleted.size(), static_cast<size_t>(compacted - 1));
@@ -196,29 +213,29 @@ TEST(KeyIndex, AHistoryOfManyVersionsGrowsAndShrinksAtBothEnds) {
 
 TEST(RecordCache, KeepsWhatIsReadAndStaysInItsBound) {
   KeyIndex index;
-  RecordCache cache(10 * 132);  // Ten records of 100 bytes.
+  RecordCache cache(10 * 148);  // Ten records of 100 bytes.
   for (int i = 0; i < 50; ++i) {
     std::string key = std::to_string(100 + i);
     Put(&index, key, {i + 2, 0});
-    if (i > 0) index.Find("100")->MarkUsed();
-    cache.Insert(index.Find(key), SharedBytes::Copy(std::string(100, 'r')), /*used=*/false);
-    EXPECT_LE(cache.bytes(), 10u * 132);
+    if (i > 0) cache.MarkUsed(*index.Find("100"));
+    Cache(&index, &cache, key, std::string(100, 'r'), /*used=*/false);
+    EXPECT_LE(cache.bytes(), 10u * 148);
   }
 
   EXPECT_EQ(cache.count(), 10u);
-  EXPECT_TRUE(index.Find("100")->record().has_value());
-  EXPECT_TRUE(index.Find("149")->record().has_value());
-  EXPECT_FALSE(index.Find("120")->record().has_value());
+  EXPECT_TRUE(cache.Find(*index.Find("100")) != nullptr);
+  EXPECT_TRUE(cache.Find(*index.Find("149")) != nullptr);
+  EXPECT_FALSE(cache.Find(*index.Find("120")) != nullptr);
 }
 
 TEST(RecordCache, TakesNoRecordLargerThanItself) {
   KeyIndex index;
   RecordCache cache(1000);
   Put(&index, "k", {2, 0});
-  cache.Insert(index.Find("k"), SharedBytes::Copy("small"), true);
-  cache.Insert(index.Find("k"), SharedBytes::Copy(std::string(2000, 'r')), true);
+  Cache(&index, &cache, "k", "small", true);
+  Cache(&index, &cache, "k", std::string(2000, 'r'), true);
 
-  EXPECT_FALSE(index.Find("k")->record().has_value());  // Nor does it keep the old one.
+  EXPECT_FALSE(cache.Find(*index.Find("k")) != nullptr);  // Nor does it keep the old one.
   EXPECT_EQ(cache.bytes(), 0u);
 }
 

@@ -2,18 +2,39 @@
 #include "kernel/mvcc/mvcc.h"
 
 #include <algorithm>
+#include <optional>
+#include <utility>
 
 #include "kernel/base/check.h"
 #include "kernel/base/mutant.h"
 
 namespace keyway::mvcc {
+namespace {
+
+void AddWritten(Revision revision, size_t record_bytes, WriteTotals* totals) {
+  // A start reads and verifies so many bytes in about the time in which it indexes one record.
+  constexpr size_t kBytesPerWeight = 768;
+  uint64_t hash = static_cast<uint64_t>(revision.main) * 0x9e3779b97f4a7c15u;
+  hash = (hash ^ hash >> 32 ^ (uint64_t{revision.crc32c} << 32 | static_cast<uint32_t>(revision.sub))) *
+         0xff51afd7ed558ccdu;
+  totals->digest += hash ^ hash >> 29;
+  totals->weight += 1 + record_bytes / kBytesPerWeight;
+}
+
+bool DecodeRead(Revision revision, const SharedBytes& record, RecordFields* fields) {
+  return DecodeRecord(record.view(), fields) && fields->mod_revision == revision.main;
+}
+
+}  // namespace
 
 Mvcc::Mvcc(const Options& options, LeaseKeys* leases)
     : leases_(leases),
       txn_range_keys_(options.txn_range_keys),
+      index_(options.index_fanout),
       cache_(options.cache_bytes),
       recent_(options.recent_bytes) {
   KW_CHECK(leases != nullptr);
+  leases->Bind(&index_);
 }
 
 Revision Mvcc::RestoreRecord(Revision revision, std::string_view record) {
@@ -21,19 +42,20 @@ Revision Mvcc::RestoreRecord(Revision revision, std::string_view record) {
   KW_CHECK(DecodeRecord(record, &fields));
   KW_CHECK(fields.mod_revision == revision.main);
   if (revision.crc32c == 0) revision.crc32c = RecordChecksum(record);
-  index_.Restore(fields.key, revision, fields);
-  if (fields.lease != 0) restored_leases_ = true;
-  revision_ = std::max(revision_, revision.main);
+  const bool is_new = ReplayRecord(revision, fields, record.size());
+  KW_CHECK(is_new);
   return revision;
 }
 
-void Mvcc::FinishRestore(int64_t revision, int64_t compact_revision, bool compacted) {
-  BeginFinishRestore(revision, compact_revision, compacted);
-  while (FinishRestoreStep(SIZE_MAX)) {
-  }
+bool Mvcc::ReplayRecord(Revision revision, const RecordFields& fields, size_t record_bytes) {
+  AddWritten(revision, record_bytes, &written_);
+  revision_ = std::max(revision_, revision.main);
+  RecordFields indexed = fields;
+  if (mutant::Is(mutant::kLeaseKeysForgotten)) indexed.lease = 0;
+  return index_.Restore(revision, indexed, static_cast<uint32_t>(record_bytes));
 }
 
-void Mvcc::BeginFinishRestore(int64_t revision, int64_t compact_revision, bool compacted) {
+void Mvcc::FinishRestore(int64_t revision, int64_t compact_revision, bool compacted) {
   KW_CHECK(revision >= revision_);
   KW_CHECK(compact_revision >= 0 && compact_revision <= revision);
   revision_ = revision;
@@ -43,73 +65,69 @@ void Mvcc::BeginFinishRestore(int64_t revision, int64_t compact_revision, bool c
   compact_cursor_.clear();
   compact_stop_.clear();
   compact_wrapped_ = false;
-  restore_cursor_.assign(1, '\0');
-  if (mutant::Is(mutant::kLeaseKeysForgotten)) restored_leases_ = false;
-}
-
-bool Mvcc::FinishRestoreStep(size_t keys_max) {
-  if (!restored_leases_) return false;
-  static const std::string kFirst(1, '\0');
-  KeyIndex::Span span = index_.SpanOf(restore_cursor_, kFirst);
-  size_t visited = 0;
-  for (KeyIndex::Iterator at = span.begin; at != span.end; ++at, ++visited) {
-    const Item& item = **at;
-    if (visited == std::max<size_t>(keys_max, 1)) {
-      restore_cursor_ = item.key();
-      return true;
-    }
-    if (item.lease() != 0 && !item.tombstone() && leases_->Exists(item.lease())) {
-      leases_->Attach(item.lease(), item.key());
-    }
-  }
-  restored_leases_ = false;
-  return false;
 }
 
 // ---- records ----
 
+void Mvcc::Prefetch(std::span<const std::string_view> keys) const {
+  index_.Prefetch(keys);
+  if (cache_.count() == 0) return;  // A restore is under way, and most of its keys are new.
+  std::optional<Item> items[KeyIndex::kPrefetchedMax];
+  for (size_t i = 0; i < keys.size(); ++i) {
+    items[i] = index_.Find(keys[i]);
+    if (!items[i].has_value()) continue;
+    items[i]->history().Prefetch();
+    cache_.PrefetchSlot(*items[i]);
+  }
+  for (const std::optional<Item>& item : std::span(items, keys.size())) {
+    if (item.has_value()) cache_.PrefetchRecord(*item);
+  }
+}
+
 bool Mvcc::TakeRead(Revision revision, const SharedBytes& record) {
   RecordFields fields;
-  if (!DecodeRecord(record.view(), &fields) || fields.mod_revision != revision.main) return false;
-  Item* item = index_.Find(fields.key);
-  const bool is_newest = item != nullptr && !item->tombstone() && item->revision() == revision;
-  if (is_newest) cache_.Insert(item, record, /*used=*/false);
+  if (!DecodeRead(revision, record, &fields)) return false;
+  std::optional<Item> item = index_.Find(fields.key);
+  if (item.has_value() && item->is_live() && item->revision() == revision) {
+    index_.SetCacheSlot(&*item, cache_.Insert(*item, revision, record, /*used=*/false));
+  }
   return true;
+}
+
+bool Mvcc::TakeScanned(Revision revision, const SharedBytes& record) {
+  RecordFields fields;
+  return cache_.HasRoomFor(record) ? TakeRead(revision, record) : DecodeRead(revision, record, &fields);
 }
 
 bool Mvcc::IsIntact(Revision revision, std::string_view record) const {
   RecordFields fields;
   if (!DecodeRecord(record, &fields)) return false;
-  const Item* item = index_.Find(fields.key);
+  const std::optional<Item> item = index_.Find(fields.key);
   uint32_t crc32c = 0;
   // A compaction leaves what was made at its revision.
-  if (item == nullptr || !item->FindChecksum(revision, &crc32c)) return revision.main < compact_revision_;
+  if (!item.has_value() || !item->FindChecksum(revision, &crc32c)) return revision.main < compact_revision_;
   return crc32c == RecordChecksum(record);
 }
 
 // ---- changes ----
 
 void Mvcc::BeginWrite() {
-  KW_CHECK(!writing_ && !restored_leases_);
+  KW_CHECK(!writing_);
   writing_ = true;
 }
 
-size_t Mvcc::CountKeys(std::string_view key, std::string_view end, size_t max, std::string_view* next) const {
-  const KeyIndex::Span span = index_.SpanOf(key, end);
-  size_t count = 0;
-  KeyIndex::Iterator at = span.begin;
-  while (at != span.end && count < max) {
-    ++at;
-    ++count;
-  }
-  *next = at == span.end ? std::string_view() : (*at)->key();
+size_t Mvcc::CountKeys(std::string_view key, std::string_view end, size_t max, std::string* next) const {
+  KeyIndex::Span span = index_.SpanOf(key, end);
+  const size_t count = index_.Skip(&span, max);
+  next->clear();
+  if (!span.empty()) index_.CopyKey(span.begin, next);
   return count;
 }
 
 bool Mvcc::MayBeLarger(std::string_view key, size_t bytes) const {
-  const Item* const item = index_.Find(key);
-  return item != nullptr && !item->tombstone() &&
-         (!item->record().has_value() || item->record().size() > bytes);
+  const std::optional<Item> item = index_.Find(key);
+  return item.has_value() && item->is_live() &&
+         (item->record_bytes() > bytes || cache_.Find(*item) == nullptr);
 }
 
 void Mvcc::FillPrev(const Item& item, Change* change) const {
@@ -118,52 +136,56 @@ void Mvcc::FillPrev(const Item& item, Change* change) const {
   VersionInfo before;
   if (!item.At(revision_, &before)) return;
   change->prev_revision = before.revision;
-  if (before.revision == item.revision()) change->prev = item.record();
+  const SharedBytes* const cached = before.revision == item.revision() ? cache_.Find(item) : nullptr;
+  if (cached != nullptr) change->prev = *cached;
 }
 
 void Mvcc::Put(std::string_view key, std::string_view value, int64_t lease) {
   Change change;
   change.revision = NextRevision();
-  Item* item = index_.FindOrAdd(key);
-  item->Prefetch();
-  bool existed = item->revision().main != 0 && !item->tombstone();
-  int64_t old_lease = existed ? item->lease() : 0;
+  Item item = index_.FindOrNew(key);
+  item.history().Prefetch();
+  const bool existed = item.is_live();
+  const int64_t old_lease = item.lease();
+  if (old_lease != 0 && lease != 0 && mutant::Is(mutant::kOldLeaseKeepsKey)) lease = old_lease;
   change.record = EncodeSealed({
       .key = key,
       .value = value,
-      .create_revision = existed ? item->create_revision() : change.revision.main,
+      .create_revision = existed ? item.create_revision() : change.revision.main,
       .mod_revision = change.revision.main,
-      .version = existed ? item->version() + 1 : 1,
+      .version = existed ? item.version() + 1 : 1,
       .lease = lease,
   });
   change.revision.crc32c = SealedChecksum(change.record);
 
-  FillPrev(*item, &change);
-  index_.Put(item, change.revision, lease);
-  cache_.Insert(item, change.record, /*used=*/true);
+  FillPrev(item, &change);
+  const uint32_t cache_slot = cache_.Insert(item, change.revision, change.record, /*used=*/true);
+  index_.Put(key, &item, {change.revision, lease, static_cast<uint32_t>(change.record.size()), cache_slot});
+  AddWritten(change.revision, change.record.size(), &pending_written_);
   recent_.Append(std::move(change));
   ++pending_count_;
 
   if (old_lease == lease) return;
-  if (old_lease != 0) leases_->Detach(old_lease, item->key());
-  if (lease != 0) leases_->Attach(lease, item->key());
+  if (old_lease != 0) leases_->Detach(old_lease, key);
+  if (lease != 0) leases_->Attach(lease, key);
 }
 
-void Mvcc::Delete(Item* item, bool detach) {
+void Mvcc::Delete(std::string_view key, Item* item) {
   Change change;
   change.revision = NextRevision();
   change.kind = KW_EVENT_DELETE;
   FillPrev(*item, &change);
-  change.record = EncodeSealed({.key = item->key(), .mod_revision = change.revision.main});
+  change.record = EncodeSealed({.key = key, .mod_revision = change.revision.main});
   change.revision.crc32c = SealedChecksum(change.record);
   int64_t old_lease = item->lease();
 
-  cache_.Remove(item);
+  cache_.Remove(*item);
   index_.Delete(item, change.revision);
+  AddWritten(change.revision, change.record.size(), &pending_written_);
   recent_.Append(std::move(change));
   ++pending_count_;
 
-  if (detach && old_lease != 0) leases_->Detach(old_lease, item->key());
+  if (old_lease != 0) leases_->Detach(old_lease, key);
 }
 
 void Mvcc::Commit() {
@@ -171,6 +193,8 @@ void Mvcc::Commit() {
   writing_ = false;
   if (pending_count_ > 0) ++revision_;
   pending_count_ = 0;
+  written_.digest += std::exchange(pending_written_.digest, 0);
+  written_.weight += std::exchange(pending_written_.weight, 0);
 }
 
 // ---- watches ----
@@ -178,15 +202,15 @@ void Mvcc::Commit() {
 Revision Mvcc::PreviousVersion(std::string_view key, Revision revision) const {
   // A version that a newer one at or below the compaction replaces is compacted, removed or not.
   if (revision.main <= compact_revision_) return {};
-  const Item* item = index_.Find(key);
+  const std::optional<Item> item = index_.Find(key);
   VersionInfo before;
-  if (item == nullptr || !item->At(revision.main - 1, &before)) return {};
+  if (!item.has_value() || !item->At(revision.main - 1, &before)) return {};
   return before.revision;
 }
 
 SharedBytes Mvcc::FindRecord(std::string_view key, Revision revision) const {
-  const Item* item = index_.Find(key);
-  return item == nullptr ? recent_.Find(revision) : FindRecord(*item, revision);
+  const std::optional<Item> item = index_.Find(key);
+  return item.has_value() ? FindRecord(*item, revision) : recent_.Find(revision);
 }
 
 }  // namespace keyway::mvcc

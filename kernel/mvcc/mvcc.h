@@ -17,6 +17,8 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <functional>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -43,6 +45,14 @@ struct Options {
   size_t recent_bytes = 16u << 20;  // Recent changes kept for watches beyond what is not stored yet.
   size_t txn_range_keys =
       256;  // A range over more, or over what is not in memory, is read after its transaction: see LateRanges.
+  uint32_t index_fanout = kFanoutMax;  // The simulator makes it small, so that nodes split and merge.
+};
+
+// Running totals of the records that were written or restored one by one. Index checkpoints use their differences.
+struct WriteTotals {
+  uint64_t digest = 0;  // A sum of hashes of their revisions and checksums.
+  uint64_t weight =
+      0;  // Their number, in which a large record counts several times. Compacted versions count again.
 };
 
 // How a slice of a run has ended.
@@ -63,12 +73,16 @@ class Mvcc {
   Revision RestoreRecord(Revision revision, std::string_view record);
   // `revision`: the current one (>= the last record's, since the last change may be compacted away).
   // `compact_revision`: the last compaction scheduled; `compacted`: whether it had finished. A
-  // compaction that had not goes on with CompactStep(). Attaches each live key to its lease if that
-  // exists, so leases are restored before.
+  // compaction that had not goes on with CompactStep().
   void FinishRestore(int64_t revision, int64_t compact_revision, bool compacted);
-  // The same in slices: BeginFinishRestore(), then Step until it returns false. Reads may run meanwhile.
-  void BeginFinishRestore(int64_t revision, int64_t compact_revision, bool compacted);
-  bool FinishRestoreStep(size_t keys_max);
+
+  // ---- restore from an index checkpoint: these three in this order instead of RestoreRecord() ----
+  // The index for an IndexLoader.
+  KeyIndex* index_to_load() { return &index_; }
+  // Restores a record that is newer than parts of the checkpoint. Returns false if the index has it already.
+  bool ReplayRecord(Revision revision, const RecordFields& fields, size_t record_bytes);
+  // Removes all versions that a compaction at `main` removes, and passes them to `take` in batches.
+  void DropCompacted(int64_t main, const std::function<void(std::span<const Revision>)>& take);
 
   // ---- state ----
   int64_t revision() const { return revision_; }  // 1 for an empty store.
@@ -77,6 +91,14 @@ class Mvcc {
   bool compacting() const { return compacting_; }  // CompactStep() has more to do.
   size_t key_count() const { return index_.live_count(); }
   size_t item_count() const { return index_.item_count(); }  // With deleted ones that are still known.
+  // Returns the totals of the live keys of [key, end), at logarithmic cost. It includes the changes of a transaction
+  // that has not ended.
+  KeyTotals Totals(std::string_view key, std::string_view end) const {
+    return index_.SumLive(index_.SpanOf(key, end));
+  }
+  const KeyIndex& index() const { return index_; }
+  // Up to revision(), without a transaction that has not ended.
+  const WriteTotals& written() const { return written_; }
 
   // ---- checks that need no state: before a request is proposed, on the member that took it ----
   // etcd's v3rpc checks: empty keys, op counts, duplicate keys, value/lease provided, sort options, unset
@@ -86,10 +108,10 @@ class Mvcc {
   static Outcome CheckTxn(const kw_txn& txn, size_t max_txn_ops);
   static bool IsSingleOp(const kw_txn& txn);  // A put, delete or range of its own.
   // Of the keys that come next: see KeyIndex.
-  void Prefetch(std::span<const std::string_view> keys) const { index_.Prefetch(keys); }
+  void Prefetch(std::span<const std::string_view> keys) const;
   // How many keys [key, end) has, deleted ones that are still known among them, up to `max`. `*next`: where it goes on
-  // after those, until the next change; empty: nowhere.
-  size_t CountKeys(std::string_view key, std::string_view end, size_t max, std::string_view* next) const;
+  // after those; empty: nowhere.
+  size_t CountKeys(std::string_view key, std::string_view end, size_t max, std::string* next) const;
   // Whether the key is there, and its record is larger or not in memory.
   bool MayBeLarger(std::string_view key, size_t bytes) const;
 
@@ -143,16 +165,17 @@ class Mvcc {
   // Where a version's record may be in memory: the cache (only the newest) and the recent changes. No value:
   // it must be read from the engine.
   SharedBytes FindRecord(const Item& item, Revision revision) const {
-    if (item.record().has_value() && item.revision() == revision) return item.record();
-    return recent_.Find(revision);
+    const SharedBytes* const cached = item.revision() == revision ? cache_.Find(item) : nullptr;
+    return cached != nullptr ? *cached : recent_.Find(revision);
   }
+  // As TakeRead(), for a record of a long range. It evicts no other record.
+  bool TakeScanned(Revision revision, const SharedBytes& record);
 
   // ---- changes: BeginWrite(), any number of them, Commit() ----
   // Until Commit() they are above revision(): what reads there sees none of them.
   void BeginWrite();
   void Put(std::string_view key, std::string_view value, int64_t lease);
-  // `detach`: tell the leases, too.
-  void Delete(Item* item, bool detach);
+  void Delete(std::string_view key, Item* item);
   void Commit();
   Revision NextRevision() const { return {revision_ + 1, pending_count_}; }
   void FillPrev(const Item& item, Change* change) const;
@@ -163,10 +186,9 @@ class Mvcc {
   RecordCache cache_;
   RecentChanges recent_;
   int64_t revision_ = 1;
-  int32_t pending_count_ = 0;     // Keys changed by the request that runs.
-  bool writing_ = false;          // One runs.
-  bool restored_leases_ = false;  // A restored record had a lease: keys from restore_cursor_ on are to be
-  std::string restore_cursor_;    // attached.
+  int32_t pending_count_ = 0;              // Keys changed by the request that runs.
+  bool writing_ = false;                   // One runs.
+  WriteTotals written_, pending_written_;  // The second is of the request that runs.
 
   int64_t compact_revision_ = 0;
   bool compacting_ = false;

@@ -25,8 +25,7 @@ class NoLeases : public LeaseKeys {
   bool Exists(int64_t) const override { return false; }
   void Attach(int64_t, std::string_view) override {}
   void Detach(int64_t, std::string_view) override {}
-  void KeysFrom(int64_t, std::string_view, size_t, std::vector<std::string_view>*) const override {}
-  bool Forget(int64_t, size_t) override { return false; }
+  void Forget(int64_t) override {}
 };
 
 // Processor time of this thread, so that other work on the machine counts little.

@@ -36,9 +36,15 @@ OpAnswer ToAnswer(const kw_op_result& result) {
   return answer;
 }
 
+// Most runs have small nodes, so that their few keys make a tree of several levels.
+Options WithFanout(Options options, uint32_t seed) {
+  if (seed % 4 != 0) options.index_fanout = 4 + seed % 3;
+  return options;
+}
+
 class Fuzz {
  public:
-  Fuzz(uint32_t seed, Options options) : random_(seed), options_(options) {
+  Fuzz(uint32_t seed, Options options) : random_(seed), options_(WithFanout(options, seed)) {
     for (int64_t lease : {11, 12, 13}) leases_.leases.insert(lease);
     mvcc_ = std::make_unique<Mvcc>(options_, &leases_);
   }
@@ -262,6 +268,7 @@ class Fuzz {
       }
     }
     ASSERT_EQ(leases_.attached, model_.leases);
+    ASSERT_EQ(leases_.ListIndexed(), model_.leases);
     TakeChanges(before);
   }
   // What others have written since does not show.
@@ -284,20 +291,20 @@ class Fuzz {
 
   void Expire() {
     const int64_t lease = 11 + Below(3), before = mvcc_->revision();
-    const std::map<std::string, int64_t> attached = leases_.attached;
     RevokeRun run(mvcc_.get(), lease);
     ASSERT_TRUE(run.found());
     for (int i = 0; run.Step(static_cast<size_t>(1 + Below(4))) != Progress::kDone; ++i) {
       ASSERT_LT(i, 100000) << "a lease that never ends";
       if (mvcc_->revision() > before) continue;
-      ASSERT_TRUE(leases_.Exists(lease));  // It keeps its keys until all of them are deleted.
-      ASSERT_EQ(leases_.attached, attached);
+      ASSERT_TRUE(leases_.Exists(lease));  // It exists until all of its keys are deleted.
+      ASSERT_EQ(leases_.ListIndexed(), leases_.attached);
       ASSERT_NO_FATAL_FAILURE(WithinWrite());
     }
     leases_.leases.insert(lease);  // Granted again.
 
     model_.Revoke(lease);
     ASSERT_EQ(leases_.attached, model_.leases);
+    ASSERT_EQ(leases_.ListIndexed(), model_.leases);
     ASSERT_EQ(mvcc_->revision(), model_.revision);
     TakeChanges(before);
   }
@@ -401,17 +408,12 @@ class Fuzz {
     ReadLate();
     StoreAll();
     bool compacted = !mvcc_->compacting();
-    leases_.attached.clear();
     mvcc_ = std::make_unique<Mvcc>(options_, &leases_);
     for (const auto& [revision, record] : engine_.records) mvcc_->RestoreRecord(revision, record);
-    if (OneIn(2)) {
-      mvcc_->FinishRestore(model_.revision, model_.compacted, compacted);
-    } else {
-      mvcc_->BeginFinishRestore(model_.revision, model_.compacted, compacted);
-      while (mvcc_->FinishRestoreStep(static_cast<size_t>(1 + Below(5)))) ReadInSlices(false);
-    }
+    mvcc_->FinishRestore(model_.revision, model_.compacted, compacted);
     ASSERT_EQ(mvcc_->recent_from(), model_.revision + 1);
     ASSERT_EQ(leases_.attached, model_.leases);
+    ASSERT_EQ(leases_.ListIndexed(), model_.leases);
   }
 
   // ---- reads ----

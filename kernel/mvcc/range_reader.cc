@@ -48,19 +48,20 @@ bool RangeReader::ReadCachedKey(Mvcc* mvcc, const kw_range& range, Reply* reply)
   if (range.end.len != 0 || range.revision > 0 || (range.flags & kOtherFlags) || HasFilters(range)) {
     return false;
   }
-  Item* item = mvcc->index_.Find(ToView(range.key));
-  const bool found = item != nullptr && !item->tombstone();
-  if (found && !item->record().has_value()) return false;
+  const Item item = mvcc->index_.FindOrNew(ToView(range.key));
+  const bool found = item.is_live();
+  const SharedBytes* const record = mvcc->cache_.Find(item);
+  if (found && record == nullptr) return false;
   // A transaction that has not ended yet has changed it.
-  if (item != nullptr && item->revision().main > mvcc->revision()) return false;
+  if (item.revision().main > mvcc->revision()) return false;
 
   kw_op_result* result = reply->arena.New<kw_op_result>();
   result->kind = KW_OP_RANGE;
   if (found) {
-    item->MarkUsed();
-    reply->held.push_back(item->record());
+    mvcc->cache_.MarkUsed(item);
+    reply->held.push_back(*record);
     kw_slice* slice = reply->arena.New<kw_slice>();
-    *slice = item->record().slice();
+    *slice = record->slice();
     result->records = slice;
     result->record_count = 1;
     result->count = range.flags & KW_RANGE_NO_COUNT ? 0 : 1;

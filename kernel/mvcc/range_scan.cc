@@ -4,9 +4,10 @@
 #include "kernel/mvcc/range_scan.h"
 
 #include <algorithm>
-#include <iterator>
+#include <optional>
 #include <utility>
 
+#include "absl/container/inlined_vector.h"
 #include "kernel/base/check.h"
 
 namespace keyway::mvcc {
@@ -107,52 +108,61 @@ void RangeScan::ChargeBytes() {
 
 // Visits up to `budget` keys (4 x as many when they are only counted). Returns how much it used.
 size_t RangeScan::Collect(size_t budget) {
-  Item* batch[kBatch];
+  const KeyIndex& index = mvcc_->index_;
   if (range_.end.len == 0) {
-    batch[0] = mvcc_->index_.Find(cursor_);
-    if (batch[0] != nullptr) CollectBatch(batch, 1);
+    if (const std::optional<Item> item = index.Find(cursor_)) Visit(*item);
     ended_ = true;
     return 1;
   }
-  KeyIndex::Span span = mvcc_->index_.SpanOf(cursor_, ToView(range_.end));
-  KeyIndex::Iterator at = span.begin;
+  KeyIndex::Span span = index.SpanOf(cursor_, ToView(range_.end));
+  const size_t quarters_max = std::min(budget, SIZE_MAX / 4) * 4;
   size_t quarters = 0;
-  while (at != span.end && quarters / 4 < budget && !ended_) {
-    const KeyIndex::Iterator first = at;
-    size_t count = 0;
-    size_t count_max = std::min(kBatch, full_ || count_only_ ? kBatch : budget - quarters / 4);
-    for (; count < count_max && at != span.end; ++count, ++at) {
-      batch[count] = *at;
-      __builtin_prefetch(*at);
+  while (!span.empty() && quarters < quarters_max && !ended_) {
+    if (full_ || count_only_) {
+      count_ += index.CountLive(&span, end_, quarters_max, &quarters);
+      continue;
     }
-    quarters += full_ || count_only_ ? count : count * 4;
-    const size_t visited = CollectBatch(batch, count);
-    if (visited < count) at = std::next(first, static_cast<ptrdiff_t>(visited));
+    const int64_t count_before = count_;
+    quarters += 4 * CollectBatch(&span, (quarters_max - quarters + 3) / 4);
     if (bytes_ / kBytesPerReadKey >= budget) break;
+    // More deleted keys may follow.
+    if (count_ == count_before && span.begin.slot == 0)
+      index.SkipAbsent(&span, end_, quarters_max, &quarters);
   }
-  if (at == span.end) ended_ = true;
-  if (!ended_) cursor_.assign((*at)->key());
-  return (quarters + 3) / 4;
+  if (span.empty()) ended_ = true;
+  if (!ended_) index.CopyKey(span.begin, &cursor_);
+  return 1 + quarters / 4;
 }
 
-// Returns how many it has visited: fewer if their bytes are enough for this step, but one at least.
-size_t RangeScan::CollectBatch(Item* const* items, size_t count) {
-  if (!full_ && !index_only_ && !is_cut_) {
-    for (size_t i = 0; i < count; ++i) {
-      if (items[i]->record().has_value()) __builtin_prefetch(items[i]->record().data() - 8, 1);
-    }
+// Visits the first keys of `span`, within one leaf, and returns their number. It is less than `count_max` if their
+// bytes are enough for this step, but at least one.
+size_t RangeScan::CollectBatch(KeyIndex::Span* span, size_t count_max) {
+  const KeyIndex& index = mvcc_->index_;
+  // One key behind the window tells whether there are more.
+  if (!HasFilters(range_) && window_max_ - matched_ < count_max) count_max = window_max_ - matched_ + 1;
+  count_max = std::min(count_max, kBatch);
+  absl::InlinedVector<Item, kBatch> items;
+  const bool takes_records = !index_only_ && !is_cut_;
+  do {
+    items.push_back(index.ItemAt(span->begin));
+    if (takes_records) mvcc_->cache_.PrefetchSlot(items.back());
+    span->begin = index.Next(span->begin);
+  } while (items.size() < count_max && !span->empty() && span->begin.slot != 0);
+  if (takes_records) {
+    for (const Item& item : items) mvcc_->cache_.PrefetchRecord(item);
   }
   const size_t bytes_max = std::min(keys_left_, SIZE_MAX / kBytesPerReadKey) * kBytesPerReadKey;
-  for (size_t i = 0; i < count && !ended_; ++i) {
-    Visit(items[i]);
-    if (bytes_ >= bytes_max) return i + 1;
-  }
-  return count;
+  size_t visited = 0;
+  do {
+    Visit(items[visited++]);
+  } while (visited < items.size() && !ended_ && bytes_ < bytes_max);
+  if (visited < items.size()) span->begin = items[visited].position();
+  return visited;
 }
 
-void RangeScan::Visit(Item* item) {
+void RangeScan::Visit(const Item& item) {
   VersionInfo info;
-  if (!item->Before(end_, &info)) return;
+  if (!item.Before(end_, &info)) return;
   ++count_;
   if (count_only_ || full_ || !MatchesFilters(range_, info)) return;
   if (matched_ == window_max_) {
@@ -172,17 +182,19 @@ SharedBytes RangeScan::FindRecord(const Item& item, Revision revision) const {
   return maybe_records_ == nullptr ? mvcc_->FindRecord(item, revision) : maybe_records_->Find(item, revision);
 }
 
-void RangeScan::AddPlain(Item* item, const VersionInfo& info) {
-  if (index_only_) {
-    Put(EncodeKeyOnly({.key = item->key(),
-                       .create_revision = info.create_revision,
-                       .mod_revision = info.revision.main,
-                       .version = info.version}));
-    return;
-  }
-  SharedBytes record = FindRecord(*item, info.revision);
+RecordFields RangeScan::FieldsWithoutValue(const Item& item, const VersionInfo& info) {
+  mvcc_->index_.CopyKey(item.position(), &key_);
+  return {.key = key_,
+          .create_revision = info.create_revision,
+          .mod_revision = info.revision.main,
+          .version = info.version};
+}
+
+void RangeScan::AddPlain(const Item& item, const VersionInfo& info) {
+  if (index_only_) return Put(EncodeKeyOnly(FieldsWithoutValue(item, info)));
+  SharedBytes record = FindRecord(item, info.revision);
   if (record.has_value()) {
-    item->MarkUsed();
+    mvcc_->cache_.MarkUsed(item);
     EmitRecord(std::move(record));
     return;
   }
@@ -191,7 +203,7 @@ void RangeScan::AddPlain(Item* item, const VersionInfo& info) {
   Put({});
 }
 
-void RangeScan::AddEntry(Item* item, const VersionInfo& info) {
+void RangeScan::AddEntry(const Item& item, const VersionInfo& info) {
   Entry entry;
   entry.order = entry_count_++;
   entry.revision = info.revision;
@@ -211,26 +223,23 @@ void RangeScan::AddEntry(Item* item, const VersionInfo& info) {
   // What the limit leaves out is not kept.
   if (sorted_count_ == limit_ && !by_value_ && !Before(entry, runs_.back()[limit_ - 1])) return;
   if (is_cut_ && !by_value_) {
-    entry.maybe_item = item;
+    entry.pending = item.position();
   } else {
-    TakeRecord(*item, info, &entry);
+    TakeRecord(item, info, &entry);
   }
   if (by_value_ && !entry.record.has_value()) {
     missing_.push_back(info.revision);
     missing_at_.push_back(runs_.back().size());
   }
   if (by_value_) bytes_ += entry.record.has_value() ? entry.record.size() : kUnknownValueBytes;
-  if (index_only_) bytes_ += item->key().size();
+  if (index_only_) bytes_ += mvcc_->index_.KeySize(item.position());
   reply_->record_bytes += sizeof(Entry);
   runs_.back().push_back(std::move(entry));
 }
 
 void RangeScan::TakeRecord(const Item& item, const VersionInfo& info, Entry* entry) {
   if (index_only_) {
-    SetEntryRecord(entry, EncodeRecord({.key = item.key(),
-                                        .create_revision = info.create_revision,
-                                        .mod_revision = info.revision.main,
-                                        .version = info.version}));
+    SetEntryRecord(entry, EncodeRecord(FieldsWithoutValue(item, info)));
   } else if (SharedBytes record = FindRecord(item, info.revision); record.has_value()) {
     SetEntryRecord(entry, std::move(record));
   }
@@ -304,9 +313,10 @@ bool RangeScan::SortRun() {
   std::inplace_merge(run.begin(), fresh, end, before);
   for (; run.size() > limit_; run.pop_back()) Uncount(run.back());
   for (Entry& entry : run) {
-    const Item* item = std::exchange(entry.maybe_item, nullptr);
+    if (entry.pending == Position()) continue;
+    const Item item = mvcc_->index_.ItemAt(std::exchange(entry.pending, {}));
     VersionInfo info;
-    if (item != nullptr && item->Before(end_, &info)) TakeRecord(*item, info, &entry);
+    if (item.Before(end_, &info)) TakeRecord(item, info, &entry);
   }
   run.shrink_to_fit();
   if (run.empty()) runs_.pop_back();
@@ -403,8 +413,12 @@ kw_slice RangeScan::EncodeKeyOnly(const RecordFields& fields) {
 
 bool RangeScan::Resume(std::vector<SharedBytes> records) {
   KW_CHECK(!records.empty() && records.size() <= missing_.size());
+  // A long list must not push the records that writes and watches need out of the cache.
+  constexpr uint64_t kEvictingKeysMax = 256;
+  const bool may_evict = std::min(matched_, limit_) <= kEvictingKeysMax;
   for (size_t i = 0; i < records.size(); ++i) {
-    if (!mvcc_->TakeRead(missing_[i], records[i])) return false;
+    if (!(may_evict ? mvcc_->TakeRead(missing_[i], records[i]) : mvcc_->TakeScanned(missing_[i], records[i])))
+      return false;
     if (by_value_) {  // All are read before they are sorted.
       SetEntryRecord(&runs_.back()[missing_at_[i]], std::move(records[i]));
     } else {

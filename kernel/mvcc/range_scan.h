@@ -4,8 +4,8 @@
 // Internal to kernel/mvcc.
 //
 // Three ways through, as etcd has them:
-//   plain    key order: keys are counted to the end of the range, the first `limit` that pass the
-//            filters go to the reply as they come.
+//   plain    key order: the first `limit` keys that pass the filters go to the reply as they come.
+//            The index counts the rest of the range without visiting it.
 //   window   sort target other than the key, but no order, and no filters: the first limit + 1 keys are
 //            sorted ascending by the target, then cut to the limit.
 //   sorted   all keys that pass the filters are sorted, then cut to the limit.
@@ -66,20 +66,20 @@ class RangeScan {
     int64_t number = 0;  // What to sort by,
     kw_slice value{};    // or this.
     Revision revision;
-    SharedBytes record;          // KEYS_ONLY: without the value, unless that is what to sort by.
-    uint32_t order = 0;          // In key order.
-    Item* maybe_item = nullptr;  // Until the end of the slice, if it has no record before that.
+    SharedBytes record;  // KEYS_ONLY: without the value, unless that is what to sort by.
+    uint32_t order = 0;  // In key order.
+    Position pending;    // Of its key, until the end of the slice, if it has no record before that.
   };
   enum class Phase { kCollect, kMerge, kCopy, kFree, kDone };
   static constexpr size_t kBatch = 32;
 
   size_t Collect(size_t budget);
-  size_t CollectBatch(Item* const* items, size_t count);
+  size_t CollectBatch(KeyIndex::Span* span, size_t count_max);
   void ChargeBytes();
-  void Visit(Item* item);
+  void Visit(const Item& item);
   SharedBytes FindRecord(const Item& item, Revision revision) const;
-  void AddPlain(Item* item, const VersionInfo& info);
-  void AddEntry(Item* item, const VersionInfo& info);
+  void AddPlain(const Item& item, const VersionInfo& info);
+  void AddEntry(const Item& item, const VersionInfo& info);
   void TakeRecord(const Item& item, const VersionInfo& info, Entry* entry);
   void SetEntryRecord(Entry* entry, SharedBytes record);
   bool Before(const Entry& a, const Entry& b) const;
@@ -93,6 +93,7 @@ class RangeScan {
   void Emit(Entry* entry);
   void Put(kw_slice record);
   void EmitRecord(SharedBytes record);
+  RecordFields FieldsWithoutValue(const Item& item, const VersionInfo& info);
   kw_slice EncodeKeyOnly(const RecordFields& fields);
 
   Mvcc* const mvcc_;
@@ -109,6 +110,7 @@ class RangeScan {
   size_t keys_left_ = 0;      // Of this step.
   mutable size_t bytes_ = 0;  // Copied, compared or to be sorted, and not taken off keys_left_ yet.
   std::string cursor_;        // Next key to visit.
+  std::string key_;           // A buffer for the key that is being encoded.
   int64_t count_ = 0;
   uint64_t matched_ = 0;  // Collected.
   bool full_ = false;     // The window is, and a further match is known.

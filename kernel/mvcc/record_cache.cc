@@ -9,63 +9,48 @@
 
 namespace keyway::mvcc {
 
-void RecordCache::Insert(Item* item, SharedBytes record, bool used) {
+uint32_t RecordCache::Insert(const Item& item, Revision revision, SharedBytes record, bool used) {
   KW_CHECK(record.has_value());
-  size_t cost = record.size() + kOverheadBytes;
-  if (cost > bytes_max_) {
-    Remove(item);
-    return;
+  Remove(item);
+  const size_t cost = record.size() + kOverheadBytes;
+  if (cost > bytes_max_) return 0;
+  while (bytes_ + cost > bytes_max_ || count_ == kSlotsMax) EvictOne();
+  if (first_free_ == kNoSlot) {
+    ReserveIfMany(&slots_, [this] { return std::min(bytes_max_ / kOverheadBytes, kSlotsMax); });
+    first_free_ = static_cast<uint32_t>(slots_.size());
+    slots_.emplace_back().sub = kNoSlot;
   }
-  if (item->cache_slot_ != Item::kNotCached) {
-    bytes_ -= item->record_.size() + kOverheadBytes;
-    bytes_ += cost;
-    item->record_ = std::move(record);
-    item->used_ = used ? 1 : 0;
-    while (bytes_ > bytes_max_) EvictOne();
-    return;
-  }
-  bool evicted = false;
-  for (; bytes_ + cost > bytes_max_; evicted = true) EvictOne();
-  KW_CHECK(ring_.size() < Item::kNotCached);
-  item->cache_slot_ = static_cast<uint32_t>(ring_.size());
-  ReserveIfMany(&ring_, [this] { return std::min(bytes_max_ / kOverheadBytes, kReservedMax); });
-  ring_.push_back(item);
+  // After an eviction this slot is right behind the hand, which therefore reaches it last.
+  const uint32_t index = std::exchange(first_free_, slots_[first_free_].sub);
+  slots_[index] = {std::move(record), revision.main, static_cast<uint32_t>(revision.sub), used};
   bytes_ += cost;
-  item->record_ = std::move(record);
-  item->used_ = used ? 1 : 0;
-  // Right behind the hand, in the slot that became free: the hand comes there last.
-  if (evicted && hand_ > 0) Swap(hand_ - 1, ring_.size() - 1);
+  ++count_;
+  return index;
 }
 
-void RecordCache::Swap(size_t a, size_t b) {
-  std::swap(ring_[a], ring_[b]);
-  ring_[a]->cache_slot_ = static_cast<uint32_t>(a);
-  ring_[b]->cache_slot_ = static_cast<uint32_t>(b);
+void RecordCache::Remove(const Item& item) {
+  if (Holds(item)) FreeSlot(item.cache_slot());
 }
 
-void RecordCache::Remove(Item* item) {
-  if (item->cache_slot_ == Item::kNotCached) return;
-  bytes_ -= item->record_.size() + kOverheadBytes;
-  item->record_ = SharedBytes();
-  Item* last = ring_.back();
-  ring_[item->cache_slot_] = last;
-  last->cache_slot_ = item->cache_slot_;
-  ring_.pop_back();
-  item->cache_slot_ = Item::kNotCached;
+void RecordCache::FreeSlot(uint32_t index) {
+  bytes_ -= slots_[index].record.size() + kOverheadBytes;
+  --count_;
+  slots_[index] = Slot();
+  slots_[index].sub = std::exchange(first_free_, index);
 }
 
 void RecordCache::EvictOne() {
-  KW_CHECK(!ring_.empty());
-  for (size_t passed = 0;; ++passed) {
-    if (hand_ >= ring_.size()) hand_ = 0;
-    Item* item = ring_[hand_];
-    if (item->used_ == 0 || passed == kPassedMax) {
-      Remove(item);
-      ++hand_;  // Over the item that took its place; Insert() gives it its own back.
-      return;
+  KW_CHECK(count_ != 0);
+  constexpr size_t kLookAhead = 4;
+  for (size_t passed = 0;;) {
+    if (hand_ >= slots_.size()) hand_ = 0;
+    Slot& slot = slots_[hand_++];
+    if (!slot.record.has_value()) continue;
+    if (std::exchange(slot.is_used, false) && passed++ < kPassedMax) continue;
+    if (hand_ + kLookAhead < slots_.size() && slots_[hand_ + kLookAhead].record.has_value()) {
+      __builtin_prefetch(slots_[hand_ + kLookAhead].record.data() - 8, 1);
     }
-    item->used_ = 0;
-    ++hand_;
+    return FreeSlot(hand_ - 1);
   }
 }
 

@@ -2,6 +2,7 @@
 #include "kernel/mvcc/revoke_run.h"
 
 #include <algorithm>
+#include <optional>
 
 namespace keyway::mvcc {
 
@@ -12,30 +13,20 @@ RevokeRun::RevokeRun(Mvcc* mvcc, int64_t lease)
 
 Progress RevokeRun::Step(size_t keys_max) {
   keys_left_ = std::max<size_t>(keys_max, 1);
-  if (!deleted_) {
-    if (found_ && !DeleteSome()) return Progress::kMore;
-    mvcc_->Commit();
-    deleted_ = true;
-  }
-  return found_ && mvcc_->leases_->Forget(lease_, keys_left_) ? Progress::kMore : Progress::kDone;
+  if (found_ && !DeleteSome()) return Progress::kMore;
+  mvcc_->Commit();
+  if (found_) mvcc_->leases_->Forget(lease_);
+  return Progress::kDone;
 }
 
 // False: there may be more.
 bool RevokeRun::DeleteSome() {
-  constexpr size_t kKeysPerBatch = 256;
   while (keys_left_ > 0) {
-    const size_t count = std::min(keys_left_, kKeysPerBatch);
-    keys_.clear();
-    mvcc_->leases_->KeysFrom(lease_, cursor_, count, &keys_);
-    size_t done = 0;
-    for (; done < keys_.size() && keys_left_ > 0; ++done) {
-      Item* item = mvcc_->index_.Find(keys_[done]);
-      if (item != nullptr && !item->tombstone()) mvcc_->Delete(item, /*detach=*/false);
-      keys_left_ -= std::min(keys_left_, 1 + keys_[done].size() / kBytesPerKey);
-    }
-    if (done == keys_.size() && done < count) return true;
-    cursor_ = keys_[done - 1];
-    cursor_.push_back('\0');  // The next key there can be.
+    std::optional<Item> item = mvcc_->index_.FindFirstOfLease(lease_);
+    if (!item.has_value()) return true;
+    mvcc_->index_.CopyKey(item->position(), &key_);
+    mvcc_->Delete(key_, &*item);
+    keys_left_ -= std::min(keys_left_, 1 + key_.size() / kBytesPerKey);
   }
   return false;
 }

@@ -6,14 +6,12 @@
 #include <cstddef>
 #include <cstdint>
 #include <string>
-#include <string_view>
-#include <vector>
 
 #include "kernel/mvcc/mvcc.h"
 
 namespace keyway::mvcc {
 
-// Deletes the keys of a lease in one revision, in key order, then forgets the lease; until then it is whole.
+// Deletes the keys of a lease in one revision, in key order, and then forgets the lease.
 // Like TxnRun it is the only write under way, and all else goes on. `mvcc` outlives it.
 class RevokeRun {
  public:
@@ -23,7 +21,7 @@ class RevokeRun {
 
   // Whether there was such a lease. If not, nothing changes.
   bool found() const { return found_; }
-  // Deletes or forgets up to `keys_max` keys. Never kBlocked: no record is needed for that.
+  // Deletes up to `keys_max` keys. Never kBlocked: no record is needed for that.
   Progress Step(size_t keys_max);
   // Of `keys_max`, what the last step left.
   size_t keys_left() const { return keys_left_; }
@@ -35,9 +33,7 @@ class RevokeRun {
   const int64_t lease_;
   const bool found_;
   size_t keys_left_ = 0;
-  bool deleted_ = false;  // All keys are.
-  std::string cursor_;    // The first key that is left.
-  std::vector<std::string_view> keys_;
+  std::string key_;  // A buffer for the key that is being deleted.
 };
 
 }  // namespace keyway::mvcc

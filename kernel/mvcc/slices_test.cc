@@ -159,7 +159,7 @@ TEST_F(SlicesTest, ACompareOverAllKeysStopsAfterItsSlice) {
   EXPECT_NE(mvcc_->FindRecord("yes", {mvcc_->revision(), 0}).size(), 0u);
 }
 
-TEST_F(SlicesTest, ALeaseIsWholeUntilTheLastOfItsKeysIsDeleted) {
+TEST_F(SlicesTest, ALeaseAndItsKeysAreReadUntilTheLastKeyIsDeleted) {
   leases_.leases.insert(7);
   Fill(kKeys / 10, 7);
   const int64_t before = mvcc_->revision();
@@ -169,7 +169,7 @@ TEST_F(SlicesTest, ALeaseIsWholeUntilTheLastOfItsKeysIsDeleted) {
   for (; run.Step(kSlice) != Progress::kDone; ++steps) {
     if (mvcc_->revision() > before) continue;
     ASSERT_TRUE(leases_.Exists(7));
-    ASSERT_EQ(leases_.attached.size(), kKeys / 10);
+    ASSERT_EQ(leases_.ListIndexed().size(), kKeys / 10 - steps * kSlice);
     ASSERT_EQ(Count(), int64_t{kKeys / 10});
   }
 
@@ -368,11 +368,8 @@ TEST_F(SlicesTest, ARestoredStoreIsGivenUpOnAnotherThread) {
   leases_.attached.clear();
   auto restored = std::make_unique<Mvcc>(Options(), &leases_);
   for (const auto& [revision, record] : engine_.records) restored->RestoreRecord(revision, record);
-  restored->BeginFinishRestore(mvcc_->revision(), 0, true);
-  size_t steps = 1;
-  while (restored->FinishRestoreStep(kSlice)) ++steps;
-  EXPECT_GE(steps, 1000 / kSlice);
-  EXPECT_EQ(leases_.attached.size(), 1000u);
+  restored->FinishRestore(mvcc_->revision(), 0, true);
+  EXPECT_EQ(leases_.ListIndexed().size(), 1000u);
 
   ReplyPtr reply(Reply::New());
   RangeReader reader(mvcc_.get(), {.key = ToSlice("k000001")}, reply.get());

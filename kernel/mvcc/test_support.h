@@ -147,26 +147,17 @@ class FakeLeases : public LeaseKeys {
     }
   }
 
-  void KeysFrom(int64_t lease, std::string_view from, size_t max,
-                std::vector<std::string_view>* keys) const override {
-    for (auto at = attached.lower_bound(std::string(from)); at != attached.end() && max > 0; ++at) {
-      if (at->second != lease) continue;
-      keys->push_back(at->first);
-      --max;
+  void Forget(int64_t lease) override { leases.erase(lease); }
+
+  // Returns the keys of the existing leases as the store's index lists them.
+  std::map<std::string, int64_t> ListIndexed() const {
+    std::map<std::string, int64_t> indexed;
+    for (const int64_t lease : leases) {
+      std::vector<std::string> keys;
+      attached_keys().KeysFrom(lease, {}, SIZE_MAX, &keys);
+      for (const std::string& key : keys) indexed[key] = lease;
     }
-  }
-  bool Forget(int64_t lease, size_t keys_max) override {
-    leases.erase(lease);
-    for (auto at = attached.begin(); at != attached.end();) {
-      if (at->second != lease) {
-        ++at;
-      } else if (keys_max-- > 0) {
-        at = attached.erase(at);
-      } else {
-        return true;
-      }
-    }
-    return false;
+    return indexed;
   }
 
   std::set<int64_t> leases;

@@ -2,6 +2,7 @@
 #include "kernel/mvcc/txn_plan.h"
 
 #include <algorithm>
+#include <optional>
 
 #include "kernel/base/check.h"
 
@@ -120,18 +121,18 @@ void TxnPlan::WantFrom(size_t compare) {
     const kw_cmp& cmp = maybe_txn_->cmps[compare];
     if (cmp.end.len != 0) return;
     if (cmp.target != KW_CMP_VALUE) continue;
-    const Item* item = mvcc_->index_.Find(ToView(cmp.key));
+    const std::optional<Item> item = mvcc_->index_.Find(ToView(cmp.key));
     VersionInfo info;
-    if (item != nullptr && item->At(revision_, &info)) records_->Want(*item, info.revision);
+    if (item.has_value() && item->At(revision_, &info)) records_->Want(*item, info.revision);
   }
 }
 
 TxnPlan::Verdict TxnPlan::Compare(const kw_cmp& cmp, size_t* keys_left) {
   if (cmp.end.len != 0) return CompareRange(cmp, keys_left);
   Charge(1 + cmp.key.len / kBytesPerKey, keys_left);
-  const Item* item = mvcc_->index_.Find(ToView(cmp.key));
+  const std::optional<Item> item = mvcc_->index_.Find(ToView(cmp.key));
   VersionInfo info;
-  if (item != nullptr && item->At(revision_, &info)) return CompareKey(cmp, *item, info, keys_left);
+  if (item.has_value() && item->At(revision_, &info)) return CompareKey(cmp, *item, info, keys_left);
   return AbsentHolds(cmp) ? Verdict::kHolds : Verdict::kFails;
 }
 
@@ -140,21 +141,23 @@ TxnPlan::Verdict TxnPlan::CompareRange(const kw_cmp& cmp, size_t* keys_left) {
   if (!in_range_) records_->DropAll();
   KeyIndex::Span span =
       mvcc_->index_.SpanOf(in_range_ ? std::string_view(cursor_) : ToView(cmp.key), ToView(cmp.end));
-  const Item* maybe_blocked = nullptr;
+  const KeyIndex& index = mvcc_->index_;
+  std::optional<Position> blocked;
   const size_t keys_max = *keys_left;
-  for (KeyIndex::Iterator at = span.begin; at != span.end; ++at, Charge(1, keys_left)) {
+  for (Position at = span.begin; at != span.end; at = index.Next(at), Charge(1, keys_left)) {
     if (*keys_left == 0) {
-      if (maybe_blocked != nullptr) break;
-      cursor_ = (*at)->key();
+      if (blocked.has_value()) break;
+      index.CopyKey(at, &cursor_);
       in_range_ = true;
       return Verdict::kMore;
     }
     VersionInfo info;
-    if (!(*at)->At(revision_, &info)) continue;
-    const Verdict verdict = CompareKey(cmp, **at, info, keys_left);
-    if (maybe_blocked != nullptr) continue;
+    const Item item = index.ItemAt(at);
+    if (!item.At(revision_, &info)) continue;
+    const Verdict verdict = CompareKey(cmp, item, info, keys_left);
+    if (blocked.has_value()) continue;
     if (verdict == Verdict::kBlocked) {
-      maybe_blocked = *at;
+      blocked = at;
       *keys_left = keys_max;  // A read of the engine is for a whole step, however far this one has come.
       continue;
     }
@@ -164,8 +167,8 @@ TxnPlan::Verdict TxnPlan::CompareRange(const kw_cmp& cmp, size_t* keys_left) {
     in_range_ = found_ = false;
     return verdict;
   }
-  if (maybe_blocked != nullptr) {
-    cursor_ = maybe_blocked->key();
+  if (blocked.has_value()) {
+    index.CopyKey(*blocked, &cursor_);
     in_range_ = true;
     return Verdict::kBlocked;
   }

@@ -75,8 +75,7 @@ Outcome TxnRun::CheckOp(const kw_op& op) {
   if (op.kind != KW_OP_PUT) return {};
   if (op.lease != 0 && !mvcc_->leases_->Exists(op.lease)) return Failure(KW_DETAIL_LEASE_NOT_FOUND);
   if ((op.flags & (KW_PUT_IGNORE_VALUE | KW_PUT_IGNORE_LEASE)) == 0) return {};
-  const Item* item = mvcc_->index_.Find(ToView(op.key));
-  return item == nullptr || item->tombstone() ? Failure(KW_DETAIL_KEY_NOT_FOUND) : Outcome();
+  return mvcc_->index_.FindOrNew(ToView(op.key)).is_live() ? Outcome() : Failure(KW_DETAIL_KEY_NOT_FOUND);
 }
 
 // Inside a txn a negative revision counts as compacted, but for etcd's "never compacted", -1.
@@ -133,9 +132,9 @@ bool TxnRun::IsLate(const kw_range& range) const {
   const bool needs_records = NeedsRecords(range);
   const KeyIndex::Span span = mvcc_->index_.SpanOf(ToView(range.key), ToView(range.end));
   size_t keys = 0;
-  for (KeyIndex::Iterator at = span.begin; at != span.end; ++at) {
-    const Item& item = **at;
-    size_t bytes = item.key().size();
+  for (Position at = span.begin; at != span.end; at = mvcc_->index_.Next(at)) {
+    const Item item = mvcc_->index_.ItemAt(at);
+    size_t bytes = mvcc_->index_.KeySize(at);
     VersionInfo info;
     if (needs_records && item.At(range.revision > 0 ? range.revision : revision_ + 1, &info)) {
       const SharedBytes record = records_.Find(item, info.revision);
@@ -160,8 +159,8 @@ Progress TxnRun::Put(const kw_op& op, kw_op_result* maybe_result) {
   const bool keeps_lease = (op.flags & KW_PUT_IGNORE_LEASE) != 0;
   SharedBytes newest;
   if (gives_prev || keeps_value || keeps_lease) {
-    const Item* item = mvcc_->index_.Find(key);
-    const bool exists = item != nullptr && !item->tombstone();
+    const std::optional<Item> item = mvcc_->index_.Find(key);
+    const bool exists = item.has_value() && item->is_live();
     if (exists && (gives_prev || keeps_value)) {
       records_.Want(*item, item->revision());
       if (!records_.missing().empty()) return Block();
@@ -188,31 +187,30 @@ Progress TxnRun::Put(const kw_op& op, kw_op_result* maybe_result) {
 
 // Behind the first key of which a record is missing, it only looks what else is.
 Progress TxnRun::Delete(const kw_op& op, kw_op_result* maybe_result) {
-  constexpr size_t kPrefetched = 8;
   const bool gives_prev = maybe_result != nullptr && (op.flags & KW_DELETE_PREV_KV) != 0;
   if (deleted_copy_ != nullptr) return GiveDeleted(maybe_result);
   if (op.end.len == 0) {
     --keys_left_;
-    Item* item = mvcc_->index_.Find(ToView(op.key));
-    if (item != nullptr && !DeleteKey(item, gives_prev)) return Block();
+    std::optional<Item> item = mvcc_->index_.Find(ToView(op.key));
+    if (item.has_value() && !DeleteKey(ToView(op.key), &*item, gives_prev)) return Block();
   } else {
+    const KeyIndex& index = mvcc_->index_;
     const std::string_view from = deleting_ ? std::string_view(cursor_) : ToView(op.key);
-    KeyIndex::Span span = mvcc_->index_.SpanOf(from, ToView(op.end));
-    KeyIndex::Iterator ahead = span.begin;
-    for (size_t i = 0; i < kPrefetched && ahead != span.end; ++i, ++ahead) __builtin_prefetch(*ahead);
-    const Item* maybe_blocked = nullptr;
+    const KeyIndex::Span span = index.SpanOf(from, ToView(op.end));
+    std::optional<Position> blocked;
     const size_t keys_max = keys_left_;
-    KeyIndex::Iterator at = span.begin;
-    for (; at != span.end && keys_left_ > 0; ++at) {
-      Charge((*at)->key().size());
-      if (ahead != span.end) __builtin_prefetch(*ahead++);
-      if (DeleteKey(*at, gives_prev) || maybe_blocked != nullptr) continue;
-      maybe_blocked = *at;
+    Position at = span.begin;
+    for (; at != span.end && keys_left_ > 0; at = index.Next(at)) {
+      Charge(index.KeySize(at));
+      Item item = index.ItemAt(at);
+      if (item.is_live()) index.CopyKey(at, &cursor_);
+      if (DeleteKey(cursor_, &item, gives_prev) || blocked.has_value()) continue;
+      blocked = at;
       keys_left_ = keys_max - 1;  // A read of the engine is for a whole step, however far this one has come.
     }
-    deleting_ = maybe_blocked != nullptr || at != span.end;
-    if (deleting_) cursor_ = maybe_blocked != nullptr ? maybe_blocked->key() : (*at)->key();
-    if (maybe_blocked != nullptr) return Block();
+    deleting_ = blocked.has_value() || at != span.end;
+    if (deleting_) index.CopyKey(blocked.value_or(at), &cursor_);
+    if (blocked.has_value()) return Block();
     if (deleting_) return Progress::kMore;
   }
   return GiveDeleted(maybe_result);
@@ -239,7 +237,7 @@ Progress TxnRun::GiveDeleted(kw_op_result* maybe_result) {
 }
 
 // False if a record is missing, its own or one before.
-bool TxnRun::DeleteKey(Item* item, bool gives_prev) {
+bool TxnRun::DeleteKey(std::string_view key, Item* item, bool gives_prev) {
   if (item->tombstone()) return true;
   if (gives_prev) {
     records_.Want(*item, item->revision());
@@ -250,7 +248,7 @@ bool TxnRun::DeleteKey(Item* item, bool gives_prev) {
     deleted_.push_back(record.slice());
     maybe_reply_->held.push_back(std::move(record));
   }
-  mvcc_->Delete(item, /*detach=*/true);
+  mvcc_->Delete(key, item);
   ++deleted_count_;
   return true;
 }
@@ -265,8 +263,8 @@ void TxnRun::WantAhead() {
     const bool is_range = op.kind == KW_OP_RANGE;
     if ((is_range ? op.range->end : op.end).len != 0) return;
     if (i == next_) continue;  // It has said what it needs.
-    const Item* item = mvcc_->index_.Find(ToView(is_range ? op.range->key : op.key));
-    if (item == nullptr) continue;
+    const std::optional<Item> item = mvcc_->index_.Find(ToView(is_range ? op.range->key : op.key));
+    if (!item.has_value()) continue;
     const bool has_reply = maybe_reply_ != nullptr;
     VersionInfo info;
     if (is_range) {

@@ -14,6 +14,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "kernel/mvcc/late_ranges.h"
@@ -78,7 +79,7 @@ class TxnRun {
   void Charge(size_t bytes);
   Progress Put(const kw_op& op, kw_op_result* maybe_result);
   Progress Delete(const kw_op& op, kw_op_result* maybe_result);
-  bool DeleteKey(Item* item, bool gives_prev);
+  bool DeleteKey(std::string_view key, Item* item, bool gives_prev);
   Progress GiveDeleted(kw_op_result* maybe_result);
   void WantAhead();
   Progress Block();

@@ -42,7 +42,7 @@ void ForEachNeededRecord(const kw_txn& txn, const Need& need) {
 bool HoldsUp(const Mvcc& mvcc, const kw_txn& txn, size_t* keys_left) {
   const auto has_many = [&](kw_slice key, kw_slice end) {
     if (end.len == 0) return false;
-    std::string_view next;
+    std::string next;
     *keys_left -= std::min(*keys_left, mvcc.CountKeys(ToView(key), ToView(end), *keys_left, &next));
     return !next.empty() || *keys_left == 0;
   };
@@ -119,11 +119,11 @@ bool TxnVisits::Step(const Mvcc& mvcc, size_t keys_max) {
   while (at_ < ranges_.size()) {
     if (keys_max == 0) return true;
     const std::string_view begin = next_.empty() ? ToView(ranges_[at_].key) : std::string_view(next_);
-    std::string_view next;
+    std::string next;
     const size_t counted = mvcc.CountKeys(begin, ToView(ranges_[at_].end), keys_max, &next);
     count_ += counted;
     keys_max -= counted;
-    next_ = next;
+    next_ = std::move(next);
     if (next_.empty()) ++at_;
   }
   return false;

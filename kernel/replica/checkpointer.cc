@@ -55,7 +55,7 @@ void Checkpointer::MaybeWrite(bool is_wanted) {
 }
 
 bool Checkpointer::IsDue(bool is_wanted) {
-  const auto& [self, raft, state, engine, compaction, log] = parts_;
+  const auto& [self, raft, state, engine, compaction, log, maybe_index] = parts_;
   const bool has_deletes = compaction->HasDeletes();
   const bool is_dirty = has_deletes || !state->changes.empty() || raft->applied_index() > stored_.index ||
                         (!IsCompactionStored() && compaction->IsDone());
@@ -71,6 +71,7 @@ void Checkpointer::Seal() {
   Compaction& compaction = *parts_.compaction;
   if (compaction.HasDeletes()) Add(parts_.self->metrics.compacted_versions, compaction.TakeDeletes());
   sealed_ = Batch{std::exchange(parts_.state->changes, {}), Current(), parts_.state->mvcc->key_count()};
+  if (parts_.maybe_index != nullptr) parts_.maybe_index->Seal(sealed_->applied, &sealed_->changes);
   unwritten_since_ms_ = 0;
   writing_bytes_ = sealed_->changes.bytes();
 }
@@ -115,7 +116,8 @@ void Checkpointer::OnWritten(const Applied& applied) {
 void Checkpointer::TakeStats() {
   kw_kv_stats stats;
   if (!parts_.engine->Stats(&stats)) return;
-  live_bytes_ = stats.live_bytes;
+  const uint64_t index_bytes = parts_.maybe_index == nullptr ? 0 : parts_.maybe_index->bytes();
+  live_bytes_ = stats.live_bytes - std::min(stats.live_bytes, index_bytes);
   Set(parts_.self->metrics.db_bytes, static_cast<int64_t>(stats.disk_bytes));
   Set(parts_.self->metrics.db_bytes_in_use, static_cast<int64_t>(stats.live_bytes));
 }

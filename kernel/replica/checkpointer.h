@@ -15,6 +15,7 @@
 #include "kernel/engine/engine.h"
 #include "kernel/raft/raft.h"
 #include "kernel/replica/compaction.h"
+#include "kernel/replica/index_checkpoint_writer.h"
 #include "kernel/replica/kept_entries.h"
 #include "kernel/replica/log_lane.h"
 #include "kernel/replica/log_retention.h"
@@ -33,6 +34,7 @@ class Checkpointer {
     Engine* engine;
     Compaction* compaction;
     LogLane* log;
+    IndexCheckpointWriter* maybe_index = nullptr;
   };
   // `on_written`: the engine has more than before.
   Checkpointer(const Parts& parts, std::function<void()> on_written)
@@ -74,6 +76,7 @@ class Checkpointer {
 
   // Asks the engine for its size.
   void TakeStats();
+  // Without the index checkpoint, which differs between members and does not count against the quota.
   uint64_t live_bytes() const { return live_bytes_; }
 
  private:

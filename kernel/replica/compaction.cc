@@ -24,12 +24,7 @@ bool Compaction::Step() {
   if (!state_->mvcc->compacting() || is_deleting_) return false;
   std::vector<mvcc::Revision> some;
   const bool is_at_end = state_->mvcc->CompactStep(config_.steps.compact_keys_per_turn, &some);
-  if (!some.empty()) {
-    if (parts_.empty() || parts_.back().size() >= config_.steps.compact_deletes_per_sort)
-      parts_.emplace_back();
-    parts_.back().insert(parts_.back().end(), some.begin(), some.end());
-  }
-  left_ += some.size();
+  AddDeletes(some);
   const bool is_full =
       left_ >= config_.steps.compact_deletes_max && !mutant::Is(mutant::kCompactionUnbounded);
   if (left_ == 0 || (!is_at_end && !is_full)) return state_->mvcc->compacting();
@@ -37,6 +32,15 @@ bool Compaction::Step() {
   ticket_ = engine_->Now();  // A read of the engine that is under way may still need what is deleted.
   SortNextPart();
   return false;
+}
+
+void Compaction::AddDeletes(std::span<const mvcc::Revision> versions) {
+  KW_CHECK(!is_deleting_);
+  if (versions.empty()) return;
+  if (parts_.empty() || parts_.back().size() >= config_.steps.compact_deletes_per_sort) parts_.emplace_back();
+  parts_.back().insert(parts_.back().end(), versions.begin(), versions.end());
+  left_ += versions.size();
+  newest_main_ = std::max(newest_main_, std::ranges::max(versions).main);
 }
 
 // One at a time, since others need the lane, too.
@@ -56,7 +60,7 @@ void Compaction::SortNextPart() {
 }
 
 bool Compaction::HasDeletes() const {
-  if (sorted_ == 0 || sorted_ < parts_.size()) return false;
+  if (sorted_ == 0 || sorted_ < parts_.size() || newest_main_ > delete_limit_) return false;
   return !engine_->IsReadBefore(ticket_) || mutant::Is(mutant::kCompactionUnderRead);
 }
 
@@ -111,6 +115,7 @@ size_t Compaction::TakeDeletes() {
 void Compaction::Clear() {
   for (Versions& part : std::exchange(parts_, {})) FreeOnLane(std::move(part));
   left_ = sorted_ = 0;
+  newest_main_ = 0;
   is_deleting_ = false;
 }
 

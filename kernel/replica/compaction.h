@@ -16,6 +16,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <span>
 #include <vector>
 
 #include "kernel/engine/engine.h"
@@ -37,6 +38,12 @@ class Compaction {
   // Deletes for the next batch to the engine, and to put them into state->changes. Returns how many.
   bool HasDeletes() const;
   size_t TakeDeletes();
+  // Adds versions that the index no longer lists. The index must be in the middle of a compaction.
+  void AddDeletes(std::span<const mvcc::Revision> versions);
+  // Holds back all deletes while one of them is above this main revision, because the index checkpoint needs the record.
+  void SetDeleteLimit(int64_t main) { delete_limit_ = main; }
+  // Returns the highest main revision among the deletes, or 0 if they are not ready yet.
+  int64_t newest_pending() const { return is_deleting_ ? newest_main_ : 0; }
   // Another state comes instead of the one that was to be compacted.
   void Clear();
 
@@ -61,6 +68,7 @@ class Compaction {
   size_t left_ = 0;             // How many versions they are, wherever: the engine still has them.
   bool is_deleting_ = false;    // No more are taken from the index until these are gone.
   uint64_t ticket_ = 0;         // They go when all reads of the engine below it have ended.
+  int64_t newest_main_ = 0, delete_limit_ = INT64_MAX;
   StateDigest removed_digest_;
 };
 

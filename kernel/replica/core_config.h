@@ -42,6 +42,8 @@ struct StepSizes {
   size_t compact_runs_per_batch = kDeleteRunsPerBatch;
   size_t compact_deletes_per_sort = kDeletesPerSort;
   size_t compact_deletes_max = kDeletesMax;
+  size_t index_segment_bytes = 16'000;  // With its last version, a segment still fits into four pages.
+  uint32_t index_fanout = 64;
   size_t inflight_messages_max = kInflightMessagesMax;  // To one follower.
   size_t watch_changes_per_slice = 1000;
   size_t history_revisions_per_read = 1000;
@@ -96,8 +98,9 @@ struct CoreConfig {
   size_t request_bytes_max = 1536u << 10;
   size_t txn_ops_max = 128;
   size_t cache_bytes = 64u << 20;
-  size_t recent_bytes = 16u << 20;    // Of changes that watches find in memory.
-  uint64_t quota_bytes = 2ull << 30;  // Beyond it puts and grants are refused; 0: none.
+  size_t recent_bytes = 16u << 20;            // Of changes that watches find in memory.
+  uint64_t index_checkpoint_after = 250'000;  // In records. 0 disables index checkpoints.
+  uint64_t quota_bytes = 2ull << 30;          // Beyond it puts and grants are refused; 0: none.
   // What compactions that nobody asks for leave of the history: either of them, or neither.
   uint64_t history_kept_ms = 0;
   uint64_t revisions_kept = 0;

@@ -48,6 +48,13 @@ CoreMetrics::CoreMetrics(MetricsRegistry* registry) {
   db_bytes = registry->Gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the store on disk, in bytes.");
   db_bytes_in_use =
       registry->Gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of the store that hold data.");
+  index_checkpoint_bytes = registry->Gauge("keyway_index_checkpoint_bytes",
+                                           "Size of the index checkpoint in the store, in bytes.");
+  index_checkpoint_revision =
+      registry->Gauge("keyway_index_checkpoint_revision",
+                      "A restart replays the records after this revision. 0 without a checkpoint.");
+  index_checkpoint_written_bytes = registry->Counter("keyway_index_checkpoint_written_bytes_total",
+                                                     "Bytes written to the store for the index checkpoint.");
   quota_bytes = registry->Gauge("etcd_server_quota_backend_bytes", "The storage quota, in bytes.");
 }
 

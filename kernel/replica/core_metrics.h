@@ -17,6 +17,7 @@ struct CoreMetrics {
   uint64_t *reads_failed, *revision, *compact_revision, *keys, *watchers, *puts, *put_bytes, *ranges, *events;
   uint64_t *late_heartbeats, *promotions, *leases_renewed, *compacted_versions;
   uint64_t *db_bytes, *db_bytes_in_use, *quota_bytes;
+  uint64_t *index_checkpoint_bytes, *index_checkpoint_revision, *index_checkpoint_written_bytes;
   HistogramCells compactions;  // In milliseconds.
 };
 

@@ -277,16 +277,42 @@ bool Recovery::RestoreState(bool* is_ahead, std::string* error) {
           ? format1.emplace(engine_->store(), out_.meta.migration_cursor, stored.revision).store()
           : engine_->store();
   RestoredState restored(store, self_->config.store_name, state_, /*drops_damaged=*/false);
-  if (!restored.Read(stored.revision, error)) return false;
+  if (!restored.ReadSmallTables(error) || !ReadIndexCheckpoint(error)) return false;
+  const bool has_index = out_.index_checkpoint.status == FoundIndexCheckpoint::Status::kLoaded;
+  if (!has_index && !restored.ReadRecords(stored.revision, error)) return false;
   const std::string damage = restored.Damage(stored);
   if (out_.meta.is_format1 && !damage.empty()) {
     *error = "the store has format 1 and is damaged, so it cannot be migrated: " + damage + kReplaceHint;
     return false;
   }
   // If nothing is missing, what was skipped does not count.
-  *is_ahead = restored.is_ahead() || (restored.gaps() != 0 && damage.empty());
+  *is_ahead =
+      restored.is_ahead() || out_.index_checkpoint.is_ahead || (restored.gaps() != 0 && damage.empty());
   if (out_.meta.applied.has_value() && !JudgeState(damage, error)) return false;
   return CheckSettings(*self_, state_->members, error);
+}
+
+bool Recovery::ReadIndexCheckpoint(std::string* error) {
+  using Status = FoundIndexCheckpoint::Status;
+  const Applied& stored = out_.stored;
+  if (stored.cluster_version < kFeatureIndexCheckpoints.cluster_version) return true;
+  const bool is_enabled = self_->config.index_checkpoint_after != 0;
+  FoundIndexCheckpoint& found = out_.index_checkpoint;
+  if (!IndexCheckpointReader(engine_->store(), stored, state_).Read(is_enabled, &found, error)) {
+    *error = self_->config.store_name + " cannot be read: " + *error + kReadHint;
+    return false;
+  }
+  if (found.status == Status::kLoaded) {
+    Log(self_->logger, KW_LOG_INFO, "index_checkpoint_loaded",
+        {{"revision", found.base_revision},
+         {"segments", found.segments.size()},
+         {"replayed", found.replayed_count}});
+  } else if (found.status == Status::kUnused) {
+    Log(self_->logger, KW_LOG_INFO, "index_checkpoint_unused", {{"reason", found.reason}});
+  } else if (found.status == Status::kDamaged) {
+    Log(self_->logger, KW_LOG_WARN, "index_checkpoint_damaged", {{"reason", found.reason}});
+  }
+  return true;
 }
 
 // RestoreState() has verified the store, and no check is left that could refuse the start.

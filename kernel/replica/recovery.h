@@ -19,6 +19,7 @@
 
 #include "kernel/engine/engine.h"
 #include "kernel/raft/raft.h"
+#include "kernel/replica/index_checkpoint_reader.h"
 #include "kernel/replica/log_recovery.h"
 #include "kernel/replica/meta_table.h"
 #include "kernel/replica/self.h"
@@ -39,6 +40,7 @@ struct Recovered {
   MetaTable meta;
   bool is_waiting = false;  // A running cluster is to name this node. The rest does not count then.
   Applied stored;           // The engine holds this.
+  FoundIndexCheckpoint index_checkpoint;
   raft::InitialState log;
   std::string damage;          // Why the state is not to be trusted,
   bool is_incomplete = false;  // and whether something may be missing of which nothing is known.
@@ -67,6 +69,7 @@ class Recovery {
   bool Restart(std::string* error);
   bool RestartWithoutState(std::string* error);
   bool RestoreState(bool* is_ahead, std::string* error);
+  bool ReadIndexCheckpoint(std::string* error);
   bool JudgeState(const std::string& damage, std::string* error);
   bool FitLog(std::string* error);
   const char* ApartHint() const;

@@ -15,8 +15,9 @@ namespace {
 
 constexpr size_t kNamedMax = 10;  // Damaged records, in a message.
 
-// The records, and their places in the index. They have not been checked yet.
-void Prefetch(const mvcc::Mvcc& mvcc, std::span<const kw_kv_pair> pairs) {
+}  // namespace
+
+void PrefetchRecords(const mvcc::Mvcc& mvcc, std::span<const kw_kv_pair> pairs) {
   constexpr size_t kLineBytes = 64, kBytesMax = 512;
   for (const kw_kv_pair& pair : pairs) {
     for (size_t at = 0; at < std::min(pair.value.len, kBytesMax); at += kLineBytes) {
@@ -32,8 +33,6 @@ void Prefetch(const mvcc::Mvcc& mvcc, std::span<const kw_kv_pair> pairs) {
   }
   mvcc.Prefetch({keys, count});
 }
-
-}  // namespace
 
 void RestoredState::AddGap(std::string_view why) {
   ++found_.gaps;
@@ -53,16 +52,27 @@ bool RestoredState::ReadTable(uint32_t table, std::string* error) {
 }
 
 bool RestoredState::Read(int64_t revision, std::string* error) {
+  return ReadSmallTables(error) && ReadRecords(revision, error);
+}
+
+bool RestoredState::ReadSmallTables(std::string* error) {
   const bool is_read = std::all_of(kReplicatedTables.begin(), kReplicatedTables.end(), [&](Table table) {
-    return table == kTableRevisions ? ReadRecords(revision, error) : ReadTable(table, error);
+    return table == kTableRevisions || ReadTable(table, error);
   });
-  if (is_read) return true;
+  return is_read || Explain(error);
+}
+
+bool RestoredState::ReadRecords(int64_t revision, std::string* error) {
+  return ScanAllRecords(revision, error) || Explain(error);
+}
+
+bool RestoredState::Explain(std::string* error) const {
   *error = store_name_ + " cannot be read: " + *error + (drops_damaged_ ? kCopyHint : kReadHint);
   return false;
 }
 
 // Trusts the engine's order until it is wrong once. Then it begins again: what came before may have been the wrong part.
-bool RestoredState::ReadRecords(int64_t revision, std::string* error) {
+bool RestoredState::ScanAllRecords(int64_t revision, std::string* error) {
   constexpr size_t kPrefetched = mvcc::KeyIndex::kPrefetchedMax;
   const Findings found_before = found_;
   const StateDigest digest_before = state_->keys_digest;
@@ -71,7 +81,7 @@ bool RestoredState::ReadRecords(int64_t revision, std::string* error) {
   const int32_t code = ScanRecords(store_, error, [&](std::span<const kw_kv_pair> pairs) {
     for (size_t i = 0; i < pairs.size() && is_in_order; ++i) {
       if (i % kPrefetched == 0)
-        Prefetch(*state_->mvcc, pairs.subspan(i, std::min(kPrefetched, pairs.size() - i)));
+        PrefetchRecords(*state_->mvcc, pairs.subspan(i, std::min(kPrefetched, pairs.size() - i)));
       const std::string_view key = ToView(pairs[i].key);
       const mvcc::Revision before = std::exchange(last, RevisionOfKey(key));
       is_in_order = before < last && TakeRecord(revision, key, ToView(pairs[i].value));

@@ -5,6 +5,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <span>
 #include <string>
 #include <string_view>
 
@@ -12,6 +13,10 @@
 #include "kernel/state/state.h"
 
 namespace keyway::core {
+
+// Starts to load at most KeyIndex::kPrefetchedMax unverified records, and their places in the index, into the
+// processor's cache.
+void PrefetchRecords(const mvcc::Mvcc& mvcc, std::span<const kw_kv_pair> pairs);
 
 // Receives the records up to the applied revision, in order.
 class RecordObserver {
@@ -37,6 +42,9 @@ class RestoredState {
 
   // Takes in what the engine holds up to `revision`. False if it cannot be read, which may pass.
   [[nodiscard]] bool Read(int64_t revision, std::string* error);
+  // These are the two halves of Read(). An index checkpoint can replace the second.
+  [[nodiscard]] bool ReadSmallTables(std::string* error);
+  [[nodiscard]] bool ReadRecords(int64_t revision, std::string* error);
 
   // What is not as `applied` says, in words; empty if all is as it was written.
   std::string Damage(const Applied& applied) const;
@@ -60,7 +68,8 @@ class RestoredState {
   };
 
   bool ReadTable(uint32_t table, std::string* error);
-  bool ReadRecords(int64_t revision, std::string* error);
+  bool ScanAllRecords(int64_t revision, std::string* error);
+  bool Explain(std::string* error) const;  // Always returns false.
   // False, and nothing is taken, if the record is of another revision than its key.
   bool TakeRecord(int64_t revision, std::string_view key, std::string_view value);
   void TakeDamaged(std::string_view key, std::string_view value);

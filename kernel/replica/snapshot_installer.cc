@@ -11,7 +11,7 @@
 namespace keyway::core {
 namespace {
 
-constexpr size_t kItemsPerTurn = 1000;  // Some 2 us each.
+constexpr size_t kItemsPerTurn = 1000;           // Some 2 us each.
 constexpr size_t kInstallBatchBytes = 8u << 20;  // The engine expects no more in one call.
 
 }  // namespace
@@ -108,8 +108,7 @@ void SnapshotInstaller::Begin(uint64_t from, const Applied& applied) {
   parts_.raft->SetNeedsSnapshot(true);
   ++state.epoch;
   hooks_.on_begin();
-  parts_.executor->Run(
-      Lane::kScan, [old = state.ClearKeys()]() mutable { old.reset(); }, [] {});
+  parts_.executor->Run(Lane::kScan, [old = state.ClearKeys()]() mutable { old.reset(); }, [] {});
   if (!mutant::Is(mutant::kSnapshotUnmarked)) {
     state.changes.Put(kTableMeta, kMetaInstalling, SharedBytes::Copy("1"));
     state.changes.Delete(kTableMeta, kMetaApplied);
@@ -193,7 +192,7 @@ void SnapshotInstaller::OnWritten(uint64_t chunk, bool is_last) {
   if (writes_ == 0 && install_->taken > install_->written) Write(/*is_last=*/false);
   if (!is_last) return Acknowledge(install_->from, applied.index, chunk, true);
   install_->is_restoring = true;
-  parts_.state->mvcc->BeginFinishRestore(applied.revision, applied.compact_revision, applied.compacted);
+  parts_.state->mvcc->FinishRestore(applied.revision, applied.compact_revision, applied.compacted);
 }
 
 bool SnapshotInstaller::Step() {
@@ -204,8 +203,7 @@ bool SnapshotInstaller::Step() {
     return true;
   }
   if (!install_->is_restoring) return false;
-  install_->last_ms = parts_.self->now_ms();
-  if (!parts_.state->mvcc->FinishRestoreStep(parts_.self->config.steps.read_keys_per_turn)) End();
+  End();
   return true;
 }
 

@@ -64,14 +64,14 @@ class SnapshotInstaller {
     uint64_t number = 0;
     bool is_last = false;
     SharedBytes items;  // The engine's batch points into them.
-    size_t done = 0;  // Bytes of them.
+    size_t done = 0;    // Bytes of them.
   };
   struct Install {
     uint64_t from = 0, next_chunk = 0, last_ms = 0, begun_ns = 0;
     std::deque<Taking> taking;  // At most as many as the sender has under way.
     uint64_t taken = 0;         // Chunks below are in the state,
     uint64_t written = 0;       // and in the engine.
-    bool is_restoring = false;  // It is all there: the index is being completed.
+    bool is_restoring = false;  // It is all there, and the next step ends the installation.
     Applied applied;            // What the snapshot holds.
     Membership membership;      // Taken over at the end.
     auth::Users users;          // The same.

@@ -27,7 +27,7 @@ bool Admission::MayCompareTooMuch(const kw_txn& txn, const kw_request* maybe_req
   const size_t value_bytes = parts_.self->config.request_bytes_max;
   uint64_t bytes = 0;
   for (const mvcc::KeyRange& range : compares) {
-    std::string_view next;
+    std::string next;
     const size_t keys = parts_.state->mvcc->CountKeys(ToView(range.key), ToView(range.end),
                                                       kComparedBytesMax / value_bytes + 1, &next);
     bytes += std::min<uint64_t>(keys * value_bytes, store_bytes);

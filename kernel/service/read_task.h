@@ -223,7 +223,7 @@ class LeaseKeysTask final : public ReadTask {
     };
     constexpr size_t kFew = 2;  // A key may be a megabyte.
     while (reader_->Step(kFew, add)) {
-      if ((visited += kFew) >= keys_max) return Progress::kMore;
+      if ((visited += kFew * kReadKeysPerKey) >= keys_max) return Progress::kMore;
     }
     info_->keys = keys_->data();
     info_->key_count = keys_->size();

@@ -19,7 +19,9 @@ namespace keyway::core {
 class StateDigest {
  public:
   uint64_t value() const { return sum_; }
-  void Clear() { sum_ = 0; }
+  // The part of value() that covers records.
+  uint64_t records_value() const { return records_sum_; }
+  void Clear() { *this = {}; }
   // Counts what is lost as if it were there.
   void AddLost(uint64_t difference) { sum_ += difference; }
 
@@ -31,10 +33,18 @@ class StateDigest {
     sum_ -= HashOf(table, key, Checksum(value));
   }
   // A record, by its revision with checksum.
-  void Add(mvcc::Revision revision) { sum_ += HashOf(revision); }
-  void Remove(mvcc::Revision revision) { sum_ -= HashOf(revision); }
+  void Add(mvcc::Revision revision) { AddRecords(HashOf(revision)); }
+  void Remove(mvcc::Revision revision) { AddRecords(0 - HashOf(revision)); }
+  // Adds records by the records_value() of their digest.
+  void AddRecords(uint64_t value) {
+    sum_ += value;
+    records_sum_ += value;
+  }
   // All items of `other`.
-  void Remove(const StateDigest& other) { sum_ -= other.sum_; }
+  void Remove(const StateDigest& other) {
+    sum_ -= other.sum_;
+    records_sum_ -= other.records_sum_;
+  }
 
  private:
   static uint32_t Checksum(std::string_view value) { return kw_crc32c(0, value.data(), value.size()); }
@@ -57,7 +67,7 @@ class StateDigest {
     return x ^ x >> 33;
   }
 
-  uint64_t sum_ = 0;
+  uint64_t sum_ = 0, records_sum_ = 0;
 };
 
 }  // namespace keyway::core

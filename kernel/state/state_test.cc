@@ -58,9 +58,9 @@ TEST(State, WhatWasSavedIsRestored) {
   EXPECT_EQ(restored.digest(), state.digest());
   EXPECT_EQ(restored.mvcc->key_count(), 2u);
   EXPECT_EQ(restored.leases->Checkpoint(7), 25);
-  std::vector<std::string_view> keys;
-  restored.leases->KeysFrom(7, {}, 10, &keys);
-  EXPECT_EQ(keys, (std::vector<std::string_view>{"a"}));
+  std::vector<std::string> keys;
+  restored.leases->attached_keys().KeysFrom(7, {}, 10, &keys);
+  EXPECT_EQ(keys, (std::vector<std::string>{"a"}));
 }
 
 TEST(State, ADamagedItemIsRefused) {

@@ -27,6 +27,7 @@
 //   table 4 users      id u64 BE -> a user or a role; id 0: what holds for all (auth/coding.h)
 //   table 5 upkeep     'a' kind u32 BE, member u64 BE -> nothing: an alarm that is on
 //                      'd' -> version: a downgrade is under way
+//   table 6 index      the member's own index checkpoint: kernel/replica/index_checkpoint_format.h
 //
 // Format 1 has records without a seal, and an "applied" item that ends before Applied::members. That item has a
 // checksum, so damage to a later format cannot produce it. kernel/engine/format1.h migrates such a store.
@@ -52,6 +53,9 @@ enum Table : uint32_t {
   kTableUpkeep,
   kTableEnd
 };
+// This table is not replicated, and no snapshot, backup, hash or digest covers it.
+inline constexpr uint32_t kTableIndex = 6;
+static_assert(kTableEnd <= kTableIndex, "the next replicated table needs the number 7");
 
 // All but the member's own: what is the same on every member. A snapshot holds them in this order, the revisions last, and
 // the digest counts them. Their keys have at most 16 bytes.
@@ -65,8 +69,9 @@ inline constexpr auto kReplicatedTables = [] {
 // The format of a store until its cluster has finalized an upgrade. keyway/formats.h has the newest format.
 inline constexpr uint32_t kStoreFormatBase = 2;
 // Returns the format of a store at this cluster version. Format 3 records the cluster version in the "applied" item
-// and in the cluster's item of table 3.
+// and in the cluster's item of table 3. Format 4 may have an index checkpoint.
 constexpr uint32_t StoreFormatAt(uint32_t cluster_version) {
+  if (cluster_version >= kFeatureIndexCheckpoints.cluster_version) return 4;
   return cluster_version >= kFeatureVersionedState.cluster_version ? 3 : kStoreFormatBase;
 }
 

@@ -188,8 +188,8 @@ keyway::Outcome TestWorld::ApplyKind(kw_request* request, Reply* reply) {
     case KW_REQ_LEASE_TIME_TO_LIVE: {
       const int64_t id = reinterpret_cast<kw_lease_request*>(request)->id;
       kw_lease_info* info = lease_reply(leases_.Remaining(id, now_ms()), leases_.GrantedTtl(id));
-      std::vector<std::string_view> keys;
-      leases_.KeysFrom(id, {}, SIZE_MAX, &keys);
+      std::vector<std::string> keys;
+      leases_.attached_keys().KeysFrom(id, {}, SIZE_MAX, &keys);
       kw_slice* slices = reply->arena.NewArray<kw_slice>(keys.size());
       for (size_t i = 0; i < keys.size(); ++i) slices[i] = reply->arena.CopyOf(keys[i]);
       info->keys = slices;

@@ -141,6 +141,10 @@ bool Cluster::StartAlone(size_t slot) {
   config.steps.compact_deletes_max = 16 * swarm_.compact_keys_per_turn;
   config.steps.watch_changes_per_slice = swarm_.watch_changes_per_slice;
   config.steps.history_revisions_per_read = swarm_.history_revisions_per_read;
+  config.index_checkpoint_after = swarm_.index_checkpoint_after;
+  config.steps.index_segment_bytes = swarm_.index_segment_bytes;
+  // Members differ in this, and a few dozen keys make a tree of several levels.
+  if (swarm_.index_checkpoint_after != 0) config.steps.index_fanout = static_cast<uint32_t>(4 + slot);
   config.recent_bytes = swarm_.recent_bytes;
   config.held_entries_bytes_max = swarm_.held_entries_bytes_max;
   config.lease_checkpoint_s_min = 1;
@@ -155,6 +159,10 @@ bool Cluster::StartAlone(size_t slot) {
   if (chaos_ && random_.Chance(swarm_.crash_in_recovery_ppm)) node.DieAtCall(random_.Between(1, 40));
   raft_checker_.OnStart(slot);
   const bool up = node.Start(std::move(config));
+  if (!node.checkpoint_damage().empty() && !machine.is_damaged) {
+    Fail("node " + std::to_string(slot + 1) +
+         " has written a bad index checkpoint: " + node.checkpoint_damage());
+  }
   if (const std::string violation = node.log_violation(); !violation.empty()) {
     Fail("node " + std::to_string(slot + 1) + ": " + violation);
   }

@@ -128,6 +128,11 @@ void DrawReadReplicas(Random* random, Swarm* swarm) {
   if (swarm->member_ns == 0) swarm->member_ns = random->Between(1500, 6000) * kMillisecond;
 }
 
+void DrawIndexCheckpoints(Random* random, Swarm* swarm) {
+  swarm->index_checkpoint_after = random->Between(1, 100);
+  swarm->index_segment_bytes = random->Between(1, 300);
+}
+
 }  // namespace
 
 void AddDraws(uint64_t seed, const Draws& draws, Swarm* swarm) {
@@ -155,6 +160,7 @@ void AddDraws(uint64_t seed, const Draws& draws, Swarm* swarm) {
   draw(Draw::kMixedVersions, 200'000, DrawMixedVersions);
   draw(Draw::kLogRetention, 250'000, DrawLogRetention);
   draw(Draw::kReadReplicas, 200'000, DrawReadReplicas);
+  draw(Draw::kIndexCheckpoints, 500'000, DrawIndexCheckpoints);
 }
 
 }  // namespace keyway::sim

@@ -40,7 +40,8 @@ struct Swarm;
   X(kMixedVersions, "mixed-versions", true,                                                                 \
     "the cluster starts on release 0.1; members are upgraded and rolled back")                              \
   X(kLogRetention, "log-retention", true, "the log is retained for absent members, within a small budget")  \
-  X(kReadReplicas, "read-replicas", true, "several learners, which serve the clients as read replicas")
+  X(kReadReplicas, "read-replicas", true, "several learners, which serve the clients as read replicas")     \
+  X(kIndexCheckpoints, "index-checkpoints", true, "frequent index checkpoints of tiny segments")
 
 enum class Draw : uint8_t {
 #define KW_SIM_DRAW_ID(id, name, is_on, what) id,

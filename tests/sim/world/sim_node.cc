@@ -11,13 +11,14 @@ namespace {
 // Log lines into the trace's text.
 class TraceLogger final : public Logger {
  public:
-  TraceLogger(Scheduler* scheduler, Trace* trace, size_t slot)
-      : scheduler_(scheduler), trace_(trace), slot_(slot) {}
-  bool Enabled(uint32_t) const override { return trace_->is_text(); }
+  TraceLogger(Scheduler* scheduler, Trace* trace, size_t slot, std::string* checkpoint_damage)
+      : scheduler_(scheduler), trace_(trace), slot_(slot), checkpoint_damage_(checkpoint_damage) {}
+  bool Enabled(uint32_t level) const override { return trace_->is_text() || level == KW_LOG_WARN; }
   void Write(uint32_t, std::string_view, std::string_view event, std::span<const kw_field> fields) override {
     std::string line(event);
     for (const kw_field& field : fields)
       line.append(" ").append(field.key).append("=").append(ToView(field.value));
+    if (event == "index_checkpoint_damaged") *checkpoint_damage_ = line;
     trace_->Note(scheduler_->now_ns(), slot_ + 1, line);
   }
 
@@ -25,6 +26,7 @@ class TraceLogger final : public Logger {
   Scheduler* const scheduler_;
   Trace* const trace_;
   const size_t slot_;
+  std::string* const checkpoint_damage_;
 };
 
 }  // namespace
@@ -111,7 +113,8 @@ bool SimNode::Start(core::CoreConfig config) {
   store_.SetBoundary(this);
   if (store_.is_volatile()) store_.Wipe();
   metrics_ = std::make_unique<MetricsRegistry>();
-  logger_ = std::make_unique<TraceLogger>(scheduler_, trace_, slot_);
+  checkpoint_damage_.clear();
+  logger_ = std::make_unique<TraceLogger>(scheduler_, trace_, slot_, &checkpoint_damage_);
   inbox_ = std::make_unique<core::Inbox>();
   log_ = std::make_unique<SimLog>(&disk_, segment_bytes_, random_.Next(), &log_record_, this,
                                   [this] { ScheduleFlush(); });

@@ -81,6 +81,8 @@ class SimNode final : public Boundary, private core::Executor {
   uint64_t clock_rate_ppm() const { return clock_rate_ppm_; }
   bool is_paused() const { return scheduler_->now_ns() < paused_until_ns_; }
   const std::string& failure() const { return failure_; }
+  // Why the last start has found its index checkpoint damaged, or empty.
+  const std::string& checkpoint_damage() const { return checkpoint_damage_; }
   FailureReason failure_reason() const { return failure_reason_; }
   const core::Core* core() const { return core_.get(); }
   const core::Identity& identity() const { return core_->LendParts().self->identity; }  // While it runs.
@@ -193,7 +195,7 @@ class SimNode final : public Boundary, private core::Executor {
   uint64_t ticks_ = 0;
   std::string failure_;
   FailureReason failure_reason_ = FailureReason::kOther;
-  std::string log_violation_;
+  std::string log_violation_, checkpoint_damage_;
 
   uint64_t calls_ = 0, die_at_call_ = 0;
   Call die_call_ = Call::kStoreWrite;

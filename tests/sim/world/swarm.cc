@@ -123,6 +123,8 @@ std::string Swarm::Text() const {
   add("member change", member_ns);
   add("hash", hash_ns);
   if (moves_leader) text += ", leadership moves";
+  if (index_checkpoint_after != 0)
+    text += ", index checkpoints after " + std::to_string(index_checkpoint_after);
   if (keeps_learner) text += ", a learner";
   if (read_replicas != 0) text += ", read replicas " + std::to_string(read_replicas);
   if (log_retention_bytes != 0) text += ", log retention " + std::to_string(log_retention_bytes);

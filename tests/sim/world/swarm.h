@@ -29,6 +29,8 @@ struct Swarm {
   size_t snapshot_chunk_bytes = 512u << 10;
   uint64_t log_entries_per_truncation = 256;
   size_t compact_keys_per_turn = 2000;
+  uint64_t index_checkpoint_after = 0;  // 0 disables index checkpoints.
+  size_t index_segment_bytes = 100;
   size_t apply_keys_per_turn = 2000, read_keys_per_turn = 16'000;
   size_t inflight_messages_max = 256;
   size_t watch_changes_per_slice = 1000;
