@@ -136,7 +136,9 @@ void PluginStack::AddWrappersTo(std::vector<InventoryItem>* items) const {
   for (size_t level = 1; level < layers_.size(); ++level) {
     const Layer& layer = layers_[level];
     const PluginSection& section = *layer.section;
-    items->push_back({section.is_encryption ? section.kind + ".encryption" : section.label,
+    const bool decrypts = section.is_encryption && (services_->keys->flags & KW_KEYS_DECRYPT) != 0;
+    const std::string role = decrypts ? ".decryption" : ".encryption";
+    items->push_back({section.is_encryption ? section.kind + role : section.label,
                       ManifestOf(*layer.descriptor), layer.options});
   }
 }

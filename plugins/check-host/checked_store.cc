@@ -186,6 +186,7 @@ int32_t CheckedStore::Write(const kw_kv_op* ops, size_t op_count, kw_error* erro
 // Reads some keys of the batch back through a view: a part that is missing, old or damaged is found
 // before anybody relies on it.
 void CheckedStore::VerifyLastBatch() {
+  const OwnCalls own_calls;
   kw_error error{};
   error.size = sizeof error;
   ReadView view{};

@@ -73,6 +73,9 @@ void EnterOwnThread(const char* name) {
   is_own_thread = true;
 }
 
+OwnCalls::OwnCalls() : was_own_(is_own_thread) { is_own_thread = true; }
+OwnCalls::~OwnCalls() { is_own_thread = was_own_; }
+
 void CheckCode(const Subject& subject, const char* function, int32_t code) {
   if (code >= KW_OK && code <= KW_UNAUTHENTICATED) return;
   if (code == KW_PENDING) {

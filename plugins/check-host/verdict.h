@@ -65,6 +65,18 @@ class Subject {
 void CheckThread(const Subject& subject, const Function& function);
 // The calling thread is the checker's own and may call what it likes.
 void EnterOwnThread(const char* name);
+// While it lives, the calls of this thread are the checker's own. A wrapper passes them on to an inner plugin, whose checker
+// would otherwise find them on the wrong thread.
+class OwnCalls {
+ public:
+  OwnCalls();
+  ~OwnCalls();
+  OwnCalls(const OwnCalls&) = delete;
+  OwnCalls& operator=(const OwnCalls&) = delete;
+
+ private:
+  const bool was_own_;
+};
 // Of what a plugin calls: condemns before its start().
 inline void CheckStarted(const Subject& subject, const char* function) {
   if (subject.is_unstarted()) [[unlikely]] {

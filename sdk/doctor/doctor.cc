@@ -54,6 +54,7 @@ class Doctor {
       CheckBackup(member);
       CheckClock(member);
     }
+    CheckEncryption();
     CheckVersions();
   }
 
@@ -344,6 +345,23 @@ class Doctor {
          "has a clock that is " + std::to_string(std::abs(ahead_s)) + " s " +
              (ahead_s < 0 ? "behind" : "ahead of") + " this machine's",
          "Synchronize both clocks with NTP. Certificate checks and log timestamps depend on them");
+  }
+
+  // One member in clear text exposes all data.
+  void CheckEncryption() {
+    std::string encrypted, clear;
+    for (const MemberView& member : members_) {
+      if (!member.answers() || !member.plugins.is_object() || !member.plugins.contains("plugins")) continue;
+      bool is_encrypted = false;
+      for (const Json& plugin : member.plugins["plugins"]) {
+        is_encrypted = is_encrypted || plugin.value("section", "") == "storage.encryption";
+      }
+      (is_encrypted ? encrypted : clear).append(" ").append(member.name());
+    }
+    if (encrypted.empty() || clear.empty()) return;
+    Find("cluster", "has members that differ in encryption at rest (on:" + encrypted + "; off:" + clear + ")",
+         "Set [encryption] alike on all members, and restart them one at a time. See "
+         "/usr/share/doc/keyway/operate/encryption.md");
   }
 
   // Members may have other engines, but not other releases of a plugin, nor transports that do not mix.
