@@ -10,6 +10,7 @@ import resource
 import shutil
 import socket
 import subprocess
+import textwrap
 import urllib.request
 import xml.etree.ElementTree as ElementTree
 
@@ -55,7 +56,7 @@ def build(sdk, folder, kind, language):
     library = place / "build" / f"{name}.so"
     if language == "rust":  # With one folder for all, which builds what they share once.
         commands[1:] = [["cargo", "build", "--offline", "--manifest-path", place / "Cargo.toml"]]
-        library = folder / "target" / "debug" / f"libmy_{kind}.so"
+        library = folder / "target" / "debug" / f"libmy_{kind.replace('-', '_')}.so"
     environment = {**os.environ, "CARGO_TARGET_DIR": str(folder / "target")}
     for command in commands:
         done = subprocess.run(command, cwd=place.parent, capture_output=True, text=True, env=environment)
@@ -119,6 +120,8 @@ def test_each_new_plugin_keeps_what_its_interface_promises(built, sdk):
         command = [paths.KEYWAYCTL, "plugin", "test", library]
         listed = subprocess.run([*command, "--list"], capture_output=True, text=True, check=True).stdout
         names = {line.split()[0] for line in listed.splitlines()}
+        if kind.endswith("-wrapper"):  # The other tests would mostly repeat those of the inner plugin.
+            names = {name for name in names if name.startswith("Plugin.") or name.endswith(".KeepsTheContract")}
         command += ["--json", "--junit=junit.xml", "--seed=1", *(f"--only={name}" for name in names - TOO_SLOW)]
         own = {"auth": ["--token=secret-of-root"], "api": [f"--option=listen=127.0.0.1:{free_port()}"]}
         command += own.get(kind, [])
@@ -133,6 +136,33 @@ def test_each_new_plugin_keeps_what_its_interface_promises(built, sdk):
 
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
         assert sum(pool.map(lambda one: faults_of(*one), built), []) == []
+
+
+@pytest.mark.parametrize("language", ["c", "cpp", "rust"])
+def test_wrappers_pass_everything_through(built, make_cluster, kind, language):
+    """The C++ storage wrapper is the example of docs/extend/wrapper.md."""
+    store = built.get(("storage-wrapper", language))
+    log = built.get(("log-wrapper", "rust" if language == "rust" else "cpp"))
+    if kind == "etcd" or store is None:
+        pytest.skip("about Keyway's plugins" if kind == "etcd" else "cargo is missing")
+    wrappers = ["[storage.wrapper]", f'plugin = "{store}"', "[log.wrapper]", f'plugin = "{log}"']
+    node = make_cluster(1, tls="0", observers=wrappers).one
+    node.client.put(b"k", b"v")
+    assert node.metric("wrapper_log_entries_total") > 0
+    node.client.Maintenance.Defragment(rpc.DefragmentRequest())
+    assert node.stop() == 0
+    node.cluster.options["observers"] = []
+    node.start().wait_ready()
+    assert node.client.get(b"k").kvs[0].value == b"v"
+
+
+def test_the_wrapper_guide_shows_the_template():
+    guide = (paths.ROOT / "docs/extend/wrapper.md").read_text()
+    shown = textwrap.dedent(guide.partition("   ```cpp\n")[2].partition("   ```")[0])
+    template = (TEMPLATES / "storage-wrapper/cpp/@NAME@.cc").read_text()
+    template = template.replace("@NAME@", "my-storage-wrapper").replace("PLUGIN_ID", "my_storage_wrapper")
+    assert template.split("\n", 3)[3] == shown
+    assert shown.count("\n") < 100
 
 
 def test_options_of_every_type_are_made_up_for_a_plugin_under_test(tmp_path):

@@ -24,6 +24,10 @@ pub mod needs {
     pub const samples: &str = KW_SAMPLES;
     /// `kw_exposition` of the raw layer: their text, for `api`.
     pub const exposition: &str = KW_EXPOSITION;
+    /// Makes the plugin a [`wrapper`](crate::wrapper).
+    pub const inner: &str = KW_INNER;
+    /// For [`MasterKeys`](crate::wrapper::MasterKeys).
+    pub const keys: &str = KW_KEYS;
 }
 
 /// The node, as a plugin sees it. Good from `Plugin::start` until the plugin is dropped; `[any]` thread. What is

@@ -12,6 +12,8 @@
 //! | `request_observer` | [`request_observer::RequestObserver`] | is told of each request |
 //! | `api` | [`api::Api`] | a protocol for clients; [`kernel::Kernel`] answers |
 //!
+//! A `kv_store` or `log_store` can also wrap another one: see [`wrapper`].
+//!
 //! Each function says on which thread it runs: `[control]` one thread for start and stop; `[log]`, `[store]` the one
 //! that writes the log, or the store, and may block; `[read]` one of several that read, and may block; `[core]` the
 //! one that must not wait for 50 µs; `[any]` any, at the same time as others, and must not block. What a function
@@ -39,6 +41,7 @@ mod server;
 pub mod sys;
 pub mod transport;
 mod worker;
+pub mod wrapper;
 
 pub use error::{Code, Completion, Error, Result};
 pub use host::Host;

@@ -4,6 +4,7 @@
 //! [`plugin!`]: crate::plugin!
 use crate::error::{catch, guard, remember_places_of_panics};
 use crate::sys::*;
+use crate::wrapper::{Inner, OuterTable};
 use crate::{Code, Error, Faults, Host, Options, Result};
 use std::ffi::{c_void, CStr};
 use std::os::raw::c_char;
@@ -18,6 +19,11 @@ pub trait Plugin: Sized + Send + Sync + 'static {
     /// `[control]` Before the start, and when somebody only checks a configuration: tells of the options with which
     /// `start` would fail whatever else runs on this machine, such as a file that is missing. Changes nothing.
     fn check(_options: &Options, _faults: &mut Faults<'_>) {}
+
+    /// `[control]` A [`wrapper`](crate::wrapper) returns the plugin that it wraps. It must keep that until it is dropped.
+    fn wrapped(&self) -> Option<&Inner> {
+        None
+    }
 }
 
 /// Implemented by `plugin!`.
@@ -31,6 +37,8 @@ pub trait Interfaces: Plugin {
 #[repr(C)]
 pub struct Instance<P> {
     raw: kw_plugin, // First, so that its address is that of the instance.
+    inner: *const Inner, // Second, so that its place does not depend on `P`. Null unless a wrapper runs.
+    outer_table: Option<OuterTable>,
     host: Host,
     options: Options,
     running: Option<P>,
@@ -60,7 +68,9 @@ impl<P: Interfaces> Instance<P> {
             guard(error, || {
                 let options = Options::read(crate::array(items, item_count));
                 let (host, open_count) = (Host::new(host), AtomicU64::new(0));
-                *out = Box::into_raw(Box::new(Self { raw, host, options, running: None, open_count })).cast();
+                let (inner, outer_table) = (std::ptr::null(), None);
+                let instance = Self { raw, inner, outer_table, host, options, running: None, open_count };
+                *out = Box::into_raw(Box::new(instance)).cast();
                 Ok(())
             })
         }
@@ -87,7 +97,11 @@ impl<P: Interfaces> Instance<P> {
         unsafe {
             let instance = &mut *plugin.cast::<Self>();
             guard(error, || {
-                instance.running = Some(P::start(instance.host, &instance.options)?);
+                let running = instance.running.insert(P::start(instance.host, &instance.options)?);
+                if let Some(inner) = running.wrapped() {
+                    instance.inner = inner;
+                    instance.outer_table = OuterTable::new(inner, P::table);
+                }
                 Ok(())
             })
         }
@@ -107,9 +121,10 @@ impl<P: Interfaces> Instance<P> {
         drop(unsafe { Box::from_raw(plugin.cast::<Self>()) });
     }
 
-    unsafe extern "C" fn get(_plugin: *mut kw_plugin, interface_id: *const c_char) -> *const c_void {
-        // SAFETY: a text of the host.
-        P::table(unsafe { CStr::from_ptr(interface_id) }.to_bytes_with_nul())
+    unsafe extern "C" fn get(plugin: *mut kw_plugin, interface_id: *const c_char) -> *const c_void {
+        // SAFETY: the host passes the instance that create() gave, and a text.
+        let (instance, id) = unsafe { (&*plugin.cast::<Self>(), CStr::from_ptr(interface_id).to_bytes_with_nul()) };
+        instance.outer_table.as_ref().and_then(|table| table.find(id)).unwrap_or_else(|| P::table(id))
     }
 }
 
@@ -118,6 +133,12 @@ pub(crate) unsafe fn running<'a, P: 'a>(plugin: *mut kw_plugin) -> Result<&'a P>
     // SAFETY: the host calls functions of a plugin with what its create() gave, between start() and stop().
     let instance = unsafe { &*plugin.cast::<Instance<P>>() };
     instance.running.as_ref().ok_or_else(|| Error::new(Code::FailedPrecondition, "the plugin is not running"))
+}
+
+/// The plugin that a running wrapper wraps.
+pub(crate) unsafe fn wrapped<'a>(plugin: *mut kw_plugin) -> &'a Inner {
+    // SAFETY: the first fields of an instance are the same for every `P`, and only a wrapper's table leads here.
+    unsafe { &**std::ptr::addr_of!((*plugin.cast::<Instance<()>>()).inner) }
 }
 
 /// How many views of the plugin are open.
