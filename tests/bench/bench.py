@@ -7,7 +7,7 @@
 Rules: the same load generator for both; A B A B ... with a fresh data directory on the same disk for
 every run; fsync on for both; ratios are taken within a pair and their median is reported. CPU is that
 of the server processes (utime + stime). A run with a failed reply is void and stops the benchmark.
-The groups boundary, idle_watch, auth, oidc, audit and backup compare Keyway with itself: two nodes at once, one of them
+The groups boundary, idle_watch, auth, oidc, encryption, audit and backup compare Keyway with itself: two nodes at once, one of them
 with its plugins as libraries, with an idle watch, users and tokens, an audit log, or one backup after the other, under
 the same load in turn.
 
@@ -37,6 +37,7 @@ import grpc
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
+import encryption_keys  # noqa: E402
 import large_compaction  # noqa: E402
 import oidc_tokens  # noqa: E402
 import results  # noqa: E402
@@ -352,6 +353,11 @@ class Bench:
             with oidc_tokens.prepare_issuer() as (sections, log_in_external):
                 self.compare("oidc", observers=sections, has_users=True, modes=["put"], login=log_in_external)
 
+    def encryption(self, kind):
+        if kind == "keyway":
+            with encryption_keys.prepare_section() as section:
+                self.compare("encryption", observers=section, modes=["put"])
+
     def audit(self, kind):
         if kind == "keyway":
             self.compare("audit", observers=AUDIT)
@@ -443,7 +449,8 @@ class Bench:
 
 
 GROUPS = ["put", "range", "txn", "list", "watch", "memory", "delete", "three", "failover"]
-GROUPS += ["rocksdb", "grpc", "tls", "boundary", "idle_watch", "auth", "oidc", "audit", "backup", "abi", "sim"]
+GROUPS += ["rocksdb", "grpc", "tls", "boundary", "idle_watch", "auth", "oidc", "audit", "backup"]
+GROUPS += ["encryption", "abi", "sim"]
 LONG_GROUPS = ["compaction", *SCALE_GROUPS]
 
 

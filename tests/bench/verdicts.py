@@ -47,6 +47,7 @@ FLOORS = {
     "auth: put 100x10 per second": Floor(ratio=0.95),
     "auth: range 100x10 per second": Floor(ratio=0.95),
     "oidc: put 100x10 per second": Floor(ratio=0.90),
+    "encryption: put 100x10 per second": Floor(ratio=0.85),
     "audit: put 100x10 per second": Floor(ratio=0.90),
     "audit: range 100x10 per second": Floor(ratio=0.90),
     "backup: put 100x10 per second": Floor(ratio=0.95),

@@ -306,7 +306,7 @@ class DropInNode(EtcdNode):
 class KeywayNode(Node):
     """The variant comes from the cluster's options, else from the environment: `storage` is lmdb,
     rocksdb, the path of a library, or mixed (KEYWAY_STORAGE), `transport` tcp or grpc (KEYWAY_TRANSPORT),
-    `tls` on if set (KEYWAY_TLS=1)."""
+    `tls` on if set (KEYWAY_TLS=1), and so is `encryption` (KEYWAY_ENCRYPTION=1)."""
 
     def __init__(self, cluster, name):
         super().__init__(cluster, name)
@@ -322,6 +322,9 @@ class KeywayNode(Node):
             if reason := paths.read_left_out().get(plugin):
                 pytest.skip(reason)
         self.peer_listen_port = self.peer_port  # Another one if a proxy stands before it.
+        self.encryption = []  # The lines of [encryption]. Without any, the section is left out.
+        if cluster.option("encryption", "0") != "0":
+            self.encryption = [f'key_file = "{cluster.master_key_file}"']
 
     def flush_switches(self):
         """Before its start. Two files: while the first exists, flushes of this node wait, or take the
@@ -411,6 +414,7 @@ class KeywayNode(Node):
             f'level = "{self.cluster.option("check", "full")}"',
             *self.cluster.options.get("check_options", []),
             "",
+            *(["[encryption]", *self.encryption] if self.encryption else []),
             *self.cluster.options.get("limits", []),
             *self.cluster.options.get("observers", []),
         ]
@@ -445,6 +449,14 @@ class Cluster:
         self.nodes = {}
         for index in range(size):
             self.new_node("abcdefghij"[index])
+
+    @property
+    def master_key_file(self):
+        """A file for [encryption] key_file, which is created at the first use."""
+        path = self.directory / "master.key"
+        if not path.exists():
+            path.write_text(os.urandom(32).hex() + "\n")
+        return path
 
     def option(self, name, default):
         return self.options.get(name) or os.environ.get(f"KEYWAY_{name.upper()}") or default
