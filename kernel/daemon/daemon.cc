@@ -491,6 +491,7 @@ class Daemon {
     const uint64_t timeout_ms = config_.policy.start.safe_stop_ms;
     if (timeout_ms == 0) return;
     const uint64_t deadline_ns = clock_.MonoNs() + timeout_ms * 1'000'000;
+    TellServiceManager("EXTEND_TIMEOUT_USEC=" + std::to_string((timeout_ms + 1000 * kShutdownLimitS) * 1000));
     node->RequestStop();
     for (uint64_t log_ns = clock_.MonoNs() + kFirstLogNs; !node->may_stop();) {
       const uint64_t now_ns = clock_.MonoNs();

@@ -8,6 +8,7 @@ add_library(keyway_replica STATIC
   discovery.cc discovery_wire.cc safe_stop.cc)
 target_link_libraries(keyway_replica PUBLIC keyway_engine keyway_raft)
 keyway_test(NAME replica_test SOURCES
+  discovery_wire_test.cc
   acquaintance_test.cc checkpointer_test.cc compaction_test.cc damage_test.cc disk_stall_test.cc joining_test.cc
   kept_entries_test.cc log_retention_test.cc peer_wire_test.cc peers_test.cc recovery_test.cc roster_test.cc self_test.cc
   index_checkpoint_test.cc snapshot_transfer_test.cc state_import_test.cc

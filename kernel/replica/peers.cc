@@ -55,7 +55,7 @@ bool Peers::CheckSender(const FrameHeader& header) {
     Refuse(header, RefusalCode::kRemoved,
            "member " + HexId(header.from) + " " + kRemovedPhrase +
                ". To rejoin, add it with `keywayctl member add`, then start it with an empty data directory "
-               "and [cluster] state = \"existing\"");
+               "and [cluster] state = \"existing\". With state = \"auto\", a restart is enough");
     return false;
   }
   if (parts_.roster->Find(header.from) == nullptr && !mutant::Is(mutant::kStrangerHeard)) {
@@ -403,7 +403,9 @@ void Peers::Greet(const FrameHeader& header, const Hello& hello) {
   }
   Acquaintance& peer = acquaintances_[id];
   const bool is_checked = !mutant::Is(mutant::kOldCopyTaken) && !mutant::Is(mutant::kIncarnationIgnored);
-  if (peer.HasLost(hello.found) && is_checked) {
+  // Term 1 has no election and no leader, so a member that has discarded its bootstrap has lost no promise.
+  const bool has_promised = peer.told().term > 1 || peer.told().index > 0;
+  if (has_promised && peer.HasLost(hello.found) && is_checked) {
     return Refuse(header, RefusalCode::kOther, LostText(hello.found, peer.told()), true);
   }
   peer.Greet(header.start, hello.found);

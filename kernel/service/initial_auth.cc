@@ -38,4 +38,16 @@ bool ProposeInitialAuth(const raft::Raft& raft, const State& state, Self* self, 
   return true;
 }
 
+void WarnOfMissingAuth(const raft::Raft& raft, const State& state, const Self& self) {
+  constexpr uint64_t kFirstTick = 100, kEveryTicks = 6000;
+  if (!self.config.policy.start.root_secret.has_value() || self.ticks % kEveryTicks != kFirstTick) return;
+  if (state.users.is_enabled() || state.is_partial || raft.leader() == 0) return;
+  Log(self.logger, KW_LOG_WARN, "initial_auth_not_applied",
+      {{"reason", self.awaits_auth
+                      ? "the leader has not created the root user, so this member refuses clients. Set "
+                        "the option on all members"
+                      : "a root user exists, and authentication is disabled. Run `keywayctl auth "
+                        "enable`, or remove the option"}});
+}
+
 }  // namespace keyway::core

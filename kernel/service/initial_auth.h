@@ -18,4 +18,7 @@ void UpdateAwaitsAuth(const State& state, Self* self);
 // Proposes the root user if this member leads and one is needed. Returns whether it has proposed.
 bool ProposeInitialAuth(const raft::Raft& raft, const State& state, Self* self, Proposals* proposals);
 
+// Call it at each tick. It logs now and then if the option is set, but authentication is not enabled.
+void WarnOfMissingAuth(const raft::Raft& raft, const State& state, const Self& self);
+
 }  // namespace keyway::core

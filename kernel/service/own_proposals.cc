@@ -91,6 +91,7 @@ void OwnProposals::CheckpointLeases() {
 void OwnProposals::EnableInitialAuth() {
   const raft::Raft& raft = *parts_.raft;
   if (!parts_.self->awaits_auth) auth_term_ = 0;
+  WarnOfMissingAuth(raft, *parts_.state, *parts_.self);
   if (auth_term_ != raft.term() && ProposeInitialAuth(raft, *parts_.state, parts_.self, parts_.proposals))
     auth_term_ = raft.term();
 }

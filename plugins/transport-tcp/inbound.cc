@@ -23,6 +23,7 @@ constexpr size_t kKeptBufferBytes = 1u << 20;
 constexpr int kReadsPerTurn = 4;
 constexpr size_t kFramesPerCall = 512;
 constexpr size_t kStrangerReadBytes = 64u << 10;
+constexpr int kStrangerRecordsMax = 256;
 constexpr uint64_t kStrangerRestNs = 100'000'000;
 constexpr uint64_t kStrangerLargeNs = 5'000'000'000;
 
@@ -219,9 +220,18 @@ void Inbound::ReadStranger() {
   large_until_ns_ = 0;
   size_t size;
   char* to = buffer_.Room(kStrangerReadBytes, &size);
-  const ssize_t got = stream_->Read(to, std::min(size, kStrangerReadBytes));
+  size = std::min(size, kStrangerReadBytes);
+  ssize_t got = stream_->Read(to, size);
   if (got == -EAGAIN) return;
   if (got <= 0) return End(true, "");
+  // TLS returns one record for each call, and the sender writes a record for each message. An error shows again at the
+  // next read.
+  for (int records = 1; stream_->is_tls() && records < kStrangerRecordsMax; ++records) {
+    const size_t filled = static_cast<size_t>(got);
+    const ssize_t more = filled < size ? stream_->Read(to + filled, size - filled) : 0;
+    if (more <= 0) break;
+    got += more;
+  }
   buffer_.Filled(static_cast<size_t>(got));
   if (!HandleMessages()) return;
   buffer_.ShrinkTo(kGreetingBufferBytes);

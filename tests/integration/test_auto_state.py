@@ -23,7 +23,7 @@ def assert_has_value(*nodes):
 @pytest.mark.parametrize(
     "options",
     [
-        pytest.param({}, id="token"),
+        pytest.param({"tls": "1", "transport": "tcp"}, id="tcp-tls"),
         pytest.param({"tls": "1", "transport": "grpc"}, id="grpc-tls", marks=pytest.mark.slow),
         pytest.param({"of": "drop-in"}, id="etcd-flags", marks=pytest.mark.slow),
     ],

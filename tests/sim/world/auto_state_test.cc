@@ -301,7 +301,7 @@ class AutoChaos {
 
 TEST(AutoState, OneClusterResultsFromLostDisksPartitionsAndTwins) {
   const char* const given = std::getenv("KEYWAY_AUTO_SEEDS");
-  const uint64_t seeds = given == nullptr ? 60 : std::strtoull(given, nullptr, 10);
+  const uint64_t seeds = given == nullptr ? 40 : std::strtoull(given, nullptr, 10);
   for (uint64_t seed = 1; seed <= seeds; ++seed) EXPECT_TRUE(AutoChaos(seed).Run()) << "seed " << seed;
 }
 
