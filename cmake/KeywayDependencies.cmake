@@ -2,8 +2,8 @@
 # Looks for every library once, and leaves out the components whose libraries are missing.
 
 # keyway_dependency(NAME FOUND_VARIABLE DESCRIPTION DEBIAN_PACKAGE): records whether a library is installed.
-function(keyway_dependency name found description package)
-  if(NOT ${found})
+function(keyway_dependency name found_variable description package)
+  if(NOT ${found_variable})
     set_property(GLOBAL PROPERTY KEYWAY_MISSING_${name} "${description} (Debian: ${package})")
   endif()
 endfunction()

@@ -76,6 +76,12 @@ def test_a_component_without_its_library_is_left_out(configure_without):
     assert "requires every component" in output
 
 
+def test_a_component_without_its_c_library_is_left_out(configure_without):
+    status, output = configure_without([], "-DKEYWAY_ROCKSDB_INCLUDE_DIR=OFF")
+    assert status == 0, output
+    assert "storage-rocksdb is left out. It needs RocksDB (Debian: librocksdb-dev)." in output
+
+
 def test_googlemock_and_pkg_config_are_optional(configure_without, tmp_path):
     package = tmp_path / "googletest-without-googlemock"
     package.mkdir()
