@@ -7,7 +7,7 @@ SHELL := /bin/bash
 .NOTPARALLEL:
 .PHONY: help packages build build-all build-node build-tests test-tools package run cluster test test-all test-slow \
 	test-unit test-integration test-compat test-variants test-debian13 sim sim-users sim-compilers mutants bench \
-	bench-checks lint format fuzz fuzz-replay asan tsan clean
+	image-arm64 bench-checks lint format fuzz fuzz-replay asan tsan clean
 
 JOBS ?= $(shell nproc)
 ARGS ?=
@@ -28,10 +28,15 @@ PACKAGES_BUILD := cmake ninja-build g++ pkgconf ccache git \
 PACKAGES_PACKAGE := debhelper python3 binutils zstd ca-certificates
 PACKAGES_TEST := python3-venv ca-certificates abigail-tools libsqlite3-dev redis-tools openssl etcd-client strace \
 	util-linux iproute2 curl xz-utils zstd binutils e2fsprogs
+# The tests of the Helm chart run real pods. Debian's containerd would replace the one of Docker's repository.
+PACKAGES_PODS = containernetworking-plugins $(if $(shell command -v containerd),,containerd runc)
 # The upgrade tests build release 0.1, which uses yaml-cpp.
-PACKAGES_TEST_SLOW = $(PACKAGES_PACKAGE) libyaml-cpp-dev $(if $(shell command -v cargo),,cargo) \
+PACKAGES_TEST_SLOW = $(PACKAGES_PACKAGE) $(PACKAGES_PODS) libyaml-cpp-dev $(if $(shell command -v cargo),,cargo) \
 	$(if $(shell command -v npm),,nodejs npm) $(if $(shell command -v mvn),,default-jdk-headless maven) \
 	$(if $(shell command -v chromium),,chromium)
+PACKAGES_ARM64 := g++-aarch64-linux-gnu qemu-user-static python3 binutils util-linux iproute2 curl
+# The arm64 libraries of the image, which has neither RocksDB nor gRPC.
+LIBRARIES_ARM64 = $(filter-out librocksdb-dev libgrpc++-dev libgtest-dev libgmock-dev,$(filter %-dev,$(PACKAGES_BUILD)))
 PACKAGES_CLANG := clang-19
 PACKAGES_LINT = $(PACKAGES_CLANG) clang-format-19 clang-tidy-19 shellcheck python3-venv \
 	$(if $(shell command -v cargo-clippy),,cargo rust-clippy) $(if $(shell command -v npm),,nodejs npm)
@@ -71,6 +76,15 @@ package: ## build Debian packages and a container image into build/package
 	$(call compile,product)
 	$(call install,$(PACKAGES_PACKAGE))
 	@packaging/build.sh build build/package
+
+image-arm64: ## cross-build the arm64 image into build/package, and test it under qemu
+	$(call install,$(PACKAGES_BUILD) $(PACKAGES_ARM64))
+	@packaging/arm64/sysroot.sh build/arm64/sysroot $(LIBRARIES_ARM64)
+	@cmake -S . -B build/arm64/build -G Ninja --log-level=NOTICE --toolchain $(CURDIR)/packaging/arm64/toolchain.cmake \
+	  -DCMAKE_SYSROOT=$(CURDIR)/build/arm64/sysroot -DKEYWAY_TESTS=OFF $(CMAKE_ARGS) >/dev/null
+	@cmake --build build/arm64/build --target product --parallel $(JOBS)
+	@packaging/arm64/image.sh build/arm64/sysroot build/arm64/build build/package
+	@tests/arm64/smoke.sh build/package/keyway-image-arm64.tar build/arm64/smoke
 
 run: build-node ## start one node on 127.0.0.1:2379, with its data in ./keyway-data
 	@mkdir -p keyway-data

@@ -8,12 +8,10 @@ build=$(realpath "$1")
 mkdir -p "$2"
 out=$(realpath "$2")
 
-# Between releases each commit is a version of its own, below the release to come.
-version=$("$build/bin/keywayd" --version | sed -n 's/^keyway //p')
-commit_time=$(git -C "$here" log -1 --format=%ct 2>/dev/null || date +%s)
-if ! git -C "$here" describe --exact-match --match "v$version" >/dev/null 2>&1; then
-  version+="~$(date --utc --date="@$commit_time" +%Y%m%d%H%M%S)"
-fi
+# shellcheck source=/dev/null
+source "$here/version.sh"
+version=$(package_version "$("$build/bin/keywayd" --version)")
+commit_time=$(commit_time)
 export SOURCE_DATE_EPOCH=$commit_time
 
 source=$out/source
