@@ -2,7 +2,12 @@
 #
 # Runs Keyway as the etcd of a new control plane. This is kubeadm's static pod with Keyway's image.
 # Replace 10.0.0.1 and control-plane with your node's address and name, copy the file to /etc/kubernetes/manifests/, and run
-# `kubeadm init --skip-phases=etcd --ignore-preflight-errors=FileAvailable--etc-kubernetes-manifests-etcd.yaml`.
+#
+#   kubeadm init --config kubeadm.yaml --skip-phases=etcd \
+#     --ignore-preflight-errors=FileAvailable--etc-kubernetes-manifests-etcd.yaml
+#
+# Do not omit --config. `kubeadm upgrade` and `kubeadm reset` take the image and the data directory from kubeadm's
+# configuration, so both must be the same here and in kubeadm.yaml.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -21,11 +26,12 @@ spec:
       type: RuntimeDefault
   containers:
     - name: etcd
-      image: keyway:latest
+      image: registry.example.com/keyway/etcd:0.3.0
       imagePullPolicy: IfNotPresent
       command:
         - etcd
         - --advertise-client-urls=https://10.0.0.1:2379
+        - --auto-compaction-retention=1
         - --cert-file=/etc/kubernetes/pki/etcd/server.crt
         - --client-cert-auth=true
         - --data-dir=/var/lib/keyway
@@ -40,6 +46,7 @@ spec:
         - --peer-client-cert-auth=true
         - --peer-key-file=/etc/kubernetes/pki/etcd/peer.key
         - --peer-trusted-ca-file=/etc/kubernetes/pki/etcd/ca.crt
+        - --quota-backend-bytes=8589934592
         - --trusted-ca-file=/etc/kubernetes/pki/etcd/ca.crt
         - --watch-progress-notify-interval=5s
       startupProbe:
@@ -60,10 +67,10 @@ spec:
       resources:
         requests: {cpu: 100m, memory: 100Mi}
       volumeMounts:
-        - {mountPath: /var/lib/keyway, name: data}
+        - {mountPath: /var/lib/keyway, name: etcd-data}
         - {mountPath: /etc/kubernetes/pki/etcd, name: certificates, readOnly: true}
   volumes:
-    - name: data
+    - name: etcd-data # `kubeadm reset` looks for this name if the API server is down.
       hostPath: {path: /var/lib/keyway, type: DirectoryOrCreate}
     - name: certificates
       hostPath: {path: /etc/kubernetes/pki/etcd, type: DirectoryOrCreate}

@@ -1,6 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# kubeadm makes a control plane of three nodes whose etcd is Keyway, and loses one of the etcds: kubeadm.sh PROGRAMS IMAGE
+# kubeadm makes a control plane of three nodes whose etcd is Keyway, loses one of the etcds, upgrades a node and resets
+# another: kubeadm.sh PROGRAMS IMAGE. With KEYWAY_STATIC_POD=1, the first node starts from packaging/kubernetes/etcd.yaml.
 # PROGRAMS: the folder with those of Kubernetes. IMAGE: Keyway's, of `make package`.
 # Needs root and the Debian packages containerd and iproute2. The nodes are namespaces of this machine, which stays as it is.
 set -euo pipefail
@@ -66,11 +67,14 @@ END
   containerd &>/var/lib/containerd.log &
   until [ -e /var/lib/kubelet/kubeadm-flags.env ] && [ -e /var/lib/kubelet/config.yaml ]; do sleep 0.2; done
   . /var/lib/kubelet/kubeadm-flags.env
-  while true; do
+  until [ -e /run/kubelet.stopped ]; do
     kubelet --bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf --kubeconfig=/etc/kubernetes/kubelet.conf \
       --config=/var/lib/kubelet/config.yaml --cgroup-driver=cgroupfs --cgroup-root="/keyway-kubeadm/$name" \
-      --fail-swap-on=false $KUBELET_KUBEADM_ARGS &>>/var/lib/kubelet.log || sleep 1
+      --fail-swap-on=false $KUBELET_KUBEADM_ARGS &>>/var/lib/kubelet.log &
+    echo $! >/run/kubelet.pid
+    wait $! || sleep 1
   done
+  wait
 }
 export -f machine
 
@@ -124,7 +128,14 @@ wait_for_etcd() {
   on cp1 kubectl --namespace kube-system wait "pod/etcd-$1" --for=condition=Ready --timeout=120s
 }
 
-on cp1 kubeadm init --config /dev/stdin --skip-phases=addon --upload-certs <"$WORK/kubeadm.yaml" | tee "$WORK/init.log"
+init_flags=(--skip-phases=addon)
+if [ -n "${KEYWAY_STATIC_POD-}" ]; then
+  on cp1 mkdir -p /etc/kubernetes/manifests
+  sed '/--/s/=control-plane/=cp1/' "$(dirname "$0")/../../packaging/kubernetes/etcd.yaml" |
+    on cp1 tee /etc/kubernetes/manifests/etcd.yaml >/dev/null
+  init_flags=(--skip-phases=addon,etcd --ignore-preflight-errors=FileAvailable--etc-kubernetes-manifests-etcd.yaml)
+fi
+on cp1 kubeadm init --config /dev/stdin "${init_flags[@]}" --upload-certs <"$WORK/kubeadm.yaml" | tee "$WORK/init.log"
 wait_for_etcd cp1
 join=$(grep --after-context=2 'kubeadm join' "$WORK/init.log" | head --lines=3 | tr --delete '\\\n')
 for node in cp2 cp3; do
@@ -139,3 +150,25 @@ on cp1 kubectl --namespace kube-system wait pod/etcd-cp1 --for='jsonpath={.statu
 wait_for_etcd cp1
 on cp1 kubectl get configmap kept
 on cp1 kubectl get pods --all-namespaces
+
+# An upgrade replaces the pod by one with the image and the data directory of the ConfigMap.
+old_image=$(grep /etcd: <<<"$IMAGES")
+on cp1 ctr --namespace k8s.io images tag "$old_image" "${old_image%:*}:1.0.0"
+on cp1 kubectl --namespace kube-system get configmap kubeadm-config --output=yaml | sed 's/imageTag: .*/imageTag: 1.0.0/' |
+  on cp1 kubectl replace --filename=-
+on cp1 kubeadm upgrade node phase control-plane --certificate-renewal=false
+on cp1 grep "image: ${old_image%:*}:1.0.0" /etc/kubernetes/manifests/etcd.yaml
+on cp1 grep -e --data-dir=/var/lib/keyway /etc/kubernetes/manifests/etcd.yaml
+on cp1 kubectl get configmap kept
+
+# A reset removes the member and its data. It stops the kubelet with systemctl, and these nodes have no systemd.
+on cp3 install /dev/stdin /usr/bin/systemctl <<'END'
+#!/bin/sh
+if [ "$*" = "stop kubelet" ]; then touch /run/kubelet.stopped && kill -KILL "$(cat /run/kubelet.pid)"; fi
+END
+on cp3 kubeadm reset --force
+diff /dev/null <(on cp3 find /var/lib/keyway -mindepth 1)
+members=$(on cp2 kubectl --namespace kube-system exec etcd-cp2 -- etcdctl member list --endpoints=https://127.0.0.1:2379 \
+  --cacert=/etc/kubernetes/pki/etcd/ca.crt --cert=/etc/kubernetes/pki/etcd/peer.crt --key=/etc/kubernetes/pki/etcd/peer.key)
+diff <(echo cp1 cp2) <(cut --delimiter=, --fields=3 <<<"$members" | sort | xargs)
+on cp2 kubectl get configmap kept

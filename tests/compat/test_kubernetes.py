@@ -125,7 +125,9 @@ def test_the_pod_that_kubeadm_makes_is_understood(need, tmp_path):
 
 
 @pytest.mark.skipif("KEYWAY_KUBEADM" not in os.environ, reason="KEYWAY_KUBEADM=1 runs it, as root, after `make package`")
-def test_kubeadm_makes_a_control_plane_of_three_nodes(need):
+@pytest.mark.parametrize("static_pod", ["", "1"], ids=["generated", "hand-written"])
+def test_kubeadm_makes_a_control_plane_of_three_nodes(need, monkeypatch, static_pod):
+    monkeypatch.setenv("KEYWAY_STATIC_POD", static_pod)
     image = paths.BUILD / "package" / "keyway-image.tar"
     subprocess.run([paths.ROOT / "tests" / "compat" / "kubeadm.sh", need(peers.kubernetes), image], check=True)
 
