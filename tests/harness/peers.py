@@ -246,3 +246,48 @@ def minio():
         create = [micromamba, "create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]
         _run("MinIO", [*create, "--prefix", target, MINIO_PACKAGE], timeout=600)
     return target / "bin" / "minio"
+
+
+@paths.lock("conda")
+def _conda_program(folder, package, program):
+    """Installs a pinned package of conda-forge once, and returns the path of its program."""
+    target = paths.PEERS / folder
+    if not _up_to_date(folder, package):
+        micromamba = shutil.which("micromamba")
+        if micromamba is None:
+            raise Unavailable(f"{program}: micromamba is not installed")
+        shutil.rmtree(target, ignore_errors=True)
+        create = [micromamba, "create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]
+        _run(program, [*create, "--prefix", target, package], timeout=600)
+        (paths.PEERS / f"{folder}.digest").write_text(package)
+    return target / "bin" / program
+
+
+@functools.cache
+def helm():
+    return _conda_program("helm", "kubernetes-helm=4.2.0", "helm")
+
+
+@functools.cache
+def compose():
+    return _conda_program("compose", "docker-compose=5.5.1", "docker-compose")
+
+
+@functools.cache
+@paths.lock("promtool")
+def promtool():
+    """Prometheus' rule checker. Debian's package is only unpacked, because installing it would start a server."""
+    target = paths.PEERS / "promtool"
+    if not target.exists():
+        if shutil.which("apt-get") is None:
+            raise Unavailable("promtool: it comes from a Debian package, and apt-get is not installed")
+        work = paths.PEERS / "promtool-package"
+        shutil.rmtree(work, ignore_errors=True)
+        work.mkdir(parents=True)
+        # Debian 13 has a package of its own for it.
+        is_split = _run("promtool", ["apt-cache", "search", "--names-only", "^promtool$"])
+        _run("promtool", ["apt-get", "download", "promtool" if is_split else "prometheus"], cwd=work, timeout=600)
+        _run("promtool", ["dpkg-deb", "--extract", next(work.glob("*.deb")), work])
+        (work / "usr/bin/promtool").rename(target)
+        shutil.rmtree(work)
+    return target

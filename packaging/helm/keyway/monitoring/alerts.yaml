@@ -1,0 +1,103 @@
+# SPDX-License-Identifier: Apache-2.0
+# Prometheus alert rules for Keyway. They treat each job whose name contains "keyway" as one cluster. The Helm chart
+# replaces that selector by the job of its release, so write it the same way in every rule.
+groups:
+  - name: keyway
+    rules:
+      - alert: KeywayMemberDown
+        expr: up{job=~".*keyway.*"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot scrape the member {{ $labels.instance }}."
+      - alert: KeywayMetricsAbsent
+        expr: absent(up{job=~".*keyway.*"})
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus has no Keyway member as a target."
+      - alert: KeywayPeerUnreachable
+        expr: |-
+          etcd_network_known_peers{job=~".*keyway.*"} == 1
+          unless on (job, instance, Remote) etcd_network_active_peers{job=~".*keyway.*"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no connection to the member {{ $labels.Remote }}."
+      - alert: KeywayNoQuorum
+        expr: |-
+          max by (job) (up{job=~".*keyway.*"})
+          unless on (job) etcd_server_is_leader{job=~".*keyway.*"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No member of {{ $labels.job }} is the leader."
+      - alert: KeywayNoLeader
+        expr: etcd_server_has_leader{job=~".*keyway.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} knows no leader, and cannot serve writes."
+      - alert: KeywayFrequentElections
+        expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*keyway.*"}[15m])) > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader of {{ $labels.job }} changed more than five times in 15 minutes."
+      - alert: KeywayFailingWrites
+        expr: rate(etcd_server_proposals_failed_total{job=~".*keyway.*"}[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Writes through {{ $labels.instance }} fail or time out."
+      - alert: KeywayAlarm
+        expr: max by (job, alarm_type) (etcd_debugging_server_alarms{job=~".*keyway.*"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has a {{ $labels.alarm_type }} alarm."
+      - alert: KeywaySlowDisk
+        expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*keyway.*"}[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 1% of the log's fsync calls on {{ $labels.instance }} take over 100 ms."
+      - alert: KeywayStoreNearQuota
+        expr: |-
+          etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*keyway.*"}
+          / (etcd_server_quota_backend_bytes{job=~".*keyway.*"} > 0) > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The store of {{ $labels.instance }} uses more than 80% of its quota."
+      - alert: KeywayDiskNearlyFull
+        expr: keyway_disk_free_bytes{job=~".*keyway.*"} / keyway_disk_size_bytes{job=~".*keyway.*"} < 0.1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Less than 10% of the {{ $labels.section }} disk of {{ $labels.instance }} is free."
+      - alert: KeywayBackupTooOld
+        expr: time() - max by (job) (keyway_backup_last_success_timestamp_seconds{job=~".*keyway.*"}) > 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has no backup from the last 24 hours."
+      - alert: KeywayCertificateExpiring
+        expr: |-
+          keyway_tls_certificate_expiry_timestamp_seconds{job=~".*keyway.*"} > 0
+          and keyway_tls_certificate_expiry_timestamp_seconds{job=~".*keyway.*"} - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires within 14 days."
+      - alert: KeywayCertificateFilesRejected
+        expr: keyway_tls_files_rejected{job=~".*keyway.*"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its changed TLS files, and keeps the previous ones."
+      - alert: KeywayAuditLogFailing
+        expr: keyway_audit_failing{job=~".*keyway.*"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit log."

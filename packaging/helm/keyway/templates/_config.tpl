@@ -1,0 +1,149 @@
+{{/* SPDX-License-Identifier: Apache-2.0 */}}
+
+{{/* A TOML value. JSON's strings, numbers and booleans are valid TOML. Helm's toToml would turn integers into floats. */}}
+{{- define "keyway.tomlValue" -}}
+{{- if kindIs "map" . -}}
+{{- $pairs := list -}}
+{{- range $key, $value := . -}}
+{{- $pairs = append $pairs (print (toJson $key) " = " (include "keyway.tomlValue" $value)) -}}
+{{- end -}}
+{{- print "{" (join ", " $pairs) "}" -}}
+{{- else if kindIs "slice" . -}}
+[{{ range $i, $value := . }}{{ if $i }}, {{ end }}{{ include "keyway.tomlValue" $value }}{{ end }}]
+{{- else -}}
+{{- toJson . -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "keyway.tomlKey" -}}
+{{ regexMatch "^[A-Za-z0-9_-]+$" . | ternary . (toJson .) }}
+{{- end -}}
+
+{{- define "keyway.tomlPairs" -}}
+{{- range $key, $value := . }}
+{{- if not (kindIs "invalid" $value) }}
+{{ include "keyway.tomlKey" $key }} = {{ include "keyway.tomlValue" $value }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{- define "keyway.tomlSections" -}}
+{{- range $name, $section := . }}
+{{- if kindIs "slice" $section }}
+{{- range $section }}
+
+[[{{ include "keyway.tomlKey" $name }}]]{{ include "keyway.tomlPairs" . }}
+{{- end }}
+{{- else }}
+
+[{{ include "keyway.tomlKey" $name }}]{{ include "keyway.tomlPairs" $section }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{/* Adds the chart's own sections to the map `config`. Takes the root context and the map. */}}
+{{- define "keyway.addChartSections" -}}
+{{- $ := index . 0 -}}
+{{- $config := index . 1 -}}
+{{- $values := $.Values -}}
+{{- $scheme := include "keyway.scheme" $ -}}
+{{- $cluster := dict "state" "auto" "safe_stop_timeout" (printf "%ds" (int $values.safeStopTimeoutSeconds)) -}}
+{{- $auth := list (dict "plugin" "auth-password") -}}
+{{- if eq $scheme "https" -}}
+  {{- $_ := set $cluster "token" (include "keyway.job" $) -}}
+  {{- $mtls := dict "plugin" "auth-mtls" "client_certificate" $values.tls.clientCertificate -}}
+  {{- range $option, $file := dict "cert_file" "tls.crt" "key_file" "tls.key" "ca_file" "ca.crt" -}}
+    {{- $_ := set $mtls $option (print "/etc/keyway/tls/server/" $file) -}}
+    {{- $_ = set $mtls (print "peer_" $option) (print "/etc/keyway/tls/peer/" $file) -}}
+  {{- end -}}
+  {{- $auth = append $auth $mtls -}}
+{{- else if eq $values.tls.clientCertificate "required" -}}
+  {{- fail "tls.clientCertificate is required, but tls.source is none. Choose a source of certificates" -}}
+{{- end -}}
+{{- if $values.auth.enabled -}}
+  {{- $_ := set $cluster "initial_root_password_file" "/etc/keyway/root/root-password" -}}
+{{- else if or $values.auth.rootPassword $values.auth.existingSecret -}}
+  {{- fail "a root password is set, but auth.enabled is false. Enable authentication, or remove the password" -}}
+{{- end -}}
+{{- $files := list -}}
+{{- range $values.restore.from -}}
+  {{- if hasPrefix "s3://" . -}}
+    {{- $files = append $files . -}}
+  {{- else if $values.restore.existingClaim -}}
+    {{- $files = append $files (print "/var/restore/" (trimPrefix "/" .)) -}}
+  {{- else -}}
+    {{- fail (printf "restore.from has the path %q, so restore.existingClaim must name the claim that holds it" .) -}}
+  {{- end -}}
+{{- end -}}
+{{- if $files -}}
+  {{- $_ := set $cluster "restore_from" $files -}}
+  {{- $_ = set $cluster "restore_flags" $values.restore.flags -}}
+{{- else if or $values.restore.existingClaim $values.restore.flags -}}
+  {{- fail "restore.from is empty, so the cluster would start without data. Name the backup files there" -}}
+{{- end -}}
+{{- with $values.backup -}}
+  {{- if and .to .existingClaim -}}
+    {{- fail "backup.to and backup.existingClaim are both set. Choose one destination" -}}
+  {{- else if or .to .existingClaim -}}
+    {{- $to := .to | default (print "/var/backups/" (include "keyway.name" $)) -}}
+    {{- $_ := set $config "backup" (dict "to" $to "every" .every "full_every" .fullEvery "keep" .keep) -}}
+  {{- end -}}
+{{- end -}}
+{{- $api := dict "plugin" "api-etcd" "listen" (list (print $scheme "://0.0.0.0:2379")) -}}
+{{- $_ := set $api "probe_listen" (list "http://0.0.0.0:2381") -}}
+{{- $_ = set $config "node" (dict "data_dir" "/var/lib/keyway/data") -}}
+{{- $_ = set $config "cluster" $cluster -}}
+{{- $_ = set $config "check" (dict "level" "cheap") -}}
+{{- $_ = set $config "transport" (dict "listen_urls" (list (print $scheme "://0.0.0.0:2380"))) -}}
+{{- $_ = set $config "auth" $auth -}}
+{{- $_ = set $config "api" (list $api) -}}
+{{- $_ = set $config "metrics" (list (dict "plugin" "metrics-prometheus")) -}}
+{{- end -}}
+
+{{/* Merges the value `config` into the chart's sections. Takes the root context and the map. */}}
+{{- define "keyway.addUserSections" -}}
+{{- $ := index . 0 -}}
+{{- $config := index . 1 -}}
+{{- $reserved := list "node.name" "node.data_dir" "node.advertise_client_urls" "cluster.members" "cluster.state" -}}
+{{- $reserved = concat $reserved (list "cluster.safe_stop_timeout" "transport.listen_urls") -}}
+{{- range $name, $section := $.Values.config -}}
+  {{- $own := get $config $name -}}
+  {{- if not $own -}}
+    {{- $_ := set $config $name $section -}}
+  {{- else if ne (kindOf $own) (kindOf $section) -}}
+    {{- fail (printf "config.%s must be a %s" $name (kindIs "map" $own | ternary "map" "list of plugins")) -}}
+  {{- else if kindIs "map" $own -}}
+    {{- range $key, $value := $section -}}
+      {{- if has (print $name "." $key) $reserved -}}
+        {{- fail (printf "config.%s.%s is set by the chart. Remove it from the values" $name $key) -}}
+      {{- end -}}
+      {{- $_ := set $own $key $value -}}
+    {{- end -}}
+  {{- else -}}
+    {{- $unchanged := dict -}}
+    {{- range $own }}{{ $_ := set $unchanged .plugin . }}{{ end -}}
+    {{- range $entry := $section -}}
+      {{- with $target := get $unchanged $entry.plugin -}}
+        {{- range $key, $value := $entry }}{{ $_ := set $target $key $value }}{{ end -}}
+        {{- $_ := unset $unchanged $entry.plugin -}}
+      {{- else -}}
+        {{- $own = append $own $entry -}}
+      {{- end -}}
+    {{- end -}}
+    {{- $_ := set $config $name $own -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* keyway.toml without the member list. A change of this text restarts the members, and a change of the list does not. */}}
+{{- define "keyway.settings" -}}
+{{- $config := dict -}}
+{{- $_ := include "keyway.addChartSections" (list . $config) -}}
+{{- $_ = include "keyway.addUserSections" (list . $config) -}}
+{{- $text := include "keyway.tomlSections" $config | trim -}}
+{{- /* JSON leaves these characters as they are, but TOML or YAML does not allow them. */ -}}
+{{- range concat (untilStep 127 160 1) (list 65279 65534 65535) -}}
+{{- $text = replace (printf "%c" .) (printf "\\u%04x" .) $text -}}
+{{- end -}}
+{{- $text -}}
+{{- end -}}

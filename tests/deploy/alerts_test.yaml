@@ -1,0 +1,93 @@
+# SPDX-License-Identifier: Apache-2.0
+# Unit tests of the alert rules, for `promtool test rules`.
+rule_files: [../../packaging/helm/keyway/monitoring/alerts.yaml]
+tests:
+  - name: a healthy cluster raises no alert, and neither does an etcd in another job
+    interval: 1m
+    input_series:
+      - {series: 'up{job="keyway", instance="a"}', values: 1x120}
+      - {series: 'up{job="keyway", instance="b"}', values: 1x100 0 0 0 1x20}
+      - {series: 'up{job="etcd", instance="e"}', values: 0x120}
+      - {series: 'etcd_server_has_leader{job="etcd", instance="e"}', values: 0x120}
+      - {series: 'etcd_server_is_leader{job="keyway", instance="a"}', values: 1x120}
+      - {series: 'etcd_server_is_leader{job="keyway", instance="b"}', values: 0x120}
+      - {series: 'etcd_server_has_leader{job="keyway", instance="a"}', values: 1x120}
+      - {series: 'etcd_network_known_peers{job="keyway", instance="a", Remote="b"}', values: 1x120}
+      - {series: 'etcd_network_active_peers{job="keyway", instance="a", Remote="b"}', values: 1x120}
+      - {series: 'etcd_network_known_peers{job="keyway", instance="a", Remote="removed"}', values: 0x120}
+      - {series: 'etcd_network_active_peers{job="keyway", instance="a", Remote="removed"}', values: 0x120}
+      - {series: 'etcd_server_leader_changes_seen_total{job="keyway", instance="a"}', values: 1x100 2 3 4x20}
+      - {series: 'etcd_server_proposals_failed_total{job="keyway", instance="a"}', values: 0x100 9x20}
+      - {series: 'etcd_debugging_server_alarms{job="keyway", instance="a", alarm_type="NOSPACE"}', values: 0x120}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="keyway", instance="a", le="0.008"}', values: 0+60x120}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="keyway", instance="a", le="+Inf"}', values: 0+60x120}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="keyway", instance="a"}', values: 79x120}
+      - {series: 'etcd_server_quota_backend_bytes{job="keyway", instance="a"}', values: 100x120}
+      # This member has no quota.
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="keyway", instance="b"}', values: 79x120}
+      - {series: 'etcd_server_quota_backend_bytes{job="keyway", instance="b"}', values: 0x120}
+      - {series: 'keyway_disk_free_bytes{job="keyway", instance="a", section="log"}', values: 11x120}
+      - {series: 'keyway_disk_size_bytes{job="keyway", instance="a", section="log"}', values: 100x120}
+      # Only the leader knows the newest backup. The tests' clock starts at 0.
+      - {series: 'keyway_backup_last_success_timestamp_seconds{job="keyway", instance="a"}', values: 1x120}
+      - {series: 'keyway_backup_last_success_timestamp_seconds{job="keyway", instance="b"}', values: -90000x120}
+      - {series: 'keyway_tls_certificate_expiry_timestamp_seconds{job="keyway", instance="a"}', values: 2000000x120}
+      - {series: 'keyway_tls_files_rejected{job="keyway", instance="a"}', values: 0x120}
+      - {series: 'keyway_audit_failing{job="keyway", instance="a"}', values: 0x120}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[2h])', eval_time: 2h, exp_samples: []}
+
+  - name: each fault raises its alert
+    interval: 1m
+    input_series:
+      - {series: 'up{job="keyway", instance="a"}', values: 0x90}
+      - {series: 'etcd_server_is_leader{job="keyway", instance="b"}', values: 0x90}
+      - {series: 'etcd_server_has_leader{job="keyway", instance="b"}', values: 0x90}
+      - {series: 'etcd_network_known_peers{job="keyway", instance="b", Remote="a"}', values: 1x90}
+      - {series: 'etcd_network_active_peers{job="keyway", instance="b", Remote="a"}', values: 0x90}
+      - {series: 'etcd_server_leader_changes_seen_total{job="keyway", instance="b"}', values: 0+1x90}
+      - {series: 'etcd_server_proposals_failed_total{job="keyway", instance="b"}', values: 0+1x90}
+      - {series: 'etcd_debugging_server_alarms{job="keyway", instance="b", alarm_type="CORRUPT"}', values: 1x90}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="keyway", instance="b", le="0.128"}', values: 0+50x90}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="keyway", instance="b", le="+Inf"}', values: 0+60x90}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="keyway", instance="b"}', values: 81x90}
+      - {series: 'etcd_server_quota_backend_bytes{job="keyway", instance="b"}', values: 100x90}
+      - {series: 'keyway_disk_free_bytes{job="keyway", instance="b", section="log"}', values: 9x90}
+      - {series: 'keyway_disk_size_bytes{job="keyway", instance="b", section="log"}', values: 100x90}
+      - {series: 'keyway_backup_last_success_timestamp_seconds{job="keyway", instance="b"}', values: -90000x90}
+      - {series: 'keyway_tls_certificate_expiry_timestamp_seconds{job="keyway", instance="b"}', values: 1000000x90}
+      - {series: 'keyway_tls_files_rejected{job="keyway", instance="b"}', values: 1x90}
+      - {series: 'keyway_audit_failing{job="keyway", instance="b"}', values: 1x90}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 90m
+        exp_samples:
+          - {labels: '{alertname="KeywayMemberDown"}', value: 1}
+          - {labels: '{alertname="KeywayPeerUnreachable"}', value: 1}
+          - {labels: '{alertname="KeywayNoQuorum"}', value: 1}
+          - {labels: '{alertname="KeywayNoLeader"}', value: 1}
+          - {labels: '{alertname="KeywayFrequentElections"}', value: 1}
+          - {labels: '{alertname="KeywayFailingWrites"}', value: 1}
+          - {labels: '{alertname="KeywayAlarm"}', value: 1}
+          - {labels: '{alertname="KeywaySlowDisk"}', value: 1}
+          - {labels: '{alertname="KeywayStoreNearQuota"}', value: 1}
+          - {labels: '{alertname="KeywayDiskNearlyFull"}', value: 1}
+          - {labels: '{alertname="KeywayBackupTooOld"}', value: 1}
+          - {labels: '{alertname="KeywayCertificateExpiring"}', value: 1}
+          - {labels: '{alertname="KeywayCertificateFilesRejected"}', value: 1}
+          - {labels: '{alertname="KeywayAuditLogFailing"}', value: 1}
+    alert_rule_test:
+      - alertname: KeywayAlarm
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {job: keyway, alarm_type: CORRUPT, severity: critical}
+            exp_annotations: {summary: keyway has a CORRUPT alarm.}
+
+  - name: missing targets raise an alert
+    interval: 1m
+    alert_rule_test:
+      - alertname: KeywayMetricsAbsent
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations: {summary: Prometheus has no Keyway member as a target.}

@@ -1,0 +1,145 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What the Helm chart renders. test_pods.py runs it."""
+
+import base64
+import re
+import subprocess
+import tomllib
+
+import pytest
+import yaml
+
+from harness import paths, peers
+
+CHART = paths.ROOT / "packaging/helm/keyway"
+NO_TLS = {"source": "none"}  # Generating keys takes most of Helm's time.
+TEXTS = [
+    'quote " and \' and """',
+    "line\nbreak\r\n[cluster]\nstate = 'new'",
+    "back\\slash \\u0041 \\",
+    "{{ .Release.Name }} $(HOME) <no value> # %s",
+    "tab\t nul\0 del\x7f next-line\x85 \x9f \u2028 \ufeff \uffff ü 🔑",
+    " leading and trailing ",
+    "",
+]
+
+
+def read_config(objects):
+    return tomllib.loads(objects["ConfigMap", "keyway"]["data"]["keyway.toml"])
+
+
+def pod_template(objects):
+    return objects["StatefulSet", "keyway"]["spec"]["template"]
+
+
+def test_the_chart_passes_lint_and_has_the_version_of_the_project(need, tmp_path):
+    subprocess.run([need(peers.helm), "lint", "--strict", CHART], check=True, env={"HOME": str(tmp_path)})
+    version = re.search(r"project\(keyway VERSION (\S+)", (paths.ROOT / "CMakeLists.txt").read_text())[1]
+    chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+    assert (chart["version"], chart["appVersion"]) == (version, version)
+
+
+def test_values_reach_the_configuration_unchanged(render):
+    options = {text: text for text in TEXTS} | {"list": TEXTS, "table": {"a.b": [{"c": 1}]}}
+    options |= {"large": 8589934592, "zero": 0, "off": False, "fraction": 0.5, "plugin": "mine"}
+    password = 'a"b\n\\$(c)'
+
+    objects = render(
+        tls=NO_TLS,
+        config={"observer": [options]},
+        backup={"to": "s3://b/" + TEXTS[0]},
+        restore={"from": ["s3://b/" + text for text in TEXTS], "flags": TEXTS[:-1]},
+        auth={"rootPassword": password},
+    )
+
+    config = read_config(objects)
+    assert config["observer"] == [options]
+    assert type(config["observer"][0]["large"]) is int
+    assert config["backup"]["to"] == "s3://b/" + TEXTS[0]
+    assert config["cluster"]["restore_from"] == ["s3://b/" + text for text in TEXTS]
+    assert config["cluster"]["restore_flags"] == TEXTS[:-1]
+    assert base64.b64decode(objects["Secret", "keyway-root"]["data"]["root-password"]).decode() == password
+
+
+def test_config_changes_the_charts_plugins_and_adds_others(render):
+    second_api = {"plugin": "api-etcd", "listen": ["unix:///tmp/socket"]}
+    changes = {
+        "api": [{"plugin": "api-etcd", "json_gateway": False}, second_api],
+        "auth": [{"plugin": "auth-oidc", "issuer": "https://login.example"}],
+        "storage": {"plugin": "storage-rocksdb"},
+        "check": {"level": "off"},
+    }
+
+    objects = render(tls=NO_TLS, config=changes, secretMounts=["keys"])
+
+    config = read_config(objects)
+    assert config["api"][0]["json_gateway"] is False
+    assert config["api"][0]["listen"] == ["http://0.0.0.0:2379"]
+    assert config["api"][1] == second_api
+    assert [section["plugin"] for section in config["auth"]] == ["auth-password", "auth-oidc"]
+    assert (config["storage"], config["check"]) == (changes["storage"], changes["check"])
+    mounts = pod_template(objects)["spec"]["containers"][0]["volumeMounts"]
+    assert "/etc/keyway/secrets/keys" in [mount["mountPath"] for mount in mounts]
+
+
+def test_only_a_changed_setting_restarts_the_members(render):
+    three = pod_template(render(tls=NO_TLS))
+    assert pod_template(render(tls=NO_TLS, replicas=5)) == three
+    assert pod_template(render(tls=NO_TLS, config={"cache": {"bytes": "1GiB"}})) != three
+
+
+def test_cert_manager_issues_every_mounted_secret_from_separate_authorities(render):
+    objects = render(tls={"source": "certManager", "extraDnsNames": ["db.example.com"]})
+
+    issued = {
+        one["spec"]["secretName"]: one["spec"] for (kind, _), one in objects.items() if kind == "Certificate"
+    }
+    volumes = [one for one in pod_template(objects)["spec"]["volumes"] if one["name"].startswith("tls-")]
+    peer, root, server = (issued[volume["secret"]["secretName"]] for volume in volumes)
+    assert root["commonName"] == "root" and "db.example.com" in server["dnsNames"]
+    assert root["issuerRef"] == server["issuerRef"] != peer["issuerRef"]
+    assert {"server auth", "client auth"} <= set(peer["usages"])
+    for certificate in issued.values():
+        assert ("Issuer", certificate["issuerRef"]["name"]) in objects
+
+
+def test_existing_secrets_make_the_output_repeatable(render):
+    values = {
+        "tls": {"source": "secrets", "secrets": {"server": "123", "peer": "true"}},
+        "auth": {"existingSecret": "mine"},
+    }
+    objects = render(**values)
+
+    assert objects == render(**values)
+    assert "Secret" not in {kind for kind, _ in objects}
+    volumes = pod_template(objects)["spec"]["volumes"]
+    assert {one["secret"]["secretName"] for one in volumes if "secret" in one} == {"123", "true", "mine"}
+
+
+def test_long_release_names_give_valid_and_distinct_names(render):
+    names = [{name for _, name in render("r." + "x" * 50 + end, tls=NO_TLS)} for end in "ab"]
+    assert not names[0] & names[1]
+    assert all(re.fullmatch("[a-z][-a-z0-9]{,62}", name) for name in names[0])
+
+
+@pytest.mark.parametrize(
+    ("values", "reason"),
+    [
+        ({"replicas": 2}, "replicas"),
+        ({"replicas": 0}, "replicas"),
+        ({"replicaCount": 5}, "replicaCount"),
+        ({"tls": {"source": "secrets"}}, "tls.secrets.server must name a Secret"),
+        ({"tls": NO_TLS | {"clientCertificate": "required"}}, "tls.source is none"),
+        ({"auth": {"enabled": False, "rootPassword": "x"}}, "auth.enabled is false"),
+        ({"auth": {"existingSecret": "a", "rootPassword": "x"}}, "Choose one"),
+        ({"backup": {"to": "/tmp"}}, "backup/to"),
+        ({"backup": {"to": "s3://b", "existingClaim": "c"}}, "Choose one destination"),
+        ({"restore": {"from": ["full.db"]}}, "restore.existingClaim must name"),
+        ({"restore": {"existingClaim": "c"}}, "restore.from is empty"),
+        ({"config": {"cluster": {"state": "new"}}}, "config.cluster.state is set by the chart"),
+        ({"config": {"auth": {"plugin": "auth-oidc"}}}, "config.auth must be a list"),
+    ],
+)
+def test_wrong_values_are_refused(render, values, reason):
+    with pytest.raises(ValueError, match=reason):
+        render(**{"tls": NO_TLS} | values)

@@ -1,0 +1,351 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The image, the Helm chart and the Compose file in real containers. The tests share one Kubernetes node."""
+
+import base64
+import json
+import re
+import shutil
+import subprocess
+import tomllib
+import urllib.request
+
+import pytest
+import yaml
+
+from harness import kube, monitoring, paths, peers
+from harness.kube_writer import Writer
+
+pytestmark = pytest.mark.slow
+
+CHART = paths.ROOT / "packaging/helm/keyway"
+IMAGE = "keyway:latest"
+QUICK_VALUES = {
+    "image": {"repository": "keyway", "tag": "latest", "pullPolicy": "Never"},
+    "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}},
+    "probes": {"startup": {"periodSeconds": 1}, "readiness": {"periodSeconds": 1}},
+    "config": {"log": {"segment_bytes": "1MiB"}},
+}
+ANY_USER = {"runAsUser": 4711, "runAsGroup": 4712, "readOnlyRootFilesystem": True}
+
+
+@pytest.fixture(scope="module")
+def kubernetes(tmp_path_factory):
+    if reason := kube.find_missing_prerequisite():
+        pytest.skip(reason)
+    if paths.SANITIZED:
+        pytest.skip("images are made of release builds")
+    folder = tmp_path_factory.mktemp("kubernetes")
+    shutil.copytree(paths.ROOT / "packaging/standard", folder / "standard")
+    shutil.copy(paths.ROOT / "packaging/keyway.toml", folder)
+    subprocess.run([paths.KEYWAYCTL, "dist", "build", "standard/image.toml"], cwd=folder, check=True)
+    try:
+        node = kube.Kubernetes(folder / "dist/keyway-0-image.tar", folder)
+    except peers.Unavailable as reason:
+        pytest.skip(f"peer not available: {reason}")
+    with node:
+        yield node
+
+
+class Release:
+    """A release of the chart in a namespace that enforces restricted Pod Security."""
+
+    def __init__(self, kubernetes, namespace, name, **values):
+        self.kubernetes, self.namespace, self.name = kubernetes, namespace, name
+        self.values = QUICK_VALUES | values
+        self.host = f"{name}.{namespace}.svc.cluster.local"
+
+    def helm(self, verb, *arguments):
+        return self.kubernetes.helm(
+            verb, self.name, *arguments, f"--namespace={self.namespace}", "--timeout=230s"
+        )
+
+    def apply(self, *flags, **changes):
+        self.values |= changes
+        file = self.kubernetes.folder / f"{self.name}.yaml"
+        file.write_text(yaml.safe_dump(self.values))
+        self.helm("upgrade", CHART, "--install", f"--values={file}", *flags)
+
+    def pods(self):
+        pods = self.kubernetes.pods(self.namespace)
+        return {name: pod for name, pod in pods.items() if re.fullmatch(rf"{self.name}-\d", name)}
+
+    def pod_ids(self):
+        return {name: pod["metadata"]["uid"] for name, pod in self.pods().items()}
+
+    def address(self, number):
+        return self.pods()[f"{self.name}-{number}"]["status"]["podIP"]
+
+    def secrets(self):
+        secrets = self.kubernetes.list(f"/api/v1/namespaces/{self.namespace}/secrets")
+        return {
+            one["metadata"]["name"]: {
+                key: base64.b64decode(data).decode() for key, data in one["data"].items()
+            }
+            for one in secrets
+            if one["type"] != "helm.sh/release.v1"
+        }
+
+    def ctl(self, *arguments):
+        return self.kubernetes.execute(self.namespace, f"{self.name}-0", "keywayctl", *arguments)
+
+    def wait_for_voters(self, count, replaced=()):
+        """Waits for `count` ready pods, none with an ID in `replaced`. Returns the members' IDs by name."""
+        names = {f"{self.name}-{number}" for number in range(count)}
+
+        def are_ready():
+            pods = self.pods()
+            for name, pod in pods.items():
+                restarts = sum(one["restartCount"] for one in pod["status"].get("containerStatuses", []))
+                assert restarts == 0, self.kubernetes.read_log(self.namespace, name)[-5000:]
+            is_new = all(pod["metadata"]["uid"] not in replaced for pod in pods.values())
+            return pods.keys() == names and is_new and all(map(kube.is_ready, pods.values()))
+
+        self.kubernetes.wait(f"{count} pods are ready", are_ready)
+        listing = self.kubernetes.wait("the member list", lambda: self.ctl("member", "list", "-w", "json"))
+        members = json.loads(listing)["members"]
+        assert sorted(member["name"] for member in members if not member.get("isLearner")) == sorted(names)
+        assert len(members) == count
+        return {member["name"]: member["ID"] for member in members}
+
+    def fetch(self, number, path):
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with opener.open(f"http://{self.address(number)}:2381{path}", timeout=10) as response:
+            return response.read().decode()
+
+    def uninstall(self):
+        self.helm("uninstall")
+        self.kubernetes.wait("the pods are gone", lambda: not self.pods())
+
+
+def replace_a_volume(release, members):
+    kubernetes, prefix = release.kubernetes, f"/api/v1/namespaces/{release.namespace}"
+    old_id, old_address = release.pod_ids()["keyway-1"], release.address(1)
+    kubernetes.request("DELETE", f"{prefix}/persistentvolumeclaims/data-keyway-1")
+    kubernetes.request("DELETE", f"{prefix}/pods/keyway-1")
+    after = release.wait_for_voters(3, replaced=[old_id])
+    assert release.address(1) != old_address
+    assert [name for name in sorted(members) if after[name] != members[name]] == ["keyway-1"]
+
+
+def scale_up_and_down(release, writer):
+    first_pods = release.pod_ids()
+    release.apply("--wait", replicas=5)
+    release.wait_for_voters(5)
+    writer.wait_for_progress()
+    release.apply("--wait", replicas=3)
+    release.wait_for_voters(3)
+    assert release.pod_ids() == first_pods
+
+
+def update_while_a_member_is_down(release, writer):
+    """The StatefulSet deletes keyway-2 although keyway-0 is down. That member must serve until keyway-0 is back."""
+    kubernetes, old_pods = release.kubernetes, release.pod_ids()
+    with kubernetes.frozen(release.pods()["keyway-0"]):
+        kubernetes.wait("keyway-0 is not ready", lambda: not kube.is_ready(release.pods()["keyway-0"]))
+        release.apply(config=release.values["config"] | {"cache": {"bytes": "8MiB"}})
+        kubernetes.wait(
+            "keyway-2 is terminating", lambda: "deletionTimestamp" in release.pods()["keyway-2"]["metadata"]
+        )
+        kubernetes.wait(
+            "keyway-2 delays its stop", lambda: "stop_delayed" in kubernetes.read_log("main", "keyway-2")
+        )
+        writer.wait_for_progress()
+        assert release.pod_ids() == old_pods
+    release.wait_for_voters(3, replaced=old_pods.values())
+
+
+def check_metrics(release):
+    """Checks that a node serves every metric that the dashboard and the alert rules use."""
+    served = set(re.findall(r"^\w+", release.fetch(0, "/metrics"), re.MULTILINE))
+    queries = [*monitoring.read_dashboard_queries(), *(rule["expr"] for rule in monitoring.read_rules())]
+    queries.append(json.loads(monitoring.DASHBOARD.read_text())["templating"]["list"][1]["query"])
+    used = {name for query in queries for name in monitoring.find_metrics(query)}
+    # Prometheus adds `up`, and a node adds the alarm metric with its first alarm.
+    assert used - served == {"up", "etcd_debugging_server_alarms"}
+
+
+def restore_a_scheduled_backup(release, writer):
+    kubernetes = release.kubernetes
+    keys = list(writer.acknowledged)
+    revision = json.loads(release.ctl("get", "write/", "-w", "json"))["header"]["revision"]
+
+    def find_backup():
+        files = sorted((kubernetes.folder / "volumes").glob("*/keyway/*.db"))
+        command = [paths.KEYWAYCTL, "snapshot", "status", "-w", "json"]
+        return files and json.loads(kubernetes.run(*command, files[-1]))["revision"] >= revision and files[-1]
+
+    backup = kubernetes.wait("a backup has all writes", find_backup)
+    release.uninstall()
+    restored = Release(kubernetes, "main", "keyway-restored")
+    restored.apply("--wait", restore={"existingClaim": "backups", "from": [f"keyway/{backup.name}"]})
+    restored.wait_for_voters(3)
+    # The users, and so the root password, come from the backup.
+    ca = restored.secrets()["keyway-restored-server-tls"]["ca.crt"]
+    reader = Writer(kubernetes, restored.host, ca, writer.password)
+    for number in range(3):
+        assert reader.find_missing(restored.address(number), keys) == []
+    restored.uninstall()
+
+
+def test_the_chart_loses_no_write_through_its_life_cycle(kubernetes):
+    kubernetes.create_namespace("main")
+    claim = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
+    claims = "/api/v1/namespaces/main/persistentvolumeclaims"
+    kubernetes.request("POST", claims, {"metadata": {"name": "backups"}, "spec": claim})
+    release = Release(kubernetes, "main", "keyway", networkPolicy={"enabled": True})
+    plugins = {"observer": [{"plugin": "audit-file"}]}
+    release.apply(
+        backup={"existingClaim": "backups", "every": "3s"}, config=release.values["config"] | plugins
+    )
+    secrets = release.secrets()
+    ca, password = secrets["keyway-server-tls"]["ca.crt"], secrets["keyway-root"]["root-password"]
+
+    with Writer(kubernetes, release.host, ca, password) as writer:
+        members = release.wait_for_voters(3)
+        writer.wait_for_progress()
+        with pytest.raises(ValueError, match="user name is empty"):
+            release.ctl("--cert=", "--key=", "get", "write/")
+        replace_a_volume(release, members)
+        writer.wait_for_progress()
+        scale_up_and_down(release, writer)
+        update_while_a_member_is_down(release, writer)
+        writer.wait_for_progress()
+
+    for number in range(3):
+        assert writer.find_missing(release.address(number), writer.acknowledged) == []
+    assert release.secrets() == secrets
+    check_metrics(release)
+    restore_a_scheduled_backup(release, writer)
+
+
+def test_a_release_without_tls_grows_rolls_back_and_grows_on_its_old_volumes(kubernetes):
+    kubernetes.create_namespace("plain")
+    release = Release(kubernetes, "plain", "keyway", replicas=1, tls={"source": "none"})
+    release.apply("--wait", auth={"rootPassword": 'a "b" $(c):\\'})
+    release.ctl("put", "greeting", "hello")
+    release.apply("--wait", replicas=3)
+    release.wait_for_voters(3)
+
+    release.helm("rollback", "1")
+    release.wait_for_voters(1)
+    release.apply("--wait", replicas=3)
+    release.wait_for_voters(3)
+
+    assert release.ctl("get", "greeting", "--print-value-only") == "hello\n"
+    with pytest.raises(ValueError, match="would change it to https://"):
+        release.apply(tls={"source": "generated"})
+    release.uninstall()
+
+
+def start_pod(kubernetes, namespace, name, container, **spec):
+    container = {"name": "main", "image": IMAGE, "imagePullPolicy": "Never"} | container
+    spec |= {"containers": [container], "restartPolicy": "Never", "enableServiceLinks": False}
+    pod = {"metadata": {"name": name, "labels": {"name": name}}, "spec": spec}
+    kubernetes.request("POST", f"/api/v1/namespaces/{namespace}/pods", pod)
+
+
+def delete_pods(kubernetes, namespace):
+    kubernetes.request("DELETE", f"/api/v1/namespaces/{namespace}/pods")
+    kubernetes.wait("the pods are gone", lambda: not kubernetes.pods(namespace))
+
+
+def test_the_image_runs_the_commands_of_etcds_image_and_its_own(kubernetes):
+    kubernetes.create_namespace("image", "privileged")
+    own_config = kubernetes.folder / "own.toml"
+    own_config.write_text((paths.ROOT / "packaging/keyway.toml").read_text().replace("default", "own"))
+    own_config.chmod(0o644)
+    volumes = [{"name": "data", "emptyDir": {}}, {"name": "config", "hostPath": {"path": str(own_config)}}]
+    on_data, on_etcd = ({"name": "data", "mountPath": f"/var/lib/{name}"} for name in ("keyway", "etcd"))
+    on_config = {"name": "config", "mountPath": "/etc/keyway/keyway.toml"}
+    named = [{"name": "ETCD_NAME", "value": "variable"}]
+    unrelated = [
+        {"name": "ETCD_PORT", "value": "tcp://10.0.0.1:2379"},
+        {"name": "ETCD_VERSION", "value": "3"},
+    ]
+    # `args` is the command of `docker run`, and `command` is --entrypoint. The last item is the member's name.
+    cases = {
+        "default": ({"env": unrelated}, [on_data], "default"),
+        "flags": ({"args": ["--config", "/etc/keyway/keyway.toml"]}, [on_data], "default"),
+        "variables": ({"env": named}, [on_etcd], "variable"),
+        "own-config": ({"env": named}, [on_data, on_config], "own"),
+        "etcd": ({"args": ["etcd", "--name", "a"]}, [on_data], "a"),
+        "full-path": ({"command": ["/usr/local/bin/etcd", "--name=b"]}, [on_etcd], "b"),
+    }
+    for name, (container, mounts, _) in cases.items():
+        container |= {"volumeMounts": mounts, "securityContext": ANY_USER}
+        start_pod(kubernetes, "image", name, container, volumes=volumes)
+
+    def run(pod, *command):
+        return kubernetes.wait(f"{pod}: {command}", lambda: kubernetes.execute("image", pod, *command))
+
+    for name, (_, _, member) in cases.items():
+        assert f", started, {member}, " in run(name, "etcdctl", "member", "list")
+    assert "ignoring ETCD_NAME" in kubernetes.read_log("image", "own-config")
+    run("variables", "/usr/local/bin/etcdctl", "snapshot", "save", "/var/lib/etcd/variable.etcd/backup.db")
+    run("variables", "/usr/local/bin/etcdutl", "snapshot", "status", "/var/lib/etcd/variable.etcd/backup.db")
+    assert run("etcd", "etcdctl", "version").startswith("etcdctl version: 3.7")
+    delete_pods(kubernetes, "image")
+
+
+def test_the_services_of_the_compose_file_form_a_cluster(kubernetes, need):
+    """Compose resolves the file. Each service then runs as a pod with its command, user, files and health check."""
+    command = [
+        need(peers.compose),
+        "--file",
+        paths.ROOT / "packaging/compose/compose.yaml",
+        "config",
+        "--format=json",
+    ]
+    variables = {"KEYWAY_ROOT_PASSWORD": "root's secret", "KEYWAY_CLUSTER_TOKEN": "a token"}
+    for missing in variables:
+        others = [f"{name}={value}" for name, value in variables.items() if name != missing]
+        with pytest.raises(ValueError, match=missing):
+            kubernetes.run("env", *others, *command)
+    project = json.loads(
+        kubernetes.run("env", *(f"{name}={value}" for name, value in variables.items()), *command)
+    )
+    config = project["configs"]["keyway"]["content"]
+    assert tomllib.loads(config)["cluster"]["members"].keys() == project["services"].keys()
+    files = {"keyway": config, "root-password": variables[project["secrets"]["root-password"]["environment"]]}
+    kubernetes.create_namespace("compose", "baseline")
+    kubernetes.request(
+        "POST", "/api/v1/namespaces/compose/configmaps", {"metadata": {"name": "files"}, "data": files}
+    )
+
+    for name, service in project["services"].items():
+        assert service["image"] == IMAGE and service["ports"][0]["host_ip"] == "127.0.0.1"
+        user, group = map(int, service["user"].split(":"))
+        mounts = [{"name": "data", "mountPath": service["volumes"][0]["target"]}]
+        for file in service["configs"] + service["secrets"]:
+            mounts.append({"name": "files", "subPath": file["source"], "mountPath": file["target"]})
+        container = {
+            "args": service["command"],
+            "env": [{"name": key, "value": value} for key, value in service["environment"].items()],
+            "volumeMounts": mounts,
+            "securityContext": {
+                "runAsUser": user,
+                "runAsGroup": group,
+                "capabilities": {"drop": service["cap_drop"]},
+            },
+            "readinessProbe": {
+                "exec": {"command": service["healthcheck"]["test"][1:]},
+                "periodSeconds": 2,
+                "timeoutSeconds": 10,
+            },
+        }
+        volumes = [{"name": "data", "emptyDir": {}}, {"name": "files", "configMap": {"name": "files"}}]
+        start_pod(kubernetes, "compose", name, container, volumes=volumes, terminationGracePeriodSeconds=1000)
+        dns = {"clusterIP": "None", "publishNotReadyAddresses": True, "selector": {"name": name}}
+        kubernetes.request(
+            "POST", "/api/v1/namespaces/compose/services", {"metadata": {"name": name}, "spec": dns}
+        )
+
+    kubernetes.wait(
+        "the members are healthy", lambda: all(map(kube.is_ready, kubernetes.pods("compose").values()))
+    )
+    root = ["keywayctl", "--user=root", f"--password={variables['KEYWAY_ROOT_PASSWORD']}"]
+    kubernetes.execute("compose", "keyway-1", *root, "put", "greeting", "hello")
+    assert kubernetes.execute("compose", "keyway-3", *root, "get", "greeting") == "greeting\nhello\n"
+    with pytest.raises(ValueError, match="user name is empty"):
+        kubernetes.execute("compose", "keyway-2", "keywayctl", "get", "greeting")
+    delete_pods(kubernetes, "compose")
