@@ -134,6 +134,10 @@ class BrowseTask : public ReadTask {
     return range_reply_ == nullptr ? nullptr : range_reply_->results;
   }
   [[nodiscard]] size_t result_bytes() const { return range_reply_->bytes(); }
+  // The index has sizes only for the newest versions, so this can include later writes than the range itself.
+  [[nodiscard]] int64_t MeasureRangeBytes() const {
+    return state_.mvcc->Totals(span_.begin, span_.end.empty() ? auth::kToTheLast : span_.end).record_bytes;
+  }
   static mvcc::RecordFields Decode(kw_slice record) {
     mvcc::RecordFields fields;
     KW_CHECK(mvcc::DecodeRecord(ToView(record), &fields));
@@ -250,8 +254,9 @@ class ListKeysTask final : public BrowseTask {
     const std::string_view child = prefix_bytes == 0 ? record.key : record.key.substr(0, prefix_bytes);
     if (IsFull()) return Finish(child);
     if (prefix_bytes == 0) {
-      AddKey(record);
-      return MovePastKey(record.key);
+      MovePastKey(record.key);
+      AddKey(record).bytes = state_.mvcc->Totals(record.key, cursor_).record_bytes;
+      return;
     }
     AddPrefix(child);
     cursor_ = record.key;
@@ -261,6 +266,7 @@ class ListKeysTask final : public BrowseTask {
   // A child may consist of several readable ranges.
   void AddCount() {
     entries_.back().count += result()->count;
+    entries_.back().bytes += MeasureRangeBytes();
     MovePastRange();
   }
 

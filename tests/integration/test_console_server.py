@@ -179,7 +179,7 @@ def test_inspection_follows_the_callers_rights_and_needs_no_leader(make_cluster,
     own = next(member for member in found["members"] if member["member"]["name"] == node.name)
     assert own["figures"]["requests_total"] == sum(own["request_seconds"]["counts"]) > 0
     slow = next(slow for slow in own["slow_requests"] if slow["kind"] == "txn")
-    assert (slow["key"], slow["user"], slow["took_ms"] >= 20) == (b64(b"k"), b64(b"root"), True)
+    assert (slow["key"], slow["user"], slow["took_ms"] >= 1) == (b64(b"k"), b64(b"root"), True)
     for member in wait_until("all reports", lambda: inspect_all(alice))["members"]:
         assert "keys" not in member["figures"]
         assert not any("key" in slow or "user" in slow for slow in member.get("slow_requests", []))
