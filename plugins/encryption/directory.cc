@@ -111,10 +111,7 @@ int32_t Directory::Open(Layer* layer, kw_error* error) {
   if (code == KW_OK) code = FinishInterruptedConversion(error);
   if (code == KW_OK) code = ApplyFlags(error);
   if (code != KW_OK) return code;
-  if (!data_key_) {
-    if (engine_lock_ >= 0) ::close(std::exchange(engine_lock_, -1));
-    return layer->Open(path_, std::nullopt, error);
-  }
+  if (!data_key_) return layer->Open(path_, std::nullopt, error);
   return layer->Open(PathOf(KW_ENCRYPTED_DATA_DIR), data_key_->key, error);
 }
 
@@ -279,6 +276,7 @@ int32_t Directory::FinishDecrypting(kw_error* error) {
   if (code == KW_OK) code = RemoveTree(PathOf(kDecrypted), error);
   if (code != KW_OK) return code;
   data_key_.reset();
+  ::close(std::exchange(engine_lock_, -1));  // The inner plugin takes it from now on.
   log_.Info("encryption_conversion_finished", {{"section", section_}, {"to", "clear"}});
   return KW_OK;
 }
