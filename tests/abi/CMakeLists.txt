@@ -19,7 +19,7 @@ keyway_validate(lmdb storage-lmdb map_size=1MiB) # The least that can be asked f
 keyway_validate(rocksdb storage-rocksdb write_buffer=1MiB)
 keyway_validate(rocksdb_wal storage-rocksdb write_buffer=1MiB wal=true)
 keyway_validate(log log-segmented segment_bytes=64KiB)
-foreach(plugin transport-tcp auth-password metrics-prometheus audit-file traces-otlp backup)
+foreach(plugin transport-tcp auth-password metrics-prometheus audit-file traces-otlp backup console)
   keyway_validate(${plugin} ${plugin})
 endforeach()
 keyway_validate(auth-oidc auth-oidc issuer=https://issuer.invalid audiences=keyway group_roles=dev=developers
