@@ -7,6 +7,7 @@
 
 #include <algorithm>
 #include <sstream>
+#include <utility>
 
 #include "connection.h"
 #include "etcd_version.h"
@@ -19,6 +20,7 @@ namespace keyway::api_etcd {
 namespace {
 
 constexpr uint64_t kProbeTimeoutNs = 5'000'000'000;
+constexpr size_t kHeldResponseBytesMax = 4096;
 constexpr std::string_view kProbeKey = "health";
 constexpr const char* kNonLearner = "non_learner";
 constexpr const char* kDataCorruption = "data_corruption";
@@ -197,9 +199,13 @@ void HttpQuery::Respond(HttpResponse response) {
 }
 
 bool HttpQuery::is_busy() const { return gateway_ != nullptr && gateway_->is_busy(); }
-void HttpQuery::OnBody(std::string_view bytes) { gateway_->OnBody(bytes); }
-void HttpQuery::OnBodyEnd() { gateway_->OnBodyEnd(); }
-void HttpQuery::OnBodyLate() { gateway_->OnBodyLate(); }
+void HttpQuery::OnBody(std::string_view bytes) {
+  if (gateway_ != nullptr) return gateway_->OnBody(bytes);
+  skipped_body_bytes_ += bytes.size();
+  if (skipped_body_bytes_ > io_->server().options.receive_bytes_max() * 2) SendHeld();
+}
+void HttpQuery::OnBodyEnd() { gateway_ != nullptr ? gateway_->OnBodyEnd() : SendHeld(); }
+void HttpQuery::OnBodyLate() { gateway_ != nullptr ? gateway_->OnBodyLate() : SendHeld(); }
 void HttpQuery::OnRoom() {
   if (gateway_ != nullptr) gateway_->OnRoom();
 }
@@ -235,7 +241,19 @@ void HttpQuery::StartMount(const HttpRequest& request, std::string_view path, st
     return Respond(ErrorResponse(
         {KW_UNAVAILABLE, "the connection's buffer is full of unread responses. Read them, then try again."}));
   }
-  Respond(std::move(answer.response));
+  RespondAfterBody(request, std::move(answer.response));
+}
+
+// An earlier response would end the connection or reset the stream, and some clients then discard it. A held response
+// is not counted in the connection's memory, so it must be small.
+void HttpQuery::RespondAfterBody(const HttpRequest& request, HttpResponse response) {
+  if (request.method != "POST" || response.body.size() > kHeldResponseBytesMax)
+    return Respond(std::move(response));
+  held_ = std::move(response);
+}
+
+void HttpQuery::SendHeld() {
+  if (held_.has_value()) Respond(*std::exchange(held_, std::nullopt));
 }
 
 void HttpQuery::StartGateway(const HttpRequest& request, std::string_view path) {

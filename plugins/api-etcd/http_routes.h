@@ -5,6 +5,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -29,7 +30,7 @@ class HttpQuery final : public CallOwner, public HttpExchange {
 
   void Start(const HttpRequest& request);
   // Whether a body is of use; then it follows in pieces, with its end.
-  bool wants_body() const { return gateway_ != nullptr; }
+  bool wants_body() const { return gateway_ != nullptr || held_.has_value(); }
   // More of it should wait.
   bool is_busy() const;
   void OnBody(std::string_view bytes);
@@ -59,6 +60,8 @@ class HttpQuery final : public CallOwner, public HttpExchange {
   bool CheckOrigin(const HttpRequest& request);
   bool CheckConfinement(const HttpRequest& request);
   void StartMount(const HttpRequest& request, std::string_view path, std::string_view query);
+  void RespondAfterBody(const HttpRequest& request, HttpResponse response);
+  void SendHeld();
   void StartGateway(const HttpRequest& request, std::string_view path);
   void StartHealth(std::string_view query);
   void StartChecks(std::string_view root, std::string_view path, std::string_view query);
@@ -79,6 +82,8 @@ class HttpQuery final : public CallOwner, public HttpExchange {
   const kw_http_mount* maybe_mount_ = nullptr;  // The handler of the request's path.
   std::string allowed_origin_;
   std::unique_ptr<GatewayCall> gateway_;
+  std::optional<HttpResponse> held_;  // A handler's response, until the request's body has ended.
+  size_t skipped_body_bytes_ = 0;
   Kind kind_ = Kind::kHealth;
   std::string root_;
   bool is_verbose_ = false;

@@ -24,7 +24,9 @@ def keyway_only(kind):
 
 
 def put_all(node, pairs):
-    operations = [rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=value)) for key, value in pairs.items()]
+    operations = [
+        rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=value)) for key, value in pairs.items()
+    ]
     for at in range(0, len(operations), 128):
         node.client.KV.Txn(rpc.TxnRequest(success=operations[at : at + 128]))
 
@@ -69,7 +71,10 @@ def test_levels_and_searches_match_a_model_for_any_bytes(make_cluster):
     print("seed", seed)
     draw = random.Random(seed)
     node = make_cluster(1, tls="0").one
-    pairs = {bytes(draw.choices(b"\0/aA\xff", k=draw.randint(1, 6))): draw.randbytes(3).hex().encode() for _ in range(900)}
+    pairs = {
+        bytes(draw.choices(b"\0/aA\xff", k=draw.randint(1, 6))): draw.randbytes(3).hex().encode()
+        for _ in range(900)
+    }
     put_all(node, pairs)
     for key in draw.sample(sorted(pairs), 40):
         node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=key))
@@ -128,20 +133,35 @@ def test_requests_are_limited_and_bad_ones_are_explained(make_cluster):
 def test_unreadable_keys_change_nothing_in_a_response(make_cluster):
     audit = ["[[observer]]", 'plugin = "audit-file"', 'log = ["reads", "denied"]']
     node = make_cluster(1, tls="0", observers=audit).one
-    put_all(node, dict.fromkeys((b"/app/a/1", b"/app/a/2", b"/app/a/d/3", b"/app/c/x1", b"/app/c/x2"), b"value"))
+    put_all(
+        node, dict.fromkeys((b"/app/a/1", b"/app/a/2", b"/app/a/d/3", b"/app/c/x1", b"/app/c/x2"), b"value")
+    )
     add_reader(node.client, "alice", b"/app/a/", b"/app/c/x", b"/app/a/d/")
     add_reader(node.client, "nobody")
     require_login(node.client)
     alice, root = log_in(node.client, "alice"), log_in(node.client, "root")
 
     def look():
-        seen = [read_pages(node, LIST, alice, prefix=prefix, limit=1) for prefix in (b"", b"/", b"/app/", b"/app/c/")]
+        seen = [
+            read_pages(node, LIST, alice, prefix=prefix, limit=1)
+            for prefix in (b"", b"/", b"/app/", b"/app/c/")
+        ]
         seen.append(read_pages(node, FIND, alice, text=b"value", target="KEYS_AND_VALUES", budget=2))
         seen.append([send(node.endpoint, LIST, {"prefix": b"/app/", "start": b"/app/b"}, alice).json])
         return [[{**page, "header": None} for page in pages] for pages in seen]
 
     before = look()
-    for key in (b"/", b"/app/", b"/app/a", b"/app/a0", b"/app/b/1", b"/app/c/a", b"/app/c/y", b"/other/1", b"z"):
+    for key in (
+        b"/",
+        b"/app/",
+        b"/app/a",
+        b"/app/a0",
+        b"/app/b/1",
+        b"/app/c/a",
+        b"/app/c/y",
+        b"/other/1",
+        b"z",
+    ):
         assert send(node.endpoint, "/v3/kv/put", {"key": key, "value": b"value"}, root).status == 200
 
     assert look() == before
@@ -156,7 +176,10 @@ def test_unreadable_keys_change_nothing_in_a_response(make_cluster):
         for headers, prefix in ((alice, b"/other/"), (alice, b"/empty/"), (nobody, b"")):
             assert send(node.endpoint, path, {"prefix": prefix, "text": b"x"}, headers).json["code"] == 7
         assert send(node.endpoint, path, {"text": b"x"}).json["message"] == "etcdserver: user name is empty"
-    assert send(node.endpoint, "/v3/auth/user/changepw", {"name": "alice", "password": "new"}, root).status == 200
+    assert (
+        send(node.endpoint, "/v3/auth/user/changepw", {"name": "alice", "password": "new"}, root).status
+        == 200
+    )
     for path in (LIST, FIND):
         assert send(node.endpoint, path, {"text": b"x"}, alice).status == 401
 
@@ -170,7 +193,15 @@ def test_unreadable_keys_change_nothing_in_a_response(make_cluster):
 
 def test_keywayctl_lists_and_finds_with_hostile_names_quoted(make_cluster):
     node = make_cluster(1, tls="0").one
-    hostile = (b"/h/\x1b[2J", b"/h/a\nb", b"/h/a ", b"/h/\xc2\x9b", "/h/\u202ex".encode(), b"/h/\xff", b'/h/"\\xff')
+    hostile = (
+        b"/h/\x1b[2J",
+        b"/h/a\nb",
+        b"/h/a ",
+        b"/h/\xc2\x9b",
+        "/h/\u202ex".encode(),
+        b"/h/\xff",
+        b'/h/"\\xff',
+    )
     put_all(node, dict.fromkeys((*hostile, "/h/ключ".encode(), b"/d/1", b"/d/2"), b"Text"))
 
     assert re.fullmatch(r" +2 .* /d/\n +8 .* /h/\n", ctl(node, "ls", "/").stdout.decode())

@@ -59,7 +59,10 @@ def check_site(endpoint, headers):
     """Checks what the plugin and `keywayctl console` have in common."""
     web = paths.ROOT / "plugins" / "console" / "web"
     page = expect(send(endpoint, "/ui/?x=1", method="GET"), 200)
-    assert (page.body, page.headers["content-type"]) == ((web / "index.html").read_bytes(), "text/html; charset=utf-8")
+    assert (page.body, page.headers["content-type"]) == (
+        (web / "index.html").read_bytes(),
+        "text/html; charset=utf-8",
+    )
     assert expect(send(endpoint, "/ui", method="GET"), 308).headers["location"].endswith("ui/")
     for path in ("/ui/../metrics", "/ui/%2e%2e/", "/ui/<script>"):
         assert b"script" not in expect(send(endpoint, path, method="GET"), 404).body
@@ -93,7 +96,9 @@ def serve_console(node, *arguments):
     command = [*DIE_WITH_PARENT, paths.KEYWAYCTL, f"--endpoints={node.client_url}", "console", *arguments]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
-            address = re.fullmatch(r"http://(127\.0\.0\.1:\d+)/ui/#secret=([0-9a-f]{64})\n", process.stdout.readline())
+            address = re.fullmatch(
+                r"http://(127\.0\.0\.1:\d+)/ui/#secret=([0-9a-f]{64})\n", process.stdout.readline()
+            )
             yield address[1], {"Keyway-Console-Secret": address[2]}
         finally:
             process.kill()
@@ -109,20 +114,32 @@ def test_plugin_serves_the_site_and_ignores_cors_origins(make_cluster):
     check_site(node.endpoint, {})
     assert re.search(rf"serving_pages .*url={node.client_url}/ui/", node.log())
     assert send(node.endpoint, "/ui/api/config").json["read_only"] is False
+    assert send(node.endpoint, "/ui/api/config", {}).headers["connection"] is None  # The body was read.
+    over_http2 = ["curl", "-si", "--http2-prior-knowledge", "-d", "{}", f"{node.client_url}/ui/api/config"]
+    assert re.search(
+        r"content-security-policy.*read_only", subprocess.check_output(over_http2, text=True), re.S
+    )
 
 
 def test_read_only_console_refuses_writes_on_every_path_of_its_pages(make_cluster):
-    node = make_cluster(1, tls="0", observers=[*CONSOLE, "read_only = true", 'secret_prefixes = ["/a\\"b/"]']).one
+    node = make_cluster(
+        1, tls="0", observers=[*CONSOLE, "read_only = true", 'secret_prefixes = ["/a\\"b/"]']
+    ).one
 
     config = send(node.endpoint, "/ui/api/config").json
-    assert (config["read_only"], config["secret_prefixes"]) == (True, [b64(b"/registry/secrets/"), b64(b'/a"b/')])
+    assert (config["read_only"], config["secret_prefixes"]) == (
+        True,
+        [b64(b"/registry/secrets/"), b64(b'/a"b/')],
+    )
     for path in WRITES:
         expect(send(node.endpoint, f"/ui/api/{path}", PUT), 403)
     upgrade = {"Upgrade": "websocket", "Connection": "Upgrade", "Sec-WebSocket-Key": "x"}
     for page in ({"Origin": node.client_url}, {"Origin": "null"}, {"Sec-Fetch-Site": "same-origin"}):
         for root in ("/v3", "/v3beta"):
             assert send(node.endpoint, f"{root}/kv/txn", PUT, page).status == 403
-        assert send(node.endpoint, "/v3/lease/keepalive", None, {**page, **upgrade}, method="GET").status == 403
+        assert (
+            send(node.endpoint, "/v3/lease/keepalive", None, {**page, **upgrade}, method="GET").status == 403
+        )
     assert "kvs" not in expect(send(node.endpoint, "/ui/api/kv/range", {"key": b"k"}), 200).json
     assert send(node.endpoint, "/v3/kv/txn", PUT).status == 200  # Programs are not affected.
 
@@ -135,11 +152,18 @@ def test_two_handlers_of_one_path_stop_the_start(make_cluster):
 
 
 def test_inspection_follows_the_callers_rights_and_needs_no_leader(make_cluster, closed_url):
-    secret = ["[[observer]]", 'plugin = "traces-otlp"', f'collector = "{closed_url}"', 'headers = "key=hidden"']
+    secret = [
+        "[[observer]]",
+        'plugin = "traces-otlp"',
+        f'collector = "{closed_url}"',
+        'headers = "key=hidden"',
+    ]
     cluster = make_cluster(3, start=False, tls="0", observers=[*CONSOLE, *secret])
     node = cluster.one
     for member in cluster:  # Every write takes longer than this.
-        member.config = lambda config=member.config: config().replace("[node]", '[node]\nslow_request = "1ms"')
+        member.config = lambda config=member.config: config().replace(
+            "[node]", '[node]\nslow_request = "1ms"'
+        )
     stalls = [member.flush_switches()[0] for member in cluster]
     cluster.start()
     add_reader(node.client, "alice", b"/app/")
@@ -186,7 +210,9 @@ def test_inspection_follows_the_callers_rights_and_needs_no_leader(make_cluster,
 
     for other in list(cluster)[1:]:
         other.kill()
-    found = wait_until("no leader", lambda: "leader" not in (found := call("cluster/inspect", alice)) and found)
+    found = wait_until(
+        "no leader", lambda: "leader" not in (found := call("cluster/inspect", alice)) and found
+    )
     assert sorted("error" in member for member in found["members"]) == [False, True, True]
     assert "has no leader: 1 of 3 voters answer" in [finding["finding"] for finding in found["findings"]]
     assert call("whoami", alice)["user"] == "alice"
@@ -206,18 +232,29 @@ def test_keywayctl_serves_a_cluster_that_requires_certificates(make_cluster):
         expect(send(endpoint, "/v3/kv/txn", PUT, secret), 404)
         check_site(endpoint, secret)
         assert send(endpoint, "/ui/api/keyway/whoami", {}, secret).json["user"] == "root"
-        assert send(endpoint, "/ui/api/keyway/cluster/inspect", {}, secret).json["members"][0]["figures"]["keys"] == 1
+        assert (
+            send(endpoint, "/ui/api/keyway/cluster/inspect", {}, secret).json["members"][0]["figures"]["keys"]
+            == 1
+        )
         login = send(endpoint, "/ui/api/auth/authenticate", {"name": "alice", "password": "alice"}, secret)
         alice = {**secret, "Authorization": f"Bearer {login.json['token']}"}
         expect(send(endpoint, "/ui/api/kv/range", {"key": b"k"}, alice), 403)
-        expect(send(endpoint, "/ui/api/kv/range", {"key": b"k"}, {**secret, "Authorization": "Bearer forged"}), 401)
+        expect(
+            send(endpoint, "/ui/api/kv/range", {"key": b"k"}, {**secret, "Authorization": "Bearer forged"}),
+            401,
+        )
 
-    with serve_console(node, *certificate, "--read-only", "--secret-prefix=/vault/") as (endpoint, other_secret):
+    with serve_console(node, *certificate, "--read-only", "--secret-prefix=/vault/") as (
+        endpoint,
+        other_secret,
+    ):
         assert other_secret != secret
         assert b64(b"/vault/") in send(endpoint, "/ui/api/config", {}, other_secret).json["secret_prefixes"]
         for path in WRITES:
             expect(send(endpoint, f"/ui/api/{path}", PUT, other_secret), 403)
-        assert send(endpoint, "/ui/api/kv/range", {"key": b"k"}, other_secret).json["kvs"][0]["version"] == "1"
+        assert (
+            send(endpoint, "/ui/api/kv/range", {"key": b"k"}, other_secret).json["kvs"][0]["version"] == "1"
+        )
 
 
 def test_a_browsers_certificate_names_the_caller_only_in_the_console(make_cluster):
@@ -225,7 +262,10 @@ def test_a_browsers_certificate_names_the_caller_only_in_the_console(make_cluste
     node, tls = cluster.one, cluster.client_files.context()
     require_login(node.client)
 
-    assert send(node.endpoint, "/ui/api/keyway/whoami", {}, {"Origin": node.client_url}, tls=tls).json["user"] == "root"
+    assert (
+        send(node.endpoint, "/ui/api/keyway/whoami", {}, {"Origin": node.client_url}, tls=tls).json["user"]
+        == "root"
+    )
     assert "user" not in send(node.endpoint, "/v3/keyway/whoami", {}, tls=tls).json
     expect(send(node.endpoint, "/ui/api/kv/txn", PUT, {"Origin": f"http://{node.endpoint}"}, tls=tls), 403)
 
