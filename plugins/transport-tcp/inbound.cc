@@ -15,6 +15,7 @@
 namespace keyway::transport_tcp {
 namespace {
 
+constexpr size_t kSpareBytesMax = 4 << 20;
 constexpr uint64_t kAcceptPauseNs = 100'000'000;
 constexpr int kAcceptsPerTurn = 64;
 constexpr size_t kGreetingBufferBytes = kHeaderBytes + kGreetingBytesMax;
@@ -302,6 +303,7 @@ const char* Inbound::HandleFrame(const Message& message) {
   frame_bytes_ += message.bytes;
   if (message.header.kind == Kind::kPart || !part.empty()) {
     if (part.size() + frame.size() > kFrameBytesMax) return "message over the size limit";
+    if (part.empty()) part = std::exchange(spare_, {});
     part += frame;
     if (message.header.kind == Kind::kPart) return nullptr;
     frame = joined_.emplace_back(std::exchange(part, {}));
@@ -321,6 +323,10 @@ void Inbound::Deliver() {
   if (peer != nullptr) peer->received_bytes.Add(frame_bytes_);
   io_->sink().frames(io_->sink().self, frames_.data(), frames_.size());
   frames_.clear();
+  if (!joined_.empty() && joined_.back().capacity() <= kSpareBytesMax) {
+    spare_ = std::move(joined_.back());
+    spare_.clear();
+  }
   joined_.clear();
   frame_bytes_ = 0;
 }

@@ -103,6 +103,8 @@ class Inbound : public Pollable {
   ReceiveBuffer buffer_;
   std::array<std::string, KW_LANE_BULK + 1> parts_;  // Of each lane's frame that has come in part.
   std::deque<std::string> joined_;                   // Those that frames_ points to.
+  // An empty buffer for the next frame that arrives in parts. A new one would be copied each time it grows.
+  std::string spare_;
   std::vector<kw_frame> frames_;
   size_t frame_bytes_ = 0;
 };
