@@ -54,6 +54,7 @@ def test_member_that_has_missed_more_than_the_budget_ends_the_retention(make_clu
     budget = ['log_retention_bytes = "12MiB"']
     cluster = make_cluster(3, of="keyway", log_options=SEGMENTS, raft_options=budget, snapshot_entries=1)
     leader, absent, _ = stop_a_follower(cluster)
+    needed_index = leader.client.status().raftIndex + 1
     write_mib(leader, 5)
     wait_until("the retention", lambda: leader.metric("keyway_log_retained_bytes") > 0)
     assert "log_retention_exhausted" not in leader.log()
@@ -61,7 +62,8 @@ def test_member_that_has_missed_more_than_the_budget_ends_the_retention(make_clu
     write_mib(leader, 20)
     wait_until("the warning", lambda: "log_retention_exhausted" in leader.log())
     wait_until("the end of the retention", lambda: leader.metric("keyway_log_retained_bytes") == 0)
-    assert leader.metric("keyway_log_first_index") > leader.client.status().raftIndex - 20
+    wait_until("the truncation", lambda: leader.metric("keyway_log_first_index") > needed_index)
 
     absent.start().wait_ready()
+    wait_until("the snapshot", lambda: "applied snapshot" in absent.log())
     cluster.hashes_agree()

@@ -151,6 +151,26 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
     cluster.hashes_agree()
 
 
+@pytest.mark.parametrize("sender_is_old", [True, False])
+def test_a_snapshot_of_many_chunks_passes_between_releases(make_old_cluster, sender_is_old):
+    cluster = make_old_cluster(3, snapshot_entries=10)
+    a, b, c = cluster
+    for node in (c,) if sender_is_old else (a, b):
+        restart(node, paths.KEYWAYD)
+    assert c.stop() == 0
+    for number in range(20):
+        wait_until(
+            "a write", lambda number=number: a.client.put(b"large%d" % number, bytes([number]) * 10**6)
+        )
+    outrun(a, b)
+    log_size = len(c.log())
+
+    c.start().wait_ready()
+
+    assert "applied snapshot" in c.log()[log_size:]
+    cluster.hashes_agree()
+
+
 def test_upgrade_is_finalized_after_the_delay_and_an_old_member_cannot_join(make_old_cluster, old_version):
     cluster = make_old_cluster(1)
     node = cluster.one
