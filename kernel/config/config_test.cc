@@ -156,21 +156,22 @@ TEST(Config, MissingMemberSaysWhatToAdd) {
 }
 
 TEST(Config, ReportsEveryErrorInFileOrder) {
-  EXPECT_EQ(Errors("[node]\nname = 7\ndata_dri = \"x\"\n"
-                   "[raft]\nheartbeat_interval = \"100\"\nelection_timeout = \"90s\"\n"
-                   "[storge]\n[limits]\ntxn_ops_max = 0\nquota_bytes = \"9EiB\"\n"
-                   "[cluster]\nstate = \"old\"\n"),
-            "keyway.toml:2:8: node.name: expected a string, got 7\n"
-            "keyway.toml:3:1: node.data_dri: unknown key, did you mean \"data_dir\"?\n"
-            "keyway.toml:5:22: raft.heartbeat_interval: expected a duration from 1ms to 10s, such as "
-            "\"100ms\", got \"100\"\n"
-            "keyway.toml:6:20: raft.election_timeout: expected a duration from 10ms to 50s, such as "
-            "\"100ms\", got \"90s\"\n"
-            "keyway.toml:7:1: unknown section [storge], did you mean \"storage\"?\n"
-            "keyway.toml:9:15: limits.txn_ops_max: expected an integer from 1 to 100000, got 0\n"
-            "keyway.toml:10:15: limits.quota_bytes: expected a size from 0 to 1024TiB, such as "
-            "\"64MiB\", got \"9EiB\"\n"
-            "keyway.toml:12:9: cluster.state: expected one of \"new\", \"existing\", got \"old\"\n");
+  EXPECT_EQ(
+      Errors("[node]\nname = 7\ndata_dri = \"x\"\n"
+             "[raft]\nheartbeat_interval = \"100\"\nelection_timeout = \"90s\"\n"
+             "[storge]\n[limits]\ntxn_ops_max = 0\nquota_bytes = \"9EiB\"\n"
+             "[cluster]\nstate = \"old\"\n"),
+      "keyway.toml:2:8: node.name: expected a string, got 7\n"
+      "keyway.toml:3:1: node.data_dri: unknown key, did you mean \"data_dir\"?\n"
+      "keyway.toml:5:22: raft.heartbeat_interval: expected a duration from 1ms to 10s, such as "
+      "\"100ms\", got \"100\"\n"
+      "keyway.toml:6:20: raft.election_timeout: expected a duration from 10ms to 50s, such as "
+      "\"100ms\", got \"90s\"\n"
+      "keyway.toml:7:1: unknown section [storge], did you mean \"storage\"?\n"
+      "keyway.toml:9:15: limits.txn_ops_max: expected an integer from 1 to 100000, got 0\n"
+      "keyway.toml:10:15: limits.quota_bytes: expected a size from 0 to 1024TiB, such as "
+      "\"64MiB\", got \"9EiB\"\n"
+      "keyway.toml:12:9: cluster.state: expected one of \"new\", \"existing\", \"auto\", got \"old\"\n");
 }
 
 TEST(Config, ElectionTimeoutMustBeFiveHeartbeats) {

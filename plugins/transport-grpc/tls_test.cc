@@ -202,6 +202,9 @@ struct Pair {
       : one(1, TlsUrl(), "token", first->table()), two(2, TlsUrl(), "token", second->table()) {
     EXPECT_EQ(one.listen_code(), KW_OK) << one.error();
     EXPECT_EQ(two.listen_code(), KW_OK) << two.error();
+    // A transport accepts no certificate before the first call.
+    one.SetPeers({});
+    two.SetPeers({});
   }
   void Connect() {
     one.SetPeers({{2, {two.url()}}});

@@ -152,6 +152,7 @@ TEST(Tls, CertificateOfAnotherAuthorityIsRefused) {
   Identity identity(stranger, authority);
   Member one(1, TlsUrl(), "token", identity.table());
   Member two(2, TlsUrl(), "token", identity.table());
+  two.SetPeers({});
   one.SetPeers({{2, {two.url()}}});
   EXPECT_TRUE(one.host().WaitForLog("peer_unreachable"));
   EXPECT_GT(one.host().CountLog("reason=unknown_ca"), 0);
@@ -164,6 +165,7 @@ TEST(Tls, RefusalOfTheAuthenticatorEndsTheConnection) {
   Identity identity(node, authority, "mallory");
   Member one(1, TlsUrl(), "token", identity.table());
   Member two(2, TlsUrl(), "token", identity.table());
+  two.SetPeers({});
   one.SetPeers({{2, {two.url()}}});
   // Both sides ask the authenticator; the one whose answer comes first ends the connection.
   const std::string refusal = "not authenticated: mallory is not a member";
@@ -182,6 +184,7 @@ TEST(Tls, RevokedCertificateDoesNotGetIn) {
   identity.Set(node, authority.CertificatePem(), authority.ListPem({&node}));
   Member one(1, TlsUrl(), "token", identity.table());
   Member two(2, TlsUrl(), "token", identity.table());
+  two.SetPeers({});
   one.SetPeers({{2, {two.url()}}});
   EXPECT_TRUE(one.host().WaitForLog("reason=revoked"));
   EXPECT_EQ(one.sink().StateCount(2, KW_PEER_UP), 0);
@@ -240,6 +243,7 @@ TEST(Tls, AcceptorMustHaveTheNameThatIsDialled) {
   Identity identity(node, authority);
   Member one(1, TlsUrl(), "token", identity.table());
   Member two(2, TlsUrl(), "token", identity.table());
+  two.SetPeers({});
   one.SetPeers({{2, {two.url()}}});
   EXPECT_TRUE(one.host().WaitForLog("reason=name_mismatch"));
   EXPECT_EQ(one.sink().StateCount(2, KW_PEER_UP), 0);
@@ -251,6 +255,7 @@ TEST(Tls, DialerMustHaveANameOfTheMemberThatItClaimsToBe) {
   Identity identity(node, authority);
   Member one(1, TlsUrl(), "token", identity.table());
   Member two(2, TlsUrl(), "token", identity.table());
+  two.SetPeers({});
   // Unknown as yet, the member gets in; once its addresses are known, it must have one of them.
   one.SetPeers({{2, {two.url()}}});
   ASSERT_TRUE(one.sink().WaitForState(2, KW_PEER_UP));
@@ -260,6 +265,19 @@ TEST(Tls, DialerMustHaveANameOfTheMemberThatItClaimsToBe) {
   EXPECT_TRUE(one.host().WaitForLog("refused: name_mismatch"));
   two.SetPeers({{1, {"https://127.0.0.7:" + std::to_string(FreePort()), one.url()}}});
   EXPECT_TRUE(one.sink().WaitForState(2, KW_PEER_UP));
+}
+
+TEST(Tls, NoDialerIsAcceptedBeforeThePeersAreSet) {
+  Certificate authority("authority");
+  Certificate node("node", &authority, {.names = "IP:127.0.0.1"});
+  Identity identity(node, authority);
+  Member one(1, TlsUrl(), "token", identity.table());
+  Member two(2, TlsUrl(), "token", identity.table());
+  one.SetPeers({{2, {two.url()}}});
+  EXPECT_FALSE(one.sink().WaitForState(2, KW_PEER_UP, 200));
+  two.SetPeers({{1, {"https://127.0.0.7:" + std::to_string(FreePort())}}});
+  EXPECT_TRUE(one.host().WaitForLog("refused: name_mismatch"));
+  EXPECT_EQ(one.sink().StateCount(2, KW_PEER_UP), 0);
 }
 
 // One that joins knows no member, but the hosts at which they are.
@@ -284,6 +302,7 @@ TEST(Tls, HalfOpenHandshakesDoNotKeepMembersOut) {
   Identity identity(node, authority);
   Member one(1, TlsUrl(), "token", identity.table());
   Member two(2, TlsUrl(), "token", identity.table());
+  two.SetPeers({});
   std::vector<int> held;
   sockaddr_in address = {};
   address.sin_family = AF_INET;

@@ -19,7 +19,8 @@ constexpr uint64_t kAutoSettleNs = 90 * kSecond;
 
 testing::AssertionResult ReachesVoters(AutoWorld* world, size_t count) {
   if (!world->RunUntil(kAutoSettleNs, [&] { return world->AreVoters(count); })) {
-    return testing::AssertionFailure() << "no cluster of " << count << " voters: " << world->failure();
+    return testing::AssertionFailure()
+           << "no cluster of " << count << " voters: " << world->failure() << world->Describe();
   }
   for (size_t slot = 0; slot < count; ++slot) {
     const std::string lost = world->FindLostWrite(slot);
@@ -278,6 +279,10 @@ class AutoChaos {
         if (!MayLoseDisk(slot)) return;
         losses_since_bootstrap_ += std::ranges::count(bootstrapped_, true) != 0 ? 1U : 0U;
         world_.LoseDisk(slot);
+        // The manual says to extend the member lists after a growth. A list with a minority could bootstrap by itself.
+        if (initial_ < 3 && slot < initial_ && world_.latest_membership() != nullptr) {
+          world_.machine(slot).listed = final_;
+        }
         return world_.Start(slot);
       case 3:
         return random_.Coin() ? world_.Isolate(slot) : world_.network().Block(slot, other, true);

@@ -153,6 +153,24 @@ void AutoWorld::OnTurned(size_t slot) {
   if (!checker.violation().empty()) Fail(checker.violation());
 }
 
+std::string AutoWorld::Describe() const {
+  std::string text;
+  for (size_t slot = 0; slot < nodes_.size(); ++slot) {
+    text.append("\nnode ").append(std::to_string(slot + 1)).append(" lists ");
+    text.append(std::to_string(machines_[slot].listed)).append(", member ").append(HexId(MemberIdOf(slot)));
+    const core::Core* const core = nodes_[slot]->core();
+    if (core == nullptr || core->raft() == nullptr) continue;
+    const raft::Raft& raft = *core->raft();
+    text.append(", term ")
+        .append(std::to_string(raft.term()))
+        .append(", leader ")
+        .append(HexId(raft.leader()));
+    text.append(", applied ").append(std::to_string(raft.applied_index()));
+    text.append(", voters ").append(std::to_string(raft.configuration().voters.size()));
+  }
+  return text;
+}
+
 uint64_t AutoWorld::MemberIdOf(size_t slot) const {
   return nodes_[slot]->is_running() ? nodes_[slot]->core()->member_id() : 0;
 }

@@ -51,6 +51,9 @@ class AutoWorld {
   // Returns the first violation, or an empty string.
   const std::string& failure() const { return failure_; }
 
+  // Returns a line for each machine, for the message of a failed test.
+  std::string Describe() const;
+
   void Start(size_t slot);
   // The machine loses power, and stays off.
   void Stop(size_t slot);
