@@ -66,18 +66,25 @@ def node(cluster):
     return cluster.one
 
 
+@pytest.fixture(scope="module")
+def context(browser):
+    """All tests share one context, because each new one costs a browser window."""
+    shared = browser.new_context(viewport={"width": 1280, "height": 720}, reduced_motion="reduce")
+    shared.set_default_timeout(TIMEOUT_MS)
+    shared.add_init_script(REPORT_VIOLATIONS)
+    shared.new_page()  # It keeps the window open.
+    return shared
+
+
 @pytest.fixture
-def page(browser, cluster):
+def page(context, cluster):
     problems = []
-    context = browser.new_context(viewport={"width": 1280, "height": 800})
-    context.set_default_timeout(TIMEOUT_MS)
-    context.add_init_script(REPORT_VIOLATIONS)
     opened = context.new_page()
     opened.on("pageerror", lambda error: problems.append(error.stack))
     requests = []
     opened.on("request", lambda request: requests.append((request.url, request.is_navigation_request())))
     yield opened
-    context.close()
+    opened.close()
     origins = tuple(url.split("/ui/")[0] + "/ui/" for url, is_navigation in requests if is_navigation)
     assert problems == []
     assert [url for url, _ in requests if not url.startswith(origins) or "?" in url.split("#")[0]] == []
@@ -147,7 +154,7 @@ def test_values_are_shown_in_their_format_and_kubernetes_objects_are_read_only(p
         page.goto(format_url(node, key=key))
         expect(page.locator(".facts")).to_contain_text(label)
         expect(page.locator(".value, .state")).to_contain_text([text])
-        expect(page.get_by_role("link", name="Edit")).to_have_count(0 if "Kubernetes" in label else 1)
+        expect(page.get_by_role("link", name="Edit", exact=True)).to_have_count(0 if "Kubernetes" in label else 1)
     with page.expect_download() as download:
         click(page, "Download")
     assert download.value.path().read_bytes() == read(node, key.encode()).value
@@ -156,6 +163,14 @@ def test_values_are_shown_in_their_format_and_kubernetes_objects_are_read_only(p
     page.goto(format_url(node, prefix="/"))
     click(page, "Delete all")
     expect(page.get_by_role("alert")).to_contain_text("Kubernetes objects")
+
+
+def test_a_large_value_is_shown_in_portions(page, node):
+    node.client.put(b"/large", b"\xff" * 1_000_000)
+    page.goto(format_url(node, key="/large"))
+    expect(page.locator(".line")).to_have_count(685)
+    page.get_by_text("Show more").click()
+    expect(page.locator(".line").nth(685)).to_contain_text(f"{685 * 16:06x}  ff ff")
 
 
 def test_search_finds_keys_and_values_and_skips_secrets(page, node):
@@ -240,7 +255,7 @@ def test_an_edit_keeps_the_other_bytes_and_the_lease(page, node):
         find_editor(page).press("Control+End")
         page.keyboard.type("!")
         page.keyboard.press("Control+Enter")
-        expect(page.get_by_role("link", name="Edit")).to_be_visible()
+        expect(page.get_by_role("link", name="Edit", exact=True)).to_be_visible()
         assert (read(node, key).value, read(node, key).lease) == (value + b"!", lease)
 
 
@@ -375,7 +390,8 @@ def test_the_theme_is_remembered_and_narrow_pages_do_not_scroll_sideways(page, n
     for view in ("keys", "cluster", "usage", "leases", "maintenance"):
         page.goto(format_url(node, view))
         expect(page.locator(f".page-{view} table").first).to_be_visible()
-        assert page.evaluate("document.querySelector('.content main').scrollWidth") <= 380, view
+        assert page.evaluate("Math.max(...[...document.querySelectorAll('html, main')].map((e) => e.scrollWidth))") <= 380, view
+    page.evaluate("localStorage.clear()")
 
 
 def test_the_cluster_page_shows_members_charts_alarms_and_plugins(page, cluster, node):
@@ -412,11 +428,11 @@ def test_removing_a_member_needs_its_name(page, cluster, node):
 
 
 def test_usage_ranks_prefixes_by_size(page, node):
-    put_all(node.client, [("/sized/small/a", b"x" * 1010), ("/sized/large/a", b"x" * 3058)])
+    put_all(node.client, [("/sized/small/a", b"x" * 102_400), ("/sized/large/a", b"x" * 307_200)])
     page.goto(format_url(node, "usage"))
     click(page, "/sized/", "link")
     expect(page.locator("tbody tr")).to_have_text(
-        [re.compile("large/.*3 KiB75%"), re.compile("small/.*1 KiB25%")]
+        [re.compile("large/.*300 KiB75%"), re.compile("small/.*100 KiB25%")]
     )
 
 
@@ -424,7 +440,7 @@ def test_a_lease_shows_its_keys_and_is_revoked(page, node):
     node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=0xABC, TTL=7200))
     node.client.KV.Put(rpc.PutRequest(key=b"/leased/key", lease=0xABC))
     page.goto(format_url(node, "leases"))
-    expect(find_row(page, "/leased/key")).to_contain_text("2 h 0 min")
+    expect(find_row(page, "/leased/key")).to_contain_text("2 h")
     click(page, "0000000000000abc", "link")
     click(page, "Revoke lease")
     expect(page.get_by_role("dialog")).to_contain_text("/leased/key")
@@ -437,7 +453,7 @@ def test_maintenance_downloads_a_backup_compacts_and_defragments(page, node):
     node.client.put(b"/compacted", b"old")
     revision = node.client.put(b"/compacted", b"new").header.revision
     page.goto(format_url(node, "maintenance"))
-    expect(find_row(page, "/backups")).to_contain_text("OK")
+    expect(find_row(page, "/backups")).to_contain_text(re.compile("OK.*/backups6 h"))
     click(page, "Download a backup")
     with page.expect_download() as download:
         click(page, "Download")

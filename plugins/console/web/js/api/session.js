@@ -8,6 +8,7 @@ import { ApiError, call, Code, credentials } from "./http.js";
 /** @typedef {{start: Uint8Array, end: Uint8Array | null}} KeyRange A null end means that there is no upper bound. */
 
 const ZERO = Uint8Array.of(0);
+const IDENTITY_TIMEOUT_MS = 8000;
 
 export const session = {
   /** @type {Config} */
@@ -25,7 +26,7 @@ export async function loadConfig() {
  * @param {AbortSignal} [signal]
  */
 export const fetchIdentity = async (token, signal) =>
-  /** @type {Identity} */ (await call("keyway/whoami", {}, { token, signal }));
+  /** @type {Identity} */ (await call("keyway/whoami", {}, { token, signal, timeoutMs: IDENTITY_TIMEOUT_MS }));
 
 /** @param {Identity} identity */
 export const isAnonymous = (identity) => Boolean(identity.auth_enabled) && !identity.user;

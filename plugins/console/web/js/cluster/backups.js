@@ -3,7 +3,7 @@
 import { post } from "../api/http.js";
 import { listMembers } from "../api/monitor.js";
 import { session } from "../api/session.js";
-import { formatAge, formatBytes } from "../lib/format.js";
+import { formatAge, formatBytes, formatDuration } from "../lib/format.js";
 import { confirmAction } from "../ui/confirm.js";
 import { h, renderName, saveFile } from "../ui/dom.js";
 import { renderNotice } from "../ui/states.js";
@@ -26,14 +26,14 @@ function renderSchedule(report, newestSuccess) {
   const { backup_success_s, backup_failure_s = 0, backup_bytes } = report.figures ?? {};
   const options = report.plugins?.find(({ id }) => id === "backup")?.options ?? [];
   /** @param {string} name */
-  const renderOption = (name) =>
-    renderName(options.find(({ key }) => key === name)?.values?.join(", ") ?? "–");
+  const getOption = (name) => options.find(({ key }) => key === name)?.values?.[0];
+  const intervalMs = Number(getOption("every"));
   const waiting = newestSuccess > 0 ? renderBadge("OK", "good") : renderBadge("No backup yet", "warn");
   return [
     renderMemberLink(report),
     backup_failure_s > newestSuccess ? renderBadge("Failing", "bad") : waiting,
-    renderOption("to"),
-    renderOption("every"),
+    renderName(getOption("to") ?? "–"),
+    intervalMs ? formatDuration(intervalMs / 1000) : "–",
     renderTime(backup_success_s),
     renderTime(backup_failure_s),
     backup_bytes ? formatBytes(backup_bytes) : "–",

@@ -35,7 +35,7 @@ export function createCharts(signal) {
   const requests = new Chart("Requests", "per second", formatCompact);
   const latency = new Chart("Request latency", "99th percentile", formatDuration);
   const fsync = new Chart("Log fsync time", "99th percentile", formatDuration);
-  const size = new Chart("Size against quota", "bytes in use", formatBytes);
+  const size = new Chart("Size against quota", "the axis ends at the quota", formatBytes);
   const element = h(
     "div",
     { class: "charts" },

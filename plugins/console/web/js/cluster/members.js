@@ -149,7 +149,7 @@ export function createMemberView(id) {
   const plugins = h("div", { class: "plugins" });
   const pluginCard = renderCard(
     "Plugins",
-    h("span", { class: "muted" }, "Secret options are masked."),
+    h("span", { class: "muted" }, "Durations are in milliseconds and sizes in bytes. Secrets are masked."),
     plugins,
   );
   let shownPlugins = "";

@@ -108,17 +108,18 @@ export function showKey(container, key, route, signal) {
    * @param {HistoryView | null} history
    */
   function followKey(revision, history) {
-    /** @type {Version | null} */
-    let pending = null;
+    /** @type {Version[]} */
+    let pending = [];
     const showPending = () => {
-      showVersion(pending?.number ? pending : null).catch(live.showFailure);
-      pending = null;
+      const latest = pending[pending.length - 1];
+      history?.addChanges(pending);
+      showVersion(latest.number > 0n ? latest : null).catch(live.showFailure);
+      pending = [];
     };
     /** @param {Version[]} changes */
     const onChanges = (changes) => {
-      history?.addChanges(changes);
-      if (!pending) setTimeout(showPending, RENDER_INTERVAL_MS);
-      pending = changes[changes.length - 1];
+      if (pending.length === 0) setTimeout(showPending, RENDER_INTERVAL_MS);
+      pending = history ? pending.concat(changes) : changes;
     };
     const watcher = { onChanges, onGap: reloadView, onState: live.showState };
     followChanges([toKeyRange(key)], revision + 1n, signal, watcher).catch(live.showFailure);

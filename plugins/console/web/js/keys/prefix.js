@@ -93,7 +93,7 @@ function renderNoKeys(prefix, isFiltered) {
   const hint = [
     "Create the first key here, or run ",
     h("code", {}, "keywayctl put greeting hello"),
-    ". It appears at once.",
+    ".",
   ];
   return renderEmpty("keys", "The store is empty", hint);
 }

@@ -114,7 +114,7 @@ function renderScope(text, prefix, route) {
   return h(
     "p",
     { class: "muted" },
-    `${label} that contain this text, in upper or lower case. `,
+    `${label} that contain this text, ignoring case. `,
     prefix.length > 0 && ["Only keys under ", renderName(prefix), " are searched. ", everywhere, ". "],
     name !== "keys" &&
       !parameters.secrets && ["Values under secret prefixes are skipped. ", includeSecrets, "."],

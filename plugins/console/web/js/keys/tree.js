@@ -56,6 +56,7 @@ export class KeyTree {
   select(key, isPrefix) {
     this.#activeId = this.#selectedId = `${isPrefix ? "prefix" : "key"} ${toLatin1(key)}`;
     this.#mustScroll = true;
+    if (key.length === 0) this.element.scrollTop = 0;
     for (const prefix of listAncestors(key).slice(0, OPENED_DEPTH_MAX)) this.#open(prefix);
     this.#render();
   }
@@ -167,9 +168,11 @@ export class KeyTree {
     this.element.setAttribute("aria-activedescendant", active?.id ?? "");
     if (!(active instanceof HTMLElement) || !this.#mustScroll) return;
     // scrollIntoView() would also scroll the page in a narrow window.
-    const lowest = active.offsetTop + active.offsetHeight - this.element.clientHeight;
-    this.element.scrollTop = Math.min(active.offsetTop, Math.max(lowest, this.element.scrollTop));
-    this.#mustScroll = false;
+    const { scrollTop, clientHeight } = this.element;
+    const isVisible = active.offsetTop >= scrollTop && active.offsetTop + active.offsetHeight <= scrollTop + clientHeight;
+    if (!isVisible) this.element.scrollTop = active.offsetTop - clientHeight / 2;
+    // Levels that are still loading can move the row.
+    this.#mustScroll = [...this.#levels.values()].some(({ listing, error }) => !listing && !error);
   }
 
   /** @param {Row} row */

@@ -35,9 +35,19 @@ export function formatDuration(seconds) {
   if (seconds < 0.001) return `${THREE_DIGITS.format(seconds * 1e6)} µs`;
   if (seconds < 1) return `${THREE_DIGITS.format(seconds * 1e3)} ms`;
   if (seconds < 60) return `${THREE_DIGITS.format(seconds)} s`;
-  if (seconds < 3600) return `${Math.floor(seconds / 60)} min ${Math.floor(seconds % 60)} s`;
-  if (seconds < 86400) return `${Math.floor(seconds / 3600)} h ${Math.floor((seconds % 3600) / 60)} min`;
-  return `${formatCount(Math.floor(seconds / 86400))} d ${Math.floor((seconds % 86400) / 3600)} h`;
+  if (seconds < 3600) return formatTwoUnits(seconds, 60, "min", "s");
+  return seconds < 86400 ? formatTwoUnits(seconds / 60, 60, "h", "min") : formatTwoUnits(seconds / 3600, 24, "d", "h");
+}
+
+/**
+ * @param {number} count The duration in the smaller unit.
+ * @param {number} ratio
+ * @param {string} larger
+ * @param {string} smaller
+ */
+function formatTwoUnits(count, ratio, larger, smaller) {
+  const rest = Math.floor(count % ratio);
+  return `${formatCount(Math.floor(count / ratio))} ${larger}${rest > 0 ? ` ${rest} ${smaller}` : ""}`;
 }
 
 /** @param {number} unixMs */

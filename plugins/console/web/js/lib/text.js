@@ -17,7 +17,9 @@ const INVISIBLE = String.raw`[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}\u2800]`
 const STACKED_MARK = String.raw`(?<=\p{M}{3})\p{M}`;
 const HIDDEN_IN_VALUE = new RegExp(String.raw`(?![ \t\n])${INVISIBLE}|${STACKED_MARK}`, "gu");
 const HIDDEN_IN_EDITOR = new RegExp(String.raw`\\|${HIDDEN_IN_VALUE.source}`, "gu");
-const HIDDEN_IN_NAME = new RegExp(String.raw`\\|^ | $|(?<= ) |(?! )${INVISIBLE}|${STACKED_MARK}`, "gu");
+// These are dashes, slashes, ligatures, and the full-width and mathematical letters.
+const LIKE_ASCII = String.raw`[\u2010-\u2013\u2024\u2044\u2212\u2215\ufb00-\ufb06\uff01-\uff5e\u{1d400}-\u{1d7ff}]`;
+const HIDDEN_IN_NAME = new RegExp(String.raw`\\|^ | $|(?<= ) |(?! )${INVISIBLE}|${STACKED_MARK}|${LIKE_ASCII}`, "gu");
 const ALL_BUT_ASCII = new RegExp(String.raw`${HIDDEN_IN_NAME.source}|[^ -~]`, "gu");
 const MIXED_SCRIPTS = /[a-z][\p{sc=Cyrillic}\p{sc=Greek}]|[\p{sc=Cyrillic}\p{sc=Greek}][a-z]/iu;
 const SHORT_ESCAPES = new Map(Object.entries({ "\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t" }));
@@ -90,7 +92,7 @@ export const segmentValue = (text) => splitAtEscapes(text, HIDDEN_IN_VALUE);
  */
 export function segmentName(name) {
   const text = typeof name === "string" ? name : decodeText(name);
-  const mayImitate = text.normalize("NFKC") !== text || MIXED_SCRIPTS.test(text);
+  const mayImitate = text.normalize("NFC") !== text || MIXED_SCRIPTS.test(text);
   return splitAtEscapes(text, mayImitate ? ALL_BUT_ASCII : HIDDEN_IN_NAME);
 }
 
