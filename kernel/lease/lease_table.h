@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The leases of one member. What is granted, and which keys are attached, is replicated: it changes only
+// The leases of one member. What is granted is replicated: it changes only
 // by applied entries and is the same everywhere. When a lease runs out is known to the leader alone, in
 // monotonic time that the caller passes in.
 //

@@ -35,6 +35,8 @@ class StoredNode(KeywayNode):
         listen_url = (
             self.peer_url if len(self.cluster.nodes) > 1 else f"http://127.0.0.1:{self.peer_listen_port}"
         )
+        after = self.cluster.options.get("index_checkpoint_after")
+        index = f"[index]\ncheckpoint_after = {after}\n" if after else ""
         return f"""
 [node]
 name = "{self.name}"
@@ -60,7 +62,7 @@ listen = ["{self.client_url}"]
 [check]
 level = "full"
 digest_interval = "{self.cluster.options.get("digest_interval", "0s")}"
-"""
+{index}"""
 
 
 class StoredCluster(Cluster):

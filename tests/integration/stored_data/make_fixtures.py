@@ -152,10 +152,11 @@ def main() -> None:
     folder.mkdir()
     program = build / "bin" / "keywayd"
     records = {}
+    options = {"program": program, "index_checkpoint_after": 20 if store_format >= 4 else 0}
     variants = itertools.product(("lmdb", "rocksdb"), ("clean", "killed"), (1, 3))
     for number, (storage, stop, size) in enumerate(variants):
         name, network = f"{storage}-{stop}-{size}", f"127.{100 + store_format}.{number}"
-        with StoredCluster(size, "stored-data", network, storage=storage, program=program) as cluster:
+        with StoredCluster(size, "stored-data", network, storage=storage, **options) as cluster:
             record = make_data_set(cluster, store_format, stop == "killed")
             pack({f"{node.name}/data": node.data_dir for node in cluster}, folder / f"{name}.tar.xz")
         records[name] = {"size": size, "storage": storage, "network": network, **record}
