@@ -35,9 +35,10 @@ def prepare_issuer() -> Iterator[tuple[list[str], Callable[[Any], str]]]:
             auth.RoleGrantPermission(grant)
             auth.AuthEnable(rpc.AuthEnableRequest())
             groups = [f"department-{number}" for number in range(20)]
-            return key.issue(
+            token: str = key.issue(
                 ISSUER, sub="system:serviceaccount:bench:loadgen", groups=groups, exp=time.time() + 86400
             )
+            return token
 
         yield (
             oidc.make_section(ISSUER, jwks_file=folder / "keys.json", group_roles=["department-7=bench"]),
