@@ -51,7 +51,7 @@ def find_plugin(spec, plugin, home):
     return file, manifest
 
 
-def check_plugin(plugin, file, manifest, checks, engines):
+def check_plugin(plugin, file, manifest, checks, engines=()):
     """The verdict for the lock."""
     options = [word for option in plugin.options for word in ("--option", option)]
     command = [PREFIX / "bin/keywayctl", "plugin", "check", file, *options]
@@ -65,7 +65,7 @@ def check_plugin(plugin, file, manifest, checks, engines):
     # What is random is the same each time, so that a build can be repeated.
     command = [PREFIX / "bin/keywayctl", "plugin", "test", file, "--json", "--seed=1",
                f"--time-limit={checks.time_limit}", *options]  # fmt: skip
-    if "keyway.inner/1" in manifest["needs"]:  # A wrapper is tested around an engine of this distribution.
+    if engines and "keyway.inner/1" in manifest["needs"]:  # A wrapper is tested around an engine of this distribution.
         for inner, inner_file, inner_manifest in engines:
             if set(inner_manifest["provides"]) & set(manifest["provides"]):
                 command += [f"--inner={pathlib.Path(inner_file).absolute()}"]

@@ -1,13 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 # What an interface of the ABI promises, of every plugin that provides it: sdk/validator, on the files that are shipped.
-# keyway_validate(NAME PLUGIN [OPTION=VALUE ...])
+# keyway_validate(NAME PLUGIN [OPTION=VALUE ...] [--FLAG=VALUE ...])
 function(keyway_validate name plugin)
   if(NOT TARGET ${plugin})
     return()
   endif()
   set(words)
   foreach(option ${ARGN})
-    list(APPEND words --option ${option})
+    if(NOT option MATCHES "^--")
+      list(APPEND words --option)
+    endif()
+    list(APPEND words ${option})
   endforeach()
   add_test(NAME validator_${name} COMMAND keyway-plugin-test $<TARGET_FILE:${plugin}> ${words}
     --time-limit $<IF:$<BOOL:${KEYWAY_SANITIZE}>,480,120> --plugins ${KEYWAY_PLUGIN_DIR})
@@ -19,6 +22,7 @@ keyway_validate(lmdb storage-lmdb map_size=1MiB) # The least that can be asked f
 keyway_validate(rocksdb storage-rocksdb write_buffer=1MiB)
 keyway_validate(rocksdb_wal storage-rocksdb write_buffer=1MiB wal=true)
 keyway_validate(log log-segmented segment_bytes=64KiB)
+keyway_validate(encryption encryption --inner=log-segmented --inner-option=segment_bytes=64KiB)
 foreach(plugin transport-tcp auth-password metrics-prometheus audit-file traces-otlp backup console)
   keyway_validate(${plugin} ${plugin})
 endforeach()

@@ -18,7 +18,9 @@ def write_secrets(client: Client, batch: int = 0) -> None:
     lease = client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=3600)).ID
     for version in range(4):
         puts = [
-            rpc.PutRequest(key=b"secret-key/%d/%d" % (batch, n), value=b"secret-value" * 20, lease=lease * (n % 2))
+            rpc.PutRequest(
+                key=b"secret-key/%d/%d" % (batch, n), value=b"secret-value" * 20, lease=lease * (n % 2)
+            )
             for n in range(100)
         ]
         client.KV.Txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=put) for put in puts]))
@@ -53,7 +55,10 @@ def find_secrets(files: dict[str, bytes]) -> set[bytes]:
 def fingerprint(directory: pathlib.Path) -> dict[str, tuple[int, str]]:
     """Returns the modification time and the hash of everything in a directory."""
     return {
-        str(path): (path.stat().st_mtime_ns, hashlib.sha256(path.read_bytes()).hexdigest() if path.is_file() else "")
+        str(path): (
+            path.stat().st_mtime_ns,
+            hashlib.sha256(path.read_bytes()).hexdigest() if path.is_file() else "",
+        )
         for path in directory.rglob("*")
     }
 

@@ -6,6 +6,8 @@ import json
 import subprocess
 
 import pytest
+from test_backup import ctl, keyway_only  # noqa: F401
+from test_backup_schedule import chain, section
 
 from harness import paths, stored_data
 from harness.cluster import wait_until
@@ -20,8 +22,6 @@ from harness.encryption import (
     write_secrets,
 )
 from harness.strict_s3 import StrictStore, secret_of
-from test_backup import ctl, keyway_only  # noqa: F401
-from test_backup_schedule import chain, section
 
 
 @pytest.fixture
@@ -80,7 +80,11 @@ def test_scheduled_backups_to_a_bucket_are_encrypted_unless_clear_ones_are_reque
         node.start().wait_ready()
         write_secrets(node.client)
         assert node.stop() == 0
-        access = [f's3_endpoint = "{store.url}"', 's3_access_key = "static"', f's3_secret_key = "{secret_of("static")}"']
+        access = [
+            f's3_endpoint = "{store.url}"',
+            's3_access_key = "static"',
+            f's3_secret_key = "{secret_of("static")}"',
+        ]
         node.cluster.options["observers"] = section("s3://bucket", 'full_every = "1h"', *access)
         node.start().wait_ready()
         wait_for_backup(node, list_names, ".db")
@@ -92,14 +96,19 @@ def test_scheduled_backups_to_a_bucket_are_encrypted_unless_clear_ones_are_reque
         node.start().wait_ready()
         wait_for_backup(node, list_names, ".db")
         assert find_secrets(dict(store.objects)) == set(SECRETS)
-        assert restore_and_read(node, *(f"s3://bucket/{name}" for name in names), env=store.environment()) == contents
+        assert (
+            restore_and_read(node, *(f"s3://bucket/{name}" for name in names), env=store.environment())
+            == contents
+        )
 
 
 def test_saving_encrypts_on_request_and_an_export_is_plain(node, tmp_path):
     node.start().wait_ready()
     write_secrets(node.client)
     key = f"--encryption-key-file={node.cluster.master_key_file}"
-    full, increment, plain, exported = (tmp_path / name for name in ("full.db", "1.inc", "plain.db", "export.db"))
+    full, increment, plain, exported = (
+        tmp_path / name for name in ("full.db", "1.inc", "plain.db", "export.db")
+    )
     ctl("snapshot", "save", full, key, node=node)
     ctl("export", exported, key, node=node)
     ctl("snapshot", "decrypt", full, plain, key)
@@ -107,7 +116,10 @@ def test_saving_encrypts_on_request_and_an_export_is_plain(node, tmp_path):
     assert hashlib.sha256(plain.read_bytes()[:-32]).digest() == plain.read_bytes()[-32:]
     assert ctl("hashkv", plain) == ctl("hashkv", full, key) == ctl("hashkv", exported)
     save = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "snapshot", "save", plain]
-    assert "this backup is in clear text" in subprocess.run(save, capture_output=True, text=True, check=True).stderr
+    assert (
+        "this backup is in clear text"
+        in subprocess.run(save, capture_output=True, text=True, check=True).stderr
+    )
     node.client.put(b"secret-key/later", b"secret-value")
     for _ in range(2):  # An incremental backup may replace another one.
         ctl("snapshot", "save", increment, "--base", full, key, node=node)
@@ -115,7 +127,9 @@ def test_saving_encrypts_on_request_and_an_export_is_plain(node, tmp_path):
 
     key_id = json.loads(ctl("snapshot", "status", full, key, "-w", "json"))["masterKey"]
     assert key_id in ctl("snapshot", "status", full, code=3)
-    wrong = ctl("snapshot", "status", full, "--encryption-key-file=/dev/stdin", input=new_key().encode(), code=3)
+    wrong = ctl(
+        "snapshot", "status", full, "--encryption-key-file=/dev/stdin", input=new_key().encode(), code=3
+    )
     assert f"needs master key {key_id}" in wrong
     assert "damage" not in wrong
     intact, bad = full.read_bytes(), tmp_path / "bad.db"

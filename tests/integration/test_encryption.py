@@ -9,8 +9,9 @@ import subprocess
 import urllib.request
 
 import pytest
-
 import test_kill
+from test_backup import ctl, keyway_only  # noqa: F401
+
 from harness import paths, releases
 from harness.client import rpc
 from harness.cluster import outrun, wait_until
@@ -26,7 +27,6 @@ from harness.encryption import (
     start_and_fail,
     write_secrets,
 )
-from test_backup import ctl, keyway_only  # noqa: F401
 
 ENGINES = ["lmdb", pytest.param("rocksdb", marks=pytest.mark.slow)]
 
@@ -161,7 +161,9 @@ def test_the_index_checkpoint_is_encrypted(make_cluster, storage):
     for batch in range(4):  # Long keys without a common prefix make the checkpoint's values large.
         puts = [rpc.PutRequest(key=b"%d/%d/" % (n, batch) + b"secret-key" * 1000) for n in range(100)]
         node.client.KV.Txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=put) for put in puts]))
-    wait_until("a checkpoint", lambda: node.client.put(b"more", b"") and "index_checkpoint_created" in node.log())
+    wait_until(
+        "a checkpoint", lambda: node.client.put(b"more", b"") and "index_checkpoint_created" in node.log()
+    )
     count = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
     before = node.client.hash_kv().hash
     assert node.stop() == 0
@@ -184,7 +186,9 @@ def test_offline_tools_keep_the_data_encrypted(make_node, tmp_path):
     rewrite += ["--to-plugin=storage-lmdb", f"--to=dir={copy}"]
     assert "no master key was given" in ctl(*rewrite, code=3)
     assert "encryption around storage-lmdb" in ctl(*rewrite, *with_key(node))
-    for number, source in enumerate([["--config", node.config_path], ["--data-dir", node.data_dir, *with_key(node)]]):
+    for number, source in enumerate(
+        [["--config", node.config_path], ["--data-dir", node.data_dir, *with_key(node)]]
+    ):
         if number == 1:
             shutil.rmtree(node.data_dir / "storage")
             copy.rename(node.data_dir / "storage")
@@ -207,7 +211,12 @@ def test_clear_text_that_would_stay_behind_stops_the_start(make_node):
     notes = node.data_dir / "storage/notes.txt"
     notes.write_text("of the operator")
     assert "Move this file elsewhere" in start_and_fail(node, 1)
-    assert sorted(path.name for path in notes.parent.iterdir()) == ["LOCK", "data.mdb", "lock.mdb", "notes.txt"]
+    assert sorted(path.name for path in notes.parent.iterdir()) == [
+        "LOCK",
+        "data.mdb",
+        "lock.mdb",
+        "notes.txt",
+    ]
     notes.unlink()
     node.cluster.options["observers"] = ["[[observer]]", 'plugin = "audit-file"']
     assert "would write key names and user names in clear text" in start_and_fail(node, 2)
@@ -238,7 +247,8 @@ def test_a_stack_that_cannot_work_is_a_configuration_error(make_cluster, lines, 
 
 @pytest.mark.slow
 def test_a_cluster_turns_it_on_one_member_at_a_time_and_repairs_as_before(make_cluster):
-    cluster = make_cluster(3, tls="0", encryption="0", storage="mixed", log_options=SMALL_SEGMENTS, snapshot_entries=10)
+    options = {"check": "cheap", "log_options": SMALL_SEGMENTS, "snapshot_entries": 10}
+    cluster = make_cluster(3, tls="0", encryption="0", storage="mixed", **options)
     write_secrets(cluster.one.client)
     for number, node in enumerate(cluster, start=1):
         assert node.stop() == 0
@@ -247,19 +257,25 @@ def test_a_cluster_turns_it_on_one_member_at_a_time_and_repairs_as_before(make_c
         write_secrets(node.client, batch=number)
         if number == 1:
             doctor = [paths.KEYWAYCTL, f"--endpoints={cluster.endpoints}", "doctor"]
-            assert "differ in encryption" in subprocess.run(doctor, capture_output=True, text=True, check=False).stdout
+            assert (
+                "differ in encryption"
+                in subprocess.run(doctor, capture_output=True, text=True, check=False).stdout
+            )
     lagging, damaged = cluster.followers()
     lagging.kill()
+    for _ in range(100):  # The log is cut in steps.
+        damaged.client.put(b"secret-key/missed", b"secret-value" * 100)
+    damaged.client.KV.Compact(rpc.CompactionRequest(revision=damaged.client.revision(), physical=True))
     outrun(cluster.leader(), damaged)
     restart(lagging)
     assert "snapshot_install_started" in lagging.log()
     cluster.leader().client.put(b"secret-key/last", b"secret-value" * 1000)
     cluster.hashes_agree()
     assert damaged.stop() == 0
-    segment = max(path for path in damaged.data_dir.glob("log/encrypted/*.seg") if any(path.read_bytes()[4096:4200]))
-    with segment.open("r+b") as file:
-        file.seek(4096 + 20)
-        file.write(b"damage")
+    for segment in damaged.data_dir.glob("log/encrypted/*.seg"):
+        with segment.open("r+b") as file:
+            file.seek(4096 + 20)  # The first record.
+            file.write(b"damage")
     restart(damaged)
     assert "log_rebuilt" in damaged.log()
     cluster.hashes_agree()
@@ -283,7 +299,10 @@ def test_a_conversion_survives_a_kill_at_each_step(make_node, tmp_path, before, 
             node.wrapper = ["strace", "-D", "-o", "/dev/null", "-e", f"trace={calls}", "-e", injection]
             served = node.log().count("ready to serve")
             node.start()
-            wait_until("a kill or a start", lambda n=served: not node.alive() or node.log().count("ready to serve") > n)
+            wait_until(
+                "a kill or a start",
+                lambda n=served: not node.alive() or node.log().count("ready to serve") > n,
+            )
             was_killed = not node.alive()
             node.kill()
             if not was_killed:
@@ -296,7 +315,9 @@ def test_a_conversion_survives_a_kill_at_each_step(make_node, tmp_path, before, 
             assert restart(node) == contents, injection
             node.kill()
             assert bool(find_secrets(read_files(node.data_dir))) == (mode == "decrypt"), injection
-            assert not list(node.data_dir.glob("*/*crypting")) + list(node.data_dir.glob("*/decrypted")), injection
+            assert not list(node.data_dir.glob("*/*crypting")) + list(node.data_dir.glob("*/decrypted")), (
+                injection
+            )
     assert kills >= 10
 
 
@@ -304,14 +325,18 @@ def test_a_conversion_survives_a_kill_at_each_step(make_node, tmp_path, before, 
 @pytest.mark.parametrize("storage", ["lmdb", "rocksdb"])
 def test_acknowledged_writes_survive_kills(make_cluster, storage):
     test_kill.test_one_node_keeps_acknowledged_writes_over_kills(
-        lambda size: make_cluster(size, storage=storage, encryption="1", log_options=['segment_bytes = "1MiB"'])
+        lambda size: make_cluster(
+            size, storage=storage, encryption="1", log_options=['segment_bytes = "1MiB"']
+        )
     )
 
 
 def test_release_0_1_refuses_an_encrypted_directory_and_its_plugins_can_be_wrapped(make_cluster, need):
     old = need(releases.build_release)
     engine = str(old / "lib/keyway/plugins/storage-lmdb.so")
-    node = make_cluster(1, start=False, tls="0", encryption="1", storage=engine, log_options=SMALL_SEGMENTS).one
+    node = make_cluster(
+        1, start=False, tls="0", encryption="1", storage=engine, log_options=SMALL_SEGMENTS
+    ).one
     config = node.config
     node.config = lambda: config().replace('"log-segmented"', f'"{old}/lib/keyway/plugins/log-segmented.so"')
     restart(node)

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Writes encryptionFORMAT/ with the current build: a killed member, its backups and their throwaway master key.
 
-    make_encrypted_fixture.py FORMAT
+make_encrypted_fixture.py FORMAT
 """
 
 import json
@@ -28,7 +28,9 @@ def main() -> None:
         save += [f"--encryption-key-file={cluster.master_key_file}"]
         lease = node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=3600)).ID
         for number in range(30):
-            node.client.KV.Put(rpc.PutRequest(key=b"secret-key/%d" % (number % 12), value=b"secret-value", lease=lease))
+            node.client.KV.Put(
+                rpc.PutRequest(key=b"secret-key/%d" % (number % 12), value=b"secret-value", lease=lease)
+            )
         compact_revision = node.client.revision() - 10
         node.client.KV.Compact(rpc.CompactionRequest(revision=compact_revision, physical=True))
         subprocess.run([*save, str(directory / "full.db")], check=True)
