@@ -146,7 +146,7 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
     assert c.stop() == 0
     c.program = old
     assert c.start().wait_exit() == 1
-    assert ("of another version" if old_version == 1 else "Upgrade Keyway") in c.log().splitlines()[-1]
+    assert ("of another version" if old_version == 1 else "Use the newer version") in c.log().splitlines()[-1]
     restart(c, paths.KEYWAYD)
     cluster.hashes_agree()
 
