@@ -121,7 +121,7 @@ def run_clang_tidy(files: list[Path]) -> str:
         include = re.compile(rf'#include "([\w/-]+/)?{re.escape(header.name)}"')
         if not any(unit.parent == header.parent and include.search(text) for unit, text in texts.items()):
             units.append(header)
-    header_filter = "|".join(re.escape(str(header)) for header in headers) or "^$"
+    header_filter = "|".join(re.escape(str(file)) for file in files)
     command: list[Word] = [f"clang-tidy{CLANG_VERSION}", "--quiet", "-p", WORK]
     command += [f"--config-file={ROOT}/.clang-tidy", f"--header-filter={header_filter}"]
     # A header has no compile command, and may borrow one from a target with other include directories.
@@ -130,8 +130,34 @@ def run_clang_tidy(files: list[Path]) -> str:
     ]
     # A C file that is in no target borrows a C++ command, which clang calls deprecated.
     command.append("--extra-arg=-Wno-deprecated")
+
+    def check_batch(batch: list[Path]) -> str:
+        others = [f"--extra-arg=-include{file}" for file in batch[1:]]
+        findings = collect_findings([*command, *others, batch[0]])
+        if others and "[clang-diagnostic-error]" in findings:  # The files may define the same names.
+            return "".join(check_batch([file]) for file in batch)
+        return findings
+
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
-        return "".join(pool.map(lambda unit: collect_findings([*command, unit]), units))
+        return "".join(pool.map(check_batch, batch_by_target(units)))
+
+
+def batch_by_target(units: list[Path]) -> list[list[Path]]:
+    """Groups the C++ files of each CMake target, since most of clang-tidy's time goes into their common headers."""
+    targets: dict[Path, Path] = {}
+    for entry in json.loads((WORK / "compile_commands.json").read_text()):
+        if target := re.search(r" -o (\S+?\.dir)/", entry["command"]):
+            targets.setdefault(Path(entry["file"]), Path(target[1]))
+    sources = [unit for unit in units if unit.suffix == ".cc" and unit in targets]
+    batches = list(group_by(sources, targets.__getitem__).values())
+    for unit in (unit for unit in units if unit not in sources):
+        is_header = unit.suffix in {".h", ".hpp"}
+        beside = [batch for batch in batches if batch[0] in sources and batch[0].parent == unit.parent]
+        if is_header and beside:
+            beside[0].append(unit)
+        else:
+            batches.append([unit])
+    return sorted(batches, key=len, reverse=True)
 
 
 def call_ruff(files: list[Path], *words: str) -> str:
