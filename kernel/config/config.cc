@@ -330,7 +330,7 @@ class Checker {
     config_.heartbeat_ms = number("raft", "heartbeat_interval");
     config_.election_ms = number("raft", "election_timeout");
     config_.log_entries_kept = number("raft", "log_entries_kept");
-    config_.log_retention_bytes = number("raft", "log_retention_bytes");
+    config_.policy.log_retention_bytes = number("raft", "log_retention_bytes");
     config_.policy.learners_max = number("cluster", "learners_max");
     config_.policy.is_read_replica = options("cluster").Text("read_replica") == "true";
     config_.request_bytes_max = number("limits", "request_bytes_max");

@@ -95,7 +95,6 @@ struct Config {
   uint64_t heartbeat_ms = 0;
   uint64_t election_ms = 0;
   uint64_t log_entries_kept = 0;
-  uint64_t log_retention_bytes = 0;
   uint64_t request_bytes_max = 0;
   uint64_t txn_ops_max = 0;
   uint64_t quota_bytes = 0;                            // 0: no quota.
@@ -106,6 +105,7 @@ struct Config {
     uint64_t promote_after_ms = 0, remove_after_ms = 0;  // By the leader itself; 0: never.
     StartConfig start;
     bool strict_reconfig_check = true;
+    uint64_t log_retention_bytes = 0;
     uint64_t learners_max = 1;
     bool is_read_replica = false;
     uint64_t finalize_after_ms = 0;  // 0 means that upgrades are finalized manually.

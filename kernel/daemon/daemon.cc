@@ -140,7 +140,7 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core.policy.strict_reconfig_check = config.policy.strict_reconfig_check;
   core.policy.finalize_after_ms = config.policy.finalize_after_ms;
   core.log_entries_kept = config.log_entries_kept;
-  core.policy.log_retention_bytes = config.log_retention_bytes;
+  core.policy.log_retention_bytes = config.policy.log_retention_bytes;
   core.policy.learners_max = config.policy.learners_max;
   core.policy.is_read_replica = config.policy.is_read_replica;
   core.digest_interval_ms = config.digest_interval_ms;

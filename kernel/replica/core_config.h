@@ -33,6 +33,7 @@ struct StepSizes {
 
   size_t snapshot_chunk_bytes = kSnapshotChunkBytes;
   uint64_t log_entries_per_truncation = 256;  // At least so many; fewer are not worth a call.
+  int64_t lease_checkpoint_s_min = 60;  // Less that is gone of a lease is not worth an entry of the log.
   size_t store_ops_per_call = kStoreCallOps;
   size_t apply_keys_per_turn = 2000;                      // About a microsecond each.
   size_t read_keys_per_turn = 8000;                       // A quarter of that.
@@ -108,7 +109,6 @@ struct CoreConfig {
   size_t held_entries_bytes_max = kHeldEntriesBytesMax;
   uint64_t log_entries_kept = 5000;      // For followers that lag, beyond what the engine has.
   uint64_t digest_interval_ms = 60'000;  // Between two comparisons of the members' state; 0: none.
-  int64_t lease_checkpoint_s_min = 60;   // Less that is gone of a lease is not worth an entry of the log.
   uint64_t slow_request_ms = 0;          // So long a request may take until it is logged; 0: none is.
   std::string store_name = "the store";  // Id of its plugin, for messages.
   uint64_t random_seed = 1;

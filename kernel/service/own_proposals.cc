@@ -82,7 +82,7 @@ void OwnProposals::CheckpointLeases() {
   std::string commands;
   const int64_t now_ms = static_cast<int64_t>(parts_.self->now_ms());
   for (const auto& [lease, left_s] : parts_.state->leases->DueCheckpoints(
-           now_ms, parts_.self->config.lease_checkpoint_s_min, kLeasesLookedAtPerTick)) {
+           now_ms, parts_.self->config.steps.lease_checkpoint_s_min, kLeasesLookedAtPerTick)) {
     EncodeLeaseProposal({}, ProposalKind::kLeaseCheckpoint, lease, left_s, &commands);
   }
   parts_.proposals->ProposeAlone(commands);  // Never to another leader.

@@ -147,7 +147,7 @@ bool Cluster::StartAlone(size_t slot) {
   if (swarm_.index_checkpoint_after != 0) config.steps.index_fanout = static_cast<uint32_t>(4 + slot);
   config.recent_bytes = swarm_.recent_bytes;
   config.held_entries_bytes_max = swarm_.held_entries_bytes_max;
-  config.lease_checkpoint_s_min = 1;
+  config.steps.lease_checkpoint_s_min = 1;
   config.policy.promote_after_ms = swarm_.promote_after_ms;
   config.policy.remove_after_ms = swarm_.remove_after_ms;
   config.policy.finalize_after_ms = swarm_.finalize_after_ms;
