@@ -3,6 +3,7 @@
 
 import base64
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -12,8 +13,9 @@ import urllib.request
 import pytest
 import yaml
 
-from harness import kube, monitoring, paths, peers
+from harness import kube, monitoring, paths, peers, s3
 from harness.kube_writer import Writer
+from harness.manual import read_blocks
 
 pytestmark = pytest.mark.slow
 
@@ -113,8 +115,14 @@ class Release:
             return response.read().decode()
 
     def uninstall(self):
+        """Uninstalls the release, and deletes the members' volumes."""
         self.helm("uninstall")
         self.kubernetes.wait("the pods are gone", lambda: not self.pods())
+        claims = (
+            f"/api/v1/namespaces/{self.namespace}/persistentvolumeclaims?labelSelector=app.kubernetes.io/name"
+        )
+        assert self.kubernetes.request("DELETE", claims)["items"]
+        self.kubernetes.wait("the claims are gone", lambda: not self.kubernetes.list(claims))
 
 
 def replace_a_volume(release, members):
@@ -164,38 +172,62 @@ def check_metrics(release):
     assert used - served == {"up", "etcd_debugging_server_alarms"}
 
 
-def restore_a_scheduled_backup(release, writer):
-    kubernetes = release.kubernetes
-    keys = list(writer.acknowledged)
-    revision = json.loads(release.ctl("get", "write/", "-w", "json"))["header"]["revision"]
+def create_secret(kubernetes, name, data):
+    secret = {"metadata": {"name": name}, "stringData": data}
+    kubernetes.request("POST", "/api/v1/namespaces/main/secrets", secret)
 
-    def find_backup():
-        files = sorted((kubernetes.folder / "volumes").glob("*/keyway/*.db"))
-        command = [paths.KEYWAYCTL, "snapshot", "status", "-w", "json"]
-        return files and json.loads(kubernetes.run(*command, files[-1]))["revision"] >= revision and files[-1]
 
-    backup = kubernetes.wait("a backup has all writes", find_backup)
+def wait_for_backup(release, destination):
+    """Returns the name of a scheduled backup that has all writes so far."""
+    revision = json.loads(release.ctl("get", "any", "-w", "json"))["header"]["revision"]
+
+    def find():
+        backups = json.loads(release.ctl("snapshot", "list", destination, "-w", "json"))
+        return next((one["name"] for one in backups if one.get("revision", 0) >= revision), None)
+
+    return release.kubernetes.wait("a backup has all writes", find)
+
+
+def restore_from_the_bucket(release, writer):
+    """Replaces the release by one without volumes, whose certificates and password come from the user's Secrets."""
+    kubernetes, secrets = release.kubernetes, release.secrets()
+    backup = wait_for_backup(release, "s3://backups/main")
     release.uninstall()
-    restored = Release(kubernetes, "main", "keyway-restored")
-    restored.apply("--wait", restore={"existingClaim": "backups", "from": [f"keyway/{backup.name}"]})
-    restored.wait_for_voters(3)
-    # The users, and so the root password, come from the backup.
-    ca = restored.secrets()["keyway-restored-server-tls"]["ca.crt"]
-    reader = Writer(kubernetes, restored.host, ca, writer.password)
-    for number in range(3):
-        assert reader.find_missing(restored.address(number), keys) == []
-    restored.uninstall()
-
-
-def test_the_chart_loses_no_write_through_its_life_cycle(kubernetes):
-    kubernetes.create_namespace("main")
-    claim = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
-    claims = "/api/v1/namespaces/main/persistentvolumeclaims"
-    kubernetes.request("POST", claims, {"metadata": {"name": "backups"}, "spec": claim})
-    release = Release(kubernetes, "main", "keyway", networkPolicy={"enabled": True})
-    plugins = {"observer": [{"plugin": "audit-file"}]}
+    for role in ("server", "peer"):
+        create_secret(kubernetes, role, secrets[f"keyway-{role}-tls"])
     release.apply(
-        backup={"existingClaim": "backups", "every": "3s"}, config=release.values["config"] | plugins
+        "--wait",
+        tls={"source": "secrets", "secrets": {"server": "server", "peer": "peer"}},
+        auth={"existingSecret": "keyway-root"},
+        backup={},
+        restore={"from": [f"s3://backups/main/{backup}"]},
+    )
+    release.wait_for_voters(3)
+    for number in range(3):
+        assert writer.find_missing(release.address(number), writer.acknowledged) == []
+    release.uninstall()
+
+
+@pytest.fixture
+def object_store(kubernetes, need, tmp_path):
+    with s3.ObjectStore(need(peers.minio), tmp_path, kube.NODE_ADDRESS) as store:
+        yield store
+
+
+def test_the_chart_loses_no_write_through_its_life_cycle(kubernetes, object_store):
+    kubernetes.create_namespace("main")
+    create_secret(
+        kubernetes, "s3", {"AWS_ACCESS_KEY_ID": s3.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": s3.SECRET_KEY}
+    )
+    create_secret(kubernetes, "encryption", {"keys": os.urandom(32).hex()})
+    plugins = yaml.safe_load(read_blocks("docs/start/helm.md", "yaml")[-1])
+    del plugins["config"]["auth"]  # There is no issuer here.
+    release = Release(kubernetes, "main", "keyway", networkPolicy={"enabled": True})
+    release.apply(
+        s3={"endpoint": object_store.endpoint, "credentialsSecret": "s3"},
+        backup={"to": "s3://backups/main", "every": "3s"},
+        secretMounts=plugins["secretMounts"],
+        config=release.values["config"] | plugins["config"],
     )
     secrets = release.secrets()
     ca, password = secrets["keyway-server-tls"]["ca.crt"], secrets["keyway-root"]["root-password"]
@@ -215,12 +247,16 @@ def test_the_chart_loses_no_write_through_its_life_cycle(kubernetes):
         assert writer.find_missing(release.address(number), writer.acknowledged) == []
     assert release.secrets() == secrets
     check_metrics(release)
-    restore_a_scheduled_backup(release, writer)
+    restore_from_the_bucket(release, writer)
 
 
-def test_a_release_without_tls_grows_rolls_back_and_grows_on_its_old_volumes(kubernetes):
+def test_a_release_without_tls_grows_rolls_back_grows_on_old_volumes_and_restores(kubernetes):
     kubernetes.create_namespace("plain")
-    release = Release(kubernetes, "plain", "keyway", replicas=1, tls={"source": "none"})
+    claim = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
+    claims = "/api/v1/namespaces/plain/persistentvolumeclaims"
+    kubernetes.request("POST", claims, {"metadata": {"name": "backups"}, "spec": claim})
+    backup = {"existingClaim": "backups", "every": "3s"}
+    release = Release(kubernetes, "plain", "keyway", replicas=1, tls={"source": "none"}, backup=backup)
     release.apply("--wait", auth={"rootPassword": 'a "b" $(c):\\'})
     release.ctl("put", "greeting", "hello")
     release.apply("--wait", replicas=3)
@@ -234,6 +270,11 @@ def test_a_release_without_tls_grows_rolls_back_and_grows_on_its_old_volumes(kub
     assert release.ctl("get", "greeting", "--print-value-only") == "hello\n"
     with pytest.raises(ValueError, match="would change it to https://"):
         release.apply(tls={"source": "generated"})
+    file = wait_for_backup(release, "/var/backups/keyway")
+    release.uninstall()
+    restore = {"existingClaim": "backups", "from": [f"keyway/{file}"]}
+    release.apply("--wait", replicas=1, tls={"source": "none"}, restore=restore)
+    assert release.ctl("get", "greeting", "--print-value-only") == "hello\n"
     release.uninstall()
 
 

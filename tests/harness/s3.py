@@ -19,11 +19,11 @@ ACCESS_KEY, SECRET_KEY = "tester", "secret/of+tester"
 class ObjectStore:
     """With one empty bucket. Use as a context manager."""
 
-    def __init__(self, program, directory):
-        self.program, self.directory = program, directory
+    def __init__(self, program, directory, host="127.0.0.1"):
+        self.program, self.directory, self.host = program, directory, host
         (directory / BUCKET).mkdir(parents=True)
         self.port = free_port()
-        self.endpoint = f"http://127.0.0.1:{self.port}"
+        self.endpoint = f"http://{host}:{self.port}"
         self.process = None
 
     def __enter__(self):
@@ -40,7 +40,7 @@ class ObjectStore:
 
     def start(self):
         environment = {**os.environ, "MINIO_ROOT_USER": ACCESS_KEY, "MINIO_ROOT_PASSWORD": SECRET_KEY}
-        command = [self.program, "server", "--quiet", "--address", f"127.0.0.1:{self.port}", self.directory]
+        command = [self.program, "server", "--quiet", "--address", f"{self.host}:{self.port}", self.directory]
         paths.LOGS.mkdir(parents=True, exist_ok=True)
         with open(paths.LOGS / "minio.log", "ab") as log:
             self.process = subprocess.Popen(
