@@ -130,6 +130,8 @@ def check_plugin(path, form, name):
 def check_sdk(path, form, name):
     if name.startswith(("kernel/", "plugins/")):
         return "the SDK knows neither kernel nor plugins"
+    if (path, name) == ("sdk/include/keyway/crc32c.h", "sys/auxv.h"):
+        return None  # On arm64 Linux, only getauxval() tells whether the processor has the CRC instructions.
     if path.startswith("sdk/include/") and not (name.startswith("keyway/") or re.match(r"^\w+\.h$", name)):
         return "the C headers include C headers and themselves only"
     if path.startswith("sdk/cpp/") and name.startswith("absl/"):
