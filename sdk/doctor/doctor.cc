@@ -281,7 +281,7 @@ class Doctor {
     if (Earliest(member, "keyway_tls_crl_next_update_timestamp_seconds") < now_s) {
       Find(member.name(),
            "has a revocation list past its next update, so it accepts certificates that were revoked since",
-           "Issue a new CRL (`make-certs.sh lists`) and replace the file named in [auth]");
+           "Issue a new CRL and replace the file named in [auth]");
     }
     if (member.Metric("keyway_tls_files_rejected") > 0) {
       Find(member.name(), "rejected its changed certificate files and still uses the previous ones",

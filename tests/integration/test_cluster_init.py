@@ -122,7 +122,11 @@ def test_the_install_script_keeps_data_and_edits(admin):
     (host / "data/store").mkdir()
     config = host / "etc/keyway.toml"
     config.write_text(config.read_text() + "# edited\n")
-    assert "Updated the certificates" in admin.check(f"keywayctl cluster renew; {INSTALL}")
+    assert "Updated the certificates" in admin.check(
+        f"keywayctl cluster add-host d=::1; {INSTALL}; {INSTALL}"
+    )
+    members = tomllib.loads(config.read_text())["cluster"]["members"]
+    assert len(members) == 4 and members["d"] == f"https://[::1]:{admin.peer_port}"
     assert config.read_text().endswith("# edited\n") and (host / "data/store").is_dir()
     assert (host / "systemctl.log").read_text().split().count("stop") == 1
 

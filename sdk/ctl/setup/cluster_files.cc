@@ -58,7 +58,7 @@ constexpr std::string_view kInstallScript = R"sh(#!/bin/sh
 #
 #     ssh root@HOST sh < install.sh
 #
-# A later run replaces only the certificates. This file contains private keys.
+# A later run replaces the certificates and extends the member list. This file contains private keys.
 set -eu
 umask 027
 name={name}
@@ -75,6 +75,19 @@ put() {
 }
 
 is_set() { grep -sF "\"$2\"" "$config_dir/keyway.toml" | grep -q "^[[:space:]]*$1[[:space:]]*="; }
+
+# If every node in a short member list lost its disk, these nodes would bootstrap a second cluster.
+list_member() {
+  if grep -qF "$2" "$config_dir/keyway.toml"; then return; fi
+  sed "/^\\[cluster\\.members\\]/a \"$1\" = \"$2\"" "$config_dir/keyway.toml" > "$config_dir/keyway.toml.try"
+  if grep -qF "$2" "$config_dir/keyway.toml.try" &&
+    keywayd --config "$config_dir/keyway.toml.try" --check-config > /dev/null 2>&1; then
+    put keyway.toml < "$config_dir/keyway.toml.try"
+  else
+    printf 'Warning: add "%s" = "%s" to [cluster.members] by hand.\n' "$1" "$2" >&2
+  fi
+  rm "$config_dir/keyway.toml.try"
+}
 
 set_old_files_aside() {
   # Every data directory of Keyway has the file "proxy" or the directory "store".
@@ -115,7 +128,7 @@ install_member() {
   (umask 022 && mkdir -p "$config_dir/tls")
 {tls_files}
   if [ -z "$is_new" ]; then
-    printf 'Updated the certificates of %s.\n' "$name"
+{members}    printf 'Updated the certificates of %s.\n' "$name"
     systemctl is-active --quiet keyway || echo "The service is not running. Start it with: systemctl start keyway"
     return
   fi
@@ -215,6 +228,16 @@ RenderedFiles RenderMemberFiles(const ClusterState& state, const std::string& na
   RenderedFiles files = RenderTlsFiles(state, state.holders.at(name));
   std::string put_tls_files;
   for (const auto& [path, contents] : files) put_tls_files += RenderPutCommand(path, contents);
+  std::string list_members;
+  for (const auto& [other, holder] : state.holders) {
+    if (!holder.is_member()) continue;
+    const std::string url = FormatHttpsUrl(holder.hosts.front(), state.peer_port);
+    list_members.append("    list_member ")
+        .append(QuoteForShell(other))
+        .append(" ")
+        .append(QuoteForShell(url))
+        .append("\n");
+  }
   const std::string config = files["keyway.toml"] = RenderMemberConfig(state, name);
   files["install.sh"] =
       FillTemplate(kInstallScript, {{"name", QuoteForShell(name)},
@@ -222,6 +245,7 @@ RenderedFiles RenderMemberFiles(const ClusterState& state, const std::string& na
                                     {"config_dir", QuoteForShell(state.config_dir)},
                                     {"data_dir", QuoteForShell(state.data_dir)},
                                     {"tls_files", put_tls_files},
+                                    {"members", list_members},
                                     {"config_file", RenderPutCommand("keyway.toml", config)}});
   return files;
 }

@@ -85,11 +85,10 @@ int RunClusterAddHost(const std::string& path, const Arguments& hosts) {
   if (hosts.empty()) return Fail(kBadArguments, "cluster add-host needs the host of the new member");
   const ClusterDirectory directory(path, ClusterDirectory::Mode::kOpen);
   ClusterState state = directory.Load();
-  Arguments names;
-  for (const std::string& host : hosts) names.push_back(state.AddMember(host));
+  for (const std::string& host : hosts) state.AddMember(host);
   directory.Save(state);
-  PrintLine("Start each new member. It joins the cluster by itself:");
-  PrintInstallCommands(path, state, names);
+  PrintLine("Run every member's script. New members join by themselves, and the others keep running:");
+  PrintInstallCommands(path, state);
   return kOk;
 }
 
