@@ -201,6 +201,12 @@ def run_clippy(files: list[Path]) -> str:
         for file in group:
             if not crate.is_dir() or str(file.relative_to(crate)) not in compiled:
                 alone = ["clippy-driver", "--edition=2021", "--crate-type=lib", "--crate-name=file"]
+                if file.is_relative_to(ROOT / "sdk/templates"):
+                    # Templates have no manifest beside them, so supply the SDK and the variables that Cargo would.
+                    build = ["cargo", "build", "--lib", f"--target-dir={target}"]
+                    findings += collect_findings(build, ROOT / "sdk/rust/keyway")
+                    alone += [f"--extern=keyway={target}/debug/libkeyway.rlib", f"-L{target}/debug/deps"]
+                    alone = ["env", "CARGO_PKG_VERSION=0.1.0", "CARGO_PKG_LICENSE=Apache-2.0", *alone]
                 findings += collect_findings([*alone, "--emit=metadata", "-Dwarnings", file], target)
     return findings
 
