@@ -23,7 +23,7 @@ namespace fs = std::filesystem;
 constexpr char kLockName[] = "LOCK";
 constexpr char kEncrypting[] = "encrypting", kDecrypting[] = "decrypting", kDecrypted[] = "decrypted";
 constexpr std::string_view kOwnNames[] = {KW_ENCRYPTED_KEY_FILE,
-                                          KW_ENCRYPTED_KEY_FILE ".new",
+                                          (KW_ENCRYPTED_KEY_FILE ".new"),
                                           KW_ENCRYPTED_DATA_DIR,
                                           kLockName,
                                           kEncrypting,
