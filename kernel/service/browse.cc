@@ -22,6 +22,7 @@ namespace {
 
 // Starting a range takes about as long as visiting this many keys.
 constexpr size_t kKeysPerBrowseRange = 16;
+constexpr std::string_view kLowestBrowsedKey{"\0", 1};
 
 // Returns the first key after all keys with `prefix`. It is empty if there is none.
 std::string FindPrefixEnd(std::string_view prefix) {
@@ -48,6 +49,8 @@ const auth::Span* FindReadableSpan(const State& state, const kw_caller& caller, 
 // Returns the first part of [from, until) that the caller may read. An empty end is unbounded.
 std::optional<auth::Span> CutToReadable(const State& state, const kw_caller& caller, std::string_view from,
                                         std::string_view until) {
+  // An imported role can grant the empty key alone. That span ends with "\0", which a range would take as unbounded.
+  if (from.empty()) from = kLowestBrowsedKey;
   auth::Span part = {std::string(from), std::string(until)};
   if (state.users.is_enabled()) {
     const auth::Span* span = FindReadableSpan(state, caller, from);
@@ -120,7 +123,7 @@ class BrowseTask : public ReadTask {
     if (!part.has_value()) return false;
     span_ = std::move(*part);
     kw_range range = {};
-    range.key = ToSlice(span_.begin.empty() ? kFirstKey : span_.begin);
+    range.key = ToSlice(span_.begin);
     range.end = ToSlice(span_.end.empty() ? auth::kToTheLast : span_.end);
     range.revision = revision_;
     range.limit = range_limit_ = limit;
@@ -190,8 +193,6 @@ class BrowseTask : public ReadTask {
   uint32_t examined_ = 0;
 
  private:
-  static constexpr std::string_view kFirstKey{"\0", 1};
-
   void EndRange() {
     const Outcome outcome = reader_->outcome();
     reader_.reset();
