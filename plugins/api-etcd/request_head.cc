@@ -87,6 +87,8 @@ HeadField ReadField(std::string_view name, std::string_view value) {
     return field;
   } else if (name.ends_with("-bin")) {
     field.says = Says::kBinary;
+  } else if ((name == "sec-fetch-site" && value == "same-origin") || (name == "origin" && value == "null")) {
+    field.says = Says::kOwnPage;
   }
   field.is_sound = true;
   if (field.says == Says::kContentType && IsGrpcContentType(value)) field.says = Says::kGrpc;
@@ -156,6 +158,9 @@ void RequestHead::Read(const HeadField& field) {
       break;
     case Says::kGateway:
       is_of_gateway_ = true;
+      break;
+    case Says::kOwnPage:
+      is_from_own_page_ = true;
       break;
     case Says::kTrace:
       if (value.size() <= kTraceBytesMax) MakeText().trace = value;

@@ -36,6 +36,7 @@ struct HeadField {
     kGateway,
     kTrace,
     kBinary,
+    kOwnPage,  // A browser sent the request for a page of this origin, or for one that hides its origin.
   };
   std::string_view name, value;
   const Method* rpc = nullptr;
@@ -85,6 +86,7 @@ class RequestHead {
   bool is_post() const { return is_post_; }
   bool wants_leader() const { return wants_leader_; }
   bool is_of_gateway() const { return is_of_gateway_; }  // A certificate is the gateway's, not the client's.
+  bool is_from_own_page() const { return is_from_own_page_; }
   bool is_client_version_odd() const { return is_client_version_odd_; }
   const Text& text() const { return maybe_text_ == nullptr ? kNoText : *maybe_text_; }
   bool has_text() const { return maybe_text_ != nullptr; }
@@ -108,6 +110,7 @@ class RequestHead {
   bool is_post_ = false;
   bool wants_leader_ = false;
   bool is_of_gateway_ = false;
+  bool is_from_own_page_ = false;
   bool is_client_version_odd_ = false;
 };
 

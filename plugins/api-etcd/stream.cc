@@ -208,6 +208,13 @@ void Stream::StartGrpc() {
                                     "\" which should be POST"},
                   "405");
   }
+  // Browsers use HTTP/2 only with TLS, where they always send Sec-Fetch-Site.
+  if (head_.is_from_own_page() && io()->server().mounts.confines_pages()) {
+    return Refuse({KW_PERMISSION_DENIED,
+                   "web pages of this node may not call gRPC methods, because an [[http]] plugin such as the "
+                   "read-only console restricts them"},
+                  "403");
+  }
   if (!CheckStart()) return;
   SetTimers();
   if (has_token_ && token_user_ == nullptr && !IsForEverybody(method()->rpc)) {
