@@ -38,16 +38,40 @@ void AppendTexts(const std::vector<std::string>& texts, std::string* out) {
   out->push_back(']');
 }
 
+// The inventory needs no login, but only root may learn who has which role.
+bool IsIdentityRule(const Option& option) {
+  const std::string& key = option.key;
+  return !option.values.empty() &&
+         (key == "group_roles" || key == "name_roles" || key == "name_users" || key == "required_claims");
+}
+
+// Masks the user, the password and the query of a URL. Other texts stay unchanged.
+std::string MaskUrlCredentials(std::string text) {
+  const size_t scheme_end = text.find("://");
+  if (scheme_end == std::string::npos || text.starts_with("unix")) return text;
+  const size_t host = scheme_end + 3;
+  const size_t query = text.find('?', host);
+  const size_t at_sign = text.rfind('@');
+  const bool has_user = at_sign != std::string::npos && at_sign >= host;
+  // Either the password contains a question mark, or the query contains an at sign.
+  if (has_user && query < at_sign) return text.substr(0, host).append("***");
+  if (query != std::string::npos) text.erase(query + 1).append("***");
+  return has_user ? text.substr(0, host).append("***").append(text, at_sign) : text;
+}
+
 void AppendOption(const Option& option, std::string* out) {
+  std::vector<std::string> values;
+  values.reserve(option.values.size());
+  for (const std::string& value : option.values) values.push_back(MaskUrlCredentials(value));
   out->push_back('{');
   AppendField("key", option.key, out);
   out->append("\"value\":");
-  if (option.is_secret) {
+  if (option.is_secret || IsIdentityRule(option)) {
     AppendText("***", out);
   } else if (option.is_list) {
-    AppendTexts(option.values, out);
+    AppendTexts(values, out);
   } else {
-    AppendText(option.values.empty() ? "" : option.values[0], out);
+    AppendText(values.empty() ? "" : values[0], out);
   }
   out->append(",\"line\":").append(std::to_string(option.line)).append("}");
 }

@@ -27,5 +27,24 @@ TEST(Inventory, IsJsonWithMaskedSecrets) {
             R"({"key":"pin","value":"***","line":9}]}]})");
 }
 
+TEST(Inventory, MasksCredentialsInUrls) {
+  const std::pair<std::string, std::string> cases[] = {
+      {"postgres://user:pa@s/s@db:5432/x", "postgres://***@db:5432/x"},
+      {"https://user@host/keys?key=1", "https://***@host/keys?***"},
+      {"https://host/keys?mail=a@b&key=1", "https://***"},
+      {"https://user:pa?ss@host", "https://***"},
+      {"https://host:2379/path", "https://host:2379/path"},
+      {"unix:///run/keyway@1.sock", "unix:///run/keyway@1.sock"},
+      {"a@b?", "a@b?"},
+  };
+  for (const auto& [given, shown] : cases) {
+    InventoryItem item;
+    item.options.list = {{"one", false, {given}, "", false, 1}, {"many", true, {given}, "", false, 2}};
+    const std::string json = InventoryJson("off", {item});
+    EXPECT_NE(json.find(std::string(R"("value":")").append(shown).append("\",")), std::string::npos) << json;
+    EXPECT_NE(json.find(std::string(R"("value":[")").append(shown).append("\"]")), std::string::npos) << json;
+  }
+}
+
 }  // namespace
 }  // namespace keyway
