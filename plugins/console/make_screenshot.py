@@ -24,7 +24,7 @@ def main() -> None:
         for node in cluster:
             node.wait_published()
             node.flush_until_fast()
-        page = browser.new_page(viewport={"width": 1280, "height": 680}, color_scheme="light")
+        page = browser.new_page(viewport={"width": 1280, "height": 760}, color_scheme="light")
         page.goto(format_url(cluster.one, key="/config/checkout.json", tab="history"))
         for text in ("Healthy", "Live", "Find deleted versions", "Whole value", "checkout.json"):
             page.get_by_text(text, exact=True).last.wait_for()

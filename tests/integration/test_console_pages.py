@@ -154,7 +154,9 @@ def test_values_are_shown_in_their_format_and_kubernetes_objects_are_read_only(p
         page.goto(format_url(node, key=key))
         expect(page.locator(".facts")).to_contain_text(label)
         expect(page.locator(".value, .state")).to_contain_text([text])
-        expect(page.get_by_role("link", name="Edit", exact=True)).to_have_count(0 if "Kubernetes" in label else 1)
+        expect(page.get_by_role("link", name="Edit", exact=True)).to_have_count(
+            0 if "Kubernetes" in label else 1
+        )
     with page.expect_download() as download:
         click(page, "Download")
     assert download.value.path().read_bytes() == read(node, key.encode()).value
@@ -390,7 +392,12 @@ def test_the_theme_is_remembered_and_narrow_pages_do_not_scroll_sideways(page, n
     for view in ("keys", "cluster", "usage", "leases", "maintenance"):
         page.goto(format_url(node, view))
         expect(page.locator(f".page-{view} table").first).to_be_visible()
-        assert page.evaluate("Math.max(...[...document.querySelectorAll('html, main')].map((e) => e.scrollWidth))") <= 380, view
+        assert (
+            page.evaluate(
+                "Math.max(...[...document.querySelectorAll('html, main')].map((e) => e.scrollWidth))"
+            )
+            <= 380
+        ), view
     page.evaluate("localStorage.clear()")
 
 

@@ -26,7 +26,9 @@ export async function loadConfig() {
  * @param {AbortSignal} [signal]
  */
 export const fetchIdentity = async (token, signal) =>
-  /** @type {Identity} */ (await call("keyway/whoami", {}, { token, signal, timeoutMs: IDENTITY_TIMEOUT_MS }));
+  /** @type {Identity} */ (
+    await call("keyway/whoami", {}, { token, signal, timeoutMs: IDENTITY_TIMEOUT_MS })
+  );
 
 /** @param {Identity} identity */
 export const isAnonymous = (identity) => Boolean(identity.auth_enabled) && !identity.user;

@@ -90,11 +90,7 @@ function renderNoKeys(prefix, isFiltered) {
   if (prefix.length > 0 || !session.identity.is_admin) {
     return renderEmpty("folder", "No keys here", "No key that you may read starts with this prefix.");
   }
-  const hint = [
-    "Create the first key here, or run ",
-    h("code", {}, "keywayctl put greeting hello"),
-    ".",
-  ];
+  const hint = ["Create the first key here, or run ", h("code", {}, "keywayctl put greeting hello"), "."];
   return renderEmpty("keys", "The store is empty", hint);
 }
 

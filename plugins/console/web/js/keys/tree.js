@@ -169,7 +169,8 @@ export class KeyTree {
     if (!(active instanceof HTMLElement) || !this.#mustScroll) return;
     // scrollIntoView() would also scroll the page in a narrow window.
     const { scrollTop, clientHeight } = this.element;
-    const isVisible = active.offsetTop >= scrollTop && active.offsetTop + active.offsetHeight <= scrollTop + clientHeight;
+    const isVisible =
+      active.offsetTop >= scrollTop && active.offsetTop + active.offsetHeight <= scrollTop + clientHeight;
     if (!isVisible) this.element.scrollTop = active.offsetTop - clientHeight / 2;
     // Levels that are still loading can move the row.
     this.#mustScroll = [...this.#levels.values()].some(({ listing, error }) => !listing && !error);

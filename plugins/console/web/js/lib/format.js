@@ -36,7 +36,9 @@ export function formatDuration(seconds) {
   if (seconds < 1) return `${THREE_DIGITS.format(seconds * 1e3)} ms`;
   if (seconds < 60) return `${THREE_DIGITS.format(seconds)} s`;
   if (seconds < 3600) return formatTwoUnits(seconds, 60, "min", "s");
-  return seconds < 86400 ? formatTwoUnits(seconds / 60, 60, "h", "min") : formatTwoUnits(seconds / 3600, 24, "d", "h");
+  return seconds < 86400
+    ? formatTwoUnits(seconds / 60, 60, "h", "min")
+    : formatTwoUnits(seconds / 3600, 24, "d", "h");
 }
 
 /**

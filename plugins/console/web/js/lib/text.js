@@ -19,7 +19,10 @@ const HIDDEN_IN_VALUE = new RegExp(String.raw`(?![ \t\n])${INVISIBLE}|${STACKED_
 const HIDDEN_IN_EDITOR = new RegExp(String.raw`\\|${HIDDEN_IN_VALUE.source}`, "gu");
 // These are dashes, slashes, ligatures, and the full-width and mathematical letters.
 const LIKE_ASCII = String.raw`[\u2010-\u2013\u2024\u2044\u2212\u2215\ufb00-\ufb06\uff01-\uff5e\u{1d400}-\u{1d7ff}]`;
-const HIDDEN_IN_NAME = new RegExp(String.raw`\\|^ | $|(?<= ) |(?! )${INVISIBLE}|${STACKED_MARK}|${LIKE_ASCII}`, "gu");
+const HIDDEN_IN_NAME = new RegExp(
+  String.raw`\\|^ | $|(?<= ) |(?! )${INVISIBLE}|${STACKED_MARK}|${LIKE_ASCII}`,
+  "gu",
+);
 const ALL_BUT_ASCII = new RegExp(String.raw`${HIDDEN_IN_NAME.source}|[^ -~]`, "gu");
 const MIXED_SCRIPTS = /[a-z][\p{sc=Cyrillic}\p{sc=Greek}]|[\p{sc=Cyrillic}\p{sc=Greek}][a-z]/iu;
 const SHORT_ESCAPES = new Map(Object.entries({ "\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t" }));

@@ -32,11 +32,9 @@ export function renderLines(lines, syntax, style) {
     let room = PORTION_CHARACTERS;
     for (const end = Math.min(lines.length, index + PORTION_LINES); index < end && room > 0;) {
       const { kind, text } = lines[index];
-      // The extra unit keeps a surrogate pair together.
-      const piece = text.slice(
-        offset,
-        offset + room + ((text.codePointAt(offset + room - 1) ?? 0) > 0xffff ? 1 : 0),
-      );
+      // Only a line that is longer than a portion is split, and never within a surrogate pair.
+      const cut = offset + PORTION_CHARACTERS;
+      const piece = text.slice(offset, (text.codePointAt(cut - 1) ?? 0) > 0xffff ? cut + 1 : cut);
       const tag = kind === "added" ? "ins" : kind === "removed" ? "del" : "span";
       const content = h(tag, {}, renderTokens(piece, kind === "gap" ? "Text" : syntax));
       code.append(h("div", { class: `line ${kind} ${offset > 0 ? "continued" : ""}` }, content));
