@@ -14,6 +14,9 @@ namespace {
 
 // After this many election timeouts without a leader, the quorum counts as lost already.
 constexpr uint64_t kQuorumLostElections = 5;
+// A replacement removes the old voter before it adds the learner. This many election timeouts bridge the gap.
+constexpr uint64_t kReplacementElections = 5;
+constexpr size_t kTolerantVotersMin = 3;
 
 }  // namespace
 
@@ -74,13 +77,20 @@ bool SafeStop::HasQuorumWithoutSelf() const {
   return parts_.raft->leader() != 0 && static_cast<size_t>(reliable) >= raft::QuorumSize(voters.size());
 }
 
+// Returns the number of voters after the leader has promoted the learners.
+size_t SafeStop::CountFutureVoters() const {
+  const bool promotes = parts_.self->config.policy.promote_after_ms != 0;
+  return static_cast<size_t>(std::ranges::count_if(parts_.state->members.members(), [&](const auto& item) {
+    return !item.second.is_learner || (promotes && item.second.MayBePromotedAutomatically());
+  }));
+}
+
 bool SafeStop::IsWaitingUseless() const {
   if (parts_.raft == nullptr || !parts_.raft->IsVoter()) return true;
   const Self& self = *parts_.self;
   const std::vector<raft::NodeId>& voters = parts_.raft->configuration().voters;
-  if (voters.size() < 3 || self.ticks > leader_tick_ + kQuorumLostElections * self.config.election_ticks) {
-    return true;
-  }
+  if (voters.size() < kTolerantVotersMin && self.ticks >= growth_end_tick_) return true;
+  if (self.ticks > leader_tick_ + kQuorumLostElections * self.config.election_ticks) return true;
   return std::ranges::all_of(voters, [&](uint64_t id) {
     const auto found = voters_.find(id);
     return id == self.identity.member_id ||
@@ -118,6 +128,8 @@ void SafeStop::Tick() {
   Self& self = *parts_.self;
   if (parts_.raft != nullptr) {
     if (parts_.raft->leader() != 0) leader_tick_ = self.ticks;
+    if (CountFutureVoters() >= kTolerantVotersMin)
+      growth_end_tick_ = self.ticks + kReplacementElections * self.config.election_ticks;
     if (self.ticks % self.config.election_ticks == 0) {
       commit_samples_[0] = std::exchange(commit_samples_[1], parts_.raft->commit_index());
       std::erase_if(voters_,

@@ -47,8 +47,8 @@ class SafeStop {
 
   // Starts to wait for a safe moment. The member goes on serving.
   void RequestStop();
-  // Returns true once the stop is safe, or waiting cannot help: there are fewer than three voters, there is no quorum,
-  // or all voters are stopping.
+  // Returns true once the stop is safe, or waiting cannot help: there are fewer than three voters and none is being
+  // added, there is no quorum, or all voters are stopping.
   bool may_stop() const { return phase_ == Phase::kStopping; }
   // Tells the other voters that this member stops now.
   void AnnounceStop() { SetPhase(Phase::kStopping); }
@@ -70,6 +70,7 @@ class SafeStop {
   void BroadcastStatus();
   bool CanRelyOn(uint64_t id) const;
   bool HasQuorumWithoutSelf() const;
+  size_t CountFutureVoters() const;
   bool IsWaitingUseless() const;
   void AdvanceStop();
 
@@ -77,8 +78,9 @@ class SafeStop {
   std::map<uint64_t, Voter> voters_;
   Phase phase_ = Phase::kRunning;
   uint64_t claim_ = 0;
-  uint64_t phase_end_tick_ = 0;  // When the claim is withdrawn, or when the next one may be made.
-  uint64_t leader_tick_ = 0;     // When this member last had a leader.
+  uint64_t phase_end_tick_ = 0;   // When the claim is withdrawn, or when the next one may be made.
+  uint64_t leader_tick_ = 0;      // When this member last had a leader.
+  uint64_t growth_end_tick_ = 0;  // Until then a third voter is expected.
   uint64_t commit_samples_[2] =
       {};  // The commit index at the last two election timeouts, the older one first.
 };
