@@ -9,13 +9,12 @@
 
 #include "kernel/base/bytes.h"
 #include "keyway/files.hpp"
+#include "keyway/public_token.h"
 
 namespace keyway {
 namespace {
 
 constexpr size_t kPasswordFileBytesMax = 4096;
-// The defaults of keywayd and of etcd.
-constexpr std::string_view kPublicTokens[] = {"", "keyway-cluster", "etcd-cluster"};
 
 bool RequiresPeerCertificates(const Config& config, const NodeServices& services) {
   const auto is_tls = [](const std::string& url) {
@@ -93,8 +92,8 @@ std::string CompleteStartPolicy(const Config& config, const NodeServices& servic
     return "cluster.state: \"auto\" needs a [transport] plugin with KW_TRANSPORT_CAP_ALIASES, such as "
            "transport-tcp. Use \"new\" or \"existing\" with this one";
   }
-  policy->authenticates_peers = std::ranges::count(kPublicTokens, config.cluster_token) == 0 ||
-                                RequiresPeerCertificates(config, services);
+  policy->authenticates_peers =
+      !IsPublicToken(config.cluster_token) || RequiresPeerCertificates(config, services);
   return start.initial_auth ? MakeRootSecret(start, services, &policy->root_secret.emplace()) : "";
 }
 

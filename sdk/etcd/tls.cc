@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "draft.h"
+#include "keyway/public_token.h"
 #include "keyway/url.hpp"
 
 namespace keyway::etcd_flags {
@@ -160,6 +161,16 @@ void TakeClientTls(Draft* draft) {
   TakeClientVerification(draft);
 }
 
+// With state auto, the server admits every node that passes the certificate check. `weakness` says why anyone can.
+void RequireSecretToken(Draft* draft, const std::string& weakness) {
+  const auto& initial = draft->plan.initial_cluster;
+  if (initial.state != "auto" || !IsPublicToken(initial.token)) return;
+  draft->Fail(
+      "--initial-cluster-state=auto would let anyone join the cluster: the cluster token is well known, "
+      "and " +
+      weakness + ". Set a secret --initial-cluster-token, or use peer certificates from your own CA");
+}
+
 void TakePeerFiles(Draft* draft) {
   if (FlagsInUse(*draft, {"peer-cert-file", "peer-key-file"}).size() != 2) {
     return draft->Fail("--peer-cert-file and --peer-key-file must be set together");
@@ -179,6 +190,12 @@ void TakePeerFiles(Draft* draft) {
       !FlagsInUse(*draft, {"peer-trusted-ca-file", "peer-client-cert-auth", "peer-crl-file",
                            "peer-cert-allowed-cn", "peer-cert-allowed-hostname"})
            .empty();
+  if (verifies_dialers &&
+      FlagsInUse(*draft, {"peer-trusted-ca-file", "peer-cert-allowed-hostname", "peer-cert-allowed-cn"})
+          .empty()) {
+    RequireSecretToken(draft,
+                       "without --peer-trusted-ca-file, a certificate from any CA of the system is accepted");
+  }
   draft->toml.Set("auth-mtls", "peer_verification", Quoted(verifies_dialers ? "directional" : "server-only"),
                   "");
   draft->toml.Set("transport", "peer_name_check", Quoted("address"), "");
@@ -189,6 +206,7 @@ void TakePeerAutoTls(Draft* draft) {
   UseSelfSigned(draft, "peer", "peer_", draft->own_peer_urls, source);
   draft->toml.Set("auth-mtls", "peer_ca_file", Quoted(draft->plan.certificates.back().folder + "/ca.pem"),
                   source);
+  RequireSecretToken(draft, "the CA of " + source + " is derived from it");
   if (draft->plan.initial_cluster.token == FindFlag("initial-cluster-token")->fallback) {
     draft->Warn(
         "peer-auto-tls",
