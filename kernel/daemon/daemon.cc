@@ -357,6 +357,7 @@ class Daemon {
     core::CoreConfig core = CoreConfigOf(config_, {});
     if (options_.restore) {
       core.policy.start.restore_incarnations = ReadRestoreIncarnations(config_);
+      if (config_.policy.start.initial_auth) core.policy.start.root_secret.emplace();
       WriteEtcdGuard(DataDirectory(config_, plugins->PluginOptions()));
       return RestoreBackup(core, DepsOf(*plugins), plugins);
     }
@@ -387,6 +388,7 @@ class Daemon {
     }
     ReportDisks(config_, plugins->PluginOptions(), &metrics_);
     core::CoreConfig core = CoreConfigOf(config_, plugins->ListenClientUrls());
+    core.policy.start.was_removed = swap.HasRemovedData();
     std::vector<ConfigError> errors = CheckMemberUrls(plugins->transport());
     const std::string unmet =
         CompleteStartPolicy(config_, services_, plugins->transport(), &core.policy.start);

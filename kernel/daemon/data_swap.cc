@@ -75,6 +75,14 @@ bool DataSwap::HasDefaultDirectories() const {
          });
 }
 
+bool DataSwap::HasRemovedData() const {
+  std::error_code code;
+  for (std::filesystem::directory_iterator at(data_dir_, code), end; !code && at != end; at.increment(code)) {
+    if (at->path().filename().string().starts_with(kAsidePrefix)) return true;
+  }
+  return false;
+}
+
 std::string DataSwap::CommitSetAside(std::string* path) const {
   std::error_code code;
   std::string name;

@@ -29,6 +29,8 @@ class DataSwap {
   bool HasDirectories() const { return directories_.size() == 2; }
   // Returns whether these are DATA_DIR/storage and DATA_DIR/log, as a restore needs.
   bool HasDefaultDirectories() const;
+  // Returns whether DATA_DIR has a removed-N directory.
+  bool HasRemovedData() const;
   std::string restoring_path() const { return data_dir_ + "/auto-restoring"; }
 
   // Decides that the data is moved to a new directory, and sets `path` to that directory.

@@ -56,6 +56,7 @@ struct StartPolicy {
   bool is_auto = false;  // [cluster] state = "auto". CoreConfig::join_existing is then true as well.
   bool authenticates_peers = false;  // Every peer has shown a certificate, or a token that is not public.
   bool restores_backup = false;      // A new cluster starts from [cluster] restore_from.
+  bool was_removed = false;          // A removed member's data was set aside here, so the node only joins.
   // For the process that restores that backup: Discovery::incarnations() of the node that runs it.
   std::map<std::string, uint64_t> restore_incarnations;
   // With [cluster] initial_auth: the sealed password of the root user, or an empty string for no password.

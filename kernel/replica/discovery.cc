@@ -13,9 +13,11 @@ namespace {
 
 using ReplyState = DiscoveryReply::State;
 
-constexpr size_t kDiscoveryTargetsMax = 80;   // 64 configured members, and some leaders.
-constexpr uint64_t kReplyLifeElections = 3;   // A reply or a hello counts for this many election timeouts.
-constexpr uint64_t kSoleMemberElections = 2;  // The only initial member listens this long for hellos.
+constexpr size_t kDiscoveryTargetsMax = 80;  // 64 configured members, and some leaders.
+constexpr uint64_t kReplyLifeElections = 3;  // A reply or a hello counts for this many election timeouts.
+// The only initial member listens for hellos until both have passed. The transports' redial interval does not depend on
+// the election timeout.
+constexpr uint64_t kSoleMemberElections = 2, kSoleMemberMs = 3000;
 constexpr uint64_t kNewReasonLogMs = 2000;
 constexpr uint64_t kSameReasonLogMs = 10'000;
 
@@ -110,6 +112,21 @@ void Discovery::AddTarget(std::string name, std::vector<std::string> urls) {
   target.nonce = parts_.self->random();
 }
 
+void Discovery::AddUnlistedTarget(const std::vector<std::string>& urls) {
+  const bool is_polled = std::ranges::find(targets_, urls, &Target::urls) != targets_.end();
+  if (urls.empty() || is_polled || targets_.size() >= kDiscoveryTargetsMax) return;
+  AddTarget("", urls);
+  parts_.peers->Update();
+}
+
+std::vector<std::string> Discovery::ListUnlistedUrls() const {
+  std::vector<std::string> urls;
+  for (const Target& target : targets_) {
+    if (target.name.empty()) urls.insert(urls.end(), target.urls.begin(), target.urls.end());
+  }
+  return urls;
+}
+
 void Discovery::SendRequests() const {
   const Self& self = *parts_.self;
   DiscoveryRequest request;
@@ -150,11 +167,7 @@ void Discovery::OnReply(DiscoveryReply reply) {
   const std::vector<std::string> leader_urls = reply.leader_urls;
   target->reply = std::move(reply);
   target->reply_tick = parts_.self->ticks;
-  const bool is_polled = std::ranges::find(targets_, leader_urls, &Target::urls) != targets_.end();
-  if (!leader_urls.empty() && !is_polled && targets_.size() < kDiscoveryTargetsMax) {
-    AddTarget("", leader_urls);
-    parts_.peers->Update();
-  }
+  AddUnlistedTarget(leader_urls);
   if (!IsEmpty()) return;
   UpdateProposal();
   MaybeBootstrap();
@@ -166,7 +179,7 @@ void Discovery::OnReply(DiscoveryReply reply) {
 uint64_t Discovery::ChooseProposal() {
   const Self& self = *parts_.self;
   uint64_t existing = 0;
-  bool are_all_empty = !self.config.policy.is_read_replica;
+  bool are_all_empty = !self.config.policy.is_read_replica && !self.config.policy.start.was_removed;
   incarnations_ = {{self.config.name, self.identity.incarnation}};
   const DiscoveryReply* from_member = nullptr;
   for (const Target& target : targets_) {
@@ -203,6 +216,7 @@ bool Discovery::HaveAllAgreed() const {
 
 bool Discovery::IsOtherClusterHeard() const {
   const Self& self = *parts_.self;
+  if (larger_cluster_ != 0 && larger_cluster_ != proposal_) return true;
   return hello_cluster_ != 0 && hello_cluster_ != proposal_ &&
          self.ticks <= hello_tick_ + kReplyLifeElections * self.config.election_ticks;
 }
@@ -210,7 +224,9 @@ bool Discovery::IsOtherClusterHeard() const {
 void Discovery::MaybeBootstrap() {
   Self& self = *parts_.self;
   if (!HaveAllAgreed() || IsOtherClusterHeard()) return;
-  if (targets_.empty() && self.ticks <= kSoleMemberElections * self.config.election_ticks) return;
+  const bool has_listened = self.ticks > kSoleMemberElections * self.config.election_ticks &&
+                            self.ticks * self.config.tick_ms > kSoleMemberMs;
+  if (self.config.initial_members.size() == 1 && !has_listened) return;
   // An existing cluster can be finished only by a data directory that it was bootstrapped with.
   const std::optional<Membership> members = PlanMembership(self.config, incarnations_);
   if (!members.has_value() || members->cluster_id() != proposal_) return;
@@ -254,10 +270,28 @@ void Discovery::Bootstrap(const Membership& members) {
 
 // ---- joining ---------------------------------------------------------------------------------------------
 
+// The listed members cannot confirm that such a cluster is gone, so its silence never permits a bootstrap again.
+void Discovery::NoteUnlistedMembers(const FrameHeader& header, const Hello& hello) {
+  if (hello.applied <= kRestoreIndex) return;
+  if (!is_polling_) StartPolling();
+  const CoreConfig& config = parts_.self->config;
+  for (const auto& [id, member] : hello.members) {
+    const auto is_listed = [&urls = member.peer_urls](const InitialMember& listed) {
+      return std::ranges::find_first_of(listed.peer_urls, urls) != listed.peer_urls.end();
+    };
+    if (id == header.to || member.is_read_replica || std::ranges::any_of(config.initial_members, is_listed))
+      continue;
+    larger_cluster_ = header.cluster_id;
+    // A request reveals this node's incarnation, with which the receiver could make it join any cluster.
+    if (config.policy.start.authenticates_peers) AddUnlistedTarget(member.peer_urls);
+  }
+}
+
 bool Discovery::CheckOffer(const FrameHeader& header, const Hello& hello) {
   if (is_bootstrapping_) return false;
   hello_cluster_ = header.cluster_id;
   hello_tick_ = parts_.self->ticks;
+  NoteUnlistedMembers(header, hello);
   const auto offered = hello.members.find(header.to);
   if (offered == hello.members.end() || hello.applied <= kBootstrapIndex) return false;
   // An operator has added the member, and no data directory has used it as far as the sender knows.
@@ -270,7 +304,7 @@ bool Discovery::CheckOffer(const FrameHeader& header, const Hello& hello) {
 std::string Discovery::ExplainWait() const {
   std::string silent, different, reasons;
   for (const Target& target : targets_) {
-    const std::string name = target.name.empty() ? "the leader" : target.name;
+    const std::string name = target.name.empty() ? Joined(target.urls) : target.name;
     if (!target.reply.has_value()) {
       if (!target.name.empty()) AppendName(name + " (" + Joined(target.urls) + ")", &silent);
     } else if (target.reply->state == ReplyState::kEmpty) {
@@ -288,8 +322,15 @@ std::string Discovery::ExplainWait() const {
   }
   if (IsOtherClusterHeard()) {
     return "cluster " + HexId(hello_cluster_) +
-           " has a member at this node's peer URL, so this node does not bootstrap another cluster. List "
-           "that cluster's members in [cluster.members], or stop them";
+           " has contacted this node's peer URL, so this node does not bootstrap another cluster. To join "
+           "it, "
+           "list its members in [cluster.members]. To bootstrap, stop its members. Then restart this node";
+  }
+  if (parts_.self->config.policy.start.was_removed) {
+    return "this node was removed from a cluster, so it does not bootstrap another one. To join that "
+           "cluster, "
+           "list its members in [cluster.members]. To bootstrap, move the removed-N directories out of the "
+           "data directory. Then restart this node";
   }
   if (!different.empty()) {
     return "these empty nodes have a different [cluster.members] or restore_from, or are read replicas: " +

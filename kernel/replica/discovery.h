@@ -16,6 +16,9 @@
 // the other's final proposal, and both bootstrap the same cluster. A node that crashes before it has bootstrapped keeps
 // its incarnation, and finishes by the same rule.
 //
+// An empty node does not bootstrap if it has evidence of a cluster that its list does not cover: a hello that names
+// unlisted members, or the data of a removed member.
+//
 // A member without a leader polls too, to learn whether it was removed while it was stopped.
 //
 // The class belongs to the core thread.
@@ -62,13 +65,16 @@ class Discovery {
   // because it shows that a cluster still counts on this node's URL.
   bool CheckOffer(const FrameHeader& header, const Hello& hello);
 
+  // Returns the URLs of the polled nodes that [cluster.members] does not list.
+  std::vector<std::string> ListUnlistedUrls() const;
+
   // The incarnations of all initial members, by name. They are complete after FailureReason::kRestoreNeeded.
   const std::map<std::string, uint64_t>& incarnations() const { return incarnations_; }
 
  private:
   // A node that is polled. Its alias is KW_PEER_ALIAS_MIN plus its position in `targets_`.
   struct Target {
-    std::string name;  // Empty for a leader that [cluster.members] does not list.
+    std::string name;  // Empty for a member that [cluster.members] does not list.
     std::vector<std::string> urls;
     uint64_t nonce = 0;
     std::optional<DiscoveryReply> reply;  // The last one, unless it has expired.
@@ -80,6 +86,8 @@ class Discovery {
   void StartPolling();
   void StopPolling();
   void AddTarget(std::string name, std::vector<std::string> urls);
+  void AddUnlistedTarget(const std::vector<std::string>& urls);
+  void NoteUnlistedMembers(const FrameHeader& header, const Hello& hello);
   void SendRequests() const;
   void UpdateProposal();
   uint64_t ChooseProposal();
@@ -101,6 +109,7 @@ class Discovery {
   uint64_t leader_tick_ = 0;    // When this member last had a leader.
   uint64_t hello_cluster_ = 0;  // The sender of the last hello, and when it came.
   uint64_t hello_tick_ = 0;
+  uint64_t larger_cluster_ = 0;  // A cluster that has had a leader, and has members that the list lacks.
   std::string logged_reason_;
   uint64_t logged_ms_ = 0;
 };

@@ -68,7 +68,10 @@ void Joining::OnFrame(const FrameHeader& header, Reader* reader) {
 }
 
 void Joining::Try(const FrameHeader& header, Hello hello) {
-  const std::vector<std::string> configured = ConfiguredUrls(parts_.self->config);
+  std::vector<std::string> configured = ConfiguredUrls(parts_.self->config);
+  if (parts_.self->config.policy.start.is_auto) {
+    for (std::string& url : parts_.discovery->ListUnlistedUrls()) configured.push_back(std::move(url));
+  }
   if (configured.empty()) return parts_.peers->Ignore(header, kNobodyConfigured);
   const auto sender = hello.members.find(header.from);
   const std::string urls = sender == hello.members.end() ? "" : Joined(sender->second.peer_urls);

@@ -22,6 +22,18 @@ constexpr uint64_t kIndex = kRestoreIndex, kTerm = 1;
 constexpr uint32_t kTablesSeenTo = 5;
 static_assert(kReplicatedTables.size() == kTablesSeenTo, "a replicated table is not restored from a backup");
 
+// The initial authentication does nothing once a root user exists, so such a cluster would serve anonymous clients.
+constexpr char kOpenBackupText[] =
+    "the backup has a root user and authentication is disabled in it, so [cluster] initial_auth or "
+    "initial_root_password_file would not protect the restored cluster. Restore without that option, and "
+    "then "
+    "run `keywayctl auth enable`";
+
+// Returns whether this restore is run for [cluster] restore_from, by a node with initial authentication.
+bool PromisesAuth(const CoreConfig& config) {
+  return !config.policy.start.restore_incarnations.empty() && config.policy.start.root_secret.has_value();
+}
+
 }  // namespace
 
 bool StateImport::Begin(std::string* error) {
@@ -53,6 +65,10 @@ bool StateImport::Take(std::string_view item, std::string* error) {
       is_sound = TakeLease(&reader);
       break;
     case 'u':
+      if (!users_.is_enabled && Reader(reader).Bytes() == auth::kRoot && PromisesAuth(self_->config)) {
+        *error = kOpenBackupText;
+        return false;
+      }
       is_sound = TakeUser(&reader);
       break;
     case 'r':
