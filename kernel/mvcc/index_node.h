@@ -68,6 +68,7 @@ struct InnerNode {
   InnerNode* parent = nullptr;
   uint32_t position = 0;  // Among the parent's children.
   uint32_t count = 0;
+  CountLog log;  // The root keeps none.
   bool has_leaves = false;
   // A search compares the key with the prefix of all bounds, then with their next eight bytes, and reads a whole bound
   // only on a tie. Source: Graefe and Larson, "B-tree indexes and CPU caches", 2001 (poor man's normalized keys).
@@ -76,7 +77,6 @@ struct InnerNode {
   uint64_t heads[kFanoutMax] = {};
   Child children[kFanoutMax];
   std::string bounds[kFanoutMax];  // The lowest key that each child may hold. The first is empty.
-  CountLog log;                    // The root keeps none.
 };
 
 }  // namespace keyway::mvcc

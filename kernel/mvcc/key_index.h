@@ -65,6 +65,7 @@ class KeyIndex final : public AttachedKeys {
     return item;
   }
   void CopyKey(Position at, std::string* key) const { LeafAt(at).CopyKey(at.slot, key); }
+  void PrefetchLeaf(Position at) const { Leaf::PrefetchAll(&LeafAt(at)); }
   size_t KeySize(Position at) const { return LeafAt(at).KeySize(at.slot); }
   // Moves the start of `span` over at most `max` keys, and returns their number.
   size_t Skip(Span* span, size_t max) const;

@@ -295,11 +295,17 @@ void KeyIndex::AppendLeaf(std::span<const std::string> keys, std::span<Item> ite
   char states[kFanoutMax][Leaf::kStateBytesMax];
   KeyTotals totals;
   int64_t newest_main = 0;
+  for (const Item& item : items) {
+    if (item.lease_ != 0) leases_.PrefetchHandle(item.lease_);
+  }
+  LeaseHandles handles;
   for (size_t i = 0; i < items.size(); ++i) {
     Item& item = items[i];
     if (item.lease_ != 0) {
-      const bool is_repeated = i > 0 && item.lease_ == items[i - 1].lease_;
-      item.lease_handle_ = is_repeated ? items[i - 1].lease_handle_ : leases_.FindOrAddHandle(item.lease_);
+      if (handles.empty() || item.lease_ != items[i - 1].lease_)
+        handles.push_back(leases_.FindOrAddHandle(item.lease_));
+      item.lease_handle_ = handles.back();
+      ++attached_count_;
     }
     entries[i] = Leaf::MakeEntry(keys[i], item, states[i]);
     totals.Add({item.is_live() ? 1 : 0, item.record_bytes()});
@@ -324,11 +330,7 @@ void KeyIndex::AppendLeaf(std::span<const std::string> keys, std::span<Item> ite
     child.totals.Add(totals);
     child.count_changed_main = std::max(child.count_changed_main, newest_main);
   }
-  for (const Item& item : items) {
-    if (item.lease_ == 0) continue;
-    leases_.AddLast(item.lease_handle_, id);
-    ++attached_count_;
-  }
+  leases_.AddLast({handles.data(), handles.size()}, id);
   live_count_ += static_cast<size_t>(totals.keys);
   item_count_ += items.size();
   ResizeHints();

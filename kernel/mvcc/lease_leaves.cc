@@ -15,6 +15,10 @@ uint32_t LeaseLeaves::FindHandle(int64_t lease) const {
   return at == shard.end() ? 0 : at->second;
 }
 
+void LeaseLeaves::PrefetchHandle(int64_t lease) const {
+  handles_.Of(absl::Hash<int64_t>()(lease)).prefetch(lease);
+}
+
 uint32_t LeaseLeaves::FindOrAddHandle(int64_t lease) {
   uint32_t& handle = handles_.Of(absl::Hash<int64_t>()(lease))[lease];
   if (handle != 0) return handle;
@@ -41,16 +45,33 @@ uint32_t LeaseLeaves::FindFrom(uint32_t handle, uint32_t leaf) const {
   return index == chunks[chunk].size() ? Position::kNoLeaf : chunks[chunk][index];
 }
 
-void LeaseLeaves::AddLast(uint32_t handle, uint32_t leaf) {
-  Chunks& chunks = leases_[handle - 1].chunks;
-  if (!chunks.empty() && chunks.back().back() == leaf) return;
-  if (chunks.empty() || chunks.back().size() == kChunkSizeMax) chunks.emplace_back();
-  chunks.back().push_back(leaf);
+void LeaseLeaves::Append(Chunks* chunks, uint32_t leaf) {
+  if (!chunks->empty() && chunks->back().back() == leaf) return;
+  if (chunks->empty() || chunks->back().size() == kChunkSizeMax) chunks->emplace_back();
+  chunks->back().push_back(leaf);
+}
+
+// Each list takes three cache misses in a row. All lists take each of these steps together.
+void LeaseLeaves::AddLast(std::span<const uint32_t> handles, uint32_t leaf) {
+  KW_CHECK(handles.size() <= kFanoutMax);
+  Chunks* buffer[kFanoutMax];
+  const std::span<Chunks*> lists(buffer, handles.size());
+  for (size_t i = 0; i < handles.size(); ++i) {
+    lists[i] = &leases_[handles[i] - 1].chunks;
+    __builtin_prefetch(lists[i]);
+  }
+  for (const Chunks* chunks : lists) {
+    if (!chunks->empty()) __builtin_prefetch(&chunks->back());
+  }
+  for (const Chunks* chunks : lists) {
+    if (!chunks->empty()) __builtin_prefetch(&chunks->back().back(), 1);
+  }
+  for (Chunks* chunks : lists) Append(chunks, leaf);
 }
 
 void LeaseLeaves::Add(uint32_t handle, uint32_t leaf) {
   Chunks& chunks = leases_[handle - 1].chunks;
-  if (chunks.empty() || !leaves_.IsBefore(leaf, chunks.back().back())) return AddLast(handle, leaf);
+  if (chunks.empty() || !leaves_.IsBefore(leaf, chunks.back().back())) return Append(&chunks, leaf);
   auto [chunk, index] = Search(chunks, leaf);
   if (chunks[chunk][index] == leaf) return;
   if (chunks[chunk].size() == kChunkSizeMax) {

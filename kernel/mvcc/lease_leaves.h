@@ -8,6 +8,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <span>
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/container/inlined_vector.h"
@@ -26,12 +27,13 @@ class LeaseLeaves {
   uint32_t FindHandle(int64_t lease) const;
   // A new handle must get its first leaf at once.
   uint32_t FindOrAddHandle(int64_t lease);
+  void PrefetchHandle(int64_t lease) const;
   int64_t LeaseOf(uint32_t handle) const { return handle == 0 ? 0 : leases_[handle - 1].id; }
 
   // Lists `leaf`, unless it is listed already.
   void Add(uint32_t handle, uint32_t leaf);
   // Does the same for the last leaf of the tree, without a search.
-  void AddLast(uint32_t handle, uint32_t leaf);
+  void AddLast(std::span<const uint32_t> handles, uint32_t leaf);
   // Frees the handle together with its last leaf.
   void Remove(uint32_t handle, uint32_t leaf);
   // Lists a neighbor of `leaf` in its place.
@@ -54,6 +56,7 @@ class LeaseLeaves {
     size_t chunk, index;  // The index is the chunk's size only behind the last leaf.
   };
 
+  static void Append(Chunks* chunks, uint32_t leaf);
   Found Search(const Chunks& chunks, uint32_t leaf) const;
 
   const LeafTable& leaves_;

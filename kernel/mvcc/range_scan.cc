@@ -148,6 +148,7 @@ size_t RangeScan::CollectBatch(KeyIndex::Span* span, size_t count_max) {
     if (takes_records) mvcc_->cache_.PrefetchSlot(items.back());
     span->begin = index.Next(span->begin);
   } while (items.size() < count_max && !span->empty() && span->begin.slot != 0);
+  if (!span->empty() && span->begin.slot == 0) index.PrefetchLeaf(span->begin);
   if (takes_records) {
     for (const Item& item : items) mvcc_->cache_.PrefetchRecord(item);
   }
