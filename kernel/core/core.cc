@@ -95,13 +95,15 @@ bool Core::StepAll() {
 bool Core::StepStore() {
   if (state_.is_partial) return false;
   const bool is_damaged = !damage_.what().empty();
-  if (is_damaged) index_checkpoint_.Invalidate();
+  if (is_damaged) checkpointer_.index().Invalidate();
   if (damage_.is_incomplete()) return false;
-  if (!is_damaged) sweep_.Step();
-  const bool is_held = index_checkpoint_.is_within_key();
-  const bool may_compact = !service_.reads.KeepsHistory() && !sweep_.is_active() && !is_held;
+  CompactedSweep& sweep = checkpointer_.sweep();
+  if (!is_damaged)
+    sweep.Step([this](int32_t code, const std::string& error) { damage_.OnReadError(code, error); });
+  const bool is_held = checkpointer_.index().is_within_key();
+  const bool may_compact = !service_.reads.KeepsHistory() && !sweep.is_active() && !is_held;
   const bool has_more = may_compact && compaction_.Step();
-  return (!is_damaged && index_checkpoint_.Step()) || has_more;
+  return (!is_damaged && checkpointer_.index().Step()) || has_more;
 }
 
 void Core::DrainRaft() {
@@ -156,7 +158,6 @@ void Core::Tick() {
     service_.Tick();
     marks_.Tick();
     marks_.Finish();
-    if (std::exchange(has_unverified_records_, false)) damage_.StartScrub();
     damage_.Tick();
     LeaveIfDiskStalls();
     peers_.Tick();
@@ -191,7 +192,7 @@ void Core::SetMetrics() {
 void Core::MaybeWriteStore(bool is_wanted) {
   if (state_.is_partial) return;
   if (service_.applier.is_within_entry() && !mutant::Is(mutant::kMidEntryWrite)) return;
-  checkpointer_.MaybeWrite(is_wanted || service_.wants_store() || index_checkpoint_.wants_store());
+  checkpointer_.MaybeWrite(is_wanted || service_.wants_store() || checkpointer_.index().wants_store());
 }
 
 void Core::TruncateLog() {
@@ -209,8 +210,6 @@ void Core::OnStoreWritten() {
 void Core::GiveUpState() {
   service_.GiveUpState();
   compaction_.Clear();
-  sweep_.Cancel();
-  index_checkpoint_.Reset();
   checkpointer_.OnInstall();
   marks_.Clear();
 }

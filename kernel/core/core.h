@@ -29,7 +29,6 @@
 #include "kernel/engine/engine.h"
 #include "kernel/raft/raft.h"
 #include "kernel/replica/checkpointer.h"
-#include "kernel/replica/compacted_sweep.h"
 #include "kernel/replica/compaction.h"
 #include "kernel/replica/damage.h"
 #include "kernel/replica/digest_marks.h"
@@ -172,14 +171,11 @@ class Core {
   State state_;
   std::unique_ptr<raft::Raft> raft_;  // Null until this node knows who it is.
 
-  bool has_unverified_records_ = false;  // The start has loaded an index checkpoint instead of reading them.
-
   // kernel/replica.
   PeerPort port_;
   Engine engine_;
   LogLane log_;
   Compaction compaction_;
-  IndexCheckpointWriter index_checkpoint_{&self_, &state_, &compaction_};
   Checkpointer checkpointer_;
   SnapshotSender snapshot_sender_;
   SnapshotInstaller snapshot_installer_;
@@ -188,8 +184,6 @@ class Core {
   Incarnations incarnations_;
   Peers peers_;
   Damage damage_;
-  CompactedSweep sweep_{{self_.config, &state_, &engine_, &compaction_},
-                        [this](int32_t code, const std::string& error) { damage_.OnReadError(code, error); }};
   DigestMarks marks_;
   DiskStall stall_;
 

@@ -27,8 +27,7 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
               }),
       log_(&self_, raft_, {deps.log_plugin, deps.log}, deps.executor),
       compaction_(self_.config, &state_, &engine_, deps.executor),
-      checkpointer_({&self_, raft_, &state_, &engine_, &compaction_, &log_, &index_checkpoint_},
-                    [this] { OnStoreWritten(); }),
+      checkpointer_({&self_, raft_, &state_, &engine_, &compaction_, &log_}, [this] { OnStoreWritten(); }),
       snapshot_sender_(&self_, raft_, &engine_, &port_),
       snapshot_installer_(
           {&self_, raft_, &state_, &engine_, &log_, &port_, deps.executor},
@@ -49,7 +48,7 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
       lifecycle_(MakeLifecycle()),
       published_({&self_, raft_, &state_, &damage_, &service_.reads, &service_.upgrade, inbox}) {
   self_.has_volatile_store = engine_.is_volatile();
-  Set(self_.metrics.quota_bytes, static_cast<int64_t>(self_.config.quota_bytes));
+  Set(self_.metrics.db.quota_bytes, static_cast<int64_t>(self_.config.quota_bytes));
 }
 
 Core::~Core() = default;
@@ -86,9 +85,9 @@ bool Core::Recover(std::string* error) {
   for (Member& member : meta.removed) farewells_.Restore(std::move(member));
   if (!found.damage.empty()) damage_.FoundAtStart(std::move(found.damage), found.is_incomplete);
   if (!meta.disputed.empty() && !state_.is_partial) damage_.RestoreDispute(meta.disputed);
-  has_unverified_records_ = found.index_checkpoint.status == FoundIndexCheckpoint::Status::kLoaded;
-  sweep_.Begin(found.index_checkpoint.compacted_digest);
-  index_checkpoint_.Begin(std::move(found.index_checkpoint));
+  if (found.index_checkpoint.status == FoundIndexCheckpoint::Status::kLoaded) damage_.PlanScrub();
+  checkpointer_.sweep().Begin(found.index_checkpoint.compacted_digest);
+  checkpointer_.index().Begin(std::move(found.index_checkpoint));
   checkpointer_.Begin(found.stored, meta.promise);
   for (const raft::Entry& entry : found.log.entries) {
     if (entry.index <= found.stored.index) checkpointer_.OnApplied(entry.index, entry.data.size());

@@ -83,7 +83,7 @@ Item KeyIndex::FindOrNew(std::string_view key) const {
   return item;
 }
 
-void KeyIndex::Prefetch(std::span<const std::string_view> keys) const {
+size_t KeyIndex::Prefetch(std::span<const std::string_view> keys, Item* maybe_items) const {
   KW_DCHECK(keys.size() <= kPrefetchedMax);
   uint64_t hashes[kPrefetchedMax];
   Position hinted[kPrefetchedMax];
@@ -107,9 +107,15 @@ void KeyIndex::Prefetch(std::span<const std::string_view> keys) const {
     __builtin_prefetch(&leaves_[child.leaf_id]);
     hint = MakeHint(hashes[i], {child.leaf_id, 0});
   }
+  size_t count = 0;
   for (const Position at : std::span(hinted, keys.size())) {
-    if (at != Position() && at.slot < LeafAt(at).count()) LeafAt(at).PrefetchEntry(at.slot);
+    if (at == Position() || at.slot >= LeafAt(at).count()) continue;
+    LeafAt(at).PrefetchEntry(at.slot);
+    hinted[count++] = at;
   }
+  if (maybe_items == nullptr) return 0;
+  for (size_t i = 0; i < count; ++i) LeafAt(hinted[i]).Unpack(hinted[i].slot, &maybe_items[i]);
+  return count;
 }
 
 Position KeyIndex::LowerBound(std::string_view key) const {

@@ -48,7 +48,8 @@ class KeyIndex final : public AttachedKeys {
   // Starts to load the entries of these keys into the processor's cache. All keys take each step together, so that
   // their cache misses overlap. Source: Chen et al., "Improving hash join performance through prefetching", 2004.
   static constexpr size_t kPrefetchedMax = 8;
-  void Prefetch(std::span<const std::string_view> keys) const;
+  // Returns how many probable items of these keys it has put into `maybe_items`. They are good for prefetching only.
+  size_t Prefetch(std::span<const std::string_view> keys, Item* maybe_items = nullptr) const;
 
   // ---- keys in order, including the deleted keys that are still known ----
   Position LowerBound(std::string_view key) const;

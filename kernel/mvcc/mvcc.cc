@@ -70,18 +70,13 @@ void Mvcc::FinishRestore(int64_t revision, int64_t compact_revision, bool compac
 // ---- records ----
 
 void Mvcc::Prefetch(std::span<const std::string_view> keys) const {
-  index_.Prefetch(keys);
-  if (cache_.count() == 0) return;  // A restore is under way, and most of its keys are new.
-  std::optional<Item> items[KeyIndex::kPrefetchedMax];
-  for (size_t i = 0; i < keys.size(); ++i) {
-    items[i] = index_.Find(keys[i]);
-    if (!items[i].has_value()) continue;
-    items[i]->history().Prefetch();
-    cache_.PrefetchSlot(*items[i]);
+  Item buffer[KeyIndex::kPrefetchedMax];
+  const std::span<const Item> items(buffer, index_.Prefetch(keys, buffer));
+  for (const Item& item : items) {
+    item.history().Prefetch();
+    cache_.PrefetchSlot(item);
   }
-  for (const std::optional<Item>& item : std::span(items, keys.size())) {
-    if (item.has_value()) cache_.PrefetchRecord(*item);
-  }
+  for (const Item& item : items) cache_.PrefetchRecord(item);
 }
 
 bool Mvcc::TakeRead(Revision revision, const SharedBytes& record) {

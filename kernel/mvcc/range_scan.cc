@@ -183,16 +183,17 @@ SharedBytes RangeScan::FindRecord(const Item& item, Revision revision) const {
   return maybe_records_ == nullptr ? mvcc_->FindRecord(item, revision) : maybe_records_->Find(item, revision);
 }
 
-RecordFields RangeScan::FieldsWithoutValue(const Item& item, const VersionInfo& info) {
-  mvcc_->index_.CopyKey(item.position(), &key_);
-  return {.key = key_,
+RecordFields RangeScan::FieldsWithoutValue(const Item& item, const VersionInfo& info,
+                                           std::string* key) const {
+  mvcc_->index_.CopyKey(item.position(), key);
+  return {.key = *key,
           .create_revision = info.create_revision,
           .mod_revision = info.revision.main,
           .version = info.version};
 }
 
 void RangeScan::AddPlain(const Item& item, const VersionInfo& info) {
-  if (index_only_) return Put(EncodeKeyOnly(FieldsWithoutValue(item, info)));
+  if (index_only_) return Put(EncodeKeyOnly(FieldsWithoutValue(item, info, &cursor_)));
   SharedBytes record = FindRecord(item, info.revision);
   if (record.has_value()) {
     mvcc_->cache_.MarkUsed(item);
@@ -240,7 +241,8 @@ void RangeScan::AddEntry(const Item& item, const VersionInfo& info) {
 
 void RangeScan::TakeRecord(const Item& item, const VersionInfo& info, Entry* entry) {
   if (index_only_) {
-    SetEntryRecord(entry, EncodeRecord(FieldsWithoutValue(item, info)));
+    std::string key;
+    SetEntryRecord(entry, EncodeRecord(FieldsWithoutValue(item, info, &key)));
   } else if (SharedBytes record = FindRecord(item, info.revision); record.has_value()) {
     SetEntryRecord(entry, std::move(record));
   }

@@ -93,7 +93,7 @@ class RangeScan {
   void Emit(Entry* entry);
   void Put(kw_slice record);
   void EmitRecord(SharedBytes record);
-  RecordFields FieldsWithoutValue(const Item& item, const VersionInfo& info);
+  RecordFields FieldsWithoutValue(const Item& item, const VersionInfo& info, std::string* key) const;
   kw_slice EncodeKeyOnly(const RecordFields& fields);
 
   Mvcc* const mvcc_;
@@ -109,8 +109,7 @@ class RangeScan {
   Phase phase_ = Phase::kCollect;
   size_t keys_left_ = 0;      // Of this step.
   mutable size_t bytes_ = 0;  // Copied, compared or to be sorted, and not taken off keys_left_ yet.
-  std::string cursor_;        // Next key to visit.
-  std::string key_;           // A buffer for the key that is being encoded.
+  std::string cursor_;        // Next key to visit. While Collect() runs, a buffer.
   int64_t count_ = 0;
   uint64_t matched_ = 0;  // Collected.
   bool full_ = false;     // The window is, and a further match is known.

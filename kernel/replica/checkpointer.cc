@@ -32,6 +32,8 @@ Applied Checkpointer::Current() const {
 
 void Checkpointer::OnInstall() {
   kept_.Clear();
+  index_.Reset();
+  sweep_.Cancel();
   if (sealed_.has_value()) writing_bytes_ = 0;
   sealed_.reset();
 }
@@ -55,7 +57,7 @@ void Checkpointer::MaybeWrite(bool is_wanted) {
 }
 
 bool Checkpointer::IsDue(bool is_wanted) {
-  const auto& [self, raft, state, engine, compaction, log, maybe_index] = parts_;
+  const auto& [self, raft, state, engine, compaction, log] = parts_;
   const bool has_deletes = compaction->HasDeletes();
   const bool is_dirty = has_deletes || !state->changes.empty() || raft->applied_index() > stored_.index ||
                         (!IsCompactionStored() && compaction->IsDone());
@@ -71,7 +73,7 @@ void Checkpointer::Seal() {
   Compaction& compaction = *parts_.compaction;
   if (compaction.HasDeletes()) Add(parts_.self->metrics.compacted_versions, compaction.TakeDeletes());
   sealed_ = Batch{std::exchange(parts_.state->changes, {}), Current(), parts_.state->mvcc->key_count()};
-  if (parts_.maybe_index != nullptr) parts_.maybe_index->Seal(sealed_->applied, &sealed_->changes);
+  index_.Seal(sealed_->applied, &sealed_->changes);
   unwritten_since_ms_ = 0;
   writing_bytes_ = sealed_->changes.bytes();
 }
@@ -116,10 +118,9 @@ void Checkpointer::OnWritten(const Applied& applied) {
 void Checkpointer::TakeStats() {
   kw_kv_stats stats;
   if (!parts_.engine->Stats(&stats)) return;
-  const uint64_t index_bytes = parts_.maybe_index == nullptr ? 0 : parts_.maybe_index->bytes();
-  live_bytes_ = stats.live_bytes - std::min(stats.live_bytes, index_bytes);
-  Set(parts_.self->metrics.db_bytes, static_cast<int64_t>(stats.disk_bytes));
-  Set(parts_.self->metrics.db_bytes_in_use, static_cast<int64_t>(stats.live_bytes));
+  live_bytes_ = stats.live_bytes - std::min(stats.live_bytes, index_.bytes());
+  Set(parts_.self->metrics.db.bytes, static_cast<int64_t>(stats.disk_bytes));
+  Set(parts_.self->metrics.db.bytes_in_use, static_cast<int64_t>(stats.live_bytes));
 }
 
 // ---- log truncation --------------------------------------------------------------------------------

@@ -14,6 +14,7 @@
 
 #include "kernel/engine/engine.h"
 #include "kernel/raft/raft.h"
+#include "kernel/replica/compacted_sweep.h"
 #include "kernel/replica/compaction.h"
 #include "kernel/replica/index_checkpoint_writer.h"
 #include "kernel/replica/kept_entries.h"
@@ -34,7 +35,6 @@ class Checkpointer {
     Engine* engine;
     Compaction* compaction;
     LogLane* log;
-    IndexCheckpointWriter* maybe_index = nullptr;
   };
   // `on_written`: the engine has more than before.
   Checkpointer(const Parts& parts, std::function<void()> on_written)
@@ -74,6 +74,10 @@ class Checkpointer {
   // Applied, and not in the engine yet.
   size_t unstored_bytes() const { return parts_.state->changes.bytes() + writing_bytes_; }
 
+  // The index checkpoint travels in the same batches. The core runs the steps of these two.
+  IndexCheckpointWriter& index() { return index_; }
+  CompactedSweep& sweep() { return sweep_; }
+
   // Asks the engine for its size.
   void TakeStats();
   // Without the index checkpoint, which differs between members and does not count against the quota.
@@ -96,6 +100,8 @@ class Checkpointer {
 
   Applied stored_;  // The engine has everything up to it, durably.
   std::optional<Promise> promised_;
+  IndexCheckpointWriter index_{parts_.self, parts_.state, parts_.compaction};
+  CompactedSweep sweep_{{parts_.self->config, parts_.state, parts_.engine, parts_.compaction}};
   KeptEntries kept_;
   LogRetention retention_{parts_.self, parts_.log};
   std::optional<Batch> sealed_;  // Waits for the log.

@@ -15,7 +15,7 @@ void CompactedSweep::Begin(uint64_t compacted_digest) {
   end_main_ = parts_.state->mvcc->compact_revision();
 }
 
-void CompactedSweep::Step() {
+void CompactedSweep::Step(const OnReadError& on_read_error) {
   if (!is_active() || is_reading_) return;
   is_reading_ = true;
   parts_.engine->Read<Batch>(
@@ -24,9 +24,9 @@ void CompactedSweep::Step() {
        count_max = parts_.config.steps.compact_keys_per_turn](Batch* batch) {
         ReadBatch(store, from, end_main, count_max, batch);
       },
-      [this](Batch* batch) {
+      [this, on_read_error](Batch* batch) {
         is_reading_ = false;
-        if (is_active()) TakeBatch(*batch);
+        if (is_active()) TakeBatch(*batch, on_read_error);
       });
 }
 
@@ -58,11 +58,11 @@ void CompactedSweep::ReadBatch(const StorePlugin& store, mvcc::Revision from, in
   batch->error = damage;
 }
 
-void CompactedSweep::TakeBatch(const Batch& batch) {
-  if (batch.code != KW_OK) return on_read_error_(batch.code, batch.error);
+void CompactedSweep::TakeBatch(const Batch& batch, const OnReadError& on_read_error) {
+  if (batch.code != KW_OK) return on_read_error(batch.code, batch.error);
   if (batch.records.empty()) {
-    return on_read_error_(KW_DATA_LOSS,
-                          "records below revision " + std::to_string(end_main_) + " are missing");
+    return on_read_error(KW_DATA_LOSS,
+                         "records below revision " + std::to_string(end_main_) + " are missing");
   }
   std::vector<mvcc::Revision> compacted;
   StateDigest digest;

@@ -9,7 +9,6 @@
 #include <cstdint>
 #include <functional>
 #include <string>
-#include <utility>
 #include <vector>
 
 #include "kernel/engine/engine.h"
@@ -28,17 +27,16 @@ class CompactedSweep {
     Engine* engine;
     Compaction* compaction;
   };
-  // After `on_read_error`, the next step repeats the read.
   using OnReadError = std::function<void(int32_t code, const std::string& error)>;
-  CompactedSweep(const Parts& parts, OnReadError on_read_error)
-      : parts_(parts), on_read_error_(std::move(on_read_error)) {}
+
+  explicit CompactedSweep(const Parts& parts) : parts_(parts) {}
 
   // Looks for records with this digest, which is 0 if there are none.
   void Begin(uint64_t compacted_digest);
   // Ends the sweep, because the state is being replaced.
   void Cancel() { missing_digest_ = 0; }
-  // Starts the next read, unless one is under way.
-  void Step();
+  // Starts the next read, unless one is under way. After `on_read_error`, the next step repeats the read.
+  void Step(const OnReadError& on_read_error);
   // While this is true the index must not be compacted, because the sweep would find those versions a second time.
   bool is_active() const { return missing_digest_ != 0; }
 
@@ -55,10 +53,9 @@ class CompactedSweep {
 
   static void ReadBatch(const StorePlugin& store, mvcc::Revision from, int64_t end_main, size_t count_max,
                         Batch* batch);
-  void TakeBatch(const Batch& batch);
+  void TakeBatch(const Batch& batch, const OnReadError& on_read_error);
 
   const Parts parts_;
-  const OnReadError on_read_error_;
   uint64_t missing_digest_ = 0;
   mvcc::Revision next_;
   int64_t end_main_ = 0;

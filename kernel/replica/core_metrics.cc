@@ -45,17 +45,17 @@ CoreMetrics::CoreMetrics(MetricsRegistry* registry) {
   compactions = registry->Histogram(
       "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
       "Time from the start of a compaction until the store has made it durable.", {}, kCompactionBounds);
-  db_bytes = registry->Gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the store on disk, in bytes.");
-  db_bytes_in_use =
+  db.bytes = registry->Gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the store on disk, in bytes.");
+  db.bytes_in_use =
       registry->Gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of the store that hold data.");
-  index_checkpoint_bytes = registry->Gauge("keyway_index_checkpoint_bytes",
+  index_checkpoint.bytes = registry->Gauge("keyway_index_checkpoint_bytes",
                                            "Size of the index checkpoint in the store, in bytes.");
-  index_checkpoint_revision =
+  index_checkpoint.revision =
       registry->Gauge("keyway_index_checkpoint_revision",
                       "A restart replays the records after this revision. 0 without a checkpoint.");
-  index_checkpoint_written_bytes = registry->Counter("keyway_index_checkpoint_written_bytes_total",
+  index_checkpoint.written_bytes = registry->Counter("keyway_index_checkpoint_written_bytes_total",
                                                      "Bytes written to the store for the index checkpoint.");
-  quota_bytes = registry->Gauge("etcd_server_quota_backend_bytes", "The storage quota, in bytes.");
+  db.quota_bytes = registry->Gauge("etcd_server_quota_backend_bytes", "The storage quota, in bytes.");
 }
 
 }  // namespace keyway::core

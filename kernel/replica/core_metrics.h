@@ -16,8 +16,12 @@ struct CoreMetrics {
   uint64_t *leader_changes, *has_leader, *is_leader, *is_learner;
   uint64_t *reads_failed, *revision, *compact_revision, *keys, *watchers, *puts, *put_bytes, *ranges, *events;
   uint64_t *late_heartbeats, *promotions, *leases_renewed, *compacted_versions;
-  uint64_t *db_bytes, *db_bytes_in_use, *quota_bytes;
-  uint64_t *index_checkpoint_bytes, *index_checkpoint_revision, *index_checkpoint_written_bytes;
+  struct {
+    uint64_t *bytes, *bytes_in_use, *quota_bytes;
+  } db;
+  struct {
+    uint64_t *bytes, *revision, *written_bytes;
+  } index_checkpoint;
   HistogramCells compactions;  // In milliseconds.
 };
 

@@ -115,6 +115,7 @@ void Damage::TellMembers() {
 }
 
 void Damage::Tick() {
+  if (std::exchange(is_scrub_planned_, false)) StartScrub();
   const uint64_t tick = parts_.self->ticks;
   if (what_.empty() || tick < found_tick_ + kJudgedAfterTicks) return;
   if (tick % parts_.self->config.election_ticks == 0) {

@@ -75,6 +75,8 @@ class Damage {
   // ---- scrub ----
   // The engine's tables, read in full, must add up to the digest that their last batch brought.
   void StartScrub();
+  // Starts a scrub with the next tick, because the start has not read the records.
+  void PlanScrub() { is_scrub_planned_ = true; }
   // The one under way ends without a verdict, and there is no other.
   void EndScrubs() { are_scrubs_over_ = true; }
 
@@ -92,7 +94,7 @@ class Damage {
   std::string what_, disputed_;
   bool is_incomplete_ = false, is_apply_stuck_ = false;
   uint64_t found_tick_ = 0;
-  bool is_scrubbing_ = false;
+  bool is_scrubbing_ = false, is_scrub_planned_ = false;
   std::atomic<bool> are_scrubs_over_ = false;  // Read by [sweep].
   uint64_t scrub_not_before_ms_ = 0;
 };

@@ -58,7 +58,7 @@ struct CheckpointedMember {
   }
   void Put(const std::string& key) { Run(mvcc::TxnBuilder().Put(key, "value")); }
   bool Step() {
-    sweep.Step();
+    sweep.Step([](int32_t, const std::string& error) { FAIL() << error; });
     const bool has_more = !sweep.is_active() && !writer.is_within_key() && compaction.Step();
     member.lanes.Run();
     return writer.Step() || has_more;
@@ -84,8 +84,7 @@ struct CheckpointedMember {
   TestMember member;
   Compaction compaction{member.self.config, &member.state, &member.engine, &member.lanes};
   IndexCheckpointWriter writer{&member.self, &member.state, &compaction};
-  CompactedSweep sweep{{member.self.config, &member.state, &member.engine, &compaction},
-                       [](int32_t, const std::string& error) { FAIL() << error; }};
+  CompactedSweep sweep{{member.self.config, &member.state, &member.engine, &compaction}};
   FoundIndexCheckpoint found;
 };
 
@@ -180,7 +179,7 @@ TEST_F(IndexCheckpointTest, AStartReadsOnlyTheRecordsAfterTheCheckpoint) {
 TEST_F(IndexCheckpointTest, OnlyChangedSegmentsAreWrittenAndAnIdleStoreWritesNone) {
   Fill(5000);
   const uint64_t whole_bytes = node_->writer.bytes();
-  const uint64_t* const written = node_->member.self.metrics.index_checkpoint_written_bytes;
+  const uint64_t* const written = node_->member.self.metrics.index_checkpoint.written_bytes;
   const uint64_t before = *written;
 
   for (uint64_t number = 0; number < 1500; ++number) {

@@ -54,8 +54,8 @@ void IndexCheckpointWriter::Invalidate() {
 void IndexCheckpointWriter::PublishBase() {
   const bool is_free = segments_.empty() || mutant::Is(mutant::kCheckpointTailCompacted);
   compaction_->SetDeleteLimit(is_free ? INT64_MAX : segments_.front().visit.revision);
-  Set(self_->metrics.index_checkpoint_bytes, static_cast<int64_t>(bytes_));
-  Set(self_->metrics.index_checkpoint_revision, IsComplete() ? segments_.front().visit.revision : 0);
+  Set(self_->metrics.index_checkpoint.bytes, static_cast<int64_t>(bytes_));
+  Set(self_->metrics.index_checkpoint.revision, IsComplete() ? segments_.front().visit.revision : 0);
 }
 
 // ---- the pace ----
@@ -158,7 +158,7 @@ size_t IndexCheckpointWriter::Rewrite(const Visit& visit) {
   segments_digest_ += DigestSegment(header);
   bytes_ += SizeInEngine(header);
   unsealed_bytes_ += SizeInEngine(header);
-  Add(self_->metrics.index_checkpoint_written_bytes, SizeInEngine(header));
+  Add(self_->metrics.index_checkpoint.written_bytes, SizeInEngine(header));
   Append({std::move(header), visit});
   // Long keys count by their bytes.
   constexpr size_t kBytesPerVersion = 64;
