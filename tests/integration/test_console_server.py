@@ -210,9 +210,9 @@ def test_inspection_follows_the_callers_rights_and_needs_no_leader(make_cluster,
 
     for other in list(cluster)[1:]:
         other.kill()
-    found = wait_until(
-        "no leader", lambda: "leader" not in (found := call("cluster/inspect", alice)) and found
-    )
+    # A member's report is older than the rest of the response, so only the next response is sure to agree.
+    wait_until("no leader", lambda: "leader" not in call("cluster/inspect", alice))
+    found = call("cluster/inspect", alice)
     assert sorted("error" in member for member in found["members"]) == [False, True, True]
     assert "has no leader: 1 of 3 voters answer" in [finding["finding"] for finding in found["findings"]]
     assert call("whoami", alice)["user"] == "alice"
