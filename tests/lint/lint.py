@@ -128,12 +128,12 @@ def run_clang_tidy(files: list[Path]) -> str:
     command += [
         f"--extra-arg=-I{ROOT / folder}" for folder in ("", "sdk", "sdk/include", "sdk/cpp", "sdk/release")
     ]
-    # A C file that is in no target borrows a C++ command, which clang calls deprecated.
-    command.append("--extra-arg=-Wno-deprecated")
 
     def check_batch(batch: list[Path]) -> str:
         others = [f"--extra-arg=-include{file}" for file in batch[1:]]
-        findings = collect_findings([*command, *others, batch[0]])
+        # A C file that is in no target would borrow a C++ command.
+        own_flags = ["--", "-std=gnu11"] if batch[0].suffix == ".c" else []
+        findings = collect_findings([*command, *others, batch[0], *own_flags])
         if others and "[clang-diagnostic-error]" in findings:  # The files may define the same names.
             return "".join(check_batch([file]) for file in batch)
         return findings
