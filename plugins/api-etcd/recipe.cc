@@ -95,6 +95,7 @@ void Recipe::Answer(const google::protobuf::MessageLite& response) {
 void Recipe::Ask(std::string_view path, const google::protobuf::MessageLite& request,
                  std::function<void(std::string_view)> then) {
   then_ = std::move(then);
+  is_step_a_write_ = path != MethodOf(Rpc::kRange).path && path != MethodOf(Rpc::kWatch).path;
   call_ = std::make_unique<LocalCall>(&stream_->session()->connection()->local_client(), path,
                                       stream_->metadata(), this);
   call_->Send(request.SerializeAsString());

@@ -22,6 +22,7 @@ class Recipe : public StreamHandler, public LocalCallOwner {
   void OnMessage(kw_slice message) final;
   void OnHalfClose() final;
   void OnConsumed() final;
+  [[nodiscard]] bool IsAwaitingWrite() const final { return call_ != nullptr && is_step_a_write_; }
   void Stop() final;
   void OnLocalMessage(std::string_view message) final;
   void OnLocalStatus(const Status& status) final;
@@ -67,6 +68,7 @@ class Recipe : public StreamHandler, public LocalCallOwner {
   std::string own_key_;
   int64_t own_revision_ = 0;  // 0: there is none
   bool has_request_ = false;
+  bool is_step_a_write_ = false;
 };
 
 // All keys with `prefix`, the one that was created first, or last, alone.

@@ -43,6 +43,9 @@ class PasswordHandler final : public StreamHandler, public CallOwner, public Ide
   void OnHalfClose() override {
     if (!has_request_) stream_->Refuse(NoRequest(*stream_));
   }
+  [[nodiscard]] bool IsAwaitingWrite() const override {
+    return maybe_call_ != nullptr && maybe_call_->request.kind != KW_REQ_USER_GET;
+  }
   void Stop() override;
   void OnCallDone(Call* call) override;
   void OnIdentity(const IdentityQuestion& question) override;

@@ -17,7 +17,7 @@ namespace keyway::api_etcd {
 namespace {
 
 constexpr uint64_t kLeaderTickNs = 250'000'000;
-// A waiting Lock or Campaign ends this long before its token, which it needs to delete its key.
+// A waiting Lock or Campaign ends this long before its token, so that its key is deleted and the code is Unauthenticated.
 constexpr uint64_t kCleanupNs = 1'000'000'000;
 
 }  // namespace
@@ -237,7 +237,14 @@ void Stream::StartHandler() {
   io()->timers().Set(&timer, expires_ns - std::min(expires_ns, waits_with_key ? kCleanupNs : 0));
 }
 
-void Stream::OnTokenExpired() { Finish(InvalidToken(token_user_->token, "expired: the token has expired")); }
+void Stream::OnTokenExpired() {
+  // Clients take this error to mean that nothing was changed, so a write that is in flight must finish first.
+  // Otherwise a client could hold a lock although its request was refused.
+  if (handler_ != nullptr && handler_->IsAwaitingWrite()) {
+    return io()->timers().Set(&rare().expiry_timer, io()->now_ns() + TimerWheel::kTickNs);
+  }
+  Finish(InvalidToken(token_user_->token, "expired: the token has expired"));
+}
 
 void Stream::OnTokenJudged(TokenUserPtr maybe_user, const Status& status) {
   const std::unique_ptr<TokenQuestion> question = std::move(token_question_);

@@ -48,6 +48,8 @@ class StreamHandler {
   virtual void OnConsumed() {}
   // False: messages wait in the stream's window until Stream::Resume().
   virtual bool WantsMessages() const { return true; }
+  // True while the handler waits for the result of a write. The expiry of the token does not interrupt this wait.
+  [[nodiscard]] virtual bool IsAwaitingWrite() const { return false; }
   // The stream is over: gives back what it holds in the kernel. Nothing is called afterwards.
   virtual void Stop() = 0;
 };
