@@ -192,9 +192,10 @@ int32_t Authenticator::Authenticate(const kw_evidence* evidence, kw_principal* o
   const bool is_password = evidence->kind == KW_EVIDENCE_PASSWORD;
   if (!is_password && evidence->kind != KW_EVIDENCE_TOKEN) return KW_INVALID_ARGUMENT;
   if (!options_.accepts_logins) {
-    const bool is_last = IsLastOfChain(*evidence);
-    if (is_last) (is_password ? refused_passwords_ : refused_tokens_).Add();
-    return Refuse(completion, is_last ? KW_UNAUTHENTICATED : KW_NOT_FOUND,
+    // A later authenticator must not accept a stored password that this one has been told to refuse.
+    const bool is_final = IsLastOfChain(*evidence) || (is_password && evidence->sealed.len != 0);
+    if (is_final) (is_password ? refused_passwords_ : refused_tokens_).Add();
+    return Refuse(completion, is_final ? KW_UNAUTHENTICATED : KW_NOT_FOUND,
                   "other: password logins are disabled by tokens = \"none\"");
   }
   if (is_password) {
