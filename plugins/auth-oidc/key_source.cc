@@ -45,6 +45,7 @@ std::string CheckUrl(const std::string& url) {
 std::string ReadBearerToken(const Options& options, std::string* out) {
   if (options.bearer_token_file.empty()) return "";
   std::string error = ReadFile(options.bearer_token_file, out);
+  if (out->starts_with("\xef\xbb\xbf")) out->erase(0, 3);  // Some editors write a byte order mark.
   *out = http::TrimSpace(*out);
   return error.empty() && out->empty() ? options.bearer_token_file + " is empty" : error;
 }
