@@ -54,7 +54,9 @@ void PublishedState::UpdateLeader() {
   const uint64_t leader = raft.leader();
   Store(&state_.leader_id, leader);
   Store(&state_.raft_term, raft.term());
-  Store<uint64_t>(&state_.is_learner, raft.IsVoter() ? 0 : 1);
+  // A removed member must refuse clients as stopped. Refused as by a learner, many would not try another endpoint.
+  const bool is_stopped = parts_.self->failed() || parts_.state->members.IsRemoved(raft.id());
+  Store<uint64_t>(&state_.is_learner, raft.IsVoter() || is_stopped ? 0 : 1);
   const bool is_read_replica = parts_.self->config.policy.IsReadReplica(parts_.state->members, raft.id());
   if (is_read_replica != (state_.is_read_replica != 0))
     parts_.self->rare_metrics.SetReadReplica(is_read_replica);

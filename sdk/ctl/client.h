@@ -23,6 +23,8 @@ class Client {
   // Connects if there is no usable connection, or if the last error was a member's silence. This and all others: kOk, or
   // an exit code after error() was set.
   int Connect();
+  // Makes the next call connect again, starting with the next endpoint.
+  void Disconnect() { connection_ = nullptr; }
   template <typename Request, typename Response>
   int Call(const Method<Request, Response>& method, const Request& request, Response* response) {
     return Call(method.path, request, response, Timeout());
