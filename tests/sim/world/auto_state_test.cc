@@ -128,15 +128,38 @@ TEST(AutoState, NodesWithALongerListJoinTogetherAndNeverBootstrap) {
   }
 }
 
-TEST(AutoState, ANodeThatListsOnlyItselfDoesNotBootstrapBesideItsCluster) {
+TEST(AutoState, ANodeThatListsOnlyItselfJoinsTheClusterThatContactsIt) {
   AutoWorld world(1, 3, 3);
   ASSERT_NO_FATAL_FAILURE(StartWithData(&world, 3));
   world.LoseDisk(0);
   world.machine(0).listed = 1;
   world.Start(0);
-  world.Pass(60 * kSecond);
-  EXPECT_EQ(world.failure(), "");
-  EXPECT_EQ(world.MemberIdOf(0), 0U);
+  ASSERT_TRUE(ReachesVoters(&world, 3));
+}
+
+TEST(AutoState, NodesWithAShortListDoNotBootstrapAfterTheirClusterFallsSilent) {
+  for (const bool authenticates : {true, false}) {
+    for (const size_t listed : {size_t{1}, size_t{2}}) {
+      AutoWorld world(1, 5, 5);
+      ASSERT_NO_FATAL_FAILURE(StartWithData(&world, 5));
+      // The cluster has no quorum, so it cannot admit the first node before it falls silent.
+      for (size_t slot = 0; slot < 3; ++slot) world.Stop(slot);
+      for (size_t slot = 0; slot < listed; ++slot) {
+        world.LoseDisk(slot);
+        world.machine(slot).listed = listed;
+        world.machine(slot).adjust = [authenticates](core::CoreConfig* config) {
+          config->policy.start.authenticates_peers = authenticates;
+        };
+      }
+      world.Start(0);
+      world.Pass(5 * kSecond);
+      for (size_t slot = 3; slot < 5; ++slot) world.Stop(slot);
+      world.Start(listed - 1);
+      world.Pass(30 * kSecond);
+      EXPECT_EQ(world.failure(), "") << listed;
+      EXPECT_EQ(world.MemberIdOf(0), 0U) << listed;
+    }
+  }
 }
 
 TEST(AutoState, ANodeJoinsThroughALeaderThatItsListLacks) {
@@ -196,6 +219,100 @@ TEST(SafeStop, OfTwoVotersThatAskAtOnceOneWaitsUntilTheOtherIsBack) {
   }
 }
 
+TEST(SafeStop, AVoterWaitsUntilALostMemberHasBeenReplaced) {
+  for (size_t stopping = 0; stopping < 2; ++stopping) {
+    AutoWorld world(1, 3, 3);
+    ASSERT_NO_FATAL_FAILURE(StartWithData(&world, 3));
+    world.LoseDisk(2);
+    world.Pass(5 * kSecond);
+    world.node(stopping).Post([](core::Core& core) { core.RequestStop(); });
+    world.Start(2);
+    ASSERT_TRUE(world.RunUntil(kAutoSettleNs, [&] { return world.node(stopping).core()->may_stop(); }));
+    const Member* const replacement = world.latest_membership()->Find(world.MemberIdOf(2));
+    EXPECT_TRUE(replacement != nullptr && !replacement->is_learner) << stopping;
+  }
+}
+
+// One random run of a StatefulSet. It changes its size and keeps the volumes, and its pods restart in any order.
+class PodChaos {
+ public:
+  explicit PodChaos(uint64_t seed) : world_(seed, kSlots, 3), random_(world_.random()) {
+    const auto election_ticks = static_cast<uint32_t>(random_.Between(5, 20));
+    for (size_t slot = 0; slot < kSlots; ++slot) {
+      world_.machine(slot).adjust = [=](core::CoreConfig* config) {
+        config->election_ticks = election_ticks;
+      };
+    }
+    faults_.delay_max_ns = random_.Between(1, 80) * kMillisecond;
+    faults_.loss_ppm = random_.Coin() ? 0 : 50'000;
+    faults_.duplicate_ppm = faults_.reorder_ppm = random_.Coin() ? 0 : 50'000;
+  }
+
+  testing::AssertionResult Run() {
+    for (int round = 0; round < 7; ++round) {
+      world_.network().faults = faults_;
+      if (round != 0) random_.Coin() ? Scale(1 + 2 * random_.Below(4)) : LoseMinority();
+      for (int step = 0; step < 12; ++step) RestartOrWrite();
+      world_.network().faults = {};
+      for (size_t slot = 0; slot < size_; ++slot) {
+        world_.node(slot).DieAtCall(0);
+        world_.Start(slot);
+      }
+      if (testing::AssertionResult result = ReachesVoters(&world_, size_); !result) return result;
+    }
+    return testing::AssertionSuccess();
+  }
+
+ private:
+  static constexpr size_t kSlots = 7;
+
+  void RestartOrWrite() {
+    const size_t slot = random_.Below(size_);
+    world_.Start(random_.Below(size_));
+    if (random_.Chance(200'000)) world_.Stop(slot);
+    if (random_.Chance(200'000)) world_.node(slot).DieAtCall(random_.Between(1, 200));
+    world_.SubmitPut(random_.Below(size_));
+    world_.Pass(random_.Below(1500 * kMillisecond));
+  }
+
+  void LoseMinority() {
+    for (size_t count = 0; count < size_ / 2; ++count) world_.LoseDisk(random_.Below(size_));
+  }
+
+  void Scale(size_t size) {
+    // One surplus member may miss its removal. The others stay idle after theirs.
+    if (size < size_ && random_.Coin()) world_.Stop(size_ - 1);
+    for (size_t slot = size; slot < size_; ++slot) world_.machine(slot).is_on = false;
+    const auto is_pruned = [&] { return world_.latest_membership()->members().size() <= size; };
+    for (int attempt = 0; attempt < 300 && !is_pruned(); ++attempt) {
+      const std::string name = std::string("n").append(std::to_string(random_.Between(size + 1, size_)));
+      if (const Member* const surplus = world_.latest_membership()->FindByName(name); surplus != nullptr) {
+        world_.SubmitRemove(random_.Below(size), surplus->id);
+        world_.Pass(500 * kMillisecond);
+      }
+    }
+    world_.RunUntil(kAutoSettleNs, [&] { return size >= size_ || world_.AreVoters(size); });
+    for (size_t slot = size; slot < size_; ++slot) world_.Stop(slot);
+    for (size_t slot = 0; slot < size; ++slot) world_.machine(slot).listed = size;
+    size_ = size;
+  }
+
+  AutoWorld world_;
+  Random& random_;
+  LinkFaults faults_;
+  size_t size_ = 3;
+};
+
+uint64_t CountAutoSeeds(uint64_t fallback) {
+  const char* const given = std::getenv("KEYWAY_AUTO_SEEDS");
+  return given == nullptr ? fallback : std::strtoull(given, nullptr, 10);
+}
+
+TEST(AutoState, PodsScaleAndRestartInAnyOrder) {
+  const uint64_t seeds = CountAutoSeeds(8);
+  for (uint64_t seed = 1; seed <= seeds; ++seed) EXPECT_TRUE(PodChaos(seed).Run()) << "seed " << seed;
+}
+
 // One random run. Faults begin with the first start, so many of them hit the bootstrap.
 class AutoChaos {
  public:
@@ -214,6 +331,7 @@ class AutoChaos {
     for (size_t slot = 0; slot < kSlots; ++slot) {
       if (slot < initial_ || (slot == kTwin && has_twin_)) world_.Start(slot);
     }
+    if (initial_ == 1) world_.Pass(3 * kSecond);  // A sole member only listens at first.
     for (int step = 0; step < 60 && world_.failure().empty(); ++step) {
       InjectFault();
       world_.SubmitPut(random_.Below(final_));
@@ -305,8 +423,7 @@ class AutoChaos {
 };
 
 TEST(AutoState, OneClusterResultsFromLostDisksPartitionsAndTwins) {
-  const char* const given = std::getenv("KEYWAY_AUTO_SEEDS");
-  const uint64_t seeds = given == nullptr ? 40 : std::strtoull(given, nullptr, 10);
+  const uint64_t seeds = CountAutoSeeds(40);
   for (uint64_t seed = 1; seed <= seeds; ++seed) EXPECT_TRUE(AutoChaos(seed).Run()) << "seed " << seed;
 }
 

@@ -59,6 +59,7 @@ core::CoreConfig AutoWorld::MakeConfig(size_t slot) const {
   config.policy.start.is_auto = true;
   config.policy.start.authenticates_peers = true;
   config.policy.start.reports_safe_stop = true;
+  config.policy.start.was_removed = machine.was_removed;
   if (machine.adjust) machine.adjust(&config);
   return config;
 }
@@ -78,6 +79,7 @@ void AutoWorld::Stop(size_t slot) {
 void AutoWorld::LoseDisk(size_t slot) {
   Stop(slot);
   Wipe(slot);
+  machines_[slot].was_removed = false;
 }
 
 void AutoWorld::Wipe(size_t slot) {
@@ -100,6 +102,7 @@ void AutoWorld::OnDied(size_t slot) {
   if (!node.dying() && !is_removed) Fail("node " + std::to_string(slot + 1) + " stopped: " + node.failure());
   node.Kill(random_.Coin());
   if (is_removed) Wipe(slot);
+  machines_[slot].was_removed |= is_removed;
   scheduler_.After(random_.Between(20, 1500) * kMillisecond, [this, slot] {
     if (machines_[slot].is_on && failure_.empty()) Start(slot);
   });
@@ -220,6 +223,18 @@ void AutoWorld::SubmitPut(size_t slot) {
   request.kind = Kind::kPut;
   request.txn.then_ops.push_back({KW_OP_PUT, 0, key, "", "value"});
   Submit(slot, std::move(request), key);
+}
+
+void AutoWorld::SubmitRemove(size_t slot, uint64_t member) {
+  kw_member_request& request = removals_.emplace_back();
+  request.req.size = sizeof request;
+  request.req.kind = KW_REQ_MEMBER_REMOVE;
+  request.req.caller.kind = KW_CALLER_INTERNAL;
+  request.req.done = [](kw_request*, int32_t, const kw_error*, kw_reply* reply) {
+    if (reply != nullptr) reply->release(reply);
+  };
+  request.id = member;
+  nodes_[slot]->Submit(&request.req);
 }
 
 std::string AutoWorld::FindLostWrite(size_t slot) {

@@ -34,10 +34,11 @@ class AutoWorld {
  public:
   // The configuration of one machine. By default the machine in slot i is named n(i+1), at SimNetwork::UrlOf(i).
   struct Machine {
-    size_t listed = 3;   // Its [cluster.members] has the default names and URLs of this many slots.
-    size_t name_of = 0;  // The slot whose name it uses,
-    size_t url_of = 0;   // and the slot whose URL it uses.
-    bool is_on = false;  // It is restarted when its process dies.
+    size_t listed = 3;         // Its [cluster.members] has the default names and URLs of this many slots.
+    size_t name_of = 0;        // The slot whose name it uses,
+    size_t url_of = 0;         // and the slot whose URL it uses.
+    bool is_on = false;        // It is restarted when its process dies.
+    bool was_removed = false;  // Its disk has the data of a removed member.
     std::function<void(core::CoreConfig*)> adjust;
   };
 
@@ -75,6 +76,8 @@ class AutoWorld {
 
   // Submits a put of a new key. The key is recorded if the put is acknowledged.
   void SubmitPut(size_t slot);
+  // Asks the node in `slot` to remove a member, and ignores the response.
+  void SubmitRemove(size_t slot, uint64_t member);
   size_t acknowledged_count() const { return acknowledged_.size(); }
   // Reads through `slot`, and returns an acknowledged key that is missing, or an empty string.
   std::string FindLostWrite(size_t slot);
@@ -99,7 +102,8 @@ class AutoWorld {
   Scheduler scheduler_;
   Random random_;
   SimNetwork network_;
-  std::deque<Flight> flights_;  // They must outlive the nodes.
+  std::deque<Flight> flights_;              // They must outlive the nodes.
+  std::deque<kw_member_request> removals_;  // So must these.
   std::vector<std::unique_ptr<SimNode>> nodes_;
   std::vector<Machine> machines_;
   std::vector<uint64_t> member_ids_, incarnations_;  // Of the data on each disk.
