@@ -2,6 +2,7 @@
 #include "kernel/replica/index_checkpoint_writer.h"
 
 #include <algorithm>
+#include <cstdint>
 #include <optional>
 #include <string>
 #include <utility>
@@ -49,6 +50,8 @@ void IndexCheckpointWriter::Invalidate() {
   if (segments_.empty()) return;
   state_->changes.Delete(kTableIndex, kIndexManifestKey);
   Reset();
+  // A damaged member may exit before the next periodic write, so this makes wants_store() true until Seal().
+  unsealed_bytes_ = SIZE_MAX;
 }
 
 void IndexCheckpointWriter::PublishBase() {
@@ -86,7 +89,8 @@ bool IndexCheckpointWriter::Step() {
   if (std::exchange(must_clear_table_, false)) state_->changes.Clear(kTableIndex);
   if (segments_.empty()) {
     if (state_->mvcc->written().weight < self_->config.index_checkpoint_after || !IsEnabled()) return false;
-    has_used_table_ = true;
+    // A start in the middle of a snapshot does not read the table, which may still have an earlier checkpoint.
+    if (!std::exchange(has_used_table_, true)) state_->changes.Clear(kTableIndex);
     segments_.emplace_back().header.end.is_last = true;
     credited_weight_ = state_->mvcc->written().weight;
   }
