@@ -13,7 +13,7 @@ from results import Results, Row, format_median, format_number, load, select_fig
 
 PAGE = "docs/reference/benchmarks.md"
 CHART = "docs/reference/benchmarks.svg"
-LONG_SECTIONS = ("kubernetes", "absent", "join", "large", "level")
+LONG_SECTIONS = ("kubernetes", "absent", "join", "large", "level", "stalls")
 TRIAL_COLUMNS = {
     "writes_per_second": "Writes/s",
     "write_p99_ms": "Write p99, ms",

@@ -8,8 +8,9 @@ from typing import Any
 
 import kubernetes_workload as workloads
 import large_store
+import stalls
 
-SCALE_GROUPS = ["kubernetes", "absent", "join", "large", "level"]
+SCALE_GROUPS = ["kubernetes", "absent", "join", "large", "level", "stalls"]
 ABSENCE_S = 60
 ABSENCE_NODES = 20_000
 JOIN_KEYS = 1_000_000
@@ -38,7 +39,7 @@ class ScaleGroups:
             "--members", type=int, choices=[1, 3], default=3, help="members in the group kubernetes"
         )
         parser.add_argument(
-            "--keys", type=parse_count, default=10_000_000, help="keys in the groups large and level"
+            "--keys", type=parse_count, default=10_000_000, help="keys in the groups large, level and stalls"
         )
 
     def describe_trials(self) -> list[dict[str, Any]]:
@@ -87,3 +88,16 @@ class ScaleGroups:
             for row, (large, small) in large_store.measure_levels(self.arguments.keys).items():
                 self.record("with", f"level: {row}", large)
                 self.record("without", f"level: {row}", small)
+
+    def stalls(self, kind: str) -> None:
+        if kind == "etcd":
+            return
+        programs = {"now": None, "before": self.arguments.before} if kind == "before" else {kind: None}
+        for column, program in programs.items():
+            with workloads.make_cluster("keyway", 3, "bench-swaps", program=program).start() as cluster:
+                rows = stalls.measure_swaps(cluster)
+            with workloads.make_cluster("keyway", 1, "bench-stalls", program=program).start() as cluster:
+                keys = min(self.arguments.keys, stalls.RESPONSE_KEYS)
+                rows |= stalls.measure_large_reads(cluster.one, keys)
+            for row, value in rows.items():
+                self.record(column, f"stalls: {row}", value)
