@@ -31,17 +31,19 @@ constexpr std::string_view kOwnNames[] = {KW_ENCRYPTED_KEY_FILE,
                                           kDecrypted,
                                           "lost+found"};
 
-// Returns the entries of `dir` that are not this plugin's own. Throws if the directory cannot be read.
+// Returns the entries of `dir` that are neither this plugin's nor the host's. Throws if the directory cannot be read.
 std::vector<fs::path> ListEngineFiles(const std::string& dir) {
   std::vector<fs::path> files;
   for (const fs::directory_entry& entry : fs::directory_iterator(dir)) {
-    if (std::ranges::count(kOwnNames, entry.path().filename().string()) == 0) files.push_back(entry.path());
+    const std::string name = entry.path().filename();
+    if (std::ranges::count(kOwnNames, name) == 0 && !IsSetAsideName(name)) files.push_back(entry.path());
   }
   return files;
 }
 
 // An operator may keep unrelated files in a plugin's directory, and they must never be deleted. A file counts as the engine's
 // if the engine has made one of the same type and name in the copy, apart from numbers, or if it is a temporary file.
+// The file CHECKPOINT of log-segmented counts too. It is a cache that a log keeps once it has been long, and the copy may lack it.
 bool IsFileOfEngine(const fs::path& file, const std::vector<fs::path>& copied) {
   const auto pattern_of = [](const fs::path& path) {
     std::string name = path.filename();
@@ -51,8 +53,8 @@ bool IsFileOfEngine(const fs::path& file, const std::vector<fs::path>& copied) {
     return name;
   };
   const fs::file_type type = fs::symlink_status(file).type();
-  if (type == fs::file_type::regular && file.extension() == ".tmp") return true;
   const std::string pattern = pattern_of(file.extension() == ".new" ? file.stem() : file);
+  if (type == fs::file_type::regular && (file.extension() == ".tmp" || pattern == "CHECKPOINT")) return true;
   return std::ranges::any_of(copied, [&](const fs::path& other) {
     return pattern_of(other) == pattern && fs::symlink_status(other).type() == type;
   });

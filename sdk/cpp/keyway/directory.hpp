@@ -175,6 +175,13 @@ inline int32_t ReadFromDisk(const std::string& path, kw_error* error) {
   return result == 0 ? KW_OK : FailErrno(error, path, "fdatasync", result);
 }
 
+// Returns whether `name` is a subdirectory into which the host has moved the data of a removed member. Plugins ignore it.
+inline bool IsSetAsideName(std::string_view name) {
+  constexpr std::string_view kPrefix = "removed-";
+  return name.starts_with(kPrefix) && name.size() > kPrefix.size() &&
+         name.find_first_not_of("0123456789", kPrefix.size()) == std::string_view::npos;
+}
+
 // Holds the lock of a directory, the file LOCK in it, while it lives.
 class LockedDirectory {
  public:
@@ -233,7 +240,7 @@ class LockedDirectory {
     bool holds_own = false;
     while (const dirent* entry = ::readdir(directory)) {
       const std::string_view name = entry->d_name;
-      if (name == "." || name == ".." || name == "LOCK") continue;
+      if (name == "." || name == ".." || name == "LOCK" || IsSetAsideName(name)) continue;
       bool is_own = false;
       for (const std::string_view one : own) is_own = is_own || name == one;
       holds_own = holds_own || is_own;
