@@ -6,6 +6,7 @@
 #include <filesystem>
 
 #include "commands.h"
+#include "master_keys.h"
 #include "migrate.h"
 #include "migrate_source.h"
 
@@ -37,6 +38,7 @@ std::string CopyCluster(const Context& from, const RestoreFlags& place) {
     RestoreFlags flags = place;
     flags.files = {copy};
     flags.is_quiet = true;
+    UseKeysOfConfig(place.config_file);  // The snapshot lies in the data directory, which may be encrypted.
     int done = SaveSnapshot(from, copy);
     if (done == kOk) done = RunRestore(from, flags, BackupFile::Checksum::kNeeded);
     std::fflush(nullptr);

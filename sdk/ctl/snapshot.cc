@@ -32,6 +32,8 @@ struct SaveFlags {
   bool has_timeout = false;  // Somebody said how long it may take.
   bool is_quiet = false;
   bool is_plain = false;  // The file is for etcd, so it is never encrypted.
+  bool allows_clear_text =
+      false;  // Without a master key, the file may be plain even if the member is encrypted.
 };
 
 constexpr std::chrono::seconds kSilenceMax{60};
@@ -206,13 +208,16 @@ bool GoOn(const Context& context, Download* download) {
 }
 
 // From the first member that gives all of it. Returns an error text.
-std::string Save(const Context& context, BackupOutput* output, Download* download) {
+std::string Save(const Context& context, bool needs_consent, BackupOutput* output, Download* download) {
   if (output->TakeUp(kKept.count()) && download->TakePart().empty() && GoOn(context, download)) return "";
   std::string errors;
   std::vector<std::string> endpoints = context.flags.endpoints;
   for (size_t at = 0; at < endpoints.size(); ++at) {
     Client client(context, {endpoints[at]});
     const bool is_connected = client.Connect() == kOk;
+    if (is_connected && needs_consent) {
+      if (std::string refusal = CheckClearBackup(context, endpoints[at]); !refusal.empty()) return refusal;
+    }
     const std::string error = is_connected ? download->Run(&client, false) : client.error();
     if (error.empty()) return "";
     errors += (errors.empty() ? "" : "; ") + error;
@@ -245,12 +250,12 @@ int RunSave(const Context& context, const SaveFlags& flags) {
   if (!error.empty()) return Fail(kInvalidInput, error);
   if (keys != nullptr) output.Encrypt(*keys, base.id());
   Download download(&output, maybe_base, flags.has_timeout);
-  error = Save(context, &output, &download);
+  const bool needs_consent = keys == nullptr && !flags.is_plain && !flags.allows_clear_text;
+  error = Save(context, needs_consent, &output, &download);
   if (error.empty() && maybe_base != nullptr) error = CheckPart(output.part(), base);
   if (error.empty()) error = output.Keep();
   if (!error.empty()) return Fail(kError, error);
   if (!output.is_stdout() && !flags.is_quiet) PrintLine("Snapshot saved at " + flags.file);
-  if (keys == nullptr && !flags.is_plain) WarnOfClearBackup(context);
   return kOk;
 }
 
@@ -353,7 +358,7 @@ int RunList(const Context& context, const std::string& where, const std::string&
 int SaveSnapshot(const Context& context, const std::string& file) {
   SaveFlags flags;
   flags.file = file;
-  flags.is_quiet = flags.is_plain = true;
+  flags.is_quiet = flags.allows_clear_text = true;
   return RunSave(context, flags);
 }
 
@@ -380,7 +385,10 @@ void AddSnapshotCommands(Command* root, const Context* context) {
   AddDecryptCommand(snapshot, &flags->endpoint);
   Command* const to_save =
       snapshot->Add("save <file>", "Save a backup from a running member (- is standard output)", save)
-          ->Add("base", &flags->base, "An earlier backup. Only the changes since that backup are saved.");
+          ->Add("base", &flags->base, "An earlier backup. Only the changes since that backup are saved.")
+          ->Add("allow-clear-text", &flags->allows_clear_text,
+                "Save a plain file without --encryption-key-file, even if the member encrypts its data at "
+                "rest.");
   Command* const to_export = AddExportCommand(root, [=](const Arguments& arguments) {
     flags->is_plain = true;
     return save(arguments);

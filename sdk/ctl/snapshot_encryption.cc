@@ -1,8 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "snapshot_encryption.h"
 
+#include <algorithm>
+#include <cerrno>
 #include <chrono>
 #include <cstdio>
+#include <string_view>
 
 #include "backup_file.h"
 #include "backup_output.h"
@@ -34,6 +37,18 @@ int RunDecrypt(const std::string& from, const std::string& to, const std::string
   return kOk;
 }
 
+bool IsEncryptedMember(const Context& context, const std::string& endpoint) {
+  Context bounded = context;
+  bounded.command_timeout = std::chrono::seconds(5);  // --command-timeout is meant for the download.
+  std::string body, ignored;
+  if (HttpGet(bounded, endpoint, "/keyway/plugins", &body, &ignored) != kOk) return false;
+  const Json inventory = Json::parse(body, nullptr, false);
+  if (!inventory.is_object() || !inventory.contains("plugins")) return false;
+  return std::any_of(inventory["plugins"].begin(), inventory["plugins"].end(), [](const Json& plugin) {
+    return plugin.is_object() && plugin.value("section", Json()) == "storage.encryption";
+  });
+}
+
 }  // namespace
 
 void AddDecryptCommand(Command* snapshot, const std::string* s3_endpoint) {
@@ -47,23 +62,18 @@ void AddDecryptCommand(Command* snapshot, const std::string* s3_endpoint) {
                 });
 }
 
-void WarnOfClearBackup(const Context& context) {
-  Context quick = context;
-  quick.dial_timeout = quick.command_timeout = std::chrono::seconds(1);
-  for (const std::string& endpoint : context.flags.endpoints) {
-    std::string body, ignored;
-    if (HttpGet(quick, endpoint, "/keyway/plugins", &body, &ignored) != kOk) continue;
-    const Json inventory = Json::parse(body, nullptr, false);
-    if (!inventory.is_object() || !inventory.contains("plugins")) return;
-    for (const Json& plugin : inventory["plugins"]) {
-      if (!plugin.is_object() || plugin.value("section", Json()) != "storage.encryption") continue;
-      std::fputs(
-          "Warning: the cluster encrypts its data at rest, but this backup is in clear text. Add "
-          "--encryption-key-file to encrypt it, or use `keywayctl export` for a plain file.\n",
-          stderr);
-    }
-    return;
+std::string CheckClearBackup(const Context& context, const std::string& endpoint) {
+  if (!IsEncryptedMember(context, endpoint)) return "";
+  if (std::string_view(program_invocation_short_name) != "etcdctl") {
+    return endpoint +
+           " encrypts its data at rest, and this backup would be in clear text. Nothing was saved. Add "
+           "--encryption-key-file FILE to encrypt the backup, or --allow-clear-text to accept a plain file";
   }
+  std::fputs(
+      "Warning: the cluster encrypts its data at rest, but this backup is in clear text. Add "
+      "--encryption-key-file to encrypt it.\n",
+      stderr);
+  return "";
 }
 
 }  // namespace keyway::ctl

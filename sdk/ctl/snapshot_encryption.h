@@ -13,7 +13,8 @@ namespace keyway::ctl {
 // Adds `snapshot decrypt`. `s3_endpoint` is the flag of the command `snapshot`.
 void AddDecryptCommand(Command* snapshot, const std::string* s3_endpoint);
 
-// Prints a warning if the cluster encrypts its data at rest, because a backup was just saved in clear text.
-void WarnOfClearBackup(const Context& context);
+// Returns an error text if the member at `endpoint` encrypts its data at rest, so that a backup in clear text needs consent.
+// Under the name etcdctl the program only warns, because scripts for etcd expect a plain file.
+std::string CheckClearBackup(const Context& context, const std::string& endpoint);
 
 }  // namespace keyway::ctl

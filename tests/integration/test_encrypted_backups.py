@@ -115,11 +115,17 @@ def test_saving_encrypts_on_request_and_an_export_is_plain(node, tmp_path):
     assert find_secrets({"": plain.read_bytes()}) == find_secrets({"": exported.read_bytes()}) == set(SECRETS)
     assert hashlib.sha256(plain.read_bytes()[:-32]).digest() == plain.read_bytes()[-32:]
     assert ctl("hashkv", plain) == ctl("hashkv", full, key) == ctl("hashkv", exported)
-    save = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "snapshot", "save", plain]
+    for target in (tmp_path / "refused.db", "-"):
+        assert "would be in clear text" in ctl("snapshot", "save", target, node=node, code=1)
+    assert not list(tmp_path.glob("refused*"))
+    ctl("snapshot", "save", plain, "--allow-clear-text", node=node)
+    (tmp_path / "etcdctl").symlink_to(paths.KEYWAYCTL)
+    save = [tmp_path / "etcdctl", f"--endpoints={node.endpoint}", "snapshot", "save", exported]
     assert (
         "this backup is in clear text"
         in subprocess.run(save, capture_output=True, text=True, check=True).stderr
     )
+    assert find_secrets({"": plain.read_bytes()}) == find_secrets({"": exported.read_bytes()}) == set(SECRETS)
     node.client.put(b"secret-key/later", b"secret-value")
     for _ in range(2):  # An incremental backup may replace another one.
         ctl("snapshot", "save", increment, "--base", full, key, node=node)
