@@ -206,7 +206,7 @@ def test_clear_text_that_would_stay_behind_stops_the_start(make_node):
     ctl("member", "recover", "--dry-run", "--config", node.command()[-1])
     assert fingerprint(node.data_dir).keys() == before.keys()
     leftover = shutil.copytree(node.data_dir / "storage", node.data_dir / "storage.recovered")
-    assert "storage.recovered holds a copy of the store in clear text" in start_and_fail(node, 1)
+    assert f"hold old data in clear text: {leftover}." in start_and_fail(node, 1)
     shutil.rmtree(leftover)
     notes = node.data_dir / "storage/notes.txt"
     notes.write_text("of the operator")

@@ -47,7 +47,7 @@ class KeySource {
              std::strerror(number);
     }
     std::string text;
-    std::string error = ReadToEnd(file, Steady::now() + std::chrono::minutes(1), &text);
+    std::string error = ReadToEnd(file, /*maybe_writer=*/0, Steady::now() + std::chrono::minutes(1), &text);
     ::close(file);
     if (error.empty()) error = Parse(text);
     return error.empty() ? "" : "the master key file " + path + " " + error;
@@ -64,7 +64,7 @@ class KeySource {
     ::close(ends[1]);
     std::string text;
     std::string error = number != 0 ? std::string("cannot be started: ") + std::strerror(number)
-                                    : ReadToEnd(ends[0], deadline, &text);
+                                    : ReadToEnd(ends[0], child, deadline, &text);
     ::close(ends[0]);
     if (number == 0) {
       const std::string failure = WaitForExit(child, error.empty() ? deadline : Steady::now());
@@ -77,20 +77,30 @@ class KeySource {
 
   // The result continues a sentence whose subject is the origin of the text.
   std::string Parse(std::string_view text) {
+    constexpr std::string_view kByteOrderMark = "\xEF\xBB\xBF";
+    if (text.starts_with("\xFF\xFE") || text.starts_with("\xFE\xFF")) return "is in UTF-16. Save it as UTF-8";
+    const bool may_be_binary = text.size() == KW_KEY_BYTES;
     std::vector<std::string> keys;
     for (size_t number = 1; !text.empty(); ++number) {
       std::string_view line = text.substr(0, text.find('\n'));
       text.remove_prefix(std::min(line.size() + 1, text.size()));
+      // A rotation by `cat` moves the mark of the old file to a later line.
+      if (line.starts_with(kByteOrderMark)) line.remove_prefix(kByteOrderMark.size());
       line.remove_prefix(std::min(line.find_first_not_of(" \t\r"), line.size()));
       line = line.substr(0, line.find_last_not_of(" \t\r") + 1);
       if (line.empty() || line[0] == '#') continue;
       keys.push_back(DecodeKey(line));
       if (keys.back().size() != KW_KEY_BYTES) {
         return "has no valid key in line " + std::to_string(number) +
-               ": expected 32 bytes in base64 or hexadecimal, as `openssl rand -base64 32` prints them";
+               ": expected 32 bytes in base64 or hexadecimal, as `openssl rand -base64 32` prints them" +
+               (may_be_binary ? ". Convert a binary key with `base64`" : "");
       }
     }
-    if (keys.empty()) return "contains no key. Create one with `openssl rand -base64 32`";
+    if (keys.empty()) {
+      return "contains no key. Restore the key of the existing data. If nothing is encrypted yet, create one "
+             "with "
+             "`openssl rand -base64 32`";
+    }
     keys_ = std::move(keys);
     slices_.clear();
     for (const std::string& key : keys_) {
@@ -133,12 +143,23 @@ class KeySource {
     return key;
   }
 
-  static std::string ReadToEnd(int file, Steady::time_point deadline, std::string* text) {
+  // The child stays waitable.
+  static bool HasExited(pid_t child) {
+    siginfo_t info = {};
+    return ::waitid(P_PID, static_cast<id_t>(child), &info, WEXITED | WNOHANG | WNOWAIT) == 0 &&
+           info.si_pid != 0;
+  }
+
+  // The text also ends with the process `maybe_writer`, because an agent that it has started may keep the pipe open.
+  static std::string ReadToEnd(int file, pid_t maybe_writer, Steady::time_point deadline, std::string* text) {
+    constexpr int kPollMs = 20;
     while (text->size() <= kTextBytesMax) {
-      const auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - Steady::now()).count();
+      if (Steady::now() >= deadline) return kTimedOut;
+      const bool has_exited = maybe_writer != 0 && HasExited(maybe_writer);
       pollfd polled = {file, POLLIN, 0};
-      const int ready = left <= 0 ? 0 : ::poll(&polled, 1, static_cast<int>(left));
-      if (ready == 0) return kTimedOut;
+      const int ready = ::poll(&polled, 1, has_exited ? 0 : kPollMs);
+      if (ready == 0 && has_exited) return "";
+      if (ready == 0) continue;
       char bytes[4096];
       const ssize_t count = ready < 0 ? -1 : ::read(file, bytes, sizeof bytes);
       if (count == 0) return "";

@@ -1,0 +1,97 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Encryption at rest beside the other files of a member: old data, set-aside data and key files."""
+
+import base64
+import json
+import os
+import shutil
+import signal
+import subprocess
+
+import pytest
+from test_backup import keyway_only  # noqa: F401
+from test_encryption import make_node, restart  # noqa: F401
+
+from harness import paths
+from harness.encryption import find_secrets, fingerprint, read_files, set_mode, start_and_fail
+
+
+def test_old_data_in_clear_text_stops_the_start(make_node):  # noqa: F811
+    node, contents = make_node("off", check="off")
+    data = node.data_dir
+    places = ["removed-1/storage", "removed-2/log", "log/removed-3", "auto-restoring/storage", "observer"]
+    places += ["old-engine", "new-engine.rewrite/store"]
+    for place in places:
+        (data / place).mkdir(parents=True)
+        (data / place / "data.mdb").write_bytes(b"secret-value")
+    before = fingerprint(data)
+    set_mode(node, "encrypt")
+    log = start_and_fail(node, 1)
+    assert [place for place in places if str(data / place) not in log] == []
+    assert fingerprint(data) == before
+    for place in places:  # The lock alone is what a crash leaves of a new encrypted directory.
+        (data / place / "data.mdb").rename(data / place / "LOCK")
+        (data / place / "LOCK").write_bytes(b"")
+    (data / "log/CHECKPOINT").write_bytes(b"A log keeps this file once it has been long.")
+    assert restart(node) == contents
+    assert node.stop() == 0
+    assert find_secrets(read_files(data)) == set()
+
+
+@pytest.mark.parametrize("mode", ["off", "encrypt"])
+def test_a_member_starts_empty_beside_data_that_was_set_aside_on_another_disk(make_node, mode):  # noqa: F811
+    node, _ = make_node(mode, check="off")
+    for name in ("storage", "log"):
+        shutil.move(node.data_dir / name, node.directory / name)
+        (node.data_dir / name).symlink_to(node.directory / name)
+    (node.data_dir / "set-aside").write_text("removed-1")
+    assert restart(node) == []
+    assert node.stop() == 0
+    before = fingerprint(node.directory / "storage/removed-1")
+    assert before
+    if mode == "encrypt":
+        for next_mode in ("decrypt", "encrypt"):
+            set_mode(node, next_mode)
+            assert restart(node) == []
+            assert node.stop() == 0
+        assert fingerprint(node.directory / "storage/removed-1") == before
+
+
+def test_key_files_from_other_editors_and_commands_that_start_an_agent(make_node, tmp_path):  # noqa: F811
+    node, contents = make_node(check="off")
+    key_file = node.cluster.master_key_file
+    text = base64.b64encode(bytes.fromhex(key_file.read_text())).decode() + " \r\n"
+    for content, advice in [
+        (text.encode("utf-16"), "Save it as UTF-8"),
+        (bytes(range(128, 160)), "Convert a binary key"),
+        (b"", "Restore the key of the existing data"),
+    ]:
+        key_file.write_bytes(content)
+        assert advice in start_and_fail(node, 1)
+    key_file.write_bytes("# Keys\r\n".encode("utf-8-sig") + text.encode("utf-8-sig"))
+    for permissions in (0o644, 0o640):
+        key_file.chmod(permissions)
+        logged = len(node.log())
+        assert restart(node) == contents
+        assert ("master_key_unprotected" in node.log()[logged:]) == (permissions == 0o644)
+        assert node.stop() == 0
+    agent = tmp_path / "agent.pid"
+    script = f"sleep 600 & echo $! > {agent}; cat {key_file}"
+    node.encryption = [f"key_command = {json.dumps(['sh', '-c', script])}"]
+    try:
+        assert restart(node) == contents
+    finally:
+        os.kill(int(agent.read_text()), signal.SIGKILL)
+
+
+def test_migrate_encrypts_its_snapshot_in_the_data_directory(make_node, make_cluster):  # noqa: F811
+    source, _ = make_node("off", check="off")
+    restart(source)
+    target = make_cluster(1, start=False, tls="0", encryption="1").one
+    # A store that cannot be created makes the restore fail, which leaves the snapshot.
+    target.data_dir.mkdir(parents=True)
+    (target.data_dir / "storage").symlink_to(target.directory / "absent/storage")
+    command = [paths.KEYWAYCTL, "migrate", f"--from={source.endpoint}", "--config", target.command()[-1]]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    assert (target.data_dir / "migration.db").exists(), done.stderr
+    assert find_secrets(read_files(target.data_dir)) == set()
