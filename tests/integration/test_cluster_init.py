@@ -110,16 +110,16 @@ def test_names_and_paths_stay_text(admin):
 
 def test_the_install_script_keeps_data_and_edits(admin):
     host = admin.host(1)
-    (host / "data/store").mkdir(parents=True)
-    (host / "data/store/file").write_text("old keys")
+    (host / "data/storage").mkdir(parents=True)
+    (host / "data/storage/file").write_text("old keys")
     (host / "etc").mkdir()
     shutil.copy(paths.ROOT / "packaging/keyway.toml", host / "etc")
     admin.check("keywayctl cluster init 10.0.0.1 10.0.0.2 10.0.0.3")
 
     assert "Moved the previous data" in admin.check(INSTALL)
-    assert [path.read_text() for path in host.glob("data/before-cluster-*/store/file")] == ["old keys"]
+    assert [path.read_text() for path in host.glob("data/before-cluster-*/storage/file")] == ["old keys"]
 
-    (host / "data/store").mkdir()
+    (host / "data/storage").mkdir()
     config = host / "etc/keyway.toml"
     config.write_text(config.read_text() + "# edited\n")
     assert "Updated the certificates" in admin.check(
@@ -127,7 +127,7 @@ def test_the_install_script_keeps_data_and_edits(admin):
     )
     members = tomllib.loads(config.read_text())["cluster"]["members"]
     assert len(members) == 4 and members["d"] == f"https://[::1]:{admin.peer_port}"
-    assert config.read_text().endswith("# edited\n") and (host / "data/store").is_dir()
+    assert config.read_text().endswith("# edited\n") and (host / "data/storage").is_dir()
     assert (host / "systemctl.log").read_text().split().count("stop") == 1
 
 
@@ -149,3 +149,33 @@ def test_the_install_script_refuses_the_wrong_machine(admin):
     assert "Started" in admin.check(
         "ssh root@10.0.0.1 sh -s -- --replace < other/members/10.0.0.1/install.sh"
     )
+
+
+def test_a_member_that_was_installed_on_the_wrong_machine_can_be_replaced(admin):
+    admin.check("keywayctl cluster init 10.0.0.1 10.0.0.2 10.0.0.3")
+    admin.check("ssh root@10.0.0.1 sh < keyway-cluster/members/10.0.0.2/install.sh")
+
+    assert "--replace" in admin.run(INSTALL).stdout
+    assert "Started" in admin.check(INSTALL.replace(" sh <", " sh -s -- --replace <"))
+    assert tomllib.loads((admin.host(1) / "etc/keyway.toml").read_text())["node"]["name"] == "127.0.0.1"
+
+
+def test_the_service_is_enabled_and_can_reach_a_new_data_directory(admin):
+    admin.check(f"keywayctl cluster init 10.0.0.1 --data-dir /var/lib/keyway/new; {INSTALL}")
+
+    assert [(admin.host(1) / path).stat().st_mode & 0o777 for path in ("data", "data/new")] == [0o755, 0o700]
+    assert "enable" in (admin.host(1) / "systemctl.log").read_text().split()
+
+
+def test_the_install_script_refuses_a_configuration_that_the_service_does_not_read(admin):
+    (admin.host(1) / "data/storage").mkdir(parents=True)
+    admin.check("keywayctl cluster init 10.0.0.1 --config-dir /etc/keyway/other")
+
+    done = admin.run(INSTALL)
+
+    assert done.returncode == 1 and "the service keyway does not read" in done.stdout
+    assert (admin.host(1) / "data/storage").is_dir()
+    (admin.folder / "bin/systemctl").write_text(
+        '#!/bin/sh\necho "--config $HOST_ROOT/etc/other/keyway.toml"\n'
+    )
+    assert "Started" in admin.check(INSTALL)

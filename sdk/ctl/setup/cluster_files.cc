@@ -90,8 +90,8 @@ list_member() {
 }
 
 set_old_files_aside() {
-  # Every data directory of Keyway has the file "proxy" or the directory "store".
-  if [ ! -e "$data_dir/proxy" ] && [ ! -d "$data_dir/store" ]; then
+  # Every data directory of Keyway has the file "proxy" or the directory "storage".
+  if [ ! -e "$data_dir/proxy" ] && [ ! -d "$data_dir/storage" ]; then
     for file in "$data_dir"/*; do
       case ${file##*/} in lost+found | before-cluster-* | '*') continue ;; esac
       fail "the data directory contains $file, which is not Keyway's. Nothing was changed."
@@ -100,7 +100,8 @@ set_old_files_aside() {
   systemctl stop keyway
   stamp=before-cluster-$(date +%Y%m%d-%H%M%S)
   [ ! -e "$config_dir/keyway.toml" ] || cp -p "$config_dir/keyway.toml" "$config_dir/keyway.toml.$stamp"
-  mkdir -p "$data_dir"
+  (umask 022 && mkdir -p "$data_dir")  # The user keyway must be able to enter new parent directories.
+  chmod 700 "$data_dir"
   chown keyway:keyway "$data_dir"
   for file in "$data_dir"/*; do
     case ${file##*/} in lost+found | before-cluster-* | '*') continue ;; esac
@@ -116,13 +117,20 @@ install_member() {
   command -v keywayd > /dev/null || fail "keywayd is missing. Install the package keyway on this machine first."
   case $config_dir in /*) ;; *) fail "--config-dir is the relative path $config_dir. Copy the files by hand." ;; esac
   case $data_dir in /*) ;; *) fail "--data-dir is the relative path $data_dir. Copy the files by hand." ;; esac
+  # The checks below protect the service's data only if they read the service's configuration.
+  if [ "${config_dir%/}" != /etc/keyway ] &&
+    ! systemctl show --property=ExecStart keyway | grep -qF "${config_dir%/}/keyway.toml"; then
+    fail "the service keyway does not read ${config_dir%/}/keyway.toml. Nothing was changed. Set that file in" \
+      "ExecStart with: systemctl edit keyway"
+  fi
   is_new=yes
-  if is_set token "$token"; then
-    is_set name "$name" || fail "this script is for $name, but this machine is another member. Nothing was changed."
+  if is_set token "$token" && is_set name "$name"; then
     is_new=
   elif [ -e "$config_dir/keyway.toml" ] && ! is_set token keyway-default && [ "${1:-}" != --replace ]; then
-    fail "$config_dir/keyway.toml belongs to another cluster. Nothing was changed. To stop that member and set its" \
-      "data aside, run the script as: sh -s -- --replace < install.sh"
+    problem="$config_dir/keyway.toml belongs to another cluster"
+    if is_set token "$token"; then problem="this script is for $name, but this machine is another member"; fi
+    fail "$problem. Nothing was changed. Check that this is the right machine. To stop that member and set its" \
+      "data aside, run the script as: ssh root@HOST sh -s -- --replace < install.sh"
   fi
   [ -z "$is_new" ] || set_old_files_aside
   (umask 022 && mkdir -p "$config_dir/tls")
@@ -134,6 +142,7 @@ install_member() {
   fi
 {config_file}
   keywayd --config "$config_dir/keyway.toml" --check-config > /dev/null
+  systemctl enable --quiet keyway
   systemctl start --no-block keyway
   printf 'Started the member %s.\n' "$name"
 }
