@@ -10,6 +10,7 @@ import pytest
 import yaml
 
 from harness import paths, peers
+from harness.manual import read_blocks
 
 CHART = paths.ROOT / "packaging/helm/keyway"
 NO_TLS = {"source": "none"}  # Generating keys takes most of Helm's time.
@@ -122,6 +123,37 @@ def test_long_release_names_give_valid_and_distinct_names(render):
     assert all(re.fullmatch("[a-z][-a-z0-9]{,62}", name) for name in names[0])
 
 
+def test_names_that_yaml_or_kubernetes_would_misread_are_valid(render):
+    assert ("Service", "keyway-1db") in render("1db", tls=NO_TLS)
+    pod = render(tls=NO_TLS, fullnameOverride="on")["StatefulSet", "on"]["spec"]["template"]["spec"]
+    assert pod["serviceAccountName"] == pod["volumes"][0]["configMap"]["name"] == "on"
+
+
+def test_a_map_or_list_without_entries_is_empty(render):
+    """YAML reads a key whose entries are all commented out as null."""
+    tls, monitor = {"source": "certManager"}, {"enabled": True}
+    common = {"auth": {"existingSecret": "mine"}}
+
+    assert render(**common, tls=tls, monitoring={"podMonitor": monitor}) == render(
+        **common,
+        tls=tls | {"extraDnsNames": None, "extraIpAddresses": None},
+        monitoring={"podMonitor": monitor | {"labels": None}},
+        podLabels=None,
+        podAnnotations=None,
+    )
+
+
+def test_the_recovery_pod_of_the_manual_opens_the_data_of_the_first_member(render):
+    block = read_blocks("docs/start/helm.md#Recover from a lost majority", "yaml")[0]
+    recovery, objects = yaml.safe_load(block)["spec"], render(tls=NO_TLS)
+    member = pod_template(objects)["spec"]
+
+    assert f"--data-dir={read_config(objects)['node']['data_dir']}" in recovery["containers"][0]["command"]
+    assert recovery["containers"][0]["image"] == member["containers"][0]["image"]
+    assert recovery["containers"][0]["volumeMounts"][0] in member["containers"][0]["volumeMounts"]
+    assert recovery["securityContext"].items() <= member["securityContext"].items()
+
+
 @pytest.mark.parametrize(
     ("values", "reason"),
     [
@@ -137,6 +169,9 @@ def test_long_release_names_give_valid_and_distinct_names(render):
         ({"restore": {"from": ["full.db"]}}, "restore.existingClaim must name"),
         ({"restore": {"existingClaim": "c"}}, "restore.from is empty"),
         ({"config": {"cluster": {"state": "new"}}}, "config.cluster.state is set by the chart"),
+        ({"config": {"cluster": {"force_new_cluster": True}}}, "would split the cluster"),
+        ({"auth": {"enabled": None}}, "missing property 'enabled'"),
+        ({"safeStopTimeoutSeconds": None}, "missing property 'safeStopTimeoutSeconds'"),
         ({"config": {"auth": {"plugin": "auth-oidc"}}}, "config.auth must be a list"),
     ],
 )

@@ -13,7 +13,8 @@ image:
   # The names of Secrets.
   pullSecrets: []
 
-# The name of the StatefulSet and the client Service. Empty: RELEASE-keyway, or RELEASE if that contains "keyway".
+# The name of the StatefulSet and the client Service. Empty: RELEASE-keyway, or RELEASE if that contains "keyway",
+# or keyway-RELEASE if RELEASE starts with a digit.
 fullnameOverride: ""
 clusterDomain: cluster.local
 

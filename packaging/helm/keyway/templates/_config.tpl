@@ -117,6 +117,10 @@
       {{- if has (print $name "." $key) $reserved -}}
         {{- fail (printf "config.%s.%s is set by the chart. Remove it from the values" $name $key) -}}
       {{- end -}}
+      {{- /* Every pod reads this file, so each pod that restarted would form a cluster of its own. */ -}}
+      {{- if eq (print $name "." $key) "cluster.force_new_cluster" -}}
+        {{- fail "config.cluster.force_new_cluster would split the cluster, because it applies to every pod. See \"Recover from a lost majority\" in the manual's page start/helm.md" -}}
+      {{- end -}}
       {{- $_ := set $own $key $value -}}
     {{- end -}}
   {{- else -}}

@@ -31,8 +31,8 @@ peers have separate CAs, so that a client cannot act as a member.
 server:
   ca: client
   commonName: keyway-server
-  dnsNames: {{ concat $hosts .Values.tls.extraDnsNames | toJson }}
-  ipAddresses: {{ concat (list "127.0.0.1") .Values.tls.extraIpAddresses | toJson }}
+  dnsNames: {{ concat $hosts (.Values.tls.extraDnsNames | default list) | toJson }}
+  ipAddresses: {{ concat (list "127.0.0.1") (.Values.tls.extraIpAddresses | default list) | toJson }}
   usages: [server auth]
 peer:
   ca: peer
@@ -71,7 +71,7 @@ root-client:
 
 {{/* The pod settings that members and jobs share. */}}
 {{- define "keyway.podSettings" -}}
-serviceAccountName: {{ include "keyway.name" . }}
+serviceAccountName: {{ include "keyway.name" . | quote }}
 automountServiceAccountToken: false
 # A Service named keyway would otherwise add KEYWAY_* variables.
 enableServiceLinks: false

@@ -4,6 +4,10 @@
 {{- define "keyway.name" -}}
 {{- $release := .Release.Name | replace "." "-" -}}
 {{- $name := contains "keyway" $release | ternary $release (print $release "-keyway") -}}
+{{- /* A Service's name must start with a letter. */ -}}
+{{- if regexMatch "^[0-9]" $name -}}
+{{- $name = print "keyway-" $release -}}
+{{- end -}}
 {{- if gt (len $name) 45 -}}
 {{- $name = print (trunc 36 $name) "-" (sha256sum $name | trunc 8) -}}
 {{- end -}}
@@ -28,7 +32,7 @@ namespace: {{ $.Release.Namespace | quote }}
 {{- $labels := include "keyway.instanceLabels" $ | fromYaml }}
 {{- $_ := set $labels "app.kubernetes.io/managed-by" $.Release.Service }}
 {{- $_ = set $labels "helm.sh/chart" (print $.Chart.Name "-" $.Chart.Version | replace "+" "_") }}
-{{- range slice . 2 }}{{ $labels = merge $labels . }}{{ end }}
+{{- range slice . 2 }}{{ $labels = merge $labels (. | default dict) }}{{ end }}
 labels: {{- toYaml $labels | nindent 2 }}
 {{- end -}}
 

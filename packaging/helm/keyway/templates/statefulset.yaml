@@ -28,9 +28,9 @@ spec:
     matchLabels: {{- include "keyway.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- merge (include "keyway.selector" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+      labels: {{- merge (include "keyway.selector" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       {{- $checksum := dict "keyway/config-checksum" (include "keyway.settings" . | sha256sum) }}
-      annotations: {{- merge $checksum .Values.podAnnotations | toYaml | nindent 8 }}
+      annotations: {{- merge $checksum (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       {{- include "keyway.podSettings" . | nindent 6 }}
       terminationGracePeriodSeconds: {{ add .Values.safeStopTimeoutSeconds 30 }}
@@ -114,7 +114,7 @@ spec:
             {{- end }}
       volumes:
         - name: config
-          configMap: {name: {{ $name }}}
+          configMap: {name: {{ quote $name }}}
         - name: tmp
           emptyDir: {}
         {{- range $volume, $pair := $secrets }}
