@@ -462,8 +462,8 @@ int RunRestore(const Context& context, const RestoreFlags& flags, BackupFile::Ch
   }
   PrintLine("Restored up to revision " + std::to_string(chain.revision()) +
             ". Restore the same files on every member of the new cluster before you start any of them. Set "
-            "[cluster] state = \"existing\" on every member: with \"new\", members that were not restored "
-            "would serve an empty store.");
+            "[cluster] state = \"existing\" on every member, unless it is \"auto\": with \"new\", members "
+            "that were not restored would serve an empty store.");
   if (!flags.log_directory.empty()) {
     PrintLine("The log is not in the data directory: write [log] dir = " + Json(flags.log_directory).dump() +
               " into the configuration, too.");
