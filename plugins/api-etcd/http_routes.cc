@@ -21,6 +21,7 @@ namespace {
 
 constexpr uint64_t kProbeTimeoutNs = 5'000'000'000;
 constexpr size_t kHeldResponseBytesMax = 4096;
+constexpr std::string_view kConsolePath = "/ui/";
 constexpr std::string_view kProbeKey = "health";
 constexpr const char* kNonLearner = "non_learner";
 constexpr const char* kDataCorruption = "data_corruption";
@@ -44,6 +45,19 @@ HttpResponse MethodNotAllowed() {
   response.status = 405;
   response.allows_get_only = true;
   response.body = "Method Not Allowed\n";
+  return response;
+}
+
+// Other clients receive 404 for the root, as from etcd.
+bool IsBrowserAtRoot(const HttpRequest& request, std::string_view path) {
+  return path == "/" && request.method == "GET" && request.Field("accept").starts_with("text/html");
+}
+
+// The location is relative, so a proxy may add a prefix.
+HttpResponse RedirectToConsole() {
+  HttpResponse response;
+  response.status = 307;
+  response.headers.emplace_back("location", kConsolePath.substr(1));
   return response;
 }
 
@@ -77,6 +91,8 @@ std::string_view ReasonPhrase(int status) {
   switch (status) {
     case 200:
       return "OK";
+    case 307:
+      return "Temporary Redirect";
     case 308:
       return "Permanent Redirect";
     case 400:
@@ -287,6 +303,10 @@ void HttpQuery::Start(const HttpRequest& request) {
   const bool is_of_gateway = path.starts_with("/v3/") || path.starts_with(kOldRoot);
   const bool is_for_probes = !is_of_gateway && path != "/keyway/plugins" && path != "/debug/vars";
   if (!is_for_probes && connection_->role() == PortRole::kProbes) return Respond(NotFound());
+  if (IsBrowserAtRoot(request, path) && connection_->role() != PortRole::kProbes &&
+      io_->server().mounts.Find(kConsolePath) != nullptr) {
+    return Respond(RedirectToConsole());
+  }
   if (path.starts_with("/v3/")) return StartGateway(request, path);
   if (path.starts_with(kOldRoot)) {
     return StartGateway(request, "/v3/" + std::string(path.substr(kOldRoot.size())));

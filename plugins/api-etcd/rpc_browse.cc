@@ -13,6 +13,7 @@ namespace {
 template <typename Request>
 kw_browse_request* InitBrowse(const Request& from, uint16_t kind, Call* call) {
   kw_browse_request* const request = call->Init(&call->browse, kind);
+  if (from.serializable()) request->req.flags |= KW_REQ_SERIALIZABLE;
   request->prefix = call->Keep(from.prefix());
   request->start = call->Keep(from.start());
   request->limit = from.limit();

@@ -243,6 +243,7 @@ void TellInspectCluster(const Call& call, keywaypb::InspectClusterResponse* out)
     doctor::MemberView view;
     member->set_error(ReadReport(reply.reports[i], member, &view));
     if (reply.reports[i].state == KW_REPORT_NOT_ASKED) {
+      member->set_is_unchecked(true);
       survey.is_partial = true;
       continue;
     }

@@ -30,7 +30,7 @@ constexpr int64_t kPageBudgetMax = 100'000;
 struct BrowseFlags {
   std::string prefix, separator = "/", target = "keys", start;
   int64_t limit = 0, budget = 0;
-  bool ignores_case = false;
+  bool ignores_case = false, is_serializable = false;
 };
 
 // A token is printed in hexadecimal, so that a shell can pass it back whatever its bytes are.
@@ -92,6 +92,7 @@ int PrintPages(const Context& context, const BrowseFlags& flags,
     return Fail(kBadArguments, "--start must be a token that an earlier run has printed");
   }
   const bool prints_lines = global.write_out.empty() || global.write_out == "simple";
+  request.set_serializable(flags.is_serializable);
   Client client(context);
   keywaypb::KeysResponse all;
   int64_t entries_left = flags.limit == 0 ? INT64_MAX : flags.limit;
@@ -134,7 +135,10 @@ int RunLs(const Context& context, const BrowseFlags& flags, const Arguments& arg
 }
 
 int RunFind(const Context& context, const BrowseFlags& flags, const Arguments& arguments) {
-  if (arguments.size() != 1) return Fail(kBadArguments, "find takes one search text");
+  if (arguments.size() != 1) {
+    return Fail(kBadArguments,
+                "find takes one search text. Quote a text with spaces, and give a prefix with --prefix.");
+  }
   keywaypb::FindKeysRequest request;
   if (flags.target == "values") {
     request.set_target(keywaypb::FindKeysRequest::VALUES);
@@ -154,13 +158,16 @@ int RunFind(const Context& context, const BrowseFlags& flags, const Arguments& a
 void AddBrowseCommands(Command* root, const Context* context) {
   constexpr char kLimitHelp[] = "Print at most this many entries. 0 prints all.";
   constexpr char kStartHelp[] = "Continue at the token that an earlier run has printed.";
+  constexpr char kLocalHelp[] =
+      "Read the member's local data, which works without a quorum and may be stale.";
   auto flags = std::make_shared<BrowseFlags>();
   Command* const ls =
       root->Add("ls [prefix]", "List one level of a prefix, with key counts and sizes",
                 [=](const Arguments& arguments) { return RunLs(*context, *flags, arguments); });
   ls->Add("separator", &flags->separator, "Separator between key segments.")
       ->Add("limit", &flags->limit, kLimitHelp)
-      ->Add("start", &flags->start, kStartHelp);
+      ->Add("start", &flags->start, kStartHelp)
+      ->Add("serializable", &flags->is_serializable, kLocalHelp);
   ls->Explain(
       "Each line has the number of keys, their size and the name. End the prefix with the separator to list "
       "what "
@@ -175,7 +182,8 @@ void AddBrowseCommands(Command* root, const Context* context) {
       ->Add("ignore-case,i", &flags->ignores_case, "Ignore the case of ASCII letters.")
       ->Add("limit", &flags->limit, kLimitHelp)
       ->Add("budget", &flags->budget, "Examine at most this many keys. 0 examines all.")
-      ->Add("start", &flags->start, kStartHelp);
+      ->Add("start", &flags->start, kStartHelp)
+      ->Add("serializable", &flags->is_serializable, kLocalHelp);
   find->Explain(
       "The text is literal. The search runs on the server, covers only keys that you may read, and prints "
       "their "
