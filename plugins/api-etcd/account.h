@@ -37,10 +37,17 @@ class Account {
   const std::string& address() const { return address_; }  // Of the client.
   Share& requests() { return requests_; }  // Received in part, or in the kernel; open streams and watches.
   Share& answers() { return answers_; }    // Not sent yet, and what running reads may bring.
-  // Whether an answer or events of so many bytes may be kept until they are read.
+  // Whether an answer of so many bytes may be kept until it is read.
   bool MayHold(size_t bytes) const {
-    return answers_.HasRoomFor(bytes) ||
-           (bytes <= kSmallResponseBytesMax && (answers_.HasRoomForOne() || HasHeadroom()));
+    if (answers_.HasRoomFor(bytes)) return true;
+    if (bytes > kSmallResponseBytesMax) return answers_.HasRoomBesideOneLarge();
+    return answers_.HasRoomForOne() || HasHeadroom();
+  }
+  // The same for a batch of watch events. A watch that catches up gets batches of watch_buffer_bytes, which are longer
+  // than a small response.
+  bool MayHoldEvents(size_t bytes) const {
+    return answers_.HasRoomForEvents(bytes) || HasHeadroom() ||
+           (bytes <= kSmallResponseBytesMax && answers_.HasRoomForOne());
   }
   // Output of one place, which has `counted` so far, that the client has not taken.
   struct Unread {

@@ -43,12 +43,13 @@ class Budget {
   // As used(), but all large responses together count for half of the budget at most. Each of them was admitted against
   // used(), and the last one may have been of any size: a few must not take what writes and watch events need.
   size_t used_beside_large() const {
-    size_t used = 0, large = 0;
-    for (size_t i = 0; i < thread_count_; ++i) {
-      used += cells_[i].used.load(std::memory_order_relaxed);
-      large += cells_[i].large.load(std::memory_order_relaxed);
-    }
+    const size_t used = this->used(), large = used_by_large();
     return used - std::min(used, large - std::min(large, total_ / 2));
+  }
+  size_t used_by_large() const {
+    size_t large = 0;
+    for (size_t i = 0; i < thread_count_; ++i) large += cells_[i].large.load(std::memory_order_relaxed);
+    return large;
   }
 
  private:
@@ -95,21 +96,31 @@ class Share {
 
   // Whether it is fair to add `count`. Who holds little may have one thing of any size while half is free; and
   // small things still have room where large ones have none.
-  bool HasRoomFor(size_t count) const {
-    const size_t held = this->held();
-    if (held + count <= budget_->always()) return true;
-    const size_t total = budget_->total() - left_;
-    const size_t used = count <= kSmallResponseBytesMax ? budget_->used_beside_large() : budget_->used();
-    if (held <= total / kLittlePart && used < total / 2) return true;
-    if (used >= total) return false;
-    const size_t free = total - used;
-    return held + count <= (count <= kSmallTimes * budget_->always() ? 2 * free : free);
+  bool HasRoomFor(size_t count) const { return Fits(count, count <= kSmallResponseBytesMax); }
+  // Watch events do not compete with large responses, however long their batch is.
+  bool HasRoomForEvents(size_t count) const { return Fits(count, /*is_beside_large=*/true); }
+  // Returns whether a response of any size fits if the large responses of others are disregarded. This holds while they
+  // count for no more than a single one can, so that one slow client never blocks the lists of all others.
+  bool HasRoomBesideOneLarge() const {
+    const size_t total = budget_->total() - left_, used = budget_->used(), large = budget_->used_by_large();
+    return held() <= total / kLittlePart && large <= budget_->total() / 2 &&
+           used < std::min(total, large + total / 2);
   }
 
  private:
   static constexpr size_t kLittlePart = 64;  // Of the whole.
   static constexpr size_t kSmallTimes = 4;   // What is always had.
 
+  bool Fits(size_t count, bool is_beside_large) const {
+    const size_t held = this->held();
+    if (held + count <= budget_->always()) return true;
+    const size_t total = budget_->total() - left_;
+    const size_t used = is_beside_large ? budget_->used_beside_large() : budget_->used();
+    if (held <= total / kLittlePart && used < total / 2) return true;
+    if (used >= total) return false;
+    const size_t free = total - used;
+    return held + count <= (count <= kSmallTimes * budget_->always() ? 2 * free : free);
+  }
   // One thing of any size counts for half at most: the other half stays for the others.
   size_t Counted(size_t held) const { return held < budget_->total() / 2 ? held : budget_->total() / 2; }
   void Set(size_t held) {

@@ -288,7 +288,7 @@ void WatchStream::CatchUp() {
     if (found == watches_.end() || found->second->phase != Phase::kBehind) continue;
     Watch* const watch = found->second;
     const uint64_t bytes = catching_up_bytes_ + watch->missed_bytes;
-    const bool has_room = (catching_up_bytes_ == 0 || bytes <= kCatchUpBytes) && account.MayHold(bytes);
+    const bool has_room = (catching_up_bytes_ == 0 || bytes <= kCatchUpBytes) && account.MayHoldEvents(bytes);
     // Who reads goes on whatever the others hold, a revision at a time.
     watch->is_poor = !has_room && catching_up_bytes_ == 0 && account.answers().HasRoomForOne();
     if (!has_room && !watch->is_poor) {
@@ -363,7 +363,7 @@ void WatchStream::OnBatch(Watch* watch, const kw_delivery& delivery, const kw_wa
     catching_up_bytes_ -= std::min(catching_up_bytes_, std::exchange(watch->missed_bytes, 0));
     const size_t unread_bytes_max = std::max(kUnreadBytesMax, 2 * io_->server().options.watch_buffer_bytes);
     const bool has_room = stream_->body().pending_bytes() < unread_bytes_max &&
-                          (stream_->session()->account().MayHold(batch.credit_bytes) || watch->is_poor);
+                          (stream_->session()->account().MayHoldEvents(batch.credit_bytes) || watch->is_poor);
     if (!has_room) return FallBehind(watch, batch);
   }
   last_revision_ = std::max(last_revision_, batch.revision);
@@ -568,7 +568,7 @@ void WatchStream::OnConsumed() {
     const auto found = watches_.find(sent.watch_id);
     if (found == watches_.end() || found->second->kernel_id != sent.kernel_id) continue;
     Watch* const watch = found->second;
-    if (watch->is_poor && stream_->session()->account().MayHold(watch->credit_bytes)) {
+    if (watch->is_poor && stream_->session()->account().MayHoldEvents(watch->credit_bytes)) {
       watch->is_poor = false;
       watch->returnable_bytes += watch->credit_bytes - 1;
     }
