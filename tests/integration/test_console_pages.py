@@ -139,8 +139,13 @@ def test_the_tree_counts_keys_and_pages_through_a_large_level(page, node):
     page.keyboard.press("Enter")
     click(page, names[-1], "link")
     expect(find_value(page)).to_have_text("x" * 120)
+    selected = page.get_by_role("treeitem", selected=True)
+    expect(selected).to_have_text(names[-1])
     page.reload()
     expect(find_value(page)).to_have_text("x" * 120)
+    expect(selected).to_be_in_viewport()
+    click(page, "First 100", "treeitem")
+    expect(page.get_by_role("treeitem", name=names[0])).to_be_attached()
 
 
 def test_values_are_shown_in_their_format_and_kubernetes_objects_are_read_only(page, node):
@@ -424,6 +429,22 @@ def test_the_cluster_page_shows_members_charts_alarms_and_plugins(page, cluster,
     assert "hidden-option" not in page.content()
 
 
+def test_unchecked_members_and_read_replicas_are_not_shown_as_failed_voters(page, node):
+    def edit_report(route):
+        report = route.fetch().json()
+        others = [each for each in report["members"] if each["member"]["ID"] != report["leader"]]
+        others[0].update(error="not asked", is_unchecked=True, role="")
+        others[1].update(role="read replica")
+        route.fulfill(json=report)
+
+    page.route("**/cluster/inspect", edit_report)
+    page.goto(format_url(node, "cluster"))
+    for text in ("Not checked", "Read replica", "upgrade not finalized"):
+        expect(page.get_by_text(text, exact=True)).to_be_visible()
+    assert not re.search("Unreachable|Degraded|no quorum", page.content())
+    page.unroute_all(behavior="ignoreErrors")
+
+
 def test_removing_a_member_needs_its_name(page, cluster, node):
     member_id = add_member(cluster, "d").member_id
     del cluster.nodes["d"]
@@ -550,6 +571,7 @@ def test_a_user_who_may_read_one_prefix_sees_nothing_else(page, node, users):
     for view, parameters, text in [
         ("keys", {"key": "/config/motd"}, "Read-only"),
         ("keys", {"key": "/flags/dark-mode"}, "No permission"),
+        ("keys", {"find": "Friday"}, "Search keys and values"),
         ("keys", {"find": "Friday", "in": "values"}, "Found 1 in 4 keys"),
         ("usage", {}, "/config/"),
         ("leases", {}, "No permission"),
@@ -607,6 +629,15 @@ def test_open_pages_survive_the_loss_of_the_leader_and_of_their_own_member(page,
         expect(page.get_by_text("Live", exact=True)).to_be_visible()
         other.kill()
         expect(page.locator(".banner")).to_contain_text("The cluster has no leader")
+        page.reload()
+        expect(find_value(page)).to_have_text("after")
+        expect(page.get_by_role("treeitem", name="failover")).to_be_visible()
+        assert control(serving, "ls", "/failover", "--serializable").split()[-1] == "/failover"
+        assert control(serving, "find", "failover", "--serializable") == "/failover\n"
+        click(page, "Delete")
+        click(page, "Delete key")
+        expect(page.get_by_role("dialog")).to_contain_text("Nothing was changed, because there is no leader")
+        click(page, "Cancel")
         serving.kill()
         expect(page.locator(".banner")).to_contain_text(f"{serving.endpoint} does not respond")
     finally:

@@ -113,6 +113,9 @@ def test_plugin_serves_the_site_and_ignores_cors_origins(make_cluster):
 
     check_site(node.endpoint, {})
     assert re.search(rf"serving_pages .*url={node.client_url}/ui/", node.log())
+    root = send(node.endpoint, "/", None, {"Accept": "text/html,*/*"}, method="GET")
+    assert (root.status, root.headers["location"]) == (307, "ui/")
+    assert send(node.endpoint, "/", None, {"Accept": "*/*"}, method="GET").status == 404
     assert send(node.endpoint, "/ui/api/config").json["read_only"] is False
     assert send(node.endpoint, "/ui/api/config", {}).headers["connection"] is None  # The body was read.
     over_http2 = ["curl", "-si", "--http2-prior-knowledge", "-d", "{}", f"{node.client_url}/ui/api/config"]

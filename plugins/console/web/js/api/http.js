@@ -15,6 +15,8 @@ export const Code = {
 const TIMEOUT_MS = 15_000;
 const READ_ATTEMPTS = 4;
 const RETRY_DELAY_MS = 500;
+/** A member can answer these requests from its own data. */
+const LOCAL_READS = new Set(["kv/range", "keyway/keys/list", "keyway/keys/find"]);
 
 export class ApiError extends Error {
   /**
@@ -38,6 +40,20 @@ export const hasCode = (error, ...codes) => error instanceof ApiError && codes.i
 export const isTransient = (error) => hasCode(error, Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED);
 
 export const credentials = { token: "", proxySecret: "" };
+
+/** It is aborted while the member that serves the page knows no leader. */
+let leadership = new AbortController();
+
+export const isLeaderless = () => leadership.signal.aborted;
+
+/**
+ * Losing the leader interrupts the reads that wait for it.
+ * @param {boolean} hasLeader
+ */
+export function setLeaderKnown(hasLeader) {
+  if (!hasLeader) leadership.abort(new ApiError(Code.UNAVAILABLE, "this view needs a leader"));
+  else if (isLeaderless()) leadership = new AbortController();
+}
 
 /** @param {unknown} error An exception of fetch() or of reading a response. */
 function convertFailure(error) {
@@ -120,15 +136,29 @@ export async function call(path, request, { signal, token, timeoutMs = TIMEOUT_M
 }
 
 /**
- * Sends a request that changes nothing, and repeats it while the cluster elects a leader.
+ * Sends a change that needs a quorum. Without a leader it is not sent, because its outcome would be unknown.
+ * @param {string} path
+ * @param {object} request
+ */
+export async function write(path, request) {
+  if (isLeaderless())
+    throw new Error("nothing was changed, because there is no leader. Try again when one is elected");
+  return call(path, request);
+}
+
+/**
+ * Sends a request that changes nothing, and repeats it while the cluster elects a leader. Without a leader, keys are read
+ * from the member's own data, and the banner of the shell says so.
  * @param {string} path
  * @param {object} request
  * @param {AbortSignal} [signal]
  */
 export async function read(path, request, signal) {
   for (let attempt = 1; ; ++attempt) {
+    if (!LOCAL_READS.has(path)) leadership.signal.throwIfAborted();
     try {
-      return await call(path, request, { signal });
+      if (isLeaderless()) return await call(path, { ...request, serializable: true }, { signal });
+      return await call(path, request, { signal: AbortSignal.any([leadership.signal, signal ?? []].flat()) });
     } catch (error) {
       if (attempt === READ_ATTEMPTS || !hasCode(error, Code.UNAVAILABLE)) throw error;
       await new Promise((resolve) => setTimeout(resolve, attempt * RETRY_DELAY_MS));

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Reads and writes keys. Every write is a transaction that compares mod_revision.
 import { fromBase64, toBase64 } from "../lib/bytes.js";
-import { call, read } from "./http.js";
+import { read, write } from "./http.js";
 import { toPrefixRange } from "./session.js";
 
 /** @import { KeysResponse, KeyValue, RangeResponse, TxnResponse } from "./messages.js" */
@@ -104,7 +104,7 @@ export async function scanKeys(operation, prefix, fields, signal) {
  */
 async function writeIf(comparison, operation) {
   const request = { compare: [{ target: "MOD", ...comparison }], success: [operation] };
-  const response = /** @type {TxnResponse} */ (await call("kv/txn", request));
+  const response = /** @type {TxnResponse} */ (await write("kv/txn", request));
   localWrites.dispatchEvent(new Event("write"));
   return response.succeeded ?? false;
 }

@@ -72,6 +72,7 @@
  * @property {{ID?: string, name?: string, peerURLs?: string[], clientURLs?: string[], isLearner?: boolean}} member
  * @property {string} [role]
  * @property {string} [error]
+ * @property {boolean} [is_unchecked]
  * @property {string} [lag]
  * @property {string} [version]
  * @property {string} [time_ms]

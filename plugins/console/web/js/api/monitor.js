@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Polls the member that serves the page, and keeps the recent cluster reports for the charts.
+import { formatPlural } from "../lib/format.js";
 import { repeat } from "../lib/tasks.js";
-import { ApiError, call, Code, hasCode } from "./http.js";
+import { ApiError, call, Code, hasCode, isLeaderless, setLeaderKnown } from "./http.js";
 import { localWrites } from "./keys.js";
 import { fetchIdentity, isAnonymous, session } from "./session.js";
 
@@ -58,6 +59,9 @@ class Monitor extends EventTarget {
       this.reportError = error;
       if (hasCode(error, Code.PERMISSION_DENIED)) this.report = null;
     }
+    const wasLeaderless = isLeaderless();
+    setLeaderKnown(!this.report || Boolean(this.report.leader));
+    if (wasLeaderless !== isLeaderless()) this.dispatchEvent(new Event("revision"));
     this.dispatchEvent(new Event("report"));
   }
 
@@ -68,6 +72,7 @@ class Monitor extends EventTarget {
   start(signal) {
     this.report = this.reportError = null;
     this.samples = [];
+    setLeaderKnown(true);
     localWrites.addEventListener("write", () => this.dispatchEvent(new Event("revision")), { signal });
     void repeat(POLL_INTERVAL_MS, signal, () => this.#pollIdentity(signal));
     void repeat(POLL_INTERVAL_MS, signal, async () => {
@@ -104,6 +109,9 @@ export const getMemberId = (report) => BigInt(report.member.ID ?? 0);
 /** @param {MemberReport} report */
 export const getMemberName = (report) => report.member.name || getMemberId(report).toString(16);
 
+/** @param {MemberReport} report */
+export const isUnreachable = (report) => Boolean(report.error) && !report.is_unchecked;
+
 export const listMembers = () =>
   (monitor.report?.members ?? []).toSorted((left, right) =>
     getMemberName(left).localeCompare(getMemberName(right)),
@@ -119,8 +127,8 @@ export function summarizeHealth() {
   if (!report || reportError) return { tone: "neutral", text: "Connected" };
   if (!report.leader) return { tone: "bad", text: "No leader" };
   if (report.alarms?.length) return { tone: "bad", text: "Alarm" };
-  if (listMembers().some((member) => member.error)) return { tone: "warn", text: "Degraded" };
+  if (listMembers().some(isUnreachable)) return { tone: "warn", text: "Degraded" };
   return report.findings?.length
-    ? { tone: "warn", text: "Needs attention" }
+    ? { tone: "warn", text: formatPlural(report.findings.length, "warning") }
     : { tone: "good", text: "Healthy" };
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The table of members, and the view of one member with its plugins.
-import { call } from "../api/http.js";
-import { getMemberId, getMemberName, listMembers, monitor } from "../api/monitor.js";
+import { write } from "../api/http.js";
+import { getMemberId, getMemberName, isUnreachable, listMembers, monitor } from "../api/monitor.js";
 import { mayAdminister } from "../api/session.js";
 import { formatBytes, formatCount, formatId, formatPercent } from "../lib/format.js";
 import { formatRoute } from "../lib/route.js";
@@ -25,9 +25,13 @@ import {
 const QUOTA_SHARE_HIGH = 0.8;
 
 /** @param {MemberReport} report */
-function renderRole({ role, error }) {
-  if (error) return renderBadge("Unreachable", "bad");
-  if (role === "leader") return renderBadge("Leader", "info");
+function renderRole(report) {
+  const { member, role, is_unchecked } = report;
+  if (isUnreachable(report)) return renderBadge("Unreachable", "bad");
+  if (role === "leader" || (is_unchecked && member.ID === monitor.report?.leader))
+    return renderBadge("Leader", "info");
+  if (is_unchecked) return renderBadge("Not checked");
+  if (role === "read replica") return renderBadge("Read replica");
   return role === "learner" ? renderBadge("Learner", "warn") : renderBadge("Follower");
 }
 
@@ -127,13 +131,13 @@ async function confirmRemoval(id) {
       ),
       renderNotice(
         reachable > quorum ? "neutral" : "warn",
-        `Voters that remain: ${voters.length}. Reachable: ${reachable}. Needed for a quorum: ${quorum}.`,
+        `Voters that remain: ${voters.length}. Known to be reachable: ${reachable}. Needed for a quorum: ${quorum}.`,
       ),
     ],
     phrase: escapeName(getMemberName(report)),
     action: "Remove member",
     async run() {
-      await call("cluster/member/remove", { ID: id });
+      await write("cluster/member/remove", { ID: id });
       return "Member removed";
     },
   });
@@ -191,7 +195,12 @@ export function createMemberView(id) {
     ]);
     return [
       renderPageHeader(title, `Member ID ${id}`, remove),
-      error && renderNotice("bad", h("strong", {}, "This member sent no report: "), renderText(error)),
+      error &&
+        renderNotice(
+          isUnreachable(report) ? "bad" : "neutral",
+          h("strong", {}, "This member sent no report: "),
+          renderText(error),
+        ),
       h("div", { class: "card padded stack" }, identity, !error && state),
     ];
   };

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Alarms, the findings of `keywayctl doctor`, and slow requests.
-import { call } from "../api/http.js";
+import { write } from "../api/http.js";
 import { getMemberName, listMembers } from "../api/monitor.js";
 import { mayAdminister } from "../api/session.js";
 import { fromBase64 } from "../lib/bytes.js";
@@ -45,7 +45,7 @@ function renderAlarm({ memberID, alarm = "" }) {
       ),
       action: "Disarm",
       async run() {
-        await call("maintenance/alarm", { action: "DEACTIVATE", memberID, alarm });
+        await write("maintenance/alarm", { action: "DEACTIVATE", memberID, alarm });
         return "Alarm disarmed";
       },
     });
@@ -63,7 +63,11 @@ function renderAlarm({ memberID, alarm = "" }) {
 
 /** @param {ClusterReport} report */
 export function renderProblems({ alarms = [], findings = [] }) {
-  const notices = findings.map(({ member = "", finding = "", advice = "" }) => {
+  // A finding about the whole cluster, such as a lost quorum, often explains those about its members.
+  const ordered = findings.toSorted(
+    (a, b) => Number(b.member === "cluster") - Number(a.member === "cluster"),
+  );
+  const notices = ordered.map(({ member = "", finding = "", advice = "" }) => {
     const subject = member === "cluster" ? "The cluster" : ["Member ", renderName(member)];
     return renderNotice(
       "warn",

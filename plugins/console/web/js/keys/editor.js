@@ -22,7 +22,7 @@ const KUBERNETES_REFUSAL = "Only the Kubernetes API server may write this object
 class Editor {
   #feedback = h("div", { class: "stack", tabindex: -1 });
   #isDone = false;
-  #isSaving = false;
+  #submit = h("button", { class: "button primary" });
   #base;
   #readKey;
   #input;
@@ -41,10 +41,11 @@ class Editor {
     const promise = base
       ? `Saving fails if the key has changed since revision ${base.modRevision}.`
       : "Saving fails if the key exists.";
+    this.#submit.textContent = base ? "Save" : "Create key";
     const actions = h(
       "div",
       { class: "row" },
-      h("button", { class: "button primary" }, base ? "Save" : "Create key"),
+      this.#submit,
       h("a", { class: "button", href: cancelHref }, "Cancel"),
       h("span", { class: "muted" }, promise + lease),
     );
@@ -79,8 +80,8 @@ class Editor {
 
   /** @param {Version | null} expected */
   async #save(expected) {
-    if (this.#isSaving) return;
-    this.#isSaving = true;
+    if (this.#submit.disabled) return;
+    this.#submit.disabled = true;
     try {
       const [key, value] = [this.#readKey(), this.#input.readValue()];
       if (key.length === 0) throw new Error("the key must not be empty");
@@ -93,7 +94,7 @@ class Editor {
     } catch (error) {
       setChildren(this.#feedback, renderFailure(error));
     } finally {
-      this.#isSaving = false;
+      this.#submit.disabled = false;
     }
     this.#feedback.focus();
   }

@@ -20,7 +20,7 @@ export const formatEntryRoute = ({ key, isPrefix }) =>
 export const renderSuffix = (key, prefixLength, marked) =>
   key.length > prefixLength
     ? renderName(key.subarray(prefixLength), marked)
-    : h("em", { class: "muted" }, "empty name");
+    : h("em", { class: "muted" }, "the prefix as a key");
 
 /**
  * @param {{key: Uint8Array, isPrefix?: boolean}} entry

@@ -3,7 +3,7 @@
 import { scanKeys } from "../api/keys.js";
 import { findServingMember, listMembers, monitor, summarizeHealth } from "../api/monitor.js";
 import { mayChange, mayCreateUnder, session, toPrefixRange } from "../api/session.js";
-import { concatBytes, EMPTY } from "../lib/bytes.js";
+import { concatBytes, EMPTY, listAncestors } from "../lib/bytes.js";
 import { formatBytes, formatCount, formatPercent, formatPlural } from "../lib/format.js";
 import { formatRoute } from "../lib/route.js";
 import { escapeName } from "../lib/text.js";
@@ -52,10 +52,11 @@ function renderOverview({ entries, next, revision }) {
     ],
   ];
   if (quota > 0) {
+    const health = summarizeHealth();
     stats.push(["Size", formatBytes(used), `${formatPercent(used / quota)} of ${formatBytes(quota)}`]);
     stats.push([
       "Cluster",
-      h("a", { href: formatRoute("cluster") }, summarizeHealth().text),
+      h("a", { class: `health ${health.tone}`, href: formatRoute("cluster") }, health.text),
       formatPlural(listMembers().length, "member"),
     ]);
   }
@@ -69,8 +70,10 @@ function renderOverview({ entries, next, revision }) {
 function renderEntries(prefix, { entries }) {
   const largest = Math.max(1, ...entries.map((entry) => entry.count));
   const hasPrefixes = entries.some((entry) => entry.isPrefix);
+  // A prefix in the URL can end inside a name.
+  const levelLength = listAncestors(prefix).at(-1)?.length ?? 0;
   const rows = entries.map((entry) => [
-    renderEntryLink(entry, prefix.length),
+    renderEntryLink(entry, levelLength),
     hasPrefixes
       ? entry.isPrefix &&
         h("span", { class: "measure" }, formatCount(entry.count), renderBar(entry.count / largest))

@@ -139,6 +139,23 @@ function createRequest(text, prefix, route) {
 }
 
 /**
+ * Offers the next steps after a search without matches.
+ * @param {Uint8Array} text
+ * @param {Uint8Array} prefix
+ * @param {Route} route
+ */
+function renderAlternatives(text, prefix, route) {
+  const both = formatRoute("keys", { find: text, in: "both", prefix });
+  const history = formatRoute("keys", { key: text, tab: "history" });
+  return h(
+    "div",
+    { class: "row" },
+    findTarget(route).name !== "both" && h("a", { class: "button", href: both }, "Search keys and values"),
+    h("a", { class: "button", href: history }, "Look for a deleted key with this name"),
+  );
+}
+
+/**
  * @param {Entry} entry
  * @param {RegExp} marked
  */
@@ -180,7 +197,8 @@ export function showSearch(container, text, route, signal) {
       : renderEmpty(
           "search",
           start ? "No matches yet" : "No matches",
-          "Try a shorter text, or search keys and values.",
+          "The text is literal and has no wildcards.",
+          renderAlternatives(text, prefix, route),
         );
     updateChildren(
       results,

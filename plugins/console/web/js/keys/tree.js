@@ -4,7 +4,7 @@
 import { Code, hasCode } from "../api/http.js";
 import { scanKeys } from "../api/keys.js";
 import { monitor } from "../api/monitor.js";
-import { areEqual, EMPTY, hasPrefix, listAncestors, toLatin1 } from "../lib/bytes.js";
+import { areEqual, compareBytes, EMPTY, hasPrefix, listAncestors, toBase64, toLatin1 } from "../lib/bytes.js";
 import { formatCompact, formatCount } from "../lib/format.js";
 import { mapConcurrently } from "../lib/tasks.js";
 import { h, updateChildren } from "../ui/dom.js";
@@ -17,6 +17,7 @@ import { formatEntryRoute, renderSuffix } from "./links.js";
  * @typedef {object} Level
  * @property {Uint8Array} prefix
  * @property {string[]} starts The continuation tokens that led to the current page, which is the last.
+ * @property {Uint8Array} [wanted] The child that leads to the selection, until its page has been chosen.
  * @property {Listing} [listing]
  * @property {unknown} [error]
  */
@@ -57,8 +58,29 @@ export class KeyTree {
     this.#activeId = this.#selectedId = `${isPrefix ? "prefix" : "key"} ${toLatin1(key)}`;
     this.#mustScroll = true;
     if (key.length === 0) this.element.scrollTop = 0;
-    for (const prefix of listAncestors(key).slice(0, OPENED_DEPTH_MAX)) this.#open(prefix);
+    const path = [EMPTY, ...listAncestors(key)];
+    for (const [i, prefix] of path.slice(0, OPENED_DEPTH_MAX + 1).entries()) {
+      this.#open(prefix);
+      const level = this.#levels.get(toLatin1(prefix));
+      if (!level) continue;
+      level.wanted = key.length > prefix.length ? (path.at(i + 1) ?? key) : undefined;
+      this.#turnToWanted(level);
+    }
     this.#render();
+  }
+
+  /**
+   * Starts the level's page at the wanted child if that lies outside the current page.
+   * @param {Level} level
+   */
+  #turnToWanted(level) {
+    const { wanted, listing, starts } = level;
+    if (!wanted || !listing) return;
+    level.wanted = undefined;
+    const isBefore = starts.length > 1 && listing.entries.every(({ key }) => compareBytes(wanted, key) < 0);
+    const isAfter = listing.next && listing.entries.every(({ key }) => compareBytes(wanted, key) > 0);
+    if (isBefore || isAfter)
+      void this.#load(Object.assign(level, { starts: ["", toBase64(wanted)], listing: undefined }));
   }
 
   /** @param {Uint8Array} prefix */
@@ -87,6 +109,7 @@ export class KeyTree {
       if (!level.listing && lone?.isPrefix && listAncestors(lone.key).length < OPENED_DEPTH_MAX)
         this.#open(lone.key);
       Object.assign(level, { listing, error: undefined });
+      this.#turnToWanted(level);
     } catch (error) {
       level.error = error;
       if (hasCode(error, Code.PERMISSION_DENIED)) level.listing = undefined;
@@ -115,7 +138,11 @@ export class KeyTree {
     });
     return [
       ...(starts.length > 1
-        ? [createNote(`Previous ${PAGE_ENTRIES}`, () => turnTo(starts.slice(0, -1)))]
+        ? [
+            createNote(`${starts.length > 2 ? "Previous" : "First"} ${PAGE_ENTRIES}`, () =>
+              turnTo(starts.slice(0, -1)),
+            ),
+          ]
         : []),
       ...(rows.length > 0 ? rows : [createNote("No keys")]),
       ...(listing.next && listing.next !== starts.at(-1)

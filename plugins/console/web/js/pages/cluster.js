@@ -23,18 +23,27 @@ function renderSummary(report) {
       : spare === 0
         ? "tolerates no failure"
         : `tolerates ${formatPlural(spare, "failure")}`;
+  const isPartial = members.some(({ is_unchecked }) => is_unchecked);
   const leader = members.find(({ member }) => member.ID === report.leader);
   const serving = findServingMember();
   const health = summarizeHealth();
   return renderStats([
-    ["Status", h("span", { class: `health ${health.tone}` }, health.text), tolerance],
-    ["Members", `${members.filter(({ error }) => !error).length} of ${members.length}`, "reachable"],
+    [
+      "Status",
+      h("span", { class: `health ${health.tone}` }, health.text),
+      isPartial ? "upgrade not finalized" : tolerance,
+    ],
+    [
+      "Members",
+      `${members.filter(({ error }) => !error).length} of ${members.length}`,
+      isPartial ? "checked" : "reachable",
+    ],
     [
       "Leader",
       leader ? renderName(getMemberName(leader)) : "None",
       `term ${serving?.status?.raftTerm ?? "unknown"}`,
     ],
-    ["Revision", formatCount(BigInt(report.header?.revision ?? 0)), "writes since the start"],
+    ["Revision", formatCount(BigInt(report.header?.revision ?? 0)), "newest on this member"],
   ]);
 }
 
@@ -60,7 +69,7 @@ export function showCluster(container, route, signal) {
     createCharts(signal),
     slow,
   );
-  followReport(live, signal, (report) => [renderSummary(report), renderProblems(report), renderMembers()]);
+  followReport(live, signal, (report) => [renderSummary(report), renderMembers(), renderProblems(report)]);
   monitor.addEventListener("report", updateSlow, { signal });
   updateSlow();
 }

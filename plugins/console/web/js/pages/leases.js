@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The Leases page, and the view of one lease.
-import { call, Code, hasCode, read } from "../api/http.js";
+import { Code, hasCode, read, write } from "../api/http.js";
 import { readKey } from "../api/keys.js";
 import { mayChange, session, toKeyRange } from "../api/session.js";
 import { PREVIEWED_KEYS, renderPreview } from "../keys/deletion.js";
@@ -128,7 +128,7 @@ async function confirmRevocation(id, keys) {
           throw new Error("this lease holds Kubernetes objects, which only the API server may delete");
         }
       }
-      await call("lease/revoke", { ID: id });
+      await write("lease/revoke", { ID: id });
       return "Lease revoked";
     },
   });

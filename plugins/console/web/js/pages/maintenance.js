@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The Maintenance page: backups, compaction and defragmentation.
-import { call } from "../api/http.js";
+import { call, write } from "../api/http.js";
 import { findServingMember, getMemberName, monitor } from "../api/monitor.js";
 import { mayAdminister, session } from "../api/session.js";
 import { renderBackups } from "../cluster/backups.js";
@@ -47,7 +47,7 @@ async function confirmCompaction(kept, feedback) {
     phrase: String(revision),
     action: "Compact",
     async run() {
-      await call("kv/compaction", { revision });
+      await write("kv/compaction", { revision });
       return `Compacted to revision ${revision}`;
     },
   });

@@ -1,9 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // The login form.
+import { isTransient } from "../api/http.js";
 import { logInWithPassword, logInWithToken } from "../api/session.js";
 import { h, setChildren } from "./dom.js";
 import { describeError, renderNotice } from "./states.js";
 import { renderButton, renderField } from "./widgets.js";
+
+const QUORUM_ADVICE =
+  " The member may be down, or the cluster may have no leader. A password login needs a leader, but a token or a client certificate does not.";
 
 const isEncryptedOrLocal = () =>
   location.protocol === "https:" || /^(?:localhost|127(?:\.\d+){3}|\[::1\])$/.test(location.hostname);
@@ -53,7 +57,8 @@ export function requestLogin(container, reason) {
         container.replaceChildren();
         resolve();
       } catch (error) {
-        setChildren(failure, renderNotice("bad", describeError(error)));
+        const advice = isTransient(error) && !token.isConnected && QUORUM_ADVICE;
+        setChildren(failure, renderNotice("bad", describeError(error), advice));
         submit.disabled = false;
         (token.isConnected ? token : password).select();
       }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The frame around every page: navigation, cluster health, the caller, the theme, and banners about outages.
+import { isLeaderless } from "../api/http.js";
 import { listMembers, monitor, summarizeHealth } from "../api/monitor.js";
 import { session } from "../api/session.js";
 import { formatRoute } from "../lib/route.js";
@@ -39,18 +40,20 @@ function renderOutage() {
   if (monitor.connectionError) {
     const urls = listMembers().flatMap((report) => report.member.clientURLs ?? []);
     const others = urls
-      .filter((url) => url !== location.origin)
-      .map((url) => [" ", renderName(`${url}/ui/`)]);
-    const title = h("strong", {}, `${location.host} does not respond. `);
+      .filter((url) => url !== location.origin && !session.config.proxy)
+      .map((url, i) => [i > 0 ? " or " : " ", renderName(`${url}/ui/`)]);
+    const subject = session.config.proxy ? "keywayctl console or its endpoint" : location.host;
+    const title = h("strong", {}, `${subject} does not respond. `);
     const advice = others.length > 0 && [" Other members may serve the console at", others];
     return renderNotice("bad", title, "This page shows old data and keeps retrying.", advice);
   }
-  if (!monitor.report || monitor.report.leader) return null;
-  const title = h("strong", {}, "The cluster has no leader. ");
+  if (!isLeaderless()) return null;
+  const title = h("strong", {}, "The cluster has no leader, or this member cannot reach it. ");
   return renderNotice(
     "bad",
     title,
-    "Keys cannot be read or written until a majority of the voters elects one.",
+    "The keys shown may be stale, and cannot be changed. ",
+    h("a", { href: formatRoute("cluster") }, "See the members"),
   );
 }
 

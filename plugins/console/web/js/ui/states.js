@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Loading, empty and error states, notices and toasts.
-import { Code, hasCode, isTransient } from "../api/http.js";
+import { Code, hasCode, isLeaderless, isTransient } from "../api/http.js";
 import { sleep } from "../lib/tasks.js";
 import { h, renderText, updateChildren } from "./dom.js";
 import { renderIcon } from "./icons.js";
@@ -57,6 +57,14 @@ export function renderError(error, retry) {
       "lock",
       "No permission",
       "Your roles do not allow this view. An administrator can grant access.",
+    );
+  }
+  if (isTransient(error) && isLeaderless()) {
+    return renderEmpty(
+      "cluster",
+      "Waiting for a leader",
+      "This view needs a quorum.",
+      retry && renderButton("Retry", retry),
     );
   }
   const advice = isTransient(error) && " The member may be down, or the cluster may have no leader.";
