@@ -552,7 +552,8 @@ def outrun(*nodes):
     written = max(node.client.status().raftIndex for node in nodes)
 
     def is_gone():
-        nodes[0].client.put(b"outrun", b"")
+        for _ in range(16):  # Reading the metrics costs more than a write.
+            nodes[0].client.put(b"outrun", b"")
         return all(node.metric("keyway_log_first_index") > written + 1 for node in nodes)
 
     wait_until("the logs are cut", is_gone, 60, interval=0)
