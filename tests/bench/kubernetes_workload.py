@@ -9,6 +9,7 @@ import pathlib
 import re
 import shutil
 import subprocess
+import tempfile
 import time
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -30,7 +31,7 @@ ANCHORS = [
 ]
 # The search tries these sizes, each about 1.4 times the previous one.
 SIZES = [n * scale // 100 for scale in (1, 16, 256) for n in (31_250, 43_750, 62_500, 87_500, 125_000, 175_000, 250_000, 350_000)]  # fmt: skip
-FIRST_GUESS = {"etcd": 2_500, "keyway": 20_000}
+FIRST_GUESS = {"etcd": 1_250, "keyway": 10_000}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -114,6 +115,12 @@ def read_process_figure(pid: int, file: str, name: str) -> int:
     return int(match[1]) if match else 0
 
 
+def read_bytes_written() -> int:
+    """Returns the machine's total. A process's own figure counts a whole large folio for one changed page."""
+    counters = dict(line.split() for line in pathlib.Path("/proc/vmstat").read_text().splitlines())
+    return int(counters["pgpgout"]) * 1024
+
+
 def read_cpu_seconds(pid: int) -> float:
     fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
@@ -125,8 +132,25 @@ def measure_directory(folder: pathlib.Path) -> int:
     return int(done.stdout.split()[0])
 
 
+def wait_for_calm_disk() -> None:
+    """Waits up to 20 s for 3 s without a slow fsync. Writeback and freed memory of the fill can stall a disk."""
+    os.sync()
+    start = calm_since = time.monotonic()
+    with tempfile.TemporaryFile(dir=paths.WORK) as probe:
+        while (now := time.monotonic()) < min(start + 20, calm_since + 3):
+            os.pwrite(probe.fileno(), bytes(4096), 0)
+            os.fdatasync(probe.fileno())
+            if time.monotonic() - now > 0.03:
+                calm_since = time.monotonic()
+            time.sleep(0.01)
+
+
 def drive(
-    nodes: Sequence[Node], workload: Workload, stops_early: bool, beside: Callable[[], None] = lambda: None
+    nodes: Sequence[Node],
+    workload: Workload,
+    stops_early: bool,
+    beside: Callable[[], None] = lambda: None,
+    settle: Callable[[], None] = lambda: None,
 ) -> Trial:
     """Fills the store through `nodes`, and sends the traffic while `beside` runs. A wrong result raises an error."""
     cluster = nodes[0].cluster
@@ -136,10 +160,10 @@ def drive(
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as load:
         assert load.stdout is not None
         if load.stdout.readline():
-            os.sync()  # The fill's dirty pages would otherwise delay the first fsyncs of the traffic.
+            settle()
             pids = [node.pid for node in nodes]
             cpu_s = sum(map(read_cpu_seconds, pids))
-            written = sum(read_process_figure(pid, "io", "write_bytes") for pid in pids)
+            written = read_bytes_written()
             start = time.monotonic()
             with concurrent.futures.ThreadPoolExecutor() as pool:
                 side_work = pool.submit(beside)
@@ -148,7 +172,7 @@ def drive(
                 side_work.result()
             if not all(node.alive() for node in nodes):
                 raise RuntimeError(f"a member exited under the load; see {cluster.log_directory}")
-            written = sum(read_process_figure(pid, "io", "write_bytes") for pid in pids) - written
+            written = read_bytes_written() - written
             trial.figures = summarize_report(json.loads(output), elapsed_s) | {
                 "cores": (sum(map(read_cpu_seconds, pids)) - cpu_s) / elapsed_s / len(pids),
                 "heap_mib": max(read_process_figure(pid, "status", "RssAnon") for pid in pids) / 1024,
@@ -199,7 +223,9 @@ def run_trial(server: str, members: int, workload: Workload, stops_early: bool) 
         trial = Trial(server, members, workload.nodes, failure)
     else:
         with make_cluster(server, members, f"bench-kubernetes-{server}", tls=True).start() as cluster:
-            trial = drive([cluster.leader(), *cluster.followers()], workload, stops_early)
+            trial = drive(
+                [cluster.leader(), *cluster.followers()], workload, stops_early, settle=wait_for_calm_disk
+            )
     figures = " ".join(f"{name}={value:.4g}" for name, value in trial.figures.items())
     print(
         f"    {server:7} {workload.nodes:,} nodes: {trial.failure or 'sustained'}\n      {figures}",
