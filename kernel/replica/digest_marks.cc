@@ -33,7 +33,13 @@ void DigestMarks::ApplyMark(uint64_t index) {
   mark.removed = parts_.compaction->removed_digest();
   if (marks_.size() > kMarksMax) marks_.pop_front();
   round_ = {.mark = index};
-  parts_.damage->StartScrub();
+  // A start has verified the store, or has planned a scrub. The first periodic scrub therefore waits as long as later
+  // ones rest: 50 times its duration, at an assumed 200 MB/s.
+  constexpr uint64_t kScrubBytesPerUptimeMs = 4000;
+  const uint64_t uptime_ms = parts_.self->ticks * parts_.self->config.tick_ms;
+  const std::string_view all_keys("\0", 1);
+  const auto live_bytes = static_cast<uint64_t>(parts_.state->mvcc->Totals(all_keys, all_keys).record_bytes);
+  if (live_bytes <= std::max<uint64_t>(uptime_ms, 10'000) * kScrubBytesPerUptimeMs) parts_.damage->StartScrub();
 }
 
 void DigestMarks::Finish() {
