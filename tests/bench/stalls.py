@@ -12,7 +12,7 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterator, Sequence
 
-from kubernetes_workload import read_process_figure
+from kubernetes_workload import read_process_figure, wait_for_calm_disk
 from large_store import EVENTS, fill_store, wait_until_idle
 
 from harness import loadgen
@@ -146,6 +146,7 @@ def measure_large_reads(node: Node, keys: int) -> dict[str, float]:
 
 def measure_swaps(cluster: Cluster) -> dict[str, float]:
     """Measures transactions with one comparison and one put, sent to the leader in a closed loop."""
+    wait_for_calm_disk()
     rows, leader = {}, cluster.leader()
     for count in IN_FLIGHT:
         title = f"compare-and-swap, {count} in flight"
