@@ -282,6 +282,7 @@ class PodChaos {
   void Scale(size_t size) {
     // One surplus member may miss its removal. The others stay idle after theirs.
     if (size < size_ && random_.Coin()) world_.Stop(size_ - 1);
+    world_.Pass(kSecond);  // The leader must notice that, or it may remove a voter that the quorum needs.
     for (size_t slot = size; slot < size_; ++slot) world_.machine(slot).is_on = false;
     const auto is_pruned = [&] { return world_.latest_membership()->members().size() <= size; };
     for (int attempt = 0; attempt < 300 && !is_pruned(); ++attempt) {
