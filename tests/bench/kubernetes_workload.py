@@ -262,10 +262,10 @@ def measure_absence(workload: Workload, absence_s: float) -> dict[str, float]:
             start = time.monotonic()
             absent.start().wait_ready(timeout=300)
             rows["seconds until a linearizable read"] = time.monotonic() - start
-            rows["snapshots received"] = absent.metric("etcd_network_snapshot_receive_success")
+            rows["snapshots received"] = absent.log().count("snapshot_install_started")
 
         longer = dataclasses.replace(workload, duration_s=1.5 * absence_s)
-        trial = drive([leader, other], longer, stops_early=False, beside=stop_and_restart)
-        if not trial.figures:
-            raise RuntimeError(f"the fill failed: {trial.failure}")
+        trial = drive([leader, other], longer, False, beside=stop_and_restart, settle=wait_for_calm_disk)
+        if not trial.figures or trial.failure != find_missed_limit(trial.figures):
+            raise RuntimeError(f"the load ended early: {trial.failure}")
     return rows | {"writes per second": trial.figures["writes_per_second"]}
