@@ -1,0 +1,221 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The file in which etcd 3.7 keeps its state, made from ours. What its buckets hold:
+//
+//   key       main revision u64 BE '_' sub u64 BE, 't' behind it if the key was deleted -> mvccpb.KeyValue
+//   lease     id u64 BE -> leasepb.Lease
+//   members   id in hexadecimal -> JSON
+//   cluster   clusterVersion -> "3.7.0"
+//   meta      consistent_index, term: u64 BE; confState: JSON; storageVersion; scheduledCompactRev and
+//             finishedCompactRev: as the keys of `key`; keywayFormat: the backup format in decimal, which etcd ignores
+//   alarm     etcdserverpb.AlarmMember -> nothing
+//   auth      authEnabled: one byte; authRevision: u64 BE
+//   authUsers, authRoles
+//             name -> authpb.User, authpb.Role
+//   members_removed
+//
+// Source: go.etcd.io/etcd/server/v3 3.7, storage/schema.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "keyway/bbolt/writer.hpp"
+#include "keyway/kernel.h"
+#include "keyway/slice.hpp"
+
+namespace keyway {
+
+// Made twice, as bbolt::Writer.
+class EtcdFile {
+ public:
+  static constexpr std::string_view kFormatKey = "keywayFormat";
+  static constexpr uint32_t kFormat = 2;
+  // The cluster version in decimal. It is absent until the cluster has finalized an upgrade to version 2.
+  static constexpr std::string_view kClusterVersionKey = "keywayClusterVersion";
+
+  EtcdFile() = default;
+  explicit EtcdFile(const bbolt::Layout& layout) : writer_(layout) {}
+
+  // All leases come before all records, each kind in the order of ids or revisions; members at any time.
+  void Add(const kw_snapshot_lease& lease) {
+    Enter("lease");
+    std::string value;
+    PutNumberField(&value, 1, static_cast<uint64_t>(lease.id));
+    PutNumberField(&value, 2, static_cast<uint64_t>(lease.granted_ttl_s));
+    writer_.Add(BigEndian(static_cast<uint64_t>(lease.id)), value);
+  }
+  void Add(const kw_snapshot_record& record) {
+    Enter("key");
+    std::string key = RevisionKey(record.revision, record.sub);
+    if (record.is_delete != 0) key.push_back('t');
+    writer_.Add(key, View(record.record));
+  }
+  void Add(const kw_member& member) {
+    members_[HexOf(member.id)] = JsonOf(member);
+    std::string& ids = member.is_learner != 0 ? learners_ : voters_;
+    if (!ids.empty()) ids += ",";
+    ids += std::to_string(member.id);
+  }
+  void Add(const kw_alarm& alarm) {
+    std::string key;
+    PutNumberField(&key, 1, alarm.member_id);
+    PutNumberField(&key, 2, alarm.kind);
+    alarms_[key];
+  }
+  // The secret is as bcrypt writes it; empty: nobody becomes this user by a password.
+  void Add(const kw_snapshot_user& user) {
+    std::string value;
+    PutField(&value, 1, View(user.name));
+    if (user.secret.len != 0) PutField(&value, 2, View(user.secret));
+    for (size_t i = 0; i < user.role_count; ++i) PutField(&value, 3, View(user.roles[i]));
+    PutField(&value, 4, user.secret.len == 0 ? "\x08\x01" : "");
+    users_[std::string(View(user.name))] = value;
+  }
+  void Add(const kw_snapshot_role& role) {
+    std::string value;
+    PutField(&value, 1, View(role.name));
+    for (size_t i = 0; i < role.permission_count; ++i) {
+      const kw_permission& of = role.permissions[i];
+      std::string permission;
+      PutNumberField(&permission, 1, of.kind);
+      PutField(&permission, 2, View(of.key));
+      if (of.end.len != 0) PutField(&permission, 3, View(of.end));
+      PutField(&value, 2, permission);
+    }
+    roles_[std::string(View(role.name))] = value;
+  }
+  void SetAuth(bool is_enabled, uint64_t revision) {
+    auth_["authEnabled"] = std::string(1, is_enabled ? '\1' : '\0');
+    auth_["authRevision"] = BigEndian(revision);
+  }
+  // All that a chunk of a kernel's snapshot has.
+  void Add(const kw_reply& reply) {
+    const auto add = [this](const auto* items, size_t count) {
+      for (size_t i = 0; i < count; ++i) Add(items[i]);
+    };
+    const kw_snapshot& chunk = *reply.snapshot;
+    add(chunk.leases, chunk.lease_count);
+    add(reply.members, reply.member_count);
+    add(chunk.records, chunk.record_count);
+    add(reply.alarms, reply.alarm_count);
+    add(chunk.users, chunk.user_count);
+    add(chunk.roles, chunk.role_count);
+    if (chunk.auth_revision != 0) SetAuth(chunk.is_auth_enabled != 0, chunk.auth_revision);
+  }
+  // `version`: of etcd, "3.7.0".
+  bbolt::Layout Finish(const kw_snapshot& snapshot, std::string_view version) {
+    for (const char* bucket : {"key", "lease", "members_removed"}) Enter(bucket);
+    writer_.Begin("cluster");
+    writer_.Add("clusterVersion", version);
+    AddBucket("members", members_);
+    AddBucket("alarm", alarms_);
+    AddBucket("auth", auth_);
+    AddBucket("authUsers", users_);
+    AddBucket("authRoles", roles_);
+    FinishMeta(snapshot, version);
+    return writer_.Finish();
+  }
+  // See bbolt::Writer.
+  std::string& output() { return writer_.output(); }
+
+ private:
+  using Items = std::map<std::string, std::string>;
+
+  void AddBucket(std::string_view bucket, const Items& items) {
+    writer_.Begin(bucket);
+    for (const auto& [key, value] : items) writer_.Add(key, value);
+  }
+  void Enter(std::string_view bucket) {
+    if (!writer_.Has(bucket)) writer_.Begin(bucket);
+  }
+
+  void FinishMeta(const kw_snapshot& snapshot, std::string_view version) {
+    std::string members = "{\"voters\":[" + voters_ + "]";
+    if (!learners_.empty()) members += ",\"learners\":[" + learners_ + "]";
+    const std::string compacted = RevisionKey(snapshot.compact_revision, 0);
+    writer_.Begin("meta");
+    writer_.Add("confState", members + ",\"auto_leave\":false}");
+    writer_.Add("consistent_index", BigEndian(snapshot.raft_index));
+    const bool has_compaction = snapshot.compact_revision != 0;
+    if (has_compaction && snapshot.is_compacted != 0) writer_.Add("finishedCompactRev", compacted);
+    const bool has_version = snapshot.size >= offsetof(kw_snapshot, cluster_version) + sizeof(uint64_t);
+    if (has_version && snapshot.cluster_version > 1) {
+      writer_.Add(kClusterVersionKey, std::to_string(snapshot.cluster_version));
+    }
+    writer_.Add(kFormatKey, std::to_string(kFormat));
+    if (has_compaction) writer_.Add("scheduledCompactRev", compacted);
+    writer_.Add("storageVersion", version);
+    writer_.Add("term", BigEndian(snapshot.raft_term));
+  }
+
+  static std::string BigEndian(uint64_t number) {
+    std::string bytes(8, '\0');
+    for (size_t i = 0; i < 8; ++i) bytes[i] = static_cast<char>(number >> (56 - 8 * i));
+    return bytes;
+  }
+  static std::string RevisionKey(int64_t main, uint64_t sub) {
+    return BigEndian(static_cast<uint64_t>(main)) + "_" + BigEndian(sub);
+  }
+  static void PutVarint(std::string* out, uint64_t number) {
+    for (; number >= 0x80; number >>= 7) out->push_back(static_cast<char>(number | 0x80));
+    out->push_back(static_cast<char>(number));
+  }
+  static void PutNumberField(std::string* out, int field, uint64_t number) {
+    if (number == 0) return;
+    out->push_back(static_cast<char>(field << 3));
+    PutVarint(out, number);
+  }
+  static void PutField(std::string* out, int field, std::string_view bytes) {
+    out->push_back(static_cast<char>(field << 3 | 2));
+    PutVarint(out, bytes.size());
+    out->append(bytes);
+  }
+  static std::string HexOf(uint64_t number) {
+    std::string hex;
+    do {
+      hex.insert(hex.begin(), "0123456789abcdef"[number & 15]);
+      number >>= 4;
+    } while (number != 0);
+    return hex;
+  }
+
+  static std::string JsonOf(const kw_member& member) {
+    std::string json = "{\"id\":" + std::to_string(member.id);
+    json += ",\"peerURLs\":" + JsonOf(member.peer_urls, member.peer_url_count);
+    if (member.is_learner != 0) json += ",\"isLearner\":true";
+    if (member.name.len != 0) json += ",\"name\":" + JsonOf(&member.name, 1, false);
+    if (member.client_url_count != 0) {
+      json += ",\"clientURLs\":" + JsonOf(member.client_urls, member.client_url_count);
+    }
+    return json + "}";
+  }
+  static std::string JsonOf(const kw_slice* texts, size_t count, bool is_list = true) {
+    std::string json = is_list ? "[" : "";
+    for (size_t i = 0; i < count; ++i) {
+      json += i == 0 ? "\"" : ",\"";
+      for (const char character : View(texts[i])) {
+        if (static_cast<unsigned char>(character) < 0x20) {
+          json += "\\u00";
+          json += "01"[character >> 4];
+          json += "0123456789abcdef"[character & 15];
+          continue;
+        }
+        if (character == '"' || character == '\\') json += '\\';
+        json += character;
+      }
+      json += '"';
+    }
+    return is_list ? json + "]" : json;
+  }
+
+  bbolt::Writer writer_;
+  Items members_, alarms_, auth_, users_, roles_;  // Of the buckets.
+  std::string voters_, learners_;                  // The members' ids, with commas.
+};
+
+}  // namespace keyway

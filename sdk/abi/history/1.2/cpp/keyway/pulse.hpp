@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Pulse: whether a peer is alive, for the I/O thread of a transport. The connections of a process that is frozen,
+// and of a host that is gone, stay open for long; only nothing comes over them any more. A peer whose core is
+// busy still answers pings, since its I/O thread does that.
+//
+//   pulse.Heard(now);                              // Whatever comes from the peer, over any connection.
+//   const Pulse::Beat beat = pulse.OnTime(now, round_trip, interval, is_link_busy);
+//   if (beat.must_ask) SendPing();
+//   if (beat.is_silent) Report(KW_PEER_SILENT);    // Once, until the peer is heard again.
+//   CallAgainAt(beat.next_ns);
+//
+// Times are those of one monotonic clock, in nanoseconds.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+
+namespace keyway {
+
+class Pulse {
+ public:
+  static constexpr uint64_t kQuietNs = 100'000'000;    // A leader's heartbeats come as often.
+  static constexpr uint64_t kAskAgainNs = 50'000'000;  // While it is quiet.
+  static constexpr uint64_t kSilentNs = 250'000'000;   // At the earliest.
+  static constexpr uint64_t kBusySilentNs = 1'000'000'000;
+  static constexpr int kAskedMin = 3;  // A thread of ours that was late asks first, and waits for the answer.
+
+  struct Beat {
+    bool must_ask = false, is_silent = false;
+    uint64_t next_ns = 0;
+  };
+
+  void Heard(uint64_t now_ns) {
+    heard_ns_ = now_ns;
+    asked_ = 0;
+    is_silent_ = false;
+  }
+
+  // `interval_ns`: between two pings to a peer that is heard anyway. `is_link_busy`: with large messages that are on their
+  // way. A slow link loses packets of them, and all that comes behind one waits until TCP has sent it again.
+  Beat OnTime(uint64_t now_ns, uint64_t round_trip_ns, uint64_t interval_ns, bool is_link_busy = false) {
+    Beat beat;
+    const uint64_t quiet_ns = now_ns - std::min(now_ns, heard_ns_);
+    const bool was_silent = is_silent_;
+    const uint64_t silent_ns = std::max(is_link_busy ? kBusySilentNs : kSilentNs, 3 * round_trip_ns);
+    is_silent_ = is_silent_ || (asked_ >= kAskedMin && quiet_ns >= silent_ns);
+    beat.is_silent = is_silent_ && !was_silent;
+    const uint64_t wait_ns = quiet_ns < kQuietNs ? interval_ns : kAskAgainNs;
+    beat.must_ask = now_ns >= asked_ns_ + wait_ns;
+    if (beat.must_ask) {
+      asked_ns_ = now_ns;
+      ++asked_;
+    }
+    beat.next_ns = asked_ns_ + wait_ns;
+    if (quiet_ns < kQuietNs) beat.next_ns = std::min(beat.next_ns, heard_ns_ + kQuietNs);
+    return beat;
+  }
+
+ private:
+  uint64_t heard_ns_ = 0, asked_ns_ = 0;
+  int asked_ = 0;  // Since it was heard.
+  bool is_silent_ = false;
+};
+
+}  // namespace keyway
