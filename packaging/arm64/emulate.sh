@@ -20,4 +20,6 @@ mount -t tmpfs -o size=2g none "$root/tmp"
 if mount -t binfmt_misc none "$root/proc/sys/fs/binfmt_misc" 2>/dev/null; then
   grep '^:' /usr/lib/binfmt.d/qemu-aarch64.conf >"$root/proc/sys/fs/binfmt_misc/register"
 fi
+# qemu's default processor has features that are slow to emulate. This one has ARMv8.0 with the CRC instructions.
+export QEMU_CPU=cortex-a72
 exec "$@"

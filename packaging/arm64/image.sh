@@ -30,7 +30,9 @@ work=$build/image
 rm -rf "$work"
 mkdir -p "$work/standard"
 cp "$here/../keyway.toml" "$work"
-sed "s/^version = .*/version = \"$version\"/" "$here/../standard/image.toml" >"$work/standard/image.toml"
+# Under emulation a node can exceed the time limit of the built-in smoke test. tests/arm64/smoke.sh tests the image.
+sed "s/^version = .*/version = \"$version\"/; s/^\[checks\]/&\nsmoke = false/" "$here/../standard/image.toml" \
+  >"$work/standard/image.toml"
 in_sysroot "$build/bin/keywayctl" dist build "$work/standard/image.toml" --output "$work" >/dev/null
 mv "$work/keyway-$version-image.tar" "$out/keyway-image-arm64.tar"
 rm -rf "$work"

@@ -34,7 +34,7 @@ start_members() {
       --listen-client-urls "http://127.0.0.1:${i}2379" --election-timeout 3000 --log-level error &
     pids+=($!)
   done
-  local deadline=$((SECONDS + 300))
+  local deadline=$((SECONDS + 900))
   for i in 1 2 3; do
     until curl --silent --fail --output /dev/null --noproxy '*' "http://127.0.0.1:${i}2379/readyz"; do
       if ! kill -0 "${pids[i - 1]}" || [ "$SECONDS" -gt "$deadline" ]; then
