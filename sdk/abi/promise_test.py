@@ -65,7 +65,7 @@ class Promise(unittest.TestCase):
                 self.change(header, text, other)
                 code, output = self.run_it()
                 self.assertEqual(code, 1, output)
-                self.assertRegex(output, f"breaks plugins built for ABI 1.1: .*{said}")
+                self.assertRegex(output, f"breaks plugins built for ABI 1.2: .*{said}")
 
     def test_additions_need_a_higher_minor_version(self):
         for header, text, other, _ in ADDITIONS:
@@ -74,20 +74,20 @@ class Promise(unittest.TestCase):
         self.assertEqual(code, 1, output)
         self.assertNotIn("breaks", output)
         for *_, said in ADDITIONS:
-            self.assertRegex(output, f"is new since ABI 1.1: .*{said}")
+            self.assertRegex(output, f"is new since ABI 1.2: .*{said}")
 
         self.change("abi.h", "#define KW_ABI_MINOR 2", "#define KW_ABI_MINOR 3")
-        self.assertEqual(self.run_it(), (0, "goes on working: 1.1\n"))
+        self.assertEqual(self.run_it(), (0, "goes on working: 1.2\n"))
 
     def test_a_release_keeps_what_its_plugins_are_built_from(self):
         shutil.rmtree(self.sdk / "examples")
-        kept = self.sdk / "abi" / "history" / "1.1"
+        kept = self.sdk / "abi" / "history" / "1.2"
         for source in ("keyway/abi.h", "cpp/keyway/plugin.hpp", "rust/keyway/Cargo.toml",
                        "templates/log/cpp/@NAME@.cc", "examples/storage-memory/memory.c"):  # fmt: skip
             self.assertTrue((kept / source).is_file(), source)
 
     def test_a_release_is_never_recorded_anew(self):
-        self.assertEqual(self.run_it("--record"), (1, "ABI 1.1 is released: it never changes\n"))
+        self.assertEqual(self.run_it("--record"), (1, "ABI 1.2 is released: it never changes\n"))
 
 
 unittest.main()

@@ -32,6 +32,8 @@ keywayctl completion bash; keywayctl completion zsh; keywayctl completion fish; 
 keywayctl put greeting hello
 keywayctl get greeting
 printf 'value("greeting") = "hello"\\n\\nput a 1\\n\\nput b 1\\n\\n' | keywayctl txn
+keywayctl ls; keywayctl find greet
+shows /ui/ keywayctl console --listen=127.0.0.1:0
 keywayctl del a
 shows hello keywayctl watch greeting --rev=1
 keywayctl compaction 2
@@ -56,6 +58,7 @@ keywayctl cluster version; keywayctl cluster finalize
 keywayctl member list
 spare=$(keywayctl member add spare --learner --peer-urls=http://127.0.0.1:1 | awk '{ print $2; exit }')
 keywayctl member remove $spare
+keywayctl member prune --keep=a
 keywayctl move-leader $(keywayctl member list | cut -d, -f1)
 keywayctl downgrade validate 3.6.0; keywayctl downgrade enable 3.6.0; keywayctl downgrade cancel
 keywayctl plugin list
@@ -65,6 +68,9 @@ keywayctl plugin check $plugins/storage-lmdb.so
 keywayctl snapshot save full.db
 keywayctl snapshot status full.db
 keywayctl snapshot list .
+openssl rand -base64 32 > master.key
+keywayctl snapshot save encrypted.db --encryption-key-file master.key
+keywayctl snapshot decrypt encrypted.db plain.db --encryption-key-file master.key
 keywayctl snapshot restore full.db --data-dir restored
 keywayctl export for-etcd.db
 keywayctl import for-etcd.db --data-dir imported

@@ -88,6 +88,9 @@ CASES = [
          rule("transport.send used an argument", "argument-lifetime"), is_pair=True),
     Case("auth", "gives-an-overlong-principal",
          rule("authenticator.authenticate returned a principal", "principal-within-bounds")),
+    Case("auth", "gives-groups-to-a-stored-user", rule("authenticator.authenticate", "external-identity-declared")),
+    Case("auth", "gives-an-external-login-no-session",
+         rule("authenticator.authenticate accepted a password", "external-login-has-session")),
     Case("auth", "completes-twice", rule("authenticator.authenticate called", "done-fires-once")),
     Case("auth", "gives-a-chain-without-a-key", rule("authenticator.tls returned invalid", "sound-material")),
     Case("metrics", "takes-more-than-is-offered",
@@ -194,10 +197,25 @@ def has_ended_after_a_put(node):
     return not node.alive()
 
 
+def present_credentials(node):
+    """Enables authentication, and presents the mutant's token and a password."""
+    node.wait_ready()
+    auth = node.client.Auth
+    auth.UserAdd(rpc.AuthUserAddRequest(name="root", options={"no_password": True}))
+    auth.UserGrantRole(rpc.AuthUserGrantRoleRequest(user="root", role="root"))
+    auth.AuthEnable(rpc.AuthEnableRequest())
+    with contextlib.suppress(grpc.RpcError):
+        node.client.KV.Range(rpc.RangeRequest(key=b"k"), metadata=[("token", "secret-of-somebody")], timeout=4)
+    with contextlib.suppress(grpc.RpcError):
+        auth.Authenticate(rpc.AuthenticateRequest(name="person", password="root"), timeout=4)
+
+
 @pytest.mark.parametrize("case", CASES, ids=str)
 def test_a_mutant_is_named(make_node, case):
     node = make_node(case)
-    if case.defect == "completes-out-of-order":
+    if case.defect in {"gives-groups-to-a-stored-user", "gives-an-external-login-no-session"}:
+        present_credentials(node)
+    elif case.defect == "completes-out-of-order":
         wait_until("the node ends", lambda: has_ended_after_a_put(node))
     elif not case.is_pair:
         load(node, case)
