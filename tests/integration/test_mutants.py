@@ -207,7 +207,7 @@ def present_credentials(node):
     with contextlib.suppress(grpc.RpcError):
         node.client.KV.Range(rpc.RangeRequest(key=b"k"), metadata=[("token", "secret-of-somebody")], timeout=4)
     with contextlib.suppress(grpc.RpcError):
-        auth.Authenticate(rpc.AuthenticateRequest(name="person", password="root"), timeout=4)
+        auth.Authenticate(rpc.AuthenticateRequest(name="root", password="any"), timeout=4)
 
 
 @pytest.mark.parametrize("case", CASES, ids=str)
