@@ -122,7 +122,8 @@ int RunClusterFinalize(const Context& context, const Arguments& arguments) {
 
 void AddClusterCommands(Command* root, const Context* context) {
   const auto is_serializable = std::make_shared<bool>(false);
-  Command* const cluster = root->Add("cluster", "Set up a cluster, manage its certificates, and finalize upgrades");
+  Command* const cluster =
+      root->Add("cluster", "Set up a cluster, manage its certificates, and finalize upgrades");
   AddSetupCommands(cluster);
   Command* const version = cluster->Add(
       "version", "Show the cluster version, the state of an upgrade and each member's supported version",

@@ -159,7 +159,9 @@ bool Cluster::StartAlone(size_t slot) {
   if (chaos_ && random_.Chance(swarm_.crash_in_recovery_ppm)) node.DieAtCall(random_.Between(1, 40));
   raft_checker_.OnStart(slot);
   const bool up = node.Start(std::move(config));
-  if (!node.checkpoint_damage().empty() && !machine.is_damaged) {
+  // A read that the simulator itself has failed says nothing about what the node wrote.
+  const bool is_injected = node.checkpoint_damage().ends_with("injected failure");
+  if (!node.checkpoint_damage().empty() && !machine.is_damaged && !is_injected) {
     Fail("node " + std::to_string(slot + 1) +
          " has written a bad index checkpoint: " + node.checkpoint_damage());
   }
