@@ -83,9 +83,11 @@ def test_every_command_of_the_page_about_users_works(follow):
     assert machine.run("keywayctl --user alice get", "--password=secret") == "/app/name\nkeyway\n"
 
     # Reset the root password.
-    machine.sh("make-certs.sh; cp -r certs /etc/keyway; chown -R keyway /etc/keyway/certs")
+    machine.sh("keywayctl cluster init 127.0.0.1; cp -r keyway-cluster/members/127.0.0.1/tls /etc/keyway/reset")
+    machine.sh("chown -R keyway /etc/keyway/reset")
     machine.write_configuration(machine.read_configuration() + read_blocks(page, "toml")[0])
     machine.sh("systemctl restart keyway")
-    machine.run("keywayctl --endpoints=https", before="echo changed |", more="--interactive=false")
+    load_certificate = machine.page.take(". keyway-cluster")
+    machine.run("keywayctl --endpoints=https", before=f"{load_certificate}; echo changed |", more="--interactive=false")
     assert machine.sh("keywayctl --user root:changed put greeting hello") == "OK\n"
     machine.page.check_all_were_taken()

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Follows the operator's procedures on a machine with the packages, with the commands that the pages show."""
 
+import re
 import subprocess
 
 from harness.cluster import wait_until
@@ -26,6 +27,11 @@ def start_three_members(machine):
         machine.others.append(subprocess.Popen(machine.root.command("keywayd", "--config", f"/run/test/first-{name}.toml")))
 
 
+def without_ids(lines):
+    """Member IDs differ between clusters, and they decide the order of a member list."""
+    return sorted(re.sub(r"^[0-9a-f]{1,16},", "ID,", line) for line in lines)
+
+
 def follow_cluster_page(machine):
     machine.run("systemctl stop keyway")
     machine.run("rm -r /var/lib/keyway/*")
@@ -36,7 +42,7 @@ def follow_cluster_page(machine):
         # The members publish their client URLs a moment after the election. `doctor` judges the mean time of an fsync,
         # and one slow fsync on a busy machine is outweighed by those that `alarm list` causes.
         command = machine.page.take(step.command) + " || for i in $(seq 20); do keywayctl alarm list; done || :"
-        wait_until(step.command, lambda: machine.sh(command).splitlines() == step.output, 180)  # noqa: B023
+        wait_until(step.command, lambda: without_ids(machine.sh(command).splitlines()) == without_ids(step.output), 180)  # noqa: B023
 
 
 def test_a_cluster_is_started_and_its_members_are_changed(follow):

@@ -75,7 +75,7 @@ def test_package_restarts_on_upgrade_and_respects_the_administrator(make_root, t
     plugins = ["storage-lmdb", "log-segmented", "transport-tcp", "api-etcd", "metrics-prometheus"]
     text = '[dist]\nname = "mine"\nversion = "1.0"\nformats = ["deb"]\n'
     text += '[checks]\nconformance = "off"\nsmoke = false\n'
-    text += "".join(f'[[plugin]]\nid = "{name}"\n' for name in [*plugins, "check-host"])
+    text += "".join(f'[[plugin]]\nid = "{name}"\n' for name in [*plugins, "check-host", "console"])
     (tmp_path / "dist.toml").write_text(text)
     shutil.copy(paths.ROOT / "packaging/keyway.toml", tmp_path)
     root = make_root()
