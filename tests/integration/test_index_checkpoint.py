@@ -137,6 +137,7 @@ def test_a_damaged_value_is_found_in_the_background_and_never_served(make_cluste
     known = len(node.log())
     node.start()
     wait_until("the scrub", lambda: "state_damaged" in node.log()[known:])
+    wait_until("the client port", lambda: node.client.get(make_key(6), serializable=True))
 
     assert "index_checkpoint_loaded" in node.log()[known:]
     with pytest.raises(grpc.RpcError):
