@@ -526,6 +526,8 @@ def main():
     if "etcd" in arguments.kinds:
         peers.etcd()
     run = describe_run(arguments.kinds)
+    if arguments.before:  # A published command names no local path.
+        run["command"] = run["command"].replace(str(arguments.before), "KEYWAYD")
     bench = Bench(arguments)
     scale = ScaleGroups(arguments, bench.record)
     p50, p99 = sync_latency_us()
