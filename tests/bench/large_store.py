@@ -55,9 +55,13 @@ def measure_first_read_ms(node: Node) -> float:
     node.start()
     # The load generator reconnects every 5 ms, whereas a gRPC channel backs off.
     read = ["--mode", "range", "--order", "fixed", "--value-size", 0, "--count", 1]
-    report = loadgen.Load(node.endpoint, *read, "--tolerate-errors", "--timeout-ms", 60_000).wait()
-    if report["exit_code"] != 0:
-        raise RuntimeError(f"the read after the start failed: {report}")
+
+    def has_answered() -> bool:
+        # A member that is still joining refuses the read.
+        report = loadgen.Load(node.endpoint, *read, "--tolerate-errors", "--timeout-ms", 60_000).wait()
+        return bool(report["operations"])
+
+    wait_until(f"{node.name} answers a read", has_answered, timeout=300, interval=0.05)
     return (time.monotonic() - start) * 1000
 
 
