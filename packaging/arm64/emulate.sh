@@ -22,4 +22,7 @@ if mount -t binfmt_misc none "$root/proc/sys/fs/binfmt_misc" 2>/dev/null; then
 fi
 # qemu's default processor has features that are slow to emulate. This one has ARMv8.0 with the CRC instructions.
 export QEMU_CPU=cortex-a72
+# qemu cannot map a file over more addresses than the machine has memory. Under this limit, LMDB chooses a map of 4 GiB.
+ulimit -v 7800000
+export MALLOC_ARENA_MAX=2
 exec "$@"
