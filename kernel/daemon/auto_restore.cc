@@ -61,7 +61,7 @@ std::string RunAutoRestore(const Config& config, const std::string& keywayctl, c
   int status = -1;
   while (waitpid(child, &status, WNOHANG) == 0) {
     if (is_canceled()) kill(-child, SIGKILL);
-    usleep(kRestorePollUs);
+    usleep(kRestorePollUs);  // A blocking wait could not notice a cancellation.
   }
   if (WIFEXITED(status) && WEXITSTATUS(status) == 0) return "";
   return failed +

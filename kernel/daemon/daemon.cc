@@ -507,7 +507,7 @@ class Daemon {
              {"remaining_ms", (deadline_ns - now_ns) / 1'000'000},
              {"hint", "start the members that are down. A second signal stops this node at once"}});
       }
-      std::this_thread::sleep_for(kReadinessPoll);
+      std::this_thread::sleep_for(kReadinessPoll);  // The core publishes its state without a notification.
     }
   }
 

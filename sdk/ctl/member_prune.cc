@@ -117,8 +117,8 @@ int RunMemberPrune(const Context& context, const PruneFlags& flags) {
     }
     if (code == kOk) continue;
     if (IsAccessError(client) || std::chrono::steady_clock::now() >= deadline) return client.Report(code);
-    client.Disconnect();  // A learner would refuse every attempt.
-    std::this_thread::sleep_for(kPruneRetryPause);
+    client.Disconnect();                            // A learner would refuse every attempt.
+    std::this_thread::sleep_for(kPruneRetryPause);  // An election or a membership change needs time.
   }
 }
 

@@ -4,7 +4,7 @@ SPDX-License-Identifier: Apache-2.0
 Removes the surplus members before the StatefulSet stops their pods.
 
 The job needs a quorum, so it runs before an upgrade only if that upgrade shrinks the cluster. A rollback runs the hooks
-that were rendered for its target revision, when nobody knew the later size, so the job always runs before a rollback.
+that were rendered for its target revision, when the later size was unknown, so the job always runs before a rollback.
 `helm template` cannot see the StatefulSet, so there the job runs after the upgrade.
 */ -}}
 {{- $name := include "keyway.name" . }}
