@@ -6,8 +6,8 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 .PHONY: help packages build build-all build-node build-tests test-tools package run cluster test test-all test-slow \
-	test-unit test-integration test-compat test-variants test-debian13 sim sim-users sim-compilers mutants bench \
-	image-arm64 bench-checks lint format fuzz fuzz-replay asan tsan clean
+	test-unit test-integration test-compat test-variants test-operator test-debian13 sim sim-users sim-compilers \
+	mutants bench image-arm64 bench-checks lint format fuzz fuzz-replay asan tsan clean
 
 JOBS ?= $(shell nproc)
 ARGS ?=
@@ -134,6 +134,9 @@ test-compat: test-tools build-all ## compare Keyway with a real etcd, using unmo
 
 test-variants: test-tools build-all ## run the cluster suites on every engine and transport; ARGS='lmdb-grpc-plain'
 	@$(RUN_TESTS) --variants $(ARGS)
+
+test-operator: packages $(VENV)/.ready build ## run the randomized operator test; SECONDS=600 or ARGS='--seeds 1..20'
+	@cd tests && ../$(VENV)/bin/python -m operations --seconds $(or $(SECONDS),600) $(ARGS)
 
 test-debian13: ## as root, build HEAD and start a node in a fresh Debian 13; ARGS='make test' runs there afterwards
 	$(call install,mmdebstrap git)

@@ -1,0 +1,150 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The model of the store: a tree of all transactions that the test has sent.
+
+Each transaction stores its own number in the key HEAD, on the condition that HEAD still names its parent. The value
+of HEAD therefore determines the whole state and history of a store, even after timeouts, restores and recoveries.
+"""
+
+import dataclasses
+import random
+import threading
+
+from harness.client import kv, rpc
+
+HEAD = b"head"
+KEY_COUNT = 200
+# Revisions are consecutive, except that a restore or a recovery may skip at least this many.
+REVISION_JUMP = 1_000_000
+
+
+class Violation(AssertionError):
+    """The product broke a rule."""
+
+
+def require(condition, message):
+    if not condition:
+        raise Violation(message)
+
+
+@dataclasses.dataclass(eq=False, repr=False)
+class Write:
+    """One transaction. A value of None is a deletion. The revision is None until a response has shown it."""
+
+    number: int
+    parent: "Write | None"
+    changes: list[tuple[bytes, bytes | None]]
+    revision: int | None = None
+
+    def __repr__(self):
+        return f"write {self.number} (revision {self.revision})"
+
+    def list_lineage(self):
+        """Returns the writes that lead to this one, from the empty store to this write itself."""
+        writes = [self]
+        while writes[-1].parent:
+            writes.append(writes[-1].parent)
+        return writes[::-1]
+
+    def replay(self):
+        """Returns the pairs of the store after this write by key, and all events that led there."""
+        pairs, events = {}, []
+        for write in self.list_lineage():
+            for key, value in write.changes:
+                old = pairs.pop(key, None)
+                pair = kv.KeyValue(key=key, mod_revision=write.revision)
+                if value is not None:
+                    pair.value = value
+                    pair.create_revision = old.create_revision if old else write.revision
+                    pair.version = old.version + 1 if old else 1
+                    pairs[key] = pair
+                    events.append(kv.Event(type=kv.Event.PUT, kv=pair))
+                elif old:
+                    events.append(kv.Event(type=kv.Event.DELETE, kv=pair))
+        return pairs, events
+
+    def make_request(self):
+        if self.parent.parent:
+            compare = rpc.Compare(key=HEAD, target=rpc.Compare.VALUE, value=b"%d" % self.parent.number)
+        else:
+            compare = rpc.Compare(key=HEAD, target=rpc.Compare.VERSION, version=0)
+        changes = [
+            rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=key))
+            if value is None
+            else rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=value))
+            for key, value in self.changes
+        ]
+        read_head = rpc.RequestOp(request_range=rpc.RangeRequest(key=HEAD))
+        return rpc.TxnRequest(compare=[compare], success=changes, failure=[read_head])
+
+
+class Model:
+    """`acknowledged` is the write that the cluster must contain. Only an announced loss moves it back."""
+
+    def __init__(self, seed):
+        self._random = random.Random(f"{seed}/writes")
+        self._writes = [Write(0, None, [], revision=1)]
+        self._restored_after = 0  # The newest write that was sent before the last restore.
+        self._lock = threading.Lock()  # It is held during a write, so that no announcement overtakes one.
+        self.acknowledged = self._writes[0]
+        self.acknowledged_count = 0
+
+    def write(self, node):
+        """Sends the next write to a member of the cluster."""
+        with self._lock:
+            head = self._send(node, self.acknowledged)
+            self.check_contains(head, self.acknowledged, node.name)
+            self.acknowledged = head
+            self.acknowledged_count += 1
+
+    def write_aside(self, node, parent):
+        """Sends a write whose loss is announced in advance, and returns the node's head."""
+        with self._lock:
+            return self._send(node, parent)
+
+    def announce_loss(self, kept):
+        """Allows the loss of any write after `kept`."""
+        with self._lock:
+            self.acknowledged = kept
+
+    def announce_restore(self, kept):
+        """Demands the loss of every write after `kept`."""
+        with self._lock:
+            self.acknowledged = kept
+            self._restored_after = len(self._writes) - 1
+
+    def identify(self, pairs, source):
+        """Returns the write that HEAD names among these pairs."""
+        pair = next((pair for pair in pairs if pair.key == HEAD), None)
+        if pair is None:
+            return self._writes[0]
+        is_known = pair.value.isdigit() and int(pair.value) < len(self._writes)
+        require(is_known, f"{source} has a head that nobody wrote: {pair.value!r}")
+        return self._note_revision(self._writes[int(pair.value)], pair.mod_revision, source)
+
+    def check_contains(self, head, acknowledged, source):
+        lineage = head.list_lineage()
+        require(acknowledged in lineage, f"{source} lacks the acknowledged {acknowledged}: it ends at {head}")
+        for write in lineage[lineage.index(acknowledged) + 1 :]:
+            require(write.number > self._restored_after, f"{source} has {write}, which the backup lacks")
+
+    def _send(self, node, parent):
+        number = len(self._writes)
+        changes = [(HEAD, b"%d" % number)]
+        for key in self._random.sample(range(KEY_COUNT), self._random.randint(1, 4)):
+            value = (b"%d." % number).ljust(self._random.randint(10, 400), b"v")
+            changes.append((b"key/%03d" % key, None if self._random.random() < 0.15 else value))
+        self._random.shuffle(changes)
+        write = Write(number, parent, changes)
+        self._writes.append(write)
+        reply = node.client.KV.Txn(write.make_request(), timeout=3)
+        if reply.succeeded:
+            return self._note_revision(write, reply.header.revision, node.name)
+        return self.identify(reply.responses[0].response_range.kvs, node.name)
+
+    @staticmethod
+    def _note_revision(write, revision, source):
+        distance = revision - write.parent.revision
+        is_valid = write.revision in (None, revision) and (distance == 1 or distance > REVISION_JUMP)
+        require(is_valid, f"{source} has {write} at revision {revision}, after {write.parent}")
+        write.revision = revision
+        return write

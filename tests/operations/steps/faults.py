@@ -1,0 +1,85 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Restarts, lost disks and damaged blocks."""
+
+import contextlib
+
+from harness.client import grpc, rpc
+from operations import backups, checks, lmdb_damage
+from operations.registry import operation
+from operations.steps.restore import choose_backup, restore_members
+
+
+def interrupt(deployment, nodes, random):
+    """Stops, kills or freezes these nodes for a while."""
+    how, seconds = random.choice(("stop", "kill", "pause")), random.choice((0, 1, 3, 3))
+    deployment.note(f"{how} {[node.name for node in nodes]} for {seconds} s")
+    for node in nodes:
+        getattr(node, how)()
+    deployment.let_run(seconds)
+    for node in nodes:
+        node.resume() if how == "pause" else node.start()
+
+
+@operation()
+def interrupt_members(deployment, random):
+    members = deployment.members
+    interrupt(deployment, random.sample(members, random.randint(1, len(members))), random)
+
+
+@operation(when=lambda deployment: len(deployment.members) >= 3)
+def lose_minority_disks(deployment, random):
+    # A node that lists only itself is the subject of lose_listed_disks.
+    candidates = [node for node in deployment.members if len(node.initial_members) > 1]
+    nodes = random.sample(candidates, random.randint(1, len(deployment.members) // 2))
+    deployment.note(f"emptying {[node.name for node in nodes]}")
+    for node in nodes:
+        node.lose_disk()
+    for node in nodes:
+        node.start()
+
+
+@operation(weight=1.5, when=lambda deployment: deployment.has_checkpoints)
+def damage_index_checkpoint(deployment, random):
+    """The checkpoint is derived data, so the member must keep running without any help."""
+    node = random.choice(deployment.members)
+    node.stop()
+    deployment.note(lmdb_damage.damage_table(node, lmdb_damage.INDEX_TABLE, random) or "no checkpoint yet")
+    deployment.wait_serving(node.start())
+    deployment.wait_for_writes(40)  # These writes make the member update its checkpoint.
+
+
+def probe_damaged_member(deployment, node, head, random):
+    """Any request to the member may fail, but none may succeed with a gap."""
+
+    def read():
+        with contextlib.suppress(grpc.RpcError):
+            reply = node.client.KV.Range(rpc.RangeRequest(**checks.EVERYTHING, serializable=True))
+            checks.check_pairs(deployment.model, reply, f"the damaged {node.name}")
+
+    probes = [
+        read,
+        lambda: checks.check_watch(node, head, f"the damaged {node.name}"),
+        lambda: backups.try_backup(deployment, node, random),
+    ]
+    random.shuffle(probes)
+    deployment.wait(f"{node.name} listens or exits", lambda: not node.alive() or node.client.status())
+    for probe in probes:
+        probe()
+
+
+@operation(weight=2)
+def damage_records(deployment, random):
+    """Damages a member, uses it, and then replaces it. A single node is restored from a backup."""
+    node = random.choice(deployment.members)
+    backup = choose_backup(deployment, random) if len(deployment.members) == 1 else None
+    head = checks.check_state(deployment, node)
+    node.stop()
+    deployment.note(lmdb_damage.damage_table(node, lmdb_damage.RECORDS_TABLE, random))
+    probe_damaged_member(deployment, node.start(may_exit=True), head, random)
+    node.lose_disk()
+    backups.check_scheduled(deployment)
+    if backup:
+        restore_members(deployment, backup, random)
+    else:
+        deployment.update_member_lists([node])
+        node.start()

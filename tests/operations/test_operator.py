@@ -1,0 +1,14 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The seeds that CI runs. `make test-operator` runs others."""
+
+import pytest
+
+from operations.scenario import run_seed
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [1, 2, 3])
+def test_operations_lose_no_data_silently(seed):
+    report = run_seed(seed)
+    if report:
+        pytest.fail(report, pytrace=False)
