@@ -11,10 +11,10 @@
 #include <utility>
 
 #include "keyway/directory.hpp"
-#include "keyway/files.hpp"
 #include "keyway/http/client.hpp"
 #include "keyway/http/environment.hpp"
 #include "keyway/replace_file.hpp"
+#include "keyway/text_file.hpp"
 
 namespace keyway::auth_oidc {
 namespace {
@@ -23,7 +23,7 @@ constexpr size_t kFileBytesMax = size_t{4} << 20;
 constexpr int64_t kDownloadTimeoutMs = 5000;
 
 std::string ReadFile(const std::string& path, std::string* out) {
-  const std::string error = ReadNamedFile(path, kFileBytesMax, out);
+  const std::string error = ReadTextFile(path, kFileBytesMax, out);
   return error.empty() ? "" : "cannot read " + path + ": " + error;
 }
 
@@ -45,7 +45,6 @@ std::string CheckUrl(const std::string& url) {
 std::string ReadBearerToken(const Options& options, std::string* out) {
   if (options.bearer_token_file.empty()) return "";
   std::string error = ReadFile(options.bearer_token_file, out);
-  if (out->starts_with("\xef\xbb\xbf")) out->erase(0, 3);  // Some editors write a byte order mark.
   *out = http::TrimSpace(*out);
   return error.empty() && out->empty() ? options.bearer_token_file + " is empty" : error;
 }
