@@ -295,6 +295,8 @@ class Daemon {
   // What root can read, the service perhaps cannot: a check by root is one by the owner of the data, if the file is one
   // that he can read.
   void StandInForService() const {
+    // keyway-etcd generates the file in the data directory, and starts the node as the user who checks it.
+    if (options_.config_file == config_.data_dir + "/keyway.toml") return;
     if (OwnerCanRead(config_.data_dir, options_.config_file)) (void)BecomeOwnerOf(config_.data_dir);
   }
 
@@ -391,7 +393,7 @@ class Daemon {
     core.policy.start.was_removed = swap.HasRemovedData();
     std::vector<ConfigError> errors = CheckMemberUrls(plugins->transport());
     const std::string unmet =
-        CompleteStartPolicy(config_, services_, plugins->transport(), &core.policy.start);
+        CompleteStartPolicy(config_, services_, *plugins, &core.policy.start);
     if (!unmet.empty()) errors.push_back({{}, unmet});
     if (!errors.empty()) {
       std::fputs(FormatErrors(options_.config_file, errors).c_str(), stderr);
@@ -566,6 +568,7 @@ class Daemon {
     std::vector<ConfigError> warnings = plugins.warnings();
     CheckDeployment(config_, plugins.ListenClientUrls(), errors, &warnings);
     CheckMasterKeyFile(config_, errors);
+    CheckStartFiles(config_, errors, &warnings);
     for (ConfigError& warning : warnings) warning.message.insert(0, "warning: ");
     std::fputs(FormatErrors(options_.config_file, warnings).c_str(), stderr);
   }

@@ -9,10 +9,11 @@
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
-#include <optional>
 #include <string_view>
 
+#include "absl/strings/str_cat.h"
 #include "keyway/owner.hpp"
+#include "keyway/trust.hpp"
 
 namespace keyway {
 namespace {
@@ -22,17 +23,6 @@ constexpr std::string_view kEtcdGuardText =
     "This is a Keyway data directory. etcd refuses to start on a directory that contains a file named\n"
     "\"proxy\". Without this file, etcd would start here with an empty store.\n"
     "To move the data to etcd, run `keywayctl export`, then `etcdutl snapshot restore`.\n";
-
-// Returns the owner of `path`, or of its nearest parent that exists.
-std::optional<uid_t> FindOwner(const std::string& path) {
-  std::error_code code;
-  struct stat status = {};
-  for (std::filesystem::path at = std::filesystem::absolute(path, code); !code; at = at.parent_path()) {
-    if (::stat(at.c_str(), &status) == 0) return status.st_uid;
-    if (!at.has_relative_path()) break;
-  }
-  return std::nullopt;
-}
 
 bool IsMissing(const std::string& path) {
   struct stat status = {};
@@ -56,6 +46,7 @@ bool IsNewPath(const std::string& path) {
 
 DataDirectory::DataDirectory(const Config& config, const std::vector<Options>& options)
     : path_(config.data_dir),
+      required_(config, options),
       existed_(!IsNewPath(path_)),
       had_guard_(!IsNewPath(path_ + std::string(kEtcdGuardName))) {
   for (size_t i = 0; i < options.size(); ++i) {
@@ -74,34 +65,37 @@ bool DataDirectory::HasFilesOfRoot() const {
     if (at->path().filename() == "lost+found" || ::lstat(at->path().c_str(), &status) != 0) continue;
     if (status.st_uid == 0 || S_ISLNK(status.st_mode)) return true;
   }
-  for (const std::string& path : plugin_paths_) {
-    if (FindOwner(path) == 0u) return true;
-  }
   return false;
 }
 
+std::string DataDirectory::CheckAccess() const {
+  struct stat status = {};
+  for (const std::string& path : plugin_paths_) {
+    if (::stat(path.c_str(), &status) != 0 || status.st_uid != 0) continue;
+    if (::faccessat(AT_FDCWD, path.c_str(), R_OK | W_OK | X_OK, AT_EACCESS) == 0) continue;
+    return absl::StrCat(path,
+                        " belongs to root, and this user cannot write to it. Root may have run keywayd here. "
+                        "Run as root: chown -R ",
+                        ::geteuid(), " ", path);
+  }
+  return "";
+}
+
 std::string DataDirectory::ActAsOwner() const {
-  struct stat status = {}, parent = {};
-  if (::stat(path_.c_str(), &status) != 0 || status.st_uid == 0) return "";
-  const std::string owner = std::to_string(status.st_uid);
-  if (::geteuid() != 0) {
-    for (const std::string& path : plugin_paths_) {
-      if (::geteuid() != status.st_uid || IsMissing(path) || FindOwner(path) != 0u) continue;
-      return std::string(path)
-          .append(" belongs to root, probably because root once ran keywayd here. Run as root: chown -R ")
-          .append(owner)
-          .append(" ")
-          .append(path);
+  if (::geteuid() != 0) return CheckAccess();
+  const DataOwner owner = FindDataOwner(path_, plugin_paths_);
+  if (!owner.path.empty() && !HasFilesOfRoot()) {
+    if (owner.is_doubtful) {
+      return owner.path +
+             " belongs to another user, who would get the data, and any user could have created it there. "
+             "Run "
+             "keywayd as that user, or chown the directory to root";
     }
-    return "";
+    if (required_.IsGrantedToOwnerOf(owner.path)) return BecomeOwnerOf(owner.path);
   }
-  if (HasFilesOfRoot()) return "";
-  if (::stat((path_ + "/..").c_str(), &parent) == 0 && (parent.st_mode & S_IWOTH) != 0) {
-    return path_ + " belongs to user " + owner +
-           ", and any user could have created it there. Run keywayd as that user, or chown the directory to "
-           "root";
-  }
-  return BecomeOwnerOf(path_);
+  if (!owner.path.empty() && !owner.is_doubtful) CreateFilesAsOwnerOf(owner.path);
+  // The plugins check their own directories. This file's contents are sent to other machines.
+  return FaultOfLinks(path_ + "/cluster-token");
 }
 
 std::string DataDirectory::WriteEtcdGuard() const {

@@ -6,6 +6,7 @@
 
 #include "kernel/config/config.h"
 #include "kernel/config/schema.h"
+#include "kernel/daemon/required_access.h"
 
 namespace keyway {
 
@@ -15,8 +16,9 @@ class DataDirectory {
   // `options[i]` belongs to `config.plugins[i]`. Construct it before the plugins start.
   DataDirectory(const Config& config, const std::vector<Options>& options);
 
-  // Makes sure that a start does not leave files that the owner of the data directory cannot open. Root becomes that
-  // owner, unless root already keeps files there. Returns an error text if the node must not start.
+  // Makes sure that a start does not leave files that the owner of the data cannot open. Root becomes that owner. If the
+  // configuration needs root's rights, root keeps them and creates its files in the owner's name. Call it while there
+  // is one thread. Returns an error text if the node must not start.
   [[nodiscard]] std::string ActAsOwner() const;
 
   // Writes the file `proxy`. etcd refuses a directory that has it, and would otherwise serve an empty store from it.
@@ -29,9 +31,11 @@ class DataDirectory {
 
  private:
   bool HasFilesOfRoot() const;
+  std::string CheckAccess() const;
 
   const std::string path_;
   std::vector<std::string> plugin_paths_;
+  RequiredAccess required_;
   bool existed_ = false, had_guard_ = false, is_first_start_ = true;
 };
 

@@ -1,20 +1,44 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/daemon/start_policy.h"
 
+#include <unistd.h>
+
 #include <algorithm>
+#include <cerrno>
 #include <cstdlib>
+#include <cstring>
 #include <future>
 #include <string_view>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "kernel/base/bytes.h"
-#include "keyway/files.hpp"
 #include "keyway/public_token.h"
+#include "keyway/text_file.hpp"
 
 namespace keyway {
 namespace {
 
-constexpr size_t kPasswordFileBytesMax = 4096;
+constexpr size_t kSecretFileBytesMax = 4096;
+
+// A transport's token_file overrides the configured token.
+std::string FindTokenInUse(const Config& config, const std::vector<Options>& options) {
+  for (size_t i = 0; i < options.size(); ++i) {
+    if (config.plugins[i].kind != "transport" || options[i].Find("token_file") == nullptr) continue;
+    std::string saved;
+    if (ReadNamedFile(options[i].Text("token_file"), kSecretFileBytesMax, &saved).empty()) return saved;
+  }
+  return config.cluster_token;
+}
+
+std::string ReadRootPassword(const StartConfig& start, std::string* password) {
+  std::string fault = ReadTextFile(start.root_password_file, kSecretFileBytesMax, password);
+  return fault.empty() && password->empty() ? "the file is empty. Write the password into it" : fault;
+}
+
+std::string DescribePasswordFault(const StartConfig& start, const std::string& fault) {
+  return "cluster.initial_root_password_file: " + start.root_password_file + ": " + fault;
+}
 
 bool RequiresPeerCertificates(const Config& config, const NodeServices& services) {
   const auto is_tls = [](const std::string& url) {
@@ -58,15 +82,12 @@ std::string MakeRootSecret(const StartConfig& start, const NodeServices& service
            "[[auth]] section with plugin = \"auth-mtls\"";
   }
   std::string password;
-  std::string fault = ReadNamedFile(start.root_password_file, kPasswordFileBytesMax, &password);
-  if (password.ends_with('\n')) password.resize(password.size() - (password.ends_with("\r\n") ? 2 : 1));
-  if (fault.empty() && password.empty()) fault = "the file is empty. Write the password into it";
+  std::string fault = ReadRootPassword(start, &password);
   if (fault.empty() && !services.authenticators.Knows(KW_EVIDENCE_PASSWORD)) {
     fault = "no authenticator accepts passwords. Add an [[auth]] section with plugin = \"auth-password\"";
   }
   if (fault.empty()) fault = SealPassword(services.authenticators, password, secret);
-  return fault.empty() ? ""
-                       : "cluster.initial_root_password_file: " + start.root_password_file + ": " + fault;
+  return fault.empty() ? "" : DescribePasswordFault(start, fault);
 }
 
 }  // namespace
@@ -85,16 +106,35 @@ std::vector<Override> ReadEnvironmentOverrides() {
   return overrides;
 }
 
-std::string CompleteStartPolicy(const Config& config, const NodeServices& services,
-                                const Role<kw_transport>& transport, core::StartPolicy* policy) {
+std::string CompleteStartPolicy(const Config& config, const NodeServices& services, const PluginSet& plugins,
+                                core::StartPolicy* policy) {
   const StartConfig& start = config.policy.start;
-  if (start.is_auto && (transport.table.caps & KW_TRANSPORT_CAP_ALIASES) == 0) {
+  if (start.is_auto && (plugins.transport().table.caps & KW_TRANSPORT_CAP_ALIASES) == 0) {
     return "cluster.state: \"auto\" needs a [transport] plugin with KW_TRANSPORT_CAP_ALIASES, such as "
            "transport-tcp. Use \"new\" or \"existing\" with this one";
   }
-  policy->authenticates_peers =
-      !IsPublicToken(config.cluster_token) || RequiresPeerCertificates(config, services);
+  const bool has_secret_token =
+      !IsPublicToken(config.cluster_token) && !IsPublicToken(FindTokenInUse(config, plugins.PluginOptions()));
+  policy->authenticates_peers = has_secret_token || RequiresPeerCertificates(config, services);
   return start.initial_auth ? MakeRootSecret(start, services, &policy->root_secret.emplace()) : "";
+}
+
+void CheckStartFiles(const Config& config, std::vector<ConfigError>* errors,
+                     std::vector<ConfigError>* warnings) {
+  const StartConfig& start = config.policy.start;
+  if (start.initial_auth && !start.root_password_file.empty()) {
+    std::string password;
+    const std::string fault = ReadRootPassword(start, &password);
+    if (!fault.empty()) errors->push_back({{}, DescribePasswordFault(start, fault)});
+  }
+  // These are no errors, because only one member reads the backups, and only at the cluster's first start.
+  for (const std::string& backup : start.restore_from) {
+    if (backup.find("://") != std::string::npos || ::access(backup.c_str(), R_OK) == 0) continue;
+    const std::string cause = std::strerror(errno);
+    warnings->push_back({{},
+                         absl::StrCat("cluster.restore_from: cannot read ", backup, ": ", cause,
+                                      ". A restore on this node would fail")});
+  }
 }
 
 }  // namespace keyway

@@ -10,6 +10,7 @@
 #include "kernel/config/config.h"
 #include "kernel/core/core.h"
 #include "kernel/plugin/host_services.h"
+#include "kernel/plugin/plugin_set.h"
 
 namespace keyway {
 
@@ -18,7 +19,11 @@ std::vector<Override> ReadEnvironmentOverrides();
 
 // Sets `policy->authenticates_peers` and `policy->root_secret`. The authenticators must have started. Returns an error
 // text if the node cannot do what its options ask for.
-std::string CompleteStartPolicy(const Config& config, const NodeServices& services,
-                                const Role<kw_transport>& transport, core::StartPolicy* policy);
+std::string CompleteStartPolicy(const Config& config, const NodeServices& services, const PluginSet& plugins,
+                                core::StartPolicy* policy);
+
+// Checks the files that [cluster] names, for --check-config.
+void CheckStartFiles(const Config& config, std::vector<ConfigError>* errors,
+                     std::vector<ConfigError>* warnings);
 
 }  // namespace keyway

@@ -211,18 +211,18 @@ TEST_F(LogPluginTest, ClosesADirectoryThatWasOpenWithAllThatIsInIt) {
   End(plugin);
 }
 
-TEST_F(LogPluginTest, RefusesWhatBelongsToSomebodyElse) {
+TEST_F(LogPluginTest, UsesADirectoryOfAnotherUserAndKeepsItsMode) {
   if (::geteuid() != 0) GTEST_SKIP() << "only root can give a directory away";
+  const fs::perms shared = fs::perms::owner_all | fs::perms::group_all;
   fs::create_directories(directory_);
+  fs::permissions(directory_, shared);
   ASSERT_EQ(::chown(directory_.c_str(), 12345, 0), 0);
   kw_plugin* plugin = Create();
 
-  EXPECT_EQ(plugin->start(plugin, &error_), KW_FAILED_PRECONDITION);
-  EXPECT_EQ(std::string(error_.text), directory_ +
-                                          ": belongs to user 12345, this process runs as user 0: chown it, "
-                                          "or run the node as its owner");
+  ASSERT_EQ(plugin->start(plugin, &error_), KW_OK) << error_.text;
 
-  plugin->destroy(plugin);
+  EXPECT_EQ(fs::status(directory_).permissions(), shared);
+  End(plugin);
 }
 
 // Clients may have taken all descriptors, and a log has more segments than a process may open files.

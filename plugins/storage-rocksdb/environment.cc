@@ -92,9 +92,9 @@ class Environment : public rocksdb::EnvWrapper {
       RunMerge(function, argument);
     }
   }
-  // A directory is 0700 as well.
+  // A directory is 0700 as well, unless it belongs to another user or its file system forces a mode.
   static rocksdb::Status Closed(const std::string& name, const rocksdb::Status& made) {
-    if (!made.ok() || ::chmod(name.c_str(), 0700) == 0) return made;
+    if (!made.ok() || ::chmod(name.c_str(), 0700) == 0 || errno == EPERM || errno == ENOTSUP) return made;
     return rocksdb::Status::IOError(name + ": chmod", std::strerror(errno));
   }
   rocksdb::ThreadPool& PoolOf(Priority priority) const {

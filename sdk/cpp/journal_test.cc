@@ -62,7 +62,8 @@ TEST_F(JournalTest, IsNotWrittenThroughALinkNorLeftOpenToOthers) {
     journal_.Close();
     if (geteuid() != 0) continue;  // Only root can give one away.
     ASSERT_EQ(chown(path.c_str(), 65534, 0), 0);
-    EXPECT_EQ(Open(), KW_FAILED_PRECONDITION);
+    EXPECT_EQ(Open(), KW_OK) << error_.text;
+    journal_.Close();
     ASSERT_EQ(chown(path.c_str(), 0, 0), 0);
   }
 }

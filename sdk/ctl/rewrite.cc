@@ -65,12 +65,15 @@ class WorkDirectory {
   }
   std::string Open() {
     ::umask(077);  // Not each engine chooses the mode of its files.
-    if (::mkdir(path_.c_str(), 0700) != 0 && errno != EEXIST) {
+    const bool is_new = ::mkdir(path_.c_str(), 0700) == 0;
+    if (!is_new && errno != EEXIST) {
       return ErrnoText(path_, "mkdir") + " (as user " + std::to_string(::geteuid()) + ")";
     }
     struct stat info;
     if (::lstat(path_.c_str(), &info) != 0) return ErrnoText(path_, "lstat");
-    if (!S_ISDIR(info.st_mode) || info.st_uid != ::geteuid() || (info.st_mode & 022) != 0) {
+    // On a volume that forces an owner or a mode, even a new directory is not private.
+    const bool is_private = info.st_uid == ::geteuid() && (info.st_mode & 022) == 0;
+    if (!S_ISDIR(info.st_mode) || (!is_new && !is_private)) {
       return path_ +
              ": the rewrite needs this path as its work directory, but it was not created by a rewrite of "
              "this user. Remove it";

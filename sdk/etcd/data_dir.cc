@@ -3,6 +3,7 @@
 
 #include <fcntl.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -13,8 +14,11 @@
 
 #include "config_file.h"
 #include "discovery.h"
+#include "keyway/directory.hpp"
 #include "keyway/files.hpp"
+#include "keyway/owner.hpp"
 #include "keyway/replace_file.hpp"
+#include "keyway/trust.hpp"
 #include "self_signed.h"
 #include "toml.h"
 
@@ -46,11 +50,18 @@ bool HasEntry(const std::string& directory, bool if_unreadable, Predicate matche
 }
 
 bool HasData(const std::string& directory) {
-  return HasEntry(directory, true, [](const fs::path& entry) { return entry.filename() != "lost+found"; });
+  return HasEntry(directory, true,
+                  [](const fs::path& entry) { return !IsVolumeEntry(entry.filename().native()); });
 }
 
 bool HasEtcdWal(const std::string& directory) {
   return HasEntry(directory, false, [](const fs::path& entry) { return entry.extension() == ".wal"; });
+}
+
+bool HasEtcdSnapshot(const std::string& directory) {
+  return HasEntry(directory, true, [](const fs::path& entry) {
+    return entry.filename() == "db" || entry.extension() == ".snap";
+  });
 }
 
 std::vector<std::string> ReadLines(const std::string& path) {
@@ -110,8 +121,28 @@ DataDir::DataDir(std::string path, std::string wal_dir)
   if (!Recall(path_ + kDnsFile, &history_.from_dns)) history_.from_dns = {};
 }
 
+// Through another user's link, root would copy its own files to that user, or write anywhere.
+std::string DataDir::CheckLinks() const {
+  if (::geteuid() != 0) return "";
+  const std::string token_file = std::string("/") + kTokenFile;
+  const std::initializer_list<const char*> names = {
+      kInitialClusterFile, kDnsFile,           kMemberStampFile, kExpectedStampsFile,
+      token_file.c_str(),  "/fixtures/client", "/fixtures/peer"};
+  for (const char* name : names) {
+    if (std::string fault = FaultOfLinks(path_ + name); !fault.empty()) return fault;
+  }
+  return "";
+}
+
+void DataDir::ActAsOwner() const {
+  const DataOwner owner =
+      FindDataOwner(path_, {path_ + "/storage", wal_dir_.empty() ? path_ + "/log" : wal_dir_});
+  if (!owner.path.empty() && !owner.is_doubtful) CreateFilesAsOwnerOf(owner.path);
+}
+
 std::string DataDir::Check() const {
-  if (Exists(path_ + "/member/snap") || HasEtcdWal(path_ + "/member/wal")) {
+  if (const std::string fault = CheckLinks(); !fault.empty()) return fault;
+  if (HasEtcdSnapshot(path_ + "/member/snap") || HasEtcdWal(path_ + "/member/wal")) {
     return path_ +
            " holds the data of an etcd, which Keyway does not open or change. To import it, choose another "
            "--data-dir, write keyway.toml with --print-config, and run: keywayctl import " +

@@ -33,8 +33,10 @@ class DataDir {
   const History& history() const { return history_; }
   std::string ConfigPath() const { return path_ + "/keyway.toml"; }
 
-  // Refuses the data of a real etcd, and data whose member/ directory was removed or replaced.
+  // Refuses the data of a real etcd, data whose member/ directory was removed or replaced, and links planted for root.
   std::string Check() const;
+  // If root runs this on another user's data, the files that it creates from now on belong to that user.
+  void ActAsOwner() const;
   // Creates the directory and writes the certificates and keyway.toml.
   std::string Prepare(const Plan& plan);
   // Records the start. This is the last step before keywayd runs.
@@ -46,6 +48,7 @@ class DataDir {
   std::vector<std::string> UndoList() const;
 
  private:
+  std::string CheckLinks() const;
   std::string RenewStamp() const;
 
   const std::string path_;

@@ -221,6 +221,7 @@ int Main(int argc, char** argv) {
   AliasFinder aliases;
   if (!settings.wants_config) {
     if (const std::string error = data_dir.Check(); !error.empty()) return FailStart(settings, {1, error});
+    data_dir.ActAsOwner();
     outside.find_aliases = [&aliases](const std::string& url) { return aliases.Find(url); };
   }
   Plan plan;

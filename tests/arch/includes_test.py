@@ -49,6 +49,7 @@ SYSTEM_ALLOWED = {
     "kernel/daemon/main.cc": {"sys/stat.h"},  # umask
     "kernel/daemon/recover.cc": {"fcntl.h", "filesystem", "sys/stat.h"},  # It exchanges two stores.
     "kernel/daemon/data_directory.cc": {"fcntl.h", "filesystem", "sys/file.h", "sys/stat.h"},
+    "kernel/daemon/required_access.h": {"filesystem", "sys/wait.h"},
     "kernel/daemon/master_keys.cc": {"chrono", "filesystem"},
     "kernel/daemon/data_swap.cc": {"fcntl.h", "filesystem"},
     "kernel/daemon/auto_restore.cc": {"signal.h"},
@@ -57,9 +58,10 @@ SYSTEM_ALLOWED = {
 # As whom root's commands act, and whose files are trusted, is the same for keywayd and for keywayctl.
 HELPER_ALLOWED = {
     "kernel/daemon/daemon.cc": {"keyway/owner.hpp", "keyway/trust.hpp"},
-    "kernel/daemon/data_directory.cc": {"keyway/owner.hpp"},
+    "kernel/daemon/data_directory.cc": {"keyway/owner.hpp", "keyway/trust.hpp"},
+    "kernel/daemon/required_access.h": {"keyway/owner.hpp"},
     "kernel/daemon/data_swap.cc": {"keyway/files.hpp", "keyway/replace_file.hpp"},
-    "kernel/daemon/start_policy.cc": {"keyway/files.hpp"},
+    "kernel/daemon/start_policy.cc": {"keyway/text_file.hpp"},
     "kernel/plugin/loader.cc": {"keyway/trust.hpp"},
     # The server and the offline tools share the host's side of these two services.
     "kernel/daemon/master_keys.h": {"keyway/key_source.hpp"},

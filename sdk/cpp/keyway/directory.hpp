@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// A plugin's own directory: made if missing, closed to others if it was not, refused if it belongs to another
-// user, if it holds what another plugin left there, or if another process uses it.
+// A plugin's own directory. It is created if missing, and closed to other users where that is possible. It is refused
+// if another user's link could redirect the data, if it holds another plugin's files, or if another process uses it.
 //
 //   int32_t code = directory_.Open(path, kOwnFiles, log, error);
 #pragma once
@@ -90,62 +90,104 @@ inline int32_t FailErrno(kw_error* error, const std::string& path, const char* c
                     std::string_view(std::strerror(number)));
 }
 
-// Closes a file, or a directory with all that is in it, to everybody but this user, and counts what was open in
-// `*open_count`. What belongs to somebody else is refused: its owner can change it, and its mode, at any time.
-inline int32_t CloseToOthers(int file, const std::string& path, uint64_t* open_count, kw_error* error) {
-  struct stat info;
-  if (::fstat(file, &info) != 0) return FailErrno(error, path, "fstat", errno);
-  if (info.st_uid != ::geteuid()) {
-    return Fail(error, KW_FAILED_PRECONDITION, path, ": belongs to user ", info.st_uid,
-                ", this process runs as user ", ::geteuid(), ": chown it, or run the node as its owner");
-  }
-  if ((info.st_mode & 077) != 0) {
-    if (::fchmod(file, info.st_mode & 07700) != 0) return FailErrno(error, path, "chmod go-rwx", errno);
-    *open_count += 1;
-  }
-  DIR* const directory = S_ISDIR(info.st_mode) ? ::fdopendir(::dup(file)) : nullptr;
-  int32_t code = KW_OK;
-  while (const dirent* entry = code == KW_OK && directory != nullptr ? ::readdir(directory) : nullptr) {
-    const std::string_view name = entry->d_name;
-    const bool is_own = name == "." || name == "..";
-    if (is_own || ::fstatat(file, entry->d_name, &info, AT_SYMLINK_NOFOLLOW) != 0) continue;
-    if (info.st_uid == 0 && ::geteuid() != 0) continue;  // Such as lost+found of a disk of its own.
-    const std::string below_path = path + "/" + entry->d_name;
-    if (info.st_uid != ::geteuid() && !S_ISDIR(info.st_mode) && !S_ISREG(info.st_mode)) {
-      code = Fail(error, KW_FAILED_PRECONDITION, below_path, ": belongs to user ", info.st_uid,
-                  " and is a link or a special file, which could redirect the data: remove it");
-      break;
+// Says whether other users' links and special files inside a directory can do harm.
+enum class ForeignLinks {
+  kRefuse,  // The plugin, or a library that it uses, may open them.
+  kIgnore,  // The plugin creates its files with O_EXCL, and writes to no existing file.
+};
+
+namespace detail {
+
+// Removes the access of other users from the files of this user in a tree. Files of other users keep their mode: it
+// may be what lets this process, or the service's user, open them.
+struct TreeCloser {
+  ForeignLinks links = ForeignLinks::kRefuse;
+  uint64_t closed_count = 0;
+  std::string shared_reason;  // Describes the first place to which another user keeps access.
+
+  int32_t Close(int file, const std::string& path, kw_error* error) {
+    struct stat info;
+    if (::fstat(file, &info) != 0) return FailErrno(error, path, "fstat", errno);
+    struct stat lock;
+    if (info.st_uid != ::geteuid()) {
+      NoteOwner(path, info);
+    } else if (::fstatat(file, "LOCK", &lock, AT_SYMLINK_NOFOLLOW) == 0 && lock.st_uid != ::geteuid()) {
+      NoteOwner(path + "/LOCK", lock);  // That user runs the node, and needs the access.
+    } else if ((info.st_mode & 077) != 0) {
+      // Some network file systems refuse chmod, and others ignore it.
+      if (::fchmod(file, info.st_mode & 07700) == 0 && ::fstat(file, &info) == 0 &&
+          (info.st_mode & 077) == 0) {
+        closed_count += 1;
+      } else if (shared_reason.empty()) {
+        shared_reason = path + " is open to other users, and its file system does not let chmod change that";
+      }
     }
-    const bool is_closed = (info.st_mode & 077) == 0 && info.st_uid == ::geteuid();
-    if (!S_ISDIR(info.st_mode) && (!S_ISREG(info.st_mode) || is_closed)) continue;
-    const int below = ::openat(file, entry->d_name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-    if (below < 0 && errno == ENOENT) continue;
-    code = below < 0 ? FailErrno(error, below_path, "open", errno)
-                     : CloseToOthers(below, below_path, open_count, error);
-    if (below >= 0) ::close(below);
+    DIR* const directory = S_ISDIR(info.st_mode) ? ::fdopendir(::dup(file)) : nullptr;
+    int32_t code = KW_OK;
+    while (const dirent* entry = code == KW_OK && directory != nullptr ? ::readdir(directory) : nullptr) {
+      const std::string_view name = entry->d_name;
+      if (name != "." && name != "..") code = CloseEntry(file, entry->d_name, path, error);
+    }
+    if (directory != nullptr) ::closedir(directory);
+    return code;
   }
-  if (directory != nullptr) ::closedir(directory);
+
+  int32_t CloseEntry(int parent, const char* name, const std::string& parent_path, kw_error* error) {
+    struct stat info, target;
+    if (::fstatat(parent, name, &info, AT_SYMLINK_NOFOLLOW) != 0) return KW_OK;
+    if (info.st_uid == 0 && ::geteuid() != 0) return KW_OK;  // An example is lost+found.
+    const std::string path = parent_path + "/" + name;
+    const bool is_foreign = info.st_uid != ::geteuid();
+    if (!S_ISDIR(info.st_mode) && !S_ISREG(info.st_mode)) {
+      if (!is_foreign || links == ForeignLinks::kIgnore || S_ISSOCK(info.st_mode)) return KW_OK;
+      // A link to a file of the link's owner gives that user nothing new.
+      if (::fstatat(parent, name, &target, 0) == 0 && S_ISREG(target.st_mode) &&
+          target.st_uid == info.st_uid) {
+        return KW_OK;
+      }
+      return Fail(error, KW_FAILED_PRECONDITION, path, ": belongs to user ", info.st_uid,
+                  " and is a link or a special file, which could redirect the data: remove it");
+    }
+    if (is_foreign) NoteOwner(path, info);
+    if (S_ISREG(info.st_mode) && (is_foreign || (info.st_mode & 077) == 0)) return KW_OK;
+    const int file = ::openat(parent, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+    if (file < 0) return errno == ENOENT || errno == EACCES ? KW_OK : FailErrno(error, path, "open", errno);
+    const int32_t code = Close(file, path, error);
+    ::close(file);
+    return code;
+  }
+
+  void NoteOwner(const std::string& path, const struct stat& info) {
+    if (!shared_reason.empty()) return;
+    shared_reason = path + " belongs to user " + std::to_string(info.st_uid) +
+                    ", and this process runs as user " + std::to_string(::geteuid());
+  }
+};
+
+}  // namespace detail
+
+// Closes a file, or a directory with its contents, to other users as far as this user owns them. Adds the number of
+// changed modes to `*open_count`. Refuses links and special files through which another user could redirect the data.
+inline int32_t CloseToOthers(int file, const std::string& path, uint64_t* open_count, kw_error* error) {
+  detail::TreeCloser closer;
+  const int32_t code = closer.Close(file, path, error);
+  *open_count += closer.closed_count;
   return code;
 }
 
-// Makes a directory for what nobody else may see, or takes one that is there: 0700, and what is in it 0600,
-// whatever it was. Others may have read what was open, so that is logged.
-inline int32_t OpenPrivateDirectory(const std::string& path, const Logger& log, kw_error* error) {
-  // By a link of theirs others could have a folder made anywhere, and any tree of this user's closed.
+// Creates a directory with mode 0700, or closes an existing one and its contents to other users. It logs a warning if
+// anything was open, and if another user keeps access, as on a volume that forces an owner.
+inline int32_t OpenPrivateDirectory(const std::string& path, const Logger& log, kw_error* error,
+                                    ForeignLinks links = ForeignLinks::kRefuse) {
   struct stat opened = {}, last = {};
-  const auto check_link = [&last](const std::string& place, const struct stat& info) {
-    last = info;
-    return S_ISLNK(info.st_mode) ? FaultOfPlace(place, info, false, "redirect the data to another directory")
-                                 : "";
-  };
-  std::string fault = WalkPath(path, check_link);
+  std::string fault = FaultOfLinks(path, &last);
   if (!fault.empty()) return Fail(error, KW_FAILED_PRECONDITION, std::string_view(fault));
   if (const int result = MakeDirectories(path); result != 0) return FailErrno(error, path, "mkdir", result);
   const int directory = ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (directory < 0) return FailErrno(error, path, "open", errno);
   // Once more, and the walk must end at what was opened: a link may have come meanwhile, and be gone again.
   (void)::fstat(directory, &opened);
-  fault = WalkPath(path, check_link);
+  fault = FaultOfLinks(path, &last);
   if (fault.empty() && (last.st_dev != opened.st_dev || last.st_ino != opened.st_ino)) {
     fault = path + ": was replaced while it was opened";
   }
@@ -153,11 +195,17 @@ inline int32_t OpenPrivateDirectory(const std::string& path, const Logger& log, 
     ::close(directory);
     return Fail(error, KW_FAILED_PRECONDITION, std::string_view(fault));
   }
-  uint64_t open_count = 0;
-  const int32_t code = CloseToOthers(directory, path, &open_count, error);
+  detail::TreeCloser closer;
+  closer.links = links;
+  const int32_t code = closer.Close(directory, path, error);
   ::close(directory);
-  if (open_count != 0) {
-    log.Warn("directory_closed_to_others", {{"dir", std::string_view(path)}, {"were_open", open_count}});
+  if (closer.closed_count != 0) {
+    log.Warn("directory_closed_to_others",
+             {{"dir", std::string_view(path)}, {"were_open", closer.closed_count}});
+  }
+  if (code == KW_OK && !closer.shared_reason.empty()) {
+    log.Warn("directory_shared",
+             {{"dir", std::string_view(path)}, {"reason", std::string_view(closer.shared_reason)}});
   }
   return code;
 }
@@ -180,6 +228,12 @@ inline bool IsSetAsideName(std::string_view name) {
   constexpr std::string_view kPrefix = "removed-";
   return name.starts_with(kPrefix) && name.size() > kPrefix.size() &&
          name.find_first_not_of("0123456789", kPrefix.size()) == std::string_view::npos;
+}
+
+// Returns whether `name` is an entry that file systems and provisioning tools leave in a volume that has no data.
+inline bool IsVolumeEntry(std::string_view name) {
+  return name == "lost+found" || name == ".snapshot" || name == ".zfs" || name == ".keep" ||
+         name == ".gitkeep" || name == ".DS_Store" || name.starts_with(".nfs");
 }
 
 // Holds the lock of a directory, the file LOCK in it, while it lives.
@@ -241,6 +295,7 @@ class LockedDirectory {
     while (const dirent* entry = ::readdir(directory)) {
       const std::string_view name = entry->d_name;
       if (name == "." || name == ".." || name == "LOCK" || IsSetAsideName(name)) continue;
+      if (IsVolumeEntry(name)) continue;
       bool is_own = false;
       for (const std::string_view one : own) is_own = is_own || name == one;
       holds_own = holds_own || is_own;

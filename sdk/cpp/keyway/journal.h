@@ -184,13 +184,13 @@ static inline int kw_journal_finds_others(const kw_journal *journal) {
   int is_other = names == NULL;
   while (!is_other && (entry = readdir(names)) != NULL) {
     is_other = strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0 &&
-               strcmp(entry->d_name, "journal.new") != 0;
+               strcmp(entry->d_name, "journal.new") != 0 && strcmp(entry->d_name, "lost+found") != 0;
   }
   if (names != NULL) closedir(names);
   return is_other;
 }
 
-/* 0 if it is of another user, who could open it again. */
+/* Returns 0 if other users keep access: the file belongs to one of them, or its file system refuses chmod. */
 static inline int kw_journal_close_to_others(int file) {
   struct stat info;
   return fstat(file, &info) == 0 && info.st_uid == geteuid() &&
@@ -198,8 +198,8 @@ static inline int kw_journal_close_to_others(int file) {
 }
 
 /* For start(). Makes directory and journal, or gives each record of the one that is there to `records`, whose error code
- * ends it. Both are closed to other users. FAILED_PRECONDITION if they belong to one, if another process uses the directory,
- * or if another plugin has left files there. */
+ * ends it. Both are closed to other users where that is possible. FAILED_PRECONDITION if another process uses the
+ * directory, or if another plugin has left files there. */
 static inline int32_t kw_journal_open(kw_journal *journal, const char *directory, const kw_writer *records,
                                       kw_error *error) {
   int32_t code = KW_OK;
@@ -221,9 +221,9 @@ static inline int32_t kw_journal_open(kw_journal *journal, const char *directory
     fault = "another process uses this directory";
   } else if (journal->file < 0 && kw_journal_finds_others(journal)) {
     fault = "contains files that this plugin did not write; use an empty directory";
-  } else if (!kw_journal_close_to_others(journal->directory) ||
-             (journal->file >= 0 && !kw_journal_close_to_others(journal->file))) {
-    fault = "cannot make the directory and its journal private: chown both to the node's user";
+  } else {
+    (void)kw_journal_close_to_others(journal->directory);
+    if (journal->file >= 0) (void)kw_journal_close_to_others(journal->file);
   }
   if (fault != NULL) {
     snprintf(error->text, sizeof error->text, "%.150s: %s", journal->path, fault);

@@ -6,18 +6,24 @@
 
 #include <fcntl.h>
 #include <grp.h>
+#include <linux/capability.h>
 #include <pwd.h>
+#include <sys/fsuid.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
 #include <string>
+#include <vector>
 
 namespace keyway {
 
 // Run as root, this process takes on the user, the group and the other groups of the owner of `directory`, for
 // good; run as somebody else, or if root is the owner, it stays what it is. While there is one thread.
+// A root that may not change its user, as in a container without capabilities, also stays what it is.
 // Returns an error text, empty if all went well.
 inline std::string BecomeOwnerOf(const std::string& directory) {
   if (::geteuid() != 0) return "";
@@ -28,8 +34,52 @@ inline std::string BecomeOwnerOf(const std::string& directory) {
   const int grouped =
       user == nullptr ? ::setgroups(1, &status.st_gid) : ::initgroups(user->pw_name, status.st_gid);
   if (grouped == 0 && ::setgid(status.st_gid) == 0 && ::setuid(status.st_uid) == 0) return "";
+  if (errno == EPERM || errno == EINVAL) return "";
   return directory + " belongs to user " + std::to_string(status.st_uid) +
          ", but this process cannot switch from root to that user: " + std::strerror(errno);
+}
+
+// Makes the files that root creates from now on belong to the owner of `path`. The process keeps root's rights. The
+// effect extends to new threads and ends with exec(). It does nothing if root may not change its user. Call it while
+// there is one thread.
+inline void CreateFilesAsOwnerOf(const std::string& path) {
+  struct stat status = {};
+  __user_cap_header_struct header = {_LINUX_CAPABILITY_VERSION_3, 0};
+  __user_cap_data_struct rights[_LINUX_CAPABILITY_U32S_3] = {};
+  if (::geteuid() != 0 || ::stat(path.c_str(), &status) != 0 || status.st_uid == 0) return;
+  if (::syscall(SYS_capget, &header, rights) != 0) return;
+  // Without this capability, root would lose the access to its own files.
+  if ((rights[0].effective & (1u << CAP_DAC_OVERRIDE)) == 0) return;
+  // Root must stay in its own group. Otherwise Linux treats its next exec() as that of a set-group-ID program.
+  std::vector<gid_t> groups(static_cast<size_t>(std::max(::getgroups(0, nullptr), 0)));
+  groups.resize(static_cast<size_t>(std::max(::getgroups(static_cast<int>(groups.size()), groups.data()), 0)));
+  groups.push_back(::getegid());
+  if (::setgroups(groups.size(), groups.data()) == 0) ::setfsgid(status.st_gid);
+  ::setfsuid(status.st_uid);  // This drops the capabilities that concern files.
+  if (::syscall(SYS_capset, &header, rights) != 0) ::setfsuid(0);
+}
+
+// Says whose data a node is about to open.
+struct DataOwner {
+  std::string path;          // It belongs to that user. Empty if the user is root or unknown.
+  bool is_doubtful = false;  // There is no data yet, and any user could have created `path`.
+};
+
+// `plugin_dirs` are the directories of the store and the log. Their lock files show who has run the node, even on a
+// volume of root. Without one, the directories decide.
+inline DataOwner FindDataOwner(const std::string& data_dir, std::vector<std::string> plugin_dirs) {
+  struct stat status = {};
+  for (const std::string& dir : plugin_dirs) {
+    const std::string lock = dir + "/LOCK";
+    if (::lstat(lock.c_str(), &status) != 0 || !S_ISREG(status.st_mode)) continue;
+    return {status.st_uid == 0 ? "" : lock, false};
+  }
+  plugin_dirs.insert(plugin_dirs.begin(), data_dir);
+  for (const std::string& dir : plugin_dirs) {
+    if (::stat(dir.c_str(), &status) != 0 || status.st_uid == 0) continue;
+    return {dir, ::stat((dir + "/..").c_str(), &status) == 0 && (status.st_mode & S_IWOTH) != 0};
+  }
+  return {};
 }
 
 // For root: whether the owner of `directory` can read `file`. While there is one thread.

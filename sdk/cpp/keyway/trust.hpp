@@ -11,6 +11,8 @@
 #include <deque>
 #include <filesystem>
 #include <string>
+#include <utility>
+#include <vector>
 
 namespace keyway {
 
@@ -72,6 +74,23 @@ inline std::string FaultOfPlace(const std::string& place, const struct stat& inf
   const bool has_acl = ::lgetxattr(place.c_str(), "system.posix_acl_access", nullptr, 0) > 0;
   if (info.st_gid == ::getegid() && !has_acl) return "";
   return what + " is writable by other users" + why + "chmod g-w";
+}
+
+// Returns an error text if another user's link leads `path` to a place that does not belong to that user. Such a link
+// could make this process read, write or close any of its files. `maybe_last` receives the end of the walk.
+inline std::string FaultOfLinks(const std::string& path, struct stat* maybe_last = nullptr) {
+  std::vector<std::pair<std::string, struct stat>> links;
+  (void)WalkPath(path, [&](const std::string& place, const struct stat& info) {
+    if (maybe_last != nullptr) *maybe_last = info;
+    if (S_ISLNK(info.st_mode) && !IsTrusted(info.st_uid)) links.emplace_back(place, info);
+    return std::string();
+  });
+  for (const auto& [place, info] : links) {
+    struct stat target;
+    if (::stat(place.c_str(), &target) == 0 && target.st_uid == info.st_uid) continue;
+    return FaultOfPlace(place, info, /*is_above=*/false, "redirect the data to another directory");
+  }
+  return "";
 }
 
 // Whether others can put something into this folder, or another one in its place.
