@@ -9,7 +9,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "keyway/files.hpp"
+#include "keyway/text_file.hpp"
 #include "system_roots.h"
 
 namespace keyway::auth_mtls {
@@ -216,7 +216,7 @@ std::vector<Fault> ReadPemSet(const Files& files, PemSet* out) {
   std::vector<Fault> faults;
   for (const auto& [file, text] : all) {
     if (!file->is_set()) continue;
-    std::string why = ReadNamedFile(file->path, kPemBytesMax, text);
+    std::string why = ReadPemFile(file->path, kPemBytesMax, text);
     if (!why.empty()) faults.push_back({*file, std::move(why)});
   }
   if (files.uses_system_roots) {

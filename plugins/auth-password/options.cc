@@ -3,7 +3,7 @@
 // The schema of the options, and the files that they name.
 #include "options.h"
 
-#include "keyway/files.hpp"
+#include "keyway/text_file.hpp"
 
 namespace keyway::auth_password {
 
@@ -66,7 +66,9 @@ Fault ReadKeyTexts(const Options& options, KeyTexts* out) {
   for (const auto& file : files) {
     if (file.path.empty()) continue;
     if (!options.has_jwt) return {file.option, "has no effect without tokens = \"jwt\""};
-    const std::string why = ReadNamedFile(file.path, kKeyBytesMax, file.text);
+    // As in etcd, every byte of the file belongs to an HMAC secret.
+    const auto read = options.jwt_method.starts_with("HS") ? &ReadNamedFile : &ReadPemFile;
+    const std::string why = read(file.path, kKeyBytesMax, file.text);
     if (!why.empty()) return {file.option, "\"" + file.path + "\": " + why};
   }
   const bool has_key = !options.jwt_private_key_file.empty() ||

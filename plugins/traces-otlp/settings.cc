@@ -10,6 +10,7 @@
 #include "keyway/http/ca_file.hpp"
 #include "keyway/http/environment.hpp"
 #include "keyway/http/url.hpp"
+#include "keyway/text_file.hpp"
 
 namespace keyway::traces_otlp {
 namespace {
@@ -67,7 +68,7 @@ std::string ReadTlsFiles(const ConfigReader& config, bool is_tls, Settings* out)
   if (!error.empty() || !cert_file.IsSet()) return error;
   constexpr size_t kKeyBytesMax = size_t{1} << 20;
   std::string key;
-  error = ReadNamedFile(key_file.value, kKeyBytesMax, &key);
+  error = ReadPemFile(key_file.value, kKeyBytesMax, &key);
   return error.empty() ? http::CheckCaFile(cert_file)
                        : key_file.origin + ": cannot read " + key_file.value + ": " + error;
 }

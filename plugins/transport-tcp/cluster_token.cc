@@ -7,8 +7,8 @@
 #include <cstring>
 #include <utility>
 
-#include "keyway/files.hpp"
 #include "keyway/replace_file.hpp"
+#include "keyway/text_file.hpp"
 #include "wire.h"
 
 namespace keyway::transport_tcp {
@@ -23,6 +23,18 @@ bool ClusterToken::Open(std::string configured, std::string file, bool is_joinin
   const std::string why = ReadNamedFile(file_, kTokenBytesMax, &text_);
   if (!why.empty()) *error = "cannot read token_file " + file_ + ": " + why;
   return why.empty();
+}
+
+// The token is still sent byte for byte, because members of earlier releases compare it that way.
+bool ClusterToken::Matches(std::string_view offered) const {
+  if (offered == text_) return true;
+  std::string theirs(offered), ours = text_;
+  return !is_provisional_ && NormalizeText(&theirs).empty() && NormalizeText(&ours).empty() && theirs == ours;
+}
+
+std::string ClusterToken::CheckFile(const std::string& file) {
+  std::string error;
+  return ClusterToken().Open("", file, /*is_joining=*/false, &error) ? "" : error;
 }
 
 bool ClusterToken::Adopt(std::string_view offered) {

@@ -24,6 +24,10 @@ class ClusterToken {
   bool Open(std::string configured, std::string file, bool is_joining, std::string* error);
 
   const std::string& text() const { return text_; }
+  // Ignores the byte order mark and the line ends that an editor may have added to a token file.
+  bool Matches(std::string_view offered) const;
+  // Returns the error that Open() would give for `file`, or an empty string.
+  static std::string CheckFile(const std::string& file);
   // Takes `offered` in place of the current token. Returns false if the token is final.
   bool Adopt(std::string_view offered);
   // Returns the token for a handshake with `peer`.

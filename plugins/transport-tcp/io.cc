@@ -309,7 +309,7 @@ void Io::EvictGreeted() {
 }
 
 bool Io::AdmitToken(std::string_view token) {
-  if (token == token_.text()) return true;
+  if (token_.Matches(token)) return true;
   if (!token_.Adopt(token)) return false;
   EvictGreeted();
   return true;

@@ -7,6 +7,7 @@
 #include <string>
 #include <string_view>
 
+#include "cluster_token.h"
 #include "keyway/transport.h"
 #include "transport.h"
 
@@ -105,6 +106,7 @@ int32_t TcpPlugin::Create(const kw_host* host, const ConfigReader& config, std::
 
 void TcpPlugin::Check(const OptionCheck& check) {
   check.Each("listen_urls", [](const std::string& url) { return UrlFault(url, UrlUse::kPeerListener); });
+  check.Each("token_file", &ClusterToken::CheckFile);
   check.Each("member_urls", [](const std::string& url) { return UrlFault(url); });
 }
 

@@ -5,6 +5,7 @@
 
 #include "client.h"
 #include "commands.h"
+#include "keyway/text_file.hpp"
 #include "kv.h"
 #include "password.h"
 #include "show.h"
@@ -78,13 +79,19 @@ struct PasswordFlags {
 int ReadPassword(const std::string& user, bool is_interactive, std::string* out) {
   if (!is_interactive) {
     // The first word is the password. The next line may hold that of --user.
-    for (std::string line; out->empty() && ReadInputLine(&line);) std::istringstream(line) >> *out;
+    for (std::string line; out->empty() && ReadInputLine(&line);) {
+      const std::string error = NormalizeText(&line);
+      if (!error.empty()) return Fail(kBadArguments, "cannot read the password: " + error);
+      std::istringstream(line) >> *out;
+    }
     return kOk;
   }
   std::string again;
   std::string why = AskPassword("Password of " + user + ": ", out);
+  if (why.empty()) why = NormalizeText(out);
   if (why.empty() && out->empty()) return Fail(kBadArguments, "empty password");
   if (why.empty()) why = AskPassword("Type password of " + user + " again for confirmation: ", &again);
+  if (why.empty()) why = NormalizeText(&again);
   if (!why.empty()) return Fail(kBadArguments, "failed to ask password: " + why);
   return *out == again ? static_cast<int>(kOk) : Fail(kBadArguments, "given passwords are different");
 }

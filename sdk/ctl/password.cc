@@ -11,6 +11,7 @@
 #include <mutex>
 
 #include "flag_values.h"
+#include "keyway/text_file.hpp"
 
 namespace keyway::ctl {
 namespace {
@@ -52,6 +53,7 @@ std::string AskPassword(const std::string& prompt, std::string* out) {
   if (tcgetattr(STDIN_FILENO, &shown) != 0) {
     std::string line;
     if (!ReadInputLine(&line)) return "standard input is not a terminal and has no line left";
+    if (IsUtf16(line)) return NormalizeText(&line);
     *out = TrimSpace(line);
     return "";
   }

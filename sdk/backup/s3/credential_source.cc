@@ -71,7 +71,8 @@ std::string UseInstance(const Profiles& profiles, CredentialSource* out) {
   if (IsDisabledBy(Setting::FromVariable("AWS_EC2_METADATA_DISABLED"))) {
     return "no S3 credentials found, and AWS_EC2_METADATA_DISABLED rules out an instance role: set "
            "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or s3_access_key and s3_secret_key in [backup]. See "
-           "/usr/share/doc/keyway/operate/object-storage.md";
+           "/usr/share/doc/keyway/operate/object-storage.md" +
+           profiles.skipped_note();
   }
   const Setting mode =
       profiles.Resolve("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE", "ec2_metadata_service_endpoint_mode");
@@ -84,6 +85,7 @@ std::string UseInstance(const Profiles& profiles, CredentialSource* out) {
     return endpoint.origin + ": " + error;
   }
   out->kind = Kind::kInstance;
+  out->failure_note = profiles.skipped_note();
   out->url = endpoint.value.substr(0, endpoint.value.find_last_not_of('/') + 1);
   out->allows_imds_v1 =
       !IsDisabledBy(profiles.Resolve("AWS_EC2_METADATA_V1_DISABLED", "ec2_metadata_v1_disabled"));
@@ -126,7 +128,8 @@ std::string UseProfile(const Profiles& profiles, CredentialSource* out) {
     if (!profiles.Has(name)) {
       return "the AWS profile \"" + name +
              "\" does not exist: check AWS_PROFILE, source_profile and the files "
-             "~/.aws/config and ~/.aws/credentials";
+             "~/.aws/config and ~/.aws/credentials" +
+             profiles.skipped_note();
     }
     // The keys of a source profile come before its role, so a profile can be its own source.
     if (!get("role_arn").IsSet() || (!visited.empty() && HasKeys(profiles, name))) {

@@ -40,6 +40,7 @@ struct CredentialSource {
   std::string token;       // kContainer, if there is no `token_file`
   std::string url;         // kContainer, kInstance
   bool allows_imds_v1 = true;  // kInstance
+  std::string failure_note;    // kInstance. It is appended to the error text.
   std::vector<Role> roles;     // Assumed one after the other, starting with the credentials from above.
 };
 

@@ -6,8 +6,8 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
-#include "keyway/files.hpp"
 #include "keyway/http/environment.hpp"
+#include "keyway/text_file.hpp"
 
 namespace keyway::s3 {
 namespace {
@@ -17,7 +17,7 @@ constexpr int64_t kMetadataTimeoutMs = 2'000, kContainerTimeoutMs = 10'000;
 constexpr size_t kTokenBytesMax = size_t{1} << 20;
 
 std::string ReadTokenFile(const std::string& path, std::string* out) {
-  std::string error = ReadNamedFile(path, kTokenBytesMax, out);
+  std::string error = ReadTextFile(path, kTokenBytesMax, out);
   *out = http::TrimSpace(*out);
   if (error.empty() && out->empty()) error = "the file is empty";
   return error.empty() ? "" : "cannot read the token file " + path + ": " + error;
@@ -144,7 +144,8 @@ std::string CredentialProvider::FetchFromInstance(const CredentialSource& source
     return "no S3 credentials are configured, and the instance metadata service at " + source.url +
            " provided none (" + cause +
            "): attach a role to the instance, or set AWS_ACCESS_KEY_ID and "
-           "AWS_SECRET_ACCESS_KEY. See /usr/share/doc/keyway/operate/object-storage.md";
+           "AWS_SECRET_ACCESS_KEY. See /usr/share/doc/keyway/operate/object-storage.md" +
+           source.failure_note;
   };
   http::Request request = {.method = "PUT",
                            .url = source.url + "/latest/api/token",

@@ -7,7 +7,7 @@
 #include <cctype>
 #include <sstream>
 
-#include "keyway/files.hpp"
+#include "keyway/text_file.hpp"
 
 namespace keyway::s3 {
 namespace {
@@ -51,14 +51,16 @@ std::string Profiles::LoadFile(const char* variable, const char* default_name, b
   struct stat status = {};
   if (::stat(path.c_str(), &status) != 0 || !S_ISREG(status.st_mode)) return "";
   std::string text;
-  const std::string error = ReadNamedFile(path, kProfileFileBytesMax, &text);
+  const std::string error = ReadTextFile(path, kProfileFileBytesMax, &text);
   if (error.empty()) Parse(text, is_config);
-  // HOME may belong to another user, for example after setpriv.
-  return error.empty() || !is_named ? "" : std::string(variable) + ": cannot read " + path + ": " + error;
+  if (error.empty()) return "";
+  if (is_named) return std::string(variable) + ": cannot read " + path + ": " + error;
+  // HOME may belong to another user, for example after setpriv, and the credentials may come from elsewhere.
+  if (IsUtf16(text)) skipped_note_ = ". The file " + path + " was ignored: " + error;
+  return "";
 }
 
 void Profiles::Parse(std::string_view text, bool is_config) {
-  if (text.starts_with("\xef\xbb\xbf")) text.remove_prefix(3);
   std::istringstream lines{std::string(text)};
   std::string section, parent;  // `parent` is the last key without a value; deeper lines belong to it.
   size_t parent_indent = 0;

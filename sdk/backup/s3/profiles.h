@@ -19,6 +19,8 @@ class Profiles {
 
   // The profile that AWS_PROFILE selects, or "default".
   [[nodiscard]] const std::string& selected() const { return selected_; }
+  // A suffix for an error text about missing credentials. It is empty unless a default file was in UTF-16.
+  [[nodiscard]] const std::string& skipped_note() const { return skipped_note_; }
   [[nodiscard]] bool Has(const std::string& profile) const;
   // A nested key is written with a dot, as in "s3.addressing_style".
   [[nodiscard]] http::Setting Get(const std::string& profile, const std::string& key) const;
@@ -32,7 +34,7 @@ class Profiles {
   void Parse(std::string_view text, bool is_config);
   [[nodiscard]] http::Setting Find(const std::string& section, const std::string& key) const;
 
-  std::string selected_;
+  std::string selected_, skipped_note_;
   // The sections of both files, named "profile NAME" or "services NAME".
   std::map<std::string, std::map<std::string, std::string>> sections_;
 };

@@ -22,6 +22,7 @@
 #include <vector>
 
 #include "keyway/keys.h"
+#include "keyway/text_file.hpp"
 
 namespace keyway {
 
@@ -77,15 +78,14 @@ class KeySource {
 
   // The result continues a sentence whose subject is the origin of the text.
   std::string Parse(std::string_view text) {
-    constexpr std::string_view kByteOrderMark = "\xEF\xBB\xBF";
-    if (text.starts_with("\xFF\xFE") || text.starts_with("\xFE\xFF")) return "is in UTF-16. Save it as UTF-8";
     const bool may_be_binary = text.size() == KW_KEY_BYTES;
+    std::string clean(text);
+    if (const std::string error = NormalizeText(&clean); !error.empty()) return "is not readable: " + error;
+    text = clean;
     std::vector<std::string> keys;
     for (size_t number = 1; !text.empty(); ++number) {
       std::string_view line = text.substr(0, text.find('\n'));
       text.remove_prefix(std::min(line.size() + 1, text.size()));
-      // A rotation by `cat` moves the mark of the old file to a later line.
-      if (line.starts_with(kByteOrderMark)) line.remove_prefix(kByteOrderMark.size());
       line.remove_prefix(std::min(line.find_first_not_of(" \t\r"), line.size()));
       line = line.substr(0, line.find_last_not_of(" \t\r") + 1);
       if (line.empty() || line[0] == '#') continue;

@@ -9,8 +9,8 @@
 #include <memory>
 #include <string>
 
-#include "keyway/files.hpp"
 #include "keyway/http/environment.hpp"
+#include "keyway/text_file.hpp"
 
 namespace keyway::http {
 
@@ -18,7 +18,7 @@ namespace keyway::http {
 inline std::string CheckCaFile(const Setting& file) {
   constexpr size_t kBytesMax = size_t{16} << 20;
   std::string pem;
-  const std::string error = ReadNamedFile(file.value, kBytesMax, &pem);
+  const std::string error = ReadPemFile(file.value, kBytesMax, &pem);
   if (!error.empty()) return file.origin + ": cannot read " + file.value + ": " + error;
   const std::unique_ptr<BIO, decltype(&BIO_free)> input(
       BIO_new_mem_buf(pem.data(), static_cast<int>(pem.size())), &BIO_free);

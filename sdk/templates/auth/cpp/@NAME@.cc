@@ -21,8 +21,8 @@
 
 #include "keyway/authenticator.h"
 #include "keyway/entry.hpp"
-#include "keyway/files.hpp"
 #include "keyway/plugin.hpp"
+#include "keyway/text_file.hpp"
 #include "keyway/thunk.hpp"
 
 namespace {
@@ -40,7 +40,7 @@ struct Token {
 // Returns an error text, or an empty string on success.
 std::string ReadTokens(const std::string& path, std::vector<Token>* out) {
   std::string contents;
-  const std::string fault = ReadNamedFile(path, kFileBytesMax, &contents);
+  const std::string fault = ReadTextFile(path, kFileBytesMax, &contents);
   if (!fault.empty()) return fault;
   std::istringstream lines(contents);
   std::string line;
