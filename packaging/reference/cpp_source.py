@@ -79,6 +79,17 @@ def find_calls(tokens: Tokens, *names: str) -> Iterator[Call]:
             yield Call(token, split_group(tokens, index + 1))
 
 
+def find_declarations(tokens: Tokens, *types: str) -> Iterator[Call]:
+    """Yields the constructor call of each declaration of the form `Type name(arguments)`."""
+    for index, token in enumerate(tokens[:-2]):
+        if (
+            is_symbol(token, *types)
+            and tokens[index + 1].isidentifier()
+            and is_symbol(tokens[index + 2], "(")
+        ):
+            yield Call(token, split_group(tokens, index + 2))
+
+
 def list_rows(tokens: Tokens, opening: int) -> list[list[Tokens]]:
     """Returns the fields of each `{...}` row in the initializer list that opens at index `opening`."""
     return [split_group(row, 0) for row in split_group(tokens, opening) if is_symbol(row[0], "{")]

@@ -5,7 +5,16 @@ import pathlib
 import re
 from collections.abc import Iterator
 
-from .cpp_source import Call, Tokens, find_calls, find_tables, list_rows, literals, split_group
+from .cpp_source import (
+    Call,
+    Tokens,
+    find_calls,
+    find_declarations,
+    find_tables,
+    list_rows,
+    literals,
+    split_group,
+)
 from .model import Event, Flag, Metric, Option
 
 Sources = dict[pathlib.Path, Tokens]
@@ -97,7 +106,8 @@ def describe_metrics(call: Call) -> Iterator[tuple[str, str, str]]:
 def read_metrics(sources: Sources) -> dict[str, Metric]:
     metrics: dict[str, Metric] = {}
     for path, tokens in sources.items():
-        for call in find_calls(tokens, "Counter", "Gauge", "Histogram", "cell", "Add"):
+        types = ("Counter", "Gauge", "Histogram")
+        for call in [*find_calls(tokens, *types, "cell", "Add"), *find_declarations(tokens, *types)]:
             for name, kind, help_text in describe_metrics(call):
                 metric = metrics.setdefault(name, Metric(kind, help_text, set()))
                 metric.help = metric.help or help_text
