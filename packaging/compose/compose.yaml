@@ -5,6 +5,33 @@
 # There is no TLS, so the client ports are published on 127.0.0.1 only.
 name: keyway
 
+x-settings: &settings |
+  [node]
+  data_dir = "/var/lib/keyway/data"
+
+  [cluster]
+  state = "auto"
+  safe_stop_timeout = "1m"
+  initial_root_password_file = "/run/secrets/root-password"
+
+  [cluster.members]
+  keyway-1 = "http://keyway-1:2380"
+  keyway-2 = "http://keyway-2:2380"
+  keyway-3 = "http://keyway-3:2380"
+
+  [check]
+  level = "cheap"
+
+  [transport]
+  listen_urls = ["http://0.0.0.0:2380"]
+
+  [[api]]
+  plugin = "api-etcd"
+  listen = ["http://0.0.0.0:2379"]
+
+  [[metrics]]
+  plugin = "metrics-prometheus"
+
 x-member: &member
   image: ${KEYWAY_IMAGE:-keyway:latest}
   # The default name is that of `docker load`. A public registry may have an unrelated image of this name.
@@ -14,10 +41,12 @@ x-member: &member
   cap_drop: [ALL]
   security_opt: [no-new-privileges:true]
   restart: unless-stopped
-  # This exceeds safe_stop_timeout below.
+  # This exceeds safe_stop_timeout above.
   stop_grace_period: 90s
   configs:
     - {source: keyway, target: /etc/keyway/compose.toml}
+  # Compose recreates a container when a label changes, but not when the content of a config changes.
+  labels: {keyway.settings: *settings}
   secrets: [root-password]
   healthcheck:
     # This request needs a quorum, but no password.
@@ -60,29 +89,4 @@ secrets:
 
 configs:
   keyway:
-    content: |
-      [node]
-      data_dir = "/var/lib/keyway/data"
-
-      [cluster]
-      state = "auto"
-      safe_stop_timeout = "1m"
-      initial_root_password_file = "/run/secrets/root-password"
-
-      [cluster.members]
-      keyway-1 = "http://keyway-1:2380"
-      keyway-2 = "http://keyway-2:2380"
-      keyway-3 = "http://keyway-3:2380"
-
-      [check]
-      level = "cheap"
-
-      [transport]
-      listen_urls = ["http://0.0.0.0:2380"]
-
-      [[api]]
-      plugin = "api-etcd"
-      listen = ["http://0.0.0.0:2379"]
-
-      [[metrics]]
-      plugin = "metrics-prometheus"
+    content: *settings
