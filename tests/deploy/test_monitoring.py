@@ -35,6 +35,26 @@ def test_every_query_of_the_dashboard_parses(need, tmp_path):
     run_promtool(need, "check", "rules", tmp_path / "queries.yaml")
 
 
+def test_every_alert_of_the_chart_has_the_namespace_of_the_release(need, render, tmp_path):
+    objects = render(tls={"source": "none"}, monitoring={"prometheusRule": {"enabled": True}})
+    (tmp_path / "rules.yaml").write_text(yaml.safe_dump(objects["PrometheusRule", "keyway"]["spec"]))
+    text = pathlib.Path(__file__).with_name("alerts_test.yaml").read_text()
+    text = text.replace('job="keyway"', 'job="test/keyway", namespace="test"')
+    _, faults, absent = yaml.load(text, yaml.BaseLoader)[
+        "tests"
+    ]  # Other loaders read the series 0x90 as a number.
+    for test, count in ((faults, len(monitoring.read_rules()) - 1), (absent, 1)):
+        del test["alert_rule_test"]
+        query = 'count by (namespace) (ALERTS{alertstate="firing"})'
+        samples = [{"labels": '{namespace="test"}', "value": count}]
+        test["promql_expr_test"] = [{"expr": query, "eval_time": "90m", "exp_samples": samples}]
+    (tmp_path / "test.yaml").write_text(
+        yaml.safe_dump({"rule_files": ["rules.yaml"], "tests": [faults, absent]})
+    )
+
+    run_promtool(need, "test", "rules", tmp_path / "test.yaml")
+
+
 def test_the_chart_has_the_same_rules_for_its_own_job(render):
     enabled = {name: {"enabled": True} for name in ("podMonitor", "prometheusRule", "dashboard")}
     objects = render(tls={"source": "none"}, monitoring=enabled)

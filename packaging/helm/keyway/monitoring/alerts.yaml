@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Prometheus alert rules for Keyway. They treat each job whose name contains "keyway" as one cluster. The Helm chart
-# replaces that selector by the job of its release, so write it the same way in every rule.
+# replaces that selector by the job of its release, so write it the same way in every rule. Every alert keeps the label
+# namespace, by which the Prometheus Operator routes it.
 groups:
   - name: keyway
     rules:
@@ -11,7 +12,8 @@ groups:
         annotations:
           summary: "Prometheus cannot scrape the member {{ $labels.instance }}."
       - alert: KeywayMetricsAbsent
-        expr: absent(up{job=~".*keyway.*"})
+        # No series is left to provide the namespace, so it comes from the chart's job, which is NAMESPACE/NAME.
+        expr: label_replace(absent(up{job=~".*keyway.*"}), "namespace", "$1", "job", "(.+)/.+")
         for: 10m
         labels: {severity: critical}
         annotations:
@@ -26,8 +28,8 @@ groups:
           summary: "{{ $labels.instance }} has no connection to the member {{ $labels.Remote }}."
       - alert: KeywayNoQuorum
         expr: |-
-          max by (job) (up{job=~".*keyway.*"})
-          unless on (job) etcd_server_is_leader{job=~".*keyway.*"} == 1
+          max by (namespace, job) (up{job=~".*keyway.*"})
+          unless on (namespace, job) etcd_server_is_leader{job=~".*keyway.*"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -39,7 +41,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} knows no leader, and cannot serve writes."
       - alert: KeywayFrequentElections
-        expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*keyway.*"}[15m])) > 5
+        expr: max by (namespace, job) (increase(etcd_server_leader_changes_seen_total{job=~".*keyway.*"}[15m])) > 5
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -51,7 +53,7 @@ groups:
         annotations:
           summary: "Writes through {{ $labels.instance }} fail or time out."
       - alert: KeywayAlarm
-        expr: max by (job, alarm_type) (etcd_debugging_server_alarms{job=~".*keyway.*"}) == 1
+        expr: max by (namespace, job, alarm_type) (etcd_debugging_server_alarms{job=~".*keyway.*"}) == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has a {{ $labels.alarm_type }} alarm."
@@ -76,7 +78,7 @@ groups:
         annotations:
           summary: "Less than 10% of the {{ $labels.section }} disk of {{ $labels.instance }} is free."
       - alert: KeywayBackupTooOld
-        expr: time() - max by (job) (keyway_backup_last_success_timestamp_seconds{job=~".*keyway.*"}) > 86400
+        expr: time() - max by (namespace, job) (keyway_backup_last_success_timestamp_seconds{job=~".*keyway.*"}) > 86400
         for: 1h
         labels: {severity: warning}
         annotations:
