@@ -3,6 +3,8 @@
 // The client's side of a stream: the request head, messages, deadlines.
 #include "stream.h"
 
+#include <strings.h>
+
 #include <algorithm>
 #include <cstring>
 
@@ -19,6 +21,13 @@ namespace {
 constexpr uint64_t kLeaderTickNs = 250'000'000;
 // A waiting Lock or Campaign ends this long before its token, so that its key is deleted and the code is Unauthenticated.
 constexpr uint64_t kCleanupNs = 1'000'000'000;
+
+// RFC 9110, section 11: the case of the scheme does not matter, and several spaces may follow it.
+std::string_view RemoveBearerScheme(std::string_view value) {
+  constexpr std::string_view kScheme = "Bearer ";
+  if (value.size() < kScheme.size() || strncasecmp(value.data(), kScheme.data(), kScheme.size()) != 0) return value;
+  return value.substr(std::min(value.find_first_not_of(' ', kScheme.size()), value.size()));
+}
 
 }  // namespace
 
@@ -102,7 +111,7 @@ bool Stream::OnHeader(const HeadField& field) {
   if (!head_.Take(field)) return false;
   const bool is_token_field = field.says == HeadField::Says::kToken;
   if (is_token_field || field.says == HeadField::Says::kAuthorization) {
-    TakeToken(field.value.starts_with("Bearer ") ? field.value.substr(7) : field.value, is_token_field);
+    TakeToken(RemoveBearerScheme(field.value), is_token_field);
   }
   return true;
 }

@@ -3,6 +3,7 @@
 
 #include <google/protobuf/dynamic_message.h>
 #include <google/protobuf/util/json_util.h>
+#include <strings.h>
 
 #include <algorithm>
 #include <iterator>
@@ -140,7 +141,8 @@ void ConsoleCalls::Forward(const char* rpc, const std::string& body, BrowserConn
   std::ranges::replace(name, '/', '.');
   PageCall call = {
       rpc, Descriptors().FindMethodByName(name), browser->FindHeader("authorization"), {}, browser};
-  if (call.token.starts_with("Bearer ")) call.token.erase(0, call.token.find(' ') + 1);
+  if (strncasecmp(call.token.c_str(), "Bearer ", 7) == 0)
+    call.token.erase(0, call.token.find_first_not_of(' ', 7));
   if (const std::string error = ParsePageRequests(body, &call); !error.empty()) {
     return browser->RespondError(400, KW_INVALID_ARGUMENT, error);
   }

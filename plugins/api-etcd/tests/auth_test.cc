@@ -41,6 +41,8 @@ TEST_F(AuthTest, TokenNamesTheCaller) {
   EXPECT_EQ(Read({{"token", "alice@7@key"}}), "user alice at 7");
   EXPECT_EQ(Read({{"authorization", "bob@8@key"}}), "user bob at 8");
   EXPECT_EQ(Read({{"authorization", "Bearer eve@9@key"}}), "user eve at 9");
+  EXPECT_EQ(Read({{"authorization", "bearer eve@9@key"}}), "user eve at 9");
+  EXPECT_EQ(Read({{"authorization", "BEARER  eve@9@key"}}), "user eve at 9");
   EXPECT_EQ(Read({{"authorization", "bob@8@key"}, {"token", "alice@7@key"}}), "user alice at 7");
   EXPECT_EQ(Read({{"token", "alice@7@key"}, {"authorization", "bob@8@key"}}), "user alice at 7");
   EXPECT_EQ(Read({{"token", "alice@7@key"}, {"token", "nonsense"}}), "user alice at 7");
