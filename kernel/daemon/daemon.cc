@@ -13,6 +13,7 @@
 #include <cstdio>
 #include <cstring>
 #include <mutex>
+#include <optional>
 #include <thread>
 #include <utility>
 #include <vector>
@@ -37,6 +38,7 @@
 #include "kernel/daemon/signals.h"
 #include "kernel/daemon/silent_members.h"
 #include "kernel/daemon/start_policy.h"
+#include "kernel/daemon/unused_data.h"
 #include "kernel/plugin/plugin_set.h"
 #include "keyway/owner.hpp"
 #include "keyway/trust.hpp"
@@ -258,6 +260,8 @@ class Daemon {
     });
     const DataSwap swap(config_, plugins->PluginOptions());
     if (const std::string fault = swap.FinishPending(); !fault.empty()) return Fail(fault);
+    unused_.emplace(config_, plugins->PluginOptions());
+    if (const std::string fault = unused_->CheckNoRestore(); !fault.empty()) return Fail(fault);
     int code = Serve(plugins, directory, swap);
     if (code == kRestartInPlace && !is_terminating_.load()) return code;
     if (code == kRestartInPlace) code = kExitOk;
@@ -346,22 +350,32 @@ class Daemon {
     if (const std::string fault = LoadMasterKeys(config_, /*keeps_form=*/true, &keys_); !fault.empty()) {
       return RefuseRecovery(fault);
     }
+    unused_.emplace(config_, plugins->PluginOptions());
+    if (const std::string fault = options_.restore ? unused_->BeginRestore() : ""; !fault.empty()) {
+      return RefuseRecovery(fault);
+    }
+    const auto refuse = [&](const std::string& reason) {
+      plugins->Stop();
+      if (options_.restore) unused_->EndRestore(/*is_complete=*/false);
+      if (!options_.restore) unused_->UndoCreation();
+      return RefuseRecovery(reason);
+    };
     absl::Status status = plugins->Create();
     if (status.ok()) status = plugins->Start();
     if (!status.ok()) {
       const std::string reason(status.message());
       const bool is_running = FailureReasonOf(status) == FailureReason::kDirectoryLocked;
-      return RefuseRecovery(reason + (is_running ? "; stop the member first" : ""));
+      return refuse(reason + (is_running ? "; stop the member first" : ""));
     }
     if ((plugins->store().table.caps & KW_KV_CAP_VOLATILE) != 0) {
-      return RefuseRecovery("the [storage] plugin is not durable. Configure one that stores on disk");
+      return refuse("the [storage] plugin is not durable. Configure one that stores on disk");
     }
     core::CoreConfig core = CoreConfigOf(config_, {});
     if (options_.restore) {
       core.policy.start.restore_incarnations = ReadRestoreIncarnations(config_);
       if (config_.policy.start.initial_auth) core.policy.start.root_secret.emplace();
       WriteEtcdGuard(DataDirectory(config_, plugins->PluginOptions()));
-      return RestoreBackup(core, DepsOf(*plugins), plugins);
+      return RestoreBackup(core, DepsOf(*plugins), plugins, &*unused_);
     }
     return RecoverAlone({&config_, core, DepsOf(*plugins), plugins, &loader_, &services_,
                          options_.recover_urls, options_.recover_fenced, options_.exports});
@@ -379,15 +393,12 @@ class Daemon {
     if (const std::string fault = PrepareEncryption(); !fault.empty()) return Fail(fault);
     if (config_.force_new_cluster) {
       const std::string fault = ForceNewCluster(config_, CoreConfigOf(config_, {}), &loader_, services_);
+      if (!fault.empty()) unused_->UndoCreation();
       if (!fault.empty()) return Fail(fault);
     }
     absl::Status status = plugins->Create();
     if (status.ok()) status = plugins->Start();
-    if (!status.ok()) {
-      const int failed = Fail(status);
-      plugins->Stop();
-      return failed;
-    }
+    if (!status.ok()) return HandleStartFailure(status, plugins);
     ReportDisks(config_, plugins->PluginOptions(), &metrics_);
     core::CoreConfig core = CoreConfigOf(config_, plugins->ListenClientUrls());
     core.policy.start.was_removed = swap.HasRemovedData();
@@ -407,6 +418,24 @@ class Daemon {
            {"hint", "use peer certificates, or set a secret [cluster] token on all members"}});
     }
     return RunCore(std::move(core), plugins, directory, swap);
+  }
+
+  // A wrong master key must not leave a new store or log behind, which would then refuse the right key. A node that
+  // has never joined a cluster has nothing that needs its old key.
+  int HandleStartFailure(const absl::Status& status, PluginSet* plugins) {
+    if (config_.encryption && absl::IsFailedPrecondition(status) && unused_->DiscardEmptyNode()) {
+      Log(&logger_, KW_LOG_WARN, "empty_store_discarded", {{"reason", std::string(status.message())}});
+      plugins->Stop();
+      return kRestartInPlace;
+    }
+    const int failed = Fail(status);
+    plugins->Stop();
+    unused_->UndoCreation();
+    return failed;
+  }
+
+  static bool IsEmptyNode(const core::Node& node) {
+    return node.started_empty() && __atomic_load_n(&node.state()->member_id, __ATOMIC_RELAXED) == 0;
   }
 
   int RunCore(core::CoreConfig core, PluginSet* plugins, const DataDirectory& directory,
@@ -441,6 +470,8 @@ class Daemon {
     if (code == kExitOk && node.failed() && !is_expected) code = Fail(node.failure(), node.failure_reason());
     waits_for_.store("the shutdown of the storage, log and remaining plugins");
     plugins->Stop();
+    if (may_have_been_used_ && IsEmptyNode(node) && code != kRestartInPlace) unused_->MarkEmptyNode();
+    if (has_restore_failed_) unused_->DiscardEmptyNode();
     return code;
   }
 
@@ -477,11 +508,14 @@ class Daemon {
 
   int RestoreFirstMember(const core::Node& node, const DataSwap& swap) {
     Log(&logger_, KW_LOG_INFO, "restore_started", {{"files", config_.policy.start.restore_from.size()}});
+    unused_->MarkEmptyNode();
     std::string fault = swap.DiscardRestore();
     if (fault.empty()) {
       fault = RunAutoRestore(config_, RootDir() + "/bin/keywayctl", swap.restoring_path(),
                              node.initial_incarnations(), [this] { return is_terminating_.load(); });
     }
+    has_restore_failed_ = !fault.empty() || is_terminating_.load();
+    if (has_restore_failed_) (void)swap.DiscardRestore();  // The next attempt reports a failure.
     if (is_terminating_.load()) return kExitOk;
     if (fault.empty()) fault = swap.CommitRestore();
     if (!fault.empty()) return Fail(fault);
@@ -616,6 +650,7 @@ class Daemon {
     std::unique_lock lock(mutex_);
     while (!is_terminating_.load() && !node->failed()) {
       const kw_node_state& state = *node->state();
+      unused_->TrackEmptyNode(IsEmptyNode(*node));
       if (!is_ready && __atomic_load_n(&state.serving, __ATOMIC_RELAXED) != 0) {
         is_ready = is_told = true;
         TellServiceManager("READY=1\nSTATUS=serves clients");
@@ -673,6 +708,8 @@ class Daemon {
   NodeServices services_;
   Config config_;
   bool may_have_been_used_ = false;  // A client or another member may have reached the node.
+  bool has_restore_failed_ = false;
+  std::optional<UnusedData> unused_;
   std::mutex mutex_;
   std::condition_variable changed_;
   std::atomic<bool> is_terminating_{false};

@@ -7,6 +7,7 @@
 //                             there, such as a mount point, gets a subdirectory of this name instead.
 //   DATA_DIR/auto-restoring/  A backup is being restored. A crash leaves the node empty.
 //   DATA_DIR/auto-restored/   The restore is complete. Its storage/ and log/ replace those of the empty node.
+//                             They are copied if the node's directory is a link or a mount point.
 //
 // Each swap is committed by one rename, and FinishPending() carries it out. A crash at any point is therefore repaired
 // by the next start. Use the class on the control thread. Its functions return an error text, or an empty string.
@@ -17,6 +18,7 @@
 
 #include "kernel/config/config.h"
 #include "kernel/config/schema.h"
+#include "kernel/daemon/directory_files.h"
 
 namespace keyway {
 
@@ -41,17 +43,14 @@ class DataSwap {
   [[nodiscard]] std::string FinishPending() const;
 
  private:
-  struct Directory {
-    std::string kind;  // "storage" or "log"
-    std::string path;
-  };
-
-  bool IsDefault(const Directory& directory) const;
+  bool IsDefault(const PluginDirectory& directory) const;
+  bool IsMovable(const PluginDirectory& directory) const;
+  std::string MoveRestored(const std::filesystem::path& from, const PluginDirectory& directory) const;
   std::string FinishSetAside() const;
   std::string FinishRestore() const;
 
   const std::string data_dir_;
-  std::vector<Directory> directories_;
+  const std::vector<PluginDirectory> directories_;
 };
 
 }  // namespace keyway

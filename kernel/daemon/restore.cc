@@ -1,9 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/daemon/restore.h"
 
+#include <sys/prctl.h>
+
+#include <csignal>
 #include <cstdio>
 #include <string>
 
+#include "absl/strings/str_join.h"
 #include "kernel/base/coding.h"
 #include "kernel/daemon/daemon.h"
 #include "kernel/daemon/recover.h"
@@ -26,11 +30,22 @@ bool ReadItem(std::string* item) {
 
 }  // namespace
 
-int RestoreBackup(const core::CoreConfig& config, const core::CoreDeps& deps, PluginSet* plugins) {
+int RestoreBackup(const core::CoreConfig& config, const core::CoreDeps& deps, PluginSet* plugins,
+                  UnusedData* unused) {
+  // A restore for [cluster] restore_from ends with its node, or it would disturb the next attempt.
+  if (!config.policy.start.restore_incarnations.empty()) ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+  Membership members;
   std::string error;
-  const bool is_done = core::Restore(config, deps, ReadItem, &error);
+  const bool is_done = core::Restore(config, deps, ReadItem, &members, &error);
   plugins->Stop();
+  unused->EndRestore(is_done);
   if (!is_done) return RefuseRecovery(error);
+  std::printf("cluster=%s\n", HexId(members.cluster_id()).c_str());
+  for (const auto& member : config.initial_members) {
+    const Member* const restored = members.FindByName(member.name);
+    if (restored == nullptr || restored->is_learner) continue;
+    std::printf("voter=%s=%s\n", member.name.c_str(), absl::StrJoin(restored->peer_urls, ",").c_str());
+  }
   std::puts("done=");
   return std::fflush(stdout) == 0 ? kExitOk : kExitRuntime;
 }

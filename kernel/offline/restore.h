@@ -10,9 +10,10 @@
 namespace keyway::core {
 
 // [control] Makes a new data directory out of a backup. `next` gives its items, as state_import.h has them, and is false
-// where they end. False with a reason.
+// where they end. `members` receives the new cluster. False with a reason.
 inline bool Restore(const CoreConfig& config, const CoreDeps& deps,
-                    const std::function<bool(std::string* item)>& next, std::string* error) {
+                    const std::function<bool(std::string* item)>& next, Membership* members,
+                    std::string* error) {
   Inbox inbox;
   InPlaceExecutor executor(&inbox);
   Self self(config, deps.logger, deps.metrics);
@@ -27,6 +28,7 @@ inline bool Restore(const CoreConfig& config, const CoreDeps& deps,
     }
     if (!import.Take(item, error)) return false;
   }
+  *members = import.members();
   return true;
 }
 

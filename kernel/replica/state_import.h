@@ -46,6 +46,7 @@ class StateImport {
   [[nodiscard]] bool Begin(std::string* error);
   [[nodiscard]] bool Take(std::string_view item, std::string* error);
   bool is_done() const { return is_done_; }
+  const Membership& members() const { return members_; }
 
  private:
   bool TakeHead(Reader* reader);

@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Operations on the directory of a store or a log. That directory may be a mount point or a link, so they change only
+// its entries. Functions that return a string return an error text, or an empty string.
+#pragma once
+
+#include <filesystem>
+#include <string>
+#include <system_error>
+#include <vector>
+
+#include "kernel/config/config.h"
+#include "kernel/config/schema.h"
+
+namespace keyway {
+
+struct PluginDirectory {
+  std::string kind;  // "storage" or "log"
+  std::string path;
+};
+
+// `options[i]` belongs to `config.plugins[i]`.
+std::vector<PluginDirectory> ListPluginDirectories(const Config& config, const std::vector<Options>& options);
+
+// Leaves out the entries of the volume, such as lost+found, and the data of removed members. A missing directory has
+// no entries.
+std::vector<std::filesystem::path> ListPluginEntries(const std::filesystem::path& directory,
+                                                     std::error_code* code);
+
+// Deletes those entries durably. It refuses if a process holds the directory's lock.
+[[nodiscard]] std::string DeletePluginEntries(const std::filesystem::path& directory);
+
+// Copies the entries of `from` durably into `to`, which may be on another file system.
+[[nodiscard]] std::string CopyPluginEntries(const std::filesystem::path& from,
+                                            const std::filesystem::path& to);
+
+[[nodiscard]] std::string SyncFileOrDirectory(const std::filesystem::path& path);
+
+// Returns an empty string if `code` is not an error.
+std::string ExplainFileFailure(const char* action, const std::filesystem::path& path,
+                               const std::error_code& code);
+
+}  // namespace keyway
