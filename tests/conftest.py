@@ -13,7 +13,7 @@ import pytest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent))
 
-from harness import paths, peers  # noqa: E402
+from harness import node_reports, paths, peers  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
 from harness.root import Root  # noqa: E402
 
@@ -24,6 +24,16 @@ paths.WORK.mkdir(parents=True, exist_ok=True)
 for ignored in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
     if signal.getsignal(ignored) is signal.SIG_IGN:
         signal.signal(ignored, signal.default_int_handler if ignored is signal.SIGINT else signal.SIG_DFL)
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport():
+    """Adds the state and the end of the log of each node to the report of a failed test."""
+    report = (yield).get_result()
+    if report.failed:
+        report.sections += node_reports.describe_nodes()
+    if report.when == "teardown":
+        node_reports.forget_closed_nodes()
 
 
 @pytest.fixture(scope="session")

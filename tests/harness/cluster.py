@@ -18,7 +18,7 @@ import urllib.request
 
 import pytest
 
-from harness import paths, peers, pki
+from harness import node_reports, paths, peers, pki
 from harness.client import Client, grpc, rpc
 
 # Before every command: it dies with the test run. (A preexec_fn would fork, which gRPC cannot stand.)
@@ -168,6 +168,7 @@ class Node:
                 stdin=subprocess.DEVNULL,
                 cwd=self.directory,
             )
+        node_reports.note_start(self)
         return self
 
     def alive(self):
@@ -246,6 +247,7 @@ class Node:
         )
 
     def close(self):
+        node_reports.note_close(self)
         self.kill()
         self.close_client()
 

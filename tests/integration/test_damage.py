@@ -2,8 +2,6 @@
 """A member whose engine has lost or changed something, and that no majority can do without: it goes on with reads of
 what is intact, says so, and `keywayctl member recover` ends that state."""
 
-import mmap
-import re
 import struct
 import subprocess
 import urllib.error
@@ -14,6 +12,7 @@ import pytest
 from harness import paths
 from harness.client import grpc, rpc
 from harness.cluster import outrun, wait_until
+from harness.lmdb_file import LmdbFile
 from test_digest import flip, forge, put_needle, start
 from test_recover import RULED_OUT, ctl, join, recover
 
@@ -93,9 +92,8 @@ def test_a_watch_does_not_skip_what_a_page_has_lost_under_a_running_node(make_cl
     assert node.stop() == 0
     node.start().wait_ready()
     with open(node.data_dir / "storage" / "data.mdb", "r+b", 0) as file:
-        for found in re.finditer(value(100), file.read()):
-            file.seek(found.start() // mmap.PAGESIZE * mmap.PAGESIZE + 12)
-            file.write(struct.pack("H", 18))  # The page has one record.
+        file.seek(LmdbFile(node).find_record_page(value(100)) + 12)
+        file.write(struct.pack("H", 18))  # The page has one record.
     create = rpc.WatchCreateRequest(key=b"k/", range_end=b"k0", start_revision=2)
     revision, is_cancelled = 1, False
     for answer in node.client.Watch.Watch(iter([rpc.WatchRequest(create_request=create)]), timeout=30):
@@ -139,15 +137,11 @@ def test_single_node_with_a_damaged_value_serves_the_others(make_cluster):
     assert read(node, 100) == value(100)
 
 
-def lose_page(path, needle):
-    """Zeros each page of the file with `needle` in it."""
-    data = bytearray(path.read_bytes())
-    at = data.find(needle)
-    while at >= 0:
-        page = at // 4096 * 4096
-        data[page : page + 4096] = bytes(4096)
-        at = data.find(needle)
-    path.write_bytes(data)
+def lose_page(node, needle):
+    """Zeros the page of the record with `needle` in it."""
+    file = LmdbFile(node)
+    file.zero_page(file.find_record_page(needle))
+    file.save()
 
 
 @pytest.mark.parametrize("storage", ["lmdb", "rocksdb"])
@@ -157,7 +151,7 @@ def test_single_node_with_a_damaged_block_tells_nothing_wrong(make_cluster, stor
     node = make(make_cluster, 1, storage).one
     assert node.stop() == 0
     if storage == "lmdb":
-        lose_page(node.data_dir / "storage" / "data.mdb", value(100))
+        lose_page(node, value(100))
     else:
         assert flip(node.data_dir / "storage", value(100)) > 0
     node.start()

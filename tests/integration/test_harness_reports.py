@@ -1,0 +1,37 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The harness explains its failures."""
+
+import subprocess
+import sys
+
+import pytest
+
+from harness import paths, peers
+
+FAILING_TEST = """
+def test_fails(make_cluster):
+    a, b = make_cluster(2)
+    assert b.stop() == 0
+    raise AssertionError("on purpose")
+"""
+
+
+def test_a_failed_test_shows_the_status_and_the_log_of_each_node(tmp_path):
+    (tmp_path / "test_failing_on_purpose.py").write_text(FAILING_TEST)
+    command = [sys.executable, "-m", "pytest", "-p", "conftest", "--rootdir", tmp_path, tmp_path]
+    done = subprocess.run(command, cwd=paths.ROOT / "tests", capture_output=True, text=True, check=False)
+
+    assert done.returncode == 1, done.stdout + done.stderr
+    assert "node a was still running" in done.stdout
+    assert "node b exited with status 0" in done.stdout
+    assert "failing_on_purpose.fails/b.log:\n" in done.stdout
+
+
+def test_a_failed_download_is_retried_and_its_error_is_shown(tmp_path, monkeypatch):
+    monkeypatch.setattr(peers, "RETRY_PAUSES_S", (0, 0))
+    fails_once = "if [ -e tried ]; then echo done; else touch tried; echo reset by peer >&2; exit 7; fi"
+
+    with pytest.warns(UserWarning, match="status 7: reset by peer"):
+        assert peers._download("tool", ["sh", "-c", fails_once], cwd=tmp_path) == "done\n"
+    with pytest.warns(UserWarning), pytest.raises(peers.Unavailable, match=r"no route \(after 3 attempts\)"):
+        peers._download("tool", ["sh", "-c", "echo no route; exit 1"])
