@@ -7,7 +7,7 @@
 
 #include <cerrno>
 
-#include "keyway/directory.hpp"
+#include "keyway/entry_names.hpp"
 
 namespace keyway {
 

@@ -14,7 +14,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "keyway/directory.hpp"
 #include "keyway/files.hpp"
 #include "keyway/replace_file.hpp"
 
@@ -122,7 +121,16 @@ std::string UnusedData::BeginRestore() {
   }
   std::string mark;
   for (const std::string& path : empty_paths_) absl::StrAppend(&mark, ResolveDirectory(path), "\n");
-  if (can_mark_ && MakeDirectories(data_dir_) == 0 && ReplaceFile(restoring_path_, mark)) {
+  std::error_code ignored;
+  // The plugins sync only the parents of the directories that they create themselves.
+  std::vector<std::filesystem::path> parents;
+  for (std::filesystem::path at = ResolveDirectory(data_dir_);
+       !std::filesystem::exists(at, ignored) && at.has_relative_path();) {
+    parents.push_back(at = at.parent_path());
+  }
+  std::filesystem::create_directories(data_dir_, ignored);
+  for (const std::filesystem::path& parent : parents) (void)SyncFileOrDirectory(parent);
+  if (can_mark_ && ReplaceFile(restoring_path_, mark)) {
     restoring_file_ = ::open(restoring_path_.c_str(), O_RDONLY | O_CLOEXEC);
     ::flock(restoring_file_, LOCK_EX);
   }

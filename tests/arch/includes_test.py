@@ -51,7 +51,11 @@ SYSTEM_ALLOWED = {
     "kernel/daemon/data_directory.cc": {"fcntl.h", "filesystem", "sys/file.h", "sys/stat.h"},
     "kernel/daemon/required_access.h": {"filesystem", "sys/wait.h"},
     "kernel/daemon/master_keys.cc": {"chrono", "filesystem"},
-    "kernel/daemon/data_swap.cc": {"fcntl.h", "filesystem"},
+    "kernel/daemon/data_swap.cc": {"filesystem"},
+    "kernel/daemon/directory_files.cc": {"fcntl.h", "sys/file.h"},
+    "kernel/daemon/directory_files.h": {"filesystem"},
+    "kernel/daemon/unused_data.cc": {"fcntl.h", "filesystem", "sys/file.h", "sys/stat.h"},
+    "kernel/daemon/unused_data.h": {"chrono"},
     "kernel/daemon/auto_restore.cc": {"signal.h"},
     "kernel/daemon/service_manager.cc": {"sys/socket.h", "sys/un.h"},
 }
@@ -61,6 +65,8 @@ HELPER_ALLOWED = {
     "kernel/daemon/data_directory.cc": {"keyway/owner.hpp", "keyway/trust.hpp"},
     "kernel/daemon/required_access.h": {"keyway/owner.hpp"},
     "kernel/daemon/data_swap.cc": {"keyway/files.hpp", "keyway/replace_file.hpp"},
+    "kernel/daemon/directory_files.cc": {"keyway/entry_names.hpp"},
+    "kernel/daemon/unused_data.cc": {"keyway/files.hpp", "keyway/replace_file.hpp"},
     "kernel/daemon/start_policy.cc": {"keyway/text_file.hpp"},
     "kernel/plugin/loader.cc": {"keyway/trust.hpp"},
     # The server and the offline tools share the host's side of these two services.

@@ -18,6 +18,7 @@
 #include <string>
 #include <string_view>
 
+#include "keyway/entry_names.hpp"
 #include "keyway/error.hpp"
 #include "keyway/log.hpp"
 #include "keyway/trust.hpp"
@@ -221,19 +222,6 @@ inline int32_t ReadFromDisk(const std::string& path, kw_error* error) {
   if (result == 0) result = ::posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED);
   ::close(file);
   return result == 0 ? KW_OK : FailErrno(error, path, "fdatasync", result);
-}
-
-// Returns whether `name` is a subdirectory into which the host has moved the data of a removed member. Plugins ignore it.
-inline bool IsSetAsideName(std::string_view name) {
-  constexpr std::string_view kPrefix = "removed-";
-  return name.starts_with(kPrefix) && name.size() > kPrefix.size() &&
-         name.find_first_not_of("0123456789", kPrefix.size()) == std::string_view::npos;
-}
-
-// Returns whether `name` is an entry that file systems and provisioning tools leave in a volume that has no data.
-inline bool IsVolumeEntry(std::string_view name) {
-  return name == "lost+found" || name == ".snapshot" || name == ".zfs" || name == ".keep" ||
-         name == ".gitkeep" || name == ".DS_Store" || name.starts_with(".nfs");
 }
 
 // Holds the lock of a directory, the file LOCK in it, while it lives.
