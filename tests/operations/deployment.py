@@ -25,10 +25,16 @@ class OperatedNode(KeywayNode):
         super().__init__(cluster, name)
         self.state = "auto"
         self.must_run = False
+        self.schedule_directory = None
         self._log_offset = 0
 
     def config(self):
-        return super().config().replace('election_timeout = "1000ms"', 'election_timeout = "500ms"')
+        text = super().config().replace('election_timeout = "1000ms"', 'election_timeout = "500ms"')
+        if self.schedule_directory:
+            text += (
+                f'[backup]\nto = "{self.schedule_directory}"\nevery = "2s"\nfull_every = "1h"\nkeep = 1000\n'
+            )
+        return text
 
     def start(self, may_exit=False):
         self._log_offset = len(self.log()) if self.log_path.exists() else 0
@@ -105,15 +111,15 @@ class Deployment:
         self.last_saved = None  # The manual backup that an incremental backup must be able to continue.
         self._configure(choices)
         self._failure = None
+        self._writing = threading.Lock()
         self._stopped = threading.Event()
         self._writer = threading.Thread(target=self._write_continuously, daemon=True)
 
     def _configure(self, choices):
         checkpoint_after = choices.choice((30, 30, 30, 0))
         sections = ["[index]", f"checkpoint_after = {checkpoint_after}"]
-        if self.schedule_directory:
-            sections += ["[backup]", f'to = "{self.schedule_directory}"', 'every = "2s"']
-            sections += ['full_every = "1h"', "keep = 1000"]
+        for node in self.machines:
+            node.schedule_directory = self.schedule_directory
         self.has_checkpoints = checkpoint_after != 0
         self.cluster.options.update(limits=sections, snapshot_entries=choices.choice((20, 5000)))
         if choices.random() < 0.4:
@@ -130,23 +136,19 @@ class Deployment:
         self._writer.start()
         self.wait_for_writes(30)
 
-    def stop(self):
-        self._stopped.set()
-        if self._writer.is_alive():
-            self._writer.join()
-        for node in (*self.machines, self.spare):
-            node.kill()
-
     def close(self):
+        """Ends all processes, and fails if a log has the report of a crash or a sanitizer."""
         with self.cluster, self.spare.cluster:
-            self.stop()
+            self._stopped.set()
+            if self._writer.is_alive():
+                self._writer.join()
 
     def _write_continuously(self):
         while not self._stopped.wait(WRITE_INTERVAL_S):
-            nodes = [node for node in self.members if node.alive() and node not in self.avoided]
             try:
                 # After an error the outcome is unknown, and the next response reveals it.
-                with contextlib.suppress(grpc.RpcError):
+                with self._writing, contextlib.suppress(grpc.RpcError):
+                    nodes = [node for node in self.members if node.alive() and node not in self.avoided]
                     if nodes:
                         self.model.write(random.choice(nodes))
             except Exception as failure:
@@ -188,7 +190,8 @@ class Deployment:
             raise self._failure
         for node in (*self.machines, self.spare):
             if node.must_run and not node.alive():
-                raise Violation(f"{node.log_path} ends with an unexpected exit ({node.process.returncode})")
+                last_line = node.log().splitlines()[-1]
+                raise Violation(f"{node.name} has exited with status {node.process.returncode}: {last_line}")
 
     def wait(self, what, condition, interval=0.1):
         def check():
@@ -206,6 +209,12 @@ class Deployment:
         for _ in range(count):  # Each write has its own limit, so that slow progress is no failure.
             before = self.model.acknowledged_count
             self.wait("a write succeeds", lambda n=before: self.model.acknowledged_count > n, interval=0.01)
+
+    def pause_writes(self, node):
+        """Keeps the writer from the only member until the step ends. No earlier write can apply afterwards."""
+        self.avoided = {node}
+        with self._writing:
+            self.wait("a last write succeeds", lambda: self.model.write(node))
 
     def wait_serving(self, node):
         self.wait(f"{node.name} serves", node.is_serving)

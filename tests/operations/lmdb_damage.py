@@ -67,7 +67,7 @@ def flip_value_bit(file, page, random):
 def damage_table(node, table, random):
     """Returns a description of the damage, or None if the table is empty."""
     damage = random.choice((zero_page, hide_last_entry, hide_last_entry, flip_value_bit))
-    path = node.data_dir / "storage" / "data.mdb"
+    (path,) = (node.data_dir / "storage").rglob("data.mdb")  # An encrypted store is in a subdirectory.
     file = LmdbFile(path)
     leaves = file.list_table_leaves(table)
     if not leaves:

@@ -89,12 +89,13 @@ class Model:
         self.acknowledged_count = 0
 
     def write(self, node):
-        """Sends the next write to a member of the cluster."""
+        """Sends the next write to a member of the cluster, and returns the member's head."""
         with self._lock:
             head = self._send(node, self.acknowledged)
             self.check_contains(head, self.acknowledged, node.name)
             self.acknowledged = head
             self.acknowledged_count += 1
+            return head
 
     def write_aside(self, node, parent):
         """Sends a write whose loss is announced in advance, and returns the node's head."""

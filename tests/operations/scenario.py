@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs the steps of one seed, and reports a failure."""
 
+import contextlib
 import random
 import time
+import traceback
 
 from operations import backups, checks, steps  # noqa: F401 (Importing steps registers the operations.)
 from operations.deployment import Deployment
@@ -21,34 +23,36 @@ def describe_nodes(deployment):
     return lines
 
 
+def run_steps(deployment, seed, names, note):
+    deployment.start()
+    for step, name in enumerate(names):
+        # Each step has its own generator, so that the timing of one step cannot change later steps.
+        choices = random.Random(f"{seed}/{step}")
+        chosen = choose_operation(deployment, choices)
+        note(f"step {step + 1}: {name or chosen}")
+        OPERATIONS[name or chosen].run(deployment, choices)
+        checks.check_cluster(deployment, choices)
+        backups.check_scheduled(deployment)
+
+
 def run_seed(seed, step_count=STEP_COUNT, only=None):
     """Returns None, or the report of a failure. `only` lists the operations to run instead of random ones."""
-    journal, started = [], time.monotonic()
+    journal, tails, started = [], [], time.monotonic()
 
     def note(text):
         journal.append(f"seed {seed} {time.monotonic() - started:5.1f} s  {text}")
         print(journal[-1], flush=True)
 
-    deployment = Deployment(seed, lambda text: note(f"    {text}"))
     try:
-        deployment.start()
-        for step in range(len(only) if only else step_count):
-            # Each step has its own generator, so that the timing of one step cannot change later steps.
-            choices = random.Random(f"{seed}/{step}")
-            name = choose_operation(deployment, choices)
-            name = only[step] if only else name
-            note(f"step {step + 1}: {name}")
-            OPERATIONS[name].run(deployment, choices)
-            checks.check_cluster(deployment, choices)
-            backups.check_scheduled(deployment)
-        deployment.check_running()
-        deployment.cluster.check_logs()
-        deployment.spare.cluster.check_logs()
+        with contextlib.closing(Deployment(seed, lambda text: note(f"    {text}"))) as deployment:
+            try:
+                run_steps(deployment, seed, only or [None] * step_count, note)
+            finally:
+                tails = describe_nodes(deployment)
     except Exception as error:
+        steps_flag = f"--only {' '.join(only)}" if only else f"--steps {step_count}"
         summary = f"FAILED seed {seed}: {type(error).__name__}: {error}"
-        repeat = f"Repeat it with: make test-operator ARGS='--seeds {seed} --steps {step_count}'"
-        return "\n".join([*describe_nodes(deployment), "--- steps", *journal, summary, repeat])
-    finally:
-        deployment.close()
+        repeat = f"Repeat it with: make test-operator ARGS='--seeds {seed} {steps_flag}'"
+        return "\n".join([traceback.format_exc(), *tails, "--- steps", *journal, summary, repeat])
     note(f"passed with {deployment.model.acknowledged_count} writes and {len(deployment.backups)} backups")
     return None

@@ -5,6 +5,8 @@ import contextlib
 
 from harness.client import grpc, rpc
 from operations import backups, checks, lmdb_damage
+from operations.deployment import run_ctl
+from operations.model import REVISION_JUMP, require
 from operations.registry import operation
 from operations.steps.restore import choose_backup, restore_members
 
@@ -67,15 +69,40 @@ def probe_damaged_member(deployment, node, head, random):
         probe()
 
 
+def check_salvage(deployment, node, head):
+    """`member recover` may refuse damaged data. If it succeeds and anything is lost, the revision must jump."""
+    node.stop()
+    result = run_ctl("member", "recover", "--config", node.write_config(), "--yes")
+    deployment.note(f"member recover exits with {result.returncode}")
+    if result.returncode != 0:
+        return
+    # The model cannot describe a salvaged store, so that store gets no writes and no scheduled backups.
+    node.schedule_directory = None
+    reply = checks.read_all(deployment, node.start())
+    node.schedule_directory = deployment.schedule_directory
+    pairs, events = head.replay()
+    written = {(event.kv.key, event.kv.mod_revision, event.kv.value) for event in events}
+    for pair in reply.kvs:
+        require((pair.key, pair.mod_revision, pair.value) in written, f"nobody wrote the salvaged {pair.key}")
+    is_intact = {pair.key: pair for pair in reply.kvs} == pairs
+    has_jumped = reply.header.revision >= head.revision + REVISION_JUMP
+    require(is_intact or has_jumped, "member recover lost writes, but the revision does not show it")
+
+
 @operation(weight=2)
 def damage_records(deployment, random):
     """Damages a member, uses it, and then replaces it. A single node is restored from a backup."""
     node = random.choice(deployment.members)
     backup = choose_backup(deployment, random) if len(deployment.members) == 1 else None
+    is_salvaged = random.random() < 0.5 and backup
+    if is_salvaged:
+        deployment.pause_writes(node)
     head = checks.check_state(deployment, node)
     node.stop()
     deployment.note(lmdb_damage.damage_table(node, lmdb_damage.RECORDS_TABLE, random))
     probe_damaged_member(deployment, node.start(may_exit=True), head, random)
+    if is_salvaged:
+        check_salvage(deployment, node, head)
     node.lose_disk()
     backups.check_scheduled(deployment)
     if backup:

@@ -68,8 +68,9 @@ def force_beside_majority(deployment, random):
         with contextlib.suppress(grpc.RpcError):
             head = deployment.model.write_aside(forced, head)
     deployment.wait_for_writes(5)
-    interrupt(deployment, random.sample(majority, random.randint(1, len(majority))), random)
-    deployment.wait_for_writes(5)
+    for _ in range(random.randint(1, 2)):
+        interrupt(deployment, random.sample(majority, random.randint(1, len(majority))), random)
+        deployment.wait_for_writes(5)
     for node in majority:
         checks.check_state(deployment, node)
     forced.lose_disk()
