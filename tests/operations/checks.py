@@ -26,8 +26,8 @@ def check_pairs(model, reply, source):
     return head
 
 
-def read_all(deployment, node, serializable=False):
-    request = rpc.RangeRequest(**EVERYTHING, serializable=serializable)
+def read_all(deployment, node):
+    request = rpc.RangeRequest(**EVERYTHING)
     return deployment.wait(f"{node.name} serves all keys", lambda: node.client.KV.Range(request))
 
 
@@ -60,7 +60,7 @@ def open_watch(node, start, metadata=None):
         stream.cancel()
 
 
-def check_watch(node, head, source, start=1):
+def check_watch(node, head, source, start=1, may_cancel=False):
     """Watches the history up to `head`. The watch may end early, but it must not skip or change an event.
 
     Returns the first revision of the node's history if the watch reached `head`, and otherwise None.
@@ -71,8 +71,9 @@ def check_watch(node, head, source, start=1):
     with open_watch(node, start) as stream:
         for response in stream:
             if response.compact_revision >= start:
-                return check_watch(node, head, source, response.compact_revision + 1)
+                return check_watch(node, head, source, response.compact_revision + 1, may_cancel)
             if response.canceled:
+                require(may_cancel, f"a watch on {source} was canceled: {response.cancel_reason}")
                 break
             for event in response.events:
                 due = expected.pop(0)

@@ -53,14 +53,14 @@ def damage_index_checkpoint(deployment, random):
 def probe_damaged_member(deployment, node, head, random):
     """Any request to the member may fail, but none may succeed with a gap."""
 
-    def read():
+    def read():  # Serializable reads are exempt: they serve what is left, so that it can be saved.
         with contextlib.suppress(grpc.RpcError):
-            reply = node.client.KV.Range(rpc.RangeRequest(**checks.EVERYTHING, serializable=True))
+            reply = node.client.KV.Range(rpc.RangeRequest(**checks.EVERYTHING), timeout=3)
             checks.check_pairs(deployment.model, reply, f"the damaged {node.name}")
 
     probes = [
         read,
-        lambda: checks.check_watch(node, head, f"the damaged {node.name}"),
+        lambda: checks.check_watch(node, head, f"the damaged {node.name}", may_cancel=True),
         lambda: backups.try_backup(deployment, node, random),
     ]
     random.shuffle(probes)
