@@ -15,7 +15,12 @@ add_library(keyway_ctl STATIC context.cc command.cc discovery.cc socket.cc rpc.c
             backup_output.cc remote_backup.cc snapshot.cc export.cc restore.cc migrate.cc migrate_copy.cc migrate_users.cc completion.cc plugin_try.cc)
 target_sources(keyway_ctl PRIVATE cluster_version.cc command_help.cc endpoint_address.cc flag_values.cc member_id.cc migrate_source.cc quoting.cc)
 target_sources(keyway_ctl PRIVATE setup/certificates.cc setup/cluster_directory.cc setup/cluster_files.cc
-  setup/cluster_state.cc setup/setup_commands.cc)
+  setup/certificate_list.cc setup/cluster_state.cc setup/setup_commands.cc)
+file(READ setup/install.sh install_script)
+file(READ setup/shared.toml shared_settings)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS setup/install.sh setup/shared.toml)
+configure_file(setup/templates.h.in setup/templates.h @ONLY)
+target_include_directories(keyway_ctl PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 target_sources(keyway_ctl PRIVATE member_prune.cc)
 target_sources(keyway_ctl PRIVATE master_keys.cc snapshot_encryption.cc store_stack.cc)
 target_sources(keyway_ctl PRIVATE browse.cc console.cc console_calls.cc console_http.cc)

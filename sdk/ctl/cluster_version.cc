@@ -124,7 +124,7 @@ void AddClusterCommands(Command* root, const Context* context) {
   const auto is_serializable = std::make_shared<bool>(false);
   Command* const cluster =
       root->Add("cluster", "Set up a cluster, manage its certificates, and finalize upgrades");
-  AddSetupCommands(cluster);
+  AddSetupCommands(cluster, context);
   Command* const version = cluster->Add(
       "version", "Show the cluster version, the state of an upgrade and each member's supported version",
       [=](const Arguments& arguments) { return RunClusterVersion(*context, *is_serializable, arguments); });

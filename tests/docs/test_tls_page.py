@@ -56,11 +56,33 @@ def test_six_commands_start_a_cluster_with_tls_and_users(admin):
     for stem in ("keyway-cluster/members/10.0.0.1/tls/server", "keyway-cluster/members/10.0.0.1/tls/peer"):
         assert admin.run(f"keywayctl --cert {stem}.pem --key {stem}-key.pem endpoint status").returncode != 0
 
+    follow(admin, f"{PAGE}#List the certificates")
+    with (admin.folder / "keyway-cluster/shared.toml").open("a") as shared:
+        shared.write('[limits]\nquota_bytes = "3GiB"\n')
+    follow(admin, f"{START}#Change the settings")
     follow(admin, f"{START}#Add or replace a machine")
+    assert all("3GiB" in (admin.host(number) / "etc/keyway.toml").read_text() for number in range(1, 5))
     wait_until(
         "there are four voters",
         lambda: admin.run("keywayctl member list").stdout.count(":" + admin.client_port + ", false") == 4,
     )
+
+
+@pytest.mark.slow
+def test_a_read_replica_joins_and_doctor_finds_a_skipped_revocation(admin):
+    follow(admin, f"{START}#Steps")
+    install = "ssh root@10.0.0.{0} sh < keyway-cluster/members/10.0.0.{0}/install.sh".format
+    admin.check(f"keywayctl cluster add-host 10.0.0.4 --read-replica; {install(4)}")
+    on_replica = f"keywayctl --endpoints https://10.0.0.4:{admin.client_port}"
+    wait_until("the replica serves", lambda: admin.run(f"{on_replica} put k v").returncode == 0)
+    assert admin.check("keywayctl member list").count(f":{admin.client_port}, true") == 1
+
+    admin.check("keywayctl cluster add-client app; keywayctl cluster revoke app")
+    admin.check(f"{install(1)}; {install(2)}; {install(4)}")
+    finding = admin.localize("different CRLs for the client port (0 revoked: 10.0.0.3; 1 revoked")
+    wait_until("doctor names the member", lambda: finding in admin.run("keywayctl doctor").stdout)
+    admin.check(install(3))
+    wait_until("doctor finds equal CRLs", lambda: "CRL" not in admin.run("keywayctl doctor").stdout)
 
 
 @pytest.mark.slow

@@ -23,6 +23,14 @@ def read_files(folder):
     return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
 
 
+def read_installed(admin):
+    return tomllib.loads((admin.host(1) / "etc/keyway.toml").read_text())
+
+
+def append(path, text):
+    path.write_text(path.read_text() + text)
+
+
 def test_hosts_of_every_form_get_valid_certificates(admin):
     admin.check("keywayctl cluster init DB1.Example.com.,lb.example.com b=192.0.2.2 '[2001:db8::3]'")
 
@@ -64,6 +72,8 @@ def test_files_are_private_and_members_get_no_ca_key(admin):
         ("../x=a", "cannot name a member"),
         ("x=", "has no host"),
         ("a --peer-port 2379", "must differ"),
+        ("a --probe-port 2380", "must differ"),
+        ("a --probe-port 65536", "--probe-port"),
         ("a --days 0", "--days"),
         ("a --data-dir /", "directory of its own"),
     ],
@@ -94,7 +104,7 @@ def test_refused_commands_change_nothing(admin):
 
 
 def test_names_and_paths_stay_text(admin):
-    user, data = "a'b\"$(touch x) `touch x` é:{token}", '/var/lib/keyway/$(touch x) "{name}\\'
+    user, data = "a'b\"$(touch x) `touch x` é:{token}", '/var/lib/keyway/$(touch x) "{name}@NAME@\\'
     admin.check(f"keywayctl cluster init 10.0.0.1 --data-dir {shlex.quote(data)}")
     admin.check(f"keywayctl cluster add-client {shlex.quote(user)}; {INSTALL}")
 
@@ -179,3 +189,142 @@ def test_the_install_script_refuses_a_configuration_that_the_service_does_not_re
         '#!/bin/sh\necho "--config $HOST_ROOT/etc/other/keyway.toml"\n'
     )
     assert "Started" in admin.check(INSTALL)
+
+
+@pytest.mark.parametrize("edit", ["", '[cache]\nbytes = "1GiB"\n'])
+def test_the_member_list_follows_added_revoked_and_moved_hosts(admin, edit):
+    admin.check(f"keywayctl cluster init 10.0.0.1 b=10.0.0.2 c=10.0.0.3; {INSTALL}")
+    append(admin.host(1) / "etc/keyway.toml", edit)
+
+    for commands, hosts in [
+        (["add-host d=10.0.0.4 dd=10.0.0.44"], {"b": 2, "c": 3, "d": 4, "dd": 44}),
+        (["revoke d"], {"b": 2, "c": 3, "dd": 44}),
+        (["revoke b c", "add-host b=10.0.0.5 e=10.0.0.3"], {"b": 5, "e": 3, "dd": 44}),
+        (["revoke dd", "add-host dd=10.0.0.44 --read-replica"], {"b": 5, "e": 3}),
+    ]:
+        admin.check("".join(f"keywayctl cluster {command}; " for command in commands) + INSTALL)
+        assert read_installed(admin)["cluster"]["members"] == {
+            name: f"https://127.0.0.{number}:{admin.peer_port}"
+            for name, number in {"127.0.0.1": 1, **hosts}.items()
+        }
+        assert "member list" not in admin.check(INSTALL)
+    assert ("cache" in read_installed(admin)) == bool(edit)
+    replica = tomllib.loads((admin.folder / "keyway-cluster/members/dd/keyway.toml").read_text())["cluster"]
+    assert replica["read_replica"] and set(replica["members"]) == {"127.0.0.1", "b", "e", "dd"}
+
+
+def test_shared_settings_reach_a_replacement_and_wait_for_their_files(admin):
+    admin.check(f"keywayctl cluster init 10.0.0.1 10.0.0.2 10.0.0.3; {INSTALL}")
+    key, shared = admin.folder / "master.key", admin.folder / "keyway-cluster/shared.toml"
+    append(shared, f"# It's $(touch x) @MEMBERS@\n[encryption]\nkey_file = '{key}'\n")
+    shared.write_bytes(b"\xef\xbb\xbf" + shared.read_bytes().replace(b"\n", b"\r\n"))
+    admin.check("keywayctl cluster update")
+
+    assert "the shared settings were not installed" in admin.run(INSTALL).stdout
+    assert "encryption" not in read_installed(admin)
+    key.write_text("ab" * 32)
+    assert "restart one member at a time" in admin.check(INSTALL)
+    assert read_installed(admin)["encryption"] == {"key_file": str(key)}
+
+    shutil.rmtree(admin.host(1))
+    key.unlink()
+    assert "the member was not started" in admin.run(INSTALL).stdout
+    key.write_text("ab" * 32)
+    assert "Started" in admin.check(INSTALL)
+    assert read_installed(admin)["encryption"] == {"key_file": str(key)}
+    assert not list(admin.folder.rglob("x"))
+
+
+def test_edits_on_a_member_are_reported_and_discarded_only_on_request(admin):
+    admin.check(f"keywayctl cluster init 10.0.0.1; {INSTALL}")
+    append(admin.host(1) / "etc/keyway.toml", '[cache]\nbytes = "1GiB"\n')
+    append(admin.folder / "keyway-cluster/shared.toml", "[limits]\ntxn_ops_max = 9\n")
+
+    said = admin.check(f"keywayctl cluster update; {INSTALL}")
+
+    assert 'only on this machine: [cache] bytes = "1GiB"' in said
+    assert "only in shared.toml:  [limits] txn_ops_max = 9" in said
+    assert {"cache", "limits"} & set(read_installed(admin)) == {"cache"}
+    admin.check(INSTALL.replace(" sh <", " sh -s -- --discard-edits <"))
+    assert {"cache", "limits"} & set(read_installed(admin)) == {"limits"}
+    assert "1GiB" in (admin.host(1) / "etc/keyway.toml.previous").read_text()
+
+
+def test_unusable_shared_settings_change_nothing(admin):
+    admin.check("keywayctl cluster init a b c")
+    shared = admin.folder / "keyway-cluster/shared.toml"
+    text = shared.read_text()
+
+    for damage, message in [
+        (lambda: shared.write_text(text.replace("@MEMBERS@", "# @MEMBERS@")), "must contain @MEMBERS@"),
+        (lambda: shared.write_text(text, encoding="utf-16"), "UTF-16"),
+        (shared.unlink, "cannot read"),
+    ]:
+        damage()
+        before = read_files(shared.parent)
+        done = admin.run("keywayctl cluster add-host d")
+        assert done.returncode != 0 and message in done.stdout, done.stdout
+        assert read_files(shared.parent) == before
+    shared.touch()
+    admin.check("keywayctl cluster update")
+    assert shared.read_text() == text
+
+
+def test_a_directory_and_a_member_of_release_0_3_0_keep_working(admin):
+    admin.check(
+        f"keywayctl cluster init 10.0.0.1 b=10.0.0.2 c=10.0.0.3; {INSTALL}; keywayctl cluster revoke c"
+    )
+    folder = admin.folder / "keyway-cluster"
+    state = json.loads((folder / "cluster.json").read_text())
+    for field in ("probe_port", "read_replicas", "has_shared_file"):
+        del state[field]
+    (folder / "cluster.json").write_text(json.dumps(state))
+    (folder / "shared.toml").unlink()
+    (admin.host(1) / "etc/keyway.toml.shared").unlink()
+
+    assert "Warning" not in admin.check(f"keywayctl cluster update; {INSTALL}")
+
+    assert set(read_installed(admin)["cluster"]["members"]) == {"127.0.0.1", "b"}
+    append(folder / "shared.toml", "[limits]\ntxn_ops_max = 9\n")
+    admin.check(f"keywayctl cluster update; {INSTALL}")
+    assert read_installed(admin)["limits"] == {"txn_ops_max": 9}
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        ("a=db", ["http://127.0.0.1:2381"]),
+        ("a=::1 --probe-port 9", ["http://[::1]:9"]),
+        ("a=db --probe-port 0", None),
+        ("a=db --client-port 2381", None),
+    ],
+)
+def test_the_probe_port_listens_on_loopback(admin, arguments, expected):
+    admin.check(f"keywayctl cluster init {arguments}")
+
+    (api,) = tomllib.loads((admin.folder / "keyway-cluster/members/a/keyway.toml").read_text())["api"]
+    assert api.get("probe_listen") == expected
+
+
+def test_revocations_warn_and_show_in_the_list_of_certificates(admin):
+    admin.check("keywayctl cluster init a b c; keywayctl cluster add-client app; keywayctl cluster renew app")
+    admin.check("keywayctl cluster add-host r --read-replica")
+
+    assert "Warning" not in admin.check("keywayctl cluster revoke r")
+    assert "only 1 of 3 voters" in admin.check("keywayctl cluster revoke b c")
+    assert "add-client root" in admin.check("keywayctl cluster revoke root")
+
+    rows = json.loads(admin.check("keywayctl cluster certificates -w json"))
+    assert [row["use"] for row in rows[:2]] == ["CA", "CA"]
+    assert [(row["name"], row["use"], row["status"]) for row in rows[2:]] == [
+        ("a", "server", "current"),
+        ("a", "peer", "current"),
+        ("app", "client", "replaced"),
+        ("app", "client", "current"),
+        *((name, use, "revoked") for name in "rbc" for use in ("server", "peer")),
+        ("root", "client", "revoked"),
+    ]
+    assert admin.check(
+        "openssl x509 -in keyway-cluster/clients/app/cert.pem -noout -serial -enddate -dateopt iso_8601"
+    ).splitlines() == [f"serial={rows[5]['serial']}", f"notAfter={rows[5]['expires'].replace('T', ' ')}"]
+    assert rows[5]["expires"] in admin.check("keywayctl cluster certificates")

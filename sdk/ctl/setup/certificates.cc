@@ -6,6 +6,7 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
+#include <ctime>
 #include <memory>
 #include <stdexcept>
 
@@ -69,6 +70,11 @@ OpensslPointer<BIGNUM> MakeRandomNumber(int bytes) {
   return number;
 }
 
+std::string FormatBigNumber(const BIGNUM* number) {
+  const auto release = [](char* text) { OPENSSL_free(text); };
+  return OwnOpenssl<char>(BN_bn2hex(number), release, "print a number").get();
+}
+
 // Without `ca`, the result is a self-signed CA.
 KeyPair CreateCertificate(const KeyPair* ca, const CertificateRequest& request) {
   const auto key =
@@ -125,9 +131,31 @@ bool IsIpAddress(const std::string& host) {
   return inet_pton(AF_INET, host.c_str(), &address) == 1 || inet_pton(AF_INET6, host.c_str(), &address) == 1;
 }
 
-std::string MakeRandomHex(int bytes) {
-  const auto release = [](char* text) { OPENSSL_free(text); };
-  return OwnOpenssl<char>(BN_bn2hex(MakeRandomNumber(bytes).get()), release, "print a number").get();
+std::string MakeRandomHex(int bytes) { return FormatBigNumber(MakeRandomNumber(bytes).get()); }
+
+CertificateFacts ReadCertificateFacts(const std::string& pem) {
+  const auto certificate = ReadPemCertificate(pem);
+  const X509_NAME* const subject = X509_get_subject_name(certificate.get());
+  const X509_NAME_ENTRY* const entry =
+      X509_NAME_get_entry(subject, X509_NAME_get_index_by_NID(subject, NID_commonName, -1));
+  const ASN1_TIME* const end = X509_get0_notAfter(certificate.get());
+  std::tm utc = {};
+  char expires[32] = "";
+  RequireOpenssl(entry != nullptr && ASN1_TIME_to_tm(end, &utc) == 1 &&
+                     std::strftime(expires, sizeof expires, "%FT%TZ", &utc) != 0,
+                 "read a certificate");
+  const ASN1_STRING* const name = X509_NAME_ENTRY_get_data(entry);
+  const auto serial = OwnOpenssl(ASN1_INTEGER_to_BN(X509_get0_serialNumber(certificate.get()), nullptr),
+                                 BN_free, "read a serial number");
+  const bool has_usage = (X509_get_extension_flags(certificate.get()) & EXFLAG_XKUSAGE) != 0;
+  const uint32_t usage = has_usage ? X509_get_extended_key_usage(certificate.get()) : 0;
+  return {.common_name = std::string(reinterpret_cast<const char*>(ASN1_STRING_get0_data(name)),
+                                     static_cast<size_t>(ASN1_STRING_length(name))),
+          .serial = FormatBigNumber(serial.get()),
+          .expires = expires,
+          .has_expired = X509_cmp_current_time(end) < 0,
+          .is_for_server = (usage & XKU_SSL_SERVER) != 0,
+          .is_for_client = (usage & XKU_SSL_CLIENT) != 0};
 }
 
 KeyPair CreateCa(const std::string& common_name) {

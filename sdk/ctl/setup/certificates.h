@@ -21,10 +21,19 @@ struct CertificateRequest {
   int64_t days = 0;                // The certificate never outlives its CA.
 };
 
+struct CertificateFacts {
+  std::string common_name;
+  std::string serial;   // In hexadecimal, as `openssl x509 -serial` prints it.
+  std::string expires;  // In UTC, as "2031-01-31T12:00:00Z".
+  bool has_expired = false;
+  bool is_for_server = false, is_for_client = false;  // By the extended key usage, which a CA does not have.
+};
+
 bool IsIpAddress(const std::string& host);
 // Returns `bytes` random bytes in hexadecimal.
 std::string MakeRandomHex(int bytes);
 
+CertificateFacts ReadCertificateFacts(const std::string& pem);
 KeyPair CreateCa(const std::string& common_name);
 KeyPair IssueCertificate(const KeyPair& ca, const CertificateRequest& request);
 // Returns a CRL of `ca`, which lists those of the PEM `certificates` that `ca` issued. It is valid as long as the CA.

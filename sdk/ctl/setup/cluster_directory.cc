@@ -8,6 +8,7 @@
 
 #include <cerrno>
 #include <cstdio>
+#include <map>
 #include <stdexcept>
 #include <string>
 #include <system_error>
@@ -19,6 +20,7 @@ namespace keyway::ctl {
 namespace {
 
 constexpr char kClusterStateFile[] = "cluster.json";
+constexpr char kSharedSettingsFile[] = "shared.toml";
 constexpr size_t kClusterStateBytesMax = size_t{256} << 20;
 
 [[noreturn]] void ThrowFileError(const char* action, const std::filesystem::path& path) {
@@ -38,6 +40,21 @@ void ReplaceClusterFile(const std::filesystem::path& path, const std::string& co
                           std::fflush(file) == 0 && fsync(fileno(file)) == 0;
   if (std::fclose(file) != 0 || !is_written) ThrowFileError("write", temporary);
   std::filesystem::rename(temporary, path);
+}
+
+// Returns an empty text if the default settings apply.
+std::string ReadSharedSettings(const std::filesystem::path& path, bool is_required) {
+  if (!is_required && !std::filesystem::exists(path)) return "";
+  std::string text;
+  std::string error = ReadNamedFile(path, kClusterStateBytesMax, &text);
+  if (text.find('\0') != std::string::npos) error = "it looks like UTF-16. Save it as UTF-8";
+  if (!error.empty()) {
+    throw std::runtime_error("cannot read " + path.string() + ": " + error +
+                             ". An empty file stands for the default settings");
+  }
+  if (text.starts_with("\xef\xbb\xbf")) text.erase(0, 3);
+  std::erase(text, '\r');
+  return text.find_first_not_of(" \t\n") == std::string::npos ? "" : text;
 }
 
 }  // namespace
@@ -75,16 +92,23 @@ ClusterState ClusterDirectory::Load() const {
   throw std::runtime_error("cannot read " + file + ": " + error);
 }
 
-void ClusterDirectory::Save(const ClusterState& state) const {
-  ReplaceClusterFile(path_ / kClusterStateFile, state.Serialize());
-  if (fsync(descriptor_) != 0) ThrowFileError("sync", path_);
+void ClusterDirectory::Save(ClusterState state) const {
+  state.shared_settings = ReadSharedSettings(path_ / kSharedSettingsFile, state.has_shared_file);
+  const bool uses_defaults = state.shared_settings.empty();
+  if (uses_defaults) state.shared_settings = GetDefaultSharedSettings();
+  state.has_shared_file = true;
+  std::map<std::filesystem::path, RenderedFiles> folders;
   for (const auto& [name, holder] : state.holders) {
     const std::filesystem::path folder =
         std::filesystem::canonical(path_) / (holder.is_member() ? "members" : "clients") / name;
-    for (const auto& [file, contents] :
-         holder.is_member() ? RenderMemberFiles(state, name) : RenderClientFiles(state, name, folder)) {
-      ReplaceClusterFile(folder / file, contents);
-    }
+    folders[folder] =
+        holder.is_member() ? RenderMemberFiles(state, name) : RenderClientFiles(state, name, folder);
+  }
+  if (uses_defaults) ReplaceClusterFile(path_ / kSharedSettingsFile, state.shared_settings);
+  ReplaceClusterFile(path_ / kClusterStateFile, state.Serialize());
+  if (fsync(descriptor_) != 0) ThrowFileError("sync", path_);
+  for (const auto& [folder, files] : folders) {
+    for (const auto& [file, contents] : files) ReplaceClusterFile(folder / file, contents);
   }
 }
 

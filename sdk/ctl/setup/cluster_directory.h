@@ -3,10 +3,11 @@
 // The directory of `keywayctl cluster init`. Only its owner can read it.
 //
 //   cluster.json    The ClusterState, with all private keys.
+//   shared.toml     The template of every member's keyway.toml. Only the operator changes it.
 //   members/NAME/   The files of one member.
 //   clients/NAME/   The files of one client.
 //
-// Each file is replaced by a rename, cluster.json first. After a crash, the next command writes the other files again.
+// Each file is replaced by a rename, the first two first. After a crash, the next command writes the other files again.
 // Every function throws on failure.
 #pragma once
 
@@ -28,7 +29,8 @@ class ClusterDirectory {
   ClusterDirectory& operator=(const ClusterDirectory&) = delete;
 
   ClusterState Load() const;
-  void Save(const ClusterState& state) const;
+  // Writes nothing if the shared settings are unusable.
+  void Save(ClusterState state) const;
 
  private:
   std::filesystem::path path_;

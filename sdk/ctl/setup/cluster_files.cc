@@ -2,175 +2,50 @@
 #include "setup/cluster_files.h"
 
 #include <functional>
+#include <set>
+#include <stdexcept>
 #include <string_view>
 #include <utility>
+#include <vector>
 
+#include "output.h"
 #include "quoting.h"
+#include "setup/templates.h"
 
 namespace keyway::ctl {
 namespace {
 
-constexpr std::string_view kMemberConfig = R"(# Written by `keywayctl cluster init`. See keyway.toml(5).
+using TemplateValues = std::map<std::string, std::string, std::less<>>;
 
-[node]
-name = {name}
-data_dir = {data_dir}
-advertise_client_urls = [{client_url}]
-
-[cluster]
-token = {token}
-state = "auto"         # bootstrap, join, or replace this member after a lost disk
-initial_auth = true    # create the user root, who logs in with a client certificate
-
-[cluster.members]
-{members}
-[compaction]
-history_kept = "1h"    # without compaction, the history grows until it reaches the quota
-
-[check]
-level = "cheap"
-
-[transport]
-plugin = "transport-tcp"
-listen_urls = [{peer_listener}]
-
-[[auth]]
-plugin = "auth-password"
-
-[[auth]]
-plugin = "auth-mtls"
-{tls_files}
-[[api]]
-plugin = "api-etcd"
-listen = [{client_listener}]
-
-[[metrics]]
-plugin = "metrics-prometheus"
-
-[[http]]
-plugin = "console"
-)";
-
-// The script arrives on the shell's standard input. The shell reads the whole function before it runs any command, so a
-// transfer that is cut short changes nothing.
-constexpr std::string_view kInstallScript = R"sh(#!/bin/sh
-# Installs one member of a Keyway cluster. Run it as root on a machine with the package keyway:
-#
-#     ssh root@HOST sh < install.sh
-#
-# A later run replaces the certificates and extends the member list. This file contains private keys.
-set -eu
-umask 027
-name={name}
-token={token}
-config_dir={config_dir}
-data_dir={data_dir}
-
-fail() { printf 'Error: %s\n' "$*" >&2; exit 1; }
-
-put() {
-  cat > "$config_dir/$1.new"
-  chgrp keyway "$config_dir/$1.new"
-  mv "$config_dir/$1.new" "$config_dir/$1"
-}
-
-is_set() { grep -sF "\"$2\"" "$config_dir/keyway.toml" | grep -q "^[[:space:]]*$1[[:space:]]*="; }
-
-# If every node in a short member list lost its disk, these nodes would bootstrap a second cluster.
-list_member() {
-  if grep -qF "$2" "$config_dir/keyway.toml"; then return; fi
-  sed "/^\\[cluster\\.members\\]/a \"$1\" = \"$2\"" "$config_dir/keyway.toml" > "$config_dir/keyway.toml.try"
-  if grep -qF "$2" "$config_dir/keyway.toml.try" &&
-    keywayd --config "$config_dir/keyway.toml.try" --check-config > /dev/null 2>&1; then
-    put keyway.toml < "$config_dir/keyway.toml.try"
-  else
-    printf 'Warning: add "%s" = "%s" to [cluster.members] by hand.\n' "$1" "$2" >&2
-  fi
-  rm "$config_dir/keyway.toml.try"
-}
-
-set_old_files_aside() {
-  # Every data directory of Keyway has the file "proxy" or the directory "storage".
-  if [ ! -e "$data_dir/proxy" ] && [ ! -d "$data_dir/storage" ]; then
-    for file in "$data_dir"/*; do
-      case ${file##*/} in lost+found | before-cluster-* | '*') continue ;; esac
-      fail "the data directory contains $file, which is not Keyway's. Nothing was changed."
-    done
-  fi
-  systemctl stop keyway
-  stamp=before-cluster-$(date +%Y%m%d-%H%M%S)
-  [ ! -e "$config_dir/keyway.toml" ] || cp -p "$config_dir/keyway.toml" "$config_dir/keyway.toml.$stamp"
-  (umask 022 && mkdir -p "$data_dir")  # The user keyway must be able to enter new parent directories.
-  chmod 700 "$data_dir"
-  chown keyway:keyway "$data_dir"
-  for file in "$data_dir"/*; do
-    case ${file##*/} in lost+found | before-cluster-* | '*') continue ;; esac
-    if [ ! -d "$data_dir/$stamp" ]; then
-      mkdir "$data_dir/$stamp"
-      printf 'Moved the previous data to %s.\n' "$data_dir/$stamp"
-    fi
-    mv "$file" "$data_dir/$stamp/"
-  done
-}
-
-install_member() {
-  command -v keywayd > /dev/null || fail "keywayd is missing. Install the package keyway on this machine first."
-  case $config_dir in /*) ;; *) fail "--config-dir is the relative path $config_dir. Copy the files by hand." ;; esac
-  case $data_dir in /*) ;; *) fail "--data-dir is the relative path $data_dir. Copy the files by hand." ;; esac
-  # The checks below protect the service's data only if they read the service's configuration.
-  if [ "${config_dir%/}" != /etc/keyway ] &&
-    ! systemctl show --property=ExecStart keyway | grep -qF "${config_dir%/}/keyway.toml"; then
-    fail "the service keyway does not read ${config_dir%/}/keyway.toml. Nothing was changed. Set that file in" \
-      "ExecStart with: systemctl edit keyway"
-  fi
-  is_new=yes
-  if is_set token "$token" && is_set name "$name"; then
-    is_new=
-  elif [ -e "$config_dir/keyway.toml" ] && ! is_set token keyway-default && [ "${1:-}" != --replace ]; then
-    problem="$config_dir/keyway.toml belongs to another cluster"
-    if is_set token "$token"; then problem="this script is for $name, but this machine is another member"; fi
-    fail "$problem. Nothing was changed. Check that this is the right machine. To stop that member and set its" \
-      "data aside, run the script as: ssh root@HOST sh -s -- --replace < install.sh"
-  fi
-  [ -z "$is_new" ] || set_old_files_aside
-  (umask 022 && mkdir -p "$config_dir/tls")
-{tls_files}
-  if [ -z "$is_new" ]; then
-{members}    printf 'Updated the certificates of %s.\n' "$name"
-    systemctl is-active --quiet keyway || echo "The service is not running. Start it with: systemctl start keyway"
-    return
-  fi
-{config_file}
-  keywayd --config "$config_dir/keyway.toml" --check-config > /dev/null
-  systemctl enable --quiet keyway
-  systemctl start --no-block keyway
-  printf 'Started the member %s.\n' "$name"
-}
-
-install_member "$@"
-)sh";
-
-// Replaces each {KEY} in one pass, so that a value is never taken for a placeholder.
-std::string FillTemplate(std::string_view text,
-                         const std::map<std::string, std::string, std::less<>>& values) {
+// Replaces each @KEY@ outside comment lines. It takes one pass, so that a value is never taken for a placeholder.
+// `unused` keeps only the keys that the text lacks.
+std::string FillTemplate(std::string_view text, const TemplateValues& values,
+                         std::set<std::string>* unused = nullptr) {
   std::string result;
+  bool is_comment = false;
   for (size_t at = 0; at < text.size(); ++at) {
-    const size_t end = text[at] == '{' ? text.find('}', at) : std::string_view::npos;
+    if (at == 0 || text[at - 1] == '\n') {
+      const size_t first = text.find_first_not_of(" \t", at);
+      is_comment = first != std::string_view::npos && text[first] == '#';
+    }
+    const size_t end = text[at] == '@' && !is_comment ? text.find('@', at + 1) : std::string_view::npos;
     const auto value =
         end == std::string_view::npos ? values.end() : values.find(text.substr(at + 1, end - at - 1));
     if (value == values.end()) {
       result.push_back(text[at]);
-    } else {
-      result.append(value->second);
-      at = end;
+      continue;
     }
+    result.append(value->second);
+    if (unused != nullptr) unused->erase(value->first);
+    at = end;
   }
   return result;
 }
 
-std::string FormatHttpsUrl(const std::string& host, int64_t port) {
+std::string FormatHostUrl(const std::string& host, int64_t port, const char* scheme = "https") {
   const bool is_ipv6 = host.find(':') != std::string::npos;
-  return std::string(is_ipv6 ? "https://[" : "https://")
+  return std::string(scheme)
+      .append(is_ipv6 ? "://[" : "://")
       .append(host)
       .append(is_ipv6 ? "]:" : ":")
       .append(std::to_string(port));
@@ -190,72 +65,95 @@ RenderedFiles RenderTlsFiles(const ClusterState& state, const CertificateHolder&
   return files;
 }
 
+// A read replica never confirms a bootstrap, so only its own list names it.
+bool IsListedBy(const ClusterState& state, const std::string& name, const std::string& lister) {
+  return state.IsVoter(name) || name == lister;
+}
+
+std::string RenderMemberList(const ClusterState& state, const std::string& name) {
+  std::vector<std::string> lines;
+  for (const auto& [other, holder] : state.holders) {
+    if (!IsListedBy(state, other, name)) continue;
+    lines.push_back(QuoteForToml(other) + " = " +
+                    QuoteForToml(FormatHostUrl(holder.hosts.front(), state.peer_port)));
+  }
+  return Joined(lines, "\n");
+}
+
+// Returns the names that an earlier member list may contain wrongly. A revoked name may be in use again at another
+// host, so the script keeps a line that equals one of the current list.
+std::set<std::string> ListUnlistedNames(const ClusterState& state, const std::string& name) {
+  std::set<std::string> names = state.read_replicas;
+  names.erase(name);
+  for (const std::string& certificate : state.revoked) {
+    const CertificateFacts facts = ReadCertificateFacts(certificate);
+    if (facts.is_for_server) names.insert(facts.common_name);
+  }
+  return names;
+}
+
 std::string RenderMemberConfig(const ClusterState& state, const std::string& name) {
   constexpr std::pair<std::string_view, std::string_view> kTlsOptions[] = {
       {"cert_file", "server"},     {"key_file", "server-key"},   {"ca_file", "client-ca"},
       {"crl_file", "client-crl"},  {"peer_cert_file", "peer"},   {"peer_key_file", "peer-key"},
       {"peer_ca_file", "peer-ca"}, {"peer_crl_file", "peer-crl"}};
-  std::string members, tls_files;
-  for (const auto& [other, holder] : state.holders) {
-    if (!holder.is_member()) continue;
-    members += QuoteForToml(other) + " = " +
-               QuoteForToml(FormatHttpsUrl(holder.hosts.front(), state.peer_port)) + "\n";
-  }
+  std::vector<std::string> tls_files;
   for (const auto& [option, stem] : kTlsOptions) {
-    tls_files.append(option)
-        .append(" = ")
-        .append(QuoteForToml(state.config_dir + "/tls/" + std::string(stem) + ".pem"))
-        .append("\n");
+    tls_files.push_back(std::string(option) + " = " +
+                        QuoteForToml(state.config_dir + "/tls/" + std::string(stem) + ".pem"));
   }
   // Members with loopback addresses share a machine, so each listens on its own address only.
   const std::string& host = state.holders.at(name).hosts.front();
-  const std::string listener =
-      IsIpAddress(host) && (host.starts_with("127.") || host == "::1") ? host : "0.0.0.0";
-  return FillTemplate(kMemberConfig,
-                      {{"name", QuoteForToml(name)},
-                       {"data_dir", QuoteForToml(state.data_dir)},
-                       {"client_url", QuoteForToml(FormatHttpsUrl(host, state.client_port))},
-                       {"token", QuoteForToml(state.token)},
-                       {"members", members},
-                       {"tls_files", tls_files},
-                       {"peer_listener", QuoteForToml(FormatHttpsUrl(listener, state.peer_port))},
-                       {"client_listener", QuoteForToml(FormatHttpsUrl(listener, state.client_port))}});
+  const bool is_loopback = IsIpAddress(host) && (host.starts_with("127.") || host == "::1");
+  const std::string listener = is_loopback ? host : "0.0.0.0";
+  // The probe port has no TLS and serves the metrics, so other machines cannot reach it by default.
+  const std::string probe_url = FormatHostUrl(is_loopback ? host : "127.0.0.1", state.probe_port, "http");
+  const TemplateValues values = {
+      {"NAME", QuoteForToml(name)},
+      {"DATA_DIR", QuoteForToml(state.data_dir)},
+      {"CLIENT_URL", QuoteForToml(FormatHostUrl(host, state.client_port))},
+      {"TOKEN", QuoteForToml(state.token)},
+      {"READ_REPLICA", state.IsVoter(name) ? "" : "read_replica = true"},
+      {"MEMBERS", RenderMemberList(state, name)},
+      {"TLS_FILES", Joined(tls_files, "\n")},
+      {"PEER_LISTENER", QuoteForToml(FormatHostUrl(listener, state.peer_port))},
+      {"CLIENT_LISTENER", QuoteForToml(FormatHostUrl(listener, state.client_port))},
+      {"PROBE_LISTEN", state.probe_port == 0 ? "" : "probe_listen = [" + QuoteForToml(probe_url) + "]"}};
+  std::set<std::string> missing = {"NAME", "DATA_DIR", "TOKEN", "READ_REPLICA", "MEMBERS"};
+  std::string config = FillTemplate(state.shared_settings, values, &missing);
+  if (missing.empty()) return config;
+  throw std::runtime_error("shared.toml must contain @" + Joined(missing, "@, @") +
+                           "@. Undo that edit, or empty the file to start again from the default settings. "
+                           "Nothing was changed");
 }
 
-// No line of a PEM file or of the configuration can equal the delimiter, since TOML strings are quoted on one line.
-std::string RenderPutCommand(const std::string& path, const std::string& contents) {
-  return std::string("  put ")
-      .append(path)
-      .append(" << 'END OF FILE'\n")
-      .append(contents)
-      .append("END OF FILE\n");
+// Returns the lines of `text` as one shell word. The script adds the last newline again.
+std::string QuoteLinesForShell(std::string_view text) {
+  if (text.ends_with('\n')) text.remove_suffix(1);
+  std::string word = "'";
+  for (const char c : text) word.append(c == '\'' ? "'\\''" : std::string(1, c));
+  return word + "'";
 }
 
 }  // namespace
 
+std::string_view GetDefaultSharedSettings() { return kDefaultSharedSettings; }
+
 RenderedFiles RenderMemberFiles(const ClusterState& state, const std::string& name) {
   RenderedFiles files = RenderTlsFiles(state, state.holders.at(name));
-  std::string put_tls_files;
-  for (const auto& [path, contents] : files) put_tls_files += RenderPutCommand(path, contents);
-  std::string list_members;
-  for (const auto& [other, holder] : state.holders) {
-    if (!holder.is_member()) continue;
-    const std::string url = FormatHttpsUrl(holder.hosts.front(), state.peer_port);
-    list_members.append("    list_member ")
-        .append(QuoteForShell(other))
-        .append(" ")
-        .append(QuoteForShell(url))
-        .append("\n");
-  }
+  std::vector<std::string> puts;
+  for (const auto& [path, contents] : files)
+    puts.push_back("put \"$config_dir/" + path + "\" " + QuoteLinesForShell(contents));
   const std::string config = files["keyway.toml"] = RenderMemberConfig(state, name);
-  files["install.sh"] =
-      FillTemplate(kInstallScript, {{"name", QuoteForShell(name)},
-                                    {"token", QuoteForShell(state.token)},
-                                    {"config_dir", QuoteForShell(state.config_dir)},
-                                    {"data_dir", QuoteForShell(state.data_dir)},
-                                    {"tls_files", put_tls_files},
-                                    {"members", list_members},
-                                    {"config_file", RenderPutCommand("keyway.toml", config)}});
+  files["install.sh"] = FillTemplate(
+      kInstallScriptTemplate, {{"NAME", QuoteForShell(name)},
+                               {"TOKEN", QuoteForShell(state.token)},
+                               {"CONFIG_DIR", QuoteForShell(state.config_dir)},
+                               {"DATA_DIR", QuoteForShell(state.data_dir)},
+                               {"MEMBERS", QuoteLinesForShell(RenderMemberList(state, name))},
+                               {"UNLISTED_NAMES", QuoteForShell(Joined(ListUnlistedNames(state, name), " "))},
+                               {"CONFIG", QuoteLinesForShell(config)},
+                               {"PUT_TLS_FILES", Joined(puts, "\n  ")}});
   return files;
 }
 
@@ -268,14 +166,16 @@ RenderedFiles RenderClientFiles(const ClusterState& state, const std::string& na
   for (const auto& holder : state.holders) {
     if (!holder.second.is_member()) continue;
     endpoints.append(endpoints.empty() ? "" : ",")
-        .append(FormatHttpsUrl(holder.second.hosts.front(), state.client_port));
+        .append(FormatHostUrl(holder.second.hosts.front(), state.client_port));
   }
   const std::pair<std::string_view, std::string> variables[] = {{"ENDPOINTS", endpoints},
                                                                 {"CACERT", (directory / "ca.pem").string()},
                                                                 {"CERT", (directory / "cert.pem").string()},
                                                                 {"KEY", (directory / "key.pem").string()}};
   std::string& env = files["env"] =
-      "# Load this file into a shell to use keywayctl or etcdctl with this certificate.\n";
+      "# Load this file into a shell to use keywayctl or etcdctl with this certificate.\n"
+      "# etcdctl refuses a flag whose variable is set. Instead of --endpoints, write: ETCDCTL_ENDPOINTS=URL "
+      "etcdctl\n";
   for (const std::string_view prefix : {"export KEYWAYCTL_", "export ETCDCTL_"}) {
     for (const auto& [variable, value] : variables)
       env.append(prefix).append(variable).append("=").append(QuoteForShell(value)).append("\n");

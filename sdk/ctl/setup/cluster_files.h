@@ -6,6 +6,7 @@
 #include <filesystem>
 #include <map>
 #include <string>
+#include <string_view>
 
 #include "setup/cluster_state.h"
 
@@ -14,7 +15,11 @@ namespace keyway::ctl {
 // Maps paths below a holder's directory to their contents.
 using RenderedFiles = std::map<std::string, std::string>;
 
-// Returns keyway.toml, the files in tls/, and install.sh, which contains all of them.
+// Returns the first contents of shared.toml.
+std::string_view GetDefaultSharedSettings();
+
+// Returns keyway.toml, the files in tls/, and install.sh, which contains all of them. Throws std::runtime_error if the
+// shared settings lack a placeholder that the install script depends on.
 RenderedFiles RenderMemberFiles(const ClusterState& state, const std::string& name);
 // Returns the certificate, key and CA of a client, and a shell file that names them by their place in `directory`.
 RenderedFiles RenderClientFiles(const ClusterState& state, const std::string& name,

@@ -17,7 +17,8 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(KeyPair, certificate, key)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(CertificateHolder, hosts, client_port, peer_port, issued)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(CaPair, client, peer, client_crl, peer_crl)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ClusterState, format, token, config_dir, data_dir, client_port, peer_port,
-                                   days, cas, signing_ca, crl_number, holders, revoked)
+                                   days, cas, signing_ca, crl_number, holders, revoked, probe_port,
+                                   read_replicas, has_shared_file)
 
 namespace {
 
@@ -50,17 +51,30 @@ std::string NormalizeMemberHost(const std::string& text) {
 }  // namespace
 
 ClusterState ClusterState::Parse(const std::string& json) {
-  const nlohmann::json document = nlohmann::json::parse(json);
+  nlohmann::json document = nlohmann::json::parse(json);
   if (document.at("format") != kFormat) {
     throw std::runtime_error("it has format " + document.at("format").dump() +
                              ", which needs a newer keywayctl");
   }
+  document.emplace("probe_port", 0);
+  document.emplace("read_replicas", nlohmann::json::array());
+  document.emplace("has_shared_file", false);
   auto state = document.get<ClusterState>();
   if (state.signing_ca >= state.cas.size()) throw std::runtime_error("it has no CA");
   return state;
 }
 
 std::string ClusterState::Serialize() const { return nlohmann::json(*this).dump(1) + "\n"; }
+
+bool ClusterState::IsVoter(const std::string& name) const {
+  const auto found = holders.find(name);
+  return found != holders.end() && found->second.is_member() && !read_replicas.contains(name);
+}
+
+size_t ClusterState::CountVoters() const {
+  return static_cast<size_t>(
+      std::ranges::count_if(holders, [this](const auto& holder) { return IsVoter(holder.first); }));
+}
 
 void ClusterState::AddCas() {
   // The suffix distinguishes these CAs from those of other clusters and of earlier rotations.
@@ -154,6 +168,7 @@ void ClusterState::RenewAll() {
 void ClusterState::Revoke(const std::string& name) {
   const CertificateHolder& holder = FindHolder(name);
   revoked.insert(revoked.end(), holder.issued.begin(), holder.issued.end());
+  read_replicas.erase(name);
   holders.erase(name);
   IssueCrls();
 }

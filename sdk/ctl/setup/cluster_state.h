@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // The settings, CAs and certificates of a cluster that `keywayctl cluster init` has set up. They are stored as JSON in
-// one file, with the field names below. All other files of the cluster's directory are derived from that file.
+// one file, with the field names below, except for the shared settings, which the operator edits in a file of their own.
 // Every function throws std::runtime_error on failure.
 #pragma once
 
 #include <cstdint>
 #include <map>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -42,9 +43,18 @@ struct ClusterState {
   int64_t crl_number = 0;
   std::map<std::string, CertificateHolder> holders;
   std::vector<std::string> revoked;
+  // Release 0.3.0 did not write the following fields.
+  int64_t probe_port = 0;               // 0 means none.
+  std::set<std::string> read_replicas;  // These members do not vote.
+  bool has_shared_file = false;         // The directory must contain shared.toml.
+
+  std::string shared_settings;  // The template of every member's keyway.toml.
 
   static ClusterState Parse(const std::string& json);
   std::string Serialize() const;
+
+  bool IsVoter(const std::string& name) const;
+  size_t CountVoters() const;
 
   void AddCas();
   // `argument` is [NAME=]HOST[,HOST...]. Returns the name.

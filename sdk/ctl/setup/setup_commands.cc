@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <cctype>
+#include <cstdio>
 #include <filesystem>
 #include <memory>
 #include <string>
@@ -11,6 +12,7 @@
 #include "context.h"
 #include "output.h"
 #include "quoting.h"
+#include "setup/certificate_list.h"
 #include "setup/cluster_directory.h"
 
 namespace keyway::ctl {
@@ -19,7 +21,10 @@ namespace {
 struct SetupFlags {
   std::string directory = "keyway-cluster";
   ClusterState settings;
+  bool is_read_replica = false;
 };
+
+constexpr int64_t kDefaultProbePort = 2381;
 
 std::string FormatSetupPath(const std::string& directory, const std::string& relative) {
   const std::string path = std::filesystem::path(directory) / relative;
@@ -45,6 +50,10 @@ std::string CheckSetupSettings(const ClusterState& settings) {
     if (port < 1 || port > 65535) return "a port must be between 1 and 65535, got " + std::to_string(port);
   }
   if (settings.client_port == settings.peer_port) return "--client-port and --peer-port must differ";
+  if (settings.probe_port < 0 || settings.probe_port > 65535)
+    return "--probe-port must be between 0 and 65535, got " + std::to_string(settings.probe_port);
+  if (settings.probe_port == settings.client_port || settings.probe_port == settings.peer_port)
+    return "--probe-port must differ from --client-port and --peer-port";
   if (settings.days < 1 || settings.days > 3650) return "--days must be between 1 and 3650";
   if (settings.config_dir.empty() || settings.data_dir.empty())
     return "--config-dir and --data-dir must not be empty";
@@ -57,12 +66,16 @@ std::string CheckSetupSettings(const ClusterState& settings) {
   return "";
 }
 
-int RunClusterInit(const SetupFlags& flags, const Arguments& hosts) {
+int RunClusterInit(const SetupFlags& flags, bool has_probe_port, const Arguments& hosts) {
   if (hosts.empty())
     return Fail(kBadArguments, "cluster init needs the host of each member, as in: cluster init db1 db2 db3");
   if (const std::string error = CheckSetupSettings(flags.settings); !error.empty())
     return Fail(kBadArguments, error);
   ClusterState state = flags.settings;
+  // A cluster with other ports may share its machines with a cluster that has the default ports.
+  const ClusterState defaults;
+  if (!has_probe_port && state.client_port == defaults.client_port && state.peer_port == defaults.peer_port)
+    state.probe_port = kDefaultProbePort;
   state.token = MakeRandomHex(16);
   state.AddCas();
   state.AddClient("root");
@@ -81,14 +94,38 @@ int RunClusterInit(const SetupFlags& flags, const Arguments& hosts) {
   return kOk;
 }
 
-int RunClusterAddHost(const std::string& path, const Arguments& hosts) {
+int RunClusterAddHost(const std::string& path, bool is_read_replica, const Arguments& hosts) {
   if (hosts.empty()) return Fail(kBadArguments, "cluster add-host needs the host of the new member");
   const ClusterDirectory directory(path, ClusterDirectory::Mode::kOpen);
   ClusterState state = directory.Load();
-  for (const std::string& host : hosts) state.AddMember(host);
+  Arguments replicas;
+  for (const std::string& host : hosts) {
+    const std::string name = state.AddMember(host);
+    if (is_read_replica) replicas.push_back(name);
+  }
+  state.read_replicas.insert(replicas.begin(), replicas.end());
   directory.Save(state);
-  PrintLine("Run every member's script. New members join by themselves, and the others keep running:");
+  PrintLine(
+      is_read_replica
+          ? "Run each replica's script. Replicas join by themselves, and the other members need no change:"
+          : "Run every member's script. New members join by themselves, and the others keep running:");
+  PrintInstallCommands(path, state, replicas);
+  return kOk;
+}
+
+int RunClusterUpdate(const std::string& path, const Arguments& arguments) {
+  if (!arguments.empty()) return Fail(kBadArguments, "cluster update accepts no arguments");
+  const ClusterDirectory directory(path, ClusterDirectory::Mode::kOpen);
+  const ClusterState state = directory.Load();
+  directory.Save(state);
+  PrintLine("Wrote the members' files from " + FormatSetupPath(path, "shared.toml") + ". Install them:");
   PrintInstallCommands(path, state);
+  return kOk;
+}
+
+int RunClusterCertificates(const Context& context, const std::string& path, const Arguments& arguments) {
+  if (!arguments.empty()) return Fail(kBadArguments, "cluster certificates accepts no arguments");
+  PrintIssuedCertificates(context, ClusterDirectory(path, ClusterDirectory::Mode::kOpen).Load());
   return kOk;
 }
 
@@ -118,12 +155,34 @@ int RunClusterRenew(const std::string& path, const Arguments& names) {
   return kOk;
 }
 
+// This command contacts no member, so it cannot know whether the revoked members were removed from the cluster.
+void WarnOfRevocation(const ClusterState& before, const ClusterState& after) {
+  const auto warn = [](const std::string& text) { std::fputs(("Warning: " + text + "\n").c_str(), stderr); };
+  const size_t voters = before.CountVoters(), kept = after.CountVoters();
+  const std::string remove_first =
+      "Before you run the scripts, remove the revoked members with `keywayctl member remove`. To undo a "
+      "mistake, run `keywayctl cluster add-host` with the same names and hosts.";
+  if (kept < voters && 2 * kept <= voters) {
+    warn("only " + std::to_string(kept) + " of " + std::to_string(voters) +
+         " voters keep valid certificates, which is no quorum. " + remove_first);
+  } else if (kept < voters) {
+    warn("a revoked voter counts as failed while it is a member. " + remove_first);
+  }
+  if (before.holders.contains("root") && !after.holders.contains("root")) {
+    warn(
+        "root has no valid certificate now, which can lock every administrator out. Issue a new one with "
+        "`keywayctl cluster add-client root`.");
+  }
+}
+
 int RunClusterRevoke(const std::string& path, const Arguments& names) {
   if (names.empty()) return Fail(kBadArguments, "cluster revoke needs the name of a client or a member");
   const ClusterDirectory directory(path, ClusterDirectory::Mode::kOpen);
-  ClusterState state = directory.Load();
+  const ClusterState before = directory.Load();
+  ClusterState state = before;
   for (const std::string& name : names) state.Revoke(name);
   directory.Save(state);
+  WarnOfRevocation(before, state);
   PrintLine("The revocation takes effect when every member has the new revocation lists:");
   PrintInstallCommands(path, state);
   return kOk;
@@ -154,19 +213,27 @@ int RunClusterRotateCa(const std::string& path, int64_t step, const Arguments& a
 
 }  // namespace
 
-void AddSetupCommands(Command* cluster) {
+void AddSetupCommands(Command* cluster, const Context* context) {
   const auto flags = std::make_shared<SetupFlags>();
   const auto step = std::make_shared<int64_t>(0);
   const auto add = [&](const char* usage, const char* help, const Command::Run& run) {
     return cluster->Add(usage, help, run)
         ->Add("dir", &flags->directory, "Directory for the cluster's CAs, certificates and configurations.");
   };
-  Command* const init = add("init <[name=]host[,host...]>...",
-                            "Create the configurations and certificates of a new cluster with mutual TLS",
-                            [=](const Arguments& hosts) { return RunClusterInit(*flags, hosts); });
+  const auto init_command = std::make_shared<Command*>();
+  Command* const init = *init_command =
+      add("init <[name=]host[,host...]>...",
+          "Create the configurations and certificates of a new cluster with mutual TLS",
+          [=](const Arguments& hosts) {
+            return RunClusterInit(*flags, (*init_command)->IsSet("probe-port"), hosts);
+          });
   ClusterState& settings = flags->settings;
   init->Add("client-port", &settings.client_port, "Port on which members accept clients.")
       ->Add("peer-port", &settings.peer_port, "Port on which members accept each other.")
+      ->Add(
+          "probe-port", &settings.probe_port,
+          "Port on each member's loopback address for health checks and metrics, without TLS. 0 means none. "
+          "The default is 2381 if the other ports have their defaults, and none otherwise.")
       ->Add("config-dir", &settings.config_dir, "Directory on each member for keyway.toml and tls/.")
       ->Add("data-dir", &settings.data_dir, "Data directory on each member.")
       ->Add("days", &settings.days,
@@ -178,7 +245,15 @@ void AddSetupCommands(Command* cluster) {
       "/usr/share/doc/keyway/start/cluster.md.");
   add("add-host <[name=]host[,host...]>...",
       "Create the configuration and certificates of an additional member",
-      [=](const Arguments& hosts) { return RunClusterAddHost(flags->directory, hosts); });
+      [=](const Arguments& hosts) {
+        return RunClusterAddHost(flags->directory, flags->is_read_replica, hosts);
+      })
+      ->Add("read-replica", &flags->is_read_replica, "Add a member that serves clients and never votes.");
+  add("update", "Write the members' files again after a change to shared.toml",
+      [=](const Arguments& arguments) { return RunClusterUpdate(flags->directory, arguments); });
+  add("certificates", "List the issued certificates with their expiry", [=](const Arguments& arguments) {
+    return RunClusterCertificates(*context, flags->directory, arguments);
+  });
   add("add-client <user>...", "Issue a client certificate for a user",
       [=](const Arguments& names) { return RunClusterAddClient(flags->directory, names); });
   add("renew [name...]", "Issue new certificates and keys for these members and clients, or for all",

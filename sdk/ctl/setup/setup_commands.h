@@ -2,10 +2,11 @@
 #pragma once
 
 #include "command.h"
+#include "context.h"
 
 namespace keyway::ctl {
 
-// Adds init, add-host, add-client, renew, revoke and rotate-ca. They work on local files and contact no member.
-void AddSetupCommands(Command* cluster);
+// Adds init and the commands that maintain its directory. They work on local files and contact no member.
+void AddSetupCommands(Command* cluster, const Context* context);
 
 }  // namespace keyway::ctl

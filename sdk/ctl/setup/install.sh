@@ -1,0 +1,191 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+#
+# Installs one member of a Keyway cluster. Run it as root on a machine with the package keyway:
+#
+#     ssh root@HOST sh < install.sh
+#     ssh root@HOST sh -s -- OPTION < install.sh
+#
+#     --replace           Stop another member that this machine runs, and set its data aside.
+#     --discard-edits     Install the shared settings even if keyway.toml was edited on this machine.
+#
+# A later run updates the certificates, the member list and the shared settings. This file contains private keys.
+#
+# The script arrives on the shell's standard input. Only its last line changes the machine, so a transfer that is cut
+# short changes nothing.
+set -eu
+umask 027
+name=@NAME@
+token=@TOKEN@
+config_dir=@CONFIG_DIR@
+data_dir=@DATA_DIR@
+# The lines of [cluster.members], and the names that must not be listed there any more.
+members=@MEMBERS@
+unlisted_names=@UNLISTED_NAMES@
+shared_config=@CONFIG@
+
+config=$config_dir/keyway.toml
+# The last shared settings that this machine had. A difference from this file is a local edit.
+baseline=$config_dir/keyway.toml.shared
+invalid_settings_hint="Copy a missing file, such as the master key, to this machine, or correct shared.toml and run \
+\`keywayctl cluster update\`. Then run this script again."
+
+fail() { printf 'Error: %s\n' "$*" >&2; exit 1; }
+warn() { printf 'Warning: %s\n' "$*" >&2; }
+
+# Writes the text $2 to the file $1.new.
+stage() {
+  { printf '%s\n' "$2" > "$1.new" && chgrp keyway "$1.new"; } || fail "cannot write $1.new."
+}
+
+put() {
+  stage "$1" "$2"
+  mv "$1.new" "$1"
+}
+
+put_tls_files() {
+  @PUT_TLS_FILES@
+}
+
+# Installs the text $1 as keyway.toml if keywayd accepts it. keywayd prints the reason otherwise.
+put_config() {
+  stage "$config" "$1"
+  if ! keywayd --config "$config.new" --check-config > /dev/null; then
+    rm "$config.new"
+    return 1
+  fi
+  [ ! -e "$config" ] || cp -p "$config" "$config.previous" || fail "cannot write $config.previous."
+  mv "$config.new" "$config"
+}
+
+is_set() { grep -sF "\"$2\"" "$config" | grep -q "^[[:space:]]*$1[[:space:]]*="; }
+
+# Prints the file $1 with the current member list. With too short a list, nodes that lose their disks could bootstrap a
+# second cluster. With too long a list, a restore creates voters that do not exist.
+print_with_current_members() {
+  MEMBERS=$members UNLISTED=" $unlisted_names " awk '
+    function name_of(line) { sub(/[ \t]*=.*/, "", line); gsub(/[ \t"\047]/, "", line); return line }
+    FNR == 1 { ++pass }
+    /^[ \t]*\[/ { in_list = /^[ \t]*\[cluster\.members\]/ }
+    in_list && /^[^#]*=/ {
+      if (index(ENVIRON["UNLISTED"], " " name_of($0) " ") && !index(ENVIRON["MEMBERS"] "\n", $0 "\n")) next
+      listed[name_of($0)] = 1
+    }
+    pass == 1 { next }
+    { print }
+    in_list && /^[ \t]*\[/ {
+      count = split(ENVIRON["MEMBERS"], lines, "\n")
+      for (i = 1; i <= count; ++i) if (!(name_of(lines[i]) in listed)) print lines[i]
+    }' "$1" "$1"
+}
+
+# Prints the configuration $1 for a comparison: each setting after its section, sorted, and without comment lines.
+list_settings() {
+  printf '%s\n' "$1" | awk '
+    { sub(/^[ \t]+/, ""); sub(/[ \t\r]+$/, "") }
+    /^(#|$)/ { next }
+    /^\[/ { section = $1; print section; next }
+    { print section " " $0 }' | LC_ALL=C sort
+}
+
+have_same_settings() { [ "$(list_settings "$1")" = "$(list_settings "$2")" ]; }
+
+report_edits() {
+  warn "$config was edited, and differs from the shared settings. A replacement machine would get the shared ones."
+  list_settings "$shared_config" > "$config.new"
+  list_settings "$(cat "$config")" | LC_ALL=C comm -3 - "$config.new" |
+    sed 's/^\[/  only on this machine: [/; s/^\t/  only in shared.toml:  /' >&2
+  rm "$config.new"
+  echo "Copy the edits to shared.toml and run \`keywayctl cluster update\`. To discard the edits, run the script as:" \
+    "ssh root@HOST sh -s -- --discard-edits < install.sh" >&2
+}
+
+update_config() {
+  current=$(print_with_current_members "$config")
+  if [ "$current" != "$(cat "$config")" ]; then
+    if put_config "$current"; then
+      echo "Updated the member list."
+    else
+      warn "cannot update [cluster.members] in $config. Edit it by hand, so that it lists these members:
+$members"
+    fi
+  fi
+  if have_same_settings "$current" "$shared_config"; then
+    put "$baseline" "$shared_config"
+  elif [ "$option" = --discard-edits ] ||
+    { [ -e "$baseline" ] && have_same_settings "$current" "$(print_with_current_members "$baseline")"; }; then
+    put_config "$shared_config" || fail "the shared settings were not installed. $invalid_settings_hint"
+    put "$baseline" "$shared_config"
+    echo "Updated the settings. To apply them, restart one member at a time: systemctl restart keyway"
+  else
+    report_edits
+  fi
+}
+
+set_old_files_aside() {
+  # Every data directory of Keyway has the file "proxy" or the directory "storage".
+  if [ ! -e "$data_dir/proxy" ] && [ ! -d "$data_dir/storage" ]; then
+    for file in "$data_dir"/*; do
+      case ${file##*/} in lost+found | before-cluster-* | '*') continue ;; esac
+      fail "the data directory contains $file, which is not Keyway's. Nothing was changed."
+    done
+  fi
+  systemctl stop keyway
+  stamp=before-cluster-$(date +%Y%m%d-%H%M%S)
+  [ ! -e "$config" ] || cp -p "$config" "$config.$stamp"
+  (umask 022 && mkdir -p "$data_dir")  # The user keyway must be able to enter new parent directories.
+  chmod 700 "$data_dir"
+  chown keyway:keyway "$data_dir"
+  for file in "$data_dir"/*; do
+    case ${file##*/} in lost+found | before-cluster-* | '*') continue ;; esac
+    if [ ! -d "$data_dir/$stamp" ]; then
+      mkdir "$data_dir/$stamp"
+      chown keyway:keyway "$data_dir/$stamp"  # An encrypted node checks whether it holds clear text.
+      printf 'Moved the previous data to %s. Delete it when you no longer need it.\n' "$data_dir/$stamp"
+    fi
+    mv "$file" "$data_dir/$stamp/"
+  done
+}
+
+check_machine() {
+  command -v keywayd > /dev/null || fail "keywayd is missing. Install the package keyway on this machine first."
+  case $config_dir in /*) ;; *) fail "--config-dir is the relative path $config_dir. Copy the files by hand." ;; esac
+  case $data_dir in /*) ;; *) fail "--data-dir is the relative path $data_dir. Copy the files by hand." ;; esac
+  # The script's checks protect the service's data only if they read the service's configuration.
+  if [ "${config_dir%/}" != /etc/keyway ] &&
+    ! systemctl show --property=ExecStart keyway | grep -qF "${config_dir%/}/keyway.toml"; then
+    fail "the service keyway does not read ${config_dir%/}/keyway.toml. Nothing was changed. Set that file in" \
+      "ExecStart with: systemctl edit keyway"
+  fi
+}
+
+install_member() {
+  option=${1:-}
+  case $option in '' | --replace | --discard-edits) ;; *) fail "$option is not --replace or --discard-edits." ;; esac
+  check_machine
+  is_new=yes
+  if is_set token "$token" && is_set name "$name"; then
+    is_new=
+  elif [ -e "$config" ] && ! is_set token keyway-default && [ "$option" != --replace ]; then
+    problem="$config belongs to another cluster"
+    if is_set token "$token"; then problem="this script is for $name, but this machine is another member"; fi
+    fail "$problem. Nothing was changed. Check that this is the right machine. To stop that member and set its" \
+      "data aside, run the script as: ssh root@HOST sh -s -- --replace < install.sh"
+  fi
+  [ -z "$is_new" ] || set_old_files_aside
+  (umask 022 && mkdir -p "$config_dir/tls")
+  put_tls_files
+  if [ -z "$is_new" ]; then
+    printf 'Updated the certificates of %s.\n' "$name"
+    update_config
+    systemctl is-active --quiet keyway || echo "The service is not running. Start it with: systemctl start keyway"
+    return
+  fi
+  put_config "$shared_config" || fail "the member was not started. $invalid_settings_hint"
+  put "$baseline" "$shared_config"
+  systemctl enable --quiet keyway
+  systemctl start --no-block keyway
+  printf 'Started the member %s.\n' "$name"
+}
+
+install_member "$@"
