@@ -353,6 +353,7 @@ Applier::Progress Applier::ApplyAuthChange() {
   }
   if (parts_.state->ChangeMoreUsers(keys_left_)) return Progress::kMore;
   Set(parts_.metrics->auth_revision, static_cast<int64_t>(parts_.state->users.revision()));
+  Set(parts_.metrics->is_auth_enabled, parts_.state->users.is_enabled() ? 1 : 0);
   return End(outcome);
 }
 

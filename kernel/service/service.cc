@@ -285,6 +285,7 @@ void Service::SetMetrics() {
     for (const Alarm& alarm : told_.alarms) rare.SetAlarm(alarm.member, AlarmName(alarm.kind), true);
   }
   Set(metrics_.auth_revision, static_cast<int64_t>(parts_.state->users.revision()));
+  Set(metrics_.is_auth_enabled, parts_.state->users.is_enabled() ? 1 : 0);
   Set(metrics_.lagging_watches, static_cast<int64_t>(watches.hub().stats().lagging));
   Set(metrics_.is_installing, parts_.state->is_partial ? 1 : 0);
 }

@@ -19,6 +19,7 @@ ServiceMetrics::ServiceMetrics(MetricsRegistry* registry) {
   leases_expired = registry->Counter("etcd_debugging_server_lease_expired_total", "Leases that expired.");
   auth_revision =
       registry->Gauge("etcd_debugging_auth_revision", "The current revision of the users and roles.");
+  is_auth_enabled = registry->Gauge("keyway_auth_enabled", "1 if authentication is enabled.");
   lagging_watches = registry->Gauge("etcd_debugging_mvcc_slow_watcher_total",
                                     "Watches that are catching up on older revisions.");
   is_installing = registry->Gauge("etcd_server_snapshot_apply_in_progress_total",

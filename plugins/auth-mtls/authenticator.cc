@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <chrono>
 #include <cstring>
+#include <set>
 
 #include "keyway/url.hpp"
 
@@ -16,6 +17,31 @@ namespace keyway::auth_mtls {
 namespace {
 
 int64_t NowS(const Clock& clock) { return static_cast<int64_t>(clock.WallNs() / 1'000'000'000); }
+
+// Returns a hash of the issuer and the serial number of each revoked certificate. The hashes do not depend on the order
+// or the dates of the CRLs, so members that refuse the same certificates have the same set.
+std::set<uint64_t> HashRevocations(const Material& material) {
+  std::set<uint64_t> hashes;
+  const tls::BioPtr bio = tls::Memory(Slice(material.lists_pem));
+  while (X509_CRL* const next = PEM_read_bio_X509_CRL(bio.get(), nullptr, nullptr, nullptr)) {
+    const tls::CrlPtr list(next);
+    const std::string issuer = std::to_string(X509_NAME_hash(X509_CRL_get_issuer(next))) + " ";
+    STACK_OF(X509_REVOKED)* const entries = X509_CRL_get_REVOKED(next);
+    for (int i = 0; i < sk_X509_REVOKED_num(entries); ++i) {
+      const ASN1_INTEGER* const serial = X509_REVOKED_get0_serialNumber(sk_X509_REVOKED_value(entries, i));
+      std::string text = issuer;
+      text.append(reinterpret_cast<const char*>(ASN1_STRING_get0_data(serial)),
+                  static_cast<size_t>(ASN1_STRING_length(serial)));
+      unsigned char digest[SHA256_DIGEST_LENGTH];
+      SHA256(reinterpret_cast<const unsigned char*>(text.data()), text.size(), digest);
+      uint64_t hash = 0;
+      for (size_t at = 0; at < sizeof hash; ++at) hash = hash << 8 | digest[at];
+      hashes.insert(hash);
+    }
+  }
+  ERR_clear_error();
+  return hashes;
+}
 
 // A kw_tls with what its slices point into.
 struct HandedOut final : kw_tls {
@@ -143,6 +169,11 @@ int32_t Authenticator::StartPort(Port* port, const char* name, const Files& file
   port->lists_due =
       Gauge(host_, "keyway_tls_crl_next_update_timestamp_seconds",
             "Earliest nextUpdate of the loaded CRLs, in Unix time; 0 if there is no CRL.", {label});
+  port->revoked_count =
+      Gauge(host_, "keyway_tls_revoked_certificates", "Certificates that the loaded CRLs revoke.", {label});
+  port->revoked_hash =
+      Gauge(host_, "keyway_tls_revoked_certificates_hash",
+            "Hash of the certificates that the loaded CRLs revoke. It should be equal on all members.", {label});
   port->is_rejected =
       Gauge(host_, "keyway_tls_files_rejected",
             "1 if the TLS files changed but are not usable, so that the previous ones stay in use.", {label});
@@ -167,6 +198,11 @@ int32_t Authenticator::StartPort(Port* port, const char* name, const Files& file
 void Authenticator::Publish(Port* port, std::shared_ptr<Material> material) {
   port->expiry.Set(static_cast<uint64_t>(std::max<int64_t>(material->expires_s, 0)));
   port->lists_due.Set(static_cast<uint64_t>(material->lists_due_s));
+  const std::set<uint64_t> revocations = HashRevocations(*material);
+  uint32_t hash = 0;  // Every metrics format prints 32 bits exactly.
+  for (const uint64_t one : revocations) hash += static_cast<uint32_t>(one);
+  port->revoked_count.Set(revocations.size());
+  port->revoked_hash.Set(hash);
   port->is_rejected.Set(0);
   port->warnings.clear();
   Warn(port, *material);

@@ -29,8 +29,8 @@ void AddDoctorCommand(Command* root, const Context* context) {
         return findings.empty() ? static_cast<int>(kOk) : static_cast<int>(kError);
       });
   doctor->Explain(
-      "The checks cover quorum, replication lag, alarms, quota, disks, certificates, unencrypted ports, "
-      "backups,\nclocks and versions. The exit status is 1 if a problem is found.");
+      "The checks cover quorum, replication lag, alarms, quota, disks, certificates, CRLs, unencrypted "
+      "ports,\nencryption at rest, backups, clocks and versions. The exit status is 1 if a problem is found.");
 }
 
 }  // namespace keyway::ctl

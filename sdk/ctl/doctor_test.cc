@@ -161,6 +161,37 @@ TEST(Doctor, WhatWillBreakIsFoundBeforeItDoes) {
   }
 }
 
+TEST(Doctor, ReportsMembersThatRevokeDifferentCertificates) {
+  const auto format_metrics = [](int count, int hash) {
+    return "\nkeyway_tls_revoked_certificates{port=\"client\"} " + std::to_string(count) +
+           "\nkeyway_tls_revoked_certificates_hash{port=\"client\"} " + std::to_string(hash) + "\n";
+  };
+  Survey survey = ThreeMembers();
+  survey.members[0].metrics = survey.members[1].metrics = format_metrics(1, 17);
+  EXPECT_EQ(TextOf(survey), "");  // Member c runs a release without these metrics.
+
+  survey.members[2].metrics = format_metrics(1, 18);
+
+  EXPECT_TRUE(Has(TextOf(survey), "CRLs for the client port (1 revoked, hash 11: a b; 1 revoked, hash 12: c)"))
+      << TextOf(survey);
+}
+
+TEST(Doctor, ReportsUnencryptedPortsOnlyWhileAuthenticationIsEnabled) {
+  Survey survey = ThreeMembers();
+  MemberView& member = survey.members[0];
+  member.member.add_peerurls("http://10.0.0.1:2380");
+  member.plugins = Json::parse(R"({"plugins": [{"id": "api-etcd", "options": [
+      {"key": "listen", "value": ["http://127.0.0.1:2379", "https://10.0.0.1:2379", "http://0.0.0.0:4001"]}]}]})");
+  member.metrics = "\nkeyway_auth_enabled 0\n";
+  EXPECT_EQ(TextOf(survey), "");
+
+  member.metrics = "\nkeyway_auth_enabled 1\n";
+
+  EXPECT_EQ(Diagnose(survey).size(), 2u);
+  EXPECT_TRUE(Has(TextOf(survey), "a accepts passwords and tokens unencrypted at http://0.0.0.0:4001"));
+  EXPECT_TRUE(Has(TextOf(survey), "a has the unencrypted peer URL http://10.0.0.1:2380"));
+}
+
 TEST(Doctor, MemberThatLagsIsTold) {
   Survey survey = ThreeMembers();
   for (MemberView& each : survey.members) each.status.set_raftappliedindex(5000);

@@ -24,12 +24,22 @@ constexpr double kFreeShareMin = 0.1, kFreeBytesMin = 10e9;
 constexpr char kReplace[] = "Replace the member: see /usr/share/doc/keyway/operate/members.md";
 constexpr char kMajority[] = "/usr/share/doc/keyway/operate/disaster-recovery.md";
 constexpr char kTlsPage[] = "/usr/share/doc/keyway/operate/tls.md";
+constexpr char kEncryptionPage[] = "/usr/share/doc/keyway/operate/encryption.md";
 
 bool IsLoopbackUrl(const std::string& text) {
   Url url;
   std::string ignored;
   return ParseUrl(text, &url, &ignored, UrlUse::kClients) &&
          (url.host.starts_with("127.") || url.host == "localhost" || url.host == "::1");
+}
+
+bool IsPlainNetworkUrl(const std::string& url) { return url.starts_with("http://") && !IsLoopbackUrl(url); }
+
+// Formats a map from values to the names of the members that have them, as "value: a b; other: c".
+std::string ListGroups(const std::map<std::string, std::string>& groups) {
+  std::string list;
+  for (const auto& [value, names] : groups) list += (list.empty() ? "" : "; ") + value + ":" + names;
+  return list;
 }
 
 class Doctor {
@@ -51,10 +61,14 @@ class Doctor {
       CheckDisks(member);
       CheckCertificates(member);
       CheckPlainListeners(member);
+      CheckClearLeftovers(member);
       CheckBackup(member);
       CheckClock(member);
     }
+    CheckRevocations("client");
+    CheckRevocations("peer");
     CheckEncryption();
+    CheckMasterKeys();
     CheckVersions();
   }
 
@@ -296,6 +310,12 @@ class Doctor {
     }
     for (const MemberView& each : members_) {
       for (const std::string& url : each.member.peerurls()) {
+        if (!has_tls && IsPlainNetworkUrl(url) && each.Metric("keyway_auth_enabled") > 0) {
+          Find(
+              each.name(),
+              "has the unencrypted peer URL " + url + ", so anyone on that network can bypass authentication",
+              std::string("Move the cluster to TLS. See ") + kTlsPage);
+        }
         if (!has_tls || !url.starts_with("http://")) continue;
         Find(each.name(), "has the unencrypted peer URL " + url + ", while other peer URLs use TLS",
              "Give it a peer certificate, and run `keywayctl member update " + HexId(each.member.id()) +
@@ -305,12 +325,61 @@ class Doctor {
   }
 
   void CheckPlainListeners(const MemberView& member) {
-    if (member.OptionValues("auth-mtls", "ca_file").empty()) return;
-    for (const std::string& url : member.OptionValues("api-etcd", "listen")) {
-      if (!url.starts_with("http://") || IsLoopbackUrl(url)) continue;
-      Find(member.name(), "accepts clients without a certificate at " + url + ", although ca_file is set",
-           "Change that URL to https:// in [[api]] listen, and restart the member");
+    const bool has_ca = !member.OptionValues("auth-mtls", "ca_file").empty();
+    for (const std::string option : {"listen", "http_listen"}) {
+      for (const std::string& url : member.OptionValues("api-etcd", option)) {
+        if (!IsPlainNetworkUrl(url)) continue;
+        if (has_ca) {
+          Find(member.name(), "accepts clients without a certificate at " + url + ", although ca_file is set",
+               "Change that URL to https:// in [[api]] " + option + ", and restart the member");
+        } else if (member.Metric("keyway_auth_enabled") > 0) {
+          Find(member.name(), "accepts passwords and tokens unencrypted at " + url,
+               "Give the member a certificate, and change that URL to https:// in [[api]] " + option +
+                   ". See " + kTlsPage);
+        }
+      }
     }
+  }
+
+  // A revoked certificate works for as long as one member accepts it. Release 0.3.0 exports no such metrics.
+  void CheckRevocations(const std::string& port) {
+    const std::string label = "port=\"" + port + "\"";
+    std::map<std::string, std::string> groups;
+    for (const MemberView& member : members_) {
+      const int64_t hash = std::llround(member.Metric("keyway_tls_revoked_certificates_hash", label));
+      if (hash < 0) continue;
+      const int64_t count = std::llround(member.Metric("keyway_tls_revoked_certificates", label));
+      const std::string id = count == 0 ? "" : ", hash " + HexId(static_cast<uint64_t>(hash));
+      groups[std::to_string(count) + " revoked" + id] += " " + member.name();
+    }
+    if (groups.size() < 2) return;
+    Find("cluster",
+         "has members with different CRLs for the " + port + " port (" + ListGroups(groups) +
+             "), so some accept a revoked certificate",
+         std::string("Install the newest CRLs on every member, for example with its install.sh. See ") +
+             kTlsPage);
+  }
+
+  void CheckClearLeftovers(const MemberView& member) {
+    for (const std::string& name : member.LabelValues("keyway_encryption_clear_leftover", "directory")) {
+      Find(member.name(), "is encrypted, but keeps old data in clear text in " + name,
+           "Delete that directory from its data directory, or move it to another disk");
+    }
+  }
+
+  void CheckMasterKeys() {
+    std::map<std::string, std::string> groups;
+    for (const MemberView& member : members_) {
+      for (const std::string& key : member.LabelValues("keyway_encryption_key_info", "key"))
+        groups["key " + key] += " " + member.name();
+    }
+    if (groups.size() < 2) return;
+    Find("cluster",
+         "has members with different master keys (" + ListGroups(groups) +
+             "), as in an unfinished key rotation",
+         std::string("Give all members the same key file, with the new key first and the old key below it. "
+                     "Then restart the members that use the old key, one at a time. See ") +
+             kEncryptionPage);
   }
 
   // Of several times since 1970; far away if there are none.
@@ -379,10 +448,7 @@ class Doctor {
     }
     for (const auto& [what, versions] : seen) {
       if (versions.size() < 2) continue;
-      std::string list;
-      for (const auto& [version, names] : versions)
-        list += (list.empty() ? "" : "; ") + version + ":" + names;
-      Find("cluster", "has members that differ in " + what + " (" + list + ")",
+      Find("cluster", "has members that differ in " + what + " (" + ListGroups(versions) + ")",
            "Bring all members to the same release, one at a time. See "
            "/usr/share/doc/keyway/operate/upgrade.md");
     }
@@ -428,6 +494,20 @@ std::vector<double> MemberView::Series(const std::string& name, const std::strin
     const size_t value = metrics[at] == ' ' ? at : metrics.find("} ", at) + 1;
     if (metrics.substr(at, value - at).find(label) == std::string::npos) continue;
     values.push_back(std::strtod(metrics.c_str() + value, nullptr));
+  }
+  return values;
+}
+
+std::set<std::string> MemberView::LabelValues(const std::string& name, const std::string& label) const {
+  std::set<std::string> values;
+  const std::string start = "\n" + name + "{", key = label + "=\"";
+  for (size_t at = 0; (at = metrics.find(start, at)) != std::string::npos;) {
+    at += start.size();
+    const std::string line = metrics.substr(at, metrics.find('\n', at) - at);
+    const size_t found = line.find(key);
+    if (found == std::string::npos) continue;
+    const size_t begin = found + key.size();
+    values.insert(line.substr(begin, line.find('"', begin) - begin));
   }
   return values;
 }

@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <map>
 #include <nlohmann/json.hpp>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -39,6 +40,8 @@ struct MemberView {
   std::vector<double> Series(const std::string& name, const std::string& label = "") const;
   // Their sum; -1: there is none.
   double Metric(const std::string& name, const std::string& label = "") const;
+  // The values of one label in all series of a metric.
+  std::set<std::string> LabelValues(const std::string& name, const std::string& label) const;
 };
 
 struct Survey {
