@@ -121,6 +121,9 @@ constexpr kw_config_field kEncryptionFields[] = {
      "encryption off."},
     {"backups", "enum(encrypted|clear)", "encrypted",
      "Whether the plugin of [backup] must encrypt its files."},
+    {"allow_clear_members", "bool", "false",
+     "Let a node without [encryption] join, although all voters are encrypted. The setting of one running "
+     "voter is enough."},
     {"plugin", "string", "encryption", "The wrapper that encrypts the store and the log."},
 };
 constexpr kw_config_field kTransportFields[] = {

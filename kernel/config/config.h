@@ -69,6 +69,7 @@ struct EncryptionConfig {
   uint64_t key_command_timeout_ms = 0;
   bool decrypts = false;
   bool covers_backups = false;
+  bool refuses_clear_members = false;
 };
 
 // The options of [cluster] by which a node starts and stops without manual steps.

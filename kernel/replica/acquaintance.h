@@ -11,6 +11,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <optional>
 #include <vector>
 
 #include "kernel/raft/types.h"
@@ -29,6 +30,7 @@ class Acquaintance {
   // From its last hello, and whether the connection has been up since.
   VersionReport versions;
   bool are_versions_current = false;
+  std::optional<bool> refuses_clear_members;  // From its last hello, if there was one.
 
   // Whether the process has said hello. Those before it may have frames under way still, and were right.
   bool IsGreeted(uint64_t start) const {
