@@ -20,6 +20,7 @@ enum class FailureReason : uint8_t {
   kRemoved,                // The member was removed from its cluster.
   kDataDirectoryReplaced,  // The cluster knows the member with a different data directory.
   kRestoreNeeded,          // No fault: the daemon must restore [cluster] restore_from, and then start again.
+  kClusterLost,            // No member has any data. The daemon must empty this one, and then start again.
 };
 
 // Returns whether the member can never take part again with its data directory.

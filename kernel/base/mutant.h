@@ -69,6 +69,9 @@ namespace keyway::mutant {
   X(kFirstConfigurationJoined, "first-configuration-joined",                                                 \
     "R4: an emptied member that began anew names whoever joins")                                             \
   X(kSilentMemberEmpty, "silent-member-empty", "R4: a node bootstraps although an initial member is silent") \
+  X(kBootstrapBeforeRedial, "bootstrap-before-redial",                                                       \
+    "R4: empty nodes bootstrap before their cluster has redialed them")                                      \
+  X(kForcedMemberObeyed, "forced-member-obeyed", "R4: a quorum gives up its data for one forced member")     \
   X(kLiveMemberReplaced, "live-member-replaced", "R4: an empty node replaces a running member of its name")  \
   X(kStrangerHeard, "stranger-heard", "R4: an id that is no member's is heard like a member")                \
   X(kUnprovenHeard, "unproven-heard", "R4: whoever speaks for a member that has not come yet is heard")      \

@@ -57,8 +57,10 @@ MemberLifecycle Core::MakeLifecycle() {
   return {
       Discovery({&self_, raft_, &peers_, &port_, &engine_, &log_},
                 [this](raft::InitialState log) { OnBootstrapped(std::move(log)); }),
+      ClusterProbe({&self_, raft_, &roster_, &incarnations_, &peers_, &port_, &engine_}),
       Joining({&self_, &roster_, &peers_, &engine_, &lifecycle_.discovery}, [this] { OnNamed(); }),
-      JoinRequests({&self_, raft_, &state_, &peers_, &port_, &farewells_, &incarnations_, &service_.changes}),
+      JoinRequests({&self_, raft_, &state_, &peers_, &port_, &farewells_, &incarnations_, &service_.changes,
+                    &lifecycle_.probe}),
       SafeStop({&self_, raft_, &state_, &damage_, &peers_, &port_})};
 }
 
@@ -81,6 +83,7 @@ bool Core::Recover(std::string* error) {
   MetaTable& meta = found.meta;
   roster_.SetAhead({0, std::move(meta.named_by)});
   if (found.is_waiting) return true;
+  lifecycle_.probe.Restore(meta);
   for (const auto& [member, incarnation] : meta.incarnations) incarnations_.Restore(member, incarnation);
   for (Member& member : meta.removed) farewells_.Restore(std::move(member));
   if (!found.damage.empty()) damage_.FoundAtStart(std::move(found.damage), found.is_incomplete);
@@ -135,6 +138,7 @@ void Core::StartRaft(raft::InitialState initial) {
   self_.rare_metrics.SetLogFirst(raft_->first_index());
   self_.rare_metrics.SetLogRetained(0);
   self_.rare_metrics.SetReadReplica(false);
+  self_.rare_metrics.SetClusterConflict(false);
   published_.Begin(committed);
   UpdateAwaitsAuth(state_, &self_);
   if (state_.is_partial) raft_->SetNeedsSnapshot(true);

@@ -5,6 +5,7 @@
 #pragma once
 
 #include "kernel/base/coding.h"
+#include "kernel/replica/cluster_probe.h"
 #include "kernel/replica/discovery.h"
 #include "kernel/replica/joining.h"
 #include "kernel/replica/peer_wire.h"
@@ -21,18 +22,22 @@ struct MemberLifecycle {
         is_member ? join_requests.OnRequest(*request) : discovery.OnRequest(*request);
       }
     } else if (kind == FrameKind::kDiscoveryReply) {
-      if (const auto reply = DecodeDiscoveryReply(reader); reply.has_value()) discovery.OnReply(*reply);
+      if (const auto reply = DecodeDiscoveryReply(reader); reply.has_value()) {
+        is_member ? probe.OnReply(*reply) : discovery.OnReply(*reply);
+      }
     }
     return kind == FrameKind::kDiscoveryRequest || kind == FrameKind::kDiscoveryReply;
   }
 
   void Tick() {
     discovery.Tick();
+    probe.Tick();
     join_requests.Tick();
     safe_stop.Tick();
   }
 
   Discovery discovery;
+  ClusterProbe probe;
   Joining joining;
   JoinRequests join_requests;
   SafeStop safe_stop;

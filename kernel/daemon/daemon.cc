@@ -472,12 +472,23 @@ class Daemon {
     plugins->Stop();
     if (may_have_been_used_ && IsEmptyNode(node) && code != kRestartInPlace) unused_->MarkEmptyNode();
     if (has_restore_failed_) unused_->DiscardEmptyNode();
+    if (code == kRestartInPlace && node.failure_reason() == FailureReason::kClusterLost)
+      return DiscardUnusedMember(node);
     return code;
   }
 
   bool IsHandledAutomatically(FailureReason reason) const {
     return config_.policy.start.is_auto &&
-           (reason == FailureReason::kRemoved || reason == FailureReason::kRestoreNeeded);
+           (reason == FailureReason::kRemoved || reason == FailureReason::kRestoreNeeded ||
+            reason == FailureReason::kClusterLost);
+  }
+
+  // Empties a member that has received no data, after its plugins have stopped.
+  int DiscardUnusedMember(const core::Node& node) {
+    unused_->MarkEmptyNode();
+    if (!unused_->DiscardEmptyNode()) return Fail(node.failure());
+    Log(&logger_, KW_LOG_WARN, "unused_member_id_discarded", {});
+    return kRestartInPlace;
   }
 
   // The core has stopped, and the API plugins still answer probes. `was_active`: this process has served as a member,
@@ -487,6 +498,7 @@ class Daemon {
       return Fail(node.failure(), node.failure_reason());
     }
     if (node.failure_reason() == FailureReason::kRestoreNeeded) return RestoreFirstMember(node, swap);
+    if (node.failure_reason() == FailureReason::kClusterLost) return kRestartInPlace;
     if (was_active) {
       // A supervisor would restart a process that exits, and the node would then undo its removal.
       Log(&logger_, KW_LOG_WARN, "removed_member_idle",

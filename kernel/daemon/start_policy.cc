@@ -109,7 +109,8 @@ std::vector<Override> ReadEnvironmentOverrides() {
 std::string CompleteStartPolicy(const Config& config, const NodeServices& services, const PluginSet& plugins,
                                 core::StartPolicy* policy) {
   const StartConfig& start = config.policy.start;
-  if (start.is_auto && (plugins.transport().table.caps & KW_TRANSPORT_CAP_ALIASES) == 0) {
+  policy->has_aliases = (plugins.transport().table.caps & KW_TRANSPORT_CAP_ALIASES) != 0;
+  if (start.is_auto && !policy->has_aliases) {
     return "cluster.state: \"auto\" needs a [transport] plugin with KW_TRANSPORT_CAP_ALIASES, such as "
            "transport-tcp. Use \"new\" or \"existing\" with this one";
   }

@@ -137,6 +137,14 @@ void Membership::BeginAnew(uint64_t cluster_id, Member self) {
   cluster_id_ = cluster_id;
 }
 
+void Membership::ForgetOthers(uint64_t own_id) {
+  KW_CHECK(Find(own_id) != nullptr);
+  const bool had_others = members_.size() > 1 || HasRemoved();
+  std::erase_if(members_, [own_id](const auto& item) { return item.first != own_id; });
+  removed_.clear();
+  if (had_others) removed_.insert(UINT64_MAX);  // No member has this ID. It keeps HasRemoved() true.
+}
+
 uint64_t Membership::NewMemberId(const std::vector<std::string>& peer_urls, uint64_t random) const {
   for (;; ++random) {  // Ends: known and removed ids are finite.
     uint64_t id = MemberId(peer_urls, "", random);

@@ -82,6 +82,9 @@ class Membership {
   Outcome Bootstrap(const std::vector<InitialMember>& initial, std::string_view token);
   // Another cluster with this one member. All earlier members count as removed.
   void BeginAnew(uint64_t cluster_id, Member self);
+  // Drops all other members for force_new_cluster. They do not count as removed, because no quorum has removed them,
+  // and a member gives up its data when its cluster says that it was removed.
+  void ForgetOthers(uint64_t own_id);
   // An id for a member to be added; never 0, never one that is known or removed.
   uint64_t NewMemberId(const std::vector<std::string>& peer_urls, uint64_t random) const;
 

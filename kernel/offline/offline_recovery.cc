@@ -109,11 +109,7 @@ bool OfflineRecovery::PlanForcedCluster(std::string* error) {
   plan_.cluster_id = plan_.old_cluster_id;
   plan_.member_id = plan_.old_member_id;
   if (own->is_learner) KW_CHECK(membership.Apply({.kind = ChangeKind::kPromote, .member = *own}).ok());
-  const auto members = membership.members();
-  for (const auto& [id, member] : members) {
-    if (id != plan_.member_id)
-      KW_CHECK(membership.Apply({.kind = ChangeKind::kRemove, .member = member}).ok());
-  }
+  membership.ForgetOthers(plan_.member_id);
   is_forced_ = true;
   return true;
 }
@@ -389,7 +385,13 @@ bool OfflineRecovery::Commit(const StorePlugin& target, std::string* error) {
   batch.Put(kTableMeta, kMetaIdentity, SharedBytes::Copy(EncodeIdentity(parts_.self->identity)));
   PutApplied(applied, &batch);
   batch.Put(kTableMeta, kMetaAlone, SharedBytes::Copy("1"));
-  if (is_forced_) batch.Put(kTableMeta, kMetaForced, SharedBytes::Copy("1"));
+  if (is_forced_) {
+    std::string position;
+    PutFixed64(&position, plan_.term);
+    PutFixed64(&position, plan_.index);
+    batch.Put(kTableMeta, kMetaForced, SharedBytes::Copy("1"));
+    batch.Put(kTableMeta, kMetaForcedAt, SharedBytes::Copy(position));
+  }
   return writer.Write(batch, error);
 }
 

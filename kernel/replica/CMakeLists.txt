@@ -5,7 +5,7 @@ add_library(keyway_replica STATIC
   incarnations.cc joining.cc log_lane.cc log_owner.cc log_recovery.cc log_retention.cc log_writer.cc meta_table.cc
   peer_port.cc peer_wire.cc peers.cc rare_metrics.cc recovery.cc restored_state.cc roster.cc scrub.cc
   self.cc settings.cc snapshot.cc snapshot_installer.cc snapshot_sender.cc state_import.cc
-  discovery.cc discovery_wire.cc safe_stop.cc)
+  cluster_probe.cc discovery.cc discovery_wire.cc safe_stop.cc)
 target_link_libraries(keyway_replica PUBLIC keyway_engine keyway_raft)
 keyway_test(NAME replica_test SOURCES
   discovery_wire_test.cc

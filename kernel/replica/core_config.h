@@ -61,6 +61,7 @@ struct StartPolicy {
   std::map<std::string, uint64_t> restore_incarnations;
   // With [cluster] initial_auth: the sealed password of the root user, or an empty string for no password.
   std::optional<std::string> root_secret;
+  bool has_aliases = false;        // The transport has KW_TRANSPORT_CAP_ALIASES, which cluster_probe.h needs.
   bool reports_safe_stop = false;  // Voters exchange the status frames of safe_stop.h.
 };
 

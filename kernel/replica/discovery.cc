@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "kernel/base/check.h"
 #include "kernel/base/mutant.h"
 #include "kernel/replica/recovery.h"
 #include "kernel/replica/settings.h"
@@ -13,11 +14,8 @@ namespace {
 
 using ReplyState = DiscoveryReply::State;
 
-constexpr size_t kDiscoveryTargetsMax = 80;  // 64 configured members, and some leaders.
-constexpr uint64_t kReplyLifeElections = 3;  // A reply or a hello counts for this many election timeouts.
-// The only initial member listens for hellos until both have passed. The transports' redial interval does not depend on
-// the election timeout.
-constexpr uint64_t kSoleMemberElections = 2, kSoleMemberMs = 3000;
+// A node listens until both have passed. The transports redial once a second, whatever the election timeout is.
+constexpr uint64_t kListenElections = 2, kListenMs = 3000;
 constexpr uint64_t kNewReasonLogMs = 2000;
 constexpr uint64_t kSameReasonLogMs = 10'000;
 
@@ -26,6 +24,11 @@ void AppendName(const std::string& name, std::string* list) {
 }
 
 }  // namespace
+
+bool HasListened(const Self& self) {
+  return self.ticks > kListenElections * self.config.election_ticks &&
+         self.ticks * self.config.tick_ms > kListenMs;
+}
 
 std::optional<Membership> PlanMembership(const CoreConfig& config,
                                          const std::map<std::string, uint64_t>& incarnations) {
@@ -55,28 +58,19 @@ bool Discovery::IsEmpty() const {
 
 // ---- polling ---------------------------------------------------------------------------------------------
 
-bool Discovery::ShouldPoll() {
-  if (parts_.raft == nullptr) return IsEmpty();
-  const Self& self = *parts_.self;
-  if (parts_.raft->leader() != 0 && !parts_.peers->is_leaving()) leader_tick_ = self.ticks;
-  return self.ticks > leader_tick_ + 2 * self.config.election_ticks;
-}
-
 void Discovery::Tick() {
   const Self& self = *parts_.self;
   if (!self.config.policy.start.is_auto || is_bootstrapping_) return;
-  if (parts_.raft == nullptr) leader_tick_ = self.ticks;
-  if (!ShouldPoll()) return StopPolling();
+  if (!IsEmpty()) return StopPolling();
   if (!is_polling_) StartPolling();
   for (Target& target : targets_) {
     if (self.ticks > target.reply_tick + kReplyLifeElections * self.config.election_ticks)
       target.reply.reset();
   }
   SendRequests();
-  if (!IsEmpty()) return;
   UpdateProposal();
   MaybeBootstrap();
-  if (is_bootstrapping_ || self.now_ms() < logged_ms_ + kNewReasonLogMs) return;
+  if (is_bootstrapping_ || !HasListened(self) || self.now_ms() < logged_ms_ + kNewReasonLogMs) return;
   std::string reason = ExplainWait();
   if (reason == logged_reason_ && self.now_ms() < logged_ms_ + kSameReasonLogMs) return;
   Log(self.logger, KW_LOG_WARN, "waiting_for_cluster", {{"name", self.config.name}, {"reason", reason}});
@@ -130,8 +124,8 @@ std::vector<std::string> Discovery::ListUnlistedUrls() const {
 void Discovery::SendRequests() const {
   const Self& self = *parts_.self;
   DiscoveryRequest request;
-  request.member_id = self.identity.member_id;
-  request.incarnation = IsEmpty() ? self.identity.incarnation : 0;
+  request.incarnation = self.identity.incarnation;
+  request.sender = DiscoveryRequest::Sender{.offered_member = offered_member_};
   request.is_read_replica = self.config.policy.is_read_replica;
   request.name = self.config.name;
   request.peer_urls = OwnPeerUrls(self.config);
@@ -143,7 +137,13 @@ void Discovery::SendRequests() const {
 }
 
 void Discovery::OnRequest(const DiscoveryRequest& request) {
-  if (!IsEmpty() || request.member_id != 0) return;
+  if (!IsEmpty()) return;
+  const DiscoveryRequest::Sender sender = request.sender.value_or(DiscoveryRequest::Sender());
+  if (sender.has_served) {
+    hello_cluster_ = sender.cluster_id;
+    hello_tick_ = parts_.self->ticks;
+  }
+  if (request.member_id != 0 && !sender.has_no_data) return;
   // The reply reveals this node's incarnation, so it goes only to a configured URL.
   const auto target = std::ranges::find(targets_, request.name, &Target::name);
   if (target == targets_.end()) return;
@@ -158,17 +158,11 @@ void Discovery::OnRequest(const DiscoveryRequest& request) {
 
 void Discovery::OnReply(DiscoveryReply reply) {
   const auto target = std::ranges::find(targets_, reply.nonce, &Target::nonce);
-  if (target == targets_.end() || is_bootstrapping_) return;
-  if (reply.state == ReplyState::kRemoved && parts_.raft != nullptr) {
-    return parts_.self->Fail(
-        "this member (" + HexId(parts_.self->identity.member_id) + ") was removed from the cluster",
-        FailureReason::kRemoved);
-  }
+  if (target == targets_.end() || is_bootstrapping_ || !IsEmpty()) return;
   const std::vector<std::string> leader_urls = reply.leader_urls;
   target->reply = std::move(reply);
   target->reply_tick = parts_.self->ticks;
   AddUnlistedTarget(leader_urls);
-  if (!IsEmpty()) return;
   UpdateProposal();
   MaybeBootstrap();
 }
@@ -196,7 +190,10 @@ uint64_t Discovery::ChooseProposal() {
   }
   if (from_member != nullptr) incarnations_ = from_member->incarnations;
   if (existing != 0 || !are_all_empty) return existing;
-  return PlanMembership(self.config, incarnations_).value_or(Membership()).cluster_id();
+  // The other nodes need this node's proposal, so they wait too. The cluster may know only this node's URL.
+  if (!HasListened(self) && !mutant::Is(mutant::kBootstrapBeforeRedial)) return 0;
+  const uint64_t planned = PlanMembership(self.config, incarnations_).value_or(Membership()).cluster_id();
+  return IsOtherClusterHeard(planned) ? 0 : planned;
 }
 
 void Discovery::UpdateProposal() {
@@ -214,19 +211,16 @@ bool Discovery::HaveAllAgreed() const {
          });
 }
 
-bool Discovery::IsOtherClusterHeard() const {
+bool Discovery::IsOtherClusterHeard(uint64_t proposal) const {
   const Self& self = *parts_.self;
-  if (larger_cluster_ != 0 && larger_cluster_ != proposal_) return true;
-  return hello_cluster_ != 0 && hello_cluster_ != proposal_ &&
+  if (larger_cluster_ != 0 && larger_cluster_ != proposal) return true;
+  return hello_cluster_ != 0 && hello_cluster_ != proposal &&
          self.ticks <= hello_tick_ + kReplyLifeElections * self.config.election_ticks;
 }
 
 void Discovery::MaybeBootstrap() {
   Self& self = *parts_.self;
-  if (!HaveAllAgreed() || IsOtherClusterHeard()) return;
-  const bool has_listened = self.ticks > kSoleMemberElections * self.config.election_ticks &&
-                            self.ticks * self.config.tick_ms > kSoleMemberMs;
-  if (self.config.initial_members.size() == 1 && !has_listened) return;
+  if (!HaveAllAgreed() || IsOtherClusterHeard(proposal_)) return;
   // An existing cluster can be finished only by a data directory that it was bootstrapped with.
   const std::optional<Membership> members = PlanMembership(self.config, incarnations_);
   if (!members.has_value() || members->cluster_id() != proposal_) return;
@@ -244,6 +238,9 @@ void Discovery::MaybeBootstrap() {
 
 // The identity is written last. A crash before that leaves an unnamed node, whose log is emptied at the next start.
 void Discovery::Bootstrap(const Membership& members) {
+  KW_CHECK(IsEmpty() && !is_bootstrapping_);
+  KW_CHECK(members.cluster_id() == proposal_ && HaveAllAgreed());
+  KW_CHECK(!parts_.self->config.policy.start.restores_backup);
   is_bootstrapping_ = true;
   const Identity identity = {.cluster_id = members.cluster_id(),
                              .member_id = members.FindByName(parts_.self->config.name)->id,
@@ -287,6 +284,18 @@ void Discovery::NoteUnlistedMembers(const FrameHeader& header, const Hello& hell
   }
 }
 
+// A manual restore names the members without their incarnations. A member records the incarnation of a peer before it
+// counts that peer's vote or acknowledgment, so an ID that no member has recorded has promised nothing.
+bool Discovery::IsOfferUnused(const FrameHeader& header) const {
+  if (header.cluster_id != proposal_ || larger_cluster_ != 0) return false;
+  return std::ranges::all_of(targets_, [&](const Target& target) {
+    if (!target.reply.has_value()) return false;
+    const auto& responder = target.reply->responder;
+    return target.reply->state == ReplyState::kEmpty ||
+           (responder.has_value() && responder->unused_member == header.to);
+  });
+}
+
 bool Discovery::CheckOffer(const FrameHeader& header, const Hello& hello) {
   if (is_bootstrapping_) return false;
   hello_cluster_ = header.cluster_id;
@@ -296,6 +305,10 @@ bool Discovery::CheckOffer(const FrameHeader& header, const Hello& hello) {
   if (offered == hello.members.end() || hello.applied <= kBootstrapIndex) return false;
   // An operator has added the member, and no data directory has used it as far as the sender knows.
   if (offered->second.name.empty() && hello.your_incarnation == 0) return true;
+  if (hello.your_incarnation == 0) {
+    offered_member_ = header.to;
+    return IsOfferUnused(header);
+  }
   if (hello.your_incarnation != parts_.self->identity.incarnation) return false;
   // Only a cluster that has had a leader is certain to be the only one with this node among its initial members.
   return hello.applied > kRestoreIndex || (header.cluster_id == proposal_ && HaveAllAgreed());
@@ -320,7 +333,7 @@ std::string Discovery::ExplainWait() const {
            "empty, and joining needs the leader. Start those members, and check that they run Keyway 0.3 or "
            "later with state = \"auto\", the same token, and this node in their [cluster.members]";
   }
-  if (IsOtherClusterHeard()) {
+  if (IsOtherClusterHeard(proposal_)) {
     return "cluster " + HexId(hello_cluster_) +
            " has contacted this node's peer URL, so this node does not bootstrap another cluster. To join "
            "it, "

@@ -16,14 +16,16 @@
 // the other's final proposal, and both bootstrap the same cluster. A node that crashes before it has bootstrapped keeps
 // its incarnation, and finishes by the same rule.
 //
-// An empty node does not bootstrap if it has evidence of a cluster that its list does not cover: a hello that names
-// unlisted members, or the data of a removed member.
+// An empty node proposes no new cluster before it has listened for longer than a redial takes. It also proposes none if
+// it has evidence of a cluster that its list does not cover: a hello or a probe from that cluster, or the data of a
+// removed member.
 //
-// A member without a leader polls too, to learn whether it was removed while it was stopped.
+// Once the node has a member ID, cluster_probe.h takes over.
 //
 // The class belongs to the core thread.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -42,6 +44,14 @@
 
 namespace keyway::core {
 
+// The number of nodes that are polled at most: 64 configured members, and some leaders. They take the first aliases.
+inline constexpr size_t kDiscoveryTargetsMax = 80;
+// A reply or a hello counts for this many election timeouts.
+inline constexpr uint64_t kReplyLifeElections = 3;
+
+// Returns whether this process has run for so long that every node that can reach it has redialed it.
+bool HasListened(const Self& self);
+
 class Discovery {
  public:
   // Dependencies, not owned. They must outlive this object.
@@ -58,7 +68,7 @@ class Discovery {
   Discovery(const Parts& parts, OnBootstrapped on_bootstrapped);
 
   void Tick();
-  // Answers another empty node. It does nothing once this node has a member ID.
+  // Answers another empty node, or a member without data. It does nothing once this node has a member ID.
   void OnRequest(const DiscoveryRequest& request);
   void OnReply(DiscoveryReply reply);
   // Returns whether this empty node may take the member ID that a hello offers it. Any hello delays a new bootstrap,
@@ -82,7 +92,6 @@ class Discovery {
   };
 
   bool IsEmpty() const;
-  bool ShouldPoll();
   void StartPolling();
   void StopPolling();
   void AddTarget(std::string name, std::vector<std::string> urls);
@@ -92,7 +101,8 @@ class Discovery {
   void UpdateProposal();
   uint64_t ChooseProposal();
   bool HaveAllAgreed() const;
-  bool IsOtherClusterHeard() const;
+  bool IsOtherClusterHeard(uint64_t proposal) const;
+  bool IsOfferUnused(const FrameHeader& header) const;
   void MaybeBootstrap();
   void Bootstrap(const Membership& members);
   std::string ExplainWait() const;
@@ -105,9 +115,9 @@ class Discovery {
   uint64_t settings_ = 0;
   uint64_t proposal_ = 0;
   std::map<std::string, uint64_t>
-      incarnations_;            // Those that `proposal_` was derived from, if they are known.
-  uint64_t leader_tick_ = 0;    // When this member last had a leader.
-  uint64_t hello_cluster_ = 0;  // The sender of the last hello, and when it came.
+      incarnations_;             // Those that `proposal_` was derived from, if they are known.
+  uint64_t offered_member_ = 0;  // The last member ID that was offered without an incarnation.
+  uint64_t hello_cluster_ = 0;   // The sender of the last hello or probe, and when it came.
   uint64_t hello_tick_ = 0;
   uint64_t larger_cluster_ = 0;  // A cluster that has had a leader, and has members that the list lacks.
   std::string logged_reason_;

@@ -4,13 +4,13 @@
 #include <cstddef>
 
 #include "kernel/member/membership.h"
-#include "kernel/replica/peer_wire.h"
 
 namespace keyway::core {
 namespace {
 
 constexpr size_t kReplyMembersMax = 256;
 constexpr size_t kReplyReasonBytesMax = 1024;
+constexpr size_t kSenderBytes = 17, kResponderBytes = 37;
 
 void PutUrlList(std::string* out, const std::vector<std::string>& urls) {
   PutFixed32(out, static_cast<uint32_t>(urls.size()));
@@ -36,6 +36,12 @@ std::string EncodeDiscoveryRequest(const DiscoveryRequest& request) {
   out.push_back(request.is_read_replica ? 1 : 0);
   PutBytes(&out, request.name);
   PutUrlList(&out, request.peer_urls);
+  if (const auto& sender = request.sender; sender.has_value()) {
+    PutFixed64(&out, sender->cluster_id);
+    PutFixed64(&out, sender->offered_member);
+    out.push_back(static_cast<char>((sender->has_no_data ? 1 : 0) | (sender->has_served ? 2 : 0) |
+                                    (sender->reports_conflict ? 4 : 0)));
+  }
   return out;
 }
 
@@ -50,6 +56,15 @@ std::optional<DiscoveryRequest> DecodeDiscoveryRequest(Reader* reader) {
   if (!ReadUrlList(reader, &request.peer_urls) || request.peer_urls.empty()) return std::nullopt;
   if (request.name.empty() || request.name.size() > kMemberUrlBytesMax) return std::nullopt;
   if (request.member_id == 0 && request.incarnation == 0) return std::nullopt;
+  if (reader->remaining() < kSenderBytes) return request;
+  DiscoveryRequest::Sender sender;
+  sender.cluster_id = reader->Fixed64();
+  sender.offered_member = reader->Fixed64();
+  const uint8_t flags = reader->Byte();
+  sender.has_no_data = (flags & 1) != 0;
+  sender.has_served = (flags & 2) != 0;
+  sender.reports_conflict = (flags & 4) != 0;
+  request.sender = sender;
   return request;
 }
 
@@ -68,6 +83,14 @@ std::string EncodeDiscoveryReply(const DiscoveryReply& reply) {
   for (const auto& [name, incarnation] : reply.incarnations) {
     PutBytes(&out, name);
     PutFixed64(&out, incarnation);
+  }
+  if (const auto& responder = reply.responder; responder.has_value()) {
+    PutFixed64(&out, responder->member_id);
+    PutFixed32(&out, responder->fingerprint);
+    PutFixed64(&out, responder->forced_at.term);
+    PutFixed64(&out, responder->forced_at.index);
+    PutFixed64(&out, responder->unused_member);
+    out.push_back(responder->has_no_data ? 1 : 0);
   }
   return out;
 }
@@ -91,6 +114,15 @@ std::optional<DiscoveryReply> DecodeDiscoveryReply(Reader* reader) {
     reply.incarnations[name] = reader->Fixed64();
   }
   if (!reader->ok()) return std::nullopt;
+  if (reader->remaining() < kResponderBytes) return reply;
+  DiscoveryReply::Responder responder;
+  responder.member_id = reader->Fixed64();
+  responder.fingerprint = reader->Fixed32();
+  responder.forced_at.term = reader->Fixed64();
+  responder.forced_at.index = reader->Fixed64();
+  responder.unused_member = reader->Fixed64();
+  responder.has_no_data = (reader->Byte() & 1) != 0;
+  reply.responder = responder;
   return reply;
 }
 

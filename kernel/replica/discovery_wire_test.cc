@@ -46,5 +46,25 @@ TEST(DiscoveryWire, AReplyWithAnUnknownStateIsDropped) {
   EXPECT_FALSE(DecodeDiscoveryBody(EncodeDiscoveryReply(reply), DecodeDiscoveryReply).has_value());
 }
 
+TEST(DiscoveryWire, AppendedFieldsRoundTripAndLeaveTheEarlierBytesUnchanged) {
+  DiscoveryRequest request = {1, 2, 3, 0, false, "a", {"http://a:2380"}};
+  const std::string plain_request = EncodeDiscoveryRequest(request);
+  request.sender = DiscoveryRequest::Sender{
+      .cluster_id = 5, .offered_member = 6, .has_served = true, .reports_conflict = true};
+  const std::string request_frame = EncodeDiscoveryRequest(request);
+  EXPECT_TRUE(request_frame.starts_with(plain_request));
+  EXPECT_EQ(EncodeDiscoveryRequest(DecodeDiscoveryBody(request_frame, DecodeDiscoveryRequest).value()),
+            request_frame);
+
+  DiscoveryReply reply;
+  const std::string plain_reply = EncodeDiscoveryReply(reply);
+  reply.responder = DiscoveryReply::Responder{
+      .member_id = 1, .fingerprint = 2, .forced_at = {3, 4}, .unused_member = 5, .has_no_data = true};
+  const std::string reply_frame = EncodeDiscoveryReply(reply);
+  EXPECT_TRUE(reply_frame.starts_with(plain_reply));
+  EXPECT_EQ(EncodeDiscoveryReply(DecodeDiscoveryBody(reply_frame, DecodeDiscoveryReply).value()),
+            reply_frame);
+}
+
 }  // namespace
 }  // namespace keyway::core

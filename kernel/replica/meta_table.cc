@@ -36,6 +36,14 @@ bool DecodeItem(std::string_view key, std::string_view value, MetaTable* out) {
   if (key == kMetaKeyCount) out->key_count = DecodeKeyCount(value);  // No data depends on it.
   if (key == kMetaBootstrappedWith) out->bootstrapped_with = DecodeFormat(value).value_or(0);
   if (key == kMetaForced) out->is_forced = true;
+  if (key == kMetaForcedAt) {
+    Reader reader(value);
+    out->forced_term = reader.Fixed64();
+    out->forced_index = reader.Fixed64();
+  }
+  if (key == kMetaRivals) {
+    for (Reader reader(value); !reader.empty();) out->rivals.insert(reader.Fixed64());
+  }
   if (key == kMetaLogPromise) return (out->promise = DecodePromise(value)).has_value();
   if (key == kMetaNamedBy) return DecodeNamedBy(value, out);
   if (key == kMetaInstalling) out->is_installing = true;

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -29,6 +30,8 @@ struct MetaTable {
   std::string migration_cursor;  // Empty unless a migration from format 1 was interrupted.
   std::optional<KeyCount> key_count;
   bool is_forced = false;
+  uint64_t forced_term = 0, forced_index = 0;
+  std::set<uint64_t> rivals;
   uint32_t bootstrapped_with = 0;
 
   bool is_damaged = false;  // Some of it cannot be decoded.

@@ -65,6 +65,9 @@ bool Peers::CheckSender(const FrameHeader& header) {
   }
   const uint64_t known = parts_.incarnations->Of(header.from);
   if (known == 0 || known == header.incarnation || mutant::Is(mutant::kIncarnationIgnored)) return true;
+  // A member without data must not stop a restore that was repeated. It starts over itself: see cluster_probe.h.
+  if (parts_.self->config.policy.start.is_auto && parts_.raft != nullptr && parts_.raft->last_index() == 0)
+    return false;
   Refuse(header, RefusalCode::kDataDirectoryReplaced,
          "member " + HexId(header.from) + " " + kDataDirectoryReplacedPhrase +
              ": the previous directory was emptied or replaced. The member may have lost votes and "
@@ -211,6 +214,8 @@ bool Peers::IsConnected(uint64_t peer) const {
   const auto at = acquaintances_.find(peer);
   return at != acquaintances_.end() && at->second.connected_ms != 0;
 }
+
+bool Peers::IsInContact(uint64_t peer) const { return IsConnected(peer) && acquaintances_.at(peer).knows_us; }
 
 bool Peers::IsSteady(uint64_t peer) const {
   return IsConnected(peer) && acquaintances_.at(peer).connected_ms + kSteadyMs <= parts_.self->now_ms();

@@ -85,6 +85,8 @@ class Peers {
   // A connection to the peer is there, or is lost.
   void OnConnection(uint64_t peer, bool is_up);
   bool IsConnected(uint64_t peer) const;
+  // Returns whether the peer is connected, and has answered this process's hello on that connection.
+  bool IsInContact(uint64_t peer) const;
   // Connected without a break for kSteadyMs.
   bool IsSteady(uint64_t peer) const;
   void Tick();

@@ -39,6 +39,12 @@ void RareMetrics::SetReadReplica(bool is_read_replica) const {
       is_read_replica ? 1 : 0);
 }
 
+void RareMetrics::SetClusterConflict(bool has_conflict) const {
+  Set(registry_->Gauge("keyway_cluster_conflict",
+                       "1 while this member is in contact with a second cluster at a member's peer URL."),
+      has_conflict ? 1 : 0);
+}
+
 void RareMetrics::SetLogFirst(uint64_t index) const {
   Set(registry_->Gauge("keyway_log_first_index",
                        "Index of the first entry in the log on disk. A member that needs earlier entries "

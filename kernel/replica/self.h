@@ -46,6 +46,9 @@ class Self {
   // [cluster] initial_auth has not been applied yet, so no client is served. See service/initial_auth.h.
   bool awaits_auth = config.policy.start.root_secret.has_value();
 
+  // The text of the alarm while this member is in contact with a second cluster. See cluster_probe.h.
+  std::string conflict;
+
   Identity identity;  // member_id 0: not named yet,
   Identity tried;     // and then the name that it tries, if it was told one.
   // What others are to know it by.

@@ -60,6 +60,7 @@ JoinRequests::Requester* JoinRequests::FindOrAddRequester(const DiscoveryRequest
   }
   if (requesters_.size() == kRequestersMax) return nullptr;
   if (!MayDial(request)) {
+    if (request.member_id != 0) return nullptr;
     parts_.peers->Ignore({}, "node \"" + request.name.substr(0, 200) + "\" at " +
                                  Joined(request.peer_urls).substr(0, 200) +
                                  " asks to join and is not admitted. The members must authenticate peers by "
@@ -92,10 +93,20 @@ void JoinRequests::Tick() {
   if (expired != 0) parts_.peers->Update();
 }
 
+// A member of this cluster that has data learns all that it needs from hellos.
+bool JoinRequests::NeedsReply(const DiscoveryRequest& request) const {
+  const Membership& members = parts_.state->members;
+  if (members.IsRemoved(request.member_id)) return true;
+  const auto& sender = request.sender;
+  return sender.has_value() &&
+         (sender->has_no_data || sender->cluster_id != parts_.self->identity.cluster_id ||
+          members.Find(request.member_id) == nullptr);
+}
+
 void JoinRequests::OnRequest(const DiscoveryRequest& request) {
   const Membership& members = parts_.state->members;
   const bool is_from_member = request.member_id != 0;
-  if (is_from_member && !members.IsRemoved(request.member_id)) return;
+  if (is_from_member && !NeedsReply(request)) return;
   Requester* const requester = FindOrAddRequester(request);
   if (requester == nullptr) return;
   requester->request_tick = parts_.self->ticks;
@@ -104,11 +115,15 @@ void JoinRequests::OnRequest(const DiscoveryRequest& request) {
   reply.challenge = requester->challenge;
   reply.state = DiscoveryReply::State::kInCluster;
   reply.cluster_id = parts_.self->identity.cluster_id;
+  reply.responder = parts_.probe->Describe(request);
+  if (request.sender.has_value() && request.sender->reports_conflict &&
+      request.challenge == requester->challenge)
+    parts_.probe->ReportConflict(request.sender->cluster_id, request.peer_urls);
   const Member* const leader = members.Find(parts_.raft->leader());
   if (leader != nullptr && parts_.raft->role() != raft::Role::kLeader) reply.leader_urls = leader->peer_urls;
   if (!is_from_member) {
     reply.reason = Judge(request, requester, &reply);
-  } else if (parts_.farewells->MayLeave(request.member_id)) {
+  } else if (members.IsRemoved(request.member_id) && parts_.farewells->MayLeave(request.member_id)) {
     reply.state = DiscoveryReply::State::kRemoved;
   }
   parts_.port->Send(requester->alias, KW_LANE_CONTROL, EncodeDiscoveryReply(reply));
@@ -154,6 +169,7 @@ std::string JoinRequests::Judge(const DiscoveryRequest& request, Requester* requ
     }
     // Hellos offer it the member ID: see Discovery::CheckOffer().
     if (known == request.incarnation || (known == 0 && old->name.empty())) return "";
+    if (known == 0 && parts_.raft->leader() == 0) return "";
   }
   if (parts_.raft->leader() == 0) {
     return "the cluster has no leader, and a node can join only while a majority of the members is running. "
@@ -182,7 +198,9 @@ std::string JoinRequests::Replace(const DiscoveryRequest& request, const Member&
   if (is_heard && !mutant::Is(mutant::kLiveMemberReplaced)) {
     return described + " has the same name or peer URL and is running. Give each node its own name and URL";
   }
-  const uint64_t elections = old.peer_urls == request.peer_urls ? kSameUrlElections : kOtherUrlElections;
+  // The node may be about to take an ID that no data directory has used: see Discovery::IsOfferUnused().
+  const bool is_gone = old.peer_urls == request.peer_urls && parts_.incarnations->Of(old.id) != 0;
+  const uint64_t elections = is_gone ? kSameUrlElections : kOtherUrlElections;
   const bool is_due = self.ticks >= requester->old_silent_tick + elections * self.config.election_ticks;
   if (!is_due && !mutant::Is(mutant::kLiveMemberReplaced)) {
     return described + " has the same name or peer URL, and will be replaced if it stays unreachable";

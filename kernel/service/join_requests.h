@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// JoinRequests is the members' side of [cluster] state = "auto". The requesting side is replica/discovery.h.
+// JoinRequests is the members' side of [cluster] state = "auto". The requesting side is replica/discovery.h. It
+// also answers the probes of other members (replica/cluster_probe.h).
 //
 // Every member answers that the cluster exists. The leader also admits an empty node as a learner, after it has removed
 // any unreachable member with the same name or peer URL. It does so only if
@@ -18,6 +19,7 @@
 #include <vector>
 
 #include "kernel/raft/raft.h"
+#include "kernel/replica/cluster_probe.h"
 #include "kernel/replica/discovery_wire.h"
 #include "kernel/replica/farewells.h"
 #include "kernel/replica/incarnations.h"
@@ -41,6 +43,7 @@ class JoinRequests {
     Farewells* farewells;
     const Incarnations* incarnations;
     MemberChanges* changes;
+    ClusterProbe* probe;
   };
   explicit JoinRequests(const Parts& parts) : parts_(parts) {}
 
@@ -61,6 +64,7 @@ class JoinRequests {
     std::string logged_reason;
   };
 
+  bool NeedsReply(const DiscoveryRequest& request) const;
   bool MayDial(const DiscoveryRequest& request) const;
   Requester* FindOrAddRequester(const DiscoveryRequest& request);
   // These return why the node has not joined yet.

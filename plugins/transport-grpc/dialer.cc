@@ -345,6 +345,8 @@ void Dialer::ReportState(uint32_t state) {
 }
 
 void Dialer::LogUnreachable() {
+  // A member probes URLs that it has reported already under a member ID, or that belong to no member.
+  if (peer_->id >= KW_PEER_ALIAS_MIN && io_->self_id() != 0) return;
   const uint64_t now = io_->now_ns();
   // Another reason is news, though not each time that two of them alternate.
   const uint64_t early_ns = failure_ == logged_failure_ ? 0 : kUnreachableLogNs - kOtherReasonLogNs;

@@ -57,6 +57,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has a {{ $labels.alarm_type }} alarm."
+      - alert: KeywayTwoClusters
+        expr: keyway_cluster_conflict{job=~".*keyway.*"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is in contact with a second cluster that claims the same members."
       - alert: KeywaySlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*keyway.*"}[5m])) > 0.1
         for: 10m

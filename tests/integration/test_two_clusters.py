@@ -1,0 +1,140 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Two clusters that claim the same members raise an alarm and keep their data, and a restore cannot strand a node."""
+
+import shutil
+
+import pytest
+
+from harness.auto import add_auto_nodes, lose_disk, make_auto_cluster, wait_for_log, wait_for_voters
+from harness.cluster import wait_until
+from harness.versions import read_versions, run_ctl
+
+
+def wait_for_alarm(*nodes):
+    for node in nodes:
+        wait_for_log(node, "cluster_conflict")
+        assert node.metric("keyway_cluster_conflict") == 1
+        assert any("two clusters" in error for error in node.client.status().errors)
+
+
+def wait_for_value(node, key):
+    wait_until(f"{node.name} serves {key!r}", lambda: node.client.get(key).kvs, timeout=60)
+
+
+def save_backup(make_cluster, label, path):
+    source = make_cluster(1, of="keyway", name=f"{label}-source").one
+    source.client.put(b"saved", b"1")
+    run_ctl(source.endpoint, "snapshot", "save", path)
+    source.stop()
+    return path
+
+
+def restore(node, backup):
+    node.directory.mkdir(exist_ok=True)
+    run_ctl(node.endpoint, "snapshot", "restore", backup, "--config", node.command()[-1])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("state", "mistake"), [("auto", "force"), ("auto", "recover"), ("new", "force")])
+def test_majority_keeps_its_data_beside_a_member_that_was_recovered_by_mistake(make_cluster, state, mistake):
+    cluster = make_auto_cluster(make_cluster, 3)
+    for node in cluster:
+        node.state = state
+    a, b, c = cluster.start()
+    for node in cluster:
+        wait_until("the finalization", lambda node=node: read_versions(node.endpoint)["cluster_version"] >= 3)
+    a.wait_published()
+    assert a.stop() == 0
+    if mistake == "force":
+        plain = a.config
+        a.config = lambda: plain().replace("[cluster]\n", "[cluster]\nforce_new_cluster = true\n")
+    else:
+        run_ctl(a.endpoint, "member", "recover", "--config", a.config_path, "--yes", "--force")
+    a.start().wait_ready()
+    wait_until("a write to the majority", lambda: b.client.put(b"majority", b"1"))
+    wait_for_alarm(a, b, c)
+
+    for node in (b, c):
+        node.stop()
+    alarms = c.log().count("cluster_conflict ")
+    c.start()
+    wait_until("c has decided", lambda: c.log().count("cluster_conflict ") > alarms or "set_aside" in c.log())
+    wait_for_value(b.start(), b"majority")
+    assert "removed_data_set_aside" not in b.log() + c.log()
+
+    a.stop()
+    wait_for_log(c, "cluster_conflict_ended")
+
+
+@pytest.mark.slow
+def test_second_cluster_from_a_stale_list_raises_the_alarm_at_the_first_contact(make_cluster):
+    cluster = make_auto_cluster(make_cluster, 1).start()
+    a = cluster.one
+    b, c = (node.start() for node in add_auto_nodes(cluster, "bc"))
+    wait_for_voters(a, b, c)
+    a.client.put(b"old", b"1")
+    for node in (b, c):
+        node.stop()
+    lose_disk(a)
+    a.start().wait_ready()
+    a.client.put(b"new", b"1")
+
+    for node in (b, c):
+        node.start()
+
+    wait_for_alarm(a, b, c)
+    wait_for_value(b, b"old")
+    wait_for_value(a, b"new")
+
+
+@pytest.mark.slow
+def test_empty_members_get_the_data_of_a_manually_restored_member(make_cluster, label, tmp_path):
+    cluster = make_auto_cluster(make_cluster, 3)
+    restore(cluster.nodes["b"], save_backup(make_cluster, label, tmp_path / "backup.db"))
+
+    for node in cluster:
+        node.start()
+
+    for node in cluster:
+        wait_for_value(node, b"saved")
+    wait_for_voters(*cluster)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("by_hand", [False, True])
+def test_restore_is_repeated_after_the_restored_member_has_lost_its_disk(
+    make_cluster, label, tmp_path, by_hand
+):
+    backup = save_backup(make_cluster, label, tmp_path / "backup.db")
+    cluster = make_auto_cluster(
+        make_cluster, 3, cluster_options=[] if by_hand else [f'restore_from = ["{backup}"]']
+    )
+    a, b, c = cluster
+    # The restored member must die between the join of another member and its own election, which is a race.
+    for _ in range(5):
+        if by_hand:
+            restore(a, backup)
+        offsets = {node: len(node.log()) if node.process else 0 for node in cluster}
+        for node in cluster:
+            node.start()
+        wait_until(
+            "a join",
+            lambda offsets=offsets: any("joined_cluster" in node.log()[offsets[node] :] for node in (b, c)),
+            interval=0.002,
+        )
+        lose_disk(a)
+        if "snapshot_send_started" not in a.log()[offsets[a] :]:
+            break
+        for node in (b, c):
+            node.kill()
+            shutil.rmtree(node.data_dir)
+    else:
+        pytest.fail("the restored member sent a snapshot in every attempt")
+
+    if by_hand:
+        restore(a, backup)
+    a.start()
+
+    for node in cluster:
+        wait_for_value(node, b"saved")
+    assert "unused_member_id_discarded" in b.log() + c.log()
