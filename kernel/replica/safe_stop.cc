@@ -14,6 +14,8 @@ namespace {
 
 // After this many election timeouts without a leader, the quorum counts as lost already.
 constexpr uint64_t kQuorumLostElections = 5;
+// After this many election timeouts without a status, a voter counts as down.
+constexpr uint64_t kVoterDownElections = 5;
 // A replacement removes the old voter before it adds the learner. This many election timeouts bridge the gap.
 constexpr uint64_t kReplacementElections = 5;
 constexpr size_t kTolerantVotersMin = 3;
@@ -85,17 +87,32 @@ size_t SafeStop::CountFutureVoters() const {
   }));
 }
 
+// Returns true if a quorum of the voters has been told to stop, and all other voters are down. An uninstallation looks like
+// this. A rolling update does not: it signals one voter at a time, and a quorum always includes another, running voter.
+bool SafeStop::IsClusterShuttingDown() const {
+  const Self& self = *parts_.self;
+  const std::vector<raft::NodeId>& voters = parts_.raft->configuration().voters;
+  size_t signaled = 0;
+  for (const uint64_t id : voters) {
+    const auto found = voters_.find(id);
+    const Voter voter = found == voters_.end() ? Voter() : found->second;
+    const bool is_status_due = voter.tick == 0 && parts_.peers->IsConnected(id);
+    if (id == self.identity.member_id || voter.phase != Phase::kRunning) {
+      ++signaled;
+    } else if (is_status_due || self.ticks <= voter.tick + kVoterDownElections * self.config.election_ticks) {
+      return false;
+    }
+  }
+  return signaled >= raft::QuorumSize(voters.size());
+}
+
 bool SafeStop::IsWaitingUseless() const {
   if (parts_.raft == nullptr || !parts_.raft->IsVoter()) return true;
   const Self& self = *parts_.self;
   const std::vector<raft::NodeId>& voters = parts_.raft->configuration().voters;
   if (voters.size() < kTolerantVotersMin && self.ticks >= growth_end_tick_) return true;
   if (self.ticks > leader_tick_ + kQuorumLostElections * self.config.election_ticks) return true;
-  return std::ranges::all_of(voters, [&](uint64_t id) {
-    const auto found = voters_.find(id);
-    return id == self.identity.member_id ||
-           (found != voters_.end() && found->second.phase != Phase::kRunning);
-  });
+  return IsClusterShuttingDown();
 }
 
 void SafeStop::SetPhase(Phase phase) {

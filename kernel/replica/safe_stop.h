@@ -48,7 +48,7 @@ class SafeStop {
   // Starts to wait for a safe moment. The member goes on serving.
   void RequestStop();
   // Returns true once the stop is safe, or waiting cannot help: there are fewer than three voters and none is being
-  // added, there is no quorum, or all voters are stopping.
+  // added, there is no quorum, or the whole cluster is shutting down.
   bool may_stop() const { return phase_ == Phase::kStopping; }
   // Tells the other voters that this member stops now.
   void AnnounceStop() { SetPhase(Phase::kStopping); }
@@ -71,6 +71,7 @@ class SafeStop {
   bool CanRelyOn(uint64_t id) const;
   bool HasQuorumWithoutSelf() const;
   size_t CountFutureVoters() const;
+  bool IsClusterShuttingDown() const;
   bool IsWaitingUseless() const;
   void AdvanceStop();
 

@@ -164,6 +164,21 @@ def test_sigterm_waits_while_another_voter_is_down(make_cluster):
     assert [b.wait_exit(), c.wait_exit()] == [0, 0]
 
 
+@pytest.mark.slow
+def test_a_cluster_shuts_down_although_a_voter_has_crashed(make_cluster):
+    a, b, c = make_auto_cluster(make_cluster, 3, cluster_options=['safe_stop_timeout = "24h"']).start()
+    wait_until("a is safe to stop", lambda: probe(a, "/keyway/safe-to-stop") == 200)
+    c.kill()
+    wait_until("a is needed", lambda: probe(a, "/keyway/safe-to-stop") == 503)
+    a.process.terminate()
+    wait_for_log(a, "stop_delayed")
+    wait_until("a write", lambda: b.client.put(b"key", b"value"))
+
+    b.process.terminate()
+
+    assert [a.wait_exit(), b.wait_exit()] == [0, 0]
+
+
 def test_probe_port_answers_while_the_store_loads(make_cluster):
     node = make_auto_cluster(make_cluster, 1, tls="0").one
     stall, _ = node.flush_switches()

@@ -219,6 +219,27 @@ TEST(SafeStop, OfTwoVotersThatAskAtOnceOneWaitsUntilTheOtherIsBack) {
   }
 }
 
+TEST(SafeStop, WithAVoterDownTheOthersStopOnlyWhenAllOfThemAreSignaled) {
+  for (const size_t size : {3, 5}) {
+    AutoWorld world(1, size, size);
+    ASSERT_NO_FATAL_FAILURE(StartWithData(&world, size));
+    world.Pass(2 * kSecond);
+    const size_t running = size / 2 + 1;
+    for (size_t slot = running; slot < size; ++slot) world.Stop(slot);
+    const auto count_stopping = [&] {
+      size_t count = 0;
+      for (size_t slot = 0; slot < running; ++slot) count += world.node(slot).core()->may_stop() ? 1 : 0;
+      return count;
+    };
+    for (size_t slot = 0; slot < running; ++slot) {
+      world.Pass(20 * kSecond);
+      EXPECT_EQ(count_stopping(), 0U) << size;
+      world.node(slot).Post([](core::Core& core) { core.RequestStop(); });
+    }
+    EXPECT_TRUE(world.RunUntil(kSecond, [&] { return count_stopping() == running; })) << size;
+  }
+}
+
 TEST(SafeStop, AVoterWaitsUntilALostMemberHasBeenReplaced) {
   for (size_t stopping = 0; stopping < 2; ++stopping) {
     AutoWorld world(1, 3, 3);
