@@ -2,8 +2,24 @@
 #include "kernel/plugin/identity_mapping.h"
 
 #include "absl/strings/str_cat.h"
+#include "kernel/base/sha256.h"
+#include "keyway/authenticator.h"
 
 namespace keyway {
+namespace {
+
+// Returns the form in which an authenticator reports a name that is too long for kw_principal: the characters in its first
+// 176 bytes, "#sha256:" and its digest. See docs/extend/authenticator.md.
+std::string ShortenName(const std::string& name) {
+  if (name.size() <= sizeof(kw_principal::name)) return name;
+  size_t kept = 176;
+  while (kept > 0 && (static_cast<unsigned char>(name[kept]) & 0xc0) == 0x80) --kept;
+  Sha256 hash;
+  hash.Add(name.data(), name.size());
+  return absl::StrCat(name.substr(0, kept), "#sha256:", hash.Hex());
+}
+
+}  // namespace
 
 IdentityMapping IdentityMapping::Read(const Options& options, std::string_view label,
                                       std::vector<ConfigError>* errors) {
@@ -18,15 +34,17 @@ IdentityMapping IdentityMapping::Read(const Options& options, std::string_view l
       const std::string& rule = option->values[i];
       // The last sign separates the parts, because LDAP group names contain equals signs.
       const size_t sign = rule.rfind('=');
+      const std::string subject =
+          rules == &mapping.group_roles_ ? rule.substr(0, sign) : ShortenName(rule.substr(0, sign));
       if (sign == std::string::npos || sign == 0 || sign + 1 == rule.size() || rule[sign - 1] == ' ' ||
           rule[sign + 1] == ' ' || rule.find('\0') != std::string::npos) {
         fail(*option, i,
              absl::StrCat("expected ", form, " without spaces around the sign, got \"", rule, "\""));
-      } else if (rules == &mapping.name_users_ && rules->contains(rule.substr(0, sign))) {
+      } else if (rules == &mapping.name_users_ && rules->contains(subject)) {
         fail(*option, i,
              absl::StrCat("\"", rule.substr(0, sign), "\" is mapped to a user twice; remove one rule"));
       } else {
-        rules->emplace(rule.substr(0, sign), rule.substr(sign + 1));
+        rules->emplace(subject, rule.substr(sign + 1));
       }
     }
   };

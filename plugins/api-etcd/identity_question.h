@@ -38,9 +38,12 @@ class IdentityQuestion final : public Posted {
 
   // The answer.
   Status status() const { return ToStatus(code_, 0, text_); }
-  // Returns the reason for a refusal if the client may see it, and otherwise an empty text.
+  // Returns the reason for a refusal if the client may see it, and otherwise an empty text. The ABI's catch-all code
+  // "other" tells a client nothing, so it is left out.
   std::string_view public_reason() const {
-    return code_ == KW_UNAUTHENTICATED && detail_ == KW_DETAIL_REASON_IS_PUBLIC ? text_ : std::string_view();
+    constexpr std::string_view kCatchAll = "other: ";
+    if (code_ != KW_UNAUTHENTICATED || detail_ != KW_DETAIL_REASON_IS_PUBLIC) return {};
+    return std::string_view(text_).substr(text_.starts_with(kCatchAll) ? kCatchAll.size() : 0);
   }
   const kw_client& client() const { return client_; }
   const std::string& secondary() const { return secondary_; }

@@ -11,6 +11,8 @@
 #include <optional>
 #include <vector>
 
+#include "keyway/http/client.hpp"
+
 namespace keyway::auth_oidc {
 namespace {
 
@@ -26,6 +28,11 @@ size_t EstimateBytes(const Identity& identity) {
   size_t bytes = 256 + identity.name.size();
   for (const std::string& group : identity.groups) bytes += sizeof(std::string) + group.size();
   return bytes;
+}
+
+// Leaves the token to the next authenticator.
+int32_t PassOn(kw_completion* completion, const Refusal& refusal) {
+  return Refuse(completion, KW_NOT_FOUND, std::string_view(FormatRefusal(refusal)));
 }
 
 void RefuseOverload(const std::optional<authentication::Question>& dropped) {
@@ -59,10 +66,12 @@ int32_t Authenticator::Start(kw_error* error) {
   auto keys = std::make_shared<KeySet>();
   const KeySource source(options_, /*stop_fd=*/-1);
   if (!options_.jwks_file.empty()) {
-    const std::string failure = source.Fetch(keys.get());
-    if (!failure.empty()) return Fail(error, KW_INVALID_ARGUMENT, "jwks_file: ", std::string_view(failure));
-    InstallKeys(std::move(keys), "file");
-  } else if (source.LoadCopy(log_, keys.get()).empty()) {
+    const MaybeKeyError failure = source.Fetch(keys.get());
+    if (failure && failure->PreventsStart()) {
+      return Fail(error, KW_INVALID_ARGUMENT, "jwks_file: ", std::string_view(failure->text));
+    }
+    if (!failure) InstallKeys(std::move(keys), "file");
+  } else if (!source.LoadCopy(log_, keys.get()).has_value()) {
     is_copy_current_ = true;
     InstallKeys(std::move(keys), "cache");
   }
@@ -106,16 +115,14 @@ int32_t Authenticator::Authenticate(const kw_evidence* evidence, kw_principal* o
   if (evidence->kind != KW_EVIDENCE_TOKEN) return KW_INVALID_ARGUMENT;
   const std::string_view text = View(evidence->primary);
   if (text.size() > kTokenBytesMax)
-    return Refuse(completion, KW_NOT_FOUND, "other: the token is longer than 32 KiB");
+    return PassOn(completion, {Reason::kOther, "the token is longer than 32 KiB"});
   const Question question = {.completion = completion, .maybe_evidence = evidence, .principal = out};
   if (AnswerFromCache(question)) return KW_PENDING;
   const std::optional<jwt::Token> token = jwt::ParseToken(text);
-  if (!token) return Refuse(completion, KW_NOT_FOUND, "other: the token is not a JWT");
-  if (const std::string reason = CheckIssuer(options_, *token); !reason.empty()) {
-    return Refuse(completion, KW_NOT_FOUND, std::string_view(reason));
-  }
-  if (const std::string reason = CheckHeader(options_, *token); !reason.empty()) {
-    Deny(question, reason, /*is_public=*/false);
+  if (!token) return PassOn(completion, {Reason::kOther, "the token is not a JWT"});
+  if (const MaybeRefusal refusal = CheckIssuer(options_, *token)) return PassOn(completion, *refusal);
+  if (const MaybeRefusal refusal = CheckHeader(options_, *token)) {
+    Deny(question, *refusal, /*is_public=*/false);
     return KW_PENDING;
   }
   std::optional<Question> dropped;
@@ -172,18 +179,18 @@ void Authenticator::Verify(const Question& question, bool may_refresh) {
   std::unique_lock lock(mutex_);
   const std::shared_ptr<const KeySet> keys = trust_.keys;
   lock.unlock();
-  std::string reason = keys == nullptr ? "" : CheckSignature(token, keys->keys);
-  if (keys == nullptr || !reason.empty()) {
+  MaybeRefusal refusal = keys == nullptr ? std::nullopt : CheckSignature(token, keys->keys);
+  if (keys == nullptr || refusal) {
     if (may_refresh && WaitForRefresh(question, keys.get())) return;
-    if (keys != nullptr) return Deny(question, reason, /*is_public=*/false);
+    if (refusal) return Deny(question, *refusal, /*is_public=*/false);
     Refuse(question.completion, KW_UNAVAILABLE,
            "cannot verify the token: this member has not loaded the issuer's keys. See oidc_refresh_failed "
            "in its log.");
     return;
   }
   auto identity = std::make_shared<Identity>();
-  reason = ReadIdentity(options_, token.claims, identity.get());
-  if (!reason.empty()) return Deny(question, reason, /*is_public=*/true);
+  refusal = ReadIdentity(options_, token, identity.get());
+  if (refusal) return Deny(question, *refusal, /*is_public=*/true);
   std::string hash = HashText(text);
   lock.lock();
   if (trust_.keys == keys) {
@@ -197,11 +204,12 @@ void Authenticator::Verify(const Question& question, bool may_refresh) {
 
 void Authenticator::Accept(const Question& question, const Identity& identity) {
   const double now_s = static_cast<double>(clock_.WallNs()) / kNsPerSecond;
-  const std::string reason = CheckTimes(options_, identity, now_s);
-  if (!reason.empty()) return Deny(question, reason, /*is_public=*/true);
+  const MaybeRefusal refusal = CheckTimes(options_, identity, now_s);
+  if (refusal) return Deny(question, *refusal, /*is_public=*/true);
   kw_principal* const out = question.principal;
   if (kw_mark_external(out) == 0) {
-    return Deny(question, "other: the host does not support external identities", /*is_public=*/false);
+    return Deny(question, {Reason::kOther, "the host does not support external identities"},
+                /*is_public=*/false);
   }
   out->len = static_cast<uint32_t>(identity.name.copy(out->name, sizeof out->name));
   const double lifetime_s = std::min(identity.expires_s - now_s, kLifetimeMaxS);
@@ -211,11 +219,11 @@ void Authenticator::Accept(const Question& question, const Identity& identity) {
   Complete(question.completion, KW_OK);
 }
 
-void Authenticator::Deny(const Question& question, const std::string& reason, bool is_public) {
+void Authenticator::Deny(const Question& question, const Refusal& refusal, bool is_public) {
   refusals_.Add();
   kw_error error = NoError();
   FailDetail(&error, KW_UNAUTHENTICATED, is_public ? KW_DETAIL_REASON_IS_PUBLIC : KW_DETAIL_NONE,
-             std::string_view(reason));
+             std::string_view(FormatRefusal(refusal)));
   Complete(question.completion, KW_UNAUTHENTICATED, &error);
 }
 
@@ -260,30 +268,43 @@ void Authenticator::RunRefresher() {
 bool Authenticator::RefreshKeys() {
   const KeySource source(options_, stop_fd_);
   auto keys = std::make_shared<KeySet>();
-  const std::string failure = source.Fetch(keys.get());
+  const MaybeKeyError failure = source.Fetch(keys.get());
   std::unique_lock lock(mutex_);
   if (!is_running_) return false;
   const std::shared_ptr<const KeySet> previous = trust_.keys;
   lock.unlock();
-  if (!failure.empty()) {
+  if (!failure || !keys->skipped.empty()) LogSkippedKeys(*keys);
+  const bool is_file = !options_.jwks_file.empty();
+  // An operator withdraws all keys with an empty list in the file. No other set without a usable key replaces the keys.
+  if (failure && !(is_file && failure->fault == KeyFault::kEmpty)) {
     refresh_failures_.Add();
     if (clock_.MonoNs() < next_failure_log_ns_) return false;
     next_failure_log_ns_ = clock_.MonoNs() + kFailureLogIntervalNs;
     log_.Warn("oidc_refresh_failed", {{"issuer", options_.issuer},
-                                      {"reason", failure},
+                                      {"reason", failure->text},
                                       {"cached_keys", previous == nullptr ? 0 : previous->keys.size()}});
     return false;
   }
   const bool had_failed = std::exchange(next_failure_log_ns_, 0) != 0;
   const bool is_changed = previous == nullptr || previous->text != keys->text;
-  const bool is_file = !options_.jwks_file.empty();
   if (is_changed || had_failed) InstallKeys(keys, is_file ? "file" : "issuer");
   if (is_file || (is_copy_current_ && !is_changed)) return true;
-  const std::string save_failure = source.SaveCopy(log_, *keys);
-  is_copy_current_ = save_failure.empty();
-  if (!is_copy_current_)
-    log_.Warn("oidc_keys_not_saved", {{"issuer", options_.issuer}, {"reason", save_failure}});
+  const MaybeKeyError save_failure = source.SaveCopy(log_, *keys);
+  is_copy_current_ = !save_failure;
+  if (save_failure)
+    log_.Warn("oidc_keys_not_saved", {{"issuer", options_.issuer}, {"reason", save_failure->text}});
   return true;
+}
+
+// Logs each skipped key once for as long as it stays in the set.
+void Authenticator::LogSkippedKeys(const KeySet& keys) {
+  const auto logged = std::exchange(logged_skips_, {});
+  for (const jwt::SkippedKey& key : keys.skipped) {
+    const auto skip = logged_skips_.emplace(http::SanitizeServerText(key.id), key.reason).first;
+    if (logged.contains(*skip)) continue;
+    log_.Warn("oidc_key_skipped",
+              {{"issuer", options_.issuer}, {"kid", skip->first}, {"reason", key.reason}});
+  }
 }
 
 // The tokens that the previous keys verified are forgotten, because the issuer may have withdrawn a key.

@@ -12,6 +12,7 @@
 #include <cstdint>
 #include <memory>
 #include <mutex>
+#include <set>
 #include <string>
 #include <string_view>
 #include <thread>
@@ -23,6 +24,7 @@
 #include "keyway/plugin.hpp"
 #include "keyway/question_queue.hpp"
 #include "options.h"
+#include "refusal.h"
 
 namespace keyway::auth_oidc {
 
@@ -58,7 +60,7 @@ class Authenticator {
   void Verify(const Question& question, bool may_refresh);
   void VerifyOrFail(const Question& question, bool may_refresh);
   void Accept(const Question& question, const Identity& identity);
-  void Deny(const Question& question, const std::string& reason, bool is_public);
+  void Deny(const Question& question, const Refusal& refusal, bool is_public);
   bool AnswerFromCache(const Question& question);
   // Returns false, and leaves the question to the caller, if the rate limit forbids a refresh.
   bool WaitForRefresh(const Question& question, const KeySet* maybe_tried);
@@ -66,6 +68,7 @@ class Authenticator {
   void RunVerifier();
   void RunRefresher();
   bool RefreshKeys();
+  void LogSkippedKeys(const KeySet& keys);
   void InstallKeys(std::shared_ptr<const KeySet> keys, std::string_view source);
 
   const kw_host* const host_;
@@ -76,9 +79,10 @@ class Authenticator {
   Gauge key_count_;
   int stop_fd_ = -1;
   std::thread verifier_, refresher_;
-  // Only the refresher uses these two.
+  // Only the refresher uses these three.
   uint64_t next_failure_log_ns_ = 0;
   bool is_copy_current_ = false;
+  std::set<std::pair<std::string, std::string>> logged_skips_;  // The IDs and reasons of the skipped keys.
 
   std::mutex mutex_;  // It guards the rest.
   std::condition_variable verifier_wakeup_, refresher_wakeup_;

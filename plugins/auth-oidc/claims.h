@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The checks of a token, without I/O. Each function returns the reason for a refusal, or an empty text. A reason starts
-// with one of the words that keyway/authenticator.h lists, and never quotes the token.
+// The checks of a token, without I/O.
 #pragma once
 
 #include <string>
@@ -10,6 +9,7 @@
 #include "keyway/jwt/key_set.hpp"
 #include "keyway/jwt/token.hpp"
 #include "options.h"
+#include "refusal.h"
 
 namespace keyway::auth_oidc {
 
@@ -20,12 +20,12 @@ struct Identity {
   double valid_from_s = 0, expires_s = 0;
 };
 
-std::string CheckIssuer(const Options& options, const jwt::Token& token);
-std::string CheckHeader(const Options& options, const jwt::Token& token);
+MaybeRefusal CheckIssuer(const Options& options, const jwt::Token& token);
+MaybeRefusal CheckHeader(const Options& options, const jwt::Token& token);
 // The token must have passed CheckHeader().
-std::string CheckSignature(const jwt::Token& token, const std::vector<jwt::PublicKey>& keys);
+MaybeRefusal CheckSignature(const jwt::Token& token, const std::vector<jwt::PublicKey>& keys);
 // The token must have passed CheckSignature(), so the client may see the reasons of the next two functions.
-std::string ReadIdentity(const Options& options, const jwt::Json& claims, Identity* out);
-std::string CheckTimes(const Options& options, const Identity& identity, double now_s);
+MaybeRefusal ReadIdentity(const Options& options, const jwt::Token& token, Identity* out);
+MaybeRefusal CheckTimes(const Options& options, const Identity& identity, double now_s);
 
 }  // namespace keyway::auth_oidc

@@ -4,6 +4,7 @@
 #include <openssl/evp.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstddef>
 #include <stdexcept>
@@ -20,33 +21,39 @@ namespace keyway::auth_oidc {
 namespace {
 
 constexpr size_t kFileBytesMax = size_t{4} << 20;
-constexpr int64_t kDownloadTimeoutMs = 5000;
 
-std::string ReadFile(const std::string& path, std::string* out) {
+MaybeKeyError ReadFile(const std::string& path, std::string* out) {
   const std::string error = ReadTextFile(path, kFileBytesMax, out);
-  return error.empty() ? "" : "cannot read " + path + ": " + error;
+  if (error.empty()) return std::nullopt;
+  return KeyError{KeyFault::kUnavailable, "cannot read " + path + ": " + error};
 }
 
-std::string ParseKeys(const std::string& origin, KeySet* keys) {
-  const std::string error = jwt::ParseKeySet(keys->text, &keys->keys);
-  return error.empty() ? "" : origin + ": " + error;
+bool FitsAnyAlgorithm(const Options& options, const jwt::PublicKey& key) {
+  return std::ranges::any_of(options.algorithms, [&key](const std::string& name) {
+    const jwt::Method* const method = jwt::FindMethod(name);
+    return method != nullptr && jwt::Fits(*method, key);
+  });
 }
 
 }  // namespace
 
-std::string CheckUrl(const std::string& url) {
+MaybeKeyError CheckUrl(const std::string& url) {
   http::Url parsed;
-  std::string error = http::ParseUrl(url, &parsed);
-  if (!error.empty() || parsed.IsTls() || parsed.IsLoopback()) return error;
-  return "the URL must begin with https://, because anyone on the network could replace keys that are sent "
-         "in clear text";
+  const std::string error = http::ParseUrl(url, &parsed);
+  if (!error.empty()) return KeyError{KeyFault::kInvalid, error};
+  if (parsed.IsTls() || parsed.IsLoopback()) return std::nullopt;
+  return KeyError{
+      KeyFault::kInvalid,
+      "the URL must begin with https://, because anyone on the network could replace keys that are sent "
+      "in clear text"};
 }
 
-std::string ReadBearerToken(const Options& options, std::string* out) {
-  if (options.bearer_token_file.empty()) return "";
-  std::string error = ReadFile(options.bearer_token_file, out);
+MaybeKeyError ReadBearerToken(const Options& options, std::string* out) {
+  if (options.bearer_token_file.empty()) return std::nullopt;
+  if (MaybeKeyError error = ReadFile(options.bearer_token_file, out)) return error;
   *out = http::TrimSpace(*out);
-  return error.empty() && out->empty() ? options.bearer_token_file + " is empty" : error;
+  if (out->empty()) return KeyError{KeyFault::kInvalid, options.bearer_token_file + " is empty"};
+  return std::nullopt;
 }
 
 std::string HashText(std::string_view text) {
@@ -58,60 +65,87 @@ std::string HashText(std::string_view text) {
   return digest;
 }
 
-std::string KeySource::Fetch(KeySet* out) const {
-  if (!options_.jwks_file.empty()) {
-    const std::string error = ReadFile(options_.jwks_file, &out->text);
-    return error.empty() ? ParseKeys(options_.jwks_file, out) : error;
+MaybeKeyError KeySource::ParseKeys(const std::string& origin, KeySet* keys) const {
+  std::vector<jwt::PublicKey> parsed;
+  const std::string error = jwt::ParseKeySet(keys->text, &parsed, &keys->skipped);
+  if (!error.empty()) return KeyError{KeyFault::kInvalid, origin + ": " + error};
+  for (jwt::PublicKey& key : parsed) {
+    if (FitsAnyAlgorithm(options_, key)) {
+      keys->keys.push_back(std::move(key));
+    } else {
+      keys->skipped.push_back({key.id, "it is not a key for any algorithm in `algorithms`"});
+    }
   }
-  std::string url = options_.jwks_url;
-  std::string error = url.empty() ? Discover(&url) : "";
-  if (error.empty()) error = Download(url, &out->text);
-  return error.empty() ? ParseKeys(url, out) : error;
+  if (!keys->keys.empty()) return std::nullopt;
+  if (!parsed.empty()) {
+    return KeyError{KeyFault::kOtherAlgorithms,
+                    origin + " has no key for `algorithms`; add the issuer's algorithm"};
+  }
+  const std::string text = origin + " has no public signature key";
+  if (keys->skipped.empty()) return KeyError{KeyFault::kEmpty, text};
+  return KeyError{KeyFault::kNoSignatureKey,
+                  text + "; its first entry was skipped because " + keys->skipped.front().reason};
 }
 
-std::string KeySource::Discover(std::string* jwks_url) const {
+MaybeKeyError KeySource::Fetch(KeySet* out) const {
+  if (!options_.jwks_file.empty()) {
+    const MaybeKeyError error = ReadFile(options_.jwks_file, &out->text);
+    return error ? error : ParseKeys(options_.jwks_file, out);
+  }
+  std::string url = options_.jwks_url;
+  MaybeKeyError error = url.empty() ? Discover(&url) : std::nullopt;
+  if (!error) error = Download(url, &out->text);
+  return error ? error : ParseKeys(http::SanitizeServerText(url), out);
+}
+
+MaybeKeyError KeySource::Discover(std::string* jwks_url) const {
   const std::string& url = options_.discovery_url;
   std::string body;
-  if (std::string error = Download(url, &body); !error.empty()) return error;
+  if (MaybeKeyError error = Download(url, &body)) return error;
   const jwt::Json document = jwt::Json::parse(body, nullptr, /*allow_exceptions=*/false);
   const std::string* const issuer = jwt::FindString(document, "issuer");
   const std::string* const found = jwt::FindString(document, "jwks_uri");
-  if (issuer == nullptr || found == nullptr) return url + ": expected a JSON object with issuer and jwks_uri";
-  if (*issuer != options_.issuer) {
-    return url + " describes the issuer \"" + http::SanitizeServerText(*issuer) +
-           "\"; set the option issuer to that value";
+  if (issuer == nullptr || found == nullptr) {
+    return KeyError{KeyFault::kInvalid, url + ": expected a JSON object with issuer and jwks_uri"};
   }
-  if (const std::string error = CheckUrl(*found); !error.empty()) return url + ": jwks_uri: " + error;
+  if (*issuer != options_.issuer) {
+    return KeyError{KeyFault::kInvalid, url + " describes the issuer \"" + http::SanitizeServerText(*issuer) +
+                                            "\"; set the option issuer to that value"};
+  }
+  if (const MaybeKeyError error = CheckUrl(*found))
+    return KeyError{error->fault, url + ": jwks_uri: " + error->text};
   http::Url own, named;
   http::ParseUrl(url, &own);
   http::ParseUrl(*found, &named);
-  if (own.IsTls() && !named.IsTls()) return url + ": jwks_uri must begin with https://";
+  if (own.IsTls() && !named.IsTls())
+    return KeyError{KeyFault::kInvalid, url + ": jwks_uri must begin with https://"};
   *jwks_url = *found;
-  return "";
+  return std::nullopt;
 }
 
-std::string KeySource::Download(const std::string& url, std::string* body) const {
+MaybeKeyError KeySource::Download(const std::string& url, std::string* body) const {
   http::Request request;
   request.url = url;
   request.headers = {"Accept: application/json, application/jwk-set+json"};
   request.tls.ca_file = options_.ca_file;
-  request.timeout_ms = kDownloadTimeoutMs;
+  request.timeout_ms = options_.download_timeout_ms;
+  request.stall_timeout_s = 0;  // The total limit covers a stall.
   request.stop_fd = stop_fd_;
   std::string token;
-  if (std::string error = ReadBearerToken(options_, &token); !error.empty()) return error;
+  if (MaybeKeyError error = ReadBearerToken(options_, &token)) return error;
   if (!token.empty()) request.headers.push_back(std::string("Authorization: Bearer ").append(token));
   http::Response response = http::Send(request);
   if (response.IsSuccess()) {
     *body = std::move(response.body);
-    return "";
+    return std::nullopt;
   }
   // The body is not quoted, because a server may echo the bearer token.
-  std::string error = http::SanitizeServerText(url) + ": ";
-  if (!response.error.empty()) return error + response.error;
-  error.append("HTTP status ").append(std::to_string(response.status));
-  if (response.status == 401 || response.status == 403) error.append("; check bearer_token_file");
-  if (response.status / 100 == 3) error.append("; redirects are not followed, so configure the final URL");
-  return error;
+  std::string text = http::SanitizeServerText(url) + ": ";
+  text.append(response.error.empty() ? "HTTP status " + std::to_string(response.status) : response.error);
+  if (response.code == CURLE_OPERATION_TIMEDOUT) text.append("; the limit is download_timeout");
+  if (response.status == 401 || response.status == 403) text.append("; check bearer_token_file");
+  if (response.status / 100 == 3) text.append("; redirects are not followed, so configure the final URL");
+  return KeyError{KeyFault::kUnavailable, text};
 }
 
 std::string KeySource::BuildCopyPath() const {
@@ -123,24 +157,26 @@ std::string KeySource::BuildCopyPath() const {
   return options_.dir + "/keys-" + jwt::ToBase64(HashText(source).substr(0, 15)) + ".json";
 }
 
-std::string KeySource::LoadCopy(const Logger& log, KeySet* out) const {
+MaybeKeyError KeySource::LoadCopy(const Logger& log, KeySet* out) const {
   const std::string path = BuildCopyPath();
-  if (access(path.c_str(), F_OK) != 0) return "there is no copy";
+  if (access(path.c_str(), F_OK) != 0) return KeyError{KeyFault::kUnavailable, "there is no copy"};
   // Anyone who can write to the directory could add a key.
   kw_error failure = NoError();
-  if (OpenPrivateDirectory(options_.dir, log, &failure) != KW_OK) return failure.text;
-  const std::string error = ReadFile(path, &out->text);
-  return error.empty() ? ParseKeys(path, out) : error;
+  if (OpenPrivateDirectory(options_.dir, log, &failure) != KW_OK)
+    return KeyError{KeyFault::kUnavailable, failure.text};
+  const MaybeKeyError error = ReadFile(path, &out->text);
+  return error ? error : ParseKeys(path, out);
 }
 
-std::string KeySource::SaveCopy(const Logger& log, const KeySet& keys) const {
+MaybeKeyError KeySource::SaveCopy(const Logger& log, const KeySet& keys) const {
   kw_error failure = NoError();
-  if (OpenPrivateDirectory(options_.dir, log, &failure) != KW_OK) return failure.text;
+  if (OpenPrivateDirectory(options_.dir, log, &failure) != KW_OK)
+    return KeyError{KeyFault::kUnavailable, failure.text};
   const std::string path = BuildCopyPath();
-  if (ReplaceFile(path, keys.text)) return "";
+  if (ReplaceFile(path, keys.text)) return std::nullopt;
   const std::string reason = std::generic_category().message(errno);
   unlink(path.c_str());  // The previous copy may have keys that the issuer has withdrawn.
-  return "cannot write " + path + ": " + reason;
+  return KeyError{KeyFault::kUnavailable, "cannot write " + path + ": " + reason};
 }
 
 }  // namespace keyway::auth_oidc

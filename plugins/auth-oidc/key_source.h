@@ -7,6 +7,8 @@
 // missing or damaged copy is ignored.
 #pragma once
 
+#include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -19,32 +21,54 @@ namespace keyway::auth_oidc {
 
 struct KeySet {
   std::string text;
-  std::vector<jwt::PublicKey> keys;
+  std::vector<jwt::PublicKey> keys;  // Each fits one of the accepted algorithms.
+  std::vector<jwt::SkippedKey> skipped;
 };
 
-// Each function blocks, and returns an error text that is empty on success. The class has no mutable state.
+enum class KeyFault : uint8_t {
+  kUnavailable,      // A file or URL cannot be read or written.
+  kInvalid,          // A URL, a document or a token file has the wrong form.
+  kEmpty,            // The key set has no entry.
+  kNoSignatureKey,   // No entry is a supported signature key.
+  kOtherAlgorithms,  // There are signature keys, but none for the accepted algorithms.
+};
+
+struct KeyError {
+  KeyFault fault;
+  std::string text;  // For people.
+
+  // A key file that merely does not fit `algorithms` lets the node start, and causes warnings.
+  [[nodiscard]] bool PreventsStart() const { return fault != KeyFault::kOtherAlgorithms; }
+};
+
+// It is empty on success.
+using MaybeKeyError = std::optional<KeyError>;
+
+// Each function blocks. The class has no mutable state.
 class KeySource {
  public:
   // `options` outlives this object. A download is aborted when `stop_fd` becomes readable.
   KeySource(const Options& options, int stop_fd) : options_(options), stop_fd_(stop_fd) {}
 
-  std::string Fetch(KeySet* out) const;
-  std::string LoadCopy(const Logger& log, KeySet* out) const;
-  std::string SaveCopy(const Logger& log, const KeySet& keys) const;
+  // These two succeed only with at least one key. They fill `out->skipped` even if they fail.
+  MaybeKeyError Fetch(KeySet* out) const;
+  MaybeKeyError LoadCopy(const Logger& log, KeySet* out) const;
+  [[nodiscard]] MaybeKeyError SaveCopy(const Logger& log, const KeySet& keys) const;
 
  private:
-  std::string Discover(std::string* jwks_url) const;
-  std::string Download(const std::string& url, std::string* body) const;
+  MaybeKeyError ParseKeys(const std::string& origin, KeySet* keys) const;
+  MaybeKeyError Discover(std::string* jwks_url) const;
+  MaybeKeyError Download(const std::string& url, std::string* body) const;
   std::string BuildCopyPath() const;
 
   const Options& options_;
   const int stop_fd_;
 };
 
-// Returns an error text unless the URL is https://, or http:// on a loopback address.
-std::string CheckUrl(const std::string& url);
+// Fails unless the URL is https://, or http:// on a loopback address.
+MaybeKeyError CheckUrl(const std::string& url);
 // Leaves `out` empty if no file is configured.
-std::string ReadBearerToken(const Options& options, std::string* out);
+MaybeKeyError ReadBearerToken(const Options& options, std::string* out);
 // Returns the SHA-256 digest.
 std::string HashText(std::string_view text);
 

@@ -21,22 +21,24 @@ void CheckKeySource(const OptionCheck& check, const Options& options) {
       if (!check.String(key).empty()) check.Fault(key, "has no effect with jwks_file; remove it");
     }
     KeySet keys;
-    std::string error = KeySource(options, /*stop_fd=*/-1).Fetch(&keys);
-    if (error.empty() && keys.keys.empty()) {
-      error = "the file has no public signature key of the types RSA (2048 bits or more), EC or Ed25519";
-    }
-    if (!error.empty()) check.Fault("jwks_file", error);
+    const MaybeKeyError error = KeySource(options, /*stop_fd=*/-1).Fetch(&keys);
+    if (error && error->PreventsStart()) check.Fault("jwks_file", error->text);
     return;
   }
-  const std::string url_error = CheckUrl(options.jwks_url.empty() ? options.discovery_url : options.jwks_url);
-  if (!url_error.empty()) check.Fault(source == nullptr ? "issuer" : source, url_error);
+  if (source == nullptr && options.issuer.starts_with("spiffe://")) {
+    return check.Fault("issuer",
+                       "a SPIFFE trust domain has no discovery document; set jwks_file or jwks_url");
+  }
+  const MaybeKeyError url_error =
+      CheckUrl(options.jwks_url.empty() ? options.discovery_url : options.jwks_url);
+  if (url_error) check.Fault(source == nullptr ? "issuer" : source, url_error->text);
   if (!options.ca_file.empty()) {
     const std::string error = http::CheckCaFile({"invalid CA file", options.ca_file});
     if (!error.empty()) check.Fault("ca_file", error);
   }
   std::string token;
-  const std::string token_error = ReadBearerToken(options, &token);
-  if (!token_error.empty()) check.Fault("bearer_token_file", token_error);
+  if (const MaybeKeyError error = ReadBearerToken(options, &token))
+    check.Fault("bearer_token_file", error->text);
 }
 
 }  // namespace
@@ -49,6 +51,11 @@ Options ReadOptions(const ConfigReader& config) {
   options.required_claims = config.Strings("required_claims");
   options.name_claim = config.String("name_claim", "sub");
   options.groups_claim = config.String("groups_claim");
+  for (const char* key : {"name_roles", "name_users"}) {
+    for (const std::string& rule : config.Strings(key))
+      options.mapped_names.insert(rule.substr(0, rule.rfind('=')));
+  }
+  options.download_timeout_ms = config.Int("download_timeout", 30'000);
   options.clock_skew_ms = config.Int("clock_skew");
   options.discovery_url = config.String("discovery_url");
   options.jwks_url = config.String("jwks_url");

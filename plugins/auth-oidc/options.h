@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -14,7 +15,8 @@ namespace keyway::auth_oidc {
 
 inline constexpr kw_config_field kOptionFields[] = {
     {"issuer", "string", nullptr,
-     "The exact value of the iss claim. Tokens of other issuers go to the next authenticator."},
+     "The exact value of the iss claim, or spiffe://TRUST_DOMAIN for JWT-SVIDs without that claim. Tokens of "
+     "other issuers go to the next authenticator."},
     {"audiences", "strings", nullptr,
      "Accepted values of the aud claim. A token must name at least one of them."},
     {"algorithms", "strings", R"(["RS256", "ES256"])",
@@ -22,8 +24,11 @@ inline constexpr kw_config_field kOptionFields[] = {
      "EdDSA."},
     {"name_claim", "string", "sub", "The claim that names the identity. Dots select a nested claim."},
     {"groups_claim", "string", "groups",
-     "The claim with the groups, as an array of strings or one string. Dots select a nested claim."},
-    {"required_claims", "strings", "[]", "Rules of the form CLAIM=VALUE. A token must satisfy all of them."},
+     "The claim with the groups, as an array of strings, one string or the keys of an object. Dots select a "
+     "nested claim."},
+    {"required_claims", "strings", "[]",
+     "Rules of the form CLAIM=VALUE. A token must satisfy all of them. For scope and scp, VALUE may be one "
+     "word of the claim."},
     KW_MAPPING_FIELDS,
     {"clock_skew", "duration(0..1h)", "1m",
      "How far the nbf and iat claims may lie in the future. The exp claim is enforced without tolerance."},
@@ -37,6 +42,8 @@ inline constexpr kw_config_field kOptionFields[] = {
     {"bearer_token_file", "string", "",
      "File with a token that authorizes the requests for the discovery document and the keys. It is read for "
      "each request."},
+    {"download_timeout", "duration(100..2m)", "30s",
+     "Time limit of each request to the issuer, including the lookup of its host name."},
     {"refresh_interval", "duration(1s..24h)", "10m", "Interval between downloads of the issuer's keys."},
     {"retry_interval", "duration(100..1h)", "10s",
      "Minimum interval between downloads after a failure or a token with an unknown key. It is also the "
@@ -50,7 +57,8 @@ struct Options {
   std::string issuer;
   std::vector<std::string> audiences, algorithms, required_claims;
   std::string name_claim, groups_claim;
-  int64_t clock_skew_ms = 0;
+  std::set<std::string> mapped_names;  // The names in name_roles and name_users.
+  int64_t clock_skew_ms = 0, download_timeout_ms = 0;
   // Exactly one of these three is set.
   std::string discovery_url, jwks_url, jwks_file;
   std::string ca_file, bearer_token_file, dir;

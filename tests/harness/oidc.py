@@ -6,6 +6,7 @@ import json
 import pathlib
 import ssl
 import subprocess
+import threading
 import time
 from typing import Any
 
@@ -48,6 +49,11 @@ class Key:
             return {"kty": "EC", "crv": CURVES[self.algorithm], "x": encode(x), "y": encode(y)}
         modulus = run_openssl("rsa", "-in", self.path, "-noout", "-modulus").decode().split("=")[1]
         return {"kty": "RSA", "n": encode(bytes.fromhex(modulus.strip())), "e": "AQAB"}
+
+    def describe_by_certificate(self) -> dict[str, Any]:
+        """Returns a JWK that has the key only inside a self-signed certificate."""
+        der = run_openssl("req", "-x509", "-key", self.path, "-subj", "/CN=issuer", "-outform", "DER")
+        return {"kid": self.kid, "kty": self.jwk["kty"], "x5c": [base64.b64encode(der).decode()]}
 
     def sign(self, message: bytes, algorithm: str) -> bytes:
         if algorithm == "EdDSA":
@@ -104,6 +110,8 @@ class Issuer(MockServer):
         super().__init__(self._respond, tls)
         self.keys = list(keys)
         self.is_down = False
+        self.is_answering = threading.Event()
+        self.is_answering.set()
         self.bearer_token: str | None = None
         self.discovery = {"issuer": self.url, "jwks_uri": f"{self.url}/keys"}
 
@@ -111,6 +119,7 @@ class Issuer(MockServer):
         return sum(request.path == "/keys" for request in self.requests)
 
     def _respond(self, request: Request) -> Response:
+        self.is_answering.wait()
         if self.is_down:
             return Response(503)
         if self.bearer_token and request.headers.get("Authorization") != f"Bearer {self.bearer_token}":

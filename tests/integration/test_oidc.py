@@ -210,8 +210,14 @@ def test_invalid_tokens_are_refused_with_a_reason_and_never_logged(make_cluster,
         ("aud claim is missing", issue(aud=None)),
         ("required value", issue(org={"id": 8})),
         ("required value", issue(org=None)),
-        ("1 to 248 bytes", issue(sub="ada\0root")),
-        ("1 to 248 bytes", issue(sub="x" * 249)),
+        ("1 to 255 bytes", issue(sub="ada\0root")),
+        ("1 to 255 bytes", issue(sub="x" * 256)),
+        ("cannot log in", issue(header={"typ": "logout+jwt"})),
+        ("cannot log in", issue(header={"typ": "application/SecEvent+JWT"})),
+        ("cannot log in", issue(events={"http://schemas.openid.net/event/backchannel-logout": {}})),
+        ("too many groups", issue(groups=None, _claim_names={"groups": "src1"})),
+        ("too many groups", issue(groups=None, hasgroups=True)),
+        ("no rule in group_roles", issue(groups={"dev": False})),
         ("array of strings", issue(groups=["dev", 7])),
     ]
 
@@ -221,6 +227,7 @@ def test_invalid_tokens_are_refused_with_a_reason_and_never_logged(make_cluster,
     for reason, token in public:
         assert put(node, token).startswith(f"{INVALID}: ") and reason in put(node, token), reason
         assert reason in outcome(log_in, node, "ada", token)
+        assert "other: " not in put(node, token) + outcome(log_in, node, "ada", token)
     for text in ("", "..", "a.b.c", "e30.e30.", "W10.W10.", issue() + "A", "x" * 5000):
         assert put(node, text) == INVALID
     assert "authentication failed" in outcome(log_in, node, issue(), "the token is in the wrong field")
@@ -229,12 +236,107 @@ def test_invalid_tokens_are_refused_with_a_reason_and_never_logged(make_cluster,
         issue(rsa),
         issue(header={"kid": None}),
         issue(exp=1e300),
+        issue(header={"typ": "at+jwt"}, events={"booked": 2}),
+        issue(groups={"dev": {"1234": "example.com"}}),
     ]
     assert [put(node, token) for token in valid] == ["OK"] * len(valid)
     assert put(node, issue(groups=[f"group-{number}" for number in range(300)] + ["dev"])) == "OK"
 
     assert node.stop() == 0
     assert "eyJ" not in node.log() + (node.data_dir / "observer" / "audit.log").read_text()
+
+
+def test_long_names_stay_distinct_and_match_their_rules(make_cluster, key, tmp_path):
+    names = ["s" * 248, "s" * 249, "s" * 255, "x" + "ü" * 127]
+    section = static_section(tmp_path, key, name_roles=[f"{name}=b" for name in names])
+    node = enable_auth(make_cluster(1, observers=section).one)
+
+    for name in names:
+        assert put(node, key.issue(STATIC, sub=name, groups=None, hasgroups=True), b"b") == "OK"
+    neighbor = key.issue(STATIC, sub="s" * 254 + "t")
+    assert [put(node, neighbor, b"a"), put(node, neighbor, b"b")] == ["OK", DENIED]
+    shortened = "s" * 176 + "#sha256:" + hashlib.sha256(b"s" * 255).hexdigest()
+    assert "must not contain #sha256:" in put(node, key.issue(STATIC, sub=shortened), b"b")
+
+
+def test_a_required_scope_is_one_word_of_the_claim(make_cluster, key, tmp_path):
+    section = static_section(tmp_path, key, required_claims=["scope=keyway", "team=red"])
+    node = enable_auth(make_cluster(1, observers=section).one)
+
+    for scope in ("keyway", "openid keyway", "keyway email", ["openid", "keyway"]):
+        assert put(node, key.issue(STATIC, scope=scope, team="red")) == "OK"
+    for scope, team in (("keyway:read", "red"), ("not-keyway", "red"), ("keyway", "not red")):
+        assert "required value" in put(node, key.issue(STATIC, scope=scope, team=team))
+
+
+def test_keys_in_the_forms_of_real_issuers_and_svids_are_accepted(make_cluster, tmp_path):
+    keys = [oidc.Key(tmp_path, str(number)) for number in range(4)] + [oidc.Key(tmp_path, "rsa", "RS256")]
+    for one, members in zip(keys, ({"use": "jwt-svid"}, {"use": None}, {"key_ops": []}), strict=False):
+        one.jwk |= members
+    for one in keys[3:]:
+        one.jwk = one.describe_by_certificate()
+    domain = "spiffe://example.org"
+    node = enable_auth(make_cluster(1, observers=static_section(tmp_path, *keys, issuer=domain)).one)
+
+    assert [put(node, one.issue(domain)) for one in keys] == ["OK"] * len(keys)
+    assert put(node, keys[0].issue(None, sub=f"{domain}/web")) == "OK"
+    assert put(node, keys[0].issue(None, sub=f"{domain}.other/web")) == INVALID
+    assert put(node, keys[0].issue(STATIC, sub=f"{domain}/web")) == INVALID
+    assert "oidc_key_skipped" not in node.log()
+
+
+def test_a_set_without_a_usable_key_never_replaces_the_keys(make_cluster, key, tmp_path):
+    unusable = {
+        "neither sig nor jwt-svid": oidc.Key(tmp_path, "enc"),
+        "do not include verify": oidc.Key(tmp_path, "wrap"),
+        "fewer than 2048 bits": oidc.Key(tmp_path, "weak", "RS256", 1024),
+        "any algorithm in `algorithms`": oidc.Key(tmp_path, "edwards", "EdDSA"),
+        "malformed": oidc.Key(tmp_path, "cut"),
+    }
+    encrypting, wrapping, weak, _, cut = unusable.values()
+    encrypting.jwk["use"], wrapping.jwk["key_ops"], cut.jwk["y"] = "enc", ["wrapKey"], ""
+    weak.jwk = weak.describe_by_certificate()
+    with oidc.Issuer(key) as issuer:
+        section = oidc.make_section(issuer.url, retry_interval="100ms", refresh_interval="1s")
+        node = enable_auth(make_cluster(1, observers=section).one)
+        assert put(node, key.issue(issuer.url)) == "OK"
+        failures = 'keyway_oidc_refresh_failures_total{issuer="[^"]*"}'
+
+        for issuer.keys in (list(unusable.values()), []):
+            before = node.metric(failures)
+            wait_until("three failed refreshes", lambda before=before: node.metric(failures) >= before + 3)
+            assert put(node, key.issue(issuer.url)) == "OK"
+
+        skipped = [line for line in node.log().splitlines() if "oidc_key_skipped" in line]
+        for reason, one in unusable.items():
+            assert sum(reason in line and one.kid in line for line in skipped) == 1, skipped
+        assert node.log().count("oidc_keys_loaded") == 1
+        node.kill()
+        node.start()
+        wait_until("the saved keys are in use", lambda: put(node, key.issue(issuer.url)) == "OK")
+
+
+def test_only_an_empty_list_in_the_key_file_withdraws_all_keys(make_cluster, key, tmp_path):
+    node = enable_auth(make_cluster(1, observers=static_section(tmp_path, key, retry_interval="100ms")).one)
+    file = tmp_path / f"{key.kid}.json"
+
+    pki.replace_file(file, json.dumps({"keys": [key.jwk | {"use": "enc"}]}))
+    wait_until("the failed refresh", lambda: "oidc_refresh_failed" in node.log())
+    assert put(node, key.issue(STATIC)) == "OK"
+
+    pki.replace_file(file, '{"keys": []}')
+    wait_until("the key is withdrawn", lambda: put(node, key.issue(STATIC)) == INVALID)
+
+
+def test_download_timeout_limits_the_wait_for_a_silent_issuer(make_cluster, key):
+    with oidc.Issuer(key) as issuer:
+        issuer.is_answering.clear()
+        try:
+            section = oidc.make_section(issuer.url, download_timeout="100ms")
+            node = make_cluster(1, observers=section).one
+            wait_until("the timeout", lambda: "the limit is download_timeout" in node.log())
+        finally:
+            issuer.is_answering.set()
 
 
 def test_several_issuers_and_algorithms_work_beside_passwords(make_cluster, key, tmp_path):
@@ -320,7 +422,7 @@ def test_a_new_key_is_fetched_on_demand_and_unknown_keys_are_rate_limited(make_c
         assert limited.count_key_downloads() == 1
 
 
-def test_cached_keys_work_while_the_issuer_is_down_even_after_a_restart(make_cluster, key):
+def test_cached_keys_work_while_the_issuer_is_down_even_after_a_restart(make_cluster, key, tmp_path):
     with oidc.Issuer(key) as issuer:
         issuer.is_down = True
         section = oidc.make_section(issuer.url, retry_interval="100ms", refresh_interval="1s")
@@ -337,7 +439,7 @@ def test_cached_keys_work_while_the_issuer_is_down_even_after_a_restart(make_clu
 
         wait_until("a token is accepted", lambda: put(node, key.issue(issuer.url)) == "OK")
         assert "oidc_refresh_failed" in node.log() and "HTTP status 503" in node.log()
-        issuer.keys, issuer.is_down = [], False
+        issuer.keys, issuer.is_down = [oidc.Key(tmp_path, "newer")], False
         wait_until("the key is withdrawn", lambda: put(node, key.issue(issuer.url)) == INVALID)
 
 
@@ -414,6 +516,7 @@ def test_settings_that_cannot_be_enforced_are_configuration_errors(make_cluster,
         "mapped to a user twice": static_section(tmp_path, key, name_users=["a=b", "a=c"]),
         "cannot be combined": static_section(tmp_path, key, jwks_url=STATIC),
         "no public signature key": oidc.make_section(STATIC, jwks_file=weak),
+        "has no discovery document": oidc.make_section("spiffe://example.org"),
         "no certificate": oidc.make_section(STATIC, ca_file=weak),
         "bearer_token_file": oidc.make_section(STATIC, bearer_token_file=tmp_path / "missing"),
     }

@@ -165,7 +165,8 @@ class Transfer {
     Set(CURLOPT_NOSIGNAL, 1L);
     curl_.easy_setopt(handle_.get(), kQuickExit, 1L);  // An older libcurl may reject it.
     Set(CURLOPT_TCP_KEEPALIVE, 1L);
-    Set(CURLOPT_CONNECTTIMEOUT, kConnectTimeoutS);
+    // The lookup of the host name counts as connecting, and takes five seconds for each silent name server.
+    Set(CURLOPT_CONNECTTIMEOUT, std::max(kConnectTimeoutS, static_cast<long>(request_.timeout_ms / 1000)));
     Set(CURLOPT_TIMEOUT_MS, static_cast<long>(request_.timeout_ms));
     Set(CURLOPT_LOW_SPEED_LIMIT, 1L);
     Set(CURLOPT_LOW_SPEED_TIME, static_cast<long>(request_.stall_timeout_s));
