@@ -17,10 +17,13 @@ def only_keyway(kind):
 
 @pytest.fixture
 def render(need, tmp_path):
-    """render(**values) returns the chart's objects by kind and name. It raises ValueError if Helm refuses the values."""
+    """render(**values) returns the chart's objects by kind and name. It raises ValueError if Helm refuses the values.
 
-    def run(release="keyway", **values):
-        (tmp_path / "values.yaml").write_text(yaml.safe_dump(values))
+    `text` is a values file, in place of the keyword arguments.
+    """
+
+    def run(release="keyway", text=None, **values):
+        (tmp_path / "values.yaml").write_text(text or yaml.safe_dump(values))
         command = [need(peers.helm), "template", release, paths.ROOT / "packaging/helm/keyway"]
         command += ["--namespace=test", f"--values={tmp_path}/values.yaml"]
         done = subprocess.run(command, capture_output=True, text=True, env={"HOME": str(tmp_path)})

@@ -89,6 +89,40 @@ def test_only_a_changed_setting_restarts_the_members(render):
     assert pod_template(render(tls=NO_TLS, config={"cache": {"bytes": "1GiB"}})) != three
 
 
+def test_a_deleted_pod_returns_with_the_new_template(render):
+    strategy = render(tls=NO_TLS)["StatefulSet", "keyway"]["spec"]["updateStrategy"]
+    assert strategy == {"type": "RollingUpdate", "rollingUpdate": {"partition": 0}}
+
+
+def test_old_pods_get_new_settings_only_if_they_have_the_same_image_mounts_and_variables(render):
+    def find_key(**values):
+        objects = render(tls=NO_TLS, **values)
+        (item,) = pod_template(objects)["spec"]["volumes"][0]["configMap"]["items"]
+        data = objects["ConfigMap", "keyway"]["data"]
+        assert data[item["key"]] == data["keyway.toml"]
+        return item["key"]
+
+    same = {"config": {"cache": {"bytes": "1GiB"}}, "resources": {"limits": {"memory": "2Gi"}}, "replicas": 5}
+    assert find_key(**same, extraEnv=None) == find_key()
+    changes = [{}, {"secretMounts": ["keys"]}, {"image": {"tag": "9"}}, {"backup": {"existingClaim": "c"}}]
+    changes += [{"extraEnv": [{"name": "A", "value": "1"}]}, {"serviceAccount": {"automountToken": True}}]
+    assert len({find_key(**values) for values in changes}) == len(changes)
+
+
+def test_the_prune_job_has_the_labels_and_annotations_of_the_pods_but_no_token(render):
+    labels = {"sidecar.istio.io/inject": "false", "app.kubernetes.io/component": "member"}
+    objects = render(
+        tls=NO_TLS, podLabels=labels, podAnnotations={"a": "b"}, serviceAccount={"automountToken": True}
+    )
+
+    job = objects["Job", "keyway-prune"]["spec"]["template"]
+    assert job["metadata"]["labels"].items() >= (labels | {"app.kubernetes.io/component": "prune"}).items()
+    assert job["metadata"]["annotations"] == {"a": "b"}
+    assert job["spec"]["automountServiceAccountToken"] is False
+    assert pod_template(objects)["spec"]["automountServiceAccountToken"] is True
+    assert pod_template(render(tls=NO_TLS))["spec"]["automountServiceAccountToken"] is False
+
+
 def test_cert_manager_issues_every_mounted_secret_from_separate_authorities(render):
     objects = render(tls={"source": "certManager", "extraDnsNames": ["db.example.com"]})
 

@@ -162,6 +162,34 @@ def update_while_a_member_is_down(release, writer):
     release.wait_for_voters(3, replaced=old_pods.values())
 
 
+def break_pod(release, number):
+    """Gives the pod an image that does not exist, so that its container stops and cannot start again."""
+    kubernetes, name = release.kubernetes, f"keyway-{number}"
+    kubernetes.kubectl("set", "image", f"--namespace={release.namespace}", f"pod/{name}", "keyway=missing:0")
+
+    def has_stopped():
+        return "running" not in release.pods()[name]["status"]["containerStatuses"][0]["state"]
+
+    kubernetes.wait(f"{name} has stopped", has_stopped)
+
+
+def repair_the_first_pod(release):
+    """Follows the manual. The new variable also changes the pods' key in the ConfigMap."""
+    kubernetes, prefix = release.kubernetes, f"/api/v1/namespaces/{release.namespace}"
+    old_pods, old_files = release.pod_ids(), kubernetes.request("GET", f"{prefix}/configmaps/keyway")["data"]
+    break_pod(release, 0)
+    release.apply(extraEnv=[{"name": "REPAIRED", "value": "1"}])
+    notes = kubernetes.helm("get", "notes", release.name, f"--namespace={release.namespace}")
+    assert f"kubectl delete pod --namespace {release.namespace} keyway-0\n" in notes
+    assert kubernetes.request("GET", f"{prefix}/configmaps/keyway")["data"].items() > old_files.items()
+    kubernetes.wait(
+        "keyway-2 delays its stop",
+        lambda: "stop_delayed" in kubernetes.read_log(release.namespace, "keyway-2"),
+    )
+    kubernetes.kubectl("delete", "pod", f"--namespace={release.namespace}", "keyway-0")
+    release.wait_for_voters(3, replaced=old_pods.values())
+
+
 def check_metrics(release):
     """Checks that a node serves every metric that the dashboard and the alert rules use."""
     served = set(re.findall(r"^\w+", release.fetch(0, "/metrics"), re.MULTILINE))
@@ -221,7 +249,6 @@ def test_the_chart_loses_no_write_through_its_life_cycle(kubernetes, object_stor
     )
     create_secret(kubernetes, "encryption", {"keys": os.urandom(32).hex()})
     plugins = yaml.safe_load(read_blocks("docs/start/helm.md", "yaml")[-1])
-    del plugins["config"]["auth"]  # There is no issuer here.
     release = Release(kubernetes, "main", "keyway", networkPolicy={"enabled": True})
     release.apply(
         s3={"endpoint": object_store.endpoint, "credentialsSecret": "s3"},
@@ -266,11 +293,13 @@ def test_a_release_without_tls_grows_rolls_back_grows_on_old_volumes_and_restore
     release.wait_for_voters(1)
     release.apply("--wait", replicas=3)
     release.wait_for_voters(3)
+    repair_the_first_pod(release)
 
     assert release.ctl("get", "greeting", "--print-value-only") == "hello\n"
     with pytest.raises(ValueError, match="would change it to https://"):
         release.apply(tls={"source": "generated"})
     file = wait_for_backup(release, "/var/backups/keyway")
+    break_pod(release, 2)
     release.uninstall()
     restore = {"existingClaim": "backups", "from": [f"keyway/{file}"]}
     release.apply("--wait", replicas=1, tls={"source": "none"}, restore=restore)

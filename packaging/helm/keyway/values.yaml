@@ -111,6 +111,8 @@ service:
 
 serviceAccount:
   annotations: {}
+  # Whether to mount the account's token in the members' pods. It is always mounted if `config` names one of its files.
+  automountToken: false
 
 podDisruptionBudget:
   enabled: true
@@ -142,6 +144,7 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 
+# These two apply to the members, and to the job that removes members.
 podAnnotations: {}
 podLabels: {}
 priorityClassName: ""

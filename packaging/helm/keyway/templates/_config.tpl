@@ -151,3 +151,20 @@
 {{- end -}}
 {{- $text -}}
 {{- end -}}
+
+{{/*
+The key of the ConfigMap that the pods mount as keyway.toml. The kubelet updates a mounted key in running pods too, so new
+settings repair a pod that keeps restarting. But settings may need a new image, mount or variable, which such a pod lacks.
+The key therefore changes with the values that provide these.
+*/}}
+{{- define "keyway.configKey" -}}
+{{- $parts := list (include "keyway.image" .) (include "keyway.tlsSecrets" .) (include "keyway.mountsToken" .) -}}
+{{- with .Values -}}
+  {{- $parts = concat $parts (list .auth.enabled .backup.existingClaim .restore.existingClaim) -}}
+  {{- $parts = concat $parts (list .s3.endpoint .s3.region .s3.credentialsSecret) -}}
+  {{- $parts = concat $parts (list .secretMounts .extraEnv .extraVolumes .extraVolumeMounts) -}}
+{{- end -}}
+{{- $given := list -}}
+{{- range $parts }}{{ $given = append $given (. | default "") }}{{ end -}}
+pod-{{ toJson $given | sha256sum | trunc 12 }}.toml
+{{- end -}}

@@ -69,10 +69,14 @@ root-client:
 {{- end }}
 {{- end -}}
 
+{{/* Whether the members get the token of their service account. */}}
+{{- define "keyway.mountsToken" -}}
+{{ or .Values.serviceAccount.automountToken (contains "/run/secrets/kubernetes.io/serviceaccount/" (toJson .Values.config)) }}
+{{- end -}}
+
 {{/* The pod settings that members and jobs share. */}}
 {{- define "keyway.podSettings" -}}
 serviceAccountName: {{ include "keyway.name" . | quote }}
-automountServiceAccountToken: false
 # A Service named keyway would otherwise add KEYWAY_* variables.
 enableServiceLinks: false
 securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}

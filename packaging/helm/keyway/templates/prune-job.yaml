@@ -34,11 +34,14 @@ spec:
   activeDeadlineSeconds: 240
   template:
     metadata:
-      labels:
-        {{- include "keyway.instanceLabels" . | nindent 8 }}
-        app.kubernetes.io/component: prune
+      {{- $labels := set (include "keyway.instanceLabels" . | fromYaml) "app.kubernetes.io/component" "prune" }}
+      labels: {{- merge $labels (.Values.podLabels | default dict) | toYaml | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       {{- include "keyway.podSettings" . | nindent 6 }}
+      automountServiceAccountToken: false
       restartPolicy: Never
       containers:
         - name: prune

@@ -23,7 +23,8 @@ spec:
   serviceName: {{ $name }}-headless
   # No member is ready before the others have started.
   podManagementPolicy: Parallel
-  updateStrategy: {type: RollingUpdate}
+  # Without `partition`, a deleted pod that the update has not reached yet would return with the old template.
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   selector:
     matchLabels: {{- include "keyway.selector" . | nindent 6 }}
   template:
@@ -33,6 +34,7 @@ spec:
       annotations: {{- merge $checksum (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       {{- include "keyway.podSettings" . | nindent 6 }}
+      automountServiceAccountToken: {{ include "keyway.mountsToken" . }}
       terminationGracePeriodSeconds: {{ add .Values.safeStopTimeoutSeconds 30 }}
       affinity:
         {{- with .Values.affinity }}
@@ -114,7 +116,9 @@ spec:
             {{- end }}
       volumes:
         - name: config
-          configMap: {name: {{ quote $name }}}
+          configMap:
+            name: {{ quote $name }}
+            items: [{key: {{ include "keyway.configKey" . }}, path: keyway.toml}]
         - name: tmp
           emptyDir: {}
         {{- range $volume, $pair := $secrets }}
