@@ -94,7 +94,7 @@ std::string Bucket::Put(const std::string& path, const std::string& key) {
   std::string body;
   if (const std::string error = ReadAt(file.get(), 0, bytes, &body); !error.empty())
     return path + ": " + error;
-  const s3::Reply reply = client_.Send({.method = "PUT", .key = key, .body = body});
+  const s3::Reply reply = client_.Send({.method = "PUT", .key = key, .body = body, .creates_object = true});
   return reply.IsSuccess() && !reply.http.etag.empty() ? LookFor(key, bytes) : Fault(reply);
 }
 
@@ -114,7 +114,7 @@ std::string Bucket::LookFor(const std::string& key, uint64_t bytes) {
 }
 
 std::string Bucket::PutParts(int file, uint64_t bytes, size_t part_bytes, const std::string& key) {
-  const s3::Reply begun = client_.Send({.method = "POST", .key = key, .query = "uploads="});
+  const s3::Reply begun = client_.Send({.method = "POST", .key = key, .query = "uploads=", .creates_object = true});
   const std::string upload = http::PercentEncode(begun.document.Child("UploadId").text);
   if (!begun.IsSuccess() || upload.empty()) return Fault(begun);
   const std::string error = SendParts(file, bytes, part_bytes, key, upload);

@@ -139,6 +139,23 @@ def test_small_upload_and_listing_are_retried(store, node):
     ctl("snapshot", "status", "s3://backups/full.db", env=store.environment())
 
 
+def test_uploads_can_carry_the_encryption_header_that_a_policy_demands(store, node, large_node):
+    def enforce_policy(request):
+        """Amazon S3 also refuses the header on every other request."""
+        expected = "aws:kms" if step_of(request) in ("PUT", "start") else None
+        is_allowed = request.headers["x-amz-server-side-encryption"] == expected
+        return store.serve(request) if is_allowed else error(403, "AccessDenied")
+
+    store.respond = enforce_policy
+    save, variable = ("snapshot", "save", "s3://backups/full.db"), "AWS_S3_SERVER_SIDE_ENCRYPTION"
+
+    assert variable in ctl(*save, node=node, env=store.environment(), code=1)
+    assert "expected AES256" in ctl(*save, node=node, env=store.environment(**{variable: "kms"}), code=1)
+    for source in (node, large_node):
+        ctl(*save, node=source, env=store.environment(**{variable: "aws:kms"}))
+    assert {"PUT", "start", "part"} <= set(map(step_of, store.requests))
+
+
 def test_every_step_of_a_multipart_upload_is_retried(store, large_node):
     left = fail_once(
         store,

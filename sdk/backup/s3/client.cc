@@ -33,7 +33,8 @@ std::string ComputeMd5Base64(std::string_view bytes) {
   return {text.begin(), text.begin() + count};
 }
 
-std::vector<std::string> BuildHeaders(const Request& request, const Credentials& credentials) {
+std::vector<std::string> BuildHeaders(const Request& request, const Settings& settings,
+                                      const Credentials& credentials) {
   std::vector<std::string> headers;
   const auto add = [&](const std::string& name, const std::string& value) {
     if (!value.empty()) headers.push_back(name + ": " + value);
@@ -43,6 +44,7 @@ std::vector<std::string> BuildHeaders(const Request& request, const Credentials&
   // Object Lock requires a checksum header. Content-MD5 is the one that every S3-compatible store understands.
   if (request.method == "PUT") add("Content-MD5", ComputeMd5Base64(request.body));
   add("x-amz-security-token", credentials.session_token);
+  if (request.creates_object) add("x-amz-server-side-encryption", settings.server_side_encryption);
   add("Range", request.range);
   add("If-Match", request.if_match);
   return headers;
@@ -72,8 +74,12 @@ std::string_view SuggestRemedy(const Reply& reply) {
   if (HasExpiredToken(reply)) return "renew the session token";
   if (RefusesPathStyle(reply))
     return "set AWS_S3_ADDRESSING_STYLE, or s3_addressing_style in [backup], to virtual";
-  if (code == "AccessDenied")
-    return "allow these credentials to list, read, write and delete objects in the bucket";
+  if (code == "AccessDenied") {
+    return "allow these credentials to list, read, write and delete objects in the bucket. If a policy "
+           "demands "
+           "an encryption header, set AWS_S3_SERVER_SIDE_ENCRYPTION, or s3_server_side_encryption in "
+           "[backup]";
+  }
   if (code == "NoSuchBucket") return "create the bucket, or check its name";
   if (code == "RequestTimeTooSkewed") return "correct this machine's clock";
   if (code == "AuthorizationHeaderMalformed" || code == "PermanentRedirect" ||
@@ -108,7 +114,7 @@ Reply Client::SendOnce(const Request& request) {
   if (std::string error = credentials_.Get(&keys); !error.empty()) return Reply::FromError(std::move(error));
   http::Request message = {.method = request.method,
                            .url = BuildObjectUrl(settings_, is_virtual_host_, bucket_, request.key),
-                           .headers = BuildHeaders(request, keys),
+                           .headers = BuildHeaders(request, settings_, keys),
                            .body = request.body,
                            .tls = {.ca_file = settings_.ca_file},
                            .signature = {"s3", settings_.region, keys.access_key, keys.secret_key},

@@ -23,8 +23,9 @@ struct Request {
   std::string key;
   std::string query;  // Percent-encoded and sorted by name, as the signature requires.
   std::string_view body;
-  std::string range;     // "bytes=0-99"
-  std::string if_match;  // The ETag that the object must have.
+  std::string range;            // "bytes=0-99"
+  std::string if_match;         // The ETag that the object must have.
+  bool creates_object = false;  // A whole upload, or the start of a multipart upload.
   Patience patience = Patience::kNormal;
   std::function<bool(int status, std::string_view bytes)> on_body;  // See http::Request.
 };

@@ -62,6 +62,22 @@ TEST_F(S3Test, DefaultEndpointFollowsThePartition) {
   EXPECT_THAT(ResolveUrl({}), HasSubstr("expected true or false"));
 }
 
+TEST_F(S3Test, DualStackAppliesToSts) {
+  const auto resolve = [](const std::string& region) {
+    Settings settings;
+    EXPECT_EQ(ResolveSettings({.region = region}, "b", &settings), "");
+    return settings.sts_endpoint;
+  };
+  unsetenv("AWS_ENDPOINT_URL");
+  setenv("AWS_USE_DUALSTACK_ENDPOINT", "true", 1);
+  EXPECT_EQ(resolve("eu-west-1"), "https://sts.eu-west-1.api.aws");
+  EXPECT_EQ(resolve("cn-north-1"), "https://sts.cn-north-1.api.amazonwebservices.com.cn");
+  setenv("AWS_USE_FIPS_ENDPOINT", "true", 1);
+  EXPECT_EQ(resolve("us-gov-west-1"), "https://sts-fips.us-gov-west-1.api.aws");
+  unsetenv("AWS_USE_DUALSTACK_ENDPOINT");
+  EXPECT_EQ(resolve("us-gov-west-1"), "https://sts.us-gov-west-1.amazonaws.com");
+}
+
 TEST_F(S3Test, MoreSpecificEndpointWins) {
   unsetenv("AWS_ENDPOINT_URL");
   WriteConfig("[default]\nendpoint_url = http://profile\n");

@@ -5,7 +5,6 @@
 #include <array>
 #include <charconv>
 #include <string_view>
-#include <utility>
 
 #include "backup/s3/profiles.h"
 #include "keyway/http/ca_file.hpp"
@@ -17,20 +16,24 @@ using http::Setting;
 
 constexpr int kDefaultAttempts = 5, kAttemptsLimit = 100;
 
-// Returns the DNS suffix of the AWS partition that holds `region`.
-std::string FindPartitionDomain(const std::string& region) {
-  constexpr std::array<std::pair<std::string_view, std::string_view>, 6> kDomains = {{
-      {"cn-", "amazonaws.com.cn"},
-      {"eusc-", "amazonaws.eu"},
-      {"us-iso-", "c2s.ic.gov"},
-      {"us-isob-", "sc2s.sgov.gov"},
-      {"eu-isoe-", "cloud.adc-e.uk"},
-      {"us-isof-", "csp.hci.ic.gov"},
+struct Partition {
+  std::string_view region_prefix, domain, dual_stack_domain;
+};
+
+// Returns the AWS partition that holds `region`.
+Partition FindPartition(const std::string& region) {
+  constexpr std::array<Partition, 6> kPartitions = {{
+      {"cn-", "amazonaws.com.cn", "api.amazonwebservices.com.cn"},
+      {"eusc-", "amazonaws.eu", "api.amazonwebservices.eu"},
+      {"us-iso-", "c2s.ic.gov", "api.aws.ic.gov"},
+      {"us-isob-", "sc2s.sgov.gov", "api.aws.scloud"},
+      {"eu-isoe-", "cloud.adc-e.uk", "api.cloud-aws.adc-e.uk"},
+      {"us-isof-", "csp.hci.ic.gov", "api.aws.hci.ic.gov"},
   }};
-  for (const auto& [prefix, domain] : kDomains) {
-    if (region.starts_with(prefix)) return std::string(domain);
+  for (const Partition& partition : kPartitions) {
+    if (region.starts_with(partition.region_prefix)) return partition;
   }
-  return "amazonaws.com";
+  return {"", "amazonaws.com", "api.aws"};
 }
 
 bool IsEnabled(const Setting& setting) { return http::EqualsIgnoringCase(setting.value, "true"); }
@@ -60,7 +63,8 @@ std::string ResolveEndpoints(const S3Access& access, const Profiles& profiles, S
   if (region.value != http::PercentEncode(region.value)) {
     return region.origin + ": expected a region name such as eu-west-1, got \"" + region.value + "\"";
   }
-  const std::string domain = "." + out->region + "." + FindPartitionDomain(out->region);
+  const Partition partition = FindPartition(out->region);
+  const std::string domain = "." + out->region + "." + std::string(partition.domain);
   const Setting fips = profiles.Resolve("AWS_USE_FIPS_ENDPOINT", "use_fips_endpoint");
   if (fips.IsSet() && !IsEnabled(fips) && !http::EqualsIgnoringCase(fips.value, "false")) {
     return fips.origin + ": expected true or false, got \"" + fips.value + "\"";
@@ -69,14 +73,17 @@ std::string ResolveEndpoints(const S3Access& access, const Profiles& profiles, S
       IsEnabled(profiles.Resolve("AWS_USE_DUALSTACK_ENDPOINT", "use_dualstack_endpoint"));
   const std::string s3_host =
       std::string(IsEnabled(fips) ? "s3-fips" : "s3") + (is_dual_stack ? ".dualstack" : "");
-  // In GovCloud, the ordinary STS endpoints are the FIPS endpoints.
-  const std::string sts_host = IsEnabled(fips) && !out->region.starts_with("us-gov-") ? "sts-fips" : "sts";
+  // In GovCloud, the ordinary IPv4 endpoints of STS are the FIPS endpoints.
+  const bool has_fips_host = is_dual_stack || !out->region.starts_with("us-gov-");
+  const std::string sts_host = IsEnabled(fips) && has_fips_host ? "sts-fips" : "sts";
+  const std::string sts_domain =
+      is_dual_stack ? "." + out->region + "." + std::string(partition.dual_stack_domain) : domain;
 
   const Setting configured = Setting{"the S3 endpoint", access.endpoint}.Or(
       FindConfiguredEndpoint(profiles, "s3", "AWS_ENDPOINT_URL_S3"));
   const Setting s3 = configured.Or({region.origin, "https://" + s3_host + domain});
   const Setting sts = FindConfiguredEndpoint(profiles, "sts", "AWS_ENDPOINT_URL_STS")
-                          .Or({region.origin, "https://" + sts_host + domain});
+                          .Or({region.origin, "https://" + sts_host + sts_domain});
   out->is_default_endpoint = !configured.IsSet();
   out->endpoint = s3.value;
   out->sts_endpoint = sts.value;  // It is validated when a role needs it.
@@ -110,6 +117,17 @@ std::string ResolveAddressing(const S3Access& access, const Profiles& profiles, 
          " is not a valid host name: use the style \"path\"";
 }
 
+std::string ResolveEncryption(const S3Access& access, Settings* out) {
+  const Setting method = Setting{"s3_server_side_encryption", access.server_side_encryption}.Or(
+      Setting::FromVariable("AWS_S3_SERVER_SIDE_ENCRYPTION"));
+  if (method.IsSet() && method.value != "AES256" && method.value != "aws:kms" &&
+      method.value != "aws:kms:dsse") {
+    return method.origin + ": expected AES256, aws:kms or aws:kms:dsse, got \"" + method.value + "\"";
+  }
+  out->server_side_encryption = method.value;
+  return "";
+}
+
 std::string ResolveAttempts(const Profiles& profiles, Settings* out) {
   const Setting attempts = profiles.Resolve("AWS_MAX_ATTEMPTS", "max_attempts");
   out->attempts_max = kDefaultAttempts;
@@ -133,6 +151,7 @@ std::string ResolveSettings(const S3Access& access, const std::string& bucket, S
   if (error.empty()) error = ResolveEndpoints(access, profiles, out);
   if (error.empty()) error = ResolveCaFiles(access, profiles, out);
   if (error.empty()) error = ResolveAddressing(access, profiles, bucket, out);
+  if (error.empty()) error = ResolveEncryption(access, out);
   return error.empty() ? ResolveAttempts(profiles, out) : error;
 }
 

@@ -16,9 +16,10 @@ struct S3Access {
   std::string endpoint;  // "https://s3.example.org:9000"
   std::string region;
   std::string access_key, secret_key;
-  std::string ca_file;            // CA certificates (PEM).
-  std::string addressing_style;   // "auto", "path" or "virtual".
-  int64_t upload_mbit_per_s = 0;  // 0 means no limit.
+  std::string ca_file;                 // CA certificates (PEM).
+  std::string addressing_style;        // "auto", "path" or "virtual".
+  std::string server_side_encryption;  // The value of the header x-amz-server-side-encryption.
+  int64_t upload_mbit_per_s = 0;       // 0 means no limit.
 };
 
 namespace s3 {
@@ -32,6 +33,7 @@ struct Settings {
   bool is_default_endpoint = false;
   std::string region, ca_file;
   Addressing addressing = Addressing::kAuto;
+  std::string server_side_encryption;  // Empty if uploads send no such header.
   int attempts_max = 0;
   std::string sts_endpoint, sts_ca_file;
 };
