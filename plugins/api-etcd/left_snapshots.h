@@ -8,7 +8,9 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <optional>
 
+#include "keyway/backup_proof.hpp"
 #include "keyway/bbolt/writer.hpp"
 #include "keyway/kernel.h"
 
@@ -25,6 +27,7 @@ class LeftSnapshots {
   struct Snapshot {
     HeldReply chunk;  // Any of it: while it is held the snapshot stays. NULL: a stream has it.
     bbolt::Layout layout;
+    std::optional<BackupProof> proof;
   };
 
   // A stream sends it from now on.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "rpc_snapshot.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "encode.h"
@@ -53,6 +54,7 @@ void SnapshotHandler::GoOn(uint64_t from_byte) {
   name_ = name;
   chunk_ = std::move(left.chunk);
   had_bytes_ = from_byte;
+  proof_ = left.proof;
   OnMeasured(left.layout);
 }
 
@@ -70,7 +72,7 @@ void SnapshotHandler::Leave() {
   const uint64_t name = std::exchange(name_, 0);
   if (name == 0 || digest_ == nullptr) return;
   IoThread* const io = stream_->io();
-  io->server().left_snapshots.Leave(name, {std::move(chunk_), layout_}, io->now_ns());
+  io->server().left_snapshots.Leave(name, {std::move(chunk_), layout_, proof_}, io->now_ns());
 }
 
 void SnapshotHandler::Stop() {
@@ -99,9 +101,10 @@ void SnapshotHandler::AskFor(uint64_t flags) {
   Call* const call = stream_->io()->NewCall(&stream_->session()->account(), this, Rpc::kSnapshot);
   kw_snapshot_request* const request = call->Init(&call->snapshot, KW_REQ_SNAPSHOT, stream_->deadline_ns());
   request->req.flags = KW_REQ_SERIALIZABLE;
-  request->id = chunk_ == nullptr ? from_revision_ : chunk_->snapshot->id;
+  const uint64_t since = proof_ ? from_revision_ : 0;
+  request->id = chunk_ == nullptr ? since : chunk_->snapshot->id;
   request->snapshot_flags = flags;
-  if (chunk_ == nullptr && from_revision_ != 0) request->snapshot_flags |= KW_SNAPSHOT_SINCE;
+  if (chunk_ == nullptr && since != 0) request->snapshot_flags |= KW_SNAPSHOT_SINCE;
   Submit(call);
 }
 
@@ -115,6 +118,9 @@ void SnapshotHandler::OnCallDone(Call* call) {
   }
   chunk_.reset(std::exchange(call->reply, nullptr));
   const kw_snapshot& chunk = *chunk_->snapshot;
+  if (from_revision_ != 0 && !proof_ && digest_ == nullptr) return FingerprintBase(chunk);
+  if (fingerprinter_ != nullptr) FingerprintIncrement(chunk);
+  if (proof_) file_->SetProof(*proof_);
   file_->Add(*chunk_);
   const bool is_last = chunk.is_last != 0;
   const bbolt::Layout layout = is_last ? file_->Finish(chunk, version_) : bbolt::Layout();
@@ -133,6 +139,25 @@ void SnapshotHandler::OnCallDone(Call* call) {
   }
   Rest();
   SendAndGoOn();
+}
+
+void SnapshotHandler::FingerprintBase(const kw_snapshot& chunk) {
+  const auto base_end = static_cast<int64_t>(from_revision_);
+  if (fingerprinter_ == nullptr) fingerprinter_ = std::make_unique<Fingerprinter>(chunk.compact_revision);
+  fingerprinter_->Add(chunk, 0, base_end);
+  if (chunk.is_last != 0) {
+    proof_ = BackupProof{.base = fingerprinter_->GetFingerprint(std::min(base_end, chunk.revision))};
+    chunk_.reset();
+  }
+  Rest();
+  Ask();
+}
+
+void SnapshotHandler::FingerprintIncrement(const kw_snapshot& chunk) {
+  fingerprinter_->Add(chunk, static_cast<int64_t>(from_revision_), chunk.revision);
+  if (chunk.is_last == 0) return;
+  proof_->end = fingerprinter_->GetFingerprint(chunk.revision);
+  fingerprinter_.reset();
 }
 
 void SnapshotHandler::OnMeasured(const bbolt::Layout& layout) {

@@ -6,6 +6,7 @@
 #include <openssl/evp.h>
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -19,6 +20,8 @@ namespace keyway::api_etcd {
 // the second time to send it. While others are served it rests after each chunk, for longer than that took: they lose
 // little, on this thread and on those of the kernel. If the connection is lost, a client that gave it a name goes on where
 // it was: the same is read once more, and what it has is not sent.
+//
+// An incremental backup needs one more pass, over the whole store, for the fingerprint at the revision of its base.
 class SnapshotHandler final : public ChunkedReply {
  public:
   explicit SnapshotHandler(Stream* stream) : ChunkedReply(stream, 256 << 10) {}
@@ -46,6 +49,8 @@ class SnapshotHandler final : public ChunkedReply {
   void Leave();
   // The chunk that was asked for last is done.
   void Rest();
+  void FingerprintBase(const kw_snapshot& chunk);
+  void FingerprintIncrement(const kw_snapshot& chunk);
   void OnMeasured(const bbolt::Layout& layout);
   // What the file has by now: in whole blobs, and the rest of it if it `is_last`.
   void SendBlobs(bool is_last);
@@ -55,6 +60,9 @@ class SnapshotHandler final : public ChunkedReply {
   uint64_t from_revision_ = 0;  // As asked for.
   std::string version_;         // Of the storage.
   std::unique_ptr<EtcdFile> file_;
+  // Both belong to an incremental backup. The proof is empty during the pass over the whole store.
+  std::unique_ptr<Fingerprinter> fingerprinter_;
+  std::optional<BackupProof> proof_;
   std::unique_ptr<EVP_MD_CTX, DigestDeleter> digest_;  // Of what was sent; NULL while it is measured.
   bbolt::Layout layout_;
   uint64_t remaining_bytes_ = 0;

@@ -83,6 +83,22 @@ TEST(Schedule, NoneGoesForOneThatOnlyIsCalledNewer) {
   EXPECT_TRUE(Schedule(kRules, kept).Expired(Full(400, 4)).empty());  // It is not there after all.
 }
 
+// A lost history ended at revision 9, and the cluster continued from revision 3.
+TEST(Schedule, ReusedRevisionsDoNotMixTwoHistories) {
+  constexpr Rules kKeepOne = {.every_s = 100, .full_every_s = 1000, .full_kept = 1};
+  std::vector<BackupName> kept = {Full(100, 3), Increment(200, 6), Full(300, 8), Increment(400, 9)};
+  EXPECT_EQ(Schedule(kKeepOne, kept).DueAt(450, 4), 200);
+
+  kept.insert(kept.end(), {Full(500, 4), Increment(600, 7)});
+  EXPECT_EQ(Schedule(kKeepOne, kept).Base(700), Increment(600, 7));
+  EXPECT_TRUE(Schedule(kKeepOne, kept).Expired(Full(500, 4)).empty());
+
+  kept.push_back(Increment(700, 12));
+  EXPECT_EQ(Times(Schedule(kKeepOne, kept).Expired(kept.back())), (std::vector<int64_t>{100, 200}));
+  kept.push_back(Full(800, 13));
+  EXPECT_EQ(Schedule(kKeepOne, kept).Expired(kept.back()).size(), kept.size() - 1);
+}
+
 TEST(BackupOptions, FaultsSayWhatIsMissing) {
   s3::IsolateFromCloud();
   const kw_descriptor& plugin = *kw_plugin_entry_backup()->plugins[0];

@@ -22,9 +22,9 @@
 #include <utility>
 #include <vector>
 
-#include "backup/encrypted_file.h"
 #include "backup/increment.h"
 #include "backup/place.h"
+#include "chain_reader.h"
 #include "keyway/directory.hpp"
 #include "keyway/entry.hpp"
 #include "keyway/kernel.h"
@@ -81,7 +81,6 @@ class BackupPlugin {
   std::string TakeIfDue();
   std::string Take(const Schedule& schedule, BackupName* taken);
   std::string MeasureNext(const Schedule& schedule, SnapshotFile* file, bool* is_increment);
-  std::string CheckSameKey(const BackupName& base);
   std::string CheckRoom(uint64_t bytes) const;
   std::string DeleteExpired(const BackupName& taken);
 
@@ -101,6 +100,7 @@ class BackupPlugin {
 
   // Of the thread:
   std::unique_ptr<BackupPlace> place_;
+  ChainReader chain_reader_;
   int64_t next_look_s_ = 0;  // At what is there, since 1970.
   int64_t failures_ = 0;     // One after the other.
 };
@@ -218,11 +218,11 @@ void BackupPlugin::NoteFault(const std::string& error) {
 std::string BackupPlugin::LookWhatIsThere(std::vector<BackupName>* out) {
   std::vector<BackupPlace::File> files;
   std::string error = place_->List(&files);
-  const int64_t revision = __atomic_load_n(&state_->revision, __ATOMIC_RELAXED);
+  chain_reader_.SetFiles(files);
   for (const BackupPlace::File& file : files) {
     const auto name = ParseBackupName(file.name);
     if (!name || name->cluster != Read(state_->cluster_id)) continue;
-    if (name->revision > revision || !IsBackupSize(file.bytes)) continue;
+    if (!IsBackupSize(file.bytes)) continue;
     if (!is_on_all_ || name->member == Read(state_->member_id)) out->push_back(*name);
   }
   return error;
@@ -236,7 +236,7 @@ std::string BackupPlugin::TakeIfDue() {
   std::string error = LookWhatIsThere(&kept);
   if (!error.empty()) return error;
   const Schedule schedule(rules_, std::move(kept));
-  next_look_s_ = schedule.DueAt(NowS());
+  next_look_s_ = schedule.DueAt(NowS(), __atomic_load_n(&state_->revision, __ATOMIC_RELAXED));
   if (next_look_s_ != 0) last_success_.Set(static_cast<uint64_t>(next_look_s_ - rules_.every_s));
   if (NowS() < next_look_s_) return "";
   // Old backups would make room for what may be wrong.
@@ -254,33 +254,21 @@ std::string BackupPlugin::TakeIfDue() {
 }
 
 std::string BackupPlugin::MeasureNext(const Schedule& schedule, SnapshotFile* file, bool* is_increment) {
-  const auto maybe_base = schedule.Base(NowS());
+  const int64_t now_s = NowS();
+  const auto maybe_base = schedule.Base(now_s);
   *is_increment = maybe_base.has_value();
   if (!maybe_base) return file->Measure(std::nullopt);
-  SnapshotFile::Base base = {.end = maybe_base->revision};
-  std::string error = place_->ReadEnd(maybe_base->ToText(), kBackupDigestBytes, &base.digest);
-  if (error.empty()) error = CheckSameKey(*maybe_base);
+  SnapshotFile::Base base;
+  std::string error = chain_reader_.ReadBase(place_.get(), schedule.ListNewestChain(now_s), maybe_keys_, &base);
   if (error.empty()) {
     error = file->Measure(std::move(base));
-    if (!error.empty() || file->follows_base()) return error;
-    error = "the cluster was compacted past the revision of the previous backup";
+    if (!error.empty()) return error;
+    error = file->ExplainBreak();
+    if (error.empty()) return "";
   }
   log_.Info("backup_is_full", {{"not_after", maybe_base->ToText()}, {"reason", error}});
   *is_increment = false;
   return file->Measure(std::nullopt);
-}
-
-// A full backup and its incremental backups share one master key, so that this key alone restores them.
-std::string BackupPlugin::CheckSameKey(const BackupName& base) {
-  std::string head;
-  if (std::string error = place_->ReadBegin(base.ToText(), kEncryptedBackupHeadBytes, &head);
-      !error.empty()) {
-    return error;
-  }
-  const std::string current = maybe_keys_ == nullptr ? "" : cipher::CurrentKeyId(*maybe_keys_);
-  return MasterKeyOfBackup(head) == current
-             ? ""
-             : "encryption was turned on or off, or the master key has changed";
 }
 
 std::string BackupPlugin::CheckRoom(uint64_t bytes) const {

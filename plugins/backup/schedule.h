@@ -24,16 +24,20 @@ class Schedule {
   Schedule(const Rules& rules, std::vector<BackupName> kept);
 
   // Seconds since 1970; a time that has passed if there is none, or if they are all from the future.
-  int64_t DueAt(int64_t now_s) const;
+  // Backups above the cluster's `revision` belong to a lost history, and do not count.
+  int64_t DueAt(int64_t now_s, int64_t revision = INT64_MAX) const;
   // What an increment is to follow. Nothing: a full backup is to be taken.
   std::optional<BackupName> Base(int64_t now_s) const;
+  // Returns the newest full backup that was taken until `now_s`, and the incremental backups after it.
+  std::vector<BackupName> ListNewestChain(int64_t now_s) const;
   // Those that go now that `taken` is there: all before the oldest full backup that is kept. Neither `taken` nor what is
-  // called newer goes, or counts for anything older. None if `taken` is not there.
+  // called newer goes, or counts for anything older. None if `taken` is not there. Clocks can be set back and
+  // revisions can be reused, so a backup must be old in both orders. The base of a backup that stays does not go.
   std::vector<BackupName> Expired(const BackupName& taken) const;
 
  private:
   const Rules rules_;
-  std::vector<BackupName> kept_;  // Oldest first. Revisions only grow, whatever a clock does.
+  std::vector<BackupName> kept_;  // In the order of their times.
 };
 
 }  // namespace keyway::backup

@@ -132,22 +132,13 @@ std::string SnapshotFile::Ask(uint64_t id, uint64_t flags) {
 }
 
 // From the chunk on that is there.
-std::string SnapshotFile::ReadAll(EtcdFile* file, Output* maybe_output) {
+std::string SnapshotFile::VisitChunks(const std::function<std::string(const kw_reply&)>& visit) {
   using Clock = std::chrono::steady_clock;
   for (;;) {
     const auto begun = Clock::now();
-    const kw_snapshot& chunk = *maybe_chunk_->snapshot;
-    file->Add(*maybe_chunk_);
-    const bool is_last = chunk.is_last != 0;
-    if (is_last) {
-      const bbolt::Layout layout = file->Finish(chunk, kEtcdVersion);
-      if (maybe_output == nullptr) layout_ = layout;
-      if (layout != layout_) return "the snapshot changed between the two passes that read it";
-    }
-    std::string error = maybe_output == nullptr ? "" : maybe_output->Put(file->output());
-    file->output().clear();
-    if (!error.empty() || is_last) return error;
-    error = Ask(chunk.id, 0);
+    std::string error = visit(*maybe_chunk_);
+    if (!error.empty() || maybe_chunk_->snapshot->is_last != 0) return error;
+    error = Ask(maybe_chunk_->snapshot->id, 0);
     if (!error.empty()) return error;
     const auto rest = std::min(
         std::chrono::ceil<std::chrono::milliseconds>(kRestFactor * (Clock::now() - begun)), kRestMax);
@@ -156,26 +147,77 @@ std::string SnapshotFile::ReadAll(EtcdFile* file, Output* maybe_output) {
   }
 }
 
+// Reads the open snapshot of the whole store, and replaces it by one of the changes since the base.
+std::string SnapshotFile::FingerprintBase(Fingerprinter* fingerprinter) {
+  const int64_t base_end = base_->end.revision;
+  const std::string error = VisitChunks([&](const kw_reply& reply) {
+    fingerprinter->Add(*reply.snapshot, 0, base_end);
+    return std::string();
+  });
+  proof_.base = fingerprinter->GetFingerprint(base_end);
+  Hold(nullptr);
+  return error.empty() ? Ask(static_cast<uint64_t>(base_end), KW_SNAPSHOT_SINCE) : error;
+}
+
+std::string SnapshotFile::ExplainBreak() const {
+  if (!base_) return "";
+  if (compact_revision_ > base_->end.revision) {
+    return "the cluster was compacted past the revision of the previous backup";
+  }
+  if (revision_ >= base_->end.revision && proof_.base.Matches(base_->end)) return "";
+  return "the cluster's data at revision " + std::to_string(base_->end.revision) +
+         " differs from the previous backup, as it can after force_new_cluster or a restore";
+}
+
 std::string SnapshotFile::Measure(std::optional<Base> base) {
   base_ = std::move(base);
+  proof_ = {};
   Hold(nullptr);
-  std::string error = base_ ? Ask(static_cast<uint64_t>(base_->end), KW_SNAPSHOT_SINCE) : Ask(0, 0);
+  std::string error = Ask(0, 0);
   if (!error.empty()) return error;
-  revision_ = maybe_chunk_->snapshot->revision;
-  compact_revision_ = maybe_chunk_->snapshot->compact_revision;
-  if (!follows_base()) return "";
+  const auto note_revisions = [this] {
+    revision_ = maybe_chunk_->snapshot->revision;
+    compact_revision_ = maybe_chunk_->snapshot->compact_revision;
+  };
+  note_revisions();
+  const int64_t base_end = base_ ? base_->end.revision : 0;
+  if (base_ && (compact_revision_ > base_end || revision_ < base_end)) return "";
+  Fingerprinter fingerprinter(compact_revision_);
+  if (base_) error = FingerprintBase(&fingerprinter);
+  if (!error.empty()) return error;
+  note_revisions();
+  if (!ExplainBreak().empty()) return "";
   EtcdFile file;
-  return ReadAll(&file, nullptr);
+  error = VisitChunks([&](const kw_reply& reply) {
+    fingerprinter.Add(*reply.snapshot, base_end, revision_);
+    file.Add(reply);
+    return std::string();
+  });
+  if (!error.empty()) return error;
+  proof_.end = fingerprinter.GetFingerprint(revision_);
+  file.SetProof(proof_);
+  layout_ = file.Finish(*maybe_chunk_->snapshot, kEtcdVersion);
+  return "";
 }
 
 std::string SnapshotFile::Write(const std::string& path, const kw_keys* maybe_keys) {
   Output output(path);
   if (maybe_keys != nullptr) output.Encrypt(*maybe_keys, base_ ? base_->digest : "");
   std::string error = output.Open();
-  if (error.empty() && base_) error = output.Put(IncrementHead(base_->digest, base_->end));
+  if (error.empty() && base_) error = output.Put(IncrementHead(base_->digest, base_->end.revision));
   if (error.empty()) error = Ask(maybe_chunk_->snapshot->id, KW_SNAPSHOT_FROM_START);
   EtcdFile file(layout_);
-  if (error.empty()) error = ReadAll(&file, &output);
+  file.SetProof(proof_);
+  const auto write = [&](const kw_reply& reply) -> std::string {
+    file.Add(reply);
+    if (reply.snapshot->is_last != 0 && file.Finish(*reply.snapshot, kEtcdVersion) != layout_) {
+      return "the snapshot changed between the two passes that read it";
+    }
+    std::string fault = output.Put(file.output());
+    file.output().clear();
+    return fault;
+  };
+  if (error.empty()) error = VisitChunks(write);
   Hold(nullptr);
   return error.empty() ? output.End() : error;
 }

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 
@@ -17,10 +18,10 @@ namespace keyway::backup {
 
 class SnapshotFile {
  public:
-  // What an increment follows: SHA-256 of that backup, and the revision where it ends.
+  // What an increment follows: SHA-256 of that backup, and the fingerprint of the store where it ends.
   struct Base {
     std::string digest;
-    int64_t end = 0;
+    StoreFingerprint end;
   };
 
   // `stop`: a file that becomes readable when this is to end.
@@ -31,8 +32,8 @@ class SnapshotFile {
 
   // Begins a snapshot and finds out how large it will be. Returns an error text.
   std::string Measure(std::optional<Base> base);
-  // Whether all that came since the base is still there; else an increment would have a gap.
-  bool follows_base() const { return !base_ || (compact_revision_ <= base_->end && revision_ >= base_->end); }
+  // After Measure(): returns why this member's data does not continue the base, or an empty string.
+  std::string ExplainBreak() const;
   // After Measure(): writes it, durably. Nothing is at `path` yet. The file is encrypted if there are
   // `maybe_keys`. Returns an error text.
   std::string Write(const std::string& path, const kw_keys* maybe_keys);
@@ -44,7 +45,8 @@ class SnapshotFile {
   class Output;
 
   std::string Ask(uint64_t id, uint64_t flags);
-  std::string ReadAll(EtcdFile* file, Output* maybe_output);
+  std::string VisitChunks(const std::function<std::string(const kw_reply&)>& visit);
+  std::string FingerprintBase(Fingerprinter* fingerprinter);
   void Hold(kw_reply* maybe_reply);
 
   const kw_host* const host_;
@@ -53,6 +55,7 @@ class SnapshotFile {
   std::optional<Base> base_;
   kw_reply* maybe_chunk_ = nullptr;  // Keeps the snapshot open.
   bbolt::Layout layout_;
+  BackupProof proof_;
   int64_t revision_ = 0, compact_revision_ = 0;
 };
 

@@ -36,7 +36,7 @@ BackupEncryptor::BackupEncryptor(const kw_keys& master_keys, std::string_view ba
                                  const cipher::Key& data_key)
     : sealer_(data_key), output_(kEncryptedBackupMark) {
   output_.append(cipher::WrapKey(master_keys, kBackupKeyPurpose, data_key)).append(base_id);
-  output_.resize(kEncryptedPageBytes);
+  output_.resize(kEncryptedBackupHeaderBytes);
   header_digest_ = cipher::HashSha256(output_);
 }
 
@@ -70,9 +70,15 @@ std::string BackupEncryptor::Finish() {
   return rest += digest_.End();
 }
 
-std::string DecryptBackup(std::string_view file, const kw_keys& master_keys, char* out, size_t* out_bytes) {
-  if (file.size() < 2 * kEncryptedPageBytes + kBackupDigestBytes) return "is truncated";
-  const std::string_view header = file.substr(0, kEncryptedPageBytes);
+namespace {
+
+// `rest` reaches from the chunk with `first_number` to the end of the file.
+std::string DecryptChunks(std::string_view header, std::string_view rest, uint64_t first_number,
+                          const kw_keys& master_keys, char* out, size_t* out_bytes) {
+  if (header.size() != kEncryptedBackupHeaderBytes ||
+      rest.size() < kEncryptedPageBytes + kBackupDigestBytes) {
+    return "is truncated";
+  }
   const std::string_view wrapped = header.substr(kEncryptedBackupMark.size(), cipher::kWrappedKeyBytes);
   cipher::Key data_key = {};
   const cipher::Unwrapped unwrapped = cipher::UnwrapKey(master_keys, kBackupKeyPurpose, wrapped, &data_key);
@@ -85,9 +91,9 @@ std::string DecryptBackup(std::string_view file, const kw_keys& master_keys, cha
   if (unwrapped != cipher::Unwrapped::kOk) return "is damaged: its data key fails authentication";
   cipher::Opener opener(data_key);
   const std::string header_digest = cipher::HashSha256(header);
-  std::string_view chunks = file.substr(header.size(), file.size() - header.size() - kBackupDigestBytes);
+  std::string_view chunks = rest.substr(0, rest.size() - kBackupDigestBytes);
   size_t bytes = 0;
-  for (uint64_t number = 0; !chunks.empty(); ++number) {
+  for (uint64_t number = first_number; !chunks.empty(); ++number) {
     const std::string_view chunk = chunks.substr(0, kSealedChunkBytes);
     chunks.remove_prefix(chunk.size());
     if (!opener.Open(PositionOfChunk(header_digest, number, chunks.empty()), Slice(chunk),
@@ -98,6 +104,32 @@ std::string DecryptBackup(std::string_view file, const kw_keys& master_keys, cha
   }
   *out_bytes = std::string_view(out, bytes).find_last_not_of('\0');
   return *out_bytes != std::string_view::npos && out[*out_bytes] == kPaddingMark ? "" : "has invalid padding";
+}
+
+uint64_t CountChunksBeforeTail(uint64_t file_bytes) {
+  const uint64_t bytes = file_bytes - kEncryptedBackupHeaderBytes - kBackupDigestBytes;
+  return std::max<uint64_t>((bytes + kSealedChunkBytes - 1) / kSealedChunkBytes, 2) - 2;
+}
+
+}  // namespace
+
+std::string DecryptBackup(std::string_view file, const kw_keys& master_keys, char* out, size_t* out_bytes) {
+  const std::string_view header = file.substr(0, kEncryptedBackupHeaderBytes);
+  return DecryptChunks(header, file.substr(header.size()), 0, master_keys, out, out_bytes);
+}
+
+size_t CountEncryptedTailBytes(uint64_t file_bytes) {
+  return file_bytes - kEncryptedBackupHeaderBytes - (CountChunksBeforeTail(file_bytes) * kSealedChunkBytes);
+}
+
+std::string DecryptBackupTail(std::string_view header, std::string_view tail, uint64_t file_bytes,
+                              const kw_keys& master_keys, std::string* out) {
+  out->resize(tail.size());
+  size_t bytes = 0;
+  std::string error =
+      DecryptChunks(header, tail, CountChunksBeforeTail(file_bytes), master_keys, out->data(), &bytes);
+  out->resize(error.empty() ? bytes : 0);
+  return error;
 }
 
 }  // namespace keyway

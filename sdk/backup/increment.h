@@ -6,8 +6,8 @@
 //   "keyway increment 1\n" | SHA-256 of what the other backup has before its own | i64 little-endian: where that one ends |
 //   zeros up to 4096 bytes
 //
-// Its first records are those that the other one ends with: whoever adds it compares them. Behind a backup of either kind
-// is the SHA-256 of all of it.
+// Its first records are those that the other one ends with, and keyway/backup_proof.hpp proves that it continues that
+// backup. Behind a backup of either kind is the SHA-256 of all of it.
 #pragma once
 
 #include <cstddef>

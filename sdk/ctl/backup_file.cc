@@ -148,6 +148,7 @@ std::string BackupFile::Map(const std::string& path) {
 
 std::string BackupFile::TakeChecksum(Checksum checksum) {
   const bool has_checksum = bytes_.size() % kSectorBytes == kBackupDigestBytes;
+  has_checksum_ = has_checksum;
   content_ = bytes_.substr(0, bytes_.size() - (has_checksum ? kBackupDigestBytes : 0));
   id_ = Sha256(content_);
   if (checksum == Checksum::kIgnored) return "";
@@ -288,11 +289,31 @@ void BackupFile::VisitRecords(int64_t after, int64_t up_to,
   });
 }
 
+std::optional<BackupProof> BackupFile::ReadProof() const {
+  std::optional<BackupProof> proof;
+  Visit("meta", [&](std::string_view key, std::string_view value) {
+    if (key == BackupProof::kKey) proof = BackupProof::Decode(value);
+  });
+  // An etcd keeps the proof of the full backup from which it was restored.
+  if (proof && proof->base.revision == 0) return std::nullopt;
+  return proof;
+}
+
+void BackupFile::AddRecordsTo(Fingerprinter* fingerprinter) const {
+  VisitRecords(base_end_, summary_.end(), [&](const BackupRecord& record) {
+    fingerprinter->Add({record.revision, static_cast<uint32_t>(record.sub), record.is_tombstone ? 1u : 0u,
+                        Slice(record.value)});
+  });
+}
+
 uint32_t BackupFile::HashKv(int64_t revision) const {
+  bool is_of_keyway = false;  // Its store lacks the empty record that marks a revision bump in the file.
+  Visit("meta", [&](std::string_view key, std::string_view) { is_of_keyway |= key == EtcdFile::kFormatKey; });
   std::unordered_map<std::string_view, std::pair<std::string_view, bool>>
       newest;  // Of each key: where, and its end.
   const auto visit = [&](const std::function<void(const BackupRecord&)>& take) {
     Visit("key", [&](std::string_view key, std::string_view value) {
+      if (is_of_keyway && value.empty()) return;
       BackupRecord record;
       if (ReadRecord(key, value, &record) && record.revision <= revision) take(record);
     });
@@ -328,6 +349,26 @@ bool IsBackupHead(std::string_view head) {
          head.starts_with(kEncryptedBackupPrefix.substr(0, bbolt::kHeadBytes + sizeof magic));
 }
 
+bool CanProveFollows(const BackupFile& increment, const BackupFile& base) {
+  return increment.ReadProof() && (!base.is_increment() || base.ReadProof());
+}
+
+namespace {
+
+bool HasDataOfBase(const BackupFile& increment, const BackupFile& base) {
+  if (increment.summary().end() < increment.base_end()) return false;
+  if (!CanProveFollows(increment, base)) {
+    return increment.RecordsAt(increment.base_end()) == base.RecordsAt(increment.base_end());
+  }
+  const StoreFingerprint source = increment.ReadProof()->base;
+  if (base.is_increment()) return source.Matches(base.ReadProof()->end);
+  Fingerprinter fingerprinter(std::max(source.compact_revision, base.summary().compact_revision));
+  base.AddRecordsTo(&fingerprinter);
+  return source.Matches(fingerprinter.GetFingerprint(base.summary().end()));
+}
+
+}  // namespace
+
 std::string CheckFollows(const BackupFile& increment, const BackupFile& base) {
   const std::string &path = increment.path(), end = std::to_string(increment.base_end());
   if (!increment.is_increment()) return path + " is a full backup, not an incremental one";
@@ -339,9 +380,10 @@ std::string CheckFollows(const BackupFile& increment, const BackupFile& base) {
            ", which ends at " + end +
            ". An incremental backup would miss the revisions in between. Take a full backup";
   }
-  if (increment.RecordsAt(increment.base_end()) != base.RecordsAt(increment.base_end())) {
+  if (!HasDataOfBase(increment, base)) {
     return "the member's data at revision " + end + " differs from the end of " + base.path() +
-           ". The member belongs to another cluster, or has not reached that revision yet";
+           ". The member belongs to another cluster, or has not reached that revision yet, or its cluster was "
+           "restored or recovered since. Take a full backup";
   }
   return "";
 }

@@ -7,9 +7,11 @@
 
 #include <cstdint>
 #include <functional>
+#include <optional>
 #include <string>
 #include <string_view>
 
+#include "keyway/backup_proof.hpp"
 #include "keyway/bbolt/reader.hpp"
 
 namespace keyway::ctl {
@@ -56,6 +58,11 @@ class BackupFile {
   bool is_increment() const { return !base_id_.empty(); }
   const std::string& base_id() const { return base_id_; }
   int64_t base_end() const { return base_end_; }
+  bool has_checksum() const { return has_checksum_; }
+  // Incremental backups of etcd and of Keyway 0.3.0 or earlier have no proof.
+  std::optional<BackupProof> ReadProof() const;
+  // Adds the records after the base.
+  void AddRecordsTo(Fingerprinter* fingerprinter) const;
 
   // Of a bucket; nothing if it is not there. All of it has been read before.
   void Visit(std::string_view bucket,
@@ -81,6 +88,7 @@ class BackupFile {
   std::string_view content_;
   std::string id_, base_id_, master_key_id_;
   int64_t base_end_ = 0;
+  bool has_checksum_ = false;
   bbolt::Reader database_;
   BackupSummary summary_;
 };
@@ -92,6 +100,8 @@ bool IsBackupHead(std::string_view head);
 
 // Whether an increment goes on where the other backup ends. An error text if not.
 std::string CheckFollows(const BackupFile& increment, const BackupFile& base);
+// Returns whether CheckFollows() compares all data. Otherwise it compares only the base's last revision.
+bool CanProveFollows(const BackupFile& increment, const BackupFile& base);
 
 // The fields of a protobuf message that has numbers and bytes only. False: it is none.
 bool VisitFields(std::string_view message,

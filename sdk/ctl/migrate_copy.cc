@@ -6,6 +6,7 @@
 #include <filesystem>
 
 #include "commands.h"
+#include "keyway/entry_names.hpp"
 #include "master_keys.h"
 #include "migrate.h"
 #include "migrate_source.h"
@@ -20,7 +21,11 @@ std::string CopyCluster(const Context& from, const RestoreFlags& place) {
   if (!error.empty()) return error;
   const fs::path directory = fs::path(store).parent_path(), copy = directory / "migration.db";
   std::error_code code;
-  const bool is_there = fs::exists(store, code) && !fs::is_empty(store, code);
+  bool is_there = false;
+  for (fs::directory_iterator at(store, code), end; !code && at != end; at.increment(code)) {
+    is_there = is_there || !IsVolumeEntry(at->path().filename().string());
+  }
+  code.clear();
   if (is_there && !fs::exists(copy, code)) return "";
   if (is_there) {
     return "the copy into " + directory.string() +

@@ -4,9 +4,12 @@
 // it is read and checked first. The kernel writes the directory: kernel/replica/state_import.h has what it is told.
 #include "restore.h"
 
+#include <sys/prctl.h>
+
 #include <algorithm>
 #include <charconv>
 #include <csignal>
+#include <cstdlib>
 #include <filesystem>
 #include <fstream>
 #include <iterator>
@@ -54,6 +57,19 @@ class Chain {
       }
       if (!error.empty()) return error;
       files_.push_back(std::move(file));
+    }
+    return checksum == BackupFile::Checksum::kIgnored || files_.size() < 2 ? "" : CheckKeys();
+  }
+  // Verifies that the files add up to the keys that their source had. Returns an error text.
+  std::string CheckKeys() const {
+    Fingerprinter fingerprinter(0);
+    for (const auto& file : files_) {
+      file->AddRecordsTo(&fingerprinter);
+      const std::optional<BackupProof> proof = file->ReadProof();
+      if (!proof || proof->end.keys_digest == fingerprinter.GetFingerprint(0).keys_digest) continue;
+      return "the backups up to " + file->path() + " do not add up to the keys that the cluster had at revision " +
+             std::to_string(proof->end.revision) +
+             ". Restore fewer files or another chain; --skip-hash-check restores them as they are";
     }
     return "";
   }
@@ -267,7 +283,10 @@ std::string ReadLog(const fs::path& path, uint64_t* last) {
 std::string CheckLog(const BackupFile& file) {
   std::error_code code;
   const fs::path folder = fs::absolute(file.path(), code).parent_path();
-  if (folder.filename() != "snap") return "";  // A backup.
+  const fs::path directory = folder.parent_path() / "wal";
+  const bool is_of_member = !file.has_checksum() && folder.filename() == "snap" &&
+                            (fs::path(file.path()).filename() == "db" || fs::exists(directory, code));
+  if (!is_of_member) return "";  // A backup.
   uint64_t applied = 0, last = 0;
   bool is_exact =
       false;  // Before 3.5, which first wrote a term, `applied` was that of the last change of a key.
@@ -276,7 +295,6 @@ std::string CheckLog(const BackupFile& file) {
     if (key != "consistent_index") return;
     for (const char byte : value) applied = applied << 8 | static_cast<uint8_t>(byte);
   });
-  const fs::path directory = folder.parent_path() / "wal";
   const std::string advice =
       ". Start that etcd again and stop it cleanly, or back it up with `snapshot save`; --skip-log-check "
       "imports the database as it is";
@@ -325,16 +343,15 @@ std::string ConfigOf(const RestoreFlags& flags, std::string* out) {
          "\n[cluster.members]\n";
   for (const auto& [name, urls] : members) *out += Json(name).dump() + " = " + Json(urls).dump() + "\n";
   *out += "[storage]\nplugin = \"storage-lmdb\"\n";
+  // This section permits https:// peer URLs. A restore does not load its plugin, and so needs no certificates.
+  *out += "[[auth]]\nplugin = \"auth-mtls\"\n";
   if (!flags.log_directory.empty()) *out += "[log]\ndir = " + Json(flags.log_directory).dump() + "\n";
   return AppendEncryptionSection(out);
 }
 
-// Whether a folder can be taken for the store; and this process becomes whoever has to own it.
+// Makes this process the user who has to own the store. keywayd checks that the directory is empty.
 std::string TakePlace(fs::path store) {
   std::error_code code;
-  if (fs::exists(store, code) && !fs::is_empty(store, code)) {
-    return store.string() + " is not empty. Restore into an empty or new directory";
-  }
   for (store = fs::absolute(store, code); !fs::exists(store, code) && store.has_relative_path();) {
     store = store.parent_path();
   }
@@ -366,7 +383,8 @@ void WriteMemberStamp(const fs::path& data_directory) {
   }
 }
 
-std::string Restore(const Chain& chain, const RestoreFlags& flags) {
+// `said` receives the new cluster's ID and voters.
+std::string Restore(const Chain& chain, const RestoreFlags& flags, Keywayd::Said* said) {
   std::vector<std::string> words = {"--restore", "--log-level", "error"};
   std::string text, store, error = StorePath(flags, &store);
   if (error.empty() && flags.config_file.empty()) error = ConfigOf(flags, &text);
@@ -384,9 +402,30 @@ std::string Restore(const Chain& chain, const RestoreFlags& flags) {
   }
   if (!error.empty()) return error;
   Sender(&keywayd).SendAll(chain, flags);
-  std::string answer;
-  if (!keywayd.Read(&answer)) return "keywayd exited without a result";
-  return answer.starts_with("error=") ? answer.substr(6) : "";
+  return keywayd.ReadUntil("done", said);
+}
+
+void ReportRestore(const Context& context, const RestoreFlags& flags, int64_t revision, Keywayd::Said said) {
+  const std::string cluster = said["cluster"].empty() ? "" : said["cluster"].front();
+  if (context.flags.is_json()) {
+    return PrintJson({{"revision", revision + flags.bump}, {"clusterId", cluster}, {"voters", said["voter"]}});
+  }
+  std::string voters;
+  for (const std::string& voter : said["voter"]) voters += (voters.empty() ? "" : ", ") + voter;
+  std::string text = "Restored up to revision " + std::to_string(revision);
+  if (flags.bump != 0) text += ", and bumped it to " + std::to_string(revision + flags.bump);
+  text += ".\nCluster ID: " + cluster + "\nVoters: " + voters +
+          "\nRestore the same files on every voter before you start any of them, and check that all print this "
+          "cluster ID. Set [cluster] state = \"existing\" on every member, unless it is \"auto\": with \"new\", "
+          "members that were not restored would serve an empty store.";
+  if (!flags.log_directory.empty()) {
+    text += "\nThe log is not in the data directory: write [log] dir = " + Json(flags.log_directory).dump() +
+            " into the configuration, too.";
+  }
+  // etcd's tools print nothing to standard output after a restore.
+  const std::string_view program = program_invocation_short_name;
+  if (program != "etcdutl" && program != "etcdctl") return PrintLine(text);
+  std::fprintf(stderr, "%s\n", text.c_str());
 }
 
 }  // namespace
@@ -429,6 +468,8 @@ std::string CheckState(const RestoreFlags& flags) {
 }
 
 int RunRestore(const Context& context, const RestoreFlags& flags, BackupFile::Checksum checksum) {
+  // A restore for [cluster] restore_from ends with its node, or it would disturb the next attempt.
+  if (std::getenv("KEYWAY_INTERNAL_RESTORE_INCARNATIONS") != nullptr) ::prctl(PR_SET_PDEATHSIG, SIGKILL);
   const std::string fault = CheckPlaceFlags(flags);
   if (!fault.empty()) return Fail(kBadArguments, fault);
   if (flags.bump < 0 || (flags.bump != 0) != flags.marks_compacted) {
@@ -451,23 +492,12 @@ int RunRestore(const Context& context, const RestoreFlags& flags, BackupFile::Ch
             " for a restored revision";
   }
   if (!error.empty()) return Fail(kInvalidInput, error);
-  error = Restore(chain, flags);
+  Keywayd::Said said;
+  error = Restore(chain, flags, &said);
   if (!error.empty()) return Fail(kError, error);
   if (flags.is_quiet) return kOk;
   if (flags.config_file.empty()) WriteMemberStamp(flags.data_directory);
-  const int64_t revision = chain.revision() + flags.bump;
-  if (context.flags.is_json()) {
-    PrintJson({{"revision", revision}});
-    return kOk;
-  }
-  PrintLine("Restored up to revision " + std::to_string(chain.revision()) +
-            ". Restore the same files on every member of the new cluster before you start any of them. Set "
-            "[cluster] state = \"existing\" on every member, unless it is \"auto\": with \"new\", members "
-            "that were not restored would serve an empty store.");
-  if (!flags.log_directory.empty()) {
-    PrintLine("The log is not in the data directory: write [log] dir = " + Json(flags.log_directory).dump() +
-              " into the configuration, too.");
-  }
+  ReportRestore(context, flags, chain.revision(), std::move(said));
   return kOk;
 }
 

@@ -182,8 +182,16 @@ class Download {
 
 std::string CheckPart(const std::string& part, const BackupFile& base) {
   BackupFile increment;
-  const std::string error = increment.Open(part, BackupFile::Checksum::kNeeded);
-  return error.empty() ? CheckFollows(increment, base) : error;
+  std::string error = increment.Open(part, BackupFile::Checksum::kNeeded);
+  if (error.empty()) error = CheckFollows(increment, base);
+  if (error.empty() && !CanProveFollows(increment, base)) {
+    std::fprintf(stderr,
+                 "Warning: only the last revision of %s was compared with the member, because that file or "
+                 "the member is of an older version. Take a full backup if the cluster was restored or "
+                 "recovered since.\n",
+                 base.path().c_str());
+  }
+  return error;
 }
 
 // Where it was, at whichever member has it: after a lost connection, or for what an interrupted run has left. False: that

@@ -7,7 +7,8 @@
 //   members   id in hexadecimal -> JSON
 //   cluster   clusterVersion -> "3.7.0"
 //   meta      consistent_index, term: u64 BE; confState: JSON; storageVersion; scheduledCompactRev and
-//             finishedCompactRev: as the keys of `key`; keywayFormat: the backup format in decimal, which etcd ignores
+//             finishedCompactRev: as the keys of `key`; keywayFormat: the backup format in decimal, which etcd ignores;
+//             keywayProof: see backup_proof.hpp
 //   alarm     etcdserverpb.AlarmMember -> nothing
 //   auth      authEnabled: one byte; authRevision: u64 BE
 //   authUsers, authRoles
@@ -24,6 +25,7 @@
 #include <string_view>
 #include <vector>
 
+#include "keyway/backup_proof.hpp"
 #include "keyway/bbolt/writer.hpp"
 #include "keyway/kernel.h"
 #include "keyway/slice.hpp"
@@ -54,6 +56,7 @@ class EtcdFile {
     std::string key = RevisionKey(record.revision, record.sub);
     if (record.is_delete != 0) key.push_back('t');
     writer_.Add(key, View(record.record));
+    last_revision_ = record.revision;
   }
   void Add(const kw_member& member) {
     members_[HexOf(member.id)] = JsonOf(member);
@@ -93,6 +96,8 @@ class EtcdFile {
     auth_["authEnabled"] = std::string(1, is_enabled ? '\1' : '\0');
     auth_["authRevision"] = BigEndian(revision);
   }
+  // Call it before Finish(), in both passes or in neither.
+  void SetProof(const BackupProof& proof) { proof_ = proof.Encode(); }
   // All that a chunk of a kernel's snapshot has.
   void Add(const kw_reply& reply) {
     const auto add = [this](const auto* items, size_t count) {
@@ -109,6 +114,11 @@ class EtcdFile {
   }
   // `version`: of etcd, "3.7.0".
   bbolt::Layout Finish(const kw_snapshot& snapshot, std::string_view version) {
+    // etcd's tools take the revision from the last record. After a revision bump no key has that revision, and
+    // etcdutl marks it with an empty record too.
+    if (snapshot.revision > last_revision_ && snapshot.revision == snapshot.compact_revision) {
+      Add(kw_snapshot_record{.revision = snapshot.revision, .record = Slice("")});
+    }
     for (const char* bucket : {"key", "lease", "members_removed"}) Enter(bucket);
     writer_.Begin("cluster");
     writer_.Add("clusterVersion", version);
@@ -148,6 +158,7 @@ class EtcdFile {
       writer_.Add(kClusterVersionKey, std::to_string(snapshot.cluster_version));
     }
     writer_.Add(kFormatKey, std::to_string(kFormat));
+    if (!proof_.empty()) writer_.Add(BackupProof::kKey, proof_);
     if (has_compaction) writer_.Add("scheduledCompactRev", compacted);
     writer_.Add("storageVersion", version);
     writer_.Add("term", BigEndian(snapshot.raft_term));
@@ -216,6 +227,8 @@ class EtcdFile {
   bbolt::Writer writer_;
   Items members_, alarms_, auth_, users_, roles_;  // Of the buckets.
   std::string voters_, learners_;                  // The members' ids, with commas.
+  std::string proof_;
+  int64_t last_revision_ = 1;  // An empty store has revision 1.
 };
 
 }  // namespace keyway
