@@ -172,6 +172,29 @@ def test_values_are_shown_in_their_format_and_kubernetes_objects_are_read_only(p
     expect(page.get_by_role("alert")).to_contain_text("Kubernetes objects")
 
 
+def test_nothing_is_written_under_the_kubernetes_prefix(page, node):
+    key = "/registry/pods/default/junk"
+    page.goto(format_url(node, prefix="/life/", tab="new"))
+    page.get_by_role("textbox", name="Key").fill(key)
+    click(page, "Create key")
+    expect(page.get_by_role("alert")).to_contain_text("may write under /registry/")
+    assert read(node, key.encode()) is None
+
+    put_all(node.client, [(key, b"first")])
+    put_all(node.client, [(key, b"second")])
+    for parameters in ({"prefix": "/registry/pods/", "tab": "new"}, {"key": key, "tab": "edit"}):
+        page.goto(format_url(node, **parameters))
+        expect(page.get_by_text("may write under /registry/")).to_be_visible()
+    page.goto(format_url(node, key=key))
+    click(page, "History", "link")
+    page.get_by_role("button").filter(has_text="Version 1").click()
+    expect(page.get_by_role("main")).to_contain_text("first")
+    expect(page.locator(".button", has_text=re.compile("Edit|Restore"))).to_have_count(0)
+    click(page, "Delete")
+    click(page, "Delete key")
+    expect(page.locator(".versions")).to_contain_text("Deleted")
+
+
 def test_a_large_value_is_shown_in_portions(page, node):
     node.client.put(b"/large", b"\xff" * 1_000_000)
     page.goto(format_url(node, key="/large"))

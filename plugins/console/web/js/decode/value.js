@@ -21,6 +21,13 @@ import { printHexDump, printJson, printYaml } from "./print.js";
  */
 
 export const KUBERNETES_PREFIX = encodeUtf8("/registry/");
+
+/**
+ * The console writes no value under this prefix, because the API server fails to list a resource that has a foreign value.
+ * @param {Uint8Array} key
+ */
+export const isKubernetesKey = (key) => hasPrefix(key, KUBERNETES_PREFIX);
+
 const ENCRYPTED_MAGIC = encodeUtf8("k8s:enc:");
 const CBOR_MAGIC = Uint8Array.of(0xd9, 0xd9, 0xf7);
 const SNIFFED_BYTES = 4096;
@@ -94,7 +101,7 @@ const sniffKind = (value) =>
  */
 function describeDocument(key, value, format, decode) {
   const { datum, failure } = tryDecoding(decode);
-  const isInRegistry = hasPrefix(key, KUBERNETES_PREFIX);
+  const isInRegistry = isKubernetesKey(key);
   if (failure) {
     const raw =
       format === "JSON" ? describeAs("Text", value, ["Text", "Hex"]) : describeAs(format, value, ["Hex"]);

@@ -2,6 +2,7 @@
 // Creates or edits a key. A save fails if the key has changed since the editor read it.
 import { putKey, readKey } from "../api/keys.js";
 import { mayChange, mayCreateUnder, toKeyRange } from "../api/session.js";
+import { isKubernetesKey } from "../decode/value.js";
 import { areEqual, EMPTY } from "../lib/bytes.js";
 import { formatId } from "../lib/format.js";
 import { formatRoute } from "../lib/route.js";
@@ -18,6 +19,7 @@ import { renderDiff } from "./viewer.js";
 /** @import { Version } from "../api/keys.js" */
 
 const KUBERNETES_REFUSAL = "Only the Kubernetes API server may write this object. Use kubectl.";
+const PREFIX_REFUSAL = "Only the Kubernetes API server may write under /registry/. Use kubectl.";
 
 class Editor {
   #feedback = h("div", { class: "stack", tabindex: -1 });
@@ -85,6 +87,7 @@ class Editor {
     try {
       const [key, value] = [this.#readKey(), this.#input.readValue()];
       if (key.length === 0) throw new Error("the key must not be empty");
+      if (isKubernetesKey(key)) throw new Error(PREFIX_REFUSAL);
       if ((await describeVersion({ key, value })).isKubernetes) throw new Error(KUBERNETES_REFUSAL);
       if (await putKey(key, value, expected)) {
         showToast(this.#base ? "Saved" : "Created");
@@ -153,6 +156,7 @@ export async function showEditor(container, key, signal) {
       return [header, renderEmpty("file", "This key does not exist", "It may have been deleted.")];
     const description = await describeVersion(version);
     if (description.isKubernetes) return [header, renderRefusal(KUBERNETES_REFUSAL)];
+    if (isKubernetesKey(key)) return [header, renderRefusal(PREFIX_REFUSAL)];
     if (!mayChange(toKeyRange(key))) return [header, renderRefusal()];
     const render = () =>
       (editor ??= new Editor(version, () => key, formatRoute("keys", { key }), signal)).element;
@@ -168,6 +172,7 @@ export async function showEditor(container, key, signal) {
  */
 export function showCreator(container, prefix, signal) {
   const header = h("header", { class: "detail-header" }, h("h2", {}, "New key"));
+  if (isKubernetesKey(prefix)) return setChildren(container, header, renderRefusal(PREFIX_REFUSAL));
   if (!mayCreateUnder(prefix)) return setChildren(container, header, renderRefusal());
   const placeholder = "/app/config/timeout";
   const field = h("input", {

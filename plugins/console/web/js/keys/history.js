@@ -4,6 +4,7 @@ import { readPredecessor, replayChanges } from "../api/history.js";
 import { Code, hasCode } from "../api/http.js";
 import { putKey, readKey } from "../api/keys.js";
 import { mayChange, toKeyRange } from "../api/session.js";
+import { isKubernetesKey } from "../decode/value.js";
 import { EMPTY } from "../lib/bytes.js";
 import { formatBytes } from "../lib/format.js";
 import { formatRoute } from "../lib/route.js";
@@ -190,7 +191,8 @@ export class HistoryView {
       };
       show(this.#mode);
       const isCurrent = version.modRevision === this.#versions[0]?.modRevision;
-      const mayRestore = !isCurrent && !description.isKubernetes && mayChange(toKeyRange(this.#key));
+      const isKubernetes = description.isKubernetes || isKubernetesKey(this.#key);
+      const mayRestore = !isCurrent && !isKubernetes && mayChange(toKeyRange(this.#key));
       const restore = mayRestore && renderButton("Restore this version", () => this.#confirmRestore(version));
       return [
         h(

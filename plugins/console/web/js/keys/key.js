@@ -3,6 +3,7 @@
 import { readKey } from "../api/keys.js";
 import { mayChange, toKeyRange } from "../api/session.js";
 import { followChanges } from "../api/watch.js";
+import { isKubernetesKey } from "../decode/value.js";
 import { formatId } from "../lib/format.js";
 import { formatRoute } from "../lib/route.js";
 import { h, setChildren, updateChildren } from "../ui/dom.js";
@@ -40,7 +41,9 @@ function renderHeader(key, version, description) {
     "Edit",
   );
   const remove = renderButton("Delete", () => confirmKeyDeletion(version), { kind: "danger", icon: "trash" });
-  title.append(h("div", { class: "row" }, mayEdit ? [edit, remove] : renderBadge("Read-only")));
+  // A foreign value under the Kubernetes prefix can still be deleted.
+  const actions = isKubernetesKey(key) ? [remove] : [edit, remove];
+  title.append(h("div", { class: "row" }, mayEdit ? actions : renderBadge("Read-only")));
   const leaseId = formatId(version.lease);
   const facts = renderFacts([
     ["Format", description.label],

@@ -3,6 +3,7 @@
 import { scanKeys } from "../api/keys.js";
 import { findServingMember, listMembers, monitor, summarizeHealth } from "../api/monitor.js";
 import { mayChange, mayCreateUnder, session, toPrefixRange } from "../api/session.js";
+import { isKubernetesKey } from "../decode/value.js";
 import { concatBytes, EMPTY, listAncestors } from "../lib/bytes.js";
 import { formatBytes, formatCount, formatPercent, formatPlural } from "../lib/format.js";
 import { formatRoute } from "../lib/route.js";
@@ -27,6 +28,7 @@ const PAGE_ENTRIES = 100;
 /** @param {Uint8Array} prefix */
 const renderCreateLink = (prefix) =>
   mayCreateUnder(prefix) &&
+  !isKubernetesKey(prefix) &&
   h(
     "a",
     { class: "button primary", href: formatRoute("keys", { prefix, tab: "new" }) },
