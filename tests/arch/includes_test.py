@@ -52,6 +52,7 @@ SYSTEM_ALLOWED = {
     "kernel/daemon/required_access.h": {"filesystem", "sys/wait.h"},
     "kernel/daemon/master_keys.cc": {"chrono", "filesystem"},
     "kernel/daemon/data_swap.cc": {"filesystem"},
+    "kernel/daemon/set_aside_data.cc": {"filesystem"},
     "kernel/daemon/directory_files.cc": {"fcntl.h", "sys/file.h"},
     "kernel/daemon/directory_files.h": {"filesystem"},
     "kernel/daemon/unused_data.cc": {"fcntl.h", "filesystem", "sys/file.h", "sys/stat.h"},
@@ -71,6 +72,7 @@ HELPER_ALLOWED = {
     "kernel/plugin/loader.cc": {"keyway/trust.hpp"},
     # The server and the offline tools share the host's side of these two services.
     "kernel/daemon/master_keys.h": {"keyway/key_source.hpp"},
+    "kernel/daemon/set_aside_data.cc": {"keyway/key_source.hpp"},
     "kernel/plugin/plugin_stack.cc": {"keyway/key_source.hpp"},
     "kernel/plugin/plugin_stack.h": {"keyway/inner_service.hpp"},
 }
