@@ -231,7 +231,7 @@ std::string BackupPlugin::LookWhatIsThere(std::vector<BackupName>* out) {
 std::string BackupPlugin::TakeIfDue() {
   ::unlink(PartPath().c_str());  // A crash has left it, or somebody else has put it there.
   kw_error fault = NoError();
-  if (OpenPrivateDirectory(work_dir_, log_, &fault) != KW_OK) return fault.text;
+  if (OpenPrivateDirectory(work_dir_, log_, &fault, ForeignLinks::kIgnore) != KW_OK) return fault.text;
   std::vector<BackupName> kept;
   std::string error = LookWhatIsThere(&kept);
   if (!error.empty()) return error;
