@@ -15,6 +15,7 @@ Outcome Mvcc::ApplyCompact(int64_t revision) {
   if (revision <= compact_revision_) return Failure(KW_DETAIL_COMPACTED);
   if (revision > revision_) return Failure(KW_DETAIL_FUTURE_REVISION);
   compact_revision_ = revision;
+  ends_.DropBelow(revision);
   compact_stop_ = compacting_ ? compact_cursor_ : std::string();
   compact_wrapped_ = false;
   if (!compacting_) compact_cursor_.clear();

@@ -50,6 +50,7 @@ Revision Mvcc::RestoreRecord(Revision revision, std::string_view record) {
 bool Mvcc::ReplayRecord(Revision revision, const RecordFields& fields, size_t record_bytes) {
   AddWritten(revision, record_bytes, &written_);
   revision_ = std::max(revision_, revision.main);
+  ends_.Add(revision);
   RecordFields indexed = fields;
   if (mutant::Is(mutant::kLeaseKeysForgotten)) indexed.lease = 0;
   return index_.Restore(revision, indexed, static_cast<uint32_t>(record_bytes));
@@ -61,6 +62,7 @@ void Mvcc::FinishRestore(int64_t revision, int64_t compact_revision, bool compac
   revision_ = revision;
   compact_revision_ = compact_revision;
   recent_.Reset(revision);
+  ends_.DropBelow(compact_revision);
   compacting_ = !compacted && compact_revision > 0;
   compact_cursor_.clear();
   compact_stop_.clear();
@@ -157,6 +159,8 @@ void Mvcc::Put(std::string_view key, std::string_view value, int64_t lease) {
   const uint32_t cache_slot = cache_.Insert(item, change.revision, change.record, /*used=*/true);
   index_.Put(key, &item, {change.revision, lease, static_cast<uint32_t>(change.record.size()), cache_slot});
   AddWritten(change.revision, change.record.size(), &pending_written_);
+  ++puts_.count;
+  puts_.bytes += change.record.size();
   recent_.Append(std::move(change));
   ++pending_count_;
 
@@ -186,7 +190,7 @@ void Mvcc::Delete(std::string_view key, Item* item) {
 void Mvcc::Commit() {
   KW_CHECK(writing_);
   writing_ = false;
-  if (pending_count_ > 0) ++revision_;
+  if (pending_count_ > 0) ends_.Add({++revision_, pending_count_ - 1});
   pending_count_ = 0;
   written_.digest += std::exchange(pending_written_.digest, 0);
   written_.weight += std::exchange(pending_written_.weight, 0);

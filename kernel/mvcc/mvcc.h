@@ -21,6 +21,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "kernel/base/bytes.h"
@@ -30,6 +31,7 @@
 #include "kernel/mvcc/recent_changes.h"
 #include "kernel/mvcc/record.h"
 #include "kernel/mvcc/record_cache.h"
+#include "kernel/mvcc/revision_ends.h"
 #include "keyway/kernel.h"
 
 namespace keyway::mvcc {
@@ -55,6 +57,11 @@ struct WriteTotals {
       0;  // Their number, in which a large record counts several times. Compacted versions count again.
 };
 
+// A number of puts, and the bytes of their records.
+struct PutTotals {
+  uint64_t count = 0, bytes = 0;
+};
+
 // How a slice of a run has ended.
 enum class Progress {
   kDone,     // The run has, too.
@@ -76,9 +83,11 @@ class Mvcc {
   // compaction that had not goes on with CompactStep().
   void FinishRestore(int64_t revision, int64_t compact_revision, bool compacted);
 
-  // ---- restore from an index checkpoint: these three in this order instead of RestoreRecord() ----
+  // ---- restore from an index checkpoint: these four in this order instead of RestoreRecord() ----
   // The index for an IndexLoader.
   KeyIndex* index_to_load() { return &index_; }
+  // Takes the last record of each revision that ReplayRecord() will not see, in ascending order.
+  void RestoreRevisionEnd(Revision last) { ends_.Add(last); }
   // Restores a record that is newer than parts of the checkpoint. Returns false if the index has it already.
   bool ReplayRecord(Revision revision, const RecordFields& fields, size_t record_bytes);
   // Removes all versions that a compaction at `main` removes, and passes them to `take` in batches.
@@ -99,6 +108,8 @@ class Mvcc {
   const KeyIndex& index() const { return index_; }
   // Up to revision(), without a transaction that has not ended.
   const WriteTotals& written() const { return written_; }
+  // Returns the puts since the last call.
+  PutTotals TakePuts() { return std::exchange(puts_, {}); }
 
   // ---- checks that need no state: before a request is proposed, on the member that took it ----
   // etcd's v3rpc checks: empty keys, op counts, duplicate keys, value/lease provided, sort options, unset
@@ -147,6 +158,8 @@ class Mvcc {
   // Whether an engine's record is the one that was written at this revision. A revision that a
   // compaction has removed from the index is taken on trust: nobody is given it any more.
   bool IsIntact(Revision revision, std::string_view record) const;
+  // Returns whether its main revision has a record behind `revision`. This is not known below compact_revision().
+  bool HasLaterRecord(Revision revision) const { return revision.sub < ends_.FindLastSub(revision.main); }
   // A record as the engine gave it: false if it is lost or malformed. Goes into the cache if it is its key's newest.
   bool TakeRead(Revision revision, const SharedBytes& record);
 
@@ -185,6 +198,8 @@ class Mvcc {
   KeyIndex index_;
   RecordCache cache_;
   RecentChanges recent_;
+  RevisionEnds ends_;
+  PutTotals puts_;
   int64_t revision_ = 1;
   int32_t pending_count_ = 0;              // Keys changed by the request that runs.
   bool writing_ = false;                   // One runs.

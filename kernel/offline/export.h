@@ -14,7 +14,8 @@ namespace keyway::core {
 // OfflineRecovery::Commit(). False with a reason.
 inline bool ReadStore(const CoreConfig& config, const CoreDeps& deps,
                       const std::function<void(const kw_reply& chunk)>& visit, std::string* error) {
-  SnapshotReader reader({deps.store_plugin, deps.store}, config.steps.snapshot_chunk_bytes);
+  SnapshotReader reader({deps.store_plugin, deps.store}, config.steps.snapshot_chunk_bytes,
+                        SnapshotReader::Backup());
   bool is_read = reader.Open();
   for (bool is_last = false; is_read && !is_last;) {
     std::string items;

@@ -5,12 +5,26 @@
 #include <optional>
 #include <utility>
 
+#include "absl/container/flat_hash_map.h"
 #include "kernel/base/bytes.h"
 #include "kernel/engine/scan.h"
 #include "kernel/replica/restored_state.h"
 #include "keyway/crc32c.h"
 
 namespace keyway::core {
+namespace {
+
+using LastSubs = absl::flat_hash_map<int64_t, int32_t>;  // By main revision.
+
+void RestoreRevisionEnds(const LastSubs& last_subs, mvcc::Mvcc* mvcc) {
+  std::vector<mvcc::Revision> ends;
+  ends.reserve(last_subs.size());
+  for (const auto& [main, sub] : last_subs) ends.push_back({main, sub});
+  std::ranges::sort(ends, {}, &mvcc::Revision::main);
+  for (const mvcc::Revision end : ends) mvcc->RestoreRevisionEnd(end);
+}
+
+}  // namespace
 
 bool IndexCheckpointReader::Read(bool is_enabled, FoundIndexCheckpoint* found, std::string* error) {
   if (ReadHeaders(is_enabled)) {
@@ -89,6 +103,7 @@ bool IndexCheckpointReader::LoadSegmentsFrom(kw_kv_view* view) {
   const mvcc::SegmentEnd start;
   const mvcc::SegmentEnd* previous = &start;
   std::vector<mvcc::Revision> added;
+  LastSubs last_subs;
   for (SegmentHeader& header : found_.segments) {
     kw_error failure{};
     failure.size = sizeof failure;
@@ -102,10 +117,17 @@ bool IndexCheckpointReader::LoadSegmentsFrom(kw_kv_view* view) {
         !loader.Add(ToView(body), *previous, &added)) {
       return Reject(Status::kDamaged, "segment " + std::to_string(header.id) + " is missing or damaged");
     }
-    for (const mvcc::Revision revision : added) records_.Add(revision);
+    for (const mvcc::Revision revision : added) {
+      records_.Add(revision);
+      const bool is_in_tail = revision.main > manifest_.base_revision;
+      if (revision.sub == 0 || is_in_tail || revision.main < applied_.compact_revision) continue;
+      int32_t& last_sub = last_subs[revision.main];
+      last_sub = std::max(last_sub, revision.sub);
+    }
     header.is_overlapped = loader.has_skipped();
     previous = &header.end;
   }
+  RestoreRevisionEnds(last_subs, state_->mvcc.get());
   return true;
 }
 

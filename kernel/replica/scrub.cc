@@ -12,20 +12,16 @@
 namespace keyway::core {
 namespace {
 
+bool IsRecord(uint32_t table, std::string_view key) {
+  return table == kTableRevisions && key.size() == mvcc::kRevisionKeyBytes;
+}
+
 void AddTable(const StorePlugin& store, kw_kv_view* view, uint32_t table,
               const std::atomic<bool>& is_unwanted, StateDigest* digest, Scrubbed* out) {
   const auto add = [&](std::string_view key, std::string_view value) {
     if (is_unwanted.load(std::memory_order_relaxed)) return false;
-    if (table != kTableRevisions || key.size() != mvcc::kRevisionKeyBytes) {
-      digest->Add(table, key, value);
-      return true;
-    }
-    if (IsRecordAbove(out->applied.revision, key)) return false;
-    mvcc::Revision revision = mvcc::DecodeRevisionKey(key);
-    const mvcc::SealedRecord sealed = mvcc::OpenSealed(value);
-    // Nobody takes a record whose seal is damaged: neither this member's next start nor a new member.
-    revision.crc32c = sealed.is_intact ? sealed.crc32c : ~mvcc::RecordChecksum(sealed.record);
-    digest->Add(revision);
+    if (IsRecord(table, key) && IsRecordAbove(out->applied.revision, key)) return false;
+    AddStoredItem(table, key, value, digest);
     return true;
   };
   ScanView(store, view, table, &out->error, add, &out->code);
@@ -59,6 +55,15 @@ void ScrubView(const StorePlugin& store, kw_kv_view* view, const std::atomic<boo
 }
 
 }  // namespace
+
+void AddStoredItem(uint32_t table, std::string_view key, std::string_view value, StateDigest* digest) {
+  if (!IsRecord(table, key)) return digest->Add(table, key, value);
+  mvcc::Revision revision = mvcc::DecodeRevisionKey(key);
+  const mvcc::SealedRecord sealed = mvcc::OpenSealed(value);
+  // Nobody takes a record whose seal is damaged: neither this member's next start nor a new member.
+  revision.crc32c = sealed.is_intact ? sealed.crc32c : ~mvcc::RecordChecksum(sealed.record);
+  digest->Add(revision);
+}
 
 Scrubbed Scrub(const StorePlugin& store, const std::atomic<bool>& is_unwanted) {
   Scrubbed out;

@@ -4,8 +4,10 @@
 #include <atomic>
 #include <cstdint>
 #include <string>
+#include <string_view>
 
 #include "kernel/engine/store_plugin.h"
+#include "kernel/state/state_digest.h"
 #include "kernel/state/store_format.h"
 
 namespace keyway::core {
@@ -18,6 +20,9 @@ struct Scrubbed {
   int32_t code = KW_OK;     // It cannot be read,
   std::string error;        // and why.
 };
+
+// Adds an item of a replicated table, as the engine has returned it, to `digest`.
+void AddStoredItem(uint32_t table, std::string_view key, std::string_view value, StateDigest* digest);
 
 // Reads the replicated tables through one view. Once `is_unwanted` it ends soon, and its result says nothing.
 // Not on [core].

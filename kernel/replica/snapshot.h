@@ -14,11 +14,13 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "kernel/base/coding.h"
 #include "kernel/engine/store_plugin.h"
+#include "kernel/state/state_digest.h"
 #include "kernel/state/store_format.h"
 
 namespace keyway::core {
@@ -39,9 +41,17 @@ inline uint64_t TermOfSnapshotChunk(Reader body) { return body.Fixed64(); }
 // Reads chunks off one view of the engine. Used by one read job at a time.
 class SnapshotReader {
  public:
-  // Of the records only those from `from_revision` on.
-  SnapshotReader(const StorePlugin& store, size_t chunk_bytes, int64_t from_revision = 0)
-      : store_(store), chunk_bytes_(chunk_bytes), from_revision_(from_revision) {}
+  // A backup leaves out the records below `from_revision`.
+  struct Backup {
+    int64_t from_revision = 0;
+  };
+
+  // Reads a snapshot for a member, which compares it with the applied digest itself.
+  SnapshotReader(const StorePlugin& store, size_t chunk_bytes) : store_(store), chunk_bytes_(chunk_bytes) {}
+  // Reads a backup. Its last chunk fails with KW_DATA_LOSS unless all items add up to the applied digest. For that, the
+  // first pass also reads the records that are left out, so a chunk may be empty.
+  SnapshotReader(const StorePlugin& store, size_t chunk_bytes, Backup backup)
+      : store_(store), chunk_bytes_(chunk_bytes), from_revision_(backup.from_revision), pass_(Pass()) {}
   ~SnapshotReader();
   // [read] Opens the view and reads its applied point. False with error().
   bool Open();
@@ -51,15 +61,28 @@ class SnapshotReader {
   // [read] The next items are the first again.
   void Rewind();
   const std::string& error() const { return error_; }
+  // KW_DATA_LOSS if the error is damage to the store, and otherwise KW_INTERNAL.
+  int32_t code() const { return code_; }
 
  private:
+  // What one pass over a backup has seen so far.
+  struct Pass {
+    StateDigest kept, left_out;
+    mvcc::Revision last_record;
+  };
+
+  bool Fail(int32_t code, std::string error);
+  bool CheckItem(uint32_t table, const kw_kv_pair& pair, bool* is_kept);
+  bool CheckDigest();
   void CloseCursor();
   bool OpenCursor(uint32_t table);
   bool Fill();
 
   const StorePlugin store_;
   const size_t chunk_bytes_;
-  const int64_t from_revision_;
+  const int64_t from_revision_ = 0;
+  std::optional<Pass> pass_;                 // Only for a backup.
+  std::optional<uint64_t> left_out_digest_;  // Known after the first complete pass.
   kw_kv_view* view_ = nullptr;
   kw_kv_cursor* cursor_ = nullptr;
   size_t table_ = 0;               // Of kReplicatedTables.
@@ -67,6 +90,7 @@ class SnapshotReader {
   size_t next_pair_ = 0;           // The first of them that is not in a chunk yet.
   Applied applied_;
   std::string error_;
+  int32_t code_ = KW_OK;
 };
 
 }  // namespace keyway::core

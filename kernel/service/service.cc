@@ -56,7 +56,7 @@ Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_
       hashes({parts.self, parts.state, parts.engine, parts.compaction, parts.checkpointer, parts.damage,
               &metrics_}),
       snapshots({parts.self, parts.raft, parts.state, parts.engine, parts.checkpointer, &applier,
-                 parts.executor, &metrics_}),
+                 parts.executor, &metrics_, parts.damage}),
       maintenance(
           {parts.self, parts.raft, parts.state, parts.engine, parts.checkpointer, parts.damage, &metrics_}),
       reports({parts.self, parts.state, parts.port, parts.damage, &maintenance, &trails.slow_requests(),

@@ -15,6 +15,9 @@ namespace {
 bool IsSince(const kw_snapshot_request& request) { return (request.snapshot_flags & KW_SNAPSHOT_SINCE) != 0; }
 bool IsNew(const kw_snapshot_request& request) { return request.id == 0 || IsSince(request); }
 
+constexpr const char* kDamagedText =
+    "the store of this member is damaged. Take the snapshot from another member, or run `keywayctl doctor`.";
+
 struct Chunk {
   Outcome outcome;
   std::string error;
@@ -27,13 +30,13 @@ void ReadChunk(SnapshotReader* reader, bool is_new, bool is_from_start, uint64_t
   bool is_last = false;
   if (is_from_start) reader->Rewind();
   if ((is_new && !reader->Open()) || !reader->Next(&items, &is_last)) {
-    chunk->outcome = {KW_INTERNAL, 0};
+    chunk->outcome = {reader->code(), 0};
     chunk->error = reader->error();
     return;
   }
   if (FillChunk(items, reader->applied(), id, is_last, reply)) return;
   chunk->outcome = {KW_DATA_LOSS, 0};
-  chunk->error = "the store of this member is damaged. Take the snapshot from another member.";
+  chunk->error = "an item is damaged";
 }
 
 }  // namespace
@@ -136,10 +139,12 @@ void Snapshots::Read(uint64_t id, std::shared_ptr<Source> source, Answer answer)
         Open& open = open_[id];
         open.is_reading = false;
         open.used_ms = parts_.self->now_ms();
+        const bool is_damaged = chunk->outcome.code == KW_DATA_LOSS;
+        if (is_damaged) parts_.damage->OnReadError(KW_DATA_LOSS, chunk->error);
         if (!work->answer) return;
         if (!chunk->outcome.ok()) {
           Log(parts_.self->logger, KW_LOG_WARN, "client_snapshot_failed", {{"reason", chunk->error}});
-          return work->answer.Fail(chunk->outcome, chunk->error);
+          return work->answer.Fail(chunk->outcome, is_damaged ? kDamagedText : chunk->error);
         }
         // Nothing of it is left here: whoever releases the reply closes the view, not [core].
         work->reply->companion = std::move(work->source);

@@ -15,6 +15,7 @@
 #include "kernel/engine/engine.h"
 #include "kernel/raft/raft.h"
 #include "kernel/replica/checkpointer.h"
+#include "kernel/replica/damage.h"
 #include "kernel/replica/self.h"
 #include "kernel/replica/snapshot.h"
 #include "kernel/service/answer.h"
@@ -41,6 +42,7 @@ class Snapshots {
     const Applier* applier;
     Executor* executor;
     const ServiceMetrics* metrics;
+    Damage* damage;
   };
   explicit Snapshots(const Parts& parts) : parts_(parts) {}
 
@@ -63,7 +65,7 @@ class Snapshots {
   // Shared by its replies, and by the job that reads it.
   struct Source {
     Source(const StorePlugin& store, size_t chunk_bytes, int64_t from_revision)
-        : reader(std::in_place, store, chunk_bytes, from_revision) {}
+        : reader(std::in_place, store, chunk_bytes, SnapshotReader::Backup{from_revision}) {}
     std::optional<SnapshotReader> reader;
   };
   struct Open {

@@ -69,35 +69,39 @@ bool Watches::Step() {
     return true;
   }
   if (is_reading_) return has_more;
-  std::vector<mvcc::Revision> previous = hub_->NextPrevReads();
+  const std::vector<mvcc::Revision> previous = hub_->NextPrevReads();
   if (!previous.empty()) {
-    ReadPrevious(std::move(previous));
+    ReadPrevious(previous);
   } else if (const std::optional<watch::HistoryRead> read = hub_->NextHistoryRead(); read.has_value()) {
     ReadOlder(*read);
   }
   return has_more;
 }
 
-void Watches::ReadPrevious(std::vector<mvcc::Revision> revisions) {
+void Watches::ReadPrevious(const std::vector<mvcc::Revision>& revisions) {
   is_reading_ = true;
-  ReadRecords(parts_.engine, parts_.damage, Lane::kRead, std::move(revisions),
-              [this, epoch = parts_.state->epoch](std::vector<SharedBytes> records) {
+  ReadRecords(parts_.engine, parts_.damage, Lane::kRead, revisions,
+              [this, revisions, epoch = parts_.state->epoch](std::vector<SharedBytes> records) {
                 if (epoch != parts_.state->epoch) return;
                 is_reading_ = false;
                 if (parts_.self->failed()) return;
-                const bool is_whole =
-                    std::all_of(records.begin(), records.end(),
-                                [](const SharedBytes& record) { return record.has_value(); });
-                // One that is absent was compacted, unless there is damage.
-                if (!is_whole && !parts_.damage->what().empty()) {
-                  return hub_->OnHistoryLost(Failure(KW_DETAIL_CORRUPT));
+                for (size_t i = 0; i < records.size(); ++i) {
+                  if (records[i].has_value()) continue;
+                  if (!parts_.damage->what().empty()) return hub_->OnHistoryLost(Failure(KW_DETAIL_CORRUPT));
+                  // Only a record below the compaction revision can have been compacted.
+                  if (revisions[i].main >= parts_.state->mvcc->compact_revision()) {
+                    return CancelForGap(revisions[i].main);
+                  }
                 }
                 hub_->OnPrevRecords(std::move(records));
               });
 }
 
 void Watches::ReadOlder(const watch::HistoryRead& read) {
-  if (parts_.damage->is_incomplete()) return hub_->OnHistoryLost(Failure(KW_DETAIL_CORRUPT));
+  // The compaction revision may have gaps by design, so a lost record of it does not always show.
+  const bool may_hide_gap =
+      !parts_.damage->what().empty() && read.from <= parts_.state->mvcc->compact_revision();
+  if (parts_.damage->is_incomplete() || may_hide_gap) return hub_->OnHistoryLost(Failure(KW_DETAIL_CORRUPT));
   is_reading_ = true;
   const Span span{read.from, read.to, read.bytes_max,
                   std::min(read.revisions_max, parts_.self->config.steps.history_revisions_per_read)};
@@ -118,6 +122,14 @@ void Watches::CheckOlder() {
     if (left == 0) return;
     const mvcc::Change& change = older_->changes[checked_];
     left -= std::min(left, 1 + change.record.size() / mvcc::kBytesPerKey);
+    const bool is_last_found =
+        checked_ + 1 == older_->changes.size() || older_->changes[checked_ + 1].revision.main != change.revision.main;
+    if (is_last_found && parts_.state->mvcc->HasLaterRecord(change.revision)) {
+      const int64_t revision = change.revision.main;
+      older_.reset();
+      is_reading_ = false;
+      return CancelForGap(revision);
+    }
     if (parts_.state->mvcc->IsIntact(change.revision, change.record.view())) continue;
     older_->code = KW_DATA_LOSS;
     older_->error = Changed(change.revision);
@@ -126,13 +138,18 @@ void Watches::CheckOlder() {
   is_reading_ = false;
   if (found.code != KW_OK) {
     parts_.damage->OnReadError(found.code, found.error);
+    hub_->OnHistoryLost(Failure(KW_DETAIL_CORRUPT));
   } else if (found.last_gap > std::max<int64_t>(parts_.state->mvcc->compact_revision(), 0)) {
-    Log(parts_.self->logger, KW_LOG_ERROR, "history_incomplete", {{"revision", found.last_gap}});
-    parts_.damage
-        ->StartScrub();  // It tells whether this member has lost it: a restored backup may have lacked it.
+    CancelForGap(found.last_gap);
   } else {
-    return hub_->OnHistory(std::move(found.changes), found.reached);
+    hub_->OnHistory(std::move(found.changes), found.reached);
   }
+}
+
+void Watches::CancelForGap(int64_t revision) {
+  Log(parts_.self->logger, KW_LOG_ERROR, "history_incomplete", {{"revision", revision}});
+  // The scrub tells whether this member has lost the record. A restored backup may have lacked it.
+  parts_.damage->StartScrub();
   hub_->OnHistoryLost(Failure(KW_DETAIL_CORRUPT));
 }
 

@@ -57,9 +57,11 @@ class Watches {
  private:
   Outcome PermissionOf(const kw_caller& caller, kw_slice key, kw_slice end) const;
   void AskIfUsersChanged();
-  void ReadPrevious(std::vector<mvcc::Revision> revisions);
+  void ReadPrevious(const std::vector<mvcc::Revision>& revisions);
   void ReadOlder(const watch::HistoryRead& read);
   void CheckOlder();
+  // Cancels the watches that wait for the current read, because the store lacks a record of `revision`.
+  void CancelForGap(int64_t revision);
 
   const Parts parts_;
   const watch::MvccChangeSource source_;

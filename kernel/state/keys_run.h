@@ -38,7 +38,7 @@ class KeysRun {
 
   // See mvcc::TxnRun. The end of a lease never needs a record.
   Progress Step(size_t keys_max) {
-    if (txn_.has_value()) return txn_->Step(keys_max);
+    if (txn_.has_value()) return StepTxn(keys_max);
     const Progress progress = revoke_->Step(keys_max);
     if (progress == Progress::kDone && revoke_->found()) state_->SaveLease(lease_, lease_value_, false);
     return progress;
@@ -57,6 +57,15 @@ class KeysRun {
   }
 
  private:
+  // The puts are counted at once, because the response leaves before the changes are collected.
+  Progress StepTxn(size_t keys_max) {
+    const Progress progress = txn_->Step(keys_max);
+    const mvcc::PutTotals puts = state_->mvcc->TakePuts();
+    state_->puts += puts.count;
+    state_->put_bytes += puts.bytes;
+    return progress;
+  }
+
   State* const state_;
   const int64_t lease_;
   std::string lease_value_;  // As it was written down.

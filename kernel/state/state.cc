@@ -40,9 +40,6 @@ bool State::CollectChanges(size_t max) {
   for (const mvcc::Change& change : collected_) {
     keys_digest.Add(change.revision);
     changes.PutRecord(change.revision, change.record);
-    if (change.kind != KW_EVENT_PUT) continue;
-    ++puts;
-    put_bytes += change.record.size();
   }
   return has_more;
 }

@@ -205,6 +205,11 @@ int RunExport(const std::string& path, const ExportFlags& flags) {
   if (!error.empty()) return Fail(kError, error);
   std::fprintf(stderr, "%s\n", DescribeLoss(said).c_str());
   for (const std::string& note : said["note"]) std::fprintf(stderr, "Note: %s\n", note.c_str());
+  if (Joined(said["is_damaged"]) == "1" && said["loss_refusal"].empty() && !flags.accepts_loss) {
+    return Fail(kError,
+                "this member's data is damaged, so the export would be incomplete. Use another member if you have "
+                "one. To export the data that is left, add --accept-data-loss");
+  }
   keywayd.Write(flags.accepts_loss ? "yes, accept data loss\n" : "yes\n");
   keywayd.Flush();
   error = keywayd.ReadUntil("done", &said);
@@ -232,7 +237,7 @@ Command* AddExportCommand(Command* root, const Command::Run& save) {
             "The configuration file of a stopped member. Use it instead of --data-dir if [storage] or [log] "
             "sets dir or a custom plugin.")
       ->Add("accept-data-loss", &flags->accepts_loss,
-            "Export even if most or all of the stopped member's data is unreadable.");
+            "Export even if some or all of the stopped member's data is unreadable.");
 }
 
 }  // namespace keyway::ctl
