@@ -361,6 +361,11 @@ bool OfflineRecovery::Commit(const StorePlugin& target, std::string* error) {
     if (!CopyIntactRecords(&writer, error)) return false;
   } else if (meta_.is_format1) {
     if (!MigrateFormat1(target, stored_, meta_.migration_cursor, kStoreBatchOps, write, error)) return false;
+  } else if (stored_.cluster_version >= kFeatureIndexCheckpoints.cluster_version) {
+    // The recovery makes the checkpoint stale. A batch of its own lets the engine get rid of damaged blocks in it.
+    StoreBatch checkpoint;
+    checkpoint.Clear(kTableIndex);
+    if (!writer.Write(checkpoint, error)) return false;
   }
   if (has_records_ahead_) {  // The replayed entries write them again.
     StoreBatch ahead;

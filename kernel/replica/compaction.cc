@@ -24,6 +24,7 @@ bool Compaction::Step() {
   if (!state_->mvcc->compacting() || is_deleting_) return false;
   std::vector<mvcc::Revision> some;
   const bool is_at_end = state_->mvcc->CompactStep(config_.steps.compact_keys_per_turn, &some);
+  ++index_step_count_;
   AddDeletes(some);
   const bool is_full =
       left_ >= config_.steps.compact_deletes_max && !mutant::Is(mutant::kCompactionUnbounded);

@@ -47,6 +47,8 @@ class Compaction {
   // Another state comes instead of the one that was to be compacted.
   void Clear();
 
+  // Returns how many slices have compacted the index so far.
+  uint64_t index_step_count() const { return index_step_count_; }
   // The sum of all digests that were ever removed, negative.
   uint64_t removed_digest() const { return removed_digest_.value(); }
 
@@ -69,6 +71,7 @@ class Compaction {
   bool is_deleting_ = false;    // No more are taken from the index until these are gone.
   uint64_t ticket_ = 0;         // They go when all reads of the engine below it have ended.
   int64_t newest_main_ = 0, delete_limit_ = INT64_MAX;
+  uint64_t index_step_count_ = 0;
   StateDigest removed_digest_;
 };
 

@@ -7,6 +7,7 @@
 #include <string>
 #include <utility>
 
+#include "kernel/base/check.h"
 #include "kernel/base/log.h"
 #include "kernel/base/mutant.h"
 #include "keyway/crc32c.h"
@@ -54,7 +55,22 @@ void IndexCheckpointWriter::Invalidate() {
   unsealed_bytes_ = SIZE_MAX;
 }
 
+// Checks the ends of the cycle in constant time. Append() checks each segment that enters it.
+void IndexCheckpointWriter::CheckInvariants() const {
+  if (segments_.empty()) {
+    KW_CHECK(bytes_ == 0 && segments_digest_ == 0 && !is_within_key());
+    return;
+  }
+  const Segment &first = segments_.front(), &last = segments_.back();
+  KW_CHECK(first.visit.revision <= last.visit.revision);
+  // The first segment starts behind position_.
+  KW_CHECK(position_ < first.header.end);
+  // The placeholder stands for all of the index that is not written yet.
+  KW_CHECK(!first.is_placeholder() || first.header.end.is_last);
+}
+
 void IndexCheckpointWriter::PublishBase() {
+  CheckInvariants();
   const bool is_free = segments_.empty() || mutant::Is(mutant::kCheckpointTailCompacted);
   compaction_->SetDeleteLimit(is_free ? INT64_MAX : segments_.front().visit.revision);
   Set(self_->metrics.index_checkpoint.bytes, static_cast<int64_t>(bytes_));
@@ -115,6 +131,9 @@ bool IndexCheckpointWriter::Step() {
 size_t IndexCheckpointWriter::VisitNext() {
   const mvcc::Mvcc& mvcc = *state_->mvcc;
   const Visit visit{mvcc.revision(), mvcc.written(), mvcc.index().change_count()};
+  // A segment that ends within a key must not see a compaction before the rest of that key is written.
+  KW_CHECK(!is_within_key() || compaction_steps_ == compaction_->index_step_count());
+  compaction_steps_ = compaction_->index_step_count();
   Segment& first = segments_.front();
   std::optional<std::string_view> last_key;
   if (!first.header.end.is_last) last_key = first.header.end.key;
@@ -170,9 +189,11 @@ size_t IndexCheckpointWriter::Rewrite(const Visit& visit) {
 }
 
 void IndexCheckpointWriter::DropFirst() {
+  KW_CHECK(!segments_.empty());
   if (const Segment& first = segments_.front(); !first.is_placeholder()) {
     state_->changes.Delete(kTableIndex, MakeSegmentKey(kSegmentHeaderTag, first.header.id));
     state_->changes.Delete(kTableIndex, MakeSegmentKey(kSegmentBodyTag, first.header.id));
+    KW_CHECK(bytes_ >= SizeInEngine(first.header));
     segments_digest_ -= DigestSegment(first.header);
     bytes_ -= SizeInEngine(first.header);
   }
@@ -180,6 +201,10 @@ void IndexCheckpointWriter::DropFirst() {
 }
 
 void IndexCheckpointWriter::Append(Segment segment) {
+  KW_CHECK(!segment.is_placeholder() && !segment.header.is_overlapped && segment.header.id < next_id_);
+  KW_CHECK(position_ < segment.header.end);
+  // The segments stay in the order of their revisions, so the first one has the base revision.
+  KW_CHECK(segments_.empty() || segments_.back().visit.revision <= segment.visit.revision);
   position_ = segment.header.end.is_last ? mvcc::SegmentEnd() : segment.header.end;
   segments_.push_back(std::move(segment));
 }
@@ -188,6 +213,8 @@ void IndexCheckpointWriter::Seal(const Applied& applied, StoreBatch* batch) {
   unsealed_bytes_ = 0;
   if (!IsComplete()) return;
   const Visit& base = segments_.front().visit;
+  // The batch holds all of State::changes, and no segment is newer than the batch.
+  KW_CHECK(state_->changes.empty() && segments_.back().visit.revision <= applied.revision);
   const IndexManifest manifest{EncodeApplied(applied), base.revision,
                                state_->mvcc->written().digest - base.written.digest, segments_digest_,
                                state_->keys_digest.records_value()};

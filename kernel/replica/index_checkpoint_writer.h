@@ -71,13 +71,15 @@ class IndexCheckpointWriter {
   void DropFirst();
   void Append(Segment segment);
   void PublishBase();
+  void CheckInvariants() const;
 
   Self* const self_;
   State* const state_;
   Compaction* const compaction_;
 
-  std::deque<Segment> segments_;  // In the order of their next visits, and so of their revisions.
-  mvcc::SegmentEnd position_;     // The first of them starts behind this.
+  std::deque<Segment> segments_;   // In the order of their next visits, and so of their revisions.
+  mvcc::SegmentEnd position_;      // The first of them starts behind this.
+  uint64_t compaction_steps_ = 0;  // Compaction::index_step_count() at the last visit.
   uint64_t next_id_ = 1;
   uint64_t segments_digest_ = 0, bytes_ = 0;
   int64_t credit_ = 0;  // The number of versions that may be encoded.

@@ -230,6 +230,7 @@ bool Recovery::Restart(std::string* error) {
     batch.ClearRecordsAbove(out_.stored.revision);
     if (!engine_->WriteNow(batch, error)) return false;
   }
+  if (!DropUnusedCheckpoint(error)) return false;
   if (out_.meta.is_log_reset && !mutant::Is(mutant::kLogResetStays) && !ForgetLogReset(error)) return false;
   raft::InitialState& log = out_.log;
   log.configuration = state_->members.Configuration();
@@ -313,6 +314,19 @@ bool Recovery::ReadIndexCheckpoint(std::string* error) {
     Log(self_->logger, KW_LOG_WARN, "index_checkpoint_damaged", {{"reason", found.reason}});
   }
   return true;
+}
+
+// The table may have damaged blocks. An engine can get rid of them now, because no view is open yet.
+bool Recovery::DropUnusedCheckpoint(std::string* error) {
+  using Status = FoundIndexCheckpoint::Status;
+  const Status status = out_.index_checkpoint.status;
+  if (status == Status::kAbsent || status == Status::kLoaded || !out_.damage.empty()) return true;
+  StoreBatch batch;
+  batch.Clear(kTableIndex);
+  if (engine_->WriteNow(batch, error)) return true;
+  *error = "cannot delete the unused index checkpoint: " + *error +
+           ". Correct the cause and start again, or run `keywayctl defrag --data-dir`";
+  return false;
 }
 
 // RestoreState() has verified the store, and no check is left that could refuse the start.

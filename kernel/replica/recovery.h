@@ -70,6 +70,7 @@ class Recovery {
   bool RestartWithoutState(std::string* error);
   bool RestoreState(bool* is_ahead, std::string* error);
   bool ReadIndexCheckpoint(std::string* error);
+  bool DropUnusedCheckpoint(std::string* error);
   bool JudgeState(const std::string& damage, std::string* error);
   bool FitLog(std::string* error);
   const char* ApartHint() const;

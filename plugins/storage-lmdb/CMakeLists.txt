@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 find_library(KEYWAY_LMDB_LIBRARY lmdb REQUIRED)
 keyway_plugin(NAME storage-lmdb
-  SOURCES plugin.cc open.cc write.cc read.cc reclaim.cc file_check.cc map_guard.cc prefetcher.cc
+  SOURCES plugin.cc open.cc write.cc read.cc reclaim.cc repair.cc file_check.cc map_guard.cc prefetcher.cc
   LIBS ${KEYWAY_LMDB_LIBRARY})
 
 keyway_test(NAME storage_lmdb_test

@@ -113,6 +113,10 @@ class Engine {
   int32_t CheckFileSize(kw_error* error);
   uint8_t* FindMap() const;
   void ReadAround(bool is_wanted);
+  // repair.cc
+  int32_t RepairFreeList(kw_error* error);
+  int AbandonDamagedTables(MDB_txn* transaction, std::span<const kw_kv_op> ops) const;
+  void LogAbandoned(std::string_view part, std::string_view problem) const;
   // write.cc
   int Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops);
   int PrefetchDeletes(MDB_txn* transaction, std::span<const kw_kv_op> ops) const;

@@ -4,6 +4,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
+#include <cerrno>
 #include <cstring>
 #include <vector>
 
@@ -16,6 +18,7 @@ constexpr uint16_t kBigData = 0x01, kSubData = 0x02;
 constexpr uint64_t kNoPage = ~uint64_t{0};
 constexpr size_t kPageHeaderBytes = 16, kNodeHeaderBytes = 8, kDbBytes = 48;
 constexpr uint64_t kMetaReadBytes = 4096;
+constexpr size_t kFreeListAt = 40, kTablesAt = 88;  // In a meta page.
 constexpr int kDepthMax = 32;
 
 template <typename Number>
@@ -30,19 +33,52 @@ class Checker {
   explicit Checker(int file) : file_(file) {}
 
   std::string Run() {
-    struct stat info;
-    if (::fstat(file_, &info) != 0) return "fstat failed";
-    file_bytes_ = static_cast<uint64_t>(info.st_size);
-    std::vector<uint8_t> meta;
-    if (!FindMeta(&meta)) return "no meta page";
-    const uint64_t last_page = Load<uint64_t>(meta.data() + 136);
-    pages_left_ = last_page + 1;
-    Tree(meta.data() + 40, false);
-    Tree(meta.data() + 88, true);
+    if (!Begin()) return problem_;
+    Tree(meta_.data() + kFreeListAt, false);
+    Tree(meta_.data() + kTablesAt, true);
     return problem_;
   }
 
+  std::string CheckFreeList() {
+    if (Begin()) Tree(meta_.data() + kFreeListAt, false);
+    return problem_;
+  }
+
+  std::string CheckPagesToDrop(const TreeRecord& tree) {
+    if (!Begin()) return problem_;
+    const auto overflow_pages = Load<uint64_t>(tree.data() + 24);
+    // LMDB reads the leaves behind the first one only to find overflow pages.
+    if (overflow_pages == 0) skipped_depth_ = Load<uint16_t>(tree.data() + 6) - 1;
+    Tree(tree.data(), false);
+    if (overflow_pages_ != overflow_pages) Problem(Load<uint64_t>(tree.data() + 40), "has a wrong number of overflow pages below it");
+    return problem_;
+  }
+
+  int AbandonFreeList() {
+    if (!Begin()) return EIO;
+    TreeRecord tree;
+    std::memcpy(tree.data(), meta_.data() + kFreeListAt, tree.size());
+    AbandonPages(&tree);
+    const ssize_t written = ::pwrite(file_, tree.data(), tree.size(), static_cast<off_t>(meta_at_ + kFreeListAt));
+    if (written != static_cast<ssize_t>(tree.size())) return written < 0 ? errno : EIO;
+    return ::fdatasync(file_) == 0 ? 0 : errno;
+  }
+
  private:
+  bool Begin() {
+    struct stat info;
+    if (::fstat(file_, &info) != 0) {
+      problem_ = "fstat failed";
+      return false;
+    }
+    file_bytes_ = static_cast<uint64_t>(info.st_size);
+    if (!FindMeta(&meta_)) {
+      problem_ = "no meta page";
+      return false;
+    }
+    pages_left_ = Load<uint64_t>(meta_.data() + 136) + 1;
+    return true;
+  }
   bool Read(uint64_t offset, size_t bytes, std::vector<uint8_t>* out) {
     out->resize(bytes);
     if (offset > file_bytes_ || bytes > file_bytes_ - offset) return false;
@@ -55,6 +91,7 @@ class Checker {
     if (page_bytes_ < 512 || page_bytes_ > 65536) return false;
     if (!Read(page_bytes_, kMetaReadBytes, &second)) return false;
     const bool second_is_newer = Load<uint64_t>(second.data() + 144) > Load<uint64_t>(first.data() + 144);
+    meta_at_ = second_is_newer ? page_bytes_ : 0;
     *meta = std::move(second_is_newer ? second : first);
     return (Load<uint16_t>(meta->data() + 10) & kMeta) != 0;
   }
@@ -66,7 +103,7 @@ class Checker {
     if (root != kNoPage) Page(root, holds_tables, 0);
   }
   void Page(uint64_t number, bool holds_tables, int depth) {
-    if (!problem_.empty()) return;
+    if (!problem_.empty() || (depth == skipped_depth_ && has_read_leaf_)) return;
     if (depth > kDepthMax || pages_left_ == 0) return Problem(number, "the tree has a cycle");
     pages_left_ -= 1;
     std::vector<uint8_t> page;
@@ -76,6 +113,7 @@ class Checker {
     if (Load<uint64_t>(page.data()) != number) return Problem(number, "has a wrong page number");
     const uint16_t kind = Load<uint16_t>(page.data() + 10) & kKindMask;
     if (kind != kBranch && kind != kLeaf) return Problem(number, "is neither branch nor leaf");
+    has_read_leaf_ = has_read_leaf_ || kind == kLeaf;
     const uint16_t lower = Load<uint16_t>(page.data() + 12);
     if (lower < kPageHeaderBytes || lower > page_bytes_) return Problem(number, "has a wrong bound");
     for (size_t at = kPageHeaderBytes; at + 2 <= lower; at += 2) {
@@ -112,6 +150,7 @@ class Checker {
       return Problem(number, "is not an overflow page");
     }
     const uint64_t pages = Load<uint32_t>(header.data() + 12);
+    overflow_pages_ += pages;
     if (pages * page_bytes_ < kPageHeaderBytes + data_bytes) return Problem(number, "is too short");
     if ((number + pages) * page_bytes_ > file_bytes_) {
       Problem(number, "ends beyond the end of the file");
@@ -122,11 +161,25 @@ class Checker {
   uint64_t file_bytes_ = 0;
   uint32_t page_bytes_ = 0;
   uint64_t pages_left_ = 0;  // A tree visits each page at most once.
+  std::vector<uint8_t> meta_;
+  uint64_t meta_at_ = 0;
+  uint64_t overflow_pages_ = 0;
+  int skipped_depth_ = -1;  // Of the leaves at this depth, only the first is read.
+  bool has_read_leaf_ = false;
   std::string problem_;
 };
 
 }  // namespace
 
 std::string CheckFile(int file) { return Checker(file).Run(); }
+
+void AbandonPages(TreeRecord* tree) {
+  std::fill(tree->begin() + 6, tree->begin() + 40, 0);
+  std::memcpy(tree->data() + 40, &kNoPage, sizeof kNoPage);
+}
+
+std::string CheckPagesToDrop(int file, const TreeRecord& tree) { return Checker(file).CheckPagesToDrop(tree); }
+std::string CheckFreeList(int file) { return Checker(file).CheckFreeList(); }
+int AbandonFreeList(int file) { return Checker(file).AbandonFreeList(); }
 
 }  // namespace keyway::storage_lmdb

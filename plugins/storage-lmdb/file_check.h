@@ -8,12 +8,14 @@
 //            16 u16 node offset, (lower - 16) / 2 of them; the nodes
 //   meta     page 0 or 1, the one with the higher transaction: 16 u32 magic  40 db free list
 //            88 db of tables  136 u64 last page  144 u64 transaction
-//   db       0 u32 page size (of the free list's)  40 u64 root page, all ones if empty; 48 bytes
+//   db       0 u32 page size (of the free list's)  4 u16 flags  6 u16 depth  8 u64 branch pages  16 u64 leaf pages
+//            24 u64 overflow pages  32 u64 items  40 u64 root page, all ones if empty; 48 bytes
 //   node     0 u16 low  2 u16 high  4 u16 flags  6 u16 key bytes  8 key, then data
 //            branch: child page = low | high << 16 | flags << 32
 //            leaf: data bytes = low | high << 16; flags 1: data is the u64 overflow page; 2: data is a db
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <string>
 
@@ -21,5 +23,17 @@ namespace keyway::storage_lmdb {
 
 // Reads through `file`, a descriptor. Empty if all is well, else what is wrong and where.
 std::string CheckFile(int file);
+
+// The "db" of the format above, which describes one tree.
+using TreeRecord = std::array<uint8_t, 48>;
+// Makes `tree` describe an empty tree. Its pages are then neither in use nor free.
+void AbandonPages(TreeRecord* tree);
+// Checks the pages of `tree` that mdb_drop() reads, and returns a text like CheckFile().
+std::string CheckPagesToDrop(int file, const TreeRecord& tree);
+// Checks the list of free pages, and returns a text like CheckFile().
+std::string CheckFreeList(int file);
+// Durably empties the list of free pages, and returns 0 or an errno. No transaction may be open. The write stays within
+// one sector, like LMDB's own writes of a meta page.
+int AbandonFreeList(int file);
 
 }  // namespace keyway::storage_lmdb

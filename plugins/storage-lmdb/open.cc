@@ -232,6 +232,7 @@ int32_t Engine::Open(const kw_host* maybe_host, kw_error* error) {
   if (code == KW_OK && !lock_.was_sound()) code = ReadFromDisk(DataPath(), error);
   if (code == KW_OK) code = OpenEnvironment(error);
   if (code == KW_OK) code = CheckFileSize(error);
+  if (code == KW_OK) code = RepairFreeList(error);
   if (code == KW_OK) code = OpenTables(error);
   if (code != KW_OK) {
     Close();

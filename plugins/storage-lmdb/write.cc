@@ -73,7 +73,8 @@ int Engine::TryBatch(std::span<const kw_kv_op> ops) {
   MDB_txn* transaction = nullptr;
   int result = mdb_txn_begin(environment_, nullptr, 0, &transaction);
   if (result != 0) return result;
-  result = Guarded([&] { return Apply(transaction, ops); });
+  result = AbandonDamagedTables(transaction, ops);
+  if (result == 0) result = Guarded([&] { return Apply(transaction, ops); });
   if (result != 0) {
     mdb_txn_abort(transaction);
     return result;

@@ -23,8 +23,10 @@
 #include <condition_variable>
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <memory>
 #include <mutex>
+#include <shared_mutex>
 #include <span>
 #include <string>
 #include <thread>
@@ -42,7 +44,7 @@ inline constexpr uint64_t kValueBytesMax = 1 << 30;
 inline constexpr uint64_t kNextBytesMax = 1 << 20;    // Copied by one Next(), but for its first pair.
 inline constexpr size_t kCopiedValueBytesMax = 4096;  // A longer one is not copied by Get().
 inline constexpr size_t kJobsMax = 8;
-inline constexpr std::string_view kOwnFiles[] = {"db"};
+inline constexpr std::string_view kOwnFiles[] = {"db", "db.rebuilding"};
 
 struct Options {
   std::string directory;
@@ -115,6 +117,12 @@ class Engine {
 
   // open.cc
   rocksdb::Options DatabaseOptions();
+  // rebuild.cc
+  int32_t ScanTable(uint32_t table, const std::function<int32_t(std::span<const kw_kv_pair>)>& take, kw_error* error);
+  int32_t CopyOtherTables(uint32_t left_out, kw_error* error);
+  int32_t SwitchToCopy(kw_error* error);
+  int32_t RebuildIfDamaged(uint32_t cleared_table, kw_error* error);
+  void RemoveCopy() const;
   // write.cc
   void RefreshStats(rocksdb::DB* database);
   int32_t FailForGood(kw_error* error, const char* call, const rocksdb::Status& status);
@@ -131,6 +139,7 @@ class Engine {
   // Fills `error` from a status that is not OK.
   int32_t Failed(kw_error* error, const char* call, const rocksdb::Status& status) const;
   std::string DatabasePath() const { return options_.directory + "/db"; }
+  std::string CopyPath() const { return DatabasePath() + ".rebuilding"; }
 
   const Options options_;
   Logger log_;
@@ -140,6 +149,8 @@ class Engine {
   MergePace pace_;
   std::unique_ptr<rocksdb::Env> environment_;  // Has the background threads; outlives the database.
   std::unique_ptr<rocksdb::DB> database_;
+  // A rebuild holds this while it replaces database_. Jobs and the opening of a view share it.
+  std::shared_mutex rebuild_mutex_;
   kw_error failure_ = {};  // [store] The first failed write or sync: all later ones fail with it.
 
   std::atomic<uint64_t> disk_bytes_ = 0, live_bytes_ = 0, views_open_ = 0;

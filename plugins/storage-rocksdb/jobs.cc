@@ -73,6 +73,8 @@ void Engine::RunWorker() {
 }
 
 int32_t Engine::RunJob(const Job& job, kw_error* error) {
+  const std::shared_lock lock(rebuild_mutex_);
+  if (database_ == nullptr) return Fail(error, KW_INTERNAL, options_.directory, ": the rebuild has failed");
   return job.directory.empty() ? RunReclaim(error) : RunCheckpoint(job.directory, error);
 }
 

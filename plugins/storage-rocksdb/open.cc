@@ -176,6 +176,7 @@ int32_t Engine::Open(const kw_host* maybe_host, kw_error* error) {
                               "The latency distributions of commit called by the storage engine.",
                               Histogram::Exponential(0.001, 2, 14));
   if (const int32_t code = lock_.Open(options_.directory, kOwnFiles, log_, error); code != KW_OK) return code;
+  RemoveCopy();
   environment_ = NewEnvironment(&pace_);
   rocksdb::Options options = DatabaseOptions();
   const std::string path = DatabasePath();
@@ -210,7 +211,7 @@ void Engine::Close() {
     work_.notify_all();
     is_reclaim_cancelled_ = true;
     // Writes the memtable to a file and ends all merges: a reclaim may be waiting for one.
-    rocksdb::CancelAllBackgroundWork(database_.get(), /*wait=*/false);
+    if (database_ != nullptr) rocksdb::CancelAllBackgroundWork(database_.get(), /*wait=*/false);
     worker_.join();
   }
   if (database_ != nullptr && views_open_ != 0) {

@@ -58,7 +58,8 @@ void SeekAtFileStarts(Cursor* cursor) {
 
 int32_t Engine::OpenView(ReadView** out, kw_error* error) {
   auto view = std::make_unique<ReadView>();
-  view->snapshot = database_->GetSnapshot();
+  const std::shared_lock lock(rebuild_mutex_);
+  if (database_ != nullptr) view->snapshot = database_->GetSnapshot();
   if (view->snapshot == nullptr) return Fail(error, KW_INTERNAL, options_.directory, ": no snapshot");
   views_open_ += 1;
   *out = view.release();

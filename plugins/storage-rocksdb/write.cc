@@ -9,6 +9,7 @@
 
 #include "engine.h"
 #include "environment.h"
+#include "keyway/store_ops.hpp"
 
 namespace keyway::storage_rocksdb {
 namespace {
@@ -40,6 +41,10 @@ std::string EndKey(uint32_t table, kw_slice end) {
 
 int32_t Engine::Write(std::span<const kw_kv_op> ops, kw_error* error) {
   if (failure_.code != KW_OK) return FailAgain(error);
+  // The check reads the whole table, so a batch asks for it by having no other operation.
+  if (ops.size() == 1 && ClearsTable(ops[0])) {
+    if (const int32_t code = RebuildIfDamaged(ops[0].table, error); code != KW_OK) return code;
+  }
   DisablePerfCounters();
   size_t bytes = 64;
   for (const kw_kv_op& op : ops) bytes += op.key.len + op.value.len + 16;

@@ -24,6 +24,8 @@ namespace fs = std::filesystem;
 
 constexpr size_t kBatchBytes = 4 << 20;
 constexpr size_t kBatchOps = 8192;
+// The index checkpoint (kernel/state/store_format.h), which a member rebuilds from its records.
+constexpr uint32_t kCheckpointTable = 6;
 
 std::string ErrnoText(const std::string& path, const char* call) {
   return path + ": " + call + ": " + std::strerror(errno);
@@ -124,6 +126,21 @@ std::string CheckPlaces(const std::string& from, const std::string& to) {
   return "";
 }
 
+// Returns why the index checkpoint cannot be copied, or an empty text.
+std::string CheckIndexCheckpoint(StoreEngine* engine) {
+  kw_kv_view* view = nullptr;
+  std::string error = engine->OpenView(&view);
+  if (!error.empty()) return error;
+  std::string previous;
+  error = engine->Scan(view, kCheckpointTable, [&](kw_slice key, kw_slice /*value*/) -> std::string {
+    if (key.len > engine->table().key_bytes_max || View(key) <= previous) return "a key is damaged";
+    previous = View(key);
+    return "";
+  });
+  engine->CloseView(view);
+  return error;
+}
+
 // Sums of everything in `engine`, and a visit of each pair.
 std::string ScanAll(StoreEngine* engine, StoreSum* sum,
                     const std::function<std::string(uint32_t, kw_slice, kw_slice)>& visit) {
@@ -131,6 +148,7 @@ std::string ScanAll(StoreEngine* engine, StoreSum* sum,
   std::string error = engine->OpenView(&view);
   if (!error.empty()) return error;
   for (uint32_t table = 0; table < KW_KV_TABLE_COUNT && error.empty(); ++table) {
+    if (table == kCheckpointTable && !sum->checkpoint_damage.empty()) continue;
     error = engine->Scan(view, table, [&](kw_slice key, kw_slice value) {
       sum->tables[table].Add(key, value);
       return visit(table, key, value);
@@ -249,6 +267,7 @@ std::string RewriteStore(StoreEngine* from, StoreEngine* to,
   error = from->Start();  // Refused while a node uses it.
   if (error.empty()) error = CheckStoreFormat(from);
   if (!error.empty()) return error;
+  out->checkpoint_damage = CheckIndexCheckpoint(from);
   WorkDirectory work(destination);
   error = work.Open();
   if (!error.empty()) return error;
@@ -264,6 +283,10 @@ std::string RewriteStore(StoreEngine* from, StoreEngine* to,
   if (error.empty()) error = SyncTree(work.store());
   if (!error.empty()) return error;
   if (std::rename(work.store().c_str(), destination.c_str()) != 0) return ErrnoText(destination, "rename");
+  if (!out->checkpoint_damage.empty()) {
+    std::fprintf(stderr, "Note: the damaged index checkpoint was left out, and the member will rebuild it: %s\n",
+                 out->checkpoint_damage.c_str());
+  }
   return SyncPath(ParentOf(destination));
 }
 

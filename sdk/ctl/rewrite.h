@@ -26,6 +26,7 @@ struct TableSum {
 };
 struct StoreSum {
   TableSum tables[KW_KV_TABLE_COUNT];
+  std::string checkpoint_damage;  // Why the index checkpoint is left out, or empty.
 
   TableSum Total() const;  // Without a crc.
 };

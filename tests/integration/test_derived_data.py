@@ -1,0 +1,78 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Damage to data that can be rebuilt costs no record, and does not keep a member from serving."""
+
+import pytest
+from test_index_checkpoint import make_key, read_state, restart, start_filled, wait_for_checkpoint, write_keys
+from test_recover import ctl, recover
+
+from harness.client import rpc
+from harness.lmdb_file import CHECKPOINT, LmdbFile
+
+
+@pytest.fixture(autouse=True)
+def keyway_only(kind):
+    if kind == "etcd":
+        pytest.skip("etcd has no index checkpoint")
+
+
+def damage_checkpoint(node):
+    if node.storage == "lmdb":
+        file = LmdbFile(node)
+        file.zero_page(file.find_leaves(CHECKPOINT)[0])
+        file.save()
+        return
+    # The checkpoint is the last table. Its segments end the data blocks, and each key begins with 6, "s" and an ID.
+    (path,) = (node.data_dir / "storage").rglob("*.sst")
+    data = bytearray(path.read_bytes())
+    data[data.index(b"\6s\0\0\0\0\0\0", data.index(b"\6s\0\0\0\0\0\0") + 1) + 100] ^= 1
+    path.write_bytes(data)
+
+
+def make_damaged_node(make_cluster, storage, encryption):
+    node = start_filled(make_cluster, storage=storage, encryption=encryption).one
+    # RocksDB then has one file.
+    node.client.Maintenance.Defragment(rpc.DefragmentRequest())
+    keys = read_state(node)["keys"]
+    assert node.stop() == 0
+    damage_checkpoint(node)
+    return node, keys
+
+
+def check_is_repaired(node, keys):
+    assert read_state(node)["keys"] == keys
+    write_keys(node.client, range(5000, 5300))
+    wait_for_checkpoint(node, 10)
+    node.client.Maintenance.Defragment(rpc.DefragmentRequest())  # RocksDB reads every block for this.
+    assert node.stop() == 0
+    assert "index_checkpoint_loaded" in restart(node)
+    assert node.client.get(make_key(5299)).kvs
+    assert "state_damaged" not in node.log()
+
+
+@pytest.mark.parametrize("encryption", ["0", "1"])
+@pytest.mark.parametrize("storage", ["lmdb", "rocksdb"])
+@pytest.mark.parametrize("remedy", ["start", "recover", "defrag"])
+def test_a_damaged_block_of_the_checkpoint_is_repaired(make_cluster, remedy, storage, encryption):
+    node, keys = make_damaged_node(make_cluster, storage, encryption)
+    key = ["--encryption-key-file", node.cluster.master_key_file] * int(encryption)
+
+    if remedy == "recover":
+        assert not recover(node, *key)["notes"]
+    elif remedy == "defrag":
+        ctl("defrag", "--data-dir", node.data_dir, *key)
+
+    assert ("index_checkpoint_damaged" in restart(node)) == (remedy == "start")
+    check_is_repaired(node, keys)
+
+
+def test_a_damaged_list_of_free_pages_is_emptied(make_cluster):
+    node = start_filled(make_cluster, storage="lmdb").one
+    keys = read_state(node)["keys"]
+    assert node.stop() == 0
+    file = LmdbFile(node)
+    file.zero_page(file.find_free_list_leaves()[0])
+    file.save()
+
+    assert "damaged_pages_abandoned" in restart(node)
+
+    check_is_repaired(node, keys)
