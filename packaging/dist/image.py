@@ -48,6 +48,10 @@ def add_system(root, libraries):
     if os.path.exists(AUTHORITIES):
         (root / AUTHORITIES[1:]).parent.mkdir(parents=True)
         shutil.copyfile(AUTHORITIES, root / AUTHORITIES[1:])
+    # Debian's OpenSSL looks for the default CAs under this directory.
+    (root / "usr/lib/ssl").mkdir(parents=True)
+    (root / "usr/lib/ssl/cert.pem").symlink_to("../../.." + AUTHORITIES)
+    (root / "usr/lib/ssl/certs").symlink_to("../../../etc/ssl/certs")
     for folder in SCRATCH:
         (root / folder).mkdir(parents=True)
     (root / DATA).mkdir(parents=True)
