@@ -16,22 +16,26 @@ namespace keyway::api_etcd {
 // An encoded ResponseHeader.
 class EncodedHeader {
  public:
-  EncodedHeader(uint64_t cluster_id, uint64_t member_id, int64_t revision, uint64_t raft_term) {
+  EncodedHeader(uint64_t cluster_id, uint64_t member_id, int64_t revision, uint64_t raft_term,
+                uint64_t leader_id = 0) {
     uint8_t* at = PutNumberField(bytes_, 1, cluster_id);
     at = PutNumberField(at, 2, member_id);
     at = PutNumberField(at, 3, static_cast<uint64_t>(revision));
     at = PutNumberField(at, 4, raft_term);
+    at = PutNumberField(at, 5, leader_id);
     size_ = static_cast<size_t>(at - bytes_);
   }
-  explicit EncodedHeader(const kw_reply& reply)
-      : EncodedHeader(reply.cluster_id, reply.member_id, reply.revision, reply.raft_term) {}
+  explicit EncodedHeader(const kw_reply& reply, uint64_t leader_id = 0)
+      : EncodedHeader(reply.cluster_id, reply.member_id, reply.revision, reply.raft_term, leader_id) {}
+  EncodedHeader(const kw_delivery& delivery, int64_t revision, uint64_t leader_id)
+      : EncodedHeader(delivery.cluster_id, delivery.member_id, revision, delivery.raft_term, leader_id) {}
   static EncodedHeader OfRevision(int64_t revision) { return EncodedHeader(0, 0, revision, 0); }
 
   kw_slice slice() const { return {bytes_, size_}; }
   size_t field_bytes() const { return BytesFieldBytes(1, size_); }
 
  private:
-  uint8_t bytes_[48];
+  uint8_t bytes_[56];  // Five fields, each with a tag and a number of up to ten bytes.
   size_t size_ = 0;
 };
 

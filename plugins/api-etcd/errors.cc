@@ -16,7 +16,7 @@ constexpr std::string_view kCodeNames[] = {
 
 Status ToStatus(int32_t code, uint32_t detail, std::string_view text) {
   const kw_etcd_error* const known = kw_find_etcd_error(detail);
-  if (known != nullptr) return {known->code, known->text};
+  if (known != nullptr) return {known->code, known->text, detail};
   if (code < KW_OK || code > KW_UNAUTHENTICATED) code = KW_UNKNOWN;
   return {code, std::string(text)};
 }

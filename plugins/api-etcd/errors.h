@@ -15,11 +15,16 @@ namespace keyway::api_etcd {
 struct Status {
   int32_t code = KW_OK;
   std::string text;
+  uint32_t detail = KW_DETAIL_NONE;  // Set if this is one of etcd's errors.
 };
 
 // What etcd says for the detail, else the code and the error's own text.
 Status ToStatus(int32_t code, uint32_t detail, std::string_view text);
 Status FromDetail(uint32_t detail);
+
+// The only refusal after which every version of etcd's Go client repeats any request, even a write, on its next
+// endpoint. It must therefore be sent only for a request that had no effect. Source: client/v3/retry.go.
+inline Status TryAnotherEndpoint() { return {KW_UNAVAILABLE, "there is no connection available"}; }
 
 // "InvalidArgument" for 3, as Go's codes.Code prints itself, and as the label grpc_code.
 std::string_view CodeName(int32_t code);

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "etcd/rpc.pb.h"
+#include "io_thread.h"
 #include "server.h"
 #include "stream.h"
 
@@ -32,11 +33,12 @@ void Send(Stream* stream, const Message& message) {
   stream->FinishOk();
 }
 
-inline void FillHeader(const kw_reply& reply, etcdserverpb::ResponseHeader* out) {
+inline void FillHeader(const Server& server, const kw_reply& reply, etcdserverpb::ResponseHeader* out) {
   out->set_cluster_id(reply.cluster_id);
   out->set_member_id(reply.member_id);
   out->set_revision(reply.revision);
   out->set_raft_term(reply.raft_term);
+  out->set_leader_id(server.leader_id());
 }
 
 inline void FillHeader(const Server& server, etcdserverpb::ResponseHeader* out) {
@@ -44,6 +46,7 @@ inline void FillHeader(const Server& server, etcdserverpb::ResponseHeader* out) 
   out->set_member_id(server.member_id());
   out->set_revision(server.revision());
   out->set_raft_term(server.raft_term());
+  out->set_leader_id(server.leader_id());
 }
 
 inline void FillMember(const kw_member& member, etcdserverpb::Member* out) {
@@ -61,7 +64,7 @@ inline void FillMember(const kw_member& member, etcdserverpb::Member* out) {
 template <typename Response>
 void SendHeaderOnly(Stream* stream, const kw_reply& reply) {
   Response response;
-  FillHeader(reply, response.mutable_header());
+  FillHeader(stream->io()->server(), reply, response.mutable_header());
   Send(stream, response);
 }
 

@@ -154,6 +154,7 @@ void RequestHead::Read(const HeadField& field) {
       wants_leader_ = value == "true";
       break;
     case Says::kClientVersion:
+      has_client_version_ = true;
       if (!IsUtf8(value)) is_client_version_odd_ = true;
       break;
     case Says::kGateway:

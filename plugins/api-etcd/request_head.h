@@ -87,6 +87,8 @@ class RequestHead {
   bool wants_leader() const { return wants_leader_; }
   bool is_of_gateway() const { return is_of_gateway_; }  // A certificate is the gateway's, not the client's.
   bool is_from_own_page() const { return is_from_own_page_; }
+  // etcd's Go client sends its version with every request. It understands TryAnotherEndpoint().
+  bool has_client_version() const { return has_client_version_; }
   bool is_client_version_odd() const { return is_client_version_odd_; }
   const Text& text() const { return maybe_text_ == nullptr ? kNoText : *maybe_text_; }
   bool has_text() const { return maybe_text_ != nullptr; }
@@ -111,6 +113,7 @@ class RequestHead {
   bool wants_leader_ = false;
   bool is_of_gateway_ = false;
   bool is_from_own_page_ = false;
+  bool has_client_version_ = false;
   bool is_client_version_odd_ = false;
 };
 

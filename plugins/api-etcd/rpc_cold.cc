@@ -364,7 +364,7 @@ Status Start(void (*ask)(const Message& from, Call* call), Call* call, kw_slice 
 template <typename Message>
 void Finish(void (*tell)(const Call& call, Message* out), Stream* stream, const Call& call) {
   Message response;
-  FillHeader(*call.reply, response.mutable_header());
+  FillHeader(stream->io()->server(), *call.reply, response.mutable_header());
   tell(call, &response);
   Send(stream, response);
 }

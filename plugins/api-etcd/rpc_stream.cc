@@ -189,7 +189,8 @@ void RangeStreamHandler::SendChunk(Call* call, bool is_last) {
   kw_op_result result = call->reply->results[0];
   result.count = is_last ? total_keys_ : 0;
   if (!is_last) result.flags &= ~uint32_t{KW_RESULT_MORE};
-  const EncodedHeader header(cluster_id_, member_id_, revision_, raft_term_);
+  const EncodedHeader header(cluster_id_, member_id_, revision_, raft_term_,
+                             stream_->io()->server().leader_id());
   const EncodedHeader* const maybe_header = is_last ? &header : nullptr;
   const size_t inner_bytes = RangeResponseBytes(maybe_header, result);
   const size_t bytes = BytesFieldBytes(1, inner_bytes);
@@ -277,7 +278,8 @@ bool KeepAliveHandler::Answer(const Renewal& renewal) {
     stream_->Finish(renewal.status);
     return false;
   }
-  const EncodedHeader header(renewal.cluster_id, renewal.member_id, renewal.revision, renewal.raft_term);
+  const EncodedHeader header(renewal.cluster_id, renewal.member_id, renewal.revision, renewal.raft_term,
+                             stream_->io()->server().leader_id());
   const size_t bytes = header.field_bytes() + NumberFieldBytes(2, static_cast<uint64_t>(renewal.id)) +
                        NumberFieldBytes(3, static_cast<uint64_t>(renewal.ttl_s));
   FlatSink sink(stream_->BeginMessage(bytes));

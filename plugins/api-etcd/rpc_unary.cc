@@ -82,6 +82,15 @@ void Reply(Stream* stream, Call* call, size_t bytes, const Encode& encode) {
   stream->FinishOk();
 }
 
+// Returns whether the request would have to wait until this node has caught up with a leader that could serve it now.
+bool WouldWaitForCatchUp(const Server& server, Rpc rpc) {
+  if (server.is_serving() || server.is_corrupt()) return false;
+  const uint64_t leader = server.leader_id();
+  const std::string_view service = MethodOf(rpc).service;
+  return leader != 0 && leader != server.member_id() &&
+         (service == MethodOf(Rpc::kRange).service || service == MethodOf(Rpc::kLeaseGrant).service);
+}
+
 }  // namespace
 
 Status MalformedRequest() {
@@ -96,6 +105,9 @@ Status MalformedMessage() {
 }
 
 Status StartUnaryCall(Stream* stream, Call* call, kw_slice message) {
+  if (stream->has_client_version() && WouldWaitForCatchUp(stream->io()->server(), call->rpc)) {
+    return TryAnotherEndpoint();
+  }
   switch (call->rpc) {
     case Rpc::kRange:
       return StartRange(stream, call, message);
@@ -111,7 +123,7 @@ Status StartUnaryCall(Stream* stream, Call* call, kw_slice message) {
 
 void FinishUnaryCall(Stream* stream, Call* call) {
   const kw_reply& reply = *call->reply;
-  const EncodedHeader header(reply);
+  const EncodedHeader header(reply, stream->io()->server().leader_id());
   const auto has_result = [&] {
     if (reply.result_count != 0) return true;
     stream->Finish({KW_INTERNAL, "internal error: the kernel's reply contains no result"});

@@ -54,6 +54,8 @@ struct Server {
         state->size >= offsetof(kw_node_state, is_read_replica) + sizeof(state->is_read_replica);
     return !is_known || __atomic_load_n(&state->is_read_replica, __ATOMIC_RELAXED) == 0;
   }
+  // Returns whether this node has joined its cluster and caught up since it started.
+  bool is_serving() const { return __atomic_load_n(&state->serving, __ATOMIC_RELAXED) != 0; }
   bool is_loading() const {
     const bool is_known = state->size >= offsetof(kw_node_state, loading) + sizeof(state->loading);
     return is_known && __atomic_load_n(&state->loading, __ATOMIC_ACQUIRE) != 0;

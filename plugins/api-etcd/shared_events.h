@@ -21,9 +21,9 @@ class SharedEvents {
   }
 
   // [until the next call]
-  const EncodedHeader& HeaderOf(const kw_delivery& delivery, int64_t revision) {
+  const EncodedHeader& HeaderOf(const kw_delivery& delivery, int64_t revision, uint64_t leader_id) {
     if (!header_.has_value() || revision != revision_) {
-      header_.emplace(delivery.cluster_id, delivery.member_id, revision, delivery.raft_term);
+      header_.emplace(delivery, revision, leader_id);
       revision_ = revision;
     }
     return *header_;

@@ -106,6 +106,7 @@ class Stream final : public CallOwner, public HttpExchange {
   const Method* method() const { return head_.rpc(); }
   uint64_t deadline_ns() const { return deadline_ns_; }
   bool has_leader_wanted() const { return head_.wants_leader(); }
+  bool has_client_version() const { return head_.has_client_version(); }
   bool is_finished() const { return is_finished_; }
   // Who asks on it.
   kw_caller caller();

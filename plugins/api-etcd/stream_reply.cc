@@ -110,6 +110,13 @@ void Stream::Send() {
 
 void Stream::Finish(const Status& status) {
   if (is_finished_) return;
+  // An etcd member accepts no connections until it is ready, so its clients choose another member. This node keeps its
+  // port open for probes and diagnosis, and sends those clients elsewhere. Both refusals precede any change.
+  const bool is_refused =
+      status.detail == KW_DETAIL_NO_LEADER || status.detail == KW_DETAIL_NOT_SUPPORTED_FOR_LEARNER;
+  if (is_refused && head_.has_client_version() && !io()->server().is_serving()) {
+    return Finish(TryAnotherEndpoint());
+  }
   is_finished_ = true;
   code_ = status.code < KW_OK || status.code > KW_UNAUTHENTICATED ? KW_UNKNOWN : status.code;
   if (!status.text.empty()) rare().encoded_text = PercentEncode(status.text);

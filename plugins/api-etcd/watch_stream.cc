@@ -318,9 +318,8 @@ void WatchStream::Dispatch(IoThread* io, const kw_delivery& delivery, size_t fir
       const auto context = reinterpret_cast<uintptr_t>(batch.watch_ctx);
       WatchStream* const stream = io->FindWatchStream(context >> kGenerationBits);
       if (stream == nullptr) continue;
-      stream->OnGroupProgress(
-          context & kGenerationMask,
-          EncodedHeader(delivery.cluster_id, delivery.member_id, batch.revision, delivery.raft_term));
+      stream->OnGroupProgress(context & kGenerationMask,
+                              EncodedHeader(delivery, batch.revision, io->server().leader_id()));
       continue;
     }
     auto* const watch = static_cast<Watch*>(batch.watch_ctx);
@@ -368,7 +367,7 @@ void WatchStream::OnBatch(Watch* watch, const kw_delivery& delivery, const kw_wa
   }
   last_revision_ = std::max(last_revision_, batch.revision);
   if (batch.kind == KW_WATCH_EVENTS) return SendEvents(watch, delivery, batch);
-  const EncodedHeader header(delivery.cluster_id, delivery.member_id, batch.revision, delivery.raft_term);
+  const EncodedHeader header(delivery, batch.revision, io_->server().leader_id());
   switch (batch.kind) {
     case KW_WATCH_CREATED:
       return SendCreated(watch, header);
@@ -446,7 +445,7 @@ void WatchStream::OnCanceled(Watch* watch, const EncodedHeader& header, const kw
 void WatchStream::SendEvents(Watch* watch, const kw_delivery& delivery, const kw_watch_batch& batch) {
   if (batch.credit_bytes <= kFlatResponseBytesMax) {  // Which is more than they take on the wire.
     WatchResponse response;
-    response.header = &io_->shared_events().HeaderOf(delivery, batch.revision);
+    response.header = &io_->shared_events().HeaderOf(delivery, batch.revision, io_->server().leader_id());
     response.watch_id = watch->id;
     response.events = batch.events;
     response.event_count = batch.event_count;
@@ -481,8 +480,8 @@ void WatchStream::SendRevisions(const Watch& watch, const kw_delivery& delivery,
       response.event_count = static_cast<size_t>(next - response.events);
     }
     const kw_event* const* const last = response.events + response.event_count - 1;
-    const EncodedHeader header(delivery.cluster_id, delivery.member_id,
-                               last + 1 == end ? batch.revision : (*last)->mod_revision, delivery.raft_term);
+    const EncodedHeader header(delivery, last + 1 == end ? batch.revision : (*last)->mod_revision,
+                               io_->server().leader_id());
     response.header = &header;
     SendFragments(watch, response);
   }
@@ -535,7 +534,7 @@ void WatchStream::SendAnswer(const WatchResponse& response) {
 EncodedHeader WatchStream::CurrentHeader() const {
   const Server& server = io_->server();
   return EncodedHeader(server.cluster_id(), server.member_id(), std::max(server.revision(), last_revision_),
-                       server.raft_term());
+                       server.raft_term(), server.leader_id());
 }
 
 // ---- progress and credit --------------------------------------------------------------------------

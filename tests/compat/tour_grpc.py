@@ -24,7 +24,9 @@ def show(step, message):
 
 def hide(message):
     for field, value in message.ListFields():
-        if field.name in HIDDEN or field.name in ("lease", "ID") and field.type == field.TYPE_INT64:
+        if field.name == "leader_id":  # etcd has this field only after 3.7.
+            message.ClearField(field.name)
+        elif field.name in HIDDEN or field.name in ("lease", "ID") and field.type == field.TYPE_INT64:
             setattr(message, field.name, 1 if value else 0)
         elif field.type == field.TYPE_MESSAGE:
             for item in value if field.label == field.LABEL_REPEATED else [value]:

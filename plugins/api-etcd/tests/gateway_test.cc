@@ -30,7 +30,9 @@ TEST(Gateway, PutAndRangeAsJson) {
   const std::string put = Post(&api, "/v3/kv/put", R"({"key": "Zm9v", "value": "YmFy"})");
   EXPECT_TRUE(put.starts_with("HTTP/1.1 200 OK\r\n")) << put;
   EXPECT_NE(put.find("\r\nContent-Type: application/json\r\n"), std::string::npos);
-  EXPECT_EQ(JsonOf(put), R"({"header":{"cluster_id":"7","member_id":"8","revision":"2","raft_term":"2"}})");
+  EXPECT_EQ(
+      JsonOf(put),
+      R"({"header":{"cluster_id":"7","member_id":"8","revision":"2","raft_term":"2","leader_id":"8"}})");
 
   const std::string kv =
       R"({"key":"Zm9v","create_revision":"2","mod_revision":"2","version":"1","value":"YmFy"})";

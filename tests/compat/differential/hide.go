@@ -34,6 +34,9 @@ var hidden = map[protoreflect.FullName]bool{
 }
 
 func hide(message protoreflect.Message) {
+	if message.Descriptor().FullName() == "etcdserverpb.ResponseHeader" {
+		message.SetUnknown(nil) // This is leader_id, which etcd has only after 3.7.
+	}
 	message.Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
 		switch {
 		case hidden[field.FullName()]:

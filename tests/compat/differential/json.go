@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"strings"
 
 	"google.golang.org/genproto/googleapis/api/annotations"
@@ -69,6 +70,7 @@ func (s *Side) post(method string, headers http.Header, body string) string {
 		}
 		return s.names.Replace(fmt.Sprintf("code %s %q %s", response.Status, response.Header["Content-Type"], text))
 	}
+	text = leaderID.ReplaceAll(text, nil)
 	said := fmt.Sprintf("%q", response.Header["Content-Type"])
 	for decoder := json.NewDecoder(bytes.NewReader(text)); ; {
 		var answer map[string]any
@@ -86,6 +88,9 @@ func (s *Side) post(method string, headers http.Header, body string) string {
 		said += "\n" + s.text(message) + "\n" + shape(answer)
 	}
 }
+
+// leaderID matches the last field of a response header, which etcd has only after 3.7.
+var leaderID = regexp.MustCompile(`,"leader_id":"\d+"`)
 
 // shape is the names and the types of the fields, whose values stand before it.
 func shape(value any) string {
