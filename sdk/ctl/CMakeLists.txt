@@ -24,6 +24,7 @@ target_include_directories(keyway_ctl PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 target_sources(keyway_ctl PRIVATE member_prune.cc)
 target_sources(keyway_ctl PRIVATE master_keys.cc snapshot_encryption.cc store_stack.cc)
 target_sources(keyway_ctl PRIVATE browse.cc console.cc console_calls.cc console_http.cc)
+target_sources(keyway_ctl PRIVATE etcd_names.cc retry.cc session.cc)
 target_link_libraries(keyway_ctl PUBLIC keyway_console keyway_doctor)
 target_include_directories(keyway_ctl PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 set_source_files_properties(plugin_try.cc PROPERTIES INCLUDE_DIRECTORIES ${CMAKE_SOURCE_DIR}
@@ -54,4 +55,5 @@ foreach(package libcli11-dev libtomlplusplus-dev nlohmann-json3-dev)
   endif()
 endforeach()
 
-keyway_test(NAME ctl_test SOURCES ctl_test.cc backup_file_test.cc doctor_test.cc flag_values_test.cc LIBS keyway_ctl)
+keyway_test(NAME ctl_test SOURCES ctl_test.cc backup_file_test.cc doctor_test.cc flag_values_test.cc retry_test.cc
+            LIBS keyway_ctl)

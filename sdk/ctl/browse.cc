@@ -21,8 +21,10 @@
 namespace keyway::ctl {
 namespace {
 
-constexpr Method<keywaypb::ListKeysRequest, keywaypb::KeysResponse> kListKeys{"/keywaypb.Keys/ListKeys"};
-constexpr Method<keywaypb::FindKeysRequest, keywaypb::KeysResponse> kFindKeys{"/keywaypb.Keys/FindKeys"};
+constexpr Method<keywaypb::ListKeysRequest, keywaypb::KeysResponse> kListKeys{"/keywaypb.Keys/ListKeys",
+                                                                              true};
+constexpr Method<keywaypb::FindKeysRequest, keywaypb::KeysResponse> kFindKeys{"/keywaypb.Keys/FindKeys",
+                                                                              true};
 // These are the server's limits for one request.
 constexpr int64_t kPageEntriesMax = 1000;
 constexpr int64_t kPageBudgetMax = 100'000;

@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "client.h"
 
+#include <poll.h>
+
 #include <algorithm>
 #include <future>
 
+#include "etcd_names.h"
 #include "output.h"
 #include "password.h"
 
@@ -56,7 +59,8 @@ int Client::Connect() {
       status_.code == RpcStatus::kDeadlineExceeded || status_.code == RpcStatus::kUnavailable;
   if (connection_ != nullptr && connection_->is_usable() && !was_silent) return kOk;
   connection_ = nullptr;
-  std::string reasons;
+  std::string reasons, login_error;
+  RpcStatus login_status;
   has_tls_failure_ = false;
   for (size_t tried = 0; tried < endpoints_.size(); ++tried) {
     const std::string& endpoint = endpoints_[next_];
@@ -65,17 +69,26 @@ int Client::Connect() {
     bool is_tls_failure = false;
     connection_ = Connection::Open(endpoint, context_, &why, &is_tls_failure);
     has_tls_failure_ = connection_ == nullptr && (has_tls_failure_ || is_tls_failure);
-    endpoint_ = endpoint;
-    if (connection_ != nullptr) {
-      status_ = {};
-      const int code = LogIn();
-      if (code == kOk) connection_->WakeAt(wake_);
-      return code;
+    if (connection_ == nullptr) {
+      if (login_status.ok()) endpoint_ = endpoint;
+      reasons += (reasons.empty() ? "" : "; ") + endpoint + ": cannot connect: " + why;
+      continue;
     }
-    reasons += (reasons.empty() ? "" : "; ") + endpoint + ": cannot connect: " + why;
+    endpoint_ = endpoint;
+    status_ = {};
+    const int code = LogIn();
+    if (code == kOk) connection_->WakeAt(wake_);
+    if (code == kOk || ClassifyFailure(status_) == FailureKind::kFinal) return code;
+    login_status = status_;
+    login_error = error_;
   }
   error_ = reasons.empty() ? "no endpoints were given: set --endpoints" : reasons;
   status_ = {RpcStatus::kUnavailable, error_};
+  if (!login_status.ok()) {  // A member that responds knows more about the cause.
+    status_ = login_status;
+    error_ = login_error;
+  }
+  status_.origin = RpcStatus::Origin::kNoEndpoint;
   return kBadConnection;
 }
 
@@ -106,13 +119,13 @@ int Client::LogIn() {
     token_ = response.token();
     return kOk;
   }
-  if (status_.text == "etcdserver: authentication is not enabled") return kOk;
+  if (status_.detail() == KW_DETAIL_AUTH_NOT_ENABLED) return kOk;
   connection_ = nullptr;
   return kBadConnection;
 }
 
 int Client::CallOnce(const char* path, const google::protobuf::MessageLite& request,
-                     google::protobuf::MessageLite* response, Deadline deadline) {
+                     google::protobuf::MessageLite* response, Deadline deadline, bool has_alternative) {
   status_ = {};
   const Flags& flags = context_.flags;
   const int64_t size = static_cast<int64_t>(request.ByteSizeLong());
@@ -121,7 +134,7 @@ int Client::CallOnce(const char* path, const google::protobuf::MessageLite& requ
              " bytes, which exceeds --max-request-bytes=" + std::to_string(flags.request_bytes_max);
     return kError;
   }
-  Rpc rpc(connection_, path, token_, deadline);
+  Rpc rpc(connection_, path, token_, deadline, has_alternative);
   rpc.Send(request, true);
   google::protobuf::MessageLite* const into = response;
   const bool has_response = rpc.Receive(into);
@@ -131,21 +144,71 @@ int Client::CallOnce(const char* path, const google::protobuf::MessageLite& requ
     return kError;
   }
   if (has_response) return kOk;
+  if (!rpc.has_ended()) return KeepInterruption();
   if (rpc.status().ok()) return Keep({RpcStatus::kInternal, "the server ended the call without a response"});
   return Keep(rpc.status());
 }
 
-int Client::Call(const char* path, const google::protobuf::MessageLite& request,
+int Client::Call(const char* path, bool is_read, const google::protobuf::MessageLite& request,
                  google::protobuf::MessageLite* response, Deadline deadline) {
+  RetryPolicy policy = is_read ? RetryPolicy::Repeatable() : RetryPolicy::AtMostOnce();
+  RpcStatus timeout;
   int code = Connect();
-  if (code != kOk) return code;
-  code = CallOnce(path, request, response, deadline);
-  // A token lives for some minutes only, and ends when the server is started anew.
-  const bool is_old = status_.text == "etcdserver: invalid auth token" ||
-                      status_.text == "etcdserver: revision of auth store is old";
-  if (code == kOk || !is_old || token_.empty() || !context_.flags.token.empty()) return code;
-  code = LogIn();
-  return code == kOk ? CallOnce(path, request, response, deadline) : code;
+  while (code == kOk) {
+    code = CallOnce(path, request, response, deadline, HasUntried(policy));
+    if (code == kOk) return code;
+    // A member's own timeout says more than the end of the time that it left for the next member.
+    if (std::chrono::steady_clock::now() >= deadline) return timeout.ok() ? code : Keep(timeout);
+    if (status_.detail() == KW_DETAIL_TIMEOUT) timeout = status_;
+    code = PrepareRetry(&policy, code);
+    if (code == kOk) code = Connect();
+  }
+  return code;
+}
+
+int Client::Retry(RetryPolicy* policy, const std::function<int()>& attempt) {
+  while (true) {
+    int code = Connect();
+    if (code == kOk) code = attempt();
+    if (code == kOk) return kOk;
+    code = PrepareRetry(policy, code);
+    if (code != kOk) return code;
+  }
+}
+
+int Client::PrepareRetry(RetryPolicy* policy, int code) {
+  if (code == kInterrupted) return code;
+  const std::optional<Deadline> next =
+      policy->ScheduleRetry(status_, endpoints_.size(), can_log_in(), std::chrono::steady_clock::now());
+  if (!next.has_value()) return code;
+  Disconnect();  // A new connection also logs in again.
+  if (ClassifyFailure(status_) == FailureKind::kExpiredToken) {
+    next_ = (next_ + endpoints_.size() - 1) % endpoints_.size();  // The member itself is fine.
+  }
+  return SleepUntil(*next);
+}
+
+int Client::SleepUntil(Deadline deadline) {
+  do {
+    const auto left =
+        std::chrono::ceil<std::chrono::milliseconds>(deadline - std::chrono::steady_clock::now());
+    pollfd polled = {wake_, POLLIN, 0};
+    if (poll(&polled, 1, static_cast<int>(std::clamp<int64_t>(left.count(), 0, 1'000'000'000))) > 0) {
+      return KeepInterruption();
+    }
+  } while (std::chrono::steady_clock::now() < deadline);
+  return kOk;
+}
+
+int Client::KeepInterruption() {
+  status_ = {};
+  error_ = "context canceled";
+  return kInterrupted;
+}
+
+int Client::KeepEndOf(const Rpc& stream) {
+  if (stream.status().ok()) return Keep({RpcStatus::kUnavailable, "the server ended the stream"});
+  return Keep(stream.status());
 }
 
 int Client::Keep(const RpcStatus& status) {
@@ -170,7 +233,7 @@ int Client::Keep(const RpcStatus& status) {
 }
 
 std::string Client::ErrorWithSilentMembers() const {
-  if (!IsWantOfMajority(status_)) return error_;
+  if (!IsWantOfMajority(status_) || !ShowsAdvice()) return error_;
   Context context = context_;
   context.command_timeout = context.dial_timeout = std::chrono::seconds(1);
   context.flags.user.clear();  // Nobody is asked for a password again.

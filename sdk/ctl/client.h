@@ -1,14 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Client: calls to a cluster. It connects to the first endpoint that answers, logs in if there is a user, and keeps
-// of an error what a person needs to know. After one that was silent or unavailable, the next endpoint has its turn.
+// of an error what a person needs to know. It repeats a failed call on the next endpoint as far as retry.h allows.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <string>
 #include <vector>
 
 #include "methods.h"
+#include "retry.h"
 #include "rpc.h"
 
 namespace keyway::ctl {
@@ -25,15 +27,30 @@ class Client {
   int Connect();
   // Makes the next call connect again, starting with the next endpoint.
   void Disconnect() { connection_ = nullptr; }
+  // All attempts together get --command-timeout.
   template <typename Request, typename Response>
   int Call(const Method<Request, Response>& method, const Request& request, Response* response) {
-    return Call(method.path, request, response, Timeout());
+    return Call(method.path, method.is_read, request, response, Timeout());
   }
   // One that may take as long as it needs.
   template <typename Request, typename Response>
   int CallPatiently(const Method<Request, Response>& method, const Request& request, Response* response) {
-    return Call(method.path, request, response, Deadline::max());
+    return Call(method.path, method.is_read, request, response, Deadline::max());
   }
+  // Each attempt that `policy` allows gets --command-timeout. Returns kInterrupted if WakeAt() ends the wait.
+  template <typename Request, typename Response>
+  int Call(const Method<Request, Response>& method, const Request& request, Response* response,
+           RetryPolicy* policy) {
+    return Retry(policy,
+                 [&] { return CallOnce(method.path, request, response, Timeout(), HasUntried(*policy)); });
+  }
+  // Connects and runs `attempt` until it succeeds or `policy` gives up. A failed attempt must Keep() its status.
+  int Retry(RetryPolicy* policy, const std::function<int()>& attempt);
+  // Prepares the next attempt after a failure with exit code `code`. Returns kOk if there is to be one, kInterrupted if
+  // WakeAt() ends the pause, and otherwise `code`.
+  int PrepareRetry(RetryPolicy* policy, int code);
+  // Returns kOk, or kInterrupted as soon as the descriptor of WakeAt() is readable.
+  int SleepUntil(Deadline deadline);
   // A call of more than one message, which goes on until it is destroyed; after Connect().
   template <typename Request, typename Response>
   std::unique_ptr<Rpc> Start(const Method<Request, Response>& method, Deadline deadline = Deadline::max()) {
@@ -45,6 +62,8 @@ class Client {
   }
   // Keeps the error of a call that has ended: Connect() has to know.
   int Keep(const RpcStatus& status);
+  // Keeps the end of a stream that should have stayed open, which is an error even if its status is OK.
+  int KeepEndOf(const Rpc& stream);
   // error(), and of one that comes of a missing majority, which members do not answer. It asks them, for a second.
   std::string ErrorWithSilentMembers() const;
   // Prints that and returns `code`.
@@ -57,6 +76,8 @@ class Client {
     if (connection_ != nullptr) connection_->WakeAt(descriptor);
   }
 
+  // Returns whether the client can replace an expired token.
+  bool can_log_in() const { return context_.flags.token.empty() && !context_.flags.user.empty(); }
   const Context& context() const { return context_; }
   const std::string& endpoint() const { return endpoint_; }
   const std::string& error() const { return error_; }
@@ -65,11 +86,13 @@ class Client {
   bool has_tls_failure() const { return has_tls_failure_; }
 
  private:
-  int Call(const char* path, const google::protobuf::MessageLite& request,
+  int Call(const char* path, bool is_read, const google::protobuf::MessageLite& request,
            google::protobuf::MessageLite* response, Deadline deadline);
   int CallOnce(const char* path, const google::protobuf::MessageLite& request,
-               google::protobuf::MessageLite* response, Deadline deadline);
+               google::protobuf::MessageLite* response, Deadline deadline, bool has_alternative = false);
+  bool HasUntried(const RetryPolicy& policy) const { return policy.failures() + 1 < endpoints_.size(); }
   int LogIn();
+  int KeepInterruption();
 
   const Context context_;
   const std::vector<std::string> endpoints_;

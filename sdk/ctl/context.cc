@@ -6,6 +6,8 @@
 #include <cinttypes>
 #include <cstdio>
 
+#include "etcd_names.h"
+
 namespace keyway::ctl {
 
 int Fail(int code, std::string_view text) {
@@ -47,7 +49,7 @@ std::string ParseHexId(const std::string& text, uint64_t* out) {
 std::string ParseLeaseId(const std::string& text, int64_t* out) {
   std::string error = ParseInteger(text, 16, out);
   uint64_t id = 0;
-  if (error.empty() || !ParseHexId(text, &id).empty()) return error;
+  if (error.empty() || RunsAsEtcdTool() || !ParseHexId(text, &id).empty()) return error;
   *out = static_cast<int64_t>(id);
   return "";
 }

@@ -13,6 +13,7 @@
 #include <filesystem>
 
 #include "commands.h"
+#include "etcd_names.h"
 #include "keyway/key_source.hpp"
 #include "keyway/owner.hpp"
 #include "master_keys.h"
@@ -80,8 +81,8 @@ int RunDefragOfDirectory(const std::string& name) {
   const uint64_t before = BytesOf(directory / "storage");
   error = Defrag(directory, plugin, keys);
   if (error.empty()) {
-    PrintLine("Finished defragmenting " + name + ": the store takes " +
-              ByteSize(BytesOf(directory / "storage")) + " instead of " + ByteSize(before));
+    PrintExtraLine("Finished defragmenting " + name + ": the store takes " +
+                   ByteSize(BytesOf(directory / "storage")) + " instead of " + ByteSize(before));
   }
   ::close(lock);
   return error.empty() ? static_cast<int>(kOk) : Fail(kError, error);

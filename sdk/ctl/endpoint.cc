@@ -6,6 +6,7 @@
 
 #include "commands.h"
 #include "endpoints.h"
+#include "etcd_names.h"
 #include "show.h"
 
 namespace keyway::ctl {
@@ -25,7 +26,8 @@ std::vector<std::string> StatusRow(const std::string& endpoint, const etcdserver
                                    bool is_table) {
   const int64_t size = std::max<int64_t>(status.dbsize(), 1);
   std::vector<std::string> errors;
-  for (const auto& error : status.errors()) errors.push_back(is_table ? WithHexMember(error) : error);
+  for (const auto& error : status.errors())
+    errors.push_back(is_table && !RunsAsEtcdTool() ? WithHexMember(error) : error);
   return {endpoint, HexId(status.header().member_id()), status.version(), status.storageversion(),
           ByteSize(static_cast<uint64_t>(status.dbsize())),
           ByteSize(static_cast<uint64_t>(status.dbsizeinuse())),

@@ -6,6 +6,7 @@
 #include <cmath>
 
 #include "context.h"
+#include "etcd_names.h"
 
 namespace keyway::ctl {
 namespace {
@@ -33,15 +34,17 @@ bool ParseLenientDuration(std::string_view text, int64_t* ns) {
 
 bool ParseDuration(std::string_view text, std::chrono::nanoseconds* out) {
   int64_t ns = 0;
-  if (!go_syntax::ParseDurationNs(text, &ns) && !ParseLenientDuration(text, &ns)) return false;
+  if (!go_syntax::ParseDurationNs(text, &ns) && (RunsAsEtcdTool() || !ParseLenientDuration(text, &ns))) {
+    return false;
+  }
   *out = std::clamp(std::chrono::nanoseconds(ns), -kNoTimeLimit, kNoTimeLimit);
   return true;
 }
 
 std::string ParseIntegerLiteral(const std::string& text, int64_t* out) {
   std::errc error = go_syntax::ParseInt(text, 0, out);
-  // Go refuses "09". Earlier versions of keywayctl read it as decimal, so it stays valid.
-  if (error == std::errc::invalid_argument) error = go_syntax::ParseInt(text, 10, out);
+  // Go refuses "09". Earlier versions of keywayctl read it as decimal, so it stays valid there.
+  if (error == std::errc::invalid_argument && !RunsAsEtcdTool()) error = go_syntax::ParseInt(text, 10, out);
   if (error == std::errc()) return "";
   return "strconv.ParseInt: parsing \"" + text +
          "\": " + (error == std::errc::invalid_argument ? "invalid syntax" : "value out of range");

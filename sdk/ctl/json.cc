@@ -57,6 +57,8 @@ Json FromMessage(const proto::Message& message) {
   Json out = Json::object();
   for (int i = 0; i < type.field_count(); ++i) {
     const proto::FieldDescriptor* const field = type.field(i);
+    // The format is that of etcdctl 3.7, which does not know this field.
+    if (field->full_name() == "etcdserverpb.ResponseHeader.leader_id") continue;
     if (!field->is_repeated()) {
       if (of.HasField(message, field)) out[field->name()] = FromField(message, field, 0);
       continue;

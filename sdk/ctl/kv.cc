@@ -9,6 +9,7 @@
 
 #include "client.h"
 #include "commands.h"
+#include "etcd_names.h"
 #include "show.h"
 
 namespace keyway::ctl {
@@ -24,12 +25,15 @@ std::string Upper(std::string text) {
 // A list in pieces, joined.
 int CallStream(Client* client, const etcdserverpb::RangeRequest& request,
                etcdserverpb::RangeResponse* response) {
-  if (const int code = client->Connect(); code != kOk) return code;
-  const auto rpc = client->Start(kRangeStream, client->Timeout());
-  rpc->Send(request, true);
-  etcdserverpb::RangeStreamResponse piece;
-  while (rpc->Receive(&piece)) response->MergeFrom(piece.range_response());
-  return client->Keep(rpc->status());
+  RetryPolicy policy = RetryPolicy::Repeatable();
+  return client->Retry(&policy, [&] {
+    response->Clear();
+    const auto rpc = client->Start(kRangeStream, client->Timeout());
+    rpc->Send(request, true);
+    etcdserverpb::RangeStreamResponse piece;
+    while (rpc->Receive(&piece)) response->MergeFrom(piece.range_response());
+    return client->Keep(rpc->status());
+  });
 }
 
 // A table cell shows text with control characters or invalid UTF-8 in quotes, so that each row stays on one line.
@@ -133,7 +137,7 @@ Fault SetSort(const std::string& target, const std::string& order, etcdserverpb:
   }
   if (by == "CREATE") {
     out->set_sort_target(Request::CREATE);
-  } else if (by == "MODIFY" || by == "MOD") {
+  } else if (by == "MODIFY" || (by == "MOD" && !RunsAsEtcdTool())) {
     out->set_sort_target(Request::MOD);
   } else if (by == "VALUE") {
     out->set_sort_target(Request::VALUE);
@@ -250,7 +254,7 @@ Fault PutFlags::Make(const Arguments& arguments, etcdserverpb::PutRequest* out) 
     if (out->value().empty()) return wrong_count;
   }
   int64_t id = 0;
-  const std::string why = lease.empty() ? "" : ParseLeaseId(lease, &id);
+  const std::string why = ParseLeaseId(lease, &id);
   if (!why.empty()) return {kBadArguments, "bad lease ID (" + why + "), expecting ID in Hex"};
   out->set_lease(id);
   out->set_prev_kv(prev_kv);

@@ -2,31 +2,29 @@
 #include "lease_keeper.h"
 
 #include <algorithm>
-#include <thread>
 
 namespace keyway::ctl {
 
 int LeaseKeeper::KeepAlive(etcdserverpb::LeaseKeepAliveResponse* response) {
-  while (true) {
-    int code = client_.Connect();
-    if (code == kOk) {
-      if (rpc_ == nullptr || rpc_->has_ended()) rpc_ = client_.Start(kLeaseKeepAlive);
-      rpc_->Send(request_, false);
-      const auto now = std::chrono::steady_clock::now();
-      // Half of the time that is left is for the next member.
-      const Deadline half = now + std::max<Deadline::duration>((end_ - now) / 2, std::chrono::seconds(1));
-      if (rpc_->Receive(response, std::min(end_ > now ? half : Deadline::max(), client_.Timeout()))) {
-        SetTimes(now, response->ttl());
-        return kOk;
-      }
-      const bool is_silent = !rpc_->has_ended();
-      code = client_.Keep(is_silent ? RpcStatus{RpcStatus::kDeadlineExceeded, ""} : rpc_->status());
-      if (code == kError && !is_silent) return code;
-      rpc_ = nullptr;
-    }
-    if (std::chrono::steady_clock::now() > end_) return kBadConnection;
-    std::this_thread::sleep_for(std::chrono::milliseconds(200));  // Spares a member that refuses at once.
+  RetryPolicy policy = RetryPolicy::Persistent(end_);
+  return client_.Retry(&policy, [&] { return Renew(response); });
+}
+
+int LeaseKeeper::Renew(etcdserverpb::LeaseKeepAliveResponse* response) {
+  if (rpc_ == nullptr || rpc_->has_ended()) rpc_ = client_.Start(kLeaseKeepAlive);
+  rpc_->Send(request_, false);
+  const auto now = std::chrono::steady_clock::now();
+  // Half of the time that is left is for the next member.
+  const Deadline half = now + std::max<Deadline::duration>((end_ - now) / 2, std::chrono::seconds(1));
+  const Deadline deadline = std::min(end_ > now ? half : Deadline::max(), client_.Timeout());
+  if (rpc_->Receive(response, deadline)) {
+    SetTimes(now, response->ttl());
+    return kOk;
   }
+  const std::unique_ptr<Rpc> failed = std::move(rpc_);
+  if (failed->has_ended()) return client_.KeepEndOf(*failed);
+  if (std::chrono::steady_clock::now() < deadline) return kInterrupted;
+  return client_.Keep({RpcStatus::kDeadlineExceeded, ""});
 }
 
 }  // namespace keyway::ctl

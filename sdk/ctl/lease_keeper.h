@@ -16,12 +16,13 @@ class LeaseKeeper {
   }
 
   // Asks for another time to live; one of 0 says that the lease is gone. An exit code: nobody could be asked, and
-  // the lease has ended, or was never heard of.
+  // the lease has ended, or was never heard of. kInterrupted: Client::WakeAt.
   int KeepAlive(etcdserverpb::LeaseKeepAliveResponse* response);
   // When to ask again: a third of the time to live leaves room for two failed rounds.
   Deadline next() const { return next_; }
 
  private:
+  int Renew(etcdserverpb::LeaseKeepAliveResponse* response);
   void SetTimes(Deadline now, int64_t ttl_s) {
     end_ = now + std::chrono::seconds(ttl_s);
     next_ = now + std::chrono::milliseconds(ttl_s * 1000 / 3);

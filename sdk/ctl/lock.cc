@@ -1,204 +1,269 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// lock, elect. Both hold a lease: whoever ends without a word loses what he has when it runs out.
-#include <poll.h>
-#include <signal.h>
-#include <sys/signalfd.h>
+// lock, elect. Each candidate puts a key NAME/LEASE, and the key that was created first wins. The commands run this
+// recipe themselves, as etcdctl does: the Lock and Campaign RPCs give up the place in the queue when a member stops.
 #include <sys/wait.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <cstdio>
 #include <cstring>
-#include <initializer_list>
+#include <map>
 
-#include "client.h"
 #include "commands.h"
+#include "etcd_names.h"
 #include "kv.h"
-#include "lease_keeper.h"
 #include "process.h"
+#include "session.h"
 #include "show.h"
+#include "watcher.h"
 
 namespace keyway::ctl {
 namespace {
 
 constexpr int64_t kSessionSeconds = 60;
 
-// Signals as something to wait for: `descriptor`, or a new one for -1.
-int OpenSignals(int descriptor, std::initializer_list<int> signals, sigset_t* maybe_before) {
-  sigset_t set;
-  sigemptyset(&set);
-  for (const int number : signals) sigaddset(&set, number);
-  sigprocmask(SIG_BLOCK, &set, maybe_before);
-  return signalfd(descriptor, &set, SFD_CLOEXEC | SFD_NONBLOCK);
+etcdserverpb::RangeRequest RangeOfCandidates(const std::string& name) {
+  etcdserverpb::RangeRequest range;
+  range.set_key(name + "/");
+  range.set_range_end(PrefixEnd(range.key()));
+  return range;
 }
 
-// A lease and what is held with it, which go together.
-class Session {
- public:
-  explicit Session(const Context& context)
-      : client_(context), signals_(OpenSignals(-1, {SIGINT, SIGTERM}, &signals_before_)) {}
-  ~Session() { close(signals_); }
-  Session(const Session&) = delete;
-  Session& operator=(const Session&) = delete;
+int ShowCandidate(const Context& context, const etcdserverpb::RangeResponse& response) {
+  const int code = Show(context, response, [&] { PrintSimple(response, GetFlags(), context.flags.hex); });
+  std::fflush(stdout);
+  return code;
+}
 
-  int Begin(int64_t ttl_s) {
-    etcdserverpb::LeaseGrantRequest request;
-    request.set_ttl(ttl_s > 0 ? ttl_s : kSessionSeconds);
-    etcdserverpb::LeaseGrantResponse response;
-    const int code = client_.Call(kLeaseGrant, request, &response);
-    if (code != kOk) return client_.Report(code);
-    lease_ = response.id();
-    keeper_ = std::make_unique<LeaseKeeper>(&client_, lease_, response.ttl());
+// Returns the next response of a watch as Watcher::Next() does. Only a compaction may cancel the watch.
+int NextChange(Client* client, Watcher* watcher, etcdserverpb::WatchResponse* response) {
+  const int code = watcher->Next(response);
+  if (code != kOk || !response->canceled() || response->compact_revision() != 0) return code;
+  return client->Keep({RpcStatus::kAborted, response->cancel_reason()});
+}
+
+// One place in the queue of a lock or an election. Every step can be repeated, so it outlives restarts of the members.
+class Candidate {
+ public:
+  // `expiry_text` is the error for a lost lease.
+  Candidate(Session* session, const std::string& name, std::string expiry_text)
+      : session_(*session),
+        client_(session->client()),
+        name_(name),
+        key_(name + "/" + HexId(static_cast<uint64_t>(session->lease()))),
+        expiry_text_(std::move(expiry_text)) {}
+
+  // Waits until this candidate is the first. `own` gets its key. Returns kOk, or the exit code of a reported error.
+  int Win(const std::string& value, etcdserverpb::RangeResponse* own) {
+    int64_t revision = 0;
+    int code = Enqueue(value, &revision);
+    if (code == kOk) code = WaitForPredecessors(revision);
+    etcdserverpb::RangeRequest request;
+    request.set_key(key_);
+    if (code == kOk) code = Call(kRange, request, own);
+    if (session_.is_expired() || (code == kOk && own->kvs().empty())) return ReportExpiry();
+    if (code == kInterrupted) return Fail(kError, "context canceled");
+    return code == kOk ? code : client_.Report(code);
+  }
+
+  // Shows the key, and keeps it until a signal arrives.
+  int Hold(const etcdserverpb::RangeResponse& own) const {
+    if (const int code = ShowCandidate(client_.context(), own); code != kOk) return code;
+    session_.interrupts().Wait();
+    return session_.is_expired() ? ReportExpiry() : kOk;
+  }
+
+  // Keeps the key while a command runs. Returns the command's exit code.
+  int HoldWhile(const Arguments& words, const etcdserverpb::RangeResponse& own) const {
+    const Interrupts& interrupts = session_.interrupts();
+    interrupts.IncludeChildren();
+    pid_t child = 0;
+    const std::string error =
+        Spawn(words, &interrupts.previous_mask(), &child,
+              {"ETCD_LOCK_KEY=" + key_, "ETCD_LOCK_REV=" + std::to_string(own.header().revision())});
+    if (!error.empty()) return Fail(kError, error);
+    int code = kOk;
+    siginfo_t info = {};
+    // A terminal's interrupt has reached the command, too: the lock is held until it is done with it.
+    while (code == kOk && info.si_pid == 0) {
+      interrupts.Wait();
+      if (session_.is_expired()) code = ReportExpiry();
+      waitid(P_PID, static_cast<id_t>(child), &info, WEXITED | (code == kOk ? WNOHANG : 0));
+    }
+    if (code != kOk || info.si_status == 0) return code;
+    if (info.si_code != CLD_EXITED) return Fail(255, std::string("signal: ") + strsignal(info.si_status));
+    return Fail(info.si_status, "exit status " + std::to_string(info.si_status));
+  }
+
+ private:
+  int ReportExpiry() const { return Fail(kError, expiry_text_); }
+
+  // The wait needs no limit, because the expiry of the session interrupts it.
+  template <typename Request, typename Response>
+  int Call(const Method<Request, Response>& method, const Request& request, Response* response) {
+    RetryPolicy policy = RetryPolicy::Persistent();
+    return client_.Call(method, request, response, &policy);
+  }
+
+  // Creates the key, unless an earlier attempt did. `revision` gets the revision of its creation.
+  int Enqueue(const std::string& value, int64_t* revision) {
+    etcdserverpb::TxnRequest txn;
+    etcdserverpb::Compare* const is_absent = txn.add_compare();
+    is_absent->set_target(etcdserverpb::Compare::CREATE);
+    is_absent->set_key(key_);
+    is_absent->set_create_revision(0);
+    etcdserverpb::PutRequest* const put = txn.add_success()->mutable_request_put();
+    put->set_key(key_);
+    put->set_value(value);
+    put->set_lease(session_.lease());
+    txn.add_failure()->mutable_request_range()->set_key(key_);
+    etcdserverpb::TxnResponse response;
+    if (const int code = Call(kTxn, txn, &response); code != kOk) return code;
+    *revision = response.header().revision();
+    for (const auto& result : response.responses()) {
+      for (const auto& pair : result.response_range().kvs()) *revision = pair.create_revision();
+    }
     return kOk;
   }
 
-  // Calls until there is an answer, which may take its time. kInterrupted: by a signal.
-  template <typename Request, typename Response>
-  int Ask(const Method<Request, Response>& method, const Request& request, Response* response) {
+  // Watches only the nearest predecessor, so that a release wakes one waiter.
+  int WaitForPredecessors(int64_t revision) {
+    etcdserverpb::RangeRequest nearest = RangeOfCandidates(name_);
+    nearest.set_max_create_revision(revision - 1);
+    nearest.set_sort_target(etcdserverpb::RangeRequest::CREATE);
+    nearest.set_sort_order(etcdserverpb::RangeRequest::DESCEND);
+    nearest.set_limit(1);
     while (true) {
-      if (const int code = client_.Connect(); code != kOk) return client_.Report(code);
-      const auto rpc = client_.Start(method);
-      rpc->Send(request, true);
-      while (true) {
-        client_.WakeAt(signals_);
-        const bool has_answer = rpc->Receive(response, keeper_->next());
-        client_.WakeAt(-1);
-        if (has_answer) return kOk;
-        if (TakeSignal()) return kInterrupted;
-        if (rpc->has_ended()) break;
-        if (const int code = KeepAlive(); code != kOk) return code;
-      }
-      const int code = client_.Keep(rpc->status());
-      if (code != kBadConnection) return client_.Report(code);
-      if (const int kept = KeepAlive(); kept != kOk) return kept;  // Somebody else may answer.
+      etcdserverpb::RangeResponse found;
+      int code = Call(kRange, nearest, &found);
+      if (code != kOk || found.kvs().empty()) return code;
+      etcdserverpb::WatchCreateRequest create;
+      create.set_key(found.kvs(0).key());
+      create.set_start_revision(found.header().revision() + 1);
+      create.add_filters(etcdserverpb::WatchCreateRequest::NOPUT);
+      Watcher watcher(&client_, RetryPolicy::Persistent());
+      watcher.Add(create);
+      etcdserverpb::WatchResponse response;
+      code = NextChange(&client_, &watcher, &response);
+      if (code != kOk) return code;
     }
   }
 
-  // Waits for a signal. kOk, or the exit code of a reported error.
-  int WaitForSignal() {
-    while (true) {
-      pollfd polled = {signals_, POLLIN, 0};
-      const auto left =
-          std::chrono::ceil<std::chrono::milliseconds>(keeper_->next() - std::chrono::steady_clock::now());
-      if (poll(&polled, 1, static_cast<int>(std::max<int64_t>(left.count(), 0))) > 0 && TakeSignal())
-        return kOk;
-      if (std::chrono::steady_clock::now() < keeper_->next()) continue;
-      if (const int code = KeepAlive(); code != kOk) return code;
-    }
-  }
-
-  // From now on the end of a child is a signal, too. (Not all kernels and containers let one open a pidfd.)
-  void HearOfChildren() {
-    signal(SIGCHLD, SIG_DFL);  // If it was ignored, nobody would hear how a child ends.
-    OpenSignals(signals_, {SIGINT, SIGTERM, SIGCHLD}, nullptr);
-  }
-
-  // Gives back the lease, and with it all that was held. `code`, or what went wrong now.
-  int End(int code) {
-    etcdserverpb::LeaseRevokeRequest request;
-    request.set_id(lease_);
-    etcdserverpb::LeaseRevokeResponse response;
-    const int ended = client_.Call(kLeaseRevoke, request, &response);
-    return ended == kOk || code != kOk ? code : client_.Report(ended);
-  }
-
-  // Shows the pair of `key`.
-  int ShowKey(const std::string& key) {
-    etcdserverpb::RangeRequest request;
-    request.set_key(key);
-    etcdserverpb::RangeResponse response;
-    const int code = client_.Call(kRange, request, &response);
-    if (code != kOk) return client_.Report(code);
-    if (response.kvs().empty()) return Fail(kError, "lock lost on init");
-    const Context& context = client_.context();
-    const int shown = Show(context, response, [&] { PrintSimple(response, GetFlags(), context.flags.hex); });
-    std::fflush(stdout);
-    return shown;
-  }
-
-  int64_t lease() const { return lease_; }
-  const sigset_t& signals_before() const { return signals_before_; }
-
- private:
-  int KeepAlive() {
-    etcdserverpb::LeaseKeepAliveResponse response;
-    if (keeper_->KeepAlive(&response) == kOk && response.ttl() > 0) return kOk;
-    return Fail(kError, "session expired");
-  }
-  bool TakeSignal() {
-    signalfd_siginfo info;
-    return read(signals_, &info, sizeof info) == sizeof info;
-  }
-
-  Client client_;
-  sigset_t signals_before_;
-  const int signals_;
-  int64_t lease_ = 0;
-  std::unique_ptr<LeaseKeeper> keeper_;
+  Session& session_;
+  Client& client_;
+  const std::string name_, key_, expiry_text_;
 };
 
-// Runs a command while the lock is held; its exit code.
-int RunLocked(Session* session, const Arguments& words, const v3lockpb::LockResponse& lock) {
-  setenv("ETCD_LOCK_KEY", lock.key().c_str(), 1);
-  setenv("ETCD_LOCK_REV", std::to_string(lock.header().revision()).c_str(), 1);
-  session->HearOfChildren();
-  pid_t child = 0;
-  const std::string error = Spawn(words, &session->signals_before(), &child);
-  if (!error.empty()) return Fail(kError, error);
-  int code = kOk;
-  siginfo_t info = {};
-  // A terminal's interrupt has reached the command, too: the lock is held until it is done with it.
-  while (code == kOk && info.si_pid == 0) {
-    code = session->WaitForSignal();
-    waitid(P_PID, static_cast<id_t>(child), &info, WEXITED | (code == kOk ? WNOHANG : 0));
-  }
-  if (code != kOk || info.si_status == 0) return code;
-  if (info.si_code != CLD_EXITED) return Fail(255, std::string("signal: ") + strsignal(info.si_status));
-  return Fail(info.si_status, "exit status " + std::to_string(info.si_status));
+// Returns kOk, or the exit code of a reported error.
+int GrantSessionLease(Client* client, int64_t ttl_s, etcdserverpb::LeaseGrantResponse* lease) {
+  etcdserverpb::LeaseGrantRequest request;
+  request.set_ttl(ttl_s > 0 ? ttl_s : kSessionSeconds);
+  RetryPolicy policy = RetryPolicy::Repeatable();  // A surplus lease has no keys, and expires.
+  const int code = client->Call(kLeaseGrant, request, lease, &policy);
+  return code == kOk ? code : client->Report(code);
 }
 
 int RunLock(const Context& context, int64_t ttl_s, const Arguments& arguments) {
   if (arguments.empty()) {
     return Fail(kBadArguments, "lock takes a lock name argument and an optional command to execute");
   }
-  Session session(context);
-  if (const int code = session.Begin(ttl_s); code != kOk) return code;
-  v3lockpb::LockRequest request;
-  request.set_name(arguments[0]);
-  request.set_lease(session.lease());
-  v3lockpb::LockResponse response;
-  int code = session.Ask(kLock, request, &response);
-  if (code == kInterrupted) return session.End(Fail(kError, "context canceled"));
-  if (code != kOk) return session.End(code);
-  if (arguments.size() > 1) {
-    return session.End(RunLocked(&session, {arguments.begin() + 1, arguments.end()}, response));
-  }
-  code = session.ShowKey(response.key());
-  if (code == kOk) code = session.WaitForSignal();
-  return session.End(code);
+  Client client(context);
+  etcdserverpb::LeaseGrantResponse lease;
+  if (const int code = GrantSessionLease(&client, ttl_s, &lease); code != kOk) return code;
+  Session session(&client, lease);
+  Candidate candidate(&session, arguments[0], "session expired");
+  etcdserverpb::RangeResponse own;
+  if (const int code = candidate.Win("", &own); code != kOk) return session.End(code);
+  if (arguments.size() == 1) return session.End(candidate.Hold(own));
+  return session.End(candidate.HoldWhile({arguments.begin() + 1, arguments.end()}, own));
 }
 
-// Shows each leader, until interrupted.
-int Observe(const Context& context, const std::string& name) {
-  Client client(context);
-  if (const int code = client.Connect(); code != kOk) return client.Report(code);
-  v3electionpb::LeaderRequest request;
-  request.set_name(name);
-  v3electionpb::LeaderResponse response;
-  const auto rpc = client.Start(kObserve);
-  rpc->Send(request, true);
-  while (rpc->Receive(&response)) {
-    etcdserverpb::RangeResponse shown;
-    *shown.mutable_header() = response.header();
-    *shown.add_kvs() = response.kv();
-    shown.set_count(1);
-    const int code = Show(context, shown, [&] { PrintSimple(shown, GetFlags(), context.flags.hex); });
-    std::fflush(stdout);
-    if (code != kOk) return code;
+// Shows each leader of an election, and each value that it proclaims. It follows all candidates with one watch, so it
+// also shows the leaders that came and went while no member was reachable.
+class ElectionObserver {
+ public:
+  ElectionObserver(Client* client, const std::string& name)
+      : client_(*client), range_(RangeOfCandidates(name)) {}
+
+  // Runs until an interrupt, which returns kOk, or until an error, which it reports.
+  int Run() {
+    int code = kOk;
+    for (RetryPolicy policy = RetryPolicy::Repeatable(); code == kOk; policy = RetryPolicy::Persistent()) {
+      etcdserverpb::RangeResponse listed;
+      code = client_.Call(kRange, range_, &listed, &policy);
+      if (code == kOk) code = FollowUntilCompacted(listed);
+    }
+    if (code == kInterrupted) return kOk;
+    if (has_output_error_) return code;
+    return Fail(kError, "elect: observer lost" +
+                            (ShowsAdvice() ? " (" + client_.ErrorWithSilentMembers() + ")" : ""));
   }
-  client.Keep(rpc->status());
-  return Fail(kError, "elect: observer lost (" + client.ErrorWithSilentMembers() + ")");
+
+ private:
+  int FollowUntilCompacted(const etcdserverpb::RangeResponse& listed) {
+    candidates_.clear();
+    for (const auto& pair : listed.kvs()) candidates_[pair.key()] = pair;
+    int code = ShowLeaderIfChanged(listed.header());
+    etcdserverpb::WatchCreateRequest create;
+    create.set_key(range_.key());
+    create.set_range_end(range_.range_end());
+    create.set_start_revision(listed.header().revision() + 1);
+    Watcher watcher(&client_, RetryPolicy::Persistent());
+    watcher.Add(create);
+    etcdserverpb::WatchResponse response;
+    while (code == kOk && !response.canceled()) {
+      code = NextChange(&client_, &watcher, &response);
+      if (code == kOk) code = ApplyEvents(response);
+    }
+    return code;
+  }
+
+  int ApplyEvents(const etcdserverpb::WatchResponse& response) {
+    etcdserverpb::ResponseHeader header = response.header();
+    for (int i = 0; i < response.events_size(); ++i) {
+      const mvccpb::KeyValue& pair = response.events(i).kv();
+      if (response.events(i).type() == mvccpb::Event::DELETE) {
+        candidates_.erase(pair.key());
+      } else {
+        candidates_[pair.key()] = pair;
+      }
+      // A state in the middle of a revision never existed.
+      if (i + 1 < response.events_size() && response.events(i + 1).kv().mod_revision() == pair.mod_revision())
+        continue;
+      header.set_revision(pair.mod_revision());
+      if (const int code = ShowLeaderIfChanged(header); code != kOk) return code;
+    }
+    return kOk;
+  }
+
+  int ShowLeaderIfChanged(const etcdserverpb::ResponseHeader& header) {
+    const auto first = std::ranges::min_element(
+        candidates_, {}, [](const auto& item) { return item.second.create_revision(); });
+    if (first == candidates_.end()) return kOk;
+    const mvccpb::KeyValue& leader = first->second;
+    if (leader.key() == shown_.key() && leader.mod_revision() == shown_.mod_revision()) return kOk;
+    shown_ = leader;
+    etcdserverpb::RangeResponse response;
+    *response.mutable_header() = header;
+    *response.add_kvs() = leader;
+    if (!RunsAsEtcdTool()) response.set_count(1);
+    const int code = ShowCandidate(client_.context(), response);
+    has_output_error_ = code != kOk || std::ferror(stdout) != 0;
+    return has_output_error_ && code == kOk ? kError : code;
+  }
+
+  Client& client_;
+  const etcdserverpb::RangeRequest range_;
+  std::map<std::string, mvccpb::KeyValue> candidates_;
+  mvccpb::KeyValue shown_;
+  bool has_output_error_ = false;
+};
+
+int Observe(Client* client, const std::string& name) {
+  if (const int code = client->Connect(); code != kOk) return client->Report(code);
+  const Interrupts interrupts;
+  client->WakeAt(interrupts.descriptor());
+  return ElectionObserver(client, name).Run();
 }
 
 int RunElect(const Context& context, bool is_listening, const Arguments& arguments) {
@@ -209,19 +274,15 @@ int RunElect(const Context& context, bool is_listening, const Arguments& argumen
     return Fail(kBadArguments, "no proposal argument but -l not set");
   }
   if (arguments.size() == 2 && is_listening) return Fail(kBadArguments, "proposal given but -l is set");
-  if (is_listening) return Observe(context, arguments[0]);
-  Session session(context);
-  if (const int code = session.Begin(kSessionSeconds); code != kOk) return code;
-  v3electionpb::CampaignRequest request;
-  request.set_name(arguments[0]);
-  request.set_value(arguments[1]);
-  request.set_lease(session.lease());
-  v3electionpb::CampaignResponse response;
-  int code = session.Ask(kCampaign, request, &response);
-  if (code == kInterrupted) return session.End(Fail(kError, "context canceled"));
-  if (code == kOk) code = session.ShowKey(response.leader().key());
-  if (code == kOk) code = session.WaitForSignal();
-  return session.End(code);
+  Client client(context);
+  if (is_listening) return Observe(&client, arguments[0]);
+  etcdserverpb::LeaseGrantResponse lease;
+  if (const int code = GrantSessionLease(&client, kSessionSeconds, &lease); code != kOk) return code;
+  Session session(&client, lease);
+  Candidate candidate(&session, arguments[0], "elect: session expired");
+  etcdserverpb::RangeResponse own;
+  const int code = candidate.Win(arguments[1], &own);
+  return session.End(code == kOk ? candidate.Hold(own) : code);
 }
 
 }  // namespace

@@ -12,6 +12,7 @@
 #include "cluster_version.h"
 #include "commands.h"
 #include "discovery.h"
+#include "etcd_names.h"
 #include "flag_values.h"
 #include "keyway/build_info.h"
 #include "output.h"
@@ -118,9 +119,11 @@ int RunHelp(Command* root, const Arguments& words) {
 }
 
 int PrintVersion() {
-  // Scripts that run the program under one of etcd's names read etcd's version from the first line.
-  const std::string name = program_invocation_short_name;
-  if (name == "etcdctl" || name == "etcdutl") PrintLine(name + " version: 3.7.1");
+  if (RunsAsEtcdTool()) {
+    PrintLine(std::string(ProgramName()) + " version: 3.7.1\nAPI version: 3.7");
+    Advise(std::string("keywayctl version: ") + kVersion);
+    return kOk;
+  }
   PrintLine(std::string("keywayctl version: ") + kVersion + "\nAPI version: 3.7");
   Print(DescribeBuild());
   return kOk;
@@ -191,8 +194,13 @@ int Run(const Arguments& words) {
   // As in etcdctl, the environment sets the flags that the command inherits, and not its own.
   if (error.empty()) error = ReadEnvironment(command->parent());
   if (!error.empty()) return ReportUsageError(*command, error);
+  if (const int code = CheckFlagValues(command); code != kOk) return code;
   ResolveZeroTimeouts(&context);
   Flags* const flags = &context.flags;
+  if (RunsAsEtcdTool() && flags->certificate_file.empty() != flags->key_file.empty()) {
+    return Fail(kBadArguments, "KeyFile and CertFile must both be present[key: " + flags->key_file +
+                                   ", cert: " + flags->certificate_file + "]");
+  }
   flags->endpoints = SplitList(Joined(flags->endpoints));
   if (!where.domain.empty()) {
     flags->endpoints.clear();

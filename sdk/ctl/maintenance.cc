@@ -5,6 +5,7 @@
 
 #include "commands.h"
 #include "endpoints.h"
+#include "etcd_names.h"
 #include "master_keys.h"
 #include "member_id.h"
 #include "show.h"
@@ -130,6 +131,9 @@ void AddMaintenanceCommands(Command* root, const Context* context) {
   Command* const defrag =
       root->Add("defrag", "Return the store's unused space to the file system",
                 [=](const Arguments&) {
+                  if (directory->empty() && ProgramName() == "etcdutl") {
+                    return Fail(kError, "required flag(s) \"data-dir\" not set");
+                  }
                   return directory->empty() ? RunDefrag(*context, *of_cluster)
                                             : RunDefragOfDirectory(*directory);
                 })

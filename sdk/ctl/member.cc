@@ -9,6 +9,7 @@
 #include "client.h"
 #include "commands.h"
 #include "endpoint_address.h"
+#include "etcd_names.h"
 #include "flag_values.h"
 #include "kv.h"
 #include "member_id.h"
@@ -79,6 +80,8 @@ void PrintConfiguration(const std::string& name, const etcdserverpb::MemberAddRe
   PrintLine("ETCD_INITIAL_CLUSTER=" + QuoteForShell(cluster));
   PrintLine("ETCD_INITIAL_ADVERTISE_PEER_URLS=" + QuoteForShell(Joined(response.member().peerurls())));
   PrintLine("ETCD_INITIAL_CLUSTER_STATE=\"existing\"");
+  // Scripts load this output as the member's environment, often through a terminal, which merges stderr into it.
+  if (RunsAsEtcdTool()) return;
   PrintLine(
       "\n# keyway.toml for the new member. Start it with an empty data_dir.\n# Copy all other sections, such "
       "as [[api]] and [[auth]], from an existing member.\n# With transport-tcp, the member learns [cluster] "
@@ -204,9 +207,7 @@ void WarnOfMixedEncryption(const Context& context) {
   for (const auto& member : list.members()) {
     for (const std::string& url : member.peerurls()) {
       if (!url.starts_with("https://")) continue;
-      std::fputs("Warning: this member now has an unencrypted peer URL, while other peer URLs use TLS.\n",
-                 stderr);
-      return;
+      return Advise("Warning: this member now has an unencrypted peer URL, while other peer URLs use TLS.");
     }
   }
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // make-mirror: copies the keys of a prefix to another cluster, and then what changes.
+#include <algorithm>
 #include <atomic>
 #include <cstdio>
 #include <thread>
@@ -37,6 +38,7 @@ class Mirror {
         std::fflush(stdout);
       }
     }).detach();
+    ProbeDestination();
     int64_t revision = flags_.revision;
     // Told where to begin, it has been there before.
     if (revision <= 1) {
@@ -48,6 +50,22 @@ class Mirror {
   }
 
  private:
+  // A cluster that has responded once is waited for. Before that, a failure more likely means a wrong address.
+  static RetryPolicy PolicyFor(bool has_responded) {
+    return has_responded ? RetryPolicy::Persistent() : RetryPolicy::Repeatable();
+  }
+
+  // Learns the destination's revision. The first write reports any error.
+  void ProbeDestination() {
+    etcdserverpb::RangeRequest request;
+    request.set_key(Renamed(flags_.prefix) + std::string(1, '\0'));
+    request.set_count_only(true);
+    etcdserverpb::RangeResponse response;
+    const int code = destination_.Call(kRange, request, &response);
+    has_reached_destination_ = code == kOk || destination_.status().code == RpcStatus::kPermissionDenied;
+    destination_revision_ = response.header().revision();
+  }
+
   // All keys as they are at one revision.
   int CopyAll(int64_t* revision) {
     etcdserverpb::RangeRequest request;
@@ -56,7 +74,8 @@ class Mirror {
     request.set_limit(kPageKeys);
     etcdserverpb::RangeResponse page;
     do {
-      const int code = source_.Call(kRange, request, &page);
+      RetryPolicy policy = PolicyFor(request.revision() != 0);
+      const int code = source_.Call(kRange, request, &page, &policy);
       if (code != kOk) return source_.Report(code);
       if (request.revision() == 0) request.set_revision(page.header().revision());
       for (const auto& pair : page.kvs()) {
@@ -75,7 +94,7 @@ class Mirror {
     create.set_key(flags_.prefix);
     SetRange(true, false, create.mutable_key(), create.mutable_range_end());
     create.set_start_revision(revision);
-    Watcher watcher(&source_);
+    Watcher watcher(&source_, PolicyFor(flags_.revision <= 1));
     watcher.Add(create);
     etcdserverpb::WatchResponse response;
     while (true) {
@@ -128,15 +147,53 @@ class Mirror {
   int Write() {
     if (batch_.success().empty()) return kOk;
     etcdserverpb::TxnResponse response;
-    const int code = destination_.Call(kTxn, batch_, &response);
+    RetryPolicy once = RetryPolicy::AtMostOnce();
+    RetryPolicy policy = PolicyFor(has_reached_destination_);
+    int code = destination_.Call(kTxn, batch_, &response, &once);
+    if (code != kOk && destination_.PrepareRetry(&policy, code) == kOk) {
+      code = destination_.Call(kTxn, GuardAgainstRepeat(), &response, &policy);
+      // The guard needs permission to read, which the destination's user may lack.
+      if (destination_.status().code == RpcStatus::kPermissionDenied) {
+        code = destination_.Call(kTxn, batch_, &response, &policy);
+      }
+    }
+    if (code != kOk) return destination_.Report(code);
+    has_reached_destination_ = true;
+    destination_revision_ = response.header().revision();
     copied_ += batch_.success_size();
     batch_.Clear();
-    return code == kOk ? code : destination_.Report(code);
+    return kOk;
+  }
+
+  // Returns a transaction that writes the batch unless an attempt whose response was lost has already done so. That
+  // attempt has changed the batch's first put key since the previous batch. Repeating only deletions has no effect.
+  etcdserverpb::TxnRequest GuardAgainstRepeat() const {
+    const auto& operations = batch_.success();
+    const auto first = std::find_if(operations.begin(), operations.end(),
+                                    [](const etcdserverpb::RequestOp& op) { return op.has_request_put(); });
+    if (first == operations.end() || destination_revision_ == 0) return batch_;
+    etcdserverpb::TxnRequest txn;
+    etcdserverpb::Compare* const is_changed = txn.add_compare();
+    is_changed->set_key(first->request_put().key());
+    is_changed->set_target(etcdserverpb::Compare::MOD);
+    is_changed->set_result(etcdserverpb::Compare::GREATER);
+    is_changed->set_mod_revision(destination_revision_);
+    // The value tells that attempt from another client's write. It is compared only if the request has room for it.
+    if (batch_.ByteSizeLong() + first->ByteSizeLong() <= kBatchBytesMax && flags_.operations_max != 1) {
+      etcdserverpb::Compare* const has_value = txn.add_compare();
+      has_value->set_key(first->request_put().key());
+      has_value->set_target(etcdserverpb::Compare::VALUE);
+      has_value->set_value(first->request_put().value());
+    }
+    *txn.mutable_failure() = operations;
+    return txn;
   }
 
   const MirrorFlags& flags_;
   Client source_, destination_;
   etcdserverpb::TxnRequest batch_;
+  bool has_reached_destination_ = false;
+  int64_t destination_revision_ = 0;  // After the previous batch. 0 means unknown.
   std::atomic<int64_t> copied_{0};
 };
 

@@ -7,6 +7,8 @@
 #include <cstdlib>
 #include <cstring>
 
+#include "keyway/etcd_error.h"
+
 namespace keyway::ctl {
 namespace {
 
@@ -14,6 +16,9 @@ constexpr int32_t kWindowBytes = 16 << 20;
 constexpr size_t kFrameHeadBytes = 5;  // Whether it is compressed, and its size in 4 bytes.
 // Servers of etcd take pings of idle connections for an attack if they come more often.
 constexpr std::chrono::seconds kPingPauseMin{10};
+// etcd's clients repeat any request after this text, so a Keyway node sends it until it is ready.
+constexpr std::string_view kTryAnotherEndpoint = "there is no connection available";
+constexpr uint32_t kDetailsMax = 256;
 
 nghttp2_nv HeaderOf(std::string_view name, std::string_view value) {
   const auto bytes = [](std::string_view text) {
@@ -63,6 +68,16 @@ std::string HearVerdict(const std::string& endpoint, const Context& context, tls
 }
 
 }  // namespace
+
+uint32_t RpcStatus::detail() const {
+  for (uint32_t detail = 0; !ok() && detail < kDetailsMax; ++detail) {
+    const kw_etcd_error* const known = kw_find_etcd_error(detail);
+    if (known == nullptr || !text.starts_with(known->text)) continue;
+    const size_t end = std::strlen(known->text);
+    if (end == text.size() || text[end] == ':') return detail;  // Keyway may append the cause.
+  }
+  return KW_DETAIL_NONE;
+}
 
 std::unique_ptr<Connection> Connection::Open(const std::string& endpoint, const Context& context,
                                              std::string* why, bool* is_tls_failure) {
@@ -197,7 +212,7 @@ Connection::Stepped Connection::Step(Deadline deadline) {
 }
 
 Rpc::Rpc(std::shared_ptr<Connection> connection, const char* path, const std::string& token,
-         Deadline deadline)
+         Deadline deadline, bool has_alternative)
     : connection_(std::move(connection)), deadline_(deadline) {
   const std::string& authority = connection_->socket_->host();
   std::vector<nghttp2_nv> headers = {HeaderOf(":method", "POST"),
@@ -208,6 +223,7 @@ Rpc::Rpc(std::shared_ptr<Connection> connection, const char* path, const std::st
                                      HeaderOf("content-type", "application/grpc"),
                                      HeaderOf("user-agent", "keywayctl")};
   if (!token.empty()) headers.push_back(HeaderOf("token", token));
+  if (has_alternative) headers.push_back(HeaderOf("client-api-version", "3.7"));
   const auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - std::chrono::steady_clock::now());
   // Longer than ours, which resets the call: only a server that gives up earlier says so.
   const std::string timeout = std::to_string(std::max<int64_t>(left.count(), 0) + 100) + "m";
@@ -217,7 +233,9 @@ Rpc::Rpc(std::shared_ptr<Connection> connection, const char* path, const std::st
       nghttp2_submit_request(connection_->session_, nullptr, headers.data(), headers.size(), &body, nullptr);
   connection_->calls_[id_] = this;
   is_open_ = id_ > 0 && connection_->why_.empty();
-  if (!is_open_) End(RpcStatus::kUnavailable, connection_->why_);
+  if (is_open_) return;
+  End(RpcStatus::kUnavailable, connection_->why_);
+  status_.origin = RpcStatus::Origin::kRefusedStream;
 }
 
 Rpc::~Rpc() {
@@ -294,6 +312,10 @@ void Rpc::End(int code, const std::string& text) {
 
 void Rpc::OnClose(uint32_t error_code) {
   is_open_ = false;
+  if (has_ended_) return;
+  // nghttp2 also reports REFUSED_STREAM for each stream that a GOAWAY frame excludes.
+  const bool is_refused =
+      has_grpc_status_ ? status_.text == kTryAnotherEndpoint : error_code == NGHTTP2_REFUSED_STREAM;
   if (has_grpc_status_) {
     has_ended_ = true;
   } else if (!http_status_.empty() && http_status_ != "200") {
@@ -302,6 +324,7 @@ void Rpc::OnClose(uint32_t error_code) {
     End(RpcStatus::kUnavailable,
         "the server reset the stream: " + std::string(nghttp2_http2_strerror(error_code)));
   }
+  if (is_refused) status_.origin = RpcStatus::Origin::kRefusedStream;
 }
 
 }  // namespace keyway::ctl

@@ -11,19 +11,28 @@
 #include <memory>
 #include <string>
 
+#include "keyway/detail.h"
 #include "socket.h"
 
 namespace keyway::ctl {
 
 // How a call ended; `code` is gRPC's. `text` is the server's; kDeadlineExceeded without text: it said nothing.
 struct RpcStatus {
-  static constexpr int kInvalidArgument = 3, kDeadlineExceeded = 4, kNotFound = 5, kPermissionDenied = 7,
-                       kFailedPrecondition = 9, kAborted = 10, kInternal = 13, kUnavailable = 14,
-                       kUnauthenticated = 16;
+  static constexpr int kCanceled = 1, kInvalidArgument = 3, kDeadlineExceeded = 4, kNotFound = 5,
+                       kPermissionDenied = 7, kFailedPrecondition = 9, kAborted = 10, kInternal = 13,
+                       kUnavailable = 14, kUnauthenticated = 16;
+  enum class Origin {
+    kResponse,       // The server may have received the request.
+    kRefusedStream,  // The server did not accept the request: REFUSED_STREAM, GOAWAY, or a node that is not ready.
+    kNoEndpoint,  // No endpoint accepted a connection and a login.
+  };
   int code = 0;
   std::string text;
+  Origin origin = Origin::kResponse;
 
   bool ok() const { return code == 0; }
+  // Returns which of etcd's errors this is, or KW_DETAIL_NONE. etcd's protocol identifies them by their fixed texts.
+  uint32_t detail() const;
 };
 
 class Connection {
@@ -62,8 +71,10 @@ class Connection {
 
 class Rpc {
  public:
-  // `path` as in "/etcdserverpb.KV/Range".
-  Rpc(std::shared_ptr<Connection> connection, const char* path, const std::string& token, Deadline deadline);
+  // `path` as in "/etcdserverpb.KV/Range". With `has_alternative`, a node that is still catching up refuses the call
+  // instead of delaying it.
+  Rpc(std::shared_ptr<Connection> connection, const char* path, const std::string& token, Deadline deadline,
+      bool has_alternative = false);
   // Cancels the call if it goes on.
   ~Rpc();
   Rpc(const Rpc&) = delete;

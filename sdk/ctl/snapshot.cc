@@ -17,6 +17,7 @@
 #include "backup_output.h"
 #include "client.h"
 #include "commands.h"
+#include "etcd_names.h"
 #include "master_keys.h"
 #include "progress_bar.h"
 #include "remote_backup.h"
@@ -64,6 +65,7 @@ class Download {
 
   // What is here of it; 0: nothing that it could go on with.
   uint64_t sent_bytes() const { return sent_bytes_; }
+  const std::string& server_version() const { return server_version_; }
   // Takes what the output has from an earlier run. Returns an error text.
   std::string TakePart() {
     std::ifstream part(output_->part(), std::ios::binary);
@@ -105,6 +107,7 @@ class Download {
     };
     bool is_kept = false;  // An etcd does not say so, and begins anew whatever is here.
     while (error.empty() && receive()) {
+      if (!response.version().empty()) server_version_ = response.version();
       is_kept = is_kept || response.blob().empty();
       if (response.blob().empty()) continue;
       if (std::exchange(goes_on, false) && !is_kept) error = Begin();
@@ -177,7 +180,7 @@ class Download {
   const bool has_timeout_;
   BackupDigest sent_, written_;
   uint64_t sent_bytes_ = 0;
-  std::string last_;
+  std::string last_, server_version_;
 };
 
 std::string CheckPart(const std::string& part, const BackupFile& base) {
@@ -230,7 +233,7 @@ std::string Save(const Context& context, bool needs_consent, BackupOutput* outpu
     if (error.empty()) return "";
     errors += (errors.empty() ? "" : "; ") + error;
     if (!is_connected || client.status().code != RpcStatus::kUnavailable) continue;
-    std::fprintf(stderr, "%s: resuming after %s\n", error.c_str(), ByteSize(download->sent_bytes()).c_str());
+    Advise(error + ": resuming after " + ByteSize(download->sent_bytes()));
     if (GoOn(context, download)) return "";
     if (endpoints.size() == context.flags.endpoints.size()) endpoints.push_back(endpoints[at]);  // Once more.
   }
@@ -263,7 +266,11 @@ int RunSave(const Context& context, const SaveFlags& flags) {
   if (error.empty() && maybe_base != nullptr) error = CheckPart(output.part(), base);
   if (error.empty()) error = output.Keep();
   if (!error.empty()) return Fail(kError, error);
-  if (!output.is_stdout() && !flags.is_quiet) PrintLine("Snapshot saved at " + flags.file);
+  if (output.is_stdout() || flags.is_quiet) return kOk;
+  PrintLine("Snapshot saved at " + flags.file);
+  if (RunsAsEtcdTool() && !download.server_version().empty()) {
+    PrintLine("Server version " + download.server_version());
+  }
   return kOk;
 }
 
@@ -297,11 +304,11 @@ int RunStatus(const Context& context, const std::string& name, const std::string
   table.Add({hash, std::to_string(of.revision), std::to_string(of.keys), ByteSize(of.bytes), of.version});
   Print(context.flags.wants_table(false) ? table.ToString() : table.ToLines());
   if (file.is_increment()) {
-    PrintLine("This is an incremental backup. It holds the changes after revision " +
-              std::to_string(file.base_end()) + ".");
+    PrintExtraLine("This is an incremental backup. It holds the changes after revision " +
+                   std::to_string(file.base_end()) + ".");
   }
   if (!file.master_key_id().empty())
-    PrintLine("It is encrypted with master key " + file.master_key_id() + ".");
+    PrintExtraLine("It is encrypted with master key " + file.master_key_id() + ".");
   return kOk;
 }
 

@@ -40,7 +40,7 @@ std::string GroupOf(const std::string& key, const UsageFlags& flags) {
 using Groups = std::map<std::string, Usage>;
 
 int CountKeys(Client* client, const UsageFlags& flags, Groups* groups) {
-  if (const int code = client->Connect(); code != kOk) return code;
+  groups->clear();  // An earlier attempt may have counted a part.
   etcdserverpb::RangeRequest request;
   request.set_key(flags.prefix);
   SetRange(true, false, request.mutable_key(), request.mutable_range_end());
@@ -98,7 +98,8 @@ void TellHistory(Client* client, const Groups& groups) {
 int RunUsage(const Context& context, const UsageFlags& flags) {
   Client client(context);
   Groups groups;
-  int code = CountKeys(&client, flags, &groups);
+  RetryPolicy policy = RetryPolicy::Repeatable();
+  int code = client.Retry(&policy, [&] { return CountKeys(&client, flags, &groups); });
   if (code == kOk) code = CountWrites(&client, flags, &groups);
   if (code != kOk) return client.Report(code);
   std::vector<std::pair<std::string, Usage>> rows(groups.begin(), groups.end());

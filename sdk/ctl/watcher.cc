@@ -2,8 +2,9 @@
 #include "watcher.h"
 
 #include <algorithm>
-#include <cstdio>
-#include <thread>
+#include <utility>
+
+#include "etcd_names.h"
 
 namespace keyway::ctl {
 
@@ -18,64 +19,100 @@ int64_t Watcher::Add(etcdserverpb::WatchCreateRequest create) {
 void Watcher::Send(const etcdserverpb::WatchCreateRequest& create) {
   etcdserverpb::WatchRequest request;
   *request.mutable_create_request() = create;
+  // Without notifications, an idle watch would resume at an old revision, which may be compacted by then.
+  request.mutable_create_request()->set_progress_notify(true);
+  rpc_->Send(request, false);
+}
+
+void Watcher::SendProgressRequest() {
+  etcdserverpb::WatchRequest request;
+  request.mutable_progress_request();
   rpc_->Send(request, false);
 }
 
 void Watcher::AskProgress() {
-  etcdserverpb::WatchRequest request;
-  request.mutable_progress_request();
-  if (rpc_ != nullptr) rpc_->Send(request, false);
+  ++progress_requests_;
+  if (rpc_ != nullptr) SendProgressRequest();
 }
 
 int Watcher::Begin() {
-  while (true) {
-    const int code = client_.Connect();
-    if (code == kOk) break;
-    if (!has_worked_) return code;
-    std::this_thread::sleep_for(pause_);  // Spares a member that refuses at once.
-    pause_ = std::min(pause_ * 2, std::chrono::milliseconds(1000));
-  }
-  pause_ = std::chrono::milliseconds(50);
+  if (const int code = client_.Connect(); code != kOk) return code;
   rpc_ = client_.Start(kWatch);
   for (const auto& create : watches_) {
     if (!create.key().empty()) Send(create);
   }
+  // A token may expire sooner than the next notification is due.
+  if (std::exchange(has_new_token_, false) || progress_requests_ != 0) SendProgressRequest();
   return kOk;
+}
+
+bool Watcher::Advance(const etcdserverpb::WatchResponse& response) {
+  // While a member still tells history, its header names what the store has reached, not what was told. No
+  // watch here asks for fragments: each revision is whole.
+  const auto& events = response.events();
+  const int64_t next =
+      1 + (events.empty() ? response.header().revision() : events.rbegin()->kv().mod_revision());
+  const size_t index = static_cast<size_t>(response.watch_id()) - 1;
+  if (index >= watches_.size()) {
+    if (response.canceled()) return true;
+    for (auto& create : watches_) {  // The response to a progress request is about all established watches.
+      if (create.start_revision() != 0 && create.watch_id() <= created_id_) {
+        create.set_start_revision(std::max(create.start_revision(), next));
+      }
+    }
+    if (progress_requests_ == 0) return false;
+    --progress_requests_;
+    return true;
+  }
+  etcdserverpb::WatchCreateRequest& create = watches_[index];
+  if (response.canceled()) {
+    create.clear_key();
+    return true;
+  }
+  if (response.created()) {
+    // From here on nothing may be missed, even if the connection goes before the first event.
+    if (create.start_revision() == 0) create.set_start_revision(next);
+    created_id_ = response.watch_id();
+    return false;
+  }
+  create.set_start_revision(std::max(create.start_revision(), next));
+  return !events.empty() || create.progress_notify();
+}
+
+int Watcher::Receive(etcdserverpb::WatchResponse* response) {
+  if (!rpc_->Receive(response)) return rpc_->has_ended() ? client_.KeepEndOf(*rpc_) : kInterrupted;
+  if (!response->canceled()) return kOk;
+  // A watch that is refused for its token is canceled with the status of the refusal, in Go's spelling.
+  constexpr std::string_view kTextMark = " desc = ";
+  const std::string& reason = response->cancel_reason();
+  const size_t mark = reason.find(kTextMark);
+  const RpcStatus status = {RpcStatus::kUnauthenticated,
+                            mark == std::string::npos ? reason : reason.substr(mark + kTextMark.size())};
+  const bool needs_login = client_.can_log_in() && ClassifyFailure(status) == FailureKind::kExpiredToken;
+  return needs_login ? client_.Keep(status) : kOk;
 }
 
 int Watcher::Next(etcdserverpb::WatchResponse* response) {
   while (true) {
-    if (rpc_ == nullptr) {
-      if (const int code = Begin(); code != kOk) return code;
-    }
-    if (rpc_->Receive(response)) {
+    int code = rpc_ == nullptr ? Begin() : kOk;
+    if (code == kOk) code = Receive(response);
+    if (code == kInterrupted) return code;
+    if (code == kOk) {
       has_worked_ = true;
-      const size_t index = static_cast<size_t>(response->watch_id()) - 1;
-      if (index >= watches_.size()) return kOk;
-      etcdserverpb::WatchCreateRequest& create = watches_[index];
-      // While a member still tells history, its header names what the store has reached, not what was told. No
-      // watch here asks for fragments: each revision is whole.
-      const auto& events = response->events();
-      const int64_t reached =
-          events.empty() ? response->header().revision() : events.rbegin()->kv().mod_revision();
-      const int64_t next = reached + 1;
-      if (response->canceled()) {
-        create.clear_key();
-      } else if (!response->created()) {
-        create.set_start_revision(std::max(create.start_revision(), next));
-      } else {
-        // From here on nothing may be missed, even if the connection goes before the first event.
-        if (create.start_revision() == 0) create.set_start_revision(next);
-        continue;
-      }
-      return kOk;
+      policy_ = RetryPolicy::Persistent();
+      if (Advance(*response)) return kOk;
+      continue;
     }
-    if (!rpc_->has_ended()) return kInterrupted;
-    const int code = client_.Keep(rpc_->status());
-    if (code == kError || !has_worked_) return code == kOk ? static_cast<int>(kBadConnection) : code;
     rpc_ = nullptr;
-    std::fprintf(stderr, "Connection lost (%s); resuming the watch\n", client_.error().c_str());
-    std::this_thread::sleep_for(pause_);  // As in Begin().
+    created_id_ = 0;
+    const FailureKind kind = ClassifyFailure(client_.status());
+    if (kind == FailureKind::kExpiredToken) {
+      has_new_token_ = true;
+    } else if (has_worked_ && kind != FailureKind::kFinal && policy_.failures() == 0) {
+      Advise("Connection lost (" + client_.error() + "); resuming the watch");
+    }
+    code = client_.PrepareRetry(&policy_, code);
+    if (code != kOk) return code;
   }
 }
 
