@@ -11,6 +11,7 @@ add_library(keywayd_objects OBJECT main.cc daemon.cc recover.cc restore.cc expor
   kernel_table.cc last_words.cc client_urls.cc silent_members.cc data_directory.cc force_new_cluster.cc
   master_keys.cc)
 target_sources(keywayd_objects PRIVATE auto_restore.cc data_swap.cc set_aside_data.cc start_policy.cc)
+target_sources(keywayd_objects PRIVATE directory_files.cc unused_data.cc)
 target_link_libraries(keywayd_objects PUBLIC keyway_daemon_base keyway_offline keyway_plugin_host keyway_config
   keyway_build_info)
 

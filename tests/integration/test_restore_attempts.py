@@ -1,0 +1,161 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Restores into unusual directories, and corrected attempts after a failed start or restore."""
+
+import json
+import shutil
+import subprocess
+
+import pytest
+from test_backup import ctl, keyway_only, restore  # noqa: F401
+
+from harness import paths
+from harness.auto import make_auto_cluster, wait_for_voters
+from harness.cluster import wait_until
+from harness.encryption import new_key, start_and_fail
+
+
+@pytest.fixture
+def backup(make_cluster, label, tmp_path):
+    node = make_cluster(1, name=f"{label}-source", tls="0").one
+    node.client.put(b"key", b"value")
+    file = tmp_path / "snap/monday.db"  # etcd keeps its database in a directory of this name.
+    file.parent.mkdir()
+    ctl("snapshot", "save", file, "--allow-clear-text", node=node)
+    node.stop()
+    return file
+
+
+def assert_restored(node):
+    node.wait_ready()
+    assert node.client.get(b"key").kvs[0].value == b"value"
+
+
+def test_etcdutl_restores_tls_members_and_names_the_cluster(backup, tmp_path):
+    (tmp_path / "etcdutl").symlink_to(paths.KEYWAYCTL)
+    members = ["a=https://127.0.0.1:1", "b=https://127.0.0.1:2"]
+    flags = ["snapshot", "restore", backup, f"--initial-cluster={','.join(members)}"]
+    result = json.loads(ctl(*flags, "--name=a", "-w", "json", cwd=tmp_path))
+    assert result["voters"] == members
+
+    command = [tmp_path / "etcdutl", *flags, "--name=b"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True, timeout=60)
+
+    assert done.stdout == ""
+    assert f"Cluster ID: {result['clusterId']}\nVoters: {', '.join(members)}\n" in done.stderr
+
+
+def test_a_refused_restore_does_not_block_the_next(make_cluster, backup):
+    node = make_cluster(1, tls="0").one
+    node.stop()
+    node.close_client()
+    shutil.rmtree(node.data_dir / "storage")
+    assert "already holds data" in restore(node, backup, code=1)
+    shutil.rmtree(node.data_dir / "log")
+    (node.data_dir / "storage/lost+found").mkdir(parents=True)
+
+    said = restore(node, backup)
+
+    assert_restored(node.start())
+    assert int(said.split("Cluster ID: ")[1].split()[0], 16) == node.client.status().header.cluster_id
+
+
+def test_a_killed_restore_does_not_block_the_next(make_cluster, backup):
+    node = make_cluster(1, start=False, tls="0").one
+    node.directory.mkdir(parents=True, exist_ok=True)
+    node.config_path.write_text(node.config())
+    command = [paths.BUILD / "bin/keywayd", "--restore", "--config", node.config_path]
+    with subprocess.Popen(command, stdin=subprocess.PIPE) as process:
+        wait_until("the restore has written files", lambda: len(list(node.data_dir.glob("storage/*"))) > 1)
+        assert "is running" in restore(node, backup, code=1)
+        process.kill()
+    assert node.start().wait_exit() == 1
+    assert "Run the restore again" in node.log()
+
+    restore(node, backup)
+
+    assert_restored(node.start())
+    node.stop()
+    assert "is not empty" in restore(node, backup, code=1)
+
+
+def test_restore_from_succeeds_once_all_members_have_the_right_key(make_cluster, backup, label, tmp_path):
+    right_key = tmp_path / "right.key"
+    right_key.write_text(new_key())
+    source = make_cluster(1, start=False, name=f"{label}-encrypted", tls="0").one
+    restore(source, backup)
+    source.start().wait_ready()
+    ctl("snapshot", "save", tmp_path / "encrypted.db", f"--encryption-key-file={right_key}", node=source)
+    source.stop()
+    options = [f'restore_from = ["{tmp_path / "encrypted.db"}"]']
+    cluster = make_auto_cluster(make_cluster, 3, tls="0", encryption="1", cluster_options=options)
+    a, b, c = cluster
+    b.start()
+    c.start()
+    assert "wrong master key" in start_and_fail(a, 1)
+    assert b.stop() == 0
+    wait_until("c knows that it is empty", (c.data_dir / "empty-node").exists)
+    c.kill()
+
+    cluster.master_key_file.write_text(right_key.read_text())
+    cluster.start()
+
+    wait_for_voters(*cluster)
+    for node in cluster:
+        assert_restored(node)
+    c.kill()
+    cluster.master_key_file.write_text(new_key())
+    assert "wrong master key" in start_and_fail(c, 1)
+
+
+def test_a_manual_restore_follows_a_node_that_never_joined(make_cluster, backup):
+    node, _ = make_auto_cluster(make_cluster, 2, tls="0")
+    node.start()
+    wait_until("the node knows that it is empty", (node.data_dir / "empty-node").exists)
+    assert "is not empty" in restore(node, backup, code=1)
+    assert node.stop() == 0
+
+    assert "Restored up to revision 2" in restore(node, backup)
+
+
+def test_a_wrong_key_creates_no_missing_store(make_cluster):
+    node = make_cluster(1, tls="0", encryption="1").one
+    node.stop()
+    shutil.rmtree(node.data_dir / "storage")
+    node.cluster.master_key_file.write_text(new_key())
+
+    assert "wrong master key" in start_and_fail(node, 1)
+
+    assert not (node.data_dir / "storage").exists()
+
+
+@pytest.mark.parametrize("place", ["link", "mount point"])
+def test_restore_from_fills_directories_on_other_disks(make_cluster, backup, tmp_path, place):
+    node = make_auto_cluster(make_cluster, 1, tls="0", cluster_options=[f'restore_from = ["{backup}"]']).one
+    node.data_dir.mkdir(parents=True)
+    mounts = []
+    for name in ("storage", "log"):
+        (tmp_path / name / "lost+found").mkdir(parents=True)
+        if place == "link":
+            (node.data_dir / name).symlink_to(tmp_path / name)
+        else:
+            (node.data_dir / name).mkdir()
+            mounts.append(f"mount --bind {tmp_path / name} {node.data_dir / name}")
+    if mounts:
+        inside = [
+            "unshare",
+            "--map-root-user",
+            "--mount",
+            "sh",
+            "-c",
+            " && ".join([*mounts, 'exec "$@"']),
+            "sh",
+        ]
+        if subprocess.run([*inside, "true"], capture_output=True, check=False).returncode != 0:
+            pytest.skip("this user cannot mount")
+        command = node.command
+        node.command = lambda: [*inside, *command()]
+
+    assert_restored(node.start())
+
+    for name in ("storage", "log"):
+        assert {"lost+found", "LOCK"} < {path.name for path in (tmp_path / name).iterdir()}
