@@ -35,6 +35,7 @@
 #include "kernel/daemon/recover.h"
 #include "kernel/daemon/restore.h"
 #include "kernel/daemon/service_manager.h"
+#include "kernel/daemon/set_aside_data.h"
 #include "kernel/daemon/signals.h"
 #include "kernel/daemon/silent_members.h"
 #include "kernel/daemon/start_policy.h"
@@ -121,6 +122,8 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core.policy.start.is_auto = start.is_auto;
   core.policy.start.restores_backup = !start.restore_from.empty();
   core.policy.start.reports_safe_stop = true;
+  core.policy.start.stores_clear_text = !config.encryption || config.encryption->decrypts;
+  core.policy.start.refuses_clear_members = config.encryption && config.encryption->refuses_clear_members;
   core.force_new_cluster = config.force_new_cluster;
   for (const MemberConfig& member : config.members) {
     core.initial_members.push_back({member.name, member.urls});
@@ -563,6 +566,7 @@ class Daemon {
     if (const std::string warning = ReviewMasterKeyFile(config_); !warning.empty()) {
       Log(&logger_, KW_LOG_WARN, "master_key_unprotected", {{"reason", warning}});
     }
+    ReportSetAsideData(config_, &logger_, &metrics_);
     const std::string fault = FindClearLeftovers(config_);
     return fault.empty() ? LoadMasterKeys(config_, /*keeps_form=*/false, &keys_) : fault;
   }

@@ -63,6 +63,8 @@ struct StartPolicy {
   std::optional<std::string> root_secret;
   bool has_aliases = false;        // The transport has KW_TRANSPORT_CAP_ALIASES, which cluster_probe.h needs.
   bool reports_safe_stop = false;  // Voters exchange the status frames of safe_stop.h.
+  bool stores_clear_text = false;  // The node has no [encryption], or decrypts its data.
+  bool refuses_clear_members = false;  // See Peers::RefusesClearText().
 };
 
 // How this member treats the others, and how the leader changes the membership and the cluster version.

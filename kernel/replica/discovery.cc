@@ -126,6 +126,7 @@ void Discovery::SendRequests() const {
   DiscoveryRequest request;
   request.incarnation = self.identity.incarnation;
   request.sender = DiscoveryRequest::Sender{.offered_member = offered_member_};
+  request.sender->stores_clear_text = self.config.policy.start.stores_clear_text;
   request.is_read_replica = self.config.policy.is_read_replica;
   request.name = self.config.name;
   request.peer_urls = OwnPeerUrls(self.config);

@@ -40,7 +40,8 @@ std::string EncodeDiscoveryRequest(const DiscoveryRequest& request) {
     PutFixed64(&out, sender->cluster_id);
     PutFixed64(&out, sender->offered_member);
     out.push_back(static_cast<char>((sender->has_no_data ? 1 : 0) | (sender->has_served ? 2 : 0) |
-                                    (sender->reports_conflict ? 4 : 0)));
+                                    (sender->reports_conflict ? 4 : 0) |
+                                    (sender->stores_clear_text ? 8 : 0)));
   }
   return out;
 }
@@ -64,6 +65,7 @@ std::optional<DiscoveryRequest> DecodeDiscoveryRequest(Reader* reader) {
   sender.has_no_data = (flags & 1) != 0;
   sender.has_served = (flags & 2) != 0;
   sender.reports_conflict = (flags & 4) != 0;
+  sender.stores_clear_text = (flags & 8) != 0;
   request.sender = sender;
   return request;
 }

@@ -10,7 +10,8 @@
 //   reply:   u64 nonce | u64 challenge | u8 state | u64 cluster ID | u64 incarnation | u64 settings | bytes reason |
 //            URLs of the leader | u32 count | (bytes name | u64 incarnation), each | responder
 //   URLs:    u32 count | bytes, each
-//   sender:  u64 cluster ID | u64 offered member | u8 flags: 1 has no data, 2 has served, 4 reports a conflict
+//   sender:  u64 cluster ID | u64 offered member | u8 flags: 1 has no data, 2 has served, 4 reports a conflict,
+//            8 stores clear text
 //   responder: u64 member ID | u32 fingerprint | u64 forced term | u64 forced index | u64 unused member |
 //            u8 flags: 1 has no data
 //
@@ -30,11 +31,12 @@ namespace keyway::core {
 
 struct DiscoveryRequest {
   struct Sender {
-    uint64_t cluster_id = 0;        // 0 if the sender is empty.
-    uint64_t offered_member = 0;    // The member ID that a hello has offered to an empty sender.
-    bool has_no_data = false;       // The sender has a member ID, but has received no entry or snapshot.
-    bool has_served = false;        // The sender's cluster has had a leader.
-    bool reports_conflict = false;  // The sender has found that the receiver belongs to a second cluster.
+    uint64_t cluster_id = 0;         // 0 if the sender is empty.
+    uint64_t offered_member = 0;     // The member ID that a hello has offered to an empty sender.
+    bool has_no_data = false;        // The sender has a member ID, but has received no entry or snapshot.
+    bool has_served = false;         // The sender's cluster has had a leader.
+    bool reports_conflict = false;   // The sender has found that the receiver belongs to a second cluster.
+    bool stores_clear_text = false;  // Only an empty sender sets this.
   };
 
   uint64_t nonce = 0;        // Random. The sender tells it only to the node at one URL, which returns it.

@@ -9,6 +9,7 @@ namespace {
 constexpr size_t kHelloMembersMax = 256;
 constexpr size_t kMemberBytesMin = 22;  // With its length.
 constexpr uint8_t kAsks = 1, kJoins = 2, kDamaged = 4, kPartial = 8, kVolatile = 16;
+constexpr uint8_t kClearText = 32, kRefusesClearMembers = 64;
 
 // Returns the code for a refusal from release 0.1, which sends only text.
 RefusalCode InferRefusalCode(std::string_view text) {
@@ -52,7 +53,9 @@ void EncodeHello(const Hello& hello, std::string* out) {
   PutFixed64(out, hello.found.index);
   out->push_back(static_cast<char>((hello.asks ? kAsks : 0) | (hello.joins ? kJoins : 0) |
                                    (hello.is_damaged ? kDamaged : 0) | (hello.is_partial ? kPartial : 0) |
-                                   (hello.is_volatile ? kVolatile : 0)));
+                                   (hello.is_volatile ? kVolatile : 0) |
+                                   (hello.stores_clear_text ? kClearText : 0) |
+                                   (hello.refuses_clear_members ? kRefusesClearMembers : 0)));
   if (!hello.versions.has_value()) return;
   PutFixed32(out, hello.versions->supported);
   PutFixed32(out, hello.versions->bootstrapped_with);
@@ -86,6 +89,8 @@ std::optional<Hello> DecodeHello(Reader* reader) {
   hello.is_damaged = (flags & kDamaged) != 0;
   hello.is_partial = (flags & kPartial) != 0;
   hello.is_volatile = (flags & kVolatile) != 0;
+  hello.stores_clear_text = (flags & kClearText) != 0;
+  hello.refuses_clear_members = (flags & kRefusesClearMembers) != 0;
   if (!reader->empty()) {
     hello.versions = VersionReport{reader->Fixed32(), reader->Fixed32(), reader->Fixed64(),
                                    reader->Fixed64(), reader->Fixed64(), reader->Byte() != 0};

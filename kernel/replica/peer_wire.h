@@ -80,7 +80,7 @@ struct VersionReport {
 // Who the sender is, and whom it knows. Begins a conversation.
 //   u64 your incarnation | u32 count | bytes member, each | u64 your start | u64 applied | u64 found term |
 //   u64 found index | u8 flags: 1 asks, 2 joins, 4 is damaged, 8 has no state,
-//   16 keeps none | VersionReport
+//   16 keeps none, 32 stores clear text, 64 refuses clear members | VersionReport
 struct Hello {
   uint64_t your_incarnation = 0;  // Of the receiver, as the sender knows it; 0: it does not.
   std::map<uint64_t, Member> members;
@@ -92,6 +92,9 @@ struct Hello {
   bool is_damaged = false;   // The sender's state is not to be trusted: damage.h.
   bool is_partial = false;   // It has none: it waits for a snapshot.
   bool is_volatile = false;  // Its store keeps nothing over a restart.
+  // Release 0.3.0 sets neither of these, so it is never refused and never causes a refusal.
+  bool stores_clear_text = false;
+  bool refuses_clear_members = false;
   bool is_format_1 =
       false;  // Set by DecodeHello(): it ends after the members, as in builds with store format 1.
   std::optional<VersionReport> versions;

@@ -17,6 +17,7 @@ constexpr uint64_t kRefusalLogMs = 10'000;     // Not told for so long: worth a 
 constexpr uint64_t kIgnoredLogMs = 10'000;     // Between two lines about frames that are not heard.
 constexpr uint64_t kTermLeapMax = 1ull << 32;  // An election each 10 ms for more than a year.
 constexpr uint64_t kSteadyMs = 5000;           // Source: etcd, server/etcdserver/server.go, HealthInterval.
+constexpr uint64_t kFirstHellosElections = 3;  // A member that starts has heard the running voters by then.
 
 }  // namespace
 
@@ -171,6 +172,8 @@ Hello Peers::MakeHello(uint64_t peer) const {
   hello.is_damaged = is_damaged_;
   hello.is_partial = parts_.raft != nullptr && parts_.raft->needs_snapshot();
   hello.is_volatile = parts_.self->has_volatile_store;
+  hello.stores_clear_text = parts_.self->config.policy.start.stores_clear_text;
+  hello.refuses_clear_members = parts_.self->config.policy.start.refuses_clear_members;
   if (parts_.self->supported_version > kClusterVersionOldest) {
     hello.versions = OwnReport();
     if (is_confirming_) hello.versions->confirms = VersionsOf(peer).report.challenge;
@@ -260,6 +263,7 @@ void Peers::OnHello(const FrameHeader& header, Reader* reader) {
         "was started with force_new_cluster, stop the sender and empty its data directory");
   }
   if (!CheckSender(header) || !CheckVersions(header, *hello, is_proven)) return;
+  if (!CheckEncryption(header, *hello)) return;
   if (is_proven) NoteHealth(header.from, *hello);
   Acquaintance& peer = acquaintances_[header.from];
   if (names_us && !peer.knows_us && lists_us && !is_leaving_) {
@@ -342,7 +346,37 @@ void Peers::SetDamaged(bool is_damaged) {
   if (is_damaged) sound_.clear();
 }
 
+bool Peers::RefusesClearText(uint64_t except) const {
+  const Self& self = *parts_.self;
+  bool is_required = false;
+  for (const uint64_t id : parts_.roster->LatestVoters()) {
+    std::optional<bool> refuses;
+    if (id == self.identity.member_id) {
+      refuses = self.config.policy.start.refuses_clear_members;
+    } else if (const auto peer = acquaintances_.find(id); peer != acquaintances_.end()) {
+      refuses = peer->second.refuses_clear_members;
+    }
+    if (id == except || !refuses.has_value()) continue;
+    if (!*refuses) return false;
+    is_required = true;
+  }
+  return is_required;
+}
+
+// Returns whether the sender may go on. A joining node takes its member ID, and then data, only after an answer to its
+// hello. A node whose data directory is known already is an initial member, or has passed JoinRequests.
+bool Peers::CheckEncryption(const FrameHeader& header, const Hello& hello) {
+  const Self& self = *parts_.self;
+  const bool is_new = hello.joins && parts_.raft != nullptr && parts_.incarnations->Of(header.from) == 0;
+  if (!is_new || !hello.stores_clear_text || !RefusesClearText(header.from)) return true;
+  // A refusal is final for the sender's process, and a voter that allows clear text may not have been heard yet.
+  if (self.ticks > kFirstHellosElections * self.config.election_ticks)
+    Refuse(header, RefusalCode::kOther, kClearTextRefusal);
+  return false;
+}
+
 void Peers::NoteHealth(uint64_t peer, const Hello& hello) {
+  acquaintances_[peer].refuses_clear_members = hello.refuses_clear_members;
   hello.is_volatile ? void(volatile_.insert(peer)) : void(volatile_.erase(peer));
   sound_.erase(peer);
   if (!hello.is_damaged) {

@@ -31,6 +31,11 @@
 
 namespace keyway::core {
 
+inline constexpr char kClearTextRefusal[] =
+    "all voters are encrypted, but the new node would store the data in clear text. Give the node the section "
+    "[encryption] and the master key, and restart it. To admit it in clear text, set [encryption] "
+    "allow_clear_members = true on a voter, and restart that voter and the node";
+
 class Peers {
  public:
   // What it stands on. All outlive it.
@@ -123,6 +128,10 @@ class Peers {
   bool MayTakeSnapshot(uint64_t peer);
   // [leader] Whether the voters may be `after` instead of `before`: most of them are to keep what they hold, if it was so.
   bool MayVote(const std::vector<uint64_t>& before, const std::vector<uint64_t>& after) const;
+  // Returns whether a new member must be encrypted: every voter whose setting is known requires that. A voter that has
+  // been down since this process started cannot lift the rule. The voter `except` is the new member, or the one that it
+  // replaces.
+  bool RefusesClearText(uint64_t except) const;
 
  private:
   void TellMetrics() const;
@@ -132,6 +141,7 @@ class Peers {
   Hello MakeHello(uint64_t peer) const;
   void Send(uint64_t peer, const Hello& hello) const;
   bool CheckVersions(const FrameHeader& header, const Hello& hello, bool is_proven);
+  bool CheckEncryption(const FrameHeader& header, const Hello& hello);
   void NoteHealth(uint64_t peer, const Hello& hello);
   void Greet(const FrameHeader& header, const Hello& hello);
   // Of the voters, those whose stores keep what they hold. One that was not heard yet counts.

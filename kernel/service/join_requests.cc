@@ -161,6 +161,10 @@ std::string JoinRequests::Judge(const DiscoveryRequest& request, Requester* requ
   const Membership& members = parts_.state->members;
   if (parts_.state->is_partial || members.members().empty()) return "";
   const Member* old = members.FindByPeerUrls(request.peer_urls);
+  const bool is_admitted = old != nullptr && parts_.incarnations->Of(old->id) == request.incarnation;
+  const bool is_clear = request.sender.has_value() && request.sender->stores_clear_text;
+  if (is_clear && !is_admitted && parts_.peers->RefusesClearText(old == nullptr ? 0 : old->id))
+    return kClearTextRefusal;
   if (old != nullptr && old->peer_urls == request.peer_urls) {
     const uint64_t known = parts_.incarnations->Of(old->id);
     if (known == request.incarnation) {

@@ -1,0 +1,95 @@
+# SPDX-License-Identifier: Apache-2.0
+"""An encrypted cluster refuses members that store clear text, and `doctor` reports unfinished changes."""
+
+import shutil
+import subprocess
+
+import pytest
+
+from harness import paths
+from harness.auto import lose_disk, make_auto_cluster, wait_for_log, wait_for_voters
+from harness.cluster import add_member, wait_until
+from harness.encryption import SMALL_SEGMENTS, find_secrets, new_key, read_files, set_mode
+
+OPTIONS = {"of": "keyway", "tls": "0", "encryption": "1", "log_options": SMALL_SEGMENTS}
+REFUSAL = "all voters are encrypted"
+
+
+def restart(node):
+    assert node.stop() == 0
+    node.close_client()
+    node.start().wait_ready()
+
+
+def run_doctor(node):
+    command = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "doctor"]
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+
+
+def test_a_replacement_joins_only_with_encryption(make_cluster):
+    a, b, c = make_auto_cluster(make_cluster, 3, **OPTIONS).start()
+    a.client.put(b"secret-key", b"secret-value")
+    lose_disk(c)
+    set_mode(c, "off")
+
+    wait_for_log(c.start(), REFUSAL)
+
+    c.stop()
+    assert find_secrets(read_files(c.data_dir)) == set()
+    set_mode(c, "encrypt")
+    c.start()
+    wait_for_voters(a, b, c)
+
+
+@pytest.mark.parametrize(("learner", "mode"), [(True, "off"), (False, "decrypt")])
+def test_an_added_member_joins_only_with_encryption(make_cluster, learner, mode):
+    cluster = make_cluster(1, **OPTIONS)
+    cluster.one.client.put(b"secret-key", b"secret-value")
+    added = add_member(cluster, "x", learner=learner)
+    set_mode(added, mode)
+
+    assert added.start().wait_exit() != 0
+
+    assert REFUSAL in added.log()
+    assert find_secrets(read_files(added.data_dir)) == set()
+    set_mode(added, "encrypt")
+    wait_for_log(added.start(), "ready to serve")
+
+
+@pytest.mark.parametrize("line", ["allow_clear_members = true", 'mode = "decrypt"'])
+def test_one_voter_that_allows_or_stores_clear_text_lets_a_clear_member_join(make_cluster, line):
+    cluster = make_auto_cluster(make_cluster, 3, **OPTIONS).start()
+    allowing, replaced = cluster.followers()
+    allowing.encryption.append(line)
+    restart(allowing)
+    lose_disk(replaced)
+    set_mode(replaced, "off")
+
+    replaced.start()
+
+    wait_for_voters(*cluster)
+
+
+def test_doctor_reports_an_unfinished_key_rotation(make_cluster):
+    a, b = cluster = make_cluster(2, **OPTIONS)
+    key_file = cluster.master_key_file
+    key_file.write_text(new_key() + key_file.read_text())
+
+    restart(a)
+    assert "different master keys" in run_doctor(a)
+    restart(b)
+    assert "master key" not in run_doctor(a)
+
+
+def test_set_aside_clear_text_is_reported_until_it_is_deleted(make_cluster):
+    node = make_cluster(1, **OPTIONS).one
+    leftover = node.data_dir / "before-cluster-20260101-120000"
+    (leftover / "storage").mkdir(parents=True)
+    (leftover / "storage/data.mdb").write_text("secret-value")
+
+    restart(node)
+
+    assert f"clear_text_left directory={leftover}" in node.log()
+    assert f"clear text in {leftover.name}" in run_doctor(node)
+    shutil.rmtree(leftover)
+    wait_until("doctor finds no clear text", lambda: "clear text" not in run_doctor(node))
