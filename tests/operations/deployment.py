@@ -219,6 +219,10 @@ class Deployment:
     def wait_serving(self, node):
         self.wait(f"{node.name} serves", node.is_serving)
 
+    def restart(self, node):
+        node.stop()
+        self.wait_serving(node.start())
+
     def wait_for_voters(self, nodes):
         """Waits until each of these nodes serves, and knows exactly these nodes as its cluster's voters."""
         expected = sorted((node.name, False) for node in nodes)

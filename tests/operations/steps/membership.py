@@ -80,8 +80,7 @@ def lose_listed_disks(deployment, random):
     kept = checks.check_state(deployment, survivors[0])
     deployment.avoided = set(emptied)
     for node in survivors:  # A restart limits has_logged() to this step.
-        node.stop()
-        deployment.wait_serving(node.start())
+        deployment.restart(node)
     for node in emptied:
         node.lose_disk()
     for node in survivors:

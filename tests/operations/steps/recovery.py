@@ -5,8 +5,7 @@ import contextlib
 
 from harness.client import grpc
 from operations import checks
-from operations.deployment import require_ctl, run_ctl
-from operations.model import require
+from operations.deployment import require_ctl
 from operations.registry import operation
 from operations.steps.faults import interrupt
 
@@ -52,36 +51,55 @@ def lose_majority(deployment, random):
     recover_from_survivor(deployment, survivor, kept, random)
 
 
-@operation(weight=2, when=lambda deployment: len(deployment.members) >= 3)
-def force_beside_majority(deployment, random):
-    """The forced member may refuse or serve alone. The majority must keep its data through further faults."""
-    forced = random.choice(deployment.members)
-    majority = [node for node in deployment.members if node is not forced]
-    deployment.note(f"forcing {forced.name}")
-    deployment.avoided = {forced}
-    head = checks.check_state(deployment, forced)
-    forced.stop()
-    forced.cluster_options = FORCE
-    forced.start(may_exit=True)
-    deployment.wait(f"{forced.name} serves or exits", lambda: not forced.alive() or forced.is_serving())
+def outlast_stray_member(deployment, stray, head, random):
+    """The majority must keep its data through further faults. Afterwards, the stray member is emptied."""
+    majority = [node for node in deployment.members if node is not stray]
     for _ in range(random.choice((0, 10))):
         with contextlib.suppress(grpc.RpcError):
-            head = deployment.model.write_aside(forced, head)
+            head = deployment.model.write_aside(stray, head)
     deployment.wait_for_writes(5)
     for _ in range(random.randint(1, 2)):
         interrupt(deployment, random.sample(majority, random.randint(1, len(majority))), random)
         deployment.wait_for_writes(5)
     for node in majority:
         checks.check_state(deployment, node)
-    forced.lose_disk()
-    forced.cluster_options = []
-    deployment.update_member_lists([forced])
+    stray.lose_disk()
+    stray.cluster_options = []
+    deployment.update_member_lists([stray])
     deployment.last_saved = None
-    forced.start()
+    stray.start()
+
+
+def stop_stray_member(deployment, random):
+    """Returns a stopped member, which the writer avoids, and a write that it has."""
+    stray = random.choice(deployment.members)
+    deployment.note(f"on {stray.name}")
+    deployment.avoided = {stray}
+    head = checks.check_state(deployment, stray)
+    stray.stop()
+    return stray, head
+
+
+@operation(weight=2, when=lambda deployment: len(deployment.members) >= 3)
+def force_beside_majority(deployment, random):
+    """The forced member may refuse to start, or serve alone."""
+    stray, head = stop_stray_member(deployment, random)
+    stray.cluster_options = FORCE
+    stray.start(may_exit=True)
+    deployment.wait(f"{stray.name} serves or exits", lambda: not stray.alive() or stray.is_serving())
+    outlast_stray_member(deployment, stray, head, random)
 
 
 @operation(weight=0.5, when=lambda deployment: len(deployment.members) >= 3)
-def recover_running_member(deployment, random):
-    node = random.choice(deployment.members)
-    result = run_ctl("member", "recover", "--config", node.config_path, "--yes")
-    require(result.returncode != 0, f"member recover changed {node.name} while it was running")
+def recover_beside_majority(deployment, random):
+    """The operator overrides the command's refusal. Every member must then report the second cluster."""
+    for node in deployment.members:
+        deployment.restart(
+            node
+        )  # This ends the alarm of an earlier step, and limits has_logged() to this one.
+    stray, head = stop_stray_member(deployment, random)
+    require_ctl("member", "recover", "--config", stray.write_config(), "--yes", "--force")
+    deployment.wait_serving(stray.start())
+    for node in deployment.members:
+        deployment.wait(f"{node.name} reports the conflict", lambda n=node: n.has_logged("cluster_conflict"))
+    outlast_stray_member(deployment, stray, head, random)

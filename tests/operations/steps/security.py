@@ -13,11 +13,6 @@ from operations.registry import operation
 TOKEN_TTL_S = 2
 
 
-def restart(deployment, node):
-    node.stop()
-    deployment.wait_serving(node.start())
-
-
 @operation(weight=0.7, when=lambda deployment: not deployment.keys)
 def enable_encryption(deployment, _random):
     deployment.add_master_key()
@@ -25,17 +20,17 @@ def enable_encryption(deployment, _random):
         for pattern in ("removed-*", "*.recovered"):  # The manual says to delete old clear text.
             for directory in node.data_dir.glob(pattern):
                 shutil.rmtree(directory)
-        restart(deployment, node)
+        deployment.restart(node)
 
 
 @operation(when=lambda deployment: deployment.keys)
 def rotate_master_key(deployment, random):
     deployment.add_master_key()
     for node in deployment.members:
-        restart(deployment, node)
+        deployment.restart(node)
     node = random.choice(deployment.members)
     with deployment.use_key(deployment.keys[0], [node]):  # Only backups still need the old keys.
-        restart(deployment, node)
+        deployment.restart(node)
 
 
 @operation(when=lambda deployment: deployment.keys)
