@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "render.h"
 
+#include <algorithm>
 #include <charconv>
 #include <cmath>
 #include <string_view>
@@ -65,8 +66,10 @@ void AppendSeries(const kw_sample& sample, std::string_view suffix, const double
   out->append(suffix);
   if (sample.label_count > 0 || maybe_bound != nullptr) {
     char separator = '{';
-    for (size_t i = 0; i < sample.label_count; ++i) {
-      const kw_field& label = sample.labels[i];
+    // etcd sorts the labels by name, and scripts that search the text for a series rely on that.
+    std::vector<kw_field> labels(sample.labels, sample.labels + sample.label_count);
+    std::ranges::sort(labels, {}, [](const kw_field& label) { return std::string_view(label.key); });
+    for (const kw_field& label : labels) {
       out->push_back(separator);
       separator = ',';
       AppendName(label.key, false, out);
