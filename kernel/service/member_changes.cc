@@ -133,12 +133,18 @@ void MemberChanges::ApplyBootstrap(const Proposal& proposal) {
 }
 
 void MemberChanges::Step() {
+  // The removed member asks at each tick whether it may exit. The answer to the caller waits for that exchange, because
+  // a caller that stops the remaining members next would leave the removed one running forever.
+  constexpr uint64_t kDepartureTicks = 4;
   if (removals_.empty() || parts_.peers->is_leaving())
     return;  // One that is removed itself: when it is refused.
   for (Removal& removal : std::exchange(removals_, {})) {
-    const bool is_settled =
-        removal.index <= parts_.raft->settled_index() || mutant::Is(mutant::kRemovedLeavesEarly);
-    if (!is_settled) {
+    const uint64_t now = parts_.self->ticks;
+    if (removal.answer_tick == 0 && removal.index <= parts_.raft->settled_index()) {
+      removal.answer_tick = now + kDepartureTicks;
+    }
+    const bool is_due = removal.answer_tick != 0 && now >= removal.answer_tick;
+    if (!is_due && !mutant::Is(mutant::kRemovedLeavesEarly)) {
       removals_.push_back(std::move(removal));
     } else if (removal.answer) {
       removal.answer.Ok(std::move(removal.reply));

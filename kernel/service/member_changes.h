@@ -52,7 +52,7 @@ class MemberChanges {
   void Apply(const Proposal& proposal, uint64_t index, Answer answer);
   void ApplyBootstrap(const Proposal& proposal);
 
-  // Answers for removals that are settled.
+  // Answers for removals that are settled, shortly afterwards.
   void Step();
   // This member ends, because it was removed itself.
   void AnswerRemovals();
@@ -62,13 +62,14 @@ class MemberChanges {
     Answer answer;
     ReplyPtr reply;
     uint64_t index = 0;
+    uint64_t answer_tick = 0;  // 0 until the removal is settled.
   };
   Outcome Check(const MemberChange& change, bool is_strict) const;
   Outcome CheckQuorum(const MemberChange& change, bool is_strict) const;
 
   const Parts parts_;
   const OnOwnChange on_own_change_;
-  std::vector<Removal> removals_;  // Applied, and not settled.
+  std::vector<Removal> removals_;  // Applied, and not answered.
 };
 
 }  // namespace keyway::core
