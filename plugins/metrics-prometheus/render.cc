@@ -66,9 +66,12 @@ void AppendSeries(const kw_sample& sample, std::string_view suffix, const double
   out->append(suffix);
   if (sample.label_count > 0 || maybe_bound != nullptr) {
     char separator = '{';
-    // etcd sorts the labels by name, and scripts that search the text for a series rely on that.
+    // Scripts search the text for a series. etcd's metrics therefore have etcd's order of labels, which is by name,
+    // and all others keep the order of their definition.
     std::vector<kw_field> labels(sample.labels, sample.labels + sample.label_count);
-    std::ranges::sort(labels, {}, [](const kw_field& label) { return std::string_view(label.key); });
+    if (const std::string_view name = sample.name; name.starts_with("etcd_") || name.starts_with("grpc_")) {
+      std::ranges::sort(labels, {}, [](const kw_field& label) { return std::string_view(label.key); });
+    }
     for (const kw_field& label : labels) {
       out->push_back(separator);
       separator = ',';
