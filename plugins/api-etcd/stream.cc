@@ -14,6 +14,7 @@
 #include "keyway/redact.hpp"
 #include "rpc_stream.h"
 #include "rpc_unary.h"
+#include "token_monitor.h"
 
 namespace keyway::api_etcd {
 namespace {
@@ -236,13 +237,18 @@ void Stream::StartGrpc() {
 void Stream::StartHandler() {
   handler_ = MakeStreamHandler(this);
   // A unary RPC without a handler needs no timer: StartUnary() checks its token.
-  if (handler_ == nullptr || token_user_ == nullptr || token_user_->expires_ns == UINT64_MAX) return;
-  if (is_finished_ || IsForEverybody(method()->rpc)) return;
-  const bool waits_with_key = method()->rpc == Rpc::kLock || method()->rpc == Rpc::kCampaign;
+  if (handler_ == nullptr || token_user_ == nullptr || token_user_->principal.kind == KW_CALLER_ANONYMOUS) return;
+  const Rpc rpc = method()->rpc;
+  // These send the data of one moment, at which the token was valid. etcd's clients cannot resume them.
+  const bool is_download = rpc == Rpc::kSnapshot || rpc == Rpc::kRangeStream;
+  if (is_finished_ || IsForEverybody(rpc) || (is_download && token_user_->is_of_password())) return;
+  handler_ = std::make_unique<TokenMonitor>(this, std::move(handler_), token_user_, [this] { OnTokenExpired(); });
+  const bool waits_with_key = rpc == Rpc::kLock || rpc == Rpc::kCampaign;
   StreamTimer& timer = rare().expiry_timer;
   timer.stream = this;
   timer.fire = [](TimerWheel::Timer* fired) { static_cast<StreamTimer*>(fired)->stream->OnTokenExpired(); };
   const uint64_t expires_ns = token_user_->expires_ns;
+  if (expires_ns == UINT64_MAX) return;
   io()->timers().Set(&timer, expires_ns - std::min(expires_ns, waits_with_key ? kCleanupNs : 0));
 }
 
@@ -252,7 +258,15 @@ void Stream::OnTokenExpired() {
   if (handler_ != nullptr && handler_->IsAwaitingWrite()) {
     return io()->timers().Set(&rare().expiry_timer, io()->now_ns() + TimerWheel::kTickNs);
   }
-  Finish(InvalidToken(token_user_->token, "expired: the token has expired"));
+  if (!token_user_->is_of_password()) {
+    const bool has_expired = io()->now_ns() + kCleanupNs >= token_user_->expires_ns;
+    return Finish(InvalidToken(token_user_->token,
+                               has_expired ? "expired: the token has expired" : "other: the token is no longer valid"));
+  }
+  Status status = FromDetail(KW_DETAIL_INVALID_AUTH_TOKEN);
+  // etcd's clients log in again and resume a watch after Unavailable. Unauthenticated would end it permanently.
+  if (method()->type == RpcType::kBidiStream) status.code = KW_UNAVAILABLE;
+  Finish(status);
 }
 
 void Stream::OnTokenJudged(TokenUserPtr maybe_user, const Status& status) {

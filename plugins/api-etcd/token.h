@@ -33,6 +33,9 @@ struct alignas(64) TokenUser {
   uint64_t shown_at = 0;
   uint64_t until_ns = 0;             // Then the authenticator is asked again.
   uint64_t expires_ns = UINT64_MAX;  // Then the open streams with this token end.
+
+  // Returns whether a password login at this cluster has issued the token.
+  bool is_of_password() const { return shown_at != 0; }
 };
 using TokenUserPtr = std::shared_ptr<const TokenUser>;
 

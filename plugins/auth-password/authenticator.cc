@@ -14,6 +14,7 @@
 #include "jwt.h"
 #include "keyway/files.hpp"
 #include "keyway/redact.hpp"
+#include "keyway/token_check.hpp"
 #include "password.h"
 
 namespace keyway::auth_password {
@@ -222,7 +223,7 @@ void Authenticator::TellClocks(std::string_view why) {
 int32_t Authenticator::AnswerToken(const kw_evidence& evidence, kw_principal* out,
                                    kw_completion* completion) {
   TokenUser user;
-  std::string why = JudgeToken(View(evidence.primary), View(evidence.token_key), &user);
+  std::string why = JudgeToken(evidence, &user);
   if (!why.empty() && !user.is_signed_here && !IsLastOfChain(evidence)) {
     return Refuse(completion, KW_NOT_FOUND, std::string_view(why));
   }
@@ -235,12 +236,15 @@ int32_t Authenticator::AnswerToken(const kw_evidence& evidence, kw_principal* ou
   }
   out->shown_at = user.revision;
   out->holds_ns = user.holds_ns;
+  if (out->size > offsetof(kw_principal, lifetime_ns)) out->lifetime_ns = user.lifetime_ns;
   return KW_OK;
 }
 
-std::string Authenticator::JudgeToken(std::string_view token, std::string_view token_key, TokenUser* out) {
+std::string Authenticator::JudgeToken(const kw_evidence& evidence, TokenUser* out) {
+  const std::string_view token = View(evidence.primary);
+  const bool is_use = View(evidence.secondary) != kTokenCheckOnly;
   const Now now = ReadClocks();
-  if (!options_.has_jwt) return signed_tokens_.Judge(token, token_key, now, out);
+  if (!options_.has_jwt) return signed_tokens_.Judge(token, View(evidence.token_key), now, is_use, out);
   return JudgeJwt(*CurrentKeys(), token, now.wall_ns, out);
 }
 

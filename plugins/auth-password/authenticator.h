@@ -59,7 +59,7 @@ class Authenticator {
   void TakeKeys(std::shared_ptr<const JwtKeys> keys);
   void WarnIfWeak(const JwtKeys& keys);
   std::shared_ptr<const JwtKeys> CurrentKeys();
-  std::string JudgeToken(std::string_view token, std::string_view token_key, TokenUser* out);
+  std::string JudgeToken(const kw_evidence& evidence, TokenUser* out);
   Now ReadClocks() const { return {clock_.WallNs(), clock_.MonoNs()}; }
 
   const kw_host* const host_;

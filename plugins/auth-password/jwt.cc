@@ -57,6 +57,8 @@ std::string JudgeJwt(const JwtKeys& keys, std::string_view token, uint64_t wall_
   const double left_s = end ? *end - now_s : 1e9;
   const auto holds_ns = static_cast<uint64_t>(std::min(left_s * kNsPerSecond, double{kHoldsNsMax}));
   *out = {*name, static_cast<uint64_t>(*revision), holds_ns, true};
+  constexpr double kLifetimeMaxS = 1e9;
+  if (end) out->lifetime_ns = 1 + static_cast<uint64_t>(std::min(left_s, kLifetimeMaxS) * kNsPerSecond);
   return "";
 }
 

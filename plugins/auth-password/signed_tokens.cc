@@ -28,6 +28,9 @@ std::string SignatureOf(std::string_view body, std::string_view key) {
   return signature;
 }
 
+// Another thread may have read the clock later.
+uint64_t Since(uint64_t at_ns, uint64_t now_ns) { return now_ns - std::min(at_ns, now_ns); }
+
 void AppendNumber(uint64_t number, std::string* out) {
   for (int shift = 56; shift >= 0; shift -= 8) out->push_back(static_cast<char>(number >> shift));
 }
@@ -49,7 +52,7 @@ std::string SignedTokens::Issue(std::string_view name, uint64_t revision, std::s
 }
 
 std::string SignedTokens::Judge(std::string_view token, std::string_view key, const Now& now,
-                                TokenUser* out) {
+                                bool is_use, TokenUser* out) {
   const size_t dot = token.find('.');
   if (dot == std::string_view::npos) return "other: the token is malformed";
   const std::optional<std::string> body = FromBase64(token.substr(0, dot));
@@ -69,35 +72,38 @@ std::string SignedTokens::Judge(std::string_view token, std::string_view key, co
            std::to_string((issued_ns - now.wall_ns) / 1'000'000'000) + " s in the future";
   }
   const uint64_t age_ns = now.wall_ns - std::min(issued_ns, now.wall_ns);
-  if (!TakeUse(expected, age_ns, now.mono_ns)) return "expired: the token was idle for longer than token_ttl";
-  *out = {body->substr(kHeadBytes), NumberAt(*body, 8), HoldsNs(), true};
+  const uint64_t left_ns = MeasureTimeLeft(expected, age_ns, now.mono_ns);
+  if (left_ns == 0) return "expired: the token was idle for longer than token_ttl";
+  if (is_use) NoteUse(expected, now.mono_ns);
+  *out = {body->substr(kHeadBytes), NumberAt(*body, 8), is_use ? HoldsNs() : std::min(HoldsNs(), left_ns), true};
   return "";
 }
 
 uint64_t SignedTokens::HoldsNs() const { return std::min(idle_ns_ / 10, kHoldsNsMax); }
 
-bool SignedTokens::TakeUse(const std::string& signature, uint64_t age_ns, uint64_t now_ns) {
+uint64_t SignedTokens::MeasureTimeLeft(const std::string& signature, uint64_t age_ns, uint64_t now_ns) {
   const std::lock_guard<std::mutex> lock(mutex_);
-  // Another thread may have read the clock later.
-  const auto since = [now_ns](uint64_t at_ns) { return now_ns - std::min(at_ns, now_ns); };
-  // While an answer holds, uses are not told.
-  const uint64_t idle_ns_max = idle_ns_ + HoldsNs();
   const auto found = by_signature_.find(signature);
-  const uint64_t seen_ns = found == by_signature_.end() ? age_ns : since(found->second->at_ns);
+  const uint64_t seen_ns = found == by_signature_.end() ? age_ns : Since(found->second->at_ns, now_ns);
   // One that was issued lately is good even if the clock of this member was set meanwhile.
-  if (std::min(seen_ns, age_ns) > idle_ns_max) return false;
+  const uint64_t idle_ns = std::min(seen_ns, age_ns);
+  return idle_ns > IdleNsMax() ? 0 : IdleNsMax() - idle_ns + 1;
+}
+
+void SignedTokens::NoteUse(const std::string& signature, uint64_t now_ns) {
+  const std::lock_guard<std::mutex> lock(mutex_);
+  const auto found = by_signature_.find(signature);
   if (found != by_signature_.end()) {
     found->second->at_ns = std::max(found->second->at_ns, now_ns);
     uses_.splice(uses_.end(), uses_, found->second);
-    return true;
+    return;
   }
-  while (!uses_.empty() && (uses_.size() >= kUsesMax || since(uses_.front().at_ns) > idle_ns_max)) {
+  while (!uses_.empty() && (uses_.size() >= kUsesMax || Since(uses_.front().at_ns, now_ns) > IdleNsMax())) {
     by_signature_.erase(uses_.front().signature);
     uses_.pop_front();
   }
   uses_.push_back({signature, now_ns});
   by_signature_.emplace(uses_.back().signature, std::prev(uses_.end()));
-  return true;
 }
 
 }  // namespace keyway::auth_password

@@ -27,7 +27,8 @@ class SignedTokens {
 
   static std::string Issue(std::string_view name, uint64_t revision, std::string_view key, const Now& now);
   // Why `token` is refused, or an empty text.
-  std::string Judge(std::string_view token, std::string_view key, const Now& now, TokenUser* out);
+  // Unless `is_use`, the token's idle time goes on.
+  std::string Judge(std::string_view token, std::string_view key, const Now& now, bool is_use, TokenUser* out);
 
  private:
   static constexpr size_t kUsesMax = 1 << 16;
@@ -37,8 +38,11 @@ class SignedTokens {
   };
 
   uint64_t HoldsNs() const;
-  // Whether the token is not idle for too long, which is noted as a use.
-  bool TakeUse(const std::string& signature, uint64_t age_ns, uint64_t now_ns);
+  // Returns how long the token stays valid without another use, or 0 if it has expired.
+  uint64_t MeasureTimeLeft(const std::string& signature, uint64_t age_ns, uint64_t now_ns);
+  void NoteUse(const std::string& signature, uint64_t now_ns);
+  // While an answer holds, uses are not told.
+  uint64_t IdleNsMax() const { return idle_ns_ + HoldsNs(); }
 
   const uint64_t idle_ns_;
   std::mutex mutex_;

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "token_monitor.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+
+#include "http2_session.h"
+#include "keyway/token_check.hpp"
+#include "stream.h"
+
+namespace keyway::api_etcd {
+namespace {
+
+// The pause before the next check if the last one has failed, or its answer does not hold for any time.
+constexpr uint64_t kPauseNs = 10'000'000'000;
+constexpr uint64_t kIntervalNsMax = 3'600'000'000'000;
+
+}  // namespace
+
+TokenMonitor::TokenMonitor(Stream* stream, std::unique_ptr<StreamHandler> handler, TokenUserPtr user,
+                           std::function<void()> on_invalid)
+    : stream_(stream),
+      handler_(std::move(handler)),
+      user_(std::move(user)),
+      on_invalid_(std::move(on_invalid)) {
+  timer_.monitor = this;
+  timer_.fire = [](TimerWheel::Timer* fired) { static_cast<Timer*>(fired)->monitor->StartCheck(); };
+  ScheduleCheck(user_->until_ns);
+}
+
+void TokenMonitor::OnMessage(kw_slice message) {
+  is_used_ = true;
+  handler_->OnMessage(message);
+}
+
+void TokenMonitor::Stop() {
+  stream_->io()->timers().Clear(&timer_);
+  if (maybe_call_ != nullptr) stream_->session()->account().Leave(std::exchange(maybe_call_, nullptr));
+  if (maybe_question_ != nullptr) std::exchange(maybe_question_, nullptr)->Leave();
+  handler_->Stop();
+}
+
+void TokenMonitor::ScheduleCheck(uint64_t at_ns) {
+  IoThread* const io = stream_->io();
+  io->timers().Set(&timer_, std::min(at_ns, io->now_ns() + kIntervalNsMax));
+}
+
+void TokenMonitor::StartCheck() {
+  IoThread* const io = stream_->io();
+  // Another request on this connection may have used the token meanwhile.
+  const TokenUserPtr known =
+      stream_->session()->connection()->known_tokens().Find(user_->token, io->now_ns());
+  if (known != nullptr && known->principal.kind != KW_CALLER_ANONYMOUS) {
+    is_used_ = false;
+    ScheduleCheck(known->until_ns);
+    return;
+  }
+  Account& account = stream_->session()->account();
+  maybe_call_ = io->NewCall(&account, this, Rpc::kAuthenticate);
+  maybe_call_->Init(&maybe_call_->user, KW_REQ_USER_SECRET, stream_->deadline_ns());
+  maybe_call_->request.flags = KW_REQ_SERIALIZABLE;
+  maybe_call_->request.caller.kind = KW_CALLER_INTERNAL;
+  account.Submit(maybe_call_);
+}
+
+void TokenMonitor::OnCallDone(Call* call) {
+  maybe_call_ = nullptr;
+  if (call->code != KW_OK || call->reply->auth == nullptr) {
+    ScheduleCheck(stream_->io()->now_ns() + kPauseNs);
+    return;
+  }
+  // A request that waits for its one response, such as a lock, uses its token all the time.
+  const bool is_use = std::exchange(is_used_, false) || stream_->method()->type == RpcType::kUnary;
+  const std::string& token = user_->token;
+  maybe_question_ = new IdentityQuestion(stream_->io(), this);
+  maybe_question_->Authenticate(
+      KW_EVIDENCE_TOKEN, token.substr(token.starts_with(kLoginPrefix) ? kLoginPrefix.size() : 0),
+      std::string(is_use ? std::string_view() : kTokenCheckOnly), stream_->session()->connection()->address(),
+      std::exchange(call->reply, nullptr));
+}
+
+void TokenMonitor::OnIdentity(const IdentityQuestion& question) {
+  maybe_question_ = nullptr;
+  const int32_t code = question.status().code;
+  // While authentication is off, an invalid token is ignored, as in etcd.
+  if (code == KW_UNAUTHENTICATED && question.user().auth->is_enabled != 0) {
+    on_invalid_();
+    return;
+  }
+  const uint64_t holds_ns = code == KW_OK ? std::min(question.client().holds_ns, kIntervalNsMax) : 0;
+  ScheduleCheck(stream_->io()->now_ns() + (holds_ns == 0 ? kPauseNs : holds_ns));
+}
+
+}  // namespace keyway::api_etcd
