@@ -29,6 +29,27 @@ class ApplierTest : public testing::Test {
   ServingMember member_;
 };
 
+TEST_F(ApplierTest, CountsAPutBeforeItIsAnswered) {
+  struct Seen {
+    const CoreMetrics* metrics;
+    uint64_t puts = 0, put_bytes = 0;
+  } seen{&member_.self.metrics};
+  AskedPut put("key");
+  put.get()->ctx = &seen;
+  put.get()->done = [](kw_request* request, int32_t, const kw_error*, kw_reply* reply) {
+    auto* const out = static_cast<Seen*>(request->ctx);
+    out->puts = *out->metrics->puts;
+    out->put_bytes = *out->metrics->put_bytes;
+    if (reply != nullptr) reply->release(reply);
+  };
+
+  member_.service.Submit(put.get());
+  member_.Run();
+
+  EXPECT_EQ(seen.puts, 1u);
+  EXPECT_GT(seen.put_bytes, 0u);
+}
+
 TEST_F(ApplierTest, ReadsThePreviousValuesOfManyProposalsAtOnce) {
   constexpr int kKeys = 100;
   std::vector<std::string> keys;

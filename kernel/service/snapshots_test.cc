@@ -54,6 +54,26 @@ TEST(Snapshots, HaveAllThatWasAppliedBeforeAndNothingLater) {
   }
 }
 
+TEST(Snapshots, FailIfTheEngineHasLostAnItem) {
+  for (const Table table : {kTableRevisions, kTableMembers}) {
+    for (const uint64_t flags : {uint64_t{0}, uint64_t{KW_SNAPSHOT_SINCE}}) {
+      ServingMember member;
+      member.Lead();
+      for (const char* key : {"a", "b", "c"}) Put(&member, key);
+      AskedSnapshot intact;
+      Submit(&member, &intact);
+      ASSERT_TRUE(intact.is_ok()) << intact.text;
+      member.store.tables[table].erase(std::prev(member.store.tables[table].end()));
+
+      AskedSnapshot damaged(flags == 0 ? 0 : 3, flags);
+      Submit(&member, &damaged);
+
+      EXPECT_EQ(damaged.outcome.code, KW_DATA_LOSS);
+      EXPECT_NE(member.damage.what(), "");
+    }
+  }
+}
+
 TEST(Snapshots, MayHaveOnlyWhatCameSince) {
   ServingMember member;
   member.Lead();
