@@ -58,6 +58,7 @@ tests:
       - {series: 'keyway_tls_certificate_expiry_timestamp_seconds{job="keyway", instance="b"}', values: 1000000x90}
       - {series: 'keyway_tls_files_rejected{job="keyway", instance="b"}', values: 1x90}
       - {series: 'keyway_audit_failing{job="keyway", instance="b"}', values: 1x90}
+      - {series: 'keyway_cluster_conflict{job="keyway", instance="b"}', values: 1x90}
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 90m
@@ -69,6 +70,7 @@ tests:
           - {labels: '{alertname="KeywayFrequentElections"}', value: 1}
           - {labels: '{alertname="KeywayFailingWrites"}', value: 1}
           - {labels: '{alertname="KeywayAlarm"}', value: 1}
+          - {labels: '{alertname="KeywayTwoClusters"}', value: 1}
           - {labels: '{alertname="KeywaySlowDisk"}', value: 1}
           - {labels: '{alertname="KeywayStoreNearQuota"}', value: 1}
           - {labels: '{alertname="KeywayDiskNearlyFull"}', value: 1}
