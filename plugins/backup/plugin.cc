@@ -48,6 +48,7 @@ S3Access ReadS3Options(const ConfigReader& config) {
           .secret_key = config.String("s3_secret_key"),
           .ca_file = config.String("s3_ca_file"),
           .addressing_style = config.String("s3_addressing_style"),
+          .server_side_encryption = config.String("s3_server_side_encryption"),
           .upload_mbit_per_s = config.Int("s3_upload_mbit_per_s")};
 }
 
@@ -360,6 +361,9 @@ constexpr kw_config_field kFields[] = {
     {"s3_addressing_style", "string", "",
      "Where URLs carry the bucket name: \"path\", \"virtual\" (in the host name) or \"auto\". If empty: "
      "AWS_S3_ADDRESSING_STYLE, the AWS profile, then auto."},
+    {"s3_server_side_encryption", "string", "",
+     "The header x-amz-server-side-encryption of uploads: \"AES256\", \"aws:kms\" or \"aws:kms:dsse\". If "
+     "empty: AWS_S3_SERVER_SIDE_ENCRYPTION, then no header."},
     {"s3_upload_mbit_per_s", "int(0..1000000)", "0", "Upload rate limit in Mbit/s. 0 means no limit."},
 };
 constexpr kw_descriptor kDescriptor =

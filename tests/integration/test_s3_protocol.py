@@ -11,9 +11,9 @@ import pytest
 from test_backup import ctl, keyway_only  # noqa: F401
 
 from harness import paths, pki
-from harness.cluster import Cluster
+from harness.cluster import Cluster, wait_until
 from harness.mock_http import MockServer, Response
-from harness.strict_s3 import StrictStore, error
+from harness.strict_s3 import StrictStore, error, secret_of
 
 
 @pytest.fixture
@@ -154,6 +154,17 @@ def test_uploads_can_carry_the_encryption_header_that_a_policy_demands(store, no
     for source in (node, large_node):
         ctl(*save, node=source, env=store.environment(**{variable: "aws:kms"}))
     assert {"PUT", "start", "part"} <= set(map(step_of, store.requests))
+
+
+def test_scheduled_backups_carry_the_configured_encryption_header(store, make_cluster):
+    section = ["[backup]", 'to = "s3://backups/main"', 'every = "1s"', f's3_endpoint = "{store.url}"']
+    section += ['s3_access_key = "static"', f's3_secret_key = "{secret_of("static")}"']
+    make_cluster(1, tls="0", observers=[*section, 's3_server_side_encryption = "AES256"'])
+
+    wait_until("a backup", lambda: store.objects)
+
+    uploads = [request for request in store.requests if request.method == "PUT"]
+    assert {request.headers["x-amz-server-side-encryption"] for request in uploads} == {"AES256"}
 
 
 def test_every_step_of_a_multipart_upload_is_retried(store, large_node):
