@@ -14,6 +14,7 @@
 #include <system_error>
 
 #include "keyway/files.hpp"
+#include "keyway/text_file.hpp"
 #include "setup/cluster_files.h"
 
 namespace keyway::ctl {
@@ -46,15 +47,12 @@ void ReplaceClusterFile(const std::filesystem::path& path, const std::string& co
 std::string ReadSharedSettings(const std::filesystem::path& path, bool is_required) {
   if (!is_required && !std::filesystem::exists(path)) return "";
   std::string text;
-  std::string error = ReadNamedFile(path, kClusterStateBytesMax, &text);
-  if (text.find('\0') != std::string::npos) error = "it looks like UTF-16. Save it as UTF-8";
+  const std::string error = ReadTextFile(path, kClusterStateBytesMax, &text);
   if (!error.empty()) {
     throw std::runtime_error("cannot read " + path.string() + ": " + error +
                              ". An empty file stands for the default settings");
   }
-  if (text.starts_with("\xef\xbb\xbf")) text.erase(0, 3);
-  std::erase(text, '\r');
-  return text.find_first_not_of(" \t\n") == std::string::npos ? "" : text;
+  return text.find_first_not_of(" \t\n") == std::string::npos ? "" : text + "\n";
 }
 
 }  // namespace

@@ -23,7 +23,7 @@ import { printHexDump, printJson, printYaml } from "./print.js";
 export const KUBERNETES_PREFIX = encodeUtf8("/registry/");
 
 /**
- * The console writes no value under this prefix, because the API server fails to list a resource that has a foreign value.
+ * The console writes no value under this prefix, because a foreign value breaks the API server's lists.
  * @param {Uint8Array} key
  */
 export const isKubernetesKey = (key) => hasPrefix(key, KUBERNETES_PREFIX);
