@@ -7,7 +7,7 @@ from operations.scenario import run_seed
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", [1, 4, 11, 49])
 def test_operations_lose_no_data_silently(seed):
     report = run_seed(seed)
     if report:
