@@ -24,6 +24,8 @@ constexpr Defect kDefects[] = {
     {mutant::kHelloOnce, "Membership.AnEmptiedMemberIsToldAlthoughTheFirstHelloWasLost"},
     {mutant::kFirstConfigurationJoined, "JoiningTest.AMemberThatBeganAnewBesideItsClusterNamesNobody"},
     {mutant::kSilentMemberEmpty, "AutoState.EmptyNodesWaitWhileTheOnlyMemberWithDataIsAway"},
+    {mutant::kBootstrapBeforeRedial, "TwoClusters.EmptyNodesListenUntilTheirClusterHasRedialed"},
+    {mutant::kForcedMemberObeyed, "TwoClusters.AQuorumKeepsItsWritesBesideAForcedMember"},
     {mutant::kLiveMemberReplaced, "AutoState.ASecondNodeWithTheSameNameWaitsUntilTheFirstIsUnreachable"},
     {mutant::kRemovedLeavesEarly, "Membership.ARemovalIsAnsweredByAFollowerWhenItIsSettled"},
     {mutant::kOldCopyTaken, "OldCopy.ALeaderThatWasKilledIsRefused"},

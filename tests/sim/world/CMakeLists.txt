@@ -4,7 +4,7 @@ add_library(keyway_sim STATIC
   sim_log.cc sim_network.cc sim_node.cc sim_store.cc swarm.cc cluster_releases.cc version_checker.cc auto_world.cc)
 # It sees the plugin and the kernel, which have names in common that no other program sees together.
 set_source_files_properties(sim_log.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
-target_link_libraries(keyway_sim PUBLIC keyway_sim_history keyway_core log-segmented_static)
+target_link_libraries(keyway_sim PUBLIC keyway_sim_history keyway_offline keyway_core log-segmented_static)
 
 add_executable(keyway-sim allocator.cc main.cc)
 target_link_libraries(keyway-sim PRIVATE keyway_sim)
@@ -22,7 +22,7 @@ keyway_test(NAME sim_install_test SLOW SOURCES install_test.cc log_retention_tes
 keyway_test(NAME sim_apply_test SLOW SOURCES apply_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_half_applied_test SLOW SOURCES half_applied_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_reads_test SLOW SOURCES reads_test.cc read_replica_test.cc LIBS keyway_sim)
-keyway_test(NAME sim_membership_test SLOW SOURCES membership_test.cc auto_state_test.cc LIBS keyway_sim)
+keyway_test(NAME sim_membership_test SLOW SOURCES membership_test.cc auto_state_test.cc two_clusters_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_stranger_test SLOW SOURCES stranger_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_slowness_test SLOW SOURCES slowness_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_old_copy_test SLOW SOURCES old_copy_test.cc LIBS keyway_sim)

@@ -56,6 +56,7 @@ TEST(AutoState, AMemberThatCrashesDuringTheBootstrapFinishesIt) {
     AutoWorld world(call, 2, 2);
     world.Start(0);
     world.Start(1);
+    world.Pass(3 * kSecond);  // An empty node only listens at first.
     world.node(1).DieAtCall(call);
     interrupted +=
         world.RunUntil(5 * kSecond, [&] { return world.MemberIdOf(0) != 0 && !world.node(1).is_running(); });
@@ -353,7 +354,7 @@ class AutoChaos {
     for (size_t slot = 0; slot < kSlots; ++slot) {
       if (slot < initial_ || (slot == kTwin && has_twin_)) world_.Start(slot);
     }
-    if (initial_ == 1) world_.Pass(3 * kSecond);  // A sole member only listens at first.
+    world_.Pass(3 * kSecond);  // An empty node only listens at first.
     for (int step = 0; step < 60 && world_.failure().empty(); ++step) {
       InjectFault();
       world_.SubmitPut(random_.Below(final_));

@@ -3,7 +3,18 @@
 
 #include <algorithm>
 
+#include "kernel/offline/offline_recovery.h"
+
 namespace keyway::sim {
+namespace {
+
+class FaultlessBoundary final : public Boundary {
+ public:
+  int32_t Cross(Call /*call*/) override { return KW_OK; }
+  bool dying() const override { return false; }
+};
+
+}  // namespace
 
 AutoWorld::AutoWorld(uint64_t seed, size_t slots, size_t listed)
     : trace_(false),
@@ -20,7 +31,8 @@ AutoWorld::AutoWorld(uint64_t seed, size_t slots, size_t listed)
   hooks.loss = [this](size_t slot, uint64_t base_index) {
     // A node empties its log when it discards a bootstrap that it has never used.
     const bool is_unused = base_index == 0 && nodes_[slot]->log_record().acknowledged.hard_state.term <= 1;
-    if (!is_unused) Fail("node " + std::to_string(slot + 1) + " drops entries");
+    if (!is_unused && !machines_[slot].is_unchecked)
+      Fail("node " + std::to_string(slot + 1) + " drops entries");
   };
   hooks.stalled = [] {};
   hooks.died = [this](size_t slot) { OnDied(slot); };
@@ -82,6 +94,36 @@ void AutoWorld::LoseDisk(size_t slot) {
   machines_[slot].was_removed = false;
 }
 
+void AutoWorld::RecoverAlone(size_t slot, bool keeps_ids) {
+  Stop(slot);
+  machines_[slot].is_unchecked = true;
+  SimNode& node = *nodes_[slot];
+  FaultlessBoundary boundary;
+  node.store().SetBoundary(&boundary);
+  LogRecord record;
+  SimLog log(&node.disk(), 64 << 10, random_.Next(), &record, &boundary, [] {});
+  NullLogger logger;
+  MetricsRegistry metrics;
+  core::CoreDeps deps;
+  deps.store_plugin = node.store().plugin();
+  deps.store = node.store().table();
+  deps.log_plugin = log.plugin();
+  deps.log = log.table();
+  deps.logger = &logger;
+  deps.metrics = &metrics;
+  core::CoreConfig config = MakeConfig(slot);
+  config.random_seed = random_.Next();
+  std::string error;
+  {
+    core::OfflineRecovery recovery(config, deps);
+    const bool is_planned = log.Open(&error) && (keeps_ids ? recovery.PlanForcedCluster(&error)
+                                                           : recovery.PlanNewCluster({}, &error));
+    if (!is_planned || !recovery.Commit({deps.store_plugin, deps.store}, &error)) Fail("recovery: " + error);
+  }
+  log.Close();
+  node.store().SetBoundary(&node);
+}
+
 void AutoWorld::Wipe(size_t slot) {
   if (member_ids_[slot] != 0) lost_logs_[member_ids_[slot]] = nodes_[slot]->log_record().acknowledged;
   member_ids_[slot] = incarnations_[slot] = 0;
@@ -99,9 +141,10 @@ void AutoWorld::Isolate(size_t slot) {
 void AutoWorld::OnDied(size_t slot) {
   SimNode& node = *nodes_[slot];
   const bool is_removed = node.failure_reason() == FailureReason::kRemoved;
-  if (!node.dying() && !is_removed) Fail("node " + std::to_string(slot + 1) + " stopped: " + node.failure());
+  const bool is_emptied = is_removed || node.failure_reason() == FailureReason::kClusterLost;
+  if (!node.dying() && !is_emptied) Fail("node " + std::to_string(slot + 1) + " stopped: " + node.failure());
   node.Kill(random_.Coin());
-  if (is_removed) Wipe(slot);
+  if (is_emptied) Wipe(slot);
   machines_[slot].was_removed |= is_removed;
   scheduler_.After(random_.Between(20, 1500) * kMillisecond, [this, slot] {
     if (machines_[slot].is_on && failure_.empty()) Start(slot);
@@ -134,6 +177,7 @@ const LogShadow* AutoWorld::FindLog(uint64_t member) const {
 void AutoWorld::OnTurned(size_t slot) {
   const core::Core& core = *nodes_[slot]->core();
   const core::Identity& identity = nodes_[slot]->identity();
+  if (machines_[slot].is_unchecked) return;
   member_ids_[slot] = identity.member_id;
   incarnations_[slot] = identity.incarnation;
   if (core.raft() == nullptr) return;
@@ -176,6 +220,10 @@ std::string AutoWorld::Describe() const {
 
 uint64_t AutoWorld::MemberIdOf(size_t slot) const {
   return nodes_[slot]->is_running() ? nodes_[slot]->core()->member_id() : 0;
+}
+
+bool AutoWorld::HasConflictAlarm(size_t slot) const {
+  return nodes_[slot]->is_running() && !nodes_[slot]->self().conflict.empty();
 }
 
 std::optional<size_t> AutoWorld::FindLeader() const {

@@ -34,11 +34,12 @@ class AutoWorld {
  public:
   // The configuration of one machine. By default the machine in slot i is named n(i+1), at SimNetwork::UrlOf(i).
   struct Machine {
-    size_t listed = 3;         // Its [cluster.members] has the default names and URLs of this many slots.
-    size_t name_of = 0;        // The slot whose name it uses,
-    size_t url_of = 0;         // and the slot whose URL it uses.
-    bool is_on = false;        // It is restarted when its process dies.
-    bool was_removed = false;  // Its disk has the data of a removed member.
+    size_t listed = 3;          // Its [cluster.members] has the default names and URLs of this many slots.
+    size_t name_of = 0;         // The slot whose name it uses,
+    size_t url_of = 0;          // and the slot whose URL it uses.
+    bool is_on = false;         // It is restarted when its process dies.
+    bool was_removed = false;   // Its disk has the data of a removed member.
+    bool is_unchecked = false;  // It may belong to a second cluster, so the checks skip it.
     std::function<void(core::CoreConfig*)> adjust;
   };
 
@@ -60,6 +61,9 @@ class AutoWorld {
   void Stop(size_t slot);
   // The same, and its disk is emptied.
   void LoseDisk(size_t slot);
+  // Stops the machine, and makes it the only member of its cluster, as force_new_cluster or `member recover` does. The
+  // checks skip it from then on.
+  void RecoverAlone(size_t slot, bool keeps_ids);
   void Isolate(size_t slot);
   void Pass(uint64_t duration_ns);
   // Runs for at most `limit_ns`, and returns whether `done` holds.
@@ -68,6 +72,7 @@ class AutoWorld {
   // These return 0 for a machine that is off or has no member ID.
   uint64_t MemberIdOf(size_t slot) const;
   uint64_t IncarnationOf(size_t slot) const { return incarnations_[slot]; }  // Also while it is off.
+  bool HasConflictAlarm(size_t slot) const;
   std::optional<size_t> FindLeader() const;
   // Returns whether exactly the first `count` slots are the members, as voters that have applied everything.
   bool AreVoters(size_t count) const;

@@ -92,6 +92,7 @@ TEST(Membership, ARemovalIsAnsweredByAFollowerWhenItIsSettled) {
   MemberAsk ask(KW_REQ_MEMBER_REMOVE, cluster.node(leader).core()->member_id());
 
   cluster.network().faults.tells_silence = false;  // Else another one leads soon, and settles it.
+  cluster.AllowRemoval(leader);
   cluster.Submit(asked, &ask.request.req);
   cluster.RunUntil(cluster.now_ns() + 5 * kSecond, [&] { return raft(leader)->commit_index() > before; });
   for (size_t to : {third, fourth}) cluster.network().Block(leader, to, true);

@@ -86,6 +86,7 @@ class SimNode final : public Boundary, private core::Executor {
   FailureReason failure_reason() const { return failure_reason_; }
   const core::Core* core() const { return core_.get(); }
   const core::Identity& identity() const { return core_->LendParts().self->identity; }  // While it runs.
+  const core::Self& self() const { return *core_->LendParts().self; }                    // While it runs.
   uint64_t life() const { return life_; }
 
   // ---- faults ----

@@ -1,0 +1,145 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Mistakes that lead to two clusters with state = "auto": an offline recovery beside a healthy majority, and stale member
+// lists.
+#include <gtest/gtest.h>
+
+#include <cstddef>
+#include <cstdint>
+
+#include "tests/sim/world/auto_world.h"
+
+namespace keyway::sim {
+namespace {
+
+constexpr uint64_t kPatienceNs = 60 * kSecond;
+
+// Returns whether a put through `slot` is acknowledged.
+bool WriteThrough(AutoWorld* world, size_t slot) {
+  const size_t before = world->acknowledged_count();
+  for (int attempt = 0; attempt < 20 && world->acknowledged_count() == before; ++attempt) {
+    world->SubmitPut(slot);
+    world->Pass(kSecond);
+  }
+  return world->acknowledged_count() > before;
+}
+
+// The first three machines list only each other. Any further machines list all.
+bool GrowCluster(AutoWorld* world, size_t count) {
+  for (size_t slot = 0; slot < count; ++slot) {
+    world->machine(slot).listed = slot < 3 ? 3 : count;
+    world->Start(slot);
+  }
+  return world->RunUntil(kPatienceNs, [&] { return world->AreVoters(count); }) && WriteThrough(world, 0);
+}
+
+void ReplaceFirstThreeWhileIsolated(AutoWorld* world) {
+  for (size_t slot = 0; slot < 3; ++slot) world->LoseDisk(slot);
+  world->Isolate(3);
+  world->Isolate(4);
+  for (size_t slot = 0; slot < 3; ++slot) world->Start(slot);
+}
+
+TEST(TwoClusters, AQuorumKeepsItsWritesBesideAForcedMember) {
+  for (uint64_t seed = 1; seed <= 12; ++seed) {
+    SCOPED_TRACE(seed);
+    AutoWorld world(seed, 3, 3);
+    ASSERT_TRUE(GrowCluster(&world, 3));
+    const uint64_t second = world.MemberIdOf(1), third = world.MemberIdOf(2);
+    world.RecoverAlone(0, /*keeps_ids=*/seed % 2 == 0);
+    world.Start(0);
+    ASSERT_TRUE(WriteThrough(&world, 1));
+    ASSERT_TRUE(world.RunUntil(kPatienceNs, [&] {
+      return world.HasConflictAlarm(0) && world.HasConflictAlarm(1) && world.HasConflictAlarm(2);
+    })) << world.failure();
+
+    for (int step = 0; step < 8; ++step) {
+      const size_t slot = world.random().Below(3);
+      world.Stop(slot);
+      if (world.random().Coin()) world.Start(slot);
+      world.Start(world.random().Below(3));
+      world.Pass(world.random().Below(20 * kSecond));
+    }
+    for (size_t slot = 0; slot < 3; ++slot) world.Start(slot);
+    ASSERT_TRUE(WriteThrough(&world, 1)) << world.failure() << world.Describe();
+    ASSERT_EQ(world.MemberIdOf(1), second);
+    ASSERT_EQ(world.MemberIdOf(2), third);
+    ASSERT_EQ(world.FindLostWrite(2), "");
+
+    world.Stop(0);
+    EXPECT_TRUE(world.RunUntil(kPatienceNs, [&] { return !world.HasConflictAlarm(1); }));
+  }
+}
+
+TEST(TwoClusters, AMemberKeepsTheWritesThatAForcedMemberLacks) {
+  AutoWorld world(1, 3, 3);
+  ASSERT_TRUE(GrowCluster(&world, 3));
+  world.Stop(0);
+  ASSERT_TRUE(WriteThrough(&world, 1));
+  const uint64_t second = world.MemberIdOf(1);
+  world.Stop(1);
+  world.Stop(2);
+  world.RecoverAlone(0, /*keeps_ids=*/true);
+  world.Start(0);
+  world.Start(1);
+  world.Pass(kPatienceNs);
+  EXPECT_EQ(world.MemberIdOf(1), second);
+  EXPECT_TRUE(world.HasConflictAlarm(0) && world.HasConflictAlarm(1));
+
+  world.Start(2);
+  ASSERT_TRUE(WriteThrough(&world, 1));
+  EXPECT_EQ(world.FindLostWrite(1), "");
+}
+
+TEST(TwoClusters, AStoppedMemberJoinsTheSuccessorWithoutAnAlarm) {
+  for (const bool keeps_ids : {false, true}) {
+    AutoWorld world(1, 3, 3);
+    ASSERT_TRUE(GrowCluster(&world, 3));
+    const uint64_t second = world.MemberIdOf(1);
+    world.Stop(1);
+    world.Stop(2);
+    world.machine(1).is_unchecked = true;
+    world.RecoverAlone(0, keeps_ids);
+    world.Start(0);
+    world.Pass(5 * kSecond);
+    world.Start(1);
+    bool had_alarm = false;
+    EXPECT_TRUE(world.RunUntil(kPatienceNs,
+                               [&] {
+                                 had_alarm = had_alarm || world.HasConflictAlarm(0);
+                                 return world.MemberIdOf(1) != 0 && world.MemberIdOf(1) != second;
+                               }))
+        << keeps_ids << world.failure();
+    EXPECT_FALSE(had_alarm) << keeps_ids;
+  }
+}
+
+TEST(TwoClusters, EmptyNodesListenUntilTheirClusterHasRedialed) {
+  AutoWorld world(1, 5, 3);
+  ASSERT_TRUE(GrowCluster(&world, 5));
+  ReplaceFirstThreeWhileIsolated(&world);
+  world.Pass(1500 * kMillisecond);
+  world.network().HealAll();
+  world.Pass(kPatienceNs);
+  EXPECT_EQ(world.failure(), "");
+  EXPECT_EQ(world.MemberIdOf(0) | world.MemberIdOf(1) | world.MemberIdOf(2), 0U);
+}
+
+TEST(TwoClusters, TheFirstContactRaisesTheAlarmOnBothSides) {
+  AutoWorld world(1, 5, 3);
+  ASSERT_TRUE(GrowCluster(&world, 5));
+  const uint64_t survivor = world.MemberIdOf(3);
+  for (size_t slot = 0; slot < 3; ++slot) world.machine(slot).is_unchecked = true;
+  ReplaceFirstThreeWhileIsolated(&world);
+  ASSERT_TRUE(WriteThrough(&world, 0));
+  const uint64_t newcomer = world.MemberIdOf(0);
+
+  world.network().HealAll();
+  world.Pass(kPatienceNs);
+  for (size_t slot = 0; slot < 5; ++slot) EXPECT_TRUE(world.HasConflictAlarm(slot)) << slot;
+  EXPECT_EQ(world.MemberIdOf(0), newcomer);
+  EXPECT_EQ(world.MemberIdOf(3), survivor);
+}
+
+}  // namespace
+}  // namespace keyway::sim
