@@ -4,6 +4,7 @@
 import fcntl
 import os
 import pathlib
+import shlex
 import shutil
 import subprocess
 
@@ -58,11 +59,14 @@ def _extract(commit: str, source: pathlib.Path) -> None:
 def _compile(source: pathlib.Path, build: pathlib.Path) -> None:
     configure = ["cmake", "-S", str(source), "-B", str(build), "-G", "Ninja"]
     configure += ["-DKEYWAY_TESTS=OFF", "-DKEYWAY_WERROR=OFF", "-DCMAKE_BUILD_TYPE=Quick"]
-    configure += [f"-DCMAKE_{language}_FLAGS_QUICK=-O0 -DNDEBUG" for language in ("C", "CXX")]
+    # The path stays out of the objects and of ccache's keys, so that all clones on a machine share one cache.
+    flags = f"-O0 -DNDEBUG {shlex.quote(f'-fmacro-prefix-map={source}/=')}"
+    environment = {**os.environ, "CCACHE_BASEDIR": str(source.parent), "CCACHE_NOHASHDIR": "1"}
+    configure += [f"-DCMAKE_{language}_FLAGS_QUICK={flags}" for language in ("C", "CXX")]
     jobs = str(len(os.sched_getaffinity(0)))
     for command in (configure, ["cmake", "--build", str(build), "-j", jobs, "--target", *TARGETS]):
         done = subprocess.run(
-            command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
+            command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False, env=environment
         )
         if done.returncode != 0:
             raise RuntimeError(f"{' '.join(command)} failed:\n{done.stdout[-4000:]}")
