@@ -244,6 +244,8 @@ class Daemon {
       return std::fflush(stdout) == 0 ? kExitOk : kExitRuntime;
     }
     if (is_offline) {
+      const std::string fault = DataDirectory(config_, plugins.PluginOptions()).ActAsOwner();
+      if (!fault.empty()) return RefuseRecovery(fault);
       WatchSignals(&logger_, 0, [] { _exit(kExitRuntime); });  // It may end anywhere.
       return WorkOffline(&plugins);
     }

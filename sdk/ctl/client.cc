@@ -7,6 +7,7 @@
 #include <future>
 
 #include "etcd_names.h"
+#include "keyway/text_file.hpp"
 #include "output.h"
 #include "password.h"
 
@@ -115,7 +116,14 @@ int Client::LogIn() {
   request.set_name(flags.user);
   request.set_password(password);
   etcdserverpb::AuthenticateResponse response;
-  if (CallOnce(kAuthenticate.path, request, &response, Timeout()) == kOk) {
+  int code = CallOnce(kAuthenticate.path, request, &response, Timeout());
+  // A password from a file may have a byte order mark. Earlier releases stored the mark, so it is tried first.
+  const bool is_refused = code != kOk && status_.detail() == KW_DETAIL_AUTH_FAILED;
+  if (is_refused && NormalizeText(&password).empty() && password != request.password()) {
+    request.set_password(password);
+    code = CallOnce(kAuthenticate.path, request, &response, Timeout());
+  }
+  if (code == kOk) {
     token_ = response.token();
     return kOk;
   }

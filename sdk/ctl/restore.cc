@@ -22,6 +22,7 @@
 #include "etcd/auth.pb.h"
 #include "json.h"
 #include "keyway/crc32c.h"
+#include "keyway/directory.hpp"
 #include "keyway/etcd_file.hpp"
 #include "keyway/owner.hpp"
 #include "keyway/replace_file.hpp"
@@ -350,23 +351,31 @@ std::string ConfigOf(const RestoreFlags& flags, std::string* out) {
 }
 
 // Makes this process the user who has to own the store. keywayd checks that the directory is empty.
-std::string TakePlace(fs::path store) {
+std::string TakePlace(fs::path store, const RestoreFlags& flags) {
   std::error_code code;
+  const fs::path data_directory = store.parent_path();
   for (store = fs::absolute(store, code); !fs::exists(store, code) && store.has_relative_path();) {
     store = store.parent_path();
   }
   // Its owner gets all that the backup has.
-  bool is_in_open_folder = false;
+  struct stat parent = {};
   const std::string fault = WalkPath(store, [&](const std::string& place, const struct stat& info) {
-    if (::geteuid() == 0 && is_in_open_folder && !IsTrusted(info.st_uid)) {
+    if (::geteuid() == 0 && CouldBePlanted(info, parent) && !IsTrusted(info.st_uid)) {
       return place + " belongs to user " + std::to_string(info.st_uid) +
              ", who would get the data, and any user could have created it there. Restore as that user, or "
              "choose another directory";
     }
-    if (!S_ISLNK(info.st_mode)) is_in_open_folder = (info.st_mode & S_IWOTH) != 0;
+    if (!S_ISLNK(info.st_mode)) parent = info;
     return std::string();
   });
-  return fault.empty() ? BecomeOwnerOf(store) : fault;
+  if (!fault.empty() || ::geteuid() != 0) return fault;
+  const bool needs_root =
+      !OwnerCanRead(store, store) || (!flags.config_file.empty() && !OwnerCanRead(store, flags.config_file));
+  if (!needs_root) return BecomeOwnerOf(store);
+  if (std::string link_fault = FaultOfLinks(data_directory / "member"); !link_fault.empty()) return link_fault;
+  CreateFilesAsOwnerOf(store);
+  (void)MakeDirectories(data_directory);  // keywayd acts as this directory's owner, and reports failures.
+  return "";
 }
 
 // Runbooks for etcd move only member/ out of a restored directory. With this stamp in it, keyway-etcd refuses the result
@@ -389,7 +398,7 @@ std::string Restore(const Chain& chain, const RestoreFlags& flags, Keywayd::Said
   std::string text, store, error = StorePath(flags, &store);
   if (error.empty() && flags.config_file.empty()) error = ConfigOf(flags, &text);
   if (error.empty()) error = CheckState(flags);
-  if (error.empty()) error = TakePlace(store);
+  if (error.empty()) error = TakePlace(store, flags);
   if (!error.empty()) return error;
   std::signal(SIGPIPE, SIG_IGN);  // It says why it ends.
   Keywayd keywayd;

@@ -19,6 +19,7 @@
 
 #include "endpoint_address.h"
 #include "keyway/resolve.hpp"
+#include "keyway/text_file.hpp"
 
 namespace keyway::ctl {
 namespace {
@@ -43,6 +44,15 @@ bool ParsePort(const std::string& text, uint16_t* port) {
   return found != nullptr;
 }
 
+// Returns why OpenSSL has just refused the file at `path`.
+std::string ExplainPemFailure(const std::string& path) {
+  constexpr size_t kBytesMax = size_t{16} << 20;
+  const std::string cause = tls::LastError();
+  std::string text;
+  const std::string error = ReadPemFile(path, kBytesMax, &text);
+  return IsUtf16(text) ? error : cause;
+}
+
 // What the flags name, in a context. Returns an error text.
 std::string UseFiles(SSL_CTX* context, const Flags& flags) {
   if (!flags.skips_tls_verify) {
@@ -53,16 +63,17 @@ std::string UseFiles(SSL_CTX* context, const Flags& flags) {
   if (flags.ca_file.empty()) {
     if (!flags.skips_tls_verify) SSL_CTX_set_default_verify_paths(context);
   } else if (SSL_CTX_load_verify_locations(context, flags.ca_file.c_str(), nullptr) != 1) {
-    return "no usable certificate in \"" + flags.ca_file + "\": " + tls::LastError();
+    return "no usable certificate in \"" + flags.ca_file + "\": " + ExplainPemFailure(flags.ca_file);
   }
   if (flags.certificate_file.empty()) return "";
   if (flags.key_file.empty()) return "the client certificate needs its private key: give --key with --cert";
   if (SSL_CTX_use_certificate_chain_file(context, flags.certificate_file.c_str()) != 1) {
-    return "no usable certificate in \"" + flags.certificate_file + "\": " + tls::LastError();
+    return "no usable certificate in \"" + flags.certificate_file +
+           "\": " + ExplainPemFailure(flags.certificate_file);
   }
   if (SSL_CTX_use_PrivateKey_file(context, flags.key_file.c_str(), SSL_FILETYPE_PEM) != 1) {
     return "cannot use \"" + flags.key_file + "\" as the private key of \"" + flags.certificate_file +
-           "\": " + tls::LastError();
+           "\": " + ExplainPemFailure(flags.key_file);
   }
   return "";
 }

@@ -59,6 +59,12 @@ inline void CreateFilesAsOwnerOf(const std::string& path) {
   if (::syscall(SYS_capset, &header, rights) != 0) ::setfsuid(0);
 }
 
+// Returns whether any user could have created `entry` in `parent`. If both have one owner, as on a volume that forces
+// its owner, the entry gives that user nothing new.
+inline bool CouldBePlanted(const struct stat& entry, const struct stat& parent) {
+  return (parent.st_mode & S_IWOTH) != 0 && entry.st_uid != parent.st_uid;
+}
+
 // Says whose data a node is about to open.
 struct DataOwner {
   std::string path;          // It belongs to that user. Empty if the user is root or unknown.
@@ -77,7 +83,8 @@ inline DataOwner FindDataOwner(const std::string& data_dir, std::vector<std::str
   plugin_dirs.insert(plugin_dirs.begin(), data_dir);
   for (const std::string& dir : plugin_dirs) {
     if (::stat(dir.c_str(), &status) != 0 || status.st_uid == 0) continue;
-    return {dir, ::stat((dir + "/..").c_str(), &status) == 0 && (status.st_mode & S_IWOTH) != 0};
+    struct stat parent = {};
+    return {dir, ::stat((dir + "/..").c_str(), &parent) == 0 && CouldBePlanted(status, parent)};
   }
   return {};
 }
