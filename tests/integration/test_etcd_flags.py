@@ -186,6 +186,7 @@ def test_the_printed_configuration_is_one(tmp_path):
 
 def test_the_data_of_a_real_etcd_is_left_alone(tmp_path):
     (tmp_path / "member" / "snap").mkdir(parents=True)
+    (tmp_path / "member" / "snap" / "db").touch()
     ended = run("--data-dir", str(tmp_path))
     assert ended.returncode == 1 and "keywayctl import" in ended.stderr
     assert [path.name for path in tmp_path.iterdir()] == ["member"]
