@@ -20,6 +20,7 @@
 
 #include "commands.h"
 #include "etcd/auth.pb.h"
+#include "etcd_names.h"
 #include "json.h"
 #include "keyway/crc32c.h"
 #include "keyway/directory.hpp"
@@ -431,10 +432,7 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, int64_t re
     text += "\nThe log is not in the data directory: write [log] dir = " + Json(flags.log_directory).dump() +
             " into the configuration, too.";
   }
-  // etcd's tools print nothing to standard output after a restore.
-  const std::string_view program = program_invocation_short_name;
-  if (program != "etcdutl" && program != "etcdctl") return PrintLine(text);
-  std::fprintf(stderr, "%s\n", text.c_str());
+  PrintExtraLine(text);
 }
 
 }  // namespace

@@ -2,6 +2,8 @@
 """Restores into unusual directories, and corrected attempts after a failed start or restore."""
 
 import json
+import os
+import pty
 import shutil
 import subprocess
 
@@ -39,9 +41,14 @@ def test_etcdutl_restores_tls_members_and_names_the_cluster(backup, tmp_path):
 
     command = [tmp_path / "etcdutl", *flags, "--name=b"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True, timeout=60)
+    assert (done.stdout, done.stderr) == ("", "")
 
-    assert done.stdout == ""
-    assert f"Cluster ID: {result['clusterId']}\nVoters: {', '.join(members)}\n" in done.stderr
+    terminal, device = pty.openpty()
+    subprocess.run([*command, "--data-dir=again"], cwd=tmp_path, stderr=device, check=True, timeout=60)
+    shown = os.read(terminal, 65536).decode()
+    os.close(device)
+    os.close(terminal)
+    assert f"Cluster ID: {result['clusterId']}\r\nVoters: {', '.join(members)}\r\n" in shown
 
 
 def test_a_refused_restore_does_not_block_the_next(make_cluster, backup):
