@@ -51,8 +51,6 @@ def test_pages_that_messages_name_are_in_the_package():
         named |= set(re.findall(r"/usr/share/doc/keyway/([\w./-]+\w)", text))
         assert not re.search(r'"[^"\n]*(?<![/\w])docs/[\w-]+\.md', text) or source.suffix == ".py", source
     assert "operate/disaster-recovery.md" in named
-    # Messages of version 0.1.0 name these.
-    named |= {"operations.md", "troubleshooting.md", "configuration.md", "etcd-flags.md", "integrator/distribution.md"}
     for name in named - {"sbom.spdx.json"}:
         top, _, rest = name.partition("/")
         assert (places[top] / rest if top in places else paths.ROOT / "docs" / name).exists(), name

@@ -40,5 +40,5 @@ def test_links_in_the_manual_stay_inside_the_manual():
 def test_the_table_of_contents_lists_every_page():
     listed = set(re.findall(r"\]\(([^)#]+)", (DOCS / "README.md").read_text()))
     listed |= {f"adr/{name}" for name in re.findall(r"\]\(([^)#]+)", (DOCS / "adr/README.md").read_text())}
-    pages = [page for page in DOCS.rglob("*.md") if "This page has moved." not in page.read_text()]
+    pages = DOCS.rglob("*.md")
     assert {str(page.relative_to(DOCS)) for page in pages} - listed == {"README.md"}

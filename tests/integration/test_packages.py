@@ -48,7 +48,7 @@ def test_the_pages_that_messages_name_come_with_the_server(packages):
     modes = contents(packages["keyway"])
     docs = paths.ROOT / "docs"
     pages = [str(path.relative_to(docs)) for path in docs.rglob("*") if path.is_file()]
-    assert {"operations.md", "troubleshooting.md", "operate/backup.md", "integrator/distribution.md"} < set(pages)
+    assert {"operate/troubleshooting.md", "operate/backup.md", "extend/distribution.md"} < set(pages)
     assert {f"/usr/share/doc/keyway/{page}" for page in [*pages, "licenses/keyway"]} <= set(modes)
     assert modes["/usr/share/doc/keyway/examples/mtls/make-certs.sh"] == "-rwxr-xr-x"
 
