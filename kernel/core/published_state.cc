@@ -85,12 +85,21 @@ void PublishedState::StartServing() {
               "promote it. Run `keywayctl cluster finalize`"}});
 }
 
+// A node that joined automatically is a learner only briefly. While it is not serving, its clients try another member
+// instead of failing. The wait is limited, because the leader may promote late or never.
+bool PublishedState::IsAwaitingPromotion() const {
+  constexpr uint64_t kElectionsMax = 5;
+  const CoreConfig& config = parts_.self->config;
+  return config.policy.start.is_auto && !config.policy.is_read_replica && !parts_.raft->IsVoter() &&
+         parts_.self->ticks < confirmed_tick_ + kElectionsMax * config.election_ticks;
+}
+
 void PublishedState::UpdateServing() {
   const raft::Raft& raft = *parts_.raft;
   if (confirmed_ != 0) {
     // The leader promotes a learner by what it has acknowledged, and a ready one is expected to qualify.
     const bool is_acknowledged = raft.IsVoter() || raft.durable_index() >= confirmed_;
-    if (is_acknowledged && !parts_.upgrade->IsFinalizingNewCluster()) StartServing();
+    if (is_acknowledged && !parts_.upgrade->IsFinalizingNewCluster() && !IsAwaitingPromotion()) StartServing();
     return;
   }
   if (is_asking_ || raft.leader() == 0 || parts_.state->is_partial || raft.applied_index() < committed_)
@@ -101,6 +110,7 @@ void PublishedState::UpdateServing() {
   parts_.reads->Confirm([this](bool is_confirmed) {
     is_asking_ = false;
     if (is_confirmed) confirmed_ = parts_.raft->applied_index();
+    confirmed_tick_ = parts_.self->ticks;
   });
   parts_.inbox->Push(new Command([] {}));  // Another turn, to ask.
 }

@@ -41,12 +41,14 @@ class PublishedState {
   void UpdateLeader();
   void UpdateServing();
   void StartServing();
+  bool IsAwaitingPromotion() const;
 
   const Parts parts_;
   kw_node_state& state_;
   uint64_t committed_ = 0;
   bool is_asking_ = false;  // A quorum.
   uint64_t confirmed_ = 0;  // The applied index when a quorum confirmed it, or 0.
+  uint64_t confirmed_tick_ = 0;
 };
 
 }  // namespace keyway::core
