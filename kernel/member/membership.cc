@@ -137,12 +137,20 @@ void Membership::BeginAnew(uint64_t cluster_id, Member self) {
   cluster_id_ = cluster_id;
 }
 
-void Membership::ForgetOthers(uint64_t own_id) {
+// The lineage is stored as a removed ID in a reserved range, so every release replicates it. That ID also keeps
+// HasRemoved() true.
+constexpr uint64_t kLineageIdMin = 0xffff'fffe'0000'0000;
+
+void Membership::ForgetOthers(uint64_t own_id, uint64_t random) {
   KW_CHECK(Find(own_id) != nullptr);
-  const bool had_others = members_.size() > 1 || HasRemoved();
+  if (members_.size() == 1 && !HasRemoved()) return;
   std::erase_if(members_, [own_id](const auto& item) { return item.first != own_id; });
-  removed_.clear();
-  if (had_others) removed_.insert(UINT64_MAX);  // No member has this ID. It keeps HasRemoved() true.
+  removed_ = {kLineageIdMin | static_cast<uint32_t>(random) | 1};
+}
+
+uint32_t Membership::lineage() const {
+  const auto found = removed_.lower_bound(kLineageIdMin);
+  return found != removed_.end() && *found - kLineageIdMin <= UINT32_MAX ? static_cast<uint32_t>(*found) : 0;
 }
 
 uint64_t Membership::NewMemberId(const std::vector<std::string>& peer_urls, uint64_t random) const {

@@ -84,7 +84,10 @@ class Membership {
   void BeginAnew(uint64_t cluster_id, Member self);
   // Drops all other members for force_new_cluster. They do not count as removed, because no quorum has removed them,
   // and a member gives up its data when its cluster says that it was removed.
-  void ForgetOthers(uint64_t own_id);
+  // The cluster keeps its ID and gets a new lineage, which is drawn from `random`.
+  void ForgetOthers(uint64_t own_id, uint64_t random);
+  // Tells apart the clusters that force_new_cluster has made from one cluster. It is 0 for the original.
+  uint32_t lineage() const;
   // An id for a member to be added; never 0, never one that is known or removed.
   uint64_t NewMemberId(const std::vector<std::string>& peer_urls, uint64_t random) const;
 

@@ -109,8 +109,8 @@ bool OfflineRecovery::PlanForcedCluster(std::string* error) {
   plan_.cluster_id = plan_.old_cluster_id;
   plan_.member_id = plan_.old_member_id;
   if (own->is_learner) KW_CHECK(membership.Apply({.kind = ChangeKind::kPromote, .member = *own}).ok());
-  membership.ForgetOthers(plan_.member_id);
-  is_forced_ = true;
+  forced_from_ = membership.lineage();
+  membership.ForgetOthers(plan_.member_id, parts_.self->random());
   return true;
 }
 
@@ -390,10 +390,11 @@ bool OfflineRecovery::Commit(const StorePlugin& target, std::string* error) {
   batch.Put(kTableMeta, kMetaIdentity, SharedBytes::Copy(EncodeIdentity(parts_.self->identity)));
   PutApplied(applied, &batch);
   batch.Put(kTableMeta, kMetaAlone, SharedBytes::Copy("1"));
-  if (is_forced_) {
+  if (forced_from_.has_value()) {
     std::string position;
     PutFixed64(&position, plan_.term);
     PutFixed64(&position, plan_.index);
+    PutFixed32(&position, *forced_from_);
     batch.Put(kTableMeta, kMetaForced, SharedBytes::Copy("1"));
     batch.Put(kTableMeta, kMetaForcedAt, SharedBytes::Copy(position));
   }

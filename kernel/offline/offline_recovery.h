@@ -74,8 +74,8 @@ class OfflineRecovery {
   bool is_applied_lost_ = false;  // The "applied" item is damaged, so `stored_` is an estimate.
   bool has_records_ahead_ = false;
   size_t intact_records_ = 0;
-  uint64_t committed_ = 0;  // The log entries up to this index are known to be committed.
-  bool is_forced_ = false;
+  uint64_t committed_ = 0;               // The log entries up to this index are known to be committed.
+  std::optional<uint32_t> forced_from_;  // The lineage before force_new_cluster.
 };
 
 }  // namespace keyway::core

@@ -17,7 +17,8 @@ constexpr uint64_t kProbeAfterElections =
     2;  // A member is probed after this many election timeouts of silence.
 constexpr uint64_t kConflictLifeElections = 10;
 constexpr uint64_t kConflictLogMs = 60'000;
-constexpr size_t kRivalsMax = 16;
+// A node that is no member may be an old member that is about to join. It needs up to this long to decide.
+constexpr uint64_t kDecisionMs = 3000, kDecisionElections = 4;
 
 // An incarnation is a secret of the members. Its upper 16 bits tell two data directories apart, and prove nothing.
 uint32_t FingerprintIncarnation(uint64_t incarnation) { return static_cast<uint32_t>(incarnation >> 48); }
@@ -26,7 +27,8 @@ uint32_t FingerprintIncarnation(uint64_t incarnation) { return static_cast<uint3
 
 void ClusterProbe::Restore(const MetaTable& meta) {
   forced_at_ = {meta.forced_term, meta.forced_index};
-  rivals_ = meta.rivals;
+  forced_from_ = meta.forced_from;
+  has_rival_ = meta.has_rival;
 }
 
 bool ClusterProbe::IsLeaderless() const {
@@ -58,6 +60,12 @@ void ClusterProbe::Tick() {
         "directory",
         FailureReason::kClusterLost);
   }
+  const auto is_in_contact = [this](uint64_t id) { return parts_.peers->IsInContact(id); };
+  if (has_rival_ && has_leader && self.conflict.empty() &&
+      std::ranges::all_of(parts_.roster->PeerIds(), is_in_contact) &&
+      std::ranges::all_of(targets_, [](const auto& item) { return item.second.foreign_tick == 0; })) {
+    SetRival(false);
+  }
   for (const auto& [urls, target] : targets_) {
     if (target.reply.has_value() && IsInConflict(target)) ReportConflict(target.reply->cluster_id, urls);
     SendRequest(target);
@@ -81,7 +89,9 @@ std::set<ClusterProbe::Urls> ClusterProbe::ListUrlsToProbe() {
       wanted.insert(urls);
   }
   // A listed node that is no member may have been removed, lost its disk, and bootstrapped by itself.
-  if (!probes_all && !(start.is_auto && start.authenticates_peers)) return wanted;
+  // After force_new_cluster, it may have been forced too.
+  const bool is_forced = parts_.roster->applied().lineage() != 0;
+  if (!probes_all && !((start.is_auto || is_forced) && start.authenticates_peers)) return wanted;
   for (const InitialMember& listed : self.config.initial_members) {
     Urls urls = listed.peer_urls;
     if (listed.name == self.config.name || !NormalizeUrls(&urls).ok()) continue;
@@ -136,6 +146,9 @@ DiscoveryReply::Responder ClusterProbe::Describe(const DiscoveryRequest& request
   return {.member_id = identity.member_id,
           .fingerprint = FingerprintIncarnation(identity.incarnation),
           .forced_at = forced_at_,
+          .forced_from = forced_from_,
+          .lineage = parts_.roster->applied().lineage(),
+          .knows_lineage = !parts_.roster->applied().members().empty(),
           .unused_member = is_unused ? offered : 0,
           .has_no_data = parts_.raft->last_index() == 0};
 }
@@ -150,7 +163,7 @@ void ClusterProbe::OnReply(const DiscoveryReply& reply) {
   target.reply_tick = self.ticks;
   if (IsForeign(reply)) {
     if (target.foreign_tick == 0) target.foreign_tick = self.ticks;
-    if (parts_.raft->leader() != 0 && IsQuorumPresent()) RememberRival(reply.cluster_id);
+    if (parts_.raft->leader() != 0 && IsQuorumPresent()) SetRival(true);
     return;
   }
   target.foreign_tick = 0;
@@ -164,12 +177,15 @@ void ClusterProbe::OnReply(const DiscoveryReply& reply) {
 bool ClusterProbe::IsForeign(const DiscoveryReply& reply) const {
   if (reply.state == DiscoveryReply::State::kEmpty) return false;
   const bool has_other_id = reply.cluster_id != parts_.self->identity.cluster_id;
-  if (!reply.responder.has_value()) return has_other_id;
+  // Release 0.3.0 reports a removal by force_new_cluster like a committed one.
+  if (!reply.responder.has_value())
+    return has_other_id || (reply.state == DiscoveryReply::State::kRemoved && !parts_.peers->is_leaving());
   // A member that `member recover` has left behind decides for itself whether it joins or reports a conflict.
   if (parts_.roster->applied().IsRemoved(reply.responder->member_id)) return false;
-  // The old cluster of a forced member has the same cluster ID, and may remove that member's ID.
-  const bool is_stranger = parts_.roster->Find(reply.responder->member_id) == nullptr;
-  if (forced_at_.index != 0 && is_stranger && reply.state == DiscoveryReply::State::kRemoved) return true;
+  const Membership& members = parts_.roster->applied();
+  if (reply.responder->knows_lineage && !members.members().empty() &&
+      reply.responder->lineage != members.lineage())
+    return true;
   const uint64_t known = parts_.incarnations->Of(reply.responder->member_id);
   return has_other_id || (known != 0 && FingerprintIncarnation(known) != reply.responder->fingerprint);
 }
@@ -177,8 +193,14 @@ bool ClusterProbe::IsForeign(const DiscoveryReply& reply) const {
 // The delay gives a member that may join the other cluster the time to hear its leader.
 bool ClusterProbe::IsInConflict(const Target& target) const {
   const Self& self = *parts_.self;
-  return target.foreign_tick != 0 && HasListened(self) &&
-         self.ticks > target.foreign_tick + self.config.election_ticks;
+  if (target.foreign_tick == 0 || !target.reply.has_value() || !HasListened(self)) return false;
+  const auto& responder = target.reply->responder;
+  const bool may_be_old_member = parts_.roster->applied().lineage() != 0 && responder.has_value() &&
+                                 parts_.roster->Find(responder->member_id) == nullptr;
+  const uint64_t election = self.config.election_ticks;
+  const uint64_t delay =
+      may_be_old_member ? kDecisionMs / self.config.tick_ms + kDecisionElections * election : election;
+  return self.ticks > target.foreign_tick + delay;
 }
 
 bool ClusterProbe::IsQuorumPresent() const {
@@ -194,23 +216,22 @@ bool ClusterProbe::MayJoinSuccessor(const Target& target) const {
   if (target.foreign_tick == 0 || !target.reply.has_value()) return false;
   if (!self.config.policy.start.is_auto || !IsLeaderless() || !HasListened(self)) return false;
   if (mutant::Is(mutant::kForcedMemberObeyed)) return true;
-  if (has_had_leader_ || IsQuorumPresent()) return false;
+  if (has_had_leader_ || has_rival_ || IsQuorumPresent()) return false;
   const DiscoveryReply& reply = *target.reply;
-  if (reply.cluster_id != self.identity.cluster_id)
-    return reply.state == DiscoveryReply::State::kRemoved && !rivals_.contains(reply.cluster_id);
+  if (reply.cluster_id != self.identity.cluster_id || !reply.responder.has_value())
+    return reply.state == DiscoveryReply::State::kRemoved;
+  // Log positions are comparable only within one lineage.
+  if (reply.responder->forced_from != parts_.roster->applied().lineage()) return false;
   // By Raft's election restriction, a log that is at least as recent has every committed entry of this one.
-  const LogPosition forced = reply.responder.has_value() ? reply.responder->forced_at : LogPosition();
+  const LogPosition forced = reply.responder->forced_at;
   const uint64_t index = parts_.raft->last_index();
   const uint64_t term = parts_.raft->TermAt(index).value_or(UINT64_MAX);
   return forced.index != 0 && std::tie(term, index) <= std::tie(forced.term, forced.index);
 }
 
-void ClusterProbe::RememberRival(uint64_t cluster_id) {
-  if (cluster_id == parts_.self->identity.cluster_id || rivals_.size() >= kRivalsMax) return;
-  if (!rivals_.insert(cluster_id).second) return;
-  std::string value;
-  for (const uint64_t rival : rivals_) PutFixed64(&value, rival);
-  parts_.engine->WriteMeta(kMetaRivals, value, [] {});
+void ClusterProbe::SetRival(bool has_rival) {
+  if (std::exchange(has_rival_, has_rival) != has_rival)
+    parts_.engine->WriteMeta(kMetaRival, has_rival ? "1" : "0", [] {});
 }
 
 bool ClusterProbe::IsClusterLost() const {

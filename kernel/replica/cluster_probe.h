@@ -3,16 +3,17 @@
 // ClusterProbe finds out which nodes answer at the URLs of the members that this member cannot hear. It uses the frames of
 // discovery_wire.h, which service/join_requests.h answers. The reasons are in docs/adr/0033.
 //
-// A responder is foreign if it has another cluster ID, or has a known member ID with another incarnation, as after
-// force_new_cluster. A foreign responder speaks for no quorum of this cluster, so it raises the conflict alarm on both
+// A responder is foreign if it has another cluster ID, another lineage (after force_new_cluster), or a known member ID with
+// another incarnation. A foreign responder speaks for no quorum of this cluster, so it raises the conflict alarm on both
 // sides, and the member keeps its data.
 //
 // With state = "auto", a member without a leader gives up its member ID in these cases only:
 //   - Its own cluster has committed its removal.
-//   - `member recover` has replaced its cluster, and the member has never seen its cluster serve beside the new one.
+//   - `member recover` has replaced its cluster.
 //   - force_new_cluster has replaced its cluster, and the forced member's log was at least as recent as this member's.
 //   - It has never received any data, and no other member has data either.
 // The second and third cases also need a process that has had no leader, and that is not in contact with a quorum.
+// They do not apply once the member has seen its cluster serve beside a second one, until its cluster is whole again.
 //
 // The class belongs to the core thread.
 #pragma once
@@ -78,7 +79,7 @@ class ClusterProbe {
   bool IsInConflict(const Target& target) const;
   bool IsQuorumPresent() const;
   bool MayJoinSuccessor(const Target& target) const;
-  void RememberRival(uint64_t cluster_id);
+  void SetRival(bool has_rival);
   bool IsClusterLost() const;
   void Leave();
   void ExpireAlarm();
@@ -87,8 +88,9 @@ class ClusterProbe {
   std::map<Urls, Target> targets_;
   std::map<uint64_t, uint64_t> heard_ticks_;  // When each member was last in contact, by member ID.
   LogPosition forced_at_;                     // See kMetaForcedAt.
-  std::set<uint64_t> rivals_;                 // See kMetaRivals.
-  uint64_t leader_tick_ = 0;                  // When this member last had a leader.
+  uint32_t forced_from_ = 0;
+  bool has_rival_ = false;    // See kMetaRival.
+  uint64_t leader_tick_ = 0;  // When this member last had a leader.
   bool has_had_leader_ = false;
   uint64_t conflict_tick_ = 0, conflict_logged_ms_ = 0;
 };

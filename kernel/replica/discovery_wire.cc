@@ -10,7 +10,7 @@ namespace {
 
 constexpr size_t kReplyMembersMax = 256;
 constexpr size_t kReplyReasonBytesMax = 1024;
-constexpr size_t kSenderBytes = 17, kResponderBytes = 37;
+constexpr size_t kSenderBytes = 17, kResponderBytes = 45;
 
 void PutUrlList(std::string* out, const std::vector<std::string>& urls) {
   PutFixed32(out, static_cast<uint32_t>(urls.size()));
@@ -91,8 +91,10 @@ std::string EncodeDiscoveryReply(const DiscoveryReply& reply) {
     PutFixed32(&out, responder->fingerprint);
     PutFixed64(&out, responder->forced_at.term);
     PutFixed64(&out, responder->forced_at.index);
+    PutFixed32(&out, responder->forced_from);
+    PutFixed32(&out, responder->lineage);
     PutFixed64(&out, responder->unused_member);
-    out.push_back(responder->has_no_data ? 1 : 0);
+    out.push_back(static_cast<char>((responder->has_no_data ? 1 : 0) | (responder->knows_lineage ? 2 : 0)));
   }
   return out;
 }
@@ -122,8 +124,12 @@ std::optional<DiscoveryReply> DecodeDiscoveryReply(Reader* reader) {
   responder.fingerprint = reader->Fixed32();
   responder.forced_at.term = reader->Fixed64();
   responder.forced_at.index = reader->Fixed64();
+  responder.forced_from = reader->Fixed32();
+  responder.lineage = reader->Fixed32();
   responder.unused_member = reader->Fixed64();
-  responder.has_no_data = (reader->Byte() & 1) != 0;
+  const uint8_t flags = reader->Byte();
+  responder.has_no_data = (flags & 1) != 0;
+  responder.knows_lineage = (flags & 2) != 0;
   reply.responder = responder;
   return reply;
 }

@@ -12,8 +12,8 @@
 //   URLs:    u32 count | bytes, each
 //   sender:  u64 cluster ID | u64 offered member | u8 flags: 1 has no data, 2 has served, 4 reports a conflict,
 //            8 stores clear text
-//   responder: u64 member ID | u32 fingerprint | u64 forced term | u64 forced index | u64 unused member |
-//            u8 flags: 1 has no data
+//   responder: u64 member ID | u32 fingerprint | u64 forced term | u64 forced index | u32 forced from | u32 lineage |
+//            u64 unused member | u8 flags: 1 has no data, 2 knows its lineage
 //
 // Release 0.3.0 neither sends nor reads `sender` and `responder`. A later release may append fields.
 #pragma once
@@ -58,8 +58,11 @@ struct DiscoveryReply {
   // Only a member sends this.
   struct Responder {
     uint64_t member_id = 0;
-    uint32_t fingerprint = 0;  // Of its incarnation.
-    LogPosition forced_at;     // Its last entry when force_new_cluster acted on it, or zeros.
+    uint32_t fingerprint = 0;    // Of its incarnation.
+    LogPosition forced_at;       // Its last entry when force_new_cluster acted on it, or zeros.
+    uint32_t forced_from = 0;    // The lineage of that entry.
+    uint32_t lineage = 0;        // See Membership::lineage().
+    bool knows_lineage = false;  // It is false while the responder has no member list.
     uint64_t unused_member =
         0;  // The offered member ID, unless the responder knows another data directory for it.
     bool has_no_data = false;

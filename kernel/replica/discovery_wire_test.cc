@@ -58,8 +58,14 @@ TEST(DiscoveryWire, AppendedFieldsRoundTripAndLeaveTheEarlierBytesUnchanged) {
 
   DiscoveryReply reply;
   const std::string plain_reply = EncodeDiscoveryReply(reply);
-  reply.responder = DiscoveryReply::Responder{
-      .member_id = 1, .fingerprint = 2, .forced_at = {3, 4}, .unused_member = 5, .has_no_data = true};
+  reply.responder = DiscoveryReply::Responder{.member_id = 1,
+                                              .fingerprint = 2,
+                                              .forced_at = {3, 4},
+                                              .forced_from = 6,
+                                              .lineage = 7,
+                                              .knows_lineage = true,
+                                              .unused_member = 5,
+                                              .has_no_data = true};
   const std::string reply_frame = EncodeDiscoveryReply(reply);
   EXPECT_TRUE(reply_frame.starts_with(plain_reply));
   EXPECT_EQ(EncodeDiscoveryReply(DecodeDiscoveryBody(reply_frame, DecodeDiscoveryReply).value()),

@@ -40,10 +40,9 @@ bool DecodeItem(std::string_view key, std::string_view value, MetaTable* out) {
     Reader reader(value);
     out->forced_term = reader.Fixed64();
     out->forced_index = reader.Fixed64();
+    out->forced_from = reader.Fixed32();
   }
-  if (key == kMetaRivals) {
-    for (Reader reader(value); !reader.empty();) out->rivals.insert(reader.Fixed64());
-  }
+  if (key == kMetaRival) out->has_rival = value == "1";
   if (key == kMetaLogPromise) return (out->promise = DecodePromise(value)).has_value();
   if (key == kMetaNamedBy) return DecodeNamedBy(value, out);
   if (key == kMetaInstalling) out->is_installing = true;

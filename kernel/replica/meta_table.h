@@ -4,7 +4,6 @@
 #include <cstdint>
 #include <map>
 #include <optional>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -31,7 +30,8 @@ struct MetaTable {
   std::optional<KeyCount> key_count;
   bool is_forced = false;
   uint64_t forced_term = 0, forced_index = 0;
-  std::set<uint64_t> rivals;
+  uint32_t forced_from = 0;
+  bool has_rival = false;
   uint32_t bootstrapped_with = 0;
 
   bool is_damaged = false;  // Some of it cannot be decoded.

@@ -80,10 +80,11 @@ inline constexpr std::string_view kMetaMigrating = "migrating";
 inline constexpr std::string_view kMetaKeyCount = "key-count";
 // While this item exists, force_new_cluster has no effect. A start without the option deletes it.
 inline constexpr std::string_view kMetaForced = "forced";
-// u64 term | u64 index: this member's last entry when force_new_cluster acted on it. The item is optional.
+// u64 term | u64 index | u32 lineage: this member's last entry when force_new_cluster acted on it, and the lineage that
+// the entry belongs to. The item is optional.
 inline constexpr std::string_view kMetaForcedAt = "forced-at";
-// u64 each: the other clusters beside which this member has seen its own cluster serve. The item is optional.
-inline constexpr std::string_view kMetaRivals = "rivals";
+// "1" if this member has seen its own cluster serve beside a second one. The item is optional.
+inline constexpr std::string_view kMetaRival = "rival";
 // Self::bootstrapped_with, encoded like the format mark. It is absent if that is 0.
 inline constexpr std::string_view kMetaBootstrappedWith = "bootstrapped";
 inline constexpr std::string_view kMetaIdentity = "identity";

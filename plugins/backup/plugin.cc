@@ -103,6 +103,8 @@ class BackupPlugin {
   std::unique_ptr<BackupPlace> place_;
   ChainReader chain_reader_;
   int64_t next_look_s_ = 0;  // At what is there, since 1970.
+  uint64_t term_ = 0;
+  int64_t term_begin_s_ = 0;  // When the schedule was first read in `term_`.
   int64_t failures_ = 0;     // One after the other.
 };
 
@@ -236,8 +238,13 @@ std::string BackupPlugin::TakeIfDue() {
   std::vector<BackupName> kept;
   std::string error = LookWhatIsThere(&kept);
   if (!error.empty()) return error;
-  const Schedule schedule(rules_, std::move(kept));
-  next_look_s_ = schedule.DueAt(NowS(), __atomic_load_n(&state_->revision, __ATOMIC_RELAXED));
+  const Schedule schedule(rules_, kept);
+  // While this member leads, another member's new backup comes from a second cluster with the same ID.
+  if (const uint64_t term = Read(state_->raft_term); std::exchange(term_, term) != term) term_begin_s_ = NowS();
+  std::erase_if(kept, [this](const BackupName& name) {
+    return name.member != Read(state_->member_id) && name.time_s > term_begin_s_;
+  });
+  next_look_s_ = Schedule(rules_, std::move(kept)).DueAt(NowS(), __atomic_load_n(&state_->revision, __ATOMIC_RELAXED));
   if (next_look_s_ != 0) last_success_.Set(static_cast<uint64_t>(next_look_s_ - rules_.every_s));
   if (NowS() < next_look_s_) return "";
   // Old backups would make room for what may be wrong.

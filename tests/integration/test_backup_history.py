@@ -4,6 +4,7 @@
 import json
 import shutil
 import subprocess
+import time
 
 import pytest
 from test_backup import ctl, keyway_only, restore  # noqa: F401
@@ -123,6 +124,21 @@ def test_the_schedule_does_not_extend_a_chain_with_a_missing_file(make_cluster, 
     (to / list_backups(to)[1]).unlink()
 
     wait_until("a full backup", lambda: sum(name.endswith(".db") for name in list_backups(to)) == 2)
+
+
+def test_backups_of_a_second_cluster_with_the_same_id_do_not_postpone_the_schedule(make_cluster, tmp_path):
+    to = tmp_path / "backups"
+    node = make_cluster(1, tls="0", observers=section(to, every="2s", keep=1000)).one
+    first = wait_until("a backup", lambda: list_backups(to))[0]
+    content = (to / first).read_bytes()
+    _, cluster, _, member, rest = first.split("-")
+
+    def count_own_beside_foreign():
+        now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+        (to / f"keyway-{cluster}-{now}-{'1' * 16}-{rest}").write_bytes(content)
+        return sum(member in name for name in list_backups(to))
+
+    wait_until(f"{node.name} takes more backups", lambda: count_own_beside_foreign() >= 3, interval=0.1)
 
 
 def test_backups_show_a_bumped_revision(make_cluster, origin, tmp_path):

@@ -91,6 +91,42 @@ TEST(TwoClusters, AMemberKeepsTheWritesThatAForcedMemberLacks) {
   EXPECT_EQ(world.FindLostWrite(1), "");
 }
 
+TEST(TwoClusters, RepeatingTheRecoveryDoesNotWinTheOldMembers) {
+  for (const bool keeps_ids : {false, true}) {
+    AutoWorld world(1, 3, 3);
+    ASSERT_TRUE(GrowCluster(&world, 3));
+    const uint64_t second = world.MemberIdOf(1);
+    world.RecoverAlone(0, keeps_ids);
+    if (!keeps_ids) world.Start(0);  // A forced member is held back even without any contact.
+    ASSERT_TRUE(WriteThrough(&world, 1));
+    world.Pass(10 * kSecond);
+    for (size_t slot = 0; slot < 3; ++slot) world.Stop(slot);
+    for (int restart = 0; restart < 5; ++restart) {  // Its term overtakes that of the others.
+      world.Start(0);
+      world.Pass(kSecond);
+      world.Stop(0);
+    }
+
+    world.RecoverAlone(0, keeps_ids);
+    world.Start(0);
+    world.Start(1);
+    world.Pass(kPatienceNs);
+
+    EXPECT_EQ(world.MemberIdOf(1), second) << keeps_ids << world.failure();
+    EXPECT_TRUE(world.HasConflictAlarm(1)) << keeps_ids;
+  }
+}
+
+TEST(TwoClusters, MembersThatWereAllForcedRaiseTheAlarm) {
+  AutoWorld world(1, 3, 3);
+  ASSERT_TRUE(GrowCluster(&world, 3));
+  for (size_t slot = 0; slot < 3; ++slot) world.RecoverAlone(slot, /*keeps_ids=*/true);
+  for (size_t slot = 0; slot < 3; ++slot) world.Start(slot);
+  world.Pass(kPatienceNs);
+  for (size_t slot = 0; slot < 3; ++slot)
+    EXPECT_TRUE(world.HasConflictAlarm(slot)) << slot << world.failure();
+}
+
 TEST(TwoClusters, AStoppedMemberJoinsTheSuccessorWithoutAnAlarm) {
   for (const bool keeps_ids : {false, true}) {
     AutoWorld world(1, 3, 3);
