@@ -117,7 +117,7 @@ std::string DataSwap::CommitRestore() const {
 
 // `from` keeps its name until the move is durable, so the next start repeats an interrupted move.
 std::string DataSwap::MoveRestored(const Path& from, const PluginDirectory& directory) const {
-  std::string fault = DeletePluginEntries(directory.path);
+  std::string fault = DeletePluginEntries(directory);
   if (!fault.empty()) return fault;
   if (IsMovable(directory) && ::rename(from.c_str(), directory.path.c_str()) == 0) return "";
   if (fault = CopyPluginEntries(from, directory.path); !fault.empty()) return fault;

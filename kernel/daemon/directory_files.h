@@ -17,6 +17,7 @@ namespace keyway {
 struct PluginDirectory {
   std::string kind;  // "storage" or "log"
   std::string path;
+  std::string plugin;  // As configured.
 };
 
 // `options[i]` belongs to `config.plugins[i]`.
@@ -27,8 +28,9 @@ std::vector<PluginDirectory> ListPluginDirectories(const Config& config, const s
 std::vector<std::filesystem::path> ListPluginEntries(const std::filesystem::path& directory,
                                                      std::error_code* code);
 
-// Deletes those entries durably. It refuses if a process holds the directory's lock.
-[[nodiscard]] std::string DeletePluginEntries(const std::filesystem::path& directory);
+// Deletes those entries durably. It refuses if a process holds the directory's lock. The shipped plugins tolerate other
+// files in their directory, such as a backup, and those are kept.
+[[nodiscard]] std::string DeletePluginEntries(const PluginDirectory& owner);
 
 // Copies the entries of `from` durably into `to`, which may be on another file system.
 [[nodiscard]] std::string CopyPluginEntries(const std::filesystem::path& from,

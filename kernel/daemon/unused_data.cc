@@ -44,9 +44,33 @@ std::string ResolveDirectory(const std::string& path) {
   return std::filesystem::weakly_canonical(std::filesystem::absolute(path, code) / "x", code).parent_path();
 }
 
+// Returns the directory's line in the mark of a restore, or an empty string. The lock file identifies the contents: a
+// store that is moved or copied into the directory brings its own.
+std::string DescribeRestoreTarget(const std::string& directory) {
+  struct stat lock = {};
+  if (::lstat((directory + "/LOCK").c_str(), &lock) != 0) return "";
+  return absl::StrCat(ResolveDirectory(directory), " ", lock.st_ino, " ", lock.st_ctim.tv_sec, " ",
+                      lock.st_ctim.tv_nsec, "\n");
+}
+
 bool IsListedIn(const std::string& mark, const std::string& directory) {
-  return absl::StrCat("\n", mark).find(absl::StrCat("\n", ResolveDirectory(directory), "\n")) !=
-         std::string::npos;
+  const std::string line = DescribeRestoreTarget(directory);
+  return !line.empty() && absl::StrCat("\n", mark).find("\n" + line) != std::string::npos;
+}
+
+// The plugins sync only the parents of the directories that they create themselves. They also report any failure.
+void CreateSyncedDirectory(const std::filesystem::path& path) {
+  if (::access(path.c_str(), F_OK) == 0 || !path.has_relative_path()) return;
+  CreateSyncedDirectory(path.parent_path());
+  if (::mkdir(path.c_str(), 0700) == 0) (void)SyncFileOrDirectory(path.parent_path());
+}
+
+void CreateLockFile(const std::string& directory) {
+  CreateSyncedDirectory(ResolveDirectory(directory));
+  const std::string path = directory + "/LOCK";
+  ::unlink(path.c_str());  // An old one may mark a clean shutdown, which the plugin would then erase.
+  const int file = ::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+  if (file >= 0) ::close(file);
 }
 
 bool IsLockedFile(const std::string& path) {
@@ -86,7 +110,10 @@ void UnusedData::NoteEmptyDirectories() {
 
 bool UnusedData::UndoCreation() const {
   bool is_undone = true;
-  for (const std::string& path : empty_paths_) is_undone = DeletePluginEntries(path).empty() && is_undone;
+  for (const PluginDirectory& directory : directories_) {
+    if (std::ranges::count(empty_paths_, directory.path) != 0)
+      is_undone = DeletePluginEntries(directory).empty() && is_undone;
+  }
   for (const std::string& path : missing_paths_) ::rmdir(path.c_str());
   return is_undone;
 }
@@ -96,9 +123,13 @@ bool UnusedData::UndoCreation() const {
 std::string UnusedData::CheckNoRestore() const {
   if (IsLockedFile(restoring_path_)) return "a restore into " + data_dir_ + " is running. Wait for its end";
   if (::access(restoring_path_.c_str(), F_OK) != 0) return "";
-  if (empty_paths_.size() == directories_.size() && ::unlink(restoring_path_.c_str()) == 0) {
-    return SyncFileOrDirectory(data_dir_);
-  }
+  // The directories may have been emptied since, or the earlier data may have been put back.
+  const std::string mark = ReadOwnMark(restoring_path_);
+  const bool is_obsolete = std::ranges::all_of(directories_, [&](const PluginDirectory& directory) {
+    return std::ranges::count(empty_paths_, directory.path) != 0 ||
+           (!mark.empty() && !IsListedIn(mark, directory.path));
+  });
+  if (is_obsolete && ::unlink(restoring_path_.c_str()) == 0) return SyncFileOrDirectory(data_dir_);
   return "a restore into this data directory was interrupted. Run the restore again. If you have put other "
          "data in its place, delete " +
          restoring_path_;
@@ -109,7 +140,7 @@ std::string UnusedData::BeginRestore() {
   const std::string interrupted = ReadOwnMark(restoring_path_);
   for (const PluginDirectory& directory : directories_) {
     if (!IsListedIn(interrupted, directory.path)) continue;
-    if (std::string fault = DeletePluginEntries(directory.path); !fault.empty()) return fault;
+    if (std::string fault = DeletePluginEntries(directory); !fault.empty()) return fault;
   }
   DiscardEmptyNode();
   NoteEmptyDirectories();
@@ -120,16 +151,11 @@ std::string UnusedData::BeginRestore() {
     }
   }
   std::string mark;
-  for (const std::string& path : empty_paths_) absl::StrAppend(&mark, ResolveDirectory(path), "\n");
-  std::error_code ignored;
-  // The plugins sync only the parents of the directories that they create themselves.
-  std::vector<std::filesystem::path> parents;
-  for (std::filesystem::path at = ResolveDirectory(data_dir_);
-       !std::filesystem::exists(at, ignored) && at.has_relative_path();) {
-    parents.push_back(at = at.parent_path());
+  for (const std::string& path : empty_paths_) {
+    if (can_mark_ && !IsLockedFile(path + "/LOCK")) CreateLockFile(path);
+    mark += DescribeRestoreTarget(path);
   }
-  std::filesystem::create_directories(data_dir_, ignored);
-  for (const std::filesystem::path& parent : parents) (void)SyncFileOrDirectory(parent);
+  CreateSyncedDirectory(ResolveDirectory(data_dir_));
   if (can_mark_ && ReplaceFile(restoring_path_, mark)) {
     restoring_file_ = ::open(restoring_path_.c_str(), O_RDONLY | O_CLOEXEC);
     ::flock(restoring_file_, LOCK_EX);
@@ -195,7 +221,7 @@ bool UnusedData::DiscardEmptyNode() const {
   const auto is_locked = [](const PluginDirectory& one) { return IsLockedFile(one.path + "/LOCK"); };
   if (std::ranges::any_of(directories_, is_locked)) return false;
   for (const PluginDirectory& directory : directories_) {
-    if (!DeletePluginEntries(directory.path).empty()) return false;
+    if (!DeletePluginEntries(directory).empty()) return false;
   }
   ::unlink(empty_mark_path_.c_str());
   return true;

@@ -3,7 +3,7 @@
 // UnusedData deletes the files of a store and a log that hold no member's data, so that a failed start or restore does
 // not block the corrected attempt.
 //
-//   DATA_DIR/restoring   Names the directories that a restore found empty, one on each line. The restore locks the file,
+//   DATA_DIR/restoring   Names the directories that a restore found empty, and their lock files. The restore locks the file,
 //                        and deletes it at its end. After a crash the node refuses to start, and the next restore empties
 //                        those directories.
 //   DATA_DIR/empty-node  Lists the inode, size and time of each file of a node that has not joined a cluster. Any write

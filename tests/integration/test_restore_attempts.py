@@ -27,6 +27,10 @@ def backup(make_cluster, label, tmp_path):
     return file
 
 
+def copy_over(source, target):
+    (shutil.copytree if source.is_dir() else shutil.copy2)(source, target)
+
+
 def assert_restored(node):
     node.wait_ready()
     assert node.client.get(b"key").kvs[0].value == b"value"
@@ -83,6 +87,48 @@ def test_a_killed_restore_does_not_block_the_next(make_cluster, backup):
     assert_restored(node.start())
     node.stop()
     assert "is not empty" in restore(node, backup, code=1)
+
+
+@pytest.mark.parametrize("put_back", [shutil.move, copy_over], ids=["moved", "copied"])
+def test_data_that_is_put_back_after_a_killed_restore_is_kept(make_cluster, backup, tmp_path, put_back):
+    node = make_cluster(1, tls="0").one
+    node.client.put(b"newer", b"1")
+    node.stop()
+    for name in ("storage", "log"):
+        shutil.move(node.data_dir / name, tmp_path / name)
+    command = [paths.BUILD / "bin/keywayd", "--restore", "--config", node.config_path]
+    with subprocess.Popen(command, stdin=subprocess.PIPE) as process:
+        wait_until("the restore has written files", lambda: len(list(node.data_dir.glob("storage/*"))) > 1)
+        process.kill()
+    for name in ("storage", "log"):
+        for entry in (node.data_dir / name).iterdir():
+            if entry.name != "LOCK" or put_back is shutil.move:
+                shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
+        for entry in (tmp_path / name).iterdir():
+            put_back(entry, node.data_dir / name / entry.name)
+
+    assert "is not empty" in restore(node, backup, code=1)
+
+    node.start().wait_ready()
+    assert node.client.get(b"newer").kvs
+
+
+@pytest.mark.parametrize("by_hand", [False, True])
+def test_a_restore_keeps_other_files_in_the_directory_of_the_log(make_cluster, backup, by_hand):
+    options = [] if by_hand else [f'restore_from = ["{backup}"]']
+    node = make_auto_cluster(make_cluster, 2 if by_hand else 1, tls="0", cluster_options=options).nodes["a"]
+    kept = node.data_dir / "log/old/notes.txt"
+    kept.parent.mkdir(parents=True)
+    kept.write_text("mine")
+    node.start()
+    if by_hand:
+        wait_until("the node knows that it is empty", (node.data_dir / "empty-node").exists)
+        node.stop()
+        restore(node, backup)
+    else:
+        assert_restored(node)
+
+    assert kept.read_text() == "mine"
 
 
 def test_restore_from_succeeds_once_all_members_have_the_right_key(make_cluster, backup, label, tmp_path):
