@@ -70,9 +70,12 @@ bool DataDirectory::HasFilesOfRoot() const {
 
 std::string DataDirectory::CheckAccess() const {
   struct stat status = {};
-  for (const std::string& path : plugin_paths_) {
+  std::vector<std::string> paths = plugin_paths_;
+  paths.push_back(path_);
+  for (const std::string& path : paths) {
     if (::stat(path.c_str(), &status) != 0 || status.st_uid != 0) continue;
-    if (::faccessat(AT_FDCWD, path.c_str(), R_OK | W_OK | X_OK, AT_EACCESS) == 0) continue;
+    const int needed = &path == &paths.back() ? X_OK : R_OK | W_OK | X_OK;
+    if (::faccessat(AT_FDCWD, path.c_str(), needed, AT_EACCESS) == 0) continue;
     return absl::StrCat(path,
                         " belongs to root, and this user cannot write to it. Root may have run keywayd here. "
                         "Run as root: chown -R ",

@@ -2,6 +2,7 @@
 #include "key_source.h"
 
 #include <openssl/evp.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -164,6 +165,12 @@ MaybeKeyError KeySource::LoadCopy(const Logger& log, KeySet* out) const {
   kw_error failure = NoError();
   if (OpenPrivateDirectory(options_.dir, log, &failure) != KW_OK)
     return KeyError{KeyFault::kUnavailable, failure.text};
+  for (const std::string* part : {&options_.dir, &path}) {
+    struct stat status = {};
+    const bool is_private = stat(part->c_str(), &status) == 0 && (status.st_mode & 022) == 0 &&
+                            (status.st_uid == geteuid() || status.st_uid == 0);
+    if (!is_private) return KeyError{KeyFault::kUnavailable, "another user can change " + *part};
+  }
   const MaybeKeyError error = ReadFile(path, &out->text);
   return error ? error : ParseKeys(path, out);
 }

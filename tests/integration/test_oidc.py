@@ -5,6 +5,7 @@ import base64
 import hashlib
 import hmac
 import json
+import os
 import socket
 import ssl
 import subprocess
@@ -441,6 +442,25 @@ def test_cached_keys_work_while_the_issuer_is_down_even_after_a_restart(make_clu
         assert "oidc_refresh_failed" in node.log() and "HTTP status 503" in node.log()
         issuer.keys, issuer.is_down = [oidc.Key(tmp_path, "newer")], False
         wait_until("the key is withdrawn", lambda: put(node, key.issue(issuer.url)) == INVALID)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+def test_cached_keys_that_another_user_can_change_are_not_used(make_cluster, key, tmp_path):
+    with oidc.Issuer(key) as issuer:
+        section = oidc.make_section(issuer.url, retry_interval="100ms", dir=str(tmp_path / "cache"))
+        node = enable_auth(make_cluster(1, observers=section).one)
+        wait_until("the copy of the keys", lambda: list(tmp_path.glob("cache/keys-*.json")))
+        issuer.is_down = True
+        node.kill()
+        os.chown(tmp_path / "cache", 50000, 50000)
+
+        node.start()
+
+        wait_until(
+            "a refusal", lambda: "has not loaded the issuer's keys" in put(node, key.issue(issuer.url))
+        )
+        wait_until("the download has failed", lambda: "HTTP status 503" in node.log())
+        assert "has not loaded the issuer's keys" in put(node, key.issue(issuer.url))
 
 
 def test_discovery_checks_the_ca_the_bearer_token_and_the_document(make_cluster, key, tmp_path):

@@ -153,6 +153,30 @@ def test_empty_member_folders_are_not_the_data_of_an_etcd(make_node):
     assert "holds the data of an etcd" in node.log()
 
 
+def test_root_does_not_become_a_user_who_has_planted_a_lock_file(make_cluster):
+    node = make_cluster(1, of="keyway", start=False, tls="0", encryption="0").one
+    (node.data_dir / "storage").mkdir(parents=True)
+    (node.data_dir / "storage/LOCK").touch()
+    change_tree(node.data_dir, f"{OTHER}:{OTHER}")
+    node.data_dir.parent.chmod(0o1777)
+
+    assert node.start().wait_exit() != 0
+    assert "any user could have created it" in node.log()
+
+
+def test_root_does_not_close_a_backup_directory_to_its_group(make_cluster):
+    node = make_cluster(1, of="keyway", start=False, tls="0", encryption="0").one
+    to = node.directory / "volume"
+    to.mkdir(parents=True)
+    change_tree(to, f"0:{GROUP}", "ug=rwX,o=")
+    node.cluster.options["observers"] = ["[backup]", 'plugin = "backup"', f'to = "{to}"']
+
+    node.start()
+
+    wait_until("a backup", lambda: list(to.glob("*.db")))
+    assert to.stat().st_mode & 0o777 == 0o770
+
+
 def test_backups_go_to_a_writable_directory_of_another_user(make_cluster):
     node = make_cluster(1, of="keyway", start=False, tls="0", encryption="0").one
     to = node.directory / "volume"

@@ -114,6 +114,9 @@ struct TreeCloser {
       NoteOwner(path, info);
     } else if (::fstatat(file, "LOCK", &lock, AT_SYMLINK_NOFOLLOW) == 0 && lock.st_uid != ::geteuid()) {
       NoteOwner(path + "/LOCK", lock);  // That user runs the node, and needs the access.
+    } else if (info.st_uid == 0 && info.st_gid != 0 && (info.st_mode & 022) == S_IWGRP) {
+      // Root has given this to a group, through which the service's user may write here.
+      if (shared_reason.empty()) shared_reason = path + " is writable by group " + std::to_string(info.st_gid);
     } else if ((info.st_mode & 077) != 0) {
       // Some network file systems refuse chmod, and others ignore it.
       if (::fchmod(file, info.st_mode & 07700) == 0 && ::fstat(file, &info) == 0 &&

@@ -4,6 +4,7 @@
 // the node perhaps cannot.
 #pragma once
 
+#include <dirent.h>
 #include <fcntl.h>
 #include <grp.h>
 #include <linux/capability.h>
@@ -65,6 +66,17 @@ inline bool CouldBePlanted(const struct stat& entry, const struct stat& parent) 
   return (parent.st_mode & S_IWOTH) != 0 && entry.st_uid != parent.st_uid;
 }
 
+inline bool HasEntryBesideLock(const std::string& directory) {
+  DIR* const stream = ::opendir(directory.c_str());
+  if (stream == nullptr) return false;
+  bool is_found = false;
+  while (const dirent* entry = is_found ? nullptr : ::readdir(stream)) {
+    is_found = entry->d_name[0] != '.' && std::strcmp(entry->d_name, "LOCK") != 0;
+  }
+  ::closedir(stream);
+  return is_found;
+}
+
 // Says whose data a node is about to open.
 struct DataOwner {
   std::string path;          // It belongs to that user. Empty if the user is root or unknown.
@@ -72,13 +84,14 @@ struct DataOwner {
 };
 
 // `plugin_dirs` are the directories of the store and the log. Their lock files show who has run the node, even on a
-// volume of root. Without one, the directories decide.
+// volume of root. Without any data, the directories decide.
 inline DataOwner FindDataOwner(const std::string& data_dir, std::vector<std::string> plugin_dirs) {
   struct stat status = {};
   for (const std::string& dir : plugin_dirs) {
     const std::string lock = dir + "/LOCK";
     if (::lstat(lock.c_str(), &status) != 0 || !S_ISREG(status.st_mode)) continue;
-    return {status.st_uid == 0 ? "" : lock, false};
+    if (status.st_uid == 0) return {};
+    if (HasEntryBesideLock(dir)) return {lock, false};
   }
   plugin_dirs.insert(plugin_dirs.begin(), data_dir);
   for (const std::string& dir : plugin_dirs) {
