@@ -170,6 +170,20 @@ def test_a_member_that_was_installed_on_the_wrong_machine_can_be_replaced(admin)
     assert tomllib.loads((admin.host(1) / "etc/keyway.toml").read_text())["node"]["name"] == "127.0.0.1"
 
 
+def test_replacing_a_member_with_invalid_settings_changes_nothing(admin):
+    admin.check("keywayctl cluster init 10.0.0.1 10.0.0.2 10.0.0.3")
+    admin.check("ssh root@10.0.0.1 sh < keyway-cluster/members/10.0.0.2/install.sh")
+    (admin.host(1) / "data/storage").mkdir(exist_ok=True)
+    key = (admin.host(1) / "etc/tls/peer-key.pem").read_text()
+    append(admin.folder / "keyway-cluster/shared.toml", f"[encryption]\nkey_file = '{admin.folder}/typo'\n")
+    admin.check("keywayctl cluster update")
+
+    assert "nothing was changed" in admin.run(INSTALL.replace(" sh <", " sh -s -- --replace <")).stdout
+
+    assert (admin.host(1) / "data/storage").is_dir()
+    assert (admin.host(1) / "etc/tls/peer-key.pem").read_text() == key
+
+
 def test_the_service_is_enabled_and_can_reach_a_new_data_directory(admin):
     admin.check(f"keywayctl cluster init 10.0.0.1 --data-dir /var/lib/keyway/new; {INSTALL}")
 

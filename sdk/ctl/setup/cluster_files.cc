@@ -143,7 +143,7 @@ RenderedFiles RenderMemberFiles(const ClusterState& state, const std::string& na
   RenderedFiles files = RenderTlsFiles(state, state.holders.at(name));
   std::vector<std::string> puts;
   for (const auto& [path, contents] : files)
-    puts.push_back("put \"$config_dir/" + path + "\" " + QuoteLinesForShell(contents));
+    puts.push_back("put \"$1/" + path + "\" " + QuoteLinesForShell(contents));
   const std::string config = files["keyway.toml"] = RenderMemberConfig(state, name);
   files["install.sh"] = FillTemplate(
       kInstallScriptTemplate, {{"NAME", QuoteForShell(name)},

@@ -43,6 +43,7 @@ put() {
   mv "$1.new" "$1"
 }
 
+# Writes the certificates and keys into the folder tls of the directory $1.
 put_tls_files() {
   @PUT_TLS_FILES@
 }
@@ -147,6 +148,19 @@ set_old_files_aside() {
   done
 }
 
+# Returns whether keywayd accepts the shared settings with the new certificates. It changes no file of the service.
+check_shared_settings() (
+  scratch=$(mktemp -d) || exit 1
+  trap 'rm -rf "$scratch"' EXIT
+  mkdir "$scratch/tls"
+  printf '%s\n' "$shared_config" | FROM="\"$config_dir/tls/" TO="\"$scratch/tls/" awk '
+    { at = index($0, ENVIRON["FROM"]) }
+    at { $0 = substr($0, 1, at - 1) ENVIRON["TO"] substr($0, at + length(ENVIRON["FROM"])) }
+    { print }' > "$scratch/keyway.toml"
+  put_tls_files "$scratch"
+  keywayd --config "$scratch/keyway.toml" --data-dir "$scratch/data" --check-config > /dev/null
+)
+
 check_machine() {
   command -v keywayd > /dev/null || fail "keywayd is missing. Install the package keyway on this machine first."
   case $config_dir in /*) ;; *) fail "--config-dir is the relative path $config_dir. Copy the files by hand." ;; esac
@@ -172,9 +186,12 @@ install_member() {
     fail "$problem. Nothing was changed. Check that this is the right machine. To stop that member and set its" \
       "data aside, run the script as: ssh root@HOST sh -s -- --replace < install.sh"
   fi
+  if [ -n "$is_new" ] && [ "$option" = --replace ]; then
+    check_shared_settings || fail "the member was not started, and nothing was changed. $invalid_settings_hint"
+  fi
   [ -z "$is_new" ] || set_old_files_aside
   (umask 022 && mkdir -p "$config_dir/tls")
-  put_tls_files
+  put_tls_files "$config_dir"
   if [ -z "$is_new" ]; then
     printf 'Updated the certificates of %s.\n' "$name"
     update_config
