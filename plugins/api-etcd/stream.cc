@@ -263,6 +263,10 @@ void Stream::OnTokenExpired() {
     return Finish(InvalidToken(token_user_->token,
                                has_expired ? "expired: the token has expired" : "other: the token is no longer valid"));
   }
+  if (!std::exchange(rare().has_token_expired, true) && handler_ != nullptr && handler_->SendResumePoint()) {
+    StreamTimer& timer = rare().expiry_timer;  // The kernel does not answer for a watch that lags.
+    return io()->timers().Set(&timer, io()->now_ns() + kCleanupNs);
+  }
   Status status = FromDetail(KW_DETAIL_INVALID_AUTH_TOKEN);
   // etcd's clients log in again and resume a watch after Unavailable. Unauthenticated would end it permanently.
   if (method()->type == RpcType::kBidiStream) status.code = KW_UNAVAILABLE;

@@ -50,6 +50,9 @@ class StreamHandler {
   virtual bool WantsMessages() const { return true; }
   // True while the handler waits for the result of a write. The expiry of the token does not interrupt this wait.
   [[nodiscard]] virtual bool IsAwaitingWrite() const { return false; }
+  // The token has expired. Returns true if the handler first sends the position from which the client can
+  // resume. It then sends no more data, and calls Stream::OnTokenExpired().
+  [[nodiscard]] virtual bool SendResumePoint() { return false; }
   // The stream is over: gives back what it holds in the kernel. Nothing is called afterwards.
   virtual void Stop() = 0;
 };
@@ -114,6 +117,9 @@ class Stream final : public CallOwner, public HttpExchange {
   void OnTokenJudged(TokenUserPtr maybe_user, const Status& status);
   // Of a recipe: what the RPCs that it asks get from its client's metadata.
   const std::vector<std::pair<std::string, std::string>>& metadata() const { return head_.text().fields; }
+  // Ends the RPC, because its token is no longer valid.
+  void OnTokenExpired();
+  bool has_token_expired() const { return maybe_rare_ != nullptr && maybe_rare_->has_token_expired; }
   // Tells the observers that somebody has shown a password, or a token that is not good: then `user` is empty.
   void TellLogin(std::string_view user, const Status& status, bool is_external = false);
   // Hands `call` to the kernel in its caller's name.
@@ -143,6 +149,7 @@ class Stream final : public CallOwner, public HttpExchange {
     std::string_view http_status;   // Of a request that is no RPC, see Refuse().
     StreamTimer leader_timer;
     StreamTimer expiry_timer;  // Ends the RPC when its token expires.
+    bool has_token_expired = false;
   };
 
   Rare& rare();
@@ -156,7 +163,6 @@ class Stream final : public CallOwner, public HttpExchange {
   bool CheckStart();
   void SetTimers();
   void StartHandler();
-  void OnTokenExpired();
   void OnDeadline();
   void OnLeaderTick();
   bool IsArriving() const;

@@ -30,6 +30,7 @@ class TokenMonitor final : public StreamHandler, public CallOwner, public Identi
   void OnConsumed() override { handler_->OnConsumed(); }
   [[nodiscard]] bool WantsMessages() const override { return handler_->WantsMessages(); }
   [[nodiscard]] bool IsAwaitingWrite() const override { return handler_->IsAwaitingWrite(); }
+  [[nodiscard]] bool SendResumePoint() override { return handler_->SendResumePoint(); }
   void Stop() override;
 
   void OnCallDone(Call* call) override;

@@ -66,6 +66,14 @@ void WatchStream::Stop() {
   io_->server().metrics.watch_streams.Subtract();
 }
 
+// An idle watch would otherwise resume at an old revision, which may be compacted.
+bool WatchStream::SendResumePoint() {
+  if (watches_.empty() || not_open_count_ != 0) return false;
+  next_progress_ns_ = 0;
+  RequestProgress();
+  return true;
+}
+
 // ---- from the client ------------------------------------------------------------------------------
 
 void WatchStream::OnMessage(kw_slice message) {
@@ -354,6 +362,7 @@ void WatchStream::OnFirstBatch(Watch* watch, const kw_delivery& delivery, const 
 }
 
 void WatchStream::OnBatch(Watch* watch, const kw_delivery& delivery, const kw_watch_batch& batch) {
+  if (batch.kind == KW_WATCH_EVENTS && stream_->has_token_expired()) return stream_->OnTokenExpired();
   if (watch->phase == Phase::kLeaving) {
     if (batch.kind != KW_WATCH_CANCELED) return;
     if (batch.code == KW_OK && batch.compact_revision == 0) return OnLeft(watch);
@@ -394,6 +403,7 @@ void WatchStream::OnGroupProgress(uint64_t generation, const EncodedHeader& head
   response.header = &header;
   response.watch_id = -1;
   SendAnswer(response);
+  if (!is_stopped_ && stream_->has_token_expired()) stream_->OnTokenExpired();
 }
 
 void WatchStream::SendCreated(Watch* watch, const EncodedHeader& header) {

@@ -37,6 +37,7 @@ class WatchStream final : public StreamHandler {
   void OnHalfClose() override {}
   void OnConsumed() override;
   bool WantsMessages() const override { return answer_count_ < kWatchAnswersMax && !deferred_.has_value(); }
+  [[nodiscard]] bool SendResumePoint() override;
   void Stop() override;
 
  private:

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A stream ends when the token of its password login is no longer valid, and etcd's clients resume it."""
 
+import concurrent.futures
 import os
 import queue
 import subprocess
@@ -42,9 +43,13 @@ def open_watch(node, token):
 
 
 def wait_for_end(watch):
+    """Returns the revision of the progress notification that precedes the end."""
+    progress = next(watch)
+    assert progress.watch_id == -1 and not progress.events and not progress.canceled
     with pytest.raises(grpc.RpcError) as error:
         next(watch)
     assert (error.value.code(), error.value.details()) == (grpc.StatusCode.UNAVAILABLE, INVALID)
+    return progress.header.revision
 
 
 @pytest.mark.parametrize("is_jwt", [False, True])
@@ -59,6 +64,16 @@ def test_watches_end_when_their_token_expires(make_cluster, tmp_path, is_jwt):
     assert refusal(put, node, token) == INVALID
 
 
+def test_an_idle_watch_learns_the_revision_at_which_it_can_resume(make_cluster):
+    node = start(make_cluster, SHORT_TTL)
+    watch = open_watch(node, log_in(node, "alice", "of alice"))
+    root = [("token", log_in(node, "root", "of root"))]
+
+    revision = node.client.KV.Put(rpc.PutRequest(key=b"other"), metadata=root).header.revision
+
+    assert wait_for_end(watch) == revision
+
+
 def test_a_simple_token_in_use_keeps_its_streams(make_cluster):
     node = start(make_cluster, SHORT_TTL)
     token = log_in(node, "alice", "of alice")
@@ -68,14 +83,16 @@ def test_a_simple_token_in_use_keeps_its_streams(make_cluster):
     requests = queue.SimpleQueue()
     renewals = node.client.Lease.LeaseKeepAlive(iter(requests.get, None), metadata=metadata)
     idle = open_watch(node, log_in(node, "root", "of root"))
+    ending = concurrent.futures.ThreadPoolExecutor(1).submit(wait_for_end, idle)
 
     def renew_until_the_later_token_expires():
         requests.put(rpc.LeaseKeepAliveRequest(ID=lease))
         assert next(renewals).TTL == 600
-        return idle.done()
+        return ending.done()
 
     wait_until("the idle token expires", renew_until_the_later_token_expires, interval=0.1)
 
+    ending.result()
     requests.put(None)
     put(node, token)
     assert next(watch).events
@@ -114,10 +131,11 @@ def test_etcdctl_resumes_its_watch_with_a_new_token(make_cluster, need, tmp_path
         [*DIE_WITH_PARENT, *command, f"--rev={revision}"], stdout=subprocess.PIPE
     ) as watcher:
         try:
-            assert [watcher.stdout.readline() for _ in range(3)] == [b"PUT\n", b"a1\n", b"1\n"]
+            lines = (line for line in watcher.stdout if not line.startswith(b"progress notify"))
+            assert [next(lines) for _ in range(3)] == [b"PUT\n", b"a1\n", b"1\n"]
             for _ in range(2):  # These tokens are younger than the watcher's.
                 wait_for_end(open_watch(node, log_in(node, "root", "of root")))
             put(node, log_in(node, "alice", "of alice"), b"a2")
-            assert [watcher.stdout.readline() for _ in range(3)] == [b"PUT\n", b"a2\n", b"1\n"]
+            assert [next(lines) for _ in range(3)] == [b"PUT\n", b"a2\n", b"1\n"]
         finally:
             watcher.kill()
