@@ -25,15 +25,15 @@ int CheckNotEmpty(const Command::Flag& flag) {
   const std::string error = "empty string is passed to --" + flag.name + " option";
   if (IsFlagOneOf(flag, {"cert", "key", "cacert"})) return Fail(kBadArguments, error);
   const bool is_required = IsFlagOneOf(flag, {"name", "initial-cluster", "initial-advertise-peer-urls"});
-  return is_required && RunsAsEtcdTool() ? Fail(kError, error) : kOk;
+  return is_required ? Fail(kError, error) : kOk;
 }
 
 int CheckFlagValue(const Command::Flag& flag) {
+  if (!RunsAsEtcdTool()) return kOk;
   auto* const* const text = std::get_if<std::string*>(&flag.value);
   if (text != nullptr && (*text)->empty()) {
     if (const int code = CheckNotEmpty(flag); code != kOk) return code;
   }
-  if (!RunsAsEtcdTool()) return kOk;
   const auto refuse = [&flag](const std::string& value, const std::string& why) {
     return Fail(kError, "invalid argument " + Quoted(value) + " for \"--" + flag.name + "\" flag: " + why);
   };

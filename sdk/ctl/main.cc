@@ -94,6 +94,8 @@ std::string ReadEnvironment(Command* group) {
       const char* const value = std::getenv((prefix + name).c_str());
       if (value == nullptr || *value == '\0' || flag.is_set) continue;
       const std::string error = Command::Set(&flag, value);
+      // etcdctl keeps its default if a variable holds an invalid duration.
+      if (RunsAsEtcdTool() && std::holds_alternative<std::chrono::nanoseconds*>(flag.value)) continue;
       if (!error.empty()) return prefix + name + ": " + error;
     }
   }

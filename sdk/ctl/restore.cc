@@ -498,7 +498,7 @@ int RunRestore(const Context& context, const RestoreFlags& flags, BackupFile::Ch
             std::to_string(flags.bump) + " exceed the limit of " + std::to_string(kRevisionMax) +
             " for a restored revision";
   }
-  if (!error.empty()) return Fail(kInvalidInput, error);
+  if (!error.empty()) return Fail(RunsAsEtcdTool() ? kError : kInvalidInput, error);
   Keywayd::Said said;
   error = Restore(chain, flags, &said);
   if (!error.empty()) return Fail(kError, error);

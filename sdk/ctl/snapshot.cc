@@ -277,7 +277,7 @@ int RunSave(const Context& context, const SaveFlags& flags) {
 int RunStatus(const Context& context, const std::string& name, const std::string& endpoint) {
   BackupFile file;
   const std::string error = OpenBackup(name, BackupFile::Checksum::kIfThere, endpoint, "", &file);
-  if (!error.empty()) return Fail(kInvalidInput, error);
+  if (!error.empty()) return Fail(RunsAsEtcdTool() ? kError : kInvalidInput, error);
   const BackupSummary& of = file.summary();
   char hash[16];
   std::snprintf(hash, sizeof hash, "%x", of.hash);
@@ -320,7 +320,9 @@ int RunHashKv(const Context& context, const std::string& name, int64_t revision,
     error = name +
             " is an incremental backup, which cannot be hashed alone. Restore it with its full backup first";
   if (!error.empty()) return Fail(kInvalidInput, error);
-  const int64_t compacted = file.summary().compact_revision, last = file.summary().end();
+  int64_t compacted = file.summary().compact_revision;
+  if (compacted == 0 && RunsAsEtcdTool()) compacted = -1;
+  const int64_t last = file.summary().end();
   if (revision == 0) revision = last;
   if (revision > last) return Fail(kError, "mvcc: required revision is a future revision");
   if (revision < compacted) return Fail(kError, "mvcc: required revision has been compacted");

@@ -15,13 +15,29 @@ def run(tool, *arguments, stderr=subprocess.PIPE):
     return subprocess.run([tool, *arguments], stdout=subprocess.PIPE, stderr=stderr, text=True, timeout=60)
 
 
-def test_empty_flag_values_are_refused_under_every_name(make_cluster, tmp_path):
+def test_etcds_tools_ignore_an_invalid_duration_in_the_environment(make_cluster, tmp_path, monkeypatch):
     node = make_cluster(1, tls="0").one
-    codes = {"--lease=": 128, "--cert=": 128, "--key=": 128, "--cacert=": 128, "--write-out=": 4}
-    codes |= {"--prev-kv=": 1, "--dial-timeout=": 1, "--max-request-bytes=": 1}
-    for tool in (paths.KEYWAYCTL, link_keywayctl(tmp_path, "etcdctl")):
+    monkeypatch.setenv("ETCDCTL_DIAL_TIMEOUT", "3")
+    assert (
+        run(link_keywayctl(tmp_path, "etcdctl"), f"--endpoints={node.endpoint}", "get", "k").returncode == 0
+    )
+
+
+@pytest.mark.parametrize("command", ["status", "restore"])
+def test_etcdutl_exits_with_1_for_a_missing_backup(tmp_path, command):
+    assert run(link_keywayctl(tmp_path, "etcdutl"), "snapshot", command, tmp_path / "missing").returncode == 1
+
+
+def test_empty_flag_values_are_refused_unless_keywayctl_has_always_ignored_them(make_cluster, tmp_path):
+    node = make_cluster(1, tls="0").one
+    etcdctl = link_keywayctl(tmp_path, "etcdctl")
+    codes = {"--lease=": 128, "--prev-kv=": 1, "--dial-timeout=": 1, "--max-request-bytes=": 1}
+    for tool in (paths.KEYWAYCTL, etcdctl):
         for flag, code in codes.items():
             assert run(tool, f"--endpoints={node.endpoint}", "put", "k", "v", flag).returncode == code, flag
+    for flag, code in {"--cert=": 128, "--key=": 128, "--cacert=": 128, "--write-out=": 4}.items():
+        assert run(etcdctl, f"--endpoints={node.endpoint}", "put", "k", "v", flag).returncode == code, flag
+        assert run(paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "get", "k", flag).returncode == 0, flag
     assert node.client.revision() == 1
 
 
