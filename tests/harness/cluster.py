@@ -407,6 +407,7 @@ class KeywayNode(Node):
             "",
             "[[api]]",
             'plugin = "api-etcd"',
+            *(["io_threads = 4"] if paths.SANITIZED == "tsan" else []),
             f"listen = {json.dumps([self.client_url, *self.more_client_urls])}",
             "",
             "[[metrics]]",
