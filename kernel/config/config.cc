@@ -77,7 +77,8 @@ constexpr kw_config_field kCompactionFields[] = {
 };
 constexpr kw_config_field kAutopilotFields[] = {
     {"promote_after", "duration(0..86400000)", "0s",
-     "Promote a learner that has kept up with the leader for this long. 0s disables automatic promotion."},
+     "Promote a learner that has kept up with the leader for this long. 0s disables automatic promotion. "
+     "With state = \"auto\", 0s means one election timeout."},
     {"remove_after", "duration(0..315360000000)", "0s",
      "Remove a member that has been unreachable for this long. 0s disables automatic removal."},
 };
@@ -91,8 +92,8 @@ constexpr kw_config_field kIndexFields[] = {
 };
 constexpr kw_config_field kCheckFields[] = {
     {"digest_interval", "duration(0..86400000)", "60s",
-     "Time between consistency checks across the members. Each check reads the whole store. 0s disables "
-     "them."},
+     "Time between consistency checks across the members. A check also starts a scrub of the whole store, "
+     "unless scrubs would then take more than 2% of the time. 0s disables the checks."},
     {"level", "enum(off|cheap|full)", "off",
      "How thoroughly plugin calls are validated against the ABI. Setting a deadline implies cheap. full is "
      "for tests."},

@@ -58,7 +58,7 @@ int Main(int argc, char** argv) {
                  "Internal, with --recover: this member's peer URLs, separated by commas")
       ->delimiter(',');
   app.add_flag("--restore", options.restore, "Internal. Run `keywayctl snapshot restore` instead");
-  app.add_option("--data-dir", options.data_dir, "Internal, with --restore: override [node] data_dir");
+  app.add_option("--data-dir", options.data_dir, "Use this data directory instead of [node] data_dir");
   app.add_flag("--export", options.exports, "Internal. Run `keywayctl export --data-dir` instead");
   app.add_flag("--force", options.recover_fenced,
                "Internal, with --recover: recover even if the member is fenced");
