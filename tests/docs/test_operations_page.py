@@ -102,6 +102,10 @@ def test_a_cluster_is_recovered_from_a_lost_majority(follow):
     wait_until("the new voter is listed", lambda: started in machine.sh(members))
     hashes = [line.split(", ", 1)[1] for line in machine.run("keywayctl endpoint hashkv").splitlines()]
     assert len(hashes) == 2 and hashes[0] == hashes[1]
+
+    assert started in machine.run("keywayctl --endpoints=ENDPOINT", ENDPOINT="10.0.0.2:2379")
+    machine.sh("systemctl stop keyway")
+    machine.run("keywayctl export /var/tmp/other-cluster.db")
     machine.page.check_all_were_taken()
 
 

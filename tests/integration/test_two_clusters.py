@@ -137,4 +137,5 @@ def test_restore_is_repeated_after_the_restored_member_has_lost_its_disk(
 
     for node in cluster:
         wait_for_value(node, b"saved")
-    assert "unused_member_id_discarded" in b.log() + c.log()
+    # A manual restore repeats the member IDs, so a member that has not recorded the lost disk can keep its ID.
+    assert by_hand or "unused_member_id_discarded" in b.log() + c.log()
