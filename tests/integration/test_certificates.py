@@ -9,14 +9,17 @@ import subprocess
 
 import pytest
 
-from harness import pki
+from harness import paths, pki
 from harness.client import Client, grpc, rpc
 from harness.cluster import wait_until
 from harness.handmade import alone, configure, issue
 
 LOOPBACK = "subjectAltName=IP:127.0.0.1"
 SERVER, CLIENT = "extendedKeyUsage=serverAuth", "extendedKeyUsage=clientAuth"
-both_transports = pytest.mark.parametrize("transport", ["transport-tcp", "transport-grpc"])
+needs_grpc = pytest.mark.skipif(paths.SANITIZED == "tsan", reason="it is not built with ThreadSanitizer")
+both_transports = pytest.mark.parametrize(
+    "transport", ["transport-tcp", pytest.param("transport-grpc", marks=needs_grpc)]
+)
 
 
 @pytest.fixture

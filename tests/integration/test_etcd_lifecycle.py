@@ -293,7 +293,7 @@ def test_discovery_with_tls_and_a_password(member, tmp_path):
     assert a.entry in service.ctl("--user=root:pw", "get", "--prefix", "/_etcd/registry/t/members/")
 
 
-@pytest.mark.skipif(paths.SANITIZED, reason="sanitizers reserve more address space than the limit")
+@pytest.mark.skipif(bool(paths.SANITIZED), reason="sanitizers reserve more address space than the limit")
 @pytest.mark.parametrize("shape", ["endless", "nested", "wide", "aliases"])
 def test_a_hostile_configuration_file_is_refused_in_little_memory(tmp_path, shape):
     texts = {
