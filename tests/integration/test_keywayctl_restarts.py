@@ -183,7 +183,7 @@ def test_commands_pass_over_a_learner(make_cluster, start):
 
 @pytest.fixture
 def joining(make_cluster):
-    """Returns a node that cannot join because nobody has added it, and a member of the cluster."""
+    """Returns a node that cannot join because it has not been added, and a member of the cluster."""
     cluster = make_cluster(1, tls="0")
     member = cluster.one
     node = cluster.new_node("joining")

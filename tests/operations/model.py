@@ -119,7 +119,7 @@ class Model:
         if pair is None:
             return self._writes[0]
         is_known = pair.value.isdigit() and int(pair.value) < len(self._writes)
-        require(is_known, f"{source} has a head that nobody wrote: {pair.value!r}")
+        require(is_known, f"{source} has a head that was never written: {pair.value!r}")
         return self._note_revision(self._writes[int(pair.value)], pair.mod_revision, source)
 
     def check_contains(self, head, acknowledged, source):

@@ -83,7 +83,7 @@ def check_salvage(deployment, node, head):
     pairs, events = head.replay()
     written = {(event.kv.key, event.kv.mod_revision, event.kv.value) for event in events}
     for pair in reply.kvs:
-        require((pair.key, pair.mod_revision, pair.value) in written, f"nobody wrote the salvaged {pair.key}")
+        require((pair.key, pair.mod_revision, pair.value) in written, f"salvaged but unwritten: {pair.key}")
     is_intact = {pair.key: pair for pair in reply.kvs} == pairs
     has_jumped = reply.header.revision >= head.revision + REVISION_JUMP
     require(is_intact or has_jumped, "member recover lost writes, but the revision does not show it")
