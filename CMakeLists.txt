@@ -28,6 +28,7 @@ include(KeywayTargets)
 include(KeywayTests)
 
 add_subdirectory(sdk)
+add_subdirectory(lib)
 add_subdirectory(kernel)
 add_subdirectory(plugins)
 if(KEYWAY_TESTS)

@@ -1,13 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 add_subdirectory(abi)
-keyway_component(backup NAME "The backup library" NEEDS openssl curl expat json)
 add_subdirectory(cmake)
-add_subdirectory(console)
 add_subdirectory(cpp)
-add_subdirectory(go_syntax)
-add_subdirectory(release)
-keyway_component(proto NAME "The etcd message library" NEEDS protobuf protoc)
-keyway_component(doctor NAME "The diagnosis library" NEEDS protobuf protoc json)
 keyway_component(etcd NAME keyway-etcd NEEDS openssl pkgconfig yaml cares)
 add_subdirectory(rust)
 keyway_component(validator NAME keyway-plugin-test NEEDS gtest cli11 json)

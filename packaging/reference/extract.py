@@ -15,7 +15,7 @@ def list_plugin_libraries(root: pathlib.Path, build: pathlib.Path) -> list[pathl
 
 def extract_interface(root: pathlib.Path, build: pathlib.Path) -> Interface:
     keywayctl = build / "bin/keywayctl"
-    sources = read_sources(root, "kernel", "plugins", "sdk/cpp", "sdk/backup", "sdk/etcd")
+    sources = read_sources(root, "kernel", "plugins", "sdk/cpp", "lib/backup", "lib/etcd_file", "sdk/etcd")
     etcd_flags = from_build.read_etcd_flags(build / "bin/keyway-etcd")
     context_header = tokenize((root / "sdk/ctl/context.h").read_text(encoding="utf-8"))
     return Interface(

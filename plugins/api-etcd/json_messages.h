@@ -15,7 +15,7 @@ class DescriptorPool;
 
 namespace keyway::api_etcd {
 
-// All files of sdk/proto. [any]
+// All files of lib/proto. [any]
 const google::protobuf::DescriptorPool& Descriptors();
 
 // What an RPC takes and gives.
@@ -25,7 +25,7 @@ struct RpcSignature {
   bool streams_requests = false;
   bool streams_responses = false;
 };
-// path: "/etcdserverpb.KV/Range", of a service in sdk/proto.
+// path: "/etcdserverpb.KV/Range", of a service in lib/proto.
 RpcSignature SignatureOf(std::string_view path);
 
 // Fields by their names in the .proto file or in lowerCamelCase; unknown ones are skipped. Fails with INVALID_ARGUMENT

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// gRPC's server reflection: the services that are served, and the .proto files of sdk/proto.
+// gRPC's server reflection: the services that are served, and the .proto files of lib/proto.
 #pragma once
 
 #include <set>

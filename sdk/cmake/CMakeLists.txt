@@ -5,7 +5,7 @@ include(CMakePackageConfigHelpers)
 set(sdk ${PROJECT_SOURCE_DIR}/sdk)
 
 install(DIRECTORY ${sdk}/include/keyway ${sdk}/cpp/keyway DESTINATION include COMPONENT sdk
-  FILES_MATCHING PATTERN "*.h" PATTERN "*.hpp" PATTERN bbolt EXCLUDE PATTERN etcd_file.hpp EXCLUDE)
+  FILES_MATCHING PATTERN "*.h" PATTERN "*.hpp")
 
 write_basic_package_version_file(keyway-config-version.cmake COMPATIBILITY SameMajorVersion ARCH_INDEPENDENT)
 install(FILES keyway-config.cmake keyway-plugin.cmake ${CMAKE_CURRENT_BINARY_DIR}/keyway-config-version.cmake

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// doctor: surveys all members, and prints what the rules in sdk/doctor find.
+// doctor: surveys all members, and prints what the rules in lib/doctor find.
 #include "cluster_version.h"
 #include "commands.h"
 #include "output.h"

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A thin gRPC client of etcd's v3 API: the messages of sdk/proto/etcd, one call per method.
+"""A thin gRPC client of etcd's v3 API: the messages of lib/proto/etcd, one call per method.
 
     client = Client("127.0.0.1:2379")
     client.KV.Put(rpc.PutRequest(key=b"k", value=b"v"))
@@ -16,7 +16,7 @@ from harness import paths, pki
 @paths.lock("stubs")
 def _stubs():
     """Generates the Python messages with protoc when they are missing or older than the sources."""
-    root = paths.ROOT / "sdk" / "proto"
+    root = paths.ROOT / "lib" / "proto"
     sources = sorted((root / "etcd").glob("*.proto"))
     newest = max(source.stat().st_mtime for source in sources)
     marker = paths.STUBS / "etcd" / "rpc_pb2.py"

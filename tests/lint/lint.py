@@ -125,9 +125,8 @@ def run_clang_tidy(files: list[Path]) -> str:
     command: list[Word] = [f"clang-tidy{CLANG_VERSION}", "--quiet", "-p", WORK]
     command += [f"--config-file={ROOT}/.clang-tidy", f"--header-filter={header_filter}"]
     # A header has no compile command, and may borrow one from a target with other include directories.
-    command += [
-        f"--extra-arg=-I{ROOT / folder}" for folder in ("", "sdk", "sdk/include", "sdk/cpp", "sdk/release")
-    ]
+    folders = ("", "lib", "lib/etcd_file", "lib/release", "sdk/include", "sdk/cpp")
+    command += [f"--extra-arg=-I{ROOT / folder}" for folder in folders]
 
     def check_batch(batch: list[Path]) -> str:
         others = [f"--extra-arg=-include{file}" for file in batch[1:]]

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The etcd messages that an API server uses, in wire form. The field numbers are those of sdk/proto/etcd/rpc.proto.
+// The etcd messages that an API server uses, in wire form. The field numbers are those of lib/proto/etcd/rpc.proto.
 #pragma once
 
 #include <cstdint>

@@ -7,7 +7,7 @@ find_package(nlohmann_json REQUIRED)
 add_library(keyway_backup STATIC name.cc bucket.cc place.cc s3/xml.cc s3/profiles.cc s3/settings.cc s3/reply.cc
   s3/credential_source.cc s3/credentials.cc s3/client.cc)
 target_include_directories(keyway_backup PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/.. ${CURL_INCLUDE_DIRS})
-target_link_libraries(keyway_backup PUBLIC keyway_options keyway_sdk ${CMAKE_DL_LIBS} OpenSSL::Crypto
+target_link_libraries(keyway_backup PUBLIC keyway_options keyway_etcd_file ${CMAKE_DL_LIBS} OpenSSL::Crypto
   PRIVATE EXPAT::EXPAT nlohmann_json::nlohmann_json)
 
 target_sources(keyway_backup PRIVATE encrypted_file.cc)
