@@ -30,6 +30,7 @@ include(KeywayTests)
 add_subdirectory(sdk)
 add_subdirectory(lib)
 add_subdirectory(kernel)
+add_subdirectory(tools)
 add_subdirectory(plugins)
 if(KEYWAY_TESTS)
   keyway_component(tests NAME "The integration test suite"

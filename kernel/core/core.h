@@ -57,7 +57,7 @@ class Core {
 
   // [control] Reads the engine and the log back. False with a reason that says what to do.
   [[nodiscard]] bool Recover(std::string* error);
-  // [control] Instead of Recover(), kernel/offline loads the state through these parts and then calls Replay().
+  // [control] Instead of Recover(), tools/offline loads the state through these parts and then calls Replay().
   struct OfflineParts {
     Self* self;
     State* state;

@@ -30,7 +30,7 @@ SCRATCH = ("tmp", "var/tmp")
 # The working directories of etcd's image, on which its users mount their volumes.
 ETCD_DIRECTORIES = ("var/lib/etcd", "var/etcd")
 ETCD_PROGRAMS = {"etcd": "keyway-etcd", "etcdctl": "keywayctl", "etcdutl": "keywayctl"}
-# sdk/etcd/container.cc implements the entry point, and relies on these two paths.
+# tools/etcd/container.cc implements the entry point, and relies on these two paths.
 ENTRY_POINT = "usr/bin/keyway-entrypoint"
 DEFAULT_CONFIG_COPY = "usr/share/keyway/image-default.toml"
 AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"  # Of the package ca-certificates.

@@ -69,5 +69,5 @@ def registration(source, plugins):
     entries = ["kw_plugin_entry_" + name.replace("-", "_") for name in plugins]
     declarations = "".join(f'extern "C" const kw_entry* {name}();\n' for name in entries)
     registrations = "".join(f"  RegisterStaticPlugin({name}());\n" for name in entries)
-    text = (source / "kernel/daemon/static_plugins.cc.in").read_text()
+    text = (source / "tools/daemon/static_plugins.cc.in").read_text()
     return text.replace("@declarations@", declarations).replace("@registrations@", registrations)

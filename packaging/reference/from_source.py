@@ -28,6 +28,7 @@ LEVELS = {
     **{name: name.lower() for name in ("Debug", "Info", "Warn", "Error")},
     **{f"KW_LOG_{name.upper()}": name for name in ("debug", "info", "warn", "error")},
 }
+SERVER_FOLDERS = ("kernel", "tools/daemon", "tools/offline")  # The sources of keywayd.
 
 
 def tokens_below(sources: Sources, folder: str) -> Tokens:
@@ -36,7 +37,9 @@ def tokens_below(sources: Sources, folder: str) -> Tokens:
 
 def component_of(path: pathlib.Path) -> str:
     """Returns the plugin that a file belongs to, or "kernel"."""
-    return {"kernel": "kernel", "plugins": path.parts[1]}.get(path.parts[0], "any plugin")
+    if any(path.is_relative_to(folder) for folder in SERVER_FOLDERS):
+        return "kernel"
+    return path.parts[1] if path.parts[0] == "plugins" else "any plugin"
 
 
 def read_server_flags(sources: Sources) -> list[Flag]:
@@ -47,12 +50,12 @@ def read_server_flags(sources: Sources) -> list[Flag]:
             "".join(literals(call.arguments[-1])),
             value="VALUE" if call.name == "add_option" else "",
         )
-        for call in find_calls(tokens_below(sources, "kernel/daemon"), "add_flag", "add_option")
+        for call in find_calls(tokens_below(sources, "tools/daemon"), "add_flag", "add_option")
     ]
 
 
 def read_etcd_flag_names(sources: Sources) -> set[str]:
-    tables = find_tables(tokens_below(sources, "sdk/etcd"), "Flag")
+    tables = find_tables(tokens_below(sources, "tools/etcd"), "Flag")
     return {f"--{row[0][0]}" for rows in tables.values() for row in rows}
 
 
@@ -134,12 +137,12 @@ def describe_events(call: Call) -> Iterator[tuple[str, list[str], list[str]]]:
 
 def read_events(sources: Sources) -> dict[str, Event]:
     # The launcher writes its only event as a preformatted line.
-    launcher = "".join(literals(tokens_below(sources, "sdk/etcd")))
+    launcher = "".join(literals(tokens_below(sources, "tools/etcd")))
     events = {
         name: Event({"warn"}, ["hint"], {"etcd launcher"}) for name in re.findall(r'"msg":"(\w+)"', launcher)
     }
     for path, tokens in sources.items():
-        if path.is_relative_to("sdk/etcd"):
+        if path.is_relative_to("tools/etcd"):
             continue
         for call in find_calls(tokens, "Log", "Write", "Debug", "Info", "Warn", "Error"):
             for name, levels, fields in describe_events(call):
@@ -151,6 +154,7 @@ def read_events(sources: Sources) -> dict[str, Event]:
 
 
 def read_exit_codes(sources: Sources, context_header: Tokens) -> dict[str, set[int]]:
-    server = re.findall(r"\bkExit\w+ = (\d+)", " ".join(tokens_below(sources, "kernel")))
+    server_tokens = (token for folder in SERVER_FOLDERS for token in tokens_below(sources, folder))
+    server = re.findall(r"\bkExit\w+ = (\d+)", " ".join(server_tokens))
     enumerators = split_group(context_header, context_header.index("{", context_header.index("ExitCode")))
     return {"keywayd": set(map(int, server)), "keywayctl": {int(each[-1]) for each in enumerators}}

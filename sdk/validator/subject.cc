@@ -16,7 +16,7 @@
 #include "keyway/error.hpp"
 #include "keyway/inner_service.hpp"
 #include "keyway/key_source.hpp"
-#include "sdk/ctl/plugin_options.h"
+#include "sdk/validator/plugin_options.h"
 
 namespace keyway::validator {
 namespace {

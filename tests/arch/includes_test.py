@@ -30,7 +30,7 @@ KERNEL = {
     "daemon": {"base", "config", "plugin", "core", "offline"},
 }
 # Third-party headers of the kernel, each in one file.
-ONLY_IN = {"toml++/": "kernel/config/document.cc", "CLI/": "kernel/daemon/main.cc"}
+ONLY_IN = {"toml++/": "kernel/config/document.cc", "CLI/": "tools/daemon/main.cc"}
 # Files, sockets, time: a plugin's business. The loader looks at libraries, the daemon is the outside.
 FORBIDDEN_SYSTEM = re.compile(
     r"^(fstream|filesystem|chrono|ctime|time\.h|fcntl\.h|dlfcn\.h|poll\.h|signal\.h|netdb\.h"
@@ -39,40 +39,40 @@ SYSTEM_ALLOWED = {
     "kernel/plugin/loader.cc": {"dlfcn.h", "fcntl.h", "sys/stat.h", "filesystem"},
     "kernel/plugin/dist_lock.cc": {"fcntl.h", "sys/stat.h", "filesystem"},
     "kernel/base/futex.h": {"linux/futex.h"},
-    "kernel/daemon/real_clock.cc": {"chrono", "time.h"},
+    "tools/daemon/real_clock.cc": {"chrono", "time.h"},
     "kernel/base/log.cc": {"poll.h"},
-    "kernel/daemon/file_lines.cc": {"sys/stat.h"},
-    "kernel/daemon/stderr_logger.cc": {"sys/stat.h", "time.h"},
-    "kernel/daemon/signals.cc": {"signal.h"},
-    "kernel/daemon/daemon.cc": {"sys/random.h"},
-    "kernel/daemon/last_words.cc": {"dlfcn.h", "execinfo.h", "link.h", "signal.h"},
-    "kernel/daemon/main.cc": {"sys/stat.h"},  # umask
-    "kernel/daemon/recover.cc": {"fcntl.h", "filesystem", "sys/stat.h"},  # It exchanges two stores.
-    "kernel/daemon/data_directory.cc": {"fcntl.h", "filesystem", "sys/file.h", "sys/stat.h"},
-    "kernel/daemon/required_access.h": {"filesystem", "sys/wait.h"},
-    "kernel/daemon/master_keys.cc": {"chrono", "filesystem"},
-    "kernel/daemon/data_swap.cc": {"filesystem"},
-    "kernel/daemon/set_aside_data.cc": {"filesystem"},
-    "kernel/daemon/directory_files.cc": {"fcntl.h", "sys/file.h"},
-    "kernel/daemon/directory_files.h": {"filesystem"},
-    "kernel/daemon/unused_data.cc": {"fcntl.h", "filesystem", "sys/file.h", "sys/stat.h"},
-    "kernel/daemon/unused_data.h": {"chrono"},
-    "kernel/daemon/auto_restore.cc": {"signal.h"},
-    "kernel/daemon/service_manager.cc": {"sys/socket.h", "sys/un.h"},
+    "tools/daemon/file_lines.cc": {"sys/stat.h"},
+    "tools/daemon/stderr_logger.cc": {"sys/stat.h", "time.h"},
+    "tools/daemon/signals.cc": {"signal.h"},
+    "tools/daemon/daemon.cc": {"sys/random.h"},
+    "tools/daemon/last_words.cc": {"dlfcn.h", "execinfo.h", "link.h", "signal.h"},
+    "tools/daemon/main.cc": {"sys/stat.h"},  # umask
+    "tools/daemon/recover.cc": {"fcntl.h", "filesystem", "sys/stat.h"},  # It exchanges two stores.
+    "tools/daemon/data_directory.cc": {"fcntl.h", "filesystem", "sys/file.h", "sys/stat.h"},
+    "tools/daemon/required_access.h": {"filesystem", "sys/wait.h"},
+    "tools/daemon/master_keys.cc": {"chrono", "filesystem"},
+    "tools/daemon/data_swap.cc": {"filesystem"},
+    "tools/daemon/set_aside_data.cc": {"filesystem"},
+    "tools/daemon/directory_files.cc": {"fcntl.h", "sys/file.h"},
+    "tools/daemon/directory_files.h": {"filesystem"},
+    "tools/daemon/unused_data.cc": {"fcntl.h", "filesystem", "sys/file.h", "sys/stat.h"},
+    "tools/daemon/unused_data.h": {"chrono"},
+    "tools/daemon/auto_restore.cc": {"signal.h"},
+    "tools/daemon/service_manager.cc": {"sys/socket.h", "sys/un.h"},
 }
 # As whom root's commands act, and whose files are trusted, is the same for keywayd and for keywayctl.
 HELPER_ALLOWED = {
-    "kernel/daemon/daemon.cc": {"keyway/owner.hpp", "keyway/trust.hpp"},
-    "kernel/daemon/data_directory.cc": {"keyway/owner.hpp", "keyway/trust.hpp"},
-    "kernel/daemon/required_access.h": {"keyway/owner.hpp"},
-    "kernel/daemon/data_swap.cc": {"keyway/files.hpp", "keyway/replace_file.hpp"},
-    "kernel/daemon/directory_files.cc": {"keyway/entry_names.hpp"},
-    "kernel/daemon/unused_data.cc": {"keyway/files.hpp", "keyway/replace_file.hpp"},
-    "kernel/daemon/start_policy.cc": {"keyway/text_file.hpp"},
+    "tools/daemon/daemon.cc": {"keyway/owner.hpp", "keyway/trust.hpp"},
+    "tools/daemon/data_directory.cc": {"keyway/owner.hpp", "keyway/trust.hpp"},
+    "tools/daemon/required_access.h": {"keyway/owner.hpp"},
+    "tools/daemon/data_swap.cc": {"keyway/files.hpp", "keyway/replace_file.hpp"},
+    "tools/daemon/directory_files.cc": {"keyway/entry_names.hpp"},
+    "tools/daemon/unused_data.cc": {"keyway/files.hpp", "keyway/replace_file.hpp"},
+    "tools/daemon/start_policy.cc": {"keyway/text_file.hpp"},
     "kernel/plugin/loader.cc": {"keyway/trust.hpp"},
     # The server and the offline tools share the host's side of these two services.
-    "kernel/daemon/master_keys.h": {"keyway/key_source.hpp"},
-    "kernel/daemon/set_aside_data.cc": {"keyway/key_source.hpp"},
+    "tools/daemon/master_keys.h": {"keyway/key_source.hpp"},
+    "tools/daemon/set_aside_data.cc": {"keyway/key_source.hpp"},
     "kernel/plugin/plugin_stack.cc": {"keyway/key_source.hpp"},
     "kernel/plugin/plugin_stack.h": {"keyway/inner_service.hpp"},
 }
@@ -177,7 +177,7 @@ def main():
               check_kernel("kernel/core/x.cc", "<", "sys/socket.h"),
               check_kernel("kernel/core/x.cc", "<", "toml++/toml.h"),
               check_plugin("plugins/api-etcd/x.cc", '"', "kernel/base/bytes.h"),
-              check_sdk("sdk/ctl/x.cc", '"', "kernel/base/bytes.h")]
+              check_sdk("tools/ctl/x.cc", '"', "kernel/base/bytes.h")]
     if not all(probes) or files < 20:
         sys.exit("the check does not work: a planted fault was not found")
     if faults:

@@ -3,7 +3,7 @@
 
 #include <algorithm>
 
-#include "kernel/offline/offline_recovery.h"
+#include "tools/offline/offline_recovery.h"
 
 namespace keyway::sim {
 namespace {

@@ -1,0 +1,183 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// keywayd: flags and exit codes. 0: ended as asked; 1: the node failed; 2: flags or configuration;
+// 3: a plugin broke the contract; 4: out of memory; 5: this member must be replaced.
+#include <malloc.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <CLI/CLI.hpp>
+#include <cerrno>
+#include <cstdio>
+#include <cstdlib>
+#include <cstring>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_split.h"
+#include "absl/synchronization/mutex.h"
+#include "tools/daemon/daemon.h"
+#include "tools/daemon/real_clock.h"
+#include "tools/daemon/signals.h"
+#include "tools/daemon/static_plugins.h"
+#include "kernel/plugin/host_services.h"
+#include "keyway/build_info.h"
+
+namespace {
+
+// Becomes the program beside this one that knows etcd's flags; it starts this one again.
+int StartWithEtcdFlags(char** arguments) {
+  std::string program(4096, '\0');
+  const ssize_t bytes = readlink("/proc/self/exe", program.data(), program.size());
+  program.resize(bytes > 0 ? static_cast<size_t>(bytes) : 0);
+  program.resize(program.rfind('/') + 1);
+  program += "keyway-etcd";
+  execv(program.c_str(), arguments);
+  std::fprintf(stderr, "%s: %s\n", program.c_str(), std::strerror(errno));
+  return keyway::kExitUsage;
+}
+
+int Main(int argc, char** argv) {
+  keyway::DaemonOptions options;
+  CLI::App app("Run one node of a Keyway cluster. All settings except logging are in the configuration file.",
+               "keywayd");
+  bool print_version = false;
+  app.add_flag("--version", print_version,
+               "Print the version, the plugin ABI, the commit and the supported formats");
+  app.add_option("--config", options.config_file, "Path of the configuration file (TOML)");
+  app.add_flag("--check-config", options.check_only,
+               "Validate the configuration, print it with all defaults, and exit");
+  bool has_etcd_flags = false;
+  app.add_flag("--etcd-flags", has_etcd_flags,
+               "Read the remaining arguments as etcd's flags. Must be the first argument. See "
+               "/usr/share/doc/keyway/start/etcd-drop-in.md");
+  app.add_flag("--recover", options.recover, "Internal. Run `keywayctl member recover` instead");
+  app.add_option("--peer-urls", options.recover_urls,
+                 "Internal, with --recover: this member's peer URLs, separated by commas")
+      ->delimiter(',');
+  app.add_flag("--restore", options.restore, "Internal. Run `keywayctl snapshot restore` instead");
+  app.add_option("--data-dir", options.data_dir, "Use this data directory instead of [node] data_dir");
+  app.add_flag("--export", options.exports, "Internal. Run `keywayctl export --data-dir` instead");
+  app.add_flag("--force", options.recover_fenced,
+               "Internal, with --recover: recover even if the member is fenced");
+  std::string distribution, lock_file;
+  app.add_option("--verify", distribution, "Internal. Run `keywayctl dist verify` instead");
+  app.add_option("--lock", lock_file,
+                 "Internal, with --verify: use this lock file instead of the distribution's own");
+  const std::map<std::string, uint32_t> levels = {
+      {"debug", KW_LOG_DEBUG}, {"info", KW_LOG_INFO}, {"warn", KW_LOG_WARN}, {"error", KW_LOG_ERROR}};
+  std::string level = "info", format = "console";
+  app.add_option("--log-level", level, "Lowest level to log: debug, info, warn or error")
+      ->check(CLI::IsMember({"debug", "info", "warn", "error"}))
+      ->capture_default_str();
+  app.add_option("--log-format", format, "Format of log lines: console or json")
+      ->check(CLI::IsMember({"console", "json"}))
+      ->capture_default_str();
+  try {
+    app.parse(argc, argv);
+  } catch (const CLI::ParseError& error) {
+    return app.exit(error) == 0 ? keyway::kExitOk : keyway::kExitUsage;
+  }
+  if (print_version) {
+    std::printf("%s\n%s", keyway::kProduct, keyway::DescribeBuild().c_str());
+    return keyway::kExitOk;
+  }
+  if (has_etcd_flags) {
+    std::fputs("keywayd: --etcd-flags must be the first argument\n", stderr);
+    return keyway::kExitUsage;
+  }
+  if (!distribution.empty()) {
+    if (lock_file.empty()) lock_file = distribution + "/" + keyway::kDistLockPath;
+    keyway::DistLock lock;
+    const int code = keyway::VerifyDistribution(distribution, lock_file, &lock);
+    if (code == keyway::kExitOk) std::printf("%zu files match the lock file\n", lock.file_count());
+    return code;
+  }
+  if (options.config_file.empty()) {
+    std::fputs("keywayd: --config FILE is required; see --help\n", stderr);
+    return keyway::kExitUsage;
+  }
+  options.log_level_min = levels.at(level);
+  if (format == "json") options.log_format = keyway::LogFormat::kJson;
+  return keyway::RunDaemon(options);
+}
+
+// Start scripts that were written for etcd wait for a line of this level, which the node's logger does not have.
+void LogFatalLine(int code) {
+  keyway::RealClock clock;
+  std::string line = keyway::FormatLine(keyway::LogFormat::kJson, clock.WallNs(), KW_LOG_ERROR, "etcd",
+                                        "the server failed", {});
+  line.replace(0, line.find(','), R"({"level":"fatal")");
+  line.insert(line.size() - 1, R"(,"error":"exit status )" + std::to_string(code) +
+                                   R"(; the preceding lines give the cause")");
+  (void)keyway::WriteWithin(STDERR_FILENO, line + "\n", 100);
+}
+
+// Removes the launcher's files after a failed first start, because scripts take them for a member's data. The first line
+// of `list` is the store's directory. If that exists, nothing is removed.
+void UndoLauncher(const std::string& list) {
+  const std::vector<std::string> paths = absl::StrSplit(list, '\n');
+  if (access(paths[0].c_str(), F_OK) == 0 || errno != ENOENT) return;
+  for (size_t i = 1; i < paths.size(); ++i) (void)std::remove(paths[i].c_str());
+}
+
+// The program `etcd` keeps its own command line when it becomes keywayd, because scripts find etcd by its process name
+// and its flags. It passes keywayd's arguments in the environment instead.
+int MainOfLauncher(const char* program) {
+  std::string words[] = {"keywayd", "--config=", "--log-level=", "--log-format="};
+  size_t count = 1;
+  for (const char* name :
+       {"KEYWAY_LAUNCHER_CONFIG", "KEYWAY_LAUNCHER_LOG_LEVEL", "KEYWAY_LAUNCHER_LOG_FORMAT"}) {
+    if (const char* const value = std::getenv(name)) words[count] += value;
+    unsetenv(name);
+    ++count;
+  }
+  const char* const slash = std::strrchr(program, '/');
+  prctl(PR_SET_NAME, slash == nullptr ? program : slash + 1);
+  char* arguments[] = {words[0].data(), words[1].data(), words[2].data(), words[3].data(), nullptr};
+  const char* const undo = std::getenv("KEYWAY_LAUNCHER_UNDO");
+  const std::string undo_list = undo == nullptr ? "" : undo;
+  unsetenv("KEYWAY_LAUNCHER_UNDO");
+  const int code = Main(static_cast<int>(count), arguments);
+  if (code == keyway::kExitOk || code == keyway::kRestartInPlace) return code;
+  UndoLauncher(undo_list);
+  if (words[3] == "--log-format=json") LogFatalLine(code);
+  return code;
+}
+
+// Runs this program again with the arguments and the environment that it started with, under the same process ID.
+int RestartInPlace(char** argv, std::vector<char*> environment) {
+  alarm(0);
+  environment.push_back(nullptr);
+  std::string program(4096, '\0');
+  if (readlink("/proc/self/exe", program.data(), program.size() - 1) > 0)
+    execve(program.c_str(), argv, environment.data());
+  std::fprintf(stderr, "keywayd: cannot restart itself: %s. Start it again.\n", std::strerror(errno));
+  return keyway::kExitRuntime;
+}
+
+}  // namespace
+
+int main(int argc, char** argv) {
+  if (argc > 1 && std::strcmp(argv[1], "--etcd-flags") == 0) return StartWithEtcdFlags(argv + 1);
+  // Else blocks that were freed are merged all at once when a large one is asked for: 40 ms in one turn of the core
+  // thread, after a delete of 300,000 keys.
+  mallopt(M_MXFAST, 0);
+  // Nor does memory go back to the system each time that a little is free, to be asked for again at once: that halved
+  // the events that watches get in a burst. The API plugin gives it back when nobody asks anything.
+  mallopt(M_TRIM_THRESHOLD, 64 << 20);
+  mallopt(M_MMAP_THRESHOLD, 32 << 20);
+  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
+  keyway::BlockSignals();
+  keyway::RegisterStaticPlugins();
+  umask(077);  // Plugins write what all clients store; not each of them chooses the mode of its files.
+  std::vector<char*> environment;
+  for (char** variable = environ; *variable != nullptr; ++variable) environment.push_back(*variable);
+  int code = std::getenv("KEYWAY_LAUNCHER_CONFIG") != nullptr ? MainOfLauncher(argv[0]) : Main(argc, argv);
+  std::fflush(nullptr);
+  if (code == keyway::kRestartInPlace) code = RestartInPlace(argv, environment);
+  // Libraries are never unloaded, and their static destructors have nothing to save.
+  _exit(code);
+}

@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// StderrLogger: one line of text for each event, to a file descriptor.
+//
+//   console  2026-11-25T22:59:01.123Z INFO leader_elected term=3 votes=2 caller=core/node.cc:120
+//   json     {"level":"info","ts":"2026-11-25T22:59:01.123456Z","caller":"core/node.cc:120",
+//             "msg":"leader_elected","term":"3","votes":"2"}
+//
+// systemd's journal gets its level in front of each line, for `journalctl -p warning`, and on the console no time: it
+// has one itself.
+#pragma once
+
+#include <cstdint>
+#include <mutex>
+#include <optional>
+#include <string>
+
+#include "kernel/base/clock.h"
+#include "kernel/base/log.h"
+#include "tools/daemon/file_lines.h"
+
+namespace keyway {
+
+enum class LogFormat { kConsole, kJson };
+
+class StderrLogger : public Logger {
+ public:
+  // Longer lines are cut. One of up to 4 KiB is one write(2), so that lines of several processes do not mix.
+  static constexpr size_t kLineBytesMax = 16384;
+
+  // `clock` outlives this; `fd` is borrowed.
+  StderrLogger(Clock* clock, uint32_t level_min, LogFormat format, int fd = 2);
+
+  bool Enabled(uint32_t level) const override { return level >= level_min_; }
+  void Write(uint32_t level, std::string_view caller, std::string_view event,
+             std::span<const kw_field> fields) override;
+
+ private:
+  Clock* const clock_;
+  const uint32_t level_min_;
+  const LogFormat format_;
+  const int fd_;
+  const bool is_journal_;
+  std::optional<FileLines> file_;  // If it is one.
+  std::mutex mutex_;               // Held while a line is written.
+  bool is_stuck_ = false;          // The last one was not taken. Guarded by mutex_.
+};
+
+// The text of a line without its newline. wall_ns 0: a console line without its time.
+std::string FormatLine(LogFormat format, uint64_t wall_ns, uint32_t level, std::string_view caller,
+                       std::string_view event, std::span<const kw_field> fields);
+
+}  // namespace keyway
