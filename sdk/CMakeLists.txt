@@ -1,5 +1,4 @@
 # SPDX-License-Identifier: Apache-2.0
-add_subdirectory(abi)
 add_subdirectory(cmake)
 add_subdirectory(cpp)
 add_subdirectory(rust)

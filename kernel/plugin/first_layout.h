@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Adapters for plugins that were built with the first layout of ABI 1.0 (sdk/abi/history/3d2d571).
+// Adapters for plugins that were built with the first layout of ABI 1.0 (tests/abi/history/3d2d571).
 //
 // That layout uses the same ABI version and interface ids as the released one. It differs in these structs:
 //

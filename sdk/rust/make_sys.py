@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Writes the raw layer of the Rust crate, keyway/src/sys.rs, from the C headers, and keyway/tests/layout.rs from
-sdk/abi/layout_test.c: the offsets and sizes that the C compiler gives, to be compared with those of Rust.
+tests/abi/promise/layout_test.c: the offsets and sizes that the C compiler gives, to be compared with those of Rust.
 
-Run it after a change of a header, and after sdk/abi/make_layout_test.py.
+Run it after a change of a header, and after tests/abi/promise/make_layout_test.py.
 
   sdk/rust/make_sys.py [--check]     --check: fail if the files are not what would be written
 """
@@ -170,7 +170,7 @@ def sys_text():
 
 
 def layout_text():
-    table = (SDK / "abi" / "layout_test.c").read_text()
+    table = (SDK.parent / "tests/abi/promise/layout_test.c").read_text()
     known = set(re.findall(r"pub struct (\w+)", sys_text()))
     out = []
     for name, size, align in re.findall(r"^SIZE\((\w+), (\d+), (\d+)\);", table, flags=re.M):

@@ -1,4 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
+add_subdirectory(promise)
+
 # What an interface of the ABI promises, of every plugin that provides it: sdk/validator, on the files that are shipped.
 # keyway_validate(NAME PLUGIN [OPTION=VALUE ...] [--FLAG=VALUE ...])
 function(keyway_validate name plugin)

@@ -31,7 +31,7 @@ LARGER = {
 }
 
 SUFFIXES = {".h", ".hpp", ".c", ".cc", ".cpp"}
-RELEASED = "sdk/abi/history/"  # Copies that never change.
+RELEASED = "tests/abi/history/"  # Copies that never change.
 IGNORED = re.compile(r'R"(\w*)\(.*?\)\1"|/\*.*?\*/|//[^\n]*|^ *#[^\n]*(?:\\\n[^\n]*)*', re.S | re.M)
 TYPE = re.compile(r"(?:typedef )?(?:class|struct|union)\b(?: alignas\([^)]*\))?(?: \[\[\w+\]\])? ?(\w*)")
 NO_MEMBER = re.compile(r"(using|typedef|friend|static\w*|template|enum|public|private|protected)\b"

@@ -17,7 +17,7 @@ from harness.client import rpc
 from harness.cluster import free_port, wait_until
 
 SDK = paths.ROOT / "sdk"
-RELEASES = sorted((SDK / "abi" / "history").glob("*.*"))
+RELEASES = sorted((paths.ROOT / "tests/abi/history").glob("*.*"))
 COMPILERS = {".c": ["cc", "-std=gnu11"], ".cc": ["c++", "-std=c++20"]}
 
 
@@ -59,7 +59,7 @@ def test_there_is_a_release():
 
 
 def test_an_old_api_plugin_runs(make_cluster, build):
-    library = build(SDK / "abi" / "api_witness.c")
+    library = build(paths.ROOT / "tests/abi/promise/api_witness.c")
     node = make_cluster(1, observers=["[[api]]", f'plugin = "{library}"']).one
 
     wait_until("the plugin has seen its own write", lambda: "witness_saw" in node.log())

@@ -10,7 +10,7 @@ from harness import paths
 from harness.client import rpc
 from harness.cluster import wait_until
 
-ABI = paths.ROOT / "sdk" / "abi"
+ABI = paths.ROOT / "tests" / "abi"
 SEEN = "ttl:600,count:1,records:0,watched:2,hashed:1,members:2,limit:1572864"
 
 
@@ -24,7 +24,7 @@ def witness_section(tmp_path, headers, user=""):
         "-shared",
         "-pthread",
     ]
-    subprocess.run([*command, "-o", library, ABI / "first_layout_witness.c"], check=True)
+    subprocess.run([*command, "-o", library, ABI / "promise/first_layout_witness.c"], check=True)
     return ["[[api]]", f'plugin = "{library}"', f'user = "{user}"']
 
 

@@ -25,7 +25,7 @@ WORK = ROOT / "build" / "lint"
 NODE_TOOLS = WORK / "node"
 CLANG_VERSION = os.environ.get("KEYWAY_CLANG_SUFFIX", "-19")
 # These are verbatim copies of released headers, which must never change.
-FROZEN = "sdk/abi/history/"
+FROZEN = "tests/abi/history/"
 # Python below tests/ counts as test code, which needs no type annotations, except for these tools.
 TOOLS_IN_TESTS = ("tests/lint/", "tests/bench/", "tests/runner/")
 

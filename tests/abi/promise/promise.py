@@ -2,10 +2,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Compares the headers with those of each release (history/): what a plugin was built with goes on working.
 
-  sdk/abi/promise.py              fails for what breaks plugins, and for additions without a higher minor
-  sdk/abi/promise.py --release    records the headers of a new ABI version, with the helpers, templates and
+  tests/abi/promise/promise.py              fails for what breaks plugins, and for additions without a higher minor
+  tests/abi/promise/promise.py --release    records the headers of a new ABI version, with the helpers, templates and
                                   examples that plugins are built from. A recorded version never changes
-  sdk/abi/promise.py --record     another name for --release
+  tests/abi/promise/promise.py --record     another name for --release
 
 The types are compared by abidiff, in two libraries that reach all of them.
 """
@@ -18,8 +18,9 @@ import sys
 import tempfile
 
 HERE = pathlib.Path(__file__).resolve().parent
-TODAY = HERE.parent / "include"
-HISTORY = HERE / "history"
+SDK = HERE.parents[2] / "sdk"
+TODAY = SDK / "include"
+HISTORY = HERE.parent / "history"
 SOURCES = ["cpp/keyway", "rust/keyway", "templates", "examples"]  # Of the SDK.
 
 # What abidiff says of a type that goes on working: it has grown at its end (else offsets have changed, too),
@@ -125,7 +126,7 @@ def record():
     shutil.copytree(TODAY / "keyway", folder / "keyway")
     for part in SOURCES:
         made = shutil.ignore_patterns("target", "build", "README.md")
-        shutil.copytree(HERE.parent / part, folder / part, ignore=made)
+        shutil.copytree(SDK / part, folder / part, ignore=made)
 
 
 def main():

@@ -41,13 +41,13 @@ class Promise(unittest.TestCase):
         self.addCleanup(folder.cleanup)
         self.sdk = pathlib.Path(folder.name) / "sdk"
         for part in ("include", "cpp", "rust", "templates", "examples"):
-            shutil.copytree(HERE.parent / part, self.sdk / part)
-        (self.sdk / "abi").mkdir()
-        shutil.copy(HERE / "promise.py", self.sdk / "abi")
+            shutil.copytree(HERE.parents[2] / "sdk" / part, self.sdk / part)
+        (self.sdk.parent / "tests/abi/promise").mkdir(parents=True)
+        shutil.copy(HERE / "promise.py", self.sdk.parent / "tests/abi/promise")
         self.assertEqual(self.run_it("--release"), (0, ""))
 
     def run_it(self, *options):
-        command = [sys.executable, self.sdk / "abi" / "promise.py", *options]
+        command = [sys.executable, self.sdk.parent / "tests/abi/promise/promise.py", *options]
         done = subprocess.run(command, capture_output=True, text=True)
         return done.returncode, done.stdout + done.stderr
 
@@ -61,7 +61,7 @@ class Promise(unittest.TestCase):
         original = self.sdk / "include"
         for header, text, other, said in BREAKS:
             with self.subTest(text=text, other=other):
-                shutil.copytree(HERE.parent / "include", original, dirs_exist_ok=True)
+                shutil.copytree(HERE.parents[2] / "sdk" / "include", original, dirs_exist_ok=True)
                 self.change(header, text, other)
                 code, output = self.run_it()
                 self.assertEqual(code, 1, output)

@@ -5,7 +5,7 @@
 Run it after an additive change of a header, and review the diff: lines may be added, and the size of a
 growing struct may change; a changed offset is a break of the ABI.
 
-  sdk/abi/make_layout_test.py [--check]     --check: fail if the file is not what would be written
+  tests/abi/promise/make_layout_test.py [--check]     --check: fail if the file is not what would be written
 """
 import pathlib
 import re
@@ -13,9 +13,9 @@ import subprocess
 import sys
 import tempfile
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+ROOT = pathlib.Path(__file__).resolve().parents[3]
 INCLUDE = ROOT / "sdk" / "include"
-OUT = ROOT / "sdk" / "abi" / "layout_test.c"
+OUT = ROOT / "tests" / "abi" / "promise" / "layout_test.c"
 
 
 def structs(text):
