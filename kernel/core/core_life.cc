@@ -7,7 +7,7 @@
 #include "kernel/base/limits.h"
 #include "kernel/core/core.h"
 #include "kernel/replica/recovery.h"
-#include "kernel/service/initial_auth.h"
+#include "kernel/service/users/initial_auth.h"
 
 namespace keyway::core {
 

@@ -5,7 +5,7 @@
 #include "kernel/base/mutant.h"
 #include "kernel/core/core.h"
 #include "kernel/raft/wire.h"
-#include "kernel/replica/replace_hint.h"
+#include "kernel/replica/membership/replace_hint.h"
 
 namespace keyway::core {
 

@@ -5,12 +5,12 @@
 #pragma once
 
 #include "kernel/base/coding.h"
-#include "kernel/replica/cluster_probe.h"
-#include "kernel/replica/discovery.h"
-#include "kernel/replica/joining.h"
-#include "kernel/replica/peer_wire.h"
-#include "kernel/replica/safe_stop.h"
-#include "kernel/service/join_requests.h"
+#include "kernel/replica/membership/cluster_probe.h"
+#include "kernel/replica/membership/discovery.h"
+#include "kernel/replica/membership/joining.h"
+#include "kernel/replica/peers/peer_wire.h"
+#include "kernel/replica/membership/safe_stop.h"
+#include "kernel/service/cluster/join_requests.h"
 
 namespace keyway::core {
 

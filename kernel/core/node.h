@@ -19,7 +19,7 @@
 #include "kernel/core/threads.h"
 #include "kernel/core/timer.h"
 #include "kernel/core/watch_calls.h"
-#include "kernel/service/observers.h"
+#include "kernel/service/telemetry/observers.h"
 
 namespace keyway::core {
 

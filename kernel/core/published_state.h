@@ -8,10 +8,10 @@
 
 #include "kernel/base/inbox.h"
 #include "kernel/raft/raft.h"
-#include "kernel/replica/damage.h"
+#include "kernel/replica/integrity/damage.h"
 #include "kernel/replica/self.h"
-#include "kernel/service/cluster_upgrade.h"
-#include "kernel/service/reads.h"
+#include "kernel/service/cluster/cluster_upgrade.h"
+#include "kernel/service/read/reads.h"
 #include "kernel/state/state.h"
 #include "keyway/kernel.h"
 

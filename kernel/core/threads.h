@@ -14,7 +14,7 @@
 
 #include "kernel/base/executor.h"
 #include "kernel/base/limits.h"
-#include "kernel/replica/log_writer.h"
+#include "kernel/replica/log/log_writer.h"
 
 namespace keyway::core {
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // A segment is the stored form of a contiguous part of the key index: its versions in the order of key and revision.
-// kernel/replica/index_checkpoint_format.h describes how segments form a checkpoint. Each version is
+// kernel/replica/store/index_checkpoint_format.h describes how segments form a checkpoint. Each version is
 //
 //   u8 flags
 //   varint, bytes    if it starts a key: how many bytes the key shares with the key before, and the other bytes

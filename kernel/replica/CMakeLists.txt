@@ -1,15 +1,22 @@
 # SPDX-License-Identifier: Apache-2.0
 add_library(keyway_replica STATIC
-  compacted_sweep.cc index_checkpoint_format.cc index_checkpoint_reader.cc index_checkpoint_writer.cc
-  checkpointer.cc compaction.cc core_metrics.cc damage.cc digest_marks.cc disk_stall.cc farewells.cc
-  incarnations.cc joining.cc log_lane.cc log_owner.cc log_recovery.cc log_retention.cc log_writer.cc meta_table.cc
-  peer_port.cc peer_wire.cc peers.cc rare_metrics.cc recovery.cc restored_state.cc roster.cc scrub.cc
-  self.cc settings.cc snapshot.cc snapshot_installer.cc snapshot_sender.cc state_import.cc
-  cluster_probe.cc discovery.cc discovery_wire.cc safe_stop.cc)
+  core_metrics.cc rare_metrics.cc recovery.cc self.cc settings.cc
+  log/disk_stall.cc log/log_lane.cc log/log_owner.cc log/log_recovery.cc log/log_retention.cc log/log_writer.cc
+  store/checkpointer.cc store/compacted_sweep.cc store/compaction.cc store/index_checkpoint_format.cc
+  store/index_checkpoint_reader.cc store/index_checkpoint_writer.cc store/meta_table.cc
+  snapshot/restored_state.cc snapshot/snapshot.cc snapshot/snapshot_installer.cc snapshot/snapshot_sender.cc
+  snapshot/state_import.cc
+  peers/peer_port.cc peers/peer_wire.cc peers/peers.cc
+  membership/cluster_probe.cc membership/discovery.cc membership/discovery_wire.cc membership/farewells.cc
+  membership/incarnations.cc membership/joining.cc membership/roster.cc membership/safe_stop.cc
+  integrity/damage.cc integrity/digest_marks.cc integrity/scrub.cc)
 target_link_libraries(keyway_replica PUBLIC keyway_engine keyway_raft)
 keyway_test(NAME replica_test SOURCES
-  discovery_wire_test.cc
-  acquaintance_test.cc checkpointer_test.cc compaction_test.cc damage_test.cc disk_stall_test.cc joining_test.cc
-  kept_entries_test.cc log_retention_test.cc peer_wire_test.cc peers_test.cc recovery_test.cc roster_test.cc self_test.cc
-  index_checkpoint_test.cc snapshot_transfer_test.cc state_import_test.cc
+  recovery_test.cc self_test.cc
+  log/disk_stall_test.cc log/kept_entries_test.cc log/log_retention_test.cc
+  store/checkpointer_test.cc store/compaction_test.cc store/index_checkpoint_test.cc
+  snapshot/snapshot_transfer_test.cc snapshot/state_import_test.cc
+  peers/acquaintance_test.cc peers/peer_wire_test.cc peers/peers_test.cc
+  membership/discovery_wire_test.cc membership/joining_test.cc membership/roster_test.cc
+  integrity/damage_test.cc
   LIBS keyway_replica)

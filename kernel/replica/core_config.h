@@ -120,7 +120,7 @@ struct CoreConfig {
   StepSizes steps;
 };
 
-class Observers;  // kernel/service/observers.h
+class Observers;  // kernel/service/telemetry/observers.h
 struct ObserverRole {
   kw_plugin* plugin;
   const kw_request_observer* table;

@@ -17,7 +17,7 @@
 #include "kernel/base/bytes.h"
 #include "kernel/base/executor.h"
 #include "kernel/engine/store_plugin.h"
-#include "kernel/replica/log_lane.h"
+#include "kernel/replica/log/log_lane.h"
 
 namespace keyway::core {
 

@@ -19,9 +19,9 @@
 
 #include "kernel/engine/engine.h"
 #include "kernel/raft/raft.h"
-#include "kernel/replica/index_checkpoint_reader.h"
-#include "kernel/replica/log_recovery.h"
-#include "kernel/replica/meta_table.h"
+#include "kernel/replica/store/index_checkpoint_reader.h"
+#include "kernel/replica/log/log_recovery.h"
+#include "kernel/replica/store/meta_table.h"
 #include "kernel/replica/self.h"
 #include "kernel/state/state.h"
 

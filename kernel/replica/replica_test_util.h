@@ -14,9 +14,9 @@
 #include "kernel/engine/engine.h"
 #include "kernel/mvcc/txn_run.h"
 #include "kernel/raft/raft.h"
-#include "kernel/replica/log_lane.h"
+#include "kernel/replica/log/log_lane.h"
 #include "kernel/replica/memory_plugins_test_util.h"
-#include "kernel/replica/peer_port.h"
+#include "kernel/replica/peers/peer_port.h"
 #include "kernel/replica/self.h"
 #include "kernel/state/state.h"
 

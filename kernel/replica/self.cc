@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "kernel/base/check.h"
-#include "kernel/replica/peer_wire.h"
+#include "kernel/replica/peers/peer_wire.h"
 
 namespace keyway::core {
 

@@ -1,14 +1,23 @@
 # SPDX-License-Identifier: Apache-2.0
 add_library(keyway_service STATIC
-  admission.cc alarms.cc answer.cc applier.cc apply_read_ahead.cc auto_compaction.cc autopilot.cc commands.cc forwarded.cc
-  etcd_hash.cc hashes.cc intake.cc lease_requests.cc maintenance.cc member_changes.cc observers.cc own_proposals.cc
-  proposals.cc read_queue.cc reads.cc service.cc service_metrics.cc snapshot_chunk.cc snapshots.cc
-  browse.cc member_reports.cc report_json.cc
-  cluster_upgrade.cc touches.cc trails.cc user_requests.cc verbs.cc watches.cc)
-target_sources(keyway_service PRIVATE initial_auth.cc join_requests.cc)
+  answer.cc commands.cc lease_requests.cc service.cc verbs.cc
+  admission/admission.cc admission/intake.cc admission/touches.cc
+  write/applier.cc write/apply_read_ahead.cc write/forwarded.cc write/own_proposals.cc write/proposals.cc
+  read/browse.cc read/read_queue.cc read/reads.cc read/watches.cc
+  cluster/autopilot.cc cluster/cluster_upgrade.cc cluster/join_requests.cc cluster/member_changes.cc
+  cluster/member_reports.cc cluster/report_json.cc
+  maintenance/alarms.cc maintenance/auto_compaction.cc maintenance/etcd_hash.cc maintenance/hashes.cc
+  maintenance/maintenance.cc maintenance/snapshot_chunk.cc maintenance/snapshots.cc
+  users/initial_auth.cc users/user_requests.cc
+  telemetry/observers.cc telemetry/service_metrics.cc telemetry/trails.cc)
 target_link_libraries(keyway_service PUBLIC keyway_replica keyway_watch absl::flat_hash_map absl::strings)
-keyway_test(NAME service_test
-  SOURCES alarms_test.cc answer_test.cc applier_test.cc auto_compaction_test.cc autopilot_test.cc commands_test.cc
-          fair_queue_test.cc forwarded_ids_test.cc intake_test.cc lease_requests_test.cc maintenance_test.cc
-          proposals_test.cc service_test.cc snapshots_test.cc trails_test.cc users_test.cc
+keyway_test(NAME service_test SOURCES
+  answer_test.cc commands_test.cc lease_requests_test.cc service_test.cc
+  admission/fair_queue_test.cc admission/intake_test.cc
+  write/applier_test.cc write/forwarded_ids_test.cc write/proposals_test.cc
+  cluster/autopilot_test.cc
+  maintenance/alarms_test.cc maintenance/auto_compaction_test.cc maintenance/maintenance_test.cc
+  maintenance/snapshots_test.cc
+  users/users_test.cc
+  telemetry/trails_test.cc
   LIBS keyway_service)

@@ -20,7 +20,7 @@
 #include "kernel/base/reply.h"
 #include "kernel/raft/raft.h"
 #include "kernel/replica/self.h"
-#include "kernel/service/trails.h"
+#include "kernel/service/telemetry/trails.h"
 #include "kernel/state/state.h"
 #include "keyway/kernel.h"
 

@@ -5,9 +5,9 @@
 #include <array>
 #include <cstddef>
 
-#include "kernel/service/applier.h"
-#include "kernel/service/forwarded.h"
-#include "kernel/service/touches.h"
+#include "kernel/service/write/applier.h"
+#include "kernel/service/write/forwarded.h"
+#include "kernel/service/admission/touches.h"
 
 namespace keyway::core {
 namespace {

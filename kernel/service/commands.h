@@ -7,7 +7,7 @@
 #include "kernel/auth/access.h"
 #include "kernel/base/outcome.h"
 #include "kernel/mvcc/txn_run.h"
-#include "kernel/replica/peer_port.h"
+#include "kernel/replica/peers/peer_port.h"
 #include "kernel/state/proposal.h"
 #include "kernel/state/upkeep.h"
 

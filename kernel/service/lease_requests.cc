@@ -8,7 +8,7 @@
 #include "kernel/base/caller.h"
 #include "kernel/base/limits.h"
 #include "kernel/base/mutant.h"
-#include "kernel/service/touches.h"
+#include "kernel/service/admission/touches.h"
 #include "kernel/service/verbs.h"
 
 namespace keyway::core {

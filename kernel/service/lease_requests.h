@@ -12,12 +12,12 @@
 #include <vector>
 
 #include "kernel/raft/raft.h"
-#include "kernel/replica/peer_port.h"
-#include "kernel/replica/peers.h"
+#include "kernel/replica/peers/peer_port.h"
+#include "kernel/replica/peers/peers.h"
 #include "kernel/replica/self.h"
 #include "kernel/service/answer.h"
-#include "kernel/service/proposals.h"
-#include "kernel/service/reads.h"
+#include "kernel/service/write/proposals.h"
+#include "kernel/service/read/reads.h"
 #include "kernel/state/state.h"
 
 namespace keyway::core {

@@ -5,8 +5,8 @@
 
 #include "kernel/base/caller.h"
 #include "kernel/base/limits.h"
-#include "kernel/service/initial_auth.h"
-#include "kernel/service/touches.h"
+#include "kernel/service/users/initial_auth.h"
+#include "kernel/service/admission/touches.h"
 
 namespace keyway::core {
 namespace {

@@ -10,7 +10,7 @@
 #include <deque>
 #include <string>
 
-#include "kernel/service/etcd_hash.h"
+#include "kernel/service/maintenance/etcd_hash.h"
 #include "kernel/service/service_test_util.h"
 #include "keyway/cancel.h"
 

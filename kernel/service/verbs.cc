@@ -6,11 +6,11 @@
 #include <utility>
 
 #include "kernel/member/membership.h"
-#include "kernel/service/browse.h"
-#include "kernel/service/intake.h"
+#include "kernel/service/read/browse.h"
+#include "kernel/service/admission/intake.h"
 #include "kernel/service/service.h"
-#include "kernel/service/touches.h"
-#include "kernel/service/user_requests.h"
+#include "kernel/service/admission/touches.h"
+#include "kernel/service/users/user_requests.h"
 
 namespace keyway::core {
 namespace {

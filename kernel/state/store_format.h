@@ -27,7 +27,7 @@
 //   table 4 users      id u64 BE -> a user or a role; id 0: what holds for all (auth/coding.h)
 //   table 5 upkeep     'a' kind u32 BE, member u64 BE -> nothing: an alarm that is on
 //                      'd' -> version: a downgrade is under way
-//   table 6 index      the member's own index checkpoint: kernel/replica/index_checkpoint_format.h
+//   table 6 index      the member's own index checkpoint: kernel/replica/store/index_checkpoint_format.h
 //
 // Format 1 has records without a seal, and an "applied" item that ends before Applied::members. That item has a
 // checksum, so damage to a later format cannot produce it. kernel/engine/format1.h migrates such a store.

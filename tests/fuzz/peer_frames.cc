@@ -3,7 +3,7 @@
 // Fuzzes every layer of the peer protocol: the framing of both transports, the kernel's frames, Raft messages and the
 // commands in their entries. The first byte selects the layer.
 #include "kernel/raft/wire.h"
-#include "kernel/replica/peer_wire.h"
+#include "kernel/replica/peers/peer_wire.h"
 #include "kernel/state/proposal.h"
 #include "plugins/transport-grpc/wire.h"
 #include "plugins/transport-tcp/wire.h"

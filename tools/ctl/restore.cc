@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // snapshot restore and import: a new data directory out of a backup and its increments, or out of an etcd's database. All of
-// it is read and checked first. The kernel writes the directory: kernel/replica/state_import.h has what it is told.
+// it is read and checked first. The kernel writes the directory: kernel/replica/snapshot/state_import.h has what it is told.
 #include "restore.h"
 
 #include <sys/prctl.h>

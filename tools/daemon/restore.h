@@ -3,7 +3,7 @@
 // keywayd --restore, which `keywayctl snapshot restore` and `import` run: a new data directory out of a backup. No port is
 // opened.
 //
-// stdin has the items of kernel/replica/state_import.h, each behind its length: u32 little-endian. stdout has the lines
+// stdin has the items of kernel/replica/snapshot/state_import.h, each behind its length: u32 little-endian. stdout has the lines
 // `cluster=ID`, `voter=NAME=URLS` for each voter, and `done=`, or the line `error=` with the reason.
 #pragma once
 

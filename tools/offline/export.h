@@ -5,8 +5,8 @@
 #include <string>
 
 #include "kernel/core/core.h"
-#include "kernel/replica/snapshot.h"
-#include "kernel/service/snapshot_chunk.h"
+#include "kernel/replica/snapshot/snapshot.h"
+#include "kernel/service/maintenance/snapshot_chunk.h"
 
 namespace keyway::core {
 

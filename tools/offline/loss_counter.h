@@ -7,7 +7,7 @@
 #include <string>
 #include <string_view>
 
-#include "kernel/replica/restored_state.h"
+#include "kernel/replica/snapshot/restored_state.h"
 
 namespace keyway::core {
 

@@ -8,11 +8,11 @@
 #include "kernel/engine/salvage.h"
 #include "kernel/engine/stray_records.h"
 #include "tools/offline/loss_counter.h"
-#include "kernel/replica/log_owner.h"
-#include "kernel/replica/replace_hint.h"
-#include "kernel/replica/restored_state.h"
+#include "kernel/replica/log/log_owner.h"
+#include "kernel/replica/membership/replace_hint.h"
+#include "kernel/replica/snapshot/restored_state.h"
 #include "kernel/replica/settings.h"
-#include "kernel/service/user_requests.h"
+#include "kernel/service/users/user_requests.h"
 
 namespace keyway::core {
 namespace {

@@ -21,8 +21,8 @@
 #include "kernel/engine/format1.h"
 #include "tools/offline/in_place_executor.h"
 #include "tools/offline/recovery_plan.h"
-#include "kernel/replica/log_recovery.h"
-#include "kernel/replica/meta_table.h"
+#include "kernel/replica/log/log_recovery.h"
+#include "kernel/replica/store/meta_table.h"
 
 namespace keyway::core {
 

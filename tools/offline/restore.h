@@ -5,7 +5,7 @@
 #include <string>
 
 #include "tools/offline/in_place_executor.h"
-#include "kernel/replica/state_import.h"
+#include "kernel/replica/snapshot/state_import.h"
 
 namespace keyway::core {
 

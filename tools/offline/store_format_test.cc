@@ -5,7 +5,7 @@
 
 #include "kernel/engine/format1.h"
 #include "tools/offline/stored_member_test_util.h"
-#include "kernel/replica/state_import.h"
+#include "kernel/replica/snapshot/state_import.h"
 #include "keyway/formats.h"
 
 namespace keyway::core {

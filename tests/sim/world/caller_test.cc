@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "kernel/replica/peer_wire.h"
+#include "kernel/replica/peers/peer_wire.h"
 #include "kernel/state/proposal.h"
 #include "tests/sim/world/script.h"
 

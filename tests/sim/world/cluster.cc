@@ -5,7 +5,7 @@
 
 #include "kernel/raft/quorum.h"
 #include "kernel/raft/wire.h"
-#include "kernel/replica/peer_wire.h"
+#include "kernel/replica/peers/peer_wire.h"
 #include "tests/sim/world/cluster_internal.h"
 
 namespace keyway::sim {

@@ -13,7 +13,7 @@
 #include <string>
 #include <vector>
 
-#include "kernel/replica/peer_wire.h"
+#include "kernel/replica/peers/peer_wire.h"
 #include "keyway/kernel.h"
 #include "tests/sim/history/client.h"
 #include "tests/sim/world/raft_checker.h"

@@ -4,7 +4,7 @@
 #include <algorithm>
 
 #include "kernel/raft/wire.h"
-#include "kernel/replica/peer_wire.h"
+#include "kernel/replica/peers/peer_wire.h"
 #include "kernel/state/proposal.h"
 #include "tests/sim/world/cluster_internal.h"
 

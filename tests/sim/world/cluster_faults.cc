@@ -4,8 +4,8 @@
 // ends, and EndFaults() ends everything that is left.
 #include <algorithm>
 
-#include "kernel/replica/peer_wire.h"
-#include "kernel/service/autopilot.h"
+#include "kernel/replica/peers/peer_wire.h"
+#include "kernel/service/cluster/autopilot.h"
 #include "keyway/crc32c.h"
 #include "tests/sim/world/cluster_internal.h"
 

@@ -9,7 +9,7 @@
 #include <string>
 #include <string_view>
 
-#include "kernel/replica/index_checkpoint_format.h"
+#include "kernel/replica/store/index_checkpoint_format.h"
 #include "kernel/state/store_format.h"
 #include "tests/sim/world/script.h"
 

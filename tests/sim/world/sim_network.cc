@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "kernel/raft/wire.h"
-#include "kernel/replica/peer_wire.h"
+#include "kernel/replica/peers/peer_wire.h"
 #include "kernel/state/proposal.h"
 
 namespace keyway::sim {

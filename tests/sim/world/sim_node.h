@@ -18,7 +18,7 @@
 #include <vector>
 
 #include "kernel/core/core.h"
-#include "kernel/replica/log_writer.h"
+#include "kernel/replica/log/log_writer.h"
 #include "tests/sim/world/boundary.h"
 #include "tests/sim/world/scheduler.h"
 #include "tests/sim/world/sim_disk.h"

@@ -8,7 +8,7 @@
 
 #include "kernel/auth/coding.h"
 #include "kernel/raft/wire.h"
-#include "kernel/replica/peer_wire.h"
+#include "kernel/replica/peers/peer_wire.h"
 #include "kernel/state/proposal.h"
 #include "kernel/state/store_format.h"
 #include "keyway/crc32c.h"

@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <optional>
 
-#include "kernel/replica/peer_wire.h"
+#include "kernel/replica/peers/peer_wire.h"
 #include "kernel/state/proposal.h"
 
 namespace keyway::sim {

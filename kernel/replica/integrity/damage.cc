@@ -1,0 +1,157 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "kernel/replica/integrity/damage.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+#include <vector>
+
+#include "kernel/base/mutant.h"
+#include "kernel/replica/membership/replace_hint.h"
+
+namespace keyway::core {
+namespace {
+
+// Before a member ends, the others have had time to say that they are damaged, too.
+constexpr uint64_t kJudgedAfterTicks = 5;
+// A scrub may take a fiftieth of a reader thread's time.
+constexpr uint64_t kScrubRestFactor = 50;
+
+}  // namespace
+
+// ---- what was found --------------------------------------------------------------------------------------
+
+void Damage::Found(std::string what) {
+  if (!what_.empty() || parts_.self->failed()) return;
+  what_ = std::move(what);
+  found_tick_ = parts_.self->ticks;
+  Log(parts_.self->logger, KW_LOG_ERROR, "state_damaged", {{"reason", what_}, {"hint", kDamageHint}});
+  parts_.peers->SetDamaged(true);
+  if (parts_.self->ticks != 0) TellMembers();  // Else there is no connection yet.
+}
+
+void Damage::FoundAtStart(std::string what, bool is_incomplete) {
+  is_incomplete_ = is_incomplete;
+  Found(std::move(what));
+}
+
+void Damage::Dispute(std::string what) {
+  RestoreDispute(what);
+  parts_.engine->WriteMeta(kMetaDisputed, what, [] {});
+}
+
+void Damage::RestoreDispute(const std::string& what) {
+  disputed_ = what;
+  Found(what);
+}
+
+void Damage::OnReadError(int32_t code, const std::string& error) {
+  const std::string what = parts_.self->config.store_name + " cannot be read: " + error;
+  code == KW_DATA_LOSS ? Found(what) : parts_.self->Fail(what, parts_.engine->read_failure_reason());
+}
+
+void Damage::OnMissing(int64_t revision) {
+  is_apply_stuck_ = true;  // Read again once the engine turns out to be sound.
+  Found("revision " + std::to_string(revision) + " is missing from the store");
+}
+
+void Damage::Fence(const std::string& reason, const char* what_to_do) {
+  parts_.self->Fail("this member fences itself: " + reason + what_to_do, FailureReason::kFenced);
+  parts_.engine->WriteMeta(kMetaFenced, reason, [] {});
+}
+
+void Damage::FenceLost(uint64_t leader) {
+  const raft::Raft& raft = *parts_.raft;
+  const uint64_t last = raft.last_index();
+  Fence(LostText({raft.TermAt(last).value_or(0), last}, {raft.lost_term(), raft.lost_index()},
+                 " to member " + HexId(leader)),
+        kOutdatedHint);
+}
+
+// ---- scrub ---------------------------------------------------------------------------------------------
+
+void Damage::StartScrub() {
+  const uint64_t now_ms = parts_.self->now_ms();
+  if (is_scrubbing_ || are_scrubs_over_ || now_ms < scrub_not_before_ms_) return;
+  is_scrubbing_ = true;
+  auto found = std::make_shared<Scrubbed>();
+  parts_.executor->Run(
+      Lane::kSweep, [this, found] { *found = Scrub(parts_.engine->store(), are_scrubs_over_); },
+      [this, found, started_ms = now_ms] {
+        const uint64_t now_ms = parts_.self->now_ms();
+        is_scrubbing_ = false;
+        scrub_not_before_ms_ = now_ms + (now_ms - started_ms) * kScrubRestFactor;
+        if (!are_scrubs_over_) OnScrubbed(*found);
+      });
+}
+
+void Damage::OnScrubbed(const Scrubbed& found) {
+  if (found.code != KW_OK) return OnReadError(found.code, found.error);
+  if (found.is_partial) return;
+  if (found.digest == found.applied.digest) return OnSound();
+  Found(parts_.self->config.store_name + " does not match the entries applied up to index " +
+        std::to_string(found.applied.index) + ": the digest of its contents is " + HexId(found.digest) +
+        ", but the expected digest is " + HexId(found.applied.digest));
+}
+
+// The engine was read in full, and holds what was written: it was an error that has passed.
+void Damage::OnSound() {
+  // What the start could not read is not in the index: only another start takes it in.
+  if (what_.empty() || !disputed_.empty() || is_incomplete_) return;
+  what_.clear();
+  if (std::exchange(is_apply_stuck_, false)) on_readable_();
+  Log(parts_.self->logger, KW_LOG_WARN, "state_sound_again",
+      {{"member", HexId(parts_.self->identity.member_id)}});
+  parts_.peers->SetDamaged(false);
+  TellMembers();
+}
+
+// ---- what becomes of it --------------------------------------------------------------------------------
+
+void Damage::TellMembers() {
+  for (const auto& [id, member] : parts_.roster->applied().members()) {
+    if (id != parts_.self->identity.member_id) parts_.peers->SendHello(id);
+  }
+}
+
+void Damage::Tick() {
+  if (std::exchange(is_scrub_planned_, false)) StartScrub();
+  const uint64_t tick = parts_.self->ticks;
+  if (what_.empty() || tick < found_tick_ + kJudgedAfterTicks) return;
+  if (tick % parts_.self->config.election_ticks == 0) {
+    StartScrub();
+    parts_.peers->GreetAll();  // Who the members are now, the answers say.
+  }
+  const std::vector<raft::NodeId> voters = parts_.roster->LatestVoters();
+  std::vector<raft::NodeId> sound;
+  std::copy_if(voters.begin(), voters.end(), std::back_inserter(sound),
+               [this](raft::NodeId id) { return parts_.peers->sound().contains(id); });
+  if (sound.size() > voters.size() / 2 || mutant::Is(mutant::kDamagedEndsAlways)) {
+    return parts_.self->Fail("this member fences itself: " + what_ + kReplaceHint, FailureReason::kFenced);
+  }
+  // If it stands still, leases do, too.
+  const raft::Raft& raft = *parts_.raft;
+  if (raft.role() == raft::Role::kLeader && !raft.transferring() && !sound.empty()) {
+    parts_.raft->TransferLeadership(sound.front());
+  }
+}
+
+std::vector<uint64_t> Damage::Members() const {
+  std::vector<uint64_t> members;
+  if (!what_.empty()) members.push_back(parts_.self->identity.member_id);
+  if (IsCorrupt())
+    members.insert(members.end(), parts_.peers->damaged().begin(), parts_.peers->damaged().end());
+  return members;
+}
+
+bool Damage::IsCorrupt() const {
+  const std::set<uint64_t>& others = parts_.peers->damaged();
+  if ((what_.empty() && others.empty()) || parts_.raft == nullptr) return false;
+  const std::vector<raft::NodeId> voters = parts_.roster->LatestVoters();
+  const auto damaged = static_cast<size_t>(std::count_if(voters.begin(), voters.end(), [&](raft::NodeId id) {
+    return id == parts_.self->identity.member_id ? !what_.empty() : others.contains(id);
+  }));
+  return damaged != 0 && voters.size() - damaged <= voters.size() / 2;
+}
+
+}  // namespace keyway::core

@@ -1,0 +1,187 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "kernel/replica/snapshot/snapshot_sender.h"
+
+#include <utility>
+#include <vector>
+
+#include "kernel/base/limits.h"
+#include "kernel/base/mutant.h"
+#include "keyway/crc32c.h"
+
+namespace keyway::core {
+namespace {
+
+constexpr size_t kChunksPerRead = 4;  // One turn of the core copies them to the transport.
+constexpr uint64_t kWindowPeriodMs = 1000;
+
+}  // namespace
+
+void SnapshotSender::Start(uint64_t peer) {
+  if (transfers_.contains(peer)) return;
+  Transfer& transfer = transfers_[peer];
+  transfer.begun_ns = self_->now_ns;
+  transfer.term = raft_->term();
+  transfer.id = next_id_++;
+  transfer.reader =
+      std::make_shared<SnapshotReader>(engine_->store(), self_->config.steps.snapshot_chunk_bytes);
+  transfer.progress_ms = self_->now_ms();
+  Log(self_->logger, KW_LOG_INFO, "snapshot_send_started", {{"to", HexId(peer)}});
+  self_->rare_metrics.OnSnapshotBegun(RareMetrics::Way::kSend, peer);
+  Pump(peer, &transfer);
+}
+
+void SnapshotSender::Pump(uint64_t peer, Transfer* transfer) {
+  const uint64_t inflight = transfer->next_chunk - transfer->acknowledged;
+  if (transfer->is_reading || transfer->is_done || inflight >= transfer->window()) return;
+  transfer->is_reading = true;
+  const size_t count = std::min<size_t>(transfer->window() - inflight, kChunksPerRead);
+  engine_->Read<Work>(
+      Lane::kScan,
+      [reader = transfer->reader, is_first = transfer->next_chunk == 0, count](Work* work) {
+        work->is_ok = !is_first || reader->Open();
+        while (work->is_ok && !work->is_last && work->chunks.size() < count) {
+          ReadChunk& chunk = work->chunks.emplace_back();
+          work->is_ok = reader->Next(&chunk.items, &work->is_last);
+          chunk.crc32c = kw_crc32c(0, chunk.items.data(), chunk.items.size());
+        }
+      },
+      [this, peer, id = transfer->id](Work* work) {
+        const auto at = transfers_.find(peer);
+        if (!self_->failed() && at != transfers_.end() && at->second.id == id)
+          OnRead(peer, &at->second, work);
+      });
+}
+
+void SnapshotSender::OnRead(uint64_t peer, Transfer* transfer, Work* work) {
+  transfer->is_reading = false;
+  if (!work->is_ok) {
+    Log(self_->logger, KW_LOG_WARN, "snapshot_send_failed",
+        {{"to", HexId(peer)}, {"reason", transfer->reader->error()}});
+    return End(peer, 0);
+  }
+  if (transfer->next_chunk == 0) {
+    transfer->applied = transfer->reader->applied();
+    if (mutant::Is(mutant::kSnapshotTorn)) {
+      transfer->applied.index = raft_->applied_index();
+      transfer->applied.term = *raft_->TermAt(raft_->applied_index());
+    }
+  }
+  for (ReadChunk& chunk : work->chunks) {
+    std::string head = port_->Frame(FrameKind::kSnapshotChunk, peer);
+    PutFixed64(&head, transfer->term);
+    PutFixed64(&head, transfer->next_chunk++);
+    head.push_back(work->is_last && &chunk == &work->chunks.back() ? 1 : 0);
+    PutBytes(&head, EncodeApplied(transfer->applied));
+    PutFixed32(&head, chunk.crc32c);
+    transfer->unacknowledged.push_back({std::move(head), std::move(chunk.items)});
+  }
+  transfer->is_done = work->is_last;
+  if (transfer->is_done) transfer->reader.reset();
+  transfer->progress_ms = self_->now_ms();
+  Pump(peer, transfer);
+  SendChunks(peer, transfer);
+}
+
+// Chunks that do not fit the transport's buffer follow with the next acknowledgement or tick.
+void SnapshotSender::SendChunks(uint64_t peer, Transfer* transfer) {
+  const size_t end = std::min(transfer->unacknowledged.size(), transfer->window());
+  for (; transfer->sent < end; ++transfer->sent) {
+    const Chunk& chunk = transfer->unacknowledged[transfer->sent];
+    if (!port_->Send(peer, KW_LANE_BULK, chunk.head, chunk.items)) return;
+  }
+}
+
+bool SnapshotSender::OnAck(const FrameHeader& header, Reader* reader) {
+  const uint64_t index = reader->Fixed64();
+  const uint64_t chunk = reader->Fixed64();
+  const bool is_ok = reader->Byte() != 0;
+  const auto at = transfers_.find(header.from);
+  if (!reader->ok() || at == transfers_.end()) return false;
+  Transfer& transfer = at->second;
+  const bool is_installed = chunk == kSnapshotInstalled && is_ok;
+  if (!is_installed && index != transfer.index()) return false;
+  if (is_installed || !is_ok) {
+    End(header.from, is_installed ? index : 0);
+    return chunk == kSnapshotDamaged;
+  }
+  if (chunk == kSnapshotWriting) {
+    transfer.progress_ms = self_->now_ms();
+    return false;
+  }
+  for (; transfer.acknowledged <= chunk && !transfer.unacknowledged.empty(); ++transfer.acknowledged) {
+    transfer.unacknowledged.pop_front();
+    transfer.sent -= std::min<size_t>(transfer.sent, 1);
+    transfer.recent_acks_ms.push_back(self_->now_ms());
+  }
+  transfer.NoteProgress(self_->now_ms());
+  SendChunks(header.from, &transfer);
+  Pump(header.from, &transfer);
+  return false;
+}
+
+void SnapshotSender::Resend(uint64_t peer) {
+  const auto at = transfers_.find(peer);
+  if (at == transfers_.end()) return;
+  at->second.resent_ms = self_->now_ms();
+  at->second.sent = 0;
+  at->second.recent_acks_ms.clear();
+  SendChunks(peer, &at->second);
+}
+
+void SnapshotSender::Tick() {
+  const uint64_t now_ms = self_->now_ms();
+  std::vector<uint64_t> stalled;
+  for (auto& [peer, transfer] : transfers_) {
+    std::deque<uint64_t>& acks_ms = transfer.recent_acks_ms;
+    while (!acks_ms.empty() && acks_ms.front() + kWindowPeriodMs < now_ms) acks_ms.pop_front();
+    if (transfer.IsStalled(now_ms)) {
+      stalled.push_back(peer);
+    } else if (transfer.IsResendDue(now_ms)) {
+      // It may only be slow, and gets slower by this. But one that is writing must be asked in time to say so.
+      transfer.patience_ms = std::min(2 * transfer.patience_ms, kSnapshotStallMs / 2);
+      Resend(peer);
+    } else {
+      SendChunks(peer, &transfer);
+    }
+  }
+  for (uint64_t peer : stalled) End(peer, 0);
+}
+
+void SnapshotSender::End(uint64_t peer, uint64_t index) {
+  const bool is_sent = index != 0;
+  const auto transfer = transfers_.find(peer);
+  self_->rare_metrics.OnSnapshotEnded(RareMetrics::Way::kSend, peer, is_sent,
+                                      self_->now_ns - transfer->second.begun_ns);
+  transfers_.erase(transfer);
+  Log(self_->logger, is_sent ? KW_LOG_INFO : KW_LOG_WARN,
+      is_sent ? "sent database snapshot" : "snapshot_send_abandoned",
+      {{"to", HexId(peer)}, {"index", index}});
+  if (!self_->failed()) raft_->OnSnapshotSent(peer, index);
+}
+
+void SnapshotSender::EndAll() {
+  while (!transfers_.empty()) End(transfers_.begin()->first, 0);
+}
+
+void SnapshotSender::EndOutrun(uint64_t first_in_log) {
+  for (auto at = transfers_.begin(); at != transfers_.end();) {
+    const auto& [peer, transfer] = *at++;
+    if (transfer.is_done || transfer.index() == 0 || transfer.index() + 1 >= first_in_log) continue;
+    Log(self_->logger, KW_LOG_WARN, "snapshot_send_failed",
+        {{"to", HexId(peer)},
+         {"reason",
+          "the log was truncated past the snapshot, because clients write faster than the member receives "
+          "it; check the member's disk and network"}});
+    End(peer, 0);
+  }
+}
+
+uint64_t SnapshotSender::FirstNeeded() const {
+  uint64_t needed = UINT64_MAX;
+  for (const auto& [peer, transfer] : transfers_) {
+    needed = std::min(needed, std::max<uint64_t>(transfer.index(), 1));
+  }
+  return needed;
+}
+
+}  // namespace keyway::core

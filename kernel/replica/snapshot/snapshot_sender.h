@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// SnapshotSender: sends the state to members that are behind the log. [core]
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <deque>
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "kernel/base/limits.h"
+#include "kernel/engine/engine.h"
+#include "kernel/raft/raft.h"
+#include "kernel/replica/peers/peer_port.h"
+#include "kernel/replica/self.h"
+#include "kernel/replica/snapshot/snapshot.h"
+
+namespace keyway::core {
+
+class SnapshotSender {
+ public:
+  // All outlive this. There is a `raft` before anything is sent.
+  SnapshotSender(const Self* self, const std::unique_ptr<raft::Raft>& raft, Engine* engine,
+                 const PeerPort* port)
+      : self_(self), raft_(raft), engine_(engine), port_(port) {}
+
+  // Begins a transfer, unless one is under way. Raft is told how it ends.
+  void Start(uint64_t peer);
+  // Returns whether the receiver refuses what was sent, since it is not what its own digest says.
+  [[nodiscard]] bool OnAck(const FrameHeader& header, Reader* reader);
+  // The peer is connected again. The transfer goes on where the receiver stands; one that has started anew
+  // refuses, and gets a new one.
+  void Resend(uint64_t peer);
+  void Tick();
+  void EndAll();
+  // Ends the transfers that are still being read, of a state after which the log does not go on any more: their receivers
+  // would need another one. The engine keeps all that was replaced since one began, and the disk would fill.
+  void EndOutrun(uint64_t first_in_log);
+  // The first entry of the log that a receiver will need; UINT64_MAX: there is none.
+  uint64_t FirstNeeded() const;
+
+ private:
+  struct Chunk {
+    std::string head, items;
+  };
+  struct Transfer {
+    uint64_t index() const { return applied.index; }
+    bool IsStalled(uint64_t now_ms) const { return !is_reading && now_ms > progress_ms + kSnapshotStallMs; }
+    bool IsResendDue(uint64_t now_ms) const {
+      return !unacknowledged.empty() && now_ms > std::max(progress_ms, resent_ms) + patience_ms;
+    }
+    // A chunk was acknowledged. Where each takes long the link is slow, and nothing was lost.
+    void NoteProgress(uint64_t now_ms) {
+      patience_ms = std::clamp(4 * (now_ms - progress_ms), kSnapshotResendMinMs, kSnapshotResendMaxMs);
+      progress_ms = now_ms;
+    }
+    // The window holds twice what the receiver has acknowledged within the last second. It doubles with each round trip until
+    // the disk or the link is the limit, and a slow link never has to carry much again.
+    size_t window() const {
+      return std::clamp(2 * recent_acks_ms.size(), kSnapshotChunksInflight, kSnapshotChunksInflightMax);
+    }
+
+    uint64_t begun_ns = 0;
+    uint64_t term = 0;  // Of this leadership: a later one is not ours to claim.
+    uint64_t id = 0;    // Tells a late job of an earlier transfer to the same peer.
+    std::shared_ptr<SnapshotReader> reader;
+    Applied applied;                            // index 0: not open yet.
+    bool is_reading = false;                    // A job has the reader.
+    bool is_done = false;                       // The last chunk was sent.
+    uint64_t next_chunk = 0, acknowledged = 0;  // Chunks below are acknowledged.
+    std::deque<Chunk> unacknowledged;           // From chunk `acknowledged` on; at most a window.
+    size_t sent = 0;                            // So many of them were taken by the transport.
+    std::deque<uint64_t> recent_acks_ms;        // When the last chunks were acknowledged.
+    uint64_t progress_ms = 0, resent_ms = 0, patience_ms = kSnapshotResendMaxMs;
+  };
+  struct ReadChunk {
+    std::string items;
+    uint32_t crc32c = 0;
+  };
+  struct Work {  // Of one job.
+    std::vector<ReadChunk> chunks;
+    bool is_last = false, is_ok = false;
+  };
+
+  // Reads the next chunks, if the receiver is to have more.
+  void Pump(uint64_t peer, Transfer* transfer);
+  void OnRead(uint64_t peer, Transfer* transfer, Work* work);
+  void SendChunks(uint64_t peer, Transfer* transfer);
+  void End(uint64_t peer, uint64_t index);
+
+  const Self* const self_;
+  const std::unique_ptr<raft::Raft>& raft_;
+  Engine* const engine_;
+  const PeerPort* const port_;
+  std::map<uint64_t, Transfer> transfers_;  // By peer.
+  uint64_t next_id_ = 1;
+};
+
+}  // namespace keyway::core

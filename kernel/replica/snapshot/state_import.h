@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// StateImport: a new data directory out of a backup. Members that are given the same one, and the same [cluster],
+// hold the same afterwards and are one new cluster. [control]
+//
+// The backup comes as items, each a byte for its kind, then varints and length-prefixed bytes:
+//
+//   h head       its name | revision | compacted revision | 1 if users are enabled | revision of the users |
+//                cluster version, if the backup has one
+//   l lease      id | granted ttl in seconds | what is left of it, 0: all
+//   u user       name | secret | 1 if it has no password | count of roles, each
+//   r role       name | count of permissions, each: kind | key | end
+//   k version    revision | sub | mvccpb.KeyValue
+//   t tombstone  revision | sub | key
+//   e end
+//
+// The head comes first, versions and tombstones ascend. The cluster's id comes from the backup's name, too: who was
+// restored from another one, or began empty, is a stranger.
+//
+// The first batch has a mark, the last one takes it away and says up to where the store counts: who starts upon a part
+// is refused.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "kernel/auth/coding.h"
+#include "kernel/base/coding.h"
+#include "kernel/engine/engine.h"
+#include "kernel/member/membership.h"
+#include "kernel/replica/log/log_recovery.h"
+#include "kernel/replica/self.h"
+#include "kernel/state/state_digest.h"
+#include "kernel/state/store_batch.h"
+
+namespace keyway::core {
+
+class StateImport {
+ public:
+  // All outlive this.
+  StateImport(Self* self, Engine* engine, const LogPlugin& log)
+      : self_(self), engine_(engine), log_(self, engine, log) {}
+
+  // Each false with a reason. The first refuses a directory that holds anything.
+  [[nodiscard]] bool Begin(std::string* error);
+  [[nodiscard]] bool Take(std::string_view item, std::string* error);
+  bool is_done() const { return is_done_; }
+  const Membership& members() const { return members_; }
+
+ private:
+  bool TakeHead(Reader* reader);
+  bool TakeLease(Reader* reader);
+  bool TakeUser(Reader* reader);
+  bool TakeRole(Reader* reader);
+  bool TakeRecord(Reader* reader, bool is_tombstone);
+  void Put(Table table, uint64_t id, std::string_view value);
+  bool FoundCluster(std::string* error);
+  bool Finish(std::string* error);
+  bool Write(std::string* error);
+
+  Self* const self_;
+  Engine* const engine_;
+  LogRecovery log_;
+
+  std::string name_;  // Of the backup.
+  Membership members_;
+  Applied applied_;
+  uint64_t cluster_version_ = kClusterVersionOldest;
+  auth::Settings users_;
+  mvcc::Revision last_;  // Of the records.
+  StateDigest digest_;   // Of all but the members.
+  StoreBatch batch_;
+  bool is_done_ = false;
+};
+
+}  // namespace keyway::core

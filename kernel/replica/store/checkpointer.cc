@@ -1,0 +1,156 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "kernel/replica/store/checkpointer.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "kernel/base/limits.h"
+#include "kernel/base/mutant.h"
+
+namespace keyway::core {
+namespace {
+
+constexpr uint64_t kWriteAfterMs = 1000;  // At the latest, when there is anything.
+
+}  // namespace
+
+Applied Checkpointer::Current() const {
+  const State& state = *parts_.state;
+  Applied applied;
+  applied.index = parts_.raft->applied_index();
+  applied.term = *parts_.raft->TermAt(applied.index);
+  applied.revision = state.mvcc->revision();
+  applied.compact_revision = state.mvcc->compact_revision();
+  applied.compacted = parts_.compaction->IsDone() || mutant::Is(mutant::kCompactionForgotten);
+  applied.digest = state.digest();
+  applied.members = State::DigestOfMembers(state.members);
+  applied.cluster_version = state.members.version();
+  if (mutant::Is(mutant::kFeatureBeforeFinalization))
+    applied.cluster_version = parts_.self->supported_version;
+  return applied;
+}
+
+void Checkpointer::OnInstall() {
+  kept_.Clear();
+  index_.Reset();
+  sweep_.Cancel();
+  if (sealed_.has_value()) writing_bytes_ = 0;
+  sealed_.reset();
+}
+
+// One batch at a time: the next forms meanwhile.
+void Checkpointer::MaybeWrite(bool is_wanted) {
+  if (compacting_since_ns_ == 0 && !IsCompactionStored()) compacting_since_ns_ = parts_.self->now_ns;
+  if (is_writing_ || parts_.self->failed()) return;
+  const bool may_get_ahead = mutant::Is(mutant::kEngineAheadOfLog);
+  const uint64_t durable = parts_.raft->durable_index();
+  if (!sealed_.has_value()) {
+    // After a snapshot the log is reset, which takes a mark off the engine. The first batch beyond the snapshot must
+    // have that change in it, and does once the log has flushed anything beyond.
+    const bool is_log_beyond = durable >= std::min(stored_.index + 1, parts_.raft->applied_index());
+    if (!(is_log_beyond || may_get_ahead) || !IsDue(is_wanted)) return;
+    Seal();
+  }
+  // Entries are committed by the others' copies, too: the engine never gets ahead of our own log. It is the batch
+  // that waits, since a log that is slower than the others' is behind apply for as long as clients write.
+  if (durable >= sealed_->applied.index || may_get_ahead) Write();
+}
+
+bool Checkpointer::IsDue(bool is_wanted) {
+  const auto& [self, raft, state, engine, compaction, log] = parts_;
+  const bool has_deletes = compaction->HasDeletes();
+  const bool is_dirty = has_deletes || !state->changes.empty() || raft->applied_index() > stored_.index ||
+                        (!IsCompactionStored() && compaction->IsDone());
+  if (!is_dirty) return false;
+  const uint64_t now_ms = self->now_ms();
+  if (unwritten_since_ms_ == 0) unwritten_since_ms_ = std::max<uint64_t>(1, now_ms);
+  const bool has_waited = now_ms >= unwritten_since_ms_ + kWriteAfterMs;
+  const bool is_large = state->changes.bytes() >= kStoreBatchBytes || state->changes.size() >= kStoreBatchOps;
+  return is_wanted || has_deletes || has_waited || is_large;
+}
+
+void Checkpointer::Seal() {
+  Compaction& compaction = *parts_.compaction;
+  if (compaction.HasDeletes()) Add(parts_.self->metrics.compacted_versions, compaction.TakeDeletes());
+  sealed_ = Batch{std::exchange(parts_.state->changes, {}), Current(), parts_.state->mvcc->key_count()};
+  index_.Seal(sealed_->applied, &sealed_->changes);
+  unwritten_since_ms_ = 0;
+  writing_bytes_ = sealed_->changes.bytes();
+}
+
+void Checkpointer::Write() {
+  Batch batch = *std::exchange(sealed_, std::nullopt);
+  if (promised_.has_value() && !parts_.raft->IsBehindPromise()) {
+    Log(parts_.self->logger, KW_LOG_INFO, "log_repaired",
+        {{"index", parts_.raft->durable_index()}, {"promised", promised_->index}});
+    batch.changes.Delete(kTableMeta, kMetaLogPromise);
+    promised_.reset();
+  }
+  if (!parts_.engine->is_volatile()) {
+    const KeyCount count{batch.applied.index, batch.keys};
+    batch.changes.Put(kTableMeta, kMetaKeyCount, SharedBytes::Copy(EncodeKeyCount(count)));
+  }
+  PutApplied(batch.applied, &batch.changes);
+  writing_bytes_ = batch.changes.bytes();
+  is_writing_ = true;
+  parts_.engine->Write(std::move(batch.changes),
+                       [this, applied = batch.applied, epoch = parts_.state->epoch] {
+                         is_writing_ = false;
+                         writing_bytes_ = 0;
+                         if (epoch == parts_.state->epoch) OnWritten(applied);
+                       });
+}
+
+void Checkpointer::OnWritten(const Applied& applied) {
+  const bool was_compacted = IsCompactionStored();
+  stored_ = applied;
+  TakeStats();
+  parts_.state->mvcc->OnStored(applied.revision);
+  if (!was_compacted && IsCompactionStored()) {
+    Log(parts_.self->logger, KW_LOG_INFO, "finished scheduled compaction",
+        {{"compact_revision", applied.compact_revision}});
+    const uint64_t took_ns = parts_.self->now_ns - std::exchange(compacting_since_ns_, 0);
+    parts_.self->metrics.compactions.ObserveNs(took_ns * 1000);  // Its unit is the millisecond.
+  }
+  on_written_();
+}
+
+void Checkpointer::TakeStats() {
+  kw_kv_stats stats;
+  if (!parts_.engine->Stats(&stats)) return;
+  live_bytes_ = stats.live_bytes - std::min(stats.live_bytes, index_.bytes());
+  Set(parts_.self->metrics.db.bytes, static_cast<int64_t>(stats.disk_bytes));
+  Set(parts_.self->metrics.db.bytes_in_use, static_cast<int64_t>(stats.live_bytes));
+}
+
+// ---- log truncation --------------------------------------------------------------------------------
+
+// The first entry that a member which is there still needs. Without it a snapshot has to be sent, which takes
+// so long that the next one is needed when it is installed.
+uint64_t Checkpointer::FirstNeededByOthers(uint64_t needed) const {
+  for (const raft::PeerProgress& peer : parts_.raft->progress()) {
+    if (peer.recently_active && peer.match_index != 0) needed = std::min(needed, peer.match_index + 1);
+  }
+  return needed;
+}
+
+void Checkpointer::MaybeTruncateLog(uint64_t needed) {
+  const CoreConfig& config = parts_.self->config;
+  uint64_t first_kept = kept_.Trim({.entries = config.log_entries_kept,
+                                    .bytes = kLogBytesKept,
+                                    .needed = FirstNeededByOthers(needed),
+                                    .snapshot_bytes = live_bytes_},
+                                   stored_.index + 1);
+  if (parts_.engine->is_volatile()) return;  // The next start has nothing but the log.
+  if (!mutant::Is(mutant::kLogReleasedEarly)) first_kept = std::min(first_kept, stored_.index + 1);
+  if (needed >= kept_.given_up()) first_kept = std::min(first_kept, needed);
+  const uint64_t first = parts_.raft->first_index();
+  uint64_t retained = parts_.raft->needed_index();
+  if (needed != UINT64_MAX && (retained == 0 || needed < retained)) retained = std::max(needed, first);
+  first_kept = retention_.ChooseFirstKept(first_kept, retained);
+  if (first_kept < first + (retention_.is_exhausted() ? 1 : config.steps.log_entries_per_truncation)) return;
+  parts_.raft->TruncatePrefix(first_kept - 1);
+  parts_.log->TruncatePrefix(first_kept);
+}
+
+}  // namespace keyway::core

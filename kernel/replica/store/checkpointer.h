@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Checkpointer: the engine and the log behind apply. Changes go to the engine in the background, in large
+// batches, each with the applied point that it reaches. Below that the log is given up, as far as no other
+// member needs it.
+#pragma once
+
+#include <algorithm>
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+
+#include "kernel/engine/engine.h"
+#include "kernel/raft/raft.h"
+#include "kernel/replica/store/compacted_sweep.h"
+#include "kernel/replica/store/compaction.h"
+#include "kernel/replica/store/index_checkpoint_writer.h"
+#include "kernel/replica/log/kept_entries.h"
+#include "kernel/replica/log/log_lane.h"
+#include "kernel/replica/log/log_retention.h"
+#include "kernel/replica/self.h"
+#include "kernel/state/state.h"
+
+namespace keyway::core {
+
+class Checkpointer {
+ public:
+  // What it stands on. All outlive it.
+  struct Parts {
+    Self* self;
+    const std::unique_ptr<raft::Raft>& raft;
+    State* state;
+    Engine* engine;
+    Compaction* compaction;
+    LogLane* log;
+  };
+  // `on_written`: the engine has more than before.
+  Checkpointer(const Parts& parts, std::function<void()> on_written)
+      : parts_(parts), on_written_(std::move(on_written)) {}
+
+  // The engine holds this. A log that was damaged lacks what it had `promised`.
+  void Begin(const Applied& stored, const std::optional<Promise>& promised) {
+    stored_ = stored;
+    promised_ = promised;
+  }
+  // A snapshot comes instead of what was applied, and then it is in the engine.
+  void OnInstall();
+  void OnInstalled(const Applied& stored) {
+    stored_ = stored;
+    compacting_since_ns_ = 0;
+  }
+
+  // An entry of this size was applied.
+  void OnApplied(uint64_t index, size_t bytes) { kept_.Add(index, bytes); }
+  // How far this member is.
+  Applied Current() const;
+  // Writes what was changed if it is enough, has waited for long, or `is_wanted`. Not while an entry is half
+  // applied. A batch of entries that the own log has not flushed yet is written by a later call.
+  void MaybeWrite(bool is_wanted);
+  // Gives up what the log has below what the engine has, below `needed` and below what others need.
+  void MaybeTruncateLog(uint64_t needed);
+
+  // Entries below are not kept for those who need them: they had become more than a snapshot would be.
+  uint64_t given_up() const { return std::min(kept_.given_up(), retention_.first_retained()); }
+  bool is_retaining_log() const { return retention_.is_active(); }
+
+  const Applied& stored() const { return stored_; }
+  // Whether the engine has nothing any more of what the last compaction has removed.
+  bool IsCompactionStored() const {
+    return stored_.compacted && stored_.compact_revision == parts_.state->mvcc->compact_revision();
+  }
+  // Applied, and not in the engine yet.
+  size_t unstored_bytes() const { return parts_.state->changes.bytes() + writing_bytes_; }
+
+  // The index checkpoint travels in the same batches. The core runs the steps of these two.
+  IndexCheckpointWriter& index() { return index_; }
+  CompactedSweep& sweep() { return sweep_; }
+
+  // Asks the engine for its size.
+  void TakeStats();
+  // Without the index checkpoint, which differs between members and does not count against the quota.
+  uint64_t live_bytes() const { return live_bytes_; }
+
+ private:
+  struct Batch {
+    StoreBatch changes;
+    Applied applied;  // How far they reach.
+    uint64_t keys = 0;
+  };
+  bool IsDue(bool is_wanted);
+  void Seal();
+  void Write();
+  void OnWritten(const Applied& applied);
+  uint64_t FirstNeededByOthers(uint64_t needed) const;
+
+  const Parts parts_;
+  const std::function<void()> on_written_;
+
+  Applied stored_;  // The engine has everything up to it, durably.
+  std::optional<Promise> promised_;
+  IndexCheckpointWriter index_{parts_.self, parts_.state, parts_.compaction};
+  CompactedSweep sweep_{{parts_.self->config, parts_.state, parts_.engine, parts_.compaction}};
+  KeptEntries kept_;
+  LogRetention retention_{parts_.self, parts_.log};
+  std::optional<Batch> sealed_;  // Waits for the log.
+  bool is_writing_ = false;
+  size_t writing_bytes_ = 0;  // Of the batch that is sealed or being written.
+  uint64_t unwritten_since_ms_ = 0;
+  uint64_t compacting_since_ns_ = 0;
+  uint64_t live_bytes_ = 0;  // Of the engine, as it said last.
+};
+
+}  // namespace keyway::core

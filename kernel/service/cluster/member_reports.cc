@@ -1,0 +1,136 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "kernel/service/cluster/member_reports.h"
+
+#include <algorithm>
+#include <memory>
+#include <span>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "kernel/auth/access.h"
+#include "kernel/base/limits.h"
+#include "kernel/service/maintenance/alarms.h"
+#include "kernel/service/cluster/report_json.h"
+#include "keyway/features.h"
+
+namespace keyway::core {
+
+void MemberReports::Start(Answer answer) {
+  const std::string_view prefixes = ToView(answer.As<kw_inspect_request>().metric_prefixes);
+  if (prefixes.size() > kReportPrefixBytesMax) return answer.Fail(Failure(KW_DETAIL_REQUEST_TOO_LARGE));
+  if (queries_.size() >= kReportQueriesMax) return answer.Fail(Failure(KW_DETAIL_TOO_MANY_REQUESTS));
+  const State& state = *parts_.state;
+  const bool is_admin =
+      !state.users.is_enabled() ||
+      auth::Access(state.users, *state.leases, answer.request().caller)({.right = auth::Right::kRoot}).ok();
+  // An answer to an earlier process of this member must not match.
+  const uint64_t id = (parts_.self->start << 16) + ++query_count_;
+  const uint64_t own_id = parts_.self->identity.member_id;
+  Query& query = queries_[id];
+  query.answer = std::move(answer);
+  const CoreConfig& config = parts_.self->config;
+  query.deadline_ms =
+      parts_.self->now_ms() + std::clamp<uint64_t>(uint64_t{config.election_ticks} * config.tick_ms,
+                                                   kReportWaitMsMin, kReportWaitMsMax);
+  query.asks_peers = state.members.IsActive(kFeatureMemberReports);
+  query.reports[own_id];
+  for (const auto& [member_id, member] : state.members.members()) {
+    if (member_id == own_id || !query.asks_peers) continue;
+    query.reports[member_id];
+    std::string frame = parts_.port->Frame(FrameKind::kReportQuery, member_id);
+    PutFixed64(&frame, id);
+    frame.push_back(is_admin ? 1 : 0);
+    PutBytes(&frame, prefixes);
+    parts_.port->Send(member_id, KW_LANE_CONTROL, frame);
+  }
+  BuildReport(is_admin, prefixes,
+              [this, id, own_id](std::string report) { AddReport(id, own_id, std::move(report)); });
+}
+
+void MemberReports::OnQuery(uint64_t from, Reader* reader) {
+  const uint64_t id = reader->Fixed64();
+  const bool is_for_admin = reader->Byte() != 0;
+  const std::string_view prefixes = reader->Bytes();
+  if (!reader->ok() || prefixes.size() > kReportPrefixBytesMax) return;
+  BuildReport(is_for_admin, prefixes, [this, from, id](const std::string& report) {
+    std::string frame = parts_.port->Frame(FrameKind::kReportAnswer, from);
+    PutFixed64(&frame, id);
+    PutBytes(&frame, report);
+    parts_.port->Send(from, KW_LANE_BULK, frame);
+  });
+}
+
+void MemberReports::OnAnswer(uint64_t from, Reader* reader) {
+  const uint64_t id = reader->Fixed64();
+  const std::string_view report = reader->Bytes();
+  if (reader->ok() && report.size() <= kReportBytesMax) AddReport(id, from, std::string(report));
+}
+
+void MemberReports::BuildReport(bool is_for_admin, std::string_view metric_prefixes,
+                                std::function<void(std::string)> then) {
+  if (building_count_ >= 2 * kReportQueriesMax) return;
+  ++building_count_;
+  Arena arena;
+  const uint64_t time_ms = parts_.maybe_clock == nullptr ? 0 : parts_.maybe_clock->WallNs() / 1'000'000;
+  auto report = std::make_shared<std::string>(
+      absl::StrCat(R"({"product":")", parts_.software->product, R"(","time_ms":)", time_ms, R"(,"revision":)",
+                   parts_.self->node.revision, R"(,"is_for_admin":)", is_for_admin ? "true" : "false",
+                   R"(,"status":)", FormatStatusJson(*parts_.maintenance->MakeStatus(&arena)),
+                   R"(,"slow_requests":)", FormatSlowRequestsJson(*parts_.slow_requests, is_for_admin),
+                   R"(,"inventory":)", parts_.software->plugins_json, R"(,"metrics":)"));
+  // Collecting takes a lock and asks the file system for free space, so the core thread must not do it.
+  parts_.executor->Run(
+      Lane::kScan,
+      [report, metrics = parts_.metrics, prefixes = std::string(metric_prefixes)] {
+        metrics->Collect([&](std::span<const kw_sample> samples) {
+          const std::string json = FormatMetricsJson(samples, prefixes);
+          absl::StrAppend(report.get(), report->size() + json.size() < kReportBytesMax ? json.c_str() : "[]",
+                          "}");
+        });
+      },
+      [this, report, then = std::move(then)] {
+        --building_count_;
+        if (!parts_.self->failed()) then(std::move(*report));
+      });
+}
+
+void MemberReports::AddReport(uint64_t query_id, uint64_t member, std::string report) {
+  const auto found = queries_.find(query_id);
+  if (found == queries_.end() || !found->second.reports.contains(member)) return;
+  Query& query = found->second;
+  query.reports[member] = std::move(report);
+  if (std::ranges::any_of(query.reports, [](const auto& entry) { return entry.second.empty(); })) return;
+  Finish(&query);
+  queries_.erase(found);
+}
+
+void MemberReports::Tick() {
+  for (auto at = queries_.begin(); at != queries_.end();) {
+    const bool is_due = at->second.deadline_ms <= parts_.self->now_ms();
+    if (is_due) Finish(&at->second);
+    at = is_due ? queries_.erase(at) : std::next(at);
+  }
+}
+
+void MemberReports::Finish(Query* query) const {
+  if (!query->answer) return;
+  ReplyPtr reply = query->answer.NewReply();
+  parts_.state->members.FillReply(reply.get());
+  PutAlarms(ActiveAlarms(parts_.state->upkeep, *parts_.damage), reply.get());
+  reply->status = parts_.maintenance->MakeStatus(&reply->arena);
+  auto* const reports = reply->arena.NewArray<kw_member_report>(reply->member_count);
+  for (size_t i = 0; i < reply->member_count; ++i) {
+    const auto found = query->reports.find(reply->members[i].id);
+    if (found == query->reports.end() && !query->asks_peers) {
+      reports[i].state = KW_REPORT_NOT_ASKED;
+    } else if (found == query->reports.end() || found->second.empty()) {
+      reports[i].state = KW_REPORT_TIMED_OUT;
+    } else {
+      reports[i].json = reply->arena.CopyOf(found->second);
+    }
+  }
+  reply->reports = reports;
+  query->answer.Ok(std::move(reply));
+}
+
+}  // namespace keyway::core

@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// AutoCompaction: compactions that nobody asks for. What is kept is the history of a time, or a number of revisions. Every
+// member remembers which revision was when, the leader proposes.
+// Source: etcd, server/etcdserver/api/v3compactor (--auto-compaction-mode, --auto-compaction-retention).
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <memory>
+
+#include "kernel/raft/raft.h"
+#include "kernel/replica/self.h"
+#include "kernel/service/write/proposals.h"
+#include "kernel/state/state.h"
+
+namespace keyway::core {
+
+class AutoCompaction {
+ public:
+  // What it stands on. All outlive it.
+  struct Parts {
+    const Self* self;
+    const std::unique_ptr<raft::Raft>& raft;
+    const State* state;
+    Proposals* proposals;
+  };
+  explicit AutoCompaction(const Parts& parts);
+
+  void Tick();
+
+ private:
+  // The revision up to which the history may go now; 0: none.
+  int64_t Due(uint64_t now_ms) const;
+
+  const Parts parts_;
+  const uint64_t look_every_ms_;   // 0: never.
+  std::deque<int64_t> revisions_;  // At the last looks, the oldest first.
+  uint64_t looked_ms_ = 0;         // 0: not yet.
+  uint64_t compacted_ms_ = 0, wait_ms_;
+  int64_t compacted_ = 0;  // Proposed last.
+};
+
+}  // namespace keyway::core

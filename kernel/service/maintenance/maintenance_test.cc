@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "kernel/service/maintenance/maintenance.h"
+
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <deque>
+
+#include "kernel/service/service_test_util.h"
+#include "keyway/cancel.h"
+
+namespace keyway::core {
+namespace {
+
+// The lanes run on the test's thread: one that waited for the engine would hang it.
+class DefragmentationTest : public testing::Test {
+ protected:
+  DefragmentationTest() { member_.Lead(); }
+  Asked<kw_request>& Ask() {
+    member_.service.Submit(asked_.emplace_back(KW_REQ_DEFRAGMENT).get());
+    member_.Run();
+    return asked_.back();
+  }
+  void Tick() {
+    member_.service.maintenance.Tick();
+    member_.Run();
+  }
+  void End(int32_t code) {
+    member_.store.EndReclaim(code);
+    Tick();
+  }
+
+  std::deque<Asked<kw_request>> asked_;
+  ServingMember member_;
+};
+
+TEST_F(DefragmentationTest, AThousandRequestsDoNotRewriteTheStoreAThousandTimes) {
+  const auto& first = Ask();
+  for (size_t i = 0; i < kDefragmentsWaitingMax; ++i) Ask();
+  EXPECT_EQ(Ask().outcome, Failure(KW_DETAIL_TOO_MANY_REQUESTS));
+  Tick();
+  EXPECT_EQ(first.answers, 0);
+
+  End(KW_RESOURCE_EXHAUSTED);
+  EXPECT_EQ(first.outcome.code, KW_RESOURCE_EXHAUSTED);
+  EXPECT_EQ(asked_[1].answers, 0);  // Theirs may be space that was in use when the first began.
+  End(KW_OK);
+
+  EXPECT_TRUE(std::all_of(asked_.begin() + 1, asked_.end() - 1, [](const auto& one) { return one.is_ok(); }));
+  EXPECT_TRUE(member_.store.reclaims.empty());
+}
+
+// An API plugin stops when it has all its answers.
+TEST_F(DefragmentationTest, WhoHasLeftDoesNotWaitForTheEngine) {
+  for (int i = 0; i < 2; ++i) kw_cancel(Ask().get());
+
+  Tick();
+
+  for (const auto& one : asked_) EXPECT_EQ(one.outcome, kLeft);
+  End(KW_OK);
+  EXPECT_TRUE(member_.store.reclaims.empty());
+}
+
+}  // namespace
+}  // namespace keyway::core

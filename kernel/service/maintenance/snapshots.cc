@@ -1,0 +1,208 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "kernel/service/maintenance/snapshots.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "kernel/base/limits.h"
+#include "kernel/service/write/applier.h"
+#include "kernel/service/maintenance/snapshot_chunk.h"
+#include "kernel/service/admission/touches.h"
+
+namespace keyway::core {
+namespace {
+
+bool IsSince(const kw_snapshot_request& request) { return (request.snapshot_flags & KW_SNAPSHOT_SINCE) != 0; }
+bool IsNew(const kw_snapshot_request& request) { return request.id == 0 || IsSince(request); }
+
+constexpr const char* kDamagedText =
+    "the store of this member is damaged. Take the snapshot from another member, or run `keywayctl doctor`.";
+
+struct Chunk {
+  Outcome outcome;
+  std::string error;
+};
+
+// The next chunk into `reply`. [read]
+void ReadChunk(SnapshotReader* reader, bool is_new, bool is_from_start, uint64_t id, Reply* reply,
+               Chunk* chunk) {
+  std::string items;
+  bool is_last = false;
+  if (is_from_start) reader->Rewind();
+  if ((is_new && !reader->Open()) || !reader->Next(&items, &is_last)) {
+    chunk->outcome = {reader->code(), 0};
+    chunk->error = reader->error();
+    return;
+  }
+  if (FillChunk(items, reader->applied(), id, is_last, reply)) return;
+  chunk->outcome = {KW_DATA_LOSS, 0};
+  chunk->error = "an item is damaged";
+}
+
+}  // namespace
+
+void Snapshots::Start(Answer answer) {
+  answer.StopWaiting();
+  if (!IsNew(answer.As<kw_snapshot_request>())) return Continue(std::move(answer));
+  DropClosed();
+  if (open_.size() + waiting_.size() >= kClientSnapshotsMax && !MakeRoom()) {
+    return answer.Fail(
+        {KW_RESOURCE_EXHAUSTED, 0},
+        "too many snapshots are being read from this member. Try again later, or use another member.");
+  }
+  // With the entry that is under way, of which some is answered already.
+  const uint64_t under_way = parts_.applier->is_within_entry() ? 1 : 0;
+  waiting_.push_back({std::move(answer), parts_.raft->applied_index() + under_way});
+  Step();
+}
+
+void Snapshots::Close() {
+  for (Asked& asked : std::exchange(waiting_, {})) {
+    if (asked.answer) asked.answer.Fail(Failure(KW_DETAIL_STOPPED));
+  }
+}
+
+void Snapshots::Step() {
+  if (parts_.self->failed()) return;
+  const uint64_t stored = parts_.checkpointer->stored().index;
+  for (Asked& asked : std::exchange(waiting_, {})) {
+    if (!asked.answer) continue;
+    if (asked.answer.IsLeft()) {
+      asked.answer.Fail(kLeft);
+      continue;
+    }
+    if (parts_.state->is_partial || stored == 0 || stored < asked.index) {
+      waiting_.push_back(std::move(asked));
+      continue;
+    }
+    // Users may have come with a state that was installed since.
+    const Outcome permission = Permission(*parts_.state, asked.answer.request());
+    if (!permission.ok()) {
+      asked.answer.Fail(permission);
+      continue;
+    }
+    const auto& request = asked.answer.As<kw_snapshot_request>();
+    const auto from_revision = static_cast<int64_t>(IsSince(request) ? request.id : 0);
+    auto source = std::make_shared<Source>(parts_.engine->store(),
+                                           parts_.self->config.steps.snapshot_chunk_bytes, from_revision);
+    Read(next_id_++, std::move(source), std::move(asked.answer));
+  }
+}
+
+void Snapshots::Continue(Answer answer) {
+  const uint64_t id = answer.As<kw_snapshot_request>().id;
+  const auto at = open_.find(id);
+  std::shared_ptr<Source> source = at == open_.end() ? nullptr : at->second.source.lock();
+  if (source == nullptr) {
+    return answer.Fail({KW_ABORTED, 0},
+                       "the snapshot was aborted: it was read too slowly, or was idle while other snapshots "
+                       "waited. Restart the download.");
+  }
+  if (at->second.is_reading) {
+    return answer.Fail(
+        {KW_INVALID_ARGUMENT, 0},
+        "the previous chunk of the snapshot is still being read. Wait for it before requesting the next.");
+  }
+  Read(id, std::move(source), std::move(answer));
+}
+
+void Snapshots::Read(uint64_t id, std::shared_ptr<Source> source, Answer answer) {
+  const auto& asked = answer.As<kw_snapshot_request>();
+  Open& open = open_[id];
+  open.source = source;
+  open.is_reading = true;
+  const bool is_from_start = (asked.snapshot_flags & KW_SNAPSHOT_FROM_START) != 0;
+  const uint64_t late_ms = parts_.self->now_ms() + kClientSnapshotIdleMs;
+  if (open.late_ms == 0) {
+    open.begun_ms = parts_.self->now_ms();
+    open.late_ms = late_ms;
+  }
+  // What was read before gives no time for this.
+  if (is_from_start) open.late_ms = std::min(open.late_ms, late_ms);
+  open.late_ms += parts_.self->config.steps.snapshot_chunk_bytes * 1000 / kClientSnapshotBytesPerSecond;
+  struct Work {
+    std::shared_ptr<Source> source;
+    ReplyPtr reply;
+    Answer answer;
+  };
+  const auto work = std::make_shared<Work>();
+  work->source = std::move(source);
+  work->reply = answer.NewReply();
+  const bool is_new = IsNew(asked);
+  work->answer = std::move(answer);
+  parts_.engine->Read<Chunk>(
+      Lane::kScan,
+      [=](Chunk* chunk) {
+        ReadChunk(&*work->source->reader, is_new, is_from_start, id, work->reply.get(), chunk);
+      },
+      [this, id, work](Chunk* chunk) {
+        Open& open = open_[id];
+        open.is_reading = false;
+        open.used_ms = parts_.self->now_ms();
+        const bool is_damaged = chunk->outcome.code == KW_DATA_LOSS;
+        if (is_damaged) parts_.damage->OnReadError(KW_DATA_LOSS, chunk->error);
+        if (!work->answer) return;
+        if (!chunk->outcome.ok()) {
+          Log(parts_.self->logger, KW_LOG_WARN, "client_snapshot_failed", {{"reason", chunk->error}});
+          return work->answer.Fail(chunk->outcome, is_damaged ? kDamagedText : chunk->error);
+        }
+        // Nothing of it is left here: whoever releases the reply closes the view, not [core].
+        work->reply->companion = std::move(work->source);
+        work->answer.Ok(std::move(work->reply));
+      });
+}
+
+void Snapshots::DropClosed() {
+  std::erase_if(open_, [this](const auto& item) {
+    const Open& open = item.second;
+    if (open.is_reading || !open.source.expired()) return false;
+    parts_.metrics->snapshots.ObserveNs((open.used_ms - open.begun_ms) * 1'000'000);
+    return true;
+  });
+}
+
+void Snapshots::Tick() {
+  Step();
+  DropClosed();
+  const uint64_t now_ms = parts_.self->now_ms();
+  for (auto at = open_.begin(); at != open_.end();) {
+    const Open& open = at->second;
+    if (open.is_reading || now_ms < std::min(open.used_ms + kClientSnapshotIdleMs, open.late_ms)) {
+      ++at;
+      continue;
+    }
+    at = GiveUp(at);
+  }
+}
+
+std::map<uint64_t, Snapshots::Open>::iterator Snapshots::GiveUp(std::map<uint64_t, Open>::iterator at) {
+  const uint64_t idle_ms = parts_.self->now_ms() - at->second.used_ms;
+  Log(parts_.self->logger, KW_LOG_WARN, "client_snapshot_given_up", {{"idle_ms", idle_ms}});
+  parts_.executor->Run(
+      Lane::kScan,
+      [source = at->second.source.lock()] {
+        if (source != nullptr) source->reader.reset();
+      },
+      [] {});
+  return open_.erase(at);
+}
+
+bool Snapshots::MakeRoom() {
+  auto oldest = open_.end();
+  for (auto at = open_.begin(); at != open_.end(); ++at) {
+    const bool is_older = oldest == open_.end() || at->second.used_ms < oldest->second.used_ms;
+    if (!at->second.is_reading && is_older) oldest = at;
+  }
+  const uint64_t now_ms = parts_.self->now_ms();
+  if (oldest == open_.end() || now_ms < oldest->second.used_ms + kClientSnapshotSpareMs) return false;
+  GiveUp(oldest);
+  return true;
+}
+
+void Snapshots::GiveUpState() {
+  for (Asked& asked : std::exchange(waiting_, {})) {
+    if (asked.answer) asked.answer.Fail(Failure(KW_DETAIL_TIMEOUT));
+  }
+}
+
+}  // namespace keyway::core

@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Snapshots: for clients, all that this member has applied, as of one moment. Each is a view of the engine that is read
+// in chunks on a lane, at the client's pace. It is closed with the last reply that holds it, or when nobody goes on
+// with it: the engine cannot reuse the space of what it still shows.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "kernel/engine/engine.h"
+#include "kernel/raft/raft.h"
+#include "kernel/replica/store/checkpointer.h"
+#include "kernel/replica/integrity/damage.h"
+#include "kernel/replica/self.h"
+#include "kernel/replica/snapshot/snapshot.h"
+#include "kernel/service/answer.h"
+#include "kernel/service/telemetry/service_metrics.h"
+#include "kernel/state/state.h"
+
+namespace keyway::core {
+
+inline constexpr uint64_t kClientSnapshotSpareMs = 5'000;  // Idle for so long, one makes room for another.
+// A snapshot that is read more slowly on the whole is given up, too: the engine keeps all that has changed since.
+inline constexpr uint64_t kClientSnapshotBytesPerSecond = 128u << 10;
+
+class Applier;
+
+class Snapshots {
+ public:
+  // What it stands on. All outlive it.
+  struct Parts {
+    const Self* self;
+    const std::unique_ptr<raft::Raft>& raft;
+    const State* state;
+    Engine* engine;
+    const Checkpointer* checkpointer;
+    const Applier* applier;
+    Executor* executor;
+    const ServiceMetrics* metrics;
+    Damage* damage;
+  };
+  explicit Snapshots(const Parts& parts) : parts_(parts) {}
+
+  void Start(Answer answer);
+  // Opens those for which the engine has all by now.
+  void Step();
+  bool is_waiting() const { return !waiting_.empty(); }
+  // Gives up those that nobody reads.
+  void Tick();
+  // A snapshot of another member comes instead of the state. What is open stays as it is.
+  void GiveUpState();
+  // This node ends. Those that are not open yet hear STOPPED: they have no time-out, and their plugin waits for them.
+  void Close();
+
+ private:
+  struct Asked {
+    Answer answer;
+    uint64_t index = 0;  // What the engine has to have.
+  };
+  // Shared by its replies, and by the job that reads it.
+  struct Source {
+    Source(const StorePlugin& store, size_t chunk_bytes, int64_t from_revision)
+        : reader(std::in_place, store, chunk_bytes, SnapshotReader::Backup{from_revision}) {}
+    std::optional<SnapshotReader> reader;
+  };
+  struct Open {
+    std::weak_ptr<Source> source;
+    bool is_reading = false;
+    uint64_t begun_ms = 0, used_ms = 0;
+    uint64_t late_ms = 0;  // Then it is read too slowly. Each chunk gives it more time.
+  };
+  void Continue(Answer answer);
+  void Read(uint64_t id, std::shared_ptr<Source> source, Answer answer);
+  void DropClosed();
+  // Ends the one that nobody has gone on with for longest. False: all are being read.
+  bool MakeRoom();
+  std::map<uint64_t, Open>::iterator GiveUp(std::map<uint64_t, Open>::iterator at);
+
+  const Parts parts_;
+  std::vector<Asked> waiting_;
+  std::map<uint64_t, Open> open_;  // By id.
+  uint64_t next_id_ = 1;
+};
+
+}  // namespace keyway::core

@@ -1,0 +1,253 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "kernel/service/read/reads.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+
+#include "kernel/service/read/read_records.h"
+#include "kernel/service/verbs.h"
+
+namespace keyway::core {
+namespace {
+
+constexpr size_t kSliceKeys = 1000;   // Of one read, in its turn: about 100 us.
+constexpr size_t kKeysOfRequest = 6;  // To begin and to answer one, whatever it reads.
+constexpr size_t kNewBytesPerKey = mvcc::kBytesPerReadKey / 4;  // Memory that is new has to be mapped, too.
+
+// What one counts as when it begins: its key is hashed.
+size_t KeysOf(const kw_request& request) {
+  const auto first_key = VerbOf(request)->first_key;
+  return kKeysOfRequest + (first_key == nullptr ? 0 : first_key(request).size() / mvcc::kBytesPerReadKey);
+}
+
+// What a read that has ended counts as.
+size_t KeysOf(const Reply& reply) {
+  int64_t keys = 1 + static_cast<int64_t>(reply.arena.bytes() / mvcc::kBytesPerKey);
+  for (size_t i = 0; i < reply.result_count; ++i) keys += reply.results[i].count;
+  return std::min(static_cast<size_t>(std::max<int64_t>(keys, 1)), kSliceKeys);
+}
+
+void WaitIn(FairQueue<std::shared_ptr<ReadTask>>* queue, std::shared_ptr<ReadTask> task) {
+  const kw_caller& caller = task->answer.request().caller;
+  queue->Push(caller, std::move(task));
+}
+
+}  // namespace
+
+// Of the next ones, and returns how many. A key that is not in the processor's cache costs as much as all else of a range.
+size_t Reads::PrefetchReady() const {
+  std::string_view keys[mvcc::KeyIndex::kPrefetchedMax];
+  const size_t count = std::min(ready_.size(), std::size(keys));
+  if (count == 1) return count;
+  size_t key_count = 0;
+  for (size_t i = 0; i < count; ++i) {
+    const Verb* const verb = ready_[i] ? VerbOf(ready_[i].request()) : nullptr;
+    if (verb == nullptr || verb->first_key == nullptr) continue;
+    keys[key_count] = verb->first_key(ready_[i].request());
+    __builtin_prefetch(keys[key_count].data());
+    if (keys[key_count].size() <= mvcc::kBytesPerKey) ++key_count;
+  }
+  parts_.state->mvcc->Prefetch({keys, key_count});
+  return count;
+}
+
+void Reads::TakeConfirmed() {
+  size_t left = parts_.self->config.steps.requests_per_turn();
+  do {
+    has_waiters_ = !parts_.state->is_partial && queue_.TakeReady(parts_.raft->applied_index(), 1, &ready_);
+    left -= std::min(left, 1 + parts_.state->users.work().Take());
+  } while (has_waiters_ && left != 0);
+}
+
+void Reads::PayForPermissions() {
+  keys_left_ -= std::min(keys_left_, parts_.state->users.work().Take() * kReadKeysPerKey);
+}
+
+void Reads::ContinueFirst(std::deque<std::shared_ptr<ReadTask>>* tasks) {
+  if (tasks->empty()) return;
+  std::shared_ptr<ReadTask> task = std::move(tasks->front());
+  tasks->pop_front();
+  Continue(std::move(task));
+}
+
+void Reads::Run(size_t keys_max) {
+  keys_left_ = keys_max;
+  size_t prefetched = 0;
+  const int64_t since_ms = queue_.waiting_since_ms();
+  const size_t ready_before = ready_.size();
+  TakeConfirmed();
+  const Backlog taken{since_ms, begun_count_ + ready_.size()};
+  const bool has_taken = ready_.size() != ready_before;
+  // Each says anew what it lacks: there may have been a compaction.
+  while (!blocked_.empty() && HasRoomAtEngine()) Continue(blocked_.Pop());
+  for (BeginLate(); keys_left_ != 0 && (!ready_.empty() || !slices_.empty() || !resumed_.empty());
+       BeginLate()) {
+    ContinueFirst(&resumed_);
+    if (!ready_.empty()) {
+      if (prefetched == 0) prefetched = PrefetchReady();
+      --prefetched;
+      Answer answer = std::move(ready_.front());
+      ready_.pop_front();
+      ++begun_count_;
+      if (answer && parts_.state->is_partial) {
+        held_.push_back(std::move(answer));
+      } else if (answer) {
+        keys_left_ -= std::min(keys_left_, KeysOf(answer.request()));
+        hooks_.begin(std::move(answer));
+        PayForPermissions();
+      }
+    }
+    if (keys_left_ != 0) ContinueFirst(&slices_);
+  }
+  while (!backlog_.empty() && backlog_.front().end <= begun_count_) backlog_.pop_front();
+  if (has_taken && taken.end > begun_count_) backlog_.push_back(taken);
+}
+
+bool Reads::RestartHeld() {
+  if (held_.empty() || parts_.state->is_partial) return false;
+  size_t left = std::min(held_.size(), parts_.self->config.steps.requests_per_turn());
+  for (; left != 0; left -= std::min(left, 1 + parts_.state->users.work().Take())) {
+    Answer answer = std::move(held_.front());
+    held_.pop_front();
+    if (answer) hooks_.restart(std::move(answer));
+  }
+  return true;
+}
+
+void Reads::OnApplied() {
+  if (between_.empty()) return;
+  for (auto& task : std::exchange(between_, {})) Continue(std::move(task));
+}
+
+void Reads::AddLate(std::shared_ptr<LateTask> task) {
+  task->answer.StopWaiting();
+  Line& line = task->is_small() ? small_late_ : late_;
+  WaitIn(&line.waiting, std::move(task));
+}
+
+void Reads::BeginLate() {
+  for (Line* const line : {&late_, &small_late_}) {
+    if (!line->is_due()) continue;
+    line->now = line->waiting.front();
+    slices_.push_back(line->waiting.Pop());
+  }
+}
+
+bool Reads::Line::NeedsBelow(int64_t revision) const {
+  const auto needs = [revision](const std::shared_ptr<ReadTask>& task) {
+    return task != nullptr && task->answer && task->revision() < revision;
+  };
+  return needs(now.lock()) || waiting.AnyOf(needs);
+}
+
+bool Reads::KeepsHistory() const {
+  const int64_t compact_revision = parts_.state->mvcc->compact_revision();
+  return late_.NeedsBelow(compact_revision) || small_late_.NeedsBelow(compact_revision);
+}
+
+void Reads::Continue(std::shared_ptr<ReadTask> task) {
+  if (!task->answer) return;
+  if (task->answer.IsLeft()) return GiveUp(std::move(task), kLeft);
+  if (task->waits_for_entry()) return between_.push_back(std::move(task));
+  const size_t slice = std::min(kSliceKeys, std::max<size_t>(keys_left_, 1));
+  const size_t bytes_before = task->reply->arena.bytes();
+  const ReadTask::Progress progress = task->Step(slice);
+  const size_t used =
+      progress == ReadTask::Progress::kDone ? std::max(KeysOf(*task->reply), task->visited) : slice;
+  // A slice copies one key at least, which may be a megabyte: the turn pays for all of it.
+  const size_t copied = (task->reply->arena.bytes() - bytes_before) / kNewBytesPerKey;
+  keys_left_ -= std::min(keys_left_, std::max(used, copied));
+  PayForPermissions();
+  if (task->reply->bytes() > task->reply_bytes_limit) {
+    const std::string text =
+        (task->is_repeatable() ? "the response to the transaction exceeds "
+                               : "the transaction was applied, but its response exceeds ") +
+        std::to_string(task->reply_bytes_limit >> 20) + " MiB. Request fewer ranges, or set a limit.";
+    return GiveUp(std::move(task), {KW_RESOURCE_EXHAUSTED, 0}, text);
+  }
+  if (progress != ReadTask::Progress::kDone) {
+    if (task->reply_bytes_max != 0 && task->reply->bytes() > task->reply_bytes_max) {
+      return GiveUp(std::move(task), Failure(KW_DETAIL_REPLY_TOO_LARGE));
+    }
+    task->answer.StopWaiting();
+  }
+  switch (progress) {
+    case ReadTask::Progress::kDone: {
+      const Outcome outcome = task->outcome();
+      if (outcome.code == KW_DATA_LOSS) {
+        parts_.damage->Found("a record that is in the key index is missing from the store");
+      }
+      if (!outcome.ok() && task->reply->bytes() > kReadBytes) return GiveUp(std::move(task), outcome);
+      if (!outcome.ok()) return task->answer.Fail(outcome);
+      if (!task->then) return task->answer.Ok(std::move(task->reply));
+      task->answer.WaitAgain();
+      return task->then(std::move(task->answer));
+    }
+    case ReadTask::Progress::kMore: {
+      if (!task->is_unlimited() || late_.now.lock() == task) return slices_.push_back(std::move(task));
+      if (!late_.is_free()) task->Pause();
+      return WaitIn(&late_.waiting, std::move(task));
+    }
+    case ReadTask::Progress::kBlocked:
+      return ReadMissing(std::move(task));
+  }
+}
+
+// There may be a million records, so their memory goes back on a lane.
+void Reads::GiveUp(std::shared_ptr<ReadTask> task, Outcome outcome, std::string_view text) {
+  Answer answer = std::move(task->answer);
+  task->Abandon();
+  parts_.executor->Run(
+      Lane::kScan, [task = std::move(task)]() mutable { task.reset(); }, [] {});
+  answer.Fail(outcome, text);
+}
+
+// Whether it may begin anew, now that the state that it read was replaced. If not, it is answered.
+bool Reads::MayRepeat(ReadTask* task) {
+  if (task->is_repeatable()) return true;
+  task->answer.Fail(Failure(KW_DETAIL_TIMEOUT_LEADER_FAILED));
+  return false;
+}
+
+void Reads::ReadMissing(std::shared_ptr<ReadTask> task) {
+  const bool is_large = task->missing().size() > 1;
+  if (is_large && !HasRoomAtEngine()) return WaitIn(&blocked_, std::move(task));
+  ReadRecords(parts_.engine, parts_.damage, Lane::kRead, task->missing(),
+              [this, task, is_large, place = is_large ? large_read_ : nullptr,
+               epoch = parts_.state->epoch](std::vector<SharedBytes> records) {
+                if (!task->answer || parts_.self->failed()) return;
+                if (epoch != parts_.state->epoch) {
+                  if (!MayRepeat(task.get())) return;
+                  task->answer.WaitAgain();
+                  return hooks_.restart(std::move(task->answer));
+                }
+                task->Resume(std::move(records));
+                (is_large ? slices_ : resumed_).push_back(task);
+              });
+}
+
+size_t Reads::Expire(uint64_t limit_ms) {
+  std::erase_if(held_, [](const Answer& answer) { return !answer; });
+  const uint64_t now_ms = parts_.self->now_ms();
+  return queue_.Expire(now_ms - std::min(now_ms, limit_ms) + 1);
+}
+
+// Until there is a state on which it can begin anew.
+void Reads::Hold(const std::shared_ptr<ReadTask>& task) {
+  if (!task->answer || !MayRepeat(task.get())) return;
+  task->answer.WaitAgain();
+  held_.push_back(std::move(task->answer));
+}
+
+void Reads::GiveUpState(std::vector<Answer> others) {
+  for (auto* const tasks : {&slices_, &resumed_, &between_}) {
+    for (const auto& task : std::exchange(*tasks, {})) Hold(task);
+  }
+  for (auto* const tasks : {&blocked_, &late_.waiting, &small_late_.waiting}) {
+    while (!tasks->empty()) Hold(tasks->Pop());
+  }
+  for (Answer& answer : others) held_.push_back(std::move(answer));
+}
+
+}  // namespace keyway::core

@@ -1,0 +1,173 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "kernel/service/read/watches.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "kernel/auth/access.h"
+#include "kernel/base/mutant.h"
+#include "kernel/service/read/read_records.h"
+
+namespace keyway::core {
+
+void Watches::Begin() {
+  hub_.emplace(&source_, parts_.state->mvcc->revision());
+  hub_->on_open = [this](uint64_t id, const kw_watch& watch, Outcome outcome) {
+    parts_.trails->OnWatchOpened(id, watch, outcome);
+  };
+  hub_->on_end = [this](uint64_t id, const kw_caller& caller, kw_slice key, kw_slice end, Outcome outcome) {
+    parts_.trails->OnWatchEnded(id, caller, key, end, outcome);
+  };
+}
+
+// ---- who may ---------------------------------------------------------------------------------------------
+
+void Watches::Open(uint64_t id, const kw_watch& watch) {
+  if (!parts_.state->is_partial) Publish();  // Of an entry that is half applied, what was told already.
+  const kw_slice key = watch.key.len == 0 ? ToSlice({"\0", 1}) : watch.key;  // As the hub has it.
+  // STOPPED makes a client retry, on another member if it has one. Any other refusal would end its watch permanently.
+  if (parts_.self->awaits_data || parts_.self->awaits_auth)
+    return hub_->Open(id, watch, Failure(KW_DETAIL_STOPPED));
+  const Outcome permission = parts_.trails->is_full() ? Failure(KW_DETAIL_TOO_MANY_REQUESTS)
+                                                      : PermissionOf(watch.caller, key, watch.end);
+  hub_->Open(id, watch, permission);
+}
+
+Outcome Watches::PermissionOf(const kw_caller& caller, kw_slice key, kw_slice end) const {
+  const State& state = *parts_.state;
+  if (caller.kind == KW_CALLER_EXTERNAL && !state.members.IsActive(kFeatureExternalRoles)) {
+    return Failure(KW_DETAIL_FEATURE_NOT_ACTIVE);
+  }
+  if (!state.users.is_enabled()) return {};
+  if (auth::IsTokenAhead(state.users, caller)) return Failure(KW_DETAIL_INVALID_AUTH_TOKEN);
+  return auth::Access(state.users, *state.leases,
+                      caller)({.right = auth::Right::kRead, .key = key, .end = end});
+}
+
+void Watches::AskIfUsersChanged() {
+  const auth::Users& users = parts_.state->users;
+  if (users.revision() == users_revision_ && users.is_enabled() == users_were_enabled_) return;
+  users_revision_ = users.revision();
+  users_were_enabled_ = users.is_enabled();
+  if (users.is_enabled() && !mutant::Is(mutant::kWatchOutlivesRight)) hub_->BeginAsking();
+}
+
+// ---- events ----------------------------------------------------------------------------------------------
+
+bool Watches::Step() {
+  if (parts_.state->is_partial) return false;  // There are no events to be found.
+  const auto permission = [this](const kw_caller& caller, kw_slice key, kw_slice end) {
+    return PermissionOf(caller, key, end);
+  };
+  for (size_t left = parts_.self->config.steps.watch_changes_per_slice; !hub_->AskSome(1, permission);) {
+    left -= std::min(left, 1 + parts_.state->users.work().Take());
+    if (left == 0) return true;
+  }
+  const bool has_more = hub_->Step(parts_.self->config.steps.watch_changes_per_slice);
+  if (older_.has_value()) {
+    CheckOlder();
+    return true;
+  }
+  if (is_reading_) return has_more;
+  const std::vector<mvcc::Revision> previous = hub_->NextPrevReads();
+  if (!previous.empty()) {
+    ReadPrevious(previous);
+  } else if (const std::optional<watch::HistoryRead> read = hub_->NextHistoryRead(); read.has_value()) {
+    ReadOlder(*read);
+  }
+  return has_more;
+}
+
+void Watches::ReadPrevious(const std::vector<mvcc::Revision>& revisions) {
+  is_reading_ = true;
+  ReadRecords(parts_.engine, parts_.damage, Lane::kRead, revisions,
+              [this, revisions, epoch = parts_.state->epoch](std::vector<SharedBytes> records) {
+                if (epoch != parts_.state->epoch) return;
+                is_reading_ = false;
+                if (parts_.self->failed()) return;
+                for (size_t i = 0; i < records.size(); ++i) {
+                  if (records[i].has_value()) continue;
+                  if (!parts_.damage->what().empty()) return hub_->OnHistoryLost(Failure(KW_DETAIL_CORRUPT));
+                  // Only a record below the compaction revision can have been compacted.
+                  if (revisions[i].main >= parts_.state->mvcc->compact_revision()) {
+                    return CancelForGap(revisions[i].main);
+                  }
+                }
+                hub_->OnPrevRecords(std::move(records));
+              });
+}
+
+void Watches::ReadOlder(const watch::HistoryRead& read) {
+  // The compaction revision may have gaps by design, so a lost record of it does not always show.
+  const bool may_hide_gap =
+      !parts_.damage->what().empty() && read.from <= parts_.state->mvcc->compact_revision();
+  if (parts_.damage->is_incomplete() || may_hide_gap) return hub_->OnHistoryLost(Failure(KW_DETAIL_CORRUPT));
+  is_reading_ = true;
+  const Span span{read.from, read.to, read.bytes_max,
+                  std::min(read.revisions_max, parts_.self->config.steps.history_revisions_per_read)};
+  parts_.engine->Read<History>(
+      Lane::kRead, [engine = parts_.engine, span](History* out) { ReadHistory(engine->store(), span, out); },
+      [this, epoch = parts_.state->epoch](History* found) {
+        if (epoch != parts_.state->epoch) return;
+        older_ = std::move(*found);
+        checked_ = 0;
+        if (!parts_.self->failed()) CheckOlder();
+      });
+}
+
+// A revision may be a million changes.
+void Watches::CheckOlder() {
+  size_t left = 2 * parts_.self->config.steps.watch_changes_per_slice;
+  for (; older_->code == KW_OK && checked_ < older_->changes.size(); ++checked_) {
+    if (left == 0) return;
+    const mvcc::Change& change = older_->changes[checked_];
+    left -= std::min(left, 1 + change.record.size() / mvcc::kBytesPerKey);
+    const bool is_last_found =
+        checked_ + 1 == older_->changes.size() || older_->changes[checked_ + 1].revision.main != change.revision.main;
+    if (is_last_found && parts_.state->mvcc->HasLaterRecord(change.revision)) {
+      const int64_t revision = change.revision.main;
+      older_.reset();
+      is_reading_ = false;
+      return CancelForGap(revision);
+    }
+    if (parts_.state->mvcc->IsIntact(change.revision, change.record.view())) continue;
+    older_->code = KW_DATA_LOSS;
+    older_->error = Changed(change.revision);
+  }
+  History found = *std::exchange(older_, std::nullopt);
+  is_reading_ = false;
+  if (found.code != KW_OK) {
+    parts_.damage->OnReadError(found.code, found.error);
+    hub_->OnHistoryLost(Failure(KW_DETAIL_CORRUPT));
+  } else if (found.last_gap > std::max<int64_t>(parts_.state->mvcc->compact_revision(), 0)) {
+    CancelForGap(found.last_gap);
+  } else {
+    hub_->OnHistory(std::move(found.changes), found.reached);
+  }
+}
+
+void Watches::CancelForGap(int64_t revision) {
+  Log(parts_.self->logger, KW_LOG_ERROR, "history_incomplete", {{"revision", revision}});
+  // The scrub tells whether this member has lost the record. A restored backup may have lacked it.
+  parts_.damage->StartScrub();
+  hub_->OnHistoryLost(Failure(KW_DETAIL_CORRUPT));
+}
+
+void Watches::Publish() {
+  AskIfUsersChanged();  // First: what comes after a revocation is not for those whom it concerns.
+  const int64_t revision = parts_.state->mvcc->revision();
+  if (revision > hub_->revision()) hub_->Publish(revision);
+}
+
+void Watches::Flush() {
+  const Identity& identity = parts_.self->identity;
+  hub_->Flush(identity.cluster_id, identity.member_id, parts_.raft == nullptr ? 0 : parts_.raft->term());
+}
+
+void Watches::TakeUpState(const Applied& applied) {
+  AskIfUsersChanged();
+  hub_->OnRestored(applied.revision);
+  if (applied.compact_revision > 0) hub_->OnCompacted(applied.compact_revision);
+}
+
+}  // namespace keyway::core

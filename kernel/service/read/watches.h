@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Watches: the hub (kernel/watch) with what it stands on: changes in memory, and the engine for those that are older.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <vector>
+
+#include "kernel/engine/engine.h"
+#include "kernel/engine/records.h"
+#include "kernel/raft/raft.h"
+#include "kernel/replica/integrity/damage.h"
+#include "kernel/replica/self.h"
+#include "kernel/service/telemetry/trails.h"
+#include "kernel/state/state.h"
+#include "kernel/watch/change_source.h"
+#include "kernel/watch/watch_hub.h"
+
+namespace keyway::core {
+
+class Watches {
+ public:
+  // What it stands on. All outlive it.
+  struct Parts {
+    const Self* self;
+    const std::unique_ptr<raft::Raft>& raft;
+    const State* state;
+    Engine* engine;
+    Damage* damage;
+    Trails* trails;
+  };
+  explicit Watches(const Parts& parts) : parts_(parts), source_(parts.state->mvcc) {}
+
+  // The state is there. Before it nobody asks for the hub.
+  void Begin();
+  // As WatchHub::Open(), for those who may read the keys. They are asked again whenever users or roles change.
+  void Open(uint64_t id, const kw_watch& watch);
+  watch::WatchHub& hub() { return *hub_; }
+  const watch::WatchHub& hub() const { return *hub_; }
+
+  // Gives out what is new, and starts a read for those that are behind. Returns whether there is more to do at once.
+  bool Step();
+  // Since then something was applied that is still to be given out, or watches were found that have to end.
+  bool is_due() const { return !parts_.state->is_partial && hub_->is_due(); }
+  // An entry was applied.
+  void Publish();
+  // Hands over what the turn has brought.
+  void Flush();
+  // A snapshot comes instead of the state, and then it is there.
+  void GiveUpState() {
+    is_reading_ = false;
+    older_.reset();
+  }
+  void TakeUpState(const Applied& applied);
+
+ private:
+  Outcome PermissionOf(const kw_caller& caller, kw_slice key, kw_slice end) const;
+  void AskIfUsersChanged();
+  void ReadPrevious(const std::vector<mvcc::Revision>& revisions);
+  void ReadOlder(const watch::HistoryRead& read);
+  void CheckOlder();
+  // Cancels the watches that wait for the current read, because the store lacks a record of `revision`.
+  void CancelForGap(int64_t revision);
+
+  const Parts parts_;
+  const watch::MvccChangeSource source_;
+  std::optional<watch::WatchHub> hub_;
+  // The users by whom all watches were asked, or are being asked.
+  uint64_t users_revision_ = 0;
+  bool users_were_enabled_ = false;
+  bool is_reading_ = false;       // One read at a time, of the state that there is.
+  std::optional<History> older_;  // It has come back, and counts as under way until all of it is checked:
+  size_t checked_ = 0;            // so many changes are.
+};
+
+}  // namespace keyway::core

@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "kernel/service/write/own_proposals.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "kernel/auth/coding.h"
+#include "kernel/service/users/initial_auth.h"
+#include "kernel/service/users/user_requests.h"
+
+namespace keyway::core {
+namespace {
+
+constexpr uint64_t kPublishAgainMs = 1000;
+constexpr size_t kLeasesPerTick = 10'000, kLeasesPerSlice = 1000;  // That have run out.
+constexpr size_t kLeasesLookedAtPerTick = 2000;
+
+}  // namespace
+
+void OwnProposals::PublishSelf() {
+  if (parts_.raft->leader() == 0 || parts_.state->is_partial) return;
+  const Identity& identity = parts_.self->identity;
+  const CoreConfig& config = parts_.self->config;
+  const Member* known = parts_.state->members.Find(identity.member_id);
+  if (known == nullptr) return;
+  MemberChange change;
+  change.kind = ChangeKind::kPublish;
+  change.member = *known;
+  change.member.name = config.name;
+  change.member.client_urls = config.advertise_client_urls;
+  if (!NormalizeUrls(&change.member.client_urls).ok()) change.member.client_urls.clear();
+  change.member.incarnation = identity.incarnation;
+  change.member.is_read_replica = config.policy.IsReadReplica(parts_.state->members, identity.member_id);
+  if (change.member == *known) return;
+  if (known->incarnation != 0 && known->incarnation != identity.incarnation) {
+    return parts_.self->Fail("member " + HexId(identity.member_id) +
+                                 " first started with another data directory, so it may have lost "
+                                 "acknowledged writes. Correct [node] data_dir, or replace this member",
+                             FailureReason::kDataDirectoryReplaced);
+  }
+  const uint64_t now_ms = std::max<uint64_t>(parts_.self->now_ms(), 1);
+  if (published_ms_ != 0 && now_ms < published_ms_ + kPublishAgainMs) return;
+  published_ms_ = now_ms;
+  std::string command;
+  EncodeMemberProposal({.origin = identity.member_id}, ProposalKind::kMemberChange,
+                       EncodeMemberChange(change), &command);
+  parts_.proposals->AddOwn(command);
+}
+
+bool OwnProposals::EndsLeases() const {
+  const raft::Raft& raft = *parts_.raft;
+  if (raft.role() != raft::Role::kLeader || raft.transferring()) return false;
+  if (raft.TermAt(raft.applied_index()) != raft.term())
+    return false;  // Grants of earlier terms may still come.
+  // Nothing is deleted where nothing can be written.
+  return !parts_.damage->IsCorrupt() && !parts_.state->upkeep.HasAlarm(KW_ALARM_CORRUPT);
+}
+
+void OwnProposals::ExpireLeases() {
+  expiries_left_ = kLeasesPerTick;
+  ExpireMoreLeases();
+}
+
+bool OwnProposals::ExpireMoreLeases() {
+  const size_t left = std::exchange(expiries_left_, 0);
+  if (left == 0 || !EndsLeases()) return false;
+  parts_.proposals->Flush();  // Grants that go into the log before this have to be expected.
+  std::string commands;
+  const int64_t now_ms = static_cast<int64_t>(parts_.self->now_ms());
+  const std::vector<int64_t> expired = parts_.state->leases->Expired(now_ms, kLeasesPerSlice);
+  for (int64_t lease : expired) EncodeExpireProposal(parts_.raft->term(), lease, &commands);
+  parts_.proposals->ProposeAlone(commands);  // Never to another leader.
+  if (expired.size() == kLeasesPerSlice) expiries_left_ = left - kLeasesPerSlice;
+  return expiries_left_ != 0;
+}
+
+void OwnProposals::CheckpointLeases() {
+  if (!EndsLeases()) return;
+  parts_.proposals->Flush();  // As above.
+  std::string commands;
+  const int64_t now_ms = static_cast<int64_t>(parts_.self->now_ms());
+  for (const auto& [lease, left_s] : parts_.state->leases->DueCheckpoints(
+           now_ms, parts_.self->config.steps.lease_checkpoint_s_min, kLeasesLookedAtPerTick)) {
+    EncodeLeaseProposal({}, ProposalKind::kLeaseCheckpoint, lease, left_s, &commands);
+  }
+  parts_.proposals->ProposeAlone(commands);  // Never to another leader.
+}
+
+void OwnProposals::EnableInitialAuth() {
+  const raft::Raft& raft = *parts_.raft;
+  if (!parts_.self->awaits_auth) auth_term_ = 0;
+  WarnOfMissingAuth(raft, *parts_.state, *parts_.self);
+  if (auth_term_ != raft.term() && ProposeInitialAuth(raft, *parts_.state, parts_.self, parts_.proposals))
+    auth_term_ = raft.term();
+}
+
+void OwnProposals::GiveTokenKey() {
+  const raft::Raft& raft = *parts_.raft;
+  const auth::Users& users = parts_.state->users;
+  if (raft.role() != raft::Role::kLeader || key_term_ == raft.term()) return;
+  if (parts_.state->is_partial || users.users().empty() || !users.token_key().empty()) return;
+  key_term_ = raft.term();
+  auth::Change change;
+  change.kind = auth::ChangeKind::kGiveTokenKey;
+  change.token_key = DrawTokenKey(parts_.self);
+  std::string command;
+  EncodeAuthProposal({}, auth::Encode(change), &command);
+  parts_.proposals->ProposeAlone(command);  // It never leaves the leader but in the log.
+}
+
+}  // namespace keyway::core
