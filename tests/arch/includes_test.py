@@ -2,8 +2,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Checks the arrows between folders over every #include line.
 
-  plugins -> sdk            never kernel, never another plugin
-  kernel  -> sdk/include    never sdk/cpp, never a plugin's library, no files, sockets or clocks
+  tools   -> lib, sdk       only keywayd (daemon, offline) includes the kernel; never a plugin or another program
+  plugins -> lib, sdk       never kernel, tools or another plugin
+  kernel  -> sdk/include    and lib/release; never sdk/cpp or a plugin's library, no files, sockets or clocks
+  lib     -> lib, sdk
   sdk     -> sdk
 """
 import pathlib
@@ -26,12 +28,15 @@ KERNEL = {
     "replica": {"auth", "base", "raft", "mvcc", "lease", "member", "state", "engine"},
     "service": {"auth", "base", "state", "engine", "replica", "raft", "mvcc", "watch", "lease", "member"},
     "core": {"base", "state", "engine", "replica", "service", "raft", "mvcc", "watch", "lease", "member"},
-    "offline": {"base", "state", "engine", "replica", "service", "raft", "mvcc", "member", "core"},
-    "daemon": {"base", "config", "plugin", "core", "offline"},
+}
+# Folder of tools -> folders of the kernel and of tools that it may include.
+TOOLS = {
+    "tools/offline": {f"kernel/{name}" for name in "base state engine replica service raft mvcc member core".split()},
+    "tools/daemon": {"kernel/base", "kernel/config", "kernel/plugin", "kernel/core", "tools/offline"},
 }
 # Third-party headers of the kernel, each in one file.
-ONLY_IN = {"toml++/": "kernel/config/document.cc", "CLI/": "tools/daemon/main.cc"}
-# Files, sockets, time: a plugin's business. The loader looks at libraries, the daemon is the outside.
+ONLY_IN = {"toml++/": "kernel/config/document.cc"}
+# Files, sockets, time: a plugin's business. The loader looks at libraries.
 FORBIDDEN_SYSTEM = re.compile(
     r"^(fstream|filesystem|chrono|ctime|time\.h|fcntl\.h|dlfcn\.h|poll\.h|signal\.h|netdb\.h"
     r"|netinet/.*|arpa/.*|sys/(socket|mman|stat|epoll|file|random|time|uio|un)\.h)$")
@@ -39,40 +44,12 @@ SYSTEM_ALLOWED = {
     "kernel/plugin/loader.cc": {"dlfcn.h", "fcntl.h", "sys/stat.h", "filesystem"},
     "kernel/plugin/dist_lock.cc": {"fcntl.h", "sys/stat.h", "filesystem"},
     "kernel/base/futex.h": {"linux/futex.h"},
-    "tools/daemon/real_clock.cc": {"chrono", "time.h"},
     "kernel/base/log.cc": {"poll.h"},
-    "tools/daemon/file_lines.cc": {"sys/stat.h"},
-    "tools/daemon/stderr_logger.cc": {"sys/stat.h", "time.h"},
-    "tools/daemon/signals.cc": {"signal.h"},
-    "tools/daemon/daemon.cc": {"sys/random.h"},
-    "tools/daemon/last_words.cc": {"dlfcn.h", "execinfo.h", "link.h", "signal.h"},
-    "tools/daemon/main.cc": {"sys/stat.h"},  # umask
-    "tools/daemon/recover.cc": {"fcntl.h", "filesystem", "sys/stat.h"},  # It exchanges two stores.
-    "tools/daemon/data_directory.cc": {"fcntl.h", "filesystem", "sys/file.h", "sys/stat.h"},
-    "tools/daemon/required_access.h": {"filesystem", "sys/wait.h"},
-    "tools/daemon/master_keys.cc": {"chrono", "filesystem"},
-    "tools/daemon/data_swap.cc": {"filesystem"},
-    "tools/daemon/set_aside_data.cc": {"filesystem"},
-    "tools/daemon/directory_files.cc": {"fcntl.h", "sys/file.h"},
-    "tools/daemon/directory_files.h": {"filesystem"},
-    "tools/daemon/unused_data.cc": {"fcntl.h", "filesystem", "sys/file.h", "sys/stat.h"},
-    "tools/daemon/unused_data.h": {"chrono"},
-    "tools/daemon/auto_restore.cc": {"signal.h"},
-    "tools/daemon/service_manager.cc": {"sys/socket.h", "sys/un.h"},
 }
-# As whom root's commands act, and whose files are trusted, is the same for keywayd and for keywayctl.
+# Whose files are trusted is the same for keywayd and for keywayctl.
 HELPER_ALLOWED = {
-    "tools/daemon/daemon.cc": {"keyway/owner.hpp", "keyway/trust.hpp"},
-    "tools/daemon/data_directory.cc": {"keyway/owner.hpp", "keyway/trust.hpp"},
-    "tools/daemon/required_access.h": {"keyway/owner.hpp"},
-    "tools/daemon/data_swap.cc": {"keyway/files.hpp", "keyway/replace_file.hpp"},
-    "tools/daemon/directory_files.cc": {"keyway/entry_names.hpp"},
-    "tools/daemon/unused_data.cc": {"keyway/files.hpp", "keyway/replace_file.hpp"},
-    "tools/daemon/start_policy.cc": {"keyway/text_file.hpp"},
     "kernel/plugin/loader.cc": {"keyway/trust.hpp"},
     # The server and the offline tools share the host's side of these two services.
-    "tools/daemon/master_keys.h": {"keyway/key_source.hpp"},
-    "tools/daemon/set_aside_data.cc": {"keyway/key_source.hpp"},
     "kernel/plugin/plugin_stack.cc": {"keyway/key_source.hpp"},
     "kernel/plugin/plugin_stack.h": {"keyway/inner_service.hpp"},
 }
@@ -100,6 +77,8 @@ def check_kernel(path, form, name):
         if folder not in ONLY_FOR.get(name, {folder}):
             return f"kernel/{folder} may not know {name}"
         return None
+    if name.startswith(("lib/", "tools/", "plugins/")):
+        return None if name.startswith("lib/release/") else "the kernel includes no program, plugin or shared library"
     if name.startswith("keyway/") and name not in HELPER_ALLOWED.get(path, set()):
         return "the kernel includes the C ABI only, not sdk/cpp" if name.endswith(".hpp") else None
     if name.startswith(("absl/", "keyway/")):
@@ -118,7 +97,7 @@ def check_kernel(path, form, name):
     if name in SYSTEM_ALLOWED.get(path, set()):
         return None
     if "/" in name and not name.startswith("sys/"):
-        return "the kernel knows no library but Abseil, toml++ and CLI11"
+        return "the kernel knows no library but Abseil and toml++"
     if not re.match(r"^(sys/)?[a-z0-9_]+(\.h)?$", name):
         return "not a standard header"
     if re.match(r"^(lmdb|nghttp2|openssl|zlib|rocksdb|ares)", name):
@@ -126,10 +105,23 @@ def check_kernel(path, form, name):
     return None
 
 
+def check_tool(path, form, name):
+    own, target = ("/".join(text.split("/")[:2]) for text in (path, name))
+    if name.startswith(("kernel/", "plugins/", "tools/")) and target not in {own, *TOOLS.get(own, ())}:
+        return f"{own} may not include {target}"
+    return f"{own} may not know {name}" if name in ONLY_FOR else None
+
+
+def check_lib(path, form, name):
+    if name.startswith(("kernel/", "plugins/", "tools/")):
+        return "a shared library includes neither the kernel, a plugin nor a program"
+    return None
+
+
 def check_plugin(path, form, name):
     own = "/".join(path.split("/")[:2]) + "/"
-    if name.startswith("kernel/"):
-        return "a plugin never includes the kernel"
+    if name.startswith(("kernel/", "tools/")):
+        return "a plugin never includes the kernel or a program"
     if name.startswith("plugins/") and not name.startswith(own):
         return "a plugin never includes another plugin"
     if name.startswith(("absl/log", "../")) or "/../" in name:
@@ -138,8 +130,8 @@ def check_plugin(path, form, name):
 
 
 def check_sdk(path, form, name):
-    if name.startswith(("kernel/", "plugins/")):
-        return "the SDK knows neither kernel nor plugins"
+    if name.startswith(("kernel/", "plugins/", "tools/", "lib/")):
+        return "the SDK includes no other folder"
     if (path, name) == ("sdk/include/keyway/crc32c.h", "sys/auxv.h"):
         return None  # On arm64 Linux, only getauxval() tells whether the processor has the CRC instructions.
     if path.startswith("sdk/include/") and not (name.startswith("keyway/") or re.match(r"^\w+\.h$", name)):
@@ -149,7 +141,15 @@ def check_sdk(path, form, name):
     return None
 
 
-CHECKS = {"kernel": check_kernel, "plugins": check_plugin, "sdk": check_sdk}
+CHECKS = {"kernel": check_kernel, "lib": check_lib, "plugins": check_plugin, "sdk": check_sdk, "tools": check_tool}
+
+
+def resolve(root, name):
+    """Returns the path of a header of lib/, which its users include by a shorter name. The kernel may use lib/release."""
+    for folder in ("lib", "lib/etcd_file", "lib/release"):
+        if (root / folder / name).is_file():
+            return f"{folder}/{name}"
+    return name
 
 
 def main():
@@ -164,7 +164,7 @@ def main():
             text = file.read_text(errors="replace")
             files += 1
             for match in INCLUDE.finditer(text):
-                reason = check(path, match.group(1), match.group(2))
+                reason = check(path, match.group(1), resolve(root, match.group(2)))
                 if reason:
                     line = text.count("\n", 0, match.start(2)) + 1
                     faults.append(f"{path}:{line}: {match.group(2)}: {reason}")
@@ -177,7 +177,14 @@ def main():
               check_kernel("kernel/core/x.cc", "<", "sys/socket.h"),
               check_kernel("kernel/core/x.cc", "<", "toml++/toml.h"),
               check_plugin("plugins/api-etcd/x.cc", '"', "kernel/base/bytes.h"),
-              check_sdk("tools/ctl/x.cc", '"', "kernel/base/bytes.h")]
+              check_kernel("kernel/core/x.cc", '"', "tools/daemon/daemon.h"),
+              check_kernel("kernel/core/x.cc", '"', resolve(root, "backup/name.h")),
+              check_plugin("plugins/api-etcd/x.cc", '"', "tools/ctl/client.h"),
+              check_tool("tools/ctl/x.cc", '"', "kernel/base/bytes.h"),
+              check_tool("tools/daemon/x.cc", '"', "kernel/raft/raft.h"),
+              check_lib("lib/backup/x.cc", '"', "tools/ctl/client.h"),
+              check_sdk("sdk/cpp/x.hpp", '"', resolve(root, "keyway/etcd_file.hpp")),
+              check_sdk("sdk/validator/x.cc", '"', "kernel/base/bytes.h")]
     if not all(probes) or files < 20:
         sys.exit("the check does not work: a planted fault was not found")
     if faults:
