@@ -12,6 +12,7 @@ SHELL := /bin/bash
 JOBS ?= $(shell nproc)
 ARGS ?=
 CMAKE_ARGS ?=
+TIER ?= all
 VENV := build/venv
 PYTEST := cd tests && ../$(VENV)/bin/pytest
 RUN_TESTS := $(VENV)/bin/python tests/run.py
@@ -192,7 +193,7 @@ fuzz: ## fuzz each parser for SECONDS=300; ARGS='http1 bbolt' selects targets
 fuzz-replay: ## run the fuzz targets once on their stored corpus
 	$(call fuzz,replay)
 
-asan: test-tools ## run the unit and integration tests under ASan and UBSan; ARGS='integration/test_kill.py'
+asan: test-tools ## run the unit and integration tests under ASan and UBSan; TIER=quick or ARGS='integration/test_kill.py'
 	$(call sanitized,$@)
 
 tsan: test-tools ## run the same tests under ThreadSanitizer, except those of transport-grpc
@@ -200,14 +201,15 @@ tsan: test-tools ## run the same tests under ThreadSanitizer, except those of tr
 
 # $(call sanitized,preset): builds the preset and runs the suites in ARGS. See tests/sanitizers/README.md.
 define sanitized
-	@cmake --preset $(1) >/dev/null
-	@cmake --build --preset $(1) --target all slow-tests --parallel $(JOBS)
+	$(call install,$(PACKAGES_CLANG) libclang-rt-19-dev llvm-19)
+	@cmake --preset $(1) $(WITH_CLANG) >/dev/null
+	@cmake --build --preset $(1) --target all $(if $(filter quick,$(TIER)),,slow-tests) --parallel $(JOBS)
 	@LSAN_OPTIONS=suppressions=$(CURDIR)/tests/sanitizers/lsan.supp \
 	  ASAN_OPTIONS=handle_segv=0 \
 	  TSAN_OPTIONS="suppressions=$(CURDIR)/tests/sanitizers/tsan.supp report_thread_leaks=0 handle_segv=0 atexit_sleep_ms=0" \
 	  KEYWAY_BUILD=build/$(1) \
 	  KEYWAY_KILL_ROUNDS=$(or $(KEYWAY_KILL_ROUNDS),8) KEYWAY_SANITIZED=$(1) \
-	  $(RUN_TESTS) $(if $(ARGS),$(ARGS),integration)
+	  $(RUN_TESTS) --tier $(TIER) $(if $(ARGS),$(ARGS),integration)
 endef
 
 clean: ## remove build/, and keep the data of `make run` and `make cluster`

@@ -17,8 +17,13 @@ set(KEYWAY_PLUGIN_DIR ${CMAKE_BINARY_DIR}/lib/keyway/plugins)
 if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE RelWithDebInfo)
 endif()
-set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-O2 -g1 -DNDEBUG")
-set(CMAKE_C_FLAGS_RELWITHDEBINFO "-O2 -g1 -DNDEBUG")
+# With all that the sanitizers add, -O2 takes very long.
+set(optimization -O2)
+if(KEYWAY_SANITIZE)
+  set(optimization -O1)
+endif()
+set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "${optimization} -g1 -DNDEBUG")
+set(CMAKE_C_FLAGS_RELWITHDEBINFO "${optimization} -g1 -DNDEBUG")
 
 # Most of the time goes into headers: read once for ten files instead of ten times. What one file has in an anonymous
 # namespace the others of its library see, so names there are unique in a library.
@@ -48,12 +53,11 @@ if(KEYWAY_SANITIZE STREQUAL "address")
   target_compile_options(keyway_options INTERFACE -fsanitize=address,undefined -fno-sanitize-recover=undefined
     # With these gcc 12 takes no function's address for a constant, and tables of functions are checked at compile time.
     -fno-sanitize=null,nonnull-attribute,returns-nonnull-attribute
-    -O1  # With all that the sanitizers add, -O2 takes very long.
     -fno-omit-frame-pointer
     $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)  # gcc 12 warns of Abseil's inlined vector there.
   target_link_options(keyway_options INTERFACE -fsanitize=address,undefined)
 elseif(KEYWAY_SANITIZE STREQUAL "thread")
-  target_compile_options(keyway_options INTERFACE -fsanitize=thread -Wno-tsan)
+  target_compile_options(keyway_options INTERFACE -fsanitize=thread $<$<CXX_COMPILER_ID:GNU>:-Wno-tsan>)
   target_link_options(keyway_options INTERFACE -fsanitize=thread)
 endif()
 

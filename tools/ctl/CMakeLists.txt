@@ -35,7 +35,11 @@ target_link_libraries(keyway_ctl PUBLIC keyway_options keyway_release keyway_sdk
 # Nearly every file needs these, and they take longer to parse than the rest to compile.
 target_precompile_headers(keyway_ctl PRIVATE <nlohmann/json.hpp> <etcd/rpc.pb.h>)
 # The tool waits for the network and the disk, so -O2 would only lengthen the build.
-target_compile_options(keyway_ctl PRIVATE $<$<CONFIG:Release,RelWithDebInfo>:-O1>)
+if(KEYWAY_SANITIZE)
+  keyway_compile_quickly(keyway_ctl)
+else()
+  target_compile_options(keyway_ctl PRIVATE $<$<CONFIG:Release,RelWithDebInfo>:-O1>)
+endif()
 
 add_executable(keywayctl main.cc)
 target_link_libraries(keywayctl PRIVATE keyway_ctl keyway_build_info)
