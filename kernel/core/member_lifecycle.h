@@ -8,8 +8,8 @@
 #include "kernel/replica/membership/cluster_probe.h"
 #include "kernel/replica/membership/discovery.h"
 #include "kernel/replica/membership/joining.h"
-#include "kernel/replica/peers/peer_wire.h"
 #include "kernel/replica/membership/safe_stop.h"
+#include "kernel/replica/peers/peer_wire.h"
 #include "kernel/service/cluster/join_requests.h"
 
 namespace keyway::core {

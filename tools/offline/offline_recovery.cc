@@ -7,12 +7,12 @@
 #include "kernel/base/limits.h"
 #include "kernel/engine/salvage.h"
 #include "kernel/engine/stray_records.h"
-#include "tools/offline/loss_counter.h"
 #include "kernel/replica/log/log_owner.h"
 #include "kernel/replica/membership/replace_hint.h"
-#include "kernel/replica/snapshot/restored_state.h"
 #include "kernel/replica/settings.h"
+#include "kernel/replica/snapshot/restored_state.h"
 #include "kernel/service/users/user_requests.h"
+#include "tools/offline/loss_counter.h"
 
 namespace keyway::core {
 namespace {

@@ -19,10 +19,10 @@
 
 #include "kernel/core/core.h"
 #include "kernel/engine/format1.h"
-#include "tools/offline/in_place_executor.h"
-#include "tools/offline/recovery_plan.h"
 #include "kernel/replica/log/log_recovery.h"
 #include "kernel/replica/store/meta_table.h"
+#include "tools/offline/in_place_executor.h"
+#include "tools/offline/recovery_plan.h"
 
 namespace keyway::core {
 

@@ -4,8 +4,8 @@
 #include <functional>
 #include <string>
 
-#include "tools/offline/in_place_executor.h"
 #include "kernel/replica/snapshot/state_import.h"
+#include "tools/offline/in_place_executor.h"
 
 namespace keyway::core {
 

@@ -4,9 +4,9 @@
 #include <gtest/gtest.h>
 
 #include "kernel/engine/format1.h"
-#include "tools/offline/stored_member_test_util.h"
 #include "kernel/replica/snapshot/state_import.h"
 #include "keyway/formats.h"
+#include "tools/offline/stored_member_test_util.h"
 
 namespace keyway::core {
 namespace {

@@ -10,11 +10,11 @@
 #include <utility>
 
 #include "kernel/engine/salvage.h"
-#include "tools/offline/offline_recovery.h"
 #include "kernel/replica/recovery.h"
 #include "kernel/replica/replica_test_util.h"
 #include "kernel/state/proposal.h"
 #include "keyway/crc32c.h"
+#include "tools/offline/offline_recovery.h"
 
 namespace keyway::core {
 

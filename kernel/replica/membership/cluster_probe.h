@@ -30,11 +30,11 @@
 #include "kernel/raft/raft.h"
 #include "kernel/replica/membership/discovery_wire.h"
 #include "kernel/replica/membership/incarnations.h"
-#include "kernel/replica/store/meta_table.h"
+#include "kernel/replica/membership/roster.h"
 #include "kernel/replica/peers/peer_port.h"
 #include "kernel/replica/peers/peers.h"
-#include "kernel/replica/membership/roster.h"
 #include "kernel/replica/self.h"
+#include "kernel/replica/store/meta_table.h"
 
 namespace keyway::core {
 

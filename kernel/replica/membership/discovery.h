@@ -36,8 +36,8 @@
 
 #include "kernel/engine/engine.h"
 #include "kernel/raft/raft.h"
-#include "kernel/replica/membership/discovery_wire.h"
 #include "kernel/replica/log/log_lane.h"
+#include "kernel/replica/membership/discovery_wire.h"
 #include "kernel/replica/peers/peer_port.h"
 #include "kernel/replica/peers/peers.h"
 #include "kernel/replica/self.h"

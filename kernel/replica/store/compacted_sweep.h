@@ -12,8 +12,8 @@
 #include <vector>
 
 #include "kernel/engine/engine.h"
-#include "kernel/replica/store/compaction.h"
 #include "kernel/replica/core_config.h"
+#include "kernel/replica/store/compaction.h"
 #include "kernel/state/state.h"
 
 namespace keyway::core {

@@ -14,10 +14,10 @@
 #include <deque>
 
 #include "kernel/mvcc/index_segment.h"
+#include "kernel/replica/self.h"
 #include "kernel/replica/store/compaction.h"
 #include "kernel/replica/store/index_checkpoint_format.h"
 #include "kernel/replica/store/index_checkpoint_reader.h"
-#include "kernel/replica/self.h"
 #include "kernel/state/state.h"
 
 namespace keyway::core {

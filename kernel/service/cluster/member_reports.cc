@@ -9,8 +9,8 @@
 #include "absl/strings/str_cat.h"
 #include "kernel/auth/access.h"
 #include "kernel/base/limits.h"
-#include "kernel/service/maintenance/alarms.h"
 #include "kernel/service/cluster/report_json.h"
+#include "kernel/service/maintenance/alarms.h"
 #include "keyway/features.h"
 
 namespace keyway::core {
