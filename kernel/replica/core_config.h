@@ -17,6 +17,7 @@
 #include "kernel/base/limits.h"
 #include "kernel/base/log.h"
 #include "kernel/base/metrics.h"
+#include "kernel/base/settings_host.h"
 #include "kernel/member/membership.h"
 #include "keyway/features.h"
 #include "keyway/kv_store.h"
@@ -91,7 +92,7 @@ struct MemberPolicy {
   }
 };
 
-struct CoreConfig {
+struct CoreConfig : LiveOptions {
   std::string name;
   std::string cluster_token = "keyway-cluster";
   bool join_existing = false;                  // Wait for a running cluster to name us.
@@ -100,20 +101,13 @@ struct CoreConfig {
   std::vector<std::string> advertise_client_urls;
   uint32_t tick_ms = 100;  // One heartbeat.
   uint32_t election_ticks = 10;
-  size_t request_bytes_max = 1536u << 10;
-  size_t txn_ops_max = 128;
   size_t cache_bytes = 64u << 20;
   size_t recent_bytes = 16u << 20;            // Of changes that watches find in memory.
   uint64_t index_checkpoint_after = 250'000;  // In records. 0 disables index checkpoints.
-  uint64_t quota_bytes = 2ull << 30;          // Beyond it puts and grants are refused; 0: none.
-  // What compactions that nobody asks for leave of the history: either of them, or neither.
-  uint64_t history_kept_ms = 0;
-  uint64_t revisions_kept = 0;
   MemberPolicy policy;
   size_t held_entries_bytes_max = kHeldEntriesBytesMax;
   uint64_t log_entries_kept = 5000;      // For followers that lag, beyond what the engine has.
   uint64_t digest_interval_ms = 60'000;  // Between two comparisons of the members' state; 0: none.
-  uint64_t slow_request_ms = 0;          // So long a request may take until it is logged; 0: none is.
   std::string store_name = "the store";  // Id of its plugin, for messages.
   uint64_t random_seed = 1;
   std::array<uint64_t, 4> token_key_seed{};  // Random, and told to nobody.
@@ -147,6 +141,7 @@ struct CoreDeps {
   // Of the node, for those whom it tells how long requests took: no state depends on them. Both may be null.
   Clock* clock = nullptr;
   Observers* observing = nullptr;
+  SettingsHost* settings = nullptr;  // If it is null, settings are stored unchecked and have no effect.
   SoftwareInfo software;
   // For the simulator; may be empty. [core] An entry was applied in full.
   std::function<void(uint64_t index)> on_applied;

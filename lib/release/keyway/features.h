@@ -30,7 +30,8 @@ struct Feature {
   FEATURE(kFeatureIndexCheckpoints, "index-checkpoints", 3, 0) \
   FEATURE(kFeatureMemberReports, "member-reports", 3, 0)       \
   FEATURE(kFeatureReadReplicas, "read-replicas", 3, 0)         \
-  FEATURE(kFeatureExternalRoles, "external-roles", 3, 0)
+  FEATURE(kFeatureExternalRoles, "external-roles", 3, 0)       \
+  FEATURE(kFeatureClusterSettings, "cluster-settings", 4, KW_REQ_SETTING_SET)
 
 #define KW_DEFINE_FEATURE(constant, ...) inline constexpr Feature constant = {__VA_ARGS__};
 KW_FEATURES(KW_DEFINE_FEATURE)

@@ -53,6 +53,8 @@ enum {
   KW_DETAIL_NO_INFLIGHT_DOWNGRADE = 62,
   KW_DETAIL_FEATURE_NOT_ACTIVE = 63, /* since 1.1: the request needs a newer cluster version */
   KW_DETAIL_UPGRADE_NOT_READY = 64,  /* since 1.1: a member is unreachable, or runs an older release */
+  KW_DETAIL_BAD_SETTING = 65,        /* since 1.3: not a live option, or not a valid value for it */
+  KW_DETAIL_TOO_MANY_RULES = 66,     /* since 1.3: the table of rules is full */
   /* watches */
   KW_DETAIL_WATCH_EMPTY_RANGE = 70,
   /* users and roles */

@@ -74,7 +74,11 @@ extern "C" {
   KIND(KW_REQ_LIST_KEYS, 41, "list_keys", "reads")                          /* browse    listing    */ \
   KIND(KW_REQ_FIND_KEYS, 42, "find_keys", "reads")                          /* browse    listing    */ \
   KIND(KW_REQ_WHO_AM_I, 43, "who_am_i", "reads")                            /* -         auth       */ \
-  KIND(KW_REQ_INSPECT_CLUSTER, 44, "inspect_cluster", "reads")              /* inspect   reports    */
+  KIND(KW_REQ_INSPECT_CLUSTER, 44, "inspect_cluster", "reads")              /* inspect   reports    */ \
+  KIND(KW_REQ_SETTINGS_LIST, 45, "settings_list", "reads")                  /* -         rules      */ \
+  KIND(KW_REQ_SETTING_SET, 46, "setting_set", "admin")                      /* setting   -          */ \
+  KIND(KW_REQ_SETTING_RESET, 47, "setting_reset", "admin")                  /* setting   -          */ \
+  KIND(KW_REQ_RELOAD, 48, "reload", "admin")                                /* -         reload     */
 #define KW_REQUEST_KIND_(constant, number, name, group) constant = number,
 enum {
   KW_REQUEST_KINDS(KW_REQUEST_KIND_)
@@ -84,7 +88,7 @@ enum {
 /* clang-format on */
 
 enum {
-  KW_REQ_SERIALIZABLE = 1, /* RANGE, TXN of ranges, MEMBER_LIST, CLUSTER_VERSION: local, maybe stale */
+  KW_REQ_SERIALIZABLE = 1, /* RANGE, TXN of ranges, MEMBER_LIST, CLUSTER_VERSION, SETTINGS_LIST: local, maybe stale */
   KW_REQ_PHYSICAL = 2      /* COMPACT: done after the old versions are gone from the store */
 };
 
@@ -283,6 +287,16 @@ typedef struct kw_inspect_request {
   kw_slice metric_prefixes; /* selects metrics by name; separated by spaces, at most 1024 bytes */
 } kw_inspect_request;
 
+/* Since 1.3. A cluster setting overrides a live option of every member's configuration file. SETTING_SET and
+ * SETTING_RESET need the feature "cluster-settings", and fail with BAD_SETTING or TOO_MANY_RULES. Resetting a live option
+ * that has no cluster setting succeeds. RELOAD makes this member read its file again, and fails with BAD_CONFIG. These
+ * requests and SETTINGS_LIST need the role root. */
+typedef struct kw_setting_request {
+  kw_request req;
+  kw_slice name;  /* "limits.quota_bytes" */
+  kw_slice value; /* SET: text in the option's syntax, "8GiB" */
+} kw_setting_request;
+
 /* ---- replies ------------------------------------------------------------------------------------ */
 
 enum { KW_RESULT_MORE = 1, KW_RESULT_SUCCEEDED = 2 };
@@ -364,7 +378,15 @@ typedef struct kw_snapshot_role {
   const kw_permission *permissions;
   size_t permission_count;
 } kw_snapshot_role;
-/* One chunk: of all leases, then of all members, users, roles and alarms, then of all records, each in order. */
+/* Since 1.3. A rule is a replicated entry outside the key space, identified by its kind and name. Names and values may be
+ * binary. Code that copies rules must keep those of unknown kinds. */
+enum { KW_RULE_SETTING = 1 };
+enum { KW_RULE_NAME_BYTES_MAX = 4096, KW_RULE_VALUE_BYTES_MAX = 65536 };
+typedef struct kw_rule {
+  uint32_t kind, reserved; /* KW_RULE_ */
+  kw_slice name, value;
+} kw_rule;
+/* One chunk: of all leases, then of all members, users, roles, alarms and rules, then of all records, each in order. */
 typedef struct kw_snapshot {
   uint32_t size, is_last;
   uint64_t id;
@@ -381,6 +403,8 @@ typedef struct kw_snapshot {
   size_t role_count;
   uint64_t is_auth_enabled, auth_revision; /* in one chunk alone; else 0 */
   uint64_t cluster_version;                /* since 1.1 */
+  const kw_rule *rules;                    /* since 1.3; in no particular order */
+  size_t rule_count;
 } kw_snapshot;
 
 /* Since 1.1: the cluster version, and the members as the answering member sees them. FINALIZE_UPGRADE raises the
@@ -442,6 +466,16 @@ typedef struct kw_member_report {
   kw_slice json;
 } kw_member_report;
 
+typedef struct kw_reload_info { /* since 1.3 */
+  uint32_t size, reserved;
+  const kw_slice *applied; /* the names of the options whose new values are in force */
+  size_t applied_count;
+  const kw_slice *needs_restart; /* the names of the changed options that wait for a restart */
+  size_t needs_restart_count;
+  const kw_slice *warnings; /* sentences for the operator */
+  size_t warning_count;
+} kw_reload_info;
+
 struct kw_reply {
   uint32_t size;
   uint32_t succeeded; /* TXN: which branch ran */
@@ -463,6 +497,9 @@ struct kw_reply {
   const kw_versions *versions;      /* since 1.1 */
   const kw_listing *listing;        /* since 1.2 */
   const kw_member_report *reports;  /* since 1.2: one for each of `members` */
+  const kw_rule *rules;             /* since 1.3. SETTINGS_LIST: the settings, sorted by name */
+  size_t rule_count;
+  const kw_reload_info *reload; /* since 1.3 */
 };
 
 /* ---- watches ------------------------------------------------------------------------------------ */
@@ -538,6 +575,8 @@ typedef struct kw_node_state {
   uint64_t loading;      /* 1 while the node still reads its store at startup; requests wait until then */
   uint64_t safe_to_stop; /* 1 if stopping this node now would not cost the cluster its quorum */
   uint64_t is_read_replica; /* 1 if this learner serves every request, as a follower does */
+  /* Since ABI 1.3. */
+  uint64_t request_bytes_max; /* the value of limits.request_bytes_max that is in force */
 } kw_node_state;
 
 typedef struct kw_observed kw_observed; /* keyway/observer.h */

@@ -84,7 +84,7 @@ enum {
   KW_OBSERVED_EXTERNAL = 2 /* since 1.2: the caller, of kind USER, names an external identity and no stored user */
 };
 
-/* One request that has ended, or was refused. It never holds values, passwords or tokens. Of those that are REFUSED only
+/* One request that has ended, or was refused. It never holds values of keys, passwords or tokens. Of those that are REFUSED only
  * some are told of; `id` is the number of the others since the last one. */
 struct kw_observed {
   uint32_t size;
@@ -93,7 +93,7 @@ struct kw_observed {
   int32_t code;     /* KW_OK, or why it failed */
   uint32_t detail;  /* KW_DETAIL_ */
   kw_caller caller; /* INTERNAL: nobody has asked; `name` is the part of the node that did it, "autopilot" */
-  kw_slice subject; /* the user or the role that it is about; REFUSED: the RPC */
+  kw_slice subject; /* the user, role or setting that it is about; REFUSED: the RPC */
   kw_slice role;    /* that such a user gets or loses */
   int64_t id;       /* of the lease, the member or the watch; COMPACT: the revision; REFUSED: see there */
   int64_t revision; /* of the reply's header; 0: there was none */
@@ -104,6 +104,8 @@ struct kw_observed {
   uint64_t wall_ns;          /* of KW_AT_ANSWER, since 1970 */
   /* Between KW_AT_PROPOSE and KW_AT_COMMIT: when this member's log was given it, and had it. 0: it was not. */
   uint64_t log_begin_ns, log_end_ns;
+  /* Since 1.3. SETTING_SET: the new value. Empty unless the request succeeded, because a refused value may be a secret. */
+  kw_slice setting_value;
 };
 
 typedef struct kw_request_observer {

@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The kernel replicates cluster settings as opaque text. The program that runs the kernel gives them their meaning
+// through this interface.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace keyway::core {
+
+// The kernel's options that can change while it runs. Members may have different values, so applying a command must
+// never depend on them.
+struct LiveOptions {
+  size_t request_bytes_max = 1536u << 10;
+  size_t txn_ops_max = 128;
+  uint64_t quota_bytes = 2ull << 30;  // Puts and lease grants are refused beyond it. 0 means no quota.
+  // The history that automatic compaction keeps. If both are set, `revisions_kept` is used. If neither is, it is off.
+  uint64_t history_kept_ms = 0;
+  uint64_t revisions_kept = 0;
+  uint64_t slow_request_ms = 0;  // Slower requests are logged. 0 logs none.
+};
+
+using ClusterSettings = std::map<std::string, std::string>;  // Values by option name.
+
+struct ReloadResult {
+  std::string error;                                          // If it is not empty, nothing has changed.
+  std::vector<std::string> applied, needs_restart, warnings;  // See kw_reload_info.
+};
+
+// No method may block. A `done` callback may be called at most once, on any thread, also inside the method, until the
+// Node is destroyed. If it is dropped, the request times out.
+class SettingsHost {
+ public:
+  virtual ~SettingsHost() = default;
+
+  // [core] Validates a change before it is proposed. `error` is empty if the change is valid. Without a value, the
+  // change is a reset, and only the name is checked. Resetting a stored setting is never checked.
+  virtual void CheckSetting(const std::string& name, const std::optional<std::string>& value,
+                            const ClusterSettings& current, std::function<void(std::string error)> done) = 0;
+  // [core] Reads the configuration file again. The host calls Node::RefreshSettings() before `done`.
+  virtual void Reload(std::function<void(ReloadResult)> done) = 0;
+  // [core], or [control] inside Node::Start(). Receives all settings at startup, after each change, after a snapshot was
+  // installed, and after Node::RefreshSettings(). The result is in force at once. The settings may contain names and
+  // values that this member cannot use.
+  virtual LiveOptions ApplySettings(const ClusterSettings& settings) = 0;
+};
+
+}  // namespace keyway::core
