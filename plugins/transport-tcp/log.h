@@ -23,7 +23,7 @@ class Log {
   Log(const kw_host* host, const kw_log* maybe_log) : host_(host), maybe_log_(maybe_log) {}
 
   void Write(uint32_t level, const char* event, std::initializer_list<Field> fields) const {
-    if (maybe_log_ == nullptr || level < maybe_log_->level_min) return;
+    if (maybe_log_ == nullptr || level < kw_log_level(maybe_log_)) return;
     kw_field raw[8];
     size_t count = 0;
     for (const Field& field : fields) {

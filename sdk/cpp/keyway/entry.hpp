@@ -23,13 +23,14 @@ struct About {
   const char* stability;  // "alpha", "beta" or "stable"
 };
 
-// `T` is a class as in lifecycle.hpp; the lists end with a NULL.
+// `T` is a class as in lifecycle.hpp; the lists end with a NULL. For `live_options`, see live.hpp.
 template <typename T, size_t kFieldCount>
 constexpr kw_descriptor Describe(const About& about, const char* const* provides, const char* const* needs,
-                                 const kw_config_field (&fields)[kFieldCount]) {
-  return {sizeof(kw_descriptor),  KW_ABI_MAJOR, 0,     about.id, about.version, about.license,
-          about.stability,        provides,     needs, fields,   kFieldCount,   Lifecycle<T>::Create,
-          Lifecycle<T>::CheckOf()};
+                                 const kw_config_field (&fields)[kFieldCount],
+                                 const kw_live_option* live_options = nullptr) {
+  return {sizeof(kw_descriptor),   KW_ABI_MAJOR, 0,     about.id, about.version, about.license,
+          about.stability,         provides,     needs, fields,   kFieldCount,   Lifecycle<T>::Create,
+          Lifecycle<T>::CheckOf(), live_options};
 }
 // One without options.
 template <typename T>

@@ -55,7 +55,7 @@ class Logger {
   Logger() = default;
   explicit Logger(const kw_host* host) : host_(host), table_(HostService<kw_log>(host, KW_LOG)) {}
 
-  bool Enabled(uint32_t level) const { return table_ != nullptr && level >= table_->level_min; }
+  bool Enabled(uint32_t level) const { return table_ != nullptr && level >= kw_log_level(table_); }
   void Debug(const char* event, std::initializer_list<LogField> fields = {}) const {
     Write(KW_LOG_DEBUG, event, fields);
   }

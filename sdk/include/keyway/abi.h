@@ -38,7 +38,7 @@ extern "C" {
 #endif
 
 #define KW_ABI_MAJOR 1
-#define KW_ABI_MINOR 2
+#define KW_ABI_MINOR 3
 
 /* ---- values ---------------------------------------------------------------------------------- */
 
@@ -113,6 +113,12 @@ typedef struct kw_config_field { /* [static] */
   const char *doc;
 } kw_config_field;
 
+/* Since 1.3: an option that may change while the plugin runs. See live.h. */
+typedef struct kw_live_option { /* [static] */
+  const char *key; /* of a kw_config_field; NULL ends the list */
+  uint64_t flags;  /* KW_LIVE_ */
+} kw_live_option;
+
 /* One option as configured, or its default. Arrays come as one item an element, in order. */
 typedef struct kw_config_item {
   const char *key; /* [call] */
@@ -158,6 +164,13 @@ struct kw_plugin {
   const void *(*get)(kw_plugin *plugin, const char *interface_id);
 };
 
+/* Lets C++ source that predates a field leave it out of an initializer without a warning. */
+#ifdef __cplusplus
+#define KW_OMITTED_IS_NULL_ = nullptr
+#else
+#define KW_OMITTED_IS_NULL_
+#endif
+
 /* A plugin kind that a library holds: at most 32 in one library, each with at most 256 options. [static] */
 typedef struct kw_descriptor {
   uint32_t size;
@@ -180,6 +193,9 @@ typedef struct kw_descriptor {
    * the rest of the configuration asks for: "listen_urls" and "member_urls" of a transport, and "tls_roles"
    * of an authenticator (see its tls()). */
   void (*check)(const kw_config_item *items, size_t item_count, const kw_faults *faults);
+  /* Optional, since 1.3. The options that apply() of keyway.live/1 receives. check() also validates their new values,
+   * while instances run. */
+  const kw_live_option *live_options KW_OMITTED_IS_NULL_;
 } kw_descriptor;
 
 /* What the one exported function of a library returns. [static] */

@@ -20,6 +20,7 @@
 #include "keyway/kernel.h"
 #include "keyway/keys.h"
 #include "keyway/kv_store.h"
+#include "keyway/live.h"
 #include "keyway/log_store.h"
 #include "keyway/observer.h"
 #include "keyway/option.h"
@@ -155,6 +156,28 @@ static inline size_t kw_check_field(const kw_descriptor *plugin, size_t index, c
                  field->key, field->fallback, field->type);
 }
 
+/* The live options of a plugin whose schema is valid. */
+static inline size_t kw_check_live_options(const kw_descriptor *plugin, const kw_faults *faults) {
+  size_t count = 0;
+  for (const kw_live_option *live = kw_live_options(plugin); live != NULL && live->key != NULL; ++live) {
+    const char *type = NULL;
+    for (size_t i = 0; i < plugin->field_count; ++i) {
+      if (strcmp(plugin->fields[i].key, live->key) == 0) type = plugin->fields[i].type;
+    }
+    if (type == NULL) {
+      return count + kw_tell(faults, "%s: the live option %s is not in the schema", plugin->id, live->key);
+    }
+    if (kw_find_live_option(plugin, live->key) != live) {
+      return count + kw_tell(faults, "%s: the live option %s is listed twice", plugin->id, live->key);
+    }
+    if ((live->flags & KW_LIVE_CLUSTER) != 0 && (strcmp(type, "secret") == 0 || strcmp(type, "path") == 0)) {
+      count += kw_tell(faults, "%s: the option %s is a %s and cannot be a cluster setting: remove KW_LIVE_CLUSTER",
+                       plugin->id, live->key, type);
+    }
+  }
+  return count;
+}
+
 /* ---- functions ------------------------------------------------------------------------------------ */
 
 /* One that a table must have: always, or if `caps` of the table has that bit. */
@@ -195,6 +218,7 @@ static const kw_mandatory kw_mandatory_functions[] = {
     KW_MANDATORY(KW_REQUEST_OBSERVER, kw_request_observer, observe, 0),
     KW_MANDATORY(KW_HTTP_HANDLER, kw_http_handler, handle, 0),
     KW_MANDATORY(KW_CHECKER, kw_checker, create, 0),
+    KW_MANDATORY(KW_LIVE, kw_live, apply, 0),
 };
 #undef KW_MANDATORY
 
@@ -338,7 +362,7 @@ static inline size_t kw_check_descriptor(const kw_descriptor *plugin, const kw_f
     return count + kw_tell(faults, "%s: the descriptor has no valid option schema", plugin->id);
   }
   for (size_t i = 0; i < plugin->field_count; ++i) count += kw_check_field(plugin, i, faults);
-  return count;
+  return count != 0 ? count : kw_check_live_options(plugin, faults);
 }
 
 /* The value of a key in the text of a manifest; NULL if it is not there. */

@@ -20,11 +20,16 @@ typedef struct kw_field {
 } kw_field;
 typedef struct kw_log {
   uint32_t size;
-  uint32_t level_min; /* lines below it need not be built */
+  uint32_t level_min; /* lines below it need not be built; since 1.3 it may change: see kw_log_level() */
   /* [any] One line: `event` (lower_snake_case, [call]) and fields. Never log values of keys. */
   void (*write)(const kw_host *host, uint32_t level, const char *event, const kw_field *fields,
                 size_t field_count);
 } kw_log;
+
+/* [any] Returns the current level. The host changes it with an atomic store, so do not keep a copy. */
+static inline uint32_t kw_log_level(const kw_log *table) {
+  return __atomic_load_n(&table->level_min, __ATOMIC_RELAXED);
+}
 
 /* ---- keyway.clock/1: the only clock that a plugin may read (a simulator owns it) --------------- */
 #define KW_CLOCK "keyway.clock/1"
