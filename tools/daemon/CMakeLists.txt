@@ -12,6 +12,8 @@ add_library(keywayd_objects OBJECT main.cc daemon.cc recover.cc restore.cc expor
   master_keys.cc)
 target_sources(keywayd_objects PRIVATE auto_restore.cc data_swap.cc set_aside_data.cc start_policy.cc)
 target_sources(keywayd_objects PRIVATE directory_files.cc unused_data.cc)
+target_sources(keywayd_objects PRIVATE start/config_file.cc start/core_options.cc start/disk_metrics.cc
+  start/readiness.cc start/warnings.cc)
 target_link_libraries(keywayd_objects PUBLIC keyway_daemon_base keyway_offline keyway_plugin_host keyway_config
   keyway_build_info)
 

@@ -1,16 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "tools/daemon/daemon.h"
 
-#include <sys/random.h>
 #include <sys/resource.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <atomic>
-#include <cerrno>
 #include <condition_variable>
-#include <cstdio>
 #include <cstring>
 #include <mutex>
 #include <optional>
@@ -21,10 +17,8 @@
 #include "kernel/base/check.h"
 #include "kernel/base/reply_reaper.h"
 #include "kernel/config/config.h"
-#include "kernel/config/deployment.h"
 #include "kernel/core/node.h"
 #include "tools/daemon/auto_restore.h"
-#include "tools/daemon/client_urls.h"
 #include "tools/daemon/data_directory.h"
 #include "tools/daemon/data_swap.h"
 #include "tools/daemon/force_new_cluster.h"
@@ -37,47 +31,28 @@
 #include "tools/daemon/service_manager.h"
 #include "tools/daemon/set_aside_data.h"
 #include "tools/daemon/signals.h"
-#include "tools/daemon/silent_members.h"
+#include "tools/daemon/start/config_file.h"
+#include "tools/daemon/start/core_options.h"
+#include "tools/daemon/start/disk_metrics.h"
+#include "tools/daemon/start/readiness.h"
+#include "tools/daemon/start/warnings.h"
 #include "tools/daemon/start_policy.h"
 #include "tools/daemon/unused_data.h"
 #include "kernel/plugin/plugin_set.h"
 #include "keyway/owner.hpp"
-#include "keyway/trust.hpp"
 
 namespace keyway {
 namespace {
 
-constexpr size_t kConfigBytesMax = 1u << 20;
 // Of an end that was asked for; and of one after a failure, when there is nothing left to save.
 constexpr int kShutdownLimitS = 10;
 constexpr int kFailureLimitS = 5;
 // The budget of a stop is 1.5 s; what is not handed over by then, an election decides.
 constexpr uint64_t kHandOverMs = 800;
 constexpr std::chrono::milliseconds kReadinessPoll{5};
-// A service manager that starts the members one after the other must not wait for the first one until it serves: it
-// never would. So one that waits for the others counts as started after this.
-constexpr uint64_t kAloneMaxNs = 10'000'000'000;
-constexpr uint64_t kLookEveryNs = 2'000'000'000;  // For members that are silent.
 constexpr char kNoMemoryHint[] = ". The node is out of memory. Give it more memory, or lower [cache] bytes";
 constexpr char kFullDiskHint[] =
     ". The disk is full: free space on that disk and start the node again. No acknowledged write was lost";
-
-// The whole file, or false with errno's text.
-bool ReadFile(const std::string& path, std::string* out, std::string* error) {
-  std::FILE* file = std::fopen(path.c_str(), "rbe");
-  if (file == nullptr) {
-    *error = std::strerror(errno);
-    return false;
-  }
-  out->resize(kConfigBytesMax + 1);
-  const size_t bytes = std::fread(out->data(), 1, out->size(), file);
-  const bool failed = std::ferror(file) != 0;
-  if (failed) *error = std::strerror(errno);
-  std::fclose(file);
-  out->resize(bytes);
-  if (!failed && bytes > kConfigBytesMax) *error = "the configuration file is larger than the limit of 1 MiB";
-  return !failed && bytes <= kConfigBytesMax;
-}
 
 // The folder above that of this program.
 std::string RootDir() {
@@ -97,94 +72,10 @@ uint64_t RaiseDescriptorLimit() {
   return setrlimit(RLIMIT_NOFILE, &most) == 0 ? most.rlim_cur : limit.rlim_cur;
 }
 
-uint64_t RandomSeed() {
-  uint64_t seed = 0;
-  KW_CHECK(getrandom(&seed, sizeof seed, 0) == sizeof seed);
-  return seed;
-}
-
-// Whether others than this machine may reach a port of the members that carries plain text.
-bool IsOpenToNetwork(std::string_view url) { return url.starts_with("http://") && !IsLocalUrl(url); }
-
-// As a service manager shows it, of a node that has no leader.
-std::string WaitingStatus(const SilentMembers::Names& names) {
-  return "STATUS=not ready: waiting for a majority of the members" +
-         (names.silent.empty() ? "" : "; no response from " + names.silent) +
-         (names.one_way.empty() ? "" : "; no incoming connection from " + names.one_way);
-}
-
-core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::string>& listen_client_urls) {
-  core::CoreConfig core;
-  core.name = config.name;
-  core.cluster_token = config.cluster_token;
-  const StartConfig& start = config.policy.start;
-  core.join_existing = config.join_existing || start.is_auto;
-  core.policy.start.is_auto = start.is_auto;
-  core.policy.start.restores_backup = !start.restore_from.empty();
-  core.policy.start.reports_safe_stop = true;
-  core.policy.start.stores_clear_text = !config.encryption || config.encryption->decrypts;
-  core.policy.start.refuses_clear_members = config.encryption && config.encryption->refuses_clear_members;
-  core.force_new_cluster = config.force_new_cluster;
-  for (const MemberConfig& member : config.members) {
-    core.initial_members.push_back({member.name, member.urls});
-  }
-  core.advertise_client_urls = ToldClientUrls(config, listen_client_urls);
-  core.tick_ms = static_cast<uint32_t>(config.heartbeat_ms);
-  core.election_ticks =
-      static_cast<uint32_t>((config.election_ms + config.heartbeat_ms - 1) / config.heartbeat_ms);
-  core.request_bytes_max = config.request_bytes_max;
-  core.txn_ops_max = config.txn_ops_max;
-  core.cache_bytes = config.cache_bytes;
-  core.index_checkpoint_after = config.index_checkpoint_after;
-  core.quota_bytes = config.quota_bytes;
-  core.history_kept_ms = config.compaction.history_kept_ms;
-  core.revisions_kept = config.compaction.revisions_kept;
-  core.policy.promote_after_ms = config.policy.promote_after_ms;
-  if (start.is_auto && core.policy.promote_after_ms == 0) core.policy.promote_after_ms = config.election_ms;
-  core.policy.remove_after_ms = config.policy.remove_after_ms;
-  core.policy.strict_reconfig_check = config.policy.strict_reconfig_check;
-  core.policy.finalize_after_ms = config.policy.finalize_after_ms;
-  core.log_entries_kept = config.log_entries_kept;
-  core.policy.log_retention_bytes = config.policy.log_retention_bytes;
-  core.policy.learners_max = config.policy.learners_max;
-  core.policy.is_read_replica = config.policy.is_read_replica;
-  core.digest_interval_ms = config.digest_interval_ms;
-  core.slow_request_ms = config.slow_request_ms;
-  for (const PluginSection& section : config.plugins) {
-    if (section.kind == "storage") core.store_name = section.plugin;
-  }
-  core.random_seed = RandomSeed();
-  for (uint64_t& seed : core.token_key_seed) seed = RandomSeed();
-  return core;
-}
-
 // Returns the advice that follows a failure's message. The other reasons have theirs in the message.
 const char* AdviceFor(FailureReason reason) {
   if (reason == FailureReason::kDiskFull) return kFullDiskHint;
   return reason == FailureReason::kOutOfMemory ? kNoMemoryHint : "";
-}
-
-// What is left on the disks of the data and of the log, whenever somebody collects metrics.
-void ReportDisks(const Config& config, const std::vector<Options>& options, MetricsRegistry* metrics) {
-  std::vector<std::pair<std::string, std::string>> places;  // Section, directory.
-  for (size_t i = 0; i < options.size(); ++i) {
-    const std::string& kind = config.plugins[i].kind;
-    const std::string& directory = options[i].Text("dir");
-    if ((kind == "storage" || kind == "log") && !directory.empty()) places.emplace_back(kind, directory);
-  }
-  metrics->AddCollector([places](MetricSink& sink) {
-    for (const auto& [section, directory] : places) {
-      struct statvfs disk = {};
-      if (statvfs(directory.c_str(), &disk) != 0) continue;
-      const auto unit_bytes = static_cast<double>(disk.f_frsize);
-      sink.Gauge("keyway_disk_free_bytes",
-                 "Free bytes on the disk that holds the directory of this configuration section.",
-                 unit_bytes * static_cast<double>(disk.f_bavail), {{"section", section}});
-      sink.Gauge("keyway_disk_size_bytes",
-                 "Total bytes of the disk that holds the directory of this configuration section.",
-                 unit_bytes * static_cast<double>(disk.f_blocks), {{"section", section}});
-    }
-  });
 }
 
 class Daemon {
@@ -205,14 +96,8 @@ class Daemon {
     InstallLastWords(&logger_);
     if (VerifyDistribution(RootDir(), "", &lock_) != kExitOk) return kExitUsage;
     loader_.HoldTo(&lock_);
-    std::string text, error;
-    if (!ReadFile(options_.config_file, &text, &error)) {
-      std::fprintf(stderr, "%s: %s\n", options_.config_file.c_str(), error.c_str());
-      return kExitUsage;
-    }
     std::vector<ConfigError> errors;
-    config_ = ParseConfig(text, options_.config_file, &errors, ReadEnvironmentOverrides());
-    if (!options_.data_dir.empty()) config_.data_dir = options_.data_dir;
+    config_ = ReadConfigFile(options_.config_file, options_.data_dir, loader_, &errors);
     const bool is_offline = options_.recover || options_.restore || options_.exports;
     if (is_offline) {  // Nothing but the data, however long a call takes.
       std::erase_if(config_.plugins, [](const PluginSection& section) {
@@ -220,20 +105,12 @@ class Daemon {
       });
       config_.check_level = "off";
     }
-    LeaveOutAbsent();
-    // An empty store beside etcd's would say that all is well.
-    if (access((config_.data_dir + "/member/snap/db").c_str(), F_OK) == 0) {
-      errors.push_back({{},
-                        "node.data_dir: \"" + config_.data_dir +
-                            "\" holds the data of an etcd, which Keyway cannot open in place. Choose another "
-                            "directory, and import the data with \"keywayctl import\""});
-    }
-    if (options_.check_only) StandInForService();
+    if (options_.check_only && !config_.data_dir.empty()) StandInForService();
     PluginSet plugins(&config_, &loader_, &services_);
     // After a syntax error there is nothing to load.
     if (!config_.plugins.empty()) plugins.Load(&errors);
-    if (!is_offline && errors.empty()) CheckRestoreDirectories(plugins, &errors);
-    if (options_.check_only && errors.empty()) ReviewDeployment(plugins, &errors);
+    if (!is_offline && errors.empty()) CheckRestoreDirectories(config_, plugins, &errors);
+    if (options_.check_only && errors.empty()) ReviewDeployment(config_, plugins, &errors);
     if (!errors.empty()) {
       std::fputs(FormatErrors(options_.config_file, errors).c_str(), stderr);
       return kExitUsage;
@@ -279,26 +156,6 @@ class Daemon {
       Log(&logger_, KW_LOG_ERROR, "node_stopped", {{"code", code}, {"reason", *failure_.load()}});
     }
     return code;
-  }
-
-  void CheckRestoreDirectories(const PluginSet& plugins, std::vector<ConfigError>* errors) const {
-    if (config_.policy.start.restore_from.empty()) return;
-    if (DataSwap(config_, plugins.PluginOptions()).HasDefaultDirectories()) return;
-    errors->push_back(
-        {{},
-         "cluster.restore_from: the store and the log must be in their default directories inside "
-         "[node] data_dir. Remove the `dir` options, or run `keywayctl snapshot restore` instead"});
-  }
-
-  // A node that is alone needs no transport, and one without users no authenticator. Where the default ones are
-  // installed it has them, so that members and users can be added.
-  void LeaveOutAbsent() {
-    const bool is_alone =
-        config_.members.size() == 1 && !config_.join_existing && !config_.policy.start.is_auto;
-    std::erase_if(config_.plugins, [&](const PluginSection& section) {
-      const bool is_optional = section.kind == "auth" || (section.kind == "transport" && is_alone);
-      return is_optional && section.place.line == 0 && !loader_.Has(section.plugin);
-    });
   }
 
   // What root can read, the service perhaps cannot: a check by root is one by the owner of the data, if the file is one
@@ -392,9 +249,9 @@ class Daemon {
          {"name", config_.name},
          {"config", options_.config_file},
          {"descriptors_max", RaiseDescriptorLimit()}});
-    WarnOfLocalUrls(plugins->ListenClientUrls());
-    WarnOfPlainUrls(plugins->ListenClientUrls());
-    WarnOfOpenDataDir();
+    WarnOfLocalUrls(config_, plugins->ListenClientUrls(), &logger_);
+    WarnOfPlainUrls(config_, plugins->ListenClientUrls(), &logger_);
+    WarnOfOpenDataDir(config_, &logger_);
     if (const std::string fault = PrepareEncryption(); !fault.empty()) return Fail(fault);
     if (config_.force_new_cluster) {
       const std::string fault = ForceNewCluster(config_, CoreConfigOf(config_, {}), &loader_, services_);
@@ -407,7 +264,7 @@ class Daemon {
     ReportDisks(config_, plugins->PluginOptions(), &metrics_);
     core::CoreConfig core = CoreConfigOf(config_, plugins->ListenClientUrls());
     core.policy.start.was_removed = swap.HasRemovedData();
-    std::vector<ConfigError> errors = CheckMemberUrls(plugins->transport());
+    std::vector<ConfigError> errors = CheckMemberUrls(config_, plugins->transport());
     const std::string unmet =
         CompleteStartPolicy(config_, services_, *plugins, &core.policy.start);
     if (!unmet.empty()) errors.push_back({{}, unmet});
@@ -416,7 +273,7 @@ class Daemon {
       plugins->Stop();
       return kExitUsage;
     }
-    if (plugins->transport().plugin != nullptr) WarnOfOpenPeerPort();
+    if (plugins->transport().plugin != nullptr) WarnOfOpenPeerPort(config_, &logger_);
     if (core.policy.start.is_auto && !core.policy.start.authenticates_peers) {
       Log(&logger_, KW_LOG_WARN, "auto_join_disabled",
           {{"reason", "peers are not authenticated, so this member will admit and replace no node"},
@@ -445,7 +302,7 @@ class Daemon {
 
   int RunCore(core::CoreConfig core, PluginSet* plugins, const DataDirectory& directory,
               const DataSwap& swap) {
-    SilentMembers silent(plugins->transport(), std::max(kLookEveryNs, 2'000'000 * config_.election_ms));
+    Readiness readiness(config_, plugins->transport(), &clock_, &logger_);
     const ReplyReaper reaper;
     core::CoreDeps deps = DepsOf(*plugins);
     deps.software = {kProduct, plugins->Inventory()};
@@ -463,7 +320,7 @@ class Daemon {
     WriteEtcdGuard(directory);
     status = plugins->StartApis();
     may_have_been_used_ = status.ok() || HasOtherWaysIn();
-    int code = status.ok() ? WaitForEnd(&node, &silent, swap) : Fail(status);
+    int code = status.ok() ? WaitForEnd(&node, &readiness, swap) : Fail(status);
     EndWithin(kShutdownLimitS);
     waits_for_.store("the shutdown of the API plugins");
     const bool had_failed = node.failed();
@@ -584,131 +441,18 @@ class Daemon {
     if (!fault.empty()) Log(&logger_, KW_LOG_WARN, "etcd_guard_not_written", {{"reason", fault}});
   }
 
-  // Clients of other machines are let in, and told an address at which they do not find this one.
-  void WarnOfLocalUrls(const std::vector<std::string>& listen_client_urls) {
-    const std::vector<std::string> told = ToldClientUrls(config_, listen_client_urls);
-    if (!config_.advertise_client_urls.empty()) return;
-    for (size_t i = 0; i < told.size(); ++i) {
-      if (!IsWildcardUrl(listen_client_urls[i])) continue;
-      if (!IsLocalUrl(told[i]) && !IsWildcardUrl(told[i])) continue;
-      Log(&logger_, KW_LOG_WARN, "client_url_is_local",
-          {{"listen", listen_client_urls[i]},
-           {"told_to_clients", told[i]},
-           {"hint",
-            "clients on other machines cannot use the advertised URL; set [node] advertise_client_urls to a "
-            "URL that they can reach"}});
-    }
-  }
-
-  // Who has set up certificates may believe that clients need one.
-  void WarnOfPlainUrls(const std::vector<std::string>& listen_client_urls) {
-    const auto has_tls = [](const PluginSection& section) {
-      return section.kind == "auth" && !section.demands.empty();
-    };
-    if (std::none_of(config_.plugins.begin(), config_.plugins.end(), has_tls)) return;
-    for (const std::string& url : listen_client_urls) {
-      if (!url.starts_with("http://") || IsLocalUrl(url)) continue;
-      Log(&logger_, KW_LOG_WARN, "client_url_is_plain",
-          {{"listen", url},
-           {"hint",
-            "this listener has no TLS and requires no client certificate; use https:// in [[api]] listen"}});
-    }
-  }
-
-  // Adds the errors and prints the warnings that only --check-config looks for.
-  void ReviewDeployment(const PluginSet& plugins, std::vector<ConfigError>* errors) const {
-    std::vector<ConfigError> warnings = plugins.warnings();
-    CheckDeployment(config_, plugins.ListenClientUrls(), errors, &warnings);
-    CheckMasterKeyFile(config_, errors);
-    CheckStartFiles(config_, errors, &warnings);
-    for (ConfigError& warning : warnings) warning.message.insert(0, "warning: ");
-    std::fputs(FormatErrors(options_.config_file, warnings).c_str(), stderr);
-  }
-
-  // The configuration knows the form of a URL, the transport whether it can use it.
-  std::vector<ConfigError> CheckMemberUrls(const Role<kw_transport>& transport) const {
-    std::vector<ConfigError> errors;
-    if (transport.plugin == nullptr) return errors;
-    for (const MemberConfig& member : config_.members) {
-      for (const std::string& url : member.urls) {
-        if (url.ends_with(":0")) continue;  // The configuration allows it for a member that nobody dials.
-        kw_error error{};
-        error.size = sizeof error;
-        if (transport.table.check_url(transport.plugin, url.c_str(), &error) == KW_OK) continue;
-        errors.push_back({member.place, "cluster.members." + member.name + ": " + error.text});
-      }
-    }
-    return errors;
-  }
-
-  // Without certificates the members know each other by the token alone, which travels with what it protects.
-  void WarnOfOpenPeerPort() {
-    for (const std::string& url : config_.listen_peer_urls) {
-      if (!IsOpenToNetwork(url)) continue;
-      Log(&logger_, KW_LOG_WARN, "peers_unprotected",
-          {{"url", url},
-           {"risk",
-            "peer traffic is not encrypted: anyone on this network can read the cluster token, and use it to "
-            "read, change and delete all data"},
-           {"hint",
-            "use https:// in [cluster.members] and [transport] listen_urls (see "
-            "/usr/share/doc/keyway/operate/tls.md), or a network that only the members can reach"}});
-    }
-  }
-
-  // No refusal, as with etcd: the volume of a container is often open to all.
-  void WarnOfOpenDataDir() {
-    const std::string fault = FaultOfFolder(config_.data_dir, "remove or read this member's data");
-    if (!fault.empty()) Log(&logger_, KW_LOG_WARN, "data_dir_unprotected", {{"reason", fault}});
-  }
-
-  int WaitForEnd(core::Node* node, SilentMembers* silent, const DataSwap& swap) {
-    bool is_ready = false, is_told = false;
-    const uint64_t told_at_ns = clock_.MonoNs() + kAloneMaxNs;
+  int WaitForEnd(core::Node* node, Readiness* readiness, const DataSwap& swap) {
     std::unique_lock lock(mutex_);
     while (!is_terminating_.load() && !node->failed()) {
-      const kw_node_state& state = *node->state();
       unused_->TrackEmptyNode(IsEmptyNode(*node));
-      if (!is_ready && __atomic_load_n(&state.serving, __ATOMIC_RELAXED) != 0) {
-        is_ready = is_told = true;
-        TellServiceManager("READY=1\nSTATUS=serves clients");
-        // Start scripts wait for these two lines of etcd.
-        Log(&logger_, KW_LOG_INFO, "published local member to cluster through raft",
-            {{"name", config_.name}});
-        Log(&logger_, KW_LOG_INFO, "ready to serve client requests",
-            {{"name", config_.name},
-             {"member_id", HexId(__atomic_load_n(&state.member_id, __ATOMIC_RELAXED))},
-             {"cluster_id", HexId(__atomic_load_n(&state.cluster_id, __ATOMIC_RELAXED))}});
-      }
-      if (silent->Look(node, clock_.MonoNs())) TellWhoIsSilent(silent->names(), is_ready);
-      if (!is_told && clock_.MonoNs() > told_at_ns) {
-        is_told = true;
-        TellServiceManager("READY=1\n" + WaitingStatus(silent->names()));
-      }
+      readiness->Poll(node);
       // Readiness is looked for closely, a failure of the core a few times a second.
-      changed_.wait_for(lock, is_ready ? std::chrono::milliseconds(200) : kReadinessPoll);
+      changed_.wait_for(lock, readiness->is_ready() ? std::chrono::milliseconds(200) : kReadinessPoll);
     }
     lock.unlock();
-    if (node->failed()) return HandleCoreFailure(*node, swap, is_ready || node->started_empty());
+    if (node->failed()) return HandleCoreFailure(*node, swap, readiness->is_ready() || node->started_empty());
     WaitUntilSafeToStop(node);
     return kExitOk;
-  }
-
-  void TellWhoIsSilent(const SilentMembers::Names& names, bool is_ready) {
-    if (names.empty()) return TellServiceManager(is_ready ? "STATUS=serves clients" : WaitingStatus(names));
-    TellServiceManager(WaitingStatus(names));
-    if (!names.silent.empty()) {
-      Log(&logger_, KW_LOG_WARN, "waiting_for_majority",
-          {{"no_answer_from", names.silent},
-           {"hint", "these members are unreachable; start them, or check the network"}});
-    }
-    if (!names.one_way.empty()) {
-      Log(&logger_, KW_LOG_WARN, "waiting_for_majority",
-          {{"not_reached_by", names.one_way},
-           {"hint",
-            "these peers cannot open connections to this member; check its firewall, and its peer URL in "
-            "`keywayctl member list`"}});
-    }
   }
 
   void Wake() {

@@ -1,0 +1,28 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The warnings that a starting node logs about a setup that works but is unsafe or probably a mistake.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "kernel/base/log.h"
+#include "kernel/config/config.h"
+
+namespace keyway {
+
+// Warns if clients of other machines can connect, but are told a URL at which they cannot reach this node.
+void WarnOfLocalUrls(const Config& config, const std::vector<std::string>& listen_client_urls,
+                     Logger* logger);
+
+// Warns of listeners without TLS on a node with certificates, whose operator may believe that all clients need one.
+void WarnOfPlainUrls(const Config& config, const std::vector<std::string>& listen_client_urls,
+                     Logger* logger);
+
+// Warns of peer ports without TLS that other machines can reach. The cluster token travels over them in clear text.
+void WarnOfOpenPeerPort(const Config& config, Logger* logger);
+
+// Warns if other users can access the data directory. As in etcd this is no error, because container volumes often are open.
+void WarnOfOpenDataDir(const Config& config, Logger* logger);
+
+}  // namespace keyway
