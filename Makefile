@@ -5,7 +5,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help packages build build-all build-node build-tests test-tools package run cluster test test-all test-slow \
+.PHONY: help packages build build-all build-node build-tests test-tools package run cluster test test-all test-slow test-ci \
 	test-unit test-integration test-compat test-variants test-operator test-debian13 sim sim-users sim-compilers \
 	mutants bench image-arm64 bench-checks lint format fuzz fuzz-replay asan tsan clean
 
@@ -70,7 +70,7 @@ build-tests:
 	$(call compile,all)
 
 build-all: ## build the product, all tests and the benchmarks
-	$(call compile,all slow-tests)
+	$(call compile,all slow-tests release-tests)
 
 package: REQUIRE_ALL := ON
 package: ## build Debian packages and a container image into build/package
@@ -123,6 +123,10 @@ test-all: test-tools build-all ## run `make test`, the slow tests, and a cluster
 
 test-slow: test-tools build-all ## run only what `make test-all` adds to `make test`
 	@$(RUN_TESTS) --tier slow $(ARGS) --also rocksdb-grpc-mtls
+
+test-ci: test-tools ## run `make test-slow` without the release tests, which do not fit into CI
+	$(call compile,all slow-tests)
+	@$(RUN_TESTS) --tier ci $(ARGS) --also rocksdb-grpc-mtls
 
 test-unit: build-tests ## run the unit tests; ARGS='-R raft'
 	@ctest --test-dir build --output-on-failure --parallel $(JOBS) $(ARGS)

@@ -34,8 +34,8 @@ find_program(KEYWAY_CCACHE ccache)
 if(KEYWAY_CCACHE)
   # ccache does not cache a file that uses a precompiled header without the sloppiness. The other settings keep the path
   # of the source tree out of the objects and their keys, so that all clones on a machine share one cache.
-  set(CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_SLOPPINESS=pch_defines,time_macros CCACHE_BASEDIR=${CMAKE_SOURCE_DIR}
-    CCACHE_NOHASHDIR=1 ${KEYWAY_CCACHE})
+  set(CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_SLOPPINESS=pch_defines,time_macros,locale
+    CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1 ${KEYWAY_CCACHE})
   set(CMAKE_C_COMPILER_LAUNCHER ${KEYWAY_CCACHE})
   add_compile_options(-fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=)
   add_compile_options("$<$<COMPILE_LANG_AND_ID:CXX,Clang>:SHELL:-Xclang -fno-pch-timestamp>")

@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 # GoogleTest programs, in two tiers. `all` builds the quick tier and `ctest` runs it. The target `slow-tests` builds the
-# rest, and `ctest -C Slow` runs both tiers.
+# rest, and `ctest -C Slow` runs both tiers. CI leaves out the tests with the label `release`, and `release-tests` builds them.
 
 # Parsing these headers takes longer than compiling a typical test file, so all tests share one precompiled copy.
 set(KEYWAY_TEST_HEADERS <gtest/gtest.h> <algorithm> <atomic> <chrono> <condition_variable> <deque> <filesystem>
   <fstream> <functional> <map> <mutex> <optional> <random> <span> <thread> <unordered_map> <variant>)
 
 add_custom_target(slow-tests)
+add_custom_target(release-tests)
 
 keyway_find_missing(missing gtest gmock)
 if(KEYWAY_TESTS AND missing)

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs ctest and pytest, and ends with the skipped tests and one line of totals.
 
-    tests/run.py [--tier quick|slow|all] [--no-unit] [suites or options of pytest] [--also VARIANT]
+    tests/run.py [--tier quick|slow|ci|all] [--no-unit] [suites or options of pytest] [--also VARIANT]
     tests/run.py --variants [NAME ...]     the kill, lifecycle, durability, digest and client suites on every
                                            other combination of engine, transport and TLS
 
@@ -32,6 +32,8 @@ VARIANT_SUITES = ["compat/test_tour.py::test_tour_is_the_same_as_on_etcd", "comp
 VARIANT_SUITES += [f"integration/test_{name}.py" for name in ("kill", "lifecycle", "durability", "digest")]
 VARIANT_ENVIRONMENT = {"KEYWAY_KILL_ROUNDS": "6"}
 MARKERS = {"quick": "not slow and not timed", "slow": "slow and not timed", "all": "not timed"}
+MARKERS["ci"] = "slow and not release and not timed"
+WITHOUT_RELEASE = ["-m", "not release and not timed"]  # The last -m counts.
 # The tests mostly wait for timers and disks, so more of them run at once than there are cores.
 CORES = len(os.sched_getaffinity(0))
 JOBS = os.environ.get("KEYWAY_TEST_JOBS") or str(CORES if paths.SANITIZED else min(2 * CORES, 16))
@@ -65,7 +67,9 @@ def run_ctest(tier, report):
     command += ["--parallel", JOBS, "--output-junit", str(junit)]
     if tier != "quick":
         command += ["--build-config", "Slow"]
-    if tier == "slow":
+    if tier == "ci":
+        command += ["--label-exclude", "release"]
+    if tier in ("slow", "ci"):
         listed = subprocess.check_output(["ctest", "--test-dir", str(paths.BUILD), "--show-only"], text=True)
         quick = [line.split()[-1] for line in listed.splitlines() if line.lstrip().startswith("Test ")]
         command += ["--exclude-regex", f"^({'|'.join(quick)})$"]
@@ -106,7 +110,7 @@ def main():
         if not any(component.endswith("test suite") for component in left_out):
             run_pytest(VARIANTS[0], options.tier, arguments, report)
         if options.also:
-            run_pytest(variants[options.also], "all", VARIANT_SUITES, report)
+            run_pytest(variants[options.also], "all", VARIANT_SUITES + (WITHOUT_RELEASE if options.tier == "ci" else []), report)
     if os.environ.get("CI"):
         report.fail_unexpected_skips()
     print(report.summarize(), flush=True)

@@ -40,7 +40,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         tiers = [marker for marker, pattern in markers if is_match(item.nodeid, pattern)]
         if tiers and tiers[-1] != "quick":
             item.add_marker(tiers[-1])
-        if fixtures & SLOW_FIXTURES:
+        if fixtures & SLOW_FIXTURES or item.get_closest_marker("release"):
             item.add_marker("slow")
         if "packages" in fixtures or item.nodeid.startswith(BUILD_USERS):
             item.add_marker(pytest.mark.xdist_group("build"))

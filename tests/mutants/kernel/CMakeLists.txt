@@ -38,10 +38,11 @@ add_executable(mutants_defects_test defects.cc ${world}/compaction_test.cc
 # They have names in common.
 set_source_files_properties(${world}/slowness_test.cc ${world}/stranger_test.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 target_link_libraries(mutants_defects_test PRIVATE keyway_mutants keyway_sim GTest::gtest)
-keyway_slow_targets(keyway_mutants keyway-sim-mutants mutants_defects_test)
+set_target_properties(keyway_mutants keyway-sim-mutants mutants_defects_test PROPERTIES EXCLUDE_FROM_ALL ON)
+add_dependencies(release-tests keyway-sim-mutants mutants_defects_test)
 keyway_compile_quickly(mutants_defects_test)
 add_test(NAME mutants_defects CONFIGURATIONS Slow COMMAND mutants_defects_test)
-set_tests_properties(mutants_defects PROPERTIES LABELS sim TIMEOUT 300)
+set_tests_properties(mutants_defects PROPERTIES LABELS "sim;release" TIMEOUT 300)
 set_target_properties(keyway-sim-mutants mutants_defects_test
   PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
 
@@ -49,8 +50,9 @@ find_package(Python3 COMPONENTS Interpreter)
 if(Python3_FOUND)
   add_test(NAME mutants_quick CONFIGURATIONS Slow
     COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/run.py --quick --binary $<TARGET_FILE:keyway-sim-mutants>)
-  set_tests_properties(mutants_quick PROPERTIES LABELS sim TIMEOUT 600)
+  set_tests_properties(mutants_quick PROPERTIES LABELS "sim;release" TIMEOUT 600)
   add_test(NAME mutants_are_not_shipped CONFIGURATIONS Slow
     COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/shipped_test.py $<TARGET_FILE:keyway-sim-mutants>
       ${CMAKE_RUNTIME_OUTPUT_DIRECTORY} ${KEYWAY_PLUGIN_DIR})
+  set_tests_properties(mutants_are_not_shipped PROPERTIES LABELS release)
 endif()

@@ -13,5 +13,5 @@ find_package(Python3 COMPONENTS Interpreter)
 if(Python3_FOUND AND NOT KEYWAY_SANITIZE)
   add_test(NAME mutants_plugins CONFIGURATIONS Slow COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/run.py
     $<TARGET_FILE:keyway-plugin-test> ${KEYWAY_PLUGIN_DIR} ${CMAKE_BINARY_DIR}/tests/mutants)
-  set_tests_properties(mutants_plugins PROPERTIES PROCESSORS 2 TIMEOUT 900)
+  set_tests_properties(mutants_plugins PROPERTIES LABELS release PROCESSORS 2 TIMEOUT 900)
 endif()
