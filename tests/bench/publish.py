@@ -6,6 +6,7 @@ publish.py [RESULTS]    default: build/bench.json
 
 import pathlib
 import sys
+from collections.abc import Callable
 from typing import Any
 
 from chart import draw_chart
@@ -13,7 +14,8 @@ from results import Results, Row, format_median, format_number, load, select_fig
 
 PAGE = "docs/reference/benchmarks.md"
 CHART = "docs/reference/benchmarks.svg"
-LONG_SECTIONS = ("kubernetes", "absent", "join", "large", "level", "stalls")
+LONG_SECTIONS = ("kubernetes", "absent", "join", "large", "level")
+UNPUBLISHED_GROUPS = ("stalls",)  # Its rows mean something only beside those of another build.
 TRIAL_COLUMNS = {
     "writes_per_second": "Writes/s",
     "write_p99_ms": "Write p99, ms",
@@ -27,21 +29,28 @@ TRIAL_COLUMNS = {
 
 
 def format_spread(samples: list[float]) -> str:
-    if not samples:
-        return "-"
+    if len(samples) < 2:
+        return format_number(samples[0]) if samples else "-"
     return f"{format_median(samples)} ({format_number(min(samples))} to {format_number(max(samples))})"
 
 
-def format_table(rows: list[Row], subject: str, baseline: str) -> list[str]:
+def format_ratio(row: Row) -> str:
+    return "-" if row.ratio is None else f"{row.ratio:.2f}" if row.ratio >= 0.1 else f"{row.ratio:.2g}"
+
+
+def format_columns(rows: list[Row], columns: dict[str, Callable[[Row], str]]) -> list[str]:
     if not rows:
         return []
-    lines = ["", f"| Measurement | {subject} | {baseline} | Ratio |", "| --- | ---: | ---: | ---: |"]
-    for row in rows:
-        ratio = "-" if row.ratio is None else f"{row.ratio:.2f}" if row.ratio >= 0.1 else f"{row.ratio:.2g}"
-        lines.append(
-            f"| {row.name} | {format_spread(row.subject)} | {format_spread(row.baseline)} | {ratio} |"
-        )
-    return lines
+    lines = ["", f"| Measurement | {' | '.join(columns)} |", "| --- |" + " ---: |" * len(columns)]
+    return lines + [f"| {row.name} | {' | '.join(cell(row) for cell in columns.values())} |" for row in rows]
+
+
+def format_table(rows: list[Row], subject: str, baseline: str) -> list[str]:
+    """Leaves out the baseline and the ratio if no row has them."""
+    columns: dict[str, Callable[[Row], str]] = {subject: lambda row: format_spread(row.subject)}
+    if any(row.baseline for row in rows):
+        columns |= {baseline: lambda row: format_spread(row.baseline), "Ratio": format_ratio}
+    return format_columns(rows, columns)
 
 
 def format_trials(trials: list[dict[str, Any]]) -> list[str]:
@@ -61,24 +70,26 @@ def format_trials(trials: list[dict[str, Any]]) -> list[str]:
 
 
 def format_sections(results: Results) -> dict[str, list[str]]:
-    """Returns the page's sections for which the run has figures. Each long group has a section of its own."""
+    """Returns the page's sections for which the run has figures. Each long group has a section of its own.
+
+    The page describes one release, so comparisons with other builds are left out.
+    """
 
     def select(rows: list[Row], section: str) -> list[Row]:
         def find_section(row: Row) -> str:
             group = row.name.partition(":")[0]
-            return group if group in LONG_SECTIONS else ""
+            return group if group in LONG_SECTIONS + UNPUBLISHED_GROUPS else ""
 
         return [row for row in rows if find_section(row) == section]
 
     tables = {
         name: format_table(select(results.against_etcd, name), "Keyway", "etcd")
-        + format_table(select(results.builds, name), "Now", "Before")
         + format_table(select(results.features, name), "Large store", "1,000 keys")
         for name in LONG_SECTIONS
     }
     tables["kubernetes"] += format_trials(results.trials)
-    tables["features"] = format_table(select(results.features, ""), "With the feature", "Without")
-    tables["builds"] = format_table(select(results.builds, ""), "Now", "Before")
+    # The main table has the absolute figures.
+    tables["features"] = format_columns(select(results.features, ""), {"With / without": format_ratio})
     if select_figures(results):
         chart = ["", "![Bar chart of the main results in the table below](benchmarks.svg)"]
         tables["benchmark"] = [

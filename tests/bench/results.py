@@ -11,7 +11,7 @@ from typing import Any
 
 @dataclasses.dataclass(frozen=True)
 class Row:
-    """The samples of one measurement. `baseline` is etcd, another build, or Keyway without a feature."""
+    """The samples of one measurement. `baseline` is etcd, or Keyway without a feature."""
 
     name: str
     subject: list[float]
@@ -29,7 +29,6 @@ class Results:
     method: str
     against_etcd: list[Row]
     features: list[Row]
-    builds: list[Row]  # The baseline is another build of Keyway.
     trials: list[dict[str, Any]]  # The runs of the Kubernetes workload.
 
 
@@ -107,15 +106,5 @@ def load(path: pathlib.Path) -> Results:
         method=f"{rounds}, {document['seconds']} s per load",
         against_etcd=read_rows("keyway", "etcd"),
         features=read_rows("with", "without"),
-        builds=[
-            Row(
-                row["row"],
-                row["now"],
-                row["before"],
-                statistics.median(a / b for a, b in zip(row["now"], row["before"], strict=True)),
-            )
-            for row in document["rows"]
-            if "now" in row
-        ],
         trials=document.get("trials", []),
     )

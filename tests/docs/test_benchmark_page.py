@@ -71,8 +71,9 @@ def test_a_second_run_replaces_the_tables_and_keeps_the_other_text(publish, tmp_
     assert "777,000" not in readme + page
     assert "| Put throughput, 1,000 in flight | 2,000 ops/s | 500 ops/s |" in readme
     assert "| put 100x10 per second | 2,000 (1,000 to 3,000) | 500 (400 to 600) | 4.00 |" in page
-    assert "| abi linked ns/call | 2 (2 to 2) | - | - |" in page
-    assert "| audit: put 100x10 per second | 90 (90 to 90) | 100 (100 to 100) | 0.90 |" in page
+    assert "| abi linked ns/call | 2 | - | - |" in page
+    assert "| audit: put 100x10 per second | 0.90 |" in page
+    assert "put 1x1 cpu us" not in page, "a comparison with another build was published"
     assert "Sample CPU" in page and "## Method" in page and "make run" in readme
 
 
@@ -86,12 +87,12 @@ def test_results_without_etcd_change_no_file(publish, tmp_path):
 def test_a_long_group_replaces_only_its_own_section(publish, tmp_path):
     assert publish(ROWS).returncode == 0
     readme = (tmp_path / "README.md").read_text()
-    rows = [{"row": "large: 1,000 keys, count ms", "now": [2], "before": [400]}]
+    rows = [{"row": "large: 1,000 keys, count ms", "keyway": [2], "etcd": [], "ratio": None}]
     trial = {"server": "etcd", "members": 3, "nodes": 5000, "failure": "not run: a|b", "figures": {}}
 
     assert publish(rows, trials=[trial]).returncode == 0
 
     page = (tmp_path / "docs/reference/benchmarks.md").read_text()
-    assert "| large: 1,000 keys, count ms | 2 (2 to 2) | 400 (400 to 400) | 0.005 |" in page
+    assert "| large: 1,000 keys, count ms | 2 |\n" in page
     assert "| etcd | 3 | 5,000 | not run: a/b | - |" in page
     assert "| put 100x10 per second | 2,000 " in page and (tmp_path / "README.md").read_text() == readme
