@@ -30,7 +30,7 @@ def node(make_cluster):
 
 def run(tool, node, *arguments, stdin=None, code=0):
     command = [str(tool), f"--endpoints={node.endpoint}", *arguments]
-    done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=20)
+    done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=20 * paths.SLOWNESS)
     assert done.returncode == code, f"{arguments}: {done.returncode}: {done.stdout}{done.stderr}"
     return done.stdout if code == 0 else done.stderr
 

@@ -78,7 +78,8 @@ std::string CopyDirectory(const fs::path& from, const fs::path& to) {
   }
   std::error_code code;
   std::string error;
-  fs::create_directories(to, code);
+  fs::create_directory(to, code);  // This must fail once a signal has deleted the parent.
+  if (code) return to.string() + ": " + code.message();
   for (fs::recursive_directory_iterator at(from, code), end; !code && error.empty() && at != end;
        at.increment(code)) {
     const fs::path copy = to / at->path().lexically_relative(from);
@@ -140,8 +141,8 @@ std::string ConfigOfDirectory(const std::string& directory, std::string* out) {
 
 namespace {
 
-// It has all that clients have stored: it is deleted as well if somebody stops this program.
-void DeleteWhenStopped(const std::string& place) {
+// Blocks the signals that stop this program, and returns them.
+sigset_t BlockStops() {
   sigset_t stops;
   sigemptyset(&stops);
   for (const int signal : {SIGINT, SIGTERM, SIGHUP}) {
@@ -150,6 +151,11 @@ void DeleteWhenStopped(const std::string& place) {
     if (!is_ignored) sigaddset(&stops, signal);  // Else sigwait() would take it all the same.
   }
   pthread_sigmask(SIG_BLOCK, &stops, nullptr);
+  return stops;
+}
+
+// It has all that clients have stored: it is deleted as well if somebody stops this program.
+void DeleteWhenStopped(const std::string& place, const sigset_t& stops) {
   std::thread([stops, place] {
     int signal = 0;
     sigwait(&stops, &signal);
@@ -173,13 +179,15 @@ std::string MemberCopy::Make(const std::string& data_directory, const std::strin
   if (!error.empty()) return error;
   std::error_code code;
   ::umask(077);  // It has all that clients have stored.
+  const sigset_t stops = BlockStops();  // A signal must not arrive between the directory and its clean-up.
   is_made_ = fs::create_directory(place_, code);
   if (!is_made_) {
+    pthread_sigmask(SIG_UNBLOCK, &stops, nullptr);
     return place_ + ": " + (code ? code.message() : "File exists") +
            ". The export needs this directory for a temporary copy of the data. Choose another file name, or "
            "delete the directory if an interrupted export left it";
   }
-  DeleteWhenStopped(place_);
+  DeleteWhenStopped(place_, stops);
   error = CopyDirectory(store_, fs::path(place_) / "storage");
   return error.empty() ? CopyDirectory(log_, fs::path(place_) / "log") : error;
 }
