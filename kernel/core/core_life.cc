@@ -43,7 +43,7 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
       stall_(uint64_t{self_.config.election_ticks} * self_.config.tick_ms),
       service_({&self_, raft_, &state_, &engine_, &port_, &compaction_, &checkpointer_, &damage_, &marks_,
                 &peers_, &farewells_, &incarnations_, deps.executor, deps.metrics, deps.clock, deps.observing,
-                deps.software},
+                deps.presenter},
                [this](const raft::Entry& entry) { OnApplied(entry); }),
       lifecycle_(MakeLifecycle()),
       published_({&self_, raft_, &state_, &damage_, &service_.reads, &service_.upgrade, inbox}) {

@@ -114,16 +114,11 @@ struct CoreConfig : LiveOptions {
   StepSizes steps;
 };
 
+class Presenter;  // kernel/base/presenter.h
 class Observers;  // kernel/service/telemetry/observers.h
 struct ObserverRole {
   kw_plugin* plugin;
   const kw_request_observer* table;
-};
-
-// What a member's report says about its software.
-struct SoftwareInfo {
-  std::string product;
-  std::string plugins_json = "{}";
 };
 
 // Plugins and services; all outlive the core.
@@ -142,7 +137,7 @@ struct CoreDeps {
   Clock* clock = nullptr;
   Observers* observing = nullptr;
   SettingsHost* settings = nullptr;  // If it is null, settings are stored unchecked and have no effect.
-  SoftwareInfo software;
+  const Presenter* presenter = nullptr;  // Without it, searches and member reports are refused.
   // For the simulator; may be empty. [core] An entry was applied in full.
   std::function<void(uint64_t index)> on_applied;
 };

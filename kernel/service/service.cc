@@ -5,6 +5,7 @@
 
 #include "kernel/base/caller.h"
 #include "kernel/base/limits.h"
+#include "kernel/service/read/browse.h"
 #include "kernel/service/users/initial_auth.h"
 #include "kernel/service/admission/touches.h"
 
@@ -60,7 +61,7 @@ Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_
       maintenance(
           {parts.self, parts.raft, parts.state, parts.engine, parts.checkpointer, parts.damage, &metrics_}),
       reports({parts.self, parts.state, parts.port, parts.damage, &maintenance, &trails.slow_requests(),
-               parts.executor, parts.metrics, parts.maybe_clock, &parts_.software}),
+               parts.executor, parts.metrics, parts.maybe_clock, parts.maybe_presenter}),
       upgrade({parts.self, parts.raft, parts.state, parts.peers}, parts.metrics) {}
 
 // ---- the door --------------------------------------------------------------------------------------------
@@ -234,7 +235,11 @@ void Service::Begin(Answer answer) {
   if (writes && is_known) return Start(verb, std::move(answer));
   if (verb.begin == nullptr || writes) return Go(verb, std::move(answer));  // It came for that only.
   if (verb.counter != nullptr) Add(parts_.self->metrics.*verb.counter, 1);
-  std::shared_ptr<ReadTask> task = verb.begin(std::move(answer), *parts_.state);
+  // A search is the only read that needs more than the state.
+  const bool is_search = verb.kind == KW_REQ_FIND_KEYS && parts_.maybe_presenter != nullptr;
+  std::shared_ptr<ReadTask> task =
+      is_search ? BeginSearch(std::move(answer), *parts_.state, *parts_.maybe_presenter)
+                : verb.begin(std::move(answer), *parts_.state);
   if (task != nullptr) reads.Continue(std::move(task));
 }
 

@@ -55,7 +55,7 @@ class Service {
     MetricsRegistry* metrics;
     Clock* maybe_clock = nullptr;
     Observers* maybe_observers = nullptr;
-    SoftwareInfo software = {};
+    const Presenter* maybe_presenter = nullptr;
   };
   // `on_applied`: all of this entry is in the state.
   Service(const Parts& parts, std::function<void(const raft::Entry&)> on_applied);

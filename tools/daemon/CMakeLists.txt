@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
+add_subdirectory(presentation)
 add_library(keyway_daemon_base STATIC file_lines.cc real_clock.cc stderr_logger.cc)
-target_link_libraries(keyway_daemon_base PUBLIC keyway_base)
+target_link_libraries(keyway_daemon_base PUBLIC keyway_base keyway_text)
 keyway_test(NAME daemon_test SOURCES daemon_test.cc LIBS keyway_daemon_base)
 keyway_test(NAME last_words_test SOURCES last_words_test.cc last_words.cc LIBS keyway_plugin_host)
 if(TARGET last_words_test)
@@ -15,7 +16,7 @@ target_sources(keywayd_objects PRIVATE directory_files.cc unused_data.cc)
 target_sources(keywayd_objects PRIVATE start/config_file.cc start/core_options.cc start/disk_metrics.cc
   start/readiness.cc start/warnings.cc)
 target_link_libraries(keywayd_objects PUBLIC keyway_daemon_base keyway_offline keyway_plugin_host keyway_config
-  keyway_build_info)
+  keyway_build_info keyway_layout keyway_presentation)
 
 # keyway_daemon(NAME PLUGINS...): the program, with these plugins in it; it loads the others.
 function(keyway_daemon NAME)

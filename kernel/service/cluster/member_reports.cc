@@ -6,16 +6,17 @@
 #include <span>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "kernel/auth/access.h"
 #include "kernel/base/limits.h"
-#include "kernel/service/cluster/report_json.h"
 #include "kernel/service/maintenance/alarms.h"
 #include "keyway/features.h"
 
 namespace keyway::core {
 
 void MemberReports::Start(Answer answer) {
+  if (parts_.maybe_presenter == nullptr) {
+    return answer.Fail({KW_UNIMPLEMENTED, KW_DETAIL_NONE}, "this node was built without member reports");
+  }
   const std::string_view prefixes = ToView(answer.As<kw_inspect_request>().metric_prefixes);
   if (prefixes.size() > kReportPrefixBytesMax) return answer.Fail(Failure(KW_DETAIL_REQUEST_TOO_LARGE));
   if (queries_.size() >= kReportQueriesMax) return answer.Fail(Failure(KW_DETAIL_TOO_MANY_REQUESTS));
@@ -68,25 +69,19 @@ void MemberReports::OnAnswer(uint64_t from, Reader* reader) {
 
 void MemberReports::BuildReport(bool is_for_admin, std::string_view metric_prefixes,
                                 std::function<void(std::string)> then) {
-  if (building_count_ >= 2 * kReportQueriesMax) return;
+  if (parts_.maybe_presenter == nullptr || building_count_ >= 2 * kReportQueriesMax) return;
   ++building_count_;
   Arena arena;
   const uint64_t time_ms = parts_.maybe_clock == nullptr ? 0 : parts_.maybe_clock->WallNs() / 1'000'000;
-  auto report = std::make_shared<std::string>(
-      absl::StrCat(R"({"product":")", parts_.software->product, R"(","time_ms":)", time_ms, R"(,"revision":)",
-                   parts_.self->node.revision, R"(,"is_for_admin":)", is_for_admin ? "true" : "false",
-                   R"(,"status":)", FormatStatusJson(*parts_.maintenance->MakeStatus(&arena)),
-                   R"(,"slow_requests":)", FormatSlowRequestsJson(*parts_.slow_requests, is_for_admin),
-                   R"(,"inventory":)", parts_.software->plugins_json, R"(,"metrics":)"));
+  ReportWriter writer = parts_.maybe_presenter->BeginReport(
+      {is_for_admin, metric_prefixes, time_ms, parts_.self->node.revision,
+       parts_.maintenance->MakeStatus(&arena), &parts_.slow_requests->newest_first()});
+  auto report = std::make_shared<std::string>();
   // Collecting takes a lock and asks the file system for free space, so the core thread must not do it.
   parts_.executor->Run(
       Lane::kScan,
-      [report, metrics = parts_.metrics, prefixes = std::string(metric_prefixes)] {
-        metrics->Collect([&](std::span<const kw_sample> samples) {
-          const std::string json = FormatMetricsJson(samples, prefixes);
-          absl::StrAppend(report.get(), report->size() + json.size() < kReportBytesMax ? json.c_str() : "[]",
-                          "}");
-        });
+      [report, metrics = parts_.metrics, writer = std::move(writer)] {
+        metrics->Collect([&](std::span<const kw_sample> samples) { *report = writer(samples); });
       },
       [this, report, then = std::move(then)] {
         --building_count_;

@@ -4,7 +4,7 @@
 // no leader, no client URL and no credentials of its own. The member that received the request authorizes it.
 //
 //   kReportQuery:  u64 query id | u8 is for an administrator | bytes metric prefixes
-//   kReportAnswer: u64 query id | bytes JSON
+//   kReportAnswer: u64 query id | bytes report, which only the Presenter and API plugins interpret
 //
 // Both frames are sent only while the feature "member-reports" is active. The class belongs to the core thread.
 #pragma once
@@ -19,6 +19,7 @@
 #include "kernel/base/coding.h"
 #include "kernel/base/executor.h"
 #include "kernel/base/metrics.h"
+#include "kernel/base/presenter.h"
 #include "kernel/replica/integrity/damage.h"
 #include "kernel/replica/peers/peer_port.h"
 #include "kernel/replica/self.h"
@@ -42,7 +43,7 @@ class MemberReports {
     Executor* executor;
     MetricsRegistry* metrics;
     Clock* maybe_clock;
-    const SoftwareInfo* software;
+    const Presenter* maybe_presenter;
   };
   explicit MemberReports(const Parts& parts) : parts_(parts) {}
 

@@ -2,14 +2,11 @@
 #include "kernel/service/read/browse.h"
 
 #include <algorithm>
-#include <cstring>
 #include <optional>
-#include <span>
 #include <string>
 #include <string_view>
 #include <utility>
 
-#include "absl/strings/ascii.h"
 #include "kernel/auth/access.h"
 #include "kernel/base/check.h"
 #include "kernel/base/limits.h"
@@ -283,13 +280,10 @@ class ListKeysTask final : public BrowseTask {
 // Examines one key after another until the budget is spent.
 class FindKeysTask final : public BrowseTask {
  public:
-  FindKeysTask(Answer owed, const State& state)
+  FindKeysTask(Answer owed, const State& state, KeyMatcher matcher)
       : BrowseTask(std::move(owed), state),
-        flags_(request_.find_flags),
-        budget_(std::min(request_.budget == 0 ? kBrowseBudgetDefault : request_.budget, kBrowseBudgetMax)),
-        text_(ToView(request_.text)) {
-    if ((flags_ & KW_FIND_IGNORE_CASE) != 0) absl::AsciiStrToLower(&text_);
-  }
+        matcher_(std::move(matcher)),
+        budget_(std::min(request_.budget == 0 ? kBrowseBudgetDefault : request_.budget, kBrowseBudgetMax)) {}
 
  private:
   static constexpr uint32_t kRangeKeysMax = 256;
@@ -314,7 +308,7 @@ class FindKeysTask final : public BrowseTask {
   // The range has one key more than the budget allows, which becomes the continuation token.
   void StartNextRange() {
     position_ = 0;
-    const bool needs_values = (flags_ & KW_FIND_IN_VALUES) != 0;
+    const bool needs_values = (request_.find_flags & KW_FIND_IN_VALUES) != 0;
     const uint8_t flags = needs_values ? KW_RANGE_NO_COUNT : KW_RANGE_NO_COUNT | KW_RANGE_KEYS_ONLY;
     if (!StartRange(prefix_end_, std::min(range_keys_, budget_ - examined_ + 1), flags)) Finish({});
   }
@@ -323,37 +317,15 @@ class FindKeysTask final : public BrowseTask {
 
   // Returns false if the key matches and the reply is full.
   bool Examine(const mvcc::RecordFields& record) {
-    const bool searches_value = (flags_ & KW_FIND_IN_VALUES) != 0 && !IsValueSkipped(record.key);
-    const bool is_in_key = (flags_ & KW_FIND_IN_KEYS) != 0 && Contains(record.key);
-    const bool is_in_value = searches_value && Contains(record.value);
-    if (!is_in_key && !is_in_value) return true;
+    const uint32_t matches = matcher_(record.key, record.value);
+    if (matches == 0) return true;
     if (IsFull()) return false;
-    kw_key_entry& entry = AddKey(record);
-    if (is_in_key) entry.flags |= KW_ENTRY_KEY_MATCHES;
-    if (is_in_value) entry.flags |= KW_ENTRY_VALUE_MATCHES;
+    AddKey(record).flags |= matches;
     return true;
   }
 
-  [[nodiscard]] bool IsValueSkipped(std::string_view key) const {
-    return std::ranges::any_of(std::span(request_.skipped_prefixes, request_.skipped_prefix_count),
-                               [key](kw_slice prefix) { return key.starts_with(ToView(prefix)); });
-  }
-
-  // Unlike string_view::find, memmem takes linear time for any text.
-  bool Contains(std::string_view bytes) {
-    if (bytes.size() < text_.size()) return false;
-    if ((flags_ & KW_FIND_IGNORE_CASE) != 0) {
-      lowered_ = bytes;
-      absl::AsciiStrToLower(&lowered_);
-      bytes = lowered_;
-    }
-    return memmem(bytes.data(), bytes.size(), text_.data(), text_.size()) != nullptr;
-  }
-
-  const uint32_t flags_;
+  const KeyMatcher matcher_;
   const uint32_t budget_;
-  std::string text_;
-  std::string lowered_;
   uint32_t range_keys_ = 16;
   size_t position_ = 0;  // The next record of result().
   size_t bytes_ = 0;
@@ -368,35 +340,40 @@ std::string ValidateBrowse(const kw_browse_request& request) {
   if (request.start.len != 0 && !ToView(request.start).starts_with(ToView(request.prefix))) {
     return "the continuation token belongs to another prefix. Repeat the request without it.";
   }
-  if (request.req.kind != KW_REQ_FIND_KEYS) return {};
-  if (request.text.len == 0 || request.text.len > kFindTextBytesMax) {
-    return "the search text has " + std::to_string(request.text.len) + " bytes, and must have 1 to " +
-           std::to_string(kFindTextBytesMax);
-  }
-  if ((request.find_flags & (KW_FIND_IN_KEYS | KW_FIND_IN_VALUES)) == 0) {
-    return "the search has no valid target. Choose keys, values or both.";
-  }
-  if (request.skipped_prefix_count > kFindSkippedPrefixesMax) {
-    return "the search skips more than " + std::to_string(kFindSkippedPrefixesMax) + " prefixes";
-  }
   return {};
+}
+
+// Fails the request and returns false if it is invalid or the caller may read nothing under its prefix.
+bool AdmitBrowse(Answer* answer, const State& state, std::string_view search_error) {
+  const auto& request = answer->As<kw_browse_request>();
+  std::string error = ValidateBrowse(request);
+  if (error.empty()) error = search_error;
+  if (!error.empty()) {
+    answer->Fail({KW_INVALID_ARGUMENT, KW_DETAIL_NONE}, error);
+    return false;
+  }
+  const std::string_view prefix = ToView(request.prefix);
+  if (CutToReadable(state, request.req.caller, prefix, FindPrefixEnd(prefix)).has_value()) return true;
+  answer->Fail(Failure(KW_DETAIL_PERMISSION_DENIED));
+  return false;
 }
 
 }  // namespace
 
 std::shared_ptr<ReadTask> BeginBrowse(Answer answer, const State& state) {
-  const auto& request = answer.As<kw_browse_request>();
-  if (const std::string error = ValidateBrowse(request); !error.empty()) {
-    answer.Fail({KW_INVALID_ARGUMENT, KW_DETAIL_NONE}, error);
+  if (answer.request().kind != KW_REQ_LIST_KEYS) {
+    answer.Fail({KW_UNIMPLEMENTED, KW_DETAIL_NONE}, "this node was built without text search");
     return nullptr;
   }
-  const std::string_view prefix = ToView(request.prefix);
-  if (!CutToReadable(state, request.req.caller, prefix, FindPrefixEnd(prefix)).has_value()) {
-    answer.Fail(Failure(KW_DETAIL_PERMISSION_DENIED));
-    return nullptr;
-  }
-  if (request.req.kind == KW_REQ_LIST_KEYS) return std::make_shared<ListKeysTask>(std::move(answer), state);
-  return std::make_shared<FindKeysTask>(std::move(answer), state);
+  if (!AdmitBrowse(&answer, state, {})) return nullptr;
+  return std::make_shared<ListKeysTask>(std::move(answer), state);
+}
+
+std::shared_ptr<ReadTask> BeginSearch(Answer answer, const State& state, const Presenter& presenter) {
+  std::string error;
+  KeyMatcher matcher = presenter.MakeKeyMatcher(answer.As<kw_browse_request>(), &error);
+  if (!AdmitBrowse(&answer, state, error)) return nullptr;
+  return std::make_shared<FindKeysTask>(std::move(answer), state, std::move(matcher));
 }
 
 void DescribeBrowse(const kw_request& request, const kw_reply*, kw_observed*,

@@ -9,6 +9,7 @@
 #include <memory>
 #include <vector>
 
+#include "kernel/base/presenter.h"
 #include "kernel/service/answer.h"
 #include "kernel/service/read/read_task.h"
 #include "kernel/state/state.h"
@@ -16,8 +17,10 @@
 
 namespace keyway::core {
 
-// Returns null if the request is invalid or the caller may read nothing under its prefix. It has failed then.
+// Both return null if the request is invalid or the caller may read nothing under its prefix. It has failed then.
+// BeginBrowse has no matcher, so it refuses KW_REQ_FIND_KEYS.
 std::shared_ptr<ReadTask> BeginBrowse(Answer answer, const State& state);
+std::shared_ptr<ReadTask> BeginSearch(Answer answer, const State& state, const Presenter& presenter);
 
 // Describes the request's prefix for observers. The touch is valid until the next call on this thread.
 void DescribeBrowse(const kw_request& request, const kw_reply* maybe_reply, kw_observed* out,

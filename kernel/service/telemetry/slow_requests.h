@@ -4,24 +4,15 @@
 #pragma once
 
 #include <algorithm>
-#include <array>
 #include <cstdint>
 #include <deque>
-#include <string>
 #include <string_view>
 
 #include "kernel/base/caller.h"
+#include "kernel/base/presenter.h"
 #include "keyway/observer.h"
 
 namespace keyway::core {
-
-struct SlowRequest {
-  uint16_t kind = 0;  // A KW_REQ_ or KW_OBSERVED_ constant.
-  int32_t code = KW_OK;
-  uint64_t wall_ns = 0;
-  std::array<uint64_t, KW_AT_END> at_ns = {};
-  std::string user, key;
-};
 
 class SlowRequests {
  public:

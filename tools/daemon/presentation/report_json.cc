@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "kernel/service/cluster/report_json.h"
+#include "tools/daemon/presentation/report_json.h"
 
 #include <algorithm>
 #include <charconv>
@@ -13,25 +13,12 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "kernel/base/bytes.h"
+#include "text/quote_json.h"
 
-namespace keyway::core {
+namespace keyway {
 namespace {
 
 constexpr uint32_t kHistogramSample = 2;
-
-// The result is ASCII, so it is valid JSON whatever the bytes are.
-std::string QuoteJson(std::string_view text) {
-  std::string quoted = "\"";
-  for (const char character : text) {
-    const auto byte = static_cast<uint8_t>(character);
-    if (byte >= 0x20 && byte < 0x7f && character != '"' && character != '\\') {
-      quoted += character;
-    } else {
-      absl::StrAppend(&quoted, "\\u", absl::Hex(byte, absl::kZeroPad4));
-    }
-  }
-  return quoted += '"';
-}
 
 std::string FormatJsonNumber(double value) {
   char text[32];
@@ -42,7 +29,7 @@ std::string JoinJsonArray(const std::vector<std::string>& items) {
   return absl::StrCat("[", absl::StrJoin(items, ","), "]");
 }
 
-std::string FormatPhases(const SlowRequest& request) {
+std::string FormatPhases(const core::SlowRequest& request) {
   std::vector<std::string> phases;
   for (uint32_t at = 0, next = 1; next < KW_AT_END; ++next) {
     if (request.at_ns[next] == 0) continue;
@@ -84,9 +71,9 @@ std::string FormatStatusJson(const kw_status& status) {
                       JoinJsonArray(errors), "}");
 }
 
-std::string FormatSlowRequestsJson(const SlowRequests& requests, bool is_for_admin) {
+std::string FormatSlowRequestsJson(const std::deque<core::SlowRequest>& requests, bool is_for_admin) {
   std::vector<std::string> items;
-  for (const SlowRequest& request : requests.newest_first()) {
+  for (const core::SlowRequest& request : requests) {
     const char* const name = kw_observed_name(request.kind);
     std::string item =
         absl::StrCat(R"({"kind":")", name == nullptr ? "unknown" : name, R"(","code":)", request.code,
@@ -119,4 +106,4 @@ std::string FormatMetricsJson(std::span<const kw_sample> samples, std::string_vi
   return JoinJsonArray(items);
 }
 
-}  // namespace keyway::core
+}  // namespace keyway
