@@ -164,13 +164,6 @@ struct kw_plugin {
   const void *(*get)(kw_plugin *plugin, const char *interface_id);
 };
 
-/* Lets C++ source that predates a field leave it out of an initializer without a warning. */
-#ifdef __cplusplus
-#define KW_OMITTED_IS_NULL_ = nullptr
-#else
-#define KW_OMITTED_IS_NULL_
-#endif
-
 /* A plugin kind that a library holds: at most 32 in one library, each with at most 256 options. [static] */
 typedef struct kw_descriptor {
   uint32_t size;
@@ -195,7 +188,7 @@ typedef struct kw_descriptor {
   void (*check)(const kw_config_item *items, size_t item_count, const kw_faults *faults);
   /* Optional, since 1.3. The options that apply() of keyway.live/1 receives. check() also validates their new values,
    * while instances run. */
-  const kw_live_option *live_options KW_OMITTED_IS_NULL_;
+  const kw_live_option *live_options;
 } kw_descriptor;
 
 /* What the one exported function of a library returns. [static] */
