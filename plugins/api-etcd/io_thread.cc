@@ -21,6 +21,7 @@
 #include "listener.h"
 #include "stream.h"
 #include "tls.h"
+#include "token_monitor.h"
 #include "watch_stream.h"
 
 namespace keyway::api_etcd {
@@ -176,6 +177,20 @@ void IoThread::QueueReauthentications() {
     if (connection->has_certificate() && connection->generation() != generation) {
       QueueReauthentication(connection);
     }
+  }
+}
+void IoThread::PostIdentitiesChanged() {
+  auto* const changed = new Posted();
+  changed->run = [](Posted* posted, IoThread* io) {
+    delete posted;
+    io->RecheckIdentities();
+  };
+  Post(changed);
+}
+void IoThread::RecheckIdentities() {
+  for (TokenMonitor* monitor : server_->identity_changes.monitors[index_]) monitor->OnIdentitiesChanged();
+  for (const auto& [connection, owner] : connections_) {
+    if (connection->caller().kind == KW_CALLER_EXTERNAL) QueueReauthentication(connection);
   }
 }
 void IoThread::StepReauthentications() {

@@ -75,6 +75,8 @@ class IoThread {
   // [any]
   void Post(Posted* posted);
   void Deliver(kw_delivery* delivery);
+  // Makes the thread check the external identities of its streams and connections again.
+  void PostIdentitiesChanged();
 
   // ---- on the I/O thread only ----------------------------------------------------------------
 
@@ -170,6 +172,7 @@ class IoThread {
   void DestroyRetired();
   void StepStop();
   void RefreshTls();
+  void RecheckIdentities();
   void StepReauthentications();
   void StepWaiting();
   std::list<Stream*>& QueueOf(const Stream& stream);

@@ -16,7 +16,7 @@ struct Options {
   std::vector<std::string> http_listen;
   std::vector<std::string> probe_listen;
   uint32_t io_threads = 1;
-  size_t max_request_bytes = 1572864;
+  size_t max_request_bytes = 1572864;  // Live: read it with request_bytes_max().
   uint32_t max_concurrent_streams = 100000;
   uint32_t max_connections = 20000;
   uint32_t handshake_slots = 256;
@@ -34,8 +34,9 @@ struct Options {
   uint64_t shutdown_grace_ns = 300'000'000;
   std::string etcd_version;
 
+  size_t request_bytes_max() const { return __atomic_load_n(&max_request_bytes, __ATOMIC_RELAXED); }
   // The largest message that is read at all; above max_request_bytes a write is refused by name.
-  size_t receive_bytes_max() const { return max_request_bytes + (512 << 10); }
+  size_t receive_bytes_max() const { return request_bytes_max() + (512 << 10); }
   // As etcd writes it: "3.7.0" of 3.7.4.
   std::string StorageVersion() const {
     return etcd_version.substr(0, etcd_version.find('.', etcd_version.find('.') + 1)) + ".0";

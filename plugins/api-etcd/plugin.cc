@@ -11,12 +11,13 @@
 
 #include "io_thread.h"
 #include "keyway/descriptors.h"
+#include "keyway/live.hpp"
 #include "listener.h"
 #include "server.h"
 #include "tls.h"
 
 KW_PLUGIN_MANIFEST(
-    "id=api-etcd;version=0.3.0;abi=1.2;license=Apache-2.0;stability=alpha;provides=keyway.api/1;"
+    "id=api-etcd;version=0.3.0;abi=1.3;license=Apache-2.0;stability=alpha;provides=keyway.api/1;"
     "needs=keyway.kernel/1,keyway.clock/1,keyway.log/1,keyway.metrics/1,keyway.exposition/1,"
     "keyway.identity/1,keyway.http-mounts/1");
 
@@ -28,6 +29,7 @@ class ApiPlugin {
   ApiPlugin(const kw_host* host, Options options) : tls_(&server_) {
     server_.host = host;
     server_.options = std::move(options);
+    server_.identity_changes.monitors.resize(server_.options.io_threads + 1);
   }
 
   static int32_t Create(const kw_host* host, const ConfigReader& config, std::unique_ptr<ApiPlugin>* out,
@@ -60,7 +62,23 @@ class ApiPlugin {
     server_.left_snapshots.Clear();
   }
 
+  int32_t Apply(const ConfigReader& config, kw_error* error) {
+    const Options next = ReadOptions(config);
+    if (CalculateBufferBytes(next) > buffer_bytes_) {
+      return Fail(error, KW_FAILED_PRECONDITION, "max_request_bytes = ", next.max_request_bytes,
+                  " needs more memory than client_buffer_bytes allows: restart the member to apply it");
+    }
+    __atomic_store_n(&server_.options.max_request_bytes, next.max_request_bytes, __ATOMIC_RELAXED);
+    return KW_OK;
+  }
+
+  void IdentitiesChanged() {
+    ++server_.identity_changes.generation;
+    for (IoThread* thread : server_.io_threads) thread->PostIdentitiesChanged();
+  }
+
   static const void* Get(std::string_view interface_id) {
+    if (interface_id == KW_LIVE) return &kLiveTable<ApiPlugin>;
     static constexpr uint64_t kEmptyTable = sizeof(uint64_t);
     return interface_id == KW_API ? &kEmptyTable : nullptr;
   }
@@ -138,18 +156,23 @@ class ApiPlugin {
     }
   }
 
+  // Some requests of the largest size must fit.
+  static size_t CalculateBufferBytes(const Options& options) {
+    return std::max(options.client_buffer_bytes, 4 * options.receive_bytes_max());
+  }
+
   void StartBudgets() {
     const Options& options = server_.options;
     const size_t thread_count = options.io_threads + 1;
-    // Some requests of the largest size must fit.
-    server_.bytes.Start(std::max(options.client_buffer_bytes, 4 * options.receive_bytes_max()),
-                        kConnectionBytesAlways, thread_count);
+    buffer_bytes_ = CalculateBufferBytes(options);
+    server_.bytes.Start(buffer_bytes_, kConnectionBytesAlways, thread_count);
     server_.places.Start(kCallsMax, kCallsPerConnectionAlways, thread_count);
     server_.connections.Start(options.max_connections);
     server_.descriptors_max = kw_client_descriptors_max();
   }
 
   Server server_;
+  size_t buffer_bytes_ = 0;
   TlsProvider tls_;
   std::vector<std::unique_ptr<Listener>> listeners_;
   std::vector<std::unique_ptr<IoThread>> threads_;
@@ -158,6 +181,8 @@ class ApiPlugin {
 constexpr const char* kProvides[] = {KW_API, nullptr};
 constexpr const char* kNeeds[] = {KW_KERNEL,     KW_CLOCK,    KW_LOG,         KW_METRICS,
                                   KW_EXPOSITION, KW_IDENTITY, KW_HTTP_MOUNTS, nullptr};
+// It has no cluster setting of its own: by default the host gives it the value of limits.request_bytes_max.
+constexpr kw_live_option kLiveOptions[] = {{"max_request_bytes", 0}, {}};
 
 const kw_descriptor kDescriptor = {sizeof(kw_descriptor),
                                    KW_ABI_MAJOR,
@@ -171,7 +196,8 @@ const kw_descriptor kDescriptor = {sizeof(kw_descriptor),
                                    kOptionFields,
                                    kOptionFieldCount,
                                    Lifecycle<ApiPlugin>::Create,
-                                   Lifecycle<ApiPlugin>::CheckOf()};
+                                   Lifecycle<ApiPlugin>::CheckOf(),
+                                   kLiveOptions};
 
 }  // namespace
 }  // namespace keyway::api_etcd

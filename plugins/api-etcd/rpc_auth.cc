@@ -72,7 +72,7 @@ class PasswordHandler final : public StreamHandler, public CallOwner, public Ide
 void PasswordHandler::OnMessage(kw_slice message) {
   if (std::exchange(has_request_, true)) return;
   const bool is_limited = stream_->method()->is_limited;
-  const Status status = is_limited && message.len > stream_->io()->server().options.max_request_bytes
+  const Status status = is_limited && message.len > stream_->io()->server().options.request_bytes_max()
                             ? FromDetail(KW_DETAIL_REQUEST_TOO_LARGE)
                             : Start(message);
   if (status.code != KW_OK) stream_->Refuse(status);

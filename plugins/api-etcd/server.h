@@ -8,6 +8,7 @@
 
 #include "connection_places.h"
 #include "http_mounts.h"
+#include "identity_changes.h"
 #include "keyway/observer.h"
 #include "left_snapshots.h"
 #include "options.h"
@@ -28,6 +29,7 @@ struct Server {
   const kw_node_state* state = nullptr;
   const kw_exposition* exposition = nullptr;
   const kw_identity* identity = nullptr;
+  IdentityChanges identity_changes;
   HttpMounts mounts;
   Clock clock;
   Logger log;

@@ -121,7 +121,8 @@ void Stream::TakeToken(std::string_view token, bool is_own_field) {
   if (has_token_field_ || (has_token_ && !is_own_field)) return;  // The first one counts.
   has_token_ = true;
   has_token_field_ = is_own_field;
-  token_user_ = session_->connection()->known_tokens().Find(token, io()->now_ns());
+  token_user_ = session_->connection()->known_tokens().Find(token, io()->now_ns(),
+                                                            io()->server().identity_changes.generation);
   if (token_user_ == nullptr) rare().token = token;
 }
 
@@ -499,7 +500,7 @@ void Stream::StartUnary() {
   const bool is_packed = in_.data()[0] != 0;
   if ((is_packed && !io()->MayHandle(this)) || !Unpack(frame_bytes, &message)) return;
   Server& server = io()->server();
-  if (method()->is_limited && message.len > server.options.max_request_bytes) {
+  if (method()->is_limited && message.len > server.options.request_bytes_max()) {
     Refuse(FromDetail(KW_DETAIL_REQUEST_TOO_LARGE));
     return;
   }

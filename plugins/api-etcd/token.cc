@@ -23,9 +23,10 @@ Status InvalidToken(std::string_view token, std::string_view reason) {
   return status;
 }
 
-TokenUserPtr KnownTokens::Find(std::string_view token, uint64_t now_ns) const {
+TokenUserPtr KnownTokens::Find(std::string_view token, uint64_t now_ns, uint64_t generation) const {
   for (const TokenUserPtr& user : users_) {
-    if (user != nullptr && user->token == token) return now_ns < user->until_ns ? user : nullptr;
+    if (user == nullptr || user->token != token) continue;
+    return now_ns < user->until_ns && user->generation == generation ? user : nullptr;
   }
   return nullptr;
 }
@@ -39,7 +40,10 @@ void KnownTokens::Add(TokenUserPtr user) {
   users_[next_++ % users_.size()] = std::move(user);
 }
 
-TokenQuestion::TokenQuestion(Stream* stream, std::string token) : stream_(stream), token_(std::move(token)) {
+TokenQuestion::TokenQuestion(Stream* stream, std::string token)
+    : stream_(stream),
+      token_(std::move(token)),
+      generation_(stream->io()->server().identity_changes.generation) {
   AskKernel(KW_REQ_SERIALIZABLE);
 }
 
@@ -100,7 +104,7 @@ void TokenQuestion::End(Principal principal, uint64_t shown_at, uint64_t holds_n
   const bool is_longer = token_.size() > (is_valid ? kValidTokenBytesMax : sizeof(kw_credential::text));
   auto user =
       std::make_shared<const TokenUser>(TokenUser{token_, std::move(principal), shown_at, after(holds_ns),
-                                                  lifetime_ns == 0 ? UINT64_MAX : after(lifetime_ns)});
+                                                  lifetime_ns == 0 ? UINT64_MAX : after(lifetime_ns), generation_});
   if (!is_longer) stream_->session()->connection()->known_tokens().Add(user);
   stream_->OnTokenJudged(std::move(user), {});
 }

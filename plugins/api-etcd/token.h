@@ -33,6 +33,7 @@ struct alignas(64) TokenUser {
   uint64_t shown_at = 0;
   uint64_t until_ns = 0;             // Then the authenticator is asked again.
   uint64_t expires_ns = UINT64_MAX;  // Then the open streams with this token end.
+  uint64_t generation = 0;           // IdentityChanges::generation before the authenticator was asked.
 
   // Returns whether a password login at this cluster has issued the token.
   bool is_of_password() const { return shown_at != 0; }
@@ -42,7 +43,7 @@ using TokenUserPtr = std::shared_ptr<const TokenUser>;
 class KnownTokens {
  public:
   // NULL if the token is not known, or not any more.
-  TokenUserPtr Find(std::string_view token, uint64_t now_ns) const;
+  TokenUserPtr Find(std::string_view token, uint64_t now_ns, uint64_t generation) const;
   void Add(TokenUserPtr user);
 
  private:
@@ -70,6 +71,7 @@ class TokenQuestion final : public CallOwner, public IdentityQuestion::Owner {
 
   Stream* const stream_;
   const std::string token_;
+  const uint64_t generation_;
   Call* maybe_call_ = nullptr;
   IdentityQuestion* maybe_question_ = nullptr;
   bool is_of_cluster_ = false;  // The question that runs.

@@ -23,7 +23,12 @@ TokenMonitor::TokenMonitor(Stream* stream, std::unique_ptr<StreamHandler> handle
     : stream_(stream),
       handler_(std::move(handler)),
       user_(std::move(user)),
-      on_invalid_(std::move(on_invalid)) {
+      on_invalid_(std::move(on_invalid)),
+      checked_generation_(user_->generation) {
+  IoThread* const io = stream_->io();
+  if (user_->principal.kind == KW_CALLER_EXTERNAL) {
+    io->server().identity_changes.monitors[io->index()].insert(this);
+  }
   timer_.monitor = this;
   timer_.fire = [](TimerWheel::Timer* fired) { static_cast<Timer*>(fired)->monitor->StartCheck(); };
   ScheduleCheck(user_->until_ns);
@@ -35,23 +40,39 @@ void TokenMonitor::OnMessage(kw_slice message) {
 }
 
 void TokenMonitor::Stop() {
-  stream_->io()->timers().Clear(&timer_);
+  IoThread* const io = stream_->io();
+  io->server().identity_changes.monitors[io->index()].erase(this);
+  io->timers().Clear(&timer_);
   if (maybe_call_ != nullptr) stream_->session()->account().Leave(std::exchange(maybe_call_, nullptr));
   if (maybe_question_ != nullptr) std::exchange(maybe_question_, nullptr)->Leave();
   handler_->Stop();
 }
 
+void TokenMonitor::OnIdentitiesChanged() {
+  if (timer_.is_set()) ScheduleCheck(stream_->io()->now_ns());
+}
+
+// The name of an external caller includes its roles.
+bool TokenMonitor::IsOutdated(uint32_t kind, std::string_view name) const {
+  const Principal& own = user_->principal;
+  return own.kind == KW_CALLER_EXTERNAL && user_->generation != checked_generation_ &&
+         (kind != own.kind || name != own.name);
+}
+
 void TokenMonitor::ScheduleCheck(uint64_t at_ns) {
   IoThread* const io = stream_->io();
+  if (checked_generation_ != io->server().identity_changes.generation) at_ns = io->now_ns();
   io->timers().Set(&timer_, std::min(at_ns, io->now_ns() + kIntervalNsMax));
 }
 
 void TokenMonitor::StartCheck() {
   IoThread* const io = stream_->io();
+  checked_generation_ = io->server().identity_changes.generation;
   // Another request on this connection may have used the token meanwhile.
   const TokenUserPtr known =
-      stream_->session()->connection()->known_tokens().Find(user_->token, io->now_ns());
-  if (known != nullptr && known->principal.kind != KW_CALLER_ANONYMOUS) {
+      stream_->session()->connection()->known_tokens().Find(user_->token, io->now_ns(), checked_generation_);
+  if (known != nullptr && known->principal.kind != KW_CALLER_ANONYMOUS &&
+      !IsOutdated(known->principal.kind, known->principal.name)) {
     is_used_ = false;
     ScheduleCheck(known->until_ns);
     return;
@@ -83,12 +104,15 @@ void TokenMonitor::OnCallDone(Call* call) {
 void TokenMonitor::OnIdentity(const IdentityQuestion& question) {
   maybe_question_ = nullptr;
   const int32_t code = question.status().code;
+  const kw_client& client = question.client();
+  const bool is_invalid =
+      code == KW_UNAUTHENTICATED || (code == KW_OK && IsOutdated(client.kind, {client.name, client.len}));
   // While authentication is off, an invalid token is ignored, as in etcd.
-  if (code == KW_UNAUTHENTICATED && question.user().auth->is_enabled != 0) {
+  if (is_invalid && question.user().auth->is_enabled != 0) {
     on_invalid_();
     return;
   }
-  const uint64_t holds_ns = code == KW_OK ? std::min(question.client().holds_ns, kIntervalNsMax) : 0;
+  const uint64_t holds_ns = code == KW_OK ? std::min(client.holds_ns, kIntervalNsMax) : 0;
   ScheduleCheck(stream_->io()->now_ns() + (holds_ns == 0 ? kPauseNs : holds_ns));
 }
 

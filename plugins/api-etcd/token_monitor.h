@@ -2,12 +2,14 @@
 //
 // Ends a stream when its token becomes invalid without a fixed expiry: a simple token has been idle for too long, or the
 // key that signed a token was withdrawn. The monitor asks the authenticator again whenever its last answer runs out.
+// It also ends the stream of an external identity whose name or roles differ after a change of the identity rules.
 // It wraps the stream's handler, and counts each message of the client as a use of the token. It belongs to the stream's I/O thread.
 #pragma once
 
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <string_view>
 
 #include "identity_question.h"
 #include "stream.h"
@@ -33,6 +35,9 @@ class TokenMonitor final : public StreamHandler, public CallOwner, public Identi
   [[nodiscard]] bool SendResumePoint() override { return handler_->SendResumePoint(); }
   void Stop() override;
 
+  // Checks the token at once, or after the check that is running.
+  void OnIdentitiesChanged();
+
   void OnCallDone(Call* call) override;
   void OnIdentity(const IdentityQuestion& question) override;
 
@@ -43,12 +48,14 @@ class TokenMonitor final : public StreamHandler, public CallOwner, public Identi
 
   void ScheduleCheck(uint64_t at_ns);
   void StartCheck();
+  [[nodiscard]] bool IsOutdated(uint32_t kind, std::string_view name) const;
 
   Stream* const stream_;
   const std::unique_ptr<StreamHandler> handler_;
   const TokenUserPtr user_;
   const std::function<void()> on_invalid_;
-  bool is_used_ = false;  // Since the last check.
+  uint64_t checked_generation_;  // IdentityChanges::generation when the last check began.
+  bool is_used_ = false;         // Since the last check.
   Timer timer_;
   Call* maybe_call_ = nullptr;
   IdentityQuestion* maybe_question_ = nullptr;

@@ -170,7 +170,12 @@ void AppendLimitedLine(const kw_observed& request, const Limits& limits, std::st
   AppendField(",\"address\":", View(caller.address), limits, out);
   AppendField(",\"traceparent\":", View({caller.address.ptr + caller.address.len, caller.trace_bytes}),
               limits, out);
-  AppendField(",\"subject\":", View(request.subject), limits, out);
+  const bool is_setting = request.kind == KW_REQ_SETTING_SET || request.kind == KW_REQ_SETTING_RESET;
+  AppendField(is_setting ? ",\"setting\":" : ",\"subject\":", View(request.subject), limits, out);
+  if (request.kind == KW_REQ_SETTING_SET && request.code == KW_OK) {
+    out->append(",\"value\":");
+    AppendText(View(request.setting_value), limits.key_bytes, out);
+  }
   AppendField(",\"role\":", View(request.role), limits, out);
   AppendNumber(",\"id\":", request.id, out);
   uint64_t left_out = request.touches_left_out;
@@ -185,10 +190,33 @@ void AppendLimitedLine(const kw_observed& request, const Limits& limits, std::st
   out->append("}\n");
 }
 
+void AppendGroups(uint32_t groups, std::string* out) {
+  out->push_back('[');
+  for (const std::string_view name : kGroupNames) {
+    if ((groups & GroupNamed(name)) == 0) continue;
+    if (out->back() != '[') out->push_back(',');
+    AppendText(name, SIZE_MAX, out);
+  }
+  out->push_back(']');
+}
+
 }  // namespace
 
 uint32_t GroupsOf(const kw_observed& request) {
-  return GroupOf(request) | (IsDenied(request) ? uint32_t{kDenied} : 0);
+  const bool is_change =
+      request.kind == KW_REQ_SETTING_SET || request.kind == KW_REQ_SETTING_RESET || request.kind == KW_REQ_RELOAD;
+  return GroupOf(request) | (IsDenied(request) ? uint32_t{kDenied} : 0) | (is_change ? kAlways : 0);
+}
+
+std::string FormatFilterChange(uint64_t wall_ns, uint32_t old_groups, uint32_t new_groups) {
+  std::string line = R"({"time":")";
+  AppendTime(wall_ns, &line);
+  line.append(R"(","kind":"audit_filter_changed","code":"OK","old":)");
+  AppendGroups(old_groups, &line);
+  line.append(R"(,"new":)");
+  AppendGroups(new_groups, &line);
+  line.append("}\n");
+  return line;
 }
 
 void AppendLine(const kw_observed& request, std::string* out) { AppendLimitedLine(request, {}, out); }

@@ -24,17 +24,21 @@ enum : uint32_t {
   kAdmin = 16,  // Members, compactions, snapshots, alarms.
   kDenied = 32  // Whoever asked was not known, or may not; or it was malformed.
 };
+// Changes of the configuration are in this group too. No filter excludes it.
+inline constexpr uint32_t kAlways = 64;
+inline constexpr std::string_view kGroupNames[] = {"reads", "writes", "watches", "auth", "admin", "denied"};
 // 0: there is no such.
 constexpr uint32_t GroupNamed(std::string_view name) {
-  constexpr std::string_view kNames[] = {"reads", "writes", "watches", "auth", "admin", "denied"};
-  for (size_t i = 0; i < std::size(kNames); ++i) {
-    if (name == kNames[i]) return 1u << i;
+  for (size_t i = 0; i < std::size(kGroupNames); ++i) {
+    if (name == kGroupNames[i]) return 1u << i;
   }
   return 0;
 }
 uint32_t GroupsOf(const kw_observed& request);
 
 void AppendLine(const kw_observed& request, std::string* out);
+// Returns the line that records a change of the logged groups.
+std::string FormatFilterChange(uint64_t wall_ns, uint32_t old_groups, uint32_t new_groups);
 
 // One datagram must hold a whole line. With its syslog header, this also fits rsyslog's default limit of 8 KiB.
 inline constexpr size_t kShortLineBytesMax = 8000;

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <cstring>
 #include <memory>
+#include <mutex>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -13,6 +14,7 @@
 
 #include "keyway/directory.hpp"
 #include "keyway/entry.hpp"
+#include "keyway/live.hpp"
 #include "keyway/observer.h"
 #include "line.h"
 #include "rotated_file.h"
@@ -21,6 +23,12 @@
 namespace keyway::audit_file {
 namespace {
 
+uint32_t ReadGroups(const ConfigReader& config) {
+  uint32_t groups = kAlways;
+  for (const std::string& name : config.Strings("log")) groups |= GroupNamed(name);
+  return groups;
+}
+
 class AuditPlugin {
  public:
   static int32_t Create(const kw_host* host, const ConfigReader& config, std::unique_ptr<AuditPlugin>* out,
@@ -28,6 +36,7 @@ class AuditPlugin {
   static void Check(const OptionCheck& check);
   int32_t Start(kw_error* error);
   void Stop() { output_.reset(); }
+  int32_t Apply(const ConfigReader& config, kw_error* error);
   static const void* Get(std::string_view interface_id);
 
   size_t Observe(const kw_observed* const* requests, size_t count);
@@ -39,7 +48,6 @@ class AuditPlugin {
 
   const kw_host* host_ = nullptr;
   bool is_syslog_ = false, waits_ = false;
-  uint32_t groups_ = 0;
   std::string dir_, socket_;
   uint64_t file_bytes_ = 0;
   uint32_t files_kept_ = 0;
@@ -47,6 +55,12 @@ class AuditPlugin {
   Logger log_;
   Counter lines_, lost_;
   Gauge failing_;
+
+  std::mutex mutex_;  // It guards the rest.
+  uint32_t groups_ = 0;
+  // Requests wait in a buffer. Those from before the last change of the filter are also logged by the earlier filters.
+  uint32_t earlier_groups_ = 0;
+  uint64_t changed_wall_ns_ = 0;
   std::unique_ptr<Output> output_;
   std::string text_;
   std::vector<size_t> ends_;  // In text_, of each request's line.
@@ -60,7 +74,7 @@ int32_t AuditPlugin::Create(const kw_host* host, const ConfigReader& config,
   plugin->host_ = host;
   plugin->is_syslog_ = config.String("output") == "syslog";
   plugin->waits_ = config.String("when_full") == "wait";
-  for (const std::string& name : config.Strings("log")) plugin->groups_ |= GroupNamed(name);
+  plugin->groups_ = ReadGroups(config);
   plugin->dir_ = config.String("dir");
   plugin->socket_ = config.String("syslog_socket");
   plugin->file_bytes_ = static_cast<uint64_t>(config.Int("file_bytes"));
@@ -101,6 +115,24 @@ int32_t AuditPlugin::Start(kw_error* error) {
   return OpenOutput(error);
 }
 
+// The filter changes only if the change can be recorded. A reload by signal leaves no other trace in the audit log.
+int32_t AuditPlugin::Apply(const ConfigReader& config, kw_error* error) {
+  const uint32_t groups = ReadGroups(config);
+  const std::lock_guard lock(mutex_);
+  if (groups == groups_) return KW_OK;
+  const uint64_t now_ns = Clock(host_).WallNs();
+  int fault = 0;
+  output_->Write(FormatFilterChange(now_ns, groups_, groups), &fault);
+  if (fault != 0) {
+    return Fail(error, KW_UNAVAILABLE, "the filter is unchanged, because the audit log cannot record the change: ",
+                std::string_view(std::strerror(fault)), ". Repair the audit log, then reload the member.");
+  }
+  lines_.Add();
+  earlier_groups_ |= std::exchange(groups_, groups);
+  changed_wall_ns_ = now_ns;
+  return KW_OK;
+}
+
 // One line when it begins and one when it ends.
 void AuditPlugin::NoteFault(int fault, size_t lost) {
   lost_.Add(lost);
@@ -130,11 +162,13 @@ void Prefetch(const kw_observed* request) {
 size_t AuditPlugin::Observe(const kw_observed* const* requests, size_t count) {
   constexpr size_t kAhead = 4;
   const auto append_line = is_syslog_ ? AppendShortLine : AppendLine;
+  const std::lock_guard lock(mutex_);
   text_.clear();
   ends_.clear();
   for (size_t i = 0; i < count; ++i) {
     if (i + kAhead < count) Prefetch(requests[i + kAhead]);
-    if ((GroupsOf(*requests[i]) & groups_) != 0) append_line(*requests[i], &text_);
+    const uint32_t groups = groups_ | (requests[i]->wall_ns <= changed_wall_ns_ ? earlier_groups_ : 0);
+    if ((GroupsOf(*requests[i]) & groups) != 0) append_line(*requests[i], &text_);
     ends_.push_back(text_.size());
   }
   if (text_.empty()) return count;
@@ -158,15 +192,16 @@ const kw_request_observer kTable = {
     .size = sizeof(kw_request_observer), .caps = 0, .observe = ObserveThunk, .needs_all = NeedsAllThunk};
 
 const void* AuditPlugin::Get(std::string_view interface_id) {
+  if (interface_id == KW_LIVE) return &kLiveTable<AuditPlugin>;
   return interface_id == KW_REQUEST_OBSERVER ? &kTable : nullptr;
 }
 
 constexpr const char* kProvides[] = {KW_REQUEST_OBSERVER, nullptr};
-constexpr const char* kNeeds[] = {KW_LOG, KW_METRICS, nullptr};
+constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, nullptr};
 constexpr kw_config_field kFields[] = {
     {"log", "strings", R"(["writes", "auth", "admin", "denied"])",
      "Groups of requests to log: \"reads\", \"writes\", \"watches\", \"auth\", \"admin\" and \"denied\" "
-     "(unauthenticated, unauthorized or malformed)."},
+     "(unauthenticated, unauthorized or malformed). Changes of settings and reloads are always logged."},
     {"output", "enum(file|syslog)", "file", "Destination of the audit log."},
     {"dir", "path", nullptr, "Directory for audit.log and its rotated files."},
     {"file_bytes", "bytes(4KiB..1TiB)", "64MiB", "Size at which audit.log is rotated."},
@@ -176,8 +211,9 @@ constexpr kw_config_field kFields[] = {
      "Action when the audit log cannot be written: \"drop\" serves requests without auditing them, and "
      "\"wait\" refuses client requests until writing works again."},
 };
-constexpr kw_descriptor kDescriptor =
-    Describe<AuditPlugin>({"audit-file", "0.3.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kFields);
+constexpr kw_live_option kLiveOptions[] = {{"log", KW_LIVE_CLUSTER}, {}};
+constexpr kw_descriptor kDescriptor = Describe<AuditPlugin>({"audit-file", "0.3.0", "Apache-2.0", "beta"},
+                                                            kProvides, kNeeds, kFields, kLiveOptions);
 
 }  // namespace
 }  // namespace keyway::audit_file

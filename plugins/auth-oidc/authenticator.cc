@@ -104,6 +104,16 @@ void Authenticator::Stop() {
   }
 }
 
+// The cached identities were read with the previous rules, so they are dropped.
+int32_t Authenticator::Apply(const ConfigReader& config, kw_error*) {
+  auto rules = std::make_shared<const Options>(ReadOptions(config));
+  Trust previous;  // It is freed outside the lock.
+  const std::lock_guard lock(mutex_);
+  rules_.swap(rules);
+  previous = std::exchange(trust_, Trust{.keys = trust_.keys});
+  return KW_OK;
+}
+
 int32_t Authenticator::IssueToken(const kw_principal*, kw_slice, kw_credential*, kw_error* error) {
   return Fail(error, KW_UNIMPLEMENTED, "auth-oidc issues no tokens; the issuer does");
 }
@@ -178,6 +188,7 @@ void Authenticator::Verify(const Question& question, bool may_refresh) {
   const jwt::Token token = jwt::ParseToken(text).value();
   std::unique_lock lock(mutex_);
   const std::shared_ptr<const KeySet> keys = trust_.keys;
+  const std::shared_ptr<const Options> rules = rules_;
   lock.unlock();
   MaybeRefusal refusal = keys == nullptr ? std::nullopt : CheckSignature(token, keys->keys);
   if (keys == nullptr || refusal) {
@@ -189,11 +200,11 @@ void Authenticator::Verify(const Question& question, bool may_refresh) {
     return;
   }
   auto identity = std::make_shared<Identity>();
-  refusal = ReadIdentity(options_, token, identity.get());
+  refusal = ReadIdentity(*rules, token, identity.get());
   if (refusal) return Deny(question, *refusal, /*is_public=*/true);
   std::string hash = HashText(text);
   lock.lock();
-  if (trust_.keys == keys) {
+  if (trust_.keys == keys && rules_ == rules) {
     if (trust_.verified_bytes > kVerifiedBytesMax) trust_ = {.keys = keys};
     trust_.verified_bytes += EstimateBytes(*identity);
     trust_.verified.emplace(std::move(hash), identity);

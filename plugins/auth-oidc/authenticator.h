@@ -38,6 +38,7 @@ class Authenticator {
   static void Check(const OptionCheck& check) { CheckOptions(check); }
   int32_t Start(kw_error* error);
   void Stop();
+  int32_t Apply(const ConfigReader& config, kw_error* error);
   static const void* Get(std::string_view interface_id);
 
   // These follow keyway/authenticator.h.
@@ -72,7 +73,7 @@ class Authenticator {
   void InstallKeys(std::shared_ptr<const KeySet> keys, std::string_view source);
 
   const kw_host* const host_;
-  const Options options_;
+  const Options options_;  // As of the start. The live options are read from rules_.
   Logger log_;
   Clock clock_;
   Counter refusals_, refresh_failures_;
@@ -87,6 +88,7 @@ class Authenticator {
   std::mutex mutex_;  // It guards the rest.
   std::condition_variable verifier_wakeup_, refresher_wakeup_;
   bool is_running_ = false;
+  std::shared_ptr<const Options> rules_ = std::make_shared<const Options>(options_);
   Trust trust_;
   QuestionQueue unverified_{kQuestionsMax};
   QuestionQueue awaiting_keys_{kQuestionsMax};

@@ -10,6 +10,7 @@
 
 #include "keyway/authenticator.h"
 #include "keyway/config.hpp"
+#include "keyway/live.h"
 
 namespace keyway::auth_oidc {
 
@@ -52,6 +53,13 @@ inline constexpr kw_config_field kOptionFields[] = {
     {"dir", "path", nullptr,
      "Directory for a copy of the downloaded keys, which is used if the issuer is down at startup."},
 };
+
+// The identity rules. The options that decide whose signatures are trusted take a restart.
+inline constexpr kw_live_option kLiveOptions[] = {
+    {"audiences", KW_LIVE_CLUSTER},   {"required_claims", KW_LIVE_CLUSTER},
+    {"name_claim", KW_LIVE_CLUSTER},  {"groups_claim", KW_LIVE_CLUSTER},
+    {"group_roles", KW_LIVE_CLUSTER}, {"name_roles", KW_LIVE_CLUSTER},
+    {"name_users", KW_LIVE_CLUSTER},  {}};
 
 struct Options {
   std::string issuer;

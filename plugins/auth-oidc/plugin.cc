@@ -5,6 +5,7 @@
 
 #include "authenticator.h"
 #include "keyway/entry.hpp"
+#include "keyway/live.hpp"
 #include "keyway/thunk.hpp"
 
 namespace keyway::auth_oidc {
@@ -19,8 +20,8 @@ constexpr kw_authenticator kTable = {
 constexpr const char* kProvides[] = {KW_AUTHENTICATOR, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, nullptr};
 constexpr kw_descriptor kDescriptor = [] {
-  kw_descriptor descriptor =
-      Describe<Authenticator>({"auth-oidc", "0.3.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kOptionFields);
+  kw_descriptor descriptor = Describe<Authenticator>({"auth-oidc", "0.3.0", "Apache-2.0", "beta"}, kProvides,
+                                                     kNeeds, kOptionFields, kLiveOptions);
   descriptor.abi_minor = 2;
   return descriptor;
 }();
@@ -28,6 +29,7 @@ constexpr kw_descriptor kDescriptor = [] {
 }  // namespace
 
 const void* Authenticator::Get(std::string_view interface_id) {
+  if (interface_id == KW_LIVE) return &kLiveTable<Authenticator>;
   return interface_id == KW_AUTHENTICATOR ? &kTable : nullptr;
 }
 

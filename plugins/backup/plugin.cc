@@ -29,6 +29,7 @@
 #include "keyway/entry.hpp"
 #include "keyway/kernel.h"
 #include "keyway/keys.h"
+#include "keyway/live.hpp"
 #include "schedule.h"
 #include "snapshot_file.h"
 
@@ -60,6 +61,19 @@ std::string CheckBucketAccess(const S3Access& access, const std::string& bucket)
   return error.empty() ? s3::FindCredentialSource(access, &source) : error;
 }
 
+// The live options.
+struct Plan {
+  Rules rules;
+  bool is_on_all = false;
+};
+
+Plan ReadPlan(const ConfigReader& config) {
+  return {.rules = {.every_s = config.Int("every") / 1000,
+                    .full_every_s = config.Int("full_every") / 1000,
+                    .full_kept = static_cast<size_t>(config.Int("keep", 1))},
+          .is_on_all = config.String("members") == "all"};
+}
+
 class BackupPlugin {
  public:
   static int32_t Create(const kw_host* host, const ConfigReader& config, std::unique_ptr<BackupPlugin>* out,
@@ -67,6 +81,7 @@ class BackupPlugin {
   static void Check(const OptionCheck& check);
   int32_t Start(kw_error* error);
   void Stop();
+  int32_t Apply(const ConfigReader& config, kw_error* error);
   static const void* Get(std::string_view interface_id);
 
  private:
@@ -75,6 +90,7 @@ class BackupPlugin {
   // One name for all that this member writes, so that it finds what a crash has left.
   std::string PartPath() const;
   void Run();
+  bool AdoptPlan();
   void NoteFault(const std::string& error);
 
   // Each returns an error text.
@@ -87,8 +103,7 @@ class BackupPlugin {
 
   const kw_host* host_ = nullptr;
   std::string to_, work_dir_;
-  Rules rules_;
-  bool is_on_all_ = false;
+  LiveValue<Plan> next_plan_;
   S3Access access_;
 
   Logger log_;
@@ -100,6 +115,7 @@ class BackupPlugin {
   std::thread thread_;
 
   // Of the thread:
+  std::shared_ptr<const Plan> plan_;
   std::unique_ptr<BackupPlace> place_;
   ChainReader chain_reader_;
   int64_t next_look_s_ = 0;  // At what is there, since 1970.
@@ -114,10 +130,7 @@ int32_t BackupPlugin::Create(const kw_host* host, const ConfigReader& config,
   plugin->host_ = host;
   plugin->to_ = config.String("to");
   plugin->work_dir_ = ParseS3Url(plugin->to_) ? config.String("dir") : plugin->to_;
-  plugin->rules_.every_s = config.Int("every") / 1000;
-  plugin->rules_.full_every_s = config.Int("full_every") / 1000;
-  plugin->rules_.full_kept = static_cast<size_t>(config.Int("keep", 1));
-  plugin->is_on_all_ = config.String("members") == "all";
+  plugin->next_plan_.Set(ReadPlan(config));
   plugin->access_ = ReadS3Options(config);
   *out = std::move(plugin);
   return KW_OK;
@@ -179,6 +192,17 @@ void BackupPlugin::Stop() {
   close(std::exchange(stop_, -1));
 }
 
+int32_t BackupPlugin::Apply(const ConfigReader& config, kw_error*) {
+  next_plan_.Set(ReadPlan(config));
+  return KW_OK;
+}
+
+// Returns whether the plan has changed.
+bool BackupPlugin::AdoptPlan() {
+  const std::shared_ptr<const Plan> previous = std::exchange(plan_, next_plan_.Get());
+  return previous != plan_;
+}
+
 void BackupPlugin::Run() {
   pthread_setname_np(pthread_self(), "kw-backup");
   (void)::setpriority(PRIO_PROCESS, 0, 10);  // Of this thread alone: what clients need goes first.
@@ -186,12 +210,13 @@ void BackupPlugin::Run() {
   for (pollfd stop = {stop_, POLLIN, 0}; ::poll(&stop, 1, kLookMs) == 0;) {
     // A part that a crash has left may be in clear text, and this member may never lead again.
     if (Read(state_->serving) != 0 && std::exchange(may_have_old_part, false)) ::unlink(PartPath().c_str());
+    if (AdoptPlan()) next_look_s_ = 0;
     if (!IsMyTurn()) {
       next_look_s_ = 0;  // Another one takes them meanwhile.
       continue;
     }
     const int64_t wait_s = next_look_s_ - NowS();
-    if (wait_s > 0 && wait_s <= rules_.every_s) continue;  // More than that: the clock was set back.
+    if (wait_s > 0 && wait_s <= plan_->rules.every_s) continue;  // More than that: the clock was set back.
     std::string error;
     const int32_t code = Guard(nullptr, [&] { return error = TakeIfDue(), KW_OK + 0; });
     if (code != KW_OK) error = "out of memory";
@@ -201,7 +226,7 @@ void BackupPlugin::Run() {
 }
 
 bool BackupPlugin::IsMyTurn() const {
-  return Read(state_->serving) != 0 && (is_on_all_ || Read(state_->leader_id) == Read(state_->member_id));
+  return Read(state_->serving) != 0 && (plan_->is_on_all || Read(state_->leader_id) == Read(state_->member_id));
 }
 
 std::string BackupPlugin::PartPath() const {
@@ -211,7 +236,7 @@ std::string BackupPlugin::PartPath() const {
 
 void BackupPlugin::NoteFault(const std::string& error) {
   const int64_t wait_s =
-      std::min({kFirstRetryS << std::min<int64_t>(failures_++, 10), kLastRetryS, rules_.every_s});
+      std::min({kFirstRetryS << std::min<int64_t>(failures_++, 10), kLastRetryS, plan_->rules.every_s});
   next_look_s_ = NowS() + wait_s;
   last_failure_.Set(static_cast<uint64_t>(NowS()));
   log_.Error("backup_failed", {{"to", to_}, {"reason", error}, {"next_try_s", wait_s}});
@@ -226,7 +251,7 @@ std::string BackupPlugin::LookWhatIsThere(std::vector<BackupName>* out) {
     const auto name = ParseBackupName(file.name);
     if (!name || name->cluster != Read(state_->cluster_id)) continue;
     if (!IsBackupSize(file.bytes)) continue;
-    if (!is_on_all_ || name->member == Read(state_->member_id)) out->push_back(*name);
+    if (!plan_->is_on_all || name->member == Read(state_->member_id)) out->push_back(*name);
   }
   return error;
 }
@@ -238,14 +263,14 @@ std::string BackupPlugin::TakeIfDue() {
   std::vector<BackupName> kept;
   std::string error = LookWhatIsThere(&kept);
   if (!error.empty()) return error;
-  const Schedule schedule(rules_, kept);
+  const Schedule schedule(plan_->rules, kept);
   // While this member leads, another member's new backup comes from a second cluster with the same ID.
   if (const uint64_t term = Read(state_->raft_term); std::exchange(term_, term) != term) term_begin_s_ = NowS();
   std::erase_if(kept, [this](const BackupName& name) {
     return name.member != Read(state_->member_id) && name.time_s > term_begin_s_;
   });
-  next_look_s_ = Schedule(rules_, std::move(kept)).DueAt(NowS(), __atomic_load_n(&state_->revision, __ATOMIC_RELAXED));
-  if (next_look_s_ != 0) last_success_.Set(static_cast<uint64_t>(next_look_s_ - rules_.every_s));
+  next_look_s_ = Schedule(plan_->rules, std::move(kept)).DueAt(NowS(), __atomic_load_n(&state_->revision, __ATOMIC_RELAXED));
+  if (next_look_s_ != 0) last_success_.Set(static_cast<uint64_t>(next_look_s_ - plan_->rules.every_s));
   if (NowS() < next_look_s_) return "";
   // Old backups would make room for what may be wrong.
   if (Read(state_->corrupt) != 0) {
@@ -253,10 +278,12 @@ std::string BackupPlugin::TakeIfDue() {
   }
   BackupName taken;
   error = Take(schedule, &taken);
+  // Retention may have been raised while the backup ran. The deletion must not use the old value.
+  const bool is_replanned = error.empty() && AdoptPlan();
   if (error.empty()) error = DeleteExpired(taken);
   if (!error.empty()) return error;
   failures_ = 0;
-  next_look_s_ = taken.time_s + rules_.every_s;
+  next_look_s_ = is_replanned ? 0 : taken.time_s + plan_->rules.every_s;
   last_success_.Set(static_cast<uint64_t>(taken.time_s));
   return "";
 }
@@ -328,7 +355,7 @@ std::string BackupPlugin::DeleteExpired(const BackupName& taken) {
   }
   if (error.empty()) {
     // An increment without its base is of no use, so that goes last.
-    const std::vector<BackupName> expired = Schedule(rules_, std::move(kept)).Expired(taken);
+    const std::vector<BackupName> expired = Schedule(plan_->rules, std::move(kept)).Expired(taken);
     for (auto each = expired.rbegin(); error.empty() && each != expired.rend(); ++each) {
       error = place_->Remove(each->ToText());
     }
@@ -339,6 +366,7 @@ std::string BackupPlugin::DeleteExpired(const BackupName& taken) {
 
 const void* BackupPlugin::Get(std::string_view interface_id) {
   static constexpr uint64_t kEmptyTable = sizeof(uint64_t);
+  if (interface_id == KW_LIVE) return &kLiveTable<BackupPlugin>;
   return interface_id == KW_BACKUP ? &kEmptyTable : nullptr;
 }
 
@@ -373,8 +401,13 @@ constexpr kw_config_field kFields[] = {
      "empty: AWS_S3_SERVER_SIDE_ENCRYPTION, then no header."},
     {"s3_upload_mbit_per_s", "int(0..1000000)", "0", "Upload rate limit in Mbit/s. 0 means no limit."},
 };
-constexpr kw_descriptor kDescriptor =
-    Describe<BackupPlugin>({"backup", "0.3.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kFields);
+constexpr kw_live_option kLiveOptions[] = {{"every", KW_LIVE_CLUSTER},
+                                           {"full_every", KW_LIVE_CLUSTER},
+                                           {"keep", KW_LIVE_CLUSTER},
+                                           {"members", KW_LIVE_CLUSTER},
+                                           {}};
+constexpr kw_descriptor kDescriptor = Describe<BackupPlugin>({"backup", "0.3.0", "Apache-2.0", "beta"},
+                                                             kProvides, kNeeds, kFields, kLiveOptions);
 
 }  // namespace
 }  // namespace keyway::backup

@@ -92,6 +92,7 @@ struct HostThunks {
 
   static void Log(const kw_host* host, uint32_t level, const char* event, const kw_field* fields,
                   size_t field_count) {
+    if (level < kw_log_level(HostCheck::Of(host).log_.inner)) return;
     Started(host, &HostCheck::log_, "log.write").write(host, level, event, fields, field_count);
   }
   static uint64_t MonoNs(const kw_host* host) {
@@ -208,8 +209,11 @@ const void* HostCheck::Get(const kw_host* host, const char* service_id) {
   const std::string_view id = service_id;
   std::lock_guard lock(self.mutex_);
   if (id == KW_LOG) {
-    return HostThunks::Give(given, &self.log_,
-                            [](kw_log* table) { Replace(&table->write, &HostThunks::Log); });
+    // A copy of the level would go stale, so the plugin builds every line and Log() applies the host's level.
+    if (self.log_.inner == nullptr) {
+      self.log_ = {static_cast<const kw_log*>(given), {sizeof(kw_log), KW_LOG_DEBUG, &HostThunks::Log}};
+    }
+    return &self.log_.outer;
   }
   if (id == KW_CLOCK) {
     return HostThunks::Give(given, &self.clock_, [&](kw_clock* table) {

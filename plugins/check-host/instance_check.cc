@@ -16,6 +16,8 @@ constexpr Function kStart{"kw_plugin.start", KW_THREAD_CONTROL};
 constexpr Function kStop{"kw_plugin.stop", KW_THREAD_CONTROL};
 constexpr Function kDestroy{"kw_plugin.destroy", KW_THREAD_CONTROL};
 constexpr Function kGetInterface{"kw_plugin.get"};
+constexpr Function kLiveApply{"live.apply", KW_THREAD_CONTROL};
+constexpr Function kLiveIdentitiesChanged{"live.identities_changed", KW_THREAD_CONTROL};
 
 // The completions of a wrapped table, if it has any.
 template <typename Checked>
@@ -115,7 +117,30 @@ const void* InstanceCheck::Get(kw_plugin* plugin, const char* interface_id) {
   if (id == KW_OBSERVER) return self.Wrap<kw_observer>(given, &self.observer_);
   if (id == KW_REQUEST_OBSERVER) return self.Wrap<kw_request_observer>(given, &self.request_observer_);
   if (id == KW_HTTP_HANDLER) return self.Wrap<kw_http_handler>(given, &self.http_handler_);
+  if (id == KW_LIVE) return self.WrapLive(given);
   return nullptr;  // Its functions would be called with the facade, which the plugin does not know.
+}
+
+const kw_live* InstanceCheck::WrapLive(const void* given) {
+  inner_live_ = {};
+  std::memcpy(&inner_live_, given, std::min<size_t>(static_cast<const kw_live*>(given)->size, sizeof(kw_live)));
+  outer_live_ = inner_live_;
+  outer_live_.size = std::min<uint32_t>(inner_live_.size, sizeof(kw_live));
+  Replace(&outer_live_.apply, &InstanceCheck::Apply);
+  Replace(&outer_live_.identities_changed, &InstanceCheck::IdentitiesChanged);
+  return &outer_live_;
+}
+
+int32_t InstanceCheck::Apply(kw_plugin* plugin, const kw_config_item* items, size_t item_count,
+                             kw_error* error) {
+  InstanceCheck& self = Self(plugin);
+  return CheckedCall(self.subject_, kLiveApply, error,
+                     [&] { return self.inner_live_.apply(self.inner_, items, item_count, error); });
+}
+
+void InstanceCheck::IdentitiesChanged(kw_plugin* plugin) {
+  InstanceCheck& self = Self(plugin);
+  Guarded(self.subject_, kLiveIdentitiesChanged, [&] { self.inner_live_.identities_changed(self.inner_); });
 }
 
 // The same wrapper for the same table. What a table promises may depend on what start() found, so there may

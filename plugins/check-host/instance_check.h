@@ -14,6 +14,7 @@
 #include "checked_store.h"
 #include "checked_transport.h"
 #include "facade.h"
+#include "keyway/live.h"
 #include "left_threads.h"
 #include "watchdog.h"
 
@@ -35,6 +36,10 @@ class InstanceCheck {
   static void Stop(kw_plugin* plugin);
   static void Destroy(kw_plugin* plugin);
   static const void* Get(kw_plugin* plugin, const char* interface_id);
+  static int32_t Apply(kw_plugin* plugin, const kw_config_item* items, size_t item_count, kw_error* error);
+  static void IdentitiesChanged(kw_plugin* plugin);
+
+  const kw_live* WrapLive(const void* given);
 
   template <typename Table, typename Checked>
   const Table* Wrap(const void* given, std::unique_ptr<Checked>* checked);
@@ -46,6 +51,7 @@ class InstanceCheck {
   LeftThreads threads_;
   kw_plugin* inner_ = nullptr;
   std::mutex mutex_;  // Guards the making of what follows.
+  kw_live inner_live_{}, outer_live_{};
   std::unique_ptr<CheckedStore> store_;
   std::unique_ptr<CheckedLog> log_;
   std::unique_ptr<CheckedTransport> transport_;
