@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "doctor/format.h"
+#include "doctor/settings.h"
 #include "keyway/url.hpp"
 
 namespace keyway::doctor {
@@ -34,13 +35,6 @@ bool IsLoopbackUrl(const std::string& text) {
 }
 
 bool IsPlainNetworkUrl(const std::string& url) { return url.starts_with("http://") && !IsLoopbackUrl(url); }
-
-// Formats a map from values to the names of the members that have them, as "value: a b; other: c".
-std::string ListGroups(const std::map<std::string, std::string>& groups) {
-  std::string list;
-  for (const auto& [value, names] : groups) list += (list.empty() ? "" : "; ") + value + ":" + names;
-  return list;
-}
 
 class Doctor {
  public:
@@ -70,6 +64,7 @@ class Doctor {
     CheckEncryption();
     CheckMasterKeys();
     CheckVersions();
+    DiagnoseSettings(survey_.settings, &findings_);
   }
 
   const Json& findings() const { return findings_; }
@@ -230,7 +225,8 @@ class Doctor {
       if (error == member.Damage()) continue;
       Find(member.name(), "reports an error: " + error,
            error.find("NOSPACE") != std::string::npos
-               ? "Delete keys and compact, or raise [limits] quota_bytes. Then run `keywayctl alarm disarm`"
+               ? "Raise the quota with `keywayctl settings set limits.quota_bytes SIZE`, or delete keys and "
+                 "compact. Then run `keywayctl alarm disarm`"
                : "See /usr/share/doc/keyway/operate/troubleshooting.md");
     }
     if (member.member.islearner() && member.Metric("keyway_is_read_replica") <= 0) {
@@ -254,7 +250,7 @@ class Doctor {
            "uses " + std::to_string(static_cast<int>(share * 100)) + " % of its quota of " +
                ByteSize(static_cast<uint64_t>(quota)),
            "Find the largest prefixes with `keywayctl usage --by-prefix`. Delete keys and compact, or raise "
-           "[limits] quota_bytes");
+           "the quota with `keywayctl settings set limits.quota_bytes SIZE`");
     }
   }
 

@@ -13,6 +13,7 @@
 
 #include "doctor/format.h"
 #include "etcd/rpc.pb.h"
+#include "etcd/settings.pb.h"
 
 namespace keyway::doctor {
 
@@ -53,6 +54,7 @@ struct Survey {
   std::map<uint64_t, std::vector<std::string>> shared_ids;
   std::map<std::string, std::string> strangers;  // Endpoints without an answer that no member has, and why.
   bool is_partial = false;  // `members` leaves some members out, so the quorum cannot be judged.
+  keywaypb::ListSettingsResponse settings;  // It is empty for etcd and for releases without settings.
 };
 
 // How to start a member and where its log is, with and without systemd.

@@ -5,6 +5,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <map>
 #include <string>
 
 namespace keyway::doctor {
@@ -18,6 +19,13 @@ std::string Joined(const Texts& texts, const char* between = ",") {
   std::string out;
   for (const auto& text : texts) out.append(out.empty() ? "" : between).append(text);
   return out;
+}
+
+// Formats a map from values to the names of the members that have them, as "value: a b; other: c".
+inline std::string ListGroups(const std::map<std::string, std::string>& groups) {
+  std::string list;
+  for (const auto& [value, names] : groups) list += (list.empty() ? "" : "; ") + value + ":" + names;
+  return list;
 }
 
 }  // namespace keyway::doctor

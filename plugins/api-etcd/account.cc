@@ -64,6 +64,12 @@ size_t ReplyBytes(const kw_reply& reply) {
     for (size_t i = 0; i < listing->entry_count; ++i)
       bytes += sizeof(kw_key_entry) + listing->entries[i].key.len;
   }
+  if (reply.size >= sizeof(kw_reply) && reply.reload != nullptr) {
+    const kw_reload_info& reload = *reply.reload;
+    bytes += TextsBytes(reload.applied, reload.applied_count) +
+             TextsBytes(reload.needs_restart, reload.needs_restart_count) +
+             TextsBytes(reload.warnings, reload.warning_count);
+  }
   for (size_t i = 0; i < reply.member_count; ++i) {
     if (reply.reports != nullptr) bytes += reply.reports[i].json.len;
     const kw_member& member = reply.members[i];

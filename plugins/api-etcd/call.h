@@ -61,6 +61,7 @@ struct Call final : Posted {
     kw_downgrade_request downgrade;
     kw_browse_request browse;
     kw_inspect_request inspect;
+    kw_setting_request setting;
   };
   kw_op op = {};  // the operation of a plain put or delete
   Buffer input;   // what the request's slices point into

@@ -46,6 +46,10 @@ enum RpcTraits {
   RPC(FindKeys, "keywaypb.Keys", "/v3/keyway/keys/find", kUnary, kOnLearner, kManyKeys)                    \
   RPC(WhoAmI, "keywaypb.Inspect", "/v3/keyway/whoami", kUnary, kOnLearner, kOneKey)                        \
   RPC(InspectCluster, "keywaypb.Inspect", "/v3/keyway/cluster/inspect", kUnary, kOnLearner, kOneKey)       \
+  RPC(ListSettings, "keywaypb.Settings", "/v3/keyway/settings/list", kUnary, kOnLearner, kOneKey)          \
+  RPC(SetSetting, "keywaypb.Settings", "/v3/keyway/settings/set", kUnary, 0, kSmall)                       \
+  RPC(ResetSetting, "keywaypb.Settings", "/v3/keyway/settings/reset", kUnary, 0, kSmall)                   \
+  RPC(Reload, "keywaypb.Settings", "/v3/keyway/settings/reload", kUnary, kOnLearner, kSmall)               \
   RPC(AuthEnable, "etcdserverpb.Auth", "/v3/auth/enable", kUnary, kProposed, kSmall)                       \
   RPC(AuthDisable, "etcdserverpb.Auth", "/v3/auth/disable", kUnary, kProposed, kSmall)                     \
   RPC(AuthStatus, "etcdserverpb.Auth", "/v3/auth/status", kUnary, 0, kSmall)                               \

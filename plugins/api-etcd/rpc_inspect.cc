@@ -11,6 +11,7 @@
 #include "doctor/doctor.h"
 #include "keyway/slice.hpp"
 #include "messages.h"
+#include "rpc_settings.h"
 
 namespace keyway::api_etcd {
 namespace {
@@ -70,7 +71,9 @@ void AddToFigures(const ReportJson& sample, keywaypb::MemberReport* out) {
   const std::string name = sample.at("name").get<std::string>();
   const ReportJson& labels = sample.at("labels");
   auto& figures = *out->mutable_figures();
-  if (labels.value("grpc_type", "") == "unary" && labels.value("grpc_service", "") != "keywaypb.Inspect") {
+  const bool is_polling = labels.value("grpc_service", "") == "keywaypb.Inspect" ||
+                          labels.value("grpc_method", "") == "ListSettings";
+  if (labels.value("grpc_type", "") == "unary" && !is_polling) {
     if (name == "grpc_server_handling_seconds") AddToHistogram(sample, out->mutable_request_seconds());
     if (name != "grpc_server_handled_total") return;
     figures["requests_total"] += sample.value("value", 0.0);
@@ -237,6 +240,7 @@ void TellInspectCluster(const Call& call, keywaypb::InspectClusterResponse* out)
   }
   doctor::Survey survey;
   survey.cluster_id = reply.cluster_id;
+  TellListSettings(call, &survey.settings);
   for (size_t i = 0; i < reply.member_count; ++i) {
     keywaypb::MemberReport* const member = out->add_members();
     FillMember(reply.members[i], member->mutable_member());

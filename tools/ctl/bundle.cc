@@ -124,6 +124,8 @@ int RunBundle(const Context& context, const Arguments& arguments) {
     const int code = HttpGet(context, member.endpoint, "/readyz?verbose", &page, &error);
     tar.Add(place + "readyz.txt", code == kOk ? page : error + "\n");
   }
+  if (survey.settings.has_header())
+    tar.Add("settings.json", WithoutSecrets(ToJson(survey.settings)).dump(2) + "\n");
   tar.Add("members.json", list.dump(2) + "\n");
   if (!tar.WriteTo(path)) return Fail(kError, "cannot create " + path + ": " + std::strerror(errno));
   PrintLine("Wrote " + path + " with the state of " + std::to_string(members.size()) +

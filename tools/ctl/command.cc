@@ -96,14 +96,15 @@ std::string Command::ParseFlag(const Arguments& words, size_t* at) {
     Flag* const flag = FindFlag(word.substr(2, equals == std::string::npos ? equals : equals - 2), 0);
     if (flag == nullptr) {
       unknown_word_ = word.substr(0, equals);
-      return "unknown flag: " + unknown_word_;
+      return "unknown flag: " + unknown_word_ + unknown_flag_hint_;
     }
     if (equals != std::string::npos) return Set(flag, word.substr(equals + 1));
     return flag->takes_value() ? take_next(flag) : Set(flag, "true");
   }
   for (size_t i = 1; i < word.size(); ++i) {
     Flag* const flag = FindFlag("", word[i]);
-    if (flag == nullptr) return "unknown shorthand flag: '" + word.substr(i, 1) + "' in " + word;
+    if (flag == nullptr)
+      return "unknown shorthand flag: '" + word.substr(i, 1) + "' in " + word + unknown_flag_hint_;
     if (!flag->takes_value() && (i + 1 == word.size() || word[i + 1] != '=')) {
       Set(flag, "true");
       continue;

@@ -48,6 +48,10 @@ class Command {
     flags_.back().choices = std::move(values);
     return this;
   }
+  // Sets the values that shell completion offers for the first argument.
+  void OfferFirstArguments(std::vector<std::string> values) { first_arguments_ = std::move(values); }
+  // Sets a sentence that follows the error about an unknown flag.
+  void SetUnknownFlagHint(const std::string& text) { unknown_flag_hint_ = ". " + text; }
   // Lets the named subcommands win when an abbreviation also matches others.
   void PreferInAbbreviations(std::vector<std::string> names) { preferred_ = std::move(names); }
   // More to read in --help.
@@ -90,11 +94,11 @@ class Command {
 
   const std::string usage_, help_;
   const Run run_;
-  std::string explanation_, unknown_word_;
+  std::string explanation_, unknown_word_, unknown_flag_hint_;
   Command* parent_ = nullptr;
   std::vector<std::unique_ptr<Command>> commands_;
   std::vector<Flag> flags_;
-  std::vector<std::string> preferred_;
+  std::vector<std::string> preferred_, first_arguments_;
   size_t dash_at_ = 0;
 };
 

@@ -100,11 +100,13 @@ std::vector<std::string> Command::Candidates(Arguments words) {
     words.push_back(last.substr(0, equals));
   }
   Command* command = this;
-  Arguments ignored;
-  Parse(words, &command, &ignored);
+  Arguments arguments;
+  Parse(words, &command, &arguments);
   const Flag* const flag = words.empty() ? nullptr : command->FindFlagOfWord(words.back());
   const bool is_value = flag != nullptr && flag->takes_value();
   std::vector<std::string> names = is_value ? flag->choices : command->ListNames(!last.empty());
+  if (!is_value && arguments.empty())
+    names.insert(names.end(), command->first_arguments_.begin(), command->first_arguments_.end());
   for (std::string& name : names) name.insert(0, prefix);
   std::erase_if(names, [&](const std::string& name) { return !name.starts_with(last); });
   return names;

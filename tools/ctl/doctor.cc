@@ -30,7 +30,7 @@ void AddDoctorCommand(Command* root, const Context* context) {
       });
   doctor->Explain(
       "The checks cover quorum, replication lag, alarms, quota, disks, certificates, CRLs, unencrypted "
-      "ports,\nencryption at rest, backups, clocks and versions. The exit status is 1 if a problem is found.");
+      "ports,\nencryption at rest, backups, clocks, versions and settings. The exit status is 1 if a problem is found.");
 }
 
 }  // namespace keyway::ctl

@@ -5,6 +5,7 @@
 
 #include <ctime>
 
+#include "doctor/settings.h"
 #include "survey.h"
 
 namespace keyway::ctl {
@@ -38,6 +39,60 @@ std::string TextOf(const Survey& survey) {
 bool Has(const std::string& text, const std::string& part) { return text.find(part) != std::string::npos; }
 
 TEST(Doctor, FindsNothingWhereAllIsWell) { EXPECT_EQ(TextOf(ThreeMembers()), ""); }
+
+// Returns the report of a member at `applied_index` that has one option. `more` replaces fields of its settings.
+std::string SettingsReport(uint64_t applied_index, const Json& option, const Json& more = Json::object(),
+                           bool is_for_admin = true) {
+  Json view = {{"options", Json::array({option})}, {"unused", Json::array()}, {"pending_restart", Json::array()}};
+  view.update(more);
+  const Json status = {{"raft_applied_index", applied_index}};
+  return Json({{"is_for_admin", is_for_admin}, {"status", status}, {"settings", view}}).dump();
+}
+
+Survey SurveyOfReports(const std::vector<std::string>& reports) {
+  Survey survey = ThreeMembers();
+  doctor::SettingsMerger merger;
+  for (size_t i = 0; i < reports.size(); ++i) merger.AddReport(i + 1, survey.members[i].name(), reports[i]);
+  merger.Finish(&survey.settings);
+  return survey;
+}
+
+TEST(Doctor, MemberThatHasNotAppliedASettingYetIsNoFinding) {
+  const Json before = {{"name", "limits.quota_bytes"}, {"value", "2GiB"}, {"source", "default"}};
+  const Json after = {
+      {"name", "limits.quota_bytes"}, {"value", "8GiB"}, {"source", "cluster"}, {"cluster_value", "8GiB"}};
+
+  const Survey set = SurveyOfReports({SettingsReport(4, before), SettingsReport(5, after), SettingsReport(4, before)});
+  EXPECT_EQ(set.settings.settings(0).cluster_value(), "8GiB");
+  EXPECT_TRUE(set.settings.settings(0).members_differ());
+  EXPECT_EQ(TextOf(set), "");
+
+  const Survey reset = SurveyOfReports({SettingsReport(6, before), SettingsReport(5, after)});
+  EXPECT_FALSE(reset.settings.settings(0).is_set());
+  EXPECT_EQ(TextOf(reset), "");
+}
+
+TEST(Doctor, SettingThatCannotBeAppliedIsReportedAndOnlyRootSeesItsText) {
+  const Json option = {{"name", "auth-oidc.name_roles"}, {"value", "alice"},         {"file_value", "alice"},
+                       {"source", "file"},               {"cluster_value", "alice"}, {"error", "alice is bad"}};
+  const Json reload = Json::parse(R"({"last_reload": {"time_ms": 5, "errors": ["line 3: alice"]}})");
+
+  const std::string text = TextOf(SurveyOfReports({SettingsReport(1, option, reload)}));
+  EXPECT_TRUE(Has(text, "a cannot apply the setting auth-oidc.name_roles: alice is bad")) << text;
+  EXPECT_TRUE(Has(text, "a failed to reload its configuration file: line 3: alice")) << text;
+
+  const Survey hidden = SurveyOfReports({SettingsReport(1, option, reload, false)});
+  EXPECT_TRUE(Has(TextOf(hidden), "a cannot apply the setting auth-oidc.name_roles"));
+  EXPECT_FALSE(Has(hidden.settings.SerializeAsString(), "alice"));
+}
+
+TEST(Doctor, OldAndMalformedReportsHaveNoSettings) {
+  const Survey survey = SurveyOfReports({R"({"is_for_admin": true})", R"({"settings": 3})", "{"});
+  EXPECT_EQ(survey.settings.members(0).error(), "it runs an older release without settings");
+  EXPECT_EQ(survey.settings.members(1).error(), "its report is malformed");
+  EXPECT_EQ(survey.settings.members(2).error(), "its report is malformed");
+  EXPECT_EQ(TextOf(survey), "");
+}
 
 // Its advice was to remove the one that was down: after that nothing could be written.
 TEST(Doctor, DamagedMemberIsNamedBeforeOneThatIsDownAndNobodyIsToBeRemoved) {

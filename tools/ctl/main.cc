@@ -17,6 +17,7 @@
 #include "keyway/build_info.h"
 #include "output.h"
 #include "password.h"
+#include "settings.h"
 
 namespace keyway::ctl {
 namespace {
@@ -155,6 +156,7 @@ void AddCommands(Command* root, const Context* context) {
   AddSnapshotCommands(root, context);
   AddMigrateCommand(root, context);
   AddClusterCommands(root, context);
+  AddSettingsCommands(root, context);
   AddCompletionCommand(root);
   root->Add("version", "Print the version", [](const Arguments&) { return PrintVersion(); });
   root->Add("options", "List the global flags", [=](const Arguments&) {

@@ -14,6 +14,7 @@
 #include "endpoints.h"
 #include "http_get.h"
 #include "output.h"
+#include "settings.h"
 
 namespace keyway::ctl {
 namespace {
@@ -140,6 +141,15 @@ void FindStrangers(const std::vector<MemberList>& lists, Survey* out) {
   }
 }
 
+// Fills in `settings`. One member collects them from all others, unless it is etcd or an older release.
+void ReadSettings(const Context& context, Survey* out) {
+  for (const MemberView& view : out->members) {
+    if (!view.answers()) continue;
+    Client client(context, {view.endpoint});
+    if (client.Call(kListSettings, keywaypb::ListSettingsRequest(), &out->settings) == kOk) return;
+  }
+}
+
 // What to do if nobody lists the members for these reasons.
 std::string AdviceFor(const std::string& errors) {
   const std::pair<const char*, std::string> known[] = {
@@ -189,6 +199,7 @@ int TakeSurvey(const Context& context, Survey* out) {
                                out->cluster_id, std::cref(places)));
   }
   for (auto& one : asked) out->members.push_back(one.get());
+  ReadSettings(context, out);
   FindSharedIds(context, lists, out);
   FindStrangers(lists, out);
   return kOk;

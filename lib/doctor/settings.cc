@@ -1,0 +1,181 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "doctor/settings.h"
+
+#include <set>
+#include <utility>
+
+#include "doctor/format.h"
+
+namespace keyway::doctor {
+namespace {
+
+using ViewJson = nlohmann::json;
+
+constexpr const char* kHiddenError = "only root may see the reason";
+
+bool IsNodeOption(const std::string& name) {
+  return name.starts_with("node.") || name.starts_with("limits.") || name.starts_with("compaction.");
+}
+
+void ReadMemberConfig(const ViewJson& view, keywaypb::MemberConfig* out) {
+  out->set_ignores_cluster_settings(view.value("ignores_cluster_settings", false));
+  for (const ViewJson& change : view.at("pending_restart"))
+    out->add_pending_restart(change.value("name", ""));
+  if (!view.contains("last_reload")) return;
+  const ViewJson& reload = view.at("last_reload");
+  out->set_reload_time_ms(reload.value("time_ms", int64_t{0}));
+  out->set_reload_error(Joined(reload.value("errors", std::vector<std::string>()), "; "));
+}
+
+void HideValues(keywaypb::Setting* setting) {
+  setting->set_is_hidden(true);
+  setting->clear_cluster_value();
+  for (keywaypb::MemberSetting& member : *setting->mutable_members()) {
+    member.clear_value();
+    member.clear_file_value();
+    if (!member.error().empty()) member.set_error(kHiddenError);
+  }
+}
+
+void AddFinding(nlohmann::ordered_json* findings, const std::string& member, const std::string& what,
+                const std::string& advice) {
+  findings->push_back({{"member", member}, {"finding", what}, {"do", advice + "."}});
+}
+
+void DiagnoseMemberConfig(const std::string& name, const keywaypb::MemberConfig& member,
+                          nlohmann::ordered_json* findings) {
+  if (!member.reload_error().empty()) {
+    AddFinding(
+        findings, name, "failed to reload its configuration file: " + member.reload_error(),
+        "Correct the file and run `keywayctl reload` with this member in --endpoints. Do this before a "
+        "restart, because an invalid file keeps the member from starting");
+  }
+  if (!member.pending_restart().empty()) {
+    AddFinding(findings, name,
+               "has changed options that wait for a restart: " + Joined(member.pending_restart(), ", "),
+               "Restart the member, or undo the changes in its file and reload it");
+  }
+  if (member.ignores_cluster_settings()) {
+    AddFinding(findings, name, "ignores the cluster's settings",
+               "When the settings are correct, restart it without --ignore-cluster-settings and "
+               "KEYWAY_IGNORE_CLUSTER_SETTINGS");
+  }
+}
+
+// Only the members' own values are compared. A member that lacks a cluster setting has a finding of its own, or lags.
+void DiagnoseDifferences(const keywaypb::ListSettingsResponse& list, const keywaypb::Setting& setting,
+                         nlohmann::ordered_json* findings) {
+  if (setting.is_set()) return;
+  std::map<std::string, std::string> names_by_value;
+  for (const keywaypb::MemberSetting& member : setting.members()) {
+    if (member.source() == "cluster") return;
+    if (member.error().empty())
+      names_by_value[member.value()] += " " + FindMemberName(list, member.member_id());
+  }
+  if (names_by_value.size() < 2) return;
+  AddFinding(findings, "cluster",
+             "has members that differ in " + setting.name() + " (" + ListGroups(names_by_value) + ")",
+             "Run `keywayctl settings set " + setting.name() +
+                 " VALUE`, or give their files the same value and run `keywayctl reload --cluster`");
+}
+
+}  // namespace
+
+void SettingsMerger::AddReport(uint64_t member_id, std::string_view name, std::string_view json) {
+  AddError(member_id, name, "");
+  keywaypb::MemberConfig& member = members_.back();
+  try {
+    // Copying a value is recursive, so deeper parts are dropped.
+    const ViewJson report =
+        ViewJson::parse(json, [](int depth, ViewJson::parse_event_t, ViewJson&) { return depth < 16; });
+    is_for_admin_ = is_for_admin_ && report.value("is_for_admin", false);
+    if (!report.contains("settings")) return member.set_error("it runs an older release without settings");
+    const ViewJson& view = report.at("settings");
+    ReadMemberConfig(view, &member);
+    ReadOptions(member_id, view);
+    ReadClusterValues(report.at("status").at("raft_applied_index").get<uint64_t>(), view);
+  } catch (const ViewJson::exception&) {
+    members_.pop_back();
+    AddError(member_id, name, "its report is malformed");
+  }
+}
+
+void SettingsMerger::AddError(uint64_t member_id, std::string_view name, const std::string& error) {
+  keywaypb::MemberConfig& member = members_.emplace_back();
+  member.set_id(member_id);
+  member.set_name(std::string(name));
+  member.set_error(error);
+}
+
+void SettingsMerger::ReadOptions(uint64_t member_id, const ViewJson& view) {
+  for (const ViewJson& option : view.at("options")) {
+    keywaypb::Setting& setting = settings_[option.at("name").get<std::string>()];
+    if (setting.type().empty()) {
+      setting.set_type(option.value("type", ""));
+      setting.set_description(option.value("description", ""));
+    }
+    keywaypb::MemberSetting* const member = setting.add_members();
+    member->set_member_id(member_id);
+    member->set_value(option.value("value", ""));
+    member->set_source(option.value("source", ""));
+    member->set_file_value(option.value("file_value", ""));
+    member->set_error(option.value("error", ""));
+  }
+}
+
+void SettingsMerger::ReadClusterValues(uint64_t applied_index, const ViewJson& view) {
+  if (applied_index < applied_index_) return;
+  std::map<std::string, std::string> values;
+  for (const char* part : {"options", "unused"}) {
+    for (const ViewJson& option : view.at(part)) {
+      if (option.contains("cluster_value"))
+        values[option.value("name", "")] = option.value("cluster_value", "");
+    }
+  }
+  cluster_values_ = std::move(values);
+  applied_index_ = applied_index;
+}
+
+void SettingsMerger::Finish(keywaypb::ListSettingsResponse* out) {
+  for (const auto& [name, value] : cluster_values_) {
+    settings_[name].set_is_set(true);
+    settings_[name].set_cluster_value(value);
+  }
+  for (auto& [name, setting] : settings_) {
+    setting.set_name(name);
+    std::set<std::string> values;
+    for (const keywaypb::MemberSetting& member : setting.members()) values.insert(member.value());
+    setting.set_members_differ(values.size() > 1);
+    if (!is_for_admin_ && !IsNodeOption(name)) HideValues(&setting);
+    *out->add_settings() = std::move(setting);
+  }
+  for (keywaypb::MemberConfig& member : members_) {
+    if (!is_for_admin_ && !member.reload_error().empty()) member.set_reload_error(kHiddenError);
+    *out->add_members() = std::move(member);
+  }
+}
+
+std::string FindMemberName(const keywaypb::ListSettingsResponse& list, uint64_t member_id) {
+  for (const keywaypb::MemberConfig& member : list.members()) {
+    if (member.id() == member_id && !member.name().empty()) return member.name();
+  }
+  return HexId(member_id);
+}
+
+void DiagnoseSettings(const keywaypb::ListSettingsResponse& list, nlohmann::ordered_json* findings) {
+  for (const keywaypb::MemberConfig& member : list.members())
+    DiagnoseMemberConfig(FindMemberName(list, member.id()), member, findings);
+  for (const keywaypb::Setting& setting : list.settings()) {
+    for (const keywaypb::MemberSetting& member : setting.members()) {
+      if (member.error().empty()) continue;
+      AddFinding(
+          findings, FindMemberName(list, member.member_id()),
+          "cannot apply the setting " + setting.name() + ": " + member.error(),
+          "Look for setting_not_applied in its log. Set another value, or run `keywayctl settings reset " +
+              setting.name() + "`");
+    }
+    DiagnoseDifferences(list, setting, findings);
+  }
+}
+
+}  // namespace keyway::doctor
