@@ -17,6 +17,8 @@ constexpr kw_config_field kNodeFields[] = {
      "Client URLs that the member list reports for this member. Empty: the URLs that [[api]] listens on."},
     {"slow_request", "duration(0..3600000)", "300ms",
      "Log requests that take longer than this. 0s disables the log entry."},
+    {"log_level", "enum(debug|info|warn|error)", "info",
+     "Lowest level to log. The flag --log-level overrides it, and a cluster setting overrides both."},
 };
 constexpr kw_config_field kClusterFields[] = {
     {"token", "secret", "keyway-cluster",
@@ -587,6 +589,13 @@ bool IsPluginName(std::string_view text) {
       !text.empty() && text.size() <= 128 && text.find('/') == std::string_view::npos && text[0] != '.';
   const bool is_path = text.starts_with('/') && text.size() <= 4096;
   return (is_name || is_path) && text.find('\0') == std::string_view::npos;
+}
+
+std::span<const kw_config_field> KernelFields(std::string_view section) {
+  for (const KernelSchema& schema : kKernelSchemas) {
+    if (schema.name == section) return schema.fields;
+  }
+  return {};
 }
 
 Config ParseConfig(std::string_view text, std::string_view file, std::vector<ConfigError>* errors,

@@ -3,7 +3,7 @@
 // Config: keyway.toml as the kernel uses it. The kernel's own sections are checked here; a plugin's
 // options are checked by CheckPluginOptions() once its library, and with it its schema, is known.
 //
-//   [node]             name, data_dir, advertise_client_urls, slow_request
+//   [node]             name, data_dir, advertise_client_urls, slow_request, log_level
 //   [cluster]          token, state, strict_reconfig_check, learners_max, read_replica, finalize_after,
 //                      initial_auth, initial_root_password_file, restore_from, restore_flags, safe_stop_timeout
 //   [cluster.members]  NAME = "URL" or ["URL", ...]
@@ -127,6 +127,14 @@ struct Config {
   };
   std::vector<KernelSection> kernel_sections;
 };
+
+// The kernel's options that change without a restart. Each of them can be a cluster setting.
+inline constexpr std::string_view kLiveOptions[] = {
+    "node.slow_request",  "node.log_level",          "limits.request_bytes_max", "limits.txn_ops_max",
+    "limits.quota_bytes", "compaction.history_kept", "compaction.revisions_kept"};
+
+// Returns the schema of one of the kernel's sections, such as "limits".
+std::span<const kw_config_field> KernelFields(std::string_view section);
 
 // Reads and checks `text`. `file` is what messages call it. The result is complete only if `errors`
 // stays empty; errors are in the order of the file.

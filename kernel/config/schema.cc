@@ -86,8 +86,9 @@ std::optional<std::vector<std::string>> Convert(const OptionType& type, const Ra
   return std::nullopt;
 }
 
-// A default as a raw value: a literal of the file, or, where quotes were left out, the bare text.
-RawValue DefaultValue(const OptionType& type, std::string_view text) {
+}  // namespace
+
+RawValue ReadValueText(const OptionType& type, std::string_view text) {
   using Kind = OptionType::Kind;
   const bool wants_string = type.kind != Kind::kBool && type.kind != Kind::kInt &&
                             type.kind != Kind::kBytes && type.kind != Kind::kStrings;
@@ -99,8 +100,6 @@ RawValue DefaultValue(const OptionType& type, std::string_view text) {
   if (type.kind == Kind::kStrings && text.empty()) bare.kind = RawValue::Kind::kStrings;
   return bare;
 }
-
-}  // namespace
 
 std::optional<int64_t> ParseByteSize(std::string_view text) { return ParseWith(kw_parse_bytes, text); }
 std::optional<int64_t> ParseDurationMs(std::string_view text) { return ParseWith(kw_parse_duration, text); }
@@ -144,6 +143,13 @@ std::string OptionType::Describe() const {
     }
   }
   return "";
+}
+
+std::string OptionType::Show(const std::string& value) const {
+  const std::optional<int64_t> number = ParseInt(value);
+  if (number && kind == Kind::kBytes) return ShowBytes(*number);
+  if (number && kind == Kind::kDuration) return *number == 0 ? "0s" : ShowDuration(*number);
+  return value;
 }
 
 const Option* Options::Find(std::string_view key) const {
@@ -246,7 +252,7 @@ Options CheckSection(const RawSection& section, std::span<const kw_config_field>
       fallback.kind = RawValue::Kind::kString;
       fallback.text = given->second;
     } else if (set == nullptr && field.fallback != nullptr) {
-      fallback = DefaultValue(*type, field.fallback);
+      fallback = ReadValueText(*type, field.fallback);
     } else if (set == nullptr) {
       errors->push_back({section.place, name + ": missing; expected " + type->Describe() +
                                             (field.doc == nullptr || *field.doc == '\0'

@@ -37,6 +37,8 @@ struct OptionType {
 
   // For "expected ...".
   std::string Describe() const;
+  // Returns a value of Option::values with its unit, such as "8GiB" or "5m". Equal values give equal texts.
+  std::string Show(const std::string& value) const;
 };
 std::optional<OptionType> ParseOptionType(const char* text);
 
@@ -44,6 +46,9 @@ std::optional<OptionType> ParseOptionType(const char* text);
 std::optional<int64_t> ParseByteSize(std::string_view text);
 // "100ms", "1m30s": milliseconds. Units: ms, s, m, h.
 std::optional<int64_t> ParseDurationMs(std::string_view text);
+
+// Reads the text of a default or of a cluster setting: a TOML literal or, where the quotes were left out, bare text.
+RawValue ReadValueText(const OptionType& type, std::string_view text);
 
 // A well-formed option: as configured, given by the kernel, or its default.
 struct Option {

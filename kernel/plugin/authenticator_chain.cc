@@ -279,6 +279,14 @@ void AuthenticatorChain::Remove(const Role<kw_authenticator>* role) {
   std::erase_if(links_, [role](const auto& link) { return link->role == role; });
 }
 
+void AuthenticatorChain::SetMapping(const Role<kw_authenticator>* role, const IdentityMapping& mapping) {
+  const std::lock_guard lock(mutex_);
+  for (auto& link : links_) {
+    if (link->role != role) continue;
+    link = std::make_shared<const AuthenticatorLink>(AuthenticatorLink{role, link->plugin_id, mapping});
+  }
+}
+
 AuthenticatorChain::Links AuthenticatorChain::Select(uint32_t caps) const {
   const std::lock_guard lock(mutex_);
   Links selected;

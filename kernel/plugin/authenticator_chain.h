@@ -31,6 +31,8 @@ class AuthenticatorChain {
   // Appends an authenticator that has started.
   void Add(AuthenticatorLink link, const RefusalLog::Dependencies& dependencies);
   void Remove(const Role<kw_authenticator>* role);
+  // Replaces the rules of an authenticator. Authentications that have begun finish with the previous rules.
+  void SetMapping(const Role<kw_authenticator>* role, const IdentityMapping& mapping);
   bool Knows(uint32_t evidence_kind) const { return !Select(KW_KNOWS(evidence_kind)).empty(); }
 
   // These follow kw_identity. The structs of the caller may have the shorter layout of an earlier ABI.

@@ -166,11 +166,12 @@ constexpr kw_supervisor kSupervisorTable = {sizeof(kw_supervisor), 0, Supervisor
 
 }  // namespace
 
+kw_log MakeLogTable() { return {sizeof(kw_log), KW_LOG_INFO, LogWrite}; }
+
 PluginHost::PluginHost(NodeServices* services, const kw_descriptor* descriptor, std::string_view granted)
     : services_(services),
       descriptor_(descriptor),
       granted_(granted),
-      log_{sizeof(kw_log), services->log_level_min, LogWrite},
       host_{sizeof(kw_host), KW_ABI_MAJOR, KW_ABI_MINOR, this, kProduct, &PluginHost::Get} {
   if (granted == KW_KERNEL && services->kernel != nullptr && MayUseFirstLayout(*descriptor)) {
     adapted_kernel_ = AdaptKernelToFirstLayout(*services->kernel);
@@ -189,7 +190,7 @@ const void* PluginHost::Get(const kw_host* host, const char* service_id) {
   for (const auto& [offered_id, table] : self.offered_) {
     if (id == offered_id) return table;
   }
-  if (id == KW_LOG) return &self.log_;
+  if (id == KW_LOG) return &self.services_->log;
   if (id == KW_CLOCK) return self.services_->clock == nullptr ? nullptr : &kClockTable;
   if (id == KW_METRICS) return &kMetricsTable;
   if (id == KW_EXPOSITION) return &kExpositionTable;

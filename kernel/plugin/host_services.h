@@ -5,6 +5,7 @@
 #pragma once
 
 #include <atomic>
+#include <mutex>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -27,11 +28,26 @@ namespace keyway {
 extern const char* const kProduct;  // "keyway" and the version of the release.
 inline constexpr int kExitBrokenPlugin = 3;
 
+// Returns the table of keyway.log/1, at the level KW_LOG_INFO.
+kw_log MakeLogTable();
+
 struct NodeServices {
+  // [any] Tells the plugins which lines they need not build. The logger has its own level.
+  void SetLogLevel(uint32_t level) { __atomic_store_n(&log.level_min, level, __ATOMIC_RELAXED); }
+  // [any] What kw_kernel.plugins() writes. It is set before an API plugin starts, and whenever an option changes.
+  std::string ReadInventory() const {
+    const std::lock_guard lock(inventory_mutex);
+    return inventory;
+  }
+  void SetInventory(std::string json) {
+    const std::lock_guard lock(inventory_mutex);
+    inventory = std::move(json);
+  }
+
   // All outlive every plugin.
   Clock* clock = nullptr;
   Logger* logger = nullptr;
-  uint32_t log_level_min = KW_LOG_INFO;
+  kw_log log = MakeLogTable();  // All plugins share it.
   MetricsRegistry* metrics = nullptr;
   const kw_kernel* kernel = nullptr;
   const kw_keys* keys =
@@ -40,7 +56,7 @@ struct NodeServices {
   // What the kernel's functions find with KernelSelf(); set before an API plugin starts.
   std::atomic<void*> kernel_self = nullptr;
 
-  // What kw_kernel.plugins() writes; set before an API plugin starts.
+  mutable std::mutex inventory_mutex;
   std::string inventory;
   // The handlers of the [[http]] sections; set before an API plugin starts.
   std::vector<kw_http_mount> http_mounts;
@@ -77,7 +93,6 @@ class PluginHost {
   NodeServices* const services_;
   const kw_descriptor* const descriptor_;
   const std::string_view granted_;
-  const kw_log log_;
   const kw_host host_;
   std::vector<std::pair<std::string_view, const void*>> offered_;
   kw_kernel adapted_kernel_ =

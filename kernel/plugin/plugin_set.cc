@@ -40,7 +40,7 @@ const char* InterfaceOf(std::string_view kind) {
 }
 
 // The checker's options are those of the kernel's section.
-const Options& CheckOptions(const Config& config) {
+const Options& CheckerOptions(const Config& config) {
   static const Options kNone;
   for (const Config::KernelSection& section : config.kernel_sections) {
     if (section.label == "check") return section.options;
@@ -118,7 +118,7 @@ absl::Status PluginSet::Failed(const Instance& instance, const std::string& what
   return status;
 }
 
-void PluginSet::Load(std::vector<ConfigError>* errors) {
+void PluginSet::Load(std::vector<ConfigError>* errors, const PluginSet* maybe_running) {
   KW_CHECK(instances_.empty());
   if (config_.check_level != "off") LoadChecker(errors);
   Advice advice = {{}, &warnings_};
@@ -159,6 +159,10 @@ void PluginSet::Load(std::vector<ConfigError>* errors) {
     instance.options = CheckPluginOptions(
         config_, section, {instance.descriptor->fields, instance.descriptor->field_count}, errors);
     if (errors->size() != error_count || !LoadStack(&instance, errors)) continue;
+    if (const Instance* same = maybe_running == nullptr ? nullptr : maybe_running->FindSame(instance)) {
+      instance.evidence_kinds = same->evidence_kinds;
+      continue;
+    }
     const Options checked = instance.stack == nullptr ? instance.options : instance.stack->OptionsForCheck();
     kw_error error = EmptyError();
     const int32_t code = Guarded(&error, [&] {
@@ -170,6 +174,17 @@ void PluginSet::Load(std::vector<ConfigError>* errors) {
   }
   CheckAuthenticators(errors);
   if (errors->empty()) CheckDirectories(errors);
+}
+
+const PluginSet::Instance* PluginSet::FindSame(const Instance& other) const {
+  for (const Instance& own : instances_) {
+    if (own.descriptor == other.descriptor &&
+        std::ranges::equal(own.options.list, other.options.list, {}, &Option::values, &Option::values) &&
+        std::ranges::equal(own.section->demands, other.section->demands, {}, &Demand::value, &Demand::value)) {
+      return &own;
+    }
+  }
+  return nullptr;
 }
 
 // Returns false if the section's own plugin is in the wrong place.
@@ -226,11 +241,12 @@ void PluginSet::CheckAuthenticators(std::vector<ConfigError>* errors) {
   bool has_certificates = false;
   const PluginSection* final_verifier = nullptr;  // No certificate gets past it.
   const PluginSection* asked = nullptr;  // Each [auth] section is asked for the same certificates.
-  for (const Instance& instance : instances_) {
+  for (Instance& instance : instances_) {
     const PluginSection& section = *instance.section;
     if (section.kind != "auth") continue;
     // One with errors has told them.
-    const uint32_t kinds = instance.descriptor == nullptr ? 0 : EvidenceKindsOf(instance);
+    uint32_t& kinds = instance.evidence_kinds;
+    if (kinds == 0 && instance.descriptor != nullptr) kinds = EvidenceKindsOf(instance);
     if (kinds == 0) return;
     asked = &section;
     const auto fail = [&](const std::string& message) {
@@ -270,7 +286,7 @@ void PluginSet::LoadChecker(std::vector<ConfigError>* errors) {
     checker_.descriptor = *descriptor;
     return;
   }
-  const Option* level = CheckOptions(config_).Find("level");
+  const Option* level = CheckerOptions(config_).Find("level");
   const uint32_t line = level == nullptr ? 0 : level->line;
   errors->push_back({{line, line == 0 ? 0u : 1u},
                      absl::StrCat("check.level: \"", config_.check_level, "\" needs the plugin ", kCheckerId,
@@ -327,13 +343,14 @@ absl::Status PluginSet::Create() {
       return created;
     }
   }
+  services_.SetInventory(Inventory());
   return absl::OkStatus();
 }
 
 absl::Status PluginSet::StartChecker() {
   const kw_descriptor& descriptor = *checker_.descriptor;
   checker_.host = std::make_unique<PluginHost>(&services_, &descriptor, KW_SUPERVISOR);
-  const std::vector<kw_config_item> items = CheckOptions(config_).Items();
+  const std::vector<kw_config_item> items = CheckerOptions(config_).Items();
   kw_error error = EmptyError();
   kw_plugin* plugin = nullptr;
   const auto failed = [&](std::string_view why) {
@@ -360,8 +377,10 @@ absl::Status PluginSet::CreateOne(Instance* instance) {
   KW_CHECK(instance->descriptor != nullptr);
   KW_CHECK(instance->plugin == nullptr);
   const kw_descriptor* const descriptor = instance->descriptor;
-  instance->host =
-      std::make_unique<PluginHost>(&services_, descriptor, AsksKernel(*instance->section) ? KW_KERNEL : "");
+  if (instance->host == nullptr) {
+    instance->host =
+        std::make_unique<PluginHost>(&services_, descriptor, AsksKernel(*instance->section) ? KW_KERNEL : "");
+  }
   if (instance->section->kind == "backup" && config_.encryption && config_.encryption->covers_backups) {
     instance->host->Offer(KW_KEYS, services_.keys);
   }
@@ -418,6 +437,13 @@ absl::Status PluginSet::TakeTables(Instance* instance) {
     const bool is_first = observer_instance_ == nullptr || observer_instance_ == instance;
     if (is_first) observer_instance_ = instance;
     complete(is_first ? observer_ : other);
+  }
+  instance->live.plugin = nullptr;
+  // Only API plugins have a use for the table without live options. Wrappers do not pass it on.
+  const bool may_be_live = kind == "api" || kw_live_options(instance->descriptor) != nullptr;
+  if (taken.ok() && may_be_live && instance->stack == nullptr) {
+    given = instance->plugin->get(instance->plugin, KW_LIVE);
+    if (given != nullptr) complete(instance->live);
   }
   if (taken.ok()) return taken;
   return absl::Status(taken.code(), absl::StrCat(NameOf(*instance), ": ", taken.message()));
@@ -480,17 +506,75 @@ absl::Status PluginSet::PublishHttpMounts() {
 absl::Status PluginSet::StartApis(bool probes_only) {
   KW_CHECK(services_.kernel_self.load() != nullptr);
   const auto is_running_api = [](const Instance& one) { return one.is_started && AsksKernel(*one.section); };
-  if (std::ranges::none_of(instances_, is_running_api)) {  // A running plugin may be reading these.
-    services_.inventory = Inventory();
+  if (std::ranges::none_of(instances_, is_running_api)) {  // A running plugin may be reading the mounts.
     if (absl::Status published = PublishHttpMounts(); !published.ok()) return published;
   }
   for (Instance& instance : instances_) {
     if (!AsksKernel(*instance.section) || instance.is_started) continue;
     if (probes_only && instance.options.Strings("probe_listen").empty()) continue;
-    absl::Status started = StartOne(&instance);
+    absl::Status started = instance.plugin == nullptr ? CreateOne(&instance) : absl::OkStatus();  // See Recreate().
+    if (started.ok()) started = StartOne(&instance);
     if (!started.ok()) return started;
   }
   return absl::OkStatus();
+}
+
+void PluginSet::CheckOptions(size_t index, const Options& options, std::vector<ConfigError>* errors) const {
+  const Instance& instance = instances_[index];
+  const PluginSection& section = *instance.section;
+  kw_error error = EmptyError();
+  const int32_t code = Guarded(&error, [&] {
+    FindOptionFaults(*instance.descriptor, section, options, errors);
+    return KW_OK + 0;
+  });
+  if (code != KW_OK) errors->push_back({section.place, absl::StrCat(section.label, ": check: ", error.text)});
+  if ((instance.evidence_kinds & KW_AUTH_EXTERNAL) != 0) IdentityMapping::Read(options, section.label, errors);
+}
+
+absl::Status PluginSet::Reconfigure(size_t index, Options options) {
+  Instance& instance = instances_[index];
+  KW_CHECK(instance.stack == nullptr);
+  std::swap(instance.options, options);
+  absl::Status status = absl::OkStatus();
+  if (!instance.is_started) {
+    status = Recreate(&instance);
+  } else if (instance.live.plugin == nullptr) {
+    status = absl::FailedPreconditionError(
+        absl::StrCat(NameOf(instance), ": declares live options, but has no table " KW_LIVE));
+  } else {
+    const std::vector<kw_config_item> items = instance.options.Items();
+    kw_error error = EmptyError();
+    const int32_t code = Guarded(
+        &error, [&] { return instance.live.table.apply(instance.plugin, items.data(), items.size(), &error); });
+    if (code != KW_OK) status = Failed(instance, "did not take the new options", code, error);
+  }
+  if (!status.ok()) {
+    instance.options = std::move(options);
+    return status;
+  }
+  if (instance.section->kind == "auth") RefreshIdentities(instance);
+  services_.SetInventory(Inventory());
+  return status;
+}
+
+// After a failure there is no instance, and StartApis() creates one with the previous options.
+absl::Status PluginSet::Recreate(Instance* instance) {
+  KW_CHECK(AsksKernel(*instance->section));  // The kernel holds pointers to the other plugins.
+  if (instance->plugin != nullptr) End(*instance, "destroy", instance->plugin->destroy);
+  instance->plugin = nullptr;
+  return CreateOne(instance);
+}
+
+void PluginSet::RefreshIdentities(const Instance& authenticator) {
+  if ((authenticator.authenticator.table.caps & KW_AUTH_EXTERNAL) != 0) {
+    std::vector<ConfigError> errors;  // CheckOptions() has reported them.
+    services_.authenticators.SetMapping(&authenticator.authenticator,
+                                        IdentityMapping::Read(authenticator.options, "", &errors));
+  }
+  for (const Instance& api : instances_) {
+    if (api.section->kind != "api" || !api.is_started || api.live.plugin == nullptr) continue;
+    End(api, "identities_changed", api.live.table.identities_changed);
+  }
 }
 
 // stop() and destroy() have no error to return: an exception is told.

@@ -8,6 +8,7 @@
 //   Create()        an instance for each section, its tables completed
 //   Start()         auth, storage, log, transport, metrics, observer, http
 //   StartApis()     api, backup: after kernel_self is set in NodeServices
+//   Reconfigure()   any number of times, before and after StartApis()
 //   StopApis()      backup, api
 //   Stop()          the rest, in reverse; then every instance is destroyed
 //
@@ -39,7 +40,9 @@ class PluginSet {
   PluginSet(const PluginSet&) = delete;
   PluginSet& operator=(const PluginSet&) = delete;
 
-  void Load(std::vector<ConfigError>* errors);
+  // `maybe_running` is the set of this process that runs, if the file is being reloaded. Plugins whose sections have not
+  // changed are then not asked again, because check() could disturb files that the running instance holds.
+  void Load(std::vector<ConfigError>* errors, const PluginSet* maybe_running = nullptr);
   absl::Status Create();
   absl::Status Start();
   // Starts only the API plugins with a `probe_listen` URL. They must submit no request while kw_node_state.loading is set.
@@ -47,6 +50,14 @@ class PluginSet {
   absl::Status StartApis(bool probes_only = false);
   void StopApis();
   void Stop();
+
+  // Validates new options for the plugin of config.plugins[index], which must have no wrappers.
+  void CheckOptions(size_t index, const Options& options, std::vector<ConfigError>* errors) const;
+  // Gives that plugin options that have passed CheckOptions(). After an error it has its previous ones. A running plugin
+  // receives them through keyway/live.h, and one that has not started is created again.
+  absl::Status Reconfigure(size_t index, Options options);
+  bool IsStarted(size_t index) const { return instances_[index].is_started; }
+  const kw_descriptor& DescriptorOf(size_t index) const { return *instances_[index].descriptor; }
 
   // [i] belongs to config.plugins[i]; complete after a Load() without errors.
   std::vector<Options> PluginOptions() const;
@@ -75,6 +86,8 @@ class PluginSet {
     Role<kw_authenticator> authenticator;        // Of an [auth].
     Role<kw_request_observer> request_observer;  // Of an [[observer]].
     Role<kw_http_handler> http_handler;          // Of an [[http]].
+    Role<kw_live> live;                          // Its plugin is NULL if the instance has no such table.
+    uint32_t evidence_kinds = 0;                 // Of an [auth]; see EvidenceKindsOf().
     bool is_started = false;
   };
   // The plugin that holds all others to the ABI.
@@ -96,6 +109,10 @@ class PluginSet {
   // Whether each [auth] section has an effect, and valid mappings.
   void CheckAuthenticators(std::vector<ConfigError>* errors);
   void CheckDirectories(std::vector<ConfigError>* errors) const;
+  // Returns the instance with the same plugin, options and demands as `other`, or NULL.
+  const Instance* FindSame(const Instance& other) const;
+  absl::Status Recreate(Instance* instance);
+  void RefreshIdentities(const Instance& authenticator);
   void LoadChecker(std::vector<ConfigError>* errors);
   bool LoadStack(Instance* instance, std::vector<ConfigError>* errors);
   absl::Status StartChecker();

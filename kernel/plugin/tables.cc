@@ -82,6 +82,12 @@ absl::Status CompleteTable(const void* given, kw_http_handler* out) {
 
 absl::Status CompleteTable(const void* given, kw_checker* out) { return Copy(KW_CHECKER, given, out); }
 
+absl::Status CompleteTable(const void* given, kw_live* out) {
+  absl::Status copied = Copy(KW_LIVE, given, out);
+  if (out->identities_changed == nullptr) out->identities_changed = [](kw_plugin*) {};
+  return copied;
+}
+
 Role<kw_transport> NoTransport() {
   Role<kw_transport> none;
   kw_transport& table = none.table;

@@ -13,6 +13,7 @@
 #include "keyway/checker.h"
 #include "keyway/http.h"
 #include "keyway/kv_store.h"
+#include "keyway/live.h"
 #include "keyway/log_store.h"
 #include "keyway/observer.h"
 #include "keyway/transport.h"
@@ -37,6 +38,7 @@ absl::Status CompleteTable(const void* given, kw_observer* out);
 absl::Status CompleteTable(const void* given, kw_request_observer* out);
 absl::Status CompleteTable(const void* given, kw_http_handler* out);
 absl::Status CompleteTable(const void* given, kw_checker* out);
+absl::Status CompleteTable(const void* given, kw_live* out);
 
 // For a node that is alone and has no plugin for it: no member can be added.
 Role<kw_transport> NoTransport();

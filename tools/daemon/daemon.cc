@@ -86,7 +86,7 @@ class Daemon {
         loader_(RootDir() + "/lib/keyway/plugins") {
     services_.clock = &clock_;
     services_.logger = &logger_;
-    services_.log_level_min = options.log_level_min;
+    services_.SetLogLevel(options.log_level_min);
     services_.metrics = &metrics_;
     services_.kernel = KernelTable();
     services_.keys = keys_.table();

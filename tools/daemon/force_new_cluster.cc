@@ -17,7 +17,7 @@ std::string ForceNewCluster(Config config, const core::CoreConfig& core, PluginL
   NodeServices services;
   services.clock = node_services.clock;
   services.logger = node_services.logger;
-  services.log_level_min = node_services.log_level_min;
+  services.SetLogLevel(kw_log_level(&node_services.log));
   services.metrics = &metrics;
   services.kernel = node_services.kernel;
   services.keys = node_services.keys;
