@@ -66,6 +66,10 @@ inline constexpr size_t kFindTextBytesMax = 1024;
 inline constexpr size_t kFindSkippedPrefixesMax = 64;
 inline constexpr size_t kCallerPermissionsMax = 1000;  // In the reply to KW_REQ_WHO_AM_I.
 
+// Replicated rules. Every member checks these while it applies a change, so a new value needs a new cluster version.
+inline constexpr size_t kRulesMax = 65536;
+inline constexpr size_t kRulesBytesMax = 16u << 20;  // Of all names and values.
+
 // Member reports. A request waits one election timeout for them, within these bounds.
 inline constexpr uint64_t kReportWaitMsMin = 1000;
 inline constexpr uint64_t kReportWaitMsMax = 3000;

@@ -144,6 +144,8 @@ namespace keyway::mutant {
     "V1: a member writes the new store format before the upgrade is finalized")                              \
   X(kFinalizedUnconfirmed, "finalized-unconfirmed",                                                          \
     "V2: the leader finalizes on old reports, although a member was rolled back")                            \
+  X(kSnapshotKeepsOptions, "snapshot-keeps-options",                                                         \
+    "V3: the settings that come with a snapshot do not take effect")                                         \
   X(kAskedAtTheDoorOnly, "asked-at-the-door-only",                                                           \
     "U1: what a user may is not looked at when a command is applied")                                        \
   X(kWatchOutlivesRight, "watch-outlives-right", "U1: a watch goes on after the right to it was revoked")

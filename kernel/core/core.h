@@ -78,6 +78,7 @@ class Core {
   void OnPeerState(uint64_t peer, uint32_t state);  // KW_PEER_
   void OnFrame(uint64_t peer, std::string_view bytes);
   void OpenWatch(uint64_t id, const kw_watch& watch) { service_.watches.Open(id, watch); }
+  void RefreshSettings() { service_.settings.ApplySettings(); }
   watch::WatchHub& watches() { return service_.watches.hub(); }
   // Starts to wait until a stop would not cost the quorum. may_stop() says when. See replica/safe_stop.h.
   void RequestStop() { lifecycle_.safe_stop.RequestStop(); }
@@ -112,6 +113,8 @@ class Core {
   const raft::Raft* raft() const { return raft_.get(); }
   const mvcc::Mvcc& mvcc() const { return *state_.mvcc; }
   const Membership& membership() const { return state_.members; }
+  const Rules& rules() const { return state_.rules; }
+  const LiveOptions& live_options() const { return self_.config; }
   const LeaseTable& leases() const { return *state_.leases; }
   // Whether it owes nobody anything any more.
   bool HoldsNothing() const {

@@ -43,12 +43,12 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
       stall_(uint64_t{self_.config.election_ticks} * self_.config.tick_ms),
       service_({&self_, raft_, &state_, &engine_, &port_, &compaction_, &checkpointer_, &damage_, &marks_,
                 &peers_, &farewells_, &incarnations_, deps.executor, deps.metrics, deps.clock, deps.observing,
+                deps.settings, inbox,
                 deps.presenter},
                [this](const raft::Entry& entry) { OnApplied(entry); }),
       lifecycle_(MakeLifecycle()),
       published_({&self_, raft_, &state_, &damage_, &service_.reads, &service_.upgrade, inbox}) {
   self_.has_volatile_store = engine_.is_volatile();
-  Set(self_.metrics.db.quota_bytes, static_cast<int64_t>(self_.config.quota_bytes));
 }
 
 Core::~Core() = default;
@@ -80,6 +80,7 @@ bool Core::Recover(std::string* error) {
     return false;
   }
   service_.watches.Begin();
+  RefreshSettings();
   MetaTable& meta = found.meta;
   roster_.SetAhead({0, std::move(meta.named_by)});
   if (found.is_waiting) return true;

@@ -78,6 +78,8 @@ void Node::Run() {
     const uint64_t begin_ns = clock_->MonoNs();
     more = core_->Turn(begin_ns);
     longest_turn_.Note(begin_ns, clock_->MonoNs());
+    const bool is_timed = core_->live_options().slow_request_ms != 0 || observers_ != nullptr;
+    if (is_timed != is_timed_.load(std::memory_order_relaxed)) is_timed_.store(is_timed);
     if (core_->failed()) failed_.store(true, std::memory_order_release);
     may_stop_.store(core_->may_stop(), std::memory_order_release);
     handed_over_.store(core_->handed_over(), std::memory_order_release);
@@ -159,7 +161,7 @@ void Node::Stop() {
 // ---- what arrives --------------------------------------------------------------------------------
 
 void Node::Submit(kw_request* const* requests, size_t count) {
-  const uint64_t now_ns = is_timed_ ? clock_->MonoNs() : 0;
+  const uint64_t now_ns = is_timed_.load(std::memory_order_relaxed) ? clock_->MonoNs() : 0;
   InboxNode *first = nullptr, *last = nullptr;
   for (size_t i = 0; i < count; ++i) {
     static_assert(sizeof(InboxNode) <= kSubmittedAt * sizeof(requests[i]->kernel[0]));

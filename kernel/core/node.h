@@ -45,6 +45,11 @@ class Node {
   // be stopped after it, API plugins before.
   void Stop();
 
+  // [any] Makes the core call SettingsHost::ApplySettings() again, because the configuration file was reloaded.
+  void RefreshSettings() {
+    Post([this] { core_->RefreshSettings(); });
+  }
+
   // ---- for API plugins (behind keyway.kernel/1), [any] ----
   void Submit(kw_request* const* requests, size_t count);
   uint64_t WatchOpen(const kw_watch& watch);
@@ -78,7 +83,7 @@ class Node {
 
   const std::vector<std::string> listen_urls_;
   const uint64_t tick_ns_;
-  const bool is_timed_;  // Somebody wants to know how long requests take.
+  std::atomic<bool> is_timed_;  // Somebody wants to know how long requests take.
   const std::string token_;
   CoreDeps deps_;
   Clock* const clock_;

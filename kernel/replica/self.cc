@@ -9,13 +9,22 @@
 namespace keyway::core {
 
 Self::Self(CoreConfig told, Logger* logger, MetricsRegistry* registry)
-    : config(std::move(told)),
+    : config_(std::move(told)),
       logger(logger),
       metrics(registry),
       rare_metrics(registry),
       random(config.random_seed),
       public_random(random()),
-      start((random() & kStartMax) | 1) {}
+      start((random() & kStartMax) | 1) {
+  SetLiveOptions(config);
+}
+
+void Self::SetLiveOptions(const LiveOptions& options) {
+  static_cast<LiveOptions&>(config_) = options;
+  if (config_.revisions_kept != 0) config_.history_kept_ms = 0;
+  Set(metrics.db.quota_bytes, static_cast<int64_t>(options.quota_bytes));
+  std::atomic_ref<uint64_t>(node.request_bytes_max).store(options.request_bytes_max, std::memory_order_relaxed);
+}
 
 void Self::Fail(std::string message, FailureReason reason) {
   if (failed()) return;

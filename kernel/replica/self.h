@@ -19,13 +19,18 @@
 namespace keyway::core {
 
 class Self {
+  CoreConfig config_;  // It is first, because other members are initialized from it.
+
  public:
   // `logger` and `registry` outlive this.
   Self(CoreConfig told, Logger* logger, MetricsRegistry* registry);
   Self(const Self&) = delete;
   Self& operator=(const Self&) = delete;
 
-  const CoreConfig config;
+  // Its LiveOptions change while the member runs, so read them on [core] and do not keep copies.
+  const CoreConfig& config = config_;
+  void SetLiveOptions(const LiveOptions& options);
+
   Logger* const logger;
   const CoreMetrics metrics;
   const RareMetrics rare_metrics;

@@ -78,6 +78,10 @@ constexpr CommandRow kRows[] = {
      .check = &Forwarded::CheckLeaseCheckpoint,
      .apply = &Applier::ApplyLeaseCheckpoint},
     {.kind = ProposalKind::kClusterVersion, .touches = AskedByNobody, .apply = &Applier::ApplyClusterVersion},
+    {.kind = ProposalKind::kRuleChange,
+     .touches = Needs<Right::kRoot>,
+     .check = &Forwarded::CheckRuleChange,
+     .apply = &Applier::ApplyRuleChange},
 };
 
 constexpr size_t kKindsEnd = static_cast<size_t>(ProposalKind::kEnd);

@@ -5,6 +5,7 @@
 
 #include "kernel/base/caller.h"
 #include "kernel/base/limits.h"
+#include "kernel/base/mutant.h"
 #include "kernel/service/read/browse.h"
 #include "kernel/service/users/initial_auth.h"
 #include "kernel/service/admission/touches.h"
@@ -52,7 +53,7 @@ Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_
           {parts.self, parts.raft, parts.state, parts.damage, parts.peers, &changes, &trails, &metrics_}),
       watches({parts.self, parts.raft, parts.state, parts.engine, parts.damage, &trails}),
       applier({parts.self, parts.raft, parts.state, parts.engine, parts.checkpointer, parts.damage,
-               parts.marks, &watches, &proposals, &reads, &changes, &trails, &metrics_},
+               parts.marks, &watches, &proposals, &reads, &changes, &trails, &metrics_, &settings},
               std::move(on_applied)),
       hashes({parts.self, parts.state, parts.engine, parts.compaction, parts.checkpointer, parts.damage,
               &metrics_}),
@@ -62,7 +63,8 @@ Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_
           {parts.self, parts.raft, parts.state, parts.engine, parts.checkpointer, parts.damage, &metrics_}),
       reports({parts.self, parts.state, parts.port, parts.damage, &maintenance, &trails.slow_requests(),
                parts.executor, parts.metrics, parts.maybe_clock, parts.maybe_presenter}),
-      upgrade({parts.self, parts.raft, parts.state, parts.peers}, parts.metrics) {}
+      upgrade({parts.self, parts.raft, parts.state, parts.peers}, parts.metrics),
+      settings({parts.self, parts.state, &proposals, &upgrade, parts.maybe_settings_host, parts.inbox}) {}
 
 // ---- the door --------------------------------------------------------------------------------------------
 
@@ -273,6 +275,7 @@ void Service::Tick() {
   auto_compaction.Tick();
   autopilot.Tick();
   upgrade.Tick();
+  settings.Tick();
   hashes.Step();
   snapshots.Tick();
   SetMetrics();
@@ -281,13 +284,15 @@ void Service::Tick() {
 void Service::SetMetrics() {
   const RareMetrics& rare = parts_.self->rare_metrics;
   const uint64_t id = parts_.self->identity.member_id;  // It is not known from the start.
-  if (std::exchange(told_.id, id) != id) rare.SetServerId(id);
+  if (std::exchange(metrics_.published_member_id, id) != id) rare.SetServerId(id);
   if (std::vector<Alarm> alarms = ActiveAlarms(parts_.state->upkeep, *parts_.damage);
-      alarms != told_.alarms) {
-    for (const Alarm& over : std::exchange(told_.alarms, std::move(alarms))) {
+      alarms != metrics_.published_alarms) {
+    for (const Alarm& over : std::exchange(metrics_.published_alarms, std::move(alarms))) {
       rare.SetAlarm(over.member, AlarmName(over.kind), false);
     }
-    for (const Alarm& alarm : told_.alarms) rare.SetAlarm(alarm.member, AlarmName(alarm.kind), true);
+    for (const Alarm& alarm : metrics_.published_alarms) {
+      rare.SetAlarm(alarm.member, AlarmName(alarm.kind), true);
+    }
   }
   Set(metrics_.auth_revision, static_cast<int64_t>(parts_.state->users.revision()));
   Set(metrics_.is_auth_enabled, parts_.state->users.is_enabled() ? 1 : 0);
@@ -365,6 +370,7 @@ void Service::GiveUpState() {
 
 void Service::TakeUpState(const Applied& applied) {
   UpdateAwaitsAuth(*parts_.state, parts_.self);
+  if (!mutant::Is(mutant::kSnapshotKeepsOptions)) settings.ApplySettings();
   watches.TakeUpState(applied);
   proposals.OnInstalled();
 }

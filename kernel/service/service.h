@@ -24,6 +24,7 @@
 #include "kernel/service/maintenance/maintenance.h"
 #include "kernel/service/cluster/member_changes.h"
 #include "kernel/service/cluster/member_reports.h"
+#include "kernel/service/cluster/setting_requests.h"
 #include "kernel/service/write/own_proposals.h"
 #include "kernel/service/write/proposals.h"
 #include "kernel/service/read/reads.h"
@@ -55,6 +56,8 @@ class Service {
     MetricsRegistry* metrics;
     Clock* maybe_clock = nullptr;
     Observers* maybe_observers = nullptr;
+    SettingsHost* maybe_settings_host = nullptr;
+    Inbox* inbox = nullptr;  // It is needed only with a settings host.
     const Presenter* maybe_presenter = nullptr;
   };
   // `on_applied`: all of this entry is in the state.
@@ -92,7 +95,7 @@ class Service {
 
  private:
   const Parts parts_;
-  const ServiceMetrics metrics_;
+  ServiceMetrics metrics_;
 
  public:
   Trails trails;
@@ -115,6 +118,7 @@ class Service {
   Maintenance maintenance;
   MemberReports reports;
   ClusterUpgrade upgrade;
+  SettingRequests settings;
 
  private:
   void Take(kw_request* request);
@@ -140,10 +144,6 @@ class Service {
   struct {
     uint64_t since_ms = 0, lost_ms = 0;
   } leader_;
-  struct {
-    uint64_t id = 0;
-    std::vector<Alarm> alarms;
-  } told_;  // By the metrics.
 };
 
 }  // namespace keyway::core

@@ -221,6 +221,28 @@ void EncodeDowngrade(const ProposalSource& source, const kw_request& request, co
   EncodeDowngradeProposal(source, asked.action, ToView(asked.version), out);
 }
 
+// ---- settings --------------------------------------------------------------------------------------------
+
+void DescribeSetting(const kw_request& request, const kw_reply* maybe_reply, kw_observed* out,
+                     std::vector<kw_touch>*) {
+  const auto& change = AsKind<kw_setting_request>(request);
+  out->subject = ToSlice(ToView(change.name).substr(0, KW_RULE_NAME_BYTES_MAX));
+  if (request.kind == KW_REQ_SETTING_SET && maybe_reply != nullptr) out->setting_value = change.value;
+}
+
+// No setting, alarm or limit may block these requests, because they are how an operator undoes a bad value.
+constexpr Verb ChangesSetting(uint16_t kind) {
+  return {.kind = kind,
+          .way = Way::kRun,
+          .ignores_size_limit = true,
+          .is_linearizable = true,
+          .touches = Needs<auth::Right::kRoot>,
+          .about = DescribeSetting,
+          .leaderless = KW_DETAIL_TIMEOUT,
+          .encode = EncodeSettingChange,
+          .run = [](Service* service, Answer answer) { service->settings.ChangeSetting(std::move(answer)); }};
+}
+
 // ---- the table -------------------------------------------------------------------------------------------
 
 using auth::Right;
@@ -429,6 +451,21 @@ constexpr Verb kVerbs[] = {
      .touches = Needs<Right::kSomebody>,
      .leaderless = KW_DETAIL_NO_LEADER,
      .run = [](Service* service, Answer answer) { service->reports.Start(std::move(answer)); }},
+    {.kind = KW_REQ_SETTINGS_LIST,
+     .way = Way::kRun,
+     .is_for_learners = true,
+     .is_linearizable = true,
+     .touches = Needs<Right::kRoot>,
+     .leaderless = KW_DETAIL_NO_LEADER,
+     .run = [](Service* service, Answer answer) { service->settings.ListSettings(std::move(answer)); }},
+    ChangesSetting(KW_REQ_SETTING_SET),
+    ChangesSetting(KW_REQ_SETTING_RESET),
+    {.kind = KW_REQ_RELOAD,
+     .way = Way::kRun,
+     .is_for_learners = true,
+     .touches = Needs<Right::kRoot>,
+     .leaderless = KW_DETAIL_TIMEOUT,
+     .run = [](Service* service, Answer answer) { service->settings.Reload(std::move(answer)); }},
 };
 
 // Each kind is in its place, with what its way needs.
@@ -438,7 +475,8 @@ constexpr bool IsWhole() {
     const bool reads = verb.way == Way::kRead || verb.way == Way::kLocalRead || verb.only_reads != nullptr;
     const bool writes = verb.way == Way::kPropose;
     if (verb.kind != i + 1 || verb.way == Way::kUnset || verb.touches == nullptr) return false;
-    if ((verb.begin != nullptr) != reads || (verb.encode != nullptr) != writes) return false;
+    if ((verb.begin != nullptr) != reads) return false;
+    if (verb.way != Way::kRun && (verb.encode != nullptr) != writes) return false;
     if ((verb.run != nullptr) != (verb.way == Way::kRun)) return false;
   }
   return true;

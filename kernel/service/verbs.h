@@ -56,6 +56,7 @@ struct Verb {
   bool is_for_learners = false;   // If it is serializable.
   bool is_for_strangers = false;  // Run also by a member that knows no other one yet.
   bool heals = false;             // It is proposed also where damage keeps all else from being written.
+  bool ignores_size_limit = false;  // limits.request_bytes_max does not apply to its command.
   bool is_linearizable =
       false;  // Of the way kRun: it runs on a current state, unless it is KW_REQ_SERIALIZABLE.
   // Who may ask for it: touches.h.
@@ -83,7 +84,7 @@ struct Verb {
   Outcome (*choose)(const Chooser& chooser, const kw_request& request, Chosen* chosen) = nullptr;
   void (*encode)(const ProposalSource& source, const kw_request& request, const Chosen& chosen,
                  std::string* out) = nullptr;
-  // Of the way kRun.
+  // Of the way kRun. It may propose the request later, and then needs `encode`.
   void (*run)(Service* service, Answer answer) = nullptr;
 };
 

@@ -3,6 +3,7 @@
 
 #include "kernel/base/bytes.h"
 #include "kernel/mvcc/mvcc.h"
+#include "kernel/state/rules.h"
 
 namespace keyway::core {
 namespace {
@@ -229,6 +230,10 @@ bool DecodeBody(Reader* reader, Arena* arena, bool is_format1, Proposal* proposa
     case ProposalKind::kClusterVersion:
       proposal->cluster_version = reader->Fixed32();
       return true;
+    case ProposalKind::kRuleChange:
+      proposal->removes_rule = reader->Byte() != 0;
+      proposal->rule = {.kind = reader->Fixed32(), .name = SliceOf(reader), .value = SliceOf(reader)};
+      return IsValidRule(proposal->rule);
     case ProposalKind::kEnd:
       break;
   }
@@ -311,6 +316,13 @@ void EncodeAuthProposal(const ProposalSource& source, std::string_view change, s
 void EncodeClusterVersionProposal(uint32_t cluster_version, std::string* out) {
   const size_t start = BeginProposal({}, ProposalKind::kClusterVersion, out, /*version_min=*/3);
   PutFixed32(out, cluster_version);
+  EndProposal(start, out);
+}
+
+void EncodeRuleProposal(const ProposalSource& source, const kw_rule& rule, bool removes, std::string* out) {
+  const size_t start = BeginProposal(source, ProposalKind::kRuleChange, out);
+  out->push_back(removes ? 1 : 0);
+  out->append(EncodeRule(rule));
   EndProposal(start, out);
 }
 

@@ -35,6 +35,7 @@ enum class ProposalKind : uint8_t {
   kDowngrade = 21,        // Begins or ends a downgrade, or asks whether one could begin.
   kLeaseCheckpoint = 22,  // By the leader: LeaseTable::SetCheckpoint().
   kClusterVersion = 23,   // By the leader: raises the cluster version. It is of command version 3.
+  kRuleChange = 24,       // Sets or removes a rule. It needs cluster version 4.
   kEnd
 };
 
@@ -65,6 +66,8 @@ struct Proposal {
   std::string_view version;        // kDowngrade
   std::string_view auth_change;    // kAuthChange
   uint32_t cluster_version = 0;    // kClusterVersion
+  kw_rule rule{};                  // kRuleChange
+  bool removes_rule = false;       // kRuleChange
 };
 
 // Appends one proposal to an entry's bytes. The length prefix is part of it.
@@ -84,6 +87,7 @@ void EncodeMemberProposal(const ProposalSource& source, ProposalKind kind, std::
                           std::string* out);
 void EncodeAuthProposal(const ProposalSource& source, std::string_view change, std::string* out);
 void EncodeClusterVersionProposal(uint32_t cluster_version, std::string* out);
+void EncodeRuleProposal(const ProposalSource& source, const kw_rule& rule, bool removes, std::string* out);
 
 // Reads the proposals of one entry in turn.
 class ProposalReader {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/state/state.h"
 
+#include <optional>
 #include <utility>
 
 #include "kernel/base/coding.h"
@@ -133,6 +134,24 @@ void State::ClearUpkeep() {
     SaveItem(kTableUpkeep, AlarmKey(alarm), {}, false);
   }
   if (!upkeep.downgrade.empty()) (void)ApplyDowngrade(KW_DOWNGRADE_CANCEL, {});
+}
+
+Outcome State::SetRule(const kw_rule& rule) {
+  const std::optional<kw_rule> old = rules.Find(rule);
+  const std::string old_item = old.has_value() ? EncodeRule(*old) : "";
+  const Outcome outcome = rules.Set(rule);
+  if (!outcome.ok()) return outcome;
+  const std::string key = MakeRuleKey(rule);
+  if (!old_item.empty()) keys_digest.Remove(kTableRules, key, old_item);
+  SaveItem(kTableRules, key, EncodeRule(rule), true);
+  return {};
+}
+
+void State::RemoveRule(const kw_rule& rule) {
+  const std::optional<kw_rule> old = rules.Find(rule);
+  if (!old.has_value()) return;
+  SaveItem(kTableRules, MakeRuleKey(rule), EncodeRule(*old), false);
+  rules.Remove(rule);
 }
 
 Outcome State::ApplyAuthChange(const auth::Change& change) {

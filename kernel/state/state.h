@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // State: what is identical on every member once it has applied the same entries. Keys with all their versions,
-// leases, members, users, and a digest of all of it. What changes goes into `changes`, on its way to the engine. Owned by
+// leases, members, users, rules, and a digest of all of it. What changes goes into `changes`, on its way to the engine. Owned by
 // [core].
 #pragma once
 
@@ -15,6 +15,7 @@
 #include "kernel/lease/lease_table.h"
 #include "kernel/member/membership.h"
 #include "kernel/mvcc/mvcc.h"
+#include "kernel/state/rules.h"
 #include "kernel/state/state_digest.h"
 #include "kernel/state/store_batch.h"
 #include "kernel/state/upkeep.h"
@@ -37,6 +38,7 @@ class State {
   Membership members;
   Upkeep upkeep;
   auth::Users users;
+  Rules rules;
   StateDigest keys_digest;  // Of what the engine has of all but the members once `changes` are written.
   StoreBatch changes;       // Not given to the engine yet.
 
@@ -77,6 +79,9 @@ class State {
   bool ApplyAlarm(uint64_t action, const Alarm& alarm);
   // Errors: DOWNGRADE_IN_PROCESS.
   Outcome ApplyDowngrade(uint64_t action, std::string_view version);
+  // Errors: TOO_MANY_RULES.
+  Outcome SetRule(const kw_rule& rule);
+  void RemoveRule(const kw_rule& rule);
   Outcome ApplyAuthChange(const auth::Change& change);
   // Until it returns false, that has not ended: see auth::Users::Step().
   bool ChangeMoreUsers(size_t users_max);

@@ -28,6 +28,7 @@
 //   table 5 upkeep     'a' kind u32 BE, member u64 BE -> nothing: an alarm that is on
 //                      'd' -> version: a downgrade is under way
 //   table 6 index      the member's own index checkpoint: kernel/replica/store/index_checkpoint_format.h
+//   table 7 rules      the first 16 bytes of SHA-256(u32 kind, bytes name) -> u32 kind, bytes name, bytes value
 //
 // Format 1 has records without a seal, and an "applied" item that ends before Applied::members. That item has a
 // checksum, so damage to a later format cannot produce it. kernel/engine/format1.h migrates such a store.
@@ -51,17 +52,19 @@ enum Table : uint32_t {
   kTableMembers,
   kTableUsers,
   kTableUpkeep,
+  kTableIndex,  // This table is not replicated, and no snapshot, backup, hash or digest covers it.
+  kTableRules,  // Engines have no further table. New replicated state becomes a kind of rule: rules.h.
   kTableEnd
 };
-// This table is not replicated, and no snapshot, backup, hash or digest covers it.
-inline constexpr uint32_t kTableIndex = 6;
-static_assert(kTableEnd <= kTableIndex, "the next replicated table needs the number 7");
 
 // All but the member's own: what is the same on every member. A snapshot holds them in this order, the revisions last, and
 // the digest counts them. Their keys have at most 16 bytes.
 inline constexpr auto kReplicatedTables = [] {
-  std::array<Table, kTableEnd - 1> tables{};
-  for (uint32_t i = 0; i < tables.size(); ++i) tables[i] = static_cast<Table>(kTableLeases + i);
+  std::array<Table, kTableEnd - 2> tables{};
+  size_t count = 0;
+  for (uint32_t table = kTableLeases; table < kTableEnd; ++table) {
+    if (table != kTableIndex) tables[count++] = static_cast<Table>(table);
+  }
   tables.back() = kTableRevisions;
   return tables;
 }();
@@ -69,8 +72,9 @@ inline constexpr auto kReplicatedTables = [] {
 // The format of a store until its cluster has finalized an upgrade. keyway/formats.h has the newest format.
 inline constexpr uint32_t kStoreFormatBase = 2;
 // Returns the format of a store at this cluster version. Format 3 records the cluster version in the "applied" item
-// and in the cluster's item of table 3. Format 4 may have an index checkpoint.
+// and in the cluster's item of table 3. Format 4 may have an index checkpoint, and format 5 may have rules.
 constexpr uint32_t StoreFormatAt(uint32_t cluster_version) {
+  if (cluster_version >= kFeatureClusterSettings.cluster_version) return 5;
   if (cluster_version >= kFeatureIndexCheckpoints.cluster_version) return 4;
   return cluster_version >= kFeatureVersionedState.cluster_version ? 3 : kStoreFormatBase;
 }

@@ -2,6 +2,7 @@
 #include "kernel/state/tables.h"
 
 #include <iterator>
+#include <optional>
 #include <string>
 
 #include "kernel/base/check.h"
@@ -145,6 +146,27 @@ bool BackUpUpkeep(std::string_view key, std::string_view, BackupPart* part) {
   return true;
 }
 
+// ---- rules -----------------------------------------------------------------------------------------------
+
+bool RestoreRule(State* state, std::string_view key, std::string_view value, Membership*, auth::Users*) {
+  const std::optional<kw_rule> rule = DecodeRule(key, value);
+  return rule.has_value() && state->rules.Set(*rule).ok();
+}
+void SaveRules(State* state) {
+  for (const auto& [kind, values] : state->rules.by_kind()) {
+    for (const auto& [name, value] : values) {
+      const kw_rule rule = {.kind = kind, .name = ToSlice(name), .value = ToSlice(value)};
+      state->changes.Put(kTableRules, MakeRuleKey(rule), SharedBytes::Copy(EncodeRule(rule)));
+    }
+  }
+}
+void ClearRules(State* state) { state->rules = {}; }
+bool BackUpRule(std::string_view key, std::string_view value, BackupPart* part) {
+  const std::optional<kw_rule> rule = DecodeRule(key, value);
+  if (rule.has_value()) part->rules.push_back(*rule);
+  return rule.has_value();
+}
+
 // ---- the rows --------------------------------------------------------------------------------------------
 
 constexpr TableRow kRows[] = {
@@ -153,11 +175,14 @@ constexpr TableRow kRows[] = {
     {kTableMembers, RestoreMember, SaveMembers, CountsUntilReplaced, BackUpMember, true},
     {kTableUsers, RestoreUser, SaveUsers, CountsUntilReplaced, BackUpUser},
     {kTableUpkeep, RestoreUpkeep, SaveUpkeep, ClearUpkeep, BackUpUpkeep},
+    {kTableIndex},
+    {kTableRules, RestoreRule, SaveRules, ClearRules, BackUpRule},
 };
 
 constexpr bool IsWhole() {
   for (size_t i = 0; i < std::size(kRows); ++i) {
     const TableRow& row = kRows[i];
+    if (i + 1 == kTableIndex) continue;
     if (row.table != i + 1 || row.restore == nullptr || row.save == nullptr) return false;
     if (row.clear == nullptr || row.back_up == nullptr) return false;
   }
@@ -170,7 +195,7 @@ static_assert(IsWhole(), "a row is not in its place, or lacks something");
 }  // namespace
 
 const TableRow* RowOf(uint32_t table) {
-  return table == kTableMeta || table >= kTableEnd ? nullptr : &kRows[table - 1];
+  return table == kTableMeta || table == kTableIndex || table >= kTableEnd ? nullptr : &kRows[table - 1];
 }
 
 }  // namespace keyway::core

@@ -28,6 +28,7 @@ struct BackupPart {
   std::vector<kw_snapshot_user> users;
   std::vector<kw_snapshot_role> roles;
   std::vector<kw_alarm> alarms;
+  std::vector<kw_rule> rules;
   auth::Settings auth;
   uint64_t auth_revision = 0;  // 0: the settings are not in this part.
 };

@@ -115,7 +115,8 @@ const kw_observed* const* CopyObserved(const Subject& subject, std::span<const k
   for (const kw_observed* request : requests) {
     for (const size_t part : {sizeof *request, request->caller.name.len,
                               request->caller.address.len + request->caller.trace_bytes, request->subject.len,
-                              request->role.len, request->touch_count * sizeof(kw_touch)}) {
+                              request->role.len, request->setting_value.len,
+                              request->touch_count * sizeof(kw_touch)}) {
       bytes += PoisonedCopy::RoundUp(part);
     }
     for (const kw_touch& touch : std::span(request->touches, request->touch_count)) {
@@ -126,7 +127,7 @@ const kw_observed* const* CopyObserved(const Subject& subject, std::span<const k
   const kw_observed** const copies = copy->Array(requests.data(), requests.size());
   for (size_t i = 0; i < requests.size(); ++i) {
     kw_observed* const request = copy->Array(requests[i], 1);
-    for (kw_slice* slice : {&request->caller.name, &request->subject, &request->role})
+    for (kw_slice* slice : {&request->caller.name, &request->subject, &request->role, &request->setting_value})
       *slice = copy->Slice(*slice);
     kw_slice& address = request->caller.address;
     address.ptr = copy->Array(address.ptr, address.len + request->caller.trace_bytes);

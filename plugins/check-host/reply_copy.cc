@@ -57,6 +57,25 @@ const kw_permission* Permissions(To* to, const kw_permission* from, size_t count
 }
 
 template <typename To>
+const kw_rule* CopyRules(To* to, const kw_rule* from, size_t count) {
+  kw_rule* rules = to->Array(from, count);
+  for (size_t i = 0; i < count; ++i) {
+    rules[i].name = to->Slice(from[i].name);
+    rules[i].value = to->Slice(from[i].value);
+  }
+  return rules;
+}
+
+template <typename To>
+const kw_reload_info* CopyReloadInfo(To* to, const kw_reload_info& from) {
+  kw_reload_info* info = to->Array(&from, 1);
+  info->applied = Slices(to, from.applied, from.applied_count);
+  info->needs_restart = Slices(to, from.needs_restart, from.needs_restart_count);
+  info->warnings = Slices(to, from.warnings, from.warning_count);
+  return info;
+}
+
+template <typename To>
 const kw_snapshot* Snapshot(To* to, const kw_snapshot& from) {
   kw_snapshot* snapshot = to->Array(&from, 1);
   snapshot->leases = to->Array(from.leases, from.lease_count);
@@ -76,6 +95,7 @@ const kw_snapshot* Snapshot(To* to, const kw_snapshot& from) {
     roles[i].permissions = Permissions(to, from.roles[i].permissions, from.roles[i].permission_count);
   }
   snapshot->roles = roles;
+  snapshot->rules = CopyRules(to, from.rules, from.rule_count);
   return snapshot;
 }
 
@@ -143,6 +163,8 @@ kw_reply* Copy(To* to, const kw_reply& from) {
     for (size_t i = 0; i < from.member_count; ++i) reports[i].json = to->Slice(from.reports[i].json);
     reply->reports = reports;
   }
+  reply->rules = CopyRules(to, from.rules, from.rule_count);
+  if (from.reload != nullptr) reply->reload = CopyReloadInfo(to, *from.reload);
   return reply;
 }
 

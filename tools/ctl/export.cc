@@ -140,6 +140,9 @@ std::string ReadItems(Keywayd* keywayd, EtcdFile* file, bbolt::Layout* layout,
       case 'a':
         file->Add(kw_alarm{.member_id = item.Number(), .kind = static_cast<uint32_t>(item.Number())});
         break;
+      case 'c':
+        file->Add(kw_rule{.kind = static_cast<uint32_t>(item.Number()), .name = item.Bytes(), .value = item.Bytes()});
+        break;
       case 'k':
         AddRecord(&item, file);
         break;

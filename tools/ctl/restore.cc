@@ -153,6 +153,7 @@ class Sender {
     SendHead(chain, flags);
     SendLeases(chain);
     SendUsers(chain.last());
+    SendRules(chain.last());
     ProgressBar progress("restoring");
     uint64_t sent_bytes = 0;
     chain.VisitRecords([&](const BackupRecord& record) {
@@ -231,6 +232,14 @@ class Sender {
         item.Number(static_cast<uint64_t>(one.permtype())).Bytes(one.key()).Bytes(one.range_end());
       }
       Send(item);
+    });
+  }
+  void SendRules(const BackupFile& file) {
+    file.Visit(EtcdFile::kRulesBucket, [&](std::string_view key, std::string_view value) {
+      const std::string_view kind_bytes = key.substr(0, EtcdFile::kRuleKindBytes);
+      uint64_t kind = 0;
+      for (const char byte : kind_bytes) kind = kind << 8 | static_cast<uint8_t>(byte);
+      Send(Item('c').Number(kind).Bytes(key.substr(kind_bytes.size())).Bytes(value));
     });
   }
 

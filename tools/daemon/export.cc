@@ -69,6 +69,8 @@ void Send(const kw_snapshot_role& role) {
 
 void Send(const kw_alarm& alarm) { Item('a').Number(alarm.member_id).Number(alarm.kind).Send(); }
 
+void Send(const kw_rule& rule) { Item('c').Number(rule.kind).Bytes(rule.name).Bytes(rule.value).Send(); }
+
 void Send(const kw_snapshot_record& record) {
   Item('k')
       .Number(static_cast<uint64_t>(record.revision))
@@ -90,6 +92,7 @@ void Send(const kw_reply& reply) {
   SendAll(chunk.users, chunk.user_count);
   SendAll(chunk.roles, chunk.role_count);
   SendAll(reply.alarms, reply.alarm_count);
+  SendAll(chunk.rules, chunk.rule_count);
   SendAll(chunk.records, chunk.record_count);
   if (chunk.auth_revision != 0) Item('s').Number(chunk.is_auth_enabled).Number(chunk.auth_revision).Send();
   if (chunk.is_last == 0) return;

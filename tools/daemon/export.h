@@ -13,6 +13,7 @@
 //   r role       name | count of permissions, each: kind | key | end
 //   s settings   1 if users are enabled | revision of the users
 //   a alarm      member | kind
+//   c rule       kind | name | value
 //   k record     revision | sub | 1 if the key was deleted | mvccpb.KeyValue
 //   e end        index | term | revision | compacted revision | 1 if nothing is left of what that removes
 //   x error      text

@@ -18,8 +18,8 @@ namespace {
 // Of the last entry, which nobody ever had. Not that of a cluster's first one: that would be one that is unused.
 constexpr uint64_t kIndex = kRestoreIndex, kTerm = 1;
 
-// Take() fills revisions, leases and users, Finish() the members. A new cluster has no upkeep.
-constexpr uint32_t kTablesSeenTo = 5;
+// Take() fills revisions, leases, users and rules, Finish() the members. A new cluster has no upkeep.
+constexpr uint32_t kTablesSeenTo = 6;
 static_assert(kReplicatedTables.size() == kTablesSeenTo, "a replicated table is not restored from a backup");
 
 // The initial authentication does nothing once a root user exists, so such a cluster would serve anonymous clients.
@@ -73,6 +73,9 @@ bool StateImport::Take(std::string_view item, std::string* error) {
       break;
     case 'r':
       is_sound = TakeRole(&reader);
+      break;
+    case 'c':
+      is_sound = TakeRule(&reader);
       break;
     case 'k':
     case 't':
@@ -170,6 +173,18 @@ bool StateImport::TakeRole(Reader* reader) {
                    [](const auto& a, const auto& b) { return a.key < b.key; });
   Put(kTableUsers, ++users_.last_id, auth::Encode(name, role));
   return reader->ok() && !name.empty();
+}
+
+bool StateImport::TakeRule(Reader* reader) {
+  const kw_rule rule = {.kind = static_cast<uint32_t>(reader->Varint()),
+                        .name = ToSlice(reader->Bytes()),
+                        .value = ToSlice(reader->Bytes())};
+  if (!reader->ok() || !IsValidRule(rule) || !members_.IsActive(kFeatureClusterSettings)) return false;
+  if (rules_.Find(rule).has_value() || !rules_.Set(rule).ok()) return false;
+  const std::string key = MakeRuleKey(rule), value = EncodeRule(rule);
+  digest_.Add(kTableRules, key, value);
+  batch_.Put(kTableRules, key, SharedBytes::Copy(value));
+  return true;
 }
 
 bool StateImport::TakeRecord(Reader* reader, bool is_tombstone) {

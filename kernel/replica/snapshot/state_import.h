@@ -10,6 +10,7 @@
 //   l lease      id | granted ttl in seconds | what is left of it, 0: all
 //   u user       name | secret | 1 if it has no password | count of roles, each
 //   r role       name | count of permissions, each: kind | key | end
+//   c rule       kind | name | value
 //   k version    revision | sub | mvccpb.KeyValue
 //   t tombstone  revision | sub | key
 //   e end
@@ -31,6 +32,7 @@
 #include "kernel/member/membership.h"
 #include "kernel/replica/log/log_recovery.h"
 #include "kernel/replica/self.h"
+#include "kernel/state/rules.h"
 #include "kernel/state/state_digest.h"
 #include "kernel/state/store_batch.h"
 
@@ -53,6 +55,7 @@ class StateImport {
   bool TakeLease(Reader* reader);
   bool TakeUser(Reader* reader);
   bool TakeRole(Reader* reader);
+  bool TakeRule(Reader* reader);
   bool TakeRecord(Reader* reader, bool is_tombstone);
   void Put(Table table, uint64_t id, std::string_view value);
   bool FoundCluster(std::string* error);
@@ -68,6 +71,7 @@ class StateImport {
   Applied applied_;
   uint64_t cluster_version_ = kClusterVersionOldest;
   auth::Settings users_;
+  Rules rules_;
   mvcc::Revision last_;  // Of the records.
   StateDigest digest_;   // Of all but the members.
   StoreBatch batch_;

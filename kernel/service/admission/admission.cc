@@ -44,6 +44,8 @@ Outcome Admission::CheckGrant(int64_t ttl_s) const {
 // As etcd's quota, but by the bytes in use: what compaction frees can be used at once, without a
 // defragmentation.
 bool Admission::IsOverQuota() const {
+  // A member that is still receiving the cluster's state may not know the cluster's quota, and must not raise an alarm.
+  if (parts_.state->is_partial || parts_.self->awaits_data) return false;
   const uint64_t quota_bytes = parts_.self->config.quota_bytes;
   const Checkpointer& checkpointer = *parts_.checkpointer;
   return quota_bytes != 0 && checkpointer.live_bytes() + checkpointer.unstored_bytes() >= quota_bytes;

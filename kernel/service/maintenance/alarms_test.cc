@@ -22,7 +22,7 @@ struct AskedAlarm : Asked<kw_alarm_request> {
 struct FullMember : ServingMember {
   static constexpr size_t kQuotaBytes = 10'000;
   explicit FullMember(std::vector<raft::NodeId> voters = {1})
-      : ServingMember(std::move(voters), 1, {.quota_bytes = kQuotaBytes}) {}
+      : ServingMember(std::move(voters), 1, CoreConfig{{.quota_bytes = kQuotaBytes}}) {}
   void Fill() { Put("large", std::string(kQuotaBytes, 'v')); }
   // The engine has it, and says that it takes nothing.
   void MakeRoom() { state.changes = {}; }
@@ -39,6 +39,18 @@ TEST(AlarmText, IsThatOfEtcd) {
   EXPECT_EQ(AlarmText({KW_ALARM_NO_SPACE, 7}), "memberID:7 alarm:NOSPACE");
   EXPECT_EQ(AlarmText({KW_ALARM_CORRUPT, 0}), "alarm:CORRUPT");
   EXPECT_EQ(AlarmText({3, 7}), "memberID:7 alarm:3");
+}
+
+TEST(SpaceAlarm, IsNotRaisedByAMemberThatMayLackTheClustersQuota) {
+  FullMember member;
+  member.Lead();
+  member.Fill();
+  ASSERT_TRUE(member.service.admission.IsOverQuota());
+  for (bool* const is_behind : {&member.state.is_partial, &member.self.awaits_data}) {
+    *is_behind = true;
+    EXPECT_FALSE(member.service.admission.IsOverQuota());
+    *is_behind = false;
+  }
 }
 
 TEST(SpaceAlarm, IsOnWhenTheFirstPutIsRefusedAndStaysUntilItIsDisarmed) {

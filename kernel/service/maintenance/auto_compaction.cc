@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <string>
+#include <utility>
 
 namespace keyway::core {
 namespace {
@@ -20,10 +21,17 @@ uint64_t LookEveryMs(const CoreConfig& config) {
 
 }  // namespace
 
-AutoCompaction::AutoCompaction(const Parts& parts)
-    : parts_(parts),
-      look_every_ms_(LookEveryMs(parts.self->config)),
-      wait_ms_(parts.self->config.history_kept_ms) {}
+// The old samples were taken at another interval, so they could make a compaction remove too much.
+void AutoCompaction::FollowOptions() {
+  const CoreConfig& config = parts_.self->config;
+  if (config.history_kept_ms == history_kept_ms_ && config.revisions_kept == revisions_kept_) return;
+  history_kept_ms_ = wait_ms_ = config.history_kept_ms;
+  revisions_kept_ = config.revisions_kept;
+  look_every_ms_ = LookEveryMs(config);
+  revisions_.clear();
+  looked_ms_ = 0;
+  compacted_ = 0;
+}
 
 int64_t AutoCompaction::Due(uint64_t now_ms) const {
   const mvcc::Mvcc& mvcc = *parts_.state->mvcc;
@@ -40,6 +48,7 @@ int64_t AutoCompaction::Due(uint64_t now_ms) const {
 }
 
 void AutoCompaction::Tick() {
+  FollowOptions();
   const uint64_t now_ms = std::max<uint64_t>(parts_.self->now_ms(), 1);
   if (look_every_ms_ == 0 || parts_.state->is_partial) return;
   if (looked_ms_ != 0 && now_ms < looked_ms_ + look_every_ms_) return;

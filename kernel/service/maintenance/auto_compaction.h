@@ -26,7 +26,7 @@ class AutoCompaction {
     const State* state;
     Proposals* proposals;
   };
-  explicit AutoCompaction(const Parts& parts);
+  explicit AutoCompaction(const Parts& parts) : parts_(parts) {}
 
   void Tick();
 
@@ -34,11 +34,15 @@ class AutoCompaction {
   // The revision up to which the history may go now; 0: none.
   int64_t Due(uint64_t now_ms) const;
 
+  // Starts a new schedule if the retention has changed.
+  void FollowOptions();
+
   const Parts parts_;
-  const uint64_t look_every_ms_;   // 0: never.
+  uint64_t history_kept_ms_ = 0, revisions_kept_ = 0;  // The retention of the current schedule.
+  uint64_t look_every_ms_ = 0;     // 0: never.
   std::deque<int64_t> revisions_;  // At the last looks, the oldest first.
   uint64_t looked_ms_ = 0;         // 0: not yet.
-  uint64_t compacted_ms_ = 0, wait_ms_;
+  uint64_t compacted_ms_ = 0, wait_ms_ = 0;
   int64_t compacted_ = 0;  // Proposed last.
 };
 

@@ -32,7 +32,7 @@ struct WrittenMember : ServingMember {
 
 // Source: etcd, server/etcdserver/api/v3compactor/periodic_test.go.
 TEST(AutoCompaction, KeepsTheHistoryOfATime) {
-  WrittenMember member({.history_kept_ms = 10 * kMinuteMs});
+  WrittenMember member(CoreConfig{{.history_kept_ms = 10 * kMinuteMs}});
 
   member.PassMinutes(9);
   EXPECT_EQ(member.state.mvcc->compact_revision(), 0);
@@ -43,7 +43,7 @@ TEST(AutoCompaction, KeepsTheHistoryOfATime) {
 }
 
 TEST(AutoCompaction, OfALongTimeIsDoneEveryHour) {
-  WrittenMember member({.history_kept_ms = 300 * kMinuteMs});
+  WrittenMember member(CoreConfig{{.history_kept_ms = 300 * kMinuteMs}});
 
   member.PassMinutes(299);
   EXPECT_EQ(member.state.mvcc->compact_revision(), 0);
@@ -58,7 +58,7 @@ TEST(AutoCompaction, OfALongTimeIsDoneEveryHour) {
 }
 
 TEST(AutoCompaction, KeepsANumberOfRevisions) {
-  WrittenMember member({.revisions_kept = 8});
+  WrittenMember member(CoreConfig{{.revisions_kept = 8}});
 
   member.PassMinutes(5);
   EXPECT_EQ(member.state.mvcc->compact_revision(), 0);
@@ -68,8 +68,24 @@ TEST(AutoCompaction, KeepsANumberOfRevisions) {
   EXPECT_EQ(member.kept(), 12);
 }
 
+TEST(AutoCompaction, FollowsANewRetention) {
+  WrittenMember member(CoreConfig{});
+  member.PassMinutes(20);
+  member.self.SetLiveOptions({.history_kept_ms = 10 * kMinuteMs});
+  member.PassMinutes(10);
+  EXPECT_EQ(member.kept(), 10);
+
+  const int64_t compacted = member.state.mvcc->compact_revision();
+  member.self.SetLiveOptions({.history_kept_ms = 60 * kMinuteMs});
+  member.PassMinutes(59);
+  EXPECT_EQ(member.state.mvcc->compact_revision(), compacted);
+  member.self.SetLiveOptions({});
+  member.PassMinutes(70);
+  EXPECT_EQ(member.state.mvcc->compact_revision(), compacted);
+}
+
 TEST(AutoCompaction, IsTheLeadersAlone) {
-  ServingMember member({1, 2}, 1, {.revisions_kept = 1});
+  ServingMember member({1, 2}, 1, CoreConfig{{.revisions_kept = 1}});
   member.Follow(5);
   for (int i = 0; i < 10; ++i) member.Put("k");
 

@@ -60,6 +60,8 @@ bool FillChunk(std::string_view items, const Applied& applied, uint64_t id, bool
   snapshot->is_auth_enabled = part.auth.is_enabled ? 1 : 0;
   snapshot->auth_revision = part.auth_revision;
   snapshot->cluster_version = applied.cluster_version;
+  snapshot->rules = Copy(part.rules, arena);
+  snapshot->rule_count = part.rules.size();
   reply->alarms = Copy(part.alarms, arena);
   reply->alarm_count = part.alarms.size();
   reply->snapshot = snapshot;

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <cstddef>
 #include <cstring>
 #include <utility>
 
@@ -24,7 +25,8 @@ size_t BytesOf(const kw_observed& request) {
   size_t bytes = sizeof request + request.touch_count * sizeof(kw_touch);
   const kw_caller& caller = request.caller;
   for (const size_t text :
-       {caller.name.len, caller.address.len + caller.trace_bytes, request.subject.len, request.role.len}) {
+       {caller.name.len, caller.address.len + caller.trace_bytes, request.subject.len, request.role.len,
+        request.setting_value.len}) {
     bytes += Aligned(text);
   }
   for (size_t i = 0; i < request.touch_count; ++i) {
@@ -61,6 +63,7 @@ bool ObservedBatch::Add(const kw_observed& request) {
   copy->touches = touches;
   copy->subject = Keep(request.subject);
   copy->role = Keep(request.role);
+  copy->setting_value = Keep(request.setting_value);
   kw_caller& caller = copy->caller;
   caller.name = Keep(ToSlice(DisplayNameOf(caller)));
   if (caller.kind == KW_CALLER_EXTERNAL) {
@@ -137,7 +140,10 @@ void Observers::Flush(bool is_last) {
 
 void Observers::Tell(const kw_observed& request) {
   auto batch = std::make_unique<ObservedBatch>(0);
-  kw_observed told = request;
+  // A plugin of ABI 1.2 or earlier passes a shorter struct, and no plugin reports a setting.
+  kw_observed told{};
+  std::memcpy(&told, &request, offsetof(kw_observed, setting_value));
+  told.size = sizeof told;
   for (uint64_t& at_ns : told.at_ns) at_ns = 0;
   told.at_ns[KW_AT_SUBMIT] = told.at_ns[KW_AT_ANSWER] = clock_->MonoNs();
   KW_CHECK(batch->Add(told));

@@ -4,8 +4,10 @@
 #pragma once
 
 #include <cstdint>
+#include <vector>
 
 #include "kernel/base/metrics.h"
+#include "kernel/state/upkeep.h"
 
 namespace keyway::core {
 
@@ -17,6 +19,10 @@ struct ServiceMetrics {
   uint64_t *auth_revision, *is_auth_enabled, *lagging_watches, *is_installing, *is_defragmenting;
   uint64_t *slow_applies, *autopilot_promotions, *autopilot_removals;
   HistogramCells defragmentations, hashes, hashes_at_revision, snapshots;
+
+  // The labels of the gauges that were published last.
+  uint64_t published_member_id = 0;
+  std::vector<Alarm> published_alarms;
 };
 
 }  // namespace keyway::core

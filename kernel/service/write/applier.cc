@@ -32,6 +32,7 @@ size_t CostOf(const kw_op* ops, size_t count) {
 
 size_t CostOf(const Proposal& proposal) {
   if (proposal.kind == ProposalKind::kAuthChange) return kKeysOfRange;  // It encodes a whole role.
+  if (proposal.kind == ProposalKind::kRuleChange) return kKeysOfRange;  // The host reads all settings again.
   if (proposal.kind != ProposalKind::kTxn) return kKeysOfLease;
   const kw_txn& txn = proposal.txn;
   size_t keys = 1;
@@ -306,6 +307,22 @@ Applier::Progress Applier::ApplyClusterVersion() {
         {{"cluster_version", version}, {"index", at_->entry.index}});
   }
   return Progress::kDone;
+}
+
+Applier::Progress Applier::ApplyRuleChange() {
+  const kw_rule& rule = at_->proposal.rule;
+  if (at_->proposal.removes_rule) {
+    parts_.state->RemoveRule(rule);
+  } else if (const Outcome outcome = parts_.state->SetRule(rule); !outcome.ok()) {
+    if (at_->answer) {
+      at_->answer.Fail(outcome, "the cluster's settings and rules are at their limit of " +
+                                    std::to_string(kRulesMax) + " entries or " +
+                                    std::to_string(kRulesBytesMax >> 20) + " MiB. Remove some first");
+    }
+    return Progress::kDone;
+  }
+  if (rule.kind == KW_RULE_SETTING) parts_.settings->ApplySettings();
+  return End({});
 }
 
 // By an alarm, or since the caller may not.

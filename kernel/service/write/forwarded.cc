@@ -99,7 +99,10 @@ bool Forwarded::IsNewKey(const Proposal& proposal) const {
 // An entry that cannot be applied would end every member, at each start again.
 Outcome Forwarded::Check(const FrameHeader& header, const Proposal& proposal, size_t bytes) const {
   if (mutant::Is(mutant::kForwardUnchecked)) return {};
-  if (bytes > parts_.self->config.request_bytes_max) return Failure(KW_DETAIL_REQUEST_TOO_LARGE);
+  // A rule has size limits of its own, so that a small request limit cannot block its own reset.
+  if (proposal.kind != ProposalKind::kRuleChange && bytes > parts_.self->config.request_bytes_max) {
+    return Failure(KW_DETAIL_REQUEST_TOO_LARGE);
+  }
   const auto check = CommandOf(proposal.kind).check;
   return check == nullptr ? kNeverSent : (this->*check)(header, proposal);
 }
@@ -126,6 +129,11 @@ Outcome Forwarded::CheckAuthChange(const FrameHeader&, const Proposal& proposal)
   const bool is_asked_for = auth::Decode(proposal.auth_change, &change) &&
                             change.kind != auth::ChangeKind::kGiveTokenKey;  // A leader's own.
   return is_asked_for ? Outcome{} : kNeverSent;
+}
+
+// The sender may have applied the finalization before this leader has. LEADER_CHANGED makes it retry.
+Outcome Forwarded::CheckRuleChange(const FrameHeader&, const Proposal&) const {
+  return parts_.state->members.IsActive(kFeatureClusterSettings) ? Outcome{} : Failure(KW_DETAIL_LEADER_CHANGED);
 }
 
 // What a member says of itself. Other changes of members come by ProposeMemberChange().

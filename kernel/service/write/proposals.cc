@@ -92,8 +92,10 @@ size_t Proposals::Encode(uint64_t id, const Pending& pending, std::string* out) 
     source.caller = {.kind = KW_CALLER_ANONYMOUS};
   }
   const size_t start = out->size();
-  VerbOf(request)->encode(source, request, pending.chosen, out);
-  if (out->size() - start <= parts_.self->config.request_bytes_max) return out->size() - start;
+  const Verb& verb = *VerbOf(request);
+  verb.encode(source, request, pending.chosen, out);
+  const size_t bytes = out->size() - start;
+  if (verb.ignores_size_limit || bytes <= parts_.self->config.request_bytes_max) return bytes;
   out->resize(start);
   Refuse(id, Failure(KW_DETAIL_REQUEST_TOO_LARGE));
   return 0;

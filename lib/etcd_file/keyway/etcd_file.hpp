@@ -14,6 +14,8 @@
 //   authUsers, authRoles
 //             name -> authpb.User, authpb.Role
 //   members_removed
+//   keywayRules
+//             kind u32 BE, name -> value. etcd ignores this bucket, which exists only if there are rules
 //
 // Source: go.etcd.io/etcd/server/v3 3.7, storage/schema.
 #pragma once
@@ -39,6 +41,8 @@ class EtcdFile {
   static constexpr uint32_t kFormat = 2;
   // The cluster version in decimal. It is absent until the cluster has finalized an upgrade to version 2.
   static constexpr std::string_view kClusterVersionKey = "keywayClusterVersion";
+  static constexpr std::string_view kRulesBucket = "keywayRules";
+  static constexpr size_t kRuleKindBytes = 4;
 
   EtcdFile() = default;
   explicit EtcdFile(const bbolt::Layout& layout) : writer_(layout) {}
@@ -92,6 +96,9 @@ class EtcdFile {
     }
     roles_[std::string(View(role.name))] = value;
   }
+  void Add(const kw_rule& rule) {
+    rules_[BigEndian(rule.kind).substr(8 - kRuleKindBytes).append(View(rule.name))] = View(rule.value);
+  }
   void SetAuth(bool is_enabled, uint64_t revision) {
     auth_["authEnabled"] = std::string(1, is_enabled ? '\1' : '\0');
     auth_["authRevision"] = BigEndian(revision);
@@ -110,6 +117,8 @@ class EtcdFile {
     add(reply.alarms, reply.alarm_count);
     add(chunk.users, chunk.user_count);
     add(chunk.roles, chunk.role_count);
+    const bool has_rules = chunk.size >= offsetof(kw_snapshot, rule_count) + sizeof(size_t);
+    if (has_rules) add(chunk.rules, chunk.rule_count);
     if (chunk.auth_revision != 0) SetAuth(chunk.is_auth_enabled != 0, chunk.auth_revision);
   }
   // `version`: of etcd, "3.7.0".
@@ -127,6 +136,7 @@ class EtcdFile {
     AddBucket("auth", auth_);
     AddBucket("authUsers", users_);
     AddBucket("authRoles", roles_);
+    if (!rules_.empty()) AddBucket(kRulesBucket, rules_);
     FinishMeta(snapshot, version);
     return writer_.Finish();
   }
@@ -225,7 +235,7 @@ class EtcdFile {
   }
 
   bbolt::Writer writer_;
-  Items members_, alarms_, auth_, users_, roles_;  // Of the buckets.
+  Items members_, alarms_, auth_, users_, roles_, rules_;  // Of the buckets.
   std::string voters_, learners_;                  // The members' ids, with commas.
   std::string proof_;
   int64_t last_revision_ = 1;  // An empty store has revision 1.

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 add_library(keyway_sim STATIC
   cluster.cc cluster_clients.cc cluster_draws.cc cluster_faults.cc cluster_mishaps.cc cluster_operator.cc draws.cc raft_checker.cc script.cc run_seed.cc sim_disk.cc
-  sim_log.cc sim_network.cc sim_node.cc sim_store.cc swarm.cc cluster_releases.cc version_checker.cc auto_world.cc)
+  sim_log.cc sim_network.cc sim_node.cc sim_store.cc swarm.cc cluster_releases.cc version_checker.cc auto_world.cc
+  cluster_settings.cc sim_settings.cc)
 # It sees the plugin and the kernel, which have names in common that no other program sees together.
 set_source_files_properties(sim_log.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 target_link_libraries(keyway_sim PUBLIC keyway_sim_history keyway_offline keyway_core log-segmented_static)
@@ -27,7 +28,7 @@ keyway_test(NAME sim_stranger_test SLOW SOURCES stranger_test.cc LIBS keyway_sim
 keyway_test(NAME sim_slowness_test SLOW SOURCES slowness_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_old_copy_test SLOW SOURCES old_copy_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_engine_damage_test SLOW SOURCES engine_damage_test.cc LIBS keyway_sim TIMEOUT 300)
-keyway_test(NAME sim_upgrade_test SLOW SOURCES upgrade_test.cc LIBS keyway_sim)
+keyway_test(NAME sim_upgrade_test SLOW SOURCES upgrade_test.cc settings_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_alone_test SLOW SOURCES alone_test.cc LIBS keyway_offline keyway_sim TIMEOUT 300)
 
 # A fixed set of seeds; some of them twice, for the same trace.

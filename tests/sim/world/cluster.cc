@@ -237,6 +237,7 @@ void Cluster::OnTurned(size_t slot) {
     machine.is_told = true;
     scheduler_.After(0, [this, slot] { OnRemoved(slot); });
   }
+  CheckSettings(slot);
   CheckStall(slot);
   CheckTerm(slot);
   CheckLost(slot);

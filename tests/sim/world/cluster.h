@@ -6,6 +6,7 @@
 #pragma once
 
 #include <cstdint>
+#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
@@ -212,6 +213,9 @@ class Cluster final : public World {
   void ChangeRelease();
   void UpgradeAll();
   bool UpgradeIfRefused(size_t slot);
+  // ---- cluster_settings.cc ----
+  void ChangeSetting();
+  void CheckSettings(size_t slot);
   // ---- cluster_operator.cc ----
   struct MemberCall;
   struct HashCall;
@@ -238,6 +242,7 @@ class Cluster final : public World {
   SimNetwork network_;
   RaftChecker raft_checker_;
   VersionChecker version_checker_;
+  SettingsChecker settings_checker_;
   std::vector<std::unique_ptr<SimNode>> nodes_;
   std::vector<Machine> machines_;
   std::vector<Stall> stalls_;
@@ -262,6 +267,7 @@ class Cluster final : public World {
   std::map<uint64_t, std::unique_ptr<MemberCall>> member_calls_;
   uint64_t removal_possible_until_ns_ = 0;  // The last one that was asked for may still happen.
   uint64_t next_member_call_ = 1;
+  std::deque<SettingChange> setting_changes_;
   std::map<uint64_t, std::unique_ptr<HashCall>> hash_calls_;
   std::map<std::pair<int64_t, int64_t>, uint32_t> hashes_;  // Of a revision, after a compaction.
   std::map<uint64_t, LogShadow> retired_;  // Members whose data is gone, and what they had acknowledged.

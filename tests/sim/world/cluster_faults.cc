@@ -95,6 +95,7 @@ void Cluster::PlanFaults() {
   Every(swarm_.damage_ns, [this] { Damage(); });
   Every(swarm_.hash_ns, [this] { CompareHashes(); });
   Every(swarm_.stranger_ns, [this] { SpeakAsStranger(); });
+  Every(swarm_.setting_ns, [this] { ChangeSetting(); });
   Every(swarm_.release_ns, [this] { ChangeRelease(); });
   Every(swarm_.mad_ns, [this] { SpeakAsMad(); });
   if (swarm_.member_ns != 0 || swarm_.damage_ns != 0 || swarm_.sets_back) {

@@ -133,6 +133,11 @@ void DrawIndexCheckpoints(Random* random, Swarm* swarm) {
   swarm->index_segment_bytes = random->Between(1, 300);
 }
 
+void DrawSettings(Random* random, Swarm* swarm) {
+  swarm->setting_ns = random->Between(50, 1500) * kMillisecond;
+  if (random->Coin()) NeedSnapshots(random, swarm);
+}
+
 }  // namespace
 
 void AddDraws(uint64_t seed, const Draws& draws, Swarm* swarm) {
@@ -161,6 +166,7 @@ void AddDraws(uint64_t seed, const Draws& draws, Swarm* swarm) {
   draw(Draw::kLogRetention, 250'000, DrawLogRetention);
   draw(Draw::kReadReplicas, 200'000, DrawReadReplicas);
   draw(Draw::kIndexCheckpoints, 500'000, DrawIndexCheckpoints);
+  draw(Draw::kSettings, 300'000, DrawSettings);
 }
 
 }  // namespace keyway::sim

@@ -41,7 +41,8 @@ struct Swarm;
     "the cluster starts on release 0.1; members are upgraded and rolled back")                              \
   X(kLogRetention, "log-retention", true, "the log is retained for absent members, within a small budget")  \
   X(kReadReplicas, "read-replicas", true, "several learners, which serve the clients as read replicas")     \
-  X(kIndexCheckpoints, "index-checkpoints", true, "frequent index checkpoints of tiny segments")
+  X(kIndexCheckpoints, "index-checkpoints", true, "frequent index checkpoints of tiny segments")     \
+  X(kSettings, "settings", true, "cluster settings are set and reset, and files are reloaded")
 
 enum class Draw : uint8_t {
 #define KW_SIM_DRAW_ID(id, name, is_on, what) id,

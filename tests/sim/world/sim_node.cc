@@ -137,6 +137,7 @@ bool SimNode::Start(core::CoreConfig config) {
   deps.transport_plugin = network_->Open(slot_, this);
   deps.transport = network_->table();
   deps.executor = this;
+  deps.settings = &settings_host_;
   deps.logger = logger_.get();
   deps.metrics = metrics_.get();
   deps.on_applied = [this](uint64_t index) {

@@ -24,6 +24,7 @@
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_log.h"
 #include "tests/sim/world/sim_network.h"
+#include "tests/sim/world/sim_settings.h"
 #include "tests/sim/world/sim_store.h"
 #include "tests/sim/world/trace.h"
 
@@ -133,6 +134,7 @@ class SimNode final : public Boundary, private core::Executor {
 
   SimDisk& disk() { return disk_; }
   SimStore& store() { return store_; }
+  SimSettingsHost& settings_host() { return settings_host_; }
   const LogRecord& log_record() const { return log_record_; }
   std::string log_violation() const { return log_violation_; }
 
@@ -174,6 +176,7 @@ class SimNode final : public Boundary, private core::Executor {
   SimDisk disk_;
   SimStore store_;
   LogRecord log_record_;
+  SimSettingsHost settings_host_;
   uint64_t clock_rate_ppm_ = 1'000'000, clock_local_ns_ = 0, clock_world_ns_ = 0;
 
   // The process.

@@ -139,6 +139,7 @@ std::string Swarm::Text() const {
   add("stranger", stranger_ns);
   add("mad member", mad_ns);
   add("upgrade or rollback", release_ns);
+  add("setting change", setting_ns);
   if (makes_mistakes) text += ", an operator who errs";
   if (volatile_stores != 0) text += ", " + std::to_string(volatile_stores) + " volatile stores";
   if (damages_most) text += ", most are damaged at last";

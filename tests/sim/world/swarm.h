@@ -86,6 +86,7 @@ struct Swarm {
 
   uint64_t release_ns = 0;  // The mean time between two upgrades or rollbacks. 0: all run today's release.
   uint64_t finalize_after_ms = 86'400'000;
+  uint64_t setting_ns = 0;  // The mean time between two changes of a setting. 0: there are none.
 
   // The default mix of a seed.
   static Swarm Draw(uint64_t seed, const Draws& draws = {});
