@@ -58,7 +58,7 @@ TEST(EtcdFile, HasTheBucketsOfEtcd) {
   EXPECT_EQ(TextOf(reader, "key"), zeros + ".2_" + zeros + ".1=put " + zeros + ".3_" + zeros + ".0t=end ");
   EXPECT_EQ(TextOf(reader, "members"),
             "5={\"id\":5,\"peerURLs\":[\"http://a:1\"],\"isLearner\":true} "
-            "ab={\"id\":171,\"peerURLs\":[\"http://a:1\"],\"name\":\"a\\\"\\u000a\"} ");
+            "ab={\"id\":171,\"peerURLs\":[\"http://a:1\"],\"name\":\"a\\\"\\n\"} ");
   EXPECT_EQ(TextOf(reader, "cluster"), "clusterVersion=3.7.0 ");
   EXPECT_EQ(TextOf(reader, "meta"),
             "confState={\"voters\":[171],\"learners\":[5],\"auto_leave\":false} consistent_index=" + zeros +

@@ -5,6 +5,7 @@
 
 #include "connection.h"
 #include "etcd/rpc.pb.h"
+#include "text/quote_json.h"
 
 namespace keyway::api_etcd {
 namespace {
@@ -24,7 +25,7 @@ bool IsSpace(char character) {
 }
 
 std::string ErrorJson(const Status& status) {
-  return "{\"code\":" + std::to_string(status.code) + ",\"message\":" + JsonString(status.text) + "}";
+  return "{\"code\":" + std::to_string(status.code) + ",\"message\":" + QuoteJson(status.text) + "}";
 }
 
 }  // namespace

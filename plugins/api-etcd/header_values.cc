@@ -3,33 +3,20 @@
 
 #include <algorithm>
 
+#include "keyway/base64.hpp"
+#include "text/quote_json.h"
+
 namespace keyway::api_etcd {
 namespace {
 
 constexpr uint64_t kForeverNs = uint64_t{1} << 62;
-
-// The bytes of the character at the beginning of `text`, 0 if there is none of UTF-8.
-size_t CharacterBytes(std::string_view text) {
-  const auto at = [text](size_t index) { return static_cast<uint8_t>(text[index]); };
-  const uint8_t first = at(0);
-  if (first < 0x80) return 1;
-  const size_t bytes = first < 0xc2 ? 0 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : first < 0xf5 ? 4 : 0;
-  if (bytes == 0 || bytes > text.size()) return 0;
-  for (size_t i = 1; i < bytes; ++i) {
-    if ((at(i) & 0xc0) != 0x80) return 0;
-  }
-  // Longer than need be, half of a surrogate pair, beyond the last one.
-  const bool is_odd = (first == 0xe0 && at(1) < 0xa0) || (first == 0xed && at(1) > 0x9f) ||
-                      (first == 0xf0 && at(1) < 0x90) || (first == 0xf4 && at(1) > 0x8f);
-  return is_odd ? 0 : bytes;
-}
 
 // As a Go program quotes it.
 std::string Quote(std::string_view text) {
   constexpr char kHex[] = "0123456789abcdef";
   std::string out = "\"";
   while (!text.empty()) {
-    const size_t bytes = CharacterBytes(text);
+    const size_t bytes = MeasureUtf8Character(text);
     if (bytes == 0) {
       const auto byte = static_cast<uint8_t>(text[0]);
       out += {'\\', 'x', kHex[byte >> 4], kHex[byte & 15]};
@@ -65,9 +52,8 @@ uint64_t UnitNs(char unit) {
 
 // Where the text stops being base64, npos if it is all. Only what is whole groups of four may be padded.
 size_t EndOfBase64(std::string_view text) {
-  constexpr std::string_view kDigits = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
   const bool is_padded = text.size() % 4 == 0;
-  const size_t at = text.find_first_not_of(kDigits);
+  const size_t at = text.find_first_not_of(kBase64Standard.digits());
   if (at == std::string_view::npos) return text.size() % 4 == 1 ? text.size() - 1 : at;
   if (text[at] != '=' || !is_padded || at % 4 < 2) return at;
   if (at % 4 == 2 && text[at + 1] != '=') return at;
@@ -109,7 +95,7 @@ std::string BinaryFieldError(std::string_view name, std::string_view value) {
 
 bool IsUtf8(std::string_view text) {
   while (!text.empty()) {
-    const size_t bytes = CharacterBytes(text);
+    const size_t bytes = MeasureUtf8Character(text);
     if (bytes == 0) return false;
     text.remove_prefix(bytes);
   }

@@ -15,6 +15,7 @@
 #include "gateway_metadata.h"
 #include "host_names.h"
 #include "keyway/gzip.hpp"
+#include "text/quote_json.h"
 
 namespace keyway::api_etcd {
 namespace {
@@ -368,8 +369,8 @@ void HttpQuery::FinishVersion(const kw_reply* maybe_reply) {
   if (cluster.empty()) cluster = options.StorageVersion();
   HttpResponse response;
   response.content_type = "application/json";
-  response.body = "{\"etcdserver\":" + JsonString(options.etcd_version) +
-                  ",\"etcdcluster\":" + JsonString(cluster) + ",\"storage\":" + JsonString(cluster) + "}";
+  response.body = "{\"etcdserver\":" + QuoteJson(options.etcd_version) +
+                  ",\"etcdcluster\":" + QuoteJson(cluster) + ",\"storage\":" + QuoteJson(cluster) + "}";
   Respond(std::move(response));
 }
 
@@ -481,7 +482,7 @@ void HttpQuery::FinishHealth(std::string_view reason) {
   response.body = "{\"health\":\"true\",\"reason\":\"\"}";
   if (!reason.empty()) {
     response.status = 503;
-    response.body = "{\"health\":\"false\",\"reason\":" + JsonString(reason) + "}\n";
+    response.body = "{\"health\":\"false\",\"reason\":" + QuoteJson(reason) + "}\n";
   }
   Respond(std::move(response));
 }

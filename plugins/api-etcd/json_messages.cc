@@ -8,7 +8,6 @@
 #include <google/protobuf/util/type_resolver_util.h>
 
 #include <algorithm>
-#include <cstdio>
 #include <cstdlib>
 #include <memory>
 
@@ -65,25 +64,6 @@ Status MessageToJson(const std::string& type, std::string_view message, std::str
   proto::io::ArrayInputStream in(message.data(), static_cast<int>(message.size()));
   proto::io::StringOutputStream out(json);
   return StatusOf(proto::util::BinaryToJsonStream(&Resolver(), TypeUrl(type), &in, &out, options));
-}
-
-std::string JsonString(std::string_view text) {
-  std::string copy(text.size(), '?');
-  const char* const valid =
-      proto::internal::UTF8CoerceToStructurallyValid({text.data(), text.size()}, copy.data(), '?');
-  std::string out = "\"";
-  for (const char character : std::string_view(valid, text.size())) {
-    if (character == '"' || character == '\\') {
-      out += {'\\', character};
-    } else if (static_cast<uint8_t>(character) < 0x20) {
-      char escaped[8];
-      std::snprintf(escaped, sizeof escaped, "\\u%04x", static_cast<unsigned>(character));
-      out += escaped;
-    } else {
-      out += character;
-    }
-  }
-  return out + "\"";
 }
 
 }  // namespace keyway::api_etcd

@@ -33,7 +33,4 @@ RpcSignature SignatureOf(std::string_view path);
 Status MessageFromJson(const std::string& type, std::string_view json, std::string* message);
 Status MessageToJson(const std::string& type, std::string_view message, std::string* json);
 
-// `text` as a JSON string, with its quotes; question marks for what is no UTF-8.
-std::string JsonString(std::string_view text);
-
 }  // namespace keyway::api_etcd

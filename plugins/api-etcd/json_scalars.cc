@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "json_scalars.h"
 
-#include <openssl/evp.h>
-
 #include <algorithm>
 #include <charconv>
+
+#include "keyway/base64.hpp"
 
 namespace keyway::api_etcd {
 namespace {
@@ -95,31 +95,8 @@ std::optional<std::string> DecodeJsonBytes(std::string text) {
   const bool is_padded = text.size() % 4 == 0;
   const bool is_url_safe = text.find('-') != std::string::npos || text.find('_') != std::string::npos;
   std::erase_if(text, [](char character) { return character == '\r' || character == '\n'; });
-  if (is_padded) {
-    if (text.size() % 4 != 0) return std::nullopt;
-    for (int i = 0; i < 2 && text.ends_with('='); ++i) text.pop_back();
-  }
-  if (text.size() % 4 == 1) return std::nullopt;
-  // OpenSSL knows the standard alphabet only, and tolerates spaces and misplaced padding.
-  for (char& character : text) {
-    if (character == (is_url_safe ? '-' : '+')) {
-      character = '+';
-    } else if (character == (is_url_safe ? '_' : '/')) {
-      character = '/';
-    } else if (!IsLetterOrDigit(character)) {
-      return std::nullopt;
-    }
-  }
-  const size_t decoded_bytes = text.size() * 3 / 4;
-  text.resize((text.size() + 3) / 4 * 4, 'A');
-  std::string bytes(text.size() / 4 * 3, '\0');
-  if (EVP_DecodeBlock(reinterpret_cast<unsigned char*>(bytes.data()),
-                      reinterpret_cast<const unsigned char*>(text.data()),
-                      static_cast<int>(text.size())) < 0) {
-    return std::nullopt;
-  }
-  bytes.resize(decoded_bytes);
-  return bytes;
+  const Base64Alphabet& alphabet = is_url_safe ? kBase64Url : kBase64Standard;
+  return is_padded ? DecodeBase64(text, alphabet) : DecodeUnpaddedBase64(text, alphabet);
 }
 
 }  // namespace keyway::api_etcd

@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "rpc_auth.h"
 
-#include <openssl/evp.h>
-
 #include <algorithm>
 #include <cstring>
+#include <optional>
 #include <string>
 #include <utility>
 
 #include "http2_session.h"
 #include "identity_question.h"
 #include "io_thread.h"
+#include "keyway/base64.hpp"
 #include "messages.h"
 #include "rpc_unary.h"
 #include "token.h"
@@ -19,19 +19,6 @@ namespace keyway::api_etcd {
 namespace {
 
 namespace pb = ::etcdserverpb;
-
-// False if `text` is not base64.
-bool FromBase64(std::string text, std::string* out) {
-  std::erase_if(text, [](char c) { return c == '\r' || c == '\n'; });  // As Go.
-  if (text.size() % 4 != 0) return false;
-  out->resize(text.size() / 4 * 3);
-  const int count =
-      EVP_DecodeBlock(reinterpret_cast<unsigned char*>(out->data()),
-                      reinterpret_cast<const unsigned char*>(text.data()), static_cast<int>(text.size()));
-  if (count != static_cast<int>(out->size())) return false;
-  for (size_t i = 0; i < 2 && text.ends_with(i == 0 ? "=" : "=="); ++i) out->pop_back();
-  return true;
-}
 
 // Authenticate, UserAdd and UserChangePassword.
 class PasswordHandler final : public StreamHandler, public CallOwner, public IdentityQuestion::Owner {
@@ -109,11 +96,13 @@ Status PasswordHandler::StartChange(kw_slice message) {
     return {};
   }
   // As in etcd: without a password the client's own hash counts, and without that nobody logs in.
-  std::string sealed;
-  if (!FromBase64(parsed.hashedpassword(), &sealed)) {
+  std::string hash = parsed.hashedpassword();
+  std::erase_if(hash, [](char c) { return c == '\r' || c == '\n'; });  // As Go.
+  const std::optional<std::string> sealed = DecodeBase64(hash);
+  if (!sealed.has_value()) {
     return {KW_UNKNOWN, "auth: authentication failed, password was given for no password user"};
   }
-  Change(sealed);
+  Change(*sealed);
   return {};
 }
 

@@ -5,6 +5,8 @@
 
 #include <algorithm>
 
+#include "keyway/base64.hpp"
+
 namespace keyway::api_etcd {
 
 std::string WebSocketAccept(std::string_view key) {
@@ -12,9 +14,7 @@ std::string WebSocketAccept(std::string_view key) {
   uint8_t digest[EVP_MAX_MD_SIZE];
   unsigned int digest_bytes = 0;
   EVP_Digest(text.data(), text.size(), digest, &digest_bytes, EVP_sha1(), nullptr);
-  uint8_t encoded[2 * EVP_MAX_MD_SIZE];
-  const int count = EVP_EncodeBlock(encoded, digest, static_cast<int>(digest_bytes));
-  return {reinterpret_cast<const char*>(encoded), static_cast<size_t>(count)};
+  return EncodeBase64({reinterpret_cast<const char*>(digest), digest_bytes});
 }
 
 void AppendFrame(WebSocketFrame kind, std::string_view payload, Buffer* out) {

@@ -13,19 +13,28 @@
 #include <system_error>
 #include <vector>
 
+#include "keyway/entry_names.hpp"
 #include "keyway/error.hpp"
+
+#define KW_RETURN_IF_FAILED(call)                                         \
+  do {                                                                    \
+    if (const int32_t failure = (call); failure != KW_OK) return failure; \
+  } while (false)
 
 namespace keyway::encryption {
 namespace {
 
 namespace fs = std::filesystem;
 
-constexpr char kLockName[] = "LOCK";
-constexpr char kEncrypting[] = "encrypting", kDecrypting[] = "decrypting", kDecrypted[] = "decrypted";
+using entry_names::kDecrypted;
+using entry_names::kDecrypting;
+using entry_names::kEncrypting;
+using entry_names::kLock;
+
 constexpr std::string_view kOwnNames[] = {KW_ENCRYPTED_KEY_FILE,
                                           (KW_ENCRYPTED_KEY_FILE ".new"),
                                           KW_ENCRYPTED_DATA_DIR,
-                                          kLockName,
+                                          kLock,
                                           kEncrypting,
                                           kDecrypting,
                                           kDecrypted,
@@ -42,8 +51,7 @@ std::vector<fs::path> ListEngineFiles(const std::string& dir) {
 }
 
 // An operator may keep unrelated files in a plugin's directory, and they must never be deleted. A file counts as the engine's
-// if the engine has made one of the same type and name in the copy, apart from numbers, or if it is a temporary file.
-// The file CHECKPOINT of log-segmented counts too. It is a cache that a log keeps once it has been long, and the copy may lack it.
+// if the engine has made one of the same type and name in the copy, apart from numbers, or if it is disposable.
 bool IsFileOfEngine(const fs::path& file, const std::vector<fs::path>& copied) {
   const auto pattern_of = [](const fs::path& path) {
     std::string name = path.filename();
@@ -53,8 +61,8 @@ bool IsFileOfEngine(const fs::path& file, const std::vector<fs::path>& copied) {
     return name;
   };
   const fs::file_type type = fs::symlink_status(file).type();
+  if (type == fs::file_type::regular && IsDisposableName(file.filename().string())) return true;
   const std::string pattern = pattern_of(file.extension() == ".new" ? file.stem() : file);
-  if (type == fs::file_type::regular && (file.extension() == ".tmp" || pattern == "CHECKPOINT")) return true;
   return std::ranges::any_of(copied, [&](const fs::path& other) {
     return pattern_of(other) == pattern && fs::symlink_status(other).type() == type;
   });
@@ -69,7 +77,7 @@ int32_t SyncPath(const std::string& path, kw_error* error) {
 
 int32_t SyncTree(const std::string& root, kw_error* error) {
   for (const fs::directory_entry& entry : fs::recursive_directory_iterator(root)) {
-    if (const int32_t code = SyncPath(entry.path(), error); code != KW_OK) return code;
+    KW_RETURN_IF_FAILED(SyncPath(entry.path(), error));
   }
   return SyncPath(root, error);
 }
@@ -95,8 +103,32 @@ int32_t LockPath(const std::string& path, int flags, int* file, kw_error* error)
 
 // Puts `context` in front of the text of a failed step, and keeps its detail.
 int32_t AddContext(int32_t code, std::string_view context, kw_error* error) {
-  if (code == KW_OK || error == nullptr) return code;
+  if (error == nullptr) return code;
   return FailDetail(error, code, error->detail, context, ": ", std::string(error->text));
+}
+
+// Copies `source` into `copy` at `path`, and compares the two by their checksums. The caller closes `copy`.
+int32_t CopyAndVerify(Layer* source, Layer* copy, const std::string& path,
+                      const std::optional<cipher::Key>& key, kw_error* error) {
+  uint32_t read = 0, written = 0;
+  KW_RETURN_IF_FAILED(copy->Open(path, key, error));
+  KW_RETURN_IF_FAILED(source->CopyTo(copy, &read, error));
+  copy->Close();
+  KW_RETURN_IF_FAILED(copy->Open(path, key, error));
+  KW_RETURN_IF_FAILED(copy->CopyTo(nullptr, &written, error));
+  return read == written ? KW_OK : Fail(error, KW_INTERNAL, "the copy differs from the original");
+}
+
+// Fails if `dir` has a file that does not belong to the engine whose copy is in `copy_dir`.
+int32_t CheckForForeignFiles(const std::string& dir, const std::string& copy_dir, kw_error* error) {
+  const std::vector<fs::path> copied = ListEngineFiles(copy_dir);
+  for (const fs::path& file : ListEngineFiles(dir)) {
+    if (IsFileOfEngine(file, copied)) continue;
+    return Fail(
+        error, KW_FAILED_PRECONDITION, "cannot encrypt a directory with a file that is not the plugin's, ",
+        "because that may hold clear text. The data is unchanged. Move this file elsewhere: ", file.string());
+  }
+  return KW_OK;
 }
 
 }  // namespace
@@ -109,35 +141,33 @@ Directory::~Directory() {
 bool Directory::Has(const std::string& name) const { return fs::exists(PathOf(name)); }
 
 int32_t Directory::Open(Layer* layer, kw_error* error) {
-  int32_t code = Claim(error);
-  if (code == KW_OK) code = FinishInterruptedConversion(error);
-  if (code == KW_OK) code = ApplyFlags(error);
-  if (code != KW_OK) return code;
+  KW_RETURN_IF_FAILED(Claim(error));
+  KW_RETURN_IF_FAILED(FinishInterruptedConversion(error));
+  KW_RETURN_IF_FAILED(ApplyFlags(error));
   if (!data_key_) return layer->Open(path_, std::nullopt, error);
   return layer->Open(PathOf(KW_ENCRYPTED_DATA_DIR), data_key_->key, error);
 }
 
 int32_t Directory::Claim(kw_error* error) {
-  int32_t code = fs::exists(path_) ? KW_OK : OpenPrivateDirectory(path_, log_, error);
-  if (code == KW_OK) code = LockPath(path_, O_RDONLY | O_DIRECTORY, &directory_lock_, error);
-  if (code != KW_OK) return code;
+  if (!fs::exists(path_)) KW_RETURN_IF_FAILED(OpenPrivateDirectory(path_, log_, error));
+  KW_RETURN_IF_FAILED(LockPath(path_, O_RDONLY | O_DIRECTORY, &directory_lock_, error));
   if (Has(KW_ENCRYPTED_KEY_FILE)) {
-    code = ReadKeyFile(path_, section_, master_keys_, &data_key_.emplace(), error);
+    KW_RETURN_IF_FAILED(ReadKeyFile(path_, section_, master_keys_, &data_key_.emplace(), error));
   } else if (Has(KW_ENCRYPTED_DATA_DIR)) {
     return Fail(error, KW_DATA_LOSS,
                 "the data key is lost, so the data cannot be read. Replace this member. ",
                 PathOf(KW_ENCRYPTED_KEY_FILE), " is missing");
   }
-  if (code == KW_OK) code = OpenPrivateDirectory(path_, log_, error);
-  return code == KW_OK && data_key_ ? TakeEngineLock(error) : code;
+  KW_RETURN_IF_FAILED(OpenPrivateDirectory(path_, log_, error));
+  return data_key_ ? TakeEngineLock(error) : KW_OK;
 }
 
 // Engines keep a mark of a clean stop in the size of LOCK. It must not outlast their files.
 int32_t Directory::TakeEngineLock(kw_error* error) {
   if (engine_lock_ >= 0) return KW_OK;
-  const int32_t code = LockPath(PathOf(kLockName), O_RDWR | O_CREAT | O_NOFOLLOW, &engine_lock_, error);
-  if (code != KW_OK || ::ftruncate(engine_lock_, 0) == 0) return code;
-  return FailErrno(error, PathOf(kLockName), "ftruncate", errno);
+  KW_RETURN_IF_FAILED(LockPath(PathOf(kLock), O_RDWR | O_CREAT | O_NOFOLLOW, &engine_lock_, error));
+  if (::ftruncate(engine_lock_, 0) == 0) return KW_OK;
+  return FailErrno(error, PathOf(kLock), "ftruncate", errno);
 }
 
 int32_t Directory::FinishInterruptedConversion(kw_error* error) {
@@ -170,21 +200,19 @@ int32_t Directory::ApplyFlags(kw_error* error) {
   const bool is_new = !data_key_ && ListEngineFiles(path_).empty();
   if (is_new && !wants_clear) {
     data_key_.emplace().key = cipher::MakeRandomKey();
-    const int32_t code = TakeEngineLock(error);
-    return code == KW_OK ? WriteKeyFile(path_, section_, master_keys_, &*data_key_, error) : code;
+    KW_RETURN_IF_FAILED(TakeEngineLock(error));
+    return WriteKeyFile(path_, section_, master_keys_, &*data_key_, error);
   }
   if ((master_keys_.flags & KW_KEYS_KEEP_FORM) != 0) return KW_OK;
   if (wants_clear) return data_key_ ? Decrypt(error) : KW_OK;
   if (!data_key_) return Encrypt(error);
   const std::string old_id = data_key_->master_key_id;
   if (old_id == cipher::CurrentKeyId(master_keys_)) return KW_OK;
-  const int32_t code = WriteKeyFile(path_, section_, master_keys_, &*data_key_, error);
-  if (code == KW_OK) {
-    log_.Info("master_key_rotated", {{"section", section_},
-                                     {"old_key", std::string_view(old_id)},
-                                     {"key", std::string_view(data_key_->master_key_id)}});
-  }
-  return code;
+  KW_RETURN_IF_FAILED(WriteKeyFile(path_, section_, master_keys_, &*data_key_, error));
+  log_.Info("master_key_rotated", {{"section", section_},
+                                   {"old_key", std::string_view(old_id)},
+                                   {"key", std::string_view(data_key_->master_key_id)}});
+  return KW_OK;
 }
 
 int32_t Directory::CopyInto(Layer* source, const char* name, const std::optional<cipher::Key>& key,
@@ -192,18 +220,13 @@ int32_t Directory::CopyInto(Layer* source, const char* name, const std::optional
   log_.Info("encryption_conversion_started",
             {{"section", section_}, {"dir", std::string_view(path_)}, {"to", key ? "encrypted" : "clear"}});
   const std::string path = PathOf(name);
-  uint32_t read = 0, written = 0;
-  std::unique_ptr<Layer> copy = make_layer_();
-  int32_t code = copy->Open(path, key, error);
-  if (code == KW_OK) code = source->CopyTo(copy.get(), &read, error);
+  const std::unique_ptr<Layer> copy = make_layer_();
+  int32_t code = CopyAndVerify(source, copy.get(), path, key, error);
   copy->Close();
-  if (code == KW_OK) code = copy->Open(path, key, error);
-  if (code == KW_OK) code = copy->CopyTo(nullptr, &written, error);
-  copy->Close();
-  if (code == KW_OK && read != written) code = Fail(error, KW_INTERNAL, "the copy differs from the original");
   if (code == KW_OK) code = SyncTree(path, error);
   if (code == KW_OK) code = SyncPath(path_, error);
-  if (code != KW_OK) RemoveTree(path, nullptr);
+  if (code == KW_OK) return KW_OK;
+  RemoveTree(path, nullptr);
   return AddContext(code,
                     code == KW_DATA_LOSS
                         ? "damaged data cannot be converted; undo the change to [encryption] first"
@@ -211,42 +234,39 @@ int32_t Directory::CopyInto(Layer* source, const char* name, const std::optional
                     error);
 }
 
+int32_t Directory::Convert(const std::string& from, const std::optional<cipher::Key>& from_key,
+                           const char* name, const std::optional<cipher::Key>& key, kw_error* error) {
+  const std::unique_ptr<Layer> source = make_layer_();
+  int32_t code = source->Open(from, from_key, error);
+  if (code == KW_OK) code = CopyInto(source.get(), name, key, error);
+  source->Close();
+  return code;
+}
+
 int32_t Directory::Encrypt(kw_error* error) {
   DataKey data_key = {cipher::MakeRandomKey(), ""};
-  const std::unique_ptr<Layer> source = make_layer_();
-  int32_t code = source->Open(path_, std::nullopt, error);
-  if (code == KW_OK) code = CopyInto(source.get(), kEncrypting, data_key.key, error);
-  source->Close();
-  if (code != KW_OK) return code;
-  code = TakeEngineLock(error);
-  const std::vector<fs::path> copied = ListEngineFiles(PathOf(kEncrypting));
-  for (const fs::path& file : ListEngineFiles(path_)) {
-    if (code != KW_OK || IsFileOfEngine(file, copied)) continue;
-    code = Fail(
-        error, KW_FAILED_PRECONDITION, "cannot encrypt a directory with a file that is not the plugin's, ",
-        "because that may hold clear text. The data is unchanged. Move this file elsewhere: ", file.string());
-  }
+  KW_RETURN_IF_FAILED(Convert(path_, std::nullopt, kEncrypting, data_key.key, error));
+  int32_t code = TakeEngineLock(error);
+  if (code == KW_OK) code = CheckForForeignFiles(path_, PathOf(kEncrypting), error);
   if (code != KW_OK) {
     RemoveTree(PathOf(kEncrypting), nullptr);
     return code;
   }
-  code = WriteKeyFile(path_, section_, master_keys_, &data_key, error);
+  KW_RETURN_IF_FAILED(WriteKeyFile(path_, section_, master_keys_, &data_key, error));
   data_key_ = data_key;
-  return code == KW_OK ? FinishEncrypting(error) : code;
+  return FinishEncrypting(error);
 }
 
 int32_t Directory::FinishEncrypting(kw_error* error) {
   const std::vector<fs::path> copied = ListEngineFiles(PathOf(kEncrypting));
-  int32_t code = KW_OK;
   for (const fs::path& file : ListEngineFiles(path_)) {
-    if (code == KW_OK && IsFileOfEngine(file, copied)) code = RemoveTree(file, error);
+    if (IsFileOfEngine(file, copied)) KW_RETURN_IF_FAILED(RemoveTree(file, error));
   }
-  if (code == KW_OK) code = SyncPath(path_, error);
-  if (code == KW_OK) code = RenamePath(PathOf(kEncrypting), PathOf(KW_ENCRYPTED_DATA_DIR), error);
-  if (code == KW_OK) code = SyncPath(path_, error);
-  if (code == KW_OK)
-    log_.Info("encryption_conversion_finished", {{"section", section_}, {"to", "encrypted"}});
-  return code;
+  KW_RETURN_IF_FAILED(SyncPath(path_, error));
+  KW_RETURN_IF_FAILED(RenamePath(PathOf(kEncrypting), PathOf(KW_ENCRYPTED_DATA_DIR), error));
+  KW_RETURN_IF_FAILED(SyncPath(path_, error));
+  log_.Info("encryption_conversion_finished", {{"section", section_}, {"to", "encrypted"}});
+  return KW_OK;
 }
 
 int32_t Directory::Decrypt(kw_error* error) {
@@ -255,28 +275,25 @@ int32_t Directory::Decrypt(kw_error* error) {
                 "cannot decrypt a directory with a file that is not the plugin's. ",
                 "Nothing was changed. Move this file elsewhere: ", strangers[0].string());
   }
-  const std::unique_ptr<Layer> source = make_layer_();
-  int32_t code = source->Open(PathOf(KW_ENCRYPTED_DATA_DIR), data_key_->key, error);
-  if (code == KW_OK) code = CopyInto(source.get(), kDecrypting, std::nullopt, error);
-  source->Close();
-  if (code == KW_OK) code = RenamePath(PathOf(kDecrypting), PathOf(kDecrypted), error);
-  if (code == KW_OK) code = SyncPath(path_, error);
-  return code == KW_OK ? FinishDecrypting(error) : code;
+  KW_RETURN_IF_FAILED(
+      Convert(PathOf(KW_ENCRYPTED_DATA_DIR), data_key_->key, kDecrypting, std::nullopt, error));
+  KW_RETURN_IF_FAILED(RenamePath(PathOf(kDecrypting), PathOf(kDecrypted), error));
+  KW_RETURN_IF_FAILED(SyncPath(path_, error));
+  return FinishDecrypting(error);
 }
 
 int32_t Directory::FinishDecrypting(kw_error* error) {
-  int32_t code = RemoveTree(PathOf(KW_ENCRYPTED_DATA_DIR), error);
+  KW_RETURN_IF_FAILED(RemoveTree(PathOf(KW_ENCRYPTED_DATA_DIR), error));
   for (const fs::path& file : ListEngineFiles(PathOf(kDecrypted))) {
-    if (code == KW_OK) code = RenamePath(file, PathOf(file.filename()), error);
+    KW_RETURN_IF_FAILED(RenamePath(file, PathOf(file.filename()), error));
   }
-  if (code == KW_OK) code = RemoveTree(PathOf(kDecrypted) + "/" + kLockName, error);
-  if (code == KW_OK) code = SyncPath(PathOf(kDecrypted), error);
-  if (code == KW_OK) code = RemoveTree(PathOf(KW_ENCRYPTED_KEY_FILE ".new"), error);
-  if (code == KW_OK) code = SyncPath(path_, error);
-  if (code == KW_OK) code = RemoveTree(PathOf(KW_ENCRYPTED_KEY_FILE), error);
-  if (code == KW_OK) code = SyncPath(path_, error);
-  if (code == KW_OK) code = RemoveTree(PathOf(kDecrypted), error);
-  if (code != KW_OK) return code;
+  KW_RETURN_IF_FAILED(RemoveTree(PathOf(kDecrypted) + "/" + kLock, error));
+  KW_RETURN_IF_FAILED(SyncPath(PathOf(kDecrypted), error));
+  KW_RETURN_IF_FAILED(RemoveTree(PathOf(KW_ENCRYPTED_KEY_FILE ".new"), error));
+  KW_RETURN_IF_FAILED(SyncPath(path_, error));
+  KW_RETURN_IF_FAILED(RemoveTree(PathOf(KW_ENCRYPTED_KEY_FILE), error));
+  KW_RETURN_IF_FAILED(SyncPath(path_, error));
+  KW_RETURN_IF_FAILED(RemoveTree(PathOf(kDecrypted), error));
   data_key_.reset();
   ::close(std::exchange(engine_lock_, -1));  // The inner plugin takes it from now on.
   log_.Info("encryption_conversion_finished", {{"section", section_}, {"to", "clear"}});

@@ -66,6 +66,9 @@ class Directory {
   int32_t FinishEncrypting(kw_error* error);
   int32_t Decrypt(kw_error* error);
   int32_t FinishDecrypting(kw_error* error);
+  // Opens the data in the directory `from`, and calls CopyInto().
+  int32_t Convert(const std::string& from, const std::optional<cipher::Key>& from_key, const char* name,
+                  const std::optional<cipher::Key>& key, kw_error* error);
   // Copies the open `source` into the new subdirectory `name`, and verifies the copy. After a failure the copy is gone.
   int32_t CopyInto(Layer* source, const char* name, const std::optional<cipher::Key>& key, kw_error* error);
 

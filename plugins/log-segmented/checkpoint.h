@@ -20,12 +20,13 @@
 #include <span>
 #include <vector>
 
+#include "keyway/entry_names.hpp"
 #include "log_index.h"
 #include "segment_format.h"
 
 namespace keyway::log_segmented {
 
-inline constexpr const char* kCheckpointName = "CHECKPOINT";
+inline constexpr const char* kCheckpointName = entry_names::kCache;
 // A checkpoint is taken at this distance, and written when the next one is taken. A start thus always verifies the newest
 // entries, which the store may not have applied yet.
 inline constexpr uint64_t kCheckpointIntervalBytes = uint64_t{128} << 20;

@@ -14,10 +14,11 @@
 #include <vector>
 
 #include "file_system.h"
+#include "layout/engine_files.h"
 
 namespace keyway::log_segmented {
 
-inline constexpr const char* kKeptName = "KEPT";
+inline constexpr const char* kKeptName = layout::kLogKept;
 
 Status Keep(FileSystem& file_system, const std::string& directory, std::span<const uint8_t> bytes,
             const char* name = kKeptName);

@@ -8,6 +8,7 @@
 
 #include "keyway/crc32c.h"
 #include "keyway/formats.h"
+#include "layout/engine_files.h"
 #include "mutant.h"
 
 namespace keyway::log_segmented {
@@ -134,12 +135,12 @@ uint64_t ScanFlush(std::span<const uint8_t> bytes, const SegmentHeader& header, 
 
 std::string SegmentName(uint64_t number) {
   char name[32];
-  std::snprintf(name, sizeof name, "log-%016llx.seg", static_cast<unsigned long long>(number));
-  return name;
+  std::snprintf(name, sizeof name, "%016llx", static_cast<unsigned long long>(number));
+  return std::string(layout::kLogSegmentPrefix).append(name).append(layout::kLogSegmentSuffix);
 }
 
 uint64_t SegmentNumber(const std::string& name) {
-  if (name.size() != 24 || name.compare(0, 4, "log-") != 0) return 0;
+  if (name.size() != 24 || !name.starts_with(layout::kLogSegmentPrefix)) return 0;
   uint64_t number = 0;
   const auto result = std::from_chars(name.data() + 4, name.data() + 20, number, 16);
   if (result.ec != std::errc() || SegmentName(number) != name) return 0;

@@ -19,11 +19,12 @@
 
 #include "file_system.h"
 #include "keyway/log.hpp"
+#include "layout/engine_files.h"
 #include "log_index.h"
 
 namespace keyway::log_segmented {
 
-inline constexpr char kSpareName[] = "spare.tmp";
+inline constexpr const char* kSpareName = layout::kLogSpare;
 
 // Of a segment that is needed at once, unless more is asked for.
 inline constexpr uint64_t kUrgentSegmentBytes = 4 << 20;

@@ -28,6 +28,7 @@
 #include "keyway/directory.hpp"
 #include "keyway/kv_store.h"
 #include "keyway/plugin.hpp"
+#include "layout/engine_files.h"
 #include "prefetcher.h"
 
 namespace keyway::storage_lmdb {
@@ -39,7 +40,7 @@ inline constexpr uint64_t kMapBytesMax = uint64_t{1} << 46;
 inline constexpr uint64_t kTouchedBytesMax = 64 << 20;  // Then the map's pages are given back.
 inline constexpr size_t kIdleReadersMax = 64;
 inline constexpr size_t kJobsMax = 8;
-inline constexpr std::string_view kOwnFiles[] = {"data.mdb", "lock.mdb"};
+inline constexpr std::string_view kOwnFiles[] = {layout::kLmdbData, layout::kLmdbLock};
 
 struct Options {
   std::string directory;
@@ -145,7 +146,7 @@ class Engine {
 
   // Fills `error` from a result of LMDB or an errno.
   int32_t Failed(kw_error* error, const char* call, int result) const;
-  std::string DataPath() const { return options_.directory + "/data.mdb"; }
+  std::string DataPath() const { return options_.directory + "/" + layout::kLmdbData; }
 
   const Options options_;  // Constant after Open.
   Logger log_;

@@ -94,7 +94,8 @@ int32_t Engine::Failed(kw_error* error, const char* call, int result) const {
 int32_t Engine::AllocateLockFile(kw_error* error) const {
   constexpr off_t kReaderBytes = 64,
                   kHeadBytes = 4096;  // At least those of LMDB; it takes a longer file too.
-  const int file = ::open((options_.directory + "/lock.mdb").c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+  const std::string path = options_.directory + "/" + layout::kLmdbLock;
+  const int file = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
   if (file < 0) return Failed(error, "open of lock.mdb", errno);
   const int result = ::posix_fallocate(file, 0, kHeadBytes + kReaderBytes * options_.readers_max);
   ::close(file);
@@ -213,7 +214,7 @@ uint8_t* Engine::FindMap() const {
     unsigned long long begin = 0, offset = 0, inode = 0;
     const int fields = std::sscanf(line, "%llx-%*x %*4s %llx %*s %llu", &begin, &offset, &inode);
     const bool is_file = fields == 3 && offset == 0 && inode == info.st_ino;
-    if (is_file && std::strstr(line, "/data.mdb") != nullptr) {
+    if (is_file && std::strstr(line, (std::string("/") + layout::kLmdbData).c_str()) != nullptr) {
       address = reinterpret_cast<uint8_t*>(begin);
     }
   }

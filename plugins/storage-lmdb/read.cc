@@ -263,7 +263,7 @@ void Engine::RunWorker() {
 
 int32_t Engine::RunCheckpoint(const std::string& directory, kw_error* error) {
   int result = mdb_env_copy2(environment_, directory.c_str(), MDB_CP_COMPACT);
-  if (result == 0) result = SyncPath(directory + "/data.mdb", 0);
+  if (result == 0) result = SyncPath(directory + "/" + layout::kLmdbData, 0);
   if (result == 0) result = SyncPath(directory, O_DIRECTORY);
   if (result == 0) return KW_OK;
   Failed(error, "", result);  // For the code.

@@ -2,7 +2,7 @@
 find_library(KEYWAY_ROCKSDB_LIBRARY rocksdb REQUIRED)
 keyway_plugin(NAME storage-rocksdb
   SOURCES plugin.cc open.cc write.cc read.cc jobs.cc merge_pace.cc environment.cc cold_merges.cc rebuild.cc
-  LIBS ${KEYWAY_ROCKSDB_LIBRARY})
+  LIBS keyway_layout ${KEYWAY_ROCKSDB_LIBRARY})
 
 keyway_test(NAME storage_rocksdb_test
   SOURCES engine_test.cc LIBS storage-rocksdb_static)

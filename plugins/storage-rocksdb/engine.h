@@ -35,6 +35,7 @@
 #include "keyway/directory.hpp"
 #include "keyway/kv_store.h"
 #include "keyway/plugin.hpp"
+#include "layout/engine_files.h"
 #include "merge_pace.h"
 
 namespace keyway::storage_rocksdb {
@@ -44,7 +45,7 @@ inline constexpr uint64_t kValueBytesMax = 1 << 30;
 inline constexpr uint64_t kNextBytesMax = 1 << 20;    // Copied by one Next(), but for its first pair.
 inline constexpr size_t kCopiedValueBytesMax = 4096;  // A longer one is not copied by Get().
 inline constexpr size_t kJobsMax = 8;
-inline constexpr std::string_view kOwnFiles[] = {"db", "db.rebuilding"};
+inline constexpr std::string_view kOwnFiles[] = {layout::kRocksdbData, layout::kRocksdbRebuilding};
 
 struct Options {
   std::string directory;
@@ -138,8 +139,8 @@ class Engine {
 
   // Fills `error` from a status that is not OK.
   int32_t Failed(kw_error* error, const char* call, const rocksdb::Status& status) const;
-  std::string DatabasePath() const { return options_.directory + "/db"; }
-  std::string CopyPath() const { return DatabasePath() + ".rebuilding"; }
+  std::string DatabasePath() const { return options_.directory + "/" + layout::kRocksdbData; }
+  std::string CopyPath() const { return options_.directory + "/" + layout::kRocksdbRebuilding; }
 
   const Options options_;
   Logger log_;

@@ -121,7 +121,7 @@ int32_t Engine::RunCheckpoint(const std::string& directory, kw_error* error) {
   rocksdb::Checkpoint* made = nullptr;
   rocksdb::Status status = rocksdb::Checkpoint::Create(database_.get(), &made);
   const std::unique_ptr<rocksdb::Checkpoint> checkpoint(made);
-  if (status.ok()) status = checkpoint->CreateCheckpoint(directory + "/db");
+  if (status.ok()) status = checkpoint->CreateCheckpoint(directory + "/" + layout::kRocksdbData);
   if (!status.ok()) {
     Failed(error, "", status);  // For the code. A directory that is in use is an invalid argument.
     return Fail(error, error->code, directory, ": checkpoint: ", std::string_view(status.ToString()));

@@ -2,10 +2,6 @@
 //
 // Members that speak TLS, with authorities and certificates made for the test.
 #include <gtest/gtest.h>
-#include <openssl/bio.h>
-#include <openssl/evp.h>
-#include <openssl/pem.h>
-#include <openssl/x509v3.h>
 
 #include <atomic>
 #include <cstring>
@@ -14,91 +10,14 @@
 #include <string>
 #include <thread>
 
+#include "keyway/testing/pki.hpp"
 #include "sdk/validator/transport_host.h"
 
 namespace keyway::transport_grpc {
 using namespace transport_test;
 namespace {
 
-template <typename Write>
-std::string ToPem(Write write) {
-  BIO* bio = BIO_new(BIO_s_mem());
-  write(bio);
-  char* bytes = nullptr;
-  const long size = BIO_get_mem_data(bio, &bytes);
-  const std::string text(bytes, static_cast<size_t>(size));
-  BIO_free(bio);
-  return text;
-}
-
-// An authority, or what one signs.
-class Certificate {
- public:
-  struct Shape {
-    const char* names = "IP:127.0.0.1";
-    long valid_seconds = 3600;  // From now; negative: expired.
-  };
-  Certificate(const std::string& name, const Certificate* maybe_issuer)
-      : Certificate(name, maybe_issuer, Shape{}) {}
-  Certificate(const std::string& name, const Certificate* maybe_issuer, Shape shape) {
-    key_ = EVP_EC_gen("P-256");
-    x509_ = X509_new();
-    X509_set_version(x509_, 2);
-    static std::atomic<long> serial{1};
-    ASN1_INTEGER_set(X509_get_serialNumber(x509_), serial++);
-    X509_gmtime_adj(X509_getm_notBefore(x509_), -7200);
-    X509_gmtime_adj(X509_getm_notAfter(x509_), shape.valid_seconds);
-    X509_set_pubkey(x509_, key_);
-    X509_NAME_add_entry_by_txt(X509_get_subject_name(x509_), "CN", MBSTRING_ASC,
-                               reinterpret_cast<const unsigned char*>(name.c_str()), -1, -1, 0);
-    const Certificate& issuer = maybe_issuer == nullptr ? *this : *maybe_issuer;
-    X509_set_issuer_name(x509_, X509_get_subject_name(issuer.x509_));
-    Extend(NID_basic_constraints, maybe_issuer == nullptr ? "critical,CA:TRUE" : "CA:FALSE");
-    if (maybe_issuer != nullptr) Extend(NID_subject_alt_name, shape.names);
-    X509_sign(x509_, issuer.key_, EVP_sha256());
-  }
-  ~Certificate() {
-    X509_free(x509_);
-    EVP_PKEY_free(key_);
-  }
-  std::string CertificatePem() const {
-    return ToPem([this](BIO* bio) { PEM_write_bio_X509(bio, x509_); });
-  }
-  std::string KeyPem() const {
-    return ToPem(
-        [this](BIO* bio) { PEM_write_bio_PrivateKey(bio, key_, nullptr, nullptr, 0, nullptr, nullptr); });
-  }
-  // A list of this authority that revokes `revoked`.
-  std::string RevocationPem(const Certificate& revoked) const {
-    X509_CRL* list = X509_CRL_new();
-    X509_CRL_set_version(list, 1);
-    X509_CRL_set_issuer_name(list, X509_get_subject_name(x509_));
-    ASN1_TIME* time = ASN1_TIME_new();
-    X509_gmtime_adj(time, -60);
-    X509_CRL_set1_lastUpdate(list, time);
-    X509_gmtime_adj(time, 3600);
-    X509_CRL_set1_nextUpdate(list, time);
-    X509_REVOKED* entry = X509_REVOKED_new();
-    X509_REVOKED_set_serialNumber(entry, X509_get_serialNumber(revoked.x509_));
-    X509_gmtime_adj(time, -30);
-    X509_REVOKED_set_revocationDate(entry, time);
-    X509_CRL_add0_revoked(list, entry);
-    X509_CRL_sign(list, key_, EVP_sha256());
-    const std::string pem = ToPem([list](BIO* bio) { PEM_write_bio_X509_CRL(bio, list); });
-    ASN1_TIME_free(time);
-    X509_CRL_free(list);
-    return pem;
-  }
-
- private:
-  void Extend(int id, const char* value) {
-    X509_EXTENSION* extension = X509V3_EXT_conf_nid(nullptr, nullptr, id, value);
-    X509_add_ext(x509_, extension, -1);
-    X509_EXTENSION_free(extension);
-  }
-  EVP_PKEY* key_;
-  X509* x509_;
-};
+using keyway::testing::Certificate;
 
 // keyway.identity/1 with one certificate for both roles; it answers on a thread of its own.
 class Identity {
@@ -266,7 +185,7 @@ TEST_F(Tls, CertificateOfAnotherAuthorityIsRefused) {
 }
 
 TEST_F(Tls, ExpiredCertificateIsRefused) {
-  Certificate bad("node.example", &authority, {.valid_seconds = -60});
+  Certificate bad("node.example", &authority, {.ends_s = -60});
   Identity good(node, authority), other(bad, authority);
   Pair pair(&good, &other);
   ExpectRefused(&pair, "expired: ");
@@ -275,7 +194,7 @@ TEST_F(Tls, ExpiredCertificateIsRefused) {
 TEST_F(Tls, RevokedCertificateIsRefused) {
   Certificate bad("node.example", &authority);
   Identity good(node, authority), other(bad, authority);
-  good.Set(node, authority, authority.RevocationPem(bad));
+  good.Set(node, authority, authority.ListPem({&bad}));
   Pair pair(&good, &other);
   ExpectRefused(&pair, "revoked: ");
 }
@@ -377,7 +296,7 @@ TEST_F(Tls, CertificateThatIsRevokedLaterIsClosedWithinFiveSeconds) {
   Pair pair(&good, &other);
   pair.Connect();
   ASSERT_TRUE(pair.WaitForUp());
-  good.Set(node, authority, authority.RevocationPem(bad));
+  good.Set(node, authority, authority.ListPem({&bad}));
   EXPECT_TRUE(pair.one.sink().WaitForState(2, KW_PEER_DOWN, 5000));
   EXPECT_TRUE(pair.two.sink().WaitForState(1, KW_PEER_DOWN, 5000));
   EXPECT_TRUE(pair.one.host().WaitForLog("revoked: "));

@@ -12,6 +12,7 @@
 
 #include "bench_figures.h"
 #include "identity.h"
+#include "keyway/base64.hpp"
 #include "node_process.h"
 #include "observed.h"
 #include "subject.h"
@@ -125,20 +126,10 @@ void TimeClients(uint16_t port, const Protocol& protocol, Figures* figures) {
 
 // The first block of a PEM text.
 std::string Der(std::string_view pem) {
-  static constexpr std::string_view kDigits =
-      "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-  std::string out;
-  uint32_t bits = 0;
-  int count = 0;
   pem.remove_prefix(std::min(pem.size(), pem.find('\n')));
-  for (const char c : pem.substr(0, pem.find('-'))) {
-    const size_t digit = kDigits.find(c);
-    if (digit == std::string_view::npos) continue;
-    bits = bits << 6 | static_cast<uint32_t>(digit);
-    count += 6;
-    if (count >= 8) out += static_cast<char>(bits >> (count -= 8));
-  }
-  return out;
+  std::string text(pem.substr(0, pem.find('-')));
+  std::erase_if(text, [](char c) { return kBase64Standard.ValueOf(c) == Base64Alphabet::kNoDigit; });
+  return DecodeUnpaddedBase64(text, kBase64Standard).value_or("");
 }
 
 // A node's own certificate is one that both sides can be shown. The shipped plugin gets it of the other one.

@@ -3,7 +3,7 @@
 
 add_library(fuzz_target STATIC EXCLUDE_FROM_ALL target.cc)
 target_include_directories(fuzz_target PUBLIC include ${CMAKE_SOURCE_DIR})
-target_link_libraries(fuzz_target PUBLIC keyway_options keyway_sdk keyway_release)
+target_link_libraries(fuzz_target PUBLIC keyway_options keyway_sdk keyway_layout keyway_release)
 add_custom_target(fuzzers)
 
 # keyway_fuzzer(NAME SOURCES path-from-the-root... [LIBS library...]): the program fuzz-NAME, made from NAME.cc.

@@ -208,6 +208,12 @@ def test_clear_text_that_would_stay_behind_stops_the_start(make_node):
     leftover = shutil.copytree(node.data_dir / "storage", node.data_dir / "storage.recovered")
     assert f"hold old data in clear text: {leftover}." in start_and_fail(node, 1)
     shutil.rmtree(leftover)
+    third_party = node.data_dir / "old-engine"  # Only its lock file shows that it is a store.
+    third_party.mkdir()
+    (third_party / "store.db").write_text("clear")
+    (third_party / "LOCK").touch()
+    assert f"hold old data in clear text: {third_party}." in start_and_fail(node, 1)
+    (third_party / "LOCK").unlink()  # An operator's own directory does not stop the start.
     notes = node.data_dir / "storage/notes.txt"
     notes.write_text("of the operator")
     assert "Move this file elsewhere" in start_and_fail(node, 1)

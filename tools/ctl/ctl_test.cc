@@ -196,15 +196,6 @@ TEST(Output, TableAlignsTextLeftAndNumbersRight) {
 
 TEST(Output, QuotesAreThoseOfGo) { EXPECT_EQ(Quoted("a\"b\\\n\x01ä\xff"), "\"a\\\"b\\\\\\n\\x01ä\\xff\""); }
 
-TEST(Output, Base64IsThatOfRfc4648) {
-  EXPECT_EQ(Base64(""), "");
-  EXPECT_EQ(Base64("f"), "Zg==");
-  EXPECT_EQ(Base64("fo"), "Zm8=");
-  EXPECT_EQ(Base64("foo"), "Zm9v");
-  EXPECT_EQ(Base64("foobar"), "Zm9vYmFy");
-  EXPECT_EQ(Base64("\xff\xfe"), "//4=");
-}
-
 TEST(Output, SizesAreRounded) {
   EXPECT_EQ(ByteSize(999), "999 B");
   EXPECT_EQ(ByteSize(20480), "20 kB");

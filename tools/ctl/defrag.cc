@@ -16,6 +16,7 @@
 #include "etcd_names.h"
 #include "keyway/key_source.hpp"
 #include "keyway/owner.hpp"
+#include "layout/work_directories.h"
 #include "master_keys.h"
 #include "member_files.h"
 #include "output.h"
@@ -38,7 +39,8 @@ uint64_t BytesOf(const fs::path& directory) {
 }
 
 std::string Defrag(const fs::path& directory, const std::string& plugin, const kw_keys* maybe_keys) {
-  const std::string store = directory / "storage", work = directory / "defrag", copy = work + "/storage";
+  const std::string store = directory / "storage", work = directory / layout::kDefragDirectory;
+  const std::string copy = work + "/storage";
   std::string error = BecomeOwnerOf(store);
   std::error_code code;
   fs::remove_all(work, code);

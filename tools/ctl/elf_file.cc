@@ -6,12 +6,15 @@
 #include <elf.h>
 #include <link.h>
 #include <stdlib.h>
+#include <sys/wait.h>
 
 #include <algorithm>
 #include <cstdio>
 #include <cstring>
 #include <fstream>
 #include <sstream>
+
+#include "keyway/spawn.hpp"
 
 namespace keyway::ctl {
 namespace {
@@ -138,11 +141,19 @@ std::string FindMissing(const std::string& path, std::vector<std::string>* missi
   if (linker.empty()) return "cannot find this machine's dynamic linker";
   char* const real = realpath(path.c_str(), nullptr);
   if (real == nullptr) return "cannot be read";
-  std::string quoted = "'";
-  for (const char* at = real; *at != '\0'; ++at) quoted += *at == '\'' ? "'\\''" : std::string(1, *at);
+  const std::vector<std::string> words = {linker, real};
   free(real);
-  FILE* const pipe = popen(("LD_TRACE_LOADED_OBJECTS=1 " + linker + " " + quoted + "' 2>&1").c_str(), "re");
-  if (pipe == nullptr) return "the dynamic linker cannot be run";
+  int ends[2];
+  if (pipe2(ends, O_CLOEXEC) != 0) return "the dynamic linker cannot be run";
+  pid_t child = 0;
+  const int error = SpawnProcess(
+      words, {.variables = {"LD_TRACE_LOADED_OBJECTS=1"}, .output = ends[1], .errors = ends[1]}, &child);
+  close(ends[1]);
+  FILE* const pipe = error == 0 ? fdopen(ends[0], "r") : nullptr;
+  if (pipe == nullptr) {
+    close(ends[0]);
+    return "the dynamic linker cannot be run";
+  }
   char line[4096];
   while (std::fgets(line, sizeof line, pipe) != nullptr) {
     const std::string_view text = line;
@@ -153,7 +164,8 @@ std::string FindMissing(const std::string& path, std::vector<std::string>* missi
     name.erase(0, name.find_first_not_of("\t "));
     if (std::find(missing->begin(), missing->end(), name) == missing->end()) missing->push_back(name);
   }
-  pclose(pipe);
+  std::fclose(pipe);
+  waitpid(child, nullptr, 0);
   return "";
 }
 

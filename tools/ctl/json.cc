@@ -9,6 +9,7 @@
 
 #include "context.h"
 #include "descriptors.h"
+#include "keyway/base64.hpp"
 #include "output.h"
 
 namespace keyway::ctl {
@@ -39,7 +40,7 @@ Json FromField(const proto::Message& message, const proto::FieldDescriptor* fiel
     case proto::FieldDescriptor::CPPTYPE_STRING: {
       const std::string& text = is_one ? of.GetStringReference(message, field, &scratch)
                                        : of.GetRepeatedStringReference(message, field, index, &scratch);
-      return field->type() == proto::FieldDescriptor::TYPE_BYTES ? Base64(text) : text;
+      return field->type() == proto::FieldDescriptor::TYPE_BYTES ? EncodeBase64(text) : text;
     }
     case proto::FieldDescriptor::CPPTYPE_MESSAGE:
       return FromMessage(is_one ? of.GetMessage(message, field)
@@ -125,7 +126,7 @@ Json ToJson(const etcdserverpb::LeaseTimeToLiveResponse& response) {
   out["ttl"] = response.ttl();
   out["granted-ttl"] = response.grantedttl();
   out["keys"] = nullptr;
-  for (const auto& key : response.keys()) out["keys"].push_back(Base64(key));
+  for (const auto& key : response.keys()) out["keys"].push_back(EncodeBase64(key));
   return out;
 }
 

@@ -14,6 +14,7 @@
 #include <filesystem>
 
 #include "json.h"
+#include "keyway/spawn.hpp"
 
 namespace keyway::ctl {
 
@@ -29,27 +30,15 @@ std::string Keywayd::Start(std::vector<std::string> words) {
   std::error_code code;
   const std::string program = fs::read_symlink("/proc/self/exe", code).parent_path() / "keywayd";
   words.insert(words.begin(), program);
-  std::vector<char*> arguments;
-  for (std::string& word : words) arguments.push_back(word.data());
-  arguments.push_back(nullptr);
   int down[2], up[2];
   if (::pipe2(down, O_CLOEXEC) != 0 || ::pipe2(up, O_CLOEXEC) != 0) return std::strerror(errno);
-  process_ = ::fork();
-  if (process_ == 0) {
-    sigset_t none;
-    sigemptyset(&none);
-    sigprocmask(SIG_SETMASK, &none, nullptr);
-    ::dup2(down[0], 0);
-    ::dup2(up[1], 1);
-    ::execv(program.c_str(), arguments.data());
-    ::dprintf(1, "error=%s: %s\n", program.c_str(), std::strerror(errno));
-    ::_exit(1);
-  }
+  const int error = SpawnProcess(
+      words, {.input = down[0], .output = up[1], .blocked_signals = MakeEmptySignalSet()}, &process_);
   ::close(down[0]);
   ::close(up[1]);
   to_ = ::fdopen(down[1], "w");
   from_ = ::fdopen(up[0], "r");
-  return process_ < 0 ? std::strerror(errno) : "";
+  return error != 0 ? program + ": " + std::strerror(error) : "";
 }
 
 std::string Keywayd::StartWith(const std::string& config, std::vector<std::string> words) {

@@ -16,6 +16,8 @@
 #include "json.h"
 #include "keyway/key_source.hpp"
 #include "keywayd.h"
+#include "layout/engine_files.h"
+#include "layout/work_directories.h"
 #include "master_keys.h"
 
 namespace keyway::ctl {
@@ -25,14 +27,7 @@ namespace fs = std::filesystem;
 
 constexpr char kLock[] = "LOCK";  // Of each directory: who has it open holds it.
 // Beside a store: the damaged ones that were replaced, or a copy that was interrupted. No node opens them.
-constexpr char kLeftByRecovery[] = "storage.recover";
-
-// An engine by what it leaves in its directory.
-struct Engine {
-  const char* plugin;
-  const char* file;
-};
-constexpr Engine kEngines[] = {{"storage-lmdb", "data.mdb"}, {"storage-rocksdb", "db"}};
+const std::string kLeftByRecovery = std::string("storage") + layout::kRecoveryInfix;
 
 class Descriptor {
  public:
@@ -101,15 +96,16 @@ std::string PluginOfDirectory(const std::string& directory, std::string* plugin)
   std::string stores;
   for (const auto& entry : fs::directory_iterator(data, code)) {
     if (entry.path().filename().string().starts_with(kLeftByRecovery)) continue;
-    for (const Engine& engine : kEngines) {
+    for (const layout::ShippedEngine& engine : layout::kShippedEngines) {
       std::error_code ignored;
       // An encrypted store has the engine's files in a subdirectory, which an unfinished conversion names differently.
       const auto is_in = [&](const char* below) {
-        return fs::exists(entry.path() / below / engine.file, ignored);
+        return fs::exists(entry.path() / below / engine.data_entry, ignored);
       };
       const bool is_encrypted = IsEncryptedDirectory(entry.path());
       if (!is_in("") &&
-          !(is_encrypted && (is_in(KW_ENCRYPTED_DATA_DIR) || is_in("encrypting") || is_in("decrypted")))) {
+          !(is_encrypted && (is_in(KW_ENCRYPTED_DATA_DIR) || is_in(entry_names::kEncrypting) ||
+                             is_in(entry_names::kDecrypted)))) {
         continue;
       }
       stores += (stores.empty() ? "" : " and ") + entry.path().filename().string();

@@ -9,6 +9,7 @@
 #include "backup_file.h"
 #include "commands.h"
 #include "etcd/auth.pb.h"
+#include "keyway/base64.hpp"
 #include "migrate.h"
 #include "output.h"
 #include "remote_backup.h"
@@ -127,7 +128,7 @@ class UserCopier {
     if (has_password && user.password() != had.password()) {
       Do(kUserChangePassword, [&](auto* request) {
         request->set_name(name);
-        request->set_hashedpassword(Base64(user.password()));
+        request->set_hashedpassword(EncodeBase64(user.password()));
       });
     }
     const std::set<std::string> roles(user.roles().begin(), user.roles().end());

@@ -41,7 +41,6 @@ std::string Shown(std::string_view bytes, bool hex);
 // `"text"` as Go's %q has it.
 std::string Quoted(std::string_view bytes);
 
-std::string Base64(std::string_view bytes);
 using doctor::ByteSize;
 using doctor::Duration;
 using doctor::Joined;

@@ -16,6 +16,7 @@
 #include "keyway/formats.h"
 #include "keyway/owner.hpp"
 #include "keyway/slice.hpp"
+#include "layout/work_directories.h"
 
 namespace keyway::ctl {
 namespace {
@@ -58,7 +59,8 @@ std::string ParentOf(const std::string& path) {
 // The directory DIR.rewrite, locked, and emptied of what an earlier run left.
 class WorkDirectory {
  public:
-  explicit WorkDirectory(const std::string& destination) : path_(destination + ".rewrite") {}
+  explicit WorkDirectory(const std::string& destination)
+      : path_(destination + layout::kRewriteSuffix) {}
   ~WorkDirectory() {
     if (lock_ < 0) return;
     std::error_code ignored;
@@ -92,7 +94,7 @@ class WorkDirectory {
     fs::remove_all(store(), code);
     return code ? store() + ": " + code.message() : "";
   }
-  std::string store() const { return path_ + "/store"; }
+  std::string store() const { return path_ + "/" + layout::kRewriteStore; }
 
  private:
   const std::string path_;

@@ -2,7 +2,6 @@
 #include "tools/daemon/auto_restore.h"
 
 #include <signal.h>
-#include <spawn.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -10,33 +9,14 @@
 #include <cstring>
 #include <vector>
 
+#include "keyway/spawn.hpp"
+
 namespace keyway {
 namespace {
 
 // The incarnations in decimal, separated by spaces, in the order of the members' names.
 constexpr char kIncarnationsVariable[] = "KEYWAY_INTERNAL_RESTORE_INCARNATIONS";
 constexpr useconds_t kRestorePollUs = 20'000;
-
-std::vector<char*> ToArgumentList(std::vector<std::string>* words) {
-  std::vector<char*> list;
-  for (std::string& word : *words) list.push_back(word.data());
-  list.push_back(nullptr);
-  return list;
-}
-
-// Returns 0 or an errno value. The child leads a process group, and has none of the daemon's signals blocked.
-int SpawnRestore(std::vector<std::string> words, std::vector<std::string> environment, pid_t* child) {
-  sigset_t none;
-  sigemptyset(&none);
-  posix_spawnattr_t attributes;
-  posix_spawnattr_init(&attributes);
-  posix_spawnattr_setsigmask(&attributes, &none);
-  posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETPGROUP);
-  const int code = posix_spawn(child, words[0].c_str(), nullptr, &attributes, ToArgumentList(&words).data(),
-                               ToArgumentList(&environment).data());
-  posix_spawnattr_destroy(&attributes);
-  return code;
-}
 
 }  // namespace
 
@@ -49,13 +29,14 @@ std::string RunAutoRestore(const Config& config, const std::string& keywayctl, c
   words.insert(words.end(), start.restore_flags.begin(), start.restore_flags.end());
   words.emplace_back("--");
   words.insert(words.end(), start.restore_from.begin(), start.restore_from.end());
-  std::vector<std::string> environment = {std::string(kIncarnationsVariable) + "="};
-  for (const auto& [name, incarnation] : incarnations) environment[0] += std::to_string(incarnation) + " ";
-  for (char** variable = environ; *variable != nullptr; ++variable) environment.emplace_back(*variable);
+  std::string variable = std::string(kIncarnationsVariable) + "=";
+  for (const auto& [name, incarnation] : incarnations) variable += std::to_string(incarnation) + " ";
+  const SpawnOptions options = {
+      .variables = {variable}, .leads_process_group = true, .blocked_signals = MakeEmptySignalSet()};
 
   const std::string failed = "cannot restore [cluster] restore_from: ";
   pid_t child = 0;
-  if (const int code = SpawnRestore(words, environment, &child); code != 0) {
+  if (const int code = SpawnProcess(words, options, &child); code != 0) {
     return failed + "cannot run " + keywayctl + ": " + std::strerror(code);
   }
   int status = -1;

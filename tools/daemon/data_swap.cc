@@ -9,6 +9,7 @@
 #include <string_view>
 #include <system_error>
 
+#include "keyway/entry_names.hpp"
 #include "keyway/files.hpp"
 #include "keyway/replace_file.hpp"
 
@@ -17,7 +18,7 @@ namespace {
 
 using Path = std::filesystem::path;
 
-constexpr std::string_view kAsidePrefix = "removed-";
+constexpr std::string_view kAsidePrefix = entry_names::kSetAsidePrefix;
 
 // Moves the entries of `directory` into its subdirectory `name`.
 std::string MoveEntriesAside(const Path& directory, const std::string& name) {

@@ -18,6 +18,7 @@
 
 #include "kernel/config/config.h"
 #include "kernel/config/schema.h"
+#include "layout/work_directories.h"
 #include "tools/daemon/directory_files.h"
 
 namespace keyway {
@@ -33,7 +34,7 @@ class DataSwap {
   bool HasDefaultDirectories() const;
   // Returns whether DATA_DIR has a removed-N directory.
   bool HasRemovedData() const;
-  std::string restoring_path() const { return data_dir_ + "/auto-restoring"; }
+  std::string restoring_path() const { return data_dir_ + "/" + layout::kAutoRestoreDirectory; }
 
   // Decides that the data is moved to a new directory, and sets `path` to that directory.
   [[nodiscard]] std::string CommitSetAside(std::string* path) const;

@@ -2,34 +2,15 @@
 #include "tools/daemon/directory_files.h"
 
 #include <fcntl.h>
-#include <fnmatch.h>
 #include <sys/file.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <cerrno>
-#include <map>
 
 #include "keyway/entry_names.hpp"
+#include "layout/engine_files.h"
 
 namespace keyway {
-namespace {
-
-// The directory of another plugin counts as that plugin's alone.
-bool IsWrittenByPlugin(const std::string& plugin, const std::string& name) {
-  using Patterns = std::vector<const char*>;
-  static const std::map<std::string, Patterns> kShipped = {
-      {"storage-lmdb", {"data.mdb*", "lock.mdb"}},
-      {"storage-rocksdb", {"db", "db.rebuilding"}},
-      {"log-segmented", {"log-*.seg*", "spare.tmp", "KEPT*", "CHECKPOINT*"}}};
-  static const Patterns kEncryption = {"ENCRYPTED*", "encrypted", "encrypting", "decrypting", "decrypted"};
-  const auto matches = [&name](const char* pattern) { return ::fnmatch(pattern, name.c_str(), 0) == 0; };
-  const auto shipped = kShipped.find(std::filesystem::path(plugin).stem());
-  return shipped == kShipped.end() || std::ranges::any_of(shipped->second, matches) ||
-         std::ranges::any_of(kEncryption, matches);
-}
-
-}  // namespace
 
 std::string ExplainFileFailure(const char* action, const std::filesystem::path& path,
                                const std::error_code& code) {
@@ -71,7 +52,7 @@ std::vector<std::filesystem::path> ListPluginEntries(const std::filesystem::path
 
 std::string DeletePluginEntries(const PluginDirectory& owner) {
   const std::filesystem::path directory = owner.path;
-  const int lock = ::open((directory / "LOCK").c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+  const int lock = ::open((directory / entry_names::kLock).c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
   if (lock >= 0 && ::flock(lock, LOCK_EX | LOCK_NB) != 0) {
     ::close(lock);
     return directory.string() + " is locked: another process uses this directory. Stop that process first";
@@ -79,10 +60,11 @@ std::string DeletePluginEntries(const PluginDirectory& owner) {
   std::error_code code;
   const std::vector<std::filesystem::path> entries = ListPluginEntries(directory, &code);
   for (const std::filesystem::path& entry : entries) {
-    if (!code && entry.filename() != "LOCK" && IsWrittenByPlugin(owner.plugin, entry.filename()))
+    if (!code && entry.filename() != entry_names::kLock &&
+        layout::IsWrittenByPlugin(owner.plugin, entry.filename().string()))
       std::filesystem::remove_all(entry, code);
   }
-  if (!code && lock >= 0) std::filesystem::remove(directory / "LOCK", code);
+  if (!code && lock >= 0) std::filesystem::remove(directory / entry_names::kLock, code);
   if (lock >= 0) ::close(lock);
   if (code) return ExplainFileFailure("delete the files in", directory, code);
   return entries.empty() ? "" : SyncFileOrDirectory(directory);

@@ -9,6 +9,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "kernel/config/stacks.h"
+#include "keyway/entry_names.hpp"
+#include "layout/engine_files.h"
+#include "layout/work_directories.h"
 
 namespace keyway {
 namespace {
@@ -28,27 +31,51 @@ Paths ListEntries(const std::filesystem::path& directory, std::string_view prefi
 // A crash may leave an encrypted directory with only the files that precede its data key.
 bool HoldsClearData(const std::filesystem::path& directory) {
   const auto is_data = [](const std::filesystem::path& file) {
-    return file.filename() != "LOCK" && file.filename() != KW_ENCRYPTED_KEY_FILE ".new";
+    return file.filename() != entry_names::kLock && file.filename() != KW_ENCRYPTED_KEY_FILE ".new";
   };
   return !IsEncryptedDirectory(directory) && std::ranges::any_of(ListEntries(directory), is_data);
+}
+
+// Returns whether a plugin's default directory is `place`, or one of its options names `place` or a path in it.
+bool IsUsedByPlugin(const Config& config, const std::filesystem::path& place) {
+  std::error_code code;
+  const std::string prefix = std::filesystem::weakly_canonical(place, code).string() + "/";
+  const auto is_inside = [&](const std::string& path) {
+    return (std::filesystem::weakly_canonical(path, code).string() + "/").starts_with(prefix);
+  };
+  return std::ranges::any_of(config.plugins, [&](const PluginSection& section) {
+    return is_inside(StackDirectory(config, section)) ||
+           std::ranges::any_of(section.raw.values, is_inside, &RawValue::text);
+  });
+}
+
+// A third-party engine's files are unknown, but its lock file marks the directory. Plugins of other kinds have one too.
+bool MayHoldStore(const Config& config, const std::filesystem::path& directory) {
+  std::error_code code;
+  return layout::HoldsShippedStore(directory) ||
+         (std::filesystem::exists(directory / entry_names::kLock, code) &&
+          !IsUsedByPlugin(config, directory));
 }
 
 // Returns the directories in which Keyway may have left a store, a log or an audit log.
 Paths ListLeftoverPlaces(const Config& config) {
   const std::filesystem::path data_dir = config.data_dir;
+  const auto rewrite_of = [](const std::string& store) {
+    return std::filesystem::path(store + layout::kRewriteSuffix) / layout::kRewriteStore;
+  };
   std::error_code code;
-  Paths places = {data_dir / "defrag/storage", data_dir / "defrag/storage.rewrite/store",
-                  data_dir / "observer"};
-  Paths parents = ListEntries(data_dir, "removed-");
-  parents.insert(parents.end(), {data_dir / "auto-restoring", data_dir});
+  // A plugin's default directory has the name of its section.
+  const std::filesystem::path defragmented = data_dir / layout::kDefragDirectory / "storage";
+  Paths places = {defragmented, rewrite_of(defragmented), data_dir / "observer"};
+  Paths parents = ListEntries(data_dir, entry_names::kSetAsidePrefix);
+  parents.insert(parents.end(), {data_dir / layout::kAutoRestoreDirectory, data_dir});
   for (const std::filesystem::path& parent : parents)
     places.insert(places.end(), {parent / "storage", parent / "log"});
   // `store rewrite` leaves its source, whose name the operator chose, and may leave its work directory.
   for (const std::filesystem::path& entry : ListEntries(data_dir)) {
-    if (entry.extension() == ".rewrite") {
-      places.push_back(entry / "store");
-    } else if (std::filesystem::exists(entry / "data.mdb", code) ||
-               std::filesystem::exists(entry / "db/CURRENT", code)) {
+    if (entry.extension() == layout::kRewriteSuffix) {
+      places.push_back(entry / layout::kRewriteStore);
+    } else if (MayHoldStore(config, entry)) {
       places.push_back(entry);
     }
   }
@@ -56,9 +83,10 @@ Paths ListLeftoverPlaces(const Config& config) {
     if (section.kind != "storage" && section.kind != "log") continue;
     const std::filesystem::path own = std::filesystem::canonical(StackDirectory(config, section), code);
     if (code) continue;
-    places.emplace_back(own.string() + ".rewrite/store");
-    for (const Paths& more : {ListEntries(own, "removed-"),
-                              ListEntries(own.parent_path(), own.filename().string() + ".recover")}) {
+    places.push_back(rewrite_of(own));
+    for (const Paths& more :
+         {ListEntries(own, entry_names::kSetAsidePrefix),
+          ListEntries(own.parent_path(), own.filename().string() + layout::kRecoveryInfix)}) {
       places.insert(places.end(), more.begin(), more.end());
     }
   }

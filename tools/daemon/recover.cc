@@ -12,6 +12,7 @@
 #include <filesystem>
 #include <optional>
 
+#include "layout/work_directories.h"
 #include "tools/daemon/daemon.h"
 #include "tools/daemon/export.h"
 #include "tools/offline/offline_recovery.h"
@@ -130,9 +131,9 @@ class StoreCopy {
   std::string TakeItsPlace(std::string* damaged) {
     plugins_->Stop();
     // First the name that the old one is to have: at no moment does it have that of a left-over, which is removed.
-    *damaged = directory_ + ".recovered";
+    *damaged = directory_ + layout::kRecoveredSuffix;
     for (int count = 2; access(damaged->c_str(), F_OK) == 0; ++count) {  // Of an earlier recovery.
-      *damaged = directory_ + ".recovered." + std::to_string(count);
+      *damaged = directory_ + layout::kRecoveredSuffix + "." + std::to_string(count);
     }
     if (std::rename(path().c_str(), damaged->c_str()) != 0) {
       return path() + " cannot be renamed to " + *damaged + ": " + std::strerror(errno);
@@ -149,7 +150,7 @@ class StoreCopy {
   }
 
  private:
-  std::string path() const { return directory_ + ".recovering"; }
+  std::string path() const { return directory_ + layout::kRecoveringSuffix; }
 
   Config config_;
   std::string directory_;

@@ -14,6 +14,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "keyway/entry_names.hpp"
 #include "keyway/files.hpp"
 #include "keyway/replace_file.hpp"
 
@@ -27,7 +28,8 @@ constexpr std::chrono::milliseconds kEmptyNodeLookInterval{100};
 bool HasPluginFiles(const std::string& directory) {
   std::error_code code;
   const std::vector<std::filesystem::path> entries = ListPluginEntries(directory, &code);
-  return code || std::ranges::any_of(entries, [](const auto& entry) { return entry.filename() != "LOCK"; });
+  return code || std::ranges::any_of(
+                     entries, [](const auto& entry) { return entry.filename() != entry_names::kLock; });
 }
 
 // A mark lets this process delete files, so the mark of another user does not count.
@@ -48,7 +50,7 @@ std::string ResolveDirectory(const std::string& path) {
 // store that is moved or copied into the directory brings its own.
 std::string DescribeRestoreTarget(const std::string& directory) {
   struct stat lock = {};
-  if (::lstat((directory + "/LOCK").c_str(), &lock) != 0) return "";
+  if (::lstat((directory + "/" + entry_names::kLock).c_str(), &lock) != 0) return "";
   return absl::StrCat(ResolveDirectory(directory), " ", lock.st_ino, " ", lock.st_ctim.tv_sec, " ",
                       lock.st_ctim.tv_nsec, "\n");
 }
@@ -67,7 +69,7 @@ void CreateSyncedDirectory(const std::filesystem::path& path) {
 
 void CreateLockFile(const std::string& directory) {
   CreateSyncedDirectory(ResolveDirectory(directory));
-  const std::string path = directory + "/LOCK";
+  const std::string path = directory + "/" + entry_names::kLock;
   ::unlink(path.c_str());  // An old one may mark a clean shutdown, which the plugin would then erase.
   const int file = ::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
   if (file >= 0) ::close(file);
@@ -152,7 +154,7 @@ std::string UnusedData::BeginRestore() {
   }
   std::string mark;
   for (const std::string& path : empty_paths_) {
-    if (can_mark_ && !IsLockedFile(path + "/LOCK")) CreateLockFile(path);
+    if (can_mark_ && !IsLockedFile(path + "/" + entry_names::kLock)) CreateLockFile(path);
     mark += DescribeRestoreTarget(path);
   }
   CreateSyncedDirectory(ResolveDirectory(data_dir_));
@@ -185,7 +187,7 @@ std::string UnusedData::DescribeFiles() const {
       if (::lstat(entry.c_str(), &status) != 0) return "";
       if (S_ISDIR(status.st_mode)) {
         rest.push_back(entry);
-      } else if (entry.filename() != "LOCK") {
+      } else if (entry.filename() != entry_names::kLock) {
         lines.insert(absl::StrCat(entry.string(), " ", status.st_ino, " ", status.st_size, " ",
                                   status.st_mtim.tv_sec, " ", status.st_mtim.tv_nsec, "\n"));
       }
@@ -218,7 +220,9 @@ void UnusedData::MarkEmptyNode() { WriteEmptyMark(DescribeFiles()); }
 bool UnusedData::DiscardEmptyNode() const {
   const std::string mark = ReadOwnMark(empty_mark_path_);
   if (mark.empty() || mark != DescribeFiles()) return false;
-  const auto is_locked = [](const PluginDirectory& one) { return IsLockedFile(one.path + "/LOCK"); };
+  const auto is_locked = [](const PluginDirectory& one) {
+    return IsLockedFile(one.path + "/" + entry_names::kLock);
+  };
   if (std::ranges::any_of(directories_, is_locked)) return false;
   for (const PluginDirectory& directory : directories_) {
     if (!DeletePluginEntries(directory).empty()) return false;

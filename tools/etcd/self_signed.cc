@@ -3,37 +3,25 @@
 
 #include <openssl/evp.h>
 #include <openssl/pem.h>
-#include <openssl/rand.h>
 #include <openssl/x509v3.h>
 
 #include <cerrno>
 #include <cstdio>
 #include <cstring>
+#include <ctime>
 #include <filesystem>
 #include <set>
 
+#include "keyway/certificate.hpp"
 #include "keyway/tls.hpp"
 #include "new_file.h"
 
 namespace keyway::etcd_flags {
 namespace {
 
-constexpr int kVersion3 = 2;
 constexpr int64_t kYearS = 365 * 24 * 3600;
 // A token may be a word: this makes guessing it from a certificate cost, and a first start 30 ms.
 constexpr int kTokenRounds = 100'000;
-
-bool Extend(X509* certificate, int id, const std::string& value) {
-  X509_EXTENSION* const extension = X509V3_EXT_conf_nid(nullptr, nullptr, id, value.c_str());
-  const bool is_added = extension != nullptr && X509_add_ext(certificate, extension, -1) == 1;
-  X509_EXTENSION_free(extension);
-  return is_added;
-}
-
-bool SetName(X509_NAME* name, const char* text) {
-  return X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_UTF8, reinterpret_cast<const unsigned char*>(text),
-                                    -1, -1, 0) == 1;
-}
 
 struct Authority {
   tls::KeyPtr key;
@@ -50,18 +38,15 @@ bool MakeAuthority(const std::string& token, Authority* out) {
     return false;
   }
   out->key.reset(EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, nullptr, seed, sizeof seed));
-  out->certificate.reset(X509_new());
-  X509* const certificate = out->certificate.get();
-  return out->key != nullptr && certificate != nullptr && X509_set_version(certificate, kVersion3) == 1 &&
-         ASN1_INTEGER_set(X509_get_serialNumber(certificate), 1) == 1 &&
-         ASN1_TIME_set_string_X509(X509_getm_notBefore(certificate), "20200101000000Z") == 1 &&
-         ASN1_TIME_set_string_X509(X509_getm_notAfter(certificate), "99991231235959Z") == 1 &&
-         SetName(X509_get_subject_name(certificate), "members of a Keyway cluster") &&
-         X509_set_issuer_name(certificate, X509_get_subject_name(certificate)) == 1 &&
-         X509_set_pubkey(certificate, out->key.get()) == 1 &&
-         Extend(certificate, NID_basic_constraints, "critical,CA:TRUE") &&
-         Extend(certificate, NID_key_usage, "critical,keyCertSign") &&
-         X509_sign(certificate, out->key.get(), nullptr) != 0;
+  if (out->key == nullptr) return false;
+  const CertificateFields fields = {
+      .common_name = "members of a Keyway cluster",
+      .serial = 1,
+      .not_before = 1'577'836'800,   // 2020-01-01T00:00:00Z
+      .not_after = 253'402'300'799,  // 9999-12-31T23:59:59Z
+      .extensions = {{NID_basic_constraints, "critical,CA:TRUE"}, {NID_key_usage, "critical,keyCertSign"}}};
+  out->certificate.reset(BuildCertificate(fields, out->key.get()).certificate.release());
+  return out->certificate != nullptr;
 }
 
 std::string AlternativeNames(const std::vector<std::string>& hosts) {
@@ -74,30 +59,19 @@ std::string AlternativeNames(const std::vector<std::string>& hosts) {
 
 // Signed by `maybe_authority`, else by itself.
 tls::X509Ptr MakeLeaf(const SelfSigned& wanted, EVP_PKEY* key, const Authority* maybe_authority) {
-  tls::X509Ptr leaf(X509_new());
-  X509* const certificate = leaf.get();
-  uint64_t serial = 0;
-  const bool is_made =
-      certificate != nullptr && RAND_bytes(reinterpret_cast<unsigned char*>(&serial), sizeof serial) == 1 &&
-      X509_set_version(certificate, kVersion3) == 1 &&
-      ASN1_INTEGER_set_uint64(X509_get_serialNumber(certificate), serial) == 1 &&
-      X509_gmtime_adj(X509_getm_notBefore(certificate), -60) != nullptr &&
-      X509_gmtime_adj(X509_getm_notAfter(certificate), wanted.years * kYearS) != nullptr &&
-      SetName(X509_get_subject_name(certificate), "keyway") &&
-      X509_set_issuer_name(certificate, X509_get_subject_name(maybe_authority == nullptr
-                                                                  ? certificate
-                                                                  : maybe_authority->certificate.get())) ==
-          1 &&
-      X509_set_pubkey(certificate, key) == 1 &&
+  const bool is_own_issuer = maybe_authority == nullptr;
+  const std::time_t now = std::time(nullptr);
+  const CertificateFields fields = {
+      .common_name = "keyway",
+      .not_before = now - 60,
+      .not_after = now + wanted.years * kYearS,
       // Some clients trust nothing but authorities.
-      Extend(certificate, NID_basic_constraints,
-             maybe_authority == nullptr ? "critical,CA:TRUE" : "critical,CA:FALSE") &&
-      Extend(certificate, NID_ext_key_usage,
-             maybe_authority == nullptr ? "serverAuth" : "serverAuth,clientAuth") &&
-      Extend(certificate, NID_subject_alt_name, AlternativeNames(wanted.hosts)) &&
-      (maybe_authority == nullptr ? X509_sign(certificate, key, EVP_sha256())
-                                  : X509_sign(certificate, maybe_authority->key.get(), nullptr)) != 0;
-  return is_made ? std::move(leaf) : nullptr;
+      .extensions = {{NID_basic_constraints, is_own_issuer ? "critical,CA:TRUE" : "critical,CA:FALSE"},
+                     {NID_ext_key_usage, is_own_issuer ? "serverAuth" : "serverAuth,clientAuth"},
+                     {NID_subject_alt_name, AlternativeNames(wanted.hosts)}}};
+  CertificateIssuer issuer;
+  if (!is_own_issuer) issuer = {maybe_authority->certificate.get(), maybe_authority->key.get()};
+  return tls::X509Ptr(BuildCertificate(fields, key, issuer).certificate.release());
 }
 
 template <typename Write>

@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "subprocess.h"
 
-#include <fcntl.h>
-#include <spawn.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -11,17 +9,12 @@
 #include <csignal>
 #include <cstring>
 #include <filesystem>
+#include <utility>
+
+#include "keyway/spawn.hpp"
 
 namespace keyway::etcd_flags {
 namespace {
-
-std::vector<char*> PointersTo(std::vector<std::string>* words) {
-  std::vector<char*> pointers;
-  pointers.reserve(words->size() + 1);
-  for (std::string& word : *words) pointers.push_back(word.data());
-  pointers.push_back(nullptr);
-  return pointers;
-}
 
 std::string ReadAndClose(int fd) {
   std::string text;
@@ -57,14 +50,13 @@ ProgramResult RunSibling(const std::string& program, std::vector<std::string> ar
   int failure = output < 0 || errors < 0 ? errno : 0;
   pid_t pid = 0;
   if (failure == 0) {
-    posix_spawn_file_actions_t actions;
-    posix_spawn_file_actions_init(&actions);
-    posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
-    posix_spawn_file_actions_adddup2(&actions, errors, STDERR_FILENO);
-    posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
-    failure = posix_spawn(&pid, path.c_str(), &actions, nullptr, PointersTo(&arguments).data(),
-                          PointersTo(&environment).data());
-    posix_spawn_file_actions_destroy(&actions);
+    const SpawnOptions options = {.program = path,
+                                  .variables = std::move(environment),
+                                  .inherits_environment = false,
+                                  .input = SpawnOptions::kNullDevice,
+                                  .output = output,
+                                  .errors = errors};
+    failure = SpawnProcess(arguments, options, &pid);
   }
   int status = 0;
   while (failure == 0 && waitpid(pid, &status, 0) < 0) failure = errno == EINTR ? 0 : errno;

@@ -6,6 +6,8 @@
 #include <array>
 #include <utility>
 
+#include "keyway/base64.hpp"
+
 namespace keyway::s3 {
 namespace {
 
@@ -28,9 +30,7 @@ std::string ComputeMd5Base64(std::string_view bytes) {
   // The checksum has no security purpose, so it may come from outside a FIPS provider.
   if (EVP_Q_digest(nullptr, "MD5", "-fips", bytes.data(), bytes.size(), digest.data(), &digest_bytes) != 1)
     return "";
-  std::array<unsigned char, 32> text = {};
-  const int count = EVP_EncodeBlock(text.data(), digest.data(), static_cast<int>(digest_bytes));
-  return {text.begin(), text.begin() + count};
+  return EncodeBase64({reinterpret_cast<const char*>(digest.data()), digest_bytes});
 }
 
 std::vector<std::string> BuildHeaders(const Request& request, const Settings& settings,

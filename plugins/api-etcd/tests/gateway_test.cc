@@ -8,6 +8,7 @@
 
 #include "api_fixture.h"
 #include "http1_body.h"
+#include "text/quote_json.h"
 
 namespace keyway::api_etcd::testing {
 namespace {
@@ -76,7 +77,7 @@ TEST(Gateway, WhatIsNoSuchMessageIsRefused) {
 }
 
 TEST(Gateway, AnErrorIsJsonWhateverItTellsOf) {
-  EXPECT_EQ(JsonString("a\"\\\n\xff\xc3\xa4"), "\"a\\\"\\\\\\u000a?\xc3\xa4\"");
+  EXPECT_EQ(QuoteJson("a\"\\\n\xff\xc3\xa4"), "\"a\\\"\\\\\\n\\ufffd\xc3\xa4\"");
 }
 
 // A transaction was committed, and its client was told of an error: it asked again.

@@ -9,19 +9,21 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
-#include <spawn.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
+#include <charconv>
 #include <chrono>
 #include <cstring>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "keyway/base64.hpp"
 #include "keyway/keys.h"
+#include "keyway/spawn.hpp"
 #include "keyway/text_file.hpp"
 
 namespace keyway {
@@ -55,13 +57,13 @@ class KeySource {
   }
 
   // Runs `words` without a shell, and reads its standard output. Its standard error is that of this process.
-  std::string RunCommand(std::vector<std::string> words, std::chrono::milliseconds timeout) {
+  std::string RunCommand(const std::vector<std::string>& words, std::chrono::milliseconds timeout) {
     const std::string name = "the master key command " + words.at(0);
     const Steady::time_point deadline = Steady::now() + timeout;
     int ends[2];
     if (::pipe2(ends, O_CLOEXEC) != 0) return name + " cannot be started: " + std::strerror(errno);
     pid_t child = 0;
-    const int number = Spawn(&words, ends[1], &child);
+    const int number = Spawn(words, ends[1], &child);
     ::close(ends[1]);
     std::string text;
     std::string error = number != 0 ? std::string("cannot be started: ") + std::strerror(number)
@@ -122,23 +124,16 @@ class KeySource {
   static constexpr char kTimedOut[] = "did not deliver the keys in time";
 
   static std::string DecodeKey(std::string_view line) {
-    constexpr std::string_view kBase64 = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    constexpr std::string_view kHex = "0123456789abcdef";
-    const bool is_hex = line.size() == size_t{2} * KW_KEY_BYTES;
-    if (!is_hex && line.ends_with('=')) line.remove_suffix(1);
+    if (line.size() != size_t{2} * KW_KEY_BYTES) {
+      if (line.ends_with('=')) line.remove_suffix(1);
+      return DecodeUnpaddedBase64(line, kBase64Standard).value_or("");
+    }
     std::string key;
-    uint32_t bits = 0, bit_count = 0;
-    for (const char letter : line) {
-      const char lower = letter >= 'A' && letter <= 'F' ? static_cast<char>(letter - 'A' + 'a') : letter;
-      const size_t digit = is_hex ? kHex.find(lower) : kBase64.find(letter);
-      if (digit == std::string_view::npos) return "";
-      const uint32_t width = is_hex ? 4 : 6;
-      bits = bits << width | static_cast<uint32_t>(digit);
-      bit_count += width;
-      if (bit_count >= 8) {
-        bit_count -= 8;
-        key.push_back(static_cast<char>(bits >> bit_count));
-      }
+    for (size_t at = 0; at < line.size(); at += 2) {
+      const char* const digits = &line[at];
+      uint8_t byte = 0;
+      if (std::from_chars(digits, digits + 2, byte, 16).ptr != digits + 2) return "";
+      key.push_back(static_cast<char>(byte));
     }
     return key;
   }
@@ -173,28 +168,14 @@ class KeySource {
   }
 
   // The child gets default signal handling, and its own process group so that a timeout also ends its children.
-  static int Spawn(std::vector<std::string>* words, int output, pid_t* child) {
-    std::vector<char*> arguments;
-    for (std::string& word : *words) arguments.push_back(word.data());
-    arguments.push_back(nullptr);
-    posix_spawn_file_actions_t actions;
-    posix_spawnattr_t attributes;
-    sigset_t none, all;
-    sigemptyset(&none);
-    sigfillset(&all);
-    posix_spawn_file_actions_init(&actions);
-    posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
-    posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
-    posix_spawnattr_init(&attributes);
-    posix_spawnattr_setsigmask(&attributes, &none);
-    posix_spawnattr_setsigdefault(&attributes, &all);
-    posix_spawnattr_setflags(&attributes,
-                             POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP);
-    const int number =
-        ::posix_spawnp(child, arguments[0], &actions, &attributes, arguments.data(), ::environ);
-    posix_spawnattr_destroy(&attributes);
-    posix_spawn_file_actions_destroy(&actions);
-    return number;
+  static int Spawn(const std::vector<std::string>& words, int output, pid_t* child) {
+    SpawnOptions options;
+    options.input = SpawnOptions::kNullDevice;
+    options.output = output;
+    options.leads_process_group = true;
+    options.blocked_signals = MakeEmptySignalSet();
+    sigfillset(&options.default_signals.emplace());
+    return SpawnProcess(words, options, child);
   }
 
   static std::string WaitForExit(pid_t child, Steady::time_point deadline) {

@@ -6,15 +6,19 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
+#include <algorithm>
 #include <ctime>
+#include <limits>
 #include <memory>
 #include <stdexcept>
+
+#include "keyway/certificate.hpp"
 
 namespace keyway::ctl {
 namespace {
 
 constexpr int kCaDays = 3650;
-constexpr long kClockSkewSeconds = 3600;
+constexpr long kClockSkewSeconds = 3600, kSecondsPerDay = 86'400;
 
 void RequireOpenssl(bool succeeded, const char* action) {
   if (succeeded) return;
@@ -75,50 +79,24 @@ std::string FormatBigNumber(const BIGNUM* number) {
   return OwnOpenssl<char>(BN_bn2hex(number), release, "print a number").get();
 }
 
-// Without `ca`, the result is a self-signed CA.
-KeyPair CreateCertificate(const KeyPair* ca, const CertificateRequest& request) {
-  const auto key =
-      OwnOpenssl(EVP_PKEY_Q_keygen(nullptr, nullptr, "EC", "P-256"), EVP_PKEY_free, "generate a key");
-  const auto owned = OwnOpenssl(X509_new(), X509_free, "allocate a certificate");
-  X509* const subject = owned.get();
-  const auto owned_issuer =
-      ca != nullptr ? ReadPemCertificate(ca->certificate) : OpensslPointer<X509>(nullptr, X509_free);
-  X509* const issuer = ca != nullptr ? owned_issuer.get() : subject;
+OpensslPointer<EVP_PKEY> GenerateKey() {
+  return OwnOpenssl(EVP_PKEY_Q_keygen(nullptr, nullptr, "EC", "P-256"), EVP_PKEY_free, "generate a key");
+}
 
-  const auto* const name = reinterpret_cast<const unsigned char*>(request.common_name.c_str());
-  RequireOpenssl(X509_NAME_add_entry_by_NID(X509_get_subject_name(subject), NID_commonName, MBSTRING_UTF8,
-                                            name, -1, -1, 0) == 1,
-                 "use the name, which must be UTF-8 and have at most 64 characters");
-  RequireOpenssl(
-      X509_set_version(subject, X509_VERSION_3) == 1 && X509_set_pubkey(subject, key.get()) == 1 &&
-          X509_set_issuer_name(subject, X509_get_subject_name(issuer)) == 1 &&
-          BN_to_ASN1_INTEGER(MakeRandomNumber(16).get(), X509_get_serialNumber(subject)) != nullptr &&
-          X509_time_adj_ex(X509_getm_notBefore(subject), 0, -kClockSkewSeconds, nullptr) != nullptr &&
-          X509_time_adj_ex(X509_getm_notAfter(subject), static_cast<int>(request.days), 0, nullptr) !=
-              nullptr,
-      "fill in a certificate");
-  if (ASN1_TIME_compare(X509_get0_notAfter(subject), X509_get0_notAfter(issuer)) > 0) {
-    RequireOpenssl(X509_set1_notAfter(subject, X509_get0_notAfter(issuer)) == 1, "fill in a certificate");
-  }
+CertificateFields StartCertificateFields(const std::string& common_name, int64_t days) {
+  if (common_name.empty()) throw std::runtime_error("a certificate's name must not be empty");
+  const std::time_t now = std::time(nullptr);
+  return {.common_name = common_name,
+          .not_before = now - kClockSkewSeconds,
+          .not_after = now + std::min<int64_t>(days, std::numeric_limits<int>::max()) * kSecondsPerDay};
+}
 
-  const auto add = [&](int nid, const std::string& value) {
-    RequireOpenssl(X509_add_ext(subject, MakeExtension(issuer, subject, nid, value).get(), -1) == 1,
-                   "add an extension");
-  };
-  add(NID_basic_constraints, ca != nullptr ? "critical,CA:FALSE" : "critical,CA:TRUE,pathlen:0");
-  add(NID_key_usage, ca != nullptr ? "critical,digitalSignature" : "critical,keyCertSign,cRLSign");
-  add(NID_subject_key_identifier, "hash");
-  if (ca != nullptr) {
-    add(NID_authority_key_identifier, "keyid:always");
-    add(NID_ext_key_usage, request.extended_key_usage);
-  }
-  std::string names;
-  for (const std::string& host : request.hosts) {
-    names.append(names.empty() ? "" : ",").append(IsIpAddress(host) ? "IP:" : "DNS:").append(host);
-  }
-  if (!names.empty()) add(NID_subject_alt_name, names);
-  RequireOpenssl(X509_sign(subject, ca != nullptr ? ReadPemKey(ca->key).get() : key.get(), EVP_sha256()) > 0,
-                 "sign a certificate");
+// Generates a key and its certificate.
+KeyPair CreateKeyPair(const CertificateFields& fields, CertificateIssuer issuer) {
+  const auto key = GenerateKey();
+  const BuiltCertificate built = BuildCertificate(fields, key.get(), issuer);
+  X509* const subject = built.certificate.get();
+  RequireOpenssl(subject != nullptr, built.failed_action);
   return {WritePem([&](BIO* out) { return PEM_write_bio_X509(out, subject); }), WritePem([&](BIO* out) {
             return PEM_write_bio_PrivateKey(out, key.get(), nullptr, nullptr, 0, nullptr, nullptr);
           })};
@@ -159,11 +137,30 @@ CertificateFacts ReadCertificateFacts(const std::string& pem) {
 }
 
 KeyPair CreateCa(const std::string& common_name) {
-  return CreateCertificate(nullptr, {.common_name = common_name, .days = kCaDays});
+  CertificateFields fields = StartCertificateFields(common_name, kCaDays);
+  fields.extensions = {{NID_basic_constraints, "critical,CA:TRUE,pathlen:0"},
+                       {NID_key_usage, "critical,keyCertSign,cRLSign"},
+                       {NID_subject_key_identifier, "hash"}};
+  return CreateKeyPair(fields, {});
 }
 
 KeyPair IssueCertificate(const KeyPair& ca, const CertificateRequest& request) {
-  return CreateCertificate(&ca, request);
+  const auto issuer = ReadPemCertificate(ca.certificate);
+  std::tm ca_end = {};
+  RequireOpenssl(ASN1_TIME_to_tm(X509_get0_notAfter(issuer.get()), &ca_end) == 1, "read a certificate");
+  CertificateFields fields = StartCertificateFields(request.common_name, request.days);
+  fields.not_after = std::min(fields.not_after, ::timegm(&ca_end));
+  fields.extensions = {{NID_basic_constraints, "critical,CA:FALSE"},
+                       {NID_key_usage, "critical,digitalSignature"},
+                       {NID_subject_key_identifier, "hash"},
+                       {NID_authority_key_identifier, "keyid:always"},
+                       {NID_ext_key_usage, request.extended_key_usage}};
+  std::string names;
+  for (const std::string& host : request.hosts) {
+    names.append(names.empty() ? "" : ",").append(IsIpAddress(host) ? "IP:" : "DNS:").append(host);
+  }
+  if (!names.empty()) fields.extensions.emplace_back(NID_subject_alt_name, names);
+  return CreateKeyPair(fields, {issuer.get(), ReadPemKey(ca.key).get()});
 }
 
 std::string IssueCrl(const KeyPair& ca, const std::vector<std::string>& certificates, int64_t number) {

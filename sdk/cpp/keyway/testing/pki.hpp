@@ -8,8 +8,13 @@
 #include <openssl/x509v3.h>
 
 #include <atomic>
+#include <cstdio>
+#include <cstdlib>
+#include <ctime>
 #include <string>
 #include <vector>
+
+#include "keyway/certificate.hpp"
 
 namespace keyway::testing {
 
@@ -39,25 +44,7 @@ class Certificate {
   explicit Certificate(const std::string& name, const Certificate* maybe_issuer = nullptr)
       : Certificate(name, maybe_issuer, Form()) {}
   Certificate(const std::string& name, const Certificate* maybe_issuer, const Form& form)
-      : key_(EVP_EC_gen("P-256")), x509_(X509_new()) {
-    X509_set_version(x509_, 2);
-    static std::atomic<long> serial{1};
-    ASN1_INTEGER_set(X509_get_serialNumber(x509_), serial++);
-    X509_gmtime_adj(X509_getm_notBefore(x509_), form.starts_s);
-    X509_gmtime_adj(X509_getm_notAfter(x509_), form.ends_s);
-    X509_set_pubkey(x509_, key_);
-    if (!name.empty()) {
-      X509_NAME_add_entry_by_txt(X509_get_subject_name(x509_), "CN", MBSTRING_ASC,
-                                 reinterpret_cast<const unsigned char*>(name.c_str()), -1, -1, 0);
-    }
-    const Certificate& issuer = maybe_issuer == nullptr ? *this : *maybe_issuer;
-    const bool is_authority = maybe_issuer == nullptr || form.is_authority;
-    X509_set_issuer_name(x509_, X509_get_subject_name(issuer.x509_));
-    Extend(NID_basic_constraints, is_authority ? "critical,CA:TRUE" : "CA:FALSE");
-    if (!is_authority && form.names != nullptr) Extend(NID_subject_alt_name, form.names);
-    if (!is_authority && form.usage != nullptr) Extend(NID_ext_key_usage, form.usage);
-    X509_sign(x509_, issuer.key_, EVP_sha256());
-  }
+      : key_(EVP_EC_gen("P-256")), x509_(Build(name, maybe_issuer, form, key_)) {}
   ~Certificate() {
     X509_free(x509_);
     EVP_PKEY_free(key_);
@@ -112,10 +99,24 @@ class Certificate {
   EVP_PKEY* key() const { return key_; }
 
  private:
-  void Extend(int id, const char* value) {
-    X509_EXTENSION* const extension = X509V3_EXT_conf_nid(nullptr, nullptr, id, value);
-    X509_add_ext(x509_, extension, -1);
-    X509_EXTENSION_free(extension);
+  static X509* Build(const std::string& name, const Certificate* maybe_issuer, const Form& form,
+                     EVP_PKEY* key) {
+    static std::atomic<uint64_t> serial{1};
+    const std::time_t now = std::time(nullptr);
+    const bool is_authority = maybe_issuer == nullptr || form.is_authority;
+    CertificateFields fields = {name, serial++, now + form.starts_s, now + form.ends_s, {}};
+    auto& extensions = fields.extensions;
+    extensions.emplace_back(NID_basic_constraints, is_authority ? "critical,CA:TRUE" : "CA:FALSE");
+    if (!is_authority && form.names != nullptr) extensions.emplace_back(NID_subject_alt_name, form.names);
+    if (!is_authority && form.usage != nullptr) extensions.emplace_back(NID_ext_key_usage, form.usage);
+    CertificateIssuer issuer;
+    if (maybe_issuer != nullptr) issuer = {maybe_issuer->x509_, maybe_issuer->key_};
+    BuiltCertificate built = BuildCertificate(fields, key, issuer);
+    if (built.certificate == nullptr) {
+      std::fprintf(stderr, "certificate \"%s\": OpenSSL cannot %s\n", name.c_str(), built.failed_action);
+      std::abort();
+    }
+    return built.certificate.release();
   }
 
   EVP_PKEY* const key_;
