@@ -506,7 +506,7 @@ class Follower {
                      std::to_string(events.size()) + " keys";
       if (!fault->may_pass)
         fault->text +=
-            ". If that exceeds a limit of the new cluster, raise its [limits] and run the command again";
+            ". If that exceeds a limit of the new cluster, raise it with `keywayctl settings set` and run the command again";
     } else if (became != 0) {
       if (IsItself(revision, became, fault)) revision_ = became;
     } else if (!IsThere(revision, fault) && fault->text.empty()) {
