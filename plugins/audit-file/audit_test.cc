@@ -13,6 +13,8 @@
 #include <sstream>
 #include <vector>
 
+#include "keyway/error.hpp"
+#include "keyway/live.h"
 #include "keyway/slice.hpp"
 #include "keyway/testing/faults.hpp"
 #include "line.h"
@@ -178,6 +180,42 @@ TEST_F(AuditTest, SyslogGetsEachLineAsADatagramAlsoAfterItsRestart) {
   EXPECT_EQ(log.Write("c\n", &fault), 2u);
   EXPECT_EQ(read_line(second), "<86>keyway-audit: c");
   close(second);
+}
+
+// The plugin has no host here, so its clock reads 0. That is the time of each change.
+TEST_F(AuditTest, FilterChangesOnlyWithARecordAndNotForBufferedRequests) {
+  std::signal(SIGXFSZ, SIG_IGN);
+  const kw_config_item items[] = {
+      {"dir", Slice(dir_), 0, 0}, {"file_bytes", Slice("4096"), 0, 0}, {"log", Slice("writes"), 0, 0}};
+  kw_plugin* plugin = nullptr;
+  kw_error error = NoError();
+  ASSERT_EQ(kw_plugin_entry_audit_file()->plugins[0]->create(nullptr, items, 3, &plugin, &error), KW_OK);
+  ASSERT_EQ(plugin->start(plugin, &error), KW_OK) << error.text;
+  const auto* const live = static_cast<const kw_live*>(plugin->get(plugin, KW_LIVE));
+  const auto is_put_logged = [&](uint64_t wall_ns) {
+    const std::string before = Read(Path("audit.log"));
+    const kw_observed put = {.kind = KW_OBSERVED_PUT, .wall_ns = wall_ns};
+    const kw_observed* const batch = &put;
+    static_cast<const kw_request_observer*>(plugin->get(plugin, KW_REQUEST_OBSERVER))->observe(plugin, &batch, 1);
+    return Read(Path("audit.log")) != before;
+  };
+  rlimit before{};
+  getrlimit(RLIMIT_FSIZE, &before);
+  const rlimit small = {12, before.rlim_max};
+
+  setrlimit(RLIMIT_FSIZE, &small);
+  const int32_t code = live->apply(plugin, items, 2, &error);
+  setrlimit(RLIMIT_FSIZE, &before);
+  EXPECT_EQ(code, KW_UNAVAILABLE);
+  EXPECT_TRUE(is_put_logged(1));
+
+  EXPECT_EQ(live->apply(plugin, items, 2, &error), KW_OK);
+  EXPECT_NE(Read(Path("audit.log")).find(R"("audit_filter_changed","code":"OK","old":["writes"],"new":[]})"),
+            std::string::npos);
+  EXPECT_TRUE(is_put_logged(0));
+  EXPECT_FALSE(is_put_logged(1));
+  plugin->stop(plugin);
+  plugin->destroy(plugin);
 }
 
 TEST_F(AuditTest, UnknownGroupIsNamed) {

@@ -267,6 +267,14 @@ const kw_descriptor& Provider(const char* maybe_interface_id) {
   return Outer<&plain>(real);
 }
 
+ctl::PluginOptions ListProviderOptions(const std::vector<kw_config_item>& items) {
+  Provider(nullptr);
+  ctl::PluginOptions options;
+  const std::string fault = CompleteOptions(plain, items.data(), items.size(), &options);
+  if (!fault.empty()) GiveUp("fail", "option " + fault);
+  return options;
+}
+
 static std::string OptionsAsToml(const kw_descriptor& plugin, const std::vector<std::string>& given) {
   std::string lines;
   for (size_t i = 0; i < plugin.field_count; ++i) {

@@ -9,9 +9,11 @@
 #include <map>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "flags.h"
 #include "keyway/abi.h"
+#include "plugin_options.h"
 
 namespace keyway::validator {
 
@@ -25,6 +27,8 @@ inline Flags flags;
 const kw_descriptor& Provider(const char* maybe_interface_id);
 // The same behind the checking host at level full: who breaks a rule of the ABI is told, and the process ends.
 const kw_descriptor& CheckedProvider(const char* interface_id);
+// Returns all options that create() of Provider() passes on if it is given `items`.
+ctl::PluginOptions ListProviderOptions(const std::vector<kw_config_item>& items);
 // The options of Provider(), as they stand in keyway.toml.
 std::string OptionsAsToml();
 // Returns the lines of keyway.toml that configure Provider(). `section` is the header for its interface. A wrapper comes with

@@ -35,7 +35,7 @@ def test_shipped_plugins_are_well(name):
 @pytest.mark.parametrize(
     "fixture, at, text",
     [
-        ("fixture-minor", "ABI", "needs ABI 1.4, this keywayd offers 1.2"),  # It traps when it is loaded.
+        ("fixture-minor", "ABI", "needs ABI 1.4, this keywayd offers 1.3"),  # It traps when it is loaded.
         ("fixture-major", "ABI", "needs ABI 2.0"),
         ("fixture-mismatch", "manifest and descriptor", "version=0.2.9, its descriptor 0.3.0"),
         ("fixture-noteless", "manifest", "no Keyway manifest"),

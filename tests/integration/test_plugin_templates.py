@@ -19,6 +19,8 @@ import pytest
 from harness import paths
 from harness.client import rpc
 from harness.cluster import free_port, wait_until
+from harness.manual import read_blocks
+from harness.versions import run_ctl
 
 TEMPLATES = paths.ROOT / "sdk" / "templates"
 MADE = sorted(
@@ -266,6 +268,26 @@ def test_new_metrics_are_the_page_of_the_node(start, language):
     lines = page.splitlines()
 
     assert len(lines) > 20 and all(" " in line for line in lines), page
+
+
+@pytest.mark.parametrize("language", ["cpp", "rust"])
+def test_a_live_option_of_new_metrics_changes_without_a_restart(start, language):
+    """The code of docs/extend/live-options.md is that of these templates."""
+    source = next(path for path in (TEMPLATES / "metrics" / language).rglob("*") if path.suffix in (".cc", ".rs"))
+    blocks = read_blocks("docs/extend/live-options.md", language)
+    assert blocks
+    for block in blocks:
+        assert " ".join(block.split()) in " ".join(source.read_text().split())
+    node = start("metrics", language, "[[metrics]]").one
+
+    def shows_only_the_prefix():
+        lines = urllib.request.urlopen(f"http://{node.endpoint}/metrics", timeout=10).read().splitlines()
+        return lines and all(line.startswith(b"etcd_") for line in lines)
+
+    assert not shows_only_the_prefix()
+    assert "contain no spaces" in run_ctl(node.endpoint, "settings", "set", "my-metrics.prefix", "a b", code=1)
+    run_ctl(node.endpoint, "settings", "set", "my-metrics.prefix", "etcd_")
+    wait_until("the page follows the setting", shows_only_the_prefix)
 
 
 @of_kind("auth")

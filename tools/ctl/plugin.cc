@@ -99,7 +99,9 @@ int RunInspect(const Context& context, const std::string& path, bool load) {
                    field["given_by_host"].get<bool>() ? "(set by the node)"
                    : field["default"].is_null()       ? "(required)"
                                                       : field["default"].get<std::string>(),
-                   field["doc"]});
+                   field["doc"].get<std::string>() + (field["live"] == "cluster" ? " Live, also as a cluster setting."
+                                                      : field["live"] == "reload" ? " Live, by a reload."
+                                                                                  : "")});
     }
     PrintLine("");
     PrintLine("options of " + plugin["id"].get<std::string>() + ":");

@@ -136,8 +136,21 @@ void CheckInstance(const kw_descriptor& plugin, std::vector<std::string> given, 
     TellFaults("functions", std::string(interface_id) + ": all mandatory functions are present",
                [&](const kw_faults* faults) { kw_check_table(interface_id, table, faults); });
   }
+  if (kw_live_options(&plugin) != nullptr) {
+    TellStep("get() of " + id);
+    const void* const table = instance->get(instance, KW_LIVE);
+    TellFaults("functions", KW_LIVE ": all mandatory functions are present",
+               [&](const kw_faults* faults) { kw_check_table(KW_LIVE, table, faults); });
+  }
   TellStep("destroy() of " + id + ", without a start()");
   instance->destroy(instance);
+}
+
+// Returns "cluster" or "reload" for a live option, and null for an option that takes a restart.
+Json DescribeLiveScope(const kw_descriptor& plugin, const char* key) {
+  const kw_live_option* const live = kw_find_live_option(&plugin, key);
+  if (live == nullptr) return nullptr;
+  return (live->flags & KW_LIVE_CLUSTER) != 0 ? "cluster" : "reload";
 }
 
 Json Described(const kw_descriptor& plugin) {
@@ -149,6 +162,7 @@ Json Described(const kw_descriptor& plugin) {
                       {"type", field.type},
                       {"default", field.fallback == nullptr ? Json(nullptr) : Json(field.fallback)},
                       {"given_by_host", own != nullptr},
+                      {"live", DescribeLiveScope(plugin, field.key)},
                       {"doc", Text(field.doc)}});
   }
   return {{"id", plugin.id}, {"version", plugin.version}, {"options", fields}};

@@ -19,6 +19,7 @@
 #include <keyway/kernel.h>
 #include <keyway/keys.h>
 #include <keyway/kv_store.h>
+#include <keyway/live.h>
 #include <keyway/log_store.h>
 #include <keyway/manifest.h>
 #include <keyway/observer.h>
@@ -61,6 +62,10 @@ LAYOUT(kw_config_field, type, 8, 8);
 LAYOUT(kw_config_field, fallback, 16, 8);
 LAYOUT(kw_config_field, doc, 24, 8);
 
+SIZE(kw_live_option, 16, 8);
+LAYOUT(kw_live_option, key, 0, 8);
+LAYOUT(kw_live_option, flags, 8, 8);
+
 SIZE(kw_config_item, 32, 8);
 LAYOUT(kw_config_item, key, 0, 8);
 LAYOUT(kw_config_item, value, 8, 16);
@@ -88,7 +93,7 @@ LAYOUT(kw_plugin, stop, 24, 8);
 LAYOUT(kw_plugin, destroy, 32, 8);
 LAYOUT(kw_plugin, get, 40, 8);
 
-SIZE(kw_descriptor, 88, 8);
+SIZE(kw_descriptor, 96, 8);
 LAYOUT(kw_descriptor, size, 0, 4);
 LAYOUT(kw_descriptor, abi_major, 4, 2);
 LAYOUT(kw_descriptor, abi_minor, 6, 2);
@@ -102,6 +107,7 @@ LAYOUT(kw_descriptor, fields, 56, 8);
 LAYOUT(kw_descriptor, field_count, 64, 8);
 LAYOUT(kw_descriptor, create, 72, 8);
 LAYOUT(kw_descriptor, check, 80, 8);
+LAYOUT(kw_descriptor, live_options, 88, 8);
 
 SIZE(kw_entry, 24, 8);
 LAYOUT(kw_entry, size, 0, 4);
@@ -443,6 +449,11 @@ SIZE(kw_inspect_request, 128, 8);
 LAYOUT(kw_inspect_request, req, 0, 112);
 LAYOUT(kw_inspect_request, metric_prefixes, 112, 16);
 
+SIZE(kw_setting_request, 144, 8);
+LAYOUT(kw_setting_request, req, 0, 112);
+LAYOUT(kw_setting_request, name, 112, 16);
+LAYOUT(kw_setting_request, value, 128, 16);
+
 SIZE(kw_op_result, 48, 8);
 LAYOUT(kw_op_result, kind, 0, 4);
 LAYOUT(kw_op_result, flags, 4, 4);
@@ -525,7 +536,13 @@ LAYOUT(kw_snapshot_role, name, 0, 16);
 LAYOUT(kw_snapshot_role, permissions, 16, 8);
 LAYOUT(kw_snapshot_role, permission_count, 24, 8);
 
-SIZE(kw_snapshot, 144, 8);
+SIZE(kw_rule, 40, 8);
+LAYOUT(kw_rule, kind, 0, 4);
+LAYOUT(kw_rule, reserved, 4, 4);
+LAYOUT(kw_rule, name, 8, 16);
+LAYOUT(kw_rule, value, 24, 16);
+
+SIZE(kw_snapshot, 160, 8);
 LAYOUT(kw_snapshot, size, 0, 4);
 LAYOUT(kw_snapshot, is_last, 4, 4);
 LAYOUT(kw_snapshot, id, 8, 8);
@@ -545,6 +562,8 @@ LAYOUT(kw_snapshot, role_count, 112, 8);
 LAYOUT(kw_snapshot, is_auth_enabled, 120, 8);
 LAYOUT(kw_snapshot, auth_revision, 128, 8);
 LAYOUT(kw_snapshot, cluster_version, 136, 8);
+LAYOUT(kw_snapshot, rules, 144, 8);
+LAYOUT(kw_snapshot, rule_count, 152, 8);
 
 SIZE(kw_member_version, 32, 8);
 LAYOUT(kw_member_version, id, 0, 8);
@@ -589,7 +608,17 @@ LAYOUT(kw_member_report, state, 0, 4);
 LAYOUT(kw_member_report, reserved, 4, 4);
 LAYOUT(kw_member_report, json, 8, 16);
 
-SIZE(kw_reply, 168, 8);
+SIZE(kw_reload_info, 56, 8);
+LAYOUT(kw_reload_info, size, 0, 4);
+LAYOUT(kw_reload_info, reserved, 4, 4);
+LAYOUT(kw_reload_info, applied, 8, 8);
+LAYOUT(kw_reload_info, applied_count, 16, 8);
+LAYOUT(kw_reload_info, needs_restart, 24, 8);
+LAYOUT(kw_reload_info, needs_restart_count, 32, 8);
+LAYOUT(kw_reload_info, warnings, 40, 8);
+LAYOUT(kw_reload_info, warning_count, 48, 8);
+
+SIZE(kw_reply, 192, 8);
 LAYOUT(kw_reply, size, 0, 4);
 LAYOUT(kw_reply, succeeded, 4, 4);
 LAYOUT(kw_reply, cluster_id, 8, 8);
@@ -612,6 +641,9 @@ LAYOUT(kw_reply, release, 136, 8);
 LAYOUT(kw_reply, versions, 144, 8);
 LAYOUT(kw_reply, listing, 152, 8);
 LAYOUT(kw_reply, reports, 160, 8);
+LAYOUT(kw_reply, rules, 168, 8);
+LAYOUT(kw_reply, rule_count, 176, 8);
+LAYOUT(kw_reply, reload, 184, 8);
 
 SIZE(kw_event, 48, 8);
 LAYOUT(kw_event, kind, 0, 4);
@@ -658,7 +690,7 @@ LAYOUT(kw_watch, credit_bytes, 96, 8);
 LAYOUT(kw_watch, sink, 104, 8);
 LAYOUT(kw_watch, ctx, 112, 8);
 
-SIZE(kw_node_state, 112, 8);
+SIZE(kw_node_state, 120, 8);
 LAYOUT(kw_node_state, size, 0, 4);
 LAYOUT(kw_node_state, reserved, 4, 4);
 LAYOUT(kw_node_state, cluster_id, 8, 8);
@@ -674,6 +706,7 @@ LAYOUT(kw_node_state, no_space, 80, 8);
 LAYOUT(kw_node_state, loading, 88, 8);
 LAYOUT(kw_node_state, safe_to_stop, 96, 8);
 LAYOUT(kw_node_state, is_read_replica, 104, 8);
+LAYOUT(kw_node_state, request_bytes_max, 112, 8);
 
 SIZE(kw_kernel, 88, 8);
 LAYOUT(kw_kernel, size, 0, 4);
@@ -733,6 +766,14 @@ LAYOUT(kw_kv_store, cursor_close, 80, 8);
 LAYOUT(kw_kv_store, stats, 88, 8);
 LAYOUT(kw_kv_store, checkpoint, 96, 8);
 LAYOUT(kw_kv_store, reclaim, 104, 8);
+
+/* ---- live.h */
+
+SIZE(kw_live, 24, 8);
+LAYOUT(kw_live, size, 0, 4);
+LAYOUT(kw_live, reserved, 4, 4);
+LAYOUT(kw_live, apply, 8, 8);
+LAYOUT(kw_live, identities_changed, 16, 8);
 
 /* ---- log_store.h */
 
@@ -829,7 +870,7 @@ LAYOUT(kw_touch, reserved, 4, 4);
 LAYOUT(kw_touch, key, 8, 16);
 LAYOUT(kw_touch, end, 24, 16);
 
-SIZE(kw_observed, 208, 8);
+SIZE(kw_observed, 224, 8);
 LAYOUT(kw_observed, size, 0, 4);
 LAYOUT(kw_observed, kind, 4, 2);
 LAYOUT(kw_observed, flags, 6, 2);
@@ -847,6 +888,7 @@ LAYOUT(kw_observed, at_ns, 136, 48);
 LAYOUT(kw_observed, wall_ns, 184, 8);
 LAYOUT(kw_observed, log_begin_ns, 192, 8);
 LAYOUT(kw_observed, log_end_ns, 200, 8);
+LAYOUT(kw_observed, setting_value, 208, 16);
 
 SIZE(kw_request_observer, 24, 8);
 LAYOUT(kw_request_observer, size, 0, 4);

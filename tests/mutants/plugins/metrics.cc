@@ -3,7 +3,9 @@
 // mutant-metrics: keyway.observer/1 and keyway.request-observer/1 of its own, with one defect. See mutants.md for the list.
 #include <chrono>
 #include <thread>
+#include <utility>
 
+#include "keyway/live.h"
 #include "keyway/observer.h"
 #include "mutant.h"
 
@@ -39,6 +41,17 @@ size_t Observe(kw_plugin*, const kw_observed* const*, size_t count) {
   return count;
 }
 
+int32_t Apply(kw_plugin*, const kw_config_item* items, size_t count, kw_error* error) {
+  const bool is_changed = ConfigReader(items, count).Bool("switch");
+  if (is_changed && me.is("throws-in-apply")) throw std::runtime_error("a mutant's apply");
+  static bool was_changed = false;
+  if (std::exchange(was_changed, is_changed) && me.is("cannot-change-back")) {
+    return Fail(error, KW_FAILED_PRECONDITION, "a mutant's switch stays on");
+  }
+  return KW_OK;
+}
+
+constexpr kw_live kLive = {.size = sizeof(kw_live), .apply = Apply};
 constexpr kw_observer kObserver = {.size = sizeof(kw_observer), .render = Render};
 constexpr kw_request_observer kRequestObserver = {.size = sizeof(kw_request_observer), .observe = Observe};
 
@@ -52,12 +65,15 @@ int32_t CreateMetrics(const kw_host* host, const kw_config_item* items, size_t c
                [](kw_plugin*) {},
                [](kw_plugin*, const char* id) -> const void* {
                  if (std::strcmp(id, KW_REQUEST_OBSERVER) == 0) return &kRequestObserver;
+                 if (std::strcmp(id, KW_LIVE) == 0 && !me.is("gives-no-live-table")) return &kLive;
                  return std::strcmp(id, KW_OBSERVER) == 0 ? &kObserver : nullptr;
                }};
   return Create(&me, host, items, count, out, error);
 }
 
-constexpr kw_config_field kFields[] = {{"mutant", "string", "none", "the defect"}};
+constexpr kw_config_field kFields[] = {{"mutant", "string", "none", "the defect"},
+                                       {"switch", "bool", "false", "a live option"}};
+constexpr kw_live_option kLiveOptions[] = {{"switch", 0}, {}};
 constexpr const char* kProvides[] = {KW_OBSERVER, KW_REQUEST_OBSERVER, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, nullptr};
 constexpr kw_descriptor kDescriptor = {sizeof(kw_descriptor),
@@ -70,8 +86,10 @@ constexpr kw_descriptor kDescriptor = {sizeof(kw_descriptor),
                                        kProvides,
                                        kNeeds,
                                        kFields,
-                                       1,
-                                       CreateMetrics};
+                                       2,
+                                       CreateMetrics,
+                                       nullptr,
+                                       kLiveOptions};
 
 }  // namespace
 }  // namespace keyway::mutants

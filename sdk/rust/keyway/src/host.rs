@@ -3,7 +3,8 @@
 use crate::sys::*;
 use std::ffi::{c_void, CString};
 use std::fmt::Display;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::os::raw::c_char;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// What can stand in `needs` of [`plugin!`](crate::plugin!).
@@ -103,7 +104,15 @@ impl Host {
 #[derive(Clone, Copy)]
 pub struct Log {
     host: Host,
-    table: &'static kw_log,
+    table: &'static LogTable,
+}
+
+/// `kw_log`, whose level the host changes while the plugin reads it.
+#[repr(C)]
+struct LogTable {
+    _size: u32,
+    level_min: AtomicU32,
+    write: Option<unsafe extern "C" fn(*const kw_host, u32, *const c_char, *const kw_field, usize)>,
 }
 
 impl Log {
@@ -125,7 +134,7 @@ impl Log {
     }
 
     fn write(&self, level: u32, event: &str, fields: &[(&str, &dyn Display)]) {
-        if level < self.table.level_min {
+        if level < self.table.level_min.load(Relaxed) {
             return;
         }
         let (event, fields) = (c_string(event), Fields::new(fields));

@@ -12,7 +12,8 @@
 //! | `request_observer` | [`request_observer::RequestObserver`] | is told of each request |
 //! | `api` | [`api::Api`] | a protocol for clients; [`kernel::Kernel`] answers |
 //!
-//! A `kv_store` or `log_store` can also wrap another one: see [`wrapper`].
+//! A `kv_store` or `log_store` can also wrap another one: see [`wrapper`]. Options can change while a plugin runs: see
+//! [`live`].
 //!
 //! Each function says on which thread it runs: `[control]` one thread for start and stop; `[log]`, `[store]` the one
 //! that writes the log, or the store, and may block; `[read]` one of several that read, and may block; `[core]` the
@@ -31,6 +32,7 @@ pub mod host;
 pub mod journal;
 pub mod kernel;
 pub mod kv_store;
+pub mod live;
 pub mod log_store;
 pub mod observer;
 mod options;

@@ -248,7 +248,8 @@ pub const fn doc_text(text: &'static str) -> *const c_char {
 ///
 /// Version and license are those of the crate's `Cargo.toml`. What can stand in `provides` is in the crate's first
 /// page, what can stand in `needs` in [`host::needs`](crate::host::needs), the types of options in `keyway/abi.h`
-/// (`kw_config_field`).
+/// (`kw_config_field`). After `options`, `live: { greeting: cluster }` names the [`live`](crate::live) options, each
+/// with its [`scope`](crate::live::scope).
 #[macro_export]
 macro_rules! plugin {
     (
@@ -260,7 +261,8 @@ macro_rules! plugin {
         options: {$(
             $(#[doc = $doc:literal])+
             $key:ident: $type:literal $(= $fallback:literal)?
-        ),* $(,)?} $(,)?
+        ),* $(,)?}
+        $(, live: {$($live_key:ident: $scope:ident),* $(,)?})? $(,)?
     ) => {
         impl $crate::Interfaces for $plugin {
             fn table(interface_id: &[u8]) -> *const ::std::ffi::c_void {
@@ -270,6 +272,9 @@ macro_rules! plugin {
                 $(if interface_id == $crate::$provided::ID.as_bytes() {
                     return $crate::$provided::table::<$plugin>();
                 })*
+                $(if interface_id == $crate::live::ID.as_bytes() {
+                    return $crate::plugin!(@live_table $plugin, $($live_key)*);
+                })?
                 ::std::ptr::null()
             }
         }
@@ -291,6 +296,13 @@ macro_rules! plugin {
                 fallback: $crate::plugin!(@fallback $($fallback)?),
                 doc: $crate::doc_text(concat!($($doc,)+ "\0")),
             }),*];
+            const LIVE_OPTIONS: &[sys::kw_live_option] = &[
+                $($(sys::kw_live_option {
+                    key: concat!(stringify!($live_key), "\0").as_ptr().cast(),
+                    flags: $crate::live::scope::$scope,
+                },)*)?
+                sys::kw_live_option::ZERO,
+            ];
             const DESCRIPTOR: &sys::kw_descriptor = &sys::kw_descriptor {
                 size: ::std::mem::size_of::<sys::kw_descriptor>() as u32,
                 abi_major: sys::KW_ABI_MAJOR,
@@ -305,6 +317,7 @@ macro_rules! plugin {
                 field_count: FIELDS.len(),
                 create: Some($crate::Instance::<$plugin>::create),
                 check: Some($crate::Instance::<$plugin>::check),
+                live_options: LIVE_OPTIONS.as_ptr(),
             };
 
             const MANIFEST: &[&str] = &[
@@ -334,6 +347,7 @@ macro_rules! plugin {
             }
         };
     };
+    (@live_table $plugin:ty, $($key:ident)*) => { $crate::live::table::<$plugin>() };
     (@fallback) => { null() };
     (@fallback $fallback:literal) => { concat!($fallback, "\0").as_ptr().cast() };
 }

@@ -21,7 +21,7 @@ macro_rules! zero {
 }
 
 pub const KW_ABI_MAJOR: u16 = 1;
-pub const KW_ABI_MINOR: u16 = 2;
+pub const KW_ABI_MINOR: u16 = 3;
 
 // ---- abi.h
 
@@ -87,6 +87,13 @@ pub struct kw_config_field {
 
 #[repr(C)]
 #[derive(Clone, Copy)]
+pub struct kw_live_option {
+    pub key: *const c_char,
+    pub flags: u64,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
 pub struct kw_config_item {
     pub key: *const c_char,
     pub value: kw_slice,
@@ -144,6 +151,7 @@ pub struct kw_descriptor {
         usize, out: *mut *mut kw_plugin, error: *mut kw_error) -> i32>,
     pub check: Option<unsafe extern "C" fn(items: *const kw_config_item, item_count: usize, faults: *const
         kw_faults)>,
+    pub live_options: *const kw_live_option,
 }
 
 #[repr(C)]
@@ -201,6 +209,8 @@ pub const KW_DETAIL_DOWNGRADE_IN_PROCESS: u32 = 61;
 pub const KW_DETAIL_NO_INFLIGHT_DOWNGRADE: u32 = 62;
 pub const KW_DETAIL_FEATURE_NOT_ACTIVE: u32 = 63;
 pub const KW_DETAIL_UPGRADE_NOT_READY: u32 = 64;
+pub const KW_DETAIL_BAD_SETTING: u32 = 65;
+pub const KW_DETAIL_TOO_MANY_RULES: u32 = 66;
 pub const KW_DETAIL_WATCH_EMPTY_RANGE: u32 = 70;
 pub const KW_DETAIL_ROOT_USER_NOT_EXIST: u32 = 100;
 pub const KW_DETAIL_ROOT_ROLE_NOT_EXIST: u32 = 101;
@@ -706,7 +716,11 @@ pub const KW_REQ_LIST_KEYS: u32 = 41;
 pub const KW_REQ_FIND_KEYS: u32 = 42;
 pub const KW_REQ_WHO_AM_I: u32 = 43;
 pub const KW_REQ_INSPECT_CLUSTER: u32 = 44;
-pub const KW_REQ_END: u32 = 45;
+pub const KW_REQ_SETTINGS_LIST: u32 = 45;
+pub const KW_REQ_SETTING_SET: u32 = 46;
+pub const KW_REQ_SETTING_RESET: u32 = 47;
+pub const KW_REQ_RELOAD: u32 = 48;
+pub const KW_REQ_END: u32 = 49;
 
 pub const KW_REQ_SERIALIZABLE: u32 = 1;
 pub const KW_REQ_PHYSICAL: u32 = 2;
@@ -983,6 +997,14 @@ pub struct kw_inspect_request {
     pub metric_prefixes: kw_slice,
 }
 
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_setting_request {
+    pub req: kw_request,
+    pub name: kw_slice,
+    pub value: kw_slice,
+}
+
 pub const KW_RESULT_MORE: u32 = 1;
 pub const KW_RESULT_SUCCEEDED: u32 = 2;
 
@@ -1098,6 +1120,20 @@ pub struct kw_snapshot_role {
     pub permission_count: usize,
 }
 
+pub const KW_RULE_SETTING: u32 = 1;
+
+pub const KW_RULE_NAME_BYTES_MAX: u32 = 4096;
+pub const KW_RULE_VALUE_BYTES_MAX: u32 = 65536;
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_rule {
+    pub kind: u32,
+    pub reserved: u32,
+    pub name: kw_slice,
+    pub value: kw_slice,
+}
+
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct kw_snapshot {
@@ -1120,6 +1156,8 @@ pub struct kw_snapshot {
     pub is_auth_enabled: u64,
     pub auth_revision: u64,
     pub cluster_version: u64,
+    pub rules: *const kw_rule,
+    pub rule_count: usize,
 }
 
 #[repr(C)]
@@ -1198,6 +1236,19 @@ pub struct kw_member_report {
 
 #[repr(C)]
 #[derive(Clone, Copy)]
+pub struct kw_reload_info {
+    pub size: u32,
+    pub reserved: u32,
+    pub applied: *const kw_slice,
+    pub applied_count: usize,
+    pub needs_restart: *const kw_slice,
+    pub needs_restart_count: usize,
+    pub warnings: *const kw_slice,
+    pub warning_count: usize,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
 pub struct kw_reply {
     pub size: u32,
     pub succeeded: u32,
@@ -1221,6 +1272,9 @@ pub struct kw_reply {
     pub versions: *const kw_versions,
     pub listing: *const kw_listing,
     pub reports: *const kw_member_report,
+    pub rules: *const kw_rule,
+    pub rule_count: usize,
+    pub reload: *const kw_reload_info,
 }
 
 pub const KW_EVENT_PUT: u32 = 0;
@@ -1314,6 +1368,7 @@ pub struct kw_node_state {
     pub loading: u64,
     pub safe_to_stop: u64,
     pub is_read_replica: u64,
+    pub request_bytes_max: u64,
 }
 
 #[repr(C)]
@@ -1430,6 +1485,7 @@ pub struct kw_observed {
     pub wall_ns: u64,
     pub log_begin_ns: u64,
     pub log_end_ns: u64,
+    pub setting_value: kw_slice,
 }
 
 #[repr(C)]
@@ -1540,6 +1596,22 @@ pub struct kw_keys {
     pub key_count: usize,
 }
 
+// ---- live.h
+
+pub const KW_LIVE: &str = "keyway.live/1\0";
+
+pub const KW_LIVE_CLUSTER: u32 = 1;
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_live {
+    pub size: u32,
+    pub reserved: u32,
+    pub apply: Option<unsafe extern "C" fn(plugin: *mut kw_plugin, items: *const kw_config_item, item_count:
+        usize, error: *mut kw_error) -> i32>,
+    pub identities_changed: Option<unsafe extern "C" fn(plugin: *mut kw_plugin)>,
+}
+
 /// Details of errors as etcd tells them: a code and a text, of etcd_error.h.
 pub const ETCD_ERRORS: &[(u32, i32, &str)] = &[
     (KW_DETAIL_EMPTY_KEY, KW_INVALID_ARGUMENT, "etcdserver: key is not provided"),
@@ -1603,17 +1675,17 @@ pub const ETCD_ERRORS: &[(u32, i32, &str)] = &[
 ];
 
 zero! {
-    kw_slice kw_error kw_writer kw_completion kw_config_field kw_config_item kw_faults kw_host kw_plugin
-    kw_descriptor kw_entry kw_evidence kw_principal kw_credential kw_tls kw_authenticator kw_field kw_log
-    kw_clock kw_metrics kw_exposition kw_client kw_identity kw_kv_op kw_kv_pair kw_kv_stats kw_kv_store
+    kw_slice kw_error kw_writer kw_completion kw_config_field kw_live_option kw_config_item kw_faults kw_host
+    kw_plugin kw_descriptor kw_entry kw_evidence kw_principal kw_credential kw_tls kw_authenticator kw_field
+    kw_log kw_clock kw_metrics kw_exposition kw_client kw_identity kw_kv_op kw_kv_pair kw_kv_stats kw_kv_store
     kw_log_entry kw_hard_state kw_log_bounds kw_log_salvage kw_log_usage kw_log_batch kw_log_store kw_frame
     kw_peer kw_transport_sink kw_transport_stats kw_transport kw_caller kw_request kw_range kw_range_request
     kw_cmp kw_op kw_txn kw_txn_request kw_compact_request kw_lease_request kw_member_request kw_user_request
     kw_permission kw_role_request kw_alarm kw_alarm_request kw_downgrade_request kw_snapshot_request
-    kw_browse_request kw_inspect_request kw_op_result kw_member kw_lease_info kw_status kw_hash kw_auth_info
-    kw_snapshot_lease kw_snapshot_record kw_snapshot_user kw_snapshot_role kw_snapshot kw_member_version
-    kw_feature kw_versions kw_key_entry kw_listing kw_member_report kw_reply kw_event kw_watch_batch
-    kw_delivery kw_watch_sink kw_watch kw_node_state kw_kernel kw_sample kw_observer kw_samples kw_touch
-    kw_observed kw_request_observer kw_http_request kw_http_response kw_http_responder kw_http_handler
-    kw_http_mount kw_http_mounts kw_inner kw_keys
+    kw_browse_request kw_inspect_request kw_setting_request kw_op_result kw_member kw_lease_info kw_status
+    kw_hash kw_auth_info kw_snapshot_lease kw_snapshot_record kw_snapshot_user kw_snapshot_role kw_rule
+    kw_snapshot kw_member_version kw_feature kw_versions kw_key_entry kw_listing kw_member_report
+    kw_reload_info kw_reply kw_event kw_watch_batch kw_delivery kw_watch_sink kw_watch kw_node_state kw_kernel
+    kw_sample kw_observer kw_samples kw_touch kw_observed kw_request_observer kw_http_request kw_http_response
+    kw_http_responder kw_http_handler kw_http_mount kw_http_mounts kw_inner kw_keys kw_live
 }

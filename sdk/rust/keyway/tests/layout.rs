@@ -29,13 +29,15 @@ fn structs_lie_as_in_c() {
     layout!(kw_writer, 16, 8, this 0 8, write 8 8);
     layout!(kw_completion, 32, 8, done 0 8, ctx 8 8, callee 16 16);
     layout!(kw_config_field, 32, 8, key 0 8, r#type 8 8, fallback 16 8, doc 24 8);
+    layout!(kw_live_option, 16, 8, key 0 8, flags 8 8);
     layout!(kw_config_item, 32, 8, key 0 8, value 8 16, line 24 4, reserved 28 4);
     layout!(kw_faults, 16, 8, this 0 8, add 8 8);
     layout!(kw_host, 32, 8, size 0 4, abi_major 4 2, abi_minor 6 2, this 8 8, product 16 8, get 24 8);
     layout!(kw_plugin, 48, 8, size 0 4, reserved 4 4, this 8 8, start 16 8, stop 24 8, destroy 32 8, get 40
         8);
-    layout!(kw_descriptor, 88, 8, size 0 4, abi_major 4 2, abi_minor 6 2, id 8 8, version 16 8, license 24 8,
-        stability 32 8, provides 40 8, needs 48 8, fields 56 8, field_count 64 8, create 72 8, check 80 8);
+    layout!(kw_descriptor, 96, 8, size 0 4, abi_major 4 2, abi_minor 6 2, id 8 8, version 16 8, license 24 8,
+        stability 32 8, provides 40 8, needs 48 8, fields 56 8, field_count 64 8, create 72 8, check 80 8,
+        live_options 88 8);
     layout!(kw_entry, 24, 8, size 0 4, abi_major 4 2, abi_minor 6 2, plugins 8 8, plugin_count 16 8);
     layout!(kw_evidence, 112, 8, size 0 4, kind 4 4, role 8 16, primary 24 16, secondary 40 16, address 56 16,
         sealed 72 16, token_key 88 16, remaining 104 8);
@@ -90,6 +92,7 @@ fn structs_lie_as_in_c() {
         limit 176 4, budget 180 4, find_flags 184 4, reserved 188 4, skipped_prefixes 192 8,
         skipped_prefix_count 200 8);
     layout!(kw_inspect_request, 128, 8, req 0 112, metric_prefixes 112 16);
+    layout!(kw_setting_request, 144, 8, req 0 112, name 112 16, value 128 16);
     layout!(kw_op_result, 48, 8, kind 0 4, flags 4 4, count 8 8, records 16 8, record_count 24 8, nested 32 8,
         nested_count 40 8);
     layout!(kw_member, 64, 8, id 0 8, name 8 16, peer_urls 24 8, client_urls 32 8, peer_url_count 40 8,
@@ -107,10 +110,11 @@ fn structs_lie_as_in_c() {
     layout!(kw_snapshot_record, 32, 8, revision 0 8, sub 8 4, is_delete 12 4, record 16 16);
     layout!(kw_snapshot_user, 48, 8, name 0 16, secret 16 16, roles 32 8, role_count 40 8);
     layout!(kw_snapshot_role, 32, 8, name 0 16, permissions 16 8, permission_count 24 8);
-    layout!(kw_snapshot, 144, 8, size 0 4, is_last 4 4, id 8 8, raft_index 16 8, raft_term 24 8, revision 32
+    layout!(kw_rule, 40, 8, kind 0 4, reserved 4 4, name 8 16, value 24 16);
+    layout!(kw_snapshot, 160, 8, size 0 4, is_last 4 4, id 8 8, raft_index 16 8, raft_term 24 8, revision 32
         8, compact_revision 40 8, is_compacted 48 8, leases 56 8, lease_count 64 8, records 72 8, record_count
         80 8, users 88 8, user_count 96 8, roles 104 8, role_count 112 8, is_auth_enabled 120 8, auth_revision
-        128 8, cluster_version 136 8);
+        128 8, cluster_version 136 8, rules 144 8, rule_count 152 8);
     layout!(kw_member_version, 32, 8, id 0 8, name 8 16, supported 24 4, is_connected 28 4);
     layout!(kw_feature, 24, 8, name 0 16, cluster_version 16 4, reserved 20 4);
     layout!(kw_versions, 56, 8, size 0 4, upgrade 4 4, cluster_version 8 4, target_version 12 4,
@@ -119,10 +123,13 @@ fn structs_lie_as_in_c() {
         8, version 48 8);
     layout!(kw_listing, 40, 8, size 0 4, examined 4 4, entries 8 8, entry_count 16 8, next 24 16);
     layout!(kw_member_report, 24, 8, state 0 4, reserved 4 4, json 8 16);
-    layout!(kw_reply, 168, 8, size 0 4, succeeded 4 4, cluster_id 8 8, member_id 16 8, raft_term 24 8,
+    layout!(kw_reload_info, 56, 8, size 0 4, reserved 4 4, applied 8 8, applied_count 16 8, needs_restart 24
+        8, needs_restart_count 32 8, warnings 40 8, warning_count 48 8);
+    layout!(kw_reply, 192, 8, size 0 4, succeeded 4 4, cluster_id 8 8, member_id 16 8, raft_term 24 8,
         revision 32 8, results 40 8, result_count 48 8, members 56 8, member_count 64 8, new_member_id 72 8,
         lease 80 8, status 88 8, hash 96 8, auth 104 8, alarms 112 8, alarm_count 120 8, snapshot 128 8,
-        release 136 8, versions 144 8, listing 152 8, reports 160 8);
+        release 136 8, versions 144 8, listing 152 8, reports 160 8, rules 168 8, rule_count 176 8, reload 184
+        8);
     layout!(kw_event, 48, 8, kind 0 4, reserved 4 4, mod_revision 8 8, record 16 16, prev 32 16);
     layout!(kw_watch_batch, 64, 8, kind 0 4, code 4 4, detail 8 4, reserved 12 4, watch_ctx 16 8, revision 24
         8, compact_revision 32 8, events 40 8, event_count 48 8, credit_bytes 56 8);
@@ -131,9 +138,9 @@ fn structs_lie_as_in_c() {
     layout!(kw_watch_sink, 16, 8, this 0 8, deliver 8 8);
     layout!(kw_watch, 120, 8, size 0 4, flags 4 4, caller 8 48, key 56 16, end 72 16, start_revision 88 8,
         credit_bytes 96 8, sink 104 8, ctx 112 8);
-    layout!(kw_node_state, 112, 8, size 0 4, reserved 4 4, cluster_id 8 8, member_id 16 8, leader_id 24 8,
+    layout!(kw_node_state, 120, 8, size 0 4, reserved 4 4, cluster_id 8 8, member_id 16 8, leader_id 24 8,
         raft_term 32 8, revision 40 8, is_learner 48 8, leader_lost_ns 56 8, serving 64 8, corrupt 72 8,
-        no_space 80 8, loading 88 8, safe_to_stop 96 8, is_read_replica 104 8);
+        no_space 80 8, loading 88 8, safe_to_stop 96 8, is_read_replica 104 8, request_bytes_max 112 8);
     layout!(kw_kernel, 88, 8, size 0 4, reserved 4 4, submit 8 8, watch_open 16 8, watch_credit 24 8,
         watch_progress 32 8, watch_close 40 8, state 48 8, plugins 56 8, hold_record 64 8, release_record 72
         8, observe 80 8);
@@ -144,6 +151,7 @@ fn structs_lie_as_in_c() {
     layout!(kw_kv_store, 112, 8, size 0 4, caps 4 4, key_bytes_max 8 4, reserved 12 4, value_bytes_max 16 8,
         write 24 8, sync 32 8, view_open 40 8, view_close 48 8, get 56 8, cursor_open 64 8, cursor_next 72 8,
         cursor_close 80 8, stats 88 8, checkpoint 96 8, reclaim 104 8);
+    layout!(kw_live, 24, 8, size 0 4, reserved 4 4, apply 8 8, identities_changed 16 8);
     layout!(kw_log_entry, 40, 8, index 0 8, term 8 8, kind 16 4, crc32c 20 4, data 24 16);
     layout!(kw_hard_state, 24, 8, term 0 8, vote 8 8, commit 16 8);
     layout!(kw_log_bounds, 24, 8, first 0 8, last 8 8, base_term 16 8);
@@ -158,9 +166,9 @@ fn structs_lie_as_in_c() {
     layout!(kw_observer, 24, 8, size 0 4, caps 4 4, render 8 8, content_type 16 8);
     layout!(kw_samples, 16, 8, size 0 4, reserved 4 4, collect 8 8);
     layout!(kw_touch, 40, 8, kind 0 4, reserved 4 4, key 8 16, end 24 16);
-    layout!(kw_observed, 208, 8, size 0 4, kind 4 2, flags 6 2, code 8 4, detail 12 4, caller 16 48, subject
+    layout!(kw_observed, 224, 8, size 0 4, kind 4 2, flags 6 2, code 8 4, detail 12 4, caller 16 48, subject
         64 16, role 80 16, id 96 8, revision 104 8, touches 112 8, touch_count 120 8, touches_left_out 128 8,
-        at_ns 136 48, wall_ns 184 8, log_begin_ns 192 8, log_end_ns 200 8);
+        at_ns 136 48, wall_ns 184 8, log_begin_ns 192 8, log_end_ns 200 8, setting_value 208 16);
     layout!(kw_request_observer, 24, 8, size 0 4, caps 4 4, observe 8 8, needs_all 16 8);
     layout!(kw_frame, 48, 8, peer 0 8, lane 8 4, reserved 12 4, head 16 16, body 32 16);
     layout!(kw_peer, 24, 8, id 0 8, urls 8 8, url_count 16 8);
