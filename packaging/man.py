@@ -16,8 +16,8 @@ ROOT = pathlib.Path(__file__).resolve().parents[1]
 
 SERVER = """
 # DESCRIPTION
-Runs one node of a Keyway cluster, a strongly consistent key-value store that serves etcd's v3 API. All settings except
-logging are in one file: see keyway.toml(5). The log goes to standard error.
+Runs one node of a Keyway cluster, a strongly consistent key-value store that serves etcd's v3 API. Its options are
+in one file: see keyway.toml(5). The log goes to standard error.
 
 The systemd unit is `keyway.service`. `journalctl -u keyway` shows its log. Add `-p warning` to see only warnings and errors.
 
@@ -27,7 +27,8 @@ The systemd unit is `keyway.service`. `journalctl -u keyway` shows its log. Add 
 ```
 
 # SIGNALS
-On SIGTERM or SIGINT, the node transfers leadership and exits. It ignores SIGHUP: restart it to apply a new configuration.
+On SIGTERM or SIGINT, the node transfers leadership and exits. On SIGHUP or `systemctl reload keyway`, it reads its
+configuration file again and applies the live options. An invalid file changes nothing.
 
 # EXIT STATUS
 {exit_codes}

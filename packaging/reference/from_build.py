@@ -60,7 +60,14 @@ def read_plugin_options(keywayctl: pathlib.Path, libraries: list[pathlib.Path]) 
             "plugins"
         ]:
             options[plugin["id"]] = [
-                Option(each["key"], each["type"], each["default"], each["doc"], each["given_by_host"])
+                Option(
+                    each["key"],
+                    each["type"],
+                    each["default"],
+                    each["doc"],
+                    each["given_by_host"],
+                    each.get("live") or "",
+                )
                 for each in plugin["options"]
             ]
     return options

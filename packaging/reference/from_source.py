@@ -59,14 +59,28 @@ def read_etcd_flag_names(sources: Sources) -> set[str]:
     return {f"--{row[0][0]}" for rows in tables.values() for row in rows}
 
 
+def find_definition(tokens: Tokens, array: str) -> int:
+    return next(index for index in range(len(tokens)) if tokens[index : index + 4] == [array, "[", "]", "="])
+
+
 def read_kernel_options(sources: Sources) -> dict[str, list[Option]]:
     tokens = tokens_below(sources, "kernel/config")
     fields = find_tables(tokens, "kw_config_field")
     schemas = find_tables(tokens, "KernelSchema")["kKernelSchemas"]
     tables = {str(section[0]): table[0] for section, table in schemas} | {"transport": "kTransportFields"}
+    live = {
+        item[0]: "cluster"
+        for item in split_group(tokens, tokens.index("{", find_definition(tokens, "kLiveOptions")))
+    }
     return {
         section: [
-            Option(key[0], kind[0], None if default == ["nullptr"] else default[0], doc[0])
+            Option(
+                key[0],
+                kind[0],
+                None if default == ["nullptr"] else default[0],
+                doc[0],
+                live=live.get(f"{section}.{key[0]}", ""),
+            )
             for key, kind, default, doc in fields[table]
         ]
         for section, table in tables.items()

@@ -30,6 +30,7 @@ class Option:
     default: str | None  # None means that the option is required.
     help: str
     is_set_by_node: bool = False
+    live: str = ""  # "cluster" if it may be a cluster setting, "reload" if only a reload changes it.
 
 
 @dataclasses.dataclass

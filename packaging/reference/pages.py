@@ -92,9 +92,14 @@ def describe_default(option: Option) -> str:
     return "required" if option.default is None else code(option.default) or "empty"
 
 
+def describe_option(option: Option) -> str:
+    marks = {"": "", "cluster": "**Live.** ", "reload": "**Live by reload only.** "}
+    return marks[option.live] + prose(option.help)
+
+
 def option_table(options: list[Option]) -> str:
     rows = [
-        [code(each.key), describe_type(each.type), describe_default(each), prose(each.help)]
+        [code(each.key), describe_type(each.type), describe_default(each), describe_option(each)]
         for each in options
     ]
     return (

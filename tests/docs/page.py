@@ -18,6 +18,7 @@ NOT_RUN = {
     "docker run --detach --name keyway -p 127.0.0.1:2379:2379 -v keyway:/var/lib/keyway keyway": ENGINE,
     "docker exec keyway keywayctl put greeting hello": ENGINE,
     "journalctl -u keyway": "needs systemd",
+    "systemctl reload keyway": "needs systemd; integration/test_cluster_settings.py runs the unit's ExecReload",
     "make bench": "takes ten minutes of a quiet machine; CONTRIBUTING.md says when it is run",
     "make test": "runs this",
     "keywayctl hashkv": "needs a backup; integration/test_etcdutl.py compares it with etcdutl",

@@ -71,6 +71,10 @@ def test_compaction(replay):
     assert "compacted revision 3" in output
 
 
+def test_settings(replay):
+    assert "No option changed." in replay("docs/operate/settings.md")
+
+
 def test_enabling_authentication(replay):
     output = replay(
         "docs/operate/authentication.md#Enable authentication",

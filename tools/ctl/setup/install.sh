@@ -169,7 +169,7 @@ check_machine() {
   if [ "${config_dir%/}" != /etc/keyway ] &&
     ! systemctl show --property=ExecStart keyway | grep -qF "${config_dir%/}/keyway.toml"; then
     fail "the service keyway does not read ${config_dir%/}/keyway.toml. Nothing was changed. Set that file in" \
-      "ExecStart with: systemctl edit keyway"
+      "ExecStart and ExecReload with: systemctl edit keyway"
   fi
 }
 

@@ -76,6 +76,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The store of {{ $labels.instance }} uses more than 80% of its quota."
+          description: "Compact, or run: keywayctl settings set limits.quota_bytes SIZE"
       - alert: KeywayDiskNearlyFull
         expr: keyway_disk_free_bytes{job=~".*keyway.*"} / keyway_disk_size_bytes{job=~".*keyway.*"} < 0.1
         for: 5m
