@@ -14,7 +14,7 @@ configure_file(assets.cc.in assets.cc @ONLY)
 set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/assets.cc PROPERTIES
   OBJECT_DEPENDS "${files}" SKIP_UNITY_BUILD_INCLUSION ON)
 
-add_library(keyway_console STATIC site.cc ${CMAKE_CURRENT_BINARY_DIR}/assets.cc)
+add_library(keyway_console STATIC site.cc sso.cc ${CMAKE_CURRENT_BINARY_DIR}/assets.cc)
 target_include_directories(keyway_console PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/..)
 target_compile_definitions(keyway_console PRIVATE KEYWAY_CONSOLE_VERSION="${PROJECT_VERSION}")
 target_link_libraries(keyway_console PUBLIC keyway_options)

@@ -80,11 +80,25 @@ std::string MakeConfigJson(const SiteOptions& options) {
   std::string json = R"({"version":")" KEYWAY_CONSOLE_VERSION R"(","read_only":)";
   json.append(options.is_read_only ? "true" : "false");
   json.append(R"(,"proxy":)").append(options.is_proxy ? "true" : "false");
+  json.append(R"(,"sso":)").append(FormatSsoJson(options.sso));
   json.append(R"(,"secret_prefixes":[")").append(EncodeBase64(kKubernetesSecrets));
   for (const std::string& prefix : options.secret_prefixes) {
     if (prefix != kKubernetesSecrets) json.append(R"(",")").append(EncodeBase64(prefix));
   }
   return json.append(R"("]})");
+}
+
+std::vector<Header> MakeHeaders(const SiteOptions& options) {
+  std::string policy =
+      "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'";
+  policy.append(FormatSsoOrigins(options.sso));
+  policy.append(
+      "; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'");
+  return {{"content-security-policy", policy},
+          {"cache-control", "no-store"},
+          {"referrer-policy", "no-referrer"},
+          {"cross-origin-opener-policy", "same-origin"},
+          {"cross-origin-resource-policy", "same-origin"}};
 }
 
 Decision RouteFile(std::string_view method, std::string_view path) {
@@ -102,7 +116,9 @@ Decision RouteFile(std::string_view method, std::string_view path) {
 }  // namespace
 
 Site::Site(const SiteOptions& options)
-    : is_read_only_(options.is_read_only), config_json_(MakeConfigJson(options)) {}
+    : is_read_only_(options.is_read_only),
+      config_json_(MakeConfigJson(options)),
+      headers_(MakeHeaders(options)) {}
 
 Decision Site::Route(std::string_view method, std::string_view path) const {
   if (path.starts_with(kApiPrefix)) return RouteCall(method, path.substr(kApiPrefix.size()));

@@ -8,6 +8,8 @@
 #include <string_view>
 #include <vector>
 
+#include "console/sso.h"
+
 namespace keyway::console {
 
 inline constexpr char kMountPath[] = "/ui/";
@@ -16,23 +18,14 @@ inline constexpr std::string_view kApiPrefix = "api/";
 
 struct Header {
   const char* name;
-  std::string_view value;
-};
-// Every response has these headers, errors included. The server adds `X-Content-Type-Options: nosniff`.
-inline constexpr Header kHeaders[] = {
-    {"content-security-policy",
-     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
-     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"},
-    {"cache-control", "no-store"},
-    {"referrer-policy", "no-referrer"},
-    {"cross-origin-opener-policy", "same-origin"},
-    {"cross-origin-resource-policy", "same-origin"},
+  std::string value;
 };
 
 struct SiteOptions {
   bool is_read_only = false;
   bool is_proxy = false;  // `keywayctl console` serves the site.
   std::vector<std::string> secret_prefixes;
+  SsoOptions sso;  // FindSsoFaults() must accept it.
 };
 
 struct ApiRoute {
@@ -56,12 +49,15 @@ class Site {
   // `path` is the part after the mount path, without the query.
   [[nodiscard]] Decision Route(std::string_view method, std::string_view path) const;
   [[nodiscard]] bool is_read_only() const { return is_read_only_; }
+  // Every response has these headers, errors included. The server adds `X-Content-Type-Options: nosniff`.
+  [[nodiscard]] const std::vector<Header>& headers() const { return headers_; }
 
  private:
   [[nodiscard]] Decision RouteCall(std::string_view method, std::string_view name) const;
 
   const bool is_read_only_;
   const std::string config_json_;
+  const std::vector<Header> headers_;
 };
 
 }  // namespace keyway::console

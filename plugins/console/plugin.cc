@@ -1,50 +1,74 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // The plugin "console" offers the web console to the API plugins as an HTTP handler.
-#include <array>
-#include <iterator>
+#include <cstddef>
+#include <cstdint>
 #include <memory>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "console/site.h"
+#include "console/sso.h"
+#include "keyway/config.hpp"
 #include "keyway/entry.hpp"
 #include "keyway/http.h"
+#include "keyway/lifecycle.hpp"
 #include "keyway/slice.hpp"
 
 namespace keyway::console {
 namespace {
 
+SsoOptions ReadSsoOptions(const ConfigReader& config) {
+  return {.issuer = config.String("sso_issuer"),
+          .client_id = config.String("sso_client_id", SsoOptions().client_id),
+          .scopes = config.Strings("sso_scopes"),
+          .token_endpoint = config.String("sso_token_endpoint")};
+}
+
 class ConsolePlugin {
  public:
-  explicit ConsolePlugin(const SiteOptions& options) : site_(options) {}
+  explicit ConsolePlugin(const SiteOptions& options) : site_(options) {
+    for (const Header& header : site_.headers()) headers_.push_back({header.name, Slice(header.value)});
+    table_ = {.size = sizeof(kw_http_handler),
+              .caps = 0,
+              .mount_path = kMountPath,
+              .headers = headers_.data(),
+              .header_count = headers_.size(),
+              .handle = Handle,
+              .confines_pages = ConfinesPages};
+  }
 
+  static void Check(const OptionCheck& check) {
+    for (const SsoFault& fault : FindSsoFaults(ReadSsoOptions(check))) {
+      check.Fault(fault.option, std::string(fault.text));
+    }
+  }
   static int32_t Create(const kw_host*, const ConfigReader& config, std::unique_ptr<ConsolePlugin>* out,
                         kw_error*) {
     *out = std::make_unique<ConsolePlugin>(SiteOptions{.is_read_only = config.Bool("read_only"),
-                                                       .secret_prefixes = config.Strings("secret_prefixes")});
+                                                       .secret_prefixes = config.Strings("secret_prefixes"),
+                                                       .sso = ReadSsoOptions(config)});
     return KW_OK;
   }
   int32_t Start(kw_error*) { return KW_OK; }
   void Stop() {}
 
-  static const void* Get(std::string_view interface_id) {
-    static const auto headers = [] {
-      std::array<kw_field, std::size(kHeaders)> fields = {};
-      for (size_t i = 0; i < fields.size(); ++i) fields[i] = {kHeaders[i].name, Slice(kHeaders[i].value)};
-      return fields;
-    }();
-    static const kw_http_handler table = {.size = sizeof(kw_http_handler),
-                                          .caps = 0,
-                                          .mount_path = kMountPath,
-                                          .headers = headers.data(),
-                                          .header_count = headers.size(),
-                                          .handle = Handle,
-                                          .confines_pages = ConfinesPages};
-    return interface_id == KW_HTTP_HANDLER ? &table : nullptr;
+  static const void* Get(std::string_view) { return nullptr; }
+
+  // Lifecycle serves one table for all instances, but the headers in this table depend on the options.
+  static int32_t CreateInstance(const kw_host* host, const kw_config_item* items, size_t item_count,
+                                kw_plugin** out, kw_error* error) noexcept {
+    const int32_t code = Lifecycle<ConsolePlugin>::Create(host, items, item_count, out, error);
+    if (code == KW_OK) (*out)->get = GetTable;
+    return code;
   }
 
  private:
+  static const void* GetTable(kw_plugin* plugin, const char* interface_id) noexcept {
+    return std::string_view(interface_id) == KW_HTTP_HANDLER ? &SelfOf<ConsolePlugin>(plugin).table_
+                                                             : nullptr;
+  }
   static void Handle(kw_plugin* plugin, const kw_http_request* request,
                      const kw_http_responder* responder) noexcept {
     const Decision decision =
@@ -63,6 +87,8 @@ class ConsolePlugin {
   }
 
   const Site site_;
+  std::vector<kw_field> headers_;
+  kw_http_handler table_ = {};
 };
 
 constexpr const char* kProvides[] = {KW_HTTP_HANDLER, nullptr};
@@ -75,11 +101,23 @@ constexpr kw_config_field kFields[] = {
     {"secret_prefixes", "strings", "[]",
      "Key prefixes whose values the console masks until the user asks to see them. /registry/secrets/ is "
      "always masked. Masking does not replace permissions."},
+    {"sso_issuer", "string", "",
+     "URL of the OpenID Connect issuer that the login page redirects to. Use the issuer of an auth-oidc "
+     "section. "
+     "Empty turns single sign-on off."},
+    {"sso_client_id", "string", "keyway",
+     "ID of the console's public client at the issuer. It must be one of the audiences of auth-oidc."},
+    {"sso_scopes", "strings", "[]",
+     "Scopes to request besides openid. The default is profile, email and groups, where the issuer offers "
+     "them."},
+    {"sso_token_endpoint", "string", "",
+     "URL of the issuer's token endpoint. It is needed only if its origin differs from the issuer's."},
 };
 constexpr kw_descriptor kDescriptor = [] {
   kw_descriptor descriptor =
       Describe<ConsolePlugin>({"console", "0.3.0", "Apache-2.0", "beta"}, kProvides, kNeeds, kFields);
   descriptor.abi_minor = 2;
+  descriptor.create = ConsolePlugin::CreateInstance;
   return descriptor;
 }();
 

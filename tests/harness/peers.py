@@ -22,6 +22,7 @@ GO_SOURCES = paths.ROOT / "tests" / "compat" / "go"
 DIFFERENTIAL_SOURCES = paths.ROOT / "tests" / "compat" / "differential"
 OLD_GO_SOURCES = paths.ROOT / "tests" / "compat" / "go_old"
 NODE_SOURCES = paths.ROOT / "tests" / "compat" / "node"
+OPENID_SOURCES = paths.ROOT / "tests" / "compat" / "openid"
 JAVA_SOURCES = paths.ROOT / "tests" / "compat" / "java"
 RUST_SOURCES = paths.ROOT / "tests" / "compat" / "rust"
 KUBERNETES_SOURCES = paths.ROOT / "tests" / "compat" / "kubernetes"
@@ -173,20 +174,30 @@ def debian_etcdctl():
 
 
 @functools.cache
-@paths.lock("node")
 def node():
     """Node with the pinned packages of tests/compat/node installed; returns (binary, directory)."""
+    return _install_npm("node", NODE_SOURCES)
+
+
+@functools.cache
+def openid_provider():
+    """The same for tests/compat/openid, which runs the npm package oidc-provider."""
+    return _install_npm("openid", OPENID_SOURCES)
+
+
+@paths.lock("node")
+def _install_npm(name, sources):
     binary = shutil.which("node")
     npm = shutil.which("npm")
     if binary is None or npm is None:
         raise Unavailable("Node: packages nodejs and npm are not installed")
-    target = paths.PEERS / "node"
-    digest = _digest(NODE_SOURCES)
-    if not _up_to_date("node", digest):
+    target = paths.PEERS / name
+    digest = _digest(sources)
+    if not _up_to_date(name, digest):
         shutil.rmtree(target, ignore_errors=True)
-        shutil.copytree(NODE_SOURCES, target, ignore=shutil.ignore_patterns("node_modules"))
+        shutil.copytree(sources, target, ignore=shutil.ignore_patterns("node_modules"))
         _download("Node", [npm, "ci", "--loglevel=error", "--no-audit", "--no-fund"], cwd=target, timeout=600)
-        (paths.PEERS / "node.digest").write_text(digest)
+        (paths.PEERS / f"{name}.digest").write_text(digest)
     return pathlib.Path(binary), target
 
 

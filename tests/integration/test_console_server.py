@@ -23,6 +23,9 @@ WRITES = (
     "maintenance/alarm",
     "maintenance/defragment",
     "cluster/member/remove",
+    *(f"auth/role/{verb}" for verb in ("add", "delete", "grant", "revoke")),
+    *(f"auth/user/{verb}" for verb in ("add", "changepw", "delete", "grant", "revoke")),
+    *(f"keyway/settings/{verb}" for verb in ("set", "reset", "reload")),
 )
 
 
@@ -145,6 +148,76 @@ def test_read_only_console_refuses_writes_on_every_path_of_its_pages(make_cluste
         )
     assert "kvs" not in expect(send(node.endpoint, "/ui/api/kv/range", {"key": b"k"}), 200).json
     assert send(node.endpoint, "/v3/kv/txn", PUT).status == 200  # Programs are not affected.
+
+
+def test_single_sign_on_opens_the_policy_only_for_the_issuer(make_cluster):
+    options = ['sso_issuer = "https://login.test/realm"', 'sso_token_endpoint = "https://t.test:8443/token"']
+    node = make_cluster(1, tls="0", observers=[*CONSOLE, *options, 'sso_scopes = ["a", "b"]']).one
+
+    config = expect(send(node.endpoint, "/ui/api/config"), 200)
+
+    assert (
+        "connect-src 'self' https://login.test https://t.test:8443;"
+        in config.headers["content-security-policy"]
+    )
+    assert config.json["sso"] == {
+        "issuer": "https://login.test/realm",
+        "client_id": "keyway",
+        "token_endpoint": "https://t.test:8443/token",
+        "scopes": ["a", "b"],
+    }
+    node.stop()
+    node.config = lambda config=node.config: config().replace("https://login", "http://login")
+    assert node.start().wait_exit() != 0
+    assert re.search("sso_issuer.*must begin with https://", node.log())
+
+
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [
+        (["--sso-issuer=login.test"], "--sso-issuer: expected a URL"),
+        (["--sso-issuer=https://a.test; script-src *"], "--sso-issuer: expected a URL"),
+        (["--sso-issuer=https://*.test"], "--sso-issuer: expected a DNS name"),
+        (["--sso-issuer=https://a.test:1;x"], "--sso-issuer: expected a DNS name"),
+        (["--sso-issuer=http://127.0.0.1.test"], "must begin with https://"),
+        (["--sso-issuer=https://a.test", '--sso-client-id=a"b'], "--sso-client-id: expected one word"),
+        (["--sso-client-id=other"], "need the issuer's URL"),
+    ],
+)
+def test_keywayctl_console_refuses_bad_single_sign_on_flags(flags, message, closed_url):
+    command = [paths.KEYWAYCTL, f"--endpoints={closed_url}", "console", *flags]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=30)
+
+    assert (done.returncode, message in done.stderr) == (128, True), done.stderr
+
+
+def test_keywayctl_console_limits_requests_and_ends_abandoned_watches(make_cluster):
+    node = make_cluster(1, tls="0").one
+    with serve_console(node) as (endpoint, secret):
+        for headers, status in (
+            ({"Content-Length": str((16 << 20) + 1)}, 413),
+            ({"Content-Length": "-1"}, 400),
+            ({"Transfer-Encoding": "chunked"}, 400),
+            ({"X-Long": "x" * 100_000}, 400),
+            ({f"X-{number}": "x" * 4000 for number in range(20)}, 400),
+            ({"Origin": f"http://{endpoint}", "origin": "null"}, 400),
+        ):
+            reply = expect(send(endpoint, "/ui/api/kv/range", '{"key": "aw=="}', secret | headers), status)
+            assert reply.json["message"]
+        page = send(endpoint, "/ui/", None, {"Range": "bytes=0-1", "Accept-Encoding": "br"}, method="GET")
+        assert expect(page, 200).body.startswith(b"<!doctype")
+        assert "connect-src 'self';" in page.headers["content-security-policy"]
+
+        for _ in range(70):  # The server has 64 threads.
+            with contextlib.closing(http.client.HTTPConnection(endpoint, timeout=30)) as watch:
+                request = '{"create_request": {"key": "aw=="}}'
+                watch.request("POST", "/ui/api/watch", request, {**secret, "Accept-Encoding": "gzip"})
+                with watch.getresponse() as events:
+                    assert json.loads(events.readline())["result"]["created"]
+
+        command = [paths.KEYWAYCTL, f"--endpoints={node.client_url}", "console", f"--listen={endpoint}"]
+        second = subprocess.run(command, capture_output=True, text=True, timeout=30)
+        assert "Address already in use" in second.stderr
 
 
 def test_two_handlers_of_one_path_stop_the_start(make_cluster):

@@ -3,6 +3,7 @@
 
 #include <google/protobuf/dynamic_message.h>
 #include <google/protobuf/util/json_util.h>
+#include <httplib.h>
 #include <strings.h>
 
 #include <algorithm>
@@ -29,8 +30,14 @@ struct PageCall {
   const google::protobuf::MethodDescriptor* method = nullptr;
   std::string token;  // It is empty if the page has not logged in.
   std::vector<DynamicPtr> requests;
-  BrowserConnection* browser = nullptr;
+  int descriptor = -1;
+  std::unique_ptr<Client> client;
+  std::unique_ptr<Rpc> running;  // It must be destroyed before `client`.
 };
+
+std::string FormatErrorJson(int code, const std::string& message) {
+  return Json{{"code", code}, {"message", message}}.dump(-1, ' ', false, Json::error_handler_t::replace);
+}
 
 // The JSON gateway uses the same statuses.
 int TranslateToHttpStatus(int code) {
@@ -53,8 +60,8 @@ std::string FormatGatewayJson(const google::protobuf::Message& message) {
 }
 
 // A body is one JSON object, or several for a stream of requests. Returns an error text.
-std::string ParsePageRequests(const std::string& body, PageCall* call) {
-  const std::string text = body.find_first_not_of(" \t\r\n") == std::string::npos ? "{}" : body;
+std::string ParsePageRequests(std::string_view body, PageCall* call) {
+  const std::string text(body.find_first_not_of(" \t\r\n") == std::string_view::npos ? "{}" : body);
   google::protobuf::util::JsonParseOptions options;
   options.ignore_unknown_fields = true;
   std::istringstream input(text);
@@ -75,56 +82,68 @@ std::string ParsePageRequests(const std::string& body, PageCall* call) {
   return {};
 }
 
+// An empty chunk would end the response.
+bool WriteChunk(httplib::DataSink* sink, const std::string& bytes) {
+  return bytes.empty() || sink->write(bytes.data(), bytes.size());
+}
+
 // Sends the snapshot's bytes. After an error the response stays unfinished, so the browser discards it.
-RpcStatus RelayBackup(Rpc* rpc, BrowserConnection* browser) {
-  etcdserverpb::SnapshotResponse piece;
-  if (!rpc->Receive(&piece)) return rpc->status();
-  browser->BeginStream("application/octet-stream",
-                       "content-disposition: attachment; filename=\"keyway-backup.db\"\r\n");
-  while (browser->AppendToStream(piece.blob())) {
-    if (rpc->Receive(&piece)) continue;
-    if (rpc->has_ended() && rpc->status().ok()) browser->EndStream();
-    break;
-  }
+RpcStatus RelayBackup(const std::shared_ptr<PageCall>& call, httplib::Response* response) {
+  const auto piece = std::make_shared<etcdserverpb::SnapshotResponse>();
+  if (!call->running->Receive(piece.get())) return call->running->status();
+  response->set_header("content-disposition", "attachment; filename=\"keyway-backup.db\"");
+  response->set_chunked_content_provider("application/octet-stream",
+                                         [call, piece](size_t, httplib::DataSink& sink) {
+                                           if (!WriteChunk(&sink, piece->blob())) return false;
+                                           if (call->running->Receive(piece.get())) return true;
+                                           if (!call->running->has_ended() || !call->running->status().ok())
+                                             return false;
+                                           sink.done();
+                                           return true;
+                                         });
   return {};
 }
 
-RpcStatus RelayStream(Rpc* rpc, google::protobuf::Message* response, BrowserConnection* browser) {
-  if (!rpc->Receive(response)) return rpc->status();
-  browser->BeginStream("application/json");
-  do {
-    if (!browser->AppendToStream(
-            std::string(R"({"result":)").append(FormatGatewayJson(*response)).append("}\n"))) {
-      return {};
+RpcStatus RelayStream(const std::shared_ptr<PageCall>& call, httplib::Response* response) {
+  const std::shared_ptr<google::protobuf::Message> message = NewDynamicMessage(call->method->output_type());
+  if (!call->running->Receive(message.get())) return call->running->status();
+  response->set_chunked_content_provider("application/json", [call, message](size_t,
+                                                                             httplib::DataSink& sink) {
+    if (!WriteChunk(&sink, std::string(R"({"result":)").append(FormatGatewayJson(*message)).append("}\n"))) {
+      return false;
     }
-  } while (rpc->Receive(response));
-  const RpcStatus& status = rpc->status();
-  if (!status.ok()) {
-    browser->AppendToStream(
-        std::string(R"({"error":)").append(FormatErrorJson(status.code, status.text)).append("}\n"));
-  }
-  browser->EndStream();
+    if (call->running->Receive(message.get())) return true;
+    if (const RpcStatus& status = call->running->status(); !status.ok()) {
+      WriteChunk(&sink,
+                 std::string(R"({"error":)").append(FormatErrorJson(status.code, status.text)).append("}\n"));
+    }
+    sink.done();
+    return true;
+  });
   return {};
 }
 
-// Returns an error only if nothing has been sent to the browser.
-RpcStatus RunPageCall(Client* client, const PageCall& call) {
+// Returns an error only if it has left `response` unchanged.
+RpcStatus RunPageCall(const std::shared_ptr<PageCall>& call, httplib::Response* response) {
+  Client* const client = call->client.get();
   if (client->Connect() != kOk) {
     return {client->status().ok() ? RpcStatus::kUnavailable : client->status().code, client->error()};
   }
-  const bool is_stream = call.method->server_streaming();
+  const bool is_stream = call->method->server_streaming();
   // The socket becomes readable when the browser closes it, and that cancels the stream.
-  if (is_stream) client->WakeAt(call.browser->descriptor());
-  const std::string_view path = call.rpc;
+  if (is_stream) client->WakeAt(call->descriptor);
+  const std::string_view path = call->rpc;
   const bool may_take_long = is_stream || path == kDefragment.path || path == kCompact.path;
-  const std::unique_ptr<Rpc> rpc =
-      client->StartAs(call.token, call.rpc, may_take_long ? Deadline::max() : client->Timeout());
-  for (const DynamicPtr& request : call.requests) rpc->Send(*request, request == call.requests.back());
-  if (path == kSnapshot.path) return RelayBackup(rpc.get(), call.browser);
-  const DynamicPtr response = NewDynamicMessage(call.method->output_type());
-  if (is_stream) return RelayStream(rpc.get(), response.get(), call.browser);
-  if (rpc->Receive(response.get())) {
-    call.browser->Respond(200, "application/json", FormatGatewayJson(*response));
+  call->running =
+      client->StartAs(call->token, call->rpc, may_take_long ? Deadline::max() : client->Timeout());
+  for (const DynamicPtr& request : call->requests)
+    call->running->Send(*request, request == call->requests.back());
+  if (path == kSnapshot.path) return RelayBackup(call, response);
+  if (is_stream) return RelayStream(call, response);
+  const std::unique_ptr<Rpc> rpc = std::move(call->running);
+  const DynamicPtr message = NewDynamicMessage(call->method->output_type());
+  if (rpc->Receive(message.get())) {
+    response->set_content(FormatGatewayJson(*message), "application/json");
     return {};
   }
   RpcStatus status = rpc->status();
@@ -136,25 +155,34 @@ RpcStatus RunPageCall(Client* client, const PageCall& call) {
 
 }  // namespace
 
-void ConsoleCalls::Forward(const char* rpc, const std::string& body, BrowserConnection* browser) {
-  std::string name = rpc + 1;
+void SetHttpError(httplib::Response* response, int status, int code, const std::string& message) {
+  response->status = status;
+  response->set_content(FormatErrorJson(code, message), "application/json");
+}
+
+void ConsoleCalls::Forward(const PageRequest& request, httplib::Response* response) {
+  std::string name = request.rpc + 1;
   std::ranges::replace(name, '/', '.');
-  PageCall call = {
-      rpc, Descriptors().FindMethodByName(name), browser->FindHeader("authorization"), {}, browser};
-  if (strncasecmp(call.token.c_str(), "Bearer ", 7) == 0)
-    call.token.erase(0, call.token.find_first_not_of(' ', 7));
-  if (const std::string error = ParsePageRequests(body, &call); !error.empty()) {
-    return browser->RespondError(400, KW_INVALID_ARGUMENT, error);
+  const auto call = std::make_shared<PageCall>();
+  call->rpc = request.rpc;
+  call->method = Descriptors().FindMethodByName(name);
+  call->token = request.authorization;
+  call->descriptor = request.descriptor;
+  if (strncasecmp(call->token.c_str(), "Bearer ", 7) == 0)
+    call->token.erase(0, call->token.find_first_not_of(' ', 7));
+  if (const std::string error = ParsePageRequests(request.body, call.get()); !error.empty()) {
+    return SetHttpError(response, 400, KW_INVALID_ARGUMENT, error);
   }
-  std::unique_ptr<Client> client = TakeClient();
-  RpcStatus status = RunPageCall(client.get(), call);
-  if (status.code == RpcStatus::kUnauthenticated && call.token.empty() && !context_.flags.user.empty()) {
+  call->client = TakeClient();
+  RpcStatus status = RunPageCall(call, response);
+  if (status.code == RpcStatus::kUnauthenticated && call->token.empty() && !context_.flags.user.empty()) {
     // The command's own token has expired, and a new client logs in again.
-    client = std::make_unique<Client>(context_);
-    status = RunPageCall(client.get(), call);
+    call->running.reset();
+    call->client = std::make_unique<Client>(context_);
+    status = RunPageCall(call, response);
   }
-  if (!status.ok()) browser->RespondError(TranslateToHttpStatus(status.code), status.code, status.text);
-  if (!call.method->server_streaming()) ReturnClient(std::move(client));
+  if (!status.ok()) SetHttpError(response, TranslateToHttpStatus(status.code), status.code, status.text);
+  if (!call->method->server_streaming()) ReturnClient(std::move(call->client));
 }
 
 std::unique_ptr<Client> ConsoleCalls::TakeClient() {

@@ -8,12 +8,26 @@
 #include <memory>
 #include <mutex>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "client.h"
-#include "console_http.h"
+
+namespace httplib {
+struct Response;
+}
 
 namespace keyway::ctl {
+
+struct PageRequest {
+  const char* rpc;            // The gRPC method, as "/service/method".
+  std::string authorization;  // The header's value. It is empty if the page has not logged in.
+  std::string_view body;      // JSON.
+  int descriptor;             // The browser's socket.
+};
+
+// `code` is gRPC's, and the body has the JSON gateway's format.
+void SetHttpError(httplib::Response* response, int status, int code, const std::string& message);
 
 // Any thread may use it. `mutex_` guards the idle clients.
 class ConsoleCalls {
@@ -21,8 +35,8 @@ class ConsoleCalls {
   // `context` must outlive this object.
   explicit ConsoleCalls(const Context* context) : context_(*context) {}
 
-  // Runs the gRPC method `rpc` with the JSON `body`, and sends the response to the browser.
-  void Forward(const char* rpc, const std::string& body, BrowserConnection* browser);
+  // Runs the call and fills `response`. A stream continues while the response is being written.
+  void Forward(const PageRequest& request, httplib::Response* response);
 
  private:
   struct IdleClient {

@@ -3,6 +3,7 @@
 import { Code, credentials, hasCode } from "./api/http.js";
 import { monitor } from "./api/monitor.js";
 import { fetchIdentity, isAnonymous, loadConfig, session } from "./api/session.js";
+import { endSsoSession, takeIssuerResponse } from "./api/sso.js";
 import { Route } from "./lib/route.js";
 import { createSignalSequence } from "./lib/tasks.js";
 import { showAccess } from "./pages/access.js";
@@ -10,13 +11,15 @@ import { showCluster } from "./pages/cluster.js";
 import { showKeys } from "./pages/keys.js";
 import { showLeases } from "./pages/leases.js";
 import { showMaintenance } from "./pages/maintenance.js";
+import { showSettings } from "./pages/settings.js";
 import { showUsage } from "./pages/usage.js";
 import { h, setChildren } from "./ui/dom.js";
 import { requestLogin } from "./ui/login.js";
 import { mayLeave } from "./ui/navigation.js";
 import { applyTheme, createShell } from "./ui/shell.js";
-import { renderEmpty, renderError } from "./ui/states.js";
+import { renderEmpty, renderError, renderLoading } from "./ui/states.js";
 
+/** @import { Child } from "./ui/dom.js" */
 /** @import { IconName } from "./ui/icons.js" */
 /**
  * Fills the container. A page that keeps state between its views returns a function that shows another view.
@@ -30,6 +33,7 @@ const PAGES = [
   { name: "usage", title: "Usage", show: showUsage },
   { name: "leases", title: "Leases", show: showLeases },
   { name: "access", title: "Users and roles", show: showAccess },
+  { name: "settings", title: "Settings", show: showSettings },
   { name: "maintenance", title: "Maintenance", show: showMaintenance },
 ];
 
@@ -85,6 +89,7 @@ async function renewLogin() {
   await requestLogin(
     gate,
     credentials.token ? "Your session has expired." : "This cluster now requires a login.",
+    { keepsPage: true },
   );
   app.hidden = false;
   if (session.identity.user !== user) showConsole();
@@ -92,8 +97,10 @@ async function renewLogin() {
 
 function logOut() {
   if (!mayLeave()) return;
+  const href = endSsoSession();
   credentials.token = "";
-  void start();
+  const link = h("a", { href, target: "_blank", rel: "noopener" }, "Log out of the issuer too");
+  void start({ reason: href ? ["You are logged out of Keyway. ", link] : undefined });
 }
 
 function showConsole() {
@@ -105,7 +112,11 @@ function showConsole() {
   startRouter(shell, signal);
 }
 
-async function start() {
+/**
+ * @param {{reason?: Child, finishLogin?: () => Promise<void>}} options
+ * @returns {Promise<void>}
+ */
+async function start({ reason, finishLogin } = {}) {
   nextSessionSignal();
   app.replaceChildren();
   app.hidden = false;
@@ -119,11 +130,16 @@ async function start() {
     const needsSecret = hasCode(error, Code.UNAUTHENTICATED) && !session.config.version;
     return setChildren(
       gate,
-      needsSecret ? renderEmpty("lock", "This console needs its secret", advice) : renderError(error, start),
+      needsSecret
+        ? renderEmpty("lock", "This console needs its secret", advice)
+        : renderError(error, () => start({ reason, finishLogin })),
     );
   }
+  if (finishLogin) setChildren(gate, renderLoading("Logging in…"));
+  const ssoError = await finishLogin?.().catch((error) => error);
+  gate.replaceChildren();
   if (isAnonymous(session.identity))
-    await requestLogin(gate, `The cluster at ${location.host} requires a login.`);
+    await requestLogin(gate, reason ?? `The cluster at ${location.host} requires a login.`, { ssoError });
   showConsole();
 }
 
@@ -131,4 +147,12 @@ applyTheme();
 takeProxySecret();
 addEventListener("hashchange", () => takeProxySecret() && start());
 document.body.prepend(app, gate);
-void start();
+const { isLoginWindow, finishLogin } = takeIssuerResponse();
+if (isLoginWindow) {
+  setChildren(
+    gate,
+    renderEmpty("lock", "Return to the console", "The login continues there. You can close this window."),
+  );
+} else {
+  void start({ finishLogin });
+}

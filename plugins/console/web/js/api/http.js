@@ -15,6 +15,7 @@ export const Code = {
 const TIMEOUT_MS = 15_000;
 const READ_ATTEMPTS = 4;
 const RETRY_DELAY_MS = 500;
+const PROXY_HEADER_BYTES_MAX = 8000;
 /** A member can answer these requests from its own data. */
 const LOCAL_READS = new Set(["kv/range", "keyway/keys/list", "keyway/keys/find"]);
 
@@ -88,6 +89,21 @@ async function readError(response) {
 }
 
 /**
+ * `keywayctl console` limits the size of a header, so a long token continues in numbered headers.
+ * @param {Headers} headers
+ * @param {string} value
+ */
+function setAuthorization(headers, value) {
+  const size = credentials.proxySecret ? PROXY_HEADER_BYTES_MAX : value.length;
+  for (let i = 0; i * size < value.length; ++i) {
+    headers.set(
+      i === 0 ? "Authorization" : `Keyway-Authorization-${i}`,
+      value.slice(i * size, (i + 1) * size),
+    );
+  }
+}
+
+/**
  * Returns a successful response, whose body has not been read.
  * @param {string} path
  * @param {object[]} messages
@@ -96,7 +112,7 @@ async function readError(response) {
  */
 export async function post(path, messages, signal, token = credentials.token) {
   const headers = new Headers({ "Content-Type": "application/json" });
-  if (token) headers.set("Authorization", `Bearer ${token}`);
+  if (token) setAuthorization(headers, `Bearer ${token}`);
   if (credentials.proxySecret) headers.set("Keyway-Console-Secret", credentials.proxySecret);
   const body = messages
     .map((message) =>

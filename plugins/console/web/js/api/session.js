@@ -5,13 +5,14 @@ import { compareBytes, concatBytes, findPrefixEnd, fromBase64, hasPrefix } from 
 import { ApiError, call, Code, credentials } from "./http.js";
 
 /** @import { Config, Identity, Permission } from "./messages.js" */
+/** @import { SsoConfig } from "./issuer.js" */
 /** @typedef {{start: Uint8Array, end: Uint8Array | null}} KeyRange A null end means that there is no upper bound. */
 
 const ZERO = Uint8Array.of(0);
 const IDENTITY_TIMEOUT_MS = 8000;
 
 export const session = {
-  /** @type {Config} */
+  /** @type {Config & {sso?: SsoConfig | null}} */
   config: {},
   /** @type {Identity} */
   identity: {},

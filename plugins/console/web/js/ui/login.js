@@ -1,24 +1,55 @@
 // SPDX-License-Identifier: Apache-2.0
 // The login form.
 import { isTransient } from "../api/http.js";
-import { logInWithPassword, logInWithToken } from "../api/session.js";
+import { isEncryptedOrLocal } from "../api/issuer.js";
+import { logInWithPassword, logInWithToken, session } from "../api/session.js";
+import { logInThroughWindow, redirectToIssuer } from "../api/sso.js";
+import { createSignalSequence } from "../lib/tasks.js";
 import { h, setChildren } from "./dom.js";
 import { describeError, renderNotice } from "./states.js";
 import { renderButton, renderField } from "./widgets.js";
 
+/** @import { Child } from "./dom.js" */
+
 const QUORUM_ADVICE =
   " The member may be down, or the cluster may have no leader. A password login needs a leader, but a token or a client certificate does not.";
 
-const isEncryptedOrLocal = () =>
-  location.protocol === "https:" || /^(?:localhost|127(?:\.\d+){3}|\[::1\])$/.test(location.hostname);
+/**
+ * @param {{keepsPage?: boolean, ssoError?: unknown}} options
+ * @param {AbortSignal} signal
+ * @param {() => void} onLogin
+ */
+function renderSso({ keepsPage, ssoError }, signal, onLogin) {
+  if (!session.config.sso) return null;
+  const status = h("div", {}, Boolean(ssoError) && renderNotice("bad", describeError(ssoError)));
+  const nextSignal = createSignalSequence(signal);
+  const { host } = new URL(session.config.sso.issuer);
+  async function logIn() {
+    const usesWindow = keepsPage || session.config.proxy;
+    setChildren(
+      status,
+      renderNotice("info", usesWindow ? "Continue in the login window." : `Continue at ${host}.`),
+    );
+    try {
+      if (!usesWindow) return await redirectToIssuer();
+      await logInThroughWindow(nextSignal());
+      if (!signal.aborted) onLogin();
+    } catch (error) {
+      setChildren(status, renderNotice("bad", describeError(error)));
+    }
+  }
+  const button = renderButton("Log in with single sign-on", logIn, { kind: "primary" });
+  return { button, content: [button, status, h("p", { class: "muted" }, "Or use other credentials:")] };
+}
 
 /**
  * Shows the form in the container, and resolves after a successful login.
  * @param {HTMLElement} container
- * @param {string} reason
+ * @param {Child} reason
+ * @param {{keepsPage?: boolean, ssoError?: unknown}} options With `keepsPage`, single sign-on does not leave the page.
  * @returns {Promise<void>}
  */
-export function requestLogin(container, reason) {
+export function requestLogin(container, reason, options = {}) {
   const name = h("input", {
     autocomplete: "username",
     autocapitalize: "off",
@@ -29,7 +60,7 @@ export function requestLogin(container, reason) {
   const token = h("input", { type: "password", autocomplete: "off", required: true });
   const fields = h("div", { class: "stack" });
   const failure = h("div");
-  const submit = h("button", { class: "button primary" }, "Log in");
+  const submit = h("button", { class: session.config.sso ? "button" : "button primary" }, "Log in");
   const toggle = renderButton("", () => showFields(!token.isConnected), { kind: "quiet" });
 
   /** @param {boolean} usesToken */
@@ -46,6 +77,13 @@ export function requestLogin(container, reason) {
   }
 
   return new Promise((resolve) => {
+    const shown = new AbortController();
+    const finish = () => {
+      shown.abort();
+      container.replaceChildren();
+      resolve();
+    };
+    const sso = renderSso(options, shown.signal, finish);
     /** @param {Event} event */
     async function onsubmit(event) {
       event.preventDefault();
@@ -54,8 +92,7 @@ export function requestLogin(container, reason) {
         await (token.isConnected
           ? logInWithToken(token.value.trim())
           : logInWithPassword(name.value, password.value));
-        container.replaceChildren();
-        resolve();
+        finish();
       } catch (error) {
         const advice = isTransient(error) && !token.isConnected && QUORUM_ADVICE;
         setChildren(failure, renderNotice("bad", describeError(error), advice));
@@ -70,10 +107,11 @@ export function requestLogin(container, reason) {
       { class: "gate-card stack", onsubmit },
       h("img", { src: "icon.svg", alt: "", width: 40, height: 40 }),
       h("div", {}, h("h1", {}, "Log in to Keyway"), h("p", { class: "muted" }, reason)),
-      !isEncryptedOrLocal() && renderNotice("warn", warning),
-      [fields, failure, submit, toggle],
+      !isEncryptedOrLocal(new URL(location.href)) && renderNotice("warn", warning),
+      [sso?.content, fields, failure, submit, toggle],
     );
     setChildren(container, form);
     showFields(false);
+    sso?.button.focus();
   });
 }

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "console/sso.h"
+
+#include <arpa/inet.h>
+#include <netinet/in.h>
+#include <sys/socket.h>
+
+#include <algorithm>
+#include <cctype>
+#include <charconv>
+#include <cstddef>
+#include <cstdint>
+#include <system_error>
+
+namespace keyway::console {
+namespace {
+
+// RFC 6749, section 3.3, allows these characters in a scope.
+bool IsPlainWord(std::string_view text) {
+  return !text.empty() && std::ranges::all_of(text, [](unsigned char byte) {
+    return byte > ' ' && byte <= '~' && byte != '"' && byte != '\\';
+  });
+}
+
+std::string_view FindOrigin(std::string_view url) { return url.substr(0, url.find('/', url.find("//") + 2)); }
+
+bool IsPort(std::string_view digits) {
+  uint16_t port = 0;
+  const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), port);
+  return error == std::errc() && end == digits.data() + digits.size() && port != 0;
+}
+
+bool IsLoopbackName(const std::string& host) {
+  in_addr address = {};
+  return host == "localhost" ||
+         (::inet_pton(AF_INET, host.c_str(), &address) == 1 && ntohl(address.s_addr) >> 24 == 127);
+}
+
+void CheckSsoUrl(std::string_view option, std::string_view url, std::vector<SsoFault>* faults) {
+  const bool is_tls = url.starts_with("https://");
+  if ((!is_tls && !url.starts_with("http://")) || !IsPlainWord(url) ||
+      url.find_first_of("?#") != std::string_view::npos) {
+    faults->push_back({option, "expected a URL without a query, such as https://login.example.com"});
+    return;
+  }
+  const std::string_view authority = FindOrigin(url).substr(url.find("//") + 2);
+  const size_t colon = authority.find(':');
+  const std::string host(authority.substr(0, colon));
+  // A content security policy cannot name other hosts, such as IPv6 addresses.
+  const bool is_host = !host.empty() && std::ranges::all_of(host, [](unsigned char byte) {
+    return std::isalnum(byte) != 0 || byte == '.' || byte == '-';
+  });
+  if (!is_host || (colon != std::string_view::npos && !IsPort(authority.substr(colon + 1)))) {
+    faults->push_back({option, "expected a DNS name or an IPv4 address as the host, and an optional port"});
+  } else if (!is_tls && !IsLoopbackName(host)) {
+    faults->push_back({option, "the URL must begin with https://, because logins are sent to it"});
+  }
+}
+
+}  // namespace
+
+std::vector<SsoFault> FindSsoFaults(const SsoOptions& options) {
+  constexpr std::string_view kExpectedWord = "expected one word of ASCII without quotes or backslashes";
+  std::vector<SsoFault> faults;
+  if (!options.issuer.empty()) {
+    CheckSsoUrl("sso_issuer", options.issuer, &faults);
+  } else if (options.client_id != SsoOptions().client_id || !options.scopes.empty() ||
+             !options.token_endpoint.empty()) {
+    faults.push_back({"sso_issuer", "the other options of single sign-on need the issuer's URL"});
+  }
+  if (!options.token_endpoint.empty()) CheckSsoUrl("sso_token_endpoint", options.token_endpoint, &faults);
+  if (!IsPlainWord(options.client_id)) faults.push_back({"sso_client_id", kExpectedWord});
+  if (!std::ranges::all_of(options.scopes, IsPlainWord)) faults.push_back({"sso_scopes", kExpectedWord});
+  return faults;
+}
+
+std::string FormatSsoOrigins(const SsoOptions& options) {
+  std::string origins;
+  if (!options.issuer.empty()) origins.append(" ").append(FindOrigin(options.issuer));
+  if (!options.token_endpoint.empty()) origins.append(" ").append(FindOrigin(options.token_endpoint));
+  return origins;
+}
+
+std::string FormatSsoJson(const SsoOptions& options) {
+  if (options.issuer.empty()) return "null";
+  std::string json = R"({"issuer":")";
+  json.append(options.issuer).append(R"(","client_id":")").append(options.client_id);
+  json.append(R"(","token_endpoint":")").append(options.token_endpoint).append(R"(","scopes":[)");
+  for (const std::string& scope : options.scopes) {
+    json.append(json.ends_with('[') ? "\"" : ",\"").append(scope).append("\"");
+  }
+  return json.append("]}");
+}
+
+}  // namespace keyway::console
