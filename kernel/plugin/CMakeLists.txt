@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 add_library(keyway_plugin_host STATIC manifest.cc dist_lock.cc loader.cc tables.cc host_services.cc option_faults.cc
-  plugin_set.cc inventory.cc first_layout.cc authenticator_chain.cc identity_mapping.cc refusal_log.cc)
+  plugin_set.cc first_layout.cc authenticator_chain.cc identity_mapping.cc refusal_log.cc)
 target_link_libraries(keyway_plugin_host PUBLIC keyway_config absl::status
   absl::cord absl::statusor absl::strings ${CMAKE_DL_LIBS})
 target_sources(keyway_plugin_host PRIVATE plugin_stack.cc)
@@ -36,7 +36,7 @@ if(KEYWAY_TESTS)
   keyway_fixture_of(fixtures/throwing.cc fixture-throws-create)
   keyway_fixture_of(fixtures/throwing.cc fixture-throws-start FIXTURE_THROWS_START)
 
-  foreach(test dist_lock_test option_faults_test inventory_test manifest_test loader_test plugin_set_test)
+  foreach(test dist_lock_test option_faults_test manifest_test loader_test plugin_set_test)
     keyway_test(NAME ${test} SOURCES ${test}.cc LIBS keyway_plugin_host check-host_static)
     target_compile_definitions(${test} PRIVATE FIXTURE_DIR="${fixture_dir}")
     add_dependencies(${test} ${fixtures})

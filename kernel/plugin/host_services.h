@@ -15,6 +15,7 @@
 #include "kernel/base/log.h"
 #include "kernel/base/metrics.h"
 #include "kernel/plugin/authenticator_chain.h"
+#include "kernel/plugin/inventory.h"
 #include "kernel/plugin/tables.h"
 #include "keyway/abi.h"
 #include "keyway/authenticator.h"
@@ -35,13 +36,13 @@ struct NodeServices {
   // [any] Tells the plugins which lines they need not build. The logger has its own level.
   void SetLogLevel(uint32_t level) { __atomic_store_n(&log.level_min, level, __ATOMIC_RELAXED); }
   // [any] What kw_kernel.plugins() writes. It is set before an API plugin starts, and whenever an option changes.
-  std::string ReadInventory() const {
+  PluginInventory ReadInventory() const {
     const std::lock_guard lock(inventory_mutex);
     return inventory;
   }
-  void SetInventory(std::string json) {
+  void SetInventory(PluginInventory plugins) {
     const std::lock_guard lock(inventory_mutex);
-    inventory = std::move(json);
+    inventory = std::move(plugins);
   }
 
   // All outlive every plugin.
@@ -57,7 +58,7 @@ struct NodeServices {
   std::atomic<void*> kernel_self = nullptr;
 
   mutable std::mutex inventory_mutex;
-  std::string inventory;
+  PluginInventory inventory;
   // The handlers of the [[http]] sections; set before an API plugin starts.
   std::vector<kw_http_mount> http_mounts;
 

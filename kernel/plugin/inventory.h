@@ -5,7 +5,6 @@
 #pragma once
 
 #include <string>
-#include <string_view>
 #include <vector>
 
 #include "kernel/config/schema.h"
@@ -19,13 +18,9 @@ struct InventoryItem {
   Options options;
 };
 
-// One JSON object:
-//
-//   {"check": LEVEL, "plugins": [{"section", "id", "version", "abi", "license", "stability",
-//     "provides": [...], "needs": [...],
-//     "options": [{"key", "value": TEXT or [TEXT...], "line": of the file, 0 for a default}]}]}
-//
-// The value of a secret is "***".
-std::string InventoryJson(std::string_view check_level, const std::vector<InventoryItem>& items);
+struct PluginInventory {
+  std::string check_level;
+  std::vector<InventoryItem> items;
+};
 
 }  // namespace keyway

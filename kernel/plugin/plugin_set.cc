@@ -302,13 +302,13 @@ std::vector<Options> PluginSet::PluginOptions() const {
   return all;
 }
 
-std::string PluginSet::Inventory() const {
+PluginInventory PluginSet::Inventory() const {
   std::vector<InventoryItem> items;
   for (const Instance& instance : instances_) {
     items.push_back({instance.section->label, ManifestOf(*instance.descriptor), instance.options});
     if (instance.stack != nullptr) instance.stack->AddWrappersTo(&items);
   }
-  return InventoryJson(config_.check_level, items);
+  return {config_.check_level, std::move(items)};
 }
 
 std::vector<std::string> PluginSet::ListenClientUrls() const {

@@ -23,6 +23,7 @@
 #include "kernel/base/failure.h"
 #include "kernel/config/config.h"
 #include "kernel/plugin/host_services.h"
+#include "kernel/plugin/inventory.h"
 #include "kernel/plugin/loader.h"
 #include "kernel/plugin/plugin_stack.h"
 #include "kernel/plugin/tables.h"
@@ -63,8 +64,8 @@ class PluginSet {
   std::vector<Options> PluginOptions() const;
   // Settings that the plugins accept but consider likely mistakes; complete after Load().
   const std::vector<ConfigError>& warnings() const { return warnings_; }
-  // The plugins and their options as JSON: see inventory.h.
-  std::string Inventory() const;
+  // The plugins and their options.
+  PluginInventory Inventory() const;
   // What all [[api]] sections name in their option `listen`: the client URLs of this node.
   std::vector<std::string> ListenClientUrls() const;
 

@@ -3,6 +3,7 @@
 
 #include "kernel/core/node.h"
 #include "kernel/plugin/host_services.h"
+#include "tools/daemon/presentation/inventory_json.h"
 
 namespace keyway {
 namespace {
@@ -25,7 +26,7 @@ void WatchProgress(const kw_host* host, const kw_watch_sink* sink, const uint64_
 void WatchClose(const kw_host* host, uint64_t watch_id) noexcept { NodeOf(host).WatchClose(watch_id); }
 const kw_node_state* State(const kw_host* host) noexcept { return NodeOf(host).state(); }
 int32_t Plugins(const kw_host* host, kw_writer* writer) noexcept {
-  const std::string text = PluginHost::From(host).services().ReadInventory();
+  const std::string text = InventoryJson(PluginHost::From(host).services().ReadInventory());
   return writer->write(writer->self, {reinterpret_cast<const uint8_t*>(text.data()), text.size()});
 }
 void HoldRecord(const kw_host*, kw_slice record) noexcept { SharedBytes::Hold(record); }

@@ -31,6 +31,7 @@
 #include "keyway/bbolt/writer.hpp"
 #include "keyway/kernel.h"
 #include "keyway/slice.hpp"
+#include "text/quote_json.h"
 
 namespace keyway {
 
@@ -218,18 +219,8 @@ class EtcdFile {
   static std::string JsonOf(const kw_slice* texts, size_t count, bool is_list = true) {
     std::string json = is_list ? "[" : "";
     for (size_t i = 0; i < count; ++i) {
-      json += i == 0 ? "\"" : ",\"";
-      for (const char character : View(texts[i])) {
-        if (static_cast<unsigned char>(character) < 0x20) {
-          json += "\\u00";
-          json += "01"[character >> 4];
-          json += "0123456789abcdef"[character & 15];
-          continue;
-        }
-        if (character == '"' || character == '\\') json += '\\';
-        json += character;
-      }
-      json += '"';
+      if (i != 0) json += ',';
+      AppendQuotedJson(View(texts[i]), &json);
     }
     return is_list ? json + "]" : json;
   }

@@ -1,31 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "kernel/plugin/inventory.h"
+#include "tools/daemon/presentation/inventory_json.h"
+
+#include "text/quote_json.h"
 
 namespace keyway {
 namespace {
 
-void AppendText(std::string_view text, std::string* out) {
-  constexpr char kHex[] = "0123456789abcdef";
-  out->push_back('"');
-  for (const char c : text) {
-    const auto byte = static_cast<unsigned char>(c);
-    if (c == '"' || c == '\\') {
-      out->push_back('\\');
-      out->push_back(c);
-    } else if (byte < 0x20) {
-      out->append("\\u00").push_back(kHex[byte >> 4]);
-      out->push_back(kHex[byte & 15]);
-    } else {
-      out->push_back(c);
-    }
-  }
-  out->push_back('"');
-}
-
 void AppendField(std::string_view name, std::string_view text, std::string* out) {
-  AppendText(name, out);
+  AppendQuotedJson(name, out);
   out->push_back(':');
-  AppendText(text, out);
+  AppendQuotedJson(text, out);
   out->push_back(',');
 }
 
@@ -33,7 +17,7 @@ void AppendTexts(const std::vector<std::string>& texts, std::string* out) {
   out->push_back('[');
   for (size_t i = 0; i < texts.size(); ++i) {
     if (i != 0) out->push_back(',');
-    AppendText(texts[i], out);
+    AppendQuotedJson(texts[i], out);
   }
   out->push_back(']');
 }
@@ -67,11 +51,11 @@ void AppendOption(const Option& option, std::string* out) {
   AppendField("key", option.key, out);
   out->append("\"value\":");
   if (option.is_secret || IsIdentityRule(option)) {
-    AppendText("***", out);
+    AppendQuotedJson("***", out);
   } else if (option.is_list) {
     AppendTexts(values, out);
   } else {
-    AppendText(values.empty() ? "" : values[0], out);
+    AppendQuotedJson(values.empty() ? "" : values[0], out);
   }
   out->append(",\"line\":").append(std::to_string(option.line)).append("}");
 }
@@ -99,9 +83,10 @@ void AppendItem(const InventoryItem& item, std::string* out) {
 
 }  // namespace
 
-std::string InventoryJson(std::string_view check_level, const std::vector<InventoryItem>& items) {
+std::string InventoryJson(const PluginInventory& inventory) {
+  const std::vector<InventoryItem>& items = inventory.items;
   std::string out = "{";
-  AppendField("check", check_level, &out);
+  AppendField("check", inventory.check_level, &out);
   out.append("\"plugins\":[");
   for (size_t i = 0; i < items.size(); ++i) {
     if (i != 0) out.push_back(',');

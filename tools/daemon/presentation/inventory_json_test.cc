@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "kernel/plugin/inventory.h"
+#include "tools/daemon/presentation/inventory_json.h"
 
 #include <gtest/gtest.h>
 
@@ -19,11 +19,11 @@ TEST(Inventory, IsJsonWithMaskedSecrets) {
                        {"greeting", false, {"say \"hi\"\n"}, "", false, 0},
                        {"pin", false, {"hunter2"}, "", true, 9}};
 
-  EXPECT_EQ(InventoryJson("cheap", {item}),
+  EXPECT_EQ(InventoryJson({"cheap", {item}}),
             R"({"check":"cheap","plugins":[{"section":"api[1]","id":"api-x","version":"1.2.3","abi":"1.0",)"
             R"("license":"MIT","stability":"beta","provides":["keyway.api/1"],"needs":[],"options":[)"
             R"({"key":"listen","value":["a","b"],"line":7},)"
-            R"({"key":"greeting","value":"say \"hi\"\u000a","line":0},)"
+            R"({"key":"greeting","value":"say \"hi\"\n","line":0},)"
             R"({"key":"pin","value":"***","line":9}]}]})");
 }
 
@@ -40,7 +40,7 @@ TEST(Inventory, MasksCredentialsInUrls) {
   for (const auto& [given, shown] : cases) {
     InventoryItem item;
     item.options.list = {{"one", false, {given}, "", false, 1}, {"many", true, {given}, "", false, 2}};
-    const std::string json = InventoryJson("off", {item});
+    const std::string json = InventoryJson({"off", {item}});
     EXPECT_NE(json.find(std::string(R"("value":")").append(shown).append("\",")), std::string::npos) << json;
     EXPECT_NE(json.find(std::string(R"("value":[")").append(shown).append("\"]")), std::string::npos) << json;
   }
