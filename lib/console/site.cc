@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "console/assets.h"
+#include "keyway/base64.hpp"
 
 namespace keyway::console {
 namespace {
@@ -62,19 +63,6 @@ constexpr std::pair<std::string_view, std::string_view> kContentTypes[] = {
     {".svg", "image/svg+xml"},
     {".json", kJson},
 };
-
-// The plugin links no library, so it has its own encoder.
-std::string EncodeBase64(std::string_view bytes) {
-  constexpr char kDigits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-  std::string text;
-  for (size_t at = 0; at < bytes.size(); at += 3) {
-    const size_t count = std::min<size_t>(3, bytes.size() - at);
-    uint32_t group = 0;
-    for (size_t i = 0; i < 3; ++i) group = group << 8 | (i < count ? static_cast<uint8_t>(bytes[at + i]) : 0);
-    for (size_t i = 0; i < 4; ++i) text += i <= count ? kDigits[group >> (18 - 6 * i) & 63] : '=';
-  }
-  return text;
-}
 
 std::string MakeConfigJson(const SiteOptions& options) {
   std::string json = R"({"version":")" KEYWAY_CONSOLE_VERSION R"(","read_only":)";

@@ -11,6 +11,7 @@
 #include <cstring>
 #include <ctime>
 
+#include "text/quote_json.h"
 #include "wire.h"
 
 namespace keyway::loadgen {
@@ -28,15 +29,6 @@ std::string PrefixEnd(std::string prefix) {
   while (!prefix.empty() && static_cast<uint8_t>(prefix.back()) == 0xff) prefix.pop_back();
   if (!prefix.empty()) prefix.back() = static_cast<char>(prefix.back() + 1);
   return prefix;
-}
-
-std::string JsonText(const std::string& text) {
-  std::string out = "\"";
-  for (const char c : text) {
-    if (c == '"' || c == '\\') out += '\\';
-    if (static_cast<uint8_t>(c) >= 0x20) out += c;
-  }
-  return out + '"';
 }
 
 }  // namespace
@@ -359,7 +351,7 @@ int UnaryLoad::Report(uint64_t end_ns) {
   printf("],\n \"error_texts\": {");
   bool first = true;
   for (const auto& [text, count] : error_texts_) {
-    printf("%s%s: %" PRIu64, first ? "" : ", ", JsonText(text).c_str(), count);
+    printf("%s%s: %" PRIu64, first ? "" : ", ", keyway::QuoteJson(text).c_str(), count);
     first = false;
   }
   printf("}}\n");
