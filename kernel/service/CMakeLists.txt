@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 add_library(keyway_service STATIC
-  answer.cc commands.cc lease_requests.cc service.cc verbs.cc
+  answer.cc commands.cc lease_requests.cc service.cc
   admission/admission.cc admission/intake.cc admission/touches.cc
   write/applier.cc write/apply_read_ahead.cc write/forwarded.cc write/own_proposals.cc write/proposals.cc
   read/browse.cc read/read_queue.cc read/reads.cc read/watches.cc
@@ -9,7 +9,8 @@ add_library(keyway_service STATIC
   maintenance/alarms.cc maintenance/auto_compaction.cc maintenance/etcd_hash.cc maintenance/hashes.cc
   maintenance/maintenance.cc maintenance/snapshot_chunk.cc maintenance/snapshots.cc
   users/initial_auth.cc users/user_requests.cc
-  telemetry/observers.cc telemetry/service_metrics.cc telemetry/trails.cc)
+  telemetry/observers.cc telemetry/service_metrics.cc telemetry/trails.cc
+  verbs.cc)  # It must not share a unity batch with commands.cc, which has functions of the same names.
 target_link_libraries(keyway_service PUBLIC keyway_replica keyway_watch absl::flat_hash_map absl::strings)
 keyway_test(NAME service_test SOURCES
   answer_test.cc commands_test.cc lease_requests_test.cc service_test.cc
