@@ -8,6 +8,12 @@ if(TARGET last_words_test)
   set_target_properties(last_words_test PROPERTIES UNITY_BUILD OFF)  # It replaces the program's operator new.
 endif()
 
+add_library(keyway_live_options STATIC live/option_table.cc live/overlay.cc live/plugin_updates.cc
+  live/settings_json.cc)
+target_link_libraries(keyway_live_options PUBLIC keyway_daemon_base keyway_config keyway_plugin_host)
+keyway_test(NAME live_options_test SOURCES live/live_options_test.cc live/plugin_updates_test.cc
+  LIBS keyway_live_options)
+
 add_library(keywayd_objects OBJECT main.cc daemon.cc recover.cc restore.cc export.cc signals.cc service_manager.cc
   kernel_table.cc last_words.cc client_urls.cc silent_members.cc data_directory.cc force_new_cluster.cc
   master_keys.cc)
@@ -15,6 +21,8 @@ target_sources(keywayd_objects PRIVATE auto_restore.cc data_swap.cc set_aside_da
 target_sources(keywayd_objects PRIVATE directory_files.cc unused_data.cc)
 target_sources(keywayd_objects PRIVATE start/config_file.cc start/core_options.cc start/disk_metrics.cc
   start/readiness.cc start/warnings.cc)
+target_sources(keywayd_objects PRIVATE live/live_config.cc)
+target_link_libraries(keywayd_objects PUBLIC keyway_live_options)
 target_link_libraries(keywayd_objects PUBLIC keyway_daemon_base keyway_offline keyway_plugin_host keyway_config
   keyway_build_info keyway_layout keyway_presentation)
 

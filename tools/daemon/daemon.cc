@@ -24,7 +24,9 @@
 #include "tools/daemon/force_new_cluster.h"
 #include "tools/daemon/kernel_table.h"
 #include "tools/daemon/last_words.h"
+#include "tools/daemon/live/live_config.h"
 #include "tools/daemon/master_keys.h"
+#include "tools/daemon/presentation/node_presenter.h"
 #include "tools/daemon/real_clock.h"
 #include "tools/daemon/recover.h"
 #include "tools/daemon/restore.h"
@@ -82,11 +84,11 @@ class Daemon {
  public:
   explicit Daemon(const DaemonOptions& options)
       : options_(options),
-        logger_(&clock_, options.log_level_min, options.log_format),
+        logger_(&clock_, ParseLogLevel(options.log_level), options.log_format),
         loader_(RootDir() + "/lib/keyway/plugins") {
     services_.clock = &clock_;
     services_.logger = &logger_;
-    services_.SetLogLevel(options.log_level_min);
+    services_.SetLogLevel(ParseLogLevel(options.log_level));
     services_.metrics = &metrics_;
     services_.kernel = KernelTable();
     services_.keys = keys_.table();
@@ -131,14 +133,20 @@ class Daemon {
 
  private:
   int RunNode(PluginSet* plugins) {
+    live_.emplace(config_, LiveConfig::Dependencies{&options_, plugins, &loader_, &services_, &logger_,
+                                                    [this] { Wake(); }});
     const DataDirectory directory(config_, plugins->PluginOptions());
     if (const std::string fault = directory.ActAsOwner(); !fault.empty()) return Fail(fault);
     StartLastGuard([this] { TellWhatHangs(); });
     const int safe_stop_s = static_cast<int>((config_.policy.start.safe_stop_ms + 999) / 1000);
-    WatchSignals(&logger_, kShutdownLimitS + safe_stop_s, [this] {
+    const auto on_terminate = [this] {
       is_terminating_.store(true);
       Wake();
       TellServiceManager("STOPPING=1");
+    };
+    WatchSignals(&logger_, kShutdownLimitS + safe_stop_s, on_terminate, [this] {
+      is_reload_signaled_.store(true);
+      Wake();
     });
     const DataSwap swap(config_, plugins->PluginOptions());
     if (const std::string fault = swap.FinishPending(); !fault.empty()) return Fail(fault);
@@ -252,6 +260,10 @@ class Daemon {
     WarnOfLocalUrls(config_, plugins->ListenClientUrls(), &logger_);
     WarnOfPlainUrls(config_, plugins->ListenClientUrls(), &logger_);
     WarnOfOpenDataDir(config_, &logger_);
+    if (options_.ignores_cluster_settings) {
+      Log(&logger_, KW_LOG_WARN, "cluster_settings_ignored",
+          {{"hint", "correct the settings with `keywayctl settings`, and restart this member without the option"}});
+    }
     if (const std::string fault = PrepareEncryption(); !fault.empty()) return Fail(fault);
     if (config_.force_new_cluster) {
       const std::string fault = ForceNewCluster(config_, CoreConfigOf(config_, {}), &loader_, services_);
@@ -304,8 +316,12 @@ class Daemon {
               const DataSwap& swap) {
     Readiness readiness(config_, plugins->transport(), &clock_, &logger_);
     const ReplyReaper reaper;
+    NodePresenter presenter(kProduct);
+    presenter.AddReportField("inventory", [this](bool) { return services_.ReadInventory(); });
+    presenter.AddReportField("settings", [this](bool is_for_admin) { return live_->ViewJson(is_for_admin); });
     core::CoreDeps deps = DepsOf(*plugins);
-    deps.software = {kProduct, plugins->Inventory()};
+    deps.presenter = &presenter;
+    deps.settings = &*live_;
     core::Node node(std::move(core), deps, &clock_, &RealClock::ThreadCpuNs, config_.listen_peer_urls);
     services_.kernel_self.store(&node);
     // An orchestrator's liveness probe must be answered while a large store loads.
@@ -318,6 +334,7 @@ class Daemon {
       return failed;
     }
     WriteEtcdGuard(directory);
+    UpdateOptions(&node, /*notifies=*/false);  // No client and no backup may see the file's overridden values.
     status = plugins->StartApis();
     may_have_been_used_ = status.ok() || HasOtherWaysIn();
     int code = status.ok() ? WaitForEnd(&node, &readiness, swap) : Fail(status);
@@ -417,6 +434,7 @@ class Daemon {
              {"remaining_ms", (deadline_ns - now_ns) / 1'000'000},
              {"hint", "start the members that are down. A second signal stops this node at once"}});
       }
+      UpdateOptions(node, /*notifies=*/false);
       std::this_thread::sleep_for(kReadinessPoll);  // The core publishes its state without a notification.
     }
   }
@@ -442,21 +460,36 @@ class Daemon {
   }
 
   int WaitForEnd(core::Node* node, Readiness* readiness, const DataSwap& swap) {
-    std::unique_lock lock(mutex_);
     while (!is_terminating_.load() && !node->failed()) {
       unused_->TrackEmptyNode(IsEmptyNode(*node));
+      UpdateOptions(node, readiness->has_notified());
       readiness->Poll(node);
+      std::unique_lock lock(mutex_);
       // Readiness is looked for closely, a failure of the core a few times a second.
-      changed_.wait_for(lock, readiness->is_ready() ? std::chrono::milliseconds(200) : kReadinessPoll);
+      changed_.wait_for(lock, readiness->is_ready() ? std::chrono::milliseconds(200) : kReadinessPoll,
+                        [this] { return is_woken_; });
+      is_woken_ = false;
     }
-    lock.unlock();
     if (node->failed()) return HandleCoreFailure(*node, swap, readiness->is_ready() || node->started_empty());
     WaitUntilSafeToStop(node);
     return kExitOk;
   }
 
+  // Does the work that settings and reloads have left for this thread. With `notifies`, the service manager learns of
+  // a reload by SIGHUP, as sd_notify(3) describes.
+  void UpdateOptions(core::Node* node, bool notifies) {
+    const bool is_signaled = is_reload_signaled_.exchange(false);
+    if (is_signaled && notifies) {
+      TellServiceManager("RELOADING=1\nMONOTONIC_USEC=" + std::to_string(clock_.MonoNs() / 1000));
+    }
+    if (is_signaled) live_->Reload([](const core::ReloadResult&) {});  // The log has the result.
+    live_->RunPending([node] { node->RefreshSettings(); });
+    if (is_signaled && notifies) TellServiceManager("READY=1");
+  }
+
   void Wake() {
     std::lock_guard lock(mutex_);
+    is_woken_ = true;
     changed_.notify_all();
   }
 
@@ -472,8 +505,11 @@ class Daemon {
   bool may_have_been_used_ = false;  // A client or another member may have reached the node.
   bool has_restore_failed_ = false;
   std::optional<UnusedData> unused_;
-  std::mutex mutex_;
+  std::optional<LiveConfig> live_;
+  std::mutex mutex_;  // The core thread takes it in Wake(), so it is held only around waits.
   std::condition_variable changed_;
+  bool is_woken_ = false;  // Guarded by mutex_.
+  std::atomic<bool> is_reload_signaled_{false};
   std::atomic<bool> is_terminating_{false};
   std::atomic<const std::string*> failure_{nullptr};   // Why; once set it stays.
   std::atomic<const char*> waits_for_{"the startup"};  // What is under way on the control thread.

@@ -30,7 +30,8 @@ struct DaemonOptions {
   bool exports = false;  // See export.h.
   std::string data_dir;  // With `restore`: instead of the configured one.
   bool recover_fenced = false;
-  uint32_t log_level_min = KW_LOG_INFO;
+  bool ignores_cluster_settings = false;
+  std::string log_level;  // From the flag. If it is empty, [node] log_level applies.
   LogFormat log_format = LogFormat::kConsole;
 };
 

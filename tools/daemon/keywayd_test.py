@@ -283,11 +283,11 @@ listen = ["https://127.0.0.1:3"]
         self.assertEqual(told, [f"http://{host}:{self.client_port}"])
         self.assertNotIn("client_url_is_local", log)
 
-    def test_sighup_is_told_and_ignored(self):
+    def test_sighup_reloads_the_file(self):
         process = self.start()
         process.send_signal(signal.SIGHUP)
         for line in process.stderr:
-            if "signal_ignored" in line:
+            if "config_reloaded" in line:
                 break
         process.send_signal(signal.SIGINT)
         process.stderr.read()

@@ -12,8 +12,8 @@
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
-#include <map>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "absl/strings/str_split.h"
@@ -39,9 +39,21 @@ int StartWithEtcdFlags(char** arguments) {
   return keyway::kExitUsage;
 }
 
+// The variable stands in for --ignore-cluster-settings where a launcher or an image decides the flags. Returns false if
+// its value is invalid.
+bool ReadIgnoreVariable(keyway::DaemonOptions* options) {
+  const char* const variable = std::getenv("KEYWAY_IGNORE_CLUSTER_SETTINGS");
+  const std::string_view value = variable == nullptr ? "" : variable;
+  if (value.empty() || value == "false" || value == "0") return true;
+  options->ignores_cluster_settings = true;
+  if (value == "true" || value == "1") return true;
+  std::fprintf(stderr, "keywayd: KEYWAY_IGNORE_CLUSTER_SETTINGS: expected true or false, got \"%s\"\n", variable);
+  return false;
+}
+
 int Main(int argc, char** argv) {
   keyway::DaemonOptions options;
-  CLI::App app("Run one node of a Keyway cluster. All settings except logging are in the configuration file.",
+  CLI::App app("Run one node of a Keyway cluster. Options are in the configuration file, which SIGHUP reloads.",
                "keywayd");
   bool print_version = false;
   app.add_flag("--version", print_version,
@@ -66,12 +78,12 @@ int Main(int argc, char** argv) {
   app.add_option("--verify", distribution, "Internal. Run `keywayctl dist verify` instead");
   app.add_option("--lock", lock_file,
                  "Internal, with --verify: use this lock file instead of the distribution's own");
-  const std::map<std::string, uint32_t> levels = {
-      {"debug", KW_LOG_DEBUG}, {"info", KW_LOG_INFO}, {"warn", KW_LOG_WARN}, {"error", KW_LOG_ERROR}};
-  std::string level = "info", format = "console";
-  app.add_option("--log-level", level, "Lowest level to log: debug, info, warn or error")
-      ->check(CLI::IsMember({"debug", "info", "warn", "error"}))
-      ->capture_default_str();
+  app.add_flag("--ignore-cluster-settings", options.ignores_cluster_settings,
+               "Use only the file's options on this member. KEYWAY_IGNORE_CLUSTER_SETTINGS=true does the same");
+  std::string format = "console";
+  app.add_option("--log-level", options.log_level,
+                 "Lowest level to log: debug, info, warn or error. Overrides [node] log_level, but not a cluster setting")
+      ->check(CLI::IsMember({"debug", "info", "warn", "error"}));
   app.add_option("--log-format", format, "Format of log lines: console or json")
       ->check(CLI::IsMember({"console", "json"}))
       ->capture_default_str();
@@ -99,7 +111,7 @@ int Main(int argc, char** argv) {
     std::fputs("keywayd: --config FILE is required; see --help\n", stderr);
     return keyway::kExitUsage;
   }
-  options.log_level_min = levels.at(level);
+  if (!ReadIgnoreVariable(&options)) return keyway::kExitUsage;
   if (format == "json") options.log_format = keyway::LogFormat::kJson;
   return keyway::RunDaemon(options);
 }
@@ -126,14 +138,15 @@ void UndoLauncher(const std::string& list) {
 // The program `etcd` keeps its own command line when it becomes keywayd, because scripts find etcd by its process name
 // and its flags. It passes keywayd's arguments in the environment instead.
 int MainOfLauncher(const char* program) {
-  std::string words[] = {"keywayd", "--config=", "--log-level=", "--log-format="};
+  std::string words[] = {"keywayd", "--config=", "--log-format=", "--log-level="};
   size_t count = 1;
   for (const char* name :
-       {"KEYWAY_LAUNCHER_CONFIG", "KEYWAY_LAUNCHER_LOG_LEVEL", "KEYWAY_LAUNCHER_LOG_FORMAT"}) {
+       {"KEYWAY_LAUNCHER_CONFIG", "KEYWAY_LAUNCHER_LOG_FORMAT", "KEYWAY_LAUNCHER_LOG_LEVEL"}) {
     if (const char* const value = std::getenv(name)) words[count] += value;
     unsetenv(name);
     ++count;
   }
+  if (words[3] == "--log-level=") --count;  // The user gave none.
   const char* const slash = std::strrchr(program, '/');
   prctl(PR_SET_NAME, slash == nullptr ? program : slash + 1);
   char* arguments[] = {words[0].data(), words[1].data(), words[2].data(), words[3].data(), nullptr};
@@ -143,7 +156,7 @@ int MainOfLauncher(const char* program) {
   const int code = Main(static_cast<int>(count), arguments);
   if (code == keyway::kExitOk || code == keyway::kRestartInPlace) return code;
   UndoLauncher(undo_list);
-  if (words[3] == "--log-format=json") LogFatalLine(code);
+  if (words[2] == "--log-format=json") LogFatalLine(code);
   return code;
 }
 

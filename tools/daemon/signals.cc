@@ -33,15 +33,19 @@ std::string NameOf(int signal) {
   return name == nullptr ? std::to_string(signal) : std::string("SIG") + name;
 }
 
-void Wait(Logger* logger, int limit_s, const std::function<void()>& on_terminate) {
+void Wait(Logger* logger, int limit_s, const std::function<void()>& on_terminate,
+          const std::function<void()>& maybe_on_reload) {
   const sigset_t signals = SetOf({SIGTERM, SIGINT, SIGHUP});
   bool is_ending = false;
   for (;;) {
     const int signal = WaitFor(signals);
     if (signal == SIGHUP) {
-      Log(logger, KW_LOG_WARN, "signal_ignored",
-          {{"signal", "SIGHUP"},
-           {"hint", "the configuration is not reloaded; restart the node to apply changes"}});
+      if (maybe_on_reload != nullptr && !is_ending) {
+        maybe_on_reload();
+      } else {
+        Log(logger, KW_LOG_WARN, "signal_ignored",
+            {{"signal", "SIGHUP"}, {"hint", "the configuration is not reloaded during a shutdown or offline work"}});
+      }
       continue;
     }
     if (!is_ending) EndWithin(limit_s);  // First: who reads the log may be what hangs.
@@ -64,10 +68,11 @@ void BlockSignals() {
   KW_CHECK(sigaction(SIGPIPE, &ignore, nullptr) == 0);
 }
 
-void WatchSignals(Logger* logger, int limit_s, std::function<void()> on_terminate) {
+void WatchSignals(Logger* logger, int limit_s, std::function<void()> on_terminate,
+                  std::function<void()> maybe_on_reload) {
   std::thread([=] {
     pthread_setname_np(pthread_self(), "signals");
-    Wait(logger, limit_s, on_terminate);
+    Wait(logger, limit_s, on_terminate, maybe_on_reload);
   }).detach();
 }
 

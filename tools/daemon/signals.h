@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Signals: SIGTERM and SIGINT ask for the end, SIGHUP changes nothing (a reload is a rolling restart). One
+// Signals: SIGTERM and SIGINT ask for the end, and SIGHUP for a reload of the configuration. One
 // thread waits for them, so no code runs in a signal handler. And the last guard: whatever hangs on the way
 // out, a plugin's stop, a thread at a disk that does not answer, who reads the log, the process ends in time.
 #pragma once
@@ -16,8 +16,9 @@ void BlockSignals();
 
 // Starts the thread that waits for them, for the rest of the process. `on_terminate` runs there once, at
 // the first SIGTERM or SIGINT. After it the process ends by itself, or at once with status 1: at the
-// second signal, or after `limit_s` seconds.
-void WatchSignals(Logger* logger, int limit_s, std::function<void()> on_terminate);
+// second signal, or after `limit_s` seconds. `maybe_on_reload` runs there at each SIGHUP until then.
+void WatchSignals(Logger* logger, int limit_s, std::function<void()> on_terminate,
+                  std::function<void()> maybe_on_reload = nullptr);
 
 // Starts the thread of the last guard, for the rest of the process. `tell` runs there, to log what hangs, if
 // the time of EndWithin() is over; it has a second, then the process ends with status 1.

@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "kernel/base/bytes.h"
+#include "text/quote_json.h"
 
 namespace keyway {
 namespace {
@@ -40,53 +41,6 @@ void AppendTime(uint64_t wall_ns, int digits, std::string* out) {
   out->append(text, static_cast<size_t>(digits) + 1).append("Z");
 }
 
-// The length of the valid UTF-8 sequence at the front of `text`, 0 if there is none.
-size_t Utf8Length(std::string_view text) {
-  const auto byte = [&](size_t i) { return static_cast<unsigned char>(text[i]); };
-  const unsigned char lead = byte(0);
-  const size_t length = lead < 0x80                   ? 1
-                        : lead >= 0xc2 && lead < 0xe0 ? 2
-                        : lead >= 0xe0 && lead < 0xf0 ? 3
-                        : lead >= 0xf0 && lead < 0xf5 ? 4
-                                                      : 0;
-  if (length == 0 || length > text.size()) return 0;
-  for (size_t i = 1; i < length; ++i) {
-    if ((byte(i) & 0xc0) != 0x80) return 0;
-  }
-  // Overlong forms, surrogates, and beyond U+10FFFF.
-  if (lead == 0xe0 && byte(1) < 0xa0) return 0;
-  if (lead == 0xed && byte(1) >= 0xa0) return 0;
-  if (lead == 0xf0 && byte(1) < 0x90) return 0;
-  if (lead == 0xf4 && byte(1) >= 0x90) return 0;
-  return length;
-}
-
-// A JSON string with its quotes; what is not UTF-8 becomes U+FFFD.
-void AppendQuoted(std::string_view text, std::string* out) {
-  out->push_back('"');
-  while (!text.empty()) {
-    const auto byte = static_cast<unsigned char>(text[0]);
-    size_t taken = 1;
-    if (byte == '"' || byte == '\\') {
-      out->push_back('\\');
-      out->push_back(text[0]);
-    } else if (byte == '\n') {
-      out->append("\\n");
-    } else if (byte < 0x20 || byte == 0x7f) {
-      char escape[8];
-      std::snprintf(escape, sizeof escape, "\\u%04x", static_cast<unsigned>(byte));
-      out->append(escape);
-    } else if (taken = Utf8Length(text); taken == 0) {
-      out->append("\\ufffd");
-      taken = 1;
-    } else {
-      out->append(text.substr(0, taken));
-    }
-    text.remove_prefix(taken);
-  }
-  out->push_back('"');
-}
-
 // Bare where a reader cannot misunderstand it.
 void AppendConsoleValue(std::string_view text, std::string* out) {
   const bool is_bare = !text.empty() && std::all_of(text.begin(), text.end(), [](char c) {
@@ -95,7 +49,7 @@ void AppendConsoleValue(std::string_view text, std::string* out) {
   if (is_bare) {
     out->append(text);
   } else {
-    AppendQuoted(text, out);
+    AppendQuotedJson(text, out);
   }
 }
 
@@ -105,6 +59,13 @@ void AppendEvent(std::string_view event, std::string* out) {
 }
 
 }  // namespace
+
+uint32_t ParseLogLevel(std::string_view name) {
+  for (uint32_t level = KW_LOG_DEBUG; level <= KW_LOG_ERROR; ++level) {
+    if (name == kLowerLevels[level]) return level;
+  }
+  return KW_LOG_INFO;
+}
 
 std::string FormatLine(LogFormat format, uint64_t wall_ns, uint32_t level, std::string_view caller,
                        std::string_view event, std::span<const kw_field> fields) {
@@ -129,14 +90,14 @@ std::string FormatLine(LogFormat format, uint64_t wall_ns, uint32_t level, std::
   line.append("{\"level\":\"").append(kLowerLevels[known]).append("\",\"ts\":\"");
   AppendTime(wall_ns, 6, &line);
   line.append("\",\"caller\":");
-  AppendQuoted(caller, &line);
+  AppendQuotedJson(caller, &line);
   line.append(",\"msg\":");
-  AppendQuoted(event, &line);
+  AppendQuotedJson(event, &line);
   for (const kw_field& field : fields) {
     line.push_back(',');
-    AppendQuoted(field.key, &line);
+    AppendQuotedJson(field.key, &line);
     line.push_back(':');
-    AppendQuoted(ToView(field.value), &line);
+    AppendQuotedJson(ToView(field.value), &line);
   }
   return line.append("}");
 }

@@ -10,6 +10,7 @@
 // has one itself.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <mutex>
 #include <optional>
@@ -31,13 +32,14 @@ class StderrLogger : public Logger {
   // `clock` outlives this; `fd` is borrowed.
   StderrLogger(Clock* clock, uint32_t level_min, LogFormat format, int fd = 2);
 
-  bool Enabled(uint32_t level) const override { return level >= level_min_; }
+  bool Enabled(uint32_t level) const override { return level >= level_min_.load(std::memory_order_relaxed); }
+  void SetLevel(uint32_t level_min) { level_min_.store(level_min, std::memory_order_relaxed); }  // [any]
   void Write(uint32_t level, std::string_view caller, std::string_view event,
              std::span<const kw_field> fields) override;
 
  private:
   Clock* const clock_;
-  const uint32_t level_min_;
+  std::atomic<uint32_t> level_min_;
   const LogFormat format_;
   const int fd_;
   const bool is_journal_;
@@ -45,6 +47,9 @@ class StderrLogger : public Logger {
   std::mutex mutex_;               // Held while a line is written.
   bool is_stuck_ = false;          // The last one was not taken. Guarded by mutex_.
 };
+
+// Returns the level of a name such as "debug", or KW_LOG_INFO for any other text.
+uint32_t ParseLogLevel(std::string_view name);
 
 // The text of a line without its newline. wall_ns 0: a console line without its time.
 std::string FormatLine(LogFormat format, uint64_t wall_ns, uint32_t level, std::string_view caller,

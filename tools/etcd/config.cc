@@ -256,7 +256,7 @@ void TakeLog(Draft* draft) {
   if (level != "debug" && level != "info" && level != "warn" && level != "error") {
     return draft->Reject("log-level", "expected debug, info, warn, error, panic or fatal");
   }
-  draft->plan.log_level = level;
+  if (draft->settings.given.contains("log-level")) draft->plan.log_level = level;
   draft->plan.log_format = draft->settings.Value("log-format");
   if (draft->plan.log_format != "json" && draft->plan.log_format != "console") {
     return draft->Reject("log-format", "expected json or console");

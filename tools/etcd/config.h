@@ -55,7 +55,8 @@ struct Plan {
   InitialCluster initial_cluster;
   Discovered from_dns;                   // Set if the members come from --discovery-srv.
   bool needs_discovery_service = false;  // The plan lists only this member until that service was asked.
-  std::string log_level = "info", log_format = "json", log_file;  // No file: stderr.
+  std::string log_level;  // Empty unless the user gave one, so that [node] log_level can apply.
+  std::string log_format = "json", log_file;  // No file: stderr.
 };
 
 // What the world outside of the flags says.

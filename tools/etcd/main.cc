@@ -129,8 +129,8 @@ int BecomeNode(const Plan& plan, const DataDir& data_dir, char** argv) {
   const std::string program = SiblingPath("keywayd");
   const std::string called = std::filesystem::path(argv[0]).filename();
   if (called == "keyway-etcd" || called == "--etcd-flags") {
-    execl(program.c_str(), "keywayd", "--config", config.c_str(), "--log-level", plan.log_level.c_str(),
-          "--log-format", plan.log_format.c_str(), nullptr);
+    execl(program.c_str(), "keywayd", "--config", config.c_str(), "--log-format", plan.log_format.c_str(),
+          plan.log_level.empty() ? nullptr : "--log-level", plan.log_level.c_str(), nullptr);
   } else {
     setenv("KEYWAY_LAUNCHER_CONFIG", config.c_str(), 1);
     setenv("KEYWAY_LAUNCHER_LOG_LEVEL", plan.log_level.c_str(), 1);

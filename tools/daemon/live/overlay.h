@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The rules by which cluster settings override a member's own options. These functions have no side effects, and they
+// check values against the schemas only. The plugins check them later (live_config.h).
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "kernel/base/settings_host.h"
+#include "tools/daemon/live/option_table.h"
+
+namespace keyway {
+
+// Returns `own` with the values of `settings`. An entry whose setting is unusable keeps its value and gets an error.
+OptionTable OverlaySettings(OptionTable own, const core::ClusterSettings& settings);
+
+// Returns why `name` cannot be a cluster setting, or nothing if it can.
+std::optional<std::string> FindNameFault(const OptionTable& table, const std::string& name);
+
+// Returns why the setting cannot be added to `current`, or nothing if it can.
+std::optional<std::string> FindSettingFault(const OptionTable& own, const core::ClusterSettings& current,
+                                            const std::string& name, const std::string& value);
+
+// Returns whether the table has the section that `name` belongs to. Members need not run the same plugins.
+bool HasSectionOf(const OptionTable& table, const std::string& name);
+
+// Returns a stored value in the form of NamedOption::Value(), or unchanged if this member cannot read it.
+std::string ShowSetting(const OptionTable& table, const std::string& name, const std::string& value);
+
+core::LiveOptions KernelOptionsOf(const OptionTable& table);
+uint32_t LogLevelOf(const OptionTable& table);
+
+}  // namespace keyway
