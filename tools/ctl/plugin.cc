@@ -188,8 +188,9 @@ int RunInspectRunning(const Context& context, const std::string& name) {
     Table options({"OPTION", "VALUE", "FROM"});
     for (const Json& option : plugin["options"]) {
       const uint64_t line = option.value("line", uint64_t{0});
-      options.Add({option.value("key", ""), JoinedJson(option["value"]),
-                   line == 0 ? "default" : "line " + std::to_string(line)});
+      // A cluster setting has the largest line number.
+      const std::string place = line == UINT32_MAX ? "cluster setting" : "line " + std::to_string(line);
+      options.Add({option.value("key", ""), JoinedJson(option["value"]), line == 0 ? "default" : place});
     }
     PrintLine("");
     PrintLine("options in effect:");
