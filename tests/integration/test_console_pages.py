@@ -16,23 +16,21 @@ from harness import paths, peers
 from harness.browser import REMOTE_NAME, extend_config, format_url, launch_chromium, make_console_cluster
 from harness.client import prefix_end, rpc
 from harness.cluster import DIE_WITH_PARENT, add_member, wait_until
+from harness.pages import (
+    MARKUP,
+    SHOWN_MARKUP,
+    click,
+    confirm_by_typing,
+    expect,
+    find_row,
+    log_in,
+    open_checked_page,
+    open_context,
+    tab_to,
+)
 from harness.sample_store import encode_secret, fill_store, put_all
 
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("console-pages")]
-
-TIMEOUT_MS = 30_000 * paths.SLOWNESS
-MARKUP = '<img src="x" onerror="alert(1)"><script>alert(2)<\\script>'
-SHOWN_MARKUP = MARKUP.replace("\\", "\\\\")
-REPORT_VIOLATIONS = """
-addEventListener("securitypolicyviolation", (event) => { throw new Error(`violates ${event.violatedDirective}`); });
-"""
-
-
-def expect(locator):
-    from playwright import sync_api
-
-    sync_api.expect.set_options(timeout=TIMEOUT_MS)
-    return sync_api.expect(locator)
 
 
 @pytest.fixture(scope="module")
@@ -68,39 +66,18 @@ def node(cluster):
 
 @pytest.fixture(scope="module")
 def context(browser):
-    """All tests share one context, because each new one costs a browser window."""
-    shared = browser.new_context(viewport={"width": 1280, "height": 720}, reduced_motion="reduce")
-    shared.set_default_timeout(TIMEOUT_MS)
-    shared.add_init_script(REPORT_VIOLATIONS)
-    shared.new_page()  # It keeps the window open.
-    return shared
+    return open_context(browser)
 
 
 @pytest.fixture
 def page(context, cluster):
-    problems = []
-    opened = context.new_page()
-    opened.on("pageerror", lambda error: problems.append(error.stack))
-    requests = []
-    opened.on("request", lambda request: requests.append((request.url, request.is_navigation_request())))
-    yield opened
-    opened.close()
-    origins = tuple(url.split("/ui/")[0] + "/ui/" for url, is_navigation in requests if is_navigation)
-    assert problems == []
-    assert [url for url, _ in requests if not url.startswith(origins) or "?" in url.split("#")[0]] == []
-
-
-def click(scope, name, role="button"):
-    scope.get_by_role(role, name=name, exact=True).click()
+    with open_checked_page(context) as opened:
+        yield opened
 
 
 def read(node, key):
     kvs = node.client.get(key).kvs
     return kvs[0] if kvs else None
-
-
-def find_row(page, text):
-    return page.get_by_role("row").filter(has_text=text)
 
 
 def find_value(page):
@@ -109,13 +86,6 @@ def find_value(page):
 
 def find_editor(page):
     return page.get_by_role("textbox", name="Value", exact=True)
-
-
-def confirm_by_typing(page, phrase, action):
-    dialog = page.get_by_role("dialog")
-    expect(dialog.get_by_role("button", name=action)).to_be_disabled()
-    dialog.get_by_role("textbox").fill(phrase)
-    click(dialog, action)
 
 
 def control(node, *words):
@@ -369,15 +339,6 @@ def test_hostile_keys_values_and_names_are_shown_as_text(page, node):
 
 
 def test_every_page_can_be_used_with_the_keyboard(page, node):
-    def tab_to(locator, key="Tab"):
-        expect(locator).to_be_visible()
-        for _ in range(60):
-            if locator.evaluate("element => element === document.activeElement"):
-                assert locator.evaluate("element => element.matches(':focus-visible')")
-                return
-            page.keyboard.press(key)
-        pytest.fail(f"the keyboard does not reach {locator}")
-
     put_all(node.client, [("~keyboard/key", b"typed")])
     page.goto(format_url(node))
     expect(page.get_by_role("treeitem").last).to_contain_text("~keyboard/")
@@ -400,14 +361,14 @@ def test_every_page_can_be_used_with_the_keyboard(page, node):
         ("Cluster", "link", "a"),
         ("Usage", "link", "Browse these keys"),
         ("Leases", "link", "/services/web/10.0.0.3"),
-        ("Users and roles", None, None),
+        ("Users and roles", "button", "Add user"),
+        ("Settings", "button", "Reload file"),
         ("Maintenance", "button", "Defragment…"),
     ]:
         tab_to(page.get_by_label("Pages").get_by_role("link", name=title), "Shift+Tab")
         page.keyboard.press("Enter")
         expect(page.get_by_role("heading", level=1)).to_have_text(title)
-        if role:
-            tab_to(page.get_by_role(role, name=name, exact=True))
+        tab_to(page.get_by_role(role, name=name, exact=True))
 
 
 def test_the_theme_is_remembered_and_narrow_pages_do_not_scroll_sideways(page, node):
@@ -567,12 +528,6 @@ def users(node):
     for name in ("root", "reader"):
         control(node, "user", "delete", name)
         control(node, "role", "delete", name)
-
-
-def log_in(page, name, password):
-    page.get_by_label("User", exact=True).fill(name)
-    page.get_by_label("Password").fill(password)
-    page.keyboard.press("Enter")
 
 
 def test_a_user_who_may_read_one_prefix_sees_nothing_else(page, node, users):

@@ -92,5 +92,29 @@
  * @property {Alarm[]} [alarms]
  * @property {{member?: string, finding?: string, advice?: string}[]} [findings]
  */
+/** @typedef {{member_id?: string, value?: string, source?: string, file_value?: string, error?: string}} MemberSetting */
+/**
+ * @typedef {object} Setting
+ * @property {string} name
+ * @property {string} [description]
+ * @property {string} [type]
+ * @property {boolean} [is_set]
+ * @property {string} [cluster_value]
+ * @property {MemberSetting[]} [members]
+ * @property {boolean} [members_differ]
+ * @property {boolean} [is_hidden]
+ */
+/**
+ * @typedef {object} MemberConfig
+ * @property {string} [ID]
+ * @property {string} [name]
+ * @property {string} [error]
+ * @property {boolean} [ignores_cluster_settings]
+ * @property {string[]} [pending_restart]
+ * @property {string} [reload_time_ms]
+ * @property {string} [reload_error]
+ */
+/** @typedef {{header?: Header, settings?: Setting[], members?: MemberConfig[]}} SettingList */
+/** @typedef {{applied?: string[], warnings?: string[], pending_restart?: string[]}} ReloadResult */
 
 export {};

@@ -2,19 +2,22 @@
 // Polls the member that serves the page, and keeps the recent cluster reports for the charts.
 import { formatPlural } from "../lib/format.js";
 import { repeat } from "../lib/tasks.js";
-import { ApiError, call, Code, hasCode, isLeaderless, setLeaderKnown } from "./http.js";
+import { ApiError, call, Code, credentials, hasCode, isLeaderless, setLeaderKnown } from "./http.js";
 import { localWrites } from "./keys.js";
 import { fetchIdentity, isAnonymous, session } from "./session.js";
 
-/** @import { ClusterReport, MemberReport } from "./messages.js" */
+/** @import { ClusterReport, Identity, MemberReport } from "./messages.js" */
 /** @typedef {{timeMs: number, members: MemberReport[]}} Sample */
 
 const POLL_INTERVAL_MS = 2000;
 export const CHART_WINDOW_MS = 300_000;
 
+/** @param {Identity} identity */
+const describeRights = (identity) => JSON.stringify({ ...identity, header: undefined });
+
 /**
- * Dispatches "report" when `report` or an error has changed, "revision" when keys may have changed, and "expired" when the
- * caller must log in.
+ * Dispatches "report" when `report` or an error has changed, "revision" when keys may have changed, "identity" when the
+ * caller's rights have changed, and "expired" when the caller must log in.
  */
 class Monitor extends EventTarget {
   /** @type {ClusterReport | null} */
@@ -26,18 +29,36 @@ class Monitor extends EventTarget {
   /** @type {Sample[]} */
   samples = [];
 
-  /** @param {AbortSignal} signal */
+  #isChangingAccess = false;
+
+  /**
+   * Runs a change that may affect the caller's own rights, and then reads those rights. The change may replace a token that
+   * it has ended, so no login is requested while it runs.
+   * @template Result
+   * @param {() => Promise<Result>} change
+   */
+  async runAccessChange(change) {
+    this.#isChangingAccess = true;
+    const result = await change().finally(() => (this.#isChangingAccess = false));
+    await this.#pollIdentity();
+    return result;
+  }
+
+  /** @param {AbortSignal} [signal] */
   async #pollIdentity(signal) {
+    const { token } = credentials;
     try {
       const identity = await fetchIdentity(undefined, signal);
       if (isAnonymous(identity)) throw new ApiError(Code.UNAUTHENTICATED, "authentication is enabled");
       const hasChanged =
         this.connectionError || identity.header?.revision !== session.identity.header?.revision;
+      const hasOtherRights = describeRights(identity) !== describeRights(session.identity);
       session.identity = identity;
       this.connectionError = null;
       if (hasChanged) this.dispatchEvent(new Event("revision"));
+      if (hasOtherRights) this.dispatchEvent(new Event("identity"));
     } catch (error) {
-      if (signal.aborted) return;
+      if (signal?.aborted || this.#isChangingAccess || token !== credentials.token) return;
       this.connectionError = error;
       this.dispatchEvent(new Event(hasCode(error, Code.UNAUTHENTICATED) ? "expired" : "report"));
     }

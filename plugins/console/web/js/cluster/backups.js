@@ -28,7 +28,8 @@ function renderSchedule(report, newestSuccess) {
   /** @param {string} name */
   const getOption = (name) => options.find(({ key }) => key === name)?.values?.[0];
   const intervalMs = Number(getOption("every"));
-  const waiting = newestSuccess > 0 ? renderBadge("OK", "good") : renderBadge("No backup yet", "warn");
+  const idle = newestSuccess > 0 ? renderBadge("Standby") : renderBadge("No backup yet", "warn");
+  const waiting = backup_success_s ? renderBadge("OK", "good") : idle;
   return [
     renderMemberLink(report),
     backup_failure_s > newestSuccess ? renderBadge("Failing", "bad") : waiting,

@@ -1,14 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 // The page of users and roles.
-import { read } from "../api/http.js";
-import { session } from "../api/session.js";
-import { areEqual, findPrefixEnd, fromBase64 } from "../lib/bytes.js";
+import { accessChanges, readAuth } from "../access/change.js";
+import { renderPermissions } from "../access/permissions.js";
+import { addRole, loadRoleRow } from "../access/roles.js";
+import { addUser, loadUserRow, renderRoles } from "../access/users.js";
+import { monitor } from "../api/monitor.js";
+import { mayAdminister, session } from "../api/session.js";
 import { formatRoute } from "../lib/route.js";
-import { mapConcurrently } from "../lib/tasks.js";
-import { h, renderName, setChildren } from "../ui/dom.js";
+import { createSignalSequence, mapConcurrently } from "../lib/tasks.js";
+import { h, renderName, setChildren, updateChildren } from "../ui/dom.js";
+import { replaceUrl } from "../ui/navigation.js";
 import { loadInto, renderEmpty, renderNotice } from "../ui/states.js";
 import {
-  renderBadge,
+  ACTIONS,
+  renderButton,
   renderCard,
   renderFacts,
   renderPageHeader,
@@ -17,84 +22,52 @@ import {
   selectPage,
 } from "../ui/widgets.js";
 
-/** @import { Permission } from "../api/messages.js" */
+/** @import { Child } from "../ui/dom.js" */
 /** @import { Route } from "../lib/route.js" */
-/** @typedef {{users?: string[], roles?: string[], perm?: Permission[]}} AuthResponse */
+/** @typedef {{filter?: string, users?: string, roles?: string}} View The filter, and the page of each table. */
 
 const PAGE_NAMES = 25;
-const RIGHTS = { READ: "Read", WRITE: "Write", READWRITE: "Read and write" };
+const TABLES = {
+  users: { title: "Users", headings: ["User", "Roles"], action: "Add user", add: addUser },
+  roles: { title: "Roles", headings: ["Role", "Permissions"], action: "Add role", add: addRole },
+};
 
 /**
- * @param {string} path
- * @param {object} request
- * @param {AbortSignal} signal
+ * @param {keyof typeof TABLES} kind
+ * @param {string[]} names
+ * @param {View} view
+ * @param {(name: string) => Promise<Child[]>} loadRow
  */
-const readAuth = async (path, request, signal) =>
-  /** @type {AuthResponse} */ (await read(`auth/${path}`, request, signal));
-
-/** @param {Permission} permission */
-function renderScope(permission) {
-  const [key, end] = [fromBase64(permission.key), fromBase64(permission.range_end)];
-  const isUnbounded = areEqual(end, Uint8Array.of(0));
-  if (end.length === 0) return ["the key ", renderName(key)];
-  if (isUnbounded && (key.length === 0 || areEqual(key, end))) return "all keys";
-  if (areEqual(end, findPrefixEnd(key))) return ["keys under ", renderName(key)];
-  return ["keys from ", renderName(key), !isUnbounded && [" up to ", renderName(end)]];
-}
-
-/** @param {Permission[]} permissions */
-function renderPermissions(permissions = []) {
-  if (permissions.length === 0) return h("span", { class: "muted" }, "None");
-  return permissions.map((permission) => {
-    const right = permission.permType ?? "READ";
-    return h(
-      "div",
-      { class: "permission" },
-      renderBadge(RIGHTS[right], right === "READ" ? "neutral" : "warn"),
-      h("span", {}, renderScope(permission)),
-    );
-  });
-}
-
-/** @param {string[]} roles */
-function renderRoles(roles = []) {
-  if (roles.length === 0) return h("span", { class: "muted" }, "None");
-  return h(
-    "span",
-    { class: "row" },
-    roles.map((role) => h("span", { class: "badge neutral" }, renderName(role))),
+async function renderDirectory(kind, names, view, loadRow) {
+  const { title, headings, action, add } = TABLES[kind];
+  const filter = view.filter?.toLowerCase() ?? "";
+  const matches = names.filter((name) => name.toLowerCase().includes(filter));
+  const { page, pageCount, shown } = selectPage(matches, view[kind] ?? "", PAGE_NAMES);
+  const rows = await mapConcurrently(shown, loadRow);
+  return renderCard(
+    title,
+    mayAdminister() && renderButton(action, add, { icon: "plus" }),
+    rows.length > 0
+      ? renderTable(mayAdminister() ? [...headings, ACTIONS] : headings, rows)
+      : renderEmpty("access", `No ${kind}`, filter && "No name contains this text."),
+    renderPager(page, pageCount, (number) => formatRoute("access", { ...view, [kind]: number })),
   );
 }
 
 /**
- * @param {"user" | "role"} kind
- * @param {Route} route
+ * @param {View} view
  * @param {AbortSignal} signal
  */
-async function renderDirectory(kind, route, signal) {
-  const { users, roles } = await readAuth(`${kind}/list`, {}, signal);
-  const { page, pageCount, shown } = selectPage(users ?? roles ?? [], route.getText(`${kind}s`), PAGE_NAMES);
-  if (shown.length === 0) {
-    return renderEmpty("access", `No ${kind}s`, [
-      "To add one, run ",
-      h("code", {}, `keywayctl ${kind} add NAME`),
-      ".",
-    ]);
-  }
-  const rows = await mapConcurrently(shown, async (name) => {
-    if (kind === "user")
-      return [renderName(name), renderRoles((await readAuth("user/get", { name }, signal)).roles)];
-    if (name === "root")
-      return [
-        renderName(name),
-        h("div", { class: "permission" }, renderBadge("Administer", "bad"), "the cluster and all keys"),
-      ];
-    return [renderName(name), renderPermissions((await readAuth("role/get", { role: name }, signal)).perm)];
-  });
-  const pages = { users: route.getText("users") || undefined, roles: route.getText("roles") || undefined };
+async function renderDirectories(view, signal) {
+  if (!session.identity.is_admin)
+    return renderNotice("neutral", "Only an administrator can list and change users and roles.");
+  const [{ users = [] }, { roles = [] }] = await Promise.all([
+    readAuth("user/list", {}, signal),
+    readAuth("role/list", {}, signal),
+  ]);
   return [
-    renderTable(kind === "user" ? ["User", "Roles"] : ["Role", "Permissions"], rows),
-    renderPager(page, pageCount, (number) => formatRoute("access", { ...pages, [`${kind}s`]: number })),
+    await renderDirectory("users", users, view, (user) => loadUserRow(user, roles, signal)),
+    await renderDirectory("roles", roles, view, (role) => loadRoleRow(role, signal)),
   ];
 }
 
@@ -102,7 +75,7 @@ function renderCaller() {
   const { auth_enabled, user = "", roles, permissions, is_admin } = session.identity;
   if (!auth_enabled) {
     const advice = [
-      "Every client that reaches the cluster has all rights. To change that, add the user root and run ",
+      "Every client that reaches the cluster has all rights. To change that, add the user root, grant it the role root, and run ",
       h("code", {}, "keywayctl auth enable"),
       ".",
     ];
@@ -122,22 +95,37 @@ function renderCaller() {
  * @param {AbortSignal} signal
  */
 export function showAccess(container, route, signal) {
+  /** @type {View} */
+  let view = Object.fromEntries(
+    ["filter", "users", "roles"].map((name) => [name, route.getText(name) || undefined]),
+  );
+  const [caller, directories] = [h("div"), h("div", { class: "stack" })];
+  const filter = h("input", {
+    type: "search",
+    "aria-label": "Filter by name",
+    placeholder: "Filter by name",
+    value: view.filter,
+  });
+  const nextSignal = createSignalSequence(signal);
+  const refresh = () => {
+    const loadSignal = nextSignal();
+    filter.hidden = !session.identity.is_admin;
+    updateChildren(caller, renderCaller());
+    void loadInto(directories, loadSignal, () => renderDirectories(view, loadSignal));
+  };
+  filter.addEventListener("input", () => {
+    view = { filter: filter.value || undefined };
+    replaceUrl(formatRoute("access", view));
+    refresh();
+  });
   setChildren(
     container,
-    renderPageHeader(
-      "Users and roles",
-      "A role grants access to ranges of keys. Change users and roles with keywayctl.",
-    ),
-    renderCaller(),
+    renderPageHeader("Users and roles", "A role grants access to ranges of keys.", filter),
+    session.config.read_only && renderNotice("neutral", "The console is in read-only mode."),
+    caller,
+    directories,
   );
-  if (!session.identity.is_admin)
-    return container.append(
-      renderNotice("neutral", "Only an administrator can list the other users and roles."),
-    );
-  const [users, roles] = [h("div"), h("div")];
-  container.append(
-    h("div", { class: "columns" }, renderCard("Users", null, users), renderCard("Roles", null, roles)),
-  );
-  void loadInto(users, signal, () => renderDirectory("user", route, signal));
-  void loadInto(roles, signal, () => renderDirectory("role", route, signal));
+  accessChanges.addEventListener("change", refresh, { signal });
+  monitor.addEventListener("identity", refresh, { signal });
+  refresh();
 }

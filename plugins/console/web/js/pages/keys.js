@@ -39,6 +39,9 @@ export function showKeys(container, firstRoute, pageSignal) {
     if (pane.contains(document.activeElement)) pane.focus({ preventScroll: true });
     pane.replaceChildren(view);
     pane.scrollTop = 0;
+    // In a narrow window the whole page scrolls, and a key takes the place of the search form and the tree.
+    scrollTo(0, 0);
+    container.classList.toggle("has-key", Boolean(key?.length));
     search.showRoute(route);
     tree.select(key?.length ? key : prefix, !key?.length);
     if (text?.length) showSearch(view, text, route, signal);

@@ -1,23 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 // The Leases page, and the view of one lease.
-import { Code, hasCode, read, write } from "../api/http.js";
+import { write } from "../api/http.js";
 import { readKey } from "../api/keys.js";
 import { mayChange, session, toKeyRange } from "../api/session.js";
 import { PREVIEWED_KEYS, renderPreview } from "../keys/deletion.js";
 import { describeVersion } from "../keys/describe.js";
 import { renderEntryLink } from "../keys/links.js";
-import { compareBytes, fromBase64 } from "../lib/bytes.js";
+import { readLease, REFRESH_INTERVAL_MS } from "../leases/lease.js";
+import { LeaseList } from "../leases/list.js";
 import { formatCount, formatDuration, formatId, formatPlural } from "../lib/format.js";
 import { formatRoute } from "../lib/route.js";
-import { mapConcurrently, repeat } from "../lib/tasks.js";
+import { createSignalSequence, repeat } from "../lib/tasks.js";
 import { confirmAction } from "../ui/confirm.js";
 import { h, setChildren } from "../ui/dom.js";
 import { navigate } from "../ui/navigation.js";
 import { loadInto, renderEmpty } from "../ui/states.js";
 import {
-  renderBar,
   renderButton,
-  renderCard,
   renderPageHeader,
   renderPager,
   renderStats,
@@ -26,83 +25,8 @@ import {
 } from "../ui/widgets.js";
 
 /** @import { Route } from "../lib/route.js" */
-/** @typedef {{TTL?: string, grantedTTL?: string, keys?: string[]}} TimeToLiveResponse */
-/**
- * @typedef {object} Lease
- * @property {bigint} id
- * @property {number} remainingSeconds It is negative if the lease does not exist.
- * @property {number} grantedSeconds
- * @property {Uint8Array[] | null} keys It is null if the caller may not read all of them.
- */
 
-const PAGE_LEASES = 25;
 const PAGE_KEYS = 100;
-const REFRESH_INTERVAL_MS = 5000;
-
-/**
- * @param {bigint} id
- * @param {AbortSignal} [signal]
- * @param {boolean} withKeys
- * @returns {Promise<Lease>}
- */
-async function readLease(id, signal, withKeys = true) {
-  try {
-    const response = /** @type {TimeToLiveResponse} */ (
-      await read("lease/timetolive", { ID: id, keys: withKeys }, signal)
-    );
-    const keys = withKeys ? (response.keys ?? []).map((key) => fromBase64(key)).sort(compareBytes) : null;
-    return {
-      id,
-      remainingSeconds: Number(response.TTL ?? 0),
-      grantedSeconds: Number(response.grantedTTL ?? 0),
-      keys,
-    };
-  } catch (error) {
-    if (withKeys && hasCode(error, Code.PERMISSION_DENIED)) return readLease(id, signal, false);
-    throw error;
-  }
-}
-
-/** @param {Lease} lease */
-function renderRow({ id, remainingSeconds, grantedSeconds, keys }) {
-  const more =
-    keys && keys.length > 1 && h("span", { class: "muted" }, `and ${formatCount(keys.length - 1)} more`);
-  const first = keys?.length
-    ? renderEntryLink({ key: keys[0] })
-    : h("span", { class: "muted" }, keys ? "None" : "No permission");
-  const remaining = remainingSeconds < 0 ? "Expired" : formatDuration(remainingSeconds);
-  return [
-    h("a", { class: "mono", href: formatRoute("leases", { id: formatId(id) }) }, formatId(id)),
-    h("span", { class: "row" }, first, more),
-    formatDuration(grantedSeconds),
-    h("span", { class: "measure" }, remaining, renderBar(remainingSeconds / grantedSeconds)),
-  ];
-}
-
-/**
- * @param {Route} route
- * @param {AbortSignal} signal
- */
-async function renderList(route, signal) {
-  const { leases = [] } = /** @type {{leases?: {ID: string}[]}} */ (await read("lease/leases", {}, signal));
-  if (leases.length === 0) {
-    const hint = [
-      "A lease deletes its keys when it expires. To create one, run ",
-      h("code", {}, "keywayctl lease grant 60"),
-      ".",
-    ];
-    return h("div", { class: "card" }, renderEmpty("leases", "No leases", hint));
-  }
-  const ids = leases.map(({ ID }) => BigInt(ID)).sort((left, right) => (left < right ? -1 : 1));
-  const { page, pageCount, shown } = selectPage(ids, route.getText("page"), PAGE_LEASES);
-  const rows = (await mapConcurrently(shown, (id) => readLease(id, signal))).map(renderRow);
-  return renderCard(
-    formatPlural(ids.length, "lease"),
-    null,
-    renderTable(["ID", "Keys", ">Granted", ">Remaining"], rows),
-    renderPager(page, pageCount, (number) => formatRoute("leases", { page: number })),
-  );
-}
 
 /**
  * @param {bigint} id
@@ -186,19 +110,29 @@ async function renderLease(route, signal) {
 
 /**
  * @param {HTMLElement} container
- * @param {Route} route
- * @param {AbortSignal} signal
+ * @param {Route} firstRoute
+ * @param {AbortSignal} pageSignal
  */
-export function showLeases(container, route, signal) {
-  const content = h("div");
-  const isList = !route.getText("id");
-  setChildren(
-    container,
-    isList &&
-      renderPageHeader("Leases", "Keys with a lease are deleted unless a client keeps the lease alive."),
-    content,
-  );
-  void repeat(REFRESH_INTERVAL_MS, signal, () =>
-    loadInto(content, signal, () => (isList ? renderList : renderLease)(route, signal)),
-  );
+export function showLeases(container, firstRoute, pageSignal) {
+  const nextSignal = createSignalSequence(pageSignal);
+  /** @type {LeaseList | null} The list outlives a change of its page, so that it need not read all leases again. */
+  let list = null;
+
+  /** @param {Route} route */
+  function showView(route) {
+    const isList = !route.getText("id");
+    if (isList && list) return list.showRoute(route);
+    const signal = nextSignal();
+    const content = h("div");
+    if (container.contains(document.activeElement)) container.closest("main")?.focus();
+    list = isList ? new LeaseList(route, signal) : null;
+    setChildren(container, list?.elements ?? content);
+    if (!isList)
+      void repeat(REFRESH_INTERVAL_MS, signal, () =>
+        loadInto(content, signal, () => renderLease(route, signal)),
+      );
+  }
+
+  showView(firstRoute);
+  return showView;
 }

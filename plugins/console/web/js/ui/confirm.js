@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The dialog that confirms an action before it runs.
+// The dialog that confirms an action before it runs, and asks for its parameters.
 import { h, setChildren } from "./dom.js";
 import { renderFailure, showToast } from "./states.js";
 import { renderButton } from "./widgets.js";
@@ -8,7 +8,7 @@ import { renderButton } from "./widgets.js";
 /**
  * @typedef {object} Confirmation
  * @property {string} title
- * @property {Child} body It says what the action changes or removes.
+ * @property {Child} body It says what the action changes or removes, and may have fields.
  * @property {string} action The label of the button.
  * @property {string} [phrase] The text that the user must type first.
  * @property {boolean} [isHarmless] The action removes nothing.
@@ -52,7 +52,12 @@ export function confirmAction({ title, body, action, phrase = "", isHarmless, ru
     }
     isRunning = false;
     updateButtons();
-    if (dialog.open) cancel.focus();
+    if (dialog.open) focusFirstField();
+  }
+
+  function focusFirstField() {
+    const field = form.querySelector("input:enabled, select, textarea");
+    (field instanceof HTMLElement ? field : cancel).focus();
   }
 
   const prompt = h("span", {}, "Type ", h("code", { class: "name" }, phrase), " to confirm");
@@ -73,7 +78,7 @@ export function confirmAction({ title, body, action, phrase = "", isHarmless, ru
   updateButtons();
   document.body.append(dialog);
   dialog.showModal();
-  (phrase ? input : cancel).focus();
+  focusFirstField();
   return new Promise((resolve) => {
     dialog.addEventListener("close", () => {
       dialog.remove();

@@ -42,9 +42,9 @@ export function renderNotice(tone, ...content) {
  */
 export function describeError(error) {
   const message = (error instanceof Error ? error.message : String(error)).replace(/^etcdserver: /, "");
-  return renderText(
-    `${message.charAt(0).toUpperCase()}${message.slice(1)}${message.endsWith(".") ? "" : "."}`,
-  );
+  // A message may start with the name of an option or a file, whose case matters.
+  const sentence = message.replace(/^[a-z](?=[a-z]*[:,]?(?: |$))/, (letter) => letter.toUpperCase());
+  return renderText(message.endsWith(".") ? sentence : `${sentence}.`);
 }
 
 /**

@@ -71,20 +71,25 @@ export const renderFacts = (facts) =>
     facts.map(([label, value]) => h("div", {}, h("dt", {}, label), h("dd", {}, value))),
   );
 
+/** The heading of a table's last column, which holds the buttons of each row. */
+export const ACTIONS = "Actions";
+
 /**
+ * In a narrow window each row becomes a block, in which `data-label` stands in for the headings.
  * @param {string[]} headings A heading that starts with ">" belongs to a right-aligned column of numbers.
  * @param {Child[][]} rows
  */
 export function renderTable(headings, rows) {
-  const classes = headings.map((heading) => (heading.startsWith(">") ? "number" : undefined));
-  const head = headings.map((heading, i) =>
-    h("th", { scope: "col", class: classes[i] }, heading.replace(/^>/, "")),
+  const classes = headings.map((heading) =>
+    heading === ACTIONS ? "actions" : heading.startsWith(">") ? "number" : undefined,
   );
+  const labels = headings.map((heading) => heading.replace(/^>/, ""));
+  const head = labels.map((label, i) => h("th", { scope: "col", class: classes[i] }, label));
   const body = rows.map((row) =>
     h(
       "tr",
       {},
-      row.map((cell, i) => h("td", { class: classes[i] }, cell)),
+      labels.map((label, i) => h("td", { class: classes[i], "data-label": label }, h("div", {}, row[i]))),
     ),
   );
   return h(
@@ -93,6 +98,40 @@ export function renderTable(headings, rows) {
     h("table", {}, h("thead", {}, h("tr", {}, head)), h("tbody", {}, body)),
   );
 }
+
+/**
+ * Renders a button of a table's row. Its accessible name includes the row's subject.
+ * @param {string} label
+ * @param {string} subject
+ * @param {() => unknown} onclick
+ * @param {"danger"} [kind]
+ */
+export const renderRowAction = (label, subject, onclick, kind) =>
+  h(
+    "button",
+    { type: "button", class: `button small ${kind ?? ""}`, "aria-label": `${label}: ${subject}`, onclick },
+    label,
+  );
+
+/**
+ * Renders a cross that removes the item beside it.
+ * @param {string} label
+ * @param {() => unknown} onclick
+ */
+export const renderRemoveButton = (label, onclick) =>
+  h(
+    "button",
+    { type: "button", class: "remove", "aria-label": label, title: label, onclick },
+    renderIcon("cross"),
+  );
+
+/** @param {object} options The keys are the values of the options, and the values are their labels. */
+export const renderSelect = (options) =>
+  h(
+    "select",
+    {},
+    Object.entries(options).map(([value, label]) => h("option", { value }, label)),
+  );
 
 /**
  * Renders a bar that illustrates a number beside it.
