@@ -345,7 +345,7 @@ def test_leases_are_filtered_and_sorted_across_pages(page, node):
     open_as(page, node, "root", "leases", sort="constructor")
     expect_leases(*range(1, 26))
     order, text = page.get_by_label("Sort by"), page.get_by_label("ID or key contains")
-    order.select_option(label="Most time remaining")
+    order.select_option(label="Expires last")
     expect_leases(*range(30, 5, -1))
     click(page, "Next", "link")
     expect_leases(5, 4, 3, 2, 1)
@@ -367,6 +367,20 @@ def test_leases_are_filtered_and_sorted_across_pages(page, node):
     expect(page.get_by_text("No key uses this lease")).to_be_visible()
     page.go_back()
     expect_leases(1)
+
+
+def test_a_member_without_a_backup_of_its_own_is_not_shown_as_ok(page, node):
+    def give_b_a_schedule(route):
+        report = route.fetch().json()
+        b = next(each for each in report["members"] if each["member"]["name"] == "b")
+        b["plugins"] = [{"id": "backup", "options": [{"key": "to", "values": ["/standby"]}]}]
+        route.fulfill(json=report)
+
+    page.route("**/cluster/inspect", give_b_a_schedule)
+    open_as(page, node, "root", "maintenance")
+    expect(find_row(page, "/backups")).to_contain_text("OK")
+    expect(find_row(page, "/standby")).to_contain_text("Standby")
+    page.unroute_all(behavior="ignoreErrors")
 
 
 def test_nothing_overflows_at_390_pixels(page, node):

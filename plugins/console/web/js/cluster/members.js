@@ -192,6 +192,7 @@ export function createMemberView(id) {
       ["In use", formatBytes(Number(status?.dbSizeInUse ?? 0))],
       ["On disk", formatBytes(Number(status?.dbSize ?? 0))],
       ["Quota", formatBytes(Number(status?.dbSizeQuota ?? 0))],
+      ["Limits and compaction", h("a", { href: formatRoute("settings") }, "See the settings")],
     ]);
     return [
       renderPageHeader(title, `Member ID ${id}`, remove),

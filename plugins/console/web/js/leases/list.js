@@ -32,10 +32,10 @@ const KINDS = { "": "All leases", used: "With keys", unused: "Without keys" };
 /** @type {Record<string, {label: string, measure?: (lease: Lease) => number}>} */
 const ORDERS = {
   "": { label: "ID" },
-  remaining: { label: "Least time remaining", measure: (lease) => lease.remainingSeconds },
-  "-remaining": { label: "Most time remaining", measure: (lease) => -lease.remainingSeconds },
-  granted: { label: "Shortest time granted", measure: (lease) => lease.grantedSeconds },
-  "-granted": { label: "Longest time granted", measure: (lease) => -lease.grantedSeconds },
+  remaining: { label: "Expires first", measure: (lease) => lease.remainingSeconds },
+  "-remaining": { label: "Expires last", measure: (lease) => -lease.remainingSeconds },
+  granted: { label: "Shortest TTL", measure: (lease) => lease.grantedSeconds },
+  "-granted": { label: "Longest TTL", measure: (lease) => -lease.grantedSeconds },
   "-keys": { label: "Most keys", measure: (lease) => -(lease.keys?.length ?? 0) },
 };
 

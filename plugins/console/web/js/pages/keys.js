@@ -39,9 +39,10 @@ export function showKeys(container, firstRoute, pageSignal) {
     if (pane.contains(document.activeElement)) pane.focus({ preventScroll: true });
     pane.replaceChildren(view);
     pane.scrollTop = 0;
-    // In a narrow window the whole page scrolls, and a key takes the place of the search form and the tree.
+    // In a narrow window the whole page scrolls, and the tree gives way to a key, a search or a form.
     scrollTo(0, 0);
     container.classList.toggle("has-key", Boolean(key?.length));
+    container.classList.toggle("has-task", Boolean(text?.length) || tab === "new");
     search.showRoute(route);
     tree.select(key?.length ? key : prefix, !key?.length);
     if (text?.length) showSearch(view, text, route, signal);
