@@ -26,6 +26,7 @@
 #include "tools/daemon/last_words.h"
 #include "tools/daemon/live/live_config.h"
 #include "tools/daemon/master_keys.h"
+#include "tools/daemon/presentation/inventory_json.h"
 #include "tools/daemon/presentation/node_presenter.h"
 #include "tools/daemon/real_clock.h"
 #include "tools/daemon/recover.h"
@@ -317,7 +318,7 @@ class Daemon {
     Readiness readiness(config_, plugins->transport(), &clock_, &logger_);
     const ReplyReaper reaper;
     NodePresenter presenter(kProduct);
-    presenter.AddReportField("inventory", [this](bool) { return services_.ReadInventory(); });
+    presenter.AddReportField("inventory", [this](bool) { return InventoryJson(services_.ReadInventory()); });
     presenter.AddReportField("settings", [this](bool is_for_admin) { return live_->ViewJson(is_for_admin); });
     core::CoreDeps deps = DepsOf(*plugins);
     deps.presenter = &presenter;
