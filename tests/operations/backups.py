@@ -7,7 +7,7 @@ import itertools
 import json
 import pathlib
 
-from operations import checks
+from operations import checks, settings
 from operations.deployment import require_ctl, run_ctl
 from operations.model import REVISION_JUMP, Violation, Write, require
 
@@ -22,6 +22,7 @@ class Backup:
     revision: int
     first_revision: int  # The history before this revision is compacted.
     is_encrypted: bool
+    settings: dict[str, str]
 
 
 @functools.cache
@@ -55,8 +56,10 @@ def check_backup(deployment, chains):
         reply.header.revision == revision, f"{source} has revision {reply.header.revision}, not {revision}"
     )
     first_revision = checks.check_history(deployment, spare, head, source)
+    restored = settings.read_cluster_settings(deployment, spare)
+    deployment.model.check_settings(restored, head, source)
     spare.kill()
-    deployment.backups.append(Backup(files, head, revision, first_revision, "masterKey" in status))
+    deployment.backups.append(Backup(files, head, revision, first_revision, "masterKey" in status, restored))
     return deployment.backups[-1]
 
 

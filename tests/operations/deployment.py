@@ -26,10 +26,13 @@ class OperatedNode(KeywayNode):
         self.state = "auto"
         self.must_run = False
         self.schedule_directory = None
+        self.slow_request = None
         self._log_offset = 0
 
     def config(self):
         text = super().config().replace('election_timeout = "1000ms"', 'election_timeout = "500ms"')
+        if self.slow_request:
+            text = text.replace("[node]\n", f'[node]\nslow_request = "{self.slow_request}"\n', 1)
         if self.schedule_directory:
             text += (
                 f'[backup]\nto = "{self.schedule_directory}"\nevery = "2s"\nfull_every = "1h"\nkeep = 1000\n'

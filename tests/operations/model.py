@@ -87,6 +87,9 @@ class Model:
         self._lock = threading.Lock()  # It is held during a write, so that no announcement overtakes one.
         self.acknowledged = self._writes[0]
         self.acknowledged_count = 0
+        self.settings = {}  # The cluster settings, by name.
+        self._earlier_settings = []
+        self._settings_since = 0  # The first write that was sent with these settings in force.
 
     def write(self, node):
         """Sends the next write to a member of the cluster, and returns the member's head."""
@@ -112,6 +115,19 @@ class Model:
         with self._lock:
             self.acknowledged = kept
             self._restored_after = len(self._writes) - 1
+
+    def announce_settings(self, settings):
+        """Demands these settings of the cluster, and of every backup that has a later write."""
+        with self._lock:
+            self._earlier_settings.append(self.settings)
+            self.settings, self._settings_since = settings, len(self._writes)
+
+    def check_settings(self, settings, head, source):
+        is_earlier = head.number < self._settings_since and settings in self._earlier_settings
+        require(
+            settings == self.settings or is_earlier,
+            f"{source} has the settings {settings}, not {self.settings}",
+        )
 
     def identify(self, pairs, source):
         """Returns the write that HEAD names among these pairs."""

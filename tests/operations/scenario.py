@@ -6,7 +6,7 @@ import random
 import time
 import traceback
 
-from operations import backups, checks, steps  # noqa: F401 (Importing steps registers the operations.)
+from operations import backups, checks, settings, steps  # noqa: F401 (Importing steps registers the operations.)
 from operations.deployment import Deployment
 from operations.registry import OPERATIONS, choose_operation
 
@@ -30,8 +30,10 @@ def run_steps(deployment, seed, names, note):
         choices = random.Random(f"{seed}/{step}")
         chosen = choose_operation(deployment, choices)
         note(f"step {step + 1}: {name or chosen}")
+        settings.reconfigure(deployment, random.Random(f"{seed}/{step}/settings"))
         OPERATIONS[name or chosen].run(deployment, choices)
         checks.check_cluster(deployment, choices)
+        settings.check_members(deployment)
         backups.check_scheduled(deployment)
 
 

@@ -42,6 +42,7 @@ def lose_everything(deployment, backup, random):
         flags += [f"--bump-revision={REVISION_JUMP}", "--mark-compacted"]
     deployment.note(f"restoring {backup.files[-1].name} ({len(backup.files)} files) {' '.join(flags)}")
     deployment.model.announce_restore(head)
+    deployment.model.announce_settings(backup.settings)
     return flags, revision
 
 
