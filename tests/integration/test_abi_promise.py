@@ -12,24 +12,20 @@ import urllib.request
 
 import pytest
 
+from abi.promise import sdk_history
 from harness import paths
 from harness.client import rpc
 from harness.cluster import free_port, wait_until
 
 SDK = paths.ROOT / "sdk"
-RELEASES = sorted((paths.ROOT / "tests/abi/history").glob("*.*"))
+RELEASES = sdk_history.list_releases()
 COMPILERS = {".c": ["cc", "-std=gnu11"], ".cc": ["c++", "-std=c++20"]}
 
 
-@pytest.fixture(params=RELEASES, ids=lambda release: release.name)
-def part(request):
+@pytest.fixture(params=RELEASES)
+def part(request, tmp_path):
     """part(name): a folder of the SDK as that release had it."""
-
-    def find(name):
-        return request.param / name
-
-    find.headers = request.param
-    return find
+    return sdk_history.check_out(request.param, tmp_path / "sdk").joinpath
 
 
 @pytest.fixture
@@ -41,7 +37,7 @@ def build(part, tmp_path):
         name = library.stem
         copy = shutil.copytree(source.parent, tmp_path / name) / source.name
         copy.write_text(copy.read_text().replace("@NAME@", name))
-        includes = [f"-I{part.headers}", f"-I{part('cpp')}"]
+        includes = [f"-I{part('include')}", f"-I{part('cpp')}"]
         command = [*COMPILERS[source.suffix], *includes, "-O1", "-fPIC", "-shared", "-pthread"]
         subprocess.run([*command, "-o", library, copy, *libraries], check=True)
         return library

@@ -5,6 +5,7 @@ import re
 import subprocess
 
 import pytest
+from abi.promise import sdk_history
 
 from harness import paths
 from harness.client import rpc
@@ -19,7 +20,7 @@ def witness_section(tmp_path, headers, user=""):
     command = [
         "cc",
         "-std=gnu11",
-        f"-I{ABI / 'history' / headers}",
+        f"-I{sdk_history.check_out(headers, tmp_path / 'sdk') / 'include'}",
         "-fPIC",
         "-shared",
         "-pthread",

@@ -6,6 +6,7 @@ import shutil
 import subprocess
 
 import pytest
+from abi.promise import sdk_history
 from test_backup import ctl, keyway_only  # noqa: F401
 from test_dist import NAME, run, write_files
 
@@ -74,10 +75,10 @@ def test_a_stack_of_two_wrappers_and_encryption_works_in_the_node_and_offline(
     assert node.client.get(b"secret-key").kvs[0].value == b"secret-value"
 
 
-@pytest.mark.parametrize("release", sorted(path.name for path in (paths.ROOT / "tests/abi/history").glob("*.*")))
+@pytest.mark.parametrize("release", sdk_history.list_releases())
 def test_a_volatile_engine_of_an_earlier_release_can_be_wrapped(make_cluster, wrapper, tmp_path, release):
-    headers = paths.ROOT / "tests/abi/history" / release
-    source = paths.ROOT / "tests/abi/history/1.0/examples/storage-memory/memory.c"
+    headers = sdk_history.check_out(release, tmp_path / "sdk") / "include"
+    source = sdk_history.check_out("1.0", tmp_path / "first") / "examples/storage-memory/memory.c"
     engine = compile_c(source, tmp_path / "memory.so", headers)
     tests = ["--only=Plugin.*", "--only=KvStore.BeginsEmptyWhenItIsVolatile"]
     assert "4 passed, 0 failed, 0 skipped" in ctl("plugin", "test", wrapper, "--inner", engine, *tests)

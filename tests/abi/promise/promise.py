@@ -12,16 +12,16 @@ The types are compared by abidiff, in two libraries that reach all of them.
 import argparse
 import pathlib
 import re
-import shutil
 import subprocess
 import sys
 import tempfile
 
+import sdk_history
+
 HERE = pathlib.Path(__file__).resolve().parent
 SDK = HERE.parents[2] / "sdk"
 TODAY = SDK / "include"
-HISTORY = HERE.parent / "history"
-SOURCES = ["cpp/keyway", "rust/keyway", "templates", "examples"]  # Of the SDK.
+HISTORY = sdk_history.HISTORY
 
 # What abidiff says of a type that goes on working: it has grown at its end (else offsets have changed, too),
 # has more constants, or a use for a reserved field.
@@ -103,30 +103,32 @@ def compare(old, new):
 
 
 def check():
-    releases = sorted(HISTORY.glob("*.*"))
+    releases = sdk_history.list_releases()
     if not releases:
         sys.exit(f"{HISTORY} is empty")
+    sdk_history.check()
     faults = []
     for release in releases:
-        breaks, additions = compare(release, TODAY)
-        what = f"ABI {release.name}"
+        with tempfile.TemporaryDirectory() as folder:
+            include = sdk_history.check_out(release, pathlib.Path(folder)) / "include"
+            breaks, additions = compare(include, TODAY)
+            released = version(include)
+        what = f"ABI {release}"
         faults += [f"breaks plugins built for {what}: {line}" for line in breaks]
-        if additions and version(TODAY) <= version(release):
+        if additions and version(TODAY) <= released:
             faults += [f"is new since {what}: {line}" for line in additions]
             faults.append("additions need a higher KW_ABI_MINOR in keyway/abi.h")
     if faults:
         sys.exit("\n".join(faults))
-    print("goes on working:", ", ".join(release.name for release in releases))
+    print("goes on working:", ", ".join(releases))
 
 
 def record():
-    folder = HISTORY / ".".join(map(str, version(TODAY)))
-    if folder.exists():
-        sys.exit(f"ABI {folder.name} is released: it never changes")
-    shutil.copytree(TODAY / "keyway", folder / "keyway")
-    for part in SOURCES:
-        made = shutil.ignore_patterns("target", "build", "README.md")
-        shutil.copytree(SDK / part, folder / part, ignore=made)
+    release = ".".join(map(str, version(TODAY)))
+    if release in sdk_history.list_releases():
+        sys.exit(f"ABI {release} is released: it never changes")
+    sdk_history.write_manifest(release, SDK)
+    sdk_history.freeze()
 
 
 def main():

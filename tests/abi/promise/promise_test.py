@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """promise.py names each kind of break, and lets additions through: headers are changed after a release."""
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -9,6 +10,7 @@ import tempfile
 import unittest
 
 HERE = pathlib.Path(__file__).resolve().parent
+MINOR = int(re.search(r"KW_ABI_MINOR (\d+)", (HERE.parents[2] / "sdk/include/keyway/abi.h").read_text())[1])
 
 # (header, text, what comes in its place, what is said of it)
 BREAKS = [
@@ -43,11 +45,17 @@ class Promise(unittest.TestCase):
         for part in ("include", "cpp", "rust", "templates", "examples"):
             shutil.copytree(HERE.parents[2] / "sdk" / part, self.sdk / part)
         (self.sdk.parent / "tests/abi/promise").mkdir(parents=True)
-        shutil.copy(HERE / "promise.py", self.sdk.parent / "tests/abi/promise")
+        for script in ("promise.py", "sdk_history.py"):
+            shutil.copy(HERE / script, self.sdk.parent / "tests/abi/promise")
+        for words in (["init", "-q"], ["add", "sdk"]):
+            subprocess.run(["git", *words], cwd=self.sdk.parent, check=True)
         self.assertEqual(self.run_it("--release"), (0, ""))
 
-    def run_it(self, *options):
-        command = [sys.executable, self.sdk.parent / "tests/abi/promise/promise.py", *options]
+    def run_history(self, *words):
+        return self.run_it(*words, script="sdk_history.py")
+
+    def run_it(self, *options, script="promise.py"):
+        command = [sys.executable, self.sdk.parent / "tests/abi/promise" / script, *options]
         done = subprocess.run(command, capture_output=True, text=True)
         return done.returncode, done.stdout + done.stderr
 
@@ -56,6 +64,7 @@ class Promise(unittest.TestCase):
         before = path.read_text()
         self.assertTrue(text in before, f"{header} has no {text}")
         path.write_text(before.replace(text, other, 1))
+        self.assertEqual(self.run_history("freeze"), (0, ""))
 
     def test_what_breaks_plugins_is_named(self):
         original = self.sdk / "include"
@@ -65,7 +74,7 @@ class Promise(unittest.TestCase):
                 self.change(header, text, other)
                 code, output = self.run_it()
                 self.assertEqual(code, 1, output)
-                self.assertRegex(output, f"breaks plugins built for ABI 1.2: .*{said}")
+                self.assertRegex(output, f"breaks plugins built for ABI 1.{MINOR}: .*{said}")
 
     def test_additions_need_a_higher_minor_version(self):
         for header, text, other, _ in ADDITIONS:
@@ -74,20 +83,40 @@ class Promise(unittest.TestCase):
         self.assertEqual(code, 1, output)
         self.assertNotIn("breaks", output)
         for *_, said in ADDITIONS:
-            self.assertRegex(output, f"is new since ABI 1.2: .*{said}")
+            self.assertRegex(output, f"is new since ABI 1.{MINOR}: .*{said}")
 
-        self.change("abi.h", "#define KW_ABI_MINOR 2", "#define KW_ABI_MINOR 3")
-        self.assertEqual(self.run_it(), (0, "goes on working: 1.2\n"))
+        self.change("abi.h", f"#define KW_ABI_MINOR {MINOR}", f"#define KW_ABI_MINOR {MINOR + 1}")
+        self.assertEqual(self.run_it(), (0, f"goes on working: 1.{MINOR}\n"))
 
     def test_a_release_keeps_what_its_plugins_are_built_from(self):
         shutil.rmtree(self.sdk / "examples")
-        kept = self.sdk / "abi" / "history" / "1.2"
-        for source in ("keyway/abi.h", "cpp/keyway/plugin.hpp", "rust/keyway/Cargo.toml",
+        self.assertEqual(self.run_history("freeze"), (0, ""))
+        shutil.rmtree(self.sdk.parent / ".git")
+        kept = self.sdk.parent / "kept"
+        self.assertEqual(self.run_history("checkout", f"1.{MINOR}", kept), (0, ""))
+        for source in ("include/keyway/abi.h", "cpp/keyway/plugin.hpp", "rust/keyway/Cargo.toml",
                        "templates/log/cpp/@NAME@.cc", "examples/storage-memory/memory.c"):  # fmt: skip
             self.assertTrue((kept / source).is_file(), source)
 
+    def test_an_edit_cannot_change_a_release(self):
+        helper = self.sdk / "cpp/keyway/plugin.hpp"
+        released = helper.read_text()
+        helper.write_text("edited")
+        self.assertIn("sdk/cpp/keyway/plugin.hpp has changed", self.run_history("check")[1])
+        self.assertEqual(self.run_history("checkout", f"1.{MINOR}", self.sdk.parent / "kept")[0], 1)
+
+        self.assertEqual(self.run_history("freeze"), (0, ""))
+        self.assertEqual(self.run_history("check"), (0, ""))
+        (frozen,) = (self.sdk.parent / "tests/abi/history/files").iterdir()
+        self.assertEqual(frozen.read_text(), released)
+        frozen.write_text("edited too")
+        self.assertIn("sdk/cpp/keyway/plugin.hpp has changed", self.run_history("check")[1])
+
+        helper.write_text(released)
+        self.assertIn("plugin.hpp is not needed", self.run_history("check")[1])
+
     def test_a_release_is_never_recorded_anew(self):
-        self.assertEqual(self.run_it("--record"), (1, "ABI 1.2 is released: it never changes\n"))
+        self.assertEqual(self.run_it("--record"), (1, f"ABI 1.{MINOR} is released: it never changes\n"))
 
 
 unittest.main()
