@@ -12,6 +12,7 @@ from harness import paths, peers
 
 RELEASE_0_1 = "9c961b27"
 RELEASE_0_2 = "eeb56e48"
+RELEASE_BEFORE_SETTINGS = "e07b48b4"  # The last commit with cluster version 3.
 TARGETS = ["node", "auth-password", "auth-mtls", "keyway-etcd"]
 
 
@@ -24,7 +25,7 @@ def list_tested_releases() -> list[str]:
     is_wanted = os.environ.get(f"KEYWAY_RELEASE_{RELEASE_0_2.upper()}") or os.environ.get(
         "KEYWAY_ALL_RELEASES"
     )
-    return [RELEASE_0_1, RELEASE_0_2] if is_wanted else [RELEASE_0_1]
+    return [RELEASE_0_1, *([RELEASE_0_2] if is_wanted else []), RELEASE_BEFORE_SETTINGS]
 
 
 def build_release(commit: str = RELEASE_0_1) -> pathlib.Path:

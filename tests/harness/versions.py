@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Shows and finalizes the cluster version with keywayctl."""
+"""Reads the cluster version and the cluster settings with keywayctl."""
 
 import json
 import subprocess
@@ -22,3 +22,9 @@ def read_versions(endpoints: str, *flags: str) -> dict[str, Any]:
     """Returns the answer of `keywayctl cluster version`. It leaves out the fields that are zero."""
     answer: dict[str, Any] = json.loads(run_ctl(endpoints, "cluster", "version", "-w", "json", *flags))
     return answer
+
+
+def read_settings(endpoints: str) -> dict[str, str]:
+    """Returns the values of the cluster settings by name."""
+    settings = json.loads(run_ctl(endpoints, "settings", "list", "-w", "json"))["settings"]
+    return {setting["name"]: setting["cluster_value"] for setting in settings if setting.get("is_set")}

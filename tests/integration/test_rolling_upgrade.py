@@ -3,6 +3,8 @@
 
 import contextlib
 import itertools
+import json
+import subprocess
 import threading
 
 import pytest
@@ -11,11 +13,19 @@ from harness import paths
 from harness.auto import add_auto_nodes, wait_for_log, wait_for_voters
 from harness.client import Client, grpc, rpc
 from harness.cluster import add_member, outrun, wait_until
-from harness.releases import RELEASE_0_1, RELEASE_0_2, build_release, list_tested_releases
+from harness.releases import (
+    RELEASE_0_1,
+    RELEASE_0_2,
+    RELEASE_BEFORE_SETTINGS,
+    build_release,
+    list_tested_releases,
+)
 from harness.versions import NEWEST_VERSION, read_versions, run_ctl
 from harness.watcher import Watcher
 
 pytestmark = pytest.mark.slow
+
+SET_QUOTA = ("settings", "set", "limits.quota_bytes", "8GiB")
 
 
 @pytest.fixture(params=list_tested_releases())
@@ -25,7 +35,7 @@ def release(request):
 
 @pytest.fixture
 def old_version(release):
-    return {RELEASE_0_1: 1, RELEASE_0_2: 2}[release]
+    return {RELEASE_0_1: 1, RELEASE_0_2: 2, RELEASE_BEFORE_SETTINGS: 3}[release]
 
 
 @pytest.fixture
@@ -101,6 +111,7 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
         writer.wait_for_progress()
         restart(c, paths.KEYWAYD)
         wait_for_state(cluster, "The leader finalizes it in 2")
+        assert "cluster-settings needs cluster version 4" in run_ctl(c.endpoint, *SET_QUOTA, code=1)
 
         # The old release opens what the new one wrote, and installs a snapshot that a new leader sends.
         writer.wait_for_progress()
@@ -125,6 +136,7 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
             run_ctl(follower.endpoint, "cluster", "finalize")
             == f"Cluster version {NEWEST_VERSION}. No upgrade is pending.\n"
         )
+        run_ctl(follower.endpoint, *SET_QUOTA)
         writer.wait_for_progress()
         writer.stop()
 
@@ -149,6 +161,8 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
     assert ("of another version" if old_version == 1 else "Use the newer version") in c.log().splitlines()[-1]
     restart(c, paths.KEYWAYD)
     cluster.hashes_agree()
+    for node in cluster:
+        assert node.metric("etcd_server_quota_backend_bytes") == 8 << 30
 
 
 @pytest.mark.parametrize("sender_is_old", [True, False])
@@ -191,6 +205,7 @@ def test_upgrade_is_finalized_after_the_delay_and_an_old_member_cannot_join(make
     assert joiner.client.get(b"key", serializable=True).kvs[0].value == b"value"
 
 
+@pytest.mark.parametrize("release", [one for one in list_tested_releases() if one != RELEASE_BEFORE_SETTINGS])
 def test_automatic_join_waits_for_the_finalization(make_old_cluster, old_version):
     cluster = make_old_cluster(1)
     node = cluster.one
@@ -205,6 +220,30 @@ def test_automatic_join_waits_for_the_finalization(make_old_cluster, old_version
     wait_for_log(joiner, f"auto-join needs cluster version 3, but the cluster is at version {old_version}")
     run_ctl(node.endpoint, "cluster", "finalize")
     wait_for_voters(joiner, node)
+
+
+@pytest.mark.parametrize("release", [RELEASE_BEFORE_SETTINGS])
+def test_the_old_keywayctl_and_api_plugin_work_with_cluster_settings(make_cluster, old, tmp_path):
+    node = make_cluster(1, of="keyway").one
+    run_ctl(node.endpoint, *SET_QUOTA)
+    node.client.put(b"key", b"value")
+    run_ctl(node.endpoint, "snapshot", "save", tmp_path / "new.db")
+    subprocess.run(
+        [old.with_name("keywayctl"), "snapshot", "status", tmp_path / "new.db"], check=True, timeout=60
+    )
+
+    [plugin] = old.parent.parent.glob("lib/keyway/plugins/*api-etcd*.so")
+    config = node.config()
+    node.config = lambda: config.replace('"api-etcd"', f'"{plugin}"')
+    restart(node, paths.KEYWAYD)
+    assert node.metric("etcd_server_quota_backend_bytes") == 8 << 30
+    run_ctl(node.endpoint, "snapshot", "save", tmp_path / "old.db")
+    assert (
+        json.loads(run_ctl(node.endpoint, "snapshot", "status", tmp_path / "old.db", "-w", "json"))[
+            "totalKey"
+        ]
+        == 1
+    )
 
 
 @pytest.mark.parametrize("removed_is_old", [True, False])

@@ -13,6 +13,7 @@ from harness import paths
 from harness.client import grpc, rpc
 from harness.cluster import wait_until
 from harness.stored_data import FIXTURES, hash_contents, list_members, open_stored, read_record, unpack
+from harness.versions import read_settings
 
 DATA_SETS = sorted(f"{path.parent.name}/{path.name.split('.')[0]}" for path in FIXTURES.glob("*/*-*.tar.xz"))
 BACKUPS = sorted(f"{path.parent.name}/backups" for path in FIXTURES.glob("*/backups.tar.xz"))
@@ -27,6 +28,7 @@ def run_ctl(*arguments, code=0):
 def assert_holds(node, record):
     assert hash_contents(node.client, record["revision"], record["compact_revision"]) == record["sha256"]
     assert list(node.client.Auth.UserList(rpc.AuthUserListRequest()).users) == record["users"]
+    assert read_settings(node.endpoint) == record.get("settings", {})
     with pytest.raises(grpc.RpcError, match="has been compacted"):
         node.client.KV.Range(rpc.RangeRequest(key=b"last", revision=record["compact_revision"] - 1))
 
@@ -66,7 +68,7 @@ def test_stored_data_opens_with_the_recorded_hash(name, label):
             assert node.client.hash_kv(record["revision"]).hash == hash_kv
             has_store = " applied=0 " not in node.log()  # A member that is killed early has only a log.
             assert ("store_migration_finished" in node.log()) == (name.startswith("format1/") and has_store)
-            if name.startswith("format4/") and "clean" in name:
+            if name.startswith(("format4/", "format5/")) and "clean" in name:
                 assert "index_checkpoint_loaded" in node.log()
         client = cluster.leader().client
         uncommitted = len(client.get(b"uncommitted").kvs)

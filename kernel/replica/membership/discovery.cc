@@ -193,8 +193,8 @@ uint64_t Discovery::ChooseProposal() {
   if (existing != 0 || !are_all_empty) return existing;
   // The other nodes need this node's proposal, so they wait too. The cluster may know only this node's URL.
   if (!HasListened(self) && !mutant::Is(mutant::kBootstrapBeforeRedial)) return 0;
-  const uint64_t planned = PlanMembership(self.config, incarnations_).value_or(Membership()).cluster_id();
-  return IsOtherClusterHeard(planned) ? 0 : planned;
+  planned_ = PlanMembership(self.config, incarnations_).value_or(Membership()).cluster_id();
+  return IsOtherClusterHeard(planned_) ? 0 : planned_;
 }
 
 void Discovery::UpdateProposal() {

@@ -71,6 +71,8 @@ class Discovery {
   // Answers another empty node, or a member without data. It does nothing once this node has a member ID.
   void OnRequest(const DiscoveryRequest& request);
   void OnReply(DiscoveryReply reply);
+  // Returns whether this process proposed to bootstrap that cluster, as one of its initial members.
+  bool HasPlanned(uint64_t cluster_id) const { return planned_ != 0 && planned_ == cluster_id; }
   // Returns whether this empty node may take the member ID that a hello offers it. Any hello delays a new bootstrap,
   // because it shows that a cluster still counts on this node's URL.
   bool CheckOffer(const FrameHeader& header, const Hello& hello);
@@ -114,6 +116,7 @@ class Discovery {
   bool is_bootstrapping_ = false;
   uint64_t settings_ = 0;
   uint64_t proposal_ = 0;
+  uint64_t planned_ = 0;  // The ID of the last new cluster that this node was prepared to bootstrap.
   std::map<std::string, uint64_t>
       incarnations_;             // Those that `proposal_` was derived from, if they are known.
   uint64_t offered_member_ = 0;  // The last member ID that was offered without an incarnation.

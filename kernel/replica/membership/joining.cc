@@ -158,6 +158,12 @@ void Joining::Adopt(const FrameHeader& header, Hello hello) {
   std::string known;
   for (const auto& [id, member] : hello.members) PutBytes(&known, EncodeMember(member));
   parts_.roster->SetAhead({hello.applied, std::move(hello.members)});
+  // An initial member may receive its ID before it bootstraps, and always does if another member restores a backup. Its
+  // cluster is new all the same, and must not wait for [cluster] finalize_after.
+  if (Self& self = *parts_.self; self.config.policy.start.is_auto && parts_.discovery->HasPlanned(header.cluster_id)) {
+    self.bootstrapped_with = self.supported_version;
+    parts_.engine->WriteMeta(kMetaBootstrappedWith, EncodeFormat(self.supported_version), [] {});
+  }
   parts_.engine->WriteMeta(kMetaNamedBy, known, [this, &identity] {
     parts_.engine->WriteMeta(kMetaIdentity, EncodeIdentity(identity), [this, &identity] {
       is_adopting_ = false;

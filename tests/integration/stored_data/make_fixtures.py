@@ -55,6 +55,24 @@ def write_users(client: Client) -> None:
     client.Auth.UserGrantRole(rpc.AuthUserGrantRoleRequest(user="alice", role="reader"))
 
 
+def change_setting(cluster: StoredCluster, endpoint: str, *arguments: str) -> None:
+    keywayctl = cluster.options["program"].with_name("keywayctl")
+    subprocess.run([keywayctl, f"--endpoints={endpoint}", "settings", *arguments], check=True)
+
+
+def write_early_settings(cluster: StoredCluster, endpoint: str) -> None:
+    change_setting(cluster, endpoint, "set", "limits.quota_bytes", "3GiB")
+    change_setting(cluster, endpoint, "set", "limits.txn_ops_max", "64")
+    change_setting(cluster, endpoint, "set", "node.slow_request", "1m")
+
+
+def write_late_settings(cluster: StoredCluster, endpoint: str) -> dict[str, str]:
+    """Returns the resulting settings."""
+    change_setting(cluster, endpoint, "set", "limits.quota_bytes", "5GiB")
+    change_setting(cluster, endpoint, "reset", "node.slow_request")
+    return {"limits.quota_bytes": "5GiB", "limits.txn_ops_max": "64"}
+
+
 def write_late(client: Client) -> None:
     """Sends every kind of write. After kill -9, only the log holds these."""
     client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=4, TTL=200000))
@@ -106,14 +124,17 @@ def make_data_set(cluster: StoredCluster, store_format: int, is_killed: bool) ->
     change_members(client, cluster.network)
     if store_format >= 2:
         write_users(client)
+    if store_format >= 5:
+        write_early_settings(cluster, leader.endpoint)
     if is_killed and followers and leader.storage == "rocksdb":
         followers.pop().kill()  # It will need a snapshot.
     write_early(client)
     if is_killed and len(followers) == 2:
         followers.pop().kill()  # It will catch up from the log.
     client.hash_kv(0)  # The store is up to date afterwards.
+    settings = write_late_settings(cluster, leader.endpoint) if store_format >= 5 else {}
     write_late(client)
-    record = describe(client, store_format)
+    record = {**describe(client, store_format), "settings": settings}
     if not is_killed:
         record["hash_kv"] = client.hash_kv(record["revision"]).hash if store_format >= 2 else None
         assert [node.stop() for node in (*followers, leader)] == [0] * len(cluster.nodes)
@@ -129,16 +150,19 @@ def make_data_set(cluster: StoredCluster, store_format: int, is_killed: bool) ->
 
 
 def make_backups(
-    cluster: StoredCluster, keywayctl: pathlib.Path, archive_path: pathlib.Path
+    cluster: StoredCluster, store_format: int, keywayctl: pathlib.Path, archive_path: pathlib.Path
 ) -> dict[str, Any]:
     node = cluster.start().one
     files = {name: cluster.directory / name for name in ("full.db", "next.inc")}
     save = [str(keywayctl), f"--endpoints={node.endpoint}", "snapshot", "save"]
     write_users(node.client)
     write_early(node.client)
+    if store_format >= 5:
+        write_early_settings(cluster, node.endpoint)
     subprocess.run([*save, str(files["full.db"])], check=True)
     write_late(node.client)
     record = describe(node.client, 2)
+    record["settings"] = write_late_settings(cluster, node.endpoint) if store_format >= 5 else {}
     record["hash_kv"] = node.client.hash_kv(record["revision"]).hash
     subprocess.run([*save, str(files["next.inc"]), "--base", str(files["full.db"])], check=True)
     pack(files, archive_path)
@@ -162,7 +186,9 @@ def main() -> None:
         records[name] = {"size": size, "storage": storage, "network": network, **record}
     if store_format >= 2:  # Format 1 had no backups.
         with StoredCluster(1, "stored-data", "127.100.0", program=program) as cluster:
-            records["backups"] = make_backups(cluster, build / "bin" / "keywayctl", folder / "backups.tar.xz")
+            records["backups"] = make_backups(
+                cluster, store_format, build / "bin" / "keywayctl", folder / "backups.tar.xz"
+            )
     (folder / "recorded.json").write_text(json.dumps(records, indent=2) + "\n")
 
 

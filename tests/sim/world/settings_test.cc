@@ -52,7 +52,7 @@ class Settings : public ::testing::Test {
   }
   size_t FindFollower() { return Leads(cluster_->node(0)) ? 1 : 0; }
   uint64_t QuotaAt(size_t slot) { return cluster_->node(slot).core()->live_options().quota_bytes; }
-  Outcome Change(size_t slot, const char* name, std::optional<std::string> value) {
+  keyway::Outcome Change(size_t slot, const char* name, std::optional<std::string> value) {
     SettingChange& change = changes_.emplace_back(name, std::move(value));
     cluster_->Submit(slot, &change.request.req);
     cluster_->RunUntil(cluster_->scheduler().now_ns() + 20 * kSecond,

@@ -30,7 +30,8 @@ SettingChange::SettingChange(std::string setting_name, std::optional<std::string
   request.req.caller.kind = KW_CALLER_ANONYMOUS;
   request.req.ctx = this;
   request.req.done = [](kw_request* self, int32_t code, const kw_error* error, kw_reply* reply) {
-    static_cast<SettingChange*>(self->ctx)->outcome = Outcome{code, error == nullptr ? 0 : error->detail};
+    static_cast<SettingChange*>(self->ctx)->outcome =
+        keyway::Outcome{code, error == nullptr ? 0 : error->detail};
     if (reply != nullptr) reply->release(reply);
   };
 }

@@ -42,7 +42,7 @@ struct SettingChange {
   const std::string name;
   const std::optional<std::string> value;
   kw_setting_request request{};
-  std::optional<Outcome> outcome;
+  std::optional<keyway::Outcome> outcome;
 };
 
 // Checks that members have the same settings at the same applied index, that those settings are in force, and that
