@@ -439,9 +439,8 @@ absl::Status PluginSet::TakeTables(Instance* instance) {
     complete(is_first ? observer_ : other);
   }
   instance->live.plugin = nullptr;
-  // Only API plugins have a use for the table without live options. Wrappers do not pass it on.
-  const bool may_be_live = kind == "api" || kw_live_options(instance->descriptor) != nullptr;
-  if (taken.ok() && may_be_live && instance->stack == nullptr) {
+  // Other plugins are not asked, because an older one may return its only table for any ID. Wrappers do not pass it on.
+  if (taken.ok() && kw_live_options(instance->descriptor) != nullptr && instance->stack == nullptr) {
     given = instance->plugin->get(instance->plugin, KW_LIVE);
     if (given != nullptr) complete(instance->live);
   }
