@@ -176,8 +176,9 @@ def test_a_refresh_token_keeps_the_session(page, site):
     log_in(page, format_url(site.node, key="/dev/greeting"), "renewed")
     for _ in range(2):  # The first token expires before the second renewal.
         page.wait_for_event("request", lambda request: "=refresh_token" in (request.post_data or ""))
-    page.get_by_role("link", name="draft").click()
+    page.get_by_role("treeitem", name="draft").click()
     expect(page.get_by_role("main")).to_contain_text("/dev/draft")
+    expect(page.locator(".code")).to_be_visible()
     expect(page.get_by_text("Your session has expired")).to_have_count(0)
 
 

@@ -6,7 +6,7 @@ import { encodeUtf8, fromBase64, toBase64 } from "../lib/bytes.js";
 /** @typedef {{issuer: string, client_id: string, scopes: string[], token_endpoint: string}} SsoConfig */
 /** @typedef {{authorizationUrl: string, tokenUrl: string, logoutUrl: string, scopes: string[]}} Provider */
 /** @typedef {{state: string, nonce: string, verifier: string, redirectUri: string}} Attempt */
-/** @typedef {{idToken: string, refreshToken: string, subject: unknown, lifetimeMs: number}} Tokens */
+/** @typedef {{idToken: string, refreshToken: string, subject: unknown, lifetimeMs: number, receivedAt: number}} Tokens */
 
 const TIMEOUT_MS = 15_000;
 const USUAL_SCOPES = ["profile", "email", "groups"];
@@ -177,6 +177,7 @@ async function requestTokens(config, provider, grant, [claim, value]) {
     refreshToken: String(response.refresh_token ?? grant.refresh_token ?? ""),
     subject: claims.sub,
     lifetimeMs: (Number(claims.exp) - Number(claims.iat)) * 1000,
+    receivedAt: Date.now(),
   };
 }
 

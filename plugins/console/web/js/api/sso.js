@@ -33,7 +33,8 @@ const findProvider = async () => (provider ??= await discover(getConfig()));
  */
 async function keepFresh(tokens) {
   while (tokens.refreshToken && tokens.lifetimeMs > 0) {
-    const delayMs = Math.min(Math.max(tokens.lifetimeMs * 0.6, REFRESH_DELAY_MS_MIN), REFRESH_DELAY_MS_MAX);
+    const dueInMs = tokens.receivedAt + tokens.lifetimeMs * 0.6 - Date.now();
+    const delayMs = Math.min(Math.max(dueInMs, REFRESH_DELAY_MS_MIN), REFRESH_DELAY_MS_MAX);
     await sleep(delayMs, new AbortController().signal);
     if (credentials.token !== tokens.idToken) return;
     const fresh = await refreshTokens(getConfig(), await findProvider(), tokens).catch(() => null);
