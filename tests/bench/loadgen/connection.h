@@ -106,7 +106,6 @@ class Connection {
   Events* const events_;
   int fd_ = -1;
   bool connected_ = false;
-  bool in_receive_ = false;
   SSL* ssl_ = nullptr;
   std::string tls_error_;
   uint32_t interest_ = 0;
