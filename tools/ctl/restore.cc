@@ -82,7 +82,8 @@ class Chain {
       return "revision " + std::to_string(revision_) + " is not in the backup: " + last().path() +
              " ends at " + std::to_string(last().summary().end());
     }
-    while (files_.size() > 1 && last().base_end() >= revision_) files_.pop_back();
+    // A last file without new revisions may still have newer settings, users and leases.
+    while (revision != 0 && files_.size() > 1 && last().base_end() >= revision_) files_.pop_back();
     if (revision_ >= last().summary().compact_revision) return "";
     return "revision " + std::to_string(revision_) + " is no longer in the backup: " + last().path() +
            " was compacted up to " + std::to_string(last().summary().compact_revision);
