@@ -174,6 +174,8 @@ class ConsoleServer::Impl : public httplib::Server {
         });
   }
 
+  using httplib::Server::process_request;
+
   // The library's backlog of 5 is less than the connections that a browser opens at once.
   void WidenBacklog() { ::listen(svr_sock_, SOMAXCONN); }
 
