@@ -127,6 +127,8 @@ RpcStatus RelayStream(const std::shared_ptr<PageCall>& call, httplib::Response* 
 RpcStatus RunPageCall(const std::shared_ptr<PageCall>& call, httplib::Response* response) {
   Client* const client = call->client.get();
   if (client->Connect() != kOk) {
+    // If the command's password is no longer valid, this code makes the page ask for a login.
+    if (client->status().code == KW_INVALID_ARGUMENT) return {RpcStatus::kUnauthenticated, client->error()};
     return {client->status().ok() ? RpcStatus::kUnavailable : client->status().code, client->error()};
   }
   const bool is_stream = call->method->server_streaming();
@@ -173,9 +175,12 @@ void ConsoleCalls::Forward(const PageRequest& request, httplib::Response* respon
   if (const std::string error = ParsePageRequests(request.body, call.get()); !error.empty()) {
     return SetHttpError(response, 400, KW_INVALID_ARGUMENT, error);
   }
-  call->client = TakeClient();
+  // A page that logs in by itself must not depend on the command's password, which it may have changed.
+  const bool logs_in = call->token.empty() && name != "etcdserverpb.Auth.Authenticate" &&
+                       context_.flags.token.empty() && !context_.flags.user.empty();
+  call->client = TakeClient(logs_in);
   RpcStatus status = RunPageCall(call, response);
-  if (status.code == RpcStatus::kUnauthenticated && call->token.empty() && !context_.flags.user.empty()) {
+  if (status.code == RpcStatus::kUnauthenticated && logs_in) {
     // The command's own token has expired, and a new client logs in again.
     call->running.reset();
     call->client = std::make_unique<Client>(context_);
@@ -185,14 +190,19 @@ void ConsoleCalls::Forward(const PageRequest& request, httplib::Response* respon
   if (!call->method->server_streaming()) ReturnClient(std::move(call->client));
 }
 
-std::unique_ptr<Client> ConsoleCalls::TakeClient() {
+std::unique_ptr<Client> ConsoleCalls::TakeClient(bool logs_in) {
   const std::lock_guard lock(mutex_);
   const auto now = std::chrono::steady_clock::now();
   std::erase_if(idle_, [now](const IdleClient& idle) { return now - idle.since > kClientIdleMax; });
-  if (idle_.empty()) return std::make_unique<Client>(context_);
-  std::unique_ptr<Client> client = std::move(idle_.back().client);
-  idle_.pop_back();
-  return client;
+  for (auto idle = idle_.end(); idle != idle_.begin();) {
+    if ((--idle)->client->can_log_in() != logs_in) continue;
+    std::unique_ptr<Client> client = std::move(idle->client);
+    idle_.erase(idle);
+    return client;
+  }
+  Context context = context_;
+  if (!logs_in) context.flags.user.clear();
+  return std::make_unique<Client>(context);
 }
 
 // A client whose member has failed is kept too, because it tries the next endpoint by itself.

@@ -43,7 +43,8 @@ class ConsoleCalls {
     std::unique_ptr<Client> client;
     std::chrono::steady_clock::time_point since;
   };
-  std::unique_ptr<Client> TakeClient();
+  // With `logs_in`, the client logs in as the command's user.
+  std::unique_ptr<Client> TakeClient(bool logs_in);
   void ReturnClient(std::unique_ptr<Client> client);
 
   const Context& context_;
