@@ -24,6 +24,12 @@ import {
 
 const REFRESH_INTERVAL_MS = 3000;
 
+/**
+ * The node's own options come before those of plugins, because an incident needs them first.
+ * @param {Setting} setting
+ */
+const rankSetting = ({ name }) => (/^(?:compaction|limits|node)\./.test(name) ? 0 : 1);
+
 /** @param {string[]} names */
 const renderNames = (names) => names.map((name, i) => [i > 0 && ", ", renderName(name)]);
 
@@ -142,6 +148,7 @@ export function showSettings(container, _route, signal) {
     // Unlike read(), call() does not wait for a leader, which this request does not need.
     list = /** @type {SettingList} */ (await call("keyway/settings/list", {}, { signal: loadSignal }));
     list.members?.sort((left, right) => (left.name ?? "").localeCompare(right.name ?? ""));
+    list.settings?.sort((left, right) => rankSetting(left) - rankSetting(right));
     reload.hidden = !mayAdminister();
     const reason = session.config.read_only
       ? "The console is in read-only mode."
