@@ -67,6 +67,19 @@ def test_live_options_apply_and_other_changes_wait_until_they_are_reverted(node)
         node.client.put(b"large", bytes(1600 << 10))
 
 
+def test_the_debug_level_logs_requests_until_it_is_turned_off(node):
+    node.start().wait_ready()
+    reload(node, with_node_option(node, 'log_level = "debug"\nslow_request = "0s"'))
+    node.client.put(b"key", b"a private value")
+    wait_for_log(node, "request_finished kind=put")
+    assert "a private value" not in node.log()
+
+    reload(node, node.config())
+    node.client.put(b"key", b"another value")
+    node.stop()
+    assert node.log().count("request_finished kind=put") == 1
+
+
 def test_a_bad_file_changes_nothing(node):
     node.cluster.options["observers"] = [AUDIT]
     node.start().wait_ready()

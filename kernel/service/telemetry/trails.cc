@@ -13,6 +13,7 @@ namespace keyway::core {
 namespace {
 
 constexpr uint64_t kSlowLogNs = 1'000'000'000;  // Between two lines.
+constexpr uint64_t kRequestLinesPerSecond = 100;
 
 uint16_t KindOf(const kw_request& request) {
   if (request.kind != KW_REQ_TXN) return request.kind;
@@ -46,7 +47,8 @@ void Trails::End(uint32_t trail, const kw_request& request, Outcome outcome, con
   unused_.push_back(trail);
   const uint64_t limit_ns = self_->config.slow_request_ms * 1'000'000;
   // Nearly all: a turn is short against the limit, so that its begin will do.
-  if (maybe_observers_ == nullptr && self_->now_ns < trails_[trail].at_ns[KW_AT_SUBMIT] + limit_ns) return;
+  const bool is_fast = self_->now_ns < trails_[trail].at_ns[KW_AT_SUBMIT] + limit_ns;
+  if (maybe_observers_ == nullptr && is_fast && !logs_requests()) return;
   kw_observed ended{};
   ended.size = sizeof ended;
   ended.kind = KindOf(request);
@@ -57,6 +59,7 @@ void Trails::End(uint32_t trail, const kw_request& request, Outcome outcome, con
   std::copy_n(trails_[trail].at_ns, size_t{KW_AT_END}, ended.at_ns);
   TakeLogTimes(trails_[trail], &ended);
   ended.at_ns[KW_AT_ANSWER] = clock_->MonoNs();
+  if (logs_requests()) LogRequest(ended);
   // An inspection waits for unreachable members by design.
   if (request.kind != KW_REQ_INSPECT_CLUSTER) {
     KeepIfSlow(request, ended);
@@ -131,6 +134,25 @@ void Trails::LogIfSlow(const kw_observed& request) {
        {"log_ms", (request.log_end_ns - request.log_begin_ns) / 1'000'000},
        {"code", request.code},
        {"suppressed", std::exchange(suppressed_, 0)}});
+}
+
+void Trails::LogRequest(const kw_observed& request) {
+  const uint64_t end_ns = request.at_ns[KW_AT_ANSWER], second = end_ns / 1'000'000'000;
+  if (std::exchange(request_log_.second, second) != second) request_log_.lines = 0;
+  if (++request_log_.lines > kRequestLinesPerSecond) {
+    ++request_log_.suppressed;
+    return;
+  }
+  const char* const name = kw_observed_name(request.kind);
+  const std::string_view user = ToView(request.caller.name);  // An external identity's roles follow a zero byte.
+  Log(self_->logger, KW_LOG_DEBUG, "request_finished",
+      {{"kind", name == nullptr ? "unknown" : name},
+       {"user", user.substr(0, user.find('\0'))},
+       {"address", ToView(request.caller.address)},
+       {"code", request.code},
+       {"revision", request.revision},
+       {"took_us", (end_ns - request.at_ns[KW_AT_SUBMIT]) / 1000},
+       {"suppressed", std::exchange(request_log_.suppressed, 0)}});
 }
 
 // ---- watches ---------------------------------------------------------------------------------------------

@@ -107,16 +107,23 @@ class Trails {
     };
     std::deque<Batch> reached_;  // That are not applied yet.
   };
-  bool is_on() const { return maybe_observers_ != nullptr || self_->config.slow_request_ms != 0; }
+  bool is_on() const {
+    return maybe_observers_ != nullptr || self_->config.slow_request_ms != 0 || logs_requests();
+  }
+  bool logs_requests() const { return self_->logger->Enabled(KW_LOG_DEBUG); }
   void Mark(uint32_t trail, int at) { trails_[trail].at_ns[at] = self_->now_ns; }
   void TellWatch(kw_observed* watch, Outcome outcome, kw_slice key, kw_slice end);
   static void TakeLogTimes(const Trail& trail, kw_observed* out);
   void KeepIfSlow(const kw_request& request, const kw_observed& ended);
   void LogIfSlow(const kw_observed& request);
+  void LogRequest(const kw_observed& request);
 
   const Self* const self_;
   Clock* const clock_;
   Observers* const maybe_observers_;
+  struct {
+    uint64_t second = 0, lines = 0, suppressed = 0;
+  } request_log_;
   std::vector<Trail> trails_{1};  // [0] stands for none.
   std::vector<uint32_t> unused_;
   Milestone given_, logged_, committed_;

@@ -64,7 +64,7 @@ class Listener {
 
 class KeptLog : public NullLogger {
  public:
-  bool Enabled(uint32_t) const override { return true; }
+  bool Enabled(uint32_t level) const override { return level >= KW_LOG_INFO; }
   void Write(uint32_t, std::string_view, std::string_view event, std::span<const kw_field> fields) override {
     std::string& line = lines.emplace_back(event);
     for (const kw_field& field : fields)
