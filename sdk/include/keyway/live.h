@@ -39,6 +39,8 @@ typedef struct kw_live {
   void (*identities_changed)(kw_plugin *plugin);
 } kw_live;
 
+/* NOLINTBEGIN(modernize-use-nullptr): this is C. */
+
 /* Returns the live options of a plugin of any ABI version, or NULL if it has none. */
 static inline const kw_live_option *kw_live_options(const kw_descriptor *plugin) {
   const size_t end = offsetof(kw_descriptor, live_options) + sizeof(void *);
@@ -53,6 +55,8 @@ static inline const kw_live_option *kw_find_live_option(const kw_descriptor *plu
   }
   return NULL;
 }
+
+/* NOLINTEND(modernize-use-nullptr) */
 
 #ifdef __cplusplus
 }
