@@ -109,6 +109,7 @@ class AuthenticationCall final : public ChainedCall {
     kw_principal* maybe_principal = nullptr;  // Exactly one of these two is set.
     kw_client* maybe_client = nullptr;
     RefusalLog* refusals = nullptr;
+    bool are_rules_current = true;  // When the call began.
   };
 
   AuthenticationCall(AuthenticatorChain::Links links, const Arguments& arguments, kw_completion* completion)
@@ -166,6 +167,14 @@ class AuthenticationCall final : public ChainedCall {
     }
     if (name.empty() || name.find('\0') != std::string_view::npos) {
       return RefuseIdentity("no_identity: the name is empty or contains a zero byte");
+    }
+    // A certificate is checked once per connection, so its client could not retry.
+    if (!arguments_.are_rules_current && !is_certificate()) {
+      kw_fail(
+          &result_, KW_UNAVAILABLE,
+          "this member has not caught up with the cluster's identity rules since it started. Try again, or "
+          "use another member");
+      return true;
     }
     const std::string caller = link().mapping.EncodeCaller(name, std::move(roles_));
     if (caller.empty()) {
@@ -287,6 +296,16 @@ void AuthenticatorChain::SetMapping(const Role<kw_authenticator>* role, const Id
   }
 }
 
+void AuthenticatorChain::SetGate(std::function<bool()> are_rules_current) {
+  const std::lock_guard lock(mutex_);
+  are_rules_current_ = std::move(are_rules_current);
+}
+
+bool AuthenticatorChain::AreRulesCurrent() const {
+  const std::lock_guard lock(mutex_);
+  return !are_rules_current_ || are_rules_current_();
+}
+
 AuthenticatorChain::Links AuthenticatorChain::Select(uint32_t caps) const {
   const std::lock_guard lock(mutex_);
   Links selected;
@@ -313,6 +332,7 @@ int32_t AuthenticatorChain::Identify(const kw_evidence& evidence, kw_client* out
 int32_t AuthenticatorChain::StartAuthentication(const kw_evidence& evidence, kw_principal* maybe_principal,
                                                 kw_client* maybe_client, kw_completion* completion) {
   if (evidence.kind == 0 || evidence.kind >= KW_EVIDENCE_END) return KW_UNIMPLEMENTED;
+  const bool are_rules_current = AreRulesCurrent();  // Before Select() copies the rules.
   Links links;
   if (evidence.kind == KW_EVIDENCE_PASSWORD && maybe_client != nullptr) {
     links = Select(KW_KNOWS(KW_EVIDENCE_TOKEN) | KW_AUTH_CHAINS | KW_AUTH_TOKEN_AS_PASSWORD);
@@ -320,8 +340,9 @@ int32_t AuthenticatorChain::StartAuthentication(const kw_evidence& evidence, kw_
   const size_t token_links = links.size();
   for (auto& link : Select(KW_KNOWS(evidence.kind))) links.push_back(std::move(link));
   if (links.empty()) return evidence.kind == KW_EVIDENCE_X509 ? KW_OK : KW_UNIMPLEMENTED;
-  const AuthenticationCall::Arguments arguments = {CompleteEvidence(evidence), token_links, maybe_principal,
-                                                   maybe_client, refusals_.get()};
+  const AuthenticationCall::Arguments arguments = {
+      CompleteEvidence(evidence), token_links, maybe_principal, maybe_client, refusals_.get(),
+      are_rules_current};
   return (new AuthenticationCall(std::move(links), arguments, completion))->Start();
 }
 

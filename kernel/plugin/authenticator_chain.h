@@ -5,6 +5,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <string>
@@ -33,6 +34,9 @@ class AuthenticatorChain {
   void Remove(const Role<kw_authenticator>* role);
   // Replaces the rules of an authenticator. Authentications that have begun finish with the previous rules.
   void SetMapping(const Role<kw_authenticator>* role, const IdentityMapping& mapping);
+  // While `are_rules_current` returns false, tokens and passwords of external identities get UNAVAILABLE. It is called
+  // with the mutex held. An empty function removes the condition.
+  void SetGate(std::function<bool()> are_rules_current);
   bool Knows(uint32_t evidence_kind) const { return !Select(KW_KNOWS(evidence_kind)).empty(); }
 
   // These follow kw_identity. The structs of the caller may have the shorter layout of an earlier ABI.
@@ -46,11 +50,13 @@ class AuthenticatorChain {
  private:
   // Returns the authenticators that have all bits of `caps`.
   Links Select(uint32_t caps) const;
+  bool AreRulesCurrent() const;
   int32_t StartAuthentication(const kw_evidence& evidence, kw_principal* maybe_principal,
                               kw_client* maybe_client, kw_completion* completion);
 
   mutable std::mutex mutex_;
   Links links_;
+  std::function<bool()> are_rules_current_;
   std::unique_ptr<RefusalLog> refusals_;  // Exists from the first Add() on.
 };
 

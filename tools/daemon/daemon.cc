@@ -24,6 +24,7 @@
 #include "tools/daemon/force_new_cluster.h"
 #include "tools/daemon/kernel_table.h"
 #include "tools/daemon/last_words.h"
+#include "tools/daemon/live/identity_gate.h"
 #include "tools/daemon/live/live_config.h"
 #include "tools/daemon/master_keys.h"
 #include "tools/daemon/presentation/inventory_json.h"
@@ -134,8 +135,11 @@ class Daemon {
 
  private:
   int RunNode(PluginSet* plugins) {
-    live_.emplace(config_, LiveConfig::Dependencies{&options_, plugins, &loader_, &services_, &logger_,
-                                                    [this] { Wake(); }});
+    const auto wake = [this] {
+      identity_gate_.NoteChange();
+      Wake();
+    };
+    live_.emplace(config_, LiveConfig::Dependencies{&options_, plugins, &loader_, &services_, &logger_, wake});
     const DataDirectory directory(config_, plugins->PluginOptions());
     if (const std::string fault = directory.ActAsOwner(); !fault.empty()) return Fail(fault);
     StartLastGuard([this] { TellWhatHangs(); });
@@ -325,6 +329,10 @@ class Daemon {
     deps.settings = &*live_;
     core::Node node(std::move(core), deps, &clock_, &RealClock::ThreadCpuNs, config_.listen_peer_urls);
     services_.kernel_self.store(&node);
+    identity_gate_.Close(node.state());
+    if (!options_.ignores_cluster_settings) {
+      services_.authenticators.SetGate([this] { return identity_gate_.TryOpen(); });
+    }
     // An orchestrator's liveness probe must be answered while a large store loads.
     absl::Status status = config_.policy.start.is_auto ? plugins->StartProbes() : absl::OkStatus();
     std::string error;
@@ -484,7 +492,7 @@ class Daemon {
       TellServiceManager("RELOADING=1\nMONOTONIC_USEC=" + std::to_string(clock_.MonoNs() / 1000));
     }
     if (is_signaled) live_->Reload([](const core::ReloadResult&) {});  // The log has the result.
-    live_->RunPending([node] { node->RefreshSettings(); });
+    identity_gate_.RunUpdate([&] { live_->RunPending([node] { node->RefreshSettings(); }); });
     if (is_signaled && notifies) TellServiceManager("READY=1");
   }
 
@@ -506,6 +514,7 @@ class Daemon {
   bool may_have_been_used_ = false;  // A client or another member may have reached the node.
   bool has_restore_failed_ = false;
   std::optional<UnusedData> unused_;
+  IdentityGate identity_gate_;
   std::optional<LiveConfig> live_;
   std::mutex mutex_;  // The core thread takes it in Wake(), so it is held only around waits.
   std::condition_variable changed_;
