@@ -99,6 +99,29 @@ TEST(Schedule, ReusedRevisionsDoNotMixTwoHistories) {
   EXPECT_EQ(Schedule(kKeepOne, kept).Expired(kept.back()).size(), kept.size() - 1);
 }
 
+BackupName TakenBy(uint64_t member, BackupName name) {
+  name.member = member;
+  return name;
+}
+
+TEST(Schedule, CopiesOfSeveralMembersCountOnce) {
+  std::vector<BackupName> kept;
+  for (const int64_t time_s : {100, 200, 300}) {
+    for (const int member : {1, 2, 3}) kept.push_back(TakenBy(member, Full(time_s + member, time_s)));
+  }
+  kept.push_back(TakenBy(1, Full(403, 400)));
+  EXPECT_EQ(Times(Schedule({.every_s = 100, .full_kept = 3}, kept).Expired(kept.back())),
+            (std::vector<int64_t>{101, 102, 103}));
+}
+
+TEST(Schedule, InterleavedChainsKeepTheirBases) {
+  const std::vector<BackupName> kept = {TakenBy(1, Full(10, 1)), TakenBy(2, Full(100, 2)),
+                                        TakenBy(1, Full(400, 3)), TakenBy(2, Increment(410, 4)),
+                                        TakenBy(1, Increment(510, 5))};
+  const Schedule schedule({.every_s = 100, .full_every_s = 250, .full_kept = 1}, kept);
+  EXPECT_EQ(Times(schedule.Expired(kept.back())), std::vector<int64_t>{10});
+}
+
 TEST(BackupOptions, FaultsSayWhatIsMissing) {
   s3::IsolateFromCloud();
   const kw_descriptor& plugin = *kw_plugin_entry_backup()->plugins[0];

@@ -2,6 +2,8 @@
 #include "schedule.h"
 
 #include <algorithm>
+#include <cstdlib>
+#include <set>
 #include <tuple>
 #include <utility>
 
@@ -10,14 +12,40 @@ namespace keyway::backup {
 namespace {
 
 // Returns the backups that precede the last `full_count` full backups up to `taken`, which is in `ordered`.
+// Full backups that different members began within `period_s` are copies, and count as one.
 std::vector<BackupName> ListOlder(const std::vector<BackupName>& ordered, const BackupName& taken,
-                                  size_t full_count) {
+                                  size_t full_count, int64_t period_s) {
   auto first_kept = std::find(ordered.begin(), ordered.end(), taken) + 1;
-  while (first_kept != ordered.begin() && full_count != 0) {
-    --first_kept;
-    if (!first_kept->is_increment) --full_count;
+  std::set<uint64_t> members;  // Those with a copy of the full backup that was counted last.
+  int64_t counted_s = 0;
+  for (auto each = first_kept; each != ordered.begin();) {
+    if ((--each)->is_increment) {
+      if (full_count != 0) first_kept = each;
+      continue;
+    }
+    if (members.empty() || members.contains(each->member) || std::abs(counted_s - each->time_s) >= period_s) {
+      if (full_count == 0) break;
+      --full_count;
+      members.clear();
+      counted_s = each->time_s;
+    }
+    members.insert(each->member);
+    first_kept = each;
   }
   return {ordered.begin(), first_kept};
+}
+
+// Marks the backups that the incremental backup at `at` may be based on. A leader continues any member's backup. If
+// another member's backup is less than an interval older, each member had its own schedule and its own chain.
+void MarkBases(const std::vector<BackupName>& by_time, size_t at, int64_t every_s, std::vector<bool>* is_needed) {
+  if (at == 0) return;
+  (*is_needed)[at - 1] = true;
+  if (by_time[at].time_s - by_time[at - 1].time_s >= every_s) return;
+  for (size_t base = at; base-- != 0;) {
+    if (by_time[base].member != by_time[at].member) continue;
+    (*is_needed)[base] = true;
+    return;
+  }
 }
 
 }  // namespace
@@ -61,17 +89,18 @@ std::vector<BackupName> Schedule::Expired(const BackupName& taken) const {
   std::vector<BackupName> by_revision = kept_;
   std::stable_sort(by_revision.begin(), by_revision.end(),
                    [](const BackupName& a, const BackupName& b) { return a.revision < b.revision; });
-  const std::vector<BackupName> lower = ListOlder(by_revision, taken, rules_.full_kept);
-  const size_t earlier_count = ListOlder(kept_, taken, rules_.full_kept).size();
+  const int64_t period_s = std::max(rules_.every_s, rules_.full_every_s);
+  const std::vector<BackupName> lower = ListOlder(by_revision, taken, rules_.full_kept, period_s);
+  const size_t earlier_count = ListOlder(kept_, taken, rules_.full_kept, period_s).size();
   std::vector<BackupName> expired;
-  bool is_needed = false;  // An incremental backup that stays is next in time.
+  std::vector<bool> is_needed(kept_.size());  // By an incremental backup that stays.
   for (size_t at = kept_.size(); at-- != 0;) {
     const BackupName& each = kept_[at];
     const bool is_old = (at < earlier_count || each.time_s > taken.time_s) &&
                         std::find(lower.begin(), lower.end(), each) != lower.end();
-    const bool stays = is_needed || !is_old;
+    const bool stays = is_needed[at] || !is_old;
     if (!stays) expired.push_back(each);
-    is_needed = stays && each.is_increment;
+    if (stays && each.is_increment) MarkBases(kept_, at, rules_.every_s, &is_needed);
   }
   return {expired.rbegin(), expired.rend()};
 }
