@@ -13,7 +13,7 @@ add_library(keyway_ctl STATIC context.cc command.cc discovery.cc socket.cc rpc.c
             plugin_check.cc elf_file.cc ${CMAKE_SOURCE_DIR}/sdk/validator/plugin_options.cc
             store_engine.cc rewrite.cc store.cc defrag.cc keywayd.cc member_files.cc recover.cc backup_file.cc
             backup_output.cc remote_backup.cc snapshot.cc export.cc restore.cc migrate.cc migrate_copy.cc migrate_users.cc completion.cc plugin_try.cc)
-target_sources(keyway_ctl PRIVATE cluster_version.cc command_help.cc endpoint_address.cc flag_values.cc member_id.cc migrate_source.cc quoting.cc)
+target_sources(keyway_ctl PRIVATE cluster_version.cc command_help.cc endpoint_address.cc flag_values.cc member_id.cc migrate_settings.cc migrate_source.cc quoting.cc)
 target_sources(keyway_ctl PRIVATE setup/certificates.cc setup/cluster_directory.cc setup/cluster_files.cc
   setup/certificate_list.cc setup/cluster_state.cc setup/setup_commands.cc)
 file(READ setup/install.sh install_script)

@@ -19,6 +19,7 @@
 
 #include "commands.h"
 #include "migrate_revision.h"
+#include "migrate_settings.h"
 #include "migrate_source.h"
 #include "output.h"
 
@@ -404,6 +405,13 @@ class Follower {
       error = CopyUsers(asked_.context(), to_.context(), &changes);
       if (!error.empty()) return Fail(kError, "cannot copy the changes to users and roles: " + error);
       if (changes != 0) PrintLine("Copied the changes to users and roles.");
+    }
+    if (const std::vector<std::string> lines = CompareSettings(&asked_, &to_); !lines.empty()) {
+      for (const std::string& line : lines) PrintLine(line);
+      PrintLine("Migration complete: both clusters have the same data at revision " + std::to_string(revision_) +
+                ". Review the settings above, change them with `keywayctl settings` if needed, and then point "
+                "the clients at the new cluster.");
+      return kOk;
     }
     PrintLine("Migration complete: both clusters are the same at revision " + std::to_string(revision_) +
               ". Point the clients at the new cluster.");
