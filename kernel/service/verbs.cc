@@ -226,7 +226,11 @@ void EncodeDowngrade(const ProposalSource& source, const kw_request& request, co
 void DescribeSetting(const kw_request& request, const kw_reply* maybe_reply, kw_observed* out,
                      std::vector<kw_touch>*) {
   const auto& change = AsKind<kw_setting_request>(request);
-  out->subject = ToSlice(ToView(change.name).substr(0, KW_RULE_NAME_BYTES_MAX));
+  std::string_view name = ToView(change.name).substr(0, KW_RULE_NAME_BYTES_MAX);
+  // A refused name may contain a secret, as in "cluster.token=SECRET".
+  constexpr char kNameCharacters[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
+  if (maybe_reply == nullptr) name = name.substr(0, name.find_first_not_of(kNameCharacters));
+  out->subject = ToSlice(name);
   if (request.kind == KW_REQ_SETTING_SET && maybe_reply != nullptr) out->setting_value = change.value;
 }
 

@@ -66,7 +66,8 @@ class ApiPlugin {
     const Options next = ReadOptions(config);
     if (CalculateBufferBytes(next) > buffer_bytes_) {
       return Fail(error, KW_FAILED_PRECONDITION, "max_request_bytes = ", next.max_request_bytes,
-                  " needs more memory than client_buffer_bytes allows: restart the member to apply it");
+                  " needs larger client buffers than were allocated at startup: restart the member to "
+                  "apply it");
     }
     __atomic_store_n(&server_.options.max_request_bytes, next.max_request_bytes, __ATOMIC_RELAXED);
     return KW_OK;

@@ -26,7 +26,7 @@ void TellListSettings(const Call& call, keywaypb::ListSettingsResponse* out) {
       merger.AddError(member.id, View(member.name),
                       report.state == KW_REPORT_NOT_ASKED
                           ? "not asked, because the cluster's upgrade is not finalized"
-                          : "unreachable: it sent no report over its peer connection in time");
+                          : "unreachable: its peer connection did not respond in time");
     }
   }
   merger.Finish(out);

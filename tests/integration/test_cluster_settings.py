@@ -162,10 +162,10 @@ def test_settings_survive_restarts_and_restores_and_can_be_ignored(start, make_c
     node.stop()
     node.wrapper = ["env", "KEYWAY_IGNORE_CLUSTER_SETTINGS=true"]
     node.start().wait_ready()
-    assert node.client.status().dbSizeQuota == 2 << 30
+    assert node.client.status().dbSizeQuota == 0
     assert "a ignores the cluster's settings" in list_findings(node)
     listed = ctl(node, "settings", "list", "-w", "simple")
-    assert "limits.quota_bytes, 8GiB, cluster, none\nlimits.quota_bytes, 2GiB, default, all\n" in listed
+    assert "limits.quota_bytes, 8GiB, cluster, none\nlimits.quota_bytes, 0, flag, all\n" in listed
     ctl(node, "settings", "reset", QUOTA)
     assert not read_settings(node)["settings"][QUOTA].get("is_set")
 

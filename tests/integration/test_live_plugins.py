@@ -100,6 +100,37 @@ def test_new_oidc_rules_reach_cached_tokens_and_open_watches(make_cluster, key, 
         assert name in set_setting(node, name, "x", "--user=root:secret", code=1)
 
 
+def test_oidc_rules_never_reach_another_issuer(make_cluster, key, tmp_path):  # noqa: F811
+    cluster = make_cluster(1, start=False, tls="0")
+    base, partner = cluster.one.auth_section(), "https://partner.example.com"
+    second = static_section(tmp_path, key, issuer=partner, group_roles=["dev=b"])
+    cluster.one.auth_section = lambda: [*base, *static_section(tmp_path, key), *second]
+    node = enable_auth(cluster.start().one)
+    set_setting(node, "auth-oidc.group_roles", '["dev=a"]', "--user=root:secret")
+    set_setting(node, "auth-oidc-2.group_roles", '["ops=b"]', "--user=root:secret")
+
+    node.stop()
+    node.auth_section = lambda: [*base, *second]
+    starts = node.log().count("ready to serve")
+    node.start()
+    wait_until("the node is ready", lambda: node.log().count("ready to serve") > starts)
+    wait_until("both settings are reported", lambda: node.log().count("setting_not_applied") == 2)
+    wait_until("the file's rules apply", lambda: put(node, key.issue(partner), b"b1") == "OK")
+    assert put(node, key.issue(partner), b"a1") == DENIED
+    listed = run_ctl(node.endpoint, "--user=root:secret", "settings", "list")
+    assert listed.count("cannot apply the setting auth-oidc") == 2
+
+
+def test_refusals_leak_no_secret_and_no_control_character(make_cluster):
+    node = make_cluster(1, tls="0", observers=["[[observer]]", 'plugin = "audit-file"']).one
+    log = node.data_dir / "observer/audit.log"
+    set_setting(node, "cluster.token=SECRET", "x", code=1)
+    wait_until("the refusal is recorded", lambda: '"cluster.token"' in log.read_text())
+    assert "SECRET" not in log.read_text()
+    refusal = set_setting(node, "audit-file.log", '["\\u001b[2J\\u009b"]', code=1)
+    assert "\x1b" not in refusal and "\x9b" not in refusal
+
+
 def test_the_client_port_follows_the_request_limit(make_cluster):
     node = make_cluster(1, tls="0").one
     value = bytes(2500 << 10)

@@ -157,7 +157,7 @@ def test_a_node_of_the_etcd_launcher_says_what_a_reload_does_not_read(make_clust
     assert "cluster_settings_ignored" in node.log()
     node.signal(signal.SIGHUP)
     wait_for_log(node, "config_reloaded")
-    assert "generated from etcd's flags" in node.log()
+    assert "--config-file need a restart" in node.log()
     assert "restart_required" not in node.log()
     assert read_values(node, "node.log_level") == {"a": ("info", "default")}
 

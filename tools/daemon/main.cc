@@ -79,7 +79,8 @@ int Main(int argc, char** argv) {
   app.add_option("--lock", lock_file,
                  "Internal, with --verify: use this lock file instead of the distribution's own");
   app.add_flag("--ignore-cluster-settings", options.ignores_cluster_settings,
-               "Use only the file's options on this member. KEYWAY_IGNORE_CLUSTER_SETTINGS=true does the same");
+               "Ignore cluster settings on this member, except those for backups and observers. "
+               "KEYWAY_IGNORE_CLUSTER_SETTINGS=true does the same");
   std::string format = "console";
   app.add_option("--log-level", options.log_level,
                  "Lowest level to log: debug, info, warn or error. Overrides [node] log_level, but not a cluster setting")

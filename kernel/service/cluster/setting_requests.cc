@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "kernel/base/binding_settings_host.h"
 #include "kernel/base/executor.h"
 #include "kernel/service/admission/touches.h"
 
@@ -26,9 +27,11 @@ const kw_slice* CopyTexts(const std::vector<std::string>& texts, Arena* arena) {
 
 }  // namespace
 
-void EncodeSettingChange(const ProposalSource& source, const kw_request& request, const Chosen& /*chosen*/,
+void EncodeSettingChange(const ProposalSource& source, const kw_request& request, const Chosen& chosen,
                          std::string* out) {
-  EncodeRuleProposal(source, MakeSettingRule(request), request.kind == KW_REQ_SETTING_RESET, out);
+  kw_rule rule = MakeSettingRule(request);
+  if (!chosen.change.empty()) rule.value = ToSlice(chosen.change);
+  EncodeRuleProposal(source, rule, request.kind == KW_REQ_SETTING_RESET, out);
 }
 
 void SettingRequests::ListSettings(Answer answer) const {
@@ -81,7 +84,18 @@ void SettingRequests::ChangeSetting(Answer answer) {
 void SettingRequests::FinishChange(Answer answer, const std::string& error) {
   if (!error.empty()) return answer.Fail(Failure(KW_DETAIL_BAD_SETTING), error);
   if (answer.IsLeft()) return answer.Fail(kLeft);
-  parts_.proposals->Add(std::move(answer), {});
+  Chosen chosen;
+  const auto* const host = dynamic_cast<const BindingSettingsHost*>(parts_.maybe_host);
+  if (host != nullptr && answer.request().kind == KW_REQ_SETTING_SET) {
+    const kw_rule rule = MakeSettingRule(answer.request());
+    chosen.change = host->BindSetting(std::string(ToView(rule.name)), std::string(ToView(rule.value)));
+    if (chosen.change.size() > KW_RULE_VALUE_BYTES_MAX) {
+      return answer.Fail(Failure(KW_DETAIL_BAD_SETTING),
+                         "the value is too long: shorten it by " +
+                             std::to_string(chosen.change.size() - KW_RULE_VALUE_BYTES_MAX) + " bytes");
+    }
+  }
+  parts_.proposals->Add(std::move(answer), std::move(chosen));
 }
 
 void SettingRequests::Reload(Answer answer) {

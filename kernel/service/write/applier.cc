@@ -317,7 +317,8 @@ Applier::Progress Applier::ApplyRuleChange() {
     if (at_->answer) {
       at_->answer.Fail(outcome, "the cluster's settings and rules are at their limit of " +
                                     std::to_string(kRulesMax) + " entries or " +
-                                    std::to_string(kRulesBytesMax >> 20) + " MiB. Remove some first");
+                                    std::to_string(kRulesBytesMax >> 20) +
+                                    " MiB. Remove a setting with `keywayctl settings reset` first");
     }
     return Progress::kDone;
   }

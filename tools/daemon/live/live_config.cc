@@ -19,13 +19,13 @@ namespace {
 constexpr size_t kReloadErrorsMax = 20;
 constexpr char kBusyText[] = "too many changes of settings are waiting on this member; try again";
 constexpr char kLauncherNote[] =
-    "this member's file is generated from etcd's flags, variables and --config-file, which only a restart "
-    "reads "
-    "again. Use `keywayctl settings set` to change live options";
+    "changes to etcd's flags, variables and --config-file need a restart; use `keywayctl settings set` for "
+    "live options";
 
 // Returns the options that the member should have.
 OptionTable ResolveOptions(const MemberSettings& state) {
-  return OverlaySettings(state.own, state.ignores_cluster_settings ? core::ClusterSettings{} : state.stored);
+  return state.ignores_cluster_settings ? OverlayIgnoredSettings(state.own, state.stored)
+                                        : OverlaySettings(state.own, state.stored);
 }
 
 std::vector<OptionChange> ListChanges(const OptionTable& from, const OptionTable& to) {
@@ -113,6 +113,11 @@ void LiveConfig::CheckSetting(const std::string& name, const std::optional<std::
   done(std::move(error));
 }
 
+std::string LiveConfig::BindSetting(const std::string& name, const std::string& value) const {
+  const std::lock_guard lock(mutex_);
+  return BindToAuthority(state_.own, name, value);
+}
+
 void LiveConfig::Reload(std::function<void(core::ReloadResult)> done) {
   std::unique_lock lock(mutex_);
   if (reloads_.size() < kWaitingRequestsMax) {
@@ -169,7 +174,7 @@ std::optional<std::string> LiveConfig::Validate(const SettingCheck& check) const
   core::ClusterSettings next = check.current;
   // A stored value that this member has refused must not get in the way of another option.
   std::erase_if(next, [&](const auto& setting) { return logged_errors_.contains(setting.first); });
-  next[check.name] = check.value;
+  next[check.name] = BindToAuthority(state.own, check.name, check.value);
   return FindPluginFault(*deps_.plugins, OverlaySettings(state.own, next), *plugin);
 }
 
@@ -191,8 +196,9 @@ void LiveConfig::LogUnapplied(const MemberSettings& state) {
     if (!entry.error.empty()) errors[entry.Name()] = entry.error;
   }
   for (const auto& [name, value] : state.stored) {
-    if (state.ignores_cluster_settings || !HasSectionOf(state.own, name)) continue;
-    if (const std::optional<std::string> fault = FindNameFault(state.own, name)) errors[name] = *fault;
+    if (state.ignores_cluster_settings) continue;
+    if (const std::optional<std::string> fault = FindStoredFault(state.own, name, value))
+      errors[name] = *fault;
   }
   for (const auto& [name, error] : errors) {
     if (logged_errors_[name] == error) continue;

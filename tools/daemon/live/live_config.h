@@ -15,7 +15,7 @@
 #include <string>
 #include <vector>
 
-#include "kernel/base/settings_host.h"
+#include "kernel/base/binding_settings_host.h"
 #include "kernel/plugin/plugin_set.h"
 #include "tools/daemon/daemon.h"
 #include "tools/daemon/live/settings_json.h"
@@ -23,7 +23,7 @@
 
 namespace keyway {
 
-class LiveConfig : public core::SettingsHost {
+class LiveConfig : public core::BindingSettingsHost {
  public:
   // The pointers are borrowed, and must outlive this object.
   struct Dependencies {
@@ -41,6 +41,7 @@ class LiveConfig : public core::SettingsHost {
   void CheckSetting(const std::string& name, const std::optional<std::string>& value,
                     const core::ClusterSettings& current,
                     std::function<void(std::string error)> done) override;
+  std::string BindSetting(const std::string& name, const std::string& value) const override;
   void Reload(std::function<void(core::ReloadResult)> done) override;
   core::LiveOptions ApplySettings(const core::ClusterSettings& settings) override;
 

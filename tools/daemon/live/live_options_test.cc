@@ -109,6 +109,7 @@ TEST(Overlay, RefusalsSayWhatToDo) {
       {"demo.api_token", "x", "is a secret"},
       {"limits.txn_ops_max", "0", "expected an integer from 1"},
       {"limits.txn_ops_max", "5\n[x]", "expected an integer from 1"},
+      {"demo.rules", "", "write []"},
       {"demo.rules", std::string(60000, '['), "expected an array of strings"}};
   for (const auto& each : cases) {
     EXPECT_NE(FaultOf(each[0], each[1]).find(each[2]), std::string::npos) << FaultOf(each[0], each[1]);
@@ -151,7 +152,7 @@ TEST(Reload, ListsEveryOtherChangeAndMasksSecrets) {
   EXPECT_EQ(ListPending("", DemoSection("")), "demo.plugin:>demo ");
   EXPECT_EQ(ListPending(DemoSection(""), ""), "demo.plugin:demo> ");
   EXPECT_EQ(ListPending(DemoSection(""), DemoSection("issuer = 'https://u:hush@x'\nretries = 2")),
-            "demo.issuer:***>*** ");
+            "demo.issuer:***>*** demo.retries:1>2 ");
 }
 
 TEST(Reload, OneSectionNeverGetsTheRulesOfAnother) {
@@ -165,6 +166,52 @@ TEST(Reload, OneSectionNeverGetsTheRulesOfAnother) {
   }
   const OptionTable edited = ReadTable(first + DemoSection("issuer = 'two'\nrules = ['3']"));
   EXPECT_EQ(FindOption(MergeReloadedFile(running, edited, &pending), "demo-2.rules")->Value(), R"(["3"])");
+}
+
+TEST(Reload, RulesWaitForTheRestartWithTheirIssuer) {
+  EXPECT_EQ(ListPending(DemoSection("issuer = 'one'"), DemoSection("issuer = 'two'\nrules = ['2']")),
+            R"(demo.issuer:***>*** demo.rules:[]>["2"] )");
+}
+
+TEST(Overlay, ASettingAppliesOnlyToTheIssuerThatItWasSetFor) {
+  const std::string first = DemoSection("issuer = 'one'"), second = DemoSection("issuer = 'two'");
+  const OptionTable own = ReadTable(first + second);
+  const core::ClusterSettings stored = {{"demo.rules", BindToAuthority(own, "demo.rules", "['1']")},
+                                        {"demo-2.rules", BindToAuthority(own, "demo-2.rules", "['2']")}};
+  const OptionTable edited = ReadTable(DemoSection("issuer = 'one'\napi_token = 'new'"));
+  EXPECT_EQ(Describe(OverlaySettings(edited, stored), "demo.rules"), R"(["1"] cluster)");
+  EXPECT_EQ(ShowSetting(edited, "demo-2.rules", stored.at("demo-2.rules")), "['2']");
+  EXPECT_FALSE(FindStoredFault(edited, "demo-2.rules", stored.at("demo-2.rules")).has_value());
+  for (const std::string& file : {second + first, second}) {
+    const OptionTable table = OverlaySettings(ReadTable(file), stored);
+    EXPECT_EQ(Describe(table, "demo.rules"), "[] default");
+    EXPECT_NE(FindOption(table, "demo.rules")->error, "");
+  }
+  EXPECT_TRUE(FindStoredFault(ReadTable(second), "demo-2.rules", stored.at("demo-2.rules")).has_value());
+}
+
+TEST(Overlay, IgnoringSettingsDestroysNothing) {
+  const OptionTable own =
+      ReadTable("[compaction]\nrevisions_kept = 5\n" + DemoSection("") + "[[observer]]\nplugin = 'demo'\n");
+  EXPECT_EQ(KernelOptionsOf(OverlayIgnoredSettings(own, {})).revisions_kept, 5U);
+  const OptionTable table = OverlayIgnoredSettings(own, {{"limits.quota_bytes", "8GiB"},
+                                                         {"compaction.history_kept", "1h"},
+                                                         {"demo.rules", "['1']"},
+                                                         {"demo-2.rules", "['1']"}});
+  EXPECT_EQ(KernelOptionsOf(table).quota_bytes, 0U);
+  EXPECT_EQ(KernelOptionsOf(table).revisions_kept, 0U);
+  EXPECT_EQ(KernelOptionsOf(table).history_kept_ms, 0U);
+  for (const NamedOption& entry : table) {
+    if (entry.option.key != "rules") continue;
+    EXPECT_EQ(entry.Value(), entry.authority.empty() ? R"(["1"])" : "[]");
+  }
+}
+
+TEST(Overlay, APluginWithoutLiveOptionsMayNeedAnUpgrade) {
+  OptionTable table = ReadTable(DemoSection(""));
+  EXPECT_EQ(FindNameFault(table, "demo.issuer").value_or("upgrade").find("upgrade"), std::string::npos);
+  for (NamedOption& entry : table) entry.liveness = Liveness::kRestart;
+  EXPECT_NE(FindNameFault(table, "demo.rules").value_or("").find("upgrade"), std::string::npos);
 }
 
 TEST(SettingsJson, ShowsEveryStoredSettingAndHidesPluginValuesFromOthers) {

@@ -39,14 +39,36 @@ void AddPlainEntry(const std::string& section, const std::string& key, std::vect
   AddOption(section, option, {}, table).source = source;
 }
 
+// An authenticator is identified by its issuer and its other required strings, unless they are live or secret. Paths
+// and optional values may differ between members and over time. Cluster settings store the result, so keep its form.
+std::string DescribeAuthority(const kw_descriptor& descriptor, const Options& options) {
+  std::map<std::string, std::string> values;
+  for (const Option& option : options.list) {
+    const kw_config_field* const field = FindField({descriptor.fields, descriptor.field_count}, option.key);
+    if (field == nullptr || std::string_view(field->type) != "string" || option.is_secret) continue;
+    if (kw_find_live_option(&descriptor, field->key) != nullptr) continue;
+    const bool is_required =
+        field->fallback == nullptr && option.line != 0;  // The kernel supplies some others.
+    if (is_required || option.key == "issuer") values[option.key] = option.values.front();
+  }
+  std::string authority = descriptor.id;
+  for (const auto& [key, value] : values)
+    authority.append(" ").append(key).append("=").append(QuoteToml(value));
+  return authority;
+}
+
 void AddPluginOptions(const std::string& name, const PluginSection& section, const kw_descriptor& descriptor,
                       const Options& options, size_t index, OptionTable* table) {
   AddPlainEntry(name, "plugin", {section.plugin}, OptionSource::kFile, table);
+  const std::string authority = section.kind == "auth" ? DescribeAuthority(descriptor, options) : "";
+  table->back().authority = authority;
   for (const Option& option : options.list) {
     NamedOption& entry = AddOption(name, option, {descriptor.fields, descriptor.field_count}, table);
     // Wrappers create the instances below them, so the host cannot reach those.
     if (!section.wrappers.empty()) continue;
     entry.plugin = index;
+    entry.authority = authority;
+    entry.is_safeguard = section.kind == "backup" || section.kind == "observer";
     entry.follows_request_limit =
         section.kind == "api" && option.key == "max_request_bytes" && option.line == 0;
     const kw_live_option* const live = kw_find_live_option(&descriptor, option.key.c_str());
@@ -66,7 +88,8 @@ bool HasSameValue(const NamedOption& entry, const NamedOption* other) {
 bool IsSameInstance(const std::string& section, const OptionTable& running, const OptionTable& file) {
   const NamedOption* const plugin = FindOption(running, section + ".plugin");
   if (plugin == nullptr) return true;  // The section is the kernel's.
-  if (!HasSameValue(*plugin, FindOption(file, plugin->Name()))) return false;
+  const NamedOption* const next = FindOption(file, plugin->Name());
+  if (!HasSameValue(*plugin, next) || plugin->authority != next->authority) return false;
   const auto is_of_plugin = [&](const NamedOption& entry) {
     return entry.option.key == "plugin" && HasSameValue(entry, plugin);
   };

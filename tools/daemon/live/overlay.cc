@@ -15,6 +15,27 @@ namespace {
 constexpr char kHistoryKept[] = "compaction.history_kept";
 constexpr char kRevisionsKept[] = "compaction.revisions_kept";
 constexpr char kRequestLimit[] = "limits.request_bytes_max";
+constexpr char kQuota[] = "limits.quota_bytes";
+constexpr std::string_view kAuthorityMark = "\n# set for ";
+
+struct StoredSetting {
+  std::string value;
+  std::string authority;  // It is empty if the value is not bound.
+};
+
+StoredSetting SplitStoredSetting(const std::string& stored) {
+  const size_t mark = stored.rfind(kAuthorityMark);
+  if (mark == std::string::npos) return {stored, ""};
+  return {stored.substr(0, mark), stored.substr(mark + kAuthorityMark.size())};
+}
+
+std::string ExplainOtherAuthority(const std::string& name) {
+  return absl::StrCat(
+      name,
+      ": was set for an issuer that this member does not have in that [[auth]] section, so the "
+      "rules of its file apply. Restore the order of the sections, or reset the setting and set "
+      "it under its issuer's current name");
+}
 
 uint64_t NumberOf(const OptionTable& table, std::string_view name) {
   return std::stoull(FindOption(table, name)->option.values.front());
@@ -76,11 +97,48 @@ OptionTable OverlaySettings(OptionTable own, const core::ClusterSettings& settin
   for (const auto& [name, value] : settings) {
     NamedOption* const entry = FindOption(&own, name);
     if (entry == nullptr || entry->liveness != Liveness::kCluster) continue;
-    entry->error = AssignSetting(value, entry).value_or("");
+    const StoredSetting stored =
+        entry->authority.empty() ? StoredSetting{value, ""} : SplitStoredSetting(value);
+    const bool is_for_entry = stored.authority.empty() || stored.authority == entry->authority;
+    entry->error =
+        is_for_entry ? AssignSetting(stored.value, entry).value_or("") : ExplainOtherAuthority(name);
   }
   ChooseCompaction(&own);
   FollowRequestLimit(&own);
   return own;
+}
+
+OptionTable OverlayIgnoredSettings(OptionTable own, core::ClusterSettings settings) {
+  const auto turn_off = [&](const char* name) {
+    NamedOption& entry = *FindOption(&own, name);
+    entry.option.values = {"0"};
+    entry.source = OptionSource::kFlag;
+  };
+  if (settings.contains(kQuota)) turn_off(kQuota);
+  if (settings.contains(kHistoryKept) || settings.contains(kRevisionsKept)) {
+    turn_off(kHistoryKept);
+    turn_off(kRevisionsKept);
+  }
+  std::erase_if(settings, [&](const auto& setting) {
+    const NamedOption* const entry = FindOption(own, setting.first);
+    return entry == nullptr || !entry->is_safeguard;
+  });
+  return OverlaySettings(std::move(own), settings);
+}
+
+std::string BindToAuthority(const OptionTable& own, const std::string& name, const std::string& value) {
+  const NamedOption* const entry = FindOption(own, name);
+  if (entry == nullptr || entry->authority.empty()) return value;
+  return absl::StrCat(value, std::string(kAuthorityMark), entry->authority);
+}
+
+std::optional<std::string> FindStoredFault(const OptionTable& own, const std::string& name,
+                                           const std::string& stored) {
+  if (HasSectionOf(own, name)) return FindNameFault(own, name);
+  const std::string authority = SplitStoredSetting(stored).authority;
+  if (authority.empty() || std::ranges::count(own, authority, &NamedOption::authority) == 0)
+    return std::nullopt;
+  return ExplainOtherAuthority(name);  // The issuer has moved to another section.
 }
 
 bool HasSectionOf(const OptionTable& table, const std::string& name) {
@@ -94,8 +152,13 @@ std::optional<std::string> FindNameFault(const OptionTable& table, const std::st
     const char* const step = entry->liveness == Liveness::kReload ? "reload" : "restart";
     const char* const reason = entry->option.is_secret ? "is a secret, and secrets cannot be cluster settings"
                                                        : "is not a cluster setting";
-    return absl::StrCat(name, " ", reason, ". Change it in each member's configuration file, and ", step,
-                        " the members");
+    const bool may_be_old = entry->plugin && !entry->option.is_secret &&
+                            std::ranges::none_of(table, [&](const NamedOption& other) {
+                              return other.plugin == entry->plugin && other.liveness != Liveness::kRestart;
+                            });
+    return absl::StrCat(
+        name, " ", reason, ". Change it in each member's configuration file, and ", step, " the members",
+        may_be_old ? ". This plugin has no live options; an older plugin may need an upgrade" : "");
   }
   std::vector<std::string> names;
   std::string suggestion;
@@ -122,6 +185,9 @@ std::optional<std::string> FindSettingFault(const OptionTable& own, const core::
                                             const std::string& name, const std::string& value) {
   if (std::optional<std::string> fault = FindNameFault(own, name)) return fault;
   NamedOption entry = *FindOption(own, name);
+  if (entry.option.is_list && value.empty()) {
+    return absl::StrCat(name, ": the value is empty. To set an empty list, write []");
+  }
   if (std::optional<std::string> fault = AssignSetting(value, &entry)) return fault;
   if ((name != kHistoryKept && name != kRevisionsKept) || entry.option.values.front() == "0")
     return std::nullopt;
@@ -134,7 +200,8 @@ std::optional<std::string> FindSettingFault(const OptionTable& own, const core::
                       "` first");
 }
 
-std::string ShowSetting(const OptionTable& table, const std::string& name, const std::string& value) {
+std::string ShowSetting(const OptionTable& table, const std::string& name, const std::string& stored) {
+  std::string value = SplitStoredSetting(stored).value;
   const NamedOption* const found = FindOption(table, name);
   if (found == nullptr || found->field == nullptr) return value;
   if (found->option.is_secret) return found->Value();

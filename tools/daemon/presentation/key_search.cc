@@ -64,7 +64,7 @@ core::KeyMatcher MakeTextMatcher(const kw_browse_request& request, std::string* 
   } else if ((request.find_flags & (KW_FIND_IN_KEYS | KW_FIND_IN_VALUES)) == 0) {
     *error = "the search has no valid target. Choose keys, values or both.";
   } else if (request.skipped_prefix_count > kFindSkippedPrefixesMax) {
-    *error = "the search skips more than " + std::to_string(kFindSkippedPrefixesMax) + " prefixes";
+    *error = "a search can exclude at most " + std::to_string(kFindSkippedPrefixesMax) + " prefixes";
   } else {
     return TextMatcher(request);
   }

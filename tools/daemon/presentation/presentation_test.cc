@@ -54,7 +54,7 @@ TEST_F(Presentation, InvalidSearchesAreRefused) {
   EXPECT_FALSE(Search("a", KW_FIND_IGNORE_CASE));
   request_.skipped_prefix_count = kFindSkippedPrefixesMax + 1;
   EXPECT_FALSE(Search("a", KW_FIND_IN_KEYS));
-  EXPECT_EQ(error_, "the search skips more than 64 prefixes");
+  EXPECT_EQ(error_, "a search can exclude at most 64 prefixes");
 }
 
 TEST_F(Presentation, ReportHasTheFieldsOfAbi12) {
