@@ -43,6 +43,10 @@ class SettingsHost {
   // change is a reset, and only the name is checked. Resetting a stored setting is never checked.
   virtual void CheckSetting(const std::string& name, const std::optional<std::string>& value,
                             const ClusterSettings& current, std::function<void(std::string error)> done) = 0;
+  // [core] Returns the text to replicate for a value that CheckSetting() has accepted.
+  virtual std::string BindSetting(const std::string& /*name*/, const std::string& value) const {
+    return value;
+  }
   // [core] Reads the configuration file again. The host calls Node::RefreshSettings() before `done`.
   virtual void Reload(std::function<void(ReloadResult)> done) = 0;
   // [core], or [control] inside Node::Start(). Receives all settings at startup, after each change, after a snapshot was

@@ -5,7 +5,6 @@
 #include <utility>
 #include <vector>
 
-#include "kernel/base/binding_settings_host.h"
 #include "kernel/base/executor.h"
 #include "kernel/service/admission/touches.h"
 
@@ -85,10 +84,10 @@ void SettingRequests::FinishChange(Answer answer, const std::string& error) {
   if (!error.empty()) return answer.Fail(Failure(KW_DETAIL_BAD_SETTING), error);
   if (answer.IsLeft()) return answer.Fail(kLeft);
   Chosen chosen;
-  const auto* const host = dynamic_cast<const BindingSettingsHost*>(parts_.maybe_host);
-  if (host != nullptr && answer.request().kind == KW_REQ_SETTING_SET) {
+  if (parts_.maybe_host != nullptr && answer.request().kind == KW_REQ_SETTING_SET) {
     const kw_rule rule = MakeSettingRule(answer.request());
-    chosen.change = host->BindSetting(std::string(ToView(rule.name)), std::string(ToView(rule.value)));
+    chosen.change =
+        parts_.maybe_host->BindSetting(std::string(ToView(rule.name)), std::string(ToView(rule.value)));
     if (chosen.change.size() > KW_RULE_VALUE_BYTES_MAX) {
       return answer.Fail(Failure(KW_DETAIL_BAD_SETTING),
                          "the value is too long: shorten it by " +

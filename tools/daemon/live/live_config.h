@@ -15,7 +15,7 @@
 #include <string>
 #include <vector>
 
-#include "kernel/base/binding_settings_host.h"
+#include "kernel/base/settings_host.h"
 #include "kernel/plugin/plugin_set.h"
 #include "tools/daemon/daemon.h"
 #include "tools/daemon/live/settings_json.h"
@@ -23,7 +23,7 @@
 
 namespace keyway {
 
-class LiveConfig : public core::BindingSettingsHost {
+class LiveConfig : public core::SettingsHost {
  public:
   // The pointers are borrowed, and must outlive this object.
   struct Dependencies {
