@@ -198,15 +198,15 @@ fuzz-replay: ## run the fuzz targets once on their stored corpus
 	$(call fuzz,replay)
 
 asan: test-tools ## run the unit and integration tests under ASan and UBSan; TIER=quick or ARGS='integration/test_kill.py'
-	$(call sanitized,$@)
+	$(call install,libclang-rt-19-dev llvm-19)
+	$(call sanitized,$@,$(WITH_CLANG))
 
 tsan: test-tools ## run the same tests under ThreadSanitizer, except those of transport-grpc
 	$(call sanitized,$@)
 
-# $(call sanitized,preset): builds the preset and runs the suites in ARGS. See tests/sanitizers/README.md.
+# $(call sanitized,preset,options): builds the preset and runs the suites in ARGS. See tests/sanitizers/README.md.
 define sanitized
-	$(call install,$(PACKAGES_CLANG) libclang-rt-19-dev llvm-19)
-	@cmake --preset $(1) $(WITH_CLANG) >/dev/null
+	@cmake --preset $(1) $(2) >/dev/null
 	@cmake --build --preset $(1) --target all $(if $(filter quick,$(TIER)),,slow-tests) --parallel $(JOBS)
 	@LSAN_OPTIONS=suppressions=$(CURDIR)/tests/sanitizers/lsan.supp \
 	  ASAN_OPTIONS=handle_segv=0 \

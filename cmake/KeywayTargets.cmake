@@ -56,8 +56,10 @@ if(KEYWAY_SANITIZE STREQUAL "address")
     -fno-omit-frame-pointer
     $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)  # gcc 12 warns of Abseil's inlined vector there.
   target_link_options(keyway_options INTERFACE -fsanitize=address,undefined)
+  # The sources test the macro that gcc defines.
+  target_compile_definitions(keyway_options INTERFACE $<$<CXX_COMPILER_ID:Clang>:__SANITIZE_ADDRESS__=1>)
 elseif(KEYWAY_SANITIZE STREQUAL "thread")
-  target_compile_options(keyway_options INTERFACE -fsanitize=thread $<$<CXX_COMPILER_ID:GNU>:-Wno-tsan>)
+  target_compile_options(keyway_options INTERFACE -fsanitize=thread -Wno-tsan)
   target_link_options(keyway_options INTERFACE -fsanitize=thread)
 endif()
 

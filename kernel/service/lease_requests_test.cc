@@ -214,9 +214,9 @@ TEST(LeaseRequests, OthersAskTheLeaderUntilItAnswers) {
 TEST(LeaseRequests, AnAnswerToTheMembersFormerLifeIsNotTakenForOneToThis) {
   uint64_t former_query = 0;
   for (const uint64_t life : {1, 2}) {
+    AskedLease renewal(KW_REQ_LEASE_KEEP_ALIVE, 7);  // The member completes it when it is destroyed.
     ServingMember member({1, 2, 3}, 1, {.random_seed = life});
     member.Follow(5);
-    AskedLease renewal(KW_REQ_LEASE_KEEP_ALIVE, 7);
     member.service.Submit(renewal.get());
     const std::vector<SentFrames::Frame> asked = member.sent.Take();
     ASSERT_EQ(asked.size(), 1u);
