@@ -65,6 +65,9 @@ bool TellFaults(const std::string& name, const std::string& good, Check check) {
 }
 
 // A host whose services are there, and must not be used yet.
+#ifdef __clang__
+[[clang::no_sanitize("function")]]  // It stands in for functions of every type, and never returns.
+#endif
 void UsedInCreate() {
   TellFinding(
       "create", false,

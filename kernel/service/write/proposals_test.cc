@@ -201,9 +201,9 @@ TEST_F(FollowerTest, DoesNotProposeAgainWhatASnapshotMayHold) {
 
 // A follower forgets its leader with the connection, and learns of it again only after the next one is up.
 TEST(Proposals, ThoseLostWithAConnectionDoNotWaitForASecond) {
+  AskedPut put("k");  // The member completes it when it is destroyed.
   ServingMember member({1, 2, 3});
   member.Follow(kTerm);
-  AskedPut put("k");
   member.service.Submit(put.get());
   member.Run();
   const std::vector<uint64_t> ids = IdsIn(member.sent.Take());
