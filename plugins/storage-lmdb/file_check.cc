@@ -34,7 +34,6 @@ class Checker {
 
   std::string Run() {
     if (!Begin()) return problem_;
-    Tree(meta_.data() + kFreeListAt, false);
     Tree(meta_.data() + kTablesAt, true);
     return problem_;
   }

@@ -22,6 +22,7 @@
 namespace keyway::storage_lmdb {
 
 // Reads through `file`, a descriptor. Empty if all is well, else what is wrong and where.
+// It skips the list of free pages, which can be repaired.
 std::string CheckFile(int file);
 
 // The "db" of the format above, which describes one tree.

@@ -22,6 +22,10 @@ class LmdbFile:
     def save(self):
         self.path.write_bytes(self.data)
 
+    def count_unwritten_pages(self, count):
+        """Lets the file end before its last page, as LMDB does if it frees new pages without writing them."""
+        struct.pack_into("<Q", self.data, self._meta + 136, len(self.data) // self.page_bytes - 1 + count)
+
     def find_leaves(self, table):
         for page in self._walk(self._read("<Q", self._meta + 128)):
             for node in self._list_nodes(page):

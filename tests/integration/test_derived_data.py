@@ -65,12 +65,15 @@ def test_a_damaged_block_of_the_checkpoint_is_repaired(make_cluster, remedy, sto
     check_is_repaired(node, keys)
 
 
-def test_a_damaged_list_of_free_pages_is_emptied(make_cluster):
+@pytest.mark.parametrize("is_short", [False, True])
+def test_a_damaged_list_of_free_pages_is_emptied(make_cluster, is_short):
     node = start_filled(make_cluster, storage="lmdb").one
     keys = read_state(node)["keys"]
     assert node.stop() == 0
     file = LmdbFile(node)
     file.zero_page(file.find_free_list_leaves()[0])
+    if is_short:
+        file.count_unwritten_pages(2)
     file.save()
 
     assert "damaged_pages_abandoned" in restart(node)
