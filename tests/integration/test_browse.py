@@ -124,7 +124,7 @@ def test_requests_are_limited_and_bad_ones_are_explained(make_cluster):
         (FIND, {}, "text has 0 bytes"),
         (FIND, {"text": b"x" * 1025}, "text has 1025 bytes"),
         (FIND, {"text": b"x", "target": 7}, "no valid target"),
-        (FIND, {"text": b"x", "skip_value_prefixes": [b"p"] * 65}, "more than 64"),
+        (FIND, {"text": b"x", "skip_value_prefixes": [b"p"] * 65}, "at most 64"),
     ):
         reply = send(node.endpoint, path, request)
         assert (reply.status, message in reply.json["message"]) == (400, True), reply.body

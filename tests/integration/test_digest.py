@@ -152,7 +152,8 @@ def forge(data_dir):
 @pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
 def test_member_that_differs_from_the_majority_fences_itself(make_cluster, leads):
     """Its store agrees with itself, so that only the comparison with the others can tell."""
-    interval = 3 * paths.SLOWNESS
+    # To become the leader, the victim must start within one interval, also on a busy machine.
+    interval = (10 if leads else 3) * paths.SLOWNESS
     cluster = make_cluster(3, storage="lmdb", check="cheap", check_options=[f'digest_interval = "{interval}s"'])
     put_needle(cluster)
     victim, other = cluster.followers()

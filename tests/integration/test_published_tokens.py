@@ -8,7 +8,7 @@ from harness import paths
 from harness.auto import make_auto_cluster, wait_for_log
 
 ETCD_TOKENS = {"etcd-cluster", "etcd-cluster-1", "token-01", "my-etcd-token", "k8s_etcd"}
-RETIRED_TOKENS = {"keyway-production", "a long random secret", "choose-a-secret"}
+RETIRED_TOKENS = {"keyway-production", "a long random secret", "choose-a-secret", "my-token"}
 PATTERNS = [
     r'^\s*token = "([^"]+)"',
     r"--(?:initial-cluster|discovery)-token[= ]([a-z<][\w<>-]*)",
@@ -43,7 +43,7 @@ def admits_nodes(make_cluster, label, token, saved_token=None):
 
 def test_no_published_token_admits_a_node(make_cluster, label):
     published = find_published_tokens()
-    assert {"keyway-default", "keyway-three", "<random secret>", "my-token"} <= published
+    assert {"keyway-default", "keyway-three", "<random secret>"} <= published
     tokens = sorted(published | ETCD_TOKENS | RETIRED_TOKENS | {"Keyway-Default "})
 
     assert [token for token in tokens if admits_nodes(make_cluster, label, token)] == []

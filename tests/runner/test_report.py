@@ -39,7 +39,7 @@ def test_an_unexpected_skip_fails_in_ci(report):
 
 def test_every_pattern_of_the_tiers_names_an_existing_test():
     for marker, pattern in tiers.read_markers():
-        assert marker in ("quick", "slow", "timed")
+        assert marker in ("quick", "slow", "release", "timed")
         file, _, test = pattern.partition("::")
         sources = [source.read_text() for source in (paths.ROOT / "tests").glob(file) if source.is_file()]
         name = test.split("[")[0].split("*")[0]
