@@ -34,6 +34,7 @@ class Checker {
 
   std::string Run() {
     if (!Begin()) return problem_;
+    ignores_damage_ = true;
     Tree(meta_.data() + kTablesAt, true);
     return problem_;
   }
@@ -95,6 +96,9 @@ class Checker {
     return (Load<uint16_t>(meta->data() + 10) & kMeta) != 0;
   }
   void Problem(uint64_t page, const char* what) {
+    if (!ignores_damage_) Missing(page, what);
+  }
+  void Missing(uint64_t page, const char* what) {
     if (problem_.empty()) problem_ = "page " + std::to_string(page) + ": " + what;
   }
   void Tree(const uint8_t* db, bool holds_tables) {
@@ -107,7 +111,7 @@ class Checker {
     pages_left_ -= 1;
     std::vector<uint8_t> page;
     if (number > file_bytes_ / page_bytes_ || !Read(number * page_bytes_, page_bytes_, &page)) {
-      return Problem(number, "beyond the end of the file");
+      return Missing(number, "beyond the end of the file");
     }
     if (Load<uint64_t>(page.data()) != number) return Problem(number, "has a wrong page number");
     const uint16_t kind = Load<uint16_t>(page.data() + 10) & kKindMask;
@@ -143,7 +147,7 @@ class Checker {
   void Overflow(uint64_t number, uint64_t data_bytes) {
     std::vector<uint8_t> header;
     if (number > file_bytes_ / page_bytes_ || !Read(number * page_bytes_, kPageHeaderBytes, &header)) {
-      return Problem(number, "beyond the end of the file");
+      return Missing(number, "beyond the end of the file");
     }
     if ((Load<uint16_t>(header.data() + 10) & kKindMask) != kOverflow) {
       return Problem(number, "is not an overflow page");
@@ -152,7 +156,7 @@ class Checker {
     overflow_pages_ += pages;
     if (pages * page_bytes_ < kPageHeaderBytes + data_bytes) return Problem(number, "is too short");
     if ((number + pages) * page_bytes_ > file_bytes_) {
-      Problem(number, "ends beyond the end of the file");
+      Missing(number, "ends beyond the end of the file");
     }
   }
 
@@ -165,6 +169,7 @@ class Checker {
   uint64_t overflow_pages_ = 0;
   int skipped_depth_ = -1;  // Of the leaves at this depth, only the first is read.
   bool has_read_leaf_ = false;
+  bool ignores_damage_ = false;
   std::string problem_;
 };
 

@@ -22,7 +22,7 @@
 namespace keyway::storage_lmdb {
 
 // Reads through `file`, a descriptor. Empty if all is well, else what is wrong and where.
-// It skips the list of free pages, which can be repaired.
+// It looks only for pages of the tables that lie beyond the end of the file. Other damage may be repairable.
 std::string CheckFile(int file);
 
 // The "db" of the format above, which describes one tree.

@@ -65,6 +65,18 @@ def test_a_damaged_block_of_the_checkpoint_is_repaired(make_cluster, remedy, sto
     check_is_repaired(node, keys)
 
 
+def test_a_damaged_checkpoint_is_repaired_in_a_file_that_ends_before_its_last_page(make_cluster):
+    node, keys = make_damaged_node(make_cluster, "lmdb", "0")
+    file = LmdbFile(node)
+    file.count_unwritten_pages(2)
+    file.save()
+
+    log = restart(node)
+
+    assert "file_short" in log and "index_checkpoint_damaged" in log
+    check_is_repaired(node, keys)
+
+
 @pytest.mark.parametrize("is_short", [False, True])
 def test_a_damaged_list_of_free_pages_is_emptied(make_cluster, is_short):
     node = start_filled(make_cluster, storage="lmdb").one
