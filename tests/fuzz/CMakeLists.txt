@@ -31,4 +31,4 @@ keyway_fuzzer(peer_frames SOURCES plugins/transport-tcp/wire.cc plugins/transpor
 keyway_fuzzer(log_segments SOURCES plugins/log-segmented/recovery.cc plugins/log-segmented/salvage.cc
   plugins/log-segmented/segment_format.cc plugins/log-segmented/segment_pool.cc
   plugins/log-segmented/checkpoint.cc plugins/log-segmented/kept.cc)
-keyway_fuzzer(bbolt LIBS keyway_etcd_file)
+keyway_fuzzer(bbolt)

@@ -58,6 +58,8 @@ def run(endpoints, *arguments, tls=None):
 
 
 WRITES_PER_SECOND = 400  # For each of the writers.
+if paths.SANITIZED == "tsan":  # Members could not keep up with more.
+    WRITES_PER_SECOND //= 4
 
 
 class Writers:
