@@ -3,7 +3,7 @@
 
 add_library(fuzz_target STATIC EXCLUDE_FROM_ALL target.cc)
 target_include_directories(fuzz_target PUBLIC include ${CMAKE_SOURCE_DIR})
-target_link_libraries(fuzz_target PUBLIC keyway_options keyway_sdk keyway_layout keyway_release)
+target_link_libraries(fuzz_target PUBLIC keyway_options keyway_etcd_file keyway_layout keyway_release)
 add_custom_target(fuzzers)
 
 # keyway_fuzzer(NAME SOURCES path-from-the-root... [LIBS library...]): the program fuzz-NAME, made from NAME.cc.
@@ -27,7 +27,7 @@ keyway_fuzzer(websocket SOURCES plugins/api-etcd/websocket.cc LIBS OpenSSL::Cryp
 keyway_fuzzer(protobuf SOURCES plugins/api-etcd/decode.cc LIBS keyway_etcd_messages)
 keyway_fuzzer(peer_frames SOURCES plugins/transport-tcp/wire.cc plugins/transport-grpc/wire.cc kernel/raft/wire.cc
   kernel/replica/peers/peer_wire.cc kernel/member/member_coding.cc kernel/state/proposal.cc kernel/base/bytes.cc kernel/base/reply.cc
-  kernel/mvcc/txn_check.cc LIBS absl::inlined_vector absl::flat_hash_map absl::btree)
+  kernel/mvcc/txn_check.cc kernel/state/rules.cc LIBS absl::inlined_vector absl::flat_hash_map absl::btree)
 keyway_fuzzer(log_segments SOURCES plugins/log-segmented/recovery.cc plugins/log-segmented/salvage.cc
   plugins/log-segmented/segment_format.cc plugins/log-segmented/segment_pool.cc
   plugins/log-segmented/checkpoint.cc plugins/log-segmented/kept.cc)
