@@ -89,21 +89,7 @@ keyway_c_dependency(crypt crypt.h crypt libxcrypt libcrypt-dev)
 keyway_c_dependency(lmdb lmdb.h lmdb LMDB liblmdb-dev)
 keyway_c_dependency(rocksdb rocksdb/db.h rocksdb RocksDB librocksdb-dev)
 keyway_c_dependency(grpcpp grpcpp/grpcpp.h grpc++ gRPC libgrpc++-dev)
-
-# Debian ships cpp-httplib as a shared library, whose header needs the definitions in its pkg-config file. Other systems
-# have its CMake package.
-add_library(keyway_httplib INTERFACE)
-if(PKG_CONFIG_FOUND AND NOT CMAKE_DISABLE_FIND_PACKAGE_httplib)
-  pkg_check_modules(KW_HTTPLIB QUIET IMPORTED_TARGET cpp-httplib>=0.11.4)
-endif()
-if(TARGET PkgConfig::KW_HTTPLIB)
-  target_link_libraries(keyway_httplib INTERFACE PkgConfig::KW_HTTPLIB)
-  set(httplib_FOUND ON)
-else()
-  find_package(httplib QUIET CONFIG)
-  target_link_libraries(keyway_httplib INTERFACE $<TARGET_NAME_IF_EXISTS:httplib::httplib>)
-endif()
-keyway_dependency(httplib httplib_FOUND cpp-httplib libcpp-httplib-dev)
+keyway_c_dependency(event event2/http.h event_extra libevent libevent-dev)
 
 # Newer versions of c-ares deprecate functions whose replacements Debian 12 does not have.
 if(KEYWAY_CARES_INCLUDE_DIR)
@@ -116,7 +102,7 @@ endif()
 keyway_find_missing(missing abseil toml cli11)
 if(missing)
   keyway_find_missing(others openssl zlib protobuf protoc curl json yaml gtest gmock pkgconfig nghttp2 cares crypt
-    lmdb rocksdb grpcpp expat httplib)
+    lmdb rocksdb grpcpp expat event)
   if(others)
     set(others "\nThese are missing too, and the plugins and tools that use them would be left out: ${others}.")
   endif()

@@ -3,4 +3,4 @@ add_subdirectory(offline)
 add_subdirectory(daemon)
 keyway_component(etcd NAME keyway-etcd NEEDS openssl pkgconfig yaml cares)
 keyway_component(ctl NAME keywayctl NEEDS openssl curl expat json protobuf protoc pkgconfig nghttp2 cli11 cares
-  httplib)
+  event)

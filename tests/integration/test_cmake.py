@@ -67,9 +67,9 @@ def configure_without(tmp_path):
 
 
 def test_a_component_without_its_library_is_left_out(configure_without):
-    status, output = configure_without(["CURL", "httplib"])
+    status, output = configure_without(["CURL"], "-DKEYWAY_EVENT_LIBRARY=OFF")
     assert status == 0, output
-    assert "cpp-httplib (Debian: libcpp-httplib-dev)" in output.split("keywayctl is left out.")[1]
+    assert "libevent (Debian: libevent-dev)" in output.split("keywayctl is left out.")[1]
     assert "traces-otlp is left out. It needs libcurl (Debian: libcurl4-openssl-dev)." in output
 
     status, output = configure_without(["CURL"], "-DKEYWAY_REQUIRE_ALL=ON")

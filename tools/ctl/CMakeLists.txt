@@ -5,6 +5,7 @@ find_package(OpenSSL REQUIRED)
 find_package(Protobuf REQUIRED)
 find_package(nlohmann_json REQUIRED)
 find_library(KEYWAY_CARES_LIBRARY cares REQUIRED)
+find_library(KEYWAY_EVENT_CORE_LIBRARY event_core REQUIRED)
 
 add_library(keyway_ctl STATIC context.cc command.cc discovery.cc socket.cc rpc.cc client.cc watcher.cc lease_keeper.cc process.cc
             password.cc output.cc json.cc fields.cc kv.cc txn_text.cc txn.cc watch.cc lease.cc lock.cc member.cc
@@ -23,9 +24,10 @@ configure_file(setup/templates.h.in setup/templates.h @ONLY)
 target_include_directories(keyway_ctl PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 target_sources(keyway_ctl PRIVATE member_prune.cc settings.cc)
 target_sources(keyway_ctl PRIVATE master_keys.cc snapshot_encryption.cc store_stack.cc)
-target_sources(keyway_ctl PRIVATE browse.cc console.cc console_calls.cc console_server.cc)
+target_sources(keyway_ctl PRIVATE browse.cc console.cc console_calls.cc console_connection.cc console_server.cc)
 target_sources(keyway_ctl PRIVATE etcd_names.cc retry.cc session.cc)
-target_link_libraries(keyway_ctl PUBLIC keyway_console keyway_doctor keyway_httplib keyway_layout)
+target_link_libraries(keyway_ctl PUBLIC keyway_console keyway_doctor keyway_layout ${KEYWAY_EVENT_LIBRARY}
+                      ${KEYWAY_EVENT_CORE_LIBRARY})
 target_include_directories(keyway_ctl PUBLIC ${CMAKE_CURRENT_SOURCE_DIR} ${CMAKE_SOURCE_DIR})
 set_source_files_properties(plugin_try.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 target_link_libraries(keyway_ctl PUBLIC keyway_options keyway_release keyway_sdk keyway_backup keyway_go_syntax keyway_etcd_messages keyway_etcd_descriptors

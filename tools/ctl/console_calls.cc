@@ -3,7 +3,6 @@
 
 #include <google/protobuf/dynamic_message.h>
 #include <google/protobuf/util/json_util.h>
-#include <httplib.h>
 #include <strings.h>
 
 #include <algorithm>
@@ -82,49 +81,38 @@ std::string ParsePageRequests(std::string_view body, PageCall* call) {
   return {};
 }
 
-// An empty chunk would end the response.
-bool WriteChunk(httplib::DataSink* sink, const std::string& bytes) {
-  return bytes.empty() || sink->write(bytes.data(), bytes.size());
-}
-
 // Sends the snapshot's bytes. After an error the response stays unfinished, so the browser discards it.
-RpcStatus RelayBackup(const std::shared_ptr<PageCall>& call, httplib::Response* response) {
+RpcStatus RelayBackup(const std::shared_ptr<PageCall>& call, BrowserResponse* response) {
   const auto piece = std::make_shared<etcdserverpb::SnapshotResponse>();
   if (!call->running->Receive(piece.get())) return call->running->status();
-  response->set_header("content-disposition", "attachment; filename=\"keyway-backup.db\"");
-  response->set_chunked_content_provider("application/octet-stream",
-                                         [call, piece](size_t, httplib::DataSink& sink) {
-                                           if (!WriteChunk(&sink, piece->blob())) return false;
-                                           if (call->running->Receive(piece.get())) return true;
-                                           if (!call->running->has_ended() || !call->running->status().ok())
-                                             return false;
-                                           sink.done();
-                                           return true;
-                                         });
+  response->headers.push_back({"content-disposition", "attachment; filename=\"keyway-backup.db\""});
+  response->content_type = "application/octet-stream";
+  response->stream = [call, piece](const ChunkWriter& write) {
+    do {
+      if (!write(piece->blob())) return false;
+    } while (call->running->Receive(piece.get()));
+    return call->running->has_ended() && call->running->status().ok();
+  };
   return {};
 }
 
-RpcStatus RelayStream(const std::shared_ptr<PageCall>& call, httplib::Response* response) {
+RpcStatus RelayStream(const std::shared_ptr<PageCall>& call, BrowserResponse* response) {
   const std::shared_ptr<google::protobuf::Message> message = NewDynamicMessage(call->method->output_type());
   if (!call->running->Receive(message.get())) return call->running->status();
-  response->set_chunked_content_provider("application/json", [call, message](size_t,
-                                                                             httplib::DataSink& sink) {
-    if (!WriteChunk(&sink, std::string(R"({"result":)").append(FormatGatewayJson(*message)).append("}\n"))) {
-      return false;
-    }
-    if (call->running->Receive(message.get())) return true;
-    if (const RpcStatus& status = call->running->status(); !status.ok()) {
-      WriteChunk(&sink,
-                 std::string(R"({"error":)").append(FormatErrorJson(status.code, status.text)).append("}\n"));
-    }
-    sink.done();
-    return true;
-  });
+  response->stream = [call, message](const ChunkWriter& write) {
+    do {
+      if (!write(std::string(R"({"result":)").append(FormatGatewayJson(*message)).append("}\n")))
+        return false;
+    } while (call->running->Receive(message.get()));
+    const RpcStatus& status = call->running->status();
+    return status.ok() ||
+           write(std::string(R"({"error":)").append(FormatErrorJson(status.code, status.text)).append("}\n"));
+  };
   return {};
 }
 
 // Returns an error only if it has left `response` unchanged.
-RpcStatus RunPageCall(const std::shared_ptr<PageCall>& call, httplib::Response* response) {
+RpcStatus RunPageCall(const std::shared_ptr<PageCall>& call, BrowserResponse* response) {
   Client* const client = call->client.get();
   if (client->Connect() != kOk) {
     // If the command's password is no longer valid, this code makes the page ask for a login.
@@ -145,7 +133,7 @@ RpcStatus RunPageCall(const std::shared_ptr<PageCall>& call, httplib::Response* 
   const std::unique_ptr<Rpc> rpc = std::move(call->running);
   const DynamicPtr message = NewDynamicMessage(call->method->output_type());
   if (rpc->Receive(message.get())) {
-    response->set_content(FormatGatewayJson(*message), "application/json");
+    response->body = FormatGatewayJson(*message);
     return {};
   }
   RpcStatus status = rpc->status();
@@ -157,12 +145,12 @@ RpcStatus RunPageCall(const std::shared_ptr<PageCall>& call, httplib::Response* 
 
 }  // namespace
 
-void SetHttpError(httplib::Response* response, int status, int code, const std::string& message) {
+void SetHttpError(BrowserResponse* response, int status, int code, const std::string& message) {
   response->status = status;
-  response->set_content(FormatErrorJson(code, message), "application/json");
+  response->body = FormatErrorJson(code, message);
 }
 
-void ConsoleCalls::Forward(const PageRequest& request, httplib::Response* response) {
+void ConsoleCalls::Forward(const PageRequest& request, BrowserResponse* response) {
   std::string name = request.rpc + 1;
   std::ranges::replace(name, '/', '.');
   const auto call = std::make_shared<PageCall>();

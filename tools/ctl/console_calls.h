@@ -12,10 +12,7 @@
 #include <vector>
 
 #include "client.h"
-
-namespace httplib {
-struct Response;
-}
+#include "console_connection.h"
 
 namespace keyway::ctl {
 
@@ -27,7 +24,7 @@ struct PageRequest {
 };
 
 // `code` is gRPC's, and the body has the JSON gateway's format.
-void SetHttpError(httplib::Response* response, int status, int code, const std::string& message);
+void SetHttpError(BrowserResponse* response, int status, int code, const std::string& message);
 
 // Any thread may use it. `mutex_` guards the idle clients.
 class ConsoleCalls {
@@ -36,7 +33,7 @@ class ConsoleCalls {
   explicit ConsoleCalls(const Context* context) : context_(*context) {}
 
   // Runs the call and fills `response`. A stream continues while the response is being written.
-  void Forward(const PageRequest& request, httplib::Response* response);
+  void Forward(const PageRequest& request, BrowserResponse* response);
 
  private:
   struct IdleClient {

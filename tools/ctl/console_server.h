@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The browser's side of `keywayctl console`: a cpp-httplib server that admits only loopback pages with the secret.
+// The browser's side of `keywayctl console`: an HTTP server that admits only loopback pages with the secret.
 #pragma once
 
 #include <cstdint>
