@@ -631,7 +631,10 @@ class FailingProxy(grpc.GenericRpcHandler):
                 self.losing = {}
                 list(call)
                 context.abort(grpc.StatusCode.UNAVAILABLE, "lost on the way back")
-            yield from call
+            try:
+                yield from call
+            except grpc.RpcError as error:  # Otherwise the caller would see UNKNOWN.
+                context.abort(error.code(), error.details())
 
         return grpc.stream_stream_rpc_method_handler(pass_on)
 
