@@ -20,7 +20,7 @@ namespace {
 using DynamicPtr = std::unique_ptr<google::protobuf::Message>;
 
 constexpr size_t kIdleClientsMax = 6;
-// Nobody reads from an idle connection, so it could have been closed unnoticed.
+// An idle connection is not read, so it could have been closed unnoticed.
 constexpr std::chrono::seconds kClientIdleMax{10};
 
 // One call of the pages.

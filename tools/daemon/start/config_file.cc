@@ -91,7 +91,7 @@ std::vector<ConfigError> CheckMemberUrls(const Config& config, const Role<kw_tra
   if (transport.plugin == nullptr) return errors;
   for (const MemberConfig& member : config.members) {
     for (const std::string& url : member.urls) {
-      if (url.ends_with(":0")) continue;  // The configuration allows it for a member that nobody dials.
+      if (url.ends_with(":0")) continue;  // Port 0 is valid for a member that no peer dials.
       kw_error error{};
       error.size = sizeof error;
       if (transport.table.check_url(transport.plugin, url.c_str(), &error) == KW_OK) continue;

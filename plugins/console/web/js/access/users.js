@@ -201,7 +201,7 @@ export async function loadUserRow(user, allRoles, signal) {
   const subject = `user ${escapeName(user)}`;
   // The server keeps the user root and its role root while authentication is on.
   const isProtected = user === ROOT && session.identity.auth_enabled;
-  // The role root can be granted even if nobody has added it.
+  // The role root can be granted even if it does not exist yet.
   const choices = [...allRoles.filter((role) => role !== ROOT), ROOT].filter((role) => !roles.includes(role));
   /** @param {string} role */
   const renderRevoke = (role) =>

@@ -12,7 +12,7 @@ import { groupMembers, renderMemberNames, renderValue } from "./values.js";
 /** @import { MemberConfig, ReloadResult, Setting } from "../api/messages.js" */
 
 /**
- * Returns whether a setting decides who may log in, or with which roles.
+ * Returns whether a setting affects authentication or role mapping.
  * @param {Setting} setting
  */
 function affectsLogins({ name }) {
@@ -29,7 +29,7 @@ const renderLockoutWarning = () =>
   renderNotice(
     "warn",
     h("strong", {}, "You may lock yourself out. "),
-    "This can change who may log in, and with which roles. If your rights come from single sign-on or a certificate, make sure that you can also log in as root with a password.",
+    "This can change the accepted users and their roles. If your rights come from single sign-on or a certificate, make sure that you can also log in as root with a password.",
   );
 
 /** @param {Setting} setting */
