@@ -40,9 +40,8 @@ struct NamedOption {
       false;  // This is the max_request_bytes of an API plugin, and the file does not set it.
   // For an authenticator's option, this identifies the source of the identities, as in `auth-oidc issuer="x"`.
   std::string authority;
-  bool is_safeguard =
-      false;          // The option belongs to a backup or observer plugin, so it cannot block a login.
-  std::string error;  // Says why the cluster's value is not in force.
+  bool is_safeguard = false;  // A backup or observer plugin has the option, which cannot block a login.
+  std::string error;          // Says why the cluster's value is not in force.
 
   std::string Name() const { return section + "." + option.key; }
   // Returns the value in a canonical form without quotes, or "***" for a secret.
