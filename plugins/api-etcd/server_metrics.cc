@@ -73,10 +73,12 @@ void ServerMetrics::Messages(Rpc rpc, uint64_t received, uint64_t sent) const {
 }
 
 void MessageCounts::Tell(const ServerMetrics& metrics) {
-  for (; untold_ != 0; untold_ &= untold_ - 1) {
-    const auto rpc = static_cast<size_t>(std::countr_zero(untold_));
-    const Counts counts = std::exchange(counts_[rpc], {});
-    metrics.Messages(static_cast<Rpc>(rpc), counts.received, counts.sent);
+  for (size_t word = 0; word < untold_.size(); ++word) {
+    for (uint64_t& bits = untold_[word]; bits != 0; bits &= bits - 1) {
+      const size_t rpc = word * 64 + static_cast<size_t>(std::countr_zero(bits));
+      const Counts counts = std::exchange(counts_[rpc], {});
+      metrics.Messages(static_cast<Rpc>(rpc), counts.received, counts.sent);
+    }
   }
 }
 

@@ -48,14 +48,14 @@ class MessageCounts {
   struct Counts {
     uint32_t received = 0, sent = 0;
   };
-  static_assert(kRpcCount <= 64);
   Counts& Of(Rpc rpc) {
-    untold_ |= uint64_t{1} << static_cast<size_t>(rpc);
-    return counts_[static_cast<size_t>(rpc)];
+    const auto index = static_cast<size_t>(rpc);
+    untold_[index / 64] |= uint64_t{1} << index % 64;
+    return counts_[index];
   }
 
   std::array<Counts, kRpcCount> counts_{};
-  uint64_t untold_ = 0;  // A bit for each RPC.
+  std::array<uint64_t, (kRpcCount + 63) / 64> untold_{};  // A bit for each RPC.
 };
 
 }  // namespace keyway::api_etcd
