@@ -29,9 +29,11 @@ constexpr Outcome Failure(uint32_t detail) {
     case KW_DETAIL_NO_SPACE:
     case KW_DETAIL_TOO_MANY_REQUESTS:
     case KW_DETAIL_REPLY_TOO_LARGE:
+    case KW_DETAIL_QUOTA_EXCEEDED:
       return {KW_RESOURCE_EXHAUSTED, detail};
     case KW_DETAIL_LEASE_NOT_FOUND:
     case KW_DETAIL_MEMBER_NOT_FOUND:
+    case KW_DETAIL_RULE_NOT_FOUND:
       return {KW_NOT_FOUND, detail};
     case KW_DETAIL_LEASE_EXISTS:
     case KW_DETAIL_MEMBER_EXISTS:

@@ -8,6 +8,8 @@
 #include "kernel/member/membership.h"
 #include "kernel/service/read/browse.h"
 #include "kernel/service/admission/intake.h"
+#include "kernel/service/rules/quota_usage.h"
+#include "kernel/service/rules/rule_requests.h"
 #include "kernel/service/service.h"
 #include "kernel/service/admission/touches.h"
 #include "kernel/service/users/user_requests.h"
@@ -247,6 +249,24 @@ constexpr Verb ChangesSetting(uint16_t kind) {
           .run = [](Service* service, Answer answer) { service->settings.ChangeSetting(std::move(answer)); }};
 }
 
+// ---- rules -----------------------------------------------------------------------------------------------
+
+constexpr Verb ChangesRule(uint16_t kind) {
+  Verb verb = ChangesSetting(kind);
+  verb.about = DescribeRuleChange;
+  verb.encode = EncodeRuleChange;
+  verb.run = ChangeRule;
+  return verb;
+}
+
+constexpr Verb ReadsRules(Verb verb) {
+  verb.way = Way::kRead;
+  verb.is_for_learners = true;
+  verb.touches = Needs<auth::Right::kRoot>;
+  verb.leaderless = KW_DETAIL_NO_LEADER;
+  return verb;
+}
+
 // ---- the table -------------------------------------------------------------------------------------------
 
 using auth::Right;
@@ -470,6 +490,10 @@ constexpr Verb kVerbs[] = {
      .touches = Needs<Right::kRoot>,
      .leaderless = KW_DETAIL_TIMEOUT,
      .run = [](Service* service, Answer answer) { service->settings.Reload(std::move(answer)); }},
+    ReadsRules({.kind = KW_REQ_RULE_LIST, .begin = BeginRuleList}),
+    ChangesRule(KW_REQ_RULE_SET),
+    ChangesRule(KW_REQ_RULE_REMOVE),
+    ReadsRules({.kind = KW_REQ_QUOTA_USAGE, .begin = BeginQuotaUsage}),
 };
 
 // Each kind is in its place, with what its way needs.

@@ -31,7 +31,9 @@ struct Feature {
   FEATURE(kFeatureMemberReports, "member-reports", 3, 0)       \
   FEATURE(kFeatureReadReplicas, "read-replicas", 3, 0)         \
   FEATURE(kFeatureExternalRoles, "external-roles", 3, 0)       \
-  FEATURE(kFeatureClusterSettings, "cluster-settings", 4, 0)
+  FEATURE(kFeatureClusterSettings, "cluster-settings", 4, 0)   \
+  FEATURE(kFeaturePrefixQuotas, "prefix-quotas", 5, 0)         \
+  FEATURE(kFeatureClientLimits, "client-limits", 5, 0)
 
 #define KW_DEFINE_FEATURE(constant, ...) inline constexpr Feature constant = {__VA_ARGS__};
 KW_FEATURES(KW_DEFINE_FEATURE)

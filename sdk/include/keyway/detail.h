@@ -21,6 +21,7 @@ enum {
   KW_DETAIL_REQUEST_TOO_LARGE = 11,
   KW_DETAIL_TOO_MANY_REQUESTS = 12,
   KW_DETAIL_REPLY_TOO_LARGE = 13, /* longer than the request's reply_bytes_max */
+  KW_DETAIL_QUOTA_EXCEEDED = 14,  /* since 1.4: the storage quota of a prefix, which the text names */
   /* leases */
   KW_DETAIL_LEASE_NOT_FOUND = 20,
   KW_DETAIL_LEASE_EXISTS = 21,
@@ -55,6 +56,8 @@ enum {
   KW_DETAIL_UPGRADE_NOT_READY = 64,  /* since 1.1: a member is unreachable, or runs an older release */
   KW_DETAIL_BAD_SETTING = 65,        /* since 1.3: not a live option, or not a valid value for it */
   KW_DETAIL_TOO_MANY_RULES = 66,     /* since 1.3: the table of rules is full */
+  KW_DETAIL_BAD_RULE = 67,           /* since 1.4: an unknown kind, or an invalid name or value */
+  KW_DETAIL_RULE_NOT_FOUND = 68,     /* since 1.4 */
   /* watches */
   KW_DETAIL_WATCH_EMPTY_RANGE = 70,
   /* users and roles */

@@ -78,7 +78,11 @@ extern "C" {
   KIND(KW_REQ_SETTINGS_LIST, 45, "settings_list", "reads")                  /* -         rules      */ \
   KIND(KW_REQ_SETTING_SET, 46, "setting_set", "admin")                      /* setting   -          */ \
   KIND(KW_REQ_SETTING_RESET, 47, "setting_reset", "admin")                  /* setting   -          */ \
-  KIND(KW_REQ_RELOAD, 48, "reload", "admin")                                /* -         reload     */
+  KIND(KW_REQ_RELOAD, 48, "reload", "admin")                                /* -         reload     */ \
+  KIND(KW_REQ_RULE_LIST, 49, "rule_list", "reads")                          /* rule      rules      */ \
+  KIND(KW_REQ_RULE_SET, 50, "rule_set", "admin")                            /* rule      -          */ \
+  KIND(KW_REQ_RULE_REMOVE, 51, "rule_remove", "admin")                      /* rule      -          */ \
+  KIND(KW_REQ_QUOTA_USAGE, 52, "quota_usage", "reads")                      /* quota     quotas     */
 #define KW_REQUEST_KIND_(constant, number, name, group) constant = number,
 enum {
   KW_REQUEST_KINDS(KW_REQUEST_KIND_)
@@ -297,6 +301,23 @@ typedef struct kw_setting_request {
   kw_slice value; /* SET: text in the option's syntax, "8GiB" */
 } kw_setting_request;
 
+/* Since 1.4. Lists, stores or removes the rules (kw_rule) of one kind other than KW_RULE_SETTING. These requests need the
+ * role root, and no alarm blocks them. A change fails with FEATURE_NOT_ACTIVE, BAD_RULE, TOO_MANY_RULES or RULE_NOT_FOUND.
+ *
+ * The kernel interprets only quotas. Their name is "prefix:" or "children:", followed by the prefix. Their value has words
+ * that are separated by spaces: "keys=N", "bytes=N" or both, and optionally "report-only". */
+typedef struct kw_rule_request {
+  kw_request req;
+  uint32_t rule_kind, reserved; /* KW_RULE_ */
+  kw_slice name;                /* SET, REMOVE */
+  kw_slice value;               /* SET */
+} kw_rule_request;
+
+typedef struct kw_quota_request { /* since 1.4; needs the role root */
+  kw_request req;
+  uint64_t children_max; /* how many of each rule's fullest children to return; at most 10,000 in all */
+} kw_quota_request;
+
 /* ---- replies ------------------------------------------------------------------------------------ */
 
 enum { KW_RESULT_MORE = 1, KW_RESULT_SUCCEEDED = 2 };
@@ -380,7 +401,7 @@ typedef struct kw_snapshot_role {
 } kw_snapshot_role;
 /* Since 1.3. A rule is a replicated entry outside the key space, identified by its kind and name. Names and values may be
  * binary. Code that copies rules must keep those of unknown kinds. */
-enum { KW_RULE_SETTING = 1 };
+enum { KW_RULE_SETTING = 1, KW_RULE_QUOTA = 2 /* since 1.4 */, KW_RULE_LIMIT = 3 /* since 1.4 */ };
 enum { KW_RULE_NAME_BYTES_MAX = 4096, KW_RULE_VALUE_BYTES_MAX = 65536 };
 typedef struct kw_rule {
   uint32_t kind, reserved; /* KW_RULE_ */
@@ -476,6 +497,22 @@ typedef struct kw_reload_info { /* since 1.3 */
   size_t warning_count;
 } kw_reload_info;
 
+enum { KW_QUOTA_EACH_CHILD = 1, KW_QUOTA_REPORT_ONLY = 2 };
+typedef struct kw_prefix_usage { /* since 1.4 */
+  kw_slice prefix;               /* a child's prefix is cut after 4096 bytes */
+  int64_t keys, bytes;           /* the live keys, and the size of their newest records */
+} kw_prefix_usage;
+typedef struct kw_quota {      /* since 1.4 */
+  uint32_t id;                 /* a checksum of the rule's name, which identifies it where the prefix is confidential */
+  uint32_t flags;              /* KW_QUOTA_ */
+  int64_t keys_max, bytes_max; /* 0: no limit */
+  kw_prefix_usage usage;       /* EACH_CHILD: the highest figures of any child */
+  uint64_t violations;         /* the writes over the limit that this member has applied or refused since it loaded the rule */
+  uint64_t child_total;        /* the number of children that the rule applies to */
+  const kw_prefix_usage *children; /* the fullest first */
+  size_t child_count;
+} kw_quota;
+
 struct kw_reply {
   uint32_t size;
   uint32_t succeeded; /* TXN: which branch ran */
@@ -497,9 +534,11 @@ struct kw_reply {
   const kw_versions *versions;      /* since 1.1 */
   const kw_listing *listing;        /* since 1.2 */
   const kw_member_report *reports;  /* since 1.2: one for each of `members` */
-  const kw_rule *rules;             /* since 1.3. SETTINGS_LIST: the settings, sorted by name */
+  const kw_rule *rules;             /* since 1.3. SETTINGS_LIST, RULE_LIST: sorted by name */
   size_t rule_count;
   const kw_reload_info *reload; /* since 1.3 */
+  const kw_quota *quotas;       /* since 1.4. QUOTA_USAGE: sorted by prefix; `auth` has is_enabled */
+  size_t quota_count;
 };
 
 /* ---- watches ------------------------------------------------------------------------------------ */

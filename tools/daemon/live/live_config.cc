@@ -131,6 +131,10 @@ void LiveConfig::Reload(std::function<void(core::ReloadResult)> done) {
   done(std::move(refused));
 }
 
+void LiveConfig::ApplyRules(uint32_t kind, const std::map<std::string, std::string>& rules) {
+  if (const auto found = rule_listeners_.find(kind); found != rule_listeners_.end()) found->second(rules);
+}
+
 core::LiveOptions LiveConfig::ApplySettings(const core::ClusterSettings& settings) {
   std::unique_lock lock(mutex_);
   state_.stored = settings;

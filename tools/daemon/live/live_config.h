@@ -8,11 +8,13 @@
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
 #include <functional>
 #include <map>
 #include <mutex>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "kernel/base/settings_host.h"
@@ -44,6 +46,12 @@ class LiveConfig : public core::SettingsHost {
   std::string BindSetting(const std::string& name, const std::string& value) const override;
   void Reload(std::function<void(core::ReloadResult)> done) override;
   core::LiveOptions ApplySettings(const core::ClusterSettings& settings) override;
+  void ApplyRules(uint32_t kind, const std::map<std::string, std::string>& rules) override;
+
+  // [control] Call it before the node starts. `listener` runs on the core thread, or inside Node::Start(), and must not
+  // block. It receives all rules of `kind` as values by name: at startup, after each change and after a snapshot.
+  using RuleListener = std::function<void(const std::map<std::string, std::string>& rules)>;
+  void SubscribeToRules(uint32_t kind, RuleListener listener) { rule_listeners_[kind] = std::move(listener); }
 
   // [control] Validates, reloads and updates the plugins as requested. Call it only while the node runs.
   // `refresh_core` makes the core call ApplySettings().
@@ -73,6 +81,7 @@ class LiveConfig : public core::SettingsHost {
 
   const Dependencies deps_;
   std::map<std::string, std::string> logged_errors_;  // [control] By setting, so that each is logged once.
+  std::map<uint32_t, RuleListener> rule_listeners_;   // By kind. It is constant while the node runs.
 
   mutable std::mutex mutex_;
   MemberSettings state_;   // The core thread writes `stored`, and the control thread everything else.
