@@ -29,6 +29,7 @@ constexpr ApiRoute kReadRoutes[] = {
     {"/v3/keyway/keys/find", "/keywaypb.Keys/FindKeys"},
     {"/v3/keyway/keys/list", "/keywaypb.Keys/ListKeys"},
     {"/v3/keyway/settings/list", "/keywaypb.Settings/ListSettings"},
+    {"/v3/keyway/times", "/keywaypb.Times/RevisionTimes"},
     {"/v3/keyway/whoami", "/keywaypb.Inspect/WhoAmI"},
     {"/v3/kv/range", "/etcdserverpb.KV/Range"},
     {"/v3/lease/leases", "/etcdserverpb.Lease/LeaseLeases"},

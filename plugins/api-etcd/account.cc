@@ -64,6 +64,9 @@ size_t ReplyBytes(const kw_reply& reply) {
     for (size_t i = 0; i < listing->entry_count; ++i)
       bytes += sizeof(kw_key_entry) + listing->entries[i].key.len;
   }
+  if (reply.size >= sizeof(kw_reply) && reply.times != nullptr) {
+    bytes += reply.times->entry_count * sizeof(kw_revision_time);
+  }
   if (reply.size >= sizeof(kw_reply) && reply.reload != nullptr) {
     const kw_reload_info& reload = *reply.reload;
     bytes += TextsBytes(reload.applied, reload.applied_count) +

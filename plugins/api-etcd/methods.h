@@ -50,6 +50,7 @@ enum RpcTraits {
   RPC(SetSetting, "keywaypb.Settings", "/v3/keyway/settings/set", kUnary, 0, kSmall)                       \
   RPC(ResetSetting, "keywaypb.Settings", "/v3/keyway/settings/reset", kUnary, 0, kSmall)                   \
   RPC(Reload, "keywaypb.Settings", "/v3/keyway/settings/reload", kUnary, kOnLearner, kSmall)               \
+  RPC(RevisionTimes, "keywaypb.Times", "/v3/keyway/times", kUnary, kOnLearner, kSmall)                     \
   RPC(AuthEnable, "etcdserverpb.Auth", "/v3/auth/enable", kUnary, kProposed, kSmall)                       \
   RPC(AuthDisable, "etcdserverpb.Auth", "/v3/auth/disable", kUnary, kProposed, kSmall)                     \
   RPC(AuthStatus, "etcdserverpb.Auth", "/v3/auth/status", kUnary, 0, kSmall)                               \

@@ -16,6 +16,7 @@
 #include "rpc_browse.h"
 #include "rpc_inspect.h"
 #include "rpc_settings.h"
+#include "rpc_times.h"
 #include "rpc_unary.h"
 #include "rpc_upgrade.h"
 

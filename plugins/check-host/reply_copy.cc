@@ -165,6 +165,11 @@ kw_reply* Copy(To* to, const kw_reply& from) {
   }
   reply->rules = CopyRules(to, from.rules, from.rule_count);
   if (from.reload != nullptr) reply->reload = CopyReloadInfo(to, *from.reload);
+  if (from.times != nullptr) {
+    kw_revision_times* times = to->Array(from.times, 1);
+    times->entries = to->Array(from.times->entries, from.times->entry_count);
+    reply->times = times;
+  }
   return reply;
 }
 
