@@ -494,6 +494,13 @@ constexpr Verb kVerbs[] = {
     ChangesRule(KW_REQ_RULE_SET),
     ChangesRule(KW_REQ_RULE_REMOVE),
     ReadsRules({.kind = KW_REQ_QUOTA_USAGE, .begin = BeginQuotaUsage}),
+    {.kind = KW_REQ_REVISION_TIMES,
+     .way = Way::kRun,
+     .is_for_learners = true,
+     .is_linearizable = true,
+     .touches = Needs<Right::kSomebody>,
+     .leaderless = KW_DETAIL_NO_LEADER,
+     .run = [](Service* service, Answer answer) { service->reports.StartTimes(std::move(answer)); }},
 };
 
 // Each kind is in its place, with what its way needs.

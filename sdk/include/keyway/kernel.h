@@ -82,7 +82,8 @@ extern "C" {
   KIND(KW_REQ_RULE_LIST, 49, "rule_list", "reads")                          /* rule      rules      */ \
   KIND(KW_REQ_RULE_SET, 50, "rule_set", "admin")                            /* rule      -          */ \
   KIND(KW_REQ_RULE_REMOVE, 51, "rule_remove", "admin")                      /* rule      -          */ \
-  KIND(KW_REQ_QUOTA_USAGE, 52, "quota_usage", "reads")                      /* quota     quotas     */
+  KIND(KW_REQ_QUOTA_USAGE, 52, "quota_usage", "reads")                      /* quota     quotas     */ \
+  KIND(KW_REQ_REVISION_TIMES, 53, "revision_times", "reads")                /* times     times      */
 #define KW_REQUEST_KIND_(constant, number, name, group) constant = number,
 enum {
   KW_REQUEST_KINDS(KW_REQUEST_KIND_)
@@ -318,6 +319,20 @@ typedef struct kw_quota_request { /* since 1.4; needs the role root */
   uint64_t children_max; /* how many of each rule's fullest children to return; at most 10,000 in all */
 } kw_quota_request;
 
+/* Since 1.4. Translates between revisions and times, which are microseconds since 1970. Each member notes by its own
+ * clock when it applies revisions. The reply combines the notes of all reachable members. With KW_REQ_SERIALIZABLE, only
+ * this member's notes are used. */
+enum { KW_TIMES_REVISIONS_MAX = 100, KW_TIMES_NOTES_MAX = 4096 };
+typedef struct kw_times_request {
+  kw_request req;
+  uint64_t time_us;         /* the time whose revision is wanted, or 0 */
+  const int64_t *revisions; /* the reply gets one entry for each, in the same order */
+  size_t revision_count;
+  /* If this is positive, the entries are this member's next notes after that revision, at most KW_TIMES_NOTES_MAX. Each
+   * stands for all revisions since the previous one. */
+  int64_t after_revision;
+} kw_times_request;
+
 /* ---- replies ------------------------------------------------------------------------------------ */
 
 enum { KW_RESULT_MORE = 1, KW_RESULT_SUCCEEDED = 2 };
@@ -513,6 +528,19 @@ typedef struct kw_quota {      /* since 1.4 */
   size_t child_count;
 } kw_quota;
 
+typedef struct kw_revision_time { /* since 1.4 */
+  int64_t revision;
+  uint64_t earliest_us, latest_us; /* it was written between these times; 0: unknown */
+} kw_revision_time;
+typedef struct kw_revision_times { /* since 1.4 */
+  uint32_t size, reserved;
+  int64_t revision;          /* the newest that is known to have existed at time_us; 0: none */
+  uint64_t current_until_us; /* it stayed the newest until at least this time, which is at most time_us */
+  uint64_t oldest_us;        /* the oldest time that has a revision, or 0 */
+  const kw_revision_time *entries;
+  size_t entry_count;
+} kw_revision_times;
+
 struct kw_reply {
   uint32_t size;
   uint32_t succeeded; /* TXN: which branch ran */
@@ -539,6 +567,7 @@ struct kw_reply {
   const kw_reload_info *reload; /* since 1.3 */
   const kw_quota *quotas;       /* since 1.4. QUOTA_USAGE: sorted by prefix; `auth` has is_enabled */
   size_t quota_count;
+  const kw_revision_times *times; /* since 1.4 */
 };
 
 /* ---- watches ------------------------------------------------------------------------------------ */
