@@ -5,6 +5,7 @@
 #include <memory>
 #include <span>
 #include <utility>
+#include <vector>
 
 #include "kernel/auth/access.h"
 #include "kernel/base/limits.h"
@@ -19,7 +20,23 @@ void MemberReports::Start(Answer answer) {
   }
   const std::string_view prefixes = ToView(answer.As<kw_inspect_request>().metric_prefixes);
   if (prefixes.size() > kReportPrefixBytesMax) return answer.Fail(Failure(KW_DETAIL_REQUEST_TOO_LARGE));
-  if (queries_.size() >= kReportQueriesMax) return answer.Fail(Failure(KW_DETAIL_TOO_MANY_REQUESTS));
+  StartQuery(std::move(answer), prefixes, false);
+}
+
+void MemberReports::StartTimes(Answer answer) {
+  const TimesHost* const times = parts_.self->maybe_times;
+  const auto& request = answer.As<kw_times_request>();
+  if (times == nullptr) return answer.Fail({KW_UNIMPLEMENTED, KW_DETAIL_NONE}, "this node keeps no times");
+  if (request.revision_count > KW_TIMES_REVISIONS_MAX) {
+    return answer.Fail({KW_INVALID_ARGUMENT, KW_DETAIL_NONE},
+                       "a request for times may name at most 100 revisions");
+  }
+  StartQuery(std::move(answer), times->EncodeQuery(request), (request.req.flags & KW_REQ_SERIALIZABLE) != 0);
+}
+
+void MemberReports::StartQuery(Answer answer, std::string_view prefixes, bool is_local) {
+  if (!is_local && queries_.size() >= kReportQueriesMax)
+    return answer.Fail(Failure(KW_DETAIL_TOO_MANY_REQUESTS));
   const State& state = *parts_.state;
   const bool is_admin =
       !state.users.is_enabled() ||
@@ -33,7 +50,7 @@ void MemberReports::Start(Answer answer) {
   query.deadline_ms =
       parts_.self->now_ms() + std::clamp<uint64_t>(uint64_t{config.election_ticks} * config.tick_ms,
                                                    kReportWaitMsMin, kReportWaitMsMax);
-  query.asks_peers = state.members.IsActive(kFeatureMemberReports);
+  query.asks_peers = !is_local && state.members.IsActive(kFeatureMemberReports);
   query.reports[own_id];
   for (const auto& [member_id, member] : state.members.members()) {
     if (member_id == own_id || !query.asks_peers) continue;
@@ -69,6 +86,9 @@ void MemberReports::OnAnswer(uint64_t from, Reader* reader) {
 
 void MemberReports::BuildReport(bool is_for_admin, std::string_view metric_prefixes,
                                 std::function<void(std::string)> then) {
+  if (parts_.self->maybe_times != nullptr && metric_prefixes.starts_with(kTimesQueryPrefix)) {
+    return then(parts_.self->maybe_times->AnswerQuery(metric_prefixes));
+  }
   if (parts_.maybe_presenter == nullptr || building_count_ >= 2 * kReportQueriesMax) return;
   ++building_count_;
   Arena arena;
@@ -107,8 +127,21 @@ void MemberReports::Tick() {
   }
 }
 
+void MemberReports::FinishTimes(Query* query) const {
+  const uint64_t own_id = parts_.self->identity.member_id;
+  std::vector<std::string_view> answers = {query->reports[own_id]};
+  for (const auto& [member, report] : query->reports) {
+    if (member != own_id) answers.push_back(report);
+  }
+  ReplyPtr reply = query->answer.NewReply();
+  reply->times =
+      parts_.self->maybe_times->MergeAnswers(query->answer.As<kw_times_request>(), answers, &reply->arena);
+  query->answer.Ok(std::move(reply));
+}
+
 void MemberReports::Finish(Query* query) const {
   if (!query->answer) return;
+  if (query->answer.request().kind == KW_REQ_REVISION_TIMES) return FinishTimes(query);
   ReplyPtr reply = query->answer.NewReply();
   parts_.state->members.FillReply(reply.get());
   PutAlarms(ActiveAlarms(parts_.state->upkeep, *parts_.damage), reply.get());

@@ -6,6 +6,9 @@
 //   kReportQuery:  u64 query id | u8 is for an administrator | bytes metric prefixes
 //   kReportAnswer: u64 query id | bytes report, which only the Presenter and API plugins interpret
 //
+// KW_REQ_REVISION_TIMES travels in the same frames, and the TimesHost interprets it. An older member answers it with an
+// ordinary report, which is ignored.
+//
 // Both frames are sent only while the feature "member-reports" is active. The class belongs to the core thread.
 #pragma once
 
@@ -48,6 +51,7 @@ class MemberReports {
   explicit MemberReports(const Parts& parts) : parts_(parts) {}
 
   void Start(Answer answer);
+  void StartTimes(Answer answer);
   void OnQuery(uint64_t from, Reader* reader);
   void OnAnswer(uint64_t from, Reader* reader);
   // Answers the requests whose time is up, with the reports that have arrived.
@@ -61,11 +65,13 @@ class MemberReports {
     std::map<uint64_t, std::string> reports;  // By member. A report is empty until it arrives.
   };
 
-  // Calls `then` later with this member's report, unless too many reports are being built.
+  void StartQuery(Answer answer, std::string_view prefixes, bool is_local);
+  // Calls `then` with this member's report, unless too many reports are being built.
   void BuildReport(bool is_for_admin, std::string_view metric_prefixes,
                    std::function<void(std::string)> then);
   void AddReport(uint64_t query_id, uint64_t member, std::string report);
   void Finish(Query* query) const;
+  void FinishTimes(Query* query) const;
 
   const Parts parts_;
   std::map<uint64_t, Query> queries_;
