@@ -61,7 +61,7 @@ void Trails::End(uint32_t trail, const kw_request& request, Outcome outcome, con
   ended.at_ns[KW_AT_ANSWER] = clock_->MonoNs();
   if (logs_requests()) LogRequest(ended);
   // An inspection waits for unreachable members by design.
-  if (request.kind != KW_REQ_INSPECT_CLUSTER) {
+  if (request.kind != KW_REQ_REVISION_TIMES && request.kind != KW_REQ_INSPECT_CLUSTER) {
     KeepIfSlow(request, ended);
     LogIfSlow(ended);
   }
