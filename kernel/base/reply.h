@@ -63,6 +63,7 @@ class Reply : public kw_reply {
   // Dropped with this reply, on any thread.
   std::shared_ptr<void> companion;
   size_t record_bytes = 0;  // Of the records that were taken for it.
+  size_t visited_keys = 0;  // By its ranges, including the keys that were not returned.
   size_t bytes() const { return record_bytes + arena.bytes(); }
 
  private:

@@ -55,6 +55,7 @@ class Core {
   Core(const Core&) = delete;
   Core& operator=(const Core&) = delete;
 
+  void SetMeter(UsageMeter* meter) { self_.maybe_meter = meter; }  // [control]
   // [control] Reads the engine and the log back. False with a reason that says what to do.
   [[nodiscard]] bool Recover(std::string* error);
   // [control] Instead of Recover(), tools/offline loads the state through these parts and then calls Replay().
@@ -78,6 +79,9 @@ class Core {
   void OnPeerState(uint64_t peer, uint32_t state);  // KW_PEER_
   void OnFrame(uint64_t peer, std::string_view bytes);
   void OpenWatch(uint64_t id, const kw_watch& watch) { service_.watches.Open(id, watch); }
+  void Refuse(kw_request* request, Outcome outcome, std::string_view text) {
+    service_.requests.Open(request).Fail(outcome, text);
+  }
   void RefreshSettings() { service_.settings.ApplySettings(); }
   watch::WatchHub& watches() { return service_.watches.hub(); }
   // Starts to wait until a stop would not cost the quorum. may_stop() says when. See replica/safe_stop.h.

@@ -3,6 +3,7 @@
 
 #include <pthread.h>
 
+#include <algorithm>
 #include <span>
 #include <utility>
 
@@ -172,6 +173,12 @@ void Node::Submit(kw_request* const* requests, size_t count) {
     if (first == nullptr) first = node;
   }
   if (first != nullptr) inbox_.Push(first, last);
+}
+
+void Node::Refuse(kw_request* request, Outcome outcome, std::string text) {
+  std::ranges::fill(request->kernel, 0);
+  auto refuse = [this, request, outcome, text = std::move(text)] { core_->Refuse(request, outcome, text); };
+  inbox_.Push(new Command(std::move(refuse), InboxKind::kClientCommand));
 }
 
 uint64_t Node::WatchOpen(const kw_watch& watch) {

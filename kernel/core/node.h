@@ -31,6 +31,8 @@ class Node {
   // Stops if it was started.
   ~Node();
 
+  // [control] Call it before Start(). The meter must stay valid until Stop() returns.
+  void SetMeter(UsageMeter* meter) { core_->SetMeter(meter); }
   // [control] Recovers, listens for peers, starts the threads. False with a reason; then nothing runs.
   [[nodiscard]] bool Start(std::string* error);
   // [control] Starts to wait until a stop would not cost the quorum. The node goes on serving, and may_stop() says when.
@@ -52,6 +54,8 @@ class Node {
 
   // ---- for API plugins (behind keyway.kernel/1), [any] ----
   void Submit(kw_request* const* requests, size_t count);
+  // Ends a request that was not submitted. The observers and the meter learn of it.
+  void Refuse(kw_request* request, Outcome outcome, std::string text);
   uint64_t WatchOpen(const kw_watch& watch);
   void WatchCredit(uint64_t id, uint64_t bytes);
   void WatchProgress(const kw_watch_sink* sink, const uint64_t* ids, size_t count, void* ctx);

@@ -85,6 +85,7 @@ Progress RangeScan::Step(size_t keys_max) {
   if (phase_ == Phase::kCollect) {
     if (sorted_ && !StartRun()) return Progress::kMore;
     size_t used = Collect(keys_left_);
+    reply_->visited_keys += used;
     if (ended_) phase_ = sorted_ ? Phase::kMerge : Phase::kCopy;
     if (sorted_ && missing_.empty()) SortRun();
     keys_left_ -= std::min(keys_left_, used);

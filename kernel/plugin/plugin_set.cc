@@ -35,6 +35,7 @@ const char* InterfaceOf(std::string_view kind) {
   if (kind == "metrics") return KW_OBSERVER;
   if (kind == "observer") return KW_REQUEST_OBSERVER;
   if (kind == "http") return KW_HTTP_HANDLER;
+  if (kind == "admission") return KW_ADMISSION;
   if (kind == "backup") return KW_BACKUP;
   return KW_API;
 }
@@ -329,6 +330,14 @@ std::vector<const Role<kw_request_observer>*> PluginSet::RequestObservers() cons
   return all;
 }
 
+std::vector<std::pair<std::string, Role<kw_admission>>> PluginSet::AdmissionPlugins() const {
+  std::vector<std::pair<std::string, Role<kw_admission>>> all;
+  for (const Instance& instance : instances_) {
+    if (instance.section->kind == "admission") all.emplace_back(instance.descriptor->id, instance.admission);
+  }
+  return all;
+}
+
 absl::Status PluginSet::Create() {
   KW_CHECK(services_.kernel != nullptr);  // create() may ask for it.
   thread_role = ThreadRole::kControl;
@@ -431,6 +440,7 @@ absl::Status PluginSet::TakeTables(Instance* instance) {
   if (kind == "auth") complete(instance->authenticator);
   if (kind == "observer") complete(instance->request_observer);
   if (kind == "http") complete(instance->http_handler);
+  if (kind == "admission") complete(instance->admission);
   if (kind == "metrics") {
     // The first one serves the exposition; the others are only checked.
     Role<kw_observer> other;

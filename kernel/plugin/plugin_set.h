@@ -6,7 +6,7 @@
 //   Load()          libraries, and their options against their schemas and what the plugins themselves say of
 //                   them; collects configuration errors
 //   Create()        an instance for each section, its tables completed
-//   Start()         auth, storage, log, transport, metrics, observer, http
+//   Start()         auth, storage, log, transport, metrics, observer, http, admission
 //   StartApis()     api, backup: after kernel_self is set in NodeServices
 //   Reconfigure()   any number of times, before and after StartApis()
 //   StopApis()      backup, api
@@ -17,6 +17,7 @@
 
 #include <memory>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -75,6 +76,7 @@ class PluginSet {
   const Role<kw_log_store>& log() const { return log_; }
   const Role<kw_transport>& transport() const { return transport_; }
   std::vector<const Role<kw_request_observer>*> RequestObservers() const;
+  std::vector<std::pair<std::string, Role<kw_admission>>> AdmissionPlugins() const;  // With their IDs.
 
  private:
   struct Instance {
@@ -87,6 +89,7 @@ class PluginSet {
     Role<kw_authenticator> authenticator;        // Of an [auth].
     Role<kw_request_observer> request_observer;  // Of an [[observer]].
     Role<kw_http_handler> http_handler;          // Of an [[http]].
+    Role<kw_admission> admission;                // Of an [[admission]].
     Role<kw_live> live;                          // Its plugin is NULL if the instance has no such table.
     uint32_t evidence_kinds = 0;                 // Of an [auth]; see EvidenceKindsOf().
     bool is_started = false;

@@ -80,6 +80,8 @@ absl::Status CompleteTable(const void* given, kw_http_handler* out) {
   return copied;
 }
 
+absl::Status CompleteTable(const void* given, kw_admission* out) { return Copy(KW_ADMISSION, given, out); }
+
 absl::Status CompleteTable(const void* given, kw_checker* out) { return Copy(KW_CHECKER, given, out); }
 
 absl::Status CompleteTable(const void* given, kw_live* out) {

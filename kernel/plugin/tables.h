@@ -9,6 +9,7 @@
 
 #include "absl/status/status.h"
 #include "keyway/abi.h"
+#include "keyway/admission.h"
 #include "keyway/authenticator.h"
 #include "keyway/checker.h"
 #include "keyway/http.h"
@@ -37,6 +38,8 @@ absl::Status CompleteTable(const void* given, kw_authenticator* out);
 absl::Status CompleteTable(const void* given, kw_observer* out);
 absl::Status CompleteTable(const void* given, kw_request_observer* out);
 absl::Status CompleteTable(const void* given, kw_http_handler* out);
+// The optional functions stay NULL, so that requests do not pay for calls that do nothing.
+absl::Status CompleteTable(const void* given, kw_admission* out);
 absl::Status CompleteTable(const void* given, kw_checker* out);
 absl::Status CompleteTable(const void* given, kw_live* out);
 

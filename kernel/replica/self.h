@@ -18,6 +18,8 @@
 
 namespace keyway::core {
 
+class UsageMeter;
+
 class Self {
   CoreConfig config_;  // It is first, because other members are initialized from it.
 
@@ -34,6 +36,7 @@ class Self {
   Logger* const logger;
   const CoreMetrics metrics;
   const RareMetrics rare_metrics;
+  UsageMeter* maybe_meter = nullptr;
 
   std::mt19937_64 random;         // Draws what only members may know.
   std::mt19937_64 public_random;  // Draws ids that clients are told: enough of them give away its state.

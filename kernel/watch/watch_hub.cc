@@ -26,8 +26,8 @@ std::pair<kw_slice, kw_slice> KeysOf(const Watch& watch) {
 }
 
 kw_caller CallerOf(const Watch& watch) {
-  const auto& [kind, shown_at, name] = watch.caller->first;
-  return {.kind = kind, .name = ToSlice(name), .shown_at = shown_at};
+  const CallerKey& caller = watch.caller->first;
+  return {.kind = caller.kind, .name = ToSlice(caller.name), .shown_at = caller.shown_at};
 }
 
 }  // namespace
@@ -86,6 +86,14 @@ void WatchHub::Credit(uint64_t id, uint64_t bytes) {
   if (watch == nullptr) return;
   watch->credit = AddCredit(watch->credit, bytes);
   if (!mutant::Is(mutant::kCreditForgotten)) registry_.UpdateReady(watch);
+}
+
+void WatchHub::ReportEvents(Watch* watch, const kw_watch_batch& batch) const {
+  const auto [key, end] = KeysOf(*watch);
+  kw_admission_delivery delivery = {
+      sizeof delivery, 0, CallerOf(*watch), key, end, batch.event_count, batch.credit_bytes, 0};
+  delivery.caller.address = ToSlice(watch->caller->first.address);
+  watch->credit -= on_events(watch->id, &delivery);
 }
 
 void WatchHub::Close(uint64_t id) {

@@ -34,6 +34,7 @@
 #include "kernel/watch/progress_requests.h"
 #include "kernel/watch/slice.h"
 #include "kernel/watch/watch_registry.h"
+#include "keyway/admission.h"
 #include "keyway/kernel.h"
 
 namespace keyway::watch {
@@ -83,6 +84,8 @@ class WatchHub {
   std::function<void(uint64_t id, const kw_watch& watch, Outcome outcome)> on_open;
   std::function<void(uint64_t id, const kw_caller& caller, kw_slice key, kw_slice end, Outcome outcome)>
       on_end;
+  // Receives each batch of events, and returns the credit to take from the watch beyond their cost. May be empty.
+  std::function<int64_t(uint64_t id, kw_admission_delivery* delivery)> on_events;
 
   // ---- who may ----
   using PermissionOf = absl::FunctionRef<Outcome(const kw_caller& caller, kw_slice key, kw_slice end)>;
@@ -191,6 +194,7 @@ class WatchHub {
   // Delivers to `watch` what it can take of `list`, which has all that it wants up to `reached`. Returns the
   // first revision it could not, 0 if none.
   int64_t Emit(Watch* watch, const EventList& list, int64_t reached, size_t* work);
+  void ReportEvents(Watch* watch, const kw_watch_batch& batch) const;
   void Cancel(Watch* watch, Outcome outcome, int64_t compact_revision);
   // So many of the watches whose sinks have room for them again. Returns whether those were all.
   bool WakeWaiting(size_t count);

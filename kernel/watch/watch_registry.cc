@@ -43,8 +43,10 @@ Watch* WatchRegistry::Add(uint64_t id, std::string_view start, std::string_view 
   watch->id = id;
   watch->flags = flags & kWatchFlags;
   watch->group = GroupOf(start, end);
-  watch->caller =
-      callers_.try_emplace(CallerKey{caller.kind, caller.shown_at, std::string(ToView(caller.name))}).first;
+  std::string address(ToView(caller.address));
+  if (const size_t colon = address.rfind(':'); colon != std::string::npos) address.resize(colon + 1);
+  CallerKey key = {caller.kind, caller.shown_at, std::string(ToView(caller.name)), std::move(address)};
+  watch->caller = callers_.try_emplace(std::move(key)).first;
   ++watch->caller->second;
   ++watch->group->watches;
   PutInto(&all_, watch, &Watch::index);

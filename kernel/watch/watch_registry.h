@@ -37,6 +37,7 @@ struct CallerKey {
   uint32_t kind = 0;
   uint64_t shown_at = 0;
   std::string name;
+  std::string address;  // It ends before the port's digits, so that the connections of one host share it.
   auto operator<=>(const CallerKey&) const = default;
 };
 using Callers = std::map<CallerKey, size_t>;

@@ -6,6 +6,7 @@
 
 #include "kernel/auth/access.h"
 #include "kernel/base/mutant.h"
+#include "kernel/base/usage_meter.h"
 #include "kernel/service/read/read_records.h"
 
 namespace keyway::core {
@@ -14,9 +15,15 @@ void Watches::Begin() {
   hub_.emplace(&source_, parts_.state->mvcc->revision());
   hub_->on_open = [this](uint64_t id, const kw_watch& watch, Outcome outcome) {
     parts_.trails->OnWatchOpened(id, watch, outcome);
+    if (UsageMeter* meter = parts_.self->maybe_meter) meter->RecordWatch(watch, parts_.self->now_ns);
   };
   hub_->on_end = [this](uint64_t id, const kw_caller& caller, kw_slice key, kw_slice end, Outcome outcome) {
     parts_.trails->OnWatchEnded(id, caller, key, end, outcome);
+  };
+  if (parts_.self->maybe_meter == nullptr) return;
+  hub_->on_events = [self = parts_.self](uint64_t id, kw_admission_delivery* delivery) {
+    delivery->now_ns = self->now_ns;
+    return self->maybe_meter->RecordDelivery(id, *delivery) ? kPausedWatchCredit : 0;
   };
 }
 

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "keyway/admission.h"
 #include "keyway/authenticator.h"
 #include "keyway/checker.h"
 #include "keyway/host.h"
@@ -76,7 +77,7 @@ static inline size_t kw_check_abi(const char *id, const char *version, uint32_t 
 static inline int kw_is_known_interface(const char *id) {
   static const char *const kKnown[] = {KW_KV_STORE, KW_LOG_STORE,        KW_TRANSPORT, KW_AUTHENTICATOR,
                                        KW_OBSERVER, KW_REQUEST_OBSERVER, KW_API,       KW_BACKUP,
-                                       KW_CHECKER,  KW_HTTP_HANDLER,     NULL};
+                                       KW_CHECKER,  KW_HTTP_HANDLER,     KW_ADMISSION, NULL};
   return kw_has_id(kKnown, id);
 }
 
@@ -217,6 +218,7 @@ static const kw_mandatory kw_mandatory_functions[] = {
     KW_MANDATORY(KW_OBSERVER, kw_observer, render, 0),
     KW_MANDATORY(KW_REQUEST_OBSERVER, kw_request_observer, observe, 0),
     KW_MANDATORY(KW_HTTP_HANDLER, kw_http_handler, handle, 0),
+    KW_MANDATORY(KW_ADMISSION, kw_admission, admit, 0),
     KW_MANDATORY(KW_CHECKER, kw_checker, create, 0),
     KW_MANDATORY(KW_LIVE, kw_live, apply, 0),
 };
