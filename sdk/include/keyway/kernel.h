@@ -260,7 +260,14 @@ typedef struct kw_downgrade_request {
  * time, else RESOURCE_EXHAUSTED. */
 enum {
   KW_SNAPSHOT_FROM_START = 1, /* once more, the same */
-  KW_SNAPSHOT_SINCE = 2       /* a new one, of whose records those of revisions before `id` are left out */
+  KW_SNAPSHOT_SINCE = 2,      /* a new one, of whose records those of revisions before `id` are left out */
+  /* Since 1.4, for INTERNAL callers. With SINCE: the records that are left out are not read either, so the store's digest
+   * is not verified. Such a snapshot is not refused because others are open. */
+  KW_SNAPSHOT_CHANGES_ONLY = 4,
+  /* Since 1.4, for INTERNAL callers. Opens nothing. For the next 30 seconds, and as long after a restart, this member's
+   * store keeps the records from revision `id` on, even if they are compacted. An `id` of 0 ends that. Only snapshots
+   * show such records. The reply's `snapshot` has no items, and describes what is applied now. */
+  KW_SNAPSHOT_HOLD = 8
 };
 typedef struct kw_snapshot_request {
   kw_request req;
@@ -441,6 +448,13 @@ typedef struct kw_snapshot {
   uint64_t cluster_version;                /* since 1.1 */
   const kw_rule *rules;                    /* since 1.3; in no particular order */
   size_t rule_count;
+  /* Since 1.4. */
+  int64_t complete_revision; /* no record from this revision on has been removed by a compaction */
+  /* These identify the cluster's history at the time of the reply. A recovery changes the lineage, and each data
+   * directory has a random incarnation. */
+  uint64_t lineage;
+  const uint64_t *incarnations;
+  size_t incarnation_count;
 } kw_snapshot;
 
 /* Since 1.1: the cluster version, and the members as the answering member sees them. FINALIZE_UPGRADE raises the
