@@ -501,6 +501,14 @@ constexpr Verb kVerbs[] = {
      .touches = Needs<Right::kSomebody>,
      .leaderless = KW_DETAIL_NO_LEADER,
      .run = [](Service* service, Answer answer) { service->reports.StartTimes(std::move(answer)); }},
+    {.kind = KW_REQ_MEMBER_DEMOTE,
+     .way = Way::kPropose,
+     .heals = true,
+     .touches = Needs<Right::kRoot>,
+     .about = AboutMember,
+     .leaderless = KW_DETAIL_NO_LEADER,
+     .choose = ChooseChange<ChangeKind::kDemote>,
+     .encode = EncodeChange},
 };
 
 // Each kind is in its place, with what its way needs.

@@ -32,6 +32,7 @@ struct Feature {
   FEATURE(kFeatureReadReplicas, "read-replicas", 3, 0)         \
   FEATURE(kFeatureExternalRoles, "external-roles", 3, 0)       \
   FEATURE(kFeatureClusterSettings, "cluster-settings", 4, 0)   \
+  FEATURE(kFeatureSites, "sites", 5, KW_REQ_MEMBER_DEMOTE)     \
   FEATURE(kFeaturePrefixQuotas, "prefix-quotas", 5, 0)         \
   FEATURE(kFeatureClientLimits, "client-limits", 5, 0)
 

@@ -83,7 +83,8 @@ extern "C" {
   KIND(KW_REQ_RULE_SET, 50, "rule_set", "admin")                            /* rule      -          */ \
   KIND(KW_REQ_RULE_REMOVE, 51, "rule_remove", "admin")                      /* rule      -          */ \
   KIND(KW_REQ_QUOTA_USAGE, 52, "quota_usage", "reads")                      /* quota     quotas     */ \
-  KIND(KW_REQ_REVISION_TIMES, 53, "revision_times", "reads")                /* times     times      */
+  KIND(KW_REQ_REVISION_TIMES, 53, "revision_times", "reads")                /* times     times      */ \
+  KIND(KW_REQ_MEMBER_DEMOTE, 54, "member_demote", "admin")                  /* member    members    */
 #define KW_REQUEST_KIND_(constant, number, name, group) constant = number,
 enum {
   KW_REQUEST_KINDS(KW_REQUEST_KIND_)
@@ -361,6 +362,12 @@ typedef struct kw_member { /* one member of the cluster */
   size_t peer_url_count, client_url_count;
   uint64_t is_learner;
 } kw_member;
+/* Since 1.4. MEMBER_DEMOTE makes a member a standby, and MEMBER_PROMOTE undoes that. It needs the feature "sites". */
+typedef struct kw_member_site {
+  kw_slice site; /* empty if the member has no site name */
+  int32_t leader_priority;
+  uint32_t is_standby; /* a learner that serves every request, and that is never promoted or removed automatically */
+} kw_member_site;
 
 typedef struct kw_lease_info {
   int64_t id;
@@ -582,6 +589,8 @@ struct kw_reply {
   const kw_quota *quotas;       /* since 1.4. QUOTA_USAGE: sorted by prefix; `auth` has is_enabled */
   size_t quota_count;
   const kw_revision_times *times; /* since 1.4 */
+  const kw_member_site *member_sites; /* since 1.4: one for each of `members`, or NULL */
+  kw_slice primary_site;              /* since 1.4, with member_sites: the site with the most voters */
 };
 
 /* ---- watches ------------------------------------------------------------------------------------ */
