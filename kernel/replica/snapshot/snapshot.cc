@@ -56,7 +56,7 @@ bool SnapshotReader::OpenCursor(uint32_t table) {
   kw_error failure{};
   failure.size = sizeof failure;
   char from[mvcc::kRevisionKeyBytes], above[mvcc::kRevisionKeyBytes];
-  mvcc::EncodeRevisionKey({.main = left_out_digest_.has_value() ? from_revision_ : 0}, from);
+  mvcc::EncodeRevisionKey({.main = skips_left_out_ || left_out_digest_.has_value() ? from_revision_ : 0}, from);
   mvcc::EncodeRevisionKey({.main = applied_.revision + 1}, above);
   const bool is_records = table == kTableRevisions;
   const kw_slice begin = is_records ? ToSlice({from, sizeof from}) : ToSlice({"\0", 1});
@@ -120,7 +120,7 @@ bool SnapshotReader::Next(std::string* items, bool* last) {
     if (next_pair_ == pairs_.size() && !Fill()) return false;
     if (pairs_.empty()) {
       *last = true;
-      return !pass_.has_value() || CheckDigest();
+      return !pass_.has_value() || skips_left_out_ || CheckDigest();
     }
     const kw_kv_pair& pair = pairs_[next_pair_++];
     bool is_kept = true;

@@ -44,6 +44,7 @@ class SnapshotReader {
   // A backup leaves out the records below `from_revision`.
   struct Backup {
     int64_t from_revision = 0;
+    bool skips_left_out = false;  // Those records are not read, so the digest is not verified.
   };
 
   // Reads a snapshot for a member, which compares it with the applied digest itself.
@@ -51,7 +52,11 @@ class SnapshotReader {
   // Reads a backup. Its last chunk fails with KW_DATA_LOSS unless all items add up to the applied digest. For that, the
   // first pass also reads the records that are left out, so a chunk may be empty.
   SnapshotReader(const StorePlugin& store, size_t chunk_bytes, Backup backup)
-      : store_(store), chunk_bytes_(chunk_bytes), from_revision_(backup.from_revision), pass_(Pass()) {}
+      : store_(store),
+        chunk_bytes_(chunk_bytes),
+        from_revision_(backup.from_revision),
+        skips_left_out_(backup.skips_left_out),
+        pass_(Pass()) {}
   ~SnapshotReader();
   // [read] Opens the view and reads its applied point. False with error().
   bool Open();
@@ -81,6 +86,7 @@ class SnapshotReader {
   const StorePlugin store_;
   const size_t chunk_bytes_;
   const int64_t from_revision_ = 0;
+  const bool skips_left_out_ = false;
   std::optional<Pass> pass_;                 // Only for a backup.
   std::optional<uint64_t> left_out_digest_;  // Known after the first complete pass.
   kw_kv_view* view_ = nullptr;

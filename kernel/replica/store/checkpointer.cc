@@ -41,6 +41,7 @@ void Checkpointer::OnInstall() {
 // One batch at a time: the next forms meanwhile.
 void Checkpointer::MaybeWrite(bool is_wanted) {
   if (compacting_since_ns_ == 0 && !IsCompactionStored()) compacting_since_ns_ = parts_.self->now_ns;
+  hold_.Update();
   if (is_writing_ || parts_.self->failed()) return;
   const bool may_get_ahead = mutant::Is(mutant::kEngineAheadOfLog);
   const uint64_t durable = parts_.raft->durable_index();
@@ -74,6 +75,7 @@ void Checkpointer::Seal() {
   if (compaction.HasDeletes()) Add(parts_.self->metrics.compacted_versions, compaction.TakeDeletes());
   sealed_ = Batch{std::exchange(parts_.state->changes, {}), Current(), parts_.state->mvcc->key_count()};
   index_.Seal(sealed_->applied, &sealed_->changes);
+  if (!parts_.engine->is_volatile()) hold_.Save(sealed_->applied, &sealed_->changes);
   unwritten_since_ms_ = 0;
   writing_bytes_ = sealed_->changes.bytes();
 }

@@ -16,6 +16,7 @@
 #include "kernel/raft/raft.h"
 #include "kernel/replica/store/compacted_sweep.h"
 #include "kernel/replica/store/compaction.h"
+#include "kernel/replica/store/history_hold.h"
 #include "kernel/replica/store/index_checkpoint_writer.h"
 #include "kernel/replica/log/kept_entries.h"
 #include "kernel/replica/log/log_lane.h"
@@ -50,6 +51,7 @@ class Checkpointer {
   void OnInstalled(const Applied& stored) {
     stored_ = stored;
     compacting_since_ns_ = 0;
+    parts_.compaction->RaiseCompleteRevision(stored.compact_revision);
   }
 
   // An entry of this size was applied.
@@ -77,6 +79,8 @@ class Checkpointer {
   // The index checkpoint travels in the same batches. The core runs the steps of these two.
   IndexCheckpointWriter& index() { return index_; }
   CompactedSweep& sweep() { return sweep_; }
+  HistoryHold& hold() { return hold_; }
+  const HistoryHold& hold() const { return hold_; }
 
   // Asks the engine for its size.
   void TakeStats();
@@ -102,6 +106,7 @@ class Checkpointer {
   std::optional<Promise> promised_;
   IndexCheckpointWriter index_{parts_.self, parts_.state, parts_.compaction};
   CompactedSweep sweep_{{parts_.self->config, parts_.state, parts_.engine, parts_.compaction}};
+  HistoryHold hold_{parts_.self, parts_.compaction};
   KeptEntries kept_;
   LogRetention retention_{parts_.self, parts_.log};
   std::optional<Batch> sealed_;  // Waits for the log.

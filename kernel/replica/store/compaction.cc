@@ -61,7 +61,7 @@ void Compaction::SortNextPart() {
 }
 
 bool Compaction::HasDeletes() const {
-  if (sorted_ == 0 || sorted_ < parts_.size() || newest_main_ > delete_limit_) return false;
+  if (sorted_ == 0 || sorted_ < parts_.size() || newest_main_ > delete_limit_ || IsHeld()) return false;
   return !engine_->IsReadBefore(ticket_) || mutant::Is(mutant::kCompactionUnderRead);
 }
 
@@ -103,6 +103,7 @@ size_t Compaction::TakeDeletes() {
   KW_CHECK(sorted_ != 0 && sorted_ == parts_.size());
   std::vector<mvcc::Revision> batch = TakeOldest();
   const size_t count = batch.size();
+  RaiseCompleteRevision(newest_main_ + 1);
   StateDigest digest;
   for (mvcc::Revision revision : batch) digest.Add(revision);
   state_->keys_digest.Remove(digest);

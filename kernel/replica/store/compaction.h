@@ -13,6 +13,7 @@
 // if the compaction was in the same entry as the put, and apply still waits in the middle of it.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <deque>
@@ -44,6 +45,14 @@ class Compaction {
   void SetDeleteLimit(int64_t main) { delete_limit_ = main; }
   // Returns the highest main revision among the deletes, or 0 if they are not ready yet.
   int64_t newest_pending() const { return is_deleting_ ? newest_main_ : 0; }
+  // Holds back all deletes while one of them is at or above this main revision: see history_hold.h.
+  void SetHeldRevision(int64_t main) { held_revision_ = main; }
+  bool IsHeld() const {
+    return newest_pending() >= held_revision_ && state_->mvcc->compact_revision() > held_revision_;
+  }
+  // No record from this main revision on has been deleted.
+  int64_t complete_revision() const { return complete_revision_; }
+  void RaiseCompleteRevision(int64_t main) { complete_revision_ = std::max(complete_revision_, main); }
   // Another state comes instead of the one that was to be compacted.
   void Clear();
 
@@ -71,6 +80,7 @@ class Compaction {
   bool is_deleting_ = false;    // No more are taken from the index until these are gone.
   uint64_t ticket_ = 0;         // They go when all reads of the engine below it have ended.
   int64_t newest_main_ = 0, delete_limit_ = INT64_MAX;
+  int64_t held_revision_ = INT64_MAX, complete_revision_ = 0;
   uint64_t index_step_count_ = 0;
   StateDigest removed_digest_;
 };

@@ -5,6 +5,7 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "kernel/engine/store_plugin.h"
@@ -12,6 +13,10 @@
 #include "kernel/state/store_format.h"
 
 namespace keyway::core {
+
+// Encoded like a KeyCount: Applied::digest, and the revision from which the store has every record although it is
+// compacted. It is stale if the digest differs. See history_hold.h.
+inline constexpr std::string_view kMetaHeld = "held";
 
 // The engine's meta table, as a start finds it: see store_format.h for what each item means.
 struct MetaTable {
@@ -27,7 +32,7 @@ struct MetaTable {
   std::optional<uint32_t> format_mark;
   bool is_format1 = false;       // The "applied" item decides this: a release of format 1 ignores the mark.
   std::string migration_cursor;  // Empty unless a migration from format 1 was interrupted.
-  std::optional<KeyCount> key_count;
+  std::optional<KeyCount> key_count, held;
   bool is_forced = false;
   uint64_t forced_term = 0, forced_index = 0;
   uint32_t forced_from = 0;

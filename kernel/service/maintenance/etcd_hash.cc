@@ -28,6 +28,16 @@ class Hasher {
   Hasher(int64_t revision, int64_t compact_revision, const std::atomic<bool>& is_unwanted)
       : revision_(revision), compact_revision_(compact_revision), is_unwanted_(is_unwanted) {}
 
+  // Finds the records that the compaction keeps. If this pass runs, the other two skip the rest.
+  bool NoteSurvivor(std::string_view key, std::string_view value) {
+    const mvcc::Revision at = mvcc::DecodeRevisionKey(key);
+    if (at.main > compact_revision_ || is_unwanted_.load(std::memory_order_relaxed)) return false;
+    mvcc::RecordFields fields;
+    if (!mvcc::DecodeRecord(mvcc::OpenSealed(value).record, &fields)) return true;
+    const bool is_gone = fields.create_revision == 0 && at.main < compact_revision_;
+    survivors_[HashOf(fields.key)] = is_gone ? mvcc::Revision() : at;
+    return true;
+  }
   // First all records from the compacted revision on, then all that there are.
   bool Note(std::string_view key, std::string_view value) {
     return Visit(key, value, [this](mvcc::Revision at, std::string_view, const mvcc::RecordFields& fields) {
@@ -57,20 +67,24 @@ class Hasher {
     if (at.main > revision_ || is_unwanted_.load(std::memory_order_relaxed)) return false;
     const std::string_view record = mvcc::OpenSealed(value).record;
     mvcc::RecordFields fields;
-    if (mvcc::DecodeRecord(record, &fields)) visit(at, record, fields);
+    if (!mvcc::DecodeRecord(record, &fields)) return true;
+    const bool may_be_left_over = !survivors_.empty() && at.main <= compact_revision_;
+    const auto survivor = may_be_left_over ? survivors_.find(HashOf(fields.key)) : survivors_.end();
+    if (survivor == survivors_.end() || survivor->second == at) visit(at, record, fields);
     return true;
   }
 
   const int64_t revision_, compact_revision_;
   const std::atomic<bool>& is_unwanted_;
   absl::flat_hash_map<uint64_t, mvcc::Revision> newest_;  // By the hash of a key that has changed since.
+  absl::flat_hash_map<uint64_t, mvcc::Revision> survivors_;
   uint32_t kept_ = BeginEtcdHash(), all_ = kept_;
   bool has_key_ = false;  // At the revision.
 };
 
 }  // namespace
 
-int32_t HashAsEtcd(const StorePlugin& store, int64_t revision, int64_t compact_revision,
+int32_t HashAsEtcd(const StorePlugin& store, int64_t revision, int64_t compact_revision, bool has_leftovers,
                    const std::atomic<bool>& is_unwanted, uint32_t* hash, std::string* error) {
   kw_error failure{};
   failure.size = sizeof failure;
@@ -85,8 +99,10 @@ int32_t HashAsEtcd(const StorePlugin& store, int64_t revision, int64_t compact_r
   mvcc::EncodeRevisionKey({.main = compact_revision}, from);
   const auto note = [&](std::string_view key, std::string_view value) { return hasher.Note(key, value); };
   const auto take = [&](std::string_view key, std::string_view value) { return hasher.Take(key, value); };
-  if (compact_revision == 0 ||
-      ScanView(store, view, kTableRevisions, error, note, &code, {from, sizeof from})) {
+  const auto sift = [&](std::string_view key, std::string_view value) { return hasher.NoteSurvivor(key, value); };
+  const bool is_sifted = !has_leftovers || ScanView(store, view, kTableRevisions, error, sift, &code);
+  if (is_sifted && (compact_revision == 0 ||
+                    ScanView(store, view, kTableRevisions, error, note, &code, {from, sizeof from}))) {
     ScanView(store, view, kTableRevisions, error, take, &code);
   }
   store.table->view_close(store.plugin, view);

@@ -67,7 +67,9 @@ void Hashes::Step() {
 // Whether the engine holds everything up to the revision, and no more than the compaction keeps. What is written
 // meanwhile is above the revision.
 bool Hashes::IsReady(Asked* asked, const std::vector<Asked>& with) const {
-  if (!parts_.compaction->IsDone() || !parts_.checkpointer->IsCompactionStored()) return false;
+  const bool is_compacted = parts_.compaction->IsDone() && parts_.checkpointer->IsCompactionStored();
+  // A backup can hold compacted records for long, so HashKV leaves them out by itself.
+  if (!is_compacted && (!parts_.compaction->IsHeld() || IsOfAllTables(asked->answer))) return false;
   const Applied& stored = parts_.checkpointer->stored();
   if (stored.index == 0 || asked->revision > stored.revision) return false;
   if (with.empty()) return true;
@@ -84,10 +86,10 @@ void Hashes::Hash(std::vector<Asked> asked) {
   is_unwanted_ = std::make_shared<std::atomic<bool>>(false);
   const int64_t compact_revision = parts_.state->mvcc->compact_revision();
   const auto read = [engine = parts_.engine, revision, compact_revision, is_of_all_tables,
-                     is_unwanted = is_unwanted_](Hashed* out) {
+                     has_leftovers = parts_.compaction->IsHeld(), is_unwanted = is_unwanted_](Hashed* out) {
     if (!is_of_all_tables) {
-      out->code =
-          HashAsEtcd(engine->store(), revision, compact_revision, *is_unwanted, &out->hash, &out->error);
+      out->code = HashAsEtcd(engine->store(), revision, compact_revision, has_leftovers, *is_unwanted, &out->hash,
+                             &out->error);
       return;
     }
     const auto add = [out, &is_unwanted](std::string_view key, std::string_view value) {

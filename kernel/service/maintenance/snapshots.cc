@@ -13,6 +13,9 @@ namespace keyway::core {
 namespace {
 
 bool IsSince(const kw_snapshot_request& request) { return (request.snapshot_flags & KW_SNAPSHOT_SINCE) != 0; }
+bool IsChangesOnly(const kw_snapshot_request& request) {
+  return (request.snapshot_flags & KW_SNAPSHOT_CHANGES_ONLY) != 0;
+}
 bool IsNew(const kw_snapshot_request& request) { return request.id == 0 || IsSince(request); }
 
 constexpr const char* kDamagedText =
@@ -43,9 +46,15 @@ void ReadChunk(SnapshotReader* reader, bool is_new, bool is_from_start, uint64_t
 
 void Snapshots::Start(Answer answer) {
   answer.StopWaiting();
-  if (!IsNew(answer.As<kw_snapshot_request>())) return Continue(std::move(answer));
+  const auto& request = answer.As<kw_snapshot_request>();
+  const bool is_hold = (request.snapshot_flags & KW_SNAPSHOT_HOLD) != 0;
+  if ((is_hold || IsChangesOnly(request)) && request.req.caller.kind != KW_CALLER_INTERNAL) {
+    return answer.Fail(Failure(KW_DETAIL_PERMISSION_DENIED));
+  }
+  if (is_hold) return Hold(std::move(answer));
+  if (!IsNew(request)) return Continue(std::move(answer));
   DropClosed();
-  if (open_.size() + waiting_.size() >= kClientSnapshotsMax && !MakeRoom()) {
+  if (!IsChangesOnly(request) && open_.size() + waiting_.size() >= kClientSnapshotsMax && !MakeRoom()) {
     return answer.Fail(
         {KW_RESOURCE_EXHAUSTED, 0},
         "too many snapshots are being read from this member. Try again later, or use another member.");
@@ -54,6 +63,32 @@ void Snapshots::Start(Answer answer) {
   const uint64_t under_way = parts_.applier->is_within_entry() ? 1 : 0;
   waiting_.push_back({std::move(answer), parts_.raft->applied_index() + under_way});
   Step();
+}
+
+void Snapshots::Hold(Answer answer) {
+  parts_.checkpointer->hold().Renew(static_cast<int64_t>(answer.As<kw_snapshot_request>().id));
+  ReplyPtr reply = answer.NewReply();
+  const Applied applied = {.index = parts_.raft->applied_index(),
+                           .revision = parts_.state->mvcc->revision(),
+                           .compact_revision = parts_.state->mvcc->compact_revision()};
+  KW_CHECK(FillChunk("", applied, 0, /*is_last=*/true, reply.get()));
+  DescribeHistory(reply.get());
+  answer.Ok(std::move(reply));
+}
+
+// The values are newer than the snapshot's view, which can only make a backup plugin more cautious.
+void Snapshots::DescribeHistory(Reply* reply) const {
+  const Membership& members = parts_.state->members;
+  auto* const snapshot = const_cast<kw_snapshot*>(reply->snapshot);  // It is in the reply's arena.
+  auto* const incarnations = reply->arena.NewArray<uint64_t>(members.members().size() + 1);
+  snapshot->complete_revision = parts_.checkpointer->hold().complete_revision();
+  snapshot->lineage = members.lineage();
+  snapshot->incarnations = incarnations;
+  const Identity& own = parts_.self->identity;
+  incarnations[snapshot->incarnation_count++] = own.incarnation;
+  for (const auto& [id, member] : members.members()) {
+    if (id != own.member_id && member.incarnation != 0) incarnations[snapshot->incarnation_count++] = member.incarnation;
+  }
 }
 
 void Snapshots::Close() {
@@ -83,8 +118,8 @@ void Snapshots::Step() {
     }
     const auto& request = asked.answer.As<kw_snapshot_request>();
     const auto from_revision = static_cast<int64_t>(IsSince(request) ? request.id : 0);
-    auto source = std::make_shared<Source>(parts_.engine->store(),
-                                           parts_.self->config.steps.snapshot_chunk_bytes, from_revision);
+    auto source = std::make_shared<Source>(parts_.engine->store(), parts_.self->config.steps.snapshot_chunk_bytes,
+                                           SnapshotReader::Backup{from_revision, IsChangesOnly(request)});
     Read(next_id_++, std::move(source), std::move(asked.answer));
   }
 }
@@ -146,6 +181,7 @@ void Snapshots::Read(uint64_t id, std::shared_ptr<Source> source, Answer answer)
           Log(parts_.self->logger, KW_LOG_WARN, "client_snapshot_failed", {{"reason", chunk->error}});
           return work->answer.Fail(chunk->outcome, is_damaged ? kDamagedText : chunk->error);
         }
+        DescribeHistory(work->reply.get());
         // Nothing of it is left here: whoever releases the reply closes the view, not [core].
         work->reply->companion = std::move(work->source);
         work->answer.Ok(std::move(work->reply));

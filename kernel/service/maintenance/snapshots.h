@@ -38,7 +38,7 @@ class Snapshots {
     const std::unique_ptr<raft::Raft>& raft;
     const State* state;
     Engine* engine;
-    const Checkpointer* checkpointer;
+    Checkpointer* checkpointer;
     const Applier* applier;
     Executor* executor;
     const ServiceMetrics* metrics;
@@ -64,8 +64,8 @@ class Snapshots {
   };
   // Shared by its replies, and by the job that reads it.
   struct Source {
-    Source(const StorePlugin& store, size_t chunk_bytes, int64_t from_revision)
-        : reader(std::in_place, store, chunk_bytes, SnapshotReader::Backup{from_revision}) {}
+    Source(const StorePlugin& store, size_t chunk_bytes, SnapshotReader::Backup backup)
+        : reader(std::in_place, store, chunk_bytes, backup) {}
     std::optional<SnapshotReader> reader;
   };
   struct Open {
@@ -74,6 +74,8 @@ class Snapshots {
     uint64_t begun_ms = 0, used_ms = 0;
     uint64_t late_ms = 0;  // Then it is read too slowly. Each chunk gives it more time.
   };
+  void Hold(Answer answer);
+  void DescribeHistory(Reply* reply) const;
   void Continue(Answer answer);
   void Read(uint64_t id, std::shared_ptr<Source> source, Answer answer);
   void DropClosed();
