@@ -93,6 +93,7 @@ bool Core::Recover(std::string* error) {
   checkpointer_.sweep().Begin(found.index_checkpoint.compacted_digest);
   checkpointer_.index().Begin(std::move(found.index_checkpoint));
   checkpointer_.Begin(found.stored, meta.promise);
+  checkpointer_.hold().Restore(meta.held, found.stored);
   for (const raft::Entry& entry : found.log.entries) {
     if (entry.index <= found.stored.index) checkpointer_.OnApplied(entry.index, entry.data.size());
   }
