@@ -278,6 +278,7 @@ void Service::Tick() {
   settings.Tick();
   hashes.Step();
   snapshots.Tick();
+  if (parts_.checkpointer->hold().IsStalled()) applier.OnStored();
   SetMetrics();
 }
 
