@@ -53,7 +53,7 @@ class SettingsHost {
   // installed, and after Node::RefreshSettings(). The result is in force at once. The settings may contain names and
   // values that this member cannot use.
   virtual LiveOptions ApplySettings(const ClusterSettings& settings) = 0;
-  // Receives all rules of a kind that the kernel does not interpret, as values by name. It is called after each change
+  // Receives all rules of a kind other than settings, as values by name. It is called after each change
   // of that kind, and whenever ApplySettings() is called, on the same thread.
   virtual void ApplyRules(uint32_t /*kind*/, const std::map<std::string, std::string>& /*rules*/) {}
 };

@@ -26,7 +26,7 @@ TxnRun::TxnRun(Mvcc* mvcc, bool writes, const kw_txn& txn, Reply* maybe_reply)
       plan_(mvcc, txn, revision_, &records_, maybe_reply),
       lowest_revision_(revision_) {}
 
-Progress TxnRun::Step(size_t keys_max) {
+Progress TxnRun::Decide(size_t keys_max) {
   KW_CHECK(phase_ != Phase::kEnded);
   if (!missing_.empty()) return Progress::kBlocked;
   keys_left_ = std::max<size_t>(keys_max, 1);
@@ -37,6 +37,11 @@ Progress TxnRun::Step(size_t keys_max) {
     Check();
     phase_ = Phase::kRun;
   }
+  return Progress::kDone;
+}
+
+Progress TxnRun::Step(size_t keys_max) {
+  if (const Progress progress = Decide(keys_max); progress != Progress::kDone) return progress;
   for (; next_ < end_; ++next_) {
     if (keys_left_ == 0) return Progress::kMore;
     const Progress progress = RunOp(plan_.ops()[next_]);

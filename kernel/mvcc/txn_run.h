@@ -13,6 +13,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -46,6 +47,14 @@ class TxnRun {
 
   // Visits about `keys_max` keys. kDone: outcome() says how it ended; a failed one has changed nothing.
   Progress Step(size_t keys_max);
+  // Like Step(), but it stops before the first change. After kDone, the caller can examine the operations that will run,
+  // and refuse all of them. It must then go on with Step() in either case.
+  Progress Decide(size_t keys_max);
+  std::span<const TxnPlan::Op> decided_ops() const { return {plan_.ops().data(), end_}; }
+  void Refuse(Outcome outcome) {
+    outcome_ = outcome;
+    end_ = 0;
+  }
   // Of `keys_max`, what the last step left.
   size_t keys_left() const { return keys_left_; }
   // After kBlocked: what to read from the engine.

@@ -69,6 +69,7 @@ class Service {
   void Submit(kw_request* request);
   // This node ends: nothing new is taken.
   void Close();
+  const State& state() const { return *parts_.state; }
   bool is_closed() const { return is_closed_; }
   // Ends all that is owed, and the watches, with STOPPED: clients go to another member.
   void EndAll();

@@ -7,12 +7,14 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <utility>
 #include <vector>
 
 #include "kernel/mvcc/revoke_run.h"
 #include "kernel/mvcc/txn_run.h"
 #include "kernel/state/proposal.h"
+#include "kernel/state/quota_check.h"
 #include "kernel/state/state.h"
 
 namespace keyway::core {
@@ -27,6 +29,7 @@ class KeysRun {
     state->is_changing = true;
     if (command.kind == ProposalKind::kTxn) {
       txn_.emplace(state->mvcc.get(), command.txn, maybe_reply);
+      awaits_quotas_ = !state->quotas.by_prefix().empty() && state->members.IsActive(kFeaturePrefixQuotas);
     } else {
       lease_value_ = state->LeaseValue(lease_);
       revoke_.emplace(state->mvcc.get(), lease_);
@@ -55,10 +58,31 @@ class KeysRun {
     if (txn_.has_value()) return txn_->outcome();
     return revoke_->found() ? Outcome{} : Failure(KW_DETAIL_LEASE_NOT_FOUND);
   }
+  // Returns the message for a failed outcome, or an empty text if its detail says everything.
+  std::string_view error_text() const {
+    return quota_check_.has_value() && quota_check_->refusal().has_value() ? *quota_check_->refusal()
+                                                                           : std::string_view();
+  }
 
  private:
+  // Takes its cost off `*keys_left`.
+  Progress CheckQuotas(size_t* keys_left) {
+    if (!quota_check_.has_value()) {
+      if (const Progress progress = txn_->Decide(*keys_left); progress != Progress::kDone) return progress;
+      *keys_left = txn_->keys_left();
+      quota_check_.emplace(*state_->mvcc, &state_->quotas, txn_->decided_ops());
+    }
+    if (!quota_check_->Step(keys_left)) return Progress::kMore;
+    if (quota_check_->refusal().has_value()) txn_->Refuse(Failure(KW_DETAIL_QUOTA_EXCEEDED));
+    awaits_quotas_ = false;
+    return Progress::kDone;
+  }
+
   // The puts are counted at once, because the response leaves before the changes are collected.
   Progress StepTxn(size_t keys_max) {
+    if (awaits_quotas_) {
+      if (const Progress progress = CheckQuotas(&keys_max); progress != Progress::kDone) return progress;
+    }
     const Progress progress = txn_->Step(keys_max);
     const mvcc::PutTotals puts = state_->mvcc->TakePuts();
     state_->puts += puts.count;
@@ -71,6 +95,8 @@ class KeysRun {
   std::string lease_value_;  // As it was written down.
   std::optional<mvcc::TxnRun> txn_;
   std::optional<mvcc::RevokeRun> revoke_;
+  bool awaits_quotas_ = false;
+  std::optional<QuotaCheck> quota_check_;
 };
 
 }  // namespace keyway::core

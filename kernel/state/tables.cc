@@ -150,7 +150,9 @@ bool BackUpUpkeep(std::string_view key, std::string_view, BackupPart* part) {
 
 bool RestoreRule(State* state, std::string_view key, std::string_view value, Membership*, auth::Users*) {
   const std::optional<kw_rule> rule = DecodeRule(key, value);
-  return rule.has_value() && state->rules.Set(*rule).ok();
+  if (!rule.has_value() || !state->rules.Set(*rule).ok()) return false;
+  state->quotas.Set(*rule);
+  return true;
 }
 void SaveRules(State* state) {
   for (const auto& [kind, values] : state->rules.by_kind()) {
@@ -160,7 +162,10 @@ void SaveRules(State* state) {
     }
   }
 }
-void ClearRules(State* state) { state->rules = {}; }
+void ClearRules(State* state) {
+  state->rules = {};
+  state->quotas = {};
+}
 bool BackUpRule(std::string_view key, std::string_view value, BackupPart* part) {
   const std::optional<kw_rule> rule = DecodeRule(key, value);
   if (rule.has_value()) part->rules.push_back(*rule);

@@ -7,6 +7,7 @@
 
 #include "kernel/base/executor.h"
 #include "kernel/service/admission/touches.h"
+#include "kernel/service/rules/rule_kinds.h"
 
 namespace keyway::core {
 namespace {
@@ -123,6 +124,12 @@ void SettingRequests::FinishReload(Answer answer, const ReloadResult& result) {
 void SettingRequests::ApplySettings() {
   if (!parts_.state->is_partial) settings_ = parts_.state->rules.OfKind(KW_RULE_SETTING);
   if (parts_.maybe_host != nullptr) parts_.self->SetLiveOptions(parts_.maybe_host->ApplySettings(settings_));
+  for (const RuleKind& row : kRuleKinds) ApplyRules(row.kind);
+}
+
+void SettingRequests::ApplyRules(uint32_t kind) const {
+  if (parts_.maybe_host == nullptr || parts_.state->is_partial) return;
+  parts_.maybe_host->ApplyRules(kind, parts_.state->rules.OfKind(kind));
 }
 
 void SettingRequests::Tick() {

@@ -43,8 +43,11 @@ class SettingRequests {
   void ChangeSetting(Answer answer);
   void Reload(Answer answer);
 
-  // Passes the replicated settings to the host, and puts the options that it returns into force.
+  // Passes the replicated settings to the host, and puts the options that it returns into force. It also calls
+  // ApplyRules() for every other kind.
   void ApplySettings();
+  // Passes the rules of one kind to the host.
+  void ApplyRules(uint32_t kind) const;
   // Forgets requests that timed out while they waited for the host.
   void Tick();
 

@@ -13,6 +13,7 @@
 #include "kernel/mvcc/range_reader.h"
 #include "kernel/mvcc/record.h"
 #include "kernel/service/admission/touches.h"
+#include "kernel/state/key_prefix.h"
 
 namespace keyway::core {
 namespace {
@@ -20,13 +21,6 @@ namespace {
 // Starting a range takes about as long as visiting this many keys.
 constexpr size_t kKeysPerBrowseRange = 16;
 constexpr std::string_view kLowestBrowsedKey{"\0", 1};
-
-// Returns the first key after all keys with `prefix`. It is empty if there is none.
-std::string FindPrefixEnd(std::string_view prefix) {
-  std::string end(prefix.substr(0, prefix.find_last_not_of('\xff') + 1));
-  if (!end.empty()) end.back() = static_cast<char>(static_cast<uint8_t>(end.back()) + 1);
-  return end;
-}
 
 // Returns a range that the caller may read and that holds `key`, or else the next one after `key`, or null.
 const auth::Span* FindReadableSpan(const State& state, const kw_caller& caller, std::string_view key) {

@@ -31,6 +31,8 @@ ServiceMetrics::ServiceMetrics(MetricsRegistry* registry) {
                                            "Learners that this member promoted automatically.");
   autopilot_removals =
       registry->Counter("keyway_autopilot_removals_total", "Members that this member removed automatically.");
+  quota_refusals = registry->Counter("keyway_prefix_quota_refusals_total",
+                                     "Writes that were refused because of the storage quota of a prefix.");
   hashes = registry->Histogram("etcd_mvcc_hash_duration_seconds", "Duration of Hash requests, in seconds.",
                                {}, kBounds);
   hashes_at_revision = registry->Histogram("etcd_mvcc_hash_rev_duration_seconds",

@@ -197,6 +197,10 @@ Applier::Progress Applier::ApplyKeys() {
                                                      parts_.self->config.steps.write_reply_bytes_max));
     return progress;
   }
+  if (at_->run->outcome().detail == KW_DETAIL_QUOTA_EXCEEDED) {
+    Add(parts_.metrics->quota_refusals, 1);
+    if (at_->answer) at_->answer.Fail(at_->run->outcome(), at_->run->error_text());
+  }
   Tell(at_->run->outcome());
   return progress;
 }
@@ -318,11 +322,15 @@ Applier::Progress Applier::ApplyRuleChange() {
       at_->answer.Fail(outcome, "the cluster's settings and rules are at their limit of " +
                                     std::to_string(kRulesMax) + " entries or " +
                                     std::to_string(kRulesBytesMax >> 20) +
-                                    " MiB. Remove a setting with `keywayctl settings reset` first");
+                                    " MiB. Remove a setting, quota or limit first");
     }
     return Progress::kDone;
   }
-  if (rule.kind == KW_RULE_SETTING) parts_.settings->ApplySettings();
+  if (rule.kind == KW_RULE_SETTING) {
+    parts_.settings->ApplySettings();
+  } else {
+    parts_.settings->ApplyRules(rule.kind);
+  }
   return End({});
 }
 
