@@ -12,7 +12,7 @@ keyway_plugin(NAME api-etcd
           http_routes.cc http_mounts.cc host_names.cc http2_session.cc request_head.cc header_values.cc
           stream.cc stream_reply.cc gzip.cc
           body.cc encode.cc decode.cc errors.cc etcd_version.cc methods.cc server_metrics.cc refusals.cc rpc_unary.cc rpc_cold.cc
-          rpc_browse.cc rpc_inspect.cc rpc_settings.cc rpc_snapshot.cc rpc_upgrade.cc rpc_auth.cc identity_question.cc token.cc token_monitor.cc
+          rpc_browse.cc rpc_inspect.cc rpc_quotas.cc rpc_settings.cc rpc_snapshot.cc rpc_upgrade.cc rpc_auth.cc identity_question.cc token.cc token_monitor.cc
           rpc_stream.cc watch_stream.cc local_client.cc gateway.cc json_messages.cc translation.cc websocket.cc
           recipe.cc lock_election.cc reflection.cc endpoints.cc gateway_metadata.cc json_request.cc json_scalars.cc
           rpc_times.cc

@@ -73,6 +73,16 @@ size_t ReplyBytes(const kw_reply& reply) {
              TextsBytes(reload.needs_restart, reload.needs_restart_count) +
              TextsBytes(reload.warnings, reload.warning_count);
   }
+  if (reply.size >= sizeof(kw_reply)) {
+    for (size_t i = 0; i < reply.rule_count; ++i) {
+      bytes += sizeof(kw_rule) + reply.rules[i].name.len + reply.rules[i].value.len;
+    }
+    for (size_t i = 0; i < reply.quota_count; ++i) {
+      const kw_quota& quota = reply.quotas[i];
+      bytes += sizeof quota + quota.usage.prefix.len;
+      for (size_t j = 0; j < quota.child_count; ++j) bytes += sizeof(kw_prefix_usage) + quota.children[j].prefix.len;
+    }
+  }
   for (size_t i = 0; i < reply.member_count; ++i) {
     if (reply.reports != nullptr) bytes += reply.reports[i].json.len;
     const kw_member& member = reply.members[i];

@@ -62,6 +62,8 @@ struct Call final : Posted {
     kw_browse_request browse;
     kw_inspect_request inspect;
     kw_setting_request setting;
+    kw_rule_request rule;
+    kw_quota_request quota;
     kw_times_request times;
   };
   kw_op op = {};  // the operation of a plain put or delete

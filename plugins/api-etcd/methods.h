@@ -51,6 +51,9 @@ enum RpcTraits {
   RPC(ResetSetting, "keywaypb.Settings", "/v3/keyway/settings/reset", kUnary, 0, kSmall)                   \
   RPC(Reload, "keywaypb.Settings", "/v3/keyway/settings/reload", kUnary, kOnLearner, kSmall)               \
   RPC(RevisionTimes, "keywaypb.Times", "/v3/keyway/times", kUnary, kOnLearner, kSmall)                     \
+  RPC(ListQuotas, "keywaypb.Quotas", "/v3/keyway/quotas/list", kUnary, 0, kManyKeys)                       \
+  RPC(SetQuota, "keywaypb.Quotas", "/v3/keyway/quotas/set", kUnary, 0, kSmall)                             \
+  RPC(RemoveQuota, "keywaypb.Quotas", "/v3/keyway/quotas/remove", kUnary, 0, kSmall)                       \
   RPC(AuthEnable, "etcdserverpb.Auth", "/v3/auth/enable", kUnary, kProposed, kSmall)                       \
   RPC(AuthDisable, "etcdserverpb.Auth", "/v3/auth/disable", kUnary, kProposed, kSmall)                     \
   RPC(AuthStatus, "etcdserverpb.Auth", "/v3/auth/status", kUnary, 0, kSmall)                               \

@@ -15,6 +15,7 @@
 #include "rpc_auth.h"
 #include "rpc_browse.h"
 #include "rpc_inspect.h"
+#include "rpc_quotas.h"
 #include "rpc_settings.h"
 #include "rpc_times.h"
 #include "rpc_unary.h"
