@@ -172,7 +172,7 @@ void AppendLimitedLine(const kw_observed& request, const Limits& limits, std::st
               limits, out);
   const bool is_setting = request.kind == KW_REQ_SETTING_SET || request.kind == KW_REQ_SETTING_RESET;
   AppendField(is_setting ? ",\"setting\":" : ",\"subject\":", View(request.subject), limits, out);
-  if (request.kind == KW_REQ_SETTING_SET && request.code == KW_OK) {
+  if ((request.kind == KW_REQ_SETTING_SET || request.kind == KW_REQ_RULE_SET) && request.code == KW_OK) {
     out->append(",\"value\":");
     AppendText(View(request.setting_value), limits.key_bytes, out);
   }
@@ -203,8 +203,9 @@ void AppendGroups(uint32_t groups, std::string* out) {
 }  // namespace
 
 uint32_t GroupsOf(const kw_observed& request) {
-  const bool is_change =
-      request.kind == KW_REQ_SETTING_SET || request.kind == KW_REQ_SETTING_RESET || request.kind == KW_REQ_RELOAD;
+  const bool is_change = request.kind == KW_REQ_SETTING_SET || request.kind == KW_REQ_SETTING_RESET ||
+                         request.kind == KW_REQ_RELOAD || request.kind == KW_REQ_RULE_SET ||
+                         request.kind == KW_REQ_RULE_REMOVE;
   return GroupOf(request) | (IsDenied(request) ? uint32_t{kDenied} : 0) | (is_change ? kAlways : 0);
 }
 
