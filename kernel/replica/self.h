@@ -10,6 +10,7 @@
 #include <string>
 
 #include "kernel/base/failure.h"
+#include "kernel/base/times_host.h"
 #include "kernel/replica/core_config.h"
 #include "kernel/replica/core_metrics.h"
 #include "kernel/replica/rare_metrics.h"
@@ -64,7 +65,9 @@ class Self {
 
   // What plugins read: core/published_state.h. Its revision is never behind an answer that somebody has.
   kw_node_state node{.size = sizeof(kw_node_state)};
+  TimesHost* maybe_times = nullptr;
   void PublishRevision(int64_t revision) {
+    if (maybe_times != nullptr && revision != node.revision) maybe_times->NoteRevision(revision);
     std::atomic_ref<int64_t>(node.revision).store(revision, std::memory_order_relaxed);
   }
 
