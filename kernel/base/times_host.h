@@ -9,7 +9,7 @@
 #include <string>
 #include <string_view>
 
-#include "kernel/base/arena.h"
+#include "kernel/base/reply.h"
 #include "keyway/kernel.h"
 
 namespace keyway::core {
@@ -18,7 +18,7 @@ namespace keyway::core {
 inline constexpr std::string_view kTimesQueryPrefix = "?times";
 
 struct ApplyProgress {
-  uint64_t incarnation = 0, mono_ns = 0;
+  uint64_t incarnation = 0;
   int64_t revision = 0;
   bool has_leader = false, is_leader = false;
   bool is_caught_up =

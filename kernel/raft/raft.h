@@ -178,7 +178,7 @@ class Raft {
   NodeId leader() const { return leader_; }
   uint64_t commit_index() const { return log_.commit_index(); }
   // The commit index in the last append from a leader. It is ahead of this log while the node catches up.
-  uint64_t leader_commit_index() const { return leader_commit_; }
+  uint64_t leader_commit_index() const { return log_.leader_commit_index(); }
   uint64_t applied_index() const { return log_.applied_index(); }
   // Entries up to here may be applied: the committed ones, but a configuration entry not before this node
   // will still know after a restart that it is committed. A member that it removes may leave for good as soon
@@ -375,7 +375,6 @@ class Raft {
   uint64_t issued_seq_ = 0;    // Of the last append.
   uint64_t saved_commit_ = 0;  // For the sake of a configuration entry, by this append.
   uint64_t saved_commit_seq_ = 0;
-  uint64_t leader_commit_ = 0;
   uint64_t hard_state_seq_ = 0;  // Of the append that carried the current term and vote.
   uint64_t durable_seq_ = 0;
   std::deque<Held> held_;  // seq never falls.

@@ -43,6 +43,8 @@ class RaftLog {
   // The last leader's Raft::needed_index(). After a restart, all entries count as needed until a leader says otherwise.
   uint64_t needed_index() const { return needed_; }
   void SetNeededIndex(uint64_t index) { needed_ = index; }
+  uint64_t leader_commit_index() const { return leader_commit_; }
+  void SetLeaderCommitIndex(uint64_t index) { leader_commit_ = index; }
 
   // Of [base_index(), last_index()]; nullopt outside.
   std::optional<uint64_t> TermAt(uint64_t index) const;
@@ -108,6 +110,7 @@ class RaftLog {
   uint64_t applied_;
   uint64_t durable_;
   uint64_t needed_ = 0;
+  uint64_t leader_commit_ = 0;
   uint64_t untaken_;  // First entry that the log store has not been given.
   std::deque<Write> writes_;
   uint64_t evictable_;          // Up to here applied and durable; counted in evictable_bytes_.

@@ -59,7 +59,7 @@ bool Raft::IsFull(size_t more) const {
 // Raft paper, figure 2, AppendEntries. Everything up to our commit index is known to be equal.
 void Raft::HandleAppend(Message message) {
   if (!HearLeader(message.from)) return;
-  leader_commit_ = message.commit;
+  log_.SetLeaderCommitIndex(message.commit);
   log_.SetNeededIndex(message.hint);
   if (needs_snapshot_) {
     Message response = NewMessage(MessageKind::kAppendResponse, message.from);
