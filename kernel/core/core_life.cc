@@ -49,6 +49,7 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
       lifecycle_(MakeLifecycle()),
       published_({&self_, raft_, &state_, &damage_, &service_.reads, &service_.upgrade, inbox}) {
   self_.has_volatile_store = engine_.is_volatile();
+  self_.maybe_times = deps.times;
 }
 
 Core::~Core() = default;
