@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 add_subdirectory(presentation)
+add_subdirectory(times)
 add_library(keyway_daemon_base STATIC file_lines.cc real_clock.cc stderr_logger.cc)
 target_link_libraries(keyway_daemon_base PUBLIC keyway_base keyway_text)
 keyway_test(NAME daemon_test SOURCES daemon_test.cc LIBS keyway_daemon_base)
@@ -22,7 +23,7 @@ target_sources(keywayd_objects PRIVATE directory_files.cc unused_data.cc)
 target_sources(keywayd_objects PRIVATE start/config_file.cc start/core_options.cc start/disk_metrics.cc
   start/readiness.cc start/warnings.cc)
 target_sources(keywayd_objects PRIVATE live/live_config.cc)
-target_link_libraries(keywayd_objects PUBLIC keyway_live_options)
+target_link_libraries(keywayd_objects PUBLIC keyway_live_options keyway_times)
 target_link_libraries(keywayd_objects PUBLIC keyway_daemon_base keyway_offline keyway_plugin_host keyway_config
   keyway_build_info keyway_layout keyway_presentation)
 
