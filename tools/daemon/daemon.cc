@@ -41,6 +41,7 @@
 #include "tools/daemon/start/readiness.h"
 #include "tools/daemon/start/warnings.h"
 #include "tools/daemon/start_policy.h"
+#include "tools/daemon/times/time_file.h"
 #include "tools/daemon/unused_data.h"
 #include "kernel/plugin/plugin_set.h"
 #include "keyway/owner.hpp"
@@ -325,6 +326,8 @@ class Daemon {
     presenter.AddReportField("inventory", [this](bool) { return InventoryJson(services_.ReadInventory()); });
     presenter.AddReportField("settings", [this](bool is_for_admin) { return live_->ViewJson(is_for_admin); });
     core::CoreDeps deps = DepsOf(*plugins);
+    times::TimeKeeper time_keeper(times::ReadTimeFile(config_.data_dir), core.tick_ms, &clock_, &logger_);
+    deps.times = &time_keeper;
     deps.presenter = &presenter;
     deps.settings = &*live_;
     core::Node node(std::move(core), deps, &clock_, &RealClock::ThreadCpuNs, config_.listen_peer_urls);
@@ -346,6 +349,7 @@ class Daemon {
     UpdateOptions(&node, /*notifies=*/false);  // No client and no backup may see the file's overridden values.
     status = plugins->StartApis();
     may_have_been_used_ = status.ok() || HasOtherWaysIn();
+    const times::TimeFileWriter time_file(status.ok() ? config_.data_dir : "", &time_keeper, &logger_);
     int code = status.ok() ? WaitForEnd(&node, &readiness, swap) : Fail(status);
     EndWithin(kShutdownLimitS);
     waits_for_.store("the shutdown of the API plugins");
