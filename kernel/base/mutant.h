@@ -47,6 +47,8 @@ namespace keyway::mutant {
   X(kRecordUnchecked, "record-unchecked", "D14: what the engine gives back is believed")                     \
   X(kDamagedEndsAlways, "damaged-ends-always",                                                               \
     "D14: a damaged member ends although no majority is left then")                                          \
+  X(kDemotionUnsaved, "demotion-unsaved", "D13: a demotion does not reach the engine")                       \
+  X(kDemotedStillVotes, "demoted-still-votes", "R: a demoted member still counts in Raft's quorums")         \
   X(kVoteUnsaved, "vote-unsaved", "D15: the term is saved without the vote")                                 \
   X(kDurableNotCut, "durable-not-cut", "D15: a cut log keeps its durable index")                             \
   X(kStaleWriteCounts, "stale-write-counts",                                                                 \

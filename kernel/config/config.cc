@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "kernel/config/stacks.h"
+#include "keyway/site_name.h"
 
 namespace keyway {
 namespace {
@@ -46,9 +47,16 @@ constexpr kw_config_field kClusterFields[] = {
      "Refuse a membership change that would leave fewer started or reachable voters than a quorum. The "
      "leader's setting applies."},
     {"learners_max", "int(0..64)", "1",
-     "Maximum number of learners, including read replicas. The leader's setting applies."},
+     "Maximum number of learners, including read replicas but not standby members. The leader's setting "
+     "applies."},
     {"read_replica", "bool", "false",
      "While this member is a learner, serve all client requests and never be promoted automatically."},
+    {"site", "string", "",
+     "Name of this member's region or data center. A member that joins outside the primary site is a standby."},
+    {"leader_priority", "int(-1000..1000)", "0",
+     "The leader transfers leadership to a voter with a higher priority, once that voter has caught up."},
+    {"join_only", "bool", "false",
+     "With state = auto: never bootstrap a new cluster. Set it on the members of a standby site."},
     {"finalize_after", "duration(0..315360000000)", "24h",
      "Finalize an upgrade once all members have run the new release for this long. The longest setting of "
      "all members applies. 0s on any member means that only `keywayctl cluster finalize` finalizes."},
@@ -339,6 +347,8 @@ class Checker {
     config_.policy.log_retention_bytes = number("raft", "log_retention_bytes");
     config_.policy.learners_max = number("cluster", "learners_max");
     config_.policy.is_read_replica = options("cluster").Text("read_replica") == "true";
+    config_.policy.site = options("cluster").Text("site");
+    config_.policy.leader_priority = static_cast<int32_t>(options("cluster").Number("leader_priority"));
     config_.request_bytes_max = number("limits", "request_bytes_max");
     config_.txn_ops_max = number("limits", "txn_ops_max");
     config_.quota_bytes = number("limits", "quota_bytes");
@@ -355,11 +365,15 @@ class Checker {
   void TakeStartValues(const Options& cluster) {
     StartConfig& start = config_.policy.start;
     start.is_auto = cluster.Text("state") == "auto";
+    start.joins_only = cluster.Text("join_only") == "true";
     start.root_password_file = cluster.Text("initial_root_password_file");
     start.initial_auth = cluster.Text("initial_auth") == "true" || !start.root_password_file.empty();
     start.restore_from = cluster.Strings("restore_from");
     start.restore_flags = cluster.Strings("restore_flags");
     start.safe_stop_ms = static_cast<uint64_t>(cluster.Number("safe_stop_timeout"));
+    if (start.joins_only && cluster.Text("state") == "new") {
+      Fail(PlaceOf("cluster", "join_only"), "cluster.join_only: needs state = \"auto\" or \"existing\"");
+    }
     if (!start.restore_from.empty() && !start.is_auto) {
       Fail(PlaceOf("cluster", "restore_from"),
            "cluster.restore_from: needs state = \"auto\"; otherwise run `keywayctl snapshot restore`");
@@ -481,6 +495,10 @@ class Checker {
     if (config_.compaction.history_kept_ms != 0 && config_.compaction.revisions_kept != 0) {
       Fail(PlaceOf("compaction", "revisions_kept"),
            "compaction.revisions_kept: expected 0, because history_kept is set; set only one of the two");
+    }
+    if (!IsSiteName(config_.policy.site)) {
+      Fail(PlaceOf("cluster", "site"),
+           std::string("cluster.site: expected ") + kSiteNameSyntax + ", got " + QuoteToml(config_.policy.site));
     }
     // Sooner a restart would cost a member its place.
     const uint64_t remove_after_ms_min = kElectionsUntilRemoved * config_.election_ms;

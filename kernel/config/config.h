@@ -75,6 +75,7 @@ struct EncryptionConfig {
 // The options of [cluster] by which a node starts and stops without manual steps.
 struct StartConfig {
   bool is_auto = false;  // state = "auto"
+  bool joins_only = false;
   bool initial_auth = false;
   std::string root_password_file;
   std::vector<std::string> restore_from, restore_flags;
@@ -109,6 +110,8 @@ struct Config {
     uint64_t log_retention_bytes = 0;
     uint64_t learners_max = 1;
     bool is_read_replica = false;
+    std::string site;
+    int32_t leader_priority = 0;
     uint64_t finalize_after_ms = 0;  // 0 means that upgrades are finalized manually.
   } policy;
   uint64_t cache_bytes = 0;

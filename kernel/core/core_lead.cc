@@ -8,6 +8,7 @@
 #include "kernel/base/mutant.h"
 #include "kernel/core/core.h"
 #include "kernel/raft/quorum.h"
+#include "kernel/service/cluster/leader_priority.h"
 
 namespace keyway::core {
 
@@ -69,17 +70,9 @@ void Core::LeaveIfDiskStalls() {
   HandOver();
 }
 
-// To the voter that has most of the log, if one is there.
 void Core::HandOver() {
   if (raft_ == nullptr || raft_->role() != raft::Role::kLeader) return;
-  uint64_t best = 0, best_match = 0;
-  for (const raft::PeerProgress& peer : raft_->progress()) {
-    if (!peer.is_learner && peer.recently_active && !peer.in_snapshot && peer.match_index >= best_match) {
-      best = peer.id;
-      best_match = peer.match_index;
-    }
-  }
-  if (best != 0) raft_->TransferLeadership(best);
+  raft_->TransferLeadership(ChooseSuccessor(*raft_, state_.members));
 }
 
 }  // namespace keyway::core

@@ -56,11 +56,13 @@ void PublishedState::UpdateLeader() {
   Store(&state_.raft_term, raft.term());
   // A removed member must refuse clients as stopped. Refused as by a learner, many would not try another endpoint.
   const bool is_stopped = parts_.self->failed() || parts_.state->members.IsRemoved(raft.id());
-  Store<uint64_t>(&state_.is_learner, raft.IsVoter() || is_stopped ? 0 : 1);
   const bool is_read_replica = parts_.self->config.policy.IsReadReplica(parts_.state->members, raft.id());
   if (is_read_replica != (state_.is_read_replica != 0))
     parts_.self->rare_metrics.SetReadReplica(is_read_replica);
-  Store<uint64_t>(&state_.is_read_replica, is_read_replica ? 1 : 0);
+  // In this order, a member that changes between voter and read replica never appears to be a plain learner.
+  if (is_read_replica) Store<uint64_t>(&state_.is_read_replica, 1);
+  std::atomic_ref(state_.is_learner).store(raft.IsVoter() || is_stopped ? 0 : 1, std::memory_order_release);
+  if (!is_read_replica) std::atomic_ref(state_.is_read_replica).store(0, std::memory_order_release);
   if (leader != 0) {
     Store<uint64_t>(&state_.leader_lost_ns, 0);
   } else if (state_.leader_lost_ns == 0) {
@@ -77,6 +79,8 @@ void PublishedState::UpdateLeader() {
 void PublishedState::StartServing() {
   Store<uint64_t>(&state_.serving, 1);
   if (!parts_.self->config.policy.is_read_replica || state_.is_read_replica != 0) return;
+  // A switchover promotes read replicas on purpose.
+  if (parts_.raft->IsVoter() && !parts_.self->config.policy.site.empty()) return;
   Log(parts_.self->logger, KW_LOG_WARN, "read_replica_inactive",
       {{"reason",
         parts_.raft->IsVoter()
@@ -90,7 +94,8 @@ void PublishedState::StartServing() {
 bool PublishedState::IsAwaitingPromotion() const {
   constexpr uint64_t kElectionsMax = 5;
   const CoreConfig& config = parts_.self->config;
-  return config.policy.start.is_auto && !config.policy.is_read_replica && !parts_.raft->IsVoter() &&
+  return config.policy.start.is_auto && !config.policy.is_read_replica && state_.is_read_replica == 0 &&
+         !parts_.raft->IsVoter() &&
          parts_.self->ticks < confirmed_tick_ + kElectionsMax * config.election_ticks;
 }
 

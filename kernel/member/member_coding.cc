@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Bytes of members and changes: a version byte (1), then varints and length-prefixed strings.
-//   member:  1 | id | name | peer urls (count, each) | client urls | role | incarnation
+//   member:  1 | id | name | peer urls (count, each) | client urls | role | incarnation | placement
+//   placement: site | u32 leader priority | u8 is standby. It is absent if all three have their defaults, as they do
+//            until kFeatureSites is active.
 //   role:    0 voter, 1 learner, or 2 read replica once kFeatureReadReplicas is active
 //   change:  1 | kind | member without its version byte
 //   cluster: 1 | cluster id | removed ids (count, each)
@@ -9,6 +11,7 @@
 // Written by one engine or log write each, so a torn one is the engine's or the log's to detect.
 #include "kernel/base/coding.h"
 #include "kernel/member/membership.h"
+#include "keyway/site_name.h"
 
 namespace keyway {
 namespace {
@@ -30,6 +33,21 @@ bool ReadUrls(Reader* reader, std::vector<std::string>* urls) {
   return reader->ok();
 }
 
+bool HasPlacement(const Member& member) {
+  return !member.site.empty() || member.leader_priority != 0 || member.is_standby;
+}
+
+// The digest covers the encoded member, so only the canonical encoding is accepted.
+bool ReadPlacement(Reader* reader, Member* member) {
+  const bool is_present = !reader->empty();
+  member->site = is_present ? reader->Bytes() : std::string_view();
+  member->leader_priority = is_present ? static_cast<int32_t>(reader->Fixed32()) : 0;
+  const uint8_t is_standby = is_present ? reader->Byte() : 0;
+  member->is_standby = is_standby != 0;
+  return is_present == HasPlacement(*member) && IsSiteName(member->site) &&
+         is_standby <= (member->is_learner ? 1 : 0);
+}
+
 void PutMember(std::string* out, const Member& member) {
   PutFixed64(out, member.id);
   PutBytes(out, member.name);
@@ -38,6 +56,10 @@ void PutMember(std::string* out, const Member& member) {
   const uint64_t learner_role = member.is_read_replica ? kRoleReadReplica : kRoleLearner;
   PutVarint(out, member.is_learner ? learner_role : kRoleVoter);
   PutFixed64(out, member.incarnation);
+  if (!HasPlacement(member)) return;
+  PutBytes(out, member.site);
+  PutFixed32(out, static_cast<uint32_t>(member.leader_priority));
+  out->push_back(member.is_standby ? 1 : 0);
 }
 
 bool ReadMember(Reader* reader, Member* member) {
@@ -49,6 +71,7 @@ bool ReadMember(Reader* reader, Member* member) {
   member->is_learner = role != kRoleVoter;
   member->is_read_replica = role == kRoleReadReplica;
   member->incarnation = reader->Fixed64();
+  if (!ReadPlacement(reader, member)) return false;
   return reader->ok() && reader->empty() && role <= kRoleReadReplica && member->id != 0;
 }
 
@@ -67,7 +90,8 @@ bool DecodeMemberChange(std::string_view bytes, MemberChange* change) {
   if (reader.Byte() != kVersion) return false;
   uint8_t kind = reader.Byte();
   if (kind < static_cast<uint8_t>(ChangeKind::kAdd)) return false;
-  if (kind > static_cast<uint8_t>(ChangeKind::kPublish) && kind != static_cast<uint8_t>(ChangeKind::kAdmit))
+  if (kind > static_cast<uint8_t>(ChangeKind::kPublish) && kind != static_cast<uint8_t>(ChangeKind::kAdmit) &&
+      kind != static_cast<uint8_t>(ChangeKind::kDemote))
     return false;
   change->kind = static_cast<ChangeKind>(kind);
   return ReadMember(&reader, &change->member);

@@ -2,6 +2,8 @@
 #include "kernel/member/membership.h"
 
 #include <algorithm>
+#include <tuple>
+#include <utility>
 
 #include "kernel/base/check.h"
 #include "kernel/base/mutant.h"
@@ -183,6 +185,9 @@ Outcome Membership::Check(const MemberChange& change) const {
     case ChangeKind::kAdmit:
       if (!IsActive(kFeatureAutoJoin)) return Failure(KW_DETAIL_FEATURE_NOT_ACTIVE);
       return FindByName(given.name) == nullptr ? Outcome{} : Failure(KW_DETAIL_MEMBER_EXISTS);
+    case ChangeKind::kDemote:
+      if (!IsActive(kFeatureSites)) return Failure(KW_DETAIL_FEATURE_NOT_ACTIVE);
+      [[fallthrough]];
     case ChangeKind::kRemove:
       if (!known->is_learner && configuration.voters.size() == 1) {
         return Failure(KW_DETAIL_NOT_ENOUGH_STARTED_MEMBERS);
@@ -203,8 +208,10 @@ Outcome Membership::Check(const MemberChange& change) const {
 }
 
 Outcome Membership::CheckLearnerLimit(const MemberChange& change, size_t learners_max) const {
-  const bool is_over =
-      change.kind == ChangeKind::kAddLearner && Configuration().learners.size() >= learners_max;
+  if (change.kind != ChangeKind::kAddLearner) return {};
+  const size_t learners = Configuration().learners.size();
+  const auto standbys = std::ranges::count_if(members_, [](const auto& item) { return item.second.is_standby; });
+  const bool is_over = learners >= kLearnersMax || learners - static_cast<size_t>(standbys) >= learners_max;
   return is_over ? Failure(KW_DETAIL_TOO_MANY_LEARNERS) : Outcome{};
 }
 
@@ -214,7 +221,7 @@ Outcome Membership::CheckStarted(const MemberChange& change) const {
   size_t voters = 0, started = 0;
   for (const auto& [id, member] : members_) {
     if (member.is_learner) continue;
-    if (change.kind == ChangeKind::kRemove && id == change.member.id) continue;
+    if (change.TakesVote() && id == change.member.id) continue;
     ++voters;
     if (IsStarted(member)) ++started;
   }
@@ -228,6 +235,7 @@ Outcome Membership::CheckStarted(const MemberChange& change) const {
       ++voters;
       ++started;
       break;
+    case ChangeKind::kDemote:
     case ChangeKind::kRemove:
       if (known == nullptr || known->is_learner) return {};
       break;
@@ -259,6 +267,7 @@ Outcome Membership::Apply(const MemberChange& change) {
       Member& member = members_[given.id] = given;
       outcome = NormalizeUrls(&member.peer_urls);
       member.is_learner = true;
+      SetSite(&member, std::exchange(member.site, {}));
       break;
     }
     case ChangeKind::kRemove:
@@ -268,6 +277,11 @@ Outcome Membership::Apply(const MemberChange& change) {
     case ChangeKind::kPromote:
       members_[given.id].is_learner = false;
       members_[given.id].is_read_replica = false;
+      members_[given.id].is_standby = false;
+      break;
+    case ChangeKind::kDemote:
+      members_[given.id].is_learner = true;
+      members_[given.id].is_standby = true;
       break;
     case ChangeKind::kUpdateUrls: {
       Member& member = members_[given.id];
@@ -283,11 +297,41 @@ Outcome Membership::Apply(const MemberChange& change) {
       member.incarnation = given.incarnation;
       if (mutant::Is(mutant::kLearnerPromoted)) member.is_learner = false;
       member.is_read_replica = given.is_read_replica && member.is_learner && IsActive(kFeatureReadReplicas);
+      if (IsActive(kFeatureSites)) member.leader_priority = given.leader_priority;
+      SetSite(&member, given.site);
       break;
     }
   }
   KW_CHECK(outcome.ok());
   return outcome;
+}
+
+// A learner's role is decided when a site name changes, and is then stored. If it followed from the voters at all
+// times, members would stop serving or be promoted in the middle of a switchover.
+void Membership::SetSite(Member* member, const std::string& site) {
+  if (!IsActive(kFeatureSites) || std::exchange(member->site, site) == site) return;
+  const std::string primary = PrimarySite();
+  for (auto& [id, other] : members_) {
+    // A voter's new name may change the primary site, which concerns every learner.
+    const bool is_concerned = id == member->id || !member->is_learner;
+    if (is_concerned && other.is_learner && !other.site.empty()) other.is_standby = other.site != primary;
+  }
+}
+
+std::string Membership::PrimarySite() const {
+  std::tuple<size_t, int32_t, std::string_view> best;
+  std::map<std::string_view, std::pair<size_t, int32_t>> voters_and_priority;
+  for (const auto& [id, member] : members_) {
+    if (member.is_learner) continue;
+    auto& [voters, priority] = voters_and_priority[member.site];
+    priority = ++voters == 1 ? member.leader_priority : std::max(priority, member.leader_priority);
+    best = std::max(best, {voters, priority, member.site});
+  }
+  return std::string(std::get<2>(best));
+}
+
+bool Membership::IsRemote(const Member& member) const {
+  return member.is_standby || (!member.site.empty() && member.site != PrimarySite());
 }
 
 const Member* Membership::Find(uint64_t id) const {
@@ -324,7 +368,8 @@ bool Membership::PeerUrlTaken(const std::vector<std::string>& urls, uint64_t exc
 raft::Configuration Membership::Configuration() const {
   raft::Configuration configuration;
   for (const auto& [id, member] : members_) {
-    (member.is_learner ? configuration.learners : configuration.voters).push_back(id);
+    const bool is_learner = member.is_learner && !(member.is_standby && mutant::Is(mutant::kDemotedStillVotes));
+    (is_learner ? configuration.learners : configuration.voters).push_back(id);
   }
   return configuration;
 }
@@ -341,6 +386,9 @@ void Membership::FillReply(Reply* reply) const {
   kw_member* at = arena.NewArray<kw_member>(members_.size());
   reply->cluster_id = cluster_id_;
   reply->members = at;
+  kw_member_site* site = arena.NewArray<kw_member_site>(members_.size());
+  reply->member_sites = site;
+  reply->primary_site = arena.CopyOf(PrimarySite());
   reply->member_count = members_.size();
   for (const auto& [id, member] : members_) {
     at->id = id;
@@ -351,6 +399,7 @@ void Membership::FillReply(Reply* reply) const {
     at->client_url_count = member.client_urls.size();
     at->is_learner = member.is_learner ? 1 : 0;
     ++at;
+    *site++ = {arena.CopyOf(member.site), member.leader_priority, member.is_standby ? 1u : 0u};
   }
 }
 

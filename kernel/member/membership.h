@@ -29,8 +29,15 @@ struct Member {
   bool is_learner = false;
   uint64_t incarnation = 0;  // Random number of its data directory; 0: never started.
   bool is_read_replica = false;  // A permanent learner that serves clients. The member publishes this itself.
+  // These three need kFeatureSites. The member publishes its site and its priority itself.
+  std::string site;
+  int32_t leader_priority = 0;
+  // A learner that was demoted, or that joined outside the primary site. It is a read replica whatever it publishes.
+  bool is_standby = false;
   // A learner that has not published itself yet may turn out to be a read replica.
-  bool MayBePromotedAutomatically() const { return is_learner && incarnation != 0 && !is_read_replica; }
+  bool MayBePromotedAutomatically() const {
+    return is_learner && incarnation != 0 && !is_read_replica && !is_standby;
+  }
   friend bool operator==(const Member&, const Member&) = default;
 };
 
@@ -40,10 +47,12 @@ enum class ChangeKind : uint8_t {
   kRemove = 3,      // id
   kPromote = 4,     // id
   kUpdateUrls = 5,  // id, peer_urls
-  kPublish = 6,     // id, name, client_urls, incarnation, is_read_replica: what a member says about itself.
-  // id, name, peer_urls, incarnation, is_read_replica: a learner that only this data directory can be. It needs
+  // id, name, client_urls, incarnation, is_read_replica, site, leader_priority: what a member says about itself.
+  kPublish = 6,
+  // id, name, peer_urls, incarnation, is_read_replica, site: a learner that only this data directory can be. It needs
   // kFeatureAutoJoin.
   kAdmit = 16,
+  kDemote = 17,  // id: a voter or learner becomes a standby. It needs kFeatureSites.
 };
 
 struct MemberChange {
@@ -52,6 +61,7 @@ struct MemberChange {
   // Whether Raft's configuration changes with it.
   bool Reconfigures() const { return kind != ChangeKind::kUpdateUrls && kind != ChangeKind::kPublish; }
   bool NamesPeerUrls() const { return Adds() || kind == ChangeKind::kUpdateUrls; }
+  bool TakesVote() const { return kind == ChangeKind::kRemove || kind == ChangeKind::kDemote; }
   bool Adds() const {
     return kind == ChangeKind::kAdd || kind == ChangeKind::kAddLearner || kind == ChangeKind::kAdmit;
   }
@@ -93,13 +103,13 @@ class Membership {
 
   // Whether the change is possible now. Errors, in etcd's order: MEMBER_NOT_FOUND (also: the id was
   // removed), MEMBER_EXISTS, MEMBER_NOT_LEARNER, MEMBER_BAD_URLS, PEER_URL_EXISTS, TOO_MANY_LEARNERS,
-  // NOT_ENOUGH_STARTED_MEMBERS (the last voter cannot be removed).
+  // NOT_ENOUGH_STARTED_MEMBERS (the last voter cannot be removed or demoted).
   Outcome Check(const MemberChange& change) const;
   // etcd's strict reconfiguration check, for the leader before it proposes: a quorum of the voters after
   // the change has started. Errors: NOT_ENOUGH_STARTED_MEMBERS. Presumes Check().
   Outcome CheckStarted(const MemberChange& change) const;
   // Checks the leader's configured limit, which is not replicated and so cannot be part of Check().
-  // Errors: TOO_MANY_LEARNERS.
+  // Standby members do not count. Errors: TOO_MANY_LEARNERS.
   Outcome CheckLearnerLimit(const MemberChange& change, size_t learners_max) const;
   // Checks again, then changes. Deterministic.
   Outcome Apply(const MemberChange& change);
@@ -118,6 +128,10 @@ class Membership {
   bool IsRemoved(uint64_t id) const { return removed_.count(id) != 0; }
   bool HasRemoved() const { return !removed_.empty(); }
   raft::Configuration Configuration() const;
+  // Returns the site with the most voters. A tie goes to the highest leader priority, and then to the last name.
+  std::string PrimarySite() const;
+  // Returns whether the member is a standby, or names a site other than the primary one.
+  bool IsRemote(const Member& member) const;
 
   // ---- the engine's bytes: one value for each member, one for removed ids and cluster id ----
   std::string EncodeCluster() const;
@@ -125,10 +139,11 @@ class Membership {
   [[nodiscard]] bool RestoreMember(std::string_view bytes);
   void Clear();
 
-  // Sets cluster_id, members and member_count; strings are copied.
+  // Sets cluster_id, members, member_sites and member_count; strings are copied.
   void FillReply(Reply* reply) const;
 
  private:
+  void SetSite(Member* member, const std::string& site);
   bool PeerUrlTaken(const std::vector<std::string>& urls, uint64_t except_id) const;
 
   uint64_t cluster_id_ = 0;

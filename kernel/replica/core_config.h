@@ -17,6 +17,7 @@
 #include "kernel/base/limits.h"
 #include "kernel/base/log.h"
 #include "kernel/base/metrics.h"
+#include "kernel/base/replication_facts.h"
 #include "kernel/base/settings_host.h"
 #include "kernel/member/membership.h"
 #include "keyway/features.h"
@@ -57,6 +58,7 @@ struct StartPolicy {
   bool is_auto = false;  // [cluster] state = "auto". CoreConfig::join_existing is then true as well.
   bool authenticates_peers = false;  // Every peer has shown a certificate, or a token that is not public.
   bool restores_backup = false;      // A new cluster starts from [cluster] restore_from.
+  bool joins_only = false;           // [cluster] join_only: the node never bootstraps a cluster.
   bool was_removed = false;          // A removed member's data was set aside here, so the node only joins.
   // For the process that restores that backup: Discovery::incarnations() of the node that runs it.
   std::map<std::string, uint64_t> restore_incarnations;
@@ -84,11 +86,19 @@ struct MemberPolicy {
       0;                         // The disk budget of the log while a member is unreachable or lags; 0: none.
   size_t learners_max = 1;       // Read replicas count as learners.
   bool is_read_replica = false;  // This member wants to remain a learner, and to serve clients as one.
+  std::string site;
+  int32_t leader_priority = 0;
 
+  // A learner with a site name must not be promoted before the cluster can tell whether that site is primary.
+  bool WantsToStayLearner(const Membership& members) const {
+    return is_read_replica || (!site.empty() && !members.IsActive(kFeatureSites));
+  }
   // Returns whether `own_id`, the member that has this policy, is a read replica now.
   bool IsReadReplica(const Membership& members, uint64_t own_id) const {
-    const Member* const own = is_read_replica ? members.Find(own_id) : nullptr;
-    return own != nullptr && own->is_learner && members.IsActive(kFeatureReadReplicas);
+    const Member* const own = members.Find(own_id);
+    if (own == nullptr || !own->is_learner || !members.IsActive(kFeatureReadReplicas)) return false;
+    // A learner that has not published its site yet may turn out to be a standby.
+    return is_read_replica || own->is_standby || own->site != site;
   }
 };
 
@@ -138,6 +148,8 @@ struct CoreDeps {
   Observers* observing = nullptr;
   SettingsHost* settings = nullptr;  // If it is null, settings are stored unchecked and have no effect.
   const Presenter* presenter = nullptr;  // Without it, searches and member reports are refused.
+  // For the daemon's metrics; may be empty. [core] It runs at each tick.
+  std::function<void(const ReplicationFacts& facts)> on_site_tick;
   // For the simulator; may be empty. [core] An entry was applied in full.
   std::function<void(uint64_t index)> on_applied;
 };

@@ -95,8 +95,13 @@ void State::ApplyLeaseCheckpoint(int64_t lease, int64_t remaining_s) {
 
 Outcome State::ApplyMemberChange(const MemberChange& change) {
   const Outcome outcome = members.Apply(change);
-  const bool is_saved = change.kind != ChangeKind::kPromote || !mutant::Is(mutant::kPromotionUnsaved);
-  if (outcome.ok() && is_saved) SaveMember(change.member.id);
+  if (!outcome.ok() || (change.kind == ChangeKind::kPromote && mutant::Is(mutant::kPromotionUnsaved))) return outcome;
+  if (change.kind == ChangeKind::kDemote && mutant::Is(mutant::kDemotionUnsaved)) return outcome;
+  SaveMember(change.member.id);
+  // A voter's new site name can change the role of every learner.
+  for (const auto& [id, member] : members.members()) {
+    if (change.kind == ChangeKind::kPublish && member.is_learner && !member.site.empty()) SaveMember(id);
+  }
   return outcome;
 }
 

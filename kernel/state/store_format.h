@@ -73,7 +73,9 @@ inline constexpr auto kReplicatedTables = [] {
 inline constexpr uint32_t kStoreFormatBase = 2;
 // Returns the format of a store at this cluster version. Format 3 records the cluster version in the "applied" item
 // and in the cluster's item of table 3. Format 4 may have an index checkpoint, and format 5 may have rules.
+// In format 6, members may have a site, a leader priority and the standby role, and rules may be quotas and limits.
 constexpr uint32_t StoreFormatAt(uint32_t cluster_version) {
+  if (cluster_version >= kFeatureSites.cluster_version) return 6;
   if (cluster_version >= kFeatureClusterSettings.cluster_version) return 5;
   if (cluster_version >= kFeatureIndexCheckpoints.cluster_version) return 4;
   return cluster_version >= kFeatureVersionedState.cluster_version ? 3 : kStoreFormatBase;

@@ -10,6 +10,7 @@
 
 #include "doctor/format.h"
 #include "doctor/settings.h"
+#include "doctor/sites.h"
 #include "keyway/url.hpp"
 
 namespace keyway::doctor {
@@ -45,6 +46,7 @@ class Doctor {
     CheckSharedIds();
     CheckDamage();
     if (!survey_.is_partial) CheckQuorum();
+    DiagnoseSites(survey_, &findings_);
     CheckStrangers();
     CheckPeerEncryption();
     for (const MemberView& member : members_) {

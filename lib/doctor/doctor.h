@@ -14,6 +14,7 @@
 #include "doctor/format.h"
 #include "etcd/rpc.pb.h"
 #include "etcd/settings.pb.h"
+#include "etcd/sites.pb.h"
 
 namespace keyway::doctor {
 
@@ -53,6 +54,7 @@ struct Survey {
   // Of that cluster, the endpoints where nodes with data of their own answer as one and the same member, by its id.
   std::map<uint64_t, std::vector<std::string>> shared_ids;
   std::map<std::string, std::string> strangers;  // Endpoints without an answer that no member has, and why.
+  std::vector<keywaypb::SiteStatus> sites;       // The primary site comes first.
   bool is_partial = false;  // `members` leaves some members out, so the quorum cannot be judged.
   keywaypb::ListSettingsResponse settings;  // It is empty for etcd and for releases without settings.
 };

@@ -54,6 +54,7 @@ enum RpcTraits {
   RPC(ListQuotas, "keywaypb.Quotas", "/v3/keyway/quotas/list", kUnary, 0, kManyKeys)                       \
   RPC(SetQuota, "keywaypb.Quotas", "/v3/keyway/quotas/set", kUnary, 0, kSmall)                             \
   RPC(RemoveQuota, "keywaypb.Quotas", "/v3/keyway/quotas/remove", kUnary, 0, kSmall)                       \
+  RPC(DemoteMember, "keywaypb.Sites", "/v3/keyway/sites/demote", kUnary, kProposed, kSmall)                \
   RPC(AuthEnable, "etcdserverpb.Auth", "/v3/auth/enable", kUnary, kProposed, kSmall)                       \
   RPC(AuthDisable, "etcdserverpb.Auth", "/v3/auth/disable", kUnary, kProposed, kSmall)                     \
   RPC(AuthStatus, "etcdserverpb.Auth", "/v3/auth/status", kUnary, 0, kSmall)                               \

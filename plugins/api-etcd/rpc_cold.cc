@@ -17,6 +17,7 @@
 #include "rpc_inspect.h"
 #include "rpc_quotas.h"
 #include "rpc_settings.h"
+#include "rpc_sites.h"
 #include "rpc_times.h"
 #include "rpc_unary.h"
 #include "rpc_upgrade.h"

@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "doctor/doctor.h"
+#include "doctor/sites.h"
 #include "keyway/slice.hpp"
 #include "messages.h"
 #include "rpc_settings.h"
@@ -21,6 +22,7 @@ using ReportJson = doctor::Json;
 // These select the metrics that the figures and doctor's rules need.
 constexpr std::string_view kReportedMetrics =
     "grpc_server_handl etcd_disk_wal_fsync_duration_seconds etcd_debugging_mvcc_ keyway_backup_ keyway_disk_ "
+    "keyway_site_ etcd_network_active_peers "
     "keyway_tls_ keyway_is_read_replica keyway_auth_enabled keyway_encryption_";
 
 constexpr std::pair<std::string_view, const char*> kFiguresByMetric[] = {
@@ -80,6 +82,12 @@ void AddToFigures(const ReportJson& sample, keywaypb::MemberReport* out) {
     if (labels.value("grpc_code", "") != "OK") figures["failed_requests_total"] += sample.value("value", 0.0);
   }
   if (name == "keyway_is_read_replica" && sample.value("value", 0.0) > 0) out->set_role("read replica");
+  if (name == "etcd_network_active_peers" && sample.value("value", 0.0) == 0) {
+    const std::string remote = labels.value("Remote", "");
+    uint64_t id = 0;
+    std::from_chars(remote.data(), remote.data() + remote.size(), id, 16);
+    out->add_disconnected_peers(id);
+  }
   if (name == "etcd_disk_wal_fsync_duration_seconds") AddToHistogram(sample, out->mutable_fsync_seconds());
   for (const auto& [metric, figure] : kFiguresByMetric) {
     if (name == metric) figures[figure] = sample.value("value", 0.0);
@@ -194,6 +202,7 @@ void CompareMembers(keywaypb::InspectClusterResponse* out) {
     newest = std::max(newest, member.status().raftappliedindex());
   }
   for (keywaypb::MemberReport& member : *out->mutable_members()) {
+    if (member.is_standby()) member.set_role("standby");
     if (member.member().islearner() && member.role().empty()) member.set_role("learner");
     if (!member.error().empty()) continue;
     member.set_lag(newest - member.status().raftappliedindex());
@@ -244,6 +253,11 @@ void TellInspectCluster(const Call& call, keywaypb::InspectClusterResponse* out)
   for (size_t i = 0; i < reply.member_count; ++i) {
     keywaypb::MemberReport* const member = out->add_members();
     FillMember(reply.members[i], member->mutable_member());
+    if (reply.member_sites != nullptr) {
+      member->set_site(std::string(View(reply.member_sites[i].site)));
+      member->set_leader_priority(reply.member_sites[i].leader_priority);
+      member->set_is_standby(reply.member_sites[i].is_standby != 0);
+    }
     doctor::MemberView view;
     member->set_error(ReadReport(reply.reports[i], member, &view));
     if (reply.reports[i].state == KW_REPORT_NOT_ASKED) {
@@ -265,6 +279,8 @@ void TellInspectCluster(const Call& call, keywaypb::InspectClusterResponse* out)
   for (doctor::MemberView& view : survey.members)
     view.clock_ahead_s = own_s == 0 ? 0 : view.clock_ahead_s - own_s;
   CompareMembers(out);
+  doctor::SummarizeSites(survey, std::string(View(reply.primary_site)), out);
+  survey.sites.assign(out->sites().begin(), out->sites().end());
   AddFindings(survey, out);
 }
 

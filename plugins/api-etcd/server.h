@@ -51,10 +51,12 @@ struct Server {
   uint64_t leader_lost_ns() const { return __atomic_load_n(&state->leader_lost_ns, __ATOMIC_RELAXED); }
   // Returns whether this member is a learner that refuses most RPCs, as etcd's learners do. A read replica is not.
   bool is_learner() const {
-    if (__atomic_load_n(&state->is_learner, __ATOMIC_RELAXED) == 0) return false;
+    if (__atomic_load_n(&state->is_learner, __ATOMIC_ACQUIRE) == 0) return false;
     const bool is_known =
         state->size >= offsetof(kw_node_state, is_read_replica) + sizeof(state->is_read_replica);
-    return !is_known || __atomic_load_n(&state->is_read_replica, __ATOMIC_RELAXED) == 0;
+    if (is_known && __atomic_load_n(&state->is_read_replica, __ATOMIC_ACQUIRE) != 0) return false;
+    // A read replica may have been promoted between the two loads.
+    return __atomic_load_n(&state->is_learner, __ATOMIC_RELAXED) != 0;
   }
   // Returns whether this node has joined its cluster and caught up since it started.
   bool is_serving() const { return __atomic_load_n(&state->serving, __ATOMIC_RELAXED) != 0; }

@@ -122,6 +122,15 @@ const kw_listing* CopyListing(To* to, const kw_listing& from) {
 }
 
 template <typename To>
+void CopySites(To* to, const kw_reply& from, kw_reply* reply) {
+  if (from.member_sites == nullptr) return;
+  kw_member_site* sites = to->Array(from.member_sites, from.member_count);
+  for (size_t i = 0; i < from.member_count; ++i) sites[i].site = to->Slice(from.member_sites[i].site);
+  reply->member_sites = sites;
+  reply->primary_site = to->Slice(from.primary_site);
+}
+
+template <typename To>
 kw_reply* Copy(To* to, const kw_reply& from) {
   kw_reply* reply = to->Array(&from, 1);
   reply->results = Results(to, from.results, from.result_count);
@@ -132,6 +141,7 @@ kw_reply* Copy(To* to, const kw_reply& from) {
     members[i].client_urls = Slices(to, from.members[i].client_urls, from.members[i].client_url_count);
   }
   reply->members = members;
+  CopySites(to, from, reply);
   if (from.lease != nullptr) {
     kw_lease_info* lease = to->Array(from.lease, 1);
     lease->keys = Slices(to, from.lease->keys, from.lease->key_count);

@@ -25,6 +25,7 @@ target_include_directories(keyway_ctl PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 target_sources(keyway_ctl PRIVATE member_prune.cc settings.cc)
 target_sources(keyway_ctl PRIVATE master_keys.cc snapshot_encryption.cc store_stack.cc)
 target_sources(keyway_ctl PRIVATE browse.cc console.cc console_calls.cc console_connection.cc console_server.cc)
+target_sources(keyway_ctl PRIVATE site/site_commands.cc site/sites.cc site/switchover.cc)
 target_sources(keyway_ctl PRIVATE etcd_names.cc retry.cc session.cc)
 target_link_libraries(keyway_ctl PUBLIC keyway_console keyway_doctor keyway_layout ${KEYWAY_EVENT_LIBRARY}
                       ${KEYWAY_EVENT_CORE_LIBRARY})

@@ -1,8 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // doctor: surveys all members, and prints what the rules in lib/doctor find.
+#include <chrono>
+#include <cmath>
+
 #include "cluster_version.h"
 #include "commands.h"
+#include "doctor/sites.h"
 #include "output.h"
 #include "survey.h"
 
@@ -23,6 +27,12 @@ void AddDoctorCommand(Command* root, const Context* context) {
           if (context->flags.is_json()) break;
           PrintLine(finding.value("member", "") + " " + finding.value("finding", ""));
           PrintLine("    " + finding.value("do", ""));
+        }
+        for (const keywaypb::SiteStatus& site : survey.sites) {
+          if (context->flags.is_json() || !site.has_lag() || site.is_lag_estimated()) continue;
+          const std::chrono::milliseconds age(std::llround(site.lag_seconds() * 1000));
+          PrintLine("Site " + keyway::doctor::ShowSiteName(site.name()) + " lags by " + std::to_string(site.lag_revisions()) +
+                    " revisions and " + Duration(age) + ".");
         }
         const std::string upgrade = context->flags.is_json() ? "" : DescribePendingUpgrade(*context, survey);
         if (!upgrade.empty()) PrintLine(upgrade);

@@ -18,6 +18,7 @@
 #include "output.h"
 #include "password.h"
 #include "settings.h"
+#include "site/site_commands.h"
 
 namespace keyway::ctl {
 namespace {
@@ -156,6 +157,7 @@ void AddCommands(Command* root, const Context* context) {
   AddSnapshotCommands(root, context);
   AddMigrateCommand(root, context);
   AddClusterCommands(root, context);
+  AddSiteCommands(root, context);
   AddSettingsCommands(root, context);
   AddCompletionCommand(root);
   root->Add("version", "Print the version", [](const Arguments&) { return PrintVersion(); });

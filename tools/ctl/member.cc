@@ -16,6 +16,7 @@
 #include "member_prune.h"
 #include "quoting.h"
 #include "show.h"
+#include "site/sites.h"
 
 namespace keyway::ctl {
 namespace {
@@ -273,6 +274,11 @@ void AddMemberCommands(Command* root, const Context* context) {
                 if (words.size() != 1) return Fail(kBadArguments, "member ID is not provided");
                 return ChangeMember(*context, kMemberPromote, etcdserverpb::MemberPromoteRequest(), words,
                                     "promoted in");
+              });
+  member->Add("demote <member ID or name>", "Make a member a standby, which serves clients and does not vote",
+              [=](const Arguments& words) {
+                if (words.size() != 1) return Fail(kBadArguments, "member ID is not provided");
+                return ChangeMember(*context, kDemoteMember, keywaypb::DemoteMemberRequest(), words, "demoted in");
               });
   AddPruneCommand(member, context);
   AddRecoverCommand(member, context);

@@ -15,6 +15,7 @@
 #include "http_get.h"
 #include "output.h"
 #include "settings.h"
+#include "site/sites.h"
 
 namespace keyway::ctl {
 namespace {
@@ -150,6 +151,21 @@ void ReadSettings(const Context& context, Survey* out) {
   }
 }
 
+// Fills in `sites`. The leader knows the lag, so it is asked if it answers.
+void ReadSites(const Context& context, Survey* out) {
+  const MemberView* chosen = nullptr;
+  bool has_sites = false;
+  for (const MemberView& view : out->members) {
+    if (view.answers() && (chosen == nullptr || view.status.leader() == view.member.id())) chosen = &view;
+    has_sites = has_sites || view.metrics.find("keyway_site_") != std::string::npos || !view.metrics_error.empty();
+  }
+  if (chosen == nullptr || !has_sites) return;
+  keywaypb::InspectClusterResponse cluster;
+  Client client(context, {chosen->endpoint});
+  if (client.Call(kInspectSites, keywaypb::InspectClusterRequest(), &cluster) != kOk) return;
+  out->sites.assign(cluster.sites().begin(), cluster.sites().end());
+}
+
 // What to do if nobody lists the members for these reasons.
 std::string AdviceFor(const std::string& errors) {
   const std::pair<const char*, std::string> known[] = {
@@ -200,6 +216,7 @@ int TakeSurvey(const Context& context, Survey* out) {
   }
   for (auto& one : asked) out->members.push_back(one.get());
   ReadSettings(context, out);
+  ReadSites(context, out);
   FindSharedIds(context, lists, out);
   FindStrangers(lists, out);
   return kOk;

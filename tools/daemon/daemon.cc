@@ -35,6 +35,7 @@
 #include "tools/daemon/service_manager.h"
 #include "tools/daemon/set_aside_data.h"
 #include "tools/daemon/signals.h"
+#include "tools/daemon/site_lag.h"
 #include "tools/daemon/start/config_file.h"
 #include "tools/daemon/start/core_options.h"
 #include "tools/daemon/start/disk_metrics.h"
@@ -328,6 +329,8 @@ class Daemon {
     core::CoreDeps deps = DepsOf(*plugins);
     times::TimeKeeper time_keeper(times::ReadTimeFile(config_.data_dir), core.tick_ms, &clock_, &logger_);
     deps.times = &time_keeper;
+    SiteLagMonitor site_lag(deps.metrics);
+    deps.on_site_tick = [&site_lag](const core::ReplicationFacts& facts) { site_lag.RecordTick(facts); };
     deps.presenter = &presenter;
     deps.settings = &*live_;
     core::Node node(std::move(core), deps, &clock_, &RealClock::ThreadCpuNs, config_.listen_peer_urls);

@@ -65,7 +65,7 @@ bool OfflineRecovery::PlanNewCluster(const std::vector<std::string>& peer_urls, 
   NoteOtherMembers(self.id);
   Identity& identity = parts_.self->identity;  // Core::Replay() has drawn a new one.
   identity.member_id = self.id = membership.NewMemberId(self.peer_urls, parts_.self->random());
-  self.is_learner = self.is_read_replica = false;
+  self.is_learner = self.is_read_replica = self.is_standby = false;
   self.incarnation = identity.incarnation;
   plan_.cluster_id = identity.cluster_id;
   plan_.member_id = self.id;

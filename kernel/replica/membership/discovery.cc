@@ -23,6 +23,8 @@ void AppendName(const std::string& name, std::string* list) {
   list->append(list->empty() ? "" : ", ").append(name);
 }
 
+bool OnlyJoins(const MemberPolicy& policy) { return policy.is_read_replica || policy.start.joins_only; }
+
 }  // namespace
 
 bool HasListened(const Self& self) {
@@ -128,6 +130,7 @@ void Discovery::SendRequests() const {
   request.sender = DiscoveryRequest::Sender{.offered_member = offered_member_};
   request.sender->stores_clear_text = self.config.policy.start.stores_clear_text;
   request.is_read_replica = self.config.policy.is_read_replica;
+  request.site = self.config.policy.site;
   request.name = self.config.name;
   request.peer_urls = OwnPeerUrls(self.config);
   for (size_t i = 0; i < targets_.size(); ++i) {
@@ -152,7 +155,7 @@ void Discovery::OnRequest(const DiscoveryRequest& request) {
   reply.nonce = request.nonce;
   reply.cluster_id = proposal_;
   reply.incarnation = parts_.self->identity.incarnation;
-  reply.settings = parts_.self->config.policy.is_read_replica ? 0 : settings_;
+  reply.settings = OnlyJoins(parts_.self->config.policy) ? 0 : settings_;
   const uint64_t alias = KW_PEER_ALIAS_MIN + static_cast<uint64_t>(target - targets_.begin());
   parts_.port->Send(alias, KW_LANE_CONTROL, EncodeDiscoveryReply(reply));
 }
@@ -174,7 +177,7 @@ void Discovery::OnReply(DiscoveryReply reply) {
 uint64_t Discovery::ChooseProposal() {
   const Self& self = *parts_.self;
   uint64_t existing = 0;
-  bool are_all_empty = !self.config.policy.is_read_replica && !self.config.policy.start.was_removed;
+  bool are_all_empty = !OnlyJoins(self.config.policy) && !self.config.policy.start.was_removed;
   incarnations_ = {{self.config.name, self.identity.incarnation}};
   const DiscoveryReply* from_member = nullptr;
   for (const Target& target : targets_) {
@@ -328,6 +331,10 @@ std::string Discovery::ExplainWait() const {
     }
   }
   if (!reasons.empty()) return "the cluster exists, so this node must join it. " + reasons;
+  if (parts_.self->config.policy.start.joins_only) {
+    return "[cluster] join_only is set, so this node waits until a running cluster admits it" +
+           (silent.empty() ? "" : ". No response from " + silent);
+  }
   if (!silent.empty()) {
     return "no response from " + silent +
            ". A new cluster bootstraps only after all members in [cluster.members] confirm that they are "
@@ -347,7 +354,7 @@ std::string Discovery::ExplainWait() const {
            "data directory. Then restart this node";
   }
   if (!different.empty()) {
-    return "these empty nodes have a different [cluster.members] or restore_from, or are read replicas: " +
+    return "these empty nodes have a different [cluster.members] or restore_from, or may only join: " +
            different + ". All initial members need the same settings";
   }
   if (parts_.self->config.policy.is_read_replica) return "a read replica waits until the cluster exists";

@@ -4,6 +4,7 @@
 #include <cstddef>
 
 #include "kernel/member/membership.h"
+#include "keyway/site_name.h"
 
 namespace keyway::core {
 namespace {
@@ -42,6 +43,7 @@ std::string EncodeDiscoveryRequest(const DiscoveryRequest& request) {
     out.push_back(static_cast<char>((sender->has_no_data ? 1 : 0) | (sender->has_served ? 2 : 0) |
                                     (sender->reports_conflict ? 4 : 0) |
                                     (sender->stores_clear_text ? 8 : 0)));
+    if (!request.site.empty()) PutBytes(&out, request.site);
   }
   return out;
 }
@@ -67,6 +69,7 @@ std::optional<DiscoveryRequest> DecodeDiscoveryRequest(Reader* reader) {
   sender.reports_conflict = (flags & 4) != 0;
   sender.stores_clear_text = (flags & 8) != 0;
   request.sender = sender;
+  if (const std::string_view site = reader->Bytes(); IsSiteName(site)) request.site = site;
   return request;
 }
 

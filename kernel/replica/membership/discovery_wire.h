@@ -6,7 +6,7 @@
 // member and must not learn the sender's secrets. Earlier releases drop a frame whose sender is 0.
 //
 //   request: u64 nonce | u64 challenge | u64 member ID | u64 incarnation | u8 is read replica | bytes name | URLs |
-//            sender
+//            sender | bytes site, if the sender has one
 //   reply:   u64 nonce | u64 challenge | u8 state | u64 cluster ID | u64 incarnation | u64 settings | bytes reason |
 //            URLs of the leader | u32 count | (bytes name | u64 incarnation), each | responder
 //   URLs:    u32 count | bytes, each
@@ -47,6 +47,7 @@ struct DiscoveryRequest {
   std::string name;
   std::vector<std::string> peer_urls;  // The reply goes there.
   std::optional<Sender> sender;
+  std::string site;  // Only an empty sender sets this.
 };
 
 struct DiscoveryReply {

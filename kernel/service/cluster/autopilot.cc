@@ -68,12 +68,12 @@ std::vector<MemberWatch::Step> MemberWatch::OnTick(const Look& look) {
   std::vector<Step> due;
   for (const Other& other : look.others) {
     const bool is_steady = rules_.promote_ticks != 0 && seen_[other.id].steady_ticks >= rules_.promote_ticks;
-    if (other.is_learner && other.may_be_promoted && is_steady)
+    if (other.is_learner && other.may_be_promoted && !other.is_remote && is_steady)
       due.push_back({ChangeKind::kPromote, other.id, {}});
   }
   for (const Other& other : look.others) {
     const bool is_gone = rules_.remove_ticks != 0 && seen_[other.id].away_ticks >= rules_.remove_ticks;
-    if (!is_gone || !other.has_started) continue;
+    if (!is_gone || !other.has_started || other.is_remote) continue;
     due.push_back({ChangeKind::kRemove, other.id, WhyItStays(other, look.others)});
   }
   return due;
@@ -85,7 +85,8 @@ Autopilot::Autopilot(const Parts& parts)
     : parts_(parts),
       watch_({.promote_ticks = TicksOf(parts.self->config, parts.self->config.policy.promote_after_ms),
               .remove_ticks = TicksOf(parts.self->config, parts.self->config.policy.remove_after_ms),
-              .election_ticks = parts.self->config.election_ticks}) {}
+              .election_ticks = parts.self->config.election_ticks}),
+      backoff_(parts.self->config.election_ticks) {}
 
 MemberWatch::Look Autopilot::Look() const {
   const raft::Raft& raft = *parts_.raft;
@@ -101,7 +102,8 @@ MemberWatch::Look Autopilot::Look() const {
                            .has_started = member != nullptr && member->incarnation != 0,
                            .is_there = peer.recently_active,
                            .is_sound = !parts_.peers->damaged().contains(peer.id),
-                           .may_be_promoted = member != nullptr && member->MayBePromotedAutomatically()});
+                           .may_be_promoted = member != nullptr && member->MayBePromotedAutomatically(),
+                           .is_remote = member != nullptr && parts_.state->members.IsRemote(*member)});
   }
   return look;
 }
@@ -119,9 +121,25 @@ std::string_view Autopilot::Propose(const MemberWatch::Step& step) {
   return outcome.ok() || outcome.detail == KW_DETAIL_LEADER_CHANGED ? std::string_view() : kRefused;
 }
 
+void Autopilot::TransferToPreferredVoter() {
+  raft::Raft& raft = *parts_.raft;
+  const Member* best = parts_.state->members.Find(raft.id());
+  if (best == nullptr || raft.transferring()) return;
+  uint64_t best_steady_ticks = 0;
+  for (const auto& [id, member] : parts_.state->members.members()) {
+    const uint64_t steady_ticks = watch_.GetSteadyTicks(id);
+    if (member.is_learner || steady_ticks < parts_.self->config.election_ticks) continue;
+    const bool is_steadier = best_steady_ticks != 0 && steady_ticks > best_steady_ticks;
+    if (member.leader_priority + (is_steadier ? int64_t{1} : 0) <= best->leader_priority) continue;
+    best = &member;
+    best_steady_ticks = steady_ticks;
+  }
+  if (!backoff_.TryTransfer(parts_.self->ticks, best_steady_ticks)) return;
+  Log(parts_.self->logger, KW_LOG_INFO, "leader_priority_transfer", {{"to", HexId(best->id)}, {"name", best->name}});
+  raft.TransferLeadership(best->id);
+}
+
 void Autopilot::Tick() {
-  if (parts_.self->config.policy.promote_after_ms == 0 && parts_.self->config.policy.remove_after_ms == 0)
-    return;
   const std::map<uint64_t, std::string_view> before = std::exchange(held_, {});
   bool is_proposed = false;  // One at a time.
   const bool asks_again = parts_.self->ticks % TicksOf(parts_.self->config, kAgainMs) == 0;
@@ -142,6 +160,7 @@ void Autopilot::Tick() {
          {"to", step.kind == ChangeKind::kRemove ? "remove" : "promote"},
          {"reason", why_not}});
   }
+  if (!is_proposed) TransferToPreferredVoter();
 }
 
 void Autopilot::OnApplied(const ProposalSource& source, const MemberChange& change) {

@@ -3,6 +3,8 @@
 // Autopilot: changes of the members that nobody asks for. The leader promotes a learner that has kept up for a set
 // time, and removes a member that has been away for one, if the others are well without it. Off unless it is
 // configured. What it does and why, as operators know it: docs/operate/autopilot.md.
+// It leaves members outside the primary site alone. It also moves the leadership to a preferred voter, which is always
+// on: see leader_priority.h.
 //
 // Time is counted in ticks of this leader, from its election on. A process that stood still, or whose clock has
 // jumped, has seen one tick, not thousands: it misses nobody for having been away itself.
@@ -20,6 +22,7 @@
 #include "kernel/replica/integrity/damage.h"
 #include "kernel/replica/peers/peers.h"
 #include "kernel/replica/self.h"
+#include "kernel/service/cluster/leader_priority.h"
 #include "kernel/service/cluster/member_changes.h"
 #include "kernel/service/telemetry/service_metrics.h"
 #include "kernel/service/telemetry/trails.h"
@@ -47,6 +50,7 @@ class MemberWatch {
     bool is_there = true;     // It was heard of lately.
     bool is_sound = true;     // Its state is not known to be damaged.
     bool may_be_promoted = true;  // See Member::MayBePromotedAutomatically().
+    bool is_remote = false;       // See Membership::IsRemote().
   };
   struct Look {
     uint64_t term = 0;  // In which this member leads; 0: it does not.
@@ -62,6 +66,8 @@ class MemberWatch {
 
   // What is due, the most urgent first. To be called at each tick.
   std::vector<Step> OnTick(const Look& look);
+  // Returns for how many ticks the member has kept up with this leader without a break.
+  uint64_t GetSteadyTicks(uint64_t id) const { return seen_.contains(id) ? seen_.at(id).steady_ticks : 0; }
 
  private:
   struct Seen {
@@ -99,9 +105,11 @@ class Autopilot {
  private:
   MemberWatch::Look Look() const;
   std::string_view Propose(const MemberWatch::Step& step);
+  void TransferToPreferredVoter();
 
   const Parts parts_;
   MemberWatch watch_;
+  TransferBackoff backoff_;
   std::map<uint64_t, std::string_view> held_;  // Members that are left as they are for now, and why.
 };
 

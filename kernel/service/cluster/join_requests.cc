@@ -227,7 +227,9 @@ std::string JoinRequests::Admit(const DiscoveryRequest& request) {
   change.member.peer_urls = request.peer_urls;
   change.member.incarnation = request.incarnation;
   change.member.is_learner = true;
-  change.member.is_read_replica = request.is_read_replica;
+  const bool has_sites = members.IsActive(kFeatureSites);
+  change.member.is_read_replica = request.is_read_replica || (!request.site.empty() && !has_sites);
+  if (has_sites) change.member.site = request.site;
   return ExplainChange(Propose(change), "the leader is adding the node as a learner");
 }
 

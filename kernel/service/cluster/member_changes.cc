@@ -5,6 +5,7 @@
 
 #include "kernel/base/mutant.h"
 #include "kernel/raft/quorum.h"
+#include "kernel/service/cluster/leader_priority.h"
 #include "keyway/etcd_error.h"
 
 namespace keyway::core {
@@ -34,6 +35,11 @@ Outcome MemberChanges::Propose(std::string_view proposal) {
       parts_.self->rare_metrics.OnPromotionRefused(known->text);
     }
     return outcome;
+  }
+  // A leader that demoted itself would leave the cluster to an election timeout. Its successor takes the change.
+  if (outcome.ok() && change.kind == ChangeKind::kDemote && change.member.id == raft.id()) {
+    if (!raft.transferring()) raft.TransferLeadership(ChooseSuccessor(raft, parts_.state->members));
+    return Failure(KW_DETAIL_LEADER_CHANGED);
   }
   uint64_t index = 0;
   if (outcome.ok()) {
@@ -75,7 +81,7 @@ Outcome MemberChanges::CheckQuorum(const MemberChange& change, bool is_strict) c
   }
   const std::vector<raft::NodeId>& now = raft.configuration().voters;
   std::vector<raft::NodeId> then = now;
-  if (change.kind == ChangeKind::kRemove) std::erase(then, change.member.id);
+  if (change.TakesVote()) std::erase(then, change.member.id);
   if (change.kind == ChangeKind::kPromote || change.kind == ChangeKind::kAdd)
     then.push_back(change.member.id);
   if (!parts_.peers->MayVote(now, then)) return Failure(KW_DETAIL_UNHEALTHY_CLUSTER);

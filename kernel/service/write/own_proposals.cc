@@ -32,7 +32,13 @@ void OwnProposals::PublishSelf() {
   change.member.client_urls = config.advertise_client_urls;
   if (!NormalizeUrls(&change.member.client_urls).ok()) change.member.client_urls.clear();
   change.member.incarnation = identity.incarnation;
-  change.member.is_read_replica = config.policy.IsReadReplica(parts_.state->members, identity.member_id);
+  const Membership& members = parts_.state->members;
+  change.member.is_read_replica =
+      known->is_learner && members.IsActive(kFeatureReadReplicas) && config.policy.WantsToStayLearner(members);
+  if (members.IsActive(kFeatureSites)) {
+    change.member.site = config.policy.site;
+    change.member.leader_priority = config.policy.leader_priority;
+  }
   if (change.member == *known) return;
   if (known->incarnation != 0 && known->incarnation != identity.incarnation) {
     return parts_.self->Fail("member " + HexId(identity.member_id) +

@@ -8,7 +8,7 @@
 
 namespace keyway {
 
-inline constexpr uint32_t kStoreFormat = 5;
+inline constexpr uint32_t kStoreFormat = 6;
 inline constexpr uint32_t kLogFormat = 2;
 inline constexpr uint32_t kBackupFormat = 2;
 inline constexpr uint32_t kIncrementalBackupFormat = 1;

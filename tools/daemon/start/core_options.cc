@@ -54,6 +54,9 @@ core::CoreConfig CoreConfigOf(const Config& config, const std::vector<std::strin
   core.policy.log_retention_bytes = config.policy.log_retention_bytes;
   core.policy.learners_max = config.policy.learners_max;
   core.policy.is_read_replica = config.policy.is_read_replica;
+  core.policy.start.joins_only = start.joins_only;
+  core.policy.site = config.policy.site;
+  core.policy.leader_priority = config.policy.leader_priority;
   core.digest_interval_ms = config.digest_interval_ms;
   core.slow_request_ms = config.slow_request_ms;
   for (const PluginSection& section : config.plugins) {

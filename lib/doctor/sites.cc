@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "doctor/sites.h"
+
+#include <algorithm>
+#include <cmath>
+#include <cstdint>
+#include <map>
+#include <vector>
+
+namespace keyway::doctor {
+namespace {
+
+constexpr double kSiteLagSecondsMax = 10;
+
+// A leader that was cut off may not know yet that it has a successor.
+const MemberView* FindNewestLeader(const Survey& survey) {
+  const MemberView* leader = nullptr;
+  for (const MemberView& view : survey.members) {
+    if (!view.answers() || view.status.leader() != view.member.id()) continue;
+    if (leader == nullptr || view.status.raftterm() > leader->status.raftterm()) leader = &view;
+  }
+  return leader;
+}
+
+void SetSiteLag(const Survey& survey, int64_t newest_revision, keywaypb::SiteStatus* site) {
+  const std::string label = "site=\"" + site->name() + "\"";
+  if (const MemberView* const leader = FindNewestLeader(survey); leader != nullptr) {
+    const double revisions = leader->Metric("keyway_site_lag_revisions", label);
+    if (revisions < 0) return;
+    site->set_has_lag(true);
+    site->set_lag_revisions(std::llround(revisions));
+    site->set_lag_seconds(leader->Metric("keyway_site_lag_seconds", label));
+    return;
+  }
+  for (const MemberView& view : survey.members) {
+    const double seconds = view.Metric("keyway_site_leaderless_seconds", label);
+    if (seconds < 0) continue;
+    site->set_lag_seconds(site->has_lag() ? std::min(seconds, site->lag_seconds()) : seconds);
+    site->set_has_lag(true);
+    site->set_is_lag_estimated(true);
+    site->set_lag_revisions(newest_revision - site->revision());
+  }
+}
+
+}  // namespace
+
+std::string ShowSiteName(const std::string& name) { return name.empty() ? "(unnamed)" : name; }
+
+void SummarizeSites(const Survey& survey, const std::string& primary_site,
+                    keywaypb::InspectClusterResponse* cluster) {
+  std::map<std::string, keywaypb::SiteStatus> sites;
+  int64_t newest_revision = 0;
+  bool has_sites = false;
+  for (const keywaypb::MemberReport& member : cluster->members()) {
+    // A member that has never started has not named its site.
+    if (member.member().name().empty()) continue;
+    has_sites = has_sites || !member.site().empty() || member.is_standby();
+    keywaypb::SiteStatus& site = sites[member.site()];
+    site.set_name(member.site());
+    site.set_is_primary(member.site() == primary_site);
+    site.set_members(site.members() + 1);
+    site.set_voters(site.voters() + (member.member().islearner() ? 0 : 1));
+    site.set_reachable_members(site.reachable_members() + (member.error().empty() ? 1 : 0));
+    site.set_revision(std::max(site.revision(), member.status().header().revision()));
+    newest_revision = std::max(newest_revision, site.revision());
+  }
+  if (!has_sites) return;
+  if (sites.contains(primary_site)) *cluster->add_sites() = sites[primary_site];
+  for (auto& [name, site] : sites) {
+    if (site.is_primary()) continue;
+    SetSiteLag(survey, newest_revision, &site);
+    *cluster->add_sites() = site;
+  }
+}
+
+void DiagnoseSites(const Survey& survey, Json* findings) {
+  const std::string primary = survey.sites.empty() ? "" : survey.sites.front().name();
+  for (const keywaypb::SiteStatus& site : survey.sites) {
+    const auto find = [&](const std::string& text, const std::string& advice) {
+      findings->push_back(
+          {{"member", "site " + ShowSiteName(site.name())}, {"finding", text}, {"do", advice}});
+    };
+    const std::string seconds = std::to_string(std::llround(site.lag_seconds())) + " s";
+    if (site.is_lag_estimated() && site.lag_seconds() > kSiteLagSecondsMax) {
+      find("has had no contact with a leader for " + seconds + ", and is at revision " +
+               std::to_string(site.revision()),
+           "Check the primary site and the link to it. Only if that site is lost, run `keywayctl site "
+           "failover " +
+               site.name() + "`.");
+    } else if (site.lag_seconds() > kSiteLagSecondsMax) {
+      find("is " + std::to_string(site.lag_revisions()) + " revisions and " + seconds +
+               " behind the primary site, so a failover would lose those writes",
+           "Check the link between the sites, and the disks of this site's members.");
+    } else if (!site.is_primary() && site.reachable_members() == 0) {
+      find("cannot be reached over the peer network", "Check its members and the link between the sites.");
+    }
+    // A site whose only member votes is a tiebreaker. Unnamed voters are normal while sites are being introduced.
+    if (!site.is_primary() && site.voters() != 0 && site.members() > 1 && !site.name().empty()) {
+      find("has voters, although " + ShowSiteName(primary) +
+               " is the primary site, so writes may wait for both sites",
+           "If a switchover was interrupted, run `keywayctl site switchover SITE` for the site that should "
+           "be primary.");
+    }
+  }
+}
+
+}  // namespace keyway::doctor

@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Summarizes the members' reports by site, and finds problems with standby sites.
+#pragma once
+
+#include <string>
+
+#include "doctor/doctor.h"
+#include "etcd/inspect.pb.h"
+
+namespace keyway::doctor {
+
+// Returns the name, or a placeholder for the members without one.
+std::string ShowSiteName(const std::string& name);
+
+// Fills in `cluster->sites` from its members, and from the metrics in `survey`.
+void SummarizeSites(const Survey& survey, const std::string& primary_site,
+                    keywaypb::InspectClusterResponse* cluster);
+
+// Appends findings about the sites of `survey`.
+void DiagnoseSites(const Survey& survey, Json* findings);
+
+}  // namespace keyway::doctor

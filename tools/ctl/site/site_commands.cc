@@ -1,0 +1,109 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "site/site_commands.h"
+
+#include <algorithm>
+#include <cmath>
+#include <cstdint>
+#include <string>
+#include <tuple>
+#include <vector>
+
+#include "doctor/sites.h"
+#include "show.h"
+#include "site/sites.h"
+
+namespace keyway::ctl {
+namespace {
+
+std::string FormatLagSeconds(double seconds) {
+  const int64_t tenths = std::llround(seconds * 10);
+  return std::to_string(tenths / 10) + "." + std::to_string(tenths % 10);
+}
+
+Table TabulateSites(const keywaypb::InspectClusterResponse& cluster) {
+  Table table({"SITE", "ROLE", "VOTERS", "REACHABLE", "REVISION", "LAG REVISIONS", "LAG SECONDS"});
+  for (const keywaypb::SiteStatus& site : cluster.sites()) {
+    const std::string no_lag = site.is_primary() ? "-" : "unknown";
+    const char* const other_role = site.voters() == 0 ? "standby" : "voting";
+    const bool has_revisions =
+        site.has_lag() && (!site.is_lag_estimated() || cluster.sites(0).revision() != 0);
+    table.Add({doctor::ShowSiteName(site.name()), site.is_primary() ? "primary" : other_role,
+               std::to_string(site.voters()),
+               std::to_string(site.reachable_members()) + " of " + std::to_string(site.members()),
+               site.revision() == 0 ? "unknown" : std::to_string(site.revision()),
+               has_revisions ? std::to_string(site.lag_revisions()) : no_lag,
+               site.has_lag() ? FormatLagSeconds(site.lag_seconds()) : no_lag});
+  }
+  return table;
+}
+
+Table TabulateSiteMembers(const keywaypb::InspectClusterResponse& cluster) {
+  std::vector<keywaypb::MemberReport> members(cluster.members().begin(), cluster.members().end());
+  std::ranges::sort(members, {}, [&](const keywaypb::MemberReport& member) {
+    return std::tuple(member.site() != cluster.sites(0).name(), member.site(), member.member().name());
+  });
+  Table table({"MEMBER", "SITE", "ROLE", "LEADER PRIORITY", "REVISION"});
+  for (const keywaypb::MemberReport& member : members) {
+    const std::string& name = member.member().name();
+    table.Add({name.empty() ? HexId(member.member().id()) : name, doctor::ShowSiteName(member.site()),
+               member.role().empty() ? "voter" : member.role(), std::to_string(member.leader_priority()),
+               member.error().empty() ? std::to_string(member.status().header().revision()) : "unreachable"});
+  }
+  return table;
+}
+
+// Unlike the RPC's JSON, this has every field, and null for an unknown lag.
+Json DescribeSitesAsJson(const keywaypb::InspectClusterResponse& cluster) {
+  Json sites = Json::array();
+  for (const keywaypb::SiteStatus& site : cluster.sites()) {
+    Json members = Json::array();
+    for (const keywaypb::MemberReport& member : cluster.members()) {
+      if (member.site() != site.name()) continue;
+      members.push_back({{"id", HexId(member.member().id())},
+                         {"name", member.member().name()},
+                         {"role", member.role().empty() ? "voter" : member.role()},
+                         {"leader_priority", member.leader_priority()},
+                         {"reachable", member.error().empty()},
+                         {"revision", member.status().header().revision()}});
+    }
+    sites.push_back({{"name", site.name()},
+                     {"primary", site.is_primary()},
+                     {"voters", site.voters()},
+                     {"revision", site.revision()},
+                     {"lag_revisions", site.has_lag() ? Json(site.lag_revisions()) : Json()},
+                     {"lag_seconds", site.has_lag() ? Json(site.lag_seconds()) : Json()},
+                     {"lag_estimated", site.is_lag_estimated()},
+                     {"members", members}});
+  }
+  return {{"sites", sites}};
+}
+
+int RunSiteStatus(const Context& context, const Arguments& arguments) {
+  if (!arguments.empty()) return Fail(kBadArguments, "site status command accepts no arguments");
+  Client client(context);
+  keywaypb::InspectClusterResponse cluster;
+  if (const int code = InspectSites(&client, &cluster); code != kOk) return code;
+  if (context.flags.is_json()) {
+    PrintJson(DescribeSitesAsJson(cluster));
+    return kOk;
+  }
+  return Show(context, cluster, [&] {
+    for (const Table& table : {TabulateSites(cluster), TabulateSiteMembers(cluster)}) {
+      Print(context.flags.wants_table(true) ? table.ToString() : table.ToLines());
+    }
+    if (std::ranges::none_of(cluster.sites(), &keywaypb::SiteStatus::is_lag_estimated)) return;
+    PrintLine("No leader is reachable. LAG SECONDS is the time since the site last had one.");
+  });
+}
+
+}  // namespace
+
+void AddSiteCommands(Command* root, const Context* context) {
+  Command* const site = root->Add("site", "Show standby sites, and move the cluster between sites");
+  site->Add("status", "Show each site's role, members and lag",
+            [=](const Arguments& arguments) { return RunSiteStatus(*context, arguments); })
+      ->Explain("A site's lag is that of its most advanced member, which is what a failover would lose.");
+  AddSiteSwitchoverCommand(site, context);
+}
+
+}  // namespace keyway::ctl

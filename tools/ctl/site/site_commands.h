@@ -1,0 +1,16 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The `site` command group.
+#pragma once
+
+#include "command.h"
+#include "context.h"
+
+namespace keyway::ctl {
+
+void AddSiteCommands(Command* root, const Context* context);
+
+// These add one subcommand to the group.
+void AddSiteSwitchoverCommand(Command* site, const Context* context);
+
+}  // namespace keyway::ctl

@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "tools/daemon/site_lag.h"
+
+#include <algorithm>
+#include <cmath>
+#include <cstddef>
+#include <iterator>
+
+namespace keyway {
+namespace {
+
+constexpr size_t kLagSamplesMax = 2048;
+// A new leader gives the other members this long to report their logs, before it assumes the worst.
+constexpr uint64_t kNewLeaderGraceMs = 2000;
+
+}  // namespace
+
+SiteLagMonitor::SiteLagMonitor(MetricsRegistry* metrics)
+    : metrics_(metrics),
+      collector_(metrics->AddCollector([this](MetricSink& sink) { WriteMetrics(&sink); })) {}
+
+SiteLagMonitor::~SiteLagMonitor() { metrics_->RemoveCollector(collector_); }
+
+void SiteLagMonitor::RecordTick(const core::ReplicationFacts& facts) {
+  const std::lock_guard lock(mutex_);
+  const Sample now = {facts.applied_index, facts.revision, facts.now_ms};
+  if (facts.has_leader || leader_seen_ms_ == 0) leader_seen_ms_ = facts.now_ms;
+  if (facts.is_leader && !facts_.is_leader) elected_ = now;
+  facts_ = facts;
+  // A snapshot installation empties the state for a while.
+  if (!history_.empty() && (now.index <= history_.back().index || now.revision < history_.back().revision))
+    return;
+  if (history_.size() == kLagSamplesMax) {
+    // Dropping every second sample of the older half keeps the error small in relation to the age.
+    std::vector<Sample> kept;
+    for (size_t i = 0; i < history_.size(); i += i < kLagSamplesMax / 2 ? 2 : 1) kept.push_back(history_[i]);
+    history_.swap(kept);
+  }
+  history_.push_back(now);
+}
+
+SiteLagMonitor::Lag SiteLagMonitor::MeasureFrom(uint64_t index) const {
+  const auto after = std::ranges::upper_bound(history_, index, {}, &Sample::index);
+  if (after == history_.end()) return {};
+  // For a member that has been behind since before this process started, the result is a lower bound.
+  int64_t revision = after->revision;
+  if (after != history_.begin()) {
+    const Sample& before = *std::prev(after);
+    const double share =
+        static_cast<double>(index - before.index) / static_cast<double>(after->index - before.index);
+    revision = before.revision + std::llround(share * static_cast<double>(after->revision - before.revision));
+  }
+  return {.revisions = history_.back().revision - revision, .age_ms = facts_.now_ms - after->time_ms};
+}
+
+std::map<std::string, SiteLagMonitor::Lag> SiteLagMonitor::MeasureLags() const {
+  const std::lock_guard lock(mutex_);
+  std::map<std::string, uint64_t> matches;
+  for (const auto& member : facts_.remote_members) {
+    matches[member.site] = std::max(matches[member.site], member.match_index);
+  }
+  std::map<std::string, Lag> lags;
+  for (const auto& [site, match] : matches) {
+    // If no member of the site has answered this leader, the previous leader's log retention tells where they may be.
+    const bool is_new_leader = facts_.now_ms < elected_.time_ms + kNewLeaderGraceMs;
+    const uint64_t assumed = is_new_leader ? elected_.index : std::max<uint64_t>(facts_.needed_index, 1) - 1;
+    lags[site] = MeasureFrom(match != 0 ? match : assumed);
+  }
+  for (const auto& member : facts_.remote_members)
+    lags[member.site].reachable_members += member.is_reachable ? 1 : 0;
+  return lags;
+}
+
+void SiteLagMonitor::WriteMetrics(MetricSink* sink) const {
+  for (const auto& [site, lag] : MeasureLags()) {
+    const MetricLabels labels = {{"site", site}};
+    sink->Gauge("keyway_site_lag_revisions",
+                "On the leader: committed revisions that no member of this site has acknowledged.",
+                static_cast<double>(lag.revisions), labels);
+    sink->Gauge(
+        "keyway_site_lag_seconds",
+        "On the leader: age of the oldest committed entry that no member of this site has acknowledged.",
+        static_cast<double>(lag.age_ms) / 1000, labels);
+    sink->Gauge("keyway_site_reachable_members", "On the leader: members of this site that respond.",
+                lag.reachable_members, labels);
+  }
+  const std::lock_guard lock(mutex_);
+  if (facts_.own_site.empty()) return;
+  const MetricLabels labels = {{"site", facts_.own_site}};
+  sink->Gauge("keyway_site_is_primary", "1 if this member's site is the primary one.",
+              facts_.is_own_site_primary ? 1 : 0, labels);
+  sink->Gauge("keyway_site_leaderless_seconds",
+              "Time since this member last had a leader, or since it started.",
+              static_cast<double>(facts_.now_ms - leader_seen_ms_) / 1000, labels);
+}
+
+}  // namespace keyway
