@@ -56,9 +56,10 @@ size_t Core::Take(InboxNode* item) {
 
 bool Core::Turn(uint64_t now_ns) {
   self_.now_ns = now_ns;
-  service_.BeginTurn(self_.config.steps.apply_keys_per_turn);
+  service_.ResetBudgets(self_.config.steps.apply_keys_per_turn);
   if (!failed()) port_.BeginTurn(self_.config.steps.append_bytes_per_turn);
   const bool is_reads_only = TakeInbox();
+  service_.TakeWaiting();
   if (!failed() && raft_ != nullptr) {
     service_.proposals.Flush();
     service_.reads.Ask();
@@ -73,7 +74,7 @@ bool Core::Turn(uint64_t now_ns) {
   service_.watches.Flush();
   service_.trails.Flush();
   published_.Update();
-  return inbox_.is_waiting() || ((has_more_ || service_.intake.size() != 0) && !failed());
+  return inbox_.is_waiting() || ((has_more_ || service_.intake.is_due()) && !failed());
 }
 
 // A slice of all that takes several turns.

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 add_library(keyway_service STATIC
   answer.cc commands.cc lease_requests.cc service.cc
-  admission/admission.cc admission/intake.cc admission/touches.cc
+  admission/admission.cc admission/contention.cc admission/intake.cc admission/touches.cc
   write/applier.cc write/apply_read_ahead.cc write/forwarded.cc write/own_proposals.cc write/proposals.cc
   read/browse.cc read/read_queue.cc read/reads.cc read/watches.cc
   cluster/autopilot.cc cluster/cluster_upgrade.cc cluster/join_requests.cc cluster/member_changes.cc

@@ -18,6 +18,7 @@
 
 #include "kernel/base/outcome.h"
 #include "kernel/base/reply.h"
+#include "kernel/base/request_weight.h"
 #include "kernel/raft/raft.h"
 #include "kernel/replica/self.h"
 #include "kernel/service/telemetry/trails.h"
@@ -57,6 +58,10 @@ class Answer {
     return *reinterpret_cast<const T*>(request_);
   }
 
+  // The request's weight in fair queues.
+  uint32_t weight() const { return weight_; }
+  void set_weight(uint32_t weight) { weight_ = weight; }
+
   // Whether nobody waits for it any more. What is under way for it may be dropped then.
   bool IsLeft() const;
 
@@ -81,6 +86,7 @@ class Answer {
 
   kw_request* request_ = nullptr;
   OpenRequests* table_ = nullptr;
+  uint32_t weight_ = kWeightDefault;
 };
 
 class OpenRequests {
@@ -140,6 +146,7 @@ void Refuse(kw_request* request, Outcome outcome, std::string_view text = {});
 inline void Answer::Take(Answer* other) {
   request_ = std::exchange(other->request_, nullptr);
   table_ = other->table_;
+  weight_ = other->weight_;
   if (request_ != nullptr) OpenRequests::LinksOf(request_).holder = this;
 }
 

@@ -6,6 +6,7 @@
 #include "kernel/base/caller.h"
 #include "kernel/base/limits.h"
 #include "kernel/base/mutant.h"
+#include "kernel/base/request_weight.h"
 #include "kernel/service/read/browse.h"
 #include "kernel/service/users/initial_auth.h"
 #include "kernel/service/admission/touches.h"
@@ -32,6 +33,7 @@ Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_
     : parts_(parts),
       metrics_(parts.metrics),
       trails(parts.self, parts.maybe_clock, parts.maybe_observers),
+      intake(parts.self, parts.checkpointer),
       requests(parts.self, parts.raft, parts.state, &trails),
       admission({parts.self, parts.raft, parts.state, parts.checkpointer}),
       reads({parts.self, parts.raft, parts.state, parts.engine, parts.damage, parts.executor},
@@ -43,7 +45,7 @@ Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_
           [this](const ProposalSource& source, const MemberChange& change) {
             autopilot.OnApplied(source, change);
           }),
-      proposals({parts.self, parts.raft, parts.state, parts.port, &changes}),
+      proposals({parts.self, parts.raft, parts.state, parts.port, &changes, &intake}),
       forwarded({parts.self, parts.raft, parts.state, parts.port, parts.peers, parts.incarnations, &admission,
                  &changes}),
       own_proposals({parts.self, parts.raft, parts.state, parts.damage, &proposals}),
@@ -68,24 +70,31 @@ Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_
 
 // ---- the door --------------------------------------------------------------------------------------------
 
-void Service::BeginTurn(size_t keys) {
+void Service::ResetBudgets(size_t keys) {
   applier.BeginTurn(keys);
   intake.BeginTurn(keys);
   proposals.BeginTurn(keys / 2);
+}
+
+void Service::TakeWaiting() {
   while (kw_request* request = intake.Next()) {
-    Take(request);
+    Take(request, /*has_place=*/true);
     intake.Charge(parts_.state->users.work().Take());
   }
 }
 
 // Who comes when all places are taken is told so at once.
 void Service::Submit(kw_request* request) {
-  const bool has_place = requests.size() + intake.size() < kRequestsWaitingMax;
-  if (!has_place || !intake.Holds(request)) Take(request);
+  const size_t taken = requests.size() + intake.size();
+  const bool has_place = taken < kRequestsWaitingMax ||
+                         (taken < kRequestsWaitingMax + kRequestsReserved && intake.MayUseReserve(*request));
+  if (!has_place || !intake.Holds(request)) Take(request, has_place);
 }
 
-void Service::Take(kw_request* request) {
+void Service::Take(kw_request* request, bool has_place) {
+  const uint32_t weight = GetRequestWeight(*request);  // Opening the request overwrites it.
   Answer answer = requests.Open(request);
+  answer.set_weight(weight);
   if (parts_.self->failed() || is_closed_ || parts_.peers->is_leaving()) return;  // STOPPED
   if (!IsSound(request->caller)) {
     return answer.Fail({KW_INVALID_ARGUMENT, 0},
@@ -100,13 +109,13 @@ void Service::Take(kw_request* request) {
     return answer.Fail({KW_UNIMPLEMENTED, 0}, "this release of keywayd does not support the request kind");
   }
   const bool is_at_once = verb->is_for_strangers;
-  const Outcome outcome = is_at_once ? Permission(*parts_.state, *request) : CheckDoor(*request, *verb);
+  const Outcome outcome = is_at_once ? Permission(*parts_.state, *request) : CheckDoor(*request, *verb, has_place);
   if (!outcome.ok()) return answer.Fail(outcome);
   is_at_once ? verb->run(this, std::move(answer)) : Start(*verb, std::move(answer));
 }
 
-Outcome Service::CheckDoor(const kw_request& request, const Verb& verb) const {
-  if (requests.size() + intake.size() > kRequestsWaitingMax) return Failure(KW_DETAIL_TOO_MANY_REQUESTS);
+Outcome Service::CheckDoor(const kw_request& request, const Verb& verb, bool has_place) const {
+  if (!has_place) return Failure(KW_DETAIL_TOO_MANY_REQUESTS);
   if (parts_.raft == nullptr) return Failure(KW_DETAIL_NO_LEADER);
   const bool is_local =
       request.caller.kind == KW_CALLER_INTERNAL && (request.flags & KW_REQ_SERIALIZABLE) != 0;
@@ -256,7 +265,7 @@ bool Service::Step() {
 }
 
 bool Service::is_due() const {
-  return reads.is_due() || applier.is_due() || watches.is_due() || proposals.is_due() || intake.size() != 0 ||
+  return reads.is_due() || applier.is_due() || watches.is_due() || proposals.is_due() || intake.is_due() ||
          requests.has_overdue() || leases.is_due() || space_alarm.is_due();
 }
 
@@ -378,11 +387,13 @@ void Service::TakeUpState(const Applied& applied) {
 
 void Service::Close() {
   is_closed_ = true;
+  intake.Close();
   snapshots.Close();
   upgrade.Close();
 }
 
 void Service::EndAll() {
+  intake.Close();
   intake.BeginTurn(SIZE_MAX);
   while (kw_request* request = intake.Next()) requests.Open(request).Fail(Failure(KW_DETAIL_STOPPED));
   requests.FailAll(Failure(KW_DETAIL_STOPPED));

@@ -64,7 +64,13 @@ class Service {
   Service(const Parts& parts, std::function<void(const raft::Entry&)> on_applied);
 
   // A turn takes and applies about so many keys. Begins with the requests that earlier ones have left.
-  void BeginTurn(size_t keys);
+  void BeginTurn(size_t keys) {
+    ResetBudgets(keys);
+    TakeWaiting();
+  }
+  // These are its two steps. Requests that are submitted between them compete with the waiting ones.
+  void ResetBudgets(size_t keys);
+  void TakeWaiting();
   // A plugin asks. It hears an answer in any case.
   void Submit(kw_request* request);
   // This node ends: nothing new is taken.
@@ -122,8 +128,8 @@ class Service {
   SettingRequests settings;
 
  private:
-  void Take(kw_request* request);
-  Outcome CheckDoor(const kw_request& request, const Verb& verb) const;
+  void Take(kw_request* request, bool has_place);
+  Outcome CheckDoor(const kw_request& request, const Verb& verb, bool has_place) const;
   // These pass the answer on; what is left of it when they return says STOPPED.
   void Start(const Verb& verb, Answer&& answer);
   void Restart(Answer answer) { Start(*VerbOf(answer.request()), std::move(answer)); }

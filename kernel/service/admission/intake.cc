@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <span>
 
+#include "kernel/base/request_weight.h"
 #include "kernel/mvcc/mvcc.h"
 #include "kernel/service/verbs.h"
 
@@ -12,7 +13,7 @@ namespace {
 
 using mvcc::kBytesPerKey;
 
-constexpr size_t kSmallKeysMax = 8;
+constexpr size_t kCostMax = 4096;  // Counting a transaction stops here.
 
 // Up to a thousand keys of a range that is compared or deleted are counted before it is proposed.
 size_t BytesOf(kw_slice key, kw_slice end) {
@@ -35,13 +36,6 @@ void AddBytes(const kw_txn& txn, size_t depth, size_t bytes_max, size_t* bytes) 
   }
 }
 
-// 0: it never becomes a command.
-size_t WeightOf(const kw_request& request, size_t keys_max) {
-  const Verb* const verb = VerbOf(request);
-  if (verb == nullptr || verb->way != Way::kPropose) return 0;
-  return verb->weigh == nullptr ? 1 : std::max<size_t>(verb->weigh(request, keys_max), 1);
-}
-
 }  // namespace
 
 size_t WeightOf(const kw_txn& txn, size_t keys_max) {
@@ -50,35 +44,71 @@ size_t WeightOf(const kw_txn& txn, size_t keys_max) {
   return bytes / kBytesPerKey;
 }
 
+size_t EstimateWriteCost(const kw_request& request) {
+  const Verb* const verb = VerbOf(request);
+  if (verb == nullptr || verb->way != Way::kPropose) return 0;
+  return verb->weigh == nullptr ? 1 : std::clamp<size_t>(verb->weigh(request, kCostMax), 1, kCostMax);
+}
+
+size_t Intake::GetFreeKeys(const Queue& queue) const {
+  if (&queue == &direct_ || is_closed_) return SIZE_MAX;
+  const bool is_small = &queue == &small_;
+  WindowSize size = contention_.is_contended() ? kNarrowWindow : kWideWindow;
+  if (contention_.is_contended() && checkpointer_->unstored_bytes() >= kContendedUnstoredBytesMax) {
+    size = {kSmallKeysMax, 0, 0};
+  }
+  return queue.window.GetFreeKeys(is_small ? size.small_keys : size.large_keys, size.keys_per_ms, self_->now_ms());
+}
+
 // The large ones get less than apply does in a turn: else they would wait in the log, before the small ones. Of
 // megabytes that is one, which is copied three times on its way to a follower.
 void Intake::BeginTurn(size_t keys) {
-  small_.keys_left = std::max<size_t>(keys, 1);
-  large_.keys_left = std::max<size_t>(keys / 4, 1);
+  contention_.BeginTurn(self_->now_ms());
+  for (Queue* queue : {&direct_, &small_, &large_}) {
+    if (queue->waiting.empty() && queue->window.in_flight() == 0) queue->window.RestartStallTimer(self_->now_ms());
+    const size_t turn_keys = std::max<size_t>(queue == &small_ ? keys : keys / 4, 1);
+    queue->keys_left = std::min(turn_keys, GetFreeKeys(*queue));
+  }
 }
 
 bool Intake::Holds(kw_request* request) {
-  const size_t weight = WeightOf(*request, kSmallKeysMax);
-  if (weight == 0) return false;
-  Queue& queue = weight <= kSmallKeysMax ? small_ : large_;
+  const size_t cost = EstimateWriteCost(*request);
+  const bool is_loaded = size() != 0 || small_.window.in_flight() > kNarrowWindow.small_keys ||
+                         large_.window.in_flight() > kNarrowWindow.large_keys;
+  // Reads count too, because a linearizable read waits for the writes that are committed before it.
+  if ((cost != 0 || is_loaded) && !IsUrgent(*request)) {
+    contention_.AddRequest(request->caller, std::max<size_t>(cost, 1), is_loaded);
+  }
+  if (cost == 0) return false;
+  const auto only_reads = VerbOf(*request)->only_reads;
+  const bool is_direct = IsUrgent(*request) || (only_reads != nullptr && only_reads(*request));
+  Queue& queue = is_direct ? direct_ : (cost <= kSmallKeysMax ? small_ : large_);
   if (queue.keys_left == 0 || !queue.waiting.empty()) {
-    queue.waiting.push_back(request);
+    queue.waiting.Push(*request, GetRequestWeight(*request), cost, request);
     return true;
   }
-  queue.Charge(weight <= kSmallKeysMax ? weight : WeightOf(*request, queue.keys_left));
+  queue.Charge(cost);
   return false;
 }
 
 kw_request* Intake::Next() {
-  for (Queue* queue : {&small_, &large_}) {
+  for (Queue* queue : {&direct_, &small_, &large_}) {
     if (queue->keys_left == 0 || queue->waiting.empty()) continue;
-    kw_request* const request = queue->waiting.front();
-    queue->waiting.pop_front();
-    queue->Charge(WeightOf(*request, queue->keys_left));
-    was_small_ = queue == &small_;
+    kw_request* const request = queue->waiting.Pop();
+    queue->Charge(EstimateWriteCost(*request));
+    last_ = queue;
     return request;
   }
   return nullptr;
+}
+
+bool Intake::is_due() const {
+  const auto is_ready = [this](const Queue& queue) { return !queue.waiting.empty() && GetFreeKeys(queue) != 0; };
+  return is_ready(direct_) || is_ready(small_) || is_ready(large_);
+}
+
+bool Intake::MayUseReserve(const kw_request& request) const {
+  return IsUrgent(request) || (size() != 0 && !contention_.IsHeavy(request.caller));
 }
 
 }  // namespace keyway::core

@@ -2,6 +2,7 @@
 #include "kernel/service/read/reads.h"
 
 #include <algorithm>
+#include <span>
 #include <string>
 #include <utility>
 
@@ -28,9 +29,31 @@ size_t KeysOf(const Reply& reply) {
   return std::min(static_cast<size_t>(std::max<int64_t>(keys, 1)), kSliceKeys);
 }
 
+constexpr size_t kSliceCost = kSliceKeys / kReadKeysPerKey;  // In the unit of fair queues.
+
+size_t EstimateReadCost(const kw_range& range) {
+  if (range.end.len == 0) return 1;
+  return range.limit <= 0 ? kSliceCost : std::min(kSliceCost, 1 + static_cast<size_t>(range.limit) / kReadKeysPerKey);
+}
+
+// Returns the cost of the first slice, as far as the request shows it.
+size_t EstimateReadCost(const kw_request& request) {
+  if (request.kind == KW_REQ_RANGE) return EstimateReadCost(AsKind<kw_range_request>(request).range);
+  if (request.kind == KW_REQ_LIST_KEYS || request.kind == KW_REQ_FIND_KEYS) return kSliceCost;
+  if (request.kind != KW_REQ_TXN) return 1;
+  const kw_txn& txn = AsKind<kw_txn_request>(request).txn;
+  size_t cost = txn.cmp_count;
+  for (const auto ops : {std::span(txn.then_ops, txn.then_count), std::span(txn.else_ops, txn.else_count)}) {
+    for (const kw_op& op : ops) cost += op.kind == KW_OP_RANGE ? EstimateReadCost(*op.range) : 1;
+  }
+  return std::min(cost, kSliceCost);
+}
+
 void WaitIn(FairQueue<std::shared_ptr<ReadTask>>* queue, std::shared_ptr<ReadTask> task) {
-  const kw_caller& caller = task->answer.request().caller;
-  queue->Push(caller, std::move(task));
+  if (!task->answer) return;
+  const kw_request& request = task->answer.request();
+  const uint32_t weight = task->answer.weight();
+  queue->Push(request, weight, kSliceCost, std::move(task));
 }
 
 }  // namespace
@@ -64,32 +87,52 @@ void Reads::PayForPermissions() {
   keys_left_ -= std::min(keys_left_, parts_.state->users.work().Take() * kReadKeysPerKey);
 }
 
-void Reads::ContinueFirst(std::deque<std::shared_ptr<ReadTask>>* tasks) {
-  if (tasks->empty()) return;
-  std::shared_ptr<ReadTask> task = std::move(tasks->front());
-  tasks->pop_front();
+void Reads::ContinueResumed() {
+  if (resumed_.empty()) return;
+  std::shared_ptr<ReadTask> task = std::move(resumed_.front());
+  resumed_.pop_front();
   Continue(std::move(task));
+}
+
+// None of the ready reads has arrived before `since_ms`.
+void Reads::DeferReady(int64_t since_ms) {
+  for (; !ready_.empty(); ready_.pop_front()) {
+    Answer& answer = ready_.front();
+    if (!answer) continue;
+    const kw_request& request = answer.request();
+    const uint32_t weight = answer.weight();
+    const int64_t renewal_since_ms = IsRenewal(request) ? since_ms : INT64_MAX;
+    if (renewal_since_ms != INT64_MAX) renewals_since_ms_.insert(renewal_since_ms);
+    deferred_.Push(request, weight, EstimateReadCost(request), {std::move(answer), renewal_since_ms});
+  }
+}
+
+Answer Reads::TakeUnbegun(size_t* prefetched) {
+  if (!deferred_.empty()) {
+    Deferred next = deferred_.Pop();
+    if (next.renewal_since_ms != INT64_MAX) renewals_since_ms_.erase(renewals_since_ms_.find(next.renewal_since_ms));
+    return std::move(next.answer);
+  }
+  if (*prefetched == 0) *prefetched = PrefetchReady();
+  --*prefetched;
+  Answer answer = std::move(ready_.front());
+  ready_.pop_front();
+  return answer;
 }
 
 void Reads::Run(size_t keys_max) {
   keys_left_ = keys_max;
   size_t prefetched = 0;
   const int64_t since_ms = queue_.waiting_since_ms();
-  const size_t ready_before = ready_.size();
   TakeConfirmed();
-  const Backlog taken{since_ms, begun_count_ + ready_.size()};
-  const bool has_taken = ready_.size() != ready_before;
+  if (!deferred_.empty()) DeferReady(since_ms);
   // Each says anew what it lacks: there may have been a compaction.
   while (!blocked_.empty() && HasRoomAtEngine()) Continue(blocked_.Pop());
-  for (BeginLate(); keys_left_ != 0 && (!ready_.empty() || !slices_.empty() || !resumed_.empty());
-       BeginLate()) {
-    ContinueFirst(&resumed_);
-    if (!ready_.empty()) {
-      if (prefetched == 0) prefetched = PrefetchReady();
-      --prefetched;
-      Answer answer = std::move(ready_.front());
-      ready_.pop_front();
-      ++begun_count_;
+  size_t slice_keys = 0;
+  for (BeginLate(); keys_left_ != 0 && has_runnable(); BeginLate()) {
+    ContinueResumed();
+    if (has_unbegun()) {
+      Answer answer = TakeUnbegun(&prefetched);
       if (answer && parts_.state->is_partial) {
         held_.push_back(std::move(answer));
       } else if (answer) {
@@ -98,10 +141,12 @@ void Reads::Run(size_t keys_max) {
         PayForPermissions();
       }
     }
-    if (keys_left_ != 0) ContinueFirst(&slices_);
+    const size_t keys_before = keys_left_;
+    const bool is_ahead = has_unbegun() && 2 * slice_keys > keys_max - keys_left_;
+    if (keys_left_ != 0 && !slices_.empty() && !is_ahead) Continue(slices_.Pop());
+    slice_keys += keys_before - keys_left_;
   }
-  while (!backlog_.empty() && backlog_.front().end <= begun_count_) backlog_.pop_front();
-  if (has_taken && taken.end > begun_count_) backlog_.push_back(taken);
+  DeferReady(since_ms);
 }
 
 bool Reads::RestartHeld() {
@@ -130,7 +175,7 @@ void Reads::BeginLate() {
   for (Line* const line : {&late_, &small_late_}) {
     if (!line->is_due()) continue;
     line->now = line->waiting.front();
-    slices_.push_back(line->waiting.Pop());
+    WaitIn(&slices_, line->waiting.Pop());
   }
 }
 
@@ -185,7 +230,7 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
       return task->then(std::move(task->answer));
     }
     case ReadTask::Progress::kMore: {
-      if (!task->is_unlimited() || late_.now.lock() == task) return slices_.push_back(std::move(task));
+      if (!task->is_unlimited() || late_.now.lock() == task) return WaitIn(&slices_, std::move(task));
       if (!late_.is_free()) task->Pause();
       return WaitIn(&late_.waiting, std::move(task));
     }
@@ -223,7 +268,7 @@ void Reads::ReadMissing(std::shared_ptr<ReadTask> task) {
                   return hooks_.restart(std::move(task->answer));
                 }
                 task->Resume(std::move(records));
-                (is_large ? slices_ : resumed_).push_back(task);
+                is_large ? WaitIn(&slices_, task) : resumed_.push_back(task);
               });
 }
 
@@ -241,10 +286,10 @@ void Reads::Hold(const std::shared_ptr<ReadTask>& task) {
 }
 
 void Reads::GiveUpState(std::vector<Answer> others) {
-  for (auto* const tasks : {&slices_, &resumed_, &between_}) {
+  for (auto* const tasks : {&resumed_, &between_}) {
     for (const auto& task : std::exchange(*tasks, {})) Hold(task);
   }
-  for (auto* const tasks : {&blocked_, &late_.waiting, &small_late_.waiting}) {
+  for (auto* const tasks : {&slices_, &blocked_, &late_.waiting, &small_late_.waiting}) {
     while (!tasks->empty()) Hold(tasks->Pop());
   }
   for (Answer& answer : others) held_.push_back(std::move(answer));

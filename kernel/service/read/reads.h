@@ -2,13 +2,16 @@
 //
 // Reads. A linearizable one waits until this member is known to have all that was committed when it came (ReadQueue);
 // then it runs on the state as it is, a slice each turn. Records that are not in memory are read from the engine.
+// Reads that a turn has no time for wait in fair queues, both before they begin and between their slices.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <deque>
 #include <functional>
 #include <memory>
+#include <set>
 #include <vector>
 
 #include "kernel/base/executor.h"
@@ -67,22 +70,23 @@ class Reads {
   // Asks a quorum for those that have come.
   void Ask() { queue_.Start(parts_.raft.get(), parts_.self->ticks); }
   void OnStates(const std::vector<raft::ReadState>& states) { queue_.OnStates(states, parts_.self->ticks); }
-  // Visits about so many keys. New ones and those that are begun take turns.
+  // Visits about so many keys. New ones and those that are begun get equal parts.
   void Run(size_t keys_max);
   // No transaction is half applied any more.
   void OnApplied();
   // A slice of those that have waited for a whole state, if it is one. Returns whether there were any.
   bool RestartHeld();
   bool is_due() const {
-    return has_waiters_ || !ready_.empty() || !slices_.empty() || !resumed_.empty() || late_.is_due() ||
+    return has_waiters_ || has_runnable() || late_.is_due() ||
            small_late_.is_due() || (!blocked_.empty() && HasRoomAtEngine()) ||
            (!held_.empty() && !parts_.state->is_partial);
   }
   // Ends what has waited for so long. Returns how many questions to a quorum had no answer.
   size_t Expire(uint64_t limit_ms);
-  // When the first one came of the linearizable ones that are not begun; INT64_MAX if all are.
+  // Returns a time before which no waiting lease renewal has arrived, or INT64_MAX.
   int64_t waiting_since_ms() const {
-    return backlog_.empty() ? queue_.waiting_since_ms() : backlog_.front().since_ms;
+    const int64_t since_ms = queue_.waiting_since_ms();
+    return renewals_since_ms_.empty() ? since_ms : std::min(since_ms, *renewals_since_ms_.begin());
   }
 
   // A snapshot comes instead of the state. Those that are begun wait for it, and these, too.
@@ -98,15 +102,18 @@ class Reads {
     std::weak_ptr<ReadTask> now;
     FairQueue<std::shared_ptr<ReadTask>> waiting;
   };
-  // Confirmed ones that their turn had no room for.
-  struct Backlog {
-    int64_t since_ms;
-    uint64_t end;  // Of begun_count_.
+  struct Deferred {
+    Answer answer;
+    int64_t renewal_since_ms;  // INT64_MAX unless it renews a lease.
   };
+  bool has_unbegun() const { return !ready_.empty() || !deferred_.empty(); }
+  bool has_runnable() const { return has_unbegun() || !slices_.empty() || !resumed_.empty(); }
+  void DeferReady(int64_t since_ms);
+  Answer TakeUnbegun(size_t* prefetched);
   void TakeConfirmed();
   void PayForPermissions();
   void BeginLate();
-  void ContinueFirst(std::deque<std::shared_ptr<ReadTask>>* tasks);
+  void ContinueResumed();
   bool HasRoomAtEngine() const { return static_cast<size_t>(large_read_.use_count()) <= kLargeReadsMax; }
   size_t PrefetchReady() const;
   void ReadMissing(std::shared_ptr<ReadTask> task);
@@ -118,10 +125,10 @@ class Reads {
   const Hooks hooks_;
   ReadQueue queue_;
   std::deque<Answer> ready_;  // May run now.
-  uint64_t begun_count_ = 0;  // Taken from there, ever.
-  std::deque<Backlog> backlog_;
+  FairQueue<Deferred> deferred_;              // Ready since an earlier turn.
+  std::multiset<int64_t> renewals_since_ms_;  // Of the renewals among them.
   std::deque<Answer> held_;                       // Until the state is whole.
-  std::deque<std::shared_ptr<ReadTask>> slices_;  // Begun, with more to do.
+  FairQueue<std::shared_ptr<ReadTask>> slices_;   // Begun, with more to do.
   std::deque<std::shared_ptr<ReadTask>>
       resumed_;             // With their one record: they do not wait for a round of those.
   Line late_, small_late_;  // Those without a limit.

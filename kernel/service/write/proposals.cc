@@ -28,21 +28,22 @@ void Proposals::Add(Answer&& answer, Chosen&& chosen) {
   pending.answer = std::move(answer);
   pending.chosen = std::move(chosen);
   const bool is_txn = pending.answer && pending.answer.request().kind == KW_REQ_TXN;
-  if (!is_txn || !HoldIfCostly(id, pending.answer.As<kw_txn_request>())) Send(id, &pending);
+  if (!is_txn || !HoldIfCostly(id, pending.answer)) Send(id, &pending);
 }
 
-bool Proposals::HoldIfCostly(uint64_t id, const kw_txn_request& request) {
-  const kw_txn& txn = request.txn;
+bool Proposals::HoldIfCostly(uint64_t id, const Answer& answer) {
+  const kw_txn& txn = answer.As<kw_txn_request>().txn;
   const mvcc::Mvcc& mvcc = *parts_.state->mvcc;
   if (mvcc::HoldsUpWrites(mvcc, txn, parts_.self->config.steps.apply_keys_per_turn / 2)) {
-    long_.waiting.Push(request.req.caller, {id, 1});
+    long_.waiting.Push(answer.request(), answer.weight(), kFairQuantumKeys, {id, 1});
     return true;
   }
   // There would be room if all were like this one: no look at the index.
   if (mvcc::CountNeededRecords(txn) * pending_.size() <= kLargeRecordsMax) return false;
   const size_t records = mvcc::CountLargeRecords(mvcc, txn);
   if (records == 0) return false;
-  (records <= kFewRecordsMax ? few_large_ : many_large_).waiting.Push(request.req.caller, {id, records});
+  Window& window = records <= kFewRecordsMax ? few_large_ : many_large_;
+  window.waiting.Push(answer.request(), answer.weight(), records * kFairQuantumKeys, {id, records});
   return true;
 }
 
@@ -71,6 +72,7 @@ void Proposals::Charge(size_t bytes) { keys_left_ -= std::min(keys_left_, 1 + by
 Answer Proposals::Erase(uint64_t id, Pending* pending) {
   Answer answer = std::move(pending->answer);
   if (pending->maybe_window != nullptr) pending->maybe_window->places -= pending->places;
+  parts_.intake->GetWindow(pending->cost)->Remove(pending->cost);
   pending_.Erase(id);
   return answer;
 }
@@ -79,6 +81,7 @@ Answer Proposals::Take(const ProposalSource& source) {
   if (source.origin != parts_.self->identity.member_id || source.id == 0) return {};
   Pending* const pending = pending_.Find(source.id);
   if (pending == nullptr) return {};
+  parts_.intake->GetWindow(pending->cost)->OnApplied(pending->sent_ms, parts_.self->now_ms());
   Answer answer = Erase(source.id, pending);
   if (answer) KW_CHECK(IsSame(source.caller, answer.request().caller));  // Whatever way it took.
   return answer;
@@ -111,6 +114,10 @@ size_t Proposals::Send(uint64_t id, Pending* pending) {
   }
   pending->term = raft.term();
   pending->answer.OnProposed();
+  if (pending->cost == 0) {
+    pending->cost = EstimateWriteCost(pending->answer.request());
+    parts_.intake->GetWindow(pending->cost)->Add(pending->cost, pending->sent_ms);
+  }
   if (pending->chosen.is_alone) return SendAlone(id, *pending);
   const size_t bytes = Encode(id, *pending, &batch_);
   if (bytes == 0) return 0;

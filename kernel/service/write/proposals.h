@@ -29,6 +29,7 @@
 #include "kernel/replica/self.h"
 #include "kernel/service/answer.h"
 #include "kernel/service/admission/fair_queue.h"
+#include "kernel/service/admission/intake.h"
 #include "kernel/service/write/id_table.h"
 #include "kernel/service/cluster/member_changes.h"
 #include "kernel/service/verbs.h"
@@ -45,6 +46,7 @@ class Proposals {
     const State* state;
     const PeerPort* port;
     MemberChanges* changes;
+    Intake* intake;
   };
   explicit Proposals(const Parts& parts);
 
@@ -100,8 +102,9 @@ class Proposals {
     uint64_t term = 0;               // In which it went to the leader; 0: it has not.
     Window* maybe_window = nullptr;  // In which it has
     size_t places = 0;               // so many.
+    size_t cost = 0;                 // Its part of the intake's write window, from when it is first sent.
   };
-  bool HoldIfCostly(uint64_t id, const kw_txn_request& request);
+  bool HoldIfCostly(uint64_t id, const Answer& answer);
   Answer Erase(uint64_t id, Pending* pending);
   void SendWaiting(Window* window);
   void SendAgain();

@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// ContentionDetector tells whether a light connection competes with heavy ones. A narrow write window costs throughput,
+// so the intake uses it only then. A connection is heavy if it has recently sent a burst or a large write. [core]
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <vector>
+
+#include "absl/container/flat_hash_map.h"
+#include "keyway/kernel.h"
+
+namespace keyway::core {
+
+class ContentionDetector {
+ public:
+  // Ends the current burst, and decides again if a period is over.
+  void BeginTurn(uint64_t now_ms);
+  // Records an arrival. `is_loaded` says that more writes are in progress than the narrow window holds.
+  void AddRequest(const kw_caller& caller, size_t cost, bool is_loaded);
+
+  bool is_contended() const { return now_ms_ < contended_until_ms_; }
+  bool IsHeavy(const kw_caller& caller) const;
+
+ private:
+  // The consecutive requests of one connection.
+  struct Burst {
+    uint64_t connection = 0;
+    size_t cost = 0;
+    bool is_loaded = false;
+  };
+  void EndBurst();
+
+  Burst burst_;
+  absl::flat_hash_map<uint64_t, uint64_t> heavy_until_ms_;  // By connection.
+  std::vector<Burst> light_bursts_;  // Of this period. A connection may still turn out to be heavy.
+  size_t period_cost_ = 0;
+  uint64_t period_end_ms_ = 0;
+  uint64_t contended_until_ms_ = 0;
+  uint64_t now_ms_ = 0;
+};
+
+}  // namespace keyway::core
