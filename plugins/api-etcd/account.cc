@@ -9,6 +9,7 @@
 
 #include "io_thread.h"
 #include "keyway/cancel.h"
+#include "keyway/slice.hpp"
 #include "options.h"
 
 namespace keyway::api_etcd {
@@ -26,6 +27,8 @@ constexpr size_t kAnswersLeavePart = 4;
 constexpr size_t kLongerTimes = 4;
 // How many that have no room are passed by others behind them.
 constexpr int kPassedMax = 8;
+// This many urgent calls of a connection need no free place.
+constexpr size_t kUrgentCallsAlways = 16;
 // The headroom for small responses is this fraction of the budget. It is always larger than the output buffer.
 constexpr size_t kHeadroomPart = 64;
 constexpr size_t kHeadroomBytesMin = 2 * kOutputBytesSoft;
@@ -98,6 +101,7 @@ Account::Account(IoThread* io, Connection* connection, std::string address)
     : io_(io),
       maybe_connection_(connection),
       address_(std::move(address)),
+      load_(&io->loads(), address_),
       requests_(&io->server().bytes, io->server().bytes.CellOf(io->index())),
       answers_(&io->server().bytes, io->server().bytes.CellOf(io->index()), kAnswersLeavePart),
       places_(&io->server().places, io->server().places.CellOf(io->index())),
@@ -105,7 +109,7 @@ Account::Account(IoThread* io, Connection* connection, std::string address)
 
 void Account::Close() {
   maybe_connection_ = nullptr;
-  for (const WaitQueue* queue : {&waiting_small_, &waiting_large_}) {
+  for (const WaitQueue* queue : {&waiting_urgent_, &waiting_small_, &waiting_large_}) {
     while (queue->first != nullptr) {  // Those that outlive their connection, like the end of a lock.
       Call* const call = queue->first;
       StopWaiting(call);
@@ -200,6 +204,22 @@ bool Account::IsScan(const Call& call) {
          std::any_of(txn.else_ops, txn.else_ops + txn.else_count, is_of_range);
 }
 
+bool Account::IsUrgent(const Call& call) {
+  if (call.places != 1) return false;
+  switch (call.request.kind) {
+    case KW_REQ_RANGE:
+    case KW_REQ_TXN:
+    case KW_REQ_LEASE_GRANT:
+    case KW_REQ_LEASE_REVOKE:
+    case KW_REQ_LEASE_TIME_TO_LIVE:
+    case KW_REQ_LIST_KEYS:
+    case KW_REQ_FIND_KEYS:
+      return call.request.caller.kind == KW_CALLER_INTERNAL;
+    default:
+      return true;
+  }
+}
+
 // A hash reads the whole store, and the keys of a lease may be all there are: the kernel collects them to the end, as it
 // does what a role may do.
 // However many are asked for, some places are left for the connection's other requests.
@@ -227,7 +247,8 @@ size_t Account::Expect(Size size) const {
 
 bool Account::HasRoomFor(const Call& call) const {
   if (call.is_scan && scans_ >= kScansPerConnectionMax) return false;
-  if (places_.held() + call.places > kCallsPerConnectionMax || !places_.HasRoomFor(call.places)) return false;
+  const bool has_place = places_.held() + call.places <= kCallsPerConnectionMax && places_.HasRoomFor(call.places);
+  if (!has_place && !(IsUrgent(call) && urgent_calls_ < kUrgentCallsAlways)) return false;
   return call.answer_bytes == 0 || MayHold(call.answer_bytes);
 }
 
@@ -239,6 +260,9 @@ bool Account::HasHeadroom() const {
 }
 
 void Account::Submit(Call* call) {
+  const kw_caller& caller = call->request.caller;
+  if (caller.kind != KW_CALLER_INTERNAL) load_.SetUser(View(caller.name));
+  load_.Add(kRequestLoadBytes, io_->now_ns());
   call->answer_size = SizeOf(*call);
   call->places = PlacesOf(*call);
   call->is_scan = IsScan(*call);
@@ -258,6 +282,7 @@ void Account::Submit(Call* call) {
 void Account::Start(Call* call) {
   places_.Add(call->places);
   scans_ += call->is_scan ? 1 : 0;
+  urgent_calls_ += IsUrgent(*call) ? 1 : 0;
   answers_.Add(call->answer_bytes);
   if (call->answer_bytes > kSmallResponseBytesMax) SetHeadroomBase(answers_.held());
   // One record is there at once, or it is not.
@@ -287,7 +312,7 @@ void Account::StopWaiting(Call* call) {
 
 void Account::Step() {
   // Large calls go first, because a steady flow of small ones would otherwise take the memory that they wait for.
-  for (const WaitQueue* queue : {&waiting_large_, &waiting_small_}) {
+  for (const WaitQueue* queue : {&waiting_urgent_, &waiting_large_, &waiting_small_}) {
     int passed = 0;
     for (Call* call = queue->first; call != nullptr && passed < kPassedMax;) {
       Call* const next = call->next_waiting;
@@ -351,6 +376,7 @@ bool Account::Accept(Call* call) {
 void Account::RemovePlaces(const Call& call) {
   places_.Remove(call.places);
   scans_ -= call.is_scan ? 1 : 0;
+  urgent_calls_ -= IsUrgent(call) ? 1 : 0;
 }
 
 void Account::AskAgain(Call* call, size_t answer_bytes) {

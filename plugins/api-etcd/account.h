@@ -11,6 +11,7 @@
 //
 // A large response can use up the connection's whole share. Small responses then use a fixed headroom above it, so that
 // a small read, a watch event or a health check never waits until the client has read the large one.
+// Lease renewals, health checks and administration likewise have a few places of their own.
 #pragma once
 
 #include <algorithm>
@@ -18,6 +19,7 @@
 #include <string>
 
 #include "call.h"
+#include "client_load.h"
 #include "options.h"
 #include "share.h"
 
@@ -35,6 +37,7 @@ class Account {
   void Close();
 
   const std::string& address() const { return address_; }  // Of the client.
+  ClientLoad& load() { return load_; }
   Share& requests() { return requests_; }  // Received in part, or in the kernel; open streams and watches.
   Share& answers() { return answers_; }    // Not sent yet, and what running reads may bring.
   // Whether an answer of so many bytes may be kept until it is read.
@@ -72,7 +75,9 @@ class Account {
   void AddPlace() { places_.Add(1); }
   void RemovePlace();
 
-  bool has_waiting() const { return waiting_small_.first != nullptr || waiting_large_.first != nullptr; }
+  bool has_waiting() const {
+    return waiting_urgent_.first != nullptr || waiting_small_.first != nullptr || waiting_large_.first != nullptr;
+  }
   // Submits what waits and has room now.
   void Step();
   // Its requests fill its share. As long as the kernel works on some of them there will be room again, and
@@ -95,6 +100,7 @@ class Account {
   static bool IsRepeatable(const Call& call);
   void RemovePlaces(const Call& call);
   static bool IsScan(const Call& call);
+  static bool IsUrgent(const Call& call);
   static size_t PlacesOf(const Call& call);
   static void SetReplyMax(kw_request* request, size_t bytes);
   size_t Expect(Size size) const;
@@ -109,6 +115,7 @@ class Account {
     answers_.SetLarge(bytes > kSmallResponseBytesMax ? bytes : 0);
   }
   WaitQueue& QueueOf(const Call& call) {
+    if (IsUrgent(call)) return waiting_urgent_;
     return call.answer_bytes <= kSmallResponseBytesMax ? waiting_small_ : waiting_large_;
   }
   void Start(Call* call);
@@ -120,11 +127,14 @@ class Account {
   IoThread* const io_;
   Connection* maybe_connection_;  // NULL once that is closed.
   const std::string address_;
+  ClientLoad load_;
   Share requests_;
   Share answers_;
   Share places_;
   size_t scans_ = 0;                               // Of the calls that have places.
+  size_t urgent_calls_ = 0;                        // Likewise.
   std::array<size_t, kSizeCount> expected_bytes_;  // Of the next answer, by Size.
+  WaitQueue waiting_urgent_;
   WaitQueue waiting_small_;
   WaitQueue waiting_large_;
   size_t headroom_base_ = 0;  // The least that was held since the last large response was admitted.

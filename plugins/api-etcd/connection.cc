@@ -25,7 +25,7 @@ namespace {
 constexpr std::string_view kPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 constexpr int kReadsPerTurnMax = 32;
 constexpr uint64_t kReadNsPerTurnMax = 500'000;  // Then others come first.
-constexpr int kWritesPerTurnMax = 8;
+constexpr int kWritesPerTurnMax = 2;
 
 }  // namespace
 
@@ -233,6 +233,7 @@ void Connection::OnReadable() {
       Close();
       return;
     }
+    account_->load().Add(static_cast<size_t>(count), io_->now_ns());
     if (!is_read_over_) Consume(buffer.data(), static_cast<size_t>(count));
     io_->MarkDirty(this);
     if (is_closed_) return;
@@ -429,6 +430,7 @@ void Connection::Flush() {
       is_write_blocked_ = true;
     } else {
       out_.Consume(static_cast<size_t>(count));
+      account_->load().Add(static_cast<size_t>(count), io_->now_ns());
     }
   }
   if (writes == kWritesPerTurnMax) io_->MarkDirty(this);  // There may be more, but others come first.

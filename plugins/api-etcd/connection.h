@@ -73,6 +73,8 @@ class Connection final : public Pollable {
 
   bool Start();
   void OnEvents(uint32_t events) override;
+  // A handshake has a budget of its own.
+  const ClientLoad* load() const override { return is_in_handshake() ? nullptr : &account_->load(); }
   void Flush();
   void Drain();
   // Ends it now; destroyed at the end of the turn.

@@ -141,7 +141,7 @@ void IoThread::AddListener(Listener* listener) { listeners_.push_back(listener);
 void IoThread::Adopt(std::unique_ptr<Connection> connection) {
   Connection* const raw = connection.get();
   if (is_stopping() || !raw->Start()) {
-    if (raw->is_dirty) std::erase(dirty_, raw);
+    if (raw->is_dirty) std::erase(output_.dirty, raw);
     return;
   }
   connections_.emplace(raw, std::move(connection));
@@ -204,7 +204,7 @@ void IoThread::StepReauthentications() {
 void IoThread::MarkDirty(Connection* connection) {
   if (connection->is_dirty) return;
   connection->is_dirty = true;
-  dirty_.push_back(connection);
+  output_.dirty.push_back(connection);
 }
 
 Call* IoThread::NewCall(Account* account, CallOwner* owner, Rpc rpc) {
@@ -429,12 +429,16 @@ void IoThread::SubmitBatch() {
 
 void IoThread::FlushDirty() {
   // A connection that did not get everything out marks itself again, for the next turn.
-  flushing_.swap(dirty_);
-  for (Connection* connection : flushing_) {
-    connection->is_dirty = false;
-    connection->Flush();
-  }
-  flushing_.clear();
+  output_.flushing.swap(output_.dirty);
+  ServeByRank(
+      output_.flushing, [this](Connection* connection) { return connection->account().load().GetRank(now_ns_); },
+      [this] { return server_->clock.MonoNs(); },
+      [](Connection* connection) {
+        connection->is_dirty = false;
+        connection->Flush();
+      },
+      [this](Connection* connection) { output_.dirty.push_back(connection); });
+  output_.flushing.clear();
 }
 
 void IoThread::DestroyRetired() {
@@ -442,7 +446,7 @@ void IoThread::DestroyRetired() {
   while (!retired_.empty()) {
     Connection* const connection = retired_.back();
     retired_.pop_back();
-    if (connection->is_dirty) std::erase(dirty_, connection);
+    if (connection->is_dirty) std::erase(output_.dirty, connection);
     if (connection->is_to_reauthenticate) std::erase(to_reauthenticate_, connection);
     if (connection->is_to_step) std::erase(waiting_, connection);
     connections_.erase(connection);
@@ -456,7 +460,7 @@ void IoThread::PollOnce() {
   int timeout_ms = timers_.NextMs(now_ns_);
   if (!waiting_.empty() && (timeout_ms < 0 || timeout_ms > kStepIntervalMs)) timeout_ms = kStepIntervalMs;
   const bool has_more =
-      !dirty_.empty() || !to_reauthenticate_.empty() || HasMessagesToHandle() || undelivered_ != nullptr;
+      !output_.dirty.empty() || !to_reauthenticate_.empty() || HasMessagesToHandle() || undelivered_ != nullptr;
   if (has_more || !batch_.empty()) timeout_ms = 0;
   if (timeout_ms != 0) {
     is_asleep_.store(true, std::memory_order_seq_cst);
@@ -475,10 +479,25 @@ void IoThread::PollOnce() {
   if (is_for_handshakes_) {
     handshake_steps_left_ = OthersAreServed() ? kHandshakeStepsPerTurnYielding : kHandshakeStepsPerTurn;
   }
-  for (const epoll_event& event : ready) {
-    auto* const pollable = static_cast<Pollable*>(event.data.ptr);
-    if (pollable != nullptr) pollable->OnEvents(event.events);
+  HandleEvents(ready);
+}
+
+// Sockets are level-triggered, so epoll reports a postponed connection again in the next turn.
+void IoThread::HandleEvents(std::span<epoll_event> ready) {
+  const auto pollable_of = [](const epoll_event& event) { return static_cast<Pollable*>(event.data.ptr); };
+  const auto serve = [&](const epoll_event& event) { pollable_of(event)->OnEvents(event.events); };
+  size_t count = 0;
+  for (const epoll_event event : ready) {
+    if (pollable_of(event) == nullptr) continue;
+    if (pollable_of(event)->load() == nullptr) {
+      serve(event);
+    } else {
+      ready[count++] = event;
+    }
   }
+  ServeByRank(
+      ready.first(count), [&](const epoll_event& event) { return pollable_of(event)->load()->GetRank(now_ns_); },
+      [this] { return server_->clock.MonoNs(); }, serve, [](const epoll_event&) {});
 }
 
 void IoThread::StepStop() {

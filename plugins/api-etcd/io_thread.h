@@ -9,12 +9,14 @@
 #include <deque>
 #include <list>
 #include <memory>
+#include <span>
 #include <string>
 #include <thread>
 #include <unordered_map>
 #include <vector>
 
 #include "call.h"
+#include "client_load.h"
 #include "held_records.h"
 #include "poller.h"
 #include "pool.h"
@@ -85,6 +87,7 @@ class IoThread {
   const kw_watch_sink* watch_sink() const { return &watch_sink_; }
   uint64_t now_ns() const { return now_ns_; }
   TimerWheel& timers() { return timers_; }
+  LoadTable& loads() { return loads_; }
   Pool& pool() { return pool_; }
   HeldRecords& held_records() { return held_records_; }
   SharedEvents& shared_events() { return shared_events_; }
@@ -165,6 +168,7 @@ class IoThread {
   static void RunCall(Posted* posted, IoThread* io);
   void Run();
   void PollOnce();
+  void HandleEvents(std::span<epoll_event> ready);
   void DrainPosted();
   void DrainDeliveries();
   void SubmitBatch();
@@ -209,6 +213,7 @@ class IoThread {
   Pool pool_;  // It and the next outlive the connections below.
   HeldRecords held_records_;
   SharedEvents shared_events_;
+  LoadTable loads_;
   TimerWheel timers_;
   struct LoopTimer : TimerWheel::Timer {
     IoThread* io = nullptr;
@@ -223,8 +228,10 @@ class IoThread {
   size_t delivered_batches_ = 0;        // Of the first one of these.
   std::vector<kw_request*> batch_;
   bool was_left_ = false;  // Perhaps one of the batch.
-  std::vector<Connection*> dirty_;
-  std::vector<Connection*> flushing_;
+  struct {
+    std::vector<Connection*> dirty;
+    std::vector<Connection*> flushing;
+  } output_;
   std::unordered_map<Connection*, std::unique_ptr<Connection>> connections_;
   std::vector<Connection*> retired_;
   std::vector<Connection*> to_reauthenticate_;  // The last one is next.

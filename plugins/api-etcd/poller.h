@@ -10,10 +10,14 @@
 
 namespace keyway::api_etcd {
 
+class ClientLoad;
+
 // What epoll calls. On the I/O thread.
 class Pollable {
  public:
   virtual void OnEvents(uint32_t events) = 0;
+  // Returns the load by which this competes for the loop's time, or null if it never waits.
+  virtual const ClientLoad* load() const { return nullptr; }
 
  protected:
   ~Pollable() = default;

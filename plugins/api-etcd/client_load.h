@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Fair scheduling on one I/O thread. Each turn of the loop reads and writes sockets for a limited time, and begins with
+// the clients that have caused the least work recently. Users are compared first, then addresses, then connections.
+// The remaining input waits in the sockets.
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+namespace keyway::api_etcd {
+
+// The tuning constants. Work is counted in bytes read and written.
+inline constexpr size_t kRequestLoadBytes = 2048;  // A request counts as this many more.
+inline constexpr uint64_t kLoadHalfLifeNs = uint64_t{1} << 27;
+// The time for reading, and again for writing, in one turn. Each ready connection adds to it, to pay for sorting them.
+inline constexpr uint64_t kSocketSliceNs = 1'000'000;
+inline constexpr uint64_t kSocketSliceNsPerConnection = 2000;
+
+class RecentLoad {
+ public:
+  uint64_t Get(uint64_t now_ns) const {
+    return bytes_ >> std::min<uint64_t>(now_ns / kLoadHalfLifeNs - period_, 63);
+  }
+  void Add(size_t bytes, uint64_t now_ns) {
+    bytes_ = Get(now_ns) + bytes;
+    period_ = now_ns / kLoadHalfLifeNs;
+  }
+
+ private:
+  uint64_t bytes_ = 0;
+  uint64_t period_ = 0;
+};
+
+// The loads of one thread's users and addresses, in fixed memory. Names with the same hash count as one.
+struct LoadTable {
+  static constexpr size_t kSlots = 1021;
+  std::array<RecentLoad, kSlots> users;
+  std::array<RecentLoad, kSlots> addresses;
+};
+
+using LoadRank = std::array<uint64_t, 3>;  // The lowest is served first.
+
+// The load of one connection, which also counts for its address and for the user of its latest request.
+class ClientLoad {
+ public:
+  // `table` outlives this object. `address` includes the port.
+  ClientLoad(LoadTable* table, std::string_view address)
+      : table_(table), host_hash_(Hash(address.substr(0, address.rfind(':')))) {
+    SetUser({});
+  }
+
+  void SetUser(std::string_view name) {
+    const size_t hash = Hash(name);
+    user_ = &table_->users[hash % LoadTable::kSlots];
+    address_ = &table_->addresses[(hash + host_hash_) % LoadTable::kSlots];
+  }
+  void Add(size_t bytes, uint64_t now_ns) {
+    for (RecentLoad* load : {user_, address_, &own_}) load->Add(bytes, now_ns);
+  }
+  LoadRank GetRank(uint64_t now_ns) const {
+    return {user_->Get(now_ns), address_->Get(now_ns), own_.Get(now_ns)};
+  }
+
+ private:
+  static size_t Hash(std::string_view text) { return std::hash<std::string_view>()(text); }
+
+  LoadTable* const table_;
+  const size_t host_hash_;
+  RecentLoad* user_ = nullptr;
+  RecentLoad* address_ = nullptr;
+  RecentLoad own_;
+};
+
+// Calls `serve` for the items in the order of their ranks until the slice is over, and `postpone` for the others.
+// At least one item is served.
+template <typename Items, typename GetRank, typename GetTimeNs, typename Serve, typename Postpone>
+void ServeByRank(const Items& items, GetRank get_rank, GetTimeNs get_time_ns, Serve serve,
+                 Postpone postpone) {
+  if (items.empty()) return;
+  if (items.size() == 1) return serve(items[0]);
+  std::vector<std::pair<LoadRank, size_t>> order;
+  order.reserve(items.size());
+  for (size_t i = 0; i < items.size(); ++i) order.emplace_back(get_rank(items[i]), i);
+  std::sort(order.begin(), order.end());
+  const uint64_t end_ns = get_time_ns() + kSocketSliceNs + items.size() * kSocketSliceNsPerConnection;
+  auto next = order.begin();
+  do {
+    serve(items[next->second]);
+  } while (++next != order.end() && get_time_ns() < end_ns);
+  for (; next != order.end(); ++next) postpone(items[next->second]);
+}
+
+}  // namespace keyway::api_etcd
