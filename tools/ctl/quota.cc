@@ -1,0 +1,194 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "quota.h"
+
+#include <algorithm>
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "client.h"
+#include "etcd/quotas.pb.h"
+#include "keyway/abi.h"
+#include "keyway/detail.h"
+#include "keyway/option.h"
+#include "methods.h"
+#include "quoting.h"
+#include "show.h"
+
+namespace keyway::ctl {
+namespace {
+
+constexpr Method<keywaypb::ListQuotasRequest, keywaypb::ListQuotasResponse> kListQuotas{
+    "/keywaypb.Quotas/ListQuotas", true};
+constexpr Method<keywaypb::SetQuotaRequest, keywaypb::SetQuotaResponse> kSetQuota{
+    "/keywaypb.Quotas/SetQuota"};
+constexpr Method<keywaypb::RemoveQuotaRequest, keywaypb::RemoveQuotaResponse> kRemoveQuota{
+    "/keywaypb.Quotas/RemoveQuota"};
+
+struct QuotaFlags {
+  int64_t keys = 0;
+  std::string bytes;
+  bool is_for_each_child = false;
+  bool is_report_only = false;
+  int64_t children = 10;
+};
+
+int FailQuotaCall(int code, const Client& client) {
+  const RpcStatus& status = client.status();
+  if (status.code == KW_UNIMPLEMENTED) {
+    return Fail(code, "the server is etcd or an older release of Keyway, which has no quotas by prefix");
+  }
+  if (status.detail() == KW_DETAIL_PERMISSION_DENIED) {
+    return Fail(code, client.error() + ": this command needs the role root");
+  }
+  const bool is_refusal = status.code == KW_INVALID_ARGUMENT || status.code == KW_FAILED_PRECONDITION;
+  return Fail(code, is_refusal ? status.text : client.ErrorWithSilentMembers());
+}
+
+// Accepts the units of the configuration file, and the decimal ones that `quota list` prints.
+bool ParseQuotaSize(const std::string& text, int64_t* bytes) {
+  static constexpr kw_option_unit kDecimalUnits[] = {
+      {"kB", 1'000}, {"KB", 1'000}, {"MB", 1'000'000}, {"GB", 1'000'000'000}, {"TB", 1'000'000'000'000},
+      {nullptr, 0}};
+  if (kw_parse_bytes(kw_text(text.c_str()), bytes) != 0) return true;
+  std::string compact = text;
+  if (const size_t size = text.size(); size > 3 && text[size - 3] == ' ') compact.erase(size - 3, 1);
+  kw_slice rest = kw_text(compact.c_str());
+  return kw_take_quantity(&rest, kDecimalUnits, bytes) != 0 && rest.len == 0;
+}
+
+std::string ShowQuotaPrefix(const std::string& prefix) {
+  return prefix.empty() ? "\"\"" : QuoteForTerminal(prefix);
+}
+
+std::string DescribeQuotaScope(const std::string& prefix, bool is_for_each_child) {
+  return (is_for_each_child ? "each child of " : "") + ShowQuotaPrefix(prefix);
+}
+
+std::string ShowQuotaBytes(int64_t bytes) { return ByteSize(static_cast<uint64_t>(bytes)); }
+
+int RunQuotaSet(const Context& context, const QuotaFlags& flags, const Arguments& arguments) {
+  if (arguments.size() != 1) {
+    return Fail(kBadArguments,
+                "quota set needs one prefix, as in `quota set /app/ --keys 10000 --bytes 100MiB`");
+  }
+  int64_t bytes = 0;
+  if (!flags.bytes.empty() && !ParseQuotaSize(flags.bytes, &bytes)) {
+    return Fail(kBadArguments,
+                "--bytes needs a size such as 4096, 500MB or 2GiB, got " + QuoteForTerminal(flags.bytes));
+  }
+  if (flags.keys < 0) return Fail(kBadArguments, "--keys must not be negative");
+  if (flags.keys == 0 && bytes == 0) {
+    return Fail(kBadArguments,
+                "quota set needs --keys or --bytes above 0. To lift a quota, use `quota remove`");
+  }
+  if (context.flags.write_out == "fields") return FailForm(context.flags);
+  keywaypb::SetQuotaRequest request;
+  request.set_prefix(arguments[0]);
+  request.set_each_child(flags.is_for_each_child);
+  request.set_report_only(flags.is_report_only);
+  request.set_keys_max(flags.keys);
+  request.set_bytes_max(bytes);
+  keywaypb::SetQuotaResponse response;
+  Client client(context);
+  if (const int code = client.Call(kSetQuota, request, &response); code != kOk)
+    return FailQuotaCall(code, client);
+  std::vector<std::string> limits;
+  if (flags.keys != 0) limits.push_back(std::to_string(flags.keys) + (flags.keys == 1 ? " key" : " keys"));
+  if (bytes != 0) limits.push_back(ShowQuotaBytes(bytes));
+  return Show(context, response, [&] {
+    PrintLine("Set the quota of " + DescribeQuotaScope(arguments[0], flags.is_for_each_child) + " to " +
+              Joined(limits, " and ") + (flags.is_report_only ? ", report-only." : "."));
+  });
+}
+
+int RunQuotaRemove(const Context& context, const QuotaFlags& flags, const Arguments& arguments) {
+  if (arguments.size() != 1) return Fail(kBadArguments, "quota remove needs one argument, the prefix");
+  if (context.flags.write_out == "fields") return FailForm(context.flags);
+  keywaypb::RemoveQuotaRequest request;
+  request.set_prefix(arguments[0]);
+  request.set_each_child(flags.is_for_each_child);
+  keywaypb::RemoveQuotaResponse response;
+  Client client(context);
+  const int code = client.Call(kRemoveQuota, request, &response);
+  const std::string scope = DescribeQuotaScope(arguments[0], flags.is_for_each_child);
+  if (code != kOk && client.status().code == KW_NOT_FOUND) {
+    return Fail(code,
+                "there is no quota for " + scope +
+                    ". Check the prefix in `keywayctl quota list`, and whether the rule needs --each-child");
+  }
+  if (code != kOk) return FailQuotaCall(code, client);
+  return Show(context, response, [&] { PrintLine("Removed the quota of " + scope + "."); });
+}
+
+void AddQuotaRow(const keywaypb::Quota& quota, const std::string& prefix, const std::string& scope,
+                 int64_t keys, int64_t bytes, Table* table) {
+  const auto find_percent = [](int64_t usage, int64_t limit) { return limit == 0 ? 0 : usage * 100 / limit; };
+  const int64_t percent =
+      std::max(find_percent(keys, quota.keys_max()), find_percent(bytes, quota.bytes_max()));
+  table->Add(
+      {ShowQuotaPrefix(prefix), scope,
+       std::to_string(keys) + (quota.keys_max() == 0 ? "" : " of " + std::to_string(quota.keys_max())),
+       ShowQuotaBytes(bytes) + (quota.bytes_max() == 0 ? "" : " of " + ShowQuotaBytes(quota.bytes_max())),
+       std::to_string(percent) + "%", quota.report_only() ? "report-only" : "enforced", quota.id()});
+}
+
+int RunQuotaList(const Context& context, const QuotaFlags& flags, const Arguments& arguments) {
+  constexpr int64_t kChildrenMax = 10'000;
+  if (!arguments.empty()) return Fail(kBadArguments, "quota list accepts no arguments");
+  if (flags.children < 0 || flags.children > kChildrenMax) {
+    return Fail(kBadArguments, "--children must be between 0 and " + std::to_string(kChildrenMax));
+  }
+  keywaypb::ListQuotasRequest request;
+  request.set_children_max(static_cast<uint32_t>(flags.children));
+  keywaypb::ListQuotasResponse list;
+  Client client(context);
+  if (const int code = client.Call(kListQuotas, request, &list); code != kOk)
+    return FailQuotaCall(code, client);
+  return Show(context, list, [&] {
+    Table table({"PREFIX", "SCOPE", "KEYS", "BYTES", "USED", "MODE", "RULE"});
+    for (const keywaypb::Quota& quota : list.quotas()) {
+      const std::string scope =
+          quota.each_child() ? "each child (" + std::to_string(quota.child_count()) + ")" : "prefix";
+      AddQuotaRow(quota, quota.prefix(), scope, quota.keys(), quota.bytes(), &table);
+      for (const keywaypb::ChildUsage& child : quota.children()) {
+        AddQuotaRow(quota, child.prefix(), "child", child.keys(), child.bytes(), &table);
+      }
+    }
+    Print(context.flags.wants_table(true) ? table.ToString() : table.ToLines());
+  });
+}
+
+}  // namespace
+
+void AddQuotaCommands(Command* root, const Context* context) {
+  const auto flags = std::make_shared<QuotaFlags>();
+  Command* const quota = root->Add("quota", "Limit the keys and bytes under a prefix");
+  quota
+      ->Add("set <prefix>", "Add or replace the storage quota of a prefix",
+            [=](const Arguments& arguments) { return RunQuotaSet(*context, *flags, arguments); })
+      ->Add("keys", &flags->keys, "Most live keys. 0 means no limit.")
+      ->Add("bytes", &flags->bytes,
+            "Most live bytes, such as 500MiB. History is not counted. 0 means no limit.")
+      ->Add("each-child", &flags->is_for_each_child,
+            "Limit each child of the prefix separately. A child ends with the next \"/\".")
+      ->Add("report-only", &flags->is_report_only,
+            "Report the usage in metrics and alerts, but refuse no write.")
+      ->Explain(
+          "A full prefix refuses new keys, but accepts deletes, and updates within a margin. The command "
+          "needs "
+          "the\nrole root. See /usr/share/doc/keyway/operate/quotas.md.");
+  quota
+      ->Add("list", "List the storage quotas with their usage",
+            [=](const Arguments& arguments) { return RunQuotaList(*context, *flags, arguments); })
+      ->Add("children", &flags->children,
+            "Number of children to show for each --each-child rule, fullest first.")
+      ->Explain("The row of an --each-child rule shows the highest figures of any child.");
+  quota
+      ->Add("remove <prefix>", "Remove the storage quota of a prefix",
+            [=](const Arguments& arguments) { return RunQuotaRemove(*context, *flags, arguments); })
+      ->Add("each-child", &flags->is_for_each_child, "Remove the rule that was set with --each-child.");
+}
+
+}  // namespace keyway::ctl
