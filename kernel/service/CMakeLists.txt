@@ -8,6 +8,7 @@ add_library(keyway_service STATIC
   cluster/leader_priority.cc cluster/member_reports.cc cluster/setting_requests.cc
   maintenance/alarms.cc maintenance/auto_compaction.cc maintenance/etcd_hash.cc maintenance/hashes.cc
   maintenance/maintenance.cc maintenance/snapshot_chunk.cc maintenance/snapshots.cc
+  rules/quota_usage.cc rules/rule_requests.cc
   users/initial_auth.cc users/user_requests.cc
   telemetry/observers.cc telemetry/service_metrics.cc telemetry/trails.cc
   verbs.cc)  # It must not share a unity batch with commands.cc, which has functions of the same names.

@@ -149,6 +149,7 @@ Outcome State::SetRule(const kw_rule& rule) {
   const std::string key = MakeRuleKey(rule);
   if (!old_item.empty()) keys_digest.Remove(kTableRules, key, old_item);
   SaveItem(kTableRules, key, EncodeRule(rule), true);
+  quotas.Set(rule);
   return {};
 }
 
@@ -156,6 +157,7 @@ void State::RemoveRule(const kw_rule& rule) {
   const std::optional<kw_rule> old = rules.Find(rule);
   if (!old.has_value()) return;
   SaveItem(kTableRules, MakeRuleKey(rule), EncodeRule(*old), false);
+  quotas.Remove(rule);
   rules.Remove(rule);
 }
 
