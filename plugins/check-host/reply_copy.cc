@@ -67,6 +67,18 @@ const kw_rule* CopyRules(To* to, const kw_rule* from, size_t count) {
 }
 
 template <typename To>
+const kw_quota* CopyQuotas(To* to, const kw_quota* from, size_t count) {
+  kw_quota* quotas = to->Array(from, count);
+  for (size_t i = 0; i < count; ++i) {
+    quotas[i].usage.prefix = to->Slice(from[i].usage.prefix);
+    kw_prefix_usage* children = to->Array(from[i].children, from[i].child_count);
+    for (size_t j = 0; j < from[i].child_count; ++j) children[j].prefix = to->Slice(from[i].children[j].prefix);
+    quotas[i].children = children;
+  }
+  return quotas;
+}
+
+template <typename To>
 const kw_reload_info* CopyReloadInfo(To* to, const kw_reload_info& from) {
   kw_reload_info* info = to->Array(&from, 1);
   info->applied = Slices(to, from.applied, from.applied_count);
@@ -174,6 +186,7 @@ kw_reply* Copy(To* to, const kw_reply& from) {
     reply->reports = reports;
   }
   reply->rules = CopyRules(to, from.rules, from.rule_count);
+  reply->quotas = CopyQuotas(to, from.quotas, from.quota_count);
   if (from.reload != nullptr) reply->reload = CopyReloadInfo(to, *from.reload);
   if (from.times != nullptr) {
     kw_revision_times* times = to->Array(from.times, 1);
