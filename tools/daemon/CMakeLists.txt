@@ -22,6 +22,7 @@ target_sources(keywayd_objects PRIVATE auto_restore.cc data_swap.cc set_aside_da
 target_sources(keywayd_objects PRIVATE directory_files.cc unused_data.cc)
 target_sources(keywayd_objects PRIVATE start/config_file.cc start/core_options.cc start/disk_metrics.cc
   start/readiness.cc start/warnings.cc)
+target_sources(keywayd_objects PRIVATE quota_metrics.cc)
 target_sources(keywayd_objects PRIVATE live/live_config.cc)
 target_link_libraries(keywayd_objects PUBLIC keyway_live_options keyway_times)
 target_link_libraries(keywayd_objects PUBLIC keyway_daemon_base keyway_offline keyway_plugin_host keyway_config

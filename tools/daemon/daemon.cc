@@ -29,6 +29,7 @@
 #include "tools/daemon/master_keys.h"
 #include "tools/daemon/presentation/inventory_json.h"
 #include "tools/daemon/presentation/node_presenter.h"
+#include "tools/daemon/quota_metrics.h"
 #include "tools/daemon/real_clock.h"
 #include "tools/daemon/recover.h"
 #include "tools/daemon/restore.h"
@@ -323,6 +324,7 @@ class Daemon {
               const DataSwap& swap) {
     Readiness readiness(config_, plugins->transport(), &clock_, &logger_);
     const ReplyReaper reaper;
+    quota_metrics_.emplace(&metrics_, &*live_);
     NodePresenter presenter(kProduct);
     presenter.AddReportField("inventory", [this](bool) { return InventoryJson(services_.ReadInventory()); });
     presenter.AddReportField("settings", [this](bool is_for_admin) { return live_->ViewJson(is_for_admin); });
@@ -480,6 +482,7 @@ class Daemon {
       unused_->TrackEmptyNode(IsEmptyNode(*node));
       UpdateOptions(node, readiness->has_notified());
       readiness->Poll(node);
+      quota_metrics_->Poll(node, clock_.MonoNs());
       std::unique_lock lock(mutex_);
       // Readiness is looked for closely, a failure of the core a few times a second.
       changed_.wait_for(lock, readiness->is_ready() ? std::chrono::milliseconds(200) : kReadinessPoll,
@@ -523,6 +526,7 @@ class Daemon {
   std::optional<UnusedData> unused_;
   IdentityGate identity_gate_;
   std::optional<LiveConfig> live_;
+  std::optional<QuotaMetrics> quota_metrics_;
   std::mutex mutex_;  // The core thread takes it in Wake(), so it is held only around waits.
   std::condition_variable changed_;
   bool is_woken_ = false;  // Guarded by mutex_.
