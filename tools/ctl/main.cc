@@ -17,6 +17,7 @@
 #include "keyway/build_info.h"
 #include "output.h"
 #include "password.h"
+#include "quota.h"
 #include "settings.h"
 #include "site/site_commands.h"
 
@@ -159,6 +160,7 @@ void AddCommands(Command* root, const Context* context) {
   AddClusterCommands(root, context);
   AddSiteCommands(root, context);
   AddSettingsCommands(root, context);
+  AddQuotaCommands(root, context);
   AddCompletionCommand(root);
   root->Add("version", "Print the version", [](const Arguments&) { return PrintVersion(); });
   root->Add("options", "List the global flags", [=](const Arguments&) {
