@@ -61,6 +61,7 @@ class Doctor {
       CheckBackup(member);
       CheckClock(member);
     }
+    CheckPrefixQuotas();
     CheckRevocations("client");
     CheckRevocations("peer");
     CheckEncryption();
@@ -253,6 +254,25 @@ class Doctor {
                ByteSize(static_cast<uint64_t>(quota)),
            "Find the largest prefixes with `keywayctl usage --by-prefix`. Delete keys and compact, or raise "
            "the quota with `keywayctl settings set limits.quota_bytes SIZE`");
+    }
+  }
+
+  // The metric has no prefix while authentication is enabled.
+  void CheckPrefixQuotas() {
+    const std::string name = "keyway_prefix_quota_used_ratio";
+    std::map<std::string, double> ratios;
+    for (const MemberView& member : members_) {
+      for (const std::string& prefix : member.LabelValues(name, "prefix")) {
+        for (const double ratio : member.Series(name, "prefix=\"" + prefix + "\""))
+          ratios[prefix] = std::max(ratios[prefix], ratio);
+      }
+    }
+    for (const auto& [prefix, ratio] : ratios) {
+      if (ratio <= kQuotaShareMax) continue;
+      Find("cluster",
+           "uses " + std::to_string(std::llround(ratio * 100)) + " % of the storage quota of " +
+               (prefix.empty() ? "a prefix" : prefix),
+           "See `keywayctl quota list`. Delete keys, or raise the limit with `keywayctl quota set`");
     }
   }
 
