@@ -23,6 +23,7 @@ tests:
       - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="keyway", instance="a", le="+Inf"}', values: 0+60x120}
       - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="keyway", instance="a"}', values: 79x120}
       - {series: 'etcd_server_quota_backend_bytes{job="keyway", instance="a"}', values: 100x120}
+      - {series: 'keyway_prefix_quota_used_ratio{job="keyway", instance="a", rule="1"}', values: 0.79x120}
       # This member has no quota.
       - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="keyway", instance="b"}', values: 79x120}
       - {series: 'etcd_server_quota_backend_bytes{job="keyway", instance="b"}', values: 0x120}
@@ -52,6 +53,7 @@ tests:
       - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="keyway", instance="b", le="+Inf"}', values: 0+60x90}
       - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="keyway", instance="b"}', values: 81x90}
       - {series: 'etcd_server_quota_backend_bytes{job="keyway", instance="b"}', values: 100x90}
+      - {series: 'keyway_prefix_quota_used_ratio{job="keyway", instance="b", rule="1"}', values: 0.81x90}
       - {series: 'keyway_disk_free_bytes{job="keyway", instance="b", section="log"}', values: 9x90}
       - {series: 'keyway_disk_size_bytes{job="keyway", instance="b", section="log"}', values: 100x90}
       - {series: 'keyway_backup_last_success_timestamp_seconds{job="keyway", instance="b"}', values: -90000x90}
@@ -73,6 +75,7 @@ tests:
           - {labels: '{alertname="KeywayTwoClusters"}', value: 1}
           - {labels: '{alertname="KeywaySlowDisk"}', value: 1}
           - {labels: '{alertname="KeywayStoreNearQuota"}', value: 1}
+          - {labels: '{alertname="KeywayPrefixNearQuota"}', value: 1}
           - {labels: '{alertname="KeywayDiskNearlyFull"}', value: 1}
           - {labels: '{alertname="KeywayBackupTooOld"}', value: 1}
           - {labels: '{alertname="KeywayCertificateExpiring"}', value: 1}

@@ -77,6 +77,13 @@ groups:
         annotations:
           summary: "The store of {{ $labels.instance }} uses more than 80% of its quota."
           description: "Compact, or run: keywayctl settings set limits.quota_bytes SIZE"
+      - alert: KeywayPrefixNearQuota
+        expr: max by (namespace, job, rule, prefix, mode) (keyway_prefix_quota_used_ratio{job=~".*keyway.*"}) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 80% of the storage quota {{ $labels.rule }} {{ $labels.prefix }} is used."
+          description: "Find the rule with: keywayctl quota list. Delete keys, or raise the limit."
       - alert: KeywayDiskNearlyFull
         expr: keyway_disk_free_bytes{job=~".*keyway.*"} / keyway_disk_size_bytes{job=~".*keyway.*"} < 0.1
         for: 5m
