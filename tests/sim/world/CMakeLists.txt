@@ -28,7 +28,7 @@ keyway_test(NAME sim_stranger_test SLOW SOURCES stranger_test.cc LIBS keyway_sim
 keyway_test(NAME sim_slowness_test SLOW SOURCES slowness_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_old_copy_test SLOW SOURCES old_copy_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_engine_damage_test SLOW SOURCES engine_damage_test.cc LIBS keyway_sim TIMEOUT 300)
-keyway_test(NAME sim_upgrade_test SLOW SOURCES upgrade_test.cc settings_test.cc LIBS keyway_sim)
+keyway_test(NAME sim_upgrade_test SLOW SOURCES upgrade_test.cc settings_test.cc quota_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_alone_test SLOW SOURCES alone_test.cc LIBS keyway_offline keyway_sim TIMEOUT 300)
 
 # A fixed set of seeds; some of them twice, for the same trace.
