@@ -10,6 +10,7 @@
 #include "kernel/service/admission/intake.h"
 #include "kernel/service/rules/quota_usage.h"
 #include "kernel/service/rules/rule_requests.h"
+#include "kernel/service/cluster/failover_requests.h"
 #include "kernel/service/service.h"
 #include "kernel/service/admission/touches.h"
 #include "kernel/service/users/user_requests.h"
@@ -509,6 +510,12 @@ constexpr Verb kVerbs[] = {
      .leaderless = KW_DETAIL_NO_LEADER,
      .choose = ChooseChange<ChangeKind::kDemote>,
      .encode = EncodeChange},
+    {.kind = KW_REQ_FAILOVER,
+     .way = Way::kRun,
+     .is_for_strangers = true,
+     .touches = Needs<Right::kRoot>,
+     .about = DescribeFailover,
+     .run = [](Service* service, Answer answer) { service->failover()->Start(std::move(answer)); }},
 };
 
 // Each kind is in its place, with what its way needs.

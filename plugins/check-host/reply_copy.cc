@@ -188,6 +188,11 @@ kw_reply* Copy(To* to, const kw_reply& from) {
   reply->rules = CopyRules(to, from.rules, from.rule_count);
   reply->quotas = CopyQuotas(to, from.quotas, from.quota_count);
   if (from.reload != nullptr) reply->reload = CopyReloadInfo(to, *from.reload);
+  if (from.failover != nullptr) {
+    kw_failover_info* failover = to->Array(from.failover, 1);
+    failover->reachable = to->Array(from.failover->reachable, from.failover->reachable_count);
+    reply->failover = failover;
+  }
   if (from.times != nullptr) {
     kw_revision_times* times = to->Array(from.times, 1);
     times->entries = to->Array(from.times->entries, from.times->entry_count);

@@ -84,7 +84,8 @@ extern "C" {
   KIND(KW_REQ_RULE_REMOVE, 51, "rule_remove", "admin")                      /* rule      -          */ \
   KIND(KW_REQ_QUOTA_USAGE, 52, "quota_usage", "reads")                      /* quota     quotas     */ \
   KIND(KW_REQ_REVISION_TIMES, 53, "revision_times", "reads")                /* times     times      */ \
-  KIND(KW_REQ_MEMBER_DEMOTE, 54, "member_demote", "admin")                  /* member    members    */
+  KIND(KW_REQ_MEMBER_DEMOTE, 54, "member_demote", "admin")                  /* member    members    */ \
+  KIND(KW_REQ_FAILOVER, 55, "failover", "admin")                            /* failover  failover   */
 #define KW_REQUEST_KIND_(constant, number, name, group) constant = number,
 enum {
   KW_REQUEST_KINDS(KW_REQUEST_KIND_)
@@ -341,6 +342,20 @@ typedef struct kw_times_request {
   int64_t after_revision;
 } kw_times_request;
 
+/* Since 1.4. Acts on the member that receives it, without a quorum, and needs the role root. The reply has `members` and
+ * `failover`. A refusal has the code FAILED_PRECONDITION, or UNAVAILABLE if a repetition may succeed. */
+enum {
+  KW_FAILOVER_STATUS = 0,
+  KW_FAILOVER_PROMOTE = 1, /* this standby member asks its site to elect it, which makes the site primary */
+  KW_FAILOVER_READ = 2,    /* on a fenced member: the reply's `snapshot` has the next records, or none at the end */
+  KW_FAILOVER_REJOIN = 3   /* this fenced member discards its data, restarts, and copies the new primary site's data */
+};
+typedef struct kw_failover_request {
+  kw_request req;
+  uint64_t action;  /* KW_FAILOVER_ */
+  int64_t revision; /* READ: the first revision to read. REJOIN: this member's revision, as a confirmation */
+} kw_failover_request;
+
 /* ---- replies ------------------------------------------------------------------------------------ */
 
 enum { KW_RESULT_MORE = 1, KW_RESULT_SUCCEEDED = 2 };
@@ -431,6 +446,7 @@ typedef struct kw_snapshot_role {
 /* Since 1.3. A rule is a replicated entry outside the key space, identified by its kind and name. Names and values may be
  * binary. Code that copies rules must keep those of unknown kinds. */
 enum { KW_RULE_SETTING = 1, KW_RULE_QUOTA = 2 /* since 1.4 */, KW_RULE_LIMIT = 3 /* since 1.4 */ };
+enum { KW_RULE_FAILOVER = 6 }; /* since 1.4: the record of past failovers, which only the kernel writes */
 enum { KW_RULE_NAME_BYTES_MAX = 4096, KW_RULE_VALUE_BYTES_MAX = 65536 };
 typedef struct kw_rule {
   uint32_t kind, reserved; /* KW_RULE_ */
@@ -562,6 +578,19 @@ typedef struct kw_revision_times { /* since 1.4 */
   size_t entry_count;
 } kw_revision_times;
 
+typedef struct kw_failover_info { /* since 1.4 */
+  uint32_t size, reserved;
+  uint64_t leader;                /* 0: none */
+  uint64_t last_term, last_index; /* of this member's last log entry */
+  uint64_t epoch;                 /* grows with each failover; 0: this member has applied none */
+  int64_t fork_revision;          /* the last revision that the sites shared before the failover */
+  int64_t compact_revision;
+  uint64_t is_fenced;
+  uint64_t has_data;           /* 0 while this member waits for a snapshot, or is damaged */
+  const uint64_t *reachable; /* the IDs of the healthy members that are connected to this one */
+  size_t reachable_count;
+} kw_failover_info;
+
 struct kw_reply {
   uint32_t size;
   uint32_t succeeded; /* TXN: which branch ran */
@@ -591,6 +620,7 @@ struct kw_reply {
   const kw_revision_times *times; /* since 1.4 */
   const kw_member_site *member_sites; /* since 1.4: one for each of `members`, or NULL */
   kw_slice primary_site;              /* since 1.4, with member_sites: the site with the most voters */
+  const kw_failover_info *failover; /* since 1.4 */
 };
 
 /* ---- watches ------------------------------------------------------------------------------------ */
