@@ -83,7 +83,9 @@ void Raft::ResetElectionTimer() {
 bool Raft::InLease() const { return leader_ != 0 && election_elapsed_ < options_.election_ticks; }
 
 bool Raft::MayCampaign() const {
-  return IsVoter() && !needs_snapshot_ && !IsBehindPromise() &&
+  // The voters of an earlier epoch could form a majority that does not meet the majority of this one.
+  const bool knows_voters = takeover_.has_value() || applied_epoch() == EpochOf(term_);
+  return IsVoter() && knows_voters && !needs_snapshot_ && !IsBehindPromise() &&
          (log_.UnappliedConfiguration() == 0 || mutant::Is(mutant::kCampaignUnapplied));
 }
 
@@ -141,6 +143,7 @@ void Raft::BecomeFollower(uint64_t term, NodeId leader) {
 
 bool Raft::HearLeader(NodeId from) {
   if (role_ == Role::kLeader) return false;
+  EndTakeover();
   terms_without_leader_ = promise_ticks_ = 0;
   leader_is_silent_ = false;
   if (role_ != Role::kFollower) {
@@ -258,7 +261,8 @@ void Raft::Tick() {
 
 uint64_t Raft::AppendEntry(EntryKind kind, SharedBytes data) {
   if (role_ != Role::kLeader || transferee_ != 0) return 0;
-  if (kind == EntryKind::kConfiguration) {
+  // The first entry of a takeover changes nothing in Raft, because its voters are already in effect.
+  if (kind == EntryKind::kConfiguration && log_.last_index() >= term_start_index_) {
     // Dissertation 4.1 and the correction of 2015 (raft-dev, "bug in single-server membership
     // changes"): no change before an entry of this term is committed.
     if (!committed_in_term() && !mutant::Is(mutant::kChangeBeforeCommit)) return 0;
@@ -334,6 +338,7 @@ void Raft::OnDurable(uint64_t append_seq) {
 void Raft::OnApplied(uint64_t index) {
   if (index <= log_.applied_index()) return;
   log_.ApplyTo(index);
+  if (takeover_.has_value() && applied_epoch() >= takeover_->epoch) EndTakeover();
   // The leader need not wait for its next heartbeat.
   if (has_told_full_ && role_ == Role::kFollower && leader_ != 0 && !IsFull()) {
     has_told_full_ = false;

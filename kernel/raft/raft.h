@@ -17,6 +17,7 @@
 // raft_read.cc.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <deque>
 #include <optional>
@@ -128,6 +129,15 @@ class Raft {
   // Leader only: to a voter (dissertation 3.10). Given up after an election timeout, five for a slow disk.
   void TransferLeadership(NodeId to);
   void Campaign();  // Starts an election now (tests, TimeoutNow, a single voter at start).
+  // Stands for election in a later `epoch`, with `voters` instead of the applied configuration. As leader, this node
+  // begins its term with the configuration entry `data`. The takeover ends when an entry of the epoch is applied, when
+  // another leader is heard, or with EndTakeover().
+  void BeginTakeover(uint64_t epoch, std::vector<NodeId> voters, SharedBytes data);
+  void EndTakeover();
+  // Steps down, and never campaigns again. The caller must pass no more messages to this node.
+  void Retire();
+  // Treats the whole log of a retired node as committed, because any entry may have been acknowledged.
+  void CommitAll() { log_.CommitTo(log_.last_index()); }
   // A connection to the peer was lost. If it is our leader: stand for election soon (PreVote still asks
   // a quorum that has not heard of a leader). As leader: probe the peer anew.
   void OnPeerDown(NodeId peer);
@@ -174,6 +184,8 @@ class Raft {
   NodeId id() const { return options_.id; }
   Role role() const { return role_; }
   uint64_t term() const { return term_; }
+  uint64_t takeover_epoch() const { return takeover_.has_value() ? takeover_->epoch : 0; }
+  uint64_t applied_epoch() const { return EpochOf(TermAt(applied_index()).value_or(0)); }
   bool IsTermDurable() const { return !IsPromising(); }
   NodeId leader() const { return leader_; }
   uint64_t commit_index() const { return log_.commit_index(); }
@@ -236,6 +248,12 @@ class Raft {
     uint64_t since_tick;
   };
 
+  struct Takeover {
+    uint64_t epoch;
+    SharedBytes data;
+    Configuration applied;  // It is in effect again when the takeover ends.
+  };
+
   // ---- raft.cc: roles, terms, output ----
   uint64_t AppendEntry(EntryKind kind, SharedBytes data);
   bool IsVoter(NodeId id) const;
@@ -264,6 +282,7 @@ class Raft {
   bool ReleaseReady() const { return !held_.empty() && held_.front().seq <= durable_seq_; }
 
   // ---- raft_election.cc ----
+  uint64_t NextTerm() const { return std::max(term_ + 1, FirstTermOf(takeover_epoch())); }
   void BecomePreCandidate();
   void BecomeCandidate(bool forced);
   void BecomeLeader();
@@ -340,6 +359,7 @@ class Raft {
   uint32_t terms_without_leader_ = 0;  // The same.
 
   // Candidates.
+  std::optional<Takeover> takeover_;
   VoteTally votes_;
   bool yielded_ = false;           // To a rival, since a leader was known.
   bool forced_ = false;            // This election is a leadership transfer.

@@ -22,6 +22,30 @@ void Raft::Campaign() {
   BecomePreCandidate();
 }
 
+void Raft::BeginTakeover(uint64_t epoch, std::vector<NodeId> voters, SharedBytes data) {
+  KW_CHECK(role_ != Role::kLeader && !takeover_.has_value());
+  KW_CHECK(epoch > applied_epoch() && epoch >= EpochOf(term_));
+  BecomeFollower(term_, 0);
+  takeover_ = {epoch, std::move(data), std::exchange(configuration_, {std::move(voters), {}})};
+  KW_CHECK(configuration_.IsSorted());
+  Campaign();
+}
+
+void Raft::EndTakeover() {
+  if (!takeover_.has_value()) return;
+  // Votes that were counted among the site's members mean nothing in another configuration.
+  if (role_ == Role::kPreCandidate || role_ == Role::kCandidate) BecomeFollower(term_, 0);
+  const Configuration applied = std::move(takeover_->applied);
+  takeover_.reset();
+  ApplyConfiguration(applied);
+}
+
+void Raft::Retire() {
+  BecomeFollower(term_, 0);
+  EndTakeover();
+  needs_snapshot_ = true;
+}
+
 void Raft::BecomePreCandidate() {
   KW_CHECK(role_ != Role::kLeader);
   BecomeFollower(term_, 0);
@@ -34,7 +58,7 @@ void Raft::BecomePreCandidate() {
 
 void Raft::BecomeCandidate(bool forced) {
   KW_CHECK(role_ != Role::kLeader);
-  BecomeFollower(term_ + 1, 0);
+  BecomeFollower(NextTerm(), 0);
   vote_ = options_.id;
   role_ = Role::kCandidate;
   heartbeat_elapsed_ = 0;
@@ -65,7 +89,7 @@ void Raft::BecomeLeader() {
   pending_configuration_index_ = log_.last_index();
   removed_since_index_ = log_.last_index();
   term_start_index_ = log_.last_index() + 1;
-  const uint64_t index = Propose(SharedBytes());
+  const uint64_t index = takeover_.has_value() ? ProposeConfiguration(takeover_->data) : Propose(SharedBytes());
   KW_CHECK(index == term_start_index_);
 }
 
@@ -86,7 +110,7 @@ void Raft::RequestVote(NodeId voter) {
   request.index = log_.last_index();
   request.log_term = log_.last_term();
   if (is_pre_vote) {
-    request.term = term_ + 1;
+    request.term = NextTerm();
     Send(std::move(request));
   } else if (mutant::Is(mutant::kOwnVoteEarly)) {
     Send(std::move(request));
@@ -179,7 +203,7 @@ void Raft::HandleVoteResponse(const Message& message) {
   const bool is_pre_vote = message.kind == MessageKind::kPreVoteResponse;
   if (role_ != (is_pre_vote ? Role::kPreCandidate : Role::kCandidate)) return;
   // A granted PreVote carries the term it was asked for, everything else the term we are in.
-  const uint64_t term = is_pre_vote && !message.reject ? term_ + 1 : term_;
+  const uint64_t term = is_pre_vote && !message.reject ? NextTerm() : term_;
   if (message.term != term || !IsVoter(message.from)) return;
   votes_.Record(message.from, !message.reject);
   CheckVotes();

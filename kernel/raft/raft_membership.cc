@@ -43,6 +43,10 @@ void Raft::UpdatePeers() {
 
 void Raft::ApplyConfiguration(const Configuration& configuration) {
   KW_CHECK(configuration.IsSorted());
+  if (takeover_.has_value()) {
+    takeover_->applied = configuration;
+    return;
+  }
   const bool leader_was_member = leader_ != 0 && Contains(configuration_, leader_);
   if (role_ != Role::kLeader) {
     configuration_ = configuration;
