@@ -21,6 +21,7 @@ enum class FailureReason : uint8_t {
   kDataDirectoryReplaced,  // The cluster knows the member with a different data directory.
   kRestoreNeeded,          // No fault: the daemon must restore [cluster] restore_from, and then start again.
   kClusterLost,            // No member has any data. The daemon must empty this one, and then start again.
+  kRejoining,              // No fault: the daemon must start again, which discards a fenced member's data.
 };
 
 // Returns whether the member can never take part again with its data directory.

@@ -171,7 +171,7 @@ void Core::Tick() {
   } else {
     lifecycle_.joining.Tick();
   }
-  if (!failed()) lifecycle_.Tick();
+  if (!failed()) lifecycle_.Tick(is_fenced());
   if (self_.ticks % 10 == 1) checkpointer_.TakeStats();
 }
 

@@ -86,7 +86,7 @@ class Core {
   watch::WatchHub& watches() { return service_.watches.hub(); }
   // Starts to wait until a stop would not cost the quorum. may_stop() says when. See replica/safe_stop.h.
   void RequestStop() { lifecycle_.safe_stop.RequestStop(); }
-  bool may_stop() const { return failed() || lifecycle_.safe_stop.may_stop(); }
+  bool may_stop() const { return failed() || is_fenced() || lifecycle_.safe_stop.may_stop(); }
   // Hands leadership over if there is somebody; handed_over() says when it is gone, or that there is nobody.
   void BeginShutdown();
   bool handed_over() const {
@@ -100,6 +100,7 @@ class Core {
   void SetLoading(bool is_loading);  // [control] See kw_node_state.
   const Discovery& discovery() const { return lifecycle_.discovery; }
   bool failed() const { return self_.failed(); }
+  bool is_fenced() const { return !self_.fence.empty(); }  // By a failover: see replica/membership/fence.h.
   const std::string& failure() const { return self_.failure(); }
   FailureReason failure_reason() const { return self_.failure_reason(); }  // Also after Recover() has failed.
   uint64_t member_id() const { return self_.identity.member_id; }          // 0: not named yet.

@@ -44,7 +44,7 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
       service_({&self_, raft_, &state_, &engine_, &port_, &compaction_, &checkpointer_, &damage_, &marks_,
                 &peers_, &farewells_, &incarnations_, deps.executor, deps.metrics, deps.clock, deps.observing,
                 deps.settings, inbox,
-                deps.presenter},
+                deps.presenter, &lifecycle_.failover},
                [this](const raft::Entry& entry) { OnApplied(entry); }),
       lifecycle_(MakeLifecycle()),
       published_({&self_, raft_, &state_, &damage_, &service_.reads, &service_.upgrade, inbox}) {
@@ -62,7 +62,9 @@ MemberLifecycle Core::MakeLifecycle() {
       Joining({&self_, &roster_, &peers_, &engine_, &lifecycle_.discovery}, [this] { OnNamed(); }),
       JoinRequests({&self_, raft_, &state_, &peers_, &port_, &farewells_, &incarnations_, &service_.changes,
                     &lifecycle_.probe}),
-      SafeStop({&self_, raft_, &state_, &damage_, &peers_, &port_})};
+      SafeStop({&self_, raft_, &state_, &damage_, &peers_, &port_}),
+      Fence({&self_, raft_, &state_, &roster_, &incarnations_, &peers_, &port_, &engine_}, [this] { service_.EndAll(); }),
+      FailoverRequests({&self_, raft_, &state_, &peers_, &damage_, &checkpointer_, &engine_, &lifecycle_.fence})};
 }
 
 void Core::SetLoading(bool is_loading) {
@@ -99,6 +101,7 @@ bool Core::Recover(std::string* error) {
     if (entry.index <= found.stored.index) checkpointer_.OnApplied(entry.index, entry.data.size());
   }
   StartRaft(std::move(found.log));
+  lifecycle_.fence.Restore(meta.superseded);
   return true;
 }
 

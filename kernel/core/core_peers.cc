@@ -31,6 +31,7 @@ void Core::OnPeerState(uint64_t peer, uint32_t state) {
 
 // This node was removed. It stays until the leader refuses it: see farewells.h.
 void Core::Leave() {
+  if (is_fenced()) return;
   if (state_.members.Configuration().voters.empty()) {
     return self_.Fail("this member (" + HexId(member_id()) + ") was removed from the cluster",
                       FailureReason::kRemoved);
@@ -58,7 +59,8 @@ void Core::OnFrame(uint64_t peer, std::string_view bytes) {
   Reader reader(bytes);
   FrameHeader header;
   if (!DecodeFrameHeader(&reader, &header)) return;
-  if (lifecycle_.TakeDiscoveryFrame(header.kind, raft_ != nullptr, &reader) || header.from == 0) return;
+  if (!is_fenced() && lifecycle_.TakeDiscoveryFrame(header.kind, raft_ != nullptr, &reader)) return;
+  if (header.from == 0) return;
   const bool is_joining = peer == 0 && header.kind == FrameKind::kHello;  // It only tries the name yet.
   if (header.from != peer && !is_joining) return;
   if (raft_ == nullptr) return lifecycle_.joining.OnFrame(header, &reader);
@@ -75,8 +77,13 @@ void Core::OnFrame(uint64_t peer, std::string_view bytes) {
     return peers_.Ignore(
         header,
         "the sender uses this member's own ID. Check whether the data directory was copied to another node");
-  if (header.kind == FrameKind::kHello) return peers_.OnHello(header, &reader);
+  if (header.kind == FrameKind::kEpochNotice) return lifecycle_.fence.OnNotice(header, &reader);
+  if (header.kind == FrameKind::kHello) {
+    lifecycle_.fence.Notify(header.from, header.incarnation);
+    return peers_.OnHello(header, &reader);
+  }
   if (header.kind == FrameKind::kRefused) {
+    if (!lifecycle_.fence.MayRefuse(header.from)) return;
     const std::optional<Peers::Refused> refused = peers_.OnRefusal(header, &reader);
     return refused.has_value() ? OnRefused(header.from, *refused) : void();
   }
@@ -100,7 +107,7 @@ void Core::DispatchFrame(const FrameHeader& header, Reader reader) {
     case FrameKind::kLeaseAnswer:
       return service_.leases.OnAnswer(header.from, &reader);
     case FrameKind::kSnapshotChunk:
-      if (!peers_.IsTermPossible(header, TermOfSnapshotChunk(reader))) return;
+      if (!lifecycle_.fence.IsHeard(header, TermOfSnapshotChunk(reader), /*is_from_leader=*/true)) return;
       return snapshot_installer_.OnChunk(header, &reader);
     case FrameKind::kSnapshotAck:
       // A mark would not find it out: it may need the very member that waits for a snapshot.
@@ -117,6 +124,7 @@ void Core::DispatchFrame(const FrameHeader& header, Reader reader) {
       return lifecycle_.safe_stop.OnStatus(header.from, &reader);
     case FrameKind::kDiscoveryRequest:
     case FrameKind::kDiscoveryReply:
+    case FrameKind::kEpochNotice:
     case FrameKind::kHello:
     case FrameKind::kRefused:
       return;
@@ -126,7 +134,9 @@ void Core::DispatchFrame(const FrameHeader& header, Reader reader) {
 void Core::OnRaftMessage(const FrameHeader& header, Reader* reader) {
   std::optional<raft::Message> message = raft::DecodeMessage(reader->Raw(reader->remaining()));
   if (!message.has_value() || message->from != header.from || message->to != header.to) return;
-  if (!peers_.IsTermPossible(header, message->term)) return;
+  const bool is_from_leader =
+      message->kind == raft::MessageKind::kAppend || message->kind == raft::MessageKind::kHeartbeat;
+  if (!lifecycle_.fence.IsHeard(header, message->term, is_from_leader)) return;
   peers_.Note(*message);
   raft_->Step(std::move(*message));
   if (raft_->lost_index() != 0) damage_.FenceLost(header.from);

@@ -7,9 +7,11 @@
 #include "kernel/base/coding.h"
 #include "kernel/replica/membership/cluster_probe.h"
 #include "kernel/replica/membership/discovery.h"
+#include "kernel/replica/membership/fence.h"
 #include "kernel/replica/membership/joining.h"
 #include "kernel/replica/membership/safe_stop.h"
 #include "kernel/replica/peers/peer_wire.h"
+#include "kernel/service/cluster/failover_requests.h"
 #include "kernel/service/cluster/join_requests.h"
 
 namespace keyway::core {
@@ -29,7 +31,10 @@ struct MemberLifecycle {
     return kind == FrameKind::kDiscoveryRequest || kind == FrameKind::kDiscoveryReply;
   }
 
-  void Tick() {
+  void Tick(bool is_fenced) {
+    failover.Tick();
+    fence.Tick();
+    if (is_fenced) return;  // It must not give up its data, whatever the other members say.
     discovery.Tick();
     probe.Tick();
     join_requests.Tick();
@@ -41,6 +46,8 @@ struct MemberLifecycle {
   Joining joining;
   JoinRequests join_requests;
   SafeStop safe_stop;
+  Fence fence;
+  FailoverRequests failover;
 };
 
 }  // namespace keyway::core

@@ -82,6 +82,12 @@ int64_t LeaseTable::Checkpoint(int64_t id) const {
   return at == checkpoints_.end() ? 0 : at->second;
 }
 
+std::vector<int64_t> LeaseTable::ListCheckpointed() const {
+  std::vector<int64_t> ids;
+  for (const auto& [id, left_s] : checkpoints_) ids.push_back(id);
+  return ids;
+}
+
 void LeaseTable::SetCheckpoint(int64_t id, int64_t left_s) {
   const auto at = leases_.find(id);
   if (at == leases_.end()) return;

@@ -58,6 +58,7 @@ class LeaseTable final : public mvcc::LeaseKeys {
   void Restore(int64_t id, int64_t ttl_s, int64_t checkpoint_s);
   // Seconds that a new leader gives the lease; 0: its full TTL.
   int64_t Checkpoint(int64_t id) const;
+  std::vector<int64_t> ListCheckpointed() const;
   void SetCheckpoint(int64_t id, int64_t left_s);
 
   // ---- leader only ----

@@ -129,6 +129,8 @@ class Mvcc {
   // ---- compaction ----
   // Schedules one. Errors: COMPACTED, FUTURE_REVISION.
   Outcome ApplyCompact(int64_t revision);
+  // Raises the revision by `count`, and schedules a compaction at the new revision, which has no records.
+  void SkipRevisions(int64_t count) { (void)ApplyCompact(revision_ += count); }
   // Visits up to `keys_max` keys (and about 4 x as many versions); appends revisions whose records are
   // to be deleted from the engine. Those of one key come oldest first, and are to be deleted so.
   // Keeps for each key the newest version <= compact_revision unless it is a tombstone older than

@@ -8,7 +8,7 @@ add_library(keyway_replica STATIC
   snapshot/state_import.cc
   peers/peer_port.cc peers/peer_wire.cc peers/peers.cc
   membership/cluster_probe.cc membership/discovery.cc membership/discovery_wire.cc membership/farewells.cc
-  membership/incarnations.cc membership/joining.cc membership/roster.cc membership/safe_stop.cc
+  membership/fence.cc membership/incarnations.cc membership/joining.cc membership/roster.cc membership/safe_stop.cc
   integrity/damage.cc integrity/digest_marks.cc integrity/scrub.cc)
 target_link_libraries(keyway_replica PUBLIC keyway_engine keyway_raft)
 keyway_test(NAME replica_test SOURCES

@@ -45,6 +45,11 @@ void RareMetrics::SetClusterConflict(bool has_conflict) const {
       has_conflict ? 1 : 0);
 }
 
+void RareMetrics::SetFenced(bool is_fenced) const {
+  Set(registry_->Gauge("keyway_site_fenced", "1 while this member serves no clients because of a failover to another site."),
+      is_fenced ? 1 : 0);
+}
+
 void RareMetrics::SetLogFirst(uint64_t index) const {
   Set(registry_->Gauge("keyway_log_first_index",
                        "Index of the first entry in the log on disk. A member that needs earlier entries "

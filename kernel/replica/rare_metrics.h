@@ -20,6 +20,7 @@ class RareMetrics {
   void SetLogRetained(uint64_t bytes) const;
   void SetReadReplica(bool is_read_replica) const;
   void SetClusterConflict(bool has_conflict) const;
+  void SetFenced(bool is_fenced) const;
   void SetServerId(uint64_t id) const;
   void SetAlarm(uint64_t member, std::string_view kind, bool is_on) const;
   void OnPromotionRefused(std::string_view reason) const;

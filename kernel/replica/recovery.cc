@@ -48,6 +48,7 @@ bool Recovery::Run(Recovered* out, std::string* error) {
     return false;
   }
   if (!log_.Open(&out_.meta, error)) return false;
+  if (meta.rejoin_term != 0 && !DiscardFencedHistory(error)) return false;
   if (meta.identity.has_value()) self_->identity = *meta.identity;
   if (IsBootstrapObsolete() && !DiscardBootstrap(error)) return false;
   const bool has_applied = meta.applied.has_value() && meta.applied->index > 0;
@@ -176,6 +177,20 @@ bool Recovery::DiscardBootstrap(std::string* error) {
   batch.Clear(kTableMeta);
   batch.Put(kTableMeta, kMetaIdentity, SharedBytes::Copy(EncodeIdentity(self_->identity)));
   return WriteWithMarks(std::move(batch), error);
+}
+
+// Leaves a member whose snapshot was interrupted, and whose log is empty. The mark goes last, so a crash repeats all steps.
+bool Recovery::DiscardFencedHistory(std::string* error) {
+  if (!log_.Append({}, {.term = out_.meta.rejoin_term}, error) || !log_.Reset(0, 0, error)) return false;
+  StoreBatch batch;
+  batch.Put(kTableMeta, kMetaInstalling, SharedBytes::Copy("1"));
+  for (const std::string_view key :
+       {kMetaApplied, kMetaLogPromise, kMetaLogReset, kMetaDisputed, kMetaNamedBy, kMetaSuperseded, kMetaRejoining}) {
+    batch.Delete(kTableMeta, key);
+  }
+  out_.meta = {};
+  Log(self_->logger, KW_LOG_WARN, "site_rejoining", {});
+  return engine_->WriteNow(batch, error) && ReadMetaTable(engine_->store(), &out_.meta, error);
 }
 
 // The node has no member id yet, so the current settings decide whether it bootstraps or joins.

@@ -60,6 +60,7 @@ class Recovery {
   bool ReadMeta(std::string* error);
   bool BeginNew(std::string* error);
   bool IsBootstrapObsolete() const;
+  bool DiscardFencedHistory(std::string* error);
   bool DiscardBootstrap(std::string* error);
   bool RestartUnnamed(std::string* error);
   bool Bootstrap(std::string* error);

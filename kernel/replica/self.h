@@ -57,6 +57,8 @@ class Self {
 
   // The text of the alarm while this member is in contact with a second cluster. See cluster_probe.h.
   std::string conflict;
+  // Why this member serves no clients after a failover, or empty. See membership/fence.h.
+  std::string fence;
 
   Identity identity;  // member_id 0: not named yet,
   Identity tried;     // and then the name that it tries, if it was told one.

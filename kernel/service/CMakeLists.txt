@@ -5,7 +5,7 @@ add_library(keyway_service STATIC
   write/applier.cc write/apply_read_ahead.cc write/forwarded.cc write/own_proposals.cc write/proposals.cc
   read/browse.cc read/read_queue.cc read/reads.cc read/watches.cc
   cluster/autopilot.cc cluster/cluster_upgrade.cc cluster/join_requests.cc cluster/member_changes.cc
-  cluster/leader_priority.cc cluster/member_reports.cc cluster/setting_requests.cc
+  cluster/leader_priority.cc cluster/failover_requests.cc cluster/member_reports.cc cluster/setting_requests.cc
   maintenance/alarms.cc maintenance/auto_compaction.cc maintenance/etcd_hash.cc maintenance/hashes.cc
   maintenance/maintenance.cc maintenance/snapshot_chunk.cc maintenance/snapshots.cc
   rules/quota_usage.cc rules/rule_requests.cc

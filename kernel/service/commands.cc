@@ -77,6 +77,7 @@ constexpr CommandRow kRows[] = {
      .touches = AskedByNobody,
      .check = &Forwarded::CheckLeaseCheckpoint,
      .apply = &Applier::ApplyLeaseCheckpoint},
+    {.kind = ProposalKind::kFailover, .touches = AskedByNobody, .apply = &Applier::ApplyFailover},
     {.kind = ProposalKind::kClusterVersion, .touches = AskedByNobody, .apply = &Applier::ApplyClusterVersion},
     {.kind = ProposalKind::kRuleChange,
      .touches = Needs<Right::kRoot>,

@@ -36,6 +36,8 @@
 
 namespace keyway::core {
 
+class FailoverRequests;
+
 class Service {
  public:
   // What it stands on. All outlive it.
@@ -59,6 +61,7 @@ class Service {
     SettingsHost* maybe_settings_host = nullptr;
     Inbox* inbox = nullptr;  // It is needed only with a settings host.
     const Presenter* maybe_presenter = nullptr;
+    FailoverRequests* failover = nullptr;  // Only KW_REQ_FAILOVER needs it.
   };
   // `on_applied`: all of this entry is in the state.
   Service(const Parts& parts, std::function<void(const raft::Entry&)> on_applied);
@@ -76,6 +79,7 @@ class Service {
   // This node ends: nothing new is taken.
   void Close();
   const State& state() const { return *parts_.state; }
+  FailoverRequests* failover() const { return parts_.failover; }
   bool is_closed() const { return is_closed_; }
   // Ends all that is owed, and the watches, with STOPPED: clients go to another member.
   void EndAll();

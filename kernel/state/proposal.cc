@@ -207,6 +207,7 @@ bool DecodeBody(Reader* reader, Arena* arena, bool is_format1, Proposal* proposa
       return true;
     case ProposalKind::kMemberChange:
     case ProposalKind::kBootstrap:
+    case ProposalKind::kFailover:
       proposal->member_change = reader->Bytes();
       return true;
     case ProposalKind::kDigestMark:

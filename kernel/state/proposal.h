@@ -36,6 +36,7 @@ enum class ProposalKind : uint8_t {
   kLeaseCheckpoint = 22,  // By the leader: LeaseTable::SetCheckpoint().
   kClusterVersion = 23,   // By the leader: raises the cluster version. It is of command version 3.
   kRuleChange = 24,       // Sets or removes a rule. It needs cluster version 4.
+  kFailover = 25,         // First entry of an epoch. Body: EncodeFailovers of one. It needs cluster version 5.
   kEnd
 };
 
@@ -59,7 +60,7 @@ struct Proposal {
   int64_t revision = 0;            // kCompact
   int64_t lease = 0, ttl_s = 0;    // kLeaseGrant, kLeaseRevoke, kLeaseExpire, kLeaseCheckpoint
   uint64_t term = 0;               // kLeaseExpire
-  std::string_view member_change;  // kMemberChange, kBootstrap
+  std::string_view member_change;  // kMemberChange, kBootstrap, kFailover
   DigestVerdict verdict;           // kDigestVerdict
   uint64_t action = 0;             // kAlarm: KW_ALARM_GET ...; kDowngrade: KW_DOWNGRADE_VALIDATE ...
   kw_alarm alarm{};                // kAlarm
@@ -82,7 +83,7 @@ void EncodeAlarmProposal(const ProposalSource& source, uint64_t action, const kw
                          std::string* out);
 void EncodeDowngradeProposal(const ProposalSource& source, uint64_t action, std::string_view version,
                              std::string* out);
-// `kind` is kMemberChange or kBootstrap.
+// `kind` is kMemberChange, kBootstrap or kFailover.
 void EncodeMemberProposal(const ProposalSource& source, ProposalKind kind, std::string_view change,
                           std::string* out);
 void EncodeAuthProposal(const ProposalSource& source, std::string_view change, std::string* out);

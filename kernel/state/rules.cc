@@ -73,7 +73,8 @@ Outcome Rules::Set(const kw_rule& rule) {
   const std::optional<kw_rule> old = Find(rule);
   const size_t count = count_ + (old.has_value() ? 0 : 1);
   const size_t bytes = bytes_ + CountRuleBytes(rule) - (old.has_value() ? CountRuleBytes(*old) : 0);
-  if (count > kRulesMax || bytes > kRulesBytesMax) return Failure(KW_DETAIL_TOO_MANY_RULES);
+  const bool is_over = count > kRulesMax || bytes > kRulesBytesMax;
+  if (is_over && rule.kind != KW_RULE_FAILOVER) return Failure(KW_DETAIL_TOO_MANY_RULES);
   by_kind_[rule.kind][std::string(ToView(rule.name))] = ToView(rule.value);
   count_ = count;
   bytes_ = bytes;

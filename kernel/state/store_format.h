@@ -93,6 +93,10 @@ inline constexpr std::string_view kMetaForcedAt = "forced-at";
 inline constexpr std::string_view kMetaRival = "rival";
 // Self::bootstrapped_with, encoded like the format mark. It is absent if that is 0.
 inline constexpr std::string_view kMetaBootstrappedWith = "bootstrapped";
+// u64 fork revision | notice: a failover has fenced this member. See kernel/replica/membership/fence.h.
+inline constexpr std::string_view kMetaSuperseded = "superseded";
+// u64 term: the next start discards the fenced member's log and state, and continues in this term.
+inline constexpr std::string_view kMetaRejoining = "rejoining";
 inline constexpr std::string_view kMetaIdentity = "identity";
 inline constexpr std::string_view kMetaNamedBy = "named-by";
 inline constexpr std::string_view kMetaApplied = "applied";

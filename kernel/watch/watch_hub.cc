@@ -117,10 +117,10 @@ void WatchHub::Cancel(Watch* watch, Outcome outcome, int64_t compact_revision) {
   registry_.Remove(watch);
 }
 
-void WatchHub::CancelAll(Outcome outcome) {
+void WatchHub::CancelAll(Outcome outcome, int64_t compact_revision) {
   std::vector<Watch*> all = registry_.all();
   std::sort(all.begin(), all.end(), [](const Watch* a, const Watch* b) { return a->id < b->id; });
-  for (Watch* watch : all) Cancel(watch, outcome, 0);
+  for (Watch* watch : all) Cancel(watch, outcome, compact_revision);
 }
 
 // From the last one on: in the place of one that ends comes the last, which was asked about already or is new.

@@ -75,7 +75,7 @@ class WatchHub {
   void Credit(uint64_t id, uint64_t bytes);
   void Close(uint64_t id);
   // Ends every watch for this reason (the member stops, or left the cluster).
-  void CancelAll(Outcome outcome);
+  void CancelAll(Outcome outcome, int64_t compact_revision = 0);
   // As kw_kernel.watch_progress; unknown ids are skipped. Copies what it keeps.
   void Progress(const kw_watch_sink* sink, const uint64_t* ids, size_t count, void* ctx);
 

@@ -375,6 +375,7 @@ class Daemon {
   }
 
   bool IsHandledAutomatically(FailureReason reason) const {
+    if (reason == FailureReason::kRejoining) return true;
     return config_.policy.start.is_auto &&
            (reason == FailureReason::kRemoved || reason == FailureReason::kRestoreNeeded ||
             reason == FailureReason::kClusterLost);
@@ -391,6 +392,7 @@ class Daemon {
   // The core has stopped, and the API plugins still answer probes. `was_active`: this process has served as a member,
   // or has joined the cluster. Returns an exit code or kRestartInPlace.
   int HandleCoreFailure(const core::Node& node, const DataSwap& swap, bool was_active) {
+    if (node.failure_reason() == FailureReason::kRejoining) return kRestartInPlace;
     if (!IsHandledAutomatically(node.failure_reason()) || !swap.HasDirectories()) {
       return Fail(node.failure(), node.failure_reason());
     }

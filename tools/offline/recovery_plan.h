@@ -8,11 +8,9 @@
 #include <string>
 #include <vector>
 
-namespace keyway::core {
+#include "kernel/state/failover.h"
 
-// The revision jumps by this much if the old cluster may have issued revisions that this member lacks. Clients would
-// otherwise see one revision twice with different contents. It covers a day of 10 million writes a second.
-inline constexpr int64_t kRevisionsSkipped = 1'000'000'000'000;
+namespace keyway::core {
 
 // The part of this member's own data that cannot be read. Writes that only other members hold are not counted.
 struct DataLoss {

@@ -158,7 +158,9 @@ bool LogRecovery::DropOld(MetaTable* meta, int32_t code, kw_error* failure, std:
     *error = std::string("the log cannot be recovered: ") + failure->text;
     return false;
   }
-  const raft::HardState state{std::max(hard_state_.term, applied.term), 0, applied.index};
+  // A member cannot campaign in the epoch of a failover that it has not applied.
+  const bool is_same_epoch = raft::EpochOf(hard_state_.term) == raft::EpochOf(applied.term);
+  const raft::HardState state{std::max(is_same_epoch ? hard_state_.term : 0, applied.term), 0, applied.index};
   StoreBatch batch;
   batch.Delete(kTableMeta, kMetaAlone);
   // Whose it is comes before the mark goes: without that it would be taken for the log of somebody else.

@@ -27,7 +27,7 @@ std::vector<uint64_t> Roster::PeerIds() const {
 std::vector<raft::NodeId> Roster::LatestVoters() const {
   // Without a state it may have the log of one.
   const bool knows = !applied_->members().empty() || ahead_.members.empty();
-  if (knows && raft_->applied_index() >= ahead_.applied) return raft_->configuration().voters;
+  if (knows && AppliedPosition() >= ahead_.applied) return raft_->configuration().voters;
   std::vector<raft::NodeId> voters;
   for (const auto& [id, member] : ahead_.members) {
     if (!member.is_learner) voters.push_back(id);
@@ -45,7 +45,7 @@ std::map<uint64_t, std::vector<std::string>> Roster::PeerUrls() const {
 }
 
 bool Roster::Learn(uint64_t from, Ahead ahead) {
-  const uint64_t applied = applied_->members().empty() ? 0 : raft_->applied_index();
+  const uint64_t applied = applied_->members().empty() ? 0 : AppliedPosition();
   if (ahead.applied <= std::max(applied, ahead_.applied) || !ahead.members.contains(from)) return false;
   if (ahead.members == applied_->members()) return false;
   ahead_ = std::move(ahead);
@@ -53,7 +53,7 @@ bool Roster::Learn(uint64_t from, Ahead ahead) {
 }
 
 void Roster::ForgetOutdated() {
-  if (!applied_->members().empty() && raft_->applied_index() >= ahead_.applied) ahead_ = {};
+  if (!applied_->members().empty() && AppliedPosition() >= ahead_.applied) ahead_ = {};
 }
 
 }  // namespace keyway::core

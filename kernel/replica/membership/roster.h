@@ -30,6 +30,9 @@ class Roster {
       : self_(self), raft_(raft), applied_(applied) {}
 
   const Membership& applied() const { return *applied_; }
+  // Returns the applied index, with the number of failovers in its upper 16 bits. An old site that has applied more
+  // entries is therefore not ahead of the site that replaced it.
+  uint64_t AppliedPosition() const { return raft_->applied_epoch() >> 16 << 48 | raft_->applied_index(); }
   // Null if there is no such member, or it was removed. Valid until the next change.
   const Member* Find(uint64_t id) const;
   // All but this one.

@@ -47,6 +47,7 @@ enum class FrameKind : uint8_t {
   kDiscoveryRequest = 32,  // See discovery_wire.h.
   kDiscoveryReply = 33,
   kVoterStatus = 34,  // See safe_stop.h.
+  kEpochNotice = 40,  // See fence.h.
 };
 
 struct FrameHeader {
@@ -85,7 +86,7 @@ struct Hello {
   uint64_t your_incarnation = 0;  // Of the receiver, as the sender knows it; 0: it does not.
   std::map<uint64_t, Member> members;
   uint64_t your_start = 0;   // The same.
-  uint64_t applied = 0;      // `members` are those of this index.
+  uint64_t applied = 0;      // `members` are those of this Roster::AppliedPosition().
   LogPosition found;         // What the sender's log held when its process started.
   bool asks = false;         // For a hello in return.
   bool joins = false;        // The sender tries the name that it was given: joining.h.

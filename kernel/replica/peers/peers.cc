@@ -166,7 +166,7 @@ Hello Peers::MakeHello(uint64_t peer) const {
   Hello hello;
   hello.your_incarnation = parts_.incarnations->Of(peer);
   hello.members = parts_.roster->applied().members();
-  hello.applied = parts_.raft == nullptr ? 0 : parts_.raft->applied_index();
+  hello.applied = parts_.raft == nullptr ? 0 : parts_.roster->AppliedPosition();
   hello.found = found_;
   hello.joins = parts_.raft == nullptr;
   hello.is_damaged = is_damaged_;

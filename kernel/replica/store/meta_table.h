@@ -37,6 +37,8 @@ struct MetaTable {
   uint64_t forced_term = 0, forced_index = 0;
   uint32_t forced_from = 0;
   bool has_rival = false;
+  std::string superseded;
+  uint64_t rejoin_term = 0;
   uint32_t bootstrapped_with = 0;
 
   bool is_damaged = false;  // Some of it cannot be decoded.

@@ -44,12 +44,13 @@ const kw_status* Maintenance::MakeStatus(Arena* arena) const {
     status->is_learner = raft->IsVoter() ? 0 : 1;
   }
   const std::vector<Alarm> alarms = ActiveAlarms(parts_.state->upkeep, *parts_.damage);
-  kw_slice* errors = arena->NewArray<kw_slice>(alarms.size() + 3);
+  kw_slice* errors = arena->NewArray<kw_slice>(alarms.size() + 4);
   status->errors = errors;
   if (status->leader == 0) errors[status->error_count++] = ToSlice("etcdserver: no leader");
   for (const Alarm& alarm : alarms) errors[status->error_count++] = arena->CopyOf(AlarmText(alarm));
   const std::string& damage = parts_.damage->what();
   if (!damage.empty()) errors[status->error_count++] = arena->CopyOf(damage);
+  if (!parts_.self->fence.empty()) errors[status->error_count++] = arena->CopyOf(parts_.self->fence);
   if (!parts_.self->conflict.empty()) errors[status->error_count++] = arena->CopyOf(parts_.self->conflict);
   return status;
 }

@@ -11,6 +11,7 @@
 #include "kernel/service/write/apply_read_ahead.h"
 #include "kernel/service/commands.h"
 #include "kernel/service/read/read_records.h"
+#include "kernel/state/failover.h"
 
 namespace keyway::core {
 namespace {
@@ -332,6 +333,22 @@ Applier::Progress Applier::ApplyRuleChange() {
     parts_.settings->ApplyRules(rule.kind);
   }
   return End({});
+}
+
+Applier::Progress Applier::ApplyFailover() {
+  const uint64_t previous_epoch = parts_.raft->applied_epoch();
+  // A failover that was interrupted and repeated leaves this entry twice.
+  if (previous_epoch == raft::EpochOf(at_->entry.term)) return Progress::kDone;
+  const auto failovers = DecodeFailovers(at_->proposal.member_change);
+  if (!failovers.has_value() || failovers->size() != 1) {
+    parts_.self->Fail("entry " + std::to_string(at_->entry.index) + " contains a failover that cannot be decoded");
+    return Progress::kDone;
+  }
+  ApplyFailoverTo(parts_.state, failovers->front(), previous_epoch);
+  const int64_t revision = parts_.state->mvcc->revision();
+  parts_.watches->hub().CancelAll(Failure(KW_DETAIL_COMPACTED), revision);
+  Log(parts_.self->logger, KW_LOG_WARN, "failover_applied", {{"site", failovers->front().site}, {"revision", revision}});
+  return Progress::kDone;
 }
 
 // By an alarm, or since the caller may not.

@@ -92,6 +92,7 @@ class Applier {
   Progress ApplyDowngrade();
   Progress ApplyClusterVersion();
   Progress ApplyRuleChange();
+  Progress ApplyFailover();
 
  private:
   // The entry that it stands at, and the proposal in it.
