@@ -125,6 +125,7 @@ struct CoreConfig : LiveOptions {
 };
 
 class Presenter;  // kernel/base/presenter.h
+class TimesHost;  // kernel/base/times_host.h
 class Observers;  // kernel/service/telemetry/observers.h
 struct ObserverRole {
   kw_plugin* plugin;
@@ -150,6 +151,7 @@ struct CoreDeps {
   const Presenter* presenter = nullptr;  // Without it, searches and member reports are refused.
   // For the daemon's metrics; may be empty. [core] It runs at each tick.
   std::function<void(const ReplicationFacts& facts)> on_site_tick;
+  TimesHost* times = nullptr;  // Without it, requests for the times of revisions are refused.
   // For the simulator; may be empty. [core] An entry was applied in full.
   std::function<void(uint64_t index)> on_applied;
 };
