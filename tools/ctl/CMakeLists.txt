@@ -27,6 +27,8 @@ target_sources(keyway_ctl PRIVATE master_keys.cc snapshot_encryption.cc store_st
 target_sources(keyway_ctl PRIVATE browse.cc console.cc console_calls.cc console_connection.cc console_server.cc)
 target_sources(keyway_ctl PRIVATE site/site_commands.cc site/sites.cc site/switchover.cc)
 target_sources(keyway_ctl PRIVATE etcd_names.cc retry.cc session.cc)
+target_sources(keyway_ctl PRIVATE past_revision.cc rewind/change_list.cc rewind/change_writer.cc rewind/key_pages.cc
+  rewind/plan.cc rewind/rewind_command.cc)
 target_link_libraries(keyway_ctl PUBLIC keyway_console keyway_doctor keyway_layout ${KEYWAY_EVENT_LIBRARY}
                       ${KEYWAY_EVENT_CORE_LIBRARY})
 target_include_directories(keyway_ctl PUBLIC ${CMAKE_CURRENT_SOURCE_DIR} ${CMAKE_SOURCE_DIR})

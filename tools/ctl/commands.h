@@ -25,6 +25,7 @@ void AddMirrorCommand(Command* root, const Context* context);        // make-mir
 void AddCheckCommands(Command* root, const Context* context);        // check perf, check datascale
 void AddUsageCommand(Command* root, const Context* context);         // usage
 void AddBrowseCommands(Command* root, const Context* context);       // ls, find
+void AddRewindCommand(Command* root, const Context* context);        // rewind
 void AddConsoleCommand(Command* root, const Context* context);       // console
 void AddDoctorCommand(Command* root, const Context* context);        // doctor
 void AddBundleCommand(Command* root, const Context* context);        // support-bundle

@@ -10,6 +10,8 @@
 #include "client.h"
 #include "commands.h"
 #include "etcd_names.h"
+#include "past_revision.h"
+#include "point_in_time.h"
 #include "show.h"
 
 namespace keyway::ctl {
@@ -67,7 +69,9 @@ Fault ApplyRangeEnd(const std::string& range_end, std::string* key, std::string*
   return {};
 }
 
-int RunGet(const Context& context, const GetFlags& flags, const Arguments& arguments) {
+// `maybe_time` is the value of --time, if that is set.
+int RunGet(const Context& context, const GetFlags& flags, const std::string* maybe_time,
+           const Arguments& arguments) {
   etcdserverpb::RangeRequest request;
   const Fault fault = flags.Make(arguments, &request);
   if (fault.code != kOk) return Fail(fault.code, fault.text);
@@ -76,9 +80,16 @@ int RunGet(const Context& context, const GetFlags& flags, const Arguments& argum
     return Fail(kBadArguments, "print-value-only is only for `--write-out=simple`");
   }
   Client client(context);
+  if (maybe_time != nullptr) {
+    if (const int code = SetRevisionByTime(&client, *maybe_time, &request); code != kOk) return code;
+  }
   etcdserverpb::RangeResponse response;
   const int code =
       flags.stream ? CallStream(&client, request, &response) : client.Call(kRange, request, &response);
+  if (code != kOk && maybe_time != nullptr && client.status().detail() == KW_DETAIL_COMPACTED) {
+    return Fail(code, client.error() + ": that time is revision " + std::to_string(request.revision()) +
+                          ". `keywayctl rewind --from FOLDER_OR_URL --to-prefix` can copy keys from the backups");
+  }
   if (code != kOk) return client.Report(code);
   if (context.flags.wants_table(false) && !flags.count_only) {
     PrintTable(response, context.flags.hex);
@@ -324,8 +335,14 @@ void PrintSimple(const etcdserverpb::DeleteRangeResponse& response, bool hex) {
 
 void AddKvCommands(Command* root, const Context* context) {
   auto get_flags = std::make_shared<GetFlags>();
-  get_flags->AddTo(root->Add("get <key> [range_end]", "Read a key or a range of keys",
-                             [=](const Arguments& words) { return RunGet(*context, *get_flags, words); }));
+  // A get in a transaction has no --time, so the flag is not in GetFlags.
+  auto time = std::make_shared<std::string>();
+  auto get = std::make_shared<Command*>();
+  *get = root->Add("get <key> [range_end]", "Read a key or a range of keys", [=](const Arguments& words) {
+    return RunGet(*context, *get_flags, (*get)->IsSet("time") ? time.get() : nullptr, words);
+  });
+  get_flags->AddTo(*get);
+  (*get)->Add("time", time.get(), "Read the keys as they were at this time. " + std::string(kTimeHelp));
   auto put_flags = std::make_shared<PutFlags>();
   Command* const put = root->Add("put <key> <value>", "Write a key",
                                  [=](const Arguments& words) { return RunPut(*context, *put_flags, words); });

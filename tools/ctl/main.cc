@@ -147,6 +147,7 @@ void AddCommands(Command* root, const Context* context) {
   AddMirrorCommand(root, context);
   AddCheckCommands(root, context);
   AddBrowseCommands(root, context);
+  AddRewindCommand(root, context);
   AddConsoleCommand(root, context);
   AddUsageCommand(root, context);
   AddDoctorCommand(root, context);

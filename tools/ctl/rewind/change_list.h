@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+#pragma once
+
+#include <array>
+#include <cstddef>
+#include <cstdint>
+#include <cstdio>
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "kv.h"
+
+namespace keyway::ctl {
+
+struct KeyChange {
+  enum Kind : uint8_t { kCreate, kChange, kDelete, kSkip, kKindCount };
+  struct Head {
+    int64_t mod_revision = 0;  // The key must still have it. 0 means that the key must not exist.
+    int64_t lease = 0;
+    Kind kind = kCreate;
+    bool frees_space = false;
+    bool has_lost_lease = false;  // The earlier version had a lease that has ended.
+  };
+  Head head;
+  std::string key, value;
+};
+
+using ChangeCounts = std::array<uint64_t, KeyChange::kKindCount>;
+
+// A list of changes that moves to a nameless temporary file when it grows large. Values may be secrets, so the file is
+// encrypted with a key that exists only in this process. The class belongs to the main thread.
+class ChangeList {
+ public:
+  explicit ChangeList(size_t memory_bytes_max = size_t{16} << 20) : memory_bytes_max_(memory_bytes_max) {}
+
+  Fault Add(const KeyChange& change);
+  // Visits the changes in the order in which they were added, and stops at the first fault.
+  Fault ForEach(const std::function<Fault(KeyChange)>& visit) const;
+  [[nodiscard]] const ChangeCounts& counts() const { return counts_; }
+
+ private:
+  struct FileCloser {
+    void operator()(std::FILE* file) const { std::fclose(file); }
+  };
+  Fault MoveToFile();
+  // Encrypts or decrypts the chunk with this index.
+  bool ApplyCipher(size_t index, std::string* chunk) const;
+
+  size_t memory_bytes_max_;
+  ChangeCounts counts_ = {};
+  std::string newest_;  // The encoded changes that are not in the file.
+  std::unique_ptr<std::FILE, FileCloser> file_;
+  std::vector<size_t> chunk_bytes_;
+  std::array<unsigned char, 32> file_key_ = {};
+};
+
+}  // namespace keyway::ctl

@@ -1,0 +1,157 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "rewind/change_writer.h"
+
+#include <chrono>
+#include <cstdio>
+#include <span>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "quoting.h"
+#include "rewind/key_pages.h"
+#include "rewind/key_progress.h"
+#include "session.h"
+
+namespace keyway::ctl {
+namespace {
+
+// Both are well below the server's default limits. A transaction that exceeds lower limits is split.
+constexpr size_t kRewindBatchKeysMax = 100;
+constexpr size_t kRewindBatchBytesMax = 256U << 10;
+
+etcdserverpb::TxnRequest MakeGuardedTxn(std::span<const KeyChange> changes) {
+  etcdserverpb::TxnRequest txn;
+  for (const KeyChange& change : changes) {
+    etcdserverpb::Compare* const guard = txn.add_compare();
+    guard->set_key(change.key);
+    guard->set_target(etcdserverpb::Compare::MOD);
+    guard->set_result(etcdserverpb::Compare::EQUAL);
+    guard->set_mod_revision(change.head.mod_revision);
+    if (change.head.kind == KeyChange::kDelete) {
+      txn.add_success()->mutable_request_delete_range()->set_key(change.key);
+      continue;
+    }
+    etcdserverpb::PutRequest* const put = txn.add_success()->mutable_request_put();
+    put->set_key(change.key);
+    put->set_value(change.value);
+    put->set_lease(change.head.lease);
+  }
+  return txn;
+}
+
+class ChangeWriter {
+ public:
+  ChangeWriter(Client* client, uint64_t total, bool detaches_leases, RewindResult* result)
+      : client_(client), detaches_leases_(detaches_leases), result_(result), progress_("Wrote", total) {}
+
+  Fault Add(KeyChange change) {
+    const size_t bytes = (2 * change.key.size()) + change.value.size();
+    if (batch_.size() == kRewindBatchKeysMax || batch_bytes_ + bytes > kRewindBatchBytesMax) {
+      if (Fault fault = Flush(); fault.code != kOk) return fault;
+    }
+    batch_bytes_ += bytes;
+    batch_.push_back(std::move(change));
+    return {};
+  }
+
+  Fault Flush() {
+    Fault fault = batch_.empty() ? Fault{} : Write(batch_);
+    progress_.Add(batch_.size());
+    batch_.clear();
+    batch_bytes_ = 0;
+    return fault;
+  }
+
+ private:
+  // The guards make it safe to send a transaction again after an unknown outcome.
+  Fault Write(std::span<KeyChange> changes) {
+    etcdserverpb::TxnResponse response;
+    int code = client_->SleepUntil(std::chrono::steady_clock::now());  // This only checks for a signal.
+    if (code == kOk) code = CallThroughOutage(client_, kTxn, MakeGuardedTxn(changes), &response);
+    if (code == kOk && response.succeeded()) {
+      for (const KeyChange& change : changes) ++result_->written[change.head.kind];
+      return {};
+    }
+    if (code == kInterrupted || (code != kOk && ClassifyFailure(client_->status()) != FailureKind::kFinal)) {
+      return ExplainFailure(code, changes.front());
+    }
+    // The transaction had no effect. Halving it finds the responsible keys, or gets below a limit.
+    if (changes.size() > 1) {
+      const Fault fault = Write(changes.first(changes.size() / 2));
+      return fault.code != kOk ? fault : Write(changes.subspan(changes.size() / 2));
+    }
+    KeyChange& change = changes.front();
+    if (code == kOk) return CheckConflict(change);
+    if (client_->status().detail() != KW_DETAIL_LEASE_NOT_FOUND || change.head.lease == 0) {
+      return ExplainFailure(code, change);
+    }
+    ++result_->ended_leases;
+    ReportKey(change, detaches_leases_ ? "is written without its lease, which has just ended"
+                                       : "was skipped, because its lease has just ended");
+    change.head.lease = 0;
+    return detaches_leases_ ? Write(changes) : Fault{};
+  }
+
+  // A key that is already as planned was written by an attempt whose response was lost, or by another rewind.
+  Fault CheckConflict(const KeyChange& change) {
+    etcdserverpb::RangeRequest request;
+    request.set_key(change.key);
+    etcdserverpb::RangeResponse found;
+    if (const int code = CallThroughOutage(client_, kRange, request, &found); code != kOk) {
+      return ExplainFailure(code, change);
+    }
+    const bool is_as_planned = change.head.kind == KeyChange::kDelete
+                                   ? found.kvs().empty()
+                                   : !found.kvs().empty() && found.kvs(0).value() == change.value &&
+                                         found.kvs(0).lease() == change.head.lease;
+    if (is_as_planned) {
+      ++result_->written[change.head.kind];
+    } else {
+      ++result_->conflicts;
+      ReportKey(change, "was left alone, because another client changed it after the preview");
+    }
+    return {};
+  }
+
+  void ReportKey(const KeyChange& change, const char* text) {
+    progress_.Erase();
+    std::fprintf(stderr, "Warning: %s %s.\n", QuoteForTerminal(change.key).c_str(), text);
+  }
+
+  [[nodiscard]] Fault ExplainFailure(int code, const KeyChange& change) const {
+    if (code == kInterrupted) return {code, "interrupted"};
+    return {code, "cannot write " + QuoteForTerminal(change.key) + ": " + client_->ErrorWithSilentMembers()};
+  }
+
+  Client* const client_;
+  const bool detaches_leases_;
+  RewindResult* const result_;
+  KeyProgress progress_;
+  std::vector<KeyChange> batch_;
+  size_t batch_bytes_ = 0;
+};
+
+}  // namespace
+
+Fault WriteChanges(Client* client, const ChangeList& changes, bool detaches_leases, RewindResult* result) {
+  const ChangeCounts& counts = changes.counts();
+  ChangeWriter writer(client,
+                      counts[KeyChange::kCreate] + counts[KeyChange::kChange] + counts[KeyChange::kDelete],
+                      detaches_leases, result);
+  const Interrupts interrupts;
+  client->WakeAt(interrupts.descriptor());
+  Fault fault;
+  for (const bool frees_space : {true, false}) {
+    if (fault.code != kOk) break;
+    fault = changes.ForEach([&](KeyChange change) {
+      const bool is_due = change.head.kind != KeyChange::kSkip && change.head.frees_space == frees_space;
+      return is_due ? writer.Add(std::move(change)) : Fault{};
+    });
+    if (fault.code == kOk) fault = writer.Flush();
+  }
+  client->WakeAt(-1);
+  return fault;
+}
+
+}  // namespace keyway::ctl

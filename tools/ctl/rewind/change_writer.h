@@ -1,0 +1,24 @@
+// SPDX-License-Identifier: Apache-2.0
+#pragma once
+
+#include <cstdint>
+
+#include "client.h"
+#include "kv.h"
+#include "rewind/change_list.h"
+
+namespace keyway::ctl {
+
+struct RewindResult {
+  ChangeCounts written = {};
+  uint64_t conflicts =
+      0;  // The keys that another client changed after the plan was made. They were left alone.
+  uint64_t ended_leases = 0;  // The keys whose lease ended after the plan was made.
+};
+
+// Writes the changes in small transactions, each of which requires its keys to be as the plan saw them. Changes that free
+// space come first, so that a quota that held the earlier state admits it again. It names each conflict on standard
+// error. It stops at the first key that the cluster refuses, and at SIGINT or SIGTERM. `result` is valid in any case.
+Fault WriteChanges(Client* client, const ChangeList& changes, bool detaches_leases, RewindResult* result);
+
+}  // namespace keyway::ctl

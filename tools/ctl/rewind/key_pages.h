@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <string>
+
+#include "client.h"
+#include "kv.h"
+
+namespace keyway::ctl {
+
+// Makes a repeatable call, and waits out an election or a restart.
+template <typename Request, typename Response>
+int CallThroughOutage(Client* client, const Method<Request, Response>& method, const Request& request,
+                      Response* response) {
+  RetryPolicy policy = RetryPolicy::Persistent(std::chrono::steady_clock::now() + std::chrono::seconds(30));
+  return client->Call(method, request, response, &policy);
+}
+
+// Returns a request for all keys that start with `prefix`, which may be empty.
+etcdserverpb::RangeRequest MakePrefixRange(const std::string& prefix);
+
+// Reads the keys of a prefix in ascending order, a few megabytes at a time. It belongs to the main thread.
+class KeyPages {
+ public:
+  // With revision 0, each page is read at the newest revision, so no compaction can interrupt the reading.
+  KeyPages(Client* client, const std::string& prefix, int64_t revision, bool keys_only);
+
+  // Sets `out` to the next key, or clears it at the end. After a fault, the client has the status.
+  Fault ReadNext(mvccpb::KeyValue* out);
+
+ private:
+  Fault ReadPage();
+
+  Client* const client_;
+  etcdserverpb::RangeRequest request_;
+  etcdserverpb::RangeResponse page_;
+  int next_ = 0;
+  bool has_more_ = true;
+};
+
+}  // namespace keyway::ctl

@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "rewind/plan.h"
+
+#include <fnmatch.h>
+
+#include <algorithm>
+#include <string_view>
+#include <unordered_map>
+#include <utility>
+
+#include "rewind/key_pages.h"
+#include "rewind/key_progress.h"
+
+namespace keyway::ctl {
+namespace {
+
+constexpr size_t kCachedLeasesMax = 100'000;
+
+// A pattern may describe the whole key, or the rest after the prefix.
+bool MatchesKeyPattern(const std::string& pattern, const std::string& prefix, std::string_view rest) {
+  // fnmatch() stops at a zero byte, so a control character that the pattern lacks stands in for it.
+  char substitute = 1;
+  while (substitute < ' ' && pattern.find(substitute) != std::string::npos) ++substitute;
+  std::string key = prefix + std::string(rest);
+  std::ranges::replace(key, '\0', substitute);
+  return ::fnmatch(pattern.c_str(), key.c_str(), 0) == 0 ||
+         ::fnmatch(pattern.c_str(), &key[prefix.size()], 0) == 0;
+}
+
+class RewindPlanner {
+ public:
+  RewindPlanner(Client* client, const RewindScope& scope, RewindPlan* plan)
+      : client_(client), scope_(scope), plan_(plan) {}
+
+  // Plans for the key that has `rest` after its prefix. One of the two versions may be null.
+  Fault PlanKey(std::string_view rest, const mvccpb::KeyValue* maybe_earlier,
+                const mvccpb::KeyValue* maybe_current) {
+    const auto matches = [&](const std::string& pattern) {
+      return MatchesKeyPattern(pattern, scope_.prefix, rest);
+    };
+    if (!scope_.patterns.empty() && std::ranges::none_of(scope_.patterns, matches)) return {};
+    KeyChange change;
+    change.key = scope_.to_prefix + std::string(rest);
+    if (maybe_current != nullptr) change.head.mod_revision = maybe_current->mod_revision();
+    if (maybe_earlier != nullptr) return PlanWrite(*maybe_earlier, maybe_current, std::move(change));
+    change.head.kind = KeyChange::kDelete;
+    change.head.frees_space = true;
+    return scope_.is_missing_only ? Fault{} : plan_->changes.Add(change);
+  }
+
+ private:
+  Fault PlanWrite(const mvccpb::KeyValue& earlier, const mvccpb::KeyValue* maybe_current, KeyChange change) {
+    ++plan_->earlier_keys;
+    const auto is_in_place = [&](int64_t lease) {
+      return maybe_current != nullptr &&
+             (scope_.is_missing_only ||
+              (maybe_current->value() == earlier.value() && maybe_current->lease() == lease));
+    };
+    KeyChange::Head& head = change.head;
+    if (!is_in_place(earlier.lease())) {
+      if (Fault fault = CheckLeaseEnded(earlier.lease(), &head.has_lost_lease); fault.code != kOk)
+        return fault;
+    }
+    head.lease = head.has_lost_lease ? 0 : earlier.lease();
+    if (is_in_place(head.lease)) {
+      ++plan_->unchanged_keys;
+      return {};
+    }
+    plan_->lost_leases += head.has_lost_lease ? 1 : 0;
+    if (head.has_lost_lease && !scope_.detaches_leases) {
+      head.kind = KeyChange::kSkip;
+    } else {
+      head.kind = maybe_current == nullptr ? KeyChange::kCreate : KeyChange::kChange;
+      head.frees_space = maybe_current != nullptr && earlier.value().size() < maybe_current->value().size();
+      change.value = earlier.value();
+    }
+    return plan_->changes.Add(change);
+  }
+
+  Fault CheckLeaseEnded(int64_t lease, bool* has_ended) {
+    if (lease == 0) return {};
+    if (!has_ended_by_lease_.contains(lease)) {
+      etcdserverpb::LeaseTimeToLiveRequest request;
+      request.set_id(lease);
+      etcdserverpb::LeaseTimeToLiveResponse response;
+      const int code = CallThroughOutage(client_, kLeaseTimeToLive, request, &response);
+      if (code != kOk) return {code, client_->ErrorWithSilentMembers()};
+      if (has_ended_by_lease_.size() == kCachedLeasesMax) has_ended_by_lease_.clear();
+      has_ended_by_lease_[lease] = response.ttl() < 0;
+    }
+    *has_ended = has_ended_by_lease_[lease];
+    return {};
+  }
+
+  Client* const client_;
+  const RewindScope& scope_;
+  RewindPlan* const plan_;
+  std::unordered_map<int64_t, bool> has_ended_by_lease_;
+};
+
+}  // namespace
+
+Fault PlanRewind(Client* client, const RewindScope& scope, const KeyReader& read_earlier, RewindPlan* plan) {
+  RewindPlanner planner(client, scope, plan);
+  KeyPages pages(client, scope.to_prefix, 0, scope.is_missing_only);
+  KeyProgress progress("Compared", 0);
+  mvccpb::KeyValue earlier;
+  mvccpb::KeyValue current;
+  Fault fault = read_earlier(&earlier);
+  if (fault.code == kOk) fault = pages.ReadNext(&current);
+  while (fault.code == kOk && !(earlier.key().empty() && current.key().empty())) {
+    bool has_earlier = !earlier.key().empty();
+    bool has_current = !current.key().empty();
+    const std::string_view earlier_rest =
+        std::string_view(earlier.key()).substr(has_earlier ? scope.prefix.size() : 0);
+    const std::string_view current_rest =
+        std::string_view(current.key()).substr(has_current ? scope.to_prefix.size() : 0);
+    if (has_earlier && has_current) {
+      has_earlier = earlier_rest <= current_rest;
+      has_current = current_rest <= earlier_rest;
+    }
+    fault = planner.PlanKey(has_earlier ? earlier_rest : current_rest, has_earlier ? &earlier : nullptr,
+                            has_current ? &current : nullptr);
+    if (fault.code == kOk && has_earlier) fault = read_earlier(&earlier);
+    if (fault.code == kOk && has_current) fault = pages.ReadNext(&current);
+    progress.Add(1);
+  }
+  return fault;
+}
+
+}  // namespace keyway::ctl

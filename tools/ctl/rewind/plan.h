@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Compares the earlier keys of a prefix with the current ones, and lists the changes that make them equal.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "client.h"
+#include "kv.h"
+#include "rewind/change_list.h"
+
+namespace keyway::ctl {
+
+struct RewindScope {
+  std::string prefix, to_prefix;  // They are equal unless the keys are written elsewhere.
+  std::vector<std::string> patterns;
+  bool is_missing_only = false;
+  bool detaches_leases =
+      false;  // A key whose lease has ended is written without one, instead of being skipped.
+};
+
+struct RewindPlan {
+  ChangeList changes;
+  uint64_t earlier_keys = 0;    // The selected keys of the earlier state.
+  uint64_t unchanged_keys = 0;  // Those of them that need no write.
+  uint64_t lost_leases = 0;     // Those of them whose lease has ended.
+};
+
+// Sets its argument to the next key in ascending order, or clears it at the end.
+using KeyReader = std::function<Fault(mvccpb::KeyValue*)>;
+
+// `read_earlier` returns the earlier keys under `scope.prefix`. Nothing is written to the cluster.
+Fault PlanRewind(Client* client, const RewindScope& scope, const KeyReader& read_earlier, RewindPlan* plan);
+
+}  // namespace keyway::ctl

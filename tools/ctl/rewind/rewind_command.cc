@@ -1,0 +1,323 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// rewind: returns a prefix to its state at an earlier time or revision.
+#include <unistd.h>
+
+#include <array>
+#include <cstdint>
+#include <cstdio>
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "backup_keys.h"
+#include "commands.h"
+#include "master_keys.h"
+#include "password.h"
+#include "past_revision.h"
+#include "point_in_time.h"
+#include "quoting.h"
+#include "remote_backup.h"
+#include "rewind/change_writer.h"
+#include "rewind/key_pages.h"
+#include "rewind/plan.h"
+#include "show.h"
+
+namespace keyway::ctl {
+namespace {
+
+constexpr uint64_t kPreviewKeysMax = 50;  // For each kind of change.
+constexpr std::array<const char*, KeyChange::kKindCount> kChangeVerbs = {"create", "change", "delete",
+                                                                         "skip"};
+
+struct RewindFlags {
+  RewindScope scope;
+  std::string time, from, s3_endpoint, ended_leases = "skip";
+  int64_t revision = 0;
+  bool is_confirmed = false, is_dry_run = false;
+  Command* command = nullptr;
+};
+
+std::string CountKeys(uint64_t count) { return std::to_string(count) + (count == 1 ? " key" : " keys"); }
+
+std::string NamePrefix(const std::string& prefix) {
+  return prefix.empty() ? "the whole key space" : QuoteForTerminal(prefix);
+}
+
+Fault CompleteRewindFlags(const Arguments& arguments, RewindFlags* flags) {
+  Command& command = *flags->command;
+  RewindScope& scope = flags->scope;
+  if (arguments.size() != 1) {
+    return {kBadArguments, "rewind needs one argument, the prefix. Put a --match pattern in quotes"};
+  }
+  if (command.IsSet("time") == command.IsSet("revision"))
+    return {kBadArguments, "specify either --time or --revision"};
+  if (command.IsSet("revision") && flags->revision < 1)
+    return {kBadArguments, "--revision must be at least 1"};
+  if (command.IsSet("from") && flags->from.empty()) return {kBadArguments, "--from needs a folder or a URL"};
+  if (flags->ended_leases != "skip" && flags->ended_leases != "detach") {
+    return {kBadArguments, "--ended-leases must be skip or detach, not " + Quoted(flags->ended_leases)};
+  }
+  scope.detaches_leases = flags->ended_leases == "detach";
+  scope.prefix = arguments[0];
+  if (!command.IsSet("to-prefix")) scope.to_prefix = scope.prefix;
+  if (scope.prefix != scope.to_prefix && scope.prefix.starts_with(scope.to_prefix)) {
+    return {kBadArguments, "--to-prefix " + Quoted(scope.to_prefix) + " contains " + Quoted(scope.prefix) +
+                               ", so the copy would replace the original keys. Choose another prefix"};
+  }
+  return {};
+}
+
+// One run of the command.
+class Rewinder {
+ public:
+  Rewinder(const Context& context, const RewindFlags& flags) : client_(context), flags_(flags) {}
+
+  int Run() {
+    Fault fault = MakePlan();
+    if (fault.code == kOk) fault = PrintPreview();
+    if (fault.code != kOk) return Fail(fault.code, fault.text);
+    const ChangeCounts& counts = plan_.changes.counts();
+    if (counts[KeyChange::kCreate] + counts[KeyChange::kChange] + counts[KeyChange::kDelete] == 0) {
+      Say("There is nothing to write.");
+    } else if (flags_.is_dry_run) {
+      Say("Nothing was written, because this is a dry run.");
+    } else {
+      if (fault = Confirm(); fault.code != kOk) return Fail(fault.code, fault.text);
+      fault = Write();
+    }
+    if (client_.context().flags.is_json()) PrintSummaryJson();
+    std::fflush(stdout);
+    return fault.code == kOk ? kOk : Fail(fault.code, fault.text);
+  }
+
+ private:
+  // With -w json, standard output has only the summary.
+  void Say(const std::string& line) const {
+    std::fprintf(client_.context().flags.is_json() ? stderr : stdout, "%s\n", line.c_str());
+  }
+
+  Fault MakePlan() {
+    PastRevision past = {flags_.revision, ""};
+    if (flags_.revision == 0) {
+      Fault fault = ParsePastTime(flags_.time, &time_us_);
+      if (fault.code == kOk) fault = FindPastRevision(&client_, time_us_, /*is_local=*/false, &past);
+      if (fault.code != kOk) return fault;
+    }
+    // Backups have no permissions of their own, so this also checks that the caller may read the destination.
+    etcdserverpb::RangeRequest request = MakePrefixRange(flags_.scope.to_prefix);
+    request.set_count_only(true);
+    etcdserverpb::RangeResponse now;
+    if (const int code = client_.Call(kRange, request, &now); code != kOk) {
+      return {code,
+              "cannot read " + NamePrefix(flags_.scope.to_prefix) + ": " + client_.ErrorWithSilentMembers()};
+    }
+    header_ = now.header();
+
+    std::string reason = past.doubt;
+    if (past.revision != 0) {
+      KeyPages pages(&client_, flags_.scope.prefix, past.revision, /*keys_only=*/false);
+      Fault fault = PlanRewind(
+          &client_, flags_.scope, [&](mvccpb::KeyValue* out) { return pages.ReadNext(out); }, &plan_);
+      revision_ = past.revision;
+      if (fault.code == kOk && !past.doubt.empty())
+        std::fprintf(stderr, "Warning: %s.\n", past.doubt.c_str());
+      const uint32_t detail = fault.code == kOk ? uint32_t{KW_DETAIL_NONE} : client_.status().detail();
+      if (detail != KW_DETAIL_COMPACTED && detail != KW_DETAIL_FUTURE_REVISION) return fault;
+      reason = "revision " + std::to_string(past.revision) +
+               (detail == KW_DETAIL_COMPACTED
+                    ? " has been compacted"
+                    : " does not exist: the cluster is at " + std::to_string(header_.revision()));
+    }
+    if (flags_.from.empty()) return {kError, reason + ". To use the backups, add --from FOLDER_OR_URL"};
+    return PlanFromBackups(past);
+  }
+
+  Fault PlanFromBackups(const PastRevision& past) {
+    const etcdserverpb::RangeRequest range = MakePrefixRange(flags_.scope.prefix);
+    BackupKeys::Query query = {flags_.from, flags_.s3_endpoint, range.key(),         range.range_end(),
+                               {},          past.revision,      header_.cluster_id()};
+    auto keys = std::make_unique<BackupKeys>();
+    // The cluster's own revision for a time is more precise than the time of a scheduled backup.
+    const bool has_revision = past.revision != 0 && past.doubt.empty();
+    std::string error = has_revision ? keys->Open(query) : "";
+    if (time_us_ != 0 && (!has_revision || !error.empty() || keys->cluster_id() != header_.cluster_id())) {
+      query.revision = 0;
+      query.time_ms = static_cast<int64_t>(time_us_ / 1000);
+      keys = std::make_unique<BackupKeys>();
+      error = keys->Open(query);
+    }
+    if (!error.empty()) return {kError, error};
+    if (keys->cluster_id() != 0 && keys->cluster_id() != header_.cluster_id()) {
+      std::fprintf(stderr, "Warning: the backups are of cluster %s, and this is cluster %s.\n",
+                   HexId(keys->cluster_id()).c_str(), HexId(header_.cluster_id()).c_str());
+    } else if (keys->revision() < past.revision) {
+      std::fprintf(
+          stderr,
+          "Warning: the backups lack the changes of revisions %s to %s, which are before that time.\n",
+          std::to_string(keys->revision() + 1).c_str(), std::to_string(past.revision).c_str());
+    }
+    revision_ = keys->revision();
+    is_from_backups_ = true;
+    plan_ = RewindPlan();
+    const auto read = [&](mvccpb::KeyValue* out) {
+      if (!keys->ReadNext(out)) out->Clear();
+      return Fault{keys->error().empty() ? kOk : kError, keys->error()};
+    };
+    return PlanRewind(&client_, flags_.scope, read, &plan_);
+  }
+
+  [[nodiscard]] Fault PrintPreview() const {
+    const RewindScope& scope = flags_.scope;
+    Say("Rewind " + NamePrefix(scope.prefix) + " to revision " + std::to_string(revision_) +
+        (time_us_ == 0 ? "" : " (" + FormatTimeUs(time_us_) + ")") +
+        (is_from_backups_ ? " from the backups" : " from the store's history") +
+        (scope.to_prefix == scope.prefix ? ":" : ", writing to " + NamePrefix(scope.to_prefix) + ":"));
+    ChangeCounts seen = {};
+    uint64_t hidden = 0;
+    Fault fault = plan_.changes.ForEach([&](const KeyChange& change) {
+      std::string verb = kChangeVerbs[change.head.kind];
+      verb.resize(8, ' ');
+      if (++seen[change.head.kind] > kPreviewKeysMax && !flags_.is_dry_run) {
+        ++hidden;
+      } else {
+        Say("  " + verb +
+            (client_.context().flags.hex ? HexBytes(change.key) : QuoteForTerminal(change.key)) +
+            (change.head.has_lost_lease ? " (its lease has ended)" : ""));
+      }
+      return Fault{};
+    });
+    if (fault.code != kOk) return fault;
+    if (hidden != 0) Say("  ... and " + std::to_string(hidden) + " more. --dry-run lists all keys.");
+    Say(std::to_string(seen[KeyChange::kCreate]) + " to create, " + std::to_string(seen[KeyChange::kChange]) +
+        " to change, " + std::to_string(seen[KeyChange::kDelete]) + " to delete, " +
+        std::to_string(plan_.unchanged_keys) + " unchanged.");
+    if (plan_.lost_leases != 0) {
+      Say(CountKeys(plan_.lost_leases) + " whose lease has ended will be " +
+          (scope.detaches_leases
+               ? "written without a lease, and will never expire."
+               : "skipped. To write such keys without a lease, add --ended-leases=detach."));
+    }
+    if (plan_.earlier_keys == 0) {
+      Say(std::string("Warning: at that revision, no key had this prefix") +
+          (scope.patterns.empty() ? "." : " and matched --match."));
+    }
+    return {};
+  }
+
+  [[nodiscard]] Fault Confirm() const {
+    std::fflush(stdout);
+    if (flags_.is_confirmed) return {};
+    std::fputs("Write these changes? [y/N] ", stderr);
+    std::string answer;
+    const bool has_answer = ReadInputLine(&answer);
+    if (::isatty(STDIN_FILENO) == 0 || !has_answer) std::fputs("\n", stderr);
+    if (answer == "y" || answer == "Y" || answer == "yes") return {};
+    return {kError,
+            has_answer
+                ? "canceled. Nothing was written"
+                : "standard input has no answer, so nothing was written. Add --yes to skip the question"};
+  }
+
+  Fault Write() {
+    Fault fault = WriteChanges(&client_, plan_.changes, flags_.scope.detaches_leases, &result_);
+    const ChangeCounts& written = result_.written;
+    Say("Created " + std::to_string(written[KeyChange::kCreate]) + ", changed " +
+        std::to_string(written[KeyChange::kChange]) + " and deleted " +
+        CountKeys(written[KeyChange::kDelete]) + ". The state before this rewind is revision " +
+        std::to_string(header_.revision()) + ".");
+    if (const uint64_t count = plan_.lost_leases + result_.ended_leases; count != 0 && fault.code == kOk) {
+      Say((flags_.scope.detaches_leases ? "Removed the ended lease from " + CountKeys(count) + "."
+                                        : "Skipped " + CountKeys(count) + " whose lease has ended."));
+    }
+    // An age would mean a later time in the next run. A revision of the backups may also exist in a newer history.
+    std::string repeat = "the command again";
+    if (time_us_ != 0) {
+      repeat += is_from_backups_ ? " with --time " + FormatTimeUs(time_us_)
+                                 : " with --revision " + std::to_string(revision_) + " instead of --time";
+    }
+    if (fault.code != kOk) {
+      fault.text += ". The rewind is incomplete. To finish it, run " + repeat;
+    } else if (result_.conflicts != 0) {
+      fault = {kError, "another client changed " + CountKeys(result_.conflicts) +
+                           " after the preview. To overwrite those changes too, run " + repeat};
+    }
+    return fault;
+  }
+
+  void PrintSummaryJson() const {
+    const auto to_json = [](const ChangeCounts& counts) {
+      Json json;
+      for (const auto kind : {KeyChange::kCreate, KeyChange::kChange, KeyChange::kDelete}) {
+        json[kChangeVerbs[kind]] = counts[kind];
+      }
+      return json;
+    };
+    PrintJson({{"revision", revision_},
+               {"source", is_from_backups_ ? "backups" : "history"},
+               {"previous_revision", header_.revision()},
+               {"planned", to_json(plan_.changes.counts())},
+               {"written", to_json(result_.written)},
+               {"unchanged", plan_.unchanged_keys},
+               {"ended_leases", plan_.lost_leases + result_.ended_leases},
+               {"conflicts", result_.conflicts}});
+  }
+
+  Client client_;
+  const RewindFlags& flags_;
+  uint64_t time_us_ = 0;  // It is 0 with --revision.
+  int64_t revision_ = 0;
+  bool is_from_backups_ = false;
+  etcdserverpb::ResponseHeader header_;  // The cluster before the rewind.
+  RewindPlan plan_;
+  RewindResult result_;
+};
+
+int RunRewind(const Context& context, RewindFlags flags, const Arguments& arguments) {
+  if (const Fault fault = CompleteRewindFlags(arguments, &flags); fault.code != kOk)
+    return Fail(fault.code, fault.text);
+  if (context.flags.write_out == "fields" || context.flags.write_out == "protobuf")
+    return FailForm(context.flags);
+  return Rewinder(context, flags).Run();
+}
+
+}  // namespace
+
+void AddRewindCommand(Command* root, const Context* context) {
+  auto flags = std::make_shared<RewindFlags>();
+  Command* const command =
+      root->Add("rewind <prefix>", "Return a prefix to its state at an earlier time or revision",
+                [=](const Arguments& words) { return RunRewind(*context, *flags, words); });
+  flags->command = command;
+  command->Explain(
+      "It shows the keys that it will create, change and delete, and asks before it writes. The earlier "
+      "state comes from\n"
+      "the store's history, or from the backups in --from if that history has been compacted.\n\n"
+      "The writes are ordinary transactions: watchers see them, and permissions and quotas apply. A large "
+      "rewind is not\n"
+      "atomic, and can be repeated after an interruption. A key that another client changes after the "
+      "preview is left\n"
+      "alone and reported, and the exit code is then 1.");
+  command->Add("time", &flags->time, "Rewind to this time. " + std::string(kTimeHelp))
+      ->Add("revision", &flags->revision, "Rewind to this revision.")
+      ->Add("from", &flags->from,
+            "Folder or s3://BUCKET/FOLDER with backups, used if the store no longer has the history.")
+      ->Add("missing-only", &flags->scope.is_missing_only,
+            "Only create keys that are missing. Change and delete nothing.")
+      ->Add("match", &flags->scope.patterns,
+            "Select only keys that match this shell pattern, with or without the prefix. * also matches /. "
+            "Repeat the "
+            "flag to select more keys.")
+      ->Add("to-prefix", &flags->scope.to_prefix,
+            "Write the earlier state under this prefix instead. Other keys there are deleted, unless "
+            "--missing-only is set.")
+      ->Add("ended-leases", &flags->ended_leases,
+            "What to do with a key whose lease has ended: skip it, or detach it from the lease and write it.")
+      ->OfferValues({"skip", "detach"})
+      ->Add("dry-run", &flags->is_dry_run, "List all changes, and write nothing.")
+      ->Add("yes,y", &flags->is_confirmed, "Write without asking.");
+  AddS3Flag(command, &flags->s3_endpoint);
+  AddKeyFileFlag(command, "Decrypt the backups in --from.");
+}
+
+}  // namespace keyway::ctl
