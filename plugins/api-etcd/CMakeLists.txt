@@ -27,7 +27,7 @@ if(KEYWAY_TESTS)
   target_include_directories(api-etcd-testing PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}
                              ${CMAKE_CURRENT_SOURCE_DIR}/tests)
   target_link_libraries(api-etcd-testing PUBLIC api-etcd_static GTest::gtest)
-  keyway_test(NAME api_etcd_wire_test SOURCES wire_test.cc poller_test.cc LIBS api-etcd-testing)
+  keyway_test(NAME api_etcd_wire_test SOURCES wire_test.cc poller_test.cc client_load_test.cc LIBS api-etcd-testing)
   keyway_test(NAME api_etcd_grpc_test TIMEOUT 300 SOURCES tests/grpc_test.cc LIBS api-etcd-testing)
   keyway_test(NAME api_etcd_auth_test SOURCES tests/auth_test.cc LIBS api-etcd-testing)
   keyway_test(NAME api_etcd_http_test TIMEOUT 300 SOURCES tests/http_test.cc tests/gateway_test.cc tests/tls_test.cc

@@ -38,6 +38,7 @@ import grpc
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 import encryption_keys  # noqa: E402
+import fairness  # noqa: E402
 import large_compaction  # noqa: E402
 import oidc_tokens  # noqa: E402
 import results  # noqa: E402
@@ -313,6 +314,54 @@ class Bench:
                 for row, value in large_compaction.measure(cluster.one, self.big, 30):
                     self.record(kind, f"compaction of {30 * self.big // 1_000_000}M, {row}", value)
 
+    def fairness(self, kind):
+        """A light client beside floods. Its targets are ratios to an older build, so it needs the kind "before"."""
+        if kind != "before":
+            return
+        for flood in () if self.is_settling else fairness.FLOODS:
+            capacity = self.measure_flood("now", flood)
+            self.measure_flood("before", flood)
+            self.measure_limited_flood(flood, capacity)
+        self.measure_rules()
+
+    def measure_flood(self, side, flood):
+        """Records the light client's latency beside the flood, and returns the flood's rate alone."""
+        with self.cluster(side, 1, "flood").start() as cluster:
+            if flood.keys != 0:
+                self.fill(cluster.one, flood.keys, fairness.FLOOD_PREFIX)
+            if flood is fairness.FLOODS[0]:
+                for name, value in zip(("median", "p99"), fairness.measure_light(cluster.one)):
+                    self.record(side, f"light alone, {name} ms", value)
+            capacity = fairness.measure_flood_alone(cluster.one, flood)
+            median_ms, p99_ms, rate = fairness.measure_beside(cluster.one, flood)
+        self.record(side, f"light beside {flood.name}, median ms", median_ms)
+        self.record(side, f"light beside {flood.name}, p99 ms", p99_ms)
+        self.record(side, f"{flood.name} alone per second", capacity)
+        self.record(side, f"{flood.name} beside light per second", rate)
+        return capacity
+
+    def measure_limited_flood(self, flood, capacity):
+        row = f"light beside limited {flood.name}, p99 ms"
+        with self.cluster("now", 1, "limited").start() as cluster:
+            if flood.keys != 0:
+                self.fill(cluster.one, flood.keys, fairness.FLOOD_PREFIX)
+            self.record("without", row, fairness.measure_light(cluster.one)[1])
+            fairness.set_limit(cluster.one, fairness.FLOOD_PREFIX, max(1, round(capacity / 10)))
+            self.record("with", row, fairness.measure_beside(cluster.one, flood)[1])
+
+    def measure_rules(self):
+        def run(mode, cluster, is_short):
+            shape = ["--mode", mode, "-c", 100, "-m", 10, "--order", "random", "--key-space", LIST_KEYS]
+            shape += ["--value-size", VALUE_BYTES, *self.length(is_short)]
+            report = self.load(cluster, cluster.one.endpoint, *shape)
+            return {f"1,000 rules: {mode} 100x10 per second": report["operations_per_second"]}
+
+        if self.is_wanted("rules put", "rules range"):
+            with self.sides("before", 1, "rules", LIST_KEYS) as sides:
+                fairness.add_rules(sides["now"].one, "bench/")
+                for mode in ("put", "range"):
+                    self.measure(sides, f"rules {mode}", functools.partial(run, mode), 2 * TURNS)
+
     def compare(
         self, name, observers=(), has_users=False, keys=LIST_KEYS, beside=contextlib.nullcontext,
         limits=(), modes=("put", "range"), without=(), login=None,
@@ -451,7 +500,7 @@ class Bench:
 GROUPS = ["put", "range", "txn", "list", "watch", "memory", "delete", "three", "failover"]
 GROUPS += ["rocksdb", "grpc", "tls", "boundary", "idle_watch", "auth", "oidc", "audit", "backup"]
 GROUPS += ["encryption", "abi", "sim"]
-LONG_GROUPS = ["compaction", *SCALE_GROUPS]
+LONG_GROUPS = ["compaction", "fairness", *SCALE_GROUPS]
 
 
 def log_in(node):
@@ -522,6 +571,8 @@ def main():
     arguments = parser.parse_args()
     if "before" in arguments.kinds and not arguments.before:
         parser.error("--kinds before needs --before KEYWAYD")
+    if "fairness" in arguments.only and "before" not in arguments.kinds:
+        parser.error("the group fairness needs --kinds before --before KEYWAYD")
     rounds = arguments.rounds or (1 if arguments.quick or set(arguments.only) <= set(SCALE_GROUPS) else 3)
     if "etcd" in arguments.kinds:
         peers.etcd()

@@ -55,6 +55,9 @@ FLOORS = {
     "kubernetes: largest sustained cluster, nodes": Floor(ratio=8.0),
     "absent: snapshots received": Floor(absolute=0, at_least=False),
     "join: new member with 1,000,000 keys ms": Floor(ratio=1 / 3, at_least=False),
+    "light beside limited small puts, p99 ms": Floor(ratio=5, at_least=False),
+    "light beside limited 1 MB puts, p99 ms": Floor(ratio=5, at_least=False),
+    "light beside limited lists, p99 ms": Floor(ratio=5, at_least=False),
     "level: top level ms": Floor(ratio=10, at_least=False),
     "level: page of 200 entries ms": Floor(ratio=10, at_least=False),
 }
@@ -67,6 +70,26 @@ IMPROVED = {
     "10,000,000 keys, count ms": 0.01,
     "10,000,000 keys, restart after kill -9 ms": 0.1,
     "10,000,000 keys, restart after SIGTERM ms": 0.1,
+}
+
+# The largest ratios allowed in the group "fairness", against a build without fair queues. None means no target.
+FAIRNESS = {
+    "light alone, median ms": None,
+    "light alone, p99 ms": None,
+    "light beside small puts, median ms": 0.1,
+    "light beside small puts, p99 ms": None,
+    "light beside 1 MB puts, median ms": 0.1,
+    "light beside 1 MB puts, p99 ms": None,
+    "light beside lists, median ms": None,
+    "light beside lists, p99 ms": 0.1,
+    "small puts alone per second": 1 / 0.9,
+    "1 MB puts alone per second": 1 / 0.9,
+    "lists alone per second": 1 / 0.9,
+    "small puts beside light per second": None,
+    "1 MB puts beside light per second": None,
+    "lists beside light per second": None,
+    "1,000 rules: put 100x10 per second": 1 / 0.9,
+    "1,000 rules: range 100x10 per second": 1 / 0.9,
 }
 
 
@@ -114,7 +137,8 @@ def worse_by(row, by_kind):
 
 def is_uncertain(row, by_kind):
     _, least, most = worse_by(row, by_kind)
-    return least <= WORSE_MAX < most
+    limit = FAIRNESS.get(row, WORSE_MAX)
+    return limit is not None and least <= limit < most
 
 
 def table_of_builds(results):
@@ -126,7 +150,8 @@ def table_of_builds(results):
     for row, by_kind in results.items():
         now, before = by_kind["now"], by_kind["before"]
         ratio, least, most = worse_by(row, by_kind)
-        verdict = "PASS" if ratio <= IMPROVED.get(row.removeprefix("large: "), WORSE_MAX) else "MISS"
+        limit = (IMPROVED | FAIRNESS).get(row.removeprefix("large: "), WORSE_MAX)
+        verdict = "" if limit is None else "PASS" if ratio <= limit else "MISS"
         print(
             f"{row:44} {statistics.median(now):14,.1f} {statistics.median(before):14,.1f} {len(now):6}  "
             f"{ratio:.3f} [{least:.2f}-{most:.2f}] {verdict}{', uncertain' if is_uncertain(row, by_kind) else ''}"

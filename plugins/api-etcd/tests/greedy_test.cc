@@ -46,6 +46,23 @@ void ExpectServing(Api* api) {
   EXPECT_EQ(PutKey(&other, "other", "1"), 0);
 }
 
+TEST(Greedy, ARenewalDoesNotWaitForThePlacesOfItsConnection) {
+  Api api;
+  Client client(api.port());
+  pb::PutRequest put;
+  put.set_key("a");
+  api.kernel().Pause();
+  for (size_t i = 0; i < kCallsPerConnectionMax + 20; ++i) {
+    client.Open("/etcdserverpb.KV/Put", {}, Frame(put.SerializeAsString()), true);
+  }
+  ASSERT_TRUE(client.Until([&] { return api.kernel().requests_waiting() == kCallsPerConnectionMax; }));
+
+  client.Open("/etcdserverpb.Lease/LeaseKeepAlive", {}, Frame(""), false);
+
+  EXPECT_TRUE(client.Until([&] { return api.kernel().requests_waiting() == kCallsPerConnectionMax + 1; }));
+  api.kernel().Resume();
+}
+
 // Each field of them comes as one byte, once HPACK has it in its table.
 TEST(Greedy, RepeatedFieldsOfOpenRequestsDoNotFillTheMemory) {
   Api api(kLittleMemory);
