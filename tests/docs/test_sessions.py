@@ -75,6 +75,10 @@ def test_settings(replay):
     assert "No option changed." in replay("docs/operate/settings.md")
 
 
+def test_quotas(replay):
+    assert "2 of 2" in replay("docs/operate/quotas.md")
+
+
 def test_enabling_authentication(replay):
     output = replay(
         "docs/operate/authentication.md#Enable authentication",
