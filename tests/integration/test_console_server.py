@@ -25,6 +25,7 @@ WRITES = (
     "cluster/member/remove",
     *(f"auth/role/{verb}" for verb in ("add", "delete", "grant", "revoke")),
     *(f"auth/user/{verb}" for verb in ("add", "changepw", "delete", "grant", "revoke")),
+    *(f"keyway/limits/{verb}" for verb in ("set", "remove")),
     *(f"keyway/settings/{verb}" for verb in ("set", "reset", "reload")),
 )
 

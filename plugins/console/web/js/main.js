@@ -7,6 +7,7 @@ import { endSsoSession, takeIssuerResponse } from "./api/sso.js";
 import { Route } from "./lib/route.js";
 import { createSignalSequence } from "./lib/tasks.js";
 import { showAccess } from "./pages/access.js";
+import { showClients } from "./pages/clients.js";
 import { showCluster } from "./pages/cluster.js";
 import { showKeys } from "./pages/keys.js";
 import { showLeases } from "./pages/leases.js";
@@ -30,6 +31,7 @@ import { renderEmpty, renderError, renderLoading } from "./ui/states.js";
 const PAGES = [
   { name: "keys", title: "Keys", show: showKeys },
   { name: "cluster", title: "Cluster", show: showCluster },
+  { name: "clients", title: "Clients", show: showClients },
   { name: "usage", title: "Usage", show: showUsage },
   { name: "leases", title: "Leases", show: showLeases },
   { name: "access", title: "Users and roles", show: showAccess },

@@ -71,6 +71,8 @@
  * @typedef {object} MemberReport
  * @property {{ID?: string, name?: string, peerURLs?: string[], clientURLs?: string[], isLearner?: boolean}} member
  * @property {string} [role]
+ * @property {string} [site]
+ * @property {number} [leader_priority]
  * @property {string} [error]
  * @property {boolean} [is_unchecked]
  * @property {string} [lag]
@@ -85,10 +87,23 @@
  */
 /** @typedef {{memberID?: string, alarm?: string}} Alarm */
 /**
+ * @typedef {object} SiteStatus
+ * @property {string} [name]
+ * @property {boolean} [is_primary]
+ * @property {number} [members]
+ * @property {number} [voters]
+ * @property {number} [reachable_members]
+ * @property {boolean} [has_lag]
+ * @property {string} [lag_revisions]
+ * @property {number} [lag_seconds]
+ * @property {boolean} [is_lag_estimated]
+ */
+/**
  * @typedef {object} ClusterReport
  * @property {Header} [header]
  * @property {string} [leader]
  * @property {MemberReport[]} [members]
+ * @property {SiteStatus[]} [sites]
  * @property {Alarm[]} [alarms]
  * @property {{member?: string, finding?: string, advice?: string}[]} [findings]
  */

@@ -12,6 +12,7 @@ import { encodeRange, toVersion } from "./keys.js";
  * @property {(changes: Version[]) => void} onChanges
  * @property {(isLive: boolean) => void} onState
  * @property {() => void} onGap Compaction removed changes while the connection was down.
+ * @property {string[]} [filters] The kinds of events to leave out, such as "NOPUT".
  */
 
 const RECONNECT_DELAY_MS = 1000;
@@ -41,7 +42,12 @@ export async function followChanges(ranges, startRevision, signal, watcher) {
   const nextRevisions = ranges.map(() => startRevision);
   while (!signal.aborted) {
     const requests = ranges.map((range, i) => ({
-      create_request: { ...encodeRange(range), watch_id: i + 1, start_revision: nextRevisions[i] },
+      create_request: {
+        ...encodeRange(range),
+        watch_id: i + 1,
+        start_revision: nextRevisions[i],
+        filters: watcher.filters,
+      },
     }));
     try {
       for await (const response of openWatch(requests, signal)) {

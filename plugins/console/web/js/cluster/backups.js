@@ -3,7 +3,7 @@
 import { post } from "../api/http.js";
 import { listMembers } from "../api/monitor.js";
 import { session } from "../api/session.js";
-import { formatAge, formatBytes, formatDuration } from "../lib/format.js";
+import { formatAge, formatBytes, formatCount, formatDuration, formatPlural } from "../lib/format.js";
 import { confirmAction } from "../ui/confirm.js";
 import { h, renderName, saveFile } from "../ui/dom.js";
 import { renderNotice } from "../ui/states.js";
@@ -11,6 +11,8 @@ import { renderBadge, renderButton, renderCard, renderTable } from "../ui/widget
 import { renderMemberLink } from "./members.js";
 
 /** @import { MemberReport } from "../api/messages.js" */
+
+const UNSAVED_SECONDS_HIGH = 60;
 
 /** @param {number} [unixSeconds] */
 const renderTime = (unixSeconds) =>
@@ -27,7 +29,9 @@ function renderSchedule(report, newestSuccess) {
   const options = report.plugins?.find(({ id }) => id === "backup")?.options ?? [];
   /** @param {string} name */
   const getOption = (name) => options.find(({ key }) => key === name)?.values?.[0];
-  const intervalMs = Number(getOption("every"));
+  const intervalMs = Number(
+    getOption(report.figures?.backup_uploader === undefined ? "every" : "upload_every"),
+  );
   const idle = newestSuccess > 0 ? renderBadge("Standby") : renderBadge("No backup yet", "warn");
   const waiting = backup_success_s ? renderBadge("OK", "good") : idle;
   return [
@@ -39,6 +43,29 @@ function renderSchedule(report, newestSuccess) {
     renderTime(backup_failure_s),
     backup_bytes ? formatBytes(backup_bytes) : "–",
   ];
+}
+
+/** Tells how much a loss of the cluster would cost now. It returns nothing without continuous backup. */
+function renderExposure() {
+  const continuous = listMembers().flatMap(({ figures }) =>
+    figures?.backup_uploader === undefined ? [] : [figures],
+  );
+  if (continuous.length === 0) return null;
+  const title = h("strong", {}, "Continuous backup: ");
+  const [best] = continuous
+    .filter(({ backup_uploader }) => backup_uploader)
+    .sort((left, right) => (right.backup_saved_revision ?? 0) - (left.backup_saved_revision ?? 0));
+  if (!best) return renderNotice("warn", title, "no reachable member uploads changes now.");
+  const { backup_saved_revision = 0, backup_unsaved_revisions = 0, backup_unsaved_s = 0 } = best;
+  const saved = backup_saved_revision
+    ? `The newest restorable revision is ${formatCount(backup_saved_revision)}.`
+    : "No revision is known to be restorable yet.";
+  const loss =
+    backup_unsaved_revisions || backup_unsaved_s
+      ? `losing the cluster now would lose the last ${formatDuration(backup_unsaved_s)} (${formatPlural(backup_unsaved_revisions, "revision")}).`
+      : "every change is in the destination.";
+  const isLate = !backup_saved_revision || backup_unsaved_s > UNSAVED_SECONDS_HIGH;
+  return renderNotice(isLate ? "warn" : "good", title, backup_saved_revision ? `${loss} ${saved}` : saved);
 }
 
 /** @param {AbortSignal} signal */
@@ -102,5 +129,6 @@ export function renderBackups(signal) {
   const download =
     session.identity.is_admin &&
     renderButton("Download a backup", () => confirmDownload(signal), { icon: "download" });
-  return renderCard("Backups", download, content);
+  const exposure = renderExposure();
+  return renderCard("Backups", download, exposure && h("div", { class: "padded" }, exposure), content);
 }

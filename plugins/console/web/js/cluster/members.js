@@ -31,6 +31,7 @@ function renderRole(report) {
   if (role === "leader" || (is_unchecked && member.ID === monitor.report?.leader))
     return renderBadge("Leader", "info");
   if (is_unchecked) return renderBadge("Not checked");
+  if (role === "standby") return renderBadge("Standby");
   if (role === "read replica") return renderBadge("Read replica");
   return role === "learner" ? renderBadge("Learner", "warn") : renderBadge("Follower");
 }
@@ -71,6 +72,7 @@ export function renderMembers() {
         "span",
         { class: "row" },
         renderMemberLink(report),
+        report.site && h("small", { class: "muted" }, "in ", renderName(report.site)),
         isServing && h("small", { class: "muted" }, "serves this page"),
       ),
       renderRole(report),
@@ -180,6 +182,8 @@ export function createMemberView(id) {
     ];
     const identity = renderFacts([
       ["Role", renderRole(report)],
+      ["Site", report.site ? renderName(report.site) : "–"],
+      ["Leader priority", String(report.leader_priority ?? 0)],
       ["Version", renderText(report.version ?? "unknown")],
       ["Client URLs", renderUrls(member.clientURLs)],
       ["Peer URLs", renderUrls(member.peerURLs)],

@@ -4,6 +4,7 @@ import { readPredecessor, replayChanges } from "../api/history.js";
 import { Code, hasCode } from "../api/http.js";
 import { putKey, readKey } from "../api/keys.js";
 import { mayChange, toKeyRange } from "../api/session.js";
+import { RevisionTimes } from "../api/times.js";
 import { isKubernetesKey } from "../decode/value.js";
 import { EMPTY } from "../lib/bytes.js";
 import { formatBytes } from "../lib/format.js";
@@ -15,6 +16,7 @@ import { replaceUrl } from "../ui/navigation.js";
 import { describeError, loadInto, renderEmpty, renderNotice } from "../ui/states.js";
 import { renderBadge, renderButton, renderChoices } from "../ui/widgets.js";
 import { describeVersion } from "./describe.js";
+import { renderWriteTime } from "./time.js";
 import { renderDiff, renderValue } from "./viewer.js";
 
 /** @import { Version } from "../api/keys.js" */
@@ -32,6 +34,8 @@ export class HistoryView {
   /** @type {bigint} */
   #selectedRevision;
   #mode = "Changes";
+  #times = new RevisionTimes();
+  #isLoadingTimes = false;
   #list = h("div", { class: "versions card", role: "group", "aria-label": "Versions" });
   #detail = h("div", { class: "stack" });
   #key;
@@ -148,9 +152,22 @@ export class HistoryView {
         h("strong", {}, `Revision ${modRevision}`),
         badge,
         number > 0n && h("span", { class: "muted" }, `Version ${number} · ${formatBytes(value.length)}`),
+        renderWriteTime(this.#times.get(modRevision)),
       );
     });
     updateChildren(this.#list, items, h("div", { class: "versions-footer muted" }, this.#footer));
+    void this.#loadTimes();
+  }
+
+  /** Only one request runs at a time, because a busy key renders the list again for every change. */
+  async #loadTimes() {
+    if (this.#isLoadingTimes) return;
+    this.#isLoadingTimes = true;
+    const revisions = this.#versions.map(({ modRevision }) => modRevision);
+    const hasLearned = await this.#times.load(revisions, this.#signal);
+    this.#isLoadingTimes = false;
+    const hasNewVersions = this.#versions.some(({ modRevision }) => !revisions.includes(modRevision));
+    if (hasLearned || hasNewVersions) this.#renderList();
   }
 
   #showDetail() {

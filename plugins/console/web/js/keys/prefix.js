@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The view of a prefix: one level of its contents, or its live changes. The empty prefix is the overview of the store.
+// The view of a prefix: its contents, live changes, deleted keys and rewind. The empty prefix is the overview of the store.
 import { scanKeys } from "../api/keys.js";
 import { findServingMember, listMembers, monitor, summarizeHealth } from "../api/monitor.js";
 import { mayChange, mayCreateUnder, session, toPrefixRange } from "../api/session.js";
@@ -8,12 +8,14 @@ import { concatBytes, EMPTY, listAncestors } from "../lib/bytes.js";
 import { formatBytes, formatCount, formatPercent, formatPlural } from "../lib/format.js";
 import { formatRoute } from "../lib/route.js";
 import { escapeName } from "../lib/text.js";
+import { showRewind } from "../rewind/view.js";
 import { h, setChildren, updateChildren } from "../ui/dom.js";
 import { renderIcon } from "../ui/icons.js";
 import { navigate } from "../ui/navigation.js";
 import { describeError, loadInto, renderEmpty, renderNotice } from "../ui/states.js";
 import { renderBar, renderButton, renderStats, renderTable, renderTabs } from "../ui/widgets.js";
 import { showChanges } from "./changes.js";
+import { showDeleted } from "./deleted.js";
 import { confirmPrefixDeletion } from "./deletion.js";
 import { listExpanded } from "./levels.js";
 import { renderEntryLink, renderPath } from "./links.js";
@@ -24,6 +26,12 @@ import { parseTyped } from "./search.js";
 /** @import { Route } from "../lib/route.js" */
 
 const PAGE_ENTRIES = 100;
+const TABS = new Map([
+  ["", "Contents"],
+  ["changes", "Live changes"],
+  ["deleted", "Deleted keys"],
+  ["rewind", "Rewind"],
+]);
 
 /** @param {Uint8Array} prefix */
 const renderCreateLink = (prefix) =>
@@ -163,14 +171,14 @@ function showContents(container, overview, prefix, route, signal) {
  * @param {AbortSignal} signal
  */
 export function showPrefix(container, prefix, route, signal) {
-  const isChanges = route.getText("tab") === "changes";
+  const tab = TABS.has(route.getText("tab")) ? route.getText("tab") : "";
   const overview = h("div");
   const remove = () =>
     confirmPrefixDeletion(prefix).catch((error) =>
       setChildren(overview, renderNotice("bad", describeError(error))),
     );
   const mayDelete = prefix.length > 0 && mayChange(toPrefixRange(prefix));
-  const live = isChanges ? createLiveIndicator() : null;
+  const live = tab === "changes" || tab === "deleted" ? createLiveIndicator() : null;
   setChildren(
     container,
     h(
@@ -187,13 +195,15 @@ export function showPrefix(container, prefix, route, signal) {
     overview,
     renderTabs(
       "Views of the prefix",
-      [
-        ["Contents", formatRoute("keys", { prefix }), !isChanges],
-        ["Live changes", formatRoute("keys", { prefix, tab: "changes" }), isChanges],
-      ],
+      [...TABS].map(([name, label]) => [
+        label,
+        formatRoute("keys", { prefix, tab: name || undefined }),
+        name === tab,
+      ]),
       live?.element,
     ),
   );
-  if (live) showChanges(container, prefix, live, signal);
+  if (live) (tab === "changes" ? showChanges : showDeleted)(container, prefix, live, signal);
+  else if (tab === "rewind") showRewind(container, prefix, route, signal);
   else showContents(container, overview, prefix, route, signal);
 }

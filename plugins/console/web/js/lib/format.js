@@ -55,6 +55,16 @@ function formatTwoUnits(count, ratio, larger, smaller) {
 /** @param {number} unixMs */
 export const formatClock = (unixMs) => new Date(unixMs).toLocaleTimeString("en-GB");
 
+/**
+ * Returns the local date and time, such as "2026-12-30 14:05:09".
+ * @param {number} unixMs
+ */
+export const formatDateTime = (unixMs) =>
+  new Date(unixMs - new Date(unixMs).getTimezoneOffset() * 60_000)
+    .toISOString()
+    .slice(0, 19)
+    .replace("T", " ");
+
 /** @param {number} unixMs */
 export const formatAge = (unixMs) =>
   `${formatDuration(Math.max(0, Math.round((Date.now() - unixMs) / 1000)))} ago`;

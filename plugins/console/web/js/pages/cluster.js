@@ -5,6 +5,7 @@ import { createCharts } from "../cluster/charts.js";
 import { createMemberView, renderMembers } from "../cluster/members.js";
 import { renderProblems, renderSlowRequests } from "../cluster/problems.js";
 import { followReport } from "../cluster/report.js";
+import { renderSites } from "../cluster/sites.js";
 import { formatCount, formatPlural } from "../lib/format.js";
 import { h, renderName, setChildren, updateChildren } from "../ui/dom.js";
 import { renderPageHeader, renderStats } from "../ui/widgets.js";
@@ -69,7 +70,12 @@ export function showCluster(container, route, signal) {
     createCharts(signal),
     slow,
   );
-  followReport(live, signal, (report) => [renderSummary(report), renderMembers(), renderProblems(report)]);
+  followReport(live, signal, (report) => [
+    renderSummary(report),
+    renderSites(report),
+    renderMembers(),
+    renderProblems(report),
+  ]);
   monitor.addEventListener("report", updateSlow, { signal });
   updateSlow();
 }

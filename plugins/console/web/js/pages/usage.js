@@ -17,6 +17,7 @@ import {
   renderStats,
   renderTable,
 } from "../ui/widgets.js";
+import { loadQuotas } from "../usage/quotas.js";
 
 /** @import { Entry } from "../api/keys.js" */
 /** @import { Route } from "../lib/route.js" */
@@ -110,12 +111,14 @@ export function showUsage(container, route, signal) {
   const createTotals = () => ({ largest: [], entries: 0, keys: 0, bytes: 0, next: "" });
   /** @type {Totals | undefined} */
   let shown;
-  const [stats, table] = [h("div"), h("div")];
+  const [stats, quotas, table] = [h("div"), h("div"), h("div")];
   const showTotals = () => shown && updateChildren(stats, renderTotals(prefix, shown));
 
   /** @type {(earlier: Totals) => Promise<void>} */
   const measure = (earlier) => {
     table.replaceChildren();
+    if (session.identity.is_admin && prefix.length === 0)
+      void loadQuotas(signal).then((card) => setChildren(quotas, card));
     return loadInto(table, signal, async () => {
       const totals = { ...earlier };
       await measureRound(prefix, totals, signal);
@@ -144,6 +147,7 @@ export function showUsage(container, route, signal) {
       renderButton("Refresh", () => measure(createTotals())),
     ),
     stats,
+    quotas,
     renderCard(title, browse, table),
   );
   monitor.addEventListener("report", showTotals, { signal });

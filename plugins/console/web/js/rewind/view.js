@@ -1,0 +1,254 @@
+// SPDX-License-Identifier: Apache-2.0
+// The view that returns a prefix to an earlier time or revision, after a preview.
+import { Code, hasCode } from "../api/http.js";
+import { mayChange, toPrefixRange } from "../api/session.js";
+import { findRevisionAt } from "../api/times.js";
+import { isKubernetesKey } from "../decode/value.js";
+import { renderPreview } from "../keys/deletion.js";
+import { describeVersion } from "../keys/describe.js";
+import { renderEntryLink } from "../keys/links.js";
+import { formatCount, formatDateTime, formatPlural } from "../lib/format.js";
+import { formatRoute } from "../lib/route.js";
+import { quoteForShell } from "../lib/shell.js";
+import { escapeName } from "../lib/text.js";
+import { confirmAction } from "../ui/confirm.js";
+import { h, renderName, setChildren } from "../ui/dom.js";
+import { navigate, reloadView } from "../ui/navigation.js";
+import { loadInto, renderEmpty, renderNotice } from "../ui/states.js";
+import {
+  renderBadge,
+  renderButton,
+  renderCard,
+  renderField,
+  renderStats,
+  renderTable,
+} from "../ui/widgets.js";
+import { applySteps, planRewind, TooLargeError } from "./plan.js";
+
+/** @import { Route } from "../lib/route.js" */
+/** @import { Plan, Step } from "./plan.js" */
+/** @typedef {{prefix: Uint8Array, revision: bigint, timeMs: number, isMissingOnly: boolean}} Target */
+
+const SHOWN_STEPS_MAX = 200;
+const CREATE = /** @type {const} */ (["Create", "good"]);
+const CHANGE = /** @type {const} */ (["Change", "info"]);
+const DELETE = /** @type {const} */ (["Delete", "bad"]);
+
+/** @param {Step} step */
+const classify = ({ earlier, current }) => (!current ? CREATE : earlier ? CHANGE : DELETE);
+
+/**
+ * @param {Target} target
+ * @param {string[]} flags
+ */
+function renderCommand({ prefix, revision, timeMs, isMissingOnly }, ...flags) {
+  const point = revision ? `--revision ${revision}` : `--time ${new Date(timeMs).toISOString()}`;
+  const words = [point, ...(isMissingOnly ? ["--missing-only"] : []), ...flags, "--", quoteForShell(prefix)];
+  // No shell can pass a zero byte, and a shortened prefix would select more keys.
+  return h("code", {}, prefix.includes(0) ? "keywayctl rewind" : `keywayctl rewind ${words.join(" ")}`);
+}
+
+/** @param {Target} target */
+function renderForm({ prefix, revision, timeMs, isMissingOnly }) {
+  const time = h("input", { type: "datetime-local", step: 1 });
+  const number = h("input", { inputmode: "numeric", pattern: "\\d{1,18}" });
+  const missing = h("input", { type: "checkbox", checked: isMissingOnly });
+  time.addEventListener("input", () => (number.value = ""));
+  number.addEventListener("input", () => (time.value = ""));
+  if (revision) number.value = String(revision);
+  else if (timeMs) time.value = formatDateTime(timeMs).replace(" ", "T");
+  /** @param {Event} event */
+  const onsubmit = (event) => {
+    event.preventDefault();
+    const href = formatRoute("keys", {
+      prefix,
+      tab: "rewind",
+      rev: number.value || undefined,
+      time: time.value ? new Date(time.value).toISOString() : undefined,
+      missing: missing.checked ? "1" : undefined,
+    });
+    if (href === location.hash) reloadView();
+    else navigate(href);
+  };
+  return h(
+    "form",
+    { class: "card padded stack", onsubmit },
+    h("div", { class: "filters" }, renderField("Local time", time), renderField("Or revision", number)),
+    h(
+      "div",
+      { class: "row spread" },
+      h("label", { class: "check" }, missing, "Only restore deleted keys"),
+      h("button", { class: "button primary" }, "Preview"),
+    ),
+  );
+}
+
+/**
+ * Resolves with the keys that another client changed after the preview, or with null if nothing was attempted.
+ * @param {Target} target
+ * @param {Step[]} steps
+ */
+async function confirmRewind({ prefix, revision }, steps) {
+  /** @type {[Step[], Step[]]} */
+  const [pending, conflicts] = [[...steps], []];
+  const progress = h("p", { class: "muted", role: "status" });
+  const isHarmless = steps.every((step) => classify(step) === CREATE);
+  const showProgress = () => {
+    progress.textContent = `Done: ${formatCount(steps.length - pending.length)} of ${formatCount(steps.length)}.`;
+  };
+  await confirmAction({
+    title: `Rewind ${formatPlural(steps.length, "key")}?`,
+    body: [
+      h("p", {}, "Keys under ", renderName(prefix), ` return to their state at revision ${revision}.`),
+      h("p", {}, "The changes are ordinary writes, in several transactions. Watchers see them."),
+      progress,
+    ],
+    phrase: isHarmless ? "" : escapeName(prefix) || "all keys",
+    action: `Rewind ${formatPlural(steps.length, "key")}`,
+    isHarmless,
+    async run() {
+      await applySteps(pending, conflicts, showProgress);
+      return `Rewound ${formatPlural(steps.length - conflicts.length, "key")}`;
+    },
+  });
+  return pending.length < steps.length ? conflicts : null;
+}
+
+/**
+ * @param {string} text
+ * @param {Step[]} steps
+ */
+const renderSkipped = (text, steps) =>
+  steps.length > 0 &&
+  renderNotice(
+    "warn",
+    h("p", {}, text),
+    renderPreview(
+      steps.map(({ key }) => key),
+      steps.length,
+    ),
+  );
+
+/** @param {Step[]} steps */
+async function hasKubernetesObjects(steps) {
+  for (const { key, earlier, current } of steps) {
+    if (isKubernetesKey(key)) return true;
+    for (const version of [earlier, current]) {
+      if (version && (await describeVersion(version)).isKubernetes) return true;
+    }
+  }
+  return false;
+}
+
+/**
+ * @param {Target} target
+ * @param {Plan} plan
+ * @param {(conflicts: Step[]) => void} onApplied
+ * @returns {Promise<import("../ui/dom.js").Child>}
+ */
+async function renderPlan(target, { steps, expired }, onApplied) {
+  const skipped = renderSkipped("These keys are left out, because their lease has ended:", expired);
+  if (steps.length === 0) {
+    const explanation = `No key needs to change to match revision ${target.revision}.`;
+    return [skipped, h("div", { class: "card" }, renderEmpty("check", "Nothing to rewind", explanation))];
+  }
+  const isKubernetes = await hasKubernetesObjects(steps);
+  const rewind = async () => {
+    const conflicts = await confirmRewind(target, steps);
+    if (conflicts) onApplied(conflicts);
+  };
+  const rows = steps.slice(0, SHOWN_STEPS_MAX).map((step) => {
+    const [label, tone] = classify(step);
+    const href = formatRoute("keys", { key: step.key, tab: "history", rev: step.earlier?.modRevision });
+    return [renderBadge(label, tone), renderEntryLink(step, 0, { href })];
+  });
+  const rest = steps.length - rows.length;
+  return [
+    renderStats(
+      [CREATE, CHANGE, DELETE].map((kind) => [
+        `Keys to ${kind[0].toLowerCase()}`,
+        formatCount(steps.filter((step) => classify(step) === kind).length),
+      ]),
+    ),
+    skipped,
+    isKubernetes &&
+      renderNotice("neutral", "The console does not write Kubernetes objects. Run ", renderCommand(target)),
+    renderCard(
+      `Preview of revision ${target.revision}`,
+      !isKubernetes &&
+        mayChange(toPrefixRange(target.prefix)) &&
+        renderButton("Rewind", rewind, { kind: "danger" }),
+      renderTable(["Action", "Key"], rows),
+      rest > 0 && h("footer", {}, h("span", { class: "muted" }, `and ${formatCount(rest)} more`)),
+    ),
+  ];
+}
+
+/**
+ * @param {Target} target
+ * @param {AbortSignal} signal
+ * @param {(conflicts: Step[]) => void} onApplied
+ */
+async function loadPreview(target, signal, onApplied) {
+  if (!target.revision && target.timeMs > Date.now())
+    return renderNotice("warn", "This time is in the future. Choose an earlier one.");
+  const found = target.revision ? null : await findRevisionAt(target.timeMs, signal);
+  const fromBackups = ["If you have backups, run ", renderCommand(target, "--from FOLDER_OR_URL")];
+  if (found?.revision === 0n) {
+    const oldest = found.oldestMs ? ` The oldest known time is ${formatDateTime(found.oldestMs)}.` : "";
+    return renderNotice("warn", `The members know no revision at this time.${oldest} `, fromBackups);
+  }
+  const resolved = { ...target, revision: found?.revision ?? target.revision };
+  try {
+    const plan = await planRewind(resolved.prefix, resolved.revision, resolved.isMissingOnly, signal);
+    return [
+      found?.isExact === false &&
+        renderNotice(
+          "warn",
+          `Changes after ${formatDateTime(found.untilMs)} may be missing from this state.`,
+        ),
+      await renderPlan(resolved, plan, onApplied),
+    ];
+  } catch (error) {
+    if (error instanceof TooLargeError)
+      return renderNotice(
+        "neutral",
+        "This prefix is too large for the console. Run ",
+        renderCommand(resolved),
+      );
+    if (!hasCode(error, Code.OUT_OF_RANGE)) throw error;
+    return renderNotice(
+      "warn",
+      `The store's history does not include revision ${resolved.revision}. `,
+      fromBackups,
+    );
+  }
+}
+
+/**
+ * @param {HTMLElement} container
+ * @param {Uint8Array} prefix
+ * @param {Route} route
+ * @param {AbortSignal} signal
+ */
+export function showRewind(container, prefix, route, signal) {
+  const target = {
+    prefix,
+    revision: /^\d{1,18}$/.test(route.getText("rev")) ? BigInt(route.getText("rev")) : 0n,
+    timeMs: Date.parse(route.getText("time")) || 0,
+    isMissingOnly: Boolean(route.getText("missing")),
+  };
+  const [outcome, preview] = [h("div"), h("div", { class: "stack" })];
+  container.append(renderForm(target), outcome, preview);
+  /** @param {Step[]} conflicts */
+  const load = (conflicts) => {
+    setChildren(
+      outcome,
+      renderSkipped("These keys changed after the preview, and were left alone:", conflicts),
+    );
+    preview.replaceChildren();
+    void loadInto(preview, signal, () => loadPreview(target, signal, load));
+  };
+  if (target.revision || target.timeMs) load([]);
+  else preview.append(renderEmpty("leases", "Choose a time or a revision", "The preview changes nothing."));
+}
