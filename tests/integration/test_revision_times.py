@@ -1,0 +1,72 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The map between revisions and times: the RPC and `keywayctl get --time`, across restarts and members."""
+
+import shutil
+import time
+
+import pytest
+
+from harness.cluster import wait_until
+from harness.console_api import send
+from harness.rewind import read_clock, run_ctl
+
+TIMES = "/v3/keyway/times"
+
+
+@pytest.fixture(autouse=True)
+def keyway_only(kind):
+    if kind == "etcd":
+        pytest.skip("about Keyway's own calls")
+
+
+def write_versions(node, values):
+    """Returns a time at which the key had each value."""
+    times = {}
+    for value in values:
+        node.client.put(b"k", value.encode())
+        times[value] = read_clock()
+    return times
+
+
+def check_versions(node, times):
+    for value, moment in times.items():
+        done = run_ctl(node, "get", "k", "--time", moment, "--print-value-only")
+        assert (done.stdout, done.stderr) == (value + "\n", "")
+
+
+def test_times_are_exact_survive_a_crash_and_end_with_their_store(make_cluster):
+    node = make_cluster(1, tls="0").one
+    times = write_versions(node, "abc")
+    check_versions(node, times)
+    assert "choose one" in run_ctl(node, "get", "k", "--time=1s", "--rev=2", code=128).stderr
+    assert "not a valid time" in run_ctl(node, "get", "k", "--time=", code=128).stderr
+
+    before_us = time.time_ns() // 1000
+    revision = node.client.put(b"other", b"").header.revision
+    after_us = time.time_ns() // 1000
+    known, future = send(node.endpoint, TIMES, {"revisions": [revision, revision + 1]}).json["times"]
+    assert before_us <= int(known["earliest_us"]) <= int(known["latest_us"]) <= after_us
+    assert future == {"revision": str(revision + 1)}
+    assert send(node.endpoint, TIMES, {"revisions": [1] * 101}).status == 400
+
+    file = node.data_dir / "revision-times"
+    wait_until("the last note is saved", lambda: file.exists() and file.read_bytes()[-28] == revision)
+    node.kill()
+    node.start().wait_ready()
+    check_versions(node, times)
+
+    node.stop()
+    for name in ("storage", "log"):
+        shutil.rmtree(node.data_dir / name)
+    node.start().wait_ready()
+    write_versions(node, "uvwxyz")
+    assert "knows no revision" in run_ctl(node, "get", "k", "--time", times["b"], code=1).stderr
+
+
+def test_a_member_that_was_down_gets_the_times_from_its_peers(make_cluster):
+    cluster = make_cluster(3)
+    leader, late = cluster.leader(), cluster.followers()[0]
+    late.stop()
+    times = write_versions(leader, "abc")
+    late.start().wait_ready()
+    check_versions(late, times)

@@ -1,0 +1,225 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`keywayctl rewind`: the preview, the guarded writes, and the two sources of the earlier state."""
+
+import contextlib
+import json
+import random
+import signal
+import subprocess
+
+import pytest
+
+from harness.client import prefix_end, rpc
+from harness.cluster import wait_until
+from harness.console_api import add_reader, require_login
+from harness.rewind import compact_after_backup, make_backup_section, make_command, read_clock, run_ctl
+
+
+@pytest.fixture(autouse=True)
+def keyway_only(kind):
+    if kind == "etcd":
+        pytest.skip("about Keyway's own commands")
+
+
+@pytest.fixture
+def node(make_cluster):
+    return make_cluster(1).one
+
+
+def put_all(node, pairs):
+    """Returns the revision afterwards."""
+    puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=value)) for key, value in pairs.items()]
+    for at in range(0, len(puts), 8):
+        node.client.KV.Txn(rpc.TxnRequest(success=puts[at : at + 8]))
+    return node.client.revision()
+
+
+def delete_prefix(node, prefix):
+    node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=prefix, range_end=prefix_end(prefix)))
+
+
+def read_prefix(node, prefix):
+    return {pair.key: pair.value for pair in node.client.prefix(prefix, page=16)}
+
+
+@contextlib.contextmanager
+def preview(node, *arguments):
+    """Yields the process of a rewind that has made its plan, and waits for an answer."""
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    with subprocess.Popen(make_command(node, "rewind", *arguments), text=True, **pipes) as process:
+        try:
+            assert any(" to create, " in line for line in process.stdout), process.stderr.read()
+            yield process
+        finally:
+            process.kill()
+
+
+def test_it_shows_the_changes_asks_and_touches_only_the_prefix(node):
+    before = {b"/a/changed": b"1", b"/a/deleted\0\xff\n": b"\0", b"/a/same": b""}
+    put_all(node, {**before, b"/b": b"1"})
+    time = read_clock()
+    delete_prefix(node, b"/a/deleted")
+    revision = put_all(node, {b"/a/changed": b"2", b"/a/new": b"2", b"/b": b"2"})
+
+    refused = run_ctl(node, "rewind", "/a/", "--time", time, code=1)
+    assert refused.stdout.splitlines()[1:] == [
+        "  change  /a/changed",
+        r'  create  "/a/deleted\x00\xff\x0a"',
+        "  delete  /a/new",
+        "1 to create, 1 to change, 1 to delete, 1 unchanged.",
+    ]
+    assert "--yes" in refused.stderr
+    run_ctl(node, "rewind", "/a/", "--time", time, stdin="n\n", code=1)
+    run_ctl(node, "rewind", "/a/", "--time", time, "--dry-run", "--yes")
+    assert node.client.revision() == revision
+
+    run_ctl(node, "rewind", "/a/", "--time", time, stdin="y\n")
+    assert read_prefix(node, b"/") == {**before, b"/b": b"2"}
+    assert "nothing to write" in run_ctl(node, "rewind", "/a/", "--time", time).stdout
+
+    undone = json.loads(run_ctl(node, "rewind", "", "--revision", revision, "-y", "-w", "json").stdout)
+    assert undone["written"] == {"create": 1, "change": 1, "delete": 1}
+    assert read_prefix(node, b"/") == {b"/a/changed": b"2", b"/a/new": b"2", b"/a/same": b"", b"/b": b"2"}
+
+    for arguments, code, text in (
+        ((), 128, "--time or --revision"),
+        (("--revision=2", "--time=1s"), 128, "--time or --revision"),
+        (("--revision=0",), 128, "at least 1"),
+        (("--time=soon",), 128, "not a valid time"),
+        (("--time=2999-01-01",), 128, "in the future"),
+        (("--revision=2", "--to-prefix=/"), 128, "would replace the original"),
+        (("--revision=2", "--ended-leases=keep"), 128, "skip or detach"),
+        (("--revision=9999",), 1, "does not exist"),
+        (("--time=1d",), 1, "its times begin at"),
+    ):
+        assert text in run_ctl(node, "rewind", "/a/", "-y", *arguments, code=code).stderr
+
+
+def test_selections_and_copies_match_a_model(make_cluster):
+    seed = random.randrange(1 << 32)
+    print("seed", seed)
+    draw = random.Random(seed)
+    node = make_cluster(1, limits=["[limits]", "txn_ops_max = 16"]).one
+
+    def make_pairs():
+        keys = (b"/p/" + bytes(draw.choices(b"ab/\0\xff", k=draw.randrange(5))) for _ in range(200))
+        return {key: draw.choice((b"", b"1", b"22")) for key in keys}
+
+    earlier, later = make_pairs(), make_pairs()
+    revision = put_all(node, earlier)
+    selected = {key: value for key, value in earlier.items() if b"/a" in key[2:] or key[3:4] == b"b"}
+    others = {key: value for key, value in later.items() if b"/a" not in key[2:] and key[3:4] != b"b"}
+    for flags, expected in (
+        ((), earlier),
+        (("--missing-only",), earlier | later),
+        (("--match=/p*/a*", "--match=b*"), others | selected),
+        (("--to-prefix=/p/old/",), later | {b"/p/old/" + key[3:]: value for key, value in earlier.items()}),
+    ):
+        delete_prefix(node, b"/p/")
+        put_all(node, later)
+        run_ctl(node, "rewind", "/p/", "--revision", revision, "--yes", *flags)
+        assert read_prefix(node, b"/") == expected, flags
+
+
+def test_a_change_after_the_preview_is_kept_and_reported(node):
+    revision = put_all(node, {b"/a/%d" % number: b"old" for number in range(4)})
+    delete_prefix(node, b"/a/")
+    put_all(node, {b"/a/0": b"new", b"/a/extra": b"new"})
+    with preview(node, "/a/", "--revision", revision) as process:
+        theirs = {b"/a/0": b"theirs", b"/a/1": b"theirs", b"/a/extra": b"theirs"}
+        put_all(node, {**theirs, b"/a/2": b"old"})
+        errors = process.communicate("yes\n")[1]
+    assert process.returncode == 1
+    assert "changed 3 keys" in errors
+    assert all(f"{key.decode()} was left alone" in errors for key in theirs)
+    assert read_prefix(node, b"/a/") == {**theirs, b"/a/2": b"old", b"/a/3": b"old"}
+
+
+def test_keys_keep_a_live_lease_and_are_skipped_or_detached_from_an_ended_one(node):
+    for lease, key in ((1, b"/live"), (2, b"/ended"), (3, b"/ending")):
+        node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=lease, TTL=3600))
+        node.client.KV.Put(rpc.PutRequest(key=key, value=b"v", lease=lease))
+    revision = node.client.revision()
+    delete_prefix(node, b"/")
+    node.client.Lease.LeaseRevoke(rpc.LeaseRevokeRequest(ID=2))
+
+    def read_leases():
+        return {pair.key: pair.lease for pair in node.client.prefix(b"/")}
+
+    with preview(node, "/", "--revision", revision) as process:
+        node.client.Lease.LeaseRevoke(rpc.LeaseRevokeRequest(ID=3))
+        output, errors = process.communicate("y\n")
+    assert process.returncode == 0
+    assert "Skipped 2 keys whose lease has ended" in output
+    assert "/ending was skipped" in errors
+    assert read_leases() == {b"/live": 1}
+
+    detach = ("rewind", "/", "--revision", revision, "--ended-leases=detach", "--yes")
+    assert "create  /ended (its lease has ended)" in run_ctl(node, *detach).stdout
+    assert read_leases() == {b"/live": 1, b"/ended": 0, b"/ending": 0}
+    assert "nothing to write" in run_ctl(node, *detach).stdout
+
+
+def test_a_large_plan_survives_a_compaction_and_an_interrupted_one_can_be_repeated(node):
+    earlier = {b"/big/%03d" % number: random.randbytes(150_000) for number in range(128)}
+    revision = put_all(node, earlier)
+    delete_prefix(node, b"/big/")
+    deleted = node.client.revision()
+    with preview(node, "/big/", "--revision", revision) as process:
+        process.stdin.write("y\n")
+        process.stdin.flush()
+        wait_until("the first write", lambda: node.client.revision() > deleted, interval=0.001)
+        process.send_signal(signal.SIGINT)
+        errors = process.communicate()[1]
+    # On a fast machine, the rewind may have ended before the signal.
+    assert "The rewind is incomplete" in errors or read_prefix(node, b"/big/") == earlier
+    run_ctl(node, "rewind", "/big/", "--revision", revision, "--yes")
+    assert read_prefix(node, b"/big/") == earlier
+
+    delete_prefix(node, b"/big/")
+    with preview(node, "/big/", "--revision", revision) as process:
+        run_ctl(node, "compaction", "--physical", node.client.revision())
+        process.communicate("y\n")
+    assert process.returncode == 0
+    assert read_prefix(node, b"/big/") == earlier
+
+
+def test_permissions_and_quotas_apply(node):
+    revision = put_all(node, {b"/own/1": b"v", b"/own/2": b"v", b"/read/1": b"v", b"/other/1": b"v"})
+    time = read_clock()
+    delete_prefix(node, b"/")
+    put_all(node, {b"/own/3": b"v", b"/own/4": b"v"})
+    run_ctl(node, "quota", "set", "/own/", "--keys=2")
+    add_reader(node.client, "alice", b"/read/")
+    run_ctl(node, "role", "grant-permission", "alice-0", "readwrite", "/own/", "--prefix")
+    require_login(node.client)
+
+    def rewind(prefix, *flags, code=0):
+        return run_ctl(node, "--user=alice:alice", "rewind", prefix, "--yes", *flags, code=code).stderr
+
+    assert "quota" in rewind("/own/", "--time", time, "--missing-only", code=1)
+    rewind("/own/", "--time", time)
+    assert "cannot write /read/1: etcdserver: permission denied" in rewind("/read/", "--time", time, code=1)
+    assert "permission denied" in rewind("/other/", "--revision", revision, "--to-prefix=/own/x/", code=1)
+    keys = run_ctl(node, "--user=root:root", "get", "/", "--prefix", "--keys-only").stdout.split()
+    assert keys == ["/own/1", "/own/2"]
+
+
+def test_compacted_history_comes_from_the_backups(make_cluster, tmp_path):
+    node = make_cluster(1, observers=make_backup_section(tmp_path)).one
+    wait_until("the first backup", lambda: node.metric("keyway_backup_saved_revision") > 0)
+    earlier = {b"/a/%d\0" % number: b"%d" % number for number in range(20)}
+    revision = put_all(node, earlier)
+    time = read_clock()
+    delete_prefix(node, b"/a/")
+    compact_after_backup(node)
+
+    assert "add --from" in run_ctl(node, "rewind", "/a/", "--time", time, "--yes", code=1).stderr
+    assert "has been compacted" in run_ctl(node, "get", "/a/", "--time", time, code=1).stderr
+    keys = [f"--encryption-key-file={node.cluster.master_key_file}"] if node.encryption else []
+    for point in (f"--time={time}", f"--revision={revision}"):
+        delete_prefix(node, b"/a/")
+        done = run_ctl(node, "rewind", "/a/", point, "--from", tmp_path, "--yes", *keys)
+        assert f"to revision {revision}" in done.stdout
+        assert "from the backups" in done.stdout
+        assert read_prefix(node, b"/") == earlier
