@@ -236,6 +236,68 @@ TEST(Membership, ReplyListsMembersById) {
   for (size_t i = 1; i < 4; ++i) EXPECT_LT(reply->members[i - 1].id, reply->members[i].id);
 }
 
+class SiteMembership : public testing::Test {
+ protected:
+  SiteMembership() {
+    EXPECT_TRUE(members_.Bootstrap({{"a", {"http://a:1"}}}, "token").ok());
+    voter_ = members_.members().begin()->first;
+  }
+  Outcome Change(ChangeKind kind, uint64_t id, const std::string& site = "") {
+    MemberChange decoded;
+    const Member member = {.id = id, .peer_urls = {"http://b:" + std::to_string(id % 1000)}, .site = site};
+    EXPECT_TRUE(DecodeMemberChange(EncodeMemberChange({kind, member}), &decoded));
+    return members_.Apply(decoded);
+  }
+  void Join(uint64_t id, const std::string& site) {
+    EXPECT_TRUE(Change(ChangeKind::kAddLearner, id).ok());
+    EXPECT_TRUE(Change(ChangeKind::kPublish, id, site).ok());
+  }
+  bool IsStandby(uint64_t id) const { return members_.Find(id)->is_standby; }
+
+  Membership members_;
+  uint64_t voter_ = 0;
+};
+
+TEST_F(SiteMembership, WaitsForTheClusterVersion) {
+  Join(1, "west");
+  EXPECT_EQ(members_.Find(1)->site, "");
+  EXPECT_EQ(Change(ChangeKind::kDemote, 1).detail, KW_DETAIL_FEATURE_NOT_ACTIVE);
+}
+
+TEST_F(SiteMembership, ALearnerOutsideThePrimarySiteIsAStandbyInAnyOrderOfPublication) {
+  members_.RaiseVersion(kFeatureSites.cluster_version);
+  Join(1, "west");
+  Join(2, "east");
+  Join(3, "");
+  ASSERT_TRUE(Change(ChangeKind::kPublish, voter_, "east").ok());
+  EXPECT_TRUE(IsStandby(1));
+  EXPECT_FALSE(IsStandby(2) || IsStandby(3));
+  EXPECT_TRUE(members_.CheckLearnerLimit({ChangeKind::kAddLearner, {}}, 3).ok());
+  EXPECT_FALSE(members_.CheckLearnerLimit({ChangeKind::kAddLearner, {}}, 2).ok());
+}
+
+TEST_F(SiteMembership, RolesChangeOnlyByPromotionAndDemotionDuringASwitchover) {
+  members_.RaiseVersion(kFeatureSites.cluster_version);
+  Join(1, "west");
+  Join(2, "west");
+  EXPECT_EQ(Change(ChangeKind::kDemote, voter_).detail, KW_DETAIL_NOT_ENOUGH_STARTED_MEMBERS);
+  ASSERT_TRUE(Change(ChangeKind::kPromote, 1).ok());
+  ASSERT_TRUE(Change(ChangeKind::kDemote, voter_).ok());
+  ASSERT_TRUE(Change(ChangeKind::kPublish, 2, "west").ok());
+  ASSERT_TRUE(Change(ChangeKind::kPublish, voter_).ok());
+  EXPECT_EQ(members_.PrimarySite(), "west");
+  EXPECT_TRUE(IsStandby(voter_) && IsStandby(2) && !IsStandby(1));
+}
+
+TEST(Membership, EncodesASiteAndRefusesABadOne) {
+  Member member = {.id = 1, .is_learner = true, .site = "eu-1", .leader_priority = -7, .is_standby = true};
+  Member decoded;
+  ASSERT_TRUE(DecodeMember(EncodeMember(member), &decoded));
+  EXPECT_EQ(decoded, member);
+  member.site = "eu\"1";
+  EXPECT_FALSE(DecodeMember(EncodeMember(member), &decoded));
+}
+
 TEST(Membership, SecondLearnerAndReadReplicasWaitForTheClusterVersion) {
   Membership membership = Cluster(3);
   MemberChange publish = Change(ChangeKind::kPublish, 1);

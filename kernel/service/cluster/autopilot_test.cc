@@ -223,5 +223,16 @@ TEST(Autopilot, PromotesALearnerThatKeepsUp) {
   EXPECT_EQ(*member.registry.Counter("keyway_autopilot_promotions_total", ""), 1u);
 }
 
+TEST(MemberWatchOfSites, NeitherPromotesNorRemovesRemoteMembers) {
+  MemberWatch watch({.promote_ticks = 2, .remove_ticks = 2});
+  const MemberWatch::Look look = {.term = 1,
+                                  .others = {{.id = 2},
+                                             {.id = 3},
+                                             {.id = 4, .is_learner = true, .is_remote = true},
+                                             {.id = 5, .is_learner = true, .is_there = false, .is_remote = true},
+                                             {.id = 6, .is_there = false, .is_remote = true}}};
+  for (int tick = 0; tick < 20; ++tick) EXPECT_TRUE(watch.OnTick(look).empty());
+}
+
 }  // namespace
 }  // namespace keyway::core

@@ -28,6 +28,8 @@ constexpr Defect kDefects[] = {
     {mutant::kForcedMemberObeyed, "TwoClusters.AQuorumKeepsItsWritesBesideAForcedMember"},
     {mutant::kLiveMemberReplaced, "AutoState.ASecondNodeWithTheSameNameWaitsUntilTheFirstIsUnreachable"},
     {mutant::kRemovedLeavesEarly, "Membership.ARemovalIsAnsweredByAFollowerWhenItIsSettled"},
+    {mutant::kDemotedStillVotes, "Sites.DemotedMembersAreNoPartOfTheQuorum"},
+    {mutant::kDemotionUnsaved, "Sites.RolesSurviveARestartOfAllMembers"},
     {mutant::kOldCopyTaken, "OldCopy.ALeaderThatWasKilledIsRefused"},
     {mutant::kOthersForgotten, "RaftRead.SeesWhatOnlyAnotherMemberHasApplied"},
     {mutant::kAnyAnswerConfirms, "RaftRead.AnAnswerConfirmsNoLaterRound"},

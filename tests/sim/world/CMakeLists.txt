@@ -2,7 +2,7 @@
 add_library(keyway_sim STATIC
   cluster.cc cluster_clients.cc cluster_draws.cc cluster_faults.cc cluster_mishaps.cc cluster_operator.cc draws.cc raft_checker.cc script.cc run_seed.cc sim_disk.cc
   sim_log.cc sim_network.cc sim_node.cc sim_store.cc swarm.cc cluster_releases.cc version_checker.cc auto_world.cc
-  cluster_settings.cc sim_settings.cc)
+  cluster_settings.cc cluster_sites.cc sim_settings.cc)
 # It sees the plugin and the kernel, which have names in common that no other program sees together.
 set_source_files_properties(sim_log.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 target_link_libraries(keyway_sim PUBLIC keyway_sim_history keyway_offline keyway_core log-segmented_static)
@@ -23,7 +23,7 @@ keyway_test(NAME sim_install_test SLOW SOURCES install_test.cc log_retention_tes
 keyway_test(NAME sim_apply_test SLOW SOURCES apply_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_half_applied_test SLOW SOURCES half_applied_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_reads_test SLOW SOURCES reads_test.cc read_replica_test.cc LIBS keyway_sim)
-keyway_test(NAME sim_membership_test SLOW SOURCES membership_test.cc auto_state_test.cc two_clusters_test.cc LIBS keyway_sim)
+keyway_test(NAME sim_membership_test SLOW SOURCES membership_test.cc site_test.cc auto_state_test.cc two_clusters_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_stranger_test SLOW SOURCES stranger_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_slowness_test SLOW SOURCES slowness_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_old_copy_test SLOW SOURCES old_copy_test.cc LIBS keyway_sim)

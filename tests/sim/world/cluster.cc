@@ -155,6 +155,7 @@ bool Cluster::StartAlone(size_t slot) {
   config.policy.log_retention_bytes = swarm_.log_retention_bytes;
   config.policy.learners_max = std::max<size_t>(swarm_.read_replicas, 1);
   config.policy.is_read_replica = swarm_.read_replicas != 0 && !machine.is_founder;
+  SetSitePolicy(slot, &config.policy);
   config.store_name = "the sim store";
   if (chaos_ && random_.Chance(swarm_.crash_in_recovery_ppm)) node.DieAtCall(random_.Between(1, 40));
   raft_checker_.OnStart(slot);

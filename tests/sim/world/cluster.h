@@ -216,6 +216,9 @@ class Cluster final : public World {
   // ---- cluster_settings.cc ----
   void ChangeSetting();
   void CheckSettings(size_t slot);
+  // ---- cluster_sites.cc ----
+  void SetSitePolicy(size_t slot, core::MemberPolicy* policy) const;
+  void TakeSiteStep(const Membership& membership);
   // ---- cluster_operator.cc ----
   struct MemberCall;
   struct HashCall;
@@ -267,6 +270,7 @@ class Cluster final : public World {
   std::map<uint64_t, std::unique_ptr<MemberCall>> member_calls_;
   uint64_t removal_possible_until_ns_ = 0;  // The last one that was asked for may still happen.
   uint64_t next_member_call_ = 1;
+  bool wants_west_ = false;  // The site that the operator switches over to.
   std::deque<SettingChange> setting_changes_;
   std::map<uint64_t, std::unique_ptr<HashCall>> hash_calls_;
   std::map<std::pair<int64_t, int64_t>, uint32_t> hashes_;  // Of a revision, after a compaction.

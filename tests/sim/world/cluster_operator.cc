@@ -229,6 +229,7 @@ void Cluster::TakeStep(const Membership& membership) {
     removal_possible_until_ns_ = scheduler_.now_ns() + 10 * kSecond;  // Its time-out, and a late frame.
     return Ask(KW_REQ_MEMBER_REMOVE, machine.member_id, slot, false, [](int32_t, uint64_t) {});
   }
+  if (swarm_.has_sites) return TakeSiteStep(membership);
   size_t learners = 0;
   for (const auto& [id, member] : membership.members()) learners += member.is_learner ? 1 : 0;
   const size_t voters = membership.members().size() - learners;

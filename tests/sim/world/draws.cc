@@ -138,6 +138,18 @@ void DrawSettings(Random* random, Swarm* swarm) {
   if (random->Coin()) NeedSnapshots(random, swarm);
 }
 
+// The procedures that are turned off here assume a fixed number of voters.
+void DrawSites(Random* random, Swarm* swarm) {
+  swarm->has_sites = swarm->heal_all = true;
+  swarm->voters = random->Coin() ? 3 : random->Between(1, 2);
+  swarm->spares = random->Between(1, 3);
+  swarm->preferred_leaders = static_cast<uint32_t>(random->Below(64));
+  swarm->member_ns = kSecond;
+  swarm->damage_ns = swarm->release_ns = swarm->stranger_ns = swarm->mad_ns = swarm->remove_after_ms = 0;
+  swarm->volatile_stores = swarm->read_replicas = 0;
+  swarm->makes_mistakes = swarm->damages_most = swarm->sets_back = swarm->removes_leader = false;
+}
+
 }  // namespace
 
 void AddDraws(uint64_t seed, const Draws& draws, Swarm* swarm) {
@@ -167,6 +179,7 @@ void AddDraws(uint64_t seed, const Draws& draws, Swarm* swarm) {
   draw(Draw::kReadReplicas, 200'000, DrawReadReplicas);
   draw(Draw::kIndexCheckpoints, 500'000, DrawIndexCheckpoints);
   draw(Draw::kSettings, 300'000, DrawSettings);
+  draw(Draw::kSites, 100'000, DrawSites);  // It overrides earlier draws.
 }
 
 }  // namespace keyway::sim

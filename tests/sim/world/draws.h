@@ -42,7 +42,8 @@ struct Swarm;
   X(kLogRetention, "log-retention", true, "the log is retained for absent members, within a small budget")  \
   X(kReadReplicas, "read-replicas", true, "several learners, which serve the clients as read replicas")     \
   X(kIndexCheckpoints, "index-checkpoints", true, "frequent index checkpoints of tiny segments")     \
-  X(kSettings, "settings", true, "cluster settings are set and reset, and files are reloaded")
+  X(kSettings, "settings", true, "cluster settings are set and reset, and files are reloaded") \
+  X(kSites, "sites", true, "two sites with leader priorities; the operator switches over and back")
 
 enum class Draw : uint8_t {
 #define KW_SIM_DRAW_ID(id, name, is_on, what) id,

@@ -125,6 +125,8 @@ std::string Swarm::Text() const {
   if (moves_leader) text += ", leadership moves";
   if (index_checkpoint_after != 0)
     text += ", index checkpoints after " + std::to_string(index_checkpoint_after);
+  if (has_sites) text += ", two sites";
+  if (preferred_leaders != 0) text += ", preferred leaders " + std::to_string(preferred_leaders);
   if (keeps_learner) text += ", a learner";
   if (read_replicas != 0) text += ", read replicas " + std::to_string(read_replicas);
   if (log_retention_bytes != 0) text += ", log retention " + std::to_string(log_retention_bytes);

@@ -84,6 +84,10 @@ struct Swarm {
   uint64_t log_retention_bytes = 0;
   size_t read_replicas = 0;  // So many learners are allowed, and each learner is a read replica.
 
+  // The founders are the site "east", and the spare machines the site "west". The operator switches between them.
+  bool has_sites = false;
+  uint32_t preferred_leaders = 0;  // A bit for each slot that has a higher leader priority.
+
   uint64_t release_ns = 0;  // The mean time between two upgrades or rollbacks. 0: all run today's release.
   uint64_t finalize_after_ms = 86'400'000;
   uint64_t setting_ns = 0;  // The mean time between two changes of a setting. 0: there are none.
