@@ -8,6 +8,10 @@ tests:
       - {series: 'up{job="keyway", instance="a"}', values: 1x120}
       - {series: 'up{job="keyway", instance="b"}', values: 1x100 0 0 0 1x20}
       - {series: 'up{job="etcd", instance="e"}', values: 0x120}
+      # A standby site in a job of its own has no leader among its members.
+      - {series: 'up{job="keyway-west", instance="w"}', values: 1x120}
+      - {series: 'keyway_site_is_primary{job="keyway-west", instance="w", site="west"}', values: 0x120}
+      - {series: 'etcd_server_has_leader{job="keyway-west", instance="w"}', values: 1x120}
       - {series: 'etcd_server_has_leader{job="etcd", instance="e"}', values: 0x120}
       - {series: 'etcd_server_is_leader{job="keyway", instance="a"}', values: 1x120}
       - {series: 'etcd_server_is_leader{job="keyway", instance="b"}', values: 0x120}
@@ -61,6 +65,9 @@ tests:
       - {series: 'keyway_tls_files_rejected{job="keyway", instance="b"}', values: 1x90}
       - {series: 'keyway_audit_failing{job="keyway", instance="b"}', values: 1x90}
       - {series: 'keyway_cluster_conflict{job="keyway", instance="b"}', values: 1x90}
+      - {series: 'keyway_site_lag_seconds{job="keyway", instance="b", site="west"}', values: 90x90}
+      - {series: 'keyway_site_lag_revisions{job="keyway", instance="b", site="west"}', values: 1234x90}
+      - {series: 'keyway_site_reachable_members{job="keyway", instance="b", site="west"}', values: 0x90}
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 90m
@@ -73,6 +80,8 @@ tests:
           - {labels: '{alertname="KeywayFailingWrites"}', value: 1}
           - {labels: '{alertname="KeywayAlarm"}', value: 1}
           - {labels: '{alertname="KeywayTwoClusters"}', value: 1}
+          - {labels: '{alertname="KeywaySiteLagging"}', value: 1}
+          - {labels: '{alertname="KeywaySiteUnreachable"}', value: 1}
           - {labels: '{alertname="KeywaySlowDisk"}', value: 1}
           - {labels: '{alertname="KeywayStoreNearQuota"}', value: 1}
           - {labels: '{alertname="KeywayPrefixNearQuota"}', value: 1}
@@ -82,6 +91,13 @@ tests:
           - {labels: '{alertname="KeywayCertificateFilesRejected"}', value: 1}
           - {labels: '{alertname="KeywayAuditLogFailing"}', value: 1}
     alert_rule_test:
+      - alertname: KeywaySiteLagging
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {job: keyway, site: west, severity: warning}
+            exp_annotations:
+              summary: The site west is 1m 30s behind the primary site.
+              description: "A failover would lose 1234 revisions. Run: keywayctl site status"
       - alertname: KeywayAlarm
         eval_time: 1m
         exp_alerts:

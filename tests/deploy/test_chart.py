@@ -83,6 +83,27 @@ def test_config_changes_the_charts_plugins_and_adds_others(render):
     assert "/etc/keyway/secrets/keys" in [mount["mountPath"] for mount in mounts]
 
 
+def test_a_standby_site_joins_the_other_release_and_never_bootstraps(render):
+    site = {"name": "west", "standbyOf": {"name": "east", "namespace": "db", "clusterDomain": "east.example"}}
+    peers_from = [{"ipBlock": {"cidr": "10.1.0.0/16"}}]
+    secrets = {"source": "secrets", "secrets": {"server": "server", "peer": "peer"}}
+
+    objects = render(site=site, tls=secrets, networkPolicy={"enabled": True, "peersFrom": peers_from})
+
+    cluster = read_config(objects)["cluster"]
+    assert (cluster["site"], cluster["join_only"], cluster["token"]) == ("west", True, "db/east")
+    assert sorted(cluster["members"]) == [f"{name}-{i}" for name in ("east", "keyway") for i in range(3)]
+    assert cluster["members"]["east-2"] == "https://east-2.east-headless.db.svc.east.example:2380"
+    assert objects["NetworkPolicy", "keyway"]["spec"]["ingress"][0]["from"][1:] == peers_from
+    for values, refusal in (
+        ({"site": site | {"name": ""}, "tls": secrets}, "site.name"),
+        ({"site": site | {"standbyOf": {"name": "keyway"}}, "tls": secrets}, "another release name"),
+        ({"site": site, "tls": NO_TLS}, "existingTokenSecret"),
+    ):
+        with pytest.raises(ValueError, match=refusal):
+            render(**values)
+
+
 def test_only_a_changed_setting_restarts_the_members(render):
     three = pod_template(render(tls=NO_TLS))
     assert pod_template(render(tls=NO_TLS, replicas=5)) == three

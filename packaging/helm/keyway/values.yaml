@@ -18,6 +18,19 @@ image:
 fullnameOverride: ""
 clusterDomain: cluster.local
 
+# The manual's page operate/standby-site.md explains sites.
+site:
+  # The name of this release's region or data center.
+  name: ""
+  # Makes this release a standby site of another release, whose pods must be reachable by their DNS names.
+  standbyOf:
+    # The name of that release's StatefulSet. It must differ from this release's.
+    name: ""
+    # Empty: the same as here.
+    namespace: ""
+    clusterDomain: ""
+    replicas: 3
+
 tls:
   # generated: Helm creates two CAs and the certificates. certManager: cert-manager issues them.
   # secrets: you provide them. none: all traffic is in clear text.
@@ -121,6 +134,8 @@ networkPolicy:
   enabled: false
   # The `from` list of the client and metrics ports. Empty: any source. Only members reach the peer port.
   from: []
+  # Further sources that may reach the peer port: the members of another site.
+  peersFrom: []
 
 # The first two need the Prometheus Operator. The dashboard is a ConfigMap for Grafana's sidecar.
 monitoring:

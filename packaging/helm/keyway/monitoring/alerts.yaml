@@ -30,6 +30,10 @@ groups:
         expr: |-
           max by (namespace, job) (up{job=~".*keyway.*"})
           unless on (namespace, job) etcd_server_is_leader{job=~".*keyway.*"} == 1
+          unless on (namespace, job) (
+            keyway_site_is_primary{job=~".*keyway.*"} == 0
+            and on (job, instance) etcd_server_has_leader{job=~".*keyway.*"} == 1
+          )
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -57,6 +61,21 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has a {{ $labels.alarm_type }} alarm."
+      - alert: KeywaySiteLagging
+        expr: max by (namespace, job, site) (keyway_site_lag_seconds{job=~".*keyway.*"}) > 30
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The site {{ $labels.site }} is {{ $value | humanizeDuration }} behind the primary site."
+          description: >-
+            A failover would lose {{ with printf "max(keyway_site_lag_revisions{job='%s',site='%s'})" $labels.job $labels.site | query }}{{ . | first | value | printf "%.0f" }}{{ end }}
+            revisions. Run: keywayctl site status
+      - alert: KeywaySiteUnreachable
+        expr: max by (namespace, job, site) (keyway_site_reachable_members{job=~".*keyway.*"}) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader of {{ $labels.job }} reaches no member of the site {{ $labels.site }}."
       - alert: KeywayTwoClusters
         expr: keyway_cluster_conflict{job=~".*keyway.*"} == 1
         labels: {severity: critical}

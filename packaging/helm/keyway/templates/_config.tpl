@@ -60,6 +60,7 @@
 {{- else if eq $values.tls.clientCertificate "required" -}}
   {{- fail "tls.clientCertificate is required, but tls.source is none. Choose a source of certificates" -}}
 {{- end -}}
+{{- $_ := include "keyway.addSiteOptions" (list $ $cluster) -}}
 {{- if $values.auth.enabled -}}
   {{- $_ := set $cluster "initial_root_password_file" "/etc/keyway/root/root-password" -}}
 {{- else if or $values.auth.rootPassword $values.auth.existingSecret -}}

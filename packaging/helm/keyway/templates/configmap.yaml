@@ -23,6 +23,7 @@ data:
     {{- range include "keyway.memberNames" $ | splitList "," }}
     {{ . }} = {{ replace "POD" . $peerUrl | quote }}
     {{- end }}
+    {{- with include "keyway.otherSiteMembers" $ }}{{ trim . | nindent 4 }}{{ end }}
   {{- end }}
   {{- /* A pod that the update has not reached yet keeps its file. */}}
   {{- $kept := dict }}

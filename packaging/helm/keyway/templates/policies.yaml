@@ -33,6 +33,9 @@ spec:
       from:
         - podSelector:
             matchLabels: {{- include "keyway.instanceLabels" . | nindent 14 }}
+        {{- with .Values.networkPolicy.peersFrom }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
     - ports: [{port: 2379}, {port: 2381}]
       {{- with .Values.networkPolicy.from }}
       from: {{- toYaml . | nindent 8 }}

@@ -2,6 +2,7 @@
 SPDX-License-Identifier: Apache-2.0
 
 An upgrade keeps the CAs. It issues a certificate again if its Secret is missing, or if its names or its CA have changed.
+A standby site starts with the CAs of its primary site.
 */ -}}
 {{- if eq .Values.tls.source "generated" }}
 {{- $name := include "keyway.name" . }}
@@ -10,7 +11,16 @@ An upgrade keeps the CAs. It issues a certificate again if its Secret is missing
 {{- range $role := list "client" "peer" }}
 {{- $suffix := print "-" $role "-ca" }}
 {{- $ca := "" }}
-{{- with lookup "v1" "Secret" $.Release.Namespace (print $name $suffix) }}
+{{- $stored := lookup "v1" "Secret" $.Release.Namespace (print $name $suffix) }}
+{{- $primary := (include "keyway.standbyOf" $ | fromYaml).name }}
+{{- if and $primary (not $stored) }}
+{{- $stored = lookup "v1" "Secret" $.Release.Namespace (print $primary $suffix) }}
+{{- /* Every namespace has this account, so it is missing only if Helm cannot see the cluster. */}}
+{{- if and (not $stored) (lookup "v1" "ServiceAccount" $.Release.Namespace "default") }}
+{{- fail (printf "a standby site needs the primary site's CAs. Copy the Secret %s%s into this namespace" $primary $suffix) }}
+{{- end }}
+{{- end }}
+{{- with $stored }}
 {{- $ca = buildCustomCert (get .data "tls.crt") (get .data "tls.key") }}
 {{- else }}
 {{- $ca = genCA (print $name $suffix) (max $days 7300 | int) }}
