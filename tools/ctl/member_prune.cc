@@ -4,12 +4,15 @@
 #include <algorithm>
 #include <chrono>
 #include <memory>
+#include <set>
 #include <string>
 #include <thread>
 #include <vector>
 
 #include "client.h"
+#include "keyway/abi.h"
 #include "output.h"
+#include "site/sites.h"
 
 namespace keyway::ctl {
 namespace {
@@ -84,6 +87,26 @@ bool IsAccessError(const Client& client) {
          code == RpcStatus::kInvalidArgument;
 }
 
+// Takes the members of other sites than those of the kept members out of `surplus`. The Helm chart prunes with the names
+// of one release, and must not remove the other site.
+int SpareOtherSites(Client* client, const std::vector<std::string>& keep,
+                    std::vector<ListedMember>* surplus) {
+  keywaypb::InspectClusterResponse cluster;
+  if (const int code = client->Call(kInspectSites, keywaypb::InspectClusterRequest(), &cluster);
+      code != kOk) {
+    return client->status().code == KW_UNIMPLEMENTED ? static_cast<int>(kOk) : code;
+  }
+  std::set<std::string> kept_sites;
+  for (const keywaypb::MemberReport& report : cluster.members()) {
+    if (std::ranges::count(keep, report.member().name()) != 0) kept_sites.insert(report.site());
+  }
+  for (const keywaypb::MemberReport& report : cluster.members()) {
+    if (kept_sites.empty() || kept_sites.contains(report.site())) continue;
+    std::erase_if(*surplus, [&](const ListedMember& one) { return one.id() == report.member().id(); });
+  }
+  return kOk;
+}
+
 int RunMemberPrune(const Context& context, const PruneFlags& flags) {
   const std::vector<std::string> keep = SplitCommas(flags.keep);
   if (keep.empty()) return Fail(kBadArguments, "specify the members that remain with --keep=NAME,NAME");
@@ -94,20 +117,23 @@ int RunMemberPrune(const Context& context, const PruneFlags& flags) {
     request.set_linearizable(true);
     etcdserverpb::MemberListResponse list;
     int code = client.Call(kMemberList, request, &list);
-    if (code == kOk) {
-      std::vector<ListedMember> surplus, kept_voters;
-      for (const ListedMember& member : list.members()) {
-        if (std::ranges::count(keep, member.name()) == 0) {
-          surplus.push_back(member);
-        } else if (!member.islearner()) {
-          kept_voters.push_back(member);
-        }
+    std::vector<ListedMember> surplus, kept_voters;
+    for (const ListedMember& member : list.members()) {
+      if (std::ranges::count(keep, member.name()) == 0) {
+        surplus.push_back(member);
+      } else if (!member.islearner()) {
+        kept_voters.push_back(member);
       }
+    }
+    const size_t unlisted_count = surplus.size();
+    if (code == kOk && !surplus.empty()) code = SpareOtherSites(&client, keep, &surplus);
+    if (code == kOk) {
       if (surplus.empty()) {
-        PrintLine("The cluster has no members outside of --keep");
+        PrintLine(std::string("The cluster has no members outside of --keep") +
+                  (unlisted_count == 0 ? "" : ", except in other sites"));
         return kOk;
       }
-      if (kept_voters.empty()) {
+      if (kept_voters.empty() && !std::ranges::all_of(surplus, &ListedMember::islearner)) {
         return Fail(kError, "--keep names no voter of this cluster. Compare it with `keywayctl member list`");
       }
       bool is_leader = false;
@@ -133,7 +159,8 @@ void AddPruneCommand(Command* member, const Context* context) {
               return RunMemberPrune(*context, *flags);
             })
       ->Add("keep", &flags->keep,
-            "Names of the members that remain, separated by commas. Names of no member are ignored.")
+            "Names of the members that remain, separated by commas. Names of no member are ignored. Sites "
+            "without a named member are left alone.")
       ->Add("timeout", &flags->timeout, "How long to retry while the cluster is unavailable or unhealthy.");
 }
 

@@ -65,9 +65,10 @@ RenderedFiles RenderTlsFiles(const ClusterState& state, const CertificateHolder&
   return files;
 }
 
-// A read replica never confirms a bootstrap, so only its own list names it.
+// A read replica never confirms a bootstrap, so only its own list names it. Standby members also list each other,
+// so that a replacement finds the cluster after a failover.
 bool IsListedBy(const ClusterState& state, const std::string& name, const std::string& lister) {
-  return state.IsVoter(name) || name == lister;
+  return state.IsVoter(name) || name == lister || (state.IsStandby(name) && state.IsStandby(lister));
 }
 
 std::string RenderMemberList(const ClusterState& state, const std::string& name) {
@@ -84,12 +85,27 @@ std::string RenderMemberList(const ClusterState& state, const std::string& name)
 // host, so the script keeps a line that equals one of the current list.
 std::set<std::string> ListUnlistedNames(const ClusterState& state, const std::string& name) {
   std::set<std::string> names = state.read_replicas;
+  for (const auto& member : state.sites) {
+    if (state.IsStandby(member.first)) names.insert(member.first);
+  }
   names.erase(name);
   for (const std::string& certificate : state.revoked) {
     const CertificateFacts facts = ReadCertificateFacts(certificate);
     if (facts.is_for_server) names.insert(facts.common_name);
   }
   return names;
+}
+
+// These lines replace @READ_REPLICA@, which every existing shared.toml has in its section [cluster].
+std::string RenderRoleOptions(const ClusterState& state, const std::string& name) {
+  std::vector<std::string> lines;
+  if (state.read_replicas.contains(name)) lines.emplace_back("read_replica = true");
+  if (state.sites.contains(name)) lines.push_back("site = " + QuoteForToml(state.sites.at(name)));
+  if (state.IsStandby(name)) lines.emplace_back("join_only = true");
+  if (state.leader_priorities.contains(name)) {
+    lines.push_back("leader_priority = " + std::to_string(state.leader_priorities.at(name)));
+  }
+  return Joined(lines, "\n");
 }
 
 std::string RenderMemberConfig(const ClusterState& state, const std::string& name) {
@@ -113,7 +129,7 @@ std::string RenderMemberConfig(const ClusterState& state, const std::string& nam
       {"DATA_DIR", QuoteForToml(state.data_dir)},
       {"CLIENT_URL", QuoteForToml(FormatHostUrl(host, state.client_port))},
       {"TOKEN", QuoteForToml(state.token)},
-      {"READ_REPLICA", state.IsVoter(name) ? "" : "read_replica = true"},
+      {"READ_REPLICA", RenderRoleOptions(state, name)},
       {"MEMBERS", RenderMemberList(state, name)},
       {"TLS_FILES", Joined(tls_files, "\n")},
       {"PEER_LISTENER", QuoteForToml(FormatHostUrl(listener, state.peer_port))},

@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "context.h"
+#include "keyway/site_name.h"
 #include "quoting.h"
 
 namespace keyway::ctl {
@@ -18,7 +19,7 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(CertificateHolder, hosts, client_port, peer_p
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(CaPair, client, peer, client_crl, peer_crl)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ClusterState, format, token, config_dir, data_dir, client_port, peer_port,
                                    days, cas, signing_ca, crl_number, holders, revoked, probe_port,
-                                   read_replicas, has_shared_file)
+                                   read_replicas, has_shared_file, primary_site, sites, leader_priorities)
 
 namespace {
 
@@ -48,27 +49,71 @@ std::string NormalizeMemberHost(const std::string& text) {
   return host;
 }
 
+void CheckSiteName(const std::string& site) {
+  if (IsSiteName(site)) return;
+  throw std::runtime_error("cannot name a site " + QuoteForToml(site) + ". Use " + kSiteNameSyntax);
+}
+
 }  // namespace
 
 ClusterState ClusterState::Parse(const std::string& json) {
   nlohmann::json document = nlohmann::json::parse(json);
-  if (document.at("format") != kFormat) {
+  if (document.at("format") != kFormat && document.at("format") != kFormatWithSites) {
     throw std::runtime_error("it has format " + document.at("format").dump() +
                              ", which needs a newer keywayctl");
   }
   document.emplace("probe_port", 0);
   document.emplace("read_replicas", nlohmann::json::array());
   document.emplace("has_shared_file", false);
+  document.emplace("primary_site", "");
+  document.emplace("sites", nlohmann::json::object());
+  document.emplace("leader_priorities", nlohmann::json::object());
   auto state = document.get<ClusterState>();
   if (state.signing_ca >= state.cas.size()) throw std::runtime_error("it has no CA");
   return state;
 }
 
-std::string ClusterState::Serialize() const { return nlohmann::json(*this).dump(1) + "\n"; }
+std::string ClusterState::Serialize() const {
+  nlohmann::json document = *this;
+  document["format"] = sites.empty() && leader_priorities.empty() ? kFormat : kFormatWithSites;
+  return document.dump(1) + "\n";
+}
+
+bool ClusterState::IsStandby(const std::string& name) const {
+  return sites.contains(name) && sites.at(name) != primary_site;
+}
+
+void ClusterState::SetPrimarySite(const std::string& site) {
+  CheckSiteName(site);
+  for (const auto& [name, holder] : holders) {
+    if (holder.is_member()) sites.emplace(name, site);
+  }
+  if (std::ranges::none_of(sites, [&](const auto& member) { return member.second == site; })) {
+    throw std::runtime_error("no member belongs to the site " + QuoteForToml(site) +
+                             ". Add its members with `keywayctl cluster add-host --site`");
+  }
+  primary_site = site;
+}
+
+void ClusterState::SetLeaderPriority(const std::string& argument) {
+  const size_t equals = argument.find('=');
+  int64_t priority = 0;
+  if (equals == std::string::npos || !ParseInteger(argument.substr(equals + 1), 10, &priority).empty() ||
+      priority < -1000 || priority > 1000) {
+    throw std::runtime_error(
+        "--leader-priority: expected NAME=NUMBER, with a number from -1000 to 1000, got " +
+        QuoteForToml(argument));
+  }
+  const std::string name = argument.substr(0, equals);
+  if (!FindHolder(name).is_member()) throw std::runtime_error(name + " is a client, and cannot lead");
+  leader_priorities[name] = priority;
+  if (priority == 0) leader_priorities.erase(name);
+}
 
 bool ClusterState::IsVoter(const std::string& name) const {
   const auto found = holders.find(name);
-  return found != holders.end() && found->second.is_member() && !read_replicas.contains(name);
+  return found != holders.end() && found->second.is_member() && !read_replicas.contains(name) &&
+         !IsStandby(name);
 }
 
 size_t ClusterState::CountVoters() const {
@@ -91,7 +136,11 @@ void ClusterState::IssueCrls() {
   }
 }
 
-std::string ClusterState::AddMember(const std::string& argument) {
+std::string ClusterState::AddMember(const std::string& argument, const std::string& site) {
+  CheckSiteName(site);
+  if (!site.empty() && primary_site.empty()) {
+    throw std::runtime_error("the existing members have no site name. Name their site with --primary-site");
+  }
   const size_t equals = argument.find('=');
   const bool has_name = equals != std::string::npos;
   std::vector<std::string> hosts = SplitCommas(has_name ? argument.substr(equals + 1) : argument);
@@ -116,6 +165,7 @@ std::string ClusterState::AddMember(const std::string& argument) {
     }
   }
   AddHolder(name, std::move(hosts));
+  if (!primary_site.empty()) sites[name] = site.empty() ? primary_site : site;
   return name;
 }
 
@@ -169,6 +219,8 @@ void ClusterState::Revoke(const std::string& name) {
   const CertificateHolder& holder = FindHolder(name);
   revoked.insert(revoked.end(), holder.issued.begin(), holder.issued.end());
   read_replicas.erase(name);
+  sites.erase(name);
+  leader_priorities.erase(name);
   holders.erase(name);
   IssueCrls();
 }

@@ -32,7 +32,8 @@ struct CaPair {
 };
 
 struct ClusterState {
-  static constexpr int64_t kFormat = 1;
+  // A file with sites or priorities has format 2, because an earlier keywayctl would make voters of its standby members.
+  static constexpr int64_t kFormat = 1, kFormatWithSites = 2;
 
   int64_t format = kFormat;
   std::string token;
@@ -44,21 +45,29 @@ struct ClusterState {
   std::map<std::string, CertificateHolder> holders;
   std::vector<std::string> revoked;
   // Release 0.3.0 did not write the following fields.
-  int64_t probe_port = 0;               // 0 means none.
-  std::set<std::string> read_replicas;  // These members do not vote.
-  bool has_shared_file = false;         // The directory must contain shared.toml.
+  int64_t probe_port = 0;                    // 0 means none.
+  std::set<std::string> read_replicas;       // These members do not vote.
+  std::string primary_site;                  // The site whose members may bootstrap the cluster.
+  std::map<std::string, std::string> sites;  // By member. It is empty unless there is a primary site.
+  std::map<std::string, int64_t> leader_priorities;
+  bool has_shared_file = false;  // The directory must contain shared.toml.
 
   std::string shared_settings;  // The template of every member's keyway.toml.
 
   static ClusterState Parse(const std::string& json);
   std::string Serialize() const;
 
+  bool IsStandby(const std::string& name) const;
   bool IsVoter(const std::string& name) const;
   size_t CountVoters() const;
 
   void AddCas();
-  // `argument` is [NAME=]HOST[,HOST...]. Returns the name.
-  std::string AddMember(const std::string& argument);
+  // `argument` is [NAME=]HOST[,HOST...]. An empty `site` stands for the primary one. Returns the name.
+  std::string AddMember(const std::string& argument, const std::string& site = "");
+  // Names the site of all members if they have none. Otherwise `site` must be one of their sites.
+  void SetPrimarySite(const std::string& site);
+  // `argument` is NAME=PRIORITY.
+  void SetLeaderPriority(const std::string& argument);
   void AddClient(const std::string& name);
   void Renew(const std::string& name);
   void RenewAll();

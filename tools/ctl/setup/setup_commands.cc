@@ -22,6 +22,9 @@ struct SetupFlags {
   std::string directory = "keyway-cluster";
   ClusterState settings;
   bool is_read_replica = false;
+  std::string primary_site,
+      site;  // `site` is that of the standby members in init, and of the new ones in add-host.
+  std::vector<std::string> standby_hosts, leader_priorities;
 };
 
 constexpr int64_t kDefaultProbePort = 2381;
@@ -71,6 +74,12 @@ int RunClusterInit(const SetupFlags& flags, bool has_probe_port, const Arguments
     return Fail(kBadArguments, "cluster init needs the host of each member, as in: cluster init db1 db2 db3");
   if (const std::string error = CheckSetupSettings(flags.settings); !error.empty())
     return Fail(kBadArguments, error);
+  if (flags.standby_hosts.empty() != flags.site.empty() ||
+      (!flags.site.empty() && flags.site == flags.primary_site)) {
+    return Fail(kBadArguments,
+                "a standby site needs --standby for each member, and a name in --standby-site that "
+                "differs from --primary-site");
+  }
   ClusterState state = flags.settings;
   // A cluster with other ports may share its machines with a cluster that has the default ports.
   const ClusterState defaults;
@@ -80,6 +89,9 @@ int RunClusterInit(const SetupFlags& flags, bool has_probe_port, const Arguments
   state.AddCas();
   state.AddClient("root");
   for (const std::string& host : hosts) state.AddMember(host);
+  if (!flags.primary_site.empty()) state.SetPrimarySite(flags.primary_site);
+  for (const std::string& host : flags.standby_hosts) state.AddMember(host, flags.site);
+  for (const std::string& priority : flags.leader_priorities) state.SetLeaderPriority(priority);
   ClusterDirectory(flags.directory, ClusterDirectory::Mode::kCreate).Save(state);
   if (hosts.size() == 1 && hosts.front().find(',') != std::string::npos) {
     PrintLine("Note: this cluster has one member with several addresses. Separate members by spaces.");
@@ -94,29 +106,37 @@ int RunClusterInit(const SetupFlags& flags, bool has_probe_port, const Arguments
   return kOk;
 }
 
-int RunClusterAddHost(const std::string& path, bool is_read_replica, const Arguments& hosts) {
+int RunClusterAddHost(const SetupFlags& flags, const Arguments& hosts) {
+  const std::string& path = flags.directory;
   if (hosts.empty()) return Fail(kBadArguments, "cluster add-host needs the host of the new member");
   const ClusterDirectory directory(path, ClusterDirectory::Mode::kOpen);
   ClusterState state = directory.Load();
+  if (!flags.primary_site.empty()) state.SetPrimarySite(flags.primary_site);
   Arguments replicas;
   for (const std::string& host : hosts) {
-    const std::string name = state.AddMember(host);
-    if (is_read_replica) replicas.push_back(name);
+    const std::string name = state.AddMember(host, flags.site);
+    if (flags.is_read_replica) replicas.push_back(name);
   }
   state.read_replicas.insert(replicas.begin(), replicas.end());
+  for (const std::string& priority : flags.leader_priorities) state.SetLeaderPriority(priority);
   directory.Save(state);
+  if (!flags.primary_site.empty() || !flags.leader_priorities.empty())
+    replicas.clear();  // Other files change too.
   PrintLine(
-      is_read_replica
+      !replicas.empty()
           ? "Run each replica's script. Replicas join by themselves, and the other members need no change:"
           : "Run every member's script. New members join by themselves, and the others keep running:");
   PrintInstallCommands(path, state, replicas);
   return kOk;
 }
 
-int RunClusterUpdate(const std::string& path, const Arguments& arguments) {
+int RunClusterUpdate(const SetupFlags& flags, const Arguments& arguments) {
+  const std::string& path = flags.directory;
   if (!arguments.empty()) return Fail(kBadArguments, "cluster update accepts no arguments");
   const ClusterDirectory directory(path, ClusterDirectory::Mode::kOpen);
-  const ClusterState state = directory.Load();
+  ClusterState state = directory.Load();
+  if (!flags.primary_site.empty()) state.SetPrimarySite(flags.primary_site);
+  for (const std::string& priority : flags.leader_priorities) state.SetLeaderPriority(priority);
   directory.Save(state);
   PrintLine("Wrote the members' files from " + FormatSetupPath(path, "shared.toml") + ". Install them:");
   PrintInstallCommands(path, state);
@@ -211,6 +231,14 @@ int RunClusterRotateCa(const std::string& path, int64_t step, const Arguments& a
   return kOk;
 }
 
+Command* AddSiteFlags(Command* command, SetupFlags* flags) {
+  return command
+      ->Add("primary-site", &flags->primary_site,
+            "Name of the site whose members may bootstrap the cluster. Members without a site get this name.")
+      ->Add("leader-priority", &flags->leader_priorities,
+            "NAME=NUMBER: a member's leader priority, from -1000 to 1000. May be repeated.");
+}
+
 }  // namespace
 
 void AddSetupCommands(Command* cluster, const Context* context) {
@@ -238,19 +266,26 @@ void AddSetupCommands(Command* cluster, const Context* context) {
       ->Add("data-dir", &settings.data_dir, "Data directory on each member.")
       ->Add("days", &settings.days,
             "Validity of member and client certificates, in days. The CAs are valid for ten years.");
+  AddSiteFlags(init, flags.get())
+      ->Add("standby-site", &flags->site, "Name of the standby site.")
+      ->Add("standby", &flags->standby_hosts,
+            "A member of the standby site, as [NAME=]HOST. May be repeated.");
   init->Explain(
       "Each argument is one member. Its first host name or IP address goes into its URLs, and further ones, "
       "such as a load "
       "balancer's, into its certificates only. The command contacts no machine. See "
       "/usr/share/doc/keyway/start/cluster.md.");
-  add("add-host <[name=]host[,host...]>...",
-      "Create the configuration and certificates of an additional member",
-      [=](const Arguments& hosts) {
-        return RunClusterAddHost(flags->directory, flags->is_read_replica, hosts);
-      })
+  Command* const add_host = add("add-host <[name=]host[,host...]>...",
+                                "Create the configuration and certificates of an additional member",
+                                [=](const Arguments& hosts) { return RunClusterAddHost(*flags, hosts); });
+  AddSiteFlags(add_host, flags.get())
+      ->Add("site", &flags->site,
+            "Site of the new members. Outside the primary site, they join as standby members.")
       ->Add("read-replica", &flags->is_read_replica, "Add a member that serves clients and never votes.");
-  add("update", "Write the members' files again after a change to shared.toml",
-      [=](const Arguments& arguments) { return RunClusterUpdate(flags->directory, arguments); });
+  Command* const update =
+      add("update", "Write the members' files again after a change to shared.toml",
+          [=](const Arguments& arguments) { return RunClusterUpdate(*flags, arguments); });
+  AddSiteFlags(update, flags.get());
   add("certificates", "List the issued certificates with their expiry", [=](const Arguments& arguments) {
     return RunClusterCertificates(*context, flags->directory, arguments);
   });

@@ -278,9 +278,8 @@ void AddSiteSwitchoverCommand(Command* site, const Context* context) {
               return Switchover(*context, *flags, arguments[0]).Run();
             })
       ->Add("dry-run", &flags->is_dry_run, "Check the preconditions and print the steps, but change nothing.")
-      ->Add(
-          "keep-voter", &flags->kept_voters,
-          "Names of voters outside the site that keep their vote, such as a tiebreaker in a third location.")
+      ->Add("keep-voter", &flags->kept_voters,
+            "Name of a voter outside the site that keeps its vote, such as a tiebreaker. May be repeated.")
       ->Add("timeout", &flags->timeout, "How long to wait for the site to catch up, and to retry each step.")
       ->Explain(
           "The site's members become the voters, and all other members become standby replicas. Both sites "
