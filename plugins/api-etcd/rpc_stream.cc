@@ -14,6 +14,7 @@
 #include "recipe.h"
 #include "reflection.h"
 #include "rpc_auth.h"
+#include "rpc_failover.h"
 #include "rpc_snapshot.h"
 #include "rpc_unary.h"
 #include "watch_stream.h"
@@ -46,6 +47,8 @@ std::unique_ptr<StreamHandler> MakeStreamHandler(Stream* stream) {
     case Rpc::kUserAdd:
     case Rpc::kUserChangePassword:
       return MakePasswordHandler(stream);
+    case Rpc::kFailover:
+      return MakeFailoverHandler(stream);
     case Rpc::kLock:
     case Rpc::kUnlock:
     case Rpc::kCampaign:
