@@ -104,6 +104,8 @@ void AddSiteCommands(Command* root, const Context* context) {
             [=](const Arguments& arguments) { return RunSiteStatus(*context, arguments); })
       ->Explain("A site's lag is that of its most advanced member, which is what a failover would lose.");
   AddSiteSwitchoverCommand(site, context);
+  AddSiteFailoverCommand(site, context);
+  AddSiteRejoinCommand(site, context);
 }
 
 }  // namespace keyway::ctl
