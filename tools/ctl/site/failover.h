@@ -1,0 +1,14 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The commands for the loss of the primary site, and for its return.
+#pragma once
+
+#include "command.h"
+#include "context.h"
+
+namespace keyway::ctl {
+
+void AddSiteFailoverCommand(Command* site, const Context* context);
+void AddSiteRejoinCommand(Command* site, const Context* context);
+
+}  // namespace keyway::ctl

@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// MemberSurvey asks each member directly for its part in a failover. It needs no quorum, not even for a login.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "client.h"
+#include "etcd/failover.pb.h"
+
+namespace keyway::ctl {
+
+struct SurveyedMember {
+  [[nodiscard]] int64_t revision() const { return status.header().revision(); }
+  // Returns whether this member's log is older than the other's, by Raft's election restriction.
+  [[nodiscard]] bool IsBehind(const SurveyedMember& other) const;
+
+  uint64_t id = 0;
+  std::string name, site, endpoint;
+  bool is_voter = false;
+  bool is_running = false;  // It has responded, perhaps with an error.
+  std::string error;        // If it is empty, `status` is valid.
+  keywaypb::FailoverResponse status;
+};
+using SurveyedMembers = std::vector<SurveyedMember>;
+
+class MemberSurvey {
+ public:
+  explicit MemberSurvey(const Context& context) : context_(context) {}
+
+  // Asks the endpoints, and then all other members. Returns an exit code, and prints an error if no endpoint answers.
+  int Start();
+  // Asks again those members for which `is_wanted` holds, until `is_done` holds or `limit` has passed.
+  bool RepeatUntil(std::chrono::nanoseconds limit,
+                   const std::function<bool(const SurveyedMember&)>& is_wanted,
+                   const std::function<bool()>& is_done);
+  // Returns an exit code, and sets `error` unless that is kOk.
+  int Ask(const std::string& endpoint, keywaypb::FailoverRequest::Action action, int64_t revision,
+          keywaypb::FailoverResponse* response, std::string* error, bool* is_running = nullptr) const;
+
+  // Returns the members that have started, according to the most advanced member that has answered.
+  [[nodiscard]] const SurveyedMembers& members() const { return members_; }
+  [[nodiscard]] SurveyedMembers Select(const std::function<bool(const SurveyedMember&)>& is_wanted) const;
+  [[nodiscard]] uint64_t epoch() const { return view_.epoch(); }
+  // Returns the voter that leads the newest epoch by its own account, or null.
+  [[nodiscard]] const SurveyedMember* FindLeader() const;
+  // Returns whether the site's members are a majority of the voters.
+  [[nodiscard]] bool IsPrimary(const std::string& site) const;
+  // Returns an exit code, and prints an error unless the site has members.
+  [[nodiscard]] int CheckSite(const std::string& site) const;
+
+ private:
+  struct Reply {
+    int code = kOk;
+    bool is_running = false;
+    std::string error;
+    keywaypb::FailoverResponse status;
+  };
+
+  void AskEndpoints(const std::vector<std::string>& endpoints);
+  void ListMembers();
+
+  Context context_;  // It has no user, so that Client does not log in.
+  std::string user_, password_;
+  std::map<std::string, Reply> replies_;  // By endpoint.
+  keywaypb::FailoverResponse view_;
+  SurveyedMembers members_;
+};
+
+std::string JoinMemberNames(const SurveyedMembers& members);
+// Asks on the terminal, and returns whether the answer is "yes".
+bool AskForYes(const std::string& question);
+
+}  // namespace keyway::ctl

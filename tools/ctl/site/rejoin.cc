@@ -1,0 +1,241 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// `site rejoin` saves the writes that only fenced members have, and then lets those members discard their data.
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <chrono>
+#include <cstdio>
+#include <cstring>
+#include <filesystem>
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "json.h"
+#include "output.h"
+#include "site/failover.h"
+#include "site/member_survey.h"
+
+namespace keyway::ctl {
+namespace {
+
+struct RejoinFlags {
+  std::string output = "unreplicated-writes.jsonl";
+  bool is_confirmed = false;
+};
+
+// Creates `*path`, or `*path` with a number if that exists, because an earlier run's file may be the only copy.
+std::FILE* CreateUnusedFile(std::string* path) {
+  const std::string wanted = *path;
+  for (int number = 1;; ++number) {
+    const int file = ::open(path->c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (file >= 0) return ::fdopen(file, "w");
+    if (errno != EEXIST) return nullptr;
+    *path = wanted + "." + std::to_string(number);
+  }
+}
+
+bool SyncFileAndName(std::FILE* file, const std::string& path) {
+  if (std::fflush(file) != 0 || std::ferror(file) != 0 || ::fsync(::fileno(file)) != 0) return false;
+  const std::filesystem::path parent = std::filesystem::path(path).parent_path() / ".";
+  const int directory = ::open(parent.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  const bool is_synced = directory >= 0 && ::fsync(directory) == 0;
+  if (directory >= 0) ::close(directory);
+  return is_synced;
+}
+
+class SiteRejoin {
+ public:
+  // An empty `site` selects the members of all sites.
+  SiteRejoin(const Context& context, RejoinFlags flags, std::string site)
+      : context_(context), flags_(std::move(flags)), site_(std::move(site)), survey_(context) {}
+
+  int Run() {
+    int code = survey_.Start();
+    if (code == kOk && !site_.empty()) code = survey_.CheckSite(site_);
+    if (code == kOk) code = CheckCluster();
+    if (code != kOk) return code;
+    // A member that has just returned is fenced within moments, and then applies the rest of its log.
+    WaitFor(
+        [this](const SurveyedMember& one) { return !one.is_running || IsFenced(one) || IsFollowing(one); });
+    const SurveyedMembers fenced = SelectOwn(IsFenced);
+    if (fenced.empty()) return Finish(fenced);
+    if (code = SaveWrites(fenced); code != kOk) return code;
+    Say("These members will discard their data and copy that of the primary site: " +
+        JoinMemberNames(fenced) + ".");
+    if (!flags_.is_confirmed && !AskForYes("rejoin")) return Refuse("to confirm, type yes or add --yes");
+    for (const SurveyedMember& member : fenced) {
+      keywaypb::FailoverResponse response;
+      std::string error;
+      code = survey_.Ask(member.endpoint, keywaypb::FailoverRequest::REJOIN, member.revision(), &response,
+                         &error);
+      // A member restarts at once, which may cut off its response.
+      if (code == kError)
+        return Fail(code, member.name + " did not rejoin: " + error + ". Run the command again");
+    }
+    WaitFor([&](const SurveyedMember& one) {
+      return IsFollowing(one) || std::ranges::count(fenced, one.id, &SurveyedMember::id) == 0;
+    });
+    return Finish(fenced);
+  }
+
+ private:
+  using Predicate = std::function<bool(const SurveyedMember&)>;
+
+  static int Refuse(const std::string& why) { return Fail(kError, why + ". No member was changed"); }
+  void Say(const std::string& line) const {
+    std::fprintf(context_.flags.is_json() ? stderr : stdout, "%s\n", line.c_str());
+  }
+
+  static bool IsFenced(const SurveyedMember& one) { return one.error.empty() && one.status.is_fenced(); }
+  [[nodiscard]] bool IsFollowing(const SurveyedMember& one) const {
+    return one.error.empty() && !one.status.is_fenced() && one.status.epoch() == survey_.epoch();
+  }
+  [[nodiscard]] SurveyedMembers SelectOwn(const Predicate& is_wanted) const {
+    return survey_.Select(
+        [&](const SurveyedMember& one) { return (site_.empty() || one.site == site_) && is_wanted(one); });
+  }
+  void WaitFor(const Predicate& is_settled) {
+    const auto is_unsettled = [&](const SurveyedMember& one) { return !is_settled(one); };
+    const auto is_asked = [&](const SurveyedMember& one) {
+      return one.is_running && (site_.empty() || one.site == site_);
+    };
+    survey_.RepeatUntil(context_.command_timeout, is_asked, [&] { return SelectOwn(is_unsettled).empty(); });
+  }
+
+  // Data is discarded only while a quorum of the promoted site serves, which a leader proves.
+  [[nodiscard]] int CheckCluster() const {
+    const bool has_fenced = !SelectOwn(IsFenced).empty();
+    if (survey_.epoch() == 0 && !has_fenced) {
+      return Refuse("no reachable member knows of a failover, so there is nothing to rejoin");
+    }
+    if (survey_.FindLeader() == nullptr) {
+      return Refuse(
+          "the promoted site has no reachable leader. Add its members to --endpoints, or start them");
+    }
+    if (!site_.empty() && survey_.IsPrimary(site_) && !has_fenced) {
+      return Refuse("site " + site_ + " is the primary site. Name the site that it has replaced");
+    }
+    return kOk;
+  }
+
+  // By Raft's election restriction, the most advanced log of an epoch has the committed writes of all others.
+  int SaveWrites(const SurveyedMembers& fenced) {
+    std::map<uint64_t, const SurveyedMember*> sources;
+    for (const SurveyedMember& member : fenced) {
+      if (!member.status.has_data()) {
+        Say("Warning: the data of " + member.name + " is damaged or incomplete, and is not saved.");
+      } else if (const SurveyedMember*& best = sources[member.status.epoch()];
+                 best == nullptr || best->IsBehind(member)) {
+        best = &member;
+      }
+    }
+    path_ = flags_.output;
+    const std::unique_ptr<std::FILE, int (*)(std::FILE*)> file(CreateUnusedFile(&path_), std::fclose);
+    if (file == nullptr) return Refuse("cannot create " + path_ + ": " + std::strerror(errno));
+    std::string error;
+    for (const auto& [epoch, source] : sources) {
+      if (error.empty()) error = CopyWrites(*source, file.get());
+    }
+    if (error.empty() && !SyncFileAndName(file.get(), path_))
+      error = "cannot write " + path_ + ": " + std::strerror(errno);
+    if (!error.empty()) {
+      ::unlink(path_.c_str());
+      return Refuse(error);
+    }
+    Say("Saved " + std::to_string(saved_count_) + " unreplicated " +
+        (saved_count_ == 1 ? "change" : "changes") + " to " + path_ + ".");
+    return kOk;
+  }
+
+  // Returns an error text.
+  std::string CopyWrites(const SurveyedMember& source, std::FILE* file) {
+    const int64_t first = source.status.fork_revision() + 1;
+    if (first > source.revision()) return "";
+    Say(source.name + " has revisions " + std::to_string(first) + " to " + std::to_string(source.revision()) +
+        ", which the primary site lacks.");
+    if (source.status.compact_revision() > first) {
+      Say("Warning: it has compacted its history at revision " +
+          std::to_string(source.status.compact_revision()) +
+          ". Earlier deletions and overwritten values cannot be saved.");
+    }
+    for (int64_t next = first; next <= source.revision();) {
+      keywaypb::FailoverResponse page;
+      std::string error;
+      if (survey_.Ask(source.endpoint, keywaypb::FailoverRequest::READ, next, &page, &error) != kOk) {
+        return "cannot read the writes of " + source.name + ": " + error;
+      }
+      if (page.events().empty()) break;
+      for (const mvccpb::Event& event : page.events()) {
+        const Json line = {{"type", mvccpb::Event::EventType_Name(event.type())}, {"kv", ToJson(event.kv())}};
+        std::fprintf(file, "%s\n", line.dump().c_str());
+        next = event.kv().mod_revision() + 1;
+        ++saved_count_;
+      }
+    }
+    return "";
+  }
+
+  // Succeeds if every running member has rejoined or is copying the data.
+  [[nodiscard]] int Finish(const SurveyedMembers& rejoined) const {
+    std::string failures;
+    for (const SurveyedMember& one :
+         SelectOwn([this](const SurveyedMember& own) { return !IsFollowing(own); })) {
+      const bool has_restarted =
+          !one.error.empty() && std::ranges::count(rejoined, one.id, &SurveyedMember::id) != 0;
+      if (has_restarted) {
+        Say(one.name + " is still copying the data. `keywayctl site status` shows when it has caught up.");
+      } else if (!one.is_running) {
+        Say("Warning: " + one.name + " is unreachable. Run this command again when it returns.");
+      } else {
+        const char* const why =
+            IsFenced(one) ? "it is still fenced" : "it has no contact with the primary site";
+        failures += (failures.empty() ? "" : "; ") + one.name + ": " + (one.error.empty() ? why : one.error);
+      }
+    }
+    const SurveyedMembers standby =
+        SelectOwn([this](const SurveyedMember& one) { return IsFollowing(one) && !one.is_voter; });
+    if (!failures.empty()) return Fail(kError, "some members have not rejoined: " + failures);
+    if (rejoined.empty() && standby.empty()) return Refuse("no fenced member is reachable");
+    if (!standby.empty())
+      Say("These members follow the primary site as standbys: " + JoinMemberNames(standby) + ".");
+    if (!context_.flags.is_json()) return kOk;
+    Json names = Json::array();
+    for (const SurveyedMember& member : rejoined) names.push_back(member.name);
+    PrintJson({{"rejoined", names}, {"file", path_}, {"saved_changes", saved_count_}});
+    return kOk;
+  }
+
+  const Context& context_;
+  const RejoinFlags flags_;
+  const std::string site_;
+  MemberSurvey survey_;
+  std::string path_;
+  uint64_t saved_count_ = 0;
+};
+
+}  // namespace
+
+void AddSiteRejoinCommand(Command* site, const Context* context) {
+  auto flags = std::make_shared<RejoinFlags>();
+  site->Add("rejoin [site]", "Save the unreplicated writes of a fenced site, and make it a standby",
+            [=](const Arguments& arguments) {
+              if (arguments.size() > 1)
+                return Fail(kBadArguments, "site rejoin command accepts at most one site name");
+              return SiteRejoin(*context, *flags, arguments.empty() ? "" : arguments[0]).Run();
+            })
+      ->Add("output,o", &flags->output,
+            "File for the unreplicated writes, one JSON object a line. If it exists, a number is appended.")
+      ->Add("yes,y", &flags->is_confirmed, "Do not ask for confirmation.")
+      ->Explain(
+          "Without a site name, all fenced members rejoin. They must be running, and the promoted site must "
+          "have a "
+          "leader. The command needs the role root. It can be interrupted and run again.");
+}
+
+}  // namespace keyway::ctl
