@@ -26,6 +26,7 @@ constexpr Defect kDefects[] = {
     {mutant::kSilentMemberEmpty, "AutoState.EmptyNodesWaitWhileTheOnlyMemberWithDataIsAway"},
     {mutant::kBootstrapBeforeRedial, "TwoClusters.EmptyNodesListenUntilTheirClusterHasRedialed"},
     {mutant::kForcedMemberObeyed, "TwoClusters.AQuorumKeepsItsWritesBesideAForcedMember"},
+    {mutant::kFenceIgnoresLog, "SiteFailover.AStandbyMemberThatWasDownFollowsUnlessItHasMoreData"},
     {mutant::kLiveMemberReplaced, "AutoState.ASecondNodeWithTheSameNameWaitsUntilTheFirstIsUnreachable"},
     {mutant::kRemovedLeavesEarly, "Membership.ARemovalIsAnsweredByAFollowerWhenItIsSettled"},
     {mutant::kDemotedStillVotes, "Sites.DemotedMembersAreNoPartOfTheQuorum"},

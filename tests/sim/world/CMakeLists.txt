@@ -24,6 +24,7 @@ keyway_test(NAME sim_apply_test SLOW SOURCES apply_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_half_applied_test SLOW SOURCES half_applied_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_reads_test SLOW SOURCES reads_test.cc read_replica_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_membership_test SLOW SOURCES membership_test.cc site_test.cc auto_state_test.cc two_clusters_test.cc LIBS keyway_sim)
+keyway_test(NAME sim_failover_test SLOW SOURCES failover_test.cc LIBS keyway_sim TIMEOUT 300)
 keyway_test(NAME sim_stranger_test SLOW SOURCES stranger_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_slowness_test SLOW SOURCES slowness_test.cc LIBS keyway_sim)
 keyway_test(NAME sim_old_copy_test SLOW SOURCES old_copy_test.cc LIBS keyway_sim)
@@ -42,4 +43,4 @@ set_tests_properties(sim_seeds sim_more_seeds sim_same_trace sim_same_trace_of_p
 set_tests_properties(sim_log_damage_test sim_engine_damage_test sim_damaged_snapshot_test sim_membership_test
   sim_apply_test sim_hash_test sim_compaction_test sim_install_test sim_old_copy_test sim_stranger_test sim_abi_failure_test
   sim_link_graphs_test sim_slowness_test sim_alone_test sim_caller_test sim_users_test
-  sim_half_applied_test sim_reads_test sim_upgrade_test PROPERTIES LABELS sim)
+  sim_failover_test sim_half_applied_test sim_reads_test sim_upgrade_test PROPERTIES LABELS sim)

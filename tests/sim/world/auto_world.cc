@@ -142,7 +142,9 @@ void AutoWorld::OnDied(size_t slot) {
   SimNode& node = *nodes_[slot];
   const bool is_removed = node.failure_reason() == FailureReason::kRemoved;
   const bool is_emptied = is_removed || node.failure_reason() == FailureReason::kClusterLost;
-  if (!node.dying() && !is_emptied) Fail("node " + std::to_string(slot + 1) + " stopped: " + node.failure());
+  const bool is_rejoining = node.failure_reason() == FailureReason::kRejoining;
+  if (!node.dying() && !is_emptied && !is_rejoining)
+    Fail("node " + std::to_string(slot + 1) + " stopped: " + node.failure());
   node.Kill(random_.Coin());
   if (is_emptied) Wipe(slot);
   machines_[slot].was_removed |= is_removed;
