@@ -10,6 +10,7 @@
 
 #include "doctor/sites.h"
 #include "show.h"
+#include "site/failover.h"
 #include "site/sites.h"
 
 namespace keyway::ctl {
