@@ -1,0 +1,396 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Failovers between two sites of three machines, with crashes and partitions at every step. RaftChecker assumes one
+// history, so FailoverWorld has checks of its own:
+//
+//   - a term has one leader, and an entry gives the same state on every member that applies it;
+//   - no revision is acknowledged twice;
+//   - every acknowledged write ends up in the cluster, or was acknowledged before a failover and saved by a rejoin.
+#include "kernel/state/failover.h"
+
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+#include <tuple>
+#include <utility>
+
+#include "tests/sim/world/auto_world.h"
+
+namespace keyway::sim {
+namespace {
+
+// A site is named by its first slot.
+constexpr size_t kEastSlot = 0, kWestSlot = 3, kSiteSlots = 3, kAllSlots = 6;
+constexpr uint64_t kFailoverPatienceNs = 60 * kSecond;
+
+class FailoverWorld {
+ public:
+  struct Ask {
+    kw_failover_request request{};
+    std::optional<int32_t> code;
+    int64_t revision = 0, fork_revision = 0;
+    std::set<std::string> keys;
+  };
+
+  explicit FailoverWorld(uint64_t seed) : world(seed, kAllSlots, kAllSlots) {
+    for (size_t slot = 0; slot < kAllSlots; ++slot) {
+      AutoWorld::Machine& machine = world.machine(slot);
+      machine.listed = slot < kWestSlot ? kSiteSlots : kAllSlots;
+      machine.is_unchecked = true;
+      machine.adjust = [slot](core::CoreConfig* config) {
+        config->policy.site = slot < kWestSlot ? "east" : "west";
+        config->policy.start.joins_only = slot >= kWestSlot;
+      };
+      world.Start(slot);
+    }
+    EXPECT_TRUE(Run(kFailoverPatienceNs, [this] { return IsWhole(kEastSlot); })) << Describe();
+    EXPECT_TRUE(Write(kEastSlot));
+  }
+
+  [[nodiscard]] std::string Describe() const { return world.failure() + world.Describe(); }
+  const core::Core* CoreOf(size_t slot) {
+    const core::Core* const core = world.node(slot).core();
+    return core != nullptr && core->raft() != nullptr ? core : nullptr;
+  }
+  bool IsFenced(size_t slot) { return CoreOf(slot) != nullptr && CoreOf(slot)->is_fenced(); }
+
+  bool Run(uint64_t limit_ns, const std::function<bool()>& is_done) {
+    return world.RunUntil(limit_ns, [&] {
+      CheckMembers();
+      return is_done();
+    });
+  }
+  void Pass(uint64_t duration_ns) {
+    Run(duration_ns, [] { return false; });
+  }
+  void Cut(size_t slot, size_t site, bool is_cut = true) {
+    for (size_t other = site; other < site + kSiteSlots; ++other) {
+      world.network().Block(slot, other, is_cut && other != slot);
+      world.network().Block(other, slot, is_cut && other != slot);
+    }
+  }
+  // Cuts the link, and waits until the standby site has noticed.
+  void CutSites() {
+    for (size_t slot = 0; slot < kSiteSlots; ++slot) Cut(slot, kWestSlot);
+    Pass(3 * kSecond);
+  }
+
+  void SubmitPut(size_t slot) {
+    if (CoreOf(slot) == nullptr) return;
+    Request request;
+    request.kind = Kind::kPut;
+    const std::string key = "k" + std::to_string(puts_.size());
+    request.txn.then_ops.push_back({KW_OP_PUT, 0, key, "", "value"});
+    Put& put = puts_.emplace_back(Put{this, key, std::make_unique<RequestHolder>(std::move(request))});
+    put.holder->get()->ctx = &put;
+    put.holder->get()->done = [](kw_request* self, int32_t code, const kw_error*, kw_reply* reply) {
+      const auto* const own = static_cast<Put*>(self->ctx);
+      if (code != KW_OK) return;
+      EXPECT_TRUE(own->world->acknowledged_.emplace(reply->revision, own->key).second) << reply->revision;
+      reply->release(reply);
+    };
+    world.node(slot).Submit(put.holder->get());
+  }
+  // Returns whether a put through `slot` is acknowledged.
+  bool Write(size_t slot, int attempts = 10) {
+    const size_t before = acknowledged_.size();
+    for (; attempts > 0 && acknowledged_.size() == before; --attempts) {
+      SubmitPut(slot);
+      Run(kSecond, [&] { return acknowledged_.size() > before; });
+    }
+    return acknowledged_.size() > before;
+  }
+
+  const Ask& Submit(size_t slot, uint64_t action, int64_t revision = 0) {
+    Ask& ask = asks_.emplace_back();
+    ask.request = {
+        .req = {.size = sizeof ask.request, .kind = KW_REQ_FAILOVER}, .action = action, .revision = revision};
+    ask.request.req.caller.kind = KW_CALLER_ANONYMOUS;
+    ask.request.req.ctx = &ask;
+    ask.request.req.done = [](kw_request* self, int32_t code, const kw_error*, kw_reply* reply) {
+      auto* const own = static_cast<Ask*>(self->ctx);
+      own->code = code;
+      if (reply == nullptr) return;
+      own->revision = reply->revision;
+      own->fork_revision = reply->failover->fork_revision;
+      for (size_t i = 0; reply->snapshot != nullptr && i < reply->snapshot->record_count; ++i) {
+        mvcc::RecordFields fields;
+        EXPECT_TRUE(mvcc::DecodeRecord(ToView(reply->snapshot->records[i].record), &fields));
+        own->keys.emplace(fields.key);
+      }
+      reply->release(reply);
+    };
+    if (CoreOf(slot) != nullptr) world.node(slot).Submit(&ask.request.req);
+    return ask;
+  }
+  const Ask& Call(size_t slot, uint64_t action, int64_t revision = 0) {
+    const Ask& ask = Submit(slot, action, revision);
+    const uint64_t life = world.node(slot).life();
+    Run(10 * kSecond, [&] { return ask.code.has_value() || world.node(slot).life() != life; });
+    return ask;
+  }
+
+  // Returns the most advanced member of the site, other than one that the operator cannot reach.
+  size_t FindCandidate(size_t site, size_t hidden = kAllSlots) {
+    std::tuple<uint64_t, uint64_t, size_t> best{0, 0, site};
+    for (size_t slot = site; slot < site + kSiteSlots; ++slot) {
+      if (slot == hidden || CoreOf(slot) == nullptr || IsFenced(slot)) continue;
+      const raft::Raft& raft = *CoreOf(slot)->raft();
+      best = std::max(best, {raft.TermAt(raft.last_index()).value_or(0), raft.last_index(), slot});
+    }
+    return std::get<2>(best);
+  }
+  // Repeats the command until the site accepts a write. Clients try to write meanwhile.
+  bool FailOver(size_t site, size_t hidden = kAllSlots) {
+    for (int attempt = 0; attempt < 10; ++attempt) {
+      const size_t candidate = FindCandidate(site, hidden);
+      SubmitPut(candidate);
+      Call(candidate, KW_FAILOVER_PROMOTE);
+      if (Write(candidate, 3)) return true;
+    }
+    return false;
+  }
+
+  // Saves the writes of a fenced member, and lets it rejoin. It does nothing if the member is not ready.
+  void TryRejoin(size_t slot) {
+    if (!IsFenced(slot)) return;
+    const Ask& status = Call(slot, KW_FAILOVER_STATUS);
+    if (status.code != KW_OK) return;
+    const Ask& read = Call(slot, KW_FAILOVER_READ, status.fork_revision + 1);
+    if (read.code != KW_OK) return;
+    saved_.insert(read.keys.begin(), read.keys.end());
+    Call(slot, KW_FAILOVER_REJOIN, status.revision);
+  }
+  // Ends all faults and lets every fenced member rejoin. Then it checks that no write is lost.
+  void Settle(size_t site) {
+    world.network().HealAll();
+    for (size_t slot = 0; slot < kAllSlots; ++slot) world.Start(slot);
+    for (int round = 0; round < 30 && !Run(kSecond, [&] { return IsWhole(site); }); ++round) {
+      for (size_t slot = 0; slot < kAllSlots; ++slot) TryRejoin(slot);
+    }
+    ASSERT_TRUE(IsWhole(site)) << Describe();
+    ASSERT_TRUE(Write(kWestSlot - site));
+    ASSERT_TRUE(Run(kFailoverPatienceNs, [&] { return IsWhole(site); })) << Describe();
+    const mvcc::Mvcc& store = CoreOf(site)->mvcc();
+    for (const auto& [revision, key] : acknowledged_) {
+      if (store.Totals(key, "").count != 0) continue;
+      EXPECT_LT(revision, store.compact_revision()) << key << " was lost after the last failover";
+      EXPECT_TRUE(saved_.contains(key)) << key << " was neither replicated nor saved";
+    }
+  }
+
+  // Returns whether all machines serve one history, in which exactly the members of `site` vote.
+  bool IsWhole(size_t site) {
+    for (size_t slot = 0; slot < kAllSlots; ++slot) {
+      const core::Core* const core = CoreOf(slot);
+      if (core == nullptr || core->is_fenced() || core->raft()->leader() == 0 || !core->digest_is_final())
+        return false;
+      const Member* const own = core->membership().Find(core->member_id());
+      const bool is_standby = slot < site || slot >= site + kSiteSlots;
+      if (own == nullptr || own->site.empty() || own->is_standby != is_standby) return false;
+      if (core->digest() != CoreOf(0)->digest()) return false;
+    }
+    return true;
+  }
+  [[nodiscard]] size_t saved_count() const { return saved_.size(); }
+
+ private:
+  struct Put {
+    FailoverWorld* world;
+    std::string key;
+    std::unique_ptr<RequestHolder> holder;
+  };
+
+  void CheckMembers() {
+    for (size_t slot = 0; slot < kAllSlots; ++slot) {
+      const core::Core* const core = CoreOf(slot);
+      if (core == nullptr || world.node(slot).dying() || testing::Test::HasFailure()) continue;
+      const raft::Raft& raft = *core->raft();
+      if (raft.role() == raft::Role::kLeader) {
+        EXPECT_FALSE(core->is_fenced());
+        EXPECT_EQ(leaders_.try_emplace(raft.term(), slot).first->second, slot);
+      }
+      const std::pair entry(raft.TermAt(raft.applied_index()).value_or(0), raft.applied_index());
+      if (entry == checked_[slot] || !core->digest_is_final()) continue;
+      checked_[slot] = entry;
+      EXPECT_EQ(digests_.try_emplace(entry, core->digest()).first->second, core->digest()) << Describe();
+    }
+  }
+
+  // The requests must outlive the nodes.
+  std::deque<Put> puts_;
+  std::deque<Ask> asks_;
+  std::map<int64_t, std::string> acknowledged_;  // Keys by revision.
+  std::set<std::string> saved_;
+  std::map<uint64_t, size_t> leaders_;  // By term.
+  std::map<std::pair<uint64_t, uint64_t>, uint64_t> digests_;
+  std::map<size_t, std::pair<uint64_t, uint64_t>> checked_;
+
+ public:
+  AutoWorld world;
+};
+
+TEST(SiteFailover, IsRefusedWhileThePrimarySiteLeadsAndOnThatSite) {
+  FailoverWorld sites(1);
+  EXPECT_EQ(sites.Call(kWestSlot, KW_FAILOVER_PROMOTE).code, KW_FAILED_PRECONDITION);
+  EXPECT_EQ(sites.Call(kWestSlot, KW_FAILOVER_REJOIN).code, KW_FAILED_PRECONDITION);
+  sites.world.Isolate(kEastSlot);
+  sites.Pass(3 * kSecond);
+  EXPECT_EQ(sites.Call(kEastSlot, KW_FAILOVER_PROMOTE).code, KW_FAILED_PRECONDITION);
+  sites.Settle(kEastSlot);
+}
+
+TEST(SiteFailover, NeedsAMajorityOfTheSiteAndNeverHappensLaterByItself) {
+  FailoverWorld sites(2);
+  sites.Cut(kWestSlot, kWestSlot);
+  sites.CutSites();
+  EXPECT_EQ(sites.Call(kWestSlot, KW_FAILOVER_PROMOTE).code, KW_UNAVAILABLE);
+  sites.Cut(kWestSlot, kWestSlot, false);
+  EXPECT_FALSE(sites.Write(kWestSlot));
+  sites.Settle(kEastSlot);
+}
+
+TEST(SiteFailover, OneContactFencesTheWholeOldSiteWhichKeepsItsData) {
+  FailoverWorld sites(3);
+  sites.CutSites();
+  sites.world.Stop(sites.world.FindLeader().value_or(0));  // The old site reaches a higher term and index.
+  for (size_t slot = 0; slot < kSiteSlots; ++slot) sites.world.Start(slot);
+  for (int count = 0; count < 30; ++count) ASSERT_TRUE(sites.Write(kEastSlot));
+  ASSERT_TRUE(sites.FailOver(kWestSlot));
+  const int64_t old_revision = sites.CoreOf(kEastSlot)->mvcc().revision();
+  EXPECT_GT(sites.CoreOf(kWestSlot)->mvcc().compact_revision(), core::kRevisionsSkipped);
+
+  sites.Cut(kEastSlot, kWestSlot, false);
+  const auto are_fenced = [&] { return sites.IsFenced(0) && sites.IsFenced(1) && sites.IsFenced(2); };
+  ASSERT_TRUE(sites.Run(10 * kSecond, are_fenced)) << sites.Describe();
+  sites.CutSites();
+  for (size_t slot = 0; slot < kSiteSlots; ++slot) sites.world.Stop(slot);
+  for (size_t slot = 0; slot < kSiteSlots; ++slot) sites.world.Start(slot);
+  EXPECT_FALSE(sites.Write(kEastSlot, 5));
+  ASSERT_TRUE(are_fenced());
+  EXPECT_EQ(sites.CoreOf(kEastSlot)->mvcc().revision(), old_revision);
+  EXPECT_EQ(sites.Call(kEastSlot, KW_FAILOVER_REJOIN, old_revision - 1).code, KW_FAILED_PRECONDITION);
+  sites.Settle(kWestSlot);
+  EXPECT_GE(sites.saved_count(), 30U);
+}
+
+TEST(SiteFailover, AStandbyMemberThatWasDownFollowsUnlessItHasMoreData) {
+  for (const bool has_more : {true, false}) {
+    FailoverWorld sites(4);
+    const size_t absent = kWestSlot + 2;
+    if (!has_more) sites.world.Stop(absent);
+    sites.Cut(kWestSlot, kEastSlot, has_more);
+    sites.Cut(kWestSlot + 1, kEastSlot, has_more);
+    for (int count = 0; count < 5; ++count) ASSERT_TRUE(sites.Write(kEastSlot));
+    sites.Pass(2 * kSecond);
+    sites.world.Stop(absent);
+    sites.CutSites();
+    ASSERT_TRUE(sites.FailOver(kWestSlot)) << sites.Describe();
+    sites.world.Start(absent);
+    sites.Pass(5 * kSecond);
+    EXPECT_EQ(sites.IsFenced(absent), has_more);
+    sites.Settle(kWestSlot);
+  }
+}
+
+TEST(SiteFailover, OfTwoCandidatesAtOnceOneWins) {
+  for (uint64_t seed = 1; seed <= 4; ++seed) {
+    SCOPED_TRACE(seed);
+    FailoverWorld sites(seed);
+    sites.CutSites();
+    sites.world.network().Block(kWestSlot, kWestSlot + 1, true);
+    sites.world.network().Block(kWestSlot + 1, kWestSlot, true);
+    for (const size_t slot : {kWestSlot, kWestSlot + 1}) sites.Submit(slot, KW_FAILOVER_PROMOTE);
+    for (const size_t slot : {kWestSlot, kWestSlot + 1}) sites.Write(slot, 3);
+    sites.Cut(kWestSlot, kWestSlot, false);
+    ASSERT_TRUE(sites.FailOver(kWestSlot)) << sites.Describe();
+    sites.Settle(kWestSlot);
+  }
+}
+
+// Interrupts a failover at the victim's `step`-th call of a plugin. Returns false if the failover ended before that.
+bool InterruptFailover(uint64_t step, bool hits_candidate, bool is_crash) {
+  FailoverWorld sites(step);
+  sites.CutSites();
+  EXPECT_TRUE(sites.Write(kEastSlot));
+  const size_t candidate = sites.FindCandidate(kWestSlot);
+  const size_t victim = hits_candidate ? candidate : kWestSlot + ((candidate + 1) % kSiteSlots);
+  SimNode& node = sites.world.node(victim);
+  const uint64_t first_call = node.calls();
+  if (is_crash) node.DieAtCall(step);
+  sites.SubmitPut(candidate);
+  sites.Submit(candidate, KW_FAILOVER_PROMOTE);
+  const auto is_hit = [&] { return node.calls() >= first_call + step; };
+  const bool is_interrupted = sites.Run(10 * kSecond, [&] {
+    return is_hit() || sites.CoreOf(victim)->raft()->applied_epoch() != 0;
+  }) && is_hit();
+  if (!is_crash) sites.world.Isolate(victim);
+  EXPECT_TRUE(sites.FailOver(kWestSlot, is_crash ? kAllSlots : victim)) << sites.Describe();
+  sites.Settle(kWestSlot);
+  return is_interrupted;
+}
+
+TEST(SiteFailover, SurvivesACrashOrAPartitionAtEveryStep) {
+  for (const bool hits_candidate : {true, false}) {
+    for (const bool is_crash : {true, false}) {
+      uint64_t step = 1;
+      for (; InterruptFailover(step, hits_candidate, is_crash); ++step) {
+        ASSERT_FALSE(HasFailure()) << "step " << step << ", candidate " << hits_candidate << ", crash "
+                                   << is_crash;
+      }
+      EXPECT_GT(step, 5U);
+    }
+  }
+}
+
+TEST(SiteFailover, AFencedMemberSurvivesACrashAtEveryWrite) {
+  for (const Call call : {Call::kStoreWrite, Call::kStoreSync, Call::kLogAppend, Call::kLogReset}) {
+    for (uint64_t count = 1; count <= (call == Call::kLogReset ? 2 : 6); ++count) {
+      SCOPED_TRACE(std::string(NameOf(call)) + " " + std::to_string(count));
+      FailoverWorld sites(count);
+      sites.CutSites();
+      ASSERT_TRUE(sites.Write(kEastSlot));
+      for (size_t slot = 0; slot < kSiteSlots; ++slot) sites.world.Stop(slot);
+      ASSERT_TRUE(sites.FailOver(kWestSlot));
+      sites.world.Start(kEastSlot);
+      sites.world.node(kEastSlot).DieAtCallOf(call, count);
+      sites.Settle(kWestSlot);
+    }
+  }
+}
+
+TEST(SiteFailover, GoesBackAndForthUnderRandomFaults) {
+  for (uint64_t seed = 1; seed <= 6; ++seed) {
+    SCOPED_TRACE(seed);
+    FailoverWorld sites(seed);
+    Random& random = sites.world.random();
+    for (const size_t site : {kWestSlot, kEastSlot, kWestSlot}) {
+      sites.world.network().faults.loss_ppm = 20'000;
+      for (int count = 0; count < 30; ++count) {  // The members lose the link one by one, under load.
+        sites.SubmitPut(random.Below(kAllSlots));
+        if (random.Below(8) == 0) sites.Cut(site + random.Below(kSiteSlots), kWestSlot - site);
+        sites.Pass(random.Below(20) * kMillisecond);
+      }
+      if (random.Coin()) sites.world.Stop(site + random.Below(kSiteSlots));
+      sites.CutSites();
+      for (size_t slot = kWestSlot - site; slot < kAllSlots - site; ++slot) sites.world.Stop(slot);
+      sites.world.node(site + random.Below(kSiteSlots)).DieAtCall(1 + random.Below(60));
+      ASSERT_TRUE(sites.FailOver(site)) << sites.Describe();
+      sites.world.network().faults.loss_ppm = 0;
+      sites.Settle(site);
+      ASSERT_FALSE(HasFailure());
+    }
+  }
+}
+
+}  // namespace
+}  // namespace keyway::sim
