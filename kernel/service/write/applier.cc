@@ -412,7 +412,7 @@ Applier::Progress Applier::ApplyCompact() {
 }
 
 void Applier::OnStored() {
-  if (!parts_.checkpointer->IsCompactionStored()) return;
+  if (!parts_.checkpointer->IsCompactionStored() && !parts_.checkpointer->hold().IsStalled()) return;
   for (Answer& answer : std::exchange(physical_, {})) {
     if (answer) answer.Ok(answer.NewReply());
   }
