@@ -94,6 +94,7 @@ const kw_snapshot* Snapshot(To* to, const kw_snapshot& from) {
   kw_snapshot_record* records = to->Array(from.records, from.record_count);
   for (size_t i = 0; i < from.record_count; ++i) records[i].record = to->Slice(from.records[i].record);
   snapshot->records = records;
+  snapshot->incarnations = to->Array(from.incarnations, from.incarnation_count);
   kw_snapshot_user* users = to->Array(from.users, from.user_count);
   for (size_t i = 0; i < from.user_count; ++i) {
     users[i].name = to->Slice(from.users[i].name);
