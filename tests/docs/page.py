@@ -22,6 +22,7 @@ NOT_RUN = {
     "make bench": "takes ten minutes of a quiet machine; CONTRIBUTING.md says when it is run",
     "make test": "runs this",
     "keywayctl hashkv": "needs a backup; integration/test_etcdutl.py compares it with etcdutl",
+    "keywayctl member demote": "needs several members; integration/test_sites.py runs it",
     "keywayctl dist build": DIST,
     "keywayctl dist verify": DIST,
     "keywayctl plugin new": PLUGINS,

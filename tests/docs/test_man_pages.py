@@ -13,7 +13,8 @@ from page import NOT_RUN, Page
 
 # Pages whose commands are run, each by a test of its own.
 RUN_PAGES = ["README.md", "docs/start/install.md", "docs/start/cluster.md", "docs/start/migrate-from-etcd.md",
-             "docs/start/cluster-without-tls.md", "docs/operate/tls.md", "docs/operate/settings.md",
+             "docs/start/cluster-without-tls.md", "docs/operate/standby-drill.md",
+             "docs/operate/tls.md", "docs/operate/settings.md",
              *(f"docs/operate/{name}.md"
                for name in ("members", "disaster-recovery", "storage-engines", "backup", "keywayctl"))]  # fmt: skip
 # The others. $other is a second node; `shows TEXT COMMAND` ends a command that goes on, after that text.

@@ -86,6 +86,19 @@ def test_a_read_replica_joins_and_doctor_finds_a_skipped_revocation(admin):
 
 
 @pytest.mark.slow
+def test_a_standby_site_from_cluster_init_takes_over(admin):
+    admin.check(
+        "keywayctl cluster init 10.0.0.1 10.0.0.2 10.0.0.3 --primary-site east --standby-site west --standby 10.0.0.4"
+    )
+    admin.check(INSTALL_ALL.replace("10.0.0.3", "10.0.0.3 10.0.0.4") + "; . keyway-cluster/clients/root/env")
+    wait_until_healthy(admin)
+    wait_until(
+        "the standby site", lambda: admin.run("keywayctl site switchover west --dry-run").returncode == 0
+    )
+    assert "Site west is now primary." in admin.check("keywayctl site switchover west")
+
+
+@pytest.mark.slow
 def test_renewal_revocation_and_rotation(admin):
     follow(admin, f"{START}#Steps")
     follow(admin, f"{START}#Give an application access")

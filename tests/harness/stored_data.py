@@ -43,6 +43,7 @@ name = "{self.name}"
 data_dir = "{self.data_dir}"
 [cluster]
 token = "stored-data"
+{self.cluster.options.get("site_options", "")}
 [cluster.members]
 {members}
 [raft]

@@ -47,6 +47,35 @@ def test_hosts_of_every_form_get_valid_certificates(admin):
         assert admin.run(f"{verify} -CAfile peer-ca.pem -CRLfile peer-crl.pem server.pem").returncode != 0
 
 
+def test_a_standby_site_only_joins_until_it_is_named_primary(admin):
+    def read_cluster(name):
+        return tomllib.loads((admin.folder / f"keyway-cluster/members/{name}/keyway.toml").read_text())[
+            "cluster"
+        ]
+
+    for flags in (
+        "--standby x",
+        "--standby-site west --standby x",
+        "--primary-site 'a b'",
+        "--leader-priority z=1",
+    ):
+        assert admin.run(f"keywayctl cluster init a {flags}").returncode != 0
+    admin.check(
+        "keywayctl cluster init a b c --primary-site east --standby-site west --standby x --standby y"
+    )
+    admin.check(
+        "keywayctl cluster add-host z --site west --leader-priority z=-1; keywayctl cluster add-host d"
+    )
+
+    primary, standby = read_cluster("d"), read_cluster("z")
+    assert (primary["site"], set(primary["members"]), "join_only" in primary) == ("east", set("abcd"), False)
+    assert (standby["site"], set(standby["members"]), standby["join_only"]) == ("west", set("abcdxyz"), True)
+    assert standby["leader_priority"] == -1
+    assert "no member belongs" in admin.run("keywayctl cluster update --primary-site north").stderr
+    admin.check("keywayctl cluster update --primary-site west")
+    assert set(read_cluster("z")["members"]) == set("xyz") and read_cluster("a")["join_only"]
+
+
 def test_files_are_private_and_members_get_no_ca_key(admin):
     admin.check("keywayctl cluster init a b c")
 

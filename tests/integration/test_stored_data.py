@@ -68,7 +68,7 @@ def test_stored_data_opens_with_the_recorded_hash(name, label):
             assert node.client.hash_kv(record["revision"]).hash == hash_kv
             has_store = " applied=0 " not in node.log()  # A member that is killed early has only a log.
             assert ("store_migration_finished" in node.log()) == (name.startswith("format1/") and has_store)
-            if name.startswith(("format4/", "format5/")) and "clean" in name:
+            if name.startswith(("format4/", "format5/", "format6/")) and "clean" in name:
                 assert "index_checkpoint_loaded" in node.log()
         client = cluster.leader().client
         uncommitted = len(client.get(b"uncommitted").kvs)

@@ -42,9 +42,16 @@ def write_early(client: Client) -> None:
     client.KV.Compact(rpc.CompactionRequest(revision=100, physical=True))
 
 
-def change_members(client: Client, network: str) -> None:
-    request = rpc.MemberAddRequest(peerURLs=[f"http://{network}.9:19380"], isLearner=True)
+def change_members(cluster: StoredCluster, node: Any, demotes: bool = False) -> None:
+    client = node.client
+    request = rpc.MemberAddRequest(peerURLs=[f"http://{cluster.network}.9:19380"], isLearner=True)
     added = wait_until("a learner is added", lambda: client.Cluster.MemberAdd(request), interval=0.2)
+    if demotes:
+        keywayctl = cluster.options["program"].with_name("keywayctl")
+        subprocess.run(
+            [keywayctl, f"--endpoints={node.endpoint}", "member", "demote", f"{added.member.ID:x}"],
+            check=True,
+        )
     removal = rpc.MemberRemoveRequest(ID=added.member.ID)
     wait_until("it is removed", lambda: client.Cluster.MemberRemove(removal), interval=0.2)
 
@@ -121,7 +128,7 @@ def make_data_set(cluster: StoredCluster, store_format: int, is_killed: bool) ->
     leader = cluster.start().leader()
     followers = cluster.followers()
     client = leader.client
-    change_members(client, cluster.network)
+    change_members(cluster, leader)
     if store_format >= 2:
         write_users(client)
     if store_format >= 5:
@@ -133,6 +140,8 @@ def make_data_set(cluster: StoredCluster, store_format: int, is_killed: bool) ->
         followers.pop().kill()  # It will catch up from the log.
     client.hash_kv(0)  # The store is up to date afterwards.
     settings = write_late_settings(cluster, leader.endpoint) if store_format >= 5 else {}
+    if store_format >= 6:
+        change_members(cluster, leader, demotes=True)
     write_late(client)
     record = {**describe(client, store_format), "settings": settings}
     if not is_killed:
@@ -177,6 +186,8 @@ def main() -> None:
     program = build / "bin" / "keywayd"
     records = {}
     options = {"program": program, "index_checkpoint_after": 20 if store_format >= 4 else 0}
+    if store_format >= 6:
+        options["site_options"] = 'site = "east"\nleader_priority = -5'
     variants = itertools.product(("lmdb", "rocksdb"), ("clean", "killed"), (1, 3))
     for number, (storage, stop, size) in enumerate(variants):
         name, network = f"{storage}-{stop}-{size}", f"127.{100 + store_format}.{number}"

@@ -1,0 +1,178 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Standby sites, leader priority and the switchover: docs/operate/standby-site.md."""
+
+import json
+
+import pytest
+
+from harness import auto, loadgen
+from harness.background import Background
+from harness.client import grpc, prefix_end, rpc
+from harness.cluster import add_member, wait_until
+from harness.sites import TwoSites, list_voters, make_ctl_command, read_sites, run_ctl
+from harness.watcher import Watcher
+
+EAST, WEST = {"east1", "east2", "east3"}, {"west1", "west2", "west3"}
+
+
+@pytest.fixture
+def make_sites(label):
+    made = []
+
+    def make(**options):
+        made.append(TwoSites(label, **options))
+        return made[-1].start()
+
+    yield make
+    for sites in made:
+        sites.close()
+
+
+@pytest.mark.slow
+def test_a_switchover_keeps_writes_revisions_leases_and_watches(make_sites):
+    sites = make_sites(round_trip_s=0.08)
+    east, west = sites.east[0], sites.west[0]
+    lease = east.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=600)).ID
+    east.client.KV.Put(rpc.PutRequest(key=b"leased", lease=lease))
+    watchers = [Watcher(node, b"load/") for node in (east, west)]
+    writers = loadgen.Writers([east, west], "load", rate=30, timeout_ms=10000)
+    try:
+        assert "Would demote east1." in run_ctl([west], "site", "switchover", "west", "--dry-run").stdout
+        assert list_voters(east) == EAST
+        assert run_ctl([east], "site", "switchover", "west").stdout.endswith("Site west is now primary.\n")
+        assert list_voters(east) == WEST
+        result = json.loads(run_ctl([east], "site", "switchover", "east", "-w", "json").stdout)
+        assert (set(result["promoted"]), set(result["demoted"])) == (EAST, WEST)
+    finally:
+        acknowledged = writers.stop()
+    everything = rpc.RangeRequest(key=b"load/", range_end=prefix_end(b"load/"))
+    pairs = west.client.KV.Range(everything).kvs
+    loadgen.verify(pairs, acknowledged)
+    assert acknowledged and all(report["errors"] == 0 for report in writers.reports.values()), writers.reports
+    expected = sorted((pair.mod_revision, pair.key) for pair in pairs)
+    for watcher in watchers:
+        wait_until("all events", lambda watcher=watcher: watcher.seen[: len(expected)] == expected)
+        assert watcher.errors == 0
+        watcher.stop()
+    assert [revision for revision, _ in expected] == list(range(3, 3 + len(expected)))
+    assert west.client.Lease.LeaseTimeToLive(rpc.LeaseTimeToLiveRequest(ID=lease, keys=True)).keys == [
+        b"leased"
+    ]
+    assert "already primary" in run_ctl([west], "site", "switchover", "east").stdout
+
+
+@pytest.mark.slow
+def test_an_interrupted_switchover_finishes_and_the_roles_survive_restarts(make_sites, tmp_path):
+    sites = make_sites(round_trip_s=0.08)
+    for step in ("Promoted west2.", "Demoted east"):
+        with Background(
+            tmp_path / "ctl", make_ctl_command(sites.west, "site", "switchover", "west")
+        ) as command:
+            command.wait_for(step)
+    run_ctl(sites.east, "site", "switchover", "west")
+    for node in sites:
+        node.kill()
+    auto.lose_disk(sites.east[0])
+    auto.lose_disk(sites.west[0])
+    for node in sites:
+        node.start()
+    sites.wait_for_primary("west")
+    sites.east[0].client.put(b"k", b"through a demoted member")
+    sites.link.cut()
+    sites.west[1].client.put(b"k", b"without the old site")
+
+
+@pytest.mark.slow
+def test_a_cut_off_site_stays_a_member_and_its_lag_is_reported(make_sites):
+    sites = make_sites(east=1, west=2, limits=["[autopilot]", 'remove_after = "10s"'])
+    east, west = sites.east[0], sites.west[0]
+    east.client.put(b"k", b"replicated")
+    wait_until("no lag", lambda: read_sites(west)["west"]["lag_revisions"] == 0)
+    sites.link.cut()
+    for _ in range(25):
+        east.client.put(b"k", b"not replicated")
+
+    wait_until(
+        "more lag than autopilot tolerates", lambda: read_sites(east)["west"]["lag_seconds"] > 14, 60, 1
+    )
+
+    assert read_sites(east)["west"]["lag_revisions"] == 25
+    assert east.metric('keyway_site_lag_revisions{site="west"}') == 25
+    assert "site west is 25 revisions and " in run_ctl([east], "doctor", code=1).stdout
+    assert read_sites(west)["west"]["lag_estimated"]
+    assert west.client.get(b"k", serializable=True).kvs[0].value == b"replicated"
+    assert "west1 is unreachable" in run_ctl([east], "site", "switchover", "west", code=1).stderr
+    assert (
+        "needs a leader"
+        in run_ctl([west], "site", "switchover", "west", "--command-timeout=1s", code=1).stderr
+    )
+    sites.link.heal()
+    wait_until("no lag", lambda: read_sites(east)["west"]["lag_seconds"] == 0, interval=0.2)
+    assert "autopilot_" not in east.log()
+
+
+def test_commands_refuse_mistakes_and_prune_spares_the_other_site(make_sites):
+    sites = make_sites(east=1, west=2)
+    east = sites.east[0]
+    assert "sites are: east, west" in run_ctl([east], "site", "switchover", "north", code=1).stderr
+    assert (
+        "no voter has the name"
+        in run_ctl([east], "site", "switchover", "west", "--keep-voter=west1", code=128).stderr
+    )
+    run_ctl([east], "member", "demote", "east1", code=1)
+    assert "except in other sites" in run_ctl([east], "member", "prune", "--keep=east1").stdout
+    assert "(west2) removed" in run_ctl([east], "member", "prune", "--keep=west1").stdout
+
+    for name in ("root", "alice"):
+        east.client.Auth.UserAdd(rpc.AuthUserAddRequest(name=name, password="secret"))
+    east.client.Auth.UserGrantRole(rpc.AuthUserGrantRoleRequest(user="root", role="root"))
+    east.client.Auth.AuthEnable(rpc.AuthEnableRequest())
+    for command in (["site", "switchover", "west"], ["member", "demote", "west1"]):
+        assert "permission denied" in run_ctl([east], *command, "--user=alice:secret", code=1).stderr
+    result = run_ctl(sites.west[:1], "site", "switchover", "west", "--user=root:secret")
+    assert "tolerate no failure" in result.stderr and "now primary" in result.stdout
+
+
+@pytest.mark.slow
+def test_a_tiebreaker_votes_without_leading_and_can_outlast_a_switchover(label):
+    with TwoSites(label, east=2, west=2) as sites:
+        small = sites.add_node("small", "third")
+        small.cluster_options.append("leader_priority = -1")
+        for node in (*sites.east, small):
+            node.initial_members = {member.name: member for member in (*sites.east, small)}
+        for node in sites:
+            node.start()
+        wait_until(
+            "the sites", lambda: run_ctl([small], "site", "status", code=None).stdout.count("| west ") == 3
+        )
+        for site in ("east", "west"):
+            run_ctl([small], "site", "switchover", site, "--keep-voter=small")
+            assert list_voters(small) == {f"{site}1", f"{site}2", "small"}
+            transfers = small.log().count("leader_priority_transfer")
+            sites.leader().client.Maintenance.MoveLeader(
+                rpc.MoveLeaderRequest(targetID=sites.member_id(small))
+            )
+            wait_until("a transfer", lambda n=transfers: small.log().count("leader_priority_transfer") > n)
+            wait_until("a preferred leader", lambda site=site: sites.leader().site == site)
+
+
+def test_a_standby_joins_a_cluster_without_site_names_by_member_add(make_cluster):
+    cluster = make_cluster(1, of="keyway", limits=["[autopilot]", 'promote_after = "100ms"'])
+    assert "has no sites" in run_ctl([cluster.one], "site", "status", code=1).stderr
+    for name in ("w1", "w2"):  # The second one exceeds learners_max, unless the first no longer counts.
+        node = add_member(cluster, name)
+        node.cluster_options.append('site = "west"')
+        node.start().wait_ready()
+    wait_until("both sites", lambda: len(read_sites(node)["west"]["members"]) == 2)
+    assert list_voters(node) == {"a"} and read_sites(node)[""]["primary"]
+    run_ctl([node], "site", "switchover", "west")
+    cluster.one.client.put(b"k", b"a demoted member serves without any option")
+    cluster.one.kill()
+    node.client.put(b"k", b"v")
+
+
+def test_a_node_that_only_joins_never_bootstraps(make_cluster):
+    node = auto.make_auto_cluster(make_cluster, 1, cluster_options=["join_only = true"]).one.start()
+    auto.wait_for_log(node, "join_only is set")
+    with pytest.raises(grpc.RpcError):
+        node.client.put(b"k", b"v")
