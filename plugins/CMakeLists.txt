@@ -15,5 +15,6 @@ keyway_component(api-etcd NEEDS pkgconfig nghttp2 openssl zlib protobuf protoc c
 keyway_component(metrics-prometheus NEEDS zlib)
 add_subdirectory(audit-file)
 add_subdirectory(console)
+add_subdirectory(rate-limit)
 keyway_component(backup NEEDS openssl curl expat json)
 keyway_component(traces-otlp NEEDS openssl curl zlib json)

@@ -5,6 +5,7 @@
 
 #include <cstdint>
 
+#include "kernel/base/outcome.h"
 #include "kernel/base/reply.h"
 #include "keyway/admission.h"
 #include "keyway/kernel.h"
@@ -19,7 +20,7 @@ class UsageMeter {
  public:
   virtual ~UsageMeter() = default;
 
-  virtual void RecordRequest(const kw_request& request, int32_t code, const Reply* maybe_reply,
+  virtual void RecordRequest(const kw_request& request, Outcome outcome, const Reply* maybe_reply,
                              uint64_t now_ns) = 0;
   virtual void RecordWatch(const kw_watch& watch, uint64_t now_ns) = 0;
   // Returns whether the watch is to pause. It resumes when it receives kPausedWatchCredit.

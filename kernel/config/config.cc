@@ -183,6 +183,7 @@ constexpr PluginKind kPluginKinds[] = {{"auth", "auth-password", PluginKind::kOn
                                        {"metrics", "", PluginKind::kList, false},
                                        {"observer", "", PluginKind::kList, false},
                                        {"http", "", PluginKind::kList, false},
+                                       {"admission", "", PluginKind::kList, false},
                                        {"api", "", PluginKind::kList, false},
                                        {"backup", "backup", PluginKind::kOne, false}};
 

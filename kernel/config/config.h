@@ -14,7 +14,7 @@
 //   [cache]            bytes
 //   [check]            level, deadline_core_warn, deadline_warn, deadline_stop, deadline_disk_stop,
 //                      deadline_control_stop, digest_interval
-//   [storage] [log] [transport] [auth] or [[auth]] [[metrics]] [[observer]] [[api]] [backup]
+//   [storage] [log] [transport] [auth] or [[auth]] [[metrics]] [[observer]] [[admission]] [[api]] [backup]
 //                      plugin = "NAME" or "/absolute/path.so"; all other keys are the plugin's,
 //                      but for listen_urls of [transport]
 //   [storage.wrapper] [log.wrapper] [encryption]   See stacks.h.
@@ -48,8 +48,7 @@ struct Demand {
 
 // A section that names a plugin.
 struct PluginSection {
-  std::string
-      kind;  // "storage", "log", "transport", "auth", "metrics", "observer", "http", "api" or "backup"
+  std::string kind;    // The name of the section, such as "storage" or "api".
   std::string label;   // For messages: the kind, or "api[1]" of several.
   std::string plugin;  // As configured: a name, or an absolute path.
   SourcePlace place;   // Of the key `plugin`, or of the section.

@@ -33,7 +33,7 @@ void Answer::Ok(ReplyPtr reply) {
   Set(metrics.put_bytes, static_cast<int64_t>(state.put_bytes));
   table_->trails_->End(OpenRequests::LinksOf(request_).trail, *request_, {}, reply.get());
   if (UsageMeter* meter = table_->self_->maybe_meter) {
-    meter->RecordRequest(*request_, KW_OK, reply.get(), table_->self_->now_ns);
+    meter->RecordRequest(*request_, {}, reply.get(), table_->self_->now_ns);
   }
   kw_request* request = Close();
   request->done(request, KW_OK, nullptr, reply.release());
@@ -42,7 +42,7 @@ void Answer::Ok(ReplyPtr reply) {
 void Answer::Fail(Outcome outcome, std::string_view text) {
   table_->trails_->End(OpenRequests::LinksOf(request_).trail, *request_, outcome, nullptr);
   if (UsageMeter* meter = table_->self_->maybe_meter) {
-    meter->RecordRequest(*request_, outcome.code, nullptr, table_->self_->now_ns);
+    meter->RecordRequest(*request_, outcome, nullptr, table_->self_->now_ns);
   }
   Refuse(Close(), outcome, text);
 }

@@ -58,6 +58,7 @@ class Doctor {
       CheckCertificates(member);
       CheckPlainListeners(member);
       CheckClearLeftovers(member);
+      CheckLimits(member);
       CheckBackup(member);
       CheckClock(member);
     }
@@ -383,6 +384,13 @@ class Doctor {
       Find(member.name(), "is encrypted, but keeps old data in clear text in " + name,
            "Delete that directory from its data directory, or move it to another disk");
     }
+  }
+
+  void CheckLimits(const MemberView& member) {
+    if (member.Metric("keyway_admission_unenforced_rules") <= 0) return;
+    Find(member.name(), "does not enforce the cluster's rate limits",
+         "Install or enable the plugin rate-limit on it, or remove the rules that `keywayctl limit list "
+         "--all` shows");
   }
 
   void CheckMasterKeys() {

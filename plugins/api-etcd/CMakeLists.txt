@@ -16,8 +16,8 @@ keyway_plugin(NAME api-etcd
           rpc_stream.cc watch_stream.cc local_client.cc gateway.cc json_messages.cc translation.cc websocket.cc
           recipe.cc lock_election.cc reflection.cc endpoints.cc gateway_metadata.cc json_request.cc json_scalars.cc
           rpc_failover.cc
-          rpc_times.cc
-  LIBS keyway_doctor keyway_etcd_file keyway_etcd_messages keyway_etcd_descriptors protobuf::libprotobuf PkgConfig::KW_NGHTTP2
+          rpc_limits.cc rpc_top.cc rpc_times.cc
+  LIBS keyway_limits keyway_text keyway_doctor keyway_etcd_file keyway_etcd_messages keyway_etcd_descriptors protobuf::libprotobuf PkgConfig::KW_NGHTTP2
        OpenSSL::SSL OpenSSL::Crypto ZLIB::ZLIB ${KEYWAY_CARES_LIBRARY} absl::btree
        nlohmann_json::nlohmann_json)
 

@@ -55,6 +55,10 @@ enum RpcTraits {
   RPC(SetQuota, "keywaypb.Quotas", "/v3/keyway/quotas/set", kUnary, 0, kSmall)                             \
   RPC(RemoveQuota, "keywaypb.Quotas", "/v3/keyway/quotas/remove", kUnary, 0, kSmall)                       \
   RPC(DemoteMember, "keywaypb.Sites", "/v3/keyway/sites/demote", kUnary, kProposed, kSmall)                \
+  RPC(Top, "keywaypb.Limits", "/v3/keyway/top", kUnary, kOnLearner, kOneKey)                               \
+  RPC(ListLimits, "keywaypb.Limits", "/v3/keyway/limits/list", kUnary, kOnLearner, kOneKey)                \
+  RPC(SetLimit, "keywaypb.Limits", "/v3/keyway/limits/set", kUnary, 0, kSmall)                             \
+  RPC(RemoveLimit, "keywaypb.Limits", "/v3/keyway/limits/remove", kUnary, 0, kSmall)                       \
   RPC(AuthEnable, "etcdserverpb.Auth", "/v3/auth/enable", kUnary, kProposed, kSmall)                       \
   RPC(AuthDisable, "etcdserverpb.Auth", "/v3/auth/disable", kUnary, kProposed, kSmall)                     \
   RPC(AuthStatus, "etcdserverpb.Auth", "/v3/auth/status", kUnary, 0, kSmall)                               \

@@ -15,10 +15,12 @@
 #include "rpc_auth.h"
 #include "rpc_browse.h"
 #include "rpc_inspect.h"
+#include "rpc_limits.h"
 #include "rpc_quotas.h"
 #include "rpc_settings.h"
 #include "rpc_sites.h"
 #include "rpc_times.h"
+#include "rpc_top.h"
 #include "rpc_unary.h"
 #include "rpc_upgrade.h"
 
@@ -371,6 +373,13 @@ void Finish(void (*tell)(const Call& call, Message* out), Stream* stream, const 
   FillHeader(stream->io()->server(), *call.reply, response.mutable_header());
   tell(call, &response);
   Send(stream, response);
+}
+template <typename Message>
+void Finish(Status (*tell)(const Call& call, Message* out), Stream* stream, const Call& call) {
+  Message response;
+  FillHeader(stream->io()->server(), *call.reply, response.mutable_header());
+  const Status status = tell(call, &response);
+  status.code == KW_OK ? Send(stream, response) : stream->Finish(status);
 }
 
 Status StartAsked(Call* call, kw_slice message) {

@@ -22,7 +22,7 @@ using ReportJson = doctor::Json;
 // These select the metrics that the figures and doctor's rules need.
 constexpr std::string_view kReportedMetrics =
     "grpc_server_handl etcd_disk_wal_fsync_duration_seconds etcd_debugging_mvcc_ keyway_backup_ keyway_disk_ "
-    "keyway_site_ etcd_network_active_peers "
+    "keyway_admission_ keyway_site_ etcd_network_active_peers "
     "keyway_tls_ keyway_is_read_replica keyway_auth_enabled keyway_prefix_quota_used_ratio "
     "keyway_encryption_";
 
@@ -74,8 +74,9 @@ void AddToFigures(const ReportJson& sample, keywaypb::MemberReport* out) {
   const std::string name = sample.at("name").get<std::string>();
   const ReportJson& labels = sample.at("labels");
   auto& figures = *out->mutable_figures();
-  const bool is_polling = labels.value("grpc_service", "") == "keywaypb.Inspect" ||
-                          labels.value("grpc_method", "") == "ListSettings";
+  const bool is_polling =
+      labels.value("grpc_service", "") == "keywaypb.Inspect" || labels.value("grpc_method", "") == "Top" ||
+      labels.value("grpc_method", "") == "ListLimits" || labels.value("grpc_method", "") == "ListSettings";
   if (labels.value("grpc_type", "") == "unary" && !is_polling) {
     if (name == "grpc_server_handling_seconds") AddToHistogram(sample, out->mutable_request_seconds());
     if (name != "grpc_server_handled_total") return;

@@ -8,6 +8,7 @@
 
 namespace keyway::check {
 
+class CheckedAdmission;
 class CheckedAuthenticator;
 class CheckedHttpHandler;
 class CheckedLog;
@@ -28,6 +29,7 @@ struct Facade {
   CheckedObserver* observer = nullptr;
   CheckedRequestObserver* request_observer = nullptr;
   CheckedHttpHandler* http_handler = nullptr;
+  CheckedAdmission* admission = nullptr;
 
   static Facade& Of(kw_plugin* plugin) { return *reinterpret_cast<Facade*>(plugin); }
 };

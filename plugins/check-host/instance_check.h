@@ -7,6 +7,7 @@
 #include <memory>
 #include <mutex>
 
+#include "checked_admission.h"
 #include "checked_host.h"
 #include "checked_http.h"
 #include "checked_identity.h"
@@ -59,6 +60,7 @@ class InstanceCheck {
   std::unique_ptr<CheckedObserver> observer_;
   std::unique_ptr<CheckedRequestObserver> request_observer_;
   std::unique_ptr<CheckedHttpHandler> http_handler_;
+  std::unique_ptr<CheckedAdmission> admission_;
 };
 
 }  // namespace keyway::check

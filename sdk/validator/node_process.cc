@@ -15,6 +15,7 @@
 #include <fstream>
 #include <set>
 
+#include "keyway/admission.h"
 #include "keyway/authenticator.h"
 #include "keyway/http.h"
 #include "keyway/kv_store.h"
@@ -36,6 +37,7 @@ const char* SectionOf(const std::string& provided) {
   if (provided == KW_OBSERVER) return "[[metrics]]";
   if (provided == KW_REQUEST_OBSERVER) return "[[observer]]";
   if (provided == KW_HTTP_HANDLER) return "[[http]]";
+  if (provided == KW_ADMISSION) return "[[admission]]";
   if (provided == KW_API) return "[[api]]";
   return provided == KW_BACKUP ? "[backup]" : nullptr;
 }

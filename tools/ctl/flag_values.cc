@@ -7,6 +7,7 @@
 
 #include "context.h"
 #include "etcd_names.h"
+#include "keyway/option.h"
 
 namespace keyway::ctl {
 namespace {
@@ -64,6 +65,17 @@ std::vector<std::string> SplitList(std::string_view text) {
     if (!item.empty()) items.emplace_back(item);
   }
   return items;
+}
+
+bool ParseByteSize(const std::string& text, int64_t* bytes) {
+  static constexpr kw_option_unit kDecimalUnits[] = {
+      {"kB", 1'000}, {"KB", 1'000}, {"MB", 1'000'000}, {"GB", 1'000'000'000}, {"TB", 1'000'000'000'000},
+      {nullptr, 0}};
+  if (kw_parse_bytes(kw_text(text.c_str()), bytes) != 0) return true;
+  std::string compact = text;
+  if (const size_t size = text.size(); size > 3 && text[size - 3] == ' ') compact.erase(size - 3, 1);
+  kw_slice rest = kw_text(compact.c_str());
+  return kw_take_quantity(&rest, kDecimalUnits, bytes) != 0 && rest.len == 0;
 }
 
 }  // namespace keyway::ctl

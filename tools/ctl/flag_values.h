@@ -23,6 +23,9 @@ bool ParseDuration(std::string_view text, std::chrono::nanoseconds* out);
 // Reads an integer with Go's base prefixes (0x, 0o, 0b, 0) and underscores. Returns strconv's error text, or "".
 std::string ParseIntegerLiteral(const std::string& text, int64_t* out);
 
+// Reads a size with the units of the configuration file, or with the decimal ones that keywayctl prints.
+bool ParseByteSize(const std::string& text, int64_t* bytes);
+
 // Reads a boolean as strconv.ParseBool does. Returns strconv's error text, or "".
 std::string ParseBool(const std::string& text, bool* out);
 

@@ -18,6 +18,7 @@
 #include "output.h"
 #include "password.h"
 #include "quota.h"
+#include "rate_limits.h"
 #include "settings.h"
 #include "site/site_commands.h"
 
@@ -162,6 +163,8 @@ void AddCommands(Command* root, const Context* context) {
   AddSiteCommands(root, context);
   AddSettingsCommands(root, context);
   AddQuotaCommands(root, context);
+  AddLimitCommands(root, context);
+  AddTopCommand(root, context);
   AddCompletionCommand(root);
   root->Add("version", "Print the version", [](const Arguments&) { return PrintVersion(); });
   root->Add("options", "List the global flags", [=](const Arguments&) {

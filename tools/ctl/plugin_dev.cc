@@ -16,6 +16,7 @@
 #include <iterator>
 
 #include "commands.h"
+#include "keyway/admission.h"
 #include "keyway/authenticator.h"
 #include "keyway/inner.h"
 #include "keyway/kv_store.h"
@@ -96,6 +97,7 @@ std::string SectionOf(const Manifest& manifest) {
       {KW_OBSERVER, "[[metrics]]"},
       {KW_REQUEST_OBSERVER, "[[observer]]"},
       {KW_HTTP_HANDLER, "[[http]]"},
+      {KW_ADMISSION, "[[admission]]"},
       {KW_BACKUP, "[backup]"}};
   for (const auto& [interface_id, section] : kSections) {
     for (const std::string& provided : manifest.provides) {

@@ -9,10 +9,10 @@
 
 #include "client.h"
 #include "etcd/quotas.pb.h"
+#include "flag_values.h"
 #include "keyway/abi.h"
-#include "keyway/detail.h"
-#include "keyway/option.h"
 #include "methods.h"
+#include "own_calls.h"
 #include "quoting.h"
 #include "show.h"
 
@@ -35,27 +35,7 @@ struct QuotaFlags {
 };
 
 int FailQuotaCall(int code, const Client& client) {
-  const RpcStatus& status = client.status();
-  if (status.code == KW_UNIMPLEMENTED) {
-    return Fail(code, "the server is etcd or an older release of Keyway, which has no quotas by prefix");
-  }
-  if (status.detail() == KW_DETAIL_PERMISSION_DENIED) {
-    return Fail(code, client.error() + ": this command needs the role root");
-  }
-  const bool is_refusal = status.code == KW_INVALID_ARGUMENT || status.code == KW_FAILED_PRECONDITION;
-  return Fail(code, is_refusal ? status.text : client.ErrorWithSilentMembers());
-}
-
-// Accepts the units of the configuration file, and the decimal ones that `quota list` prints.
-bool ParseQuotaSize(const std::string& text, int64_t* bytes) {
-  static constexpr kw_option_unit kDecimalUnits[] = {
-      {"kB", 1'000}, {"KB", 1'000}, {"MB", 1'000'000}, {"GB", 1'000'000'000}, {"TB", 1'000'000'000'000},
-      {nullptr, 0}};
-  if (kw_parse_bytes(kw_text(text.c_str()), bytes) != 0) return true;
-  std::string compact = text;
-  if (const size_t size = text.size(); size > 3 && text[size - 3] == ' ') compact.erase(size - 3, 1);
-  kw_slice rest = kw_text(compact.c_str());
-  return kw_take_quantity(&rest, kDecimalUnits, bytes) != 0 && rest.len == 0;
+  return FailOwnCall(code, client, "has no quotas by prefix");
 }
 
 std::string ShowQuotaPrefix(const std::string& prefix) {
@@ -74,7 +54,7 @@ int RunQuotaSet(const Context& context, const QuotaFlags& flags, const Arguments
                 "quota set needs one prefix, as in `quota set /app/ --keys 10000 --bytes 100MiB`");
   }
   int64_t bytes = 0;
-  if (!flags.bytes.empty() && !ParseQuotaSize(flags.bytes, &bytes)) {
+  if (!flags.bytes.empty() && !ParseByteSize(flags.bytes, &bytes)) {
     return Fail(kBadArguments,
                 "--bytes needs a size such as 4096, 500MB or 2GiB, got " + QuoteForTerminal(flags.bytes));
   }

@@ -1,4 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
+add_subdirectory(admission)
 add_subdirectory(presentation)
 add_subdirectory(times)
 add_library(keyway_daemon_base STATIC file_lines.cc real_clock.cc site_lag.cc stderr_logger.cc)
@@ -24,7 +25,8 @@ target_sources(keywayd_objects PRIVATE start/config_file.cc start/core_options.c
   start/readiness.cc start/warnings.cc)
 target_sources(keywayd_objects PRIVATE quota_metrics.cc)
 target_sources(keywayd_objects PRIVATE live/live_config.cc)
-target_link_libraries(keywayd_objects PUBLIC keyway_live_options keyway_times)
+target_sources(keywayd_objects PRIVATE admission/gate.cc)
+target_link_libraries(keywayd_objects PUBLIC keyway_admission keyway_live_options keyway_times)
 target_link_libraries(keywayd_objects PUBLIC keyway_daemon_base keyway_offline keyway_plugin_host keyway_config
   keyway_build_info keyway_layout keyway_presentation)
 

@@ -18,6 +18,7 @@
 #include "kernel/base/reply_reaper.h"
 #include "kernel/config/config.h"
 #include "kernel/core/node.h"
+#include "tools/daemon/admission/gate.h"
 #include "tools/daemon/auto_restore.h"
 #include "tools/daemon/data_directory.h"
 #include "tools/daemon/data_swap.h"
@@ -320,6 +321,13 @@ class Daemon {
     return node.started_empty() && __atomic_load_n(&node.state()->member_id, __ATOMIC_RELAXED) == 0;
   }
 
+  void ConnectGate(admission::Gate* gate, NodePresenter* presenter) {
+    gate->node().SetMeter(gate);
+    live_->SubscribeToRules(KW_RULE_LIMIT, [gate](const admission::Gate::Rules& rules) { gate->SetRules(rules); });
+    presenter->AddRequestedField("top", [gate](std::string_view depth) { return gate->FormatTopJson(depth); });
+    services_.kernel_self.store(gate);
+  }
+
   int RunCore(core::CoreConfig core, PluginSet* plugins, const DataDirectory& directory,
               const DataSwap& swap) {
     Readiness readiness(config_, plugins->transport(), &clock_, &logger_);
@@ -336,7 +344,8 @@ class Daemon {
     deps.presenter = &presenter;
     deps.settings = &*live_;
     core::Node node(std::move(core), deps, &clock_, &RealClock::ThreadCpuNs, config_.listen_peer_urls);
-    services_.kernel_self.store(&node);
+    admission::Gate gate(&node, plugins->AdmissionPlugins(), &clock_, &metrics_);
+    ConnectGate(&gate, &presenter);
     identity_gate_.Close(node.state());
     if (!options_.ignores_cluster_settings) {
       services_.authenticators.SetGate([this] { return identity_gate_.TryOpen(); });
@@ -352,6 +361,7 @@ class Daemon {
     }
     WriteEtcdGuard(directory);
     UpdateOptions(&node, /*notifies=*/false);  // No client and no backup may see the file's overridden values.
+    gate.Start();
     status = plugins->StartApis();
     may_have_been_used_ = status.ok() || HasOtherWaysIn();
     const times::TimeFileWriter time_file(status.ok() ? config_.data_dir : "", &time_keeper, &logger_);
@@ -359,6 +369,7 @@ class Daemon {
     EndWithin(kShutdownLimitS);
     waits_for_.store("the shutdown of the API plugins");
     const bool had_failed = node.failed();
+    gate.Stop();
     node.HandOver(code == kExitOk ? kHandOverMs : 0);
     plugins->StopApis();
     waits_for_.store("the core thread, the observers, and pending log and store operations");

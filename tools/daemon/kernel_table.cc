@@ -3,15 +3,17 @@
 
 #include "kernel/core/node.h"
 #include "kernel/plugin/host_services.h"
+#include "tools/daemon/admission/gate.h"
 #include "tools/daemon/presentation/inventory_json.h"
 
 namespace keyway {
 namespace {
 
-core::Node& NodeOf(const kw_host* host) { return *static_cast<core::Node*>(KernelSelf(host)); }
+admission::Gate& GateOf(const kw_host* host) { return *static_cast<admission::Gate*>(KernelSelf(host)); }
+core::Node& NodeOf(const kw_host* host) { return GateOf(host).node(); }
 
 void Submit(const kw_host* host, kw_request* const* requests, size_t count) noexcept {
-  NodeOf(host).Submit(requests, count);
+  GateOf(host).Submit(requests, count);
 }
 uint64_t WatchOpen(const kw_host* host, const kw_watch* watch) noexcept {
   return NodeOf(host).WatchOpen(*watch);

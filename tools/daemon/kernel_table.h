@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The table keyway.kernel/1 in front of a core::Node: what API plugins get from their host.
+// The table keyway.kernel/1 in front of the admission gate and its core::Node: what API plugins get from their host.
 #pragma once
 
 #include "keyway/kernel.h"
 
 namespace keyway {
 
-// Its functions find the node, a core::Node, with KernelSelf(): set NodeServices::kernel_self before.
+// Its functions find the admission::Gate with KernelSelf(): set NodeServices::kernel_self before.
 const kw_kernel* KernelTable();
 
 }  // namespace keyway

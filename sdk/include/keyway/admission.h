@@ -39,7 +39,7 @@ typedef struct kw_admission_query {
 typedef struct kw_admission_verdict {
   uint32_t size;
   uint32_t priority; /* KW_PRIORITY_ */
-  /* If this is not 0, the host holds the request and calls admit() again after this time. It ends a held request whose
+  /* If this is not 0, the host holds the request and calls admit() again after this time, or after a minute. It ends a held request whose
    * deadline passes or whose client leaves. */
   uint64_t delay_ns;
   /* If this is not 0, the request waits with all others that the plugin has sent to this queue. The host asks only about
@@ -80,10 +80,10 @@ typedef struct kw_admission {
    * client receives that code and the text of `error`. It runs on the API plugins' threads, so it must be fast. */
   int32_t (*admit)(kw_plugin *plugin, const kw_admission_query *query, kw_admission_verdict *verdict,
                    kw_error *error);
-  /* [core] Optional. Receives the cost of each request of the kinds that admit() sees. */
+  /* [core] Optional. Receives the cost of each request that all plugins have passed. */
   void (*charge)(kw_plugin *plugin, const kw_admission_cost *cost);
-  /* [core] Optional. Returns the time in nanoseconds for which the watch gets no further events, or 0. A paused watch
-   * catches up afterwards. It loses no event, but a compaction can end it. */
+  /* [core] Optional. Returns the time in nanoseconds for which the watch gets no further events, or 0. The host pauses it
+   * for at most a minute. It catches up afterwards. It loses no event, but a compaction can end it. */
   uint64_t (*pace_watch)(kw_plugin *plugin, const kw_admission_delivery *delivery);
   /* [any] Optional, serial, and may take milliseconds. Receives all rules of the kind KW_RULE_LIMIT [call] at the start and
    * after each change. Returns KW_OK if the plugin enforces them. Afterwards the host resumes all paused watches, and

@@ -22,6 +22,7 @@ enum {
   KW_DETAIL_TOO_MANY_REQUESTS = 12,
   KW_DETAIL_REPLY_TOO_LARGE = 13, /* longer than the request's reply_bytes_max */
   KW_DETAIL_QUOTA_EXCEEDED = 14,  /* since 1.4: the storage quota of a prefix, which the text names */
+  KW_DETAIL_NOT_ADMITTED = 15,    /* since 1.4: an admission plugin refused the request, or delayed it too long */
   /* leases */
   KW_DETAIL_LEASE_NOT_FOUND = 20,
   KW_DETAIL_LEASE_EXISTS = 21,

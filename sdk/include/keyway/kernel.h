@@ -295,7 +295,8 @@ typedef struct kw_browse_request {
 } kw_browse_request;
 
 /* Since 1.2. Collects a report from each member over the peer transport, and needs no leader. The reply has `members`,
- * `reports`, `alarms` and this member's `status`. */
+ * `reports`, `alarms` and this member's `status`. Since 1.4, if `metric_prefixes` is "top:1" to "top:4", the reports for an
+ * administrator have the field "top": the ranking of clients, with prefixes of that depth. */
 typedef struct kw_inspect_request {
   kw_request req;
   kw_slice metric_prefixes; /* selects metrics by name; separated by spaces, at most 1024 bytes */

@@ -31,6 +31,12 @@ core::ReportWriter NodePresenter::BeginReport(const core::ReportFacts& facts) co
                    facts.revision, R"(,"is_for_admin":)", facts.is_for_admin ? "true" : "false",
                    R"(,"status":)", FormatStatusJson(*facts.status), R"(,"slow_requests":)",
                    FormatSlowRequestsJson(*facts.slow_requests, facts.is_for_admin));
+  for (const auto& [name, write] : requested_fields_) {
+    if (!facts.is_for_admin || !facts.metric_prefixes.starts_with(name + ":")) continue;
+    const std::string field =
+        absl::StrCat(",", QuoteJson(name), ":", write(facts.metric_prefixes.substr(name.size() + 1)));
+    if (FitsInReport(report, field)) report += field;
+  }
   for (const auto& [name, write] : fields_) {
     const std::string field = absl::StrCat(",", QuoteJson(name), ":", write(facts.is_for_admin));
     if (FitsInReport(report, field)) report += field;

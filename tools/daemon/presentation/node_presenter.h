@@ -26,12 +26,19 @@ class NodePresenter final : public core::Presenter {
     fields_.emplace_back(std::move(name), std::move(writer));
   }
 
+  // Adds a field that only administrators get, and only if they request it with "NAME:ARGUMENT" as the metric prefixes.
+  using RequestedFieldWriter = std::function<std::string(std::string_view argument)>;
+  void AddRequestedField(std::string name, RequestedFieldWriter writer) {
+    requested_fields_.emplace_back(std::move(name), std::move(writer));
+  }
+
   core::KeyMatcher MakeKeyMatcher(const kw_browse_request& request, std::string* error) const override;
   [[nodiscard]] core::ReportWriter BeginReport(const core::ReportFacts& facts) const override;
 
  private:
   const std::string product_;
   std::vector<std::pair<std::string, FieldWriter>> fields_;
+  std::vector<std::pair<std::string, RequestedFieldWriter>> requested_fields_;
 };
 
 }  // namespace keyway

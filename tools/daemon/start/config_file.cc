@@ -3,9 +3,11 @@
 
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdio>
 #include <cstring>
+#include <utility>
 
 #include "kernel/config/deployment.h"
 #include "tools/daemon/data_swap.h"
@@ -45,6 +47,24 @@ void LeaveOutAbsentPlugins(const PluginLoader& loader, Config* config) {
   });
 }
 
+// Limits must work in an emergency without a restart, so their plugin runs wherever it is installed.
+void AddRateLimitPlugin(const PluginLoader& loader, Config* config) {
+  const std::string id = "rate-limit";
+  const auto is_configured = [&id](const PluginSection& section) {
+    return section.plugin == id || section.plugin.ends_with("/" + id + ".so");
+  };
+  if (config->plugins.empty() || std::ranges::any_of(config->plugins, is_configured) || !loader.Has(id))
+    return;
+  PluginSection section;
+  section.kind = section.label = section.raw.name = section.raw.label = "admission";
+  section.raw.is_element = true;
+  section.plugin = id;
+  const auto starts_later = [](const PluginSection& other) {
+    return other.kind == "admission" || other.kind == "api" || other.kind == "backup";
+  };
+  config->plugins.insert(std::ranges::find_if(config->plugins, starts_later), std::move(section));
+}
+
 }  // namespace
 
 Config ReadConfigFile(const std::string& path, const std::string& data_dir, const PluginLoader& loader,
@@ -57,6 +77,7 @@ Config ReadConfigFile(const std::string& path, const std::string& data_dir, cons
   Config config = ParseConfig(text, path, errors, ReadEnvironmentOverrides());
   if (!data_dir.empty()) config.data_dir = data_dir;
   LeaveOutAbsentPlugins(loader, &config);
+  AddRateLimitPlugin(loader, &config);
   // An empty store beside etcd's would say that all is well.
   if (!config.data_dir.empty() && access((config.data_dir + "/member/snap/db").c_str(), F_OK) == 0) {
     errors->push_back({{},

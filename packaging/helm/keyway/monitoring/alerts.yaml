@@ -96,6 +96,13 @@ groups:
         annotations:
           summary: "The store of {{ $labels.instance }} uses more than 80% of its quota."
           description: "Compact, or run: keywayctl settings set limits.quota_bytes SIZE"
+      - alert: KeywayClientRefused
+        expr: sum by (namespace, job) (rate(keyway_admission_refused_total{job=~".*keyway.*", plugin="rate-limit"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A client exceeds its rate limit so far that its requests are refused."
+          description: "Find it with: keywayctl top. Fix the client, or raise the limit."
       - alert: KeywayPrefixNearQuota
         expr: max by (namespace, job, rule, prefix, mode) (keyway_prefix_quota_used_ratio{job=~".*keyway.*"}) > 0.8
         for: 5m

@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "checked_admission.h"
+
+#include "call_stack.h"
+
+namespace keyway::check {
+namespace {
+
+constexpr Function kAdmissionAdmit{"admission.admit"};
+constexpr Function kAdmissionCharge{"admission.charge"};
+constexpr Function kAdmissionPaceWatch{"admission.pace_watch"};
+constexpr Function kAdmissionSetRules{"admission.set_rules"};
+
+}  // namespace
+
+CheckedAdmission::CheckedAdmission(const Subject* subject, kw_plugin* inner, const kw_admission& table,
+                                   Facade* facade)
+    : subject_(*subject), inner_(inner), table_(table), outer_(table) {
+  facade->admission = this;
+  Replace(&outer_.admit, &CheckedAdmission::AdmitRequest);
+  Replace(&outer_.charge, &CheckedAdmission::ChargeCost);
+  Replace(&outer_.pace_watch, &CheckedAdmission::PaceWatch);
+  Replace(&outer_.set_rules, &CheckedAdmission::SetRules);
+}
+
+int32_t CheckedAdmission::AdmitRequest(kw_plugin* plugin, const kw_admission_query* query,
+                                       kw_admission_verdict* verdict, kw_error* error) {
+  CheckedAdmission& self = *Facade::Of(plugin).admission;
+  return CheckedCall(self.subject_, kAdmissionAdmit, error,
+                     [&] { return self.table_.admit(self.inner_, query, verdict, error); });
+}
+
+void CheckedAdmission::ChargeCost(kw_plugin* plugin, const kw_admission_cost* cost) {
+  CheckedAdmission& self = *Facade::Of(plugin).admission;
+  Guarded(self.subject_, kAdmissionCharge, [&] { self.table_.charge(self.inner_, cost); });
+}
+
+uint64_t CheckedAdmission::PaceWatch(kw_plugin* plugin, const kw_admission_delivery* delivery) {
+  CheckedAdmission& self = *Facade::Of(plugin).admission;
+  return Guarded(self.subject_, kAdmissionPaceWatch,
+                 [&] { return self.table_.pace_watch(self.inner_, delivery); });
+}
+
+int32_t CheckedAdmission::SetRules(kw_plugin* plugin, const kw_rule* rules, size_t rule_count) {
+  CheckedAdmission& self = *Facade::Of(plugin).admission;
+  return Guarded(self.subject_, kAdmissionSetRules,
+                 [&] { return self.table_.set_rules(self.inner_, rules, rule_count); });
+}
+
+}  // namespace keyway::check

@@ -1,0 +1,36 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// keyway.admission/1 under check. A crash or an exception in an admission plugin is attributed to it.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+
+#include "facade.h"
+#include "keyway/admission.h"
+#include "verdict.h"
+
+namespace keyway::check {
+
+class CheckedAdmission {
+ public:
+  // The subject and the facade must outlive this object.
+  CheckedAdmission(const Subject* subject, kw_plugin* inner, const kw_admission& table, Facade* facade);
+
+  [[nodiscard]] const kw_admission& inner() const { return table_; }
+  [[nodiscard]] const kw_admission& table() const { return outer_; }
+
+ private:
+  static int32_t AdmitRequest(kw_plugin* plugin, const kw_admission_query* query,
+                              kw_admission_verdict* verdict, kw_error* error);
+  static void ChargeCost(kw_plugin* plugin, const kw_admission_cost* cost);
+  static uint64_t PaceWatch(kw_plugin* plugin, const kw_admission_delivery* delivery);
+  static int32_t SetRules(kw_plugin* plugin, const kw_rule* rules, size_t rule_count);
+
+  const Subject& subject_;
+  kw_plugin* const inner_;
+  const kw_admission table_;
+  kw_admission outer_;
+};
+
+}  // namespace keyway::check

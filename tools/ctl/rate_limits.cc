@@ -1,0 +1,225 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "rate_limits.h"
+
+#include <algorithm>
+#include <array>
+#include <chrono>
+#include <cstdint>
+#include <cstdio>
+#include <map>
+#include <memory>
+#include <string_view>
+#include <vector>
+
+#include "flag_values.h"
+#include "keyway/abi.h"
+#include "own_calls.h"
+#include "quoting.h"
+#include "show.h"
+
+namespace keyway::ctl {
+namespace {
+
+constexpr Method<keywaypb::ListLimitsRequest, keywaypb::ListLimitsResponse> kListLimits{
+    "/keywaypb.Limits/ListLimits", true};
+constexpr Method<keywaypb::SetLimitRequest, keywaypb::SetLimitResponse> kSetLimit{
+    "/keywaypb.Limits/SetLimit"};
+constexpr Method<keywaypb::RemoveLimitRequest, keywaypb::RemoveLimitResponse> kRemoveLimit{
+    "/keywaypb.Limits/RemoveLimit"};
+
+// In the order of keywaypb.Limit.Priority.
+constexpr std::array<std::string_view, 4> kLimitPriorities = {"", "low", "normal", "high"};
+
+struct LimitFlags {
+  std::string user, address, prefix;
+  int64_t requests = 0;
+  std::string bytes, priority;
+  bool is_exempt = false;
+  int64_t queue = 0;
+  std::chrono::nanoseconds expires{0};
+  bool includes_expired = false;
+};
+
+// Returns an error text.
+std::string ReadSelectorFlags(const LimitFlags& flags, const Arguments& arguments,
+                              keywaypb::LimitSelector* out) {
+  if (!arguments.empty() || (flags.user.empty() && flags.address.empty() && flags.prefix.empty())) {
+    return "select the requests with --for-user, --address or --prefix, and give no other arguments. --user "
+           "is your "
+           "own login";
+  }
+  out->set_user(flags.user);
+  out->set_address(flags.address);
+  out->set_prefix(flags.prefix);
+  return {};
+}
+
+std::string DescribeSelector(const keywaypb::LimitSelector& selector) {
+  std::vector<std::string> parts;
+  if (!selector.user().empty()) parts.push_back("user " + QuoteForTerminal(selector.user()));
+  if (!selector.address().empty()) parts.push_back("address " + QuoteForTerminal(selector.address()));
+  if (!selector.prefix().empty()) parts.push_back("prefix " + QuoteForTerminal(selector.prefix()));
+  return Joined(parts, " and ");
+}
+
+// Returns the members' queues, and warns about members that ignore the rules. It has no rows if the call fails.
+keywaypb::TopResponse CheckEnforcement(Client* client) {
+  keywaypb::TopRequest request;
+  request.set_limit(1);
+  keywaypb::TopResponse top;
+  if (client->Call(kTop, request, &top) != kOk) return {};
+  std::fflush(stdout);
+  for (const keywaypb::MemberLoad& member : top.members()) {
+    if (!member.error().empty() || member.enforces_limits()) continue;
+    std::fprintf(
+        stderr, "Warning: member %s does not enforce limits: its plugin rate-limit is missing or disabled.\n",
+        FormatMemberName(member).c_str());
+  }
+  return top;
+}
+
+int RunLimitSet(const Context& context, const LimitFlags& flags, const Arguments& arguments) {
+  keywaypb::SetLimitRequest request;
+  keywaypb::Limit* const limit = request.mutable_limit();
+  if (const std::string error = ReadSelectorFlags(flags, arguments, limit->mutable_selector());
+      !error.empty()) {
+    return Fail(kBadArguments, error);
+  }
+  int64_t bytes = 0;
+  if (!flags.bytes.empty() && !ParseByteSize(flags.bytes, &bytes)) {
+    return Fail(kBadArguments,
+                "--bytes needs a size such as 4096, 500kB or 2MiB, got " + QuoteForTerminal(flags.bytes));
+  }
+  const auto* const priority = std::ranges::find(kLimitPriorities, flags.priority);
+  if (priority == kLimitPriorities.end()) {
+    return Fail(kBadArguments,
+                "--priority must be low, normal or high, got " + QuoteForTerminal(flags.priority));
+  }
+  if (flags.requests < 0 || bytes < 0 || flags.queue < 0 || flags.expires.count() < 0) {
+    return Fail(kBadArguments, "--requests, --bytes, --queue and --expires must not be negative");
+  }
+  if (context.flags.write_out == "fields") return FailForm(context.flags);
+  limit->set_requests_per_second(static_cast<uint64_t>(flags.requests));
+  limit->set_bytes_per_second(static_cast<uint64_t>(bytes));
+  limit->set_priority(static_cast<keywaypb::Limit::Priority>(priority - kLimitPriorities.begin()));
+  limit->set_exempt(flags.is_exempt);
+  limit->set_queue_requests(static_cast<uint64_t>(flags.queue));
+  request.set_expires_in_ms(std::chrono::ceil<std::chrono::milliseconds>(flags.expires).count());
+  keywaypb::SetLimitResponse response;
+  Client client(context);
+  if (const int code = client.Call(kSetLimit, request, &response); code != kOk)
+    return FailLimitsCall(code, client);
+  const int code = Show(context, response,
+                        [&] { PrintLine("Set the limit for " + DescribeSelector(limit->selector()) + "."); });
+  CheckEnforcement(&client);
+  return code;
+}
+
+int RunLimitRemove(const Context& context, const LimitFlags& flags, const Arguments& arguments) {
+  keywaypb::RemoveLimitRequest request;
+  if (const std::string error = ReadSelectorFlags(flags, arguments, request.mutable_selector());
+      !error.empty()) {
+    return Fail(kBadArguments, error);
+  }
+  if (context.flags.write_out == "fields") return FailForm(context.flags);
+  const std::string selected = DescribeSelector(request.selector());
+  keywaypb::RemoveLimitResponse response;
+  Client client(context);
+  if (const int code = client.Call(kRemoveLimit, request, &response); code != kOk) {
+    if (client.status().code != KW_NOT_FOUND) return FailLimitsCall(code, client);
+    return Fail(code, "there is no limit for " + selected + ". `keywayctl limit list --all` shows the rules");
+  }
+  return Show(context, response, [&] { PrintLine("Removed the limit for " + selected + "."); });
+}
+
+std::vector<std::string> FormatLimitRow(const keywaypb::Limit& limit, uint64_t waiting_count) {
+  const auto show = [](const std::string& text) { return text.empty() ? "-" : QuoteForTerminal(text); };
+  std::vector<std::string> traits;
+  if (limit.priority() > 0 && static_cast<size_t>(limit.priority()) < kLimitPriorities.size()) {
+    traits.emplace_back(kLimitPriorities[static_cast<size_t>(limit.priority())]);
+  }
+  if (limit.exempt()) traits.emplace_back("exempt");
+  const auto remaining = std::chrono::ceil<std::chrono::seconds>(std::chrono::milliseconds(
+      std::min<int64_t>(limit.remaining_ms(), kNoTimeLimit / std::chrono::milliseconds(1))));
+  const std::string expiry = limit.is_expired() ? "expired" : "in " + Duration(remaining);
+  return {show(limit.selector().user()),
+          show(limit.selector().address()),
+          show(limit.selector().prefix()),
+          limit.requests_per_second() == 0 ? "-" : std::to_string(limit.requests_per_second()),
+          limit.bytes_per_second() == 0 ? "-" : ByteSize(limit.bytes_per_second()),
+          traits.empty() ? "-" : Joined(traits, " "),
+          limit.expires_ms() == 0 ? "never" : expiry,
+          std::to_string(waiting_count)};
+}
+
+int RunLimitList(const Context& context, const LimitFlags& flags, const Arguments& arguments) {
+  if (!arguments.empty()) return Fail(kBadArguments, "limit list accepts no arguments");
+  keywaypb::ListLimitsRequest request;
+  request.set_include_expired(flags.includes_expired);
+  keywaypb::ListLimitsResponse list;
+  Client client(context);
+  if (const int code = client.Call(kListLimits, request, &list); code != kOk)
+    return FailLimitsCall(code, client);
+  const keywaypb::TopResponse top =
+      list.limits().empty() ? keywaypb::TopResponse() : CheckEnforcement(&client);
+  std::map<uint64_t, uint64_t> waiting_by_id;
+  for (const keywaypb::LimitQueue& queue : top.queues()) waiting_by_id[queue.id()] = queue.waiting_requests();
+  return Show(context, list, [&] {
+    Table table({"USER", "ADDRESS", "PREFIX", "REQUESTS/S", "BYTES/S", "PRIORITY", "EXPIRES", "WAITING"});
+    for (const keywaypb::Limit& limit : list.limits())
+      table.Add(FormatLimitRow(limit, waiting_by_id[limit.id()]));
+    Print(context.flags.wants_table(true) ? table.ToString() : table.ToLines());
+  });
+}
+
+Command* AddSelectorFlags(Command* command, LimitFlags* flags) {
+  return command->Add("for-user", &flags->user, "Match the requests of this user.")
+      ->Add("address", &flags->address,
+            "Match clients at this IP address or network, such as 10.0.0.0/8, or unix.")
+      ->Add("prefix", &flags->prefix, "Match requests for keys with this prefix.");
+}
+
+}  // namespace
+
+int FailLimitsCall(int code, const Client& client) {
+  return FailOwnCall(code, client, "has no ranking and no rate limits");
+}
+
+std::string FormatMemberName(const keywaypb::MemberLoad& member) {
+  return member.name().empty() ? HexId(member.id()) : QuoteForTerminal(member.name());
+}
+
+void AddLimitCommands(Command* root, const Context* context) {
+  const auto flags = std::make_shared<LimitFlags>();
+  Command* const limit = root->Add("limit", "Manage rate limits and priorities of clients");
+  Command* const set =
+      limit->Add("set", "Set the rate limit or priority of a user, an address or a prefix",
+                 [=](const Arguments& words) { return RunLimitSet(*context, *flags, words); });
+  AddSelectorFlags(set, flags.get())
+      ->Add("requests", &flags->requests, "Requests per second on each member. 0 means no limit.")
+      ->Add("bytes", &flags->bytes,
+            "Request and response bytes per second on each member, such as 10MB. 0 means no limit.")
+      ->Add("priority", &flags->priority, "Share of an overloaded member's time: low, normal or high.")
+      ->OfferValues({"low", "normal", "high"})
+      ->Add("exempt", &flags->is_exempt, "Exempt the matching requests from the rates of other rules.")
+      ->Add("queue", &flags->queue,
+            "Requests that may wait on each member before more are refused. 0 means 10000.")
+      ->Add("expires", &flags->expires,
+            "Time after which the rule stops applying, such as 30m. 0 means never.")
+      ->Explain(
+          "A request must match all of --for-user, --address and --prefix that are given. The rule replaces "
+          "one with "
+          "the\nsame three values. Lease renewals, health checks and administration are never delayed. The "
+          "command "
+          "needs\nthe role root. See /usr/share/doc/keyway/operate/runaway-client.md.");
+  limit
+      ->Add("list", "List the limits, with the number of requests that wait for each",
+            [=](const Arguments& words) { return RunLimitList(*context, *flags, words); })
+      ->Add("all", &flags->includes_expired, "Include expired rules.");
+  AddSelectorFlags(
+      limit->Add("remove", "Remove a limit, and release the requests that wait for it",
+                 [=](const Arguments& words) { return RunLimitRemove(*context, *flags, words); }),
+      flags.get());
+}
+
+}  // namespace keyway::ctl

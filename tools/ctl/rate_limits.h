@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The commands `top` and `limit`, which find and slow down heavy clients.
+#pragma once
+
+#include <string>
+
+#include "client.h"
+#include "command.h"
+#include "context.h"
+#include "etcd/limits.pb.h"
+#include "methods.h"
+
+namespace keyway::ctl {
+
+inline constexpr Method<keywaypb::TopRequest, keywaypb::TopResponse> kTop{"/keywaypb.Limits/Top", true};
+
+// Reports the error of the client's last call to keywaypb.Limits, and returns `code`.
+int FailLimitsCall(int code, const Client& client);
+std::string FormatMemberName(const keywaypb::MemberLoad& member);
+
+void AddTopCommand(Command* root, const Context* context);
+void AddLimitCommands(Command* root, const Context* context);
+
+}  // namespace keyway::ctl
