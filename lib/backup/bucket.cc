@@ -165,7 +165,10 @@ bool Bucket::HasSameEnd(int file, uint64_t bytes, const std::string& key) {
 
 std::string Bucket::Get(const std::string& key, const std::string& path) {
   const OpenFile file(path, O_WRONLY | O_CREAT | O_TRUNC);
-  if (file.get() < 0) return path + ": " + std::strerror(errno);
+  return file.get() < 0 ? path + ": " + std::strerror(errno) : Get(key, file.get(), path);
+}
+
+std::string Bucket::Get(const std::string& key, int file, const std::string& path) {
   uint64_t offset = 0;
   bool has_body = false;  // Of the current attempt.
   int write_errno = 0;
@@ -173,7 +176,7 @@ std::string Bucket::Get(const std::string& key, const std::string& path) {
   request.on_body = [&](int status, std::string_view bytes) {
     // A store without support for ranges sends the whole object again.
     if (!std::exchange(has_body, true) && status != 206) offset = 0;
-    write_errno = WriteAt(file.get(), bytes, &offset);
+    write_errno = WriteAt(file, bytes, &offset);
     return write_errno == 0;
   };
   for (s3::Backoff backoff = client_.StartBackoff();; has_body = false) {

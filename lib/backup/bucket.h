@@ -38,6 +38,8 @@ class Bucket {
   std::string Put(const std::string& path, const std::string& key);
   // What is at `path` is overwritten, also if it fails.
   std::string Get(const std::string& key, const std::string& path);
+  // The same into an open, empty file. `path` names it in errors.
+  std::string Get(const std::string& key, int file, const std::string& path);
   // Fewer bytes if it has no more.
   std::string ReadBegin(const std::string& key, size_t count, std::string* out);
   std::string ReadEnd(const std::string& key, size_t count, std::string* out);

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <cstdlib>
 #include <cstring>
 #include <filesystem>
 #include <utility>
@@ -37,6 +38,11 @@ class Directory final : public BackupPlace {
     const std::string error = directory >= 0 && ::fsync(directory) == 0 ? "" : Why(path_);
     if (directory >= 0) ::close(directory);
     return error;
+  }
+
+  std::string Open(const std::string& name, const std::string&, int* file) override {
+    *file = ::open(PathOf(name).c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    return *file >= 0 ? "" : Why(PathOf(name));
   }
 
   std::string ReadBegin(const std::string& name, size_t count, std::string* out) override {
@@ -96,6 +102,15 @@ class BucketFolder final : public BackupPlace {
   std::string Take(const std::string& path, const std::string& name) override {
     std::string error = bucket_.Put(path, prefix_ + name);
     if (error.empty()) ::unlink(path.c_str());
+    return error;
+  }
+  std::string Open(const std::string& name, const std::string& download_dir, int* file) override {
+    std::string path = download_dir + "/keyway-download-XXXXXX";
+    *file = ::mkostemp(path.data(), O_CLOEXEC);
+    if (*file < 0) return "cannot create a file in " + download_dir + ": " + std::strerror(errno);
+    ::unlink(path.c_str());
+    std::string error = bucket_.Get(prefix_ + name, *file, path);
+    if (!error.empty()) ::close(std::exchange(*file, -1));
     return error;
   }
   std::string ReadBegin(const std::string& name, size_t count, std::string* out) override {

@@ -30,6 +30,9 @@ class BackupPlace {
   virtual std::string List(std::vector<File>* out) = 0;
   // Takes a complete file of this machine, which is gone afterwards. A directory takes it from its own file system.
   virtual std::string Take(const std::string& path, const std::string& name) = 0;
+  // Sets `file` to a descriptor for reading, which the caller closes. A bucket downloads the file into `download_dir`,
+  // where it has no name.
+  virtual std::string Open(const std::string& name, const std::string& download_dir, int* file) = 0;
   // Fewer bytes if it has no more.
   virtual std::string ReadBegin(const std::string& name, size_t count, std::string* out) = 0;
   virtual std::string ReadEnd(const std::string& name, size_t count, std::string* out) = 0;

@@ -8,7 +8,7 @@
 //   cluster   clusterVersion -> "3.7.0"
 //   meta      consistent_index, term: u64 BE; confState: JSON; storageVersion; scheduledCompactRev and
 //             finishedCompactRev: as the keys of `key`; keywayFormat: the backup format in decimal, which etcd ignores;
-//             keywayProof: see backup_proof.hpp
+//             keywayProof: see backup_proof.hpp; keywayChain: random bytes, in the full backup of a continuous backup
 //   alarm     etcdserverpb.AlarmMember -> nothing
 //   auth      authEnabled: one byte; authRevision: u64 BE
 //   authUsers, authRoles
@@ -25,6 +25,7 @@
 #include <map>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "keyway/backup_proof.hpp"
@@ -51,10 +52,23 @@ class EtcdFile {
   // All leases come before all records, each kind in the order of ids or revisions; members at any time.
   void Add(const kw_snapshot_lease& lease) {
     Enter("lease");
+    const auto [key, value] = EncodeLease(lease);
+    writer_.Add(key, value);
+  }
+  // Returns the key and the value in the bucket lease.
+  static std::pair<std::string, std::string> EncodeLease(const kw_snapshot_lease& lease) {
     std::string value;
     PutNumberField(&value, 1, static_cast<uint64_t>(lease.id));
     PutNumberField(&value, 2, static_cast<uint64_t>(lease.granted_ttl_s));
-    writer_.Add(BigEndian(static_cast<uint64_t>(lease.id)), value);
+    return {BigEndian(static_cast<uint64_t>(lease.id)), std::move(value)};
+  }
+  // Calls `visit(bucket, key, value)` for the authentication settings, users, roles and rules that were added.
+  template <typename Visit>
+  void VisitUsersAndRules(Visit visit) const {
+    for (const auto& [key, value] : auth_) visit("auth", key, value);
+    for (const auto& [key, value] : roles_) visit("authRoles", key, value);
+    for (const auto& [key, value] : users_) visit("authUsers", key, value);
+    for (const auto& [key, value] : rules_) visit(kRulesBucket, key, value);
   }
   void Add(const kw_snapshot_record& record) {
     Enter("key");
@@ -106,6 +120,8 @@ class EtcdFile {
   }
   // Call it before Finish(), in both passes or in neither.
   void SetProof(const BackupProof& proof) { proof_ = proof.Encode(); }
+  // Makes the file differ from every other. The same rule applies.
+  void SetNonce(std::string_view nonce) { nonce_ = nonce; }
   // All that a chunk of a kernel's snapshot has.
   void Add(const kw_reply& reply) {
     const auto add = [this](const auto* items, size_t count) {
@@ -164,6 +180,7 @@ class EtcdFile {
     writer_.Add("consistent_index", BigEndian(snapshot.raft_index));
     const bool has_compaction = snapshot.compact_revision != 0;
     if (has_compaction && snapshot.is_compacted != 0) writer_.Add("finishedCompactRev", compacted);
+    if (!nonce_.empty()) writer_.Add("keywayChain", nonce_);
     const bool has_version = snapshot.size >= offsetof(kw_snapshot, cluster_version) + sizeof(uint64_t);
     if (has_version && snapshot.cluster_version > 1) {
       writer_.Add(kClusterVersionKey, std::to_string(snapshot.cluster_version));
@@ -228,7 +245,7 @@ class EtcdFile {
   bbolt::Writer writer_;
   Items members_, alarms_, auth_, users_, roles_, rules_;  // Of the buckets.
   std::string voters_, learners_;                  // The members' ids, with commas.
-  std::string proof_;
+  std::string proof_, nonce_;
   int64_t last_revision_ = 1;  // An empty store has revision 1.
 };
 

@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "backup/continuous/names.h"
+
+#include <array>
+#include <charconv>
+#include <cinttypes>
+#include <cstdio>
+#include <ctime>
+#include <vector>
+
+namespace keyway::continuous {
+namespace {
+
+std::string FormatId(uint64_t id) {
+  std::array<char, 17> text = {};
+  std::snprintf(text.data(), text.size(), "%016" PRIx64, id);
+  return text.data();
+}
+
+std::string FormatNameTime(int64_t time_ms) {
+  const std::time_t seconds = time_ms / 1000;
+  std::tm parts = {};
+  gmtime_r(&seconds, &parts);
+  std::array<char, 32> text = {};
+  std::strftime(text.data(), text.size(), "%Y%m%dT%H%M%S.", &parts);
+  return text.data() + std::to_string(1000 + (time_ms % 1000)).substr(1) + "Z";
+}
+
+// Invalid text gives some number. The callers detect that, because the name then does not format to the same text.
+uint64_t ParseField(std::string_view text, int base = 10) {
+  uint64_t number = 0;
+  std::from_chars(text.data(), text.data() + text.size(), number, base);
+  return number;
+}
+
+int64_t ParseRevisionField(std::string_view text) {
+  return static_cast<int64_t>(ParseField(text) & INT64_MAX);
+}
+
+int64_t ParseNameTime(std::string_view text) {
+  if (text.size() != std::string_view("20261230T014300.250Z").size()) return 0;
+  const auto read = [text](size_t at, size_t count) {
+    return static_cast<int>(ParseField(text.substr(at, count)));
+  };
+  std::tm parts = {};
+  parts.tm_year = read(0, 4) - 1900;
+  parts.tm_mon = read(4, 2) - 1;
+  parts.tm_mday = read(6, 2);
+  parts.tm_hour = read(9, 2);
+  parts.tm_min = read(11, 2);
+  parts.tm_sec = read(13, 2);
+  const int64_t seconds = timegm(&parts);
+  return seconds < 0 ? 0 : (seconds * 1000) + read(16, 3);
+}
+
+std::vector<std::string_view> SplitName(std::string_view text) {
+  std::vector<std::string_view> fields;
+  for (size_t dash = text.find('-'); dash != std::string_view::npos; dash = text.find('-')) {
+    fields.push_back(text.substr(0, dash));
+    text.remove_prefix(dash + 1);
+  }
+  fields.push_back(text);
+  return fields;
+}
+
+}  // namespace
+
+std::string BaseName::ToText() const {
+  return "keyway-" + FormatId(cluster) + "-" + FormatId(chain) + "-" + FormatNameTime(time_ms) + "-" +
+         FormatId(member) + "-" + std::to_string(revision) + "-" + std::to_string(bytes) + ".db";
+}
+
+std::string SegmentName::ToText() const {
+  return "keyway-" + FormatId(cluster) + "-" + FormatId(chain) + "-" + std::to_string(first_step) + "-" +
+         std::to_string(last_step) + "-" + FormatId(from_id) + "-" + FormatId(to_id) + "-" +
+         FormatNameTime(time_ms) + "-" + std::to_string(revision) + "-" + std::to_string(raft_index) + "-" +
+         std::to_string(bytes) + ".seg";
+}
+
+std::optional<BaseName> ParseBaseName(std::string_view text) {
+  const std::vector<std::string_view> fields = SplitName(text);
+  if (fields.size() != 7) return std::nullopt;
+  const BaseName name = {.cluster = ParseField(fields[1], 16),
+                         .chain = ParseField(fields[2], 16),
+                         .time_ms = ParseNameTime(fields[3]),
+                         .member = ParseField(fields[4], 16),
+                         .revision = ParseRevisionField(fields[5]),
+                         .bytes = ParseField(fields[6])};
+  return name.ToText() == text ? std::optional(name) : std::nullopt;
+}
+
+std::optional<SegmentName> ParseSegmentName(std::string_view text) {
+  const std::vector<std::string_view> fields = SplitName(text);
+  if (fields.size() != 11) return std::nullopt;
+  const SegmentName name = {.cluster = ParseField(fields[1], 16),
+                            .chain = ParseField(fields[2], 16),
+                            .first_step = ParseField(fields[3]),
+                            .last_step = ParseField(fields[4]),
+                            .from_id = ParseField(fields[5], 16),
+                            .to_id = ParseField(fields[6], 16),
+                            .time_ms = ParseNameTime(fields[7]),
+                            .revision = ParseRevisionField(fields[8]),
+                            .raft_index = ParseField(fields[9]),
+                            .bytes = ParseField(fields[10])};
+  const bool has_steps = name.first_step >= 1 && name.first_step <= name.last_step;
+  return has_steps && name.ToText() == text ? std::optional(name) : std::nullopt;
+}
+
+uint64_t ChainIdOf(std::string_view checksum) {
+  uint64_t id = 0;
+  for (const char byte : checksum.substr(0, sizeof id)) id = id << 8 | static_cast<uint8_t>(byte);
+  return id;
+}
+
+}  // namespace keyway::continuous
