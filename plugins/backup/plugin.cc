@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The entry of backup: descriptor, options, and the thread that takes a backup whenever one is due.
+// The entry of backup: descriptor, options, and the thread that takes a scheduled backup whenever one is due.
 #include "keyway/plugin.hpp"
 
 #include <poll.h>
@@ -8,7 +8,6 @@
 #include <signal.h>
 #include <sys/eventfd.h>
 #include <sys/resource.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -25,6 +24,7 @@
 #include "backup/increment.h"
 #include "backup/place.h"
 #include "chain_reader.h"
+#include "continuous/continuous_backup.h"
 #include "keyway/directory.hpp"
 #include "keyway/entry.hpp"
 #include "keyway/kernel.h"
@@ -74,6 +74,18 @@ Plan ReadPlan(const ConfigReader& config) {
           .is_on_all = config.String("members") == "all"};
 }
 
+ContinuousOptions ReadContinuousOptions(const ConfigReader& config) {
+  const int64_t period_ms = std::max(config.Int("every"), config.Int("full_every"));
+  const int64_t retention_ms =
+      config.Int("retention") == 0 ? period_ms * config.Int("keep", 1) : std::max<int64_t>(config.Int("retention"), 1000);
+  return {.upload_every_ms = config.Int("upload_every"),
+          .full_every_ms = std::min(period_ms, retention_ms),
+          .retention_ms = retention_ms,
+          .hold_ms_max = config.Int("hold_time_max"),
+          .hold_bytes_max = static_cast<uint64_t>(config.Int("hold_bytes_max")),
+          .is_on_all = config.String("members") == "all"};
+}
+
 class BackupPlugin {
  public:
   static int32_t Create(const kw_host* host, const ConfigReader& config, std::unique_ptr<BackupPlugin>* out,
@@ -98,12 +110,13 @@ class BackupPlugin {
   std::string TakeIfDue();
   std::string Take(const Schedule& schedule, BackupName* taken);
   std::string MeasureNext(const Schedule& schedule, SnapshotFile* file, bool* is_increment);
-  std::string CheckRoom(uint64_t bytes) const;
   std::string DeleteExpired(const BackupName& taken);
 
   const kw_host* host_ = nullptr;
   std::string to_, work_dir_;
   LiveValue<Plan> next_plan_;
+  LiveValue<ContinuousOptions> continuous_options_;
+  bool is_continuous_ = false;
   S3Access access_;
 
   Logger log_;
@@ -112,7 +125,8 @@ class BackupPlugin {
   const kw_node_state* state_ = nullptr;
   const kw_keys* maybe_keys_ = nullptr;  // Backups are encrypted if the host grants keys.
   int stop_ = -1;  // Readable when it ends.
-  std::thread thread_;
+  std::thread thread_;  // It takes the scheduled backups, unless the backup is continuous.
+  std::unique_ptr<ContinuousBackup> continuous_;
 
   // Of the thread:
   std::shared_ptr<const Plan> plan_;
@@ -131,6 +145,8 @@ int32_t BackupPlugin::Create(const kw_host* host, const ConfigReader& config,
   plugin->to_ = config.String("to");
   plugin->work_dir_ = ParseS3Url(plugin->to_) ? config.String("dir") : plugin->to_;
   plugin->next_plan_.Set(ReadPlan(config));
+  plugin->continuous_options_.Set(ReadContinuousOptions(config));
+  plugin->is_continuous_ = config.Bool("continuous");
   plugin->access_ = ReadS3Options(config);
   *out = std::move(plugin);
   return KW_OK;
@@ -181,19 +197,27 @@ int32_t BackupPlugin::Start(kw_error* error) {
   sigset_t before;
   sigfillset(&all);
   pthread_sigmask(SIG_SETMASK, &all, &before);
-  thread_ = std::thread([this] { Run(); });
+  if (is_continuous_) {
+    continuous_ = std::make_unique<ContinuousBackup>(Context{host_, state_, maybe_keys_, &continuous_options_, to_,
+                                                             work_dir_, access_, stop_, log_, clock_, last_success_,
+                                                             last_failure_, last_bytes_});
+  } else {
+    thread_ = std::thread([this] { Run(); });
+  }
   pthread_sigmask(SIG_SETMASK, &before, nullptr);
   return KW_OK;
 }
 
 void BackupPlugin::Stop() {
   eventfd_write(stop_, 1);
-  thread_.join();
+  if (thread_.joinable()) thread_.join();
+  continuous_.reset();
   close(std::exchange(stop_, -1));
 }
 
 int32_t BackupPlugin::Apply(const ConfigReader& config, kw_error*) {
   next_plan_.Set(ReadPlan(config));
+  continuous_options_.Set(ReadContinuousOptions(config));
   return KW_OK;
 }
 
@@ -306,24 +330,13 @@ std::string BackupPlugin::MeasureNext(const Schedule& schedule, SnapshotFile* fi
   return file->Measure(std::nullopt);
 }
 
-std::string BackupPlugin::CheckRoom(uint64_t bytes) const {
-  struct statvfs disk = {};
-  if (::statvfs(work_dir_.c_str(), &disk) != 0) return work_dir_ + ": " + std::strerror(errno);
-  const uint64_t free_bytes = uint64_t{disk.f_bavail} * disk.f_frsize;
-  if (free_bytes / 2 >= bytes) return "";
-  return work_dir_ + " has " + std::to_string(free_bytes >> 20) + " MiB free, but a backup of " +
-         std::to_string(bytes >> 20) +
-         " MiB needs twice its size, so that it cannot fill the node's disk: free disk space, or choose "
-         "another directory";
-}
-
 std::string BackupPlugin::Take(const Schedule& schedule, BackupName* taken) {
   const uint64_t begun_ns = clock_.MonoNs();
   BackupName& name = *taken;
   name = {.cluster = Read(state_->cluster_id), .member = Read(state_->member_id), .time_s = NowS()};
   SnapshotFile file(host_, stop_);
   std::string error = MeasureNext(schedule, &file, &name.is_increment);
-  if (error.empty()) error = CheckRoom(file.bytes());
+  if (error.empty()) error = CheckRoom(work_dir_, file.bytes());
   if (!error.empty()) return error;
   name.revision = file.revision();
   const std::string path = PartPath();
@@ -382,6 +395,18 @@ constexpr kw_config_field kFields[] = {
      "Number of full backups to keep, each with its incremental backups. Older ones are deleted."},
     {"members", "enum(leader|all)", "leader",
      "Which members take backups: only the leader, or every member on its own schedule."},
+    {"continuous", "bool", "false",
+     "Upload every change within seconds. A full backup is then taken only as often as the larger of every and "
+     "full_every, and only after changes."},
+    {"upload_every", "duration(100..3600000)", "2s", "With continuous: time between two uploads."},
+    {"retention", "duration(0..3153600000000)", "0s",
+     "With continuous: how far back every time stays restorable. 0s means keep times the time between full "
+     "backups, which is 7 days by default."},
+    {"hold_time_max", "duration(1000..31536000000)", "1h",
+     "With continuous: how long a member keeps compacted records that are not uploaded yet."},
+    {"hold_bytes_max", "bytes(1MiB..1TiB)", "1GiB",
+     "With continuous: how much the store may grow while it keeps such records. It also gives them up at 80 % of "
+     "its quota."},
     {"dir", "path", nullptr, "Directory in which a backup is assembled before its upload to a bucket."},
     {"s3_endpoint", "string", "",
      "URL of the object store, with https:// or http://. If empty: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, "
@@ -405,6 +430,10 @@ constexpr kw_live_option kLiveOptions[] = {{"every", KW_LIVE_CLUSTER},
                                            {"full_every", KW_LIVE_CLUSTER},
                                            {"keep", KW_LIVE_CLUSTER},
                                            {"members", KW_LIVE_CLUSTER},
+                                           {"upload_every", KW_LIVE_CLUSTER},
+                                           {"retention", KW_LIVE_CLUSTER},
+                                           {"hold_time_max", KW_LIVE_CLUSTER},
+                                           {"hold_bytes_max", KW_LIVE_CLUSTER},
                                            {}};
 constexpr kw_descriptor kDescriptor = Describe<BackupPlugin>({"backup", "0.3.0", "Apache-2.0", "beta"},
                                                              kProvides, kNeeds, kFields, kLiveOptions);

@@ -3,6 +3,7 @@
 
 #include <fcntl.h>
 #include <poll.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -17,6 +18,7 @@
 #include "backup/encrypted_file.h"
 #include "keyway/error.hpp"
 #include "keyway/log.hpp"
+#include "keyway/plugin.hpp"
 #include "keyway/slice.hpp"
 
 namespace keyway::backup {
@@ -51,6 +53,17 @@ struct Question {
 };
 
 }  // namespace
+
+std::string CheckRoom(const std::string& directory, uint64_t bytes) {
+  struct statvfs disk = {};
+  if (::statvfs(directory.c_str(), &disk) != 0) return directory + ": " + std::strerror(errno);
+  const uint64_t free_bytes = uint64_t{disk.f_bavail} * disk.f_frsize;
+  if (free_bytes / 2 >= bytes) return "";
+  return directory + " has " + std::to_string(free_bytes >> 20) + " MiB free, but a backup of " +
+         std::to_string(bytes >> 20) +
+         " MiB needs twice its size, so that it cannot fill the node's disk: free disk space, or choose "
+         "another directory";
+}
 
 // The file, and the checksum that it ends with.
 class SnapshotFile::Output {
@@ -143,7 +156,7 @@ std::string SnapshotFile::VisitChunks(const std::function<std::string(const kw_r
     const auto rest = std::min(
         std::chrono::ceil<std::chrono::milliseconds>(kRestFactor * (Clock::now() - begun)), kRestMax);
     pollfd stop = {stop_, POLLIN, 0};
-    if (::poll(&stop, 1, static_cast<int>(rest.count())) > 0) return kIsEnding;
+    if (::poll(&stop, 1, is_urgent_() ? 0 : static_cast<int>(rest.count())) > 0) return kIsEnding;
   }
 }
 
@@ -175,6 +188,7 @@ std::string SnapshotFile::Measure(std::optional<Base> base) {
   Hold(nullptr);
   std::string error = Ask(0, 0);
   if (!error.empty()) return error;
+  time_ms_ = static_cast<int64_t>(Clock(host_).WallNs() / 1'000'000);
   const auto note_revisions = [this] {
     revision_ = maybe_chunk_->snapshot->revision;
     compact_revision_ = maybe_chunk_->snapshot->compact_revision;
@@ -188,6 +202,7 @@ std::string SnapshotFile::Measure(std::optional<Base> base) {
   note_revisions();
   if (!ExplainBreak().empty()) return "";
   EtcdFile file;
+  file.SetNonce(nonce_);
   error = VisitChunks([&](const kw_reply& reply) {
     fingerprinter.Add(*reply.snapshot, base_end, revision_);
     file.Add(reply);
@@ -207,6 +222,7 @@ std::string SnapshotFile::Write(const std::string& path, const kw_keys* maybe_ke
   if (error.empty() && base_) error = output.Put(IncrementHead(base_->digest, base_->end.revision));
   if (error.empty()) error = Ask(maybe_chunk_->snapshot->id, KW_SNAPSHOT_FROM_START);
   EtcdFile file(layout_);
+  file.SetNonce(nonce_);
   file.SetProof(proof_);
   const auto write = [&](const kw_reply& reply) -> std::string {
     file.Add(reply);

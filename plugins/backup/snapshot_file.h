@@ -9,12 +9,16 @@
 #include <functional>
 #include <optional>
 #include <string>
+#include <utility>
 
 #include "keyway/etcd_file.hpp"
 #include "keyway/kernel.h"
 #include "keyway/keys.h"
 
 namespace keyway::backup {
+
+// Returns an error text unless the directory has twice `bytes` free, so that a backup cannot fill the node's disk.
+std::string CheckRoom(const std::string& directory, uint64_t bytes);
 
 class SnapshotFile {
  public:
@@ -30,6 +34,10 @@ class SnapshotFile {
   SnapshotFile(const SnapshotFile&) = delete;
   SnapshotFile& operator=(const SnapshotFile&) = delete;
 
+  // Before Measure(): makes the file differ from every other.
+  void SetNonce(std::string nonce) { nonce_ = std::move(nonce); }
+  // While `is_urgent` returns true, the thread does not rest.
+  void SetUrgency(std::function<bool()> is_urgent) { is_urgent_ = std::move(is_urgent); }
   // Begins a snapshot and finds out how large it will be. Returns an error text.
   std::string Measure(std::optional<Base> base);
   // After Measure(): returns why this member's data does not continue the base, or an empty string.
@@ -39,6 +47,8 @@ class SnapshotFile {
   std::string Write(const std::string& path, const kw_keys* maybe_keys);
 
   int64_t revision() const { return revision_; }
+  // When the snapshot was opened, since 1970.
+  int64_t time_ms() const { return time_ms_; }
   uint64_t bytes() const { return layout_.bytes(); }
 
  private:
@@ -56,7 +66,9 @@ class SnapshotFile {
   kw_reply* maybe_chunk_ = nullptr;  // Keeps the snapshot open.
   bbolt::Layout layout_;
   BackupProof proof_;
-  int64_t revision_ = 0, compact_revision_ = 0;
+  std::string nonce_;
+  std::function<bool()> is_urgent_ = [] { return false; };
+  int64_t revision_ = 0, compact_revision_ = 0, time_ms_ = 0;
 };
 
 }  // namespace keyway::backup

@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <mutex>
+#include <optional>
+#include <string>
+
+#include "context.h"
+#include "lag_meter.h"
+
+namespace keyway::backup {
+
+// Makes the kernel keep the compacted records that are not uploaded yet, within the budget. It runs on every member,
+// because any of them may upload next. It never waits for the destination. One mutex guards it.
+class HoldKeeper {
+ public:
+  // [control] The arguments must outlive this object.
+  HoldKeeper(const Context* context, LagMeter* lag);
+
+  // Renews the hold, and checks the budget. Call it several times a second.
+  void Tick();
+  // The records from `revision` on are needed. 0 means that none are. The kernel knows it when the call returns.
+  void Require(int64_t revision);
+
+  [[nodiscard]] int64_t required() const { return required_; }
+  // Returns whether a compaction is waiting for an upload.
+  [[nodiscard]] bool is_blocking() const { return is_blocking_; }
+  // Returns the log index that this member had applied at the last tick.
+  [[nodiscard]] uint64_t applied_index() const { return applied_index_; }
+
+ private:
+  // A compaction that has overtaken the backup.
+  struct Delay {
+    int64_t compact_revision = 0;
+    int64_t since_ms = 0;
+    uint64_t store_bytes = 0;  // At `since_ms`.
+    bool is_released = false;
+  };
+
+  Answer Renew();
+  void CheckBudget(int64_t compact_revision);
+  [[nodiscard]] std::string ExplainRelease(const kw_status& status) const;
+
+  const Context* const context_;
+  LagMeter* const lag_;
+  const Gauge held_from_;
+  std::mutex mutex_;
+  std::optional<Delay> delay_;
+  std::atomic<int64_t> required_ = 1;  // Everything is kept until the end of the chain is known.
+  std::atomic<bool> is_blocking_ = false;
+  std::atomic<uint64_t> applied_index_ = 0;
+};
+
+}  // namespace keyway::backup

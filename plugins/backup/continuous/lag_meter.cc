@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "lag_meter.h"
+
+#include <algorithm>
+
+namespace keyway::backup {
+
+LagMeter::LagMeter(const kw_host* host)
+    : uploader_(host, "keyway_backup_uploader", "1 if this member uploads the continuous backup."),
+      unsaved_seconds_(
+          host, "keyway_backup_unsaved_seconds",
+          "Age of the oldest change that the continuous backup lacks. 0 on members that do not upload."),
+      unsaved_revisions_(host, "keyway_backup_unsaved_revisions",
+                         "Revisions that the continuous backup lacks. 0 on members that do not upload."),
+      saved_revision_metric_(host, "keyway_backup_saved_revision",
+                             "Newest revision that this member knows to be in the continuous backup.") {}
+
+void LagMeter::NoteApplied(uint64_t raft_index, int64_t revision, int64_t now_ms, bool is_uploader) {
+  constexpr size_t kSamplesMax = 4096;
+  const std::lock_guard lock(mutex_);
+  const int64_t since_ms = now_ms_ == 0 ? now_ms : now_ms_;
+  if (raft_index > std::max(applied_index_, saved_index_)) {
+    if (unsaved_.size() < kSamplesMax) unsaved_.push_back({.since_ms = since_ms});
+    unsaved_.back().raft_index = raft_index;
+  }
+  applied_index_ = raft_index;
+  revision_ = revision;
+  now_ms_ = now_ms;
+  is_uploader_ = is_uploader;
+  Publish();
+}
+
+void LagMeter::NoteSaved(uint64_t raft_index, int64_t revision) {
+  const std::lock_guard lock(mutex_);
+  saved_index_ = raft_index;
+  saved_revision_ = revision;
+  while (!unsaved_.empty() && unsaved_.front().raft_index <= raft_index) unsaved_.pop_front();
+  Publish();
+}
+
+void LagMeter::Adopt(int64_t saved_revision, int64_t unsaved_since_ms) {
+  const std::lock_guard lock(mutex_);
+  saved_revision_ = std::max(saved_revision_, saved_revision);
+  unsaved_ = {Sample{applied_index_, unsaved_since_ms}};
+  Publish();
+}
+
+void LagMeter::Publish() const {
+  const auto if_uploader = [this](int64_t lag) {
+    return is_uploader_ && lag > 0 ? static_cast<uint64_t>(lag) : 0;
+  };
+  uploader_.Set(is_uploader_ ? 1 : 0);
+  unsaved_seconds_.Set(if_uploader(unsaved_.empty() ? 0 : (now_ms_ - unsaved_.front().since_ms) / 1000));
+  unsaved_revisions_.Set(if_uploader(revision_ - saved_revision_));
+  saved_revision_metric_.Set(static_cast<uint64_t>(saved_revision_));
+}
+
+}  // namespace keyway::backup

@@ -1,0 +1,222 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "step_reader.h"
+
+#include <algorithm>
+#include <cstring>
+#include <map>
+#include <optional>
+#include <span>
+#include <utility>
+#include <vector>
+
+#include "backup/continuous/segment_writer.h"
+#include "keyway/crc32c.h"
+#include "snapshot_file.h"
+
+namespace keyway::backup {
+namespace {
+
+// A process that continues another's chain compares the records of so many revisions, unless they are compacted.
+constexpr int64_t kComparedRevisions = 64;
+
+// Each method that returns a bool returns false once the outcome is decided.
+class StepReader {
+ public:
+  StepReader(const Context& context, const ChainTip& tip, const std::string& path)
+      : context_(context), tip_(tip), path_(path), last_revision_(tip.step.revision) {}
+
+  StepOutcome Run() {
+    if (ReadChunks() && (writer_ || BeginStep())) EndStep();
+    return std::move(outcome_);
+  }
+
+ private:
+  using Kind = StepOutcome::Kind;
+
+  bool Decide(Kind kind, std::string reason) {
+    outcome_.kind = kind;
+    outcome_.reason = std::move(reason);
+    return false;
+  }
+  bool RejectHistory(const std::string& evidence) {
+    return Decide(Kind::kOtherHistory, evidence + ", as after a restore, a recovery or a failover");
+  }
+
+  bool ReadChunks() {
+    const std::string doubt = context_.ConfirmCurrent();
+    // A lagging member must not take the chain for another history's.
+    if (!doubt.empty() && !tip_.maybe_state) return Decide(Kind::kFailed, doubt);
+    const int64_t from =
+        std::max<int64_t>(tip_.step.revision + 1 - (tip_.maybe_state ? 0 : kComparedRevisions), 1);
+    Answer chunk =
+        context_.AskSnapshot(static_cast<uint64_t>(from), KW_SNAPSHOT_SINCE | KW_SNAPSHOT_CHANGES_ONLY);
+    current_ms_ = doubt.empty() ? context_.WallMs() : 0;
+    if (chunk.ok() && !CheckHistory(*chunk->snapshot)) return false;
+    for (; chunk.ok(); chunk = context_.AskSnapshot(chunk->snapshot->id, 0)) {
+      const kw_snapshot& items = *chunk->snapshot;
+      state_.Add(items);
+      for (const kw_snapshot_record& record : std::span(items.records, items.record_count)) {
+        if (!TakeRecord(record)) return false;
+      }
+      if (items.is_last != 0) return true;
+      if (!context_.Wait(0)) return Decide(Kind::kFailed, "the member is shutting down");
+    }
+    return Decide(Kind::kFailed, std::string("cannot read the changes: ") + chunk.text());
+  }
+
+  bool CheckHistory(const kw_snapshot& head) {
+    point_.lineage = head.lineage;
+    point_.incarnations.assign(head.incarnations, head.incarnations + head.incarnation_count);
+    complete_revision_ = head.complete_revision;
+    step_ = {.number = tip_.step.number + 1,
+             .previous_id = tip_.step.id,
+             .after_revision = tip_.step.revision,
+             .revision = head.revision,
+             .compact_revision = head.compact_revision,
+             .raft_index = head.raft_index,
+             .cluster_version = head.cluster_version};
+    outcome_.raft_index = head.raft_index;
+    const bool has_common_member =
+        std::ranges::find_first_of(point_.incarnations, tip_.point.incarnations) != point_.incarnations.end();
+    if (tip_.step.number != 0 &&
+        (point_.lineage != tip_.point.lineage || (!has_common_member && !tip_.maybe_state))) {
+      return RejectHistory("another cluster with the same ID wrote the chain");
+    }
+    if (head.revision < tip_.step.revision || head.raft_index < tip_.step.raft_index) {
+      return RejectHistory("the chain is ahead of the cluster");
+    }
+    if (complete_revision_ <= tip_.step.revision) return true;
+    return Decide(Kind::kGap, "a compaction removed records up to revision " +
+                                  std::to_string(complete_revision_ - 1) + " before they were uploaded");
+  }
+
+  bool TakeRecord(const kw_snapshot_record& record) {
+    const bool is_new = record.revision > step_.after_revision;
+    if (record.revision >= complete_revision_ &&
+        (!is_new || record.revision > step_.revision - kComparedRevisions)) {
+      uint32_t& hash = point_.revision_hashes[record.revision];
+      hash = kw_crc32c(hash + record.is_delete, record.record.ptr, record.record.len);
+    }
+    if (!is_new) return true;
+    if (!writer_ && !BeginStep()) return false;
+    const bool is_next = record.sub == 0 ? record.revision == last_revision_ + 1
+                                         : record.revision == last_revision_ && record.sub == next_sub_;
+    if (!is_next) return RejectMissingRecords();
+    last_revision_ = record.revision;
+    next_sub_ = record.sub + 1;
+    return writer_->AddRecord(record) ? CheckDisk(record.record.len) : Finish();
+  }
+
+  bool RejectMissingRecords() {
+    return Decide(Kind::kGap, "the store lacks records after revision " + std::to_string(last_revision_));
+  }
+
+  // A long backlog must not fill the node's disk.
+  bool CheckDisk(size_t record_bytes) {
+    constexpr uint64_t kCheckBytes = 16 << 20;
+    unchecked_bytes_ += record_bytes;
+    if (unchecked_bytes_ < kCheckBytes) return true;
+    unchecked_bytes_ = 0;
+    std::string error = CheckRoom(context_.work_dir, 4 * kCheckBytes);
+    return error.empty() || Decide(Kind::kFailed, std::move(error));
+  }
+
+  bool CompareRevisions() {
+    for (const auto& [revision, hash] : tip_.point.revision_hashes) {
+      const auto [own, is_missing] = point_.revision_hashes.emplace(revision, hash);
+      if (!tip_.maybe_state && revision >= complete_revision_ && (is_missing || own->second != hash)) {
+        return RejectHistory("the cluster and the chain differ at revision " + std::to_string(revision));
+      }
+    }
+    std::erase_if(point_.revision_hashes,
+                  [this](const auto& entry) { return entry.first <= step_.revision - kComparedRevisions; });
+    return true;
+  }
+
+  // Runs when the state table is complete, and before the first new record is written.
+  bool BeginStep() {
+    if (!CompareRevisions()) return false;
+    point_.state_digest = state_.ComputeDigest();
+    const bool has_same_state = point_.state_digest == tip_.point.state_digest;
+    if (has_same_state && step_.revision == tip_.step.revision &&
+        step_.compact_revision == tip_.step.compact_revision &&
+        step_.cluster_version == tip_.step.cluster_version) {
+      outcome_.tip = {tip_.step, tip_.point, std::make_shared<StateTable>(std::move(state_))};
+      return Decide(Kind::kUnchanged, "");
+    }
+    std::memcpy(&step_.id, cipher::MakeRandomKey().data(), sizeof step_.id);
+    step_.replaces_state = !has_same_state && !tip_.maybe_state;
+    ReadTimes();
+    writer_.emplace(path_, context_.maybe_keys);
+    const StateTable none;
+    const StateTable& before = tip_.maybe_state ? *tip_.maybe_state : none;
+    return (writer_->BeginStep(step_) && (has_same_state || state_.VisitChanges(before, &*writer_))) ||
+           Finish();
+  }
+
+  void AddTime(int64_t revision, int64_t time_ms) {
+    std::vector<continuous::RevisionTime>& times = step_.times;
+    time_ms = std::max(time_ms, times.empty() ? tip_.step.time_ms : times.back().time_ms);
+    if (!times.empty() && times.back().time_ms == time_ms) times.pop_back();
+    times.push_back({std::min(revision, step_.revision), time_ms});
+  }
+
+  void ReadTimes() {
+    int64_t covered = step_.after_revision;
+    for (int64_t asked = 0; covered < step_.revision && asked != covered;) {
+      asked = covered;
+      const Answer notes =
+          context_.Ask(KW_REQ_REVISION_TIMES,
+                       kw_times_request{.req = {.flags = KW_REQ_SERIALIZABLE}, .after_revision = asked});
+      if (!notes.ok()) break;
+      for (const kw_revision_time& note : std::span(notes->times->entries, notes->times->entry_count)) {
+        if (covered >= step_.revision || note.revision <= covered || note.latest_us == 0) continue;
+        covered = note.revision;
+        AddTime(covered, static_cast<int64_t>(note.latest_us / 1000));
+      }
+    }
+    if (covered < step_.revision) AddTime(step_.revision, context_.WallMs());
+    // Without a confirmed read, the state is known to have been current only when its last revision was written.
+    step_.time_ms =
+        std::max({tip_.step.time_ms, current_ms_, step_.times.empty() ? 0 : step_.times.back().time_ms});
+    if (current_ms_ == 0 && point_.state_digest != tip_.point.state_digest) {
+      step_.time_ms =
+          std::max(step_.time_ms, context_.WallMs());  // Leases, users and rules have no times of their own.
+    }
+  }
+
+  bool EndStep() {
+    if (last_revision_ != step_.revision) return RejectMissingRecords();
+    writer_->EndStep(point_);
+    return Finish();
+  }
+
+  bool Finish() {
+    if (std::string error = writer_->Finish(&outcome_.name); !error.empty())
+      return Decide(Kind::kFailed, std::move(error));
+    step_.times = {};
+    outcome_.tip = {std::move(step_), std::move(point_), std::make_shared<StateTable>(std::move(state_))};
+    return Decide(Kind::kWritten, "");
+  }
+
+  const Context& context_;
+  const ChainTip& tip_;
+  const std::string& path_;
+  continuous::Step step_;
+  continuous::ResumePoint point_;
+  StateTable state_;
+  std::optional<continuous::SegmentWriter> writer_;
+  int64_t current_ms_ = 0;  // When the snapshot was the cluster's current state, or 0 if that is unknown.
+  int64_t complete_revision_ = 0, last_revision_;
+  uint32_t next_sub_ = 0;
+  uint64_t unchecked_bytes_ = 0;
+  StepOutcome outcome_;
+};
+
+}  // namespace
+
+StepOutcome WriteNextStep(const Context& context, const ChainTip& tip, const std::string& path) {
+  return StepReader(context, tip, path).Run();
+}
+
+}  // namespace keyway::backup
