@@ -76,6 +76,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The leader of {{ $labels.job }} reaches no member of the site {{ $labels.site }}."
+      - alert: KeywayMemberFenced
+        expr: keyway_site_fenced{job=~".*keyway.*"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} serves no clients after a failover. Run keywayctl site rejoin."
       - alert: KeywayTwoClusters
         expr: keyway_cluster_conflict{job=~".*keyway.*"} == 1
         labels: {severity: critical}
