@@ -147,7 +147,7 @@ void Fence::Close(const Notice& notice, std::string_view bytes) {
   parts_.raft->Retire();
   const std::string site = notice.history.empty() ? "" : " to site \"" + notice.history.back().site + "\"";
   self.fence =
-      "fenced: the cluster has failed over" + site +
+      "alarm: fenced. The cluster has failed over" + site +
       ", so this member serves no clients. It keeps its data. Run `keywayctl site rejoin` to save its "
       "unreplicated writes and make it a standby";
   self.rare_metrics.SetFenced(true);
