@@ -9,6 +9,7 @@ It takes about two minutes, and exits with status 1 if a target is missed.
 import argparse
 import pathlib
 import statistics
+import subprocess
 import sys
 import threading
 import time
@@ -19,7 +20,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from harness import loadgen  # noqa: E402
 from harness.client import rpc  # noqa: E402
 from harness.cluster import wait_until  # noqa: E402
-from harness.sites import TwoSites, read_sites, run_ctl  # noqa: E402
+from harness.sites import TwoSites, make_ctl_command, read_sites, run_ctl  # noqa: E402
 
 ROUND_TRIP_S = 0.08
 PROBE_INTERVAL_S = 0.02
@@ -135,7 +136,28 @@ def measure_switchover(sites: TwoSites, _seconds: float) -> list[Row]:
     return [("longest write pause in a switchover (ms)", writers.longest_gap_ms(), 2000)]
 
 
-MEASURES = [measure_write_latency, measure_lag, measure_switchover]
+def measure_failover(sites: TwoSites, _seconds: float) -> list[Row]:
+    """The primary site goes silent, as a lost region does. This measure must come last."""
+    sites.link.cut()
+    for node in sites.east:
+        node.pause()
+    command = make_ctl_command(sites.west, "site", "failover", "west")
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe) as running:
+        assert running.stdin and running.stderr
+        question = running.stderr.read(len(b"Type yes"))
+        assert question == b"Type yes", question + running.stderr.read()
+        confirmed = time.monotonic()
+        running.stdin.write(b"yes\n")
+        running.stdin.flush()
+        wait_until("a write succeeds", lambda: sites.west[0].client.put(b"first", b""), 60, 0.005)
+        elapsed_ms = 1000 * (time.monotonic() - confirmed)
+    for node in sites.east:
+        node.kill()
+    return [("failover, confirmation to first write (ms)", elapsed_ms, 10_000)]
+
+
+MEASURES = [measure_write_latency, measure_lag, measure_switchover, measure_failover]
 
 
 def main() -> int:
