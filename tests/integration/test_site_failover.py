@@ -1,0 +1,156 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The failover to a standby site, the fence, and the return of the old site: docs/operate/site-failover.md."""
+
+import base64
+import json
+import re
+
+import pytest
+
+from harness.client import grpc, rpc
+from harness.cluster import wait_until
+from harness.sites import TwoSites, list_voters, run_ctl
+
+JUMP = 10**12
+
+
+def read_saved(path):
+    events = [json.loads(line) for line in path.read_text().splitlines()]
+    return [
+        (event["type"], base64.b64decode(event["kv"]["key"]), base64.b64decode(event["kv"].get("value", "")))
+        for event in events
+    ]
+
+
+def wait_until_replicated(nodes, revision):
+    for node in nodes:
+        wait_until(
+            f"{node.name} has {revision}", lambda n=node: n.client.status().header.revision >= revision
+        )
+
+
+def wait_until_fenced(nodes):
+    for node in nodes:
+        wait_until(f"{node.name} is fenced", lambda n=node: n.metric("keyway_site_fenced") == 1, 60)
+
+
+def assert_refuses_clients(node):
+    watch = iter([rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"kept"))])
+    for call in (
+        lambda: node.client.put(b"late", b""),
+        lambda: node.client.get(b"kept", serializable=True),
+        lambda: list(node.client.Watch.Watch(watch, timeout=10)),
+    ):
+        with pytest.raises(grpc.RpcError) as refusal:
+            call()
+        assert refusal.value.code() == grpc.StatusCode.UNAVAILABLE
+
+
+@pytest.mark.slow
+def test_an_isolated_site_is_replaced_fenced_and_rejoined(label, tmp_path):
+    with TwoSites(label) as sites:
+        east, west = sites.start().east[0], sites.west[0]
+        lease = east.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=600)).ID
+        east.client.put(b"deleted", b"old")
+        fork = east.client.KV.Put(rpc.PutRequest(key=b"kept", lease=lease)).header.revision
+        wait_until_replicated(sites.west, fork)
+        for arguments, reason in (
+            (["failover", "west"], "the primary site is reachable"),
+            (["failover", "east"], "is the primary site"),
+            (["failover", "north"], "Its sites are: east, west"),
+            (["rejoin", "east"], "nothing to rejoin"),
+        ):
+            assert reason in run_ctl([west], "site", *arguments, "--yes", code=1).stderr
+        watch = west.client.Watch.Watch(
+            iter([rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"kept"))])
+        )
+        assert next(watch).created
+
+        sites.link.cut()
+        east.client.put(b"lost", b"value")
+        east.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"deleted"))
+        assert "east1, east2, east3" in run_ctl([west], "site", "failover", "west", "--yes", code=1).stderr
+        unconfirmed = run_ctl([west], "site", "failover", "west", "--force", code=1)
+        assert f"Last replicated revision: {fork}\n" in unconfirmed.stdout and "--yes" in unconfirmed.stderr
+        assert re.search(r"Last replicated time: +20\d\d-", unconfirmed.stdout)
+        run_ctl([west], "site", "failover", "west", "--force", "--yes")
+
+        assert list_voters(west) == {"west1", "west2", "west3"}
+        assert next(watch).compact_revision == fork + JUMP
+        assert west.client.put(b"new", b"").header.revision == fork + JUMP + 1
+        assert west.client.Lease.LeaseTimeToLive(rpc.LeaseTimeToLiveRequest(ID=lease)).TTL > 590
+        assert "already primary" in run_ctl([west], "site", "failover", "west", "--yes").stdout
+        assert "is the primary site" in run_ctl([west], "site", "rejoin", "west", "--yes", code=1).stderr
+
+        sites.link.heal()
+        wait_until_fenced(sites.east)
+        east.kill()
+        wait_until_fenced([east.start()])
+        for node in sites.east:
+            assert_refuses_clients(node)
+        assert "site rejoin east" in run_ctl([east], "site", "failover", "east", "--yes", code=1).stderr
+        assert "site rejoin" in run_ctl([west], "doctor", code=None).stdout
+
+        # The members return one by one, and a later run must not replace the first file.
+        sites.east[2].stop()
+        output = tmp_path / "lost.jsonl"
+        assert (
+            "east3 is unreachable" in run_ctl([west], "site", "rejoin", "east", "-o", output, "--yes").stdout
+        )
+        wait_until_fenced([sites.east[2].start()])
+        run_ctl([west], "site", "rejoin", "-o", output, "--yes")
+        assert read_saved(output) == [("PUT", b"lost", b"value"), ("DELETE", b"deleted", b"")]
+        assert (tmp_path / "lost.jsonl.1").exists()
+        sites.wait_for_primary("west")
+        for node in sites.east:
+            keys = node.client.KV.Range(rpc.RangeRequest(key=b"\0", range_end=b"\0")).kvs
+            assert [pair.key for pair in keys] == [b"deleted", b"kept", b"new"]
+        run_ctl([west], "site", "switchover", "east")
+        sites.hashes_agree()
+
+
+@pytest.mark.slow
+def test_only_an_administrator_fails_over_and_the_most_advanced_member_leads(label, tmp_path):
+    root = "--user=root:secret"
+    with TwoSites(label, east=1) as sites:
+        east, (behind, ahead, absent) = sites.start().east[0], sites.west
+        for name in ("root", "alice"):
+            east.client.Auth.UserAdd(rpc.AuthUserAddRequest(name=name, password="secret"))
+        east.client.Auth.UserGrantRole(rpc.AuthUserGrantRoleRequest(user="root", role="root"))
+        east.client.Auth.AuthEnable(rpc.AuthEnableRequest())
+        for node in sites.west:
+            run_ctl([node], "get", "kept", root)
+        behind.stop()
+        absent.stop()
+        run_ctl([east], "put", "kept", "1", root)
+        run_ctl([ahead], "get", "kept", root)
+        ahead.stop()
+        run_ctl([east], "put", "lost", "2", root)
+        east.kill()
+
+        def wait_for_refusal(node, reason, *arguments):
+            command = ("site", "failover", "west", *arguments)
+            wait_until(reason, lambda: reason in run_ctl([node], *command, code=1).stderr, 60)
+
+        wait_for_refusal(behind.start(), "needs a majority", root, "--yes")
+        wait_for_refusal(ahead.start(), "add --yes", root)
+        wait_for_refusal(behind, "user name is empty", "--yes")
+        wait_for_refusal(behind, "permission denied", "--user=alice:secret", "--yes")
+        wait_for_refusal(behind, "authentication failed", "--user=root:wrong", "--yes")
+        result = run_ctl([behind], "site", "failover", "west", root, "--yes", "-w", "json")
+        assert json.loads(result.stdout)["leader"] == ahead.name and "west3 does not answer" in result.stderr
+        assert run_ctl([behind], "get", "kept", root).stdout == "kept\n1\n"
+
+        absent.start()
+        wait_until("west3 follows", lambda: run_ctl([absent], "get", "kept", root).stdout == "kept\n1\n", 60)
+        wait_until_fenced([east.start()])
+        output = tmp_path / "lost.jsonl"
+        assert "permission denied" in run_ctl([east], "site", "rejoin", "--user=alice:secret", code=1).stderr
+        run_ctl([east], "site", "rejoin", "east", root, "-o", output, "--yes")
+        assert read_saved(output) == [("PUT", b"lost", b"2")]
+
+        for node in sites.west:
+            node.kill()
+        run_ctl([east], "site", "failover", "east", root, "--yes")
+        put = json.loads(run_ctl([east], "put", "last", "3", root, "-w", "json").stdout)
+        assert put["header"]["revision"] > 2 * JUMP
