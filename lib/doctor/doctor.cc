@@ -418,6 +418,7 @@ class Doctor {
 
   // Mostly the leader alone takes them, and each may have been it.
   void CheckBackup(const MemberView& member) {
+    if (member.Metric("keyway_backup_uploader") >= 0) return CheckContinuousBackup(member);
     const double failure_s = member.Metric("keyway_backup_last_failure_timestamp_seconds");
     double success_s = 0;
     for (const MemberView& each : members_) {
@@ -431,6 +432,21 @@ class Doctor {
       std::strftime(text, sizeof text, "the last success was at %F %R UTC", &utc);
     Find(member.name(), std::string("fails to take its scheduled backup; ") + text,
          "Look for backup_failed in its log");
+  }
+
+  void CheckContinuousBackup(const MemberView& member) {
+    double unsaved_s_max = 30;
+    for (const std::string& every_ms : member.OptionValues("backup", "upload_every")) {
+      unsaved_s_max = std::max(unsaved_s_max, 3 * std::strtod(every_ms.c_str(), nullptr) / 1000);
+    }
+    const bool is_failing = member.Metric("keyway_backup_last_failure_timestamp_seconds") >
+                            member.Metric("keyway_backup_last_success_timestamp_seconds");
+    if (member.Metric("keyway_backup_uploader") != 1) return;
+    if (!is_failing && member.Metric("keyway_backup_unsaved_seconds") <= unsaved_s_max) return;
+    Find(member.name(), "is behind with the continuous backup: " + DescribeUnsavedChanges(member),
+         is_failing ? "Look for backup_failed in its log"
+                    : "A full backup may be running. Otherwise check that the destination is reachable and "
+                      "fast enough");
   }
 
   void CheckClock(const MemberView& member) {
@@ -543,6 +559,14 @@ double MemberView::Metric(const std::string& name, const std::string& label) con
   double sum = values.empty() ? -1 : 0;
   for (const double value : values) sum += value;
   return sum;
+}
+
+std::string DescribeUnsavedChanges(const MemberView& uploader) {
+  const auto show = [&](const char* metric) {
+    return std::to_string(static_cast<int64_t>(uploader.Metric(metric)));
+  };
+  return show("keyway_backup_unsaved_revisions") + " revisions and the changes of the last " +
+         show("keyway_backup_unsaved_seconds") + " s would be lost";
 }
 
 Json Diagnose(const Survey& survey) {

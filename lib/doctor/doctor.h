@@ -64,6 +64,9 @@ inline constexpr char kHowToStart[] =
     "Start it with `systemctl start keyway`, and read `journalctl -u keyway` if it exits. Without systemd, "
     "run `runuser -u keyway -- keywayd --config /etc/keyway/keyway.toml`, which logs to standard error";
 
+// Says what the continuous backup of a member that uploads it lacks.
+std::string DescribeUnsavedChanges(const MemberView& uploader);
+
 // Returns the findings, as objects with the fields "member", "finding" and "do".
 Json Diagnose(const Survey& survey);
 

@@ -34,6 +34,12 @@ void AddDoctorCommand(Command* root, const Context* context) {
           PrintLine("Site " + keyway::doctor::ShowSiteName(site.name()) + " lags by " + std::to_string(site.lag_revisions()) +
                     " revisions and " + Duration(age) + ".");
         }
+        for (const MemberView& member : survey.members) {
+          if (context->flags.is_json() || member.Metric("keyway_backup_uploader") != 1) continue;
+          const bool had_gap = member.Metric("keyway_backup_last_gap_timestamp_seconds") > 0;
+          PrintLine("Continuous backup by " + member.name() + ": " + keyway::doctor::DescribeUnsavedChanges(member) +
+                    (had_gap ? ". It has had a gap: look for backup_gap in the log." : "."));
+        }
         const std::string upgrade = context->flags.is_json() ? "" : DescribePendingUpgrade(*context, survey);
         if (!upgrade.empty()) PrintLine(upgrade);
         return findings.empty() ? static_cast<int>(kOk) : static_cast<int>(kError);

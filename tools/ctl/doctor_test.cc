@@ -193,6 +193,8 @@ TEST(Doctor, WhatWillBreakIsFoundBeforeItDoes) {
        "b fails to take its scheduled backup; the last success was at 20"},
       {"keyway_backup_last_success_timestamp_seconds 0\nkeyway_backup_last_failure_timestamp_seconds " + now,
        "b fails to take its scheduled backup; no backup has succeeded yet"},
+      {"keyway_backup_uploader 1\nkeyway_backup_unsaved_seconds 31\nkeyway_backup_unsaved_revisions 7",
+       "b is behind with the continuous backup: 7 revisions and the changes of the last 31 s would be lost"},
       {"keyway_prefix_quota_used_ratio{prefix=\"/a/\"} 0.5\nkeyway_prefix_quota_used_ratio{prefix=\"/b/\"} 0.9",
        "cluster uses 90 % of the storage quota of /b/ -> See `keywayctl quota list`"},
       {"keyway_tls_files_rejected{port=\"client\"} 0\nkeyway_tls_files_rejected{port=\"peer\"} 1",
