@@ -33,6 +33,11 @@ constexpr std::pair<std::string_view, const char*> kFiguresByMetric[] = {
     {"keyway_backup_last_success_timestamp_seconds", "backup_success_s"},
     {"keyway_backup_last_failure_timestamp_seconds", "backup_failure_s"},
     {"keyway_backup_bytes", "backup_bytes"},
+    {"keyway_backup_uploader", "backup_uploader"},
+    {"keyway_backup_unsaved_seconds", "backup_unsaved_s"},
+    {"keyway_backup_unsaved_revisions", "backup_unsaved_revisions"},
+    {"keyway_backup_saved_revision", "backup_saved_revision"},
+    {"keyway_backup_last_gap_timestamp_seconds", "backup_gap_s"},
 };
 
 std::string DecodeHexField(const ReportJson& object, const char* name) {
