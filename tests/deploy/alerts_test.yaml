@@ -36,6 +36,8 @@ tests:
       # Only the leader knows the newest backup. The tests' clock starts at 0.
       - {series: 'keyway_backup_last_success_timestamp_seconds{job="keyway", instance="a"}', values: 1x120}
       - {series: 'keyway_backup_last_success_timestamp_seconds{job="keyway", instance="b"}', values: -90000x120}
+      - {series: 'keyway_backup_unsaved_seconds{job="keyway", instance="a"}', values: 2x120}
+      - {series: 'keyway_backup_last_gap_timestamp_seconds{job="keyway", instance="a"}', values: 0x120}
       - {series: 'keyway_tls_certificate_expiry_timestamp_seconds{job="keyway", instance="a"}', values: 2000000x120}
       - {series: 'keyway_tls_files_rejected{job="keyway", instance="a"}', values: 0x120}
       - {series: 'keyway_audit_failing{job="keyway", instance="a"}', values: 0x120}
@@ -61,6 +63,8 @@ tests:
       - {series: 'keyway_disk_free_bytes{job="keyway", instance="b", section="log"}', values: 9x90}
       - {series: 'keyway_disk_size_bytes{job="keyway", instance="b", section="log"}', values: 100x90}
       - {series: 'keyway_backup_last_success_timestamp_seconds{job="keyway", instance="b"}', values: -90000x90}
+      - {series: 'keyway_backup_unsaved_seconds{job="keyway", instance="b"}', values: 61x90}
+      - {series: 'keyway_backup_last_gap_timestamp_seconds{job="keyway", instance="b"}', values: 5000x90}
       - {series: 'keyway_tls_certificate_expiry_timestamp_seconds{job="keyway", instance="b"}', values: 1000000x90}
       - {series: 'keyway_tls_files_rejected{job="keyway", instance="b"}', values: 1x90}
       - {series: 'keyway_audit_failing{job="keyway", instance="b"}', values: 1x90}
@@ -87,6 +91,8 @@ tests:
           - {labels: '{alertname="KeywayPrefixNearQuota"}', value: 1}
           - {labels: '{alertname="KeywayDiskNearlyFull"}', value: 1}
           - {labels: '{alertname="KeywayBackupTooOld"}', value: 1}
+          - {labels: '{alertname="KeywayBackupBehind"}', value: 1}
+          - {labels: '{alertname="KeywayBackupGap"}', value: 1}
           - {labels: '{alertname="KeywayCertificateExpiring"}', value: 1}
           - {labels: '{alertname="KeywayCertificateFilesRejected"}', value: 1}
           - {labels: '{alertname="KeywayAuditLogFailing"}', value: 1}

@@ -127,6 +127,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has no backup from the last 24 hours."
+      - alert: KeywayBackupBehind
+        expr: max by (namespace, job) (keyway_backup_unsaved_seconds{job=~".*keyway.*"}) > 60
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The continuous backup of {{ $labels.job }} lacks the changes of the last {{ $value | humanizeDuration }}."
+      - alert: KeywayBackupGap
+        expr: time() - max by (namespace, job) (keyway_backup_last_gap_timestamp_seconds{job=~".*keyway.*"} > 0) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The continuous backup of {{ $labels.job }} has a gap, so some times cannot be restored."
       - alert: KeywayCertificateExpiring
         expr: |-
           keyway_tls_certificate_expiry_timestamp_seconds{job=~".*keyway.*"} > 0
