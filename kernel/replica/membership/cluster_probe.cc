@@ -26,7 +26,7 @@ uint32_t FingerprintIncarnation(uint64_t incarnation) { return static_cast<uint3
 }  // namespace
 
 void ClusterProbe::Restore(const MetaTable& meta) {
-  forced_at_ = {meta.forced_term, meta.forced_index};
+  forced_at_ = {meta.forced_at.first, meta.forced_at.second};
   forced_from_ = meta.forced_from;
   has_rival_ = meta.has_rival;
 }

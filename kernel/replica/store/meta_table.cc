@@ -39,8 +39,8 @@ bool DecodeItem(std::string_view key, std::string_view value, MetaTable* out) {
   if (key == kMetaForced) out->is_forced = true;
   if (key == kMetaForcedAt) {
     Reader reader(value);
-    out->forced_term = reader.Fixed64();
-    out->forced_index = reader.Fixed64();
+    out->forced_at.first = reader.Fixed64();
+    out->forced_at.second = reader.Fixed64();
     out->forced_from = reader.Fixed32();
   }
   if (key == kMetaSuperseded) out->superseded = value;

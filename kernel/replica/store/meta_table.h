@@ -6,6 +6,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "kernel/engine/store_plugin.h"
@@ -34,7 +35,7 @@ struct MetaTable {
   std::string migration_cursor;  // Empty unless a migration from format 1 was interrupted.
   std::optional<KeyCount> key_count, held;
   bool is_forced = false;
-  uint64_t forced_term = 0, forced_index = 0;
+  std::pair<uint64_t, uint64_t> forced_at;  // The term and the index.
   uint32_t forced_from = 0;
   bool has_rival = false;
   std::string superseded;
