@@ -60,6 +60,7 @@ tests:
       - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="keyway", instance="b"}', values: 81x90}
       - {series: 'etcd_server_quota_backend_bytes{job="keyway", instance="b"}', values: 100x90}
       - {series: 'keyway_prefix_quota_used_ratio{job="keyway", instance="b", rule="1"}', values: 0.81x90}
+      - {series: 'keyway_admission_refused_total{job="keyway", instance="b", plugin="rate-limit"}', values: 0+1x90}
       - {series: 'keyway_disk_free_bytes{job="keyway", instance="b", section="log"}', values: 9x90}
       - {series: 'keyway_disk_size_bytes{job="keyway", instance="b", section="log"}', values: 100x90}
       - {series: 'keyway_backup_last_success_timestamp_seconds{job="keyway", instance="b"}', values: -90000x90}
@@ -88,6 +89,7 @@ tests:
           - {labels: '{alertname="KeywaySiteUnreachable"}', value: 1}
           - {labels: '{alertname="KeywaySlowDisk"}', value: 1}
           - {labels: '{alertname="KeywayStoreNearQuota"}', value: 1}
+          - {labels: '{alertname="KeywayClientRefused"}', value: 1}
           - {labels: '{alertname="KeywayPrefixNearQuota"}', value: 1}
           - {labels: '{alertname="KeywayDiskNearlyFull"}', value: 1}
           - {labels: '{alertname="KeywayBackupTooOld"}', value: 1}

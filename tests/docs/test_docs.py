@@ -89,7 +89,8 @@ def test_whole_configurations_in_pages_are_valid(page, tmp_path):
 
 
 @pytest.mark.parametrize(
-    "page", ["autopilot", "backup", "compaction", "monitoring", "troubleshooting", "audit-and-tracing", "object-storage"]
+    "page", ["autopilot", "backup", "compaction", "monitoring", "troubleshooting", "audit-and-tracing", "object-storage",
+             "runaway-client"]
 )
 def test_sections_in_pages_are_valid(page, tmp_path):
     sections = read_blocks(f"docs/operate/{page}.md", "toml")

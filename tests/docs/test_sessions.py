@@ -71,6 +71,10 @@ def test_compaction(replay):
     assert "compacted revision 3" in output
 
 
+def test_runaway_client(replay):
+    assert "/registry/events/ |" in replay("docs/operate/runaway-client.md")
+
+
 def test_settings(replay):
     assert "No option changed." in replay("docs/operate/settings.md")
 

@@ -18,7 +18,7 @@ from harness.loadgen import Writers, verify
 
 SOURCES = paths.ROOT / "sdk" / "examples"
 ENGINES = ["storage-memory", "storage-sqlite"]
-EXAMPLES = [*ENGINES, "api-redis"]  # Those in C and C++. test_rust_plugins.py builds the others.
+EXAMPLES = [*ENGINES, "api-redis", "admission-json"]  # Those in C and C++. test_rust_plugins.py builds the others.
 
 
 @pytest.fixture(scope="module", autouse=True)

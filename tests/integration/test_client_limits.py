@@ -1,0 +1,233 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The ranking of clients and their rate limits: `keywayctl top`, `keywayctl limit` and the RPCs behind them."""
+
+import json
+import queue
+import subprocess
+
+import pytest
+
+from harness import paths
+from harness.client import grpc, prefix_end, rpc
+from harness.cluster import wait_until
+from harness.console_api import add_reader, log_in, require_login, send
+from harness.versions import run_ctl
+
+ROOT = "--user=root:root"
+WAITING = "keyway_admission_waiting_requests"
+
+
+@pytest.fixture
+def start(make_cluster):
+    def start_cluster(size, **options):
+        cluster = make_cluster(size, of="keyway", tls="0", **options)
+        for node in cluster:
+            node.wait_published()
+        return cluster
+
+    return start_cluster
+
+
+def ctl(node, *arguments, code=0):
+    return run_ctl(node.endpoint, *arguments, code=code)
+
+
+def wait_for_metric(node, name, value):
+    wait_until(f"{name} is {value}", lambda: node.metric(name) == value)
+
+
+def start_put(client, key, timeout=120):
+    request = rpc.PutRequest(key=key, value=b"v")
+    call = client.channel.unary_unary("/etcdserverpb.KV/Put", rpc.PutRequest.SerializeToString)
+    return call.future(request, timeout=timeout)
+
+
+def block_prefix(node, *flags):
+    """Puts the rule for /slow/ so deep into debt that its requests wait for as long as it exists."""
+    ctl(node, "limit", "set", "--prefix=/slow/", "--bytes=1", *flags)
+    wait_for_metric(node, "keyway_admission_rules", 1)
+    node.client.put(b"/slow/debt", b"v" * 3000)
+
+
+def open_watch(client, prefix):
+    """Returns the responses, and the queue that keeps the stream open."""
+    requests = queue.Queue()
+    requests.put(
+        rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=prefix, range_end=prefix_end(prefix)))
+    )
+    responses = client.Watch.Watch(iter(requests.get, None))
+    assert next(responses).created
+    return responses, requests
+
+
+def test_top_merges_the_members_and_a_limit_reaches_all_of_them(start):
+    cluster = start(3)
+    a, b, c = cluster
+    for number in range(30):
+        a.client.put(b"/scanned/x/%d" % number, b"")
+    responses, requests = open_watch(c.client, b"/large/x/")
+    filtered = rpc.RangeRequest(key=b"/scanned/x/", range_end=b"/scanned/x0", min_mod_revision=1 << 40)
+    expected = {"requests": "/often/x/", "bytes": "/large/x/", "keys": "/scanned/x/", "watch": "/large/x/"}
+
+    def find_heaviest():
+        for _ in range(10):
+            a.client.get(b"/often/x/1")
+            b.client.get(b"/often/x/2")
+        for _ in range(3):
+            b.client.KV.Range(filtered)
+        a.client.put(b"/large/x/1", b"v" * 50_000)
+        next(responses)
+        tables = {order: ctl(a, "top", "--sort", order, "--rows=1", "-w", "simple") for order in expected}
+        return {order: text.split("PREFIX\n")[1].split(",")[0] for order, text in tables.items()}
+
+    wait_until("each order has its own leader", lambda: find_heaviest() == expected)
+    requests.put(None)
+    top = send(a.endpoint, "/v3/keyway/top", {"prefix_depth": 1}).json
+    assert [row["name"] for row in top["addresses"]] == ["MTI3LjAuMC4x"]  # 127.0.0.1
+    assert "L29mdGVuLw==" in [row.get("name") for row in top["prefixes"]]  # /often/
+    assert sum(member["load"].get("requests", 0) for member in top["members"]) == pytest.approx(
+        top["total"]["requests"]
+    )
+
+    ctl(a, "limit", "set", "--address=127.1.2.3/8", "--bytes=1")
+    wait_for_metric(b, "keyway_admission_rules", 1)
+    b.client.put(b"debt", b"v" * 3000)
+    waiting = start_put(b.client, b"key")
+    wait_for_metric(b, WAITING, 1)
+    assert ctl(c, "limit", "list", "-w", "simple") == "-, 127.0.0.0/8, -, -, 1 B, -, never, 1\n"
+    ctl(b, "limit", "remove", "--address=127.0.0.0/8")
+    waiting.result()
+
+    b.kill()
+    c.kill()
+    assert f"{b.name} is not included" in ctl(a, "top")
+
+
+def test_a_limited_client_waits_and_is_refused_only_when_the_queue_is_full(start):
+    node = start(1, observers=["[[observer]]", 'plugin = "audit-file"', 'log = ["writes"]']).one
+    block_prefix(node, "--queue=3")
+    expiring = start_put(node.client, b"/slow/late", timeout=0.2)
+    assert expiring.exception().code() == grpc.StatusCode.DEADLINE_EXCEEDED
+    wait_for_metric(node, WAITING, 0)
+
+    waiting = [start_put(node.client, b"/slow/%d" % number) for number in range(3)]
+    wait_for_metric(node, WAITING, 3)
+    refusal = start_put(node.client, b"/slow/refused").exception()
+    assert refusal.code() == grpc.StatusCode.RESOURCE_EXHAUSTED
+    assert "prefix=/slow/" in refusal.details()
+    assert node.metric('keyway_admission_refused_total{plugin="rate-limit"}') == 1
+    node.client.put(b"/other", b"v")
+    node.client.get(b"/slow/health")
+    waiting.pop().cancel()
+    wait_for_metric(node, WAITING, 2)
+    assert not any(call.done() for call in waiting)
+
+    ctl(node, "limit", "remove", "--prefix=/slow/")
+    for call in waiting:
+        call.result()
+    assert ctl(node, "get", "--prefix", "/slow/", "--keys-only").split() == [
+        "/slow/0",
+        "/slow/1",
+        "/slow/debt",
+    ]
+    audit_log = node.data_dir / "observer" / "audit.log"
+    wait_until("the refusal is audited", lambda: "/slow/refused" in audit_log.read_text())
+
+
+def test_rules_expire_survive_a_restart_and_do_not_hold_up_a_stop(start):
+    node = start(1).one
+    block_prefix(node)
+    waiting = start_put(node.client, b"/slow/1")
+    wait_for_metric(node, WAITING, 1)
+    assert node.stop() == 0
+    assert waiting.exception().code() == grpc.StatusCode.UNAVAILABLE
+
+    node.start().wait_ready()
+    node.client.put(b"/slow/debt", b"v" * 3000)
+    waiting = start_put(node.client, b"/slow/1")
+    wait_for_metric(node, WAITING, 1)
+    ctl(node, "limit", "set", "--prefix=/slow/", "--bytes=1", "--expires=1s")
+    waiting.result()
+    node.client.put(b"/slow/debt", b"v" * 3000)
+    start_put(node.client, b"/slow/2").result()
+    wait_until("the rule is not listed", lambda: ctl(node, "limit", "list", "-w", "simple") == "")
+    assert ", expired, " in ctl(node, "limit", "list", "--all", "-w", "simple")
+
+
+def test_a_slowed_watch_loses_no_event(start):
+    node = start(1).one
+    ctl(node, "limit", "set", "--address=127.0.0.1", "--prefix=/w/", "--bytes=1")
+    ctl(node, "limit", "set", "--prefix=/w/key", "--exempt")
+    wait_for_metric(node, "keyway_admission_rules", 2)
+    responses, requests = open_watch(node.client, b"/w/")
+    node.client.put(b"/w/key", b"v" * 100)
+    assert len(next(responses).events) == 1
+    for number in range(5):
+        node.client.put(b"/w/key", b"%d" % number)
+    wait_for_metric(node, "etcd_debugging_mvcc_slow_watcher_total", 1)
+    assert node.metric("keyway_admission_watch_pauses_total") == 1
+
+    ctl(node, "limit", "remove", "--address=127.0.0.1", "--prefix=/w/")
+    assert [event.kv.value for event in next(responses).events] == [b"0", b"1", b"2", b"3", b"4"]
+    requests.put(None)
+
+
+def test_only_root_sees_clients_and_a_limit_spares_renewals_health_and_administration(start):
+    node = start(1).one
+    lease = node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=600)).ID
+    node.client.put(b"/app/large", b"v" * 3000)
+    add_reader(node.client, "alice", b"/app/")
+    require_login(node.client)
+    for command in (["top"], ["limit", "list"], ["limit", "set", "--prefix=/a", "--exempt"]):
+        assert "needs the role root" in ctl(node, "--user=alice:alice", *command, code=1)
+    assert send(node.endpoint, "/v3/keyway/top", {}, log_in(node.client, "alice")).status == 403
+    wait_until(
+        "alice is ranked",
+        lambda: ctl(node, "--user=alice:alice", "get", "/app/large") and "| alice " in ctl(node, ROOT, "top"),
+    )
+
+    ctl(node, ROOT, "limit", "set", "--for-user=root", "--bytes=1")
+    wait_for_metric(node, "keyway_admission_rules", 1)
+    ctl(node, ROOT, "get", "/app/large")
+    assert "deadline exceeded" in ctl(node, ROOT, "--command-timeout=2s", "get", "/app/large", code=1)
+    ctl(node, "--user=alice:alice", "get", "/app/large")
+    ctl(node, ROOT, "lease", "keep-alive", "--once", f"{lease:x}")
+    ctl(node, ROOT, "endpoint", "health")
+    ctl(node, ROOT, "user", "list")
+    ctl(node, ROOT, "limit", "remove", "--for-user=root")
+    ctl(node, ROOT, "get", "/app/large")
+
+
+def test_bad_input_changes_nothing_and_a_disabled_plugin_is_reported(start):
+    node = start(1, observers=["[[admission]]", 'plugin = "rate-limit"', "enabled = false"]).one
+    for arguments, code, text in [
+        (["set", "--requests=1"], 128, "--for-user, --address or --prefix"),
+        (["set", "--prefix=/a"], 1, "needs a rate"),
+        (["set", "--prefix=/a", "--requests=-1"], 128, "must not be negative"),
+        (["set", "--prefix=/a", "--bytes=lots"], 128, "--bytes needs a size"),
+        (["set", "--prefix=/a", "--priority=top"], 128, "low, normal or high"),
+        (["set", "--prefix=/a", "--requests=1", "--queue=99999"], 1, "at most 50000"),
+        (["set", "--address=127.0.0.1:80", "--requests=1"], 1, "without a port"),
+        (["set", "--prefix=" + "p" * 5000, "--requests=1"], 1, "shorter prefix"),
+        (["remove", "--prefix=/a"], 1, "there is no limit for prefix /a"),
+    ]:
+        assert text in ctl(node, "limit", *arguments, code=code)
+    past = {"limit": {"selector": {"user": "a"}, "exempt": True, "expires_ms": 1}}
+    assert send(node.endpoint, "/v3/keyway/limits/set", past).status == 400
+    assert send(node.endpoint, "/v3/keyway/top", {"prefix_depth": 5}).status == 400
+    assert "limits" not in json.loads(ctl(node, "limit", "list", "--all", "-w", "json"))
+
+    block_prefix(node)
+    node.client.put(b"/slow/1", b"v")
+    for command, text in (
+        (["limit", "list"], "does not enforce limits"),
+        (["doctor"], "does not enforce the"),
+    ):
+        done = subprocess.run(
+            [paths.KEYWAYCTL, "--endpoints", node.endpoint, *command],
+            capture_output=True,
+            text=True,
+            timeout=60,
+            check=False,
+        )
+        assert text in done.stdout + done.stderr
