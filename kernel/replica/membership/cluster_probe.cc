@@ -23,6 +23,11 @@ constexpr uint64_t kDecisionMs = 3000, kDecisionElections = 4;
 // An incarnation is a secret of the members. Its upper 16 bits tell two data directories apart, and prove nothing.
 uint32_t FingerprintIncarnation(uint64_t incarnation) { return static_cast<uint32_t>(incarnation >> 48); }
 
+// A member that rejoins after a failover has an empty log too, but its cluster has data.
+bool HasNeverHadData(const raft::Raft& raft) {
+  return raft.last_index() == 0 && raft::EpochOf(raft.term()) == 0;
+}
+
 }  // namespace
 
 void ClusterProbe::Restore(const MetaTable& meta) {
@@ -131,7 +136,7 @@ void ClusterProbe::SendRequest(const Target& target) const {
   request.name = self.config.name;
   request.peer_urls = OwnPeerUrls(self.config);
   request.sender = DiscoveryRequest::Sender{.cluster_id = self.identity.cluster_id,
-                                            .has_no_data = parts_.raft->last_index() == 0,
+                                            .has_no_data = HasNeverHadData(*parts_.raft),
                                             .has_served = parts_.raft->applied_index() > kRestoreIndex,
                                             .reports_conflict = IsInConflict(target)};
   parts_.port->Send(target.alias, KW_LANE_CONTROL, EncodeDiscoveryRequest(request));
@@ -150,7 +155,7 @@ DiscoveryReply::Responder ClusterProbe::Describe(const DiscoveryRequest& request
           .lineage = parts_.roster->applied().lineage(),
           .knows_lineage = !parts_.roster->applied().members().empty(),
           .unused_member = is_unused ? offered : 0,
-          .has_no_data = parts_.raft->last_index() == 0};
+          .has_no_data = HasNeverHadData(*parts_.raft)};
 }
 
 void ClusterProbe::OnReply(const DiscoveryReply& reply) {
@@ -235,7 +240,7 @@ void ClusterProbe::SetRival(bool has_rival) {
 }
 
 bool ClusterProbe::IsClusterLost() const {
-  if (!parts_.self->config.policy.start.is_auto || !IsLeaderless() || parts_.raft->last_index() != 0)
+  if (!parts_.self->config.policy.start.is_auto || !IsLeaderless() || !HasNeverHadData(*parts_.raft))
     return false;
   return !targets_.empty() && std::ranges::all_of(targets_, [](const auto& item) {
     const std::optional<DiscoveryReply>& reply = item.second.reply;

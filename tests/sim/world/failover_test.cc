@@ -302,6 +302,21 @@ TEST(SiteFailover, AStandbyMemberThatWasDownFollowsUnlessItHasMoreData) {
   }
 }
 
+TEST(SiteFailover, RejoiningMembersWaitForTheirSnapshotIfTheLinkFails) {
+  FailoverWorld sites(5);
+  sites.CutSites();
+  ASSERT_TRUE(sites.FailOver(kWestSlot));
+  sites.world.network().HealAll();
+  sites.Pass(5 * kSecond);
+  sites.CutSites();
+  const uint64_t member = sites.world.MemberIdOf(kEastSlot);
+  for (size_t slot = 0; slot < kSiteSlots; ++slot) sites.TryRejoin(slot);
+  EXPECT_FALSE(sites.Write(kEastSlot, 20));
+  EXPECT_FALSE(sites.IsFenced(kEastSlot));
+  sites.Settle(kWestSlot);
+  EXPECT_EQ(sites.world.MemberIdOf(kEastSlot), member);
+}
+
 TEST(SiteFailover, OfTwoCandidatesAtOnceOneWins) {
   for (uint64_t seed = 1; seed <= 4; ++seed) {
     SCOPED_TRACE(seed);
