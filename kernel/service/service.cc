@@ -120,7 +120,7 @@ Outcome Service::CheckDoor(const kw_request& request, const Verb& verb, bool has
   const bool is_local =
       request.caller.kind == KW_CALLER_INTERNAL && (request.flags & KW_REQ_SERIALIZABLE) != 0;
   // A fenced member serves only its own probes and logins, and the reports that show an operator its condition.
-  const bool is_diagnosis = is_local || request.kind == KW_REQ_INSPECT_CLUSTER;
+  const bool is_diagnosis = (is_local && request.kind != KW_REQ_SNAPSHOT) || request.kind == KW_REQ_INSPECT_CLUSTER;
   if (!parts_.self->fence.empty() && !is_diagnosis) return Failure(KW_DETAIL_STOPPED);
   if (parts_.self->awaits_auth && !is_local)
     return Failure(KW_DETAIL_NO_LEADER);  // Clients retry after this.
