@@ -101,7 +101,7 @@ bool Core::Recover(std::string* error) {
     if (entry.index <= found.stored.index) checkpointer_.OnApplied(entry.index, entry.data.size());
   }
   StartRaft(std::move(found.log));
-  lifecycle_.fence.Restore(meta.superseded);
+  lifecycle_.fence.Restore(meta.failover.superseded);
   return true;
 }
 

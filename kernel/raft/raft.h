@@ -173,8 +173,8 @@ class Raft {
   bool IsBehindPromise() const { return promised_term_ != 0; }
   // What the leader counts on, since this node acknowledged it, and the log does not have; 0: nothing. Votes may
   // be forgotten as well: it must not take part any more.
-  uint64_t lost_index() const { return lost_index_; }
-  uint64_t lost_term() const { return lost_term_; }  // Of that entry.
+  uint64_t lost_index() const { return lost_.index; }
+  uint64_t lost_term() const { return lost_.term; }  // Of that entry.
 
   // ---- outputs ----
   bool HasOutput() const;
@@ -347,7 +347,9 @@ class Raft {
   Configuration configuration_;
   bool needs_snapshot_ = false;
   uint64_t promised_index_ = 0, promised_term_ = 0;  // 0, 0: nothing is missing.
-  uint64_t lost_index_ = 0, lost_term_ = 0;
+  struct {
+    uint64_t index = 0, term = 0;
+  } lost_;
 
   // Time, in ticks.
   uint64_t tick_ = 0;

@@ -119,8 +119,7 @@ void Raft::HandleHeartbeat(const Message& message) {
   if (is_there) {
     log_.CommitTo(std::max(message.commit, log_.commit_index()));
   } else if (!IsBehindPromise()) {
-    lost_index_ = message.commit;
-    lost_term_ = message.log_term;
+    lost_ = {message.commit, message.log_term};
   }
   Message response = NewMessage(MessageKind::kHeartbeatResponse, message.from);
   response.context = message.context;

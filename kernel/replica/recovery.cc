@@ -48,7 +48,7 @@ bool Recovery::Run(Recovered* out, std::string* error) {
     return false;
   }
   if (!log_.Open(&out_.meta, error)) return false;
-  if (meta.rejoin_term != 0 && !DiscardFencedHistory(error)) return false;
+  if (meta.failover.rejoin_term != 0 && !DiscardFencedHistory(error)) return false;
   if (meta.identity.has_value()) self_->identity = *meta.identity;
   if (IsBootstrapObsolete() && !DiscardBootstrap(error)) return false;
   const bool has_applied = meta.applied.has_value() && meta.applied->index > 0;
@@ -181,7 +181,7 @@ bool Recovery::DiscardBootstrap(std::string* error) {
 
 // Leaves a member whose snapshot was interrupted, and whose log is empty. The mark goes last, so a crash repeats all steps.
 bool Recovery::DiscardFencedHistory(std::string* error) {
-  if (!log_.Append({}, {.term = out_.meta.rejoin_term}, error) || !log_.Reset(0, 0, error)) return false;
+  if (!log_.Append({}, {.term = out_.meta.failover.rejoin_term}, error) || !log_.Reset(0, 0, error)) return false;
   StoreBatch batch;
   batch.Put(kTableMeta, kMetaInstalling, SharedBytes::Copy("1"));
   for (const std::string_view key :

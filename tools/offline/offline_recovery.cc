@@ -310,7 +310,8 @@ void OfflineRecovery::NoteMemberCondition() {
     plan_.old_member_id = meta_.identity->member_id;
   }
   if (!meta_.fenced.empty()) plan_.outdated = "this member has fenced itself: " + meta_.fenced;
-  if (!meta_.superseded.empty()) plan_.outdated = "this member was fenced by a failover to another site";
+  if (!meta_.failover.superseded.empty())
+    plan_.outdated = "this member was fenced by a failover to another site";
   for (const std::string& why : {meta_.fenced, meta_.disputed}) {
     if (!why.empty())
       plan_.notes.push_back("This member was fenced: " + why + ". Its data is used as it is.");

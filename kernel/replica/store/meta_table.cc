@@ -43,8 +43,8 @@ bool DecodeItem(std::string_view key, std::string_view value, MetaTable* out) {
     out->forced_at.second = reader.Fixed64();
     out->forced_from = reader.Fixed32();
   }
-  if (key == kMetaSuperseded) out->superseded = value;
-  if (key == kMetaRejoining) out->rejoin_term = Reader(value).Fixed64();
+  if (key == kMetaSuperseded) out->failover.superseded = value;
+  if (key == kMetaRejoining) out->failover.rejoin_term = Reader(value).Fixed64();
   if (key == kMetaRival) out->has_rival = value == "1";
   if (key == kMetaLogPromise) return (out->promise = DecodePromise(value)).has_value();
   if (key == kMetaNamedBy) return DecodeNamedBy(value, out);

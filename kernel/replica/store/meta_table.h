@@ -38,8 +38,10 @@ struct MetaTable {
   std::pair<uint64_t, uint64_t> forced_at;  // The term and the index.
   uint32_t forced_from = 0;
   bool has_rival = false;
-  std::string superseded;
-  uint64_t rejoin_term = 0;
+  struct {
+    std::string superseded;
+    uint64_t rejoin_term = 0;
+  } failover;
   uint32_t bootstrapped_with = 0;
 
   bool is_damaged = false;  // Some of it cannot be decoded.
