@@ -73,6 +73,7 @@ tests:
       - {series: 'keyway_site_lag_seconds{job="keyway", instance="b", site="west"}', values: 90x90}
       - {series: 'keyway_site_lag_revisions{job="keyway", instance="b", site="west"}', values: 1234x90}
       - {series: 'keyway_site_reachable_members{job="keyway", instance="b", site="west"}', values: 0x90}
+      - {series: 'keyway_site_fenced{job="keyway", instance="b"}', values: 1x90}
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 90m
@@ -84,6 +85,7 @@ tests:
           - {labels: '{alertname="KeywayFrequentElections"}', value: 1}
           - {labels: '{alertname="KeywayFailingWrites"}', value: 1}
           - {labels: '{alertname="KeywayAlarm"}', value: 1}
+          - {labels: '{alertname="KeywayMemberFenced"}', value: 1}
           - {labels: '{alertname="KeywayTwoClusters"}', value: 1}
           - {labels: '{alertname="KeywaySiteLagging"}', value: 1}
           - {labels: '{alertname="KeywaySiteUnreachable"}', value: 1}
