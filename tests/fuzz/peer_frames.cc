@@ -4,6 +4,7 @@
 // commands in their entries. The first byte selects the layer.
 #include "kernel/raft/wire.h"
 #include "kernel/replica/peers/peer_wire.h"
+#include "kernel/state/failover.h"
 #include "kernel/state/proposal.h"
 #include "plugins/transport-grpc/wire.h"
 #include "plugins/transport-tcp/wire.h"
@@ -90,6 +91,8 @@ void ParseCommands(std::string_view bytes) {
   Require(IsInside(core::ProposalReader(bytes).SkipToKey(), bytes), "a key is in its input");
   MemberChange change;
   (void)DecodeMemberChange(bytes, &change);
+  CheckRoundTrip(bytes, core::DecodeFailovers,
+                 [](const auto& failovers, std::string* out) { *out = core::EncodeFailovers(failovers); });
 }
 
 std::string MakeFrame(core::FrameKind kind) {
