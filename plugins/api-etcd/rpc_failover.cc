@@ -128,7 +128,7 @@ class FailoverHandler final : public StreamHandler, public CallOwner, public Ide
 
   void TakeReply(const kw_reply& reply) {
     if (reply.failover == nullptr)
-      return stream_->Finish({KW_INTERNAL, "the kernel sent no failover status"});
+      return stream_->Finish({KW_UNIMPLEMENTED, "this node does not support failovers"});
     FillHeader(stream_->io()->server(), reply, response_.mutable_header());
     FillFailoverResponse(reply, &response_);
     if (reply.snapshot != nullptr && !FillFailoverEvents(*reply.snapshot, &response_)) {
