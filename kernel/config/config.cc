@@ -33,10 +33,9 @@ constexpr kw_config_field kClusterFields[] = {
      "File with the password of that root user. It implies initial_auth. Empty: root has no password and "
      "authenticates by certificate."},
     {"restore_from", "strings", "[]",
-     "With state = auto: the backup, as paths or s3:// URLs, from which a new cluster starts. The full "
-     "backup "
-     "comes first, then any incremental ones."},
-    {"restore_flags", "strings", "[]", "Flags of `keywayctl snapshot restore` for restore_from."},
+     "With state = auto: the paths or s3:// URLs from which a new cluster starts. Give one folder of "
+     "backups, or a full backup followed by its incremental backups."},
+    {"restore_flags", "strings", "[]", "Flags of `keywayctl snapshot restore` for restore_from, such as --time."},
     {"safe_stop_timeout", "duration(0..604800000)", "0s",
      "After SIGTERM, keep serving for at most this long while stopping would cost the cluster its quorum. 0s "
      "stops at once."},

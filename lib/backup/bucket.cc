@@ -9,6 +9,7 @@
 #include <cerrno>
 #include <cstdlib>
 #include <cstring>
+#include <ctime>
 #include <set>
 #include <utility>
 
@@ -64,6 +65,17 @@ class OpenFile {
  private:
   const int file_;
 };
+
+// Reads "2026-12-30T14:05:00.250Z". Returns 0 for any other text.
+int64_t ParseListedTimeMs(const std::string& text) {
+  std::tm parts = {};
+  const char* rest = ::strptime(text.c_str(), "%Y-%m-%dT%H:%M:%S", &parts);
+  if (rest == nullptr) return 0;
+  int64_t time_ms = int64_t{::timegm(&parts)} * 1000;
+  if (*rest != '.') return time_ms;
+  for (int64_t weight = 100; *++rest >= '0' && *rest <= '9'; weight /= 10) time_ms += (*rest - '0') * weight;
+  return time_ms;
+}
 
 }  // namespace
 
@@ -234,7 +246,8 @@ std::string Bucket::List(const std::string& prefix, std::vector<Object>* out) {
       if (object.name != "Contents") continue;
       const std::string& key = object.Child("Key").text;
       out->push_back({is_encoded ? DecodeListedKey(key) : key,
-                      std::strtoull(object.Child("Size").text.c_str(), nullptr, 10)});
+                      std::strtoull(object.Child("Size").text.c_str(), nullptr, 10),
+                      ParseListedTimeMs(object.Child("LastModified").text)});
     }
     const std::string& is_truncated = page.Child("IsTruncated").text;
     token = is_truncated == "false" ? "" : page.Child("NextContinuationToken").text;

@@ -27,6 +27,7 @@ class Bucket {
   struct Object {
     std::string key;
     uint64_t bytes = 0;
+    int64_t modified_ms = 0;  // Since 1970. It is 0 if the store does not say.
   };
 
   // `stop`: a file that becomes readable when nothing is to be waited for any more; -1: there is none.

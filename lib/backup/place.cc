@@ -2,6 +2,7 @@
 #include "backup/place.h"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -22,10 +23,10 @@ class Directory final : public BackupPlace {
     std::error_code error;
     std::filesystem::directory_iterator at(path_, error);
     for (; !error && at != std::filesystem::directory_iterator(); at.increment(error)) {
-      std::error_code is_gone;
-      if (!at->is_regular_file(is_gone)) continue;
-      const uint64_t bytes = at->file_size(is_gone);
-      if (!is_gone) out->push_back({at->path().filename(), bytes});
+      struct stat info = {};
+      if (::stat(at->path().c_str(), &info) != 0 || !S_ISREG(info.st_mode)) continue;
+      out->push_back({at->path().filename(), static_cast<uint64_t>(info.st_size),
+                      (info.st_mtim.tv_sec * 1000) + (info.st_mtim.tv_nsec / 1'000'000)});
     }
     std::sort(out->begin(), out->end(), [](const File& a, const File& b) { return a.name < b.name; });
     was_denied_ = error == std::errc::permission_denied;
@@ -95,7 +96,7 @@ class BucketFolder final : public BackupPlace {
     std::string error = bucket_.List(prefix_, &objects);
     for (const Bucket::Object& object : objects) {
       if (object.key.size() > prefix_.size())
-        out->push_back({object.key.substr(prefix_.size()), object.bytes});
+        out->push_back({object.key.substr(prefix_.size()), object.bytes, object.modified_ms});
     }
     return error;
   }

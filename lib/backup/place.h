@@ -18,6 +18,7 @@ class BackupPlace {
   struct File {
     std::string name;
     uint64_t bytes = 0;
+    int64_t modified_ms = 0;  // Since 1970. It is 0 if it is unknown.
   };
 
   // `where`: a directory that is there, or "s3://BUCKET/FOLDER". `access`, `stop`: see Bucket.

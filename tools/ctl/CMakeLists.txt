@@ -30,6 +30,9 @@ target_sources(keyway_ctl PRIVATE site/site_commands.cc site/sites.cc site/switc
 target_sources(keyway_ctl PRIVATE etcd_names.cc retry.cc session.cc)
 target_sources(keyway_ctl PRIVATE past_revision.cc rewind/change_list.cc rewind/change_writer.cc rewind/key_pages.cc
   rewind/plan.cc rewind/rewind_command.cc)
+target_sources(keyway_ctl PRIVATE backup_catalog.cc backup_keys.cc backup_search.cc backup_state.cc chain_choice.cc
+  point_in_time.cc record_spool.cc restore_records.cc restore_report.cc snapshot_folder.cc step_replay.cc)
+target_sources(keyway_ctl PRIVATE rate_limits.cc top.cc)
 target_link_libraries(keyway_ctl PUBLIC keyway_console keyway_doctor keyway_layout ${KEYWAY_EVENT_LIBRARY}
                       ${KEYWAY_EVENT_CORE_LIBRARY})
 target_include_directories(keyway_ctl PUBLIC ${CMAKE_CURRENT_SOURCE_DIR} ${CMAKE_SOURCE_DIR})
@@ -65,4 +68,5 @@ foreach(package libcli11-dev libtomlplusplus-dev nlohmann-json3-dev)
 endforeach()
 
 keyway_test(NAME ctl_test SOURCES ctl_test.cc backup_file_test.cc doctor_test.cc flag_values_test.cc retry_test.cc
+            chain_choice_test.cc point_in_time_test.cc
             LIBS keyway_ctl)

@@ -1,13 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// snapshot restore and import: a new data directory out of a backup and its increments, or out of an etcd's database. All of
+// snapshot restore and import: a new data directory out of backups, or out of an etcd's database. All of
 // it is read and checked first. The kernel writes the directory: kernel/replica/snapshot/state_import.h has what it is told.
 #include "restore.h"
 
 #include <sys/prctl.h>
 
 #include <algorithm>
-#include <charconv>
 #include <csignal>
 #include <cstdlib>
 #include <filesystem>
@@ -16,8 +15,8 @@
 #include <map>
 #include <memory>
 #include <set>
-#include <unordered_map>
 
+#include "backup_search.h"
 #include "commands.h"
 #include "etcd/auth.pb.h"
 #include "etcd_names.h"
@@ -31,8 +30,11 @@
 #include "keywayd.h"
 #include "master_keys.h"
 #include "output.h"
+#include "point_in_time.h"
 #include "progress_bar.h"
 #include "remote_backup.h"
+#include "restore_records.h"
+#include "restore_report.h"
 
 namespace keyway::ctl {
 namespace {
@@ -41,85 +43,6 @@ namespace fs = std::filesystem;
 
 // A store that begins with more would soon have no next one.
 constexpr int64_t kRevisionMax = int64_t{1} << 62;
-
-// A backup and its increments, up to the one that has the revision which is wanted.
-class Chain {
- public:
-  // `endpoint`, `directory`: see OpenBackup(). Returns an error text.
-  std::string Open(const std::vector<std::string>& paths, BackupFile::Checksum checksum,
-                   const std::string& endpoint, const std::string& directory) {
-    for (const std::string& path : paths) {
-      auto file = std::make_unique<BackupFile>();
-      std::string error = OpenBackup(path, checksum, endpoint, directory, file.get());
-      if (error.empty() && !files_.empty()) error = CheckFollows(*file, *files_.back());
-      if (error.empty() && files_.empty() && file->is_increment()) {
-        error =
-            path +
-            " is an incremental backup. List the full backup first, then each incremental backup in order";
-      }
-      if (!error.empty()) return error;
-      files_.push_back(std::move(file));
-    }
-    return checksum == BackupFile::Checksum::kIgnored || files_.size() < 2 ? "" : CheckKeys();
-  }
-  // Verifies that the files add up to the keys that their source had. Returns an error text.
-  std::string CheckKeys() const {
-    Fingerprinter fingerprinter(0);
-    for (const auto& file : files_) {
-      file->AddRecordsTo(&fingerprinter);
-      const std::optional<BackupProof> proof = file->ReadProof();
-      if (!proof || proof->end.keys_digest == fingerprinter.GetFingerprint(0).keys_digest) continue;
-      return "the backups up to " + file->path() + " do not add up to the keys that the cluster had at revision " +
-             std::to_string(proof->end.revision) +
-             ". Restore fewer files or another chain; --skip-hash-check restores them as they are";
-    }
-    return "";
-  }
-  // `revision`: 0 for all that there is.
-  std::string CutAt(int64_t revision) {
-    revision_ = revision == 0 ? last().summary().end() : revision;
-    if (revision_ > last().summary().end()) {
-      return "revision " + std::to_string(revision_) + " is not in the backup: " + last().path() +
-             " ends at " + std::to_string(last().summary().end());
-    }
-    // A last file without new revisions may still have newer settings, users and leases.
-    while (revision != 0 && files_.size() > 1 && last().base_end() >= revision_) files_.pop_back();
-    if (revision_ >= last().summary().compact_revision) return "";
-    return "revision " + std::to_string(revision_) + " is no longer in the backup: " + last().path() +
-           " was compacted up to " + std::to_string(last().summary().compact_revision);
-  }
-  const BackupFile& last() const { return *files_.back(); }
-  int64_t revision() const { return revision_; }
-  void VisitRecords(const std::function<void(const BackupRecord&)>& visit) const {
-    for (const auto& file : files_) file->VisitRecords(file->base_end(), revision_, visit);
-  }
-  // Those that keys name which are there at an earlier revision. At the end the backup itself has them.
-  std::set<uint64_t> LeasesOfKeys() const {
-    std::unordered_map<std::string_view, uint64_t> leases;
-    if (revision_ < last().summary().end()) {
-      VisitRecords([&](const BackupRecord& record) {
-        uint64_t lease = 0;
-        VisitFields(record.value, [&](uint32_t field, uint64_t number, std::string_view) {
-          if (field == 6) lease = number;
-        });
-        if (lease == 0) leases.erase(record.key);
-        if (lease != 0) leases[record.key] = lease;
-      });
-    }
-    std::set<uint64_t> ids;
-    for (const auto& [key, lease] : leases) ids.insert(lease);
-    return ids;
-  }
-  uint64_t bytes() const {
-    uint64_t bytes = 0;
-    for (const auto& file : files_) bytes += file->summary().bytes;
-    return bytes;
-  }
-
- private:
-  std::vector<std::unique_ptr<BackupFile>> files_;
-  int64_t revision_ = 0;
-};
 
 // Leases come from the end of a backup. One that ended between a revision and that has no owner any more, but its keys were
 // there: they would stay for good. So it lives on for as long as an etcd client's session does unless told otherwise: who
@@ -150,22 +73,25 @@ class Sender {
  public:
   explicit Sender(Keywayd* keywayd) : keywayd_(keywayd) {}
 
-  void SendAll(const Chain& chain, const RestoreFlags& flags) {
-    SendHead(chain, flags);
-    SendLeases(chain);
-    SendUsers(chain.last());
-    SendRules(chain.last());
+  // Returns an error text if the records cannot be read. keywayd then discards what it has received.
+  std::string SendAll(BackupState* state, RestoreRecords* records, const RestoreFlags& flags) {
+    SendHead(*state, flags);
+    SendLeases(state);
+    SendUsers(*state);
+    SendRules(*state);
     ProgressBar progress("restoring");
     uint64_t sent_bytes = 0;
-    chain.VisitRecords([&](const BackupRecord& record) {
+    const uint64_t total_bytes = records->CountBytes();
+    std::string error = records->Visit([&](const BackupRecord& record) {
       Item item(record.is_tombstone ? 't' : 'k');
       item.Number(static_cast<uint64_t>(record.revision)).Number(record.sub);
       Send(item.Bytes(record.is_tombstone ? record.key : record.value));
       sent_bytes += record.value.size();
-      progress.Show(sent_bytes, chain.bytes());
+      progress.Show(sent_bytes, total_bytes);
     });
-    Send(Item('e'));
+    if (error.empty()) Send(Item('e'));
     keywayd_->Flush();
+    return error;
   }
 
  private:
@@ -176,35 +102,31 @@ class Sender {
     for (int i = 0; i < 4; ++i) head[i] = static_cast<char>(size >> (8 * i));
     (void)(keywayd_->Write({head, sizeof head}) && keywayd_->Write(item.bytes()));
   }
-  void SendHead(const Chain& chain, const RestoreFlags& flags) {
-    const auto revision = static_cast<uint64_t>(chain.revision() + flags.bump);
-    const int64_t compacted = chain.last().summary().compact_revision;
+  void SendHead(const BackupState& state, const RestoreFlags& flags) {
+    const auto revision = static_cast<uint64_t>(state.revision() + flags.bump);
+    const int64_t compacted = state.compact_revision();
     bool is_enabled = false;
     uint64_t auth_revision = 0;
-    chain.last().Visit("auth", [&](std::string_view key, std::string_view value) {
+    state.Visit("auth", [&](std::string_view key, std::string_view value) {
       if (key == "authEnabled") is_enabled = value == "\1";
       if (key != "authRevision") return;
       for (const char byte : value) auth_revision = auth_revision << 8 | static_cast<uint8_t>(byte);
     });
-    uint64_t cluster_version = 1;
-    chain.last().Visit("meta", [&](std::string_view key, std::string_view value) {
-      if (key == EtcdFile::kClusterVersionKey)
-        std::from_chars(value.data(), value.data() + value.size(), cluster_version);
-    });
     // Two clusters that are restored differently are not the same one.
     Item name('n');
-    name.Bytes(chain.last().id()).Number(revision).Number(flags.marks_compacted ? 1 : 0);
+    name.Bytes(state.id()).Number(revision).Number(flags.marks_compacted ? 1 : 0);
     Send(Item('h')
              .Bytes(name.bytes())
              .Number(revision)
              .Number(flags.marks_compacted ? revision : static_cast<uint64_t>(compacted))
              .Number(is_enabled ? 1 : 0)
              .Number(auth_revision)
-             .Number(cluster_version));
+             .Number(state.cluster_version()));
   }
-  void SendLeases(const Chain& chain) {
-    std::set<uint64_t> missing = chain.LeasesOfKeys();
-    chain.last().Visit("lease", [&](std::string_view, std::string_view value) {
+  void SendLeases(BackupState* state) {
+    std::set<uint64_t> missing;  // At its end, a file has the leases of all its keys.
+    if (state->revision() != state->last_file().summary().end()) missing = state->GetKeys().ListLeases();
+    state->Visit("lease", [&](std::string_view, std::string_view value) {
       uint64_t fields[4] = {};
       VisitFields(value, [&](uint32_t field, uint64_t number, std::string_view) {
         if (field < 4) fields[field] = number;
@@ -214,8 +136,8 @@ class Sender {
     });
     for (const uint64_t id : missing) Send(Item('l').Number(id).Number(kEndedLeaseTtlS).Number(0));
   }
-  void SendUsers(const BackupFile& file) {
-    file.Visit("authUsers", [&](std::string_view, std::string_view value) {
+  void SendUsers(const BackupState& state) {
+    state.Visit("authUsers", [&](std::string_view, std::string_view value) {
       authpb::User user;
       user.ParseFromArray(value.data(), static_cast<int>(value.size()));
       Item item('u');
@@ -224,7 +146,7 @@ class Sender {
       for (const std::string& role : user.roles()) item.Bytes(role);
       Send(item);
     });
-    file.Visit("authRoles", [&](std::string_view, std::string_view value) {
+    state.Visit("authRoles", [&](std::string_view, std::string_view value) {
       authpb::Role role;
       role.ParseFromArray(value.data(), static_cast<int>(value.size()));
       Item item('r');
@@ -235,8 +157,8 @@ class Sender {
       Send(item);
     });
   }
-  void SendRules(const BackupFile& file) {
-    file.Visit(EtcdFile::kRulesBucket, [&](std::string_view key, std::string_view value) {
+  void SendRules(const BackupState& state) {
+    state.Visit(EtcdFile::kRulesBucket, [&](std::string_view key, std::string_view value) {
       const std::string_view kind_bytes = key.substr(0, EtcdFile::kRuleKindBytes);
       uint64_t kind = 0;
       for (const char byte : kind_bytes) kind = kind << 8 | static_cast<uint8_t>(byte);
@@ -404,11 +326,13 @@ void WriteMemberStamp(const fs::path& data_directory) {
 }
 
 // `said` receives the new cluster's ID and voters.
-std::string Restore(const Chain& chain, const RestoreFlags& flags, Keywayd::Said* said) {
+std::string Restore(BackupState* state, const RestoreFlags& flags, Keywayd::Said* said) {
   std::vector<std::string> words = {"--restore", "--log-level", "error"};
   std::string text, store, error = StorePath(flags, &store);
   if (error.empty() && flags.config_file.empty()) error = ConfigOf(flags, &text);
   if (error.empty()) error = CheckState(flags);
+  RestoreRecords records(state);
+  if (error.empty()) error = records.Prepare(store);
   if (error.empty()) error = TakePlace(store, flags);
   if (!error.empty()) return error;
   std::signal(SIGPIPE, SIG_IGN);  // It says why it ends.
@@ -421,28 +345,19 @@ std::string Restore(const Chain& chain, const RestoreFlags& flags, Keywayd::Said
     error = keywayd.Start(words);
   }
   if (!error.empty()) return error;
-  Sender(&keywayd).SendAll(chain, flags);
-  return keywayd.ReadUntil("done", said);
+  error = Sender(&keywayd).SendAll(state, &records, flags);
+  return error.empty() ? keywayd.ReadUntil("done", said) : error;
 }
 
-void ReportRestore(const Context& context, const RestoreFlags& flags, int64_t revision, Keywayd::Said said) {
-  const std::string cluster = said["cluster"].empty() ? "" : said["cluster"].front();
-  if (context.flags.is_json()) {
-    return PrintJson({{"revision", revision + flags.bump}, {"clusterId", cluster}, {"voters", said["voter"]}});
-  }
-  std::string voters;
-  for (const std::string& voter : said["voter"]) voters += (voters.empty() ? "" : ", ") + voter;
-  std::string text = "Restored up to revision " + std::to_string(revision);
-  if (flags.bump != 0) text += ", and bumped it to " + std::to_string(revision + flags.bump);
-  text += ".\nCluster ID: " + cluster + "\nVoters: " + voters +
-          "\nRestore the same files on every voter before you start any of them, and check that all print this "
-          "cluster ID. Set [cluster] state = \"existing\" on every member, unless it is \"auto\": with \"new\", "
-          "members that were not restored would serve an empty store.";
-  if (!flags.log_directory.empty()) {
-    text += "\nThe log is not in the data directory: write [log] dir = " + Json(flags.log_directory).dump() +
-            " into the configuration, too.";
-  }
-  PrintExtraLine(text);
+// Checks the member's settings without touching its directory, which may still be in use.
+int RunDryRestore(const Context& context, const RestoreFlags& flags, FoundBackup* found) {
+  std::string text, error = flags.config_file.empty() ? ConfigOf(flags, &text) : StorePath(flags, &text);
+  if (!error.empty()) return Fail(kError, error);
+  error = CheckState(flags);
+  if (!error.empty()) std::fprintf(stderr, "Warning: for the real restore, %s.\n", error.c_str());
+  ReportDryRun(context, flags, found);
+  if (std::getenv("KEYWAY_INTERNAL_RESTORE_INCARNATIONS") == nullptr) return kOk;
+  return Fail(kBadArguments, "nothing was restored, because [cluster] restore_flags has --dry-run. Remove that flag");
 }
 
 }  // namespace
@@ -495,26 +410,30 @@ int RunRestore(const Context& context, const RestoreFlags& flags, BackupFile::Ch
   }
   // What comes from a bucket is put beside the new data, where there has to be room for as much.
   std::string store, error;
-  if (std::any_of(flags.files.begin(), flags.files.end(), ParseS3Url)) error = StorePath(flags, &store);
+  if (!flags.is_dry_run && std::any_of(flags.files.begin(), flags.files.end(), ParseS3Url)) {
+    error = StorePath(flags, &store);
+  }
   if (!error.empty()) return Fail(kError, error);
   UseKeysOfConfig(flags.config_file);
-  Chain chain;
-  error = chain.Open(flags.files, flags.skips_checksum ? BackupFile::Checksum::kIgnored : checksum,
-                     flags.s3_endpoint, store);
-  if (error.empty() && !flags.skips_log) error = CheckLog(chain.last());
-  if (error.empty()) error = chain.CutAt(flags.revision);
-  if (error.empty() && flags.bump > kRevisionMax - chain.revision()) {
-    error = "revision " + std::to_string(chain.revision()) + " and --bump-revision " +
+  FoundBackup found;
+  error = FindBackup(flags.files, flags.target,
+                     {flags.skips_checksum ? BackupFile::Checksum::kIgnored : checksum, flags.s3_endpoint, store},
+                     &found);
+  if (error.empty() && !flags.skips_log) error = CheckLog(found.state->last_file());
+  if (error.empty() && flags.bump > kRevisionMax - found.state->revision()) {
+    error = "revision " + std::to_string(found.state->revision()) + " and --bump-revision " +
             std::to_string(flags.bump) + " exceed the limit of " + std::to_string(kRevisionMax) +
             " for a restored revision";
   }
   if (!error.empty()) return Fail(RunsAsEtcdTool() ? kError : kInvalidInput, error);
+  found.PrintNotes();
+  if (flags.is_dry_run) return RunDryRestore(context, flags, &found);
   Keywayd::Said said;
-  error = Restore(chain, flags, &said);
+  error = Restore(found.state.get(), flags, &said);
   if (!error.empty()) return Fail(kError, error);
   if (flags.is_quiet) return kOk;
   if (flags.config_file.empty()) WriteMemberStamp(flags.data_directory);
-  ReportRestore(context, flags, chain.revision(), std::move(said));
+  ReportRestore(context, flags, found, std::move(said));
   return kOk;
 }
 
@@ -547,16 +466,39 @@ void AddRestoreFlags(Command* command, RestoreFlags* flags) {
             "Mark all revisions before the bumped one as compacted, so that clients read everything again.");
 }
 
+struct RestoreTargetFlags {
+  std::string time, cluster_id;
+};
+
+// Completes `target`, whose revision is set. Returns an error text.
+std::string ParseRestoreTarget(Command* command, const RestoreTargetFlags& flags, RestoreTarget* target) {
+  if (command->IsSet("cluster-id")) {
+    const std::string error = ParseHexId(flags.cluster_id, &target->cluster);
+    if (!error.empty()) return "--cluster-id: " + error;
+    if (target->cluster == 0) return "--cluster-id: no cluster has the ID 0";
+  }
+  if (!command->IsSet("time")) return "";
+  if (target->revision != 0) return "--time and --revision cannot be combined";
+  return ParsePointInTime(flags.time, ReadWallClockMs(), &target->time_ms.emplace());
+}
+
 }  // namespace
 
 void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_endpoint,
                         const Context* context) {
   auto flags = std::make_shared<RestoreFlags>();
-  Command* const restore = snapshot->Add(
-      "restore <file> [increments]", "Create a data directory from a backup",
+  auto target = std::make_shared<RestoreTargetFlags>();
+  auto self = std::make_shared<Command*>();
+  Command* const restore = *self = snapshot->Add(
+      "restore <directory | file> [increments]",
+      "Create a data directory from a backup, or from the backups in a directory or in s3://BUCKET/FOLDER",
       [=](const Arguments& arguments) {
-        if (arguments.empty())
-          return Fail(kBadArguments, "specify the full backup, followed by any incremental backups in order");
+        if (arguments.empty()) {
+          return Fail(kBadArguments,
+                      "specify the full backup, followed by any incremental backups in order, or a folder of backups");
+        }
+        const std::string error = ParseRestoreTarget(*self, *target, &flags->target);
+        if (!error.empty()) return Fail(kBadArguments, error);
         flags->files = arguments;
         flags->s3_endpoint = *s3_endpoint;
         if (flags->data_directory.empty() &&
@@ -566,7 +508,11 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
         return RunRestore(*context, *flags, BackupFile::Checksum::kNeeded);
       });
   AddRestoreFlags(restore, flags.get());
-  restore->Add("revision", &flags->revision, "Restore up to this revision. 0 means the newest one.")
+  restore->Add("revision", &flags->target.revision, "Restore up to this revision. 0 means the newest one.")
+      ->Add("time", &target->time, "Restore the state at this time from a folder. " + std::string(kTimeHelp))
+      ->Add("cluster-id", &target->cluster_id,
+            "Use only this cluster's backups, if several clusters share the folder. `snapshot list` shows the IDs.")
+      ->Add("dry-run", &flags->is_dry_run, "Verify the backups and show the result, but write nothing.")
       ->Add("initial-memory-map-size", &flags->ignored_map_bytes,
             "Accepted for compatibility with etcdutl. It has no effect.")
       ->Add("skip-hash-check", &flags->skips_checksum, "Restore even if the checksum is missing or wrong.");

@@ -7,19 +7,21 @@
 #include <vector>
 
 #include "backup_file.h"
+#include "chain_choice.h"
 #include "command.h"
 #include "context.h"
 
 namespace keyway::ctl {
 
 struct RestoreFlags {
-  std::vector<std::string> files;
+  std::vector<std::string> files;  // Or one folder.
   std::string data_directory, config_file, s3_endpoint;
   std::string name, cluster, token, peer_urls,
       log_directory;  // Without a configuration. Empty: as etcdutl has them.
   bool skips_checksum = false, skips_log = false, marks_compacted = false;
   int64_t bump = 0;
-  int64_t revision = 0;  // 0: the last one.
+  RestoreTarget target;
+  bool is_dry_run = false;
   int64_t ignored_map_bytes = 0;
   bool is_quiet = false;
 

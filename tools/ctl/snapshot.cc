@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// snapshot save, status and list.
+// snapshot save and status, and hashkv.
 #include <sys/resource.h>
 
 #include <algorithm>
@@ -11,8 +11,6 @@
 #include <thread>
 
 #include "backup/digest.h"
-#include "backup/name.h"
-#include "backup/place.h"
 #include "backup_file.h"
 #include "backup_output.h"
 #include "client.h"
@@ -23,6 +21,7 @@
 #include "remote_backup.h"
 #include "show.h"
 #include "snapshot_encryption.h"
+#include "snapshot_folder.h"
 
 namespace keyway::ctl {
 namespace {
@@ -341,35 +340,6 @@ int RunHashKv(const Context& context, const std::string& name, int64_t revision,
   return kOk;
 }
 
-// What `snapshot save` and the plugin `backup` call backups.
-bool IsBackup(std::string_view name) { return name.ends_with(".db") || name.ends_with(".inc"); }
-
-int RunList(const Context& context, const std::string& where, const std::string& endpoint) {
-  std::vector<BackupPlace::File> files;
-  const S3Access access = ParseS3Url(where) ? S3AccessOf(endpoint) : S3Access();
-  const std::string error = BackupPlace::Of(where, access)->List(&files);
-  if (!error.empty()) return Fail(kInvalidInput, error);
-  std::erase_if(files, [](const BackupPlace::File& file) { return !IsBackup(file.name); });
-  Json json = Json::array();
-  Table table({"NAME", "SIZE", "REVISION", "BEGUN"});
-  for (const BackupPlace::File& file : files) {
-    Json item = {{"name", file.name}, {"bytes", file.bytes}};
-    const auto name = ParseBackupName(file.name);
-    if (name)
-      item.update(
-          {{"revision", name->revision}, {"begun", name->time_s}, {"isIncrement", name->is_increment}});
-    json.push_back(std::move(item));
-    table.Add({file.name, ByteSize(file.bytes), name ? std::to_string(name->revision) : "",
-               name ? name->TimeText() : ""});
-  }
-  if (context.flags.is_json()) {
-    PrintJson(json);
-  } else {
-    Print(context.flags.wants_table(true) ? table.ToString() : table.ToLines());
-  }
-  return kOk;
-}
-
 }  // namespace
 
 int SaveSnapshot(const Context& context, const std::string& file) {
@@ -431,12 +401,7 @@ void AddSnapshotCommands(Command* root, const Context* context) {
                 })
           ->Add("rev", revision.get(), "Hash up to this revision. 0 means the newest one.");
   AddKeyFileFlag(hashkv, "Master keys that open an encrypted backup.");
-  snapshot->Add("list <directory>", "List the backups in a directory or in s3://BUCKET/FOLDER",
-                [=](const Arguments& arguments) {
-                  if (arguments.size() != 1)
-                    return Fail(kBadArguments, "specify one directory or s3://BUCKET/FOLDER");
-                  return RunList(*context, arguments[0], flags->endpoint);
-                });
+  AddSnapshotFolderCommands(snapshot, &flags->endpoint, context);
   AddRestoreCommands(root, snapshot, &flags->endpoint, context);
 }
 
