@@ -14,7 +14,8 @@ from results import Results, Row, format_median, format_number, load, select_fig
 
 PAGE = "docs/reference/benchmarks.md"
 CHART = "docs/reference/benchmarks.svg"
-LONG_SECTIONS = ("kubernetes", "absent", "join", "large", "level")
+LONG_SECTIONS = ("kubernetes", "absent", "join", "large", "level", "restore")
+FEATURE_COLUMNS = {"restore": ("1,000,000 changes", "100,000 changes")}
 UNPUBLISHED_GROUPS = ("stalls",)  # Its rows mean something only beside those of another build.
 TRIAL_COLUMNS = {
     "writes_per_second": "Writes/s",
@@ -84,7 +85,9 @@ def format_sections(results: Results) -> dict[str, list[str]]:
 
     tables = {
         name: format_table(select(results.against_etcd, name), "Keyway", "etcd")
-        + format_table(select(results.features, name), "Large store", "1,000 keys")
+        + format_table(
+            select(results.features, name), *FEATURE_COLUMNS.get(name, ("Large store", "1,000 keys"))
+        )
         for name in LONG_SECTIONS
     }
     tables["kubernetes"] += format_trials(results.trials)

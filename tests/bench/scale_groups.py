@@ -8,9 +8,10 @@ from typing import Any
 
 import kubernetes_workload as workloads
 import large_store
+import restore_time
 import stalls
 
-SCALE_GROUPS = ["kubernetes", "absent", "join", "large", "level", "stalls"]
+SCALE_GROUPS = ["kubernetes", "absent", "join", "large", "level", "stalls", "restore"]
 ABSENCE_S = 60
 ABSENCE_NODES = 20_000
 JOIN_KEYS = 1_000_000
@@ -88,6 +89,13 @@ class ScaleGroups:
             for row, (large, small) in large_store.measure_levels(self.arguments.keys).items():
                 self.record("with", f"level: {row}", large)
                 self.record("without", f"level: {row}", small)
+
+    def restore(self, kind: str) -> None:
+        if kind == "keyway":
+            changes = 20_000 if self.arguments.quick else 1_000_000
+            for row, (large, small) in restore_time.measure(changes).items():
+                self.record("with", f"restore: {row}", large)
+                self.record("without", f"restore: {row}", small)
 
     def stalls(self, kind: str) -> None:
         if kind == "etcd":

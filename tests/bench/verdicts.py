@@ -58,6 +58,10 @@ FLOORS = {
     "light beside limited small puts, p99 ms": Floor(ratio=5, at_least=False),
     "light beside limited 1 MB puts, p99 ms": Floor(ratio=5, at_least=False),
     "light beside limited lists, p99 ms": Floor(ratio=5, at_least=False),
+    "restore: ten times the changes, compacted, ms": Floor(ratio=12, at_least=False),
+    "restore: ten times the changes, never compacted, ms": Floor(ratio=12, at_least=False),
+    "restore: ten times the changes, compacted, heap MiB": Floor(absolute=100, at_least=False),
+    "restore: ten times the changes, never compacted, heap MiB": Floor(absolute=100, at_least=False),
     "level: top level ms": Floor(ratio=10, at_least=False),
     "level: page of 200 entries ms": Floor(ratio=10, at_least=False),
 }

@@ -62,6 +62,15 @@ def test_values_reach_the_configuration_unchanged(render):
     assert base64.b64decode(objects["Secret", "keyway-root"]["data"]["root-password"]).decode() == password
 
 
+def test_continuous_backup_and_a_restore_by_time_reach_the_configuration(render):
+    backup = {"to": "s3://b/folder", "continuous": True, "retention": "72h"}
+    restore = {"from": ["s3://b/folder"], "time": "2026-12-30T14:05:00Z", "flags": ["--cluster-id=1f"]}
+
+    config = read_config(render(tls=NO_TLS, backup=backup, restore=restore))
+    assert backup.items() <= config["backup"].items()
+    assert config["cluster"]["restore_flags"] == ["--cluster-id=1f", "--time=2026-12-30T14:05:00Z"]
+
+
 def test_config_changes_the_charts_plugins_and_adds_others(render):
     second_api = {"plugin": "api-etcd", "listen": ["unix:///tmp/socket"]}
     changes = {
@@ -223,6 +232,9 @@ def test_the_recovery_pod_of_the_manual_opens_the_data_of_the_first_member(rende
         ({"backup": {"to": "s3://b", "existingClaim": "c"}}, "Choose one destination"),
         ({"restore": {"from": ["full.db"]}}, "restore.existingClaim must name"),
         ({"restore": {"existingClaim": "c"}}, "restore.from is empty"),
+        ({"restore": {"time": "10m"}}, "restore.from is empty"),
+        ({"backup": {"continuous": True}}, "there is no destination"),
+        ({"backup": {"to": "s3://b", "retention": "1h"}}, "needs backup.continuous"),
         ({"config": {"cluster": {"state": "new"}}}, "config.cluster.state is set by the chart"),
         ({"config": {"cluster": {"force_new_cluster": True}}}, "would split the cluster"),
         ({"auth": {"enabled": None}}, "missing property 'enabled'"),

@@ -12,3 +12,11 @@ def test_operations_lose_no_data_silently(seed):
     report = run_seed(seed)
     if report:
         pytest.fail(report, pytrace=False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [1, 4])
+def test_restores_to_random_times_equal_the_source(seed):
+    report = run_seed(seed, only=["restore_to_random_times"])
+    if report:
+        pytest.fail(report, pytrace=False)

@@ -85,11 +85,19 @@ backup:
   fullEvery: 0s
   # The number of full backups to keep.
   keep: 28
+  # Upload every change within seconds, so that any time can be restored. A full backup then follows after every or
+  # fullEvery, whichever is longer.
+  continuous: false
+  # With continuous: how far back times stay restorable. Empty: keep times the period of the full backups.
+  retention: ""
 
 # The data of a new cluster. A cluster that has data ignores these values.
 restore:
-  # A full backup and its incremental backups, in order: s3:// URLs, or paths relative to existingClaim.
+  # One folder of backups, or a full backup and its incremental backups in order. Each is an s3:// URL, or a path
+  # relative to existingClaim.
   from: []
+  # With a folder: a timestamp such as 2026-12-30T14:05:00Z, or an age such as 10m. Empty: the newest state.
+  time: ""
   existingClaim: ""
   # Flags of `keywayctl snapshot restore`.
   flags: []

@@ -78,16 +78,30 @@
 {{- end -}}
 {{- if $files -}}
   {{- $_ := set $cluster "restore_from" $files -}}
-  {{- $_ = set $cluster "restore_flags" $values.restore.flags -}}
-{{- else if or $values.restore.existingClaim $values.restore.flags -}}
+  {{- $flags := $values.restore.flags -}}
+  {{- with $values.restore.time -}}
+    {{- $flags = append (default list $flags) (print "--time=" .) -}}
+  {{- end -}}
+  {{- $_ = set $cluster "restore_flags" $flags -}}
+{{- else if or $values.restore.existingClaim $values.restore.flags $values.restore.time -}}
   {{- fail "restore.from is empty, so the cluster would start without data. Name the backup files there" -}}
 {{- end -}}
 {{- with $values.backup -}}
-  {{- if and .to .existingClaim -}}
+  {{- if and .retention (not .continuous) -}}
+    {{- fail "backup.retention needs backup.continuous. Scheduled backups use backup.keep" -}}
+  {{- else if and .to .existingClaim -}}
     {{- fail "backup.to and backup.existingClaim are both set. Choose one destination" -}}
   {{- else if or .to .existingClaim -}}
     {{- $to := .to | default (print "/var/backups/" (include "keyway.name" $)) -}}
     {{- $_ := set $config "backup" (dict "to" $to "every" .every "full_every" .fullEvery "keep" .keep) -}}
+    {{- if .continuous -}}
+      {{- $_ = set $config.backup "continuous" true -}}
+    {{- end -}}
+    {{- with .retention -}}
+      {{- $_ = set $config.backup "retention" . -}}
+    {{- end -}}
+  {{- else if .continuous -}}
+    {{- fail "backup.continuous is set, but there is no destination. Set backup.to or backup.existingClaim" -}}
   {{- end -}}
 {{- end -}}
 {{- $api := dict "plugin" "api-etcd" "listen" (list (print $scheme "://0.0.0.0:2379")) -}}

@@ -1,0 +1,36 @@
+# SPDX-License-Identifier: Apache-2.0
+"""An object store for continuous backups, which a test can take away."""
+
+from typing import Any
+
+from harness.s3 import ACCESS_KEY, BUCKET, SECRET_KEY, WrongStore
+
+
+class IntermittentStore(WrongStore):
+    """A correct object store in this process. While `is_down` is set, every request fails."""
+
+    url = f"s3://{BUCKET}/continuous"
+    is_down = False
+
+    def listing(self, prefix: str = "", **_: str) -> bytes:
+        return b"" if self.is_down else bytes(super().listing(prefix))
+
+    def handle(self, request: Any, name: str, body: bytes) -> None:
+        if self.is_down:
+            request.answer(503, b"<Error><Code>ServiceUnavailable</Code></Error>")
+            return
+        try:
+            super().handle(request, name, body)
+        except KeyError:
+            request.answer(404, b"<Error><Code>NoSuchKey</Code></Error>")
+
+    def make_backup_section(self) -> list[str]:
+        return [
+            "[backup]",
+            f'to = "{self.url}"',
+            f's3_endpoint = "{self.endpoint}"',
+            f's3_access_key = "{ACCESS_KEY}"',
+            f's3_secret_key = "{SECRET_KEY}"',
+            "continuous = true",
+            'upload_every = "100ms"',
+        ]

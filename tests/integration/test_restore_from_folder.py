@@ -1,0 +1,299 @@
+# SPDX-License-Identifier: Apache-2.0
+"""snapshot restore, list and verify on a folder of continuous, scheduled or manual backups."""
+
+import dataclasses
+import json
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import time
+
+import pytest
+from test_backup import ctl, keyway_only, restore  # noqa: F401
+from test_snapshot import everything
+
+from harness import paths
+from harness.client import rpc
+from harness.cluster import Cluster, wait_until
+from harness.continuous_backup import IntermittentStore
+
+LEASE = 77
+
+
+@dataclasses.dataclass
+class Mark:
+    time: str  # For --time.
+    state: tuple  # The revision and all keys.
+
+
+@dataclasses.dataclass
+class Recording:
+    folder: pathlib.Path
+    marks: dict[str, Mark]
+
+
+def make_section(folder):
+    return ["[backup]", f'to = "{folder}"', "continuous = true", 'upload_every = "100ms"']
+
+
+def take_mark(node):
+    state = everything(node.client)
+    time.sleep(
+        0.005
+    )  # Times have a resolution of one millisecond, so a mark needs a distance from all writes.
+    mark = Mark(f"@{time.time():.6f}", state)
+    time.sleep(0.005)
+    return mark
+
+
+def list_ranges(folder, **options):
+    return json.loads(ctl("snapshot", "list", folder, "--ranges", "-w", "json", **options))
+
+
+def wait_until_saved(node):
+    revision = node.client.revision()
+    wait_until("the upload", lambda: node.metric("keyway_backup_saved_revision") >= revision)
+
+
+def preview(folder, *flags, **options):
+    return json.loads(ctl("snapshot", "restore", folder, "--dry-run", "-w", "json", *flags, **options))
+
+
+def record_history(node):
+    client, marks = node.client, {}
+    client.put(b"old", b"in the full backup")
+    wait_until_saved(node)
+    client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=LEASE, TTL=3600))
+    client.Auth.UserAdd(rpc.AuthUserAddRequest(name="alice", password="secret"))
+    client.KV.Put(rpc.PutRequest(key=b"app/leased", value=b"1", lease=LEASE))
+    for number in range(4):
+        client.put(b"app/counter", b"%d" % number)
+        client.put(b"app/%d" % number, b"value")
+        wait_until_saved(node)
+    marks["before"] = take_mark(node)
+    client.put(b"app/last", b"shares an upload with the deletion")
+    marks["just before"] = take_mark(node)
+    client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"app/", range_end=b"app0"))
+    client.Lease.LeaseRevoke(rpc.LeaseRevokeRequest(ID=LEASE))
+    client.Auth.UserDelete(rpc.AuthUserDeleteRequest(name="alice"))
+    client.put(b"new", b"1")
+    client.KV.Compact(rpc.CompactionRequest(revision=client.revision()))
+    client.put(b"new", b"2")
+    wait_until_saved(node)
+    marks["end"] = take_mark(node)
+    return marks
+
+
+@pytest.fixture(scope="module")
+def recording(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("recording") / "backups"
+    options = {"tls": "0", "encryption": "0", "observers": make_section(folder)}
+    with Cluster("keyway", 1, f"restore-recording-{paths.WORKER}", **options) as cluster:
+        marks = record_history(cluster.start().one)
+        cluster.one.stop()
+    return Recording(folder, marks)
+
+
+@pytest.fixture
+def folder(recording, tmp_path):
+    return pathlib.Path(shutil.copytree(recording.folder, tmp_path / "copy"))
+
+
+def start_restored(make_cluster, name, *arguments, **options):
+    cluster = make_cluster(1, start=False, name=name, tls="0", **options)
+    restore(cluster.one, *arguments)
+    return cluster.start().one
+
+
+@pytest.mark.parametrize("name", ["just before", "end"])
+def test_a_restore_has_the_keys_leases_and_users_of_its_time(recording, make_cluster, label, name):
+    mark, is_end = recording.marks[name], name == "end"
+    node = start_restored(make_cluster, label, recording.folder, *([] if is_end else ["--time", mark.time]))
+
+    assert everything(node.client) == mark.state
+    assert list(node.client.Auth.UserList(rpc.AuthUserListRequest()).users) == ([] if is_end else ["alice"])
+    lease = node.client.Lease.LeaseTimeToLive(rpc.LeaseTimeToLiveRequest(ID=LEASE))
+    assert lease.grantedTTL == (0 if is_end else 3600)
+
+
+def test_a_dry_run_shows_the_result_and_writes_nothing(recording, tmp_path):
+    revision, pairs = recording.marks["before"].state
+    for target in (f"--time={recording.marks['before'].time}", f"--revision={revision}"):
+        shown = preview(recording.folder, target, cwd=tmp_path)
+        assert (shown["revision"], shown["keys"], shown["users"]) == (revision, len(pairs), 1)
+    assert preview(recording.folder, "--time=0s", cwd=tmp_path)["revision"] == recording.marks["end"].state[0]
+    assert not list(tmp_path.iterdir())
+
+
+def test_list_and_verify_show_the_same_range(recording):
+    (listed,) = list_ranges(recording.folder)
+    assert (listed["kind"], listed["toRevision"]) == ("continuous", recording.marks["end"].state[0])
+    assert json.loads(ctl("snapshot", "verify", recording.folder, "-w", "json")) == [listed]
+    assert listed["to"] in ctl("snapshot", "list", recording.folder)
+    assert len(json.loads(ctl("snapshot", "list", recording.folder, "-w", "json"))) == 1
+    for end in ("from", "to"):
+        assert preview(recording.folder, "--time", listed[end])["revision"] == listed[f"{end}Revision"]
+
+
+@pytest.mark.parametrize(
+    ("flags", "code", "text"),
+    [
+        (["--time=30d"], 3, "The first restorable time is"),
+        (["--time=2999-01-01"], 3, "is in the future"),
+        (["--revision=1000"], 3, "the last restorable time is"),
+        (["--cluster-id=abc"], 3, "has no backup of cluster abc"),
+        (["--time="], 128, "not a valid time"),
+        (["--time=1s", "--revision=2"], 128, "cannot be combined"),
+    ],
+)
+def test_a_state_that_no_backup_has_is_refused(recording, tmp_path, flags, code, text):
+    assert text in ctl("snapshot", "restore", recording.folder, *flags, code=code, cwd=tmp_path)
+    assert not list(tmp_path.iterdir())
+
+
+def flip_byte(file):
+    content = bytearray(file.read_bytes())
+    content[len(content) // 2] ^= 1
+    file.write_bytes(content)
+
+
+DAMAGES = {
+    "missing": pathlib.Path.unlink,
+    "truncated": lambda file: os.truncate(file, file.stat().st_size // 2),
+    "flipped": flip_byte,
+    "foreign": lambda file: file.write_bytes(os.urandom(file.stat().st_size)),
+}
+
+
+def check_refusal(folder, tmp_path):
+    """Returns the revision at the time that the error names, after checking that this time can be restored."""
+    error = ctl("snapshot", "restore", folder, "--data-dir", tmp_path / "data", code=3)
+    named = re.search(r"last restorable time is (\S+Z)", error)[1]
+    assert not (tmp_path / "data").exists()
+    assert named in ctl("snapshot", "verify", folder, code=3)
+    return preview(folder, "--time", named)["revision"]
+
+
+@pytest.mark.parametrize("damage", DAMAGES)
+def test_a_damaged_segment_is_an_error_that_names_the_last_restorable_time(folder, tmp_path, damage):
+    segments = sorted(folder.glob("*.seg"))
+    DAMAGES[damage](segments[-2])
+    assert check_refusal(folder, tmp_path) == int(segments[-3].name.split("-")[-3])
+
+
+@pytest.mark.parametrize("damage", DAMAGES)
+def test_nothing_is_restorable_without_the_full_backup(folder, tmp_path, damage):
+    DAMAGES[damage](next(folder.glob("*.db")))
+    for command in (["restore", "--data-dir", tmp_path / "data"], ["verify"]):
+        assert "No earlier time is restorable" in ctl("snapshot", *command, folder, code=3)
+
+
+def test_histories_before_and_after_a_restore_stay_apart(recording, folder, make_cluster, label):
+    before, end = recording.marks["before"], recording.marks["end"]
+    node = start_restored(
+        make_cluster, label, folder, "--time", before.time, encryption="0", observers=make_section(folder)
+    )
+    node.client.put(b"second history", b"1")
+    wait_until_saved(node)
+    revision, pairs = everything(node.client)
+    node.stop()
+
+    old, new = list_ranges(folder)
+    assert revision < end.state[0]
+    newest = preview(folder)
+    assert (newest["revision"], newest["keys"], newest["sourceClusterId"]) == (
+        revision,
+        len(pairs),
+        new["clusterId"],
+    )
+    for flag in (f"--time={end.time}", f"--cluster-id={old['clusterId']}"):
+        shown = preview(folder, flag)
+        assert (shown["revision"], shown["keys"]) == (end.state[0], len(end.state[1]))
+
+
+def test_members_get_one_cluster_id_only_for_the_same_time(recording, tmp_path):
+    def restore_id(directory, name):
+        flags = ["--time", recording.marks[name].time, "--data-dir", tmp_path / directory, "-w", "json"]
+        return json.loads(ctl("snapshot", "restore", recording.folder, *flags))["clusterId"]
+
+    assert restore_id("a", "before") == restore_id("b", "before") != restore_id("c", "just before")
+
+
+def test_restore_from_takes_a_folder_and_a_time_but_no_dry_run(recording, make_cluster):
+    mark = recording.marks["just before"]
+    node = make_cluster(1, start=False, tls="0").one
+    node.state = "auto"
+    source = f'restore_from = ["{recording.folder}"]'
+    node.cluster_options = [source, 'restore_flags = ["--dry-run"]']
+    assert node.start().wait_exit(60) != 0
+    assert "restore_flags has --dry-run" in node.log()
+
+    node.cluster_options = [source, f'restore_flags = ["--time={mark.time}"]']
+    node.start().wait_ready()
+    assert everything(node.client) == mark.state
+
+
+def test_an_encrypted_backup_in_a_bucket_needs_its_key(make_cluster, label):
+    with IntermittentStore() as store:
+        cluster = make_cluster(1, tls="0", encryption="1", observers=store.make_backup_section())
+        marks = record_history(cluster.one)
+        cluster.one.stop()
+        for command in (["verify"], ["restore", "--dry-run"]):
+            error = ctl("snapshot", *command, store.url, code=3, env=store.environment)
+            assert "--encryption-key-file" in error and "restorable" not in error
+        ctl("snapshot", "verify", store.url, "--config", cluster.one.config_path, env=store.environment)
+
+        restored = make_cluster(1, start=False, name=f"{label}-new", tls="0")
+        restored.one.encryption = cluster.one.encryption
+        restore(restored.one, store.url, env=store.environment)
+    assert everything(restored.start().one.client) == marks["end"].state
+
+
+def test_scheduled_backups_are_found_and_a_broken_chain_is_refused(make_cluster, tmp_path):
+    folder = tmp_path / "scheduled"
+    section = ["[backup]", f'to = "{folder}"', 'every = "1s"', 'full_every = "1h"']
+    node = make_cluster(1, tls="0", encryption="0", observers=section).one
+    wait_until(
+        "three increments",
+        lambda: node.client.put(b"k", b"v") and len(list(folder.glob("*.inc"))) >= 3,
+        interval=0.1,
+    )
+    node.stop()
+    files = json.loads(ctl("snapshot", "list", folder, "-w", "json"))
+
+    assert preview(folder)["revision"] == files[-1]["revision"]
+    assert preview(folder, f"--time=@{files[1]['begun']}.5")["revision"] == files[1]["revision"]
+    assert preview(folder, f"--revision={files[1]['revision'] + 1}")["revision"] == files[1]["revision"] + 1
+    for name, damage in DAMAGES.items():
+        copy = shutil.copytree(folder, tmp_path / name)
+        damage(copy / files[2]["name"])
+        assert check_refusal(copy, tmp_path) == files[1]["revision"], name
+
+
+def test_the_newest_manual_backup_is_found_even_after_copying(make_cluster, tmp_path):
+    node, folder = make_cluster(1, tls="0", encryption="0").one, tmp_path / "manual"
+    folder.mkdir()
+    assert "has no backup" in ctl("snapshot", "restore", folder, "--dry-run", code=3)
+    for number, (name, *flags) in enumerate((["z.db"], ["a.db"], ["b.inc", "--base", folder / "a.db"])):
+        node.client.put(b"k", b"v")
+        ctl("snapshot", "save", folder / name, *flags, node=node)
+        os.utime(folder / name, (1000 + number, 1000 + number))
+
+    assert preview(folder)["revision"] == 4
+    assert preview(folder, "--time=@1001")["revision"] == 3
+    assert "needs one folder" in ctl(
+        "snapshot", "restore", folder / "a.db", "--time=1s", code=3, cwd=tmp_path
+    )
+    assert "revision 4" in ctl("snapshot", "verify", folder / "a.db", folder / "b.inc")
+    os.utime(folder / "z.db", (2000, 2000))
+    assert preview(folder)["revision"] == 4
+    os.utime(folder / "z.db", (1000, 1000))
+    flip_byte(folder / "b.inc")
+    assert check_refusal(folder, tmp_path) == 3
+
+
+def test_a_time_after_the_end_of_the_backup_gives_a_warning(recording):
+    command = [paths.KEYWAYCTL, "snapshot", "restore", recording.folder, "--dry-run", "--time=0s"]
+    assert "the backup ends at" in subprocess.run(command, capture_output=True, text=True, check=True).stderr
