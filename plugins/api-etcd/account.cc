@@ -287,8 +287,23 @@ void Account::Start(Call* call) {
   if (call->answer_bytes > kSmallResponseBytesMax) SetHeadroomBase(answers_.held());
   // One record is there at once, or it is not.
   SetReplyMax(&call->request, call->answer_size == Size::kManyKeys ? call->answer_bytes : 0);
+  if (MayShrink(*call)) call->request.flags |= KW_REQ_REPEATABLE;
   call->is_submitted = true;
   io_->Submit(call);
+}
+
+bool Account::MayShrink(const Call& call) {
+  if (call.answer_size != Size::kManyKeys) return false;
+  return call.request.kind == KW_REQ_RANGE || (call.request.kind == KW_REQ_TXN && IsRepeatable(call));
+}
+
+// A rate-limited client would otherwise hold the memory that the lists of other clients need.
+void Account::ShrinkIfDelayed(Call* call) {
+  if (!MayShrink(*call)) return;
+  const size_t bytes = call->request.kind == KW_REQ_RANGE ? call->range.reply_bytes_max : call->txn.reply_bytes_max;
+  if (bytes >= call->answer_bytes) return;
+  answers_.Remove(std::exchange(call->answer_bytes, bytes) - bytes);
+  LowerHeadroomBase();
 }
 
 void Account::Wait(Call* call) {
@@ -382,6 +397,7 @@ void Account::RemovePlaces(const Call& call) {
 void Account::AskAgain(Call* call, size_t answer_bytes) {
   RemovePlaces(*call);
   call->is_submitted = false;
+  call->request.flags |= KW_REQ_REPEATED;
   call->answer_bytes = answer_bytes;
   call->code = KW_OK;
   call->detail = 0;

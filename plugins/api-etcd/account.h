@@ -65,6 +65,8 @@ class Account {
 
   // Hands `call` to the kernel, now or when there is room. Its owner may leave it at any time.
   void Submit(Call* call);
+  // Call it after submit() has returned. It frees the memory that was reserved for a read that the host is delaying.
+  void ShrinkIfDelayed(Call* call);
   // The kernel has answered. False: the answer found no room, and is asked for again later.
   bool Accept(Call* call);
   // The owner does not wait any more.
@@ -99,6 +101,7 @@ class Account {
   static Size SizeOf(const Call& call);
   static bool IsRepeatable(const Call& call);
   void RemovePlaces(const Call& call);
+  static bool MayShrink(const Call& call);
   static bool IsScan(const Call& call);
   static bool IsUrgent(const Call& call);
   static size_t PlacesOf(const Call& call);

@@ -424,6 +424,10 @@ void IoThread::SubmitBatch() {
   const bool is_backup = batch_.size() == 1 && batch_[0]->kind == KW_REQ_SNAPSHOT;
   if (!is_backup) submitted_at_ns_.store(now_ns_, std::memory_order_relaxed);
   server_->kernel->submit(server_->host, batch_.data(), batch_.size());
+  for (kw_request* request : batch_) {
+    auto* const call = static_cast<Call*>(request->ctx);
+    call->account->ShrinkIfDelayed(call);
+  }
   batch_.clear();
 }
 

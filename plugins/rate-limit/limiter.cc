@@ -157,6 +157,8 @@ size_t Limiter::SetRules(std::span<const kw_rule> rules) {
     const bool is_unchanged = same != previous.end() && same->second->rule == *rule;
     current.push_back(is_unchanged ? same->second : std::make_shared<ActiveRule>(*rule));
   }
+  has_byte_rates_.store(
+      std::ranges::any_of(current, [](const auto& active) { return active->rule.bytes_per_second != 0; }));
   const size_t unreadable_count = rules.size() - current.size();
   auto index = std::make_shared<const RuleIndex>(std::move(current));
   const std::lock_guard lock(mutex_);
@@ -183,6 +185,7 @@ void Limiter::AdmitRequest(const kw_admission_query& query, kw_admission_verdict
   if (matches.priority() == limits::Priority::kLow) verdict->priority = KW_PRIORITY_LOW;
   if (matches.priority() == limits::Priority::kNormal) verdict->priority = KW_PRIORITY_NORMAL;
   if (matches.priority() == limits::Priority::kHigh) verdict->priority = KW_PRIORITY_HIGH;
+  if ((query.request->flags & KW_REQ_REPEATED) != 0) return;  // Its first attempt has paid.
   // A request that has waited for a rule has already paid the rules before it.
   auto next = std::ranges::find(matches.list(), query.queue,
                                 [](const Matches::Match& match) { return match.active->id; });
@@ -205,6 +208,7 @@ void Limiter::AdmitRequest(const kw_admission_query& query, kw_admission_verdict
 void Limiter::ChargeResponse(const kw_admission_cost& cost) {
   const bool is_rejected = cost.code == KW_PERMISSION_DENIED || cost.code == KW_UNAUTHENTICATED ||
                            cost.code == KW_INVALID_ARGUMENT;
+  if (!is_rejected && !has_byte_rates_.load(std::memory_order_relaxed)) return;
   for (const Matches::Match& match : MatchRequest(*cost.request).list()) {
     ActiveRule* const active = match.active;
     if (is_rejected && IsSharedByClients(*active)) {
@@ -224,6 +228,7 @@ void Limiter::ChargeResponse(const kw_admission_cost& cost) {
 }
 
 uint64_t Limiter::PaceWatch(const kw_admission_delivery& delivery) {
+  if (!has_byte_rates_.load(std::memory_order_relaxed)) return 0;
   Matches& matches = BeginMatching(delivery.caller);
   matches.AddKey(View(delivery.key), View(delivery.end));
   matches.SelectRules();

@@ -42,6 +42,7 @@ class Limiter {
   Matches& MatchRequest(const kw_request& request);
 
   const std::function<uint64_t()> read_wall_ms_;
+  std::atomic<bool> has_byte_rates_ = false;
   std::mutex mutex_;
   std::shared_ptr<const RuleIndex> index_;  // Written under mutex_.
   std::atomic<uint64_t> version_ = 0;       // Of index_. It is unique among all limiters of the process.

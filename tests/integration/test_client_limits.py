@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The ranking of clients and their rate limits: `keywayctl top`, `keywayctl limit` and the RPCs behind them."""
 
+import contextlib
 import json
 import queue
 import subprocess
@@ -8,7 +9,7 @@ import subprocess
 import pytest
 
 from harness import paths
-from harness.client import grpc, prefix_end, rpc
+from harness.client import Client, grpc, prefix_end, rpc
 from harness.cluster import wait_until
 from harness.console_api import add_reader, log_in, require_login, send
 from harness.versions import run_ctl
@@ -132,6 +133,29 @@ def test_a_limited_client_waits_and_is_refused_only_when_the_queue_is_full(start
     ]
     audit_log = node.data_dir / "observer" / "audit.log"
     wait_until("the refusal is audited", lambda: "/slow/refused" in audit_log.read_text())
+
+
+def test_delayed_lists_leave_the_buffer_to_other_clients(start):
+    node = start(1).one
+    for number in range(3):
+        node.client.put(b"/large/%d" % number, b"v" * 1_000_000)
+    for batch in range(15):  # The kernel reads so many keys in several steps.
+        puts = [rpc.PutRequest(key=b"/slow/%d/%d" % (batch, number)) for number in range(100)]
+        node.client.KV.Txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=put) for put in puts]))
+    block_prefix(node)
+    with contextlib.ExitStack() as stack:
+        request = rpc.RangeRequest(key=b"/slow/", range_end=b"/slow0")
+        lists = []
+        for _ in range(8):
+            call = stack.enter_context(Client(node.endpoint)).channel.unary_unary(
+                "/etcdserverpb.KV/Range", rpc.RangeRequest.SerializeToString, rpc.RangeResponse.FromString
+            )
+            lists += [call.future(request, timeout=120) for _ in range(5)]
+        wait_for_metric(node, WAITING, 40)
+        assert len(node.client.prefix(b"/large/")) == 3
+
+        ctl(node, "limit", "remove", "--prefix=/slow/")
+        assert [len(call.result().kvs) for call in lists] == [1501] * 40
 
 
 def test_rules_expire_survive_a_restart_and_do_not_hold_up_a_stop(start):

@@ -40,7 +40,7 @@ typedef struct kw_admission_verdict {
   uint32_t size;
   uint32_t priority; /* KW_PRIORITY_ */
   /* If this is not 0, the host holds the request and calls admit() again after this time, or after a minute. It ends a held request whose
-   * deadline passes or whose client leaves. */
+   * deadline passes or whose client leaves. It does not delay a request with the flag KW_REQ_REPEATED. */
   uint64_t delay_ns;
   /* If this is not 0, the request waits with all others that the plugin has sent to this queue. The host asks only about
    * the first request of a queue, and about the next one as soon as that has left. Connections take turns. */

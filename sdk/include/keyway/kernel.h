@@ -96,7 +96,11 @@ enum {
 
 enum {
   KW_REQ_SERIALIZABLE = 1, /* RANGE, TXN of ranges, MEMBER_LIST, CLUSTER_VERSION, SETTINGS_LIST: local, maybe stale */
-  KW_REQ_PHYSICAL = 2      /* COMPACT: done after the old versions are gone from the store */
+  KW_REQ_PHYSICAL = 2,     /* COMPACT: done after the old versions are gone from the store */
+  /* Since 1.4. RANGE, TXN of ranges: the plugin repeats the read after REPLY_TOO_LARGE. If an admission plugin delays it,
+   * submit() lowers its reply_bytes_max before it returns, so that the plugin need not reserve memory while it waits. */
+  KW_REQ_REPEATABLE = 4,
+  KW_REQ_REPEATED = 8 /* since 1.4: such a repetition, which is not delayed again */
 };
 
 /* Who asks. Each request and each watch says it; one that does not is refused. */

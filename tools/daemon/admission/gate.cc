@@ -33,6 +33,17 @@ bool IsAbandoned(const kw_request& request, uint64_t now_ns) {
   return deadline_ns != 0 && deadline_ns <= now_ns;
 }
 
+// See KW_REQ_REPEATABLE. Only submit() may do this, because the API plugin reads the value afterwards.
+void LowerReplyLimit(kw_request* request) {
+  constexpr uint64_t kDelayedReplyBytesMax = 4096;
+  if ((request->flags & KW_REQ_REPEATABLE) == 0) return;
+  if (request->kind == KW_REQ_RANGE) {
+    reinterpret_cast<kw_range_request*>(request)->reply_bytes_max = kDelayedReplyBytesMax;
+  } else if (request->kind == KW_REQ_TXN) {
+    reinterpret_cast<kw_txn_request*>(request)->reply_bytes_max = kDelayedReplyBytesMax;
+  }
+}
+
 void RefuseAbandoned(core::Node* node, kw_request* request) {
   node->Refuse(request, {KW_DEADLINE_EXCEEDED, KW_DETAIL_NOT_ADMITTED}, "context deadline exceeded");
 }
@@ -100,6 +111,7 @@ void Gate::Submit(kw_request* const* requests, size_t count) {
       Candidate candidate = {.request = requests[i], .request_bytes = MeasureRequest(*requests[i]).bytes};
       AskPlugins(&candidate, now_ns, &decision);
       if (!decision.has_passed()) {
+        LowerReplyLimit(requests[i]);
         HoldOrRefuse(candidate, now_ns, decision);
         continue;
       }
@@ -128,6 +140,7 @@ void Gate::AskPlugins(Candidate* candidate, uint64_t now_ns, Decision* decision)
       decision->code =
           plugin.role.table.admit(plugin.role.plugin, &query, &decision->verdict, &decision->error);
       candidate->priority = decision->verdict.priority;
+      if ((candidate->request->flags & KW_REQ_REPEATED) != 0) decision->verdict.delay_ns = 0;
       if (!decision->has_passed()) return;
     }
     candidate->delayed_ns = candidate->queue = 0;
