@@ -7,4 +7,4 @@ keyway_plugin(NAME backup SOURCES plugin.cc chain_reader.cc schedule.cc snapshot
   LIBS keyway_backup nlohmann_json::nlohmann_json)
 target_include_directories(backup_objects PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 
-keyway_test(NAME backup_plugin_test SOURCES backup_plugin_test.cc LIBS backup_static)
+keyway_test(NAME backup_plugin_test SOURCES backup_plugin_test.cc continuous/continuous_plugin_test.cc LIBS backup_static)
