@@ -14,7 +14,7 @@ target_link_libraries(keyway_replica PUBLIC keyway_engine keyway_raft)
 keyway_test(NAME replica_test SOURCES
   recovery_test.cc self_test.cc
   log/disk_stall_test.cc log/kept_entries_test.cc log/log_retention_test.cc
-  store/checkpointer_test.cc store/compaction_test.cc store/index_checkpoint_test.cc
+  store/checkpointer_test.cc store/compaction_test.cc store/history_hold_test.cc store/index_checkpoint_test.cc
   snapshot/snapshot_transfer_test.cc snapshot/state_import_test.cc
   peers/acquaintance_test.cc peers/peer_wire_test.cc peers/peers_test.cc
   membership/discovery_wire_test.cc membership/joining_test.cc membership/roster_test.cc
