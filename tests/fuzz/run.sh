@@ -10,7 +10,7 @@ here=$(dirname "$(realpath "$0")")
 build=$(realpath "$1")
 mode=$2
 shift 2
-[ $# -gt 0 ] || set -- http1 websocket protobuf peer_frames log_segments bbolt
+[ $# -gt 0 ] || set -- http1 websocket protobuf peer_frames log_segments bbolt backup_segment
 
 passed=0
 failed=0
