@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""An object store for continuous backups, which a test can take away."""
+"""Configures continuous backups, waits for their uploads, and has an object store that a test can take away."""
 
 from typing import Any
 
+from harness.cluster import wait_until
 from harness.s3 import ACCESS_KEY, BUCKET, SECRET_KEY, WrongStore
 
 
@@ -34,3 +35,19 @@ class IntermittentStore(WrongStore):
             "continuous = true",
             'upload_every = "100ms"',
         ]
+
+
+def make_section(to: object, *lines: str, upload_every: str = "100ms") -> list[str]:
+    return ["[backup]", f'to = "{to}"', "continuous = true", f'upload_every = "{upload_every}"', *lines]
+
+
+def wait_until_saved(uploader: Any) -> int:
+    """Waits until every earlier change is in the destination, and returns the revision that marks this point."""
+    revision: int = uploader.client.put(b"saved", b"").header.revision
+    wait_until(
+        f"revision {revision} is in the backup",
+        lambda: uploader.metric("keyway_backup_saved_revision") >= revision,
+        timeout=60,
+        interval=0.05,
+    )
+    return revision

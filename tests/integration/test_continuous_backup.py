@@ -1,0 +1,236 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The uploading side of a continuous backup: chains, the compaction hold, merges and retention."""
+
+import shutil
+import subprocess
+
+import pytest
+from test_backup import hash_at, keyway_only, restore  # noqa: F401
+
+from harness import stored_data
+from harness.client import rpc
+from harness.cluster import wait_until
+from harness.continuous_backup import make_section, wait_until_saved
+from harness.encryption import find_secrets, read_all, read_files, write_secrets
+from harness.rewind import make_command
+from harness.strict_s3 import StrictStore, error, secret_of
+
+
+@pytest.fixture
+def to(tmp_path):
+    return tmp_path / "backups"
+
+
+@pytest.fixture
+def restore_copy(make_cluster, label):
+    """Restores a destination into a new member, and starts it."""
+    copies = []
+
+    def run(source, *arguments, key=None, **options):
+        name = f"{label}-copy{len(copies)}"
+        cluster = make_cluster(1, start=False, name=name, tls="0", encryption="1" if key else "0")
+        if key:
+            shutil.copy(key, cluster.master_key_file)
+        copies.append(cluster.one)
+        restore(cluster.one, source, *arguments, **options)
+        cluster.one.start().wait_ready()
+        return cluster.one
+
+    return run
+
+
+def list_bases(to):
+    return sorted(path.name for path in to.glob("*.db"))
+
+
+def compact_all(node, physical=False):
+    """Writes versions that the compaction removes, and compacts at the newest revision."""
+    for number in range(5):
+        revision = node.client.put(b"overwritten", b"%d" % number).header.revision
+    node.client.KV.Compact(rpc.CompactionRequest(revision=revision, physical=physical))
+    return revision
+
+
+def read_state(node):
+    leases = node.client.Lease.LeaseLeases(rpc.LeaseLeasesRequest()).leases
+    return read_all(node.client), sorted(lease.ID for lease in leases), hash_at(node, 0)
+
+
+def run_doctor(node):
+    return subprocess.run(make_command(node, "doctor"), capture_output=True, text=True, check=False).stdout
+
+
+def block_destination(to):
+    """Puts a file in the place of the directory, and returns the function that undoes that."""
+    away = to.with_name("away")
+    to.rename(away)
+    to.touch()
+
+    def unblock():
+        to.unlink()
+        away.rename(to)
+
+    return unblock
+
+
+def test_an_encrypted_chain_survives_compaction_and_a_crash(make_cluster, to, restore_copy):
+    node = make_cluster(1, tls="0", encryption="1", observers=make_section(to)).one
+    wait_until_saved(node)
+    write_secrets(node.client)
+    node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=7, TTL=3600))
+    wait_until_saved(node)
+
+    unblock = block_destination(to)
+    node.client.Lease.LeaseRevoke(rpc.LeaseRevokeRequest(ID=7))
+    node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"secret-key/0/1", range_end=b"secret-key/0/2"))
+    compacted = compact_all(node, physical=True)
+    held_hash = hash_at(node, compacted)
+    assert node.metric("keyway_backup_unsaved_revisions") == 6
+    wait_until("the lag has an age", lambda: node.metric("keyway_backup_unsaved_seconds") >= 2)
+    node.kill()
+    node.start().wait_ready()
+    wait_until("the upload fails", lambda: node.metric("keyway_backup_last_failure_timestamp_seconds"))
+    unblock()
+    wait_until_saved(node)
+
+    assert len(list_bases(to)) == 1 and "backup_gap" not in node.log()
+    assert find_secrets(read_files(to)) == set()
+    assert node.metric("keyway_backup_unsaved_revisions") == 0
+    copy = restore_copy(to, key=node.cluster.master_key_file)
+    assert read_state(copy) == read_state(node)
+    assert hash_at(copy, compacted) == held_hash
+
+
+def test_an_idle_cluster_uploads_nothing_even_after_a_restart(make_cluster, to):
+    node = make_cluster(1, tls="0", observers=make_section(to)).one
+    wait_until_saved(node)
+    names = sorted(path.name for path in to.iterdir())
+
+    node.stop()
+    node.start().wait_ready()
+    first = wait_until("it has resumed", lambda: node.metric("keyway_backup_last_success_timestamp_seconds"))
+    wait_until(
+        "it has looked again", lambda: node.metric("keyway_backup_last_success_timestamp_seconds") > first
+    )
+
+    assert sorted(path.name for path in to.iterdir()) == names
+    assert "0 revisions and the changes of the last 0 s would be lost" in run_doctor(node)
+
+
+def test_a_new_leader_continues_the_chain_in_a_bucket_that_was_down(make_cluster, restore_copy):
+    with StrictStore() as store:
+        access = [
+            f's3_endpoint = "{store.url}"',
+            's3_access_key = "static"',
+            f's3_secret_key = "{secret_of("static")}"',
+        ]
+        cluster = make_cluster(3, tls="0", observers=make_section("s3://bucket/folder", *access))
+        old = cluster.leader()
+        wait_until_saved(old)
+        store.respond = lambda _: error(403, "AccessDenied")
+        compact_all(old)
+        wait_until(
+            "doctor finds the lag", lambda: "5 revisions" in (text := run_doctor(old)) and "behind" in text
+        )
+        old.kill()
+        store.respond = store.serve
+        new = cluster.leader(30)
+        wait_until_saved(new)
+
+        assert sum(name.endswith(".db") for name in list(store.objects)) == 1
+        assert read_state(restore_copy("s3://bucket/folder", env=store.environment())) == read_state(new)
+        # A follower frees the space too, once it has learned of the upload.
+        follower = next(node for node in cluster if node not in (old, new))
+        wait_until("the follower compacts", lambda: "finished scheduled compaction" in follower.log())
+
+
+def test_beyond_the_budget_a_gap_is_reported_and_a_new_chain_starts(make_cluster, to, restore_copy):
+    node = make_cluster(1, tls="0", observers=make_section(to, 'hold_time_max = "1s"')).one
+    wait_until_saved(node)
+    unblock = block_destination(to)
+
+    compact_all(node)
+
+    wait_until("the gap is reported", lambda: node.metric("keyway_backup_last_gap_timestamp_seconds"))
+    assert "backup_hold_released" in node.log() and "backup_gap" in node.log()
+    unblock()
+    wait_until_saved(node)
+    assert len(list_bases(to)) == 2
+    assert read_state(restore_copy(to)) == read_state(node)
+
+
+@pytest.mark.slow
+def test_a_store_that_was_rolled_back_starts_its_own_chain(make_cluster, to, tmp_path, restore_copy):
+    node = make_cluster(1, tls="0", observers=make_section(to)).one
+    wait_until_saved(node)
+    node.stop()
+    shutil.copytree(node.data_dir, tmp_path / "earlier")
+    node.start().wait_ready()
+    node.client.put(b"key", b"lost")
+    wait_until_saved(node)
+    node.stop()
+    shutil.rmtree(node.data_dir)
+    shutil.copytree(tmp_path / "earlier", node.data_dir)
+
+    # The other history passes the chain's end, with the same last revision, before it sees the destination.
+    unblock = block_destination(to)
+    node.start().wait_ready()
+    for key, value in [(b"key", b"kept"), (b"saved", b""), *[(b"more", b"")] * 9]:
+        node.client.put(key, value)
+    unblock()
+    wait_until_saved(node)
+
+    assert len(list_bases(to)) == 2 and "differ at revision" in node.log()
+    assert read_state(restore_copy(to)) == read_state(node)
+
+
+@pytest.mark.slow
+def test_small_files_are_merged_and_a_lost_file_is_replaced(make_cluster, to, restore_copy):
+    node = make_cluster(1, tls="0", observers=make_section(to)).one
+    for _ in range(20):
+        wait_until_saved(node)
+    wait_until("16 files have become one", lambda: len(list(to.glob("*.seg"))) <= 8)
+
+    max(to.glob("*.seg"), key=lambda path: path.stat().st_size).unlink()
+    node.client.put(b"after", b"the loss")
+
+    wait_until("the loss is noticed", lambda: "backup_gap" in node.log())
+    wait_until("a second chain starts", lambda: len(list_bases(to)) == 2)
+    wait_until_saved(node)
+    assert read_state(restore_copy(to)) == read_state(node)
+
+
+@pytest.mark.slow
+def test_old_chains_expire_and_other_files_stay(make_cluster, to, restore_copy):
+    node = make_cluster(1, tls="0", observers=make_section(to, 'retention = "2s"')).one
+    wait_until_saved(node)
+    first = list_bases(to)[0]
+    cluster_id = first.split("-")[1]
+    others = [
+        "notes.txt",
+        first + ".copy",
+        first.replace(cluster_id, "0" * 16),
+        f"keyway-{cluster_id}-20200101T000000Z-0123456789abcdef-1.db",
+    ]
+    for name in others:
+        shutil.copy(to / first, to / name)
+
+    wait_until("the first chain expires", lambda: wait_until_saved(node) and not (to / first).exists())
+
+    assert all((to / name).exists() for name in others)
+    assert not list(to.glob(f"keyway-{cluster_id}-{first.split('-')[2]}-*.seg"))
+    assert "backup_gap" not in node.log()
+    assert read_state(restore_copy(to)) == read_state(node)
+
+
+@pytest.mark.parametrize("form", ["clear", "encrypted"])
+def test_chains_of_format_1_are_restored(form, tmp_path, restore_copy):
+    stored_data.unpack("continuous1/chains", tmp_path)
+    record = stored_data.read_record(f"continuous1/{form}")
+
+    copy = restore_copy(tmp_path / form, key=tmp_path / "encrypted.key" if form == "encrypted" else None)
+
+    assert (
+        stored_data.hash_contents(copy.client, record["revision"], record["compact_revision"])
+        == record["hash"]
+    )
