@@ -4,6 +4,7 @@
  * as a diff: offsets never change, structs grow only at the end. */
 /* clang-format off */
 #include <keyway/abi.h>
+#include <keyway/admission.h>
 #include <keyway/authenticator.h>
 #include <keyway/cancel.h>
 #include <keyway/checker.h>
@@ -115,6 +116,51 @@ LAYOUT(kw_entry, abi_major, 4, 2);
 LAYOUT(kw_entry, abi_minor, 6, 2);
 LAYOUT(kw_entry, plugins, 8, 8);
 LAYOUT(kw_entry, plugin_count, 16, 8);
+
+/* ---- admission.h */
+
+SIZE(kw_admission_query, 48, 8);
+LAYOUT(kw_admission_query, size, 0, 4);
+LAYOUT(kw_admission_query, reserved, 4, 4);
+LAYOUT(kw_admission_query, request, 8, 8);
+LAYOUT(kw_admission_query, request_bytes, 16, 8);
+LAYOUT(kw_admission_query, now_ns, 24, 8);
+LAYOUT(kw_admission_query, waited_ns, 32, 8);
+LAYOUT(kw_admission_query, queue, 40, 8);
+
+SIZE(kw_admission_verdict, 32, 8);
+LAYOUT(kw_admission_verdict, size, 0, 4);
+LAYOUT(kw_admission_verdict, priority, 4, 4);
+LAYOUT(kw_admission_verdict, delay_ns, 8, 8);
+LAYOUT(kw_admission_verdict, queue, 16, 8);
+LAYOUT(kw_admission_verdict, queue_requests_max, 24, 8);
+
+SIZE(kw_admission_cost, 48, 8);
+LAYOUT(kw_admission_cost, size, 0, 4);
+LAYOUT(kw_admission_cost, code, 4, 4);
+LAYOUT(kw_admission_cost, request, 8, 8);
+LAYOUT(kw_admission_cost, request_bytes, 16, 8);
+LAYOUT(kw_admission_cost, response_bytes, 24, 8);
+LAYOUT(kw_admission_cost, visited_keys, 32, 8);
+LAYOUT(kw_admission_cost, now_ns, 40, 8);
+
+SIZE(kw_admission_delivery, 112, 8);
+LAYOUT(kw_admission_delivery, size, 0, 4);
+LAYOUT(kw_admission_delivery, reserved, 4, 4);
+LAYOUT(kw_admission_delivery, caller, 8, 48);
+LAYOUT(kw_admission_delivery, key, 56, 16);
+LAYOUT(kw_admission_delivery, end, 72, 16);
+LAYOUT(kw_admission_delivery, event_count, 88, 8);
+LAYOUT(kw_admission_delivery, event_bytes, 96, 8);
+LAYOUT(kw_admission_delivery, now_ns, 104, 8);
+
+SIZE(kw_admission, 40, 8);
+LAYOUT(kw_admission, size, 0, 4);
+LAYOUT(kw_admission, caps, 4, 4);
+LAYOUT(kw_admission, admit, 8, 8);
+LAYOUT(kw_admission, charge, 16, 8);
+LAYOUT(kw_admission, pace_watch, 24, 8);
+LAYOUT(kw_admission, set_rules, 32, 8);
 
 /* ---- authenticator.h */
 
@@ -454,6 +500,29 @@ LAYOUT(kw_setting_request, req, 0, 112);
 LAYOUT(kw_setting_request, name, 112, 16);
 LAYOUT(kw_setting_request, value, 128, 16);
 
+SIZE(kw_rule_request, 152, 8);
+LAYOUT(kw_rule_request, req, 0, 112);
+LAYOUT(kw_rule_request, rule_kind, 112, 4);
+LAYOUT(kw_rule_request, reserved, 116, 4);
+LAYOUT(kw_rule_request, name, 120, 16);
+LAYOUT(kw_rule_request, value, 136, 16);
+
+SIZE(kw_quota_request, 120, 8);
+LAYOUT(kw_quota_request, req, 0, 112);
+LAYOUT(kw_quota_request, children_max, 112, 8);
+
+SIZE(kw_times_request, 144, 8);
+LAYOUT(kw_times_request, req, 0, 112);
+LAYOUT(kw_times_request, time_us, 112, 8);
+LAYOUT(kw_times_request, revisions, 120, 8);
+LAYOUT(kw_times_request, revision_count, 128, 8);
+LAYOUT(kw_times_request, after_revision, 136, 8);
+
+SIZE(kw_failover_request, 128, 8);
+LAYOUT(kw_failover_request, req, 0, 112);
+LAYOUT(kw_failover_request, action, 112, 8);
+LAYOUT(kw_failover_request, revision, 120, 8);
+
 SIZE(kw_op_result, 48, 8);
 LAYOUT(kw_op_result, kind, 0, 4);
 LAYOUT(kw_op_result, flags, 4, 4);
@@ -471,6 +540,11 @@ LAYOUT(kw_member, client_urls, 32, 8);
 LAYOUT(kw_member, peer_url_count, 40, 8);
 LAYOUT(kw_member, client_url_count, 48, 8);
 LAYOUT(kw_member, is_learner, 56, 8);
+
+SIZE(kw_member_site, 24, 8);
+LAYOUT(kw_member_site, site, 0, 16);
+LAYOUT(kw_member_site, leader_priority, 16, 4);
+LAYOUT(kw_member_site, is_standby, 20, 4);
 
 SIZE(kw_lease_info, 56, 8);
 LAYOUT(kw_lease_info, id, 0, 8);
@@ -542,7 +616,7 @@ LAYOUT(kw_rule, reserved, 4, 4);
 LAYOUT(kw_rule, name, 8, 16);
 LAYOUT(kw_rule, value, 24, 16);
 
-SIZE(kw_snapshot, 160, 8);
+SIZE(kw_snapshot, 192, 8);
 LAYOUT(kw_snapshot, size, 0, 4);
 LAYOUT(kw_snapshot, is_last, 4, 4);
 LAYOUT(kw_snapshot, id, 8, 8);
@@ -564,6 +638,10 @@ LAYOUT(kw_snapshot, auth_revision, 128, 8);
 LAYOUT(kw_snapshot, cluster_version, 136, 8);
 LAYOUT(kw_snapshot, rules, 144, 8);
 LAYOUT(kw_snapshot, rule_count, 152, 8);
+LAYOUT(kw_snapshot, complete_revision, 160, 8);
+LAYOUT(kw_snapshot, lineage, 168, 8);
+LAYOUT(kw_snapshot, incarnations, 176, 8);
+LAYOUT(kw_snapshot, incarnation_count, 184, 8);
 
 SIZE(kw_member_version, 32, 8);
 LAYOUT(kw_member_version, id, 0, 8);
@@ -618,7 +696,51 @@ LAYOUT(kw_reload_info, needs_restart_count, 32, 8);
 LAYOUT(kw_reload_info, warnings, 40, 8);
 LAYOUT(kw_reload_info, warning_count, 48, 8);
 
-SIZE(kw_reply, 192, 8);
+SIZE(kw_prefix_usage, 32, 8);
+LAYOUT(kw_prefix_usage, prefix, 0, 16);
+LAYOUT(kw_prefix_usage, keys, 16, 8);
+LAYOUT(kw_prefix_usage, bytes, 24, 8);
+
+SIZE(kw_quota, 88, 8);
+LAYOUT(kw_quota, id, 0, 4);
+LAYOUT(kw_quota, flags, 4, 4);
+LAYOUT(kw_quota, keys_max, 8, 8);
+LAYOUT(kw_quota, bytes_max, 16, 8);
+LAYOUT(kw_quota, usage, 24, 32);
+LAYOUT(kw_quota, violations, 56, 8);
+LAYOUT(kw_quota, child_total, 64, 8);
+LAYOUT(kw_quota, children, 72, 8);
+LAYOUT(kw_quota, child_count, 80, 8);
+
+SIZE(kw_revision_time, 24, 8);
+LAYOUT(kw_revision_time, revision, 0, 8);
+LAYOUT(kw_revision_time, earliest_us, 8, 8);
+LAYOUT(kw_revision_time, latest_us, 16, 8);
+
+SIZE(kw_revision_times, 48, 8);
+LAYOUT(kw_revision_times, size, 0, 4);
+LAYOUT(kw_revision_times, reserved, 4, 4);
+LAYOUT(kw_revision_times, revision, 8, 8);
+LAYOUT(kw_revision_times, current_until_us, 16, 8);
+LAYOUT(kw_revision_times, oldest_us, 24, 8);
+LAYOUT(kw_revision_times, entries, 32, 8);
+LAYOUT(kw_revision_times, entry_count, 40, 8);
+
+SIZE(kw_failover_info, 88, 8);
+LAYOUT(kw_failover_info, size, 0, 4);
+LAYOUT(kw_failover_info, reserved, 4, 4);
+LAYOUT(kw_failover_info, leader, 8, 8);
+LAYOUT(kw_failover_info, last_term, 16, 8);
+LAYOUT(kw_failover_info, last_index, 24, 8);
+LAYOUT(kw_failover_info, epoch, 32, 8);
+LAYOUT(kw_failover_info, fork_revision, 40, 8);
+LAYOUT(kw_failover_info, compact_revision, 48, 8);
+LAYOUT(kw_failover_info, is_fenced, 56, 8);
+LAYOUT(kw_failover_info, has_data, 64, 8);
+LAYOUT(kw_failover_info, reachable, 72, 8);
+LAYOUT(kw_failover_info, reachable_count, 80, 8);
+
+SIZE(kw_reply, 248, 8);
 LAYOUT(kw_reply, size, 0, 4);
 LAYOUT(kw_reply, succeeded, 4, 4);
 LAYOUT(kw_reply, cluster_id, 8, 8);
@@ -644,6 +766,12 @@ LAYOUT(kw_reply, reports, 160, 8);
 LAYOUT(kw_reply, rules, 168, 8);
 LAYOUT(kw_reply, rule_count, 176, 8);
 LAYOUT(kw_reply, reload, 184, 8);
+LAYOUT(kw_reply, quotas, 192, 8);
+LAYOUT(kw_reply, quota_count, 200, 8);
+LAYOUT(kw_reply, times, 208, 8);
+LAYOUT(kw_reply, member_sites, 216, 8);
+LAYOUT(kw_reply, primary_site, 224, 16);
+LAYOUT(kw_reply, failover, 240, 8);
 
 SIZE(kw_event, 48, 8);
 LAYOUT(kw_event, kind, 0, 4);

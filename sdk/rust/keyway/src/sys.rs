@@ -21,7 +21,7 @@ macro_rules! zero {
 }
 
 pub const KW_ABI_MAJOR: u16 = 1;
-pub const KW_ABI_MINOR: u16 = 3;
+pub const KW_ABI_MINOR: u16 = 4;
 
 // ---- abi.h
 
@@ -180,6 +180,8 @@ pub const KW_DETAIL_NO_SPACE: u32 = 10;
 pub const KW_DETAIL_REQUEST_TOO_LARGE: u32 = 11;
 pub const KW_DETAIL_TOO_MANY_REQUESTS: u32 = 12;
 pub const KW_DETAIL_REPLY_TOO_LARGE: u32 = 13;
+pub const KW_DETAIL_QUOTA_EXCEEDED: u32 = 14;
+pub const KW_DETAIL_NOT_ADMITTED: u32 = 15;
 pub const KW_DETAIL_LEASE_NOT_FOUND: u32 = 20;
 pub const KW_DETAIL_LEASE_EXISTS: u32 = 21;
 pub const KW_DETAIL_LEASE_TTL_TOO_LARGE: u32 = 22;
@@ -211,6 +213,8 @@ pub const KW_DETAIL_FEATURE_NOT_ACTIVE: u32 = 63;
 pub const KW_DETAIL_UPGRADE_NOT_READY: u32 = 64;
 pub const KW_DETAIL_BAD_SETTING: u32 = 65;
 pub const KW_DETAIL_TOO_MANY_RULES: u32 = 66;
+pub const KW_DETAIL_BAD_RULE: u32 = 67;
+pub const KW_DETAIL_RULE_NOT_FOUND: u32 = 68;
 pub const KW_DETAIL_WATCH_EMPTY_RANGE: u32 = 70;
 pub const KW_DETAIL_ROOT_USER_NOT_EXIST: u32 = 100;
 pub const KW_DETAIL_ROOT_ROLE_NOT_EXIST: u32 = 101;
@@ -720,10 +724,19 @@ pub const KW_REQ_SETTINGS_LIST: u32 = 45;
 pub const KW_REQ_SETTING_SET: u32 = 46;
 pub const KW_REQ_SETTING_RESET: u32 = 47;
 pub const KW_REQ_RELOAD: u32 = 48;
-pub const KW_REQ_END: u32 = 49;
+pub const KW_REQ_RULE_LIST: u32 = 49;
+pub const KW_REQ_RULE_SET: u32 = 50;
+pub const KW_REQ_RULE_REMOVE: u32 = 51;
+pub const KW_REQ_QUOTA_USAGE: u32 = 52;
+pub const KW_REQ_REVISION_TIMES: u32 = 53;
+pub const KW_REQ_MEMBER_DEMOTE: u32 = 54;
+pub const KW_REQ_FAILOVER: u32 = 55;
+pub const KW_REQ_END: u32 = 56;
 
 pub const KW_REQ_SERIALIZABLE: u32 = 1;
 pub const KW_REQ_PHYSICAL: u32 = 2;
+pub const KW_REQ_REPEATABLE: u32 = 4;
+pub const KW_REQ_REPEATED: u32 = 8;
 
 pub const KW_CALLER_ANONYMOUS: u32 = 1;
 pub const KW_CALLER_USER: u32 = 2;
@@ -961,6 +974,8 @@ pub struct kw_downgrade_request {
 
 pub const KW_SNAPSHOT_FROM_START: u32 = 1;
 pub const KW_SNAPSHOT_SINCE: u32 = 2;
+pub const KW_SNAPSHOT_CHANGES_ONLY: u32 = 4;
+pub const KW_SNAPSHOT_HOLD: u32 = 8;
 
 #[repr(C)]
 #[derive(Clone, Copy)]
@@ -1005,6 +1020,49 @@ pub struct kw_setting_request {
     pub value: kw_slice,
 }
 
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_rule_request {
+    pub req: kw_request,
+    pub rule_kind: u32,
+    pub reserved: u32,
+    pub name: kw_slice,
+    pub value: kw_slice,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_quota_request {
+    pub req: kw_request,
+    pub children_max: u64,
+}
+
+pub const KW_TIMES_REVISIONS_MAX: u32 = 100;
+pub const KW_TIMES_NOTES_MAX: u32 = 4096;
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_times_request {
+    pub req: kw_request,
+    pub time_us: u64,
+    pub revisions: *const i64,
+    pub revision_count: usize,
+    pub after_revision: i64,
+}
+
+pub const KW_FAILOVER_STATUS: u32 = 0;
+pub const KW_FAILOVER_PROMOTE: u32 = 1;
+pub const KW_FAILOVER_READ: u32 = 2;
+pub const KW_FAILOVER_REJOIN: u32 = 3;
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_failover_request {
+    pub req: kw_request,
+    pub action: u64,
+    pub revision: i64,
+}
+
 pub const KW_RESULT_MORE: u32 = 1;
 pub const KW_RESULT_SUCCEEDED: u32 = 2;
 
@@ -1030,6 +1088,14 @@ pub struct kw_member {
     pub peer_url_count: usize,
     pub client_url_count: usize,
     pub is_learner: u64,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_member_site {
+    pub site: kw_slice,
+    pub leader_priority: i32,
+    pub is_standby: u32,
 }
 
 #[repr(C)]
@@ -1121,6 +1187,10 @@ pub struct kw_snapshot_role {
 }
 
 pub const KW_RULE_SETTING: u32 = 1;
+pub const KW_RULE_QUOTA: u32 = 2;
+pub const KW_RULE_LIMIT: u32 = 3;
+
+pub const KW_RULE_FAILOVER: u32 = 6;
 
 pub const KW_RULE_NAME_BYTES_MAX: u32 = 4096;
 pub const KW_RULE_VALUE_BYTES_MAX: u32 = 65536;
@@ -1158,6 +1228,10 @@ pub struct kw_snapshot {
     pub cluster_version: u64,
     pub rules: *const kw_rule,
     pub rule_count: usize,
+    pub complete_revision: i64,
+    pub lineage: u64,
+    pub incarnations: *const u64,
+    pub incarnation_count: usize,
 }
 
 #[repr(C)]
@@ -1247,6 +1321,68 @@ pub struct kw_reload_info {
     pub warning_count: usize,
 }
 
+pub const KW_QUOTA_EACH_CHILD: u32 = 1;
+pub const KW_QUOTA_REPORT_ONLY: u32 = 2;
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_prefix_usage {
+    pub prefix: kw_slice,
+    pub keys: i64,
+    pub bytes: i64,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_quota {
+    pub id: u32,
+    pub flags: u32,
+    pub keys_max: i64,
+    pub bytes_max: i64,
+    pub usage: kw_prefix_usage,
+    pub violations: u64,
+    pub child_total: u64,
+    pub children: *const kw_prefix_usage,
+    pub child_count: usize,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_revision_time {
+    pub revision: i64,
+    pub earliest_us: u64,
+    pub latest_us: u64,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_revision_times {
+    pub size: u32,
+    pub reserved: u32,
+    pub revision: i64,
+    pub current_until_us: u64,
+    pub oldest_us: u64,
+    pub entries: *const kw_revision_time,
+    pub entry_count: usize,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_failover_info {
+    pub size: u32,
+    pub reserved: u32,
+    pub leader: u64,
+    pub last_term: u64,
+    pub last_index: u64,
+    pub epoch: u64,
+    pub fork_revision: i64,
+    pub compact_revision: i64,
+    pub is_fenced: u64,
+    pub has_data: u64,
+    pub reachable: *const u64,
+    pub reachable_count: usize,
+}
+
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct kw_reply {
@@ -1275,6 +1411,12 @@ pub struct kw_reply {
     pub rules: *const kw_rule,
     pub rule_count: usize,
     pub reload: *const kw_reload_info,
+    pub quotas: *const kw_quota,
+    pub quota_count: usize,
+    pub times: *const kw_revision_times,
+    pub member_sites: *const kw_member_site,
+    pub primary_site: kw_slice,
+    pub failover: *const kw_failover_info,
 }
 
 pub const KW_EVENT_PUT: u32 = 0;
@@ -1612,6 +1754,77 @@ pub struct kw_live {
     pub identities_changed: Option<unsafe extern "C" fn(plugin: *mut kw_plugin)>,
 }
 
+// ---- admission.h
+
+pub const KW_ADMISSION: &str = "keyway.admission/1\0";
+
+pub const KW_PRIORITY_NORMAL: u32 = 0;
+pub const KW_PRIORITY_LOW: u32 = 1;
+pub const KW_PRIORITY_HIGH: u32 = 2;
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_admission_query {
+    pub size: u32,
+    pub reserved: u32,
+    pub request: *const kw_request,
+    pub request_bytes: u64,
+    pub now_ns: u64,
+    pub waited_ns: u64,
+    pub queue: u64,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_admission_verdict {
+    pub size: u32,
+    pub priority: u32,
+    pub delay_ns: u64,
+    pub queue: u64,
+    pub queue_requests_max: u64,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_admission_cost {
+    pub size: u32,
+    pub code: i32,
+    pub request: *const kw_request,
+    pub request_bytes: u64,
+    pub response_bytes: u64,
+    pub visited_keys: u64,
+    pub now_ns: u64,
+}
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_admission_delivery {
+    pub size: u32,
+    pub reserved: u32,
+    pub caller: kw_caller,
+    pub key: kw_slice,
+    pub end: kw_slice,
+    pub event_count: u64,
+    pub event_bytes: u64,
+    pub now_ns: u64,
+}
+
+pub const KW_ADMISSION_NEEDS_RULES: u32 = 1;
+
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct kw_admission {
+    pub size: u32,
+    pub caps: u32,
+    pub admit: Option<unsafe extern "C" fn(plugin: *mut kw_plugin, query: *const kw_admission_query, verdict:
+        *mut kw_admission_verdict, error: *mut kw_error) -> i32>,
+    pub charge: Option<unsafe extern "C" fn(plugin: *mut kw_plugin, cost: *const kw_admission_cost)>,
+    pub pace_watch: Option<unsafe extern "C" fn(plugin: *mut kw_plugin, delivery: *const
+        kw_admission_delivery) -> u64>,
+    pub set_rules: Option<unsafe extern "C" fn(plugin: *mut kw_plugin, rules: *const kw_rule, rule_count:
+        usize) -> i32>,
+}
+
 /// Details of errors as etcd tells them: a code and a text, of etcd_error.h.
 pub const ETCD_ERRORS: &[(u32, i32, &str)] = &[
     (KW_DETAIL_EMPTY_KEY, KW_INVALID_ARGUMENT, "etcdserver: key is not provided"),
@@ -1682,10 +1895,13 @@ zero! {
     kw_peer kw_transport_sink kw_transport_stats kw_transport kw_caller kw_request kw_range kw_range_request
     kw_cmp kw_op kw_txn kw_txn_request kw_compact_request kw_lease_request kw_member_request kw_user_request
     kw_permission kw_role_request kw_alarm kw_alarm_request kw_downgrade_request kw_snapshot_request
-    kw_browse_request kw_inspect_request kw_setting_request kw_op_result kw_member kw_lease_info kw_status
-    kw_hash kw_auth_info kw_snapshot_lease kw_snapshot_record kw_snapshot_user kw_snapshot_role kw_rule
-    kw_snapshot kw_member_version kw_feature kw_versions kw_key_entry kw_listing kw_member_report
-    kw_reload_info kw_reply kw_event kw_watch_batch kw_delivery kw_watch_sink kw_watch kw_node_state kw_kernel
-    kw_sample kw_observer kw_samples kw_touch kw_observed kw_request_observer kw_http_request kw_http_response
-    kw_http_responder kw_http_handler kw_http_mount kw_http_mounts kw_inner kw_keys kw_live
+    kw_browse_request kw_inspect_request kw_setting_request kw_rule_request kw_quota_request kw_times_request
+    kw_failover_request kw_op_result kw_member kw_member_site kw_lease_info kw_status kw_hash kw_auth_info
+    kw_snapshot_lease kw_snapshot_record kw_snapshot_user kw_snapshot_role kw_rule kw_snapshot
+    kw_member_version kw_feature kw_versions kw_key_entry kw_listing kw_member_report kw_reload_info
+    kw_prefix_usage kw_quota kw_revision_time kw_revision_times kw_failover_info kw_reply kw_event
+    kw_watch_batch kw_delivery kw_watch_sink kw_watch kw_node_state kw_kernel kw_sample kw_observer kw_samples
+    kw_touch kw_observed kw_request_observer kw_http_request kw_http_response kw_http_responder
+    kw_http_handler kw_http_mount kw_http_mounts kw_inner kw_keys kw_live kw_admission_query
+    kw_admission_verdict kw_admission_cost kw_admission_delivery kw_admission
 }

@@ -39,6 +39,15 @@ fn structs_lie_as_in_c() {
         stability 32 8, provides 40 8, needs 48 8, fields 56 8, field_count 64 8, create 72 8, check 80 8,
         live_options 88 8);
     layout!(kw_entry, 24, 8, size 0 4, abi_major 4 2, abi_minor 6 2, plugins 8 8, plugin_count 16 8);
+    layout!(kw_admission_query, 48, 8, size 0 4, reserved 4 4, request 8 8, request_bytes 16 8, now_ns 24 8,
+        waited_ns 32 8, queue 40 8);
+    layout!(kw_admission_verdict, 32, 8, size 0 4, priority 4 4, delay_ns 8 8, queue 16 8, queue_requests_max
+        24 8);
+    layout!(kw_admission_cost, 48, 8, size 0 4, code 4 4, request 8 8, request_bytes 16 8, response_bytes 24
+        8, visited_keys 32 8, now_ns 40 8);
+    layout!(kw_admission_delivery, 112, 8, size 0 4, reserved 4 4, caller 8 48, key 56 16, end 72 16,
+        event_count 88 8, event_bytes 96 8, now_ns 104 8);
+    layout!(kw_admission, 40, 8, size 0 4, caps 4 4, admit 8 8, charge 16 8, pace_watch 24 8, set_rules 32 8);
     layout!(kw_evidence, 112, 8, size 0 4, kind 4 4, role 8 16, primary 24 16, secondary 40 16, address 56 16,
         sealed 72 16, token_key 88 16, remaining 104 8);
     layout!(kw_principal, 304, 8, size 0 4, len 4 4, name 8 248, shown_at 256 8, holds_ns 264 8, flags 272 4,
@@ -93,10 +102,16 @@ fn structs_lie_as_in_c() {
         skipped_prefix_count 200 8);
     layout!(kw_inspect_request, 128, 8, req 0 112, metric_prefixes 112 16);
     layout!(kw_setting_request, 144, 8, req 0 112, name 112 16, value 128 16);
+    layout!(kw_rule_request, 152, 8, req 0 112, rule_kind 112 4, reserved 116 4, name 120 16, value 136 16);
+    layout!(kw_quota_request, 120, 8, req 0 112, children_max 112 8);
+    layout!(kw_times_request, 144, 8, req 0 112, time_us 112 8, revisions 120 8, revision_count 128 8,
+        after_revision 136 8);
+    layout!(kw_failover_request, 128, 8, req 0 112, action 112 8, revision 120 8);
     layout!(kw_op_result, 48, 8, kind 0 4, flags 4 4, count 8 8, records 16 8, record_count 24 8, nested 32 8,
         nested_count 40 8);
     layout!(kw_member, 64, 8, id 0 8, name 8 16, peer_urls 24 8, client_urls 32 8, peer_url_count 40 8,
         client_url_count 48 8, is_learner 56 8);
+    layout!(kw_member_site, 24, 8, site 0 16, leader_priority 16 4, is_standby 20 4);
     layout!(kw_lease_info, 56, 8, id 0 8, ttl_s 8 8, granted_ttl_s 16 8, keys 24 8, key_count 32 8, ids 40 8,
         id_count 48 8);
     layout!(kw_status, 104, 8, size 0 4, reserved 4 4, leader 8 8, raft_index 16 8, raft_term 24 8,
@@ -111,10 +126,11 @@ fn structs_lie_as_in_c() {
     layout!(kw_snapshot_user, 48, 8, name 0 16, secret 16 16, roles 32 8, role_count 40 8);
     layout!(kw_snapshot_role, 32, 8, name 0 16, permissions 16 8, permission_count 24 8);
     layout!(kw_rule, 40, 8, kind 0 4, reserved 4 4, name 8 16, value 24 16);
-    layout!(kw_snapshot, 160, 8, size 0 4, is_last 4 4, id 8 8, raft_index 16 8, raft_term 24 8, revision 32
+    layout!(kw_snapshot, 192, 8, size 0 4, is_last 4 4, id 8 8, raft_index 16 8, raft_term 24 8, revision 32
         8, compact_revision 40 8, is_compacted 48 8, leases 56 8, lease_count 64 8, records 72 8, record_count
         80 8, users 88 8, user_count 96 8, roles 104 8, role_count 112 8, is_auth_enabled 120 8, auth_revision
-        128 8, cluster_version 136 8, rules 144 8, rule_count 152 8);
+        128 8, cluster_version 136 8, rules 144 8, rule_count 152 8, complete_revision 160 8, lineage 168 8,
+        incarnations 176 8, incarnation_count 184 8);
     layout!(kw_member_version, 32, 8, id 0 8, name 8 16, supported 24 4, is_connected 28 4);
     layout!(kw_feature, 24, 8, name 0 16, cluster_version 16 4, reserved 20 4);
     layout!(kw_versions, 56, 8, size 0 4, upgrade 4 4, cluster_version 8 4, target_version 12 4,
@@ -125,10 +141,20 @@ fn structs_lie_as_in_c() {
     layout!(kw_member_report, 24, 8, state 0 4, reserved 4 4, json 8 16);
     layout!(kw_reload_info, 56, 8, size 0 4, reserved 4 4, applied 8 8, applied_count 16 8, needs_restart 24
         8, needs_restart_count 32 8, warnings 40 8, warning_count 48 8);
-    layout!(kw_reply, 192, 8, size 0 4, succeeded 4 4, cluster_id 8 8, member_id 16 8, raft_term 24 8,
+    layout!(kw_prefix_usage, 32, 8, prefix 0 16, keys 16 8, bytes 24 8);
+    layout!(kw_quota, 88, 8, id 0 4, flags 4 4, keys_max 8 8, bytes_max 16 8, usage 24 32, violations 56 8,
+        child_total 64 8, children 72 8, child_count 80 8);
+    layout!(kw_revision_time, 24, 8, revision 0 8, earliest_us 8 8, latest_us 16 8);
+    layout!(kw_revision_times, 48, 8, size 0 4, reserved 4 4, revision 8 8, current_until_us 16 8, oldest_us
+        24 8, entries 32 8, entry_count 40 8);
+    layout!(kw_failover_info, 88, 8, size 0 4, reserved 4 4, leader 8 8, last_term 16 8, last_index 24 8,
+        epoch 32 8, fork_revision 40 8, compact_revision 48 8, is_fenced 56 8, has_data 64 8, reachable 72 8,
+        reachable_count 80 8);
+    layout!(kw_reply, 248, 8, size 0 4, succeeded 4 4, cluster_id 8 8, member_id 16 8, raft_term 24 8,
         revision 32 8, results 40 8, result_count 48 8, members 56 8, member_count 64 8, new_member_id 72 8,
         lease 80 8, status 88 8, hash 96 8, auth 104 8, alarms 112 8, alarm_count 120 8, snapshot 128 8,
         release 136 8, versions 144 8, listing 152 8, reports 160 8, rules 168 8, rule_count 176 8, reload 184
+        8, quotas 192 8, quota_count 200 8, times 208 8, member_sites 216 8, primary_site 224 16, failover 240
         8);
     layout!(kw_event, 48, 8, kind 0 4, reserved 4 4, mod_revision 8 8, record 16 16, prev 32 16);
     layout!(kw_watch_batch, 64, 8, kind 0 4, code 4 4, detail 8 4, reserved 12 4, watch_ctx 16 8, revision 24
