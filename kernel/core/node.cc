@@ -7,6 +7,7 @@
 #include <span>
 #include <utility>
 
+#include "absl/cleanup/cleanup.h"
 #include "kernel/base/limits.h"
 #include "kernel/base/thread_role.h"
 
@@ -49,6 +50,8 @@ Node::Node(CoreConfig config, CoreDeps deps, Clock* clock, uint64_t (*thread_cpu
 Node::~Node() { Stop(); }
 
 bool Node::Start(std::string* error) {
+  // The caller stops the plugins after a failure, so no lane may call them any more.
+  absl::Cleanup stop_lanes = [this] { threads_->Stop(); };
   if (!core_->Recover(error)) return false;
   std::vector<const char*> urls;
   for (const std::string& url : listen_urls_) urls.push_back(url.c_str());
@@ -59,6 +62,7 @@ bool Node::Start(std::string* error) {
     *error = failure.text;
     return false;
   }
+  std::move(stop_lanes).Cancel();
   running_.store(true);
   started_empty_ = core_->member_id() == 0;
   core_->SetLoading(false);
