@@ -6,8 +6,9 @@ namespace keyway::backup {
 HoldKeeper::HoldKeeper(const Context* context, LagMeter* lag)
     : context_(context),
       lag_(lag),
-      held_from_(context->host, "keyway_backup_held_from_revision",
-                 "Oldest revision whose records the continuous backup still needs. 0 if it needs none.") {
+      held_from_(
+          Gauge(context->host, "keyway_backup_held_from_revision",
+                "Oldest revision whose records the continuous backup still needs. 0 if it needs none.")) {
   held_from_.Set(1);
 }
 

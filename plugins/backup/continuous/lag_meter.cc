@@ -6,14 +6,16 @@
 namespace keyway::backup {
 
 LagMeter::LagMeter(const kw_host* host)
-    : uploader_(host, "keyway_backup_uploader", "1 if this member uploads the continuous backup."),
+    : uploader_(Gauge(host, "keyway_backup_uploader", "1 if this member uploads the continuous backup.")),
       unsaved_seconds_(
           host, "keyway_backup_unsaved_seconds",
           "Age of the oldest change that the continuous backup lacks. 0 on members that do not upload."),
-      unsaved_revisions_(host, "keyway_backup_unsaved_revisions",
-                         "Revisions that the continuous backup lacks. 0 on members that do not upload."),
-      saved_revision_metric_(host, "keyway_backup_saved_revision",
-                             "Newest revision that this member knows to be in the continuous backup.") {}
+      unsaved_revisions_(
+          Gauge(host, "keyway_backup_unsaved_revisions",
+                "Revisions that the continuous backup lacks. 0 on members that do not upload.")),
+      saved_revision_metric_(
+          Gauge(host, "keyway_backup_saved_revision",
+                "Newest revision that this member knows to be in the continuous backup.")) {}
 
 void LagMeter::NoteApplied(uint64_t raft_index, int64_t revision, int64_t now_ms, bool is_uploader) {
   constexpr size_t kSamplesMax = 4096;
@@ -35,6 +37,13 @@ void LagMeter::NoteSaved(uint64_t raft_index, int64_t revision) {
   saved_index_ = raft_index;
   saved_revision_ = revision;
   while (!unsaved_.empty() && unsaved_.front().raft_index <= raft_index) unsaved_.pop_front();
+  Publish();
+}
+
+void LagMeter::NoteLost() {
+  const std::lock_guard lock(mutex_);
+  saved_revision_ = 0;
+  if (unsaved_.empty()) unsaved_.push_back({applied_index_, now_ms_});
   Publish();
 }
 

@@ -19,6 +19,8 @@ class LagMeter {
   void NoteApplied(uint64_t raft_index, int64_t revision, int64_t now_ms, bool is_uploader);
   // The destination has every change up to `raft_index`.
   void NoteSaved(uint64_t raft_index, int64_t revision);
+  // Files have vanished from the destination, so nothing counts as saved.
+  void NoteLost();
   // The leader reports its lag. Adopting it keeps the figures true after an election.
   void Adopt(int64_t saved_revision, int64_t unsaved_since_ms);
 

@@ -48,8 +48,8 @@ std::map<std::string, int64_t> ParseReportedMetrics(std::string_view report) {
 Uploader::Uploader(const Parts& parts)
     : parts_(parts),
       context_(*parts.context),
-      last_gap_(context_.host, "keyway_backup_last_gap_timestamp_seconds",
-                "Time at which this member last found a gap in the continuous backup."),
+      last_gap_(Gauge(context_.host, "keyway_backup_last_gap_timestamp_seconds",
+                      "Time at which this member last found a gap in the continuous backup.")),
       place_(BackupPlace::Of(context_.to, context_.access, context_.stop)) {}
 
 void Uploader::Tick() {
@@ -143,6 +143,7 @@ std::string Uploader::Advance() {
   }
   const std::optional<Upkeep::Loss> loss = parts_.upkeep->TakeLoss();
   if (loss && session_ && loss->chain == session_->base.chain) {
+    parts_.lag->NoteLost();
     EndChain(loss->reason, /*is_gap=*/true);
     if (!loss->is_permanent) ended_chains_.erase(loss->chain);
   }
