@@ -16,7 +16,7 @@ kw_request* RequestOf(InboxNode* node) {
 }
 
 // No tick may pass it: its lease would run out although it has come in time.
-bool IsUrgent(InboxNode* node) {
+bool IsUrgentNode(InboxNode* node) {
   return static_cast<InboxKind>(node->kind) == InboxKind::kRequest && IsRenewal(*RequestOf(node));
 }
 
@@ -51,7 +51,7 @@ bool Core::TakeInbox() {
     (is_read ? has_reads : has_others) = true;
     return Take(item);
   };
-  inbox_.Read(take, IsUrgent);
+  inbox_.Read(take, IsUrgentNode);
   return has_reads && !has_others;
 }
 

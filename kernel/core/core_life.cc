@@ -2,6 +2,7 @@
 //
 // How a member is put together, starts and ends.
 #include <atomic>
+#include <memory>
 #include <utility>
 
 #include "kernel/base/limits.h"
@@ -44,7 +45,7 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
       service_({&self_, raft_, &state_, &engine_, &port_, &compaction_, &checkpointer_, &damage_, &marks_,
                 &peers_, &farewells_, &incarnations_, deps.executor, deps.metrics, deps.clock, deps.observing,
                 deps.settings, inbox,
-                deps.presenter, &lifecycle_.failover},
+                deps.presenter, &std::addressof(lifecycle_)->failover},
                [this](const raft::Entry& entry) { OnApplied(entry); }),
       lifecycle_(MakeLifecycle()),
       published_({&self_, raft_, &state_, &damage_, &service_.reads, &service_.upgrade, inbox}) {

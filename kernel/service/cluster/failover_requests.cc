@@ -10,6 +10,7 @@
 #include "kernel/base/bytes.h"
 #include "kernel/engine/records.h"
 #include "kernel/raft/quorum.h"
+#include "kernel/service/admission/touches.h"
 #include "kernel/state/proposal.h"
 #include "keyway/crc32c.h"
 
