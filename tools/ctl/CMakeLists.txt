@@ -27,7 +27,6 @@ target_sources(keyway_ctl PRIVATE master_keys.cc snapshot_encryption.cc store_st
 target_sources(keyway_ctl PRIVATE browse.cc console.cc console_calls.cc console_connection.cc console_server.cc)
 target_sources(keyway_ctl PRIVATE site/site_commands.cc site/sites.cc site/switchover.cc
   site/failover.cc site/member_survey.cc site/rejoin.cc)
-target_sources(keyway_ctl PRIVATE rate_limits.cc top.cc)
 target_sources(keyway_ctl PRIVATE etcd_names.cc retry.cc session.cc)
 target_sources(keyway_ctl PRIVATE past_revision.cc rewind/change_list.cc rewind/change_writer.cc rewind/key_pages.cc
   rewind/plan.cc rewind/rewind_command.cc)
