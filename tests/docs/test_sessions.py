@@ -72,7 +72,7 @@ def test_compaction(replay):
 
 
 def test_runaway_client(replay):
-    assert "/registry/events/ |" in replay("docs/operate/runaway-client.md")
+    assert "│ /registry/events/ │" in replay("docs/operate/runaway-client.md")
 
 
 def test_settings(replay):

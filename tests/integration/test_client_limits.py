@@ -83,6 +83,7 @@ def test_top_merges_the_members_and_a_limit_reaches_all_of_them(start):
 
     wait_until("each order has its own leader", lambda: find_heaviest() == expected)
     requests.put(None)
+    assert json.loads(ctl(a, "top", "-w", "json"))["total"]["requests"] > 0
     top = send(a.endpoint, "/v3/keyway/top", {"prefix_depth": 1}).json
     assert [row["name"] for row in top["addresses"]] == ["MTI3LjAuMC4x"]  # 127.0.0.1
     assert "L29mdGVuLw==" in [row.get("name") for row in top["prefixes"]]  # /often/
@@ -178,6 +179,23 @@ def test_rules_expire_survive_a_restart_and_do_not_hold_up_a_stop(start):
     assert ", expired, " in ctl(node, "limit", "list", "--all", "-w", "simple")
 
 
+def test_a_restored_cluster_enforces_the_rules(start, make_cluster, label, tmp_path):
+    node = start(1).one
+    block_prefix(node, "--expires=150m")
+    ctl(node, "snapshot", "save", tmp_path / "backup.db")
+    restored = make_cluster(1, start=False, of="keyway", tls="0", name=f"{label}-restored").one
+    restored.directory.mkdir(parents=True)
+    restored.config_path.write_text(restored.config())
+    ctl(node, "snapshot", "restore", tmp_path / "backup.db", "--config", restored.config_path)
+    restored.start().wait_ready()
+
+    assert "/slow/, -, 1 B, -, in 2h" in ctl(restored, "limit", "list", "-w", "simple")
+    restored.client.put(b"/slow/debt", b"v" * 3000)
+    waiting = start_put(restored.client, b"/slow/1")
+    wait_for_metric(restored, WAITING, 1)
+    waiting.cancel()
+
+
 def test_a_slowed_watch_loses_no_event(start):
     node = start(1).one
     ctl(node, "limit", "set", "--address=127.0.0.1", "--prefix=/w/", "--bytes=1")
@@ -207,13 +225,14 @@ def test_only_root_sees_clients_and_a_limit_spares_renewals_health_and_administr
     assert send(node.endpoint, "/v3/keyway/top", {}, log_in(node.client, "alice")).status == 403
     wait_until(
         "alice is ranked",
-        lambda: ctl(node, "--user=alice:alice", "get", "/app/large") and "| alice " in ctl(node, ROOT, "top"),
+        lambda: ctl(node, "--user=alice:alice", "get", "/app/large") and "│ alice " in ctl(node, ROOT, "top"),
     )
 
     ctl(node, ROOT, "limit", "set", "--for-user=root", "--bytes=1")
     wait_for_metric(node, "keyway_admission_rules", 1)
     ctl(node, ROOT, "get", "/app/large")
-    assert "deadline exceeded" in ctl(node, ROOT, "--command-timeout=2s", "get", "/app/large", code=1)
+    ctl(node, ROOT, "--command-timeout=2s", "get", "/app/large", code=1)
+    assert node.metric('keyway_admission_delayed_total{plugin="rate-limit"}') >= 1
     ctl(node, "--user=alice:alice", "get", "/app/large")
     ctl(node, ROOT, "lease", "keep-alive", "--once", f"{lease:x}")
     ctl(node, ROOT, "endpoint", "health")

@@ -45,9 +45,10 @@ Json FromField(const proto::Message& message, const proto::FieldDescriptor* fiel
     case proto::FieldDescriptor::CPPTYPE_MESSAGE:
       return FromMessage(is_one ? of.GetMessage(message, field)
                                 : of.GetRepeatedMessage(message, field, index));
-    case proto::FieldDescriptor::CPPTYPE_FLOAT:
     case proto::FieldDescriptor::CPPTYPE_DOUBLE:
-      break;  // etcd's API has none.
+      return is_one ? of.GetDouble(message, field) : of.GetRepeatedDouble(message, field, index);
+    case proto::FieldDescriptor::CPPTYPE_FLOAT:
+      break;  // The API has none.
   }
   return nullptr;
 }

@@ -132,6 +132,13 @@ int RunLimitRemove(const Context& context, const LimitFlags& flags, const Argume
   return Show(context, response, [&] { PrintLine("Removed the limit for " + selected + "."); });
 }
 
+// Returns a text such as "45s", "12m30s" or "3h5m".
+std::string FormatRemainingTime(int64_t remaining_ms) {
+  const int64_t seconds = remaining_ms / 1000, minutes = seconds / 60;
+  if (minutes >= 60) return std::to_string(minutes / 60) + "h" + std::to_string(minutes % 60) + "m";
+  return (minutes == 0 ? "" : std::to_string(minutes) + "m") + std::to_string(seconds % 60) + "s";
+}
+
 std::vector<std::string> FormatLimitRow(const keywaypb::Limit& limit, uint64_t waiting_count) {
   const auto show = [](const std::string& text) { return text.empty() ? "-" : QuoteForTerminal(text); };
   std::vector<std::string> traits;
@@ -139,9 +146,8 @@ std::vector<std::string> FormatLimitRow(const keywaypb::Limit& limit, uint64_t w
     traits.emplace_back(kLimitPriorities[static_cast<size_t>(limit.priority())]);
   }
   if (limit.exempt()) traits.emplace_back("exempt");
-  const auto remaining = std::chrono::ceil<std::chrono::seconds>(std::chrono::milliseconds(
-      std::min<int64_t>(limit.remaining_ms(), kNoTimeLimit / std::chrono::milliseconds(1))));
-  const std::string expiry = limit.is_expired() ? "expired" : "in " + Duration(remaining);
+  const std::string expiry =
+      limit.is_expired() ? "expired" : "in " + FormatRemainingTime(limit.remaining_ms());
   return {show(limit.selector().user()),
           show(limit.selector().address()),
           show(limit.selector().prefix()),
