@@ -146,6 +146,7 @@ void Core::StartRaft(raft::InitialState initial) {
   self_.rare_metrics.SetLogRetained(0);
   self_.rare_metrics.SetReadReplica(false);
   self_.rare_metrics.SetClusterConflict(false);
+  self_.rare_metrics.SetFenced(false);
   published_.Begin(committed);
   UpdateAwaitsAuth(state_, &self_);
   if (state_.is_partial) raft_->SetNeedsSnapshot(true);

@@ -155,7 +155,6 @@ void Fence::Close(const Notice& notice, std::string_view bytes) {
 }
 
 void Fence::Restore(std::string_view saved) {
-  parts_.self->rare_metrics.SetFenced(false);
   if (saved.empty()) return;
   Reader reader(saved);
   fork_revision_ = static_cast<int64_t>(reader.Fixed64());
