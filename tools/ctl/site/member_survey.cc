@@ -109,7 +109,17 @@ int MemberSurvey::Start() {
     if (const std::string error = PasswordOf(flags, &password_); !error.empty()) return Fail(kError, error);
     user_ = std::exchange(flags.user, {});
   }
+  // A member that has just been fenced answers only after it has applied its log.
+  const auto is_busy = [](const auto& item) {
+    return item.second.is_running && item.second.code == kBadConnection;
+  };
+  const auto deadline = std::chrono::steady_clock::now() + context_.command_timeout;
   AskEndpoints(flags.endpoints);
+  while (!view_.has_header() && std::ranges::any_of(replies_, is_busy) &&
+         std::chrono::steady_clock::now() < deadline) {
+    std::this_thread::sleep_for(kSurveyPause);
+    AskEndpoints(flags.endpoints);
+  }
   if (!view_.has_header()) {
     if (replies_.empty()) return Fail(kBadArguments, "no endpoints were given: set --endpoints");
     const Reply& reply = std::ranges::max_element(replies_, {}, [](const auto& item) {
