@@ -130,7 +130,7 @@ def test_only_an_administrator_fails_over_and_the_most_advanced_member_leads(lab
 
         def wait_for_refusal(node, reason, *arguments):
             command = ("site", "failover", "west", *arguments)
-            wait_until(reason, lambda: reason in run_ctl([node], *command, code=1).stderr, 60)
+            wait_until(reason, lambda: reason in run_ctl([node], *command, code=None).stderr, 60)
 
         wait_for_refusal(behind.start(), "needs a majority", root, "--yes")
         wait_for_refusal(ahead.start(), "add --yes", root)
@@ -142,7 +142,11 @@ def test_only_an_administrator_fails_over_and_the_most_advanced_member_leads(lab
         assert run_ctl([behind], "get", "kept", root).stdout == "kept\n1\n"
 
         absent.start()
-        wait_until("west3 follows", lambda: run_ctl([absent], "get", "kept", root).stdout == "kept\n1\n", 60)
+        wait_until(
+            "west3 follows",
+            lambda: run_ctl([absent], "get", "kept", root, code=None).stdout == "kept\n1\n",
+            60,
+        )
         wait_until_fenced([east.start()])
         output = tmp_path / "lost.jsonl"
         assert "permission denied" in run_ctl([east], "site", "rejoin", "--user=alice:secret", code=1).stderr

@@ -182,7 +182,7 @@ class FailoverWorld {
     ASSERT_TRUE(Run(kFailoverPatienceNs, [&] { return IsWhole(site); })) << Describe();
     const mvcc::Mvcc& store = CoreOf(site)->mvcc();
     for (const auto& [revision, key] : acknowledged_) {
-      if (store.Totals(key, "").keys != 0) continue;
+      if (store.Totals(key, key + '\0').keys != 0) continue;
       EXPECT_LT(revision, store.compact_revision()) << key << " was lost after the last failover";
       EXPECT_TRUE(saved_.contains(key)) << key << " was neither replicated nor saved";
     }
