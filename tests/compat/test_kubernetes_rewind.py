@@ -17,7 +17,8 @@ def test_one_command_brings_a_namespace_back_after_compaction(make_cluster, need
     with ControlPlane(need(peers.kubernetes), cluster, tmp_path) as plane:
 
         def list_objects():
-            kinds = "configmaps,secrets,deployments,replicasets,pods,serviceaccounts"
+            # Pods are left out, because a controller that sees its ReplicaSet first may replace them.
+            kinds = "configmaps,secrets,deployments,replicasets,serviceaccounts"
             return plane.ctl(
                 "-n", "shop", "get", kinds, "-o=custom-columns=:.metadata.name,:.metadata.uid"
             ).split()
@@ -42,6 +43,9 @@ def test_one_command_brings_a_namespace_back_after_compaction(make_cluster, need
         run_ctl(node, "rewind", "/registry/", "--time", time, *selection, "--from", backups, "--yes")
 
         wait_until("kubectl lists the same objects", lambda: list_objects() == objects, 30, 0.5)
+        wait_until(
+            "two pods", lambda: len(plane.ctl("-n", "shop", "get", "pods", "-o=name").split()) == 2, 90, 0.5
+        )
         assert plane.ctl("get", "namespace", "shop", "-o=jsonpath={.status.phase}") == "Active"
         assert plane.ctl("-n", "shop", "get", "configmap", "prices", "-o=jsonpath={.data.tea}") == "3"
         assert "prices" not in plane.ctl("-n", "other", "get", "configmaps")
