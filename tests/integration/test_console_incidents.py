@@ -64,7 +64,7 @@ def read_values(node, prefix):
 
 
 def list_limits(node):
-    return send(node.endpoint, "/v3/keyway/limits/list", {}).json().get("limits", [])
+    return send(node.endpoint, "/v3/keyway/limits/list", {}).json.get("limits", [])
 
 
 def test_a_heavy_prefix_is_found_limited_and_released(page, node):
