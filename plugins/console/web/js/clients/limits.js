@@ -34,7 +34,7 @@ import {
  * @property {string} [remaining_ms]
  */
 
-const PRIORITIES = { UNSET: "Unchanged", LOW: "Low", NORMAL: "Normal", HIGH: "High" };
+const PRIORITIES = { UNSET: "Default", LOW: "Low", NORMAL: "Normal", HIGH: "High" };
 const EXPIRIES = { 0: "Never", 900_000: "In 15 minutes", 3_600_000: "In an hour", 86_400_000: "In a day" };
 
 /**
@@ -99,13 +99,14 @@ export function confirmLimit(selector, limits) {
     pattern: "\\d{1,18}",
   });
   const bytes = renderInput(old?.bytes_per_second ? formatExactSize(BigInt(old.bytes_per_second)) : "");
+  bytes.placeholder = "10MiB";
   const priority = renderSelect(PRIORITIES);
   priority.value = old?.priority ?? "UNSET";
   const expiry = renderSelect({ ...EXPIRIES, ...(old?.expires_ms ? { keep: "As before" } : {}) });
   expiry.value = old?.expires_ms ? "keep" : "0";
   const exempt = h("input", { type: "checkbox", checked: old?.exempt });
   /** @param {HTMLElement[]} fields */
-  const renderRow = (...fields) => h("div", { class: "filters" }, fields);
+  const renderRow = (...fields) => h("div", { class: "columns even" }, fields);
   return confirmAction({
     title: old ? "Change this limit" : "Add a limit",
     body: [
@@ -120,10 +121,7 @@ export function confirmLimit(selector, limits) {
             renderRow(renderField("User", user), renderField("Address or network", address)),
             renderField("Key prefix", prefix),
           ],
-      renderRow(
-        renderField("Requests per second", requests),
-        renderField("Bytes per second, such as 10MiB", bytes),
-      ),
+      renderRow(renderField("Requests per second", requests), renderField("Bytes per second", bytes)),
       renderRow(renderField("Priority", priority), renderField("Expires", expiry)),
       h("label", { class: "check" }, exempt, "Exempt from less specific rules"),
       h("p", { class: "muted" }, "Each member allows these rates. Requests above them are delayed."),

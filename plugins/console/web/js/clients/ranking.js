@@ -34,9 +34,9 @@ const formatLoad = ({
   refused_requests = 0,
 } = {}) => [
   formatCompact(requests),
-  formatBytes(request_bytes + response_bytes),
+  formatBytes(Math.round(request_bytes + response_bytes)),
   formatCompact(visited_keys),
-  formatBytes(watch_bytes),
+  formatBytes(Math.round(watch_bytes)),
   formatCompact(refused_requests),
 ];
 
