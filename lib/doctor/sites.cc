@@ -25,10 +25,12 @@ const MemberView* FindNewestLeader(const Survey& survey) {
 void SetSiteLag(const Survey& survey, int64_t newest_revision, keywaypb::SiteStatus* site) {
   const std::string label = "site=\"" + site->name() + "\"";
   if (const MemberView* const leader = FindNewestLeader(survey); leader != nullptr) {
-    const double revisions = leader->Metric("keyway_site_lag_revisions", label);
-    if (revisions < 0) return;
+    // The leader's metrics are as old as its last heartbeat, and the revisions in the reports are current.
+    const int64_t acknowledged = std::llround(leader->Metric("keyway_site_acknowledged_revision", label));
+    if (acknowledged < 0) return;
+    const int64_t revisions = leader->status.header().revision() - std::max(acknowledged, site->revision());
     site->set_has_lag(true);
-    site->set_lag_revisions(std::llround(revisions));
+    site->set_lag_revisions(std::max<int64_t>(revisions, 0));
     site->set_lag_seconds(leader->Metric("keyway_site_lag_seconds", label));
     return;
   }

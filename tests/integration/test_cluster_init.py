@@ -71,7 +71,7 @@ def test_a_standby_site_only_joins_until_it_is_named_primary(admin):
     assert (primary["site"], set(primary["members"]), "join_only" in primary) == ("east", set("abcd"), False)
     assert (standby["site"], set(standby["members"]), standby["join_only"]) == ("west", set("abcdxyz"), True)
     assert standby["leader_priority"] == -1
-    assert "no member belongs" in admin.run("keywayctl cluster update --primary-site north").stderr
+    assert "no member belongs" in admin.run("keywayctl cluster update --primary-site north").stdout
     admin.check("keywayctl cluster update --primary-site west")
     assert set(read_cluster("z")["members"]) == set("xyz") and read_cluster("a")["join_only"]
 

@@ -142,9 +142,9 @@ def test_a_tiebreaker_votes_without_leading_and_can_outlast_a_switchover(label):
             node.initial_members = {member.name: member for member in (*sites.east, small)}
         for node in sites:
             node.start()
-        wait_until(
-            "the sites", lambda: run_ctl([small], "site", "status", code=None).stdout.count("| west ") == 3
-        )
+        for node in sites:
+            node.wait_ready()
+        wait_until("the sites", lambda: set(read_sites(small)) == {"east", "third", "west"})
         for site in ("east", "west"):
             run_ctl([small], "site", "switchover", site, "--keep-voter=small")
             assert list_voters(small) == {f"{site}1", f"{site}2", "small"}

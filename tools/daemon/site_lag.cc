@@ -10,6 +10,7 @@ namespace keyway {
 namespace {
 
 constexpr size_t kLagSamplesMax = 2048;
+constexpr uint64_t kAgePerGapMin = 32;  // With this ratio, ten years take fewer than 1,500 samples.
 // A new leader gives the other members this long to report their logs, before it assumes the worst.
 constexpr uint64_t kNewLeaderGraceMs = 2000;
 
@@ -30,10 +31,14 @@ void SiteLagMonitor::RecordTick(const core::ReplicationFacts& facts) {
   // A snapshot installation empties the state for a while.
   if (!history_.empty() && (now.index <= history_.back().index || now.revision < history_.back().revision))
     return;
-  if (history_.size() == kLagSamplesMax) {
-    // Dropping every second sample of the older half keeps the error small in relation to the age.
-    std::vector<Sample> kept;
-    for (size_t i = 0; i < history_.size(); i += i < kLagSamplesMax / 2 ? 2 : 1) kept.push_back(history_[i]);
+  if (history_.size() >= kLagSamplesMax) {
+    // A sample can go if its neighbors are close in relation to their age, which bounds the error of a lag.
+    std::vector<Sample> kept = {history_.front()};
+    for (size_t i = 1; i < history_.size(); ++i) {
+      const uint64_t next_ms = i + 1 < history_.size() ? history_[i + 1].time_ms : now.time_ms;
+      if ((next_ms - kept.back().time_ms) * kAgePerGapMin > now.time_ms - next_ms)
+        kept.push_back(history_[i]);
+    }
     history_.swap(kept);
   }
   history_.push_back(now);
@@ -64,7 +69,8 @@ std::map<std::string, SiteLagMonitor::Lag> SiteLagMonitor::MeasureLags() const {
     // If no member of the site has answered this leader, the previous leader's log retention tells where they may be.
     const bool is_new_leader = facts_.now_ms < elected_.time_ms + kNewLeaderGraceMs;
     const uint64_t assumed = is_new_leader ? elected_.index : std::max<uint64_t>(facts_.needed_index, 1) - 1;
-    lags[site] = MeasureFrom(match != 0 ? match : assumed);
+    Lag& lag = lags[site] = MeasureFrom(match != 0 ? match : assumed);
+    lag.acknowledged_revision = history_.back().revision - lag.revisions;
   }
   for (const auto& member : facts_.remote_members)
     lags[member.site].reachable_members += member.is_reachable ? 1 : 0;
@@ -81,6 +87,10 @@ void SiteLagMonitor::WriteMetrics(MetricSink* sink) const {
         "keyway_site_lag_seconds",
         "On the leader: age of the oldest committed entry that no member of this site has acknowledged.",
         static_cast<double>(lag.age_ms) / 1000, labels);
+    sink->Gauge(
+        "keyway_site_acknowledged_revision",
+        "On the leader: an estimate of the newest revision that a member of this site has acknowledged.",
+        static_cast<double>(lag.acknowledged_revision), labels);
     sink->Gauge("keyway_site_reachable_members", "On the leader: members of this site that respond.",
                 lag.reachable_members, labels);
   }

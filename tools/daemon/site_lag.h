@@ -25,6 +25,7 @@ class SiteLagMonitor {
     int64_t revisions = 0;
     uint64_t age_ms = 0;
     uint32_t reachable_members = 0;
+    int64_t acknowledged_revision = 0;
   };
 
   // `metrics` must outlive this object.

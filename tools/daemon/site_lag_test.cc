@@ -53,7 +53,7 @@ TEST_F(SiteLag, SurvivesALeaderChangeWhileTheSiteIsCutOff) {
 TEST_F(SiteLag, StaysCloseAfterALongOutage) {
   RunTicks(10'000, {{"west", 1000, false}});
   EXPECT_EQ(MeasureWest().revisions, 198'000);
-  EXPECT_NEAR(static_cast<double>(MeasureWest().age_ms), 990'000, 200'000);
+  EXPECT_NEAR(static_cast<double>(MeasureWest().age_ms), 990'000, 990'000 / 32.0);
 }
 
 }  // namespace

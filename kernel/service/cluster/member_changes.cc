@@ -67,6 +67,7 @@ Outcome MemberChanges::CheckQuorum(const MemberChange& change, bool is_strict) c
   const raft::Raft& raft = *parts_.raft;
   const uint64_t self = parts_.self->identity.member_id;
   size_t active = raft.IsVoter() && change.member.id != self ? 1 : 0;
+  Outcome refusal = Failure(KW_DETAIL_UNHEALTHY_CLUSTER);
   for (const raft::PeerProgress& peer : raft.progress()) {
     if (peer.id != change.member.id) {
       // A frame may come after the end of its sender: the connection counts, too.
@@ -74,6 +75,9 @@ Outcome MemberChanges::CheckQuorum(const MemberChange& change, bool is_strict) c
           peer.recently_active && (change.kind == ChangeKind::kAdd ? parts_.peers->IsSteady(peer.id)
                                                                    : parts_.peers->IsConnected(peer.id));
       if (!peer.is_learner && is_there) ++active;
+      // A leader that took over for a demotion has not heard from every voter yet, so the change is sent again.
+      const bool is_awaited = !peer.is_learner && peer.match_index == 0 && parts_.peers->IsConnected(peer.id);
+      if (is_awaited && change.kind == ChangeKind::kDemote) refusal = Failure(KW_DETAIL_LEADER_CHANGED);
     } else if (change.kind == ChangeKind::kPromote &&
                (!peer.recently_active || peer.match_index * 10 < raft.last_index() * 9)) {
       return Failure(KW_DETAIL_LEARNER_NOT_READY);
@@ -89,8 +93,7 @@ Outcome MemberChanges::CheckQuorum(const MemberChange& change, bool is_strict) c
   // A new voter counts from now on, and has not even started. One that is alone can grow in no other way.
   const bool is_asked =
       change.Adds() ? now.size() > 1 && !mutant::Is(mutant::kAddedToUnhealthy) : then.size() < now.size();
-  return is_asked && active < raft::QuorumSize(then.size()) ? Failure(KW_DETAIL_UNHEALTHY_CLUSTER)
-                                                            : Outcome{};
+  return is_asked && active < raft::QuorumSize(then.size()) ? refusal : Outcome{};
 }
 
 // ---- applied ---------------------------------------------------------------------------------------------
