@@ -11,7 +11,7 @@ from harness import stored_data
 from harness.client import rpc
 from harness.cluster import wait_until
 from harness.continuous_backup import make_section, wait_until_saved
-from harness.encryption import find_secrets, read_all, read_files, write_secrets
+from harness.encryption import find_secrets, read_all, write_secrets
 from harness.rewind import make_command
 from harness.strict_s3 import StrictStore, error, secret_of
 
@@ -60,27 +60,38 @@ def run_doctor(node):
     return subprocess.run(make_command(node, "doctor"), capture_output=True, text=True, check=False).stdout
 
 
-def block_destination(to):
-    """Puts a file in the place of the directory, and returns the function that undoes that."""
-    away = to.with_name("away")
-    to.rename(away)
-    to.touch()
+class Bucket(StrictStore):
+    to = "s3://bucket/folder"
 
-    def unblock():
-        to.unlink()
-        away.rename(to)
+    def make_section(self):
+        keys = ['s3_access_key = "static"', f's3_secret_key = "{secret_of("static")}"']
+        return make_section(self.to, f's3_endpoint = "{self.url}"', *keys)
 
-    return unblock
+    def block(self):
+        self.respond = lambda _: error(403, "AccessDenied")
+
+    def unblock(self):
+        self.respond = self.serve
+
+    def count_bases(self):
+        return sum(name.endswith(".db") for name in list(self.objects))
 
 
-def test_an_encrypted_chain_survives_compaction_and_a_crash(make_cluster, to, restore_copy):
-    node = make_cluster(1, tls="0", encryption="1", observers=make_section(to)).one
+@pytest.fixture
+def bucket():
+    with Bucket() as store:
+        yield store
+
+
+@pytest.mark.slow
+def test_an_encrypted_chain_survives_compaction_and_a_crash(bucket, make_cluster, restore_copy):
+    node = make_cluster(1, tls="0", encryption="1", observers=bucket.make_section()).one
     wait_until_saved(node)
     write_secrets(node.client)
     node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=7, TTL=3600))
     wait_until_saved(node)
 
-    unblock = block_destination(to)
+    bucket.block()
     node.client.Lease.LeaseRevoke(rpc.LeaseRevokeRequest(ID=7))
     node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"secret-key/0/1", range_end=b"secret-key/0/2"))
     compacted = compact_all(node, physical=True)
@@ -90,13 +101,13 @@ def test_an_encrypted_chain_survives_compaction_and_a_crash(make_cluster, to, re
     node.kill()
     node.start().wait_ready()
     wait_until("the upload fails", lambda: node.metric("keyway_backup_last_failure_timestamp_seconds"))
-    unblock()
+    bucket.unblock()
     wait_until_saved(node)
 
-    assert len(list_bases(to)) == 1 and "backup_gap" not in node.log()
-    assert find_secrets(read_files(to)) == set()
+    assert bucket.count_bases() == 1 and "backup_gap" not in node.log()
+    assert find_secrets(dict(bucket.objects)) == set()
     assert node.metric("keyway_backup_unsaved_revisions") == 0
-    copy = restore_copy(to, key=node.cluster.master_key_file)
+    copy = restore_copy(bucket.to, env=bucket.environment(), key=node.cluster.master_key_file)
     assert read_state(copy) == read_state(node)
     assert hash_at(copy, compacted) == held_hash
 
@@ -117,51 +128,48 @@ def test_an_idle_cluster_uploads_nothing_even_after_a_restart(make_cluster, to):
     assert "0 revisions and the changes of the last 0 s would be lost" in run_doctor(node)
 
 
-def test_a_new_leader_continues_the_chain_in_a_bucket_that_was_down(make_cluster, restore_copy):
-    with StrictStore() as store:
-        access = [
-            f's3_endpoint = "{store.url}"',
-            's3_access_key = "static"',
-            f's3_secret_key = "{secret_of("static")}"',
-        ]
-        cluster = make_cluster(3, tls="0", observers=make_section("s3://bucket/folder", *access))
-        old = cluster.leader()
-        wait_until_saved(old)
-        store.respond = lambda _: error(403, "AccessDenied")
-        compact_all(old)
-        wait_until(
-            "doctor finds the lag", lambda: "5 revisions" in (text := run_doctor(old)) and "behind" in text
-        )
-        old.kill()
-        store.respond = store.serve
-        new = cluster.leader(30)
-        wait_until_saved(new)
+def test_a_new_leader_continues_the_chain_in_a_bucket_that_was_down(bucket, make_cluster, restore_copy):
+    cluster = make_cluster(3, tls="0", observers=bucket.make_section())
+    old = cluster.leader()
+    wait_until_saved(old)
+    bucket.block()
+    compact_all(old)
+    wait_until(
+        "doctor finds the lag", lambda: "behind with the continuous backup: 5 revisions" in run_doctor(old)
+    )
+    old.kill()
+    bucket.unblock()
+    new = cluster.leader(30)
+    wait_until_saved(new)
 
-        assert sum(name.endswith(".db") for name in list(store.objects)) == 1
-        assert read_state(restore_copy("s3://bucket/folder", env=store.environment())) == read_state(new)
-        # A follower frees the space too, once it has learned of the upload.
-        follower = next(node for node in cluster if node not in (old, new))
-        wait_until("the follower compacts", lambda: "finished scheduled compaction" in follower.log())
+    assert bucket.count_bases() == 1
+    assert read_state(restore_copy(bucket.to, env=bucket.environment())) == read_state(new)
+    # A follower frees the space too, once it has learned of the upload.
+    follower = next(node for node in cluster if node not in (old, new))
+    wait_until("the follower compacts", lambda: "finished scheduled compaction" in follower.log())
 
 
+@pytest.mark.slow
 def test_beyond_the_budget_a_gap_is_reported_and_a_new_chain_starts(make_cluster, to, restore_copy):
     node = make_cluster(1, tls="0", observers=make_section(to, 'hold_time_max = "1s"')).one
     wait_until_saved(node)
-    unblock = block_destination(to)
+    away = to.rename(to.with_name("away"))
 
     compact_all(node)
 
     wait_until("the gap is reported", lambda: node.metric("keyway_backup_last_gap_timestamp_seconds"))
     assert "backup_hold_released" in node.log() and "backup_gap" in node.log()
-    unblock()
+    # The member makes a new directory once it has no chain to continue.
     wait_until_saved(node)
+    for path in away.iterdir():
+        path.rename(to / path.name)
     assert len(list_bases(to)) == 2
     assert read_state(restore_copy(to)) == read_state(node)
 
 
 @pytest.mark.slow
-def test_a_store_that_was_rolled_back_starts_its_own_chain(make_cluster, to, tmp_path, restore_copy):
-    node = make_cluster(1, tls="0", observers=make_section(to)).one
+def test_a_store_that_was_rolled_back_starts_its_own_chain(bucket, make_cluster, tmp_path, restore_copy):
+    node = make_cluster(1, tls="0", observers=bucket.make_section()).one
     wait_until_saved(node)
     node.stop()
     shutil.copytree(node.data_dir, tmp_path / "earlier")
@@ -173,15 +181,15 @@ def test_a_store_that_was_rolled_back_starts_its_own_chain(make_cluster, to, tmp
     shutil.copytree(tmp_path / "earlier", node.data_dir)
 
     # The other history passes the chain's end, with the same last revision, before it sees the destination.
-    unblock = block_destination(to)
+    bucket.block()
     node.start().wait_ready()
     for key, value in [(b"key", b"kept"), (b"saved", b""), *[(b"more", b"")] * 9]:
         node.client.put(key, value)
-    unblock()
+    bucket.unblock()
     wait_until_saved(node)
 
-    assert len(list_bases(to)) == 2 and "differ at revision" in node.log()
-    assert read_state(restore_copy(to)) == read_state(node)
+    assert bucket.count_bases() == 2 and "differ at revision" in node.log()
+    assert read_state(restore_copy(bucket.to, env=bucket.environment())) == read_state(node)
 
 
 @pytest.mark.slow

@@ -7,9 +7,9 @@ namespace keyway::backup {
 
 LagMeter::LagMeter(const kw_host* host)
     : uploader_(Gauge(host, "keyway_backup_uploader", "1 if this member uploads the continuous backup.")),
-      unsaved_seconds_(
+      unsaved_seconds_(Gauge(
           host, "keyway_backup_unsaved_seconds",
-          "Age of the oldest change that the continuous backup lacks. 0 on members that do not upload."),
+          "Age of the oldest change that the continuous backup lacks. 0 on members that do not upload.")),
       unsaved_revisions_(
           Gauge(host, "keyway_backup_unsaved_revisions",
                 "Revisions that the continuous backup lacks. 0 on members that do not upload.")),

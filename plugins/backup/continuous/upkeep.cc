@@ -66,7 +66,9 @@ std::string Upkeep::RunRound(const SegmentName& tip) {
   std::vector<BackupPlace::File> files;
   if (std::string error = place_->List(&files); !error.empty()) return error;
   std::vector<Chain> chains = continuous::FindChains(files);
-  std::erase_if(chains, [&](const Chain& chain) { return chain.id != tip.chain && !context_->IsOwn(chain); });
+  std::erase_if(chains, [&](const Chain& chain) {
+    return chain.cluster != tip.cluster || (chain.id != tip.chain && !context_->IsOwn(chain));
+  });
   const auto chain = std::ranges::find(chains, tip.chain, &Chain::id);
   if (chain == chains.end()) {
     ReportLoss({tip.chain, "the files of the chain are missing"});
