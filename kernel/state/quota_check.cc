@@ -35,7 +35,7 @@ int64_t FindByteCeiling(const Quota& quota, bool creates_keys, int64_t growth_by
 
 // The message must fit a kw_error. It omits the usage, which may include keys that the caller may not read.
 std::string ExplainRefusal(std::string_view scope, const Quota& quota, bool is_about_keys) {
-  constexpr size_t kShownBytesMax = 110;
+  constexpr size_t kShownBytesMax = 100;
   const auto escape = [](std::string_view text) {
     return absl::CHexEscape(absl::string_view(text.data(), text.size()));
   };
@@ -85,7 +85,7 @@ void QuotaCheck::FindScopesNearLimit(const kw_op& put, size_t* keys_left) {
       if (!ExceedsLimit(bound->keys, quota->keys_max) && !ExceedsLimit(bound->record_bytes, quota->bytes_max))
         return;
     }
-    near_limit_.emplace(std::pair(scope, quota->is_for_each_child), quota);
+    near_limit_.emplace(std::pair(scope, quota->prefix.size()), quota);
   });
 }
 

@@ -56,8 +56,8 @@ class QuotaCheck {
   Quotas* const quotas_;
   const std::span<const mvcc::TxnPlan::Op> ops_;
   size_t next_op_ = 0;
-  // The rules that need an exact count, by their scope and by whether they are for each child.
-  std::map<std::pair<std::string_view, bool>, Quota*> near_limit_;
+  // The rules that need an exact count, by their scope and the length of their own prefix.
+  std::map<std::pair<std::string_view, size_t>, Quota*> near_limit_;
   std::vector<const kw_op*> puts_;  // By key.
   std::vector<KeyRange> deleted_;   // Sorted and disjoint.
   std::optional<Tally> tally_;      // Of the last entry of `near_limit_`.

@@ -104,6 +104,14 @@ TEST_F(QuotaTest, AChildsOwnRuleReplacesTheDefaultButNotTheRulesAroundIt) {
   EXPECT_NE(error_.find("\"/t/\""), std::string::npos) << error_;
 }
 
+TEST_F(QuotaTest, TwoRulesWithTheSameChildBothApply) {
+  SetQuota("children:/t", "keys=1");
+  SetQuota("children:/t/", "bytes=1000");
+  EXPECT_FALSE(PutSized("/t/a/1", 1000));
+  EXPECT_TRUE(PutSized("/t/a/1"));
+  EXPECT_FALSE(RunTxn(TxnBuilder().Put("/t/b/1", "v").Put("/t/b/2", "v")));
+}
+
 TEST_F(QuotaTest, LargeUpdatesLeaveAMarginForSmallOnes) {
   SetQuota("prefix:/a/", "bytes=100000");
   ASSERT_TRUE(PutSized("/a/1", 99'900));

@@ -197,7 +197,7 @@ def test_usage_matches_the_keys_after_lease_expiry_compaction_a_restart_and_a_sn
     seed = random.randrange(1 << 32)
     print("seed", seed)
     draw = random.Random(seed)
-    cluster = start(1)
+    cluster = start(1, snapshot_entries=10)
     first = cluster.one
     run_quota(first, "set", "/t/", "--keys=20")
 
