@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The uploading side of a continuous backup: chains, the compaction hold, merges and retention."""
 
+import re
 import shutil
 import subprocess
 
@@ -242,3 +243,49 @@ def test_chains_of_format_1_are_restored(form, tmp_path, restore_copy):
         stored_data.hash_contents(copy.client, record["revision"], record["compact_revision"])
         == record["hash"]
     )
+
+
+@pytest.mark.slow
+def test_one_chain_outlasts_repeated_kills_while_records_are_held(bucket, make_cluster, restore_copy):
+    # A start from an index checkpoint has to find the held records again.
+    options = {"limits": ["[index]", "checkpoint_after = 20"], "observers": bucket.make_section()}
+    cluster = make_cluster(3, tls="0", **options)
+    wait_until_saved(cluster.leader())
+    for turn in range(4):
+        leader = cluster.leader(30)
+        bucket.block()
+        for number in range(40):
+            leader.client.put(b"key/%d" % (number % 7), b"%d" % turn)
+        leader.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"key/2", range_end=b"key/5"))
+        compact_all(leader)
+        cluster.hashes_agree()
+        victims = list(cluster) if turn % 2 else [leader]
+        for node in victims:
+            node.kill()
+        for node in victims:
+            node.start()
+        for node in victims:
+            node.wait_ready(60)
+        if turn != 1:
+            bucket.unblock()
+            wait_until_saved(cluster.leader(30))
+
+    assert bucket.count_bases() == 1
+    assert read_state(restore_copy(bucket.to, env=bucket.environment())) == read_state(cluster.leader())
+    for node in cluster:
+        assert not re.search("backup_gap|backup_hold_released|state_digests_differ", node.log())
+
+
+@pytest.mark.slow
+def test_with_all_members_each_has_its_own_chain(make_cluster, to, restore_copy):
+    cluster = make_cluster(3, tls="0", observers=make_section(to, 'members = "all"'))
+    compact_all(cluster.leader())
+    revision = cluster.leader().client.put(b"last", b"").header.revision
+
+    wait_until(
+        "all have it",
+        lambda: all(node.metric("keyway_backup_saved_revision") == revision for node in cluster),
+    )
+
+    assert len({name.split("-")[4] for name in list_bases(to)}) == len(list_bases(to)) == 3
+    assert read_state(restore_copy(to)) == read_state(cluster.leader())
