@@ -33,7 +33,7 @@ Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_
     : parts_(parts),
       metrics_(parts.metrics),
       trails(parts.self, parts.maybe_clock, parts.maybe_observers),
-      intake(parts.self, parts.checkpointer),
+      intake(parts.self, parts.raft, parts.checkpointer),
       requests(parts.self, parts.raft, parts.state, &trails),
       admission({parts.self, parts.raft, parts.state, parts.checkpointer}),
       reads({parts.self, parts.raft, parts.state, parts.engine, parts.damage, parts.executor},

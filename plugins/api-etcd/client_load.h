@@ -17,20 +17,27 @@
 namespace keyway::api_etcd {
 
 // The tuning constants. Work is counted in bytes read and written.
-inline constexpr size_t kRequestLoadBytes = 2048;  // A request counts as this many more.
-inline constexpr uint64_t kLoadHalfLifeNs = uint64_t{1} << 27;
+inline constexpr size_t kRequestLoadBytes = 2048;               // A request counts as this many more.
+inline constexpr uint64_t kLoadHalfLifeNs = uint64_t{1} << 27;  // Of a user or an address.
+// A flood's connections take turns, and must not be forgotten between two of them.
+inline constexpr uint64_t kConnectionHalfLifeNs = uint64_t{1} << 29;
+// Within one address, a connection's load is multiplied by its work per read or write, within these bounds. Otherwise a
+// client that sends single requests would rank behind a flood as soon as the flood spreads over enough connections.
+inline constexpr uint64_t kBatchBytesMin = 1024;
+inline constexpr uint64_t kBatchBytesMax = 16 * kBatchBytesMin;
 // The time for reading, and again for writing, in one turn. Each ready connection adds to it, to pay for sorting them.
 inline constexpr uint64_t kSocketSliceNs = 1'000'000;
 inline constexpr uint64_t kSocketSliceNsPerConnection = 2000;
 
+template <uint64_t kHalfLifeNs>
 class RecentLoad {
  public:
-  uint64_t Get(uint64_t now_ns) const {
-    return bytes_ >> std::min<uint64_t>(now_ns / kLoadHalfLifeNs - period_, 63);
+  [[nodiscard]] uint64_t Get(uint64_t now_ns) const {
+    return bytes_ >> std::min<uint64_t>(now_ns / kHalfLifeNs - period_, 63);
   }
   void Add(size_t bytes, uint64_t now_ns) {
     bytes_ = Get(now_ns) + bytes;
-    period_ = now_ns / kLoadHalfLifeNs;
+    period_ = now_ns / kHalfLifeNs;
   }
 
  private:
@@ -41,8 +48,8 @@ class RecentLoad {
 // The loads of one thread's users and addresses, in fixed memory. Names with the same hash count as one.
 struct LoadTable {
   static constexpr size_t kSlots = 1021;
-  std::array<RecentLoad, kSlots> users;
-  std::array<RecentLoad, kSlots> addresses;
+  std::array<RecentLoad<kLoadHalfLifeNs>, kSlots> users;
+  std::array<RecentLoad<kLoadHalfLifeNs>, kSlots> addresses;
 };
 
 using LoadRank = std::array<uint64_t, 3>;  // The lowest is served first.
@@ -61,21 +68,36 @@ class ClientLoad {
     user_ = &table_->users[hash % LoadTable::kSlots];
     address_ = &table_->addresses[(hash + host_hash_) % LoadTable::kSlots];
   }
-  void Add(size_t bytes, uint64_t now_ns) {
-    for (RecentLoad* load : {user_, address_, &own_}) load->Add(bytes, now_ns);
+  void AddRequest(uint64_t now_ns) { Add(kRequestLoadBytes, now_ns); }
+  // Records one read or write of the socket.
+  void AddTransfer(size_t bytes, uint64_t now_ns) {
+    Add(bytes, now_ns);
+    transfers_.Add(kTransferUnit, now_ns);
   }
-  LoadRank GetRank(uint64_t now_ns) const {
-    return {user_->Get(now_ns), address_->Get(now_ns), own_.Get(now_ns)};
+  [[nodiscard]] LoadRank GetRank(uint64_t now_ns) const {
+    const uint64_t own = own_.Get(now_ns);
+    const uint64_t per_transfer = own * kTransferUnit / (transfers_.Get(now_ns) + 1);
+    return {user_->Get(now_ns), address_->Get(now_ns),
+            own * std::clamp(per_transfer, kBatchBytesMin, kBatchBytesMax)};
   }
 
  private:
+  static constexpr size_t kTransferUnit =
+      256;  // Transfers are counted in fractions, because the count decays.
+
+  void Add(size_t bytes, uint64_t now_ns) {
+    user_->Add(bytes, now_ns);
+    address_->Add(bytes, now_ns);
+    own_.Add(bytes, now_ns);
+  }
   static size_t Hash(std::string_view text) { return std::hash<std::string_view>()(text); }
 
   LoadTable* const table_;
   const size_t host_hash_;
-  RecentLoad* user_ = nullptr;
-  RecentLoad* address_ = nullptr;
-  RecentLoad own_;
+  RecentLoad<kLoadHalfLifeNs>* user_ = nullptr;
+  RecentLoad<kLoadHalfLifeNs>* address_ = nullptr;
+  RecentLoad<kConnectionHalfLifeNs> own_;
+  RecentLoad<kConnectionHalfLifeNs> transfers_;
 };
 
 // Calls `serve` for the items in the order of their ranks until the slice is over, and `postpone` for the others.

@@ -34,7 +34,7 @@ class ClientLoads : public ::testing::Test {
     ServeByRank(
         ready_, [this](Client* client) { return client->load.GetRank(now_ns_); }, [this] { return now_ns_; },
         [&](Client* client) {
-          client->load.Add(client->bytes_per_turn, now_ns_);
+          client->load.AddTransfer(client->bytes_per_turn, now_ns_);
           client->served_bytes += client->bytes_per_turn;
           now_ns_ += client->bytes_per_turn * 10;
           served.push_back(client);
@@ -64,6 +64,19 @@ TEST_F(ClientLoads, ALightConnectionGoesFirstBesideAFloodFromItsOwnAddress) {
   for (const Client& client : clients_) EXPECT_GE(client.served_bytes, 800'000U);
 }
 
+TEST_F(ClientLoads, SingleRequestsGoFirstEvenIfEachConnectionOfTheFloodIsSlower) {
+  ClientLoad light(&table_, "127.0.0.1:1");
+  ClientLoad flood(&table_, "127.0.0.1:2");
+  for (int i = 0; i < 200; ++i) {
+    light.AddRequest(now_ns_);
+    light.AddTransfer(300, now_ns_);
+  }
+  for (int i = 0; i < 50; ++i) flood.AddRequest(now_ns_);
+  flood.AddTransfer(size_t{50} * 300, now_ns_);
+
+  EXPECT_LT(light.GetRank(now_ns_), flood.GetRank(now_ns_));
+}
+
 TEST_F(ClientLoads, SharesBetweenUsersThenAddressesThenConnections) {
   const Client* const alice = AddClient("alice", "10.0.0.1:1", 200'000);
   const Client* const bob_alone = AddClient("bob", "10.0.0.2:1", 400'000);
@@ -78,7 +91,7 @@ TEST_F(ClientLoads, SharesBetweenUsersThenAddressesThenConnections) {
 }
 
 TEST_F(ClientLoads, AnOldFloodIsForgotten) {
-  RecentLoad load;
+  RecentLoad<kLoadHalfLifeNs> load;
   load.Add(1024, 0);
 
   EXPECT_EQ(load.Get(kLoadHalfLifeNs), 512U);

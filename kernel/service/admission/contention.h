@@ -1,9 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // ContentionDetector tells whether a light connection competes with heavy ones. A narrow write window costs throughput,
-// so the intake uses it only then. A connection is heavy if it has recently sent a burst or a large write. [core]
+// so the intake uses it only then.
+//
+// Connections are compared by the cost of their bursts. Their rates would not tell them apart, because each of a flood's
+// many connections may be slower than the light one. [core]
 #pragma once
 
+#include <array>
 #include <cstddef>
 #include <cstdint>
 #include <vector>
@@ -31,11 +35,14 @@ class ContentionDetector {
     bool is_loaded = false;
   };
   void EndBurst();
+  [[nodiscard]] size_t GetLargestBurst(uint64_t connection) const;
+  void EndPeriod();
 
   Burst burst_;
-  absl::flat_hash_map<uint64_t, uint64_t> heavy_until_ms_;  // By connection.
-  std::vector<Burst> light_bursts_;  // Of this period. A connection may still turn out to be heavy.
-  size_t period_cost_ = 0;
+  // The largest burst of each connection, in the current and in the previous kBurstMemoryMs.
+  std::array<absl::flat_hash_map<uint64_t, size_t>, 2> largest_bursts_;
+  uint64_t forget_ms_ = 0;
+  std::vector<Burst> loaded_bursts_;  // Of this period.
   uint64_t period_end_ms_ = 0;
   uint64_t contended_until_ms_ = 0;
   uint64_t now_ms_ = 0;

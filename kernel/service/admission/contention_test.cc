@@ -130,6 +130,8 @@ TEST_F(Contention, TheWindowGrowsWithTheCommitLatency) {
   window.OnApplied(5000, 5500);  // One slow commit does not widen it.
   window.Remove(1);
   EXPECT_EQ(window.GetFreeKeys(100, 8, 5500), 100U + 8 * 50);
+  window.OnApplied(5000, 9000);  // Lasting overload widens it only up to a limit.
+  EXPECT_EQ(window.GetFreeKeys(100, 8, 9000), 100U + 8 * kLatencyMsMax);
 }
 
 TEST_F(Contention, AStalledWindowOpensSoThatRequestsCanTimeOut) {
@@ -194,7 +196,7 @@ TEST_F(Contention, OneListDoesNotShareItsTimeWithEachListOfAFlood) {
   for (int i = 0; i < 10; ++i) Read(kHeavy, "l");
 
   const AskedRange& light = Read(kLight, "l");
-  while (light.answers == 0) member_.service.reads.Run(8000);
+  while (light.answers == 0) member_.service.reads.Run(1000);
 
   EXPECT_EQ(light.found(), 4000U);
   EXPECT_EQ(std::ranges::count_if(ranges_, &AskedRange::is_ok), 1);

@@ -13,7 +13,7 @@ namespace keyway::core {
 inline constexpr size_t kFairQuantumKeys = 64;
 // The weight of lease renewals, health checks and administration. It is finite, so they cannot starve other requests.
 inline constexpr uint32_t kWeightUrgent = 4096;
-// A write up to this cost is small. A connection that sends more at once is heavy.
+// A write up to this cost is small. A connection that sends more at once may not use the reserve.
 inline constexpr size_t kSmallKeysMax = 8;
 // When all kRequestsWaitingMax places are taken, light connections and urgent requests get this many more.
 inline constexpr size_t kRequestsReserved = 4096;
@@ -31,13 +31,18 @@ inline constexpr WindowSize kNarrowWindow = {128, 256, 8};  // While a light cli
 inline constexpr size_t kContendedUnstoredBytesMax = 16U << 20;
 // A window that makes no progress for this long opens completely, so that the waiting requests can time out.
 inline constexpr uint64_t kWindowStallMs = 1000;
+inline constexpr uint64_t kLatencyMsMax =
+    100;  // A longer commit latency is overload, and widens no window further.
 inline constexpr uint64_t kLatencyMemoryMs = 1000;  // The commit latency is the minimum over this time.
 
-inline constexpr uint64_t kContentionPeriodMs = 50;  // The time between two decisions.
-inline constexpr uint64_t kContentionHoldMs =
-    1000;                                         // The window stays narrow this long after a light request.
-inline constexpr uint64_t kHeavyMemoryMs = 2000;  // A connection stays heavy this long after a burst.
-// If light connections cause more than one in this many keys, they are the load themselves.
-inline constexpr size_t kLightLoadPart = 4;
+// The time between two decisions about contention.
+inline constexpr uint64_t kContentionPeriodMs = 50;
+// The window stays narrow for this long after a light request.
+inline constexpr uint64_t kContentionHoldMs = 1500;
+// A connection's largest burst is remembered for one to two times this long.
+inline constexpr uint64_t kBurstMemoryMs = 500;
+// A connection is light if the typical burst is this many times its largest. If light connections cause more than one in
+// this many keys, they are the load themselves.
+inline constexpr size_t kLightRatio = 4;
 
 }  // namespace keyway::core

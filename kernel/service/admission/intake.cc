@@ -54,6 +54,8 @@ size_t Intake::GetFreeKeys(const Queue& queue) const {
   if (&queue == &direct_ || is_closed_) return SIZE_MAX;
   const bool is_small = &queue == &small_;
   WindowSize size = contention_.is_contended() ? kNarrowWindow : kWideWindow;
+  // While committed entries wait for apply, the latency comes from a queue that a wider window would only lengthen.
+  if (raft_ != nullptr && raft_->applied_index() < raft_->applicable_index()) size.keys_per_ms = 0;
   if (contention_.is_contended() && checkpointer_->unstored_bytes() >= kContendedUnstoredBytesMax) {
     size = {kSmallKeysMax, 0, 0};
   }

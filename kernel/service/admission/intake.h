@@ -11,7 +11,9 @@
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
+#include <memory>
 
+#include "kernel/raft/raft.h"
 #include "kernel/replica/self.h"
 #include "kernel/replica/store/checkpointer.h"
 #include "kernel/service/admission/contention.h"
@@ -28,8 +30,9 @@ size_t EstimateWriteCost(const kw_request& request);
 
 class Intake {
  public:
-  // Both outlive this object.
-  Intake(const Self* self, const Checkpointer* checkpointer) : self_(self), checkpointer_(checkpointer) {}
+  // All three outlive this object. There may be no `raft` yet.
+  Intake(const Self* self, const std::unique_ptr<raft::Raft>& raft, const Checkpointer* checkpointer)
+      : self_(self), raft_(raft), checkpointer_(checkpointer) {}
 
   // `keys`: what apply does in this turn. Each queue whose window is not full releases at least one request.
   void BeginTurn(size_t keys);
@@ -61,6 +64,7 @@ class Intake {
   size_t GetFreeKeys(const Queue& queue) const;
 
   const Self* const self_;
+  const std::unique_ptr<raft::Raft>& raft_;
   const Checkpointer* const checkpointer_;
   ContentionDetector contention_;
   Queue direct_, small_, large_;

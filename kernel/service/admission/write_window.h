@@ -32,7 +32,7 @@ class WriteWindow {
   // Returns the cost that may still enter a window of `keys`, plus `keys_per_ms` for the commit latency.
   size_t GetFreeKeys(size_t keys, size_t keys_per_ms, uint64_t now_ms) const {
     if (now_ms >= progress_ms_ + kWindowStallMs) return SIZE_MAX;
-    const size_t size = keys + keys_per_ms * latency_ms_;
+    const size_t size = keys + keys_per_ms * std::min(latency_ms_, kLatencyMsMax);
     return size - std::min(size, in_flight_);
   }
 
