@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Configures continuous backups, waits for their uploads, and has an object store that a test can take away."""
 
+import sys
+import traceback
 from typing import Any
 
 from harness.cluster import wait_until
@@ -12,6 +14,15 @@ class IntermittentStore(WrongStore):
 
     url = f"s3://{BUCKET}/continuous"
     is_down = False
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.server.handle_error = self._report_error
+
+    @staticmethod
+    def _report_error(*_: object) -> None:
+        if not isinstance(sys.exception(), ConnectionError):  # Killed nodes reset their connections.
+            traceback.print_exc()
 
     def listing(self, prefix: str = "", **_: str) -> bytes:
         return b"" if self.is_down else bytes(super().listing(prefix))

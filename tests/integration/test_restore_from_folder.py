@@ -8,6 +8,7 @@ import pathlib
 import re
 import shutil
 import subprocess
+import tempfile
 import time
 
 import pytest
@@ -221,6 +222,7 @@ def test_members_get_one_cluster_id_only_for_the_same_time(recording, tmp_path):
     assert restore_id("a", "before") == restore_id("b", "before") != restore_id("c", "just before")
 
 
+@pytest.mark.slow
 def test_restore_from_takes_a_folder_and_a_time_but_no_dry_run(recording, make_cluster):
     mark = recording.marks["just before"]
     node = make_cluster(1, start=False, tls="0").one
@@ -251,6 +253,51 @@ def test_an_encrypted_backup_in_a_bucket_needs_its_key(make_cluster, label):
     assert everything(restored.start().one.client) == marks["end"].state
 
 
+@pytest.mark.slow
+def test_times_are_restorable_across_full_backups_until_one_is_lost(make_cluster, tmp_path):
+    folder, marks = tmp_path / "chains", []
+    node = make_cluster(1, tls="0", observers=[*make_section(folder), 'every = "1s"', 'retention = "1h"']).one
+    wait_until_saved(node)
+
+    def write_and_count():
+        node.client.put(b"k", b"v")
+        marks.append(take_mark(node))
+        return len(list(folder.glob("*.db"))) >= 4
+
+    wait_until("four full backups", write_and_count, interval=0.15)
+    write_and_count()
+    wait_until_saved(node)
+    node.stop()
+    flags = ["--config", node.config_path]
+
+    assert len(json.loads(ctl("snapshot", "verify", folder, "-w", "json", *flags))) == 1
+    for mark in marks:
+        assert preview(folder, "--time", mark.time, *flags)["revision"] == mark.state[0]
+
+    second = sorted(folder.glob("*.db"), key=lambda file: file.name.split("-")[3])[1]
+    chain = second.name.split("-")[2]
+    for file in folder.glob(f"*-{chain}-*"):
+        file.unlink()
+    early, late = list_ranges(folder)
+    lost = next(mark for mark in marks if early["toRevision"] < mark.state[0] < late["fromRevision"])
+    error = ctl("snapshot", "restore", folder, "--dry-run", "--time", lost.time, *flags, code=3)
+    assert f"last restorable time is {early['to']}" in error
+    assert preview(folder, *flags)["revision"] == marks[-1].state[0]
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can restore for another user")
+def test_root_restores_a_private_folder_for_another_user(recording):
+    with tempfile.TemporaryDirectory() as parent:
+        os.chmod(parent, 0o755)
+        data_dir = pathlib.Path(parent, "data")
+        data_dir.mkdir()
+        os.chown(data_dir, 65534, 65534)
+        assert recording.folder.stat().st_mode & 0o077 == 0
+        ctl("snapshot", "restore", recording.folder, "--data-dir", data_dir)
+        assert {path.stat().st_uid for path in data_dir.rglob("*")} == {65534}
+
+
+@pytest.mark.slow
 def test_scheduled_backups_are_found_and_a_broken_chain_is_refused(make_cluster, tmp_path):
     folder = tmp_path / "scheduled"
     section = ["[backup]", f'to = "{folder}"', 'every = "1s"', 'full_every = "1h"']

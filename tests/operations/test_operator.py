@@ -15,7 +15,7 @@ def test_operations_lose_no_data_silently(seed):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [1, 4])
+@pytest.mark.parametrize("seed", [1, 5])  # One member, and three encrypted members.
 def test_restores_to_random_times_equal_the_source(seed):
     report = run_seed(seed, only=["restore_to_random_times"])
     if report:

@@ -87,7 +87,11 @@ void ReadBackupIds(BackupPlace* place, LinkedBackup* backup) {
     backup->base_id = head.starts_with(kIncrementMark)
                           ? head.substr(kIncrementMark.size(), kBackupDigestBytes)
                           : BaseOfEncryptedBackup(head);
-    backup->is_increment = backup->is_increment || !backup->base_id.empty();
+    if (error.empty() && backup->kind == BackupChain::Kind::kManual) {
+      backup->is_increment = !backup->base_id.empty();
+    } else if (error.empty() && backup->base_id.empty()) {
+      error = backup->file.name + " is damaged or a foreign file: it is not an incremental backup";
+    }
   }
   if (error.empty() && backup->fault.empty()) {
     error = place->ReadEnd(backup->file.name, kBackupDigestBytes, &backup->id);
@@ -148,10 +152,9 @@ void AddChainsOfFiles(BackupFolder* folder) {
     return std::tuple(each.file.point.time_ms, each.file.point.revision);
   });
   // `snapshot save --base` accepts any file name, so a manual backup may be incremental too.
-  const bool may_have_links =
-      backups.size() > 1 && std::ranges::any_of(backups, [](const LinkedBackup& each) {
-        return each.is_increment || each.kind == BackupChain::Kind::kManual;
-      });
+  const bool may_have_links = std::ranges::any_of(backups, [](const LinkedBackup& each) {
+    return each.is_increment || each.kind == BackupChain::Kind::kManual;
+  });
   if (may_have_links) {
     for (LinkedBackup& backup : backups) ReadBackupIds(folder->place.get(), &backup);
     LinkBackups(&backups);
