@@ -233,7 +233,8 @@ class Doctor {
                  "compact. Then run `keywayctl alarm disarm`"
                : "See /usr/share/doc/keyway/operate/troubleshooting.md");
     }
-    if (member.member.islearner() && member.Metric("keyway_is_read_replica") <= 0) {
+    if (member.member.islearner() && member.Metric("keyway_is_read_replica") <= 0 &&
+        member.Metric("keyway_site_fenced") <= 0) {
       Find(member.name(), "is a learner and does not vote",
            "Run `keywayctl member promote " + HexId(member.member.id()) + "` when it has caught up");
     }
