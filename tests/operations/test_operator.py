@@ -20,3 +20,10 @@ def test_restores_to_random_times_equal_the_source(seed):
     report = run_seed(seed, only=["restore_to_random_times"])
     if report:
         pytest.fail(report, pytrace=False)
+
+
+@pytest.mark.slow
+def test_interrupted_switchovers_lose_no_data():
+    report = run_seed(4, only=["switch_sites", "switch_sites"])
+    if report:
+        pytest.fail(report, pytrace=False)

@@ -47,7 +47,9 @@ void OwnProposals::PublishSelf() {
                              FailureReason::kDataDirectoryReplaced);
   }
   const uint64_t now_ms = std::max<uint64_t>(parts_.self->now_ms(), 1);
-  if (published_ms_ != 0 && now_ms < published_ms_ + kPublishAgainMs) return;
+  // A new cluster finalizes right after the first publication, and its sites should be known soon afterwards.
+  const uint64_t pause_ms = known->incarnation != 0 && known->site != change.member.site ? config.tick_ms : kPublishAgainMs;
+  if (published_ms_ != 0 && now_ms < published_ms_ + pause_ms) return;
   published_ms_ = now_ms;
   std::string command;
   EncodeMemberProposal({.origin = identity.member_id}, ProposalKind::kMemberChange,
