@@ -45,11 +45,14 @@ class History:
 
     def hash_and_compact(self, node):
         """A hash depends on the compaction revision, so it is read before the next compaction."""
+        # On a busy machine, the writer would add revisions faster than they are hashed.
+        self.deployment.avoided = set(self.deployment.members)
         newest = self.deployment.model.acknowledged.revision
         for revision in range(self.compacted, newest):
             self.hashes[revision] = self.deployment.wait(
                 "a hash", lambda at=revision: node.client.hash_kv(at)
             )
+        self.deployment.avoided = set()
         compact(self.deployment, node, newest)
         self.compacted = newest
 
