@@ -38,6 +38,10 @@ void Raft::EndTakeover() {
   const Configuration applied = std::move(takeover_->applied);
   takeover_.reset();
   ApplyConfiguration(applied);
+  // The members of other sites were no peers during the takeover, and may need any entry.
+  for (Progress& peer : peers_) {
+    if (peer.match == 0 && peer.inherited_need == 0) peer.inherited_need = log_.first_index();
+  }
 }
 
 void Raft::Retire() {
