@@ -157,7 +157,7 @@ void ReadSites(const Context& context, Survey* out) {
   bool has_sites = false;
   for (const MemberView& view : out->members) {
     if (view.answers() && (chosen == nullptr || view.status.leader() == view.member.id())) chosen = &view;
-    has_sites = has_sites || view.metrics.find("keyway_site_") != std::string::npos || !view.metrics_error.empty();
+    has_sites = has_sites || view.metrics.find("{site=\"") != std::string::npos || !view.metrics_error.empty();
   }
   if (chosen == nullptr || !has_sites) return;
   keywaypb::InspectClusterResponse cluster;
