@@ -13,19 +13,22 @@ from harness import paths, peers
 RELEASE_0_1 = "9c961b27"
 RELEASE_0_2 = "eeb56e48"
 RELEASE_BEFORE_SETTINGS = "e07b48b4"  # The last commit with cluster version 3.
+RELEASE_BEFORE_SITES = "197847b6"  # The last commit with cluster version 4.
 TARGETS = ["node", "auth-password", "auth-mtls", "keyway-etcd"]
 
 
 def list_tested_releases() -> list[str]:
     """Returns the releases that upgrade tests start from.
 
-    Each one takes minutes to build. So release 0.2 counts only if KEYWAY_RELEASE_EEB56E48 names a build, or if
-    KEYWAY_ALL_RELEASES=1 asks for it.
+    Each one takes minutes to build. So two of them count only if KEYWAY_RELEASE_<COMMIT> names a build, or if
+    KEYWAY_ALL_RELEASES=1 asks for them.
     """
-    is_wanted = os.environ.get(f"KEYWAY_RELEASE_{RELEASE_0_2.upper()}") or os.environ.get(
-        "KEYWAY_ALL_RELEASES"
-    )
-    return [RELEASE_0_1, *([RELEASE_0_2] if is_wanted else []), RELEASE_BEFORE_SETTINGS]
+    optional = [
+        release
+        for release in (RELEASE_0_2, RELEASE_BEFORE_SITES)
+        if os.environ.get(f"KEYWAY_RELEASE_{release.upper()}") or os.environ.get("KEYWAY_ALL_RELEASES")
+    ]
+    return [RELEASE_0_1, RELEASE_BEFORE_SETTINGS, *optional]
 
 
 def build_release(commit: str = RELEASE_0_1) -> pathlib.Path:

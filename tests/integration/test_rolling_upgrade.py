@@ -17,6 +17,7 @@ from harness.releases import (
     RELEASE_0_1,
     RELEASE_0_2,
     RELEASE_BEFORE_SETTINGS,
+    RELEASE_BEFORE_SITES,
     build_release,
     list_tested_releases,
 )
@@ -26,6 +27,10 @@ from harness.watcher import Watcher
 pytestmark = pytest.mark.slow
 
 SET_QUOTA = ("settings", "set", "limits.quota_bytes", "8GiB")
+VERSION_5_COMMANDS = (
+    ("quota", "set", "/tenant/", "--keys", "10"),
+    ("limit", "set", "--prefix", "/tenant/", "--requests", "10"),
+)
 
 
 @pytest.fixture(params=list_tested_releases())
@@ -35,7 +40,7 @@ def release(request):
 
 @pytest.fixture
 def old_version(release):
-    return {RELEASE_0_1: 1, RELEASE_0_2: 2, RELEASE_BEFORE_SETTINGS: 3}[release]
+    return {RELEASE_0_1: 1, RELEASE_0_2: 2, RELEASE_BEFORE_SETTINGS: 3, RELEASE_BEFORE_SITES: 4}[release]
 
 
 @pytest.fixture
@@ -111,7 +116,10 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
         writer.wait_for_progress()
         restart(c, paths.KEYWAYD)
         wait_for_state(cluster, "The leader finalizes it in 2")
-        assert "cluster-settings needs cluster version 4" in run_ctl(c.endpoint, *SET_QUOTA, code=1)
+        if old_version < 4:
+            assert "cluster-settings needs cluster version 4" in run_ctl(c.endpoint, *SET_QUOTA, code=1)
+        for command in VERSION_5_COMMANDS:
+            assert "needs cluster version 5" in run_ctl(c.endpoint, *command, code=1)
 
         # The old release opens what the new one wrote, and installs a snapshot that a new leader sends.
         writer.wait_for_progress()
@@ -136,7 +144,8 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
             run_ctl(follower.endpoint, "cluster", "finalize")
             == f"Cluster version {NEWEST_VERSION}. No upgrade is pending.\n"
         )
-        run_ctl(follower.endpoint, *SET_QUOTA)
+        for command in (SET_QUOTA, *VERSION_5_COMMANDS):
+            run_ctl(follower.endpoint, *command)
         writer.wait_for_progress()
         writer.stop()
 
@@ -205,7 +214,9 @@ def test_upgrade_is_finalized_after_the_delay_and_an_old_member_cannot_join(make
     assert joiner.client.get(b"key", serializable=True).kvs[0].value == b"value"
 
 
-@pytest.mark.parametrize("release", [one for one in list_tested_releases() if one != RELEASE_BEFORE_SETTINGS])
+@pytest.mark.parametrize(
+    "release", [one for one in list_tested_releases() if one in (RELEASE_0_1, RELEASE_0_2)]
+)
 def test_automatic_join_waits_for_the_finalization(make_old_cluster, old_version):
     cluster = make_old_cluster(1)
     node = cluster.one
