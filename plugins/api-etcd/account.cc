@@ -262,7 +262,7 @@ bool Account::HasHeadroom() const {
 void Account::Submit(Call* call) {
   const kw_caller& caller = call->request.caller;
   if (caller.kind != KW_CALLER_INTERNAL) load_.SetUser(View(caller.name));
-  load_.AddRequest(io_->now_ns());
+  load_.AddRequest();
   call->answer_size = SizeOf(*call);
   call->places = PlacesOf(*call);
   call->is_scan = IsScan(*call);

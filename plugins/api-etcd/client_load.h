@@ -17,10 +17,11 @@
 namespace keyway::api_etcd {
 
 // The tuning constants. Work is counted in bytes read and written.
-inline constexpr size_t kRequestLoadBytes = 2048;               // A request counts as this many more.
-inline constexpr uint64_t kLoadHalfLifeNs = uint64_t{1} << 27;  // Of a user or an address.
+inline constexpr size_t kRequestLoadBytes = 2048;  // A request counts as this many more.
+// Loads decay with the thread's total work and not with time, so that the order is the same on a slow machine.
+inline constexpr uint64_t kLoadHalfLifeBytes = uint64_t{16} << 20;  // Of a user or an address.
 // A flood's connections take turns, and must not be forgotten between two of them.
-inline constexpr uint64_t kConnectionHalfLifeNs = uint64_t{1} << 29;
+inline constexpr uint64_t kConnectionHalfLifeBytes = uint64_t{64} << 20;
 // Within one address, a connection's load is multiplied by its work per read or write, within these bounds. Otherwise a
 // client that sends single requests would rank behind a flood as soon as the flood spreads over enough connections.
 inline constexpr uint64_t kBatchBytesMin = 1024;
@@ -29,15 +30,15 @@ inline constexpr uint64_t kBatchBytesMax = 16 * kBatchBytesMin;
 inline constexpr uint64_t kSocketSliceNs = 1'000'000;
 inline constexpr uint64_t kSocketSliceNsPerConnection = 2000;
 
-template <uint64_t kHalfLifeNs>
+template <uint64_t kHalfLifeBytes>
 class RecentLoad {
  public:
-  [[nodiscard]] uint64_t Get(uint64_t now_ns) const {
-    return bytes_ >> std::min<uint64_t>(now_ns / kHalfLifeNs - period_, 63);
+  [[nodiscard]] uint64_t Get(uint64_t total_bytes) const {
+    return bytes_ >> std::min<uint64_t>(total_bytes / kHalfLifeBytes - period_, 63);
   }
-  void Add(size_t bytes, uint64_t now_ns) {
-    bytes_ = Get(now_ns) + bytes;
-    period_ = now_ns / kHalfLifeNs;
+  void Add(size_t bytes, uint64_t total_bytes) {
+    bytes_ = Get(total_bytes) + bytes;
+    period_ = total_bytes / kHalfLifeBytes;
   }
 
  private:
@@ -48,8 +49,9 @@ class RecentLoad {
 // The loads of one thread's users and addresses, in fixed memory. Names with the same hash count as one.
 struct LoadTable {
   static constexpr size_t kSlots = 1021;
-  std::array<RecentLoad<kLoadHalfLifeNs>, kSlots> users;
-  std::array<RecentLoad<kLoadHalfLifeNs>, kSlots> addresses;
+  std::array<RecentLoad<kLoadHalfLifeBytes>, kSlots> users;
+  std::array<RecentLoad<kLoadHalfLifeBytes>, kSlots> addresses;
+  uint64_t total_bytes = 0;
 };
 
 using LoadRank = std::array<uint64_t, 3>;  // The lowest is served first.
@@ -68,16 +70,16 @@ class ClientLoad {
     user_ = &table_->users[hash % LoadTable::kSlots];
     address_ = &table_->addresses[(hash + host_hash_) % LoadTable::kSlots];
   }
-  void AddRequest(uint64_t now_ns) { Add(kRequestLoadBytes, now_ns); }
+  void AddRequest() { Add(kRequestLoadBytes); }
   // Records one read or write of the socket.
-  void AddTransfer(size_t bytes, uint64_t now_ns) {
-    Add(bytes, now_ns);
-    transfers_.Add(kTransferUnit, now_ns);
+  void AddTransfer(size_t bytes) {
+    Add(bytes);
+    transfers_.Add(kTransferUnit, table_->total_bytes);
   }
-  [[nodiscard]] LoadRank GetRank(uint64_t now_ns) const {
-    const uint64_t own = own_.Get(now_ns);
-    const uint64_t per_transfer = own * kTransferUnit / (transfers_.Get(now_ns) + 1);
-    return {user_->Get(now_ns), address_->Get(now_ns),
+  [[nodiscard]] LoadRank GetRank() const {
+    const uint64_t own = own_.Get(table_->total_bytes);
+    const uint64_t per_transfer = own * kTransferUnit / (transfers_.Get(table_->total_bytes) + 1);
+    return {user_->Get(table_->total_bytes), address_->Get(table_->total_bytes),
             own * std::clamp(per_transfer, kBatchBytesMin, kBatchBytesMax)};
   }
 
@@ -85,19 +87,20 @@ class ClientLoad {
   static constexpr size_t kTransferUnit =
       256;  // Transfers are counted in fractions, because the count decays.
 
-  void Add(size_t bytes, uint64_t now_ns) {
-    user_->Add(bytes, now_ns);
-    address_->Add(bytes, now_ns);
-    own_.Add(bytes, now_ns);
+  void Add(size_t bytes) {
+    table_->total_bytes += bytes;
+    user_->Add(bytes, table_->total_bytes);
+    address_->Add(bytes, table_->total_bytes);
+    own_.Add(bytes, table_->total_bytes);
   }
   static size_t Hash(std::string_view text) { return std::hash<std::string_view>()(text); }
 
   LoadTable* const table_;
   const size_t host_hash_;
-  RecentLoad<kLoadHalfLifeNs>* user_ = nullptr;
-  RecentLoad<kLoadHalfLifeNs>* address_ = nullptr;
-  RecentLoad<kConnectionHalfLifeNs> own_;
-  RecentLoad<kConnectionHalfLifeNs> transfers_;
+  RecentLoad<kLoadHalfLifeBytes>* user_ = nullptr;
+  RecentLoad<kLoadHalfLifeBytes>* address_ = nullptr;
+  RecentLoad<kConnectionHalfLifeBytes> own_;
+  RecentLoad<kConnectionHalfLifeBytes> transfers_;
 };
 
 // Calls `serve` for the items in the order of their ranks until the slice is over, and `postpone` for the others.

@@ -32,9 +32,9 @@ class ClientLoads : public ::testing::Test {
     std::vector<Client*> served;
     size_t postponed = 0;
     ServeByRank(
-        ready_, [this](Client* client) { return client->load.GetRank(now_ns_); }, [this] { return now_ns_; },
+        ready_, [](Client* client) { return client->load.GetRank(); }, [this] { return now_ns_; },
         [&](Client* client) {
-          client->load.AddTransfer(client->bytes_per_turn, now_ns_);
+          client->load.AddTransfer(client->bytes_per_turn);
           client->served_bytes += client->bytes_per_turn;
           now_ns_ += client->bytes_per_turn * 10;
           served.push_back(client);
@@ -68,13 +68,13 @@ TEST_F(ClientLoads, SingleRequestsGoFirstEvenIfEachConnectionOfTheFloodIsSlower)
   ClientLoad light(&table_, "127.0.0.1:1");
   ClientLoad flood(&table_, "127.0.0.1:2");
   for (int i = 0; i < 200; ++i) {
-    light.AddRequest(now_ns_);
-    light.AddTransfer(300, now_ns_);
+    light.AddRequest();
+    light.AddTransfer(300);
   }
-  for (int i = 0; i < 50; ++i) flood.AddRequest(now_ns_);
-  flood.AddTransfer(size_t{50} * 300, now_ns_);
+  for (int i = 0; i < 50; ++i) flood.AddRequest();
+  flood.AddTransfer(size_t{50} * 300);
 
-  EXPECT_LT(light.GetRank(now_ns_), flood.GetRank(now_ns_));
+  EXPECT_LT(light.GetRank(), flood.GetRank());
 }
 
 TEST_F(ClientLoads, SharesBetweenUsersThenAddressesThenConnections) {
@@ -91,11 +91,11 @@ TEST_F(ClientLoads, SharesBetweenUsersThenAddressesThenConnections) {
 }
 
 TEST_F(ClientLoads, AnOldFloodIsForgotten) {
-  RecentLoad<kLoadHalfLifeNs> load;
+  RecentLoad<kLoadHalfLifeBytes> load;
   load.Add(1024, 0);
 
-  EXPECT_EQ(load.Get(kLoadHalfLifeNs), 512U);
-  EXPECT_EQ(load.Get(1000 * kLoadHalfLifeNs), 0U);
+  EXPECT_EQ(load.Get(kLoadHalfLifeBytes), 512U);
+  EXPECT_EQ(load.Get(1000 * kLoadHalfLifeBytes), 0U);
 }
 
 }  // namespace

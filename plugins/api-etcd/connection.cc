@@ -233,7 +233,7 @@ void Connection::OnReadable() {
       Close();
       return;
     }
-    account_->load().AddTransfer(static_cast<size_t>(count), io_->now_ns());
+    account_->load().AddTransfer(static_cast<size_t>(count));
     if (!is_read_over_) Consume(buffer.data(), static_cast<size_t>(count));
     io_->MarkDirty(this);
     if (is_closed_) return;
@@ -430,7 +430,7 @@ void Connection::Flush() {
       is_write_blocked_ = true;
     } else {
       out_.Consume(static_cast<size_t>(count));
-      account_->load().AddTransfer(static_cast<size_t>(count), io_->now_ns());
+      account_->load().AddTransfer(static_cast<size_t>(count));
     }
   }
   if (writes == kWritesPerTurnMax) io_->MarkDirty(this);  // There may be more, but others come first.

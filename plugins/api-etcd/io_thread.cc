@@ -435,7 +435,7 @@ void IoThread::FlushDirty() {
   // A connection that did not get everything out marks itself again, for the next turn.
   output_.flushing.swap(output_.dirty);
   ServeByRank(
-      output_.flushing, [this](Connection* connection) { return connection->account().load().GetRank(now_ns_); },
+      output_.flushing, [](Connection* connection) { return connection->account().load().GetRank(); },
       [this] { return server_->clock.MonoNs(); },
       [](Connection* connection) {
         connection->is_dirty = false;
@@ -500,7 +500,7 @@ void IoThread::HandleEvents(std::span<epoll_event> ready) {
     }
   }
   ServeByRank(
-      ready.first(count), [&](const epoll_event& event) { return pollable_of(event)->load()->GetRank(now_ns_); },
+      ready.first(count), [&](const epoll_event& event) { return pollable_of(event)->load()->GetRank(); },
       [this] { return server_->clock.MonoNs(); }, serve, [](const epoll_event&) {});
 }
 

@@ -24,8 +24,10 @@ class ContentionDetector {
   // Records an arrival. `is_loaded` says that more writes are in progress than the narrow window holds.
   void AddRequest(const kw_caller& caller, size_t cost, bool is_loaded);
 
-  bool is_contended() const { return now_ms_ < contended_until_ms_; }
-  bool IsHeavy(const kw_caller& caller) const;
+  [[nodiscard]] bool is_contended() const { return now_ms_ < contended_until_ms_; }
+  // Returns the cost of the current burst so far.
+  [[nodiscard]] size_t burst_cost() const { return burst_.cost; }
+  [[nodiscard]] bool IsHeavy(const kw_caller& caller) const;
 
  private:
   // The consecutive requests of one connection.

@@ -10,7 +10,6 @@
 #pragma once
 
 #include <algorithm>
-#include <array>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -54,17 +53,18 @@ template <typename T>
 class FairQueue {
  public:
   // `weight` is from request_weight.h. The queue keeps no reference to `request`.
-  void Push(const kw_request& request, uint32_t weight, size_t cost, T item) {
+  // `is_short_burst` grants kShortBurstDiscount.
+  void Push(const kw_request& request, uint32_t weight, size_t cost, T item, bool is_short_burst = false) {
     if (IsUrgent(request)) weight = kWeightUrgent;
-    cost = std::max<size_t>(cost, 1);
+    cost = std::max<size_t>(cost, 1) * kShortBurstDiscount;
+    const size_t connection_cost = is_short_burst ? cost / kShortBurstDiscount : cost;
     const std::hash<std::string_view> hash;
     const std::string_view address = ToView(request.caller.address);
     // Each weight has its own flows, so that a preferred request passes the backlog of its own connection.
-    const std::array<uint64_t, 3> path = {hash(DisplayNameOf(request.caller)) + weight,
-                                          hash(address.substr(0, address.rfind(':'))), hash(address)};
-    Flow* flow = &root_;
-    for (const uint64_t id : path) flow = AddBacklog(flow, id, weight, cost);
-    flow->items.push_back({cost, std::move(item)});
+    Flow* const user = AddBacklog(&root_, hash(DisplayNameOf(request.caller)) + weight, weight, cost);
+    Flow* const host = AddBacklog(user, hash(address.substr(0, address.rfind(':'))), weight, cost);
+    Flow* const connection = AddBacklog(host, hash(address), weight, connection_cost);
+    connection->items.push_back({cost, connection_cost, std::move(item)});
     ++size_;
   }
 
@@ -85,8 +85,11 @@ class FairQueue {
   }
 
  private:
+  // From here on, costs are multiplied by kShortBurstDiscount.
+  static constexpr size_t kQuantum = kFairQuantumKeys * kShortBurstDiscount;
   struct Entry {
     size_t cost;
+    size_t connection_cost;
     T item;
   };
   struct Flow;
@@ -121,7 +124,7 @@ class FairQueue {
       parent->weight_sum += weight;
     }
     flow->backlog += cost;
-    if (flow->finish - flow->start < ToTime(kFairQuantumKeys, weight)) {
+    if (flow->finish - flow->start < ToTime(kQuantum, weight)) {
       flow->batch += cost;
       Postpone(parent, flow.get(), cost);
     }
@@ -146,18 +149,20 @@ class FairQueue {
       return entry;
     }
     Flow* const flow = parent->order.begin()->second;
+    const auto cost_of = flow->order.empty() ? &Entry::connection_cost : &Entry::cost;
     Entry entry = PopFrom(flow);
-    parent->clock = std::max(parent->clock + ToTime(entry.cost, 2 * parent->weight_sum), flow->start);
-    flow->backlog -= entry.cost;
+    const size_t cost = entry.*cost_of;
+    parent->clock = std::max(parent->clock + ToTime(cost, 2 * parent->weight_sum), flow->start);
+    flow->backlog -= cost;
     if (flow->backlog == 0) {
       parent->weight_sum -= flow->weight;
       parent->order.erase(flow->position);
       parent->children.erase(uint64_t{flow->id});
-    } else if (entry.cost < flow->batch) {
-      flow->batch -= entry.cost;
+    } else if (cost < flow->batch) {
+      flow->batch -= cost;
     } else {
-      flow->start = flow->finish += ToTime(entry.cost - flow->batch, flow->weight);
-      flow->batch = std::min(flow->backlog, std::max(kFairQuantumKeys, FindFront(*flow).cost));
+      flow->start = flow->finish += ToTime(cost - flow->batch, flow->weight);
+      flow->batch = std::min(flow->backlog, std::max(kQuantum, FindFront(*flow).*cost_of));
       Postpone(parent, flow, flow->batch);
     }
     return entry;

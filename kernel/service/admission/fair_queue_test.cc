@@ -79,6 +79,15 @@ TEST(FairQueue, ALightConnectionPassesAFloodFromItsOwnAddressEveryTime) {
   }
 }
 
+TEST(FairQueue, SingleRequestsThatAStallHasPiledUpStillPassAFloodButNotAnotherUser) {
+  FairQueue<int> queue;
+  for (int port = 1; port <= 200; ++port) PushMany(&queue, RequestFrom("127.0.0.1:" + std::to_string(port)), 1, 50);
+  PushMany(&queue, RequestFrom("127.0.0.1:999", "alice"), 2, 1000);
+  for (int i = 0; i < 256; ++i) queue.Push(RequestFrom("127.0.0.1:0"), kWeightDefault, 1, 0, true);
+
+  EXPECT_EQ(CountPopped(&queue, 512), (std::array{256, 0, 256, 0}));
+}
+
 TEST(FairQueue, SharesBetweenUsersThenAddressesThenConnections) {
   FairQueue<int> queue;
   PushMany(&queue, RequestFrom("10.0.0.1:1", "alice"), 0, 5000);

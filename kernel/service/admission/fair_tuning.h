@@ -11,6 +11,9 @@ namespace keyway::core {
 
 // A client with a backlog is served this much in a row, so that its responses still share system calls.
 inline constexpr size_t kFairQuantumKeys = 64;
+// Between the connections of one address, the first kSmallKeysMax of a burst cost this many times less. A client that
+// sends single requests then recovers from a stall, even if each connection of a flood is slower than it.
+inline constexpr size_t kShortBurstDiscount = 16;
 // The weight of lease renewals, health checks and administration. It is finite, so they cannot starve other requests.
 inline constexpr uint32_t kWeightUrgent = 4096;
 // A write up to this cost is small. A connection that sends more at once may not use the reserve.

@@ -86,7 +86,8 @@ bool Intake::Holds(kw_request* request) {
   const bool is_direct = IsUrgent(*request) || (only_reads != nullptr && only_reads(*request));
   Queue& queue = is_direct ? direct_ : (cost <= kSmallKeysMax ? small_ : large_);
   if (queue.keys_left == 0 || !queue.waiting.empty()) {
-    queue.waiting.Push(*request, GetRequestWeight(*request), cost, request);
+    const bool is_short_burst = !IsUrgent(*request) && contention_.burst_cost() <= kSmallKeysMax;
+    queue.waiting.Push(*request, GetRequestWeight(*request), cost, request, is_short_burst);
     return true;
   }
   queue.Charge(cost);
