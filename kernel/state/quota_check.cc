@@ -15,6 +15,7 @@ namespace {
 
 constexpr int64_t kRecordOverheadBytesMax = 64;
 constexpr int64_t kSmallGrowthBytes = 1024;
+constexpr int64_t kDeletionMarkBytes = 128;  // Kubernetes adds about 75, or 110 for a foreground deletion.
 
 void ChargeKeys(size_t keys, size_t* keys_left) { *keys_left -= std::min(*keys_left, keys); }
 
@@ -24,13 +25,13 @@ mvcc::KeyTotals BoundGrowth(const kw_op& put) {
 
 bool ExceedsLimit(int64_t usage, int64_t limit) { return limit != 0 && usage > limit; }
 
-// Kubernetes updates an object in order to delete it, and renews leases by updates. Large updates cannot use up the
-// margin that these small ones need, and neither can a limit that was set below the usage.
-int64_t FindByteCeiling(const Quota& quota, bool creates_keys, int64_t growth_bytes) {
+// Kubernetes updates an object in order to delete it, and renews leases by updates. Larger updates, such as those of a
+// status, cannot use up the space for one deletion mark per key. Neither can a limit that was set below the usage.
+int64_t FindByteCeiling(const Quota& quota, int64_t key_count, bool creates_keys, int64_t growth_bytes) {
   if (creates_keys || quota.bytes_max == 0) return quota.bytes_max;
   if (growth_bytes > kSmallGrowthBytes) return quota.bytes_max + quota.bytes_max / 10;
   const int64_t base = std::max(quota.bytes_max, quota.initial_bytes);
-  return base + base / 4;
+  return base + base / 4 + (growth_bytes <= kDeletionMarkBytes ? key_count * kDeletionMarkBytes : 0);
 }
 
 // The message must fit a kw_error. It omits the usage, which may include keys that the caller may not read.
@@ -41,9 +42,10 @@ std::string ExplainRefusal(std::string_view scope, const Quota& quota, bool is_a
   };
   std::string_view shown = scope.substr(0, kShownBytesMax);
   while (escape(shown).size() > kShownBytesMax) shown.remove_suffix(1);
+  const int64_t limit = is_about_keys ? quota.keys_max : quota.bytes_max;
   return absl::StrCat("storage quota exceeded: prefix \"", escape(shown),
-                      shown.size() < scope.size() ? "..." : "", "\" is limited to ",
-                      is_about_keys ? quota.keys_max : quota.bytes_max, is_about_keys ? " keys" : " bytes",
+                      shown.size() < scope.size() ? "..." : "", "\" is limited to ", limit,
+                      is_about_keys ? " key" : " byte", limit == 1 ? "" : "s",
                       ". Delete keys, or raise the limit with `keywayctl quota set`");
 }
 
@@ -172,7 +174,7 @@ void QuotaCheck::JudgeScope(std::string_view scope, Quota* quota, const Tally& t
   quotas_->SetUsageBound(scope, bound);
 
   const mvcc::KeyTotals& growth = tally.growth;
-  const int64_t ceiling = FindByteCeiling(*quota, tally.creates_keys, growth.record_bytes);
+  const int64_t ceiling = FindByteCeiling(*quota, usage.keys, tally.creates_keys, growth.record_bytes);
   const bool has_too_many_keys = growth.keys > 0 && ExceedsLimit(usage.keys + growth.keys, quota->keys_max);
   const bool has_too_many_bytes =
       growth.record_bytes > 0 && ExceedsLimit(usage.record_bytes + growth.record_bytes, ceiling);

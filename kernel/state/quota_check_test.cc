@@ -123,6 +123,19 @@ TEST_F(QuotaTest, LargeUpdatesLeaveAMarginForSmallOnes) {
   EXPECT_EQ(size, 124'000U);
 }
 
+TEST_F(QuotaTest, EveryKeyCanGetADeletionMarkAfterOtherUpdatesUsedUpTheirMargin) {
+  SetQuota("prefix:/a/", "bytes=20000");
+  const auto name_key = [](size_t number) { return "/a/" + std::to_string(number); };
+  std::vector<size_t> sizes;
+  while (PutSized(name_key(sizes.size()), 300)) sizes.push_back(300);
+  ASSERT_GT(sizes.size(), 50U);
+  while (PutSized(name_key(0), sizes[0] + 129)) sizes[0] += 129;
+  for (size_t i = 0; i < sizes.size(); ++i) EXPECT_TRUE(PutSized(name_key(i), sizes[i] += 110)) << i;
+  // This margin ends too.
+  for (int i = 0; i < 1000 && PutSized(name_key(0), sizes[0] + 100); ++i) sizes[0] += 100;
+  EXPECT_LE(Measure("/a/").record_bytes, 25'000 + 129 * Measure("/a/").keys);
+}
+
 TEST_F(QuotaTest, APrefixFarAboveItsLimitCanBeCleanedUp) {
   ASSERT_TRUE(PutSized("/a/1", 50'000));
   ASSERT_TRUE(PutSized("/a/2", 50'000));
@@ -210,9 +223,10 @@ class QuotaModelTest : public QuotaTest {
       return item.first.starts_with(prefix) && !keys_.contains(item.first);
     });
     const int64_t update_percent = growth > 1024 ? 110 : 125;
+    const int64_t marks = creates || growth > 128 ? 0 : 128 * old_usage.keys;
     if (limits.keys != 0 && usage.keys > std::max(limits.keys, old_usage.keys)) return false;
     return limits.bytes == 0 || growth <= 0 ||
-           usage.record_bytes <= limits.bytes * (creates ? 100 : update_percent) / 100;
+           usage.record_bytes <= limits.bytes * (creates ? 100 : update_percent) / 100 + marks;
   }
 
   bool FitsAllRules(const Keys& after, const Keys& puts) const {
