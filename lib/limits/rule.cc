@@ -105,6 +105,14 @@ std::optional<Network> ParseNetwork(std::string_view text) {
   if (host.size() != text.size() && !ParseWholeNumber(text.substr(host.size() + 1), &bits))
     return std::nullopt;
   if (bits > network.bits) return std::nullopt;
+  // Clients of a dual-stack listener are reported with their IPv4 address, so ::ffff:10.0.0.1 must mean 10.0.0.1.
+  constexpr std::array<uint8_t, 12> kMappedPrefix = {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff};
+  constexpr size_t kMappedBits = 8 * kMappedPrefix.size();
+  if (bits >= kMappedBits && std::equal(kMappedPrefix.begin(), kMappedPrefix.end(), network.bytes.begin())) {
+    network.family = Network::Family::kIpv4;
+    std::copy_n(&network.bytes[kMappedPrefix.size()], 4, network.bytes.begin());
+    bits = static_cast<uint8_t>(bits - kMappedBits);
+  }
   return network.Widen(bits);
 }
 

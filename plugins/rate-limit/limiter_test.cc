@@ -234,6 +234,8 @@ TEST(RuleTest, ParsesNetworks) {
   EXPECT_EQ(normalize("10.255.2.3/9"), "10.128.0.0/9");
   EXPECT_EQ(normalize("10.1.2.3/32"), "10.1.2.3");
   EXPECT_EQ(normalize("FD00:0::1"), "fd00::1");
+  EXPECT_EQ(normalize("::ffff:10.1.2.3"), "10.1.2.3");
+  EXPECT_EQ(normalize("::ffff:10.1.2.3/104"), "10.0.0.0/8");
   EXPECT_EQ(normalize("unix"), "unix");
   for (const char* bad : {"", "10.1.2.3:80", "10.1.2.3/33", "10.1.2.3/", "::/300", "localhost"}) {
     EXPECT_EQ(normalize(bad), "invalid") << bad;

@@ -274,3 +274,22 @@ def test_bad_input_changes_nothing_and_a_disabled_plugin_is_reported(start):
             check=False,
         )
         assert text in done.stdout + done.stderr
+
+
+def test_a_rule_that_probably_misses_its_client_gets_a_warning(start):
+    node = start(1).one
+
+    def warn(*arguments):
+        command = [paths.KEYWAYCTL, "--endpoints", node.endpoint, *arguments]
+        return subprocess.run(command, capture_output=True, text=True, timeout=60, check=True).stderr
+
+    limit = ["limit", "set", "--requests=100"]
+    assert warn(*limit, "--prefix=/a/") == ""
+    assert "applies to all users" in warn(*limit, "--user=alice", "--prefix=/a/")
+    assert "authentication is disabled" in warn(*limit, "--for-user=alice")
+    assert "not a wildcard" in warn(*limit, "--prefix=/a/*")
+    assert "--each-child" in warn("quota", "set", "/a/*", "--keys=1")
+    add_reader(node.client, "alice", b"/a/")
+    require_login(node.client)
+    assert warn(ROOT, *limit, "--prefix=/a/") == warn(ROOT, *limit, "--for-user=alice") == ""
+    assert "alicee has no account" in warn(ROOT, *limit, "--for-user=alicee")

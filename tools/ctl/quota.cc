@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <cstdio>
 #include <memory>
 #include <string>
 #include <vector>
@@ -74,6 +75,7 @@ int RunQuotaSet(const Context& context, const QuotaFlags& flags, const Arguments
   Client client(context);
   if (const int code = client.Call(kSetQuota, request, &response); code != kOk)
     return FailQuotaCall(code, client);
+  WarnAboutWildcard(arguments[0], "Use --each-child to limit each child of a prefix");
   std::vector<std::string> limits;
   if (flags.keys != 0) limits.push_back(std::to_string(flags.keys) + (flags.keys == 1 ? " key" : " keys"));
   if (bytes != 0) limits.push_back(ShowQuotaBytes(bytes));
@@ -141,6 +143,12 @@ int RunQuotaList(const Context& context, const QuotaFlags& flags, const Argument
 }
 
 }  // namespace
+
+void WarnAboutWildcard(const std::string& prefix, const char* advice) {
+  if (prefix.find('*') == std::string::npos) return;
+  std::fprintf(stderr, "Warning: the * in %s is not a wildcard, and matches only itself. %s.\n",
+               QuoteForTerminal(prefix).c_str(), advice);
+}
 
 void AddQuotaCommands(Command* root, const Context* context) {
   const auto flags = std::make_shared<QuotaFlags>();

@@ -13,7 +13,10 @@
 
 #include "flag_values.h"
 #include "keyway/abi.h"
+#include "keyway/detail.h"
+#include "methods.h"
 #include "own_calls.h"
+#include "quota.h"
 #include "quoting.h"
 #include "show.h"
 
@@ -29,6 +32,8 @@ constexpr Method<keywaypb::RemoveLimitRequest, keywaypb::RemoveLimitResponse> kR
 
 // In the order of keywaypb.Limit.Priority.
 constexpr std::array<std::string_view, 4> kLimitPriorities = {"", "low", "normal", "high"};
+
+constexpr uint32_t kTopUsersChecked = 50;
 
 struct LimitFlags {
   std::string user, address, prefix;
@@ -65,7 +70,7 @@ std::string DescribeSelector(const keywaypb::LimitSelector& selector) {
 // Returns the members' queues, and warns about members that ignore the rules. It has no rows if the call fails.
 keywaypb::TopResponse CheckEnforcement(Client* client) {
   keywaypb::TopRequest request;
-  request.set_limit(1);
+  request.set_limit(kTopUsersChecked);
   keywaypb::TopResponse top;
   if (client->Call(kTop, request, &top) != kOk) return {};
   std::fflush(stdout);
@@ -76,6 +81,34 @@ keywaypb::TopResponse CheckEnforcement(Client* client) {
         FormatMemberName(member).c_str());
   }
   return top;
+}
+
+// Returns why a rule for `user`, which is empty for all users, may miss the intended requests, or nothing. Users with a
+// certificate or an external identity need no account, so this cannot be an error.
+std::string FindUserMistake(const std::string& user, const keywaypb::TopResponse& top, Client* client) {
+  const bool is_plausible = user.empty()
+                                ? client->context().flags.user.empty()
+                                : std::ranges::count(top.users(), user, &keywaypb::Consumer::name) != 0;
+  if (is_plausible) return {};
+  etcdserverpb::AuthStatusResponse auth;
+  if (client->Call(kAuthStatus, etcdserverpb::AuthStatusRequest(), &auth) != kOk) return {};
+  if (user.empty()) {
+    return auth.enabled()
+               ? ""
+               : "this limit applies to all users. --user is your own login, and --for-user selects a user";
+  }
+  if (!auth.enabled()) {
+    return "authentication is disabled, so only a client certificate can match user " +
+           QuoteForTerminal(user) + ". Select other clients with --address or --prefix";
+  }
+  etcdserverpb::AuthUserGetRequest request;
+  request.set_name(user);
+  etcdserverpb::AuthUserGetResponse account;
+  if (client->Call(kUserGet, request, &account) == kOk ||
+      client->status().detail() != KW_DETAIL_USER_NOT_FOUND)
+    return {};
+  return "user " + QuoteForTerminal(user) +
+         " has no account and is not among the busiest users. Check the name in `keywayctl top`";
 }
 
 int RunLimitSet(const Context& context, const LimitFlags& flags, const Arguments& arguments) {
@@ -111,7 +144,9 @@ int RunLimitSet(const Context& context, const LimitFlags& flags, const Arguments
     return FailLimitsCall(code, client);
   const int code = Show(context, response,
                         [&] { PrintLine("Set the limit for " + DescribeSelector(limit->selector()) + "."); });
-  CheckEnforcement(&client);
+  WarnAboutWildcard(flags.prefix, "A prefix already matches all keys that begin with it");
+  const std::string mistake = FindUserMistake(flags.user, CheckEnforcement(&client), &client);
+  if (!mistake.empty()) std::fprintf(stderr, "Warning: %s.\n", mistake.c_str());
   return code;
 }
 
