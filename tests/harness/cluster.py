@@ -333,7 +333,7 @@ class KeywayNode(Node):
         milliseconds in it; each time that the second is made, one flush fails."""
         switches = [self.directory / name for name in ("stall", "fail")]
         self.wrapper = [
-            "env", f"LD_PRELOAD={paths.BUILD / 'tests' / 'slow_disk.so'}",
+            "env", paths.format_preload("slow_disk"),
             f"KEYWAY_STALL_FILE={switches[0]}", f"KEYWAY_FAIL_FILE={switches[1]}",
             "ASAN_OPTIONS=verify_asan_link_order=0",  # Otherwise its runtime must come first.
         ]  # fmt: skip

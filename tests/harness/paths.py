@@ -42,3 +42,11 @@ def lock(name):
     with open(folder / name, "w") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         yield
+
+
+def format_preload(name):
+    """Returns the variable that preloads a test library. The loader would ignore a missing one, and fake nothing."""
+    library = BUILD / "tests" / f"{name}.so"
+    if not library.exists():
+        raise FileNotFoundError(f"{library} is missing: build the target {name}")
+    return f"LD_PRELOAD={library}"

@@ -161,7 +161,7 @@ def test_store_is_whole_after_a_flush_that_failed(make_cluster, kind):
     node = make_cluster(1, start=False, storage="lmdb").one
     node.directory.mkdir(parents=True, exist_ok=True)
     fail = node.directory / "fail"
-    node.wrapper = ["env", f"LD_PRELOAD={paths.BUILD / 'tests' / 'lost_writes.so'}", f"KEYWAY_FAIL_FILE={fail}"]
+    node.wrapper = ["env", paths.format_preload("lost_writes"), f"KEYWAY_FAIL_FILE={fail}"]
     node.start().wait_ready()
     acknowledged = {}
 

@@ -96,7 +96,7 @@ def test_a_node_stops_though_the_name_server_of_its_bucket_is_gone(make_cluster)
     lines = ['s3_endpoint = "http://s3.example"', 's3_access_key = "a"', 's3_secret_key = "b"']
     cluster = make_cluster(1, start=False, tls="0", observers=section(f"s3://{BUCKET}", *lines))
     node = cluster.one
-    node.wrapper = ["env", f"LD_PRELOAD={paths.BUILD / 'tests' / 'no_name_server.so'}"]
+    node.wrapper = ["env", paths.format_preload("no_name_server")]
     node.wrapper += ["ASAN_OPTIONS=verify_asan_link_order=0"]  # Otherwise its runtime must come first.
     node.start().wait_ready()
     wait_until("it asks", lambda: "the name server is gone" in node.log())
