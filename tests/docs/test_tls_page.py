@@ -90,7 +90,8 @@ def test_a_standby_site_from_cluster_init_takes_over(admin):
     admin.check(
         "keywayctl cluster init 10.0.0.1 10.0.0.2 10.0.0.3 --primary-site east --standby-site west --standby 10.0.0.4"
     )
-    admin.check(INSTALL_ALL.replace("10.0.0.3", "10.0.0.3 10.0.0.4") + "; . keyway-cluster/clients/root/env")
+    admin.check(INSTALL_ALL.replace("10.0.0.3", "10.0.0.3 10.0.0.4"))
+    admin.check(". keyway-cluster/clients/root/env")
     wait_until_healthy(admin)
     wait_until(
         "the standby site", lambda: admin.run("keywayctl site switchover west --dry-run").returncode == 0

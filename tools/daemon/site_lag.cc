@@ -27,6 +27,11 @@ void SiteLagMonitor::RecordTick(const core::ReplicationFacts& facts) {
   const Sample now = {facts.applied_index, facts.revision, facts.now_ms};
   if (facts.has_leader || leader_seen_ms_ == 0) leader_seen_ms_ = facts.now_ms;
   if (facts.is_leader && !facts_.is_leader) elected_ = now;
+  // needed_index leaves out a member once the log has passed it, so the lowest value of this term counts.
+  const bool is_in_grace = facts.now_ms < elected_.time_ms + kNewLeaderGraceMs;
+  if (facts.is_leader && (facts.needed_index != 0 || !is_in_grace)) {
+    elected_.index = std::min(elected_.index, std::max<uint64_t>(facts.needed_index, 1) - 1);
+  }
   facts_ = facts;
   // A snapshot installation empties the state for a while.
   if (!history_.empty() && (now.index <= history_.back().index || now.revision < history_.back().revision))
@@ -68,7 +73,7 @@ std::map<std::string, SiteLagMonitor::Lag> SiteLagMonitor::MeasureLags() const {
   for (const auto& [site, match] : matches) {
     // If no member of the site has answered this leader, the previous leader's log retention tells where they may be.
     const bool is_new_leader = facts_.now_ms < elected_.time_ms + kNewLeaderGraceMs;
-    const uint64_t assumed = is_new_leader ? elected_.index : std::max<uint64_t>(facts_.needed_index, 1) - 1;
+    const uint64_t assumed = is_new_leader ? history_.back().index : elected_.index;
     Lag& lag = lags[site] = MeasureFrom(match != 0 ? match : assumed);
     lag.acknowledged_revision = history_.back().revision - lag.revisions;
   }

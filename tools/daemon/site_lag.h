@@ -51,7 +51,8 @@ class SiteLagMonitor {
   mutable std::mutex mutex_;
   core::ReplicationFacts facts_;
   std::vector<Sample> history_;  // Indexes ascend. Older samples are sparser.
-  Sample elected_;               // The last sample before this member became the leader.
+  Sample
+      elected_;  // When this member became the leader, and the index that silent members are assumed to have.
   uint64_t leader_seen_ms_ = 0;
   MetricsRegistry* const metrics_;
   const uint64_t collector_;

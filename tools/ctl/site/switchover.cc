@@ -26,6 +26,7 @@ constexpr Method<keywaypb::WhoAmIRequest, keywaypb::WhoAmIResponse> kWhoSwitches
                                                                                  true};
 // A member counts as caught up if it applies within this time what the cluster had at the start of it.
 constexpr std::chrono::milliseconds kCatchUpRound{300};
+constexpr int kFailedRoundsMax = 3;
 constexpr std::chrono::milliseconds kSwitchoverRetryPause{100};
 
 struct SwitchoverFlags {
@@ -160,7 +161,7 @@ class Switchover {
     return index;
   }
 
-  // Only lag is worth waiting for. Every other problem is reported at once.
+  // Only lag is worth waiting for. Other problems are checked a few times, because a busy member may miss a report.
   int WaitUntilReady() {
     keywaypb::WhoAmIResponse caller;
     if (const int code = client_.Call(kWhoSwitches, keywaypb::WhoAmIRequest(), &caller); code != kOk) {
@@ -168,6 +169,7 @@ class Switchover {
     }
     if (!caller.is_admin()) return Fail(kError, "permission denied: a switchover needs the role root");
     const Deadline deadline = std::chrono::steady_clock::now() + flags_.timeout;
+    int failed_rounds = 0;
     for (uint64_t needed_index = FindCommittedIndex();;) {
       std::vector<std::string> problems;
       bool is_only_lag = true;
@@ -183,7 +185,8 @@ class Switchover {
         is_only_lag = is_only_lag && FindProblem(member, 0).empty();
       }
       if (problems.empty()) return kOk;
-      if (!is_only_lag || std::chrono::steady_clock::now() >= deadline) {
+      failed_rounds += is_only_lag ? 0 : 1;
+      if (failed_rounds == kFailedRoundsMax || std::chrono::steady_clock::now() >= deadline) {
         return Fail(kError, "site " + site_ +
                                 " is not ready, and nothing was changed: " + Joined(problems, "; ") +
                                 ". Repair or remove these members, and run this command again");
