@@ -32,7 +32,8 @@ uint32_t FakeUsers::Fill(const kw_request& request, kw_reply* reply) {
       last += " permission=" + std::to_string(role.permission->kind) + "[" + ToText(role.permission->key) +
               "," + ToText(role.permission->end) + "]";
     }
-  } else if (!is_of_role && request.kind >= KW_REQ_USER_ADD && request.kind != KW_REQ_USER_LIST) {
+  } else if (!is_of_role && request.kind >= KW_REQ_USER_ADD && request.kind <= KW_REQ_USER_SECRET &&
+             request.kind != KW_REQ_USER_LIST) {
     const auto& user = reinterpret_cast<const kw_user_request&>(request);
     last += " name=" + ToText(user.name) + " secret=" + ToText(user.secret) + " role=" + ToText(user.role) +
             " flags=" + std::to_string(user.user_flags);
