@@ -606,6 +606,12 @@ void PluginSet::StopOne(Instance* instance) {
   instance->is_started = false;
 }
 
+void PluginSet::StopBackups() {
+  for (Instance& instance : instances_) {
+    if (instance.section->kind == "backup") StopOne(&instance);
+  }
+}
+
 void PluginSet::StopApis() {
   for (auto instance = instances_.rbegin(); instance != instances_.rend(); ++instance) {
     if (AsksKernel(*instance->section)) StopOne(&*instance);

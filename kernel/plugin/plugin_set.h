@@ -50,6 +50,8 @@ class PluginSet {
   // Starts only the API plugins with a `probe_listen` URL. They must submit no request while kw_node_state.loading is set.
   absl::Status StartProbes() { return StartApis(/*probes_only=*/true); }
   absl::Status StartApis(bool probes_only = false);
+  // Stops only the backup plugins, which may need a serving node to finish their work.
+  void StopBackups();
   void StopApis();
   void Stop();
 

@@ -209,6 +209,7 @@ int32_t BackupPlugin::Start(kw_error* error) {
 }
 
 void BackupPlugin::Stop() {
+  if (continuous_) continuous_->UploadLastChanges();
   eventfd_write(stop_, 1);
   if (thread_.joinable()) thread_.join();
   continuous_.reset();

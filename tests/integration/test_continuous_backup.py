@@ -4,9 +4,10 @@
 import re
 import shutil
 import subprocess
+import threading
 
 import pytest
-from test_backup import hash_at, keyway_only, restore  # noqa: F401
+from test_backup import ctl, hash_at, keyway_only, restore  # noqa: F401
 
 from harness import stored_data
 from harness.client import rpc
@@ -129,6 +130,38 @@ def test_an_idle_cluster_uploads_nothing_even_after_a_restart(make_cluster, to):
     assert "0 revisions and the changes of the last 0 s would be lost" in run_doctor(node)
 
 
+@pytest.mark.parametrize("size", [1, 3])
+def test_a_graceful_stop_uploads_the_last_writes(size, make_cluster, to, restore_copy):
+    cluster = make_cluster(size, tls="0", observers=make_section(to, upload_every="1h"))
+    leader = cluster.leader()
+    wait_until("a chain has started", lambda: "backup_chain_started" in leader.log())
+    leader.client.put(b"last", b"write")
+    expected = read_state(leader)
+
+    for node in cluster:
+        node.process.terminate()
+
+    assert [node.wait_exit() for node in cluster] == [0] * size
+    assert read_state(restore_copy(to)) == expected
+    assert "backup_last_upload_failed" not in leader.log()
+
+
+@pytest.mark.slow
+def test_a_destination_that_hangs_does_not_prevent_a_stop(bucket, make_cluster):
+    node = make_cluster(1, tls="0", observers=bucket.make_section()).one
+    wait_until_saved(node)
+    has_stopped = threading.Event()
+    bucket.respond = lambda _: has_stopped.wait() and error(503, "SlowDown")
+    node.client.put(b"last", b"write")
+
+    try:
+        assert node.stop() == 0
+    finally:
+        has_stopped.set()
+
+    assert "backup_last_upload_failed" in node.log()
+
+
 def test_a_new_leader_continues_the_chain_in_a_bucket_that_was_down(bucket, make_cluster, restore_copy):
     cluster = make_cluster(3, tls="0", observers=bucket.make_section())
     old = cluster.leader()
@@ -230,6 +263,21 @@ def test_old_chains_expire_and_other_files_stay(make_cluster, to, restore_copy):
     assert not list(to.glob(f"keyway-{cluster_id}-{first.split('-')[2]}-*.seg"))
     assert "backup_gap" not in node.log()
     assert read_state(restore_copy(to)) == read_state(node)
+
+
+@pytest.mark.slow
+def test_old_chains_expire_while_a_full_bucket_prevents_a_new_chain(bucket, make_cluster):
+    options = ['every = "1s"', 'retention = "1h"', 'hold_time_max = "1s"']
+    node = make_cluster(1, tls="0", observers=bucket.make_section() + options).one
+    wait_until("there are three chains", lambda: wait_until_saved(node) and bucket.count_bases() >= 3)
+    bucket.respond = lambda call: error(403, "QuotaExceeded") if call.method == "PUT" else bucket.serve(call)
+    compact_all(node)
+    wait_until("the chain has ended", lambda: "backup_gap" in node.log())
+
+    ctl("settings", "set", "backup.retention", "1s", node=node)
+
+    wait_until("a chain expires", lambda: "backup_chain_expired" in node.log())
+    assert ctl("snapshot", "verify", bucket.to, env=bucket.environment())
 
 
 @pytest.mark.parametrize("form", ["clear", "encrypted"])

@@ -367,8 +367,10 @@ class Daemon {
     const times::TimeFileWriter time_file(status.ok() ? config_.data_dir : "", &time_keeper, &logger_);
     int code = status.ok() ? WaitForEnd(&node, &readiness, swap) : Fail(status);
     EndWithin(kShutdownLimitS);
-    waits_for_.store("the shutdown of the API plugins");
     const bool had_failed = node.failed();
+    waits_for_.store("the shutdown of the backup plugin");
+    if (code == kExitOk) plugins->StopBackups();  // The last upload reads from the core, which HandOver() closes.
+    waits_for_.store("the shutdown of the API plugins");
     gate.Stop();
     node.HandOver(code == kExitOk ? kHandOverMs : 0);
     plugins->StopApis();

@@ -22,6 +22,9 @@ class ContinuousBackup {
   ContinuousBackup(const ContinuousBackup&) = delete;
   ContinuousBackup& operator=(const ContinuousBackup&) = delete;
 
+  // [control] See Uploader. Call it before `Context::stop` becomes readable.
+  void UploadLastChanges() { uploader_.UploadLastChanges(); }
+
  private:
   const Context context_;
   LagMeter lag_{context_.host};

@@ -22,8 +22,8 @@ constexpr int64_t kComparedRevisions = 64;
 // Each method that returns a bool returns false once the outcome is decided.
 class StepReader {
  public:
-  StepReader(const Context& context, const ChainTip& tip, const std::string& path)
-      : context_(context), tip_(tip), path_(path), last_revision_(tip.step.revision) {}
+  StepReader(const Context& context, const ChainTip& tip, const std::string& path, bool is_last)
+      : context_(context), tip_(tip), path_(path), is_last_(is_last), last_revision_(tip.step.revision) {}
 
   StepOutcome Run() {
     if (ReadChunks() && (writer_ || BeginStep())) EndStep();
@@ -43,7 +43,8 @@ class StepReader {
   }
 
   bool ReadChunks() {
-    const std::string doubt = context_.ConfirmCurrent();
+    const std::string doubt =
+        is_last_ && tip_.maybe_state ? "the member is stopping" : context_.ConfirmCurrent();
     // A lagging member must not take the chain for another history's.
     if (!doubt.empty() && !tip_.maybe_state) return Decide(Kind::kFailed, doubt);
     const int64_t from =
@@ -202,6 +203,7 @@ class StepReader {
   const Context& context_;
   const ChainTip& tip_;
   const std::string& path_;
+  const bool is_last_;
   continuous::Step step_;
   continuous::ResumePoint point_;
   StateTable state_;
@@ -215,8 +217,9 @@ class StepReader {
 
 }  // namespace
 
-StepOutcome WriteNextStep(const Context& context, const ChainTip& tip, const std::string& path) {
-  return StepReader(context, tip, path).Run();
+StepOutcome WriteNextStep(const Context& context, const ChainTip& tip, const std::string& path,
+                          bool is_last) {
+  return StepReader(context, tip, path, is_last).Run();
 }
 
 }  // namespace keyway::backup

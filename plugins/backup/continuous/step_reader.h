@@ -35,7 +35,8 @@ struct StepOutcome {
   continuous::SegmentName name;  // For kWritten. It lacks the cluster and the chain.
 };
 
-// Reads the changes since `tip` from the kernel, and writes them to a new segment at `path`.
-StepOutcome WriteNextStep(const Context& context, const ChainTip& tip, const std::string& path);
+// Reads the changes since `tip` from the kernel, and writes them to a new segment at `path`. The last step before a stop
+// does not wait for a quorum, because the other members may have stopped already.
+StepOutcome WriteNextStep(const Context& context, const ChainTip& tip, const std::string& path, bool is_last);
 
 }  // namespace keyway::backup

@@ -22,7 +22,7 @@ Upkeep::Upkeep(const Context* context)
 void Upkeep::SetTip(const std::optional<SegmentName>& tip) {
   const std::lock_guard lock(mutex_);
   tip_ = tip;
-  is_requested_ = true;
+  is_requested_ = tip.has_value();
 }
 
 void Upkeep::RequestCheck() {
@@ -50,11 +50,11 @@ void Upkeep::Tick() {
   const int64_t period_ms = is_requested_ || !replaced_.empty()
                                 ? std::min(5 * options.upload_every_ms, kBusyPeriodMsMax)
                                 : std::min(options.retention_ms / 2, kIdlePeriodMsMax);
-  if (!tip_ || now_ms < round_ms_ + period_ms) return;
-  const SegmentName tip = *tip_;
+  if ((!tip_ && !is_requested_) || now_ms < round_ms_ + period_ms) return;
+  const std::optional<SegmentName> tip = tip_;
   is_requested_ = false;
   lock.unlock();
-  const std::string error = CatchErrors([&] { return RunRound(tip); });
+  const std::string error = CatchErrors([&] { return tip ? RunRound(*tip) : RunRoundWithoutChain(); });
   round_ms_ = context_->MonoMs();
   if (error.empty() || !context_->IsUploader() || !context_->Wait(0)) return;
   if (warned_ms_ != 0 && now_ms < warned_ms_ + kWarnPeriodMs) return;
@@ -84,7 +84,18 @@ std::string Upkeep::RunRound(const SegmentName& tip) {
     return "";
   }
   const std::string error = Tidy(*chain, tip);
-  return error.empty() ? DeleteExpired(chains, tip.chain) : error;
+  // A merge fails in a full destination, and only this deletion frees space.
+  const std::string deletion_error = DeleteExpired(chains, tip.chain);
+  return error.empty() ? deletion_error : error;
+}
+
+// The full backup that starts the next chain may need the space of the expired ones.
+std::string Upkeep::RunRoundWithoutChain() {
+  std::vector<BackupPlace::File> files;
+  if (std::string error = place_->List(&files); !error.empty()) return error;
+  std::vector<Chain> chains = continuous::FindChains(files);
+  std::erase_if(chains, [&](const Chain& chain) { return !context_->IsOwn(chain); });
+  return DeleteExpired(chains, /*current_chain=*/0);
 }
 
 std::string Upkeep::Tidy(const Chain& chain, const SegmentName& tip) {

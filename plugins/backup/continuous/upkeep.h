@@ -41,6 +41,7 @@ class Upkeep {
 
  private:
   std::string RunRound(const continuous::SegmentName& tip);
+  std::string RunRoundWithoutChain();
   std::string Tidy(const continuous::Chain& chain, const continuous::SegmentName& tip);
   std::string DeleteReplaced(const continuous::Chain& chain, const continuous::SegmentName& tip);
   std::string Merge(std::span<const continuous::SegmentName> group);

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <chrono>
 #include <map>
 #include <nlohmann/json.hpp>
 #include <utility>
@@ -53,7 +54,28 @@ Uploader::Uploader(const Parts& parts)
       place_(BackupPlace::Of(context_.to, context_.access, context_.stop)) {}
 
 void Uploader::Tick() {
-  if (Load(context_.node->serving) == 0) return;
+  if (is_last_tick_) return;
+  is_last_tick_ = is_stopping_;
+  if (is_last_tick_) parts_.hold->Tick();  // The applied index must include every acknowledged write.
+  std::string error = RunIfDue();
+  if (!is_last_tick_) return;
+  if (error.empty() && is_uploading_ && !session_) error = "the full backup has not finished";
+  last_error_.set_value(std::move(error));
+}
+
+void Uploader::UploadLastChanges() {
+  constexpr std::chrono::seconds kWaitMax{3};
+  if (!context_.IsUploader()) return;
+  std::future<std::string> result = last_error_.get_future();
+  is_stopping_ = true;
+  const std::string error =
+      result.wait_for(kWaitMax) == std::future_status::ready ? result.get() : "it did not finish in time";
+  if (error.empty()) return;
+  context_.log.Warn("backup_last_upload_failed", {{"to", context_.to}, {"reason", error}});
+}
+
+std::string Uploader::RunIfDue() {
+  if (Load(context_.node->serving) == 0) return "";
   if (!std::exchange(has_cleared_parts_, true)) {
     // A crash may have left them in clear text, and this member may never upload again.
     for (const char* kind : {"", ".step", ".merge"}) (void)context_.ClearPartPath(kind);
@@ -64,9 +86,9 @@ void Uploader::Tick() {
   if (std::exchange(term_, term) != term || is_uploader != is_uploading_) Resign();
   is_uploading_ = is_uploader;
   const int64_t now_ms = context_.MonoMs();
-  if (!IsDue(now_ms)) return;
+  if (!IsDue(now_ms)) return "";
   last_ms_ = now_ms;
-  const std::string error = CatchErrors([&] {
+  std::string error = CatchErrors([&] {
     if (is_uploader) return Advance();
     FollowLeader();
     return std::string();
@@ -76,6 +98,7 @@ void Uploader::Tick() {
   } else if (is_uploader && context_.IsUploader() && context_.Wait(0)) {
     NoteFailure(error, now_ms);
   }
+  return error;
 }
 
 void Uploader::Resign() {
@@ -89,7 +112,7 @@ bool Uploader::IsDue(int64_t now_ms) const {
   constexpr int64_t kUrgentPeriodMs = 200;
   constexpr int64_t kFollowPeriodMs = 5'000;
   constexpr int64_t kUrgentFollowPeriodMs = 500;
-  if (last_ms_ == 0) return true;
+  if (last_ms_ == 0 || is_last_tick_) return true;
   const int64_t waited_ms = now_ms - last_ms_;
   if (!is_uploading_)
     return waited_ms >= (parts_.hold->is_blocking() ? kUrgentFollowPeriodMs : kFollowPeriodMs);
@@ -238,7 +261,7 @@ std::string Uploader::Upload() {
   Session& session = *session_;
   if (!session.tip.maybe_state || parts_.hold->applied_index() > session.saved_index) {
     const std::string path = context_.ClearPartPath(".step");
-    StepOutcome outcome = WriteNextStep(context_, session.tip, path);
+    StepOutcome outcome = WriteNextStep(context_, session.tip, path, /*is_last=*/is_last_tick_);
     outcome.name.cluster = session.base.cluster;
     outcome.name.chain = session.base.chain;
     std::string error = outcome.kind == Kind::kFailed ? outcome.reason : "";

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 #pragma once
 
+#include <atomic>
 #include <cstdint>
+#include <future>
 #include <memory>
 #include <optional>
 #include <set>
@@ -33,6 +35,8 @@ class Uploader {
 
   // Does whatever is due. Call it several times a second.
   void Tick();
+  // [control] Makes the next tick upload what has been applied, and waits briefly for that. Call it once, at a stop.
+  void UploadLastChanges();
 
  private:
   struct Session {
@@ -43,6 +47,8 @@ class Uploader {
     bool is_tentative = false;  // If the chain cannot be continued, that is not a gap.
   };
 
+  // Returns the error text of an upload that failed.
+  std::string RunIfDue();
   // Ends the work on the chain, and cancels a running full backup.
   void Resign();
   void FollowLeader();
@@ -74,7 +80,9 @@ class Uploader {
   // These times are monotonic.
   int64_t last_ms_ = 0, retry_ms_ = 0, next_full_backup_ms_ = 0, failing_since_ms_ = 0, logged_ms_ = 0;
   int full_backup_failures_ = 0;
-  bool is_uploading_ = false, has_cleared_parts_ = false;
+  bool is_uploading_ = false, has_cleared_parts_ = false, is_last_tick_ = false;
+  std::atomic<bool> is_stopping_ = false;
+  std::promise<std::string> last_error_;  // The result of the last tick.
 };
 
 }  // namespace keyway::backup
