@@ -46,10 +46,19 @@ BackupChain::Point FindReach(const BackupChain& chain, int64_t time_ms) {
   return reach;
 }
 
-// `begun` has the chains of one cluster that start by `time_ms`. The last one defines the history, but a chain that
-// overlaps it may reach further.
+// Leaves out the history that a failover or a recovery has replaced. An isolated site can still start chains in it.
+ChainList ListChainsOfNewestHistory(const ChainList& own) {
+  int64_t highest = 0;
+  for (const BackupChain* chain : own) highest = std::max(highest, chain->first.revision);
+  return FilterChains(own, [highest](const BackupChain& chain) {
+    return chain.last.revision >= highest - kNewHistoryRevisionsMin;
+  });
+}
+
+// `begun` has the chains of one cluster that start by `time_ms`. The last one of the newest history counts, but a chain
+// that overlaps it may reach further.
 const BackupChain* FindBestChain(const ChainList& begun, int64_t time_ms) {
-  const ChainList usable = ListUsableChains(begun);
+  const ChainList usable = ListChainsOfNewestHistory(ListUsableChains(begun));
   if (usable.empty()) return nullptr;
   const BackupChain::Point start = usable.back()->first;
   const auto rank = [time_ms](const BackupChain* chain) {
@@ -58,8 +67,7 @@ const BackupChain* FindBestChain(const ChainList& begun, int64_t time_ms) {
   };
   const BackupChain* best = usable.back();
   for (const BackupChain* chain : usable) {
-    const bool is_superseded = chain->last.time_ms < start.time_ms ||
-                               chain->last.revision < start.revision - kNewHistoryRevisionsMin;
+    const bool is_superseded = chain->last.time_ms < start.time_ms;
     if (!is_superseded && rank(chain) > rank(best)) best = chain;
   }
   return best;
@@ -134,6 +142,18 @@ void ReviewShortfall(const ChainList& own, const BackupChain& best, int64_t time
   }
 }
 
+void NoteReplacedHistory(const ChainList& begun, const BackupChain& best, ChainChoice* choice) {
+  const ChainList later = FilterChains(ListUsableChains(begun), [&best](const BackupChain& chain) {
+    return chain.last.time_ms > best.first.time_ms &&
+           chain.last.revision < best.first.revision - kNewHistoryRevisionsMin;
+  });
+  if (later.empty()) return;
+  choice->notes.push_back("members that a failover or a recovery had replaced wrote backups until " +
+                          DescribePoint(later.back()->last) +
+                          ". Those are not used. To restore their state instead, use --revision " +
+                          std::to_string(later.back()->last.revision));
+}
+
 const BackupChain* ChooseByTime(const ChainList& chains, const RestoreTarget& target, ChainChoice* choice) {
   const int64_t time_ms = target.time_ms.value_or(kEndOfTimeMs);
   const ChainList begun =
@@ -157,6 +177,7 @@ const BackupChain* ChooseByTime(const ChainList& chains, const RestoreTarget& ta
   const BackupChain* const best = FindBestChain(ListChainsOfCluster(begun, cluster), time_ms);
   if (best != nullptr) {
     ReviewShortfall(own, *best, time_ms, choice);
+    NoteReplacedHistory(ListChainsOfCluster(begun, cluster), *best, choice);
     return best;
   }
   const ChainList usable = ListUsableChains(begun);

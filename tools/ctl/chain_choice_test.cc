@@ -74,6 +74,19 @@ TEST(ChainChoice, IgnoresAnOldSiteThatKeepsWritingAfterAFailover) {
   EXPECT_EQ(ChooseAtTime(chains, 4000).index, 0U);
 }
 
+TEST(ChainChoice, IgnoresAChainThatTheOldSiteStartsAfterAFailover) {
+  const Chains chains = {MakeContinuousChain(1, {1000, 1}, {7000, 70}),
+                         MakeContinuousChain(1, {5000, 1'000'000'000'040}, {8000, 1'000'000'000'050}),
+                         MakeContinuousChain(1, {7000, 70}, {9000, 90}),
+                         MakeContinuousChain(1, {9000, 90}, {9500, 95})};
+  EXPECT_EQ(ChooseAtTime(chains, 7500).index, 1U);
+  const ChainChoice newest = ChooseChain(chains, {});
+  EXPECT_EQ(newest.index, 1U);
+  ASSERT_EQ(newest.notes.size(), 1U);
+  EXPECT_TRUE(newest.notes[0].ends_with("--revision 95"));
+  EXPECT_EQ(ChooseAtRevision(chains, 95).index, 3U);
+}
+
 TEST(ChainChoice, RefusesATimeInAGapButNotInAnIdlePeriod) {
   Chains chains = {MakeContinuousChain(1, {1000, 1}, {4000, 40}),
                    MakeContinuousChain(1, {8000, 41}, {9000, 70})};
