@@ -64,7 +64,7 @@ def preview(folder, *flags, **options):
 
 def record_history(node):
     client, marks = node.client, {}
-    client.put(b"old", b"in the full backup")
+    client.put(b"old", b"unchanged")
     wait_until_saved(node)
     client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=LEASE, TTL=3600))
     client.Auth.UserAdd(rpc.AuthUserAddRequest(name="alice", password="secret"))
@@ -90,9 +90,13 @@ def record_history(node):
 @pytest.fixture(scope="module")
 def recording(tmp_path_factory):
     folder = tmp_path_factory.mktemp("recording") / "backups"
-    options = {"tls": "0", "encryption": "0", "observers": make_section(folder)}
-    with Cluster("keyway", 1, f"restore-recording-{paths.WORKER}", **options) as cluster:
-        marks = record_history(cluster.start().one)
+    with Cluster("keyway", 1, f"restore-recording-{paths.WORKER}", tls="0", encryption="0") as cluster:
+        cluster.start().one.client.put(b"base", b"in the full backup")
+        cluster.one.stop()
+        cluster.options["observers"] = make_section(folder)
+        # A write during the full backup could share its time, which would make that time ambiguous.
+        wait_until_saved(cluster.start().one)
+        marks = record_history(cluster.one)
         cluster.one.stop()
     return Recording(folder, marks)
 
