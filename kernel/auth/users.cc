@@ -71,6 +71,13 @@ Outcome Users::Begin(const Change& change) {
   return outcome;
 }
 
+void Users::SkipRevisions(uint64_t count) {
+  std::string before = EncodeSettings();
+  if (before.empty()) return;  // Without users, the revision is not stored, and there is no key for tokens.
+  revision_ += count;
+  items_.push_back({0, std::move(before), EncodeSettings()});
+}
+
 Outcome Users::Do(const Change& change) {
   switch (change.kind) {
     case ChangeKind::kEnable:

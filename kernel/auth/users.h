@@ -97,6 +97,8 @@ class Users {
   Outcome Begin(const Change& change);
   bool Step(size_t users_max);
   bool is_changing() const { return each_.has_value(); }
+  // Raises the revision above those in the tokens of a lost site, so that a later password change ends those tokens too.
+  void SkipRevisions(uint64_t count);
 
   bool is_enabled() const { return is_enabled_; }
   uint64_t revision() const { return revision_; }  // Grows with each change.

@@ -84,6 +84,8 @@ std::vector<Failover> ReadFailovers(const State& state, uint64_t epoch) {
 void ApplyFailoverTo(State* state, Failover failover, uint64_t previous_epoch) {
   failover.fork_revision = state->mvcc->revision();
   state->mvcc->SkipRevisions(failover.revision_jump);
+  state->users.SkipRevisions(static_cast<uint64_t>(failover.revision_jump));
+  state->SaveUsers();
   for (const int64_t lease : state->leases->ListCheckpointed()) state->ApplyLeaseCheckpoint(lease, 0);
   // The promotions come first, because the last voter cannot be demoted. A change fails if it is not needed.
   const auto members = state->members.members();

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // A Failover is the command that begins an epoch. The applied ones are kept in a rule, so that a member that returns later
-// can tell whether its own log belongs to the cluster's history. See docs/adr/0040.
+// can tell whether its own log belongs to the cluster's history. See docs/adr/0036.
 //
 //   failover: varint epoch | bytes site | varint count | u64 voter, each | varint count | (varint term | varint index),
 //             each | varint committed revision | varint fork revision | varint revision jump
@@ -46,7 +46,7 @@ std::optional<std::vector<Failover>> DecodeFailovers(std::string_view bytes);
 
 // Returns the failovers that led to `epoch`. It ignores those that a backup brought from another cluster.
 std::vector<Failover> ReadFailovers(const State& state, uint64_t epoch);
-// Skips revisions, compacts the history, resets the leases, and makes the site's members the only voters.
+// Skips revisions of keys and users, compacts the history, resets the leases, and makes the site's members the only voters.
 void ApplyFailoverTo(State* state, Failover failover, uint64_t previous_epoch);
 
 }  // namespace keyway::core

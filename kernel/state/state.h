@@ -101,10 +101,10 @@ class State {
   void ClearUpkeep();
   // The member, or its absence, and what the cluster knows of removed ones; 0: only that.
   void SaveMember(uint64_t id);
+  void SaveUsers();
 
  private:
   void MakeKeys();
-  void SaveUsers();
   void SaveItem(Table table, std::string_view key, std::string_view value, bool exists);
 
   const mvcc::Options options_;

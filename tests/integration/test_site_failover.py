@@ -158,3 +158,45 @@ def test_only_an_administrator_fails_over_and_the_most_advanced_member_leads(lab
         run_ctl([east], "site", "failover", "east", root, "--yes")
         put = json.loads(run_ctl([east], "put", "last", "3", root, "-w", "json").stdout)
         assert put["header"]["revision"] > 2 * JUMP
+
+
+@pytest.mark.slow
+def test_no_revision_of_keys_or_users_is_used_by_both_sites(label):
+    root = "--user=root:secret"
+
+    def wait_until_serving(node):
+        wait_until(
+            f"{node.name} serves", lambda: run_ctl([node], "get", "key", root, code=None).returncode == 0, 60
+        )
+
+    with TwoSites(label, east=1, west=1) as sites:
+        east, west = sites.start().east[0], sites.west[0]
+        for name in ("root", "alice"):
+            east.client.Auth.UserAdd(rpc.AuthUserAddRequest(name=name, password="secret"))
+            east.client.Auth.UserGrantRole(rpc.AuthUserGrantRoleRequest(user=name, role="root"))
+        east.client.Auth.AuthEnable(rpc.AuthEnableRequest())
+        run_ctl([west], "get", "key", root)
+        sites.link.cut()
+        run_ctl([east], "role", "add", "lost", root)
+        login = east.client.Auth.Authenticate(rpc.AuthenticateRequest(name="alice", password="secret"))
+        token = [("token", login.token)]
+        run_ctl([west], "site", "failover", "west", root, "--force", "--yes")
+        west.kill()
+        wait_until_serving(west.start())
+
+        # A new password must also end the tokens that the old site issued after the link had failed.
+        promoted_revision = west.client.KV.Put(rpc.PutRequest(key=b"key"), metadata=token).header.revision
+        change = rpc.AuthUserChangePasswordRequest(name="alice", password="new")
+        west.client.Auth.UserChangePassword(change, metadata=token)
+        with pytest.raises(grpc.RpcError) as refusal:
+            west.client.KV.Put(rpc.PutRequest(key=b"key"), metadata=token)
+        assert refusal.value.code() == grpc.StatusCode.UNAUTHENTICATED
+
+        sites.link.heal()
+        wait_until_fenced([east])
+        west.kill()
+        east.stop()
+        run_ctl([east], "member", "recover", "--data-dir", east.data_dir, "--force", "--yes")
+        wait_until_serving(east.start())
+        put = json.loads(run_ctl([east], "put", "key", "1", root, "-w", "json").stdout)
+        assert put["header"]["revision"] == promoted_revision + JUMP

@@ -8,6 +8,7 @@
 #include "kernel/engine/salvage.h"
 #include "kernel/engine/stray_records.h"
 #include "kernel/replica/log/log_owner.h"
+#include "kernel/replica/membership/fence.h"
 #include "kernel/replica/membership/replace_hint.h"
 #include "kernel/replica/settings.h"
 #include "kernel/replica/snapshot/restored_state.h"
@@ -71,7 +72,10 @@ bool OfflineRecovery::PlanNewCluster(const std::vector<std::string>& peer_urls, 
   plan_.member_id = self.id;
   plan_.name = self.name;
   plan_.peer_urls = self.peer_urls;
-  if (!plan_.is_whole) plan_.next_revision += kRevisionsSkipped;
+  // The site that replaced a fenced member has skipped revisions too, and has used those that follow.
+  const int64_t promoted_revision = Fence::FindPromotedRevision(meta_.failover.superseded);
+  if (!plan_.is_whole)
+    plan_.next_revision = std::max(plan_.revision, promoted_revision) + kRevisionsSkipped + 1;
   membership.BeginAnew(identity.cluster_id, std::move(self));
   parts_.state->ClearUpkeep();
   return true;

@@ -13,9 +13,12 @@ namespace keyway::core {
 void Fence::Tick() {
   const raft::Raft* const raft = parts_.raft.get();
   if (raft == nullptr) return;
+  // A follower may be the only member that reaches the old site, over a connection that needs no new handshake.
+  const bool is_due =
+      raft->role() != raft::Role::kFollower || parts_.self->ticks % parts_.self->config.election_ticks == 0;
   if (!fencing_notice_.empty()) {
     parts_.raft->Retire();  // The end of a snapshot that was under way allows Raft to campaign again.
-  } else if (raft->role() == raft::Role::kFollower || raft->applied_epoch() + raft->takeover_epoch() == 0) {
+  } else if (!is_due || raft->applied_epoch() + raft->takeover_epoch() == 0) {
     return;
   }
   for (const uint64_t id : parts_.roster->PeerIds()) Notify(id);
@@ -152,6 +155,14 @@ void Fence::Close(const Notice& notice, std::string_view bytes) {
       "unreplicated writes and make it a standby";
   self.rare_metrics.SetFenced(true);
   Log(self.logger, KW_LOG_ERROR, "site_fenced", {{"fork_revision", fork_revision_}, {"reason", self.fence}});
+}
+
+int64_t Fence::FindPromotedRevision(std::string_view saved) {
+  Reader reader(saved);
+  (void)reader.Fixed64();
+  const std::optional<Notice> notice = Decode(reader.Raw(reader.remaining()));
+  if (!notice.has_value() || notice->history.empty()) return 0;
+  return notice->history.back().fork_revision + notice->history.back().revision_jump;
 }
 
 void Fence::Restore(std::string_view saved) {

@@ -3,7 +3,7 @@
 // Fence keeps the epochs of a cluster apart. Raft assumes that all members agree on the committed entries, which does not
 // hold across a failover. A member therefore enters a later epoch only after a notice has shown that the epoch keeps all
 // its committed entries. If a committed failover has dropped one, or has taken the member's vote, the member is fenced: it
-// leaves Raft, refuses clients, and keeps its data until an administrator lets it rejoin. See docs/adr/0040.
+// leaves Raft, refuses clients, and keeps its data until an administrator lets it rejoin. See docs/adr/0036.
 //
 //   kEpochNotice: u64 the receiver's incarnation | notice
 //   notice:       u64 the sender's term | u64 epoch | u8 is committed | history, as in state/failover.h
@@ -52,6 +52,8 @@ class Fence {
 
   // Call it once Raft has started. `saved` is the item kMetaSuperseded, or empty.
   void Restore(std::string_view saved);
+  // Returns the revision at which the promoted site began, according to that item, or 0.
+  static int64_t FindPromotedRevision(std::string_view saved);
   void Tick();
   // Sends this member's notice, if it has one. `incarnation` is used if no other is known for the peer.
   void Notify(uint64_t peer, uint64_t incarnation = 0) const;

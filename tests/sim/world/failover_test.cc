@@ -407,5 +407,46 @@ TEST(SiteFailover, GoesBackAndForthUnderRandomFaults) {
   }
 }
 
+TEST(SiteFailover, AFollowerOfThePromotedSiteFencesTheOldSiteOverAnOpenConnection) {
+  FailoverWorld sites(6);
+  sites.Cut(kWestSlot, kEastSlot);
+  sites.Cut(kWestSlot + 1, kEastSlot);
+  sites.Pass(3 * kSecond);
+  ASSERT_EQ(sites.Call(sites.FindCandidate(kWestSlot, kWestSlot + 2), KW_FAILOVER_PROMOTE).code, KW_OK);
+  const auto are_fenced = [&] { return sites.IsFenced(0) && sites.IsFenced(1) && sites.IsFenced(2); };
+  ASSERT_TRUE(sites.Run(10 * kSecond, are_fenced)) << sites.Describe();
+  sites.Settle(kWestSlot);
+}
+
+// Any standby member may be told to fail over at any time, while the old site keeps running and links come and go.
+TEST(SiteFailover, SurvivesMistakenCommandsWhileLinksComeAndGo) {
+  for (uint64_t seed = 1; seed <= 4; ++seed) {
+    SCOPED_TRACE(seed);
+    FailoverWorld sites(seed);
+    Random& random = sites.world.random();
+    for (int step = 0; step < 80; ++step) {
+      const size_t slot = random.Below(kAllSlots), standby = kWestSlot + random.Below(kSiteSlots);
+      sites.SubmitPut(random.Below(kAllSlots));
+      const uint64_t choice = random.Below(12);
+      if (choice == 0) sites.CutSites();
+      if (choice == 1) sites.Cut(slot, random.Coin() ? kEastSlot : kWestSlot);
+      if (choice == 2 || choice == 3) sites.Cut(slot, random.Coin() ? kEastSlot : kWestSlot, false);
+      if (choice == 4 && sites.CoreOf(slot) != nullptr)
+        sites.world.node(slot).DieAtCall(1 + random.Below(30));
+      if (choice == 5 || choice == 6) sites.world.Start(slot);
+      if (choice >= 7 && choice <= 9) sites.Submit(standby, KW_FAILOVER_PROMOTE);
+      if (choice == 10) sites.TryRejoin(slot);
+      sites.Pass(random.Below(random.Coin() ? 5 : 500) * kMillisecond);
+    }
+    sites.world.network().HealAll();
+    for (size_t slot = 0; slot < kAllSlots; ++slot) sites.world.Start(slot);
+    sites.CutSites();
+    for (size_t slot = kWestSlot; slot < kAllSlots; ++slot) sites.world.Start(slot);
+    ASSERT_TRUE(sites.FailOver(kWestSlot)) << sites.Describe();
+    sites.Settle(kWestSlot);
+    ASSERT_FALSE(HasFailure());
+  }
+}
+
 }  // namespace
 }  // namespace keyway::sim
