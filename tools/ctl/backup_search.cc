@@ -3,11 +3,13 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <filesystem>
 #include <functional>
 #include <limits>
 #include <set>
 #include <utility>
 
+#include "backup/continuous/names.h"
 #include "context.h"
 #include "point_in_time.h"
 #include "remote_backup.h"
@@ -136,6 +138,43 @@ std::string ExplainNoMatch(const BackupFolder& folder, const RestoreTarget& targ
          ", and the last restorable time is " + DescribePoint(newest->last);
 }
 
+// A cluster that lost all its disks may have started empty, even with its old ID, and written the newest backups.
+void NoteLongerHistory(const RestoreTarget& target, FoundBackup* found) {
+  if (target.revision != 0) return;
+  const BackupChain* longer = nullptr;
+  for (const BackupChain& chain : found->folder.chains) {
+    const bool is_eligible = chain.is_usable() && chain.kind != BackupChain::Kind::kManual &&
+                             (target.cluster == 0 || chain.cluster == target.cluster);
+    if (is_eligible && chain.last.time_ms < found->maybe_chain->first.time_ms &&
+        chain.last.revision > found->state->revision()) {
+      longer = &chain;
+    }
+  }
+  if (longer == nullptr) return;
+  found->notes.push_back("this state has revision " + std::to_string(found->state->revision()) +
+                         ", but an earlier history reached " + DescribePoint(longer->last) +
+                         ". If the cluster then started empty by mistake, use --time " +
+                         FormatPointInTime(longer->last.time_ms));
+}
+
+// Opens files that were named one by one.
+std::string OpenNamedFiles(const std::vector<std::string>& paths, int64_t revision,
+                           const BackupState::Options& options, FoundBackup* out) {
+  for (const std::string& path : paths) {
+    const std::string name = std::filesystem::path(path).filename();
+    if (continuous::ParseSegmentName(name)) {
+      return path + " is one part of a continuous backup. Specify its folder instead of files";
+    }
+    if (revision == 0 && continuous::ParseBaseName(name)) {
+      out->notes.push_back(path + " is only the start of a continuous backup, and lacks all later changes. " +
+                           "For the newest state, specify its folder");
+    }
+  }
+  out->state = std::make_unique<BackupState>(options);
+  const std::string error = out->state->OpenFiles(paths);
+  return error.empty() ? out->state->CutAt(revision) : error;
+}
+
 std::string SearchFolder(const std::string& where, const RestoreTarget& target,
                          const BackupState::Options& options, FoundBackup* out) {
   std::string error = ListBackupFolder(where, options.s3_endpoint, &out->folder);
@@ -154,6 +193,7 @@ std::string SearchFolder(const std::string& where, const RestoreTarget& target,
   if (!error.empty()) return error;
   if (!out->state) return ExplainNoMatch(out->folder, target);
   if (!out->state->note().empty()) out->notes.push_back(out->state->note());
+  NoteLongerHistory(target, out);
   return "";
 }
 
@@ -173,13 +213,16 @@ std::string FindBackup(const std::vector<std::string>& sources, const RestoreTar
     return SearchFolder(first, target, options, out);
   }
   if (needs_folder) {
+    std::error_code code;
+    if (!ParseS3Url(first) && !std::filesystem::exists(std::filesystem::status(first, code))) {
+      const std::string cause = code.message();
+      return "cannot read " + std::filesystem::absolute(first, code).string() + ": " + cause;
+    }
     return std::string(target.time_ms ? "--time" : "--cluster-id") +
            " needs one folder of backups, such as the [backup] destination, but " +
            (sources.size() == 1 ? first + " is not a folder" : "several paths were given");
   }
-  out->state = std::make_unique<BackupState>(options);
-  const std::string error = out->state->OpenFiles(sources);
-  return error.empty() ? out->state->CutAt(target.revision) : error;
+  return OpenNamedFiles(sources, target.revision, options, out);
 }
 
 }  // namespace keyway::ctl

@@ -72,6 +72,8 @@ Fault ApplyRangeEnd(const std::string& range_end, std::string* key, std::string*
 // `maybe_time` is the value of --time, if that is set.
 int RunGet(const Context& context, const GetFlags& flags, const std::string* maybe_time,
            const Arguments& arguments) {
+  const std::string split_time = maybe_time == nullptr ? "" : CheckTimeIsWhole(*maybe_time, arguments);
+  if (!split_time.empty()) return Fail(kBadArguments, split_time);
   etcdserverpb::RangeRequest request;
   const Fault fault = flags.Make(arguments, &request);
   if (fault.code != kOk) return Fail(fault.code, fault.text);

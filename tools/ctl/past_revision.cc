@@ -76,7 +76,11 @@ int SetRevisionByTime(Client* client, const std::string& time, etcdserverpb::Ran
   Fault fault = ParsePastTime(time, &time_us);
   if (fault.code == kOk) fault = FindPastRevision(client, time_us, request->serializable(), &past);
   if (fault.code != kOk) return Fail(fault.code, fault.text);
-  if (past.revision == 0) return Fail(kError, past.doubt);
+  if (past.revision == 0) {
+    return Fail(kError, past.doubt +
+                            ". `keywayctl rewind --from FOLDER_OR_URL --to-prefix` can copy older keys from "
+                            "the backups");
+  }
   if (!past.doubt.empty()) std::fprintf(stderr, "Warning: %s.\n", past.doubt.c_str());
   request->set_revision(past.revision);
   return kOk;

@@ -153,6 +153,20 @@ std::string ParsePointInTime(std::string_view text, int64_t now_ms, int64_t* tim
   return "";
 }
 
+bool IsAge(std::string_view text) { return ParseAgeMs(go_syntax::TrimSpace(text)).has_value(); }
+
+std::string CheckTimeIsWhole(const std::string& text, const std::vector<std::string>& arguments) {
+  if (arguments.size() < 2) return "";
+  const auto rest = std::ranges::find_if(arguments, [&text](const std::string& argument) {
+    // "z" and "2000" could continue a time, but are more likely the end of a key range.
+    const bool is_likely_key = argument.size() < 2 || TimeScanner(argument).CountDigits() == argument.size();
+    const std::string joined = text + " " + argument;
+    return !is_likely_key && (IsAge(joined) || ParseTimestampMs(joined));
+  });
+  if (rest == arguments.end()) return "";
+  return "--time: put a time that has a space in quotes: --time \"" + text + " " + *rest + "\"";
+}
+
 std::string FormatPointInTime(int64_t time_ms) {
   const std::time_t seconds = time_ms / 1000;
   std::tm fields = {};

@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <string>
 #include <string_view>
+#include <vector>
 
 namespace keyway::ctl {
 
@@ -25,6 +26,12 @@ int64_t ReadWallClockMs();
 //
 // A time after `now_ms` is valid, because the caller knows best what it means. Returns an error text that names --time.
 std::string ParsePointInTime(std::string_view text, int64_t now_ms, int64_t* time_ms);
+
+// Returns whether the text is an age, whose meaning depends on the current time.
+bool IsAge(std::string_view text);
+
+// Returns an error text if one of several arguments is the rest of a time that has a space and lacked quotes.
+std::string CheckTimeIsWhole(const std::string& text, const std::vector<std::string>& arguments);
 
 // Returns a text such as "2026-12-30T14:05:00.250Z", which ParsePointInTime() reads back exactly.
 std::string FormatPointInTime(int64_t time_ms);

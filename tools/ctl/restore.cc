@@ -497,8 +497,10 @@ void AddRestoreCommands(Command* root, Command* snapshot, const std::string* s3_
           return Fail(kBadArguments,
                       "specify the full backup, followed by any incremental backups in order, or a folder of backups");
         }
-        const std::string error = ParseRestoreTarget(*self, *target, &flags->target);
+        std::string error = ParseRestoreTarget(*self, *target, &flags->target);
+        if (error.empty() && flags->target.time_ms) error = CheckTimeIsWhole(target->time, arguments);
         if (!error.empty()) return Fail(kBadArguments, error);
+        flags->is_time_an_age = IsAge(target->time);
         flags->files = arguments;
         flags->s3_endpoint = *s3_endpoint;
         if (flags->data_directory.empty() &&

@@ -21,6 +21,7 @@ struct RestoreFlags {
   bool skips_checksum = false, skips_log = false, marks_compacted = false;
   int64_t bump = 0;
   RestoreTarget target;
+  bool is_time_an_age = false;
   bool is_dry_run = false;
   int64_t ignored_map_bytes = 0;
   bool is_quiet = false;

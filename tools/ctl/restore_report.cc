@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "restore_report.h"
 
+#include <cstdio>
+#include <cstdlib>
 #include <string>
 #include <string_view>
 
@@ -36,6 +38,15 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Foun
                    Keywayd::Said said) {
   const int64_t revision = found.state->revision();
   const std::string cluster = said["cluster"].empty() ? "" : said["cluster"].front();
+  // With restore_from, only one member restores.
+  const bool is_automatic = std::getenv("KEYWAY_INTERNAL_RESTORE_INCARNATIONS") != nullptr;
+  if (flags.is_time_an_age && flags.target.time_ms && said["voter"].size() > 1 && !is_automatic) {
+    std::fprintf(
+        stderr,
+        "Warning: do not repeat this age on the other members. It would mean a later time there, and "
+        "create separate clusters. Use --time %s.\n",
+        FormatPointInTime(*flags.target.time_ms).c_str());
+  }
   if (context.flags.is_json()) {
     Json json = {{"revision", revision + flags.bump}, {"clusterId", cluster}, {"voters", said["voter"]}};
     AddRestoreSource(found, &json);

@@ -139,6 +139,10 @@ int ListFolder(const Context& context, const std::string& where, const std::stri
   const std::string error =
       shows_ranges ? ListBackupFolder(where, endpoint, &folder) : ListBackupFiles(where, endpoint, &folder);
   if (!error.empty()) return Fail(kInvalidInput, error);
+  if (shows_ranges && folder.chains.empty()) {
+    std::fprintf(stderr, "Warning: %s has no backup. Check the path: subfolders are not searched.\n",
+                 where.c_str());
+  }
   if (!only_ranges) PrintListedFiles(context, folder);
   if (!only_ranges && folder.chains.empty()) return kOk;
   PrintRanges(context, folder.chains);
@@ -194,6 +198,7 @@ int VerifyFiles(const Context& context, const Arguments& files, const BackupStat
   FoundBackup found;
   if (const std::string error = FindBackup(files, {}, options, &found); !error.empty())
     return Fail(kInvalidInput, error);
+  found.PrintNotes();
   if (context.flags.is_json()) {
     PrintJson(Json::array({Json({{"kind", "manual"}, {"toRevision", found.state->revision()}})}));
   } else {

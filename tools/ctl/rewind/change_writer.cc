@@ -121,7 +121,13 @@ class ChangeWriter {
 
   [[nodiscard]] Fault ExplainFailure(int code, const KeyChange& change) const {
     if (code == kInterrupted) return {code, "interrupted"};
-    return {code, "cannot write " + QuoteForTerminal(change.key) + ": " + client_->ErrorWithSilentMembers()};
+    Fault fault = {code,
+                   "cannot write " + QuoteForTerminal(change.key) + ": " + client_->ErrorWithSilentMembers()};
+    if (client_->status().detail() == KW_DETAIL_NO_SPACE) {
+      fault.text +=
+          ". Raise limits.quota_bytes with `keywayctl settings set`, and run `keywayctl alarm disarm`";
+    }
+    return fault;
   }
 
   Client* const client_;

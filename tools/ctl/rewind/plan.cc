@@ -39,6 +39,10 @@ class RewindPlanner {
       return MatchesKeyPattern(pattern, scope_.prefix, rest);
     };
     if (!scope_.patterns.empty() && std::ranges::none_of(scope_.patterns, matches)) return {};
+    if (maybe_current != nullptr && IsNewerThanBackup(maybe_earlier, *maybe_current)) {
+      ++plan_->kept_keys;
+      return {};
+    }
     KeyChange change;
     change.key = scope_.to_prefix + std::string(rest);
     if (maybe_current != nullptr) change.head.mod_revision = maybe_current->mod_revision();
@@ -49,6 +53,15 @@ class RewindPlanner {
   }
 
  private:
+  // The current key's revisions can prove that the backup would undo a write from before the requested time.
+  [[nodiscard]] bool IsNewerThanBackup(const mvccpb::KeyValue* maybe_earlier,
+                                       const mvccpb::KeyValue& current) const {
+    if (scope_.is_missing_only || scope_.prefix != scope_.to_prefix) return false;
+    if (maybe_earlier == nullptr) return current.create_revision() <= scope_.missed_revision;
+    return current.mod_revision() <= scope_.missed_revision &&
+           current.mod_revision() != maybe_earlier->mod_revision();
+  }
+
   Fault PlanWrite(const mvccpb::KeyValue& earlier, const mvccpb::KeyValue* maybe_current, KeyChange change) {
     ++plan_->earlier_keys;
     const auto is_in_place = [&](int64_t lease) {

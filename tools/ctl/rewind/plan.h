@@ -20,6 +20,8 @@ struct RewindScope {
   bool is_missing_only = false;
   bool detaches_leases =
       false;  // A key whose lease has ended is written without one, instead of being skipped.
+  // If the earlier keys are older than requested, this is the requested revision. Otherwise it is 0.
+  int64_t missed_revision = 0;
 };
 
 struct RewindPlan {
@@ -27,6 +29,7 @@ struct RewindPlan {
   uint64_t earlier_keys = 0;    // The selected keys of the earlier state.
   uint64_t unchanged_keys = 0;  // Those of them that need no write.
   uint64_t lost_leases = 0;     // Those of them whose lease has ended.
+  uint64_t kept_keys = 0;  // Keys that existed at `missed_revision`, and that the older state must not undo.
 };
 
 // Sets its argument to the next key in ascending order, or clears it at the end.

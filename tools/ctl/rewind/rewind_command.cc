@@ -3,7 +3,9 @@
 // rewind: returns a prefix to its state at an earlier time or revision.
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
+#include <cctype>
 #include <cstdint>
 #include <cstdio>
 #include <memory>
@@ -32,7 +34,7 @@ constexpr std::array<const char*, KeyChange::kKindCount> kChangeVerbs = {"create
 
 struct RewindFlags {
   RewindScope scope;
-  std::string time, from, s3_endpoint, ended_leases = "skip";
+  std::string time, from, s3_endpoint, config_file, ended_leases = "skip";
   int64_t revision = 0;
   bool is_confirmed = false, is_dry_run = false;
   Command* command = nullptr;
@@ -47,6 +49,8 @@ std::string NamePrefix(const std::string& prefix) {
 Fault CompleteRewindFlags(const Arguments& arguments, RewindFlags* flags) {
   Command& command = *flags->command;
   RewindScope& scope = flags->scope;
+  if (const std::string error = CheckTimeIsWhole(flags->time, arguments); !error.empty())
+    return {kBadArguments, error};
   if (arguments.size() != 1) {
     return {kBadArguments, "rewind needs one argument, the prefix. Put a --match pattern in quotes"};
   }
@@ -148,10 +152,12 @@ class Rewinder {
       error = keys->Open(query);
     }
     if (!error.empty()) return {kError, error};
+    RewindScope scope = flags_.scope;
     if (keys->cluster_id() != 0 && keys->cluster_id() != header_.cluster_id()) {
       std::fprintf(stderr, "Warning: the backups are of cluster %s, and this is cluster %s.\n",
                    HexId(keys->cluster_id()).c_str(), HexId(header_.cluster_id()).c_str());
     } else if (keys->revision() < past.revision) {
+      scope.missed_revision = past.revision;
       std::fprintf(
           stderr,
           "Warning: the backups lack the changes of revisions %s to %s, which are before that time.\n",
@@ -164,7 +170,7 @@ class Rewinder {
       if (!keys->ReadNext(out)) out->Clear();
       return Fault{keys->error().empty() ? kOk : kError, keys->error()};
     };
-    return PlanRewind(&client_, flags_.scope, read, &plan_);
+    return PlanRewind(&client_, scope, read, &plan_);
   }
 
   [[nodiscard]] Fault PrintPreview() const {
@@ -198,7 +204,14 @@ class Rewinder {
                ? "written without a lease, and will never expire."
                : "skipped. To write such keys without a lease, add --ended-leases=detach."));
     }
-    if (plan_.earlier_keys == 0) {
+    if (plan_.kept_keys != 0) {
+      Say(CountKeys(plan_.kept_keys) +
+          " will be left alone: written before that time, but after the backup.");
+    }
+    if (scope.prefix.ends_with('/') && !scope.to_prefix.ends_with('/')) {
+      Say("Warning: the prefix ends with a slash, but --to-prefix does not.");
+    }
+    if (plan_.earlier_keys == 0 && plan_.kept_keys == 0) {
       Say(std::string("Warning: at that revision, no key had this prefix") +
           (scope.patterns.empty() ? "." : " and matched --match."));
     }
@@ -212,7 +225,9 @@ class Rewinder {
     std::string answer;
     const bool has_answer = ReadInputLine(&answer);
     if (::isatty(STDIN_FILENO) == 0 || !has_answer) std::fputs("\n", stderr);
-    if (answer == "y" || answer == "Y" || answer == "yes") return {};
+    std::ranges::transform(answer, answer.begin(),
+                           [](unsigned char letter) { return static_cast<char>(std::tolower(letter)); });
+    if (answer == "y" || answer == "yes") return {};
     return {kError,
             has_answer
                 ? "canceled. Nothing was written"
@@ -278,6 +293,7 @@ int RunRewind(const Context& context, RewindFlags flags, const Arguments& argume
     return Fail(fault.code, fault.text);
   if (context.flags.write_out == "fields" || context.flags.write_out == "protobuf")
     return FailForm(context.flags);
+  UseKeysOfConfig(flags.config_file);
   return Rewinder(context, flags).Run();
 }
 
@@ -302,6 +318,8 @@ void AddRewindCommand(Command* root, const Context* context) {
       ->Add("revision", &flags->revision, "Rewind to this revision.")
       ->Add("from", &flags->from,
             "Folder or s3://BUCKET/FOLDER with backups, used if the store no longer has the history.")
+      ->Add("config", &flags->config_file,
+            "A member's configuration file, whose master keys decrypt the backups in --from.")
       ->Add("missing-only", &flags->scope.is_missing_only,
             "Only create keys that are missing. Change and delete nothing.")
       ->Add("match", &flags->scope.patterns,
