@@ -75,11 +75,15 @@ LinkedBackup DescribeListedBackup(const BackupPlace::File& listed) {
       backup.fault = listed.name + " is truncated or a foreign file: no backup has " +
                      std::to_string(listed.bytes) + " bytes";
     }
+  } else if (listed.bytes <= kBackupDigestBytes) {
+    backup.fault = listed.name + " is truncated or a foreign file: no backup has " +
+                   std::to_string(listed.bytes) + " bytes";
   }
   return backup;
 }
 
 void ReadBackupIds(BackupPlace* place, LinkedBackup* backup) {
+  if (backup->kind == BackupChain::Kind::kManual && !backup->fault.empty()) return;
   std::string head;
   std::string error;
   if (backup->is_increment || backup->kind == BackupChain::Kind::kManual) {
