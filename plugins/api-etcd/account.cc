@@ -293,7 +293,7 @@ void Account::Start(Call* call) {
 }
 
 bool Account::MayShrink(const Call& call) {
-  if (call.answer_size != Size::kManyKeys) return false;
+  if (call.answer_size == Size::kSmall) return false;
   return call.request.kind == KW_REQ_RANGE || (call.request.kind == KW_REQ_TXN && IsRepeatable(call));
 }
 
@@ -301,7 +301,7 @@ bool Account::MayShrink(const Call& call) {
 void Account::ShrinkIfDelayed(Call* call) {
   if (!MayShrink(*call)) return;
   const size_t bytes = call->request.kind == KW_REQ_RANGE ? call->range.reply_bytes_max : call->txn.reply_bytes_max;
-  if (bytes >= call->answer_bytes) return;
+  if (bytes == 0 || bytes >= call->answer_bytes) return;
   answers_.Remove(std::exchange(call->answer_bytes, bytes) - bytes);
   LowerHeadroomBase();
 }

@@ -25,6 +25,16 @@ void DelayQueues::Reschedule(Queues::iterator queue, uint64_t due_ns) {
   schedule_.emplace(due_ns, queue->first);
 }
 
+bool DelayQueues::HasMemoryFor(const Candidate& candidate) const {
+  constexpr uint64_t kSmallBytesMax = 32U << 10;
+  constexpr size_t kSmallRequestsAlways = 8;
+  if (size_ == 0 || bytes_ + candidate.request_bytes <= kBytesMax) return true;
+  if (candidate.request_bytes > kSmallBytesMax) return false;
+  const auto queue = queues_.find(MakeKey(candidate));
+  return queue == queues_.end() ||
+         queue->second.CountRequests(View(candidate.request->caller.address)) < kSmallRequestsAlways;
+}
+
 kw_request* DelayQueues::Add(const Candidate& candidate, uint64_t due_ns, uint64_t queue_requests_max) {
   const std::string_view address = View(candidate.request->caller.address);
   if (size_ >= kRequestsMax && !queues_.contains(MakeKey(candidate))) return candidate.request;
@@ -35,6 +45,7 @@ kw_request* DelayQueues::Add(const Candidate& candidate, uint64_t due_ns, uint64
     if (queue.CountRequests(queue.longest) <= queue.CountRequests(address) + 1) return candidate.request;
     std::deque<Candidate>& longest = queue.connections.find(queue.longest)->second;
     displaced = longest.back().request;
+    bytes_ -= longest.back().request_bytes;
     longest.pop_back();
   } else {
     ++queue.size;
@@ -46,6 +57,7 @@ kw_request* DelayQueues::Add(const Candidate& candidate, uint64_t due_ns, uint64
     queue.turns.push_back(connection);
   }
   connection->second.push_back(candidate);
+  bytes_ += candidate.request_bytes;
   if (connection->second.size() > queue.CountRequests(queue.longest)) queue.longest = address;
   if (is_new) Reschedule(position, due_ns);
   return displaced;
@@ -65,6 +77,7 @@ void DelayQueues::RemoveFirst(const Candidate& first, uint64_t now_ns) {
   Queue& queue = position->second;
   const auto connection = queue.turns.front();
   queue.turns.pop_front();
+  bytes_ -= connection->second.front().request_bytes;
   connection->second.pop_front();
   if (connection->second.empty()) {
     queue.connections.erase(connection);
@@ -81,6 +94,7 @@ std::vector<kw_request*> DelayQueues::RemoveIf(const std::function<bool(const kw
   const auto take = [&](const Candidate& candidate) {
     if (!predicate(*candidate.request)) return false;
     removed.push_back(candidate.request);
+    bytes_ -= candidate.request_bytes;
     return true;
   };
   for (auto next = queues_.begin(); next != queues_.end();) {

@@ -36,6 +36,11 @@ struct Candidate {
 class DelayQueues {
  public:
   static constexpr size_t kRequestsMax = 65536;
+  // A delayed request stays in the API plugin's buffer, which all clients share. This is 3/8 of that buffer's default.
+  static constexpr uint64_t kBytesMax = 96U << 20;
+
+  // Returns whether the candidate fits into kBytesMax. A few small requests of each connection always do.
+  [[nodiscard]] bool HasMemoryFor(const Candidate& candidate) const;
 
   // `due_ns` applies if the queue was empty. A `queue_requests_max` of 0 means no limit. If there is no room, this returns
   // the request to refuse: `candidate`, or the newest request of a connection that has more of them in the queue.
@@ -83,6 +88,7 @@ class DelayQueues {
   Queues queues_;
   std::set<std::pair<uint64_t, Key>> schedule_;
   size_t size_ = 0;
+  uint64_t bytes_ = 0;
 };
 
 }  // namespace keyway::admission

@@ -151,14 +151,18 @@ void Gate::HoldOrRefuse(Candidate candidate, uint64_t now_ns, const Decision& de
   const Plugin& plugin = plugins_[candidate.plugin];
   kw_request* refused = candidate.request;
   int32_t code = decision.code > KW_OK && decision.code <= KW_UNAUTHENTICATED ? decision.code : KW_INTERNAL;
+  bool has_memory = true;
   if (decision.code == KW_OK) {
     const bool is_first_delay = candidate.delayed_ns == 0;
     if (is_first_delay) candidate.delayed_ns = now_ns;
     candidate.queue = decision.verdict.queue;
     const std::lock_guard lock(mutex_);
     if (is_stopped_) return node_->Refuse(candidate.request, Failure(KW_DETAIL_STOPPED), "");
-    refused = queues_.Add(candidate, now_ns + std::min(decision.verdict.delay_ns, kWaitNsMax),
-                          decision.verdict.queue_requests_max);
+    has_memory = queues_.HasMemoryFor(candidate);
+    if (has_memory) {
+      refused = queues_.Add(candidate, now_ns + std::min(decision.verdict.delay_ns, kWaitNsMax),
+                            decision.verdict.queue_requests_max);
+    }
     if (is_first_delay && refused != candidate.request) Add(plugin.delayed, 1);
     Set(waiting_gauge_, static_cast<int64_t>(queues_.size()));
     WakeBy(std::min(queues_.next_due_ns(), now_ns + kSweepIntervalNs));
@@ -167,7 +171,10 @@ void Gate::HoldOrRefuse(Candidate candidate, uint64_t now_ns, const Decision& de
   }
   Add(plugin.refused, 1);
   std::string text(decision.error.text, strnlen(decision.error.text, sizeof decision.error.text));
-  if (text.empty()) {
+  if (!has_memory) {
+    text = absl::StrCat("rate limit exceeded: the requests that this member is delaying already take ",
+                        DelayQueues::kBytesMax >> 20, " MiB. Send fewer or smaller requests");
+  } else if (text.empty()) {
     text = absl::StrCat("the admission plugin ", plugin.id,
                         decision.code == KW_OK ? " is delaying too many requests. Send fewer requests"
                                                : " refused the request");
