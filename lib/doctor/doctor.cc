@@ -264,10 +264,14 @@ class Doctor {
     const std::string name = "keyway_prefix_quota_used_ratio";
     std::map<std::string, double> ratios;
     for (const MemberView& member : members_) {
-      for (const std::string& prefix : member.LabelValues(name, "prefix")) {
-        for (const double ratio : member.Series(name, "prefix=\"" + prefix + "\""))
+      const auto add = [&](const std::string& prefix, const std::string& label) {
+        for (const double ratio : member.Series(name, label))
           ratios[prefix] = std::max(ratios[prefix], ratio);
-      }
+      };
+      for (const auto& [id, prefix] : survey_.quota_prefixes) add(prefix, "rule=\"" + id + "\"");
+      if (!survey_.quota_prefixes.empty()) continue;
+      for (const std::string& prefix : member.LabelValues(name, "prefix"))
+        add(prefix, "prefix=\"" + prefix + "\"");
     }
     for (const auto& [prefix, ratio] : ratios) {
       if (ratio <= kQuotaShareMax) continue;

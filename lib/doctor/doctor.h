@@ -57,6 +57,7 @@ struct Survey {
   std::vector<keywaypb::SiteStatus> sites;       // The primary site comes first.
   bool is_partial = false;  // `members` leaves some members out, so the quorum cannot be judged.
   keywaypb::ListSettingsResponse settings;  // It is empty for etcd and for releases without settings.
+  std::map<std::string, std::string> quota_prefixes;  // Printable, by rule ID. Only root can read them.
 };
 
 // How to start a member and where its log is, with and without systemd.

@@ -5,6 +5,7 @@ import contextlib
 import json
 import queue
 import subprocess
+import tarfile
 
 import pytest
 
@@ -100,9 +101,41 @@ def test_top_merges_the_members_and_a_limit_reaches_all_of_them(start):
     ctl(b, "limit", "remove", "--address=127.0.0.0/8")
     waiting.result()
 
+    ctl(a, "limit", "set", "--prefix=/kept/", "--requests=1")
     b.kill()
     c.kill()
     assert f"{b.name} is not included" in ctl(a, "top")
+    assert "/kept/" in ctl(a, "limit", "list")
+
+
+def test_root_finds_the_rules_in_the_settings_the_doctor_and_the_support_bundle(start, tmp_path):
+    node = start(1).one
+    assert "also has" not in ctl(node, "settings", "list")
+    node.client.put(b"/t/secret/1", b"v")
+    add_reader(node.client, "alice", b"/app/")
+    require_login(node.client)
+    ctl(node, ROOT, "limit", "set", "--prefix=/a/", "--bytes=1Gi", "--expires=1d")
+    ctl(node, ROOT, "quota", "set", "/t/", "--each-child", "--keys=1", "--bytes=1Gi")
+    assert "1.1 GB, -, in 23h" in ctl(node, ROOT, "limit", "list", "-w", "simple")
+    assert ctl(node, ROOT, "settings", "list").endswith(
+        "has 1 limit rule (`keywayctl limit list`) and 1 quota rule (`keywayctl quota list`).\n"
+    )
+    assert "also has" not in ctl(node, ROOT, "settings", "list", "-w", "simple")
+
+    def diagnose(user):
+        command = [paths.KEYWAYCTL, "--endpoints", node.endpoint, user, "doctor"]
+        return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False).stdout
+
+    wait_until("the doctor names the prefix", lambda: "storage quota of /t/" in diagnose(ROOT))
+    assert "storage quota of a prefix" in diagnose("--user=alice:alice")
+
+    ctl(node, ROOT, "support-bundle", tmp_path / "bundle.tar")
+    with tarfile.open(tmp_path / "bundle.tar") as bundle:
+        files = {name.split("/", 1)[1]: bundle.extractfile(name).read() for name in bundle.getnames()}
+    assert json.loads(files["limits.json"])["limits"][0]["bytes_per_second"] == 1 << 30
+    (quota,) = json.loads(files["quotas.json"])["quotas"]
+    assert quota["child_count"] == 1
+    assert "children" not in quota
 
 
 def test_a_limited_client_waits_and_is_refused_only_when_the_queue_is_full(start):
@@ -157,6 +190,52 @@ def test_delayed_lists_leave_the_buffer_to_other_clients(start):
 
         ctl(node, "limit", "remove", "--prefix=/slow/")
         assert [len(call.result().kvs) for call in lists] == [1501] * 40
+
+
+def test_delayed_single_reads_leave_the_buffer_to_other_clients(start):
+    node = start(1).one
+    block_prefix(node)
+    ctl(node, "limit", "set", "--prefix=/slow/large", "--exempt")
+    wait_for_metric(node, "keyway_admission_rules", 2)
+    node.client.put(b"/slow/large", b"v" * 100_000)
+    ctl(node, "limit", "remove", "--prefix=/slow/large")
+    wait_for_metric(node, "keyway_admission_rules", 1)
+    with Client(node.endpoint) as client:
+        call = client.channel.unary_unary(
+            "/etcdserverpb.KV/Range", rpc.RangeRequest.SerializeToString, rpc.RangeResponse.FromString
+        )
+        # The first reads of a connection reserve 256 KiB each, so fewer than 800 would fit.
+        reads = [call.future(rpc.RangeRequest(key=b"/slow/large"), timeout=120) for _ in range(900)]
+        wait_for_metric(node, WAITING, 900)
+        for read in reads[3:]:
+            read.cancel()
+        wait_for_metric(node, WAITING, 3)
+        ctl(node, "limit", "remove", "--prefix=/slow/")
+        assert [len(read.result().kvs[0].value) for read in reads[:3]] == [100_000] * 3
+
+
+def test_delayed_large_writes_leave_the_buffer_to_other_clients(start):
+    node = start(1).one
+    block_prefix(node)
+    large = rpc.PutRequest(key=b"/slow/large", value=b"v" * 1_000_000).SerializeToString()
+    with Client(node.endpoint) as client:
+        call = client.channel.unary_unary("/etcdserverpb.KV/Put")
+        writes = [call.future(large, timeout=120) for _ in range(100)]
+        wait_for_metric(node, WAITING, 100)
+        refusal = call.future(large, timeout=20).exception()
+        assert refusal.code() == grpc.StatusCode.RESOURCE_EXHAUSTED
+        assert "96 MiB" in refusal.details()
+        small = start_put(node.client, b"/slow/small")
+        wait_for_metric(node, WAITING, 101)
+        node.client.put(b"/other", b"v" * 1_000_000)
+        for write in writes:
+            write.cancel()
+        wait_for_metric(node, WAITING, 1)
+        again = call.future(large, timeout=120)
+        wait_for_metric(node, WAITING, 2)
+        ctl(node, "limit", "remove", "--prefix=/slow/")
+        small.result()
+        again.result()
 
 
 def test_rules_expire_survive_a_restart_and_do_not_hold_up_a_stop(start):

@@ -10,6 +10,8 @@
 #include "commands.h"
 #include "http_get.h"
 #include "output.h"
+#include "quota.h"
+#include "rate_limits.h"
 #include "survey.h"
 
 namespace keyway::ctl {
@@ -126,6 +128,12 @@ int RunBundle(const Context& context, const Arguments& arguments) {
   }
   if (survey.settings.has_header())
     tar.Add("settings.json", WithoutSecrets(ToJson(survey.settings)).dump(2) + "\n");
+  // The rules are configuration. The children of a quota are left out, because their names come from keys.
+  if (const auto limits = ReadLimitRules(context); limits.has_value()) {
+    tar.Add("limits.json", ToJson(*limits).dump(2) + "\n");
+    if (const auto quotas = ReadQuotaRules(context); quotas.has_value())
+      tar.Add("quotas.json", ToJson(*quotas).dump(2) + "\n");
+  }
   tar.Add("members.json", list.dump(2) + "\n");
   if (!tar.WriteTo(path)) return Fail(kError, "cannot create " + path + ": " + std::strerror(errno));
   PrintLine("Wrote " + path + " with the state of " + std::to_string(members.size()) +

@@ -31,11 +31,26 @@ bool ParseLenientDuration(std::string_view text, int64_t* ns) {
   return true;
 }
 
+// Reads whole days, optionally followed by a duration of Go, as in "7d" or "1d12h".
+bool ParseDays(std::string_view text, int64_t* ns) {
+  constexpr int64_t kDayNs = 86'400'000'000'000;
+  uint32_t days = 0;
+  const auto parsed = std::from_chars(text.data(), text.data() + text.size(), days);
+  text.remove_prefix(static_cast<size_t>(parsed.ptr - text.data()));
+  if (parsed.ec != std::errc() || !text.starts_with('d') ||
+      text.find_first_of("+-") != std::string_view::npos)
+    return false;
+  int64_t rest_ns = 0;
+  if (text.size() > 1 && !go_syntax::ParseDurationNs(text.substr(1), &rest_ns)) return false;
+  return !__builtin_mul_overflow(int64_t{days}, kDayNs, ns) && !__builtin_add_overflow(*ns, rest_ns, ns);
+}
+
 }  // namespace
 
 bool ParseDuration(std::string_view text, std::chrono::nanoseconds* out) {
   int64_t ns = 0;
-  if (!go_syntax::ParseDurationNs(text, &ns) && (RunsAsEtcdTool() || !ParseLenientDuration(text, &ns))) {
+  if (!go_syntax::ParseDurationNs(text, &ns) &&
+      (RunsAsEtcdTool() || !(ParseDays(text, &ns) || ParseLenientDuration(text, &ns)))) {
     return false;
   }
   *out = std::clamp(std::chrono::nanoseconds(ns), -kNoTimeLimit, kNoTimeLimit);
@@ -68,14 +83,26 @@ std::vector<std::string> SplitList(std::string_view text) {
 }
 
 bool ParseByteSize(const std::string& text, int64_t* bytes) {
-  static constexpr kw_option_unit kDecimalUnits[] = {
-      {"kB", 1'000}, {"KB", 1'000}, {"MB", 1'000'000}, {"GB", 1'000'000'000}, {"TB", 1'000'000'000'000},
-      {nullptr, 0}};
+  // The first match counts, so the single letters come last.
+  static constexpr kw_option_unit kOtherUnits[] = {{"kB", 1'000},
+                                                   {"KB", 1'000},
+                                                   {"MB", 1'000'000},
+                                                   {"GB", 1'000'000'000},
+                                                   {"TB", 1'000'000'000'000},
+                                                   {"Ki", 1 << 10},
+                                                   {"Mi", 1 << 20},
+                                                   {"Gi", 1 << 30},
+                                                   {"Ti", int64_t{1} << 40},
+                                                   {"k", 1'000},
+                                                   {"M", 1'000'000},
+                                                   {"G", 1'000'000'000},
+                                                   {"T", 1'000'000'000'000},
+                                                   {nullptr, 0}};
   if (kw_parse_bytes(kw_text(text.c_str()), bytes) != 0) return true;
   std::string compact = text;
   if (const size_t size = text.size(); size > 3 && text[size - 3] == ' ') compact.erase(size - 3, 1);
   kw_slice rest = kw_text(compact.c_str());
-  return kw_take_quantity(&rest, kDecimalUnits, bytes) != 0 && rest.len == 0;
+  return kw_take_quantity(&rest, kOtherUnits, bytes) != 0 && rest.len == 0;
 }
 
 }  // namespace keyway::ctl

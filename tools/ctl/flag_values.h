@@ -16,14 +16,15 @@ namespace keyway::ctl {
 // The longest duration, about 31 years. It can be added to the current time without overflow.
 inline constexpr std::chrono::nanoseconds kNoTimeLimit{1'000'000'000'000'000'000};
 
-// Reads "5s", "-100ms" or "1m30s" as time.ParseDuration does. A number without a unit counts seconds, and durations are
-// capped at kNoTimeLimit. Returns false if the text is malformed or outside Go's range.
+// Reads "5s", "-100ms" or "1m30s" as time.ParseDuration does. A number without a unit counts seconds, "1d" is 24
+// hours, and durations are capped at kNoTimeLimit.
+// Returns false if the text is malformed or outside Go's range.
 bool ParseDuration(std::string_view text, std::chrono::nanoseconds* out);
 
 // Reads an integer with Go's base prefixes (0x, 0o, 0b, 0) and underscores. Returns strconv's error text, or "".
 std::string ParseIntegerLiteral(const std::string& text, int64_t* out);
 
-// Reads a size with the units of the configuration file, or with the decimal ones that keywayctl prints.
+// Reads a size with the units of the configuration file, the decimal ones that keywayctl prints, or those of Kubernetes.
 bool ParseByteSize(const std::string& text, int64_t* bytes);
 
 // Reads a boolean as strconv.ParseBool does. Returns strconv's error text, or "".

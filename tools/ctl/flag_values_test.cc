@@ -25,6 +25,8 @@ TEST(GoValues, DurationsMayBeZeroSignedOrInMicroseconds) {
                                                    {"5", 5'000'000'000},
                                                    {"1m30", 90'000'000'000},
                                                    {"1e3ms", 1'000'000'000},
+                                                   {"1d", 86'400'000'000'000},
+                                                   {"2d1h30m", 178'200'000'000'000},
                                                    {"2562047h", kNoTimeLimit.count()}};
   for (const auto& [text, expected_ns] : cases) {
     std::chrono::nanoseconds value{1};
@@ -32,9 +34,21 @@ TEST(GoValues, DurationsMayBeZeroSignedOrInMicroseconds) {
     EXPECT_EQ(value.count(), expected_ns) << text;
   }
   std::chrono::nanoseconds ignored{0};
-  for (const char* text : {"-", "1d", "1S", "1s-1s", "2562048h", "inf", ".s"}) {
+  for (const char* text : {"-", "d", "1d-1h", "1dd", "999999d", "1S", "1s-1s", "2562048h", "inf", ".s"}) {
     EXPECT_FALSE(ParseDuration(text, &ignored)) << text;
   }
+}
+
+TEST(FlagValues, SizesMayHaveTheUnitsOfKubernetes) {
+  const std::pair<const char*, int64_t> cases[] = {{"1Gi", 1 << 30},  {"1GiB", 1 << 30},  {"3Ki", 3072},
+                                                   {"2M", 2'000'000}, {"2MB", 2'000'000}, {"5k", 5000}};
+  int64_t bytes = 0;
+  for (const auto& [text, expected] : cases) {
+    ASSERT_TRUE(ParseByteSize(text, &bytes)) << text;
+    EXPECT_EQ(bytes, expected) << text;
+  }
+  for (const char* text : {"Gi", "1m", "1Gix", "99999999Ti"})
+    EXPECT_FALSE(ParseByteSize(text, &bytes)) << text;
 }
 
 TEST(GoValues, IntegersTakeBasePrefixesAndUnderscores) {

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Error reports for the administrative RPCs that only Keyway has.
+// Helpers for the administrative RPCs that only Keyway has.
 #pragma once
 
+#include <algorithm>
+#include <chrono>
 #include <string>
 
 #include "client.h"
@@ -11,6 +13,13 @@
 #include "keyway/detail.h"
 
 namespace keyway::ctl {
+
+// Returns a context for a read that needs a leader, in a command that must also work without one.
+inline Context LimitQuorumWait(Context context) {
+  context.command_timeout =
+      std::min<decltype(context.command_timeout)>(context.command_timeout, std::chrono::seconds(2));
+  return context;
+}
 
 // Reports the error of the client's last call, and returns `code`. `lack` describes a server without the RPC, as in
 // "has no quotas by prefix".

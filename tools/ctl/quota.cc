@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <cstdio>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -143,6 +144,13 @@ int RunQuotaList(const Context& context, const QuotaFlags& flags, const Argument
 }
 
 }  // namespace
+
+std::optional<keywaypb::ListQuotasResponse> ReadQuotaRules(const Context& context) {
+  keywaypb::ListQuotasResponse list;
+  Client client(LimitQuorumWait(context));
+  if (client.Call(kListQuotas, keywaypb::ListQuotasRequest(), &list) != kOk) return std::nullopt;
+  return list;
+}
 
 void WarnAboutWildcard(const std::string& prefix, const char* advice) {
   if (prefix.find('*') == std::string::npos) return;

@@ -8,6 +8,7 @@
 #include <cstdio>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string_view>
 #include <vector>
 
@@ -199,8 +200,15 @@ int RunLimitList(const Context& context, const LimitFlags& flags, const Argument
   request.set_include_expired(flags.includes_expired);
   keywaypb::ListLimitsResponse list;
   Client client(context);
-  if (const int code = client.Call(kListLimits, request, &list); code != kOk)
-    return FailLimitsCall(code, client);
+  if (Client brief(LimitQuorumWait(context)); brief.Call(kListLimits, request, &list) != kOk) {
+    // Any error that has another cause than a missing leader occurs again here.
+    request.set_serializable(true);
+    if (const int code = client.Call(kListLimits, request, &list); code != kOk)
+      return FailLimitsCall(code, client);
+    std::fprintf(stderr,
+                 "Note: no leader confirmed this list. It shows the rules that %s has, which may be stale.\n",
+                 client.endpoint().c_str());
+  }
   const keywaypb::TopResponse top =
       list.limits().empty() ? keywaypb::TopResponse() : CheckEnforcement(&client);
   std::map<uint64_t, uint64_t> waiting_by_id;
@@ -226,6 +234,15 @@ int FailLimitsCall(int code, const Client& client) {
   return FailOwnCall(code, client, "has no ranking and no rate limits");
 }
 
+std::optional<keywaypb::ListLimitsResponse> ReadLimitRules(const Context& context) {
+  keywaypb::ListLimitsRequest request;
+  request.set_include_expired(true);
+  request.set_serializable(true);
+  keywaypb::ListLimitsResponse list;
+  if (Client(context).Call(kListLimits, request, &list) != kOk) return std::nullopt;
+  return list;
+}
+
 std::string FormatMemberName(const keywaypb::MemberLoad& member) {
   return member.name().empty() ? HexId(member.id()) : QuoteForTerminal(member.name());
 }
@@ -246,7 +263,7 @@ void AddLimitCommands(Command* root, const Context* context) {
       ->Add("queue", &flags->queue,
             "Requests that may wait on each member before more are refused. 0 means 10000.")
       ->Add("expires", &flags->expires,
-            "Time after which the rule stops applying, such as 30m. 0 means never.")
+            "Time after which the rule stops applying, such as 30m or 1d. 0 means never.")
       ->Explain(
           "A request must match all of --for-user, --address and --prefix that are given. The rule replaces "
           "one with "

@@ -3,6 +3,7 @@
 // The commands `top` and `limit`, which find and slow down heavy clients.
 #pragma once
 
+#include <optional>
 #include <string>
 
 #include "client.h"
@@ -17,6 +18,8 @@ inline constexpr Method<keywaypb::TopRequest, keywaypb::TopResponse> kTop{"/keyw
 
 // Reports the error of the client's last call to keywaypb.Limits, and returns `code`.
 int FailLimitsCall(int code, const Client& client);
+// Returns one member's rules, including expired ones. It returns nothing, and reports no error, if the call fails.
+std::optional<keywaypb::ListLimitsResponse> ReadLimitRules(const Context& context);
 std::string FormatMemberName(const keywaypb::MemberLoad& member);
 
 void AddTopCommand(Command* root, const Context* context);

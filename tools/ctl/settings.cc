@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "settings.h"
 
+#include <algorithm>
 #include <cstdio>
 #include <map>
 #include <memory>
@@ -12,7 +13,9 @@
 #include "endpoints.h"
 #include "keyway/abi.h"
 #include "keyway/detail.h"
+#include "quota.h"
 #include "quoting.h"
+#include "rate_limits.h"
 #include "show.h"
 
 namespace keyway::ctl {
@@ -109,6 +112,21 @@ std::vector<std::string> ListSettingNotes(const SettingList& list) {
   return notes;
 }
 
+// Limits and quotas also apply to the whole cluster, but have commands of their own.
+void PrintRuleCounts(const Context& context) {
+  const auto limits = ReadLimitRules(context);
+  if (!limits.has_value()) return;
+  std::vector<std::string> parts;
+  const auto add = [&](int64_t count, const std::string& noun) {
+    if (count == 0) return;
+    parts.push_back(std::to_string(count) + " " + noun + (count == 1 ? " rule" : " rules") + " (`keywayctl " +
+                    noun + " list`)");
+  };
+  add(std::ranges::count(limits->limits(), false, &keywaypb::Limit::is_expired), "limit");
+  if (const auto quotas = ReadQuotaRules(context); quotas.has_value()) add(quotas->quotas_size(), "quota");
+  if (!parts.empty()) PrintLine("The cluster also has " + Joined(parts, " and ") + ".");
+}
+
 int RunSettingsList(const Context& context, const Arguments& arguments) {
   if (!arguments.empty()) return Fail(kBadArguments, "settings list command accepts no arguments");
   SettingList list;
@@ -119,6 +137,7 @@ int RunSettingsList(const Context& context, const Arguments& arguments) {
     for (const keywaypb::Setting& setting : list.settings()) AddSettingRows(list, setting, &table);
     Print(context.flags.wants_table(true) ? table.ToString() : table.ToLines());
     for (const std::string& note : ListSettingNotes(list)) PrintLine(ShowSettingText(note));
+    if (context.flags.wants_table(true)) PrintRuleCounts(context);
   });
 }
 

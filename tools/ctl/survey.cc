@@ -14,6 +14,8 @@
 #include "endpoints.h"
 #include "http_get.h"
 #include "output.h"
+#include "quota.h"
+#include "quoting.h"
 #include "settings.h"
 #include "site/sites.h"
 
@@ -166,6 +168,18 @@ void ReadSites(const Context& context, Survey* out) {
   out->sites.assign(cluster.sites().begin(), cluster.sites().end());
 }
 
+// The metrics leave out the prefixes while authentication is enabled, but root can look them up.
+void ReadQuotaPrefixes(const Context& context, Survey* survey) {
+  const auto has_hidden_prefix = [](const MemberView& member) {
+    return !member.Series("keyway_prefix_quota_used_ratio", "prefix=\"\"").empty();
+  };
+  if (std::ranges::none_of(survey->members, has_hidden_prefix)) return;
+  const auto list = ReadQuotaRules(context);
+  if (!list.has_value()) return;
+  for (const keywaypb::Quota& quota : list->quotas())
+    survey->quota_prefixes[quota.id()] = quota.prefix().empty() ? "all keys" : QuoteForTerminal(quota.prefix());
+}
+
 // What to do if nobody lists the members for these reasons.
 std::string AdviceFor(const std::string& errors) {
   const std::pair<const char*, std::string> known[] = {
@@ -217,6 +231,7 @@ int TakeSurvey(const Context& context, Survey* out) {
   for (auto& one : asked) out->members.push_back(one.get());
   ReadSettings(context, out);
   ReadSites(context, out);
+  ReadQuotaPrefixes(context, out);
   FindSharedIds(context, lists, out);
   FindStrangers(lists, out);
   return kOk;
