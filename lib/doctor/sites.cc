@@ -27,11 +27,13 @@ void SetSiteLag(const Survey& survey, int64_t newest_revision, keywaypb::SiteSta
   if (const MemberView* const leader = FindNewestLeader(survey); leader != nullptr) {
     // The leader's metrics are as old as its last heartbeat, and the revisions in the reports are current.
     const int64_t acknowledged = std::llround(leader->Metric("keyway_site_acknowledged_revision", label));
-    if (acknowledged < 0) return;
+    const double seconds = leader->Metric("keyway_site_lag_seconds", label);
+    // A new leader may not know the revision of a site that has not responded to it.
+    if (seconds < 0 || (acknowledged < 0 && site->revision() == 0)) return;
     const int64_t revisions = leader->status.header().revision() - std::max(acknowledged, site->revision());
     site->set_has_lag(true);
     site->set_lag_revisions(std::max<int64_t>(revisions, 0));
-    site->set_lag_seconds(leader->Metric("keyway_site_lag_seconds", label));
+    site->set_lag_seconds(seconds);
     return;
   }
   for (const MemberView& view : survey.members) {

@@ -88,7 +88,9 @@ void AddToFigures(const ReportJson& sample, keywaypb::MemberReport* out) {
     figures["requests_total"] += sample.value("value", 0.0);
     if (labels.value("grpc_code", "") != "OK") figures["failed_requests_total"] += sample.value("value", 0.0);
   }
-  if (name == "keyway_is_read_replica" && sample.value("value", 0.0) > 0) out->set_role("read replica");
+  if (name == "keyway_is_read_replica" && sample.value("value", 0.0) > 0 && out->role().empty())
+    out->set_role("read replica");
+  if (name == "keyway_site_fenced" && sample.value("value", 0.0) > 0) out->set_role("fenced");
   if (name == "etcd_network_active_peers" && sample.value("value", 0.0) == 0) {
     const std::string remote = labels.value("Remote", "");
     uint64_t id = 0;
@@ -209,6 +211,7 @@ void CompareMembers(keywaypb::InspectClusterResponse* out) {
     newest = std::max(newest, member.status().raftappliedindex());
   }
   for (keywaypb::MemberReport& member : *out->mutable_members()) {
+    if (member.role() == "fenced") continue;
     if (member.is_standby()) member.set_role("standby");
     if (member.member().islearner() && member.role().empty()) member.set_role("learner");
     if (!member.error().empty()) continue;

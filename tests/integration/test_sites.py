@@ -156,6 +156,42 @@ def test_a_tiebreaker_votes_without_leading_and_can_outlast_a_switchover(label):
             wait_until("a preferred leader", lambda site=site: sites.leader().site == site)
 
 
+def test_a_switchover_leaves_a_read_replica_alone(label):
+    with TwoSites(label, east=1, west=1) as sites:
+        east, replica = sites.east[0], sites.add_node("replica", "east")
+        replica.cluster_options.append("read_replica = true")
+        sites.start()
+        for site in ("east", "west", "east"):
+            assert "replica" not in run_ctl([east], "site", "switchover", site).stdout
+            assert list_voters(east) == {f"{site}1"}
+            replica.client.put(b"k", site.encode())
+
+
+def test_a_restarted_leader_does_not_report_zero_lag_for_a_silent_site(make_sites):
+    sites = make_sites(east=1, west=1)
+    east, west = sites.east[0], sites.west[0]
+    west.kill()
+    east.client.put(b"k", b"not replicated")
+    east.kill()
+    east.start().wait_ready()
+    wait_until("a measurement", lambda: east.metric('keyway_site_lag_seconds{site="west"}') > 0)
+    assert read_sites(east)["west"]["lag_revisions"] in (None, 1)
+    west.start()
+    wait_until("no lag", lambda: read_sites(east)["west"]["lag_revisions"] == 0)
+
+
+def test_status_and_switchover_name_fenced_members(make_sites):
+    sites = make_sites(east=1, west=1)
+    east, west = sites.east[0], sites.west[0]
+    east.kill()
+    run_ctl([west], "site", "failover", "west", "--yes")
+    east.start()
+    for node in (west, east):
+        wait_until("the fence", lambda node=node: read_sites(node)["east"]["members"][0]["role"] == "fenced")
+        assert "site rejoin" in run_ctl([node], "site", "status").stdout
+    assert "east1 is fenced" in run_ctl([west], "site", "switchover", "east", code=1).stderr
+
+
 def test_a_standby_joins_a_cluster_without_site_names_by_member_add(make_cluster):
     cluster = make_cluster(1, of="keyway", limits=["[autopilot]", 'promote_after = "100ms"'])
     assert "has no sites" in run_ctl([cluster.one], "site", "status", code=1).stderr

@@ -32,7 +32,8 @@ void AddDoctorCommand(Command* root, const Context* context) {
           if (context->flags.is_json() || !site.has_lag() || site.is_lag_estimated()) continue;
           const std::chrono::milliseconds age(std::llround(site.lag_seconds() * 1000));
           PrintLine("Site " + keyway::doctor::ShowSiteName(site.name()) + " lags by " + std::to_string(site.lag_revisions()) +
-                    " revisions and " + Duration(age) + ".");
+                    (site.lag_revisions() == 1 ? " revision and " : " revisions and ") +
+                    (age.count() == 0 ? "0s" : Duration(age)) + ".");
         }
         for (const MemberView& member : survey.members) {
           if (context->flags.is_json() || member.Metric("keyway_backup_uploader") != 1) continue;

@@ -76,6 +76,7 @@ std::map<std::string, SiteLagMonitor::Lag> SiteLagMonitor::MeasureLags() const {
     const uint64_t assumed = is_new_leader ? history_.back().index : elected_.index;
     Lag& lag = lags[site] = MeasureFrom(match != 0 ? match : assumed);
     lag.acknowledged_revision = history_.back().revision - lag.revisions;
+    lag.is_unknown = lag.revisions == 0 && (match == 0 || match < history_.front().index);
   }
   for (const auto& member : facts_.remote_members)
     lags[member.site].reachable_members += member.is_reachable ? 1 : 0;
@@ -92,10 +93,12 @@ void SiteLagMonitor::WriteMetrics(MetricSink* sink) const {
         "keyway_site_lag_seconds",
         "On the leader: age of the oldest committed entry that no member of this site has acknowledged.",
         static_cast<double>(lag.age_ms) / 1000, labels);
-    sink->Gauge(
-        "keyway_site_acknowledged_revision",
-        "On the leader: an estimate of the newest revision that a member of this site has acknowledged.",
-        static_cast<double>(lag.acknowledged_revision), labels);
+    if (!lag.is_unknown) {
+      sink->Gauge(
+          "keyway_site_acknowledged_revision",
+          "On the leader: an estimate of the newest revision that a member of this site has acknowledged.",
+          static_cast<double>(lag.acknowledged_revision), labels);
+    }
     sink->Gauge("keyway_site_reachable_members", "On the leader: members of this site that respond.",
                 lag.reachable_members, labels);
   }

@@ -26,6 +26,7 @@ class SiteLagMonitor {
     uint64_t age_ms = 0;
     uint32_t reachable_members = 0;
     int64_t acknowledged_revision = 0;
+    bool is_unknown = false;  // No revision is known to be missing, but the site has not confirmed that.
   };
 
   // `metrics` must outlive this object.

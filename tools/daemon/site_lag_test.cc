@@ -45,8 +45,10 @@ TEST_F(SiteLag, SurvivesALeaderChangeWhileTheSiteIsCutOff) {
   facts_.needed_index = 501;
   RunTicks(1, {{"west", 0, false}});
   EXPECT_EQ(MeasureWest().revisions, 0);
+  EXPECT_TRUE(MeasureWest().is_unknown);
   facts_.needed_index = 1001;  // The log has passed the site.
   RunTicks(99, {{"west", 0, false}});
+  EXPECT_FALSE(MeasureWest().is_unknown);
   EXPECT_EQ(MeasureWest().revisions, 3000);
   EXPECT_EQ(MeasureWest().age_ms, 14'900u);
 }

@@ -92,6 +92,12 @@ int RunSiteStatus(const Context& context, const Arguments& arguments) {
     for (const Table& table : {TabulateSites(cluster), TabulateSiteMembers(cluster)}) {
       Print(context.flags.wants_table(true) ? table.ToString() : table.ToLines());
     }
+    if (std::ranges::count(cluster.members(), "fenced", &keywaypb::MemberReport::role) != 0) {
+      PrintLine(
+          "Fenced members serve no clients after a failover, and show the sites' roles from before it. Run "
+          "`keywayctl site rejoin`.");
+      return;
+    }
     if (std::ranges::none_of(cluster.sites(), &keywaypb::SiteStatus::is_lag_estimated)) return;
     PrintLine("No leader is reachable. LAG SECONDS is the time since the site last had one.");
   });

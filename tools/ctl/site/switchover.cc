@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <cstdio>
 #include <memory>
+#include <set>
 #include <string>
 #include <thread>
 #include <utility>
@@ -43,10 +44,12 @@ class Switchover {
   int Run() {
     if (const int code = ReadCluster(); code != kOk) return code;
     if (const int code = CheckKeptVoters(); code != kOk) return code;
+    if (const int code = PlanSteps().empty() ? static_cast<int>(kOk) : WaitUntilReady(); code != kOk)
+      return code;
+    // A read replica that missed the first report is recognized only now.
     const std::vector<Step> steps = PlanSteps();
     if (steps.empty())
       return PrintResult(steps, "Site " + site_ + " is already primary. Nothing was changed.");
-    if (const int code = WaitUntilReady(); code != kOk) return code;
     WarnOfWeakResult();
     for (const Step& step : steps) {
       if (const int code = flags_.is_dry_run ? static_cast<int>(kOk) : ApplyStep(step); code != kOk)
@@ -85,7 +88,7 @@ class Switchover {
                     ". Check --endpoints and `keywayctl site status`. Only if the primary site is lost, use "
                     "`keywayctl site failover`");
     }
-    if (const int code = InspectSites(&client_, &cluster_); code != kOk) return code;
+    if (const int code = Inspect(); code != kOk) return code;
     return FindSiteOrReport(cluster_, site_) == nullptr ? kError : kOk;
   }
 
@@ -95,7 +98,22 @@ class Switchover {
            code == KW_NOT_FOUND || code == KW_UNIMPLEMENTED;
   }
 
+  // A read replica that joined the primary site keeps its role. One that joined a standby site is a standby.
+  [[nodiscard]] bool IsReadReplica(const keywaypb::MemberReport& member) const {
+    return member.member().islearner() && read_replicas_.contains(member.member().id());
+  }
+
+  // The role comes from a member's report, and a busy member may miss a later one.
+  int Inspect() {
+    const int code = InspectSites(&client_, &cluster_);
+    for (const keywaypb::MemberReport& member : cluster_.members()) {
+      if (member.role() == "read replica") read_replicas_.insert(member.member().id());
+    }
+    return code;
+  }
+
   [[nodiscard]] bool WillVote(const keywaypb::MemberReport& member) const {
+    if (IsReadReplica(member)) return false;
     return member.site() == site_ || std::ranges::count(flags_.kept_voters, member.member().name()) != 0;
   }
 
@@ -129,7 +147,7 @@ class Switchover {
       const bool is_done = WillVote(report)
                                ? !member.islearner()
                                : report.is_standby() || (member.islearner() && member.name().empty());
-      if (is_done) continue;
+      if (is_done || IsReadReplica(report)) continue;
       steps.push_back(
           {member.id(), member.name().empty() ? HexId(member.id()) : member.name(), WillVote(report)});
     }
@@ -139,6 +157,7 @@ class Switchover {
   // Returns why this future voter is not ready, or nothing.
   [[nodiscard]] std::string FindProblem(const keywaypb::MemberReport& member, uint64_t needed_index) const {
     if (!member.error().empty()) return "is unreachable";
+    if (member.role() == "fenced") return "is fenced, and needs `keywayctl site rejoin`";
     if (member.status().leader() == 0) return "has no contact with the leader";
     // The status lists each alarm as an error. Any further error is the member's own.
     if (member.status().errors_size() > cluster_.alarms_size()) {
@@ -193,7 +212,7 @@ class Switchover {
       }
       needed_index = FindCommittedIndex();
       std::this_thread::sleep_for(kCatchUpRound);
-      if (const int code = InspectSites(&client_, &cluster_); code != kOk) return code;
+      if (const int code = Inspect(); code != kOk) return code;
     }
   }
 
@@ -266,6 +285,7 @@ class Switchover {
   const std::string& site_;
   Client client_;
   keywaypb::InspectClusterResponse cluster_;
+  std::set<uint64_t> read_replicas_;
 };
 
 }  // namespace
@@ -285,9 +305,9 @@ void AddSiteSwitchoverCommand(Command* site, const Context* context) {
             "Name of a voter outside the site that keeps its vote, such as a tiebreaker. May be repeated.")
       ->Add("timeout", &flags->timeout, "How long to wait for the site to catch up, and to retry each step.")
       ->Explain(
-          "The site's members become the voters, and all other members become standby replicas. Both sites "
-          "must be\n"
-          "running. If the command is interrupted, run it again. See "
+          "The site's members become the voters, and all other members become standby replicas. Read "
+          "replicas keep\n"
+          "their role. Both sites must be running. If the command is interrupted, run it again. See "
           "/usr/share/doc/keyway/operate/standby-site.md.");
 }
 

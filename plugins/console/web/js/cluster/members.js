@@ -31,6 +31,7 @@ function renderRole(report) {
   if (role === "leader" || (is_unchecked && member.ID === monitor.report?.leader))
     return renderBadge("Leader", "info");
   if (is_unchecked) return renderBadge("Not checked");
+  if (role === "fenced") return renderBadge("Fenced", "warn");
   if (role === "standby") return renderBadge("Standby");
   if (role === "read replica") return renderBadge("Read replica");
   return role === "learner" ? renderBadge("Learner", "warn") : renderBadge("Follower");
