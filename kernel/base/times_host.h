@@ -21,8 +21,8 @@ struct ApplyProgress {
   uint64_t incarnation = 0;
   int64_t revision = 0;
   bool has_leader = false, is_leader = false;
-  bool is_caught_up =
-      false;  // It has applied an entry of this term, and all entries that it knows to be committed.
+  // It has applied an entry of this term, and all entries that it knows to be committed.
+  bool is_caught_up = false;
 };
 
 // The core thread calls these functions, so they must not block.

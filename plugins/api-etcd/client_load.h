@@ -84,8 +84,8 @@ class ClientLoad {
   }
 
  private:
-  static constexpr size_t kTransferUnit =
-      256;  // Transfers are counted in fractions, because the count decays.
+  // Transfers are counted in fractions, because the count decays.
+  static constexpr size_t kTransferUnit = 256;
 
   void Add(size_t bytes) {
     table_->total_bytes += bytes;

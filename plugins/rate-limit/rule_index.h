@@ -38,8 +38,8 @@ struct ActiveRule {
   // Watches have their own allowance, because a watch that lags would otherwise starve the client's requests.
   TokenBucket watch_bytes{rule.bytes_per_second};
   TokenBucket health_checks{kHealthChecksPerSecond};
-  std::atomic<uint64_t> busy_until_ns =
-      0;  // Until then requests are waiting, and new ones must queue behind them.
+  // Until then requests are waiting, and new ones must queue behind them.
+  std::atomic<uint64_t> busy_until_ns = 0;
 };
 
 class RuleIndex {

@@ -9,6 +9,7 @@ import dataclasses
 import json
 import time
 import urllib.request
+from typing import Any
 
 from harness import loadgen
 
@@ -26,7 +27,7 @@ class Flood:
     arguments: str
     keys: int = 0  # The flood needs this many keys under FLOOD_PREFIX.
 
-    def start(self, node, *arguments):
+    def start(self, node: Any, *arguments: object) -> loadgen.Load:
         return loadgen.Load(node.endpoint, *self.arguments.split(), "--prefix", FLOOD_PREFIX, *arguments)
 
 
@@ -37,34 +38,34 @@ FLOODS = [
 ]
 
 
-def post(node, route, body):
+def post(node: Any, route: str, body: dict[str, Any]) -> None:
     with urllib.request.urlopen(f"{node.client_url}/v3/keyway/{route}", json.dumps(body).encode()) as reply:
         reply.read()
 
 
-def encode_prefix(prefix):
+def encode_prefix(prefix: str) -> str:
     return base64.b64encode(prefix.encode()).decode()
 
 
-def set_limit(node, prefix, requests_per_second):
+def set_limit(node: Any, prefix: str, requests_per_second: int) -> None:
     limit = {"selector": {"prefix": encode_prefix(prefix)}, "requests_per_second": requests_per_second}
     post(node, "limits/set", {"limit": limit})
 
 
-def add_rules(node, prefix):
+def add_rules(node: Any, prefix: str) -> None:
     """Adds RULES quotas and rate limits in equal parts. One of each covers `prefix`, and none is ever reached."""
     for each in [prefix, *(f"tenant-{number}/" for number in range(1, RULES // 2))]:
         post(node, "quotas/set", {"prefix": encode_prefix(each), "keys_max": UNREACHED_LIMIT})
         set_limit(node, each, UNREACHED_LIMIT // 1000)
 
 
-def check_report(report):
+def check_report(report: dict[str, Any]) -> dict[str, Any]:
     if report["exit_code"] != 0:
         raise RuntimeError(f"keyway-loadgen failed: {report}")
     return report
 
 
-def measure_light(node):
+def measure_light(node: Any) -> tuple[float, float]:
     """Returns the light client's median and p99 in milliseconds."""
     latency_us = loadgen.run(node.endpoint, *LIGHT, "--warmup", 0.5, "--duration", LIGHT_SECONDS)[
         "latency_us"
@@ -72,12 +73,13 @@ def measure_light(node):
     return latency_us["p50"] / 1000, latency_us["p99"] / 1000
 
 
-def measure_flood_alone(node, flood):
+def measure_flood_alone(node: Any, flood: Flood) -> float:
     """Returns the flood's requests per second."""
-    return check_report(flood.start(node, "--warmup", 0.5, "--duration", 2).wait())["operations_per_second"]
+    report = check_report(flood.start(node, "--warmup", 0.5, "--duration", 2).wait())
+    return float(report["operations_per_second"])
 
 
-def measure_beside(node, flood):
+def measure_beside(node: Any, flood: Flood) -> tuple[float, float, float]:
     """Returns the light client's median and p99 in milliseconds, and the flood's requests per second."""
     load = flood.start(node, "--warmup", 0, "--duration", 600)
     try:

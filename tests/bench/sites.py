@@ -81,7 +81,9 @@ def measure_write_latency(sites: TwoSites, seconds: float) -> list[Row]:
 
 def measure_lag(sites: TwoSites, seconds: float) -> list[Row]:
     """The lag of a probe is the time from its acknowledgment in the primary site to its watch event in the standby."""
-    leader, seen, acknowledged = sites.leader(), {}, {}
+    leader = sites.leader()
+    seen: dict[int, float] = {}
+    acknowledged: dict[int, float] = {}
     stream = sites.west[0].client.Watch.Watch(
         iter([rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"probe"))])
     )

@@ -33,8 +33,8 @@ struct BackupChain {
   std::vector<File> files;  // The usable full and incremental backups. Without any, nothing can be restored.
   continuous::Chain segments;
   uint64_t last_step = 0;  // The last usable step of a continuous chain.
-  Point first,
-      last;  // The restorable range. Without `files`, `first` is that of the oldest file that is left.
+  // The restorable range. Without `files`, `first` is that of the oldest file that is left.
+  Point first, last;
 
   std::string fault;           // Why the chain ends early, or an empty string.
   int64_t newest_time_ms = 0;  // The latest time in the chain, even behind the fault.

@@ -13,8 +13,8 @@ namespace keyway::ctl {
 
 struct BackupKeys::State {
   RecordSpool spool;
-  std::vector<std::pair<std::string, uint64_t>>
-      offsets;  // Each key, and the offset of its record in the spool.
+  // Each key, and the offset of its record in the spool.
+  std::vector<std::pair<std::string, uint64_t>> offsets;
   size_t next = 0;
   int64_t revision = 0;
   uint64_t cluster_id = 0;

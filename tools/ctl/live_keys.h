@@ -61,8 +61,8 @@ class LiveKeys {
     uint64_t sub = 0, version = 0, lease = 0;
   };
   struct Hash : std::hash<std::string_view> {
-    using is_transparent =
-        void;  // NOLINT(readability-identifier-naming): the standard library requires this name.
+    // NOLINTNEXTLINE(readability-identifier-naming): the standard library requires this name.
+    using is_transparent = void;
   };
 
   std::unordered_map<std::string, Entry, Hash, std::equal_to<>> keys_;

@@ -52,8 +52,8 @@ class SiteLagMonitor {
   mutable std::mutex mutex_;
   core::ReplicationFacts facts_;
   std::vector<Sample> history_;  // Indexes ascend. Older samples are sparser.
-  Sample
-      elected_;  // When this member became the leader, and the index that silent members are assumed to have.
+  // When this member became the leader, and the index that silent members are assumed to have.
+  Sample elected_;
   uint64_t leader_seen_ms_ = 0;
   MetricsRegistry* const metrics_;
   const uint64_t collector_;

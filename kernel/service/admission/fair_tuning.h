@@ -25,8 +25,8 @@ inline constexpr size_t kRequestsReserved = 4096;
 struct WindowSize {
   size_t small_keys;
   size_t large_keys;
-  size_t
-      keys_per_ms;  // Added for each millisecond of commit latency, so that slow disks and links stay busy.
+  // Added for each millisecond of commit latency, so that slow disks and links stay busy.
+  size_t keys_per_ms;
 };
 inline constexpr WindowSize kWideWindow = {4096, 8192, 64};
 inline constexpr WindowSize kNarrowWindow = {128, 256, 8};  // While a light client competes with a heavy one.
@@ -34,8 +34,8 @@ inline constexpr WindowSize kNarrowWindow = {128, 256, 8};  // While a light cli
 inline constexpr size_t kContendedUnstoredBytesMax = 16U << 20;
 // A window that makes no progress for this long opens completely, so that the waiting requests can time out.
 inline constexpr uint64_t kWindowStallMs = 1000;
-inline constexpr uint64_t kLatencyMsMax =
-    100;  // A longer commit latency is overload, and widens no window further.
+// A longer commit latency is overload, and widens no window further.
+inline constexpr uint64_t kLatencyMsMax = 100;
 inline constexpr uint64_t kLatencyMemoryMs = 1000;  // The commit latency is the minimum over this time.
 
 // The time between two decisions about contention.

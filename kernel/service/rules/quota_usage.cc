@@ -81,8 +81,8 @@ class QuotaUsageTask final : public ReadTask {
 
   const State& state_;
   const std::shared_ptr<std::vector<kw_quota>> quotas_ = std::make_shared<std::vector<kw_quota>>();
-  std::optional<std::pair<std::string, bool>>
-      previous_;  // The prefix, and whether the rule is for each child.
+  // The prefix, and whether the rule is for each child.
+  std::optional<std::pair<std::string, bool>> previous_;
   std::optional<UsageScan> scan_;
   size_t children_left_ = kListedChildrenMax;
 };

@@ -46,8 +46,8 @@ struct Step {
   uint64_t number = 0;       // The first step of a chain has number 1.
   uint64_t previous_id = 0;  // It is the chain's ID in the first step.
   uint64_t id = 0;           // A random number.
-  int64_t after_revision =
-      0;  // The step has every record above this revision, up to `revision`. There may be none.
+  // The step has every record above this revision, up to `revision`. There may be none.
+  int64_t after_revision = 0;
   int64_t revision = 0;
   int64_t compact_revision = 0;  // At the end of the step. It may be above `after_revision`.
   int64_t time_ms = 0;           // When the end state was read. It never decreases along a chain.

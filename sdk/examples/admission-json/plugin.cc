@@ -14,7 +14,7 @@
 
 namespace {
 
-using namespace keyway;
+using keyway::ConfigReader, keyway::Describe, keyway::Fail, keyway::KeyAccess, keyway::Thunk;
 
 bool IsJson(std::string_view text) {
   // The parser would take a zero byte for the end of the text.
@@ -35,7 +35,7 @@ class JsonGuard {
 
   int32_t AdmitRequest(const kw_admission_query* query, kw_admission_verdict*, kw_error* error) {
     bool is_valid = true;
-    ForEachKeyAccess(*query->request, [&](const KeyAccess& access) {
+    keyway::ForEachKeyAccess(*query->request, [&](const KeyAccess& access) {
       if (access.has_new_value && access.key.starts_with(prefix_) && !IsJson(access.value)) is_valid = false;
     });
     if (is_valid) return KW_OK;

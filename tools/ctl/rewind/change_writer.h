@@ -11,8 +11,8 @@ namespace keyway::ctl {
 
 struct RewindResult {
   ChangeCounts written = {};
-  uint64_t conflicts =
-      0;  // The keys that another client changed after the plan was made. They were left alone.
+  // The keys that another client changed after the plan was made. They were left alone.
+  uint64_t conflicts = 0;
   uint64_t ended_leases = 0;  // The keys whose lease ended after the plan was made.
 };
 

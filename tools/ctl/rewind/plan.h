@@ -18,8 +18,8 @@ struct RewindScope {
   std::string prefix, to_prefix;  // They are equal unless the keys are written elsewhere.
   std::vector<std::string> patterns;
   bool is_missing_only = false;
-  bool detaches_leases =
-      false;  // A key whose lease has ended is written without one, instead of being skipped.
+  // A key whose lease has ended is written without one, instead of being skipped.
+  bool detaches_leases = false;
   // If the earlier keys are older than requested, this is the requested revision. Otherwise it is 0.
   int64_t missed_revision = 0;
 };

@@ -44,8 +44,8 @@ class Ranking {
   struct Report {
     uint64_t duration_ns = 0;  // The time that the figures cover.
     Load total;
-    Rows users, addresses,
-        prefixes;  // The first kRowsPerOrder names by each order that `keywayctl top` offers.
+    // The first kRowsPerOrder names by each order that `keywayctl top` offers.
+    Rows users, addresses, prefixes;
   };
 
   explicit Ranking(uint64_t now_ns) : window_start_ns_(now_ns) {}
