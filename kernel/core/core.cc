@@ -82,7 +82,10 @@ bool Core::Turn(uint64_t now_ns) {
     service_.proposals.Flush();
     service_.reads.Ask();
     DrainRaft();
-    service_.reads.Run(self_.config.steps.read_keys_per_turn);
+    // A write needs several turns, so long reads must not fill them while a light writer waits.
+    const size_t writes = service_.intake.GetWindow(1)->in_flight();
+    const size_t read_keys = self_.config.steps.read_keys_per_turn;
+    service_.reads.Run(writes != 0 && writes <= kSmallKeysMax ? read_keys / 8 + 1 : read_keys);
     // Reads alone change nothing that the rest looks at: a lone one would wait for all of it.
     has_more_ = (!is_reads_only || has_more_) && StepAll();
     has_more_ |= service_.is_due() || raft_->HasOutput() || port_.has_waiting();

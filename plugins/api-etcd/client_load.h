@@ -27,7 +27,7 @@ inline constexpr uint64_t kConnectionHalfLifeBytes = uint64_t{64} << 20;
 inline constexpr uint64_t kBatchBytesMin = 1024;
 inline constexpr uint64_t kBatchBytesMax = 16 * kBatchBytesMin;
 // The time for reading, and again for writing, in one turn. Each ready connection adds to it, to pay for sorting them.
-inline constexpr uint64_t kSocketSliceNs = 1'000'000;
+inline constexpr uint64_t kSocketSliceNs = 2'000'000;
 inline constexpr uint64_t kSocketSliceNsPerConnection = 2000;
 
 template <uint64_t kHalfLifeBytes>

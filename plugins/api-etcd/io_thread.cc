@@ -434,9 +434,11 @@ void IoThread::SubmitBatch() {
 void IoThread::FlushDirty() {
   // A connection that did not get everything out marks itself again, for the next turn.
   output_.flushing.swap(output_.dirty);
+  // The written bytes count as time too, so that large responses end the slice sooner than many small ones.
+  constexpr uint64_t kNsPerByte = 5;
   ServeByRank(
       output_.flushing, [](Connection* connection) { return connection->account().load().GetRank(); },
-      [this] { return server_->clock.MonoNs(); },
+      [this] { return server_->clock.MonoNs() + kNsPerByte * loads_.total_bytes; },
       [](Connection* connection) {
         connection->is_dirty = false;
         connection->Flush();

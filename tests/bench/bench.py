@@ -318,36 +318,29 @@ class Bench:
         """A light client beside floods. Its targets are ratios to an older build, so it needs the kind "before"."""
         if kind != "before":
             return
-        for flood in () if self.is_settling else fairness.FLOODS:
-            capacity = self.measure_flood("now", flood)
-            self.measure_flood("before", flood)
-            self.measure_limited_flood(flood, capacity)
         self.measure_rules()
+        for flood in () if self.is_settling else fairness.FLOODS:
+            for side in ("now", "before"):
+                with self.cluster(side, 1, "flood").start() as cluster:
+                    self.measure_flood(side, cluster.one, flood)
 
-    def measure_flood(self, side, flood):
-        """Records the light client's latency beside the flood, and returns the flood's rate alone."""
-        with self.cluster(side, 1, "flood").start() as cluster:
-            if flood.keys != 0:
-                self.fill(cluster.one, flood.keys, fairness.FLOOD_PREFIX)
-            if flood is fairness.FLOODS[0]:
-                for name, value in zip(("median", "p99"), fairness.measure_light(cluster.one)):
-                    self.record(side, f"light alone, {name} ms", value)
-            capacity = fairness.measure_flood_alone(cluster.one, flood)
-            median_ms, p99_ms, rate = fairness.measure_beside(cluster.one, flood)
+    def measure_flood(self, side, node, flood):
+        """Records the light client's latency alone, beside the flood, and beside a tenth of the flood."""
+        if flood.keys != 0:
+            self.fill(node, flood.keys, fairness.FLOOD_PREFIX)
+        limited_row = f"light beside limited {flood.name}, p99 ms"
+        if side == "now":
+            os.sync()  # Earlier data would otherwise slow down the baseline.
+            self.record("without", limited_row, fairness.measure_light(node)[1])
+        capacity = fairness.measure_flood_alone(node, flood)
+        median_ms, p99_ms, rate = fairness.measure_beside(node, flood)
         self.record(side, f"light beside {flood.name}, median ms", median_ms)
         self.record(side, f"light beside {flood.name}, p99 ms", p99_ms)
         self.record(side, f"{flood.name} alone per second", capacity)
         self.record(side, f"{flood.name} beside light per second", rate)
-        return capacity
-
-    def measure_limited_flood(self, flood, capacity):
-        row = f"light beside limited {flood.name}, p99 ms"
-        with self.cluster("now", 1, "limited").start() as cluster:
-            if flood.keys != 0:
-                self.fill(cluster.one, flood.keys, fairness.FLOOD_PREFIX)
-            self.record("without", row, fairness.measure_light(cluster.one)[1])
-            fairness.set_limit(cluster.one, fairness.FLOOD_PREFIX, max(1, round(capacity / 10)))
-            self.record("with", row, fairness.measure_beside(cluster.one, flood)[1])
+        if side == "now":
+            fairness.set_limit(node, fairness.FLOOD_PREFIX, max(1, round(capacity / 10)))
+            self.record("with", limited_row, fairness.measure_beside(node, flood)[1])
 
     def measure_rules(self):
         def run(mode, cluster, is_short):

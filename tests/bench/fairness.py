@@ -33,8 +33,9 @@ class Flood:
 
 FLOODS = [
     Flood("small puts", "--mode put -c 200 -m 50 --order random --key-space 10000 --value-size 256"),
-    Flood("1 MB puts", "--mode put -c 100 -m 1 --order random --key-space 100 --value-size 1000000"),
     Flood("lists", f"--mode list -c 40 -m 1 --list-limit {LIST_KEYS} --value-size 256", LIST_KEYS),
+    # This one comes last, because deleting its data stalls the disk for seconds.
+    Flood("1 MB puts", "--mode put -c 100 -m 1 --order random --key-space 100 --value-size 1000000"),
 ]
 
 
