@@ -36,7 +36,7 @@ class ClientLoads : public ::testing::Test {
         [&](Client* client) {
           client->load.AddTransfer(client->bytes_per_turn);
           client->served_bytes += client->bytes_per_turn;
-          now_ns_ += client->bytes_per_turn * 10;
+          now_ns_ += client->bytes_per_turn * 20;
           served.push_back(client);
         },
         [&](Client*) { ++postponed; });
@@ -84,7 +84,7 @@ TEST_F(ClientLoads, SharesBetweenUsersThenAddressesThenConnections) {
 
   for (int turn = 0; turn < 4000; ++turn) RunTurn();
 
-  const double total = static_cast<double>(now_ns_) / 10;
+  const double total = static_cast<double>(now_ns_) / 20;
   EXPECT_NEAR(static_cast<double>(alice->served_bytes) / total, 0.5, 0.02);
   EXPECT_NEAR(static_cast<double>(bob_alone->served_bytes) / total, 0.25, 0.02);
   EXPECT_NEAR(static_cast<double>(clients_.back().served_bytes) / total, 0.025, 0.005);

@@ -78,8 +78,6 @@ IMPROVED = {
 
 # The largest ratios allowed in the group "fairness", against a build without fair queues. None means no target.
 FAIRNESS = {
-    "light alone, median ms": None,
-    "light alone, p99 ms": None,
     "light beside small puts, median ms": 0.1,
     "light beside small puts, p99 ms": None,
     "light beside 1 MB puts, median ms": 0.1,
