@@ -171,9 +171,8 @@ static inline size_t kw_check_live_options(const kw_descriptor *plugin, const kw
       return count + kw_tell(faults, "%s: the live option %s is listed twice", plugin->id, live->key);
     }
     if ((live->flags & KW_LIVE_CLUSTER) != 0 && (strcmp(type, "secret") == 0 || strcmp(type, "path") == 0)) {
-      count +=
-          kw_tell(faults, "%s: the option %s is a %s and cannot be a cluster setting: remove KW_LIVE_CLUSTER",
-                  plugin->id, live->key, type);
+      count += kw_tell(faults, "%s: the option %s is a %s and cannot be a cluster setting: remove KW_LIVE_CLUSTER",
+                       plugin->id, live->key, type);
     }
   }
   return count;
@@ -188,7 +187,8 @@ typedef struct kw_mandatory {
   uint32_t caps, reserved;
 } kw_mandatory;
 
-#define KW_MANDATORY(id, table, function, caps) {id, #function, offsetof(table, function), caps, 0}
+#define KW_MANDATORY(id, table, function, caps) \
+  { id, #function, offsetof(table, function), caps, 0 }
 static const kw_mandatory kw_mandatory_functions[] = {
     KW_MANDATORY(KW_KV_STORE, kw_kv_store, write, 0),
     KW_MANDATORY(KW_KV_STORE, kw_kv_store, sync, 0),
@@ -296,8 +296,7 @@ static inline size_t kw_check_table(const char *interface_id, const void *table,
   } else if (strcmp(interface_id, KW_AUTHENTICATOR) == 0) {
     const uint32_t needed = KW_AUTH_CHAINS | KW_KNOWS(KW_EVIDENCE_TOKEN);
     if ((head.caps & KW_AUTH_TOKEN_AS_PASSWORD) != 0 && (head.caps & needed) != needed) {
-      count += kw_tell(faults, "%s: KW_AUTH_TOKEN_AS_PASSWORD needs KW_AUTH_CHAINS and tokens in caps",
-                       interface_id);
+      count += kw_tell(faults, "%s: KW_AUTH_TOKEN_AS_PASSWORD needs KW_AUTH_CHAINS and tokens in caps", interface_id);
     }
   } else if (strcmp(interface_id, KW_TRANSPORT) == 0) {
     const kw_transport *const transport = (const kw_transport *)table;

@@ -115,8 +115,8 @@ typedef struct kw_config_field { /* [static] */
 
 /* Since 1.3: an option that may change while the plugin runs. See live.h. */
 typedef struct kw_live_option { /* [static] */
-  const char *key;              /* of a kw_config_field; NULL ends the list */
-  uint64_t flags;               /* KW_LIVE_ */
+  const char *key; /* of a kw_config_field; NULL ends the list */
+  uint64_t flags;  /* KW_LIVE_ */
 } kw_live_option;
 
 /* One option as configured, or its default. Arrays come as one item an element, in order. */

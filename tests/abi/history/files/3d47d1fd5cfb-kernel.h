@@ -88,9 +88,8 @@ enum {
 /* clang-format on */
 
 enum {
-  KW_REQ_SERIALIZABLE =
-      1, /* RANGE, TXN of ranges, MEMBER_LIST, CLUSTER_VERSION, SETTINGS_LIST: local, maybe stale */
-  KW_REQ_PHYSICAL = 2 /* COMPACT: done after the old versions are gone from the store */
+  KW_REQ_SERIALIZABLE = 1, /* RANGE, TXN of ranges, MEMBER_LIST, CLUSTER_VERSION, SETTINGS_LIST: local, maybe stale */
+  KW_REQ_PHYSICAL = 2      /* COMPACT: done after the old versions are gone from the store */
 };
 
 /* Who asks. Each request and each watch says it; one that does not is refused. */
@@ -573,8 +572,8 @@ typedef struct kw_node_state {
   uint64_t corrupt;        /* 1 while the alarm CORRUPT is on: see kw_status.errors */
   uint64_t no_space;       /* 1 while the alarm NOSPACE is on */
   /* Since ABI 1.2. */
-  uint64_t loading;         /* 1 while the node still reads its store at startup; requests wait until then */
-  uint64_t safe_to_stop;    /* 1 if stopping this node now would not cost the cluster its quorum */
+  uint64_t loading;      /* 1 while the node still reads its store at startup; requests wait until then */
+  uint64_t safe_to_stop; /* 1 if stopping this node now would not cost the cluster its quorum */
   uint64_t is_read_replica; /* 1 if this learner serves every request, as a follower does */
   /* Since ABI 1.3. */
   uint64_t request_bytes_max; /* the value of limits.request_bytes_max that is in force */
