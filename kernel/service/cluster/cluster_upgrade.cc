@@ -51,8 +51,9 @@ ClusterUpgrade::Survey ClusterUpgrade::SurveyMembers() const {
     survey.newest = std::max(survey.newest, report.supported);
     survey.is_manual = survey.is_manual || report.finalize_after_ms == 0;
     survey.delay_ms = std::max(survey.delay_ms, report.finalize_after_ms);
-    // A learner may join before the first finalization, and has bootstrapped nothing.
-    if (!member.is_learner) bootstrapped_with = std::min(bootstrapped_with, report.bootstrapped_with);
+    // A learner may join before the first finalization. It delays that only if it leaves finalizing to the operator.
+    if (!member.is_learner || report.finalize_after_ms == 0)
+      bootstrapped_with = std::min(bootstrapped_with, report.bootstrapped_with);
   }
   survey.is_new_cluster = bootstrapped_with >= survey.common;
   return survey;
