@@ -49,6 +49,10 @@ keywayctl make-mirror $other & mirror=$!
 until [ "$(keywayctl --endpoints=$other get greeting --print-value-only)" = hello ]; do sleep 0.1; done
 kill $mirror
 keywayctl usage
+keywayctl top
+keywayctl quota set /tenant/ --keys 10; keywayctl quota list; keywayctl quota remove /tenant/
+keywayctl limit set --prefix /tenant/ --requests 10; keywayctl limit list; keywayctl limit remove --prefix /tenant/
+keywayctl rewind greeting --revision 2 --yes
 keywayctl support-bundle cluster.tar
 keywayctl check datascale
 
@@ -69,6 +73,7 @@ keywayctl plugin check $plugins/storage-lmdb.so
 keywayctl snapshot save full.db
 keywayctl snapshot status full.db
 keywayctl snapshot list .
+keywayctl snapshot verify .
 openssl rand -base64 32 > master.key
 keywayctl snapshot save encrypted.db --encryption-key-file master.key
 keywayctl snapshot decrypt encrypted.db plain.db --encryption-key-file master.key

@@ -294,4 +294,5 @@ def test_the_commands_of_the_page_work(make_cluster, store):
 
     done = subprocess.run(["bash", "-euc", script], env=environment, capture_output=True, text=True, timeout=60)
 
-    assert done.returncode == 0 and "full.db" in done.stdout.splitlines()[-2], done.stdout + done.stderr
+    assert done.returncode == 0 and "│ full.db │" in done.stdout, done.stdout + done.stderr
+    assert "manual (1 backup)" in done.stdout.splitlines()[-2]

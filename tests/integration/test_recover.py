@@ -425,7 +425,8 @@ def test_a_damaged_log_costs_what_was_damaged_only(make_cluster):
         node.kill()
         acknowledged = writers.stop()
         size = len(node.log())
-        damage_entry(node, recent=True)
+        segment, offset = damage_entry(node, recent=True)
+        writes_behind_damage = (node.data_dir / "log" / segment).read_bytes()[offset:].count(b"log/")
         node.start()
         wait_until("it refuses or serves", lambda: not node.alive() or "ready to serve" in node.log()[size:])  # noqa: B023
         if not node.alive():
@@ -439,7 +440,7 @@ def test_a_damaged_log_costs_what_was_damaged_only(make_cluster):
     node.start().wait_ready()
     there = {pair.key for pair in node.client.prefix(b"log/")}
     missing = sorted((revision, key) for key, revision in acknowledged.items() if key not in there)
-    # Three flushes, of a few writes each.
-    assert 0 < len(missing) < 30, len(missing)
+    # Three flushes, of a few writes each. The writer is open-loop, so a stalled disk makes a flush larger.
+    assert 0 < len(missing) <= max(29, writes_behind_damage), len(missing)
     assert missing[0][0] > max(revision for key, revision in acknowledged.items() if key in there)
     assert re.search(r"cluster_begun_alone", node.log())

@@ -144,6 +144,8 @@ def test_a_tiebreaker_votes_without_leading_and_can_outlast_a_switchover(label):
             node.start()
         for node in sites:
             node.wait_ready()
+        # The command fails until the new cluster is finalized and a member has published its site.
+        wait_until("a site", lambda: run_ctl([small], "site", "status", code=None).returncode == 0)
         wait_until("the sites", lambda: set(read_sites(small)) == {"east", "third", "west"})
         for site in ("east", "west"):
             run_ctl([small], "site", "switchover", site, "--keep-voter=small")

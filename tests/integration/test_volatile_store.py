@@ -68,11 +68,12 @@ def test_a_member_on_a_volatile_store_has_all_data_after_a_kill(make_cluster):
     last.start().wait_ready()
     wait_until("it has the snapshot", lambda: is_whole(last, 2100))
     wait_until("its log begins there", lambda: last.metric("keyway_log_first_index") > 1)
+    earlier = last.log().count("store_is_empty")  # Its first restart may have brought a snapshot too.
     for restarts in (1, 2):
         last.kill()
         last.start().wait_ready()
         wait_until("it has another snapshot", lambda: is_whole(last, 2100))
-        assert last.log().count("store_is_empty") == restarts
+        assert last.log().count("store_is_empty") == earlier + restarts
     cluster.hashes_agree()
 
 
