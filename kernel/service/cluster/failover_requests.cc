@@ -34,7 +34,7 @@ void DescribeFailover(const kw_request& request, const kw_reply* /*maybe_reply*/
 void FailoverRequests::Start(Answer answer) {
   const raft::Raft* const raft = parts_.raft.get();
   const bool is_fenced = !parts_.self->fence.empty();
-  // A member without its state does not know the users, so it cannot tell who may see the member list.
+  // A member without its state does not know the users, so it cannot authorize access to the member list.
   if (raft == nullptr || (!is_fenced && (parts_.state->is_partial || parts_.self->awaits_auth))) {
     return answer.Fail(kFailoverDelayed, "this member has not received the cluster's data yet");
   }
@@ -149,7 +149,7 @@ void FailoverRequests::Promote(Answer answer) {
   deadline_tick_ = self.ticks + (kPromotionElections * self.config.election_ticks);
 }
 
-// A candidacy must not outlive its request, or a later outage would cause a failover that nobody asked for.
+// A candidacy must not outlive its request, or a later outage would cause an unrequested failover.
 void FailoverRequests::Tick() {
   if (promotion_epoch_ == 0) return;
   raft::Raft& raft = *parts_.raft;
