@@ -204,7 +204,10 @@ class Node:
         """The value of one that has no labels."""
         context = self.cluster.client_files and self.cluster.client_files.context()
         with urllib.request.urlopen(f"{self.client_url}/metrics", context=context) as reply:
-            return float(re.search(rf"^{name} (\S+)", reply.read().decode(), re.M)[1])
+            sample = re.search(rf"^{name} (\S+)", reply.read().decode(), re.M)
+        if sample is None:  # Some series appear only after the first tick. wait_until() retries on this error.
+            raise ValueError(f"{self.name} does not export {name}")
+        return float(sample[1])
 
     def wait_published(self):
         """Until it knows the names and client URLs of all members: each proposes its own when it has a leader."""
