@@ -21,6 +21,7 @@ namespace keyway::loadgen {
 namespace {
 
 constexpr size_t kOutputBytesMax = 256 * 1024;  // Stop asking nghttp2 for more above this.
+constexpr size_t kTlsReadAheadBytes = 128 * 1024;
 constexpr int32_t kStreamWindow = 1 << 20;
 constexpr int32_t kConnectionWindow = 1 << 24;
 
@@ -65,6 +66,8 @@ void Connection::UseTls(const std::string& ca_file, const std::string& certifica
   };
   SSL_CTX_set_min_proto_version(tls_context, TLS1_2_VERSION);
   SSL_CTX_set_mode(tls_context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+  SSL_CTX_set_read_ahead(tls_context, 1);  // Otherwise each record costs two system calls.
+  SSL_CTX_set_default_read_buffer_len(tls_context, kTlsReadAheadBytes);
   SSL_CTX_set_alpn_protos(tls_context, reinterpret_cast<const unsigned char*>("\x02h2"), 3);
   if (SSL_CTX_load_verify_locations(tls_context, ca_file.c_str(), nullptr) != 1) fail(ca_file);
   SSL_CTX_set_verify(tls_context, SSL_VERIFY_PEER, nullptr);
@@ -93,13 +96,11 @@ ssize_t Connection::TlsResult(int result) {
 }
 ssize_t Connection::Read(uint8_t* bytes, size_t size) {
   if (ssl_ == nullptr) return recv(fd_, bytes, size, 0);
-  ERR_clear_error();
   const int result = SSL_read(ssl_, bytes, static_cast<int>(size));
   return result > 0 ? result : TlsResult(result);
 }
 ssize_t Connection::Write(const char* bytes, size_t size) {
   if (ssl_ == nullptr) return send(fd_, bytes, size, MSG_NOSIGNAL);
-  ERR_clear_error();
   const int result = SSL_write(ssl_, bytes, static_cast<int>(std::min<size_t>(size, 1 << 30)));
   return result > 0 ? result : TlsResult(result);
 }
@@ -259,13 +260,12 @@ void Connection::OnReady(uint32_t ready) {
       }
     }
     OnEstablished();
-    return;
+    if (ssl_ == nullptr || SSL_has_pending(ssl_) == 0) return;
   }
   if ((ready & (EPOLLIN | EPOLLHUP | EPOLLERR)) != 0) {
     static uint8_t buffer[256 * 1024];
-    // A read of TLS gives one record.
-    const int rounds = ssl_ == nullptr ? 4 : 64;
-    for (int round = 0; round < rounds || (ssl_ != nullptr && SSL_pending(ssl_) > 0); ++round) {
+    // epoll reports the socket again, but not the bytes that OpenSSL has read ahead.
+    for (int round = 0; round < 4 || (ssl_ != nullptr && SSL_has_pending(ssl_) != 0); ++round) {
       const ssize_t got = Read(buffer, sizeof buffer);
       if (got == 0) return Lose("closed by the server");
       if (got < 0) {
@@ -274,7 +274,7 @@ void Connection::OnReady(uint32_t ready) {
       }
       const ssize_t used = nghttp2_session_mem_recv(session_, buffer, static_cast<size_t>(got));
       if (used < 0) return Lose(nghttp2_strerror(static_cast<int>(used)));
-      if (ssl_ == nullptr && static_cast<size_t>(got) < sizeof buffer) break;
+      if (ssl_ == nullptr ? static_cast<size_t>(got) < sizeof buffer : SSL_has_pending(ssl_) == 0) break;
     }
   }
   Flush();

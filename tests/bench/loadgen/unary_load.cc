@@ -100,17 +100,18 @@ void UnaryLoad::BuildRequest(Call* call) {
     call->key = 0;
   }
   const std::string key = KeyName(call->key);
-  std::string message;
+  static std::string message, put, value;  // Reused, so that a request allocates nothing.
+  message.clear();
   if (options_.mode == "put" || options_.mode == "txn") {
-    std::string put;
-    std::string value(options_.value_bytes, 'v');
+    put.clear();
+    value.assign(options_.value_bytes, 'v');
     // The key number opens the value, so a reader can tell whose value it is.
     const std::string number = std::to_string(call->key);
     value.replace(0, std::min(number.size(), value.size()), number, 0, value.size());
     PutBytes(&put, 1, key);
     PutBytes(&put, 2, value);
     if (options_.mode == "put") {
-      message = std::move(put);
+      message.swap(put);
     } else {  // If version(key) > -1 then put: one compare, one write.
       std::string compare;
       PutInteger(&compare, 1, 1);
