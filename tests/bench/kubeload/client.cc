@@ -29,6 +29,8 @@ Client::Rpc* Client::Start(Connection* connection, std::string_view path, std::s
   if (unused_.empty()) unused_.push_back(&rpcs_.emplace_back());
   Rpc* const rpc = unused_.back();
   unused_.pop_back();
+  rpc->path = path;
+  rpc->on_reply = nullptr;
   rpc->on_bytes = nullptr;
   rpc->keep_body = true;
   rpc->half_close = !is_stream;
@@ -40,10 +42,7 @@ Client::Rpc* Client::Start(Connection* connection, std::string_view path, std::s
 }
 
 void Client::Call(Connection* connection, std::string_view path, std::string_view request, OnReply on_reply) {
-  Start(connection, path, request, false)->on_close = [this, path, on_reply = std::move(on_reply)](Rpc* rpc) {
-    if (rpc->grpc_status != 0 || rpc->body.size() < kGrpcPrefixBytes) return FailCall(*rpc, path);
-    on_reply(std::string_view(rpc->body).substr(kGrpcPrefixBytes));
-  };
+  Start(connection, path, request, false)->on_reply = std::move(on_reply);
 }
 
 void Client::Send(Rpc* stream, std::string_view request) {
@@ -74,9 +73,9 @@ void Client::Fail(Outcome outcome, const std::string& reason) {
   fprintf(stderr, "%s\n", reason.c_str());
 }
 
-void Client::FailCall(const Rpc& rpc, std::string_view path) {
+void Client::FailCall(const Rpc& rpc) {
   Fail(Outcome::kNotSustained,
-       std::string(path) + " ended with status " + std::to_string(rpc.grpc_status) + ": " + rpc.message);
+       std::string(rpc.path) + " ended with status " + std::to_string(rpc.grpc_status) + ": " + rpc.message);
 }
 
 void Client::OnBody(loadgen::Call* call) {
@@ -87,7 +86,13 @@ void Client::OnBody(loadgen::Call* call) {
 void Client::OnClose(loadgen::Call* call, bool /*lost*/) {
   Rpc* const rpc = static_cast<Rpc*>(call);
   if (rpc->half_close) --open_calls_;
-  if (ok()) rpc->on_close(rpc);
+  if (ok() && !rpc->on_reply) {
+    rpc->on_close(rpc);
+  } else if (rpc->grpc_status != 0 || rpc->body.size() < kGrpcPrefixBytes) {
+    FailCall(*rpc);
+  } else if (ok()) {
+    rpc->on_reply(std::string_view(rpc->body).substr(kGrpcPrefixBytes));
+  }
   unused_.push_back(rpc);
 }
 

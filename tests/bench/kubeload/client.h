@@ -28,11 +28,13 @@ inline constexpr size_t kGrpcPrefixBytes = 5;
 
 class Client final : private loadgen::Events {
  public:
-  struct Rpc : loadgen::Call {
-    std::function<void(std::string* received)> on_bytes;  // Optional. It erases the bytes that it has used.
-    std::function<void(Rpc* rpc)> on_close;
-  };
   using OnReply = std::function<void(std::string_view message)>;
+  struct Rpc : loadgen::Call {
+    std::string_view path;
+    OnReply on_reply;                                     // Only for a unary call.
+    std::function<void(std::string* received)> on_bytes;  // Optional. It erases the bytes that it has used.
+    std::function<void(Rpc* rpc)> on_close;               // For a call without `on_reply`.
+  };
 
   Client();
   ~Client() override;
@@ -51,7 +53,7 @@ class Client final : private loadgen::Events {
   bool PollUntil(std::string_view what, double timeout_s, const std::function<bool()>& is_done);
 
   void Fail(Outcome outcome, const std::string& reason);
-  void FailCall(const Rpc& rpc, std::string_view path);
+  void FailCall(const Rpc& rpc);
   Outcome outcome() const { return outcome_; }
   bool ok() const { return outcome_ == Outcome::kOk; }
   // The number of unfinished calls, without streams.

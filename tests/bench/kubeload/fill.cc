@@ -21,12 +21,14 @@ bool PutObjects(Model* model, Connection* connection, Kind kind, uint64_t begin,
   const uint64_t batch =
       std::clamp<uint64_t>(kFillBytesMax / model->objects.value_bytes(kind), 1, kFillOperationsMax);
   Client& client = model->client;
+  const Objects& objects = model->objects;
+  std::string txn;
   for (uint64_t first = begin; first < end; first += batch) {
     const uint64_t limit = std::min(end, first + batch);
-    std::string txn;
+    txn.clear();
     for (uint64_t number = first; number < limit; ++number) {
-      const std::string key = model->objects.MakeKey(kind, number);
-      PutBytes(&txn, 2, EncodePutOp(key, model->objects.MakeValue(kind, number, 1, 0), lease));
+      AppendPutOp(&txn, objects.MakeKey(kind, number).view(), objects.value_bytes(kind), lease,
+                  [&] { objects.AppendValue(&txn, kind, number, 1, 0); });
     }
     if (!client.PollUntil("the fill", kFillTimeoutSeconds,
                           [&] { return client.open_calls() < kFillCallsMax; }))

@@ -3,8 +3,8 @@
 // keyway-kubeload: the storage traffic of a Kubernetes cluster, for any server with etcd's API.
 //
 // The program fills an empty store, prints "filled", and waits for a line or the end of its standard input. It then sends
-// the traffic and prints its measurements as JSON. It exits with 1 after a wrong result, and with 3 if the server failed a
-// request or fell too far behind.
+// the traffic, and prints a line of JSON for each second and one with the totals. It exits with 1 after a wrong result, and
+// with 3 if the server failed a request or fell too far behind. SIGTERM ends the traffic early, also with 3.
 #include <CLI/CLI.hpp>
 #include <cinttypes>
 #include <csignal>
@@ -19,6 +19,8 @@
 
 namespace keyway::kubeload {
 namespace {
+
+volatile std::sig_atomic_t is_stop_requested = 0;
 
 void PrintLatency(const char* name, const loadgen::Histogram& histogram) {
   printf("\"%s\": {\"count\": %" PRIu64 ", \"p50_us\": %" PRIu64 ", \"p99_us\": %" PRIu64
@@ -63,14 +65,12 @@ int RunWorkload(int argc, char** argv) {
   Shape shape;
   std::vector<std::string> endpoints;
   std::string ca_file, certificate_file, key_file;
-  bool stops_early = false;
   CLI::App app{
       "Send the storage traffic of a Kubernetes cluster to an empty store, and check every watch event."};
   AddShapeOptions(&app, &shape);
   app.add_option("--endpoints", endpoints, "Members as IPV4:PORT, separated by commas")
       ->delimiter(',')
       ->required();
-  app.add_flag("--stop-early", stops_early, "Stop when the write p99 can no longer be under 100 ms");
   app.add_option("--cacert", ca_file, "Use TLS, and verify the servers with this CA");
   app.add_option("--cert", certificate_file, "Client certificate");
   app.add_option("--key", key_file, "Client key");
@@ -89,7 +89,8 @@ int RunWorkload(int argc, char** argv) {
     std::cout << "filled" << std::endl;
     std::string line;
     std::getline(std::cin, line);
-    traffic.Run(stops_early);
+    signal(SIGTERM, [](int) { is_stop_requested = 1; });
+    traffic.Run([] { return is_stop_requested != 0; });
     PrintReport(model->measured);
   }
   return static_cast<int>(model->client.outcome());

@@ -3,6 +3,7 @@
 // The etcd messages that an API server uses, in wire form. The field numbers are those of lib/proto/etcd/rpc.proto.
 #pragma once
 
+#include <bit>
 #include <cstdint>
 #include <string>
 #include <string_view>
@@ -35,26 +36,57 @@ inline std::string EncodeRange(std::string_view key, std::string_view end = {}) 
   return request;
 }
 
-inline std::string EncodePutOp(std::string_view key, std::string_view value, uint64_t lease = 0) {
-  std::string request = EncodeField(1, key);
-  PutBytes(&request, 2, value);
-  PutInteger(&request, 3, lease);
-  return EncodeField(2, request);
+// The functions below write a transaction into one buffer, from the outside in. All their field numbers are below 16.
+inline constexpr uint32_t kTxnSuccess = 2, kTxnFailure = 3;
+inline constexpr uint32_t kRangeOp = 1, kPutOp = 2, kDeleteOp = 3;
+
+inline size_t MeasureVarint(uint64_t value) {
+  return (static_cast<size_t>(std::bit_width(value | 1)) + 6) / 7;
+}
+inline size_t MeasureInteger(uint64_t value) { return value == 0 ? 0 : 1 + MeasureVarint(value); }
+inline size_t MeasureBytes(size_t size) { return 1 + MeasureVarint(size) + size; }
+
+// Starts a length-delimited field, whose `size` bytes the caller appends.
+inline void StartBytes(std::string* out, uint32_t field, size_t size) {
+  loadgen::PutVarint(out, (field << 3) | 2);
+  loadgen::PutVarint(out, size);
 }
 
-inline std::string EncodeDeleteOp(std::string_view key) { return EncodeField(3, EncodeRange(key)); }
+// Appends a put to the success branch. `append_value` must append `value_bytes` bytes to `txn`.
+template <typename AppendValue>
+void AppendPutOp(std::string* txn, std::string_view key, size_t value_bytes, uint64_t lease,
+                 const AppendValue& append_value) {
+  const size_t size = MeasureBytes(key.size()) + MeasureBytes(value_bytes) + MeasureInteger(lease);
+  StartBytes(txn, kTxnSuccess, MeasureBytes(size));
+  StartBytes(txn, kPutOp, size);
+  PutBytes(txn, 1, key);
+  StartBytes(txn, 2, value_bytes);
+  append_value();
+  PutInteger(txn, 3, lease);
+}
 
-// Runs the operation if the key has this mod_revision. Otherwise an update or a delete reads the key.
-inline std::string EncodeGuardedTxn(std::string_view key, int64_t mod_revision, std::string_view operation) {
+// Appends a range or a delete of one key to a branch.
+inline void AppendKeyOp(std::string* txn, uint32_t branch, uint32_t operation, std::string_view key) {
+  StartBytes(txn, branch, MeasureBytes(MeasureBytes(key.size())));
+  StartBytes(txn, operation, MeasureBytes(key.size()));
+  PutBytes(txn, 1, key);
+}
+
+// Appends the condition that the key has this mod_revision.
+inline void AppendGuard(std::string* txn, std::string_view key, int64_t mod_revision) {
   constexpr uint64_t kTargetMod = 2;
-  std::string compare;
-  PutInteger(&compare, 2, kTargetMod);
-  PutBytes(&compare, 3, key);
-  PutInteger(&compare, 6, mod_revision);
-  std::string txn = EncodeField(1, compare);
-  PutBytes(&txn, 2, operation);
-  if (mod_revision != 0) PutBytes(&txn, 3, EncodeField(1, EncodeRange(key)));
-  return txn;
+  const auto revision = static_cast<uint64_t>(mod_revision);
+  StartBytes(txn, 1, MeasureInteger(kTargetMod) + MeasureBytes(key.size()) + MeasureInteger(revision));
+  PutInteger(txn, 2, kTargetMod);
+  PutBytes(txn, 3, key);
+  PutInteger(txn, 6, revision);
+}
+
+// Returns the length in the prefix of a gRPC message.
+inline size_t DecodeMessageSize(std::string_view prefix) {
+  size_t size = 0;
+  for (const char byte : prefix.substr(1, 4)) size = size << 8 | static_cast<uint8_t>(byte);
+  return size;
 }
 
 inline bool TxnSucceeded(std::string_view response) { return FindInteger(response, 2) != 0; }

@@ -11,6 +11,7 @@
 #include "../loadgen/histogram.h"
 #include "client.h"
 #include "objects.h"
+#include "timeline.h"
 
 namespace keyway::kubeload {
 
@@ -25,15 +26,19 @@ struct ChangeDigest {
   bool operator==(const ChangeDigest&) const = default;
 };
 
+// The traffic continues for at most this long after the duration, while a list is unfinished.
+inline constexpr double kOvertimeSeconds = 32;
+
 struct ObjectState {
   int64_t mod_revision = 0, version = 0;
   uint64_t delete_planned_ns = 0;
+  bool is_being_written = false;
 };
 
 // Latencies are in microseconds, and count from the time at which the request was planned.
 struct Measurements {
   loadgen::Histogram write, read, watch_lag, consistent_read, list, count;
-  uint64_t slow_writes = 0, longest_gap_ns = 0, last_write_ns = 0;
+  uint64_t longest_gap_ns = 0, last_write_ns = 0;
   uint64_t watch_bytes = 0, list_bytes = 0, lists_overtaken = 0, compactions = 0;
 };
 
@@ -41,8 +46,9 @@ struct Model {
   explicit Model(const Shape& cluster) : shape(cluster), objects(cluster) {
     states[kNodeLease].resize(shape.nodes);
     states[kNode].resize(shape.nodes);
-    states[kPod].resize(shape.pods + static_cast<uint64_t>(shape.pod_lives_per_second * shape.duration_s) +
-                        1);
+    states[kPod].resize(
+        shape.pods +
+        static_cast<uint64_t>(shape.pod_lives_per_second * (shape.duration_s + kOvertimeSeconds)) + 1);
   }
   void NoteRevision(int64_t seen) { revision = std::max(revision, seen); }
 
@@ -53,6 +59,7 @@ struct Model {
   std::array<ChangeDigest, kWatchedKinds.size()> acknowledged;  // Since the fill.
   int64_t revision = 0;
   Measurements measured;
+  Timeline timeline;
 };
 
 inline uint64_t MicrosecondsSince(uint64_t time_ns) { return (NowNs() - time_ns) / 1000; }

@@ -3,8 +3,6 @@
 
 #include <algorithm>
 #include <charconv>
-#include <cinttypes>
-#include <cstdio>
 #include <cstring>
 
 namespace keyway::kubeload {
@@ -16,11 +14,12 @@ constexpr size_t kNoiseBytes = 8 << 20;
 constexpr size_t kChangedBytes = 64;
 constexpr size_t kTimeBytes = sizeof(uint64_t);
 
-uint64_t ParseNumberAfter(std::string_view text, std::string_view label) {
+constexpr std::string_view kNodeLabel = "node-", kNamespaceLabel = "ns-", kAppLabel = "/app-";
+constexpr size_t kNodeDigits = 7, kNamespaceDigits = 5, kAppDigits = 6;
+
+uint64_t ParseNumberAt(std::string_view text, size_t at) {
   uint64_t number = 0;
-  const size_t at = text.rfind(label);
-  if (at != std::string_view::npos)
-    std::from_chars(text.data() + at + label.size(), text.data() + text.size(), number);
+  if (at < text.size()) std::from_chars(text.data() + at, text.data() + text.size(), number);
   return number;
 }
 
@@ -35,7 +34,7 @@ uint64_t MixBits(uint64_t value) {
 }
 
 std::string_view PrefixOf(Kind kind) {
-  constexpr std::array<std::string_view, kKindCount> kPrefixes = {
+  static constexpr std::array<std::string_view, kKindCount> kPrefixes = {
       "/registry/leases/kube-node-lease/", "/registry/minions/", "/registry/pods/", "/registry/events/"};
   return kPrefixes[kind];
 }
@@ -62,26 +61,36 @@ Objects::Objects(const Shape& shape)
   }
 }
 
-std::string Objects::MakeKey(Kind kind, uint64_t number) const {
-  std::string key(PrefixOf(kind));
-  char text[80];
+Key Objects::MakeKey(Kind kind, uint64_t number) const {
+  Key key;
+  key.Append(PrefixOf(kind));
   if (kind == kNodeLease || kind == kNode) {
-    return key.append(text, snprintf(text, sizeof text, "node-%07" PRIu64, number));
+    key.Append(kNodeLabel);
+    key.AppendDigits<10>(number, kNodeDigits);
+    return key;
   }
   const uint64_t pod = kind == kPod ? number : number / kEventsPerPod;
-  key.append(text, snprintf(text, sizeof text, "ns-%05" PRIu64 "/app-%06" PRIu64 "-", pod % namespaces_,
-                            pod / namespaces_));
+  key.Append(kNamespaceLabel);
+  key.AppendDigits<10>(pod % namespaces_, kNamespaceDigits);
+  key.Append(kAppLabel);
+  key.AppendDigits<10>(pod / namespaces_, kAppDigits);
+  std::array<char, 6> suffix = {'-'};
   uint64_t bits = MixBits(pod);
-  for (int i = 0; i < 5; ++i, bits /= 26) key.push_back(static_cast<char>('a' + bits % 26));
-  if (kind == kEvent) key.append(text, snprintf(text, sizeof text, ".%016" PRIx64, MixBits(number)));
+  for (size_t i = 1; i < suffix.size(); ++i, bits /= 26) suffix[i] = static_cast<char>('a' + bits % 26);
+  key.Append({suffix.data(), suffix.size()});
+  if (kind == kEvent) {
+    key.Append(".");
+    key.AppendDigits<16>(MixBits(number), 16);
+  }
   return key;
 }
 
 std::optional<uint64_t> Objects::ParseKey(Kind kind, std::string_view key) const {
-  const uint64_t number = kind == kPod
-                              ? ParseNumberAfter(key, "/app-") * namespaces_ + ParseNumberAfter(key, "/ns-")
-                              : ParseNumberAfter(key, "/node-");
-  if (key != MakeKey(kind, number)) return std::nullopt;
+  const size_t first_at = PrefixOf(kind).size() + (kind == kPod ? kNamespaceLabel : kNodeLabel).size();
+  uint64_t number = ParseNumberAt(key, first_at);
+  if (kind == kPod)
+    number += ParseNumberAt(key, first_at + kNamespaceDigits + kAppLabel.size()) * namespaces_;
+  if (key != MakeKey(kind, number).view()) return std::nullopt;
   return number;
 }
 
@@ -95,11 +104,10 @@ std::array<std::string_view, 3> Objects::GetValueParts(Kind kind, uint64_t numbe
       noise.substr(MixBits(seed + static_cast<uint64_t>(version)) % kNoiseBytes, kChangedBytes - kTimeBytes)};
 }
 
-std::string_view Objects::MakeValue(Kind kind, uint64_t number, int64_t version, uint64_t planned_ns) {
-  value_.clear();
-  for (const std::string_view part : GetValueParts(kind, number, version)) value_.append(part);
-  value_.append(reinterpret_cast<const char*>(&planned_ns), kTimeBytes);
-  return value_;
+void Objects::AppendValue(std::string* out, Kind kind, uint64_t number, int64_t version,
+                          uint64_t planned_ns) const {
+  for (const std::string_view part : GetValueParts(kind, number, version)) out->append(part);
+  out->append(reinterpret_cast<const char*>(&planned_ns), kTimeBytes);
 }
 
 std::optional<uint64_t> Objects::CheckValue(Kind kind, uint64_t number, int64_t version,

@@ -34,18 +34,36 @@ uint64_t MixBits(uint64_t value);
 std::string_view PrefixOf(Kind kind);
 std::string PrefixEnd(std::string_view prefix);
 
+// A key in a fixed buffer, which costs no allocation.
+class Key {
+ public:
+  void Append(std::string_view text) { size_ += text.copy(bytes_.data() + size_, text.size()); }
+  // Appends the last `width` digits of the number, in a base of up to 16.
+  template <uint64_t kBase>
+  void AppendDigits(uint64_t number, size_t width) {
+    for (size_t i = width; i > 0; --i, number /= kBase)
+      bytes_[size_ + i - 1] = "0123456789abcdef"[number % kBase];
+    size_ += width;
+  }
+  std::string_view view() const { return {bytes_.data(), size_}; }
+
+ private:
+  std::array<char, 64> bytes_{};
+  size_t size_ = 0;
+};
+
 class Objects {
  public:
   explicit Objects(const Shape& shape);
 
-  std::string MakeKey(Kind kind, uint64_t number) const;
+  Key MakeKey(Kind kind, uint64_t number) const;
   // Returns the number of the object with this key, if it is a key of that watched kind.
   std::optional<uint64_t> ParseKey(Kind kind, std::string_view key) const;
 
   // Three quarters of a value are the same text for all objects, and the rest is random. An update changes 64 bytes,
-  // which include the time at which it was planned. The result is valid until the next call.
-  std::string_view MakeValue(Kind kind, uint64_t number, int64_t version, uint64_t planned_ns);
-  // Returns the planned time in the value, or nothing if any other byte differs from what MakeValue() produces.
+  // which include the time at which it was planned.
+  void AppendValue(std::string* out, Kind kind, uint64_t number, int64_t version, uint64_t planned_ns) const;
+  // Returns the planned time in the value, or nothing if any other byte differs from what AppendValue() produces.
   std::optional<uint64_t> CheckValue(Kind kind, uint64_t number, int64_t version,
                                      std::string_view value) const;
 
@@ -56,7 +74,7 @@ class Objects {
 
   const uint64_t namespaces_;
   const std::array<size_t, kKindCount> value_bytes_;
-  std::string text_, noise_, value_;
+  std::string text_, noise_;
 };
 
 }  // namespace keyway::kubeload

@@ -94,10 +94,9 @@ void Traffic::PlanPods() {
   tickers_.push_back({0, lease_use_s / shape.api_servers,
                       [this](uint64_t index, uint64_t) { GrantEventLease(&PickServer(index)); }});
   tickers_.push_back({kPodStepSeconds, interval_s / kPodReads, [this](uint64_t index, uint64_t planned_ns) {
-                        const std::string key =
-                            model_->objects.MakeKey(kPod, model_->shape.pods + index / kPodReads);
-                        model_->client.Call(PickServer(index).connections[kPod], kRangePath, EncodeRange(key),
-                                            [this, planned_ns](std::string_view) {
+                        const Key key = model_->objects.MakeKey(kPod, model_->shape.pods + index / kPodReads);
+                        model_->client.Call(PickServer(index).connections[kPod], kRangePath,
+                                            EncodeRange(key.view()), [this, planned_ns](std::string_view) {
                                               model_->measured.read.Add(MicrosecondsSince(planned_ns));
                                             });
                       }});
@@ -111,6 +110,8 @@ void Traffic::PlanReads() {
         std::min(shape.duration_s, kListIntervalSeconds / shape.api_servers) * (kind + 1) / 10;
     tickers_.push_back({offset_s, kListIntervalSeconds / shape.api_servers,
                         [this, kind](uint64_t index, uint64_t planned_ns) {
+                          if (static_cast<double>(planned_ns - start_ns_) >= model_->shape.duration_s * 1e9)
+                            return;
                           StartList(model_, PickServer(index + kind).connections[kind], kind, planned_ns);
                         }});
   }
@@ -146,7 +147,9 @@ void Traffic::PlanCompactions() {
       {interval_s, interval_s, [this, previous = model_->revision](uint64_t index, uint64_t) mutable {
          Connection* const connection = PickServer(index).connections[kNode];
          const int64_t target = std::exchange(previous, model_->revision);
-         const std::string txn = EncodeField(2, EncodePutOp("compact_rev_key", std::to_string(target)));
+         const std::string value = std::to_string(target);
+         std::string txn;
+         AppendPutOp(&txn, "compact_rev_key", value.size(), 0, [&] { txn.append(value); });
          model_->client.Call(connection, kTxnPath, txn, [=, this](std::string_view) {
            std::string request;
            PutInteger(&request, 1, target);
@@ -156,36 +159,50 @@ void Traffic::PlanCompactions() {
        }});
 }
 
-void Traffic::Run(bool stops_early) {
+void Traffic::SendDue(double until_s) {
+  for (Ticker& ticker : tickers_) {
+    while (true) {
+      const double due_s = ticker.offset_s + static_cast<double>(ticker.next) * ticker.interval_s;
+      if (due_s >= until_s) break;
+      ticker.act(ticker.next++, start_ns_ + static_cast<uint64_t>(due_s * 1e9));
+    }
+  }
+}
+
+void Traffic::Run(const std::function<bool()>& is_stopped) {
   PlanNodes();
   PlanPods();
   PlanReads();
   PlanCompactions();
   Client& client = model_->client;
-  const Shape& shape = model_->shape;
-  const double writes_per_second =
-      static_cast<double>(shape.nodes) * (1 / kLeaseIntervalSeconds + 1 / kNodeIntervalSeconds) +
-      shape.pod_lives_per_second * (kPodUpdates + 3 + kPodEvents);
-  const auto slow_writes_max = static_cast<uint64_t>(writes_per_second * shape.duration_s / 100);
-  const uint64_t start_ns = NowNs();
-  for (double now_s = 0; now_s < shape.duration_s && client.ok();
-       now_s = static_cast<double>(NowNs() - start_ns) / 1e9) {
-    for (Ticker& ticker : tickers_) {
-      while (true) {
-        const double due_s = ticker.offset_s + static_cast<double>(ticker.next) * ticker.interval_s;
-        if (due_s > now_s) break;
-        ticker.act(ticker.next++, start_ns + static_cast<uint64_t>(due_s * 1e9));
-      }
-    }
+  Timeline& timeline = model_->timeline;
+  const double duration_s = model_->shape.duration_s;
+  const auto check_progress = [&](uint64_t planned_until_ns) {
+    timeline.PrintFinished(planned_until_ns);
+    if (is_stopped()) client.Fail(Outcome::kNotSustained, "the run was stopped");
+  };
+  start_ns_ = NowNs();
+  timeline.Start(start_ns_);
+  for (double sent_s = 0; client.ok();) {
+    const uint64_t now_ns = NowNs();
+    const double now_s = static_cast<double>(now_ns - start_ns_) / 1e9;
+    // An unfinished list prolongs the traffic, so that no part of the list meets an idle server.
+    const double end_s =
+        timeline.has_open_lists() ? duration_s + kOvertimeSeconds : std::max(duration_s, sent_s);
+    sent_s = std::min(now_s, end_s);
+    SendDue(sent_s);
+    if (now_s >= end_s) break;
+    check_progress(now_ns);
     client.Poll();
     if (client.open_calls() > kOpenCallsMax)
       client.Fail(Outcome::kNotSustained, "more than 50,000 requests are waiting");
-    if (stops_early && model_->measured.slow_writes > slow_writes_max) {
-      client.Fail(Outcome::kNotSustained, "more than 1% of the planned writes took 100 ms or longer");
-    }
   }
-  if (client.PollUntil("the last requests", kDrainSeconds, [&] { return client.open_calls() == 0; }))
-    CheckWatches();
+  const bool is_drained = client.PollUntil("the last requests", kDrainSeconds, [&] {
+    check_progress(NowNs());
+    return client.open_calls() == 0;
+  });
+  if (is_drained) CheckWatches();
+  timeline.PrintRemaining();
 }
 
 void Traffic::CheckWatches() {

@@ -23,9 +23,9 @@ class Traffic {
 
   // Connects the API servers, spread over the endpoints, and opens their watches. Returns false if the run has failed.
   bool Connect(const std::vector<std::string>& endpoints);
-  // Sends the traffic, and then checks that every watch received exactly the acknowledged changes. With `stops_early`,
-  // the run fails as soon as the writes' p99 can no longer meet its limit.
-  void Run(bool stops_early);
+  // Sends the traffic, and then checks that every watch received exactly the acknowledged changes. The run
+  // fails as soon as `is_stopped` returns true.
+  void Run(const std::function<bool()>& is_stopped);
 
  private:
   struct ApiServer {
@@ -47,12 +47,14 @@ class Traffic {
   void PlanPods();
   void PlanReads();
   void PlanCompactions();
+  void SendDue(double until_s);
   void CheckWatches();
 
   Model* const model_;
   Writer writer_;
   std::deque<ApiServer> servers_;
   std::vector<Ticker> tickers_;
+  uint64_t start_ns_ = 0;
 };
 
 }  // namespace keyway::kubeload

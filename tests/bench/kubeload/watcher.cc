@@ -30,7 +30,7 @@ Watcher::Watcher(Model* model, Connection* connection, Kind kind, uint32_t quiet
       revision_(model->revision) {
   for (const ObjectState& state : model->states[kind]) mod_revisions_.push_back(state.mod_revision);
   stream_->on_bytes = [this](std::string* bytes) { ReadMessages(bytes); };
-  stream_->on_close = [model](Client::Rpc* rpc) { model->client.FailCall(*rpc, kWatchPath); };
+  stream_->on_close = [model](Client::Rpc* rpc) { model->client.FailCall(*rpc); };
   for (uint32_t i = 0; i < quiet_watches; ++i) {
     model->client.Send(stream_,
                        EncodeWatch(std::string("/registry/quiet-").append(std::to_string(i)).append("/"), 0));
@@ -57,8 +57,7 @@ void Watcher::FinishReads() {
 void Watcher::ReadMessages(std::string* bytes) {
   std::string_view rest = *bytes;
   while (rest.size() >= kGrpcPrefixBytes) {
-    size_t size = 0;
-    for (size_t i = 1; i < kGrpcPrefixBytes; ++i) size = size << 8 | static_cast<uint8_t>(rest[i]);
+    const size_t size = DecodeMessageSize(rest);
     if (rest.size() < kGrpcPrefixBytes + size) break;
     HandleResponse(rest.substr(kGrpcPrefixBytes, size));
     rest.remove_prefix(kGrpcPrefixBytes + size);
@@ -113,7 +112,9 @@ std::string_view Watcher::CheckEvent(std::string_view event) {
   revision_ = record.mod_revision;
   mod_revisions_[*number] = is_delete ? 0 : revision_;
   received_.Add(*number, revision_);
-  model_->measured.watch_lag.Add(MicrosecondsSince(*planned_ns));
+  const uint64_t lag_us = MicrosecondsSince(*planned_ns);
+  model_->measured.watch_lag.Add(lag_us);
+  model_->timeline.NoteWatchLag(lag_us);
   return {};
 }
 

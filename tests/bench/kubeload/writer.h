@@ -5,13 +5,14 @@
 
 #include <cstdint>
 #include <deque>
-#include <unordered_map>
+#include <map>
+#include <string>
+#include <string_view>
+#include <vector>
 
 #include "model.h"
 
 namespace keyway::kubeload {
-
-inline constexpr uint64_t kWriteLimitUs = 100'000;
 
 class Writer {
  public:
@@ -31,12 +32,15 @@ class Writer {
   void CreateEvent(Connection* connection, uint64_t number, uint64_t lease, uint64_t planned_ns);
 
  private:
-  void Send(uint64_t object_id);
-  void Finish(uint64_t object_id, std::string_view reply);
+  void Send(Change* change);
+  void Finish(Change* change, std::string_view reply);
   void RecordWrite(uint64_t planned_ns, std::string_view reply);
 
   Model* const model_;
-  std::unordered_map<uint64_t, std::deque<Change>> queues_;  // The first change of each queue is in flight.
+  std::deque<Change> changes_;  // Storage for the changes in flight.
+  std::vector<Change*> unused_;
+  std::multimap<const ObjectState*, Change> waiting_;  // In order, for objects with a change in flight.
+  std::string txn_;
 };
 
 }  // namespace keyway::kubeload
