@@ -5,6 +5,7 @@
 // The program fills an empty store, prints "filled", and waits for a line or the end of its standard input. It then sends
 // the traffic, and prints a line of JSON for each second and one with the totals. It exits with 1 after a wrong result, and
 // with 3 if the server failed a request or fell too far behind. SIGTERM ends the traffic early, also with 3.
+// SIGUSR1 ends it as if the duration were over.
 #include <CLI/CLI.hpp>
 #include <cinttypes>
 #include <csignal>
@@ -20,7 +21,7 @@
 namespace keyway::kubeload {
 namespace {
 
-volatile std::sig_atomic_t is_stop_requested = 0;
+volatile std::sig_atomic_t is_stop_requested = 0, is_end_requested = 0;
 
 void PrintLatency(const char* name, const loadgen::Histogram& histogram) {
   printf("\"%s\": {\"count\": %" PRIu64 ", \"p50_us\": %" PRIu64 ", \"p99_us\": %" PRIu64
@@ -90,7 +91,8 @@ int RunWorkload(int argc, char** argv) {
     std::string line;
     std::getline(std::cin, line);
     signal(SIGTERM, [](int) { is_stop_requested = 1; });
-    traffic.Run([] { return is_stop_requested != 0; });
+    signal(SIGUSR1, [](int) { is_end_requested = 1; });
+    traffic.Run([] { return is_stop_requested != 0; }, [] { return is_end_requested != 0; });
     PrintReport(model->measured);
   }
   return static_cast<int>(model->client.outcome());

@@ -2,6 +2,7 @@
 #include "traffic.h"
 
 #include <algorithm>
+#include <cmath>
 #include <utility>
 
 #include "lister.h"
@@ -110,8 +111,7 @@ void Traffic::PlanReads() {
         std::min(shape.duration_s, kListIntervalSeconds / shape.api_servers) * (kind + 1) / 10;
     tickers_.push_back({offset_s, kListIntervalSeconds / shape.api_servers,
                         [this, kind](uint64_t index, uint64_t planned_ns) {
-                          if (static_cast<double>(planned_ns - start_ns_) >= model_->shape.duration_s * 1e9)
-                            return;
+                          if (static_cast<double>(planned_ns - start_ns_) >= duration_s_ * 1e9) return;
                           StartList(model_, PickServer(index + kind).connections[kind], kind, planned_ns);
                         }});
   }
@@ -169,14 +169,14 @@ void Traffic::SendDue(double until_s) {
   }
 }
 
-void Traffic::Run(const std::function<bool()>& is_stopped) {
+void Traffic::Run(const std::function<bool()>& is_stopped, const std::function<bool()>& is_complete) {
   PlanNodes();
   PlanPods();
   PlanReads();
   PlanCompactions();
   Client& client = model_->client;
   Timeline& timeline = model_->timeline;
-  const double duration_s = model_->shape.duration_s;
+  duration_s_ = model_->shape.duration_s;
   const auto check_progress = [&](uint64_t planned_until_ns) {
     timeline.PrintFinished(planned_until_ns);
     if (is_stopped()) client.Fail(Outcome::kNotSustained, "the run was stopped");
@@ -186,9 +186,10 @@ void Traffic::Run(const std::function<bool()>& is_stopped) {
   for (double sent_s = 0; client.ok();) {
     const uint64_t now_ns = NowNs();
     const double now_s = static_cast<double>(now_ns - start_ns_) / 1e9;
+    if (is_complete()) duration_s_ = std::min(duration_s_, std::ceil(now_s));
     // An unfinished list prolongs the traffic, so that no part of the list meets an idle server.
     const double end_s =
-        timeline.has_open_lists() ? duration_s + kOvertimeSeconds : std::max(duration_s, sent_s);
+        timeline.has_open_lists() ? duration_s_ + kOvertimeSeconds : std::max(duration_s_, sent_s);
     sent_s = std::min(now_s, end_s);
     SendDue(sent_s);
     if (now_s >= end_s) break;

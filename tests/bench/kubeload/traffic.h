@@ -24,8 +24,8 @@ class Traffic {
   // Connects the API servers, spread over the endpoints, and opens their watches. Returns false if the run has failed.
   bool Connect(const std::vector<std::string>& endpoints);
   // Sends the traffic, and then checks that every watch received exactly the acknowledged changes. The run
-  // fails as soon as `is_stopped` returns true.
-  void Run(const std::function<bool()>& is_stopped);
+  // fails as soon as `is_stopped` returns true. The traffic ends before its duration when `is_complete` returns true.
+  void Run(const std::function<bool()>& is_stopped, const std::function<bool()>& is_complete);
 
  private:
   struct ApiServer {
@@ -55,6 +55,7 @@ class Traffic {
   std::deque<ApiServer> servers_;
   std::vector<Ticker> tickers_;
   uint64_t start_ns_ = 0;
+  double duration_s_ = 0;
 };
 
 }  // namespace keyway::kubeload
