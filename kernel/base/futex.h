@@ -6,6 +6,7 @@
 #pragma once
 
 #include <linux/futex.h>
+#include <sched.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -19,6 +20,12 @@ static_assert(sizeof(std::atomic<int32_t>) == 4 && std::atomic<int32_t>::is_alwa
 // Returns when *word != expected was seen or a wake came; may return early: look again. [any]
 inline void FutexWait(std::atomic<int32_t>* word, int32_t expected) {
   syscall(SYS_futex, reinterpret_cast<int32_t*>(word), FUTEX_WAIT_PRIVATE, expected, nullptr, nullptr, 0);
+}
+// Like FutexWait(), but returns after `timeout_ns` at the latest.
+inline void FutexWaitFor(std::atomic<int32_t>* word, int32_t expected, uint64_t timeout_ns) {
+  const timespec timeout = {static_cast<int64_t>(timeout_ns / 1'000'000'000),
+                                     static_cast<int64_t>(timeout_ns % 1'000'000'000)};
+  syscall(SYS_futex, reinterpret_cast<int32_t*>(word), FUTEX_WAIT_PRIVATE, expected, &timeout, nullptr, 0);
 }
 inline void FutexWakeOne(std::atomic<int32_t>* word) {
   syscall(SYS_futex, reinterpret_cast<int32_t*>(word), FUTEX_WAKE_PRIVATE, 1, nullptr, nullptr, 0);

@@ -63,6 +63,12 @@ class Inbox {
       FutexWait(&sleeping_, 1);
     }
   }
+  // Receiver: returns when something has arrived or `timeout_ns` have passed. It may return earlier.
+  void WaitFor(uint64_t timeout_ns) {
+    sleeping_.store(1, std::memory_order_seq_cst);
+    if (head_.load(std::memory_order_seq_cst) == nullptr) FutexWaitFor(&sleeping_, 1, timeout_ns);
+    sleeping_.store(0, std::memory_order_relaxed);
+  }
 
  private:
   void Wake() {

@@ -1,11 +1,66 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/base/reply.h"
 
+#include <atomic>
 #include <cstring>
+#include <new>
+#include <utility>
 
 #include "kernel/base/reply_reaper.h"
 
 namespace keyway {
+namespace {
+
+#ifdef __SANITIZE_ADDRESS__
+constexpr size_t kSpareRepliesMax = 0;  // Recycling would hide a use after free.
+#else
+constexpr size_t kSpareRepliesMax = 1024;
+#endif
+
+struct SpareReply {
+  SpareReply* next;
+};
+
+// Any thread adds to this stack. A thread that needs memory takes the whole stack, which avoids the ABA problem.
+struct alignas(64) ReturnedReplies {
+  std::atomic<SpareReply*> top{nullptr};
+  std::atomic<size_t> count{0};  // Approximate.
+};
+ReturnedReplies returned_replies;
+
+struct TakenReplies {
+  ~TakenReplies() {
+    while (top != nullptr) ::operator delete(std::exchange(top, top->next));
+  }
+  SpareReply* top = nullptr;
+};
+thread_local TakenReplies taken_replies;
+
+}  // namespace
+
+void* Reply::operator new(size_t bytes) {
+  SpareReply*& top = taken_replies.top;
+  if (top == nullptr) {
+    returned_replies.count.store(0, std::memory_order_relaxed);
+    top = returned_replies.top.exchange(nullptr, std::memory_order_acquire);
+    if (top == nullptr) return ::operator new(bytes);
+  }
+  void* const memory = std::exchange(top, top->next);
+  for (size_t at = 0; top != nullptr && at < sizeof(Reply); at += 64) {
+    __builtin_prefetch(reinterpret_cast<char*>(top) + at, 1);
+  }
+  return memory;
+}
+
+void Reply::operator delete(void* memory) {
+  const size_t count = returned_replies.count.load(std::memory_order_relaxed) + 1;
+  if (count > kSpareRepliesMax) return ::operator delete(memory);
+  returned_replies.count.store(count, std::memory_order_relaxed);
+  auto* const spare = new (memory) SpareReply{returned_replies.top.load(std::memory_order_relaxed)};
+  while (!returned_replies.top.compare_exchange_weak(spare->next, spare, std::memory_order_release,
+                                                     std::memory_order_relaxed)) {
+  }
+}
 
 void Reply::Free(kw_reply* reply) {
   auto* const own = static_cast<Reply*>(reply);

@@ -52,10 +52,13 @@ class Arena {
   std::vector<std::unique_ptr<char[]>> blocks_;
 };
 
-class Reply : public kw_reply {
+class Reply final : public kw_reply {
  public:
   static Reply* New() { return new Reply; }
   static void Free(kw_reply* reply);
+  // The memory of replies is recycled, because malloc is slow for blocks that another thread frees.
+  static void* operator new(size_t bytes);
+  static void operator delete(void* memory);
 
   Arena arena;
   // Keeps alive what slices of this reply point to: mostly one record.

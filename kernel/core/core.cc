@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "kernel/base/mutant.h"
+#include "kernel/service/prefetch.h"
 
 namespace keyway::core {
 namespace {
@@ -13,6 +14,16 @@ constexpr int kRaftRoundsMax = 64;
 
 kw_request* RequestOf(InboxNode* node) {
   return reinterpret_cast<kw_request*>(reinterpret_cast<char*>(node) - offsetof(kw_request, kernel));
+}
+
+// Prepares for the two items that follow `item`.
+void PrefetchAfter(InboxNode* item) {
+  const auto is_request = [](InboxNode* node) {
+    return node != nullptr && static_cast<InboxKind>(node->kind) == InboxKind::kRequest;
+  };
+  if (!is_request(item->next)) return;
+  if (is_request(item->next->next)) PrefetchFirstOp(*RequestOf(item->next->next));
+  PrefetchFirstPut(*RequestOf(item->next));
 }
 
 // No tick may pass it: its lease would run out although it has come in time.
@@ -49,6 +60,7 @@ bool Core::TakeInbox() {
     const bool is_read =
         static_cast<InboxKind>(item->kind) == InboxKind::kRequest && IsRead(*RequestOf(item));
     (is_read ? has_reads : has_others) = true;
+    if (!is_read) PrefetchAfter(item);
     return Take(item);
   };
   inbox_.Read(take, IsUrgentNode);
@@ -87,15 +99,15 @@ bool Core::Turn(uint64_t now_ns) {
     const size_t read_keys = self_.config.steps.read_keys_per_turn;
     service_.reads.Run(writes != 0 && writes <= kSmallKeysMax ? read_keys / 8 + 1 : read_keys);
     // Reads alone change nothing that the rest looks at: a lone one would wait for all of it.
-    has_more_ = (!is_reads_only || has_more_) && StepAll();
-    has_more_ |= service_.is_due() || raft_->HasOutput() || port_.has_waiting();
+    next_turn_.has_more = (!is_reads_only || next_turn_.has_more) && StepAll();
+    next_turn_.has_more |= service_.is_due() || next_turn_.pacer.IsDue(*raft_, now_ns) || port_.has_waiting();
   }
   if (failed() && !mutant::Is(mutant::kFailedCoreIsSilent)) service_.EndAll();
   SetMetrics();  // Before the watches are flushed, so that /metrics is never behind an event that a client has.
   service_.watches.Flush();
   service_.trails.Flush();
   published_.Update();
-  return inbox_.is_waiting() || ((has_more_ || service_.intake.is_due()) && !failed());
+  return inbox_.is_waiting() || ((next_turn_.has_more || service_.intake.is_due()) && !failed());
 }
 
 // A slice of all that takes several turns.
@@ -131,7 +143,8 @@ bool Core::StepStore() {
 void Core::DrainRaft() {
   for (int round = 0; round < kRaftRoundsMax && !failed(); ++round) {
     service_.applier.Run();
-    if (!raft_->HasOutput()) break;
+    if (!next_turn_.pacer.IsDue(*raft_, self_.now_ns)) break;
+    next_turn_.pacer.RecordOutput(*raft_, self_.now_ns);
     raft::Output output = raft_->TakeOutput();
     if (output.append.has_value()) log_.Append(std::move(*output.append));
     for (raft::Message& message : output.messages) port_.Send(std::move(message));

@@ -23,6 +23,7 @@
 #include <vector>
 
 #include "kernel/base/executor.h"
+#include "kernel/core/append_pacer.h"
 #include "kernel/core/inbox_reader.h"
 #include "kernel/core/member_lifecycle.h"
 #include "kernel/core/published_state.h"
@@ -73,6 +74,11 @@ class Core {
   void Begin(uint64_t now_ns);
   // [core] One turn. Returns whether there is more to do at once.
   bool Turn(uint64_t now_ns);
+  // [core] The time at which the next turn is needed even if nothing arrives, or 0 if there is none.
+  uint64_t due_ns() const {
+    return !failed() && raft_ != nullptr && raft_->HasOutput() ? next_turn_.pacer.due_ns() : 0;
+  }
+  size_t pending_writes() const { return service_.proposals.size(); }
 
   // ---- commands, [core], between turns or from Command nodes ----
   void Tick();
@@ -199,7 +205,11 @@ class Core {
   MemberLifecycle lifecycle_;
   PublishedState published_;
   Lead lead_;
-  bool has_more_ = false;   // To be done in the next turn.
+  // These decide when the next turn runs.
+  struct {
+    bool has_more = false;  // At once.
+    AppendPacer pacer;
+  } next_turn_;
   uint64_t ticked_ns_ = 0;  // Heartbeats go out with ticks.
 };
 

@@ -22,10 +22,9 @@ std::string_view AddressAndTraceOf(const kw_caller& caller) {
 
 Node::Node(CoreConfig config, CoreDeps deps, Clock* clock, uint64_t (*thread_cpu_ns)(),
            std::vector<std::string> listen_peer_urls)
-    : listen_urls_(std::move(listen_peer_urls)),
+    : listen_{std::move(listen_peer_urls), config.cluster_token},
       tick_ns_(config.tick_ms * 1'000'000ull),
       is_timed_(config.slow_request_ms != 0 || !deps.observers.empty()),
-      token_(config.cluster_token),
       deps_(deps),
       clock_(clock),
       log_writer_(deps.log_plugin, deps.log, [this](LogJob* job) { inbox_.Push(job); }),
@@ -54,10 +53,10 @@ bool Node::Start(std::string* error) {
   absl::Cleanup stop_lanes = [this] { threads_->Stop(); };
   if (!core_->Recover(error)) return false;
   std::vector<const char*> urls;
-  for (const std::string& url : listen_urls_) urls.push_back(url.c_str());
+  for (const std::string& url : listen_.urls) urls.push_back(url.c_str());
   kw_error failure{};
   failure.size = sizeof failure;
-  if (deps_.transport->listen(deps_.transport_plugin, core_->member_id(), token_.c_str(), urls.data(),
+  if (deps_.transport->listen(deps_.transport_plugin, core_->member_id(), listen_.token.c_str(), urls.data(),
                               urls.size(), &sink_, &failure) != KW_OK) {
     *error = failure.text;
     return false;
@@ -79,7 +78,7 @@ void Node::Run() {
   while (running_.load(std::memory_order_acquire)) {
     frames_.BeginTurn();
     if (frames_.is_waiting()) Post([this] { frames_.DeliverWaiting(); });
-    if (!more) inbox_.Wait();
+    if (!more) WaitForWork();
     const uint64_t begin_ns = clock_->MonoNs();
     more = core_->Turn(begin_ns);
     longest_turn_.Note(begin_ns, clock_->MonoNs());
@@ -90,6 +89,13 @@ void Node::Run() {
     handed_over_.store(core_->handed_over(), std::memory_order_release);
   }
   core_->Finish();
+}
+
+void Node::WaitForWork() {
+  if (maybe_spinner_.has_value()) maybe_spinner_->Spin(core_->pending_writes());
+  const uint64_t due_ns = core_->due_ns();
+  if (due_ns == 0) return inbox_.Wait();
+  if (const uint64_t now_ns = clock_->MonoNs(); now_ns < due_ns) inbox_.WaitFor(due_ns - now_ns);
 }
 
 // The transport measures all the time; what it has measured since the last look counts.

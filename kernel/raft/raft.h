@@ -178,6 +178,8 @@ class Raft {
 
   // ---- outputs ----
   bool HasOutput() const;
+  // Whether there is output other than a leader's new entries and commit index, which may wait for a larger batch.
+  bool HasUrgentOutput() const;
   Output TakeOutput();
 
   // ---- state ----

@@ -235,6 +235,12 @@ void Raft::BroadcastHeartbeat() {
   }
 }
 
+bool Raft::HasUrgentOutput() const {
+  return !messages_.empty() || !reads_.empty() || !log_reads_.empty() || !snapshots_.empty() ||
+         acknowledge_pending_ || reads_not_forwarded_ > 0 || HardStateChanged() || CommitIsToBeSaved() ||
+         ReleaseReady() || CanStartReadRound();
+}
+
 void Raft::SendAppends() {
   send_pending_ = false;
   for (Progress& peer : peers_) SendAppendsTo(peer);

@@ -27,6 +27,8 @@ class IdTable {
     unused_.pop_back();
     return item;
   }
+  // The memory that the next Add() will use, for prefetching. It is null if that Add() allocates.
+  const Item* next_unused() const { return unused_.empty() ? nullptr : unused_.back(); }
   // Null if there is none.
   Item* Find(uint64_t id) const { return id - first_id_ < by_id_.size() ? by_id_[id - first_id_] : nullptr; }
   // There is one.

@@ -5,6 +5,7 @@
 
 #include "kernel/base/limits.h"
 #include "kernel/base/mutant.h"
+#include "kernel/service/prefetch.h"
 #include "kernel/service/write/forwarded.h"
 
 namespace keyway::core {
@@ -25,6 +26,7 @@ Proposals::Proposals(const Parts& parts)
 void Proposals::Add(Answer&& answer, Chosen&& chosen) {
   const uint64_t id = pending_.next_id();
   Pending& pending = *pending_.Add();
+  if (const Pending* next = pending_.next_unused()) PrefetchBytes(next, sizeof *next);
   pending.answer = std::move(answer);
   pending.chosen = std::move(chosen);
   const bool is_txn = pending.answer && pending.answer.request().kind == KW_REQ_TXN;
@@ -77,10 +79,27 @@ Answer Proposals::Erase(uint64_t id, Pending* pending) {
   return answer;
 }
 
+// Proposals are usually applied in the order of their IDs, and their requests have left the processor's cache by then.
+void Proposals::PrefetchAfter(uint64_t id) const {
+  const auto find_request = [this](uint64_t of) {
+    const Pending* const pending = pending_.Find(of);
+    return pending != nullptr && pending->answer ? &pending->answer.request() : nullptr;
+  };
+  if (const Pending* pending = pending_.Find(id + 4)) PrefetchBytes(pending, sizeof *pending);
+  if (const kw_request* request = find_request(id + 3)) PrefetchBytes(request, sizeof(kw_txn_request));
+  if (const kw_request* request = find_request(id + 2)) PrefetchFirstOp(*request);
+  if (const kw_request* request = find_request(id + 1)) {
+    __builtin_prefetch(request->ctx, 1);  // The plugin's state, which done() usually writes.
+    __builtin_prefetch(request->caller.address.ptr);
+    if (const kw_op* op = FindFirstOp(*request)) __builtin_prefetch(op->key.ptr);
+  }
+}
+
 Answer Proposals::Take(const ProposalSource& source) {
   if (source.origin != parts_.self->identity.member_id || source.id == 0) return {};
   Pending* const pending = pending_.Find(source.id);
   if (pending == nullptr) return {};
+  PrefetchAfter(source.id);
   parts_.intake->GetWindow(pending->cost)->OnApplied(pending->sent_ms, parts_.self->now_ms());
   Answer answer = Erase(source.id, pending);
   if (answer) KW_CHECK(IsSame(source.caller, answer.request().caller));  // Whatever way it took.

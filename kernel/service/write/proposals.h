@@ -104,6 +104,7 @@ class Proposals {
     size_t places = 0;               // so many.
     size_t cost = 0;                 // Its part of the intake's write window, from when it is first sent.
   };
+  void PrefetchAfter(uint64_t id) const;
   bool HoldIfCostly(uint64_t id, const Answer& answer);
   Answer Erase(uint64_t id, Pending* pending);
   void SendWaiting(Window* window);

@@ -295,7 +295,10 @@ void SimNode::Turn() {
   if (dying_) return;
   hooks_.turned(slot_);
   if (core_->failed()) return Fail(core_->failure());
-  if (more) ScheduleTurn();
+  if (more) return ScheduleTurn();
+  if (const uint64_t due_ns = core_->due_ns(); due_ns != 0) {
+    Later(due_ns - std::min(due_ns, NowNs()), [this] { ScheduleTurn(); });
+  }
 }
 
 // The core has stopped for a reason of its own: the daemon exits then.
