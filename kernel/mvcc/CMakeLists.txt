@@ -8,6 +8,7 @@ target_link_libraries(keyway_mvcc PUBLIC keyway_base absl::btree absl::flat_hash
 
 keyway_test(NAME mvcc_record_test SOURCES record_test.cc LIBS keyway_mvcc)
 keyway_test(NAME mvcc_key_index_test SOURCES key_index_test.cc key_index_model_test.cc LIBS keyway_mvcc)
+keyway_test(NAME mvcc_record_cache_test SOURCES record_cache_test.cc LIBS keyway_mvcc)
 keyway_test(NAME mvcc_txn_check_test SOURCES txn_check_test.cc LIBS keyway_mvcc)
 
 add_executable(mvcc_bench EXCLUDE_FROM_ALL mvcc_bench.cc)

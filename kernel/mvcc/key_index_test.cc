@@ -6,7 +6,6 @@
 #include <optional>
 #include <string>
 
-#include "kernel/mvcc/record_cache.h"
 
 namespace keyway::mvcc {
 namespace {
@@ -45,11 +44,6 @@ KeyIndex::Compacted CompactKey(KeyIndex* index, std::string_view key, int64_t ma
                                std::vector<Revision>* deleted) {
   Item item = *index->Find(key);
   return index->Compact(&item, main, max, deleted);
-}
-
-void Cache(KeyIndex* index, RecordCache* cache, std::string_view key, std::string_view record, bool used) {
-  Item item = *index->Find(key);
-  index->SetCacheSlot(&item, cache->Insert(item, item.revision(), SharedBytes::Copy(record), used));
 }
 
 // etcd's own example (server/storage/mvcc/key_index.go): put 1.0, put 2.0, delete 3.0, put 4.0,
@@ -209,34 +203,6 @@ TEST(KeyIndex, AHistoryOfManyVersionsGrowsAndShrinksAtBothEnds) {
     expect_from(compacted);
     EXPECT_EQ(deleted.size(), static_cast<size_t>(compacted - 1));
   }
-}
-
-TEST(RecordCache, KeepsWhatIsReadAndStaysInItsBound) {
-  KeyIndex index;
-  RecordCache cache(10 * 148);  // Ten records of 100 bytes.
-  for (int i = 0; i < 50; ++i) {
-    std::string key = std::to_string(100 + i);
-    Put(&index, key, {i + 2, 0});
-    if (i > 0) cache.MarkUsed(*index.Find("100"));
-    Cache(&index, &cache, key, std::string(100, 'r'), /*used=*/false);
-    EXPECT_LE(cache.bytes(), 10u * 148);
-  }
-
-  EXPECT_EQ(cache.count(), 10u);
-  EXPECT_TRUE(cache.Find(*index.Find("100")) != nullptr);
-  EXPECT_TRUE(cache.Find(*index.Find("149")) != nullptr);
-  EXPECT_FALSE(cache.Find(*index.Find("120")) != nullptr);
-}
-
-TEST(RecordCache, TakesNoRecordLargerThanItself) {
-  KeyIndex index;
-  RecordCache cache(1000);
-  Put(&index, "k", {2, 0});
-  Cache(&index, &cache, "k", "small", true);
-  Cache(&index, &cache, "k", std::string(2000, 'r'), true);
-
-  EXPECT_FALSE(cache.Find(*index.Find("k")) != nullptr);  // Nor does it keep the old one.
-  EXPECT_EQ(cache.bytes(), 0u);
 }
 
 }  // namespace

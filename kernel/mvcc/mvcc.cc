@@ -86,14 +86,30 @@ bool Mvcc::TakeRead(Revision revision, const SharedBytes& record) {
   if (!DecodeRead(revision, record, &fields)) return false;
   std::optional<Item> item = index_.Find(fields.key);
   if (item.has_value() && item->is_live() && item->revision() == revision) {
-    index_.SetCacheSlot(&*item, cache_.Insert(*item, revision, record, /*used=*/false));
+    index_.SetCacheSlot(&*item, cache_.InsertRead(*item, record, revision_));
   }
   return true;
 }
 
 bool Mvcc::TakeScanned(Revision revision, const SharedBytes& record) {
   RecordFields fields;
-  return cache_.HasRoomFor(record) ? TakeRead(revision, record) : DecodeRead(revision, record, &fields);
+  if (!DecodeRead(revision, record, &fields)) return false;
+  if (!cache_.HasRoomForListed(record)) return true;
+  std::optional<Item> item = index_.Find(fields.key);
+  if (item.has_value() && item->is_live() && item->revision() == revision) {
+    index_.SetCacheSlot(&*item, cache_.InsertListed(*item, record));
+  }
+  return true;
+}
+
+const SharedBytes* Mvcc::UseNewest(Item* item) {
+  if (cache_.Find(*item) == nullptr) {
+    SharedBytes record = recent_.Find(item->revision());
+    if (!record.has_value()) return nullptr;
+    index_.SetCacheSlot(item, cache_.InsertRead(*item, std::move(record), revision_));
+  }
+  cache_.MarkUsed(*item);
+  return cache_.Find(*item);
 }
 
 bool Mvcc::IsIntact(Revision revision, std::string_view record) const {
@@ -133,6 +149,7 @@ void Mvcc::FillPrev(const Item& item, Change* change) const {
   VersionInfo before;
   if (!item.At(revision_, &before)) return;
   change->prev_revision = before.revision;
+  if (!needs_previous_) return;
   const SharedBytes* const cached = before.revision == item.revision() ? cache_.Find(item) : nullptr;
   if (cached != nullptr) change->prev = *cached;
 }
@@ -156,7 +173,7 @@ void Mvcc::Put(std::string_view key, std::string_view value, int64_t lease) {
   change.revision.crc32c = SealedChecksum(change.record);
 
   FillPrev(item, &change);
-  const uint32_t cache_slot = cache_.Insert(item, change.revision, change.record, /*used=*/true);
+  const uint32_t cache_slot = cache_.InsertWritten(item, change.revision, change.record, needs_previous_);
   index_.Put(key, &item, {change.revision, lease, static_cast<uint32_t>(change.record.size()), cache_slot});
   AddWritten(change.revision, change.record.size(), &pending_written_);
   ++puts_.count;

@@ -106,6 +106,7 @@ class Mvcc {
     return index_.SumLive(index_.SpanOf(key, end));
   }
   const KeyIndex& index() const { return index_; }
+  const RecordCache& cache() const { return cache_; }
   // Up to revision(), without a transaction that has not ended.
   const WriteTotals& written() const { return written_; }
   // Returns the puts since the last call.
@@ -148,6 +149,12 @@ class Mvcc {
   bool DropStored(size_t changes_max) { return recent_.Shrink(changes_max); }
 
   // ---- for watches ----
+  // Tells the store whether there are watches, and whether one has prev_kv. Both are true at first. They affect only
+  // which records stay in memory.
+  void SetWatchDemand(bool has_watches, bool needs_previous) {
+    recent_.SetWatched(has_watches);
+    needs_previous_ = needs_previous;
+  }
   // Recent changes in order; those with main > the last OnStored() are always here.
   const std::deque<Change>& recent() const { return recent_.changes(); }
   // The first revision whose changes, and all after it, are in recent(); revision() + 1 if none.
@@ -183,6 +190,9 @@ class Mvcc {
     const SharedBytes* const cached = item.revision() == revision ? cache_.Find(item) : nullptr;
     return cached != nullptr ? *cached : recent_.Find(revision);
   }
+  // Returns the newest record of a live key for a request that reads only this key, or null. A record that is only
+  // among the recent changes enters the cache. The pointer is valid until the cache changes.
+  const SharedBytes* UseNewest(Item* item);
   // As TakeRead(), for a record of a long range. It evicts no other record.
   bool TakeScanned(Revision revision, const SharedBytes& record);
 
@@ -200,6 +210,7 @@ class Mvcc {
   KeyIndex index_;
   RecordCache cache_;
   RecentChanges recent_;
+  bool needs_previous_ = true;  // See SetWatchDemand().
   RevisionEnds ends_;
   PutTotals puts_;
   int64_t revision_ = 1;

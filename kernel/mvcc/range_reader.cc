@@ -48,17 +48,16 @@ bool RangeReader::ReadCachedKey(Mvcc* mvcc, const kw_range& range, Reply* reply)
   if (range.end.len != 0 || range.revision > 0 || (range.flags & kOtherFlags) || HasFilters(range)) {
     return false;
   }
-  const Item item = mvcc->index_.FindOrNew(ToView(range.key));
-  const bool found = item.is_live();
-  const SharedBytes* const record = mvcc->cache_.Find(item);
-  if (found && record == nullptr) return false;
+  Item item = mvcc->index_.FindOrNew(ToView(range.key));
   // A transaction that has not ended yet has changed it.
   if (item.revision().main > mvcc->revision()) return false;
+  const bool found = item.is_live();
+  const SharedBytes* const record = found ? mvcc->UseNewest(&item) : nullptr;
+  if (found && record == nullptr) return false;
 
   kw_op_result* result = reply->arena.New<kw_op_result>();
   result->kind = KW_OP_RANGE;
   if (found) {
-    mvcc->cache_.MarkUsed(item);
     reply->held.push_back(*record);
     kw_slice* slice = reply->arena.New<kw_slice>();
     *slice = record->slice();

@@ -23,6 +23,13 @@ bool IsDefaultOrder(const kw_range& range) {
          (range.sort_target == KW_SORT_KEY && range.sort_order == KW_ORDER_ASCEND);
 }
 
+// Returns whether a range that has come to `keys` records is a list, or a later page of one. A list must not push the
+// records that writes and watches need out of the cache.
+bool IsList(const kw_range& range, uint64_t keys) {
+  constexpr int64_t kShortKeysMax = 256;
+  return keys > kShortKeysMax || (range.end.len != 0 && range.revision > 0);
+}
+
 bool IsSorted(const kw_range& range) {
   return range.sort_target != KW_SORT_KEY || range.sort_order == KW_ORDER_DESCEND;
 }
@@ -197,7 +204,7 @@ void RangeScan::AddPlain(const Item& item, const VersionInfo& info) {
   if (index_only_) return Put(EncodeKeyOnly(FieldsWithoutValue(item, info, &cursor_)));
   SharedBytes record = FindRecord(item, info.revision);
   if (record.has_value()) {
-    mvcc_->cache_.MarkUsed(item);
+    if (!IsList(range_, matched_)) mvcc_->cache_.MarkUsed(item);
     EmitRecord(std::move(record));
     return;
   }
@@ -417,9 +424,7 @@ kw_slice RangeScan::EncodeKeyOnly(const RecordFields& fields) {
 
 bool RangeScan::Resume(std::vector<SharedBytes> records) {
   KW_CHECK(!records.empty() && records.size() <= missing_.size());
-  // A long list must not push the records that writes and watches need out of the cache.
-  constexpr uint64_t kEvictingKeysMax = 256;
-  const bool may_evict = std::min(matched_, limit_) <= kEvictingKeysMax;
+  const bool may_evict = !IsList(range_, std::min(matched_, limit_));
   for (size_t i = 0; i < records.size(); ++i) {
     if (!(may_evict ? mvcc_->TakeRead(missing_[i], records[i]) : mvcc_->TakeScanned(missing_[i], records[i])))
       return false;

@@ -22,13 +22,15 @@ struct Change {
   // Of the version before the whole revision; so two changes of a key in one txn have the same one, as etcd's
   // events do. main 0: the key did not exist.
   Revision prev_revision;
-  SharedBytes prev;  // Its record, if it was cached.
+  SharedBytes prev;  // Its record, if it was cached and a watch needed previous records.
 };
 
 class RecentChanges {
  public:
-  explicit RecentChanges(size_t bytes_max) : bytes_max_(bytes_max) {}
+  explicit RecentChanges(size_t bytes_max) : watched_bytes_max_(bytes_max), bytes_max_(bytes_max) {}
 
+  // Without watches, only a small part of the bound is used: for a watch that starts right after a read.
+  void SetWatched(bool is_watched) { bytes_max_ = watched_bytes_max_ / (is_watched ? 1 : 8); }
   void Append(Change change);
   // Appends copies of at most `max` changes that were not taken yet. Returns whether there are more.
   bool Take(size_t max, std::vector<Change>* changes);
@@ -51,7 +53,8 @@ class RecentChanges {
 
   static size_t BytesOf(const Change& change);
 
-  const size_t bytes_max_;
+  const size_t watched_bytes_max_;
+  size_t bytes_max_;
   std::deque<Change> changes_;
   size_t bytes_ = 0;
   size_t untaken_ = 0;  // At the end of changes_.

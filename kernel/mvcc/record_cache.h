@@ -1,10 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The cache of newest records, bounded by bytes. A key's entry in the index names a slot, and the slot names the
-// revision that it holds, so an eviction does not touch the index. A clock hand finds the records that were not read
-// lately.
+// The cache of newest records. A key's entry in the index names a slot, and the slot names the revision that it holds,
+// so an eviction does not touch the index. A clock hand finds the records that were not used lately.
+//
+// The cache starts small. Its target size grows with each miss that more memory would have avoided, up to the limit,
+// and shrinks slowly as unused records are evicted. While watches need previous records, a key that is rewritten
+// periodically stays until its next write is overdue. Time is counted in revisions, so the cache is deterministic.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <vector>
@@ -16,11 +20,19 @@ namespace keyway::mvcc {
 
 class RecordCache {
  public:
-  explicit RecordCache(size_t bytes_max) : bytes_max_(bytes_max) {}
+  explicit RecordCache(size_t bytes_max)
+      : bytes_max_(bytes_max), bytes_target_(std::min(bytes_max, kTargetBytesMin)) {}
 
-  // Caches `record`, which has `revision`, in place of the newest record of `item`, and returns the slot for the index.
-  // `used`: as if it had been read once. It may be dropped at any later Insert(), even by this one.
-  [[nodiscard]] uint32_t Insert(const Item& item, Revision revision, SharedBytes record, bool used);
+  // These three cache `record` as the newest one of `item`, and return the slot for the index. The record may be
+  // dropped at any later insertion, or not be taken at all.
+  //
+  // For a write at `revision`. `needs_previous`: a watch may ask for the record that a write replaces.
+  [[nodiscard]] uint32_t InsertWritten(const Item& item, Revision revision, SharedBytes record,
+                                       bool needs_previous);
+  // For a record that a request needed and did not find here. `now` is the store's revision.
+  [[nodiscard]] uint32_t InsertRead(const Item& item, SharedBytes record, int64_t now);
+  // For a record of a list, if HasRoomForListed(). It evicts no other record.
+  [[nodiscard]] uint32_t InsertListed(const Item& item, SharedBytes record);
   void Remove(const Item& item);
 
   // Returns the newest record of `item`, or null. The pointer is valid until the cache changes.
@@ -38,8 +50,8 @@ class RecordCache {
     if (const SharedBytes* record = Find(item)) __builtin_prefetch(record->data() - 8, 1);
   }
 
-  bool HasRoomFor(const SharedBytes& record) const {
-    return bytes_ + record.size() + kOverheadBytes <= bytes_max_;
+  bool HasRoomForListed(const SharedBytes& record) const {
+    return bytes_ + CostOf(record) <= std::min(bytes_max_, kListedBytesMax);
   }
   size_t bytes() const { return bytes_; }
   size_t count() const { return count_; }
@@ -50,11 +62,16 @@ class RecordCache {
     SharedBytes record;
     int64_t main = -1;  // Negative in a free slot.
     uint32_t sub = 0;   // In a free slot, the next free one.
-    bool is_used = false;
+    // The revisions between the key's last two writes, or 0 if the record is not kept for the next write.
+    uint32_t period : 31 = 0;
+    bool is_used : 1 = false;
   };
   // What a cached record costs beyond its bytes: the block's header, malloc's, and the slot.
   static constexpr size_t kOverheadBytes = SharedBytes::kOverheadBytes + 8 + sizeof(Slot);
-  // Records that the hand passes at most before it takes one that was read lately.
+  static constexpr size_t kTargetBytesMin = 4u << 20;
+  // Lists fill the cache up to this size, which is enough for small lists that are repeated often.
+  static constexpr size_t kListedBytesMax = 64u << 20;
+  // Records that the hand passes at most in search of an unused one.
   static constexpr size_t kPassedMax = 32;
   // The index stores the number of a slot in 24 bits.
   static constexpr size_t kSlotsMax = 1u << 24;
@@ -64,10 +81,16 @@ class RecordCache {
     const Slot& slot = slots_[item.cache_slot()];
     return slot.main == item.revision().main && slot.sub == static_cast<uint32_t>(item.revision().sub);
   }
+  static size_t CostOf(const SharedBytes& record) { return record.size() + kOverheadBytes; }
+  bool Fits(size_t cost) const { return bytes_ + cost <= bytes_max_ && count_ < kSlotsMax; }
+  void Grow(size_t bytes) { bytes_target_ = std::min(bytes_max_, bytes_target_ + bytes); }
+  bool MakeRoom(size_t cost, int64_t now, bool is_read);
+  bool EvictOne(int64_t now, bool is_full, bool is_read);
+  uint32_t FillSlot(Revision revision, SharedBytes record);
   void FreeSlot(uint32_t index);
-  void EvictOne();
 
   const size_t bytes_max_;
+  size_t bytes_target_;  // It is exceeded for a while if the hand finds no unused record.
   std::vector<Slot> slots_;
   uint32_t first_free_ = kNoSlot;  // The slot that was freed last.
   uint32_t hand_ = 0;

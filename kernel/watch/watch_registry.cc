@@ -42,6 +42,7 @@ Watch* WatchRegistry::Add(uint64_t id, std::string_view start, std::string_view 
   Watch* watch = at->second.get();
   watch->id = id;
   watch->flags = flags & kWatchFlags;
+  if ((flags & KW_WATCH_PREV_KV) != 0) ++prev_kv_count_;
   watch->group = GroupOf(start, end);
   std::string address(ToView(caller.address));
   if (const size_t colon = address.rfind(':'); colon != std::string::npos) address.resize(colon + 1);
@@ -61,6 +62,7 @@ void WatchRegistry::Remove(Watch* watch) {
   TakeFrom(&all_, watch, &Watch::index);
   if (--group->watches == 0 && group->slot == kNotListed) DropGroup(group);
   if (--watch->caller->second == 0) callers_.erase(watch->caller);
+  if ((watch->flags & KW_WATCH_PREV_KV) != 0) --prev_kv_count_;
   watches_.erase(watch->id);
 }
 

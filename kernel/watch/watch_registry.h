@@ -119,6 +119,7 @@ class WatchRegistry {
   }
 
   size_t size() const { return watches_.size(); }
+  bool has_prev_kv() const { return prev_kv_count_ != 0; }
   size_t range_count() const { return ranges_.size() + key_count_; }
   const Order& lagging() const { return lagging_; }
   const Order& ready() const { return ready_; }      // Lagging, with credit, not blocked.
@@ -147,6 +148,7 @@ class WatchRegistry {
   // Each key is the start() of its group.
   Shards<absl::flat_hash_map<std::string_view, std::unique_ptr<Group>, KeyHash, KeyEqual>> keys_;
   size_t key_count_ = 0;
+  size_t prev_kv_count_ = 0;  // Of watches with KW_WATCH_PREV_KV.
   IntervalIndex ranges_;  // Owns its groups.
   Order lagging_, ready_, blocked_;
 

@@ -38,6 +38,7 @@ void Watches::Open(uint64_t id, const kw_watch& watch) {
   const Outcome permission = parts_.trails->is_full() ? Failure(KW_DETAIL_TOO_MANY_REQUESTS)
                                                       : PermissionOf(watch.caller, key, watch.end);
   hub_->Open(id, watch, permission);
+  parts_.state->mvcc->SetWatchDemand(hub_->has_watches(), hub_->has_prev_kv());
 }
 
 Outcome Watches::PermissionOf(const kw_caller& caller, kw_slice key, kw_slice end) const {
@@ -63,6 +64,7 @@ void Watches::AskIfUsersChanged() {
 
 bool Watches::Step() {
   if (parts_.state->is_partial) return false;  // There are no events to be found.
+  parts_.state->mvcc->SetWatchDemand(hub_->has_watches(), hub_->has_prev_kv());
   const auto permission = [this](const kw_caller& caller, kw_slice key, kw_slice end) {
     return PermissionOf(caller, key, end);
   };

@@ -1,0 +1,208 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// Hits and memory use of the record cache under the access patterns of Kubernetes and of simple clients.
+#include "kernel/mvcc/record_cache.h"
+
+#include <gtest/gtest.h>
+
+#include <cstddef>
+#include <cstdint>
+#include <string>
+
+#include "kernel/mvcc/mvcc.h"
+#include "kernel/mvcc/range_reader.h"
+#include "kernel/mvcc/test_support.h"
+#include "kernel/mvcc/txn_run.h"
+
+namespace keyway::mvcc {
+namespace {
+
+constexpr size_t kMiB = 1u << 20;
+constexpr size_t kValueBytes = 4000;  // With its overhead, a record takes about 4 KiB.
+constexpr int kLeases = 2000;         // They take 8 MiB, which is twice the initial size of the cache.
+
+// A store whose engine has each write at once. By default it keeps no recent changes, so only the cache has hits.
+class CachedStore {
+ public:
+  explicit CachedStore(size_t cache_bytes, size_t recent_bytes = 0)
+      : mvcc_({.cache_bytes = cache_bytes, .recent_bytes = recent_bytes}, &leases_) {}
+
+  Mvcc& mvcc() { return mvcc_; }
+  size_t bytes() const { return mvcc_.cache().bytes(); }
+
+  // Returns whether a watch gets the previous record from memory.
+  bool Put(const std::string& key, size_t value_bytes = kValueBytes) {
+    TxnBuilder builder;
+    builder.Put(key, std::string(value_bytes, 'v'));
+    const kw_txn txn = builder.txn();
+    TxnRun run(&mvcc_, txn, nullptr);
+    EXPECT_EQ(run.Step(SIZE_MAX), Progress::kDone);
+    const Change change = TakeChanges(&mvcc_).at(0);
+    engine_.records.erase(change.prev_revision);
+    engine_.records[change.revision] = change.record.view();
+    mvcc_.OnStored(mvcc_.revision());
+    mvcc_.DropStored(SIZE_MAX);
+    return change.prev.has_value();
+  }
+
+  // Returns the number of records that were read from the engine.
+  size_t Read(const kw_range& range) {
+    const ReplyPtr reply(Reply::New());
+    RangeReader reader(&mvcc_, range, reply.get());
+    size_t misses = 0;
+    for (Progress progress = Progress::kMore; progress != Progress::kDone;) {
+      progress = reader.Step(1000);
+      if (progress != Progress::kBlocked) continue;
+      misses += reader.missing().size();
+      reader.Resume(engine_.Read(reader.missing()));
+    }
+    EXPECT_TRUE(reader.outcome().ok());
+    return misses;
+  }
+  size_t Get(const std::string& key) { return Read({.key = ToSlice(key)}); }
+  size_t List(const std::string& prefix) {
+    return Read({.key = ToSlice(prefix), .end = ToSlice(prefix + "~")});
+  }
+
+  void Create(const std::string& prefix, int count) {
+    for (int i = 0; i < count; ++i) Put(prefix + std::to_string(i));
+  }
+
+  struct Hits {
+    int leases = 0, pods = 0;
+  };
+  // Renews each lease once. For every fourth lease it also writes an event, creates a pod, and updates the pod that was
+  // created 100 pods earlier, which then rests.
+  Hits RunCycle() {
+    Hits hits;
+    for (int i = 0; i < kLeases; ++i) {
+      hits.leases += Put("lease/" + std::to_string(i)) ? 1 : 0;
+      if (i % 4 != 0) continue;
+      Put("event/" + std::to_string(pods_));
+      Put("pod/" + std::to_string(pods_));
+      if (pods_ >= 100) hits.pods += Put("pod/" + std::to_string(pods_ - 100)) ? 1 : 0;
+      ++pods_;
+    }
+    return hits;
+  }
+
+ private:
+  FakeLeases leases_;
+  Mvcc mvcc_;
+  FakeEngine engine_;
+  int pods_ = 0;
+};
+
+TEST(RecordCache, StaysSmallIfRecordsAreOnlyWritten) {
+  CachedStore store(1024 * kMiB);
+  store.Create("event/", 4000);
+  EXPECT_LE(store.bytes(), 4 * kMiB);
+
+  store.mvcc().SetWatchDemand(/*has_watches=*/true, /*needs_previous=*/false);
+  store.Create("event/", 4000);
+  store.Create("event/", 4000);
+  EXPECT_LE(store.bytes(), 5 * kMiB);
+}
+
+TEST(RecordCache, GrowsToHoldTheKeysThatAreRead) {
+  CachedStore store(1024 * kMiB, /*recent_bytes=*/8 * kMiB);
+  store.Create("key/", 4000);
+  for (int i = 0; i < 4000; ++i) store.Get("key/" + std::to_string(i));
+
+  EXPECT_EQ(store.mvcc().cache().count(), 4000u);
+  EXPECT_EQ(store.List("key/"), 0u);
+}
+
+TEST(RecordCache, KeepsLeasesAndYoungPodsButNotEventsAndRestingPods) {
+  CachedStore store(1024 * kMiB);
+  for (int cycle = 0; cycle < 4; ++cycle) store.RunCycle();
+  for (int cycle = 0; cycle < 8; ++cycle) {
+    const CachedStore::Hits hits = store.RunCycle();
+    EXPECT_EQ(hits.leases, kLeases);
+    EXPECT_GE(hits.pods, kLeases / 4 * 95 / 100);
+  }
+  EXPECT_LE(store.bytes(), 24 * kMiB);  // All records take 55 MiB.
+}
+
+TEST(RecordCache, KeepsAPartOfACycleThatIsLargerThanItself) {
+  CachedStore store(6 * kMiB);
+  for (int cycle = 0; cycle < 4; ++cycle) store.RunCycle();
+
+  EXPECT_GE(store.RunCycle().leases, kLeases / 2);
+  EXPECT_LE(store.bytes(), 6 * kMiB);
+}
+
+TEST(RecordCache, IsNotChangedByListsOnceItIsFull) {
+  CachedStore store(12 * kMiB);
+  for (int cycle = 0; cycle < 8; ++cycle) store.RunCycle();
+  store.List("event/");  // It takes the remaining room.
+  const size_t misses = store.List("pod/");
+  ASSERT_GT(misses, 3000u);
+
+  // The later pages of a list may be short.
+  const std::string first = "event/10", last = "event/11";
+  const kw_range page = {.key = ToSlice(first), .end = ToSlice(last), .revision = store.mvcc().revision()};
+  const size_t page_misses = store.Read(page);
+  ASSERT_GT(page_misses, 0u);
+  EXPECT_EQ(store.Read(page), page_misses);
+  EXPECT_EQ(store.List("pod/"), misses);
+  EXPECT_EQ(store.RunCycle().leases, kLeases);
+}
+
+TEST(RecordCache, HoldsASmallListButNotALargeOne) {
+  CachedStore store(1024 * kMiB);
+  store.Create("small/", 2000);
+  store.Create("large/", 20000);
+
+  EXPECT_EQ(store.List("small/"), 2000u);
+  store.List("large/");
+  EXPECT_EQ(store.List("small/"), 0u);
+  EXPECT_LE(store.bytes(), 64 * kMiB);
+}
+
+TEST(RecordCache, KeepsWhatIsReadAndStaysInItsBound) {
+  constexpr size_t kBytes = 10 * 4096;
+  CachedStore store(kBytes);
+  store.Put("hot");
+  for (int i = 0; i < 50; ++i) {
+    EXPECT_EQ(store.Get("hot"), 0u);
+    store.Put(std::to_string(i));
+    EXPECT_LE(store.bytes(), kBytes);
+  }
+
+  EXPECT_EQ(store.mvcc().cache().count(), 10u);
+  EXPECT_EQ(store.Get("49"), 0u);
+  EXPECT_EQ(store.Get("20"), 1u);
+}
+
+TEST(RecordCache, TakesAReadRecordInPlaceOfACycleThatHasStopped) {
+  CachedStore store(kMiB);
+  store.Put("cold");
+  for (int cycle = 0; cycle < 3; ++cycle) store.Create("lease/", 300);
+
+  EXPECT_EQ(store.Get("cold"), 1u);
+  EXPECT_EQ(store.Get("cold"), 0u);
+}
+
+TEST(RecordCache, TakesNoRecordLargerThanItself) {
+  CachedStore store(1000);
+  store.Put("k", 5);
+  store.Put("k", 2000);
+
+  EXPECT_EQ(store.bytes(), 0u);  // Nor does it keep the old one.
+  EXPECT_EQ(store.Get("k"), 1u);
+}
+
+TEST(RecentChanges, AreKeptAsFarAsWatchesNeedThem) {
+  CachedStore store(kMiB, /*recent_bytes=*/kMiB);
+  store.Create("key/", 1000);
+  EXPECT_GT(store.mvcc().recent().size(), 240u);
+  EXPECT_TRUE(store.Put("key/999"));
+
+  store.mvcc().SetWatchDemand(/*has_watches=*/false, /*needs_previous=*/false);
+  EXPECT_FALSE(store.Put("key/999"));
+  EXPECT_LE(store.mvcc().recent().size(), 32u);
+}
+
+}  // namespace
+}  // namespace keyway::mvcc
