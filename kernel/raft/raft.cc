@@ -338,6 +338,8 @@ void Raft::OnDurable(uint64_t append_seq) {
 void Raft::OnApplied(uint64_t index) {
   if (index <= log_.applied_index()) return;
   log_.ApplyTo(index);
+  const uint64_t needed = needed_index();
+  log_.EvictBefore(needed != 0 ? needed : index + 1);
   if (takeover_.has_value() && applied_epoch() >= takeover_->epoch) EndTakeover();
   // The leader need not wait for its next heartbeat.
   if (has_told_full_ && role_ == Role::kFollower && leader_ != 0 && !IsFull()) {

@@ -129,12 +129,7 @@ void RaftLog::TruncatePrefix(uint64_t index) {
   if (index <= base_index_) return;
   base_term_ = *TermAt(index);
   base_index_ = index;
-  while (cached_first_ <= index) {
-    evictable_bytes_ -= Cost(entries_.front());
-    cached_bytes_ -= Cost(entries_.front());
-    entries_.pop_front();
-    ++cached_first_;
-  }
+  while (cached_first_ <= index) EvictFirst();
   while (runs_.size() > 1 && runs_[1].first <= index + 1) runs_.pop_front();
   if (last_index() == index) {
     runs_.clear();
@@ -185,12 +180,18 @@ void RaftLog::Evict() {
     ++evictable_;
     evictable_bytes_ += Cost(At(evictable_));
   }
-  while (evictable_bytes_ > cache_bytes_max_ && cached_first_ <= evictable_) {
-    evictable_bytes_ -= Cost(entries_.front());
-    cached_bytes_ -= Cost(entries_.front());
-    entries_.pop_front();
-    ++cached_first_;
-  }
+  while (evictable_bytes_ > cache_bytes_max_ && cached_first_ <= evictable_) EvictFirst();
+}
+
+void RaftLog::EvictBefore(uint64_t index) {
+  while (cached_first_ < index && evictable_bytes_ > cache_bytes_max_ / 16) EvictFirst();
+}
+
+void RaftLog::EvictFirst() {
+  evictable_bytes_ -= Cost(entries_.front());
+  cached_bytes_ -= Cost(entries_.front());
+  entries_.pop_front();
+  ++cached_first_;
 }
 
 size_t RaftLog::Cost(const std::vector<Entry>& entries) {

@@ -8,7 +8,8 @@
 //    gone|    only in the log store  |  applied |  committed | durable | being written | new
 //
 // Terms are kept as runs for [base, last], so TermAt() also answers for entries that are no longer in
-// memory. Entries that are durable and applied leave memory when they exceed the cache's bytes.
+// memory. Entries that are durable and applied leave memory when they exceed the cache's bytes,
+// or when no member needs them.
 //
 // Durability. TakeUnstable(seq) hands out what the log store has not been given; OnDurable(seq) says
 // that it is on disk. A later truncation at index i makes every report still to come count for
@@ -75,6 +76,9 @@ class RaftLog {
   bool CommitTo(uint64_t index);
   // applied_index() <= index <= commit_index().
   void ApplyTo(uint64_t index);
+  // Takes the applied and durable entries before `index` out of memory, until a sixteenth of the cache is left.
+  // That rest lets a new leader serve its followers without reading the log store.
+  void EvictBefore(uint64_t index);
   // Drops entries up to `index`, which are applied and durable.
   void TruncatePrefix(uint64_t index);
   // Empties the log: a snapshot up to `index` has replaced it. index >= commit_index().
@@ -98,6 +102,7 @@ class RaftLog {
   };
   void Index(const Entry& entry);
   void Evict();
+  void EvictFirst();
 
   const size_t cache_bytes_max_;
   uint64_t base_index_;

@@ -168,6 +168,19 @@ TEST(RaftLog, KeepsTheCacheWithinItsBytes) {
   EXPECT_EQ(log.TermAt(4), 1u);
 }
 
+TEST(RaftLog, EvictsUnneededEntriesDownToASmallTail) {
+  const size_t cost = RaftLog::Cost(MakeEntry(1, 1));
+  RaftLog log = MakeLog({1, 1, 1, 1, 1, 1, 1}, 6, 0, 16 * cost);
+  log.ApplyTo(5);
+
+  log.EvictBefore(3);
+  EXPECT_EQ(log.cached_first(), 3u);
+  log.EvictBefore(8);
+  EXPECT_EQ(log.cached_first(), 5u);
+  EXPECT_EQ(log.first_index(), 1u);
+  EXPECT_EQ(log.held_bytes(), 2 * cost);
+}
+
 TEST(RaftLog, CopiesUpToBytesAndAtLeastOne) {
   const size_t cost = RaftLog::Cost(MakeEntry(1, 1));
   RaftLog log = MakeLog({1, 1, 1});
