@@ -17,7 +17,7 @@ keyway_plugin(NAME api-etcd
           recipe.cc lock_election.cc reflection.cc endpoints.cc gateway_metadata.cc json_request.cc json_scalars.cc
           rpc_failover.cc
           rpc_limits.cc rpc_top.cc rpc_times.cc
-  LIBS keyway_limits keyway_text keyway_doctor keyway_etcd_file keyway_etcd_messages keyway_etcd_descriptors protobuf::libprotobuf PkgConfig::KW_NGHTTP2
+  LIBS keyway_limits keyway_text keyway_tls_socket keyway_doctor keyway_etcd_file keyway_etcd_messages keyway_etcd_descriptors protobuf::libprotobuf PkgConfig::KW_NGHTTP2
        OpenSSL::SSL OpenSSL::Crypto ZLIB::ZLIB ${KEYWAY_CARES_LIBRARY} absl::btree
        nlohmann_json::nlohmann_json)
 

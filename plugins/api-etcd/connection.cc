@@ -18,6 +18,7 @@
 #include "http2_session.h"
 #include "local_client.h"
 #include "tls.h"
+#include "tls_socket/tls_socket.h"
 
 namespace keyway::api_etcd {
 namespace {
@@ -26,6 +27,8 @@ constexpr std::string_view kPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 constexpr int kReadsPerTurnMax = 32;
 constexpr uint64_t kReadNsPerTurnMax = 500'000;  // Then others come first.
 constexpr int kWritesPerTurnMax = 2;
+// The output buffer ends a frame above kOutputBytesSoft, and grows by doubling.
+constexpr size_t kSpareOutputBytesMax = 3 * kOutputBytesSoft;
 
 }  // namespace
 
@@ -108,7 +111,6 @@ bool Connection::Start() {
   if (phase_ == Phase::kHandshake) {
     if (io_->server().tls == nullptr) return false;
   } else if (ssl_ != nullptr) {
-    has_certificate_ = SSL_get0_peer_certificate(ssl_) != nullptr;
     has_more_to_read_ = true;  // What OpenSSL may hold, epoll does not know of.
     io_->MarkDirty(this);
   }
@@ -174,15 +176,30 @@ ssize_t Connection::Read(uint8_t* bytes, size_t count) {
   if (result < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR)) return 0;
   return -1;
 }
-ssize_t Connection::Write(const uint8_t* bytes, size_t count) {
+
+bool Connection::WriteOutput() {
+  ssize_t count = 0;
   if (ssl_ != nullptr) {
-    const int result = SSL_write(ssl_, bytes, static_cast<int>(std::min<size_t>(count, 1 << 20)));
-    return result > 0 ? result : TlsResult(result);
+    const iovec piece = {out_.data(), out_.size()};
+    count = tls_socket::Write(ssl_, {&piece, 1});
+  } else {
+    count = send(fd_, out_.data(), out_.size(), MSG_NOSIGNAL);
+    if (count < 0) count = -errno;
   }
-  const ssize_t result = send(fd_, bytes, count, MSG_NOSIGNAL);
-  if (result > 0) return result;
-  if (result < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR)) return 0;
-  return -1;
+  if (count < 0 && count != -EAGAIN && count != -EINTR) {
+    ERR_clear_error();
+    return false;
+  }
+  if (count > 0) {
+    out_.Consume(static_cast<size_t>(count));
+    account_->load().AddTransfer(static_cast<size_t>(count));
+  }
+  is_write_blocked_ = output_bytes() != 0;
+  return true;
+}
+
+size_t Connection::output_bytes() const {
+  return out_.size() + (ssl_ == nullptr ? 0 : tls_socket::UnsentBytes(ssl_));
 }
 
 void Connection::OnEvents(uint32_t events) {
@@ -280,8 +297,7 @@ void Connection::Handshake() {
     Close();
     return;
   }
-  has_certificate_ = SSL_get0_peer_certificate(ssl_) != nullptr;
-  if (!has_certificate_ || io_->server().identity == nullptr) {
+  if (!has_certificate() || io_->server().identity == nullptr) {
     generation_ = io_->server().tls->generation();
     HandOver();
     return;
@@ -340,7 +356,7 @@ bool Connection::AskAuthenticator() {
 }
 
 void Connection::Reauthenticate() {
-  if (is_closed_ || maybe_identification_ != nullptr || !has_certificate_) return;
+  if (is_closed_ || maybe_identification_ != nullptr || !has_certificate()) return;
   AskAuthenticator();
 }
 
@@ -395,7 +411,7 @@ void Connection::EndReading() {
 
 // A peer that does not read what it asked for is not read either.
 bool Connection::MustPause() const {
-  if (is_write_blocked_ && out_.size() >= kOutputBytesSoft) return true;
+  if (is_write_blocked_ && (is_output_full_ || out_.size() >= kOutputBytesSoft)) return true;
   return protocol_ != nullptr && !protocol_->WantsInput();
 }
 
@@ -419,19 +435,13 @@ void Connection::Flush() {
   if (out_.capacity() == 0) out_.Swap(io_->spare_output());
   int writes = 0;
   for (; writes < kWritesPerTurnMax && !is_write_blocked_; ++writes) {
-    if (protocol_ != nullptr) protocol_->Produce();
-    if (out_.empty()) break;
-    const ssize_t count = Write(out_.data(), out_.size());
-    if (count < 0) {
-      Close();
-      return;
+    // Appending to the rest of a full buffer would move that rest to a larger buffer.
+    if (protocol_ != nullptr && (!is_output_full_ || out_.empty())) {
+      protocol_->Produce();
+      is_output_full_ = out_.size() >= kOutputBytesSoft;
     }
-    if (count == 0) {
-      is_write_blocked_ = true;
-    } else {
-      out_.Consume(static_cast<size_t>(count));
-      account_->load().AddTransfer(static_cast<size_t>(count));
-    }
+    if (output_bytes() == 0) break;
+    if (!WriteOutput()) return Close();
   }
   if (writes == kWritesPerTurnMax) io_->MarkDirty(this);  // There may be more, but others come first.
   EndFlush();
@@ -439,12 +449,14 @@ void Connection::Flush() {
 
 void Connection::EndFlush() {
   const size_t unsent_bytes = protocol_ == nullptr ? 0 : protocol_->unsent_bytes();
-  account_->CountUnread(&counted_out_, {.own = out_.size() + unsent_bytes});
+  account_->CountUnread(&counted_out_, {.own = output_bytes() + unsent_bytes});
   if (out_.empty()) {
     // One large buffer serves all connections whose peers read.
     if (out_.capacity() > io_->spare_output().capacity()) out_.Swap(io_->spare_output());
-    io_->spare_output().Reset(kOutputBytesSoft * 2);
+    io_->spare_output().Reset(kSpareOutputBytesMax);
     out_.Reset(0);
+  }
+  if (output_bytes() == 0 && !is_output_full_) {
     const bool is_over =
         protocol_ == nullptr ? is_draining_ || is_read_over_ : protocol_->IsFinished() || is_read_over_;
     if (is_over && protocol_ != nullptr && ssl_ != nullptr) SSL_shutdown(ssl_);

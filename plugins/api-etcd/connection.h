@@ -88,7 +88,7 @@ class Connection final : public Pollable {
 
   bool is_in_handshake() const { return phase_ == Phase::kHandshake || phase_ == Phase::kAuthenticate; }
   uint64_t generation() const { return generation_; }
-  bool has_certificate() const { return has_certificate_; }
+  bool has_certificate() const { return ssl_ != nullptr && SSL_get0_peer_certificate(ssl_) != nullptr; }
   IoThread* io() { return io_; }
   Buffer& out() { return out_; }
   // The name lives as long as the connection.
@@ -137,9 +137,12 @@ class Connection final : public Pollable {
   void EndReading();
   bool MustPause() const;
   void EndFlush();
-  // Bytes read or written; 0: would block; -1: over.
+  // Bytes read; 0: would block; -1: over.
   ssize_t Read(uint8_t* bytes, size_t count);
-  ssize_t Write(const uint8_t* bytes, size_t count);
+  // Writes as much output as the socket accepts. Returns false if the connection has failed.
+  bool WriteOutput();
+  // Includes the TLS records that wait for the socket.
+  size_t output_bytes() const;
   ssize_t TlsResult(int result);
   void UpdateInterest();
 
@@ -161,12 +164,12 @@ class Connection final : public Pollable {
   KnownTokens known_tokens_;
   Identification* maybe_identification_ = nullptr;
   uint64_t generation_ = 0;
-  bool has_certificate_ = false;
   uint32_t interest_ = 0;
   bool is_closed_ = false;
   bool is_draining_ = false;
   bool is_read_over_ = false;
   bool is_write_blocked_ = false;
+  bool is_output_full_ = false;  // The protocol filled out_, which is not refilled until it is empty.
   bool has_more_to_read_ = false;
   bool is_paused_ = false;  // Nothing is read.
   uint64_t reading_since_ns_ = 0;

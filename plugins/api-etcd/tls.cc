@@ -6,6 +6,8 @@
 #include <string>
 #include <utility>
 
+#include "tls_socket/tls_socket.h"
+
 namespace keyway::api_etcd {
 namespace {
 
@@ -47,7 +49,7 @@ int32_t TlsProvider::Refresh(kw_error* error) {
 SSL* TlsProvider::NewSession(int fd) {
   std::string why;
   tls::SessionPtr session = role_->NewSession(&why);
-  if (session == nullptr || SSL_set_fd(session.get(), fd) != 1) return nullptr;
+  if (session != nullptr) tls_socket::Attach(session.get(), fd);
   return session.release();
 }
 

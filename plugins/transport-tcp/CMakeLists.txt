@@ -5,7 +5,7 @@ find_library(KEYWAY_CARES_LIBRARY cares REQUIRED)
 keyway_plugin(NAME transport-tcp
   SOURCES plugin.cc transport.cc io.cc dialer.cc inbound.cc outbox.cc loop.cc resolver.cc stream.cc
           tls.cc wire.cc cluster_token.cc
-  LIBS OpenSSL::SSL OpenSSL::Crypto ${KEYWAY_CARES_LIBRARY})
+  LIBS keyway_tls_socket OpenSSL::SSL OpenSSL::Crypto ${KEYWAY_CARES_LIBRARY})
 
 keyway_test(NAME transport_tcp_wire_test SOURCES wire_test.cc pulse_test.cc LIBS transport-tcp_static)
 keyway_test(NAME transport_tcp_outbox_test SOURCES outbox_test.cc LIBS transport-tcp_static)

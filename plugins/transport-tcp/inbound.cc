@@ -170,11 +170,12 @@ void Inbound::TellMine(uint64_t number) {
 }
 
 void Inbound::ReadAll() {
-  for (int reads = 0; reads < kReadsPerTurn || stream_->is_tls(); ++reads) {
+  for (int reads = 0; reads < kReadsPerTurn || stream_->has_buffered(); ++reads) {
     if (is_greeted() && !is_of_peer()) return ReadStranger();
     const size_t held = buffer_.bytes().size();
     size_t room = 1;  // Of the greeting: the buffer holds the largest one.
     if (is_greeted()) {
+      stream_->ReadAhead();
       room = buffer_.capacity() < kReadBytes ? kReadBytes - held : kReadBytes / 4;
       // A large message grows the buffer by doubling, as its bytes come.
       Message next;
@@ -198,7 +199,7 @@ void Inbound::ReadAll() {
       peer->is_sending_part = HasPart();
     }
     buffer_.ShrinkTo(kKeptBufferBytes);
-    if (static_cast<size_t>(got) < size && !stream_->is_tls()) return;  // Epoll tells of more.
+    if (static_cast<size_t>(got) < size && !stream_->has_buffered()) return;  // Epoll tells of more.
   }
 }
 

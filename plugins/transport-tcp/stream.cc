@@ -14,13 +14,13 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
+#include <utility>
 
-#include "tls.h"
+#include "tls_socket/tls_socket.h"
 
 namespace keyway::transport_tcp {
 namespace {
 
-constexpr size_t kTlsRecordBytes = 16384;
 // The kernel keeps at most this much unsent, since a heartbeat waits behind it: for a member that gets 2 Mbit/s of a full
 // link, an eighth of a second. What is in flight does not count.
 constexpr int kNotSentBytesMax = 32 << 10;
@@ -33,7 +33,7 @@ std::string ErrnoText(const char* what, int code) {
 }  // namespace
 
 Stream::Stream(int fd, tls::SessionPtr maybe_ssl) : fd_(fd), ssl_(std::move(maybe_ssl)) {
-  if (ssl_ != nullptr) AttachSocket(ssl_.get(), fd_);
+  if (ssl_ != nullptr) tls_socket::Attach(ssl_.get(), fd_);
 }
 
 Stream::~Stream() { close(fd_); }
@@ -75,12 +75,32 @@ int Stream::TlsResult(int result) {
   }
 }
 
+bool Stream::has_pending() const { return ssl_ != nullptr && tls_socket::UnsentBytes(ssl_.get()) != 0; }
+
+void Stream::ReadAhead() {
+  if (ssl_ == nullptr || std::exchange(reads_ahead_, true)) return;
+  // OpenSSL frees its buffer whenever it is empty, and allocates the next one with this size.
+  SSL_set_default_read_buffer_len(ssl_.get(), tls_socket::kBatchBytesMax);
+}
+
+// OpenSSL returns one record for each call. An error after the first record shows again at the next read.
+ssize_t Stream::ReadTls(char* to, size_t size) {
+  ERR_clear_error();
+  size_t filled = 0;
+  do {
+    const int got = SSL_read(ssl_.get(), to + filled, static_cast<int>(std::min(size - filled, size_t{1} << 30)));
+    if (got <= 0) {
+      const int code = TlsResult(got);
+      if (filled == 0) return code;
+      break;
+    }
+    filled += static_cast<size_t>(got);
+  } while (reads_ahead_ && filled < size && has_buffered());
+  return static_cast<ssize_t>(filled);
+}
+
 ssize_t Stream::Read(char* to, size_t size) {
-  if (ssl_ != nullptr) {
-    ERR_clear_error();
-    const int got = SSL_read(ssl_.get(), to, static_cast<int>(std::min(size, size_t{1} << 30)));
-    return got > 0 ? got : TlsResult(got);
-  }
+  if (ssl_ != nullptr) return ReadTls(to, size);
   const ssize_t got = recv(fd_, to, size, 0);
   if (got >= 0) return got;
   const int code = errno == EINTR || errno == EWOULDBLOCK ? EAGAIN : errno;
@@ -102,36 +122,13 @@ ssize_t Stream::Write(const iovec* pieces, int count) {
 }
 
 ssize_t Stream::WriteTls(const iovec* pieces, int count) {
-  ssize_t taken = 0;
-  int piece = 0;
-  size_t piece_at = 0;
-  while (true) {
-    if (has_pending()) {
-      ERR_clear_error();
-      const int sent = SSL_write(ssl_.get(), pending_.data() + pending_sent_,
-                                 static_cast<int>(pending_.size() - pending_sent_));
-      if (sent > 0) {
-        pending_sent_ += static_cast<size_t>(sent);
-        continue;
-      }
-      const int code = TlsResult(sent);
-      if (code == -EAGAIN) return taken > 0 ? taken : -EAGAIN;
-      return code == 0 ? -ECONNRESET : code;
-    }
-    pending_.clear();
-    pending_sent_ = 0;
-    while (piece < count && pending_.size() < kTlsRecordBytes) {
-      const size_t size = std::min(pieces[piece].iov_len - piece_at, kTlsRecordBytes - pending_.size());
-      pending_.append(static_cast<const char*>(pieces[piece].iov_base) + piece_at, size);
-      piece_at += size;
-      if (piece_at == pieces[piece].iov_len) {
-        ++piece;
-        piece_at = 0;
-      }
-    }
-    if (pending_.empty()) return taken;
-    taken += static_cast<ssize_t>(pending_.size());
+  const ssize_t taken = tls_socket::Write(ssl_.get(), {pieces, static_cast<size_t>(count)});
+  if (taken == -EPROTO) {
+    error_ = "tls: " + tls::FailureOf(ssl_.get()).text;
+  } else if (taken < 0 && taken != -EAGAIN) {
+    error_ = ErrnoText("write", static_cast<int>(-taken));
   }
+  return taken;
 }
 
 void TuneSocket(int fd, int dead_after_ms) {

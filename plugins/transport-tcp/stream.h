@@ -37,7 +37,11 @@ class Stream {
   // Bytes taken (TLS: maybe not all sent yet, see has_pending), -EAGAIN, or another -errno.
   ssize_t Write(const iovec* pieces, int count);
   // TLS: bytes that were taken wait for the socket; Write() with no pieces sends them.
-  bool has_pending() const { return pending_sent_ < pending_.size(); }
+  bool has_pending() const;
+  // TLS: makes one system call read several records. Only for a known peer, since it takes more memory.
+  void ReadAhead();
+  // TLS: received bytes wait in the session, and epoll does not report them.
+  bool has_buffered() const { return ssl_ != nullptr && SSL_has_pending(ssl_.get()) != 0; }
   // Says why the last call failed.
   const std::string& error() const { return error_; }
   // TLS: the same as one word; kOther for what has nothing to do with certificates.
@@ -45,13 +49,13 @@ class Stream {
 
  private:
   int TlsResult(int result);
+  ssize_t ReadTls(char* to, size_t size);
   ssize_t WriteTls(const iovec* pieces, int count);
 
   const int fd_;
   const tls::SessionPtr ssl_;
   bool wants_write_ = false;
-  std::string pending_;  // TLS: one record's bytes, which OpenSSL wants again unchanged.
-  size_t pending_sent_ = 0;
+  bool reads_ahead_ = false;
   std::string error_;
   tls::Refusal refusal_ = tls::Refusal::kOther;
 };

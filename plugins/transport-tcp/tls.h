@@ -10,9 +10,6 @@
 
 namespace keyway::transport_tcp {
 
-// Connects an SSL object to a socket, without SIGPIPE on a closed one.
-void AttachSocket(SSL* ssl, int fd);
-
 // A connection's state for this role, from its newest material. `server_name`, of the dialing end, is checked
 // against the acceptor's certificate. NULL: `*error` says why there is none.
 tls::SessionPtr NewTlsSession(tls::Role* role, std::string_view server_name, std::string* error);
