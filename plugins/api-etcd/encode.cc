@@ -3,6 +3,8 @@
 // Sizes of the hot responses, and the watch response.
 #include "encode.h"
 
+#include <algorithm>
+
 namespace keyway::api_etcd {
 namespace {
 
@@ -76,6 +78,13 @@ size_t EventBytes(const kw_event& event, bool has_prev) {
   size_t bytes = NumberFieldBytes(1, event.kind) + BytesFieldBytes(2, event.record.len);
   if (has_prev && event.prev.ptr != nullptr) bytes += BytesFieldBytes(3, event.prev.len);
   return bytes;
+}
+
+bool HasLargeRecord(const kw_event* const* events, size_t count, bool has_prev) {
+  return std::any_of(events, events + count, [has_prev](const kw_event* event) {
+    const size_t prev_bytes = has_prev && event->prev.ptr != nullptr ? event->prev.len : 0;
+    return std::max(event->record.len, prev_bytes) >= EventSink::kHeldBytesMin;
+  });
 }
 
 size_t WatchResponseBytes(const WatchResponse& response) {

@@ -203,6 +203,8 @@ struct WatchResponse {
 
 size_t EventBytes(const kw_event& event, bool has_prev);
 size_t WatchResponseBytes(const WatchResponse& response);
+// Returns whether EventSink would hold one of the records instead of copying it.
+bool HasLargeRecord(const kw_event* const* events, size_t count, bool has_prev);
 template <typename Sink>
 void EncodeWatchResponse(Sink& sink, const WatchResponse& response) {
   EncodeHeader(sink, response.header);

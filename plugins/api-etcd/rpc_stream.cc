@@ -213,7 +213,7 @@ void RangeStreamHandler::SendChunk(Call* call, bool is_last) {
     stream_->body().Hold(call->reply);
     call->reply = nullptr;
   }
-  const size_t wanted_bytes = stream_->io()->server().options.request_bytes_max();
+  const size_t wanted_bytes = std::min<size_t>(stream_->io()->server().options.request_bytes_max(), kChunkBytes);
   if (bytes < wanted_bytes / 2) {
     chunk_keys_ = std::min<int64_t>(chunk_keys_ * 2, 1 << 20);
   } else if (bytes > wanted_bytes * 2) {

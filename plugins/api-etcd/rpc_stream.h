@@ -50,11 +50,15 @@ class ChunkedReply : public StreamHandler, public CallOwner {
 // A range at one pinned revision. The size of a chunk in keys follows the size of the messages.
 class RangeStreamHandler final : public ChunkedReply {
  public:
-  explicit RangeStreamHandler(Stream* stream) : ChunkedReply(stream, 512 << 10) {}
+  explicit RangeStreamHandler(Stream* stream) : ChunkedReply(stream, kReadAheadBytes) {}
   void OnCallDone(Call* call) override;
 
  private:
   static constexpr int64_t kFirstChunkKeys = 10;
+  // A chunk has between half and twice this size, or less if max_request_bytes is less.
+  static constexpr size_t kChunkBytes = size_t{3} << 19;
+  // The kernel reads the next chunk while this much is unsent, so that reading and sending overlap.
+  static constexpr size_t kReadAheadBytes = size_t{2} << 20;
 
   void Start(kw_slice request) override;
   Status Check(const RangeInfo& info) const;

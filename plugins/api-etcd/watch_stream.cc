@@ -32,6 +32,12 @@ bool IsCompactedBatch(const kw_watch_batch& batch) {
          (batch.compact_revision != 0 || batch.detail == KW_DETAIL_COMPACTED);
 }
 
+// Returns whether events of at most `bytes` are copied into their stream. Large records stay with the kernel instead.
+bool IsFlat(size_t bytes, const kw_event* const* events, size_t count, bool has_prev) {
+  if (bytes < EventSink::kHeldBytesMin) return true;
+  return bytes <= kFlatResponseBytesMax && !HasLargeRecord(events, count, has_prev);
+}
+
 }  // namespace
 
 WatchStream::WatchStream(Stream* stream)
@@ -453,7 +459,8 @@ void WatchStream::OnCanceled(Watch* watch, const EncodedHeader& header, const kw
 }
 
 void WatchStream::SendEvents(Watch* watch, const kw_delivery& delivery, const kw_watch_batch& batch) {
-  if (batch.credit_bytes <= kFlatResponseBytesMax) {  // Which is more than they take on the wire.
+  // The credit is more than the events take on the wire.
+  if (IsFlat(batch.credit_bytes, batch.events, batch.event_count, watch->has_prev())) {
     WatchResponse response;
     response.header = &io_->shared_events().HeaderOf(delivery, batch.revision, io_->server().leader_id());
     response.watch_id = watch->id;
@@ -522,7 +529,7 @@ void WatchStream::SendFragments(const Watch& watch, WatchResponse response) {
 void WatchStream::SendResponse(const WatchResponse& response) {
   const size_t bytes = WatchResponseBytes(response);
   if (!stream_->CheckLength(bytes)) return;
-  if (bytes <= kFlatResponseBytesMax || stream_->Compresses(bytes)) {
+  if (IsFlat(bytes, response.events, response.event_count, response.has_prev) || stream_->Compresses(bytes)) {
     FlatSink sink(stream_->BeginMessage(bytes));
     EncodeWatchResponse(sink, response);
     stream_->EndMessage();
