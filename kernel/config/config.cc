@@ -92,7 +92,8 @@ constexpr kw_config_field kAutopilotFields[] = {
      "Remove a member that has been unreachable for this long. 0s disables automatic removal."},
 };
 constexpr kw_config_field kCacheFields[] = {
-    {"bytes", "bytes(1MiB..1TiB)", "64MiB", "Memory for caching recently read or written records."},
+    {"bytes", "bytes(1MiB..1TiB)", "64MiB",
+     "Memory for caching recently read or written records. The node derives the default from its memory limit."},
 };
 constexpr kw_config_field kIndexFields[] = {
     {"checkpoint_after", "int(0..1000000000000)", "250000",
@@ -631,7 +632,7 @@ Config ParseConfig(std::string_view text, std::string_view file, std::vector<Con
 Options CheckPluginOptions(const Config& config, const PluginSection& section,
                            std::span<const kw_config_field> fields, std::vector<ConfigError>* errors) {
   constexpr std::string_view kIgnored[] = {"plugin", "listen_urls"};
-  std::map<std::string, std::string> supplied;
+  std::map<std::string, std::string> supplied = section.defaults;
   supplied["dir"] = config.data_dir + (config.data_dir.ends_with('/') ? "" : "/") + section.kind;
   if (section.kind == "auth") {  // Further sections of the same plugin get auth-2, auth-3 and so on.
     const auto number = 1 + std::ranges::count_if(config.plugins, [&](const PluginSection& other) {

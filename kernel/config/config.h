@@ -21,6 +21,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <span>
 #include <string>
@@ -53,6 +54,7 @@ struct PluginSection {
   std::string plugin;  // As configured: a name, or an absolute path.
   SourcePlace place;   // Of the key `plugin`, or of the section.
   RawSection raw;
+  std::map<std::string, std::string> defaults;  // By option. They replace the defaults of the plugin's schema.
   std::vector<Demand> demands;
   std::vector<PluginSection> wrappers;  // Around a storage or log plugin, from the inside out.
   bool is_encryption = false;           // This is the wrapper that [encryption] adds.

@@ -248,7 +248,9 @@ Options CheckSection(const RawSection& section, std::span<const kw_config_field>
     }
     RawValue fallback;
     const auto given = supplied.find(field.key);
-    if (set == nullptr && given != supplied.end()) {
+    if (set == nullptr && given != supplied.end() && type->kind == OptionType::Kind::kInt) {
+      fallback = ReadValueText(*type, given->second);
+    } else if (set == nullptr && given != supplied.end()) {
       fallback.kind = RawValue::Kind::kString;
       fallback.text = given->second;
     } else if (set == nullptr && field.fallback != nullptr) {

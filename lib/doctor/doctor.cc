@@ -11,6 +11,7 @@
 #include "doctor/format.h"
 #include "doctor/settings.h"
 #include "doctor/sites.h"
+#include "doctor/threads.h"
 #include "keyway/url.hpp"
 
 namespace keyway::doctor {
@@ -55,6 +56,7 @@ class Doctor {
       CheckState(member);
       CheckSpace(member);
       CheckDisks(member);
+      DiagnoseThreads(member, &findings_);
       CheckCertificates(member);
       CheckPlainListeners(member);
       CheckClearLeftovers(member);

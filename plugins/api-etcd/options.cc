@@ -46,7 +46,8 @@ const kw_config_field kOptionFields[] = {
      "settings "
      "of the client port. Equivalent to etcd's --listen-metrics-urls."},
     {"json_gateway", "bool", "true", "Serve the HTTP/JSON API under /v3/. If false, those paths return 404."},
-    {"io_threads", "int(1..64)", "1", "Number of threads that serve client connections."},
+    {"io_threads", "int(1..64)", "1",
+     "Number of threads that serve client connections. The node derives the default from its CPU limit."},
     {"max_request_bytes", "bytes(1KiB..512MiB)", nullptr,
      "Size of the largest write request. A message that is more than 512 KiB larger is refused without being "
      "read."},
@@ -73,7 +74,7 @@ const kw_config_field kOptionFields[] = {
      "may "
      "use as much as remains free. Beyond that its large reads wait, its watches fall behind and its other "
      "requests "
-     "are refused. A single response may exceed this size."},
+     "are refused. A single response may exceed this size. The node derives the default from its memory limit."},
     {"host_names", "strings", "[]",
      "Additional Host header values that plain HTTP requests to a loopback address may use, as a defence "
      "against "

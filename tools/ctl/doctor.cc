@@ -46,8 +46,9 @@ void AddDoctorCommand(Command* root, const Context* context) {
         return findings.empty() ? static_cast<int>(kOk) : static_cast<int>(kError);
       });
   doctor->Explain(
-      "The checks cover quorum, replication lag, alarms, quota, disks, certificates, CRLs, unencrypted "
-      "ports,\nencryption at rest, backups, clocks, versions and settings. The exit status is 1 if a problem is found.");
+      "The checks cover quorum, replication lag, alarms, quota, disks, saturated threads, certificates, CRLs,\n"
+      "unencrypted ports, encryption at rest, backups, clocks, versions and settings.\n"
+      "The exit status is 1 if a problem is found.");
 }
 
 }  // namespace keyway::ctl

@@ -22,13 +22,13 @@ add_library(keywayd_objects OBJECT main.cc daemon.cc recover.cc restore.cc expor
 target_sources(keywayd_objects PRIVATE auto_restore.cc data_swap.cc set_aside_data.cc start_policy.cc)
 target_sources(keywayd_objects PRIVATE directory_files.cc unused_data.cc)
 target_sources(keywayd_objects PRIVATE start/config_file.cc start/core_options.cc start/disk_metrics.cc
-  start/readiness.cc start/warnings.cc)
-target_sources(keywayd_objects PRIVATE quota_metrics.cc)
+  start/machine_defaults.cc start/readiness.cc start/warnings.cc)
+target_sources(keywayd_objects PRIVATE quota_metrics.cc thread_metrics.cc)
 target_sources(keywayd_objects PRIVATE live/live_config.cc)
 target_sources(keywayd_objects PRIVATE admission/gate.cc)
 target_link_libraries(keywayd_objects PUBLIC keyway_admission keyway_live_options keyway_times)
 target_link_libraries(keywayd_objects PUBLIC keyway_daemon_base keyway_offline keyway_plugin_host keyway_config
-  keyway_build_info keyway_layout keyway_presentation)
+  keyway_build_info keyway_layout keyway_presentation keyway_resources)
 
 # keyway_daemon(NAME PLUGINS...): the program, with these plugins in it; it loads the others.
 function(keyway_daemon NAME)

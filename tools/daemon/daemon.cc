@@ -41,9 +41,11 @@
 #include "tools/daemon/start/config_file.h"
 #include "tools/daemon/start/core_options.h"
 #include "tools/daemon/start/disk_metrics.h"
+#include "tools/daemon/start/machine_defaults.h"
 #include "tools/daemon/start/readiness.h"
 #include "tools/daemon/start/warnings.h"
 #include "tools/daemon/start_policy.h"
+#include "tools/daemon/thread_metrics.h"
 #include "tools/daemon/times/time_file.h"
 #include "tools/daemon/unused_data.h"
 #include "kernel/plugin/plugin_set.h"
@@ -266,6 +268,7 @@ class Daemon {
          {"name", config_.name},
          {"config", options_.config_file},
          {"descriptors_max", RaiseDescriptorLimit()}});
+    ReportMachineDefaults(&logger_, &metrics_);
     WarnOfLocalUrls(config_, plugins->ListenClientUrls(), &logger_);
     WarnOfPlainUrls(config_, plugins->ListenClientUrls(), &logger_);
     WarnOfOpenDataDir(config_, &logger_);
@@ -333,6 +336,7 @@ class Daemon {
     Readiness readiness(config_, plugins->transport(), &clock_, &logger_);
     const ReplyReaper reaper;
     quota_metrics_.emplace(&metrics_, &*live_);
+    thread_metrics_.emplace(&metrics_, &clock_);
     NodePresenter presenter(kProduct);
     presenter.AddReportField("inventory", [this](bool) { return InventoryJson(services_.ReadInventory()); });
     presenter.AddReportField("settings", [this](bool is_for_admin) { return live_->ViewJson(is_for_admin); });
@@ -344,6 +348,7 @@ class Daemon {
     deps.presenter = &presenter;
     deps.settings = &*live_;
     core::Node node(std::move(core), deps, &clock_, &RealClock::ThreadCpuNs, config_.listen_peer_urls);
+    if (CanAffordSpinning()) node.EnableSpinning();
     admission::Gate gate(&node, plugins->AdmissionPlugins(), &clock_, &metrics_);
     ConnectGate(&gate, &presenter);
     identity_gate_.Close(node.state());
@@ -498,6 +503,7 @@ class Daemon {
       UpdateOptions(node, readiness->has_notified());
       readiness->Poll(node);
       quota_metrics_->Poll(node, clock_.MonoNs());
+      thread_metrics_->Poll();
       std::unique_lock lock(mutex_);
       // Readiness is looked for closely, a failure of the core a few times a second.
       changed_.wait_for(lock, readiness->is_ready() ? std::chrono::milliseconds(200) : kReadinessPoll,
@@ -542,6 +548,7 @@ class Daemon {
   IdentityGate identity_gate_;
   std::optional<LiveConfig> live_;
   std::optional<QuotaMetrics> quota_metrics_;
+  std::optional<ThreadMetrics> thread_metrics_;
   std::mutex mutex_;  // The core thread takes it in Wake(), so it is held only around waits.
   std::condition_variable changed_;
   bool is_woken_ = false;  // Guarded by mutex_.

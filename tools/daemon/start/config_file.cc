@@ -12,6 +12,7 @@
 #include "kernel/config/deployment.h"
 #include "tools/daemon/data_swap.h"
 #include "tools/daemon/master_keys.h"
+#include "tools/daemon/start/machine_defaults.h"
 #include "tools/daemon/start_policy.h"
 
 namespace keyway {
@@ -78,6 +79,7 @@ Config ReadConfigFile(const std::string& path, const std::string& data_dir, cons
   if (!data_dir.empty()) config.data_dir = data_dir;
   LeaveOutAbsentPlugins(loader, &config);
   AddRateLimitPlugin(loader, &config);
+  ApplyMachineDefaults(&config, errors);
   // An empty store beside etcd's would say that all is well.
   if (!config.data_dir.empty() && access((config.data_dir + "/member/snap/db").c_str(), F_OK) == 0) {
     errors->push_back({{},

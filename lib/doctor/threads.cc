@@ -1,0 +1,123 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "doctor/threads.h"
+
+#include <algorithm>
+#include <cmath>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+namespace keyway::doctor {
+namespace {
+
+constexpr double kSaturatedRatio = 0.9;  // The thread runs or waits for a CPU.
+constexpr double kStarvedRatio = 0.3;    // With this much waiting, more threads would not help.
+constexpr double kThrottledRatioMax = 0.5;
+constexpr double kSpareThreadRatio = 0.5;
+
+constexpr char kReadAdvice[] =
+    "Reads miss the record cache. Find large ranges with `keywayctl top`, or raise [cache] bytes";
+constexpr char kWriteAdvice[] = "Write fewer or smaller values, or split the keys over several clusters";
+constexpr char kPeerAdvice[] =
+    "Replication saturates it. Connect writing clients to the leader, use fewer members, or split the keys "
+    "over "
+    "several clusters";
+// The first entry whose name is a prefix of the thread's name applies.
+constexpr std::pair<std::string_view, const char*> kAdviceByThread[] = {
+    {"kw-core",
+     "One thread applies all requests. Find the busiest clients with `keywayctl top`, move reads and watches "
+     "to "
+     "other members, or split the keys over several clusters"},
+    {"api-etcd/tls", "Clients open many TLS connections. Make them reuse their connections"},
+    {"api-etcd/json", "Move the busiest clients from the JSON gateway to gRPC"},
+    {"kw-read", kReadAdvice},
+    {"kw-scan", kReadAdvice},
+    {"kw-apply", "Writes miss the record cache. Raise [cache] bytes"},
+    {"kw-log", kWriteAdvice},
+    {"kw-store", kWriteAdvice},
+    {"kw-tcp", kPeerAdvice},
+    {"kw-grpc", kPeerAdvice},
+    {"kw-observe", "Audit or trace fewer requests in [[observer]]"},
+    {"auth-", "Clients authenticate too often. Make them reuse their tokens and connections"},
+};
+
+struct ThreadLoad {
+  std::string name;
+  double busy = 0, waiting = 0;
+
+  [[nodiscard]] double demand() const { return busy + waiting; }
+  [[nodiscard]] bool ServesConnections() const {
+    constexpr std::string_view kPrefix = "api-etcd/";
+    return name.starts_with(kPrefix) &&
+           name.find_first_not_of("0123456789", kPrefix.size()) == std::string::npos;
+  }
+};
+
+// No request waits for these threads, and they may use a whole CPU.
+bool IsBackgroundThread(const std::string& name) {
+  return name == "kw-sweep" || name.starts_with("kw-backup") || name.starts_with("rocksdb");
+}
+
+std::string ShowPercent(double ratio) { return std::to_string(std::llround(ratio * 100)) + " %"; }
+
+// Returns the threads that requests wait for. The one that ran longest comes first.
+std::vector<ThreadLoad> ListThreadLoads(const MemberView& member) {
+  std::vector<ThreadLoad> loads;
+  for (const std::string& name : member.LabelValues("keyway_thread_busy_ratio", "thread")) {
+    if (IsBackgroundThread(name)) continue;
+    const std::string label = "thread=\"" + name + "\"";
+    // The scan thread has a low priority, so it is meant to wait.
+    const double waiting = name == "kw-scan" ? 0 : member.Metric("keyway_thread_cpu_wait_ratio", label);
+    loads.push_back({name, member.Metric("keyway_thread_busy_ratio", label), std::max(waiting, 0.0)});
+  }
+  std::ranges::stable_sort(loads, std::ranges::greater(), &ThreadLoad::busy);
+  return loads;
+}
+
+std::string AdviseOnThread(const ThreadLoad& thread, const std::vector<ThreadLoad>& all) {
+  if (thread.waiting >= kStarvedRatio) {
+    return "The machine has too few free CPUs. Add CPUs, or move other processes or some clients elsewhere";
+  }
+  if (thread.ServesConnections()) {
+    const bool has_spare = std::ranges::any_of(all, [](const ThreadLoad& other) {
+      return other.ServesConnections() && other.demand() < kSpareThreadRatio;
+    });
+    return has_spare
+               ? "Each connection uses one of the io_threads, and others have spare time. Spread the busiest "
+                 "clients over more connections"
+               : "Raise [[api]] io_threads if the member has free CPUs, and restart it. Otherwise add CPUs, "
+                 "or "
+                 "spread the clients over more members";
+  }
+  for (const auto& [prefix, advice] : kAdviceByThread) {
+    if (thread.name.starts_with(prefix)) return advice;
+  }
+  return "Find the busiest clients with `keywayctl top`, and check the options of the plugin that runs this "
+         "thread";
+}
+
+}  // namespace
+
+void DiagnoseThreads(const MemberView& member, Json* findings) {
+  const auto add = [&](const std::string& what, const std::string& advice) {
+    findings->push_back({{"member", member.name()},
+                         {"finding", what},
+                         {"do", advice + ". See /usr/share/doc/keyway/operate/hardware.md."}});
+  };
+  const std::vector<ThreadLoad> loads = ListThreadLoads(member);
+  if (const double throttled = member.Metric("keyway_cpu_throttled_ratio"); throttled > kThrottledRatioMax) {
+    add("was throttled by its CPU limit during " + ShowPercent(throttled) + " of the last seconds" +
+            (loads.empty() ? "" : "; its busiest thread is " + loads.front().name),
+        "Raise or remove the CPU limit of its container or systemd unit");
+    return;
+  }
+  for (const ThreadLoad& thread : loads) {
+    if (thread.demand() < kSaturatedRatio) continue;
+    add("has a saturated thread: " + thread.name + " ran for " + ShowPercent(thread.busy) +
+            " of the last seconds, and waited for a CPU for " + ShowPercent(thread.waiting),
+        AdviseOnThread(thread, loads));
+  }
+}
+
+}  // namespace keyway::doctor

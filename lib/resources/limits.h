@@ -1,0 +1,46 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The CPU and memory that this process may use. Files that are missing, unreadable or malformed set no limit.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+namespace keyway::resources {
+
+struct Limits {
+  double cpus = 1;  // A quota can make it a fraction.
+  uint64_t memory_bytes = 0;
+};
+
+struct CpuQuota {
+  double cpus = 0;  // It is 0 without a quota.
+  double period_seconds = 0;
+  uint64_t throttled_periods = 0;  // The periods so far in which the cgroup used up its quota.
+};
+
+// The cgroups of this process, in version 1, version 2 or a mix of both. The methods may be called on any thread.
+class Cgroups {
+ public:
+  // `root` is put before every path, so that tests can supply a directory tree.
+  explicit Cgroups(const std::string& root = "");
+
+  // These return the tightest current limit of the process's cgroup and its visible ancestors.
+  [[nodiscard]] CpuQuota ReadCpuQuota() const;
+  [[nodiscard]] uint64_t ReadMemoryLimit() const;  // It is UINT64_MAX without a limit.
+
+  // Returns `machine`, lowered to the limits of the cgroups.
+  [[nodiscard]] Limits Restrict(Limits machine) const;
+
+ private:
+  std::vector<std::string> cpu_directories_, memory_directories_;
+};
+
+// Returns the number of CPUs in the calling thread's affinity mask.
+double CountUsableCpus();
+
+// Returns the lowest of the machine's size, the CPU affinity and the limits of the cgroups.
+Limits ReadLimits();
+
+}  // namespace keyway::resources
