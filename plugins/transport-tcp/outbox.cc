@@ -301,7 +301,7 @@ void Outbox::FlushFromCore() {
     {
       std::lock_guard lock(queue_mutex_);
       if (stream_ == nullptr || broken_ || armed_ || !WaitsLocked()) return;
-      if (stream_->is_tls() || lanes_[0].bytes + lanes_[1].bytes > kCoreBytesMax) {
+      if (lanes_[0].bytes + lanes_[1].bytes > kCoreBytesMax) {
         Arm(true);
         return;
       }
