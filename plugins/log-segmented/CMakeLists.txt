@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 keyway_plugin(NAME log-segmented
   SOURCES plugin.cc log_store.cc recovery.cc salvage.cc kept.cc checkpoint.cc
-          segment_pool.cc segment_format.cc posix_file_system.cc
+          segment_pool.cc segment_format.cc posix_file_system.cc direct_appender.cc
   LIBS keyway_layout keyway_release)
 
 keyway_test(NAME log_segmented_recovery_test SOURCES recovery_test.cc LIBS log-segmented_static)

@@ -21,6 +21,12 @@ class File {
   virtual ~File() = default;
   // Writes all of `bytes`. Durable only after Sync(); until then any part of it may survive.
   virtual Status Write(uint64_t offset, std::span<const uint8_t> bytes) = 0;
+  // Like Write(), for one thread that writes the file from front to back. It may zero the bytes from the end of `bytes` to
+  // the next multiple of 4096. No Write() may follow before EndAppends(), which releases the resources that it holds.
+  virtual Status Append(uint64_t offset, std::span<const uint8_t> bytes) { return Write(offset, bytes); }
+  virtual void EndAppends() {}
+  // Whether the last Append() has bypassed the page cache, and has thus waited for the disk.
+  virtual bool IsAppendingDirectly() const { return false; }
   // Reads up to bytes.size(); *read_bytes is less only at the end of the file.
   virtual Status Read(uint64_t offset, std::span<uint8_t> bytes, size_t* read_bytes) const = 0;
   // Makes earlier writes durable, the size of the file included, but not its name.

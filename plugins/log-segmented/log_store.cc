@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "log_store.h"
 
+#include <pthread.h>
+
 #include <algorithm>
 #include <chrono>
 #include <cstring>
@@ -365,6 +367,7 @@ void LogStore::EndFlush() {
 }
 
 void LogStore::RunFlusher() {
+  pthread_setname_np(pthread_self(), "log/flush");
   std::unique_lock lock(mutex_);
   while (WaitForWork(lock)) {
     if (queue_.empty()) continue;
@@ -404,13 +407,14 @@ void LogStore::FinishFlush(std::unique_ptr<Flush> flush, std::unique_lock<std::m
 void LogStore::WriteFlush(Flush& flush) {
   File& file = *flush.segment->file;
   const uint64_t begin_ns = clock_.MonoNs();
-  Status status = file.Write(flush.encoder.offset(), flush.encoder.bytes());
+  Status status = file.Append(flush.encoder.offset(), flush.encoder.bytes());
   if (status.ok()) {
     const uint64_t before_ns = clock_.MonoNs();
     metrics_.write_seconds.ObserveNs(before_ns - begin_ns);
     status = file.Sync();
     if (mutant::Is(mutant::kSyncRetried) && !status.ok()) status = file.Sync();
-    metrics_.fsync_seconds.ObserveNs(clock_.MonoNs() - before_ns);
+    // Alerts on this metric expect the whole wait for the disk, which a direct write has begun.
+    metrics_.fsync_seconds.ObserveNs(clock_.MonoNs() - (file.IsAppendingDirectly() ? begin_ns : before_ns));
   }
   if (!status.ok()) {
     log_.Error("log_write_failed", {{"segment", flush.segment->header.number},
@@ -455,8 +459,10 @@ void LogStore::Publish(const Flush& flush) {
   std::vector<SegmentRef> retired;
   {
     std::lock_guard lock(index_mutex_);
-    if (segments_.back() != flush.segment)
+    if (segments_.back() != flush.segment) {
+      segments_.back()->file->EndAppends();
       OnSegmentFilled(segments_.back()->header, flush.encoder.previous_chain());
+    }
     for (const ScannedRecord& record : flush.encoder.records()) {
       switch (record.type) {
         case RecordType::kEntry:

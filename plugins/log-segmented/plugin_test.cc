@@ -10,11 +10,14 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <atomic>
 #include <condition_variable>
 #include <filesystem>
 #include <fstream>
 #include <mutex>
+#include <thread>
+#include <vector>
 
 #include "keyway/crc32c.h"
 #include "keyway/log_store.h"
@@ -275,6 +278,62 @@ TEST_F(LogPluginTest, ARemovedSegmentGivesItsSpaceBackInSmallSteps) {
   EXPECT_EQ(count, 1u);  // Who reads it may go on.
   EXPECT_GT(largest_closed, 0);
   EXPECT_LE(largest_closed, 4 << 20);
+}
+
+TEST_F(LogPluginTest, AppendsOfAnySizePreserveEarlierBytesAndTheFileSize) {
+  const auto file_system = log_segmented::MakePosixFileSystem();
+  std::unique_ptr<log_segmented::File> file;
+  ASSERT_TRUE(file_system->Create(root_ + "/segment", &file).ok());
+  std::vector<uint8_t> expected(5 << 20, 0xee);
+  ASSERT_TRUE(file->Write(0, expected).ok());
+  size_t end = 100;
+  uint8_t mark = 0;
+
+  for (const size_t count : {8, 3988, 4096, 1, 4096, 1 << 20, 7, (2 << 20) + 5000, 64, 64}) {
+    const std::span<uint8_t> part = std::span(expected).subspan(end, count);
+    for (uint8_t& byte : part) byte = mark = static_cast<uint8_t>((mark + 1) % 251);
+    ASSERT_TRUE(file->Append(end, part).ok());
+    end += count;
+    if (count == 7) file->EndAppends();  // The next append has to read its first block.
+
+    std::vector<uint8_t> found(expected.size() + 1);
+    size_t found_bytes = 0;
+    ASSERT_TRUE(file->Read(0, found, &found_bytes).ok());
+    ASSERT_EQ(found_bytes, expected.size());
+    ASSERT_TRUE(std::ranges::equal(std::span(found).first(end), std::span(expected).first(end))) << end;
+    ASSERT_EQ(found[(end + 4095) / 4096 * 4096], 0xee);
+  }
+}
+
+// Reads go through the page cache and read ahead into blocks that direct writes are about to change.
+TEST_F(LogPluginTest, AReaderAtTheEndOfTheLogSeesEachNewEntry) {
+  constexpr uint64_t kEntries = 1000;
+  kw_hard_state hard_state;
+  kw_log_bounds bounds;
+  kw_plugin* plugin = Create("1048576");
+  ASSERT_EQ(plugin->start(plugin, &error_), KW_OK);
+  ASSERT_EQ(Table(plugin).recover(plugin, &hard_state, &bounds, &error_), KW_OK);
+  const auto data_of = [](uint64_t index) { return std::string(index * 37 % 6000, 'a' + index % 26); };
+  std::atomic<uint64_t> last = 0;
+  std::thread reader([&] {
+    for (uint64_t index = 1; index <= kEntries; ++index) {
+      last.wait(index - 1);
+      kw_log_batch* batch = nullptr;
+      kw_error error = NoError();
+      ASSERT_EQ(Table(plugin).read(plugin, index, index + 1, 1 << 20, &batch, &error), KW_OK) << error.text;
+      EXPECT_EQ(View(batch->entries[0].data), data_of(index));
+      batch->release(batch);
+    }
+  });
+
+  for (uint64_t index = 1; index <= kEntries; ++index) {
+    EXPECT_EQ(Append(plugin, index, data_of(index)), KW_OK);
+    last = index;
+    last.notify_one();
+  }
+
+  reader.join();
+  End(plugin);
 }
 
 TEST_F(LogPluginTest, NamesTheFileAndOffsetOfDamage) {

@@ -16,6 +16,7 @@
 #include <string_view>
 #include <utility>
 
+#include "direct_appender.h"
 #include "keyway/directory.hpp"
 
 namespace keyway::log_segmented {
@@ -173,7 +174,9 @@ class Descriptors {
 class PosixFile final : public File {
  public:
   PosixFile(int descriptor, std::string path, Descriptors* descriptors)
-      : descriptors_(*descriptors), file_{.path = std::move(path), .descriptor = descriptor} {
+      : descriptors_(*descriptors),
+        file_{.path = std::move(path), .descriptor = descriptor},
+        may_append_directly_(DirectAppender::IsSupported(descriptor)) {
     descriptors_.Add(&file_);
   }
   ~PosixFile() override { descriptors_.Forget(&file_); }
@@ -190,6 +193,20 @@ class PosixFile final : public File {
       return 0;
     });
   }
+  Status Append(uint64_t offset, std::span<const uint8_t> bytes) override {
+    if (may_append_directly_) {
+      // The main descriptor counts as dirty, so it stays open for Sync().
+      const Status status = With("pwrite", true, [&](int descriptor) {
+        if (maybe_appender_ == nullptr) maybe_appender_ = DirectAppender::Open(descriptor);
+        may_append_directly_ = maybe_appender_ != nullptr;
+        return may_append_directly_ ? maybe_appender_->Write(offset, bytes) : 0;
+      });
+      if (may_append_directly_) return status;
+    }
+    return Write(offset, bytes);
+  }
+  void EndAppends() override { maybe_appender_.reset(); }
+  bool IsAppendingDirectly() const override { return maybe_appender_ != nullptr; }
   Status Read(uint64_t offset, std::span<uint8_t> bytes, size_t* read_bytes) const override {
     *read_bytes = 0;
     return With("pread", false, [&](int descriptor) {
@@ -243,6 +260,8 @@ class PosixFile final : public File {
 
   Descriptors& descriptors_;
   mutable OpenFile file_;
+  bool may_append_directly_;
+  std::unique_ptr<DirectAppender> maybe_appender_;
 };
 
 class PosixLock final : public FileLock {

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "segment_pool.h"
 
+#include <pthread.h>
+
 #include <algorithm>
 #include <atomic>
 #include <iterator>
@@ -15,19 +17,20 @@ namespace keyway::log_segmented {
 namespace {
 
 constexpr uint64_t kFillBytes = 1 << 20;
-// Of one write of zeros. The page cache keeps it as one folio, and each later flush of a few bytes goes through all
+// Of one buffered write of zeros. The page cache keeps it as one folio, and each later flush of a few bytes goes through all
 // blocks of their folio, three times.
 constexpr uint64_t kZerosBytes = 32 << 10;
 constexpr size_t kReserveMax = 2;
 
 // The last step is left to be synced, with the header.
 Status FillWithZeros(File& file, const FillGoals& goals, uint64_t* file_bytes) {
-  const std::vector<uint8_t> zeros(kZerosBytes);
+  std::vector<uint8_t> zeros;
   *file_bytes = 0;
   for (FillGoal goal = goals(); *file_bytes < goal.file_bytes; goal = goals()) {
     for (const uint64_t end = std::min(*file_bytes + kFillBytes, goal.file_bytes); *file_bytes < end;) {
-      const uint64_t bytes = std::min(kZerosBytes, end - *file_bytes);
-      if (Status status = file.Write(*file_bytes, {zeros.data(), bytes}); !status.ok()) return status;
+      const uint64_t bytes = std::min(file.IsAppendingDirectly() ? kFillBytes : kZerosBytes, end - *file_bytes);
+      if (zeros.size() < bytes) zeros.resize(bytes);
+      if (Status status = file.Append(*file_bytes, {zeros.data(), bytes}); !status.ok()) return status;
       *file_bytes += bytes;
     }
     // Small steps: one large write-back in front of the log's own flushes would delay them all. A log that
@@ -68,6 +71,7 @@ Status CreateSegment(FileSystem& file_system, const std::string& directory, cons
   Status status = file_system.Create(path, &made->file);
   if (!status.ok()) return status;
   status = FillWithZeros(*made->file, goals, &made->header.file_bytes);
+  made->file->EndAppends();
   if (status.ok()) status = Finish(file_system, directory, *made);
   if (!status.ok()) {
     (void)file_system.Remove(path);  // Gives the space back; a leftover is removed by recovery.
@@ -167,6 +171,7 @@ FillGoal SegmentPool::Goal() const {
 }
 
 void SegmentPool::Run() {
+  pthread_setname_np(pthread_self(), "log/segments");
   std::unique_lock lock(mutex_);
   while (true) {
     work_.wait(lock, [&] { return stopping_ || HasWork() || !checkpoint_.empty(); });
