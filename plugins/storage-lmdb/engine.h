@@ -30,6 +30,7 @@
 #include "keyway/plugin.hpp"
 #include "layout/engine_files.h"
 #include "prefetcher.h"
+#include "scanned_pages.h"
 
 namespace keyway::storage_lmdb {
 
@@ -98,7 +99,7 @@ class Engine {
   int32_t Reclaim(kw_completion* completion);
 
   // For tests.
-  uint64_t map_releases() const { return map_releases_; }
+  uint64_t map_releases() const { return cache_.map_releases; }
 
  private:
   struct Job {
@@ -120,6 +121,7 @@ class Engine {
   void LogAbandoned(std::string_view part, std::string_view problem) const;
   // write.cc
   int Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops);
+  void PrefetchDeletedLeaves(MDB_txn* transaction, std::span<const kw_kv_op> ops) const;
   int PrefetchDeletes(MDB_txn* transaction, std::span<const kw_kv_op> ops) const;
   int DeleteRange(MDB_txn* transaction, MDB_cursor* cursor, const kw_kv_op& op) const;
   int TryBatch(std::span<const kw_kv_op> ops);
@@ -128,7 +130,10 @@ class Engine {
   void RefreshStats(MDB_txn* transaction);
   void RefreshDiskBytes();
   // read.cc
-  Prefetcher NewPrefetcher() const;
+  Prefetcher NewPrefetcher(ScannedPages* maybe_scanned = nullptr) const;
+  void PrefetchLeaves(MDB_txn* transaction, uint32_t table, std::span<const kw_slice> keys) const;
+  int32_t GetValues(ReadView* view, uint32_t table, std::span<const kw_slice> keys, kw_slice* values,
+                    kw_error* error);
   bool GoesOn(ReadView* view) const;
   void Touched(uint64_t bytes);
   int32_t Enqueue(Job job);
@@ -162,8 +167,12 @@ class Engine {
 
   std::atomic<uint64_t> file_bytes_ = 0;  // Holes count, too.
   std::atomic<uint64_t> disk_bytes_ = 0, live_bytes_ = 0, views_open_ = 0;
-  std::atomic<uint64_t> touched_bytes_ = 0;
-  std::atomic<uint64_t> map_releases_ = 0;
+  struct {
+    std::atomic<uint64_t> touched_bytes = 0;
+    std::atomic<uint64_t> map_releases = 0;
+    std::atomic<uint32_t> warm_gets = 0;  // Consecutive gets of several keys that did not read from the disk.
+    ScannedPages scanned;
+  } cache_;
 
   std::atomic<bool> reads_around_ = false;        // Until the first write.
   mutable std::atomic<bool> has_failed_ = false;  // Anything: the page cache may not be what the disk has.

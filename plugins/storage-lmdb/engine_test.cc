@@ -182,8 +182,8 @@ class EngineTest : public ::testing::Test {
     return ::statfs(directory_.c_str(), &disk) == 0 && disk.f_type == TMPFS_MAGIC;
   }
   // Of the store's file, in the page cache.
-  double CachedShare() const {
-    const size_t bytes = fs::file_size(DataPath());
+  double CachedShare(size_t bytes_max = SIZE_MAX) const {
+    const size_t bytes = std::min<size_t>(fs::file_size(DataPath()), bytes_max) / 65536 * 65536;
     const int file = ::open(DataPath().c_str(), O_RDONLY);
     void* map = ::mmap(nullptr, bytes, PROT_READ, MAP_SHARED, file, 0);
     std::vector<unsigned char> is_cached(bytes / static_cast<size_t>(::getpagesize()));
@@ -586,6 +586,49 @@ TEST_F(ColdEngineTest, DeletesDoNotWaitForEachLargeValue) {
   EXPECT_EQ(Write(deletes), KW_OK);
 
   EXPECT_LT(NewMajorFaults(), kValues / 2);
+}
+
+TEST_F(ColdEngineTest, AGetOfManyKeysDoesNotWaitForEachLeaf) {
+  Fill(1500);
+  std::vector<std::string> names;
+  for (int i = 0; i < 200; ++i) names.push_back(Key(i * 385 % kValues));
+  std::vector<kw_slice> keys;
+  for (const std::string& name : names) keys.push_back(Slice(name));
+  std::vector<kw_slice> values(keys.size());
+  ReadView* const view = OpenView();
+
+  EXPECT_EQ(engine_->Get(view, 1, keys, values.data(), &error_), KW_OK);
+
+  EXPECT_LT(NewMajorFaults(), 50);
+  for (const kw_slice value : values) EXPECT_EQ(View(value), std::string(1500, 'v'));
+  engine_->CloseView(view);
+}
+
+TEST_F(ColdEngineTest, DeletesDoNotWaitForEachLeaf) {
+  Fill(1500);
+  Batch deletes;
+  for (int i = 0; i < kValues; ++i) deletes.Delete(1, Key(i));
+
+  EXPECT_EQ(Write(deletes), KW_OK);
+
+  EXPECT_LT(NewMajorFaults(), kValues / 10);
+}
+
+TEST_F(ColdEngineTest, ALongScanEvictsOnlyWhatItHasReadFromTheDisk) {
+  Fill(160 << 10);
+  const int file = ::open(DataPath().c_str(), O_RDONLY | O_CLOEXEC);
+  ASSERT_EQ(::posix_fadvise(file, 0, 0, POSIX_FADV_RANDOM), 0);
+  std::vector<char> start(fs::file_size(DataPath()) / 4);
+  ASSERT_EQ(::read(file, start.data(), start.size()), static_cast<ssize_t>(start.size()));
+  ::close(file);
+
+  EXPECT_EQ(ScanAll(1), KW_OK);
+
+  // The worker evicts after 64 and 128 MiB. Nothing tells when it is done, so the cache is polled.
+  const auto end = std::chrono::steady_clock::now() + std::chrono::seconds(30);
+  while (CachedShare() > 0.8 && std::chrono::steady_clock::now() < end) ::usleep(1000);
+  EXPECT_LE(CachedShare(), 0.8);
+  EXPECT_GT(CachedShare(start.size()), 0.9);
 }
 
 TEST_F(EngineTest, ADefragmentationDoesNotSwallowTheFailureOfAFlush) {

@@ -52,6 +52,7 @@ uint64_t Prefetcher::OffsetOf(const MDB_val& value) const {
 }
 
 void Prefetcher::Request(uint64_t begin, uint64_t end) const {
+  if (maybe_scanned_ != nullptr) maybe_scanned_->RecordUncached(map_, begin, end);
   for (uint64_t at = begin; at < end; at += kRequestBytesMax) {
     // A failure only means that the pages are read when they are touched.
     (void)::posix_fadvise(file_, static_cast<off_t>(at),

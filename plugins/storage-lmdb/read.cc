@@ -2,14 +2,18 @@
 //
 // Views, gets and cursors; and the worker thread: copies of the store, and giving memory back.
 #include <fcntl.h>
+#include <pthread.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
 #include <memory>
+#include <optional>
 
 #include "engine.h"
+#include "leaf_finder.h"
 #include "map_guard.h"
 
 namespace keyway::storage_lmdb {
@@ -17,6 +21,13 @@ namespace {
 
 MDB_val ToVal(std::string_view bytes) { return {bytes.size(), const_cast<char*>(bytes.data())}; }
 kw_slice ToSlice(const MDB_val& value) { return {static_cast<const uint8_t*>(value.mv_data), value.mv_size}; }
+
+// Returns a counter that rises when this thread reads from the disk.
+int64_t CountDiskReads() {
+  rusage usage = {};
+  (void)::getrusage(RUSAGE_THREAD, &usage);
+  return usage.ru_inblock + usage.ru_majflt;
+}
 
 int SyncPath(const std::string& path, int flags) {
   const int file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC | flags);
@@ -74,14 +85,43 @@ bool Engine::GoesOn(ReadView* view) const {
   return is_same;
 }
 
-Prefetcher Engine::NewPrefetcher() const {
+Prefetcher Engine::NewPrefetcher(ScannedPages* maybe_scanned) const {
   if (map_ == nullptr) return {};
-  return {data_file_, {map_, map_bytes_}, page_bytes_};
+  return {data_file_, {map_, map_bytes_}, page_bytes_, maybe_scanned};
+}
+
+// Damage is ignored here. The lookups that follow report it.
+void Engine::PrefetchLeaves(MDB_txn* transaction, uint32_t table, std::span<const kw_slice> keys) const {
+  if (map_ == nullptr) return;
+  const Prefetcher prefetcher = NewPrefetcher();
+  (void)Guarded([&] {
+    const LeafFinder finder(transaction, table, {map_, map_bytes_}, page_bytes_);
+    uint64_t previous = 0;
+    for (const kw_slice key : keys) {
+      const std::optional<uint64_t> leaf = finder.Find(View(key));
+      if (leaf.has_value() && std::exchange(previous, *leaf) != *leaf) prefetcher.WillReadPage(*leaf);
+    }
+    return 0;
+  });
+}
+
+// Requesting the leaf pages costs a second search and a system call per key, so it stops while the store is cached.
+int32_t Engine::Get(ReadView* view, uint32_t table, std::span<const kw_slice> keys, kw_slice* values,
+                    kw_error* error) {
+  constexpr size_t kPrefetchedKeysMin = 4;
+  constexpr uint32_t kWarmGetsMin = 16;
+  if (keys.size() < kPrefetchedKeysMin) return GetValues(view, table, keys, values, error);
+  const int64_t disk_reads = CountDiskReads();
+  const uint32_t warm_gets = cache_.warm_gets;
+  if (warm_gets < kWarmGetsMin) PrefetchLeaves(view->transaction, table, keys);
+  const int32_t code = GetValues(view, table, keys, values, error);
+  cache_.warm_gets = CountDiskReads() == disk_reads ? std::min(warm_gets + 1, kWarmGetsMin) : 0;
+  return code;
 }
 
 // All values are requested before the first one is touched, so that the disk reads them in parallel.
-int32_t Engine::Get(ReadView* view, uint32_t table, std::span<const kw_slice> keys, kw_slice* values,
-                    kw_error* error) {
+int32_t Engine::GetValues(ReadView* view, uint32_t table, std::span<const kw_slice> keys, kw_slice* values,
+                          kw_error* error) {
   Prefetcher prefetcher = NewPrefetcher();
   for (size_t i = 0; i < keys.size(); ++i) {
     values[i] = {nullptr, 0};
@@ -90,7 +130,7 @@ int32_t Engine::Get(ReadView* view, uint32_t table, std::span<const kw_slice> ke
     MDB_val value = {};
     const int result = Guarded([&] { return mdb_get(view->transaction, tables_[table], &key, &value); });
     if (result == MDB_NOTFOUND) continue;
-    if (result == MDB_BAD_TXN && GoesOn(view)) return Get(view, table, keys, values, error);
+    if (result == MDB_BAD_TXN && GoesOn(view)) return GetValues(view, table, keys, values, error);
     if (result != 0) return Failed(error, "mdb_get", result);
     values[i] = ToSlice(value);
     prefetcher.WillRead(value);
@@ -109,7 +149,8 @@ int32_t Engine::OpenCursor(ReadView* view, uint32_t table, kw_slice begin, kw_sl
   cursor->begin = View(begin);
   cursor->end = View(end);
   cursor->descending = descending;
-  cursor->prefetcher = NewPrefetcher();
+  // The scan of a start warms the page cache on purpose.
+  cursor->prefetcher = NewPrefetcher(reads_around_ ? nullptr : &cache_.scanned);
   const auto open = [&] { return mdb_cursor_open(view->transaction, tables_[table], &cursor->cursor); };
   int result = Guarded(open);
   if (result == MDB_BAD_TXN && GoesOn(view)) result = Guarded(open);
@@ -207,9 +248,9 @@ void Engine::Stats(kw_kv_stats* out) const {
 // Pages that were read or written through the map count as resident memory until they are given back;
 // after a long scan that would be the whole store.
 void Engine::Touched(uint64_t bytes) {
-  const uint64_t before = touched_bytes_.fetch_add(bytes, std::memory_order_relaxed);
+  const uint64_t before = cache_.touched_bytes.fetch_add(bytes, std::memory_order_relaxed);
   if (before + bytes < kTouchedBytesMax) return;
-  touched_bytes_.store(0, std::memory_order_relaxed);
+  cache_.touched_bytes.store(0, std::memory_order_relaxed);
   std::lock_guard lock(worker_mutex_);
   chores_.release_map = true;
   work_.notify_one();
@@ -235,6 +276,7 @@ int32_t Engine::Enqueue(Job job) {
 }
 
 void Engine::RunWorker() {
+  pthread_setname_np(pthread_self(), "lmdb/worker");
   std::unique_lock lock(worker_mutex_);
   while (true) {
     work_.wait(lock,
@@ -271,7 +313,7 @@ int32_t Engine::RunCheckpoint(const std::string& directory, kw_error* error) {
               " (", result, ")");
 }
 
-// The pages stay in the page cache; only this process's references to them go. A page that is used
+// Unmaps all pages. They stay in the page cache, except those that long scans have brought in. A page that is used
 // again, by an open view too, is mapped again.
 void Engine::ReleaseMap() {
   // At a time: meanwhile Linux lets no thread change the address space, as malloc() may have to.
@@ -281,7 +323,8 @@ void Engine::ReleaseMap() {
   for (uint64_t at = 0; at < bytes; at += kPartBytes) {
     if (::madvise(map_ + at, std::min(kPartBytes, bytes - at), MADV_DONTNEED) != 0) return;
   }
-  map_releases_ += 1;
+  cache_.scanned.EvictOldest(data_file_);
+  cache_.map_releases += 1;
 }
 
 }  // namespace keyway::storage_lmdb

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <cerrno>
 
 #include "engine.h"
@@ -96,7 +97,7 @@ int Engine::Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops) {
   for (bool& one : appends) one = true;
   uint64_t deleted_bytes = 0;
   const Prefetcher prefetcher = NewPrefetcher();
-  size_t prefetched_end = 0;
+  size_t prefetched_end = 0, leaves_end = 0;
 
   for (size_t i = 0; i < ops.size(); ++i) {
     const kw_kv_op& op = ops[i];
@@ -119,10 +120,14 @@ int Engine::Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops) {
         }
         break;
       case KW_KV_DELETE:
+        if (i >= leaves_end) {
+          leaves_end = std::min(ops.size(), i + kPrefetchedDeletesMax);
+          PrefetchDeletedLeaves(transaction, ops.subspan(i, leaves_end - i));
+        }
         result = mdb_cursor_get(cursor, &key, &value, MDB_SET);
         if (result == 0) deleted_bytes += value.mv_size;
         if (result == 0 && i >= prefetched_end && prefetcher.IsLarge(value)) {
-          prefetched_end = std::min(ops.size(), i + kPrefetchedDeletesMax);
+          prefetched_end = leaves_end;
           result = PrefetchDeletes(transaction, ops.subspan(i, prefetched_end - i));
         }
         if (result == 0) result = mdb_cursor_del(cursor, 0);
@@ -138,6 +143,16 @@ int Engine::Apply(MDB_txn* transaction, std::span<const kw_kv_op> ops) {
   }
   Touched(deleted_bytes);
   return 0;
+}
+
+// Covers the deletes in the table of the first op.
+void Engine::PrefetchDeletedLeaves(MDB_txn* transaction, std::span<const kw_kv_op> ops) const {
+  std::array<kw_slice, kPrefetchedDeletesMax> keys;
+  size_t count = 0;
+  for (const kw_kv_op& op : ops) {
+    if (op.kind == KW_KV_DELETE && op.table == ops.front().table) keys[count++] = op.key;
+  }
+  if (count > 1) PrefetchLeaves(transaction, ops.front().table, {keys.data(), count});
 }
 
 // A compaction deletes old values, which have often left the page cache. Later batches wait for it.

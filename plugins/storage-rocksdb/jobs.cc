@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // The worker thread: copies of the store, and giving disk space back.
+#include <pthread.h>
 #include <rocksdb/sst_file_manager.h>
 #include <rocksdb/utilities/checkpoint.h>
 #include <rocksdb/version.h>
@@ -55,6 +56,7 @@ int32_t Engine::Enqueue(Job job) {
 }
 
 void Engine::RunWorker() {
+  pthread_setname_np(pthread_self(), "rocksdb/worker");
   std::unique_lock lock(worker_mutex_);
   while (true) {
     work_.wait(lock, [&] { return stopping_ || !jobs_.empty(); });
