@@ -10,6 +10,10 @@ namespace keyway::core {
 namespace {
 
 constexpr size_t kBytesPerCall = 8u << 20;  // At 500 kB/s, 16 s.
+// A flush of the log waits for the engine's writes on the same disk, so a batch goes there in several steps. An engine
+// that falls behind gets larger batches, and with them larger steps.
+constexpr size_t kStepsPerBatch = 4;
+constexpr size_t kStepBytesMin = 1u << 20;
 
 }  // namespace
 
@@ -26,10 +30,12 @@ bool StoreWriter::Write(const StoreBatch& batch, std::string* error) {
   }
   size_t bytes = 0;
   for (const kw_kv_op& op : ops) bytes += op.key.len + op.value.len;
+  const size_t step_bytes = std::clamp(bytes / kStepsPerBatch, kStepBytesMin, kBytesPerCall);
   size_t at = 0;
-  while ((ops.size() - at > ops_per_call_ || bytes > kBytesPerCall) && at < batch.record_count()) {
+  while ((ops.size() - at > ops_per_call_ || bytes > step_bytes) && at < batch.record_count()) {
     size_t count = 0;
     for (size_t call_bytes = 0; count < ops_per_call_ && at + count < batch.record_count(); ++count) {
+      if (call_bytes >= step_bytes) break;
       const kw_kv_op& op = ops[at + count];
       call_bytes += op.key.len + op.value.len;
       if (count != 0 && call_bytes > kBytesPerCall) break;

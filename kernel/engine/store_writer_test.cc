@@ -68,13 +68,26 @@ TEST_F(StoreWriterTest, DeletesVersionsBehindAllChanges) {
 TEST_F(StoreWriterTest, WritesManyBytesInSeveralCalls) {
   const std::string value(3u << 20, 'v');
   StoreBatch batch = OnePut();
-  for (int sub = 0; sub < 4; ++sub) {
+  for (int sub = 0; sub < 12; ++sub) {
     batch.PutRecord({.main = 5, .sub = sub}, mvcc::EncodeSealed({"key", value, 5, 5, 1}));
   }
 
   EXPECT_TRUE(writer_.Write(batch, &error_));
 
-  EXPECT_EQ(store_.writes, (std::vector<std::string>{"pp", "ppp"}));
+  EXPECT_EQ(store_.writes, (std::vector<std::string>{"pp", "pp", "pp", "pp", "pp", "ppp"}));
+}
+
+TEST_F(StoreWriterTest, WritesAFullBatchInFourSteps) {
+  const std::string value(400u << 10, 'v');
+  StoreBatch batch = OnePut();
+  for (int sub = 0; sub < 11; ++sub) {
+    batch.PutRecord({.main = 5, .sub = sub}, mvcc::EncodeSealed({"key", value, 5, 5, 1}));
+  }
+
+  EXPECT_TRUE(writer_.Write(batch, &error_));
+
+  EXPECT_EQ(store_.writes, (std::vector<std::string>{"ppp", "ppp", "ppp", "ppp"}));
+  EXPECT_EQ(store_.syncs, 4);
 }
 
 TEST_F(StoreWriterTest, WritesManyRecordsInSeveralCalls) {
