@@ -350,11 +350,7 @@ void Raft::OnApplied(uint64_t index) {
   if (role_ == Role::kPreCandidate || role_ == Role::kCandidate) CheckVotes();
 }
 
-bool Raft::HasOutput() const {
-  return !messages_.empty() || !reads_.empty() || !log_reads_.empty() || !snapshots_.empty() ||
-         send_pending_ || acknowledge_pending_ || reads_not_forwarded_ > 0 || HardStateChanged() ||
-         CommitIsToBeSaved() || log_.HasUnstable() || ReleaseReady() || CanStartReadRound();
-}
+bool Raft::HasOutput() const { return send_pending_ || log_.HasUnstable() || HasUrgentOutput(); }
 
 Output Raft::TakeOutput() {
   Output output;
