@@ -150,6 +150,18 @@ const BIO_METHOD* GetBioMethod() {
 
 }  // namespace
 
+void PreferAes128(SSL_CTX* context) {
+  std::string suites;
+  const STACK_OF(SSL_CIPHER)* const ciphers = SSL_CTX_get_ciphers(context);
+  for (int i = 0; i < sk_SSL_CIPHER_num(ciphers); ++i) {
+    const std::string_view name = SSL_CIPHER_get_name(sk_SSL_CIPHER_value(ciphers, i));
+    if (name.starts_with("TLS_")) suites.append(suites.empty() ? "" : ":").append(name);
+  }
+  if (suites != "TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256:TLS_AES_128_GCM_SHA256") return;
+  SSL_CTX_set_ciphersuites(context,
+                           "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256");
+}
+
 void Attach(SSL* ssl, int fd) {
   BIO* const bio = BIO_new(GetBioMethod());
   if (bio == nullptr) throw std::bad_alloc();

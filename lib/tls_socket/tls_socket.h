@@ -16,6 +16,10 @@ namespace keyway::tls_socket {
 // The most plaintext in one system call. UnsentBytes() never exceeds its encrypted size.
 inline constexpr size_t kBatchBytesMax = size_t{8} * SSL3_RT_MAX_PLAIN_LENGTH;
 
+// Makes a server choose AES-128-GCM for TLS 1.3, as etcd does. It is a quarter faster than OpenSSL's first choice,
+// AES-256-GCM. Has no effect if an option or the system has changed the list of TLS 1.3 suites.
+void PreferAes128(SSL_CTX* context);
+
 // Connects the session to `fd`, which stays the caller's to close. Throws std::bad_alloc without memory.
 void Attach(SSL* ssl, int fd);
 

@@ -173,5 +173,19 @@ TEST_P(Tls13SocketTest, KeysAreUpdatedWhileRecordsAreUnsent) {
 
 INSTANTIATE_TEST_SUITE_P(Versions, Tls13SocketTest, ::testing::Values(TLS1_3_VERSION));
 
+TEST(PreferAes128, ChangesOnlyTheDefaultList) {
+  const auto first_choice = [](const char* suites) {
+    SSL_CTX* const context = SSL_CTX_new(TLS_server_method());
+    SSL_CTX_set_ciphersuites(context, suites);
+    PreferAes128(context);
+    std::string name = SSL_CIPHER_get_name(sk_SSL_CIPHER_value(SSL_CTX_get_ciphers(context), 0));
+    SSL_CTX_free(context);
+    return name;
+  };
+  EXPECT_EQ(first_choice(OSSL_default_ciphersuites()), "TLS_AES_128_GCM_SHA256");
+  EXPECT_EQ(first_choice("TLS_AES_256_GCM_SHA384"), "TLS_AES_256_GCM_SHA384");
+  EXPECT_EQ(first_choice("TLS_AES_256_GCM_SHA384:TLS_AES_128_GCM_SHA256"), "TLS_AES_256_GCM_SHA384");
+}
+
 }  // namespace
 }  // namespace keyway::tls_socket

@@ -28,8 +28,10 @@ int SelectAlpn(SSL*, const unsigned char** out, unsigned char* out_bytes, const 
 }  // namespace
 
 int32_t TlsProvider::Start(kw_error* error) {
-  role_.emplace(server_->host, server_->identity, "client-server",
-                [](SSL_CTX* context) { SSL_CTX_set_alpn_select_cb(context, &SelectAlpn, nullptr); });
+  role_.emplace(server_->host, server_->identity, "client-server", [](SSL_CTX* context) {
+    SSL_CTX_set_alpn_select_cb(context, &SelectAlpn, nullptr);
+    tls_socket::PreferAes128(context);
+  });
   for (size_t i = 0; i < tls::kRefusalCount; ++i) {
     reasons_[i].count = Counter(server_->host, "keyway_tls_refusals_total",
                                 "Connections refused because of their TLS handshake or certificate.",

@@ -16,6 +16,7 @@
 #include "dialer.h"
 #include "inbound.h"
 #include "keyway/resolve.hpp"
+#include "tls_socket/tls_socket.h"
 
 namespace keyway::transport_tcp {
 
@@ -39,7 +40,7 @@ Io::Io(const kw_host* host, const kw_clock* clock, const Options& options)
       loop_(host, clock),
       resolver_(&loop_),
       tls_client_(host, maybe_identity_, "peer-client"),
-      tls_server_(host, maybe_identity_, "peer-server") {}
+      tls_server_(host, maybe_identity_, "peer-server", &tls_socket::PreferAes128) {}
 
 Io::~Io() { Stop(); }
 
