@@ -140,9 +140,12 @@ class Mvcc {
   bool CompactStep(size_t keys_max, std::vector<Revision>* deleted);
 
   // ---- changes, on their way to the engine ----
-  // Appends those since the last call, in order and at most `max`, also of a transaction that has not ended.
+  // Calls visit(const Change&) for those since the last call, in order and at most `max`, also of a transaction that has not ended.
   // True: there are more. They stay in recent().
-  bool TakeChanges(size_t max, std::vector<Change>* changes) { return recent_.Take(max, changes); }
+  template <typename Visit>
+  bool TakeChanges(size_t max, Visit visit) {
+    return recent_.Take(max, visit);
+  }
   // Everything up to this revision is in the engine and may leave memory. It does so in slices: with what is
   // applied later, or by DropStored(), which returns whether there is more to drop.
   void OnStored(int64_t main) { recent_.OnStored(main); }

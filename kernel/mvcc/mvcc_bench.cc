@@ -76,7 +76,7 @@ struct Bench {
   }
   void Stored() {
     changes.clear();
-    mvcc.TakeChanges(SIZE_MAX, &changes);
+    mvcc.TakeChanges(SIZE_MAX, [this](const Change& change) { changes.push_back(change); });
     mvcc.OnStored(mvcc.revision());
   }
   void Read(const kw_range& range) {

@@ -233,7 +233,7 @@ class Fuzz {
       case 3:
         return StoreSome();
       case 4:
-        mvcc_->TakeChanges(static_cast<size_t>(Below(4)), &taken_);
+        mvcc_->TakeChanges(static_cast<size_t>(Below(4)), AppendTo(&taken_));
         return;
       case 5:
         return CheckHistory();
@@ -311,7 +311,7 @@ class Fuzz {
 
   // Every new change is what the model has; and who wants its previous record finds the right one.
   void TakeChanges(int64_t before) {
-    while (mvcc_->TakeChanges(static_cast<size_t>(1 + Below(4)), &taken_)) {
+    while (mvcc_->TakeChanges(static_cast<size_t>(1 + Below(4)), AppendTo(&taken_))) {
     }
     std::vector<Change> changes = std::exchange(taken_, {});
     size_t expected = 0;

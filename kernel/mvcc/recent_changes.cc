@@ -20,14 +20,6 @@ void RecentChanges::Append(Change change) {
   if (bytes_ > bytes_max_) Shrink(kDroppedMax);
 }
 
-bool RecentChanges::Take(size_t max, std::vector<Change>* changes) {
-  const auto from = changes_.end() - static_cast<ptrdiff_t>(untaken_);
-  const size_t count = std::min(max, untaken_);
-  changes->insert(changes->end(), from, from + static_cast<ptrdiff_t>(count));
-  untaken_ -= count;
-  return untaken_ > 0;
-}
-
 void RecentChanges::OnStored(int64_t main) { stored_main_ = std::max(stored_main_, main); }
 
 void RecentChanges::Reset(int64_t main) {
@@ -51,7 +43,8 @@ bool RecentChanges::Shrink(size_t max) {
   for (size_t dropped = 0; bytes_ > bytes_max_; ++dropped) {
     if (changes_.size() <= untaken_ || changes_.front().revision.main > stored_main_) return false;
     if (dropped == max) return true;
-    if (changes_.size() > kLookAhead) {
+    if (changes_.size() > 3 * kLookAhead) {
+      __builtin_prefetch(&changes_[3 * kLookAhead]);
       const Change& ahead = changes_[kLookAhead];
       __builtin_prefetch(ahead.record.data() - 8, 1);
       if (ahead.prev.has_value()) __builtin_prefetch(ahead.prev.data() - 8, 1);

@@ -4,9 +4,9 @@
 // bound of bytes allows, for watches.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <deque>
-#include <vector>
 
 #include "kernel/base/bytes.h"
 #include "kernel/mvcc/record.h"
@@ -32,8 +32,13 @@ class RecentChanges {
   // Without watches, only a small part of the bound is used: for a watch that starts right after a read.
   void SetWatched(bool is_watched) { bytes_max_ = watched_bytes_max_ / (is_watched ? 1 : 8); }
   void Append(Change change);
-  // Appends copies of at most `max` changes that were not taken yet. Returns whether there are more.
-  bool Take(size_t max, std::vector<Change>* changes);
+  // Calls `visit` for at most `max` changes that were not taken yet. Returns whether there are more.
+  template <typename Visit>
+  bool Take(size_t max, Visit visit) {
+    auto at = changes_.cend() - static_cast<ptrdiff_t>(untaken_);
+    for (; max > 0 && untaken_ > 0; --max, --untaken_) visit(*at++);
+    return untaken_ > 0;
+  }
   // Changes up to `main` need not be kept any longer.
   void OnStored(int64_t main);
   // Drops at most `max` changes that need not be kept and are beyond the bound. Returns whether there are more.

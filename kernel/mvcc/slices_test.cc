@@ -96,7 +96,7 @@ TEST_F(SlicesTest, ADeleteOfAllKeysLetsReadsGoOn) {
   size_t steps = 1;
   for (; run.Step(kSlice) != Progress::kDone; ++steps) {
     std::vector<Change> changes;
-    EXPECT_FALSE(mvcc_->TakeChanges(kSlice, &changes));
+    EXPECT_FALSE(mvcc_->TakeChanges(kSlice, AppendTo(&changes)));
     EXPECT_LE(changes.size(), kSlice);
     ASSERT_EQ(mvcc_->revision(), before);
     if (steps % 10 == 0) {

@@ -165,9 +165,14 @@ class FakeLeases : public LeaseKeys {
   int errors = 0;
 };
 
+// Returns a visitor for Mvcc::TakeChanges().
+inline auto AppendTo(std::vector<Change>* changes) {
+  return [changes](const Change& change) { changes->push_back(change); };
+}
+
 inline std::vector<Change> TakeChanges(Mvcc* mvcc) {
   std::vector<Change> changes;
-  mvcc->TakeChanges(SIZE_MAX, &changes);
+  mvcc->TakeChanges(SIZE_MAX, AppendTo(&changes));
   return changes;
 }
 

@@ -36,13 +36,10 @@ void State::ForgetRestoredRecords(StateDigest before) {
 }
 
 bool State::CollectChanges(size_t max) {
-  collected_.clear();
-  const bool has_more = mvcc->TakeChanges(max, &collected_);
-  for (const mvcc::Change& change : collected_) {
+  return mvcc->TakeChanges(max, [this](const mvcc::Change& change) {
     keys_digest.Add(change.revision);
     changes.PutRecord(change.revision, change.record);
-  }
-  return has_more;
+  });
 }
 
 uint64_t State::DigestOfMembers(const Membership& members) {

@@ -108,7 +108,6 @@ class State {
   void SaveItem(Table table, std::string_view key, std::string_view value, bool exists);
 
   const mvcc::Options options_;
-  std::vector<mvcc::Change> collected_;  // Scratch.
 };
 
 }  // namespace keyway::core

@@ -167,6 +167,21 @@ TEST_F(WatchHubTest, FutureStartSeesNothingBeforeIt) {
   EXPECT_EQ(batches[0].events[0].revision, 4);
 }
 
+TEST_F(WatchHubTest, KnowsWhetherAWatchNeedsPreviousRecords) {
+  EXPECT_FALSE(hub_.has_watches());
+  Open(1, {.key = "k"});
+  EXPECT_TRUE(hub_.has_watches());
+  EXPECT_FALSE(hub_.has_prev_kv());
+
+  Open(2, {.key = "k", .flags = KW_WATCH_PREV_KV});
+  Open(3, {.key = "l", .flags = KW_WATCH_PREV_KV});
+  hub_.Close(2);
+  EXPECT_TRUE(hub_.has_prev_kv());
+  hub_.Close(3);
+  EXPECT_FALSE(hub_.has_prev_kv());
+  Flush();
+}
+
 TEST_F(WatchHubTest, FiltersAndPrevious) {
   store_.changes_have_prev = true;
   Put("k", "0");
