@@ -51,6 +51,12 @@ struct MaterialChanged final : Posted {
   }
 };
 
+uint64_t GetThreadCpuNs() {
+  timespec used = {};
+  clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
+  return static_cast<uint64_t>(used.tv_sec) * 1'000'000'000 + static_cast<uint64_t>(used.tv_nsec);
+}
+
 // What is needed to answer a call, in two steps: the second one reads what the first has brought.
 void PrefetchCall(const Call& call) {
   constexpr size_t kResultBytes = 128;  // As a rule they lie behind the reply.
@@ -142,6 +148,7 @@ void IoThread::Adopt(std::unique_ptr<Connection> connection) {
   Connection* const raw = connection.get();
   if (is_stopping() || !raw->Start()) {
     if (raw->is_dirty) std::erase(output_.dirty, raw);
+    if (!is_for_handshakes_) server_->placement.Release(index_);
     return;
   }
   connections_.emplace(raw, std::move(connection));
@@ -164,7 +171,7 @@ void IoThread::FreeHandshakeSlot(Connection* connection) {
 }
 
 IoThread* IoThread::NextServingThread() {
-  return server_->io_threads[next_serving_++ % server_->io_threads.size()];
+  return server_->io_threads[server_->placement.Place(now_ns_)];
 }
 
 void IoThread::QueueReauthentication(Connection* connection) {
@@ -456,7 +463,9 @@ void IoThread::DestroyRetired() {
     if (connection->is_to_reauthenticate) std::erase(to_reauthenticate_, connection);
     if (connection->is_to_step) std::erase(waiting_, connection);
     connections_.erase(connection);
-    if (!is_for_handshakes_) TrimLater();
+    if (is_for_handshakes_) continue;
+    server_->placement.Release(index_);
+    TrimLater();
   }
 }
 
@@ -484,6 +493,8 @@ void IoThread::PollOnce() {
   metrics_text_.packed.clear();
   if (is_for_handshakes_) {
     handshake_steps_left_ = OthersAreServed() ? kHandshakeStepsPerTurnYielding : kHandshakeStepsPerTurn;
+  } else {
+    server_->placement.Sample(index_, now_ns_, GetThreadCpuNs);
   }
   HandleEvents(ready);
 }

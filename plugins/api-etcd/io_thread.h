@@ -109,7 +109,7 @@ class IoThread {
   bool OthersAreServed() const;
   // [any] When requests other than a backup's were last submitted, 0 for never.
   uint64_t submitted_at_ns() const { return submitted_at_ns_.load(std::memory_order_relaxed); }
-  // Where a connection whose handshake is over goes.
+  // Returns the serving thread with the least load. The caller must hand a connection to it.
   IoThread* NextServingThread();
   // The connection's certificate is checked again, a few connections a turn.
   void QueueReauthentication(Connection* connection);
@@ -244,7 +244,6 @@ class IoThread {
   MessageCounts messages_;
   std::list<Connection*> handshakes_;  // Unfinished ones, the oldest first.
   int handshake_steps_left_ = 0;
-  size_t next_serving_ = 0;
   std::vector<Listener*> listeners_;
   std::vector<Call*> free_calls_;
   struct {

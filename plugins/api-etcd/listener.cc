@@ -50,9 +50,8 @@ int32_t Listener::OpenAll(Server* server, std::vector<std::unique_ptr<Listener>>
 
 Listener::~Listener() { Close(); }
 
-void Listener::Attach(IoThread* accepting, std::vector<IoThread*> serving) {
+void Listener::Attach(IoThread* accepting) {
   accepting_ = accepting;
-  threads_ = std::move(serving);
   accepting_->AddListener(this);
 }
 
@@ -153,7 +152,7 @@ void Listener::OnEvents(uint32_t) {
     accepted->role = endpoint_.role;
     accepted->address = from;
     accepted->place = std::move(place);
-    IoThread* const thread = threads_[next_thread_++ % threads_.size()];
+    IoThread* const thread = is_tls() ? accepting_ : accepting_->NextServingThread();
     if (thread == accepting_) {
       Arrival::Run(accepted, thread);
     } else {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// A listening socket. Its connections are dealt to the I/O threads in turn.
+// A listening socket. Each connection goes to the I/O thread with the least load.
 #pragma once
 
 #include <memory>
@@ -22,8 +22,8 @@ class Listener final : public Pollable {
   int fd() const { return fd_; }
   bool is_tls() const { return !endpoint_.accepts_plain; }  // Every connection uses TLS.
   bool accepts_tls() const { return endpoint_.accepts_tls; }
-  // `accepting` polls it and deals the sockets to `serving` in turn; the two are the same for TLS.
-  void Attach(IoThread* accepting, std::vector<IoThread*> serving);
+  // `accepting` polls the socket. It keeps a TLS connection until the handshake is over.
+  void Attach(IoThread* accepting);
 
   // ---- on the accepting thread ---------------------------------------------------------------
   void OnEvents(uint32_t events) override;
@@ -45,8 +45,6 @@ class Listener final : public Pollable {
   const Endpoint endpoint_;
   int fd_ = -1;
   IoThread* accepting_ = nullptr;
-  std::vector<IoThread*> threads_;
-  size_t next_thread_ = 0;
   uint64_t next_make_room_ns_ = 0;
   uint64_t quiet_until_ns_ = 0;
   struct PauseTimer : TimerWheel::Timer {

@@ -17,7 +17,7 @@
 #include "tls.h"
 
 KW_PLUGIN_MANIFEST(
-    "id=api-etcd;version=0.3.0;abi=1.4;license=Apache-2.0;stability=alpha;provides=keyway.api/1;"
+    "id=api-etcd;version=0.4.0;abi=1.4;license=Apache-2.0;stability=alpha;provides=keyway.api/1;"
     "needs=keyway.kernel/1,keyway.clock/1,keyway.log/1,keyway.metrics/1,keyway.exposition/1,"
     "keyway.identity/1,keyway.http-mounts/1");
 
@@ -125,13 +125,7 @@ class ApiPlugin {
       threads_.push_back(std::make_unique<IoThread>(&server_, server_.options.io_threads, true));
       server_.handshake_thread = handshakes = threads_.back().get();
     }
-    for (const auto& listener : listeners_) {
-      if (listener->is_tls()) {
-        listener->Attach(handshakes, {handshakes});
-      } else {
-        listener->Attach(threads_[0].get(), server_.io_threads);
-      }
-    }
+    for (const auto& listener : listeners_) listener->Attach(listener->is_tls() ? handshakes : threads_[0].get());
     // The first one accepts, so it starts last.
     for (size_t i = threads_.size(); i-- > 0;) {
       const int32_t code = threads_[i]->Start(error);
@@ -169,6 +163,7 @@ class ApiPlugin {
     server_.bytes.Start(buffer_bytes_, kConnectionBytesAlways, thread_count);
     server_.places.Start(kCallsMax, kCallsPerConnectionAlways, thread_count);
     server_.connections.Start(options.max_connections);
+    server_.placement.Start(options.io_threads);
     server_.descriptors_max = kw_client_descriptors_max();
   }
 
@@ -189,7 +184,7 @@ const kw_descriptor kDescriptor = {sizeof(kw_descriptor),
                                    KW_ABI_MAJOR,
                                    KW_ABI_MINOR,
                                    "api-etcd",
-                                   "0.3.0",
+                                   "0.4.0",
                                    "Apache-2.0",
                                    "alpha",
                                    kProvides,

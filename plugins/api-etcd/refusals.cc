@@ -15,7 +15,10 @@ void Refusals::Tell(const Server& server, const kw_caller& caller, std::string_v
   {
     std::lock_guard lock(mutex_);
     const uint64_t second = now_ns / 1'000'000'000;
-    if (std::exchange(second_, second) != second) told_ = 0;
+    if (second > second_) {  // The times of different threads may arrive out of order.
+      second_ = second;
+      told_ = 0;
+    }
     if (told_ == kRefusalsToldPerSecond) {
       ++left_out_;
       return;

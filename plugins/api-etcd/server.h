@@ -12,6 +12,7 @@
 #include "keyway/observer.h"
 #include "left_snapshots.h"
 #include "options.h"
+#include "placement.h"
 #include "refusals.h"
 #include "server_metrics.h"
 #include "share.h"
@@ -39,6 +40,7 @@ struct Server {
   std::vector<IoThread*> io_threads;  // Those that serve; not the one of the handshakes.
   IoThread* handshake_thread = nullptr;  // NULL without an https listener.
   ConnectionPlaces connections;
+  Placement placement;
   int descriptors_max = 0;  // Above it they are for the node's own files.
   Budget bytes;             // Memory for clients.
   Budget places;            // Requests in the kernel.
