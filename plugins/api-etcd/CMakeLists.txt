@@ -10,7 +10,7 @@ find_library(KEYWAY_CARES_LIBRARY cares REQUIRED)
 keyway_plugin(NAME api-etcd
   SOURCES plugin.cc options.cc listener.cc io_thread.cc poller.cc connection.cc account.cc tls.cc http1.cc
           http_routes.cc http_mounts.cc host_names.cc http2_session.cc request_head.cc header_values.cc
-          stream.cc stream_reply.cc gzip.cc
+          stream.cc stream_reply.cc short_replies.cc gzip.cc
           body.cc encode.cc decode.cc errors.cc etcd_version.cc methods.cc server_metrics.cc refusals.cc rpc_unary.cc rpc_cold.cc
           rpc_browse.cc rpc_inspect.cc rpc_quotas.cc rpc_settings.cc rpc_snapshot.cc rpc_upgrade.cc rpc_auth.cc identity_question.cc token.cc token_monitor.cc
           rpc_stream.cc watch_stream.cc local_client.cc gateway.cc json_messages.cc translation.cc websocket.cc
@@ -28,8 +28,10 @@ if(KEYWAY_TESTS)
   target_include_directories(api-etcd-testing PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}
                              ${CMAKE_CURRENT_SOURCE_DIR}/tests)
   target_link_libraries(api-etcd-testing PUBLIC api-etcd_static GTest::gtest)
-  keyway_test(NAME api_etcd_wire_test SOURCES wire_test.cc poller_test.cc client_load_test.cc LIBS api-etcd-testing)
-  keyway_test(NAME api_etcd_grpc_test TIMEOUT 300 SOURCES tests/grpc_test.cc LIBS api-etcd-testing)
+  keyway_test(NAME api_etcd_wire_test SOURCES wire_test.cc poller_test.cc client_load_test.cc placement_test.cc
+              LIBS api-etcd-testing)
+  keyway_test(NAME api_etcd_grpc_test TIMEOUT 300 SOURCES tests/grpc_test.cc tests/short_replies_test.cc
+              LIBS api-etcd-testing)
   keyway_test(NAME api_etcd_auth_test SOURCES tests/auth_test.cc LIBS api-etcd-testing)
   keyway_test(NAME api_etcd_http_test TIMEOUT 300 SOURCES tests/http_test.cc tests/gateway_test.cc tests/tls_test.cc
               LIBS api-etcd-testing)

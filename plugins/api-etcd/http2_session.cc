@@ -3,6 +3,9 @@
 // nghttp2's callbacks, and the bounds on floods.
 #include "http2_session.h"
 
+#include <algorithm>
+#include <utility>
+
 #include "stream.h"
 
 namespace keyway::api_etcd {
@@ -21,6 +24,7 @@ nghttp2_session_callbacks* Http2Session::Callbacks() {
     nghttp2_session_callbacks_set_on_header_callback2(made, &OnHeader);
     nghttp2_session_callbacks_set_on_frame_recv_callback(made, &OnFrame);
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(made, &OnData);
+    nghttp2_session_callbacks_set_before_frame_send_callback(made, &OnEncoded);
     nghttp2_session_callbacks_set_on_frame_send_callback(made, &OnSent);
     nghttp2_session_callbacks_set_on_stream_close_callback(made, &OnStreamClose);
     nghttp2_session_callbacks_set_send_data_callback(made, &SendData);
@@ -53,7 +57,6 @@ Http2Session::Http2Session(Connection* connection, Buffer* out, uint32_t streams
                                   io()->pool().nghttp2_memory()) != 0) {
     throw std::bad_alloc();
   }
-  provider_.read_callback = &ReadBody;
   window_start_ns_ = idle_since_ns_ = io()->now_ns();
   const nghttp2_settings_entry settings[] = {
       {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, streams_max},
@@ -83,7 +86,7 @@ bool Http2Session::Receive(const uint8_t* bytes, size_t count) {
   return !is_over_;
 }
 
-void Http2Session::Produce() {
+void Http2Session::SendFrames() {
   while (out_->size() < kOutputBytesSoft) {
     const uint8_t* bytes = nullptr;
     const ssize_t count = nghttp2_session_mem_send(session_, &bytes);
@@ -91,8 +94,6 @@ void Http2Session::Produce() {
     if (count <= 0) break;
     out_->Append(bytes, static_cast<size_t>(count));
   }
-  if (sent_bytes_ != 0) io()->server().metrics.sent_bytes.Add(sent_bytes_);
-  sent_bytes_ = 0;
 }
 
 void Http2Session::Drain() {
@@ -110,11 +111,16 @@ bool Http2Session::IsFinished() const {
 }
 
 Stream* Http2Session::StreamOf(int32_t stream_id) {
+  if (maybe_arriving_ != nullptr && maybe_arriving_->id() == stream_id) return maybe_arriving_;
   return static_cast<Stream*>(nghttp2_session_get_stream_user_data(session_, stream_id));
 }
 
 void Http2Session::CloseStream(Stream* stream, uint32_t) {
   stream->OnReset();
+  if (stream->output == Stream::Output::kQueued) {
+    std::vector<Stream*>& queued = short_replies_.streams;
+    queued.erase(std::find(queued.begin() + static_cast<ptrdiff_t>(short_replies_.next), queued.end(), stream));
+  }
   if (stream->previous != nullptr) stream->previous->next = stream->next;
   if (stream->next != nullptr) stream->next->previous = stream->previous;
   if (first_stream_ == stream) first_stream_ = stream->next;
@@ -203,6 +209,7 @@ int Http2Session::OnHeader(nghttp2_session* session, const nghttp2_frame* frame,
 
 int Http2Session::OnFrame(nghttp2_session* session, const nghttp2_frame* frame, void* user) {
   Http2Session* const self = Self(user);
+  if (frame->hd.type == NGHTTP2_SETTINGS) self->short_replies_.needs_table_update = true;
   if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA) return 0;
   Stream* const stream = self->StreamOf(frame->hd.stream_id);
   if (stream == nullptr) return 0;
@@ -220,13 +227,18 @@ int Http2Session::OnFrame(nghttp2_session* session, const nghttp2_frame* frame, 
   return 0;
 }
 
-int Http2Session::OnData(nghttp2_session* session, uint8_t, int32_t stream_id, const uint8_t* bytes,
+int Http2Session::OnData(nghttp2_session* session, uint8_t flags, int32_t stream_id, const uint8_t* bytes,
                          size_t count, void* user) {
   Http2Session* const self = Self(user);
   self->received_bytes_ += count;
   nghttp2_session_consume_connection(session, count);
   Stream* const stream = self->StreamOf(stream_id);
-  if (stream != nullptr) stream->OnData(bytes, count);
+  if (stream != nullptr) stream->OnData(bytes, count, (flags & NGHTTP2_FLAG_END_STREAM) != 0);
+  return 0;
+}
+
+int Http2Session::OnEncoded(nghttp2_session*, const nghttp2_frame* frame, void* user) {
+  if (frame->hd.type == NGHTTP2_HEADERS) Self(user)->short_replies_.needs_table_update = false;
   return 0;
 }
 
@@ -241,37 +253,36 @@ int Http2Session::OnSent(nghttp2_session* session, const nghttp2_frame* frame, v
   return 0;
 }
 
-int Http2Session::OnStreamClose(nghttp2_session* session, int32_t stream_id, uint32_t error_code,
-                                void* user) {
+int Http2Session::OnStreamClose(nghttp2_session*, int32_t stream_id, uint32_t error_code, void* user) {
   Http2Session* const self = Self(user);
   Stream* const stream = self->StreamOf(stream_id);
   if (stream == nullptr) return 0;
-  nghttp2_session_set_stream_user_data(session, stream_id, nullptr);
   self->CloseStream(stream, error_code);
   if (self->is_draining_) self->Changed();
   return 0;
 }
 
-ssize_t Http2Session::ReadBody(nghttp2_session*, int32_t stream_id, uint8_t*, size_t count, uint32_t* flags,
-                               nghttp2_data_source*, void* user) {
-  Stream* const stream = Self(user)->StreamOf(stream_id);
-  if (stream == nullptr) return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
-  return stream->ReadBody(count, flags);
+ssize_t Http2Session::ReadBody(nghttp2_session*, int32_t, uint8_t*, size_t count, uint32_t* flags,
+                               nghttp2_data_source* source, void* user) {
+  Http2Session* const self = Self(user);
+  const ssize_t length = static_cast<Stream*>(source->ptr)->ReadBody(count, flags);
+  if ((*flags & NGHTTP2_DATA_FLAG_EOF) == 0 || self->out_->size() >= kOutputBytesSoft) return length;
+  // This is the stream's last frame, and SendData() follows at once. Other replies may use the rest of the window.
+  self->short_replies_.added_bytes = self->WriteShortReplies(count - static_cast<size_t>(length));
+  return length + static_cast<ssize_t>(self->short_replies_.added_bytes);
 }
 
-int Http2Session::SendData(nghttp2_session*, nghttp2_frame* frame, const uint8_t* frame_head, size_t count,
+int Http2Session::SendData(nghttp2_session*, nghttp2_frame* frame, const uint8_t*, size_t count,
                            nghttp2_data_source*, void* user) {
   Http2Session* const self = Self(user);
+  const size_t added_bytes = std::exchange(self->short_replies_.added_bytes, 0);
   Stream* const stream = self->StreamOf(frame->hd.stream_id);
   if (stream == nullptr) return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
   // One call of nghttp2_session_mem_send() would go on as far as the client's windows allow.
-  if (self->out_->size() >= kOutputBytesSoft) return NGHTTP2_ERR_WOULDBLOCK;
-  constexpr size_t kFrameHeadBytes = 9;
-  uint8_t* const at = self->out_->Extend(kFrameHeadBytes + count);
-  std::memcpy(at, frame_head, kFrameHeadBytes);
-  if (count != 0) stream->CopyBody(at + kFrameHeadBytes, count);
-  self->sent_bytes_ += count;
-  ++self->data_count_;
+  if (added_bytes == 0 && self->out_->size() >= kOutputBytesSoft) return NGHTTP2_ERR_WOULDBLOCK;
+  const size_t length = count - added_bytes;
+  uint8_t* const at = self->AppendDataFrame(frame->hd.stream_id, frame->hd.flags, length);
+  if (length != 0) stream->CopyBody(at, length);
   return 0;
 }
 

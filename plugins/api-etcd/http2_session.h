@@ -15,6 +15,8 @@ namespace keyway::api_etcd {
 
 class Stream;
 
+inline constexpr size_t kFrameHeadBytes = 9;
+
 class Http2Session final : public Protocol {
  public:
   explicit Http2Session(Connection* connection)
@@ -36,7 +38,9 @@ class Http2Session final : public Protocol {
   IoThread* io() { return connection_->io(); }
   Connection* connection() { return connection_; }
   nghttp2_session* raw() { return session_; }
-  const nghttp2_data_provider& data_provider() const { return provider_; }
+  static nghttp2_data_provider MakeDataProvider(Stream* stream) { return {{.ptr = stream}, &ReadBody}; }
+  // Sends the complete, successful reply of `stream` together with others. See short_replies.cc.
+  void QueueShortReply(Stream* stream);
   bool is_draining() const { return is_draining_; }
   // A port that is for HTTP only still serves the RPCs that its JSON gateway makes through a session in memory.
   bool serves_grpc() const {
@@ -57,6 +61,7 @@ class Http2Session final : public Protocol {
   static int OnFrame(nghttp2_session*, const nghttp2_frame* frame, void* user);
   static int OnData(nghttp2_session*, uint8_t flags, int32_t stream_id, const uint8_t* bytes, size_t count,
                     void* user);
+  static int OnEncoded(nghttp2_session*, const nghttp2_frame* frame, void* user);
   static int OnSent(nghttp2_session*, const nghttp2_frame* frame, void* user);
   static int OnStreamClose(nghttp2_session*, int32_t stream_id, uint32_t error_code, void* user);
   static ssize_t ReadBody(nghttp2_session*, int32_t stream_id, uint8_t* buffer, size_t count, uint32_t* flags,
@@ -64,6 +69,11 @@ class Http2Session final : public Protocol {
   static int SendData(nghttp2_session*, nghttp2_frame* frame, const uint8_t* frame_head, size_t count,
                       nghttp2_data_source* source, void* user);
 
+  void SendFrames();
+  // Returns the place for the frame's payload.
+  uint8_t* AppendDataFrame(int32_t stream_id, uint8_t flags, size_t length);
+  size_t WriteShortReplies(size_t bytes_max);
+  Stream* TakeShortReply();
   Stream* StreamOf(int32_t stream_id);
   void CloseStream(Stream* stream, uint32_t error_code);
   void RollAbuseWindow();
@@ -73,7 +83,13 @@ class Http2Session final : public Protocol {
   Connection* const connection_;
   Buffer* const out_;
   nghttp2_session* session_ = nullptr;
-  nghttp2_data_provider provider_ = {};
+  struct {
+    std::vector<Stream*> streams;  // Those before `next` are no longer queued, and may have been destroyed.
+    size_t next = 0;
+    size_t added_bytes = 0;  // By which nghttp2 overestimates the DATA frame that it is about to send.
+    // After SETTINGS, the next header block may have to announce the size of HPACK's table. Only nghttp2 can do that.
+    bool needs_table_update = true;
+  } short_replies_;
   Stream* first_stream_ = nullptr;    // A doubly-linked list of all open ones.
   Stream* maybe_arriving_ = nullptr;  // Whose request head was read last.
   KnownFields known_fields_;

@@ -345,7 +345,7 @@ void Stream::OnArrivalDeadline() {
 
 // ---- messages -------------------------------------------------------------------------------------
 
-void Stream::OnData(const uint8_t* bytes, size_t count) {
+void Stream::OnData(const uint8_t* bytes, size_t count, bool is_of_last_frame) {
   if (is_finished_ || !head_.is_grpc()) {
     nghttp2_session_consume_stream(session_->raw(), id_, count);
     const bool is_wanted = !is_finished_ && query_ != nullptr && query_->wants_body();
@@ -363,7 +363,7 @@ void Stream::OnData(const uint8_t* bytes, size_t count) {
   }
   in_.Append(bytes, count);
   account.requests().Add(count);
-  unconsumed_bytes_ += count;
+  if (!is_of_last_frame) unconsumed_bytes_ += count;
   ProcessMessages();
 }
 

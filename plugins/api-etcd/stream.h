@@ -68,7 +68,8 @@ class Stream final : public CallOwner, public HttpExchange {
   // False: the request is malformed.
   [[nodiscard]] bool OnHeader(const HeadField& field);
   void OnHeadersEnd();
-  void OnData(const uint8_t* bytes, size_t count);
+  // `is_of_last_frame`: the client sends no further DATA frame on this stream.
+  void OnData(const uint8_t* bytes, size_t count, bool is_of_last_frame);
   void OnEnd();
   void OnReset();  // closed before it was answered
   void Drain();    // the plugin stops
@@ -126,6 +127,13 @@ class Stream final : public CallOwner, public HttpExchange {
   void Submit(Call* call);
 
   // ---- for the session's data provider -----------------------------------------------------------
+  enum class Output : uint8_t {
+    kNone,
+    kQueued,    // The whole reply waits in the session. See Http2Session::QueueShortReply().
+    kBegun,     // The response head has been submitted.
+    kDeferred,  // nghttp2 waits for more of the body.
+  };
+  Output output = Output::kNone;
   bool is_half_closed = false;
   Stream* next = nullptr;
   Stream* previous = nullptr;
@@ -133,6 +141,9 @@ class Stream final : public CallOwner, public HttpExchange {
   int32_t id() const { return id_; }
   ssize_t ReadBody(size_t count, uint32_t* flags);
   void CopyBody(uint8_t* out, size_t count);
+  size_t unsent_bytes() const { return body_.pending_bytes(); }
+  void SubmitHead();
+  void SubmitTrailers();
 
  private:
   struct StreamTimer : TimerWheel::Timer {
@@ -184,9 +195,8 @@ class Stream final : public CallOwner, public HttpExchange {
   void Orphan();
   void DropInput();
   void CountUnsent();
-  void SubmitHead();
+  bool HasShortReply() const;
   void SubmitTrailersOnly();
-  void SubmitTrailers();
 
   Http2Session* const session_;
   const int32_t id_;
@@ -199,8 +209,6 @@ class Stream final : public CallOwner, public HttpExchange {
   bool has_token_ = false;
   bool has_token_field_ = false;  // It counts more than `authorization`.
   bool is_started_ = false;       // counted in the metrics
-  bool is_head_submitted_ = false;
-  bool is_deferred_ = false;  // nghttp2 waits for us
   bool is_finished_ = false;  // the status is known
   bool is_http_ = false;
   bool is_processing_ = false;

@@ -60,16 +60,16 @@ void Stream::BeginPieces(size_t bytes) {
 }
 
 void Stream::SubmitHead() {
-  is_head_submitted_ = true;
+  output = Output::kBegun;
   const nghttp2_nv fields[] = {Field(":status", "200", true), Field("content-type", "application/grpc", true),
                                Field("grpc-encoding", "gzip", true)};
-  const nghttp2_data_provider provider = session_->data_provider();
+  const nghttp2_data_provider provider = Http2Session::MakeDataProvider(this);
   nghttp2_submit_response(session_->raw(), id_, fields,
                           head_.encoding() == RequestHead::Encoding::kGzip ? 3 : 2, &provider);
 }
 
 void Stream::SubmitTrailersOnly() {
-  is_head_submitted_ = true;
+  output = Output::kBegun;
   const std::string_view http_status = maybe_rare_ == nullptr ? std::string_view() : maybe_rare_->http_status;
   const std::string_view text = error_text();
   const nghttp2_nv fields[] = {Field(":status", http_status.empty() ? "200" : http_status, true),
@@ -99,10 +99,10 @@ void Stream::DropInput() {
 
 void Stream::Send() {
   CountUnsent();
-  if (!is_head_submitted_) {
+  if (output == Output::kNone) {
     SubmitHead();
-  } else if (is_deferred_) {
-    is_deferred_ = false;
+  } else if (output == Output::kDeferred) {
+    output = Output::kBegun;
     nghttp2_session_resume_data(session_->raw(), id_);
   }
   session_->Changed();
@@ -127,12 +127,20 @@ void Stream::Finish(const Status& status) {
   if (is_started_) io()->server().metrics.Handled(method()->rpc, code_, io()->now_ns() - started_ns_);
   Orphan();
   if (!is_processing_) DropInput();
-  if (!is_head_submitted_ && body_.pending_bytes() == 0) {
+  if (output == Output::kNone && body_.pending_bytes() == 0) {
     SubmitTrailersOnly();
     session_->Changed();
     return;
   }
-  Send();
+  if (!HasShortReply()) return Send();
+  CountUnsent();
+  session_->QueueShortReply(this);
+}
+
+bool Stream::HasShortReply() const {
+  constexpr size_t kBytesMax = 8 << 10;  // Two of these fit into one DATA frame.
+  return output == Output::kNone && is_half_closed && code_ == KW_OK && body_.pending_bytes() <= kBytesMax &&
+         head_.encoding() != RequestHead::Encoding::kGzip;
 }
 
 void Stream::Refuse(const Status& status, std::string_view http_status) {
@@ -147,7 +155,7 @@ void Stream::Refuse(const Status& status, std::string_view http_status) {
 void Stream::Respond(HttpResponse response) {
   is_http_ = true;
   is_finished_ = !response.is_open;
-  is_head_submitted_ = true;
+  output = Output::kBegun;
   const std::string status = std::to_string(response.status);
   const std::string length = std::to_string(response.body.size());
   std::vector<nghttp2_nv> fields = {Field(":status", status, false),
@@ -168,7 +176,7 @@ void Stream::Respond(HttpResponse response) {
     std::memcpy(body_.Extend(response.body.size()), response.body.data(), response.body.size());
     CountUnsent();
   }
-  const nghttp2_data_provider provider = session_->data_provider();
+  const nghttp2_data_provider provider = Http2Session::MakeDataProvider(this);
   nghttp2_submit_response(session_->raw(), id_, fields.data(), fields.size(), has_body ? &provider : nullptr);
   session_->Changed();
 }
@@ -193,7 +201,7 @@ ssize_t Stream::ReadBody(size_t count, uint32_t* flags) {
   const size_t pending = body_.pending_bytes();
   const size_t part = std::min(count, pending);
   if (part == 0 && !is_finished_) {
-    is_deferred_ = true;
+    output = Output::kDeferred;
     return NGHTTP2_ERR_DEFERRED;
   }
   *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
