@@ -53,7 +53,7 @@ Core::Core(CoreConfig config, CoreDeps deps, Inbox* inbox)
   self_.maybe_times = deps.times;
 }
 
-Core::~Core() = default;
+Core::~Core() { self_.background->Clear(); }
 
 MemberLifecycle Core::MakeLifecycle() {
   return {
@@ -93,7 +93,7 @@ bool Core::Recover(std::string* error) {
   for (Member& member : meta.removed) farewells_.Restore(std::move(member));
   if (!found.damage.empty()) damage_.FoundAtStart(std::move(found.damage), found.is_incomplete);
   if (!meta.disputed.empty() && !state_.is_partial) damage_.RestoreDispute(meta.disputed);
-  if (found.index_checkpoint.status == FoundIndexCheckpoint::Status::kLoaded) damage_.PlanScrub();
+  if (found.index_checkpoint.status == FoundIndexCheckpoint::Status::kLoaded) marks_.PlanScrub();
   checkpointer_.sweep().Begin(found.index_checkpoint.compacted_digest);
   checkpointer_.index().Begin(std::move(found.index_checkpoint));
   checkpointer_.Begin(found.stored, meta.promise);
@@ -194,6 +194,7 @@ void Core::Finish() {
   service_.trails.Flush(true);
   snapshot_sender_.EndAll();
   damage_.EndScrubs();
+  self_.background->Close();
   if (!failed() && raft_ != nullptr) MaybeWriteStore(true);
   self_.End();
 }

@@ -55,6 +55,8 @@ CoreMetrics::CoreMetrics(MetricsRegistry* registry) {
                       "A restart replays the records after this revision. 0 without a checkpoint.");
   index_checkpoint.written_bytes = registry->Counter("keyway_index_checkpoint_written_bytes_total",
                                                      "Bytes written to the store for the index checkpoint.");
+  scrubs.running = registry->Gauge("keyway_scrub_running", "1 while this member scrubs its store.");
+  scrubs.completed = registry->Counter("keyway_scrubs_completed_total", "Scrubs that this member has completed.");
   db.quota_bytes = registry->Gauge("etcd_server_quota_backend_bytes", "The storage quota, in bytes.");
 }
 

@@ -22,6 +22,9 @@ struct CoreMetrics {
   struct {
     uint64_t *bytes, *revision, *written_bytes;
   } index_checkpoint;
+  struct {
+    uint64_t *running, *completed;
+  } scrubs;
   HistogramCells compactions;  // In milliseconds.
 };
 

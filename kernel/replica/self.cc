@@ -15,7 +15,8 @@ Self::Self(CoreConfig told, Logger* logger, MetricsRegistry* registry)
       rare_metrics(registry),
       random(config.random_seed),
       public_random(random()),
-      start((random() & kStartMax) | 1) {
+      start((random() & kStartMax) | 1),
+      background(std::make_unique<BackgroundBudget>(&now_ns, registry)) {
   SetLiveOptions(config);
 }
 

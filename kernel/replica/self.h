@@ -6,11 +6,13 @@
 
 #include <atomic>
 #include <cstdint>
+#include <memory>
 #include <random>
 #include <string>
 
 #include "kernel/base/failure.h"
 #include "kernel/base/times_host.h"
+#include "kernel/replica/background_budget.h"
 #include "kernel/replica/core_config.h"
 #include "kernel/replica/core_metrics.h"
 #include "kernel/replica/rare_metrics.h"
@@ -76,6 +78,8 @@ class Self {
   uint64_t now_ns = 0;  // When this turn began.
   uint64_t ticks = 0;   // Since the start.
   uint64_t now_ms() const { return now_ns / 1'000'000; }
+
+  const std::unique_ptr<BackgroundBudget> background;  // It is never null.
 
   // This member cannot go on: it acts on nothing any more, and the node ends. The first reason counts.
   void Fail(std::string message, FailureReason reason = FailureReason::kOther);

@@ -6,9 +6,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <cerrno>
-#include <chrono>
 #include <condition_variable>
 #include <cstring>
 #include <mutex>
@@ -25,10 +23,8 @@ namespace keyway::backup {
 namespace {
 
 constexpr char kEtcdVersion[] = "3.7.0";  // Whose format it is.
-// After each chunk it does nothing for so many times as long as that took. What took much longer has waited for others,
-// and the kernel gives up a snapshot that is read too slowly.
-constexpr int kRestFactor = 9;
-constexpr std::chrono::milliseconds kRestMax{100};
+constexpr off_t kWritebackBytes = 1 << 20;
+constexpr off_t kDirtyBytesMax = 8 * kWritebackBytes;
 constexpr char kIsEnding[] = "the member is shutting down";
 
 struct Question {
@@ -105,12 +101,31 @@ class SnapshotFile::Output {
       if (count < 0 && errno == EINTR) continue;
       if (count < 0) return Why();
       bytes.remove_prefix(static_cast<size_t>(count));
+      written_ += count;
+    }
+    return WriteBack();
+  }
+  // Sends the file to the disk as it grows, and drops it from the page cache. Otherwise the final fsync would stall
+  // the log's, and the file would displace the store.
+  std::string WriteBack() {
+    for (; written_ - submitted_ >= kWritebackBytes; submitted_ += kWritebackBytes) {
+      if (!SyncRange(submitted_, SYNC_FILE_RANGE_WRITE)) return Why();
+      if (submitted_ < kDirtyBytesMax) continue;
+      const off_t old = submitted_ - kDirtyBytesMax;
+      if (!SyncRange(old, SYNC_FILE_RANGE_WAIT_BEFORE)) return Why();
+      ::posix_fadvise(file_, old, kWritebackBytes, POSIX_FADV_DONTNEED);
     }
     return "";
+  }
+  // A write error that this call reports is not reported again by fsync. A system without the call is no error.
+  bool SyncRange(off_t offset, unsigned flags) const {
+    return ::sync_file_range(file_, offset, kWritebackBytes, flags) == 0 || errno == ENOSYS || errno == EPERM ||
+           errno == EINVAL || errno == EOPNOTSUPP;
   }
 
   const std::string path_;
   int file_ = -1;
+  off_t written_ = 0, submitted_ = 0;
   BackupDigest digest_;
   std::optional<BackupEncryptor> encryptor_;
 };
@@ -146,17 +161,13 @@ std::string SnapshotFile::Ask(uint64_t id, uint64_t flags) {
 
 // From the chunk on that is there.
 std::string SnapshotFile::VisitChunks(const std::function<std::string(const kw_reply&)>& visit) {
-  using Clock = std::chrono::steady_clock;
   for (;;) {
-    const auto begun = Clock::now();
     std::string error = visit(*maybe_chunk_);
     if (!error.empty() || maybe_chunk_->snapshot->is_last != 0) return error;
     error = Ask(maybe_chunk_->snapshot->id, 0);
     if (!error.empty()) return error;
-    const auto rest = std::min(
-        std::chrono::ceil<std::chrono::milliseconds>(kRestFactor * (Clock::now() - begun)), kRestMax);
     pollfd stop = {stop_, POLLIN, 0};
-    if (::poll(&stop, 1, is_urgent_() ? 0 : static_cast<int>(rest.count())) > 0) return kIsEnding;
+    if (::poll(&stop, 1, 0) > 0) return kIsEnding;
   }
 }
 

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // SnapshotFile: all that this member has, as a file that `keywayctl snapshot restore` and `etcdutl` take. The kernel's
-// snapshot is read twice, since the layout of the file has to be known before its first page. Of one thread, which
-// rests most of the time, so that clients do not notice it.
+// snapshot is read twice, since the layout of the file has to be known before its first page. One thread uses it.
+// The kernel paces the chunks, so that clients do not notice it.
 #pragma once
 
 #include <cstdint>
@@ -36,8 +36,6 @@ class SnapshotFile {
 
   // Before Measure(): makes the file differ from every other.
   void SetNonce(std::string nonce) { nonce_ = std::move(nonce); }
-  // While `is_urgent` returns true, the thread does not rest.
-  void SetUrgency(std::function<bool()> is_urgent) { is_urgent_ = std::move(is_urgent); }
   // Begins a snapshot and finds out how large it will be. Returns an error text.
   std::string Measure(std::optional<Base> base);
   // After Measure(): returns why this member's data does not continue the base, or an empty string.
@@ -67,7 +65,6 @@ class SnapshotFile {
   bbolt::Layout layout_;
   BackupProof proof_;
   std::string nonce_;
-  std::function<bool()> is_urgent_ = [] { return false; };
   int64_t revision_ = 0, compact_revision_ = 0, time_ms_ = 0;
 };
 

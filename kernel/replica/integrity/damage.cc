@@ -16,6 +16,8 @@ namespace {
 constexpr uint64_t kJudgedAfterTicks = 5;
 // A scrub may take a fiftieth of a reader thread's time.
 constexpr uint64_t kScrubRestFactor = 50;
+// Larger slices need fewer hand-offs between the threads.
+constexpr size_t kScrubSliceBytes = 512U << 10, kIdleScrubSliceBytes = 16U << 20;
 
 }  // namespace
 
@@ -70,19 +72,44 @@ void Damage::FenceLost(uint64_t leader) {
 
 // ---- scrub ---------------------------------------------------------------------------------------------
 
-void Damage::StartScrub() {
-  const uint64_t now_ms = parts_.self->now_ms();
-  if (is_scrubbing_ || are_scrubs_over_ || now_ms < scrub_not_before_ms_) return;
-  is_scrubbing_ = true;
-  auto found = std::make_shared<Scrubbed>();
+bool Damage::MayStartScrub() const {
+  return !is_scrubbing() && !are_scrubs_over_ && parts_.self->now_ms() >= scrub_not_before_ms_;
+}
+
+void Damage::StartScrub(bool is_urgent) {
+  scrub_.pass.is_urgent |= is_urgent;  // One that is already running hurries.
+  if (!MayStartScrub()) return;
+  scrub_ = {.reader = std::make_shared<Scrubber>(parts_.engine->store()),
+            .pass = parts_.self->background->BeginPass(WorkKind::kScrub),
+            .follows_damage = !what_.empty()};
+  scrub_.pass.is_urgent = is_urgent;
+  Set(parts_.self->metrics.scrubs.running, 1);
+  ReadScrubSlice();
+}
+
+void Damage::ReadScrubSlice() {
+  const bool is_idle = parts_.self->background->share() == BackgroundBudget::kShareIdle;
   parts_.executor->Run(
-      Lane::kSweep, [this, found] { *found = Scrub(parts_.engine->store(), are_scrubs_over_); },
-      [this, found, started_ms = now_ms] {
-        const uint64_t now_ms = parts_.self->now_ms();
-        is_scrubbing_ = false;
-        scrub_not_before_ms_ = now_ms + (now_ms - started_ms) * kScrubRestFactor;
-        if (!are_scrubs_over_) OnScrubbed(*found);
-      });
+      Lane::kSweep,
+      [this, reader = scrub_.reader, bytes = is_idle ? kIdleScrubSliceBytes : kScrubSliceBytes] {
+        reader->Step(bytes, are_scrubs_over_);
+      },
+      [this, started_ns = parts_.self->now_ns] { OnScrubSlice(started_ns); });
+}
+
+void Damage::OnScrubSlice(uint64_t started_ns) {
+  Self& self = *parts_.self;
+  self.background->FinishSlice(&scrub_.pass, started_ns, scrub_.reader->step_bytes());
+  scrub_.working_ns += self.now_ns - started_ns;
+  if (!scrub_.reader->is_done() && !are_scrubs_over_) {
+    return self.background->Schedule(scrub_.pass, [this] { ReadScrubSlice(); });
+  }
+  const std::shared_ptr<Scrubber> reader = std::exchange(scrub_.reader, nullptr);
+  scrub_not_before_ms_ = self.now_ms() + scrub_.working_ns / 1'000'000 * kScrubRestFactor;
+  Set(self.metrics.scrubs.running, 0);
+  if (are_scrubs_over_) return;
+  Add(self.metrics.scrubs.completed, 1);
+  OnScrubbed(reader->result());
 }
 
 void Damage::OnScrubbed(const Scrubbed& found) {
@@ -97,7 +124,7 @@ void Damage::OnScrubbed(const Scrubbed& found) {
 // The engine was read in full, and holds what was written: it was an error that has passed.
 void Damage::OnSound() {
   // What the start could not read is not in the index: only another start takes it in.
-  if (what_.empty() || !disputed_.empty() || is_incomplete_) return;
+  if (what_.empty() || !scrub_.follows_damage || !disputed_.empty() || is_incomplete_) return;
   what_.clear();
   if (std::exchange(is_apply_stuck_, false)) on_readable_();
   Log(parts_.self->logger, KW_LOG_WARN, "state_sound_again",
@@ -115,7 +142,6 @@ void Damage::TellMembers() {
 }
 
 void Damage::Tick() {
-  if (std::exchange(is_scrub_planned_, false)) StartScrub();
   const uint64_t tick = parts_.self->ticks;
   if (what_.empty() || tick < found_tick_ + kJudgedAfterTicks) return;
   if (tick % parts_.self->config.election_ticks == 0) {

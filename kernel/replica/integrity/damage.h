@@ -74,9 +74,11 @@ class Damage {
 
   // ---- scrub ----
   // The engine's tables, read in full, must add up to the digest that their last batch brought.
-  void StartScrub();
-  // Starts a scrub with the next tick, because the start has not read the records.
-  void PlanScrub() { is_scrub_planned_ = true; }
+  // A scrub that follows a suspicion is urgent. A routine one yields to requests: DigestMarks starts those.
+  void StartScrub(bool is_urgent = true);
+  // Returns false while a scrub runs, and during the rest that follows it.
+  bool MayStartScrub() const;
+  bool is_scrubbing() const { return scrub_.reader != nullptr; }
   // The one under way ends without a verdict, and there is no other.
   void EndScrubs() { are_scrubs_over_ = true; }
 
@@ -85,6 +87,15 @@ class Damage {
   void Tick();
 
  private:
+  struct ScrubRun {
+    std::shared_ptr<Scrubber> reader;
+    BackgroundPass pass;
+    uint64_t working_ns = 0;
+    bool follows_damage = false;  // Only such a scrub can show that the damage has passed.
+  };
+
+  void ReadScrubSlice();
+  void OnScrubSlice(uint64_t started_ns);
   void OnScrubbed(const Scrubbed& found);
   void OnSound();
   void TellMembers();
@@ -94,7 +105,7 @@ class Damage {
   std::string what_, disputed_;
   bool is_incomplete_ = false, is_apply_stuck_ = false;
   uint64_t found_tick_ = 0;
-  bool is_scrubbing_ = false, is_scrub_planned_ = false;
+  ScrubRun scrub_;
   std::atomic<bool> are_scrubs_over_ = false;  // Read by [sweep].
   uint64_t scrub_not_before_ms_ = 0;
 };

@@ -88,6 +88,20 @@ TEST_F(DamageTest, AStopDoesNotWaitForAScrubOrTakeItsEarlyEndForDamage) {
   EXPECT_EQ(damage_.what(), "");
 }
 
+TEST_F(DamageTest, AScrubInSlicesCoversEveryRecordOnce) {
+  Begin({1});
+  for (int i = 0; i < 1000; ++i) member_.Put(std::to_string(i));
+  Write();
+  const std::atomic<bool> is_unwanted = false;
+  Scrubber scrubber(member_.engine.store());
+
+  int slices = 0;
+  for (; !scrubber.is_done(); ++slices) scrubber.Step(1, is_unwanted);
+
+  EXPECT_GT(slices, 10);
+  EXPECT_EQ(scrubber.result().digest, member_.state.digest());
+}
+
 // A leader with such a record never got a new member up: that refused each snapshot, and here all seemed to be in order.
 TEST_F(DamageTest, AScrubFindsADamagedSealBesideASoundRecord) {
   Begin({1});

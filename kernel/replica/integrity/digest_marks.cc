@@ -2,6 +2,7 @@
 #include "kernel/replica/integrity/digest_marks.h"
 
 #include <algorithm>
+#include <utility>
 #include <vector>
 
 namespace keyway::core {
@@ -11,7 +12,27 @@ constexpr size_t kMarksMax = 4;
 
 }  // namespace
 
+void DigestMarks::TickScrub() {
+  Damage& damage = *parts_.damage;
+  if (turns_.ticket() == ScrubTurns::kNone && sent_ticket_ == ScrubTurns::kNone && !damage.is_scrubbing()) return;
+  const uint64_t own_id = parts_.self->identity.member_id;
+  std::vector<uint64_t> others;
+  for (const auto& [id, member] : parts_.state->members.members()) {
+    if (id != own_id) others.push_back(id);
+  }
+  if (turns_.IsTurn(own_id, others, parts_.self->ticks)) damage.StartScrub(/*is_urgent=*/false);
+  if (!damage.MayStartScrub()) turns_.Withdraw();
+  sent_ticket_ = damage.is_scrubbing() ? ScrubTurns::kRunning : turns_.ticket();
+  for (const uint64_t id : others) {
+    // A ticket is a report without a digest. Release 0.3 and earlier ignore it as truncated.
+    std::string head = parts_.port->Frame(FrameKind::kDigestReport, id);
+    PutFixed64(&head, sent_ticket_);
+    parts_.port->Send(id, KW_LANE_CONTROL, head);
+  }
+}
+
 void DigestMarks::Tick() {
+  TickScrub();
   const uint64_t interval_ms = parts_.self->config.digest_interval_ms;
   const raft::Raft& raft = *parts_.raft;
   if (interval_ms == 0 || raft.role() != raft::Role::kLeader || !parts_.damage->what().empty()) return;
@@ -34,12 +55,14 @@ void DigestMarks::ApplyMark(uint64_t index) {
   if (marks_.size() > kMarksMax) marks_.pop_front();
   round_ = {.mark = index};
   // A start has verified the store, or has planned a scrub. The first periodic scrub therefore waits as long as later
-  // ones rest: 50 times its duration, at an assumed 200 MB/s.
-  constexpr uint64_t kScrubBytesPerUptimeMs = 4000;
+  // ones rest: 50 times its duration, at an assumed 200 MB/s, but at most five minutes.
+  constexpr uint64_t kScrubBytesPerUptimeMs = 4000, kFirstScrubMsMax = 300'000;
   const uint64_t uptime_ms = parts_.self->ticks * parts_.self->config.tick_ms;
   const std::string_view all_keys("\0", 1);
   const auto live_bytes = static_cast<uint64_t>(parts_.state->mvcc->Totals(all_keys, all_keys).record_bytes);
-  if (live_bytes <= std::max<uint64_t>(uptime_ms, 10'000) * kScrubBytesPerUptimeMs) parts_.damage->StartScrub();
+  const bool is_due = uptime_ms >= kFirstScrubMsMax ||
+                      live_bytes <= std::max<uint64_t>(uptime_ms, 10'000) * kScrubBytesPerUptimeMs;
+  if (is_due && parts_.damage->MayStartScrub()) turns_.Request(index, parts_.self->ticks);
 }
 
 void DigestMarks::Finish() {
@@ -73,6 +96,7 @@ void DigestMarks::Report(const Mark& mark) {
 
 void DigestMarks::OnReport(uint64_t from, Reader* reader) {
   const uint64_t mark = reader->Fixed64();
+  if (reader->ok() && reader->empty()) return turns_.OnTicket(from, mark, parts_.self->ticks);
   const uint64_t digest = reader->Fixed64();
   if (reader->ok() && parts_.raft->role() == raft::Role::kLeader) Count(from, mark, digest);
 }

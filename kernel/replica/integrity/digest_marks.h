@@ -26,6 +26,7 @@
 #include "kernel/raft/raft.h"
 #include "kernel/replica/store/compaction.h"
 #include "kernel/replica/integrity/damage.h"
+#include "kernel/replica/integrity/scrub_turns.h"
 #include "kernel/replica/peers/peer_port.h"
 #include "kernel/replica/self.h"
 #include "kernel/state/proposal.h"
@@ -48,8 +49,10 @@ class DigestMarks {
   DigestMarks(const Parts& parts, std::function<void(const std::string& command)> propose)
       : parts_(parts), propose_(std::move(propose)) {}
 
-  // Leader: proposes the next mark when it is due.
+  // Starts a routine scrub when it is this member's turn. Leader: proposes the next mark when it is due.
   void Tick();
+  // Requests a scrub, because the start has not read the records.
+  void PlanScrub() { turns_.Request(ScrubTurns::kAtStart, parts_.self->ticks); }
   // This member leads from now on. A start or a failover is no time for a full read of the store.
   void OnElected() { proposed_ms_ = parts_.self->now_ms(); }
 
@@ -77,6 +80,7 @@ class DigestMarks {
     std::map<uint64_t, uint64_t> digests;  // By member.
     bool is_judged = false;
   };
+  void TickScrub();
   void Report(const Mark& mark);
   void Count(uint64_t from, uint64_t mark, uint64_t digest);
   void Judge(const Mark& mark, const DigestVerdict& verdict);
@@ -86,6 +90,8 @@ class DigestMarks {
   std::deque<Mark> marks_;  // The last ones.
   Round round_;
   uint64_t proposed_ms_ = 0;
+  ScrubTurns turns_{parts_.self->config.election_ticks};
+  uint64_t sent_ticket_ = ScrubTurns::kNone;
 };
 
 }  // namespace keyway::core

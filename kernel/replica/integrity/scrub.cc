@@ -1,11 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/replica/integrity/scrub.h"
 
+#include <array>
+#include <iterator>
 #include <optional>
+#include <span>
 #include <string_view>
+#include <utility>
 
 #include "kernel/base/bytes.h"
-#include "kernel/engine/scan.h"
 #include "kernel/mvcc/record.h"
 #include "kernel/state/state_digest.h"
 
@@ -14,44 +17,6 @@ namespace {
 
 bool IsRecord(uint32_t table, std::string_view key) {
   return table == kTableRevisions && key.size() == mvcc::kRevisionKeyBytes;
-}
-
-void AddTable(const StorePlugin& store, kw_kv_view* view, uint32_t table,
-              const std::atomic<bool>& is_unwanted, StateDigest* digest, Scrubbed* out) {
-  const auto add = [&](std::string_view key, std::string_view value) {
-    if (is_unwanted.load(std::memory_order_relaxed)) return false;
-    if (IsRecord(table, key) && IsRecordAbove(out->applied.revision, key)) return false;
-    AddStoredItem(table, key, value, digest);
-    return true;
-  };
-  ScanView(store, view, table, &out->error, add, &out->code);
-}
-
-void ScrubView(const StorePlugin& store, kw_kv_view* view, const std::atomic<bool>& is_unwanted,
-               Scrubbed* out) {
-  kw_error failure{};
-  failure.size = sizeof failure;
-  const kw_slice keys[] = {ToSlice(kMetaApplied), ToSlice(kMetaInstalling)};
-  kw_slice values[2] = {};
-  out->code = store.table->get(store.plugin, view, kTableMeta, keys, 2, values, &failure);
-  if (out->code != KW_OK) {
-    out->error = store.NoteReadFailure(failure);
-    return;
-  }
-  out->is_partial = values[0].ptr == nullptr || values[1].ptr != nullptr;
-  if (out->is_partial) return;
-  const std::optional<Applied> applied = DecodeApplied(ToView(values[0]));
-  if (!applied.has_value()) {
-    out->code = KW_DATA_LOSS;
-    out->error = "the applied index cannot be decoded";
-    return;
-  }
-  out->applied = *applied;
-  StateDigest digest;
-  for (Table table : kReplicatedTables) {
-    if (out->code == KW_OK) AddTable(store, view, table, is_unwanted, &digest, out);
-  }
-  out->digest = digest.value();
 }
 
 }  // namespace
@@ -65,19 +30,74 @@ void AddStoredItem(uint32_t table, std::string_view key, std::string_view value,
   digest->Add(revision);
 }
 
-Scrubbed Scrub(const StorePlugin& store, const std::atomic<bool>& is_unwanted) {
-  Scrubbed out;
-  kw_error failure{};
-  failure.size = sizeof failure;
-  kw_kv_view* view = nullptr;
-  out.code = store.table->view_open(store.plugin, &view, &failure);
-  if (out.code != KW_OK) {
-    out.error = store.NoteReadFailure(failure);
-    return out;
+bool Scrubber::Check(int32_t code) {
+  result_.code = code;
+  if (code != KW_OK) result_.error = store_.NoteReadFailure(failure_);
+  return code == KW_OK;
+}
+
+// Returns whether there is anything to verify.
+bool Scrubber::Open() {
+  if (!Check(store_.table->view_open(store_.plugin, &view_, &failure_))) return false;
+  const kw_slice keys[] = {ToSlice(kMetaApplied), ToSlice(kMetaInstalling)};
+  kw_slice values[2] = {};
+  if (!Check(store_.table->get(store_.plugin, view_, kTableMeta, keys, 2, values, &failure_))) return false;
+  result_.is_partial = values[0].ptr == nullptr || values[1].ptr != nullptr;
+  if (result_.is_partial) return false;
+  const std::optional<Applied> applied = DecodeApplied(ToView(values[0]));
+  if (!applied.has_value()) {
+    result_.code = KW_DATA_LOSS;
+    result_.error = "the applied index cannot be decoded";
+    return false;
   }
-  ScrubView(store, view, is_unwanted, &out);
-  store.table->view_close(store.plugin, view);
-  return out;
+  result_.applied = *applied;
+  return true;
+}
+
+// Returns whether more is left to read.
+bool Scrubber::ReadPairs() {
+  const uint32_t table = kReplicatedTables[table_];
+  if (cursor_ == nullptr && !Check(store_.table->cursor_open(store_.plugin, view_, table, ToSlice({"\0", 1}),
+                                                             kw_slice{}, 0, &cursor_, &failure_))) {
+    return false;
+  }
+  std::array<kw_kv_pair, 64> pairs;
+  size_t count = 0;
+  if (!Check(store_.table->cursor_next(store_.plugin, cursor_, pairs.data(), pairs.size(), &count, &failure_))) {
+    return false;
+  }
+  bool is_at_end = count == 0;
+  for (const kw_kv_pair& pair : std::span(pairs.data(), count)) {
+    const std::string_view key = ToView(pair.key);
+    is_at_end = IsRecord(table, key) && IsRecordAbove(result_.applied.revision, key);
+    if (is_at_end) break;
+    AddStoredItem(table, key, ToView(pair.value), &digest_);
+    step_bytes_ += pair.key.len + pair.value.len;
+  }
+  if (!is_at_end) return true;
+  CloseCursor();
+  return ++table_ < std::size(kReplicatedTables);
+}
+
+void Scrubber::Step(size_t bytes_max, const std::atomic<bool>& is_unwanted) {
+  step_bytes_ = 0;
+  bool has_more = view_ != nullptr || Open();
+  while (has_more && step_bytes_ < bytes_max) {
+    has_more = !is_unwanted.load(std::memory_order_relaxed) && ReadPairs();
+  }
+  if (has_more) return;
+  is_done_ = true;
+  result_.digest = digest_.value();
+  Close();
+}
+
+void Scrubber::CloseCursor() {
+  if (cursor_ != nullptr) store_.table->cursor_close(store_.plugin, std::exchange(cursor_, nullptr));
+}
+
+void Scrubber::Close() {
+  CloseCursor();
+  if (view_ != nullptr) store_.table->view_close(store_.plugin, std::exchange(view_, nullptr));
 }
 
 }  // namespace keyway::core

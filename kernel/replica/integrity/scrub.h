@@ -2,6 +2,7 @@
 #pragma once
 
 #include <atomic>
+#include <cstddef>
 #include <cstdint>
 #include <string>
 #include <string_view>
@@ -24,8 +25,37 @@ struct Scrubbed {
 // Adds an item of a replicated table, as the engine has returned it, to `digest`.
 void AddStoredItem(uint32_t table, std::string_view key, std::string_view value, StateDigest* digest);
 
-// Reads the replicated tables through one view. Once `is_unwanted` it ends soon, and its result says nothing.
-// Not on [core].
-Scrubbed Scrub(const StorePlugin& store, const std::atomic<bool>& is_unwanted);
+// Reads the replicated tables through one view, in slices. One job at a time uses it.
+class Scrubber {
+ public:
+  explicit Scrubber(const StorePlugin& store) : store_(store) {}
+  ~Scrubber() { Close(); }
+  Scrubber(const Scrubber&) = delete;
+  Scrubber& operator=(const Scrubber&) = delete;
+
+  // Reads about `bytes_max`. Once `is_unwanted` it ends soon, and its result says nothing. Not on [core].
+  void Step(size_t bytes_max, const std::atomic<bool>& is_unwanted);
+
+  bool is_done() const { return is_done_; }
+  size_t step_bytes() const { return step_bytes_; }
+  const Scrubbed& result() const { return result_; }
+
+ private:
+  bool Check(int32_t code);
+  bool Open();
+  bool ReadPairs();
+  void CloseCursor();
+  void Close();
+
+  const StorePlugin store_;
+  kw_kv_view* view_ = nullptr;
+  kw_kv_cursor* cursor_ = nullptr;
+  size_t table_ = 0;  // An index into kReplicatedTables.
+  kw_error failure_{.size = sizeof(kw_error)};
+  StateDigest digest_;
+  Scrubbed result_;
+  size_t step_bytes_ = 0;
+  bool is_done_ = false;
+};
 
 }  // namespace keyway::core

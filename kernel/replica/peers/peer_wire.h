@@ -39,7 +39,7 @@ enum class FrameKind : uint8_t {
   kLeaseAnswer = 7,  // u64 query id | i64 ttl in s, -1: none | i64 granted ttl in s | u32 detail, if refused
   kSnapshotChunk = 8,  // see snapshot.h
   kSnapshotAck = 9,    // u64 snapshot index | u64 chunk | u8 ok
-  kDigestReport = 10,  // u64 index of the mark | u64 digest
+  kDigestReport = 10,  // u64 index of the mark | u64 digest; or only u64 ticket (scrub_turns.h)
   kProposeQuery = 11,  // u64 term | u32 count | u64 ids: which of these have not come?
   kProposeLost = 12,   // u64 term | u32 count | u64 ids: these, and they will not be taken any more
   kReportQuery = 20,   // See service/member_reports.h.

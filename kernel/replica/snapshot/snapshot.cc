@@ -123,6 +123,7 @@ bool SnapshotReader::Next(std::string* items, bool* last) {
       return !pass_.has_value() || skips_left_out_ || CheckDigest();
     }
     const kw_kv_pair& pair = pairs_[next_pair_++];
+    read_bytes_ += pair.key.len + pair.value.len;
     bool is_kept = true;
     if (pass_.has_value() && !CheckItem(kReplicatedTables[table_], pair, &is_kept)) return false;
     if (!is_kept) {

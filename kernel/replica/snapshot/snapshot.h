@@ -16,6 +16,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "kernel/base/coding.h"
@@ -65,6 +66,8 @@ class SnapshotReader {
   bool Next(std::string* items, bool* last);
   // [read] The next items are the first again.
   void Rewind();
+  // Returns the bytes that were read from the store since the last call.
+  uint64_t TakeReadBytes() { return std::exchange(read_bytes_, 0); }
   const std::string& error() const { return error_; }
   // KW_DATA_LOSS if the error is damage to the store, and otherwise KW_INTERNAL.
   int32_t code() const { return code_; }
@@ -94,6 +97,7 @@ class SnapshotReader {
   size_t table_ = 0;               // Of kReplicatedTables.
   std::vector<kw_kv_pair> pairs_;  // From the cursor's last call, and valid until its next one.
   size_t next_pair_ = 0;           // The first of them that is not in a chunk yet.
+  uint64_t read_bytes_ = 0;
   Applied applied_;
   std::string error_;
   int32_t code_ = KW_OK;

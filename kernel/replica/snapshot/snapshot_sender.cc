@@ -22,6 +22,7 @@ void SnapshotSender::Start(uint64_t peer) {
   transfer.begun_ns = self_->now_ns;
   transfer.term = raft_->term();
   transfer.id = next_id_++;
+  transfer.pass = self_->background->BeginPass(WorkKind::kSnapshot);
   transfer.reader =
       std::make_shared<SnapshotReader>(engine_->store(), self_->config.steps.snapshot_chunk_bytes);
   transfer.progress_ms = self_->now_ms();
@@ -34,7 +35,16 @@ void SnapshotSender::Pump(uint64_t peer, Transfer* transfer) {
   const uint64_t inflight = transfer->next_chunk - transfer->acknowledged;
   if (transfer->is_reading || transfer->is_done || inflight >= transfer->window()) return;
   transfer->is_reading = true;
-  const size_t count = std::min<size_t>(transfer->window() - inflight, kChunksPerRead);
+  self_->background->Schedule(transfer->pass, [this, peer, id = transfer->id] { Read(peer, id); });
+}
+
+void SnapshotSender::Read(uint64_t peer, uint64_t id) {
+  const auto found = transfers_.find(peer);
+  if (found == transfers_.end() || found->second.id != id) return;
+  const Transfer* const transfer = &found->second;
+  // The window may have shrunk while the slice waited.
+  const size_t inflight = std::min<size_t>(transfer->next_chunk - transfer->acknowledged, transfer->window() - 1);
+  const size_t count = std::min(transfer->window() - inflight, kChunksPerRead);
   engine_->Read<Work>(
       Lane::kScan,
       [reader = transfer->reader, is_first = transfer->next_chunk == 0, count](Work* work) {
@@ -45,10 +55,11 @@ void SnapshotSender::Pump(uint64_t peer, Transfer* transfer) {
           chunk.crc32c = kw_crc32c(0, chunk.items.data(), chunk.items.size());
         }
       },
-      [this, peer, id = transfer->id](Work* work) {
+      [this, peer, id, started_ns = self_->now_ns](Work* work) {
         const auto at = transfers_.find(peer);
-        if (!self_->failed() && at != transfers_.end() && at->second.id == id)
-          OnRead(peer, &at->second, work);
+        if (self_->failed() || at == transfers_.end() || at->second.id != id) return;
+        self_->background->FinishSlice(&at->second.pass, started_ns, at->second.reader->TakeReadBytes());
+        OnRead(peer, &at->second, work);
       });
 }
 

@@ -67,8 +67,9 @@ class SnapshotSender {
     uint64_t term = 0;  // Of this leadership: a later one is not ours to claim.
     uint64_t id = 0;    // Tells a late job of an earlier transfer to the same peer.
     std::shared_ptr<SnapshotReader> reader;
+    BackgroundPass pass;
     Applied applied;                            // index 0: not open yet.
-    bool is_reading = false;                    // A job has the reader.
+    bool is_reading = false;                    // A job has the reader, or waits for the budget.
     bool is_done = false;                       // The last chunk was sent.
     uint64_t next_chunk = 0, acknowledged = 0;  // Chunks below are acknowledged.
     std::deque<Chunk> unacknowledged;           // From chunk `acknowledged` on; at most a window.
@@ -87,6 +88,7 @@ class SnapshotSender {
 
   // Reads the next chunks, if the receiver is to have more.
   void Pump(uint64_t peer, Transfer* transfer);
+  void Read(uint64_t peer, uint64_t id);
   void OnRead(uint64_t peer, Transfer* transfer, Work* work);
   void SendChunks(uint64_t peer, Transfer* transfer);
   void End(uint64_t peer, uint64_t index);

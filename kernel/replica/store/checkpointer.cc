@@ -11,6 +11,9 @@ namespace keyway::core {
 namespace {
 
 constexpr uint64_t kWriteAfterMs = 1000;  // At the latest, when there is anything.
+// A compaction must end before the next one arrives, which would void the members' consistency check.
+constexpr uint64_t kCompactionOverdueNs = 20'000'000'000;
+constexpr uint64_t kCompactedKeyNs = 500;  // An estimate, because a turn has no clock.
 
 }  // namespace
 
@@ -36,6 +39,27 @@ void Checkpointer::OnInstall() {
   sweep_.Cancel();
   if (sealed_.has_value()) writing_bytes_ = 0;
   sealed_.reset();
+}
+
+bool Checkpointer::IsCompactionOverdue() const {
+  if (compacting_since_ns_ == 0) return false;
+  const uint64_t quota = parts_.self->config.quota_bytes;
+  return parts_.self->now_ns >= compacting_since_ns_ + kCompactionOverdueNs ||
+         (quota != 0 && live_bytes_ >= quota / 4 * 3);
+}
+
+bool Checkpointer::MayCompact() {
+  return IsCompactionOverdue() || parts_.self->background->Admit(WorkKind::kCompaction);
+}
+
+bool Checkpointer::StepCompaction() {
+  Compaction& compaction = *parts_.compaction;
+  if (!parts_.state->mvcc->compacting() || !MayCompact()) return false;
+  const uint64_t steps = compaction.index_step_count();
+  const bool has_more = compaction.Step();
+  const uint64_t keys = (compaction.index_step_count() - steps) * parts_.self->config.steps.compact_keys_per_turn;
+  parts_.self->background->Charge(WorkKind::kCompaction, keys * kCompactedKeyNs, 0);
+  return has_more;
 }
 
 // One batch at a time: the next forms meanwhile.
@@ -67,13 +91,15 @@ bool Checkpointer::IsDue(bool is_wanted) {
   if (unwritten_since_ms_ == 0) unwritten_since_ms_ = std::max<uint64_t>(1, now_ms);
   const bool has_waited = now_ms >= unwritten_since_ms_ + kWriteAfterMs;
   const bool is_large = state->changes.bytes() >= kStoreBatchBytes || state->changes.size() >= kStoreBatchOps;
-  return is_wanted || has_deletes || has_waited || is_large;
+  // Every batch takes deletes along, so they keep up with the writes. The budget pays for additional batches.
+  return is_wanted || has_waited || is_large || (has_deletes && MayCompact());
 }
 
 void Checkpointer::Seal() {
   Compaction& compaction = *parts_.compaction;
-  if (compaction.HasDeletes()) Add(parts_.self->metrics.compacted_versions, compaction.TakeDeletes());
-  sealed_ = Batch{std::exchange(parts_.state->changes, {}), Current(), parts_.state->mvcc->key_count()};
+  const bool has_deletes = compaction.HasDeletes();
+  if (has_deletes) Add(parts_.self->metrics.compacted_versions, compaction.TakeDeletes());
+  sealed_ = Batch{std::exchange(parts_.state->changes, {}), Current(), parts_.state->mvcc->key_count(), has_deletes};
   index_.Seal(sealed_->applied, &sealed_->changes);
   if (!parts_.engine->is_volatile()) hold_.Save(sealed_->applied, &sealed_->changes);
   unwritten_since_ms_ = 0;
@@ -95,8 +121,13 @@ void Checkpointer::Write() {
   PutApplied(batch.applied, &batch.changes);
   writing_bytes_ = batch.changes.bytes();
   is_writing_ = true;
+  parts_.self->background->NoteStored(writing_bytes_);
   parts_.engine->Write(std::move(batch.changes),
-                       [this, applied = batch.applied, epoch = parts_.state->epoch] {
+                       [this, applied = batch.applied, epoch = parts_.state->epoch,
+                        has_deletes = batch.has_deletes, started_ns = parts_.self->now_ns] {
+                         if (has_deletes) {
+                           parts_.self->background->Charge(WorkKind::kCompaction, parts_.self->now_ns - started_ns, 0);
+                         }
                          is_writing_ = false;
                          writing_bytes_ = 0;
                          if (epoch == parts_.state->epoch) OnWritten(applied);

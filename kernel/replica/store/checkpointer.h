@@ -73,6 +73,10 @@ class Checkpointer {
   bool IsCompactionStored() const {
     return stored_.compacted && stored_.compact_revision == parts_.state->mvcc->compact_revision();
   }
+  // Returns whether the compaction must no longer yield to requests, because it is old or the quota is near.
+  bool IsCompactionOverdue() const;
+  // Runs a slice of the index's compaction if the background budget allows it. Returns whether more is due at once.
+  bool StepCompaction();
   // Applied, and not in the engine yet.
   size_t unstored_bytes() const { return parts_.state->changes.bytes() + writing_bytes_; }
 
@@ -92,8 +96,10 @@ class Checkpointer {
     StoreBatch changes;
     Applied applied;  // How far they reach.
     uint64_t keys = 0;
+    bool has_deletes = false;
   };
   bool IsDue(bool is_wanted);
+  bool MayCompact();
   void Seal();
   void Write();
   void OnWritten(const Applied& applied);

@@ -17,6 +17,7 @@ namespace {
 
 // A version takes about 30 bytes and 40 ns to encode. A record takes about 1 us to replay.
 constexpr int64_t kVersionsPerRecord = 12;
+constexpr uint64_t kVersionNs = 40;
 constexpr size_t kSegmentsPerBatch = 256;
 constexpr size_t kSegmentWork = 16;  // The cost of one more segment in a visit, in versions.
 
@@ -101,7 +102,14 @@ bool IndexCheckpointWriter::IsDue() {
   return false;
 }
 
-bool IndexCheckpointWriter::Step() {
+bool IndexCheckpointWriter::IsAdmitted(bool is_compaction_overdue) {
+  // A segment that ends within a key blocks compactions. Unspent credit means that the tail is growing.
+  const auto credit_max = 2 * kVersionsPerRecord * static_cast<int64_t>(self_->config.index_checkpoint_after);
+  return is_compaction_overdue || is_within_key() || credit_ > credit_max ||
+         self_->background->Admit(WorkKind::kCheckpoint);
+}
+
+bool IndexCheckpointWriter::Step(bool is_compaction_overdue) {
   if (std::exchange(must_clear_table_, false)) state_->changes.Clear(kTableIndex);
   if (segments_.empty()) {
     if (state_->mvcc->written().weight < self_->config.index_checkpoint_after || !IsEnabled()) return false;
@@ -110,6 +118,8 @@ bool IndexCheckpointWriter::Step() {
     segments_.emplace_back().header.end.is_last = true;
     credited_weight_ = state_->mvcc->written().weight;
   }
+  if (wants_store() || !IsDue() || !IsAdmitted(is_compaction_overdue)) return false;
+  const size_t bytes_before = unsealed_bytes_;
   size_t work = 0;
   while (work < self_->config.steps.read_keys_per_turn && !wants_store() && IsDue()) {
     const bool was_complete = IsComplete();
@@ -121,8 +131,9 @@ bool IndexCheckpointWriter::Step() {
     Log(self_->logger, KW_LOG_INFO, "index_checkpoint_created",
         {{"revision", segments_.front().visit.revision}, {"bytes", bytes_}});
   }
-  if (work != 0) PublishBase();
-  return work != 0;
+  self_->background->Charge(WorkKind::kCheckpoint, work * kVersionNs, unsealed_bytes_ - bytes_before);
+  PublishBase();
+  return true;
 }
 
 // ---- segments ----

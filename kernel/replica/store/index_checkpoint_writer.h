@@ -36,8 +36,9 @@ class IndexCheckpointWriter {
   // verifies all records.
   void Invalidate();
 
-  // Adds a bounded number of segments to State::changes. Returns whether there is more to do at once.
-  bool Step();
+  // Adds a bounded number of segments to State::changes. Returns whether there is more to do at once. The background
+  // budget paces the work, unless a compaction that waits for it is overdue.
+  bool Step(bool is_compaction_overdue = false);
   // Adds the manifest to the batch that holds all of State::changes so far and reaches `applied`.
   void Seal(const Applied& applied, StoreBatch* batch);
 
@@ -66,6 +67,7 @@ class IndexCheckpointWriter {
   bool IsComplete() const { return !segments_.empty() && !segments_.front().is_placeholder(); }
   bool IsUrgent() const;
   bool IsDue();
+  bool IsAdmitted(bool is_compaction_overdue);
   size_t VisitNext();
   size_t Rewrite(const Visit& visit);
   void DropFirst();

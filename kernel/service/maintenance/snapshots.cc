@@ -151,27 +151,31 @@ void Snapshots::Read(uint64_t id, std::shared_ptr<Source> source, Answer answer)
   if (open.late_ms == 0) {
     open.begun_ms = parts_.self->now_ms();
     open.late_ms = late_ms;
+    open.pass = parts_.self->background->BeginPass(WorkKind::kBackup);
+    // A continuous backup reads only what was written, and holds back compactions until it has.
+    open.pass.is_urgent = IsChangesOnly(asked);
   }
   // What was read before gives no time for this.
   if (is_from_start) open.late_ms = std::min(open.late_ms, late_ms);
   open.late_ms += parts_.self->config.steps.snapshot_chunk_bytes * 1000 / kClientSnapshotBytesPerSecond;
-  struct Work {
-    std::shared_ptr<Source> source;
-    ReplyPtr reply;
-    Answer answer;
-  };
   const auto work = std::make_shared<Work>();
   work->source = std::move(source);
   work->reply = answer.NewReply();
-  const bool is_new = IsNew(asked);
+  work->is_new = IsNew(asked);
+  work->is_from_start = is_from_start;
   work->answer = std::move(answer);
+  parts_.self->background->Schedule(open.pass, [this, id, work] { StartRead(id, work); });
+}
+
+void Snapshots::StartRead(uint64_t id, const std::shared_ptr<Work>& work) {
   parts_.engine->Read<Chunk>(
       Lane::kScan,
       [=](Chunk* chunk) {
-        ReadChunk(&*work->source->reader, is_new, is_from_start, id, work->reply.get(), chunk);
+        ReadChunk(&*work->source->reader, work->is_new, work->is_from_start, id, work->reply.get(), chunk);
       },
-      [this, id, work](Chunk* chunk) {
+      [this, id, work, started_ns = parts_.self->now_ns](Chunk* chunk) {
         Open& open = open_[id];
+        parts_.self->background->FinishSlice(&open.pass, started_ns, work->source->reader->TakeReadBytes());
         open.is_reading = false;
         open.used_ms = parts_.self->now_ms();
         const bool is_damaged = chunk->outcome.code == KW_DATA_LOSS;

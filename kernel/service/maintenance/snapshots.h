@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Snapshots: for clients, all that this member has applied, as of one moment. Each is a view of the engine that is read
-// in chunks on a lane, at the client's pace. It is closed with the last reply that holds it, or when nobody goes on
+// in chunks on a lane, as fast as the client and the background budget allow.
+// It is closed with the last reply that holds it, or when nobody goes on
 // with it: the engine cannot reuse the space of what it still shows.
 #pragma once
 
@@ -70,14 +71,23 @@ class Snapshots {
   };
   struct Open {
     std::weak_ptr<Source> source;
-    bool is_reading = false;
+    BackgroundPass pass;
+    bool is_reading = false;  // Also while the next chunk waits for the budget.
     uint64_t begun_ms = 0, used_ms = 0;
     uint64_t late_ms = 0;  // Then it is read too slowly. Each chunk gives it more time.
+  };
+  // The request for one chunk.
+  struct Work {
+    std::shared_ptr<Source> source;
+    ReplyPtr reply;
+    Answer answer;
+    bool is_new = false, is_from_start = false;
   };
   void Hold(Answer answer);
   void DescribeHistory(Reply* reply) const;
   void Continue(Answer answer);
   void Read(uint64_t id, std::shared_ptr<Source> source, Answer answer);
+  void StartRead(uint64_t id, const std::shared_ptr<Work>& work);
   void DropClosed();
   // Ends the one that nobody has gone on with for longest. False: all are being read.
   bool MakeRoom();

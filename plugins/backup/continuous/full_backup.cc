@@ -16,11 +16,8 @@
 
 namespace keyway::backup {
 
-FullBackup::FullBackup(const Context* context, const HoldKeeper* hold, int64_t earliest_ms)
-    : context_(context),
-      hold_(hold),
-      cancel_(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)),
-      thread_([this, earliest_ms] {
+FullBackup::FullBackup(const Context* context, int64_t earliest_ms)
+    : context_(context), cancel_(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)), thread_([this, earliest_ms] {
         pthread_setname_np(pthread_self(), "kw-backup-full");
         (void)::setpriority(PRIO_PROCESS, 0, 10);  // This affects only the thread.
         error_ = CatchErrors([&] {
@@ -44,7 +41,6 @@ std::string FullBackup::Take(const std::string& path, int64_t earliest_ms) {
   // Two histories can pass through the same state. Their chains must still get different IDs.
   const cipher::Key random = cipher::MakeRandomKey();
   file.SetNonce(std::string(random.begin(), random.end()));
-  file.SetUrgency([this] { return hold_->is_blocking(); });
   // A stale state with a new date would pass for the newest backup.
   std::string error = context_->ConfirmCurrent();
   if (error.empty()) error = file.Measure(std::nullopt);

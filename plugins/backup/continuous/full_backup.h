@@ -8,16 +8,14 @@
 
 #include "backup/continuous/names.h"
 #include "context.h"
-#include "hold_keeper.h"
 
 namespace keyway::backup {
 
 // Takes and uploads the full backup of a new chain on a thread of its own, so that the previous chain can go on.
 class FullBackup {
  public:
-  // The backup is dated `earliest_ms` or later. It hurries while `hold` delays a compaction. Both pointers must
-  // outlive this object.
-  FullBackup(const Context* context, const HoldKeeper* hold, int64_t earliest_ms);
+  // The backup is dated `earliest_ms` or later. The context must outlive this object.
+  FullBackup(const Context* context, int64_t earliest_ms);
   // Cancels a backup that is still running.
   ~FullBackup();
   FullBackup(const FullBackup&) = delete;
@@ -32,7 +30,6 @@ class FullBackup {
   std::string Take(const std::string& path, int64_t earliest_ms);
 
   const Context* const context_;
-  const HoldKeeper* const hold_;
   const int cancel_;
   std::string error_;
   continuous::BaseName name_;

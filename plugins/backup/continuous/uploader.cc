@@ -298,7 +298,7 @@ void Uploader::StartFullBackupIfDue() {
   full_backup_revision_ = Load(context_.node->revision);
   parts_.hold->Require(session_ ? std::min(session_->tip.step.revision, full_backup_revision_)
                                 : full_backup_revision_);
-  full_backup_ = std::make_unique<FullBackup>(&context_, parts_.hold, newest_time_ms_ + 1);
+  full_backup_ = std::make_unique<FullBackup>(&context_, newest_time_ms_ + 1);
 }
 
 std::string Uploader::AdoptFullBackup() {
