@@ -22,8 +22,9 @@ SharedBytes SharedBytes::Copy(std::string_view bytes) {
 }
 
 void SharedBytes::Unref() {
-  if (block_ == nullptr) return;
-  if (block_->references.fetch_sub(1, std::memory_order_acq_rel) == 1) {
+  // The only holder needs no atomic write, which would wait for all of this thread's pending stores.
+  if (block_->references.load(std::memory_order_acquire) == 1 ||
+      block_->references.fetch_sub(1, std::memory_order_acq_rel) == 1) {
     block_->~Block();
     ::operator delete(block_);
   }

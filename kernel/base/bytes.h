@@ -37,7 +37,9 @@ class SharedBytes {
     std::swap(block_, other.block_);
     return *this;
   }
-  ~SharedBytes() { Unref(); }
+  ~SharedBytes() {
+    if (block_ != nullptr) Unref();
+  }
 
   bool has_value() const { return block_ != nullptr; }
   size_t size() const { return block_ == nullptr ? 0 : block_->size; }
