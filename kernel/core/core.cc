@@ -64,6 +64,7 @@ bool Core::TakeInbox() {
     return Take(item);
   };
   inbox_.Read(take, IsUrgentNode);
+  if (has_reads) self_.background->NoteRequests();
   return has_reads && !has_others;
 }
 
@@ -90,6 +91,8 @@ bool Core::Turn(uint64_t now_ns) {
   if (!failed()) port_.BeginTurn(self_.config.steps.append_bytes_per_turn);
   const bool is_reads_only = TakeInbox();
   service_.TakeWaiting();
+  if (inbox_.is_waiting() || service_.intake.size() != 0) self_.background->NoteWaiting();
+  self_.background->Update();
   if (!failed() && raft_ != nullptr) {
     service_.proposals.Flush();
     service_.reads.Ask();
@@ -99,7 +102,7 @@ bool Core::Turn(uint64_t now_ns) {
     const size_t read_keys = self_.config.steps.read_keys_per_turn;
     service_.reads.Run(writes != 0 && writes <= kSmallKeysMax ? read_keys / 8 + 1 : read_keys);
     // Reads alone change nothing that the rest looks at: a lone one would wait for all of it.
-    next_turn_.has_more = (!is_reads_only || next_turn_.has_more) && StepAll();
+    next_turn_.has_more = (self_.background->TakeRefusal() || !is_reads_only || next_turn_.has_more) && StepAll();
     next_turn_.has_more |= service_.is_due() || next_turn_.pacer.IsDue(*raft_, now_ns) || port_.has_waiting();
   }
   if (failed() && !mutant::Is(mutant::kFailedCoreIsSilent)) service_.EndAll();
@@ -136,8 +139,8 @@ bool Core::StepStore() {
     sweep.Step([this](int32_t code, const std::string& error) { damage_.OnReadError(code, error); });
   const bool is_held = checkpointer_.index().is_within_key();
   const bool may_compact = !service_.reads.KeepsHistory() && !sweep.is_active() && !is_held;
-  const bool has_more = may_compact && compaction_.Step();
-  return (!is_damaged && checkpointer_.index().Step()) || has_more;
+  const bool has_more = may_compact && checkpointer_.StepCompaction();
+  return (!is_damaged && checkpointer_.index().Step(checkpointer_.IsCompactionOverdue())) || has_more;
 }
 
 void Core::DrainRaft() {
