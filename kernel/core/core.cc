@@ -139,8 +139,10 @@ bool Core::StepStore() {
     sweep.Step([this](int32_t code, const std::string& error) { damage_.OnReadError(code, error); });
   const bool is_held = checkpointer_.index().is_within_key();
   const bool may_compact = !service_.reads.KeepsHistory() && !sweep.is_active() && !is_held;
-  const bool has_more = may_compact && checkpointer_.StepCompaction();
-  return (!is_damaged && checkpointer_.index().Step(checkpointer_.IsCompactionOverdue())) || has_more;
+  // A physical compaction and a hash are requests that wait for the compaction, so it does not yield to others.
+  const bool is_overdue = checkpointer_.IsCompactionOverdue() || service_.wants_store();
+  const bool has_more = may_compact && checkpointer_.StepCompaction(is_overdue);
+  return (!is_damaged && checkpointer_.index().Step(is_overdue)) || has_more;
 }
 
 void Core::DrainRaft() {

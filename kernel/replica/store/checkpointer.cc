@@ -48,13 +48,10 @@ bool Checkpointer::IsCompactionOverdue() const {
          (quota != 0 && live_bytes_ >= quota / 4 * 3);
 }
 
-bool Checkpointer::MayCompact() {
-  return IsCompactionOverdue() || parts_.self->background->Admit(WorkKind::kCompaction);
-}
-
-bool Checkpointer::StepCompaction() {
+bool Checkpointer::StepCompaction(bool is_overdue) {
   Compaction& compaction = *parts_.compaction;
-  if (!parts_.state->mvcc->compacting() || !MayCompact()) return false;
+  if (!parts_.state->mvcc->compacting()) return false;
+  if (!is_overdue && !parts_.self->background->Admit(WorkKind::kCompaction)) return false;
   const uint64_t steps = compaction.index_step_count();
   const bool has_more = compaction.Step();
   const uint64_t keys = (compaction.index_step_count() - steps) * parts_.self->config.steps.compact_keys_per_turn;
@@ -92,7 +89,8 @@ bool Checkpointer::IsDue(bool is_wanted) {
   const bool has_waited = now_ms >= unwritten_since_ms_ + kWriteAfterMs;
   const bool is_large = state->changes.bytes() >= kStoreBatchBytes || state->changes.size() >= kStoreBatchOps;
   // Every batch takes deletes along, so they keep up with the writes. The budget pays for additional batches.
-  return is_wanted || has_waited || is_large || (has_deletes && MayCompact());
+  if (is_wanted || has_waited || is_large) return true;
+  return has_deletes && (IsCompactionOverdue() || self->background->Admit(WorkKind::kCompaction));
 }
 
 void Checkpointer::Seal() {

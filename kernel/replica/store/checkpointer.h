@@ -75,8 +75,8 @@ class Checkpointer {
   }
   // Returns whether the compaction must no longer yield to requests, because it is old or the quota is near.
   bool IsCompactionOverdue() const;
-  // Runs a slice of the index's compaction if the background budget allows it. Returns whether more is due at once.
-  bool StepCompaction();
+  // Runs a slice of the index's compaction if it is overdue or the budget allows it. Returns whether more is due.
+  bool StepCompaction(bool is_overdue);
   // Applied, and not in the engine yet.
   size_t unstored_bytes() const { return parts_.state->changes.bytes() + writing_bytes_; }
 
@@ -99,7 +99,6 @@ class Checkpointer {
     bool has_deletes = false;
   };
   bool IsDue(bool is_wanted);
-  bool MayCompact();
   void Seal();
   void Write();
   void OnWritten(const Applied& applied);
