@@ -86,6 +86,15 @@ std::optional<std::vector<std::string>> Convert(const OptionType& type, const Ra
   return std::nullopt;
 }
 
+// A supplied text, such as a path, is never read as TOML.
+RawValue ReadSuppliedValue(const OptionType& type, const std::string& text) {
+  if (type.kind == OptionType::Kind::kInt) return ReadValueText(type, text);
+  RawValue value;
+  value.kind = RawValue::Kind::kString;
+  value.text = text;
+  return value;
+}
+
 }  // namespace
 
 RawValue ReadValueText(const OptionType& type, std::string_view text) {
@@ -248,11 +257,8 @@ Options CheckSection(const RawSection& section, std::span<const kw_config_field>
     }
     RawValue fallback;
     const auto given = supplied.find(field.key);
-    if (set == nullptr && given != supplied.end() && type->kind == OptionType::Kind::kInt) {
-      fallback = ReadValueText(*type, given->second);
-    } else if (set == nullptr && given != supplied.end()) {
-      fallback.kind = RawValue::Kind::kString;
-      fallback.text = given->second;
+    if (set == nullptr && given != supplied.end()) {
+      fallback = ReadSuppliedValue(*type, given->second);
     } else if (set == nullptr && field.fallback != nullptr) {
       fallback = ReadValueText(*type, field.fallback);
     } else if (set == nullptr) {

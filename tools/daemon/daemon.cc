@@ -324,7 +324,11 @@ class Daemon {
     return node.started_empty() && __atomic_load_n(&node.state()->member_id, __ATOMIC_RELAXED) == 0;
   }
 
-  void ConnectGate(admission::Gate* gate, NodePresenter* presenter) {
+  void ConnectGate(admission::Gate* gate, const PluginSet& plugins, NodePresenter* presenter) {
+    for (const Options& options : plugins.PluginOptions()) {
+      const int64_t buffer_bytes = options.Number("client_buffer_bytes");
+      if (buffer_bytes > 0) gate->FitToClientBuffer(static_cast<uint64_t>(buffer_bytes));
+    }
     gate->node().SetMeter(gate);
     live_->SubscribeToRules(KW_RULE_LIMIT, [gate](const admission::Gate::Rules& rules) { gate->SetRules(rules); });
     presenter->AddRequestedField("top", [gate](std::string_view depth) { return gate->FormatTopJson(depth); });
@@ -350,7 +354,7 @@ class Daemon {
     core::Node node(std::move(core), deps, &clock_, &RealClock::ThreadCpuNs, config_.listen_peer_urls);
     if (CanAffordSpinning()) node.EnableSpinning();
     admission::Gate gate(&node, plugins->AdmissionPlugins(), &clock_, &metrics_);
-    ConnectGate(&gate, &presenter);
+    ConnectGate(&gate, *plugins, &presenter);
     identity_gate_.Close(node.state());
     if (!options_.ignores_cluster_settings) {
       services_.authenticators.SetGate([this] { return identity_gate_.TryOpen(); });

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "tools/daemon/admission/delay_queues.h"
 
+#include <algorithm>
+
 #include "keyway/slice.hpp"
 
 namespace keyway::admission {
@@ -25,10 +27,14 @@ void DelayQueues::Reschedule(Queues::iterator queue, uint64_t due_ns) {
   schedule_.emplace(due_ns, queue->first);
 }
 
+void DelayQueues::FitToClientBuffer(uint64_t buffer_bytes) {
+  bytes_max_ = std::min(bytes_max_, buffer_bytes / 8 * 3);
+}
+
 bool DelayQueues::HasMemoryFor(const Candidate& candidate) const {
   constexpr uint64_t kSmallBytesMax = 32U << 10;
   constexpr size_t kSmallRequestsAlways = 8;
-  if (size_ == 0 || bytes_ + candidate.request_bytes <= kBytesMax) return true;
+  if (size_ == 0 || bytes_ + candidate.request_bytes <= bytes_max_) return true;
   if (candidate.request_bytes > kSmallBytesMax) return false;
   const auto queue = queues_.find(MakeKey(candidate));
   return queue == queues_.end() ||

@@ -36,10 +36,12 @@ struct Candidate {
 class DelayQueues {
  public:
   static constexpr size_t kRequestsMax = 65536;
-  // A delayed request stays in the API plugin's buffer, which all clients share. This is 3/8 of that buffer's default.
+  // A delayed request stays in the API plugin's buffer, which all clients share.
   static constexpr uint64_t kBytesMax = 96U << 20;
 
-  // Returns whether the candidate fits into kBytesMax. A few small requests of each connection always do.
+  // Lowers the memory for delayed requests to 3/8 of an API plugin's buffer.
+  void FitToClientBuffer(uint64_t buffer_bytes);
+  // Returns whether the candidate fits into that memory. A few small requests of each connection always do.
   [[nodiscard]] bool HasMemoryFor(const Candidate& candidate) const;
 
   // `due_ns` applies if the queue was empty. A `queue_requests_max` of 0 means no limit. If there is no room, this returns
@@ -59,6 +61,7 @@ class DelayQueues {
     return schedule_.empty() ? UINT64_MAX : schedule_.begin()->first;
   }
   [[nodiscard]] size_t size() const { return size_; }
+  [[nodiscard]] uint64_t bytes_max() const { return bytes_max_; }
   // Returns the number of requests in each shared queue, by the number that the plugin gave it.
   [[nodiscard]] std::map<uint64_t, size_t> CountByQueue() const;
 
@@ -89,6 +92,7 @@ class DelayQueues {
   std::set<std::pair<uint64_t, Key>> schedule_;
   size_t size_ = 0;
   uint64_t bytes_ = 0;
+  uint64_t bytes_max_ = kBytesMax;
 };
 
 }  // namespace keyway::admission

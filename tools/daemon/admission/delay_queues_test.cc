@@ -44,6 +44,14 @@ TEST_F(DelayQueuesTest, ConnectionsTakeTurns) {
   EXPECT_EQ(queues_.next_due_ns(), UINT64_MAX);
 }
 
+TEST_F(DelayQueuesTest, ASmallClientBufferLowersTheMemory) {
+  AddRequest("a", 1, 10);
+  queues_.FitToClientBuffer(32U << 20);
+  queues_.FitToClientBuffer(1U << 30);
+  EXPECT_TRUE(queues_.HasMemoryFor({.request = &requests_.front(), .request_bytes = 12U << 20}));
+  EXPECT_FALSE(queues_.HasMemoryFor({.request = &requests_.front(), .request_bytes = 13U << 20}));
+}
+
 TEST_F(DelayQueuesTest, RequestsWithoutAQueueWaitAlone) {
   AddRequest("a", 0, 30);
   AddRequest("b", 0, 10);

@@ -173,7 +173,7 @@ void Gate::HoldOrRefuse(Candidate candidate, uint64_t now_ns, const Decision& de
   std::string text(decision.error.text, strnlen(decision.error.text, sizeof decision.error.text));
   if (!has_memory) {
     text = absl::StrCat("rate limit exceeded: the requests that this member is delaying already take ",
-                        DelayQueues::kBytesMax >> 20, " MiB. Send fewer or smaller requests");
+                        queues_.bytes_max() >> 20, " MiB. Send fewer or smaller requests");
   } else if (text.empty()) {
     text = absl::StrCat("the admission plugin ", plugin.id,
                         decision.code == KW_OK ? " is delaying too many requests. Send fewer requests"

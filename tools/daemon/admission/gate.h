@@ -40,6 +40,8 @@ class Gate final : public core::UsageMeter {
   Gate(const Gate&) = delete;
   Gate& operator=(const Gate&) = delete;
 
+  // [control] Call it before Start(), with the `client_buffer_bytes` of each API plugin.
+  void FitToClientBuffer(uint64_t buffer_bytes) { queues_.FitToClientBuffer(buffer_bytes); }
   // [control] Call it after Node::Start(). The rules that the node has loaded are in force when it returns.
   void Start();
   // [control] Call it before the API plugins stop. Requests that wait, or would have to, fail as the node is stopping.
