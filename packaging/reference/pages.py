@@ -87,6 +87,8 @@ def describe_type(text: str) -> str:
 
 
 def describe_default(option: Option) -> str:
+    if "The node derives the default" in option.help:
+        return "derived"
     if option.is_set_by_node:
         return "set by the node"
     return "required" if option.default is None else code(option.default) or "empty"

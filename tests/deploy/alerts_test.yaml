@@ -41,6 +41,10 @@ tests:
       - {series: 'keyway_tls_certificate_expiry_timestamp_seconds{job="keyway", instance="a"}', values: 2000000x120}
       - {series: 'keyway_tls_files_rejected{job="keyway", instance="a"}', values: 0x120}
       - {series: 'keyway_audit_failing{job="keyway", instance="a"}', values: 0x120}
+      - {series: 'keyway_thread_cpu_seconds_total{job="keyway", instance="a", thread="kw-core"}', values: 0+40x120}
+      - {series: 'keyway_thread_cpu_wait_seconds_total{job="keyway", instance="a", thread="kw-core"}', values: 0+10x120}
+      - {series: 'keyway_thread_cpu_seconds_total{job="keyway", instance="a", thread="kw-sweep"}', values: 0+60x120}
+      - {series: 'keyway_thread_cpu_wait_seconds_total{job="keyway", instance="a", thread="kw-sweep"}', values: 0+0x120}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[2h])', eval_time: 2h, exp_samples: []}
 
@@ -69,6 +73,8 @@ tests:
       - {series: 'keyway_tls_certificate_expiry_timestamp_seconds{job="keyway", instance="b"}', values: 1000000x90}
       - {series: 'keyway_tls_files_rejected{job="keyway", instance="b"}', values: 1x90}
       - {series: 'keyway_audit_failing{job="keyway", instance="b"}', values: 1x90}
+      - {series: 'keyway_thread_cpu_seconds_total{job="keyway", instance="b", thread="api-etcd/0"}', values: 0+45x90}
+      - {series: 'keyway_thread_cpu_wait_seconds_total{job="keyway", instance="b", thread="api-etcd/0"}', values: 0+12x90}
       - {series: 'keyway_cluster_conflict{job="keyway", instance="b"}', values: 1x90}
       - {series: 'keyway_site_lag_seconds{job="keyway", instance="b", site="west"}', values: 90x90}
       - {series: 'keyway_site_lag_revisions{job="keyway", instance="b", site="west"}', values: 1234x90}
@@ -94,6 +100,7 @@ tests:
           - {labels: '{alertname="KeywayClientRefused"}', value: 1}
           - {labels: '{alertname="KeywayPrefixNearQuota"}', value: 1}
           - {labels: '{alertname="KeywayDiskNearlyFull"}', value: 1}
+          - {labels: '{alertname="KeywayThreadSaturated"}', value: 1}
           - {labels: '{alertname="KeywayBackupTooOld"}', value: 1}
           - {labels: '{alertname="KeywayBackupBehind"}', value: 1}
           - {labels: '{alertname="KeywayBackupGap"}', value: 1}

@@ -151,6 +151,7 @@ monitoring:
   prometheusRule: {enabled: false, labels: {}}
   dashboard: {enabled: false, labels: {grafana_dashboard: "1"}}
 
+# Each member derives its threads, cache and client buffer from the limits, or without limits from the node's size.
 resources:
   requests: {cpu: 100m, memory: 256Mi}
 

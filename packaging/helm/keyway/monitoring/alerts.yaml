@@ -121,6 +121,16 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Less than 10% of the {{ $labels.section }} disk of {{ $labels.instance }} is free."
+      - alert: KeywayThreadSaturated
+        # Each of these names belongs to one thread. Waiting includes the time in which a CPU limit throttles it.
+        expr: |-
+          rate(keyway_thread_cpu_seconds_total{job=~".*keyway.*", thread=~"kw-(core|apply|log|store|tcp)|api-etcd/.*"}[5m])
+          + rate(keyway_thread_cpu_wait_seconds_total{job=~".*keyway.*"}[5m]) > 0.9
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The thread {{ $labels.thread }} of {{ $labels.instance }} is saturated."
+          description: "Run: keywayctl doctor"
       - alert: KeywayBackupTooOld
         expr: time() - max by (namespace, job) (keyway_backup_last_success_timestamp_seconds{job=~".*keyway.*"}) > 86400
         for: 1h

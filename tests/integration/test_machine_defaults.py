@@ -1,0 +1,145 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Defaults that follow the CPU and memory limits, the threads' busy time, and doctor's findings about it."""
+
+import concurrent.futures
+import json
+import os
+import re
+import subprocess
+import threading
+import tomllib
+
+import pytest
+
+from harness import paths
+from harness.client import rpc
+from harness.cluster import wait_until
+from harness.console_api import send
+from harness.versions import run_ctl
+
+API = 'plugin = "api-etcd"'
+MINIMAL = f'[node]\nname = "a"\n[cluster.members]\na = "http://127.0.0.1:2380"\n[[api]]\n{API}\n'
+
+
+def check_config(tmp_path, cpus, memory, text=MINIMAL):
+    (tmp_path / "keyway.toml").write_text(text)
+    command = [paths.KEYWAYD, "--check-config", "--config", "keyway.toml"]
+    environment = os.environ | {"KEYWAY_CPU_LIMIT": cpus, "KEYWAY_MEMORY_LIMIT": memory}
+    return subprocess.run(
+        command, env=environment, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False
+    )
+
+
+def read_sizes(done):
+    assert done.returncode == 0, done.stderr
+    config = tomllib.loads(done.stdout)
+    return config["api"][0]["io_threads"], config["cache"]["bytes"], config["api"][0]["client_buffer_bytes"]
+
+
+def list_findings(node):
+    command = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "doctor", "-w", "json"]
+    return json.loads(subprocess.run(command, capture_output=True, timeout=60, check=False).stdout)
+
+
+@pytest.mark.parametrize(
+    ("cpus", "memory", "sizes"),
+    [
+        ("0.01", "32MiB", (1, "4MiB", "16MiB")),
+        ("0.5", "256MiB", (1, "16MiB", "32MiB")),
+        ("3.9", "1GiB", (1, "64MiB", "128MiB")),
+        ("4", "4GiB", (2, "64MiB", "256MiB")),
+        ("8", "32GiB", (4, "512MiB", "1024MiB")),
+        ("384", "4TiB", (8, "1024MiB", "1024MiB")),
+    ],
+)
+def test_the_defaults_follow_the_limits(tmp_path, cpus, memory, sizes):
+    done = check_config(tmp_path, cpus, memory)
+    assert read_sizes(done) == sizes
+    assert f"io_threads = {sizes[0]}  # default" in done.stdout
+
+
+def test_configured_values_win_even_if_they_equal_the_fixed_defaults(tmp_path):
+    text = MINIMAL + 'io_threads = 1\nclient_buffer_bytes = "256MiB"\n[cache]\nbytes = "64MiB"\n'
+    assert read_sizes(check_config(tmp_path, "16", "64GiB", text)) == (1, "64MiB", "256MiB")
+
+
+@pytest.mark.parametrize(
+    ("cpus", "memory", "message"),
+    [
+        ("500m", "", "KEYWAY_CPU_LIMIT: expected a number"),
+        ("nan", "", "KEYWAY_CPU_LIMIT: expected a number"),
+        ("0", "", "KEYWAY_CPU_LIMIT: expected a number"),
+        ("", "8G", "KEYWAY_MEMORY_LIMIT: expected a size"),
+        ("", "512", "KEYWAY_MEMORY_LIMIT: expected a size"),
+    ],
+)
+def test_a_malformed_limit_is_refused(tmp_path, cpus, memory, message):
+    done = check_config(tmp_path, cpus, memory)
+    assert done.returncode == 2 and message in done.stderr
+
+
+def test_the_cpu_affinity_is_a_limit(make_cluster):
+    cluster = make_cluster(1, start=False, of="keyway", tls="0")
+    cluster.one.wrapper = ["env", "KEYWAY_CPU_LIMIT=", "taskset", "-c", str(min(os.sched_getaffinity(0)))]
+    cluster.start()
+    assert 0 < cluster.one.metric("keyway_cpu_limit_cores") <= 1
+
+
+def test_members_of_different_sizes_form_one_cluster(make_cluster):
+    cluster = make_cluster(
+        3, start=False, of="keyway", tls="0", limits=["[limits]", 'request_bytes_max = "3MiB"']
+    )
+    small, large, _ = cluster
+    small.wrapper = ["env", "KEYWAY_CPU_LIMIT=0.5", "KEYWAY_MEMORY_LIMIT=128MiB"]
+    large.wrapper = ["env", "KEYWAY_CPU_LIMIT=8", "KEYWAY_MEMORY_LIMIT=32GiB"]
+    cluster.start()
+    assert "cpus=0.5 memory=128MiB io_threads=1 cache_bytes=8MiB client_buffer_bytes=16MiB" in small.log()
+    assert large.metric(re.escape('keyway_thread_cpu_seconds_total{thread="api-etcd/3"}')) >= 0
+
+    value = os.urandom((3 << 20) - 100)
+    small.client.KV.Put(rpc.PutRequest(key=b"large", value=value))
+    assert small.client.KV.Range(rpc.RangeRequest(key=b"large")).kvs[0].value == value
+    cluster.hashes_agree()
+    assert [each for each in list_findings(small) if "differ" in each["finding"]] == []
+
+    # A reload compares the file with the derived values, so an option that is added and removed needs no restart.
+    original = small.config_path.read_text()
+    small.config_path.write_text(original + '\n[cache]\nbytes = "64MiB"\n')
+    assert "Waiting for a restart: cache.bytes" in run_ctl(small.endpoint, "reload")
+    assert "name=cache.bytes old=8MiB new=64MiB" in small.log()
+    small.config_path.write_text(original)
+    assert "restart" not in run_ctl(small.endpoint, "reload")
+
+
+def test_doctor_names_a_thread_while_it_is_saturated(make_cluster):
+    cluster = make_cluster(1, start=False, of="keyway", tls="0")
+    node = cluster.one
+    config = node.config
+    node.config = lambda: config().replace("bcrypt_cost = 4", "bcrypt_cost = 11\nthreads = 1")
+    cluster.start()
+    node.client.Auth.UserAdd(rpc.AuthUserAddRequest(name="user", password="first"))
+    done = threading.Event()
+
+    def hash_passwords():
+        while not done.is_set():
+            node.client.Auth.UserChangePassword(
+                rpc.AuthUserChangePasswordRequest(name="user", password="next")
+            )
+
+    def is_named(findings):
+        return any("saturated thread: auth-password" in each["finding"] for each in findings)
+
+    def inspect():
+        return send(node.endpoint, "/v3/keyway/cluster/inspect", {}).json.get("findings", [])
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        clients = [pool.submit(hash_passwords) for _ in range(4)]
+        try:
+            wait_until("doctor names the thread", lambda: is_named(list_findings(node)), interval=0.5)
+            wait_until("the console names it too", lambda: is_named(inspect()), interval=0.5)
+        finally:
+            done.set()
+        for client in clients:
+            client.result()
+    wait_until("the finding ends with the load", lambda: not is_named(list_findings(node)), interval=0.5)
+    assert node.metric(re.escape('keyway_thread_cpu_seconds_total{thread="auth-password"}')) > 0
