@@ -1,0 +1,65 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Background work yields to requests, and still finishes on every member."""
+
+import hashlib
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+from harness.client import rpc
+from harness.cluster import wait_until
+
+SHARE = "keyway_background_share_percent"
+SCRUBS = "keyway_scrubs_completed_total"
+VALUE_BYTES = 100_000
+VALUE_COUNT = 40
+
+
+@contextmanager
+def keep_writing(node):
+    stop = threading.Event()
+
+    def write():
+        with node.connect() as client:
+            while not stop.is_set():
+                client.put(b"busy", b"value")
+
+    with ThreadPoolExecutor(1) as pool:
+        writer = pool.submit(write)
+        try:
+            yield
+        finally:
+            stop.set()
+        writer.result()
+
+
+def test_background_work_yields_to_writes_and_finishes(make_cluster):
+    cluster = make_cluster(3, check="cheap", check_options=['digest_interval = "200ms"'])
+    leader = cluster.leader()
+    for number in range(VALUE_COUNT):
+        revision = leader.client.put(b"key %d" % number, bytes(VALUE_BYTES)).header.revision
+
+    with keep_writing(leader):
+        wait_until("a reduced share", lambda: all(node.metric(SHARE) <= 25 for node in cluster))
+        scrubs = [node.metric(SCRUBS) for node in cluster]
+        leader.client.KV.Compact(rpc.CompactionRequest(revision=revision))
+        backup = b"".join(part.blob for part in leader.client.Maintenance.Snapshot(rpc.SnapshotRequest()))
+        wait_until(
+            "the compaction", lambda: all("finished scheduled compaction" in node.log() for node in cluster)
+        )
+        wait_until(
+            "the scrubs",
+            lambda: all(node.metric(SCRUBS) > count for node, count in zip(cluster, scrubs, strict=True)),
+        )
+
+    assert hashlib.sha256(backup[:-32]).digest() == backup[-32:]
+    assert leader.metric('keyway_background_bytes_total{kind="backup"}') >= VALUE_COUNT * VALUE_BYTES
+    assert all("state_damaged" not in node.log() for node in cluster)
+
+
+def test_an_idle_member_is_not_paced(make_cluster):
+    node = make_cluster(1).one
+    with keep_writing(node):
+        wait_until("a reduced share", lambda: node.metric(SHARE) <= 25)
+
+    wait_until("the full share", lambda: node.metric(SHARE) == 100)
