@@ -21,6 +21,7 @@ import argparse
 import concurrent.futures
 import contextlib
 import functools
+import io
 import json
 import os
 import pathlib
@@ -331,7 +332,10 @@ class Bench:
         limited_row = f"light beside limited {flood.name}, p99 ms"
         if side == "now":
             os.sync()  # Earlier data would otherwise slow down the baseline.
-            self.record("without", limited_row, fairness.measure_light(node)[1])
+            if baseline_ms := fairness.find_calm_p99(lambda: fairness.measure_light(node)):
+                self.record("without", limited_row, baseline_ms)
+            else:
+                print(f"    the disk stalled in every baseline for: {limited_row}", flush=True)
         capacity = fairness.measure_flood_alone(node, flood)
         median_ms, p99_ms, rate = fairness.measure_beside(node, flood)
         self.record(side, f"light beside {flood.name}, median ms", median_ms)
@@ -550,6 +554,14 @@ def describe_run(kinds):
     }
 
 
+def write_results(output, run, bench, scale):
+    """Prints the tables, writes everything measured so far, and returns the rows."""
+    rows = table(bench.results, "keyway", "etcd") + table(bench.results, "with", "without")
+    rows += table_of_builds(bench.results)
+    output.write_text(json.dumps({**run, "rows": rows, "trials": scale.describe_trials()}, indent=1))
+    return rows
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--quick", action="store_true", help="one short round, 100k keys: a look")
@@ -560,45 +572,50 @@ def main():
     parser.add_argument("--before", type=pathlib.Path, metavar="KEYWAYD", help="of another build, for the kind \"before\"")
     parser.add_argument("--more", type=int, default=6, help="rounds at most for its uncertain rows (default 6)")
     parser.add_argument("--publish", action="store_true", help="update docs/reference/benchmarks.md and README.md")
+    parser.add_argument("--output", type=pathlib.Path, default=paths.BUILD / "bench.json", metavar="FILE",
+                        help="where the results go (default build/bench.json)")  # fmt: skip
     ScaleGroups.add_arguments(parser)
     arguments = parser.parse_args()
     if "before" in arguments.kinds and not arguments.before:
         parser.error("--kinds before needs --before KEYWAYD")
     if "fairness" in arguments.only and "before" not in arguments.kinds:
         parser.error("the group fairness needs --kinds before --before KEYWAYD")
+    if arguments.start and ("kubernetes" not in arguments.only or {s.server for s in arguments.start} - {*arguments.kinds}):
+        parser.error("--start needs the group kubernetes in --only, and its servers in --kinds")
     rounds = arguments.rounds or (1 if arguments.quick or set(arguments.only) <= set(SCALE_GROUPS) else 3)
     if "etcd" in arguments.kinds:
         peers.etcd()
     run = describe_run(arguments.kinds)
     if arguments.before:  # A published command names no local path.
         run["command"] = run["command"].replace(str(arguments.before), "KEYWAYD")
+    run["command"] = run["command"].replace(str(arguments.output), "FILE")
     bench = Bench(arguments)
-    scale = ScaleGroups(arguments, bench.record)
     p50, p99 = sync_latency_us()
+    run |= {"cpus": os.cpu_count(), "kernel": platform.release(), "sync_us": [p50, p99],
+            "quick": arguments.quick, "rounds": rounds, "seconds": bench.seconds}  # fmt: skip
+
+    def save():
+        with contextlib.redirect_stdout(io.StringIO()):
+            write_results(arguments.output, run, bench, scale)
+
+    scale = ScaleGroups(arguments, bench.record, save)
     print(f"{os.cpu_count()} CPUs, {platform.release()}; fdatasync p50 {p50:.0f} us, p99 {p99:.0f} us")
     for round_number in range(rounds):
         for group in arguments.only:
-            print(f"  round {round_number + 1} of {rounds}: {group}")
+            print(f"  round {round_number + 1} of {rounds}: {group}", flush=True)
             # The order within the pair alternates, so that neither always meets the fresher disk.
             kinds = arguments.kinds if round_number % 2 == 0 else arguments.kinds[::-1]
             for kind in kinds:
                 getattr(scale if group in SCALE_GROUPS else bench, group)(kind)
+            save()
     bench.is_settling = True
     for round_number in range(arguments.more if "before" in arguments.kinds and not arguments.quick else 0):
         print(f"  round {rounds + round_number + 1}: what is uncertain", flush=True)
         for group in arguments.only:
             if group not in SCALE_GROUPS:
                 getattr(bench, group)("before")
-    rows = table(bench.results, "keyway", "etcd") + table(bench.results, "with", "without")
-    rows += table_of_builds(bench.results)
-    output = paths.BUILD / "bench.json"
-    output.write_text(
-        json.dumps(
-            {"cpus": os.cpu_count(), "kernel": platform.release(), "sync_us": [p50, p99],
-             "quick": arguments.quick, "rounds": rounds, "seconds": bench.seconds, **run, "rows": rows,
-             "trials": scale.describe_trials()}, indent=1,
-        )
-    )  # fmt: skip
+    output = arguments.output
+    rows = write_results(output, run, bench, scale)
     missed = [row["row"] for row in rows if row["verdict"] == "MISS"]
     print(f"\nwritten to {output}" + (f"; missed: {', '.join(missed)}" if missed else ""))
     measured = results.load(output)

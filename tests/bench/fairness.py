@@ -9,6 +9,7 @@ import dataclasses
 import json
 import time
 import urllib.request
+from collections.abc import Callable
 from typing import Any
 
 from harness import loadgen
@@ -19,6 +20,8 @@ FLOOD_PREFIX = "flood/"
 LIST_KEYS = 20_000
 RULES = 1000
 UNREACHED_LIMIT = 10**12
+BASELINE_ATTEMPTS = 5
+CALM_P99_PER_MEDIAN_MAX = 4
 
 
 @dataclasses.dataclass(frozen=True)
@@ -72,6 +75,20 @@ def measure_light(node: Any) -> tuple[float, float]:
         "latency_us"
     ]
     return latency_us["p50"] / 1000, latency_us["p99"] / 1000
+
+
+def find_calm_p99(measure: Callable[[], tuple[float, float]]) -> float | None:
+    """Returns the lowest p99 of at least two measurements, or None if the disk stalled in all of them.
+
+    A stall raises the p99 but not the median. A baseline that includes one would let any result pass.
+    """
+    results = [measure()]
+    for _ in range(BASELINE_ATTEMPTS - 1):
+        results.append(measure())
+        median_ms, p99_ms = min(result[0] for result in results), min(result[1] for result in results)
+        if p99_ms <= CALM_P99_PER_MEDIAN_MAX * median_ms:
+            return p99_ms
+    return None
 
 
 def measure_flood_alone(node: Any, flood: Flood) -> float:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Runs the Kubernetes workload of keyway-kubeload, and searches for the largest cluster that a server sustains."""
+"""Runs the Kubernetes workload of keyway-kubeload against a cluster, and judges the result."""
 
 import concurrent.futures
 import dataclasses
@@ -7,20 +7,26 @@ import json
 import os
 import pathlib
 import re
-import shutil
+import signal
 import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
+import thread_times
+import windows
+from long_run import LongRun
+from windows import Second, find_missed_limit
+
 from harness import paths
 from harness.cluster import DIE_WITH_PARENT, Cluster, Node, wait_until
 
 KUBELOAD = paths.BUILD / "bin" / "keyway-kubeload"
-WRITE_P99_MS_MAX = 100
-WATCH_LAG_P99_MS_MAX = 1000
 EXIT_NOT_SUSTAINED = 3
+NOT_COUNTED = "not counted: "
+LONGEST_RUN_FACTOR = 2  # A long run may wait this many times its duration for background work.
+SCRUB_BYTES_PER_SECOND = 10e6
 QUOTA_BYTES = 256 << 30
 # Nodes, pods, pod lives per second, API servers, and the bytes of a pod. Sizes between two rows are interpolated.
 ANCHORS = [
@@ -29,9 +35,6 @@ ANCHORS = [
     (100_000, 900_000, 500, 5, 10_000),
     (1_000_000, 1_000_000, 1_000, 5, 4_000),
 ]
-# The search tries these sizes, each about 1.4 times the previous one.
-SIZES = [n * scale // 100 for scale in (1, 16, 256) for n in (31_250, 43_750, 62_500, 87_500, 125_000, 175_000, 250_000, 350_000)]  # fmt: skip
-FIRST_GUESS = {"etcd": 1_250, "keyway": 10_000}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -65,12 +68,23 @@ class Workload:
     def writes_per_second(self) -> float:
         return self.nodes * (1 / 10 + 1 / 300) + 12 * self.pod_rate
 
+    @property
+    def live_bytes(self) -> int:
+        return (self.pods + self.nodes) * self.object_bytes + self.nodes * 600 + self.events * 800
+
+    @property
+    def bytes_per_second(self) -> float:
+        return (self.nodes / 300 + 6 * self.pod_rate) * self.object_bytes + self.writes_per_second * 600
+
     def estimate_disk_bytes(self) -> float:
         """Returns the space for one member: the live objects, two compaction intervals of history, and the log."""
-        live = (self.pods + self.nodes) * self.object_bytes + self.nodes * 600 + self.events * 800
-        large_writes = self.nodes / 300 + 6 * self.pod_rate
-        bytes_per_second = large_writes * self.object_bytes + self.writes_per_second * 600
-        return 1.3 * (live + 2 * self.compaction_interval_s * bytes_per_second) + (1 << 30)
+        return 1.3 * (self.live_bytes + 2 * self.compaction_interval_s * self.bytes_per_second) + (1 << 30)
+
+    def estimate_background_bytes(self, members: int) -> float:
+        """Returns the space for a continuous backup, and for what each member writes while its scrub holds a view."""
+        stored = self.live_bytes + 2 * self.compaction_interval_s * self.bytes_per_second
+        held = stored * min(1, self.bytes_per_second / SCRUB_BYTES_PER_SECOND)
+        return self.live_bytes + self.duration_s * self.bytes_per_second + members * held
 
     def arguments(self) -> list[str]:
         values = {
@@ -96,6 +110,8 @@ class Trial:
     nodes: int
     failure: str
     figures: dict[str, float] = dataclasses.field(default_factory=dict)
+    threads: dict[str, float] = dataclasses.field(default_factory=dict)  # The rows of thread_times.py.
+    long_run_s: float = 0  # The planned duration of a run with background work.
 
 
 def make_cluster(server: str, members: int, label: str, **options: Any) -> Cluster:
@@ -145,47 +161,121 @@ def wait_for_calm_disk() -> None:
             time.sleep(0.01)
 
 
+def follow_traffic(
+    load: subprocess.Popen[str], workload: Workload, stops_early: bool, long_run: LongRun | None
+) -> tuple[list[Second], dict[str, Any], bool]:
+    """Starts the traffic, and returns its seconds, its totals, and whether this function stopped it."""
+    assert load.stdin is not None and load.stdout is not None
+    load.stdin.close()
+    seconds: list[Second] = []
+    is_stopped = False
+    for line in map(json.loads, load.stdout):
+        if "second" not in line:
+            return seconds, line, is_stopped
+        if is_stopped:
+            continue
+        seconds.append(Second.parse(line))
+        is_stopped = stops_early and windows.is_lost(seconds, workload.writes_per_second)
+        is_stopped |= bool(long_run and long_run.error)
+        if is_stopped:
+            load.terminate()
+        elif long_run and len(seconds) >= workload.duration_s and not long_run.list_missing():
+            load.send_signal(signal.SIGUSR1)
+        if is_stopped or len(seconds) % windows.WINDOW_S == 0:
+            print(
+                f"    {windows.describe_last_window(seconds)}{long_run.describe() if long_run else ''}",
+                flush=True,
+            )
+    raise RuntimeError(f"keyway-kubeload exited with status {load.wait()} and without a report")
+
+
+def measure_traffic(
+    load: subprocess.Popen[str],
+    nodes: Sequence[Node],
+    workload: Workload,
+    stops_early: bool,
+    beside: Callable[[], None],
+    long_run: LongRun | None,
+) -> tuple[Trial, bool]:
+    """Returns a trial with its figures, and whether the traffic was stopped. The first node's threads are measured."""
+    cluster, pids = nodes[0].cluster, [node.pid for node in nodes]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        side_work = []
+        if long_run:
+            long_run.begin()
+            side_work = [
+                pool.submit(long_run.sample_until_over),
+                pool.submit(long_run.take_full_backup, nodes[0]),
+            ]
+        side_work.append(pool.submit(beside))
+        cpu_s, threads = sum(map(read_cpu_seconds, pids)), thread_times.read_thread_times(pids[0])
+        written, start = read_bytes_written(), time.monotonic()
+        try:
+            seconds, report, is_stopped = follow_traffic(load, workload, stops_early, long_run)
+        finally:
+            if long_run:
+                long_run.is_over.set()
+        elapsed_s = time.monotonic() - start
+        for work in side_work:
+            work.result()
+    if not all(node.alive() for node in nodes):
+        raise RuntimeError(f"a member exited under the load; see {cluster.log_directory}")
+    figures = summarize_report(report, elapsed_s) | {
+        "seconds": len(seconds),
+        "cores": (sum(map(read_cpu_seconds, pids)) - cpu_s) / elapsed_s / len(pids),
+        "heap_mib": max(read_process_figure(pid, "status", "RssAnon") for pid in pids) / 1024,
+        "disk_gb": max(measure_directory(node.data_dir) for node in nodes) / 1e9,
+        "disk_mb_per_second": (read_bytes_written() - written) / 1e6 / elapsed_s / len(pids),
+    }
+    # The seconds also show unfinished lists, and the totals also show what arrived after the last second.
+    for name, value in windows.summarize_seconds(seconds).items():
+        figures[name] = max(value, figures.get(name, 0))
+    figures |= long_run.summarize(seconds) if long_run else {}
+    times_us = thread_times.divide_times(
+        threads, thread_times.read_thread_times(pids[0]), report["write"]["count"]
+    )
+    rows = {} if cluster.kind == "etcd" else thread_times.make_rows(times_us)
+    return Trial(cluster.kind, len(cluster.nodes), workload.nodes, "", figures, rows), is_stopped
+
+
 def drive(
     nodes: Sequence[Node],
     workload: Workload,
     stops_early: bool,
     beside: Callable[[], None] = lambda: None,
     settle: Callable[[], None] = lambda: None,
+    long_run: LongRun | None = None,
 ) -> Trial:
     """Fills the store through `nodes`, and sends the traffic while `beside` runs. A wrong result raises an error."""
     cluster = nodes[0].cluster
-    trial = Trial(cluster.kind, len(cluster.nodes), workload.nodes, "")
-    command = make_command(nodes, [*workload.arguments(), *(["--stop-early"] if stops_early else [])])
-    pipe = subprocess.PIPE
+    trial, is_stopped = Trial(cluster.kind, len(cluster.nodes), workload.nodes, ""), False
+    longest_s = workload.duration_s * (LONGEST_RUN_FACTOR if long_run else 1)
+    command = make_command(nodes, dataclasses.replace(workload, duration_s=longest_s).arguments())
+    pipe, start = subprocess.PIPE, time.monotonic()
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as load:
-        assert load.stdout is not None
-        if load.stdout.readline():
-            settle()
-            pids = [node.pid for node in nodes]
-            cpu_s = sum(map(read_cpu_seconds, pids))
-            written = read_bytes_written()
-            start = time.monotonic()
-            with concurrent.futures.ThreadPoolExecutor() as pool:
-                side_work = pool.submit(beside)
-                output, errors = load.communicate("\n")
-                elapsed_s = time.monotonic() - start
-                side_work.result()
-            if not all(node.alive() for node in nodes):
-                raise RuntimeError(f"a member exited under the load; see {cluster.log_directory}")
-            written = read_bytes_written() - written
-            trial.figures = summarize_report(json.loads(output), elapsed_s) | {
-                "cores": (sum(map(read_cpu_seconds, pids)) - cpu_s) / elapsed_s / len(pids),
-                "heap_mib": max(read_process_figure(pid, "status", "RssAnon") for pid in pids) / 1024,
-                "disk_gb": max(measure_directory(node.data_dir) for node in nodes) / 1e9,
-                "disk_mb_per_second": written / 1e6 / elapsed_s / len(pids),
-            }
-        else:
-            _, errors = load.communicate()
+        assert load.stdout is not None and load.stderr is not None
+        try:
+            if load.stdout.readline():
+                if long_run:
+                    long_run.wait_until_fill_is_saved()
+                settle()
+                print(f"      the store was ready after {time.monotonic() - start:.0f} s", flush=True)
+                trial, is_stopped = measure_traffic(load, nodes, workload, stops_early, beside, long_run)
+        except BaseException:
+            load.kill()
+            raise
+        errors = load.stderr.read().strip()
     if load.returncode not in (0, EXIT_NOT_SUSTAINED):
         raise RuntimeError(
             f"keyway-kubeload failed against {cluster.kind} with status {load.returncode}: {errors}"
         )
-    trial.failure = errors.strip() or find_missed_limit(trial.figures)
+    trial.failure = errors if errors and not is_stopped else find_missed_limit(trial.figures)
+    if long_run and long_run.error:
+        trial.failure = NOT_COUNTED + long_run.error
+    elif long_run and not trial.failure and (missing := long_run.list_missing()):
+        trial.failure = f"{NOT_COUNTED}it lacks {', '.join(missing)}"
+    elif is_stopped and not trial.failure:
+        trial.failure = "too many writes of one window were slow"
     return trial
 
 
@@ -205,46 +295,6 @@ def summarize_report(report: dict[str, Any], elapsed_s: float) -> dict[str, floa
         "count_max_ms": report["count"]["max_us"] / 1000,
         "compactions": report["compactions"],
     }
-
-
-def find_missed_limit(figures: dict[str, float]) -> str:
-    if figures["write_p99_ms"] >= WRITE_P99_MS_MAX:
-        return f"the write p99 is not under {WRITE_P99_MS_MAX} ms"
-    if figures["watch_lag_p99_ms"] >= WATCH_LAG_P99_MS_MAX:
-        return f"the watch lag p99 is not under {WATCH_LAG_P99_MS_MAX} ms"
-    return ""
-
-
-def run_trial(server: str, members: int, workload: Workload, stops_early: bool) -> Trial:
-    paths.WORK.mkdir(parents=True, exist_ok=True)
-    needed, free = members * workload.estimate_disk_bytes(), shutil.disk_usage(paths.WORK).free
-    if needed > 0.95 * free:
-        failure = f"not run: it needs {needed / 1e9:.0f} GB of disk space, and {free / 1e9:.0f} GB are free"
-        trial = Trial(server, members, workload.nodes, failure)
-    else:
-        with make_cluster(server, members, f"bench-kubernetes-{server}", tls=True).start() as cluster:
-            trial = drive(
-                [cluster.leader(), *cluster.followers()], workload, stops_early, settle=wait_for_calm_disk
-            )
-    figures = " ".join(f"{name}={value:.4g}" for name, value in trial.figures.items())
-    print(
-        f"    {server:7} {workload.nodes:,} nodes: {trial.failure or 'sustained'}\n      {figures}",
-        flush=True,
-    )
-    return trial
-
-
-def search_largest(first_guess: int, try_size: Callable[[int], Trial]) -> list[Trial]:
-    """Doubles or halves the size until the outcome changes, and then tries the size in between."""
-    passed, failed, trials = -1, len(SIZES), []
-    index = SIZES.index(first_guess)
-    while failed - passed > 1:
-        trials.append(try_size(SIZES[index]))
-        if trials[-1].failure:
-            failed, index = index, max(index - 2, passed + 1)
-        else:
-            passed, index = index, min(index + 2, failed - 1)
-    return trials
 
 
 def measure_absence(workload: Workload, absence_s: float) -> dict[str, float]:

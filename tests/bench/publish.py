@@ -7,26 +7,17 @@ publish.py [RESULTS]    default: build/bench.json
 import pathlib
 import sys
 from collections.abc import Callable
-from typing import Any
 
+import publish_kubernetes
 from chart import draw_chart
 from results import Results, Row, format_median, format_number, load, select_figures
 
 PAGE = "docs/reference/benchmarks.md"
 CHART = "docs/reference/benchmarks.svg"
-LONG_SECTIONS = ("kubernetes", "absent", "join", "large", "level", "restore")
+LONG_SECTIONS = ("threads", "absent", "join", "large", "level", "restore")
 FEATURE_COLUMNS = {"restore": ("1,000,000 changes", "100,000 changes")}
-UNPUBLISHED_GROUPS = ("stalls",)  # Its rows mean something only beside those of another build.
-TRIAL_COLUMNS = {
-    "writes_per_second": "Writes/s",
-    "write_p99_ms": "Write p99, ms",
-    "watch_lag_p99_ms": "Watch lag p99, ms",
-    "list_max_s": "Longest list, s",
-    "cores": "Cores",
-    "heap_mib": "Heap, MiB",
-    "disk_gb": "Disk, GB",
-    "disk_mb_per_second": "Disk writes, MB/s",
-}
+# The rows of "stalls" mean something only beside those of another build. The Kubernetes sections come from the runs.
+UNPUBLISHED_GROUPS = ("stalls", "kubernetes")
 
 
 def format_spread(samples: list[float]) -> str:
@@ -54,22 +45,6 @@ def format_table(rows: list[Row], subject: str, baseline: str) -> list[str]:
     return format_columns(rows, columns)
 
 
-def format_trials(trials: list[dict[str, Any]]) -> list[str]:
-    if not trials:
-        return []
-    lines = ["", f"| Server | Members | Nodes | Result | {' | '.join(TRIAL_COLUMNS.values())} |"]
-    lines.append("| --- | ---: | ---: | --- |" + " ---: |" * len(TRIAL_COLUMNS))
-    for trial in sorted(trials, key=lambda trial: (trial["server"], trial["nodes"])):
-        figures = [
-            format_number(trial["figures"][name]) if trial["figures"] else "-" for name in TRIAL_COLUMNS
-        ]
-        result = " ".join((trial["failure"] or "sustained").replace("|", "/").split())
-        lines.append(
-            f"| {trial['server']} | {trial['members']} | {trial['nodes']:,} | {result} | {' | '.join(figures)} |"
-        )
-    return lines
-
-
 def format_sections(results: Results) -> dict[str, list[str]]:
     """Returns the page's sections for which the run has figures. Each long group has a section of its own.
 
@@ -90,7 +65,7 @@ def format_sections(results: Results) -> dict[str, list[str]]:
         )
         for name in LONG_SECTIONS
     }
-    tables["kubernetes"] += format_trials(results.trials)
+    tables |= publish_kubernetes.format_sections(results.trials)
     # The main table has the absolute figures.
     tables["features"] = format_columns(select(results.features, ""), {"With / without": format_ratio})
     if select_figures(results):
@@ -109,13 +84,21 @@ def format_sections(results: Results) -> dict[str, list[str]]:
     return {name: run + lines for name, lines in tables.items() if lines}
 
 
-def format_headlines(results: Results) -> list[str]:
-    lines = ["| One node | Keyway | etcd |", "| --- | ---: | ---: |"]
-    for figure, row in select_figures(results):
+def format_headlines(results: Results, readme: str) -> list[str]:
+    """Returns the README's table. The sustained sizes and the other rows can come from separate runs."""
+    old = readme.partition("<!-- benchmark results: begin -->\n")[2].partition("<!--")[0].splitlines()
+    sizes = {line.split("|")[1].strip(): line for line in old if publish_kubernetes.HEADLINE in line}
+    sizes |= publish_kubernetes.format_headlines(results.trials)
+    rows = [line for line in old[2:] if line.startswith("|") and publish_kubernetes.HEADLINE not in line]
+    source = old[-1:]
+    if figures := select_figures(results):
+        rows, source = [], [f"Measured with {results.versions} on {results.machine}."]
+    for figure, row in figures:
         if figure.is_headline:
             keyway, etcd = (f"{format_median(side)} {figure.unit}" for side in (row.subject, row.baseline))
-            lines.append(f"| {row.name} | {keyway} | {etcd} |")
-    return [*lines, "", f"Measured with {results.versions} on {results.machine}."]
+            rows.append(f"| {row.name} | {keyway} | {etcd} |")
+    header = ["| One member, unless stated | Keyway | etcd |", "| --- | ---: | ---: |"]
+    return [*header, *rows, *sorted(sizes.values()), "", *source]
 
 
 def replace_generated(path: pathlib.Path, sections: dict[str, list[str]]) -> str:
@@ -136,7 +119,9 @@ def publish(results: Results, root: pathlib.Path) -> list[str]:
     files = {PAGE: replace_generated(root / PAGE, sections)}
     if chart := draw_chart(results):
         files[CHART] = chart
-        files["README.md"] = replace_generated(root / "README.md", {"benchmark": format_headlines(results)})
+    if chart or results.trials:
+        headlines = format_headlines(results, (root / "README.md").read_text())
+        files["README.md"] = replace_generated(root / "README.md", {"benchmark": headlines})
     for name, text in files.items():
         (root / name).write_text(text)
     return list(files)

@@ -3,15 +3,19 @@
 
 import argparse
 import dataclasses
+import functools
 from collections.abc import Callable
 from typing import Any
 
+import kubernetes_search as search
 import kubernetes_workload as workloads
 import large_store
+import publish_kubernetes
 import restore_time
 import stalls
+import thread_times
 
-SCALE_GROUPS = ["kubernetes", "absent", "join", "large", "level", "stalls", "restore"]
+SCALE_GROUPS = ["kubernetes", "threads", "absent", "join", "large", "level", "stalls", "restore"]
 ABSENCE_S = 60
 ABSENCE_NODES = 20_000
 JOIN_KEYS = 1_000_000
@@ -23,22 +27,38 @@ def parse_count(text: str) -> int:
     return int(text)
 
 
+def parse_seconds(text: str) -> int:
+    if not text.isdecimal() or int(text) < 10:
+        raise argparse.ArgumentTypeError(f"expected a whole number of at least 10, got {text!r}")
+    return int(text)
+
+
 class ScaleGroups:
     """Each group is a method that measures one kind of server, and passes (column, row, value) to `record`."""
 
-    def __init__(self, arguments: argparse.Namespace, record: Callable[[str, str, float], None]) -> None:
+    def __init__(
+        self,
+        arguments: argparse.Namespace,
+        record: Callable[[str, str, float], None],
+        save: Callable[[], None],
+    ) -> None:
         self.arguments = arguments
         self.record = record
+        self.save = save
         self.compaction_interval_s = 15 if arguments.quick else 60
         self.trials: list[workloads.Trial] = []
 
     @staticmethod
     def add_arguments(parser: argparse.ArgumentParser) -> None:
-        parser.add_argument("--nodes", type=parse_count, nargs="+", metavar="N",
-                            help="Kubernetes cluster sizes to run, instead of searching for the largest")  # fmt: skip
-        parser.add_argument(
-            "--members", type=int, choices=[1, 3], default=3, help="members in the group kubernetes"
-        )
+        sizes = parser.add_mutually_exclusive_group()
+        sizes.add_argument("--nodes", type=parse_count, nargs="+", metavar="N",
+                           help="run one short Kubernetes trial at each of these sizes, instead of searching")  # fmt: skip
+        sizes.add_argument("--start", type=search.Start.parse, nargs="+", metavar="SERVER:MEMBERS=N[,N...]",
+                           help="run only the long Kubernetes runs of these servers, from these sizes downwards")  # fmt: skip
+        parser.add_argument("--members", type=int, nargs="+", choices=[1, 3], default=[3],
+                            help="members in the group kubernetes, without --start (default 3)")  # fmt: skip
+        parser.add_argument("--long-seconds", type=parse_seconds, default=publish_kubernetes.SUSTAINED_S, metavar="S",
+                            help="duration of a long run; a run under the default of 900 sustains no size")  # fmt: skip
         parser.add_argument(
             "--keys", type=parse_count, default=10_000_000, help="keys in the groups large, level and stalls"
         )
@@ -47,21 +67,55 @@ class ScaleGroups:
         return [dataclasses.asdict(trial) for trial in self.trials]
 
     def kubernetes(self, kind: str) -> None:
-        if kind == "before":
+        if kind == "before" or any(trial.server == kind for trial in self.trials):  # It needs only one round.
             return
-        sizes = self.arguments.nodes
+        starts = {start.members: start.sizes for start in self.arguments.start or [] if start.server == kind}
+        for members in starts if self.arguments.start else self.arguments.members:
+            try_short = functools.partial(self.try_size, kind, members, False)
+            if self.arguments.nodes:
+                for nodes in self.arguments.nodes:
+                    try_short(nodes)
+                continue
+            sizes = starts.get(members) or [search.search_largest(search.FIRST_GUESS[kind], try_short)]
+            if sizes != [0]:
+                search.step_down(sizes, functools.partial(self.try_size, kind, members, True))
+            self.record_sustained(kind, members)
+            self.save()
 
-        def try_size(nodes: int) -> workloads.Trial:
-            workload = workloads.Workload.for_nodes(nodes, self.compaction_interval_s)
-            return workloads.run_trial(kind, self.arguments.members, workload, stops_early=not sizes)
+    def try_size(self, server: str, members: int, is_long: bool, nodes: int) -> workloads.Trial:
+        seconds = self.arguments.long_seconds
+        workload = search.plan_long_run(nodes, seconds) if is_long else search.plan_short_trial(nodes)
+        self.trials.append(search.run_trial(server, members, workload, not self.arguments.nodes, is_long))
+        self.save()
+        return self.trials[-1]
 
-        if sizes:
-            self.trials += map(try_size, sizes)
-            return
-        trials = workloads.search_largest(workloads.FIRST_GUESS[kind], try_size)
-        self.trials += trials
-        if sustained := [trial.nodes for trial in trials if not trial.failure]:
-            self.record(kind, "kubernetes: largest sustained cluster, nodes", max(sustained))
+    def record_sustained(self, server: str, members: int) -> None:
+        trials = publish_kubernetes.select_trials(self.describe_trials(), server, members)
+        prefix = f"kubernetes: {publish_kubernetes.MEMBERS[members]}"
+        sustained = publish_kubernetes.find_sustained(trials)
+        if (
+            sustained
+            and server == "etcd"
+            and not publish_kubernetes.has_failed_above(trials, sustained["nodes"])
+        ):
+            print("    no ratio to etcd: it may sustain more, so start it from a larger size", flush=True)
+        elif sustained:
+            self.record(server, f"{prefix}, sustained nodes", sustained["nodes"])
+            figures = sustained["figures"]
+            for period in ("scrub", "backup"):
+                if {f"{period}_p99_ms", "quiet_p99_ms"} <= figures.keys():
+                    ratio = figures[f"{period}_p99_ms"] / figures["quiet_p99_ms"]
+                    self.record(server, f"{prefix}, write p99 during a {period} / without", ratio)
+        elif server == "keyway":
+            self.record(server, f"{prefix}, sustained nodes", 0)
+
+    def threads(self, kind: str) -> None:
+        for mode in ("put", "range") if kind == "keyway" else ():
+            with workloads.make_cluster(kind, 1, "bench-threads").start() as cluster:
+                for row, value in thread_times.measure_load(
+                    cluster.one, mode, 3 if self.arguments.quick else 10
+                ).items():
+                    self.record(kind, f"threads: {mode} 100x10, {row}", value)
 
     def absent(self, kind: str) -> None:
         if kind == "keyway":

@@ -88,11 +88,59 @@ def test_a_long_group_replaces_only_its_own_section(publish, tmp_path):
     assert publish(ROWS).returncode == 0
     readme = (tmp_path / "README.md").read_text()
     rows = [{"row": "large: 1,000 keys, count ms", "keyway": [2], "etcd": [], "ratio": None}]
-    trial = {"server": "etcd", "members": 3, "nodes": 5000, "failure": "not run: a|b", "figures": {}}
 
-    assert publish(rows, trials=[trial]).returncode == 0
+    assert publish(rows).returncode == 0
 
     page = (tmp_path / "docs/reference/benchmarks.md").read_text()
     assert "| large: 1,000 keys, count ms | 2 |\n" in page
-    assert "| etcd | 3 | 5,000 | not run: a/b | - |" in page
     assert "| put 100x10 per second | 2,000 " in page and (tmp_path / "README.md").read_text() == readme
+
+
+def make_trial(server, members, nodes, failure="", long_run_s=900):
+    figures = {
+        "seconds": 901,
+        "quiet_p99_ms": 10,
+        "quiet_seconds": 400,
+        "scrub_p99_ms": 14,
+        "scrub_seconds": 200,
+    }
+    names = {
+        "server": server,
+        "members": members,
+        "nodes": nodes,
+        "failure": failure,
+        "long_run_s": long_run_s,
+    }
+    return {**names, "figures": figures, "threads": {"kw-core cpu us": 40}}
+
+
+def test_separate_runs_publish_one_member_three_members_and_the_main_table(publish, tmp_path):
+    three = [
+        make_trial("keyway", 3, 28_000, "slow: a|b"),
+        make_trial("keyway", 3, 20_000),
+        make_trial("etcd", 3, 875),
+    ]
+
+    assert publish([], trials=three).returncode == 0
+    assert publish(ROWS).returncode == 0
+    assert publish([], trials=[make_trial("keyway", 1, 50_000)]).returncode == 0
+
+    readme, page = ((tmp_path / name).read_text() for name in COPIED)
+    for text in (readme, page):
+        assert text.count("one member | 50,000 or more | not measured |") == 1
+        assert text.count("three members | 20,000 | 875 or more |") == 1
+    assert "| Put throughput, 1,000 in flight | 2,000 ops/s |" in readme and "Sample CPU" in readme
+    assert "| Keyway | 28,000 | slow: a/b | 901 | - |" in page
+    assert "| A scrub | 200 | 14 | 1.40 |" in page and "| A full backup | too few |" in page
+    assert "| kw-core cpu us | 40 |" in page
+
+
+@pytest.mark.parametrize("long_run_s", [0, 899])
+def test_a_size_without_a_whole_long_run_is_not_published_as_sustained(publish, tmp_path, long_run_s):
+    rows = [{"row": "kubernetes: one member, sustained nodes", "keyway": [77_000], "etcd": [], "ratio": None}]
+
+    assert publish(rows, trials=[make_trial("keyway", 1, 77_000, long_run_s=long_run_s)]).returncode == 0
+
+    readme, page = ((tmp_path / name).read_text() for name in COPIED)
+    assert "| 77,000" not in readme and "one member | not measured | not measured |" in readme
+    assert page.count("| 77,000") == 1 and "| 77,000 | passed a short trial only |" in page

@@ -32,6 +32,8 @@ def test_every_watcher_receives_every_change(make_cluster):
     # A busy machine may miss the latency limits, but every request must succeed.
     assert trial.failure == workloads.find_missed_limit(trial.figures)
     assert trial.figures["watch_events"] > 3000 and trial.figures["lists"] == 3
+    assert trial.figures["seconds"] == 4 and trial.figures["worst_window_p99_ms"] > 0
+    assert trial.threads["kw-core cpu us"] > 0
 
 
 @pytest.mark.slow
@@ -47,16 +49,6 @@ def test_an_unplanned_change_fails_the_run(make_cluster, action):
 
     with pytest.raises(RuntimeError, match="a wrong value|differ from the|a wrong record"):
         workloads.drive([node], dataclasses.replace(SMALL, duration_s=1.5), stops_early=False, beside=change)
-
-
-@pytest.mark.parametrize("limit", [0, 312, 3_000, 20_000, 56_000, 10**7])
-def test_the_search_finds_the_largest_size(limit):
-    trials = workloads.search_largest(
-        20_000, lambda nodes: workloads.Trial("", 3, nodes, "" if nodes <= limit else "slow")
-    )
-
-    sustained = max((trial.nodes for trial in trials if not trial.failure), default=0)
-    assert sustained == max((size for size in workloads.SIZES if size <= limit), default=0)
 
 
 def test_the_workload_has_the_published_rates():
