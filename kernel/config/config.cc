@@ -93,7 +93,8 @@ constexpr kw_config_field kAutopilotFields[] = {
 };
 constexpr kw_config_field kCacheFields[] = {
     {"bytes", "bytes(1MiB..1TiB)", "64MiB",
-     "Memory for caching recently read or written records. The node derives the default from its memory limit."},
+     "Upper limit of the record cache, which grows as reads and watches miss it. "
+     "The node derives the default from its memory limit."},
 };
 constexpr kw_config_field kIndexFields[] = {
     {"checkpoint_after", "int(0..1000000000000)", "250000",

@@ -35,6 +35,7 @@ constexpr std::pair<std::string_view, const char*> kAdviceByThread[] = {
     {"kw-scan", kReadAdvice},
     {"kw-apply", "Writes miss the record cache. Raise [cache] bytes"},
     {"kw-log", kWriteAdvice},
+    {"log/flush", kWriteAdvice},
     {"kw-store", kWriteAdvice},
     {"kw-tcp", kPeerAdvice},
     {"kw-grpc", kPeerAdvice},
@@ -56,7 +57,8 @@ struct ThreadLoad {
 
 // No request waits for these threads, and they may use a whole CPU.
 bool IsBackgroundThread(const std::string& name) {
-  return name == "kw-sweep" || name.starts_with("kw-backup") || name.starts_with("rocksdb");
+  return name == "kw-sweep" || name.starts_with("kw-backup") || name.starts_with("rocksdb") ||
+         name == "lmdb/worker" || name == "log/segments";
 }
 
 std::string ShowPercent(double ratio) { return std::to_string(std::llround(ratio * 100)) + " %"; }
@@ -84,8 +86,8 @@ std::string AdviseOnThread(const ThreadLoad& thread, const std::vector<ThreadLoa
       return other.ServesConnections() && other.demand() < kSpareThreadRatio;
     });
     return has_spare
-               ? "Each connection uses one of the io_threads, and others have spare time. Spread the busiest "
-                 "clients over more connections"
+               ? "Each connection uses one of the io_threads, and others have spare time. "
+                 "Reconnect the busiest clients, or spread their requests over more connections"
                : "Raise [[api]] io_threads if the member has free CPUs, and restart it. Otherwise add CPUs, "
                  "or "
                  "spread the clients over more members";

@@ -86,8 +86,8 @@ def describe_type(text: str) -> str:
     )
 
 
-def describe_default(option: Option) -> str:
-    if "The node derives the default" in option.help:
+def describe_default(owner: str, option: Option) -> str:
+    if f"{owner}.{option.key}" in ("cache.bytes", "api-etcd.io_threads", "api-etcd.client_buffer_bytes"):
         return "derived"
     if option.is_set_by_node:
         return "set by the node"
@@ -99,9 +99,9 @@ def describe_option(option: Option) -> str:
     return marks[option.live] + prose(option.help)
 
 
-def option_table(options: list[Option]) -> str:
+def option_table(owner: str, options: list[Option]) -> str:
     rows = [
-        [code(each.key), describe_type(each.type), describe_default(each), describe_option(each)]
+        [code(each.key), describe_type(each.type), describe_default(owner, each), describe_option(each)]
         for each in options
     ]
     return (
@@ -112,10 +112,10 @@ def option_table(options: list[Option]) -> str:
 def render_options(interface: Interface) -> list[str]:
     blocks = ["## Node options"]
     for section, options in interface.kernel_options.items():
-        blocks += [f"### `[{section}]`", option_table(options)]
+        blocks += [f"### `[{section}]`", option_table(section, options)]
     blocks += ["## Plugin options", DESCRIPTIONS["pages"]["plugin-options"].strip()]
     for plugin, options in interface.plugin_options.items():
-        blocks += [f"### {plugin}", option_table(options)]
+        blocks += [f"### {plugin}", option_table(plugin, options)]
     return blocks
 
 

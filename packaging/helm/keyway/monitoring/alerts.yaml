@@ -124,7 +124,7 @@ groups:
       - alert: KeywayThreadSaturated
         # Each of these names belongs to one thread. Waiting includes the time in which a CPU limit throttles it.
         expr: |-
-          rate(keyway_thread_cpu_seconds_total{job=~".*keyway.*", thread=~"kw-(core|apply|log|store|tcp)|api-etcd/.*"}[5m])
+          rate(keyway_thread_cpu_seconds_total{job=~".*keyway.*", thread=~"kw-(core|apply|log|store|tcp)|log/flush|api-etcd/.*"}[5m])
           + rate(keyway_thread_cpu_wait_seconds_total{job=~".*keyway.*"}[5m]) > 0.9
         for: 10m
         labels: {severity: warning}
