@@ -28,6 +28,8 @@ void ReadRecords(const StorePlugin& store, const std::vector<mvcc::Revision>& re
     return;
   }
   constexpr size_t kGroup = 256, kFirstGroup = 4;
+  // Each group waits for the disk by itself, so the groups grow fast.
+  constexpr size_t kGrowth = 24;
   size_t bytes = 0;
   std::vector<char> keys(kGroup * mvcc::kRevisionKeyBytes);
   std::vector<kw_slice> key_slices(kGroup), values(kGroup);
@@ -39,7 +41,7 @@ void ReadRecords(const StorePlugin& store, const std::vector<mvcc::Revision>& re
     }
     // The engine may hold them all at a time: as many as fit if they are like the others, of which few say little.
     const size_t fitting =
-        at == 0 ? kFirstGroup : 1 + std::min((bytes_max - bytes) / (bytes / at + 1), 3 * at);
+        at == 0 ? kFirstGroup : 1 + std::min((bytes_max - bytes) / (bytes / at + 1), kGrowth * at);
     count = std::min({fitting, kGroup, revisions.size() - at});
     for (size_t i = 0; i < count; ++i) {
       char* key = &keys[i * mvcc::kRevisionKeyBytes];

@@ -41,6 +41,32 @@ TEST(ReadRecords, LargeOnesBehindSmallOnesDoNotPassTheBound) {
   for (size_t i = 0; i < found.records.size(); ++i) EXPECT_EQ(found.records[i].view(), stored[i].view());
 }
 
+TEST(ReadRecords, ReadsAChunkOfAListInTwoGets) {
+  struct Store {
+    SharedBytes record = mvcc::EncodeSealed({.key = "k", .value = "v"});
+    std::vector<size_t> gets;
+  } store;
+  std::vector<mvcc::Revision> revisions;
+  for (int64_t i = 0; i < 100; ++i) revisions.push_back({i, 0, mvcc::SealedChecksum(store.record)});
+  kw_plugin plugin{.self = &store};
+  kw_kv_store table{};
+  table.view_open = [](kw_plugin*, kw_kv_view**, kw_error*) -> int32_t { return KW_OK; };
+  table.view_close = [](kw_plugin*, kw_kv_view*) {};
+  table.get = [](kw_plugin* self, kw_kv_view*, uint32_t, const kw_slice*, size_t count, kw_slice* values,
+                 kw_error*) -> int32_t {
+    auto& own = *static_cast<Store*>(self->self);
+    own.gets.push_back(count);
+    for (size_t i = 0; i < count; ++i) values[i] = mvcc::WithSeal(own.record);
+    return KW_OK;
+  };
+
+  Records found;
+  ReadRecords({&plugin, &table}, revisions, 1 << 20, &found);
+
+  EXPECT_EQ(found.code, KW_OK) << found.error;
+  EXPECT_EQ(store.gets, (std::vector<size_t>{4, 96}));
+}
+
 TEST(ReadHistory, TellsTheLastRevisionThatLacksRecords) {
   const auto gap = [](const std::vector<mvcc::Revision>& found, int64_t from, int64_t to) {
     std::vector<mvcc::Change> changes;
