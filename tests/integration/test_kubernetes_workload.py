@@ -12,6 +12,7 @@ from harness.client import rpc
 sys.path.insert(0, str(paths.ROOT / "tests/bench"))
 
 import kubernetes_workload as workloads  # noqa: E402
+from long_run import LongRun  # noqa: E402
 
 SMALL = workloads.Workload(
     nodes=2000,
@@ -49,6 +50,18 @@ def test_an_unplanned_change_fails_the_run(make_cluster, action):
 
     with pytest.raises(RuntimeError, match="a wrong value|differ from the|a wrong record"):
         workloads.drive([node], dataclasses.replace(SMALL, duration_s=1.5), stops_early=False, beside=change)
+
+
+@pytest.mark.slow
+def test_a_long_run_waits_for_missing_background_work_and_does_not_count():
+    workload = dataclasses.replace(SMALL, nodes=200, duration_s=4)
+    with workloads.make_cluster("keyway", 1, "kubernetes-long-run") as cluster:
+        long_run = LongRun(cluster, workload.duration_s, workload.compaction_interval_s)
+        trial = workloads.drive([cluster.start().one], workload, stops_early=False, long_run=long_run)
+
+    # The first scrub needs a minute, and a checkpoint needs more writes.
+    assert long_run.list_missing() == ["a whole scrub on every member", "an index checkpoint on every member"]
+    assert trial.figures["seconds"] >= 8 and trial.failure
 
 
 def test_the_workload_has_the_published_rates():
