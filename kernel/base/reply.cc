@@ -6,6 +6,7 @@
 #include <new>
 #include <utility>
 
+#include "kernel/base/prefetch.h"
 #include "kernel/base/reply_reaper.h"
 
 namespace keyway {
@@ -46,9 +47,7 @@ void* Reply::operator new(size_t bytes) {
     if (top == nullptr) return ::operator new(bytes);
   }
   void* const memory = std::exchange(top, top->next);
-  for (size_t at = 0; top != nullptr && at < sizeof(Reply); at += 64) {
-    __builtin_prefetch(reinterpret_cast<char*>(top) + at, 1);
-  }
+  if (top != nullptr) PrefetchBytes(top, sizeof(Reply));
   return memory;
 }
 

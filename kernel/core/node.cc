@@ -92,7 +92,11 @@ void Node::Run() {
 }
 
 void Node::WaitForWork() {
-  if (maybe_spinner_.has_value()) maybe_spinner_->Spin(core_->pending_writes());
+  if (const raft::Raft* raft = core_->raft(); raft != nullptr && maybe_spinner_.has_value()) {
+    // The entries of other members' clients count as concurrent writes.
+    const size_t own = core_->pending_writes();
+    maybe_spinner_->Spin(own == 0 ? 0 : std::max<size_t>(own, raft->last_index() - raft->applied_index()));
+  }
   const uint64_t due_ns = core_->due_ns();
   if (due_ns == 0) return inbox_.Wait();
   if (const uint64_t now_ns = clock_->MonoNs(); now_ns < due_ns) inbox_.WaitFor(due_ns - now_ns);

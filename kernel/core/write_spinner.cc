@@ -1,10 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/core/write_spinner.h"
 
+#include <sched.h>
+#include <sys/resource.h>
+
 #include <algorithm>
-#include <thread>
 
 namespace keyway::core {
+
+bool YieldProcessor() {
+  rusage before{}, after{};
+  getrusage(RUSAGE_THREAD, &before);
+  sched_yield();
+  getrusage(RUSAGE_THREAD, &after);
+  return after.ru_nivcsw != before.ru_nivcsw;
+}
 
 void WriteSpinner::Spin(size_t pending_writes) {
   constexpr uint32_t kBackOffMax = 4096;
@@ -16,9 +26,7 @@ void WriteSpinner::Spin(size_t pending_writes) {
   }
   const uint64_t end_ns = clock_->MonoNs() + kSpinNsMax;
   do {
-    // On a contended processor this takes a whole time slice, which counts as a failure.
-    std::this_thread::yield();
-    if (clock_->MonoNs() >= end_ns) {
+    if (yield_() || clock_->MonoNs() >= end_ns) {
       waits_to_skip_ = back_off_ = std::min(2 * back_off_ + 1, kBackOffMax);
       return;
     }

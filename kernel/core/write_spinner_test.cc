@@ -9,6 +9,8 @@
 namespace keyway::core {
 namespace {
 
+bool is_processor_contended = false;
+
 // The test is its own clock. Time passes with each reading, and the write completes at a set time.
 class WriteSpinnerTest : public testing::Test, public Clock {
  public:
@@ -42,7 +44,7 @@ class WriteSpinnerTest : public testing::Test, public Clock {
   uint64_t now_ns_ = 0, done_ns_ = 0;
   InboxNode completion_;
   Inbox inbox_;
-  WriteSpinner spinner_{&inbox_, this};
+  WriteSpinner spinner_{&inbox_, this, [] { return is_processor_contended; }};
 };
 
 TEST_F(WriteSpinnerTest, SpinsOnlyForASequentialWriter) {
@@ -58,6 +60,12 @@ TEST_F(WriteSpinnerTest, BacksOffWhileWritesAreSlowAndRecovers) {
   EXPECT_LE(CountSpins(20'000, 1, kSlowNs), 20);
   CountSpins(5000, 1, kFastNs);
   EXPECT_EQ(CountSpins(10, 1, kFastNs), 10);
+}
+
+TEST_F(WriteSpinnerTest, BacksOffWhileTheProcessorIsContended) {
+  is_processor_contended = true;
+  EXPECT_LE(CountSpins(20'000, 1, kFastNs), 20);
+  is_processor_contended = false;
 }
 
 }  // namespace

@@ -4,21 +4,10 @@
 // requests applies each step one iteration before the next step follows its pointer.
 #pragma once
 
-#include <algorithm>
-#include <cstddef>
-
+#include "kernel/base/prefetch.h"
 #include "keyway/kernel.h"
 
 namespace keyway::core {
-
-inline void PrefetchBytes(const void* begin, size_t size) {
-  constexpr size_t kLineBytes = 64, kBytesMax = 512;  // The processor continues a longer run by itself.
-  if (size == 0) return;
-  size = std::min(size, kBytesMax);
-  const char* const bytes = static_cast<const char*>(begin);
-  for (size_t at = 0; at < size; at += kLineBytes) __builtin_prefetch(bytes + at);
-  __builtin_prefetch(bytes + size - 1);
-}
 
 // Returns the first operation of a transaction's success branch, or null for any other request.
 inline const kw_op* FindFirstOp(const kw_request& request) {

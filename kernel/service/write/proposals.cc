@@ -89,9 +89,9 @@ void Proposals::PrefetchAfter(uint64_t id) const {
   if (const kw_request* request = find_request(id + 3)) PrefetchBytes(request, sizeof(kw_txn_request));
   if (const kw_request* request = find_request(id + 2)) PrefetchFirstOp(*request);
   if (const kw_request* request = find_request(id + 1)) {
-    __builtin_prefetch(request->ctx, 1);  // The plugin's state, which done() usually writes.
-    __builtin_prefetch(request->caller.address.ptr);
-    if (const kw_op* op = FindFirstOp(*request)) __builtin_prefetch(op->key.ptr);
+    PrefetchLine(request->ctx);  // The plugin's state, which done() usually writes.
+    PrefetchLine(request->caller.address.ptr);
+    if (const kw_op* op = FindFirstOp(*request)) PrefetchLine(op->key.ptr);
   }
 }
 
