@@ -6,7 +6,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
-from harness.client import rpc
+from harness.client import Client, rpc
 from harness.cluster import wait_until
 
 SHARE = "keyway_background_share_percent"
@@ -20,7 +20,7 @@ def keep_writing(node):
     stop = threading.Event()
 
     def write():
-        with node.connect() as client:
+        with Client(node.endpoint, node.cluster.client_files) as client:
             while not stop.is_set():
                 client.put(b"busy", b"value")
 
