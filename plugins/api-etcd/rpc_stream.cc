@@ -105,6 +105,12 @@ void ChunkedReply::SendAndGoOn() {
 
 // ---- RangeStream ----------------------------------------------------------------------------------
 
+size_t RangeStreamHandler::GetChunkBytes(Stream* stream) {
+  constexpr size_t kBudgetPart = 32;  // A slow reader holds two chunks.
+  const Server& server = stream->io()->server();
+  return std::min({kChunkBytesMax, 2 * server.options.request_bytes_max(), server.bytes.total() / kBudgetPart});
+}
+
 Status RangeStreamHandler::Check(const RangeInfo&) const {
   if (key_.empty()) return FromDetail(KW_DETAIL_EMPTY_KEY);
   if (range_.sort_order > KW_ORDER_DESCEND || range_.sort_target > KW_SORT_VALUE) {
@@ -189,36 +195,50 @@ void RangeStreamHandler::OnCallDone(Call* call) {
 }
 
 void RangeStreamHandler::SendChunk(Call* call, bool is_last) {
-  kw_op_result result = call->reply->results[0];
-  result.count = is_last ? total_keys_ : 0;
-  if (!is_last) result.flags &= ~uint32_t{KW_RESULT_MORE};
+  const kw_op_result& chunk = call->reply->results[0];
+  const kw_slice* const end = chunk.records + chunk.record_count;
+  size_t chunk_bytes = 0;
+  bool needs_reply = false;
+  kw_op_result part = chunk;
+  do {
+    size_t bytes = 0;
+    for (part.record_count = 0; part.records + part.record_count != end; ++part.record_count) {
+      const size_t record_bytes = BytesFieldBytes(2, part.records[part.record_count].len);
+      if (bytes != 0 && bytes + record_bytes > kMessageBytesMax) break;
+      bytes += record_bytes;
+    }
+    needs_reply |= SendMessage(part, is_last && part.records + part.record_count == end);
+    part.records += part.record_count;
+    chunk_bytes += bytes;
+  } while (part.records != end && !stream_->is_finished());
+  if (needs_reply) stream_->body().Hold(std::exchange(call->reply, nullptr));
+  const size_t fitting_keys = static_cast<size_t>(chunk_keys_) * GetChunkBytes(stream_) / (chunk_bytes + 1);
+  chunk_keys_ = std::clamp<int64_t>(static_cast<int64_t>(fitting_keys), 1, std::min(2 * chunk_keys_, kChunkKeysMax));
+}
+
+bool RangeStreamHandler::SendMessage(kw_op_result part, bool is_last) {
+  part.count = is_last ? total_keys_ : 0;
+  if (!is_last) part.flags &= ~uint32_t{KW_RESULT_MORE};
   const EncodedHeader header(cluster_id_, member_id_, revision_, raft_term_,
                              stream_->io()->server().leader_id());
   const EncodedHeader* const maybe_header = is_last ? &header : nullptr;
-  const size_t inner_bytes = RangeResponseBytes(maybe_header, result);
+  const size_t inner_bytes = RangeResponseBytes(maybe_header, part);
   const size_t bytes = BytesFieldBytes(1, inner_bytes);
-  if (!stream_->CheckLength(bytes)) return;
+  if (!stream_->CheckLength(bytes)) return false;
   const auto encode = [&](auto& sink) {
     sink.Head(1, inner_bytes);
-    EncodeRangeResponse(sink, maybe_header, result);
+    EncodeRangeResponse(sink, maybe_header, part);
   };
   if (bytes <= kFlatResponseBytesMax || stream_->Compresses(bytes)) {
     FlatSink sink(stream_->BeginMessage(bytes));
     encode(sink);
     stream_->EndMessage();
-  } else {
-    stream_->BeginPieces(bytes);
-    BodySink sink(&stream_->body());
-    encode(sink);
-    stream_->body().Hold(call->reply);
-    call->reply = nullptr;
+    return false;
   }
-  const size_t wanted_bytes = std::min<size_t>(stream_->io()->server().options.request_bytes_max(), kChunkBytes);
-  if (bytes < wanted_bytes / 2) {
-    chunk_keys_ = std::min<int64_t>(chunk_keys_ * 2, 1 << 20);
-  } else if (bytes > wanted_bytes * 2) {
-    chunk_keys_ = std::max<int64_t>(chunk_keys_ / 2, 1);
-  }
+  stream_->BeginPieces(bytes);
+  BodySink sink(&stream_->body());
+  encode(sink);
+  return true;
 }
 
 // ---- LeaseKeepAlive -------------------------------------------------------------------------------

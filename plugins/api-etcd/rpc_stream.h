@@ -47,23 +47,27 @@ class ChunkedReply : public StreamHandler, public CallOwner {
   Call* maybe_call_ = nullptr;
 };
 
-// A range at one pinned revision. The size of a chunk in keys follows the size of the messages.
+// A range at one pinned revision. It is read in large chunks, since each one waits in the queues of three threads, and
+// sent in short messages, which clients can process in their CPU's cache. The next chunk is read while one is sent.
 class RangeStreamHandler final : public ChunkedReply {
  public:
-  explicit RangeStreamHandler(Stream* stream) : ChunkedReply(stream, kReadAheadBytes) {}
+  explicit RangeStreamHandler(Stream* stream) : ChunkedReply(stream, GetChunkBytes(stream)) {}
   void OnCallDone(Call* call) override;
 
  private:
   static constexpr int64_t kFirstChunkKeys = 10;
-  // A chunk has between half and twice this size, or less if max_request_bytes is less.
-  static constexpr size_t kChunkBytes = size_t{3} << 19;
-  // The kernel reads the next chunk while this much is unsent, so that reading and sending overlap.
-  static constexpr size_t kReadAheadBytes = size_t{2} << 20;
+  static constexpr int64_t kChunkKeysMax = 1 << 14;
+  static constexpr size_t kChunkBytesMax = size_t{3} << 20;
+  static constexpr size_t kMessageBytesMax = size_t{256} << 10;  // Unless a single record is larger.
 
+  // Returns the size that chunks approach.
+  static size_t GetChunkBytes(Stream* stream);
   void Start(kw_slice request) override;
   Status Check(const RangeInfo& info) const;
   void Ask() override;
   void SendChunk(Call* call, bool is_last);
+  // Returns whether the message refers to the records of `part`, whose reply the caller must then keep.
+  bool SendMessage(kw_op_result part, bool is_last);
 
   bool is_serializable_ = false;
   std::string key_;

@@ -34,7 +34,8 @@ def test_a_streamed_list_keeps_its_revision(follower):
 
     assert [(kv.key, kv.value) for chunk in chunks for kv in chunk.kvs] == list(OBJECTS.items())
     assert chunks[-1].count == len(OBJECTS)
-    assert max(chunk.ByteSize() for chunk in chunks) <= 3 << 20
+    assert max(chunk.ByteSize() for chunk in chunks) <= 257 << 10
+    assert [chunk.HasField("header") for chunk in chunks] == [False] * (len(chunks) - 1) + [True]
 
 
 def test_events_with_small_and_large_records(follower):
