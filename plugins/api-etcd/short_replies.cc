@@ -19,6 +19,9 @@
 namespace keyway::api_etcd {
 namespace {
 
+// The queue grows while the client does not read, and each reset of a queued stream searches it.
+constexpr size_t kQueuedRepliesMax = 1024;
+
 // `:status: 200` and `content-type: application/grpc`, in an HPACK encoding that does not use the dynamic table.
 constexpr std::string_view kReplyHeadBlock =
     "\x88\x0f\x10\x10"
@@ -48,9 +51,10 @@ uint8_t* Http2Session::AppendDataFrame(int32_t stream_id, uint8_t flags, size_t 
 }
 
 void Http2Session::QueueShortReply(Stream* stream) {
+  Changed();
+  if (short_replies_.streams.size() >= kQueuedRepliesMax) return stream->SubmitHead();
   short_replies_.streams.push_back(stream);
   stream->output = Stream::Output::kQueued;
-  Changed();
 }
 
 // Returns the number of DATA bytes written, which is `bytes_max` at most.

@@ -99,6 +99,14 @@ TEST_F(ShortReplies, FollowAChangeOfTheHeaderTableSize) {
   ExpectValues(&client, ids);
 }
 
+TEST_F(ShortReplies, ArriveInAnyNumber) {
+  Client client(api_.port());
+  std::vector<std::vector<int32_t>> rounds(40);
+  for (std::vector<int32_t>& ids : rounds) ids = OpenReads(&client);
+  api_.kernel().Resume();
+  for (const std::vector<int32_t>& ids : rounds) ExpectValues(&client, ids);
+}
+
 TEST_F(ShortReplies, SurviveResetsAtAnyMoment) {
   Client client(api_.port());
   nghttp2_session_set_local_window_size(client.raw(), NGHTTP2_FLAG_NONE, 0, 1 << 30);
