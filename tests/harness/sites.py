@@ -243,10 +243,10 @@ def run_ctl(nodes: Iterable[Any], *arguments: Any, code: int | None = 0) -> subp
 
 def read_sites(node: Any) -> dict[str, Any]:
     """Returns the output of `site status` by site name."""
-    return {
-        site["name"]: site
-        for site in json.loads(run_ctl([node], "site", "status", "-w", "json").stdout)["sites"]
-    }
+    result = run_ctl([node], "site", "status", "-w", "json", code=None)
+    if result.returncode != 0:  # The member may still be starting. wait_until() retries on this error.
+        raise ValueError(f"site status on {node.name} exited with {result.returncode}: {result.stderr}")
+    return {site["name"]: site for site in json.loads(result.stdout)["sites"]}
 
 
 def list_voters(node: Any) -> set[str]:

@@ -47,9 +47,12 @@ def test_background_work_yields_to_writes_and_finishes(make_cluster):
         wait_until(
             "the compaction", lambda: all("finished scheduled compaction" in node.log() for node in cluster)
         )
+        # A member rests for 50 times the duration of its previous scrub, which is long on a busy machine.
         wait_until(
             "the scrubs",
             lambda: all(node.metric(SCRUBS) > count for node, count in zip(cluster, scrubs, strict=True)),
+            timeout=240,
+            interval=0.1,
         )
 
     assert hashlib.sha256(backup[:-32]).digest() == backup[-32:]

@@ -98,7 +98,7 @@ def test_an_encrypted_chain_survives_compaction_and_a_crash(bucket, make_cluster
     node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"secret-key/0/1", range_end=b"secret-key/0/2"))
     compacted = compact_all(node, physical=True)
     held_hash = hash_at(node, compacted)
-    assert node.metric("keyway_backup_unsaved_revisions") == 6
+    wait_until("the lag is measured", lambda: node.metric("keyway_backup_unsaved_revisions") == 6)
     wait_until("the lag has an age", lambda: node.metric("keyway_backup_unsaved_seconds") >= 2)
     node.kill()
     node.start().wait_ready()
@@ -127,7 +127,8 @@ def test_an_idle_cluster_uploads_nothing_even_after_a_restart(make_cluster, to):
     )
 
     assert sorted(path.name for path in to.iterdir()) == names
-    assert "0 revisions and the changes of the last 0 s would be lost" in run_doctor(node)
+    nothing_lost = "0 revisions and the changes of the last 0 s would be lost"
+    wait_until("doctor reports no lag", lambda: nothing_lost in run_doctor(node))
 
 
 @pytest.mark.parametrize("size", [1, 3])
@@ -192,7 +193,9 @@ def test_beyond_the_budget_a_gap_is_reported_and_a_new_chain_starts(make_cluster
     compact_all(node)
 
     wait_until("the gap is reported", lambda: node.metric("keyway_backup_last_gap_timestamp_seconds"))
-    assert "backup_hold_released" in node.log() and "backup_gap" in node.log()
+    wait_until(
+        "the gap is logged", lambda: "backup_hold_released" in node.log() and "backup_gap" in node.log()
+    )
     # The member makes a new directory once it has no chain to continue.
     wait_until_saved(node)
     for path in away.iterdir():

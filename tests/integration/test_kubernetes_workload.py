@@ -8,11 +8,12 @@ import pytest
 
 from harness import paths
 from harness.client import rpc
+from harness.cluster import wait_until
 
 sys.path.insert(0, str(paths.ROOT / "tests/bench"))
 
 import kubernetes_workload as workloads  # noqa: E402
-from long_run import LongRun  # noqa: E402
+from long_run import LongRun, Sample, find_missing_work, read_metrics  # noqa: E402
 
 SMALL = workloads.Workload(
     nodes=2000,
@@ -33,7 +34,8 @@ def test_every_watcher_receives_every_change(make_cluster):
     # A busy machine may miss the latency limits, but every request must succeed.
     assert trial.failure == workloads.find_missed_limit(trial.figures)
     assert trial.figures["watch_events"] > 3000 and trial.figures["lists"] == 3
-    assert trial.figures["seconds"] == 4 and trial.figures["worst_window_p99_ms"] > 0
+    # An unfinished list prolongs the traffic.
+    assert trial.figures["seconds"] >= 4 and trial.figures["worst_window_p99_ms"] > 0
     assert trial.threads["kw-core cpu us"] > 0
 
 
@@ -54,13 +56,24 @@ def test_an_unplanned_change_fails_the_run(make_cluster, action):
 
 @pytest.mark.slow
 def test_a_long_run_waits_for_missing_background_work_and_does_not_count():
+    # The first scrub needs a minute, and a checkpoint needs more writes.
+    missing = ["a whole scrub on every member", "an index checkpoint on every member"]
     workload = dataclasses.replace(SMALL, nodes=200, duration_s=4)
     with workloads.make_cluster("keyway", 1, "kubernetes-long-run") as cluster:
         long_run = LongRun(cluster, workload.duration_s, workload.compaction_interval_s)
-        trial = workloads.drive([cluster.start().one], workload, stops_early=False, long_run=long_run)
+        node = cluster.start().one
+        trial = workloads.drive([node], workload, stops_early=False, long_run=long_run)
 
-    # The first scrub needs a minute, and a checkpoint needs more writes.
-    assert long_run.list_missing() == ["a whole scrub on every member", "an index checkpoint on every member"]
+        # On a busy machine, the run's compactions may have merged into fewer, and its backup may be behind.
+        def compact_and_list_missing():
+            revision = node.client.put(b"key", b"").header.revision
+            node.client.KV.Compact(rpc.CompactionRequest(revision=revision, physical=True))
+            return find_missing_work("keyway", long_run.samples[0], Sample(0, [read_metrics(node)]))
+
+        wait_until("all other work is recognized", lambda: compact_and_list_missing() == missing)
+
+    assert set(missing) <= set(long_run.list_missing())
+    assert "a full backup" not in long_run.list_missing() and trial.figures["compactions"] >= 3
     assert trial.figures["seconds"] >= 8 and trial.failure
 
 

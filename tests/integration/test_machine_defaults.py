@@ -94,7 +94,8 @@ def test_members_of_different_sizes_form_one_cluster(make_cluster):
     large.wrapper = ["env", "KEYWAY_CPU_LIMIT=8", "KEYWAY_MEMORY_LIMIT=32GiB"]
     cluster.start()
     assert "cpus=0.5 memory=128MiB io_threads=1 cache_bytes=8MiB client_buffer_bytes=16MiB" in small.log()
-    assert large.metric(re.escape('keyway_thread_cpu_seconds_total{thread="api-etcd/3"}')) >= 0
+    fourth_thread = re.escape('keyway_thread_cpu_seconds_total{thread="api-etcd/3"}')
+    wait_until("the fourth I/O thread has started", lambda: large.metric(fourth_thread) >= 0)
 
     value = os.urandom((3 << 20) - 100)
     small.client.KV.Put(rpc.PutRequest(key=b"large", value=value))
@@ -123,11 +124,13 @@ def test_doctor_names_a_thread_while_it_is_saturated(make_cluster):
     def hash_passwords():
         while not done.is_set():
             node.client.Auth.UserChangePassword(
-                rpc.AuthUserChangePasswordRequest(name="user", password="next")
+                rpc.AuthUserChangePasswordRequest(name="user", password="next"), timeout=120
             )
 
     def is_named(findings):
-        return any("saturated thread: auth-password" in each["finding"] for each in findings)
+        # In a container that exhausts its CPU quota, the finding about throttling names the thread instead.
+        pattern = re.compile("(saturated thread:|its busiest thread is) auth-password")
+        return any(pattern.search(each["finding"]) for each in findings)
 
     def inspect():
         return send(node.endpoint, "/v3/keyway/cluster/inspect", {}).json.get("findings", [])
@@ -135,8 +138,9 @@ def test_doctor_names_a_thread_while_it_is_saturated(make_cluster):
     with concurrent.futures.ThreadPoolExecutor() as pool:
         clients = [pool.submit(hash_passwords) for _ in range(4)]
         try:
-            wait_until("doctor names the thread", lambda: is_named(list_findings(node)), interval=0.5)
-            wait_until("the console names it too", lambda: is_named(inspect()), interval=0.5)
+            # Time that a hypervisor steals counts as neither running nor waiting, so the finding can be late.
+            wait_until("doctor names the thread", lambda: is_named(list_findings(node)), 120, 0.5)
+            wait_until("the console names it too", lambda: is_named(inspect()), 120, 0.5)
         finally:
             done.set()
         for client in clients:

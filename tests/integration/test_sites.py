@@ -87,6 +87,12 @@ def test_a_cut_off_site_stays_a_member_and_its_lag_is_reported(make_sites):
     sites = make_sites(east=1, west=2, limits=["[autopilot]", 'remove_after = "10s"'])
     east, west = sites.east[0], sites.west[0]
     east.client.put(b"k", b"replicated")
+    # The lag is measured once per tick, so a lag of 0 could date from before the write.
+    revision = west.client.revision()
+    wait_until(
+        "the acknowledgment",
+        lambda: east.metric('keyway_site_acknowledged_revision{site="west"}') == revision,
+    )
     wait_until("no lag", lambda: read_sites(west)["west"]["lag_revisions"] == 0)
     sites.link.cut()
     for _ in range(25):
@@ -201,7 +207,7 @@ def test_a_standby_joins_a_cluster_without_site_names_by_member_add(make_cluster
         node = add_member(cluster, name)
         node.cluster_options.append('site = "west"')
         node.start().wait_ready()
-    wait_until("both sites", lambda: len(read_sites(node)["west"]["members"]) == 2)
+    wait_until("both sites", lambda: len(read_sites(node).get("west", {}).get("members", [])) == 2)
     assert list_voters(node) == {"a"} and read_sites(node)[""]["primary"]
     run_ctl([node], "site", "switchover", "west")
     cluster.one.client.put(b"k", b"a demoted member serves without any option")
