@@ -155,6 +155,10 @@ void Snapshots::Read(uint64_t id, std::shared_ptr<Source> source, Answer answer)
     // A continuous backup reads only what was written, and holds back compactions until it has.
     open.pass.is_urgent = IsChangesOnly(asked);
   }
+  // The hold of a continuous backup is released if the store grows too much, and its full backup is then useless.
+  if (asked.req.caller.kind == KW_CALLER_INTERNAL && parts_.checkpointer->hold().IsStalled()) {
+    open.pass.is_urgent = true;
+  }
   // What was read before gives no time for this.
   if (is_from_start) open.late_ms = std::min(open.late_ms, late_ms);
   open.late_ms += parts_.self->config.steps.snapshot_chunk_bytes * 1000 / kClientSnapshotBytesPerSecond;

@@ -3,6 +3,9 @@
 
 #include <gtest/gtest.h>
 
+#include <deque>
+#include <string>
+
 #include "kernel/base/limits.h"
 #include "kernel/service/service_test_util.h"
 
@@ -166,6 +169,45 @@ TEST(Snapshots, AreNotForWhoSipsForEver) {
   EXPECT_LT(chunks_until_refused(kClientSnapshotIdleMs / 2), 5);
   const uint64_t chunk_ms = kSnapshotChunkBytes * 1000 / kClientSnapshotBytesPerSecond;
   EXPECT_EQ(chunks_until_refused(chunk_ms), 100);
+}
+
+TEST(Snapshots, AFullBackupIsPacedUnlessItsHoldDelaysACompaction) {
+  for (const bool is_held : {false, true}) {
+    ServingMember member;
+    member.Lead();
+    const std::string value(kSnapshotChunkBytes, 'v');
+    for (int i = 0; i < 6; ++i) {
+      AskedPut put("a", value);
+      member.service.Submit(put.get());
+      member.Run();
+      ASSERT_TRUE(put.is_ok()) << put.text;
+    }
+    std::deque<AskedSnapshot> chunks;
+    const auto read_chunk = [&](uint64_t id) {
+      chunks.emplace_back(id).request.req.caller.kind = KW_CALLER_INTERNAL;
+      Submit(&member, &chunks.back());
+    };
+    read_chunk(0);
+    ASSERT_TRUE(chunks.front().is_ok()) << chunks.front().text;
+    if (is_held) member.checkpointer.hold().Renew(2);
+    ASSERT_TRUE(member.state.mvcc->ApplyCompact(member.state.mvcc->revision()).ok());
+    while (member.compaction.Step()) {
+    }
+    member.self.ticks += 10'000 / member.self.config.tick_ms;
+    BackgroundBudget& budget = *member.self.background;
+    for (int period = 0; period < 5; ++period) {
+      budget.NoteRequests();
+      member.self.now_ns += BackgroundBudget::kPeriodNs;
+      budget.Update();
+    }
+
+    while (chunks.size() < 5 && chunks.back().is_ok()) read_chunk(chunks.front().snapshot().id);
+
+    EXPECT_EQ(chunks.back().answers, is_held ? 1 : 0);
+    budget.Close();
+    member.Run();
+    EXPECT_TRUE(chunks.back().is_ok()) << chunks.back().text;
+  }
 }
 
 TEST(Snapshots, OneThatWaitsForAnInstallDoesNotHoldUpTheEndOfTheNode) {
