@@ -105,7 +105,9 @@ void Damage::OnScrubSlice(uint64_t started_ns) {
     return self.background->Schedule(scrub_.pass, [this] { ReadScrubSlice(); });
   }
   const std::shared_ptr<Scrubber> reader = std::exchange(scrub_.reader, nullptr);
-  scrub_not_before_ms_ = self.now_ms() + scrub_.working_ns / 1'000'000 * kScrubRestFactor;
+  // Damage that was found meanwhile needs another scrub, and writes may be waiting for its result.
+  const bool may_rest = what_.empty() || scrub_.follows_damage;
+  scrub_not_before_ms_ = self.now_ms() + (may_rest ? scrub_.working_ns / 1'000'000 * kScrubRestFactor : 0);
   Set(self.metrics.scrubs.running, 0);
   if (are_scrubs_over_) return;
   Add(self.metrics.scrubs.completed, 1);

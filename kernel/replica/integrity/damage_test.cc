@@ -126,6 +126,20 @@ TEST_F(DamageTest, TheLastCopyStaysAndIsSoundAgainIfTheErrorPasses) {
   EXPECT_EQ(readable_, 1);
 }
 
+TEST_F(DamageTest, AnErrorDuringAScrubIsCheckedByAnotherOneWithoutARest) {
+  Begin({1});
+  damage_.StartScrub(/*is_urgent=*/false);
+  damage_.OnMissing(2);
+  member_.Pass(60'000);
+  member_.Run();
+  EXPECT_NE(damage_.what(), "");  // The scrub may have read the record before the error.
+
+  TickFor(30);
+
+  EXPECT_EQ(damage_.what(), "");
+  EXPECT_EQ(readable_, 1);
+}
+
 TEST_F(DamageTest, EndsWhereAMajorityIsSoundWithoutIt) {
   Begin({1, 2, 3});
   Flip();
