@@ -37,6 +37,9 @@ class StoredNode(KeywayNode):
         )
         after = self.cluster.options.get("index_checkpoint_after")
         index = f"[index]\ncheckpoint_after = {after}\n" if after else ""
+        metrics = (
+            '[[metrics]]\nplugin = "metrics-prometheus"\n' if self.cluster.options.get("metrics") else ""
+        )
         return f"""
 [node]
 name = "{self.name}"
@@ -63,7 +66,7 @@ listen = ["{self.client_url}"]
 [check]
 level = "full"
 digest_interval = "{self.cluster.options.get("digest_interval", "0s")}"
-{index}"""
+{index}{metrics}"""
 
 
 class StoredCluster(Cluster):

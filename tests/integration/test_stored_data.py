@@ -59,7 +59,7 @@ def test_stored_data_opens_with_the_recorded_hash(name, label):
     record = read_record(name)
     # Format 1 defined HashKV differently. Every data set holds the same writes.
     hash_kv = read_record("format2/lmdb-clean-1")["hash_kv"]
-    with open_stored(name, label, digest_interval="50ms") as cluster:
+    with open_stored(name, label, digest_interval="50ms", metrics=True) as cluster:
         cluster.start()
 
         for node in cluster:
@@ -77,6 +77,7 @@ def test_stored_data_opens_with_the_recorded_hash(name, label):
         index = client.status().raftIndex
         wait_until("the members compare their digests", lambda: client.status().raftIndex > index + 3)
         for node in cluster:
+            wait_until("a scrub", lambda n=node: n.metric("keyway_scrubs_completed_total") > 0)
             node.client.put(b"after", b"2")
             assert not re.search("state_digests_differ|state_damaged", node.log())
         if "killed" in name:
