@@ -7,7 +7,6 @@
 
 #include "kernel/base/check.h"
 #include "kernel/base/mutant.h"
-#include "kernel/base/prefetch.h"
 
 namespace keyway::mvcc {
 namespace {
@@ -79,9 +78,7 @@ void Mvcc::Prefetch(std::span<const std::string_view> keys) const {
     item.history().Prefetch();
     cache_.PrefetchSlot(item);
   }
-  for (const Item& item : items) {
-    if (const SharedBytes* record = cache_.Find(item)) PrefetchLine(record->data() - 8);  // Its reference count.
-  }
+  for (const Item& item : items) cache_.PrefetchRecord(item);
 }
 
 bool Mvcc::TakeRead(Revision revision, const SharedBytes& record) {

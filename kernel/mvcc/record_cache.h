@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "kernel/base/bytes.h"
+#include "kernel/base/prefetch.h"
 #include "kernel/mvcc/item.h"
 
 namespace keyway::mvcc {
@@ -47,7 +48,7 @@ class RecordCache {
   }
   // Loads the reference count of the record.
   void PrefetchRecord(const Item& item) const {
-    if (const SharedBytes* record = Find(item)) __builtin_prefetch(record->data() - 8, 1);
+    if (const SharedBytes* record = Find(item)) PrefetchLine(record->data() - 8);
   }
 
   bool HasRoomForListed(const SharedBytes& record) const {
