@@ -105,10 +105,22 @@ void ChunkedReply::SendAndGoOn() {
 
 // ---- RangeStream ----------------------------------------------------------------------------------
 
-size_t RangeStreamHandler::GetChunkBytes(Stream* stream) {
-  constexpr size_t kBudgetPart = 32;  // A slow reader holds two chunks.
-  const Server& server = stream->io()->server();
-  return std::min({kChunkBytesMax, 2 * server.options.request_bytes_max(), server.bytes.total() / kBudgetPart});
+// A client that stops reading holds the read-ahead and one chunk. So both grow only with the bytes that the client has
+// taken, and only while memory is plentiful. Otherwise a few stalled streams would block the lists of all clients.
+void RangeStreamHandler::PlanNextChunk(size_t chunk_bytes) {
+  constexpr size_t kChunkPart = 32;  // Of the budget.
+  constexpr size_t kPlentyPart = 4;  // Memory is plentiful while no more than this part of the budget is used.
+  const Server& server = stream_->io()->server();
+  const size_t budget_bytes = server.bytes.total();
+  const size_t bytes_max =
+      std::min({kChunkBytesMax, 2 * server.options.request_bytes_max(), budget_bytes / kChunkPart});
+  const bool is_plentiful = server.bytes.used() <= budget_bytes / kPlentyPart;
+  const size_t earned_bytes = is_plentiful ? stream_->body().consumed_bytes() : 0;
+  set_unsent_bytes_max(std::min(std::max(earned_bytes, kReadAheadBytesMin), bytes_max));
+  const size_t wanted_bytes = std::min(std::max(earned_bytes, 2 * kReadAheadBytesMin), bytes_max);
+  const size_t fitting_keys = static_cast<size_t>(chunk_keys_) * wanted_bytes / (chunk_bytes + 1);
+  chunk_keys_ =
+      std::clamp<int64_t>(static_cast<int64_t>(fitting_keys), 1, std::min(2 * chunk_keys_, kChunkKeysMax));
 }
 
 Status RangeStreamHandler::Check(const RangeInfo&) const {
@@ -212,8 +224,7 @@ void RangeStreamHandler::SendChunk(Call* call, bool is_last) {
     chunk_bytes += bytes;
   } while (part.records != end && !stream_->is_finished());
   if (needs_reply) stream_->body().Hold(std::exchange(call->reply, nullptr));
-  const size_t fitting_keys = static_cast<size_t>(chunk_keys_) * GetChunkBytes(stream_) / (chunk_bytes + 1);
-  chunk_keys_ = std::clamp<int64_t>(static_cast<int64_t>(fitting_keys), 1, std::min(2 * chunk_keys_, kChunkKeysMax));
+  PlanNextChunk(chunk_bytes);
 }
 
 bool RangeStreamHandler::SendMessage(kw_op_result part, bool is_last) {

@@ -37,11 +37,12 @@ class ChunkedReply : public StreamHandler, public CallOwner {
   bool Accept(const Call& call);
   // A chunk was written that is not the last one.
   void SendAndGoOn();
+  void set_unsent_bytes_max(size_t bytes) { unsent_bytes_max_ = bytes; }
 
   Stream* const stream_;
 
  private:
-  const size_t unsent_bytes_max_;
+  size_t unsent_bytes_max_;
   bool has_request_ = false;
   bool wants_next_ = false;
   Call* maybe_call_ = nullptr;
@@ -51,17 +52,18 @@ class ChunkedReply : public StreamHandler, public CallOwner {
 // sent in short messages, which clients can process in their CPU's cache. The next chunk is read while one is sent.
 class RangeStreamHandler final : public ChunkedReply {
  public:
-  explicit RangeStreamHandler(Stream* stream) : ChunkedReply(stream, GetChunkBytes(stream)) {}
+  explicit RangeStreamHandler(Stream* stream) : ChunkedReply(stream, kReadAheadBytesMin) {}
   void OnCallDone(Call* call) override;
 
  private:
   static constexpr int64_t kFirstChunkKeys = 10;
   static constexpr int64_t kChunkKeysMax = 1 << 14;
+  static constexpr size_t kReadAheadBytesMin = size_t{512} << 10;
   static constexpr size_t kChunkBytesMax = size_t{3} << 20;
   static constexpr size_t kMessageBytesMax = size_t{256} << 10;  // Unless a single record is larger.
 
-  // Returns the size that chunks approach.
-  static size_t GetChunkBytes(Stream* stream);
+  // Sets the size of the next chunk, and how early it is read. `chunk_bytes` is the size of the last one.
+  void PlanNextChunk(size_t chunk_bytes);
   void Start(kw_slice request) override;
   Status Check(const RangeInfo& info) const;
   void Ask() override;

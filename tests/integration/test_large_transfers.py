@@ -6,6 +6,7 @@ import json
 import random
 import socket
 
+import grpc
 import pytest
 
 from harness.client import prefix_end, rpc
@@ -36,6 +37,29 @@ def test_a_streamed_list_keeps_its_revision(follower):
     assert chunks[-1].count == len(OBJECTS)
     assert max(chunk.ByteSize() for chunk in chunks) <= 257 << 10
     assert [chunk.HasField("header") for chunk in chunks] == [False] * (len(chunks) - 1) + [True]
+
+
+def test_stalled_lists_do_not_block_another_list(make_cluster):
+    node = make_cluster(1, start=False, tls="0").one
+    config = node.config
+    node.config = lambda: config().replace("[[api]]\n", '[[api]]\nclient_buffer_bytes = "128MiB"\n')
+    node.start().wait_ready(60)
+    puts = [rpc.RequestOp(request_put={"key": key, "value": value}) for key, value in OBJECTS.items()]
+    for at in range(0, len(puts), 100):
+        node.client.KV.Txn(rpc.TxnRequest(success=puts[at : at + 100]))
+
+    # Without the bandwidth probe, the client's flow-control windows stay small.
+    with grpc.insecure_channel(node.endpoint, options=[("grpc.http2.bdp_probe", 0)]) as channel:
+        start_list = channel.unary_stream("/etcdserverpb.KV/RangeStream")
+        request = rpc.RangeRequest(**RANGE).SerializeToString()
+        stalled = []
+        for _ in range(30):
+            stalled.append(start_list(request, timeout=30))
+            next(stalled[-1])
+        messages = [rpc.RangeStreamResponse.FromString(data) for data in start_list(request, timeout=30)]
+
+        assert sum(len(message.range_response.kvs) for message in messages) == len(OBJECTS)
+        assert all(stream.is_active() for stream in stalled)
 
 
 def test_events_with_small_and_large_records(follower):
