@@ -140,6 +140,7 @@ void Uploader::NoteFailure(const std::string& error, int64_t begun_ms) {
 
 void Uploader::FollowLeader() {
   constexpr int64_t kLagSecondsMax = int64_t{1} << 32;
+  constexpr int64_t kLeaderGraceMs = 5'000;
   const Answer answer = context_.Ask(
       KW_REQ_INSPECT_CLUSTER,
       kw_inspect_request{.req = {.flags = KW_REQ_SERIALIZABLE}, .metric_prefixes = Slice("keyway_backup_")});
@@ -151,7 +152,11 @@ void Uploader::FollowLeader() {
     // A leader without a continuous backup lacks these metrics, and then nothing is held.
     std::map<std::string, int64_t> metrics;
     if (report.state == KW_REPORT_OK) metrics = ParseReportedMetrics(View(report.json));
-    parts_.hold->Require(metrics["keyway_backup_held_from_revision"]);
+    const int64_t held_from = metrics["keyway_backup_held_from_revision"];
+    // The metrics are also missing until a new cluster is finalized, or until the leader has turned the backup on.
+    if (first_answer_ms_ == 0) first_answer_ms_ = context_.MonoMs();
+    if (held_from == 0 && context_.MonoMs() < first_answer_ms_ + kLeaderGraceMs) return;
+    parts_.hold->Require(held_from);
     if (metrics["keyway_backup_uploader"] == 0) return;
     const int64_t unsaved_ms = 1000 * std::min(metrics["keyway_backup_unsaved_seconds"], kLagSecondsMax);
     parts_.lag->Adopt(metrics["keyway_backup_saved_revision"], context_.MonoMs() - unsaved_ms);

@@ -80,6 +80,7 @@ class Uploader {
   // These times are monotonic.
   int64_t last_ms_ = 0, retry_ms_ = 0, next_full_backup_ms_ = 0, failing_since_ms_ = 0, logged_ms_ = 0;
   int full_backup_failures_ = 0;
+  int64_t first_answer_ms_ = 0;  // When this member first asked a leader what to hold.
   bool is_uploading_ = false, has_cleared_parts_ = false, is_last_tick_ = false;
   std::atomic<bool> is_stopping_ = false;
   std::promise<std::string> last_error_;  // The result of the last tick.
