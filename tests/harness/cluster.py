@@ -225,9 +225,10 @@ class Node:
         def is_fast():
             if self.metric(f"{name}_count") >= 30 and self.metric(f"{name}_sum") < 0.008 * self.metric(f"{name}_count"):
                 return True
-            self.client.Maintenance.Alarm(rpc.AlarmRequest())  # Through the log, and without a revision.
+            for _ in range(30):  # One stall of several seconds is outweighed only by a thousand flushes.
+                self.client.Maintenance.Alarm(rpc.AlarmRequest())  # Through the log, and without a revision.
 
-        wait_until(f"{self.name} has fast flushes", is_fast, interval=0)
+        wait_until(f"{self.name} has fast flushes", is_fast, timeout=120, interval=0)
 
     def wait_ready(self, timeout=30.0):
         """Until a linearizable read on this member answers."""
