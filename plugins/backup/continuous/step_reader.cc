@@ -166,9 +166,7 @@ class StepReader {
     int64_t covered = step_.after_revision;
     for (int64_t asked = 0; covered < step_.revision && asked != covered;) {
       asked = covered;
-      const Answer notes =
-          context_.Ask(KW_REQ_REVISION_TIMES,
-                       kw_times_request{.req = {.flags = KW_REQ_SERIALIZABLE}, .after_revision = asked});
+      const Answer notes = AskTimesAfter(asked);
       if (!notes.ok()) break;
       for (const kw_revision_time& note : std::span(notes->times->entries, notes->times->entry_count)) {
         if (covered >= step_.revision || note.revision <= covered || note.latest_us == 0) continue;
@@ -178,12 +176,27 @@ class StepReader {
     }
     if (covered < step_.revision) AddTime(step_.revision, context_.WallMs());
     // Without a confirmed read, the state is known to have been current only when its last revision was written.
+    // Leases, users and rules have no times of their own.
+    const bool needs_clock = current_ms_ == 0 && point_.state_digest != tip_.point.state_digest;
+    const int64_t state_ms = LimitToNextRevision(needs_clock ? context_.WallMs() : current_ms_);
     step_.time_ms =
-        std::max({tip_.step.time_ms, current_ms_, step_.times.empty() ? 0 : step_.times.back().time_ms});
-    if (current_ms_ == 0 && point_.state_digest != tip_.point.state_digest) {
-      step_.time_ms =
-          std::max(step_.time_ms, context_.WallMs());  // Leases, users and rules have no times of their own.
+        std::max({tip_.step.time_ms, state_ms, step_.times.empty() ? 0 : step_.times.back().time_ms});
+  }
+
+  [[nodiscard]] Answer AskTimesAfter(int64_t revision) const {
+    return context_.Ask(KW_REQ_REVISION_TIMES,
+                        kw_times_request{.req = {.flags = KW_REQ_SERIALIZABLE}, .after_revision = revision});
+  }
+
+  // The clock is read after the snapshot, so the next revision may be older. No later step can date it before this one.
+  [[nodiscard]] int64_t LimitToNextRevision(int64_t time_ms) const {
+    const Answer notes = AskTimesAfter(step_.revision);
+    if (!notes.ok()) return time_ms;
+    for (const kw_revision_time& note : std::span(notes->times->entries, notes->times->entry_count)) {
+      if (note.revision > step_.revision && note.latest_us != 0)
+        return std::min(time_ms, static_cast<int64_t>(note.latest_us / 1000));
     }
+    return time_ms;
   }
 
   bool EndStep() {
