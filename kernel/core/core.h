@@ -78,7 +78,6 @@ class Core {
   uint64_t due_ns() const {
     return !failed() && raft_ != nullptr && raft_->HasOutput() ? next_turn_.pacer.due_ns() : 0;
   }
-  size_t pending_writes() const { return service_.proposals.size(); }
 
   // ---- commands, [core], between turns or from Command nodes ----
   void Tick();

@@ -22,9 +22,10 @@ std::string_view AddressAndTraceOf(const kw_caller& caller) {
 
 Node::Node(CoreConfig config, CoreDeps deps, Clock* clock, uint64_t (*thread_cpu_ns)(),
            std::vector<std::string> listen_peer_urls)
-    : listen_{std::move(listen_peer_urls), config.cluster_token},
+    : listen_urls_(std::move(listen_peer_urls)),
       tick_ns_(config.tick_ms * 1'000'000ull),
       is_timed_(config.slow_request_ms != 0 || !deps.observers.empty()),
+      token_(config.cluster_token),
       deps_(deps),
       clock_(clock),
       log_writer_(deps.log_plugin, deps.log, [this](LogJob* job) { inbox_.Push(job); }),
@@ -53,10 +54,10 @@ bool Node::Start(std::string* error) {
   absl::Cleanup stop_lanes = [this] { threads_->Stop(); };
   if (!core_->Recover(error)) return false;
   std::vector<const char*> urls;
-  for (const std::string& url : listen_.urls) urls.push_back(url.c_str());
+  for (const std::string& url : listen_urls_) urls.push_back(url.c_str());
   kw_error failure{};
   failure.size = sizeof failure;
-  if (deps_.transport->listen(deps_.transport_plugin, core_->member_id(), listen_.token.c_str(), urls.data(),
+  if (deps_.transport->listen(deps_.transport_plugin, core_->member_id(), token_.c_str(), urls.data(),
                               urls.size(), &sink_, &failure) != KW_OK) {
     *error = failure.text;
     return false;
@@ -92,11 +93,6 @@ void Node::Run() {
 }
 
 void Node::WaitForWork() {
-  if (const raft::Raft* raft = core_->raft(); raft != nullptr && maybe_spinner_.has_value()) {
-    // The entries of other members' clients count as concurrent writes.
-    const size_t own = core_->pending_writes();
-    maybe_spinner_->Spin(own == 0 ? 0 : std::max<size_t>(own, raft->last_index() - raft->applied_index()));
-  }
   const uint64_t due_ns = core_->due_ns();
   if (due_ns == 0) return inbox_.Wait();
   if (const uint64_t now_ns = clock_->MonoNs(); now_ns < due_ns) inbox_.WaitFor(due_ns - now_ns);

@@ -8,7 +8,6 @@
 #include <functional>
 #include <map>
 #include <memory>
-#include <optional>
 #include <string>
 #include <thread>
 #include <vector>
@@ -20,7 +19,6 @@
 #include "kernel/core/threads.h"
 #include "kernel/core/timer.h"
 #include "kernel/core/watch_calls.h"
-#include "kernel/core/write_spinner.h"
 #include "kernel/service/telemetry/observers.h"
 
 namespace keyway::core {
@@ -35,8 +33,6 @@ class Node {
 
   // [control] Call it before Start(). The meter must stay valid until Stop() returns.
   void SetMeter(UsageMeter* meter) { core_->SetMeter(meter); }
-  // [control] Call it before Start(), and only if the process has several processors and no CPU quota.
-  void EnableSpinning() { maybe_spinner_.emplace(&inbox_, clock_); }
   // [control] Recovers, listens for peers, starts the threads. False with a reason; then nothing runs.
   [[nodiscard]] bool Start(std::string* error);
   // [control] Starts to wait until a stop would not cost the quorum. The node goes on serving, and may_stop() says when.
@@ -90,12 +86,10 @@ class Node {
   static void OnPeerState(void* self, uint64_t peer, uint32_t state, kw_slice principal);
   void Post(std::function<void()> run) { inbox_.Push(new Command(std::move(run))); }
 
-  const struct {
-    std::vector<std::string> urls;
-    std::string token;
-  } listen_;
+  const std::vector<std::string> listen_urls_;
   const uint64_t tick_ns_;
   std::atomic<bool> is_timed_;  // Somebody wants to know how long requests take.
+  const std::string token_;
   CoreDeps deps_;
   Clock* const clock_;
   Inbox inbox_;
@@ -105,7 +99,6 @@ class Node {
   std::unique_ptr<Core> core_;
   std::thread thread_;
   LongestTurn longest_turn_;
-  std::optional<WriteSpinner> maybe_spinner_;
   IncomingFrames frames_;
   WatchCalls watch_calls_{&inbox_, clock_};
   std::map<uint64_t, uint64_t> round_trips_ns_;  // [core] To each peer, as seen last.

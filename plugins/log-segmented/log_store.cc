@@ -29,7 +29,7 @@ Status LogStore::Open(const kw_host* maybe_host) {
   log_ = Logger(maybe_host);
   clock_ = Clock(maybe_host);
   metrics_.fsync_seconds = Histogram(maybe_host, "etcd_disk_wal_fsync_duration_seconds",
-                                     "The latency distributions of fdatasync called by the log.",
+                                     "Duration of the log's fdatasync, and of the write if it is direct.",
                                      Histogram::Exponential(0.001, 2, 14));
   metrics_.write_seconds = Histogram(maybe_host, "etcd_disk_wal_write_duration_seconds",
                                      "The latency distributions of write called by the log.",

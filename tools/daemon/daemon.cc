@@ -352,7 +352,6 @@ class Daemon {
     deps.presenter = &presenter;
     deps.settings = &*live_;
     core::Node node(std::move(core), deps, &clock_, &RealClock::ThreadCpuNs, config_.listen_peer_urls);
-    if (CanAffordSpinning()) node.EnableSpinning();
     admission::Gate gate(&node, plugins->AdmissionPlugins(), &clock_, &metrics_);
     ConnectGate(&gate, *plugins, &presenter);
     identity_gate_.Close(node.state());

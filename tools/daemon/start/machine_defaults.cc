@@ -89,10 +89,6 @@ void ApplyMachineDefaults(Config* config, std::vector<ConfigError>* errors) {
   }
 }
 
-bool CanAffordSpinning() {
-  return GetMachineDefaults().limits.cpus >= std::max(2.0, resources::CountUsableCpus());
-}
-
 void ReportMachineDefaults(Logger* logger, MetricsRegistry* metrics) {
   const MachineDefaults& defaults = GetMachineDefaults();
   Log(logger, KW_LOG_INFO, "defaults_derived",

@@ -15,10 +15,6 @@ namespace keyway {
 // Replaces the fixed defaults in `config`. The limits are read once, so that a reload finds the same defaults.
 void ApplyMachineDefaults(Config* config, std::vector<ConfigError>* errors);
 
-// Returns whether the process may keep all of its CPUs busy, and has at least two. Otherwise a thread that spins takes
-// CPU time from the thread that it waits for.
-bool CanAffordSpinning();
-
 // Logs the limits and the derived defaults, and exports the limits as metrics.
 void ReportMachineDefaults(Logger* logger, MetricsRegistry* metrics);
 
