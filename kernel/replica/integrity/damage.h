@@ -50,6 +50,7 @@ class Damage {
   bool is_apply_stuck() const { return is_apply_stuck_; }
   // Whether too few voters are sound to decide anything. Nothing is written then: it could not be kept.
   bool IsCorrupt() const;
+  bool HasDamagedPeer() const { return !parts_.peers->damaged().empty(); }
   // Those whose state is damaged and who do not end for it: this one and, if IsCorrupt(), others.
   std::vector<uint64_t> Members() const;
 

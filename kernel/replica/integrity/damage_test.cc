@@ -237,6 +237,20 @@ TEST_F(DigestMarksTest, EqualStatesNeedNoVerdict) {
   EXPECT_FALSE(Verdict().has_value());
 }
 
+TEST_F(DigestMarksTest, AWaitingScrubStartsWhenAnotherMemberReportsDamage) {
+  LeadThree();
+  Flip();
+  marks_.Tick();
+  member_.Run();
+  ASSERT_EQ(damage_.what(), "");
+
+  SayHello(2, /*is_damaged=*/true);
+  marks_.Tick();
+  member_.Run();
+
+  EXPECT_NE(damage_.what(), "");
+}
+
 TEST_F(DigestMarksTest, AMajorityIsRightAndTheOtherFencesItself) {
   LeadThree();
   Report(2, 99);

@@ -20,7 +20,9 @@ void DigestMarks::TickScrub() {
   for (const auto& [id, member] : parts_.state->members.members()) {
     if (id != own_id) others.push_back(id);
   }
-  if (turns_.IsTurn(own_id, others, parts_.self->ticks)) damage.StartScrub(/*is_urgent=*/false);
+  // A damaged member fences itself if the others claim to be sound, so a waiting scrub must test that claim now.
+  const bool skips_turn = turns_.ticket() != ScrubTurns::kNone && damage.HasDamagedPeer();
+  if (skips_turn || turns_.IsTurn(own_id, others, parts_.self->ticks)) damage.StartScrub(/*is_urgent=*/false);
   if (!damage.MayStartScrub()) turns_.Withdraw();
   sent_ticket_ = damage.is_scrubbing() ? ScrubTurns::kRunning : turns_.ticket();
   for (const uint64_t id : others) {
