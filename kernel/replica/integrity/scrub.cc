@@ -25,7 +25,7 @@ void AddStoredItem(uint32_t table, std::string_view key, std::string_view value,
   if (!IsRecord(table, key)) return digest->Add(table, key, value);
   mvcc::Revision revision = mvcc::DecodeRevisionKey(key);
   const mvcc::SealedRecord sealed = mvcc::OpenSealed(value);
-  // Nobody takes a record whose seal is damaged: neither this member's next start nor a new member.
+  // A record with a damaged seal counts as damaged, because a start and a new member would reject it.
   revision.crc32c = sealed.is_intact ? sealed.crc32c : ~mvcc::RecordChecksum(sealed.record);
   digest->Add(revision);
 }

@@ -3,7 +3,7 @@
 // ScrubTurns lets the members run their routine scrubs one after another. [core]
 //
 // A member that wants to scrub sends a ticket to all others in each tick, until its scrub has ended. It starts once it
-// has listened for a while and knows of no lower ticket. Tickets expire, so a member that is down delays nobody.
+// has listened for a while and knows of no lower ticket. Tickets expire, so a stopped member delays no other.
 #pragma once
 
 #include <cstdint>

@@ -2,8 +2,8 @@
 //
 // Snapshots: for clients, all that this member has applied, as of one moment. Each is a view of the engine that is read
 // in chunks on a lane, as fast as the client and the background budget allow.
-// It is closed with the last reply that holds it, or when nobody goes on
-// with it: the engine cannot reuse the space of what it still shows.
+// It is closed with the last reply that holds it, or when the client stops reading,
+// because the engine cannot reuse the space of the data in an open view.
 #pragma once
 
 #include <cstdint>
