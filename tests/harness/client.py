@@ -47,6 +47,8 @@ _OPTIONS = [
     ("grpc.enable_retries", 0),
 ]
 CALL_TIMEOUT_S = 10 * paths.SLOWNESS
+# HashKV reads the whole store, from a disk that other tests use too. A retry would start again from the first record.
+HASH_TIMEOUT_S = 120 * paths.SLOWNESS
 
 
 def prefix_end(prefix):
@@ -145,5 +147,5 @@ class Client:
     def status(self, timeout=CALL_TIMEOUT_S):
         return self.Maintenance.Status(rpc.StatusRequest(), timeout=timeout)
 
-    def hash_kv(self, revision=0):
-        return self.Maintenance.HashKV(rpc.HashKVRequest(revision=revision))
+    def hash_kv(self, revision=0, timeout=HASH_TIMEOUT_S):
+        return self.Maintenance.HashKV(rpc.HashKVRequest(revision=revision), timeout=timeout)

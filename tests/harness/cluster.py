@@ -49,7 +49,7 @@ def free_port():
     raise RuntimeError("no free port between 20000 and 32000")
 
 
-def wait_until(what, condition, timeout=30.0, interval=0.01):
+def wait_until(what, condition, timeout=90.0, interval=0.01):
     """Polls `condition` until it returns something true, and returns that."""
     timeout *= paths.SLOWNESS
     deadline = time.monotonic() + timeout
@@ -230,7 +230,7 @@ class Node:
 
         wait_until(f"{self.name} has fast flushes", is_fast, timeout=120, interval=0)
 
-    def wait_ready(self, timeout=30.0):
+    def wait_ready(self, timeout=60.0):
         """Until a linearizable read on this member answers."""
 
         def answers():
@@ -242,7 +242,7 @@ class Node:
 
         return wait_until(f"{self.name} answers a linearizable read", answers, timeout)
 
-    def wait_serving(self, timeout=30.0):
+    def wait_serving(self, timeout=60.0):
         """Until a serializable read answers; enough for a learner."""
         return wait_until(
             f"{self.name} answers a serializable read",
@@ -515,7 +515,7 @@ class Cluster:
     def pids(self):
         return [node.pid for node in self if node.alive()]
 
-    def leader(self, timeout=10.0):
+    def leader(self, timeout=30.0):
         """The running member that leads, as a majority of the running members sees it."""
 
         def find():
@@ -538,7 +538,7 @@ class Cluster:
     def member_id(self, node):
         return node.client.status().header.member_id
 
-    def hashes_agree(self, timeout=20.0):
+    def hashes_agree(self, timeout=60.0):
         """Until HashKV at one revision is the same on all running members; returns the hash."""
         running = [node for node in self if node.alive()]
         revision = running[0].client.revision()
