@@ -97,6 +97,7 @@ bool Core::Turn(uint64_t now_ns) {
     service_.proposals.Flush();
     service_.reads.Ask();
     DrainRaft();
+    if (service_.applier.is_due()) self_.background->NoteWaiting();
     // A write needs several turns, so long reads must not fill them while a light writer waits.
     const size_t writes = service_.intake.GetWindow(1)->in_flight();
     const size_t read_keys = self_.config.steps.read_keys_per_turn;

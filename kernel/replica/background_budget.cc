@@ -22,6 +22,7 @@ constexpr WorkRule kWorkRules[] = {
 constexpr uint64_t kNsPerByte = 5;  // 200 MB/s
 // A slice that took very long has mostly waited for others. It delays the next one of its kind by at most this.
 constexpr uint64_t kRestNsMax = 200'000'000;
+constexpr uint64_t kCompactionAgeNsPerPercent = 500'000'000;
 constexpr int64_t kDebtNsMax = 100'000'000;
 // A pass never waits for its first bytes, so a small store is not paced.
 constexpr uint64_t kUnpacedBytes = 1U << 20;
@@ -74,9 +75,22 @@ void BackgroundBudget::EndPeriods(uint64_t count) {
   Set(share_gauge_, static_cast<int64_t>(share()));
 }
 
+void BackgroundBudget::EndTurn(uint64_t duration_ns) {
+  const auto has_run = [](const Account& account) { return account.turn_estimate_ns.has_value(); };
+  const auto kinds = static_cast<uint64_t>(std::ranges::count_if(accounts_, has_run));
+  if (kinds == 0) return;
+  for (size_t i = 0; i < accounts_.size(); ++i) {
+    const std::optional<uint64_t> estimate_ns = std::exchange(accounts_[i].turn_estimate_ns, std::nullopt);
+    if (estimate_ns.has_value() && duration_ns / kinds > *estimate_ns) {
+      Charge(static_cast<WorkKind>(i), (duration_ns / kinds) - *estimate_ns, 0);
+    }
+  }
+}
+
 void BackgroundBudget::Update() {
   const uint64_t now_ns = *now_ns_;
   const uint64_t before_ns = std::exchange(updated_ns_, now_ns);
+  EndTurn(now_ns - before_ns);
   if (const uint64_t ended = (now_ns / kPeriodNs) - (before_ns / kPeriodNs); ended != 0) EndPeriods(ended);
   // Unused credit is kept for one period, because a lightly loaded member has few turns.
   const auto earned = static_cast<int64_t>(std::min(now_ns - before_ns, 10 * kPeriodNs) * share() / 100);
@@ -122,9 +136,18 @@ void BackgroundBudget::Charge(WorkKind kind, uint64_t duration_ns, uint64_t byte
   Add(account.bytes, bytes);
   if (!is_busy_) return;
   credit_ns_ = std::max(credit_ns_ - static_cast<int64_t>(cost_ns), -kDebtNsMax);
-  const uint64_t rest_ns = (cost_ns * 100 / RuleOf(kind).share_min) - duration_ns;
+  uint64_t share_min = RuleOf(kind).share_min;
+  if (kind == WorkKind::kCompaction || kind == WorkKind::kCheckpoint) {
+    share_min = std::min(share_min + (compaction_age_ns_ / kCompactionAgeNsPerPercent), kShareIdle);
+  }
+  const uint64_t rest_ns = (cost_ns * 100 / share_min) - duration_ns;
   account.guaranteed_ns =
       std::min(std::max(account.guaranteed_ns, *now_ns_) + rest_ns, *now_ns_ + kRestNsMax);
+}
+
+void BackgroundBudget::ChargeTurn(WorkKind kind, uint64_t estimate_ns, uint64_t bytes) {
+  Charge(kind, estimate_ns, bytes);
+  accounts_[static_cast<size_t>(kind)].turn_estimate_ns = std::max(estimate_ns, bytes * kNsPerByte);
 }
 
 void BackgroundBudget::Schedule(const BackgroundPass& pass, std::function<void()> start) {

@@ -11,6 +11,7 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
+#include <optional>
 
 #include "kernel/base/metrics.h"
 
@@ -55,6 +56,11 @@ class BackgroundBudget {
   // Returns whether Admit() has refused a slice since the last call.
   [[nodiscard]] bool TakeRefusal();
   void Charge(WorkKind kind, uint64_t duration_ns, uint64_t bytes);
+  // Charges a slice that ran in this turn, after which the next turn starts at once. A turn has no clock, so the slice
+  // costs `estimate_ns` now, and the rest of the turn's duration in the next Update().
+  void ChargeTurn(WorkKind kind, uint64_t estimate_ns, uint64_t bytes);
+  // The minimum shares of a compaction, and of the checkpoint that it waits for, grow with its age.
+  void SetCompactionAge(uint64_t age_ns) { compaction_age_ns_ = age_ns; }
 
   // ---- work that reads a view on a lane ----
   [[nodiscard]] BackgroundPass BeginPass(WorkKind kind) const { return {kind, stored_bytes_}; }
@@ -67,6 +73,7 @@ class BackgroundBudget {
  private:
   struct Account {
     uint64_t guaranteed_ns = 0;  // From this time on, the kind is below its minimum share.
+    std::optional<uint64_t> turn_estimate_ns;  // Set if the kind has run in the current turn.
     uint64_t* microseconds = nullptr;
     uint64_t* bytes = nullptr;
   };
@@ -76,6 +83,7 @@ class BackgroundBudget {
   };
 
   void EndPeriods(uint64_t count);
+  void EndTurn(uint64_t duration_ns);
   [[nodiscard]] bool HasCredit(WorkKind kind) const;
   [[nodiscard]] bool IsBehind(const BackgroundPass& pass) const;
 
@@ -87,6 +95,7 @@ class BackgroundBudget {
   uint64_t share_ = kShareMax;
   int64_t credit_ns_ = 0;
   uint64_t stored_bytes_ = 0;
+  uint64_t compaction_age_ns_ = 0;
   uint32_t active_periods_ = 0;  // One bit for each period with requests. The lowest is the current period.
   uint64_t usual_append_ns_ = 0;
   bool is_busy_ = false, has_waited_ = false, has_refused_ = false, is_closed_ = false;

@@ -41,6 +41,20 @@ class BackgroundBudgetTest : public testing::Test {
       budget_.FinishSlice(&reader->pass, now_ns_, kSliceBytes);
     });
   }
+  // Each step takes ten times its estimate. Returns the percentage of the time that the steps have taken.
+  double CompactFor10Seconds() {
+    int steps = 0;
+    for (const uint64_t end_ns = now_ns_ + (10'000 * kMs); now_ns_ < end_ns;) {
+      budget_.NoteRequests();
+      budget_.NoteWaiting();
+      budget_.Update();
+      const bool is_admitted = budget_.Admit(WorkKind::kCompaction);
+      if (is_admitted) budget_.ChargeTurn(WorkKind::kCompaction, kMs, 0);
+      steps += is_admitted ? 1 : 0;
+      now_ns_ += is_admitted ? 10 * kMs : kMs;
+    }
+    return steps / 10.0;
+  }
   // Returns the percentage of ten seconds that the pass has cost.
   static double PercentOf(const BackgroundPass& pass) {
     return static_cast<double>(pass.read_bytes) / kSliceBytes * 2 / 100;
@@ -109,6 +123,19 @@ TEST_F(BackgroundBudgetTest, EachKindKeepsItsMinimumShare) {
   EXPECT_NEAR(PercentOf(snapshot), 33, 5);
   EXPECT_NEAR(PercentOf(backup), 5, 0.5);
   EXPECT_NEAR(PercentOf(scrub), 3, 0.5);
+}
+
+TEST_F(BackgroundBudgetTest, ASliceInATurnCostsItsRealDuration) {
+  RunFor(1000, Load::kWaiting);
+
+  EXPECT_NEAR(CompactFor10Seconds(), 10, 1.5);
+}
+
+TEST_F(BackgroundBudgetTest, AnOldCompactionGetsALargerShare) {
+  RunFor(1000, Load::kWaiting);
+  budget_.SetCompactionAge(15'000 * kMs);
+
+  EXPECT_NEAR(CompactFor10Seconds(), 40, 4);
 }
 
 TEST_F(BackgroundBudgetTest, APassKeepsUpWithTheWrites) {

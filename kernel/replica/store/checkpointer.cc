@@ -55,13 +55,15 @@ bool Checkpointer::StepCompaction(bool is_overdue) {
   const uint64_t steps = compaction.index_step_count();
   const bool has_more = compaction.Step();
   const uint64_t keys = (compaction.index_step_count() - steps) * parts_.self->config.steps.compact_keys_per_turn;
-  parts_.self->background->Charge(WorkKind::kCompaction, keys * kCompactedKeyNs, 0);
+  if (has_more) parts_.self->background->ChargeTurn(WorkKind::kCompaction, keys * kCompactedKeyNs, 0);
   return has_more;
 }
 
 // One batch at a time: the next forms meanwhile.
 void Checkpointer::MaybeWrite(bool is_wanted) {
   if (compacting_since_ns_ == 0 && !IsCompactionStored()) compacting_since_ns_ = parts_.self->now_ns;
+  parts_.self->background->SetCompactionAge(compacting_since_ns_ == 0 ? 0
+                                                                      : parts_.self->now_ns - compacting_since_ns_);
   hold_.Update();
   if (is_writing_ || parts_.self->failed()) return;
   const bool may_get_ahead = mutant::Is(mutant::kEngineAheadOfLog);

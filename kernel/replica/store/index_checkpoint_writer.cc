@@ -131,7 +131,7 @@ bool IndexCheckpointWriter::Step(bool is_compaction_overdue) {
     Log(self_->logger, KW_LOG_INFO, "index_checkpoint_created",
         {{"revision", segments_.front().visit.revision}, {"bytes", bytes_}});
   }
-  self_->background->Charge(WorkKind::kCheckpoint, work * kVersionNs, unsealed_bytes_ - bytes_before);
+  self_->background->ChargeTurn(WorkKind::kCheckpoint, work * kVersionNs, unsealed_bytes_ - bytes_before);
   PublishBase();
   return true;
 }
