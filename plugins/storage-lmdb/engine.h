@@ -29,6 +29,7 @@
 #include "keyway/kv_store.h"
 #include "keyway/plugin.hpp"
 #include "layout/engine_files.h"
+#include "memory_lock.h"
 #include "prefetcher.h"
 #include "scanned_pages.h"
 
@@ -47,6 +48,7 @@ struct Options {
   std::string directory;
   uint64_t map_bytes_min = uint64_t{64} << 30;
   uint32_t readers_max = 1024;
+  uint64_t locked_bytes_max = 0;
 };
 
 struct ReadView {
@@ -129,6 +131,7 @@ class Engine {
   bool DiskIsFull(std::span<const kw_kv_op> ops) const;
   void RefreshStats(MDB_txn* transaction);
   void RefreshDiskBytes();
+  void LockFileInMemory();
   // read.cc
   Prefetcher NewPrefetcher(ScannedPages* maybe_scanned = nullptr) const;
   void PrefetchLeaves(MDB_txn* transaction, uint32_t table, std::span<const kw_slice> keys) const;
@@ -172,6 +175,7 @@ class Engine {
     std::atomic<uint64_t> map_releases = 0;
     std::atomic<uint32_t> warm_gets = 0;  // Consecutive gets of several keys that did not read from the disk.
     ScannedPages scanned;
+    MemoryLock lock;
   } cache_;
 
   std::atomic<bool> reads_around_ = false;        // Until the first write.

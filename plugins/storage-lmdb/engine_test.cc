@@ -50,6 +50,14 @@ extern "C" __attribute__((visibility("default"))) int fallocate(int descriptor, 
   return static_cast<int>(::syscall(SYS_fallocate, descriptor, mode, at, bytes));
 }
 
+// A limit on locked memory, which a privileged process would not have.
+static std::atomic<bool> refuses_locks = false;
+extern "C" __attribute__((visibility("default"))) int mlock2(const void* at, size_t bytes, unsigned flags) {
+  if (!refuses_locks) return static_cast<int>(::syscall(SYS_mlock2, at, bytes, flags));
+  errno = ENOMEM;
+  return -1;
+}
+
 namespace keyway::storage_lmdb {
 namespace {
 
@@ -108,9 +116,9 @@ class EngineTest : public ::testing::Test {
     engine_.reset();
     fs::remove_all(directory_);
   }
-  int32_t Open(uint64_t map_bytes = uint64_t{64} << 30) {
+  int32_t Open(uint64_t map_bytes = uint64_t{64} << 30, uint64_t locked_bytes = 0) {
     engine_.reset();
-    engine_ = std::make_unique<Engine>(Options{directory_, map_bytes, 256});
+    engine_ = std::make_unique<Engine>(Options{directory_, map_bytes, 256, locked_bytes});
     return engine_->Open(nullptr, &error_);
   }
   int32_t Write(const Batch& batch) {
@@ -629,6 +637,79 @@ TEST_F(ColdEngineTest, ALongScanEvictsOnlyWhatItHasReadFromTheDisk) {
   while (CachedShare() > 0.8 && std::chrono::steady_clock::now() < end) ::usleep(1000);
   EXPECT_LE(CachedShare(), 0.8);
   EXPECT_GT(CachedShare(start.size()), 0.9);
+}
+
+class LockedEngineTest : public ColdEngineTest {
+ protected:
+  static constexpr uint64_t kLockedBytes = 2 << 20;
+
+  int32_t OpenLocked() { return Open(uint64_t{1} << 30, kLockedBytes); }
+  void Put(int begin, int end) {
+    Batch puts;
+    for (int i = begin; i < end; ++i) puts.Put(1, Key(i), std::string(10'000, 'v'));
+    ASSERT_EQ(Write(puts), KW_OK);
+  }
+  static uint64_t LockedBytes() {
+    std::ifstream status("/proc/self/status");
+    std::string word;
+    while (status >> word && word != "VmLck:") continue;
+    uint64_t kib = 0;
+    status >> kib;
+    return kib << 10;
+  }
+};
+
+TEST_F(LockedEngineTest, TheLockGrowsWithTheFileUpToItsBound) {
+  ASSERT_EQ(OpenLocked(), KW_OK);
+  Put(0, 50);
+  EXPECT_EQ(LockedBytes(), fs::file_size(DataPath()));
+
+  Put(50, kValues);
+  ASSERT_EQ(ReadFromDisk(DataPath(), &error_), KW_OK);
+
+  EXPECT_EQ(LockedBytes(), kLockedBytes);
+  EXPECT_EQ(CachedShare(kLockedBytes), 1);
+  EXPECT_LT(CachedShare(), 0.5);
+}
+
+TEST_F(LockedEngineTest, AStartReadsTheLockedPartAndAStopReleasesIt) {
+  Fill(10'000);
+  EXPECT_EQ(LockedBytes(), 0u);
+
+  ASSERT_EQ(OpenLocked(), KW_OK);
+
+  EXPECT_EQ(CachedShare(kLockedBytes), 1);
+  engine_.reset();
+  EXPECT_EQ(LockedBytes(), 0u);
+}
+
+TEST_F(LockedEngineTest, ADefragmentationStillReturnsDiskSpace) {
+  ASSERT_EQ(OpenLocked(), KW_OK);
+  Put(0, 150);
+  ASSERT_EQ(Write(Batch().DeleteRange(1, Key(0), Key(149))), KW_OK);
+
+  ASSERT_EQ(Reclaim().get(), KW_OK);
+
+  kw_kv_stats stats = {};
+  engine_->Stats(&stats);
+  EXPECT_LT(stats.disk_bytes, fs::file_size(DataPath()) / 2);
+  Put(0, 100);
+  ReadView* view = OpenView();
+  EXPECT_EQ(Scan(view, 1, "", "", false).size(), 101u);
+  engine_->CloseView(view);
+}
+
+TEST_F(LockedEngineTest, ARefusedLockKeepsTheLockedPartAndFailsNoWrite) {
+  ASSERT_EQ(OpenLocked(), KW_OK);
+  Put(0, 50);
+  const uint64_t locked_bytes = LockedBytes();
+
+  refuses_locks = true;
+  Put(50, 100);
+  refuses_locks = false;
+
+  EXPECT_GT(locked_bytes, 0u);
+  EXPECT_EQ(LockedBytes(), locked_bytes);
 }
 
 TEST_F(EngineTest, ADefragmentationDoesNotSwallowTheFailureOfAFlush) {

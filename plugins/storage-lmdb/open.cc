@@ -239,6 +239,7 @@ int32_t Engine::Open(const kw_host* maybe_host, kw_error* error) {
     Close();
     return code;
   }
+  LockFileInMemory();
   worker_ = std::thread([this] { RunWorker(); });
   log_.Info("store_opened", {{"file", std::string_view(DataPath())},
                              {"disk_bytes", disk_bytes_.load()},

@@ -11,6 +11,7 @@ int32_t Engine::ReadOptions(const ConfigReader& config, Options* out, kw_error* 
   out->directory = config.String("dir");
   out->map_bytes_min = static_cast<uint64_t>(config.Int("map_size", int64_t{64} << 30));
   out->readers_max = static_cast<uint32_t>(config.Int("max_readers", 1024));
+  out->locked_bytes_max = static_cast<uint64_t>(config.Int("locked_bytes", 0));
   if (out->directory.empty()) {
     return FailDetail(error, KW_INVALID_ARGUMENT, KW_DETAIL_BAD_CONFIG, "dir: must not be empty");
   }
@@ -34,6 +35,9 @@ constexpr kw_config_field kFields[] = {
      "the size of the disk is reserved if that is larger."},
     {"max_readers", "int(16..65536)", "1024",
      "Maximum number of read transactions that are open at the same time."},
+    {"locked_bytes", "bytes(0..70368744177664)", "0",
+     "Up to this much of the store's file is locked in memory, so that Linux never evicts it. A start reads "
+     "that part first."},
 };
 constexpr const char* kProvides[] = {KW_KV_STORE, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, nullptr};

@@ -313,14 +313,14 @@ int32_t Engine::RunCheckpoint(const std::string& directory, kw_error* error) {
               " (", result, ")");
 }
 
-// Unmaps all pages. They stay in the page cache, except those that long scans have brought in. A page that is used
+// Unmaps the unlocked pages. They stay in the page cache, except those that long scans have brought in. A page that is used
 // again, by an open view too, is mapped again.
 void Engine::ReleaseMap() {
   // At a time: meanwhile Linux lets no thread change the address space, as malloc() may have to.
   constexpr uint64_t kPartBytes = 16 << 20;
   if (map_ == nullptr) return;
   const uint64_t bytes = std::min(file_bytes_ / page_bytes_ * page_bytes_, map_bytes_);
-  for (uint64_t at = 0; at < bytes; at += kPartBytes) {
+  for (uint64_t at = cache_.lock.locked_bytes(); at < bytes; at += kPartBytes) {
     if (::madvise(map_ + at, std::min(kPartBytes, bytes - at), MADV_DONTNEED) != 0) return;
   }
   cache_.scanned.EvictOldest(data_file_);

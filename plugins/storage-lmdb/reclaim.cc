@@ -71,9 +71,10 @@ void ForEachRun(const MDB_val& item, const Visit& visit) {
 void Engine::UncacheFreedPages() {
   MDB_txn* view = nullptr;
   if (map_ == nullptr || mdb_txn_begin(environment_, nullptr, MDB_RDONLY, &view) != 0) return;
-  const size_t map_pages = map_bytes_ / page_bytes_;
+  const size_t map_pages = map_bytes_ / page_bytes_, locked_pages = cache_.lock.locked_bytes() / page_bytes_;
   const auto uncache = [&](size_t first, size_t count) {
     if (first >= map_pages || count > map_pages - first) return;  // The list is damaged.
+    if (first + count <= locked_pages) return;
     const auto offset = static_cast<off_t>(first * page_bytes_);
     (void)::madvise(map_ + offset, count * page_bytes_, MADV_DONTNEED);  // What is mapped would stay.
     (void)::posix_fadvise(data_file_, offset, static_cast<off_t>(count * page_bytes_), POSIX_FADV_DONTNEED);

@@ -31,6 +31,7 @@ int32_t Engine::Write(std::span<const kw_kv_op> ops, kw_error* error) {
   const int result = JudgeCommit(TryBatch(ops), ops);
   if (result != 0) return Failed(error, "write", result);
   RefreshDiskBytes();
+  LockFileInMemory();
   uint64_t bytes = 0;
   for (const kw_kv_op& op : ops) bytes += op.key.len + op.value.len;
   Touched(bytes);
@@ -218,6 +219,11 @@ void Engine::RefreshDiskBytes() {
   if (::fstat(data_file_, &info) != 0) return;
   file_bytes_ = static_cast<uint64_t>(info.st_size);
   disk_bytes_ = std::min(file_bytes_.load(), static_cast<uint64_t>(info.st_blocks) * 512);
+}
+
+void Engine::LockFileInMemory() {
+  if (map_ == nullptr) return;
+  cache_.lock.Extend({map_, std::min({file_bytes_.load(), map_bytes_, options_.locked_bytes_max})}, log_);
 }
 
 }  // namespace keyway::storage_lmdb
