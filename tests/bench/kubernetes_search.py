@@ -3,12 +3,15 @@
 
 import argparse
 import dataclasses
+import os
 import re
 import shutil
 from collections.abc import Callable, Sequence
 
-from kubernetes_workload import NOT_COUNTED, Trial, Workload, drive, make_cluster, wait_for_calm_disk
+from disk_probe import wait_for_calm_disk
+from kubernetes_workload import NOT_COUNTED, Trial, Workload, drive, make_cluster
 from long_run import LongRun
+from windows import has_disk_stalled
 
 from harness import paths
 
@@ -19,6 +22,7 @@ FIRST_GUESS = {"etcd": 1_250, "keyway": 10_000}
 SHORT_COMPACTION_INTERVAL_S = 30
 LONG_COMPACTION_INTERVAL_S = 60
 UNCOUNTED_RUNS_MAX = 2
+LOCKED_SHARE = 0.75  # Of the memory, for all members together.
 
 
 @dataclasses.dataclass(frozen=True)
@@ -48,12 +52,20 @@ def plan_long_run(nodes: int, duration_s: float) -> Workload:
     return dataclasses.replace(workload, duration_s=duration_s)
 
 
+def make_lock_options(members: int) -> dict[str, list[str]]:
+    locked_bytes = int(LOCKED_SHARE * os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / members)
+    return {"storage_options": [f"locked_bytes = {locked_bytes}"], "etcd_flags": ["--memory-mlock"]}
+
+
 def measure(server: str, members: int, workload: Workload, stops_early: bool, is_long: bool) -> Trial:
-    with make_cluster(server, members, f"bench-kubernetes-{server}", tls=True) as cluster:
+    options = make_lock_options(members) if workload.is_locked else {}
+    with make_cluster(server, members, f"bench-kubernetes-{server}", tls=True, **options) as cluster:
         long_run = LongRun(cluster, workload.duration_s, workload.compaction_interval_s) if is_long else None
         cluster.start()
         nodes = [cluster.leader(), *cluster.followers()]
         trial = drive(nodes, workload, stops_early, settle=wait_for_calm_disk, long_run=long_run)
+        if any("memory_lock_failed" in node.log() for node in nodes):
+            raise RuntimeError("a member could not lock its store; raise ulimit -l, or run without --lock")
     if not trial.failure and trial.figures["seconds"] < int(workload.duration_s):
         raise RuntimeError("keyway-kubeload did not report every second; build it again")
     if not trial.failure and (trial.figures["lists"] < 3 or trial.figures["compactions"] < 2):
@@ -77,6 +89,7 @@ def run_trial(
     else:
         trial = measure(server, members, workload, stops_early, is_long)
     trial.long_run_s = workload.duration_s if is_long else 0
+    trial.is_locked = workload.is_locked
     figures = " ".join(f"{name}={value:.4g}" for name, value in trial.figures.items())
     print(f"    {title}: {trial.failure or 'passed'}\n      {figures}", flush=True)
     return trial
@@ -97,11 +110,13 @@ def search_largest(first_guess: int, try_size: Callable[[int], Trial]) -> int:
 def step_down(first_sizes: Sequence[int], try_size: Callable[[int], Trial]) -> None:
     """Tries these sizes and then all smaller SIZES, until one passes.
 
-    It gives up if runs repeatedly lack background work, which a smaller size is unlikely to change.
+    A size gets a second run if the disk stalled in the first, since the disk of a virtual machine does that by itself.
+    The search gives up if runs repeatedly lack background work, which a smaller size is unlikely to change.
     """
     uncounted = 0
     for nodes in [*first_sizes, *(size for size in reversed(SIZES) if size < min(first_sizes))]:
-        failure = try_size(nodes).failure
+        trial = try_size(nodes)
+        failure = (try_size(nodes) if has_disk_stalled(trial.figures) else trial).failure
         uncounted += failure.startswith(NOT_COUNTED)
         if not failure or uncounted == UNCOUNTED_RUNS_MAX:
             return

@@ -9,13 +9,13 @@ import pathlib
 import re
 import signal
 import subprocess
-import tempfile
 import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
 import thread_times
 import windows
+from disk_probe import DiskProbe, wait_for_calm_disk
 from long_run import LongRun
 from windows import Second, find_missed_limit
 
@@ -46,6 +46,7 @@ class Workload:
     object_bytes: int
     compaction_interval_s: float
     duration_s: float
+    is_locked: bool = False  # Whether the members lock their stores in memory.
 
     @classmethod
     def for_nodes(cls, nodes: int, compaction_interval_s: float) -> "Workload":
@@ -112,6 +113,7 @@ class Trial:
     figures: dict[str, float] = dataclasses.field(default_factory=dict)
     threads: dict[str, float] = dataclasses.field(default_factory=dict)  # The rows of thread_times.py.
     long_run_s: float = 0  # The planned duration of a run with background work.
+    is_locked: bool = False
 
 
 def make_cluster(server: str, members: int, label: str, **options: Any) -> Cluster:
@@ -148,21 +150,12 @@ def measure_directory(folder: pathlib.Path) -> int:
     return int(done.stdout.split()[0])
 
 
-def wait_for_calm_disk() -> None:
-    """Waits up to 20 s for 3 s without a slow fsync. Writeback and freed memory of the fill can stall a disk."""
-    os.sync()
-    start = calm_since = time.monotonic()
-    with tempfile.TemporaryFile(dir=paths.WORK) as probe:
-        while (now := time.monotonic()) < min(start + 20, calm_since + 3):
-            os.pwrite(probe.fileno(), bytes(4096), 0)
-            os.fdatasync(probe.fileno())
-            if time.monotonic() - now > 0.03:
-                calm_since = time.monotonic()
-            time.sleep(0.01)
-
-
 def follow_traffic(
-    load: subprocess.Popen[str], workload: Workload, stops_early: bool, long_run: LongRun | None
+    load: subprocess.Popen[str],
+    workload: Workload,
+    stops_early: bool,
+    long_run: LongRun | None,
+    probe: DiskProbe,
 ) -> tuple[list[Second], dict[str, Any], bool]:
     """Starts the traffic, and returns its seconds, its totals, and whether this function stopped it."""
     assert load.stdin is not None and load.stdout is not None
@@ -174,7 +167,7 @@ def follow_traffic(
             return seconds, line, is_stopped
         if is_stopped:
             continue
-        seconds.append(Second.parse(line))
+        seconds.append(Second.parse(line, probe.longest_ms.get(len(seconds), 0)))
         is_stopped = stops_early and windows.is_lost(seconds, workload.writes_per_second)
         is_stopped |= bool(long_run and long_run.error)
         if is_stopped:
@@ -200,19 +193,20 @@ def measure_traffic(
     """Returns a trial with its figures, and whether the traffic was stopped. The first node's threads are measured."""
     cluster, pids = nodes[0].cluster, [node.pid for node in nodes]
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        side_work = []
+        probe, side_work = DiskProbe(), []
         if long_run:
             long_run.begin()
             side_work = [
                 pool.submit(long_run.sample_until_over),
                 pool.submit(long_run.take_full_backup, nodes[0]),
             ]
-        side_work.append(pool.submit(beside))
+        side_work += [pool.submit(probe.run), pool.submit(beside)]
         cpu_s, threads = sum(map(read_cpu_seconds, pids)), thread_times.read_thread_times(pids[0])
         written, start = read_bytes_written(), time.monotonic()
         try:
-            seconds, report, is_stopped = follow_traffic(load, workload, stops_early, long_run)
+            seconds, report, is_stopped = follow_traffic(load, workload, stops_early, long_run, probe)
         finally:
+            probe.is_over.set()
             if long_run:
                 long_run.is_over.set()
         elapsed_s = time.monotonic() - start

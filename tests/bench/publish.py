@@ -87,7 +87,11 @@ def format_sections(results: Results) -> dict[str, list[str]]:
 def format_headlines(results: Results, readme: str) -> list[str]:
     """Returns the README's table. The sustained sizes and the other rows can come from separate runs."""
     old = readme.partition("<!-- benchmark results: begin -->\n")[2].partition("<!--")[0].splitlines()
-    sizes = {line.split("|")[1].strip(): line for line in old if publish_kubernetes.HEADLINE in line}
+    sizes = {
+        line.split("|")[1].strip().removesuffix(publish_kubernetes.LOCKED): line
+        for line in old
+        if publish_kubernetes.HEADLINE in line
+    }
     sizes |= publish_kubernetes.format_headlines(results.trials)
     rows = [line for line in old[2:] if line.startswith("|") and publish_kubernetes.HEADLINE not in line]
     source = old[-1:]

@@ -9,10 +9,12 @@ SUSTAINED_S = 900
 MEMBERS = {1: "one member", 3: "three members"}
 SERVERS = {"keyway": "Keyway", "etcd": "etcd"}
 HEADLINE = "Kubernetes nodes sustained for 15 minutes"
+LOCKED = ", stores locked in memory"
 COLUMNS = {
     "seconds": "Duration, s",
     "writes_per_second": "Writes/s",
     "worst_window_p99_ms": "Worst write p99, ms",
+    "worst_window_fsync_ms": "Probe's longest fsync then, ms",
     "watch_lag_max_ms": "Longest watch lag, ms",
     "list_max_s": "Longest list, s",
     "cores": "Cores",
@@ -56,9 +58,11 @@ def format_headlines(trials: list[Trial]) -> dict[str, str]:
     """Returns the README's rows by title, for the numbers of members that were run."""
     rows = {}
     for members, name in MEMBERS.items():
-        if any(trial["members"] == members for trial in trials):
+        if runs := [trial for trial in trials if trial["members"] == members]:
+            title = f"{HEADLINE}, {name}"
+            condition = LOCKED if any(run.get("is_locked") for run in runs) else ""
             sizes = [describe_size(select_trials(trials, server, members)) for server in SERVERS]
-            rows[f"{HEADLINE}, {name}"] = f"| {HEADLINE}, {name} | {' | '.join(sizes)} |"
+            rows[title] = f"| {title}{condition} | {' | '.join(sizes)} |"
     return rows
 
 

@@ -59,6 +59,8 @@ class ScaleGroups:
                             help="members in the group kubernetes, without --start (default 3)")  # fmt: skip
         parser.add_argument("--long-seconds", type=parse_seconds, default=publish_kubernetes.SUSTAINED_S, metavar="S",
                             help="duration of a long run; a run under the default of 900 sustains no size")  # fmt: skip
+        parser.add_argument("--lock", action="store_true",
+                            help="in the group kubernetes, both servers lock their stores in memory")  # fmt: skip
         parser.add_argument(
             "--keys", type=parse_count, default=10_000_000, help="keys in the groups large, level and stalls"
         )
@@ -85,6 +87,7 @@ class ScaleGroups:
     def try_size(self, server: str, members: int, is_long: bool, nodes: int) -> workloads.Trial:
         seconds = self.arguments.long_seconds
         workload = search.plan_long_run(nodes, seconds) if is_long else search.plan_short_trial(nodes)
+        workload = dataclasses.replace(workload, is_locked=self.arguments.lock)
         self.trials.append(search.run_trial(server, members, workload, not self.arguments.nodes, is_long))
         self.save()
         return self.trials[-1]

@@ -12,7 +12,8 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterator, Sequence
 
-from kubernetes_workload import read_process_figure, wait_for_calm_disk
+from disk_probe import wait_for_calm_disk
+from kubernetes_workload import read_process_figure
 from large_store import EVENTS, fill_store, wait_until_idle
 
 from harness import loadgen

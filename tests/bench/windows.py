@@ -20,12 +20,13 @@ class Second:
     writes: dict[float, int]  # The number of writes by latency in milliseconds.
     watch_lag_ms: float = 0
     list_s: float = 0
+    fsync_ms: float = 0  # The longest fsync of the disk probe.
 
     @classmethod
-    def parse(cls, line: dict[str, Any]) -> "Second":
+    def parse(cls, line: dict[str, Any], fsync_ms: float = 0) -> "Second":
         writes = collections.Counter({latency_us / 1000: count for latency_us, count in line["writes"]})
         writes[UNANSWERED_MS] += line["unanswered"]
-        return cls(writes, line["watch_lag_us"] / 1000, line["list_us"] / 1e6)
+        return cls(writes, line["watch_lag_us"] / 1000, line["list_us"] / 1e6, fsync_ms)
 
 
 def find_write_p99_ms(seconds: Iterable[Second]) -> float:
@@ -43,8 +44,10 @@ def find_write_p99_ms(seconds: Iterable[Second]) -> float:
 def summarize_seconds(seconds: list[Second]) -> dict[str, float]:
     """If the last window is incomplete, the last 30 seconds take its place."""
     starts = [max(0, min(start, len(seconds) - WINDOW_S)) for start in range(0, len(seconds), WINDOW_S)]
+    worst = max((seconds[i : i + WINDOW_S] for i in starts), key=find_write_p99_ms, default=[])
     return {
-        "worst_window_p99_ms": max((find_write_p99_ms(seconds[i : i + WINDOW_S]) for i in starts), default=0),
+        "worst_window_p99_ms": find_write_p99_ms(worst),
+        "worst_window_fsync_ms": max((second.fsync_ms for second in worst), default=0),
         "watch_lag_max_ms": max((second.watch_lag_ms for second in seconds), default=0),
         "list_max_s": max((second.list_s for second in seconds), default=0),
     }
@@ -58,6 +61,11 @@ def find_missed_limit(figures: dict[str, float]) -> str:
     if figures["list_max_s"] > LIST_S_MAX:
         return f"a list took more than {LIST_S_MAX} s"
     return ""
+
+
+def has_disk_stalled(figures: dict[str, float]) -> bool:
+    """Returns whether the write p99 missed its limit in a window in which the probe's fsync took that long too."""
+    return min(figures.get(f"worst_window_{name}_ms", 0) for name in ("p99", "fsync")) >= WRITE_P99_MS_MAX
 
 
 def is_lost(seconds: list[Second], writes_per_second: float) -> bool:
@@ -74,5 +82,6 @@ def describe_last_window(seconds: list[Second]) -> str:
     figures = summarize_seconds(seconds[-WINDOW_S:])
     return (
         f"{len(seconds):5} s: write p99 {figures['worst_window_p99_ms']:6.1f} ms, "
+        f"probe fsync {figures['worst_window_fsync_ms']:4.0f} ms, "
         f"watch lag {figures['watch_lag_max_ms']:4.0f} ms, longest list {figures['list_max_s']:4.1f} s"
     )

@@ -135,6 +135,16 @@ def test_separate_runs_publish_one_member_three_members_and_the_main_table(publi
     assert "| kw-core cpu us | 40 |" in page
 
 
+def test_a_size_says_whether_the_stores_were_locked(publish, tmp_path):
+    for is_locked, title in ((True, "one member, stores locked in memory"), (False, "one member")):
+        assert (
+            publish([], trials=[make_trial("keyway", 1, 28_000) | {"is_locked": is_locked}]).returncode == 0
+        )
+
+        readme = (tmp_path / "README.md").read_text()
+        assert f"{title} | 28,000 or more |" in readme and readme.count("15 minutes, one member") == 1
+
+
 @pytest.mark.parametrize("long_run_s", [0, 899])
 def test_a_size_without_a_whole_long_run_is_not_published_as_sustained(publish, tmp_path, long_run_s):
     rows = [{"row": "kubernetes: one member, sustained nodes", "keyway": [77_000], "etcd": [], "ratio": None}]

@@ -116,6 +116,22 @@ def test_long_runs_step_down_until_one_passes(failure, expected):
     assert tried == expected
 
 
+@pytest.mark.parametrize(
+    ("stalled_second", "expected"), [(40, [50_000, 50_000, 40_000]), (10, [50_000, 40_000])]
+)
+def test_a_size_is_repeated_once_if_the_disk_stalled_in_the_failed_window(stalled_second, expected):
+    seconds = [Second({200 if i == 40 else 5: 100}, fsync_ms=150 * (i == stalled_second)) for i in range(60)]
+    figures, tried = windows.summarize_seconds(seconds), []
+
+    def try_size(nodes):
+        tried.append(nodes)
+        return Trial("", 1, nodes, "slow", figures) if nodes == 50_000 else Trial("", 1, nodes, "")
+
+    search.step_down([50_000], try_size)
+
+    assert tried == expected
+
+
 @pytest.mark.parametrize("text", ["keyway=5000", "keyway:2=5000", "other:1=5000", "etcd:3=", "etcd:3=0"])
 def test_a_wrong_start_is_refused(text):
     with pytest.raises(argparse.ArgumentTypeError, match="SERVER:MEMBERS=NODES"):

@@ -296,6 +296,7 @@ class EtcdNode(Node):
                     f"--{prefix}trusted-ca-file={ca}",
                     f"--{prefix}client-cert-auth",
                 ]
+        command += self.cluster.options.get("etcd_flags", [])
         if "snapshot_entries" in self.cluster.options:
             count = self.cluster.options["snapshot_entries"]
             command += [f"--snapshot-count={count}"]
@@ -319,7 +320,7 @@ class KeywayNode(Node):
         self.storage = cluster.option("storage", "lmdb")
         if self.storage == "mixed":  # The first member on one engine, the others on the other.
             self.storage = "rocksdb" if cluster.nodes else "lmdb"
-        self.storage_options = []  # Lines of [storage] beside the plugin.
+        self.storage_options = list(cluster.options.get("storage_options", []))  # Lines of [storage] beside the plugin.
         self.cluster_options = list(cluster.options.get("cluster_options", []))  # More lines of [cluster].
         self.program = cluster.options.get("program")  # None means paths.KEYWAYD.
         self.more_client_urls = []  # To listen at.
