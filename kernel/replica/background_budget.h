@@ -72,7 +72,7 @@ class BackgroundBudget {
 
  private:
   struct Account {
-    uint64_t guaranteed_ns = 0;  // From this time on, the kind is below its minimum share.
+    uint64_t guaranteed_ns = 0;                // From this time on, the kind is below its minimum share.
     std::optional<uint64_t> turn_estimate_ns;  // Set if the kind has run in the current turn.
     uint64_t* microseconds = nullptr;
     uint64_t* bytes = nullptr;
