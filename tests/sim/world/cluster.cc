@@ -159,6 +159,7 @@ bool Cluster::StartAlone(size_t slot) {
   config.store_name = "the sim store";
   if (chaos_ && random_.Chance(swarm_.crash_in_recovery_ppm)) node.DieAtCall(random_.Between(1, 40));
   raft_checker_.OnStart(slot);
+  sent_.clear();  // The node may have lost entries, even if no leader sent it an append while it was down.
   const bool up = node.Start(std::move(config));
   // A read that the simulator itself has failed says nothing about what the node wrote.
   const bool is_injected = node.checkpoint_damage().ends_with("injected failure");
