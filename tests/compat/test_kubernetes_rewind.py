@@ -17,11 +17,11 @@ def test_one_command_brings_a_namespace_back_after_compaction(make_cluster, need
     with ControlPlane(need(peers.kubernetes), cluster, tmp_path) as plane:
 
         def list_objects():
-            # Pods are left out, because a controller that sees its ReplicaSet first may replace them.
-            kinds = "configmaps,secrets,deployments,replicasets,serviceaccounts"
-            return plane.ctl(
-                "-n", "shop", "get", kinds, "-o=custom-columns=:.metadata.name,:.metadata.uid"
-            ).split()
+            # Kubernetes may replace an object that has an owner, because it remembers that the owner was deleted. The
+            # new ReplicaSet has the same name, and the new pods do not.
+            kinds = "configmaps,secrets,deployments,serviceaccounts"
+            objects = plane.ctl("-n", "shop", "get", kinds, "-o=custom-columns=:.metadata.name,:.metadata.uid")
+            return objects.split() + plane.ctl("-n", "shop", "get", "replicasets", "-o=name").split()
 
         for namespace in ("shop", "other"):
             plane.ctl("create", "namespace", namespace)
@@ -31,6 +31,7 @@ def test_one_command_brings_a_namespace_back_after_compaction(make_cluster, need
         wait_until(
             "two pods", lambda: len(plane.ctl("-n", "shop", "get", "pods", "-o=name").split()) == 2, 90, 0.5
         )
+        wait_until("the published CA", lambda: "kube-root-ca.crt" in list_objects(), 90, 0.5)
         objects, time = list_objects(), read_clock()
 
         plane.ctl("delete", "namespace", "shop")
