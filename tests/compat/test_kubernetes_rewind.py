@@ -20,7 +20,9 @@ def test_one_command_brings_a_namespace_back_after_compaction(make_cluster, need
             # Kubernetes may replace an object that has an owner, because it remembers that the owner was deleted. The
             # new ReplicaSet has the same name, and the new pods do not.
             kinds = "configmaps,secrets,deployments,serviceaccounts"
-            objects = plane.ctl("-n", "shop", "get", kinds, "-o=custom-columns=:.metadata.name,:.metadata.uid")
+            objects = plane.ctl(
+                "-n", "shop", "get", kinds, "-o=custom-columns=:.metadata.name,:.metadata.uid"
+            )
             return objects.split() + plane.ctl("-n", "shop", "get", "replicasets", "-o=name").split()
 
         for namespace in ("shop", "other"):
