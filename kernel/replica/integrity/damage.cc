@@ -154,7 +154,9 @@ void Damage::Tick() {
   std::vector<raft::NodeId> sound;
   std::copy_if(voters.begin(), voters.end(), std::back_inserter(sound),
                [this](raft::NodeId id) { return parts_.peers->sound().contains(id); });
-  if (sound.size() > voters.size() / 2 || mutant::Is(mutant::kDamagedEndsAlways)) {
+  // A member that has just started completes the majority, but it too needs time to find its own damage.
+  if (sound.size() <= voters.size() / 2) fences_from_tick_ = tick + 1 + kJudgedAfterTicks;
+  if (tick >= fences_from_tick_ || mutant::Is(mutant::kDamagedEndsAlways)) {
     return parts_.self->Fail("this member fences itself: " + what_ + kReplaceHint, FailureReason::kFenced);
   }
   // If it stands still, leases do, too.

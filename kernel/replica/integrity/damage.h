@@ -105,7 +105,7 @@ class Damage {
   const std::function<void()> on_readable_;
   std::string what_, disputed_;
   bool is_incomplete_ = false, is_apply_stuck_ = false;
-  uint64_t found_tick_ = 0;
+  uint64_t found_tick_ = 0, fences_from_tick_ = 0;
   ScrubRun scrub_;
   std::atomic<bool> are_scrubs_over_ = false;  // Read by [sweep].
   uint64_t scrub_not_before_ms_ = 0;

@@ -46,6 +46,13 @@ class IndexRestart : public testing::Test {
     for (int i = 0; i < count; ++i) ASSERT_TRUE(script_.Put(leader_, "k" + std::to_string(i % 20), "v"));
     Pass(3 * kSecond);
   }
+  void DamageFollower() {
+    cluster_.AllowDamage(follower_);
+    GetFollower().store().VisitValues([](uint32_t table, const std::string&, std::string* value) {
+      const size_t at = value->find("needle");
+      if (table == core::kTableRevisions && at != std::string::npos) (*value)[at] = 'N';
+    });
+  }
   bool HasItem(uint32_t wanted_table, std::string_view wanted_key) {
     bool is_found = false;
     GetFollower().store().VisitValues([&](uint32_t table, const std::string& key, std::string*) {
@@ -78,17 +85,29 @@ TEST_F(IndexRestart, ANewCheckpointReplacesTheOneFromBeforeAnInterruptedSnapshot
 }
 
 TEST_F(IndexRestart, ADamagedMemberDiscardsItsCheckpointBeforeItExits) {
-  cluster_.AllowDamage(follower_);
-  GetFollower().store().VisitValues([](uint32_t table, const std::string&, std::string* value) {
-    const size_t at = value->find("needle");
-    if (table == core::kTableRevisions && at != std::string::npos) (*value)[at] = 'N';
-  });
+  DamageFollower();
 
   ASSERT_TRUE(cluster_.StartAlone(follower_));
   ASSERT_TRUE(WaitUntil([&] { return !cluster_.IsUp(follower_); }));
 
   EXPECT_NE(GetFollower().failure().find("fences itself"), std::string::npos) << GetFollower().failure();
   EXPECT_FALSE(HasItem(core::kTableIndex, core::kIndexManifestKey));
+}
+
+// A member that starts from its checkpoint reports itself as sound until its first scrub has ended.
+TEST_F(IndexRestart, ADamagedMemberLetsAStartingMemberScrubBeforeItExits) {
+  const size_t other = (leader_ + 2) % 3;
+  cluster_.node(other).Kill(false);
+  DamageFollower();
+  ASSERT_TRUE(cluster_.StartAlone(follower_));
+  Pass(5 * kSecond);
+  ASSERT_TRUE(cluster_.IsUp(follower_));
+
+  ASSERT_TRUE(cluster_.StartAlone(other));
+  Pass(450 * kMillisecond);
+
+  EXPECT_TRUE(cluster_.IsUp(follower_));
+  EXPECT_TRUE(WaitUntil([&] { return !cluster_.IsUp(follower_); }));
 }
 
 }  // namespace
