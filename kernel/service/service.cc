@@ -231,8 +231,12 @@ void Service::StartRead(const Verb& verb, Answer&& answer, bool is_local) {
 
 // The state is what the read has to see.
 void Service::Begin(Answer answer) {
-  answer.OnBegun();
   const Verb& verb = *VerbOf(answer.request());
+  if (upgrade.IsFinalizingNewCluster() && verb.way != Way::kLocalRead &&
+      (answer.request().flags & KW_REQ_SERIALIZABLE) == 0) {
+    return upgrade.Hold(std::move(answer));
+  }
+  answer.OnBegun();
   if (!IsAnswerKnown(verb, answer.request())) return answer.Fail(Failure(KW_DETAIL_CORRUPT));
   if (auth::IsTokenAhead(parts_.state->users, answer.request().caller)) {
     return answer.Fail(Failure(KW_DETAIL_INVALID_AUTH_TOKEN));
@@ -263,13 +267,16 @@ bool Service::Step() {
   if (requests.has_overdue()) Expire();
   space_alarm.Step();
   upgrade.Step();
+  if (upgrade.is_due()) {
+    for (Answer& answer : upgrade.TakeHeld()) reads.AddHeld(std::move(answer));
+  }
   const bool has_restarted = reads.RestartHeld();
   return leases.Step() || has_restarted;
 }
 
 bool Service::is_due() const {
   return reads.is_due() || applier.is_due() || watches.is_due() || proposals.is_due() || intake.is_due() ||
-         requests.has_overdue() || leases.is_due() || space_alarm.is_due();
+         requests.has_overdue() || leases.is_due() || space_alarm.is_due() || upgrade.is_due();
 }
 
 void Service::Tick() {

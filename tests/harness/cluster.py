@@ -428,6 +428,10 @@ class KeywayNode(Node):
         ]
         return "\n".join(lines) + "\n"
 
+    def has_bootstrapped(self):
+        """Returns whether the current process runs today's release and has created its cluster."""
+        return self.program is None and " cluster_bootstrapped " in self.log().rpartition("\n--- ")[2]
+
     def command(self):
         self.config_path.write_text(self.config())
         return [str(self.program or paths.KEYWAYD), "--config", str(self.config_path)]
@@ -486,6 +490,9 @@ class Cluster:
             node.start()
         for node in self.nodes.values():
             node.wait_ready()
+        # The last member may have started after the others were ready. Only then can a new cluster be finalized.
+        if all(isinstance(node, KeywayNode) and node.has_bootstrapped() for node in self):
+            wait_until("the cluster version", lambda: all(" upgrade_finalized " in node.log() for node in self))
         return self
 
     def close(self):

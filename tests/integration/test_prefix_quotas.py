@@ -13,7 +13,7 @@ from harness import paths
 from harness.client import grpc, prefix_end, rpc
 from harness.cluster import add_member, outrun, wait_until
 from harness.console_api import add_reader, log_in, require_login, send
-from harness.versions import NEWEST_VERSION, read_versions, run_ctl
+from harness.versions import run_ctl
 
 ROOT = "--user=root:root"
 
@@ -21,12 +21,7 @@ ROOT = "--user=root:root"
 @pytest.fixture
 def start(make_cluster):
     def start_cluster(size, **options):
-        cluster = make_cluster(size, of="keyway", tls="0", **options)
-        wait_until(
-            "the cluster version",
-            lambda: read_versions(cluster.one.endpoint)["cluster_version"] == NEWEST_VERSION,
-        )
-        return cluster
+        return make_cluster(size, of="keyway", tls="0", **options)
 
     return start_cluster
 

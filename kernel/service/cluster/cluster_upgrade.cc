@@ -164,10 +164,6 @@ void ClusterUpgrade::RefuseInactive(const Feature& feature, Answer answer) const
 
 // ---- finalization ----------------------------------------------------------------------------------------
 
-bool ClusterUpgrade::IsFinalizingNewCluster() const {
-  return is_new_cluster_ && parts_.self->now_ms() < common_since_ms_ + election_ms();
-}
-
 void ClusterUpgrade::Step() {
   if (!waiters_.empty()) AnswerWaiters();
   const bool is_requested = parts_.peers->TakeFinalizationRequest() || !waiters_.empty();
@@ -177,6 +173,8 @@ void ClusterUpgrade::Step() {
   NoteCommonVersion(survey);
   const uint32_t state = StateOf(survey);
   is_new_cluster_ = state == KW_UPGRADE_SCHEDULED && survey.is_new_cluster;
+  if (is_new_cluster_ && parts_.raft->leader() != 0)
+    finalizing_until_ms_ = std::min(finalizing_until_ms_, parts_.self->now_ms() + 2 * election_ms());
   const bool is_possible = state == KW_UPGRADE_SCHEDULED || state == KW_UPGRADE_MANUAL ||
                            (mutant::Is(mutant::kFinalizedUnconfirmed) && survey.common > version());
   if (!is_possible || !parts_.raft->committed_in_term()) {

@@ -19,6 +19,7 @@
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "kernel/raft/raft.h"
@@ -51,8 +52,16 @@ class ClusterUpgrade {
   // Fails a request that needs `feature`.
   void RefuseInactive(const Feature& feature, Answer answer) const;
 
-  // Returns true for at most an election timeout while a new cluster is being raised to its members' version.
-  bool IsFinalizingNewCluster() const;
+  // Returns whether a new cluster is being raised to its members' version. The leader may fail to do that, so this is
+  // true for at most two election timeouts after a leader is known.
+  [[nodiscard]] bool IsFinalizingNewCluster() const {
+    return is_new_cluster_ && version() < common_version_ && parts_.self->now_ms() < finalizing_until_ms_;
+  }
+  // Keeps a request while IsFinalizingNewCluster(), so that it does not find the cluster's features inactive.
+  void Hold(Answer answer) { held_.push_back(std::move(answer)); }
+  // Returns whether the held requests may start again.
+  [[nodiscard]] bool is_due() const { return !held_.empty() && !IsFinalizingNewCluster(); }
+  std::vector<Answer> TakeHeld() { return std::exchange(held_, {}); }
 
   // Runs in every turn that may have changed the reports, the membership or the time.
   void Step();
@@ -94,6 +103,8 @@ class ClusterUpgrade {
   uint32_t common_version_ = 0;
   uint64_t common_since_ms_ = 0;
   bool is_new_cluster_ = false;
+  uint64_t finalizing_until_ms_ = UINT64_MAX;  // It is set once, when a new cluster has a leader.
+  std::vector<Answer> held_;
   uint64_t challenge_ = 0;  // It is 0 while no confirmation round is under way.
   uint64_t challenge_term_ = 0;
   uint64_t next_round_ms_ = 0;  // The current round ends then, and the next one may begin.

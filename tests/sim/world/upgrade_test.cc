@@ -40,16 +40,22 @@ class Upgrade : public ::testing::Test {
  protected:
   // Starts three voters with this release. A fourth machine is spare.
   void Start(std::span<const Feature> release, uint64_t finalize_after_ns = kDelayNs) {
+    Launch(release, finalize_after_ns, 1);
+    ASSERT_TRUE(script_->Put(0, "first", "1"));
+  }
+  // Does the same, but lets no time pass.
+  void Launch(std::span<const Feature> release, uint64_t finalize_after_ns, uint64_t seed) {
+    script_.reset();
+    cluster_.reset();
     Swarm swarm;
     swarm.spares = 1;
     swarm.finalize_after_ms = finalize_after_ns / kMillisecond;
     swarm.log_entries_kept = 0;
     swarm.log_entries_per_truncation = 1;
-    cluster_ = std::make_unique<Cluster>(1, swarm, false);
+    cluster_ = std::make_unique<Cluster>(seed, swarm, false);
     script_ = std::make_unique<Script>(cluster_.get());
     for (size_t slot = 0; slot < 3; ++slot) cluster_->InstallRelease(slot, release);
     cluster_->StartAll();
-    ASSERT_TRUE(script_->Put(0, "first", "1"));
   }
   void TearDown() override { cluster_.reset(); }
 
@@ -106,6 +112,19 @@ TEST_F(Upgrade, ANewClusterNeedsNoWaitingEvenIfUpgradesAreManual) {
   ExpectAllAt(kToday);
   EXPECT_EQ(Ask(0, KW_REQ_CLUSTER_VERSION).versions.upgrade, KW_UPGRADE_NONE + 0U);
   EXPECT_EQ(Ask(0, KW_REQ_FINALIZE_UPGRADE).versions.cluster_version, kToday);
+}
+
+TEST_F(Upgrade, TheFirstRequestOfANewClusterFindsItsFeaturesActive) {
+  for (uint64_t seed = 1; seed <= 12; ++seed) {
+    Launch(kFeatures, kDelayNs, seed);
+    const size_t slot = seed % 3;
+    ASSERT_TRUE(cluster_->RunUntil(cluster_->scheduler().now_ns() + 20 * kSecond, [&] {
+      const auto* const core = cluster_->node(slot).core();
+      return core != nullptr && core->raft() != nullptr && core->raft()->leader() != 0;
+    }));
+    ASSERT_LT(VersionAt(slot), kToday) << seed;
+    EXPECT_EQ(Ask(slot, KW_REQ_CLUSTER_VERSION).versions.cluster_version, kToday) << seed;
+  }
 }
 
 TEST_F(Upgrade, IsFinalizedAfterTheDelayWhichARollbackRestarts) {
