@@ -28,7 +28,7 @@ def needed_libraries(programs, **environment):
     """What these files need, and that in turn: name -> file of this machine; then the same of glibc."""
     found = {}
     for program in programs:
-        listing = run("ldd", program, env={**os.environ, **environment})
+        listing = run("ldd", program, env={**os.environ, "LD_PRELOAD": "", **environment})
         if missing := re.findall(r"(\S+) => not found", listing):
             raise Refused(
                 f"{program} needs {', '.join(missing)}, which is not installed: install the library, or "

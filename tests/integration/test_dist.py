@@ -103,6 +103,19 @@ def test_a_plugin_that_timed_out_is_told_with_the_key_that_gives_it_longer(monke
         tree.check_plugin(plugin, tmp_path / "my-metrics.so", manifest, spec.Checks(time_limit=1))
 
 
+def test_a_library_that_the_builder_preloads_is_not_a_dependency(monkeypatch, tmp_path):
+    monkeypatch.syspath_prepend(paths.ROOT / "packaging/dist")
+    import elf
+
+    compile_plugin(tmp_path)
+    monkeypatch.setenv("LD_PRELOAD", str(tmp_path / "my-metrics.so"))
+
+    libraries, glibc = elf.needed_libraries([paths.KEYWAYD])
+
+    assert "libc.so.6" in glibc
+    assert "my-metrics.so" not in libraries
+
+
 def test_linked_statically_it_is_one_program_with_the_chosen_plugins(built, make_root, tmp_path):
     """Whatever is chosen; that of somebody else lies beside it."""
     cache = paths.ROOT / "build" / "CMakeCache.txt"
