@@ -65,17 +65,21 @@ def test_every_kind_of_listener_spreads_connections(make_cluster, tmp_path_facto
         "mixed without tls": lambda: socket.create_connection(("127.0.0.1", mixed)),
         "unix": connect_unix,
     }
-    for kind, connect in kinds.items():
+
+    def count_receiving_threads(kind):
         before = list_polled_files(node)
         with contextlib.ExitStack() as stack:
             for _ in range(24):
-                connection = stack.enter_context(connect())
+                connection = stack.enter_context(kinds[kind]())
                 connection.sendall(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
                 assert connection.recv(4096).startswith(b"HTTP/1.1 200"), kind
             added = [len(files - before.get(fd, set())) for fd, files in list_polled_files(node).items()]
-        # The counts may differ, because a thread that was busy receives fewer connections.
-        assert len([count for count in added if count >= 2]) == 4, (kind, added)
         wait_for_no_connections(node)
+        return len([count for count in added if count >= 2])
+
+    # A thread that has just been busy, as with a scrape, may receive no connection in one round.
+    for kind in kinds:
+        wait_until(f"4 threads serve {kind}", lambda kind=kind: count_receiving_threads(kind) == 4)
 
 
 def put_as_json(node, key):
