@@ -22,6 +22,7 @@ enum class Lane : uint8_t {
   kRead,   // Those that clients and watches wait for.
   kScan,   // Chunks of snapshots, sorting, memory that is given up: what takes long.
   kSweep,  // A whole store in one job, as for a hash. No member waits behind them for its snapshot.
+  kReport,  // Member reports. Operators need them most when the other lanes and the CPUs are busy.
 };
 
 // Kinds of nodes in the core's inbox.

@@ -55,7 +55,8 @@ void Threads::Submit(Lane lane, std::unique_ptr<Job> job) {
     case Lane::kApply:
     case Lane::kRead:
     case Lane::kScan:
-    case Lane::kSweep: {
+    case Lane::kSweep:
+    case Lane::kReport: {
       Readers& readers = readers_[static_cast<int>(lane) - static_cast<int>(Lane::kApply)];
       {
         std::lock_guard lock(mutex_);

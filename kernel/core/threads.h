@@ -52,10 +52,11 @@ class Threads : public Executor {
   std::mutex mutex_;
   // What takes long goes behind what clients wait for: on a machine without a core to spare, a backup cost them a
   // seventh of their ranges.
-  Readers readers_[4] = {{"kw-apply", 1, 0, {}, {}},
+  Readers readers_[5] = {{"kw-apply", 1, 0, {}, {}},
                          {"kw-read", kReadThreads, 0, {}, {}},
                          {"kw-scan", 1, 10, {}, {}},
-                         {"kw-sweep", 1, 10, {}, {}}};
+                         {"kw-sweep", 1, 10, {}, {}},
+                         {"kw-report", 1, 0, {}, {}}};
   bool stopping_ = false;  // Guarded by mutex_.
   bool stopped_ = false;   // Stop() and Submit() are never called at the same time.
   std::vector<std::thread> threads_;

@@ -39,6 +39,7 @@ constexpr std::pair<std::string_view, const char*> kAdviceByThread[] = {
     {"kw-store", kWriteAdvice},
     {"kw-tcp", kPeerAdvice},
     {"kw-grpc", kPeerAdvice},
+    {"kw-report", "Run `keywayctl doctor`, `keywayctl top` and the console less often"},
     {"kw-observe", "Audit or trace fewer requests in [[observer]]"},
     {"auth-", "Clients authenticate too often. Make them reuse their tokens and connections"},
 };

@@ -3,6 +3,8 @@
 
 import contextlib
 import json
+import os
+import pathlib
 import queue
 import subprocess
 import tarfile
@@ -60,6 +62,27 @@ def open_watch(client, prefix):
     responses = client.Watch.Watch(iter(requests.get, None))
     assert next(responses).created
     return responses, requests
+
+
+def test_top_does_not_wait_for_background_work_or_yield_its_cpu(start):
+    node = start(1).one
+    threads = pathlib.Path(f"/proc/{node.pid}/task")
+    tasks = wait_until(  # A thread may end while the names are read.
+        "the threads", lambda: {(task / "comm").read_text().strip(): task for task in threads.iterdir()}
+    )
+
+    def count_sleeps():
+        return int(
+            (tasks["kw-report"] / "status").read_text().split("\nvoluntary_ctxt_switches:")[1].split()[0]
+        )
+
+    before = count_sleeps()
+    ctl(node, "top")
+
+    wait_until("the report's own thread has run", lambda: count_sleeps() > before)
+    assert os.getpriority(os.PRIO_PROCESS, int(tasks["kw-report"].name)) == os.getpriority(
+        os.PRIO_PROCESS, node.pid
+    )
 
 
 def test_top_merges_the_members_and_a_limit_reaches_all_of_them(start):

@@ -99,7 +99,7 @@ void MemberReports::BuildReport(bool is_for_admin, std::string_view metric_prefi
   auto report = std::make_shared<std::string>();
   // Collecting takes a lock and asks the file system for free space, so the core thread must not do it.
   parts_.executor->Run(
-      Lane::kScan,
+      Lane::kReport,
       [report, metrics = parts_.metrics, writer = std::move(writer)] {
         metrics->Collect([&](std::span<const kw_sample> samples) { *report = writer(samples); });
       },

@@ -350,7 +350,8 @@ void SimNode::Submit(core::Lane lane, std::unique_ptr<core::Job> job) {
     case core::Lane::kApply:
     case core::Lane::kRead:
     case core::Lane::kScan:
-    case core::Lane::kSweep: {
+    case core::Lane::kSweep:
+    case core::Lane::kReport: {
       const uint64_t id = next_read_++;
       read_jobs_.emplace(id, std::move(job));
       uint64_t delay_ns = IoDelay(timing.read_min_ns, timing.read_max_ns);
