@@ -145,17 +145,18 @@ void Damage::TellMembers() {
 
 void Damage::Tick() {
   const uint64_t tick = parts_.self->ticks;
-  if (what_.empty() || tick < found_tick_ + kJudgedAfterTicks) return;
-  if (tick % parts_.self->config.election_ticks == 0) {
-    StartScrub();
-    parts_.peers->GreetAll();  // Who the members are now, the answers say.
-  }
+  if (what_.empty()) return;
   const std::vector<raft::NodeId> voters = parts_.roster->LatestVoters();
   std::vector<raft::NodeId> sound;
   std::copy_if(voters.begin(), voters.end(), std::back_inserter(sound),
                [this](raft::NodeId id) { return parts_.peers->sound().contains(id); });
   // A member that has just started completes the majority, but it too needs time to find its own damage.
   if (sound.size() <= voters.size() / 2) fences_from_tick_ = tick + 1 + kJudgedAfterTicks;
+  if (tick < found_tick_ + kJudgedAfterTicks) return;
+  if (tick % parts_.self->config.election_ticks == 0) {
+    StartScrub();
+    parts_.peers->GreetAll();  // Who the members are now, the answers say.
+  }
   if (tick >= fences_from_tick_ || mutant::Is(mutant::kDamagedEndsAlways)) {
     return parts_.self->Fail("this member fences itself: " + what_ + kReplaceHint, FailureReason::kFenced);
   }

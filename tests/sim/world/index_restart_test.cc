@@ -95,12 +95,16 @@ TEST_F(IndexRestart, ADamagedMemberDiscardsItsCheckpointBeforeItExits) {
 }
 
 // A member that starts from its checkpoint reports itself as sound until its first scrub has ended.
-TEST_F(IndexRestart, ADamagedMemberLetsAStartingMemberScrubBeforeItExits) {
+class StartAfterDamage : public IndexRestart, public testing::WithParamInterface<uint64_t> {};
+INSTANTIATE_TEST_SUITE_P(DelayMs, StartAfterDamage, testing::Values(250, 5000));
+
+TEST_P(StartAfterDamage, ADamagedMemberLetsAStartingMemberScrubBeforeItExits) {
   const size_t other = (leader_ + 2) % 3;
   cluster_.node(other).Kill(false);
   DamageFollower();
   ASSERT_TRUE(cluster_.StartAlone(follower_));
-  Pass(5 * kSecond);
+  ASSERT_TRUE(WaitUntil([&] { return GetFollower().core()->state()->corrupt != 0; }));
+  Pass(GetParam() * kMillisecond);
   ASSERT_TRUE(cluster_.IsUp(follower_));
 
   ASSERT_TRUE(cluster_.StartAlone(other));
