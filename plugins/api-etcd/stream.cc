@@ -243,7 +243,9 @@ void Stream::StartHandler() {
   // These send the data of one moment, at which the token was valid. etcd's clients cannot resume them.
   const bool is_download = rpc == Rpc::kSnapshot || rpc == Rpc::kRangeStream;
   if (is_finished_ || IsForEverybody(rpc) || (is_download && token_user_->is_of_password())) return;
-  handler_ = std::make_unique<TokenMonitor>(this, std::move(handler_), token_user_, [this] { OnTokenExpired(); });
+  handler_ = std::make_unique<TokenMonitor>(this, std::move(handler_), token_user_, [this] {
+    if (!has_token_expired()) OnTokenExpired();  // A second call would end the wait for the resume point.
+  });
   const bool waits_with_key = rpc == Rpc::kLock || rpc == Rpc::kCampaign;
   StreamTimer& timer = rare().expiry_timer;
   timer.stream = this;

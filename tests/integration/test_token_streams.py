@@ -2,6 +2,7 @@
 """A stream ends when the token of its password login is no longer valid, and etcd's clients resume it."""
 
 import concurrent.futures
+import contextlib
 import os
 import queue
 import subprocess
@@ -10,7 +11,7 @@ import pytest
 from test_auth import enable_auth, log_in, put, refusal
 
 from harness import paths, peers
-from harness.client import grpc, rpc
+from harness.client import Client, grpc, rpc
 from harness.cluster import DIE_WITH_PARENT, wait_until
 
 INVALID = "etcdserver: invalid auth token"
@@ -34,9 +35,10 @@ def make_jwt_options(tmp_path):
     return ['tokens = "jwt"', 'jwt_method = "HS256"', f'jwt_private_key_file = "{tmp_path / "secret"}"']
 
 
-def open_watch(node, token):
+def open_watch(node, token, client=None):
     create = [rpc.WatchRequest(create_request={"key": b"a1"})]
-    watch = node.client.Watch.Watch(iter(create), metadata=[("token", token)], timeout=60 * paths.SLOWNESS)
+    stub = (client or node.client).Watch
+    watch = stub.Watch(iter(create), metadata=[("token", token)], timeout=60 * paths.SLOWNESS)
     response = next(watch)
     assert response.created and not response.canceled
     return watch
@@ -62,6 +64,19 @@ def test_watches_end_when_their_token_expires(make_cluster, tmp_path, is_jwt):
         wait_for_end(watch)
 
     assert refusal(put, node, token) == INVALID
+
+
+def test_every_watch_gets_its_progress_when_many_jwts_expire_together(make_cluster, tmp_path):
+    """Both the expiry timer and the periodic check of a stream notice that its JWT has expired."""
+    node = start(make_cluster, f'token_ttl = "{int(6 * paths.SLOWNESS)}s"', *make_jwt_options(tmp_path))
+    with contextlib.ExitStack() as stack:
+        watches = []
+        for _ in range(40):
+            client = stack.enter_context(Client(node.endpoint, node.cluster.client_files))
+            watches.append(open_watch(node, log_in(node, "alice", "of alice"), client))
+
+        for watch in watches:
+            wait_for_end(watch)
 
 
 def test_an_idle_watch_learns_the_revision_at_which_it_can_resume(make_cluster):
