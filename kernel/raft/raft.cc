@@ -251,7 +251,7 @@ void Raft::Tick() {
   ++tick_;
   ++election_elapsed_;
   ++heartbeat_elapsed_;
-  ExpireForwardedReads();
+  RepeatForwardedReads();
   if (role_ == Role::kLeader) {
     TickLeader();
   } else {

@@ -334,7 +334,7 @@ class Raft {
   void FinishLeaderRead(const LeaderRead& read, bool failed);
   void FailLeaderReads();
   void FailForwardedReads();
-  void ExpireForwardedReads();
+  void RepeatForwardedReads();
   void ForwardReads();
 
   Options options_;  // Constant after construction, with the defaults filled in.

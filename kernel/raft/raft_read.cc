@@ -145,14 +145,11 @@ void Raft::FailForwardedReads() {
   reads_not_forwarded_ = 0;
 }
 
-void Raft::ExpireForwardedReads() {
-  while (!forwarded_reads_.empty()) {
-    const ForwardedRead& read = forwarded_reads_.front();
-    if (tick_ - read.since_tick < options_.election_ticks) break;
-    if (read.round == 0) --reads_not_forwarded_;
-    reads_.push_back({read.context, 0, true});
-    forwarded_reads_.pop_front();
-  }
+// The request or its response may be lost, or only late. A response to either round confirms the reads.
+void Raft::RepeatForwardedReads() {
+  if (forwarded_reads_.empty() || tick_ - forwarded_reads_.front().since_tick < options_.election_ticks) return;
+  forwarded_reads_.front().since_tick = tick_;
+  ForwardReads();
 }
 
 }  // namespace keyway::raft

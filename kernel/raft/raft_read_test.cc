@@ -215,18 +215,20 @@ TEST(RaftRead, FailsWithoutALeader) {
   EXPECT_EQ(cluster.reads_failed(), 1u);
 }
 
-TEST(RaftRead, FailsWhenTheLeaderDoesNotAnswer) {
+TEST(RaftRead, AsksAgainWhenTheLeaderDoesNotAnswer) {
   Cluster cluster({.voters = 3});
   const NodeId leader = cluster.RunUntilLeader();
   cluster.Run(1);
   cluster.lose = [](const Message& message) { return message.kind == MessageKind::kReadIndexResponse; };
   cluster.Read(leader % 3 + 1);
   cluster.Run(9);
-  EXPECT_EQ(cluster.reads_failed(), 0u);
+  EXPECT_EQ(cluster.reads_confirmed(), 0u);
 
+  cluster.lose = nullptr;
   cluster.Run(1);
 
-  EXPECT_EQ(cluster.reads_failed(), 1u);
+  EXPECT_EQ(cluster.reads_confirmed(), 1u);
+  EXPECT_EQ(cluster.reads_failed(), 0u);
 }
 
 TEST(RaftRead, FailsWhenTheLeaderChanges) {
