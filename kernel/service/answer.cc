@@ -117,7 +117,8 @@ size_t OpenRequests::Expire(uint64_t limit_ms,
     if (links.since_ms + limit_ms > self_->now_ms()) break;
     has_overdue_ = count == self_->config.steps.requests_per_turn();
     if (has_overdue_) break;
-    links.holder->Fail(outcome_of(*waiting_.first, links.since_ms));
+    const Outcome outcome = outcome_of(*waiting_.first, links.since_ms);
+    outcome.ok() ? links.holder->WaitAgain() : links.holder->Fail(outcome);
   }
   return count;
 }

@@ -104,7 +104,7 @@ class OpenRequests {
   ReplyPtr NewReply() const;
 
   // Fails those that have waited for `limit_ms`, the oldest first, as many as a turn has room for. Returns how many.
-  // `outcome_of` gets since when each has waited.
+  // `outcome_of` gets since when each has waited. If it returns success, the request waits for another period.
   size_t Expire(uint64_t limit_ms,
                 const std::function<Outcome(const kw_request&, uint64_t since_ms)>& outcome_of);
   // Whether the last Expire() has left some.

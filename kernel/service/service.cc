@@ -86,7 +86,7 @@ void Service::Submit(kw_request* request) {
                          (taken < kRequestsWaitingMax + kRequestsReserved && intake.MayUseReserve(*request));
   // The writes that fill the intake's window may never finish on an impaired member.
   const Verb* const verb = availability.is_impaired() ? VerbOf(*request) : nullptr;
-  const bool is_refused = verb != nullptr && !availability.CheckWaiting(*request, *verb).ok();
+  const bool is_refused = verb != nullptr && !availability.CheckRequest(*request, *verb).ok();
   if (!has_place || is_refused || !intake.Holds(request)) Take(request, has_place);
 }
 
@@ -118,7 +118,7 @@ void Service::Take(kw_request* request, bool has_place) {
 }
 
 Outcome Service::CheckDoor(const kw_request& request, const Verb& verb, bool has_place) const {
-  if (const Outcome outcome = availability.CheckNew(request, verb); !outcome.ok()) return outcome;
+  if (const Outcome outcome = availability.CheckRequest(request, verb); !outcome.ok()) return outcome;
   if (!has_place) return Failure(KW_DETAIL_TOO_MANY_REQUESTS);
   if (parts_.raft == nullptr) return Failure(KW_DETAIL_NO_LEADER);
   const bool is_local =
@@ -156,7 +156,7 @@ void Service::Admit(const Verb& verb, Answer&& answer, bool has_room) {
 }
 
 // Reads ask for permission when their turn comes. What else is refused by what this member knows may have been granted
-// meanwhile: it is asked again on a state that has everything up to now, and so is what tells of a lease.
+// meanwhile: it is asked again on a state that has everything up to now. The leader authorizes lease requests again.
 bool Service::IsAskedFirst(const Verb& verb, const kw_request& request) const {
   const auth::Users& users = parts_.state->users;
   if (upgrade.FindInactiveFeature(request) != nullptr) return true;  // Another member may know it as active.
@@ -168,9 +168,7 @@ bool Service::IsAskedFirst(const Verb& verb, const kw_request& request) const {
   const bool asks_keys =
       verb.way == Way::kAskLease && (AsKind<kw_lease_request>(request).lease_flags & KW_LEASE_WITH_KEYS) != 0;
   if (asks_keys && parts_.raft->role() != raft::Role::kLeader) return true;
-  if (!users.is_enabled()) return false;
-  const bool is_of_lease = verb.way == Way::kRenewLease || verb.way == Way::kAskLease;
-  return is_of_lease || !Permission(*parts_.state, request).ok();
+  return users.is_enabled() && !Permission(*parts_.state, request).ok();
 }
 
 void Service::Go(const Verb& verb, Answer&& answer) {
@@ -317,7 +315,7 @@ void Service::RedirectClients() {
   if (availability.reason() == KW_IMPAIRED_FENCED) return;  // EndAll() has run, and only diagnosis is admitted.
   const std::string text = availability.Describe();
   const auto refuse = [&](Answer* answer) {
-    const Outcome outcome = availability.CheckWaiting(answer->request(), *VerbOf(answer->request()));
+    const Outcome outcome = availability.CheckRequest(answer->request(), *VerbOf(answer->request()));
     // A renewal may have reached the leader, so its client must not hear that it had no effect.
     if (!outcome.ok()) answer->Fail(IsRenewal(answer->request()) ? Failure(KW_DETAIL_TIMEOUT) : outcome, text);
   };
@@ -352,7 +350,11 @@ void Service::SetMetrics() {
 void Service::Expire() {
   const uint64_t limit_ms = is_closed_ ? kEndingWaitMs : 5000 + 2 * ElectionMs();
   const auto outcome_of = [this](const kw_request& request, uint64_t since_ms) {
-    if (Writes(*VerbOf(request), request)) Add(parts_.self->metrics.proposals_failed, 1);
+    if (Writes(*VerbOf(request), request)) {
+      Add(parts_.self->metrics.proposals_failed, 1);
+    } else if (!is_closed_ && availability.reason() == KW_IMPAIRED_CATCHING_UP && !IsPast(request, parts_.self->now_ns)) {
+      return Outcome{};  // As in etcd, a read waits for this member's own apply until the client's deadline.
+    }
     return TimeOutOf(request, since_ms);
   };
   const bool has_begun = requests.has_overdue();

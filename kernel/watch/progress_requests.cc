@@ -23,6 +23,7 @@ bool ProgressRequests::Step(int64_t revision, size_t* work) {
       const bool is_future = watch->next_revision > revision + 1 && !mutant::Is(mutant::kFutureProgress);
       is_void_ = is_future || (watch->lagging && !mutant::Is(mutant::kProgressAhead));
       watch->progress = serial_;
+      if (!is_void_) watch->resume_revision = revision;
       ++found_;
     }
     if (!is_void_ && found_ > 0) Answer(request, revision);

@@ -7,6 +7,7 @@
 #include "kernel/base/caller.h"
 #include "kernel/base/check.h"
 #include "kernel/base/mutant.h"
+#include "keyway/crc32c.h"
 
 namespace keyway::watch {
 namespace {
@@ -29,6 +30,8 @@ kw_caller CallerOf(const Watch& watch) {
   const CallerKey& caller = watch.caller->first;
   return {.kind = caller.kind, .name = ToSlice(caller.name), .shown_at = caller.shown_at};
 }
+
+uint32_t HashConnection(const kw_caller& caller) { return kw_crc32c(0, caller.address.ptr, caller.address.len); }
 
 }  // namespace
 
@@ -73,6 +76,8 @@ void WatchHub::Open(uint64_t id, const kw_watch& watch, Outcome permission, int6
   ++sink->watches;
   added->credit = AddCredit(0, watch.credit_bytes) - withheld_credit;
   added->next_revision = watch.start_revision == 0 ? revision_ + 1 : watch.start_revision;
+  added->resume_revision = watch.start_revision == 0 ? revision_ : watch.start_revision;
+  added->connection = HashConnection(watch.caller);
   added->served = run_.number;  // Too late for the slice that is on its way.
   if (added->next_revision > revision_) return;
   if (added->next_revision < source_->compact_revision()) {
@@ -127,7 +132,17 @@ void WatchHub::CancelAll(Outcome outcome, int64_t compact_revision) {
 void WatchHub::CancelRedirectable(Outcome outcome) {
   std::vector<Watch*> all = registry_.all();
   std::erase_if(all, [](const Watch* watch) { return !watch->is_redirectable; });
-  for (Watch* watch : all) Cancel(watch, outcome, 0);
+  spared_connections_.clear();
+  for (const Watch* watch : all) {
+    if (watch->resume_revision < source_->compact_revision()) spared_connections_.insert(watch->connection);
+  }
+  for (Watch* watch : all) {
+    if (!spared_connections_.contains(watch->connection)) Cancel(watch, outcome, 0);
+  }
+}
+
+bool WatchHub::IsRedirectable(const kw_watch& watch) const {
+  return (watch.flags & KW_WATCH_REDIRECTABLE) != 0 && !spared_connections_.contains(HashConnection(watch.caller));
 }
 
 // From the last one on: in the place of one that ends comes the last, which was asked about already or is new.

@@ -25,6 +25,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string_view>
 #include <vector>
 
@@ -79,8 +80,11 @@ class WatchHub {
   void Close(uint64_t id, Outcome outcome = {});
   // Ends every watch for this reason (the member stops, or left the cluster).
   void CancelAll(Outcome outcome, int64_t compact_revision = 0);
-  // The same for the watches whose clients resume them on another member.
+  // The same for the watches whose clients resume them on another member. A client cannot resume a watch that has been
+  // quiet since before the last compaction. The watches of its connection all stay, because they may share one stream.
   void CancelRedirectable(Outcome outcome);
+  // Returns whether a new watch may be refused, which is not so on a connection that CancelRedirectable() has spared.
+  bool IsRedirectable(const kw_watch& watch) const;
   // As kw_kernel.watch_progress; unknown ids are skipped. Copies what it keeps.
   void Progress(const kw_watch_sink* sink, const uint64_t* ids, size_t count, void* ctx);
 
@@ -238,6 +242,7 @@ class WatchHub {
   Outcome lost_;                    // or, if this is a failure, for changes that the engine has lost,
   bool has_lost_previous_ = false;  // and then also for previous records.
   uint64_t picks_ = 0, events_ = 0;
+  std::set<uint32_t> spared_connections_;
   WatchRegistry::Order::value_type swept_;  // The last one picked in turn.
 };
 

@@ -677,5 +677,34 @@ TEST_F(WatchHubTest, ALargeRevisionCancelsTheWidestWatchFirst) {
   EXPECT_EQ(Keys(batches, 3), (Strings{"b1", "c"}));
 }
 
+TEST_F(WatchHubTest, AConnectionKeepsItsWatchesIfOneCouldNotBeResumed) {
+  const auto make_watch = [this](std::string_view address, std::string_view key) {
+    kw_watch watch = {.size = sizeof watch, .flags = KW_WATCH_REDIRECTABLE};
+    watch.caller.kind = KW_CALLER_ANONYMOUS;
+    watch.caller.address = ToSlice(address);
+    watch.key = ToSlice(key);
+    watch.credit_bytes = kPlenty;
+    watch.sink = receiver_.sink();
+    return watch;
+  };
+  hub_.Open(1, make_watch("host:1", "quiet"));
+  hub_.Open(2, make_watch("host:1", "busy"));
+  hub_.Open(3, make_watch("host:2", "busy"));
+  Put("busy");
+  Settle();
+  store_.Compact(store_.revision);
+
+  hub_.CancelRedirectable(Failure(KW_DETAIL_STOPPED));
+  EXPECT_EQ(hub_.stats().watches, 2u);
+  EXPECT_FALSE(hub_.IsRedirectable(make_watch("host:1", "new")));
+  EXPECT_TRUE(hub_.IsRedirectable(make_watch("host:2", "new")));
+
+  const uint64_t quiet = 1;
+  hub_.Progress(receiver_.sink(), &quiet, 1, nullptr);
+  hub_.CancelRedirectable(Failure(KW_DETAIL_STOPPED));
+  EXPECT_EQ(hub_.stats().watches, 0u);
+  Flush();
+}
+
 }  // namespace
 }  // namespace keyway::watch

@@ -53,11 +53,13 @@ struct Watch {
   // Lagging: everything before it was delivered; changed by MoveTo() only. Synced: no event before it is
   // wanted.
   int64_t next_revision = 0;
+  int64_t resume_revision = 0;  // The client would open the watch again from this revision.
   int64_t credit = 0;           // Events may be delivered while it is above 0.
   uint64_t served = 0;          // The last slice that it was given, or came too late for.
   uint64_t progress = 0;        // The last request for progress that found it synced.
   uint64_t delivery = 0;        // The last one of its sink that had events for it.
   uint32_t flags = 0;           // kWatchFlags
+  uint32_t connection = 0;      // A hash of the client's address and port.
   bool waits_for_room = false;  // In its sink.
   bool is_redirectable = false;  // KW_WATCH_REDIRECTABLE
   bool lagging = false;

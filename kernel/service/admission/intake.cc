@@ -52,7 +52,7 @@ size_t EstimateWriteCost(const kw_request& request) {
 }
 
 size_t Intake::GetFreeKeys(const Queue& queue) const {
-  // A member with one of these faults refuses the waiting writes, and those in flight may never make room for them.
+  // A member with one of these faults redirects waiting writes, and those in flight may never make room for them.
   if (&queue == &direct_ || is_closed_ || self_->node.impairment >= KW_IMPAIRED_CUT_OFF) return SIZE_MAX;
   const bool is_small = &queue == &small_;
   // While committed entries wait for apply, the latency comes from a queue that a wider window would only lengthen.

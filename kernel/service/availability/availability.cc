@@ -24,7 +24,7 @@ constexpr std::array<ImpairmentText, KW_IMPAIRED_FENCED + 1> kImpairmentTexts = 
     {"starting", "it is still starting"},
     {"catching_up", "it is catching up with the leader"},
     {"no_leader", "it has no contact with a leader or a quorum"},
-    {"recovering", "it has just recovered from a fault, and waits for a calm period"},
+    {"recovering", ""},  // No member enters this state, but its metric is released.
     {"cut_off", "it is cut off from the leader: the network to its peers is down, or they hang"},
     {"log_stalled", "the disk of its log is stalled: an fsync hangs while the other members commit"},
     {"apply_stalled", "the disk of its store is stalled: it applies nothing while the leader does"},
@@ -152,8 +152,7 @@ void Availability::Tick(bool is_applying) {
   }
   const size_t unstored_bytes = parts_.checkpointer->unstored_bytes();
   const bool is_storing = std::exchange(unstored_bytes_, unstored_bytes) != unstored_bytes;
-  detector_.RecordTick({.is_leader = is_leader,
-                        .has_leader = has_leader,
+  detector_.RecordTick({.has_leader = has_leader,
                         .is_cut_off = !has_leader && IsCutOff(),
                         .last_index = raft.last_index(),
                         .durable_index = raft.durable_index(),
@@ -169,7 +168,7 @@ void Availability::Tick(bool is_applying) {
   impaired_ticks_ = is_impaired() ? impaired_ticks_ + 1 : 0;
 }
 
-void Availability::OnLeader() { detector_.RecordNewLeader(parts_.raft->role() == raft::Role::kLeader); }
+void Availability::OnLeader() { detector_.RecordNewLeader(); }
 
 void Availability::Publish() {
   const uint32_t now = reason();
@@ -179,9 +178,8 @@ void Availability::Publish() {
   if (now == KW_IMPAIRED_NONE) {
     if (before != KW_IMPAIRED_STARTING) Log(parts_.self->logger, KW_LOG_INFO, "member_recovered");
   } else if (now != KW_IMPAIRED_STARTING) {
-    const bool is_routine = now == KW_IMPAIRED_CATCHING_UP || now == KW_IMPAIRED_RECOVERING;
     const ImpairmentText& text = kImpairmentTexts[now];
-    if (is_routine) {
+    if (now == KW_IMPAIRED_CATCHING_UP) {
       Log(parts_.self->logger, KW_LOG_INFO, "member_catching_up",
           {{"reason", text.name}, {"cause", text.cause}});
     } else {
@@ -208,7 +206,14 @@ bool Availability::NeedsCluster(const kw_request& request, const Verb& verb) con
   return verb.is_of_keys && IsRedirectable(request) && is_outdated;
 }
 
-Outcome Availability::CheckWaiting(const kw_request& request, const Verb& verb) const {
+// The leader renews and authorizes a lease, so a follower needs neither its disk nor a current state for that.
+bool Availability::CanRelayToLeader(const kw_request& request) const {
+  if (request.kind != KW_REQ_LEASE_KEEP_ALIVE || parts_.raft->role() != raft::Role::kFollower) return false;
+  const bool knows_caller = request.caller.shown_at <= parts_.state->users.revision();
+  return knows_caller && HasLeader() && !parts_.state->is_partial && parts_.self->node.serving != 0;
+}
+
+Outcome Availability::CheckRequest(const kw_request& request, const Verb& verb) const {
   const uint32_t why = reason();
   if (why == KW_IMPAIRED_NONE) return {};
   if (why == KW_IMPAIRED_FENCED) {
@@ -217,31 +222,22 @@ Outcome Availability::CheckWaiting(const kw_request& request, const Verb& verb) 
   }
   if (parts_.raft == nullptr)
     return Failure(IsRedirectable(request) ? KW_DETAIL_IMPAIRED : KW_DETAIL_NO_LEADER);
-  if (!NeedsCluster(request, verb)) return {};
-  if (IsRedirectable(request)) {
-    // No other member is ahead of a starting leader. A damaged member never finishes its start.
-    const bool has_answer = parts_.raft->role() == raft::Role::kLeader || parts_.self->node.corrupt != 0;
-    return why == KW_IMPAIRED_STARTING && has_answer ? Outcome{} : Failure(KW_DETAIL_IMPAIRED);
-  }
-  if (!refuses_all() || verb.heals) return {};
-  return Failure(why == KW_IMPAIRED_CUT_OFF ? KW_DETAIL_NO_LEADER : KW_DETAIL_IMPAIRED);
-}
-
-// etcd's Go client gives up after 100 refusals, which would take it 2.5 s. While there is no leader, a request therefore
-// waits for the next tick, and a client with one endpoint outlasts an election of 100 ticks.
-Outcome Availability::CheckNew(const kw_request& request, const Verb& verb) const {
-  if (MayAwaitElection(reason()) && parts_.raft != nullptr && parts_.raft->leader() == 0) return {};
-  return CheckWaiting(request, verb);
+  if (!IsRedirectable(request) || CanServe()) return {};
+  if (!NeedsCluster(request, verb) || CanRelayToLeader(request)) return {};
+  // No other member is ahead of a starting leader. A damaged member never finishes its start.
+  const bool has_answer = parts_.raft->role() == raft::Role::kLeader || parts_.self->node.corrupt != 0;
+  return why == KW_IMPAIRED_STARTING && has_answer ? Outcome{} : Failure(KW_DETAIL_IMPAIRED);
 }
 
 bool Availability::RefusesWatch(bool is_redirectable) const {
-  if (parts_.self->awaits_data || parts_.self->awaits_auth || refuses_all()) return true;
-  return is_redirectable && is_impaired() && !MayAwaitElection(reason());
+  if (parts_.self->awaits_data || parts_.self->awaits_auth || reason() == KW_IMPAIRED_FENCED) return true;
+  return is_redirectable && !CanServe() && !MayAwaitElection(reason());
 }
 
 bool Availability::EndsWatches(bool is_redirectable) const {
   if (!is_impaired()) return false;
   const bool is_rotation_due =
+      MayAwaitElection(reason()) &&
       impaired_ticks_ % (kWatchRotationElections * parts_.self->config.election_ticks) == 0;
   return RefusesWatch(is_redirectable) ||
          (is_redirectable && is_rotation_due && parts_.self->node.corrupt == 0);

@@ -69,15 +69,12 @@ class Availability {
     return is_mild && parts_.self->node.serving == 0 ? uint32_t{KW_IMPAIRED_STARTING} : fault;
   }
   [[nodiscard]] bool is_impaired() const { return reason() != KW_IMPAIRED_NONE; }
-  // Returns whether even the clients that may have no other endpoint are refused.
-  [[nodiscard]] bool refuses_all() const { return detector_.is_severe() || !parts_.self->fence.empty(); }
   // Returns a sentence for people that names the cause.
   [[nodiscard]] std::string Describe() const;
 
   // Returns the refusal for a request that has had no effect so far, or success if it may stay on this member.
-  Outcome CheckWaiting(const kw_request& request, const Verb& verb) const;
-  // The same for a request that arrives.
-  Outcome CheckNew(const kw_request& request, const Verb& verb) const;
+  // Only a fenced member, or one that has not joined yet, refuses a client that would not try another member.
+  Outcome CheckRequest(const kw_request& request, const Verb& verb) const;
   [[nodiscard]] bool RefusesWatch(bool is_redirectable) const;
   // Returns whether the open watches of this kind must end in this tick.
   [[nodiscard]] bool EndsWatches(bool is_redirectable) const;
@@ -94,6 +91,8 @@ class Availability {
     bool is_heard = false;   // It has sent a message since this member last had a leader.
   };
 
+  [[nodiscard]] bool CanServe() const { return detector_.can_serve() && parts_.self->node.serving != 0; }
+  [[nodiscard]] bool CanRelayToLeader(const kw_request& request) const;
   [[nodiscard]] bool HasLeader() const;
   [[nodiscard]] bool IsCutOff() const;
   [[nodiscard]] bool NeedsCluster(const kw_request& request, const Verb& verb) const;

@@ -9,15 +9,8 @@ namespace {
 
 // These times are in election timeouts.
 constexpr uint64_t kBehindElections = 2, kLogHangElections = 3, kApplyHangElections = 4;
-constexpr uint64_t kForgetFaultElections = 60;
 // With equal disks, a write can wait for the fsync before its own, and so take twice as long as on the quorum.
 constexpr uint64_t kSlowerThanQuorum = 3;
-constexpr uint64_t kCalmDoublingsMax = 3;
-
-bool NeedsCalmPeriod(uint32_t reason) {
-  return reason == KW_IMPAIRED_CUT_OFF || reason == KW_IMPAIRED_LOG_STALLED ||
-         reason == KW_IMPAIRED_APPLY_STALLED;
-}
 
 }  // namespace
 
@@ -73,35 +66,17 @@ uint32_t ImpairmentDetector::FindFault() const {
   return apply_.is_behind ? KW_IMPAIRED_CATCHING_UP : KW_IMPAIRED_NONE;
 }
 
-void ImpairmentDetector::Decide(bool is_leader) {
-  const uint32_t fault = FindFault();
-  if (NeedsCalmPeriod(fault)) {
-    if (calm_.healthy_ticks != 0) {
-      calm_.relapses = calm_.healthy_ticks < kForgetFaultElections * election_ticks_ ? calm_.relapses + 1 : 0;
-    }
-    calm_.healthy_ticks = 0;
-    calm_.ticks_left = election_ticks_ << std::min(calm_.relapses, kCalmDoublingsMax);
-  }
-  // The leader does not wait, so a cluster whose members were all impaired serves as soon as it can.
-  if (fault == KW_IMPAIRED_NONE && is_leader) calm_.ticks_left = 0;
-  reason_ = fault == KW_IMPAIRED_NONE && calm_.ticks_left != 0 ? uint32_t{KW_IMPAIRED_RECOVERING} : fault;
-  is_severe_ = fault == KW_IMPAIRED_LOG_STALLED ? log_.blocks_requests : NeedsCalmPeriod(fault);
-}
-
 void ImpairmentDetector::RecordTick(const Observation& now) {
   leader_.missing_ticks = now.has_leader ? 0 : leader_.missing_ticks + 1;
   leader_.cut_off_ticks = !now.has_leader && now.is_cut_off ? leader_.cut_off_ticks + 1 : 0;
   TrackApply(now);
   TrackLog(now);
-  if (!NeedsCalmPeriod(reason_)) ++calm_.healthy_ticks;
-  const bool keeps_up = 2 * apply_.lag_ticks < election_ticks_;
-  if (reason_ == KW_IMPAIRED_RECOVERING && keeps_up) --calm_.ticks_left;
-  Decide(now.is_leader);
+  reason_ = FindFault();
 }
 
-void ImpairmentDetector::RecordNewLeader(bool is_leader) {
+void ImpairmentDetector::RecordNewLeader() {
   leader_ = {};
-  Decide(is_leader);
+  reason_ = FindFault();
 }
 
 }  // namespace keyway::core

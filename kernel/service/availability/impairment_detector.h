@@ -16,7 +16,6 @@ namespace keyway::core {
 class ImpairmentDetector {
  public:
   struct Observation {
-    bool is_leader = false;
     bool has_leader = true;   // A follower hears its leader, or a leader hears its quorum.
     bool is_cut_off = false;  // The other voters may have a leader without this member.
     uint64_t last_index = 0, durable_index = 0, commit_index = 0, applied_index = 0;
@@ -30,12 +29,15 @@ class ImpairmentDetector {
 
   void RecordTick(const Observation& now);
   // Ends an impairment that the lack of a leader has caused, without waiting for the next tick.
-  void RecordNewLeader(bool is_leader);
+  void RecordNewLeader();
 
-  // Returns a KW_IMPAIRED_ constant other than STARTING and FENCED.
+  // Returns a KW_IMPAIRED_ constant other than STARTING, RECOVERING and FENCED.
   [[nodiscard]] uint32_t reason() const { return reason_; }
-  // Returns whether a request that stayed on this member would most likely time out.
-  [[nodiscard]] bool is_severe() const { return is_severe_; }
+  // Returns whether requests complete without delay. A member with a stalled log keeps applying for a while.
+  [[nodiscard]] bool can_serve() const {
+    return reason_ == KW_IMPAIRED_NONE || (reason_ == KW_IMPAIRED_LOG_STALLED && !log_.blocks_requests &&
+                                           leader_.missing_ticks < election_ticks_);
+  }
   // Returns for how many ticks the log has had unfinished writes and has finished none.
   [[nodiscard]] uint64_t fsync_ticks() const { return log_.waiting_ticks; }
 
@@ -43,11 +45,9 @@ class ImpairmentDetector {
   void TrackLog(const Observation& now);
   void TrackApply(const Observation& now);
   [[nodiscard]] uint32_t FindFault() const;
-  void Decide(bool is_leader);
 
   const uint64_t election_ticks_;
   uint32_t reason_ = KW_IMPAIRED_NONE;
-  bool is_severe_ = false;
   struct {
     uint64_t missing_ticks = 0, cut_off_ticks = 0;
   } leader_;
@@ -62,9 +62,6 @@ class ImpairmentDetector {
     uint64_t target_index = 0, lag_ticks = 0;  // The leader had applied the target this many ticks ago.
     bool is_behind = false;
   } apply_;
-  struct {
-    uint64_t ticks_left = 0, relapses = 0, healthy_ticks = UINT32_MAX;
-  } calm_;
 };
 
 }  // namespace keyway::core

@@ -42,17 +42,17 @@ TEST(ImpairmentDetector, IgnoresAStallOfTheLogBelowAnElectionTimeout) {
   EXPECT_EQ(member.detector.reason(), uint32_t{KW_IMPAIRED_LOG_STALLED});
 }
 
-TEST(ImpairmentDetector, AStalledLogIsSevereOnceApplyStopsOrItLasts) {
+TEST(ImpairmentDetector, AMemberWithAStalledLogServesUntilApplyStopsOrTheStallLasts) {
   for (const bool apply_works : {true, false}) {
     ObservedFollower member;
     member.log_works = false;
     member.Run(12);
-    EXPECT_FALSE(member.detector.is_severe());
+    EXPECT_TRUE(member.detector.can_serve());
     member.apply_works = apply_works;
     member.Run(6);
-    EXPECT_EQ(member.detector.is_severe(), !apply_works);
+    EXPECT_EQ(member.detector.can_serve(), apply_works);
     member.Run(12);
-    EXPECT_TRUE(member.detector.is_severe());
+    EXPECT_FALSE(member.detector.can_serve());
   }
 }
 
@@ -82,38 +82,32 @@ TEST(ImpairmentDetector, AMemberThatAppliesNothingIsFirstBehindAndThenStalled) {
   member.now.is_applying = true;
   member.Run(100);
   EXPECT_EQ(member.detector.reason(), uint32_t{KW_IMPAIRED_CATCHING_UP});
-  EXPECT_FALSE(member.detector.is_severe());
+  EXPECT_FALSE(member.detector.can_serve());
   member.now.is_applying = false;
   member.Run(40);
   EXPECT_EQ(member.detector.reason(), uint32_t{KW_IMPAIRED_APPLY_STALLED});
-  EXPECT_TRUE(member.detector.is_severe());
+  EXPECT_FALSE(member.detector.can_serve());
 }
 
-TEST(ImpairmentDetector, TheCalmPeriodDoublesWithEachRelapseAndIsForgotten) {
+TEST(ImpairmentDetector, AMemberServesAsSoonAsARepeatedStallEnds) {
   ObservedFollower member;
-  const auto stall_and_recover = [&] {
+  for (int stall = 0; stall < 5; ++stall) {
     member.log_works = false;
-    member.Run(20);
-    return member.Recover();
-  };
-  for (const int ticks : {11, 21, 41, 81, 81}) EXPECT_EQ(stall_and_recover(), ticks);
-  member.Run(600);
-  EXPECT_EQ(stall_and_recover(), 11);
+    member.Run(40);
+    EXPECT_EQ(member.Recover(), 1);
+    EXPECT_TRUE(member.detector.can_serve());
+  }
 }
 
 TEST(ImpairmentDetector, ANewLeaderEndsTheImpairmentAtOnce) {
   for (const bool is_cut_off : {false, true}) {
-    for (const bool is_elected : {false, true}) {
-      ImpairmentDetector detector(10);
-      for (int i = 0; i < 10; ++i) detector.RecordTick({.has_leader = false, .is_cut_off = is_cut_off});
-      EXPECT_EQ(detector.reason(),
-                is_cut_off ? uint32_t{KW_IMPAIRED_CUT_OFF} : uint32_t{KW_IMPAIRED_NO_LEADER});
-      EXPECT_EQ(detector.is_severe(), is_cut_off);
-      detector.RecordNewLeader(is_elected);
-      EXPECT_EQ(detector.reason(),
-                is_cut_off && !is_elected ? uint32_t{KW_IMPAIRED_RECOVERING} : uint32_t{KW_IMPAIRED_NONE});
-      EXPECT_FALSE(detector.is_severe());
-    }
+    ImpairmentDetector detector(10);
+    for (int i = 0; i < 10; ++i) detector.RecordTick({.has_leader = false, .is_cut_off = is_cut_off});
+    EXPECT_EQ(detector.reason(),
+              is_cut_off ? uint32_t{KW_IMPAIRED_CUT_OFF} : uint32_t{KW_IMPAIRED_NO_LEADER});
+    EXPECT_FALSE(detector.can_serve());
+    detector.RecordNewLeader();
+    EXPECT_EQ(detector.reason(), uint32_t{KW_IMPAIRED_NONE});
   }
 }
 

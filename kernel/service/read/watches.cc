@@ -31,7 +31,7 @@ void Watches::Open(uint64_t id, const kw_watch& watch) {
   if (!parts_.state->is_partial) Publish();  // Of an entry that is half applied, what was told already.
   const kw_slice key = watch.key.len == 0 ? ToSlice({"\0", 1}) : watch.key;  // As the hub has it.
   // STOPPED makes a client retry, on another member if it has one. Any other refusal would end its watch permanently.
-  if (parts_.availability->RefusesWatch((watch.flags & KW_WATCH_REDIRECTABLE) != 0))
+  if (parts_.availability->RefusesWatch(hub_->IsRedirectable(watch)))
     return hub_->Open(id, watch, Failure(KW_DETAIL_STOPPED));
   Outcome permission = parts_.self->host->IsBacklogged() ? Failure(KW_DETAIL_TOO_MANY_REQUESTS)
                                                          : PermissionOf(watch.caller, key, watch.end);

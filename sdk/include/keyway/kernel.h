@@ -726,18 +726,18 @@ typedef struct kw_watch {
   void *ctx; /* comes back in each batch; untouched after CANCELED */
 } kw_watch;
 
-/* Since 1.5. Why a member sends its clients elsewhere. It then refuses the requests that need the cluster, and ends watches.
+/* Since 1.5. Why a member sends its clients elsewhere. It then refuses the REDIRECTABLE requests and watches; others wait.
  * Such a refusal always means that the request had no effect. Treat an unknown value like KW_IMPAIRED_CUT_OFF. */
 enum {
   KW_IMPAIRED_NONE = 0,
-  /* The member may serve again at any moment. Only REDIRECTABLE requests are refused, and the others wait. */
+  /* The member may serve again at any moment. */
   KW_IMPAIRED_STARTING = 1,
   KW_IMPAIRED_CATCHING_UP = 2,
   KW_IMPAIRED_NO_LEADER = 3,  /* an election is under way, or the quorum is lost */
-  KW_IMPAIRED_RECOVERING = 4, /* the calm period after one of the faults below */
-  /* All requests that need the cluster are refused. */
+  KW_IMPAIRED_RECOVERING = 4, /* only release 0.5 reports it */
+  /* The member has a fault. A fenced member refuses all requests and watches. */
   KW_IMPAIRED_CUT_OFF = 5, /* the member has no leader, but the others may have one */
-  KW_IMPAIRED_LOG_STALLED = 6, /* at first, other requests than REDIRECTABLE ones are served while that works */
+  KW_IMPAIRED_LOG_STALLED = 6, /* at first, all requests are served while that works */
   KW_IMPAIRED_APPLY_STALLED = 7,
   KW_IMPAIRED_FENCED = 8
 };

@@ -75,6 +75,7 @@ class RetryWorld {
     }
     return best;
   }
+  void set_redirectable(bool is_redirectable) { is_redirectable_ = is_redirectable; }
   Cluster& cluster() { return cluster_; }
   SimNode& node(size_t slot) { return cluster_.node(slot); }
   uint64_t impairment(size_t slot) { return node(slot).core()->state()->impairment; }
@@ -102,7 +103,7 @@ class RetryWorld {
 
   void Send(PendingWrite* write) {
     kw_request* const request = write->holder->get();
-    request->flags |= KW_REQ_REDIRECTABLE;
+    if (is_redirectable_) request->flags |= KW_REQ_REDIRECTABLE;
     request->ctx = write;
     request->done = [](kw_request* self, int32_t code, const kw_error* error, kw_reply* reply) {
       if (reply != nullptr) reply->release(reply);
@@ -148,6 +149,7 @@ class RetryWorld {
   Cluster cluster_;
   Script script_;
   size_t next_node_ = 0, refusals_ = 0;
+  bool is_redirectable_ = true;
 };
 
 void ExpectClientsToAvoid(bool is_of_leader, uint64_t reason,
@@ -218,18 +220,39 @@ TEST(Impaired, NoMemberIsImpairedIfAllDisksAreSlow) {
   EXPECT_EQ(world.cluster().raft_checker().terms(), terms);
 }
 
-TEST(Impaired, AClientWithOneEndpointOutlastsALongElection) {
+TEST(Impaired, OtherClientsWaitThroughEachShortFault) {
   RetryWorld world;
-  const size_t leader = world.FindLeader(), endpoint = (leader + 1) % 3;
-  for (const size_t other : {leader, (leader + 2) % 3}) {
+  world.set_redirectable(false);
+  const size_t endpoint = (world.FindLeader() + 1) % 3;
+  const std::array others = {(endpoint + 1) % 3, (endpoint + 2) % 3};
+  world.node(endpoint).disks_hang_until_ns = world.now_ns() + 5 * kSecond;
+  world.Write(6 * kSecond, 200 * kMillisecond, endpoint);
+
+  for (const size_t other : others) world.Cut(endpoint, other);
+  world.Write(4 * kSecond, 200 * kMillisecond, endpoint);
+  EXPECT_EQ(world.impairment(endpoint), uint64_t{KW_IMPAIRED_CUT_OFF});
+  world.cluster().network().HealAll();
+  world.Pass(3 * kSecond);
+
+  for (const size_t other : others) {
     world.cluster().KillMachine(other, false);
-    world.cluster().PlanRestart(other, 6 * kSecond);
+    world.cluster().PlanRestart(other, 3 * kSecond);
   }
-  world.Pass(100 * kMillisecond);
-  world.Write(10 * kSecond, 200 * kMillisecond, endpoint);
-  EXPECT_GT(world.refusals(), 0U);
-  EXPECT_LT(world.FindWorstLatency(0), 10 * kSecond);
+  world.Write(7 * kSecond, 200 * kMillisecond, endpoint);
+  EXPECT_LT(world.FindWorstLatency(0), 7 * kSecond);
+  EXPECT_EQ(world.refusals(), 0U);
   world.ExpectNoLostOrRepeatedWrite();
+}
+
+TEST(Impaired, RepeatedShortStallsRefuseNoWrite) {
+  RetryWorld world;
+  const size_t endpoint = (world.FindLeader() + 1) % 3;
+  for (int stall = 0; stall < 5; ++stall) {
+    world.node(endpoint).log_hangs_until_ns = world.now_ns() + 2 * kSecond;
+    world.Write(5 * kSecond, 50 * kMillisecond, endpoint);
+  }
+  EXPECT_EQ(world.refusals(), 0U);
+  EXPECT_LT(world.FindWorstLatency(0), 50 * kMillisecond);
 }
 
 TEST(Impaired, AStarvedLeaderTransfersTheLeadership) {

@@ -26,14 +26,6 @@ std::shared_ptr<Script::Flight> Script::Ask(size_t node, Request request, uint64
   };
   if (!cluster_->IsUp(node)) return nullptr;
   const uint64_t end_ns = cluster_->scheduler().now_ns() + limit_ns;
-  // A member with a fault refuses requests, so this client waits for the fault to end, as for a response.
-  const auto takes_requests = [&] {
-    if (!cluster_->IsUp(node)) return true;
-    const uint64_t impairment = cluster_->node(node).core()->state()->impairment;
-    return impairment < KW_IMPAIRED_CUT_OFF || impairment == KW_IMPAIRED_FENCED;
-  };
-  if (!takes_requests()) cluster_->RunUntil(end_ns, takes_requests);
-  if (!cluster_->IsUp(node)) return nullptr;
   cluster_->Submit(node, raw);
   cluster_->RunUntil(end_ns, [&] { return flight->has_answer || flight->is_lost; });
   if (!flight->has_answer) return nullptr;
