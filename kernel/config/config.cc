@@ -654,6 +654,7 @@ Options CheckPluginOptions(const Config& config, const PluginSection& section,
   }
   if (section.kind == "api") supplied["max_request_bytes"] = std::to_string(config.request_bytes_max);
   if (section.kind == "api") {
+    supplied["node_election_timeout"] = std::to_string(config.election_ms) + "ms";
     std::vector<std::string> urls = config.advertise_client_urls;
     for (const MemberConfig& member : config.members) {
       if (member.name == config.name) urls.insert(urls.end(), member.urls.begin(), member.urls.end());

@@ -75,6 +75,9 @@ const kw_config_field kOptionFields[] = {
     {"streams_end_with_token", "bool", "false",
      "End watches, keep-alives, observers and lock waits when the token of their password login expires. "
      "Clients must then log in again and resume. Streams of single sign-on tokens always end."},
+    {"redirect_clients", "bool", "true",
+     "While this member is impaired, send etcd's Go clients to their other endpoints, and report NOT_SERVING in "
+     "gRPC's health service. If false, all clients wait, as on etcd. A fenced member refuses clients in any case."},
     {"latency_histograms", "bool", "true",
      "Export grpc_server_handling_seconds, which also feeds the console's latency chart. False is equivalent to "
      "etcd's --metrics=basic."},
@@ -108,6 +111,9 @@ const kw_config_field kOptionFields[] = {
      "The client and peer URLs that this node advertises, separated by spaces. Their hosts count as the "
      "node's own "
      "names. The node fills this in from its configuration."},
+    {"node_election_timeout", "duration(10..50000)", "1s",
+     "The election timeout, which sets how long a client that requires a leader waits for one. The node fills this "
+     "in from its configuration."},
     {"cors_origins", "strings", "[]",
      "Origins, such as \"https://ui.example\", whose web pages may send requests and read the responses. "
      "\"*\" "
@@ -142,6 +148,9 @@ Options ReadOptions(const ConfigReader& config) {
   options.keepalive_interval_ns =
       sends_pings ? static_cast<uint64_t>(std::max<int64_t>(keepalive_interval_ms, 1000)) * 1'000'000 : 0;
   options.streams_end_with_token = config.Bool("streams_end_with_token", false);
+  options.availability.redirect_clients = config.Bool("redirect_clients", true);
+  options.availability.election_timeout_ns =
+      static_cast<uint64_t>(config.Int("node_election_timeout", 1000)) * 1'000'000;
   options.latency_histograms = config.Bool("latency_histograms", true);
   options.watch_progress_notify_interval_ns =
       static_cast<uint64_t>(config.Int("watch_progress_notify_interval", 600000)) * 1'000'000;

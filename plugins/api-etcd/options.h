@@ -31,6 +31,10 @@ struct Options {
     size_t stream_memory_bytes = 256 << 20;
     size_t max_response_bytes = size_t{2} << 30;
   } memory;
+  struct {
+    bool redirect_clients = true;  // Live: read it with redirects_clients().
+    uint64_t election_timeout_ns = 1'000'000'000;
+  } availability;
   std::vector<std::string> host_names;
   bool host_names_enforced = false;
   std::vector<std::string>
@@ -43,6 +47,7 @@ struct Options {
   std::string etcd_version;
 
   size_t request_bytes_max() const { return __atomic_load_n(&max_request_bytes, __ATOMIC_RELAXED); }
+  bool redirects_clients() const { return __atomic_load_n(&availability.redirect_clients, __ATOMIC_RELAXED); }
   // The largest message that is read at all; above max_request_bytes a write is refused by name.
   size_t receive_bytes_max() const { return request_bytes_max() + (512 << 10); }
   // As etcd writes it: "3.7.0" of 3.7.4.
@@ -99,7 +104,6 @@ inline constexpr uint64_t kReceiveBytesPerSecond = 1 << 10;
 // Who takes nothing of what it asked for, for so long, is gone. As etcd's keepalive.
 inline constexpr uint64_t kUnreadDeadlineNs = 7'200'000'000'000;
 inline constexpr uint64_t kHttp1DeadlineNs = 10'000'000'000;  // For the last answer of a connection.
-inline constexpr uint64_t kIdleHttp1DeadlineNs = 300'000'000'000;
 inline constexpr uint64_t kAbuseWindowNs = 10'000'000'000;
 inline constexpr uint64_t kControlFramesMax = 10000;
 // Of requests that are none, for the observers: so many a second, and so much of the name of the RPC.

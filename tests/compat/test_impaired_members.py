@@ -24,6 +24,8 @@ from harness.faults import FaultyCluster, GoLoad, starve
 from harness.sites import TwoSites
 
 SERVING, NOT_SERVING = b"\x08\x01", b"\x08\x02"  # These are encoded HealthCheckResponse messages.
+PUT = "/etcdserverpb.KV/Put"
+GO_CLIENT = [("client-api-version", "3.7")]
 
 
 def wait_for_reason(node: Node, reason: str) -> None:
@@ -36,14 +38,6 @@ def fetch(node: Node, path: str) -> tuple[int, str]:
             return reply.status, reply.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
-
-
-def refuses_reads(node: Node) -> bool:
-    try:
-        node.client.get(b"key")
-    except grpc.RpcError as error:
-        return "member is impaired" in error.details()
-    return False
 
 
 def expect_no_harm(load: GoLoad, healthy: Node, sick: Node) -> None:
@@ -74,6 +68,7 @@ def test_clients_probes_and_tools_follow_a_stalled_disk(need: Any, label: str, r
         with GoLoad(cluster) as load:
             (sick.directory / "stall").touch()
             wait_for_reason(sick, "log_stalled")
+            wait_until("it redirects clients", lambda: fetch(sick, "/readyz")[0] == 503)
             expect_no_harm(load, others[0], sick)
 
         assert next(health) == NOT_SERVING
@@ -85,17 +80,12 @@ def test_clients_probes_and_tools_follow_a_stalled_disk(need: Any, label: str, r
         assert any("an fsync hangs" in error for error in sick.client.status().errors)
         sick.client.get(b"key", serializable=True)
         wait_until("the fsync is old", lambda: sick.metric("keyway_log_fsync_age_seconds") > 2)
-        wait_until("all clients are refused", lambda: refuses_reads(sick))
-        with pytest.raises(grpc.RpcError, match="member is impaired") as refusal:
-            sick.client.put(b"refused", b"")
-        assert refusal.value.code() == grpc.StatusCode.UNAVAILABLE
         assert run_ctl([sick, *others], "put", "moved", "on").stdout == "OK\n"
         wait_for_doctor(cluster, f"{sick.name} is impaired: the disk of its log is stalled")
 
         (sick.directory / "stall").unlink()
         assert next(health) == SERVING
         health.cancel()
-        assert not sick.client.get(b"refused").kvs
         assert "member_impaired reason=log_stalled" in sick.log()
 
 
@@ -109,10 +99,42 @@ def test_clients_avoid_a_member_that_is_cut_off(need: Any, label: str, is_isolat
         with GoLoad(cluster) as load, cluster.cut(sick, cluster if is_isolated else [leader]):
             wait_for_reason(sick, "cut_off")
             expect_no_harm(load, healthy, sick)
-            with pytest.raises(grpc.RpcError, match="etcdserver: no leader"):
-                sick.client.put(b"refused", b"")
+            with pytest.raises(grpc.RpcError) as timeout:
+                sick.client.channel.unary_unary(PUT)(b"\x0a\x06waited", timeout=1)
+            assert timeout.value.code() == grpc.StatusCode.DEADLINE_EXCEEDED
+            with pytest.raises(grpc.RpcError, match="there is no connection available"):
+                sick.client.channel.unary_unary(PUT)(b"\x0a\x07refused", metadata=GO_CLIENT)
         wait_until("it is ready again", lambda: fetch(sick, "/readyz")[0] == 200)
         assert not sick.client.get(b"refused").kvs
+
+
+@pytest.mark.slow
+def test_a_go_client_with_one_endpoint_outlasts_a_cut(need: Any, label: str) -> None:
+    etcdctl = need(peers.etcdctl)
+    with FaultyCluster("keyway", label, has_links=True) as cluster:
+        sick = cluster.start().followers()[0]
+        command = [etcdctl, f"--endpoints={sick.client_url}", "--command-timeout=2m", "put", "key", "value"]
+        with cluster.cut(sick, cluster):
+            wait_for_reason(sick, "cut_off")
+            put = subprocess.Popen([*DIE_WITH_PARENT, *command], stderr=subprocess.DEVNULL)
+            with pytest.raises(subprocess.TimeoutExpired):
+                put.wait(5)  # Without delays, its attempts last half as long.
+        assert put.wait() == 0
+        assert sick.client.get(b"key").kvs[0].version == 1
+
+
+@pytest.mark.slow
+def test_one_setting_turns_the_redirection_off(label: str) -> None:
+    with FaultyCluster("keyway", label, has_links=True) as cluster:
+        sick = cluster.start().followers()[0]
+        run_ctl(sick, "settings", "set", "api-etcd.redirect_clients", "false")
+        with cluster.cut(sick, cluster):
+            wait_for_reason(sick, "cut_off")
+            check = sick.client.channel.unary_unary("/grpc.health.v1.Health/Check")
+            wait_until("the setting applies", lambda: check(b"") == SERVING)
+            with pytest.raises(grpc.RpcError) as timeout:
+                sick.client.channel.unary_unary(PUT)(b"\x0a\x06waited", metadata=GO_CLIENT, timeout=1)
+            assert timeout.value.code() == grpc.StatusCode.DEADLINE_EXCEEDED
 
 
 @pytest.mark.slow

@@ -417,8 +417,7 @@ void WatchStream::OnCanceled(Watch* watch, const EncodedHeader& header, const kw
   if (batch.detail == KW_DETAIL_STOPPED) {
     // Not the watch but this node ends. Clients go on elsewhere if the stream ends, and only then.
     Remove(watch);
-    const bool is_cut_off = io_->server().impairment() == KW_IMPAIRED_CUT_OFF && stream_->has_leader_wanted();
-    return stream_->Finish(FromDetail(is_cut_off ? KW_DETAIL_NO_LEADER : KW_DETAIL_STOPPED));
+    return stream_->Finish(FromDetail(KW_DETAIL_STOPPED));
   }
   WatchResponse response;
   response.header = &header;

@@ -42,11 +42,6 @@ std::string_view RpcOfPath(std::string_view path) {
   return {};
 }
 
-bool IsForWebSocket(std::string_view path) {
-  const std::string_view rpc = RpcOfPath(path);
-  return !rpc.empty() && SignatureOf(rpc).streams_requests;
-}
-
 int HttpStatusOf(int32_t code) {
   switch (code) {
     case KW_OK:
@@ -159,7 +154,7 @@ void GatewayCall::CountBody() {
 }
 
 void GatewayCall::OnBody(std::string_view bytes) {
-  if (is_over_) return;
+  if (is_over_ || is_body_over_) return;
   Account& account = connection_->account();
   // Base64 makes four bytes of three.
   const size_t bytes_max = connection_->io()->server().options.receive_bytes_max() * 2;
@@ -171,12 +166,15 @@ void GatewayCall::OnBody(std::string_view bytes) {
   }
   body_.Add(bytes);
   CountBody();
-  if (signature_.streams_requests) TranslateStream();
+  if (signature_.streams_requests) return TranslateStream();
+  if (std::string_view object; is_websocket_ && body_.Next(&object)) {
+    is_body_over_ = true;
+    Translate(false, object);
+  }
 }
 
 void GatewayCall::OnBodyEnd() {
-  if (is_over_) return;
-  is_body_over_ = true;
+  if (is_over_ || std::exchange(is_body_over_, true)) return;
   if (signature_.streams_requests) return TranslateStream();
   // An empty body stands for an empty message, and what follows the first object is not looked at.
   std::string_view object;
@@ -260,15 +258,18 @@ void GatewayCall::OnLocalPart(std::string_view part, size_t bytes_left) {
   Translate(true, part);
 }
 
+// A unary response leaves in parts. The message of a stream is collected, because clients parse each HTTP chunk or WebSocket
+// frame alone.
 void GatewayCall::AddPart(std::string json) {
-  const size_t buffered_bytes = maybe_transcoder_->buffered_bytes();
-  connection_->account().answers().Replace(std::exchange(transcoder_bytes_, buffered_bytes), buffered_bytes);
-  if (!is_result_open_ && signature_.streams_responses) json.insert(0, "{\"result\":");
-  is_result_open_ = !maybe_transcoder_->is_done();
-  if (!is_result_open_) {
-    maybe_transcoder_.reset();
-    if (signature_.streams_responses) json += "}\n";
+  const bool is_done = maybe_transcoder_->is_done();
+  if (signature_.streams_responses) {
+    if (answer_.empty()) answer_ = "{\"result\":";
+    answer_ += std::exchange(json, {});
+    if (is_done) json.swap(answer_.append("}\n"));
   }
+  const size_t buffered_bytes = maybe_transcoder_->buffered_bytes() + answer_.size();
+  connection_->account().answers().Replace(std::exchange(transcoder_bytes_, buffered_bytes), buffered_bytes);
+  if (is_done) maybe_transcoder_.reset();
   if (json.empty()) return call_->Resume();
   AddToStream(json);
 }
@@ -338,7 +339,7 @@ void GatewayCall::Fail(const Status& status) {
   is_over_ = true;
   call_.reset();
   const std::string line = "{\"error\":" + ErrorJson(status) + "}\n";
-  const bool takes_error_line = signature_.streams_responses && !is_file_ && !is_result_open_;
+  const bool takes_error_line = signature_.streams_responses && !is_file_;
   if (has_answer_begun_ && !takes_error_line) return exchange_->Abort();
   if (has_answer_begun_) {
     exchange_->Append(line);

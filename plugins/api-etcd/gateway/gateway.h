@@ -21,9 +21,6 @@ inline constexpr std::string_view kBackupPath = "/v3/keyway/backup";
 // The RPC behind a path of the gateway, as "/service/method"; empty if there is none.
 std::string_view RpcOfPath(std::string_view path);
 
-// Whether requests for it may come by a websocket: those of streams.
-bool IsForWebSocket(std::string_view path);
-
 // The HTTP status of a gRPC code, as etcd's gateway has it.
 int HttpStatusOf(int32_t code);
 // `status` as the gateway tells of an error.
@@ -58,6 +55,8 @@ class GatewayCall final : public LocalCallOwner, public TranslationOwner {
 
   // Makes the response a download of the snapshot. Call it before the body arrives.
   void SendAsFile() { is_file_ = true; }
+  // The body of a WebSocket has no end, so an RPC with one request then starts after the first object.
+  void ReadFromWebSocket() { is_websocket_ = true; }
 
   // The request's body, which may come while the answer already goes out.
   void OnBody(std::string_view bytes);
@@ -102,13 +101,13 @@ class GatewayCall final : public LocalCallOwner, public TranslationOwner {
   bool is_body_over_ = false;
   Translation* maybe_request_ = nullptr;   // That the thread works on,
   Translation* maybe_response_ = nullptr;  // and this.
-  std::string answer_;                     // Of a unary RPC.
+  std::string answer_;                     // Of a unary RPC, or the incomplete message of a stream.
   // Set from the first part of a long response until its JSON is complete.
   std::shared_ptr<JsonTranscoder> maybe_transcoder_;
-  size_t transcoder_bytes_ = 0;  // Its buffer, as the account knows it.
-  bool is_result_open_ = false;  // The client has the beginning of that JSON.
+  size_t transcoder_bytes_ = 0;  // Its buffer and its collected output, as the account knows it.
   bool has_answer_begun_ = false;
   bool is_file_ = false;
+  bool is_websocket_ = false;
 };
 
 }  // namespace keyway::api_etcd

@@ -3,6 +3,7 @@
 // The HTTP/1.1 parser and writer.
 #include "http1/http1.h"
 
+#include <algorithm>
 #include <cstdio>
 #include <utility>
 
@@ -38,6 +39,27 @@ std::string_view Trim(std::string_view text) {
   return text;
 }
 
+// Returns the value of a cookie, which is empty if there is none.
+std::string_view FindCookie(std::string_view cookies, std::string_view name) {
+  while (!cookies.empty()) {
+    const std::string_view cookie = cookies.substr(0, cookies.find(';'));
+    cookies.remove_prefix(std::min(cookie.size() + 1, cookies.size()));
+    const size_t equals = cookie.find('=');
+    if (equals != std::string_view::npos && Trim(cookie.substr(0, equals)) == name) return Trim(cookie.substr(equals + 1));
+  }
+  return {};
+}
+
+// The host of an absolute URL replaces the Host header: RFC 9112, section 3.2.2.
+void SplitAbsoluteUrl(Http1Request* request) {
+  for (const std::string_view scheme : {"http://", "https://"}) {
+    if (!EqualsIgnoringCase(request->target.substr(0, scheme.size()), scheme)) continue;
+    const std::string_view rest = request->target.substr(scheme.size());
+    request->host = rest.substr(0, rest.find('/'));
+    request->target = request->host.size() == rest.size() ? "/" : rest.substr(request->host.size());
+  }
+}
+
 bool ParseRequestLine(std::string_view line, Http1Request* out) {
   const size_t first = line.find(' ');
   if (first == std::string_view::npos) return false;
@@ -46,10 +68,11 @@ bool ParseRequestLine(std::string_view line, Http1Request* out) {
   out->method = line.substr(0, first);
   out->target = line.substr(first + 1, second - first - 1);
   const std::string_view version = line.substr(second + 1);
-  if (!IsToken(out->method) || out->target.empty() || out->target[0] != '/') return false;
   for (const char character : out->target) {
     if (character <= 0x20 || character == 0x7f) return false;
   }
+  SplitAbsoluteUrl(out);
+  if (!IsToken(out->method) || !out->target.starts_with('/')) return false;
   if (version == "HTTP/1.0") {
     out->is_http10 = true;
     out->keeps_alive = false;
@@ -69,7 +92,7 @@ bool ParseField(std::string_view line, Http1Request* out) {
   out->fields.emplace_back(name, value);
   if (EqualsIgnoringCase(name, "host")) {
     if (std::exchange(out->has_host, true)) return false;
-    out->host = value;
+    if (out->host.empty()) out->host = value;
   } else if (EqualsIgnoringCase(name, "connection")) {
     if (EqualsIgnoringCase(value, "close")) out->keeps_alive = false;
     if (EqualsIgnoringCase(value, "keep-alive")) out->keeps_alive = true;
@@ -96,15 +119,14 @@ bool ParseField(std::string_view line, Http1Request* out) {
 ssize_t ParseHttp1Head(std::string_view text, Http1Request* out) {
   size_t at = 0;
   bool is_first = true;
+  bool has_bare_line_feed = false;
   while (true) {
-    const size_t end = text.find("\r\n", at);
-    if (end == std::string_view::npos) {
-      // A bare LF, or garbage that can never become a head, is refused at once.
-      return text.find('\n', at) == std::string_view::npos ? 0 : -1;
-    }
-    const std::string_view line = text.substr(at, end - at);
-    if (line.find('\n') != std::string_view::npos) return -1;
-    at = end + 2;
+    const size_t end = text.find('\n', at);
+    if (end == std::string_view::npos) return 0;
+    std::string_view line = text.substr(at, end - at);
+    has_bare_line_feed |= !line.ends_with('\r');
+    if (line.ends_with('\r')) line.remove_suffix(1);
+    at = end + 1;
     if (is_first) {
       if (!ParseRequestLine(line, out)) return -1;
       is_first = false;
@@ -112,7 +134,7 @@ ssize_t ParseHttp1Head(std::string_view text, Http1Request* out) {
     }
     if (line.empty()) {
       if (!out->has_host && !out->is_http10) return -1;
-      if (out->is_chunked && (out->has_length || out->is_http10)) out->keeps_alive = false;
+      if (has_bare_line_feed || (out->is_chunked && (out->has_length || out->is_http10))) out->keeps_alive = false;
       return static_cast<ssize_t>(at);
     }
     if (!ParseField(line, out)) return -1;
@@ -170,16 +192,19 @@ bool Http1::ReadHead() {
   return true;
 }
 
-// A request to the gateway whose body and answer are frames. As in etcd, a token comes as a protocol of its own:
-// browsers cannot send other fields.
+// A request to the gateway whose body and answer are frames. As in etcd, a token comes as a protocol of its own
+// or as a cookie: browsers cannot send other fields.
 void Http1::StartWebSocket(const Http1Request& request) {
   HttpRequest post = request;
   post.method = "POST";
+  post.is_websocket = true;
   const std::string_view protocol = request.Field("sec-websocket-protocol");
   const size_t comma = protocol.find(',');
   const bool has_token = comma != std::string_view::npos && protocol.substr(0, comma) == "Bearer";
-  const std::string token = has_token ? "Bearer " + std::string(Trim(protocol.substr(comma + 1))) : "";
-  if (has_token) post.fields.emplace(post.fields.begin(), "authorization", token);
+  std::string_view token = FindCookie(request.Field("cookie"), "token");
+  if (has_token) token = Trim(protocol.substr(comma + 1));
+  const std::string bearer = "Bearer " + std::string(token);
+  if (!token.empty()) post.fields.emplace(has_token ? post.fields.begin() : post.fields.end(), "authorization", bearer);
   keeps_alive_ = false;
   is_http10_ = false;
   query_ = std::make_unique<HttpQuery>(connection_, this);
@@ -214,7 +239,7 @@ bool Http1::ReadFrame() {
 
 void Http1::Start(const Http1Request& request) {
   const std::string_view path = request.target.substr(0, request.target.find('?'));
-  if (EqualsIgnoringCase(request.Field("upgrade"), "websocket") && IsForWebSocket(path)) {
+  if (EqualsIgnoringCase(request.Field("upgrade"), "websocket") && !RpcOfPath(path).empty()) {
     return StartWebSocket(request);
   }
   const bool has_body = request.content_bytes != 0 || request.is_chunked;
@@ -304,6 +329,7 @@ void Http1::End() {
   finished_ = std::move(query_);
   if (!body_.is_over()) keeps_alive_ = false;
   if (is_websocket_) {
+    if (is_message_open_) Append("\n");
     constexpr std::string_view kNormal = "\x03\xe8";
     AppendFrame(WebSocketFrame::kClose, kNormal, &connection_->out());
   } else if (!is_http10_) {
@@ -323,7 +349,7 @@ void Http1::EndAnswer() {
   if (!keeps_alive_) is_closing_ = true;
   body_ = {};
   idle_since_ns_ = connection_->io()->now_ns();
-  connection_->SetDeadline(idle_since_ns_ + (is_closing_ ? kHttp1DeadlineNs : kIdleHttp1DeadlineNs));
+  connection_->SetDeadline(is_closing_ ? idle_since_ns_ + kHttp1DeadlineNs : 0);
   connection_->io()->MarkDirty(connection_);
 }
 

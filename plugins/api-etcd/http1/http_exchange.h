@@ -19,6 +19,7 @@ struct HttpRequest {
   std::string_view target;  // Path and query as on the request line.
   std::string_view host;    // The name by which the client calls us.
   std::vector<std::pair<std::string_view, std::string_view>> fields;
+  bool is_websocket = false;
 
   // The first field of this name; empty if there is none.
   std::string_view Field(std::string_view name) const { return Find(name).value_or(std::string_view()); }

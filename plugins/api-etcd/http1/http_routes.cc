@@ -288,6 +288,7 @@ void HttpQuery::StartGateway(const HttpRequest& request, std::string_view path) 
   if (status.code != KW_OK) return Respond(ErrorResponse(status));
   gateway_ = std::make_unique<GatewayCall>(connection_, rpc, std::move(metadata), this);
   if (is_backup) gateway_->SendAsFile();
+  if (request.is_websocket) gateway_->ReadFromWebSocket();
 }
 
 void HttpQuery::Start(const HttpRequest& request) {
@@ -339,10 +340,11 @@ void HttpQuery::Start(const HttpRequest& request) {
   StartChecks("readyz", path, query);
 }
 
-// Handles the probes for orchestrators, and every request while the node loads its store. Returns false for the rest.
+// Handles the probes for orchestrators, and all pages while the node loads its store. Returns false for the rest.
 bool HttpQuery::StartLifecycleProbe(std::string_view path) {
   const Server& server = io_->server();
-  if (server.is_loading()) {
+  // API requests wait, as over gRPC. A client may take a status of 503 as final.
+  if (server.is_loading() && !path.starts_with("/v3") && path != "/version") {
     Respond(ProbeResponse(path == "/keyway/alive" ? "" : "the node is loading its store"));
   } else if (path == "/keyway/alive") {
     StartStatus(Kind::kAlive);

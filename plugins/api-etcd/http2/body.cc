@@ -5,6 +5,8 @@
 
 #include <algorithm>
 
+#include "keyway/slice.hpp"
+
 namespace keyway::api_etcd {
 
 uint8_t* Body::Extend(size_t count) {
@@ -127,6 +129,38 @@ void Body::CopyOut(uint8_t* out, size_t count) {
   DropFinished();
 }
 
+std::string_view Body::PeekFront() const {
+  if (!flat_.empty()) return View(flat_.slice());
+  return View(std::ranges::find_if_not(*chunks_, Finished)->bytes.slice());
+}
+
+size_t Body::MeasureMessage(std::string_view front) const {
+  if (framing_ == Framing::kNone) return pending_bytes_;
+  if (framing_ == Framing::kLines) return std::min(front.find('\n'), front.size() - 1) + 1;
+  const auto* const prefix = reinterpret_cast<const uint8_t*>(front.data());
+  return kPrefixBytes + (size_t{prefix[1]} << 24 | size_t{prefix[2]} << 16 | size_t{prefix[3]} << 8 | prefix[4]);
+}
+
+size_t Body::CountSendableBytes(size_t bytes_max) const {
+  if (pending_bytes_ <= bytes_max) return pending_bytes_;
+  if (message_bytes_left_ != 0) return std::min(message_bytes_left_, bytes_max);
+  const std::string_view front = PeekFront();
+  size_t bytes = 0;
+  while (bytes < front.size()) {
+    const size_t next_bytes = MeasureMessage(front.substr(bytes));
+    if (bytes + next_bytes > bytes_max) break;
+    bytes += next_bytes;
+  }
+  return bytes == 0 ? bytes_max : bytes;
+}
+
+size_t Body::BeginFrame(size_t count) {
+  if (message_bytes_left_ == 0) message_bytes_left_ = MeasureMessage(PeekFront());
+  const size_t bytes = std::min(count, message_bytes_left_);
+  message_bytes_left_ -= bytes;
+  return bytes;
+}
+
 void Body::Clear(size_t keep_bytes) {
   flat_.Reset(keep_bytes);
   if (chunks_ != nullptr) {
@@ -134,7 +168,7 @@ void Body::Clear(size_t keep_bytes) {
     delete chunks_;
     chunks_ = nullptr;
   }
-  pending_bytes_ = shared_bytes_ = 0;
+  pending_bytes_ = shared_bytes_ = message_bytes_left_ = 0;
   consumed_bytes_ = 0;
 }
 

@@ -7,6 +7,7 @@
 
 #include <cstdint>
 #include <deque>
+#include <string_view>
 
 #include "sockets/buffer.h"
 #include "calls/held_records.h"
@@ -16,9 +17,15 @@
 
 namespace keyway::api_etcd {
 
+// Before each message: whether it is compressed, and its length.
+inline constexpr size_t kPrefixBytes = 5;
+
 // Belongs to one I/O thread.
 class Body {
  public:
+  // How the bytes divide into messages. A message's gRPC prefix, or its whole line, must come from one Extend().
+  enum class Framing : uint8_t { kGrpc, kLines, kNone };
+
   Body() = default;
   // Takes its memory from the pool of its thread, and gives it back.
   explicit Body(Pool* pool) : maybe_pool_(pool), flat_(pool->TakeBuffer()) {}
@@ -47,6 +54,12 @@ class Body {
   void CopyOut(uint8_t* out, size_t count);
   void Clear(size_t keep_bytes);
 
+  void set_framing(Framing framing) { framing_ = framing; }
+  // Returns how many bytes to send next, at most `bytes_max`. They are whole messages, or a part of one that does not fit.
+  size_t CountSendableBytes(size_t bytes_max) const;
+  // Returns how many of the next `count` bytes belong to one message. The caller must copy those out next.
+  size_t BeginFrame(size_t count);
+
  private:
   struct Chunk {
     Buffer bytes;
@@ -63,6 +76,9 @@ class Body {
   static bool Finished(const Chunk& chunk);
   static size_t CopyRecords(Chunk& chunk, uint8_t* out, size_t count);
   void DropFinished();
+  // Returns the first contiguous bytes. They must not lie within a message.
+  std::string_view PeekFront() const;
+  size_t MeasureMessage(std::string_view front) const;
   Buffer* TailFor(size_t count);
 
   static constexpr size_t kBufferKeptBytes = 4096;
@@ -74,6 +90,8 @@ class Body {
   size_t pending_bytes_ = 0;
   size_t shared_bytes_ = 0;
   uint64_t consumed_bytes_ = 0;
+  size_t message_bytes_left_ = 0;  // The rest of a message that has been sent in part.
+  Framing framing_ = Framing::kGrpc;
 };
 
 }  // namespace keyway::api_etcd

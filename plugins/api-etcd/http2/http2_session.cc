@@ -318,9 +318,7 @@ int Http2Session::SendData(nghttp2_session*, nghttp2_frame* frame, const uint8_t
   if (stream == nullptr) return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
   // One call of nghttp2_session_mem_send() would go on as far as the client's windows allow.
   if (added_bytes == 0 && self->out_->size() >= kOutputBytesSoft) return NGHTTP2_ERR_WOULDBLOCK;
-  const size_t length = count - added_bytes;
-  uint8_t* const at = self->AppendDataFrame(frame->hd.stream_id, frame->hd.flags, length);
-  if (length != 0) stream->CopyBody(at, length);
+  stream->WriteFrames(count - added_bytes, frame->hd.flags);
   return 0;
 }
 

@@ -41,6 +41,9 @@ class Http2Session final : public Protocol {
   static nghttp2_data_provider MakeDataProvider(Stream* stream) { return {{.ptr = stream}, &ReadBody}; }
   // Sends the complete, successful reply of `stream` together with others. See short_replies.cc.
   void QueueShortReply(Stream* stream);
+  // Returns the place for the frame's payload.
+  uint8_t* AppendDataFrame(int32_t stream_id, uint8_t flags, size_t length);
+  bool is_draining() const { return is_draining_; }
   // Returns whether this is the session in memory of the connection's LocalClient.
   bool is_local() const { return out_ != &connection_->out(); }
   // A port that is for HTTP only still serves the RPCs that its JSON gateway makes through a session in memory.
@@ -74,8 +77,6 @@ class Http2Session final : public Protocol {
   void CheckKeepalive();
   void PrefetchStreams(int64_t first_id, int64_t last_id);
   void SendFrames();
-  // Returns the place for the frame's payload.
-  uint8_t* AppendDataFrame(int32_t stream_id, uint8_t flags, size_t length);
   size_t WriteShortReplies(size_t bytes_max);
   Stream* TakeShortReply();
   Stream* StreamOf(int32_t stream_id);

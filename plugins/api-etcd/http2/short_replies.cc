@@ -71,7 +71,7 @@ size_t Http2Session::WriteShortReplies(size_t bytes_max) {
         PutFrameHead(out_->Extend(kFrameHeadBytes + kReplyHeadBlock.size()), kReplyHeadBlock.size(),
                      NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS, stream->id());
     std::memcpy(block, kReplyHeadBlock.data(), kReplyHeadBlock.size());
-    stream->CopyBody(AppendDataFrame(stream->id(), NGHTTP2_FLAG_NONE, length), length);
+    stream->WriteFrames(length, NGHTTP2_FLAG_NONE);
     stream->SubmitTrailers();
     written += length;
   }

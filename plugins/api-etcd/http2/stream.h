@@ -22,9 +22,6 @@
 
 namespace keyway::api_etcd {
 
-// Before each message: whether it is compressed, and its length.
-inline constexpr size_t kPrefixBytes = 5;
-
 inline void PutPrefix(uint8_t* at, bool is_compressed, size_t bytes) {
   at[0] = is_compressed ? 1 : 0;
   at[1] = static_cast<uint8_t>(bytes >> 24);
@@ -106,7 +103,6 @@ class Stream final : public CallOwner, public HttpExchange {
   Http2Session* session() { return session_; }
   const Method* method() const { return head_.rpc(); }
   uint64_t deadline_ns() const { return deadline_ns_; }
-  bool has_leader_wanted() const { return head_.wants_leader(); }
   // Returns whether the client repeats this RPC on its next endpoint after TryAnotherEndpoint().
   bool is_redirectable() const;
   bool is_finished() const { return is_finished_; }
@@ -139,7 +135,8 @@ class Stream final : public CallOwner, public HttpExchange {
   std::optional<std::list<Stream*>::iterator> message_place;  // Of IoThread, while a message waits there.
   int32_t id() const { return id_; }
   ssize_t ReadBody(size_t count, uint32_t* flags);
-  void CopyBody(uint8_t* out, size_t count);
+  // Writes `count` bytes of the body as DATA frames, of which the last has `flags`.
+  void WriteFrames(size_t count, uint8_t flags);
   size_t unsent_bytes() const { return body_.pending_bytes(); }
   void SubmitHead();
   void SubmitTrailers();
@@ -157,14 +154,16 @@ class Stream final : public CallOwner, public HttpExchange {
     Buffer to_compress;             // The one that is being written.
     std::string encoded_text;       // Of the error.
     std::string_view http_status;   // Of a request that is no RPC, see Refuse().
-    StreamTimer leader_timer;
+    StreamTimer leader_timer;  // Polls the state of the member.
+    uint64_t held_until_ns = 0;  // The end of the wait for a starting member, or of the delay of a refusal.
+    bool awaits_start = false;
     StreamTimer expiry_timer;  // Ends the RPC when its token expires.
     bool is_recipe_step = false;  // It has the user of a recipe, whose own stream monitors the token.
   };
 
   Rare& rare();
   std::string_view error_text() const {
-    return maybe_rare_ == nullptr ? std::string_view() : std::string_view(maybe_rare_->encoded_text);
+    return maybe_rare_ == nullptr ? std::string_view("") : std::string_view(maybe_rare_->encoded_text);
   }
   void TakeToken(std::string_view token, bool is_own_field);
   void StartGrpc();
@@ -182,7 +181,22 @@ class Stream final : public CallOwner, public HttpExchange {
   void OnTokenInvalid();
   void OnDeadline();
   void OnLeaderTick();
+  void PollMember(void (*fire)(TimerWheel::Timer*));
+  bool NeedsStartedMember();
+  // Returns true if the RPC has to wait. StartGrpc() then runs again later.
+  bool AwaitStartedMember();
+  // Returns whether the RPC has not begun, so that its messages must wait.
+  bool is_held() const { return token_question_ != nullptr || (maybe_rare_ != nullptr && maybe_rare_->awaits_start); }
+  // These return whether a new RPC, or an open stream, ends with "no leader".
+  bool LacksRequiredLeader();
+  bool HasLostRequiredLeader();
   bool ShouldRedirect(uint32_t detail);
+  // Ends the RPC with TryAnotherEndpoint(). `request` tells a repeated attempt from another request.
+  void Redirect(std::string_view request);
+  void SendRedirectWhenDue();
+  // These are the two halves of Finish().
+  void SetStatus(const Status& status);
+  void SendStatus();
   bool IsArriving() const;
   // Gives what is still to come of the request, or of a message, its time.
   void WatchArrival();

@@ -77,14 +77,15 @@ void Stream::SubmitTrailersOnly() {
                                Field("content-type", "application/grpc", true),
                                Field("grpc-status", kCodeTexts[code_], true),
                                Field("grpc-message", text, false)};
-  nghttp2_submit_response(session_->raw(), id_, fields, text.empty() ? 3 : 4, nullptr);
+  nghttp2_submit_response(session_->raw(), id_, fields, std::size(fields), nullptr);
 }
 
+// etcd sends grpc-message even if it is empty, and the Erlang client waits for it.
 void Stream::SubmitTrailers() {
   const std::string_view text = error_text();
   const nghttp2_nv fields[] = {Field("grpc-status", kCodeTexts[code_], true),
                                Field("grpc-message", text, false)};
-  nghttp2_submit_trailer(session_->raw(), id_, fields, text.empty() ? 1 : 2);
+  nghttp2_submit_trailer(session_->raw(), id_, fields, std::size(fields));
 }
 
 void Stream::CountUnsent() {
@@ -109,29 +110,14 @@ void Stream::Send() {
   session_->Changed();
 }
 
-// A recipe must not be repeated as a whole after one of its steps had an effect.
-bool Stream::is_redirectable() const {
-  return head_.has_client_version() && !session_->is_local() && method() != nullptr && !IsRecipe(method()->rpc);
-}
-
-// All three refusals precede any change.
-bool Stream::ShouldRedirect(uint32_t detail) {
-  if (!head_.has_client_version() || session_->is_local()) return false;
-  if (detail == KW_DETAIL_IMPAIRED) return is_redirectable();
-  const Server& server = io()->server();
-  const uint64_t impairment = server.impairment();
-  if (detail == KW_DETAIL_NOT_SUPPORTED_FOR_LEARNER) return impairment != KW_IMPAIRED_NONE;
-  if (detail != KW_DETAIL_NO_LEADER) return false;
-  // In these states, an etcd member would accept no connections.
-  if (!server.is_serving() || impairment == KW_IMPAIRED_FENCED) return true;
-  // Clients that require a leader rely on "no leader" to notice a lost quorum. A stream gets it as late as from etcd.
-  const bool is_recent = io()->now_ns() <= server.leader_lost_ns() + kLeaderLostNs;
-  return impairment == KW_IMPAIRED_CUT_OFF && (method()->type == RpcType::kUnary || is_recent);
-}
-
 void Stream::Finish(const Status& status) {
   if (is_finished_) return;
-  if (status.code != KW_OK && ShouldRedirect(status.detail)) return Finish(TryAnotherEndpoint());
+  if (status.code != KW_OK && ShouldRedirect(status.detail)) return Redirect(View(in_.slice()));
+  SetStatus(status);
+  SendStatus();
+}
+
+void Stream::SetStatus(const Status& status) {
   is_finished_ = true;
   code_ = status.code < KW_OK || status.code > KW_UNAUTHENTICATED ? KW_UNKNOWN : status.code;
   if (!status.text.empty()) rare().encoded_text = PercentEncode(status.text);
@@ -142,6 +128,9 @@ void Stream::Finish(const Status& status) {
   if (is_started_) io()->server().metrics.Handled(method()->rpc, code_, io()->now_ns() - started_ns_);
   Orphan();
   if (!is_processing_) DropInput();
+}
+
+void Stream::SendStatus() {
   if (output == Output::kNone && body_.pending_bytes() == 0) {
     SubmitTrailersOnly();
     session_->Changed();
@@ -170,6 +159,8 @@ void Stream::Refuse(const Status& status, std::string_view http_status) {
 void Stream::Respond(HttpResponse response) {
   is_http_ = true;
   is_finished_ = !response.is_open;
+  const bool has_lines = response.is_open && response.content_type == "application/json";
+  body_.set_framing(has_lines ? Body::Framing::kLines : Body::Framing::kNone);
   output = Output::kBegun;
   const std::string status = std::to_string(response.status);
   const std::string length = std::to_string(response.body.size());
@@ -214,7 +205,7 @@ void Stream::Abort() {
 
 ssize_t Stream::ReadBody(size_t count, uint32_t* flags) {
   const size_t pending = body_.pending_bytes();
-  const size_t part = std::min(count, pending);
+  const size_t part = body_.CountSendableBytes(count);
   if (part == 0 && !is_finished_) {
     output = Output::kDeferred;
     return NGHTTP2_ERR_DEFERRED;
@@ -230,8 +221,15 @@ ssize_t Stream::ReadBody(size_t count, uint32_t* flags) {
   return static_cast<ssize_t>(part);
 }
 
-void Stream::CopyBody(uint8_t* out, size_t count) {
-  body_.CopyOut(out, count);
+// As from etcd, each message begins a new frame, because some clients decode one message per frame. Flow control counts only
+// the payload, so nghttp2 may take these frames for one.
+void Stream::WriteFrames(size_t count, uint8_t flags) {
+  if (count == 0 && flags != NGHTTP2_FLAG_NONE) session_->AppendDataFrame(id_, flags, 0);
+  while (count != 0) {
+    const size_t length = body_.BeginFrame(count);
+    count -= length;
+    body_.CopyOut(session_->AppendDataFrame(id_, count == 0 ? flags : uint8_t{NGHTTP2_FLAG_NONE}, length), length);
+  }
   CountUnsent();
   if (is_finished_) return;
   if (handler_ != nullptr) handler_->OnConsumed();

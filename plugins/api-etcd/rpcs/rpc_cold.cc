@@ -343,7 +343,7 @@ void TellRoleRevokePermission(const Call&, pb::AuthRoleRevokePermissionResponse*
 // ---- health: the kernel is not asked ----------------------------------------------------------------------
 
 Status AnswerHealth(Stream* stream, Rpc rpc, kw_slice message) {
-  const bool is_impaired = stream->io()->server().impairment() != KW_IMPAIRED_NONE;
+  const bool is_impaired = !stream->io()->server().is_healthy();
   const auto health = is_impaired ? grpc::health::v1::HealthCheckResponse::NOT_SERVING
                                   : grpc::health::v1::HealthCheckResponse::SERVING;
   if (rpc == Rpc::kHealthList) {

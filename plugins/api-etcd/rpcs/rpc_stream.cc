@@ -378,7 +378,7 @@ void HealthWatchHandler::SendIfChanged() {
   constexpr uint64_t kPollNs = 250'000'000;
   IoThread* const io = stream_->io();
   io->timers().Set(&timer_, io->now_ns() + kPollNs);
-  const int status = io->server().impairment() == KW_IMPAIRED_NONE
+  const int status = io->server().is_healthy()
                          ? grpc::health::v1::HealthCheckResponse::SERVING
                          : grpc::health::v1::HealthCheckResponse::NOT_SERVING;
   if (status != sent_status_ && stream_->HasRoom()) Send(status);

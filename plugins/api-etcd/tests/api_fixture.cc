@@ -177,6 +177,7 @@ Client::Client(int port, uint32_t initial_window, bool auto_window, const char* 
   nghttp2_session_callbacks_set_on_frame_recv_callback(
       callbacks, [](nghttp2_session*, const nghttp2_frame* frame, void* user) {
         auto* const self = static_cast<Client*>(user);
+        if (frame->hd.type == NGHTTP2_DATA) self->reply(frame->hd.stream_id).frame_sizes.push_back(frame->hd.length);
         if (frame->hd.type == NGHTTP2_GOAWAY) {
           self->has_goaway_ = true;
           self->goaway_code_ = frame->goaway.error_code;

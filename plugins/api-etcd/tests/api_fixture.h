@@ -73,6 +73,7 @@ class Client {
   struct Reply {
     std::map<std::string, std::string> headers;  // with the trailers
     std::string body;
+    std::vector<size_t> frame_sizes;  // Of the DATA frames.
     bool is_closed = false;
     uint32_t error_code = 0;
     size_t message_count() const { return Unframe(body).size(); }

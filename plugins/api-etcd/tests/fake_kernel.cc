@@ -352,6 +352,11 @@ void FakeKernel::SetLeader(uint64_t leader, uint64_t lost_ns) {
   __atomic_store_n(&state_.leader_id, leader, __ATOMIC_RELAXED);
   __atomic_store_n(&state_.leader_lost_ns, lost_ns, __ATOMIC_RELAXED);
 }
+void FakeKernel::SetImpairment(uint64_t reason) {
+  __atomic_store_n(&state_.impairment, reason, __ATOMIC_RELAXED);
+  __atomic_store_n(&state_.serving, reason == KW_IMPAIRED_STARTING ? 0 : 1, __ATOMIC_RELAXED);
+  __atomic_store_n(&state_.raft_term, reason == KW_IMPAIRED_STARTING ? 0 : 2, __ATOMIC_RELAXED);
+}
 void FakeKernel::SetLearner(bool is_learner) {
   __atomic_store_n(&state_.is_learner, is_learner ? 1 : 0, __ATOMIC_RELAXED);
 }
@@ -419,7 +424,9 @@ void FakeKernel::Handle(kw_request* request) {
   reply->member_id = 8;
   reply->raft_term = 2;
   reply->release = [](kw_reply* self) { delete static_cast<Reply*>(self); };
-  const uint32_t detail = Fill(request, reply);
+  const bool is_redirected =
+      (request->flags & KW_REQ_REDIRECTABLE) != 0 && __atomic_load_n(&state_.impairment, __ATOMIC_RELAXED) != 0;
+  const uint32_t detail = is_redirected ? uint32_t{KW_DETAIL_IMPAIRED} : Fill(request, reply);
   if (detail != 0) {
     delete reply;
     kw_error error = {};

@@ -42,9 +42,12 @@ class FakeKernel {
   // Closes all watches, as a kernel does that cannot go on.
   void Fail();
   void SetLeader(uint64_t leader, uint64_t lost_ns);
+  // With a reason, redirectable requests are refused. KW_IMPAIRED_STARTING is a member that has not joined.
+  void SetImpairment(uint64_t reason);
   void SetLearner(bool is_learner);
   void SetCorrupt(bool is_corrupt);
   void SetNoSpace(bool has_no_space);
+  void SetShortOfMemory() { __atomic_store_n(&state_.short_of_memory, 1, __ATOMIC_RELAXED); }
   void SetTls(const std::string& chain, const std::string& key, const std::string& roots,
               bool requires_certificate, const std::string& lists = "");
   // authenticate() answers this from now on, "revoked: ..."; the TLS material counts as new.

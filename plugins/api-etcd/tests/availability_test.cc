@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The responses of a member that is starting, impaired or without a leader.
+#include <string>
+
+#include "api_fixture.h"
+#include "keyway/plugin.hpp"
+
+namespace keyway::api_etcd::testing {
+namespace {
+
+// The tests advance the clock by this timeout, so that real time does not matter.
+constexpr uint64_t kLongElectionNs = 50'000'000'000;
+ApiOptions MakeLongElection() { return {{"node_election_timeout", "50000"}}; }
+
+int32_t StartRead(Client* client, const Headers& headers) {
+  return client->Open("/etcdserverpb.KV/Range", headers, Frame("\x0a\x01k"), true);
+}
+
+// Returns the error text, which is empty after a success.
+std::string AwaitError(Client* client, int32_t id) {
+  EXPECT_TRUE(client->Until([&] { return client->reply(id).is_closed; }));
+  return client->reply(id).headers.at("grpc-message");
+}
+
+TEST(Availability, OnlyGoClientsAreRedirected) {
+  Api api;
+  Client client(api.port());
+  api.kernel().SetImpairment(KW_IMPAIRED_CUT_OFF);
+  const Headers go = {{"client-api-version", "3.7"}};
+  EXPECT_EQ(AwaitError(&client, StartRead(&client, go)), "there is no connection available");
+  EXPECT_EQ(AwaitError(&client, StartRead(&client, {})), "");
+  EXPECT_EQ(AwaitError(&client, client.Open("/etcdserverpb.KV/RangeStream", go, Frame("\x0a\x01k"), true)),
+            "");
+}
+
+TEST(Availability, WithoutRedirectionOnlyAFencedMemberRefuses) {
+  Api api(ApiOptions{{"redirect_clients", "false"}});
+  Client client(api.port());
+  for (const bool is_fenced : {false, true}) {
+    api.kernel().SetImpairment(is_fenced ? KW_IMPAIRED_FENCED : KW_IMPAIRED_CUT_OFF);
+    EXPECT_EQ(AwaitError(&client, StartRead(&client, {{"client-api-version", "3.7"}})),
+              is_fenced ? "there is no connection available" : "");
+    const int32_t health = client.Open("/grpc.health.v1.Health/Check", {}, Frame(""), true);
+    AwaitError(&client, health);
+    EXPECT_EQ(client.reply(health).body, Frame(is_fenced ? "\x08\x02" : "\x08\x01"));
+  }
+}
+
+TEST(Availability, RequestsAndWatchesWaitForAStartingMember) {
+  Api api(MakeLongElection());
+  Client client(api.port());
+  api.kernel().SetImpairment(KW_IMPAIRED_STARTING);
+  const int32_t read = StartRead(&client, {});
+  WatchClient watch(&client);
+  watch.Create([](auto* create) { create->set_key("k"); });
+  EXPECT_EQ(AwaitError(&client, client.Open("/etcdserverpb.Maintenance/Status", {}, Frame(""), true)), "");
+  EXPECT_FALSE(client.reply(read).is_closed);
+  EXPECT_EQ(api.kernel().open_watches(), 0U);
+
+  api.kernel().SetImpairment(KW_IMPAIRED_NONE);
+  EXPECT_EQ(AwaitError(&client, read), "");
+  EXPECT_TRUE(watch.At(0).created());
+}
+
+TEST(Availability, AClientThatRequiresALeaderGetsAsMuchTimeAsFromEtcd) {
+  Api api(MakeLongElection());
+  Client client(api.port());
+  const Headers requires_leader = {{"hasleader", "true"}};
+  api.kernel().SetLeader(0, Clock(api.kernel().host()).MonoNs());
+  WatchClient watch(&client, requires_leader);
+  watch.Create([](auto* create) { create->set_key("k"); });
+  EXPECT_TRUE(watch.At(0).created());
+  api.kernel().Advance(kLongElectionNs);
+  EXPECT_EQ(AwaitError(&client, StartRead(&client, requires_leader)), "");
+
+  api.kernel().Advance(3 * kLongElectionNs);
+  Ping(&client);
+  EXPECT_EQ(AwaitError(&client, StartRead(&client, requires_leader)), "etcdserver: no leader");
+  EXPECT_FALSE(client.reply(watch.stream_id()).is_closed);
+
+  api.kernel().Advance(kLongElectionNs);
+  Ping(&client);
+  EXPECT_EQ(AwaitError(&client, watch.stream_id()), "etcdserver: no leader");
+}
+
+}  // namespace
+}  // namespace keyway::api_etcd::testing
