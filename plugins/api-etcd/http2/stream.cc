@@ -297,7 +297,8 @@ void Stream::OnTokenInvalid() {
   if (handler_ != nullptr && handler_->IsAwaitingWrite()) {
     return io()->timers().Set(&rare().expiry_timer, io()->now_ns() + TimerWheel::kTickNs);
   }
-  if (!token_user_->is_of_password()) {
+  const bool can_log_in_again = token_user_->is_of_password() || token_user_->token.starts_with(kLoginPrefix);
+  if (!can_log_in_again) {
     const bool has_expired = io()->now_ns() + kExpirySlackNs >= token_user_->expires_ns;
     return Finish(InvalidToken(token_user_->token,
                                has_expired ? "expired: the token has expired" : "other: the token is no longer valid"));
