@@ -208,7 +208,7 @@ bool Stream::CheckStart() {
             "too many open requests on this connection. Close some requests, or raise client_buffer_bytes."});
     return false;
   }
-  if (head_.wants_leader() && server.leader_id() == 0) {
+  if (LacksRequiredLeader()) {
     Finish(FromDetail(KW_DETAIL_NO_LEADER));
     return false;
   }
@@ -229,7 +229,7 @@ void Stream::StartGrpc() {
                    "read-only console restricts them"},
                   "403");
   }
-  if (!CheckStart()) return;
+  if (AwaitStartedMember() || !CheckStart()) return;
   SetTimers();
   if (session_->is_local()) AdoptRecipeUser();
   if (has_token_ && token_user_ == nullptr && !IsForEverybody(method()->rpc)) {
@@ -336,8 +336,7 @@ void Stream::SetTimers() {
 void Stream::OnDeadline() { Finish({KW_DEADLINE_EXCEEDED, "context deadline exceeded"}); }
 
 void Stream::OnLeaderTick() {
-  const uint64_t lost_ns = io()->server().leader_lost_ns();
-  if (lost_ns != 0 && io()->now_ns() > lost_ns + kLeaderLostNs) {
+  if (HasLostRequiredLeader()) {
     Finish(FromDetail(KW_DETAIL_NO_LEADER));
     return;
   }
@@ -352,7 +351,7 @@ bool Stream::IsArriving() const {
   if (is_finished_ || is_half_closed) return false;
   // The body of one that is answered already may rest.
   if (!head_.is_grpc()) return !is_http_ && query_ != nullptr && query_->wants_body();
-  if (token_question_ != nullptr || message_place.has_value()) return false;
+  if (is_held() || message_place.has_value()) return false;
   if (method()->type != RpcType::kBidiStream) return true;
   return !in_.empty() && handler_->WantsMessages();
 }
@@ -403,7 +402,7 @@ void Stream::OnData(const uint8_t* bytes, size_t count, bool is_of_last_frame) {
 }
 
 void Stream::ProcessMessages() {
-  if (is_processing_ || token_question_ != nullptr) return;
+  if (is_processing_ || is_held()) return;
   is_processing_ = true;
   size_t frame_bytes = 0;
   // A unary message is left in place: its request will point into it.
@@ -519,7 +518,7 @@ void Stream::OnEnd() {
     if (query_ != nullptr && query_->wants_body()) query_->OnBodyEnd();
     return;
   }
-  if (token_question_ != nullptr || message_place.has_value()) return;
+  if (is_held() || message_place.has_value()) return;
   if (handler_ == nullptr) return StartUnary();
   if (in_.size() < kPrefixBytes) {  // As for Go's gRPC, a part of a head is nothing.
     handler_->OnHalfClose();
@@ -591,6 +590,7 @@ void Stream::OnCallDone(Call* call) {
   if (call->code != KW_OK || call->reply == nullptr) {
     Status status = call->status();
     if (status.code == KW_OK) status = {KW_INTERNAL, "internal error: the kernel sent no reply"};
+    if (ShouldRedirect(status.detail)) return Redirect(View(call->input.slice()));
     Finish(status);
     return;
   }
