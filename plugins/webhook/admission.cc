@@ -15,6 +15,10 @@ namespace {
 
 // A call holds its keys several times over, as bytes and as JSON.
 constexpr size_t kCallBytesMax = size_t{16} << 20;
+// Replicas that differ in their version change it with every other answer, and each change causes new questions. After a
+// burst of changes, each further one therefore waits for this interval.
+constexpr uint64_t kVersionChangeIntervalNs = 5'000'000'000;
+constexpr uint64_t kVersionChangeBurst = 4;
 
 // `maybe_decision` is empty if the service gave none.
 int32_t WriteDecision(const std::optional<Decision>& maybe_decision, uint64_t now_ns, kw_policy_decision* out,
@@ -36,6 +40,7 @@ struct Admission::Call {
         operation(View(query.operation)),
         input(FormatAdmissionInput(query)),
         asked_ns(query.now_ns),
+        deadline_ns(query.deadline_ns),
         bytes(caller.size()) {
     for (const kw_key_access& access : ListAccesses(query)) {
       accesses.push_back({access.verb, 0, Slice(keys.emplace_back(View(access.key))),
@@ -55,7 +60,7 @@ struct Admission::Call {
 
   const std::string caller, operation;
   nlohmann::json input;
-  const uint64_t asked_ns;
+  const uint64_t asked_ns, deadline_ns;
   size_t bytes;
   std::deque<std::string> keys;
   std::vector<kw_key_access> accesses;
@@ -63,6 +68,14 @@ struct Admission::Call {
   kw_completion* maybe_completion = nullptr;  // A call that only refreshes the cache has none.
   std::optional<Decision> decision;
 };
+
+Admission::CallPtr Admission::CallerLine::TakeNext() {
+  if (!waiting[1 - turn].empty()) turn = 1 - turn;
+  if (waiting[turn].empty()) return nullptr;
+  CallPtr call = std::move(waiting[turn].front());
+  waiting[turn].pop_front();
+  return call;
+}
 
 Admission::Admission(const kw_host* host, const AdmissionOptions& options, Submit submit)
     : host_(host),
@@ -79,6 +92,7 @@ int32_t Admission::Authorize(const kw_policy_query& query, kw_policy_decision* d
   std::string caller = EncodeCaller(query);
   bool needs_refresh = false;
   std::unique_lock lock(mutex_);
+  ApplyVersionChange(query.now_ns);
   const std::optional<Decision> cached =
       cache_.Find({caller, View(query.operation), ListAccesses(query)}, query.now_ns, &needs_refresh);
   lock.unlock();
@@ -97,6 +111,22 @@ int32_t Admission::Authorize(const kw_policy_query& query, kw_policy_decision* d
   return WriteDecision(std::nullopt, query.now_ns, decision, error);
 }
 
+uint64_t Admission::GetPolicyVersion() {
+  const std::lock_guard lock(mutex_);
+  ApplyVersionChange(clock_->mono_ns(host_));
+  return version_count_;
+}
+
+void Admission::ApplyVersionChange(uint64_t now_ns) {
+  if (!has_version_changed_) return;
+  const uint64_t refilled_ns = std::max(burst_refilled_ns_, now_ns) + kVersionChangeIntervalNs;
+  if (refilled_ns > now_ns + kVersionChangeBurst * kVersionChangeIntervalNs) return;
+  burst_refilled_ns_ = refilled_ns;
+  has_version_changed_ = false;
+  cache_.Clear();
+  ++version_count_;
+}
+
 bool Admission::StartCall(const CallPtr& call) {
   constexpr size_t kSmallBytesMax = 16384;  // The limits on the number of calls bound these well enough.
   std::unique_lock lock(mutex_);
@@ -107,7 +137,7 @@ bool Admission::StartCall(const CallPtr& call) {
   if (must_wait && waiting_count_ >= options_.queue_size) return false;
   call_bytes_ += call->bytes;
   if (must_wait) {
-    line.waiting.push_back(call);
+    line.waiting[call->operation == "watch" ? 1 : 0].push_back(call);
     ++waiting_count_;
     return true;
   }
@@ -139,20 +169,21 @@ void Admission::OnReply(const CallPtr& call, const ServiceReply& reply) {
   if (call->decision.has_value()) {
     if (!result.policy_version.empty() && result.policy_version != service_version_) {
       service_version_ = result.policy_version;
-      cache_.Clear();
-      ++version_count_;
+      has_version_changed_ = true;
+      ApplyVersionChange(now_ns);
     }
     cache_.Add(call->question(), *call->decision, result.grants, now_ns);
   }
   const auto line = lines_.find(call->caller);
-  for (auto& waiting = line->second.waiting; next == nullptr && !waiting.empty(); waiting.pop_front()) {
-    const CallPtr& first = waiting.front();
+  // A client that is full or has stopped would refuse each waiting call too, in a recursion.
+  const bool can_send = reply.code != KW_RESOURCE_EXHAUSTED && reply.code != KW_CANCELLED;
+  while (next == nullptr) {
+    const CallPtr first = line->second.TakeNext();
+    if (first == nullptr) break;
     --waiting_count_;
     bool needs_refresh = false;
     first->decision = cache_.Find(first->question(), now_ns, &needs_refresh);
-    // If the service has failed, the waiting calls fail too, instead of timing out one after the other.
-    const bool is_hopeless = reply.code != KW_OK || first->asked_ns + options_.timeout_ns <= now_ns;
-    if (first->decision.has_value() || is_hopeless) {
+    if (first->decision.has_value() || !can_send || first->deadline_ns <= now_ns) {
       ended.push_back(first);
     } else {
       next = first;

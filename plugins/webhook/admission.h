@@ -6,6 +6,7 @@
 // settle them. A burst of requests therefore costs few calls, and one caller cannot keep the others from the service.
 #pragma once
 
+#include <array>
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
@@ -25,7 +26,7 @@
 namespace keyway::webhook {
 
 struct AdmissionOptions {
-  uint64_t cache_ttl_ns = 0, timeout_ns = 0;
+  uint64_t cache_ttl_ns = 0;
   size_t cache_bytes = 0, connections = 0, queue_size = 0;
 };
 
@@ -40,20 +41,26 @@ class Admission {
   // These have the contracts of kw_admission's functions.
   int32_t Authorize(const kw_policy_query& query, kw_policy_decision* decision, kw_completion* completion,
                     kw_error* error);
-  [[nodiscard]] uint64_t policy_version() const { return version_count_.load(); }
+  uint64_t GetPolicyVersion();
 
  private:
   struct Call;
   using CallPtr = std::shared_ptr<Call>;
   struct CallerLine {
+    // Removes and returns a waiting call, or NULL. Requests and watches take turns.
+    CallPtr TakeNext();
+
     size_t sent_count = 0;
-    std::deque<CallPtr> waiting;
+    std::array<std::deque<CallPtr>, 2> waiting;  // The questions about requests, and those about watches.
+    size_t turn = 0;
   };
 
   // Sends the call or lets it wait. Returns false if there is no room for it.
   bool StartCall(const CallPtr& call);
   void SendCall(const CallPtr& call);
   void OnReply(const CallPtr& call, const ServiceReply& reply);
+  // Discards earlier decisions if the service's version has changed. The caller holds the mutex.
+  void ApplyVersionChange(uint64_t now_ns);
   void LogFailure(const std::string& reason, uint64_t now_ns);
 
   const kw_host* const host_;
@@ -62,12 +69,14 @@ class Admission {
   const Submit submit_;
   const Logger logger_;
   const Counter cache_hits_;
-  std::atomic<uint64_t> version_count_ = 0;
   std::atomic<uint64_t> next_log_ns_ = 0;
 
   std::mutex mutex_;  // Guards what follows.
   DecisionCache cache_;
   std::string service_version_;  // The last "policy_version" that the service has named.
+  bool has_version_changed_ = false;
+  uint64_t version_count_ = 0;
+  uint64_t burst_refilled_ns_ = 0;  // From this time on, a whole burst of version changes is allowed again.
   std::unordered_map<std::string, CallerLine> lines_;
   size_t waiting_count_ = 0;
   size_t call_bytes_ = 0;  // Of the calls that wait or have been sent.

@@ -37,6 +37,7 @@ class WebhookAdmissionTest : public ::testing::Test {
     query.accesses = &access;
     query.access_count = 1;
     query.now_ns = now_ns;
+    query.deadline_ns = now_ns + 5 * kSecondNs;
     kw_error error = NoError();
     asked.code = admission_.Authorize(query, &asked.decision, &asked.completion, &error);
     return asked;
@@ -57,15 +58,12 @@ class WebhookAdmissionTest : public ::testing::Test {
   kw_policy_query query_ = {.operation = Slice("range"), .caller_kind = KW_CALLER_USER, .user = Slice("ada")};
   std::deque<Asked> asked_;
   std::deque<ServiceClient::OnReply> calls_;
-  Admission admission_{&host_,
-                       {.cache_ttl_ns = 8 * kSecondNs,
-                        .timeout_ns = kSecondNs,
-                        .cache_bytes = 65536,
-                        .connections = 2,
-                        .queue_size = 3},
-                       [this](const nlohmann::json&, ServiceClient::OnReply on_reply) {
-                         calls_.push_back(std::move(on_reply));
-                       }};
+  Admission admission_{
+      &host_,
+      {.cache_ttl_ns = 8 * kSecondNs, .cache_bytes = 65536, .connections = 2, .queue_size = 3},
+      [this](const nlohmann::json&, ServiceClient::OnReply on_reply) {
+        calls_.push_back(std::move(on_reply));
+      }};
 };
 
 TEST_F(WebhookAdmissionTest, ADecisionAnswersTheSameQuestionUntilItExpires) {
@@ -131,19 +129,60 @@ TEST_F(WebhookAdmissionTest, AGrantInUseIsRefreshedOnceButNeverOutlivesAnOutage)
   EXPECT_EQ(Ask("/a/4").code, KW_OK);
   Reply({.code = KW_UNAVAILABLE});
   now_ns += kSecondNs;
-  const Asked &sent = Ask("/a/5"), &waiting = Ask("/a/6");
+  const Asked& sent = Ask("/a/5");
   Reply({.code = KW_DEADLINE_EXCEEDED});
   EXPECT_EQ(sent.code, KW_UNAVAILABLE);
+}
+
+TEST_F(WebhookAdmissionTest, AWaitingQuestionOutlastsFailuresOfOthersUntilItsDeadline) {
+  const Asked &failed = Ask("1"), &allowed = Ask("2"), &late = Ask("3");
+  now_ns += 4 * kSecondNs;
+  Reply({.code = KW_UNAVAILABLE});
+  now_ns += kSecondNs;
+  Answer("true");
+  EXPECT_EQ(failed.code, KW_UNAVAILABLE);
+  EXPECT_EQ(allowed.code, KW_OK);
+  EXPECT_EQ(late.code, KW_UNAVAILABLE);
+  EXPECT_TRUE(calls_.empty());
+}
+
+TEST_F(WebhookAdmissionTest, AStopEndsTheWaitingQuestions) {
+  Ask("1");
+  const Asked& waiting = Ask("2");
+  Reply({.code = KW_CANCELLED});
   EXPECT_EQ(waiting.code, KW_UNAVAILABLE);
+}
+
+TEST_F(WebhookAdmissionTest, RequestsAndWatchesTakeTurns) {
+  query_.operation = Slice("watch");
+  for (const char* key : {"1", "2", "3"}) Ask(key);
+  query_.operation = Slice("range");
+  const Asked& request = Ask("4");
+  for (int i = 0; i < 3; ++i) Answer("true");
+  EXPECT_EQ(request.code, KW_OK);
+  EXPECT_EQ(asked_[2].code, KW_PENDING);
+}
+
+TEST_F(WebhookAdmissionTest, AFlappingPolicyVersionIsAppliedLateButNotLost) {
+  for (int i = 0; i < 100; ++i) {
+    Ask(std::to_string(i));
+    Reply({.result = {{"allow", true}, {"policy_version", std::to_string(i % 2)}}});
+  }
+  EXPECT_EQ(admission_.GetPolicyVersion(), 4U);
+  EXPECT_EQ(Ask("50").code, KW_OK);
+  now_ns += 5 * kSecondNs;
+  EXPECT_EQ(Ask("50").code, KW_PENDING);
+  now_ns += 5 * kSecondNs;
+  EXPECT_EQ(admission_.GetPolicyVersion(), 5U);
 }
 
 TEST_F(WebhookAdmissionTest, ANewPolicyVersionEmptiesTheCache) {
   Ask("/a/1");
   Answer(R"({"allow": true, "policy_version": "1"})");
-  const uint64_t version = admission_.policy_version();
+  const uint64_t version = admission_.GetPolicyVersion();
   Ask("/a/2");
   Answer(R"({"allow": true, "policy_version": "2"})");
-  EXPECT_NE(admission_.policy_version(), version);
+  EXPECT_NE(admission_.GetPolicyVersion(), version);
   EXPECT_EQ(Ask("/a/2").code, KW_OK);
   EXPECT_EQ(Ask("/a/1").code, KW_PENDING);
 }

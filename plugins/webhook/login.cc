@@ -50,12 +50,13 @@ int32_t ForwardLogin(ServiceClient* client, const kw_login& login, kw_login_resu
   if (password.empty()) return Fail(error, KW_UNAUTHENTICATED, "the password is empty");
   const auto timeout =
       std::chrono::ceil<std::chrono::milliseconds>(std::chrono::nanoseconds(login.timeout_ns));
+  // A repeated login would use up a one-time password, or count a wrong one twice.
   ServiceReply reply = client->Call({{"kind", "login"},
                                      {"name", std::string(View(login.name))},
                                      {"password", password},
                                      {"address", std::string(View(login.address))},
                                      {"timeout_ms", timeout.count()}},
-                                    timeout);
+                                    timeout, ServiceClient::Connection::kNew);
   if (reply.code == KW_INVALID_ARGUMENT) {
     return Fail(error, KW_NOT_FOUND, "the name or the password is not valid UTF-8");
   }

@@ -78,7 +78,6 @@ AdmissionOptions ReadAdmissionOptions(const ConfigReader& config) {
   constexpr uint64_t kNsPerMs = 1'000'000;
   const ServiceOptions service = ReadServiceOptions(config);
   return {.cache_ttl_ns = static_cast<uint64_t>(config.Int("cache_ttl", 10'000)) * kNsPerMs,
-          .timeout_ns = static_cast<uint64_t>(service.timeout.count()) * kNsPerMs,
           .cache_bytes = static_cast<size_t>(config.Int("cache_bytes", 16 << 20)),
           .connections = service.connections,
           .queue_size = service.queue_size};

@@ -23,7 +23,8 @@ inline constexpr kw_config_field kOptionFields[] = {
     {"bearer_token_file", "string", "",
      "File with a token for the Authorization header. It is read for each request."},
     {"timeout", "duration(10..5s)", "1s",
-     "Time limit of an admission decision, including its time in the queue. Logins use login_timeout."},
+     "Time limit of one call for an admission decision, without its time in the queue. Logins use "
+     "login_timeout."},
     {"connections", "int(1..256)", "16",
      "Maximum number of admission decisions in progress, and of idle connections to the service."},
     {"queue_size", "int(1..65536)", "1024",

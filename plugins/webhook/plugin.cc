@@ -47,7 +47,7 @@ class Webhook {
                     kw_error* error) {
     return admission_->Authorize(*query, decision, completion, error);
   }
-  uint64_t GetPolicyVersion() { return admission_->policy_version(); }
+  uint64_t GetPolicyVersion() { return admission_->GetPolicyVersion(); }
 
  private:
   const kw_host* const host_;

@@ -5,6 +5,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <exception>
 #include <system_error>
@@ -19,6 +20,7 @@ namespace {
 constexpr int kProtocolVersion = 1;
 constexpr int kResponseDepthMax = 32;
 constexpr size_t kBearerTokenBytesMax = size_t{64} << 10;
+constexpr std::chrono::seconds kSubmitTimeMax(5);  // The host waits no longer for a decision.
 
 ServiceReply MakeFailure(int32_t code, std::string error) {
   return {.code = code, .error = std::move(error)};
@@ -76,9 +78,10 @@ ServiceClient::~ServiceClient() {
   ::close(stop_fd_);
 }
 
-ServiceReply ServiceClient::Call(nlohmann::json input, std::chrono::milliseconds timeout) {
+ServiceReply ServiceClient::Call(nlohmann::json input, std::chrono::milliseconds timeout,
+                                 Connection connection) {
   try {
-    return Count(Exchange(std::move(input), timeout));
+    return Count(Exchange(std::move(input), timeout, connection));
   } catch (const nlohmann::json::type_error&) {
     return Count(MakeFailure(KW_INVALID_ARGUMENT, "the request to the webhook service is not valid UTF-8"));
   } catch (const std::exception& exception) {
@@ -92,7 +95,8 @@ ServiceReply ServiceClient::Count(ServiceReply reply) {
   return reply;
 }
 
-ServiceReply ServiceClient::Exchange(nlohmann::json input, std::chrono::milliseconds timeout) {
+ServiceReply ServiceClient::Exchange(nlohmann::json input, std::chrono::milliseconds timeout,
+                                     Connection connection) {
   if (timeout.count() <= 0) {
     return MakeFailure(KW_DEADLINE_EXCEEDED, "no connection to the webhook service became free in time");
   }
@@ -114,7 +118,7 @@ ServiceReply ServiceClient::Exchange(nlohmann::json input, std::chrono::millisec
     if (!error.empty()) return MakeFailure(KW_UNAVAILABLE, std::move(error));
     request.headers.push_back("Authorization: Bearer " + token);
   }
-  return ParseResponse(SendOnIdleConnection(request));
+  return ParseResponse(connection == Connection::kNew ? http::Send(request) : SendOnIdleConnection(request));
 }
 
 http::Response ServiceClient::SendOnIdleConnection(const http::Request& request) {
@@ -137,7 +141,7 @@ void ServiceClient::Submit(nlohmann::json input, OnReply on_reply) {
   std::unique_lock lock(mutex_);
   ServiceReply refusal;
   if (is_stopped_) {
-    refusal = MakeFailure(KW_UNAVAILABLE, "the member is stopping");
+    refusal = MakeFailure(KW_CANCELLED, "the member is stopping");
   } else if (queue_.size() >= options_.queue_size + idle_threads_) {
     refusal = MakeFailure(KW_RESOURCE_EXHAUSTED, "too many requests are waiting for the webhook service");
   } else if (queue_.size() >= idle_threads_ && threads_.size() < options_.connections) {
@@ -145,14 +149,15 @@ void ServiceClient::Submit(nlohmann::json input, OnReply on_reply) {
       threads_.emplace_back([this] { ServeQueue(); });
       ++idle_threads_;
     } catch (const std::system_error&) {
-      if (threads_.empty()) refusal = MakeFailure(KW_UNAVAILABLE, "cannot start a thread for the webhook");
+      if (threads_.empty())
+        refusal = MakeFailure(KW_RESOURCE_EXHAUSTED, "cannot start a thread for the webhook");
     }
   }
   if (refusal.code != KW_OK) {
     lock.unlock();
     return on_reply(Count(std::move(refusal)));
   }
-  queue_.push_back({std::move(input), std::move(on_reply), SteadyClock::now() + options_.timeout});
+  queue_.push_back({std::move(input), std::move(on_reply), SteadyClock::now() + kSubmitTimeMax});
   queue_changed_.notify_one();
 }
 
@@ -169,7 +174,7 @@ void ServiceClient::ServeQueue() {
       queue_.pop_front();
       lock.unlock();
       const auto time_left = std::chrono::ceil<std::chrono::milliseconds>(call.deadline - SteadyClock::now());
-      call.on_reply(Call(std::move(call.input), time_left));
+      call.on_reply(Call(std::move(call.input), std::min(time_left, options_.timeout), Connection::kReused));
     }
     lock.lock();
     ++idle_threads_;
@@ -185,7 +190,7 @@ void ServiceClient::Stop() {
   queue_changed_.notify_all();
   // No other thread uses `threads_` or `queue_` once the client has stopped.
   for (std::thread& thread : threads_) thread.join();
-  for (QueuedCall& call : queue_) call.on_reply(MakeFailure(KW_UNAVAILABLE, "the member is stopping"));
+  for (QueuedCall& call : queue_) call.on_reply(MakeFailure(KW_CANCELLED, "the member is stopping"));
   queue_.clear();
   const std::lock_guard lock(mutex_);
   idle_sessions_.clear();

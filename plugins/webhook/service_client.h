@@ -29,13 +29,13 @@ namespace keyway::webhook {
 struct ServiceOptions {
   std::string url, socket, bearer_token_file;
   http::TlsFiles tls;
-  std::chrono::milliseconds timeout{0};  // For Submit(). It includes the time in the queue.
+  std::chrono::milliseconds timeout{0};  // For Submit(). It excludes the time in the queue.
   size_t connections = 0, queue_size = 0;
 };
 
 struct ServiceReply {
-  // KW_OK, or KW_UNAVAILABLE (no valid answer), KW_DEADLINE_EXCEEDED, KW_RESOURCE_EXHAUSTED (the queue is full) or
-  // KW_INVALID_ARGUMENT (the input has a string that is not UTF-8).
+  // KW_OK, or KW_UNAVAILABLE (no valid answer), KW_DEADLINE_EXCEEDED, KW_RESOURCE_EXHAUSTED (the queue is full),
+  // KW_CANCELLED (the client has stopped) or KW_INVALID_ARGUMENT (the input has a string that is not UTF-8).
   int32_t code = KW_OK;
   std::string error;      // Why there is no result. It quotes neither the input nor the response.
   nlohmann::json result;  // Never null with KW_OK.
@@ -55,11 +55,14 @@ class ServiceClient {
   ServiceClient(const ServiceClient&) = delete;
   ServiceClient& operator=(const ServiceClient&) = delete;
 
-  // Sends the object `input`, to which it adds "version", and blocks for at most `timeout`.
-  ServiceReply Call(nlohmann::json input, std::chrono::milliseconds timeout);
+  // libcurl repeats a request if a reused connection closes without a response. On a new one, it is sent at most once.
+  enum class Connection : uint8_t { kNew, kReused };
 
-  // Like Call(), but does not block. `on_reply` runs exactly once and must not throw. It runs on a thread of the client,
-  // or inside this function if the queue is full or the client has stopped.
+  // Sends the object `input`, to which it adds "version", and blocks for at most `timeout`.
+  ServiceReply Call(nlohmann::json input, std::chrono::milliseconds timeout, Connection connection);
+
+  // Like Call() on a reused connection, but does not block. `on_reply` runs exactly once and must not throw. It runs on a
+  // thread of the client, or inside this function with KW_RESOURCE_EXHAUSTED or KW_CANCELLED.
   void Submit(nlohmann::json input, OnReply on_reply);
 
   // Fails the submitted calls, and returns after their last `on_reply`.
@@ -74,7 +77,7 @@ class ServiceClient {
   };
 
   void ServeQueue();
-  ServiceReply Exchange(nlohmann::json input, std::chrono::milliseconds timeout);
+  ServiceReply Exchange(nlohmann::json input, std::chrono::milliseconds timeout, Connection connection);
   http::Response SendOnIdleConnection(const http::Request& request);
   ServiceReply Count(ServiceReply reply);
 
