@@ -10,6 +10,19 @@
 #include "kernel/service/admission/fair_tuning.h"
 
 namespace keyway::core {
+namespace {
+
+// Applying a password change would end the user's tokens and streams, even with the same secret. This member's state may
+// be stale, so it counts only with KW_REQ_SERIALIZABLE, which an API plugin sets after a linearizable read of the secret.
+bool IsUnchangedPassword(const State& state, const Answer& answer) {
+  if (answer.request().kind != KW_REQ_USER_CHANGE_PASSWORD) return false;
+  const auto& change = answer.As<kw_user_request>();
+  const auth::User* const user = state.users.FindUser(ToView(change.name));
+  return (change.req.flags & KW_REQ_SERIALIZABLE) != 0 && user != nullptr &&
+         user->secret == ToView(change.secret);
+}
+
+}  // namespace
 
 PolicyHost::PolicyHost(Service* service, SettingsHost* maybe_settings)
     : service_(service),
@@ -39,6 +52,7 @@ void PolicyHost::OnTick() {
 void PolicyHost::CheckProposal(Answer* answer) {
   GuardMigrationCopy(service_->state(), answer);
   if (*answer) space_guard_.CheckWrite(answer);
+  if (*answer && IsUnchangedPassword(service_->state(), *answer)) answer->Ok(answer->NewReply());
 }
 
 void PolicyHost::OnMemberChange(const ProposalSource& source, const MemberChange& change) {

@@ -127,9 +127,10 @@ class Member {
     plugin_->destroy(plugin_);
   }
 
-  std::string Seal(const std::string& password) {
+  std::string Seal(const std::string& password, const std::string& current = "") {
     Call call;
     kw_credential sealed = {sizeof(kw_credential), 0, {}};
+    sealed.len = static_cast<uint32_t>(current.copy(sealed.text, sizeof sealed.text));
     const int32_t code = call.Wait(table->seal(plugin_, Slice(password), &sealed, &call.completion));
     return code == KW_OK ? std::string(sealed.text, sealed.len) : call.text;
   }
@@ -196,6 +197,15 @@ TEST(AuthPassword, PasswordIsKnownByItsSeal) {
   EXPECT_EQ(member.LogIn("", "no hash"), kNobody);
   EXPECT_EQ(member.host.lines().find("horse"), std::string::npos);
   EXPECT_NE(member.host.lines().find("password_refused user=alice"), std::string::npos);
+}
+
+TEST(AuthPassword, TheSamePasswordKeepsItsHash) {
+  Member member;
+  const std::string current = member.Seal("same");
+  EXPECT_EQ(member.Seal("same", current), current);
+  EXPECT_EQ(member.LogIn("new", member.Seal("new", current)), "alice");
+  EXPECT_EQ(member.LogIn("new", member.Seal("new", "no hash")), "alice");
+  EXPECT_EQ(member.host.lines().find("password_refused"), std::string::npos);
 }
 
 // Of crypt_blowfish's own tests: hashes of other programs, etcd's as well, are understood.
@@ -374,6 +384,16 @@ TEST_F(AuthPasswordJwt, ATokenOfNoRevisionIsNobodys) {
   EXPECT_EQ(member.ShowToken(member.Issue("alice", 1)), "alice");
   EXPECT_EQ(member.ShowToken(member.Issue("alice", 0)),
             "no_identity: the username or revision claim is missing or invalid");
+}
+
+TEST_F(AuthPasswordJwt, AnExpiryOfZeroMeansNone) {
+  Save("private", "secret");
+  Member member(With("HS256", true, false));
+  // The claims are {"exp":0,"revision":1,"username":"alice"}.
+  EXPECT_EQ(member.ShowToken("eyJhbGciOiJIUzI1NiJ9.eyJleHAiOjAsInJldmlzaW9uIjoxLCJ1c2VybmFtZSI6ImFsaWNlIn0."
+                             "LIZk9nhiBymo_yST5Z7h3KbotFsoYleqN9hTaQqO6x0"),
+            "alice");
+  EXPECT_EQ(member.principal.lifetime_ns, 0U);
 }
 
 // RFC 7515, appendix A.1: a token of somebody else, whose signature is good.

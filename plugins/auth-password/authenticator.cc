@@ -145,8 +145,13 @@ void Authenticator::Answer(const Question& question) {
   }
   const std::string_view password = View(question.password);
   if (question.maybe_sealed != nullptr) {
-    if (!Write(SealPassword(password, options_.bcrypt_cost), question.maybe_sealed) ||
-        question.maybe_sealed->len == 0) {
+    // The caller may pass the user's current hash, which is kept for the same password. A new hash is computed in any
+    // case, so that the time does not reveal whether the password was right.
+    kw_credential* const out = question.maybe_sealed;
+    const std::string_view current(out->text, std::min<size_t>(out->len, sizeof out->text));
+    std::string sealed = SealPassword(password, options_.bcrypt_cost);
+    if (!current.empty() && IsPassword(password, current, options_.bcrypt_cost)) sealed = current;
+    if (sealed.empty() || !Write(sealed, out)) {
       Refuse(question.completion, KW_INTERNAL,
              "cannot hash the password: out of memory, or no random numbers are available");
       return;

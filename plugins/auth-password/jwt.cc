@@ -48,7 +48,8 @@ std::string JudgeJwt(const JwtKeys& keys, std::string_view token, uint64_t wall_
   if (begin && now_s < *begin) return "not_yet_valid: the nbf claim is in the future";
   const std::optional<double> end = FindNumber(claims, "exp");
   if (!end && claims.contains("exp")) return "other: the exp claim is not a number";
-  const bool is_expired = end && now_s >= *end;
+  const double end_s = end.value_or(0);  // As in etcd, 0 means that the token does not expire.
+  const bool is_expired = end_s != 0 && now_s >= end_s;
   const std::string* const name = FindString(claims, "username");
   const std::optional<double> revision = FindNumber(claims, "revision");
   constexpr double kRevisionEnd = 9.2e18;
@@ -58,10 +59,10 @@ std::string JudgeJwt(const JwtKeys& keys, std::string_view token, uint64_t wall_
   *out = {*name, static_cast<uint64_t>(*revision), kHoldsNsMax, true};
   out->is_expired = is_expired;
   if (is_expired) return kExpired;
-  const double left_s = end ? *end - now_s : 1e9;
+  const double left_s = end_s != 0 ? end_s - now_s : 1e9;
   out->holds_ns = static_cast<uint64_t>(std::min(left_s * kNsPerSecond, double{kHoldsNsMax}));
   constexpr double kLifetimeMaxS = 1e9;
-  if (end) out->lifetime_ns = 1 + static_cast<uint64_t>(std::min(left_s, kLifetimeMaxS) * kNsPerSecond);
+  if (end_s != 0) out->lifetime_ns = 1 + static_cast<uint64_t>(std::min(left_s, kLifetimeMaxS) * kNsPerSecond);
   return "";
 }
 

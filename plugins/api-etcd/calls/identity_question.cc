@@ -48,8 +48,9 @@ void IdentityQuestion::Authenticate(uint32_t kind, std::string primary, std::str
   TakeReturned(server.identity->identify(server.host, &evidence_, &client_, &completion_));
 }
 
-void IdentityQuestion::Seal(std::string password) {
+void IdentityQuestion::Seal(std::string password, std::string_view current) {
   Prepare();
+  sealed_.len = static_cast<uint32_t>(current.copy(sealed_.text, sizeof sealed_.text));
   secondary_ = std::move(password);
   const Server& server = io_->server();
   TakeReturned(server.identity->seal(server.host, Slice(secondary_), &sealed_, &completion_));

@@ -32,7 +32,8 @@ class IdentityQuestion final : public Posted {
   // user                a reply to KW_REQ_USER_SECRET, which is taken over.
   void Authenticate(uint32_t kind, std::string primary, std::string secondary, const std::string& address,
                     kw_reply* user);
-  void Seal(std::string password);
+  // The result may be `current`, the user's stored secret, if that belongs to the same password.
+  void Seal(std::string password, std::string_view current);
   // The owner does not wait any more.
   void Leave() { maybe_owner_ = nullptr; }
 

@@ -31,7 +31,8 @@ class PasswordHandler final : public StreamHandler, public CallOwner, public Ide
     if (!has_request_) stream_->Refuse(NoRequest(*stream_));
   }
   [[nodiscard]] bool IsAwaitingWrite() const override {
-    return maybe_call_ != nullptr && maybe_call_->request.kind != KW_REQ_USER_GET;
+    return maybe_call_ != nullptr && maybe_call_->request.kind != KW_REQ_USER_GET &&
+           maybe_call_->request.kind != KW_REQ_USER_SECRET;
   }
   void Stop() override;
   void OnCallDone(Call* call) override;
@@ -45,6 +46,7 @@ class PasswordHandler final : public StreamHandler, public CallOwner, public Ide
   void AskForSecret(bool is_local);
   void SendToken(const IdentityQuestion& question);
   Status IssueToken(const IdentityQuestion& question, std::string* out);
+  void SealPassword();
   void Change(std::string_view sealed);
 
   Stream* const stream_;
@@ -52,6 +54,8 @@ class PasswordHandler final : public StreamHandler, public CallOwner, public Ide
   bool has_request_ = false;
   bool allows_local_ = false;  // The login may do without a quorum.
   std::string name_, password_;
+  std::string stored_secret_;              // Of a user whose password is being changed.
+  std::optional<std::string> given_hash_;  // The client has sent it instead of a password.
   uint64_t user_flags_ = 0;
   Call* maybe_call_ = nullptr;
   IdentityQuestion* maybe_question_ = nullptr;
@@ -101,11 +105,11 @@ Status PasswordHandler::StartChange(kw_slice message) {
   // As in etcd: without a password the client's own hash counts, and without that nobody logs in.
   std::string hash = parsed.hashedpassword();
   std::erase_if(hash, [](char c) { return c == '\r' || c == '\n'; });  // As Go.
-  const std::optional<std::string> sealed = DecodeBase64(hash);
-  if (!sealed.has_value()) {
+  given_hash_ = DecodeBase64(hash);
+  if (!given_hash_.has_value()) {
     return {KW_UNKNOWN, "auth: authentication failed, password was given for no password user"};
   }
-  Change(*sealed);
+  AskForSecret(false);
   return {};
 }
 
@@ -128,8 +132,8 @@ void PasswordHandler::AskWhetherItMay(std::string password) {
 void PasswordHandler::AskForSecret(bool is_local) {
   constexpr uint64_t kQuorumWaitNs = 3'000'000'000;
   Account& account = stream_->session()->account();
-  kw_request& request = Ask(KW_REQ_USER_SECRET, rpc_)->req;
-  request.flags = KW_REQ_LOGIN;
+  kw_request& request = Ask(KW_REQ_USER_SECRET, Rpc::kAuthenticate)->req;
+  if (rpc_ == Rpc::kAuthenticate) request.flags = KW_REQ_LOGIN;
   if (is_local) {
     request.flags |= KW_REQ_SERIALIZABLE;
   } else if (allows_local_) {
@@ -142,11 +146,19 @@ void PasswordHandler::AskForSecret(bool is_local) {
   account.Submit(maybe_call_);
 }
 
+void PasswordHandler::SealPassword() {
+  if (given_hash_.has_value()) return Change(*given_hash_);
+  maybe_question_ = new IdentityQuestion(stream_->io(), this);
+  maybe_question_->Seal(std::move(password_), stored_secret_);
+}
+
 void PasswordHandler::Change(std::string_view sealed) {
   kw_user_request* const request =
       Ask(rpc_ == Rpc::kUserAdd ? KW_REQ_USER_ADD : KW_REQ_USER_CHANGE_PASSWORD, rpc_);
   request->secret = maybe_call_->Keep(sealed);
   request->user_flags = user_flags_;
+  // The stored secret was read with a quorum, so the member may conclude from its own state that nothing changes.
+  if (!sealed.empty() && sealed == stored_secret_) request->req.flags |= KW_REQ_SERIALIZABLE;
   stream_->Submit(maybe_call_);
 }
 
@@ -154,14 +166,17 @@ void PasswordHandler::OnCallDone(Call* call) {
   maybe_call_ = nullptr;
   const bool may = call->code == KW_OK || call->detail == KW_DETAIL_USER_NOT_FOUND;
   if (call->request.kind == KW_REQ_USER_GET && may) {
-    maybe_question_ = new IdentityQuestion(stream_->io(), this);
-    return maybe_question_->Seal(std::move(password_));
+    return rpc_ == Rpc::kUserAdd ? SealPassword() : AskForSecret(false);
   }
   const bool lacks_quorum = (call->code == KW_UNAVAILABLE || call->code == KW_DEADLINE_EXCEEDED) &&
                             call->detail != KW_DETAIL_NOT_ADMITTED;
   if (allows_local_ && lacks_quorum && (call->request.flags & KW_REQ_SERIALIZABLE) == 0) return AskForSecret(true);
   if (call->code != KW_OK) return stream_->Finish(call->status());
   if (rpc_ == Rpc::kUserAdd) return SendHeaderOnly<pb::AuthUserAddResponse>(stream_, *call->reply);
+  if (rpc_ == Rpc::kUserChangePassword && call->request.kind == KW_REQ_USER_SECRET) {
+    stored_secret_ = View(call->reply->auth->secret);
+    return SealPassword();
+  }
   if (rpc_ != Rpc::kAuthenticate) {
     return SendHeaderOnly<pb::AuthUserChangePasswordResponse>(stream_, *call->reply);
   }

@@ -204,6 +204,26 @@ def test_a_watch_ends_when_the_key_of_its_jwt_is_replaced(make_cluster, tmp_path
     wait_for_end(watch)
 
 
+@pytest.mark.parametrize("is_hash", [False, True])
+def test_setting_the_same_password_again_keeps_tokens_and_streams(make_cluster, is_hash):
+    node = start(make_cluster)
+    hashed = to_base64("$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW")
+    secret = {"hashedPassword": hashed} if is_hash else {"password": "U*U"}
+    change = rpc.AuthUserChangePasswordRequest(name="alice", **secret)
+    change_password = node.client.Auth.UserChangePassword
+    change_password(change, metadata=as_root(node))
+    token = log_in(node, "alice", "U*U")
+    watch = open_watch(node, token)
+
+    change_password(change, metadata=as_root(node))
+
+    put(node, token)
+    assert next(watch).events
+    # The response must not tell others that they have guessed the password.
+    assert refusal(lambda: change_password(change, metadata=[("token", token)])).endswith("permission denied")
+    assert "password_refused" not in node.log()
+
+
 def test_a_watch_is_canceled_when_its_user_is_deleted(make_cluster):
     node = start(make_cluster)
     watch = open_watch(node, log_in(node, "alice", "of alice"))

@@ -584,8 +584,10 @@ def test_a_token_logs_in_and_an_edit_survives_its_end(page, node, users):
 
     page.goto(format_url(node, key="/flags/new-search", tab="edit").replace("127.0.0.1", REMOTE_NAME))
     find_editor(page).fill("unsaved")
-    change = rpc.AuthUserChangePasswordRequest(name="root", password="root-password")
-    node.client.Auth.UserChangePassword(change, metadata=[("token", token)])
+    for old, new in (("root-password", "other"), ("other", "root-password")):
+        token = node.client.Auth.Authenticate(rpc.AuthenticateRequest(name="root", password=old)).token
+        change = rpc.AuthUserChangePasswordRequest(name="root", password=new)
+        node.client.Auth.UserChangePassword(change, metadata=[("token", token)])
     expect(page.get_by_text("Your session has expired")).to_be_visible()
     log_in(page, "root", "root-password")
     click(page, "Save")
