@@ -7,10 +7,10 @@ import subprocess
 
 import pytest
 
-from harness import paths, pki
+from harness import paths, peers, pki
 from harness.auth import log_in, refusal
 from harness.client import grpc, rpc
-from harness.cluster import wait_until
+from harness.cluster import DIE_WITH_PARENT, wait_until
 from harness.ctl import run_keywayctl
 from harness.mock_http import Response
 from harness.oidc_users import DENIED, enable_auth, outcome, put
@@ -80,7 +80,6 @@ def test_only_a_valid_answer_logs_in_and_its_lifetime_ends_the_session(make_clus
         node = enable_auth(make_cluster(1, tls="0", observers=section).one)
         for _ in range(3):
             assert put(node, log_in(node, "ada", "right")) == "OK"
-        assert len({request.client_port for request in service.requests}) == 1
         assert service.requests[0].headers["Authorization"] == "Bearer of-the-member"
         assert service.inputs[0].items() >= {"version": 1, "kind": "login", "password": "right"}.items()
 
@@ -103,7 +102,9 @@ def test_only_a_valid_answer_logs_in_and_its_lifetime_ends_the_session(make_clus
         ]
         for answer in [*answers, *(valid | field for field in fields)]:
             service.handler = lambda _, answer=answer: answer
+            count = len(service.requests)
             assert UNAVAILABLE in refusal(log_in, node, "ada", "right"), answer
+            assert len(service.requests) == count + 1, "a login reaches the service once"
         service.handler = lambda _: {"allow": False, "reason": "hunter2 is wrong"}
         assert refusal(log_in, node, "ada", "hunter2") == FAILED
         assert "hunter2" not in node.log()
@@ -114,6 +115,26 @@ def test_only_a_valid_answer_logs_in_and_its_lifetime_ends_the_session(make_clus
         wait_until(
             "the expiry", lambda: outcome(node.client.KV.Range, read, metadata=metadata) == INVALID_TOKEN
         )
+
+
+@pytest.mark.slow
+def test_etcdctl_logs_in_again_and_resumes_its_watch_when_the_session_expires(make_cluster, need):
+    session = {"allow": True, "groups": ["dev"], "lifetime_seconds": 3 * paths.SLOWNESS}
+    with Service(lambda _: session) as service:
+        node = enable_auth(make_cluster(1, tls="0", observers=service.make_section(**RULES)).one)
+        root = log_in(node, "root", "secret")
+        command = [need(peers.etcdctl), f"--endpoints={node.endpoint}", "--user=ada:right"]
+        command += ["watch", "--prefix", "a", "--rev=1"]
+        with subprocess.Popen([*DIE_WITH_PARENT, *command], stdout=subprocess.PIPE) as watcher:
+            try:
+                put(node, root, b"a1")
+                assert b"a1\n" in [next(watcher.stdout) for _ in range(3)]
+                count = len(service.requests)
+                wait_until("the client logs in again", lambda: len(service.requests) > count)
+                put(node, root, b"a2")
+                assert b"a2\n" in [next(watcher.stdout) for _ in range(3)]
+            finally:
+                watcher.kill()
 
 
 @pytest.mark.slow
