@@ -262,8 +262,10 @@ TEST_F(AuthMtls, ReasonsOfARefusalAreTold) {
 
   EXPECT_EQ(Ask(alice).code, KW_OK);
   EXPECT_EQ(Ask(alice).principal, "alice");
-  const std::pair<const Certificate*, const char*> cases[] = {
-      {&stranger, "unknown_ca: "}, {&revoked, "revoked: "}, {&misnamed, "no_identity: "}};
+  const std::pair<const Certificate*, const char*> cases[] = {{&stranger, "unknown_ca: "},
+                                                              {&revoked, "revoked: "}};
+  EXPECT_EQ(Ask(misnamed).code, KW_OK);
+  EXPECT_EQ(Ask(misnamed).principal, "");
   EXPECT_EQ(Ask(nameless).code, KW_OK);
   EXPECT_EQ(Ask(nameless).principal, "");
   for (const auto& [certificate, reason] : cases) {

@@ -63,8 +63,8 @@ bool NameOf(X509* leaf, const Policy& policy, std::string* name, std::string* wh
       return true;
     case IdentityKind::kCommonName:
       *name = tls::CommonNameOf(leaf);
-      *why = "the CN is longer than 248 bytes or contains a control character";
-      return name->empty() || IsPlain(*name);
+      if (!IsPlain(*name)) name->clear();  // The client may connect, like one without a CN.
+      return true;
     case IdentityKind::kDnsName:
       *name = AlternativeName(leaf, GEN_DNS);
       *why = "the certificate has no usable DNS SAN";

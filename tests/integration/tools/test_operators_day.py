@@ -341,9 +341,9 @@ def bad_clients_are_told(day, authority):
     # A certificate without a CN is anonymous, which is enough while authentication is off.
     code, said = ctl(node, pki.ClientFiles(authority.cert, authority.issue("", ())), "get", "k")
     assert code == 0, said
-    # A name that the server cannot use as a user is told to the client in words.
+    # So is one whose CN cannot be a user's name.
     code, said = ctl(node, pki.ClientFiles(authority.cert, authority.issue("ali\tce", ())), "get", "k")
-    assert code != 0 and "no_identity" in said, said
+    assert code == 0, said
     # The client refuses a server of another authority, and one that has another name.
     code, said = ctl(node, pki.ClientFiles(stranger.cert, day.cluster.client_files.own), "get", "k")
     assert code != 0 and "certificate" in said, said
