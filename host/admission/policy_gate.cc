@@ -32,8 +32,15 @@ constexpr size_t kParkedChecksMax = 65536;
 constexpr uint32_t kLeaseLookupsMax = 4;
 constexpr uint64_t kRecheckIntervalNsMin = 1'000'000'000;
 constexpr size_t kRechecksMax = 64;  // At a time, so that many watches cannot crowd out the requests.
-constexpr uint64_t kRecheckDelayNsMax = 10'000'000'000;
+// A watch whose check is due still receives events for this time, so that a healthy policy does not delay them.
+constexpr uint64_t kRecheckGraceNs = 1'000'000'000;
+constexpr uint64_t kRetryDelayNsMin = 100'000'000;
+constexpr uint64_t kRetryDelayNsMax = 2'000'000'000;
 constexpr uint64_t kNeverNs = UINT64_MAX;
+
+uint64_t IncreaseRetryDelay(uint64_t delay_ns) {
+  return std::clamp(2 * delay_ns, kRetryDelayNsMin, kRetryDelayNsMax);
+}
 
 std::span<const kw_slice> GetLeaseKeys(const OwnedReply& reply) {
   if (reply == nullptr) return {};
@@ -115,13 +122,15 @@ struct PolicyGate::Watch {
   // The mutex guards what follows.
   std::optional<Outcome> outcome;  // Of the first check.
   bool is_held = true;
-  bool is_closed = false;  // The client has closed it while it was held.
-  uint64_t due_ns = 0;     // It is 0 unless the watch is in the schedule.
+  bool is_closed = false;        // The client has closed it while it was held.
+  uint64_t due_ns = 0;           // It is 0 unless the watch is in the schedule.
+  uint64_t pause_ns = kNeverNs;  // It is 0 while the watch is paused.
+  uint64_t retry_delay_ns = 0;
 };
 
 // A request or a watch on its way through the policies. It belongs to one thread at a time, unless it is parked.
 struct PolicyGate::Check {
-  enum class Awaits : uint8_t { kUsers, kLeaseKeys, kPolicy };
+  enum class Awaits : uint8_t { kUsers, kLeaseKeys, kPolicy, kRetry };
 
   [[nodiscard]] const kw_caller& caller() const {
     return request != nullptr ? request->caller : watch->arguments.caller;
@@ -140,6 +149,22 @@ struct PolicyGate::Check {
     return lease != nullptr ? GetLeaseKeys(lease) : std::span<const kw_slice>(put_lease_keys);
   }
 
+  [[nodiscard]] std::span<const kw_slice> asked_lease_keys() const {
+    if (!batch_begin.has_value()) return lease_keys();
+    const std::span<const kw_slice> rest = lease_keys().subspan(*batch_begin);
+    return rest.first(std::min(rest.size(), KeyAccesses::kLeaseKeysMax));
+  }
+
+  // Moves to the next batch of the lease's keys, or to the next policy.
+  void SelectNextQuestion() {
+    if (batch_begin.has_value()) {
+      *batch_begin += KeyAccesses::kLeaseKeysMax;
+      if (*batch_begin < lease_keys().size()) return;
+    }
+    batch_begin.reset();
+    ++policy;
+  }
+
   PolicyGate* gate = nullptr;
   kw_request* request = nullptr;
   std::shared_ptr<Watch> watch;
@@ -147,8 +172,11 @@ struct PolicyGate::Check {
   size_t policy = 0;  // The position of the next one to ask.
   uint64_t epoch = 0;
   uint64_t watch_due_ns = kNeverNs;
+  uint64_t retry_delay_ns = 0;   // It is 0 in the first attempt.
+  bool needs_reconnect = false;  // Another attempt cannot succeed.
 
-  OwnedReply lease;  // Its keys are those that the policies are asked about.
+  OwnedReply lease;                   // Its keys are those that the policies are asked about.
+  std::optional<size_t> batch_begin;  // It is set while the policy is asked about these keys in batches.
   uint32_t lookup_count = 0;
   bool are_lease_keys_stale = false;  // A policy has taken time since the lookup.
 
@@ -181,7 +209,7 @@ PolicyGate::PolicyGate(core::Node* node,
          metrics->Counter("keyway_policy_denied_total", "Requests and watches that an access policy denied.",
                           labels),
          metrics->Counter("keyway_policy_failed_total",
-                          "Requests and watches that were refused because an access policy gave no decision.",
+                          "Checks of requests and watches in which an access policy gave no decision.",
                           labels)});
   }
   if (has_policies()) groups_->Enable();
@@ -303,6 +331,7 @@ int32_t PolicyGate::AskPolicy(const CheckPtr& check, const Users& users) {
     groups = groups_->Find(caller);
     if (groups == nullptr) {
       std::strcpy(check->error.text, "this member no longer has the caller's groups. Connect again");
+      check->needs_reconnect = true;
       return KW_UNAVAILABLE;
     }
     query.groups = groups->slices.data();
@@ -319,7 +348,7 @@ int32_t PolicyGate::AskPolicy(const CheckPtr& check, const Users& users) {
     const bool is_admin =
         !users.is_known || !users.is_auth_enabled ||
         std::ranges::any_of(roles, [](kw_slice role) { return ToView(role) == auth::kRoot; });
-    accesses.AddRequest(*check->request, is_admin, check->lease_keys());
+    accesses.AddRequest(*check->request, is_admin, check->asked_lease_keys());
   }
   query.accesses = accesses.list().data();
   query.access_count = accesses.list().size();
@@ -342,7 +371,7 @@ int32_t PolicyGate::AskPolicy(const CheckPtr& check, const Users& users) {
 
 bool PolicyGate::AcceptAnswer(Check* check, int32_t code) {
   if (code == KW_OK) {
-    ++check->policy;
+    check->SelectNextQuestion();
     if (check->watch != nullptr && check->decision.lifetime_ns != 0) {
       const uint64_t lifetime_ns =
           std::clamp(check->decision.lifetime_ns, kRecheckIntervalNsMin, kNeverNs / 2);
@@ -350,15 +379,21 @@ bool PolicyGate::AcceptAnswer(Check* check, int32_t code) {
     }
     return true;
   }
+  const bool is_denied = code == KW_PERMISSION_DENIED;
+  if (is_denied && check->asked_lease_keys().size() > KeyAccesses::kLeaseKeysMax) {
+    // The policy has denied the range that spans the lease's keys, but it may allow each of them.
+    check->batch_begin = 0;
+    return true;
+  }
   const Policy& policy = policies_[check->policy];
   std::string reason(check->error.text, strnlen(check->error.text, sizeof check->error.text));
   // The reason could name a key of the lease, which the client does not know.
   if (!check->lease_keys().empty()) reason.clear();
-  const bool is_denied = code == KW_PERMISSION_DENIED;
   // etcd's health check accepts a denial, but recognizes it only by its exact text.
   if (is_denied && check->request != nullptr && FindSingleReadKey(*check->request) == "health")
     reason.clear();
   Add(is_denied ? policy.denied : policy.failed, 1);
+  if (!is_denied && DeferRenewal(*check)) return false;
   const std::string text = is_denied ? "etcdserver: permission denied"
                                      : absl::StrCat("the request had no effect, because the policy plugin ",
                                                     policy.id, " gave no decision");
@@ -423,12 +458,26 @@ void PolicyGate::Pass(const CheckPtr& check) {
 void PolicyGate::Refuse(Check* check, Outcome outcome, std::string text) {
   if (check->request != nullptr) return node_->Refuse(check->request, outcome, std::move(text));
   if (outcome.code == KW_PERMISSION_DENIED) outcome = Failure(KW_DETAIL_PERMISSION_DENIED);
-  // STOPPED makes a client resume its watch, so an outage of the policy costs it no event.
-  if (outcome.code == KW_UNAVAILABLE) outcome = Failure(KW_DETAIL_STOPPED);
+  if (check->needs_reconnect) outcome = Failure(KW_DETAIL_STOPPED);  // It makes a client resume its watch.
   FinishWatchCheck(*check, outcome);
 }
 
 // ---- waiting ---------------------------------------------------------------------------------------------
+
+bool PolicyGate::DeferRenewal(const Check& failed) {
+  kw_request* const request = failed.request;
+  if (request == nullptr || request->kind != KW_REQ_LEASE_KEEP_ALIVE || failed.needs_reconnect) return false;
+  // Such a client can save its lease on another member, whose policy may work.
+  if ((request->flags & KW_REQ_REDIRECTABLE) != 0 && failed.retry_delay_ns != 0) return false;
+  const auto check = std::make_shared<Check>();  // The policy may still write to the failed one.
+  check->gate = this;
+  check->request = request;
+  check->retry_delay_ns = IncreaseRetryDelay(failed.retry_delay_ns);
+  check->awaits = Check::Awaits::kRetry;
+  check->deadline_ns = clock_->MonoNs() + check->retry_delay_ns;
+  Park(check);
+  return true;
+}
 
 void PolicyGate::Park(const CheckPtr& check) {
   if (std::exchange(check->is_in_submit, false)) LowerReplyLimit(check->request);
@@ -488,7 +537,8 @@ void PolicyGate::RunLoop() {
       EndOverdueChecks(now_ns);
       if (has_watches) FollowPolicyChanges();
     }
-    const bool has_more = CheckDueWatches(now_ns);
+    const bool has_more_pauses = PauseUnconfirmedWatches(now_ns);
+    const bool has_more = CheckDueWatches(now_ns) || has_more_pauses;
     lock.lock();
     if (has_more || is_stopped_ || !answered_.empty()) continue;
     if (parked_.empty() && watches_.empty()) {
@@ -509,6 +559,10 @@ void PolicyGate::EndOverdueChecks(uint64_t now_ns) {
   for (const CheckPtr& check : overdue) parked_.erase(check);
   lock.unlock();
   for (const CheckPtr& check : overdue) {
+    if (check->awaits == Check::Awaits::kRetry && now_ns < LoadDeadline(check->request)) {
+      if (Advance(check, *GetUsers())) Pass(check);
+      continue;
+    }
     if (check->awaits != Check::Awaits::kPolicy) {
       Refuse(check.get(), Failure(KW_DETAIL_TIMEOUT), "");
       continue;
@@ -557,21 +611,45 @@ void PolicyGate::CheckWatch(std::shared_ptr<Watch> watch) {
 void PolicyGate::FinishWatchCheck(const Check& check, Outcome outcome) {
   const std::lock_guard lock(mutex_);
   Watch& watch = *check.watch;
-  if (outcome.ok() && watches_.contains(watch.id)) {
-    ScheduleWatch(&watch, check.epoch == epoch_ ? check.watch_due_ns : clock_->MonoNs());
+  if (watch.outcome.has_value()) --recheck_count_;
+  if (!watches_.contains(watch.id)) return;
+  const uint64_t now_ns = clock_->MonoNs();
+  if (outcome.code == KW_UNAVAILABLE && outcome.detail != KW_DETAIL_STOPPED) {
+    // There is no decision. A new watch is created too, so that it misses no event and holds up no later watch.
+    outcome = {};
+    AllowEventsUntil(&watch, 0);
+    watch.retry_delay_ns = IncreaseRetryDelay(watch.retry_delay_ns);
+    ScheduleWatch(&watch, now_ns + watch.retry_delay_ns);
+  } else if (outcome.ok() && check.epoch != epoch_) {
+    RequireNewDecision(&watch, now_ns);
+  } else if (outcome.ok()) {
+    AllowEventsUntil(&watch, std::min(check.watch_due_ns, kNeverNs - kRecheckGraceNs) + kRecheckGraceNs);
+    watch.retry_delay_ns = 0;
+    ScheduleWatch(&watch, check.watch_due_ns);
   }
-  if (watch.outcome.has_value()) {
-    --recheck_count_;
-    if (outcome.ok()) return;
-    if (!watch.is_held) return node_->WatchClose(watch.id, outcome);
+  if (watch.is_held) {
+    watch.outcome = outcome;
+    OpenDecidedWatches(std::string(ToView(watch.arguments.caller.address)));
+  } else if (!outcome.ok()) {
+    node_->WatchClose(watch.id, outcome);
   }
-  watch.outcome = outcome;
-  const auto line = held_watches_.find(std::string(ToView(watch.arguments.caller.address)));
+}
+
+void PolicyGate::OpenDecidedWatches(const std::string& address) {
+  const auto line = held_watches_.find(address);
   for (auto& held = line->second; !held.empty() && held.front()->outcome.has_value(); held.pop_front()) {
     Watch& next = *held.front();
     next.is_held = false;
+    // A paused watch starts without credit, because the kernel could send events before it sees the pause.
+    kw_watch arguments = next.arguments;
+    if (next.pause_ns == 0) arguments.credit_bytes = 0;
     // The kernel also receives a refused watch, because it delivers and records the refusal.
-    node_->WatchOpen(next.arguments, next.id);
+    node_->WatchOpen(arguments, next.id);
+    if (next.pause_ns == 0) {
+      node_->WatchClose(next.id, Failure(KW_DETAIL_STOPPED));
+      node_->WatchCredit(next.id,
+                         std::min<uint64_t>(next.arguments.credit_bytes, core::kPausedWatchCredit / 2));
+    }
     if (next.is_closed) node_->WatchClose(next.id);
   }
   if (line->second.empty()) held_watches_.erase(line);
@@ -597,9 +675,13 @@ void PolicyGate::CreditWatch(uint64_t watch_id, uint64_t bytes) {
 
 void PolicyGate::RequestProgress(const kw_watch_sink* sink, std::span<const uint64_t> watch_ids, void* ctx) {
   if (has_policies()) {
-    // The kernel would skip a held watch, and claim progress that this watch has not made.
+    // The kernel would skip a held watch, and claim progress that this watch has not made. The progress of a paused
+    // watch would reveal that its keys have not changed.
     const std::lock_guard lock(mutex_);
-    if (std::ranges::any_of(watch_ids, [this](uint64_t id) { return FindHeldWatch(id) != nullptr; })) return;
+    for (const uint64_t id : watch_ids) {
+      const auto found = watches_.find(id);
+      if (found != watches_.end() && (found->second->is_held || found->second->pause_ns == 0)) return;
+    }
   }
   node_->WatchProgress(sink, watch_ids.data(), watch_ids.size(), ctx);
 }
@@ -625,13 +707,30 @@ Outcome PolicyGate::GetWatchOutcome(uint64_t watch_id) const {
 void PolicyGate::ForgetWatch(uint64_t watch_id) {
   if (!has_policies()) return;
   const std::lock_guard lock(mutex_);
-  if (const auto watch = watches_.extract(watch_id); !watch.empty()) ScheduleWatch(watch.mapped().get(), 0);
+  const auto watch = watches_.extract(watch_id);
+  if (watch.empty()) return;
+  ScheduleWatch(watch.mapped().get(), 0);
+  pause_schedule_.erase({watch.mapped()->pause_ns, watch_id});
 }
 
 void PolicyGate::ScheduleWatch(Watch* watch, uint64_t due_ns) {
   watch_schedule_.erase({watch->due_ns, watch->id});
   watch->due_ns = due_ns;
   if (due_ns != 0) watch_schedule_.emplace(due_ns, watch->id);
+}
+
+void PolicyGate::AllowEventsUntil(Watch* watch, uint64_t pause_ns) {
+  pause_schedule_.erase({watch->pause_ns, watch->id});
+  if (pause_ns != 0) pause_schedule_.emplace(pause_ns, watch->id);
+  const bool was_paused = std::exchange(watch->pause_ns, pause_ns) == 0;
+  if (watch->is_held) return;
+  if (!was_paused && pause_ns == 0) node_->WatchClose(watch->id, Failure(KW_DETAIL_STOPPED));
+  if (was_paused && pause_ns != 0) node_->WatchCredit(watch->id, core::kPausedWatchCredit);
+}
+
+void PolicyGate::RequireNewDecision(Watch* watch, uint64_t now_ns) {
+  ScheduleWatch(watch, now_ns);
+  AllowEventsUntil(watch, std::min(watch->pause_ns, now_ns + kRecheckGraceNs));
 }
 
 void PolicyGate::FollowPolicyChanges() {
@@ -649,7 +748,7 @@ void PolicyGate::FollowPolicyChanges() {
   size_t count = 0;
   for (auto next = watches_.begin(); next != watches_.end();) {
     Watch* const watch = next++->second.get();
-    if (watch->due_ns > now_ns) ScheduleWatch(watch, now_ns);
+    if (watch->due_ns > now_ns) RequireNewDecision(watch, now_ns);
     if (++count % kWatchesPerStep != 0) continue;
     const uint64_t last_id = watch->id;
     lock.unlock();
@@ -659,23 +758,25 @@ void PolicyGate::FollowPolicyChanges() {
   }
 }
 
+bool PolicyGate::PauseUnconfirmedWatches(uint64_t now_ns) {
+  const std::lock_guard lock(mutex_);
+  for (size_t left = kRechecksMax; left != 0; --left) {
+    if (pause_schedule_.empty() || pause_schedule_.begin()->first > now_ns) return false;
+    AllowEventsUntil(watches_.at(pause_schedule_.begin()->second).get(), 0);
+  }
+  return true;
+}
+
 bool PolicyGate::CheckDueWatches(uint64_t now_ns) {
   for (size_t left = kRechecksMax; left != 0; --left) {
     std::unique_lock lock(mutex_);
     if (watch_schedule_.empty() || watch_schedule_.begin()->first > now_ns) return false;
-    const auto [due_ns, id] = *watch_schedule_.begin();
-    const bool is_busy = recheck_count_ >= kRechecksMax;
-    if (is_busy && now_ns - due_ns < kRecheckDelayNsMax) return false;
-    const std::shared_ptr<Watch> watch = watches_.at(id);
+    if (recheck_count_ >= kRechecksMax) return false;
+    const std::shared_ptr<Watch> watch = watches_.at(watch_schedule_.begin()->second);
     ScheduleWatch(watch.get(), 0);
     ++recheck_count_;
     lock.unlock();
-    if (is_busy) {
-      // A slow policy must not extend the life of a watch without bound.
-      FinishWatchCheck({.watch = watch}, Failure(KW_DETAIL_STOPPED));
-    } else {
-      CheckWatch(watch);
-    }
+    CheckWatch(watch);
   }
   return true;
 }

@@ -4,6 +4,8 @@
 // and asks again about open watches. Nothing passes without an explicit KW_OK from all of them. Without such a plugin, it
 // only forwards its calls. Decisions are made before a command is proposed, so applying the log never depends on them.
 //
+// Only a denial ends a stream. Without a decision, a watch is paused and a lease renewal waits, and the gate asks again.
+//
 // An answer that a plugin gives at once is handled on the caller's thread. Later answers and deadlines are handled on the
 // gate's own thread. One mutex guards the members, and no plugin is called under it.
 #pragma once
@@ -82,28 +84,35 @@ class PolicyGate {
   // Continues a check. Returns true if all policies allow it. Otherwise the check has been refused, or waits.
   bool Advance(const CheckPtr& check, const Users& users);
   int32_t AskPolicy(const CheckPtr& check, const Users& users);
-  // Takes the answer of the current policy, and refuses the check unless it is KW_OK.
+  // Takes the answer of the current policy, and returns whether the check continues with another question.
   bool AcceptAnswer(Check* check, int32_t code);
   void LookUpLease(const CheckPtr& check);
   // Takes the keys of the lease, and returns whether the policies have allowed all of them already.
   static bool AcceptLeaseKeys(Check* check);
   void Pass(const CheckPtr& check);
   void Refuse(Check* check, Outcome outcome, std::string text);
+  // Lets a lease renewal without a decision wait for another attempt. Returns false if it must be refused instead.
+  bool DeferRenewal(const Check& failed);
   void Park(const CheckPtr& check);
   static void Wake(Check* check, int32_t code, const kw_error* maybe_error);
   void Resume(const CheckPtr& check);
 
   void CheckWatch(std::shared_ptr<Watch> watch);
   void FinishWatchCheck(const Check& check, Outcome outcome);
-  // The caller of these two holds the mutex.
+  // The caller of these five holds the mutex.
   Watch* FindHeldWatch(uint64_t watch_id) const;
   void ScheduleWatch(Watch* watch, uint64_t due_ns);
+  // Lets the watch receive events until `pause_ns`. With 0, it is paused at once.
+  void AllowEventsUntil(Watch* watch, uint64_t pause_ns);
+  void RequireNewDecision(Watch* watch, uint64_t now_ns);
+  void OpenDecidedWatches(const std::string& address);
 
   void RunLoop();
   void EndOverdueChecks(uint64_t now_ns);
   // Makes all open watches due if a policy or the users have changed.
   void FollowPolicyChanges();
-  // Returns whether it has stopped only to let other work run.
+  // These return whether they have stopped only to let other work run.
+  bool PauseUnconfirmedWatches(uint64_t now_ns);
   bool CheckDueWatches(uint64_t now_ns);
 
   core::Node* const node_;
@@ -123,9 +132,10 @@ class PolicyGate {
   // The watches that the kernel has not received yet, by connection. Clients expect them to be created in order.
   std::map<std::string, std::deque<std::shared_ptr<Watch>>> held_watches_;
   std::set<std::pair<uint64_t, uint64_t>>
-      watch_schedule_;        // The time of each open watch's next check, and its ID.
-  size_t recheck_count_ = 0;  // The running checks of open watches.
-  uint64_t epoch_ = 0;        // It grows when earlier decisions may have become wrong.
+      watch_schedule_;  // The time of each open watch's next check, and its ID.
+  std::set<std::pair<uint64_t, uint64_t>> pause_schedule_;  // The same for its pause.
+  size_t recheck_count_ = 0;                                // The running checks of open watches.
+  uint64_t epoch_ = 0;  // It grows when earlier decisions may have become wrong.
   bool is_stopped_ = false;
 };
 

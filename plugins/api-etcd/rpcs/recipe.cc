@@ -15,6 +15,7 @@ namespace {
 
 constexpr size_t kUnreadAnswersMax = 64 << 10;
 constexpr uint64_t kDeleteTimeoutNs = 10'000'000'000;
+constexpr uint64_t kRangeRetryNs = 500'000'000;
 constexpr int64_t kLeaseTtlS = 60;  // As etcd's.
 
 template <typename Message>
@@ -71,6 +72,7 @@ void Recipe::OnConsumed() {
 }
 
 void Recipe::Stop() {
+  stream_->io()->timers().Clear(&retry_timer_);
   call_.reset();
   if (own_revision_ != 0) DeleteOwnKey();
 }
@@ -96,9 +98,16 @@ void Recipe::Ask(std::string_view path, const google::protobuf::MessageLite& req
                  std::function<void(std::string_view)> then) {
   then_ = std::move(then);
   is_step_a_write_ = path != MethodOf(Rpc::kRange).path && path != MethodOf(Rpc::kWatch).path;
+  const std::string bytes = request.SerializeAsString();
+  const bool is_waiting = own_revision_ != 0 || stream_->method()->rpc == Rpc::kObserve;
+  repeatable_range_ = is_waiting && path == MethodOf(Rpc::kRange).path ? bytes : "";
+  StartCall(path, bytes);
+}
+
+void Recipe::StartCall(std::string_view path, const std::string& request) {
   call_ = std::make_unique<LocalCall>(&stream_->session()->connection()->local_client(), path,
                                       stream_->metadata(), this, stream_->token_user());
-  call_->Send(request.SerializeAsString());
+  call_->Send(request);
   call_->EndSending();
 }
 
@@ -120,6 +129,17 @@ void Recipe::OnLocalMessage(std::string_view message) {
 // etcd's services ask through its own client, whose errors have lost their code.
 void Recipe::OnLocalStatus(const Status& status) {
   call_.reset();
+  // On a healthy member, this code means that a policy gave no decision. A waiter keeps its place meanwhile.
+  IoThread* const io = stream_->io();
+  if (status.code == KW_UNAVAILABLE && !repeatable_range_.empty() &&
+      io->server().impairment() == KW_IMPAIRED_NONE) {
+    retry_timer_.recipe = this;
+    retry_timer_.fire = [](TimerWheel::Timer* fired) {
+      Recipe* const self = static_cast<RetryTimer*>(fired)->recipe;
+      self->StartCall(MethodOf(Rpc::kRange).path, self->repeatable_range_);
+    };
+    return io->timers().Set(&retry_timer_, io->now_ns() + kRangeRetryNs);
+  }
   if (status.code != KW_OK) return Fail(status.text);
   if (std::exchange(on_message_, nullptr) != nullptr) return Fail("lost watcher waiting for delete");
   const std::string response = std::move(response_);

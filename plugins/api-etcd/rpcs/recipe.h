@@ -58,13 +58,20 @@ class Recipe : public StreamHandler, public LocalCallOwner {
  private:
   void Ask(std::string_view path, const google::protobuf::MessageLite& request,
            std::function<void(std::string_view)> then);
+  void StartCall(std::string_view path, const std::string& request);
   void DeleteOwnKey();
+
+  struct RetryTimer : TimerWheel::Timer {
+    Recipe* recipe = nullptr;
+  };
 
   Stream* const stream_;
   std::unique_ptr<LocalCall> call_;                   // Of the step.
   std::function<bool(std::string_view)> on_message_;  // Of a watch. False: it is over.
   std::function<void(std::string_view)> then_;        // With the response.
   std::string response_;
+  std::string repeatable_range_;  // The step's request, if it is a read that is repeated after Unavailable.
+  RetryTimer retry_timer_;
   std::string own_key_;
   int64_t own_revision_ = 0;  // 0: there is none
   bool has_request_ = false;

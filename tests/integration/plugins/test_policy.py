@@ -3,6 +3,7 @@
 
 import concurrent.futures
 import contextlib
+import json
 import pathlib
 import queue
 import shlex
@@ -16,10 +17,11 @@ import pytest
 
 from harness import oidc, paths, peers
 from harness.auth import enable_auth, log_in
-from harness.client import grpc, prefix_end, rpc
+from harness.client import prefix_end, rpc
 from harness.cluster import DIE_WITH_PARENT, free_port, wait_until
 from harness.manual import read_blocks, read_steps
-from harness.oidc_users import DENIED, STATIC, outcome, put, static_section
+from harness.mock_http import Response
+from harness.oidc_users import DENIED, STATIC, outcome, post, put, static_section, to_base64
 from harness.versions import run_ctl
 from harness.webhook import Service
 
@@ -27,6 +29,7 @@ pytestmark = pytest.mark.slow
 EXAMPLE = paths.ROOT / "sdk/examples/webhook-opa"
 GUIDE = "docs/extend/webhook.md#Enforce a policy with Open Policy Agent"
 NO_DECISION = "the policy plugin webhook gave no decision"
+FAILURES = 'keyway_policy_failed_total{plugin="webhook"}'
 
 
 @pytest.fixture
@@ -42,11 +45,11 @@ def list_accesses(asked: dict[str, Any]) -> list[str]:
 
 
 @contextlib.contextmanager
-def watch(node: Any, *keys: bytes, token: str = "") -> Iterator[Any]:
+def watch(node: Any, *keys: bytes, token: str = "", **fields: Any) -> Iterator[Any]:
     """Yields the responses of a stream that requests all of its watches at once."""
     requests: queue.Queue[Any] = queue.Queue()
     for key in keys:
-        requests.put(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=key)))
+        requests.put(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=key, **fields)))
     metadata = [("token", token)] if token else []
     stream = node.client.Watch.Watch(iter(requests.get, None), timeout=90, metadata=metadata)
     try:
@@ -94,16 +97,11 @@ def test_an_outage_refuses_all_but_the_stored_root(make_cluster: Any, service: S
     ).one
     enable_auth(node.client)
     alice = log_in(node, "alice", "of alice")
-    with watch(node, b"a1", token=alice) as stream:
-        assert next(stream).created
-        service.handler = lambda _: None
-        with pytest.raises(grpc.RpcError) as end:
-            next(stream)
-        assert end.value.code() == grpc.StatusCode.UNAVAILABLE, "a client resumes its watch after this code"
+    service.handler = lambda _: None
     assert NO_DECISION in put(node, alice)
     service.handler = lambda _: {"allow": "yes"}
     assert NO_DECISION in put(node, alice)
-    assert node.metric('keyway_policy_failed_total{plugin="webhook"}') >= 3
+    assert node.metric(FAILURES) >= 2
     assert "webhook_admission_failed" in node.log()
 
     root = log_in(node, "root", "of root")
@@ -113,6 +111,122 @@ def test_an_outage_refuses_all_but_the_stored_root(make_cluster: Any, service: S
         assert next(stream).events[0].kv.version == 1
     service.handler = lambda _: True
     assert put(node, alice) == "OK"
+
+
+def fail_operation(service: Service, operation: str) -> None:
+    service.handler = lambda asked: Response(503) if asked["operation"] == operation else True
+
+
+def wait_for_failures(node: Any, count: int) -> None:
+    before = node.metric(FAILURES)
+    wait_until("the member has asked again", lambda: node.metric(FAILURES) >= before + count)
+
+
+@pytest.mark.parametrize("is_allowed", [True, False])
+@pytest.mark.parametrize("is_new", [True, False])
+def test_a_watch_without_a_decision_pauses(
+    make_cluster: Any, service: Service, is_new: bool, is_allowed: bool
+) -> None:
+    section = service.make_section("admission", timeout="5s", cache_ttl="0s")
+    progress = ['watch_progress_notify_interval = "100ms"']
+    node = make_cluster(1, tls="0", observers=section, api_options=progress).one
+    if is_new:
+        fail_operation(service, "watch")
+    revisions = [node.client.put(b"k", b"old").header.revision] if is_new else []
+    with watch(node, b"k", start_revision=1, progress_notify=True) as stream:
+        assert next(stream).created
+        fail_operation(service, "watch")
+        wait_for_failures(node, 2)
+        revisions += [node.client.put(b"k", bytes(100_000)).header.revision for _ in range(30)]
+        wait_for_failures(node, 1)
+
+        service.handler = lambda _: is_allowed
+        received: list[int] = []
+        while len(received) < len(revisions) and not (response := next(stream)).canceled:
+            assert response.events or response.header.revision < revisions[len(received)]
+            received += [event.kv.mod_revision for event in response.events]
+        assert received == (revisions if is_allowed else [])
+
+
+def test_watches_whose_checks_cannot_start_pause_too(make_cluster: Any, service: Service) -> None:
+    node = make_cluster(
+        1, tls="0", observers=service.make_section("admission", timeout="5s", cache_ttl="0s")
+    ).one
+    enable_auth(node.client)
+    has_recovered = threading.Event()
+    with watch(node, *[b"a1"] * 200, token=log_in(node, "alice", "of alice")) as stream:
+        assert all(next(stream).created for _ in range(200))
+        service.handler = lambda _: not has_recovered.wait(60)
+        wait_for_failures(node, 64)
+        assert put(node, log_in(node, "root", "of root")) == "OK"
+        has_recovered.set()
+        assert [next(stream).cancel_reason for _ in range(200)] == [DENIED] * 200
+
+
+def test_a_renewal_waits_for_a_decision(make_cluster: Any, service: Service) -> None:
+    node = make_cluster(
+        1, tls="0", observers=service.make_section("admission", timeout="5s", cache_ttl="0s")
+    ).one
+    renewal = rpc.LeaseKeepAliveRequest(ID=node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=600)).ID)
+    fail_operation(service, "lease_keep_alive")
+    stream = node.client.Lease.LeaseKeepAlive(iter([renewal]), timeout=90)
+    wait_for_failures(node, 3)
+    service.handler = lambda _: True
+    assert next(stream).TTL == 600
+
+    fail_operation(service, "lease_keep_alive")
+    stream = node.client.Lease.LeaseKeepAlive(iter([renewal]), timeout=90)
+    wait_for_failures(node, 2)
+    assert node.stop() == 0
+
+
+def test_a_lock_waiter_and_an_observer_outlast_failed_decisions(make_cluster: Any, service: Service) -> None:
+    node = make_cluster(
+        1, tls="0", observers=service.make_section("admission", timeout="5s", cache_ttl="0s")
+    ).one
+    node.client.put(b"lock/first", b"")
+    body = {"name": to_base64("lock")}
+    with (
+        concurrent.futures.ThreadPoolExecutor(1) as pool,
+        urllib.request.urlopen(
+            f"{node.client_url}/v3/election/observe", json.dumps(body).encode(), 90
+        ) as observer,
+    ):
+        assert b"result" in observer.readline()
+        waiter = pool.submit(post, node, "/v3/lock/lock", body, "")
+        keys = rpc.RangeRequest(key=b"lock/", range_end=b"lock0")
+        wait_until("the request waits", lambda: node.client.KV.Range(keys).count == 2)
+        fail_operation(service, "range")
+        node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"lock/first"))
+        wait_for_failures(node, 4)
+
+        service.handler = lambda _: True
+        assert json.loads(observer.readline())["result"]["kv"]["key"] == waiter.result()[1]["key"]
+
+
+def test_a_large_lease_is_decided_by_its_keys(make_cluster: Any, service: Service) -> None:
+    node = make_cluster(
+        1, tls="0", observers=service.make_section("admission", timeout="5s", cache_ttl="0s")
+    ).one
+    leases = node.client.Lease
+    leases.LeaseGrant(rpc.LeaseGrantRequest(ID=1, TTL=600))
+    for first in range(0, 2100, 100):
+        puts = [{"request_put": {"key": b"%04d" % (first + i), "lease": 1}} for i in range(100)]
+        node.client.KV.Txn(rpc.TxnRequest(success=puts))
+
+    def deny_ranges_and(key: str) -> None:
+        service.handler = lambda asked: (
+            not any(one["range_end"] or one["key"] == key for one in asked["accesses"])
+        )
+
+    for key in ("0000", "0999", "1000", "2099"):
+        deny_ranges_and(key)
+        assert outcome(leases.LeaseRevoke, rpc.LeaseRevokeRequest(ID=1)) == DENIED
+    deny_ranges_and("1000/secret")
+    assert next(leases.LeaseKeepAlive(iter([rpc.LeaseKeepAliveRequest(ID=1)]))).TTL == 600
+    node.client.KV.Put(rpc.PutRequest(key=b"new", lease=1))
+    assert len(leases.LeaseTimeToLive(rpc.LeaseTimeToLiveRequest(ID=1, keys=True)).keys) == 2101
+    leases.LeaseRevoke(rpc.LeaseRevokeRequest(ID=1))
 
 
 def test_watches_are_created_in_order_and_end_with_their_permission(
