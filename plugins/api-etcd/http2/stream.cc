@@ -371,6 +371,9 @@ void Stream::OnArrivalDeadline() {
   const uint64_t end_ns =
       begin_ns + io()->server().options.receive_timeout_ns + bytes * (1'000'000'000 / kReceiveBytesPerSecond);
   if (io()->now_ns() < end_ns) return io()->timers().Set(&arrival_timer_, end_ns);
+  if (!io()->server().is_under_pressure()) {
+    return io()->timers().Set(&arrival_timer_, io()->now_ns() + io()->server().options.receive_timeout_ns);
+  }
   // In the middle of a head nothing else can be told or heard.
   if (!has_head_) return session_->connection()->Close();
   if (query_ != nullptr) return query_->OnBodyLate();

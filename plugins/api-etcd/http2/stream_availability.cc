@@ -99,11 +99,13 @@ bool Stream::ShouldRedirect(uint32_t detail) {
 // The request has left the kernel, so it cannot take effect during the delay.
 void Stream::Redirect(std::string_view request) {
   const uint64_t now_ns = io()->now_ns();
-  const RedirectPacer::Attempt attempt = {
-      .address = session_->connection()->address(),
-      .path = method()->path,
-      .message = request,
-      .deadline_ns = head_.timeout_ns() == 0 ? 0 : started_ns_ + head_.timeout_ns()};
+  // The Go client sends its remaining time. A round value is a fixed limit for each attempt, as a proxy sets it.
+  constexpr uint64_t kRoundTimeoutNs = 100'000'000;
+  const bool has_deadline = head_.timeout_ns() % kRoundTimeoutNs != 0;
+  const RedirectPacer::Attempt attempt = {.address = session_->connection()->address(),
+                                          .path = method()->path,
+                                          .message = request,
+                                          .deadline_ns = has_deadline ? started_ns_ + head_.timeout_ns() : 0};
   rare().held_until_ns = now_ns + io()->server().redirects.RecordRefusal(attempt, now_ns);
   SetStatus(TryAnotherEndpoint());
   SendRedirectWhenDue();

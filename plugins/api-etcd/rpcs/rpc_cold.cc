@@ -93,7 +93,12 @@ void KeepUrls(const Strings& urls, Call* call, kw_member_request* request) {
   constexpr int kKeptMax = 1000;
   const int count = std::min<int>(urls.size(), kKeptMax);
   auto* const slices = call->arena.Array<kw_slice>(static_cast<size_t>(count));
-  for (int i = 0; i < count; ++i) slices[i] = call->Keep(urls[i]);
+  for (int i = 0; i < count; ++i) {
+    std::string url = urls[i];
+    // The case of the scheme does not matter.
+    std::transform(url.begin(), std::ranges::find(url, ':'), url.begin(), [](uint8_t letter) { return std::tolower(letter); });
+    slices[i] = call->Keep(url);
+  }
   request->peer_urls = slices;
   request->peer_url_count = static_cast<size_t>(count);
 }
