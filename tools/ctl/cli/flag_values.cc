@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "cli/context.h"
+#include "cli/duration_warning.h"
 #include "cli/etcd_names.h"
 #include "keyway/option.h"
 #include "keyway/slice.hpp"
@@ -19,6 +20,7 @@ bool ParseFlagDuration(std::string_view text, int64_t* ns) {
   if (is_negative && spelled.starts_with('+')) return false;
   if (spelled.find_last_of("0123456789.") == spelled.size() - 1) spelled += 's';
   if (kw_parse_duration_scaled(Slice(spelled), 0, ns) == 0) return false;
+  WarnIfAmbiguous(text);
   if (is_negative) *ns = -*ns;
   return true;
 }
@@ -64,8 +66,10 @@ bool ParseByteSize(const std::string& text, int64_t* bytes) {
 
 bool ParseWithUnit(std::string_view text, NumberUnit unit, int64_t* out) {
   if (unit == NumberUnit::kNone || RunsAsEtcdTool()) return false;
-  return (unit == NumberUnit::kBytes ? kw_parse_bytes(Slice(text), out)
-                                     : kw_parse_duration_scaled(Slice(text), 9, out)) != 0;
+  if (unit == NumberUnit::kBytes) return kw_parse_bytes(Slice(text), out) != 0;
+  if (kw_parse_duration_scaled(Slice(text), 9, out) == 0) return false;
+  WarnIfAmbiguous(text);
+  return true;
 }
 
 }  // namespace keyway::ctl

@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "cli/duration_warning.h"
 #include "kernel/config/document.h"
 #include "keyway/option.h"
 #include "keyway/slice.hpp"
@@ -155,6 +156,7 @@ std::optional<MemberConfigFault> NormalizeMemberConfig(std::string* config) {
                                                        (is_size ? R"(: expected a size, such as "64MiB")"
                                                                 : R"(: expected a duration, such as "30s")")};
       }
+      if (!is_size) WarnIfAmbiguous(value.text);
       if (value.kind != RawValue::Kind::kFloat && IsInOldUnits(value.text, is_size)) continue;
       edits.push_back({FindByteOffset(*config, value.place), FindByteOffset(*config, value.end_place),
                        QuoteInOldUnits(number, is_size)});
