@@ -58,14 +58,17 @@ const kw_config_field kOptionFields[] = {
      "limit "
      "(RLIMIT_NOFILE). One address may use 8/9 of the connections that others leave free. At the limit, the "
      "node "
-     "refuses new connections and closes idle ones. The node derives the default from its memory limit."},
+     "refuses new connections and closes idle ones."},
     {"handshake_slots", "int(1..65536)", "256",
-     "Maximum number of TLS handshakes in progress. At the limit, the node drops the oldest one."},
+     "Maximum number of TLS handshakes in progress. At the limit, the node drops the oldest one. The node "
+     "derives the default from its memory limit."},
     {"handshake_timeout", "duration(100..60000)", "10s",
-     "Time that a new connection has to finish its TLS handshake, and again to send its first request "
-     "bytes."},
+     "Time that a new connection has to finish its TLS handshake. Under pressure, as `receive_timeout` defines "
+     "it, the connection has the same time to send its first request bytes."},
     {"receive_timeout", "duration(100ms..1h)", "10s",
-     "Time that a client has to send a request once it has started. Each KiB received adds one second."},
+     "Time that a client has to send a request once it has started. Each KiB received adds one second. "
+     "It applies only under pressure: near the memory limit, with half of the connection slots taken, or with a "
+     "quarter of `client_buffer_bytes` in use."},
     {"keepalive_interval", "duration(0ms..87600h)", "2h",
      "Time without data from an HTTP/2 client after which the node sends a ping. A value below 1s counts as 1s. "
      "0 disables pings. Equivalent to etcd's --grpc-keepalive-interval."},

@@ -12,11 +12,11 @@
 #include <vector>
 
 #include "finding_monitor.h"
-#include "sockets/io_thread.h"
 #include "keyway/descriptors.h"
 #include "keyway/live.hpp"
-#include "sockets/listener.h"
 #include "server.h"
+#include "sockets/io_thread.h"
+#include "sockets/listener.h"
 #include "sockets/tls.h"
 
 KW_PLUGIN_MANIFEST(
@@ -79,6 +79,11 @@ class ApiPlugin {
                   "apply it");
     }
     __atomic_store_n(&server_.options.max_request_bytes, next.max_request_bytes, __ATOMIC_RELAXED);
+    __atomic_store_n(&server_.options.availability.redirect_clients, next.redirects_clients(),
+                     __ATOMIC_RELAXED);
+    __atomic_store_n(&server_.options.memory.max_response_bytes, next.memory.max_response_bytes,
+                     __ATOMIC_RELAXED);
+    server_.streams.Resize(next.memory.stream_memory_bytes);
     return KW_OK;
   }
 
@@ -135,7 +140,8 @@ class ApiPlugin {
       threads_.push_back(std::make_unique<IoThread>(&server_, server_.options.io_threads, true));
       server_.handshake_thread = handshakes = threads_.back().get();
     }
-    for (const auto& listener : listeners_) listener->Attach(listener->is_tls() ? handshakes : threads_[0].get());
+    for (const auto& listener : listeners_)
+      listener->Attach(listener->is_tls() ? handshakes : threads_[0].get());
     // The first one accepts, so it starts last.
     for (size_t i = threads_.size(); i-- > 0;) {
       const int32_t code = threads_[i]->Start(error);
@@ -172,8 +178,9 @@ class ApiPlugin {
   // Browsers cannot open unix sockets, or ports that serve only gRPC.
   void LogMounts() const {
     const Options& options = server_.options;
-    for (std::string url : options.http_listen.empty() ? ListBoundUrls(options.listen, 0)
-                                                       : ListBoundUrls(options.http_listen, options.listen.size())) {
+    for (std::string url : options.http_listen.empty()
+                               ? ListBoundUrls(options.listen, 0)
+                               : ListBoundUrls(options.http_listen, options.listen.size())) {
       if (!url.starts_with("http")) continue;
       if (url.ends_with('/')) url.pop_back();
       for (const kw_http_mount& mount : server_.mounts.all()) {
@@ -203,7 +210,8 @@ class ApiPlugin {
     server_.streams.Start(options.memory.stream_memory_bytes, server_.metrics.streams_exhausted);
     server_.connections.Start(options.max_connections, kw_client_descriptors_max());
     server_.placement.Start(options.io_threads);
-    connections_max_ = std::min<uint64_t>(options.max_connections, static_cast<uint64_t>(server_.connections.descriptors_max()));
+    connections_max_ = std::min<uint64_t>(options.max_connections,
+                                          static_cast<uint64_t>(server_.connections.descriptors_max()));
     server_.metrics.connections_max.Add(connections_max_);
   }
 
@@ -218,11 +226,14 @@ class ApiPlugin {
 };
 
 constexpr const char* kProvides[] = {KW_API, nullptr};
-constexpr const char* kNeeds[] = {KW_KERNEL,     KW_CLOCK,    KW_LOG,         KW_METRICS,
-                                  KW_EXPOSITION, KW_IDENTITY, KW_HTTP_MOUNTS, KW_CONNECTIONS,
-                                  nullptr};
-// It has no cluster setting of its own: by default the host gives it the value of limits.request_bytes_max.
-constexpr kw_live_option kLiveOptions[] = {{"max_request_bytes", 0}, {}};
+constexpr const char* kNeeds[] = {KW_KERNEL,   KW_CLOCK,       KW_LOG,         KW_METRICS, KW_EXPOSITION,
+                                  KW_IDENTITY, KW_HTTP_MOUNTS, KW_CONNECTIONS, nullptr};
+// max_request_bytes has no cluster setting of its own: by default the host gives it the value of limits.request_bytes_max.
+constexpr kw_live_option kLiveOptions[] = {{"max_request_bytes", 0},
+                                           {"max_response_bytes", 0},
+                                           {"stream_memory_bytes", 0},
+                                           {"redirect_clients", KW_LIVE_CLUSTER},
+                                           {}};
 
 const kw_descriptor kDescriptor = {sizeof(kw_descriptor),
                                    KW_ABI_MAJOR,

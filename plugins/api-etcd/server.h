@@ -6,19 +6,20 @@
 #include <atomic>
 #include <vector>
 
-#include "sockets/client_connections.h"
-#include "sockets/connection_places.h"
-#include "http1/http_mounts.h"
 #include "calls/identity_changes.h"
-#include "keyway/observer.h"
 #include "calls/left_snapshots.h"
-#include "options.h"
-#include "sockets/placement.h"
+#include "calls/redirect_pacer.h"
 #include "calls/refusals.h"
-#include "server_metrics.h"
 #include "calls/share.h"
 #include "calls/stream_budget.h"
 #include "gateway/translation.h"
+#include "http1/http_mounts.h"
+#include "keyway/observer.h"
+#include "options.h"
+#include "server_metrics.h"
+#include "sockets/client_connections.h"
+#include "sockets/connection_places.h"
+#include "sockets/placement.h"
 
 namespace keyway::api_etcd {
 
@@ -39,16 +40,17 @@ struct Server {
   Logger log;
   ServerMetrics metrics;
   Refusals refusals;
+  RedirectPacer redirects;
   FindingMonitor* maybe_findings = nullptr;
-  TlsProvider* tls = nullptr;         // NULL without an https listener.
-  std::vector<IoThread*> io_threads;  // Those that serve; not the one of the handshakes.
+  TlsProvider* tls = nullptr;            // NULL without an https listener.
+  std::vector<IoThread*> io_threads;     // Those that serve; not the one of the handshakes.
   IoThread* handshake_thread = nullptr;  // NULL without an https listener.
   ConnectionPlaces connections;
   ClientConnections clients;
   Placement placement;
-  Budget bytes;             // Memory for clients.
-  Budget places;            // Requests in the kernel.
-  StreamBudget streams;     // Memory for watches and open streams.
+  Budget bytes;          // Memory for clients.
+  Budget places;         // Requests in the kernel.
+  StreamBudget streams;  // Memory for watches and open streams.
   TranslationThread translations;
   LeftSnapshots left_snapshots;
   std::atomic<uint64_t> room_after_ns = 0;  // See IoThread::MakeRoom().
@@ -72,6 +74,12 @@ struct Server {
     const uint64_t reason = is_known ? __atomic_load_n(&state->impairment, __ATOMIC_RELAXED) : 0;
     return reason == KW_IMPAIRED_NONE && !is_serving() ? uint64_t{KW_IMPAIRED_STARTING} : reason;
   }
+  // Returns whether the clients that can use another member should do so once this one is impaired.
+  bool redirects_clients() const { return options.redirects_clients() || impairment() == KW_IMPAIRED_FENCED; }
+  // Returns the result of gRPC's health service.
+  bool is_healthy() const {
+    return is_serving() && (impairment() == KW_IMPAIRED_NONE || !redirects_clients());
+  }
   bool is_loading() const {
     const bool is_known = state->size >= offsetof(kw_node_state, loading) + sizeof(state->loading);
     return is_known && __atomic_load_n(&state->loading, __ATOMIC_ACQUIRE) != 0;
@@ -89,8 +97,20 @@ struct Server {
     return is_known && __atomic_load_n(&state->no_space, __ATOMIC_RELAXED) != 0;
   }
   bool is_short_of_memory() const {
-    const bool is_known = state->size >= offsetof(kw_node_state, short_of_memory) + sizeof(state->short_of_memory);
+    const bool is_known =
+        state->size >= offsetof(kw_node_state, short_of_memory) + sizeof(state->short_of_memory);
     return is_known && __atomic_load_n(&state->short_of_memory, __ATOMIC_RELAXED) != 0;
+  }
+  // A few connections are not the cause of a memory shortage. By default, they must take an eighth of the limit.
+  bool are_connections_short_of_memory() const {
+    // A plain connection takes half of this, and TLS adds the rest.
+    constexpr size_t kConnectionBytes = 32 << 10;
+    return is_short_of_memory() && connections.count() * kConnectionBytes >= streams.total_bytes() / 2;
+  }
+  // Returns whether other clients may need the resources that slow and silent clients hold. Otherwise these may take as
+  // long as they like, as on etcd.
+  bool is_under_pressure() const {
+    return is_short_of_memory() || connections.is_half_full() || bytes.used() >= bytes.total() / 4;
   }
   int64_t revision() const { return __atomic_load_n(&state->revision, __ATOMIC_RELAXED); }
   uint64_t cluster_id() const { return __atomic_load_n(&state->cluster_id, __ATOMIC_RELAXED); }

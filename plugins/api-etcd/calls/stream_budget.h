@@ -4,11 +4,13 @@
 // counted by address and apart from requests and responses. Any thread may call it; one mutex guards it.
 #pragma once
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <mutex>
 #include <string>
 #include <unordered_map>
+#include <utility>
 
 #include "keyway/metrics.hpp"
 
@@ -22,6 +24,14 @@ class StreamBudget {
     total_bytes_ = total_bytes;
     exhausted_ = exhausted;
   }
+
+  // Streams that exceed a lower total stay open.
+  void Resize(size_t total_bytes) {
+    const std::lock_guard lock(mutex_);
+    if (total_bytes > total_bytes_ && std::exchange(heaviest_bytes_, 0) != 0) exhausted_.Subtract(1);
+    total_bytes_ = total_bytes;
+  }
+  [[nodiscard]] size_t total_bytes() const { return total_bytes_; }
 
   // Returns whether `host`, an address without its port, may hold `bytes` more, and counts them if so.
   // `connection_bytes` is the amount that the asking connection holds already.
@@ -84,7 +94,7 @@ class StreamBudget {
            host_bytes <= kTimesFree * (total_bytes_ - used_bytes);
   }
 
-  size_t total_bytes_ = 0;
+  std::atomic<size_t> total_bytes_ = 0;
   std::mutex mutex_;
   std::unordered_map<std::string, size_t> held_bytes_;  // By address.
   size_t used_bytes_ = 0;

@@ -62,6 +62,7 @@ struct Connection::Identification final : Posted {
 Arrival::~Arrival() {
   if (maybe_ssl != nullptr) SSL_free(maybe_ssl);
   if (fd < 0) return;
+  place = {};
   close(fd);
   server->metrics.connections.Subtract();
 }
@@ -104,6 +105,7 @@ Connection::~Connection() {
   if (maybe_identification_ != nullptr) maybe_identification_->maybe_connection = nullptr;
   if (ssl_ != nullptr) SSL_free(ssl_);
   if (fd_ < 0) return;  // Handed over.
+  place_ = {};
   close(fd_);
   io_->server().metrics.connections.Subtract();
 }
@@ -146,6 +148,8 @@ void Connection::OnDeadline() {
   if (is_in_handshake()) {
     io_->server().tls->NoteRefusal(tls::Refusal::kTimeout, address(),
                                    "the TLS handshake did not finish within handshake_timeout");
+  } else if (!is_read_over_ && !has_unread_deadline_ && !io_->server().is_under_pressure()) {
+    return SetDeadline(io_->now_ns() + io_->server().options.receive_timeout_ns);
   }
   Close();
 }

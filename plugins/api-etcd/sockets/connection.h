@@ -113,7 +113,7 @@ class Connection final : public Pollable {
   bool has_last_place() const { return place_.is_last(); }
   // Since when what the client sends is read; now, if it is not.
   uint64_t reading_since_ns() const { return is_paused_ ? io_->now_ns() : reading_since_ns_; }
-  // (Re)sets the connection's one deadline; 0: none. When it passes, the connection is closed.
+  // (Re)sets the connection's one deadline; 0: none. After it, the connection is closed once the server is under pressure.
   void SetDeadline(uint64_t at_ns);
 
   // Of the loop.

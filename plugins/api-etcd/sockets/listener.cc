@@ -83,6 +83,7 @@ void Listener::MakeRoom(const std::string& from) {
       io->CloseIdle();
     }
   };
+  server_->metrics.connections_refused.Add();
   const uint64_t now_ns = accepting_->now_ns();
   if (now_ns < next_make_room_ns_) return;
   next_make_room_ns_ = now_ns + kIntervalNs;
@@ -98,6 +99,20 @@ void Listener::MakeRoom(const std::string& from) {
     wish->run = &CloseIdle::Run;
     thread->Post(wish);
   }
+}
+
+ConnectionPlaces::Place Listener::TakePlace(const std::string& from, int fd) {
+  ConnectionPlaces& places = server_->connections;
+  ConnectionPlaces::Place place =
+      places.Take(from.substr(0, from.rfind(':')), fd, endpoint_.role == PortRole::kProbes);
+  if (!place) {
+    MakeRoom(from);
+  } else if (!server_->are_connections_short_of_memory()) {
+    places.MakeAllPermanent();
+  } else if (const std::optional<std::string> displaced = places.MakeTemporary(place)) {
+    MakeRoom(*displaced);
+  }
+  return place;
 }
 
 void Listener::OnEvents(uint32_t) {
@@ -120,16 +135,8 @@ void Listener::OnEvents(uint32_t) {
     }
     UnmapIpv4(&address);
     const std::string from = endpoint_.url.is_unix ? "unix" : address.ToString();
-    // A few connections are not the cause of a memory shortage. Refusing them would lock out the probes and the
-    // administrator, who often share their address with kube-apiserver or a proxy.
-    const bool saves_memory = server_->is_short_of_memory() && endpoint_.role != PortRole::kProbes &&
-                              2 * server_->connections.count() >= server_->options.max_connections;
-    // Descriptors are given out from the lowest one on: this one tells how many are in use.
-    ConnectionPlaces::Place place =
-        server_->connections.Take(from.substr(0, from.rfind(':')), server_->connections.descriptors_max() - fd, saves_memory);
+    ConnectionPlaces::Place place = TakePlace(from, fd);
     if (!place) {
-      server_->metrics.connections_refused.Add();
-      MakeRoom(from);
       close(fd);
       continue;
     }

@@ -39,7 +39,8 @@ class Listener final : public Pollable {
   Listener(Server* server, Endpoint endpoint, int fd)
       : server_(server), endpoint_(std::move(endpoint)), fd_(fd) {}
   void Pause();
-  // Asks idle connections to end, since there is no place for the one `from` there.
+  ConnectionPlaces::Place TakePlace(const std::string& from, int fd);
+  // Counts a refusal. Asks idle connections to end, since there is no place for the one `from` there.
   void MakeRoom(const std::string& from);
 
   Server* const server_;

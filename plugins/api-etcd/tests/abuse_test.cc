@@ -152,8 +152,9 @@ TEST(Abuse, ManyMessagesThatUnpackToMillionsOfFieldsLetOthersGoFirst) {
 
 const uint64_t kReceiveNs = Options().receive_timeout_ns;
 
-TEST(Abuse, ARequestWhoseEndNeverComesIsEnded) {
+TEST(Abuse, ARequestWhoseEndNeverComesIsEndedUnderPressure) {
   Api api;
+  api.kernel().SetShortOfMemory();
   Client client(api.port());
   WatchClient watch(&client);
   watch.Create([](auto* create) { create->set_key("a"); });
@@ -178,8 +179,9 @@ TEST(Abuse, ARequestWhoseEndNeverComesIsEnded) {
   EXPECT_EQ(watch.At(1).events_size(), 1);
 }
 
-TEST(Abuse, ARequestToTheGatewayWhoseBodyNeverEndsIsEnded) {
+TEST(Abuse, ARequestToTheGatewayWhoseBodyNeverEndsIsEndedUnderPressure) {
   Api api;
+  api.kernel().SetShortOfMemory();
   Client client(api.port());
   const auto open = [&](const char* path, const char* body) {
     return client.Open(path, {}, body, false, "application/json");
@@ -204,8 +206,9 @@ TEST(Abuse, ARequestToTheGatewayWhoseBodyNeverEndsIsEnded) {
   EXPECT_EQ(client.reply(slow).headers[":status"], "200");
 }
 
-TEST(Abuse, ARequestOnASlowLineArrives) {
+TEST(Abuse, ARequestOnASlowLineArrivesUnderPressure) {
   Api api;
+  api.kernel().SetShortOfMemory();
   Client client(api.port());
   pb::PutRequest put;
   put.set_key("a");
@@ -222,8 +225,9 @@ TEST(Abuse, ARequestOnASlowLineArrives) {
   EXPECT_EQ(client.StatusOf(id), 0);
 }
 
-TEST(Abuse, AHeadThatNeverEndsEndsTheConnection) {
+TEST(Abuse, AHeadThatNeverEndsEndsTheConnectionUnderPressure) {
   Api api;
+  api.kernel().SetShortOfMemory();
   const std::string unfinished = H2Frame(1, 0, 1, "\x82");  // HEADERS without END_HEADERS.
   const std::string http2 = std::string(kMagic) + H2Frame(4, 0, 0, "") + unfinished;
   const std::string answered = "GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n";
@@ -240,6 +244,23 @@ TEST(Abuse, AHeadThatNeverEndsEndsTheConnection) {
     EXPECT_EQ(recv(fd, &byte, 1, 0), 0);  // Not the end of the test's patience.
     close(fd);
   }
+}
+
+TEST(Abuse, WithoutPressureAnHttpClientMayPauseAnywhere) {
+  Api api;
+  const int fd = Connect(api.port());
+  for (const std::string_view part :
+       {"POST /v3/kv/", "put HTTP/1.1\r\nHost: localhost\r\nContent-Length: 14\r\n\r\n{", R"("key":"YQ=="})",
+        "GET /version HTTP/1.0\r\n\r\n"}) {
+    ExpectServing(&api);
+    api.kernel().Advance(100 * kReceiveNs);
+    ExpectServing(&api);
+    send(fd, part.data(), part.size(), MSG_NOSIGNAL);
+  }
+  const std::string responses = ReadAll(fd);
+  EXPECT_NE(responses.find("revision"), std::string::npos) << responses;
+  EXPECT_NE(responses.find("etcdserver"), std::string::npos) << responses;
+  close(fd);
 }
 
 // The deadlines of all that a client has under way pass during a hiccup.

@@ -86,14 +86,31 @@ TEST(Memory, SeveralLeakingAddressesLeaveAReserve) {
   EXPECT_EQ(FillStreamBudget(&budget, "first", /*is_memory_short=*/true), 4 * kMiB);
 }
 
-TEST(Memory, AnAddressGetsFewConnectionsWhileMemoryIsShort) {
+TEST(Memory, ANewConnectionDisplacesARecentOneOfTheHeaviestAddress) {
+  Api api(ApiOptions{{"stream_memory_bytes", std::to_string(kMiB)}});  // 16 connections count as many.
+  std::vector<std::unique_ptr<Client>> clients;
+  const auto connect = [&](const char* from) -> Client& {
+    Client& client = *clients.emplace_back(std::make_unique<Client>(api.port(), 0, true, from));
+    EXPECT_EQ(PutKey(&client, "a", "1"), 0);
+    return client;
+  };
+  for (int i = 0; i < 20; ++i) connect("127.0.0.1");
+  api.kernel().SetShortOfMemory();
+  connect("127.0.0.2");
+  Client& displaced = connect("127.0.0.1");
+  for (size_t i = 1; i < ConnectionPlaces::kTemporaryMax; ++i) connect("127.0.0.1");
+
+  EXPECT_TRUE(displaced.Until([&] { return displaced.is_dead(); }));
+  for (const auto& client : clients)
+    EXPECT_TRUE(client.get() == &displaced || PutKey(client.get(), "a", "2") == 0);
+}
+
+TEST(Memory, AProbeGetsInWhenAllPlacesAreTaken) {
   ConnectionPlaces places;
-  places.Start(800, 0);
-  std::vector<ConnectionPlaces::Place> held;
-  while (ConnectionPlaces::Place place = places.Take("leaker", 1000, true)) held.push_back(std::move(place));
-  EXPECT_EQ(held.size(), 101U);
-  EXPECT_TRUE(static_cast<bool>(places.Take("other", 1000, true)));
-  EXPECT_TRUE(static_cast<bool>(places.Take("leaker", 1000, false)));
+  places.Start(1, 1000);
+  const ConnectionPlaces::Place held = places.Take("host", 10);
+  EXPECT_FALSE(static_cast<bool>(places.Take("host", 11)));
+  EXPECT_TRUE(static_cast<bool>(places.Take("host", 11, /*is_probe=*/true)));
 }
 
 }  // namespace

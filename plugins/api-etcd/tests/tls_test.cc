@@ -347,8 +347,8 @@ TEST_F(TlsTest, HalfOpenHandshakesMakeRoomForNewerOnes) {
   for (const int fd : held) close(fd);
 }
 
-TEST_F(TlsTest, FirstBytesOfAPlainConnectionHaveADeadline) {
-  Api api(ApiOptions{{"handshake_timeout", "500"}});
+TEST_F(TlsTest, FirstBytesOfAPlainConnectionHaveADeadlineUnderPressure) {
+  Api api(ApiOptions{{"handshake_timeout", "500"}, {"max_connections", "2"}});
   const int fd = Connect(api.port());
   char byte;
   EXPECT_EQ(recv(fd, &byte, 1, 0), 0);
