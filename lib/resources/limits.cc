@@ -3,6 +3,7 @@
 // The formats are described in cgroups(7), cgroup_namespaces(7) and proc(5).
 #include "resources/limits.h"
 
+#include <fcntl.h>
 #include <sched.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -11,6 +12,7 @@
 #include <array>
 #include <charconv>
 #include <cstdlib>
+#include <cstring>
 #include <fstream>
 #include <optional>
 #include <sstream>
@@ -128,6 +130,13 @@ uint64_t ReadMachineMemory() {
   return static_cast<uint64_t>(sysconf(_SC_PHYS_PAGES)) * static_cast<uint64_t>(sysconf(_SC_PAGESIZE));
 }
 
+uint64_t ReadRlimit(int resource) {
+  rlimit limit{};
+  if (getrlimit(resource, &limit) != 0) return UINT64_MAX;
+  // Linux enforces the hard limit on data if the soft limit is 0.
+  return limit.rlim_cur != 0 ? limit.rlim_cur : limit.rlim_max;
+}
+
 }  // namespace
 
 Cgroups::Cgroups(const std::string& root)
@@ -162,8 +171,11 @@ uint64_t Cgroups::ReadMemoryLimit() const {
     for (const char* name : {"/memory.max", "/memory.high", "/memory.limit_in_bytes"}) {
       lower(ReadNumberAt(directory + name));
     }
-    // Version 1 also reports the limit of ancestors that a container cannot see.
-    lower(ReadNamedNumber(directory + "/memory.stat", "hierarchical_memory_limit"));
+  }
+  // Version 1 also reports the limit of ancestors that a container cannot see. The statistics of an ancestor are
+  // expensive to read, and add nothing.
+  if (!memory_directories_.empty()) {
+    lower(ReadNamedNumber(memory_directories_.back() + "/memory.stat", "hierarchical_memory_limit"));
   }
   return tightest;
 }
@@ -180,15 +192,9 @@ double CountUsableCpus() {
   return std::max(1.0, static_cast<double>(sysconf(_SC_NPROCESSORS_ONLN)));
 }
 
-Limits ReadLimits() {
-  Limits limits = Cgroups().Restrict({CountUsableCpus(), ReadMachineMemory()});
-  for (const auto resource : {RLIMIT_AS, RLIMIT_DATA}) {
-    rlimit limit{};
-    if (getrlimit(resource, &limit) != 0) continue;
-    // Linux enforces the hard limit on data if the soft limit is 0.
-    const rlim_t bytes = limit.rlim_cur != 0 ? limit.rlim_cur : limit.rlim_max;
-    limits.memory_bytes = std::min<uint64_t>(limits.memory_bytes, bytes);
-  }
+Limits ReadLimits(const Cgroups& cgroups) {
+  Limits limits = cgroups.Restrict({CountUsableCpus(), ReadMachineMemory()});
+  limits.memory_bytes = std::min({limits.memory_bytes, ReadRlimit(RLIMIT_AS), ReadRlimit(RLIMIT_DATA)});
   return limits;
 }
 
@@ -197,6 +203,31 @@ std::optional<uint64_t> ReadMemoryLimitVariable() {
   int64_t bytes = 0;
   if (text == nullptr || kw_parse_bytes(Slice(text), &bytes) == 0 || bytes < (1 << 20)) return std::nullopt;
   return static_cast<uint64_t>(bytes);
+}
+
+MemoryMeter::MemoryMeter(const std::string& status_path)
+    : status_(open(status_path.c_str(), O_RDONLY | O_CLOEXEC)) {}
+
+MemoryMeter::~MemoryMeter() {
+  if (status_ >= 0) close(status_);
+}
+
+MemoryUse MemoryMeter::Read() const {
+  std::array<char, 16 << 10> text = {};  // The list of the user's groups comes first, and can be long.
+  if (pread(status_, text.data(), text.size() - 1, 0) <= 0) return {};
+  const auto read_bytes = [&text](const char* name) -> uint64_t {
+    const char* const line = std::strstr(text.data(), name);
+    return line == nullptr ? 0 : std::strtoull(line + std::strlen(name), nullptr, 10) << 10;
+  };
+  const auto read_rest = [&](int resource, const char* name) {
+    const uint64_t limit = ReadRlimit(resource);
+    return limit - std::min(limit, read_bytes(name));
+  };
+  const uint64_t file_bytes = read_bytes("RssFile:") + read_bytes("RssShmem:");
+  // VmLck counts addresses, including the holes of a file.
+  return {.anonymous_bytes = read_bytes("VmRSS:") - file_bytes,
+          .locked_bytes = std::min(read_bytes("VmLck:"), file_bytes),
+          .mappable_bytes = std::min(read_rest(RLIMIT_DATA, "VmData:"), read_rest(RLIMIT_AS, "VmSize:"))};
 }
 
 }  // namespace keyway::resources

@@ -42,11 +42,33 @@ class Cgroups {
 double CountUsableCpus();
 
 // Returns the lowest of the machine's size, the CPU affinity, the limits of the cgroups, RLIMIT_AS and RLIMIT_DATA.
-Limits ReadLimits();
+Limits ReadLimits(const Cgroups& cgroups = Cgroups());
 
 // The operator's statement of the memory limit, for members that share a machine without a cgroup of their own.
 inline constexpr const char* kMemoryLimitVariable = "KEYWAY_MEMORY_LIMIT";
 // Returns its value, or nothing unless it is a size of at least 1 MiB.
 std::optional<uint64_t> ReadMemoryLimitVariable();
+
+struct MemoryUse {
+  uint64_t anonymous_bytes = 0;  // Resident memory that no file backs.
+  uint64_t locked_bytes = 0;     // An upper bound of the resident file pages that are locked.
+  // The size of the new mappings that RLIMIT_DATA and RLIMIT_AS allow. They also count unused memory, such as stacks.
+  uint64_t mappable_bytes = UINT64_MAX;
+};
+
+// Measures the memory of this process. Any thread may call it.
+class MemoryMeter {
+ public:
+  explicit MemoryMeter(const std::string& status_path = "/proc/self/status");
+  ~MemoryMeter();
+  MemoryMeter(const MemoryMeter&) = delete;
+  MemoryMeter& operator=(const MemoryMeter&) = delete;
+
+  // Reports no use if /proc is not mounted.
+  [[nodiscard]] MemoryUse Read() const;
+
+ private:
+  const int status_;  // It stays open, because the process can run out of descriptors.
+};
 
 }  // namespace keyway::resources

@@ -100,6 +100,16 @@ TEST_F(ResourcesTest, Version1ReportsTheLimitOfHiddenAncestors) {
   ExpectLimits(16, 512 * kMiB);
 }
 
+TEST_F(ResourcesTest, LockedPagesCountOnlyAsFarAsTheyCanBeResident) {
+  const std::string resident = "VmRSS:\t 9216 kB\nRssAnon:\t 4096 kB\nRssFile:\t 5120 kB\nRssShmem:\t 0 kB";
+  Write("/status", "VmLck:\t 2048 kB\n" + resident);
+  const MemoryMeter meter(root() + "/status");
+  EXPECT_EQ(meter.Read().anonymous_bytes, 4 * kMiB);
+  EXPECT_EQ(meter.Read().locked_bytes, 2 * kMiB);
+  Write("/status", "VmLck:\t 999999 kB\n" + resident);
+  EXPECT_EQ(meter.Read().locked_bytes, 5 * kMiB);
+}
+
 TEST_F(ResourcesTest, OnlyMountsThatContainTheProcessCount) {
   Write("/cg/memory.max", "268435456");
   MountUnified("/pod-2/x", "/pod");

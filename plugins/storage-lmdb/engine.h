@@ -136,6 +136,7 @@ class Engine {
   void RefreshStats(MDB_txn* transaction);
   void RefreshDiskBytes();
   void LockFileInMemory();
+  void KeepLockWithinMemory(const std::stop_token& stop);
   // read.cc
   Prefetcher NewPrefetcher(ScannedPages* maybe_scanned = nullptr) const;
   void PrefetchLeaves(MDB_txn* transaction, uint32_t table, std::span<const kw_slice> keys) const;
@@ -180,6 +181,7 @@ class Engine {
     std::atomic<uint32_t> warm_gets = 0;  // Consecutive gets of several keys that did not read from the disk.
     ScannedPages scanned;
     MemoryLock lock;
+    std::jthread lock_keeper;  // The worker cannot do this, because its jobs may take minutes.
   } cache_;
 
   std::atomic<bool> reads_around_ = false;        // Until the first write.

@@ -754,7 +754,7 @@ TEST_F(LockedEngineTest, TheLimitOnLockedMemoryCapsTheLock) {
   EXPECT_LT(LockedBytes(), kLockedBytes / 2);
 }
 
-TEST_F(LockedEngineTest, HalfOfASmallMemoryLimitIsLeftToTheNode) {
+TEST_F(LockedEngineTest, TheLockLeavesRoomForTheNodeAndFollowsTheLimit) {
   Fill(10'000);
   const int file = ::open(DataPath().c_str(), O_RDONLY | O_CLOEXEC);
   void* const map = ::mmap(nullptr, kLockedBytes, PROT_READ, MAP_SHARED, file, 0);
@@ -765,6 +765,14 @@ TEST_F(LockedEngineTest, HalfOfASmallMemoryLimitIsLeftToTheNode) {
   lock.Extend({static_cast<const uint8_t*>(map), kLockedBytes}, file, 0, Logger());
 
   EXPECT_EQ(LockedBytes(), kLockedBytes / 2);
+  const auto fit_to = [&](uint64_t memory_bytes, uint64_t anonymous_bytes) {
+    lock.FitTo(memory_bytes, anonymous_bytes);
+    lock.Extend({static_cast<const uint8_t*>(map), kLockedBytes}, file, 0, Logger());
+    return LockedBytes();
+  };
+  EXPECT_EQ(fit_to(kLockedBytes / 2, 0), kLockedBytes / 4);
+  EXPECT_EQ(fit_to(kLockedBytes, kLockedBytes / 2), 0u);
+  EXPECT_EQ(fit_to(4 * kLockedBytes, kLockedBytes / 2), kLockedBytes);
   ::munmap(map, kLockedBytes);
   ::close(file);
 }

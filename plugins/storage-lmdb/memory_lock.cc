@@ -14,6 +14,7 @@
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <utility>
 
 #include "map_guard.h"
 
@@ -76,19 +77,40 @@ void TouchData(std::span<const uint8_t> range, uint64_t begin, int file) {
   }
 }
 
+// The node counts locked pages, and restricts clients from 75 % of its limit. The lock must not be the cause of that, so it
+// leaves room for the node's memory, and half as much again for the node's reserve.
+uint64_t CalculateMemoryCap(uint64_t memory_bytes, uint64_t anonymous_bytes) {
+  constexpr uint64_t kNodeBytes = uint64_t{2} << 30;
+  const uint64_t left_bytes =
+      std::max(std::min(kNodeBytes, memory_bytes / 2), memory_bytes / 10 * 3 + anonymous_bytes / 2 * 3);
+  return memory_bytes - std::min(memory_bytes, left_bytes);
+}
+
 }  // namespace
 
+uint64_t ReadMemoryLimit(const resources::Cgroups& cgroups) {
+  return std::min(resources::ReadLimits(cgroups).memory_bytes,
+                  resources::ReadMemoryLimitVariable().value_or(UINT64_MAX));
+}
+
+const char* MemoryLock::GetCapHint() const {
+  return locked_bytes_max_ == allowed_bytes_ ? kLockLimitHint : kMemoryLimitHint;
+}
+
+void MemoryLock::FitTo(uint64_t memory_bytes, uint64_t anonymous_bytes) {
+  constexpr uint64_t kGrowthBytesMax = 8 << 20;  // Writes wait while newly locked pages are read.
+  locked_bytes_max_ = std::min({allowed_bytes_, CalculateMemoryCap(memory_bytes, anonymous_bytes),
+                                locked_bytes_max_ + kGrowthBytesMax});
+}
+
 void MemoryLock::Limit(uint64_t wanted_bytes, uint64_t memory_bytes, const Logger& log) {
-  constexpr uint64_t kNodeBytes = uint64_t{2} << 30;
-  const uint64_t memory_cap = memory_bytes - std::clamp(kNodeBytes, memory_bytes / 4, memory_bytes / 2);
-  const uint64_t lock_cap = ReadLockLimit();
-  locked_bytes_max_ = std::min({wanted_bytes, memory_cap, lock_cap});
-  cap_hint_ = lock_cap < memory_cap ? kLockLimitHint : kMemoryLimitHint;
+  allowed_bytes_ = std::min(wanted_bytes, ReadLockLimit());
+  locked_bytes_max_ = std::min(allowed_bytes_, CalculateMemoryCap(memory_bytes, 0));
   if (locked_bytes_max_ == wanted_bytes) return;
   log.Warn("memory_lock_capped", {{"wanted_bytes", wanted_bytes},
                                   {"locked_bytes_max", locked_bytes_max_},
                                   {"memory_bytes", memory_bytes},
-                                  {"hint", cap_hint_}});
+                                  {"hint", GetCapHint()}});
 }
 
 void MemoryLock::Extend(std::span<const uint8_t> wanted, int file, uint64_t hole_bytes, const Logger& log) {
@@ -102,26 +124,27 @@ void MemoryLock::Extend(std::span<const uint8_t> wanted, int file, uint64_t hole
     hole_bytes_peak_ = hole_bytes;
     TouchData(wanted.first(std::min<uint64_t>(begin, wanted.size())), 0, file);
   }
-  if (has_failed_) return;
-  const auto give_up = [&](std::string_view reason, const char* hint) {
-    has_failed_ = true;
+  const auto warn = [&](std::string_view reason, const char* hint) {
+    if (std::exchange(has_warned_, true)) return;
     log.Warn("memory_lock_failed", {{"locked_bytes", locked_bytes_.load()},
                                     {"wanted_bytes", uint64_t{wanted.size()}},
                                     {"reason", reason},
                                     {"hint", hint}});
   };
   const uint64_t end = std::min<uint64_t>(wanted.size(), locked_bytes_max_) / page_bytes * page_bytes;
-  if (end > begin) {
+  if (end < begin && ::munlock(wanted.data() + end, begin - end) == 0) locked_bytes_ = end;
+  if (end > begin && !has_failed_) {
     if (::mlock2(&wanted[begin], end - begin, MLOCK_ONFAULT) != 0) {
       const std::string reason = std::error_code(errno, std::system_category()).message();
       (void)::munlock(&wanted[begin], end - begin);  // A failed call may have locked a part.
-      give_up(reason, kLockLimitHint);
+      has_failed_ = true;
+      warn(reason, kLockLimitHint);
       return;
     }
     locked_bytes_ = end;
     TouchData(wanted.first(end), begin, file);
   }
-  if (wanted.size() > locked_bytes_max_) give_up("the file is larger than the cap", cap_hint_);
+  if (wanted.size() > locked_bytes_max_) warn("the file is larger than the cap", GetCapHint());
 }
 
 }  // namespace keyway::storage_lmdb

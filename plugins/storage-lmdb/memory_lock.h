@@ -11,8 +11,12 @@
 #include <span>
 
 #include "keyway/plugin.hpp"
+#include "resources/limits.h"
 
 namespace keyway::storage_lmdb {
+
+// Returns the memory limit that the lock must fit into.
+uint64_t ReadMemoryLimit(const resources::Cgroups& cgroups);
 
 class MemoryLock {
  public:
@@ -20,20 +24,28 @@ class MemoryLock {
   // Logs a warning if that is less than `wanted_bytes`. It must be called before Extend().
   void Limit(uint64_t wanted_bytes, uint64_t memory_bytes, const Logger& log);
 
+  // Moves the cap after a change of the memory limit or of the node's own memory. The next Extend() applies it. Only the
+  // thread that may call Extend() may call it.
+  void FitTo(uint64_t memory_bytes, uint64_t anonymous_bytes);
+
   // Locks the data in `wanted`, which starts at the beginning of the map and ends within `file`. Pages that are not in
-  // memory are read first. `hole_bytes` is the size of all holes in the file. At the cap or after a failure it logs a
-  // warning, and the locked range grows no more. One thread at a time may call it.
+  // memory are read first. `hole_bytes` is the size of all holes in the file. It unlocks the pages beyond the cap.
+  // It logs one warning at the cap or after a failure, and locks no more after a failure. One thread at a time may call it.
   void Extend(std::span<const uint8_t> wanted, int file, uint64_t hole_bytes, const Logger& log);
 
   // Returns the end of the locked range. Any thread may call it. Unmapping the file ends the lock.
   [[nodiscard]] uint64_t locked_bytes() const { return locked_bytes_; }
 
  private:
+  // Returns how to raise the cap.
+  [[nodiscard]] const char* GetCapHint() const;
+
   std::atomic<uint64_t> locked_bytes_ = 0;
+  uint64_t allowed_bytes_ = 0;  // By the option and RLIMIT_MEMLOCK.
   uint64_t locked_bytes_max_ = 0;
-  const char* cap_hint_ = "";     // How to raise `locked_bytes_max_`.
   uint64_t hole_bytes_peak_ = 0;  // Since all data of the locked range was last touched.
   bool has_failed_ = false;
+  bool has_warned_ = false;
 };
 
 }  // namespace keyway::storage_lmdb

@@ -16,7 +16,6 @@
 #include "engine.h"
 #include "file_check.h"
 #include "map_guard.h"
-#include "resources/limits.h"
 
 namespace keyway::storage_lmdb {
 namespace {
@@ -266,11 +265,10 @@ int32_t Engine::Open(const kw_host* maybe_host, kw_error* error) {
     return code;
   }
   if (options_.locked_bytes_max != 0) {
-    const uint64_t memory_bytes =
-        std::min(resources::ReadLimits().memory_bytes, resources::ReadMemoryLimitVariable().value_or(UINT64_MAX));
-    cache_.lock.Limit(options_.locked_bytes_max, memory_bytes, log_);
+    cache_.lock.Limit(options_.locked_bytes_max, ReadMemoryLimit(resources::Cgroups()), log_);
     LockFileInMemory();
     ReadAround(true);
+    cache_.lock_keeper = std::jthread([this](const std::stop_token& stop) { KeepLockWithinMemory(stop); });
   }
   worker_ = std::thread([this] { RunWorker(); });
   log_.Info("store_opened", {{"file", std::string_view(DataPath())},
@@ -281,6 +279,7 @@ int32_t Engine::Open(const kw_host* maybe_host, kw_error* error) {
 }
 
 void Engine::Close() {
+  cache_.lock_keeper = {};
   if (worker_.joinable()) {
     {
       std::lock_guard lock(worker_mutex_);

@@ -232,4 +232,19 @@ void Engine::LockFileInMemory() {
                      log_);
 }
 
+void Engine::KeepLockWithinMemory(const std::stop_token& stop) {
+  constexpr std::chrono::milliseconds kInterval(200);
+  pthread_setname_np(pthread_self(), "lmdb/lock");
+  const resources::Cgroups cgroups;
+  const resources::MemoryMeter meter;
+  std::condition_variable_any stopped;
+  while (!stop.stop_requested()) {
+    const uint64_t memory_bytes = ReadMemoryLimit(cgroups);
+    std::unique_lock lock(writer_.mutex);
+    cache_.lock.FitTo(memory_bytes, meter.Read().anonymous_bytes);
+    LockFileInMemory();
+    stopped.wait_for(lock, stop, kInterval, [] { return false; });
+  }
+}
+
 }  // namespace keyway::storage_lmdb
