@@ -22,7 +22,8 @@ keyway_host_library(keyway_system FOLDER system
   LIBS keyway_base keyway_text absl::cord absl::status)
 # keywayctl links this library, so it must not depend on the rest of the kernel.
 keyway_host_library(keyway_common COLD FOLDER common
-  SOURCES base_config.cc config_file.cc installation.cc machine_defaults.cc member_summary.cc store_engine.cc
+  SOURCES base_config.cc config_file.cc installation.cc machine_defaults.cc member_summary.cc start_undo.cc
+          store_engine.cc
   LIBS keyway_plugin_host keyway_resources keyway_system)
 keyway_host_library(keyway_offline FOLDER offline
   SOURCES loss_counter.cc offline_recovery.cc state_import.cc
@@ -38,14 +39,15 @@ keyway_host_library(keyway_start COLD FOLDER start
 keyway_host_library(keyway_policy FOLDER policy
   SOURCES auto_compaction.cc autopilot.cc browse.cc change_warnings.cc history_scan.cc key_search.cc policy_host.cc
           copy_guard.cc quota_usage.cc rule_requests.cc slow_leader.cc space_guard.cc transfer_backoff.cc
-  LIBS keyway_limits keyway_sdk keyway_service)
+  LIBS keyway_limits keyway_sdk keyway_service keyway_text)
 keyway_host_library(keyway_live_options COLD FOLDER live
   SOURCES live_config.cc option_table.cc overlay.cc plugin_updates.cc settings_json.cc
   LIBS keyway_start)
 keyway_host_library(keyway_admission FOLDER admission
   SOURCES delay_queues.cc gate.cc holders.cc key_accesses.cc policy_gate.cc ranking.cc request_cost.cc
   LIBS keyway_core keyway_limits keyway_plugin_host absl::btree)
-keyway_host_library(keyway_memory FOLDER memory SOURCES heap.cc memory_guard.cc memory_policy.cc LIBS keyway_core)
+keyway_host_library(keyway_memory FOLDER memory SOURCES heap.cc memory_guard.cc memory_policy.cc
+  LIBS keyway_core keyway_resources)
 keyway_host_library(keyway_times FOLDER times SOURCES time_file.cc time_keeper.cc time_map.cc LIBS keyway_base)
 keyway_host_library(keyway_telemetry FOLDER telemetry
   SOURCES disk_metrics.cc observers.cc quota_metrics.cc request_reporter.cc site_lag.cc thread_metrics.cc

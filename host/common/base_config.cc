@@ -54,7 +54,7 @@ absl::StatusOr<Document> ParseFile(const std::string& file) {
 
 // Leaves out the first `skipped_parts` of the value's key.
 Option MakeOption(const RawValue& value, size_t skipped_parts) {
-  Option option = {"", value.path.back(), value.Literal(), value.elements};
+  Option option = {"", value.path.back(), value.Literal(), value.elements, value.key_place.line};
   for (size_t i = skipped_parts; i < value.path.size(); ++i) {
     option.key.append(option.key.empty() ? "" : ".").append(KeyToml(value.path[i]));
   }
@@ -70,8 +70,8 @@ absl::Status ReadSections(const std::string& file, std::vector<Section>* out) {
     if (const auto error = CheckSectionName(raw))
       return absl::InvalidArgumentError(FormatError(file, *error));
     // [auth] is a list of one.
-    Section& section =
-        out->emplace_back(Section{KeyToml(raw.name), raw.is_element || raw.name == "auth", false, file, {}});
+    Section& section = out->emplace_back(
+        Section{KeyToml(raw.name), raw.is_element || raw.name == "auth", false, file, {}, raw.place.line});
     for (const RawValue& value : raw.values) {
       if (value.kind == RawValue::Kind::kOther && value.text == "a table") continue;  // It is empty.
       if (value.kind == RawValue::Kind::kOther) {
@@ -168,7 +168,8 @@ absl::Status Load(const std::string& root, const std::string& file, BaseConfig* 
   for (Section& section : own.sections) {
     const Section* const shipped = section.is_list ? nullptr : out->Find(section.name);
     const Option* const plugin = shipped == nullptr ? nullptr : shipped->Find("plugin");
-    if (plugin != nullptr && section.Find("plugin") == nullptr) section.options.push_back(*plugin);
+    if (plugin != nullptr && section.Find("plugin") == nullptr)
+      section.options.emplace_back(*plugin).line = section.line;
   }
   std::erase_if(out->sections, [&](const Section& shipped) {
     return own.Find(shipped.name, shipped.is_list ? shipped.GetPlugin() : "") != nullptr;

@@ -7,6 +7,7 @@
 // The shipped configuration describes no particular member, so its name, directories, addresses and cluster are left out.
 #pragma once
 
+#include <cstdint>
 #include <optional>
 #include <set>
 #include <string>
@@ -24,6 +25,7 @@ struct Option {
   std::string name;                // The last part of the key, without quotes.
   std::string literal;             // The value as it is written in TOML.
   std::vector<std::string> texts;  // The value if it is a string, or the strings of an array.
+  uint32_t line = 0;
 };
 
 struct Section {
@@ -39,6 +41,7 @@ struct Section {
   bool is_shipped = false;
   std::string file;
   std::vector<Option> options;
+  uint32_t line = 0;
 };
 
 struct BaseConfig {

@@ -57,8 +57,8 @@ MachineDefaults DeriveMachineDefaults() {
   return defaults;
 }
 
-const MachineDefaults& GetMachineDefaults() {
-  static const MachineDefaults defaults = DeriveMachineDefaults();
+MachineDefaults& GetMachineDefaults() {
+  static MachineDefaults defaults = DeriveMachineDefaults();
   return defaults;
 }
 
@@ -104,17 +104,27 @@ void ApplyMachineDefaults(Config* config, std::vector<ConfigError>* errors) {
     section.defaults["client_buffer_bytes"] = ShowMebibytes(defaults.memory.client_buffer_bytes);
     section.defaults["stream_memory_bytes"] = ShowMebibytes(defaults.memory.stream_memory_bytes);
     section.defaults["max_response_bytes"] = ShowMebibytes(defaults.memory.max_response_bytes);
-    section.defaults["max_connections"] = std::to_string(defaults.memory.max_connections);
+    section.defaults["handshake_slots"] = std::to_string(defaults.memory.handshake_slots);
   }
 }
 
 const MemoryBudget& GetMemoryBudget() { return GetMachineDefaults().memory; }
+
+void ResizeMemoryBudget(uint64_t limit_bytes) {
+  GetMachineDefaults().memory = DeriveMemoryBudget(limit_bytes);
+}
 
 void ConfigureAllocator() {
   constexpr uint64_t kMappedBytesMax = 32 << 20;  // glibc accepts no higher threshold.
   const uint64_t slack_bytes = GetMemoryBudget().allocator_slack_bytes;
   mallopt(M_TRIM_THRESHOLD, static_cast<int>(slack_bytes));
   mallopt(M_MMAP_THRESHOLD, static_cast<int>(std::min(slack_bytes, kMappedBytesMax)));
+  // Each further arena reserves addresses in steps of 64 MiB, which would use up RLIMIT_AS before the guard can act.
+  if (rlimit limit = {}; getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY) {
+    constexpr uint64_t kAddressBytesPerArena = uint64_t{2} << 30;
+    mallopt(M_ARENA_MAX,
+            static_cast<int>(std::clamp<uint64_t>(limit.rlim_cur / kAddressBytesPerArena, 1, 64)));
+  }
 }
 
 void ReportMachineDefaults(Logger* logger, MetricsRegistry* metrics) {
@@ -127,11 +137,9 @@ void ReportMachineDefaults(Logger* logger, MetricsRegistry* metrics) {
        {"client_buffer_bytes", ShowMebibytes(defaults.memory.client_buffer_bytes)},
        {"stream_memory_bytes", ShowMebibytes(defaults.memory.stream_memory_bytes)},
        {"max_response_bytes", ShowMebibytes(defaults.memory.max_response_bytes)},
-       {"max_connections", defaults.memory.max_connections}});
+       {"handshake_slots", defaults.memory.handshake_slots}});
   metrics->AddCollector([limits = defaults.limits](MetricSink& sink) {
     sink.Gauge("keyway_cpu_limit_cores", "CPUs that this member could use at its start.", limits.cpus);
-    sink.Gauge("keyway_memory_limit_bytes", "Memory that this member could use at its start.",
-               static_cast<double>(limits.memory_bytes));
   });
 }
 

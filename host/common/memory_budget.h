@@ -17,7 +17,7 @@ struct MemoryBudget {
   uint64_t client_buffer_bytes = 0;
   uint64_t stream_memory_bytes = 0;
   uint64_t max_response_bytes = 0;
-  uint64_t max_connections = 0;
+  uint64_t handshake_slots = 0;
 
   // These bound the kernel's queues.
   uint64_t recent_changes_bytes = 0;
@@ -39,8 +39,7 @@ constexpr MemoryBudget DeriveMemoryBudget(uint64_t limit_bytes) {
   const auto share = [limit_bytes](uint64_t part, uint64_t min_mib, uint64_t max_mib) {
     return std::clamp((limit_bytes >> 20) / part, min_mib, max_mib) << 20;
   };
-  constexpr uint64_t kConnectionBytes =
-      32 << 10;  // A plain connection takes half of this, and TLS adds the rest.
+  constexpr uint64_t kHandshakeBytes = 64 << 10;
   constexpr uint64_t kTebibyteMib = 1 << 20;
   return {
       .limit_bytes = limit_bytes,
@@ -50,7 +49,8 @@ constexpr MemoryBudget DeriveMemoryBudget(uint64_t limit_bytes) {
       .client_buffer_bytes = std::max(share(8, 16, 256), share(32, 0, 1024)),
       .stream_memory_bytes = share(4, 8, kTebibyteMib),
       .max_response_bytes = share(4, 16, 2048),
-      .max_connections = std::clamp<uint64_t>(limit_bytes / 4 / kConnectionBytes, 256, 20'000),
+      // All clients of a failed member reconnect at once.
+      .handshake_slots = share(4, 16, 1024) / kHandshakeBytes,
       .recent_changes_bytes = share(32, 2, 16),
       .raft_cache_bytes = share(32, 2, 16),
       // It exceeds the client buffer, so that a member's own clients wait in the buffer and are not refused.

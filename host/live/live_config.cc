@@ -10,6 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "host/common/config_file.h"
+#include "host/common/machine_defaults.h"
 #include "host/live/overlay.h"
 #include "host/live/plugin_updates.h"
 #include "host/start/config_checks.h"
@@ -75,6 +76,9 @@ LiveConfig::LiveConfig(const Config& config, Dependencies dependencies) : deps_(
   state_.ignores_cluster_settings = deps_.options->ignores_cluster_settings;
   state_.own = state_.in_force = ListOwnOptions(config, *deps_.plugins);
   SetLogLevel(state_.own);
+  for (const ConfigError& warning : FindDurationWarnings(config, *deps_.plugins)) {
+    Log(deps_.logger, KW_LOG_WARN, "duration_ambiguous", {{"reason", warning.message}});
+  }
 }
 
 OptionTable LiveConfig::ListOwnOptions(const Config& config, const PluginSet& plugins) const {
@@ -165,6 +169,22 @@ std::string LiveConfig::ViewJson(bool is_for_admin) const {
   return FormatSettingsJson(state, is_for_admin);
 }
 
+void LiveConfig::FollowMemoryLimit(uint64_t limit_bytes) {
+  if (limit_bytes == GetMemoryBudget().limit_bytes) return;
+  ResizeMemoryBudget(limit_bytes);
+  const MemoryBudget& budget = GetMemoryBudget();
+  const std::lock_guard lock(mutex_);
+  for (NamedOption& entry : state_.own) {
+    if (entry.source != OptionSource::kDefault || entry.liveness == Liveness::kRestart) continue;
+    if (std::string_view(entry.plugin ? deps_.plugins->DescriptorOf(*entry.plugin).id : "") != "api-etcd")
+      continue;
+    Option& option = entry.option;
+    if (option.key == "stream_memory_bytes") option.values = {std::to_string(budget.stream_memory_bytes)};
+    if (option.key == "max_response_bytes") option.values = {std::to_string(budget.max_response_bytes)};
+  }
+  is_stale_ = true;
+}
+
 void LiveConfig::RunPending(const std::function<void()>& refresh_core) {
   std::unique_lock lock(mutex_);
   const bool is_stale = std::exchange(is_stale_, false);
@@ -223,7 +243,7 @@ void LiveConfig::LogUnapplied(const MemberSettings& state) {
 core::ReloadResult LiveConfig::ReloadFile() {
   ReloadReport report;
   report.time_ms = ReadWallMs();
-  if (const std::optional<OptionTable> file = ReadOwnOptions(&report.errors)) ApplyFile(*file, &report);
+  if (const std::optional<OptionTable> file = ReadOwnOptions(&report)) ApplyFile(*file, &report);
   {
     const std::lock_guard lock(mutex_);
     state_.last_reload = report;
@@ -231,11 +251,11 @@ core::ReloadResult LiveConfig::ReloadFile() {
   return ReportReload(report);
 }
 
-std::optional<OptionTable> LiveConfig::ReadOwnOptions(std::vector<std::string>* errors) const {
+std::optional<OptionTable> LiveConfig::ReadOwnOptions(ReloadReport* report) const {
   const std::string& path = deps_.options->config_file;
   struct stat about = {};
   if (stat(path.c_str(), &about) == 0 && !S_ISREG(about.st_mode)) {  // Opening a pipe could block.
-    errors->push_back(path + ": only a regular file can be reloaded");
+    report->errors.push_back(path + ": only a regular file can be reloaded");
     return std::nullopt;
   }
   std::vector<ConfigError> faults;
@@ -243,10 +263,14 @@ std::optional<OptionTable> LiveConfig::ReadOwnOptions(std::vector<std::string>* 
   PluginSet plugins(&config, deps_.loader, deps_.services);
   if (!config.plugins.empty()) plugins.Load(&faults, deps_.plugins);
   if (faults.empty()) CheckRestoreDirectories(config, plugins, &faults);
-  if (faults.empty()) return ListOwnOptions(config, plugins);
+  if (faults.empty()) {
+    for (const ConfigError& warning : FindDurationWarnings(config, plugins))
+      report->warnings.push_back(warning.message);
+    return ListOwnOptions(config, plugins);
+  }
   std::ranges::stable_sort(faults, {}, [](const ConfigError& fault) { return fault.place.line; });
   faults.resize(std::min(faults.size(), kReloadErrorsMax));
-  for (const ConfigError& fault : faults) errors->push_back(FormatError(path, fault));
+  for (const ConfigError& fault : faults) report->errors.push_back(FormatError(path, fault));
   return std::nullopt;
 }
 
@@ -290,6 +314,7 @@ core::ReloadResult LiveConfig::ReportReload(const ReloadReport& report) {
   }
   result.error = absl::StrJoin(report.errors, "\n");
   if (!report.errors.empty()) return result;
+  result.warnings = report.warnings;
   result.applied = ListNames(report.applied);
   result.needs_restart = ListNames(state.pending_restart);
   for (const OptionChange& change : report.overridden) {

@@ -59,6 +59,9 @@ class LiveConfig : public core::SettingsHost {
   // `refresh_core` makes the core call ApplySettings().
   void RunPending(const std::function<void()>& refresh_core);
 
+  // [control] Derives the defaults of live options again if the limit has changed. RunPending() applies them.
+  void FollowMemoryLimit(uint64_t limit_bytes);
+
   // [any] Returns the field "settings" of the member's report (settings_json.h).
   std::string ViewJson(bool is_for_admin) const;
 
@@ -77,7 +80,7 @@ class LiveConfig : public core::SettingsHost {
   void UpdateOptionsInForce();
   void LogUnapplied(const MemberSettings& state);
   core::ReloadResult ReloadFile();
-  std::optional<OptionTable> ReadOwnOptions(std::vector<std::string>* errors) const;
+  std::optional<OptionTable> ReadOwnOptions(ReloadReport* report) const;
   void ApplyFile(const OptionTable& file, ReloadReport* report);
   core::ReloadResult ReportReload(const ReloadReport& report);
 

@@ -284,9 +284,10 @@ class Daemon {
     UpdateOptions(&node, /*notifies=*/false);  // No client and no backup may see the file's overridden values.
     running.gate.Start();
     status = plugins->StartApis();
+    if (status.ok()) options_.on_started();
     may_have_been_used_ = status.ok() || HasOtherWaysIn();
     const times::TimeFileWriter time_file(status.ok() ? config_.data_dir : "", &running.time_keeper, &logger_);
-    int code = status.ok() ? WaitForEnd(&node, &readiness, swap) : Fail(status);
+    int code = status.ok() ? WaitForEnd(&node, running.memory, &readiness, swap) : Fail(status);
     signals_.end_within(kShutdownLimitS);
     const bool had_failed = node.failed();
     waits_for_.store("the shutdown of the backup plugin");
@@ -408,7 +409,7 @@ class Daemon {
     return config_.members.size() > 1 || std::ranges::count_if(config_.plugins, serves) > 1;
   }
 
-  int WaitForEnd(core::Node* node, Readiness* readiness, const DataSwap& swap) {
+  int WaitForEnd(core::Node* node, const MemoryGuard& memory, Readiness* readiness, const DataSwap& swap) {
     // A start that fails earlier, or that never makes the node a member, leaves no record in the data directory.
     bool is_recording = false;
     const auto open_recorder = [&] {
@@ -416,6 +417,7 @@ class Daemon {
     };
     for (open_recorder(); !is_terminating_.load() && !node->failed(); open_recorder()) {
       unused_->TrackEmptyNode(IsEmptyNode(*node));
+      live_->FollowMemoryLimit(memory.limit_bytes());
       UpdateOptions(node, readiness->has_notified());
       readiness->Poll(node);
       quota_metrics_->Poll(node, clock_.MonoNs());

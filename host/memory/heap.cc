@@ -1,14 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/memory/heap.h"
 
-#include <fcntl.h>
 #include <malloc.h>
-#include <unistd.h>
 
 #include <algorithm>
-#include <array>
 #include <ctime>
-#include <sstream>
 #include <utility>
 
 namespace keyway {
@@ -33,23 +29,9 @@ uint64_t ReadCpuNs(clockid_t clock) {
 
 }  // namespace
 
-Heap::Heap() : statm_(open("/proc/self/statm", O_RDONLY | O_CLOEXEC)) {}
-
-Heap::~Heap() {
-  if (statm_ >= 0) close(statm_);
-}
-
-uint64_t Heap::ReadAnonymousBytes() const {
-  std::array<char, 160> text = {};
-  if (pread(statm_, text.data(), text.size() - 1, 0) <= 0) return 0;
-  uint64_t mapped_pages = 0, resident_pages = 0, shared_pages = 0;
-  std::istringstream(text.data()) >> mapped_pages >> resident_pages >> shared_pages;
-  return (resident_pages - std::min(resident_pages, shared_pages)) * static_cast<uint64_t>(getpagesize());
-}
-
 int64_t Heap::MeasureUnusedBytes() const {
   const struct mallinfo2 info = mallinfo2();
-  return static_cast<int64_t>(ReadAnonymousBytes()) - static_cast<int64_t>(info.uordblks + info.hblkhd);
+  return static_cast<int64_t>(ReadUse().anonymous_bytes) - static_cast<int64_t>(info.uordblks + info.hblkhd);
 }
 
 void Heap::MaybeTrim(uint64_t now_ns, bool is_urgent) {
@@ -63,7 +45,7 @@ void Heap::MaybeTrim(uint64_t now_ns, bool is_urgent) {
   const uint64_t begin_ns = ReadCpuNs(CLOCK_THREAD_CPUTIME_ID);
   const int64_t unused_bytes = MeasureUnusedBytes();
   const auto worthwhile_bytes =
-      std::max(kTrimmedBytesMin, static_cast<int64_t>(ReadAnonymousBytes() / kTrimmedPartMin));
+      std::max(kTrimmedBytesMin, static_cast<int64_t>(ReadUse().anonymous_bytes / kTrimmedPartMin));
   const bool trims = unused_bytes > unused_bytes_min_ + worthwhile_bytes;
   if (trims) malloc_trim(0);
   unused_bytes_min_ = trims ? MeasureUnusedBytes() : std::min(unused_bytes_min_, unused_bytes);

@@ -5,18 +5,14 @@
 
 #include <cstdint>
 
+#include "resources/limits.h"
+
 namespace keyway {
 
 // It belongs to one thread.
 class Heap {
  public:
-  Heap();
-  ~Heap();
-  Heap(const Heap&) = delete;
-  Heap& operator=(const Heap&) = delete;
-
-  // Returns the resident memory that no file backs, or 0 if /proc is not mounted.
-  [[nodiscard]] uint64_t ReadAnonymousBytes() const;
+  [[nodiscard]] resources::MemoryUse ReadUse() const { return meter_.Read(); }
   // Returns freed memory, if that is worthwhile. Other threads wait for the allocator meanwhile, so this takes a small
   // share of the time, and leaves a busy process alone unless `is_urgent`.
   void MaybeTrim(uint64_t now_ns, bool is_urgent);
@@ -25,7 +21,7 @@ class Heap {
   // Returns the resident memory that is not allocated.
   [[nodiscard]] int64_t MeasureUnusedBytes() const;
 
-  const int statm_;  // It stays open, because clients can use up the descriptors.
+  const resources::MemoryMeter meter_;
   uint64_t checked_ns_ = 0, checked_cpu_ns_ = 0;
   uint64_t next_ns_ = 0, next_urgent_ns_ = 0;
   int64_t unused_bytes_min_ = 0;  // Since the last trim. So much is fragmented, and cannot be returned.

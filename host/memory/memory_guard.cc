@@ -14,6 +14,7 @@ namespace keyway {
 namespace {
 
 constexpr std::chrono::milliseconds kMeasureInterval(100);
+constexpr uint64_t kMeasurementsPerLimitRead = 10;
 // Otherwise the shrinking of the caches would itself end the level, several times a second.
 constexpr uint64_t kShortNsMin = 5'000'000'000;
 constexpr uint64_t kRefusalWarningIntervalNs = 10'000'000'000;
@@ -26,8 +27,12 @@ MemoryGuard::MemoryGuard(uint64_t limit_bytes, core::Node* node, Clock* clock, L
       node_(node),
       clock_(clock),
       logger_(logger),
-      used_gauge_(metrics->Gauge("keyway_memory_used_bytes",
-                                 "Anonymous memory of this member, which counts against its memory limit.")),
+      limit_gauge_(metrics->Gauge("keyway_memory_limit_bytes", "Memory that this member can use.")),
+      reserved_gauge_(metrics->Gauge("keyway_memory_reserved_bytes",
+                                     "Memory that this member keeps free for deleting its keys.")),
+      used_gauge_(metrics->Gauge(
+          "keyway_memory_used_bytes",
+          "Anonymous and locked memory of this member, which counts against its memory limit.")),
       pressure_gauge_(
           metrics->Gauge("keyway_memory_pressure",
                          "0 normally, 1 while this member saves memory, and 2 while it also refuses "
@@ -48,18 +53,30 @@ MemoryGuard::~MemoryGuard() {
 
 void MemoryGuard::RunLoop() {
   pthread_setname_np(pthread_self(), "kw-memory");
-  for (bool is_stopped = false; !is_stopped;) {
+  for (uint64_t count = 0;; ++count) {
+    if (!is_limit_fixed_ && count % kMeasurementsPerLimitRead == 0) RereadLimit();
     Measure();
     std::unique_lock lock(mutex_);
-    is_stopped = stopped_.wait_for(lock, kMeasureInterval, [this] { return is_stopped_; });
+    ledger_.SetLimit(usable_bytes_);
+    if (stopped_.wait_for(lock, kMeasureInterval, [this] { return is_stopped_; })) return;
+  }
+}
+
+void MemoryGuard::RereadLimit() {
+  const uint64_t bytes = resources::ReadLimits(cgroups_).memory_bytes;
+  if (const uint64_t old_bytes = limit_bytes_.exchange(bytes); old_bytes != bytes) {
+    Log(logger_, KW_LOG_INFO, "memory_limit_changed", {{"old_bytes", old_bytes}, {"limit_bytes", bytes}});
+    short_until_ns_ = 0;
   }
 }
 
 void MemoryGuard::Measure() {
   const MemoryLevel previous = level();
   const auto measure = [&] {
-    used_bytes_ = heap_.ReadAnonymousBytes();
-    return ChooseMemoryLevel(previous, used_bytes_, key_count_.load(std::memory_order_relaxed), limit_bytes_);
+    const resources::MemoryUse use = heap_.ReadUse();
+    used_bytes_ = use.anonymous_bytes + use.locked_bytes;
+    usable_bytes_ = std::min(limit_bytes(), used_bytes_ + std::min(limit_bytes(), use.mappable_bytes));
+    return ChooseMemoryLevel(previous, used_bytes_, key_count_, usable_bytes_);
   };
   // No client is refused for memory that is only waiting to be returned.
   const uint64_t now_ns = clock_->MonoNs();
@@ -68,15 +85,19 @@ void MemoryGuard::Measure() {
   if (next >= MemoryLevel::kShort) short_until_ns_ = now_ns + kShortNsMin;
   if (now_ns < short_until_ns_) next = std::max(next, MemoryLevel::kShort);
   level_.store(next, std::memory_order_relaxed);
+  Set(limit_gauge_, static_cast<int64_t>(usable_bytes_.load()));
+  Set(reserved_gauge_, static_cast<int64_t>(reserved_bytes()));
   Set(used_gauge_, static_cast<int64_t>(used_bytes_.load()));
   Set(pressure_gauge_, (is_short() ? 1 : 0) + (next >= MemoryLevel::kCritical ? 1 : 0));
   if (is_short() == (previous >= MemoryLevel::kShort)) return;
   if (is_short()) {
     Log(logger_, KW_LOG_WARN, "memory_short",
-        {{"used_bytes", used_bytes_.load()}, {"limit_bytes", limit_bytes_}});
+        {{"used_bytes", used_bytes_.load()},
+         {"reserved_bytes", reserved_bytes()},
+         {"limit_bytes", usable_bytes_.load()}});
   } else {
     Log(logger_, KW_LOG_INFO, "memory_recovered",
-        {{"used_bytes", used_bytes_.load()}, {"limit_bytes", limit_bytes_}});
+        {{"used_bytes", used_bytes_.load()}, {"limit_bytes", usable_bytes_.load()}});
   }
 }
 
@@ -103,13 +124,15 @@ void MemoryGuard::Refuse(kw_request* request) {
     Log(logger_, KW_LOG_WARN, "memory_client_refused",
         {{"address", ToView(request->caller.address)},
          {"used_bytes", used_bytes_.load()},
-         {"limit_bytes", limit_bytes_}});
+         {"reserved_bytes", reserved_bytes()},
+         {"limit_bytes", usable_bytes_.load()}});
   }
-  node_->Refuse(request, {KW_RESOURCE_EXHAUSTED, KW_DETAIL_NOT_ADMITTED},
-                absl::StrCat("the member is near its memory limit (", used_bytes_.load() >> 20, " of ",
-                             limit_bytes_ >> 20,
-                             " MiB), and this client has added the most keys and leases. Delete keys, revoke "
-                             "leases and compact, or give the member more memory"));
+  node_->Refuse(
+      request, {KW_RESOURCE_EXHAUSTED, KW_DETAIL_NOT_ADMITTED},
+      absl::StrCat("the member is near its memory limit (", used_bytes_.load() >> 20, " MiB used and ",
+                   reserved_bytes() >> 20, " MiB reserved for deletes, of ", usable_bytes_.load() >> 20,
+                   " MiB), and this client has added the most keys and leases. Delete keys, revoke "
+                   "leases and compact, or give the member more memory"));
 }
 
 }  // namespace keyway

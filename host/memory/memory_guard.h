@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// MemoryGuard keeps a member within its memory limit. Its thread measures the anonymous memory ten times a second,
-// returns freed memory, and sets the level of memory_policy.h. Near the limit, it refuses new keys and leases before
-// they are proposed, so applying the log never depends on it.
+// MemoryGuard keeps a member within its memory limit. Its thread measures the anonymous and locked memory ten times a
+// second, rereads the limit every second, returns freed memory, and sets the level of memory_policy.h. Near the limit, it
+// refuses new keys and leases before they are proposed, so applying the log never depends on it.
 //
 // Below half of the limit, a batch of requests costs one atomic load. Above, it takes one mutex.
 #pragma once
@@ -36,6 +36,8 @@ class MemoryGuard {
   // [any] Returns whether requests must go through Admit().
   [[nodiscard]] bool is_counting() const { return level() >= MemoryLevel::kHalf; }
   [[nodiscard]] bool is_short() const { return level() >= MemoryLevel::kShort; }
+  // [any] Returns the current limit, which follows a resize of the container.
+  [[nodiscard]] uint64_t limit_bytes() const { return limit_bytes_; }
   // [any] Returns the requests that may go on, and completes the others with an error.
   std::vector<kw_request*> Admit(std::span<kw_request* const> requests);
   // [any]
@@ -44,15 +46,22 @@ class MemoryGuard {
  private:
   [[nodiscard]] MemoryLevel level() const { return level_.load(std::memory_order_relaxed); }
   void RunLoop();
+  [[nodiscard]] uint64_t reserved_bytes() const { return key_count_ * kDeleteReserveBytes; }
+  void RereadLimit();
   void Measure();
   // The caller holds the mutex.
   void Refuse(kw_request* request);
 
-  const uint64_t limit_bytes_;
+  const bool is_limit_fixed_ = resources::ReadMemoryLimitVariable().has_value();
+  const resources::Cgroups cgroups_;
+  std::atomic<uint64_t> limit_bytes_;
+  std::atomic<uint64_t> usable_bytes_ =
+      0;  // The limit, without the part of an rlimit that unused mappings take.
   core::Node* const node_;
   Clock* const clock_;
   Logger* const logger_;
-  uint64_t *const used_gauge_, *const pressure_gauge_, *const refused_counter_;
+  uint64_t *const limit_gauge_, *const reserved_gauge_, *const used_gauge_, *const pressure_gauge_,
+                                                                                *const refused_counter_;
   std::atomic<MemoryLevel> level_ = MemoryLevel::kPlenty;
   std::atomic<uint64_t> used_bytes_ = 0, key_count_ = 0;
   // These two belong to the guard's thread.

@@ -14,8 +14,6 @@ namespace {
 // The thresholds of the levels after kPlenty, in percent of the limit.
 constexpr std::array<uint64_t, 4> kLevelPercents = {50, 75, 85, 92};
 constexpr uint64_t kHysteresisPercent = 3;
-// Deleting a key adds a version to the index, and the compaction that follows lists both of its versions.
-constexpr uint64_t kDeleteReserveBytes = 24;
 constexpr uint64_t kVersionBytes = 32, kLeaseBytes = 128;
 
 // A client is refused only if it has added this part of the limit, and this part of what the largest client has.

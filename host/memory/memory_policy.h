@@ -21,6 +21,9 @@ enum class MemoryLevel : uint8_t {
   kExhausted,  // No connection of those clients may.
 };
 
+// Deleting a key adds a version to the index, and the compaction that follows lists both of its versions.
+inline constexpr uint64_t kDeleteReserveBytes = 24;
+
 // The use includes a reserve for deleting all `key_count` keys, so that the cleanup of a leak always fits. A level is
 // left only some way below its threshold.
 MemoryLevel ChooseMemoryLevel(MemoryLevel previous, uint64_t used_bytes, uint64_t key_count,
@@ -36,6 +39,7 @@ class GrowthLedger {
  public:
   explicit GrowthLedger(uint64_t limit_bytes) : limit_bytes_(limit_bytes) {}
 
+  void SetLimit(uint64_t limit_bytes) { limit_bytes_ = limit_bytes; }
   // Returns whether `caller` may add `bytes` at this level, and counts them if so.
   bool Admit(const kw_caller& caller, uint64_t bytes, MemoryLevel level);
 
@@ -44,7 +48,7 @@ class GrowthLedger {
 
   void Halve();
 
-  const uint64_t limit_bytes_;
+  uint64_t limit_bytes_;
   std::array<uint64_t, kSlots> clients_ = {}, connections_ = {};
   uint64_t client_bytes_max_ = 0;
   uint64_t added_bytes_ = 0;  // Since the counts were last halved.

@@ -92,7 +92,7 @@ TEST(MemoryPolicyTest, AfterARestartAClientAddsLittleBeforeItIsRefused) {
 
 TEST(MemoryPolicyTest, ALargeMachineGetsTheFullQueues) {
   const MemoryBudget budget = DeriveMemoryBudget(uint64_t{4} << 30);
-  EXPECT_EQ(budget.max_connections, 20'000U);
+  EXPECT_EQ(budget.handshake_slots, 16'384U);
   EXPECT_EQ(budget.unapplied_bytes, 256U << 20);
   EXPECT_EQ(budget.unstored_bytes, 64U << 20);
   EXPECT_EQ(budget.recent_changes_bytes, 16U << 20);

@@ -12,11 +12,23 @@
 #include "host/policy/space_guard.h"
 #include "kernel/base/executor.h"
 #include "kernel/state/key_prefix.h"
+#include "keyway/option.h"
+#include "text/duration_warning.h"
 
 namespace keyway::core {
 namespace {
 
 bool IsChecked(const Answer& answer) { return (answer.request().flags & KW_REQ_CHECKED) != 0; }
+
+// A duration is stored in lower case, a size in a unit of bytes, and text unchanged.
+std::optional<std::string> FindSettingWarning(const std::string& name, std::string_view given,
+                                              std::string_view stored) {
+  stored = stored.substr(0, stored.find('\n'));  // An authenticator's identity may follow.
+  int64_t ms = 0;
+  if (stored == given || kw_parse_duration(ToSlice(stored), &ms) == 0 || ms == 0) return std::nullopt;
+  const std::optional<std::string> warning = FindDurationWarning(given);
+  return warning ? std::optional(name + ": " + *warning) : std::nullopt;
+}
 
 void ProposeOrWarn(Service* service, Answer answer, const Warnings& warnings, Chosen chosen = {}) {
   if (warnings.empty() || !IsChecked(answer))
@@ -248,9 +260,16 @@ void RuleRequests::ProposeSetting(Answer answer, const std::string& error) {
                        absl::StrCat("the value is too long: shorten it by ",
                                     chosen.change.size() - KW_RULE_VALUE_BYTES_MAX, " bytes"));
   }
-  if (!IsChecked(answer)) return service_->proposals.Add(std::move(answer), std::move(chosen));
+  const std::optional<std::string> warning =
+      FindSettingWarning(name, ToView(change.rule.value), chosen.change);
+  if (!IsChecked(answer)) {
+    if (warning)
+      Log(service_->parts().self->logger, KW_LOG_WARN, "duration_ambiguous", {{"reason", *warning}});
+    return service_->proposals.Add(std::move(answer), std::move(chosen));
+  }
   CompareOptions(std::move(answer), maybe_settings_->PreviewOptions(settings_), after,
-                 [this, chosen](Answer compared, const Warnings& warnings) {
+                 [this, chosen, warning](Answer compared, Warnings warnings) {
+                   if (warning) warnings.push_back(*warning);
                    ProposeOrWarn(service_, std::move(compared), warnings, chosen);
                  });
 }

@@ -2,12 +2,15 @@
 #include "host/start/config_checks.h"
 
 #include <cstdio>
+#include <span>
 #include <string>
+#include <string_view>
 
 #include "host/data/data_swap.h"
 #include "host/data/master_keys.h"
 #include "host/start/start_policy.h"
 #include "kernel/config/deployment.h"
+#include "text/duration_warning.h"
 
 namespace keyway {
 
@@ -21,8 +24,34 @@ void CheckRestoreDirectories(const Config& config, const PluginSet& plugins,
        "[node] data_dir. Remove the `dir` options, or run `keywayctl snapshot restore` instead"});
 }
 
+std::vector<ConfigError> FindDurationWarnings(const Config& config, const PluginSet& plugins) {
+  std::vector<ConfigError> warnings;
+  const auto review = [&](const std::string& label, const Options& options,
+                          std::span<const kw_config_field> fields) {
+    for (const kw_config_field& field : fields) {
+      const Option* const option = options.Find(field.key);
+      if (option == nullptr || option->places.empty() ||
+          !std::string_view(field.type).starts_with("duration"))
+        continue;
+      if (const auto warning = FindDurationWarning(option->literal)) {
+        warnings.push_back({option->places.front(), label + "." + option->key + ": " + *warning});
+      }
+    }
+  };
+  for (const Config::KernelSection& section : config.kernel_sections) {
+    review(section.label, section.options, KernelFields(section.label));
+  }
+  const std::vector<Options> options = plugins.PluginOptions();
+  for (size_t i = 0; i < config.plugins.size(); ++i) {
+    const kw_descriptor& descriptor = plugins.DescriptorOf(i);
+    review(config.plugins[i].label, options[i], {descriptor.fields, descriptor.field_count});
+  }
+  return warnings;
+}
+
 void ReviewDeployment(const Config& config, const PluginSet& plugins, std::vector<ConfigError>* errors) {
-  std::vector<ConfigError> warnings = plugins.warnings();
+  std::vector<ConfigError> warnings = FindDurationWarnings(config, plugins);
+  warnings.insert(warnings.end(), plugins.warnings().begin(), plugins.warnings().end());
   CheckDeployment(config, plugins.ListenClientUrls(), errors, &warnings);
   CheckMasterKeyFile(config, errors);
   CheckStartFiles(config, errors, &warnings);

@@ -14,6 +14,9 @@ namespace keyway {
 void CheckRestoreDirectories(const Config& config, const PluginSet& plugins,
                              std::vector<ConfigError>* errors);
 
+// Returns a warning for each duration that may be meant as months. The plugins must have loaded without errors.
+std::vector<ConfigError> FindDurationWarnings(const Config& config, const PluginSet& plugins);
+
 // Adds the errors and prints the warnings that only --check-config looks for.
 void ReviewDeployment(const Config& config, const PluginSet& plugins, std::vector<ConfigError>* errors);
 

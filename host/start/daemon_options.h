@@ -3,6 +3,7 @@
 // The values of keywayd's flags.
 #pragma once
 
+#include <functional>
 #include <string>
 #include <vector>
 
@@ -22,6 +23,7 @@ struct DaemonOptions {
   bool ignores_cluster_settings = false;
   std::string log_level;  // From the flag. If it is empty, [node] log_level applies.
   LogFormat log_format = LogFormat::kConsole;
+  std::function<void()> on_started = [] {};  // Runs once the node has opened its data and its ports.
 };
 
 }  // namespace keyway

@@ -137,11 +137,13 @@ void CheckMemory(const MemberView& member, Diagnosis* diagnosis) {
   const double pressure = member.Metric("keyway_memory_pressure");
   const double used = member.Metric("keyway_memory_used_bytes");
   const double limit = member.Metric("keyway_memory_limit_bytes");
+  const double reserved = member.Metric("keyway_memory_reserved_bytes");
   if (used < 0 || limit <= 0 || (pressure < 1 && used <= limit)) return;
   diagnosis->Add(
       Cause::kMemoryExhausted, member.name(),
       std::string(used > limit ? "is above" : "is near") + " its memory limit: it uses " + ShowBytes(used) +
           " of " + ShowBytes(limit) +
+          (reserved > 0 ? " and reserves " + ShowBytes(reserved) + " for deleting keys" : "") +
           (pressure < 2 ? "" : ", and refuses the clients that add the most keys and leases"),
       "Look for a client that leaks with `keywayctl top`. Delete unneeded keys and compact, or give the "
       "member more memory. See /usr/share/doc/keyway/operate/runaway-client.md");

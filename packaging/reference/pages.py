@@ -94,7 +94,7 @@ def describe_default(owner: str, option: Option) -> str:
             "client_buffer_bytes",
             "stream_memory_bytes",
             "max_response_bytes",
-            "max_connections",
+            "handshake_slots",
         ),
         "storage-rocksdb": ("block_cache", "write_buffer", "max_open_files"),
     }

@@ -5,7 +5,10 @@ import base64
 import contextlib
 import http.client
 import json
+import pathlib
 import queue
+import re
+import resource
 import subprocess
 import urllib.request
 from collections.abc import Callable, Iterator
@@ -153,26 +156,64 @@ def test_a_sorted_list_above_the_budget_is_refused(make_node: Any) -> None:
         node.client.KV.Range(rpc.RangeRequest(**BLUE, sort_target="MOD", sort_order="DESCEND"))
 
 
-def test_a_memory_shortage_limits_connections_only_if_they_are_many(make_node: Any) -> None:
-    node = make_node(4)  # An idle member exceeds this limit. It allows 256 connections.
-    wait_until("memory is short", lambda: node.metric("keyway_memory_pressure") > 0, interval=0.1)
-    host, port = node.endpoint.rsplit(":", 1)
-
-    def is_served(stack: contextlib.ExitStack) -> bool:
-        connection = http.client.HTTPConnection(host, int(port), timeout=60)
+def open_connections(node: Any, count: int, stack: contextlib.ExitStack) -> None:
+    for _ in range(count):
+        connection = http.client.HTTPConnection(node.endpoint, timeout=60)
         stack.callback(connection.close)
-        try:
-            connection.request("GET", "/version")
-            return bool(connection.getresponse().read())
-        except ConnectionError:
-            return False
+        connection.request("GET", "/livez")
+        assert connection.getresponse().read().strip() == b"ok"
 
-    def is_one_more_refused() -> bool:
-        with contextlib.ExitStack() as stack:
-            return not is_served(stack)
 
+@measures_memory
+def test_connections_are_not_limited_while_memory_is_free(make_node: Any) -> None:
+    node = make_node(64)
     with contextlib.ExitStack() as held:
-        assert all(is_served(held) for _ in range(100))
-        for _ in range(40):
-            is_served(held)
-        wait_until("a connection is refused", is_one_more_refused, interval=0.1)
+        open_connections(node, 700, held)
+        assert node.metric("keyway_client_connections_refused_total") == 0
+
+
+def test_a_memory_shortage_bounds_connections_but_admits_probes_and_doctor(make_node: Any) -> None:
+    node = make_node(
+        4
+    )  # An idle member exceeds this limit. It has 128 permanent places, and 128 temporary ones.
+    wait_until("memory is short", lambda: node.metric("keyway_memory_pressure") > 0, interval=0.1)
+    with contextlib.ExitStack() as held:
+        open_connections(node, 240, held)
+        assert node.metric("keyway_client_connections_refused_total") == 0
+
+        def is_one_displaced() -> bool:
+            open_connections(node, 20, held)
+            return bool(node.metric("keyway_client_connections_refused_total") > 0)
+
+        wait_until("a connection is displaced", is_one_displaced, interval=0.05)
+        command = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "doctor"]
+        doctor = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+        assert "is above its memory limit" in doctor.stdout
+
+
+@measures_memory
+@pytest.mark.slow
+def test_the_guard_and_the_defaults_follow_a_changed_limit(make_cluster: Any) -> None:
+    """An rlimit stands in for the container's limit, because changing it needs no privileges."""
+    node = make_cluster(1, start=False, of="keyway", storage="lmdb", check="cheap", tls="0").one
+    node.wrapper = ["env", "KEYWAY_MEMORY_LIMIT="]
+    node.start().wait_ready()
+    initial_bytes = node.metric("keyway_memory_limit_bytes")
+    status = pathlib.Path(f"/proc/{node.pid}/status").read_text()
+    limit_mib = (int(re.findall(r"VmData:\s+(\d+)", status)[0]) >> 10) + 100
+
+    original = resource.getrlimit(resource.RLIMIT_DATA)
+    resource.prlimit(node.pid, resource.RLIMIT_DATA, (limit_mib << 20, original[1]))
+    lowered = rf"api-etcd.max_response_bytes old=\S+ new={limit_mib // 4}MiB"
+    wait_until("the defaults are lowered", lambda: re.search(lowered, node.log()))
+    assert node.metric("keyway_memory_limit_bytes") < 140 << 20  # Unused mappings take the rest.
+    with pytest.raises(grpc.RpcError, match="MiB reserved for deletes"):
+        for number in range(20_000):
+            node.client.put(b"%05d" % number + bytes(8000), b"")
+
+    resource.prlimit(node.pid, resource.RLIMIT_DATA, original)
+    raised = f"api-etcd.stream_memory_bytes old={limit_mib // 4}MiB"
+    wait_until("the defaults are raised", lambda: raised in node.log())
+    wait_until("the pressure ends", lambda: node.metric("keyway_memory_pressure") == 0)
+    assert node.metric("keyway_memory_limit_bytes") == initial_bytes
+    node.client.put(b"more", b"v")
