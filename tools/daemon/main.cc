@@ -16,9 +16,9 @@
 #include <string_view>
 #include <vector>
 
-#include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
 #include "host/common/machine_defaults.h"
+#include "host/common/start_undo.h"
 #include "host/member/daemon.h"
 #include "host/system/real_clock.h"
 #include "tools/daemon/signals.h"
@@ -52,8 +52,9 @@ bool ReadIgnoreVariable(keyway::DaemonOptions* options) {
   return false;
 }
 
-int Main(int argc, char** argv) {
+int Main(int argc, char** argv, keyway::StartUndo* undo) {
   keyway::DaemonOptions options;
+  options.on_started = [undo] { undo->Confirm(); };
   CLI::App app("Run one node of a Keyway cluster. Options are in the configuration file, which SIGHUP reloads.",
                "keywayd");
   bool print_version = false;
@@ -131,17 +132,9 @@ void LogFatalLine(int code) {
   }
 }
 
-// Removes the launcher's files after a failed first start, because scripts take them for a member's data. The first line
-// of `list` is the store's directory. If that exists, nothing is removed.
-void UndoLauncher(const std::string& list) {
-  const std::vector<std::string> paths = absl::StrSplit(list, '\n');
-  if (access(paths[0].c_str(), F_OK) == 0 || errno != ENOENT) return;
-  for (size_t i = 1; i < paths.size(); ++i) (void)std::remove(paths[i].c_str());
-}
-
 // The program `etcd` keeps its own command line when it becomes keywayd, because scripts find etcd by its process name
 // and its flags. It passes keywayd's arguments in the environment instead.
-int MainOfLauncher(const char* program) {
+int MainOfLauncher(const char* program, keyway::StartUndo* undo) {
   std::string words[] = {"keywayd", "--config=", "--log-format=", "--log-level="};
   size_t count = 1;
   for (const char* name :
@@ -154,12 +147,9 @@ int MainOfLauncher(const char* program) {
   const char* const slash = std::strrchr(program, '/');
   prctl(PR_SET_NAME, slash == nullptr ? program : slash + 1);
   char* arguments[] = {words[0].data(), words[1].data(), words[2].data(), words[3].data(), nullptr};
-  const char* const undo = std::getenv("KEYWAY_LAUNCHER_UNDO");
-  const std::string undo_list = undo == nullptr ? "" : undo;
-  unsetenv("KEYWAY_LAUNCHER_UNDO");
-  const int code = Main(static_cast<int>(count), arguments);
+  const int code = Main(static_cast<int>(count), arguments, undo);
   if (code == keyway::kExitOk || code == keyway::kRestartInPlace) return code;
-  UndoLauncher(undo_list);
+  undo->Undo();  // A script may act on the next line.
   if (words[2] == "--log-format=json") LogFatalLine(code);
   return code;
 }
@@ -187,9 +177,13 @@ int main(int argc, char** argv) {
   keyway::BlockSignals();
   keyway::RegisterStaticPlugins();
   umask(077);  // Plugins write what all clients store; not each of them chooses the mode of its files.
+  keyway::StartUndo undo = keyway::StartUndo::Import();
   std::vector<char*> environment;
   for (char** variable = environ; *variable != nullptr; ++variable) environment.push_back(*variable);
-  int code = std::getenv("KEYWAY_LAUNCHER_CONFIG") != nullptr ? MainOfLauncher(argv[0]) : Main(argc, argv);
+  int code = std::getenv("KEYWAY_LAUNCHER_CONFIG") != nullptr ? MainOfLauncher(argv[0], &undo)
+                                                              : Main(argc, argv, &undo);
+  if (code == keyway::kRestartInPlace) undo.Confirm();
+  undo.Undo();
   std::fflush(nullptr);
   if (code == keyway::kRestartInPlace) code = RestartInPlace(argv, environment);
   // Libraries are never unloaded, and their static destructors have nothing to save.

@@ -103,19 +103,39 @@ void LeaveOutPasswords(Draft* draft, const BaseConfig& base) {
   if (draft->toml.FindBase("auth-password") != nullptr) return;
   if (base.Find("auth") == nullptr && base.HasPlugin("auth-password")) return;
   draft->toml.Remove("auth-password");
+  const auto own = std::ranges::find_if(base.sections, [](const base_config::Section& section) {
+    return section.name == "auth" && !section.is_shipped;
+  });
+  if (own != base.sections.end() && base.HasPlugin("auth-password")) {
+    draft->settings.warnings.push_back(
+        "password logins are off, because " + own->file +
+        " has [[auth]] sections but none for auth-password. Add one if users log in with passwords");
+  }
   for (const std::string_view flag : {"auth-token", "auth-token-ttl", "bcrypt-cost"}) {
     if (!draft->settings.IsGiven(flag)) continue;
     draft->Warn(flag, "no effect: the base configuration has no [[auth]] section for auth-password");
   }
 }
 
-void WarnOfOverriddenSecurity(Draft* draft) {
-  for (const std::string_view name : {"auth-password", "auth-mtls"}) {
-    const base_config::Section* const section = draft->toml.FindBase(name);
-    if (section == nullptr) continue;
-    for (const base_config::Option& option : section->options) {
-      if (draft->toml.Get(name, option.key) == option.literal) continue;
-      draft->settings.warnings.push_back(option.key + " of " + std::string(name) + " in " + section->file +
+// The launcher rewrites an adopted option in its own form, so only the flag's value shows whether the option applies.
+bool IsOverridden(const Draft& draft, std::string_view name, const base_config::Option& option) {
+  for (const auto& [flag, section, key] : kAdoptedOptions) {
+    if (section == name && key == option.key) return draft.settings.Value(flag) != Join(option.texts, ',');
+  }
+  if (name == "cluster.members") return !draft.Source("initial-cluster").starts_with("[cluster.members]");
+  const bool is_nested = option.key != KeyToml(option.name);  // No flag sets such an option.
+  return !is_nested && draft.toml.Get(name, option.name) != option.literal;
+}
+
+// A shipped configuration only provides defaults, so only its security options are worth a warning.
+void WarnOfOverriddenOptions(Draft* draft, const BaseConfig& base) {
+  for (const base_config::Section& section : base.sections) {
+    const std::string_view name = draft->toml.NameOf(section);
+    if (name.empty() || (section.is_shipped && section.name != "auth")) continue;
+    for (const base_config::Option& option : section.options) {
+      if (!IsOverridden(*draft, name, option)) continue;
+      draft->settings.warnings.push_back(option.key + " of " + std::string(name) + " in " + section.file +
+                                         ":" + std::to_string(option.line) +
                                          ": ignored: a flag takes precedence");
     }
   }
@@ -162,7 +182,7 @@ void UnsetOverriddenOptions(Draft* draft) {
 
 void FitToBase(Draft* draft, const BaseConfig& base) {
   LeaveOutPasswords(draft, base);
-  WarnOfOverriddenSecurity(draft);
+  WarnOfOverriddenOptions(draft, base);
   for (const auto& [section, plugin] :
        {std::pair("metrics", "metrics-prometheus"), std::pair("transport", "transport-tcp")}) {
     if (draft->toml.FindBase(section) == nullptr && !base.HasPlugin(plugin)) draft->toml.Remove(section);

@@ -74,7 +74,9 @@ TEST_F(BaseFile, AGivenFlagWinsEvenWithItsDefaultValue) {
   EXPECT_TRUE(
       Has({"level = \"off\"", "revisions_kept = 9", "txn_ops_max = 500", "\"9s\"", "\"500ms\""}, {"cheap"}));
   Translate(base, {"--max-txn-ops=128", "--auto-compaction-retention=1"});
-  EXPECT_TRUE(Has({"history_kept"}, {"revisions_kept", "txn_ops_max"}));
+  EXPECT_TRUE(Has(
+      {"history_kept", "revisions_kept of compaction in ", "base.toml:4: ignored", "txn_ops_max of limits"},
+      {"revisions_kept =", "txn_ops_max =", "of raft"}));
 }
 
 TEST_F(BaseFile, ASectionWithoutAPluginKeepsTheShippedOne) {
@@ -93,9 +95,11 @@ members = {"a.b" = "http://10.0.0.1:1", c = "http://10.0.0.2:1"}
 )";
   Translate(base, {});
   EXPECT_TRUE(
-      Has({"\"/d\"", "token = \"t\"", "\"a.b\" = [", "c = [", "listen_urls = [\"http://10.0.0.1:1\"]"}));
+      Has({"\"/d\"", "token = \"t\"", "\"a.b\" = [", "c = [", "listen_urls = [\"http://10.0.0.1:1\"]"},
+          {"ignored"}));
   Translate(base, {"--name=x", "--initial-cluster=x=http://10.0.0.3:1"});
-  EXPECT_TRUE(Has({"name = \"x\"", "x = ["}, {"10.0.0.1", "10.0.0.2"}));
+  EXPECT_TRUE(
+      Has({"name = \"x\"", "x = [", "name of node", "c of cluster.members"}, {"10.0.0.1", "10.0.0.2"}));
 }
 
 TEST_F(BaseFile, WorksBesideEtcdsFileByFlagOrVariable) {
@@ -109,7 +113,8 @@ TEST_F(BaseFile, WorksBesideEtcdsFileByFlagOrVariable) {
 TEST_F(BaseFile, ListsKeepTheirOrderAndGainNoPasswordLogin) {
   Translate("[[auth]]\nplugin = 'z'\n[[auth]]\nplugin = 'y'\n[[api]]\nplugin = 'other'\nlisten = ['a']\n",
             {"--bcrypt-cost=12"});
-  EXPECT_TRUE(Has({"\"z\"", "\"y\"", "listen = [\"a\"]", "\"api-etcd\"", "--bcrypt-cost: no effect"},
+  EXPECT_TRUE(Has({"\"z\"", "\"y\"", "listen = [\"a\"]", "\"api-etcd\"", "password logins are off",
+                   "--bcrypt-cost: no effect"},
                   {"\"auth-password\""}));
   Translate("[auth]\nthreads = 7\n", {"--bcrypt-cost=12"});
   EXPECT_TRUE(Has({"[[auth]]\nthreads = 7", "bcrypt_cost = 12"}, {"\"auth-password\""}));
@@ -136,8 +141,9 @@ TEST_F(BaseFile, OtherPluginsGetNoOptionsThatTheyLack) {
   Translate(
       "[storage]\nplugin = 'storage-rocksdb'\n[storage.wrapper]\nplugin = 'w'\n[transport]\nplugin = 'own'\n",
       {"--memory-mlock", "--raft-read-timeout=50s", "--peer-cert-file=c", "--peer-key-file=k"});
-  EXPECT_TRUE(Has({"wrapper.plugin = \"w\"", "--memory-mlock: no effect", "--raft-read-timeout: no effect"},
-                  {"locked_bytes", "token_file", "keepalive_interval", "peer_name_check", "transport-tcp"}));
+  EXPECT_TRUE(Has(
+      {"wrapper.plugin = \"w\"", "--memory-mlock: no effect", "--raft-read-timeout: no effect"},
+      {"locked_bytes", "token_file", "keepalive_interval", "peer_name_check", "transport-tcp", "ignored"}));
 }
 
 TEST_F(BaseFile, FaultsNameTheFile) {

@@ -398,7 +398,7 @@ Failure MakePlan(Settings* settings, const Outside& outside, Plan* out) {
   TakeMembers(&draft, outside);
   TakeTls(&draft);
   FitToBase(&draft, outside.base);
-  out->toml = draft.toml.Text();
+  out->toml = draft.toml.Text(&out->base_lines);
   return draft.failure;
 }
 

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -52,6 +53,8 @@ struct History {
 
 struct Plan {
   std::string toml;  // keyway.toml
+  // "FILE:LINE" for each line number of `toml` that comes from the base.
+  std::map<int64_t, std::string> base_lines;
   std::string data_dir;
   std::vector<SelfSigned> certificates;
   InitialCluster initial_cluster;

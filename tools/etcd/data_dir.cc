@@ -2,6 +2,7 @@
 #include "data_dir.h"
 
 #include <fcntl.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -143,8 +144,22 @@ void DataDir::ActAsOwner() const {
   if (!owner.path.empty() && !owner.is_doubtful) CreateFilesAsOwnerOf(owner.path);
 }
 
+// keywayd would refuse too, but only after this program had replaced the running member's files.
+std::string DataDir::CheckUnused() const {
+  for (const std::string& directory : {store_dir_, wal_dir_.empty() ? path_ + "/log" : wal_dir_}) {
+    const std::string lock = directory + "/LOCK";
+    const int file = ::open(lock.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOFOLLOW);
+    if (file < 0) continue;
+    const bool is_locked = ::flock(file, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK;
+    ::close(file);
+    if (is_locked) return lock + ": locked: another process uses this directory. Stop that process first";
+  }
+  return "";
+}
+
 std::string DataDir::Check() const {
   if (const std::string fault = CheckLinks(); !fault.empty()) return fault;
+  if (const std::string fault = CheckUnused(); !fault.empty()) return fault;
   if (HasEtcdSnapshot(path_ + "/member/snap") || HasEtcdWal(path_ + "/member/wal")) {
     return path_ +
            " holds the data of an etcd, which Keyway does not open or change. To import it, choose another "
@@ -202,10 +217,20 @@ std::string DataDir::CheckPlaces(const base_config::BaseConfig& base) const {
   return "";
 }
 
-std::string DataDir::Prepare(const Plan& plan) {
-  for (const std::string& path : {ConfigPath(), path_ + "/fixtures", path_}) {
-    if (!Exists(path)) created_.push_back(path);
+void DataDir::SaveForUndo(const Plan& plan) {
+  for (const char* name : {"", kExpectedStampsFile, "/member", kMemberStampFile, kInitialClusterFile,
+                           kDnsFile, kPlacesFile, "/fixtures"}) {
+    undo_.Save(path_ + name);
   }
+  undo_.Save(ConfigPath());
+  if (!history_.is_initialized) undo_.Save(path_ + "/" + kTokenFile);
+  for (const SelfSigned& certificate : plan.certificates) {
+    for (const char* name : {"", "/cert.pem", "/key.pem", "/ca.pem"}) undo_.Save(certificate.folder + name);
+  }
+}
+
+std::string DataDir::Prepare(const Plan& plan) {
+  SaveForUndo(plan);
   std::string error = MakeDirectory(path_);
   std::error_code ignored;
   if (!history_.is_initialized) {  // These would tie a new member to the cluster of an earlier attempt.
@@ -218,24 +243,12 @@ std::string DataDir::Prepare(const Plan& plan) {
     if (error.empty()) error = MakeCertificate(certificate);
   }
   if (!error.empty()) return error;
-  return WriteText(ConfigPath(),
-                   "# Generated from etcd's flags at every start. Changes to this file are lost.\n"
-                   "# See /usr/share/doc/keyway/start/etcd-drop-in.md.\n" +
-                       plan.toml);
+  return WriteText(ConfigPath(), std::string(kConfigHeader) + plan.toml);
 }
 
-void DataDir::Rollback() const {
-  std::error_code ignored;
-  for (const std::string& path : created_) {
-    if (path == path_) {
-      fs::remove(path, ignored);  // This fails if another process has put something there.
-    } else {
-      fs::remove_all(path, ignored);
-    }
-  }
-}
-
-std::string DataDir::Commit(const Plan& plan) const {
+std::string DataDir::Commit(const Plan& plan) {
+  undo_.RemoveFirst(path_ +
+                    kExpectedStampsFile);  // A crash during the undo must not leave stamps that differ.
   if (!plan.from_dns.members.empty() && !Remember(plan.from_dns, path_ + kDnsFile)) {
     return "cannot write " + path_ + kDnsFile + ": " + std::strerror(errno);
   }
@@ -250,7 +263,11 @@ std::string DataDir::Commit(const Plan& plan) const {
                       fs::absolute(store_dir_, ignored).string() + "\n" +
                           (base_file_.empty() ? "" : fs::absolute(base_file_, ignored).string()) + "\n");
   }
-  return error.empty() ? RenewStamp() : error;
+  if (error.empty()) error = RenewStamp();
+  if (!error.empty()) return error;
+  if (!history_.is_initialized) undo_.SetNewStore(store_dir_);
+  undo_.Export();
+  return "";
 }
 
 std::string DataDir::RenewStamp() const {
@@ -270,25 +287,6 @@ std::string DataDir::RenewStamp() const {
   return error.empty()
              ? WriteText(path_ + kExpectedStampsFile, stamp + Join(IdentitiesIn(path_), '\n') + "\n")
              : error;
-}
-
-std::vector<std::string> DataDir::UndoList() const {
-  if (history_.is_initialized) return {};
-  std::vector<std::string> paths = {store_dir_};
-  for (const char* name :
-       {kMemberStampFile, "/member", kExpectedStampsFile, kInitialClusterFile, kDnsFile, kPlacesFile}) {
-    paths.push_back(path_ + name);
-  }
-  for (const std::string& path : created_) {
-    std::vector<std::string> tree = {path};
-    std::error_code failure;
-    for (fs::recursive_directory_iterator it(path, failure), end; path != path_ && !failure && it != end;
-         it.increment(failure)) {
-      tree.push_back(it->path());
-    }
-    paths.insert(paths.end(), tree.rbegin(), tree.rend());
-  }
-  return paths;
 }
 
 }  // namespace keyway::etcd_flags

@@ -19,11 +19,18 @@
 #pragma once
 
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "config.h"
+#include "host/common/start_undo.h"
 
 namespace keyway::etcd_flags {
+
+// The lines that precede Plan::toml in keyway.toml.
+inline constexpr std::string_view kConfigHeader =
+    "# Generated from etcd's flags at every start. Changes to this file are lost.\n"
+    "# See /usr/share/doc/keyway/start/etcd-drop-in.md.\n";
 
 // Methods that return a string return an error message, or an empty string on success.
 class DataDir {
@@ -34,7 +41,8 @@ class DataDir {
   const History& history() const { return history_; }
   std::string ConfigPath() const { return path_ + "/keyway.toml"; }
 
-  // Refuses the data of a real etcd, data whose member/ directory was removed or replaced, and links planted for root.
+  // Refuses data that is in use, the data of a real etcd, data whose member/ directory was removed or replaced, and
+  // links planted for root.
   std::string Check() const;
   // Refuses a start that lacks the base file of the last one, or that would create a store although the member has one.
   std::string CheckPlaces(const base_config::BaseConfig& base) const;
@@ -42,16 +50,15 @@ class DataDir {
   void ActAsOwner() const;
   // Creates the directory and writes the certificates and keyway.toml.
   std::string Prepare(const Plan& plan);
-  // Records the start. This is the last step before keywayd runs.
-  std::string Commit(const Plan& plan) const;
-  // Removes the files that Prepare() created.
-  void Rollback() const;
-  // Returns nothing unless this is a first start. Then it returns the store's directory, followed by the paths that keywayd
-  // removes, in order, if it fails without leaving a store.
-  std::vector<std::string> UndoList() const;
+  // Records the start, and lets keywayd undo it. This is the last step before keywayd runs.
+  std::string Commit(const Plan& plan);
+  // Takes back Prepare() and Commit().
+  void Rollback() { undo_.Undo(); }
 
  private:
   std::string CheckLinks() const;
+  std::string CheckUnused() const;
+  void SaveForUndo(const Plan& plan);
   std::string RenewStamp() const;
 
   const std::string path_;
@@ -59,7 +66,7 @@ class DataDir {
   const std::string wal_dir_;
   const std::string base_file_;
   History history_;
-  std::vector<std::string> created_;
+  StartUndo undo_;
 };
 
 }  // namespace keyway::etcd_flags

@@ -57,7 +57,7 @@ struct Draft {
 
 // Removes the base's values of the options that a given flag decides. It is the first step; in base_file.cc.
 void UnsetOverriddenOptions(Draft* draft);
-// Removes the default sections that do not suit the base, and reports overridden security options. It is the last step.
+// Removes the default sections that do not suit the base, and reports overridden options. It is the last step.
 void FitToBase(Draft* draft, const base_config::BaseConfig& base);
 // Sets [cluster] and the peer listeners; in members.cc.
 void TakeMembers(Draft* draft, const Outside& outside);

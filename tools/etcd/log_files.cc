@@ -178,7 +178,7 @@ std::string LogOutputs::Open(const std::vector<std::string>& names, bool creates
     if (std::error_code ignored; creates_directories) {
       std::filesystem::create_directories(std::filesystem::path(name).parent_path(), ignored);
     }
-    const int fd = open(name.c_str(), O_WRONLY | O_CREAT | O_APPEND, 0600);
+    const int fd = open(name.c_str(), O_WRONLY | O_CREAT | O_APPEND, 0666);
     if (fd < 0) {
       const std::string error = "cannot open --log-outputs " + name + ": " + std::strerror(errno);
       if (opened.empty()) return error;

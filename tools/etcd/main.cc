@@ -32,6 +32,7 @@ namespace keyway::etcd_flags {
 namespace {
 
 constexpr char kDefaultEtcdVersion[] = "3.7.1";  // As api-etcd's option etcd_version.
+constexpr mode_t kPrivateUmask = 077;
 
 int Fail(const std::string& text, int exit_code = 1) {
   std::fprintf(stderr, "etcd (Keyway): %s\n", text.c_str());
@@ -77,7 +78,7 @@ void PrintHelp() {
       "Runs a Keyway node that is configured with etcd's flags, environment variables (ETCD_NAME for --name) "
       "or\n"
       "configuration file. Each flag is listed with etcd's default.\n"
-      "  --print-config\n    Prints the equivalent keyway.toml and exits.\n");
+      "  --print-config\n    Prints the equivalent keyway.toml, checks the base file, and exits.\n");
   for (const Flag& flag : AllFlags()) {
     if (IsRemoved(flag.name)) continue;
     std::string text(flag.text);
@@ -120,21 +121,58 @@ int BecomeNode(const Plan& plan, const DataDir& data_dir, char** argv) {
     setenv("KEYWAY_LAUNCHER_CONFIG", config.c_str(), 1);
     setenv("KEYWAY_LAUNCHER_LOG_LEVEL", plan.log_level.c_str(), 1);
     setenv("KEYWAY_LAUNCHER_LOG_FORMAT", plan.log_format.c_str(), 1);
-    if (config.find('\n') == std::string::npos)
-      setenv("KEYWAY_LAUNCHER_UNDO", Join(data_dir.UndoList(), '\n').c_str(), 1);
     execv(program.c_str(), argv);
   }
   return Fail("cannot run " + program + ": " + std::strerror(errno));
 }
 
-// Lets keywayd check the configuration, so that a mistake is found before the member registers or writes anything.
-Failure CheckConfig(const std::string& config) {
-  const ProgramResult result =
-      RunSibling("keywayd", {"--check-config", "--config", config}, CurrentEnvironment());
-  if (result.exit_code == 0) return {};
-  return {std::max(result.exit_code, 1),
+struct ConfigReview {
+  int exit_code = 0;
+  std::string report;       // The errors and warnings, one on each line.
+  std::string base_report;  // Those of them that concern a line of the base.
+  bool has_base_error = false;
+};
+
+// Lets keywayd check the configuration in `path`, which may be its standard input. Positions in the base replace those in
+// the generated file.
+ConfigReview ReviewConfig(const Plan& plan, const std::string& path) {
+  const ProgramResult result = RunSibling("keywayd", {"--check-config", "--config", path},
+                                          CurrentEnvironment(), std::string(kConfigHeader) + plan.toml);
+  ConfigReview review;
+  review.exit_code = result.exit_code < 0 ? 1 : result.exit_code;
+  for (std::string line : Split(result.errors, '\n')) {  // PATH:LINE:COLUMN: [warning: ]TEXT
+    const int64_t number = line.starts_with(path + ":") ? std::atoll(&line[path.size() + 1]) : 0;
+    const auto origin = plan.base_lines.find(number - std::ranges::count(kConfigHeader, '\n'));
+    if (origin != plan.base_lines.end()) {
+      line.erase(0, line.find(": ", path.size()));
+      if (!line.starts_with(": warning: ")) review.has_base_error = true;
+      review.base_report += line.insert(0, origin->second) + "\n";
+    }
+    review.report += line + "\n";
+  }
+  return review;
+}
+
+// Finds a mistake before a new member registers anywhere. An existing member is stopped only by a mistake in its base,
+// because the check also requires files that only a first start reads.
+Failure CheckConfig(const Plan& plan, const DataDir& data_dir) {
+  const bool is_new = !data_dir.history().is_initialized;
+  if (!is_new && plan.base_lines.empty()) return {};
+  const ConfigReview review = ReviewConfig(plan, data_dir.ConfigPath());
+  if (!is_new && !review.has_base_error) return {};
+  return {review.exit_code,
           "keywayd rejects the configuration that these flags produce (--print-config shows it):\n" +
-              std::string(TrimSpace(result.errors))};
+              std::string(TrimSpace(review.report))};
+}
+
+// As in etcd, a new log file follows the user's umask unless it is rotated.
+std::string OpenLog(const Plan& plan, mode_t user_umask, LogOutputs* log,
+                    std::vector<std::string>* warnings) {
+  const bool rotates = plan.log_rotation.has_value();
+  if (!rotates) umask(user_umask);
+  std::string error = log->Open(plan.log_outputs, /*creates_directories=*/rotates, warnings);
+  umask(kPrivateUmask);
+  return error;
 }
 
 // Waits for the other initial members, and makes `plan` again with all of them.
@@ -154,14 +192,13 @@ Failure AskDiscoveryService(Settings settings, const Outside& outside, const Log
   return MakePlan(&settings, outside, plan);
 }
 
-Failure PrepareStart(const Settings& settings, const Outside& outside, DataDir* data_dir, LogOutputs* log,
-                     Plan* plan) {
+Failure PrepareStart(const Settings& settings, const Outside& outside, mode_t user_umask, DataDir* data_dir,
+                     LogOutputs* log, Plan* plan) {
   const auto failure_of = [](const std::string& error) { return Failure{error.empty() ? 0 : 1, error}; };
   std::vector<std::string> warnings = settings.warnings;
   Failure failure = failure_of(data_dir->Prepare(*plan));
-  if (failure.exit_code == 0 && !outside.history.is_initialized)
-    failure = CheckConfig(data_dir->ConfigPath());
-  if (failure.exit_code == 0) failure = failure_of(log->Open(plan->log_outputs, /*creates_directories=*/plan->log_rotation.has_value(), &warnings));
+  if (failure.exit_code == 0) failure = CheckConfig(*plan, *data_dir);
+  if (failure.exit_code == 0) failure = failure_of(OpenLog(*plan, user_umask, log, &warnings));
   if (failure.exit_code != 0) return failure;
   for (const std::string& text : warnings) Warn(text, plan->log_format == "json", *log);
   if (plan->needs_discovery_service) {
@@ -179,7 +216,12 @@ int PrintConfig(const Settings& settings, const Plan& plan) {
   }
   for (const std::string& text : settings.warnings) Warn(text, false, {});
   std::fputs(plan.toml.c_str() + 1, stdout);  // Without the empty line before the first section.
-  return std::fflush(stdout) == 0 ? 0 : 1;
+  if (std::fflush(stdout) != 0) return 1;
+  if (settings.Value("base-config").empty()) return 0;
+  // The flags may name files that do not exist yet, so only the base is judged.
+  const ConfigReview review = ReviewConfig(plan, "/proc/self/fd/0");
+  std::fputs(review.base_report.c_str(), stderr);
+  return review.has_base_error ? review.exit_code : 0;
 }
 
 // keywayd runs this after each rotation.
@@ -191,6 +233,7 @@ int TidyLogs(const std::string& path, const std::string& settings) {
 }
 
 int Main(int argc, char** argv) {
+  const mode_t user_umask = umask(kPrivateUmask);
   const std::vector<std::string> arguments(argv + 1, argv + argc);
   if (arguments.size() == 3 && arguments[0] == kTidyLogsFlag) return TidyLogs(arguments[1], arguments[2]);
   MaskSecretArguments(argc, argv);
@@ -229,13 +272,15 @@ int Main(int argc, char** argv) {
   if (failure.exit_code != 0) return FailStart(settings, failure);
   if (settings.wants_config) return PrintConfig(settings, plan);
   LogOutputs log;
-  failure = PrepareStart(settings, outside, &data_dir, &log, &plan);
+  failure = PrepareStart(settings, outside, user_umask, &data_dir, &log, &plan);
   if (failure.exit_code != 0) {
     data_dir.Rollback();
     return FailStart(settings, failure, log);
   }
   log.Export(plan.log_rotation ? &*plan.log_rotation : nullptr);
-  return BecomeNode(plan, data_dir, argv);
+  const int exit_code = BecomeNode(plan, data_dir, argv);
+  data_dir.Rollback();
+  return exit_code;
 }
 
 }  // namespace
@@ -246,7 +291,6 @@ int main(int argc, char** argv) {
     return keyway::etcd_flags::RunEntryPoint({argv + 1, argv + argc});
   }
   keyway::etcd_flags::EnterEtcdVolume();
-  umask(077);
   // As process 1 of a container, this program would otherwise ignore these signals while it waits for discovery.
   for (const int number : {SIGTERM, SIGINT}) std::signal(number, [](int) { _exit(0); });
   return keyway::etcd_flags::Main(argc, argv);

@@ -2,6 +2,7 @@
 #include "subprocess.h"
 
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -42,22 +43,25 @@ std::vector<std::string> CurrentEnvironment() {
 }
 
 ProgramResult RunSibling(const std::string& program, std::vector<std::string> arguments,
-                         std::vector<std::string> environment) {
+                         std::vector<std::string> environment, const std::string& input) {
   const std::string path = SiblingPath(program);
   arguments.insert(arguments.begin(), program);
   std::signal(SIGCHLD, SIG_DFL);  // An inherited SIG_IGN would discard the exit status.
   const int output = memfd_create("output", MFD_CLOEXEC), errors = memfd_create("errors", MFD_CLOEXEC);
-  int failure = output < 0 || errors < 0 ? errno : 0;
+  const int input_file = memfd_create("input", MFD_CLOEXEC);
+  int failure = output < 0 || errors < 0 || pwrite(input_file, input.data(), input.size(), 0) < 0 ? errno : 0;
+  fchmod(input_file, 0600);  // keywayd checks a file that the owner of the data can read as that user.
   pid_t pid = 0;
   if (failure == 0) {
     const SpawnOptions options = {.program = path,
                                   .variables = std::move(environment),
                                   .inherits_environment = false,
-                                  .input = SpawnOptions::kNullDevice,
+                                  .input = input_file,
                                   .output = output,
                                   .errors = errors};
     failure = SpawnProcess(arguments, options, &pid);
   }
+  close(input_file);
   int status = 0;
   while (failure == 0 && waitpid(pid, &status, 0) < 0) failure = errno == EINTR ? 0 : errno;
   ProgramResult result = {-1, ReadAndClose(output), ReadAndClose(errors)};

@@ -17,8 +17,8 @@ struct ProgramResult {
 std::string SiblingPath(const std::string& program);
 std::vector<std::string> CurrentEnvironment();
 
-// Runs `program` without a shell and with an empty standard input, and waits until it exits.
+// Runs `program` without a shell and waits until it exits. It reads `input` from a file.
 ProgramResult RunSibling(const std::string& program, std::vector<std::string> arguments,
-                         std::vector<std::string> environment);
+                         std::vector<std::string> environment, const std::string& input = "");
 
 }  // namespace keyway::etcd_flags

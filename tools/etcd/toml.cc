@@ -54,7 +54,7 @@ Toml::Toml(const base_config::BaseConfig& base) {
   for (const base_config::Section& section : base.sections) {
     Table table = {"", FormatHeader(section.name, section.is_list), "", &section};
     for (const base_config::Option& option : section.options) {
-      table.lines.push_back({option.key, option.literal, section.file});
+      table.lines.push_back({option.key, option.literal, section.file, option.line});
     }
     tables_.push_back(std::move(table));
   }
@@ -108,13 +108,25 @@ std::string Toml::Get(std::string_view section, std::string_view key) const {
   return line == table->lines.end() ? "" : line->literal;
 }
 
-std::string Toml::Text() const {
+std::string_view Toml::NameOf(const base_config::Section& base) const {
+  const auto table = std::ranges::find(tables_, &base, &Table::base);
+  return table == tables_.end() ? "" : table->name;
+}
+
+std::string Toml::Text(std::map<int64_t, std::string>* base_lines) const {
   std::string text;
   for (const Table& table : tables_) {
     if (table.lines.empty() && !table.is_always) continue;
-    text += "\n" + table.header + "\n";
-    if (!table.plugin.empty()) text += "plugin = " + Quoted(table.plugin) + "\n";
-    for (const Line& line : table.lines) text += line.key + " = " + line.literal + Comment(line.source) + "\n";
+    const auto add_line = [&](const std::string& line, uint32_t base_line) {
+      text += line + "\n";
+      if (base_line == 0) return;
+      (*base_lines)[std::ranges::count(text, '\n')] = table.base->file + ":" + std::to_string(base_line);
+    };
+    add_line("\n" + table.header, table.base == nullptr ? 0 : table.base->line);
+    if (!table.plugin.empty()) add_line("plugin = " + Quoted(table.plugin), 0);
+    for (const Line& line : table.lines) {
+      add_line(line.key + " = " + line.literal + Comment(line.source), line.base_line);
+    }
   }
   return text;
 }

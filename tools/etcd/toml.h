@@ -3,6 +3,7 @@
 // The text of a keyway.toml that is put together option by option, each with what it comes from.
 #pragma once
 
+#include <map>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -33,14 +34,18 @@ class Toml {
 
   // Returns the section of the base that `section` stands for, or null.
   const base_config::Section* FindBase(std::string_view section) const;
+  // The reverse of FindBase(). Returns an empty name if no flag concerns the section.
+  std::string_view NameOf(const base_config::Section& base) const;
   bool BaseHas(std::string_view section, std::string_view key) const;
   // Returns the option's current literal, or an empty string.
   std::string Get(std::string_view section, std::string_view key) const;
-  std::string Text() const;
+  // Fills `base_lines` as Plan describes it.
+  std::string Text(std::map<int64_t, std::string>* base_lines) const;
 
  private:
   struct Line {
     std::string key, literal, source;
+    uint32_t base_line = 0;
   };
   struct Table {
     std::string_view name;  // Empty for a section of the base that no flag concerns.

@@ -3,6 +3,7 @@
 
 import gzip
 import json
+import os
 import pathlib
 import re
 import socket
@@ -228,3 +229,89 @@ def test_rotation_creates_the_directory_and_a_further_destination_may_fail(membe
 
     member.start("--log-outputs=stderr,missing/etcd.log").wait_ready()
     assert "cannot open --log-outputs missing/etcd.log" in (tmp_path / "node.log").read_text()
+
+
+def read_launcher_files(directory: pathlib.Path) -> dict[pathlib.Path, tuple[int, bytes]]:
+    patterns = (
+        "keyway.toml*",
+        "initial-cluster*",
+        "last-places*",
+        "member-stamp*",
+        "member/*",
+        "fixtures/*/*",
+    )
+    files = [path for pattern in patterns for path in directory.glob(pattern)]
+    return {path: (path.stat().st_ino, path.read_bytes()) for path in files}
+
+
+def test_a_failed_start_leaves_the_files_of_the_last_one(member, tmp_path):
+    node = member.start("--quota-backend-bytes=8589934592").wait_ready()
+    before = read_launcher_files(tmp_path / "default.etcd")
+    assert "another process uses this directory" in read_refusal(member)
+    assert read_launcher_files(tmp_path / "default.etcd") == before
+    node.kill()
+
+    flags = [
+        *member.identity,
+        f"--listen-peer-urls={member.peer_url}",
+        "--base-config=base.toml",
+        "--auto-tls",
+    ]
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        flags.append(f"--listen-client-urls=https://127.0.0.1:{taken.getsockname()[1]}")
+        for base, error in [
+            ("[cache]\n\nbites = 1\n", "base.toml:3: cache.bites: unknown key"),
+            ('[storage]\nplugin = "storage-rocksdb"\n', "store rewrite"),
+            ('[cache]\nbytes = "8MiB"\n', "cannot listen"),
+        ]:
+            (tmp_path / "base.toml").write_text(base)
+            assert error in run(KEYWAY_ETCD, *flags, cwd=tmp_path).stderr
+            assert read_launcher_files(tmp_path / "default.etcd") == before
+
+    member.start().wait_ready()
+    assert list(tmp_path.rglob("*.undo")) == []
+
+
+def test_print_config_checks_the_base_file_but_not_the_files_of_flags(tmp_path):
+    command = [KEYWAY_ETCD, "--print-config", "--base-config=base.toml"]
+    (tmp_path / "base.toml").write_text('[backup]\nto = "backups"\nretension = "30d"\n')
+    done = run(*command, cwd=tmp_path)
+    assert done.returncode == 2 and "base.toml:3: backup.retension: unknown key" in done.stderr
+
+    (tmp_path / "base.toml").write_text('[compaction]\nhistory_kept = "6M"\n')
+    done = run(*command, cwd=tmp_path)
+    assert done.returncode == 0 and "base.toml:2: warning: compaction.history_kept: the M" in done.stderr
+
+    (tmp_path / "base.toml").write_text('[[auth]]\nplugin = "auth-mtls"\nmin_version = "1.3"\n')
+    done = run(*command, "--listen-client-urls=https://127.0.0.1:1", "--auto-tls", cwd=tmp_path)
+    assert done.returncode == 0, done.stderr
+    assert [path.name for path in tmp_path.iterdir()] == ["base.toml"]
+
+
+def test_only_the_log_file_follows_the_umask(member, tmp_path):
+    previous = os.umask(0o027)
+    try:
+        member.start("--log-outputs=stderr,etcd.log").wait_ready()
+    finally:
+        os.umask(previous)
+    modes = [(tmp_path / name).stat().st_mode & 0o777 for name in ("etcd.log", "default.etcd/member")]
+    assert modes == [0o640, 0o700]
+
+
+def test_a_capital_m_in_a_duration_causes_a_warning_wherever_it_is_set(member, tmp_path):
+    def warns(*words: str) -> bool:
+        done = run(paths.KEYWAYCTL, f"--endpoints={member.endpoint}", *words, cwd=tmp_path)
+        assert done.returncode == 0, done.stderr
+        return "means minutes, not months" in done.stdout + done.stderr
+
+    (tmp_path / "base.toml").write_text('[compaction]\nhistory_kept = "6M"\n[cache]\nbytes = "8M"\n')
+    member.start("--base-config=base.toml").wait_ready()
+    assert (tmp_path / "node.log").read_text().count("duration_ambiguous") == 1
+    assert warns("reload")
+    assert warns("settings", "set", "compaction.history_kept", "12 M")
+    assert (tmp_path / "node.log").read_text().count("duration_ambiguous") == 2
+    assert warns("lease", "grant", "1M")
+    assert warns("get", "k", "--command-timeout=1M")
+    assert warns("events", "--since=1M")
+    assert not warns("settings", "set", "compaction.history_kept", "12Min")
+    assert not warns("settings", "set", "limits.quota_bytes", "900M")
