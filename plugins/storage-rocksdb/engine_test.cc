@@ -468,6 +468,32 @@ TEST_F(RocksdbEngineTest, OpensTheStoreOfAnEarlierReleaseAndLeavesItReadable) {
   EXPECT_TRUE(database->Get({}, "\2last", &found).ok() && found == "113");
 }
 
+// RocksDB warns of an unusual shape when an existing store gets dynamic level sizes.
+TEST_F(RocksdbEngineTest, ADefragmentationMovesTheStoreOfAnEarlierReleaseToTheLastLevel) {
+  {
+    const std::unique_ptr<rocksdb::DB> database = OpenDirectly(rocksdb::kCompactionStyleUniversal);
+    ASSERT_NE(database, nullptr);
+    ASSERT_TRUE(database->SetOptions({{"disable_auto_compactions", "true"}}).ok());
+    for (int level = 6; level > 0; --level) {
+      rocksdb::WriteBatch batch;
+      ASSERT_TRUE(batch.Put("\1key", std::to_string(level)).ok() && WriteTable(database.get(), &batch));
+      rocksdb::ColumnFamilyMetaData shape;
+      database->GetColumnFamilyMetaData(&shape);
+      ASSERT_TRUE(database->CompactFiles({}, {shape.levels[0].files.at(0).name}, level).ok());
+    }
+  }
+  ASSERT_EQ(Open(), KW_OK) << error_.text;
+
+  Reclaim();
+
+  std::string value;
+  EXPECT_EQ(Get("key", &value), KW_OK);
+  EXPECT_EQ(value, "1");
+  std::vector<rocksdb::LiveFileMetaData> tables;
+  OpenDirectly(rocksdb::kCompactionStyleUniversal)->GetLiveFilesMetaData(&tables);
+  for (const rocksdb::LiveFileMetaData& table : tables) EXPECT_EQ(table.level, 6);
+}
+
 // A member deletes the chunks of a staged snapshot in this way.
 TEST_F(RocksdbEngineTest, FreesADeletedRangeWithoutFurtherWrites) {
   ASSERT_EQ(Open(), KW_OK);
