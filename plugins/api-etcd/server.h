@@ -101,11 +101,11 @@ struct Server {
         state->size >= offsetof(kw_node_state, short_of_memory) + sizeof(state->short_of_memory);
     return is_known && __atomic_load_n(&state->short_of_memory, __ATOMIC_RELAXED) != 0;
   }
-  // A few connections are not the cause of a memory shortage. By default, they must take an eighth of the limit.
-  bool are_connections_short_of_memory() const {
+  // Returns the number of connections that can cause a memory shortage. By default, they take an eighth of the limit.
+  size_t many_connections() const {
     // A plain connection takes half of this, and TLS adds the rest.
     constexpr size_t kConnectionBytes = 32 << 10;
-    return is_short_of_memory() && connections.count() * kConnectionBytes >= streams.total_bytes() / 2;
+    return streams.total_bytes() / 2 / kConnectionBytes;
   }
   // Returns whether other clients may need the resources that slow and silent clients hold. Otherwise these may take as
   // long as they like, as on etcd.

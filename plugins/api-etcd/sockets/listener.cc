@@ -9,6 +9,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
 #include <set>
@@ -71,7 +72,7 @@ void Listener::Pause() {
     Listener* const self = static_cast<PauseTimer*>(timer)->listener;
     self->accepting_->poller().Modify(self->fd_, EPOLLIN, self);
   };
-  accepting_->timers().Set(&pause_, accepting_->now_ns() + 100'000'000);
+  accepting_->timers().Set(&pause_, accepting_->now_ns() + kPauseNs);
 }
 
 void Listener::MakeRoom(const std::string& from) {
@@ -107,7 +108,7 @@ ConnectionPlaces::Place Listener::TakePlace(const std::string& from, int fd) {
       places.Take(from.substr(0, from.rfind(':')), fd, endpoint_.role == PortRole::kProbes);
   if (!place) {
     MakeRoom(from);
-  } else if (!server_->are_connections_short_of_memory()) {
+  } else if (!server_->is_short_of_memory() || places.count() < server_->many_connections()) {
     places.MakeAllPermanent();
   } else if (const std::optional<std::string> displaced = places.MakeTemporary(place)) {
     MakeRoom(*displaced);
@@ -115,11 +116,21 @@ ConnectionPlaces::Place Listener::TakePlace(const std::string& from, int fd) {
   return place;
 }
 
+// The node reports a memory shortage with a delay, in which a flood of connections must not exceed the limit.
+bool Listener::IsGrowingTooFast() {
+  const size_t count = server_->connections.count(), many = server_->many_connections();
+  if (accepting_->now_ns() >= growth_.until_ns) {
+    growth_ = {accepting_->now_ns() + kPauseNs, std::max(count, many) + std::max(many / 2, kGrowthMin)};
+  }
+  return count >= growth_.count_max && endpoint_.role != PortRole::kProbes;
+}
+
 void Listener::OnEvents(uint32_t) {
   const uint32_t accepts_max = !is_tls()                       ? kAcceptsPerTurnMax
                                : accepting_->OthersAreServed() ? kTlsAcceptsPerTurnYielding
                                                                : kTlsAcceptsPerTurnMax;
   for (uint32_t i = 0; i < accepts_max && fd_ >= 0; ++i) {
+    if (IsGrowingTooFast()) return Pause();
     Address address;
     address.size = sizeof address.storage;
     const int fd = accept4(fd_, reinterpret_cast<sockaddr*>(&address.storage), &address.size,

@@ -35,10 +35,13 @@ class Listener final : public Pollable {
   static constexpr uint32_t kAcceptsPerTurnMax = 64;
   static constexpr uint32_t kTlsAcceptsPerTurnMax = 1024;  // The queue of the socket.
   static constexpr uint32_t kTlsAcceptsPerTurnYielding = 4;
+  static constexpr uint64_t kPauseNs = 100'000'000;
+  static constexpr size_t kGrowthMin = 128;  // Connections in each kPauseNs.
 
   Listener(Server* server, Endpoint endpoint, int fd)
       : server_(server), endpoint_(std::move(endpoint)), fd_(fd) {}
   void Pause();
+  bool IsGrowingTooFast();
   ConnectionPlaces::Place TakePlace(const std::string& from, int fd);
   // Counts a refusal. Asks idle connections to end, since there is no place for the one `from` there.
   void MakeRoom(const std::string& from);
@@ -49,6 +52,10 @@ class Listener final : public Pollable {
   IoThread* accepting_ = nullptr;
   uint64_t next_make_room_ns_ = 0;
   uint64_t quiet_until_ns_ = 0;
+  struct {
+    uint64_t until_ns = 0;
+    size_t count_max = 0;
+  } growth_;
   struct PauseTimer : TimerWheel::Timer {
     Listener* listener = nullptr;
   } pause_;

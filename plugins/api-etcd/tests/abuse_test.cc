@@ -105,8 +105,9 @@ TEST(Abuse, ATruncatedPrefaceWaitsWithoutHarm) {
   close(fd);
 }
 
-TEST(Abuse, AnUnfinishedPrefaceIsClosedAfterItsDeadline) {
+TEST(Abuse, AnUnfinishedPrefaceIsClosedAfterItsDeadlineUnderPressure) {
   Api api;
+  api.kernel().SetShortOfMemory();
   const int silent = Connect(api.port());
   const int partial = Connect(api.port());
   const int slow_head = Connect(api.port());

@@ -217,3 +217,15 @@ def test_the_guard_and_the_defaults_follow_a_changed_limit(make_cluster: Any) ->
     wait_until("the pressure ends", lambda: node.metric("keyway_memory_pressure") == 0)
     assert node.metric("keyway_memory_limit_bytes") == initial_bytes
     node.client.put(b"more", b"v")
+
+
+@measures_memory
+@pytest.mark.slow
+def test_a_member_survives_its_limit_on_addresses(make_cluster: Any) -> None:
+    node = make_cluster(1, start=False, of="keyway", storage="lmdb", check="cheap", tls="0").one
+    node.wrapper = ["env", "KEYWAY_MEMORY_LIMIT=", "prlimit", f"--as={1 << 30}"]
+    node.start().wait_ready()
+    with pytest.raises(grpc.RpcError, match="near its memory limit"):
+        for number in range(20_000):
+            node.client.put(b"%05d" % number + bytes(60_000), b"")
+    assert node.client.KV.Range(rpc.RangeRequest(key=b"0", range_end=b":", count_only=True)).count > 0
