@@ -646,7 +646,7 @@ void PolicyGate::OpenDecidedWatches(const std::string& address) {
     // The kernel also receives a refused watch, because it delivers and records the refusal.
     node_->WatchOpen(arguments, next.id);
     if (next.pause_ns == 0) {
-      node_->WatchClose(next.id, Failure(KW_DETAIL_STOPPED));
+      node_->WatchPause(next.id);
       node_->WatchCredit(next.id,
                          std::min<uint64_t>(next.arguments.credit_bytes, core::kPausedWatchCredit / 2));
     }
@@ -724,7 +724,7 @@ void PolicyGate::AllowEventsUntil(Watch* watch, uint64_t pause_ns) {
   if (pause_ns != 0) pause_schedule_.emplace(pause_ns, watch->id);
   const bool was_paused = std::exchange(watch->pause_ns, pause_ns) == 0;
   if (watch->is_held) return;
-  if (!was_paused && pause_ns == 0) node_->WatchClose(watch->id, Failure(KW_DETAIL_STOPPED));
+  if (!was_paused && pause_ns == 0) node_->WatchPause(watch->id);
   if (was_paused && pause_ns != 0) node_->WatchCredit(watch->id, core::kPausedWatchCredit);
 }
 

@@ -206,6 +206,10 @@ void Node::WatchCredit(uint64_t id, uint64_t bytes) {
   watch_calls_.Add([this, id, bytes] { core_->watches().Credit(id, bytes); });
 }
 
+void Node::WatchPause(uint64_t id) {
+  watch_calls_.Add([this, id] { core_->watches().WithholdCredit(id, kPausedWatchCredit); });
+}
+
 void Node::WatchProgress(const kw_watch_sink* sink, const uint64_t* ids, size_t count, void* ctx) {
   watch_calls_.Add([this, sink, ctx, list = std::vector<uint64_t>(ids, ids + count)] {
     core_->watches().Progress(sink, list.data(), list.size(), ctx);

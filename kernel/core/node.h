@@ -57,6 +57,8 @@ class Node {
   // `id` is a result of ReserveWatchId(), or 0 for a new one. Returns the watch's ID.
   uint64_t WatchOpen(const kw_watch& watch, uint64_t id = 0);
   void WatchCredit(uint64_t id, uint64_t bytes);
+  // Holds back the watch's events until it receives kPausedWatchCredit. It then catches up.
+  void WatchPause(uint64_t id);
   void WatchProgress(const kw_watch_sink* sink, const uint64_t* ids, size_t count, void* ctx);
   void WatchClose(uint64_t id, Outcome outcome = {});
   const kw_node_state* state() const { return core_->state(); }

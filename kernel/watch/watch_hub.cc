@@ -94,6 +94,14 @@ void WatchHub::Credit(uint64_t id, uint64_t bytes) {
   if (!mutant::Is(mutant::kCreditForgotten)) registry_.UpdateReady(watch);
 }
 
+void WatchHub::WithholdCredit(uint64_t id, int64_t credit) {
+  Watch* watch = registry_.Find(id);
+  if (watch == nullptr) return;
+  // The watch may have more than `credit` if its plugin has given it an unlimited amount.
+  watch->credit = std::min(watch->credit, credit / 2) - credit;
+  registry_.UpdateReady(watch);
+}
+
 void WatchHub::ReportEvents(Watch* watch, const kw_watch_batch& batch) const {
   const auto [key, end] = KeysOf(*watch);
   kw_admission_delivery delivery = {

@@ -77,6 +77,8 @@ class WatchHub {
   // The watch gets no events until it has received `withheld_credit`.
   void Open(uint64_t id, const kw_watch& watch, Outcome permission = {}, int64_t withheld_credit = 0);
   void Credit(uint64_t id, uint64_t bytes);
+  // The watch gets no further events until it has received this credit again.
+  void WithholdCredit(uint64_t id, int64_t credit);
   void Close(uint64_t id, Outcome outcome = {});
   // Ends every watch for this reason (the member stops, or left the cluster).
   void CancelAll(Outcome outcome, int64_t compact_revision = 0);

@@ -70,11 +70,16 @@ func (g *Gen) user() []Op {
 	case 2:
 		return g.unary(auth+"UserDelete", &pb.AuthUserDeleteRequest{Name: name}, true)
 	case 3:
+		if name == "root" {
+			name = "alice"
+		}
+		// Setting the same password again changes nothing in Keyway, so root removes the old one first.
+		remove := call(auth+"UserChangePassword", &pb.AuthUserChangePasswordRequest{Name: name}, nil, true, asRoot)
 		request := &pb.AuthUserChangePasswordRequest{Name: name, Password: g.password(name)}
 		if request.Password == "" {
 			request.HashedPassword = pick(g, "", "@", "YQ==", "YQ", "YWI=\n")
 		}
-		return g.unary(auth+"UserChangePassword", request, true)
+		return append(remove, g.unary(auth+"UserChangePassword", request, true)...)
 	case 4:
 		return g.unary(auth+"UserRevokeRole", &pb.AuthUserRevokeRoleRequest{Name: name, Role: g.roleName()}, true)
 	}

@@ -88,7 +88,7 @@ func explain(op Op, expected, got string) string {
 			return "RangeStream with a sort target"
 		}
 	case "learner":
-		if strings.Contains(request, ":99999") || strings.Contains(request, "HTTP://") || strings.Contains(request, `at ["http://127.0.0.1:1" "http://127.0.0.1:1"]`) {
+		if strings.Contains(request, ":99999") || strings.Contains(request, `at ["http://127.0.0.1:1" "http://127.0.0.1:1"]`) {
 			return "URLs of members"
 		}
 	case "page":
