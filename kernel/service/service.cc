@@ -94,8 +94,12 @@ void Service::Take(kw_request* request, bool has_place) {
   const uint32_t weight = GetRequestWeight(*request);  // Opening the request overwrites it.
   Answer answer = requests.Open(request);
   answer.set_weight(weight);
-  if (parts_.self->failed() || is_closed_ || parts_.peers->is_leaving()) {
-    if ((request->flags & KW_REQ_REDIRECTABLE) != 0) answer.Fail(Failure(KW_DETAIL_IMPAIRED), "the member has stopped");
+  const Verb* verb = VerbOf(*request);
+  const bool is_redirectable = (request->flags & KW_REQ_REDIRECTABLE) != 0;
+  // During a shutdown, clients that take an error as final are served until the API plugins close their connections.
+  const bool is_too_late = is_closed_ && (is_redirectable || verb == nullptr || verb->way == Way::kRun);
+  if (parts_.self->failed() || is_too_late || parts_.peers->is_leaving()) {
+    if (is_redirectable) answer.Fail(Failure(KW_DETAIL_IMPAIRED), "the member has stopped");
     return;  // STOPPED
   }
   if (!IsSound(request->caller)) {
@@ -106,7 +110,6 @@ void Service::Take(kw_request* request, bool has_place) {
     return answer.Fail(Failure(KW_DETAIL_TOO_MANY_REQUESTS));
   }
   if (answer.IsLeft()) return answer.Fail(kLeft);
-  const Verb* verb = VerbOf(*request);
   if (verb == nullptr) {
     return answer.Fail({KW_UNIMPLEMENTED, 0}, "this release of keywayd does not support the request kind");
   }

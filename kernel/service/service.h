@@ -76,7 +76,7 @@ class Service {
   void TakeWaiting();
   // A plugin asks. It hears an answer in any case.
   void Submit(kw_request* request);
-  // This node ends: nothing new is taken.
+  // This node is shutting down. It refuses maintenance and redirectable requests, and the others wait only briefly.
   void Close();
   const Parts& parts() const { return parts_; }
   const State& state() const { return *parts_.state; }

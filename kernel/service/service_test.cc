@@ -400,6 +400,35 @@ TEST(Service, ANodeThatEndsDoesNotWaitForALeader) {
   EXPECT_EQ(range.outcome.detail, uint32_t{KW_DETAIL_STOPPED});
 }
 
+TEST(Service, DuringAShutdownOnlyRedirectableClientsAreRefused) {
+  ServingMember member;
+  member.Lead();
+  AskedPut plain("k"), redirectable("k");
+  redirectable.get()->flags |= KW_REQ_REDIRECTABLE;
+
+  member.service.Close();
+  for (kw_request* request : {plain.get(), redirectable.get()}) member.service.Submit(request);
+  member.Run();
+
+  EXPECT_TRUE(plain.is_ok());
+  EXPECT_EQ(redirectable.outcome.detail, uint32_t{KW_DETAIL_IMPAIRED});
+}
+
+TEST(Service, AReadWaitsUntilItsDeadlineForAMemberThatCatchesUp) {
+  ServingMember member({1, 2});
+  member.Follow(2);
+  member.state.is_partial = true;
+  AskedRange range("k");
+  range.get()->deadline_ns = member.self.now_ns + 20'000'000'000;
+  member.service.Submit(range.get());
+
+  for (const int answers : {0, 0, 1}) {
+    member.Pass(7100);
+    member.service.Tick();
+    EXPECT_EQ(range.answers, answers);
+  }
+}
+
 TEST(Service, RefusesWhatItCannotTake) {
   ServingMember member;
   member.Lead();

@@ -569,6 +569,12 @@ void Stream::StartUnary() {
 void Stream::Submit(Call* call) {
   kw_caller& caller = call->request.caller;
   caller = this->caller();
+  // As in etcd, any verified certificate may read what all users may. Patroni 3 lists the members before it logs in.
+  const bool is_for_any_user = method()->rpc == Rpc::kMemberList || method()->rpc == Rpc::kStatus;
+  if (is_for_any_user && caller.kind == KW_CALLER_ANONYMOUS && !has_token_ && session_->connection()->has_certificate()) {
+    caller.kind = KW_CALLER_USER;
+    caller.name = Slice("(client certificate)");
+  }
   // The connection may be gone before the kernel is done; its address stays.
   const auto keep = [call](const uint8_t** bytes, size_t count) {
     if (count == 0) return;
@@ -609,7 +615,12 @@ void Stream::OnReset() {
 }
 
 void Stream::Drain() {
-  if (handler_ != nullptr && !is_finished_) Finish(FromDetail(KW_DETAIL_STOPPED));
+  if (handler_ == nullptr || is_finished_) return;
+  // A call that ends by itself, such as a login or a single renewal, gets the grace period.
+  const Rpc rpc = method()->rpc;
+  const bool is_short = method()->type == RpcType::kUnary ? rpc != Rpc::kLock && rpc != Rpc::kCampaign
+                                                          : rpc == Rpc::kLeaseKeepAlive && is_half_closed;
+  if (!is_short) Finish(FromDetail(KW_DETAIL_STOPPED));
 }
 
 Status NoRequest(const Stream& stream) {

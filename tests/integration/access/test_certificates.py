@@ -133,6 +133,15 @@ def test_identity_none_takes_no_user_from_a_certificate(serve, ca):
     assert "user name is empty" in put_as(node, ca, root)
 
 
+def test_a_certificate_without_a_user_may_only_list_members_and_read_the_status(serve, ca):
+    node, nameless = serve(), issue(ca, "/O=app", CLIENT)
+    enable_users(node, ca, issue(ca, "/CN=root", CLIENT))
+
+    with Client(node.endpoint, pki.ClientFiles(ca.cert, nameless)) as client:
+        assert client.Cluster.MemberList(rpc.MemberListRequest()).members[0].ID == client.status().leader
+    assert "user name is empty" in put_as(node, ca, nameless)
+
+
 def test_allowed_hostnames_match_sans_as_in_go(serve, ca):
     node = serve(allowed_hostnames=["App.svc.", "fd00::1"])
     for name in ("DNS:app.svc", "DNS:*.svc", "DNS:other,IP:fd00::1"):
