@@ -7,7 +7,7 @@ SHELL := /bin/bash
 .NOTPARALLEL:
 .PHONY: help release-check packages build build-all build-node build-tests test-tools package run cluster test test-all test-slow test-ci \
 	test-unit test-integration test-compat test-variants test-operator test-debian13 sim sim-users sim-compilers \
-	test-newest-libraries mutants bench image-arm64 bench-checks lint format fuzz fuzz-replay asan tsan clean
+	test-newest-libraries mutants bench image-arm64 bench-checks client-matrix lint format fuzz fuzz-replay asan tsan clean
 
 JOBS ?= $(shell nproc)
 ARGS ?=
@@ -129,8 +129,8 @@ test-ci: test-tools ## run `make test-slow` without the release tests, which do 
 	@$(RUN_TESTS) --tier ci $(ARGS) --also rocksdb-grpc-mtls
 
 # The checks that need an idle machine come first. The test of kubeadm needs the image of `make package`.
-RELEASE_STEPS := bench-checks package test-all test-variants test-operator sim sim-users sim-compilers mutants fuzz asan tsan \
-	test-newest-libraries test-debian13 image-arm64
+RELEASE_STEPS := bench-checks client-matrix package test-all test-variants test-operator sim sim-users sim-compilers mutants \
+	fuzz asan tsan test-newest-libraries test-debian13 image-arm64
 
 release-check: ## as root, run everything that CI leaves out, and list each step's result; it takes hours
 	@KEYWAY_TEST_DISK=1 KEYWAY_ALL_RELEASES=1 KEYWAY_KUBERNETES=1 KEYWAY_KUBEADM=1 tests/run-steps.sh --keep-going $(RELEASE_STEPS)
@@ -143,6 +143,9 @@ test-integration: test-tools build-all ## run one suite; ARGS='integration/clust
 
 test-compat: test-tools build-all ## compare Keyway with a real etcd, using unmodified clients
 	@$(PYTEST) $(if $(ARGS),$(ARGS),compat)
+
+client-matrix: test-tools build ## as root, run all clients through faults on etcd and Keyway; ARGS='--only long_cut'
+	@cd tests && ../$(VENV)/bin/python -m harness.client_matrix $(ARGS)
 
 test-variants: test-tools build-all ## run the cluster suites on every engine and transport; ARGS='lmdb-grpc-plain'
 	@$(RUN_TESTS) --variants $(ARGS)

@@ -40,6 +40,7 @@ VARIANT_ENVIRONMENT = {"KEYWAY_KILL_ROUNDS": "6"}
 MARKERS = {"quick": "not slow and not timed", "slow": "slow and not timed", "all": "not timed"}
 MARKERS["ci"] = "slow and not release and not timed"
 WITHOUT_RELEASE = ["-m", "not release and not timed"]  # The last -m counts.
+CLIENT_MATRIX = "compat/client_matrix"
 SLOWEST_COUNT = 15
 # The tests often wait for timers, so more of them run at once than there are cores.
 CORES = len(os.sched_getaffinity(0))
@@ -113,6 +114,15 @@ def run_pytest(variant, tier, arguments, report):
     run_step(f"suites (pytest) on {name}", command, junit, report, paths.ROOT / "tests", environment)
 
 
+def run_all_suites(tier, report):
+    """The client matrix runs alone, because other tests could starve its members and clients."""
+    run_pytest(VARIANTS[0], tier, [f"--ignore={CLIENT_MATRIX}"], report)
+    if tier != "quick":
+        junit = paths.BUILD / "junit-client-matrix.xml"
+        command = [sys.executable, "-m", "pytest", f"--junit-xml={junit}", "-rfE", CLIENT_MATRIX]
+        run_step("client matrix (pytest)", command, junit, report, paths.ROOT / "tests", VARIANTS[0])
+
+
 def main():
     parser = argparse.ArgumentParser(usage=__doc__, allow_abbrev=False)
     parser.add_argument("--tier", choices=MARKERS, default="all")
@@ -133,7 +143,10 @@ def main():
             if not options.no_unit:
                 run_ctest(options.tier, report)
         if not any(component.endswith("test suite") for component in left_out):
-            run_pytest(VARIANTS[0], options.tier, arguments, report)
+            if arguments:
+                run_pytest(VARIANTS[0], options.tier, arguments, report)
+            else:
+                run_all_suites(options.tier, report)
         if options.also:
             run_pytest(variants[options.also], "all", VARIANT_SUITES + (WITHOUT_RELEASE if options.tier == "ci" else []), report)
     if os.environ.get("CI"):

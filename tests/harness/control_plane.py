@@ -42,7 +42,9 @@ class ControlPlane:
         self.start_controllers()
 
     def start_api_server(self, cluster):
-        port, folder, key, files = self.port, self.folder, self.folder / "accounts.key", cluster.client_files
+        """`cluster` can also be a list of some members."""
+        port, folder, key = self.port, self.folder, self.folder / "accounts.key"
+        files = next(iter(cluster)).cluster.client_files
         self.start(
             "kube-apiserver", f"--secure-port={port}", "--bind-address=127.0.0.1", "--advertise-address=192.0.2.1",
             f"--etcd-servers={','.join(node.client_url for node in cluster)}", f"--etcd-cafile={files.ca}",

@@ -65,7 +65,7 @@ class FaultyCluster(Cluster):
         return [relay for pair, relay in self.links.items() if node.name in pair]
 
     @contextlib.contextmanager
-    def cut(self, node: Node, others: Iterable[Node]) -> Iterator[None]:
+    def cut(self, node: Node, others: Iterable[Node], keeps_connections: bool = False) -> Iterator[None]:
         """Drops all traffic between `node` and `others` meanwhile, and notifies neither side."""
         relays = [self.links[frozenset((node.name, other.name))] for other in others if other is not node]
         for relay in relays:
@@ -74,7 +74,7 @@ class FaultyCluster(Cluster):
             yield
         finally:
             for relay in relays:
-                relay.heal()
+                relay.resume() if keeps_connections else relay.heal()
 
     def close(self) -> None:
         try:

@@ -37,6 +37,7 @@ policy = any
 unique_subject = no
 [any]
 commonName = optional
+organizationName = optional
 """
 
 
@@ -124,7 +125,7 @@ class Authority:
             lines.append(f"subjectAltName = {','.join(names)}")
         extensions.write_text("\n".join(lines) + "\n")
         _new_key(made.key)
-        _openssl("req", "-new", "-key", made.key, "-subj", f"/CN={cn}", "-out", request)
+        _openssl("req", "-new", "-key", made.key, "-subj", f"/CN={cn}" if cn else "/O=anonymous", "-out", request)
         _openssl(
             *["ca", "-batch", "-notext", "-config", self._config, "-in", request],
             *["-out", made.cert, "-extfile", extensions],

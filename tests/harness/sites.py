@@ -58,6 +58,11 @@ class Relay:
         with self._lock:
             self._is_cut = True
 
+    def resume(self) -> None:
+        """Delivers the data that has waited, as TCP's retransmissions do after a short cut."""
+        with self._lock:
+            self._is_cut = False
+
     def heal(self) -> None:
         """Drops the old connections with the data in them, and accepts new ones."""
         with self._lock:

@@ -3,6 +3,7 @@
 //! The tour with the crate etcd-client, as its users use it: root does it, then a user who may less.
 
 mod long_lived;
+mod matrix;
 
 use etcd_client::*;
 use std::env::var;
@@ -148,6 +149,9 @@ async fn users(root: &mut Client, endpoint: &str) -> Done {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Done {
+    if let [_, endpoints, name, ttl] = &std::env::args().collect::<Vec<_>>()[..] {
+        return matrix::run(endpoints, name, ttl.parse().expect("a TTL")).await;
+    }
     let endpoint = std::env::args().nth(1).expect("an endpoint");
     if var("KEYWAY_TEST_PASSWORD_FILE").is_ok() {
         return long_lived::run(&endpoint).await;

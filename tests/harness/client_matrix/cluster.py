@@ -1,0 +1,86 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The cluster of the client matrix. Keyway and etcd start with the same flags."""
+
+import contextlib
+from typing import Any
+
+from harness import paths, pki
+from harness.auth import enable_auth
+from harness.client import grpc, rpc
+from harness.client_matrix.balancer import Balancer
+from harness.cluster import DropInNode, wait_until
+from harness.disk import Disk
+from harness.faults import FaultyCluster, LinkedEtcdNode
+
+USER, PASSWORD = "root", "of root"
+
+
+class EtcdMember(LinkedEtcdNode):
+    """Only the client port has TLS. Python's etcd3 logs in only over TLS, and Kubernetes only with a certificate."""
+
+    @property
+    def client_url(self) -> str:
+        return f"https://{self.endpoint}"
+
+    def command(self) -> list[str]:
+        server, ca = pki.session().issue("server"), pki.session().authority.cert
+        files = [f"--cert-file={server.cert}", f"--key-file={server.key}", f"--trusted-ca-file={ca}"]
+        return [*super().command(), *files, "--client-cert-auth", "--log-level=info"]
+
+
+class KeywayMember(EtcdMember, DropInNode):
+    pass
+
+
+class MatrixCluster(FaultyCluster):
+    """The follower `victim` has a disk of its own. Every client that can be pointed at one member starts there."""
+
+    KINDS = {"keyway": KeywayMember, "etcd": EtcdMember}
+
+    def __init__(self, server: str, label: str, has_links: bool, token_ttl_s: int | None) -> None:
+        super().__init__(server, label, has_links)
+        self.victim, self.first_leader, self.bystander = self
+        self.client_files = pki.session().client_files()
+        # A certificate without a common name identifies no user, so these clients need their passwords.
+        self.anonymous_files = pki.session().client_files("")
+        if token_ttl_s:  # A simple token does not expire while it is in use.
+            flag = f"--auth-token=jwt,sign-method=HS256,priv-key={self.master_key_file},ttl={token_ttl_s}s"
+            self.options["etcd_flags"] = [flag]
+        self._cleanup = contextlib.ExitStack()
+        self._cleanup.callback(super().close)
+
+    def start(self) -> Any:
+        self.disk = Disk(self.victim, mib=1024)
+        self._cleanup.callback(self.disk.close)
+        self._cleanup.callback(self.victim.kill)
+        super().start()
+        self.assign_leader()
+        enable_auth(self.first_leader.client)
+        for node in self:
+            node.wait_ready()
+            node.wait_published()
+        self.balancer = Balancer(list(self))
+        self._cleanup.callback(self.balancer.close)
+        return self
+
+    def close(self) -> None:
+        self._cleanup.close()
+
+    def assign_leader(self) -> None:
+        request = rpc.MoveLeaderRequest(targetID=self.member_id(self.first_leader))
+
+        def transfer_leadership() -> bool:
+            if (leader := self.leader()) is not self.first_leader:
+                leader.client.Maintenance.MoveLeader(request)
+            return leader is self.first_leader
+
+        wait_until(f"{self.first_leader.name} leads", transfer_leadership)
+
+    def list_endpoints(self, route: str) -> list[str]:
+        routes = {"all": list(self), "one": [self.victim], "balancer": [self.balancer]}
+        return [target.endpoint for target in routes[route]]
+
+    def write_tick(self) -> None:
+        """Changes the key that all clients watch, unless the fault prevents it."""
+        with contextlib.suppress(grpc.RpcError):
+            self.bystander.client.put(b"/tick", b"tick", timeout=paths.SLOWNESS)
