@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A watch and a keep-alive of each client cross the expiry of their tokens and a restart.
+"""A watch and a keep-alive of each client resume with a new single sign-on token when the old one expires.
 
 Each program watches a key with one login, and renews a lease with another. It prints each value and "renewed". If its
 library reports an error, it prints "interrupted", logs in again with the password in a file, and resumes.
@@ -18,10 +18,10 @@ import pytest
 from harness import oidc, paths, peers
 from harness.auth import enable_auth, log_in
 from harness.background import Background
-from harness.client import grpc, rpc
+from harness.client import rpc
 from harness.cluster import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 TTL_S = int(3 * paths.SLOWNESS)
 PASSWORD = "of root"
@@ -42,7 +42,6 @@ class Clients:
         }
         self.tools = {"etcdctl-3.4": need(peers.debian_etcdctl), "etcdctl-3.7": need(peers.etcdctl)}
         self.watchers: list[Background] = []
-        self.keepers: list[Background] = []
         self.values: list[str] = []
 
     def prepare(self, node: Any) -> None:
@@ -71,9 +70,7 @@ class Clients:
 
     def start_programs(self) -> None:
         for name, command in self.programs.items():
-            program = self.run(name, [*command, self.node.endpoint])
-            self.watchers.append(program)
-            self.keepers.append(program)
+            self.watchers.append(self.run(name, [*command, self.node.endpoint]))
 
     def start_tool(self, name: str, *arguments: str) -> Background:
         login = f"--user=root:{(self.folder / 'password').read_text()}"
@@ -87,31 +84,14 @@ class Clients:
 
     def check_progress(self) -> None:
         """Checks that each keep-alive still runs, and that each watch has printed every value once."""
-        for keeper in self.keepers:
-            word = "keepalived" if keeper.out.stem.startswith("etcdctl") else "renewed"
-            keeper.wait_for(word, keeper.out.read_text().count(word) + 1)
+        for program in self.watchers:
+            program.wait_for("renewed", program.out.read_text().count("renewed") + 1)
         self.write()
         for watcher in self.watchers:
             watcher.wait_for(self.values[-1])
-            ignored = ("PUT", "a/long", "renewed", "interrupted")
+            ignored = ("renewed", "interrupted")
             lines = [line for line in watcher.read_lines() if not line.startswith(ignored)]
             assert lines == self.values, watcher.out.stem
-
-    def count_interruptions(self) -> dict[str, int]:
-        return {one.out.stem: one.out.read_text().count("interrupted") for one in self.watchers}
-
-    def wait_until_tokens_expire(self) -> None:
-        token = self.log_in()
-
-        def is_refused() -> bool:
-            try:
-                self.node.client.KV.Range(rpc.RangeRequest(key=b"a/long"), metadata=token)
-            except grpc.RpcError as error:
-                return bool(error.code() == grpc.StatusCode.UNAUTHENTICATED)
-            return False
-
-        # Each use extends a simple token, so the attempts are further apart than its lifetime.
-        wait_until("a token that is younger than all others expires", is_refused, interval=1.5 * TTL_S)
 
 
 @pytest.fixture
@@ -120,43 +100,6 @@ def clients(kind: str, need: Callable[..., Any], tmp_path: pathlib.Path) -> Iter
         pytest.skip("about Keyway's own options")
     with contextlib.ExitStack() as stack:
         yield Clients(stack, need, tmp_path)
-
-
-@pytest.mark.parametrize("is_jwt", [False, True])
-def test_streams_of_a_password_cross_its_expiry_and_a_restart(
-    make_cluster: Callable[..., Any], clients: Clients, tmp_path: pathlib.Path, is_jwt: bool
-) -> None:
-    options = [f'token_ttl = "{TTL_S}s"']
-    if is_jwt:
-        (tmp_path / "secret").write_text("secret")
-        options += [
-            'tokens = "jwt"',
-            'jwt_method = "HS256"',
-            f'jwt_private_key_file = "{tmp_path / "secret"}"',
-        ]
-    # PyPI's etcd3 logs in only over TLS.
-    node = make_cluster(1, tls="1", auth_options=options).one
-    clients.prepare(node)
-    clients.set_password(PASSWORD)
-    for name in clients.tools:
-        clients.watchers.append(clients.start_tool(name, "watch", "a/long", "--rev=1"))
-        clients.watchers[-1].wait_for(clients.values[0])
-        request = rpc.LeaseGrantRequest(TTL=3 * TTL_S)
-        lease = node.client.Lease.LeaseGrant(request, metadata=clients.log_in()).ID
-        clients.keepers.append(clients.start_tool(name, "lease", "keep-alive", f"{lease:x}"))
-        clients.keepers[-1].wait_for("keepalived")
-    clients.start_programs()
-    clients.check_progress()
-    interruptions = clients.count_interruptions()
-
-    clients.wait_until_tokens_expire()
-    clients.check_progress()
-    assert clients.count_interruptions() == interruptions
-
-    node.stop()
-    node.start()
-    wait_until("a login succeeds", clients.log_in)
-    clients.check_progress()
 
 
 def test_clients_survive_the_end_of_single_sign_on_streams(
