@@ -293,8 +293,8 @@ class Daemon {
     waits_for_.store("the shutdown of the backup plugin");
     if (code == kExitOk) plugins->StopBackups();  // The last upload reads from the core, which HandOver() closes.
     waits_for_.store("the shutdown of the API plugins");
-    running.gate.Stop();
     node.HandOver(code == kExitOk ? kHandOverMs : 0);
+    running.gate.Stop();
     plugins->StopApis();
     waits_for_.store("the core thread, the observers, and pending log and store operations");
     running.Stop();

@@ -165,7 +165,7 @@ Options ReadOptions(const ConfigReader& config) {
   options.host_names_enforced = config.Bool("host_names_enforced", false);
   options.own_host_names = CollectOwnHostNames(options, config.String("node_advertised_urls"));
   options.cors_origins = config.Strings("cors_origins");
-  options.shutdown_grace_ns = static_cast<uint64_t>(config.Int("shutdown_grace", 300)) * 1'000'000;
+  options.availability.shutdown_grace_ns = static_cast<uint64_t>(config.Int("shutdown_grace", 300)) * 1'000'000;
   options.etcd_version = config.String("etcd_version", "3.7.1");
   return options;
 }

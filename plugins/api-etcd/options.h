@@ -34,6 +34,7 @@ struct Options {
   struct {
     bool redirect_clients = true;  // Live: read it with redirects_clients().
     uint64_t election_timeout_ns = 1'000'000'000;
+    uint64_t shutdown_grace_ns = 300'000'000;
   } availability;
   std::vector<std::string> host_names;
   bool host_names_enforced = false;
@@ -43,7 +44,6 @@ struct Options {
   bool streams_end_with_token = false;
   bool latency_histograms = true;
   std::vector<std::string> cors_origins;
-  uint64_t shutdown_grace_ns = 300'000'000;
   std::string etcd_version;
 
   size_t request_bytes_max() const { return __atomic_load_n(&max_request_bytes, __ATOMIC_RELAXED); }
@@ -111,7 +111,6 @@ inline constexpr int64_t kRefusalsToldPerSecond = 100;
 inline constexpr size_t kRefusedNameBytesMax = 128;
 // For the kernel to end what it still holds, after the last connection was closed.
 inline constexpr uint64_t kKernelGraceNs = 2'000'000'000;
-inline constexpr uint64_t kLeaderLostNs = 3'000'000'000;
 // Of an I/O thread, that the kernel has not answered yet: it opens all that have come in one turn.
 inline constexpr size_t kOpeningWatchesMax = 1024;
 inline constexpr size_t kWatchesPerStreamMax = 1 << 20;

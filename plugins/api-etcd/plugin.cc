@@ -12,11 +12,11 @@
 #include <vector>
 
 #include "finding_monitor.h"
+#include "sockets/io_thread.h"
 #include "keyway/descriptors.h"
 #include "keyway/live.hpp"
-#include "server.h"
-#include "sockets/io_thread.h"
 #include "sockets/listener.h"
+#include "server.h"
 #include "sockets/tls.h"
 
 KW_PLUGIN_MANIFEST(
@@ -140,8 +140,7 @@ class ApiPlugin {
       threads_.push_back(std::make_unique<IoThread>(&server_, server_.options.io_threads, true));
       server_.handshake_thread = handshakes = threads_.back().get();
     }
-    for (const auto& listener : listeners_)
-      listener->Attach(listener->is_tls() ? handshakes : threads_[0].get());
+    for (const auto& listener : listeners_) listener->Attach(listener->is_tls() ? handshakes : threads_[0].get());
     // The first one accepts, so it starts last.
     for (size_t i = threads_.size(); i-- > 0;) {
       const int32_t code = threads_[i]->Start(error);
@@ -178,9 +177,8 @@ class ApiPlugin {
   // Browsers cannot open unix sockets, or ports that serve only gRPC.
   void LogMounts() const {
     const Options& options = server_.options;
-    for (std::string url : options.http_listen.empty()
-                               ? ListBoundUrls(options.listen, 0)
-                               : ListBoundUrls(options.http_listen, options.listen.size())) {
+    for (std::string url : options.http_listen.empty() ? ListBoundUrls(options.listen, 0)
+                                                       : ListBoundUrls(options.http_listen, options.listen.size())) {
       if (!url.starts_with("http")) continue;
       if (url.ends_with('/')) url.pop_back();
       for (const kw_http_mount& mount : server_.mounts.all()) {
@@ -210,8 +208,7 @@ class ApiPlugin {
     server_.streams.Start(options.memory.stream_memory_bytes, server_.metrics.streams_exhausted);
     server_.connections.Start(options.max_connections, kw_client_descriptors_max());
     server_.placement.Start(options.io_threads);
-    connections_max_ = std::min<uint64_t>(options.max_connections,
-                                          static_cast<uint64_t>(server_.connections.descriptors_max()));
+    connections_max_ = std::min<uint64_t>(options.max_connections, static_cast<uint64_t>(server_.connections.descriptors_max()));
     server_.metrics.connections_max.Add(connections_max_);
   }
 

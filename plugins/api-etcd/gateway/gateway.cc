@@ -327,7 +327,7 @@ void GatewayCall::Refuse(const Status& status) {
   caller.kind = KW_CALLER_ANONYMOUS;
   caller.address = Slice(connection_->address());
   Server& server = connection_->io()->server();
-  server.refusals.Tell(server, caller, rpc_, status.code, connection_->io()->now_ns());
+  server.refusals.observed.Tell(server, caller, rpc_, status.code, connection_->io()->now_ns());
   if (signature_.streams_requests) return Fail(status);
   // The RPC has not begun, so the error is not wrapped as an element of a response stream.
   is_over_ = true;

@@ -106,7 +106,7 @@ void Stream::Redirect(std::string_view request) {
                                           .path = method()->path,
                                           .message = request,
                                           .deadline_ns = has_deadline ? started_ns_ + head_.timeout_ns() : 0};
-  rare().held_until_ns = now_ns + io()->server().redirects.RecordRefusal(attempt, now_ns);
+  rare().held_until_ns = now_ns + io()->server().refusals.redirects.RecordRefusal(attempt, now_ns);
   SetStatus(TryAnotherEndpoint());
   SendRedirectWhenDue();
 }

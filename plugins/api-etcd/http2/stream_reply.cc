@@ -150,8 +150,8 @@ bool Stream::HasShortReply() const {
 void Stream::Refuse(const Status& status, std::string_view http_status) {
   if (is_finished_) return;
   Server& server = io()->server();
-  server.refusals.Tell(server, caller(), method() == nullptr ? head_.text().path : method()->path,
-                       status.code, io()->now_ns());
+  server.refusals.observed.Tell(server, caller(), method() == nullptr ? head_.text().path : method()->path,
+                                status.code, io()->now_ns());
   rare().http_status = http_status;
   Finish(status);
 }

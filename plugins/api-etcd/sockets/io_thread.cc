@@ -492,7 +492,7 @@ void IoThread::HandleEvents(std::span<epoll_event> ready) {
 void IoThread::StepStop() {
   if (stop_phase_ == 0 && stop_requested_.load(std::memory_order_seq_cst)) {
     stop_phase_ = 1;
-    stop_deadline_ns_ = now_ns_ + server_->options.shutdown_grace_ns;
+    stop_deadline_ns_ = now_ns_ + server_->options.availability.shutdown_grace_ns;
     for (Listener* listener : listeners_) listener->Close();
     for (const auto& [connection, owner] : connections_) connection->Drain();
   }
