@@ -129,6 +129,6 @@ def test_clients_survive_the_end_of_single_sign_on_streams(
 
     for tool in tools:  # etcdctl cannot get another token.
         assert tool.wait() != 0
-        assert "invalid auth token" in tool.err.read_text() and "panic" not in tool.err.read_text()
+        assert "the token expired" in tool.err.read_text() and "panic" not in tool.err.read_text()
         values = [line for line in tool.read_lines() if line not in ("PUT", "a/long")]
         assert values == clients.values[: len(values)]

@@ -120,6 +120,6 @@ def test_long_watch_responses_are_whole_lines_and_websocket_messages(node):
         for written in (value, b"short", value[::-1]):
             node.client.put(b"a1", written)
             message, frame_count = read_websocket_message(frames)
-            assert (frame_count > 1) == (written != b"short")
+            assert frame_count == 1
             for text in (message, lines.readline()):
                 assert json.loads(text)["result"]["events"][0]["kv"]["value"] == encode(written)
