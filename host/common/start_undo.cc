@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/common/start_undo.h"
 
+#include <fcntl.h>
+
 #include <cstdio>
 #include <cstdlib>
 #include <filesystem>
@@ -20,7 +22,8 @@ StartUndo StartUndo::Import() {
   unsetenv(kUndoVariable);
   StartUndo undo;
   if (text.peek() != '"') return undo;  // A launcher of another release may use another format.
-  text >> std::quoted(undo.new_store_);
+  text >> std::quoted(undo.new_store_) >> undo.claim_;
+  if (text) fcntl(undo.claim_, F_SETFD, FD_CLOEXEC);
   for (Step step; text >> std::quoted(step.path) >> std::quoted(step.old_version);)
     undo.steps_.push_back(step);
   return undo;
@@ -28,9 +31,20 @@ StartUndo StartUndo::Import() {
 
 void StartUndo::Export() const {
   std::ostringstream text;
-  text << std::quoted(new_store_);
+  text << std::quoted(new_store_) << claim_;
+  fcntl(claim_, F_SETFD, 0);
   for (const Step& step : steps_) text << std::quoted(step.path) << std::quoted(step.old_version);
   setenv(kUndoVariable, text.str().c_str(), 1);
+}
+
+// A directory takes only shared record locks, so each start takes one and then looks for another. Unlike flock(), this does
+// not conflict with scripts or with the rotation of logs.
+bool StartUndo::Claim(const std::string& directory) {
+  claim_ = open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  struct flock lock = {.l_type = F_RDLCK};
+  if (claim_ < 0 || fcntl(claim_, F_OFD_SETLK, &lock) != 0) return true;
+  lock.l_type = F_WRLCK;
+  return fcntl(claim_, F_OFD_GETLK, &lock) != 0 || lock.l_type == F_UNLCK;
 }
 
 void StartUndo::Save(const std::string& path) {

@@ -19,6 +19,10 @@ class StartUndo {
   static StartUndo Import();
   void Export() const;
 
+  // Claims an existing data directory until this process ends, so that no other start can undo its files. Returns false if
+  // another process has claimed it.
+  bool Claim(const std::string& directory);
+
   // Records the state of a file or directory before it is created, replaced or removed. A file that cannot be saved
   // will not be restored, which is no reason to refuse the start.
   void Save(const std::string& path);
@@ -37,6 +41,7 @@ class StartUndo {
     std::string path;
     std::string old_version;  // It is empty if the path did not exist.
   };
+  int claim_ = -1;  // The descriptor of the claimed directory.
   std::string new_store_;
   std::vector<Step> steps_;
 };

@@ -211,6 +211,12 @@ class Daemon {
       Log(&logger_, KW_LOG_WARN, "cluster_settings_ignored",
           {{"hint", "correct the settings with `keywayctl settings`, and restart this member without the option"}});
     }
+    if (config_.force_new_cluster || config_.encryption) {  // These steps cannot be undone if a port is in use.
+      absl::Status ports = CheckListenUrls(plugins->ListenClientUrls());
+      ports.Update(CheckListenUrls(config_.listen_peer_urls));
+      if (!ports.ok()) unused_->UndoCreation();
+      if (!ports.ok()) return Fail(ports);
+    }
     if (const std::string fault = PrepareEncryption(); !fault.empty()) return Fail(fault);
     if (config_.force_new_cluster) {
       const std::string fault = ForceNewCluster(config_, CoreConfigOf(config_, {}), &loader_, services_);

@@ -1,6 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/start/config_checks.h"
 
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <cerrno>
 #include <cstdio>
 #include <span>
 #include <string>
@@ -10,6 +14,7 @@
 #include "host/data/master_keys.h"
 #include "host/start/start_policy.h"
 #include "kernel/config/deployment.h"
+#include "keyway/url.hpp"
 #include "text/duration_warning.h"
 
 namespace keyway {
@@ -57,6 +62,24 @@ void ReviewDeployment(const Config& config, const PluginSet& plugins, std::vecto
   CheckStartFiles(config, errors, &warnings);
   for (ConfigError& warning : warnings) warning.message.insert(0, "warning: ");
   std::fputs(FormatErrors(config.file, warnings).c_str(), stderr);
+}
+
+absl::Status CheckListenUrls(const std::vector<std::string>& urls) {
+  for (const std::string& text : urls) {
+    Url url;
+    Address address;
+    std::string ignored;
+    if (!ParseUrl(text, &url, &ignored) || url.is_unix || !NumericAddress(url, &address)) continue;
+    const int probe = socket(address.storage.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (probe < 0) continue;
+    const int on = 1;
+    setsockopt(probe, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+    const int failure =
+        bind(probe, reinterpret_cast<const sockaddr*>(&address.storage), address.size) == 0 ? 0 : errno;
+    close(probe);
+    if (failure != 0) return absl::ErrnoToStatus(failure, "cannot listen on " + text);
+  }
+  return absl::OkStatus();
 }
 
 std::vector<ConfigError> CheckMemberUrls(const Config& config, const Role<kw_transport>& transport) {

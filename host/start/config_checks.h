@@ -3,8 +3,10 @@
 // The checks of a configuration that need more than its text.
 #pragma once
 
+#include <string>
 #include <vector>
 
+#include "absl/status/status.h"
 #include "host/plugins/plugin_set.h"
 #include "kernel/config/config.h"
 
@@ -19,6 +21,9 @@ std::vector<ConfigError> FindDurationWarnings(const Config& config, const Plugin
 
 // Adds the errors and prints the warnings that only --check-config looks for.
 void ReviewDeployment(const Config& config, const PluginSet& plugins, std::vector<ConfigError>* errors);
+
+// Fails if one of these URLs has an IP address and a port that cannot be bound.
+absl::Status CheckListenUrls(const std::vector<std::string>& urls);
 
 // Asks the started transport whether it can use the URLs of [cluster.members].
 std::vector<ConfigError> CheckMemberUrls(const Config& config, const Role<kw_transport>& transport);

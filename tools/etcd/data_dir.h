@@ -54,6 +54,8 @@ class DataDir {
   std::string Commit(const Plan& plan);
   // Takes back Prepare() and Commit().
   void Rollback() { undo_.Undo(); }
+  // Returns false if another start uses the directory.
+  bool Claim() { return undo_.Claim(path_); }
 
  private:
   std::string CheckLinks() const;

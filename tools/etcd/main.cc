@@ -261,7 +261,9 @@ int Main(int argc, char** argv) {
   outside.base = std::move(base);
   AliasFinder aliases;
   if (!settings.wants_config) {
-    std::string error = data_dir.Check();
+    std::string error = data_dir.Claim()
+                            ? data_dir.Check()
+                            : DataDirOf(settings) + ": locked: another process uses this directory. Stop that process first";
     if (error.empty()) error = data_dir.CheckPlaces(outside.base);
     if (!error.empty()) return FailStart(settings, {1, error});
     data_dir.ActAsOwner();

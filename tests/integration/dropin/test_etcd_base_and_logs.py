@@ -263,6 +263,7 @@ def test_a_failed_start_leaves_the_files_of_the_last_one(member, tmp_path):
             ("[cache]\n\nbites = 1\n", "base.toml:3: cache.bites: unknown key"),
             ('[storage]\nplugin = "storage-rocksdb"\n', "store rewrite"),
             ('[cache]\nbytes = "8MiB"\n', "cannot listen"),
+            (f'[encryption]\nkey_file = "{write_key(tmp_path)}"\n', "cannot listen"),
         ]:
             (tmp_path / "base.toml").write_text(base)
             assert error in run(KEYWAY_ETCD, *flags, cwd=tmp_path).stderr
@@ -270,6 +271,24 @@ def test_a_failed_start_leaves_the_files_of_the_last_one(member, tmp_path):
 
     member.start().wait_ready()
     assert list(tmp_path.rglob("*.undo")) == []
+
+
+def test_a_second_start_cannot_undo_the_files_of_one_in_progress(member, tmp_path):
+    member.start().wait_ready().kill()
+    command = [
+        "sh",
+        "-c",
+        f"cd '{tmp_path}'; touch waits; while [ -e waits ]; do sleep 0.05; done; cat master.key",
+    ]
+    write_key(tmp_path)
+    (tmp_path / "base.toml").write_text(f"[encryption]\nkey_command = {json.dumps(command)}\n")
+    first = member.start("--base-config=base.toml")
+    try:
+        wait_until("the first start waits for its key", (tmp_path / "waits").exists)
+        assert "another process uses this directory" in read_refusal(member)
+    finally:
+        (tmp_path / "waits").unlink()
+    first.wait_ready()
 
 
 def test_print_config_checks_the_base_file_but_not_the_files_of_flags(tmp_path):
