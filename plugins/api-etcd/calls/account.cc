@@ -280,7 +280,7 @@ size_t Account::Expect(Size size) const {
 size_t Account::GetResponseBytesMax(const Call& call) const {
   constexpr size_t kChunkedPart = 4, kPartWhileShort = 4;
   const Server& server = io_->server();
-  size_t bytes = server.options.memory.max_response_bytes;
+  size_t bytes = __atomic_load_n(&server.options.memory.max_response_bytes, __ATOMIC_RELAXED);
   if (CanBeChunked(call)) bytes /= kChunkedPart;
   if (server.is_short_of_memory()) bytes /= kPartWhileShort;
   return std::min(bytes, kAnswerBytesMax);

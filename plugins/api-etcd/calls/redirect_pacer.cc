@@ -15,11 +15,14 @@ constexpr uint64_t kRedirectDelayNsMax = 14'000'000'000;  // etcd lets a read wa
 constexpr uint64_t kDeadlineStepNs = 100'000'000;
 constexpr size_t kPacedRequestsMax = 1 << 16;
 
+size_t HashAttempt(const RedirectPacer::Attempt& attempt) {
+  return absl::HashOf(attempt.address, attempt.path, attempt.message, attempt.deadline_ns / kDeadlineStepNs);
+}
+
 }  // namespace
 
 uint64_t RedirectPacer::RecordRefusal(const Attempt& attempt, uint64_t now_ns) {
-  const size_t key =
-      absl::HashOf(attempt.address, attempt.path, attempt.message, attempt.deadline_ns / kDeadlineStepNs);
+  const size_t key = HashAttempt(attempt);
   const std::lock_guard lock(mutex_);
   if (now_ns >= next_sweep_ns_) {
     std::erase_if(requests_, [now_ns](const auto& item) { return item.second.forgotten_ns <= now_ns; });
@@ -35,7 +38,14 @@ uint64_t RedirectPacer::RecordRefusal(const Attempt& attempt, uint64_t now_ns) {
       age_ns < kUndelayedAgeNs ? 0 : std::min(age_ns / kAgePerDelay, kRedirectDelayNsMax);
   // After a lost quorum, the other members delay the request too before it returns.
   request.forgotten_ns = now_ns + kUndelayedAgeNs + kAgePerDelay * delay_ns;
+  request.is_delayed = delay_ns != 0;
   return delay_ns;
+}
+
+bool RedirectPacer::KeepsReturning(const Attempt& attempt, uint64_t now_ns) {
+  const std::lock_guard lock(mutex_);
+  const auto found = requests_.find(HashAttempt(attempt));
+  return found != requests_.end() && found->second.is_delayed && now_ns < found->second.forgotten_ns;
 }
 
 }  // namespace keyway::api_etcd

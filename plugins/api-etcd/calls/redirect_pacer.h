@@ -28,11 +28,14 @@ class RedirectPacer {
 
   // Records the refusal of an attempt, and returns its delay.
   uint64_t RecordRefusal(const Attempt& attempt, uint64_t now_ns);
+  // Returns whether the last refusal of this request was delayed, so that its client seems to have no other endpoint.
+  bool KeepsReturning(const Attempt& attempt, uint64_t now_ns);
 
  private:
   struct Request {
     uint64_t first_refused_ns = 0;
     uint64_t forgotten_ns = 0;
+    bool is_delayed = false;
   };
 
   std::mutex mutex_;

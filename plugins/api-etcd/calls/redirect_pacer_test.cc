@@ -47,6 +47,18 @@ TEST(RedirectPacer, APeriodicRequestIsNotARepeatedAttempt) {
   }
 }
 
+TEST(RedirectPacer, RecognizesAClientThatKeepsReturning) {
+  RedirectPacer pacer;
+  const RedirectPacer::Attempt watch = {"client:1", "Watch"};
+  for (uint64_t now_ns = 0; now_ns <= 300 * kPacerMs; now_ns += 100 * kPacerMs) {
+    EXPECT_FALSE(pacer.KeepsReturning(watch, now_ns));
+    pacer.RecordRefusal(watch, now_ns);
+  }
+  EXPECT_TRUE(pacer.KeepsReturning(watch, 400 * kPacerMs));
+  EXPECT_FALSE(pacer.KeepsReturning({"client:2", "Watch"}, 400 * kPacerMs));
+  EXPECT_FALSE(pacer.KeepsReturning(watch, 2 * kPacerSecond));
+}
+
 TEST(RedirectPacer, AFullTableDelaysUnknownRequestsUntilItsEntriesExpire) {
   RedirectPacer pacer;
   for (int i = 0; i < 1 << 16; ++i) pacer.RecordRefusal({"client:1", "Put", std::to_string(i), 0}, 0);

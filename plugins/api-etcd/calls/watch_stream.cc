@@ -38,6 +38,10 @@ bool IsFlat(size_t bytes, const kw_event* const* events, size_t count, bool has_
   return bytes <= kFlatResponseBytesMax && !HasLargeRecord(events, count, has_prev);
 }
 
+RedirectPacer::Attempt DescribeAttempt(Stream* stream) {
+  return {.address = stream->session()->connection()->address(), .path = stream->method()->path};
+}
+
 }  // namespace
 
 WatchStream::WatchStream(Stream* stream)
@@ -55,6 +59,8 @@ WatchStream::WatchStream(Stream* stream)
     Of(timer)->CatchUp();
   });
   io_->server().metrics.watch_streams.Add();
+  // A client without another endpoint gets its watches back, because a compaction would cancel those that wait to resume.
+  is_redirectable_ = !io_->server().refusals.redirects.KeepsReturning(DescribeAttempt(stream), io_->now_ns());
 }
 
 void WatchStream::Stop() {
@@ -160,7 +166,7 @@ void WatchStream::Register(Watch* watch) {
     watch->id = next_id_++;
   }
   watches_.emplace(watch->id, watch);
-  has_tick_work_ |= watch->wants_progress;
+  tick_.has_work |= watch->wants_progress;
   if (watch->wants_progress && !progress_timer_.is_set()) {
     const uint64_t interval_ns = io_->server().options.watch_progress_notify_interval_ns;
     // Up to a tenth later, so that streams do not all tick at once.
@@ -175,7 +181,7 @@ void WatchStream::Ask(Watch* watch, int64_t start_revision) {
   kw_watch open = {};
   open.size = sizeof open;
   open.flags = watch->flags;
-  if (stream_->is_redirectable()) open.flags |= KW_WATCH_REDIRECTABLE;
+  if (is_redirectable_ && stream_->is_redirectable()) open.flags |= KW_WATCH_REDIRECTABLE;
   open.caller = stream_->caller();
   stream_->session()->account().NoteCaller(open.caller);
   open.key = Slice(watch->key);
@@ -417,6 +423,7 @@ void WatchStream::OnCanceled(Watch* watch, const EncodedHeader& header, const kw
   if (batch.detail == KW_DETAIL_STOPPED) {
     // Not the watch but this node ends. Clients go on elsewhere if the stream ends, and only then.
     Remove(watch);
+    io_->server().refusals.redirects.RecordRefusal(DescribeAttempt(stream_), io_->now_ns());
     return stream_->Finish(FromDetail(KW_DETAIL_STOPPED));
   }
   WatchResponse response;
@@ -551,19 +558,19 @@ EncodedHeader WatchStream::CurrentHeader() const {
 void WatchStream::OnProgressTick() {
   Server& server = io_->server();
   size_t left = kWatchesPerStep;
-  for (auto at = watches_.lower_bound(tick_from_id_); at != watches_.end(); ++at) {
+  for (auto at = watches_.lower_bound(tick_.from_id); at != watches_.end(); ++at) {
     Watch* const watch = at->second;
-    tick_from_id_ = watch->id;
+    tick_.from_id = watch->id;
     if (left-- == 0) return io_->timers().Set(&progress_timer_, io_->now_ns());
     if (!watch->wants_progress) continue;
-    has_tick_work_ = true;
+    tick_.has_work = true;
     if (!watch->is_fresh && watch->is_created && watch->phase == Phase::kOpen) {
       server.kernel->watch_progress(server.host, io_->watch_sink(), &watch->kernel_id, 1, nullptr);
     }
     watch->is_fresh = false;
   }
-  tick_from_id_ = INT64_MIN;
-  if (!std::exchange(has_tick_work_, false)) return;
+  tick_.from_id = INT64_MIN;
+  if (!std::exchange(tick_.has_work, false)) return;
   io_->timers().Set(&progress_timer_, io_->now_ns() + server.options.watch_progress_notify_interval_ns);
 }
 

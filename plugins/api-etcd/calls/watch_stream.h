@@ -149,13 +149,16 @@ class WatchStream final : public StreamHandler {
     uint64_t next_ns = 0;         // The kernel is not asked again before then.
     size_t unanswered_count = 0;  // The kernel may be asked more often than the client has asked.
   } progress_requests_;
-  int64_t tick_from_id_ = INT64_MIN;  // where OnProgressTick() goes on
-  bool has_tick_work_ = false;        // a watch that wants progress was seen, or made, since the last tick
+  struct {
+    int64_t from_id = INT64_MIN;  // where OnProgressTick() goes on
+    bool has_work = false;        // a watch that wants progress was seen, or made, since the last tick
+  } tick_;
   StreamTimer progress_timer_;
   StreamTimer credit_timer_;
   StreamTimer catch_up_timer_;
   StreamTimer ask_progress_timer_;
   StreamTimer owed_progress_timer_;
+  bool is_redirectable_ = false;
   bool is_stopped_ = false;
 };
 

@@ -344,7 +344,8 @@ void HttpQuery::Start(const HttpRequest& request) {
 bool HttpQuery::StartLifecycleProbe(std::string_view path) {
   const Server& server = io_->server();
   // API requests wait, as over gRPC. A client may take a status of 503 as final.
-  if (server.is_loading() && !path.starts_with("/v3") && path != "/version") {
+  const bool is_of_api = path.starts_with("/v3/") || path.starts_with("/v3beta/") || path == "/version";
+  if (server.is_loading() && !is_of_api) {
     Respond(ProbeResponse(path == "/keyway/alive" ? "" : "the node is loading its store"));
   } else if (path == "/keyway/alive") {
     StartStatus(Kind::kAlive);

@@ -264,6 +264,20 @@ TEST(Abuse, WithoutPressureAnHttpClientMayPauseAnywhere) {
   close(fd);
 }
 
+TEST(Abuse, WithoutPressureAGrpcRequestMayPause) {
+  Api api;
+  Client client(api.port());
+  const std::string message = RangeFrame();
+  const int32_t id = client.Open("/etcdserverpb.KV/Range", {}, message.substr(0, 3), false);
+  Ping(&client);
+  api.kernel().Advance(10 * kReceiveNs);
+  Ping(&client);
+  client.Send(id, message.substr(3), true);
+
+  ASSERT_TRUE(client.Until([&] { return client.reply(id).is_closed; }));
+  EXPECT_EQ(client.StatusOf(id), 0);
+}
+
 // The deadlines of all that a client has under way pass during a hiccup.
 TEST(Abuse, TenThousandTimeOutsDoNotCloseTheConnectionWithItsWatches) {
   Api api;
