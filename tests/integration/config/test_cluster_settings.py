@@ -112,7 +112,7 @@ def test_limits_apply_at_once_and_bad_input_changes_nothing(start):
     listed = json.loads(ctl(node, "settings", "list", "-w", "json"))["settings"]
     assert not any(each.get("is_set") for each in listed)
     # Completion offers only the options that every node has, whatever its plugins.
-    common = [each["name"] for each in listed if not each["name"].startswith("transport.")]
+    common = [each["name"] for each in listed if not each["name"].startswith(("transport.", "api-etcd."))]
     assert ctl(node, "__complete", "--", "settings", "set", "").split() == common
 
 
