@@ -99,9 +99,11 @@ def test_etcd_writes_its_configuration_through_no_link(node, tmp_path):
     (tmp_path / "data" / "keyway.toml.new").symlink_to(other)
     (tmp_path / "data" / "storage").touch()  # So that the node ends at once.
 
-    refusal(paths.BUILD / "bin" / "etcd", f"--data-dir={tmp_path / 'data'}")
+    said = refusal(paths.BUILD / "bin" / "etcd", f"--data-dir={tmp_path / 'data'}")
 
-    assert other.read_text() == "of root" and "[node]" in (tmp_path / "data" / "keyway.toml").read_text()
+    # The node has read the configuration, which the failed start has then removed.
+    assert other.read_text() == "of root" and "data/storage" in said
+    assert list((tmp_path / "data").glob("keyway.toml*")) == []
 
 
 def test_a_library_that_an_acl_lets_them_write_is_not_loaded(node, tmp_path):
