@@ -37,7 +37,7 @@ uint64_t RedirectPacer::RecordRefusal(const Attempt& attempt, uint64_t now_ns) {
   const uint64_t delay_ns =
       age_ns < kUndelayedAgeNs ? 0 : std::min(age_ns / kAgePerDelay, kRedirectDelayNsMax);
   // After a lost quorum, the other members delay the request too before it returns.
-  request.forgotten_ns = now_ns + kUndelayedAgeNs + 2 * kAgePerDelay * delay_ns;
+  request.forgotten_ns = now_ns + kUndelayedAgeNs + std::min(age_ns, kAgePerDelay * kRedirectDelayNsMax);
   request.is_delayed = delay_ns != 0;
   return delay_ns;
 }
