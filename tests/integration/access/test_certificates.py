@@ -138,7 +138,7 @@ def test_a_certificate_without_a_user_may_only_list_members_and_read_the_status(
     enable_users(node, ca, issue(ca, "/CN=root", CLIENT))
 
     with Client(node.endpoint, pki.ClientFiles(ca.cert, nameless)) as client:
-        assert client.Cluster.MemberList(rpc.MemberListRequest()).members[0].ID == client.status().leader
+        assert client.status().leader == client.Cluster.MemberList(rpc.MemberListRequest()).members[0].ID
     assert "user name is empty" in put_as(node, ca, nameless)
 
 
