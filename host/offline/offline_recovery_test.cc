@@ -3,7 +3,7 @@
 
 #include <gtest/gtest.h>
 
-#include "host/offline/stored_member_test_util.h"
+#include "host/offline/testing/stored_member_test_util.h"
 
 namespace keyway::core {
 namespace {

@@ -4,7 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "host/offline/state_import.h"
-#include "host/offline/stored_member_test_util.h"
+#include "host/offline/testing/stored_member_test_util.h"
 #include "kernel/engine/format1.h"
 #include "keyway/formats.h"
 

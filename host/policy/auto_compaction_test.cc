@@ -6,7 +6,7 @@
 #include <string>
 
 #include "host/policy/policy_host.h"
-#include "kernel/service/service_test_util.h"
+#include "kernel/service/testing/service_test_util.h"
 
 namespace keyway::core {
 namespace {

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "host/telemetry/request_reporter.h"
-#include "kernel/service/service_test_util.h"
+#include "kernel/service/testing/service_test_util.h"
 
 namespace keyway::core {
 namespace {

@@ -10,7 +10,7 @@
 #include <optional>
 #include <string>
 
-#include "kernel/service/service_test_util.h"
+#include "kernel/service/testing/service_test_util.h"
 
 namespace keyway::core {
 namespace {

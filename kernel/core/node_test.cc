@@ -8,7 +8,7 @@
 #include <atomic>
 #include <string>
 
-#include "kernel/service/service_test_util.h"
+#include "kernel/service/testing/service_test_util.h"
 
 namespace keyway::core {
 namespace {

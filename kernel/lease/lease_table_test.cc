@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "kernel/mvcc/revoke_run.h"
-#include "kernel/mvcc/test_support.h"
+#include "kernel/mvcc/testing/test_support.h"
 #include "kernel/mvcc/txn_run.h"
 
 namespace keyway {

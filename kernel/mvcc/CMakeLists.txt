@@ -11,5 +11,5 @@ keyway_test(NAME mvcc_test
     slices_test.cc txn_check_test.cc
   LIBS keyway_mvcc)
 
-add_executable(mvcc_bench EXCLUDE_FROM_ALL mvcc_bench.cc)
+add_executable(mvcc_bench EXCLUDE_FROM_ALL testing/mvcc_bench.cc)
 target_link_libraries(mvcc_bench PRIVATE keyway_mvcc)

@@ -4,7 +4,7 @@
 // work between them. The engine is a map that gets changes late, loses what compaction deletes, and gives
 // back what Mvcc says is missing; caches are tiny, so that happens often. Now and then all is dropped and
 // restored from the engine.
-#include "kernel/mvcc/mvcc_model.h"
+#include "kernel/mvcc/testing/mvcc_model.h"
 
 #include <gtest/gtest.h>
 
@@ -16,7 +16,7 @@
 
 #include "kernel/mvcc/range_reader.h"
 #include "kernel/mvcc/revoke_run.h"
-#include "kernel/mvcc/test_support.h"
+#include "kernel/mvcc/testing/test_support.h"
 #include "kernel/mvcc/txn_run.h"
 
 namespace keyway::mvcc {

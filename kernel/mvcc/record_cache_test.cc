@@ -11,7 +11,7 @@
 
 #include "kernel/mvcc/mvcc.h"
 #include "kernel/mvcc/range_reader.h"
-#include "kernel/mvcc/test_support.h"
+#include "kernel/mvcc/testing/test_support.h"
 #include "kernel/mvcc/txn_run.h"
 
 namespace keyway::mvcc {

@@ -5,7 +5,7 @@
 
 #include <random>
 
-#include "kernel/mvcc/test_support.h"
+#include "kernel/mvcc/testing/test_support.h"
 
 namespace keyway::mvcc {
 namespace {

@@ -4,11 +4,11 @@ target_link_libraries(keyway_loader PUBLIC keyway_base absl::status absl::cord a
   ${CMAKE_DL_LIBS})
 
 if(KEYWAY_TESTS)
-  # fixture(NAME DEFINITIONS...): one more build of fixtures/fixture.c.
+  # fixture(NAME DEFINITIONS...): one more build of testing/fixture.c.
   set(fixture_dir ${CMAKE_BINARY_DIR}/tests/fixtures)
   set(fixtures)
   function(keyway_fixture NAME)
-    keyway_fixture_of(fixtures/fixture.c ${NAME} ${ARGN})
+    keyway_fixture_of(testing/fixture.c ${NAME} ${ARGN})
     set(fixtures ${fixtures} PARENT_SCOPE)
   endfunction()
   function(keyway_fixture_of SOURCE NAME)
@@ -30,8 +30,8 @@ if(KEYWAY_TESTS)
   keyway_fixture(fixture-options FIXTURE_BAD_OPTIONS)
   keyway_fixture(fixture-hasty FIXTURE_LOGS_IN_CREATE)
   keyway_fixture(fixture-replaced FIXTURE_REPLACES_ITSELF _GNU_SOURCE)
-  keyway_fixture_of(fixtures/throwing.cc fixture-throws-create)
-  keyway_fixture_of(fixtures/throwing.cc fixture-throws-start FIXTURE_THROWS_START)
+  keyway_fixture_of(testing/throwing.cc fixture-throws-create)
+  keyway_fixture_of(testing/throwing.cc fixture-throws-start FIXTURE_THROWS_START)
 
   # The tests of the host's plugins use the fixtures too.
   add_library(keyway_fixtures INTERFACE)

@@ -24,7 +24,7 @@
 #include <string>
 #include <vector>
 
-#include "kernel/raft/cluster_harness.h"
+#include "kernel/raft/testing/cluster_harness.h"
 #include "keyway/crc32c.h"
 
 namespace keyway::raft {

@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "gtest/gtest.h"
-#include "kernel/raft/cluster_harness.h"
+#include "kernel/raft/testing/cluster_harness.h"
 
 namespace keyway::raft {
 namespace {

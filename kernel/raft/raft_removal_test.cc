@@ -8,7 +8,7 @@
 #include <set>
 
 #include "gtest/gtest.h"
-#include "kernel/raft/cluster_harness.h"
+#include "kernel/raft/testing/cluster_harness.h"
 
 namespace keyway::raft {
 namespace {

@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "gtest/gtest.h"
-#include "kernel/raft/cluster_harness.h"
+#include "kernel/raft/testing/cluster_harness.h"
 
 namespace keyway::raft {
 namespace {

@@ -4,7 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "kernel/raft/wire.h"
-#include "kernel/replica/replica_test_util.h"
+#include "kernel/replica/testing/replica_test_util.h"
 
 namespace keyway::core {
 namespace {

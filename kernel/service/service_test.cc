@@ -11,7 +11,7 @@
 #include <string>
 
 #include "kernel/service/maintenance/etcd_hash.h"
-#include "kernel/service/service_test_util.h"
+#include "kernel/service/testing/service_test_util.h"
 #include "keyway/cancel.h"
 
 namespace keyway::core {

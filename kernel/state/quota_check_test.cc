@@ -12,7 +12,7 @@
 #include <utility>
 #include <vector>
 
-#include "kernel/mvcc/test_support.h"
+#include "kernel/mvcc/testing/test_support.h"
 #include "kernel/state/key_prefix.h"
 #include "kernel/state/keys_run.h"
 

@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "kernel/watch/watch_hub.h"
-#include "kernel/watch/watch_test_util.h"
+#include "kernel/watch/testing/watch_test_util.h"
 
 namespace keyway::watch {
 namespace {

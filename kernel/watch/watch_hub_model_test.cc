@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "kernel/watch/watch_test_util.h"
+#include "kernel/watch/testing/watch_test_util.h"
 
 namespace keyway::watch {
 namespace {

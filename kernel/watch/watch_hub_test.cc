@@ -8,7 +8,7 @@
 #include <thread>
 #include <vector>
 
-#include "kernel/watch/watch_test_util.h"
+#include "kernel/watch/testing/watch_test_util.h"
 
 namespace keyway::watch {
 namespace {

@@ -6,7 +6,7 @@
 #include <ctime>
 
 #include "doctor/settings.h"
-#include "doctor/survey_test_util.h"
+#include "doctor/testing/survey_test_util.h"
 #include "keyway/history.h"
 
 namespace keyway::doctor {

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "doctor/survey_test_util.h"
+#include "doctor/testing/survey_test_util.h"
 #include "keyway/migration.h"
 
 namespace keyway::doctor {

@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "doctor/survey_test_util.h"
+#include "doctor/testing/survey_test_util.h"
 
 namespace keyway::doctor {
 namespace {

@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <cstdlib>
 
-#include "backup/s3/environment_test_util.h"
+#include "backup/s3/testing/environment_test_util.h"
 #include "keyway/testing/faults.hpp"
 
 extern "C" const kw_entry* kw_plugin_entry_backup(void);

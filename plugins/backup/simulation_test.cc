@@ -9,7 +9,7 @@
 #include <optional>
 
 #include "backup/read/backup_search.h"
-#include "simulation_test_util.h"
+#include "testing/simulation_test_util.h"
 
 namespace keyway::backup {
 namespace {

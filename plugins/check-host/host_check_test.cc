@@ -10,7 +10,7 @@
 #include <thread>
 
 #include "crash.h"
-#include "fakes_test_util.h"
+#include "testing/fakes_test_util.h"
 #include "instance_check.h"
 
 namespace keyway::check {

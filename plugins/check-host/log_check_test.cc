@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "checked_log.h"
-#include "fakes_test_util.h"
+#include "testing/fakes_test_util.h"
 #include "watchdog.h"
 
 namespace keyway::check {

@@ -10,7 +10,7 @@
 
 #include "checked_log.h"
 #include "checked_store.h"
-#include "fakes_test_util.h"
+#include "testing/fakes_test_util.h"
 #include "keyway/crc32c.h"
 
 extern "C" const kw_entry* kw_plugin_entry_storage_lmdb(void);

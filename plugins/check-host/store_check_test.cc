@@ -7,7 +7,7 @@
 
 #include "checked_store.h"
 #include "crash.h"
-#include "fakes_test_util.h"
+#include "testing/fakes_test_util.h"
 
 namespace keyway::check {
 namespace {

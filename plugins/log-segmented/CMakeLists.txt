@@ -8,6 +8,7 @@ keyway_test(NAME log_segmented_test DISK
   SOURCES checkpoint_test.cc log_store_test.cc recovery_test.cc plugin_test.cc
   LIBS log-segmented_static)
 if(KEYWAY_TESTS)
-  add_executable(log_bench EXCLUDE_FROM_ALL log_bench.cc)
+  add_executable(log_bench EXCLUDE_FROM_ALL testing/log_bench.cc)
+  target_include_directories(log_bench PRIVATE ${CMAKE_SOURCE_DIR})
   target_link_libraries(log_bench PRIVATE log-segmented_static)
 endif()

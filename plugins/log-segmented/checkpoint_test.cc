@@ -17,7 +17,7 @@
 
 #include "keyway/crc32c.h"
 #include "log_store.h"
-#include "memory_file_system.h"
+#include "testing/memory_file_system.h"
 
 namespace keyway::log_segmented {
 namespace {

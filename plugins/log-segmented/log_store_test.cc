@@ -9,7 +9,7 @@
 #include <random>
 
 #include "keyway/crc32c.h"
-#include "memory_file_system.h"
+#include "testing/memory_file_system.h"
 
 namespace keyway::log_segmented {
 namespace {

@@ -8,7 +8,7 @@
 #include <random>
 
 #include "keyway/crc32c.h"
-#include "memory_file_system.h"
+#include "testing/memory_file_system.h"
 #include "salvage.h"
 
 namespace keyway::log_segmented {

@@ -62,7 +62,7 @@ ONLY_FOR = {
 
 
 def is_test(path):
-    return bool(re.search(r"(_test|_bench|_harness|_model|_fuzz|_test_util)\.\w+$|/(fixtures|tests)/", path))
+    return bool(re.search(r"_test\.\w+$|/(testing|tests)/", path))
 
 
 def check_kernel(path, form, name):

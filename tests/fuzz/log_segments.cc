@@ -4,9 +4,9 @@
 // kSeparator. The target adds the segment headers.
 #include <algorithm>
 
-#include "plugins/log-segmented/memory_file_system.h"
 #include "plugins/log-segmented/recovery.h"
 #include "plugins/log-segmented/salvage.h"
+#include "plugins/log-segmented/testing/memory_file_system.h"
 #include "target.h"
 
 namespace keyway::fuzz {

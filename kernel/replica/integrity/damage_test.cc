@@ -7,7 +7,7 @@
 #include <gtest/gtest.h>
 
 #include "kernel/replica/integrity/digest_marks.h"
-#include "kernel/replica/replica_test_util.h"
+#include "kernel/replica/testing/replica_test_util.h"
 
 namespace keyway::core {
 namespace {

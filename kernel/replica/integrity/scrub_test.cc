@@ -12,8 +12,8 @@
 #include <utility>
 #include <vector>
 
-#include "kernel/replica/replica_test_util.h"
 #include "kernel/replica/store/checkpointer.h"
+#include "kernel/replica/testing/replica_test_util.h"
 
 namespace keyway::core {
 namespace {

@@ -9,7 +9,7 @@
 #include <utility>
 
 #include "kernel/replica/log/log_recovery.h"
-#include "kernel/replica/replica_test_util.h"
+#include "kernel/replica/testing/replica_test_util.h"
 #include "keyway/crc32c.h"
 
 namespace keyway::core {

@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <functional>
 
-#include "kernel/replica/replica_test_util.h"
+#include "kernel/replica/testing/replica_test_util.h"
 #include "kernel/replica/snapshot/snapshot_installer.h"
 #include "kernel/replica/snapshot/snapshot_sender.h"
 

@@ -3,7 +3,7 @@
 
 #include <gtest/gtest.h>
 
-#include "kernel/replica/replica_test_util.h"
+#include "kernel/replica/testing/replica_test_util.h"
 
 namespace keyway::core {
 namespace {

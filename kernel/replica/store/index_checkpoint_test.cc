@@ -11,12 +11,12 @@
 #include <utility>
 #include <vector>
 
-#include "kernel/mvcc/test_support.h"
-#include "kernel/replica/replica_test_util.h"
+#include "kernel/mvcc/testing/test_support.h"
 #include "kernel/replica/snapshot/restored_state.h"
 #include "kernel/replica/store/compacted_sweep.h"
 #include "kernel/replica/store/index_checkpoint_reader.h"
 #include "kernel/replica/store/index_checkpoint_writer.h"
+#include "kernel/replica/testing/replica_test_util.h"
 
 namespace keyway::core {
 namespace {

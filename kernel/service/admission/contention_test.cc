@@ -13,7 +13,7 @@
 #include "kernel/base/limits.h"
 #include "kernel/base/request_weight.h"
 #include "kernel/service/admission/fair_tuning.h"
-#include "kernel/service/service_test_util.h"
+#include "kernel/service/testing/service_test_util.h"
 
 namespace keyway::core {
 namespace {

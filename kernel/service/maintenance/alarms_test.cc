@@ -7,7 +7,7 @@
 #include <deque>
 #include <string>
 
-#include "kernel/service/service_test_util.h"
+#include "kernel/service/testing/service_test_util.h"
 
 namespace keyway::core {
 namespace {

@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <deque>
 
-#include "kernel/service/service_test_util.h"
+#include "kernel/service/testing/service_test_util.h"
 #include "keyway/cancel.h"
 
 namespace keyway::core {

@@ -15,7 +15,7 @@
 
 #include "kernel/auth/coding.h"
 #include "kernel/mvcc/record.h"
-#include "kernel/service/service_test_util.h"
+#include "kernel/service/testing/service_test_util.h"
 
 namespace keyway::core {
 namespace {

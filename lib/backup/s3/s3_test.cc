@@ -8,7 +8,7 @@
 #include <fstream>
 
 #include "backup/s3/credentials.h"
-#include "backup/s3/environment_test_util.h"
+#include "backup/s3/testing/environment_test_util.h"
 
 namespace keyway::s3 {
 namespace {

@@ -15,7 +15,7 @@
 
 #include "kernel/lease/lease_table.h"
 #include "kernel/mvcc/mvcc.h"
-#include "kernel/mvcc/test_support.h"
+#include "kernel/mvcc/testing/test_support.h"
 #include "kernel/watch/watch_hub.h"
 #include "tests/sim/history/client.h"
 #include "tests/sim/history/random.h"

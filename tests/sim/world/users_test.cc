@@ -13,7 +13,7 @@
 
 #include "kernel/base/bytes.h"
 #include "kernel/mvcc/record.h"
-#include "kernel/service/service_test_util.h"
+#include "kernel/service/testing/service_test_util.h"
 #include "tests/sim/history/random.h"
 #include "tests/sim/world/script.h"
 

@@ -10,7 +10,7 @@
 #include <utility>
 #include <vector>
 
-#include "kernel/replica/replica_test_util.h"
+#include "kernel/replica/testing/replica_test_util.h"
 #include "kernel/service/service.h"
 
 namespace keyway::core {

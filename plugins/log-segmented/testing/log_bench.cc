@@ -14,8 +14,8 @@
 #include <vector>
 
 #include "keyway/crc32c.h"
-#include "log_store.h"
-#include "posix_file_system.h"
+#include "plugins/log-segmented/log_store.h"
+#include "plugins/log-segmented/posix_file_system.h"
 
 namespace keyway::log_segmented {
 namespace {

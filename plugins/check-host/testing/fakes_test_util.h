@@ -13,7 +13,7 @@
 #include "keyway/crc32c.h"
 #include "keyway/kv_store.h"
 #include "keyway/log_store.h"
-#include "supervisor.h"
+#include "plugins/check-host/supervisor.h"
 
 namespace keyway::check {
 

@@ -12,7 +12,7 @@
 #include "host/offline/offline_recovery.h"
 #include "kernel/engine/salvage.h"
 #include "kernel/replica/recovery.h"
-#include "kernel/replica/replica_test_util.h"
+#include "kernel/replica/testing/replica_test_util.h"
 #include "kernel/state/proposal.h"
 #include "keyway/crc32c.h"
 

@@ -16,8 +16,8 @@
 #include <string>
 #include <vector>
 
-#include "continuous/uploader.h"
 #include "keyway/history.h"
+#include "plugins/backup/continuous/uploader.h"
 
 namespace keyway::backup {
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "kernel/raft/cluster_harness.h"
+#include "kernel/raft/testing/cluster_harness.h"
 
 #include <algorithm>
 

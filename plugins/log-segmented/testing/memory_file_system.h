@@ -14,7 +14,7 @@
 #include <string>
 #include <vector>
 
-#include "file_system.h"
+#include "plugins/log-segmented/file_system.h"
 
 namespace keyway::log_segmented {
 

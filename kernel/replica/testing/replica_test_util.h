@@ -15,7 +15,7 @@
 #include "kernel/mvcc/txn_run.h"
 #include "kernel/raft/raft.h"
 #include "kernel/replica/log/log_lane.h"
-#include "kernel/replica/memory_plugins_test_util.h"
+#include "kernel/replica/testing/memory_plugins_test_util.h"
 #include "kernel/replica/peers/peer_port.h"
 #include "kernel/replica/self.h"
 #include "kernel/state/state.h"

@@ -14,7 +14,7 @@
 #include <string_view>
 #include <vector>
 
-#include "kernel/mvcc/test_support.h"
+#include "kernel/mvcc/testing/test_support.h"
 
 namespace keyway::mvcc {
 
