@@ -184,7 +184,7 @@ bench: packages $(VENV)/.ready ## measure Keyway and etcd under the same load, i
 
 bench-checks: test-tools build-all ## run the checks of speed and latency, which need an idle machine
 	@ctest --test-dir build --output-on-failure --build-config Timed --label-regex timed
-	@$(PYTEST) -m timed $(ARGS)
+	@export KEYWAY_TIMED=1; $(PYTEST) -m timed $(ARGS)
 
 lint: ## run the formatters, the linters and the type checker on new files, and the architecture checks
 	$(call install,$(PACKAGES_BUILD) $(PACKAGES_LINT))

@@ -21,7 +21,7 @@ from harness import node_reports, paths, peers  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
 from harness.root import Root  # noqa: E402
 
-pytest_plugins = ["runner.tiers", "runner.directories"]
+pytest_plugins = ["runner.tiers", "runner.directories", "runner.stopwatch"]
 paths.WORK.mkdir(parents=True, exist_ok=True)
 # Nodes get the same defaults on every machine: one I/O thread, a cache of 256 MiB and a client buffer of 256 MiB.
 os.environ.update(KEYWAY_CPU_LIMIT="2", KEYWAY_MEMORY_LIMIT="4GiB")
