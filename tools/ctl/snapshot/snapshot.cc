@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // snapshot save and status, and hashkv.
-#include <sys/resource.h>
-
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
@@ -240,7 +238,6 @@ std::string Save(const Context& context, bool needs_consent, BackupOutput* outpu
 }
 
 int RunSave(const Context& context, const SaveFlags& flags) {
-  (void)::setpriority(PRIO_PROCESS, 0, 19);  // On a machine of the cluster, what clients need goes first.
   BackupOutput output(flags.file, flags.endpoint, flags.upload_mbit_per_s);
   if (const std::string error = output.CheckPlace(); !error.empty()) return Fail(kError, error);
   BackupFile base;
