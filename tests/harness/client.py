@@ -5,6 +5,7 @@
     client.KV.Put(rpc.PutRequest(key=b"k", value=b"v"))
 """
 
+import functools
 import subprocess
 import sys
 
@@ -41,12 +42,12 @@ _OPTIONS = [
     ("grpc.max_receive_message_length", -1),
     ("grpc.max_send_message_length", -1),
     ("grpc.initial_reconnect_backoff_ms", 20),
-    ("grpc.min_reconnect_backoff_ms", 3000),  # It is how long one attempt may take, on a busy machine, too.
+    ("grpc.min_reconnect_backoff_ms", 10000),  # It is how long one attempt may take, on a busy machine, too.
     ("grpc.max_reconnect_backoff_ms", 100),
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.enable_retries", 0),
 ]
-CALL_TIMEOUT_S = 10 * paths.SLOWNESS
+CALL_TIMEOUT_S = 30 * paths.SLOWNESS
 # HashKV reads the whole store, from a disk that other tests use too. A retry would start again from the first record.
 HASH_TIMEOUT_S = 120 * paths.SLOWNESS
 
@@ -86,6 +87,7 @@ class _Service:
             setattr(self, method.name, _with_timeout(call) if streams == (False, False) else call)
 
 
+@functools.cache
 def _is_stream(method, side):
     from google.protobuf import descriptor_pb2
 

@@ -4,6 +4,8 @@
 Every process dies with the test run and readiness is polled, never slept for.
 """
 
+import fcntl
+import functools
 import json
 import os
 import random
@@ -29,12 +31,29 @@ BAD_LOG = re.compile(
 )
 _certificates_lock = threading.Lock()  # Clusters that start side by side share one authority.
 _used_ports = {}  # The keys are in the order of their use.
+_ports_lock = threading.Lock()
+WAIT_S = 90.0  # The deadline of a wait that must succeed. It detects a hang, and checks no speed.
+
+
+@functools.cache
+def _open_port_claims():
+    """A lock on byte N of this file keeps other test processes off port N, also while its node is down."""
+    folder = paths.ROOT / "build" / "locks"
+    folder.mkdir(parents=True, exist_ok=True)
+    return os.open(folder / "ports", os.O_RDWR | os.O_CREAT, 0o666)
 
 
 def free_port():
     """A port below the ephemeral range, so that no client's own port can take it meanwhile."""
+    with _ports_lock:
+        return _claim_port()
+
+
+def _claim_port():
     if len(_used_ports) > 6000 // paths.WORKER_COUNT:  # Half of this worker's ports: reuse the oldest.
-        del _used_ports[next(iter(_used_ports))]
+        oldest = next(iter(_used_ports))
+        del _used_ports[oldest]
+        fcntl.lockf(_open_port_claims(), fcntl.LOCK_UN, 1, oldest)
     for _ in range(1000):
         port = random.SystemRandom().randrange(20000 + paths.WORKER, 32000, paths.WORKER_COUNT)
         if port in _used_ports:
@@ -42,6 +61,7 @@ def free_port():
         with socket.socket() as probe:
             try:
                 probe.bind(("127.0.0.1", port))
+                fcntl.lockf(_open_port_claims(), fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
             except OSError:
                 continue
         _used_ports[port] = None
@@ -49,19 +69,25 @@ def free_port():
     raise RuntimeError("no free port between 20000 and 32000")
 
 
-def wait_until(what, condition, timeout=90.0, interval=0.01):
-    """Polls `condition` until it returns something true, and returns that."""
+def wait_until(what, condition, timeout=WAIT_S, interval=None):
+    """Polls `condition` until it returns something true, and returns that.
+
+    Without an `interval`, the pauses grow from 10 to 100 ms. The last poll begins after the deadline, so that a pause
+    of this process cannot fail the wait.
+    """
     timeout *= paths.SLOWNESS
-    deadline = time.monotonic() + timeout
+    started = time.monotonic()
     last_error = None
-    while time.monotonic() < deadline:
+    waited = 0
+    while waited <= timeout:
+        waited = time.monotonic() - started
         try:
             result = condition()
             if result:
                 return result
         except (grpc.RpcError, OSError, ValueError) as error:
             last_error = error
-        time.sleep(interval)
+        time.sleep(min(0.01 + waited / 10, 0.1) if interval is None else interval)
     raise TimeoutError(f"{what}: not within {timeout} s (last error: {last_error})")
 
 
@@ -123,8 +149,8 @@ class Node:
             "peer-ca.pem": peer.ca,
         }.items():
             pki.replace_file(self.tls_dir / name, source.read_text())
-        pki.replace_file(self.tls_dir / "crl.pem", made.authority.list_text())
-        pki.replace_file(self.tls_dir / "peer-crl.pem", made.members.list_text())
+        pki.replace_file(self.tls_dir / "crl.pem", made.authority.read_shared_list())
+        pki.replace_file(self.tls_dir / "peer-crl.pem", made.members.read_shared_list())
 
     def connect(self, port=None, timeout=10):
         """A socket to this node, encrypted if the cluster is; `port`: not the clients' one."""
@@ -183,7 +209,7 @@ class Node:
             self.process.kill()
             self.process.wait()
 
-    def stop(self, timeout=60):
+    def stop(self, timeout=WAIT_S):
         """SIGTERM; returns the exit code."""
         self.process.terminate()
         return self.process.wait(timeout)
@@ -194,16 +220,20 @@ class Node:
     def resume(self):
         self.signal(signal.SIGCONT)
 
-    def wait_exit(self, timeout=60):
+    def wait_exit(self, timeout=WAIT_S):
         return self.process.wait(timeout)
 
     def log(self):
         return self.log_path.read_text(errors="replace")
 
+    def wait_for_log(self, text, since=0):
+        """Waits until the log has `text` after its first `since` characters."""
+        wait_until(f"{self.name} logs {text!r}", lambda: text in self.log()[since:])
+
     def metric(self, name):
         """The value of one that has no labels."""
         context = self.cluster.client_files and self.cluster.client_files.context()
-        with urllib.request.urlopen(f"{self.client_url}/metrics", context=context) as reply:
+        with urllib.request.urlopen(f"{self.client_url}/metrics", context=context, timeout=WAIT_S) as reply:
             sample = re.search(rf"^{name} (\S+)", reply.read().decode(), re.M)
         if sample is None:  # Some series appear only after the first tick. wait_until() retries on this error.
             raise ValueError(f"{self.name} does not export {name}")
@@ -218,7 +248,7 @@ class Node:
 
         wait_until(f"{self.name} knows all members", knows_all)
 
-    def wait_ready(self, timeout=60.0):
+    def wait_ready(self, timeout=WAIT_S):
         """Until a linearizable read on this member answers."""
 
         def answers():
@@ -230,7 +260,7 @@ class Node:
 
         return wait_until(f"{self.name} answers a linearizable read", answers, timeout)
 
-    def wait_serving(self, timeout=60.0):
+    def wait_serving(self, timeout=WAIT_S):
         """Until a serializable read answers; enough for a learner."""
         return wait_until(
             f"{self.name} answers a serializable read",
@@ -479,6 +509,7 @@ class Cluster:
         return node
 
     def start(self):
+        is_new = all(node.state == "new" and not node.initial_members and not node.data_dir.exists() for node in self)
         for node in self.nodes.values():
             node.start()
         for node in self.nodes.values():
@@ -486,6 +517,11 @@ class Cluster:
         # The last member may have started after the others were ready. Only then can a new cluster be finalized.
         if all(isinstance(node, KeywayNode) and node.has_bootstrapped() for node in self):
             wait_until("the cluster version", lambda: all(" upgrade_finalized " in node.log() for node in self))
+            for node in self:
+                node.wait_for_log(" ready to serve client requests ")
+        if is_new and len(self.nodes) > 1:
+            for node in self:
+                node.wait_published()
         return self
 
     def close(self):
@@ -516,8 +552,8 @@ class Cluster:
     def pids(self):
         return [node.pid for node in self if node.alive()]
 
-    def leader(self, timeout=30.0):
-        """The running member that leads, as a majority of the running members sees it."""
+    def leader(self, timeout=WAIT_S):
+        """The running member that leads, as it and a majority of the running members see it."""
 
         def find():
             votes = {}
@@ -525,12 +561,25 @@ class Cluster:
             running = [node for node in self if node.alive()]
             for node in running:
                 status = node.client.status(timeout=1)
-                ids[status.header.member_id] = node
+                if status.leader == status.header.member_id:
+                    ids[status.leader] = node
                 votes[status.leader] = votes.get(status.leader, 0) + 1
             best = max(votes, key=votes.get)
             return ids.get(best) if votes[best] > len(running) // 2 else None
 
         return wait_until("a leader", find, timeout)
+
+    def move_leader(self, node):
+        """Makes `node` the leader. All running members must be reachable."""
+        request = rpc.MoveLeaderRequest(targetID=self.member_id(node))
+
+        def leads():
+            leader = self.leader()
+            if leader is not node:
+                leader.client.Maintenance.MoveLeader(request)
+            return leader is node
+
+        wait_until(f"{node.name} leads", leads)
 
     def followers(self):
         leader = self.leader()
@@ -539,7 +588,7 @@ class Cluster:
     def member_id(self, node):
         return node.client.status().header.member_id
 
-    def hashes_agree(self, timeout=60.0):
+    def hashes_agree(self, timeout=WAIT_S):
         """Until HashKV at one revision is the same on all running members; returns the hash."""
         running = [node for node in self if node.alive()]
         # A member refuses reads for a moment after a fault has ended.
@@ -565,7 +614,7 @@ def outrun(*nodes):
             nodes[0].client.put(b"outrun", b"")
         return all(node.metric("keyway_log_first_index") > written + 1 for node in nodes)
 
-    wait_until("the logs are cut", is_gone, 60, interval=0)
+    wait_until("the logs are cut", is_gone, interval=0)
 
 
 def add_member(cluster, name, learner=True, via=None):
@@ -576,6 +625,6 @@ def add_member(cluster, name, learner=True, via=None):
     node.initial_members = {**members, name: node}
     request = rpc.MemberAddRequest(peerURLs=[node.peer_url], isLearner=learner)
     client = (via or next(iter(members.values()))).client
-    reply = wait_until(f"MemberAdd of {name}", lambda: client.Cluster.MemberAdd(request), 30)
+    reply = wait_until(f"MemberAdd of {name}", lambda: client.Cluster.MemberAdd(request))
     node.member_id = reply.member.ID
     return node

@@ -17,8 +17,7 @@ def run_keywayctl(
 
     `options` are those of subprocess.run(). The input and the output are text unless they have `text=False`.
     """
-    # `snapshot save` lowers its own priority, and would starve beside other tests. Linux schedules each session as a group.
-    defaults: dict[str, Any] = {"text": True, "timeout": TIMEOUT_S, "start_new_session": True}
+    defaults: dict[str, Any] = {"text": True, "timeout": TIMEOUT_S}
     if "input" not in options:
         defaults["stdin"] = subprocess.DEVNULL
     command = [*DIE_WITH_PARENT, *map(str, (program, *arguments))]

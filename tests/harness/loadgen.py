@@ -65,7 +65,7 @@ if paths.SANITIZED == "tsan":  # Members could not keep up with more.
 class Writers:
     """One open-loop writer for each member, each with keys of its own that are written once."""
 
-    def __init__(self, nodes, prefix, rate=WRITES_PER_SECOND, timeout_ms=1500, duration_s=120, more=()):
+    def __init__(self, nodes, prefix, rate=WRITES_PER_SECOND, timeout_ms=1500, duration_s=600, more=()):
         self.loads = {}
         self.reports = {}
         for node in nodes:
@@ -133,5 +133,5 @@ def kill_under_load(node):
 
 
 def under_way(node, writes=200):
-    before = node.client.revision()
+    before = wait_until(f"{node.name} serves reads", node.client.revision)
     wait_until("the load is under way", lambda: node.client.revision() > before + writes)

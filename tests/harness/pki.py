@@ -107,6 +107,7 @@ class Authority:
         (self.directory / "serial").write_text("1000\n")
         (self.directory / "crlnumber").write_text("01\n")
         self._count = 0
+        self._shared_list = None
         _new_key(key)
         _openssl(
             *["req", "-x509", "-new", "-key", key, "-subj", f"/CN={name}", "-days", days],
@@ -135,6 +136,12 @@ class Authority:
 
     def revoke(self, certificate):
         _openssl("ca", "-config", self._config, "-revoke", certificate.cert)
+        self._shared_list = None
+
+    def read_shared_list(self):
+        """Returns the same list_text() until the next revocation."""
+        self._shared_list = self._shared_list or self.list_text()
+        return self._shared_list
 
     def list_text(self, valid_s=86400 * 30):
         """The current revocation list as PEM."""
