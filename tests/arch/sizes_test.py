@@ -33,7 +33,6 @@ LARGER = {
 }
 
 SUFFIXES = {".h", ".hpp", ".c", ".cc", ".cpp"}
-RELEASED = "tests/abi/history/"  # Copies that never change.
 IGNORED = re.compile(r'R"(\w*)\(.*?\)\1"|/\*.*?\*/|//[^\n]*|^ *#[^\n]*(?:\\\n[^\n]*)*', re.S | re.M)
 TYPE = re.compile(r"(?:typedef )?(?:class|struct|union)\b(?: alignas\([^)]*\))?(?: \[\[\w+\]\])? ?(\w*)")
 NO_MEMBER = re.compile(r"(using|typedef|friend|static\w*|template|enum|public|private|protected)\b"
@@ -116,7 +115,7 @@ def main():
     for top in ("kernel", "host", "lib", "plugins", "sdk", "tools"):
         for file in sorted((root / top).rglob("*")):
             path = file.relative_to(root).as_posix()
-            if file.suffix not in SUFFIXES or not file.is_file() or path.startswith(RELEASED):
+            if file.suffix not in SUFFIXES or not file.is_file():
                 continue
             for place, name, size, limit in look(path, file.read_text(errors="replace")):
                 allowed, _ = LARGER.get(f"{path} {name}", (limit, ""))

@@ -9,6 +9,8 @@ import sys
 import tempfile
 import unittest
 
+import sdk_history
+
 HERE = pathlib.Path(__file__).resolve().parent
 MINOR = int(re.search(r"KW_ABI_MINOR (\d+)", (HERE.parents[2] / "sdk/include/keyway/abi.h").read_text())[1])
 
@@ -107,9 +109,14 @@ class Promise(unittest.TestCase):
 
         self.assertEqual(self.run_history("freeze"), (0, ""))
         self.assertEqual(self.run_history("check"), (0, ""))
-        (frozen,) = (self.sdk.parent / "tests/abi/history/files").iterdir()
-        self.assertEqual(frozen.read_text(), released)
-        frozen.write_text("edited too")
+        archive = self.sdk.parent / "tests/abi/history/files.tar.xz"
+        ((name, content),) = sdk_history.read_archive(archive).items()
+        self.assertEqual(content.decode(), released)
+        packed = archive.read_bytes()
+        archive.unlink()
+        self.assertEqual(self.run_history("freeze"), (0, ""))
+        self.assertEqual(archive.read_bytes(), packed)
+        sdk_history.write_archive({name: b"edited too"}, archive)
         self.assertIn("sdk/cpp/keyway/plugin.hpp has changed", self.run_history("check")[1])
 
         helper.write_text(released)
