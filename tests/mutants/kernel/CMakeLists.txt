@@ -47,6 +47,7 @@ set_target_properties(keyway-sim-mutants mutants_defects_test
 
 find_package(Python3 COMPONENTS Interpreter)
 if(Python3_FOUND)
+  add_test(NAME mutants_table COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/table_test.py)
   add_test(NAME mutants_quick CONFIGURATIONS Slow
     COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/run.py --quick --binary $<TARGET_FILE:keyway-sim-mutants>)
   set_tests_properties(mutants_quick PROPERTIES LABELS "sim;release" TIMEOUT 600)

@@ -1,0 +1,57 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Checks that mutants.md agrees with the seeded bugs in the source, without building them."""
+
+import re
+import unittest
+from collections.abc import Iterable
+from pathlib import Path
+
+FOLDER = Path(__file__).resolve().parent
+ROOT = FOLDER.parents[2]
+ADVICE = "run `make mutants` and commit mutants.md"
+
+
+def read_code(paths: Iterable[Path]) -> str:
+    """Returns the files' text without comment lines and line continuations."""
+    return re.sub(r"^ *//.*|\\\n", "", "\n".join(path.read_text() for path in paths), flags=re.M)
+
+
+HEADERS = read_code([ROOT / "kernel/base/mutant.h", ROOT / "plugins/log-segmented/mutant.h"])
+DECLARED = re.findall(r'X\((k\w+),\s*"([\w-]+)",((?:\s*"[^"]*")+)\)', HEADERS)
+NAMES = {constant: name for constant, name, _ in DECLARED}
+ROWS = re.findall(r"^\| `([\w-]+)` \| (.*?) \| (.*?) \| (\S+) \|", (FOLDER / "mutants.md").read_text(), re.M)
+DEFECTS = re.findall(r'\{mutant::(k\w+),\s*"([\w.]+)"\}', read_code([FOLDER / "defects.cc"]))
+
+
+class Table(unittest.TestCase):
+    def test_each_mutant_has_a_row_with_its_description(self) -> None:
+        declared = [(name, "".join(re.findall(r'"([^"]*)"', text))) for _, name, text in DECLARED]
+        self.assertGreater(len(declared), 100)
+        self.assertCountEqual([row[:2] for row in ROWS], declared, ADVICE)
+
+    def test_each_mutant_has_a_switch_in_the_product(self) -> None:
+        code = read_code(
+            path
+            for folder in ("kernel", "host/policy", "plugins/log-segmented")
+            for path in (ROOT / folder).rglob("*")
+            if path.suffix in (".cc", ".h")
+            and not path.stem.endswith("_test")
+            and path.parent.name != "testing"
+        )
+        self.assertEqual(set(re.findall(r"mutant::(k\w+)", code)), set(NAMES))
+
+    def test_each_mutant_was_caught_by_a_seed_or_by_its_test(self) -> None:
+        without_seed = [(name, finder) for name, _, finder, seed in ROWS if not seed.isdigit()]
+        with_test = [(NAMES[constant], f"the test {test}") for constant, test in DEFECTS]
+        self.assertCountEqual(without_seed, with_test, ADVICE)
+
+    def test_the_named_tests_are_compiled_with_the_mutants(self) -> None:
+        folders = {"world": ROOT / "tests/sim/world", "CMAKE_SOURCE_DIR": ROOT}
+        sources = re.findall(r"\$\{(\w+)\}/(\S+\.cc)", (FOLDER / "CMakeLists.txt").read_text())
+        code = read_code(folders[variable] / name for variable, name in sources)
+        compiled = {".".join(test) for test in re.findall(r"TEST(?:_F)?\((\w+),\s*(\w+)\)", code)}
+        self.assertEqual({test for _, test in DEFECTS} - compiled, set())
+
+
+if __name__ == "__main__":
+    unittest.main()
