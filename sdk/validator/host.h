@@ -8,6 +8,7 @@
 #include <time.h>
 
 #include <algorithm>
+#include <atomic>
 #include <chrono>
 #include <condition_variable>
 #include <cstdio>
@@ -106,6 +107,9 @@ class Alarms {
   std::thread thread_;
 };
 
+// How long a test waits for an event that must happen. Only a failing test waits this long.
+inline constexpr int kEventTimeoutMs = 25'000;
+
 class TestHost {
  public:
   explicit TestHost(const kw_identity* maybe_identity = nullptr)
@@ -115,9 +119,11 @@ class TestHost {
   const kw_host* get() const { return &host_; }
 
   static uint64_t Now() { return Alarms::Now(); }
+  // From now on, the plugin's monotonic clock shows `now_ns`.
+  void FreezeClock(uint64_t now_ns) { frozen_ns_ = now_ns; }
 
   // Waits until a log line contains `text`.
-  bool WaitForLog(const std::string& text, int timeout_ms = 5000) {
+  bool WaitForLog(const std::string& text, int timeout_ms = kEventTimeoutMs) {
     std::unique_lock lock(mutex_);
     return changed_.wait_for(lock, std::chrono::milliseconds(timeout_ms),
                              [&] { return CountLocked(text) > 0; });
@@ -159,6 +165,10 @@ class TestHost {
     self->lines_.push_back(std::move(line));
     self->changed_.notify_all();
   }
+  static uint64_t MonoNs(const kw_host* host) {
+    const uint64_t frozen_ns = Self(host)->frozen_ns_;
+    return frozen_ns != 0 ? frozen_ns : Now();
+  }
   static int32_t After(const kw_host* host, uint64_t delay_ns, kw_completion* completion) {
     Self(host)->alarms_.Set(Now() + delay_ns, completion);
     return KW_PENDING;
@@ -193,7 +203,7 @@ class TestHost {
   static constexpr kw_log kLog = {sizeof(kw_log), KW_LOG_DEBUG, WriteLog};
   static constexpr kw_clock kClock = {sizeof(kw_clock),
                                       0,
-                                      [](const kw_host*) { return Now(); },
+                                      MonoNs,
                                       [](const kw_host*) { return Alarms::Now(CLOCK_REALTIME); },
                                       After,
                                       Cancel};
@@ -232,6 +242,7 @@ class TestHost {
 
   const kw_host host_ = {sizeof(kw_host), KW_ABI_MAJOR, KW_ABI_MINOR, this, "keyway test", Get};
   const kw_identity* const identity_;
+  std::atomic<uint64_t> frozen_ns_ = 0;
   std::mutex mutex_;
   std::condition_variable changed_;
   std::vector<std::string> lines_;

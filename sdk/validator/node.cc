@@ -88,7 +88,8 @@ PROMISE(Node, StartsServesAndStops,
   if (!fault.empty()) FAIL() << fault;
   const std::string before = node_.State();
   if (!is_api && !is_encrypted) {
-    const std::string tool = NodeProcess::Program("keywayctl") + " --endpoints=" + client_;
+    const std::string tool = NodeProcess::Program("keywayctl") + " --endpoints=" + client_ +
+                             " --command-timeout=" + std::to_string(flags.time_limit_s) + "s";
     std::string script = tool + " put key value >&2 && " + tool + " get key >&2";
     // An access policy may deny an anonymous client.
     if (std::string_view(section) == "[[admission]]")

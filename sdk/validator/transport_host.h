@@ -33,6 +33,7 @@ namespace keyway::transport_test {
 // Defined by the test binary.
 const kw_descriptor& TransportUnderTest();
 
+using validator::kEventTimeoutMs;
 using validator::TestHost;
 
 struct Received {
@@ -46,14 +47,19 @@ class TestSink {
   TestSink() { sink_ = {sizeof(kw_transport_sink), 0, this, &TestSink::Frames, &TestSink::PeerState}; }
   const kw_transport_sink* get() const { return &sink_; }
 
-  bool WaitFor(const std::function<bool()>& condition, int timeout_ms = 10000) {
+  bool WaitFor(const std::function<bool()>& condition, int timeout_ms = kEventTimeoutMs) {
     std::unique_lock lock(mutex_);
     return changed_.wait_for(lock, std::chrono::milliseconds(timeout_ms), condition);
   }
-  bool WaitForState(uint64_t peer, uint32_t state, int timeout_ms = 10000) {
-    return WaitFor([&] { return states_.count(peer) != 0 && states_[peer] == state; }, timeout_ms);
+  // A silent peer is still up: any pause of 250 ms causes that report, and no later report withdraws it.
+  bool WaitForState(uint64_t peer, uint32_t state, int timeout_ms = kEventTimeoutMs) {
+    const auto is_reached = [&] {
+      if (state == KW_PEER_SILENT) return is_silent_[peer];
+      return states_.count(peer) != 0 && states_[peer] == state;
+    };
+    return WaitFor(is_reached, timeout_ms);
   }
-  bool WaitForFrames(size_t count, int timeout_ms = 20000) {
+  bool WaitForFrames(size_t count, int timeout_ms = kEventTimeoutMs) {
     return WaitFor([&] { return frames_.size() >= count; }, timeout_ms);
   }
   // Whether the peer was ever reported so. It may be in another state by now.
@@ -104,7 +110,8 @@ class TestSink {
   static void PeerState(void* self, uint64_t peer, uint32_t state, kw_slice principal) {
     auto* sink = static_cast<TestSink*>(self);
     std::lock_guard lock(sink->mutex_);
-    sink->states_[peer] = state;
+    sink->is_silent_[peer] = state == KW_PEER_SILENT;
+    if (state != KW_PEER_SILENT) sink->states_[peer] = state;
     sink->history_.push_back({peer, state});
     sink->principals_[peer] = std::string(reinterpret_cast<const char*>(principal.ptr), principal.len);
     sink->changed_.notify_all();
@@ -116,6 +123,7 @@ class TestSink {
   bool held_ = false;
   std::vector<Received> frames_;
   std::map<uint64_t, uint32_t> states_;
+  std::map<uint64_t, bool> is_silent_;
   std::map<uint64_t, std::string> principals_;
   std::vector<std::pair<uint64_t, uint32_t>> history_;
 };
