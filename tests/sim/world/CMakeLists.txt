@@ -15,13 +15,13 @@ keyway_test(NAME sim_test SLOW LABELS sim
   SOURCES abi_failure_test.cc alone_test.cc apply_test.cc auto_state_test.cc caller_test.cc compaction_test.cc
     damaged_snapshot_test.cc engine_damage_test.cc failover_test.cc half_applied_test.cc hash_test.cc
     impaired_test.cc index_restart_test.cc install_test.cc link_graphs_test.cc log_damage_test.cc log_retention_test.cc
-    membership_test.cc old_copy_test.cc quota_test.cc read_replica_test.cc reads_test.cc settings_test.cc site_test.cc
+    lost_connections_test.cc membership_test.cc old_copy_test.cc quota_test.cc read_replica_test.cc reads_test.cc settings_test.cc site_test.cc
     slowness_test.cc stranger_test.cc two_clusters_test.cc upgrade_test.cc users_test.cc
   LIBS keyway_sim)
 
 # A fixed set of seeds; some of them twice, for the same trace.
-add_test(NAME sim_seeds COMMAND keyway-sim --seeds 1..20)
-add_test(NAME sim_more_seeds CONFIGURATIONS Slow COMMAND keyway-sim --seeds 21..120)
+add_test(NAME sim_seeds COMMAND keyway-sim --seeds 1..10)
+add_test(NAME sim_more_seeds CONFIGURATIONS Slow COMMAND keyway-sim --seeds 11..120)
 add_test(NAME sim_same_trace CONFIGURATIONS Slow COMMAND keyway-sim --seeds 121..130 --twice)
 # And in two processes, whose addresses differ.
 add_test(NAME sim_same_trace_of_processes CONFIGURATIONS Slow COMMAND bash -c
