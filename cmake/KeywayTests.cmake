@@ -65,6 +65,9 @@ function(keyway_test)
     math(EXPR T_TIMEOUT "8 * ${T_TIMEOUT}")
   endif()
 
+  # TIMED and LONG each take several files, and must precede LABELS, SOURCES and LIBS. LONG adds a second run to the slow tier,
+  # with the full counts of ScaleToTier().
+  cmake_parse_arguments(RERUN "SLOW;DISK" "NAME;TIMEOUT" "TIMED;LONG;LABELS;SOURCES;LIBS" ${ARGN})
   list(FILTER T_SOURCES INCLUDE REGEX "_test\\.cc$")
   list(LENGTH T_SOURCES file_count)
   foreach(source ${T_SOURCES})
@@ -83,7 +86,11 @@ function(keyway_test)
     # run.py reads the report to find skipped tests, which ctest counts as passed.
     add_test(NAME ${name} ${tier} COMMAND ${T_NAME} --gtest_output=xml:${CMAKE_BINARY_DIR}/test-reports/${name}.xml)
     set_tests_properties(${name} PROPERTIES TIMEOUT ${T_TIMEOUT} LABELS "${T_LABELS}" ENVIRONMENT "${environment}")
-    if(source STREQUAL "${T_TIMED}")
+    if(source IN_LIST RERUN_LONG)
+      add_test(NAME ${name}_long CONFIGURATIONS Slow COMMAND ${T_NAME})
+      set_tests_properties(${name}_long PROPERTIES TIMEOUT ${T_TIMEOUT} ENVIRONMENT "${environment};KEYWAY_LONG=1")
+    endif()
+    if(source IN_LIST RERUN_TIMED)
       add_test(NAME ${name}_timed CONFIGURATIONS Timed COMMAND ${T_NAME})
       set_tests_properties(${name}_timed PROPERTIES ENVIRONMENT "${environment};KEYWAY_TIMED=1" LABELS timed)
     endif()

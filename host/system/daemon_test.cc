@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // The clock and the logger of the daemon.
+#include <fcntl.h>
 #include <gtest/gtest.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -162,18 +163,17 @@ TEST(Logger, ADiskThatHangsCostsLinesNotTheNode) {
   int ends[2];  // A full pipe hangs in the same way.
   ASSERT_EQ(pipe(ends), 0);
   FileLines file(ends[1]);
-  const std::string line(4000, 'x');
-  int written = 0;
-  while (file.Write(line, 100)) ++written;
-  EXPECT_GE(written, 10);
+  const std::string line(4096, 'x');
+  for (int left = fcntl(ends[1], F_GETPIPE_SZ); left > 0; left -= 4096) ASSERT_TRUE(file.Write(line, 60'000));
+  EXPECT_FALSE(file.Write(line, 100));
   EXPECT_FALSE(file.Write("dropped", 100));
 
   std::string found(1 << 20, '\0');
   ASSERT_GT(read(ends[0], found.data(), found.size()), 30'000);
 
   // The line that hung is written first.
-  for (int tries = 0; tries < 1000 && !file.Write("it goes on", 100); ++tries) usleep(1000);
-  for (int i = 0; i < 100; ++i) EXPECT_TRUE(file.Write("line after line", 5000));
+  while (!file.Write("it goes on", 60'000)) usleep(1000);
+  for (int i = 0; i < 100; ++i) EXPECT_TRUE(file.Write("line after line", 60'000));
   found.resize(static_cast<size_t>(std::max<ssize_t>(0, read(ends[0], found.data(), found.size()))));
   EXPECT_NE(found.find("it goes on"), std::string::npos);
   EXPECT_EQ(found.find("dropped"), std::string::npos);

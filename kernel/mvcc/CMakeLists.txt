@@ -6,7 +6,7 @@ add_library(keyway_mvcc STATIC
 target_link_libraries(keyway_mvcc PUBLIC keyway_base absl::btree absl::flat_hash_map absl::flat_hash_set
   absl::inlined_vector absl::hash)
 
-keyway_test(NAME mvcc_test
+keyway_test(NAME mvcc_test LONG mvcc_model_test.cc
   SOURCES key_index_model_test.cc key_index_test.cc mvcc_model_test.cc mvcc_test.cc record_cache_test.cc record_test.cc
     slices_test.cc txn_check_test.cc
   LIBS keyway_mvcc)

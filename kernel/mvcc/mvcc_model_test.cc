@@ -18,6 +18,7 @@
 #include "kernel/mvcc/revoke_run.h"
 #include "kernel/mvcc/testing/test_support.h"
 #include "kernel/mvcc/txn_run.h"
+#include "tests/runner/run_mode.h"
 
 namespace keyway::mvcc {
 namespace {
@@ -612,7 +613,7 @@ TEST_P(MvccModel, AnswersAsTheModelDoes) {
   fuzz.Run(4000);
 }
 
-INSTANTIATE_TEST_SUITE_P(Seeds, MvccModel, testing::Range(1, 41));
+INSTANTIATE_TEST_SUITE_P(Seeds, MvccModel, testing::Range(1, 1 + ScaleToTier(40)));
 
 }  // namespace
 }  // namespace keyway::mvcc

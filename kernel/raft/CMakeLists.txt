@@ -4,7 +4,7 @@ add_library(keyway_raft STATIC
   raft_replication.cc wire.cc)
 target_link_libraries(keyway_raft PUBLIC keyway_base absl::inlined_vector)
 
-keyway_test(NAME raft_test
+keyway_test(NAME raft_test LONG raft_cluster_test.cc raft_election_test.cc raft_removal_test.cc
   SOURCES testing/cluster_harness.cc progress_test.cc raft_cluster_test.cc raft_election_test.cc raft_golden_test.cc
     raft_log_test.cc raft_read_test.cc raft_removal_test.cc raft_replication_test.cc raft_test.cc wire_test.cc
   LIBS keyway_raft)

@@ -8,6 +8,7 @@
 
 #include "gtest/gtest.h"
 #include "kernel/raft/testing/cluster_harness.h"
+#include "tests/runner/run_mode.h"
 
 namespace keyway::raft {
 namespace {
@@ -17,7 +18,7 @@ uint64_t FromEnvironment(const char* name, uint64_t standard) {
   return text == nullptr ? standard : std::strtoull(text, nullptr, 10);
 }
 
-uint64_t SeedCount(uint64_t standard) { return FromEnvironment("KEYWAY_RAFT_SEEDS", standard); }
+uint64_t SeedCount(uint64_t standard) { return FromEnvironment("KEYWAY_RAFT_SEEDS", ScaleToTier(standard)); }
 
 void ExpectConvergence(Cluster& cluster) {
   cluster.Heal();

@@ -6,6 +6,7 @@
 
 #include "gtest/gtest.h"
 #include "kernel/raft/testing/cluster_harness.h"
+#include "tests/runner/run_mode.h"
 
 namespace keyway::raft {
 namespace {
@@ -129,7 +130,7 @@ TEST(RaftElection, NodeWithALostLogCampaignsOnlyWhenItHasItAgain) {
 
 // The leader believes that the follower has everything, and has nothing new to send.
 TEST(RaftElection, FollowerWithALostLogIsSentItAgain) {
-  for (uint64_t seed = 1; seed <= 20; ++seed) {
+  for (uint64_t seed = 1; seed <= ScaleToTier(20U); ++seed) {
     Cluster cluster({.seed = seed, .voters = 3});
     const NodeId leader = cluster.RunUntilLeader();
     ASSERT_NE(leader, 0u);
@@ -246,7 +247,7 @@ int TicksToElect(uint64_t seed, size_t voters, const std::vector<int>& write_tic
 // The time-out is 10 to 20 ticks. An election needs three writes in a row: of the candidate, of its voters, and of
 // the first entry.
 TEST(RaftElection, DisksSlowerThanTheTimeoutElectALeader) {
-  for (uint64_t seed = 1; seed <= 50; ++seed) {
+  for (uint64_t seed = 1; seed <= ScaleToTier(50U); ++seed) {
     SCOPED_TRACE("seed " + std::to_string(seed));
     for (size_t voters : {2, 3, 5}) {
       EXPECT_LE(TicksToElect(seed, voters, std::vector<int>(voters, 12)), 100);
@@ -261,7 +262,7 @@ TEST(RaftElection, DisksSlowerThanTheTimeoutElectALeader) {
 // fast as ever.
 TEST(RaftElection, DisksThatHungForLongDoNotKeepALeaderAwayAsLongAgain) {
   constexpr int kHungTicks = 600;
-  for (uint64_t seed = 1; seed <= 20; ++seed) {
+  for (uint64_t seed = 1; seed <= ScaleToTier(20U); ++seed) {
     SCOPED_TRACE("seed " + std::to_string(seed));
     Cluster cluster({.seed = seed, .voters = 3});
     cluster.hold_writes = true;

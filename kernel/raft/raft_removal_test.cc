@@ -9,6 +9,7 @@
 
 #include "gtest/gtest.h"
 #include "kernel/raft/testing/cluster_harness.h"
+#include "tests/runner/run_mode.h"
 
 namespace keyway::raft {
 namespace {
@@ -122,7 +123,7 @@ class RaftRemovals : public testing::TestWithParam<Case> {};
 
 TEST_P(RaftRemovals, LeaveAClusterThatElects) {
   const Case& given = GetParam();
-  for (uint64_t seed = 1; seed <= 40; ++seed) {
+  for (uint64_t seed = 1; seed <= ScaleToTier(40U); ++seed) {
     SCOPED_TRACE("seed " + std::to_string(seed));
     Removal(seed, given.voters).Run(given.removals, given.with_one_down);
     if (HasFailure()) return;

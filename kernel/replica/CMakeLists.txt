@@ -12,7 +12,7 @@ add_library(keyway_replica STATIC
   membership/safe_stop.cc
   integrity/damage.cc integrity/digest_marks.cc integrity/scrub.cc integrity/scrub_turns.cc)
 target_link_libraries(keyway_replica PUBLIC keyway_engine keyway_raft)
-keyway_test(NAME replica_test SOURCES
+keyway_test(NAME replica_test LONG store/index_checkpoint_test.cc SOURCES
   background_budget_test.cc recovery_test.cc self_test.cc
   log/disk_stall_test.cc log/kept_entries_test.cc log/log_retention_test.cc
   store/checkpointer_test.cc store/compaction_test.cc store/history_hold_test.cc store/index_checkpoint_test.cc

@@ -346,7 +346,7 @@ class QuotaModelTest : public QuotaTest {
 };
 
 TEST_F(QuotaModelTest, DecisionsAndUsageMatchAPlainModel) {
-  const uint64_t seed = std::random_device()();
+  const auto seed = static_cast<uint64_t>(GTEST_FLAG_GET(random_seed));
   SCOPED_TRACE("seed " + std::to_string(seed));
   random_.seed(seed);
   GrantNextLease();

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "kernel/watch/testing/watch_test_util.h"
+#include "tests/runner/run_mode.h"
 
 namespace keyway::watch {
 namespace {
@@ -332,7 +333,7 @@ class Model {
 
 TEST(WatchHubModel, KeepsEtcdsGuarantees) {
   size_t events = 0, cancels = 0, progresses = 0, history_reads = 0;
-  for (uint32_t seed = 1; seed <= 500 && !testing::Test::HasFailure(); ++seed) {
+  for (uint32_t seed = 1; seed <= ScaleToTier(500u) && !testing::Test::HasFailure(); ++seed) {
     SCOPED_TRACE(testing::Message() << "seed " << seed);
     Model model(seed);
     model.Run(400);
@@ -342,10 +343,10 @@ TEST(WatchHubModel, KeepsEtcdsGuarantees) {
     history_reads += model.history_reads;
   }
   // The runs did meet what they are for.
-  EXPECT_GT(events, 100'000u);
-  EXPECT_GT(cancels, 500u);
-  EXPECT_GT(progresses, 2'000u);
-  EXPECT_GT(history_reads, 2'000u);
+  EXPECT_GT(events, ScaleToTier(100'000u));
+  EXPECT_GT(cancels, ScaleToTier(500u));
+  EXPECT_GT(progresses, ScaleToTier(2'000u));
+  EXPECT_GT(history_reads, ScaleToTier(2'000u));
 }
 
 }  // namespace

@@ -6,6 +6,7 @@
 
 #include "keyway/bbolt/reader.hpp"
 #include "keyway/bbolt/writer.hpp"
+#include "tests/runner/run_mode.h"
 
 namespace keyway::bbolt {
 namespace {
@@ -125,7 +126,9 @@ TEST(Bbolt, SaysWhatIsWrongWithAFile) {
 TEST(Bbolt, AnyDamagedByteIsSurvived) {
   const std::string file = FileOf({{"a", Numbered(80, 100)}, {"b", Numbered(3, 5000)}});
   for (size_t at = 0; at < file.size(); at += at % kPageBytes < 700 ? 1 : 61) {
-    for (const int change : {1, 0x80, 0xff}) {
+    constexpr int kChanges[] = {1, 0x80, 0xff};
+    for (size_t i = 0; i < ScaleToTier(std::size(kChanges)); ++i) {
+      const int change = kChanges[(at + i) % std::size(kChanges)];
       std::string damaged = file, error;
       damaged[at] = static_cast<char>(damaged[at] ^ change);
       Buckets read = {{"a", {}}, {"b", {}}};

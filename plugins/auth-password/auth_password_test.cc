@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // The plugin through its ABI, with a clock of the test's own and key files that change.
+#include <crypt.h>
 #include <gtest/gtest.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -26,8 +27,17 @@
 #include "keyway/slice.hpp"
 #include "keyway/testing/faults.hpp"
 #include "keyway/testing/pki.hpp"
+#include "tests/runner/run_mode.h"
 
 extern "C" const kw_entry* kw_plugin_entry_auth_password(void);
+
+// Replaces the library's function to count bcrypt's work. A hash begins with the logarithm of its rounds, as in "$2b$10$".
+static std::atomic<uint64_t> bcrypt_rounds = 0;
+extern "C" char* crypt_r(const char* phrase, const char* setting, crypt_data* data) noexcept {
+  char* const hash = crypt_rn(phrase, setting, data, sizeof *data);
+  if (hash != nullptr) bcrypt_rounds += uint64_t{1} << atoi(hash + 4);
+  return hash;
+}
 
 namespace keyway::auth_password {
 namespace {
@@ -225,6 +235,12 @@ TEST(AuthPassword, PasswordThatBcryptWouldCutIsRefused) {
 TEST(AuthPassword, UnknownUserTakesAsLongAsAWrongPassword) {
   Member member(OptionList{{"bcrypt_cost", "9"}});
   const std::string sealed = member.Seal("right");
+  for (const std::string& stored : {sealed, std::string()}) {
+    bcrypt_rounds = 0;
+    member.LogIn("wrong", stored);
+    EXPECT_EQ(bcrypt_rounds.load(), 1u << 9) << stored;
+  }
+  if (!IsTimedRun()) return;
   // Of this process alone, since the machine may be busy; and the least of some.
   const auto least = [&](const std::string& of) {
     std::clock_t least = std::numeric_limits<std::clock_t>::max();

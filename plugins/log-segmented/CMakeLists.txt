@@ -4,7 +4,7 @@ keyway_plugin(NAME log-segmented
           segment_pool.cc segment_format.cc posix_file_system.cc direct_appender.cc
   LIBS keyway_layout keyway_release)
 
-keyway_test(NAME log_segmented_test DISK
+keyway_test(NAME log_segmented_test DISK LONG log_store_test.cc
   SOURCES checkpoint_test.cc log_store_test.cc recovery_test.cc plugin_test.cc
   LIBS log-segmented_static)
 if(KEYWAY_TESTS)

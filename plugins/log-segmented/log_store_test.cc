@@ -10,6 +10,7 @@
 
 #include "keyway/crc32c.h"
 #include "testing/memory_file_system.h"
+#include "tests/runner/run_mode.h"
 
 namespace keyway::log_segmented {
 namespace {
@@ -566,7 +567,7 @@ TEST_P(LogStoreCrash, LosesNothingAcknowledgedAtAnyOperation) {
     }
   }
 }
-INSTANTIATE_TEST_SUITE_P(Seeds, LogStoreCrash, ::testing::Values(1, 2, 3, 4));
+INSTANTIATE_TEST_SUITE_P(Seeds, LogStoreCrash, ::testing::Range<uint64_t>(1, 1 + ScaleToTier(4)));
 
 // The flush that formed is closed by the next append, with two records that nobody had counted: the last one
 // reached beyond the segment, where recovery does not look.

@@ -245,11 +245,7 @@ class ListenerTest : public ::testing::Test {
              }};
     clock_ = {};
     clock_.size = sizeof(clock_);
-    clock_.mono_ns = [](const kw_host*) {
-      timespec now;
-      clock_gettime(CLOCK_MONOTONIC, &now);
-      return static_cast<uint64_t>(now.tv_sec) * 1'000'000'000 + static_cast<uint64_t>(now.tv_nsec);
-    };
+    clock_.mono_ns = [](const kw_host*) { return uint64_t{1}; };  // No request times out.
     samples_ = {sizeof(samples_), 0,
                 [](const kw_host*, void* self, void (*visit)(void*, const kw_sample*, size_t)) {
                   const kw_sample sample = Sample("answer", "", KW_METRIC_GAUGE, 42);

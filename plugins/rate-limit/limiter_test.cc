@@ -250,7 +250,7 @@ TEST_F(LimiterTest, WatchesThatReplayHistoryTakeTurns) {
 }
 
 TEST(RuleIndexTest, FindsTheSameRulesAsAScan) {
-  const unsigned seed = std::random_device()();
+  const auto seed = static_cast<unsigned>(GTEST_FLAG_GET(random_seed));
   SCOPED_TRACE(seed);
   std::mt19937 random(seed);
   const auto make_key = [&random] {

@@ -43,6 +43,14 @@ extern "C" __attribute__((visibility("default"))) ssize_t pread(int file, void* 
   return ::syscall(SYS_pread64, file, to, bytes, at);
 }
 
+// While reads are counted, a busy disk must not give a merge more time for them.
+extern "C" __attribute__((visibility("default"))) int fsync(int file) {
+  return is_disk_slow ? 0 : static_cast<int>(::syscall(SYS_fsync, file));
+}
+extern "C" __attribute__((visibility("default"))) int fdatasync(int file) {
+  return is_disk_slow ? 0 : static_cast<int>(::syscall(SYS_fdatasync, file));
+}
+
 namespace keyway::storage_rocksdb {
 namespace {
 

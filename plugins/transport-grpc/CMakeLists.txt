@@ -26,7 +26,7 @@ if(EXISTS ${header})
   endif()
 endif()
 
-keyway_test(NAME transport_grpc_test TIMED ../../tests/abi/transport_test.cc
+keyway_test(NAME transport_grpc_test TIMED tls_test.cc transport_test.cc ../../tests/abi/transport_test.cc
   SOURCES outbox_test.cc wire_test.cc tls_test.cc transport_test.cc ../../tests/abi/transport_test.cc
   LIBS transport-grpc_static)
 if(KEYWAY_TESTS)

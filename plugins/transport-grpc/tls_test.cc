@@ -12,6 +12,7 @@
 
 #include "keyway/testing/pki.hpp"
 #include "sdk/validator/transport_host.h"
+#include "tests/runner/run_mode.h"
 
 namespace keyway::transport_grpc {
 using namespace transport_test;
@@ -260,21 +261,29 @@ TEST_F(Tls, RenewedMaterialIsTakenOverWithoutALostConnectionOrWrite) {
 
   first.Set(next_node, authority);
   second.Set(next_node, authority);
-  int sent = 0;
-  const uint64_t end = TestHost::Now() + 3'000'000'000;
-  for (; TestHost::Now() < end; ++sent) {
-    ASSERT_TRUE(pair.one.Send(2, std::to_string(sent)));
-    pair.two.sink().WaitForFrames(static_cast<size_t>(sent) + 1, 1000);
-  }
-  ASSERT_TRUE(pair.two.sink().WaitForFrames(static_cast<size_t>(sent)));
+  // Only a new connection shows which certificate a member uses.
+  const auto is_renewed = [&](const Member& member) {
+    Member three(3, TlsUrl(), "token", second.table());
+    three.SetPeers({{member.id(), {member.url()}}});
+    EXPECT_TRUE(three.sink().WaitForState(member.id(), KW_PEER_UP));
+    return three.sink().Principal(member.id()) == "renewed.example";
+  };
+  size_t sent = 0;
+  const auto write_for_a_second = [&] {
+    for (int i = 0; i < 100; ++i) {
+      ASSERT_TRUE(pair.one.Send(2, std::to_string(sent)));
+      ASSERT_TRUE(pair.two.sink().WaitForFrames(++sent));
+      std::this_thread::sleep_for(std::chrono::milliseconds(10));
+    }
+  };
+  do {
+    ASSERT_LT(sent, IsTimedRun() ? 300u : 3000u) << "the old certificate is still in use";
+    write_for_a_second();
+  } while (!HasFailure() && !(is_renewed(pair.one) && is_renewed(pair.two)));
+  write_for_a_second();
+
   EXPECT_EQ(pair.one.sink().StateCount(2, KW_PEER_DOWN), 0);
   EXPECT_EQ(pair.one.host().CountLog("peer_lost"), 0);
-
-  // A new connection shows the new certificate.
-  Member three(3, TlsUrl(), "token", second.table());
-  three.SetPeers({{1, {pair.one.url()}}});
-  ASSERT_TRUE(three.sink().WaitForState(1, KW_PEER_UP));
-  EXPECT_EQ(three.sink().Principal(1), "renewed.example");
 }
 
 TEST_F(Tls, OtherAuthorityForAllIsTakenOverToo) {
@@ -297,8 +306,8 @@ TEST_F(Tls, CertificateThatIsRevokedLaterIsClosedWithinFiveSeconds) {
   pair.Connect();
   ASSERT_TRUE(pair.WaitForUp());
   good.Set(node, authority, authority.ListPem({&bad}));
-  EXPECT_TRUE(pair.one.sink().WaitForState(2, KW_PEER_DOWN, 5000));
-  EXPECT_TRUE(pair.two.sink().WaitForState(1, KW_PEER_DOWN, 5000));
+  EXPECT_TRUE(pair.one.sink().WaitForState(2, KW_PEER_DOWN, IsTimedRun() ? 5000 : kEventTimeoutMs));
+  EXPECT_TRUE(pair.two.sink().WaitForState(1, KW_PEER_DOWN, IsTimedRun() ? 5000 : kEventTimeoutMs));
   EXPECT_TRUE(pair.one.host().WaitForLog("revoked: "));
 }
 
@@ -309,7 +318,7 @@ TEST_F(Tls, MemberThatIsRefusedLaterIsClosed) {
   pair.Connect();
   ASSERT_TRUE(pair.WaitForUp());
   good.Refuse("mallory");
-  EXPECT_TRUE(pair.one.sink().WaitForState(2, KW_PEER_DOWN, 5000));
+  EXPECT_TRUE(pair.one.sink().WaitForState(2, KW_PEER_DOWN, IsTimedRun() ? 5000 : kEventTimeoutMs));
   EXPECT_TRUE(pair.one.host().WaitForLog("not authenticated: mallory is not a member"));
 }
 

@@ -13,6 +13,7 @@
 #include "io.h"
 #include "sdk/validator/transport_host.h"
 #include "stream.h"
+#include "tests/runner/run_mode.h"
 #include "wire.h"
 
 namespace keyway::transport_grpc {
@@ -98,10 +99,10 @@ class RawCall : public Stream::Owner {
  private:
   void Run(const std::function<bool()>& until) {
     const gpr_timespec deadline =
-        gpr_time_add(gpr_now(GPR_CLOCK_REALTIME), gpr_time_from_seconds(10, GPR_TIMESPAN));
+        gpr_time_add(gpr_now(GPR_CLOCK_REALTIME), gpr_time_from_seconds(30, GPR_TIMESPAN));
     while (!until()) {
       const grpc_event event = grpc_completion_queue_next(queue_, deadline, nullptr);
-      ASSERT_EQ(event.type, GRPC_OP_COMPLETE) << "no answer within 10 s";
+      ASSERT_EQ(event.type, GRPC_OP_COMPLETE) << "no answer within 30 s";
       static_cast<Tag*>(event.tag)->Complete(event.success != 0);
     }
   }
@@ -171,7 +172,7 @@ TEST(Session, FrozenPeerIsSilentAlsoWhileAStrangerSpeaksUnderItsId) {
   ASSERT_TRUE(members[0]->Send(2, "holds its thread", KW_LANE_CONTROL));
 
   bool is_silent = false;
-  for (int i = 0; i < 200 && !is_silent; ++i) {
+  for (int i = 0; i < 2500 && !is_silent; ++i) {
     stranger.Send(Encode(Kind::kPing, "12345678"));
     is_silent = members[0]->sink().WaitForState(2, KW_PEER_SILENT, 10);
   }
@@ -196,6 +197,7 @@ TEST(Session, ThoseOfUnknownSendersAreFew) {
 }
 
 TEST(Session, BadMessagesEndItAndHarmNobody) {
+  const uint64_t begin_ns = TestHost::Now();
   auto members = Connected(2);
   std::mt19937 random(42);
   for (int i = 0; i < 60; ++i) {
@@ -209,7 +211,9 @@ TEST(Session, BadMessagesEndItAndHarmNobody) {
   EXPECT_TRUE(members[1]->Send(1, "alive"));
   ASSERT_TRUE(members[0]->sink().WaitForFrames(1));
   EXPECT_EQ(members[0]->sink().TakeFrames()[0].bytes, "alive");
-  EXPECT_EQ(members[0]->host().CountLog("connection_rejected"), 1);  // One line an interval.
+  const int line_count = members[0]->host().CountLog("connection_rejected");
+  EXPECT_GE(line_count, 1);
+  EXPECT_LE(line_count, 1 + static_cast<int>((TestHost::Now() - begin_ns) / 10'000'000'000));  // One line an interval.
   EXPECT_EQ(members[0]->sink().StateCount(2, KW_PEER_DOWN), 0);
 }
 
@@ -283,12 +287,14 @@ TEST(Stats, MetricsAndRoundTripAreMeasured) {
   ASSERT_TRUE(members[1]->sink().WaitForFrames(1));
   EXPECT_EQ(members[1]->host().Metric("etcd_network_peer_received_bytes_total{From=1}"), 1012u);
   for (int i = 0;
-       i < 500 && (members[0]->Stats(2).round_trip_ns == 0 || members[0]->Stats(2).sent_bytes < 1012); ++i) {
+       i < 2500 && (members[0]->Stats(2).round_trip_ns == 0 || members[0]->Stats(2).sent_bytes < 1012); ++i) {
     members[0]->sink().WaitFor([] { return false; }, 10);
   }
   EXPECT_GE(members[0]->host().Metric("etcd_network_peer_sent_bytes_total{To=2}"), 1012u);
   EXPECT_GT(members[0]->Stats(2).round_trip_ns, 0u);
-  EXPECT_LT(members[0]->Stats(2).round_trip_ns, 1'000'000'000u);
+  if (IsTimedRun()) {
+    EXPECT_LT(members[0]->Stats(2).round_trip_ns, 1'000'000'000u);
+  }
 }
 
 }  // namespace

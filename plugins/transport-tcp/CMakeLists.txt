@@ -7,7 +7,7 @@ keyway_plugin(NAME transport-tcp
           tls.cc wire.cc cluster_token.cc compression.cc
   LIBS keyway_tls_socket OpenSSL::SSL OpenSSL::Crypto ${KEYWAY_CARES_LIBRARY} ${KEYWAY_ZSTD_LIBRARY})
 
-keyway_test(NAME transport_tcp_test TIMED ../../tests/abi/transport_test.cc
+keyway_test(NAME transport_tcp_test TIMED tls_test.cc transport_test.cc ../../tests/abi/transport_test.cc
   SOURCES compression_test.cc outbox_test.cc pulse_test.cc wire_test.cc tls_test.cc transport_test.cc ../../tests/abi/transport_test.cc
   LIBS transport-tcp_static)
 

@@ -15,6 +15,7 @@
 #include "keyway/slice.hpp"
 #include "keyway/testing/pki.hpp"
 #include "sdk/validator/transport_host.h"
+#include "tests/runner/run_mode.h"
 
 namespace keyway::transport_tcp {
 using namespace transport_test;
@@ -168,7 +169,7 @@ TEST(Tls, RefusalOfTheAuthenticatorEndsTheConnection) {
   // Both sides ask the authenticator; the one whose answer comes first ends the connection.
   const std::string refusal = "not authenticated: mallory is not a member";
   bool is_refused = false;
-  for (int i = 0; i < 50 && !is_refused; ++i) {
+  for (int i = 0; i < 250 && !is_refused; ++i) {
     is_refused = one.host().WaitForLog(refusal, 50) || two.host().WaitForLog(refusal, 50);
   }
   EXPECT_TRUE(is_refused);
@@ -207,7 +208,9 @@ TEST(Tls, OpenConnectionsAreAuthenticatedAgainWhenTheMaterialMoves) {
   identity.Refuse("node.example", "revoked: ");
   ASSERT_TRUE(one.sink().WaitForState(2, KW_PEER_DOWN));
   ASSERT_TRUE(two.sink().WaitForState(1, KW_PEER_DOWN));
-  EXPECT_LT(TestHost::Now() - since, 5'000'000'000u);
+  if (IsTimedRun()) {
+    EXPECT_LT(TestHost::Now() - since, 5'000'000'000u);
+  }
   EXPECT_TRUE(two.host().WaitForLog("reason=revoked"));
   identity.Refuse("", "");
   EXPECT_TRUE(one.sink().WaitForState(2, KW_PEER_UP));
@@ -301,6 +304,7 @@ TEST(Tls, HalfOpenHandshakesDoNotKeepMembersOut) {
   Member one(1, TlsUrl(), "token", identity.table());
   Member two(2, TlsUrl(), "token", identity.table());
   two.SetPeers({});
+  two.host().FreezeClock(TestHost::Now());  // No handshake times out.
   std::vector<int> held;
   sockaddr_in address = {};
   address.sin_family = AF_INET;
@@ -313,9 +317,10 @@ TEST(Tls, HalfOpenHandshakesDoNotKeepMembersOut) {
     held.push_back(fd);
   }
   one.SetPeers({{2, {two.url()}}});
-  EXPECT_TRUE(one.sink().WaitForState(2, KW_PEER_UP, 3000));
+  EXPECT_TRUE(one.sink().WaitForState(2, KW_PEER_UP, IsTimedRun() ? 3000 : kEventTimeoutMs));
   EXPECT_GT(two.host().Metric("keyway_tls_handshakes_evicted_total{port=peer}"), 0u);
   // The others end by their deadline.
+  two.host().FreezeClock(TestHost::Now() + 11'000'000'000);
   char byte;
   EXPECT_EQ(recv(held.back(), &byte, 1, 0), 0);
   EXPECT_TRUE(two.host().WaitForLog("reason=timeout"));

@@ -2,13 +2,18 @@
 add_subdirectory(promise)
 
 # What an interface of the ABI promises, of every plugin that provides it: sdk/validator, on the files that are shipped.
-# keyway_validate(NAME PLUGIN [OPTION=VALUE ...] [--FLAG=VALUE ...])
+# keyway_validate(NAME PLUGIN [SLOW] [OPTION=VALUE ...] [--FLAG=VALUE ...])
 function(keyway_validate name plugin)
   if(NOT TARGET ${plugin})
     return()
   endif()
-  set(words)
-  foreach(option ${ARGN})
+  cmake_parse_arguments(V SLOW "" "" ${ARGN})
+  set(tier)
+  if(V_SLOW)
+    set(tier CONFIGURATIONS Slow)
+  endif()
+  set(words --seed=1) # The default seed differs in each run.
+  foreach(option ${V_UNPARSED_ARGUMENTS})
     if(NOT option MATCHES "^--")
       list(APPEND words --option)
     endif()
@@ -22,7 +27,7 @@ function(keyway_validate name plugin)
     list(APPEND environment ${KEYWAY_TEST_ON_DISK})
   endif()
   list(TRANSFORM long PREPEND --skip= OUTPUT_VARIABLE without_long)
-  add_test(NAME validator_${name} COMMAND ${command} ${without_long})
+  add_test(NAME validator_${name} ${tier} COMMAND ${command} ${without_long})
   # The longest of these take half a minute, so a COST makes ctest start them first.
   set_tests_properties(validator_${name} PROPERTIES TIMEOUT 600 COST 30 ENVIRONMENT "${environment}")
   # The long tests of an engine are a slow test of their own. CI runs them for the default engine.
@@ -38,7 +43,7 @@ endfunction()
 keyway_validate(lmdb storage-lmdb map_size=1MiB) # The least that can be asked for.
 # Small files, so that they grow, fill and are replaced.
 keyway_validate(rocksdb storage-rocksdb write_buffer=1MiB)
-keyway_validate(rocksdb_wal storage-rocksdb write_buffer=1MiB wal=true)
+keyway_validate(rocksdb_wal storage-rocksdb SLOW write_buffer=1MiB wal=true)
 keyway_validate(log log-segmented segment_bytes=64KiB)
 keyway_validate(encryption encryption --inner=log-segmented --inner-option=segment_bytes=64KiB)
 foreach(plugin transport-tcp auth-password metrics-prometheus audit-file traces-otlp backup console rate-limit flight-recorder)

@@ -12,6 +12,7 @@
 
 #include "keyway/testing/faults.hpp"
 #include "sdk/validator/transport_host.h"
+#include "tests/runner/run_mode.h"
 
 namespace keyway::transport_test {
 
@@ -130,7 +131,7 @@ TEST(Transport, FrozenProcessIsSilentSoon) {
   const uint64_t begin = TestHost::Now();
   kill(child, SIGSTOP);
   const bool is_told = is_up && member.sink().WaitForState(2, KW_PEER_SILENT);
-  if (std::getenv("KEYWAY_TIMED") != nullptr) {
+  if (IsTimedRun()) {
     EXPECT_LT(TestHost::Now() - begin, 400'000'000u);
   }
   kill(child, SIGKILL);

@@ -10,7 +10,7 @@ if(Python3_FOUND)
   if(NOT KEYWAY_SANITIZE)
     add_test(NAME arch_plugins
       COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/plugins_test.py ${KEYWAY_PLUGIN_DIR})
-    add_test(NAME arch_rows
+    add_test(NAME arch_rows CONFIGURATIONS Slow
       COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/rows_test.py ${CMAKE_SOURCE_DIR} ${CMAKE_CXX_COMPILER})
   endif()
 endif()

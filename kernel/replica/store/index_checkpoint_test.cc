@@ -17,6 +17,7 @@
 #include "kernel/replica/store/index_checkpoint_reader.h"
 #include "kernel/replica/store/index_checkpoint_writer.h"
 #include "kernel/replica/testing/replica_test_util.h"
+#include "tests/runner/run_mode.h"
 
 namespace keyway::core {
 namespace {
@@ -137,7 +138,7 @@ class IndexCheckpointTest : public testing::Test {
 
 TEST_F(IndexCheckpointTest, EveryBatchLeavesACheckpointThatEqualsAScan) {
   size_t loaded_count = 0, swept_count = 0;
-  for (uint32_t seed = 1; seed <= 25 && !HasFailure(); ++seed) {
+  for (uint32_t seed = 1; seed <= ScaleToTier(25U) && !HasFailure(); ++seed) {
     SCOPED_TRACE(seed);
     std::mt19937 random(seed);
     config_.index_checkpoint_after = 1 + random() % 200;
@@ -162,8 +163,8 @@ TEST_F(IndexCheckpointTest, EveryBatchLeavesACheckpointThatEqualsAScan) {
       swept_count += node_->sweep.is_active() ? 1 : 0;
     }
   }
-  EXPECT_GT(loaded_count, 500u);
-  EXPECT_GT(swept_count, 100u);
+  EXPECT_GT(loaded_count, ScaleToTier(500U));
+  EXPECT_GT(swept_count, ScaleToTier(100U));
 }
 
 TEST_F(IndexCheckpointTest, AStartReadsOnlyTheRecordsAfterTheCheckpoint) {

@@ -13,6 +13,7 @@
 #include "http2/gzip.h"
 #include "keyway/slice.hpp"
 #include "options.h"
+#include "tests/runner/run_mode.h"
 
 namespace keyway::api_etcd::testing {
 namespace {
@@ -113,6 +114,9 @@ TEST(Abuse, AnUnfinishedPrefaceIsClosedAfterItsDeadlineUnderPressure) {
   const int slow_head = Connect(api.port());
   send(partial, kMagic.data(), 10, MSG_NOSIGNAL);
   send(slow_head, "GET /", 5, MSG_NOSIGNAL);
+  ExpectServing(&api);
+  api.kernel().Advance(Options().handshake_timeout_ns + 1'000'000'000);
+  ExpectServing(&api);
   for (const int fd : {silent, partial, slow_head}) {
     // Ends within the socket's timeout of 20 seconds because the server closes it.
     char byte = 0;
@@ -138,11 +142,18 @@ TEST(Abuse, ManyMessagesThatUnpackToMillionsOfFieldsLetOthersGoFirst) {
   std::string all;
   for (size_t i = 0; i < kCount; ++i) all += one;
 
+  pb::PutRequest put;
+  put.set_key("b");
+  api.kernel().HoldLoops();  // All three requests arrive together.
   const int32_t watches = client.Open("/etcdserverpb.Watch/Watch", {{"grpc-encoding", "gzip"}}, all, false);
   const int32_t unary =
       client.Open("/etcdserverpb.Lease/LeaseLeases", {{"grpc-encoding", "gzip"}}, packed(""), true);
-  EXPECT_EQ(PutKey(&client, "b", "1"), 0);
-  EXPECT_LT(client.reply(watches).message_count(), kCount);
+  const int32_t small = client.Open("/etcdserverpb.KV/Put", {}, Frame(put.SerializeAsString()), true);
+  client.Flush();
+  api.kernel().ReleaseLoops();
+  ASSERT_TRUE(client.Until([&] { return client.reply(small).is_closed; }));
+  EXPECT_EQ(client.StatusOf(small), 0);
+  EXPECT_LT(api.kernel().watches_before_put(), kCount);
 
   EXPECT_TRUE(client.Until([&] { return client.reply(watches).message_count() == kCount; }));
   EXPECT_TRUE(client.Until([&] { return client.reply(unary).is_closed; }));
@@ -388,7 +399,7 @@ TEST(Abuse, RapidResetsDoNotTakeTheServerFromOthers) {
   for (std::thread& attacker : attackers) attacker.join();
 
   EXPECT_GT(resets, 10'000u);
-  if (std::getenv("KEYWAY_TIMED") != nullptr) {
+  if (IsTimedRun()) {
     EXPECT_LT(worst, std::chrono::seconds(1));
   }
   std::printf("%llu resets; another client waited for %.1f ms at most\n",

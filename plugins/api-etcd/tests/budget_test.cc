@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Clients that ask for more than they take: each gets its share and no more, and loses nothing that it reads.
+#include <dlfcn.h>
 #include <sys/socket.h>
 #include <unistd.h>
+#include <zlib.h>
 
 #include <algorithm>
+#include <atomic>
 #include <chrono>
 #include <deque>
 #include <thread>
@@ -13,6 +16,15 @@
 #include "http2/gzip.h"
 #include "keyway/slice.hpp"
 #include "options.h"
+#include "tests/runner/run_mode.h"
+
+// Wraps zlib's function to count the messages that the plugin decompresses.
+static std::atomic<int> inflated_messages = 0;
+extern "C" int inflateEnd(z_streamp stream) {
+  static const auto real = reinterpret_cast<int (*)(z_streamp)>(dlsym(RTLD_NEXT, "inflateEnd"));
+  ++inflated_messages;
+  return real(stream);
+}
 
 namespace keyway::api_etcd::testing {
 namespace {
@@ -246,7 +258,7 @@ TEST(Budget, SlowWatchesShareTheirEvents) {
     }
     EXPECT_EQ(seen, kPuts);
   }
-  EXPECT_EQ(api.kernel().held_records(), 0u);
+  EXPECT_TRUE(other.Until([&] { return api.kernel().held_records() == 0; }));
 }
 
 TEST(Budget, AWatchThatIsNotReadFallsBehindAndLosesNothing) {
@@ -335,7 +347,10 @@ TEST(Budget, ProgressOfManyWatchesIsAskedForOnceForManyRequests) {
   constexpr size_t kWatches = 2000;
   for (size_t i = 0; i < kWatches; ++i) watch.Create([](auto* create) { create->set_key("a"); });
   ASSERT_TRUE(watch.At(kWatches - 1).created());
+  api.kernel().HoldLoops();
   for (int i = 0; i < 1000; ++i) watch.Progress();
+  client.Flush();
+  api.kernel().ReleaseLoops();
 
   EXPECT_EQ(watch.At(kWatches).watch_id(), -1);
   EXPECT_LT(api.kernel().progress_questions(), 100u);
@@ -351,6 +366,7 @@ TEST(Budget, ACompressedMessageIsNotUnpackedForEachFrameBehindIt) {
   Buffer packed;
   GzipCompress(Slice(text), &packed);
   const std::string message = Frame(std::string(View(packed.slice())), true);
+  inflated_messages = 0;
   const int32_t id = client.Open("/etcdserverpb.KV/Put", {{"grpc-encoding", "gzip"}}, message, false);
   client.Flush();
   const clock_t before = clock();
@@ -361,7 +377,11 @@ TEST(Budget, ACompressedMessageIsNotUnpackedForEachFrameBehindIt) {
   ASSERT_TRUE(client.Until([&] { return client.reply(id).is_closed; }));
 
   EXPECT_EQ(client.StatusOf(id), 0);
-  EXPECT_LT(clock() - before, CLOCKS_PER_SEC);
+  EXPECT_GE(inflated_messages.load(), 1);
+  EXPECT_LE(inflated_messages.load(), 2);
+  if (IsTimedRun()) {
+    EXPECT_LT(clock() - before, CLOCKS_PER_SEC);
+  }
 }
 
 // 60 times 60 times the same value.

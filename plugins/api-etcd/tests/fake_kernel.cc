@@ -129,7 +129,10 @@ FakeKernel::FakeKernel() {
     return nullptr;
   };
   clock_.size = sizeof clock_;
-  clock_.mono_ns = [](const kw_host* host) { return NowNs() + Self(host)->ahead_ns_; };
+  clock_.mono_ns = [](const kw_host* host) {
+    Self(host)->time_.is_held.wait(true);
+    return NowNs() + Self(host)->time_.ahead_ns;
+  };
   clock_.wall_ns = [](const kw_host*) {
     return static_cast<uint64_t>(std::chrono::duration_cast<std::chrono::nanoseconds>(
                                      std::chrono::system_clock::now().time_since_epoch())
@@ -221,11 +224,7 @@ FakeKernel::FakeKernel() {
   };
   kernel_.size = sizeof kernel_;
   kernel_.submit = [](const kw_host* host, kw_request* const* requests, size_t count) {
-    FakeKernel* const self = Self(host);
-    const std::lock_guard<std::mutex> lock(self->mutex_);
-    const bool was_empty = self->requests_.empty() && self->queue_.empty();
-    self->requests_.insert(self->requests_.end(), requests, requests + count);
-    if (was_empty) self->condition_.notify_one();
+    Self(host)->Submit(requests, count);
   };
   kernel_.watch_open = [](const kw_host* host, const kw_watch* watch) {
     FakeKernel* const self = Self(host);
@@ -306,6 +305,16 @@ void FakeKernel::Post(std::function<void()> work) {
   condition_.notify_one();
 }
 
+void FakeKernel::Submit(kw_request* const* requests, size_t count) {
+  const std::lock_guard<std::mutex> lock(mutex_);
+  const bool was_empty = requests_.empty() && queue_.empty();
+  requests_.insert(requests_.end(), requests, requests + count);
+  for (size_t i = 0; i < count; ++i) {
+    if (requests[i]->kind == KW_REQ_TXN) watches_before_put_ = open_watches_;
+  }
+  if (was_empty) condition_.notify_one();
+}
+
 void FakeKernel::Run() {
   std::vector<std::function<void()>> work;
   std::vector<kw_request*> requests;
@@ -347,6 +356,15 @@ void FakeKernel::Resume() {
   const std::lock_guard<std::mutex> lock(mutex_);
   paused_ = Paused::kNothing;
   condition_.notify_one();
+}
+void FakeKernel::ReleaseLoops() {
+  // Run() handles the waiting requests between these two calls.
+  Post([this] {
+    Post([this] {
+      time_.is_held = false;
+      time_.is_held.notify_all();
+    });
+  });
 }
 void FakeKernel::SetLeader(uint64_t leader, uint64_t lost_ns) {
   __atomic_store_n(&state_.leader_id, leader, __ATOMIC_RELAXED);

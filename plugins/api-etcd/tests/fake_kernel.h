@@ -39,6 +39,12 @@ class FakeKernel {
   void Pause();
   void PauseAll();  // Calls for watches, too.
   void Resume();
+  // Stops the plugin's event loops when they next read the clock, which each iteration does.
+  void HoldLoops() { time_.is_held = true; }
+  // Lets the loops continue once the kernel has responded to all requests. It must not be paused.
+  void ReleaseLoops();
+  // How many watches were open when the plugin submitted its latest put or transaction.
+  size_t watches_before_put() const { return watches_before_put_; }
   // Closes all watches, as a kernel does that cannot go on.
   void Fail();
   void SetLeader(uint64_t leader, uint64_t lost_ns);
@@ -69,7 +75,7 @@ class FakeKernel {
   // Records of events that are held beyond their delivery.
   size_t held_records() const { return held_records_; }
   // The clock is ahead from now on.
-  void Advance(uint64_t ns) { ahead_ns_ += ns; }
+  void Advance(uint64_t ns) { time_.ahead_ns += ns; }
   FakeUsers users;
   // Of /metrics, before it is asked for.
   std::string exposition = "fake_metric 1\n";
@@ -125,6 +131,7 @@ class FakeKernel {
   const Version* Latest(const std::string& key) const;
   void AddEvent(uint32_t kind, const std::string& key, const Version& now, const Version* before);
   Delivery* DeliveryTo(const kw_watch_sink* sink);
+  void Submit(kw_request* const* requests, size_t count);
   void PumpWatches();
   void OpenWatch(Watch watch);
   void Cancel(uint64_t id, int32_t code, uint32_t detail, int64_t compact_revision);
@@ -139,7 +146,11 @@ class FakeKernel {
   kw_node_state state_ = {};
 
   static inline std::atomic<size_t> held_bytes_ = 0;
-  std::atomic<uint64_t> ahead_ns_ = 0;
+  struct {
+    std::atomic<uint64_t> ahead_ns = 0;
+    std::atomic<bool> is_held = false;
+  } time_;
+  std::atomic<size_t> watches_before_put_ = 0;
   std::atomic<size_t> progress_questions_ = 0;
   std::atomic<size_t> held_records_ = 0;
   std::atomic<size_t> given_up_ = 0;

@@ -16,6 +16,7 @@
 #include "http2/gzip.h"
 #include "keyway/slice.hpp"
 #include "options.h"
+#include "tests/runner/run_mode.h"
 
 namespace keyway::api_etcd::testing {
 namespace {
@@ -197,7 +198,9 @@ TEST(Greedy, OfManyAnswersAtOnceOnlySomeAreCompressed) {
     ids.push_back(client.Open("/etcdserverpb.KV/Range", kPacked, Frame(request.SerializeAsString()), true));
   }
   ASSERT_TRUE(client.Until([&] { return api.kernel().requests_waiting() == ids.size(); }));
+  api.kernel().HoldLoops();
   api.kernel().Resume();
+  api.kernel().ReleaseLoops();
   ASSERT_TRUE(client.Until([&] { return CountWithStatus(&client, ids, 0) == ids.size(); }));
 
   size_t packed = 0;
@@ -270,14 +273,17 @@ class TurnTimer {
   explicit TurnTimer(const kw_host* host) {
     auto* const clock = static_cast<kw_clock*>(const_cast<void*>(host->get(host, KW_CLOCK)));
     all_ns_ = longest_ns_ = 0;
+    clock_reads_ = 0;
     now_ = std::exchange(clock->mono_ns, [](const kw_host* self) {
       thread_local int64_t before_ns = WorkedNs();
       const int64_t worked_ns = WorkedNs() - std::exchange(before_ns, WorkedNs());
+      ++clock_reads_;
       all_ns_ += worked_ns;
       if (worked_ns > longest_ns_) longest_ns_ = worked_ns;
       return now_(self);
     });
   }
+  static size_t clock_reads() { return clock_reads_; }
   static int64_t all_ns() { return all_ns_; }
   static int64_t longest_ns() { return longest_ns_; }
 
@@ -289,6 +295,7 @@ class TurnTimer {
   }
   static inline decltype(kw_clock::mono_ns) now_ = nullptr;
   static inline std::atomic<int64_t> all_ns_ = 0, longest_ns_ = 0;
+  static inline std::atomic<size_t> clock_reads_ = 0;
 };
 
 // All that came at once was translated at once: each 16 KB of it took 25 ms.
@@ -300,7 +307,8 @@ TEST(Greedy, AStreamOfManySmallJsonObjectsLetsOthersGoFirst) {
   error.size = sizeof error;
   ASSERT_EQ(api.Start(&error), KW_OK) << error.text;
   std::string body;
-  for (int i = 0; i < 100'000; ++i) body += "{}";
+  constexpr size_t kObjects = 100'000;
+  for (size_t i = 0; i < kObjects; ++i) body += "{}";
   body += R"({"create_request":{"key":"YQ=="}})";
   const std::string request =
       "POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nContent-Length: " + std::to_string(body.size()) +
@@ -312,7 +320,12 @@ TEST(Greedy, AStreamOfManySmallJsonObjectsLetsOthersGoFirst) {
       ReadAll(fd, [](const std::string& seen) { return seen.find("\"created\":true") != std::string::npos; });
 
   EXPECT_TRUE(answer.starts_with("HTTP/1.1 200")) << answer;
-  EXPECT_LT(turns.longest_ns() * 40, turns.all_ns());
+  // A turn translates its share and leaves one more object to the translation thread. A busy machine only adds turns.
+  EXPECT_GE(turns.clock_reads(), kObjects / (kPackedBytesPerTurn / kPackedMessageBytes + 1));
+  RecordProperty("clock_reads", static_cast<int>(turns.clock_reads()));
+  if (IsTimedRun()) {
+    EXPECT_LT(turns.longest_ns() * 40, turns.all_ns());
+  }
   close(fd);
 }
 

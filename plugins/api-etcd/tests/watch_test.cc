@@ -280,15 +280,15 @@ TEST(Watch, ProgressNotifyComesByItselfWhenIdle) {
   Api api(ApiOptions{{"watch_progress_notify_interval", "100"}});
   Client client(api.port());
   WatchClient watch(&client);
+  watch.Create([](auto* create) { create->set_key("b"); });
   watch.Create([](auto* create) {
     create->set_key("a");
     create->set_progress_notify(true);
   });
-  watch.Create([](auto* create) { create->set_key("b"); });
   EXPECT_TRUE(watch.At(1).created());
   for (size_t i = 2; i < 5; ++i) {
     const pb::WatchResponse progress = watch.At(i);
-    EXPECT_EQ(progress.watch_id(), 0);
+    EXPECT_EQ(progress.watch_id(), 1);
     EXPECT_EQ(progress.events_size(), 0);
     EXPECT_FALSE(progress.created());
   }
@@ -306,7 +306,8 @@ TEST(Watch, ProgressNotifyComesToThousandsOfWatchesOfAStream) {
       create->set_progress_notify(i % kEvery == kEvery - 1);
     });
   }
-  ASSERT_TRUE(client.Until([&] { return watch.count() >= kWatches; }));
+  // Notifications for the first watches may precede the creation of the last one.
+  for (size_t i = kWatches - 1; watch.At(i).watch_id() != int64_t{kWatches - 1}; ++i) ASSERT_FALSE(HasFailure());
   const size_t before = watch.count(), each = kWatches / kEvery;
   ASSERT_TRUE(client.Until([&] { return watch.count() >= before + 4 * each; }));
 

@@ -40,7 +40,8 @@ if(KEYWAY_TESTS)
     add_test(NAME abi_history_is_complete
       COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/sdk_history.py check)
     # What was built with the headers of a release goes on working: docs/extend/abi-stability.md.
-    add_test(NAME abi_keeps_its_promise COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/promise.py)
+    add_test(NAME abi_keeps_its_promise CONFIGURATIONS Slow
+      COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/promise.py)
     add_test(NAME abi_breaks_are_named CONFIGURATIONS Slow
       COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/promise_test.py)
   endif()
