@@ -4,8 +4,10 @@
 #include <gtest/gtest.h>
 
 #include <atomic>
+#include <chrono>
 #include <cstddef>
 #include <deque>
+#include <filesystem>
 #include <functional>
 #include <future>
 #include <map>
@@ -63,7 +65,13 @@ class ChainTest : public testing::Test, public Logger, public Clock {
 
   // The fixture is the clock of the login threads, so they must end before its destructor begins.
   void TearDown() override {
-    for (Fake& fake : fakes_) chain_.Remove(&fake.role);
+    bool have_ended = true;
+    for (Fake& fake : fakes_) have_ended &= chain_.Remove(&fake.role);
+    // Remove() waits for only a second.
+    for (int i = 0; i < 3000 && !have_ended; ++i) {
+      std::this_thread::sleep_for(std::chrono::milliseconds(10));
+      have_ended = std::distance(std::filesystem::directory_iterator("/proc/self/task"), {}) == 1;
+    }
     AdvanceClock(0);
   }
 

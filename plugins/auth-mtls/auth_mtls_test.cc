@@ -340,6 +340,7 @@ TEST_F(AuthMtls, ChangedFilesAreTakenOverAsASet) {
   kw_tls* const material = Material("client-server");
   EXPECT_EQ(View(material->chain), renewed.CertificatePem());
   material->release(material);
+  Ask(renewed);  // The thread that reloads also responds, so it has finished the reload by then.
   EXPECT_EQ(host_.Metric("keyway_tls_reloads_total{client}"), 1u);
 }
 

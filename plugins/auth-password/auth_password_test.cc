@@ -31,9 +31,11 @@
 
 extern "C" const kw_entry* kw_plugin_entry_auth_password(void);
 
-// Replaces the library's function to count bcrypt's work. A hash begins with the logarithm of its rounds, as in "$2b$10$".
+// Replaces the library's function to hold and count bcrypt's work. A hash begins with the logarithm of its rounds, as in "$2b$10$".
 static std::atomic<uint64_t> bcrypt_rounds = 0;
+static std::atomic<bool> is_bcrypt_held = false;
 extern "C" char* crypt_r(const char* phrase, const char* setting, crypt_data* data) noexcept {
+  is_bcrypt_held.wait(true);
   char* const hash = crypt_rn(phrase, setting, data, sizeof *data);
   if (hash != nullptr) bcrypt_rounds += uint64_t{1} << atoi(hash + 4);
   return hash;
@@ -260,12 +262,15 @@ TEST(AuthPassword, QueueIsBoundedAndEveryQuestionIsAnswered) {
   size_t refused_count = 0;
   {
     Member member(OptionList{{"threads", "1"}, {"bcrypt_cost", "7"}});
+    is_bcrypt_held = true;
     for (size_t i = 0; i < calls.size(); ++i) {
       sealed[i].size = sizeof(kw_credential);
       const int32_t code =
           member.table->seal(member.plugin(), Slice("password"), &sealed[i], &calls[i].completion);
       EXPECT_EQ(code, KW_PENDING);
     }
+    is_bcrypt_held = false;
+    is_bcrypt_held.notify_all();
   }
   for (const Call& call : calls) refused_count += call.code == KW_RESOURCE_EXHAUSTED ? 1 : 0;
   EXPECT_GT(refused_count, 100u);

@@ -347,7 +347,7 @@ PROMISE(KvStore, LeavesNoThreadBehind, "stop: returns after every thread of the 
     }
     store_.Stop();
     // The system needs a moment to forget a thread that was joined.
-    for (int i = 0; i < 1000 && ThreadCount() != before; ++i) {
+    for (int i = 0; i < 10'000 && ThreadCount() != before; ++i) {
       std::this_thread::sleep_for(std::chrono::milliseconds(1));
     }
     ASSERT_EQ(ThreadCount(), before);
