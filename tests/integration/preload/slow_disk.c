@@ -9,6 +9,7 @@
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <time.h>
 #include <unistd.h>
 
 /* How long a call is to wait. */
@@ -21,17 +22,23 @@ static int stall_ms(const char *path) {
   return ms;
 }
 
+static long long now_ms(void) {
+  struct timespec now = {0};
+  clock_gettime(CLOCK_MONOTONIC, &now);
+  return (now.tv_sec * 1000LL) + (now.tv_nsec / 1000000);
+}
+
 int fdatasync(int descriptor) {
   static int (*real)(int);
   const char *stall = getenv("KEYWAY_STALL_FILE");
   const char *fail = getenv("KEYWAY_FAIL_FILE");
   if (real == NULL) real = (int (*)(int))dlsym(RTLD_NEXT, "fdatasync");
-  for (int waited_ms = 0;; waited_ms += 10) {
+  for (const long long begun_ms = now_ms();;) {
     if (fail != NULL && unlink(fail) == 0) {
       errno = EIO;
       return -1;
     }
-    if (waited_ms >= stall_ms(stall)) return real(descriptor);
+    if (now_ms() - begun_ms >= stall_ms(stall)) return real(descriptor);
     usleep(10000);
   }
 }
