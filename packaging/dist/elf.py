@@ -42,7 +42,7 @@ def needed_libraries(programs, **environment):
             )
         for path in map(pathlib.Path, re.findall(r"(/\S+) \(0x", listing)):
             other = found.setdefault(path.name, path)
-            if other.resolve() != path.resolve() and lock.digest(other) != lock.digest(path):
+            if other != path and other.resolve() != path.resolve() and lock.digest(other) != lock.digest(path):
                 raise Refused(
                     f"{program} needs {path}, and another file needs {other}: a node can load only one "
                     f"{path.name}. Build the plugins against the same version, or link it statically"

@@ -23,7 +23,8 @@ def compile_parts(source, programs, plugins):
             raise Refused(f'plugin {name} is not in {source}/plugins: a third-party plugin needs file = "PATH"')
     targets = [PROGRAMS.get(name, name) for name in programs]
     targets += [*plugins, *(f"{name}_closed" for name in plugins)]
-    elf.run("cmake", "--preset", "release", cwd=source)
+    if not (source / "build/build.ninja").exists():
+        elf.run("cmake", "--preset", "release", cwd=source)
     elf.run("cmake", "--build", "--preset", "release", "--target", *targets, cwd=source)
     return source / "build"
 

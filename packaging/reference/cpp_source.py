@@ -73,21 +73,23 @@ def literals(tokens: Tokens) -> list[str]:
     return [str(token) for token in tokens if isinstance(token, Literal)]
 
 
+def find_symbols(tokens: Tokens, *symbols: str) -> list[int]:
+    """Returns the index of each token that is one of the symbols."""
+    wanted = set(symbols)
+    return [index for index, token in enumerate(tokens) if token in wanted and not isinstance(token, Literal)]
+
+
 def find_calls(tokens: Tokens, *names: str) -> Iterator[Call]:
-    for index, token in enumerate(tokens[:-1]):
-        if is_symbol(token, *names) and is_symbol(tokens[index + 1], "("):
-            yield Call(token, split_group(tokens, index + 1))
+    for index in find_symbols(tokens[:-1], *names):
+        if is_symbol(tokens[index + 1], "("):
+            yield Call(tokens[index], split_group(tokens, index + 1))
 
 
 def find_declarations(tokens: Tokens, *types: str) -> Iterator[Call]:
     """Yields the constructor call of each declaration of the form `Type name(arguments)`."""
-    for index, token in enumerate(tokens[:-2]):
-        if (
-            is_symbol(token, *types)
-            and tokens[index + 1].isidentifier()
-            and is_symbol(tokens[index + 2], "(")
-        ):
-            yield Call(token, split_group(tokens, index + 2))
+    for index in find_symbols(tokens[:-2], *types):
+        if tokens[index + 1].isidentifier() and is_symbol(tokens[index + 2], "("):
+            yield Call(tokens[index], split_group(tokens, index + 2))
 
 
 def list_rows(tokens: Tokens, opening: int) -> list[list[Tokens]]:
