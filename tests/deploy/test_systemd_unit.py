@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The systemd unit against the system calls and limits that a node needs."""
 
+import functools
 import re
 import shutil
 import subprocess
@@ -16,13 +17,17 @@ WRAPPERS = {"execv", "gethostname", "getpagesize", "syscall"}
 ONLY_AS_ROOT = {"fchown", "setfsuid", "setgroups", "setuid"}
 
 
+@functools.cache
+def read_groups():
+    text = subprocess.check_output(["systemd-analyze", "syscall-filter"], text=True)
+    groups = re.findall(r"(?m)^(@\S+)\n((?: .*\n)+)", text)
+    return {name: re.sub("#.*", "", members).split() for name, members in groups}
+
+
 def list_system_calls(name):
     if not name.startswith("@"):
         return {name}
-    lines = subprocess.check_output(["systemd-analyze", "syscall-filter", name], text=True).splitlines()[1:]
-    return {
-        call for line in lines if line.strip() and "#" not in line for call in list_system_calls(line.strip())
-    }
+    return {call for member in read_groups()[name] for call in list_system_calls(member)}
 
 
 def test_the_unit_allows_every_system_call_that_the_node_and_its_plugins_import():

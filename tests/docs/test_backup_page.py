@@ -47,7 +47,7 @@ def move_from_etcd(machine, need):
     service = f"eval $(sed -n 's/^Environment=//p' {unit}); eval {settings} $(sed -n 's/^ExecStart=//p' {unit})"
     assert "The migration has ended" in machine.sh(service)
     etcd.terminate()
-    etcd.wait(30)
+    etcd.wait(120)
     machine.sh("systemctl stop keyway; rm -r /var/lib/keyway/*")
     machine.run("keywayctl import")
     machine.sh("systemctl start keyway")

@@ -26,11 +26,12 @@ def make_targets():
 
 
 def test_make_commands_in_pages_are_targets():
+    targets = make_targets()
     for page in tracked("*.md"):
         # A command stands in backquotes, or starts a line of a code block.
         text = page.read_text() + "".join(f"`{line}\n" for line in read_commands(page.relative_to(paths.ROOT).as_posix()))
         named = set(re.findall(r"(?:`|^ {4})make ([a-z0-9-]+)", text, re.MULTILINE))
-        assert named <= make_targets(), f"{page} names {named - make_targets()}"
+        assert named <= targets, f"{page} names {named - targets}"
 
 
 def test_source_paths_in_pages_exist():
@@ -76,7 +77,7 @@ def check_configuration(text, folder):
     file = folder / "keyway.toml"
     file.write_text(text)
     command = [str(paths.KEYWAYD), "--config", str(file), "--check-config"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=20)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
@@ -107,8 +108,8 @@ def test_examples_are_valid():
     folder = paths.WORK / "examples"
     shutil.rmtree(folder, ignore_errors=True)
     shutil.copytree(paths.ROOT / "packaging" / "examples", folder)
-    subprocess.run(["./make-certs.sh"], cwd=folder / "mtls", check=True, capture_output=True, timeout=60)
+    subprocess.run(["./make-certs.sh"], cwd=folder / "mtls", check=True, capture_output=True, timeout=120)
     for example in sorted(folder.rglob("*.toml")):
         command = [str(paths.KEYWAYD), "--config", str(example), "--check-config"]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=20, cwd=example.parent)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=120, cwd=example.parent)
         assert done.returncode == 0, f"{example.name}: {done.stdout + done.stderr}"

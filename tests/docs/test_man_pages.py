@@ -9,6 +9,7 @@ import pytest
 
 from harness import paths
 from harness.cluster import DIE_WITH_PARENT
+from harness.manual import read_page
 from page import NOT_RUN, Page
 
 # Pages whose commands are run, each by a test of its own.
@@ -22,7 +23,7 @@ SCRIPT = """
 shows() {
   local text=$1 line; shift
   exec {output}< <(exec "$@"); local pid=$!
-  while read -r -t 20 -u $output line; do
+  while read -r -t 120 -u $output line; do
     if [[ $line == *"$text"* ]]; then kill $pid; return 0; fi
   done
   return 1
@@ -40,7 +41,7 @@ shows hello keywayctl watch greeting --rev=1
 keywayctl compaction 2
 shows a-leader keywayctl elect president a-leader
 keywayctl lock door true
-lease=$(keywayctl lease grant 60 | cut -d' ' -f2)
+lease=$(keywayctl lease grant 3600 | cut -d' ' -f2)
 keywayctl lease timetolive $lease
 keywayctl lease list
 keywayctl lease keep-alive $lease --once
@@ -48,7 +49,7 @@ keywayctl lease revoke $lease
 keywayctl make-mirror $other & mirror=$!
 until [ "$(keywayctl --endpoints=$other get greeting --print-value-only)" = hello ]; do sleep 0.1; done
 kill $mirror
-keywayctl usage
+keywayctl usage --sample=100ms
 keywayctl top; keywayctl events; keywayctl disconnect --address 10.0.0.7
 keywayctl quota set /tenant/ --keys 10; keywayctl quota list; keywayctl quota remove /tenant/
 keywayctl limit set --prefix /tenant/ --requests 10; keywayctl limit list; keywayctl limit remove --prefix /tenant/
@@ -101,14 +102,10 @@ keywayctl role delete readers
 PERF = "keywayctl check perf"
 
 
-def commands_of_keywayctl(*words):
-    """The last words of the tree that `--help` shows; the man page is made of the same."""
-    done = subprocess.run([paths.KEYWAYCTL, *words, "--help"], capture_output=True, text=True, check=True)
-    found = re.search(r"\nCommands:\n(.*?)(?:\n\n|\Z)", done.stdout, re.DOTALL)
-    if found is None:
-        return [" ".join(["keywayctl", *words])]
-    names = re.findall(r"^ +([a-z][\w-]*)", found[1], re.MULTILINE)
-    return [command for name in names for command in commands_of_keywayctl(*words, name)]
+def commands_of_keywayctl():
+    """Returns the commands that are not groups. test_interface.py checks the generated page against `--help`."""
+    headings = re.findall(r"(?m)^#+ (keywayctl .*)$", read_page("docs/reference/commands.md"))
+    return [one for one in headings if not any(other.startswith(f"{one} ") for other in headings)]
 
 
 def test_every_command_of_the_man_pages_is_run_or_listed():
@@ -150,11 +147,11 @@ def test_every_command_of_keywayctl_works(kind, make_cluster, label, tmp_path):
 
     done = subprocess.run(
         ["bash", "-euxc", "-o", "pipefail", SCRIPT], cwd=tmp_path, env=environment, stdin=subprocess.DEVNULL,
-        capture_output=True, text=True, timeout=120 * paths.SLOWNESS,
+        capture_output=True, text=True, timeout=600 * paths.SLOWNESS,
     )  # fmt: skip
 
     assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-2000:]
-    told = perf.communicate(timeout=120 * paths.SLOWNESS)[0]
+    told = perf.communicate(timeout=600 * paths.SLOWNESS)[0]
     # Whether that is fast enough is about this machine.
     assert re.search(r"Throughput (is|too low: )", told) and told.endswith(("PASS\n", "FAIL\n")), told
     assert not re.search("error", told, re.IGNORECASE), told

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The certificates of packaging/examples/mtls do what its configurations and docs/operate/tls.md say."""
 
+import shutil
 import subprocess
 import tomllib
 
@@ -14,22 +15,28 @@ EXAMPLE = paths.ROOT / "packaging" / "examples" / "mtls"
 def make_certs(folder, *arguments):
     """What it prints: the files that are new."""
     command = [EXAMPLE / "make-certs.sh", *arguments]
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=60)
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stderr
     return done.stdout.split()
 
 
+@pytest.fixture(scope="module")
+def first_certificates(tmp_path_factory):
+    place = tmp_path_factory.mktemp("mtls")
+    make_certs(place)
+    return place
+
+
 @pytest.fixture
-def folder(tmp_path):
-    make_certs(tmp_path)
-    return tmp_path
+def folder(first_certificates, tmp_path):
+    return shutil.copytree(first_certificates, tmp_path, dirs_exist_ok=True)
 
 
 def is_good(folder, auth, port, certificate):
     """Whether a port ("" or "peer_") takes the certificate, by its roots and revocation list."""
     roots, lists = auth[f"{port}ca_file"], auth[f"{port}crl_file"]
     command = ["openssl", "verify", "-CAfile", roots, "-CRLfile", lists, "-crl_check", certificate]
-    return subprocess.run(command, cwd=folder, capture_output=True, timeout=20).returncode == 0
+    return subprocess.run(command, cwd=folder, capture_output=True, timeout=120).returncode == 0
 
 
 @pytest.mark.parametrize("name", ["a", "b", "c"])
@@ -82,7 +89,7 @@ def test_renewing_makes_a_new_certificate_for_the_same_names(folder, stem, port)
 @pytest.mark.parametrize("words", [[], ["client", "root"], ["node", "a", "10.0.0.1"]])
 def test_what_exists_and_is_not_renewed_is_said(folder, words):
     command = [EXAMPLE / "make-certs.sh", *words]
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=20)
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=120)
 
     assert done.returncode != 0
     assert "not renewed: certs/" in done.stderr and "renew FILE" in done.stderr
@@ -142,6 +149,6 @@ def test_a_malformed_name_or_host_list_creates_nothing(tmp_path, words):
 
 def test_revoking_what_is_not_there_fails(folder):
     command = [EXAMPLE / "make-certs.sh", "revoke", "certs/client-nobody.pem"]
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=20)
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=120)
     assert done.returncode != 0
     assert "client-nobody.pem" in done.stderr

@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Follows the operator's procedures on a machine with the packages, with the commands that the pages show."""
 
+import json
 import re
 import secrets
 import subprocess
 
 from harness.cluster import wait_until
+from harness.doctor import MACHINE_FINDINGS
 from harness.manual import read_blocks, read_steps
 
 CLUSTER = "docs/start/cluster-without-tls.md"
@@ -33,6 +35,12 @@ def without_ids(lines):
     return sorted(re.sub(r"^[0-9a-f]{1,16},", "ID,", line) for line in lines)
 
 
+def wait_until_ready(machine):
+    """The start of the service also returns if the member is still waiting for a leader."""
+    probe = machine.page.take("curl") + " --fail || :"
+    wait_until("the member is ready", lambda: machine.sh(probe) == "ok\n")
+
+
 def follow_cluster_page(machine):
     machine.run("systemctl stop keyway")
     machine.run("rm -r /var/lib/keyway/*")
@@ -49,14 +57,14 @@ def test_a_cluster_is_started_and_its_members_are_changed(follow):
     machine = follow(CLUSTER, "docs/operate/members.md", lines_only=True)
     follow_cluster_page(machine)
     machine.run("systemctl restart keyway")
-    assert machine.run("curl", "--fail") == "ok\n"
+    wait_until_ready(machine)
 
     member = machine.start_other("d", "10.0.0.4", machine.run("keywayctl member add d"))
     machine.run("keywayctl member promote", **RETRY, **{ADDED_ID: member})
     started = f"{int(member, 16):x}, started, d, http://10.0.0.4:2380, http://10.0.0.4:2379, false"
     wait_until("the new voter is listed", lambda: started in machine.sh("keywayctl member list"))
     machine.run("keywayctl member remove", **RETRY, **{ADDED_ID: member})
-    assert machine.others[-1].wait(30) == 5
+    assert machine.others[-1].wait(120) == 5
     machine.check_key()
     machine.run("systemctl disable --now keyway")
     machine.page.take("keywayctl member update")  # The next test runs it.
@@ -116,8 +124,12 @@ def test_the_log_moves_to_another_disk(follow):
     machine.run("mv /var/lib/keyway/log")
     machine.configure("[[api]]", read_blocks(page, "toml")[0] + "[[api]]")
     machine.run("systemctl start keyway")
-    doctor = machine.page.take("keywayctl doctor") + " || :"  # A busy machine causes findings for a while.
-    wait_until("doctor finds nothing", lambda: machine.sh(doctor) == "Nothing is wrong.\n", 180, 1)
+    doctor = machine.page.take("keywayctl doctor") + " -w json 2>/dev/null || :"
+
+    def finds_only_a_busy_machine():
+        return {finding["name"] for finding in json.loads(machine.sh(doctor))} <= MACHINE_FINDINGS
+
+    wait_until("doctor finds nothing wrong with the member", finds_only_a_busy_machine, 180, 1)
     machine.check_key()
     machine.page.check_all_were_taken()
 
@@ -130,7 +142,7 @@ def test_the_store_moves_to_another_engine(follow):
     machine.run("keywayctl store rewrite")
     machine.configure("[[api]]", read_blocks(page, "toml")[0] + "[[api]]")
     machine.run("systemctl start keyway")
-    assert machine.run("curl", "--fail") == "ok\n"
+    wait_until_ready(machine)
     machine.run("rm -r")
     machine.check_key()
     machine.page.check_all_were_taken()

@@ -10,6 +10,7 @@ import pytest
 
 from harness import paths
 from harness.cluster import DIE_WITH_PARENT, wait_until
+from harness.distribution import WITHOUT_COMPILING
 from harness.manual import read_steps
 from page import Page
 
@@ -54,9 +55,11 @@ class Made:
         alone = ["unshare", "--mount", "--net", "bash", "-ec", ALONE, "bash"]
         with open(log, "w") as out:
             self.process = subprocess.Popen(
-                [*DIE_WITH_PARENT, *alone, *command.split()], cwd=paths.ROOT, stdout=out, stderr=out,
+                [*DIE_WITH_PARENT, *alone, *command.split(), WITHOUT_COMPILING], cwd=paths.ROOT, stdout=out, stderr=out,
                 start_new_session=True,
             )  # fmt: skip
+        network = f"/proc/{self.process.pid}/ns/net"
+        wait_until("its own network", lambda: os.readlink(network) != os.readlink("/proc/self/ns/net"))
 
     def run(self, command, endpoint="127.0.0.1:2379"):
         """What the command prints there, as soon as it can."""
@@ -69,12 +72,12 @@ class Made:
             done = subprocess.run(inside, capture_output=True, text=True, timeout=60, env=environment)
             return done.returncode == 0 and done.stdout
 
-        return wait_until(command, answer, 60, 0.1)
+        return wait_until(command, answer, interval=0.1)
 
     def end(self):
         """As the terminal does at Ctrl-C: all of them are told. (SIGINT may be ignored here.)"""
         os.killpg(self.process.pid, signal.SIGTERM)
-        self.process.wait(30)
+        self.process.wait(120)
 
 
 def test_every_command_of_the_page_about_installation_works(packages, make_root):
@@ -84,7 +87,7 @@ def test_every_command_of_the_page_about_installation_works(packages, make_root)
     page.check_all_were_taken()
 
 
-@pytest.mark.usefixtures("packages")  # Builds everything first, so that `make run` starts at once.
+@pytest.mark.usefixtures("packages")  # Both need the release build in build/.
 def test_every_command_of_readme_works(make_root, tmp_path):
     make_root()  # Skips the test if this user cannot create namespaces.
     page = Page("README.md")

@@ -8,6 +8,7 @@ import subprocess
 import pytest
 
 from harness import paths
+from harness.cluster import wait_until
 from harness.manual import read_steps
 
 SEPARATOR = "--- next command ---"
@@ -17,6 +18,7 @@ SEPARATOR = "--- next command ---"
 def replay(make_cluster, tmp_path):
     """replay(page, ...) runs the pages' commands in one shell, and returns everything that they print."""
     node = make_cluster(1, of="keyway", tls="0").one
+    wait_until("the first sample of the metrics", lambda: node.metric("etcd_server_has_leader"))
     environment = {
         **os.environ,
         "PATH": f"{paths.KEYWAYCTL.parent}:{os.environ['PATH']}",
@@ -67,7 +69,11 @@ def test_monitoring(replay):
 
 
 def test_compaction(replay):
-    output = replay("docs/operate/compaction.md", setup="keywayctl put a 1; keywayctl put a 2")
+    output = replay(
+        "docs/operate/compaction.md",
+        setup="keywayctl put a 1; keywayctl put a 2",
+        changes={"keywayctl usage": r"\g<0> --sample=100ms"},
+    )
     assert "compacted revision 3" in output
 
 

@@ -118,7 +118,10 @@ def test_renewal_revocation_and_rotation(admin):
 
     wait_for_reload(admin, lambda: follow(admin, f"{PAGE}#Revoke a certificate"))
     assert put("first/app") != 0 and put(clients / "app") != 0 and put("first/root") == 0
-    assert any("reason=revoked" in node.log() for node in admin.cluster if node.alive())
+    wait_until(
+        "the refusal is logged",
+        lambda: any("reason=revoked" in node.log() for node in admin.cluster if node.alive()),
+    )
 
     for step in manual.read_steps(f"{PAGE}#Rotate the CAs"):
         admin.check(step.command)

@@ -9,12 +9,14 @@ from harness.manual import read_blocks, read_commands
 
 PAGE = "docs/extend/distribution.md"
 NAME = "keyway-edge-1.0.0"
+# With this argument, make only checks that its CMake targets exist. A build would replace programs that other tests run.
+WITHOUT_COMPILING = "compile=@ninja -C build -t commands $(1) >/dev/null"
 
 
 def run(folder, *words, **environment):
     """What a command says, and how it ends."""
     path = f"{paths.KEYWAYCTL.parent}:{os.environ['PATH']}"
-    done = subprocess.run(words, cwd=folder, capture_output=True, text=True, timeout=300,
+    done = subprocess.run(words, cwd=folder, capture_output=True, text=True, timeout=900,
                           env={**os.environ, "PATH": path, **environment})  # fmt: skip
     return done.returncode, done.stdout + done.stderr
 

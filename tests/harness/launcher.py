@@ -50,7 +50,7 @@ class Launched:
         return self.wait_for("ready to serve client requests")
 
     def wait_exit(self) -> int:
-        return self.process.wait(30 * paths.SLOWNESS)
+        return self.process.wait(90 * paths.SLOWNESS)
 
     def kill(self) -> None:
         self.process.kill()

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Finds dead links and dead anchors in Markdown files."""
 
+import functools
 import pathlib
 import re
 import urllib.parse
@@ -10,10 +11,11 @@ from harness.manual import FENCE
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 
 
-def find_anchors(page: pathlib.Path) -> set[str]:
-    """Returns the anchors that GitHub generates for the page's headings."""
+@functools.cache
+def find_anchors(text: str) -> set[str]:
+    """Returns the anchors that GitHub generates for a page's headings."""
     anchors: set[str] = set()
-    for heading in re.findall(r"(?m)^#+ (.*)$", FENCE.sub("", page.read_text())):
+    for heading in re.findall(r"(?m)^#+ (.*)$", FENCE.sub("", text)):
         slug = re.sub(r"[^\w\- ]", "", LINK.sub("", heading).strip().lower()).replace(" ", "-")
         anchor, repeats = slug, 0
         while anchor in anchors:
@@ -34,7 +36,7 @@ def find_dead_links(page: pathlib.Path, root: pathlib.Path) -> list[str]:
         target = (page.parent / url.path if url.path else page).resolve()
         exists = target.exists() and target.is_relative_to(root.resolve())
         if not exists or (
-            url.fragment and target.suffix == ".md" and url.fragment not in find_anchors(target)
+            url.fragment and target.suffix == ".md" and url.fragment not in find_anchors(target.read_text())
         ):
             dead.append(link)
     return dead

@@ -11,7 +11,7 @@ import subprocess
 
 from harness import paths
 
-LIMIT_S = 60
+LIMIT_S = 180
 PATH = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
 MINIMAL_DEBIAN = paths.ROOT / "build" / "minimal-debian"
 # Ports of its own, and a root directory: this machine's below, what changes above. Ends with the process.

@@ -328,7 +328,9 @@ def test_a_capital_m_in_a_duration_causes_a_warning_wherever_it_is_set(member, t
     assert (tmp_path / "node.log").read_text().count("duration_ambiguous") == 1
     assert warns("reload")
     assert warns("settings", "set", "compaction.history_kept", "12 M")
-    assert (tmp_path / "node.log").read_text().count("duration_ambiguous") == 2
+    wait_until(
+        "the second warning", lambda: (tmp_path / "node.log").read_text().count("duration_ambiguous") == 2
+    )
     assert warns("lease", "grant", "1M")
     assert warns("get", "k", "--command-timeout=1M")
     assert warns("events", "--since=1M")

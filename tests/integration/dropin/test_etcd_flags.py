@@ -60,7 +60,7 @@ def wait_serving(process):
 
 def ask(url, data=None):
     try:
-        with urllib.request.urlopen(url, data, timeout=10) as reply:
+        with urllib.request.urlopen(url, data, timeout=60) as reply:
             return reply.status
     except urllib.error.HTTPError as error:
         return error.code

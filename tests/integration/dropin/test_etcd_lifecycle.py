@@ -135,7 +135,7 @@ def test_a_failed_first_start_does_not_fix_the_members(member):
     for one in (a, b):
         one.start(f"--initial-cluster={a.entry},{b.entry}")
     a.run.wait_ready()
-    assert len(a.ctl("member", "list").splitlines()) == 2
+    assert len(a.ctl("member", "list", "--serializable").splitlines()) == 2
 
 
 def test_a_deleted_member_directory_is_refused(stopped):
@@ -258,7 +258,7 @@ def test_discovery_forms_one_cluster_of_the_registered_size(member):
     assert not a.data_dir.exists()
     a.start(*flags)
     b.start(*flags).wait_ready()
-    assert len(b.ctl("member", "list").splitlines()) == 2
+    assert len(b.ctl("member", "list", "--serializable").splitlines()) == 2
     assert late.start(*flags).wait_exit() == 1 and "the cluster is full" in late.run.output()
 
     service.run.kill()

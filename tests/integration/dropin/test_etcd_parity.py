@@ -10,7 +10,7 @@ from harness.cluster import wait_until
 
 
 def test_headers_name_the_leader(make_cluster):
-    cluster = make_cluster(3, tls="0")
+    cluster = make_cluster(2, tls="0", election_ms=4000)  # Two voters keep their roles during a pause.
     leader = cluster.member_id(cluster.leader())
     node = cluster.followers()[0]
     client = node.client

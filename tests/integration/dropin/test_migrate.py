@@ -135,7 +135,7 @@ def test_finish_does_not_wait_for_ever_after_an_etcd_that_was_away_for_a_moment(
     wait_until("it asks twice", lambda: len(proxy.failed) > 1)
     proxy.failing = set()
 
-    assert b"both clusters are the same" in process.communicate(timeout=30)[0]
+    assert b"both clusters are the same" in process.communicate(timeout=120)[0]
     proxy.server.stop(None)
 
 
@@ -231,6 +231,7 @@ def test_history_that_the_etcd_has_compacted_does_not_fill_the_new_cluster(old, 
     new, start = follow(old, make_cluster, tmp_path)
     migration = start()
     change(old.client, 0, 300)
+    wait_until("the compaction cannot overtake the copy", lambda: new.client.revision() == old.client.revision())
     compacted = old.client.revision() - 5
     old.client.KV.Compact(rpc.CompactionRequest(revision=compacted))
 

@@ -382,7 +382,7 @@ def test_the_trial_reports_a_compaction_that_overtakes_the_fenced_cluster(make_p
         new.client.KV.Compact(rpc.CompactionRequest(revision=revisions[-1]))
 
         wait_until("the metric", lambda: read_metrics(pair)["overtaken"] == 1)
-        assert "the old cluster cannot catch up" in trial.err.read_text()
+        wait_until("the report", lambda: "the old cluster cannot catch up" in trial.err.read_text())
 
 
 def test_the_way_back_without_keyway_states_the_loss_and_ends_old_watches(make_pair):

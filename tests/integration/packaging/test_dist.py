@@ -28,12 +28,14 @@ def add_to_files(folder, observer):
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory):
-    """A folder in which all commands of the page were run."""
+    """A folder in which the commands of the page were run. The test of a second build covers --locked."""
     if paths.SANITIZED or not paths.KEYWAYCTL.exists():
         pytest.skip("distributions are made of release builds")
     folder = tmp_path_factory.mktemp("dist")
     write_files(folder)
     for command in commands():
+        if "--locked" in command:
+            continue
         code, text = run(folder, "bash", "-euc", command)
         assert code == 0, f"{command}: {text}"
     return folder
@@ -210,7 +212,8 @@ def test_an_image_that_nobody_would_reach_is_refused(built, tmp_path):
 
 def test_built_again_elsewhere_it_is_the_same_to_the_bit(built, tmp_path):
     write_files(tmp_path)
-    code, text = run(tmp_path, "keywayctl", "dist", "build", "dist.toml", "--output", "again")
+    shutil.copy(built / "dist.lock", tmp_path)
+    code, text = run(tmp_path, "keywayctl", "dist", "build", "dist.toml", "--locked", "--output", "again")
     assert code == 0, text
 
     def hashes(folder):
@@ -241,7 +244,8 @@ def test_what_differs_from_the_lock_is_not_built(built, tmp_path):
     ('name = "keyway-edge"', 'name = "keyway-edge"\nnmae = ""', "[dist] has the unknown key nmae"),
 ])  # fmt: skip
 def test_what_is_wrong_is_named_with_its_remedy(built, tmp_path, old, new, told):
-    write_files(tmp_path, **{old: new, "formats = [": 'formats = ["dir"] # ['})
+    unchecked = 'id = "api-etcd"\n[checks]\nconformance = "off"'
+    write_files(tmp_path, **{old: new, 'id = "api-etcd"': unchecked, "formats = [": 'formats = ["dir"] # ['})
 
     code, text = run(tmp_path, "keywayctl", "dist", "build", "dist.toml")
 
@@ -289,6 +293,7 @@ def test_a_build_replaces_no_folder_in_which_somebody_keeps_data(foreign):
 
     assert code != 0 and f"{data.relative_to(foreign)} was not built" in text, text
     assert data.read_text() == "all that I have"
+    shutil.rmtree(data.parent)
 
 
 def test_a_plugin_that_is_only_on_the_builders_machine_is_refused(built, tmp_path):

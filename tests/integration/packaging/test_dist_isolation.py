@@ -105,15 +105,15 @@ def build(tmp_path):
     if paths.SANITIZED:
         pytest.skip("distributions are made of release builds")
 
-    def run(config, plugins=(), more="", programs=("keywayd", "keywayctl"), variables=None):
-        text = f'[dist]\nname = "mine"\nversion = "1"\nstrip = false\nprograms = {list(programs)}\n'
+    def run(config, plugins=(), more="", programs=("keywayd",), variables=None):
+        text = f'[dist]\nname = "mine"\nversion = "1"\nprograms = {list(programs)}\n'
         text += '[checks]\nconformance = "off"\n'
         text += "".join(f'[[plugin]]\nid = "{name}"\n' for name in [*BASE_PLUGINS, *plugins])
         (tmp_path / "dist.toml").write_text(text + more)
         (tmp_path / "keyway.toml").write_text(config)
         command, environment = [paths.KEYWAYCTL, "dist", "build", "dist.toml"], os.environ | (variables or {})
         return subprocess.run(
-            command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=200, check=False
+            command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=900, check=False
         )
 
     return run
@@ -178,7 +178,7 @@ def test_a_third_party_plugin_gets_only_its_test_options(build, tmp_path):
     ("mistake", "message"),
     [
         ("cert_file = '/a'\nkey_flie = '/b'", "keyway.toml:11:1: auth.key_flie"),
-        ("key_file = '/b'", "cert_file"),
+        pytest.param("key_file = '/b'", "cert_file", marks=pytest.mark.slow),
     ],
 )
 def test_a_mistake_beside_an_absent_file_is_still_refused(build, mistake, message):

@@ -49,7 +49,7 @@ def test_list_matches_a_running_node(interface, make_cluster):
 
     def get(path):
         try:
-            with urllib.request.urlopen(node.client_url + path, timeout=20) as response:
+            with urllib.request.urlopen(node.client_url + path, timeout=90) as response:
                 return response.status, response.read().decode()
         except urllib.error.HTTPError as error:
             return error.code, ""

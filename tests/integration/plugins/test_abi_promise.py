@@ -39,7 +39,7 @@ def build(part, tmp_path):
         copy = shutil.copytree(source.parent, tmp_path / name) / source.name
         copy.write_text(copy.read_text().replace("@NAME@", name))
         includes = [f"-I{part('include')}", f"-I{part('cpp')}"]
-        command = [*COMPILERS[source.suffix], *includes, "-O1", "-fPIC", "-shared", "-pthread"]
+        command = [*COMPILERS[source.suffix], *includes, "-fPIC", "-shared", "-pthread"]
         subprocess.run([*command, "-o", library, copy, *libraries], check=True)
         return library
 
@@ -103,7 +103,7 @@ def test_an_old_api_for_another_protocol_runs(make_cluster, part, build):
     section = ["[[api]]", f'plugin = "{library}"', f'listen = "127.0.0.1:{port}"']
     node = make_cluster(1, observers=section).one
 
-    with socket.create_connection(("127.0.0.1", port), 10) as client:
+    with socket.create_connection(("127.0.0.1", port), 90) as client:
         client.sendall(b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n")
         assert client.recv(100) == b"+OK\r\n"
 
@@ -118,7 +118,7 @@ def enable_auth(client):
 
 
 def put_as(node, token):
-    node.client.KV.Put(rpc.PutRequest(key=b"a", value=b"1"), metadata=[("token", token)], timeout=10)
+    node.client.KV.Put(rpc.PutRequest(key=b"a", value=b"1"), metadata=[("token", token)])
 
 
 def test_an_old_authenticator_works_in_a_chain_and_passes_its_tests(make_cluster, part, build):
@@ -161,7 +161,7 @@ def test_an_old_log_transport_authenticator_and_metrics_run(make_cluster, part, 
 
     put_as(other, "secret-of-root")
 
-    with urllib.request.urlopen(f"http://{one.endpoint}/metrics", timeout=10) as page:
+    with urllib.request.urlopen(f"http://{one.endpoint}/metrics", timeout=90) as page:
         assert len(page.read().splitlines()) > 20
     for node in (other, one):
         stop(node)
@@ -175,6 +175,7 @@ def test_an_old_plugin_in_rust_runs(make_cluster, part, tmp_path):
     text = manifest.read_text().replace("/usr/share/keyway/rust/keyway", str(part("rust") / "keyway"))
     manifest.write_text(text)
     environment = {**os.environ, "CARGO_TARGET_DIR": str(tmp_path / "target")}
+    environment |= {"CARGO_PROFILE_DEV_DEBUG": "0", "CARGO_INCREMENTAL": "0"}
     subprocess.run(["cargo", "build", "--offline"], cwd=crate, check=True, env=environment)
     (tmp_path / "keys").write_text(f"{hashlib.sha256(b'secret').hexdigest()} root\n")
     cluster = make_cluster(1, start=False, tls="0")

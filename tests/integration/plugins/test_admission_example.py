@@ -64,8 +64,14 @@ def test_the_example_passes_delays_and_refuses(make_cluster, library):
     node.client.put(b"/other", b"{")
     node.client.KV.Put(rpc.PutRequest(key=b"/config/app", ignore_value=True))
     assert run_ctl(node.endpoint, "get", "/config/app", "--print-value-only") == '{"replicas": 3}\n'
-    assert node.metric('keyway_admission_refused_total{plugin="org.example.admission-json"}') == 5
-    assert node.metric('keyway_admission_delayed_total{plugin="org.example.admission-json"}') >= 4
+    wait_until(
+        "the count of refused requests",
+        lambda: node.metric('keyway_admission_refused_total{plugin="org.example.admission-json"}') == 5,
+    )
+    wait_until(
+        "the count of delayed requests",
+        lambda: node.metric('keyway_admission_delayed_total{plugin="org.example.admission-json"}') >= 4,
+    )
 
     # The default plugin still runs beside it.
     run_ctl(node.endpoint, "limit", "set", "--prefix=/other", "--requests=1")

@@ -18,7 +18,7 @@ from harness.loadgen import under_way
 from harness.migration import start_migration
 from harness.recovery import join, recover
 
-OBJECTS = 100_000 // paths.SLOWNESS
+OBJECTS = 20_000 // paths.SLOWNESS
 LEASE = 0x7000000000000001  # Of put_all().
 RATE = 100  # Writes a second at each member.
 

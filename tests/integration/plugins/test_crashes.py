@@ -43,7 +43,7 @@ def fill_disk_of_one(cluster, disks):
             cluster.one.client.put(b"large", bytes(100_000), timeout=1)
         return not node.alive()
 
-    wait_until(f"{node.name} ends", ends, timeout=40)
+    wait_until(f"{node.name} ends", ends)
     assert "No space left on device" in node.log()
     disks[node.name].make_room()
 
@@ -65,7 +65,7 @@ def test_nothing_is_lost_and_all_are_back(make_cluster, kind, size):
         cluster.start()
         watchers = [Watcher(node, PREFIX) for node in cluster for _ in range(3)]
         for crash in CRASHES:
-            before = cluster.one.client.revision()
+            before = wait_until("a leader", cluster.one.client.revision)
             writers = Writers(cluster, f"crash/{crash.__name__}", rate=200)
             wait_until("writes are under way", lambda: cluster.one.client.revision() > before + 100)
 

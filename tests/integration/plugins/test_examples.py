@@ -6,6 +6,7 @@ import shutil
 import socket
 import struct
 import subprocess
+import time
 
 import pytest
 
@@ -23,11 +24,9 @@ EXAMPLES = [*ENGINES, "api-redis", "admission-json"]  # Those in C and C++. test
 
 
 @pytest.fixture(scope="module")
-def libraries(keyway_only, tmp_path_factory):
+def libraries(keyway_only, sdk, tmp_path_factory):
     """name -> its library."""
     place = tmp_path_factory.mktemp("examples")
-    sdk = place / "sdk"
-    run("cmake", "--install", paths.BUILD, "--component", "sdk", "--prefix", sdk)
     flags = {"asan": "-fsanitize=address,undefined", "tsan": "-fsanitize=thread"}.get(paths.SANITIZED, "")
     environment = {**os.environ, "CMAKE_PREFIX_PATH": str(sdk), "CFLAGS": flags, "CXXFLAGS": flags}
     for name in EXAMPLES:
@@ -39,7 +38,7 @@ def libraries(keyway_only, tmp_path_factory):
 
 def run(*command, **options):
     done = subprocess.run(
-        list(map(str, command)), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=300,
+        list(map(str, command)), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=900,
         **options,
     )  # fmt: skip
     assert done.returncode == 0, f"{command}:\n{done.stdout}"
@@ -94,7 +93,7 @@ def test_engines_of_others_hold_the_same_as_lmdb_over_kills(make_cluster, librar
         wait_until("the load is under way", lambda: nodes[2].client.revision() > before + 500)
         others = [node for node in nodes if node is not victim]
         victim.kill()
-        before = others[0].client.revision()
+        before = wait_until("a leader", others[0].client.revision)
         wait_until("it goes on", lambda: others[0].client.revision() > before + 300)
         victim.start().wait_ready()
         everything.update(writers.stop())
@@ -140,9 +139,11 @@ def test_redis_cli_and_etcd_clients_see_the_same_keys(node, protocol):
     assert cli("GET", "user:2") == r'"Grace \x00\r\n"'
     assert cli("GET", "none") == "(nil)"
     assert cli("SET", "user:1", "Eve", "NX") == "(nil)"
+    started = time.monotonic()
     assert cli("SET", "user:3", "Edsger", "nx", "EX", "100") == "OK"
     assert cli("MGET", "user:1", "none", "user:3").split() == ["1)", '"Ada"', "2)", "(nil)", "3)", '"Edsger"']
-    assert 90 <= int(cli("TTL", "user:3").removeprefix("(integer) ")) <= 100
+    left_s = int(cli("TTL", "user:3").removeprefix("(integer) "))
+    assert 98 - (time.monotonic() - started) <= left_s <= 100
     assert (cli("TTL", "user:1"), cli("TTL", "none")) == ("(integer) -1", "(integer) -2")
     assert node.client.get(b"user:3").kvs[0].lease != 0
     assert (cli("INCR", "visits"), cli("INCR", "visits")) == ("(integer) 1", "(integer) 2")

@@ -133,7 +133,8 @@ class MutantNode(KeywayNode):
         lines += ["[cluster.members]", *members]
         lines += ["[raft]", "log_entries_kept = 10", "[cache]", 'bytes = "1MiB"']
         lines += ["[check]", f'level = "{self.level}"', 'deadline_warn = "500ms"']
-        lines += ['deadline_stop = "2s"', 'deadline_disk_stop = "2s"']
+        if self.case and "within-the-deadline" in self.case.verdict:  # The shortest of these defects blocks for 8 s.
+            lines += ['deadline_stop = "4s"', 'deadline_disk_stop = "4s"']
         lines += ["[auth]", *self.section("auth", None)]
         lines += ["[[observer]]", *self.section("metrics", None)]
         lines += ["[storage]", *self.section("storage", "storage-lmdb")]
@@ -173,19 +174,19 @@ def load(node, case):
     value = b"v" * (case.value_bytes if case else 100)
     try:
         wait_until("the node answers or ends",
-                   lambda: not node.alive() or node.client.get(b"\0", timeout=0.5), 20)  # fmt: skip
+                   lambda: not node.alive() or node.client.get(b"\0", timeout=0.5))  # fmt: skip
         with concurrent.futures.ThreadPoolExecutor(10) as pool:
             for begin in range(0, keys, 20):
                 if not node.alive():
                     return
                 numbers = range(begin, min(begin + 20, keys))
                 names = [f"key-{number:06d}".encode() for number in numbers]
-                list(pool.map(lambda name: node.client.put(name, value, timeout=4), names))
+                list(pool.map(lambda name: node.client.put(name, value), names))
                 node.client.hash_kv(0)  # A hash makes the node write its engine first.
         if case is None or case.reads:
             node.stop()  # The records are in no cache then.
             node.start().wait_ready()
-            node.client.KV.Range(rpc.RangeRequest(key=b"key-", range_end=b"key."), timeout=4)
+            node.client.KV.Range(rpc.RangeRequest(key=b"key-", range_end=b"key."))
     except grpc.RpcError:
         pass  # The node is about to end, or holds its answers back.
 
@@ -205,9 +206,9 @@ def present_credentials(node):
     auth.UserGrantRole(rpc.AuthUserGrantRoleRequest(user="root", role="root"))
     auth.AuthEnable(rpc.AuthEnableRequest())
     with contextlib.suppress(grpc.RpcError):
-        node.client.KV.Range(rpc.RangeRequest(key=b"k"), metadata=[("token", "secret-of-somebody")], timeout=4)
+        node.client.KV.Range(rpc.RangeRequest(key=b"k"), metadata=[("token", "secret-of-somebody")])
     with contextlib.suppress(grpc.RpcError):
-        auth.Authenticate(rpc.AuthenticateRequest(name="root", password="any"), timeout=4)
+        auth.Authenticate(rpc.AuthenticateRequest(name="root", password="any"))
 
 
 @pytest.mark.parametrize("case", CASES, ids=str)
@@ -223,7 +224,7 @@ def test_a_mutant_is_named(make_node, case):
                        "stops-before-done", "leaks-tls-material"}:  # fmt: skip
         node.process.terminate()
 
-    assert node.wait_exit(20) == case.exit_code, node.log()[-3000:]
+    assert node.wait_exit() == case.exit_code, node.log()[-3000:]
     assert re.search(
         rf"plugin mutant-{case.plugin} broke the contract: {case.verdict}", node.log()
     ), node.log()[-3000:]

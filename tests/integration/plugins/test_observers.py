@@ -24,7 +24,7 @@ ALL = '["reads", "writes", "watches", "auth", "admin", "denied"]'
 
 def lines_of(node):
     text = (node.data_dir / "observer" / "audit.log").read_text()
-    return [json.loads(line) for line in text.splitlines()]
+    return [json.loads(line) for line in text.split("\n")[:-1]]  # The last line may be incomplete.
 
 
 def test_audit_log_tells_who_asked_for_what_and_no_secret(make_cluster):
@@ -45,7 +45,7 @@ def test_audit_log_tells_who_asked_for_what_and_no_secret(make_cluster):
 
     lines = wait_until(
         "the end of the watch",
-        lambda: (found := lines_of(node))[-1]["kind"] == "watch_cancel" and found,
+        lambda: (found := lines_of(node)) and found[-1]["kind"] == "watch_cancel" and found,
     )
 
     ours = [line for line in lines if line.get("user") == "alice"]
@@ -68,7 +68,8 @@ def test_audit_log_tells_who_asked_for_what_and_no_secret(make_cluster):
     assert [secret for secret in secrets if secret in json.dumps(lines)] == []
 
 
-def test_malformed_requests_are_in_the_audit_log_and_cannot_fill_it(make_cluster):
+def test_malformed_requests_are_in_the_audit_log_and_cannot_fill_it(make_cluster, stopwatch):
+    started = time.monotonic()
     node = make_cluster(1, observers=audit()).one
     node.client.put(b"k", b"v")
     channel = open_channel(node.endpoint, node.cluster.client_files)
@@ -94,10 +95,17 @@ def test_malformed_requests_are_in_the_audit_log_and_cannot_fill_it(make_cluster
     ]
     many = channel.unary_unary("/etcdserverpb.KV/Put")
     sent = 4
-    while not any("id" in line for line in refused()):  # More than 100 within a second, and one later.
+
+    def has_left_lines_out():  # More than 100 within a second, and one later.
+        nonlocal sent
         sent += len([call.exception() for call in [many.future(b"\xff") for _ in range(500)]])
-    counted = sum(1 + line.get("id", 0) for line in refused())
-    assert len(refused()) < sent / 2 and counted <= sent
+        return any("id" in line for line in refused())
+
+    wait_until("a line counts those that were left out", has_left_lines_out, interval=0.3)
+    lines = refused()
+    assert len(lines) < sum(1 + line.get("id", 0) for line in lines) <= sent
+    assert len(lines) <= 100 * (time.monotonic() - started + 2)
+    stopwatch.check(len(lines) < sent / 2, (len(lines), sent))
 
 
 @pytest.mark.skipif(not disk.is_possible(), reason="needs root and mkfs.ext4, to have a full disk")
@@ -120,11 +128,12 @@ def test_full_disk_of_an_audit_log_blocks_clients_or_drops_lines_as_configured(w
             assert "too many requests" in refusal(lambda: [put() for _ in range(200)])
         else:
             lost = ("keyway_audit_lost_total", frozenset())
-            wait_until("a line that is lost", lambda: put() and samples_of(node)[lost] > 0)
+            wait_until("a line that is lost", lambda: put() and samples_of(node)[lost] > 0, interval=0.01)
             for _ in range(50):  # More than may wait.
                 put()
 
-        assert "audit_not_written" in node.log() and node.alive()
+        node.wait_for_log("audit_not_written")
+        assert node.alive()
         small.make_room()
         wait_until("clients are served again", lambda: node.client.put(b"after", b"v"))
         wait_until("lines are written again", lambda: "audit_written_again" in node.log())
@@ -252,7 +261,7 @@ def test_etcds_dashboard_and_alerts_find_all_their_metrics(make_cluster):
         node.client.put(b"%d" % i, b"v" * 1000)
     refusal(lambda: node.client.KV.Put(rpc.PutRequest()))
 
-    def missing():
+    def has_all():  # Round trips and sizes are sampled from time to time.
         samples, faults = samples_of(node), []
         for wanted in DASHBOARD:
             name, _, labels = wanted.partition("{")
@@ -260,10 +269,8 @@ def test_etcds_dashboard_and_alerts_find_all_their_metrics(make_cluster):
             may_be_zero = any(part in name for part in MAY_BE_ZERO)
             if value is None or (value == 0 and not may_be_zero):
                 faults.append(f"{wanted}: {value}")
-        return faults
+        if faults:
+            raise ValueError(faults)  # The wait reports its last error.
+        return True
 
-    for _ in range(100):  # Round trips and sizes are looked at from time to time.
-        if not missing():
-            break
-        time.sleep(0.1)
-    assert missing() == []
+    wait_until("all metrics have a value", has_all, interval=0.1)

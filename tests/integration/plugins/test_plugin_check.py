@@ -20,7 +20,7 @@ SHIPPED = sorted(path.stem for path in PLUGINS.glob("*.so"))
 def check(path, *arguments):
     """The exit code, and what is wrong by the name of its check."""
     command = [str(paths.KEYWAYCTL), "plugin", "check", "--json", str(path), *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60 * paths.SLOWNESS)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=300 * paths.SLOWNESS)
     report = json.loads(done.stdout)
     assert report["ok"] == (done.returncode == 0) == all(one["ok"] for one in report["findings"])
     return {one["check"]: one["text"] for one in report["findings"] if not one["ok"]}
@@ -67,8 +67,8 @@ def test_the_steps_to_a_fault_do_not_hide_it():
 
 
 def test_an_engine_that_is_too_slow_is_not_called_wrong():
-    verdict, reason = verdict_of("hangs-in-write", "--time-limit=3")
-    assert verdict == "timed out" and "did not finish within 3 s" in reason, reason
+    verdict, reason = verdict_of("hangs-in-write", "--time-limit=1")
+    assert verdict == "timed out" and "did not finish within 1 s" in reason, reason
 
 
 def test_a_library_that_is_not_there_is_named(tmp_path):
@@ -117,7 +117,7 @@ def test_a_single_node_runs_without_a_transport_and_says_why_it_takes_no_member(
     node.start().wait_ready()
     node.client.put(b"k", b"v")
     with pytest.raises(grpc.RpcError) as refusal:
-        node.client.Cluster.MemberAdd(rpc.MemberAddRequest(peerURLs=["http://127.0.0.1:1"]), timeout=10)
+        node.client.Cluster.MemberAdd(rpc.MemberAddRequest(peerURLs=["http://127.0.0.1:1"]))
 
     assert "has no [transport] plugin" in refusal.value.details()
     assert node.client.get(b"k").kvs[0].value == b"v"
@@ -139,7 +139,7 @@ def test_bench_compares_a_plugin_of_each_kind_with_the_shipped_one(name, figures
         files = {"cert_file": own.cert, "key_file": own.key, "ca_file": authority.cert}
         options = [f"--option={option}={path}" for option, path in files.items()]
     command = [str(paths.KEYWAYCTL), "plugin", "bench", str(PLUGINS / f"{name}.so"), "--rounds=1", *options]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60 * paths.SLOWNESS)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=300 * paths.SLOWNESS)
     ratios = [float(line.split()[-1]) for line in done.stdout.splitlines()[1:]]
     assert done.returncode == 0 and len(ratios) >= figures and all(ratio > 0 for ratio in ratios), done
 

@@ -38,7 +38,7 @@ TOO_SLOW = {"KvStore.WritesTheLargestBatch", "KvStore.HoldsLargeValues", "KvStor
             "KvStorePowerCut.KeepsSyncedWritesWhileItRotatesAndMergesFiles", "KvStoreDamage.ReportsUnreadableBlocks",
             "Transport.FramesOfEverySizeArriveUnchanged", "Transport.FullQueueTakesAPrefixAndGoesOnLater",
             "Transport.StopsWithOpenConnectionsAndFramesOnTheirWay", "Node.StartsServesAndStops"}  # fmt: skip
-DEBUG = "-DCMAKE_BUILD_TYPE=Debug"
+NO_FLAGS = "-DCMAKE_BUILD_TYPE=None"
 
 NO_SANITIZER = "plugins of others are not built with sanitizers"
 pytestmark = pytest.mark.skipif(bool(paths.SANITIZED), reason=NO_SANITIZER)
@@ -56,8 +56,8 @@ def build(sdk, folder, kind, language):
     place.parent.mkdir(exist_ok=True)
     commands = [
         [paths.KEYWAYCTL, "plugin", "new", kind, place.name, "--lang", language, "--sdk", sdk],
-        # Without optimization, which takes half the time.
-        ["cmake", "-S", name, "-B", f"{name}/build", f"-DCMAKE_PREFIX_PATH={sdk}", DEBUG],
+        # Without optimization and debug information, which take half the time.
+        ["cmake", "-S", name, "-B", f"{name}/build", f"-DCMAKE_PREFIX_PATH={sdk}", NO_FLAGS],
         ["cmake", "--build", f"{name}/build"],
     ]
     library = place / "build" / f"{name}.so"
@@ -65,6 +65,7 @@ def build(sdk, folder, kind, language):
         commands[1:] = [["cargo", "build", "--offline", "--manifest-path", place / "Cargo.toml"]]
         library = folder / "target" / "debug" / f"libmy_{kind.replace('-', '_')}.so"
     environment = {**os.environ, "CARGO_TARGET_DIR": str(folder / "target")}
+    environment |= {"CARGO_PROFILE_DEV_DEBUG": "0", "CARGO_INCREMENTAL": "0"}
     for command in commands:
         done = subprocess.run(command, cwd=place.parent, capture_output=True, text=True, env=environment)
         if done.returncode != 0 or "warning:" in done.stdout + done.stderr:
@@ -188,7 +189,7 @@ def test_options_of_every_type_are_made_up_for_a_plugin_under_test(tmp_path):
 
     command = [paths.KEYWAYCTL, "plugin", "test", "my-store.so", "--only=*.KeepsTheContract", "--only=Node.*",
                "--only=KvStoreFullDisk.*"]  # fmt: skip
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=100)
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=600)
 
     assert done.returncode == 0, done.stdout + done.stderr
     assert "/keyway-test-" not in pathlib.Path("/proc/mounts").read_text(), "a test has left its file system"
@@ -254,7 +255,7 @@ def test_a_new_transport_carries_a_cluster_through_the_loss_of_its_leader(start,
 def test_a_new_api_shares_its_data_with_etcd_clients(start, language):
     port = free_port()
     node = start("api", language, "[[api]]", options=f'listen = "127.0.0.1:{port}"').one
-    with socket.create_connection(("127.0.0.1", port), 10) as client, client.makefile("rw") as lines:
+    with socket.create_connection(("127.0.0.1", port), 90) as client, client.makefile("rw") as lines:
 
         def ask(line):
             lines.write(line + "\n")
@@ -276,7 +277,7 @@ def test_idle_clients_of_a_new_api_do_not_take_the_descriptors_of_the_engine(sta
     resource.prlimit(node.pid, resource.RLIMIT_NOFILE, (200, 200))
     with contextlib.ExitStack() as stack:
         for _ in range(200):
-            client = stack.enter_context(socket.create_connection(("127.0.0.1", port), 10))
+            client = stack.enter_context(socket.create_connection(("127.0.0.1", port), 90))
             with contextlib.suppress(ConnectionError):
                 client.sendall(b"HELLO\n")
                 client.recv(100)
@@ -286,7 +287,7 @@ def test_idle_clients_of_a_new_api_do_not_take_the_descriptors_of_the_engine(sta
 @of_kind("metrics")
 def test_new_metrics_are_the_page_of_the_node(start, language):
     node = start("metrics", language, "[[metrics]]").one
-    page = urllib.request.urlopen(f"http://{node.endpoint}/metrics", timeout=10).read().decode()
+    page = urllib.request.urlopen(f"http://{node.endpoint}/metrics", timeout=90).read().decode()
 
     lines = page.splitlines()
 
@@ -304,7 +305,7 @@ def test_a_live_option_of_new_metrics_changes_without_a_restart(start, language)
     node = start("metrics", language, "[[metrics]]").one
 
     def shows_only_the_prefix():
-        lines = urllib.request.urlopen(f"http://{node.endpoint}/metrics", timeout=10).read().splitlines()
+        lines = urllib.request.urlopen(f"http://{node.endpoint}/metrics", timeout=90).read().splitlines()
         return lines and all(line.startswith(b"etcd_") for line in lines)
 
     assert not shows_only_the_prefix()
@@ -357,7 +358,7 @@ def test_a_new_authenticator_knows_who_shows_a_token(start, language, tmp_path):
 
     def ctl(*words):
         command = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", *words]
-        return subprocess.run(command, capture_output=True, text=True, timeout=30)
+        return subprocess.run(command, capture_output=True, text=True, timeout=120)
 
     for command in ("user add root --no-password", "user grant-role root root", "auth enable"):
         done = ctl(*command.split())
@@ -371,4 +372,4 @@ def test_a_new_authenticator_knows_who_shows_a_token(start, language, tmp_path):
         assert ctl("--auth-jwt-token=secret-of-root", *command.split()).returncode == 0
     assert ctl("--auth-jwt-token=secret-of-bob", "put", "b", "1").stdout == "OK\n"
     assert "permission denied" in ctl("--auth-jwt-token=secret-of-bob", "put", "a", "4").stderr
-    assert "the token is not in the token file" in node.log()
+    node.wait_for_log("the token is not in the token file")

@@ -101,8 +101,8 @@ def test_an_outage_refuses_all_but_the_stored_root(make_cluster: Any, service: S
     assert NO_DECISION in put(node, alice)
     service.handler = lambda _: {"allow": "yes"}
     assert NO_DECISION in put(node, alice)
-    assert node.metric(FAILURES) >= 2
-    assert "webhook_admission_failed" in node.log()
+    wait_until("both failures are counted", lambda: node.metric(FAILURES) >= 2)
+    node.wait_for_log("webhook_admission_failed")
 
     root = log_in(node, "root", "of root")
     with watch(node, b"a1", token=root) as stream:
@@ -370,7 +370,7 @@ def test_a_grant_serves_many_keys_and_a_stop_ends_waiting_requests(
     service.handler = lambda _: has_stopped.wait(60) and None
     with concurrent.futures.ThreadPoolExecutor(1) as pool, watch(node, b"b"):
         waiting = pool.submit(outcome, node.client.put, b"b", b"1")
-        wait_until("the service has both questions", lambda: count_questions("b") == 2)
+        wait_until("the service has both questions", lambda: count_questions("b") >= 2)
         assert node.stop() == 0
         has_stopped.set()
         assert waiting.result() != "OK"

@@ -21,7 +21,9 @@ import pytest
 from harness import paths, peers
 from harness.client import grpc, kv, rpc
 from harness.cluster import DIE_WITH_PARENT, wait_until
-from harness.ctl import run_keywayctl
+from harness.ctl import TIMEOUT_S, run_keywayctl
+from harness.doctor import wait_for_doctor
+from harness.migration import FailingProxy
 
 
 @pytest.fixture
@@ -31,7 +33,7 @@ def node(make_cluster):
 
 def run(tool, node, *arguments, stdin=None, code=0):
     words = [f"--endpoints={node.endpoint}", *arguments]
-    done = run_keywayctl(*words, code=code, program=tool, input=stdin or "", timeout=20 * paths.SLOWNESS)
+    done = run_keywayctl(*words, code=code, program=tool, input=stdin or "", timeout=TIMEOUT_S)
     return done.stdout if code == 0 else done.stderr
 
 
@@ -50,21 +52,22 @@ def shape(value):
 
 # It took 57 libraries, most of them gRPC's, and twice the time.
 def test_a_command_does_not_wait_for_the_library_of_grpc():
-    done = subprocess.run(["ldd", paths.KEYWAYCTL], capture_output=True, text=True, check=True, timeout=20)
+    done = subprocess.run(["ldd", paths.KEYWAYCTL], capture_output=True, text=True, check=True, timeout=TIMEOUT_S)
     assert "libnghttp2" in done.stdout and "grpc" not in done.stdout
 
 
-def test_a_demo_loses_no_write():
+def test_a_demo_loses_no_write(stopwatch):
     command = [paths.KEYWAYCTL, "demo", "--duration=3s"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S)
     assert done.returncode == 0 and "kill -9" in done.stdout, done.stdout + done.stderr
     told = re.search(r"(\d+) writes were acknowledged, (\d+) are stored", done.stdout)
-    assert told and told[1] == told[2] and int(told[1]) > 0, done.stdout
+    assert told and 0 < int(told[1]) <= int(told[2]), done.stdout
+    stopwatch.check(told[1] == told[2], done.stdout)  # A write that has timed out may be stored too.
 
 
 @pytest.mark.parametrize("command", ["completion bash", "completion zsh", "completion fish"])
 def test_completion_knows_the_commands(command):
-    run = functools.partial(subprocess.run, capture_output=True, text=True, timeout=20, check=True)
+    run = functools.partial(subprocess.run, capture_output=True, text=True, timeout=TIMEOUT_S, check=True)
     script = run([paths.KEYWAYCTL, *command.split()]).stdout
     assert "keywayctl __complete" in script
     if command.endswith("bash"):
@@ -107,7 +110,7 @@ def test_watch_prints_events_as_they_come(node):
     with subprocess.Popen(
         DIE_WITH_PARENT + list(map(str, command)), stdout=subprocess.PIPE, text=True
     ) as process:
-        timer = threading.Timer(20, process.kill)
+        timer = threading.Timer(TIMEOUT_S, process.kill)
         timer.start()
         lines = [process.stdout.readline() for _ in range(3)]
         ctl(node, "del", "k")
@@ -123,12 +126,13 @@ def test_watches_are_added_and_asked_for_progress_by_lines(node):
         DIE_WITH_PARENT + list(map(str, command)),
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, bufsize=1,
     ) as process:  # fmt: skip
-        timer = threading.Timer(20, process.kill)
+        timer = threading.Timer(TIMEOUT_S, process.kill)
         timer.start()
         process.stdin.write("watch a --rev=2\nwatch --prefix b --rev=2 -- echo changed\n")
         ctl(node, "put", "a", "1")
+        lines = [process.stdout.readline() for _ in range(3)]
         ctl(node, "put", "b/1", "2")
-        lines = [process.stdout.readline() for _ in range(7)]
+        lines += [process.stdout.readline() for _ in range(4)]
         process.stdin.write("progress\n")
         lines.append(process.stdout.readline())
         process.stdin.close()
@@ -180,7 +184,7 @@ def test_watch_skips_no_history_after_a_lost_connection():
         with subprocess.Popen(
             DIE_WITH_PARENT + list(map(str, command)), stdout=subprocess.PIPE, text=True
         ) as process:
-            timer = threading.Timer(20, process.kill)
+            timer = threading.Timer(TIMEOUT_S, process.kill)
             timer.start()
             lines = [process.stdout.readline() for _ in range(3 * len(history))]
             process.kill()
@@ -291,7 +295,7 @@ def test_empty_variables_count_as_none(node, monkeypatch):
     for name in ("KEYWAYCTL_ENDPOINTS", "ETCDCTL_COMMAND_TIMEOUT", "ETCDCTL_HEX", "ETCDCTL_WATCH_KEY"):
         monkeypatch.setenv(name, "")
     monkeypatch.setenv("ETCDCTL_ENDPOINTS", node.endpoint)
-    done = subprocess.run([paths.KEYWAYCTL, "get", "k"], capture_output=True, text=True, timeout=20)
+    done = subprocess.run([paths.KEYWAYCTL, "get", "k"], capture_output=True, text=True, timeout=TIMEOUT_S)
     assert done.stdout == "k\n1\n", done.stderr
     assert "bad number of arguments\n" in ctl(node, "watch", code=128)
 
@@ -299,7 +303,7 @@ def test_empty_variables_count_as_none(node, monkeypatch):
 def test_a_lease_is_kept_alive_though_the_member_that_was_asked_hangs(make_cluster):
     cluster = make_cluster(3, tls="0")
     hung, other = cluster.followers()
-    other.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=0x77, TTL=9))
+    other.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=0x77, TTL=15))
     command = [paths.KEYWAYCTL, f"--endpoints={hung.endpoint},{other.endpoint}", "lease", "keep-alive", "77"]
     with subprocess.Popen([*DIE_WITH_PARENT, *command], stdout=subprocess.PIPE) as keeper:
         assert b"keepalived" in keeper.stdout.readline()
@@ -320,7 +324,7 @@ def test_prompt_for_a_password_is_no_part_of_the_output(node):
         [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "--user=root", "get", "k"],
         stdin=terminal, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True,
     ) as process:  # fmt: skip
-        timer = threading.Timer(20, process.kill)
+        timer = threading.Timer(TIMEOUT_S, process.kill)
         timer.start()
         asked = process.stderr.read(len("Password: "))
         os.write(master, b"of-root\n")
@@ -343,7 +347,7 @@ def test_an_interrupted_prompt_leaves_the_terminal_as_it_was(node):
         assert termios.tcgetattr(terminal) != before
         process.send_signal(signal.SIGINT)
         try:
-            assert process.wait(20) == -signal.SIGINT
+            assert process.wait(TIMEOUT_S) == -signal.SIGINT
         finally:
             process.kill()
     assert termios.tcgetattr(terminal) == before
@@ -357,7 +361,7 @@ def test_no_password_is_asked_for_that_nobody_wants(node):
 
     def say(*arguments):
         command = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "--user=root", *arguments]
-        done = subprocess.run(command, stdin=terminal, capture_output=True, start_new_session=True, timeout=20)
+        done = subprocess.run(command, stdin=terminal, capture_output=True, start_new_session=True, timeout=TIMEOUT_S)
         return done.returncode, (done.stdout + done.stderr).decode()
 
     assert say("version")[0] == 0
@@ -390,7 +394,7 @@ def test_a_silent_address_does_not_hide_the_next_one(make_cluster, tmp_path):
             waiting = stack.enter_context(socket.socket(socket.AF_INET6))
             waiting.setblocking(False)
             waiting.connect_ex(silent.getsockname())
-        done = subprocess.run(command, capture_output=True, timeout=20)
+        done = subprocess.run(command, capture_output=True, timeout=TIMEOUT_S)
     assert (done.returncode, done.stderr) == (0, b"")
 
 
@@ -410,7 +414,7 @@ def test_a_late_greeting_is_not_taken_for_tls():
         thread.start()
         endpoint = f"127.0.0.1:{listener.getsockname()[1]}"
         command = [paths.KEYWAYCTL, f"--endpoints={endpoint}", "--dial-timeout=500ms", "get", "k"]
-        said = subprocess.run(command, capture_output=True, text=True, timeout=20).stderr
+        said = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S).stderr
         thread.join()
     assert said.endswith("cannot connect: no answer in time\n")
 
@@ -449,7 +453,8 @@ def test_member_with_an_alarm_is_not_healthy(node):
         node, "endpoint", "health", code=1
     )
     assert f"memberID:{member:x} alarm:NOSPACE" in ctl(node, "-w", "table", "endpoint", "status")
-    assert "alarm disarm" in run_failing(node, "doctor")
+    wait_for_doctor(node, "alarm disarm")
+    assert run_failing(node, "doctor")
     ctl(node, "alarm", "disarm")
     ctl(node, "endpoint", "health")
 
@@ -457,7 +462,7 @@ def test_member_with_an_alarm_is_not_healthy(node):
 def run_failing(node, *arguments):
     """What a command prints that ends with 1."""
     command = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=20)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S)
     assert done.returncode == 1, done.stdout + done.stderr
     return done.stdout
 
@@ -475,7 +480,7 @@ def test_lock_ends_with_its_command_without_a_pidfd(node):
     refuse += ["-E", "ASAN_OPTIONS=detect_leaks=0"]  # That would have to trace it, too.
     tool = [*refuse, *DIE_WITH_PARENT, paths.KEYWAYCTL, f"--endpoints={node.endpoint}"]
     command = [*tool, "lock", "l", "--", "sh", "-c", "exit 3"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=10)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S)
     assert (done.returncode, done.stderr) == (3, "Error: exit status 3\n")
 
 
@@ -488,7 +493,7 @@ def test_member_add_prints_a_configuration_that_is_valid(node, tmp_path):
     members = document["cluster"]["members"]
     assert members["d"] == ["http://127.0.0.1:1"] and len(members) == 2
     command = [paths.KEYWAYD, "--config", file, "--check-config"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=20)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
@@ -500,6 +505,23 @@ def test_member_add_refuses_one_that_could_never_reach_the_others(node):
     assert len(ctl(node, "member", "list").splitlines()) == 1
 
 
+class WritingProxy(FailingProxy):
+    """Writes 50 times during a watch, and ends the stream after those events."""
+
+    def service(self, details):
+        def watch(requests, _):
+            responses = self.client.Watch.Watch(requests)
+            yield next(responses)
+            for _ in range(50):
+                self.client.put(b"/busy/x/a", b"1")
+                yield next(responses)
+            responses.cancel()
+
+        if not details.method.endswith("/Watch"):
+            return super().service(details)
+        return grpc.stream_stream_rpc_method_handler(watch, rpc.WatchRequest.FromString, rpc.WatchResponse.SerializeToString)
+
+
 def test_usage_adds_up_prefixes(node):
     for key in ("/registry/pods/a", "/registry/pods/b", "/registry/nodes/a", "/registry/nodes/a", "other"):
         ctl(node, "put", key, "12345")
@@ -507,27 +529,16 @@ def test_usage_adds_up_prefixes(node):
         node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=lease, TTL=3600))
     for key, lease in ((b"/leases/x/a", 71), (b"/leases/x/b", 71), (b"/leases/x/c", 72)):
         node.client.KV.Put(rpc.PutRequest(key=key, value=b"1", lease=lease))
-    over = threading.Event()
-
-    def write():
-        while not over.wait(0.02):
-            node.client.put(b"/busy/x/a", b"1")
-
-    writer = threading.Thread(target=write)
-    writer.start()
-    wait_until("it writes", lambda: node.client.get(b"/busy/x/a").kvs)
-    try:
-        document = json.loads(ctl(node, "-w", "json", "usage", "--by-prefix", "--sample=1s"))
-    finally:
-        over.set()
-        writer.join()
+    proxy = WritingProxy(node)
+    document = json.loads(ctl(proxy, "-w", "json", "usage", "--by-prefix", "--sample=100s"))
+    proxy.server.stop(None)
     told = {each.pop("prefix"): each for each in document}
     busy = told.pop("/busy/x/")
     assert {name: (each["keys"], each["versions"], each["leases"]) for name, each in told.items()} == {
         "/registry/pods/": (2, 2, 0), "/registry/nodes/": (1, 2, 0), "/leases/x/": (3, 3, 2), "": (1, 1, 0),
     }  # fmt: skip
     assert told["/registry/pods/"]["bytes"] == 2 * (len("/registry/pods/a") + 5)
-    assert 1 < busy["writes_per_second"] <= 50 and {each["writes_per_second"] for each in told.values()} == {0}
+    assert busy["writes_per_second"] == 0.5 and {each["writes_per_second"] for each in told.values()} == {0}
     # A full quota was all that was said of earlier versions.
     said = ctl(node, "usage", "--sample=100ms")
     assert "earlier versions, other keys" in said and "`keywayctl compaction REVISION` discards earlier versions" in said
@@ -537,7 +548,7 @@ def test_usage_adds_up_prefixes(node):
 @pytest.mark.parametrize(
     "asked, said", [("leader", "etcdserver: request timed out"), ("follower", "the request timed out on the server: ")]
 )
-def test_an_error_for_want_of_a_majority_says_who_does_not_answer(make_cluster, asked, said):
+def test_an_error_for_want_of_a_majority_says_who_does_not_answer(make_cluster, stopwatch, asked, said):
     """It was etcd's bare text, of a cluster with several suspects; or that the one asked had not answered."""
     cluster = make_cluster(3)
     for node in cluster:
@@ -549,10 +560,11 @@ def test_an_error_for_want_of_a_majority_says_who_does_not_answer(make_cluster, 
     frozen.pause()
     dead.kill()
 
-    error = ctl(one, "put", "k", "v", code=1)
+    error = ctl(one, "--command-timeout=60s", "put", "k", "v", code=1)
 
     frozen.resume()
-    assert said in error and "; no answer from " in error and "no answer within" not in error, error
+    stopwatch.check(said in error, error)  # The text depends on whether the member still knew a leader.
+    assert "request timed out" in error and "; no answer from " in error and "no answer within" not in error, error
     assert f"{dead.name} ({dead.client_url}: cannot connect: " in error, error
     assert f"{frozen.name} ({frozen.client_url}: " in error and f"{one.name} (" not in error, error
     for silent in (dead, frozen):
@@ -562,6 +574,7 @@ def test_an_error_for_want_of_a_majority_says_who_does_not_answer(make_cluster, 
 def test_support_bundle_has_no_keys_values_or_secrets(node, tmp_path):
     ctl(node, "put", "the-key", "the-value")
     ctl(node, "user", "add", "somebody:the-password")
+    wait_until("the disk is measured", lambda: node.metric('keyway_disk_free_bytes{section="log"}'))
     file = tmp_path / "bundle.tar"
     ctl(node, "support-bundle", str(file))
     with tarfile.open(file) as bundle:

@@ -191,7 +191,8 @@ def joining(make_cluster):
 def test_a_joining_node_fails_no_request_of_keywayctl_and_can_be_diagnosed(joining):
     node, member = joining
     assert run_ctl([node, member], "put", "k", "v", code=None).stdout == "OK\n"
-    assert run_ctl([node], "put", "k", "v", code=None).stderr.startswith("Error: etcdserver: no leader")
+    refused = run_ctl([node], "--command-timeout=60s", "put", "k", "v", code=None)
+    assert refused.stderr.startswith("Error: etcdserver: no leader")
     assert run_ctl([node], "endpoint", "status", code=None).returncode == 0
     with urllib.request.urlopen(f"{node.client_url}/version") as reply:
         assert reply.status == 200

@@ -177,8 +177,7 @@ def test_member_add_prints_names_as_text(node, tmp_path, name):
 
 
 def test_members_are_accepted_by_name(make_cluster):
-    cluster = make_cluster(2, tls="0")
-    cluster.one.wait_published()
+    cluster = make_cluster(2, tls="0", election_ms=4000)  # Two voters keep their roles during a pause.
     follower = cluster.followers()[0]
     member_id = f"{cluster.member_id(follower):x}"
     everyone = f"--endpoints={cluster.endpoints}"

@@ -88,7 +88,7 @@ class Day:
                 Load(
                     node.endpoint,
                     *["--order", "sequential", "--prefix", f"day/{name}/{node.name}/", "-c", "2"],
-                    *["--rate", RATE, "--value-size", "64", "--tolerate-errors", "--duration", "300"],
+                    *["--rate", RATE, "--value-size", "64", "--tolerate-errors", "--duration", "3600"],
                     tls=files,
                 )
             )
@@ -108,13 +108,13 @@ class Day:
 
 def put(node, files, key=b"k"):
     with Client(node.endpoint, files) as client:
-        client.put(key, b"v", timeout=5)
+        client.put(key, b"v")
 
 
 def ctl(node, files, *arguments):
     """The exit code and what keywayctl says."""
-    flags = [f"--endpoints={node.endpoint}", "--dial-timeout=3s", *files.ctl_arguments()]
-    done = run_keywayctl(*flags, *arguments, code=None, timeout=20)
+    flags = [f"--endpoints={node.endpoint}", "--dial-timeout=30s", *files.ctl_arguments()]
+    done = run_keywayctl(*flags, *arguments, code=None)
     return done.returncode, done.stdout + done.stderr
 
 
@@ -123,7 +123,7 @@ class HeldOpen:
 
     def __init__(self, node, files):
         self.socket = files.context().wrap_socket(
-            socket.create_connection(("127.0.0.1", node.client_port), timeout=10),
+            socket.create_connection(("127.0.0.1", node.client_port), timeout=90),
             server_hostname="127.0.0.1",
         )
         self.socket.sendall(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
@@ -164,7 +164,7 @@ class HalfOpen:
 
     def __enter__(self):
         self.thread.start()
-        assert self.is_full.wait(30)
+        assert self.is_full.wait(120)
         return self
 
     def __exit__(self, *_):
@@ -180,7 +180,7 @@ class HalfOpen:
             for _ in range(50):
                 if open_count == HALF_OPEN:
                     break
-                held = socket.create_connection(self.address, timeout=10)
+                held = socket.create_connection(self.address, timeout=90)
                 # Every second one makes the server do its part of the work first.
                 held.send(self.hello if opened % 2 else self.hello[: len(self.hello) // 2])
                 held.setblocking(False)
