@@ -218,7 +218,7 @@ def test_a_write_cannot_have_all_values_compared_a_hundred_times(make_cluster):
         assert client.KV.Txn(rpc.TxnRequest(compare=[differ] * 128)).succeeded  # Nobody waits for a read.
 
 
-def test_writes_go_on_after_a_delete_that_two_thousand_watched_ranges_have(make_cluster):
+def test_writes_go_on_after_a_delete_that_two_thousand_watched_ranges_have(make_cluster, stopwatch):
     """Each range was told of each key before anything else went on: no write for 31 s, and a gigabyte."""
     with make_cluster(1, check="cheap") as cluster:
         client, ranges = cluster.one.client, 2000 // paths.SLOWNESS
@@ -233,7 +233,7 @@ def test_writes_go_on_after_a_delete_that_two_thousand_watched_ranges_have(make_
         client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"k", range_end=b"l"), timeout=60)
 
         for _ in range(20):
-            client.put(b"other", b"v")
+            client.put(b"other", b"v", timeout=(2 if stopwatch.is_timed else 10) * paths.SLOWNESS)
         responses.cancel()
         requests.put(None)
 
