@@ -10,7 +10,8 @@ import threading
 from tour_common import mask, mask_json
 
 ETCDCTL, ENDPOINT = sys.argv[-2:]
-SECONDS_MAX = 30
+SECONDS_MAX = 150
+FLAGS = [f"--endpoints={ENDPOINT}", "--dial-timeout=60s"]
 leases = {}  # Lease ids differ; they are told apart by the order in which they appear.
 
 
@@ -31,6 +32,8 @@ def show(arguments, output, code, stdin=None):
     for line in lines:
         if '"level"' in line and "environment" in line:
             continue  # etcdctl 3.7 does not know ETCDCTL_API, which 3.4 needs.
+        if '"level"' in line and "there is no connection available" in line:
+            continue  # The client has repeated a request during an election.
         if line.startswith(("{", "[")) and line.endswith(("}", "]")) and '"level"' not in line:
             try:
                 print("  ", json.dumps(mask_json(json.loads(line), leases), sort_keys=True))
@@ -42,7 +45,7 @@ def show(arguments, output, code, stdin=None):
 
 def start(*arguments, **options):
     """A command that goes on until it is killed; at the latest after SECONDS_MAX."""
-    command = [ETCDCTL, f"--endpoints={ENDPOINT}", *arguments]
+    command = [ETCDCTL, *FLAGS, *arguments]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, **options)
     timer = threading.Timer(SECONDS_MAX, process.kill)
     timer.daemon = True
@@ -51,7 +54,7 @@ def start(*arguments, **options):
 
 
 def run(*arguments, stdin=None, hidden=False):
-    command = [ETCDCTL, f"--endpoints={ENDPOINT}", "--command-timeout=10s", *arguments]
+    command = [ETCDCTL, *FLAGS, "--command-timeout=60s", *arguments]
     done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=SECONDS_MAX)
     if not hidden:
         show(arguments, done.stdout + done.stderr, done.returncode, stdin)

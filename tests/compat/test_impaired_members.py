@@ -40,6 +40,11 @@ def fetch(node: Node, path: str) -> tuple[int, str]:
         return error.code, error.read().decode()
 
 
+def wait_for_failed_probe(node: Node, path: str, reason: str) -> None:
+    """An election can give the probe another reason for a moment."""
+    wait_until(f"{path} says {reason}", lambda: (reply := fetch(node, path))[0] == 503 and reason in reply[1])
+
+
 def expect_no_harm(load: GoLoad, healthy: Node, sick: Node) -> None:
     """Runs a few hundred more writes. All succeed, and the watches and leases have left the sick member."""
     load.measure()
@@ -68,16 +73,15 @@ def test_clients_probes_and_tools_follow_a_stalled_disk(need: Any, label: str, r
         with GoLoad(cluster) as load:
             (sick.directory / "stall").touch()
             wait_for_reason(sick, "log_stalled")
-            wait_until("it redirects clients", lambda: fetch(sick, "/readyz")[0] == 503)
+            wait_for_failed_probe(sick, "/readyz", "an fsync hangs")
             expect_no_harm(load, others[0], sick)
 
         assert next(health) == NOT_SERVING
         assert sick.client.channel.unary_unary("/grpc.health.v1.Health/Check")(b"") == NOT_SERVING
         for path in ("/readyz", "/health"):
-            status, text = fetch(sick, path)
-            assert status == 503 and "an fsync hangs" in text
+            wait_for_failed_probe(sick, path, "an fsync hangs")
         assert fetch(sick, "/livez")[0] == 200
-        assert any("an fsync hangs" in error for error in sick.client.status().errors)
+        wait_until("the status", lambda: "an fsync hangs" in " ".join(sick.client.status().errors))
         sick.client.get(b"key", serializable=True)
         wait_until("the fsync is old", lambda: sick.metric("keyway_log_fsync_age_seconds") > 2)
         assert run_ctl([sick, *others], "put", "moved", "on").stdout == "OK\n"
@@ -89,12 +93,18 @@ def test_clients_probes_and_tools_follow_a_stalled_disk(need: Any, label: str, r
         assert "member_impaired reason=log_stalled" in sick.log()
 
 
+# Any election ends the effect of one broken link. tests/sim/world/impaired_test.cc has that fault in simulated time.
 @pytest.mark.slow
-@pytest.mark.parametrize("is_isolated", [True, False], ids=["isolated_leader", "broken_link"])
+@pytest.mark.parametrize(
+    "is_isolated",
+    [True, pytest.param(False, marks=pytest.mark.timed)],
+    ids=["isolated_leader", "broken_link"],
+)
 def test_clients_avoid_a_member_that_is_cut_off(need: Any, label: str, is_isolated: bool) -> None:
     need(peers.go_fault_load)
     with FaultyCluster("keyway", label, has_links=True) as cluster:
-        leader, (follower, healthy) = cluster.start().leader(), cluster.followers()
+        leader = cluster.start().leader()
+        follower, healthy = (node for node in cluster if node is not leader)
         sick = leader if is_isolated else follower
         with GoLoad(cluster) as load, cluster.cut(sick, cluster if is_isolated else [leader]):
             wait_for_reason(sick, "cut_off")
@@ -113,7 +123,15 @@ def test_a_go_client_with_one_endpoint_outlasts_a_cut(need: Any, label: str) -> 
     etcdctl = need(peers.etcdctl)
     with FaultyCluster("keyway", label, has_links=True) as cluster:
         sick = cluster.start().followers()[0]
-        command = [etcdctl, f"--endpoints={sick.client_url}", "--command-timeout=2m", "put", "key", "value"]
+        command = [
+            etcdctl,
+            f"--endpoints={sick.client_url}",
+            "--dial-timeout=2m",
+            "--command-timeout=2m",
+            "put",
+            "key",
+            "value",
+        ]
         with cluster.cut(sick, cluster):
             wait_for_reason(sick, "cut_off")
             put = subprocess.Popen([*DIE_WITH_PARENT, *command], stderr=subprocess.DEVNULL)
@@ -153,19 +171,13 @@ def test_a_fenced_member_harms_no_client(need: Any, label: str) -> None:
         assert old.metric('grpc_server_handled_total{grpc_code="Unavailable",grpc_method="Put",[^}]*}') > 0
 
 
-@pytest.mark.slow
+@pytest.mark.timed
 def test_a_starved_leader_transfers_the_leadership(label: str) -> None:
+    """On a busy machine, all members are starved. tests/sim/world/impaired_test.cc has this fault in simulated time."""
     with FaultyCluster("keyway", label) as cluster:
-        cluster.start()
-
-        def has_left() -> bool:
-            leader = cluster.leader()
-            with starve(leader), contextlib.suppress(TimeoutError):
-                wait_until("it leaves", lambda: "slow_leader_transfer" in leader.log(), 30, 0.1)
-            return "slow_leader_transfer" in leader.log()
-
-        # On a busy machine, an election can come first.
-        wait_until("a starved leader has left", has_left, 120)
+        leader = cluster.start().leader()
+        with starve(leader):
+            wait_until("it leaves", lambda: "slow_leader_transfer" in leader.log(), 30)
 
 
 @contextlib.contextmanager
@@ -209,6 +221,8 @@ def test_kubernetes_serves_writes_and_watches_beside_a_frozen_member(
                 ),
                 interval=0.1,
             )
+            check = sick.client.channel.unary_unary("/grpc.health.v1.Health/Check")
+            wait_until("it redirects clients", lambda: check(b"") == NOT_SERVING)
             names = [f"frozen-{number}" for number in range(12)]
             for name in names:
                 plane.ctl("create", "configmap", name)
@@ -216,5 +230,5 @@ def test_kubernetes_serves_writes_and_watches_beside_a_frozen_member(
                 "the watch has all writes", lambda: all(f'"{name}"' in events.read_text() for name in names)
             )
             wait_until("no watch is left", lambda: sick.metric("etcd_debugging_mvcc_watcher_total") == 0)
-            assert plane.ctl("get", "--raw", "/readyz") == "ok"
+            plane.wait_ready()
         assert plane.processes[-1].poll() is None

@@ -39,10 +39,12 @@ def test_the_watch_cache_matches_the_store_after_a_failover_that_loses_writes(ne
         for node in sites.west:
             assert "deleted" in read_store(node)
             node.stop()
-        wait_until("the write succeeds", lambda: plane.ctl("create", "configmap", "lost"), 60)
+        wait_until("the write succeeds", lambda: plane.ctl("create", "configmap", "lost"), interval=0.5)
         plane.ctl("delete", "configmap", "deleted")
         plane.ctl("label", "configmap", "kept", "changed=yes")
-        wait_until("the cache has the writes", lambda: read_cache(plane) == read_store(sites.east[0]), 60)
+        wait_until(
+            "the cache has the writes", lambda: read_cache(plane) == read_store(sites.east[0]), interval=0.5
+        )
         assert "lost" in read_cache(plane)
 
         sites.east[0].kill()
@@ -51,12 +53,12 @@ def test_the_watch_cache_matches_the_store_after_a_failover_that_loses_writes(ne
         wait_until(
             "the failover succeeds",
             lambda: run_ctl(sites.west, "site", "failover", "west", "--yes", code=None).returncode == 0,
-            60,
+            interval=0.5,
         )
 
         stored = read_store(sites.west[0])
         assert "deleted" in stored and "lost" not in stored
         wait_until("the cache matches", lambda: read_cache(plane) == read_store(sites.west[0]), 120, 0.5)
         plane.ctl("create", "configmap", "after")
-        wait_until("the cache follows", lambda: read_cache(plane).get("after", 0) > 10**12, 60)
+        wait_until("the cache follows", lambda: read_cache(plane).get("after", 0) > 10**12, interval=0.5)
         assert plane.processes[0].poll() is None

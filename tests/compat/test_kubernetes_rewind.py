@@ -40,9 +40,7 @@ def wait_for_garbage_collector(plane):
     """Waits until the collector has deleted an object whose owner never existed."""
     owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "none", "uid": "none"}
     create(plane, plane.folder / "orphan.json", "ConfigMap", "orphan", owner=owner)
-    wait_until(
-        "the orphan is deleted", lambda: "orphan" not in plane.ctl("-n", "shop", "get", "cm"), 120, 0.5
-    )
+    wait_until("the orphan is deleted", lambda: "orphan" not in plane.ctl("-n", "shop", "get", "cm"), 300, 1)
 
 
 @pytest.mark.slow
@@ -66,9 +64,9 @@ def test_the_recipe_brings_a_namespace_back_after_compaction(make_cluster, need,
         plane.ctl("-n", "shop", "create", "deployment", "web", "--image=web", "--replicas=2")
         create_owned_claim(plane, tmp_path / "objects.json")
         wait_until(
-            "two pods", lambda: len(plane.ctl("-n", "shop", "get", "pods", "-o=name").split()) == 2, 90, 0.5
+            "two pods", lambda: len(plane.ctl("-n", "shop", "get", "pods", "-o=name").split()) == 2, 300, 1
         )
-        wait_until("the published CA", lambda: "kube-root-ca.crt" in list_objects(), 90, 0.5)
+        wait_until("the published CA", lambda: "kube-root-ca.crt" in list_objects(), 300, 1)
         objects, time = list_objects(), read_clock()
 
         plane.ctl("delete", "namespace", "shop")
@@ -80,13 +78,13 @@ def test_the_recipe_brings_a_namespace_back_after_compaction(make_cluster, need,
         plane.stop_controllers()
         rewind = ("rewind", "/registry/", "--time", time, "--kubernetes-namespace=shop", "--from", backups)
         run_ctl(node, *rewind, "--yes")
-        plane.start_controllers()
+        plane.start_controllers("--leader-elect=false")  # The lease of the killed process would last 15 s.
         wait_for_garbage_collector(plane)
         assert "0 to create" in run_ctl(node, *rewind, "--missing-only", "--dry-run").stdout
 
-        wait_until("kubectl lists the same objects", lambda: list_objects() == objects, 30, 0.5)
+        wait_until("kubectl lists the same objects", lambda: list_objects() == objects, 300, 1)
         wait_until(
-            "two pods", lambda: len(plane.ctl("-n", "shop", "get", "pods", "-o=name").split()) == 2, 90, 0.5
+            "two pods", lambda: len(plane.ctl("-n", "shop", "get", "pods", "-o=name").split()) == 2, 300, 1
         )
         assert plane.ctl("get", "namespace", "shop", "-o=jsonpath={.status.phase}") == "Active"
         assert plane.ctl("-n", "shop", "get", "configmap", "prices", "-o=jsonpath={.data.tea}") == "3"

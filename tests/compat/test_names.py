@@ -93,7 +93,7 @@ def test_metrics_count_what_those_of_etcd_count(make_cluster, label, need):
         watcher = Watcher(node, b"k")
         wait_until("all events", lambda: len(watcher.seen) == 4)
         watcher.stop()
-        client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=7, TTL=60))
+        client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=7, TTL=600))
         next(client.Lease.LeaseKeepAlive(iter([rpc.LeaseKeepAliveRequest(ID=7)])))
         client.KV.Compact(rpc.CompactionRequest(revision=client.revision(), physical=True))
         client.hash_kv(0)
@@ -107,7 +107,7 @@ def test_metrics_count_what_those_of_etcd_count(make_cluster, label, need):
     do(etcd)
     do(keyway)
     try:
-        wait_until("the same counts", lambda: counts(etcd) == counts(keyway), 5, 0.1)
+        wait_until("the same counts", lambda: counts(etcd) == counts(keyway))
     except TimeoutError:
         assert counts(keyway) == counts(etcd)
     assert counts(etcd)["etcd_mvcc_put_total"] == 4

@@ -15,7 +15,7 @@ def go_client(need):
 
 
 def etcdctl(need):
-    return [need(peers.debian_etcdctl), "put", "old", "client", "--endpoints"]
+    return [need(peers.debian_etcdctl), "--dial-timeout=60s", "--command-timeout=60s", "put", "old", "client", "--endpoints"]
 
 
 @pytest.fixture
@@ -41,6 +41,6 @@ def test_authority_of_an_old_client_is_accepted(
     node.start().wait_ready()
     endpoint = f"http://{node.endpoint}" if scheme == "http" else f"unix://{socket}"
 
-    done = subprocess.run([*command, endpoint], capture_output=True, text=True, timeout=30)
+    done = subprocess.run([*command, endpoint], capture_output=True, text=True, timeout=150)
 
     assert (done.returncode, done.stdout.strip().lower()) == (0, "ok"), done.stdout + done.stderr

@@ -19,6 +19,7 @@ class Commands:
     def __init__(self, stack, tool, name, cluster, destination, folder):
         self.stack, self.name, self.cluster, self.destination = stack, name, cluster, destination
         self.command = [tool, "--endpoints", ",".join(node.endpoint for node in cluster)]
+        self.command += ["--dial-timeout=60s", "--command-timeout=60s"]
         self.folder = folder / name
         self.folder.mkdir()
         self.running = {}
@@ -89,9 +90,8 @@ def transfer_leadership_away(cluster, node, target):
     """etcdctl's watch exits if it reconnects to a member during an election, so the restart must cause none."""
     if cluster.leader() is not node:
         return
-    member = cluster.member_id(target)
-    node.client.Maintenance.MoveLeader(rpc.MoveLeaderRequest(targetID=member))
-    wait_until("all know the leader", lambda: all(one.client.status().leader == member for one in cluster))
+    cluster.move_leader(target)
+    wait_until("all know a leader", lambda: all(one.client.status().leader for one in cluster))
 
 
 @pytest.mark.parametrize("provider", [peers.debian_etcdctl, peers.etcdctl], ids=["debian", "current"])

@@ -48,7 +48,7 @@ def run_api_server(programs, store, folder, authority):
     with (folder / "kube-apiserver.log").open("wb") as log:
         process = subprocess.Popen([*DIE_WITH_PARENT, *command], stdout=log, stderr=subprocess.STDOUT)
     try:
-        wait_until("the API server is ready", lambda: kubectl("get", "--raw", "/readyz") == "ok", 120, 0.5)
+        wait_until("the API server is ready", lambda: kubectl("get", "--raw", "/readyz") == "ok", 300, 1)
         yield url, kubectl
     finally:
         process.kill()
@@ -83,7 +83,15 @@ def test_a_service_account_reads_its_own_prefix_and_nothing_else(kind, make_clus
     def ctl(*arguments, code=0):
         files = node.cluster.client_files
         tls = files.ctl_arguments() if files else []
-        return run(etcdctl, f"--endpoints={node.client_url}", *tls, *arguments, code=code)
+        return run(
+            etcdctl,
+            f"--endpoints={node.client_url}",
+            "--dial-timeout=60s",
+            "--command-timeout=60s",
+            *tls,
+            *arguments,
+            code=code,
+        )
 
     for name in ("web", "shop", "other"):
         ctl("put", f"/{name}/key", name)

@@ -130,6 +130,7 @@ def tenants(kind, make_cluster, need, tmp_path):
             server.wait_for("/readyz")
             server.call("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", DEFINITION)
             server.wait_for(REPORTS)
+            server.wait_for("/api/v1/namespaces/default")
             server.call("POST", LEASES, {"metadata": {"name": "leader"}, "spec": {"holderIdentity": "a"}})
         yield run_as_root, *servers
 
@@ -185,7 +186,7 @@ def test_a_tenant_that_fills_its_quota_and_floods_harms_neither_tenant(tenants):
         for name in names[1:]:
             delete_report(blue, name)
         for server in (blue, green):
-            assert server.send("GET", "/readyz") == (200, "ok")
+            server.wait_for("/readyz")
     refusals = {json.loads(text)["message"] for status, text in responses if status != 201}
     assert all('storage quota exceeded: prefix "/blue/' in message for message in refusals), refusals
     assert run_as_root("alarm", "list") == ""

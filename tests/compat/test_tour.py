@@ -15,7 +15,7 @@ from harness.client import rpc
 from harness.peers import environment_of_clients
 
 HERE = paths.ROOT / "tests" / "compat"
-TOUR_SECONDS_MAX = 90
+TOUR_SECONDS_MAX = 600
 
 
 def etcdctl_37(need):

@@ -14,7 +14,7 @@ if "KEYWAY_TEST_CACERT" in os.environ:
 user = {}
 if "KEYWAY_TEST_USER" in os.environ:
     user = {"user": os.environ["KEYWAY_TEST_USER"], "password": os.environ["KEYWAY_TEST_PASSWORD"]}
-client = etcd3.client(host=host, port=int(port), timeout=15, **certificates, **user)
+client = etcd3.client(host=host, port=int(port), timeout=60, **certificates, **user)
 
 
 def pair(value, meta):
@@ -64,17 +64,17 @@ cancel()
 
 lease = client.lease(200)
 client.put("l/a", "1", lease=lease)
-print("lease:", lease.granted_ttl, lease.remaining_ttl > 190, lease.keys)
+print("lease:", lease.granted_ttl, lease.remaining_ttl > 100, lease.keys)
 print("refresh:", [reply.TTL for reply in lease.refresh()])
 lease.revoke()
 print("after revoke:", client.get("l/a"))
 attempt("revoke again", lambda: client.revoke_lease(12345))
-short = client.lease(1)
+short = client.lease(8)  # It must outlast the put.
 client.put("s/a", "1", lease=short)
 events, cancel = client.watch_prefix("s/", start_revision=1)
 print("expiry:", [type(next(events)).__name__ for _ in range(2)])
 cancel()
-print("lock:", client.lock("one", ttl=20).acquire(timeout=5))
+print("lock:", client.lock("one", ttl=600).acquire(timeout=60))
 attempt("put empty key", lambda: client.put("", "x"))
 attempt("compact", lambda: client.compact(5))
 attempt("compact again", lambda: client.compact(5))

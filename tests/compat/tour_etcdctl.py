@@ -84,7 +84,7 @@ run("lease", "revoke", long)
 run("lease", "timetolive", long)
 run("lease", "revoke", "1234")
 run("put", "l/c", "1", "--lease=1234")
-short = grant(1)
+short = grant(8)  # It must outlast the put.
 run("put", "s/a", "1", f"--lease={short}")
 watch(2, "--prefix", "s/", "--rev=4", "--prev-kv")
 run("get", "--prefix", "s/", "-w", "json")

@@ -48,7 +48,7 @@ class Stream:
 
     def __init__(self, method):
         self._requests = queue.Queue()
-        self._replies = method(iter(self._requests.get, None), timeout=30)
+        self._replies = method(iter(self._requests.get, None), timeout=120)
 
     def send(self, request):
         self._requests.put(request)
@@ -217,8 +217,8 @@ def tour_watch(client):
 
 
 def tour_lease(client):
-    call("grant", client.Lease.LeaseGrant, rpc.LeaseGrantRequest(ID=7001, TTL=100))
-    call("grant again", client.Lease.LeaseGrant, rpc.LeaseGrantRequest(ID=7001, TTL=100))
+    call("grant", client.Lease.LeaseGrant, rpc.LeaseGrantRequest(ID=7001, TTL=2000))
+    call("grant again", client.Lease.LeaseGrant, rpc.LeaseGrantRequest(ID=7001, TTL=2000))
     call("grant too long", client.Lease.LeaseGrant, rpc.LeaseGrantRequest(TTL=9_000_000_001))
     call("grant zero", client.Lease.LeaseGrant, rpc.LeaseGrantRequest(ID=7002, TTL=0))
     call("grant negative", client.Lease.LeaseGrant, rpc.LeaseGrantRequest(ID=7003, TTL=-4))
@@ -226,10 +226,11 @@ def tour_lease(client):
     call("put", client.KV.Put, rpc.PutRequest(key=b"l/b", value=b"1", lease=7001))
     call("put elsewhere", client.KV.Put, rpc.PutRequest(key=b"l/b", value=b"2"))
     left = client.Lease.LeaseTimeToLive(rpc.LeaseTimeToLiveRequest(ID=7001, keys=True))
-    print("left:", left.grantedTTL, 95 < left.TTL <= 100, list(left.keys))
+    print("left:", left.grantedTTL, 1900 < left.TTL <= 2001, list(left.keys))  # A new leader adds a second.
     call("left of none", client.Lease.LeaseTimeToLive, rpc.LeaseTimeToLiveRequest(ID=1, keys=True))
+    call("grant another", client.Lease.LeaseGrant, rpc.LeaseGrantRequest(ID=7004, TTL=600))
     stream = Stream(client.Lease.LeaseKeepAlive)
-    for lease in (7001, 7002, 1, 7001):
+    for lease in (7001, 7004, 1, 7001):
         stream.send(rpc.LeaseKeepAliveRequest(ID=lease))
         reply = stream.next()
         print("keep alive:", lease, reply.ID, reply.TTL)

@@ -8,6 +8,8 @@ import pytest
 
 from harness.cluster import DIE_WITH_PARENT, free_port, wait_until
 
+WAIT_S = 300
+POLL_S = 1  # Each poll starts kubectl.
 KUBECONFIG = """
 apiVersion: v1
 kind: Config
@@ -54,16 +56,20 @@ class ControlPlane:
             f"--service-account-signing-key-file={key}", "--service-cluster-ip-range=10.0.0.0/24",
         )  # fmt: skip
         self.api_server = self.processes[-1]
-        wait_until("the API server is ready", lambda: self.ctl("get", "--raw", "/readyz") == "ok", 60, 0.2)
+        self.wait_ready()
+
+    def wait_ready(self):
+        for path in ("/readyz", "/api/v1/namespaces/default"):
+            wait_until(f"{path} is served", lambda path=path: self.ctl("get", "--raw", path), WAIT_S, POLL_S)
 
     def restart_api_server(self, cluster):
         self.api_server.kill()
         self.api_server.wait()
         self.start_api_server(cluster)
 
-    def start_controllers(self):
+    def start_controllers(self, *flags):
         self.start("kube-controller-manager", f"--kubeconfig={self.folder}/kubeconfig", f"--secure-port={free_port()}",
-                   f"--service-account-private-key-file={self.folder}/accounts.key")  # fmt: skip
+                   f"--service-account-private-key-file={self.folder}/accounts.key", *flags)  # fmt: skip
         self.controllers = self.processes[-1]
 
     def stop_controllers(self):
@@ -77,14 +83,17 @@ class ControlPlane:
 
     def ctl(self, *arguments):
         command = [self.programs / "kubectl", f"--kubeconfig={self.folder}/kubeconfig", *arguments]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=60)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=WAIT_S)
         if done.returncode != 0:
             raise ValueError(done.stderr)
         return done.stdout
 
     def wait_pods(self, count):
         wait_until(
-            f"{count} pods", lambda: len(self.ctl("get", "pods", "-o", "name").split()) == count, 60, 0.2
+            f"{count} pods",
+            lambda: len(self.ctl("get", "pods", "-o", "name").split()) == count,
+            WAIT_S,
+            POLL_S,
         )
 
     def __enter__(self):

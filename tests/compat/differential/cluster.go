@@ -109,7 +109,7 @@ func (g *Gen) oddCall() []Op {
 	name := pick(g, "Grpc-Timeout", "Grpc-Timeout", "Odd-Bin", "Client-Api-Version", "Hasleader", "Content-Type",
 		"Grpc-Encoding", "Te", "Grpc-Accept-Encoding", "Token", "Authorization", "User-Agent")
 	values := map[string][]string{
-		"Grpc-Timeout":         {"", "1", "S", "x", "1x", "-1S", "+1S", "1.5S", " 1S", "99999999H", "999999999S", "100000000n", "0S", "10S", "1 S"},
+		"Grpc-Timeout":         {"", "1", "S", "x", "1x", "-1S", "+99S", "1.5S", " 99S", "99999999H", "999999999S", "100000000n", "0S", "99S", "1 S"},
 		"Odd-Bin":              {"", "@@@", "YQ", "YQ==", "YWI=", "YQ=", "a", "YQ,YQ", "\xff"},
 		"Client-Api-Version":   {"", "3.7", "\xff\xfe", "\xc3\xa4", "x"},
 		"Hasleader":            {"", "true", "TRUE", "1"},

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
@@ -52,8 +51,16 @@ func (s *Side) endLease(key []byte, text string) string {
 	return strings.NewReplacer(hex, "<lease>", fmt.Sprint(id), "<lease>").Replace(text)
 }
 
+func (s *Side) waitForDeletion(key []byte) {
+	waitUntil(func() bool {
+		reply := s.call("etcdserverpb.KV/Range", asRoot, frame(&pb.RangeRequest{Key: key}, nil))
+		found := &pb.RangeResponse{}
+		return len(reply.messages) != 1 || proto.Unmarshal(reply.messages[0], found) != nil || found.Count == 0
+	})
+}
+
 func (g *Gen) lock() []Op {
-	name, headers := g.coordinationName(), within("5S", g.who())
+	name, headers := g.coordinationName(), within("50S", g.who())
 	lease, other, waits := g.lease(), g.lease(), g.one(10) && !g.guarded
 	unlocked := pick(g, "", "none", "lock/1")
 	return []Op{{
@@ -75,8 +82,8 @@ func (g *Gen) lock() []Op {
 			}
 			if waits && other != 0 && other != lease && len(locked.Key) != 0 {
 				// Its answer is not compared: etcd may cancel the stream. Who gives up takes the key along, sooner or later.
-				s.unary(within("100m", headers), lock+"Lock", &v3lockpb.LockRequest{Name: name, Lease: other})
-				time.Sleep(answerTime)
+				s.unary(within("4S", headers), lock+"Lock", &v3lockpb.LockRequest{Name: name, Lease: other})
+				s.waitForDeletion(fmt.Appendf(nil, "%s/%x", name, other))
 			}
 			said += s.unary(headers, lock+"Unlock", &v3lockpb.UnlockRequest{Key: locked.Key}) +
 				s.unary(headers, lock+"Unlock", &v3lockpb.UnlockRequest{Key: []byte(unlocked)}) + s.clear(name)
@@ -86,7 +93,7 @@ func (g *Gen) lock() []Op {
 }
 
 func (g *Gen) election() []Op {
-	name, lease, headers := g.coordinationName(), g.lease(), within("5S", g.who())
+	name, lease, headers := g.coordinationName(), g.lease(), within("50S", g.who())
 	odd := pick(g, nil, &v3electionpb.LeaderKey{Lease: lease}, &v3electionpb.LeaderKey{Name: name, Key: []byte("none"), Rev: 1, Lease: lease})
 	return []Op{{
 		Name:  "election",

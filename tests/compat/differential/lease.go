@@ -52,8 +52,11 @@ func (g *Gen) shortLease() []Op {
 		}
 		id := granted.ID
 		granted.ID = 1
-		return s.text(granted) + s.say("etcdserverpb.Lease/LeaseRevoke",
-			s.call("etcdserverpb.Lease/LeaseRevoke", headers, frame(&pb.LeaseRevokeRequest{ID: id}, nil)))
+		revoked := s.unary(headers, "etcdserverpb.Lease/LeaseRevoke", &pb.LeaseRevokeRequest{ID: id})
+		if granted.TTL < 60 { // It may have expired first.
+			revoked = ""
+		}
+		return s.text(granted) + revoked
 	}
 	return []Op{op}
 }

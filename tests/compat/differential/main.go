@@ -27,7 +27,7 @@ type Op struct {
 
 const (
 	readsAtOnce    = 64
-	patience       = 3 * time.Second
+	patience       = 30 * time.Second
 	differencesMax = 40
 )
 
@@ -45,6 +45,13 @@ func (p *pair) both(do func(*Side) string) (string, string) {
 	got = do(p.keyway)
 	wait.Wait()
 	return expected, got
+}
+
+// waitUntil also returns if the condition stays false. The comparison of the answers then shows what is missing.
+func waitUntil(condition func() bool) {
+	for start := time.Now(); !condition() && time.Since(start) < patience; {
+		time.Sleep(2 * time.Millisecond)
+	}
 }
 
 // run reports whether the answers were the same, or differ for a known reason.

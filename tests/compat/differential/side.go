@@ -26,7 +26,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-const callTimeout = 10 * time.Second
+const callTimeout = 60 * time.Second
 
 // A Side is one of the two servers, spoken to by plain HTTP/2, so that nothing is too odd to be sent.
 type Side struct {

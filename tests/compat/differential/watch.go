@@ -21,7 +21,6 @@ import (
 const (
 	streams      = 4
 	catchUpTime  = 300 * time.Millisecond // etcd looks each 100 ms after watches that start in the past.
-	answerTime   = 30 * time.Millisecond
 	progressTime = 600 * time.Millisecond
 )
 
@@ -37,6 +36,7 @@ type watchStream struct {
 	compared map[int64]int // How much of `told` was the same on both sides.
 	saying   map[int64]int // How much of it say() gave last.
 	progress int64         // Of the last answer to a request for progress.
+	creating int           // The number of create requests without a response.
 	ended    string
 }
 
@@ -76,6 +76,9 @@ func (w *watchStream) hear(s *Side, message []byte) {
 	check(proto.Unmarshal(message, answer))
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
+	if answer.Created {
+		w.creating--
+	}
 	id, last := answer.WatchId, int64(0)
 	if id == -1 && !answer.Created && !answer.Canceled {
 		w.progress = answer.Header.GetRevision()
@@ -124,7 +127,23 @@ func (w *watchStream) forget() {
 }
 
 func (w *watchStream) send(request *pb.WatchRequest) {
+	if request.GetCreateRequest() != nil {
+		w.mutex.Lock()
+		w.creating++
+		w.mutex.Unlock()
+	}
 	w.requests.Write(frame(request, nil)) // If the stream has ended, say() tells so.
+}
+
+// waitForAnswers sends a request that is always refused. Its response follows those to all earlier requests.
+func (w *watchStream) waitForAnswers() {
+	empty := &pb.WatchCreateRequest{Key: []byte("z"), RangeEnd: []byte("a")}
+	w.send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: empty}})
+	waitUntil(func() bool {
+		w.mutex.Lock()
+		defer w.mutex.Unlock()
+		return w.creating == 0 || w.ended != ""
+	})
 }
 
 func sayAll(s *Side) string {
@@ -185,7 +204,8 @@ func (g *Gen) watchRequests(requests []*pb.WatchRequest, stream int, wait time.D
 			for _, request := range requests {
 				s.stream(stream).send(request)
 			}
-			time.Sleep(max(wait, answerTime)) // The answers name the revision: no write may come before them.
+			s.stream(stream).waitForAnswers() // The answers name the revision: no write may come before them.
+			time.Sleep(wait)
 			return sayAll(s)
 		},
 		Again: sayAll,
@@ -238,25 +258,27 @@ func (g *Gen) watchProgress() []Op {
 		return g.watchAs()
 	}
 	number := g.Intn(streams)
+	requestProgress := func(s *Side) string {
+		w := s.stream(number)
+		w.mutex.Lock()
+		w.progress = 0
+		w.mutex.Unlock()
+		for start := time.Now(); time.Since(start) < progressTime; time.Sleep(20 * time.Millisecond) {
+			w.send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
+			w.mutex.Lock()
+			progress := w.progress
+			w.mutex.Unlock()
+			if progress == s.revision.Load() {
+				return "there"
+			}
+		}
+		return "no answer"
+	}
 	return append(g.watchEvents(), Op{
 		Name:  "watch progress",
 		Alone: true,
 		Show:  func() string { return fmt.Sprintf("on stream %d", number) },
-		Do: func(s *Side) string {
-			w := s.stream(number)
-			w.mutex.Lock()
-			w.progress = 0
-			w.mutex.Unlock()
-			for start := time.Now(); time.Since(start) < progressTime; time.Sleep(20 * time.Millisecond) {
-				w.send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
-				w.mutex.Lock()
-				progress := w.progress
-				w.mutex.Unlock()
-				if progress == s.revision.Load() {
-					return "there"
-				}
-			}
-			return "no answer"
-		},
+		Do:    requestProgress,
+		Again: requestProgress,
 	})
 }

@@ -38,7 +38,7 @@ async function attempt(step, action) {
 function events(watcher, count) {
   return new Promise((resolve, reject) => {
     const seen = [];
-    const timer = setTimeout(() => reject(new Error(`only ${seen.length} events`)), 15000);
+    const timer = setTimeout(() => reject(new Error(`only ${seen.length} events`)), 90000);
     watcher.on('data', (reply) => {
       for (const event of reply.events) {
         seen.push(`${event.type} ${pair(event.kv)} prev ${event.prev_kv ? pair(event.prev_kv) : '-'}`);
@@ -94,7 +94,7 @@ async function main() {
   say('leased', (await client.getAll().prefix('l/').exec()).kvs.map(pair));
   await lease.revoke();
   say('after revoke', await client.getAll().prefix('l/').keys());
-  const short = client.lease(1, { autoKeepAlive: false });
+  const short = client.lease(8, { autoKeepAlive: false });
   await short.put('s/a').value('1');
   const expiry = await client.watch().prefix('s/').startRevision('2').watcher();
   say('expiry', (await events(expiry, 2)).map((line) => line.split(' ')[0]));

@@ -33,7 +33,10 @@ class Balancer:
         self._closed = threading.Event()
         self._listener = socket.create_server(("127.0.0.1", port))
         threading.Thread(target=self._accept, daemon=True).start()
-        for node in nodes:
+
+    def start_health_checks(self) -> None:
+        """Until this call, all clients reach the first member, even if their start makes it miss a check."""
+        for node in self._is_ready:
             threading.Thread(target=self._check_health, args=(node,), daemon=True).start()
 
     def close(self) -> None:

@@ -6,9 +6,9 @@ from typing import Any
 
 from harness import paths, pki
 from harness.auth import enable_auth
-from harness.client import grpc, rpc
+from harness.client import grpc
 from harness.client_matrix.balancer import Balancer
-from harness.cluster import DropInNode, wait_until
+from harness.cluster import DropInNode
 from harness.disk import Disk
 from harness.faults import FaultyCluster, LinkedEtcdNode
 
@@ -54,7 +54,7 @@ class MatrixCluster(FaultyCluster):
         self._cleanup.callback(self.disk.close)
         self._cleanup.callback(self.victim.kill)
         super().start()
-        self.assign_leader()
+        self.move_leader(self.first_leader)
         enable_auth(self.first_leader.client)
         for node in self:
             node.wait_ready()
@@ -65,16 +65,6 @@ class MatrixCluster(FaultyCluster):
 
     def close(self) -> None:
         self._cleanup.close()
-
-    def assign_leader(self) -> None:
-        request = rpc.MoveLeaderRequest(targetID=self.member_id(self.first_leader))
-
-        def transfer_leadership() -> bool:
-            if (leader := self.leader()) is not self.first_leader:
-                leader.client.Maintenance.MoveLeader(request)
-            return leader is self.first_leader
-
-        wait_until(f"{self.first_leader.name} leads", transfer_leadership)
 
     def list_endpoints(self, route: str) -> list[str]:
         routes = {"all": list(self), "one": [self.victim], "balancer": [self.balancer]}

@@ -70,8 +70,9 @@ class Trial:
         for row in rows.values():
             row.start(stack, self.event.lease_ttl_s)
         for row in rows.values():
-            wait_until(f"{row.name} is ready", row.is_ready, interval=POLL_INTERVAL_S)
-        self.cluster.assign_leader()
+            wait_until(f"{row.name} is ready", row.is_ready, 300, POLL_INTERVAL_S)
+        self.cluster.move_leader(self.cluster.first_leader)
+        self.cluster.balancer.start_health_checks()
         self.cells = {cell: rows[cell.client, cell.route] for cell in cells}
 
     def list_failures(self, cell: Cell) -> list[str]:

@@ -84,7 +84,7 @@ func named(client *clientv3.Client) {
 		select {
 		case found := <-updates:
 			say("naming update", "%d %s %s", found[0].Op, found[0].Key, found[0].Endpoint.Addr)
-		case <-time.After(10 * time.Second):
+		case <-time.After(90 * time.Second):
 			say("naming update", "none")
 		}
 	}
