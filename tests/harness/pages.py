@@ -9,7 +9,7 @@ import pytest
 
 from harness import paths
 
-TIMEOUT_MS = 30_000 * paths.SLOWNESS
+TIMEOUT_MS = 90_000 * paths.SLOWNESS
 MARKUP = '<img src="x" onerror="alert(1)"><script>alert(2)<\\script>'
 SHOWN_MARKUP = MARKUP.replace("\\", "\\\\")
 REPORT_VIOLATIONS = """

@@ -38,6 +38,7 @@ class Provider(oidc.Issuer):
             "scopes_supported": self.scopes,
         }
         self.lifetime_s = 3600
+        self.clock_ahead_s = 0
         self.overrides: dict[str, Any] = {}  # Claims that replace those of each ID token.
         self.logins: dict[str, Form] = {}  # By code or refresh token.
 
@@ -45,7 +46,7 @@ class Provider(oidc.Issuer):
         return [request for request in self.requests if request.path == path]
 
     def sign(self, **claims: Any) -> str:
-        now = int(time.time())
+        now = int(time.time()) + self.clock_ahead_s
         defaults: dict[str, Any] = {"groups": None, "iat": now, "exp": now + self.lifetime_s}
         return self.keys[0].issue(self.url, **defaults | claims)
 

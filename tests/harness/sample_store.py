@@ -80,6 +80,6 @@ def fill_store(client):
         checkout |= change
         client.put(b"/config/checkout.json", json.dumps(checkout).encode())
     for number, service in enumerate(("checkout", "search", "web"), 1):
-        lease = client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=900 * number)).ID
+        lease = client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=3600 * number)).ID
         key = f"/services/{service}/10.0.0.{number}".encode()
         client.KV.Put(rpc.PutRequest(key=key, value=b'{"port": 8080}', lease=lease))

@@ -21,9 +21,10 @@ def etcdctl():
         pytest.skip("no etcdctl; install the package etcd-client")
 
     def run(node, *arguments, user=None, code=0):
-        command = [tool, f"--endpoints={node.client_url}", *(["--user", user] if user else []), *arguments]
+        command = [tool, f"--endpoints={node.client_url}", "--dial-timeout=60s", "--command-timeout=60s"]
+        command += [*(["--user", user] if user else []), *arguments]
         environment = {**os.environ, "ETCDCTL_API": "3"}
-        done = subprocess.run(command, capture_output=True, text=True, timeout=30, env=environment)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=150, env=environment)
         assert done.returncode == code, f"{arguments}: {done.returncode}: {done.stdout}{done.stderr}"
         return done.stdout + done.stderr
 

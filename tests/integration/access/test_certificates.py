@@ -22,9 +22,9 @@ both_transports = pytest.mark.parametrize(
 )
 
 
-@pytest.fixture
-def ca(tmp_path):
-    return pki.Authority(tmp_path, "ca")
+@pytest.fixture(scope="module")
+def ca(tmp_path_factory):
+    return pki.Authority(tmp_path_factory.mktemp("pki"), "ca")
 
 
 @pytest.fixture
@@ -70,7 +70,9 @@ def test_only_the_extended_key_usage_counts(serve, ca):
         "extendedKeyUsage=anyExtendedKeyUsage",
         "nsCertType=server",
     ):
-        assert put_as(node, ca, issue(ca, "/CN=client", extension, is_rsa=True)) == "OK", extension
+        assert (
+            put_as(node, ca, issue(ca, "/CN=client", extension, is_rsa="Encipherment" in extension)) == "OK"
+        ), extension
     for extension in (SERVER, "extendedKeyUsage=codeSigning"):
         assert put_as(node, ca, issue(ca, "/CN=client", extension)) != "OK", extension
 
@@ -287,6 +289,8 @@ def test_peer_allow_lists_hold_in_both_directions(make_cluster, ca, transport, o
     wait_until("the accepting side refuses", lambda: has_refused("connection_rejected"))
     wait_until("the dialing side refuses", lambda: has_refused("peer_unreachable"))
     assert "peer_connected" not in strict.log() + refused.log()
+    strict.kill()
+    refused.kill()
     assert_replicates(
         start_pair(
             lambda *a, **k: make_cluster(*a, name=f"allowed-{transport}-{option}", **k),

@@ -90,4 +90,5 @@ def test_directory_users_log_in_with_etcdctl(make_cluster, need, directory):
     assert "OK\n" in etcdctl("root:secret", "put", "b", "1")
     server.send_signal(signal.SIGCONT)
     run_keywayctl(*settings, "reset", "webhook.login_timeout")
+    node.wait_for_log("name=webhook.login_timeout old=200ms")
     assert "OK\n" in etcdctl("ada:of-ada", "put", "a", "3")

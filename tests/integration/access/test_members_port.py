@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Who may speak on the members' port, and at which URLs members can be."""
 
+import contextlib
+import itertools
 import re
 import socket
 
@@ -23,46 +25,40 @@ def test_member_at_a_url_that_the_transport_refuses_is_not_added(make_cluster):
                 node.client.Cluster.MemberAdd(request)
             assert refused.value.code() == grpc.StatusCode.INVALID_ARGUMENT
             assert refused.value.details() == "etcdserver: given member URLs are invalid"
-    assert "member_url_refused" in cluster.leader().log()
+    assert any("member_url_refused" in node.log() for node in cluster)
 
 
 @pytest.mark.parametrize("transport", ["tcp", "grpc"])
-def test_cluster_of_two_survives_a_wrong_peer_url_and_takes_the_correction(make_cluster, transport):
+def test_cluster_of_two_survives_a_wrong_peer_url_and_takes_the_correction(make_cluster, transport, stopwatch):
     """Each member ended the connection that worked, and without a majority nobody could correct the URL."""
     cluster = make_cluster(2, transport=transport)
     leader = cluster.leader()
     term = leader.client.status().raftTerm
     lost = [node.log().count("peer_lost") for node in cluster]
-    for node, other in [(leader, *cluster.followers()), (*cluster.followers(), leader)]:
+    for node, other in itertools.permutations(cluster):
         member = cluster.member_id(node)
 
         def update(url, member=member):
-            leader.client.Cluster.MemberUpdate(rpc.MemberUpdateRequest(ID=member, peerURLs=[url]), timeout=10)
+            leader.client.Cluster.MemberUpdate(rpc.MemberUpdateRequest(ID=member, peerURLs=[url]))
 
         wrong = f"{node.peer_url.rpartition(':')[0]}:{free_port()}"
         update(wrong)
         tried = re.compile(f"peer_unreachable.*{re.escape(wrong)}")
         wait_until("the wrong URL is tried", lambda: tried.search(other.log()))  # noqa: B023
         for each in cluster:
-            each.client.put(b"k", b"while it is wrong", timeout=10)
+            each.client.put(b"k", b"while it is wrong")
         update(node.peer_url)
         for each in cluster:
-            each.client.put(b"k", b"corrected", timeout=10)
-    assert leader.client.status().raftTerm == term
+            each.client.put(b"k", b"corrected")
+    stopwatch.check(leader.client.status().raftTerm == term, "an update caused an election")
     assert [node.log().count("peer_lost") for node in cluster] == lost
 
 
-def is_let_in(node, files):
-    """Whether the members' port goes on with a connection that shows this certificate."""
-    with socket.create_connection((node.peer_host, node.peer_port), 5) as raw:
-        try:
-            with files.context().wrap_socket(raw, server_hostname=node.peer_host) as connection:
-                connection.settimeout(1)
-                return connection.recv(1) != b""
-        except TimeoutError:  # It waits for the greeting.
-            return True
-        except OSError:
-            return False
+def read_from_members_port(node, files, timeout):
+    with socket.create_connection((node.peer_host, node.peer_port), 60) as raw:
+        with files.context().wrap_socket(raw, server_hostname=node.peer_host) as connection:
+            connection.settimeout(timeout)
+            return connection.recv(1)
 
 
 def test_certificate_of_a_client_does_not_open_the_members_port(make_cluster, label):
@@ -70,11 +66,13 @@ def test_certificate_of_a_client_does_not_open_the_members_port(make_cluster, la
     node = make_cluster(1, pki=made).one
     client = pki.ClientFiles(made.members.cert, made.issue("alice"))
 
-    assert is_let_in(node, made.member_files(node.peer_host))
-    assert not is_let_in(node, client)
+    with contextlib.suppress(TimeoutError):  # The node waits for the member's first message.
+        assert read_from_members_port(node, made.member_files(node.peer_host), timeout=1)
+    with pytest.raises(OSError, match="unknown ca|reset by peer|Broken pipe"):
+        read_from_members_port(node, client, timeout=60)
 
 
-def test_a_member_behind_a_firewall_says_that_the_others_do_not_reach_it(make_cluster):
+def test_a_member_behind_a_firewall_says_that_the_others_do_not_reach_it(make_cluster, stopwatch):
     """It reaches them, and was silent for ever."""
     cluster = make_cluster(3, start=False)
     hidden = cluster.nodes["c"]
@@ -82,8 +80,6 @@ def test_a_member_behind_a_firewall_says_that_the_others_do_not_reach_it(make_cl
     for node in cluster:
         node.start()
 
-    wait_until("it says so", lambda: "not_reached_by=" in hidden.log(), 30 * paths.SLOWNESS)
-
-    told = next(line for line in hidden.log().splitlines() if "not_reached_by=" in line)
-    assert all(cluster.nodes[name].peer_url in told for name in "ab") and "firewall" in told, told
-    assert "no_answer_from" not in hidden.log()
+    words = ["not_reached_by=", "firewall", *(cluster.nodes[name].peer_url for name in "ab")]
+    wait_until("it says so", lambda: any(all(word in line for word in words) for line in hidden.log().splitlines()))
+    stopwatch.check("no_answer_from" not in hidden.log(), "a running peer was reported as unreachable")

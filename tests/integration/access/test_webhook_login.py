@@ -124,7 +124,7 @@ def test_etcdctl_logs_in_again_and_resumes_its_watch_when_the_session_expires(ma
         node = enable_auth(make_cluster(1, tls="0", observers=service.make_section(**RULES)).one)
         root = log_in(node, "root", "secret")
         command = [need(peers.etcdctl), f"--endpoints={node.endpoint}", "--user=ada:right"]
-        command += ["watch", "--prefix", "a", "--rev=1"]
+        command += ["watch", "--prefix", "a", "--rev=1", "--dial-timeout=60s"]
         with subprocess.Popen([*DIE_WITH_PARENT, *command], stdout=subprocess.PIPE) as watcher:
             try:
                 put(node, root, b"a1")

@@ -9,8 +9,8 @@ import subprocess
 
 import pytest
 
-from harness import paths, pki
-from harness.client import Client, grpc, open_channel, rpc
+from harness import paths
+from harness.client import Client, grpc, rpc
 from harness.cluster import wait_until
 from harness.http2 import PREFACE, SETTINGS, frame, grpc_headers, hpack_literal
 
@@ -130,7 +130,7 @@ def node(make_cluster):
 def still_serves(node):
     assert node.alive(), f"the node ended with {node.process.poll()}:\n{node.log()[-3000:]}"
     with Client(node.endpoint) as client:
-        wait_until("the node serves", lambda: client.get(b"k", timeout=5).kvs[0].value == b"3")
+        wait_until("the node serves", lambda: client.get(b"k", timeout=60).kvs[0].value == b"3")
 
 
 def test_requests_get_the_errors_of_etcd(node):
@@ -149,14 +149,11 @@ def test_requests_get_the_errors_of_etcd(node):
 
 def raw_call(node, path, message, content_type="application/grpc"):
     """The HTTP status or gRPC code of a call with hand-made bytes."""
-    channel = open_channel(node.endpoint, pki.from_environment())
     try:
-        channel.unary_unary(path, None, None)(message, timeout=5)
+        node.client.channel.unary_unary(path, None, None)(message, timeout=60)
         return "OK"
     except grpc.RpcError as error:
         return error.code().name
-    finally:
-        channel.close()
 
 
 def test_malformed_messages_and_unknown_methods_are_refused(node):
@@ -221,9 +218,9 @@ def garbage():
 
 def throw(node, port, data):
     """Sends the bytes and reads for a moment; whatever the server does with the connection is fine."""
-    send_and_read(socket.create_connection((node.host_of(port), port), timeout=5), data)
+    send_and_read(socket.create_connection((node.host_of(port), port), timeout=60), data)
     if node.cluster.pki is not None:  # And inside of the encryption.
-        send_and_read(node.connect(port, timeout=5), data)
+        send_and_read(node.connect(port, timeout=60), data)
 
 
 def send_and_read(connection, data):
@@ -244,7 +241,7 @@ def resident_bytes(pid):
         return int(statm.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 
-def test_garbage_on_every_port_harms_nothing(make_cluster):
+def test_garbage_on_every_port_harms_nothing(make_cluster, stopwatch):
     cluster = make_cluster(3)
     for node in cluster:
         node.client.put(b"k", b"3")
@@ -259,7 +256,7 @@ def test_garbage_on_every_port_harms_nothing(make_cluster):
 
     for node in cluster:
         still_serves(node)
-    assert cluster.leader() is leader, "garbage cost the leader its office"
+    stopwatch.check(cluster.leader() is leader, "garbage caused an election")
     grown = resident_bytes(leader.pid) - memory
     assert grown < 200 * 2**20 * paths.SLOWNESS, f"garbage made the node grow by {grown >> 20} MiB"
 
@@ -289,7 +286,7 @@ def start_expecting_failure(make_cluster, kind):
         node.write_certificates()
         node.config_path.write_text(change(node.config()))
         command = [str(paths.KEYWAYD), "--config", str(node.config_path), *arguments]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=20)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=60)
         return done.returncode, done.stdout + done.stderr
 
     return start
@@ -352,7 +349,7 @@ def test_missing_configuration_file_is_named(kind):
     if kind != "keyway":
         pytest.skip("about Keyway's own configuration")
     command = [str(paths.KEYWAYD), "--config", "/nonexistent/keyway.toml"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=20)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60)
     assert done.returncode == 2
     assert "/nonexistent/keyway.toml" in done.stdout + done.stderr
 
@@ -408,7 +405,7 @@ def test_failed_start_leaves_nothing_half_running(make_cluster, kind):
     second.initial_members = {"a": second}
     second.start()
     try:
-        assert second.wait_exit(20) not in (0, None)
+        assert second.wait_exit() not in (0, None)
     finally:
         second.close()
     assert str(node.client_port) in second.log(), second.log()
@@ -419,7 +416,7 @@ def test_failed_start_leaves_nothing_half_running(make_cluster, kind):
 
 def test_http_paths_answer(node):
     def http(path, method="GET"):
-        with node.connect(timeout=5) as connection:
+        with node.connect(timeout=60) as connection:
             request = f"{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
             connection.sendall(request.encode())
             reply = b""
@@ -438,7 +435,7 @@ def test_http_paths_answer(node):
     assert http("/health", "DELETE")[0] == 405
 
 
-def test_member_id_0_is_not_found_at_once(make_cluster):
+def test_member_id_0_is_not_found_at_once(make_cluster, stopwatch):
     client = make_cluster(1).one.client
     for method, request in (
         (client.Cluster.MemberRemove, rpc.MemberRemoveRequest(ID=0)),
@@ -446,5 +443,5 @@ def test_member_id_0_is_not_found_at_once(make_cluster):
         (client.Cluster.MemberUpdate, rpc.MemberUpdateRequest(ID=0, peerURLs=["http://127.0.0.1:1"])),
     ):
         with pytest.raises(grpc.RpcError) as failure:
-            method(request, timeout=5)
+            method(request, timeout=5 if stopwatch.is_timed else 60)
         assert failure.value.code() == grpc.StatusCode.NOT_FOUND

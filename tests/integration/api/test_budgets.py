@@ -6,6 +6,7 @@ import os
 import pathlib
 import queue
 import socket
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -63,12 +64,18 @@ def test_slow_watches_share_the_memory_and_lose_nothing(make_node):
     puts = [node.client.KV.Put(rpc.PutRequest(key=b"k", value=bytes(MIB))).header.revision for _ in range(20)]
     assert resident_mib(node) - before < 250  # Of 600 MiB; the records themselves are among them.
 
-    for channel, responses in watches:
+    def read_all(watch):
+        channel, responses = watch
         seen = []
         while len(seen) < len(puts):
             seen += [event.kv.mod_revision for event in next(responses).events]
         assert seen == puts
         channel.close()
+
+    read_all(watches[0])
+    # The node may close a connection that reads nothing for 10 s, so the others do not wait for their turns.
+    with ThreadPoolExecutor(len(watches)) as pool:
+        list(pool.map(read_all, watches[1:]))
 
 
 def watch_unread(node):
@@ -82,7 +89,9 @@ def watch_unread(node):
 
 def memory_of_slow_watches(node):
     """At most, in MiB."""
+    wait_until("no watch is left", lambda: node.metric("etcd_debugging_mvcc_watcher_total") == 0)
     watches = [watch_unread(node) for _ in range(600)]
+    wait_until("all watches exist", lambda: node.metric("etcd_debugging_mvcc_watcher_total") == len(watches))
     most = 0
     for _ in range(40):
         node.client.KV.Put(rpc.PutRequest(key=b"k", value=os.urandom(MIB // 4)), timeout=60)
@@ -108,7 +117,7 @@ def test_600_slow_watches_take_less_memory_than_with_etcd(make_cluster, need, ki
 
 
 @pytest.mark.skipif(bool(paths.SANITIZED), reason="a sanitizer takes memory of its own")
-def test_memory_goes_back_after_the_last_client(make_node):
+def test_memory_goes_back_after_the_last_client(make_node, stopwatch):
     node = make_node()
     for i in range(24):
         node.client.KV.Put(rpc.PutRequest(key=b"k%d" % i, value=bytes(MIB)))
@@ -118,7 +127,7 @@ def test_memory_goes_back_after_the_last_client(make_node):
     node.close_client()
 
     # Not what is kept for the next client: it does not grow with the number of answers, 240 MiB here.
-    wait_until("the memory goes back", lambda: resident_mib(node) < before + 32, 15, 0.1)
+    wait_until("the memory goes back", lambda: resident_mib(node) < before + 32, 15 if stopwatch.is_timed else 90)
 
 
 def test_idle_connections_leave_descriptors_to_the_node(make_node):
@@ -128,6 +137,7 @@ def test_idle_connections_leave_descriptors_to_the_node(make_node):
     with contextlib.suppress(OSError):
         for _ in range(300):
             idle.append(socket.create_connection(("127.0.0.1", node.client_port), 5))
+    wait_until("the node has accepted them", lambda: len(os.listdir(f"/proc/{node.pid}/fd")) > 150)
     for i in range(5):
         node.client.put(b"k", b"%d" % i)
     held = len(list(pathlib.Path(f"/proc/{node.pid}/fd").iterdir()))

@@ -17,7 +17,7 @@ import pytest
 
 from harness import http2
 from harness.client import Client, grpc, rpc
-from harness.cluster import free_port
+from harness.cluster import free_port, wait_until
 
 
 @pytest.fixture
@@ -208,8 +208,13 @@ def test_unusable_jwt_keys_stop_the_start(make_node, tmp_path):
 def test_passwords_are_hashed_at_normal_priority(make_node):
     node = start(make_node())
     node.client.Auth.UserAdd(rpc.AuthUserAddRequest(name="root", password="secret"))
-    tasks = pathlib.Path(f"/proc/{node.pid}/task").iterdir()
-    hashing = [int(task.name) for task in tasks if (task / "comm").read_text() == "auth-password\n"]
+    tasks = pathlib.Path(f"/proc/{node.pid}/task")
+    hashing = wait_until(  # A thread may end while the names are read.
+        "the threads",
+        lambda: [
+            int(task.name) for task in tasks.iterdir() if (task / "comm").read_text() == "auth-password\n"
+        ],
+    )
     assert {os.getpriority(os.PRIO_PROCESS, task) for task in hashing} == {
         os.getpriority(os.PRIO_PROCESS, node.pid)
     }

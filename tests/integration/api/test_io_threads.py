@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness.client import Client, grpc, rpc
-from harness.cluster import free_port, wait_until
+from harness.cluster import free_port
 
 
 def start_node(make_cluster, threads, tls, more_urls=()):
@@ -24,13 +24,7 @@ def start_node(make_cluster, threads, tls, more_urls=()):
         config().replace("io_threads = 4\n", "").replace("[[api]]\n", f"[[api]]\nio_threads = {threads}\n")
     )
     node.start().wait_ready()
-    node.close_client()
-    wait_for_no_connections(node)
     return node
-
-
-def wait_for_no_connections(node):
-    wait_until("only the scrape is connected", lambda: node.metric("keyway_client_connections") == 1)
 
 
 def list_polled_files(node):
@@ -66,20 +60,18 @@ def test_every_kind_of_listener_spreads_connections(make_cluster, tmp_path_facto
         "unix": connect_unix,
     }
 
-    def count_receiving_threads(kind):
+    def connect_and_count_threads(kind, stack, before):
+        for _ in range(8):
+            connection = stack.enter_context(kinds[kind]())
+            connection.sendall(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            assert connection.recv(4096).startswith(b"HTTP/1.1 200"), kind
+        return sum(len(files - before.get(fd, set())) >= 2 for fd, files in list_polled_files(node).items())
+
+    # A thread that has just been busy gets its first connection when the others have up to ten each.
+    for kind in kinds:
         before = list_polled_files(node)
         with contextlib.ExitStack() as stack:
-            for _ in range(24):
-                connection = stack.enter_context(kinds[kind]())
-                connection.sendall(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
-                assert connection.recv(4096).startswith(b"HTTP/1.1 200"), kind
-            added = [len(files - before.get(fd, set())) for fd, files in list_polled_files(node).items()]
-        wait_for_no_connections(node)
-        return len([count for count in added if count >= 2])
-
-    # A thread that has just been busy, as with a scrape, may receive no connection in one round.
-    for kind in kinds:
-        wait_until(f"4 threads serve {kind}", lambda kind=kind: count_receiving_threads(kind) == 4)
+            assert any(connect_and_count_threads(kind, stack, before) == 4 for _ in range(20)), kind
 
 
 def put_as_json(node, key):

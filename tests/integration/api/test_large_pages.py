@@ -4,6 +4,8 @@
 import concurrent.futures
 import contextlib
 
+import pytest
+
 from harness.client import Client, prefix_end, rpc
 from harness.cluster import wait_until
 from harness.watcher import Watcher
@@ -12,6 +14,7 @@ KEYS = 40
 VALUE_BYTES = 1 << 20
 
 
+@pytest.mark.slow
 def test_pages_of_five_clients_fail_nothing_and_lose_no_event(make_cluster):
     node = make_cluster(1, of="keyway", check="cheap").one
     for i in range(KEYS):

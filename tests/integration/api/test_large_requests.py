@@ -57,7 +57,8 @@ def test_the_largest_value_reaches_members_by_log_and_by_snapshot(make_cluster, 
         snapshot_entries=10,
         limits=make_limit(32),
     )
-    leader, (follower, absent) = cluster.leader(), cluster.followers()
+    leader = cluster.leader()
+    follower, absent = (node for node in cluster if node is not leader)
     value = make_value(32)
     absent.kill()
     follower.client.put(b"forwarded", value, timeout=60)
@@ -73,6 +74,7 @@ def test_the_largest_value_reaches_members_by_log_and_by_snapshot(make_cluster, 
     cluster.hashes_agree()
 
 
+@pytest.mark.slow
 def test_a_small_member_takes_ten_megabytes_in_every_encoding(make_cluster):
     node = make_cluster(1, start=False, tls="0", limits=make_limit(10)).one
     # The memory of a sanitizer counts toward the limit.
@@ -152,7 +154,7 @@ def test_large_writes_wait_for_the_finalization(make_cluster):
         assert NEEDS_VERSION in read_refusal(node.client.put, b"k", make_value(4))
         node.client.put(b"k", make_value(3))
     c.start().wait_ready()
-    wait_until("the finalization", lambda: "upgrade_finalized" in a.log())
+    wait_until("the finalization", lambda: all("upgrade_finalized" in node.log() for node in (a, b, c)))
     b.client.put(b"k", make_value(4))
 
 

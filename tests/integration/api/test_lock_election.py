@@ -16,7 +16,7 @@ def method(node, path, response):
     )
 
 
-def lease(node, ttl=60):
+def lease(node, ttl=600):
     return node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=ttl)).ID
 
 

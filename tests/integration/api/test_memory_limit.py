@@ -9,7 +9,6 @@ import pathlib
 import queue
 import re
 import resource
-import subprocess
 import urllib.request
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -19,6 +18,7 @@ import pytest
 from harness import paths, pki
 from harness.client import grpc, rpc
 from harness.cluster import wait_until
+from harness.doctor import wait_for_doctor
 from harness.leaks import FAULTY_ADDRESS, FaultyClient, PeakMemory, read_anonymous_mib
 
 BLUE = {"key": b"/blue/", "range_end": b"/blue0"}
@@ -118,9 +118,7 @@ def test_a_client_that_leaks_keys_is_refused_until_they_are_gone(make_node: Any)
         node.client.put(b"light", b"v")
         assert f"address={FAULTY_ADDRESS}:" in node.log()
         assert node.metric("keyway_memory_refused_total") > 0
-        command = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "doctor"]
-        doctor = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-        assert "is near its memory limit" in doctor.stdout
+        wait_for_doctor(node, "is near its memory limit")
 
         assert node.client.KV.DeleteRange(rpc.DeleteRangeRequest(**BLUE), timeout=120).deleted == leaked
         node.client.put(b"light", b"v")
@@ -186,9 +184,7 @@ def test_a_memory_shortage_bounds_connections_but_admits_probes_and_doctor(make_
             return bool(node.metric("keyway_client_connections_refused_total") > 0)
 
         wait_until("a connection is displaced", is_one_displaced, interval=0.05)
-        command = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "doctor"]
-        doctor = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-        assert "is above its memory limit" in doctor.stdout
+        wait_for_doctor(node, "is above its memory limit")
 
 
 @measures_memory

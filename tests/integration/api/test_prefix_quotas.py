@@ -5,14 +5,13 @@ import base64
 import json
 import random
 import re
-import subprocess
 
 import pytest
 
-from harness import paths
 from harness.client import grpc, prefix_end, rpc
 from harness.cluster import add_member, outrun, wait_until
 from harness.console_api import add_reader, log_in, require_login, send
+from harness.doctor import wait_for_doctor
 from harness.versions import run_ctl
 
 ROOT = "--user=root:root"
@@ -83,10 +82,11 @@ def test_every_member_names_the_full_prefix_and_raises_no_alarm(start):
         f'mode="report-only",prefix="/trial/",rule="{trial["id"]}",scope="prefix"': 2,
     }
     wait_until("the metrics", lambda: read_metrics(node, "keyway_prefix_quota_used_ratio") == expected)
-    command = [paths.KEYWAYCTL, "--endpoints", node.endpoint, "doctor"]
-    findings = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False).stdout
-    assert "100 % of the storage quota of /t/" in findings
-    assert b"storage quota of /t/" in send(node.endpoint, "/v3/keyway/cluster/inspect", {}).body
+    wait_for_doctor(node, "100 % of the storage quota of /t/")
+    wait_until(
+        "the finding",
+        lambda: b"storage quota of /t/" in send(node.endpoint, "/v3/keyway/cluster/inspect", {}).body,
+    )
 
     run_quota(node, "remove", "/t/", "--each-child")
     run_quota(node, "remove", "/trial/")
@@ -212,10 +212,10 @@ def test_usage_matches_the_keys_after_lease_expiry_compaction_a_restart_and_a_sn
 
     write(first)
     check_usage(first)
-    lease = first.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=3)).ID
-    for pair in list(first.client.prefix(b"/t/"))[:5]:
-        assert find_refusal(first, pair.key, lease=lease) is None
-    wait_until("the lease expires", lambda: list_quotas(first)[0]["keys"] <= 15, interval=0.2)
+    puts = [{"request_put": {"key": pair.key, "lease": 7}} for pair in first.client.prefix(b"/t/")[:5]]
+    first.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=7, TTL=8))
+    first.client.KV.Txn(rpc.TxnRequest(success=puts))
+    wait_until("the lease expires", lambda: len(first.client.prefix(b"/t/")) <= 15)
     check_usage(first)
     write(first)
     first.client.KV.Compact(rpc.CompactionRequest(revision=first.client.revision(), physical=True))

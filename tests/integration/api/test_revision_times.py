@@ -25,10 +25,14 @@ def write_versions(node, values):
     return times
 
 
+def read_version(node, moment):
+    done = run_ctl(node, "get", "k", "--time", moment, "--print-value-only", code=None)
+    return done.returncode, done.stdout, done.stderr
+
+
 def check_versions(node, times):
     for value, moment in times.items():
-        done = run_ctl(node, "get", "k", "--time", moment, "--print-value-only")
-        assert (done.stdout, done.stderr) == (value + "\n", "")
+        assert read_version(node, moment) == (0, value + "\n", "")
 
 
 def test_times_are_exact_survive_a_crash_and_end_with_their_store(make_cluster):
@@ -62,8 +66,10 @@ def test_times_are_exact_survive_a_crash_and_end_with_their_store(make_cluster):
 
 def test_a_member_that_was_down_gets_the_times_from_its_peers(make_cluster):
     cluster = make_cluster(3)
-    leader, late = cluster.leader(), cluster.followers()[0]
+    late = cluster.followers()[0]
     late.stop()
-    times = write_versions(leader, "abc")
+    times = write_versions(cluster.leader(), "abc")
     late.start().wait_ready()
-    check_versions(late, times)
+    # A response leaves out the times of a peer that takes more than a second to report them.
+    exact = [(0, value + "\n", "") for value in times]
+    wait_until("the peers report", lambda: [read_version(late, each) for each in times.values()] == exact)

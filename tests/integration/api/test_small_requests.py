@@ -22,13 +22,18 @@ PUT = rpc.RequestOp(request_put=rpc.PutRequest(key=b"other"))
 
 
 @pytest.fixture
-def node(kind, make_cluster):
+def empty_node(kind, make_cluster):
     if kind == "etcd" or pki.is_on():
         pytest.skip("about Keyway's budgets, asked in plain text")
-    node = make_cluster(1, check="cheap", limits=["[cache]", 'bytes = "1MiB"']).one
+    # The node's time limit for a request grows with the election timeout.
+    return make_cluster(1, check="cheap", election_ms=30_000, limits=["[cache]", 'bytes = "1MiB"']).one
+
+
+@pytest.fixture
+def node(empty_node):
     for i in range(VALUES):
-        node.client.put(b"v%02d" % i, os.urandom(1 << 20))
-    return node
+        empty_node.client.put(b"v%02d" % i, os.urandom(1 << 20))
+    return empty_node
 
 
 def assert_peak_below(node, mib):
@@ -64,7 +69,7 @@ def differs(**keys):
     return rpc.Compare(**keys, result="NOT_EQUAL", target="VALUE", value=b"x")
 
 
-COMPARED = VALUES // paths.SLOWNESS  # A write has 7 s, under a sanitizer too.
+COMPARED = VALUES // paths.SLOWNESS
 ALL_DIFFER = [differs(key=b"v", range_end=b"v%02d" % COMPARED)]
 EACH_DIFFERS = [differs(key=b"v%02d" % i) for i in range(COMPARED)]
 OF_ALL_VALUES = {"range": rpc.TxnRequest(compare=ALL_DIFFER), "compares": rpc.TxnRequest(compare=EACH_DIFFERS)}
@@ -95,7 +100,8 @@ OF_FEW_PLACES = {
 def test_a_request_does_not_wait_for_all_that_another_client_has_sent(node, shape):
     """A lock took 35 s."""
     keys, count = 200_000 // paths.SLOWNESS, 1000
-    loadgen.run(node.endpoint, "--mode", "put", "-c", 4, "-m", 50, "--order", "sequential", "--prefix", "k", "--count", keys)
+    if shape == "late range":
+        loadgen.run(node.endpoint, "--mode", "put", "-c", 4, "-m", 50, "--order", "sequential", "--prefix", "k", "--count", keys)
     with grpc.insecure_channel(node.endpoint, [("grpc.use_local_subchannel_pool", 1)]) as greedy:
         call, request = greedy.unary_unary("/etcdserverpb.KV/Txn"), OF_FEW_PLACES[shape]
         flood = [call.future(request.SerializeToString()) for _ in range(count)]
@@ -117,7 +123,7 @@ def test_a_transaction_does_not_get_the_store_a_hundred_times(node):
     assert_peak_below(node, 900)
 
 
-def test_a_transaction_does_not_get_what_is_in_memory_a_hundred_times(node, make_cluster, label):
+def test_a_transaction_does_not_get_what_is_in_memory_a_hundred_times(empty_node, make_cluster, label):
     """It ended within one slice, and only between slices was its reply looked at."""
     client = make_cluster(1, name=f"{label}-cached", check="cheap").one.client
     for i in range(3):
@@ -156,20 +162,22 @@ def test_a_long_answer_is_not_copied_into_json(node):
     assert len(stored) == VALUES and returned == [stored] * 2
 
 
-def test_deeply_nested_json_is_refused(node):
+def test_deeply_nested_json_is_refused(empty_node):
+    node = empty_node
     assert "repeated message field success" in refusal_by_json(node, '{"success":' + "[" * 100 + "]" * 100 + "}")
     assert "invalid JSON at byte 2" in refusal_by_json(node, """{'"':1,"x":""" + "[" * 100 + "]" * 100 + "}")
     assert "more than 10000 levels" in refusal_by_json(node, '{"x":' + "[" * 10000 + "]" * 10000 + "}")
 
 
-def test_listings_of_leases_that_are_given_up_do_not_end_the_node(node):
+def test_listings_of_leases_that_are_given_up_do_not_end_the_node(empty_node):
     """They were taken out of the lease table on another thread, which ThreadSanitizer sees."""
+    node = empty_node
     loadgen.run(node.endpoint, "--mode", "grant", "-c", 4, "-m", 20, "--count", 100_000 // paths.SLOWNESS)
     leases, call = node.client.Lease, node.client.channel.unary_unary("/etcdserverpb.Lease/LeaseLeases")
 
     for _ in range(20):
         lists = [call.future(b"") for _ in range(8)]
-        leases.LeaseGrant(rpc.LeaseGrantRequest(TTL=100))
+        leases.LeaseGrant(rpc.LeaseGrantRequest(TTL=3600))
         for one in lists:
             one.cancel()
 

@@ -51,7 +51,7 @@ def metrics(node):
 def test_watch_of_many_megabytes_reaches_a_client_with_grpcs_default_limit(make_cluster, kind, channel, past):
     if kind == "etcd":
         pytest.skip("etcd answers with up to 1,000 old revisions at once, whatever their size")
-    node = make_cluster(1, start=False).one
+    node = make_cluster(1, start=False, election_ms=30_000).one  # The stalled puts must not time out.
     stall, _ = node.flush_switches()
     node.start().wait_ready()
     first = node.client.revision() + 1

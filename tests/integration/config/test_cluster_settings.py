@@ -39,12 +39,6 @@ def wait_for_value(cluster, name, value, source):
     wait_until(f"{name} is {value}", lambda: read_values(cluster.one, name) == expected)
 
 
-def list_findings(node):
-    """Returns doctor's output. It may also have findings about this machine's disk."""
-    command = [paths.KEYWAYCTL, "--endpoints", node.endpoint, "doctor"]
-    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False).stdout
-
-
 def append_to_file(node, *lines):
     node.config_path.write_text(node.config() + "\n".join(lines) + "\n")
 
@@ -78,7 +72,8 @@ def test_one_command_raises_a_full_quota_and_a_later_member_has_it(start):
     late = add_member(cluster, "d").start()
     wait_for_value(cluster, QUOTA, "8GiB", "cluster")
     assert late.client.status().dbSizeQuota == 8 << 30
-    assert "limits.quota_bytes, 8GiB, cluster, all\n" in ctl(late, "settings", "list", "-w", "simple")
+    row = "limits.quota_bytes, 8GiB, cluster, all\n"
+    wait_until("all members report", lambda: row in ctl(late, "settings", "list", "-w", "simple"))
     assert ctl(node, "alarm", "list") == ""
 
 
@@ -163,7 +158,7 @@ def test_settings_survive_restarts_and_restores_and_can_be_ignored(start, make_c
     node.wrapper = ["env", "KEYWAY_IGNORE_CLUSTER_SETTINGS=true"]
     node.start().wait_ready()
     assert node.client.status().dbSizeQuota == 0
-    assert "a ignores the cluster's settings" in list_findings(node)
+    wait_for_doctor(node, "a ignores the cluster's settings")
     listed = ctl(node, "settings", "list", "-w", "simple")
     assert "limits.quota_bytes, 8GiB, cluster, none\nlimits.quota_bytes, 0, flag, all\n" in listed
     ctl(node, "settings", "reset", QUOTA)
@@ -192,14 +187,20 @@ def test_reload_reports_each_member_and_both_commands_work_without_a_leader(star
     assert b.endpoint in error
     assert "quota_bytes" in error
     assert ctl(c, "reload") == f"Reloaded {c.endpoint}. No option changed.\n"
-    values = read_values(c, "limits.txn_ops_max")
-    assert values == {"a": ("7", "file"), "b": ("128", "default"), "c": ("128", "default")}
+    values = {"a": ("7", "file"), "b": ("128", "default"), "c": ("128", "default")}
+    wait_until("all members report", lambda: read_values(c, "limits.txn_ops_max") == values)
 
-    inspected = send(c.endpoint, "/v3/keyway/cluster/inspect", {}).json["findings"]
-    for text in (list_findings(c), "\n".join(f"{each['member']} {each['finding']}" for each in inspected)):
-        assert "a has changed options that wait for a restart: cache.bytes" in text
-        assert "b failed to reload its configuration file" in text
-        assert "cluster has members that differ in limits.txn_ops_max" in text
+    def inspect():
+        findings = send(c.endpoint, "/v3/keyway/cluster/inspect", {}).json["findings"]
+        return "\n".join(f"{each['member']} {each['finding']}" for each in findings)
+
+    for finding in (
+        "a has changed options that wait for a restart: cache.bytes",
+        "b failed to reload its configuration file",
+        "cluster has members that differ in limits.txn_ops_max",
+    ):
+        wait_for_doctor(c, finding)
+        wait_until(finding, lambda finding=finding: finding in inspect())
 
     b.kill()
     c.kill()

@@ -58,11 +58,13 @@ def test_every_change_of_the_audit_filter_is_recorded(make_cluster):
         return [line for line in lines if line["kind"] == kind]
 
     node.client.put(b"before", b"1")
+    wait_until("the first write is recorded", lambda: find("put"))
     node.config_path.write_text(node.config().replace('log = ["writes"]', "log = []"))
     node.signal(signal.SIGHUP)
     wait_until("the reload is recorded", lambda: find("audit_filter_changed"))
     node.client.put(b"unlogged", b"1")
     assert "wirtes" in set_setting(node, "audit-file.log", '["wirtes"]', code=1)
+    wait_until("the refusal is recorded", lambda: find("setting_set"))
     set_setting(node, "audit-file.log", '["writes", "reads"]')
     wait_until("the setting is applied", lambda: len(find("audit_filter_changed")) == 2)
     node.client.put(b"after", b"1")

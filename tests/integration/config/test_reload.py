@@ -56,7 +56,7 @@ def test_live_options_apply_and_other_changes_wait_until_they_are_reverted(node)
     assert "setting_in_force" in log
     assert list_pending(node) == ["cluster.token", "cache.bytes"]
     assert node.client.status().dbSizeQuota == 8 << 30
-    assert node.metric("etcd_server_quota_backend_bytes") == 8 << 30
+    wait_until("the metric", lambda: node.metric("etcd_server_quota_backend_bytes") == 8 << 30)
     node.client.put(b"large", bytes(2500 << 10))
 
     log = reload(node, node.config())
@@ -157,7 +157,7 @@ def test_a_node_of_the_etcd_launcher_says_what_a_reload_does_not_read(make_clust
     assert "cluster_settings_ignored" in node.log()
     node.signal(signal.SIGHUP)
     wait_for_log(node, "config_reloaded")
-    assert "--config-file need a restart" in node.log()
+    wait_for_log(node, "--config-file need a restart")
     assert "restart_required" not in node.log()
     assert read_values(node, "node.log_level") == {"a": ("info", "default")}
 

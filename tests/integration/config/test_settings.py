@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from harness import paths
-from harness.cluster import wait_until
+from harness.cluster import free_port, wait_until
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
 
@@ -88,11 +88,12 @@ def test_a_node_that_was_alone_does_not_serve_as_one_of_three(make_cluster):
 def test_peer_url_that_only_the_configuration_has(make_cluster):
     node = make_cluster(1).one
     node.stop()
-    node.peer_port += 1
+    node.peer_port = free_port()
 
     node.start().wait_ready()
 
-    assert "peer_urls_differ" in node.log() and "keywayctl member update" in node.log()
+    node.wait_for_log("peer_urls_differ")
+    assert "keywayctl member update" in node.log()
 
 
 def test_a_check_by_root_finds_what_the_service_cannot_read(make_cluster):

@@ -29,7 +29,8 @@ def test_a_restarted_member_does_not_use_a_revoked_rule(make_cluster, key, tmp_p
         lines = [*node.auth_section(), *static_section(tmp_path, key, group_roles=["dev=a"])]
         node.auth_section = lambda lines=lines: lines
     cluster.start()
-    leader, (stale, other) = cluster.leader(), cluster.followers()
+    leader = cluster.leader()
+    stale, other = (node for node in cluster if node is not leader)
     enable_auth(leader)
     token = key.issue(STATIC)
     wait_until("the token works", lambda: put(stale, token) == "OK")

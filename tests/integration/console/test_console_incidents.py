@@ -1,8 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Handles incidents in headless Chromium: a runaway client, a deleted prefix, and the state of backups and sites."""
 
+import concurrent.futures
+import contextlib
 import datetime
 import re
+import threading
 
 import pytest
 
@@ -67,12 +70,29 @@ def list_limits(node):
     return send(node.endpoint, "/v3/keyway/limits/list", {}).json.get("limits", [])
 
 
+@contextlib.contextmanager
+def keep_writing(node, key):
+    """The ranking of clients covers only the last few seconds."""
+    done = threading.Event()
+
+    def write():
+        while not done.wait(0.02):
+            node.client.put(key, b"v")
+
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        writer = pool.submit(write)
+        try:
+            yield
+        finally:
+            done.set()
+    writer.result()
+
+
 def test_a_heavy_prefix_is_found_limited_and_released(page, node):
     prefix = "/noisy/<b>\\/"
     page.goto(format_url(node, "clients"))
-    for number in range(300):
-        node.client.put(f"{prefix}{number}".encode(), b"v")
-    click(page, "Limit: /noisy/<b>\\\\/")
+    with keep_writing(node, f"{prefix}key".encode()):
+        click(page, "Limit: /noisy/<b>\\\\/")
     dialog = page.get_by_role("dialog")
     dialog.get_by_label("Requests per second").fill("50")
     dialog.get_by_label("Bytes per second").fill("lots")

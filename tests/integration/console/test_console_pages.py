@@ -89,6 +89,14 @@ def find_editor(page):
     return page.get_by_role("textbox", name="Value", exact=True)
 
 
+def wait_for_leader_row(page, cluster):
+    """The leader may change at any time."""
+    wait_until(
+        "the page shows the leader",
+        lambda: "Leader" in find_row(page, cluster.leader().client_url).text_content(),
+    )
+
+
 def control(node, *words):
     command = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", *words]
     return subprocess.run(command, check=True, capture_output=True, text=True).stdout
@@ -392,11 +400,12 @@ def test_the_theme_is_remembered_and_narrow_pages_do_not_scroll_sideways(page, n
 
 
 def test_the_cluster_page_shows_members_charts_alarms_and_plugins(page, cluster, node):
-    put_all(node.client, [(f"/slow/{number}", b"x" * 8000) for number in range(100)])
     page.goto(format_url(node, "cluster"))
-    expect(find_row(page, cluster.leader().client_url)).to_contain_text("Leader")
-    expect(page.get_by_text("tolerates 1 failure")).to_be_visible()
+    wait_for_leader_row(page, cluster)
+    # A member keeps 32 slow requests, so this one must follow those that load the page.
+    put_all(node.client, [(f"/slow/{number}", b"x" * 8000) for number in range(100)])
     expect(find_row(page, "/slow/0").first).to_contain_text("raft")
+    expect(page.get_by_text("tolerates 1 failure")).to_be_visible()
 
     alarm = rpc.AlarmRequest(action="ACTIVATE", memberID=cluster.member_id(node), alarm="NOSPACE")
     node.client.Maintenance.Alarm(alarm)
@@ -548,8 +557,11 @@ def test_a_user_who_may_read_one_prefix_sees_nothing_else(page, node, users):
 
     click(page, "Live changes", "link")
     expect(page.get_by_text("Live", exact=True)).to_be_visible()
-    for key in ("/flags/dark-mode", "/config/motd"):
-        control(node, "--user=root:root-password", "put", key, "Deployments are frozen until Friday.")
+    for key, value in {
+        "/flags/dark-mode": "Friday",
+        "/config/motd": "Deployments are frozen until Friday.",
+    }.items():
+        control(node, "--user=root:root-password", "put", key, value)
     expect(page.locator("tbody tr")).to_have_text([re.compile("/config/motd")])
 
     for view, parameters, text in [
@@ -596,7 +608,7 @@ def test_a_token_logs_in_and_an_edit_survives_its_end(page, node, users):
 
 def test_open_pages_survive_the_loss_of_the_leader_and_of_their_own_member(page, cluster):
     leader = cluster.leader()
-    serving, other = cluster.followers()
+    serving, other = (node for node in cluster if node is not leader)
     serving.client.put(b"/failover", b"before")
     page.goto(format_url(serving, key="/failover"))
     expect(find_value(page)).to_have_text("before")
@@ -606,7 +618,7 @@ def test_open_pages_survive_the_loss_of_the_leader_and_of_their_own_member(page,
         expect(find_value(page)).to_have_text("after")
         click(page, "Cluster", "link")
         expect(find_row(page, leader.client_url)).to_contain_text("Unreachable")
-        expect(find_row(page, cluster.leader().client_url)).to_contain_text("Leader")
+        wait_for_leader_row(page, cluster)
         expect(page.get_by_label("Alarms and findings")).to_contain_text(
             f"Member {leader.name} does not answer"
         )

@@ -92,7 +92,7 @@ def flood_until_recorded(node):
         users = send(node.endpoint, "/v3/keyway/top", {"since_ms": -3_600_000}, root).json.get("users", [])
         return users and users[0].get("name") == b64(FLOODER.encode())
 
-    wait_until("the flood is recorded", is_recorded, interval=0.1)
+    wait_until("the flood is recorded", is_recorded, interval=0.5)
 
 
 def edit_responses(page, path, edit):
@@ -105,24 +105,24 @@ def edit_responses(page, path, edit):
 
 
 def test_a_page_opened_afterwards_shows_the_killed_leader_and_the_flooding_client(page, cluster):
-    serving = next(node for node in cluster if node is not find_leader(cluster))
-    flood_until_recorded(serving)
     leader = find_leader(cluster)
+    serving = next(node for node in cluster if node is not leader)
     killed_ms = time.time() * 1000
     leader.kill()
     find_leader(cluster)
     leader.close_client()
     leader.start()
     authorize(leader, "root")
+    flood_until_recorded(serving)
 
     open_as_root(page, serving, "cluster")
     events = page.get_by_role("list", name="Events").get_by_role("listitem")
-    crash = events.filter(has_text=re.compile(f"{leader.name}: started .* without a clean shutdown"))
+    crash = events.filter(has_text=re.compile(f"{leader.name}: started .* without a clean shutdown")).first
     loss = events.filter(has_text=f"lost the leader, member {leader.name}").first
     expect(crash).to_be_visible()
     lost_ms = loss.locator("time").evaluate("time => Date.parse(time.dateTime)")
     assert killed_ms <= lost_ms <= time.time() * 1000
-    expect(find_card(page, "Requests").locator(".mark.warn")).to_be_attached()
+    expect(find_card(page, "Requests").locator(".mark.warn").first).to_be_attached()
     clients = find_card(page, "Top clients")
     expect(clients.locator("tbody tr").first).to_contain_text(f"user {FLOODER}")
     expect(clients).to_contain_text("prefix /jobs/queue/")

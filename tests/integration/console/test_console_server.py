@@ -292,7 +292,14 @@ def test_inspection_follows_the_callers_rights_and_needs_no_leader(make_cluster,
 
     def inspect_all(headers):
         found = call("cluster/inspect", headers)
-        return all("error" not in member for member in found["members"]) and found
+        roles = sorted(member.get("role", "") for member in found["members"] if "error" not in member)
+        return roles == ["follower", "follower", "leader"] and found
+
+    found = call("cluster/inspect", root)  # Later slow requests would displace the write.
+    own = next(member for member in found["members"] if member["member"]["name"] == node.name)
+    assert own["figures"]["requests_total"] == sum(own["request_seconds"]["counts"]) > 0
+    slow = next(slow for slow in own["slow_requests"] if slow["kind"] == "txn")
+    assert (slow["key"], slow["user"], slow["took_ms"] >= 1) == (b64(b"k"), b64(b"root"), True)
 
     assert {**call("whoami"), "header": None} == {"auth_enabled": True, "header": None}
     assert call("whoami", root)["is_admin"]
@@ -305,28 +312,26 @@ def test_inspection_follows_the_callers_rights_and_needs_no_leader(make_cluster,
         call(path, {"Authorization": "Bearer forged"}, status=401)
 
     found = wait_until("all reports", lambda: inspect_all(root))
-    assert sorted(member["role"] for member in found["members"]) == ["follower", "follower", "leader"]
     for member in found["members"]:
         assert int(member["status"]["dbSize"]) > 0
         assert sum(member["fsync_seconds"]["counts"]) > 0
         assert re.fullmatch(r"\d+\.\d+\.\d+", member["version"])
         assert "console" in [plugin["id"] for plugin in member["plugins"]]
     assert "hidden" not in json.dumps(found)
-    own = next(member for member in found["members"] if member["member"]["name"] == node.name)
-    assert own["figures"]["requests_total"] == sum(own["request_seconds"]["counts"]) > 0
-    slow = next(slow for slow in own["slow_requests"] if slow["kind"] == "txn")
-    assert (slow["key"], slow["user"], slow["took_ms"] >= 1) == (b64(b"k"), b64(b"root"), True)
     for member in wait_until("all reports", lambda: inspect_all(alice))["members"]:
         assert "keys" not in member["figures"]
         assert not any("key" in slow or "user" in slow for slow in member.get("slow_requests", []))
 
     for other in list(cluster)[1:]:
         other.kill()
-    # A member's report is older than the rest of the response, so only the next response is sure to agree.
-    wait_until("no leader", lambda: "leader" not in call("cluster/inspect", alice))
-    found = call("cluster/inspect", alice)
+
+    def inspect_without_leader():
+        found = call("cluster/inspect", alice)
+        findings = [finding["finding"] for finding in found.get("findings", [])]
+        return "leader" not in found and "has no leader: 1 of 3 voters answer" in findings and found
+
+    found = wait_until("no leader", inspect_without_leader)
     assert sorted("error" in member for member in found["members"]) == [False, True, True]
-    assert "has no leader: 1 of 3 voters answer" in [finding["finding"] for finding in found["findings"]]
     assert call("whoami", alice)["user"] == "alice"
 
 

@@ -97,10 +97,23 @@ def log_in(page, node):
     click(page, BUTTON)
 
 
+def shorten_renewals(provider):
+    """The page renews a token every two seconds, but the member accepts each for almost a minute."""
+    provider.lifetime_s, provider.clock_ahead_s = 3, 50
+
+
 def expect_renewals(page, provider):
     """The page must keep working with renewed tokens."""
     expect(page.locator(".code")).to_have_text("hello")
-    wait_until("two renewals", lambda: len(provider.list_requests("/token")) >= 3)
+    tokens = set()
+
+    def has_third_token(request):
+        if "/ui/api/" in request.url and "authorization" in request.headers:
+            tokens.add(request.headers["authorization"])
+        return len(tokens) == 3
+
+    page.wait_for_event("request", has_third_token)
+    assert len(provider.list_requests("/token")) >= 3
     page.get_by_role("link", name="Users and roles").click()
     expect(page.get_by_role("main")).to_contain_text("/dev/")
 
@@ -121,7 +134,7 @@ def read(node, token):
 def test_google_logs_in_and_renews_through_the_member(page, serve, google, google_options, tmp_path):
     # Google's token endpoint has another origin too.
     google.discovery["token_endpoint"] = f"http://localhost:{google.port}/token"
-    google.lifetime_s = 6
+    shorten_renewals(google)
     node = serve(google, **google_options, sso_extra_scopes=["offline_access"])
 
     log_in(page, node)
@@ -160,7 +173,7 @@ def test_okta_gets_the_groups_from_user_info_and_logs_out(page, serve, imitate):
 @pytest.mark.slow
 def test_keycloak_logs_in_and_renews_with_the_access_token(page, serve, imitate):
     keycloak = imitate(providers.Keycloak)
-    keycloak.lifetime_s = 6
+    shorten_renewals(keycloak)
     log_in(page, serve(keycloak, **KEYCLOAK_RULES, required_claims=["azp=keyway"], sso_token="access"))
     expect_renewals(page, keycloak)
 
