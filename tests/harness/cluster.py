@@ -91,6 +91,11 @@ def wait_until(what, condition, timeout=WAIT_S, interval=None):
     raise TimeoutError(f"{what}: not within {timeout} s (last error: {last_error})")
 
 
+def choose_deadline(stopwatch, seconds):
+    """Returns a promised duration in the timed run, and otherwise a deadline that only detects a hang."""
+    return seconds if stopwatch.is_timed else WAIT_S
+
+
 class Node:
     """One server process and its data directory."""
 
@@ -581,9 +586,13 @@ class Cluster:
 
         wait_until(f"{node.name} leads", leads)
 
-    def followers(self):
+    def leader_first(self):
+        """Returns each running member once, even if an election is under way."""
         leader = self.leader()
-        return [node for node in self if node is not leader and node.alive()]
+        return [leader, *(node for node in self if node is not leader and node.alive())]
+
+    def followers(self):
+        return self.leader_first()[1:]
 
     def member_id(self, node):
         return node.client.status().header.member_id

@@ -2,6 +2,7 @@
 """Runs keyway-loadgen and reads its JSON and its log of acknowledged writes."""
 
 import json
+import signal
 import subprocess
 
 from harness import paths, pki
@@ -36,8 +37,14 @@ class Load:
         return report
 
     def stop(self):
+        wait_until("the load has started", lambda: self.process.poll() is not None or self._handles_sigterm())
         self.process.terminate()
-        return self.wait(30)
+        return self.wait(90)
+
+    def _handles_sigterm(self):
+        with open(f"/proc/{self.process.pid}/status") as lines:
+            masks = [int(line.split()[1], 16) for line in lines if line.startswith(("SigCgt:", "SigBlk:"))]
+        return any(mask >> (signal.SIGTERM - 1) & 1 for mask in masks)
 
     def acknowledged(self):
         """key number -> revision, after the end of the load."""
@@ -117,10 +124,10 @@ def kill_under_load(node):
         load = Load(
             node.endpoint,
             *["--mode", "put", "--order", "sequential", "--prefix", prefix, "-c", "4", "-m", "8"],
-            *["--value-size", "200", "--tolerate-errors", "--duration", "60"],
+            *["--value-size", "200", "--tolerate-errors", "--duration", "600"],
             ack_log=paths.WORK / "acks-one.log",
         )
-        wait_until("the load is under way", lambda: node.client.revision() > before + 500)
+        wait_until("the load is under way", lambda: node.client.revision() > before + 500, interval=0.01)
 
         node.kill()
         report = load.stop()

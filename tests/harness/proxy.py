@@ -115,6 +115,7 @@ class SlowProxy:
             except OSError:
                 source.close()
                 continue
+            target.settimeout(None)
             for pair in ((source, target), (target, source)):
                 under_way = queue.SimpleQueue()
                 threading.Thread(target=self._receive, args=(pair[0], under_way), daemon=True).start()

@@ -13,9 +13,10 @@ import pytest
 
 from harness import loadgen, paths
 from harness.client import grpc, rpc
-from harness.cluster import add_member, free_port, outrun, wait_until
+from harness.cluster import add_member, choose_deadline, free_port, outrun, wait_until
 from harness.loadgen import Writers, under_way, verify
 from harness.proxy import CuttingProxy, SlowProxy
+from harness.stalls import StallMeter
 
 # etcd 3.7 needs 1.3 s (median) to 1.8 s; the suite can be run against it.
 FAILOVER_MS_MAX = {"keyway": 500 * paths.SLOWNESS, "etcd": 4000}
@@ -24,7 +25,7 @@ FAILOVER_MS_MAX = {"keyway": 500 * paths.SLOWNESS, "etcd": 4000}
 def promote(cluster, node, via):
     """Promotes a learner as soon as it has caught up."""
     request = rpc.MemberPromoteRequest(ID=node.member_id)
-    wait_until(f"{node.name} is promoted", lambda: via.client.Cluster.MemberPromote(request), 30, 0.1)
+    wait_until(f"{node.name} is promoted", lambda: via.client.Cluster.MemberPromote(request))
     node.wait_ready()
 
 
@@ -33,11 +34,20 @@ def member_count(node):
 
 
 def check_all(cluster, prefix, acknowledged):
-    cluster.hashes_agree(60)
+    cluster.hashes_agree()
     for node in cluster:
         if node.alive():
             wait_until(f"{node.name} serves reads", node.client.revision)
             verify(node.client.prefix(prefix), acknowledged)
+
+
+def write_bulk(node):
+    """Writes 40 MB, so that a snapshot has many chunks."""
+    loadgen.run(
+        node.endpoint,
+        *["--order", "sequential", "--prefix", "bulk/", "-c", "4", "-m", "8"],
+        *["--value-size", "8192", "--count", "5000"],
+    )
 
 
 def test_member_behind_the_log_catches_up_by_snapshot_under_load(make_cluster, kind):
@@ -47,18 +57,14 @@ def test_member_behind_the_log_catches_up_by_snapshot_under_load(make_cluster, k
     away = cluster.followers()[0]
     others = [node for node in cluster if node is not away]
     away.kill()
-    loadgen.run(
-        others[0].endpoint,
-        *["--order", "sequential", "--prefix", "bulk/", "-c", "10", "-m", "10"],
-        *["--value-size", "1024", "--count", "40000"],
-    )
+    write_bulk(others[0])
     if kind == "keyway":
         outrun(*others)
 
     writers = Writers(others, "snap")
     under_way(others[0])
     log_size = len(away.log())
-    away.start().wait_ready(60)
+    away.start().wait_ready()
     under_way(others[0])
     acknowledged = writers.stop()
 
@@ -71,24 +77,15 @@ def test_snapshot_goes_on_after_lost_connections(make_cluster, kind):
     """Connections to the receiver break in the middle of the transfer; it does not start anew."""
     if kind == "etcd":
         pytest.skip("etcd starts anew")
-    cluster = make_cluster(
-        3, start=False, snapshot_entries=50, log_options=['segment_bytes = "4MiB"']
-    )
-    away = cluster.nodes["c"]
+    # A new leader would rightly start a new transfer, so there is only one voter.
+    cluster = make_cluster(1, snapshot_entries=50, log_options=['segment_bytes = "4MiB"'])
+    write_bulk(cluster.one)
+    outrun(cluster.one)
+    away = add_member(cluster, "b")
     away.peer_listen_port = free_port()
-    others = [node for node in cluster if node is not away]
-    for node in others:
-        node.start()
-    for node in others:
-        node.wait_ready()
-    loadgen.run(
-        others[0].endpoint,
-        *["--order", "sequential", "--prefix", "bulk/", "-c", "10", "-m", "10"],
-        *["--value-size", "1024", "--count", "40000"],
-    )
-    outrun(*others)
     proxy = CuttingProxy(away, cut_after=6 << 20, cuts=3)
-    away.start().wait_ready(60)
+    away.start().wait_serving()
+    promote(cluster, away, cluster.one)
     proxy.close()
     assert proxy.cut_count == 3
     assert away.log().count("snapshot_install_started") == 1, "the transfer started anew"
@@ -96,12 +93,13 @@ def test_snapshot_goes_on_after_lost_connections(make_cluster, kind):
     cluster.hashes_agree()
 
 
-def test_writes_through_a_follower_survive_lost_connections(make_cluster, kind):
+def test_writes_through_a_follower_survive_lost_connections(make_cluster, kind, stopwatch):
     """Frames to the leader are lost again and again; no write fails, and none is applied twice."""
     if kind == "etcd":
         pytest.skip("etcd's clients see a timeout")
     # A follower that needs more than one election timeout to reconnect is cut off, and rightly refuses writes.
-    cluster = make_cluster(3, start=False, election_ms=4000)
+    # Only the timed run can therefore use the default timers.
+    cluster = make_cluster(3, start=False, election_ms=1000 if stopwatch.is_timed else 4000)
     for node in cluster:
         node.peer_listen_port = free_port()
     permits = threading.Semaphore(0)
@@ -109,13 +107,13 @@ def test_writes_through_a_follower_survive_lost_connections(make_cluster, kind):
     cluster.start()
     follower = cluster.followers()[0]
     # A cut may start an election, and a split vote takes up to two election timeouts. The node gives up after 13 s.
-    timeout_s = 12.5
+    timeout_s = 5 if stopwatch.is_timed else 12.5
     writers = Writers([follower], "lossy", timeout_ms=int(1000 * timeout_s))
     # The writes that pile up after a cut would get each new connection cut at once, while the delay of the redial
     # doubles. That would be a partition, so the cluster recovers after every second cut.
     for total in range(2, 21, 2):
         permits.release(2)
-        wait_until("connections broke", lambda total=total: sum(p.cut_count for p in proxies) == total, 60)
+        wait_until("connections broke", lambda total=total: sum(p.cut_count for p in proxies) == total)
         follower.client.put(b"recovered", b"", timeout=timeout_s)
     acknowledged = writers.stop()
     assert [report["error_texts"] for report in writers.reports.values()] == [{}]
@@ -132,19 +130,29 @@ def test_leader_whose_disk_hangs_hands_over(make_cluster, kind):
     for node in cluster:
         node.flush_switches()
     cluster.start()
-    slow = cluster.leader()
     writers = Writers(list(cluster), "hang")
-    under_way(slow)
-    (slow.directory / "stall").touch()
-    wait_until("another leader", lambda: cluster.leader() is not slow)
-    assert "disk_stalls" in slow.log()
+    under_way(cluster.one)
+    slow = cluster.leader()
+
+    def has_handed_over():
+        nonlocal slow
+        leader = cluster.leader()
+        if (slow.directory / "stall").exists() and "disk_stalls" in slow.log():
+            return leader is not slow
+        if leader is not slow:  # The fault follows an election that had another cause.
+            (slow.directory / "stall").unlink(missing_ok=True)
+            slow = leader
+        (slow.directory / "stall").touch()
+        return False
+
+    wait_until("the leader with the stalled disk hands over", has_handed_over)
     under_way(next(node for node in cluster if node is not slow))
     (slow.directory / "stall").unlink()
     acknowledged = writers.stop()
     check_all(cluster, b"hang/", acknowledged)
 
 
-def test_slow_disks_everywhere_still_write_and_elect(make_cluster, kind):
+def test_slow_disks_everywhere_still_write_and_elect(make_cluster, kind, stopwatch):
     """Each flush takes longer than the election time-out."""
     if kind == "etcd":
         pytest.skip("the disk is a preloaded library of Keyway's tests")
@@ -156,13 +164,21 @@ def test_slow_disks_everywhere_still_write_and_elect(make_cluster, kind):
     for node in cluster:
         (node.directory / "stall").write_text("1200")
 
-    for number in range(6):
-        cluster.one.client.put(b"slow", b"%d" % number, timeout=7)
-    assert cluster.leader() is leader, "a slow leader handed over to a slow one"
+    with StallMeter(cluster) as meter:
+        for number in range(6):
+            try:
+                cluster.one.client.put(b"slow", b"%d" % number, timeout=7)
+            except grpc.RpcError:  # The node's limit of 7 s leaves no time for an election on these disks.
+                if stopwatch.is_timed or not meter.has_seen_stall():
+                    raise
+    assert "disk_stalls" not in leader.log() or meter.has_seen_stall(), "a slow leader handed over to a slow one"
+    stopwatch.check(cluster.leader() is leader, "the leader has changed")
 
+    leader = cluster.leader()
     leader.kill()
     other = next(node for node in cluster if node is not leader)
-    wait_until("another leader writes", lambda: other.client.put(b"slow", b"after", timeout=7), 20)
+    deadline_s = choose_deadline(stopwatch, 20)
+    wait_until("another leader writes", lambda: other.client.put(b"slow", b"after", timeout=7), deadline_s)
     for node in cluster:
         (node.directory / "stall").unlink()
 
@@ -185,7 +201,7 @@ def test_emptied_voter_is_refused_under_its_old_id(make_cluster, kind):
             said = emptied.log()[log_size:].lower()
             return re.search(r"replace|member add", said) and re.search(r"learner|member", said)
 
-        wait_until("a message that says how to replace the member", refused, 20)
+        wait_until("a message that says how to replace the member", refused)
         with pytest.raises(grpc.RpcError):
             emptied.client.get(b"\0", timeout=1)
         emptied.kill()
@@ -215,14 +231,14 @@ def test_member_with_an_older_copy_of_its_data_is_refused(make_cluster, kind):
     shutil.copytree(follower.data_dir, copy)
     follower.start().wait_ready()
     for i in range(100):
-        cluster.leader().client.put(b"k%d" % i, b"v")
+        follower.client.put(b"k%d" % i, b"v")
     follower.kill()
     shutil.rmtree(follower.data_dir)
     copy.rename(follower.data_dir)
     log_size = len(follower.log())
 
     follower.start()
-    wait_until("it ends", lambda: not follower.alive(), 20)
+    wait_until("it ends", lambda: not follower.alive())
     assert "its data directory is an older copy" in follower.log()[log_size:]
     assert "member remove" in follower.log()[log_size:]
     # Also if nobody remembers any more what it had acknowledged.
@@ -231,7 +247,7 @@ def test_member_with_an_older_copy_of_its_data_is_refused(make_cluster, kind):
             node.stop()
             node.start()
     follower.start()
-    wait_until("it does not start", lambda: not follower.alive(), 20)
+    wait_until("it does not start", lambda: not follower.alive())
     assert "has fenced itself" in follower.log()[log_size:]
 
 
@@ -298,13 +314,13 @@ def test_removed_leader_hands_over(make_cluster):
     assert member_count(others[0]) == 2
 
 
-def test_last_of_two_serves_after_the_leader_was_removed(make_cluster, kind):
+def test_last_of_two_serves_after_the_leader_was_removed(make_cluster, kind, stopwatch):
     """It is killed when the removal is committed and only the leader knows that."""
     if kind == "etcd":
         pytest.skip("etcd has no leader any more then")
     delay = 0.15
     # The removal times out after 5 s and two election timeouts. A restart behind the proxies must fit into that.
-    cluster = make_cluster(2, start=False, election_ms=4000)
+    cluster = make_cluster(2, start=False, election_ms=1000 if stopwatch.is_timed else 4000)
     for node in cluster:
         node.peer_listen_port = free_port()
     proxies = [SlowProxy(node, delay) for node in cluster]
@@ -313,16 +329,17 @@ def test_last_of_two_serves_after_the_leader_was_removed(make_cluster, kind):
     last = next(node for node in cluster if node is not leader)
     request = rpc.MemberRemoveRequest(ID=cluster.member_id(leader))
 
+    deadline_s = choose_deadline(stopwatch, 15)
     pool = ThreadPoolExecutor(1)
-    removal = pool.submit(leader.client.Cluster.MemberRemove, request, timeout=20)
-    time.sleep(2.5 * delay)  # There and back, and not there again.
+    removal = pool.submit(leader.client.Cluster.MemberRemove, request)
+    wait_until("the commit", lambda: " member_removed " in leader.log(), interval=0.01)
     last.kill()
     last.start()
 
-    wait_until("the last one writes", lambda: last.client.put(b"k", b"v", timeout=1))
+    wait_until("the last one writes", lambda: last.client.put(b"k", b"v", timeout=1), deadline_s)
     assert member_count(last) == 1
     removal.result()  # Now the removed one may go.
-    wait_until("the removed leader ends", lambda: not leader.alive())
+    wait_until("the removed leader ends", lambda: not leader.alive(), deadline_s)
     for proxy in proxies:
         proxy.close()
 
@@ -338,12 +355,13 @@ def test_a_learner_is_added_while_a_voter_is_down_and_a_voter_is_not(make_cluste
             add_and_remove(up, learner)
         return "unhealthy cluster" in refused.value.details()
 
-    wait_until("all are connected for some time", lambda: add_and_remove(up), 30, 0.2)
-    leader, lost = cluster.leader(), f"peer_lost peer={cluster.member_id(down):x} caller=core"
-    logged = len(leader.log())
+    wait_until("all are connected for some time", lambda: add_and_remove(up), interval=0.2)
+    lost = f"peer_lost peer={cluster.member_id(down):x} caller=core"
+    logged = {node: len(node.log()) for node in cluster if node is not down}
     down.kill()
     if kind != "etcd":  # A voter that is added before leaves no majority.
-        wait_until("the leader knows", lambda: lost in leader.log()[logged:])
+        for node, size in logged.items():
+            node.wait_for_log(lost, size)
     wait_until("the refusal", refusal, interval=0.2)
 
     if kind == "etcd":
@@ -361,7 +379,8 @@ def add_and_remove(via, learner=False):
     return via.client.Cluster.MemberRemove(rpc.MemberRemoveRequest(ID=added.member.ID))
 
 
-def test_cluster_shrinks_to_one_by_its_leaders(make_cluster):
+def test_cluster_shrinks_to_one_by_its_leaders(make_cluster, stopwatch):
+    deadline_s = choose_deadline(stopwatch, 5)
     cluster = make_cluster(3)
     first = cluster.one
     writers = Writers([first], "shrink")
@@ -376,8 +395,8 @@ def test_cluster_shrinks_to_one_by_its_leaders(make_cluster):
             first = rest[0]
             writers = Writers([first], f"shrink/{left}")
         # Asked by the one that is to go: it answers once the others can do without it, and ends.
-        leader.client.Cluster.MemberRemove(rpc.MemberRemoveRequest(ID=leader_id), timeout=5)
-        wait_until("the removed leader ends", lambda: not leader.alive(), 5)
+        leader.client.Cluster.MemberRemove(rpc.MemberRemoveRequest(ID=leader_id), timeout=deadline_s)
+        wait_until("the removed leader ends", lambda: not leader.alive(), deadline_s)
         assert "was removed from the cluster" in leader.log()
         leader.close()
         del cluster.nodes[leader.name]
@@ -407,17 +426,17 @@ def measure_handover(cluster, end_leader):
     return leader, writers.longest_gap_ms()
 
 
-def test_sigterm_of_the_leader_hands_over(make_cluster, kind):
+def test_sigterm_of_the_leader_hands_over(make_cluster, kind, stopwatch):
     cluster = make_cluster(3)
     gaps = []
-    for _ in range(5):
+    for _ in range(5 if stopwatch.is_timed else 2):
         leader, gap = measure_handover(cluster, lambda node: node.signal(signal.SIGTERM))
-        code = leader.wait_exit(10)
+        code = leader.wait_exit(choose_deadline(stopwatch, 10))
         assert kind == "etcd" or code == 0, f"SIGTERM ended with {code}"
         gaps.append(gap)
         leader.start().wait_ready()
     print(f"longest time without an acknowledgement after SIGTERM: {sorted(gaps)} ms")
-    assert statistics.median(gaps) <= FAILOVER_MS_MAX[kind]
+    stopwatch.check(statistics.median(gaps) <= FAILOVER_MS_MAX[kind], gaps)
 
 
 def test_failover_after_kill_of_the_leader_is_quick(make_cluster, kind):
@@ -481,11 +500,11 @@ def test_minority_serves_no_linearizable_call(make_cluster):
 
 
 @pytest.mark.parametrize("how", ["stop", "kill"])
-def test_restart_on_the_same_ports_works_at_once(make_cluster, how):
+def test_restart_on_the_same_ports_works_at_once(make_cluster, how, stopwatch):
     cluster = make_cluster(1)
     node = cluster.one
     for round_number in range(5):
         node.client.put(b"round", str(round_number).encode())  # Leaves an open connection behind.
         getattr(node, how)()
-        node.start().wait_ready(10)
+        node.start().wait_ready(choose_deadline(stopwatch, 10))
         assert node.client.get(b"round").kvs[0].value == str(round_number).encode()

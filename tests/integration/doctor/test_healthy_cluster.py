@@ -1,83 +1,121 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`doctor` raises no false alarm."""
+"""`doctor` raises no false alarm. Each diagnosis counts, and none is repeated."""
 
+import re
+import time
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 import pytest
 
+from harness.auto import wait_for_voters
 from harness.cluster import wait_until
 from harness.continuous_backup import make_section
 from harness.ctl import run_ctl
-from harness.doctor import MACHINE_FINDINGS, STALL_FINDINGS, diagnose, read_exported_causes
+from harness.doctor import MACHINE_FINDINGS, STALL_FINDINGS, Diagnosis, diagnose, read_exported_causes
 from harness.fault_matrix import Scene
-from harness.fault_matrix.scene import LIMIT_S, add_lines, restart
+from harness.fault_matrix.scene import add_lines, restart
 from harness.loadgen import Load, under_way
+from harness.stalls import StallMeter
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("keyway_only")]
 
-
-def start_under_load(scene: Scene) -> Any:
-    cluster = scene.make_cluster(3)
-    for node in cluster:
-        add_lines(node, *make_section(cluster.directory / "backups", upload_every="1s"))
-    scene.start()
-    flags = ["--mode", "put", "-c", 3, "--rate", 300, "--key-space", 1000, "--tolerate-errors"]
-    scene.callback(Load(cluster.endpoints, *flags, "--duration", 3600).stop)
-    under_way(cluster.one)
-    return cluster
+CheckQuiet = Callable[[Iterable[str], object], None]
 
 
-def is_healthy(scene: Scene) -> bool:
-    """A finding that no busy machine can cause fails the test at once."""
+@pytest.fixture
+def scene(label: str) -> Iterator[Scene]:
+    with Scene(label) as made:
+        made.make_cluster(3)
+        yield made
+
+
+def begin_checks(scene: Scene, stopwatch: Any) -> CheckQuiet:
+    """Returns a check of the names of findings. Only a stall that is measured from now on excuses one."""
+    meter = scene.enter_context(StallMeter(scene.cluster))
+
+    def check_quiet(names: Iterable[str], report: object) -> None:
+        unexcused = set(names) - (STALL_FINDINGS if meter.has_seen_stall() else set())
+        assert unexcused <= MACHINE_FINDINGS, report
+        stopwatch.check(not unexcused, report)  # These findings are about the machine's speed.
+
+    return check_quiet
+
+
+def check_diagnosis(scene: Scene, check_quiet: CheckQuiet) -> Diagnosis:
     diagnosis = diagnose(*scene.flags)
-    assert not diagnosis.list_causes(MACHINE_FINDINGS | STALL_FINDINGS), diagnosis.findings
-    if diagnosis.list_causes():  # The wait reports its last error.
-        raise ValueError(f"doctor says {diagnosis.findings}")
-    return True
+    check_quiet((each["name"] for each in diagnosis.findings), diagnosis.findings)
+    return diagnosis
 
 
-def test_an_idle_cluster_has_every_promise_verified(label: str) -> None:
-    with Scene(label) as scene:
-        cluster = scene.start(3)
-        diagnosis = scene.wait_for_diagnosis("there is no finding at all", lambda found: not found.findings)
-        assert {"history", "quorum", "reads", "redundancy", "requests", "capacity"} <= set(diagnosis.checks)
-        assert not {"backup", "standby"} & set(diagnosis.checks)
-        wait_until(
-            "the text agrees",
-            lambda: run_ctl(cluster.one, "doctor", code=None).stdout == "Nothing is wrong.\n",
-            interval=0.5,
-        )
-        wait_until(
-            "no metric has a finding", lambda: not any(map(read_exported_causes, cluster)), interval=0.5
-        )
+def list_exported_names(cluster: Any) -> set[str]:
+    return {name for node in cluster for name, _ in read_exported_causes(node)}
 
 
-def test_a_cluster_under_load_has_no_finding(label: str) -> None:
-    with Scene(label) as scene:
-        cluster = start_under_load(scene)
-
-        def stays_healthy() -> bool:
-            for _ in range(8):
-                is_healthy(scene)
-                under_way(cluster.one)
-            return True
-
-        wait_until("eight diagnoses in a row find nothing", stays_healthy, LIMIT_S, 0.5)
-        assert not any(
-            name not in MACHINE_FINDINGS | STALL_FINDINGS
-            for node in cluster
-            for name, _ in read_exported_causes(node)
-        )
+def wait_for_fresh_metrics(cluster: Any) -> None:
+    """The metric keeps a finding from before the first election or backup until the member's next check."""
+    wait_until("the metrics", lambda: list_exported_names(cluster) <= MACHINE_FINDINGS, interval=0.5)
 
 
-def test_a_cluster_has_no_finding_just_after_a_rolling_restart(label: str) -> None:
-    with Scene(label) as scene:
-        cluster = start_under_load(scene)
+def start_with_backups(scene: Scene) -> Any:
+    """Returns after the first backup, before which `doctor` rightly reports not_checked."""
+    for node in scene.cluster:
+        add_lines(node, *make_section(scene.cluster.directory / "backups", upload_every="1s"))
+    return scene.start()
 
-        def is_healthy_after_restarts() -> bool:
-            for node in cluster:
-                restart(node)
-            return is_healthy(scene)
 
-        # Only the first diagnosis counts. If the machine has disturbed it, the restarts are repeated too.
-        wait_until("the first diagnosis finds nothing", is_healthy_after_restarts, LIMIT_S)
+def start_load(scene: Scene) -> None:
+    flags = ["--mode", "put", "-c", 3, "--rate", 300, "--key-space", 1000, "--tolerate-errors"]
+    scene.callback(Load(scene.cluster.endpoints, *flags, "--duration", 3600).stop)
+    under_way(scene.cluster.one)
+
+
+def test_an_idle_cluster_has_every_promise_verified(scene: Scene, stopwatch: Any) -> None:
+    cluster = scene.cluster.start()
+    check_quiet = begin_checks(scene, stopwatch)
+    wait_for_voters(*cluster)
+
+    diagnosis = check_diagnosis(scene, check_quiet)
+
+    assert {"history", "quorum", "reads", "redundancy", "requests", "capacity"} <= set(diagnosis.checks)
+    assert not {"backup", "standby"} & set(diagnosis.checks)
+    text = run_ctl(cluster, "doctor", code=None).stdout
+    names = re.findall(r"(?m)^    \[(\w+), ", text)
+    check_quiet(names, text)
+    assert names or text == "Nothing is wrong.\n"
+    wait_for_fresh_metrics(cluster)
+
+
+def test_a_cluster_under_load_has_no_finding(scene: Scene, stopwatch: Any) -> None:
+    cluster = start_with_backups(scene)
+    check_quiet = begin_checks(scene, stopwatch)
+    wait_for_fresh_metrics(cluster)
+    start_load(scene)
+
+    for _ in range(8):
+        check_diagnosis(scene, check_quiet)
+        under_way(cluster.one)
+
+    exported = list_exported_names(cluster)
+    check_quiet(exported, exported)
+
+
+def test_a_cluster_has_no_finding_just_after_a_rolling_restart(scene: Scene, stopwatch: Any) -> None:
+    cluster = start_with_backups(scene)
+    check_quiet = begin_checks(scene, stopwatch)
+    start_load(scene)
+
+    for node in cluster:
+        restart(node)
+        wait_for_voters(*cluster)
+
+    check_diagnosis(scene, check_quiet)
+
+
+def test_the_meter_sees_a_frozen_member(make_cluster: Any, stopwatch: Any) -> None:
+    cluster = make_cluster(1)
+    with StallMeter(cluster) as meter:
+        time.sleep(0.5)
+        stopwatch.check(not meter.has_seen_stall(), "an idle member counts as stalled")
+        cluster.one.pause()
+        wait_until("the stall is measured", meter.has_seen_stall)

@@ -1,0 +1,63 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Measures stalls of the test's processes in /proc, independently of what those processes report."""
+
+import contextlib
+import glob
+import os
+import pathlib
+import threading
+import time
+from typing import Any
+
+SAMPLE_INTERVAL_S = 0.05
+# A leader that is silent for 250 ms is replaced. Its silence can begin 100 ms before its stall.
+STALL_S = 0.15
+
+
+def list_active_threads(pid: int) -> list[tuple[str, str]]:
+    """Returns the path and the CPU time of each thread that is runnable, stopped or waiting for a disk.
+
+    Threads with a lowered priority are meant to wait, and are left out.
+    """
+    threads = []
+    for task in glob.glob(f"/proc/{pid}/task/*"):
+        with contextlib.suppress(OSError):  # The thread has ended.
+            fields = pathlib.Path(task, "stat").read_text().rpartition(")")[2].split()
+            state, niceness = fields[0], int(fields[16])
+            if state in "RTD" and niceness <= os.getpriority(os.PRIO_PROCESS, 0):
+                threads.append((task, pathlib.Path(task, "schedstat").read_text().split()[0]))
+    return threads
+
+
+class StallMeter:
+    """Watches the members of a cluster and this process during a `with` block."""
+
+    def __init__(self, cluster: Any) -> None:
+        self._cluster = cluster
+        self._longest_s = 0.0
+        self._sampled_at = time.monotonic()
+        self._is_closed = threading.Event()
+        self._thread = threading.Thread(target=self._sample, daemon=True)
+
+    def __enter__(self) -> "StallMeter":
+        self._thread.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._is_closed.set()
+        self._thread.join()
+
+    def has_seen_stall(self) -> bool:
+        """Returns whether a thread has had work for about STALL_S without running."""
+        # The samples miss a part of each stall.
+        return self._longest_s >= STALL_S - SAMPLE_INTERVAL_S
+
+    def _sample(self) -> None:
+        first_seen: dict[tuple[str, str], float] = {}
+        while not self._is_closed.wait(SAMPLE_INTERVAL_S):
+            waiting = [thread for pid in self._cluster.pids for thread in list_active_threads(pid)]
+            now = time.monotonic()
+            first_seen = {thread: first_seen.get(thread, now) for thread in waiting}
+            oldest = min([self._sampled_at + SAMPLE_INTERVAL_S, *first_seen.values()])
+            self._longest_s = max(self._longest_s, now - oldest)
+            self._sampled_at = now
