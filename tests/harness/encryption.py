@@ -87,6 +87,7 @@ def make_stopped_node(make_cluster, mode="encrypt", **options):
     node.start().wait_ready()
     write_secrets(node.client)
     contents = read_all(node.client)
+    node.client.hash_kv()  # This waits for the store. A stop may leave the last writes in the log alone.
     assert node.stop() == 0
     return node, contents
 

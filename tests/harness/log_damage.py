@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Finds and damages records in the segments of a stopped member's log."""
 
+import os
+import shutil
 import struct
 
 HEADER_BYTES, RECORD_BYTES = 4096, 64
@@ -26,6 +28,25 @@ def flip(path, offset):
         byte = segment.read(1)[0]
         segment.seek(offset)
         segment.write(bytes([byte ^ 0x10]))
+
+
+def save_store(node):
+    """Copies the store of an idle member. Returns a function that puts the copy back after a kill.
+
+    Only the log then has the later writes, however often the store was flushed meanwhile.
+    """
+    store, copy = node.data_dir / "storage", node.directory / "saved-storage"
+    node.client.hash_kv()  # This waits for the store.
+    node.pause()
+    os.waitid(os.P_PID, node.pid, os.WSTOPPED)
+    shutil.copytree(store, copy)
+    node.resume()
+
+    def restore():
+        shutil.rmtree(store)
+        copy.rename(store)
+
+    return restore
 
 
 def damage_entry(node, recent):

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Changes values in a stopped member's store, with or without repairing the checksums."""
 
+import contextlib
 import struct
 
 import lmdb
@@ -8,6 +9,8 @@ import lmdb
 from harness.cluster import wait_until
 
 NEEDLE = b"needle-" + b"0123456789abcdef" * 20
+# A member rests for 50 times the duration of its previous scrub, which includes any pause of the process.
+SCRUB_WAIT_S = 240
 
 
 def flip(directory, needle):
@@ -16,7 +19,8 @@ def flip(directory, needle):
     for path in directory.rglob("*"):
         if not path.is_file():
             continue
-        with open(path, "r+b") as file:
+        # A running RocksDB deletes files.
+        with contextlib.suppress(FileNotFoundError), open(path, "r+b") as file:
             data = file.read()
             at = data.find(needle)
             while at >= 0:

@@ -38,7 +38,8 @@ def nearly_full_store(scene: Scene) -> Steps:
     node = scene.start(1).one
     for number in range(8):
         put(node, b"/blue/%d" % number, os.urandom(500_000))
-    restart(node)  # The size counts only the writes that have reached the store.
+    node.client.hash_kv()  # The size counts only the writes that have reached the store.
+    restart(node)
     scene.run_ctl("settings", "set", "limits.quota_bytes", round(node.client.status().dbSizeInUse / 0.89))
     finding = yield Expected("cluster", r"\d+ % of .*quota")
     scene.follow(finding, "settings set limits.quota_bytes", SIZE="1GiB")

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Members that are down, slow, cut off or split."""
 
+import os
 from typing import Any
 
 from harness import paths
@@ -319,7 +320,13 @@ def forgotten_learner(scene: Scene) -> Steps:
 def wrong_clock(scene: Scene) -> Steps:
     victim = scene.start(3).followers()[0]
     preload = paths.format_preload("shifted_clock")
-    victim.wrapper = ["env", preload, "KEYWAY_CLOCK_AHEAD_S=30", "ASAN_OPTIONS=verify_asan_link_order=0"]
+    ahead_s = int(os.environ.get("KEYWAY_CLOCK_AHEAD_S", "0")) + 30  # The whole test run may be ahead.
+    victim.wrapper = [
+        "env",
+        preload,
+        f"KEYWAY_CLOCK_AHEAD_S={ahead_s}",
+        "ASAN_OPTIONS=verify_asan_link_order=0",
+    ]
     restart(victim)
     finding = yield Expected(victim.name, r"has a clock that is \d+ s ahead")
     scene.expect_advice(finding, "NTP")

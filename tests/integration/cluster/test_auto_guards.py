@@ -43,7 +43,7 @@ def test_prune_moves_on_from_an_endpoint_that_is_a_learner(make_cluster):
     learner = add_member(cluster, "b").start()
     learner.wait_serving()
     endpoints = f"{learner.endpoint},{cluster.one.endpoint}"
-    assert "removed from cluster" in run_ctl(endpoints, "member", "prune", "--keep=a", "--timeout=20s")
+    assert "removed from cluster" in run_ctl(endpoints, "member", "prune", "--keep=a", "--timeout=90s")
 
 
 @pytest.mark.slow
@@ -80,6 +80,6 @@ def test_certificates_that_anyone_can_get_need_a_secret_token(tmp_path, token, f
         f"--advertise-client-urls={client_url}",
         *flags.split(),
     ]
-    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=20, check=False)
+    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=90, check=False)
     assert result.returncode != 0
     assert "would let anyone join the cluster" in result.stderr

@@ -91,9 +91,7 @@ def test_cluster_grows_shrinks_and_grows_again_with_the_old_volumes(make_cluster
     for node in added:
         node.start()
     wait_for_voters(*cluster)
-    cluster.leader().client.Maintenance.MoveLeader(
-        rpc.MoveLeaderRequest(targetID=cluster.member_id(added[0]))
-    )
+    cluster.move_leader(added[0])
     added[1].kill()  # It does not learn of its removal.
 
     keep = "--keep=unknown," + ",".join(node.name for node in kept)
@@ -188,18 +186,22 @@ def test_probe_port_answers_while_the_store_loads(make_cluster):
     config = node.config().replace("[[api]]\n", f'[[api]]\nprobe_listen = ["http://127.0.0.1:{port}"]\n')
     node.config = lambda: config
     node.directory.mkdir(parents=True)
-    stall.write_text("300")  # Each flush takes this many milliseconds.
-    node.start()
+    os.mkfifo(stall)  # Each flush waits until it reads its delay from this pipe.
 
     def read_readiness():
         try:
             return urllib.request.urlopen(f"http://127.0.0.1:{port}/readyz").read()
         except urllib.error.HTTPError as error:
             return error.read()
+        except urllib.error.URLError:
+            delays.write(b"0\n")  # Some flushes come before the port opens.
+            raise
 
-    assert wait_until("the probe port", read_readiness) == b"the node is loading its store\n"
-    assert urllib.request.urlopen(f"http://127.0.0.1:{port}/keyway/alive").read() == b"ok\n"
-    stall.unlink()
+    with stall.open("r+b", buffering=0) as delays:
+        node.start()
+        assert wait_until("the probe port", read_readiness) == b"the node is loading its store\n"
+        assert urllib.request.urlopen(f"http://127.0.0.1:{port}/keyway/alive").read() == b"ok\n"
+        stall.unlink()
     node.wait_ready()
 
 
@@ -240,7 +242,7 @@ def test_initial_root_password_is_applied_once_and_before_any_client(make_cluste
             node.client.put(b"key", b"anonymous", timeout=1)
         return "user name is empty" in refusal.value.details()
 
-    wait_until("authentication", is_refused, interval=0)
+    wait_until("authentication", is_refused, interval=0.002)
     change = [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "--user=root:first secret", "user", "passwd"]
     subprocess.run([*change, "root", "--interactive=false"], input=b"second\n", check=True)
     run_ctl(node.endpoint, "--user=root:second", "auth", "disable")

@@ -49,7 +49,8 @@ def test_one_member_can_hold_the_finalization_for_the_operator(make_cluster):
     a, b, c = cluster
     for node in [a.start(), b.start()]:
         node.wait_ready()
-    assert "It waits for: c (unreachable)." in run_ctl(a.endpoint, "cluster", "version")
+    waiting = "It waits for: c (unreachable)."
+    wait_until("only c is missing", lambda: waiting in run_ctl(a.endpoint, "cluster", "version"))
     assert "member c is unreachable" in run_ctl(a.endpoint, "cluster", "finalize", code=1)
 
     learner = add_member(cluster, "d")

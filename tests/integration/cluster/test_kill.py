@@ -10,7 +10,7 @@ import pytest
 from harness import paths
 from harness.client import grpc
 from harness.cluster import wait_until
-from harness.loadgen import Writers, kill_under_load, verify
+from harness.loadgen import Writers, kill_under_load, under_way, verify
 
 pytestmark = pytest.mark.disk  # The kills interrupt direct writes and real fsyncs.
 
@@ -39,12 +39,12 @@ def answer_time(nodes):
     def answers():
         for node in nodes:
             try:
-                return node.client.put(b"kill/probe", b"x", timeout=0.3)
+                return node.client.put(b"kill/probe", b"x", timeout=10)
             except grpc.RpcError:
                 continue
         return None
 
-    wait_until("a new leader acknowledges a write", answers, timeout=20, interval=0.002)
+    wait_until("a new leader acknowledges a write", answers, interval=0.002)
     return (time.monotonic() - start) * 1000
 
 
@@ -57,7 +57,7 @@ def test_acknowledged_writes_survive_kill_under_load(make_cluster, seed):
 
     for round_number in range(ROUNDS):
         before = cluster.one.client.revision()
-        writers = Writers(cluster, f"kill/{round_number:03}")
+        writers = Writers(cluster, f"kill/{round_number:03}", timeout_ms=10_000)
         wait_until(
             "the load is under way",
             lambda: cluster.one.client.revision() > before + WRITES_BEFORE_KILL,
@@ -75,6 +75,7 @@ def test_acknowledged_writes_survive_kill_under_load(make_cluster, seed):
             node.start()
         for node in cluster:
             node.wait_ready()
+        under_way(cluster.one, WRITES_BEFORE_KILL)  # The kill may have lost the responses to all earlier writes.
         acknowledged = writers.stop()
 
         assert len(acknowledged) > WRITES_BEFORE_KILL // 2

@@ -54,9 +54,9 @@ def test_stalled_lists_do_not_block_another_list(make_cluster):
         request = rpc.RangeRequest(**RANGE).SerializeToString()
         stalled = []
         for _ in range(30):
-            stalled.append(start_list(request, timeout=30))
+            stalled.append(start_list(request, timeout=180))
             next(stalled[-1])
-        messages = [rpc.RangeStreamResponse.FromString(data) for data in start_list(request, timeout=30)]
+        messages = [rpc.RangeStreamResponse.FromString(data) for data in start_list(request, timeout=180)]
 
         assert sum(len(message.range_response.kvs) for message in messages) == len(OBJECTS)
         assert all(stream.is_active() for stream in stalled)

@@ -3,7 +3,6 @@
 
 import pytest
 
-from harness.client import rpc
 from harness.cluster import wait_until
 
 MIB = 1 << 20
@@ -16,7 +15,7 @@ def write_mib(node, count):
 
 
 def stop_a_follower(cluster):
-    leader, (absent, other) = cluster.leader(), cluster.followers()
+    leader, absent, other = cluster.leader_first()
     leader.client.put(b"k", b"v")
     absent.wait_ready()
     assert absent.stop() == 0
@@ -29,11 +28,11 @@ def test_member_catches_up_from_a_long_log_after_restarts_and_a_leader_change(ma
     cluster = make_cluster(3, of="keyway", log_options=SEGMENTS, check="cheap")
     leader, absent, other = stop_a_follower(cluster)
     write_mib(leader, 150)
-    leader.client.Maintenance.MoveLeader(rpc.MoveLeaderRequest(targetID=cluster.member_id(other)))
+    cluster.move_leader(other)
     write_mib(other, 150)
     for node in (leader, other):
         wait_until("the retention", lambda node=node: node.metric("keyway_log_retained_bytes") > 280 * MIB)
-        assert (node.data_dir / "log" / "CHECKPOINT").exists()
+        wait_until("the log's checkpoint", (node.data_dir / "log" / "CHECKPOINT").exists)
     for node in (leader, other):
         node.close()
 
@@ -46,7 +45,7 @@ def test_member_catches_up_from_a_long_log_after_restarts_and_a_leader_change(ma
         leader.client.put(b"k", b"v")
         return all(node.metric("keyway_log_retained_bytes") == 0 for node in cluster)
 
-    wait_until("the end of the retention", is_released)
+    wait_until("the end of the retention", is_released, interval=0.01)
     cluster.hashes_agree()
 
 

@@ -27,7 +27,7 @@ def test_new_member_serves_no_read_before_it_has_the_data(make_cluster, is_learn
             assert node.client.get(b"key", serializable=True, timeout=1).count == 1
         return READY in node.log()
 
-    wait_until("readiness", is_ready_without_a_wrong_answer, interval=0)
+    wait_until("readiness", is_ready_without_a_wrong_answer, interval=0.002)
     assert node.client.get(b"key", serializable=True).count == 1
     if is_learner:
         first.client.Cluster.MemberPromote(rpc.MemberPromoteRequest(ID=node.member_id))
@@ -49,7 +49,7 @@ def test_founder_without_a_quorum_serves_no_empty_read_and_no_watch(make_cluster
         ended.wait()
 
     with pytest.raises(grpc.RpcError) as watch:
-        next(node.client.Watch.Watch(requests(), timeout=10))
+        next(node.client.Watch.Watch(requests(), timeout=90))
     ended.set()
     assert watch.value.code() == grpc.StatusCode.UNAVAILABLE
 

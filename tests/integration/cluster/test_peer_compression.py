@@ -73,6 +73,8 @@ def test_a_reload_and_a_setting_switch_compression_and_snapshots_shrink(
     wait_until("c has the data", lambda: c.client.get(b"19", serializable=True).kvs)
     assert c.client.get(b"19", serializable=True).kvs[0].value == VALUE
     assert "snapshot_install_started" in c.log()
+    for node in (a, b):
+        node.wait_for_log(f"peer_connected peer={c.member_id:x}")
     before, after = map(sum, zip(*(read_sent_bytes(node, c.member_id) for node in (a, b)), strict=True))
     assert before > 20 * len(VALUE) and after < before / 2
 

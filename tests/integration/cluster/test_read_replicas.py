@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Learners that serve clients: docs/operate/read-replicas.md."""
 
-import urllib.request
-
 import pytest
 
+from harness.auto import probe
 from harness.client import grpc, rpc
 from harness.cluster import add_member, wait_until
 from harness.watcher import Watcher
@@ -48,11 +47,9 @@ def test_replica_serves_watches_reads_writes_leases_and_logins(make_cluster):
     client.Lease.LeaseRevoke(rpc.LeaseRevokeRequest(ID=lease))
     assert not voter.client.get(b"leased").kvs
 
-    context = cluster.client_files and cluster.client_files.context()
-    with urllib.request.urlopen(f"{replica.client_url}/readyz", context=context) as reply:
-        assert reply.status == 200
+    wait_until("readiness", lambda: probe(replica, "/readyz") == 200)
     assert client.status().isLearner
-    assert (replica.metric("keyway_is_read_replica"), voter.metric("keyway_is_read_replica")) == (1, 0)
+    wait_until("the metric", lambda: [node.metric("keyway_is_read_replica") for node in cluster] == [0, 1])
     with pytest.raises(grpc.RpcError, match="too many learner members"):
         request_learner(voter)
 
@@ -76,6 +73,7 @@ def test_autopilot_promotes_an_ordinary_learner_and_no_replica(make_cluster):
 
     # The replicas have kept up for longer than this learner, so they would have been promoted first.
     learner.start().wait_ready()
+    replicas[0].wait_ready()  # After a linearizable read, it has applied the promotion.
     assert list_learners(replicas[0]) == {"r", "s"}
 
     for replica in replicas:

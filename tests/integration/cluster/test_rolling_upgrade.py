@@ -100,6 +100,10 @@ def wait_for_state(cluster, text):
     wait_until(text, lambda: text in run_ctl(cluster.endpoints, "cluster", "version"))
 
 
+def wait_for_quota(node):
+    wait_until("the quota", lambda: node.metric("etcd_server_quota_backend_bytes") == 8 << 30)
+
+
 def allow_large_requests_in_file(node):
     """The old release would refuse this option, so the node cannot be rolled back."""
     plain = node.config
@@ -155,8 +159,7 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
         assert "member b supports only" in run_ctl(a.endpoint, "cluster", "finalize", code=1)
 
         # It can lead the upgraded members too.
-        if (leader := cluster.leader()) is not b:
-            leader.client.Maintenance.MoveLeader(rpc.MoveLeaderRequest(targetID=cluster.member_id(b)))
+        cluster.move_leader(b)
         writer.wait_for_progress()
 
         restart(b, paths.KEYWAYD)
@@ -197,7 +200,7 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
     restart(c, paths.KEYWAYD)
     cluster.hashes_agree()
     for node in cluster:
-        assert node.metric("etcd_server_quota_backend_bytes") == 8 << 30
+        wait_for_quota(node)
         assert node.client.get(b"large").kvs[0].value == LARGE_VALUE
 
 
@@ -272,7 +275,7 @@ def test_the_old_keywayctl_and_api_plugin_work_with_cluster_settings(make_cluste
     config = node.config()
     node.config = lambda: config.replace('"api-etcd"', f'"{plugin}"')
     restart(node, paths.KEYWAYD)
-    assert node.metric("etcd_server_quota_backend_bytes") == 8 << 30
+    wait_for_quota(node)
     run_ctl(node.endpoint, "snapshot", "save", tmp_path / "old.db")
     assert (
         json.loads(run_ctl(node.endpoint, "snapshot", "status", tmp_path / "old.db", "-w", "json"))[

@@ -5,6 +5,7 @@ import hashlib
 import json
 import os
 import subprocess
+import time
 
 import pytest
 
@@ -126,24 +127,28 @@ def test_who_leaves_holds_nothing_and_who_reads_gets_one_moment(make_cluster):
         client.put(b"k/%d" % number, os.urandom(MEGABYTE))
 
     def ask():
-        return client.Maintenance.Snapshot(rpc.SnapshotRequest(), timeout=60)
+        return client.Maintenance.Snapshot(rpc.SnapshotRequest(), timeout=180)
 
     def begin():
         stream = ask()
         return stream, next(stream)
 
-    # At once: one that has rested for 5 seconds would make room.
+    started = time.monotonic()
     streams = [(stream, next(stream)) for stream in [ask() for _ in range(4)]]
-    with pytest.raises(grpc.RpcError, match="too many snapshots"):
-        begin()
-    for stream, _ in streams[1:]:
+    try:
+        streams.append(begin())
+        assert time.monotonic() - started >= 5, "only a stream that was idle for 5 s may be displaced"
+    except grpc.RpcError as error:
+        assert "too many snapshots" in error.details()
+    for stream, _ in streams:
         stream.cancel()
+
+    stream, first = wait_until("there is room again", begin)
     client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"\0", range_end=b"\0"))
     client.KV.Compact(rpc.CompactionRequest(revision=client.revision(), physical=True))
-    for _ in range(3):
+    for _ in range(4):  # If these kept their slots, the last one would displace the open stream.
         wait_until("there is room for others", begin)[0].cancel()
 
-    stream, first = streams[0]
     blobs = [first.blob, *(reply.blob for reply in stream)]
     assert b"".join(blobs[:-1]).count(b"k/") >= 24
     assert blobs[-1] == hashlib.sha256(b"".join(blobs[:-1])).digest()

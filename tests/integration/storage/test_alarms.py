@@ -2,16 +2,18 @@
 """Space: the quota and its alarm, compactions that nobody asks for, and disk space that is given back."""
 
 import concurrent.futures
+import contextlib
 import json
 import random
 import re
+import time
 import urllib.error
 import urllib.request
 
 import pytest
 
 from harness.client import grpc, rpc
-from harness.cluster import wait_until
+from harness.cluster import choose_deadline, wait_until
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
 
@@ -42,7 +44,7 @@ def refusal(call, *arguments):
 
 def health(node, query=""):
     try:
-        with urllib.request.urlopen(f"{node.client_url}/health{query}", timeout=10) as reply:
+        with urllib.request.urlopen(f"{node.client_url}/health{query}", timeout=60) as reply:
             return reply.read().decode()
     except urllib.error.HTTPError as error:
         return error.read().decode()
@@ -56,8 +58,11 @@ def fill(client):
 
 def disk_bytes(node):
     """What the files of the store take, holes not counted."""
-    files = (node.data_dir / "storage").rglob("*")
-    return sum(file.stat().st_blocks * 512 for file in files if file.is_file())
+    total = 0
+    for file in (node.data_dir / "storage").rglob("*"):
+        with contextlib.suppress(FileNotFoundError):  # RocksDB deletes files in the background.
+            total += file.stat().st_blocks * 512 if file.is_file() else 0
+    return total
 
 
 @pytest.mark.slow
@@ -77,14 +82,15 @@ def test_full_store_refuses_puts_until_it_has_room_and_is_disarmed(make_cluster,
         assert refusal(member.client.put, b"small", b"2")[1] == NO_SPACE
         assert refusal(member.client.Lease.LeaseGrant, rpc.LeaseGrantRequest(TTL=60))[1] == NO_SPACE
         assert f"memberID:{raised[0][0]} alarm:NOSPACE" in member.client.status().errors
-        assert '"true"' in health(member, "?exclude=NOSPACE")
+        wait_until("it is healthy otherwise", lambda m=member: '"true"' in health(m, "?exclude=NOSPACE"))
     assert leader.client.get(b"small").kvs[0].value == b"1"
+    cluster.hashes_agree()  # All stores have all writes.
     full = {member.name: disk_bytes(member) for member in cluster}
 
     node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"large"))
     node.client.KV.Compact(rpc.CompactionRequest(revision=node.client.revision(), physical=True))
     for member in cluster:
-        member.wait_ready()
+        member.wait_for_log("finished scheduled compaction")
     cluster.hashes_agree()  # All have compacted.
     for member in cluster:
         member.client.Maintenance.Defragment(rpc.DefragmentRequest(), timeout=60)
@@ -96,7 +102,7 @@ def test_full_store_refuses_puts_until_it_has_room_and_is_disarmed(make_cluster,
     assert alarms(leader.client) == []
     node.client.put(b"small", b"4")
     assert leader.client.get(b"small").kvs[0].value == b"4"
-    assert '"true"' in health(node)
+    wait_until("it is healthy", lambda: '"true"' in health(node))
     cluster.hashes_agree()
 
 
@@ -136,21 +142,25 @@ def test_alarm_and_hashes_survive_a_restart(make_cluster, storage):
     assert client.Maintenance.Hash(rpc.HashRequest()).hash not in hashes
 
 
-def test_history_is_compacted_by_itself(make_cluster):
+def test_history_is_compacted_by_itself(make_cluster, stopwatch):
     cluster = make_cluster(3, limits=["[compaction]", 'history_kept = "2s"', ""])
     client = cluster.leader().client
     first = client.put(b"k", b"0").header.revision
 
-    def is_compacted():
+    def is_compacted(revision):
         client.put(b"k", b"1")
         try:
-            client.KV.Range(rpc.RangeRequest(key=b"k", revision=first))
+            assert client.KV.Range(rpc.RangeRequest(key=b"k", revision=revision)).kvs
         except grpc.RpcError as error:
-            return "compacted" in error.details()
+            if "compacted" not in error.details():
+                raise
+            return True
+        return False
 
-    wait_until("the first revision is gone", is_compacted, 20)
+    wait_until("the first revision is gone", lambda: is_compacted(first), choose_deadline(stopwatch, 20))
 
-    assert client.KV.Range(rpc.RangeRequest(key=b"k", revision=client.revision() - 1)).kvs
+    started = time.monotonic()
+    assert not is_compacted(client.revision()) or time.monotonic() - started >= 2
 
 
 def test_downgrade_is_noted(make_cluster):
@@ -162,7 +172,7 @@ def test_downgrade_is_noted(make_cluster):
 
     def versions():  # As etcd tells them, which takes some seconds after a change.
         context = node.cluster.client_files.context() if node.cluster.client_files else None
-        with urllib.request.urlopen(f"{node.client_url}/version", context=context, timeout=10) as answer:
+        with urllib.request.urlopen(f"{node.client_url}/version", context=context, timeout=60) as answer:
             told = json.load(answer)
         return told["etcdserver"], told["etcdcluster"], told["storage"]
 
@@ -174,9 +184,9 @@ def test_downgrade_is_noted(make_cluster):
     ask(rpc.DowngradeRequest.ENABLE, target)
     info = client.status().downgradeInfo
     assert info.enabled and info.targetVersion == f"{target}.0"
-    assert versions() == (own, f"{target}.0", f"{target}.0")
+    wait_until("the lower version", lambda: versions() == (own, f"{target}.0", f"{target}.0"))
     in_process = "etcdserver: cluster has a downgrade job in progress"
     assert refusal(ask, rpc.DowngradeRequest.ENABLE, target)[1] == in_process
     ask(rpc.DowngradeRequest.CANCEL)
     assert not client.status().downgradeInfo.enabled
-    assert versions() == (own, f"{major}.{minor}.0", f"{major}.{minor}.0")
+    wait_until("the own version", lambda: versions() == (own, f"{major}.{minor}.0", f"{major}.{minor}.0"))

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 
 from harness.client import Client, rpc
 from harness.cluster import wait_until
+from harness.store_damage import SCRUB_WAIT_S
 
 SHARE = "keyway_background_share_percent"
 SCRUBS = "keyway_scrubs_completed_total"
@@ -21,7 +22,7 @@ def keep_writing(node):
 
     def write():
         with Client(node.endpoint, node.cluster.client_files) as client:
-            while not stop.is_set():
+            while not stop.wait(0.01):
                 client.put(b"busy", b"value")
 
     with ThreadPoolExecutor(1) as pool:
@@ -47,12 +48,11 @@ def test_background_work_yields_to_writes_and_finishes(make_cluster):
         wait_until(
             "the compaction", lambda: all("finished scheduled compaction" in node.log() for node in cluster)
         )
-        # A member rests for 50 times the duration of its previous scrub, which is long on a busy machine.
         wait_until(
             "the scrubs",
             lambda: all(node.metric(SCRUBS) > count for node, count in zip(cluster, scrubs, strict=True)),
-            timeout=240,
-            interval=0.1,
+            timeout=SCRUB_WAIT_S,
+            interval=0.3,
         )
 
     assert hashlib.sha256(backup[:-32]).digest() == backup[-32:]

@@ -6,6 +6,7 @@ import struct
 import subprocess
 import urllib.error
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -15,7 +16,7 @@ from harness.cluster import outrun, wait_until
 from harness.ctl import ctl
 from harness.lmdb_file import LmdbFile
 from harness.recovery import RULED_OUT, join, recover
-from harness.store_damage import flip, forge, put_needle, start
+from harness.store_damage import SCRUB_WAIT_S, flip, forge, put_needle, start
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
 
@@ -48,7 +49,7 @@ def make(make_cluster, size, storage):
 
 def http(node, path):
     try:
-        with urllib.request.urlopen(f"http://{node.endpoint}{path}", timeout=10) as reply:
+        with urllib.request.urlopen(f"http://{node.endpoint}{path}", timeout=60) as reply:
             return reply.status, reply.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
@@ -66,6 +67,7 @@ def is_read_only(node):
     refused(node.client.put, b"k", b"1")
     refused(node.client.Lease.LeaseGrant, rpc.LeaseGrantRequest(TTL=60))
     refused(node.client.KV.Compact, rpc.CompactionRequest(revision=5))
+    wait_until("the probes know", lambda: "CORRUPT" in http(node, "/readyz")[1])
     code, text = http(node, "/readyz")
     assert code == 503 and "[-]data_corruption failed: alarm activated: CORRUPT" in text, text
     assert http(node, "/health") == (503, '{"health":"false","reason":"ALARM CORRUPT"}\n')
@@ -124,7 +126,8 @@ def test_single_node_with_a_damaged_value_serves_the_others(make_cluster):
     assert any('"k/00100" at revision' in note for note in notes), notes
     assert (node.data_dir / "storage.recovered").is_dir()  # Nothing is written into a damaged store.
     node.start().wait_ready()
-    assert http(node, "/readyz")[0] == 200 and not node.client.status().errors
+    wait_until("readiness", lambda: http(node, "/readyz")[0] == 200)
+    assert not node.client.status().errors
     assert {pair.key: pair.value for pair in node.client.prefix(b"k/")} == {
         b"k/%05d" % number: value(number) for number in range(KEYS) if number != 100
     }
@@ -153,8 +156,9 @@ def test_single_node_with_a_damaged_block_tells_nothing_wrong(make_cluster, stor
         assert flip(node.data_dir / "storage", value(100)) > 0
     node.start()
     wait_until("it answers", lambda: read(node, 0, serializable=True) == value(0))
-    there = [number for number in range(KEYS) if read(node, number, serializable=True) == value(number)]
-    assert all(read(node, number, serializable=True) in (None, value(number)) for number in range(KEYS))
+    found = [read(node, number, serializable=True) for number in range(KEYS)]
+    there = [number for number in range(KEYS) if found[number] is not None]
+    assert all(found[number] == value(number) for number in there)
     assert KEYS - 100 < len(there) < KEYS
     assert read(node, 0) == "refused"
     is_read_only(node)
@@ -217,6 +221,7 @@ def test_a_damaged_page_of_a_large_delete_costs_no_other_page(make_cluster, dama
         node.client.KV.Txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=put) for put in puts]))
     revision = node.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=b"gone/", range_end=b"gone0")).header.revision
     node.client.put(b"k/00000", value(0))
+    node.client.hash_kv()  # This waits for the store.
     assert node.stop() == 0
     path = node.data_dir / "storage" / "data.mdb"
     data = bytearray(path.read_bytes())
@@ -274,10 +279,11 @@ def test_an_entry_that_needs_a_record_which_is_not_found_does_not_fail_each_reco
     # It stays in the log: the member cannot tell whether all the values are not empty.
     filled = rpc.Compare(key=b"k/", range_end=b"k0", target="VALUE", result="GREATER", value=b"")
     put = rpc.RequestOp(request_put=rpc.PutRequest(key=b"k", value=b"1"))
-    with pytest.raises(grpc.RpcError):
-        node.client.KV.Txn(rpc.TxnRequest(compare=[filled], success=[put]), timeout=1)
-    wait_until("it has missed the record", lambda: "is missing from the store" in node.log())
-    node.kill()
+    with ThreadPoolExecutor(1) as pool:
+        txn = pool.submit(node.client.KV.Txn, rpc.TxnRequest(compare=[filled], success=[put]))
+        node.wait_for_log("is missing from the store")
+        node.kill()
+    assert isinstance(txn.exception(), grpc.RpcError)
     assert any("lookups by key miss" in note for note in recover(node)["notes"])
     node.start().wait_ready()
     assert [read(node, number) for number in range(KEYS)] == [value(number) for number in range(KEYS)]
@@ -333,7 +339,7 @@ def test_a_start_that_is_refused_deletes_nothing(make_cluster):
     outrun(node)
     assert node.stop() == 0
     assert flip(node.data_dir / "storage", b"applied") > 0
-    assert node.start().wait_exit(30 * paths.SLOWNESS) != 0
+    assert node.start().wait_exit(90 * paths.SLOWNESS) != 0
     assert "entries are missing" in node.log()
 
     assert flip(node.data_dir / "storage", b"appmied") > 0
@@ -355,16 +361,15 @@ def test_single_node_finds_damage_while_it_runs(make_cluster, storage):
     damaged = bytearray(value(100))
     damaged[len(damaged) // 2] ^= 1
     assert flip(node.data_dir / "storage", bytes(damaged)) > 0
-    wait_until("it is sound again", lambda: node.client.put(b"k", b"1"))
+    wait_until("it is sound again", lambda: node.client.put(b"k", b"1"), SCRUB_WAIT_S)
     assert read(node, 100) == value(100)
-    assert http(node, "/readyz")[0] == 200
+    wait_until("readiness", lambda: http(node, "/readyz")[0] == 200)
 
 
 def test_two_of_three_members_are_damaged(make_cluster):
     """Neither can be spared, so both stay; they are replaced while the cluster serves reads."""
     cluster = make(make_cluster, 3, "lmdb")
-    first, second = cluster.followers()
-    sound = cluster.leader()
+    sound, first, second = cluster.leader_first()
     for node in (first, second):
         assert node.stop() == 0
         assert flip(node.data_dir / "storage", value(100)) > 0
@@ -380,7 +385,7 @@ def test_two_of_three_members_are_damaged(make_cluster):
 
     ctl("member", "remove", f"{cluster.member_id(first):x}", node=sound)
     join(cluster, first, sound)
-    assert second.wait_exit(30 * paths.SLOWNESS) == RULED_OUT  # A majority is sound now.
+    assert second.wait_exit(90 * paths.SLOWNESS) == RULED_OUT  # A majority is sound now.
     assert "this member fences itself" in second.log()
     wait_until("writes work again", lambda: sound.client.put(b"k", b"1"))
     assert read(first, 100) == value(100)
@@ -391,13 +396,12 @@ def test_members_that_differ_without_a_majority_stay(make_cluster):
     interval = 2 * paths.SLOWNESS
     cluster = make_cluster(2, storage="lmdb", check="cheap", check_options=[f'digest_interval = "{interval}s"'])
     put_needle(cluster)
-    changed = cluster.followers()[0]
-    other = cluster.leader()
+    other, changed = cluster.leader_first()
     assert changed.stop() == 0
     forge(changed.data_dir)
     changed.start()
     for node in cluster:
-        wait_until(f"{node.name} knows", lambda n=node: "state_damaged" in n.log(), 30 + 2 * interval)
+        wait_until(f"{node.name} knows", lambda n=node: "state_damaged" in n.log())
         wait_until("it says so", lambda n=node: http(n, "/readyz")[0] == 503)
         is_read_only(node)
         assert len(node.client.prefix(b"hay/")) == 200

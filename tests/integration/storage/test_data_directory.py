@@ -61,15 +61,14 @@ def test_force_new_cluster_keeps_ids_and_history_and_acts_once(make_cluster):
 def test_forced_member_does_not_follow_a_member_that_the_old_cluster_added(make_cluster):
     """The forced member cannot have removed a member that it never knew."""
     cluster = make_cluster(3, log_options=SMALL_LOG)
-    leader, forced = cluster.leader(), cluster.followers()[0]
-    forced.wait_published()
+    leader, forced, _ = cluster.leader_first()
     forced_id = cluster.member_id(forced)
     assert forced.stop() == 0
     added = add_member(cluster, "d", via=leader).start()
     added.wait_serving()
     promotion = rpc.MemberPromoteRequest(ID=added.member_id)
     wait_until("the promotion", lambda: leader.client.Cluster.MemberPromote(promotion))
-    leader.client.Maintenance.MoveLeader(rpc.MoveLeaderRequest(targetID=added.member_id))
+    cluster.move_leader(added)
     added.client.put(b"old", b"1")
     for node in cluster:
         if node is not forced:
@@ -89,9 +88,8 @@ def test_forced_member_does_not_follow_a_member_that_the_old_cluster_added(make_
 
 def test_a_member_that_was_refused_joins_without_another_wipe(make_cluster):
     cluster = make_cluster(3, log_options=SMALL_LOG)
-    leader, wiped = cluster.leader(), cluster.followers()[0]
+    leader, wiped, _ = cluster.leader_first()
     leader.client.put(b"k", b"1")
-    leader.wait_published()
     removal = rpc.MemberRemoveRequest(ID=cluster.member_id(wiped))
     wiped.kill()
     shutil.rmtree(wiped.data_dir)
@@ -213,7 +211,7 @@ def test_etcd_refuses_a_keyway_directory(make_cluster, need):
     ]
     command += [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
 
-    done = subprocess.run(command, capture_output=True, timeout=20)
+    done = subprocess.run(command, capture_output=True, timeout=90)
 
     assert done.returncode != 0 and not (node.data_dir / "member" / "wal").exists()
     node.start().wait_ready()

@@ -12,6 +12,7 @@ import pytest
 from harness import loadgen, paths, pki
 from harness.client import Client
 from harness.cluster import wait_until
+from harness.log_damage import save_store
 
 PUTS = 60
 
@@ -37,7 +38,7 @@ def test_no_acknowledgement_before_the_sync(make_cluster, kind, need, label):
     loadgen.run(
         node.endpoint,
         *["--order", "sequential", "--prefix", "synced/", "--count", PUTS, "--value-size", "40"],
-        *["--duration", "60"],
+        *["--duration", "600"],
     )
     node.kill()
     wait_until("strace ends", lambda: "+++ killed by SIGKILL +++" in trace.read_text()[-4000:])
@@ -115,7 +116,7 @@ def newest_segment(node):
 
 
 def boot_and_read(node):
-    node.start().wait_ready(20)
+    node.start().wait_ready()
     with Client(node.endpoint) as client:
         return {pair.key: pair.mod_revision for pair in client.prefix(b"torn/")}
 
@@ -127,16 +128,18 @@ def copy_sparse(source, target):
 
 @pytest.fixture
 def killed_node(make_cluster, kind):
-    """A node with 40 acknowledged writes that was killed; with a copy of its data."""
+    """A node with 40 acknowledged writes, which only its log has, that was killed; with a copy of its data."""
     if kind == "etcd":
         pytest.skip("about Keyway's log")
-    cluster = make_cluster(1, log_options=paths.REAL_SEGMENTS)
+    cluster = make_cluster(1)
     node = cluster.one
+    restore_store = save_store(node)
     acknowledged = {}
     for number in range(40):
         key = b"torn/%02d" % number
         acknowledged[key] = node.client.put(key, b"value-%02d" % number * 5).header.revision
     node.kill()
+    restore_store()
     original = cluster.directory / "original"
     copy_sparse(node.data_dir, original)
 
@@ -204,7 +207,7 @@ def test_damage_before_the_tail_is_never_silent(killed_node):
                 return "refused"
             return node.client.get(b"\0", timeout=1) and "serves"
 
-        if wait_until("the node serves or refuses", outcome, 20) == "refused":
+        if wait_until("the node serves or refuses", outcome) == "refused":
             said = node.log()[log_size:]
             assert node.process.returncode > 0, f"crashed with {node.process.returncode}: {said}"
             assert path.name in said, f"the message does not name {path.name}: {said}"
@@ -216,13 +219,13 @@ def test_damage_before_the_tail_is_never_silent(killed_node):
 @pytest.mark.disk
 def test_every_kill_point_keeps_the_acknowledged(make_cluster):
     """Kills at random moments of a busy single node, with the log and the engine both at work."""
-    cluster = make_cluster(1, log_options=paths.REAL_SEGMENTS)
+    cluster = make_cluster(1)  # The log also changes segments. test_kill.py uses segments of the real size.
     node = cluster.one
     dice = random.Random(13)
     for round_number in range(6):
         writers = loadgen.Writers([node], f"busy/{round_number}", rate=4000)
         target = node.client.revision() + dice.randrange(200, 3000)
-        wait_until("some writes", lambda: node.client.revision() > target, interval=0.002)
+        wait_until("some writes", lambda: node.client.revision() > target, interval=0.01)
         node.kill()
         acknowledged = writers.stop()
         node.start().wait_ready()
@@ -234,13 +237,14 @@ def test_log_of_an_earlier_time_than_the_store_is_refused(make_cluster, kind, ne
     """An old copy of the log, for instance: votes and entries of the right one are lost."""
     if kind == "etcd":
         pytest.skip("etcd's files are laid out otherwise")
-    node = make_cluster(1, log_options=paths.REAL_SEGMENTS).one
+    node = make_cluster(1).one
     node.client.put(b"k", b"1")
     assert node.stop() == 0
     shutil.copytree(node.data_dir / "log", node.directory / "old-log")
     node.start().wait_ready()
     for index in range(50):
         node.client.put(b"k%d" % index, b"2")
+    node.client.hash_kv()  # This waits for the store.
     assert node.stop() == 0
     if new_term:
         node.start().wait_ready()

@@ -42,6 +42,12 @@ def make_node(make_cluster):
     return functools.partial(make_stopped_node, make_cluster)
 
 
+def find_page_of_large_value(data):
+    """Only the large value fills pages that have no zeros of padding. Earlier copies of it do not exist."""
+    full = [at for at in range(0, len(data), 4096) if b"\0" * 4 not in data[at : at + 4096]]
+    return full[len(full) // 2]
+
+
 def key_ids(node):
     with urllib.request.urlopen(f"{node.client_url}/metrics") as reply:
         lines = re.findall(r"^keyway_encryption_key_info\{(.*)\} 1$", reply.read().decode(), re.MULTILINE)
@@ -98,7 +104,8 @@ def test_a_missing_or_wrong_key_is_reported_as_that_and_changes_nothing(make_nod
 def test_rotation_rewrites_only_the_wrapped_keys(make_node):
     node, contents = make_node()
     key_file, key = node.cluster.master_key_file, new_key()
-    ciphertext = (node.data_dir / "storage/encrypted/data.mdb").read_bytes()[-20000:]
+    data = (node.data_dir / "storage/encrypted/data.mdb").read_bytes()
+    ciphertext = data[find_page_of_large_value(data) :]
     key_file.write_text(key + key_file.read_text())
     assert restart(node) == contents
     rotated = key_ids(node)
@@ -132,9 +139,7 @@ def test_a_damaged_value_is_detected_and_recovery_keeps_the_rest(make_node):
     node, contents = make_node()
     path = node.data_dir / "storage/encrypted/data.mdb"
     data = bytearray(path.read_bytes())
-    # Only the large value fills pages that have no zeros of padding. Earlier copies of it do not exist.
-    full = [at for at in range(0, len(data), 4096) if b"\0" * 4 not in data[at : at + 4096]]
-    data[full[len(full) // 2] + 100] ^= 1
+    data[find_page_of_large_value(data) + 100] ^= 1
     path.write_bytes(data)
     assert "fails authentication" in ctl("defrag", "--data-dir", node.data_dir, *with_key(node), code=1)
     ctl("member", "recover", "--data-dir", node.data_dir, "--yes", "--accept-data-loss", *with_key(node))
@@ -252,12 +257,12 @@ def test_a_cluster_turns_it_on_one_member_at_a_time_and_repairs_as_before(make_c
         write_secrets(node.client, batch=number)
         if number == 1:
             wait_for_doctor(cluster, "differ in encryption")
-    lagging, damaged = cluster.followers()
+    leader, lagging, damaged = cluster.leader_first()
     lagging.kill()
     for _ in range(100):  # The log is cut in steps.
         damaged.client.put(b"secret-key/missed", b"secret-value" * 100)
     damaged.client.KV.Compact(rpc.CompactionRequest(revision=damaged.client.revision(), physical=True))
-    outrun(cluster.leader(), damaged)
+    outrun(leader, damaged)
     restart(lagging)
     assert "snapshot_install_started" in lagging.log()
     cluster.leader().client.put(b"secret-key/last", b"secret-value" * 1000)

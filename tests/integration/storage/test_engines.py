@@ -4,7 +4,6 @@
 import json
 import pathlib
 import subprocess
-import time
 
 import pytest
 
@@ -106,14 +105,14 @@ def test_engine_is_changed_by_rewriting_the_store_under_load(make_cluster, engin
 
     assert changed.storage == OTHER[engine] and report["to"]["plugin"] == f"storage-{OTHER[engine]}"
     assert report["pairs"] > 0  # What the store had not yet at the stop is in the log.
-    cluster.hashes_agree(60)
+    cluster.hashes_agree()
     verify(changed.client.prefix(b"rewritten/"), acknowledged)
     assert len(changed.client.prefix(b"old/")) == 5000
     # And over a restart, on what it wrote since.
     changed.kill()
     changed.start().wait_ready()
     verify(changed.client.prefix(b"rewritten/"), acknowledged)
-    cluster.hashes_agree(60)
+    cluster.hashes_agree()
 
 
 def test_engine_is_changed_by_replacing_the_member_under_load(make_cluster):
@@ -132,13 +131,13 @@ def test_engine_is_changed_by_replacing_the_member_under_load(make_cluster):
     added.storage = "rocksdb"
     added.start()
     promotion = rpc.MemberPromoteRequest(ID=added.member_id)
-    wait_until("the member is promoted", lambda: others[0].client.Cluster.MemberPromote(promotion), 30, 0.1)
+    wait_until("the member is promoted", lambda: others[0].client.Cluster.MemberPromote(promotion))
     added.wait_ready()
     under_way(others[0])
     acknowledged = writers.stop()
 
     assert (added.data_dir / "storage" / "db" / "CURRENT").exists()
-    cluster.hashes_agree(60)
+    cluster.hashes_agree()
     verify(added.client.prefix(b"replaced/"), acknowledged)
 
 
@@ -204,45 +203,45 @@ def test_node_refuses_the_directory_of_another_engine(node):
     assert len(node.client.prefix(b"k/")) == 50
 
 
-@pytest.mark.disk  # The kills interrupt real fsyncs.
 def test_killed_rewrite_leaves_nothing_that_looks_whole(node):
     loadgen.run(
         node.endpoint,
         *["--order", "sequential", "--prefix", "bulk/", "-c", "8", "-m", "8"],
-        *["--value-size", "2000", "--count", "40000"],
+        *["--value-size", "8000", "--count", "5000"],
     )
     # It waits for the engine. Else the last of them may be in the log alone, if a batch is being written at the stop.
-    node.client.Maintenance.HashKV(rpc.HashKVRequest(), timeout=120)  # Its thread has a low priority.
+    node.client.hash_kv()
     assert node.stop() == 0
     source, target = node.storage, OTHER[node.storage]
     new = node.data_dir / "new"
     work = pathlib.Path(f"{new}.rewrite")
-    kills = 0
-    for pause in (0, 0.05, 0.15):
-        process = subprocess.Popen(
-            DIE_WITH_PARENT + rewrite_command(source, store_directory(node), target, new),
-            stdout=subprocess.DEVNULL,
-        )
-        wait_until("the copy begins", lambda: (work / "store").exists(), interval=0.001)
-        deadline = time.monotonic() + pause  # The moment of the kill is what is varied here.
-        while time.monotonic() < deadline and process.poll() is None:
-            pass
-        process.kill()
-        kills += process.wait() == -9
-        assert not new.exists()
-    assert kills == 3
+    # The kills come while the new store is created, while it is written, and just before it gets its name.
+    store = work / "store"
+    tables = [store / "db" / f"{number:06}.sst" for number in range(50)]
+    for calls, count, files in (
+        ("fsync", 1, [work]),
+        ("fdatasync", 6, [store / "data.mdb"]) if target == "lmdb" else ("fdatasync", 1, tables),
+        ("?rename,?renameat,renameat2", 1, [store]),
+    ):
+        killer = ["strace", "-f", "-o", "/dev/null", "-e", f"inject={calls}:signal=KILL:when={count}"]
+        killer += [f"-P{file}" for file in files]
+        command = rewrite_command(source, store_directory(node), target, new)
+        done = subprocess.run(DIE_WITH_PARENT + killer + command, capture_output=True, timeout=180)
+        assert done.returncode == -9, (calls, done.stderr)
+        assert store.exists() and not new.exists()
 
-    assert json.loads(rewrite(source, store_directory(node), target, new, "-w", "json"))["pairs"] > 40000
+    assert json.loads(rewrite(source, store_directory(node), target, new, "-w", "json"))["pairs"] > 5000
     assert not work.exists()
     node.storage, node.storage_options = target, [f'dir = "{new}"']
     node.start().wait_ready()
-    assert len(node.client.prefix(b"bulk/")) == 40000
+    assert len(node.client.prefix(b"bulk/")) == 5000
 
 
 def test_rewrite_of_a_damaged_store_fails_and_names_the_file(make_cluster):
     node = make_cluster(1, storage="rocksdb").one
     for number in range(300):
         node.client.put(b"k/%03d" % number, b"%03d" % number * 400)
+    node.client.hash_kv()  # This waits for the store.
     assert node.stop() == 0
     tables = sorted((store_directory(node) / "db").glob("*.sst"), key=lambda path: path.stat().st_size)
     with open(tables[-1], "r+b") as table:

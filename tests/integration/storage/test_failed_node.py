@@ -15,7 +15,7 @@ import pytest
 
 from harness import paths, pki
 from harness.client import grpc, rpc
-from harness.cluster import wait_until
+from harness.cluster import choose_deadline, wait_until
 
 END_S = 10 * paths.SLOWNESS
 
@@ -110,16 +110,16 @@ class Clients:
             assert not thread.is_alive(), "a call of a client has not ended with the node"
 
 
-def failure_of(node):
+def failure_of(node, stopwatch):
     """Waits for the failure and then for the end; returns the last line of the log."""
-    wait_until("the node fails", lambda: "node_failed" in node.log(), 60)
-    assert node.wait_exit(END_S) == 1
+    wait_until("the node fails", lambda: "node_failed" in node.log())
+    assert node.wait_exit(choose_deadline(stopwatch, END_S)) == 1
     return node.log().splitlines()[-1]
 
 
 @pytest.mark.parametrize("storage", ["lmdb", "rocksdb"])
 @pytest.mark.slow
-def test_full_disk_ends_the_node_and_loses_nothing(make_cluster, kind, small_disk, storage):
+def test_full_disk_ends_the_node_and_loses_nothing(make_cluster, kind, stopwatch, small_disk, storage):
     if kind == "etcd":
         pytest.skip("about Keyway's plugins")
     cluster = make_cluster(1, start=False, storage=storage, log_options=['segment_bytes = "4MiB"'])
@@ -130,7 +130,7 @@ def test_full_disk_ends_the_node_and_loses_nothing(make_cluster, kind, small_dis
     wait_until("some writes", lambda: len(clients.acknowledged) > 200)
     fill()
 
-    last = failure_of(node)
+    last = failure_of(node, stopwatch)
     clients.end()
     assert "No space left on device" in last and "free space on that disk" in last
     assert set(clients.watch_ends) == {grpc.StatusCode.UNAVAILABLE}
@@ -152,7 +152,7 @@ def test_full_disk_ends_the_node_and_loses_nothing(make_cluster, kind, small_dis
     assert not lost, f"{len(lost)} of {len(clients.acknowledged)} acknowledged puts are lost"
 
 
-def test_store_is_whole_after_a_flush_that_failed(make_cluster, kind):
+def test_store_is_whole_after_a_flush_that_failed(make_cluster, kind, stopwatch):
     """After it the page cache shows what was never stored. The next start built upon that: all seemed well until the
     cache was gone, and the store with it."""
     if kind == "etcd":
@@ -168,14 +168,14 @@ def test_store_is_whole_after_a_flush_that_failed(make_cluster, kind):
 
     def put(numbers):
         for number in numbers:
-            node.client.put(b"k%d" % number, b"%05d" % number * 300, timeout=5)
+            node.client.put(b"k%d" % number, b"%05d" % number * 300)
             acknowledged[b"k%d" % number] = b"%05d" % number * 300
 
     put(range(500))
     fail.touch()
     with contextlib.suppress(grpc.RpcError):
         put(range(500, 50000))
-    assert node.wait_exit(END_S) == 1
+    assert node.wait_exit(choose_deadline(stopwatch, END_S)) == 1
     assert "No space left on device" in node.log()
     for begin in (60000, 70000):
         node.close_client()
@@ -186,7 +186,7 @@ def test_store_is_whole_after_a_flush_that_failed(make_cluster, kind):
         shutil.copyfile(node.data_dir / "storage.disk", node.data_dir / "storage" / "data.mdb")  # The cache is gone.
 
 
-def test_hanging_disk_does_not_keep_a_failed_node(make_cluster, kind):
+def test_hanging_disk_does_not_keep_a_failed_node(make_cluster, kind, stopwatch):
     """One flush fails, and the next ones never return: neither lanes nor plugins can be stopped."""
     if kind == "etcd":
         pytest.skip("about Keyway's plugins")
@@ -208,7 +208,7 @@ def test_hanging_disk_does_not_keep_a_failed_node(make_cluster, kind):
         if "node_failed" in node.log():
             break
 
-    last = failure_of(node)
+    last = failure_of(node, stopwatch)
     clients.end()
     assert "shutdown_timed_out" in last and "cannot be written" in last
     stall.unlink()
@@ -218,7 +218,7 @@ def test_hanging_disk_does_not_keep_a_failed_node(make_cluster, kind):
 
 
 @pytest.mark.skipif(bool(paths.SANITIZED), reason="a sanitizer takes memory of its own")
-def test_want_of_memory_is_said_with_what_was_asked_for_and_blames_no_plugin(make_cluster, kind):
+def test_want_of_memory_is_said_with_what_was_asked_for_and_blames_no_plugin(make_cluster, kind, stopwatch):
     if kind == "etcd":
         pytest.skip("about Keyway's plugins")
     node = make_cluster(1).one
@@ -228,8 +228,8 @@ def test_want_of_memory_is_said_with_what_was_asked_for_and_blames_no_plugin(mak
 
     with contextlib.suppress(grpc.RpcError):
         for _ in range(40):
-            node.client.put(b"k", bytes(1_400_000), timeout=5)
+            node.client.put(b"k", bytes(1_400_000))
 
-    assert node.wait_exit(END_S) == 4, node.log()[-2000:]
+    assert node.wait_exit(choose_deadline(stopwatch, END_S)) == 4, node.log()[-2000:]
     assert re.search(r"^out of memory: \d+ bytes were requested$", node.log(), re.MULTILINE), node.log()[-2000:]
     assert "broke the contract" not in node.log()

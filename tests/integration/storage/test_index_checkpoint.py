@@ -100,7 +100,7 @@ def test_a_damaged_value_is_found_in_the_background_and_never_served(make_cluste
 @pytest.mark.slow
 def test_a_snapshot_replaces_the_checkpoint(make_cluster):
     cluster = start_filled(make_cluster, 3, snapshot_entries=10)
-    leader, follower = cluster.leader(), cluster.followers()[0]
+    leader, follower, _ = cluster.leader_first()
     follower.kill()
     leader.client.KV.DeleteRange(rpc.DeleteRangeRequest(key=make_key(0), range_end=make_key(3)))
     outrun(*(node for node in cluster if node is not follower))

@@ -7,7 +7,7 @@ import pytest
 
 from harness import loadgen, paths
 from harness.cluster import wait_until
-from harness.log_damage import damage_entry
+from harness.log_damage import damage_entry, save_store
 
 
 @pytest.fixture
@@ -26,6 +26,12 @@ def first_writes(cluster):
         node.client.hash_kv(0)
 
 
+def write_in_separate_flushes(node):
+    """Returns the revision of each key."""
+    keys = [b"last/%010d" % number for number in range(10)]
+    return {key: node.client.put(key, b"%d" % number).header.revision for number, key in enumerate(keys)}
+
+
 def rebuilt(node, size):
     return re.search(r"log_rebuilt .*waits_for_leader=(true|false)", node.log()[size:])
 
@@ -36,58 +42,49 @@ def test_a_damaged_record_is_mended_from_the_others(make_cluster, need_keyway, r
     """Old: the engine has it already. Among the newest: the member waits for its leader to send it."""
     cluster = make_cluster(3, log_options=paths.REAL_SEGMENTS)
     first_writes(cluster)
-    waited = 0
-    for round_number in range(6):
-        victim = cluster.followers()[0]
-        writers = loadgen.Writers(list(cluster), f"mend/{round_number}", rate=500)
-        target = cluster.one.client.revision() + 300
-        wait_until("some writes", lambda: cluster.one.client.revision() > target)  # noqa: B023
-        victim.kill()
-        size = len(victim.log())
-        name, offset = damage_entry(victim, recent)
-        victim.start().wait_ready()
-        acknowledged = writers.stop()
-        verdict = rebuilt(victim, size)
-        assert verdict, f"{name} at {offset}: {victim.log()[size:]}"
-        assert name in victim.log()[size:]
-        loadgen.verify(victim.client.prefix(b"mend/%d/" % round_number), acknowledged)
-        cluster.hashes_agree()
-        if verdict[1] == "true":
-            waited += 1
-            wait_until("the promise is kept", lambda: "log_repaired" in victim.log()[size:])  # noqa: B023
-        if waited or not recent:
-            break
-    assert (waited > 0) == recent
+    victim = cluster.followers()[0]
+    restore_store = save_store(victim)
+    writers = loadgen.Writers(list(cluster), "mend", rate=500)
+    loadgen.under_way(victim, 300)
+    write_in_separate_flushes(victim)
+    victim.kill()
+    if recent:
+        restore_store()
+    size = len(victim.log())
+    name, offset = damage_entry(victim, recent)
+    victim.start().wait_ready()
+    acknowledged = writers.stop()
+    verdict = rebuilt(victim, size)
+    assert verdict, f"{name} at {offset}: {victim.log()[size:]}"
+    assert name in victim.log()[size:]
+    loadgen.verify(victim.client.prefix(b"mend/"), acknowledged)
+    cluster.hashes_agree()
+    assert (verdict[1] == "true") == recent
+    if recent:
+        victim.wait_for_log("log_repaired", size)
 
 
 def test_members_that_wait_for_a_log_elect_nobody_without_it(make_cluster, need_keyway):
     """Of two members, one with a damaged record among its newest: it neither leads nor forgets its vote."""
     cluster = make_cluster(3, log_options=paths.REAL_SEGMENTS)
     first_writes(cluster)
-    acknowledged = {}
-    for attempt in range(3):
-        writers = loadgen.Writers(list(cluster), f"wait/{attempt}", rate=500)
-        target = cluster.one.client.revision() + 300
-        wait_until("some writes", lambda: cluster.one.client.revision() > target)
-        leader = cluster.leader()
-        victim, other = cluster.followers()
-        other.kill()  # From here on, what is acknowledged is on the leader and the victim.
-        target = leader.client.revision() + 200
-        wait_until("some more writes", lambda: leader.client.revision() > target)
-        victim.kill()
-        leader.kill()
-        acknowledged |= writers.stop()
-        size = len(victim.log())
-        damage_entry(victim, True)
-        victim.start()
-        other.start()
-        if wait_until("the log is rebuilt", lambda: rebuilt(victim, size))[1] == "true":
-            break
-        leader.start()  # Its engine had the record already.
-        for node in cluster:
-            node.wait_ready()
-    else:
-        pytest.fail("it never had to wait")
+    leader, victim, other = cluster.leader_first()
+    restore_store = save_store(victim)
+    writers = loadgen.Writers(list(cluster), "wait", rate=500)
+    loadgen.under_way(leader, 300)
+    other.kill()  # From here on, what is acknowledged is on the leader and the victim.
+    loadgen.under_way(leader)
+    write_in_separate_flushes(victim)
+    victim.kill()
+    leader.kill()
+    acknowledged = writers.stop()
+    restore_store()
+    size = len(victim.log())
+    damage_entry(victim, True)
+    victim.start()
+    other.start()
+    assert wait_until("the log is rebuilt", lambda: rebuilt(victim, size))[1] == "true"
+    wait_until("the other member listens", other.client.status)
     # Neither has all that was acknowledged: the one knows, the other must not get its vote.
     for _ in range(3):
         with pytest.raises(Exception, match="(?i)no leader|deadline|unavailable|timed out"):
@@ -99,22 +96,21 @@ def test_members_that_wait_for_a_log_elect_nobody_without_it(make_cluster, need_
     cluster.hashes_agree()
 
 
-def test_a_single_node_says_what_is_lost(make_cluster, need_keyway):
-    cluster = make_cluster(1, log_options=paths.REAL_SEGMENTS)
-    first_writes(cluster)
-    node = cluster.one
-    writers = loadgen.Writers([node], "one", rate=500)
-    target = node.client.revision() + 300
-    wait_until("some writes", lambda: node.client.revision() > target)
+@pytest.mark.parametrize("is_stored", [False, True])
+def test_a_single_node_says_what_is_lost(make_cluster, need_keyway, is_stored):
+    node = make_cluster(1).one
+    restore_store = save_store(node)
+    acknowledged = write_in_separate_flushes(node)
+    node.client.hash_kv()  # This waits for the store.
     node.kill()
-    acknowledged = writers.stop()
     size = len(node.log())
     name, _ = damage_entry(node, True)
-    node.start()
-    said = wait_until("it refuses or serves", lambda: node.log()[size:] if not node.alive() else rebuilt(node, size))
-    if node.alive():  # The engine had the entry already.
-        node.wait_ready()
-        loadgen.verify(node.client.prefix(b"one/"), acknowledged)
+    if is_stored:
+        node.start().wait_ready()
+        assert rebuilt(node, size)
+        loadgen.verify(node.client.prefix(b"last/"), acknowledged)
     else:
-        assert node.process.returncode == 1
+        restore_store()
+        assert node.start().wait_exit() == 1
+        said = node.log()[size:]
         assert re.search(rf"the log is damaged: {name} at offset \d+.*no other voter has the rest", said), said

@@ -6,6 +6,7 @@ import pytest
 from harness.client import rpc
 from harness.cluster import wait_until
 from harness.ctl import ctl
+from harness.index_checkpoint import wait_for_checkpoint
 from harness.lmdb_file import LmdbFile
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
@@ -21,9 +22,14 @@ def start_with_transfers(make_cluster, checkpoint_after):
         keys = [b"%s/%03d" % (side, number) for side in (b"debit", b"credit")]
         puts = [{"request_put": {"key": key, "value": b"v" * (150 + number)}} for key in keys]
         node.client.KV.Txn(rpc.TxnRequest(success=puts))
+    if checkpoint_after:
+        wait_for_checkpoint(node, 2)
+    node.client.hash_kv()  # This waits for the store.
     assert node.stop() == 0
     node.start().wait_ready()
     assert ("index_checkpoint_loaded" in node.log()) == (checkpoint_after != 0)
+    if checkpoint_after:  # The scrub that follows such a start must not find the damage first.
+        wait_until("the scrub", lambda: node.metric("keyway_scrubs_completed_total"))
     return node
 
 

@@ -220,6 +220,7 @@ def test_losing_most_of_the_data_needs_its_own_flag(make_cluster, tmp_path):
     node = make_cluster(1, storage="lmdb", log_options=['segment_bytes = "64KiB"']).one
     for number in range(10):
         node.client.put(b"k%d" % number, b"doomed value" if number < 7 else b"other")
+    node.client.hash_kv()  # This waits for the store.
     node.stop()
     store = node.data_dir / "storage" / "data.mdb"
     store.write_bytes(store.read_bytes().replace(b"doomed value", b"DOOMED VALUE"))

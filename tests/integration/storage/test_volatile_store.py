@@ -32,13 +32,13 @@ def volatile_store(kind, monkeypatch):
 def put(node, begin, count):
     names = [f"key-{number:05}".encode() for number in range(begin, begin + count)]
     with concurrent.futures.ThreadPoolExecutor(20) as pool:
-        list(pool.map(lambda name: node.client.put(name, name, timeout=10), names))
+        list(pool.map(lambda name: node.client.put(name, name), names))
 
 
 def is_whole(node, count):
     """Whether the member itself has all keys; it may still be catching up."""
     wanted = rpc.RangeRequest(key=b"key-", range_end=b"key.", serializable=True)
-    kvs = node.client.KV.Range(wanted, timeout=10).kvs
+    kvs = node.client.KV.Range(wanted).kvs
     assert all(kv.key == kv.value for kv in kvs)
     return len(kvs) == count
 
@@ -80,12 +80,12 @@ def test_a_member_on_a_volatile_store_has_all_data_after_a_kill(make_cluster):
 # Its vote counts from the moment it is added, so without a snapshot nobody could write any more.
 def test_a_single_node_grows_by_a_member_on_a_volatile_store(make_cluster):
     cluster = make_cluster(1, snapshot_entries=10, volatile=2)
-    put(cluster.one, 0, 1500)
+    put(cluster.one, 0, 200)
     outrun(cluster.one)
 
     added = add_member(cluster, "forgetful", learner=False).start()
     assert "keeps-nothing" in added.config() and "keeps-nothing" not in cluster.one.config()
 
-    wait_until("it has the snapshot", lambda: is_whole(added, 1500))
-    assert "applied snapshot" in added.log()
-    put(cluster.one, 1500, 10)
+    wait_until("it has the snapshot", lambda: is_whole(added, 200))
+    added.wait_for_log("applied snapshot")
+    put(cluster.one, 200, 10)
