@@ -50,11 +50,11 @@ class Threads : public Executor {
   std::atomic<int> log_jobs_left_{0};  // Given to the log thread and not yet handed to the store.
   InboxNode log_stop_, store_stop_;    // kind 0: the last node.
   std::mutex mutex_;
-  // What takes long goes behind what clients wait for: on a machine without a core to spare, a backup cost them a
-  // seventh of their ranges.
+  // Only a thread that no client or peer waits for may have a low priority, because other processes can starve it. The
+  // background budget paces kw-scan instead.
   Readers readers_[5] = {{"kw-apply", 1, 0, {}, {}},
                          {"kw-read", kReadThreads, 0, {}, {}},
-                         {"kw-scan", 1, 10, {}, {}},
+                         {"kw-scan", 1, 0, {}, {}},
                          {"kw-sweep", 1, 10, {}, {}},
                          {"kw-report", 1, 0, {}, {}}};
   bool stopping_ = false;  // Guarded by mutex_.
