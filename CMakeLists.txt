@@ -14,6 +14,7 @@ option(KEYWAY_TESTS "Build the tests" ON)
 option(KEYWAY_WERROR "Treat compiler warnings as errors" OFF)
 option(KEYWAY_REQUIRE_ALL "Fail if a library is missing, instead of leaving out the components that use it" OFF)
 option(KEYWAY_FUZZ "Build the libFuzzer targets; needs clang and KEYWAY_SANITIZE=address" OFF)
+option(KEYWAY_COVERAGE "Count the lines and branches that run; needs clang" OFF)
 option(KEYWAY_UNITY "Compile several files of a library together, which halves the build time" ON)
 set(KEYWAY_STATIC_PLUGINS check-host storage-lmdb log-segmented transport-tcp auth-password api-etcd
   metrics-prometheus console rate-limit flight-recorder
@@ -25,6 +26,7 @@ set(KEYWAY_DEFAULT_PLUGINS check-host storage-lmdb log-segmented transport-tcp a
 list(APPEND CMAKE_MODULE_PATH ${CMAKE_CURRENT_SOURCE_DIR}/cmake)
 include(KeywayDependencies)
 include(KeywayTargets)
+include(KeywayBuildTime)
 include(KeywayTests)
 
 add_subdirectory(sdk)
@@ -37,6 +39,7 @@ if(KEYWAY_TESTS)
   keyway_component(tests NAME "The integration test suite"
     NEEDS openssl zlib protobuf protoc curl expat zstd json cli11 yaml pkgconfig nghttp2 cares crypt lmdb event)
 endif()
+keyway_share_headers(lib kernel host tools plugins)
 include(KeywayInstall)
 keyway_report_left_out()
 

@@ -17,38 +17,41 @@ set(KEYWAY_PLUGIN_DIR ${CMAKE_BINARY_DIR}/lib/keyway/plugins)
 if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE RelWithDebInfo)
 endif()
-# With all that the sanitizers add, -O2 takes very long.
+# With the code that the sanitizers and the coverage counters add, -O2 takes very long.
 set(optimization -O2)
-if(KEYWAY_SANITIZE)
+if(KEYWAY_SANITIZE OR KEYWAY_COVERAGE)
+  set(KEYWAY_INSTRUMENTED ON)
   set(optimization -O1)
 endif()
 set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "${optimization} -g1 -DNDEBUG")
 set(CMAKE_C_FLAGS_RELWITHDEBINFO "${optimization} -g1 -DNDEBUG")
 
-# Most of the time goes into headers: read once for ten files instead of ten times. What one file has in an anonymous
-# namespace the others of its library see, so names there are unique in a library.
-set(CMAKE_UNITY_BUILD ${KEYWAY_UNITY})
-set(CMAKE_UNITY_BUILD_BATCH_SIZE 10)
+# The hardening applies to every target. tests/arch/hardening_test.py checks the shipped files.
+add_compile_definitions(_GLIBCXX_ASSERTIONS)
+add_compile_options(-fstack-protector-strong -fstack-clash-protection)
+add_link_options(-Wl,-z,relro -Wl,-z,now -Wl,-z,noexecstack)
+if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
+  add_compile_options(-fcf-protection=full)
+elseif(CMAKE_SYSTEM_PROCESSOR STREQUAL "aarch64")
+  add_compile_options(-mbranch-protection=standard)
+endif()
+if(NOT KEYWAY_INSTRUMENTED)  # The sanitizers do not intercept the fortified functions.
+  add_compile_options("$<$<NOT:$<CONFIG:Debug>>:-U_FORTIFY_SOURCE;-D_FORTIFY_SOURCE=2>")
+endif()
 
-find_program(KEYWAY_CCACHE ccache)
-if(KEYWAY_CCACHE)
-  # ccache does not cache a file that uses a precompiled header without the sloppiness. The other settings keep the path
-  # of the source tree out of the objects and their keys, so that all clones on a machine share one cache.
-  set(CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_SLOPPINESS=pch_defines,time_macros,locale
-    CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1 ${KEYWAY_CCACHE})
-  set(CMAKE_C_COMPILER_LAUNCHER ${KEYWAY_CCACHE})
-  add_compile_options(-fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=)
-  add_compile_options("$<$<COMPILE_LANG_AND_ID:CXX,Clang>:SHELL:-Xclang -fno-pch-timestamp>")
+if(KEYWAY_COVERAGE)
+  # Relocated counters live in a mapped file, so they survive the `kill -9` with which many tests end a node.
+  add_compile_options(-fprofile-instr-generate -fcoverage-mapping "SHELL:-mllvm -runtime-counter-relocation" -g0)
+  add_link_options(-fprofile-instr-generate)
 endif()
 
 add_library(keyway_options INTERFACE)
 target_compile_options(keyway_options INTERFACE -Wall -Wextra -Wno-missing-field-initializers
-  $<$<BOOL:${KEYWAY_WERROR}>:-Werror> -fstack-protector-strong)
+  $<$<BOOL:${KEYWAY_WERROR}>:-Werror>)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND CMAKE_CXX_COMPILER_VERSION MATCHES "^19\\.")
   # clang 19 reports a deprecated call inside std::stable_sort of libstdc++ 12.
   target_compile_options(keyway_options INTERFACE -Wno-deprecated-declarations)
 endif()
-target_link_options(keyway_options INTERFACE -Wl,-z,relro -Wl,-z,now)
 if(KEYWAY_SANITIZE STREQUAL "address")
   target_compile_options(keyway_options INTERFACE -fsanitize=address,undefined -fno-sanitize-recover=undefined
     # With these gcc 12 takes no function's address for a constant, and tables of functions are checked at compile time.
@@ -62,18 +65,6 @@ elseif(KEYWAY_SANITIZE STREQUAL "thread")
   target_compile_options(keyway_options INTERFACE -fsanitize=thread -Wno-tsan)
   target_link_options(keyway_options INTERFACE -fsanitize=thread)
 endif()
-
-# keyway_compile_quickly(TARGET): trades the run time of TARGET for its compile time in optimized builds. It is meant for
-# tests and test tools, which take longer to optimize than to run. gcc compiles faster with -Og than with -O0.
-function(keyway_compile_quickly NAME)
-  target_compile_options(${NAME} PRIVATE
-    "$<$<CONFIG:Release,RelWithDebInfo>:$<IF:$<CXX_COMPILER_ID:GNU>,-Og;-Wno-maybe-uninitialized,-O0>>")
-endfunction()
-
-# keyway_optimize_lightly(TARGET): uses -O1 for product code that no request and no Raft message passes through.
-function(keyway_optimize_lightly NAME)
-  target_compile_options(${NAME} PRIVATE $<$<CONFIG:Release,RelWithDebInfo>:-O1>)
-endfunction()
 
 # For programs: a distribution has its libraries beside them. The old tag (DT_RPATH) holds for what these libraries and
 # the plugins need in turn, too, so that they are taken as their makers built them.
@@ -93,22 +84,28 @@ endfunction()
 add_library(keyway_sdk INTERFACE)
 target_include_directories(keyway_sdk INTERFACE ${CMAKE_SOURCE_DIR}/sdk/include ${CMAKE_SOURCE_DIR}/sdk/cpp)
 
-# keyway_plugin(NAME storage-lmdb SOURCES ... LIBS ...): the loadable plugin, and `NAME_static`, the
-# same sources for static linking and for tests (entry: kw_plugin_entry_<name with underscores>). Both use
-# the same objects: `NAME_entry` of plugin.cc, and `NAME_objects` of the other files.
+# keyway_plugin(NAME storage-lmdb [LIGHT] SOURCES ... [COLD_SOURCES ...] LIBS ...): the loadable plugin, and `NAME_static`
+# for static linking and for tests (entry: kw_plugin_entry_<name with underscores>). Both use the objects of
+# `NAME_objects`. LIGHT selects keyway_optimize_lightly(), and COLD_SOURCES get keyway_compile_quickly().
 function(keyway_plugin)
-  cmake_parse_arguments(P "" "NAME" "SOURCES;LIBS" ${ARGN})
+  cmake_parse_arguments(P "LIGHT" "NAME" "SOURCES;COLD_SOURCES;LIBS" ${ARGN})
   string(REPLACE "-" "_" identifier ${P_NAME})
-  list(REMOVE_ITEM P_SOURCES plugin.cc)
-  add_library(${P_NAME}_entry OBJECT plugin.cc)
-  target_compile_definitions(${P_NAME}_entry PRIVATE KW_STATIC_PLUGINS)
-  target_link_libraries(${P_NAME}_entry PRIVATE keyway_options keyway_sdk ${P_LIBS} Threads::Threads)
-  set(objects $<TARGET_OBJECTS:${P_NAME}_entry>)
-  if(P_SOURCES)
-    add_library(${P_NAME}_objects OBJECT ${P_SOURCES})
-    target_link_libraries(${P_NAME}_objects PRIVATE keyway_options keyway_sdk ${P_LIBS} Threads::Threads)
-    list(APPEND objects $<TARGET_OBJECTS:${P_NAME}_objects>)
+  add_library(${P_NAME}_objects OBJECT ${P_SOURCES})
+  set(parts ${P_NAME}_objects)
+  if(P_LIGHT)
+    keyway_optimize_lightly(${P_NAME}_objects)
   endif()
+  if(P_COLD_SOURCES)
+    add_library(${P_NAME}_cold OBJECT ${P_COLD_SOURCES})
+    keyway_compile_quickly(${P_NAME}_cold)
+    list(APPEND parts ${P_NAME}_cold)  # The linker keeps the first copy of an inline function, which is the optimized one.
+  endif()
+  set(objects)
+  foreach(part ${parts})
+    target_compile_definitions(${part} PRIVATE KW_STATIC_PLUGINS)
+    target_link_libraries(${part} PRIVATE keyway_options keyway_sdk ${P_LIBS} Threads::Threads)
+    list(APPEND objects $<TARGET_OBJECTS:${part}>)
+  endforeach()
   file(CONFIGURE OUTPUT exported_entry.cc CONTENT [[
 #include "keyway/abi.h"
 extern "C" const kw_entry* kw_plugin_entry_@identifier@(void);

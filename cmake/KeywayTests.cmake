@@ -3,11 +3,21 @@
 # rest, and `ctest -C Slow` runs both tiers. CI leaves out the tests with the label `release`, and `release-tests` builds them.
 
 # Parsing these headers takes longer than compiling a typical test file, so all tests share one precompiled copy.
-set(KEYWAY_TEST_HEADERS <gtest/gtest.h> <algorithm> <atomic> <chrono> <condition_variable> <deque> <filesystem>
-  <fstream> <functional> <map> <mutex> <optional> <random> <span> <thread> <unordered_map> <variant>)
+set(KEYWAY_TEST_HEADERS <gtest/gtest.h> ${KEYWAY_COMMON_HEADERS} <filesystem> <fstream> <random>)
 
 add_custom_target(slow-tests)
 add_custom_target(release-tests)
+
+# keyway_test_code(TARGET): the compile options of tests and their libraries. Only the sanitizers need their line tables.
+function(keyway_test_code NAME)
+  keyway_compile_quickly(${NAME})
+  target_compile_options(${NAME} PRIVATE -fPIC $<$<AND:${KEYWAY_OPTIMIZED},$<STREQUAL:${KEYWAY_SANITIZE},>>:-g0>)
+  target_link_libraries(${NAME} PRIVATE keyway_options absl::config GTest::gtest Threads::Threads)
+  get_target_property(sources ${NAME} SOURCES)
+  if(NOT NAME STREQUAL "keyway_test_headers" AND NOT sources MATCHES "\\.c(;|$)")
+    target_precompile_headers(${NAME} REUSE_FROM keyway_test_headers)
+  endif()
+endfunction()
 
 keyway_find_missing(missing gtest gmock)
 if(KEYWAY_TESTS AND missing)
@@ -16,15 +26,11 @@ if(KEYWAY_TESTS AND missing)
 endif()
 if(KEYWAY_TESTS)
   enable_testing()
-  file(CONFIGURE OUTPUT test_headers.cc CONTENT "int main() { return 0; }\n")
-  add_executable(keyway_test_headers EXCLUDE_FROM_ALL ${CMAKE_BINARY_DIR}/test_headers.cc)
-  set_target_properties(keyway_test_headers PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
-  target_link_libraries(keyway_test_headers PRIVATE keyway_options GTest::gtest Threads::Threads)
-  target_precompile_headers(keyway_test_headers PRIVATE ${KEYWAY_TEST_HEADERS})
-  keyway_compile_quickly(keyway_test_headers)
+  keyway_header_set(keyway_test_headers ${KEYWAY_TEST_HEADERS} ${KEYWAY_ABSEIL_HEADERS})
+  keyway_test_code(keyway_test_headers)
   add_library(keyway_test_main STATIC EXCLUDE_FROM_ALL tests/runner/gtest_main.cc)
   target_link_libraries(keyway_test_main PUBLIC GTest::gtest PRIVATE keyway_options)
-  keyway_compile_quickly(keyway_test_main)
+  keyway_test_code(keyway_test_main)
 endif()
 
 # keyway_slow_targets(TARGET...): builds these targets with `slow-tests` instead of `all`.
@@ -36,12 +42,12 @@ endfunction()
 # tests/run.py points TMPDIR at a memory file system. This variable restores it for a test whose subject is the disk.
 set(KEYWAY_TEST_ON_DISK TMPDIR=/tmp)
 
-# keyway_test(NAME raft_test [SLOW] [DISK] [TIMED source] [TIMEOUT seconds] [LABELS ...] SOURCES ... LIBS ...): one GoogleTest
+# keyway_test(NAME raft_test [SLOW] [DISK] [TIMED ...] [LONG ...] [TIMEOUT seconds] [LABELS ...] SOURCES ... LIBS ...): one GoogleTest
 # program. A folder should have only one, because a unity batch cannot span programs. ctest runs each *_test.cc in a
 # process of its own: raft_log_test.cc as `raft_test.raft_log`, and the only such file of a program under the program's name.
-# TIMED adds a second run of one file for `make bench-checks`, in which KEYWAY_TIMED enables assertions on durations.
+# The TIMED files run again in `make bench-checks`, and the LONG files in the slow tier. See tests/runner/run_mode.h.
 function(keyway_test)
-  cmake_parse_arguments(T "SLOW;DISK" "NAME;TIMED;TIMEOUT" "LABELS;SOURCES;LIBS" ${ARGN})
+  cmake_parse_arguments(T "SLOW;DISK" "NAME;TIMEOUT" "TIMED;LONG;LABELS;SOURCES;LIBS" ${ARGN})
   if(NOT KEYWAY_TESTS)
     return()
   endif()
@@ -49,10 +55,7 @@ function(keyway_test)
   target_link_libraries(${T_NAME} PRIVATE keyway_options ${T_LIBS} keyway_test_main Threads::Threads)
   set_target_properties(${T_NAME} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
   target_include_directories(${T_NAME} PRIVATE ${CMAKE_SOURCE_DIR})
-  keyway_compile_quickly(${T_NAME})
-  if(NOT T_SOURCES MATCHES "\\.c(;|$)")
-    target_precompile_headers(${T_NAME} REUSE_FROM keyway_test_headers)
-  endif()
+  keyway_test_code(${T_NAME})
   set(tier)
   if(T_SLOW)
     keyway_slow_targets(${T_NAME})
@@ -61,13 +64,10 @@ function(keyway_test)
   if(NOT T_TIMEOUT)
     set(T_TIMEOUT 300)
   endif()
-  if(KEYWAY_SANITIZE)
+  if(KEYWAY_INSTRUMENTED)
     math(EXPR T_TIMEOUT "8 * ${T_TIMEOUT}")
   endif()
 
-  # TIMED and LONG each take several files, and must precede LABELS, SOURCES and LIBS. LONG adds a second run to the slow tier,
-  # with the full counts of ScaleToTier().
-  cmake_parse_arguments(RERUN "SLOW;DISK" "NAME;TIMEOUT" "TIMED;LONG;LABELS;SOURCES;LIBS" ${ARGN})
   list(FILTER T_SOURCES INCLUDE REGEX "_test\\.cc$")
   list(LENGTH T_SOURCES file_count)
   foreach(source ${T_SOURCES})
@@ -86,11 +86,11 @@ function(keyway_test)
     # run.py reads the report to find skipped tests, which ctest counts as passed.
     add_test(NAME ${name} ${tier} COMMAND ${T_NAME} --gtest_output=xml:${CMAKE_BINARY_DIR}/test-reports/${name}.xml)
     set_tests_properties(${name} PROPERTIES TIMEOUT ${T_TIMEOUT} LABELS "${T_LABELS}" ENVIRONMENT "${environment}")
-    if(source IN_LIST RERUN_LONG)
+    if(source IN_LIST T_LONG)
       add_test(NAME ${name}_long CONFIGURATIONS Slow COMMAND ${T_NAME})
       set_tests_properties(${name}_long PROPERTIES TIMEOUT ${T_TIMEOUT} ENVIRONMENT "${environment};KEYWAY_LONG=1")
     endif()
-    if(source IN_LIST RERUN_TIMED)
+    if(source IN_LIST T_TIMED)
       add_test(NAME ${name}_timed CONFIGURATIONS Timed COMMAND ${T_NAME})
       set_tests_properties(${name}_timed PROPERTIES ENVIRONMENT "${environment};KEYWAY_TIMED=1" LABELS timed)
     endif()

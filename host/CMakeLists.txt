@@ -1,23 +1,26 @@
 # SPDX-License-Identifier: Apache-2.0
 # The libraries are listed from the lowest layer to the highest.
 
-# keyway_host_library(NAME [COLD] FOLDER SOURCES ... LIBS ...): one folder of host/. COLD code is on no request's path.
+# keyway_host_library(NAME [LIGHT|COLD] FOLDER SOURCES ... LIBS ...): one folder of host/. LIGHT selects
+# keyway_optimize_lightly(), and COLD selects keyway_compile_quickly().
 function(keyway_host_library NAME)
-  cmake_parse_arguments(L "COLD" "FOLDER" "SOURCES;LIBS" ${ARGN})
+  cmake_parse_arguments(L "LIGHT;COLD" "FOLDER" "SOURCES;LIBS" ${ARGN})
   list(TRANSFORM L_SOURCES PREPEND ${L_FOLDER}/)
   add_library(${NAME} STATIC ${L_SOURCES})
   target_link_libraries(${NAME} PUBLIC ${L_LIBS})
-  if(L_COLD)
+  if(L_LIGHT)
     keyway_optimize_lightly(${NAME})
+  elseif(L_COLD)
+    keyway_compile_quickly(${NAME})
   endif()
 endfunction()
 
-keyway_host_library(keyway_plugin_host FOLDER plugins
+keyway_host_library(keyway_plugin_host LIGHT FOLDER plugins
   SOURCES authenticator_chain.cc authenticator_runner.cc caller_groups.cc dist_lock.cc first_layout.cc host_services.cc
           identity_mapping.cc login_session.cc option_faults.cc plugin_set.cc plugin_stack.cc refusal_log.cc
   LIBS keyway_config keyway_loader keyway_sdk)
 target_compile_definitions(keyway_plugin_host PRIVATE KEYWAY_VERSION="${PROJECT_VERSION}")
-keyway_host_library(keyway_system FOLDER system
+keyway_host_library(keyway_system LIGHT FOLDER system
   SOURCES file_lines.cc log_outputs.cc real_clock.cc service_manager.cc stderr_logger.cc
   LIBS keyway_base keyway_text absl::cord absl::status)
 # keywayctl links this library, so it must not depend on the rest of the kernel.
@@ -25,7 +28,7 @@ keyway_host_library(keyway_common COLD FOLDER common
   SOURCES base_config.cc config_file.cc installation.cc machine_defaults.cc member_summary.cc start_undo.cc
           store_engine.cc
   LIBS keyway_plugin_host keyway_resources keyway_system)
-keyway_host_library(keyway_offline FOLDER offline
+keyway_host_library(keyway_offline LIGHT FOLDER offline
   SOURCES loss_counter.cc offline_recovery.cc state_import.cc
   LIBS keyway_core)
 keyway_host_library(keyway_data COLD FOLDER data
@@ -36,7 +39,7 @@ keyway_host_library(keyway_start COLD FOLDER start
   SOURCES client_urls.cc config_checks.cc core_options.cc readiness.cc silent_members.cc
           start_policy.cc warnings.cc
   LIBS keyway_common keyway_data)
-keyway_host_library(keyway_policy FOLDER policy
+keyway_host_library(keyway_policy LIGHT FOLDER policy
   SOURCES auto_compaction.cc autopilot.cc browse.cc change_warnings.cc history_scan.cc key_search.cc policy_host.cc
           copy_guard.cc quota_usage.cc rule_requests.cc slow_leader.cc space_guard.cc transfer_backoff.cc
   LIBS keyway_limits keyway_sdk keyway_service keyway_text)
@@ -46,9 +49,9 @@ keyway_host_library(keyway_live_options COLD FOLDER live
 keyway_host_library(keyway_admission FOLDER admission
   SOURCES delay_queues.cc gate.cc holders.cc key_accesses.cc policy_gate.cc ranking.cc request_cost.cc
   LIBS keyway_core keyway_limits keyway_plugin_host absl::btree)
-keyway_host_library(keyway_memory FOLDER memory SOURCES heap.cc memory_guard.cc memory_policy.cc
+keyway_host_library(keyway_memory LIGHT FOLDER memory SOURCES heap.cc memory_guard.cc memory_policy.cc
   LIBS keyway_core keyway_resources)
-keyway_host_library(keyway_times FOLDER times SOURCES time_file.cc time_keeper.cc time_map.cc LIBS keyway_base)
+keyway_host_library(keyway_times LIGHT FOLDER times SOURCES time_file.cc time_keeper.cc time_map.cc LIBS keyway_base)
 keyway_host_library(keyway_telemetry FOLDER telemetry
   SOURCES disk_metrics.cc observers.cc quota_metrics.cc request_reporter.cc site_lag.cc thread_metrics.cc
           client_tracker.cc vitals.cc
@@ -56,7 +59,7 @@ keyway_host_library(keyway_telemetry FOLDER telemetry
 keyway_host_library(keyway_reports COLD FOLDER reports
   SOURCES inventory_json.cc member_reports.cc node_presenter.cc report_json.cc
   LIBS keyway_admission keyway_telemetry keyway_times)
-keyway_host_library(keyway_host FOLDER member
+keyway_host_library(keyway_host LIGHT FOLDER member
   SOURCES daemon.cc kernel_table.cc node_host.cc offline_work.cc running_node.cc ../system/last_words.cc
   LIBS keyway_memory keyway_policy keyway_reports)
 
@@ -69,13 +72,12 @@ keyway_test(NAME offline_test
   LIBS keyway_offline)
 keyway_test(NAME host_test
   SOURCES admission/delay_queues_test.cc admission/key_accesses_test.cc
-          admission/ranking_test.cc live/live_options_test.cc
+          admission/ranking_test.cc memory/memory_policy_test.cc live/live_options_test.cc
           live/plugin_updates_test.cc policy/auto_compaction_test.cc policy/autopilot_test.cc policy/key_search_test.cc
           policy/change_warnings_test.cc policy/slow_leader_test.cc policy/space_guard_test.cc
           reports/inventory_json_test.cc reports/presentation_test.cc system/daemon_test.cc system/log_outputs_test.cc
           telemetry/site_lag_test.cc telemetry/trails_test.cc telemetry/vitals_test.cc times/times_test.cc
-  LIBS keyway_policy keyway_reports)
-keyway_test(NAME memory_test SOURCES memory/memory_policy_test.cc LIBS keyway_memory)
+  LIBS keyway_memory keyway_policy keyway_reports)
 keyway_test(NAME last_words_test SOURCES system/last_words_test.cc system/last_words.cc LIBS keyway_plugin_host)
 if(TARGET last_words_test)
   set_target_properties(last_words_test PROPERTIES UNITY_BUILD OFF)  # It replaces the program's operator new.

@@ -19,4 +19,5 @@ target_include_directories(keyway_console PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/..)
 target_compile_definitions(keyway_console PRIVATE KEYWAY_CONSOLE_VERSION="${PROJECT_VERSION}")
 target_link_libraries(keyway_console PUBLIC keyway_options keyway_sdk)
 # A compiler cache does not notice that a file included by the assembler has changed.
-set_target_properties(keyway_console PROPERTIES CXX_COMPILER_LAUNCHER "")
+set_target_properties(keyway_console PROPERTIES CXX_COMPILER_LAUNCHER "" DISABLE_PRECOMPILE_HEADERS ON)
+keyway_compile_quickly(keyway_console)

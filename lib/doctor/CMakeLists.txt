@@ -7,5 +7,5 @@ add_library(keyway_doctor STATIC
 target_include_directories(keyway_doctor PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/..)
 target_link_libraries(keyway_doctor PUBLIC keyway_limits keyway_options keyway_release keyway_sdk keyway_etcd_messages
                       nlohmann_json::nlohmann_json)
-keyway_optimize_lightly(keyway_doctor)
+keyway_compile_quickly(keyway_doctor)
 keyway_test(NAME doctor_test SOURCES doctor_test.cc promises_test.cc threads_test.cc tracker_test.cc LIBS keyway_doctor)

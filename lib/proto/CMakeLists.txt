@@ -16,7 +16,8 @@ add_custom_target(keyway_etcd_headers DEPENDS ${sources})  # For clang-tidy.
 add_library(keyway_etcd_messages STATIC EXCLUDE_FROM_ALL ${sources})
 target_include_directories(keyway_etcd_messages SYSTEM PUBLIC ${out})
 target_link_libraries(keyway_etcd_messages PUBLIC protobuf::libprotobuf-lite)
-keyway_optimize_lightly(keyway_etcd_messages)  # The frequent requests have a codec of their own.
+target_compile_options(keyway_etcd_messages PRIVATE -w)  # Its warnings depend on the version of protoc.
+keyway_compile_quickly(keyway_etcd_messages)  # The frequent requests have a codec of their own.
 
 # What the files say, for those who translate or describe messages while they run: an array of bytes.
 add_custom_command(
@@ -29,4 +30,4 @@ set_source_files_properties(descriptors.cc PROPERTIES
 add_library(keyway_etcd_descriptors STATIC EXCLUDE_FROM_ALL descriptors.cc)
 target_include_directories(keyway_etcd_descriptors PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 # A compiler cache does not notice that a file included by the assembler has changed.
-set_target_properties(keyway_etcd_descriptors PROPERTIES CXX_COMPILER_LAUNCHER "")
+set_target_properties(keyway_etcd_descriptors PROPERTIES CXX_COMPILER_LAUNCHER "" DISABLE_PRECOMPILE_HEADERS ON)

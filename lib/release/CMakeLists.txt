@@ -11,5 +11,5 @@ add_custom_target(keyway_commit BYPRODUCTS ${commit_file} VERBATIM
           -P ${CMAKE_CURRENT_SOURCE_DIR}/write_commit.cmake)
 add_library(keyway_build_info STATIC build_info.cc ${commit_file})
 add_dependencies(keyway_build_info keyway_commit)
-set_target_properties(keyway_build_info PROPERTIES UNITY_BUILD OFF)
+set_target_properties(keyway_build_info PROPERTIES UNITY_BUILD OFF DISABLE_PRECOMPILE_HEADERS ON)
 target_link_libraries(keyway_build_info PUBLIC keyway_release PRIVATE keyway_options)

@@ -9,21 +9,23 @@ find_library(KEYWAY_CARES_LIBRARY cares REQUIRED)
 include_directories(${CMAKE_CURRENT_SOURCE_DIR})
 keyway_plugin(NAME api-etcd
   SOURCES
-  etcd_version.cc finding_monitor.cc options.cc plugin.cc server_metrics.cc
+  etcd_version.cc server_metrics.cc
   calls/account.cc calls/identity_question.cc calls/methods.cc calls/refusals.cc calls/token.cc calls/token_monitor.cc
   calls/redirect_pacer.cc calls/watch_stream.cc
   codec/decode.cc codec/encode.cc codec/errors.cc
   gateway/gateway.cc gateway/gateway_metadata.cc gateway/json_messages.cc gateway/json_request.cc
   gateway/json_scalars.cc gateway/json_transcoder.cc gateway/local_client.cc gateway/translation.cc
-  http1/host_names.cc http1/http1.cc http1/http_mounts.cc http1/http_routes.cc http1/websocket.cc
+  http1/http1.cc http1/http_routes.cc http1/websocket.cc
   http2/body.cc http2/gzip.cc http2/header_values.cc http2/http2_session.cc http2/request_head.cc
   http2/short_replies.cc http2/stream.cc http2/stream_availability.cc http2/stream_reply.cc
-  rpcs/large_range.cc
-  rpcs/lock_election.cc rpcs/recipe.cc rpcs/reflection.cc rpcs/rpc_auth.cc rpcs/rpc_browse.cc rpcs/rpc_cold.cc
-  rpcs/rpc_failover.cc rpcs/rpc_inspect.cc rpcs/rpc_limits.cc rpcs/rpc_quotas.cc rpcs/rpc_records.cc rpcs/rpc_settings.cc
-  rpcs/rpc_snapshot.cc rpcs/rpc_stream.cc rpcs/rpc_times.cc rpcs/rpc_top.cc rpcs/rpc_unary.cc rpcs/rpc_upgrade.cc
-  sockets/client_connections.cc
-  sockets/connection.cc sockets/endpoints.cc sockets/io_thread.cc sockets/listener.cc sockets/poller.cc sockets/tls.cc
+  rpcs/large_range.cc rpcs/lock_election.cc rpcs/recipe.cc rpcs/rpc_cold.cc rpcs/rpc_snapshot.cc rpcs/rpc_stream.cc
+  rpcs/rpc_unary.cc
+  sockets/client_connections.cc sockets/connection.cc sockets/io_thread.cc sockets/poller.cc sockets/tls.cc
+  COLD_SOURCES
+  finding_monitor.cc options.cc plugin.cc http1/host_names.cc http1/http_mounts.cc
+  rpcs/reflection.cc rpcs/rpc_auth.cc rpcs/rpc_browse.cc rpcs/rpc_failover.cc rpcs/rpc_inspect.cc rpcs/rpc_limits.cc
+  rpcs/rpc_quotas.cc rpcs/rpc_records.cc rpcs/rpc_settings.cc rpcs/rpc_times.cc rpcs/rpc_top.cc rpcs/rpc_upgrade.cc
+  sockets/endpoints.cc sockets/listener.cc
   LIBS keyway_limits keyway_release keyway_text keyway_tls_socket keyway_doctor keyway_etcd_file keyway_etcd_messages keyway_etcd_descriptors protobuf::libprotobuf PkgConfig::KW_NGHTTP2
        OpenSSL::SSL OpenSSL::Crypto ZLIB::ZLIB ${KEYWAY_CARES_LIBRARY} absl::btree absl::hash
        nlohmann_json::nlohmann_json)
@@ -35,7 +37,7 @@ if(KEYWAY_TESTS)
   target_include_directories(api-etcd-testing PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}
                              ${CMAKE_CURRENT_SOURCE_DIR}/tests)
   target_link_libraries(api-etcd-testing PUBLIC api-etcd_static GTest::gtest)
-  keyway_compile_quickly(api-etcd-testing)
+  keyway_test_code(api-etcd-testing)
   keyway_test(NAME api_etcd_test
     TIMED sockets/poller_test.cc tests/abuse_test.cc tests/budget_test.cc tests/greedy_test.cc tests/grpc_test.cc tests/tls_test.cc
     SOURCES sockets/client_load_test.cc sockets/placement_test.cc sockets/poller_test.cc calls/share_test.cc codec/wire_test.cc tests/abuse_test.cc

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 find_package(OpenSSL REQUIRED)
-keyway_plugin(NAME auth-mtls
+keyway_plugin(NAME auth-mtls LIGHT
   SOURCES plugin.cc authenticator.cc verifier.cc material.cc options.cc system_roots.cc
   LIBS OpenSSL::SSL OpenSSL::Crypto)
 

@@ -43,7 +43,7 @@ std::atomic<pid_t> asked{0};
 std::atomic<int> depth{0};  // 0: no answer yet.
 void* addresses[64];
 
-void OnSignal(int, siginfo_t*, void*) {
+void OnProbeSignal(int, siginfo_t*, void*) {
   const int error = errno;
   pid_t self = gettid();
   if (asked.compare_exchange_strong(self, 0)) depth.store(backtrace(addresses, 64));
@@ -83,7 +83,7 @@ bool SleepsWithSignalsBlocked(pid_t thread) {
   bool is_sleeping = false;
   for (std::string line; std::getline(status, line);) {
     if (line.starts_with("State:\tS")) is_sleeping = true;
-    // OnSignal() runs with its own signal blocked, so a neighbor of that signal stands for all of them.
+    // OnProbeSignal() runs with its own signal blocked, so a neighbor of that signal stands for all of them.
     if (line.starts_with("SigBlk:")) {
       const uint64_t blocked = std::strtoull(line.c_str() + line.find(':') + 1, nullptr, 16);
       return is_sleeping && ((blocked >> (SIGRTMAX - 3)) & 1) != 0;
@@ -102,11 +102,11 @@ std::string LeftThreads::Find(const void* code) const {
   const std::lock_guard lock(mutex);
   const void* const library = LibraryOf(code);
   if (--instances[library] != 0) return "";  // Its threads look the same.
-  if (library == nullptr || library == LibraryOf(reinterpret_cast<const void*>(&OnSignal))) return "";
+  if (library == nullptr || library == LibraryOf(reinterpret_cast<const void*>(&OnProbeSignal))) return "";
   void* address;
   backtrace(&address, 1);  // The first one loads a library.
   struct sigaction action = {};
-  action.sa_sigaction = &OnSignal;
+  action.sa_sigaction = &OnProbeSignal;
   action.sa_flags = SA_SIGINFO | SA_RESTART;
   sigaction(SIGRTMAX - 3, &action, nullptr);
   for (const pid_t thread : Threads()) {

@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: Apache-2.0
-keyway_plugin(NAME console SOURCES plugin.cc LIBS keyway_console)
+keyway_plugin(NAME console LIGHT SOURCES plugin.cc LIBS keyway_console)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-keyway_plugin(NAME flight-recorder SOURCES plugin.cc events.cc record_file.cc recorder.cc series.cc timeline.cc
+keyway_plugin(NAME flight-recorder LIGHT SOURCES plugin.cc events.cc record_file.cc recorder.cc series.cc timeline.cc
   LIBS keyway_etcd_messages keyway_limits keyway_release keyway_text OpenSSL::Crypto)
 
 keyway_test(NAME flight_recorder_test SOURCES recorder_test.cc LIBS flight-recorder_static)

@@ -79,8 +79,8 @@ int32_t Reset(kw_plugin* plugin, uint64_t base_index, uint64_t base_term,
   return Guard(nullptr, [&] { return Self(plugin).Reset(base_index, base_term, completion); });
 }
 
-int32_t Salvage(kw_plugin* plugin, uint64_t base_index, uint64_t base_term, kw_log_salvage* out,
-                kw_error* error) noexcept {
+int32_t FindSalvage(kw_plugin* plugin, uint64_t base_index, uint64_t base_term, kw_log_salvage* out,
+                    kw_error* error) noexcept {
   return Guard(error, [&] { return Self(plugin).FindSalvage(base_index, base_term, out).Fill(error); });
 }
 int32_t Rebuild(kw_plugin* plugin, kw_error* error) noexcept {
@@ -104,7 +104,7 @@ constexpr kw_log_store kLogStore = {sizeof(kw_log_store),
                                     TruncatePrefix,
                                     Reset,
                                     TryAppend,
-                                    Salvage,
+                                    FindSalvage,
                                     Rebuild,
                                     KeepBytes,
                                     RecallBytes,

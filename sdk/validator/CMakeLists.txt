@@ -9,15 +9,17 @@ add_executable(keyway-plugin-test main.cc runner.cc subject.cc life.cc live.cc k
   kv_store_crash.cc kv_store_power_cut.cc kv_store_damage.cc
   log_store.cc transport.cc authenticator.cc login.cc admission.cc observer.cc
   node.cc cluster.cc test_cluster.cc node_process.cc kv_store_steps.cc shortest.cc
-  crash.cc io_hooks.cc simulated_disk.cc kv_store_workload.cc bench.cc bench_clients.cc options_file.cc plugin_options.cc)
+  crash.cc io_hooks.cc simulated_disk.cc kv_store_workload.cc options_file.cc plugin_options.cc)
 set_target_properties(keyway-plugin-test PROPERTIES UNITY_BUILD_BATCH_SIZE 0)
 # This file replaces functions of the C library, and has no test.
-set_source_files_properties(io_hooks.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON SKIP_PRECOMPILE_HEADERS ON)
+set_source_files_properties(io_hooks.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 keyway_compile_quickly(keyway-plugin-test)
-target_precompile_headers(keyway-plugin-test PRIVATE ${KEYWAY_TEST_HEADERS})
 # These files measure a plugin's speed, so their own overhead must stay small.
-set_source_files_properties(bench.cc bench_clients.cc PROPERTIES SKIP_PRECOMPILE_HEADERS ON
-  COMPILE_OPTIONS $<$<CONFIG:Release,RelWithDebInfo>:-O2>)
+add_library(keyway_plugin_bench OBJECT bench.cc bench_clients.cc)
+target_include_directories(keyway_plugin_bench PRIVATE ${CMAKE_SOURCE_DIR})
+target_link_libraries(keyway_plugin_bench PRIVATE keyway_options keyway_sdk GTest::gtest nlohmann_json::nlohmann_json)
+keyway_optimize_lightly(keyway_plugin_bench)
+target_link_libraries(keyway-plugin-test PRIVATE keyway_plugin_bench)
 target_include_directories(keyway-plugin-test PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(keyway-plugin-test PRIVATE keyway_options keyway_sdk GTest::gtest CLI11::CLI11
   nlohmann_json::nlohmann_json Threads::Threads ${CMAKE_DL_LIBS})

@@ -20,7 +20,7 @@ function(keyway_validate name plugin)
     list(APPEND words ${option})
   endforeach()
   set(command keyway-plugin-test $<TARGET_FILE:${plugin}> ${words}
-    --time-limit $<IF:$<BOOL:${KEYWAY_SANITIZE}>,480,120> --plugins ${KEYWAY_PLUGIN_DIR})
+    --time-limit $<IF:$<BOOL:${KEYWAY_INSTRUMENTED}>,480,120> --plugins ${KEYWAY_PLUGIN_DIR})
   set(long KvStoreScale.* KvStorePowerCut.NeverSplits* KvStorePowerCut.KeepsSyncedWrites* KvStoreDamage.*)
   set(environment "LSAN_OPTIONS=suppressions=${CMAKE_SOURCE_DIR}/tests/sanitizers/lsan.supp")
   if(plugin STREQUAL "log-segmented") # It uses direct I/O only on a disk.

@@ -7,7 +7,11 @@ if(Python3_FOUND)
   add_test(NAME arch_sizes
     COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/sizes_test.py ${CMAKE_SOURCE_DIR})
   set_tests_properties(arch_includes arch_sizes PROPERTIES LABELS lint)
-  if(NOT KEYWAY_SANITIZE)
+  if(NOT KEYWAY_INSTRUMENTED)
+    if(NOT CMAKE_BUILD_TYPE STREQUAL "Debug")
+      add_test(NAME arch_hardening
+        COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/hardening_test.py ${CMAKE_BINARY_DIR})
+    endif()
     add_test(NAME arch_plugins
       COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/plugins_test.py ${KEYWAY_PLUGIN_DIR})
     add_test(NAME arch_rows CONFIGURATIONS Slow

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 add_library(keywayd_objects OBJECT main.cc signals.cc)
 target_link_libraries(keywayd_objects PUBLIC keyway_host keyway_build_info)
-keyway_optimize_lightly(keywayd_objects)
+keyway_compile_quickly(keywayd_objects)
 
 # keyway_daemon(NAME PLUGINS...): the program, with these plugins in it; it loads the others.
 function(keyway_daemon NAME)
@@ -14,6 +14,10 @@ function(keyway_daemon NAME)
   endforeach()
   configure_file(static_plugins.cc.in ${NAME}_plugins.cc @ONLY)
   add_executable(${NAME} ${CMAKE_CURRENT_BINARY_DIR}/${NAME}_plugins.cc)
+  # The linker keeps the first copy of an inline function, so the fully optimized objects come first.
+  foreach(library raft mvcc watch lease state engine replica service core admission)
+    target_sources(${NAME} PRIVATE $<TARGET_OBJECTS:keyway_${library}>)
+  endforeach()
   target_link_libraries(${NAME} PRIVATE keywayd_objects)
   keyway_relocatable(${NAME})
   target_link_options(${NAME} PRIVATE -Wl,--as-needed)

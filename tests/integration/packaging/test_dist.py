@@ -170,6 +170,7 @@ def test_the_licence_of_all_that_is_in_it_comes_with_it(built):
 
     told = run(built, "ninja", "-C", str(paths.BUILD), "-t", "deps")[1]
     sources = r"(kernel|host|tools/(ctl|daemon)|plugins/(api-etcd|storage-lmdb|log-segmented))/.*(?<!_test|sting)\.dir/.*"
+    sources += r"|CMakeFiles/keyway_headers_.*"
     found = dict(re.findall(r"^(\S+):.*\n((?:    .*\n)+)", told, re.MULTILINE))
     read = "".join(files for target, files in found.items() if re.fullmatch(sources, target))
     headers = set(re.findall(" (/usr/include/.*)", read))

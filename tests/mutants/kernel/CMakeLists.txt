@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # keyway-sim with the bank of historic bugs built in. The kernel and the log are compiled a second time, with
 # KEYWAY_MUTANTS; the simulator is the same. Only for tests, never installed.
-if(KEYWAY_SANITIZE)
+if(KEYWAY_INSTRUMENTED)
   return()
 endif()
 
@@ -23,6 +23,7 @@ endforeach()
 add_library(keyway_mutants OBJECT ${sources})
 target_compile_definitions(keyway_mutants PUBLIC KEYWAY_MUTANTS PRIVATE KW_STATIC_PLUGINS)
 target_link_libraries(keyway_mutants PRIVATE keyway_sim)
+set_target_properties(keyway_mutants PROPERTIES UNITY_BUILD_BATCH_SIZE 10)  # Its batches span several libraries.
 
 # What is compiled there comes before what the libraries have of the same name.
 add_executable(keyway-sim-mutants ${CMAKE_SOURCE_DIR}/tests/sim/world/main.cc)

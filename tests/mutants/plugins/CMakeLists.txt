@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # One library for each plugin kind; the defect is an option. Only for tests, never installed.
 set(kinds storage log transport auth login api metrics backup)
-if(NOT KEYWAY_SANITIZE) # The system's LevelDB is not instrumented.
+if(NOT KEYWAY_INSTRUMENTED) # The system's LevelDB is not instrumented.
   find_library(LEVELDB_LIBRARY leveldb)
 endif()
 if(LEVELDB_LIBRARY)
@@ -21,7 +21,7 @@ if(LEVELDB_LIBRARY)
 endif()
 
 find_package(Python3 COMPONENTS Interpreter)
-if(Python3_FOUND AND NOT KEYWAY_SANITIZE)
+if(Python3_FOUND AND NOT KEYWAY_INSTRUMENTED)
   add_test(NAME mutants_plugins CONFIGURATIONS Slow COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/run.py
     $<TARGET_FILE:keyway-plugin-test> ${KEYWAY_PLUGIN_DIR} ${CMAKE_BINARY_DIR}/tests/mutants)
   set_tests_properties(mutants_plugins PROPERTIES LABELS release PROCESSORS 2 TIMEOUT 900 ENVIRONMENT ${KEYWAY_TEST_ON_DISK})
