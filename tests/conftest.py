@@ -19,6 +19,7 @@ pytest.register_assert_rewrite("harness")
 
 from harness import node_reports, paths, peers  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
+from harness.distribution import WITHOUT_COMPILING  # noqa: E402
 from harness.root import Root  # noqa: E402
 
 pytest_plugins = ["runner.tiers", "runner.directories", "runner.stopwatch"]
@@ -109,7 +110,8 @@ def packages():
     if paths.SANITIZED:
         pytest.skip("packages are made of release builds")
     environment = {**os.environ, "DEB_BUILD_OPTIONS": "noautodbgsym"}
-    subprocess.run(["make", "package"], cwd=paths.ROOT, check=True, env=environment)
+    environment |= {"DPKG_DEB_COMPRESSOR_TYPE": "zstd", "DPKG_DEB_COMPRESSOR_LEVEL": "1"}  # xz is slow.
+    subprocess.run(["make", "package", WITHOUT_COMPILING], cwd=paths.ROOT, check=True, env=environment)
     return {file.name.split("_")[0]: file for file in paths.PACKAGES.glob("*.deb")}
 
 

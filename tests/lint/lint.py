@@ -25,8 +25,6 @@ from harness import paths, peers  # noqa: E402
 WORK = ROOT / "build" / "lint"
 NODE_TOOLS = WORK / "node"
 CLANG_VERSION = os.environ.get("KEYWAY_CLANG_SUFFIX", "-19")
-# These are verbatim copies of released headers, which must never change.
-FROZEN = "tests/abi/history/"
 # Python below tests/ counts as test code, which needs no type annotations, except for these tools.
 TOOLS_IN_TESTS = ("tests/lint/", "tests/bench/", "tests/runner/")
 
@@ -53,7 +51,7 @@ def list_new_files() -> list[Path]:
     baseline = set(Path(__file__).with_name("baseline-files.txt").read_text().splitlines())
     command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
     names = subprocess.check_output(command, cwd=ROOT, text=True).split("\0")
-    new = (ROOT / name for name in names if name not in baseline and not name.startswith(FROZEN))
+    new = (ROOT / name for name in names if name not in baseline)
     return sorted(file for file in new if file.is_file())
 
 
