@@ -7,12 +7,13 @@ SHELL := /bin/bash
 .NOTPARALLEL:
 .PHONY: help release-check packages build build-all build-node build-tests test-tools package run cluster test test-all test-slow test-ci \
 	test-unit test-integration test-compat test-variants test-operator test-debian13 sim sim-users sim-compilers \
-	test-newest-libraries mutants bench image-arm64 bench-checks client-matrix lint format fuzz fuzz-replay asan tsan clean
+	test-newest-libraries mutants bench image-arm64 bench-checks client-matrix lint format fuzz fuzz-replay asan tsan clean \
+	test-stress coverage
 
 JOBS ?= $(shell nproc)
 ARGS ?=
 CMAKE_ARGS ?=
-TIER ?= all
+TIER ?= $(if $(filter test-stress,$(MAKECMDGOALS)),quick,all)
 VENV := build/venv
 PYTEST := cd tests && ../$(VENV)/bin/pytest
 RUN_TESTS := $(VENV)/bin/python tests/run.py
@@ -128,6 +129,23 @@ test-ci: test-tools ## run `make test-slow` without the release tests, which do 
 	$(call compile,all slow-tests)
 	@$(RUN_TESTS) --tier ci $(ARGS) --also rocksdb-grpc-mtls
 
+TIER_TOOLS = $(if $(filter quick,$(TIER)),packages $(VENV)/.ready,test-tools)
+TIER_TARGETS = all $(if $(filter quick,$(TIER)),,slow-tests)
+
+test-stress: $(TIER_TOOLS) ## repeat TIER=quick for ROUNDS=5 beside CPU and disk load, and print each test's failure rate
+	$(call compile,$(TIER_TARGETS) $(if $(filter slow all,$(TIER)),release-tests))
+	@$(RUN_TESTS) --stress $(or $(ROUNDS),5) --tier $(TIER) $(ARGS) $(if $(filter quick,$(TIER)),,--also rocksdb-grpc-mtls)
+
+# The counters slow the product down as a sanitizer does, so the tests use the same wider limits.
+coverage: $(TIER_TOOLS) ## report the line and branch coverage of the unit and integration tests by folder; TIER=quick
+	$(call install,$(PACKAGES_CLANG) libclang-rt-19-dev llvm-19)
+	@cmake --preset coverage $(WITH_CLANG) >/dev/null
+	@cmake --build --preset coverage --target $(TIER_TARGETS) --parallel $(JOBS)
+	@rm -rf build/coverage/{profiles,annotated}
+	@status=0; LLVM_PROFILE_FILE='$(CURDIR)/build/coverage/profiles/%m%c.profraw' KEYWAY_BUILD=build/coverage \
+	  KEYWAY_SANITIZED=coverage KEYWAY_KILL_ROUNDS=8 $(RUN_TESTS) --tier $(TIER) $(or $(ARGS),integration) || status=$$?; \
+	KEYWAY_CLANG_SUFFIX=$(CLANG_SUFFIX) $(VENV)/bin/python tests/runner/coverage_report.py build/coverage; exit $$status
+
 # The checks that need an idle machine come first. The test of kubeadm needs the image of `make package`.
 RELEASE_STEPS := bench-checks client-matrix package test-all test-variants test-operator sim sim-users sim-compilers mutants \
 	fuzz asan tsan test-newest-libraries test-debian13 image-arm64
@@ -222,7 +240,7 @@ tsan: test-tools ## run the same tests under ThreadSanitizer, except those of tr
 # $(call sanitized,preset,options): builds the preset and runs the suites in ARGS. See tests/sanitizers/README.md.
 define sanitized
 	@cmake --preset $(1) $(2) >/dev/null
-	@cmake --build --preset $(1) --target all $(if $(filter quick,$(TIER)),,slow-tests) --parallel $(JOBS)
+	@cmake --build --preset $(1) --target $(TIER_TARGETS) --parallel $(JOBS)
 	@LSAN_OPTIONS=suppressions=$(CURDIR)/tests/sanitizers/lsan.supp \
 	  ASAN_OPTIONS=handle_segv=0 \
 	  TSAN_OPTIONS="suppressions=$(CURDIR)/tests/sanitizers/tsan.supp report_thread_leaks=0 handle_segv=0 atexit_sleep_ms=0" \

@@ -4,6 +4,7 @@
     tests/run.py [--tier quick|slow|ci|all] [--no-unit] [suites or options of pytest] [--also VARIANT]
     tests/run.py --variants [NAME ...]     the kill, lifecycle, durability, digest and client suites on every
                                            other combination of engine, transport and TLS
+    tests/run.py --stress ROUNDS ...       repeats the run beside CPU and disk load, and prints the failure rates
 
 If the environment variable CI is set, a skip that runner/report.py does not expect is a failure.
 """
@@ -17,8 +18,8 @@ import sys
 import time
 
 from harness import memory_files, paths
-from runner import tiers
-from runner.report import Report
+from runner import stress, tiers
+from runner.report import Report, list_failure_rates
 
 # Every combination of engine, transport and TLS, and a cluster of both engines. The first one is the
 # default: all suites run on it.
@@ -123,14 +124,7 @@ def run_all_suites(tier, report):
         run_step("client matrix (pytest)", command, junit, report, paths.ROOT / "tests", VARIANTS[0])
 
 
-def main():
-    parser = argparse.ArgumentParser(usage=__doc__, allow_abbrev=False)
-    parser.add_argument("--tier", choices=MARKERS, default="all")
-    parser.add_argument("--no-unit", action="store_true")
-    variants = {name_of(variant): variant for variant in VARIANTS[1:]}
-    parser.add_argument("--variants", nargs="*", choices=variants)
-    parser.add_argument("--also", choices=variants)
-    options, arguments = parser.parse_known_args()
+def run_round(options, arguments, variants):
     report = Report()
     left_out = paths.read_left_out()
     for component, reason in left_out.items():
@@ -153,7 +147,31 @@ def main():
         report.fail_unexpected_skips()
     print(report.list_slowest(SLOWEST_COUNT))
     print(report.summarize(), flush=True)
-    return 1 if report.failed or not report.passed else 0
+    return report
+
+
+def main():
+    parser = argparse.ArgumentParser(usage=__doc__, allow_abbrev=False)
+    parser.add_argument("--tier", choices=MARKERS, default="all")
+    parser.add_argument("--no-unit", action="store_true")
+    variants = {name_of(variant): variant for variant in VARIANTS[1:]}
+    parser.add_argument("--variants", nargs="*", choices=variants)
+    parser.add_argument("--also", choices=variants)
+    parser.add_argument("--stress", type=int, metavar="ROUNDS")
+    options, arguments = parser.parse_known_args()
+    if options.stress is None:
+        reports = [run_round(options, arguments, variants)]
+    elif options.stress < 1:
+        parser.error("--stress needs at least one round")
+    else:
+        reports = []
+        with stress.apply_load(CORES, paths.BUILD):
+            for number in range(1, options.stress + 1):
+                print(f"==== Round {number} of {options.stress}", flush=True)
+                os.environ["KEYWAY_REORDER"] = "" if number % 2 else "1"
+                reports.append(run_round(options, arguments, variants))
+        print(list_failure_rates(reports), flush=True)
+    return 1 if any(report.failed or not report.passed for report in reports) else 0
 
 
 sys.exit(main())

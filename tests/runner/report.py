@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Adds up the JUnit reports of ctest, GoogleTest and pytest, and judges the skipped tests."""
 
+import collections
 import dataclasses
 import pathlib
 import re
@@ -76,3 +77,11 @@ class Report:
         lines += [f"FAILED {name}" for name in self.failed]
         skipped = sum(map(len, self.skipped.values()))
         return "\n".join([*lines, f"{self.passed} passed, {len(self.failed)} failed, {skipped} skipped"])
+
+
+def list_failure_rates(rounds: list[Report]) -> str:
+    failures = collections.Counter(name for report in rounds for name in dict.fromkeys(report.failed))
+    lines = ["Failure rates:"]
+    for name, count in [*failures.most_common(), ("every other test that ran", 0)]:
+        lines.append(f"{100 * count / len(rounds):3.0f} %  {count} of {len(rounds)}  {name}")
+    return "\n".join(lines)

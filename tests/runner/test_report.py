@@ -5,7 +5,7 @@ import pytest
 
 from harness import paths
 from runner import tiers
-from runner.report import Report
+from runner.report import Report, list_failure_rates
 
 JUNIT = """<testsuite>
 <testcase classname="a" name="works" time="0.25"/>
@@ -60,3 +60,13 @@ def test_every_pattern_of_the_tiers_names_an_existing_test():
         sources = [source.read_text() for source in tiers.find_files(file)]
         name = test.split("[")[0].split("*")[0]
         assert any(f"def {name}" in source for source in sources), pattern
+
+
+def test_failure_rates_count_a_test_once_in_each_round():
+    rounds = [Report(passed=8, failed=["a", "b", "b"]), Report(passed=9, failed=["b"]), Report(passed=10)]
+
+    assert list_failure_rates(rounds).splitlines()[1:] == [
+        " 67 %  2 of 3  b",
+        " 33 %  1 of 3  a",
+        "  0 %  0 of 3  every other test that ran",
+    ]

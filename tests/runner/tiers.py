@@ -3,6 +3,7 @@
 
 import collections
 import fnmatch
+import os
 import pathlib
 import re
 
@@ -75,6 +76,8 @@ def put_long_files_first(items: list[pytest.Item]) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    if os.environ.get("KEYWAY_REORDER"):
+        items.reverse()
     if paths.WORKER_COUNT > 1:
         put_long_files_first(items)
     markers = read_markers()
