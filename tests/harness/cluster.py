@@ -476,6 +476,8 @@ class Cluster:
         self.kind = kind
         self.options = options
         self.token = f"{label}-{os.getpid()}"
+        while any(node.cluster.directory == paths.WORK / label for node in node_reports.list_running_nodes()):
+            label += "-next"  # A running cluster keeps its data and its logs.
         self.directory = paths.WORK / label
         self.log_directory = paths.LOGS / label
         shutil.rmtree(self.directory, ignore_errors=True)

@@ -17,6 +17,10 @@ def note_close(node):
         _final_states[node] = describe_state(node)
 
 
+def list_running_nodes():
+    return [node for node in list(_final_states) if node.alive()]
+
+
 def forget_closed_nodes():
     for node in [node for node, state in _final_states.items() if state is not None]:
         del _final_states[node]

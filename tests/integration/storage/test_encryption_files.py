@@ -98,10 +98,11 @@ def test_key_files_from_other_editors_and_commands_that_start_an_agent(make_node
         os.kill(int(agent.read_text()), signal.SIGKILL)
 
 
-def test_migrate_encrypts_its_snapshot_in_the_data_directory(make_node, make_cluster, label):
+def test_migrate_encrypts_its_snapshot_in_the_data_directory(make_node, make_cluster):
     source, _ = make_node("off", check="off")
     restart(source)
-    target = make_cluster(1, start=False, name=f"{label}-target", tls="0", encryption="1").one
+    target = make_cluster(1, start=False, tls="0", encryption="1").one
+    assert target.directory != source.directory
     # A store that cannot be created makes the restore fail, which leaves the snapshot.
     target.data_dir.mkdir(parents=True)
     (target.data_dir / "storage").symlink_to(target.directory / "absent/storage")
