@@ -25,7 +25,7 @@ from harness.oidc_users import (
     static_section,
     to_base64,
 )
-from harness.versions import run_ctl
+from harness.wall_clock import WallClock
 from harness.websocket import open_websocket_watch, read_until
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
@@ -290,7 +290,9 @@ def test_several_issuers_and_algorithms_work_beside_passwords(make_cluster, key,
 
 @pytest.mark.slow
 def test_streams_and_sessions_end_when_the_token_expires(make_cluster, key, tmp_path):
-    node = enable_auth(make_cluster(1, observers=static_section(tmp_path, key)).one)
+    cluster = make_cluster(1, start=False, observers=static_section(tmp_path, key))
+    clock = WallClock(cluster.one)
+    node = enable_auth(cluster.start().one)
     lasting = key.issue(STATIC)
     metadata = [("token", lasting)]
     leases = [
@@ -300,7 +302,7 @@ def test_streams_and_sessions_end_when_the_token_expires(make_cluster, key, tmp_
     create = [rpc.WatchRequest(create_request={"key": b"a1"})]
     unaffected = node.client.Watch.Watch(iter(create), metadata=metadata)
     assert next(unaffected).created
-    token = key.issue(STATIC, exp=time.time() + 3 * paths.SLOWNESS)
+    token = key.issue(STATIC, exp=clock.now_s + 3 * paths.SLOWNESS)
     session = log_in(node, "ada", token)
     watches = [node.client.Watch.Watch(iter(create), metadata=[("token", each)]) for each in (token, session)]
     assert all(next(watch).created for watch in watches)
@@ -316,6 +318,7 @@ def test_streams_and_sessions_end_when_the_token_expires(make_cluster, key, tmp_
     ]
     with websocket:
         read_until(websocket, b"the token has expired")
+    clock.advance(60)
     assert put(node, session) == INVALID and "expired" in put(node, token)
     queue = rpc.RangeRequest(key=b"a/lock/", range_end=prefix_end(b"a/lock/"))
     assert [pair.lease for pair in node.client.KV.Range(queue, metadata=metadata).kvs] == leases[:1]
@@ -433,7 +436,7 @@ def test_external_identities_are_refused_until_the_upgrade_is_finalized(make_clu
     )
 
     c.start().wait_ready()
-    run_ctl(a.client_url, "cluster", "finalize")
+    a.wait_for_log(" upgrade_finalized ")
     assert put(a, token) == "OK"
 
 

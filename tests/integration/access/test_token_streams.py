@@ -15,6 +15,7 @@ from harness.auth import enable_auth, log_in, put, refusal
 from harness.client import grpc, rpc
 from harness.cluster import DIE_WITH_PARENT, wait_until
 from harness.oidc_users import post, to_base64
+from harness.wall_clock import WallClock
 from harness.websocket import open_websocket_watch, read_until
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
@@ -24,10 +25,12 @@ SHORT_TTL = f'token_ttl = "{int(3 * paths.SLOWNESS)}s"'
 
 
 def start(make_cluster, *options, streams_end=False):
+    """Returns a node and its clock. No token expires before the clock advances."""
     api_options = ["streams_end_with_token = true"] if streams_end else []
-    node = make_cluster(1, auth_options=options, api_options=api_options).one
-    enable_auth(node.client)
-    return node
+    cluster = make_cluster(1, start=False, auth_options=options, api_options=api_options)
+    clock = WallClock(cluster.one)
+    enable_auth(cluster.start().one.client)
+    return cluster.one, clock
 
 
 def make_jwt_options(tmp_path):
@@ -62,7 +65,7 @@ def wait_for_end(watch):
     assert (error.value.code(), error.value.details()) == (grpc.StatusCode.UNAVAILABLE, INVALID)
 
 
-def wait_for_expiry(node, token):
+def wait_for_expiry(node, clock, token):
     def is_refused():
         try:
             node.client.KV.Range(rpc.RangeRequest(key=b"a1"), metadata=[("token", token)])
@@ -70,6 +73,7 @@ def wait_for_expiry(node, token):
             return error.details() == INVALID
         return False
 
+    clock.advance(3600)
     # Each use extends a simple token, so the attempts are further apart than its lifetime.
     wait_until("the token expires", is_refused, interval=4 * paths.SLOWNESS)
 
@@ -94,9 +98,10 @@ def queue_for_lock(node, token):
 
 @pytest.mark.parametrize("is_jwt", [False, True])
 def test_streams_outlive_their_token_but_not_their_password(make_cluster, tmp_path, is_jwt):
-    node = start(make_cluster, SHORT_TTL, *(make_jwt_options(tmp_path) if is_jwt else []))
+    node, clock = start(make_cluster, SHORT_TTL, *(make_jwt_options(tmp_path) if is_jwt else []))
     # A lock wait keeps a simple token alive, so it gets a token of its own.
     lease, waiter = queue_for_lock(node, log_in(node, "alice", "of alice"))
+    clock.advance(1)  # Two logins at the same time get the same token.
     kept = node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=500), metadata=as_root(node)).ID
     token = log_in(node, "alice", "of alice")
     creations, renewals = queue.SimpleQueue(), queue.SimpleQueue()
@@ -108,7 +113,7 @@ def test_streams_outlive_their_token_but_not_their_password(make_cluster, tmp_pa
     ):
         assert json.loads(observer.readline())["result"]["kv"]["value"] == to_base64("first")
 
-        wait_for_expiry(node, token)
+        wait_for_expiry(node, clock, token)
 
         # Only that request was refused, once by what the member knew and once by what the cluster knew.
         assert node.metric(r'keyway_auth_refusals_total{[^}]*reason="token"[^}]*}') == 2
@@ -138,13 +143,13 @@ def test_streams_outlive_their_token_but_not_their_password(make_cluster, tmp_pa
 
 @pytest.mark.slow
 def test_streams_of_an_expired_jwt_end_with_their_permission_user_or_key(make_cluster, tmp_path):
-    node = start(make_cluster, SHORT_TTL, *make_jwt_options(tmp_path), 'poll_interval = "100ms"')
+    node, clock = start(make_cluster, SHORT_TTL, *make_jwt_options(tmp_path), 'poll_interval = "100ms"')
     auth = node.client.Auth
     auth.UserAdd(rpc.AuthUserAddRequest(name="bob", password="of bob"), metadata=as_root(node))
     auth.UserGrantRole(rpc.AuthUserGrantRoleRequest(user="bob", role="a"), metadata=as_root(node))
     watches = {name: open_watch(node, log_in(node, name, f"of {name}")) for name in ("alice", "bob", "root")}
     _, waiter = queue_for_lock(node, log_in(node, "alice", "of alice"))
-    wait_for_expiry(node, log_in(node, "alice", "of alice"))
+    wait_for_expiry(node, clock, log_in(node, "alice", "of alice"))
 
     auth.UserRevokeRole(rpc.AuthUserRevokeRoleRequest(name="alice", role="a"), metadata=as_root(node))
     assert next(watches["alice"]).cancel_reason == "etcdserver: permission denied"
@@ -160,18 +165,24 @@ def test_streams_of_an_expired_jwt_end_with_their_permission_user_or_key(make_cl
 
 @pytest.mark.parametrize("is_jwt", [False, True])
 def test_watches_can_end_when_their_token_expires(make_cluster, tmp_path, is_jwt):
-    node = start(make_cluster, SHORT_TTL, *(make_jwt_options(tmp_path) if is_jwt else []), streams_end=True)
+    node, clock = start(
+        make_cluster, SHORT_TTL, *(make_jwt_options(tmp_path) if is_jwt else []), streams_end=True
+    )
     token = log_in(node, "alice", "of alice")
 
     # The checks of two streams must not keep their token alive for each other.
-    for watch in [open_watch(node, token), open_watch(node, token)]:
+    watches = [open_watch(node, token), open_watch(node, token)]
+    clock.advance(3600)
+    for watch in watches:
         wait_for_end(watch)
 
     assert refusal(put, node, token) == INVALID
 
 
+@pytest.mark.slow
 def test_a_simple_token_in_use_keeps_its_streams(make_cluster):
-    node = start(make_cluster, SHORT_TTL, streams_end=True)
+    # The time between two uses is real time, so the lifetime must outlast any pause of the test.
+    node, clock = start(make_cluster, 'token_ttl = "10s"', streams_end=True)
     token = log_in(node, "alice", "of alice")
     metadata = [("token", token)]
     lease = node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=600), metadata=metadata).ID
@@ -186,6 +197,7 @@ def test_a_simple_token_in_use_keeps_its_streams(make_cluster):
         assert next(renewals).TTL == 600
         return ending.done()
 
+    clock.advance(3600)
     wait_until("the idle token expires", renew_until_the_later_token_expires, interval=0.1)
 
     ending.result()
@@ -195,7 +207,7 @@ def test_a_simple_token_in_use_keeps_its_streams(make_cluster):
 
 
 def test_a_watch_ends_when_the_key_of_its_jwt_is_replaced(make_cluster, tmp_path):
-    node = start(make_cluster, *make_jwt_options(tmp_path), 'poll_interval = "100ms"')
+    node, _ = start(make_cluster, *make_jwt_options(tmp_path), 'poll_interval = "100ms"')
     watch = open_watch(node, log_in(node, "alice", "of alice"))
 
     (tmp_path / "new").write_text("second")
@@ -206,7 +218,7 @@ def test_a_watch_ends_when_the_key_of_its_jwt_is_replaced(make_cluster, tmp_path
 
 @pytest.mark.parametrize("is_hash", [False, True])
 def test_setting_the_same_password_again_keeps_tokens_and_streams(make_cluster, is_hash):
-    node = start(make_cluster)
+    node, _ = start(make_cluster)
     hashed = to_base64("$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW")
     secret = {"hashedPassword": hashed} if is_hash else {"password": "U*U"}
     change = rpc.AuthUserChangePasswordRequest(name="alice", **secret)
@@ -225,7 +237,7 @@ def test_setting_the_same_password_again_keeps_tokens_and_streams(make_cluster, 
 
 
 def test_a_watch_is_canceled_when_its_user_is_deleted(make_cluster):
-    node = start(make_cluster)
+    node, _ = start(make_cluster)
     watch = open_watch(node, log_in(node, "alice", "of alice"))
 
     root = [("token", log_in(node, "root", "of root"))]
@@ -238,19 +250,23 @@ def test_a_watch_is_canceled_when_its_user_is_deleted(make_cluster):
 @pytest.mark.parametrize("is_jwt", [False, True])
 def test_etcdctl_resumes_its_watch_with_a_new_token(make_cluster, need, tmp_path, is_jwt):
     etcdctl = need(peers.etcdctl)
-    node = start(make_cluster, SHORT_TTL, *(make_jwt_options(tmp_path) if is_jwt else []), streams_end=True)
+    node, clock = start(
+        make_cluster, SHORT_TTL, *(make_jwt_options(tmp_path) if is_jwt else []), streams_end=True
+    )
     if node.cluster.pki:
         pytest.skip("the client certificate would identify the caller")
     revision = put(node, log_in(node, "alice", "of alice")).header.revision
     command = [etcdctl, f"--endpoints={node.endpoint}", "--user=alice:of alice", "watch", "--prefix", "a"]
     with subprocess.Popen(
-        [*DIE_WITH_PARENT, *command, f"--rev={revision}"], stdout=subprocess.PIPE
+        [*DIE_WITH_PARENT, *command, "--dial-timeout=60s", f"--rev={revision}"], stdout=subprocess.PIPE
     ) as watcher:
         try:
             lines = watcher.stdout
             assert [next(lines) for _ in range(3)] == [b"PUT\n", b"a1\n", b"1\n"]
             for _ in range(2):  # These tokens are younger than the watcher's.
-                wait_for_end(open_watch(node, log_in(node, "root", "of root")))
+                watch = open_watch(node, log_in(node, "root", "of root"))
+                clock.advance(3600)
+                wait_for_end(watch)
             put(node, log_in(node, "alice", "of alice"), b"a2")
             assert [next(lines) for _ in range(3)] == [b"PUT\n", b"a2\n", b"1\n"]
         finally:

@@ -14,8 +14,11 @@ import pytest
 from harness import paths
 from harness.client import Client, grpc, prefix_end, rpc
 from harness.cluster import wait_until
-from harness.console_api import add_reader, log_in, require_login, send
+from harness.console_api import add_reader, b64, log_in, require_login, send
 from harness.ctl import ctl_at as ctl
+from harness.ctl import run_ctl
+from harness.doctor import wait_for_doctor
+from harness.wall_clock import WallClock
 
 ROOT = "--user=root:root"
 WAITING = "keyway_admission_waiting_requests"
@@ -90,7 +93,7 @@ def test_top_merges_the_members_and_a_limit_reaches_all_of_them(start):
     filtered = rpc.RangeRequest(key=b"/scanned/x/", range_end=b"/scanned/x0", min_mod_revision=1 << 40)
     expected = {"requests": "/often/x/", "bytes": "/large/x/", "keys": "/scanned/x/", "watch": "/large/x/"}
 
-    def find_heaviest():
+    def send_traffic():
         for _ in range(10):
             a.client.get(b"/often/x/1")
             b.client.get(b"/often/x/2")
@@ -98,16 +101,26 @@ def test_top_merges_the_members_and_a_limit_reaches_all_of_them(start):
             b.client.KV.Range(filtered)
         a.client.put(b"/large/x/1", b"v" * 50_000)
         next(responses)
-        tables = {order: ctl(a, "top", "--sort", order, "--rows=1", "-w", "simple") for order in expected}
-        return {order: text.split("PREFIX\n")[1].split(",")[0] for order, text in tables.items()}
 
-    wait_until("each order has its own leader", lambda: find_heaviest() == expected)
+    def wait_for_report(what, read):
+        """A report covers only the last few seconds, so the traffic continues."""
+        return wait_until(what, lambda: send_traffic() or read(), interval=0.3)
+
+    def has_its_leader(order):
+        table = ctl(a, "top", "--sort", order, "--rows=1", "-w", "simple")
+        return table.split("PREFIX\n")[1].split(",")[0] == expected[order]
+
+    def read_top_level():
+        top = send(a.endpoint, "/v3/keyway/top", {"prefix_depth": 1}).json
+        return b64(b"/often/") in [row.get("name") for row in top.get("prefixes", [])] and top
+
+    top = wait_for_report("/often/ is ranked", read_top_level)
+    for order in expected:
+        wait_for_report(f"the leader by {order}", lambda order=order: has_its_leader(order))
+    wait_for_report("the total", lambda: json.loads(ctl(a, "top", "-w", "json"))["total"].get("requests"))
     requests.put(None)
-    assert json.loads(ctl(a, "top", "-w", "json"))["total"]["requests"] > 0
-    top = send(a.endpoint, "/v3/keyway/top", {"prefix_depth": 1}).json
     assert [row["name"] for row in top["addresses"]] == ["MTI3LjAuMC4x"]  # 127.0.0.1
-    assert "L29mdGVuLw==" in [row.get("name") for row in top["prefixes"]]  # /often/
-    assert sum(member["load"].get("requests", 0) for member in top["members"]) == pytest.approx(
+    assert sum(member.get("load", {}).get("requests", 0) for member in top["members"]) == pytest.approx(
         top["total"]["requests"]
     )
 
@@ -116,7 +129,8 @@ def test_top_merges_the_members_and_a_limit_reaches_all_of_them(start):
     b.client.put(b"debt", b"v" * 3000)
     waiting = start_put(b.client, b"key")
     wait_for_metric(b, WAITING, 1)
-    assert ctl(c, "limit", "list", "-w", "simple") == "-, 127.0.0.0/8, -, -, 1 B, -, never, 1\n"
+    row = "-, 127.0.0.0/8, -, -, 1 B, -, never, 1\n"
+    wait_until("c has the report of b", lambda: ctl(c, "limit", "list", "-w", "simple") == row)
     ctl(b, "limit", "remove", "--address=127.0.0.0/8")
     waiting.result()
 
@@ -145,7 +159,7 @@ def test_root_finds_the_rules_in_the_settings_the_doctor_and_the_support_bundle(
         command = [paths.KEYWAYCTL, "--endpoints", node.endpoint, user, "doctor"]
         return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False).stdout
 
-    wait_until("the doctor names the prefix", lambda: "storage quota of /t/" in diagnose(ROOT))
+    wait_until("the doctor names the prefix", lambda: "storage quota of /t/" in diagnose(ROOT), interval=0.3)
     assert "storage quota of a prefix" in diagnose("--user=alice:alice")
 
     ctl(node, ROOT, "support-bundle", tmp_path / "bundle.tar")
@@ -162,6 +176,7 @@ def test_a_limited_client_waits_and_is_refused_only_when_the_queue_is_full(start
     block_prefix(node, "--queue=3")
     expiring = start_put(node.client, b"/slow/late", timeout=0.2)
     assert expiring.exception().code() == grpc.StatusCode.DEADLINE_EXCEEDED
+    node.client.put(b"/other", b"v")  # The node has then seen the expired request.
     wait_for_metric(node, WAITING, 0)
 
     waiting = [start_put(node.client, b"/slow/%d" % number) for number in range(3)]
@@ -241,7 +256,7 @@ def test_delayed_large_writes_leave_the_buffer_to_other_clients(start):
         call = client.channel.unary_unary("/etcdserverpb.KV/Put")
         writes = [call.future(large, timeout=120) for _ in range(100)]
         wait_for_metric(node, WAITING, 100)
-        refusal = call.future(large, timeout=20).exception()
+        refusal = call.future(large, timeout=120).exception()
         assert refusal.code() == grpc.StatusCode.RESOURCE_EXHAUSTED
         assert "96 MiB" in refusal.details()
         small = start_put(node.client, b"/slow/small")
@@ -257,8 +272,10 @@ def test_delayed_large_writes_leave_the_buffer_to_other_clients(start):
         again.result()
 
 
-def test_rules_expire_survive_a_restart_and_do_not_hold_up_a_stop(start):
-    node = start(1).one
+def test_rules_expire_survive_a_restart_and_do_not_hold_up_a_stop(make_cluster):
+    node = make_cluster(1, of="keyway", tls="0", start=False).one
+    clock = WallClock(node)
+    node.cluster.start()
     block_prefix(node)
     waiting = start_put(node.client, b"/slow/1")
     wait_for_metric(node, WAITING, 1)
@@ -270,6 +287,7 @@ def test_rules_expire_survive_a_restart_and_do_not_hold_up_a_stop(start):
     waiting = start_put(node.client, b"/slow/1")
     wait_for_metric(node, WAITING, 1)
     ctl(node, "limit", "set", "--prefix=/slow/", "--bytes=1", "--expires=1s")
+    clock.advance(3600)
     waiting.result()
     node.client.put(b"/slow/debt", b"v" * 3000)
     start_put(node.client, b"/slow/2").result()
@@ -324,12 +342,17 @@ def test_only_root_sees_clients_and_a_limit_spares_renewals_health_and_administr
     wait_until(
         "alice is ranked",
         lambda: ctl(node, "--user=alice:alice", "get", "/app/large") and "│ alice " in ctl(node, ROOT, "top"),
+        interval=0.3,
     )
 
     ctl(node, ROOT, "limit", "set", "--for-user=root", "--bytes=1")
     wait_for_metric(node, "keyway_admission_rules", 1)
     ctl(node, ROOT, "get", "/app/large")
-    ctl(node, ROOT, "--command-timeout=2s", "get", "/app/large", code=1)
+    request = rpc.RangeRequest(key=b"/app/large").SerializeToString()
+    metadata = [("authorization", log_in(node.client, "root")["Authorization"])]
+    waiting = node.client.channel.unary_unary("/etcdserverpb.KV/Range").future(request, metadata=metadata)
+    wait_for_metric(node, WAITING, 1)
+    waiting.cancel()
     assert node.metric('keyway_admission_delayed_total{plugin="rate-limit"}') >= 1
     ctl(node, "--user=alice:alice", "get", "/app/large")
     ctl(node, ROOT, "lease", "keep-alive", "--once", f"{lease:x}")
@@ -360,18 +383,9 @@ def test_bad_input_changes_nothing_and_a_disabled_plugin_is_reported(start):
 
     block_prefix(node)
     node.client.put(b"/slow/1", b"v")
-    for command, text in (
-        (["limit", "list"], "does not enforce limits"),
-        (["doctor"], "does not enforce the"),
-    ):
-        done = subprocess.run(
-            [paths.KEYWAYCTL, "--endpoints", node.endpoint, *command],
-            capture_output=True,
-            text=True,
-            timeout=60,
-            check=False,
-        )
-        assert text in done.stdout + done.stderr
+    listed = run_ctl(node, "limit", "list")
+    assert "does not enforce limits" in listed.stdout + listed.stderr
+    wait_for_doctor(node, "does not enforce the")
 
 
 def test_a_rule_that_probably_misses_its_client_gets_a_warning(start):

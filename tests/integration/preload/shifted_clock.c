@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * To be preloaded into a node: its wall clock is ahead by the seconds in KEYWAY_CLOCK_AHEAD_S. */
+ * To be preloaded into a node: its wall clock is ahead by the seconds in KEYWAY_CLOCK_AHEAD_S. If KEYWAY_CLOCK_FILE
+ * names a file, the wall clock instead stands still at that file's modification time. */
 #define _GNU_SOURCE
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
@@ -11,8 +13,13 @@
 /* NOLINTBEGIN(readability-inconsistent-declaration-parameter-name) */
 int clock_gettime(clockid_t clock, struct timespec* now) {
   const char* ahead_s = getenv("KEYWAY_CLOCK_AHEAD_S"); /* NOLINT(concurrency-mt-unsafe) */
+  const char* path = getenv("KEYWAY_CLOCK_FILE");       /* NOLINT(concurrency-mt-unsafe) */
+  struct stat file = {0};
   if (syscall(SYS_clock_gettime, clock, now) != 0) return -1;
-  if (ahead_s != NULL && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE)) {
+  if (clock != CLOCK_REALTIME && clock != CLOCK_REALTIME_COARSE) return 0;
+  if (path != NULL && stat(path, &file) == 0) {
+    *now = file.st_mtim;
+  } else if (ahead_s != NULL) {
     now->tv_sec += strtol(ahead_s, NULL, 10);
   }
   return 0;
