@@ -44,7 +44,7 @@ bool StoreWriter::Write(const StoreBatch& batch, std::string* error) {
     if (!Call(&ops[at], count, error)) return false;
     at += count;
   }
-  return Call(&ops[at], ops.size() - at, error);
+  return Call(ops.data() + at, ops.size() - at, error);
 }
 
 bool StoreWriter::Call(const kw_kv_op* ops, size_t count, std::string* error) {
