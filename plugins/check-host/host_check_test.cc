@@ -462,8 +462,8 @@ TEST_F(HostCheckTest, ReplyIsNotReadAfterItsRelease) {
 TEST_F(HostCheckTest, DoneDoesNotThrow) {
   Make(Level::kFull);
   request_.req.done = [](kw_request*, int32_t, const kw_error*, kw_reply*) { throw 1; };
-  Submit();
-  EXPECT_EXIT(Answer(), kCondemned, "request.done threw .*\\(rule no-exception\\)");
+  // Only the child submits. A request that stayed pending here could share its address with that of a later test.
+  EXPECT_EXIT((Submit(), Answer()), kCondemned, "request.done threw .*\\(rule no-exception\\)");
 }
 
 TEST_F(HostCheckTest, DeliveriesAreReleasedOnce) {

@@ -68,6 +68,7 @@ TEST(RulesPage, SaysWhatTheTableSays) {
 TEST(Rules, EachIsNamedByAVerdict) {
   std::string sources;
   for (const auto& entry : std::filesystem::directory_iterator(kSource / "plugins/check-host")) {
+    if (entry.is_directory()) continue;
     const std::string name = entry.path().filename();
     if (name.find("rules") == std::string::npos && !name.ends_with("_test.cc")) sources += Text(entry.path());
   }
