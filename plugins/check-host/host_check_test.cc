@@ -269,6 +269,7 @@ TEST(RequestObserverCheck, TakesWhatIsOffered) {
 }
 
 TEST(RequestObserverCheck, ArgumentLifetime) {
+  InstallCrashHandlers();
   kw_plugin plugin{};
   Facade facade;
   kw_request_observer table{};
