@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Fixtures of all Python suites. KEYWAY_TEST_KIND=etcd runs them against etcd instead of Keyway."""
 
+import gc
 import os
 import pathlib
 import re
@@ -11,6 +12,7 @@ import sys
 
 import pytest
 
+gc.set_threshold(50_000)  # The default makes each worker scan the collected tests again and again.
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent))
 if sys.dont_write_bytecode:  # Each parallel worker would compile all test files, so they share a cache in build/.
     sys.pycache_prefix = str(pathlib.Path(__file__).resolve().parents[1] / "build" / "pycache")

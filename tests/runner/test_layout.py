@@ -2,6 +2,7 @@
 """Every test file can be moved or deleted without breaking another one, or itself."""
 
 import ast
+import re
 
 import pytest
 
@@ -12,6 +13,8 @@ TESTS = paths.ROOT / "tests"
 
 def list_imported_tests(source):
     names = []
+    if not re.search(r"(?<!def )\btest_", source):  # Parsing every file would take seconds.
+        return names
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.Import):
             names += [alias.name for alias in node.names]

@@ -2,7 +2,7 @@
 """A pytest plugin that puts tests into tiers, keeps tests that share state on one worker, and orders the files."""
 
 import collections
-import fnmatch
+import functools
 import os
 import pathlib
 import re
@@ -61,10 +61,14 @@ def read_markers() -> list[tuple[str, str]]:
     return [(marker, pattern) for marker, pattern in rows]
 
 
+@functools.cache
+def compile_pattern(pattern: str) -> re.Pattern[str]:
+    return re.compile(".*".join(map(re.escape, pattern.split("*"))) + r"((::|\[).*)?", re.DOTALL)
+
+
 def is_match(test_id: str, pattern: str) -> bool:
     """Matches a file, a test, or one case of a test. Only `*` is special in the pattern."""
-    pattern = pattern.replace("[", "[[]")
-    return any(fnmatch.fnmatchcase(test_id, pattern + tail) for tail in ("", "::*", "[[]*"))
+    return compile_pattern(pattern).fullmatch(test_id) is not None
 
 
 def put_long_files_first(items: list[pytest.Item]) -> None:
