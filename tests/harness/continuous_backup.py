@@ -54,6 +54,8 @@ def make_section(to: object, *lines: str, upload_every: str = "100ms") -> list[s
 
 def wait_until_saved(uploader: Any) -> int:
     """Waits until every earlier change is in the destination, and returns the revision that marks this point."""
+    # A full backup counts as saved before its chain has a segment. A later marker is in the last file that is written.
+    wait_until("a full backup", lambda: uploader.metric("keyway_backup_saved_revision"), interval=0.05)
     revision: int = uploader.client.put(b"saved", b"").header.revision
     wait_until(
         f"revision {revision} is in the backup",

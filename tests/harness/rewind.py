@@ -2,6 +2,7 @@
 """Helpers for the tests of `keywayctl rewind` and `get --time`."""
 
 import datetime
+import time
 from pathlib import Path
 from typing import Any
 
@@ -10,7 +11,11 @@ from harness.ctl import run_ctl
 
 
 def read_clock() -> str:
-    return datetime.datetime.now(datetime.UTC).isoformat()
+    """Returns a time that shares its millisecond with no earlier or later write of the caller."""
+    time.sleep(0.002)
+    now = datetime.datetime.now(datetime.UTC)
+    time.sleep(0.002)
+    return now.isoformat()
 
 
 def make_backup_section(folder: Path) -> list[str]:

@@ -44,8 +44,6 @@ class StoredNode(KeywayNode):
         section = (
             f'[backup]\nto = "{self.cluster.directory}/backups"\ncontinuous = true\nupload_every = "100ms"\n'
         )
-        if full_every := self.cluster.options.get("full_every"):
-            section += f'full_every = "{full_every}"\n'
         backup = section if self.cluster.options.get("backup") else ""
         return f"""
 [node]

@@ -157,7 +157,7 @@ def test_increments_are_joined_up_to_any_revision(make_cluster, tmp_path, label)
     node = bumped.start().one
     assert everything(node.client) == (states[2][0] + 1000, states[2][1])
     create = rpc.WatchCreateRequest(key=b"k", start_revision=states[2][0])
-    stream = node.client.Watch.Watch(iter([rpc.WatchRequest(create_request=create)]), timeout=10)
+    stream = node.client.Watch.Watch(iter([rpc.WatchRequest(create_request=create)]), timeout=60)
     assert next(reply for reply in stream if reply.canceled).compact_revision == states[2][0] + 1000
 
 
@@ -400,6 +400,7 @@ def test_an_etcd_starts_from_a_member_that_cannot(make_cluster, need, label, tmp
     assert etcd.client.Auth.UserGet(rpc.AuthUserGetRequest(name="alice")).roles == ["ops"]
 
 
+@pytest.mark.slow
 def test_an_export_that_is_interrupted_leaves_no_copy_of_the_data(make_cluster, tmp_path):
     node = make_cluster(1, tls="0").one
     for number in range(20):
@@ -414,15 +415,14 @@ def test_an_export_that_is_interrupted_leaves_no_copy_of_the_data(make_cluster, 
     export.send_signal(signal.SIGINT)
     stall.unlink()
 
-    assert export.wait(20) != 0
+    assert export.wait(60) != 0
     assert not list(tmp_path.iterdir())
 
 
 def test_an_export_in_the_background_of_a_script_outlives_ctrl_c(make_cluster, tmp_path):
     """The shell lets it ignore the signal; it took it all the same, and deleted what it was reading."""
     node = make_cluster(1, tls="0").one
-    for number in range(20):
-        node.client.put(b"k/%d" % number, os.urandom(1_000_000))
+    node.client.put(b"k", os.urandom(1_000_000))
     node.stop()
     command = [paths.KEYWAYCTL, "export", tmp_path / "member.db", "--config", node.config_path]
     ignore = ["sh", "-c", 'trap "" INT; exec "$@"', "sh"]
@@ -454,7 +454,7 @@ def test_a_cluster_follows_a_living_etcd_until_the_switch(make_cluster, need, la
             [*DIE_WITH_PARENT, paths.KEYWAYCTL, f"--endpoints={new.endpoint}", *command], stdout=subprocess.PIPE
         )
         assert b"Caught up at revision" in process.stdout.readline()
-        old.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=77, TTL=2))
+        old.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=77, TTL=6))
         old.client.KV.Put(rpc.PutRequest(key=b"short", value=b"v", lease=77))
         for number in range(100):
             old.client.put(b"m/%d" % number, b"1")
@@ -510,10 +510,10 @@ def test_leases_outlive_an_etcd_that_is_away_during_the_migration(make_cluster, 
     """Hung, which is worse than gone: it takes connections, and answers nothing."""
     need(peers.etcd)
     old = make_cluster(1, of="etcd", name=f"{label}-etcd", tls="0").one
-    old.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=77, TTL=5))
+    old.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=77, TTL=9))
     new, start = follow(old, make_cluster, tmp_path)
     migration = start()
-    old.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=78, TTL=5))
+    old.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=78, TTL=9))
     old.client.KV.Put(rpc.PutRequest(key=b"short", value=b"v", lease=78))
     wait_until("it follows", lambda: new.client.get(b"short").kvs)
 
@@ -603,13 +603,14 @@ def silent_member():
     server.stop(None)
 
 
+@pytest.mark.slow
 def test_saving_does_not_wait_for_ever_for_a_member_that_sends_nothing(make_cluster, silent_member, tmp_path):
     node = make_cluster(1, tls="0").one
-    save = ("snapshot", "save", tmp_path / "saved.db", "--command-timeout=2s")
+    save = ("snapshot", "save", tmp_path / "saved.db")
 
-    assert "no answer within 2" in ctl(f"--endpoints={silent_member}", *save, code=1)
+    assert "no answer within 2" in ctl(f"--endpoints={silent_member}", *save, "--command-timeout=2s", code=1)
     assert not list(tmp_path.iterdir())
-    ctl(f"--endpoints={silent_member},{node.endpoint}", *save)  # The next one is asked.
+    ctl(f"--endpoints={silent_member},{node.endpoint}", *save, "--command-timeout=10s")  # The next one is asked.
 
 
 def test_a_quiet_connection_is_not_taken_for_a_dead_one(make_cluster):

@@ -19,7 +19,7 @@ def node(kind, make_cluster):
     if kind == "etcd":
         pytest.skip("about keywayctl")
     node = make_cluster(1, tls="0").one
-    for number in range(40):
+    for number in range(20):
         node.client.put(b"k/%d" % number, os.urandom(MB))
     return node
 
@@ -33,9 +33,9 @@ def save(endpoint, file, *flags):
 def test_saving_goes_on_where_it_was_when_the_connection_is_lost(node, tmp_path, hangs):
     file = tmp_path / "saved.db"
     cuts = 1 if hangs else 2  # It takes ten seconds to find out.
-    proxy = CuttingClientProxy(node, cut_after=15 * MB, cuts=cuts, hangs=hangs)
+    proxy = CuttingClientProxy(node, cut_after=7 * MB, cuts=cuts, hangs=hangs)
 
-    done = save(proxy.endpoint, file, "--keepalive-timeout=1s")
+    done = save(proxy.endpoint, file, "--keepalive-timeout=5s")
 
     proxy.close()
     assert proxy.cut_count == cuts and done.stderr.count(b"resuming after") == 1

@@ -47,10 +47,20 @@ def test_the_newest_stay_and_one_becomes_a_new_cluster(make_cluster, tmp_path, l
     def has_deleted_some():
         node.client.put(b"k/%d" % len(seen), os.urandom(1000))
         seen.update(list_backups(to))
-        is_settled = len(list(to.glob("*.label"))) == 2
-        return is_settled and {name[-3:] for name in seen - set(names_in(to))} == {".db", "seg"}
+        return {name[-3:] for name in seen - set(names_in(to))} == {".db", "seg"}
+
+    def has_new_segment():
+        node.client.put(b"k", b"v")
+        newest = list_backups(to)[-1]
+        return newest.endswith(".seg") and int(NAME.fullmatch(newest)[1]) > revision
 
     wait_until("old ones are deleted", has_deleted_some, interval=0.2)
+    # No further chain may begin while the files are counted.
+    node.stop()
+    node.cluster.options["observers"] = section(to, 'full_every = "1h"', keep=2)
+    revision = node.start().wait_ready().header.revision
+    wait_until("the last chain has begun", has_new_segment, interval=0.2)
+    wait_until("two chains are left", lambda: len({name.split("-")[2] for name in set(names_in(to)) - {"mine.db", foreign}}) == 2)
     node.stop()
 
     kept = list_backups(to)
@@ -107,15 +117,19 @@ def test_etcd_takes_one_as_its_own(make_cluster, need, tmp_path):
 def test_one_member_takes_them_and_another_when_it_is_gone(make_cluster, tmp_path):
     to = tmp_path / "shared"
     cluster = make_cluster(3, tls="0", observers=section(to, keep=100))
-    leader = cluster.leader()
 
-    def members():
-        return {name.split("-")[4] for name in list_backups(to)}
+    def list_writers(names):
+        return {int(name.split("-")[4], 16) for name in names}
 
     wait_until("two backups", lambda: len(list_backups(to)) > 1)
-    assert members() == {f"{cluster.member_id(leader):016x}"}
+    writers = list_writers(list_backups(to))
+    elected = re.findall(r" leader_elected member=(\w+)", "".join(node.log() for node in cluster))
+    assert writers <= {int(member, 16) for member in elected}
+    leader = cluster.leader()
+    lost = cluster.member_id(leader)
     leader.kill()
-    wait_until("the next leader's", lambda: len(members()) == 2)
+    earlier = set(list_backups(to))
+    wait_until("the next leader's", lambda: list_writers(set(list_backups(to)) - earlier) - {lost})
 
 
 def test_a_failure_says_why_and_is_made_up_for(make_cluster, tmp_path):
@@ -123,8 +137,11 @@ def test_a_failure_says_why_and_is_made_up_for(make_cluster, tmp_path):
     node = make_cluster(1, tls="0", observers=section(to)).one
     wait_until("the first", lambda: last_success(node))
 
+    node.pause()  # It would create the directory again.
+    os.waitid(os.P_PID, node.pid, os.WSTOPPED)
     shutil.rmtree(to)
     to.write_text("in the way")
+    node.resume()
     wait_until("it fails", lambda: f"{to}: open: Not a directory" in node.log())
     assert samples_of(node)[("keyway_backup_last_failure_timestamp_seconds", frozenset())]
     to.unlink()
@@ -214,21 +231,25 @@ def test_a_bucket_that_refuses_says_how_to_mend_it(make_cluster, store):
 
 # A backup took all of a line that clients needed.
 @pytest.mark.slow
-def test_an_upload_is_no_faster_than_it_may_be(make_cluster):
+def test_an_upload_is_no_faster_than_it_may_be(make_cluster, stopwatch):
     with WrongStore() as store:
         limited = bucket_section(store, "s3_upload_mbit_per_s = 8")
         node = make_cluster(1, tls="0", observers=limited).one
         node.client.put(b"k", os.urandom(1_000_000))
         for command in (("snapshot", "save"), ("export",)):
             target = (f"s3://{BUCKET}/{command[0]}", "--s3-upload-mbit-per-s=8")
+            begun = time.monotonic()
             ctl(*command, *target, node=node, env=store.environment)
+            assert time.monotonic() - begun > 0.8
 
         def took():
             return [store.upload_seconds[name] for name, body in list(store.objects.items()) if len(body) > 1_000_000]
 
-        wait_until("the node has taken one, too", lambda: len(took()) > 2)
+        large = re.compile(r"backup_taken .* bytes=\d{7} .*elapsed_ms=(\d+)")
+        assert int(wait_until("the node has taken one, too", lambda: large.search(node.log()))[1]) > 800
         node.stop()
-        assert min(took()) > 0.8
+        # A busy machine can only lengthen the senders' times, but a receiver that starts late measures less.
+        stopwatch.check(min(took()) > 0.8, took())
 
 
 @pytest.fixture

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The uploading side of a continuous backup: chains, the compaction hold, merges and retention."""
 
+import datetime
 import os
 import re
 import shutil
@@ -9,12 +10,13 @@ import threading
 
 import pytest
 
-from harness import stored_data
+from harness import paths, stored_data
 from harness.backups import hash_at, restore
 from harness.client import rpc
 from harness.cluster import wait_until
 from harness.continuous_backup import make_section, wait_until_saved
-from harness.ctl import ctl, run_ctl
+from harness.ctl import ctl
+from harness.doctor import wait_for_doctor
 from harness.encryption import find_secrets, new_key, read_all, write_secrets
 from harness.strict_s3 import StrictStore, error, secret_of
 
@@ -48,6 +50,17 @@ def list_bases(to):
     return sorted(path.name for path in to.glob("*.db"))
 
 
+def list_finished_files(to):
+    return sorted(path.name for path in to.iterdir() if path.suffix != ".part")
+
+
+def set_clock(node, time_s):
+    """Makes the node's wall clock run from that time on."""
+    wrapper = ["env", paths.format_preload("shifted_clock"), "ASAN_OPTIONS=verify_asan_link_order=0"]
+    real_s = int(subprocess.check_output([*wrapper, "KEYWAY_CLOCK_AHEAD_S=0", "date", "+%s"]))
+    node.wrapper = [*wrapper, f"KEYWAY_CLOCK_AHEAD_S={int(time_s) - real_s}"]
+
+
 def compact_all(node, physical=False):
     """Writes versions that the compaction removes, and compacts at the newest revision."""
     for number in range(5):
@@ -59,10 +72,6 @@ def compact_all(node, physical=False):
 def read_state(node):
     leases = node.client.Lease.LeaseLeases(rpc.LeaseLeasesRequest()).leases
     return read_all(node.client), sorted(lease.ID for lease in leases), hash_at(node, 0)
-
-
-def run_doctor(node):
-    return run_ctl(node, "doctor", code=None).stdout
 
 
 class Bucket(StrictStore):
@@ -120,7 +129,7 @@ def test_an_encrypted_chain_survives_compaction_and_a_crash(bucket, make_cluster
 def test_an_idle_cluster_uploads_nothing_even_after_a_restart(make_cluster, to):
     node = make_cluster(1, tls="0", observers=make_section(to)).one
     wait_until_saved(node)
-    names = sorted(path.name for path in to.iterdir())
+    names = list_finished_files(to)
 
     node.stop()
     node.start().wait_ready()
@@ -129,18 +138,17 @@ def test_an_idle_cluster_uploads_nothing_even_after_a_restart(make_cluster, to):
         "it has looked again", lambda: node.metric("keyway_backup_last_success_timestamp_seconds") > first
     )
 
-    assert sorted(path.name for path in to.iterdir()) == names
-    nothing_lost = "0 revisions and the changes of the last 0 s would be lost"
-    wait_until("doctor reports no lag", lambda: nothing_lost in run_doctor(node))
+    assert list_finished_files(to) == names
+    wait_for_doctor(node, "0 revisions and the changes of the last 0 s would be lost")
 
 
-@pytest.mark.parametrize("size", [1, 3])
+@pytest.mark.parametrize("size", [1, pytest.param(3, marks=pytest.mark.slow)])
 def test_a_graceful_stop_uploads_the_last_writes(size, make_cluster, to, restore_copy):
-    cluster = make_cluster(size, tls="0", observers=make_section(to, upload_every="1h"))
-    leader = cluster.leader()
-    wait_until("a chain has started", lambda: "backup_chain_started" in leader.log())
-    leader.client.put(b"last", b"write")
-    expected = read_state(leader)
+    # The leader must not step down between the first signal and its own.
+    cluster = make_cluster(size, tls="0", election_ms=4000, observers=make_section(to, upload_every="1h"))
+    wait_until("a chain has started", lambda: any("backup_chain_started" in node.log() for node in cluster))
+    cluster.one.client.put(b"last", b"write")
+    expected, leader = read_state(cluster.one), cluster.leader()
 
     for node in cluster:
         node.process.terminate()
@@ -169,20 +177,24 @@ def test_a_destination_that_hangs_does_not_prevent_a_stop(bucket, make_cluster):
 @pytest.mark.slow
 def test_a_new_leader_continues_the_chain_in_a_bucket_that_was_down(bucket, make_cluster, restore_copy):
     cluster = make_cluster(3, tls="0", observers=bucket.make_section())
-    old = cluster.leader()
-    wait_until("a chain has started", lambda: "backup_chain_started" in old.log())
-    wait_until_saved(old)
-    bucket.block()
-    compact_all(old)
+    saved = wait_until_saved(cluster.leader())
+    # Any member may lead next, and an election during the first full backup causes a second one.
     wait_until(
-        "doctor finds the lag", lambda: "behind with the continuous backup: 5 revisions" in run_doctor(old)
+        "all know of the upload",
+        lambda: all(node.metric("keyway_backup_saved_revision") == saved for node in cluster),
+        interval=0.2,
     )
+    base_count = bucket.count_bases()
+    bucket.block()
+    compact_all(cluster.one)
+    wait_for_doctor(cluster.one, "behind with the continuous backup: 5 revisions")
+    old = cluster.leader()
     old.kill()
     bucket.unblock()
     new = cluster.leader(30)
     wait_until_saved(new)
 
-    assert bucket.count_bases() == 1
+    assert bucket.count_bases() == base_count
     assert read_state(restore_copy(bucket.to, env=bucket.environment())) == read_state(new)
     # A follower frees the space too, once it has learned of the upload.
     follower = next(node for node in cluster if node not in (old, new))
@@ -241,7 +253,7 @@ def test_small_files_are_merged_and_a_lost_file_is_replaced(make_cluster, to, re
         wait_until_saved(node)
     wait_until("16 files have become one", lambda: len(list(to.glob("*.seg"))) <= 8)
 
-    max(to.glob("*.seg"), key=lambda path: path.stat().st_size).unlink()
+    max(to.glob("*.seg"), key=lambda path: int(path.stem.rpartition("-")[2])).unlink()  # The largest.
     node.client.put(b"after", b"the loss")
 
     wait_until("the loss is noticed", lambda: "backup_gap" in node.log())
@@ -252,7 +264,7 @@ def test_small_files_are_merged_and_a_lost_file_is_replaced(make_cluster, to, re
 
 @pytest.mark.slow
 def test_old_chains_expire_and_other_files_stay(make_cluster, to, restore_copy):
-    node = make_cluster(1, tls="0", observers=make_section(to, 'retention = "2s"')).one
+    node = make_cluster(1, tls="0", observers=make_section(to)).one
     wait_until_saved(node)
     first = list_bases(to)[0]
     cluster_id = first.split("-")[1]
@@ -265,12 +277,15 @@ def test_old_chains_expire_and_other_files_stay(make_cluster, to, restore_copy):
     for name in others:
         shutil.copy(to / first, to / name)
 
+    ctl("settings", "set", "backup.retention", "2s", node=node)
     wait_until("the first chain expires", lambda: wait_until_saved(node) and not (to / first).exists())
+    wait_until("its segments expire", lambda: not list(to.glob(f"*-{first.split('-')[2]}-*.seg")))
+    expected = read_state(node)
+    node.stop()  # No chain may expire during the restore.
 
     assert all((to / name).exists() for name in others)
-    assert not list(to.glob(f"keyway-{cluster_id}-{first.split('-')[2]}-*.seg"))
     assert "backup_gap" not in node.log()
-    assert read_state(restore_copy(to, f"--cluster-id={cluster_id}")) == read_state(node)
+    assert read_state(restore_copy(to, f"--cluster-id={cluster_id}")) == expected
 
 
 @pytest.mark.slow
@@ -309,6 +324,7 @@ def test_one_chain_outlasts_repeated_kills_while_records_are_held(bucket, make_c
     options = {"limits": ["[index]", "checkpoint_after = 20"], "observers": bucket.make_section()}
     cluster = make_cluster(3, tls="0", **options)
     wait_until_saved(cluster.leader())
+    base_count = bucket.count_bases()  # An election during the first full backup causes a second one.
     for turn in range(4):
         leader = cluster.leader(30)
         bucket.block()
@@ -328,7 +344,7 @@ def test_one_chain_outlasts_repeated_kills_while_records_are_held(bucket, make_c
             bucket.unblock()
             wait_until_saved(cluster.leader(30))
 
-    assert bucket.count_bases() == 1
+    assert bucket.count_bases() == base_count
     assert read_state(restore_copy(bucket.to, env=bucket.environment())) == read_state(cluster.leader())
     for node in cluster:
         assert not re.search("backup_gap|backup_hold_released|state_digests_differ", node.log())
@@ -350,12 +366,12 @@ def test_with_all_members_each_has_its_own_chain(make_cluster, to, restore_copy)
 
 
 def test_a_destination_of_release_0_4_continues_without_a_gap(label, restore_copy):
-    # The age of the stored chain must not make a full backup due.
-    options = {"storage": "lmdb", "metrics": True, "backup": True, "full_every": "876000h"}
+    options = {"storage": "lmdb", "metrics": True, "backup": True}
     with stored_data.StoredCluster(1, label, "127.0.0", **options) as cluster:
         stored_data.unpack("continuous1/upgrade", cluster.directory)
         to, node = cluster.directory / "backups", cluster.one
         bases = list_bases(to)
+        set_clock(node, datetime.datetime.fromisoformat(bases[0].split("-")[3]).timestamp() + 600)
         node.start().wait_ready()
         compact_all(node)
         wait_until_saved(node)

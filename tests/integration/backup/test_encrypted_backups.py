@@ -42,17 +42,21 @@ def restore_and_read(node, *arguments, **options):
     return read_all(node.client)
 
 
-def wait_for_backup(node, list_names, suffix):
-    """Returns the newest chain once it ends with this suffix at the current revision."""
+def wait_for_full_backups(list_names, count):
+    wait_until(f"{count} full backups", lambda: sum(name.endswith(".db") for name in list_names()) == count)
+
+
+def wait_for_segment(node, list_names):
+    """Returns the newest chain once it ends with a segment at the current revision."""
     revision = str(node.client.revision())
 
     def find():
         names = sort_backups(list_names())
         return (
-            names and names[-1].endswith(suffix) and NAME.fullmatch(names[-1])[1] == revision and chain(names)
+            names and names[-1].endswith(".seg") and NAME.fullmatch(names[-1])[1] == revision and chain(names)
         )
 
-    return wait_until(f"a backup *{suffix} of revision {revision}", find)
+    return wait_until(f"a segment of revision {revision}", find)
 
 
 @pytest.mark.slow
@@ -65,14 +69,14 @@ def test_scheduled_backups_to_a_directory_outlast_a_rotation(node, tmp_path):
     assert node.stop() == 0
     node.cluster.options["observers"] = section(tmp_path, 'full_every = "1h"')
     node.start().wait_ready()
-    wait_for_backup(node, list_names, ".db")
+    wait_for_full_backups(list_names, 1)
     node.client.put(b"secret-key/later", b"secret-value")
-    contents, names = read_all(node.client), wait_for_backup(node, list_names, ".seg")
+    contents, names = read_all(node.client), wait_for_segment(node, list_names)
     assert node.stop() == 0
     key_file = node.cluster.master_key_file
     key_file.write_text(new_key() + key_file.read_text())
     node.start().wait_ready()
-    wait_for_backup(node, list_names, ".db")  # No incremental backup follows one with another key.
+    wait_for_full_backups(list_names, 2)  # No incremental backup follows one with another key.
     assert node.stop() == 0
     assert find_secrets(read_files(tmp_path)) == set()
     assert restore_and_read(node, *(tmp_path / name for name in names)) == contents
@@ -95,14 +99,14 @@ def test_scheduled_backups_to_a_bucket_are_encrypted_unless_clear_ones_are_reque
         ]
         node.cluster.options["observers"] = section("s3://bucket", 'full_every = "1h"', *access)
         node.start().wait_ready()
-        wait_for_backup(node, list_names, ".db")
+        wait_for_full_backups(list_names, 1)
         node.client.put(b"secret-key/later", b"secret-value")
-        contents, names = read_all(node.client), wait_for_backup(node, list_names, ".seg")
+        contents, names = read_all(node.client), wait_for_segment(node, list_names)
         assert node.stop() == 0
         assert find_secrets(store.objects | read_files(node.data_dir)) == set()
         node.encryption.append('backups = "clear"')
         node.start().wait_ready()
-        wait_for_backup(node, list_names, ".db")
+        wait_for_full_backups(list_names, 2)
         assert find_secrets(dict(store.objects)) == set(SECRETS)
         assert (
             restore_and_read(node, *(f"s3://bucket/{name}" for name in names), env=store.environment())
@@ -110,6 +114,7 @@ def test_scheduled_backups_to_a_bucket_are_encrypted_unless_clear_ones_are_reque
         )
 
 
+@pytest.mark.slow
 def test_saving_encrypts_on_request_and_an_export_is_plain(node, tmp_path):
     node.start().wait_ready()
     write_secrets(node.client)

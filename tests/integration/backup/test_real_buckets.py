@@ -75,12 +75,12 @@ def test_renewed_ca_file_applies_although_a_connection_is_open(store, make_clust
 
 
 @pytest.mark.slow
-def test_hung_upload_is_sent_again_while_it_still_hangs(store, node):
+def test_hung_upload_is_sent_again_while_it_still_hangs(store, node, stopwatch):
     retried, outcomes = threading.Event(), []
 
     def hang_once(request):
         if request.method == "PUT" and len(list_uploads(store)) == 1:
-            outcomes.append(retried.wait(25))
+            outcomes.append(retried.wait(120))
             return None
         if request.method == "PUT":
             retried.set()
@@ -91,6 +91,8 @@ def test_hung_upload_is_sent_again_while_it_still_hangs(store, node):
     ctl(*SAVE, node=node, env=store.environment())
 
     assert wait_until("the first attempt ends", lambda: outcomes) == [True]
+    first, second, *_ = list_uploads(store)
+    stopwatch.check(second.time - first.time < 25, "the second attempt came late")
 
 
 @pytest.mark.slow

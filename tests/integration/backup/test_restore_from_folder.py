@@ -55,6 +55,10 @@ def list_ranges(folder, **options):
     return json.loads(ctl("snapshot", "list", folder, "--ranges", "-w", "json", **options))
 
 
+def list_segments(folder):
+    return sorted(folder.glob("*.seg"), key=lambda file: int(file.name.split("-")[3]))
+
+
 def wait_until_saved(node):
     revision = node.client.revision()
     wait_until("the upload", lambda: node.metric("keyway_backup_saved_revision") >= revision)
@@ -185,7 +189,7 @@ def check_refusal(folder, tmp_path):
 
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_a_damaged_segment_is_an_error_that_names_the_last_restorable_time(folder, tmp_path, damage):
-    segments = sorted(folder.glob("*.seg"))
+    segments = list_segments(folder)
     DAMAGES[damage](segments[-2])
     assert check_refusal(folder, tmp_path) == int(segments[-3].name.split("-")[-3])
 
@@ -262,7 +266,7 @@ def test_restore_from_refuses_to_choose_between_two_clusters(
 
 def test_a_full_backup_and_its_segments_can_be_named(recording, tmp_path):
     base = next(recording.folder.glob("*.db"))
-    segments = sorted(recording.folder.glob("*.seg"), key=lambda file: int(file.name.split("-")[3]))
+    segments = list_segments(recording.folder)
     status = json.loads(ctl("snapshot", "status", segments[1], "-w", "json"))
 
     assert status["after"] == int(segments[0].name.split("-")[-3])
@@ -345,6 +349,16 @@ def test_an_archived_file_is_not_reported_as_lost(recording):
             assert f"{store.suffix}: " in error and "archive" in error and "accept the loss" not in error
 
 
+def find_indispensable_chain(folder):
+    """Returns the ID of a chain that has a revision which its two neighbors lack, or None."""
+    bases = sorted((file.name.split("-") for file in folder.glob("*.db")), key=lambda fields: fields[3])
+    for earlier, middle, later in zip(bases, bases[1:], bases[2:], strict=False):
+        end = max(int(file.name.split("-")[-3]) for file in folder.glob(f"*-{earlier[2]}-*.seg"))
+        if end + 1 < int(later[-2]):
+            return middle[2]
+    return None
+
+
 @pytest.mark.slow
 def test_times_are_restorable_across_full_backups_until_one_is_lost(make_cluster, tmp_path):
     folder, marks = tmp_path / "chains", []
@@ -354,9 +368,9 @@ def test_times_are_restorable_across_full_backups_until_one_is_lost(make_cluster
     def write_and_count():
         node.client.put(b"k", b"v")
         marks.append(take_mark(node))
-        return len(list(folder.glob("*.db"))) >= 4
+        return len(list(folder.glob("*.db"))) >= 4 and find_indispensable_chain(folder)
 
-    wait_until("four full backups", write_and_count, interval=0.15)
+    chain = wait_until("four full backups", write_and_count, interval=0.15)
     write_and_count()
     wait_until_saved(node)
     node.stop()
@@ -366,8 +380,6 @@ def test_times_are_restorable_across_full_backups_until_one_is_lost(make_cluster
     for mark in marks:
         assert preview(folder, "--time", mark.time, *flags)["revision"] == mark.state[0]
 
-    second = sorted(folder.glob("*.db"), key=lambda file: file.name.split("-")[3])[1]
-    chain = second.name.split("-")[2]
     for file in folder.glob(f"*-{chain}-*"):
         file.unlink()
     early, late = list_ranges(folder)

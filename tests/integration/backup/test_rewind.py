@@ -14,7 +14,8 @@ from harness import paths
 from harness.client import prefix_end, rpc
 from harness.cluster import wait_until
 from harness.console_api import add_reader, require_login
-from harness.ctl import make_ctl_command, run_ctl
+from harness.ctl import ctl, make_ctl_command, run_ctl
+from harness.migration import FailingProxy
 from harness.rewind import compact_after_backup, make_backup_section, read_clock
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
@@ -174,18 +175,23 @@ def test_a_kubernetes_namespace_is_selected_exactly_whatever_its_name(node):
         assert "name of a namespace" in preview_namespace("/registry/", name, code=128).stderr
 
 
-def test_a_restored_object_that_is_deleted_again_is_reported(node):
+class CollectingProxy(FailingProxy):
+    """Deletes the secrets before each call, as Kubernetes' garbage collector would."""
+
+    def service(self, details):
+        delete_prefix(self.node, b"/k/secrets/")
+        return super().service(details)
+
+
+def test_a_restored_object_that_is_deleted_again_is_reported(make_cluster):
+    node = make_cluster(1, tls="0").one
     revision = put_all(node, {b"/k/namespaces/shop": b"v", b"/k/secrets/shop/owned": b"v"})
     delete_prefix(node, b"/k/")
-    with preview(node, "/k/", "--revision", revision, "--kubernetes-namespace=shop") as process:
-        process.stdin.write("y\n")
-        process.stdin.flush()
-        wait_until("the rewind has written", lambda: read_prefix(node, b"/k/"))
-        process.send_signal(signal.SIGSTOP)
-        delete_prefix(node, b"/k/secrets/")
-        process.send_signal(signal.SIGCONT)
-        errors = process.communicate()[1]
-    assert process.returncode == 1
+    proxy = CollectingProxy(node)
+    errors = ctl(
+        "rewind", "/k/", "--revision", revision, "--kubernetes-namespace=shop", "-y", node=proxy, code=1
+    )
+    proxy.server.stop(None)
     assert "/k/secrets/shop/owned was restored, but has been deleted again" in errors
     assert "/k/namespaces/shop" not in errors
 

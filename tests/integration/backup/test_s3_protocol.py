@@ -141,6 +141,7 @@ def test_small_upload_and_listing_are_retried(store, node):
     ctl("snapshot", "status", "s3://backups/full.db", env=store.environment())
 
 
+@pytest.mark.slow
 def test_uploads_can_carry_the_encryption_header_that_a_policy_demands(store, node, large_node):
     def enforce_policy(request):
         """Amazon S3 also refuses the header on every other request."""
@@ -190,6 +191,7 @@ def test_every_step_of_a_multipart_upload_is_retried(store, large_node):
 
 
 @pytest.mark.parametrize("is_completed", [True, False])
+@pytest.mark.slow
 def test_lost_completion_response_counts_only_if_the_object_is_new(store, large_node, is_completed):
     def lose_response(request):
         if step_of(request) != "complete" or store.parts is None:

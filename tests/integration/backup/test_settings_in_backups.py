@@ -31,7 +31,7 @@ def raise_quota(node):
 def assert_in_force(node):
     node.start().wait_ready()
     assert node.client.get(b"key").kvs[0].value == b"value"
-    assert node.metric("etcd_server_quota_backend_bytes") == 8 << 30
+    wait_until("the quota applies", lambda: node.metric("etcd_server_quota_backend_bytes") == 8 << 30)
     assert read_settings(node.endpoint) == SETTINGS
 
 
@@ -83,7 +83,7 @@ def test_an_automatic_cluster_from_an_older_backup_accepts_settings_at_once(make
     wait_until("the finalization", lambda: read_versions(node.endpoint)["cluster_version"] == NEWEST_VERSION)
 
     raise_quota(node)
-    assert node.metric("etcd_server_quota_backend_bytes") == 8 << 30
+    wait_until("the quota applies", lambda: node.metric("etcd_server_quota_backend_bytes") == 8 << 30)
 
 
 @pytest.mark.slow

@@ -9,6 +9,7 @@ import pytest
 from harness import disk
 from harness.cluster import outrun, wait_until
 from harness.ctl import run_ctl
+from harness.doctor import wait_for_doctor
 from harness.sites import TwoSites, read_sites
 
 SHORT_LOG = {
@@ -68,11 +69,12 @@ def test_the_last_copy_on_a_small_disk_waits_for_the_operator(label: str) -> Non
                 os.posix_fallocate(file.fileno(), 0, space.f_bavail * space.f_frsize - (14 << 20))
             west.start()
             wait_until("west waits", lambda: west.metric("keyway_snapshot_awaits_space") == 1)
-            assert "keywayctl site catch-up west" in west.log()
-            assert f"{revision} (awaits disk space)" in run_ctl([east], "site", "status").stdout
+            wait_until("west logs the advice", lambda: "keywayctl site catch-up west" in west.log())
+            waiting = f"{revision} (awaits disk space)"
             wait_until(
-                "doctor agrees", lambda: "cannot hold a snapshot" in run_ctl([east], "doctor", code=1).stdout
+                "east knows", lambda: waiting in run_ctl([east], "site", "status").stdout, interval=0.2
             )
+            wait_for_doctor(east, "cannot hold a snapshot")
             assert "--yes" in run_ctl([east], "site", "catch-up", "west", code=1).stderr
             assert west.client.get(b"kept", serializable=True).count == 1
 

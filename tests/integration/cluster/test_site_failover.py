@@ -5,6 +5,7 @@ import base64
 import json
 import re
 import subprocess
+import time
 
 import pytest
 
@@ -25,6 +26,10 @@ def read_saved(path):
     ]
 
 
+def read_roles(node):
+    return {name: (site["primary"], site["fenced"]) for name, site in read_sites(node).items()}
+
+
 def wait_until_replicated(nodes, revision):
     for node in nodes:
         wait_until(
@@ -42,7 +47,7 @@ def assert_refuses_clients(node):
     for call in (
         lambda: node.client.put(b"late", b""),
         lambda: node.client.get(b"kept", serializable=True),
-        lambda: list(node.client.Watch.Watch(watch, timeout=10)),
+        lambda: list(node.client.Watch.Watch(watch, timeout=60)),
     ):
         with pytest.raises(grpc.RpcError) as refusal:
             call()
@@ -76,12 +81,14 @@ def test_an_isolated_site_is_replaced_fenced_and_rejoined(label, tmp_path):
         unconfirmed = run_ctl([west], "site", "failover", "west", "--force", code=1)
         assert f"Last replicated revision: {fork}\n" in unconfirmed.stdout and "--yes" in unconfirmed.stderr
         assert re.search(r"Last replicated time: +20\d\d-", unconfirmed.stdout)
+        begun = time.monotonic()
         run_ctl([west], "site", "failover", "west", "--force", "--yes")
 
         assert list_voters(west) == {"west1", "west2", "west3"}
         assert next(watch).compact_revision == fork + JUMP
         assert west.client.put(b"new", b"").header.revision == fork + JUMP + 1
-        assert west.client.Lease.LeaseTimeToLive(rpc.LeaseTimeToLiveRequest(ID=lease)).TTL > 590
+        left_s = west.client.Lease.LeaseTimeToLive(rpc.LeaseTimeToLiveRequest(ID=lease)).TTL
+        assert left_s >= 599 - (time.monotonic() - begun)
         assert "already primary" in run_ctl([west], "site", "failover", "west", "--yes").stdout
         assert "is the primary site" in run_ctl([west], "site", "rejoin", "west", "--yes", code=1).stderr
 
@@ -93,9 +100,8 @@ def test_an_isolated_site_is_replaced_fenced_and_rejoined(label, tmp_path):
             assert_refuses_clients(node)
         assert "site rejoin east" in run_ctl([east], "site", "failover", "east", "--yes", code=1).stderr
         assert "Check the link" not in wait_for_doctor(west, "site rejoin east")
-        for node in (east, west):
-            roles = {name: (site["primary"], site["fenced"]) for name, site in read_sites(node).items()}
-            assert roles == {"west": (True, False), "east": (False, True)}
+        roles = {"west": (True, False), "east": (False, True)}
+        wait_until("both sites agree", lambda: read_roles(east) == read_roles(west) == roles, interval=0.2)
 
         # The members return one by one, and a later run must not replace the first file.
         sites.east[2].stop()
@@ -109,6 +115,7 @@ def test_an_isolated_site_is_replaced_fenced_and_rejoined(label, tmp_path):
         assert (tmp_path / "lost.jsonl.1").exists()
         sites.wait_for_primary("west")
         for node in sites.east:
+            node.wait_ready()
             keys = node.client.KV.Range(rpc.RangeRequest(key=b"\0", range_end=b"\0")).kvs
             assert [pair.key for pair in keys] == [b"deleted", b"kept", b"new"]
         run_ctl([west], "site", "switchover", "east")
@@ -158,6 +165,9 @@ def test_only_an_administrator_fails_over_and_the_most_advanced_member_leads(lab
         assert "permission denied" in run_ctl([east], "site", "rejoin", "--user=alice:secret", code=1).stderr
         run_ctl([east], "site", "rejoin", "east", root, "-o", output, "--yes")
         assert read_saved(output) == [("PUT", b"lost", b"2")]
+        wait_until(
+            "east has the data", lambda: run_ctl([east], "get", "kept", root, code=None).returncode == 0
+        )
 
         for node in sites.west:
             node.kill()

@@ -12,6 +12,7 @@ from harness.background import Background
 from harness.client import grpc, prefix_end, rpc
 from harness.cluster import add_member, wait_until
 from harness.ctl import make_ctl_command, run_ctl
+from harness.doctor import wait_for_doctor
 from harness.sites import TwoSites, list_voters, read_sites
 from harness.watcher import Watcher
 
@@ -40,6 +41,7 @@ def test_a_switchover_keeps_writes_revisions_leases_and_watches(make_sites):
     watchers = [Watcher(node, b"load/") for node in (east, west)]
     writers = loadgen.Writers([east, west], "load", rate=30, timeout_ms=10000)
     try:
+        loadgen.under_way(east, 2)
         assert "Would demote east1." in run_ctl([west], "site", "switchover", "west", "--dry-run").stdout
         assert list_voters(east) == EAST
         assert run_ctl([east], "site", "switchover", "west").stdout.endswith("Site west is now primary.\n")
@@ -107,14 +109,11 @@ def test_a_cut_off_site_stays_a_member_and_its_lag_is_reported(make_sites):
 
     assert read_sites(east)["west"]["lag_revisions"] == 25
     assert east.metric('keyway_site_lag_revisions{site="west"}') == 25
-    assert "site west is 25 revisions and " in run_ctl([east], "doctor", code=1).stdout
+    wait_for_doctor(east, "site west is 25 revisions and ")
     assert read_sites(west)["west"]["lag_estimated"]
     assert west.client.get(b"k", serializable=True).kvs[0].value == b"replicated"
     assert "west1 is unreachable" in run_ctl([east], "site", "switchover", "west", code=1).stderr
-    assert (
-        "needs a leader"
-        in run_ctl([west], "site", "switchover", "west", "--command-timeout=1s", code=1).stderr
-    )
+    assert "needs a leader" in run_ctl([west], "site", "switchover", "west", code=1).stderr
     sites.link.heal()
     wait_until("no lag", lambda: read_sites(east)["west"]["lag_seconds"] == 0, interval=0.2)
     assert "autopilot_" not in east.log()
@@ -180,9 +179,8 @@ def test_a_tiebreaker_votes_without_leading_and_can_outlast_a_switchover(label):
             run_ctl([small], "site", "switchover", site, "--keep-voter=small")
             assert list_voters(small) == {f"{site}1", f"{site}2", "small"}
             transfers = small.log().count("leader_priority_transfer")
-            sites.leader().client.Maintenance.MoveLeader(
-                rpc.MoveLeaderRequest(targetID=sites.member_id(small))
-            )
+            move = rpc.MoveLeaderRequest(targetID=sites.member_id(small))
+            wait_until("small leads", lambda move=move: sites.leader().client.Maintenance.MoveLeader(move))
             wait_until("a transfer", lambda n=transfers: small.log().count("leader_priority_transfer") > n)
             wait_until("a preferred leader", lambda site=site: sites.leader().site == site)
 
@@ -244,4 +242,5 @@ def test_a_node_that_only_joins_never_bootstraps(make_cluster):
     node = auto.make_auto_cluster(make_cluster, 1, cluster_options=["join_only = true"]).one.start()
     auto.wait_for_log(node, "join_only is set")
     with pytest.raises(grpc.RpcError):
-        node.client.put(b"k", b"v")
+        node.client.put(b"k", b"v", timeout=1)
+    assert "cluster_bootstrapped" not in node.log()

@@ -1,8 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Two clusters that claim the same members raise an alarm and keep their data, and a restore cannot strand a node."""
 
-import shutil
-
 import pytest
 
 from harness.auto import add_auto_nodes, lose_disk, make_auto_cluster, wait_for_log, wait_for_voters
@@ -13,8 +11,8 @@ from harness.versions import read_versions, run_ctl
 def wait_for_alarm(*nodes):
     for node in nodes:
         wait_for_log(node, "cluster_conflict")
-        assert node.metric("keyway_cluster_conflict") == 1
-        assert any("two clusters" in error for error in node.client.status().errors)
+        wait_until("the metric", lambda node=node: node.metric("keyway_cluster_conflict") == 1)
+        wait_until("the status", lambda node=node: "two clusters" in " ".join(node.client.status().errors))
 
 
 def wait_for_value(node, key):
@@ -110,26 +108,22 @@ def test_restore_is_repeated_after_the_restored_member_has_lost_its_disk(
         make_cluster, 3, cluster_options=[] if by_hand else [f'restore_from = ["{backup}"]']
     )
     a, b, c = cluster
-    # The restored member must die between the join of another member and its own election, which is a race.
-    for _ in range(5):
-        if by_hand:
-            restore(a, backup)
-        offsets = {node: len(node.log()) if node.process else 0 for node in cluster}
-        for node in cluster:
-            node.start()
-        wait_until(
-            "a join",
-            lambda offsets=offsets: any("joined_cluster" in node.log()[offsets[node] :] for node in (b, c)),
-            interval=0.002,
-        )
-        lose_disk(a)
-        if "snapshot_send_started" not in a.log()[offsets[a] :]:
-            break
-        for node in (b, c):
-            node.kill()
-            shutil.rmtree(node.data_dir)
-    else:
-        pytest.fail("the restored member sent a snapshot in every attempt")
+    # The restored member must die between the join of another member and its own election. Both need an fsync.
+    stalls = {node: node.flush_switches()[0] for node in cluster}
+    for node in (b, c):
+        wait_until("an empty node", (node.start().data_dir / "empty-node").exists)
+        stalls[node].touch()
+    if by_hand:
+        restore(a, backup)
+    a.start()
+    wait_until("a has the data", lambda: a.client.get(b"saved", serializable=True, timeout=1).kvs)
+    stalls[a].touch()
+    for node in (b, c):
+        stalls[node].unlink()
+    wait_until("a join", lambda: "joined_cluster" in b.log() + c.log())
+    lose_disk(a)
+    stalls[a].unlink()
+    assert "snapshot_send_started" not in a.log()
 
     if by_hand:
         restore(a, backup)

@@ -17,12 +17,17 @@ from harness import paths
 from harness.client import grpc, rpc
 from harness.cluster import DIE_WITH_PARENT, wait_until
 from harness.ctl import ctl
+from harness.doctor import wait_for_doctor
 from harness.loadgen import Writers, under_way, verify
 from harness.log_damage import damage_entry
-from harness.observers import samples_of
 from harness.recovery import RULED_OUT, join, recover
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
+
+
+def list_leader_first(cluster):
+    leader = cluster.leader()
+    return [leader, *(node for node in cluster if node is not leader)]
 
 
 def watch(node, revision):
@@ -83,7 +88,7 @@ def test_two_of_three_members_are_lost_and_the_third_begins_anew(make_cluster, s
 def test_a_member_with_an_older_log_is_not_the_one_to_recover(make_cluster):
     """Of two members: it said that recovering it goes on with what it has, and that was 19 of 20 acknowledged keys."""
     cluster = make_cluster(2)
-    other, old = cluster.leader(), cluster.followers()[0]
+    other, old = list_leader_first(cluster)
     old.stop()
     shutil.copytree(old.data_dir / "log", old.directory / "old-log")
     old.start().wait_ready()
@@ -108,25 +113,26 @@ def test_a_member_is_not_recovered_beside_a_majority_that_serves(make_cluster):
     others = [node for node in cluster if node is not lonely]
     lonely.wait_published()
     lonely.kill()
+    for node in others:
+        node.wait_ready()
 
-    refusal = ctl("member", "recover", "--data-dir", lonely.data_dir, "--yes", code=1)
+    refusal = ctl("member", "recover", "--data-dir", lonely.data_dir, "--yes", "--command-timeout=60s", code=1)
 
     assert f"{others[0].client_url} serves clients" in refusal and "replace it instead" in refusal
     recover(lonely, "--force")
     lonely.start().wait_ready()
-    endpoints = ",".join(node.endpoint for node in cluster)
-    command = [paths.KEYWAYCTL, f"--endpoints={endpoints}", "doctor"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=30)
-    assert done.returncode == 1 and done.stdout.startswith("cluster is split: "), done.stdout + done.stderr
-    assert f": {lonely.endpoint}" in done.stdout.splitlines()[0]
+    first_line = wait_for_doctor(cluster, "cluster is split: ").splitlines()[0]
+    assert first_line.startswith("cluster is split: ") and f": {lonely.client_url}" in first_line
 
 
+@pytest.mark.slow
 def test_a_member_that_runs_but_asks_for_a_certificate_is_not_taken_for_gone(make_cluster):
     cluster = make_cluster(3, tls="1")
     lonely = cluster.followers()[0]
     lonely.wait_published()
     lonely.kill()
-    command = ("member", "recover", "--data-dir", lonely.data_dir, "--yes")
+    cluster.leader().wait_ready()
+    command = ("member", "recover", "--data-dir", lonely.data_dir, "--yes", "--command-timeout=60s")
 
     assert "a member runs at https://" in ctl(*command, code=1)
     files = cluster.client_files
@@ -134,19 +140,21 @@ def test_a_member_that_runs_but_asks_for_a_certificate_is_not_taken_for_gone(mak
     assert "serves clients" in ctl(*command, *certificates, code=1)
 
 
+@pytest.mark.slow
 def test_of_several_members_the_latest_entry_counts_and_not_the_revision(make_cluster):
     """A leader that was cut off had the highest revision, of writes that nobody was told of; with it, all
     that the others had acknowledged since was thrown away."""
-    cluster = make_cluster(3)
-    leader, others = cluster.leader(), cluster.followers()
+    cluster = make_cluster(3, election_ms=5000, encryption="0")  # The leader takes writes until its next quorum check.
+    leader, *others = list_leader_first(cluster)
     for node in others:
         node.kill()
     with ThreadPoolExecutor(50) as clients:  # Nobody looks at their errors: each has one.
         for number in range(50):
             clients.submit(leader.client.put, b"never%d" % number, b"1")
-        pending = ("etcd_server_proposals_pending", frozenset())
-        wait_until("it has taken them", lambda: samples_of(leader)[pending] >= 50)
+        log = leader.data_dir / "log"
+        wait_until("it has logged some", lambda: sum(file.read_bytes().count(b"never") for file in log.glob("log-*.seg")) > 2)
         leader.kill()
+    cluster.options["election_ms"] = 1000
     for node in others:
         node.start()
     others[0].wait_ready()
@@ -168,6 +176,7 @@ def test_of_several_members_the_latest_entry_counts_and_not_the_revision(make_cl
 
 
 @pytest.mark.disk  # The kills interrupt real fsyncs.
+@pytest.mark.slow
 def test_a_recovery_may_be_killed_at_any_time(make_cluster):
     """And be repeated, also after it was done. Of two members each has all that was acknowledged."""
     cluster = make_cluster(2, log_options=['segment_bytes = "1MiB"'])
@@ -258,7 +267,7 @@ def test_a_removed_member_can_be_recovered_if_its_url_is_named(make_cluster):
 def test_of_two_members_the_one_that_was_set_back_is_not_recovered(make_cluster):
     """It recommended that itself, and what had been acknowledged since was lost."""
     cluster = make_cluster(2)
-    other, old = cluster.leader(), cluster.followers()[0]
+    other, old = list_leader_first(cluster)
     copy = old.data_dir.with_name("copy")
     old.stop()
     shutil.copytree(old.data_dir, copy)
@@ -269,7 +278,7 @@ def test_of_two_members_the_one_that_was_set_back_is_not_recovered(make_cluster)
     shutil.rmtree(old.data_dir)
     copy.rename(old.data_dir)
     old.start()
-    assert old.wait_exit(20 * paths.SLOWNESS) == RULED_OUT
+    assert old.wait_exit() == RULED_OUT
     assert "run `keywayctl member recover` on one of them, never on this one" in old.log()
     refusal = ctl("member", "recover", "--data-dir", old.data_dir, "--yes", code=1)
     assert "this member has fenced itself" in refusal and "--force" in refusal
@@ -288,7 +297,7 @@ def test_a_lost_store_comes_back_from_a_whole_log(make_cluster):
     node.kill()
     shutil.rmtree(node.data_dir / "storage")
     node.start()
-    assert node.wait_exit(20 * paths.SLOWNESS) == 1
+    assert node.wait_exit() == 1
     assert "the store was lost" in node.log()
     recover(node)
     node.start().wait_ready()
@@ -376,28 +385,22 @@ def test_what_cannot_be_recovered_is_refused_by_name(make_cluster, tmp_path):
 def test_a_damaged_log_costs_what_was_damaged_only(make_cluster):
     """A single node refuses to start then, and says so; recovered, it has all up to the damage."""
     node = make_cluster(1).one
-    for _ in range(5):
-        writers = Writers([node], "log", rate=500)
-        under_way(node, 500)
-        node.kill()
-        acknowledged = writers.stop()
-        size = len(node.log())
-        segment, offset = damage_entry(node, recent=True)
-        writes_behind_damage = (node.data_dir / "log" / segment).read_bytes()[offset:].count(b"log/")
-        node.start()
-        wait_until("it refuses or serves", lambda: not node.alive() or "ready to serve" in node.log()[size:])  # noqa: B023
-        if not node.alive():
-            break
-        node.kill()
-        node.data_dir.rename(node.directory / f"data-{size}")  # The engine had all of it: anew.
-        node.start().wait_ready()
-    assert "keywayctl member recover" in node.log()[size:]
+    store, earlier = node.data_dir / "storage", node.directory / "earlier"
+    node.stop()
+    shutil.copytree(store, earlier)
+    node.start().wait_ready()
+    keys = [b"log/%02d" % number for number in range(20)]
+    for key in keys:
+        node.client.put(key, b"1")
+    node.kill()
+    shutil.rmtree(store)  # Only the log has the writes, as if the engine had not flushed them yet.
+    earlier.rename(store)
+    damage_entry(node, recent=True)
+
+    assert node.start().wait_exit() != 0
+    assert "keywayctl member recover" in node.log()
     told = recover(node)
     assert any("log is damaged" in note for note in told["notes"])
     node.start().wait_ready()
-    there = {pair.key for pair in node.client.prefix(b"log/")}
-    missing = sorted((revision, key) for key, revision in acknowledged.items() if key not in there)
-    # Three flushes, of a few writes each. The writer is open-loop, so a stalled disk makes a flush larger.
-    assert 0 < len(missing) <= max(29, writes_behind_damage), len(missing)
-    assert missing[0][0] > max(revision for key, revision in acknowledged.items() if key in there)
+    assert [pair.key for pair in node.client.prefix(b"log/")] == keys[:-3]
     assert re.search(r"cluster_begun_alone", node.log())
