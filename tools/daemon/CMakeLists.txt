@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 add_library(keywayd_objects OBJECT main.cc signals.cc)
 target_link_libraries(keywayd_objects PUBLIC keyway_host keyway_build_info)
-keyway_optimize_lightly(keywayd_objects)
+keyway_compile_quickly(keywayd_objects)
 
 # keyway_daemon(NAME PLUGINS...): the program, with these plugins in it; it loads the others.
 function(keyway_daemon NAME)
@@ -14,6 +14,10 @@ function(keyway_daemon NAME)
   endforeach()
   configure_file(static_plugins.cc.in ${NAME}_plugins.cc @ONLY)
   add_executable(${NAME} ${CMAKE_CURRENT_BINARY_DIR}/${NAME}_plugins.cc)
+  # The linker keeps the first copy of an inline function, so the fully optimized objects come first.
+  foreach(library raft mvcc watch lease state engine replica service core admission)
+    target_sources(${NAME} PRIVATE $<TARGET_OBJECTS:keyway_${library}>)
+  endforeach()
   target_link_libraries(${NAME} PRIVATE keywayd_objects)
   keyway_relocatable(${NAME})
   target_link_options(${NAME} PRIVATE -Wl,--as-needed)
@@ -65,4 +69,7 @@ if(KEYWAY_TESTS AND Python3_FOUND)
   add_test(NAME keywayd_test
     COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/keywayd_test.py $<TARGET_FILE:keywayd>)
   set_tests_properties(keywayd_test PROPERTIES TIMEOUT 300)
+  add_test(NAME keywayd_test_timed CONFIGURATIONS Timed
+    COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/keywayd_test.py $<TARGET_FILE:keywayd> -k sigterm)
+  set_tests_properties(keywayd_test_timed PROPERTIES ENVIRONMENT KEYWAY_TIMED=1 LABELS timed)
 endif()
