@@ -127,6 +127,18 @@ std::vector<MemberAnswer> ParseAnswers(const kw_times_request& request,
   return parsed;
 }
 
+// Drops the notes of an earlier run whose clock was ahead. Notes from the future can also mean that the clock is behind
+// now, so their period must fit between the note before them and the present.
+void DropNotesOfFastClock(uint64_t now_us, TimeMap* map) {
+  constexpr uint64_t kZoneErrorUsMax = kSecondUs * 26 * 3600;
+  const uint64_t newest_us = map->newest().latest_us;
+  if (newest_us < now_us + kJumpUsMin) return;
+  const std::span<const Note> past = map->FindUpToTime(now_us);
+  const uint64_t period_us = newest_us - map->notes()[past.size()].latest_us;
+  if (past.empty() ? newest_us - now_us <= kZoneErrorUsMax : period_us <= now_us - past.back().latest_us)
+    map->DropAfterRevision(past.empty() ? 0 : past.back().revision);
+}
+
 }  // namespace
 
 TimeKeeper::TimeKeeper(const SavedNotes& saved, uint64_t tick_ms, Clock* clock, Logger* logger)
@@ -135,9 +147,10 @@ TimeKeeper::TimeKeeper(const SavedNotes& saved, uint64_t tick_ms, Clock* clock, 
       pause_us_max_(std::max(kSecondUs, 3000 * tick_ms)),
       incarnation_(saved.incarnation) {
   for (const Note& note : saved.notes) map_.Add(note);
+  DropNotesOfFastClock(clock_->WallNs() / 1000, &map_);
   saved_revision_ = map_.newest().revision;
   current_until_us_ = map_.newest().earliest_us;
-  // A clock that starts behind the newest note has jumped back while the member was down.
+  // A clock that is still behind the newest note has jumped back while the member was down.
   clock_offset_us_ = static_cast<int64_t>(std::max(clock_->WallNs() / 1000, map_.newest().latest_us)) -
                      static_cast<int64_t>(clock_->MonoNs() / 1000);
 }

@@ -21,7 +21,8 @@ constexpr int64_t kStartUs = 1'798'000'000 * kSecond;
 
 // A member with a clock of its own. It starts as the leader, at revision 1.
 struct TestMember final : Clock {
-  explicit TestMember(const SavedNotes& saved = {}) : keeper(saved, 100, this, &logger) {}
+  explicit TestMember(const SavedNotes& saved = {}, int64_t start_us = kHour)
+      : mono_us(start_us), keeper(saved, 100, this, &logger) {}
 
   uint64_t MonoNs() override { return static_cast<uint64_t>(mono_us) * 1000; }
   uint64_t WallNs() override { return (true_us() + static_cast<uint64_t>(error_us)) * 1000; }
@@ -38,7 +39,7 @@ struct TestMember final : Clock {
   }
   void Write() { keeper.NoteRevision(++progress.revision); }
 
-  int64_t mono_us = kHour, error_us = 0;
+  int64_t mono_us, error_us = 0;
   ApplyProgress progress = {7, 1, true, true, true};
   NullLogger logger;
   TimeKeeper keeper;
@@ -258,6 +259,38 @@ TEST(TimeKeeperTest, ALoneClockThatFallsBackIsDoubtedForAMinute) {
   EXPECT_EQ(accepted.is_now_uncertain, 0U);
 }
 
+// Returns notes of consecutive revisions, at these offsets from the start of a TestMember.
+SavedNotes MakeSavedNotes(const std::vector<int64_t>& offsets_us) {
+  SavedNotes saved = {.incarnation = 7};
+  for (const int64_t offset_us : offsets_us) {
+    const auto time_us = static_cast<uint64_t>(kStartUs + kHour + offset_us);
+    saved.notes.push_back({std::ssize(saved.notes) + 1, time_us, time_us});
+  }
+  return saved;
+}
+
+TEST(TimeKeeperTest, AStartAfterARunWithAFastClockBelievesTheClockAtOnce) {
+  for (const int64_t first_us : {-10 * kSecond, 2 * kHour}) {
+    TestMember member(MakeSavedNotes({first_us, (2 * kHour) + kSecond, (2 * kHour) + (5 * kSecond)}));
+    member.progress.revision = 3;
+    member.Run(kSecond);
+    member.Write();
+    EXPECT_EQ(Query({&member}, member.true_us()).revision, 4);
+    EXPECT_EQ(Merge({&member}, {.after_revision = INT64_MAX}).head.now_us, member.true_us());
+  }
+}
+
+TEST(TimeKeeperTest, AStartWithASlowClockKeepsTheNotes) {
+  for (const SavedNotes& saved :
+       {MakeSavedNotes({-kSecond, kSecond, kHour}), MakeSavedNotes({100 * kHour})}) {
+    TestMember member(saved);
+    member.progress.revision = saved.notes.back().revision;
+    member.Run(kSecond);
+    EXPECT_GE(Merge({&member}, {.after_revision = INT64_MAX}).head.now_us, saved.notes.back().latest_us);
+    EXPECT_EQ(Query({&member}, saved.notes.back().latest_us).revision, member.progress.revision);
+  }
+}
+
 TEST(TimeFileTest, KeepsTheNotesOfTheSameStoreUpToATornTail) {
   std::string directory = testing::TempDir() + "times-XXXXXX";
   ASSERT_NE(mkdtemp(directory.data()), nullptr);
@@ -273,8 +306,7 @@ TEST(TimeFileTest, KeepsTheNotesOfTheSameStoreUpToATornTail) {
   const std::string path = directory + "/revision-times";
   std::filesystem::resize_file(path, std::filesystem::file_size(path) - 1);
   for (const uint64_t incarnation : {7U, 8U}) {
-    TestMember restarted(ReadTimeFile(directory));
-    restarted.mono_us = member.mono_us + kHour;
+    TestMember restarted(ReadTimeFile(directory), member.mono_us + kHour);
     restarted.progress = {incarnation, 4, true, true, true};
     restarted.Run(kSecond);
     EXPECT_EQ(Query({&restarted}, member.true_us()).revision, incarnation == 7 ? 3 : 0);
