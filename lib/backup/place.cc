@@ -34,8 +34,8 @@ class Directory final : public BackupPlace {
       if (out->size() == range.count_max) break;
       struct stat info = {};
       if (::stat(PathOf(name).c_str(), &info) != 0) {
-        // A file that an unreachable server cannot describe must not look deleted.
-        if (PlaceStatus status = Why(name); status.code == PlaceStatus::Code::kTemporary) return status;
+        // Only deleted files and broken links are skipped. After an I/O error, a file must not look deleted.
+        if (errno != ENOENT && errno != ELOOP && errno != ENOTDIR && errno != EACCES) return Why(name);
       } else if (S_ISREG(info.st_mode)) {
         out->push_back({std::move(name), static_cast<uint64_t>(info.st_size),
                         (info.st_mtim.tv_sec * 1000) + (info.st_mtim.tv_nsec / 1'000'000)});

@@ -108,9 +108,10 @@ constexpr BackupFault kBackupFaults[] = {
      "Look for backup_gap and backup_failed in its log"},
     {"keyway_backup_other_histories", Cause::kBackupAmbiguous,
      "shares its backup destination with another history, so a restore needs --history",
-     "List the histories with `keywayctl snapshot list --ranges FOLDER`. Move the other one's files to a "
-     "different "
-     "folder, and give each cluster its own destination. See /usr/share/doc/keyway/operate/recover-data.md"},
+     "A clone, a rollback, a drill or another cluster has written there. List the histories with "
+     "`keywayctl snapshot list --ranges FOLDER`. The member's log names its own in backup_has_rivals. "
+     "Move the files of the others away, and give each cluster its own destination. "
+     "See /usr/share/doc/keyway/operate/backup-branches.md"},
     {"keyway_backup_destination_differs", Cause::kBackupDestinationDiffers,
      "does not see the leader's backups in its own destination",
      "Give all members one shared directory or bucket, or set members = \"all\""},

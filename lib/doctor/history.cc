@@ -22,13 +22,14 @@ bool CheckClusterIds(const Survey& survey, Diagnosis* diagnosis) {
     if (id != 0) clusters.push_back(HexId(id) + ": " + Joined(endpoints));
   }
   if (clusters.size() < 2) return false;
-  diagnosis->Add(
-      Cause::kClusterSplit, "cluster",
-      "is split: the endpoints belong to " + std::to_string(clusters.size()) + " clusters (" +
-          Joined(clusters, "; ") + "), and writes to one do not reach the others",
-      "Compare them with `keywayctl cluster history`. Choose the cluster to keep, and replace the members "
-      "of the others. The remaining findings are about cluster " +
-          HexId(survey.cluster_id));
+  diagnosis->Add(Cause::kClusterSplit, "cluster",
+                 "is split: the endpoints belong to " + std::to_string(clusters.size()) + " clusters (" +
+                     Joined(clusters, "; ") + "), and writes to one do not reach the others",
+                 "Compare them with `keywayctl cluster history`. Choose the cluster to keep. Save the data "
+                 "of the others "
+                 "with `keywayctl export`, and then replace the members of those clusters. "
+                 "The remaining findings are about cluster " +
+                     HexId(survey.cluster_id));
   return true;
 }
 
@@ -38,13 +39,13 @@ bool CheckSharedIds(const Survey& survey, Diagnosis* diagnosis) {
   for (const auto& [id, endpoints] : survey.shared_ids)
     members.push_back(HexId(id) + " (" + Joined(endpoints) + ")");
   if (members.empty()) return false;
-  diagnosis->Add(
-      Cause::kClusterSplit, "cluster",
-      "is split: several nodes answer as member " + Joined(members, " and ") +
-          ", and writes to one do not reach the others",
-      "Stop these nodes and choose the one whose data you keep. Add the others to it as new members "
-      "with empty data directories: see /usr/share/doc/keyway/operate/members.md. The remaining "
-      "findings are about one of these nodes");
+  diagnosis->Add(Cause::kClusterSplit, "cluster",
+                 "is split: several nodes answer as member " + Joined(members, " and ") +
+                     ", and writes to one do not reach the others",
+                 "Stop these nodes and choose the one whose data you keep. Save the data of the others with "
+                 "`keywayctl export --data-dir`. Then add them as new members "
+                 "with empty data directories: see /usr/share/doc/keyway/operate/members.md. The remaining "
+                 "findings are about one of these nodes");
   return true;
 }
 

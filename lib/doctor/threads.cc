@@ -77,7 +77,7 @@ std::vector<ThreadLoad> ListThreadLoads(const MemberView& member) {
   for (const std::string& name : member.LabelValues("keyway_thread_busy_ratio", "thread")) {
     if (IsBackgroundThread(name)) continue;
     const std::string label = "thread=\"" + name + "\"";
-    // The scan thread has a low priority, so it is meant to wait.
+    // No ordinary request waits for the scan thread.
     const double waiting = name == "kw-scan" ? 0 : member.Metric("keyway_thread_cpu_wait_ratio", label);
     loads.push_back({name, member.Metric("keyway_thread_busy_ratio", label), std::max(waiting, 0.0)});
   }

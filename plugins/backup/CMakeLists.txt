@@ -1,11 +1,20 @@
 # SPDX-License-Identifier: Apache-2.0
 find_package(nlohmann_json REQUIRED)
 
-keyway_plugin(NAME backup LIGHT SOURCES plugin.cc destination.cc continuous/chain_index.cc continuous/context.cc
+keyway_plugin(NAME backup LIGHT SOURCES plugin.cc destination.cc continuous/chain_index.cc continuous/context.cc continuous/fork_watch.cc
   continuous/full_backup.cc continuous/hold_keeper.cc continuous/lag_meter.cc continuous/read_back.cc continuous/retention.cc
   continuous/state_table.cc continuous/step_reader.cc continuous/upkeep.cc continuous/uploader.cc
   LIBS keyway_backup keyway_release nlohmann_json::nlohmann_json)
 target_include_directories(backup_objects PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 
 keyway_test(NAME backup_plugin_test SOURCES backup_plugin_test.cc continuous/continuous_plugin_test.cc LIBS backup_static)
-keyway_test(NAME backup_simulation_test SOURCES simulation_test.cc LIBS backup_static keyway_backup_read)
+keyway_test(NAME backup_simulation_test SOURCES branch_simulation_test.cc simulation_test.cc LIBS backup_static keyway_backup_read)
+if(KEYWAY_TESTS)
+  # The name of a suite decides its tier.
+  set_property(TEST backup_simulation_test.simulation APPEND PROPERTY ENVIRONMENT GTEST_FILTER=Backup*)
+  set_property(TEST backup_simulation_test.branch_simulation APPEND PROPERTY ENVIRONMENT GTEST_FILTER=Branch*)
+  add_test(NAME backup_simulation_long CONFIGURATIONS Slow COMMAND backup_simulation_test --gtest_filter=Long*)
+  add_test(NAME backup_simulation_release CONFIGURATIONS Slow COMMAND backup_simulation_test --gtest_filter=Release*)
+  set_tests_properties(backup_simulation_long PROPERTIES TIMEOUT 2400)
+  set_tests_properties(backup_simulation_release PROPERTIES TIMEOUT 7200 LABELS release)
+endif()

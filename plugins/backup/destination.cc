@@ -261,8 +261,8 @@ PartFile::~PartFile() {
   if (status_.ok() && file_->file < 0) return;
   CatchErrors([this] {
     StartThread([file = std::move(file_)] {}).detach();
-    return std::string();
-  });
+    return absl::OkStatus();
+  }).IgnoreError();
 }
 
 bool PartFile::Append(std::string_view bytes) {

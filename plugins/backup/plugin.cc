@@ -131,8 +131,8 @@ void BackupPlugin::StartPart(const char* name, Part* part, int niceness) {
     do {
       CatchErrors([part] {  // The parts report their own failures, and the next tick tries again.
         part->Tick();
-        return std::string();
-      });
+        return absl::OkStatus();
+      }).IgnoreError();
     } while (parts_->context.Wait(kTickMs));
   }));
 }

@@ -4,7 +4,6 @@
 #include <gtest/gtest.h>
 
 #include <cstdlib>
-#include <filesystem>
 #include <iostream>
 #include <optional>
 
@@ -33,12 +32,7 @@ class BackupSimulation : public testing::Test {
     const uint64_t seed = text == nullptr ? 1 : std::strtoull(text, nullptr, 10);
     std::cout << "KEYWAY_SEED=" << seed << "\n";
     world_.random.seed(seed);
-    // Thousands of files are synced, which costs nothing in memory.
-    world_.work_dir =
-        (::access("/dev/shm", W_OK) == 0 ? "/dev/shm/" : testing::TempDir()) + "keyway-backup-XXXXXX";
-    ASSERT_NE(::mkdtemp(world_.work_dir.data()), nullptr);
   }
-  void TearDown() override { std::filesystem::remove_all(world_.work_dir); }
 
   // Advances by one tick, with a write at a random time within it.
   void Step(const std::vector<SimulatedCluster*>& clusters, double write_rate) {
@@ -66,8 +60,8 @@ class BackupSimulation : public testing::Test {
     FoundBackup found;
     const BackupOptions options = {
         .download_directory = world_.work_dir, .maybe_place = &place, .now_ms = world_.now_ms};
-    if (std::string error = FindBackup({"s3://simulated/"}, target, options, &found); !error.empty())
-      return error;
+    if (const absl::Status status = FindBackup({"s3://simulated/"}, target, options, &found); !status.ok())
+      return std::string(status.message());
     const auto fork = std::ranges::upper_bound(cluster.forks, time_ms.value_or(INT64_MAX), {},
                                                &SimulatedCluster::PastFork::time_ms);
     const auto& writes = fork == cluster.forks.end() ? cluster.writes : fork->writes;
@@ -81,7 +75,7 @@ class BackupSimulation : public testing::Test {
     for (int64_t at = after + 1; at <= revision; ++at) expected[at] = writes[static_cast<size_t>(at)].record;
     EXPECT_EQ(found.state->ReadRecords(after, revision,
                                        [&](const BackupRecord& one) { restored[one.revision] = one.value; }),
-              "");
+              absl::OkStatus());
     EXPECT_EQ(restored, expected);
     return "";
   }
@@ -134,7 +128,10 @@ class BackupSimulation : public testing::Test {
   SimulatedWorld world_;
 };
 
-TEST_F(BackupSimulation, EveryRetainedTimeRestoresTheModelForNinetyDays) {
+// These run in the slow tier.
+using LongBackupSimulation = BackupSimulation;
+
+TEST_F(LongBackupSimulation, EveryRetainedTimeRestoresTheModelForNinetyDays) {
   constexpr int64_t kRetentionMs = 7 * kDayMs;
   SimulatedCluster cluster(&world_, 3, MakeContinuous(kRetentionMs));
   std::optional<SimulatedCluster> twin;
@@ -181,12 +178,13 @@ TEST_F(BackupSimulation, EveryRetainedTimeRestoresTheModelForNinetyDays) {
     }
   }
   EXPECT_EQ(cluster.event_counts["backup_gap"], 0);
+  EXPECT_EQ(cluster.event_counts["backup_forked"], 0);
   EXPECT_GT(cluster.event_counts["backup_chain_expired"], 100);
   EXPECT_LT(ListFiles(".db").size(), 70);
   EXPECT_EQ(Restore(*twin, twin_end_ms - kDayMs), "");
 }
 
-TEST_F(BackupSimulation, AWrongClockOfALoneMemberDeletesNothingAndStopsNoFullBackup) {
+TEST_F(LongBackupSimulation, AWrongClockOfALoneMemberDeletesNothingAndStopsNoFullBackup) {
   SimulatedCluster cluster(&world_, 1, MakeContinuous(7 * kDayMs));
   cluster.is_majority_wrong = true;
   Run(&cluster, 3 * kDayMs);
@@ -206,7 +204,7 @@ TEST_F(BackupSimulation, AWrongClockOfALoneMemberDeletesNothingAndStopsNoFullBac
   EXPECT_LE(ListFiles(".db").size(), 30);
 }
 
-TEST_F(BackupSimulation, RequestsDoNotGrowWithTheAgeOfTheBackups) {
+TEST_F(LongBackupSimulation, RequestsDoNotGrowWithTheAgeOfTheBackups) {
   for (const bool is_locked : {false, true}) {
     world_.is_locked = is_locked;
     const int64_t young = CountDailyRequests(1), old = CountDailyRequests(30);
@@ -232,6 +230,62 @@ TEST_F(BackupSimulation, ReportsASecondHistoryWhileItMakesARestoreRefuse) {
                 [&](const auto& file) { return std::ranges::count(own_files, file.first) == 0; });
   Run(&cluster, kHourMs, 0);
   EXPECT_EQ(cluster.leader().metrics["keyway_backup_other_histories"], 0);
+}
+
+TEST_F(BackupSimulation, LostResponsesAndElectionsAreNoFork) {
+  SimulatedCluster cluster(&world_, 2, MakeContinuous(kDayMs));
+  world_.failure_rate = 0.15;
+  for (size_t round = 0; round < 20; ++round) {
+    cluster.Elect(round % 2);
+    Run(&cluster, 2 * kHourMs, 0.5);
+  }
+  world_.failure_rate = 0;
+  Run(&cluster, kHourMs, 0);
+  EXPECT_EQ(cluster.event_counts["backup_forked"], 0);
+  EXPECT_EQ(Restore(cluster, std::nullopt, /*names_history=*/false), "");
+}
+
+TEST_F(BackupSimulation, ARolledBackClusterExpiresOnlyItsOwnBranch) {
+  for (const bool is_on_all : {false, true}) {
+    world_.files.clear();
+    Options options = MakeContinuous(kHourMs);
+    options.is_on_all = is_on_all;
+    SimulatedCluster abandoned(&world_, 2, options);
+    SimulatedCluster cluster(&world_, abandoned.TakeImage(), options);
+    Run(&abandoned, kHourMs);
+    const std::vector<std::string> abandoned_files = ListFiles("keyway-");
+
+    Run(&cluster, 3 * kHourMs);
+    cluster.Elect(1);
+    cluster.Restart(0);
+    Run(&cluster, 3 * kHourMs);
+
+    EXPECT_EQ(cluster.event_counts["backup_forked"], 1);
+    EXPECT_GT(cluster.event_counts["backup_chain_expired"], 0);
+    EXPECT_EQ(cluster.leader().metrics["keyway_backup_other_histories"], 1);
+    for (const std::string& name : abandoned_files) EXPECT_EQ(world_.files.erase(name), 1) << name;
+    Run(&cluster, kHourMs, 0);
+    EXPECT_EQ(cluster.leader().metrics["keyway_backup_other_histories"], 0);
+    EXPECT_EQ(Restore(cluster, std::nullopt), "");
+  }
+}
+
+TEST_F(BackupSimulation, AScheduleNoticesACloneThatIsBehindTheCluster) {
+  for (const int64_t period_ms : {kHourMs, kDayMs}) {
+    world_.files.clear();
+    const Options options = {.upload_every_ms = kHourMs, .period_ms = period_ms, .keep = 9};
+    SimulatedCluster cluster(&world_, 1, options);
+    Run(&cluster, 2 * kHourMs);
+    SimulatedCluster clone(&world_, cluster.TakeImage(), options);
+    Run(&clone, 2 * kHourMs);
+    for (int i = 0; i < 20; ++i) cluster.Put();
+    // The upkeep runs many times before the next backup is due.
+    cluster.leader().parts->upkeep.Tick();
+    Run(&cluster, kHourMs, 0);
+
+    EXPECT_EQ(cluster.event_counts["backup_forked"], 1) << period_ms;
+    EXPECT_NE(Restore(cluster, std::nullopt).find("--history"), std::string::npos);
+  }
 }
 
 TEST_F(BackupSimulation, AScheduleReplacesDeletedBackupsWithinMinutes) {
@@ -283,7 +337,7 @@ TEST_F(BackupSimulation, AnIdleClusterReplacesItsDamagedOrArchivedChain) {
   }
 }
 
-TEST_F(BackupSimulation, AScheduleKeepsItsNumberOfFullBackupsAndExpiresThoseOfRelease04) {
+TEST_F(LongBackupSimulation, AScheduleKeepsItsNumberOfFullBackupsAndExpiresThoseOfRelease04) {
   for (const char* name :
        {"20200101T000000Z-0000000000000001-1.db", "20200101T010000Z-0000000000000001-1.inc"}) {
     world_.files[continuous::MakeClusterPrefix(SimulatedCluster::kClusterId) + name] =

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 #include <tuple>
 #include <utility>
 
@@ -20,8 +21,9 @@ std::string DescribeWrongSize(const std::string& name, uint64_t found, uint64_t 
          std::to_string(found) + " bytes instead of " + std::to_string(expected);
 }
 
-// Moves the files of the best path from `intact` to `chain->segments`, and the others to `chain->unused`.
-void FindPath(std::vector<SegmentName> intact, Chain* chain) {
+// Moves the files of one path from `intact` to `chain->segments`, and the others to `chain->unused`. Without `maybe_end`,
+// that is the only path that can contain all others.
+void FindPath(std::vector<SegmentName> intact, const SegmentName* maybe_end, Chain* chain) {
   std::ranges::sort(intact, {}, [](const SegmentName& name) {
     return std::tie(name.last_step, name.first_step, name.to_id);
   });
@@ -39,6 +41,7 @@ void FindPath(std::vector<SegmentName> intact, Chain* chain) {
     if (arrival.by == nullptr || from->second.file_count + 1 < arrival.file_count) {
       arrival = {from->second.file_count + 1, &name};
     }
+    if (maybe_end != nullptr && name.to_id != maybe_end->to_id) continue;
     if (end == nullptr || name.raft_index >= end->raft_index) end = &name;
   }
   std::vector<bool> is_used(intact.size());
@@ -48,6 +51,17 @@ void FindPath(std::vector<SegmentName> intact, Chain* chain) {
   }
   for (size_t i = 0; i < intact.size(); ++i)
     (is_used[i] ? chain->segments : chain->unused).push_back(intact[i]);
+}
+
+void FindSideEnds(Chain* chain) {
+  if (chain->segments.empty() || chain->unused.empty()) return;
+  std::set<uint64_t> passed;
+  for (const SegmentName& name : chain->segments) passed.insert(name.to_id);
+  for (const SegmentName& name : chain->unused) passed.insert(name.from_id);
+  for (const SegmentName& name : chain->unused) {
+    const bool is_behind_fault = name.raft_index > chain->segments.back().raft_index;
+    if (!is_behind_fault && passed.insert(name.to_id).second) chain->side_ends.push_back(name);
+  }
 }
 
 // Returns why files that are newer than the end of the path cannot be used, or an empty string.
@@ -92,6 +106,8 @@ std::vector<Chain> FindChains(const std::vector<BackupPlace::File>& files) {
       }
     } else if (const std::optional<ChainLabel> label = ParseChainLabel(file.name)) {
       by_id[{label->cluster, label->chain}].chain.label = label;
+    } else if (const std::optional<BranchMark> mark = ParseBranchMark(file.name)) {
+      by_id[{mark->cluster, mark->chain}].chain.mark = *mark;
     } else if (const std::optional<SegmentName> segment = ParseSegmentName(file.name)) {
       ListedChain& listed = note(*segment, file);
       if (segment->bytes == file.bytes) {
@@ -105,7 +121,8 @@ std::vector<Chain> FindChains(const std::vector<BackupPlace::File>& files) {
   for (auto& [id, listed] : by_id) {
     Chain& chain = listed.chain;
     if (!chain.base && listed.intact.empty() && chain.damaged.empty()) continue;
-    FindPath(std::move(listed.intact), &chain);
+    FindPath(std::move(listed.intact), nullptr, &chain);
+    FindSideEnds(&chain);
     if (chain.base) {
       chain.fault = ExplainShortPath(listed);
     } else if (chain.fault.empty()) {
@@ -117,6 +134,28 @@ std::vector<Chain> FindChains(const std::vector<BackupPlace::File>& files) {
   }
   std::ranges::stable_sort(chains, {}, &Chain::newest_time_ms);
   return chains;
+}
+
+Chain FollowSidePath(Chain chain, const SegmentName& end) {
+  std::vector<SegmentName> intact = std::exchange(chain.segments, {});
+  intact.insert(intact.end(), chain.unused.begin(), chain.unused.end());
+  FindPath(std::move(intact), &end, &chain);
+  chain.unused.assign(chain.segments.empty() ? 1 : 0, end);
+  chain.fault = chain.segments.empty() ? "a file is missing before " + end.ToText() : "";
+  chain.side_ends.clear();
+  chain.damaged.clear();
+  return chain;
+}
+
+absl::Status CheckPath(std::span<const SegmentName> path) {
+  const auto broken = std::ranges::adjacent_find(path, [](const SegmentName& last, const SegmentName& next) {
+    return next.chain != last.chain || next.first_step != last.last_step + 1 || next.from_id != last.to_id ||
+           next.revision < last.revision || next.raft_index < last.raft_index;
+  });
+  if (broken == path.end()) return absl::OkStatus();
+  return absl::InternalError(broken[1].ToText() + " does not continue step " +
+                             std::to_string(broken->last_step) + " at revision " +
+                             std::to_string(broken->revision) + ". Report this as a bug");
 }
 
 }  // namespace keyway::continuous

@@ -10,9 +10,11 @@
 
 #include <cstdint>
 #include <optional>
+#include <span>
 #include <string>
 #include <vector>
 
+#include "absl/status/status.h"
 #include "backup/continuous/names.h"
 #include "backup/place.h"
 
@@ -22,12 +24,16 @@ struct Chain {
   uint64_t cluster = 0, id = 0;
   // It is absent if only release 0.4 has written the chain.
   std::optional<ChainLabel> label;
+  BranchMark mark;  // The latest one, or zeros.
   // It is absent if the full backup is missing or has the wrong size. Then nothing of the chain can be restored.
   std::optional<BaseName> base;
   // The fewest files that lead from the base to the newest reachable step. Each starts where the one before it ends.
   std::vector<SegmentName> segments;
   // The other segments: merged ones, those of a deposed leader, and those behind a missing file.
   std::vector<SegmentName> unused;
+  // The unused segments in which another path ends. Only their contents tell a repeated upload from a fork, so `segments`
+  // stand for the whole chain only after Diverges() has cleared each of these.
+  std::vector<SegmentName> side_ends;
   // The files that do not have the size that their name states.
   std::vector<std::string> damaged;
   // If the destination shows that the chain was longer, or its base is unusable: which file is missing or truncated.
@@ -49,5 +55,12 @@ struct Chain {
 // Returns the chains of all clusters, in the order of `newest_time_ms`. Other files are ignored, and so is a label
 // without any other file.
 std::vector<Chain> FindChains(const std::vector<BackupPlace::File>& files);
+
+// Returns the chain with the path that leads to one of its `side_ends`.
+Chain FollowSidePath(Chain chain, const SegmentName& end);
+
+// Checks the invariants of a path: each file starts at the step with which the previous one ends, and neither the revision
+// nor the log index falls. A violation gives INTERNAL.
+absl::Status CheckPath(std::span<const SegmentName> path);
 
 }  // namespace keyway::continuous

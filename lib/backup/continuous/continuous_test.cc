@@ -220,7 +220,29 @@ TEST_F(ContinuousChain, BranchOfADeposedLeaderIsUnusedEvenIfItIsDatedLater) {
 
   EXPECT_EQ(List().segments.back(), current);
   EXPECT_THAT(List().unused, ElementsAre(stale));
+  EXPECT_THAT(List().side_ends, ElementsAre(stale));
+  EXPECT_EQ(FollowSidePath(List(), stale).segments.back(), stale);
   EXPECT_EQ(List().fault, "");
+}
+
+TEST_F(ContinuousChain, APathMustBeLinkedAndMustNotFall) {
+  const std::vector<SegmentName> path = {Write(1, 1), Write(2, 3)};
+  EXPECT_TRUE(CheckPath(path).ok());
+  for (const auto field :
+       {&SegmentName::chain, &SegmentName::first_step, &SegmentName::from_id, &SegmentName::raft_index}) {
+    std::vector<SegmentName> broken = path;
+    broken[1].*field = 0;
+    EXPECT_TRUE(absl::IsInternal(CheckPath(broken)));
+  }
+}
+
+TEST_F(ContinuousChain, TheNameOfABranchMarkKeepsItsFormat) {
+  const std::string name =
+      "keyway-0000000000000001-0000000000000002-0-19700101T000003.000Z-0000000000000004-5-"
+      "0000000000000006-0000000000000007.branch";
+  EXPECT_EQ((BranchMark{1, 2, 3000, 4, 5, 6, 7}.ToText()), name);
+  EXPECT_EQ(ParseBranchMark(name).value().branch, 7);
+  EXPECT_FALSE(ParseChainLabel(name));
 }
 
 TEST_F(ContinuousChain, WalkSurvivesAConcurrentMerge) {

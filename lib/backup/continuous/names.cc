@@ -65,6 +65,11 @@ std::string ChainLabel::ToText() const {
          std::to_string(fork_revision) + "-" + std::to_string(period_s) + ".label";
 }
 
+std::string BranchMark::ToText() const {
+  return MakeChainPrefix(cluster, chain) + "0-" + FormatNameTime(time_ms) + "-" + FormatId(member) + "-" +
+         std::to_string(revision) + "-" + FormatId(history) + "-" + FormatId(branch) + ".branch";
+}
+
 std::string BaseName::ToText() const {
   return MakeChainPrefix(cluster, chain) + FormatNameTime(time_ms) + "-" + FormatId(member) + "-" +
          std::to_string(revision) + "-" + std::to_string(bytes) + ".db";
@@ -77,8 +82,9 @@ std::string SegmentName::ToText() const {
 }
 
 std::optional<ChainLabel> ParseChainLabel(std::string_view text) {
+  if (!text.ends_with(".label")) return std::nullopt;
   const std::vector<std::string_view> fields = SplitName(text);
-  if (fields.size() != 11 || !text.ends_with(".label")) return std::nullopt;
+  if (fields.size() != 11) return std::nullopt;
   const ChainLabel name = {.cluster = ParseField(fields[1], 16),
                            .chain = ParseField(fields[2], 16),
                            .time_ms = ParseNameTime(fields[4]),
@@ -91,7 +97,22 @@ std::optional<ChainLabel> ParseChainLabel(std::string_view text) {
   return name.ToText() == text ? std::optional(name) : std::nullopt;
 }
 
+std::optional<BranchMark> ParseBranchMark(std::string_view text) {
+  if (!text.ends_with(".branch")) return std::nullopt;
+  const std::vector<std::string_view> fields = SplitName(text);
+  if (fields.size() != 9) return std::nullopt;
+  const BranchMark name = {.cluster = ParseField(fields[1], 16),
+                           .chain = ParseField(fields[2], 16),
+                           .time_ms = ParseNameTime(fields[4]),
+                           .member = ParseField(fields[5], 16),
+                           .revision = ParseRevisionField(fields[6]),
+                           .history = ParseField(fields[7], 16),
+                           .branch = ParseField(fields[8], 16)};
+  return name.ToText() == text ? std::optional(name) : std::nullopt;
+}
+
 std::optional<BaseName> ParseBaseName(std::string_view text) {
+  if (!text.ends_with(".db")) return std::nullopt;
   const std::vector<std::string_view> fields = SplitName(text);
   if (fields.size() != 7) return std::nullopt;
   const BaseName name = {.cluster = ParseField(fields[1], 16),

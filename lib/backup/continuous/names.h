@@ -3,6 +3,7 @@
 // The file names of a chain. They tell enough to find every chain and its history without opening a file.
 //
 //   keyway-CLUSTER-CHAIN-0-TIME-MEMBER-REVISION-HISTORY-PARENT-FORK-PERIOD.label   the history of the chain
+//   keyway-CLUSTER-CHAIN-0-TIME-MEMBER-REVISION-HISTORY-BRANCH.branch              its branch, only after a fork
 //   keyway-CLUSTER-CHAIN-TIME-MEMBER-REVISION-BYTES.db                             the full backup with which it starts
 //   keyway-CLUSTER-CHAIN-FIRST-LAST-FROM-TO-TIME-REVISION-INDEX-BYTES.seg          its steps FIRST to LAST
 //
@@ -50,6 +51,19 @@ struct ChainLabel {
   friend bool operator==(const ChainLabel&, const ChainLabel&) = default;
 };
 
+// Says that the chain belongs to `branch`, and that its writer had a quorum at `time_ms`. If `chain` equals `branch`, it
+// announces a branch whose first full backup is still being taken.
+struct BranchMark {
+  uint64_t cluster = 0, chain = 0;
+  int64_t time_ms = 0;
+  uint64_t member = 0;
+  int64_t revision = 0;
+  uint64_t history = 0;
+  uint64_t branch = 0;  // It is 0 for the trunk, which is the branch with which a history begins.
+
+  [[nodiscard]] std::string ToText() const;
+};
+
 struct SegmentName {
   uint64_t cluster = 0, chain = 0;
   uint64_t first_step = 0, last_step = 0;
@@ -71,6 +85,7 @@ std::string MakeChainPrefix(uint64_t cluster, uint64_t chain);
 
 // Each returns nothing for any other name.
 std::optional<ChainLabel> ParseChainLabel(std::string_view text);
+std::optional<BranchMark> ParseBranchMark(std::string_view text);
 std::optional<BaseName> ParseBaseName(std::string_view text);
 std::optional<SegmentName> ParseSegmentName(std::string_view text);
 

@@ -31,6 +31,7 @@
 #include <string_view>
 #include <vector>
 
+#include "keyway/crc32c.h"
 #include "keyway/kernel.h"
 
 namespace keyway::continuous {
@@ -70,12 +71,17 @@ struct StateChange {
   bool is_delete = false;
 };
 
-// With this, another process can tell whether its store continues a step. A restore does not need it.
+// With this, another process can tell whether its store continues a step. A restore uses it to find forks.
 struct ResumePoint {
   uint64_t lineage = 0;
   std::vector<uint64_t> incarnations;
   std::string state_digest;                     // SHA-256 of all leases, users, roles and rules.
   std::map<int64_t, uint32_t> revision_hashes;  // CRC-32C of the records of each of the last revisions.
+
+  void HashRecord(const kw_snapshot_record& record) {
+    uint32_t& hash = revision_hashes[record.revision];
+    hash = kw_crc32c(hash + record.is_delete, record.record.ptr, record.record.len);
+  }
 };
 
 // Receives steps in the order of their items. Each method returns whether to continue. Arguments live for the call.
@@ -86,6 +92,20 @@ class StepVisitor {
   virtual bool ChangeState(const StateChange& /*change*/) { return true; }
   virtual bool AddRecord(const kw_snapshot_record& /*record*/) { return true; }
   virtual bool EndStep(const ResumePoint& /*point*/) { return true; }
+};
+
+// Keeps the last step that it has visited.
+struct LastStep final : StepVisitor {
+  bool BeginStep(const Step& begun) override {
+    step = begun;
+    return true;
+  }
+  bool EndStep(const ResumePoint& ended) override {
+    point = ended;
+    return true;
+  }
+  Step step;
+  ResumePoint point;
 };
 
 // Returns the first line of a segment.

@@ -36,43 +36,6 @@ std::unique_ptr<BackupPlace> OpenBackupPlace(const std::string& where, const std
   return BackupPlace::Of(where, ParseS3Url(where) ? S3AccessOf(s3_endpoint) : S3Access());
 }
 
-BackupChain DescribeSegmentChain(continuous::Chain found) {
-  BackupChain chain;
-  const bool is_scheduled = found.label && found.label->period_s == 0;
-  chain.kind = is_scheduled ? BackupChain::Kind::kScheduled : BackupChain::Kind::kContinuous;
-  chain.cluster = found.cluster;
-  chain.fault = found.fault;
-  chain.first.time_ms = INT64_MAX;
-  // Dates can be wrong, so the revisions order the files.
-  const auto add = [&chain](const auto& name) {
-    const bool is_first = chain.first.revision == 0 || name.revision < chain.first.revision;
-    chain.first = {std::min(chain.first.time_ms, name.time_ms),
-                   is_first ? name.revision : chain.first.revision};
-    if (name.revision >= chain.newest.revision) chain.newest = {name.time_ms, name.revision};
-  };
-  chain.is_start_unknown = !found.base && !found.label;
-  if (found.label) add(*found.label);
-  if (found.base) add(*found.base);
-  for (const continuous::SegmentName& name : found.segments) add(name);
-  if (found.base) {
-    chain.last = chain.newest = {found.end_time_ms(), found.end_revision()};
-    chain.files.push_back(
-        {found.base->ToText(), {found.base->time_ms, found.base->revision}, found.base->member});
-  }
-  if (!found.fault.empty()) {
-    for (const continuous::SegmentName& name : found.unused) add(name);
-    for (const std::string& text : found.damaged) {
-      if (const auto segment = continuous::ParseSegmentName(text)) add(*segment);
-      if (const auto base = continuous::ParseBaseName(text)) {
-        add(*base);
-        chain.is_start_unknown = false;
-      }
-    }
-  }
-  chain.segments = std::move(found);
-  return chain;
-}
-
 LinkedBackup DescribeListedBackup(const BackupPlace::File& listed) {
   LinkedBackup backup;
   backup.file = {listed.name, {listed.modified_ms, 0}};
@@ -185,6 +148,43 @@ void AddChainsOfFiles(BackupFolder* folder) {
 
 }  // namespace
 
+BackupChain DescribeSegmentChain(continuous::Chain found) {
+  BackupChain chain;
+  const bool is_scheduled = found.label && found.label->period_s == 0;
+  chain.kind = is_scheduled ? BackupChain::Kind::kScheduled : BackupChain::Kind::kContinuous;
+  chain.cluster = found.cluster;
+  chain.fault = found.fault;
+  chain.first.time_ms = INT64_MAX;
+  // Dates can be wrong, so the revisions order the files.
+  const auto add = [&chain](const auto& name) {
+    const bool is_first = chain.first.revision == 0 || name.revision < chain.first.revision;
+    chain.first = {std::min(chain.first.time_ms, name.time_ms),
+                   is_first ? name.revision : chain.first.revision};
+    if (name.revision >= chain.newest.revision) chain.newest = {name.time_ms, name.revision};
+  };
+  chain.is_start_unknown = !found.base && !found.label;
+  if (found.label) add(*found.label);
+  if (found.base) add(*found.base);
+  for (const continuous::SegmentName& name : found.segments) add(name);
+  if (found.base) {
+    chain.last = chain.newest = {found.end_time_ms(), found.end_revision()};
+    chain.files.push_back(
+        {found.base->ToText(), {found.base->time_ms, found.base->revision}, found.base->member});
+  }
+  if (!found.fault.empty()) {
+    for (const continuous::SegmentName& name : found.unused) add(name);
+    for (const std::string& text : found.damaged) {
+      if (const auto segment = continuous::ParseSegmentName(text)) add(*segment);
+      if (const auto base = continuous::ParseBaseName(text)) {
+        add(*base);
+        chain.is_start_unknown = false;
+      }
+    }
+  }
+  chain.segments = std::move(found);
+  return chain;
+}
+
 void BackupChain::CutAfter(uint64_t step_count, const continuous::ReadResult& failure) {
   std::erase_if(segments.segments, [&](const continuous::SegmentName& name) {
     return files.size() + name.last_step > step_count;
@@ -227,11 +227,11 @@ void BackupFolder::Open(const std::string& folder, const BackupOptions& folder_o
   source.place = own_place ? own_place.get() : options.maybe_place;
 }
 
-std::string BackupFolder::FindChains() {
+absl::Status BackupFolder::FindChains() {
   std::vector<continuous::Chain> found;
   // A listing is not atomic. During a merge it can miss both the merged file and its parts, so a fault must recur.
   for (int attempt = 0; attempt < 3; ++attempt) {
-    if (PlaceStatus status = source.place->List(&listing); !status.ok()) return std::move(status.error);
+    if (PlaceStatus status = source.place->List(&listing); !status.ok()) return ToStatus(status);
     found = continuous::FindChains(listing);
     if (std::ranges::all_of(found, [](const continuous::Chain& chain) { return chain.fault.empty(); })) break;
   }
@@ -239,23 +239,33 @@ std::string BackupFolder::FindChains() {
   AddChainsOfFiles(this);
   std::ranges::stable_sort(chains, {}, [](const BackupChain& chain) { return chain.first.time_ms; });
   FindHistories();
-  return "";
+  return absl::OkStatus();
 }
 
-std::string BackupFolder::PrepareReading() {
+absl::Status BackupFolder::PrepareReading() {
   // A chain in clear text needs no keys, so a failure to load them counts only when a file needs one.
   (void)GetMasterKeys(&source.maybe_keys);
-  if (!ParseS3Url(where) || !source.download_dir.empty()) return "";
+  if (!ParseS3Url(where) || !source.download_dir.empty()) return absl::OkStatus();
   TemporaryFile probe;
   std::string error = probe.Make(options.download_directory);
   source.download_dir = std::filesystem::path(probe.path()).parent_path();
-  return error;
+  return ToStatus(error);
+}
+
+int64_t BackupFolder::FindHighestRevision() const {
+  int64_t highest = 0;
+  for (const BackupHistory& history : histories) highest = std::max(highest, history.last.revision);
+  for (const BackupPlace::File& file : listing) {
+    if (const auto label = continuous::ParseChainLabel(file.name))
+      highest = std::max(highest, label->revision);
+  }
+  return highest;
 }
 
 continuous::ReadResult BackupFolder::OpenFile(const std::string& name, BackupFile* file) {
   using Code = continuous::ReadResult::Code;
   int descriptor = -1;
-  std::string error = PrepareReading();
+  std::string error(PrepareReading().message());
   const PlaceStatus status = error.empty() ? source.place->Open(name, source.download_dir, &descriptor)
                                            : PlaceStatus{PlaceStatus::Code::kFailed, error};
   if (!status.ok())

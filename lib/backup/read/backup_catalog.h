@@ -10,10 +10,12 @@
 #include <string>
 #include <vector>
 
+#include "backup/continuous/branches.h"
 #include "backup/continuous/catalog.h"
 #include "backup/continuous/segment_reader.h"
 #include "backup/place.h"
 #include "backup/read/backup_file.h"
+#include "backup/status.h"
 #include "keyway/history.h"
 
 namespace keyway {
@@ -31,10 +33,7 @@ struct BackupOptions {
 struct BackupChain {
   // The names of manual backups tell nothing. Their time is the modification time, and their revisions are 0 until read.
   enum class Kind : uint8_t { kContinuous, kScheduled, kManual };
-  struct Point {
-    int64_t time_ms = 0;
-    int64_t revision = 0;
-  };
+  using Point = continuous::Point;
   struct File {
     std::string name;
     Point point;
@@ -42,7 +41,8 @@ struct BackupChain {
   };
 
   Kind kind = Kind::kManual;
-  uint64_t cluster = 0, history = 0;
+  uint64_t cluster = 0;
+  uint64_t history = 0;     // The `id` of its BackupHistory.
   std::vector<File> files;  // The usable full and incremental backups. Without any, nothing can be restored.
   continuous::Chain segments;
   // The restorable range. Without `files`, `first` is that of the oldest file that is left.
@@ -57,23 +57,25 @@ struct BackupChain {
   uint64_t lineage = 0;
 
   [[nodiscard]] bool is_usable() const { return !files.empty(); }
+  [[nodiscard]] absl::Status GetFaultStatus() const {
+    return ToStatus(fault, is_unreadable ? absl::StatusCode::kUnavailable : absl::StatusCode::kDataLoss);
+  }
   // Ends the chain before the file that holds the next step. Each of `files` counts as one step.
   void CutAfter(uint64_t step_count, const continuous::ReadResult& failure);
 };
 
-// The chains that hold one sequence of revisions.
-struct BackupHistory {
-  uint64_t id = 0, cluster = 0;
-  bool is_labeled = false;  // Otherwise the ID is known only in this folder.
-  uint64_t parent = 0;      // It is 0 if the labels name none.
+BackupChain DescribeSegmentChain(continuous::Chain found);
+
+// A branch, with the facts that only a reader needs. Users choose it with --history.
+struct BackupHistory : continuous::Branch {
   int64_t fork_revision = 0;
-  BackupChain::Point first, last;
+  std::set<uint64_t> writers;  // The members that took its full backups.
+  std::string announcement;    // The name of its only file, if it has no chain yet.
   std::set<uint64_t> marks;
   uint64_t lineage = 0;
 
-  // BackupFolder::ReadOrigin() fills these. `members` has NAME and NAME=PEER_URL for each member.
+  // BackupFolder::ReadOrigin() fills these and `record`. `members` has NAME and NAME=PEER_URL for each member.
   bool has_origin = false;
-  HistoryRecord record;
   std::set<std::string> members;
 };
 
@@ -88,14 +90,17 @@ struct BackupFolder {
   std::vector<BackupChain> chains;
   std::vector<BackupHistory> histories;
 
-  // The other methods need this one. Those that return a string return an error text.
+  // The other methods need this one.
   void Open(const std::string& folder, const BackupOptions& folder_options);
-  // Lists the files, and finds the chains and histories. This reads a little of each chain that has no label.
-  std::string FindChains();
+  // Lists the files, and finds the chains and histories. This reads a little of each chain that has no label, and of paths that overlap.
+  absl::Status FindChains();
   // Finds the master keys and a directory for downloads. Call it before `source` is used.
-  std::string PrepareReading();
+  absl::Status PrepareReading();
 
-  // Sorts the chains into histories. Manual backups count only if the folder has nothing else.
+  // Returns the highest revision of any branch, even behind a missing file, or 0.
+  [[nodiscard]] int64_t FindHighestRevision() const;
+
+  // Sorts the chains into branches. Manual backups count only if the folder has nothing else.
   void FindHistories();
   // Reads the record and the members from the history's newest full backup, if that is possible.
   void ReadOrigin(BackupHistory* history);

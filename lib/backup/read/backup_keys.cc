@@ -24,15 +24,17 @@ struct BackupKeys::State {
 BackupKeys::BackupKeys() : state_(std::make_unique<State>()) {}
 BackupKeys::~BackupKeys() = default;
 
-std::string BackupKeys::Open(const Query& query) {
+absl::Status BackupKeys::Open(const Query& query) {
   FoundBackup found;
-  std::string error = FindBackup({query.from}, query.target, {.s3_endpoint = query.s3_endpoint}, &found);
-  if (error.empty()) error = state_->spool.Open("");
-  if (!error.empty()) return error;
+  absl::Status status = FindBackup({query.from}, query.target, {.s3_endpoint = query.s3_endpoint}, &found);
+  if (status.ok()) status = ToStatus(state_->spool.Open(""));
+  if (!status.ok()) return status;
   found.PrintNotes();
   state_->revision = found.state->revision();
   state_->cluster_id = found.GetCluster();
-  state_->history = found.GetHistory();
+  for (const BackupHistory& branch : found.folder.histories) {
+    if (branch.id == found.GetHistory()) state_->history = branch.history;
+  }
 
   const LiveKeys& keys = found.state->GetKeys();
   const bool has_no_end = query.range_end == std::string_view("\0", 1);
@@ -43,9 +45,9 @@ std::string BackupKeys::Open(const Query& query) {
     if (is_in_range && keys.IsCurrent(record))
       state_->offsets.emplace_back(record.key, state_->spool.Append(record));
   };
-  error = found.state->ReadRecords(0, state_->revision, add);
+  status = found.state->ReadRecords(0, state_->revision, add);
   std::ranges::sort(state_->offsets);
-  return error.empty() ? state_->spool.Finish() : error;
+  return status.ok() ? ToStatus(state_->spool.Finish()) : status;
 }
 
 int64_t BackupKeys::revision() const { return state_->revision; }

@@ -24,8 +24,8 @@ class BackupKeys {
   BackupKeys();
   ~BackupKeys();
 
-  // Reads and verifies all backups that the query needs. Returns an error text.
-  std::string Open(const Query& query);
+  // Reads and verifies all backups that the query needs.
+  absl::Status Open(const Query& query);
 
   // The revision that was read, and the ID of the cluster that wrote the backups, or 0 if they do not name it.
   int64_t revision() const;

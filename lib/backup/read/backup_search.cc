@@ -26,8 +26,8 @@ int64_t FindFileTimeMs(const std::string& path, const std::string& name) {
   return (int64_t{status.st_mtim.tv_sec} * 1000) + (status.st_mtim.tv_nsec / 1'000'000);
 }
 
-// Makes one chain of files that were named one by one. Its folder is that of the segments. Returns an error text.
-std::string DescribeNamedFiles(const std::vector<std::string>& paths, BackupFolder* folder) {
+// Makes one chain of files that were named one by one. Its folder is that of the segments.
+absl::Status DescribeNamedFiles(const std::vector<std::string>& paths, BackupFolder* folder) {
   BackupChain& chain = folder->chains.emplace_back();
   for (const std::string& path : paths) {
     const std::string name = path.substr(path.rfind('/') + 1);
@@ -42,9 +42,9 @@ std::string DescribeNamedFiles(const std::vector<std::string>& paths, BackupFold
     const std::string where = path == name ? "." : path.substr(0, path.size() - name.size());
     if (!segment || !base || chain.files.size() != 1 || segment->chain != base->chain ||
         segment->first_step > last_step + 1 || (last_step != 0 && where != folder->where)) {
-      return path +
-             " does not follow the files before it. Specify its folder, or a full backup and then its " +
-             "segments in order, all from one folder";
+      return absl::InvalidArgumentError(
+          path + " does not follow the files before it. Specify its folder, or a full backup and then its " +
+          "segments in order, all from one folder");
     }
     if (last_step == 0) folder->Open(where, folder->options);
     if (segment->last_step > last_step) chain.segments.segments.push_back(*segment);
@@ -54,22 +54,23 @@ std::string DescribeNamedFiles(const std::vector<std::string>& paths, BackupFold
     chain.segments.id = chain.segments.base->chain;
     chain.files.front().point.revision = chain.segments.base->revision;
   }
-  return "";
+  return absl::OkStatus();
 }
 
-std::string OpenNamedFiles(const std::vector<std::string>& paths, const RestoreTarget& target,
-                           FoundBackup* out) {
-  std::string error = DescribeNamedFiles(paths, &out->folder);
-  if (!error.empty()) return error;
+absl::Status OpenNamedFiles(const std::vector<std::string>& paths, const RestoreTarget& target,
+                            FoundBackup* out) {
+  absl::Status status = DescribeNamedFiles(paths, &out->folder);
+  if (!status.ok()) return status;
   BackupChain* const chain = &out->folder.chains.front();
   std::optional<ChainCut> cut = ChainCut{.point = {.revision = target.revision}};
   if (target.time_ms) {
-    if (error = out->folder.PrepareReading(); !error.empty()) return error;
+    if (status = out->folder.PrepareReading(); !status.ok()) return status;
     cut = FindCutAtTime(out->folder, chain, *target.time_ms);
-    if (!chain->fault.empty()) return chain->fault;
+    if (!chain->fault.empty()) return chain->GetFaultStatus();
     if (!cut) {
-      return paths.front() + " is missing, or was not written by " + FormatPointInTime(*target.time_ms) +
-             ". A file has no times for its revisions. Use --revision, or an older backup";
+      return absl::NotFoundError(
+          paths.front() + " is missing, or was not written by " + FormatPointInTime(*target.time_ms) +
+          ". A file has no times for its revisions. Use --revision, or an older backup");
     }
     if (!cut->is_inside)
       cut->doubt =
@@ -83,16 +84,17 @@ std::string OpenNamedFiles(const std::vector<std::string>& paths, const RestoreT
   return out->state->Open(&out->folder, chain, *cut);
 }
 
-std::string SearchFolder(const RestoreTarget& target, FoundBackup* out) {
+absl::Status SearchFolder(const RestoreTarget& target, FoundBackup* out) {
   BackupFolder& folder = out->folder;
-  std::string error = folder.FindChains();
-  if (error.empty()) error = folder.PrepareReading();
-  if (!error.empty()) return error;
+  absl::Status status = folder.FindChains();
+  if (status.ok()) status = folder.PrepareReading();
+  if (!status.ok()) return status;
   int64_t now_ms = folder.options.now_ms != 0 ? folder.options.now_ms : ReadWallClockMs();
   for (const BackupChain& chain : folder.chains) now_ms = std::max(now_ms, chain.newest.time_ms);
   if (target.time_ms && *target.time_ms > now_ms + kClockSkewMaxMs) {
-    return FormatPointInTime(*target.time_ms) +
-           " is in the future. Check the time zone, or leave out --time for the newest state";
+    return absl::InvalidArgumentError(
+        FormatPointInTime(*target.time_ms) +
+        " is in the future. Check the time zone, or leave out --time for the newest state");
   }
   const auto is_manual = [](const BackupChain& chain) { return chain.kind == BackupChain::Kind::kManual; };
   if (std::ranges::all_of(folder.chains, is_manual)) {
@@ -102,11 +104,11 @@ std::string SearchFolder(const RestoreTarget& target, FoundBackup* out) {
   // A fault shortens its chain, so the next choice finds another one or explains the loss.
   do {
     ChainChoice choice = ChooseChain(&folder, target);
-    if (choice.maybe_chain == nullptr) return choice.error;
+    if (choice.maybe_chain == nullptr) return choice.status;
     out->maybe_chain = choice.maybe_chain;
     out->notes = std::move(choice.notes);
     out->state = std::make_unique<BackupState>();
-    error = out->state->Open(&folder, choice.maybe_chain, choice.cut);
+    status = out->state->Open(&folder, choice.maybe_chain, choice.cut);
   } while (out->state->found_fault());
   for (const BackupChain& chain : folder.chains) {
     const bool is_newer = chain.newest.time_ms > out->state->point().time_ms &&
@@ -115,7 +117,7 @@ std::string SearchFolder(const RestoreTarget& target, FoundBackup* out) {
     out->notes.push_back("the manual backup " + folder.GetPath(chain.files.back().name) +
                          " may be newer. To restore it, name the file");
   }
-  return error;
+  return status;
 }
 
 }  // namespace
@@ -124,8 +126,8 @@ void FoundBackup::PrintNotes() const {
   for (const std::string& note : notes) std::fprintf(stderr, "Warning: %s.\n", note.c_str());
 }
 
-std::string FindBackup(const std::vector<std::string>& sources, const RestoreTarget& target,
-                       const BackupOptions& options, FoundBackup* out) {
+absl::Status FindBackup(const std::vector<std::string>& sources, const RestoreTarget& target,
+                        const BackupOptions& options, FoundBackup* out) {
   const std::string& first = sources.front();
   // An empty or unreachable folder of a bucket looks like a missing file.
   const bool needs_folder = (target.time_ms || target.cluster != 0) && ParseS3Url(first) &&
@@ -134,19 +136,19 @@ std::string FindBackup(const std::vector<std::string>& sources, const RestoreTar
                                            IsBackupFolder(first, options.s3_endpoint));
   out->folder.options = options;
   if (out->is_folder) out->folder.Open(first, options);
-  std::string error = out->is_folder ? SearchFolder(target, out) : OpenNamedFiles(sources, target, out);
-  if (error.empty() && !out->state->note().empty()) out->notes.push_back(out->state->note());
-  return error;
+  absl::Status status = out->is_folder ? SearchFolder(target, out) : OpenNamedFiles(sources, target, out);
+  if (status.ok() && !out->state->note().empty()) out->notes.push_back(out->state->note());
+  return status;
 }
 
 void VerifyChain(BackupFolder* folder, BackupChain* chain) {
   for (bool is_done = false; !is_done && chain->is_usable();) {
     BackupState state;
-    const std::string error = state.Open(folder, chain, {});
+    const absl::Status status = state.Open(folder, chain, {});
     is_done = !state.found_fault();
-    if (is_done && chain->fault.empty()) chain->fault = error;
+    if (is_done && chain->fault.empty()) chain->fault = std::string(status.message());
     if (chain->kind != BackupChain::Kind::kManual) return;
-    if (!error.empty()) continue;
+    if (!status.ok()) continue;
     chain->first = chain->files.front().point;
     chain->last = chain->files.back().point;
     chain->marks = state.ListMemberIds();

@@ -27,10 +27,9 @@ struct FoundBackup {
 };
 
 // Selects what to restore. `sources` is one folder, or a full backup and its incremental backups or segments. Finds the
-// target's state there, and verifies all files that lead to it. Named files are taken whatever their history is. Returns an
-// error text.
-std::string FindBackup(const std::vector<std::string>& sources, const RestoreTarget& target,
-                       const BackupOptions& options, FoundBackup* out);
+// target's state there, and verifies all files that lead to it. Named files are taken whatever their history is.
+absl::Status FindBackup(const std::vector<std::string>& sources, const RestoreTarget& target,
+                        const BackupOptions& options, FoundBackup* out);
 
 // Reads a chain as a restore does, and shortens it to what can be restored. A manual chain gets its revisions and members.
 void VerifyChain(BackupFolder* folder, BackupChain* chain);

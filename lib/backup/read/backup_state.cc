@@ -37,7 +37,7 @@ struct StepRecordReader final : continuous::StepVisitor {
 
 }  // namespace
 
-std::string BackupState::Open(BackupFolder* folder, BackupChain* chain, const ChainCut& cut) {
+absl::Status BackupState::Open(BackupFolder* folder, BackupChain* chain, const ChainCut& cut) {
   folder_ = folder;
   chain_ = chain;
   cut_ = cut;
@@ -46,7 +46,7 @@ std::string BackupState::Open(BackupFolder* folder, BackupChain* chain, const Ch
   for (size_t i = 0; i < chain->files.size() && result.ok() && !IsDone(); ++i)
     result = ReplayFile(&chain->files[i], &fingerprinter);
   if (result.ok() && !IsDone() && !chain->segments.segments.empty()) {
-    if (std::string error = folder->PrepareReading(); !error.empty()) return error;
+    if (absl::Status status = folder->PrepareReading(); !status.ok()) return status;
     result = continuous::WalkChain(folder->source, chain->segments, this);
   }
   if (broken_revision_ != 0) {
@@ -58,15 +58,15 @@ std::string BackupState::Open(BackupFolder* folder, BackupChain* chain, const Ch
     const size_t file_count = chain->files.size() + chain->segments.segments.size();
     chain->CutAfter(step_count_, result);
     found_fault_ = chain->files.size() + chain->segments.segments.size() < file_count;
-    return chain->fault;
+    return chain->GetFaultStatus();
   }
   if (cut.step_count != UINT64_MAX) point_.time_ms = cut.point.time_ms;
   const std::string wanted = "revision " + std::to_string(cut.point.revision);
   if (revision() < cut.point.revision)
-    return wanted + " is not in the backup, which ends at " + std::to_string(revision());
-  if (revision() >= compact_revision_) return "";
-  return wanted + " is no longer in the backup: " + last_file().path() + " was compacted up to " +
-         std::to_string(compact_revision_);
+    return absl::NotFoundError(wanted + " is not in the backup, which ends at " + std::to_string(revision()));
+  if (revision() >= compact_revision_) return absl::OkStatus();
+  return absl::NotFoundError(wanted + " is no longer in the backup: " + last_file().path() +
+                             " was compacted up to " + std::to_string(compact_revision_));
 }
 
 bool BackupState::IsDone() const {
@@ -231,16 +231,16 @@ void BackupState::Visit(std::string_view bucket,
   for (const auto& [key, value] : found->second) visit(key, value);
 }
 
-std::string BackupState::ReadRecords(int64_t after, int64_t up_to, const RecordVisitor& visit) const {
+absl::Status BackupState::ReadRecords(int64_t after, int64_t up_to, const RecordVisitor& visit) const {
   for (const auto& file : files_) {
     if (after < file->summary().end()) file->VisitRecords(std::max(after, file->base_end()), up_to, visit);
   }
-  if (up_to <= last_file().summary().end()) return "";
+  if (up_to <= last_file().summary().end()) return absl::OkStatus();
   StepRecordReader reader;
   reader.after = after;
   reader.up_to = up_to;
   reader.visit = visit;
-  return continuous::WalkChain(folder_->source, chain_->segments, &reader).error;
+  return ToStatus(continuous::WalkChain(folder_->source, chain_->segments, &reader));
 }
 
 BackupRecord MakeBackupRecord(int64_t revision, uint64_t sub, bool is_tombstone, std::string_view value) {

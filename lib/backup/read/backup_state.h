@@ -25,8 +25,8 @@ class BackupState final : private continuous::StepVisitor {
   using RecordVisitor = std::function<void(const BackupRecord&)>;
 
   // Reads and verifies a usable chain up to the cut. The folder and the chain must outlive this object. If a file is at
-  // fault, the chain is shortened to its restorable part, and found_fault() is true. Returns an error text.
-  std::string Open(BackupFolder* folder, BackupChain* chain, const ChainCut& cut);
+  // fault, the chain is shortened to its restorable part, and found_fault() is true.
+  absl::Status Open(BackupFolder* folder, BackupChain* chain, const ChainCut& cut);
   [[nodiscard]] bool found_fault() const { return found_fault_; }
 
   [[nodiscard]] const BackupFile& last_file() const { return *files_.back(); }
@@ -46,8 +46,8 @@ class BackupState final : private continuous::StepVisitor {
   // Visits the leases, users, roles or rules, by the name of their bucket in keyway/etcd_file.hpp.
   void Visit(std::string_view bucket,
              const std::function<void(std::string_view, std::string_view)>& visit) const;
-  // Visits the records after one revision up to another, in order. Segments are read again, which may fail with an error text.
-  std::string ReadRecords(int64_t after, int64_t up_to, const RecordVisitor& visit) const;
+  // Visits the records after one revision up to another, in order. Segments are read again, which may fail.
+  absl::Status ReadRecords(int64_t after, int64_t up_to, const RecordVisitor& visit) const;
 
  private:
   using Buckets = std::map<std::string, std::map<std::string, std::string>, std::less<>>;

@@ -24,6 +24,14 @@ std::string DescribeHistories(const HistoryList& histories) {
       if (member.find('=') != std::string::npos) members += (members.empty() ? ", with " : ", ") + member;
     }
     text += members;
+    std::vector<std::string> writers;
+    for (const uint64_t writer : history->writers) writers.push_back(doctor::HexId(writer));
+    if (!writers.empty()) text += ", written by member " + doctor::Joined(writers, ", ");
+    if (history->marked_ms > history->last.time_ms)
+      text += ", still running at " + FormatPointInTime(history->marked_ms);
+    if (history->id != history->history)
+      text += ", a branch of " + doctor::HexId(history->history) + " after a clone or a rollback";
+    if (!history->announcement.empty()) text += ", with no file but " + history->announcement;
   }
   return text;
 }
@@ -38,16 +46,29 @@ size_t CountHistoryMembers(const BackupHistory& history) {
       history.members, [](const std::string& member) { return member.find('=') == std::string::npos; }));
 }
 
-// Returns whether the history began empty and was never restored, so that it has only its ancestors' data.
-bool DescendsFromEmptyStart(const HistoryRecord& record) {
-  return !record.empty() && record.front().kind == ForkKind::kBootstrap &&
-         std::ranges::count(record, ForkKind::kRestore, &Fork::kind) == 0;
+// Returns whether `later` took over from `earlier` although no label or record links them, as in release 0.4.
+bool HasTakenOver(const BackupHistory& later, const BackupHistory& earlier) {
+  if (later.cluster != 0 && later.cluster == earlier.cluster) {
+    if (!earlier.is_labeled && IsRevisionJump(earlier.last.revision, later.first.revision)) return true;
+    // Twins differ only in their incarnations.
+    if (later.record.empty() || later.record.back().kind == ForkKind::kUnknown)
+      return later.lineage != earlier.lineage || (!earlier.is_labeled && earlier.marks.empty());
+  }
+  return std::ranges::any_of(later.members, [&earlier](const std::string& member) {
+    return member.find('=') != std::string::npos && earlier.members.contains(member);
+  });
+}
+
+absl::Status MakeFaultStatus(const BackupFolder& folder, const BackupChain& faulty) {
+  return {faulty.GetFaultStatus().code(), ExplainFault(folder, faulty)};
 }
 
 // One run of ChooseChain().
 class ChainChooser {
  public:
-  ChainChooser(BackupFolder* folder, const RestoreTarget& target) : folder_(*folder), target_(target) {}
+  ChainChooser(BackupFolder* folder, const RestoreTarget& target) : folder_(*folder), target_(target) {
+    for (const BackupHistory& history : folder_.histories) tree_.push_back(&history);
+  }
 
   ChainChoice Run() {
     if (const BackupHistory* const history = ChooseHistory(); history != nullptr) {
@@ -57,8 +78,9 @@ class ChainChooser {
       if (target_.revision != 0) ChooseByRevision();
       if (target_.revision == 0) ChooseByTime(target_.time_ms.value_or(INT64_MAX));
     }
-    if (choice_.maybe_chain == nullptr && choice_.error.empty()) choice_.error = ExplainNoMatch();
-    if (!choice_.error.empty()) choice_.maybe_chain = nullptr;
+    if (choice_.maybe_chain == nullptr && choice_.status.ok())
+      choice_.status = absl::NotFoundError(ExplainNoMatch());
+    if (!choice_.status.ok()) choice_.maybe_chain = nullptr;
     return std::move(choice_);
   }
 
@@ -71,7 +93,7 @@ class ChainChooser {
       if (target_.cluster == 0 || history.cluster == target_.cluster) all.push_back(&history);
     }
     if (line.empty() || all.empty()) return {all};
-    const bool is_found = std::ranges::count(all, line.front().id, &BackupHistory::id) != 0;
+    const bool is_found = std::ranges::count(all, line.front().id, &BackupHistory::history) != 0;
     // Manual backups have no labels, so a live cluster takes them as it takes a named file.
     const bool is_live = line.size() > 1;
     if (is_live && all.size() == 1 && all.front()->cluster == 0) return {all};
@@ -82,8 +104,10 @@ class ChainChooser {
       for (BackupHistory* const history : all) {
         const bool is_derived = !is_found && !history->is_labeled &&
                                 DeriveHistoryId(history->cluster, history->lineage, 0) == limit.id;
-        if (history->id != limit.id && !is_derived) continue;
+        if (history->id != limit.id && history->history != limit.id && !is_derived) continue;
         if (target_.revision <= limit.last_revision) groups.back().push_back(history);
+        // The time before a later branch belongs to one of its siblings, and not to the parent.
+        if (limit.id != history->history && limit.id != continuous::MakeTrunkId(history->history)) continue;
         if (history->parent != 0 && std::ranges::count(line, history->parent, &HistoryLimit::id) == 0)
           line.push_back({history->parent, std::min(limit.last_revision, history->fork_revision)});
       }
@@ -96,100 +120,75 @@ class ChainChooser {
     const std::vector<HistoryList> groups = ListAdmittedHistories();
     for (const bool is_fallback : {false, true}) {
       for (HistoryList group : groups) {
-        std::erase_if(group, [&](const BackupHistory* history) {
-          if (target_.revision == 0) return history->first.time_ms > target_.time_ms.value_or(INT64_MAX);
-          return target_.revision > history->last.revision ||
-                 (!is_fallback && target_.revision < history->first.revision);
-        });
+        // The files do not show where siblings parted, so all of them fit if one does.
+        std::set<uint64_t> fitting;
+        for (const BackupHistory* const each : group) {
+          const bool has_revision = target_.revision <= each->last.revision &&
+                                    (is_fallback || target_.revision >= each->first.revision);
+          if (target_.revision == 0 ? each->first.time_ms <= target_.time_ms.value_or(INT64_MAX)
+                                    : has_revision)
+            fitting.insert(each->history);
+        }
+        std::erase_if(group, [&](const BackupHistory* each) { return !fitting.contains(each->history); });
         if (!group.empty()) return group;
       }
     }
     return {};
   }
 
-  // Returns whether `later` has taken the place of `earlier`. An idle cluster uploads nothing, so the end of its backups
-  // alone proves nothing.
-  bool Replaces(BackupHistory* later, BackupHistory* earlier) {
-    const bool is_after = earlier->last.time_ms <= later->first.time_ms;
-    const bool is_parent = later->parent == earlier->id;
-    const bool is_same_cluster = later->cluster != 0 && later->cluster == earlier->cluster;
-    const bool may_be_forced =
-        is_same_cluster && !IsRevisionJump(later->fork_revision, later->first.revision);
-    if (is_parent && target_.revision != 0 && target_.revision <= later->fork_revision) return true;
-    if (is_parent && is_after && !may_be_forced) return true;
-    folder_.ReadOrigin(later);
-    const ForkKind kind = later->record.empty() ? ForkKind::kUnknown : later->record.back().kind;
-    const bool is_ancestor = is_parent || FindLastSharedRevision(later->record, earlier->id).has_value();
-    // An old site can keep uploading until it is fenced.
-    if (is_ancestor && kind == ForkKind::kFailover) return true;
-    if (is_same_cluster && !earlier->is_labeled &&
-        IsRevisionJump(earlier->last.revision, later->first.revision))
-      return true;
-    if (!is_after || kind == ForkKind::kBootstrap) return false;
-    // force_new_cluster does not stop the other members, and they may still have a quorum. A forced cluster that has
-    // gained members was no mistake.
-    if (is_same_cluster && kind == ForkKind::kForced && CountHistoryMembers(*later) == 1) {
-      folder_.ReadOrigin(earlier);
-      if (CountHistoryMembers(*earlier) >= 3) return false;
-    }
-    if (is_ancestor) return true;
-    if (earlier->is_labeled && DescendsFromEmptyStart(later->record)) return false;
-    if (is_same_cluster && kind == ForkKind::kUnknown) {  // Twins differ only in their incarnations.
-      return later->lineage != earlier->lineage || (!earlier->is_labeled && earlier->marks.empty());
-    }
+  // An idle writer needs some seconds to notice a new branch, and releases up to 0.5 never do. So the end of its files is
+  // not believed if the members suggest that `later` ran beside it.
+  bool MayHaveRunBeside(const BackupHistory& later, BackupHistory* earlier) {
+    const ForkKind kind = later.record.empty() ? ForkKind::kUnknown : later.record.back().kind;
+    const bool is_related = AreRelated(tree_, later, *earlier);
+    const bool is_forced_alone =
+        kind == ForkKind::kForced && later.cluster == earlier->cluster && CountHistoryMembers(later) == 1;
+    const bool is_elsewhere = kind != ForkKind::kFailover && !target_.members.empty() &&
+                              !std::ranges::includes(target_.members, later.members);
+    if (is_related && !is_forced_alone && !is_elsewhere) return false;
     folder_.ReadOrigin(earlier);
-    return std::ranges::any_of(later->members, [earlier](const std::string& member) {
-      return member.find('=') != std::string::npos && earlier->members.contains(member);
+    if (!is_related && !HasTakenOver(later, *earlier)) return true;
+    if (is_forced_alone && CountHistoryMembers(*earlier) >= 3) return true;
+    return is_elsewhere && std::ranges::any_of(target_.members, [&](const std::string& member) {
+             return earlier->members.contains(member) && !later.members.contains(member);
+           });
+  }
+
+  // Returns whether `own` has replaced all other branches that fit.
+  bool IsUnrivaled(BackupHistory* own, HistoryList others) {
+    std::erase_if(others, [&](const BackupHistory* other) {
+      const bool shares_revision =
+          own->parent == other->id && target_.revision != 0 && target_.revision <= own->fork_revision;
+      return other == own || shares_revision;
     });
-  }
-
-  size_t CountWantedMembers(BackupHistory* history) {
-    folder_.ReadOrigin(history);
-    return static_cast<size_t>(std::ranges::count_if(
-        target_.members, [history](const std::string& member) { return history->members.contains(member); }));
-  }
-
-  // A restore drill looks like its parent's successor. So the parent still fits if it resembles the new cluster more.
-  void AddResemblingHistories(const HistoryList& fitting, HistoryList* left) {
-    BackupHistory* const chosen = left->front();
-    const size_t count = CountWantedMembers(chosen);
-    const ForkKind kind = chosen->record.empty() ? ForkKind::kUnknown : chosen->record.back().kind;
-    if (count == target_.members.size() || kind == ForkKind::kFailover || chosen->members.empty()) return;
-    // A recovery takes its first full backup before the other members have joined the survivor.
-    if (kind == ForkKind::kRecovery && count == chosen->members.size()) return;
-    for (BackupHistory* const history : fitting) {
-      if (CountWantedMembers(history) > count) left->push_back(history);
-    }
+    if (others.empty()) return true;
+    const auto has_rival = [&] {
+      return std::ranges::find_first_of(others, ListRivals(tree_, *own)) != others.end();
+    };
+    if (has_rival()) return false;
+    folder_.ReadOrigin(own);  // This takes a download, and the record can only add rivals.
+    return !has_rival() &&
+           std::ranges::none_of(others, [&](BackupHistory* other) { return MayHaveRunBeside(*own, other); });
   }
 
   const BackupHistory* ChooseHistory() {
     const HistoryList fitting = ListFittingHistories();
     if (fitting.empty()) return nullptr;
-    HistoryList left;
-    for (BackupHistory* const history : fitting) {
-      const auto replaces = [&](BackupHistory* other) {
-        return other != history && Replaces(other, history);
-      };
-      const bool has_child = std::ranges::count(fitting, history->id, &BackupHistory::parent) != 0;
-      // The common case needs no download: the newest history is a fork, and has no child.
-      const bool is_leaf =
-          history == fitting.back() && !has_child && history->is_labeled && history->parent != 0;
-      if (is_leaf || std::ranges::none_of(fitting, replaces)) left.push_back(history);
-    }
-    if (left.size() == 1 && fitting.size() > 1 && !target_.members.empty())
-      AddResemblingHistories(fitting, &left);
+    HistoryList left = fitting;
+    std::erase_if(left, [&](BackupHistory* history) { return !IsUnrivaled(history, fitting); });
     if (left.size() != 1) {
-      for (BackupHistory* const history : left) folder_.ReadOrigin(history);
-      choice_.error =
-          folder_.where +
-          " has backups of several histories that fit:" + DescribeHistories(left.empty() ? fitting : left) +
-          "\nChoose one with --history ID. For [cluster] restore_from, add \"--history=ID\" to restore_flags";
+      for (BackupHistory* const history : fitting) folder_.ReadOrigin(history);
+      choice_.status = absl::FailedPreconditionError(
+          folder_.where + " has backups of several histories that fit:" + DescribeHistories(fitting) +
+          "\nChoose one with --history ID. For [cluster] restore_from, add \"--history=ID\" to "
+          "restore_flags");
       return nullptr;
     }
     HistoryList others;
     for (BackupHistory& history : folder_.histories) {
       const bool is_passed_over = target_.histories.empty() && std::ranges::count(fitting, &history) != 0;
-      const bool is_child = history.parent == left.front()->id && !target_.time_ms && target_.revision == 0;
+      const bool is_child =
+          history.parent == left.front()->history && !target_.time_ms && target_.revision == 0;
       if (&history != left.front() && (is_passed_over || is_child)) others.push_back(&history);
     }
     if (!others.empty()) {
@@ -212,7 +211,7 @@ class ChainChooser {
     for (const BackupChain* const chain : own_) {
       const bool may_have = chain->is_start_unknown || chain->first.revision <= revision;
       if (!chain->fault.empty() && may_have && chain->newest.revision >= revision)
-        choice_.error = ExplainFault(folder_, *chain);
+        choice_.status = MakeFaultStatus(folder_, *chain);
     }
   }
 
@@ -241,11 +240,11 @@ class ChainChooser {
                                 : chain->newest.revision > best.point.revision;
       const bool may_cover = !is_later || (chain->is_start_unknown && next == nullptr);
       if (!chain->fault.empty() && is_newer && may_cover && chain->last.time_ms < time_ms &&
-          choice_.error.empty())
-        choice_.error = ExplainFault(folder_, *chain);
+          choice_.status.ok())
+        choice_.status = MakeFaultStatus(folder_, *chain);
       if (is_later && next == nullptr && chain->newest.revision >= best.point.revision) next = chain;
     }
-    if (choice_.maybe_chain != nullptr && choice_.error.empty() && target_.time_ms)
+    if (choice_.maybe_chain != nullptr && choice_.status.ok() && target_.time_ms)
       ReviewShortfall(best.point, next);
   }
 
@@ -256,8 +255,8 @@ class ChainChooser {
       choice_.notes.push_back("the last backup before " + wanted + " is from " + DescribePoint(reach) +
                               ". Any changes in between are missing");
     } else if (maybe_next != nullptr && HasGapBetween(*choice_.maybe_chain, *maybe_next)) {
-      choice_.error = "no backup covers " + wanted + ", because there is a gap until " +
-                      DescribePoint(maybe_next->first) + OfferPoint(reach);
+      choice_.status = absl::NotFoundError("no backup covers " + wanted + ", because there is a gap until " +
+                                           DescribePoint(maybe_next->first) + OfferPoint(reach));
     } else if (maybe_next == nullptr) {
       choice_.notes.push_back("the backup ends at " + DescribePoint(reach) + ". This is the state at " +
                               wanted + " only if nothing changed in between");
@@ -281,6 +280,7 @@ class ChainChooser {
 
   BackupFolder& folder_;
   const RestoreTarget& target_;
+  std::vector<const continuous::Branch*> tree_;
   std::vector<BackupChain*> own_;  // The chains of the chosen history, in the order of their first time.
   ChainChoice choice_;
 };

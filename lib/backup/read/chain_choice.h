@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Chooses a history, and then one of its chains, so histories cannot mix. If two histories fit, or if the folder shows that
+// Chooses a branch, and then one of its chains, so branches cannot mix. If two branches fit, or if the folder shows that
 // the requested state existed and is lost, the result is an error and never a guess or an older state.
 #pragma once
 
@@ -28,14 +28,14 @@ struct RestoreTarget {
   uint64_t cluster = 0;  // If it is not 0, only backups of this cluster count.
   // The wanted history, and then its ancestors. Ancestors that the labels name are added. If it is empty, all histories count.
   std::vector<HistoryLimit> histories;
-  // NAME and NAME=PEER_URL for each member of the new cluster. A history that has more of them is never passed over.
+  // NAME and NAME=PEER_URL for each member of the new cluster. They can only cause a refusal.
   std::set<std::string> members;
 };
 
 struct ChainChoice {
   BackupChain* maybe_chain = nullptr;  // It is null exactly if there is an error.
   ChainCut cut;
-  std::string error;
+  absl::Status status;             // FAILED_PRECONDITION means that the user must choose a branch.
   std::vector<std::string> notes;  // What the user must know about the choice.
 };
 

@@ -29,6 +29,8 @@ struct TestChain {
   int64_t time_s = 0, revision = 1;
   std::vector<TestStep> steps;
   uint64_t cluster = 1, lineage = 0, incarnation = 1;
+  std::string record = "record";
+  bool shares_base = false;  // Its steps are a second path of the previous chain.
 };
 
 // The full backups are not readable, because a choice needs them only to compare histories.
@@ -39,7 +41,8 @@ class ChainChoiceTest : public testing::Test {
 
   // Returns the paths of the full backup and the segments.
   std::vector<std::string> Add(const TestChain& chain) {
-    const uint64_t id = 1000 * ++chain_count_;
+    const uint64_t step_id = 1000 * ++chain_count_;
+    const uint64_t id = chain.shares_base ? step_id - 1000 : step_id;
     const continuous::BaseName base = {chain.cluster, id, chain.time_s * 1000, 7, chain.revision, 4};
     std::vector<std::string> paths = {directory_ + "/" + base.ToText()};
     std::ofstream(paths[0]) << "full";
@@ -49,13 +52,22 @@ class ChainChoiceTest : public testing::Test {
     for (uint64_t number = 1; number <= chain.steps.size(); ++number) {
       const TestStep& given = chain.steps[number - 1];
       const int64_t revision = chain.revision + static_cast<int64_t>(number);
-      continuous::Step step = {number, id + number - 1,     id + number, revision - 1, revision,
-                               0,      given.time_s * 1000, number};
+      continuous::Step step = {number,
+                               number == 1 ? id : step_id + number - 1,
+                               step_id + number,
+                               revision - 1,
+                               revision,
+                               0,
+                               given.time_s * 1000,
+                               number};
       step.times.assign(given.is_uncertain ? 2 : 1, {revision, step.time_ms});
       continuous::SegmentWriter writer(directory_ + "/part", nullptr);
       writer.BeginStep(step);
-      writer.AddRecord({revision, 0, 0, Slice("record")});
-      writer.EndStep({chain.lineage, {chain.incarnation}});
+      const kw_snapshot_record record = {revision, 0, 0, Slice(chain.record)};
+      continuous::ResumePoint point = {chain.lineage, {chain.incarnation}};
+      point.HashRecord(record);
+      writer.AddRecord(record);
+      writer.EndStep(point);
       continuous::SegmentName name = {.cluster = chain.cluster, .chain = id};
       EXPECT_EQ(writer.Finish(&name), "");
       paths.push_back(directory_ + "/" + name.ToText());
@@ -69,7 +81,7 @@ class ChainChoiceTest : public testing::Test {
   void List() {
     folder_ = {};
     folder_.Open(directory_, {});
-    EXPECT_EQ(folder_.FindChains(), "");
+    EXPECT_TRUE(folder_.FindChains().ok());
   }
   // Returns the revision that would be restored, or 0 after a refusal.
   int64_t Choose(const RestoreTarget& target) {
@@ -85,7 +97,7 @@ class ChainChoiceTest : public testing::Test {
     history.members = {member};
   }
   [[nodiscard]] bool Says(const std::string& part) const {
-    std::string text = choice_.error;
+    std::string text(choice_.status.message());
     for (const std::string& note : choice_.notes) text += note;
     return text.find(part) != std::string::npos;
   }
@@ -119,7 +131,7 @@ TEST_F(ChainChoiceTest, AForkReplacesAParentThatHasEnded) {
   EXPECT_EQ(Choose({.revision = 4, .histories = {{2}}}), 0);
 }
 
-TEST_F(ChainChoiceTest, AForkBesideALivingParentIsRefusedUnlessItIsAFailover) {
+TEST_F(ChainChoiceTest, AForkBesideALivingParentIsRefusedEvenIfItIsAFailover) {
   Add({.time_s = 1, .steps = {{2}, {9}}});
   Add({.history = 2, .parent = 1, .time_s = 5, .revision = 2, .steps = {{6}, {7}, {8}}});
   List();
@@ -129,8 +141,46 @@ TEST_F(ChainChoiceTest, AForkBesideALivingParentIsRefusedUnlessItIsAFailover) {
   EXPECT_EQ(ChooseAt(4), 2);
   EXPECT_EQ(Choose({.time_ms = 8000, .histories = {{1}, {99}}}), 2);
   SetOrigin(1, ForkKind::kFailover, "b=url");
-  EXPECT_EQ(Choose({}), 5);
-  EXPECT_TRUE(Says("history 1 of"));
+  EXPECT_EQ(Choose({}), 0);
+}
+
+TEST_F(ChainChoiceTest, ARepeatedUploadIsNoFork) {
+  Add({.time_s = 1, .steps = {{2}, {3}}});
+  Add({.time_s = 1, .steps = {{4}}, .shares_base = true});
+  List();
+  EXPECT_EQ(Choose({}), 3);
+}
+
+TEST_F(ChainChoiceTest, TwoPathsWithDifferentRecordsNeedAChoiceAlthoughNoWriterHasNoticed) {
+  for (const bool shares_base : {true, false}) {
+    const uint64_t id = shares_base ? 1 : 2;
+    Add({.history = id, .time_s = 1, .steps = {{2}, {3}}, .cluster = id});
+    Add({.history = id,
+         .time_s = 1,
+         .steps = {{4}},
+         .cluster = id,
+         .record = "other",
+         .shares_base = shares_base});
+    List();
+    EXPECT_EQ(Choose({.cluster = id}), 0);
+    EXPECT_EQ(Choose({.revision = 3, .histories = {{id}}}), 0);
+    EXPECT_TRUE(absl::IsFailedPrecondition(choice_.status) && Says("written by member 7"));
+    std::set<int64_t> revisions;
+    for (const BackupHistory& branch : folder_.histories)
+      revisions.insert(Choose({.histories = {{branch.id}}}));
+    EXPECT_EQ(revisions, (std::set<int64_t>{2, 3}));
+  }
+}
+
+TEST_F(ChainChoiceTest, AnAnnouncedBranchCountsBeforeItsFullBackup) {
+  Add({.time_s = 1, .steps = {{2}, {3}}});
+  const continuous::BranchMark mark = {
+      .cluster = 1, .chain = 5, .time_ms = 9000, .revision = 8, .history = 1, .branch = 5};
+  std::ofstream(directory_ + "/" + mark.ToText()) << "mark";
+  List();
+  EXPECT_EQ(Choose({}), 0);
+  EXPECT_TRUE(Says(mark.ToText()));
+  EXPECT_EQ(folder_.FindHighestRevision(), 8);
 }
 
 TEST_F(ChainChoiceTest, AnIdleClusterIsNotReplacedByAStrangerOrByItsRestoreDrill) {
@@ -144,6 +194,7 @@ TEST_F(ChainChoiceTest, AnIdleClusterIsNotReplacedByAStrangerOrByItsRestoreDrill
 
   Add({.history = 3, .time_s = 8, .cluster = 3});
   List();
+  SetOrigin(0, ForkKind::kBootstrap, "same=url");
   SetOrigin(1, ForkKind::kRestore, "same=url");
   SetOrigin(2, ForkKind::kBootstrap, "same=url");
   EXPECT_EQ(Choose({}), 0);
@@ -214,7 +265,12 @@ TEST_F(ChainChoiceTest, OldChainsGetTheirHistoryFromLineageIncarnationsAndJumps)
   const HistoryRecord forced = {{.id = 77, .derived_id = DeriveHistoryId(1, 5, 0)}};
   EXPECT_EQ(Choose({.histories = ListHistoryLimits(forced, 1)}), 5);
 
-  Add({.history = 0, .time_s = 30, .revision = kJumped, .steps = {{31}}});
+  const std::vector<std::string> overlapping =
+      Add({.history = 0, .time_s = 30, .revision = kJumped, .steps = {{31}}});
+  List();
+  EXPECT_EQ(Choose({}), 0);
+  Add({.history = 0, .time_s = 60, .revision = kJumped + 1});
+  for (const std::string& path : overlapping) std::filesystem::remove(path);
   List();
   EXPECT_EQ(Choose({}), kJumped + 1);
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // Sorts the chains of a BackupFolder into histories. A label names a chain's history. Without one, the history follows from
-// the cluster ID, the lineage, the incarnations and the revisions.
+// the cluster ID, the lineage, the incarnations and the revisions. Then it splits each history into its branches.
 #include <algorithm>
 #include <cstdint>
 #include <map>
@@ -30,7 +30,7 @@ struct MarkCollector final : continuous::StepVisitor {
 // temporary one, the chain may be sorted into the wrong history, so it must not be used.
 void ReadSegmentMarks(BackupFolder* folder, BackupChain* chain) {
   const std::vector<continuous::SegmentName>& segments = chain->segments.segments;
-  if (segments.empty() || !folder->PrepareReading().empty()) return;
+  if (segments.empty() || !folder->PrepareReading().ok()) return;
   MarkCollector collector;
   collector.chain = chain;
   continuous::ReadResult result = continuous::ReadSegment(folder->source, segments.front(), &collector);
@@ -59,7 +59,7 @@ bool ContinuesHistory(const BackupHistory& history, const BackupChain& chain) {
 size_t FindHistoryIndex(const std::vector<BackupHistory>& histories, const BackupChain& chain) {
   const uint64_t id = chain.segments.history();
   for (size_t i = 0; id != 0 && i < histories.size(); ++i) {
-    if (histories[i].id == id) return i;
+    if (histories[i].history == id) return i;
   }
   for (size_t i = histories.size(); i-- > 0;) {
     if ((id == 0 || !histories[i].is_labeled) && ContinuesHistory(histories[i], chain)) return i;
@@ -69,19 +69,90 @@ size_t FindHistoryIndex(const std::vector<BackupHistory>& histories, const Backu
 
 void AddChainToHistory(const BackupChain& chain, BackupHistory* history) {
   if (chain.segments.history() != 0) {
-    history->id = chain.segments.history();
+    history->history = chain.segments.history();
     history->is_labeled = true;
     history->parent = chain.segments.label->parent;
     history->fork_revision = chain.segments.label->fork_revision;
   }
   if (!chain.marks.empty()) history->lineage = chain.lineage;
   history->marks.insert(chain.marks.begin(), chain.marks.end());
-  if (chain.first.revision != 0 && chain.first.revision < history->first.revision)
-    history->first.revision = chain.first.revision;
-  // A wrong clock may have dated any chain, so the revisions decide which one is the last.
-  const BackupChain::Point end = chain.kind == BackupChain::Kind::kManual ? chain.last : chain.newest;
-  if (std::pair(end.revision, end.time_ms) > std::pair(history->last.revision, history->last.time_ms))
-    history->last = end;
+  history->Extend(chain.first, chain.kind == BackupChain::Kind::kManual ? chain.last : chain.newest);
+  history->marked_ms = std::max(history->marked_ms, chain.segments.mark.time_ms);
+  if (chain.is_usable() && chain.files.front().member != 0)
+    history->writers.insert(chain.files.front().member);
+}
+
+// Gives a branch to each path of a chain that the main path does not provably contain.
+void SplitSidePaths(BackupFolder* folder) {
+  std::vector<BackupChain> sides;
+  for (const BackupChain& chain : folder->chains) {
+    for (const continuous::SegmentName& end : chain.segments.side_ends) {
+      folder->PrepareReading().IgnoreError();  // The comparison then fails.
+      const absl::StatusOr<bool> diverges = Diverges(folder->source, end, chain.segments);
+      // A writer deletes only the paths that it has cleared. Without the master key, nothing is restored anyway.
+      if (!diverges.value_or(!absl::IsNotFound(diverges.status()) &&
+                             !absl::IsUnauthenticated(diverges.status())))
+        continue;
+      sides.push_back(DescribeSegmentChain(FollowSidePath(chain.segments, end)));
+      sides.back().history = chain.history;
+      sides.back().segments.mark.branch = end.to_id;
+    }
+  }
+  folder->chains.insert(folder->chains.end(), sides.begin(), sides.end());
+}
+
+// Gives a branch to each chain that contradicts the longest chain of its branch. Its writer had not noticed the fork yet,
+// or ran a release that marks none.
+void SplitOverlappingChains(BackupFolder* folder) {
+  std::map<std::pair<uint64_t, uint64_t>, std::vector<continuous::Chain*>> by_branch;
+  for (BackupChain& chain : folder->chains) {
+    if (!chain.segments.segments.empty())
+      by_branch[{chain.history, chain.segments.mark.branch}].push_back(&chain.segments);
+  }
+  for (const auto& [branch, chains] : by_branch) {
+    const continuous::Chain* const longest = std::ranges::max(chains, {}, &continuous::Chain::end_revision);
+    for (continuous::Chain* const chain : chains) {
+      if (chain == longest || chain->end_revision() < longest->base->revision ||
+          !folder->PrepareReading().ok())
+        continue;
+      if (Diverges(folder->source, chain->segments.back(), *longest).value_or(false))
+        chain->mark.branch = chain->id;
+    }
+  }
+}
+
+// Replaces each history of the folder with its branches.
+void SplitHistories(BackupFolder* folder) {
+  std::map<uint64_t, std::map<uint64_t, BackupHistory>> branches;  // By history and branch.
+  for (const BackupChain& chain : folder->chains) {
+    if (chain.history == 0) continue;
+    BackupHistory& branch = branches[chain.history][chain.segments.mark.branch];
+    branch.cluster = chain.cluster;
+    AddChainToHistory(chain, &branch);
+  }
+  for (const BackupPlace::File& file : folder->listing) {
+    const std::optional<continuous::BranchMark> mark = continuous::ParseBranchMark(file.name);
+    if (!mark || mark->chain != mark->branch || branches[mark->history].contains(mark->branch)) continue;
+    BackupHistory& branch = branches[mark->history][mark->branch];
+    branch.cluster = mark->cluster;
+    branch.is_labeled = true;
+    branch.first = branch.last = {mark->time_ms, mark->revision};
+    branch.writers = {mark->member};
+    branch.announcement = file.name;
+  }
+  folder->histories.clear();
+  for (auto& [history, siblings] : branches) {
+    const uint64_t trunk_id = siblings.size() == 1 ? history : continuous::MakeTrunkId(history);
+    for (auto& [id, branch] : siblings) {
+      branch.history = history;
+      branch.id = id == 0 ? trunk_id : id;
+      folder->histories.push_back(branch);
+    }
+  }
+  for (BackupChain& chain : folder->chains)
+    chain.history = branches[chain.history][chain.segments.mark.branch].id;
+  std::ranges::stable_sort(folder->histories, {},
+                           [](const BackupHistory& each) { return each.first.time_ms; });
 }
 
 }  // namespace
@@ -102,13 +173,15 @@ void BackupFolder::FindHistories() {
     if (unlabeled_clusters.contains(chain.cluster)) ReadSegmentMarks(this, &chain);
     const size_t index = indexes[&chain] = FindHistoryIndex(histories, chain);
     if (index == histories.size()) {
-      histories.push_back({.id = MixHistoryId({chain.cluster, history_counts[chain.cluster]++}),
-                           .cluster = chain.cluster,
-                           .first = chain.first});
+      histories.emplace_back().history = MixHistoryId({chain.cluster, history_counts[chain.cluster]++});
+      histories.back().cluster = chain.cluster;
     }
     AddChainToHistory(chain, &histories[index]);
   }
-  for (const auto& [chain, index] : indexes) chain->history = histories[index].id;
+  for (const auto& [chain, index] : indexes) chain->history = histories[index].history;
+  SplitOverlappingChains(this);
+  SplitSidePaths(this);
+  SplitHistories(this);
 }
 
 void BackupFolder::ReadOrigin(BackupHistory* history) {

@@ -12,13 +12,18 @@ std::string RestoreRecords::Prepare(const std::string& directory) {
   if (error.empty() && state_->compact_revision() > files_end_) {
     // A watch can start at the compaction revision, so that revision stays whole.
     compacted_up_to_ = state_->compact_revision() - 1;
-    error = state_->ReadRecords(0, compacted_up_to_,
-                                [this](const BackupRecord& record) { survivors_.Add(record); });
+    error = std::string(
+        state_
+            ->ReadRecords(0, compacted_up_to_, [this](const BackupRecord& record) { survivors_.Add(record); })
+            .message());
   }
   if (!error.empty()) return error;
-  error = state_->ReadRecords(files_end_, state_->revision(), [this](const BackupRecord& record) {
-    if (IsKept(record)) spool_->Append(record);
-  });
+  error = std::string(state_
+                          ->ReadRecords(files_end_, state_->revision(),
+                                        [this](const BackupRecord& record) {
+                                          if (IsKept(record)) spool_->Append(record);
+                                        })
+                          .message());
   return error.empty() ? spool_->Finish() : error;
 }
 

@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "chain_index.h"
 
+#include <unistd.h>
+
 #include <algorithm>
 #include <map>
 #include <set>
+#include <tuple>
 #include <utility>
 
 #include "backup/increment.h"
@@ -28,6 +31,45 @@ void AddOldScheduledChains(const std::vector<BackupPlace::File>& files, std::vec
   }
 }
 
+// Uploads a file whose name is all that matters.
+absl::Status UploadName(const Context& context, BackupPlace* place, const std::string& kind,
+                        const std::string& name) {
+  // Several threads may upload such files at once.
+  const std::string path = context.ClearPartPath("." + kind + std::to_string(::gettid()));
+  PartFile file(path, context.stop);
+  file.Append("keyway " + kind + " 1\n");
+  absl::Status status = ToStatus(file.Finish());
+  if (status.ok()) status = ToStatus(place->Take(path, name));
+  RemoveFile(path, context.stop);
+  return status;
+}
+
+// The listed segments by the prefix of their chain. A chain whose listing was cut short has no value.
+using SegmentsByChain = std::map<std::string, std::optional<std::vector<BackupPlace::File>>>;
+
+PlaceStatus FindEnds(BackupPlace* place, SegmentsByChain segments, std::vector<ChainHead>* heads) {
+  constexpr int kChainsPerBranchMax = 3;
+  std::map<std::tuple<uint64_t, uint64_t, uint64_t>, int> counts;
+  for (auto head = heads->rbegin(); head != heads->rend(); ++head) {
+    const continuous::ChainLabel& label = head->label;
+    const auto found = segments.find(continuous::MakeChainPrefix(label.cluster, label.chain));
+    if (found == segments.end() ||
+        ++counts[{label.cluster, label.history, head->mark.branch}] > kChainsPerBranchMax)
+      continue;
+    auto& [prefix, files] = *found;
+    if (!files) {
+      if (PlaceStatus status = place->List({.prefix = prefix}, &files.emplace()); !status.ok()) return status;
+    }
+    for (const BackupPlace::File& file : *files) {
+      const auto name = continuous::ParseSegmentName(file.name);
+      if (name && (!head->end || std::pair(name->revision, name->last_step) >
+                                     std::pair(head->end->revision, head->end->last_step)))
+        head->end = name;
+    }
+  }
+  return {};
+}
+
 }  // namespace
 
 uint64_t GetFinalId(const HistoryRecord& history) {
@@ -48,89 +90,73 @@ continuous::ChainLabel MakeLabel(const continuous::BaseName& base, const History
           .period_s = options.is_continuous ? options.period_ms / 1000 : 0};
 }
 
-std::string UploadLabel(const Context& context, BackupPlace* place, const continuous::BaseName& base,
-                        const HistoryRecord& history) {
-  const std::string path = context.ClearPartPath(".label");
-  PartFile file(path, context.stop);
-  file.Append("keyway label 1\n");
-  std::string error = file.Finish();
-  if (error.empty()) error = place->Take(path, MakeLabel(base, history, context.options()).ToText()).error;
-  RemoveFile(path, context.stop);
-  return error;
+absl::Status UploadLabel(const Context& context, BackupPlace* place, const continuous::BaseName& base,
+                         const HistoryRecord& history) {
+  return UploadName(context, place, "label", MakeLabel(base, history, context.options()).ToText());
 }
 
-PlaceStatus ListChainHeads(const Context& context, BackupPlace* place, const HistoryRecord& history,
-                           std::vector<ChainHead>* out) {
-  const Options options = context.options();
-  const auto is_own_member = [&](uint64_t id) {
-    return !options.is_on_all || id == Load(context.node->member_id);
-  };
-  const uint64_t cluster = Load(context.node->cluster_id);
-  std::map<uint64_t, ChainHead> heads;
+absl::Status UploadMark(const Context& context, BackupPlace* place, continuous::BranchMark mark) {
+  mark.cluster = Load(context.node->cluster_id);
+  mark.member = Load(context.node->member_id);
+  mark.revision = Load(context.node->revision);
+  return UploadName(context, place, "branch", mark.ToText());
+}
+
+PlaceStatus ListChainHeads(const Context& context, BackupPlace* place, uint64_t cluster, HeadListing* out) {
+  const size_t prefix_size = continuous::MakeChainPrefix(0, 0).size();
+  std::map<std::string, ChainHead> heads;
+  SegmentsByChain segments;
   std::vector<BackupPlace::File> page, old_files;
-  ListRange range = {.prefix = continuous::MakeClusterPrefix(cluster), .count_max = 1000};
-  do {
+  ListRange range = {.prefix = cluster == 0 ? "keyway-" : continuous::MakeClusterPrefix(cluster),
+                     .count_max = 1000};
+  for (*out = {.page_count = 1};; ++out->page_count) {
     if (PlaceStatus status = place->List(range, &page); !status.ok()) return status;
+    std::string prefix;
     for (const BackupPlace::File& file : page) {
-      range.start_after = std::max(range.start_after, file.name);
-      if (file.name.ends_with(".seg")) continue;
-      if (const auto label = continuous::ParseChainLabel(file.name)) {
-        heads[label->chain].label = *label;
+      prefix.assign(file.name, 0, prefix_size);
+      if (file.name.ends_with(".seg")) {
+        auto& files = segments.try_emplace(prefix, std::in_place).first->second;
+        if (files) files->push_back(file);
+      } else if (const auto label = continuous::ParseChainLabel(file.name)) {
+        heads[prefix].label = *label;
+      } else if (const auto mark = continuous::ParseBranchMark(file.name)) {
+        const ChainHead head = {
+            {mark->cluster, mark->chain, mark->time_ms, mark->member, mark->revision, mark->history}};
+        heads.try_emplace(prefix, head).first->second.mark = *mark;
       } else if (const auto base = continuous::ParseBaseName(file.name)) {
-        ChainHead& head = heads.try_emplace(base->chain, ChainHead{MakeLabel(*base, {}, {})}).first->second;
+        ChainHead& head = heads.try_emplace(prefix, ChainHead{MakeLabel(*base, {}, {})}).first->second;
         head.has_base |= file.bytes == base->bytes;
-        // The next page skips the chain's remaining segments.
-        range.start_after = continuous::MakeChainPrefix(cluster, base->chain) + "z";
-      } else if (const auto old = ParseBackupName(file.name)) {
-        if (!options.is_continuous && IsBackupSize(file.bytes) && is_own_member(old->member))
+      } else if (const auto old = ParseBackupName(file.name); old && old->cluster == cluster) {
+        if (!context.options().is_continuous && IsBackupSize(file.bytes) &&
+            context.SharesChainsWith(old->member))
           old_files.push_back(file);
       }
     }
-  } while (page.size() == range.count_max);
-  out->clear();
-  AddOldScheduledChains(old_files, out);
-  for (auto& [id, head] : heads) {
-    const continuous::ChainLabel& label = head.label;
-    const bool is_related = label.history == 0 || ContainsRevision(history, label.history, label.revision);
-    if (is_related && is_own_member(label.member)) out->push_back(std::move(head));
+    if (page.size() != range.count_max) break;
+    range.start_after = page.back().name;
+    if (heads.contains(prefix) &&
+        heads[prefix].has_base) {  // The next page skips the chain's remaining segments.
+      range.start_after = std::max(range.start_after, prefix + "z");
+      segments[prefix].reset();
+    }
   }
-  std::ranges::sort(*out, {},
+  AddOldScheduledChains(old_files, &out->heads);
+  for (auto& [prefix, head] : heads) out->heads.push_back(std::move(head));
+  std::ranges::sort(out->heads, {},
                     [](const ChainHead& head) { return std::pair(head.label.revision, head.label.time_ms); });
-  return {};
+  return FindEnds(place, std::move(segments), &out->heads);
 }
 
-PlaceStatus CountOtherHistories(const Context& context, BackupPlace* place, const HistoryRecord& history,
-                                size_t* count, int64_t* page_count) {
-  const uint64_t cluster = Load(context.node->cluster_id);
-  std::vector<continuous::ChainLabel> others;
-  int64_t own_first_ms = INT64_MAX;
-  std::vector<BackupPlace::File> page;
-  ListRange range = {.prefix = "keyway-", .count_max = 1000};
-  *page_count = 0;
-  do {
-    ++*page_count;
-    if (PlaceStatus status = place->List(range, &page); !status.ok()) return status;
-    for (const BackupPlace::File& file : page) {
-      range.start_after = std::max(range.start_after, file.name);
-      const auto label = file.name.ends_with(".seg") ? std::nullopt : continuous::ParseChainLabel(file.name);
-      if (!label) continue;
-      range.start_after = continuous::MakeChainPrefix(label->cluster, label->chain) + "z";
-      if (label->history == GetFinalId(history)) own_first_ms = std::min(own_first_ms, label->time_ms);
-      const bool is_related = label->history == 0
-                                  ? label->cluster == cluster
-                                  : FindLastSharedRevision(history, label->history).has_value();
-      if (!is_related) others.push_back(*label);
-    }
-  } while (page.size() == range.count_max);
-  // A restored cluster takes the place of every history that ended before it. One that began empty does not.
-  const bool began_empty = !history.empty() && history.front().kind == ForkKind::kBootstrap &&
-                           std::ranges::count(history, ForkKind::kRestore, &Fork::kind) == 0;
-  std::set<std::pair<uint64_t, uint64_t>> ids;
-  for (const continuous::ChainLabel& label : others) {
-    if (began_empty || label.time_ms > own_first_ms) ids.emplace(label.cluster, label.history);
-  }
-  *count = history.empty() ? 0 : ids.size();
-  return {};
+void KeepOwnHeads(const Context& context, const HistoryRecord& history, uint64_t branch,
+                  std::vector<ChainHead>* heads) {
+  std::map<uint64_t, std::set<uint64_t>> branches;  // By history.
+  for (const ChainHead& head : *heads) branches[head.label.history].insert(head.mark.branch);
+  std::erase_if(*heads, [&](const ChainHead& head) {
+    const continuous::ChainLabel& label = head.label;
+    if (!context.SharesChainsWith(label.member)) return true;
+    if (label.history == 0 || label.history == GetFinalId(history)) return head.mark.branch != branch;
+    return branches[label.history].size() > 1 || !ContainsRevision(history, label.history, label.revision);
+  });
 }
 
 PlaceStatus ListChain(BackupPlace* place, uint64_t cluster, uint64_t chain, continuous::Chain* out,
@@ -143,7 +169,9 @@ PlaceStatus ListChain(BackupPlace* place, uint64_t cluster, uint64_t chain, cont
           ? continuous::Chain{.cluster = cluster, .id = chain, .fault = "the files of the chain are missing"}
           : std::move(found.front());
   for (const BackupPlace::File& file : files) {
-    if (maybe_labels != nullptr && continuous::ParseChainLabel(file.name)) maybe_labels->push_back(file.name);
+    if (maybe_labels != nullptr &&
+        (continuous::ParseChainLabel(file.name) || continuous::ParseBranchMark(file.name)))
+      maybe_labels->push_back(file.name);
   }
   return status;
 }
@@ -156,19 +184,11 @@ int64_t FindHighestRevision(const continuous::Chain& chain) {
 
 continuous::ReadResult ReadChainTip(const Context& context, BackupPlace* place,
                                     const continuous::SegmentName& name, ChainTip* tip) {
-  struct TipCollector final : continuous::StepVisitor {
-    bool BeginStep(const continuous::Step& step) override {
-      tip->step = step;
-      return true;
-    }
-    bool EndStep(const continuous::ResumePoint& point) override {
-      tip->point = point;
-      return true;
-    }
-    ChainTip* tip = nullptr;
-  } collector;
-  collector.tip = tip;
-  return continuous::ReadSegment({place, context.work_dir, context.maybe_keys}, name, &collector);
+  continuous::LastStep last;
+  continuous::ReadResult result =
+      continuous::ReadSegment({place, context.work_dir, context.maybe_keys}, name, &last);
+  if (result.ok()) *tip = {std::move(last.step), std::move(last.point)};
+  return result;
 }
 
 }  // namespace keyway::backup

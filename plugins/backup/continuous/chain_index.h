@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Finds this cluster's chains in the destination, without listing all their files.
+// Finds the chains in the destination, without listing all their files.
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
+#include "backup/continuous/branches.h"
 #include "backup/continuous/catalog.h"
 #include "backup/continuous/segment_reader.h"
 #include "context.h"
@@ -20,24 +22,41 @@ struct ChainHead {
   bool has_base = false;
   // The full and incremental backups of a schedule of release 0.4, in their order. The chain's ID is then 0.
   std::vector<std::string> old_files;
+  continuous::BranchMark mark;  // The latest one, or zeros.
+  // The segment with the highest revision. It is known only for the newest chains of each branch.
+  std::optional<continuous::SegmentName> end;
+
+  // A crash can leave a label without a chain.
+  [[nodiscard]] bool is_present() const {
+    return has_base || end || (mark.branch != 0 && mark.branch == mark.chain);
+  }
+  [[nodiscard]] continuous::Point GetLast() const {
+    return end ? continuous::Point{end->time_ms, end->revision}
+               : continuous::Point{label.time_ms, label.revision};
+  }
+};
+
+struct HeadListing {
+  std::vector<ChainHead> heads;  // In the order of revisions and times.
+  int64_t page_count = 0;
 };
 
 // Returns the history's ID, or 0 while it is provisional, because other clusters may share that.
 uint64_t GetFinalId(const HistoryRecord& history);
 continuous::ChainLabel MakeLabel(const continuous::BaseName& base, const HistoryRecord& history,
                                  const Options& options);
-// Returns an error text.
-std::string UploadLabel(const Context& context, BackupPlace* place, const continuous::BaseName& base,
-                        const HistoryRecord& history);
+absl::Status UploadLabel(const Context& context, BackupPlace* place, const continuous::BaseName& base,
+                         const HistoryRecord& history);
+// Completes the mark with this member's IDs and revision.
+absl::Status UploadMark(const Context& context, BackupPlace* place, continuous::BranchMark mark);
 
-// Lists the chains that began in `history`, in the shared part of an ancestor, or in an unknown history, in the order of
-// revisions and times. With members = "all", only this member's chains count.
-PlaceStatus ListChainHeads(const Context& context, BackupPlace* place, const HistoryRecord& history,
-                           std::vector<ChainHead>* out);
-// Counts the histories in the destination that `history` has not replaced, as far as the labels show it.
-PlaceStatus CountOtherHistories(const Context& context, BackupPlace* place, const HistoryRecord& history,
-                                size_t* count, int64_t* page_count);
-// A chain without files has no base. `maybe_labels` receives the names of its labels.
+// Lists the chains of one cluster, or of all if `cluster` is 0.
+PlaceStatus ListChainHeads(const Context& context, BackupPlace* place, uint64_t cluster, HeadListing* out);
+// Keeps the chains that began in this branch of `history`, in the shared part of an ancestor that has only one branch, or
+// in an unknown history. With members = "all", only this member's chains count.
+void KeepOwnHeads(const Context& context, const HistoryRecord& history, uint64_t branch,
+                  std::vector<ChainHead>* heads);
+// A chain without files has no base. `maybe_labels` receives the names of its labels and marks.
 PlaceStatus ListChain(BackupPlace* place, uint64_t cluster, uint64_t chain, continuous::Chain* out,
                       std::vector<std::string>* maybe_labels = nullptr);
 // Returns the highest revision that the chain's names show, even behind a fault.

@@ -75,8 +75,12 @@ bool Context::IsUploader() const {
          Load(node->is_read_replica) != 0;  // Other learners cannot confirm a read.
 }
 
-std::string Context::ClearPartPath(std::string_view kind) const {
-  const BackupName name = {.cluster = Load(node->cluster_id), .member = Load(node->member_id)};
+bool Context::SharesChainsWith(uint64_t member) const {
+  return !options().is_on_all || member == Load(node->member_id);
+}
+
+std::string Context::ClearPartPath(std::string_view kind, uint64_t branch) const {
+  const BackupName name = {.cluster = Load(node->cluster_id), .member = Load(node->member_id) ^ branch};
   const bool is_in_destination = kind.empty() && is_directory();
   std::string path = (is_in_destination ? to : work_dir) + "/" + name.ToText() + std::string(kind) + ".part";
   if (is_in_destination) {
@@ -99,11 +103,12 @@ int64_t Context::AskClusterTimeMs() const {
   return std::abs(majority_ms - own_ms) <= 1000 ? own_ms : majority_ms;
 }
 
-std::string Context::ConfirmCurrent() const {
+absl::Status Context::ConfirmCurrent() const {
   constexpr uint64_t kWaitNs = 2'000'000'000;
-  if (Load(node->leader_id) == 0) return "the cluster has no leader";
+  if (Load(node->leader_id) == 0) return absl::UnavailableError("the cluster has no leader");
   const Answer answer = Ask(KW_REQ_MEMBER_LIST, kw_request{.deadline_ns = clock.MonoNs() + kWaitNs});
-  return answer.ok() ? "" : std::string("cannot confirm that this member is current: ") + answer.text();
+  if (answer.ok()) return absl::OkStatus();
+  return absl::UnavailableError(std::string("cannot confirm that this member is current: ") + answer.text());
 }
 
 Answer Context::AskSnapshot(uint64_t id, uint64_t flags) const {
@@ -111,14 +116,14 @@ Answer Context::AskSnapshot(uint64_t id, uint64_t flags) const {
              kw_snapshot_request{.req = {.flags = KW_REQ_SERIALIZABLE}, .id = id, .snapshot_flags = flags});
 }
 
-std::string CatchErrors(const std::function<std::string()>& work) {
-  std::string error;
+absl::Status CatchErrors(const std::function<absl::Status()>& work) {
+  absl::Status status;
   kw_error thrown = NoError();
   const int32_t code = Guard(&thrown, [&] {
-    error = work();
+    status = work();
     return int32_t{KW_OK};
   });
-  return code == KW_OK ? error : thrown.text;
+  return code == KW_OK ? status : absl::InternalError(thrown.text);
 }
 
 }  // namespace keyway::backup

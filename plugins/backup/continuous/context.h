@@ -9,6 +9,7 @@
 #include <string_view>
 
 #include "backup/place.h"
+#include "backup/status.h"
 #include "keyway/ask.hpp"
 #include "keyway/kernel.h"
 #include "keyway/keys.h"
@@ -73,12 +74,14 @@ struct Context {
 
   // Returns whether this member should upload now.
   [[nodiscard]] bool IsUploader() const;
+  // Returns whether this member continues and deletes the chains that `member` has begun.
+  [[nodiscard]] bool SharesChainsWith(uint64_t member) const;
   [[nodiscard]] bool is_directory() const { return !ParseS3Url(to); }
   // Returns the path at which this member assembles one kind of file, after deleting what a crash has left there. A full
-  // backup has the empty kind, and is assembled in a destination that is a directory.
-  [[nodiscard]] std::string ClearPartPath(std::string_view kind) const;
-  // Returns an error text unless this member has applied every write that was acknowledged before the call.
-  [[nodiscard]] std::string ConfirmCurrent() const;
+  // backup has the empty kind, and is assembled in a destination that is a directory. A clone has the same IDs, but another branch.
+  [[nodiscard]] std::string ClearPartPath(std::string_view kind, uint64_t branch = 0) const;
+  // Fails unless this member has applied every write that was acknowledged before the call.
+  [[nodiscard]] absl::Status ConfirmCurrent() const;
 
   template <typename Request>
   Answer Ask(uint16_t kind, Request request) const {
@@ -93,7 +96,7 @@ Number Load(const Number& cell) {
   return __atomic_load_n(&cell, __ATOMIC_RELAXED);
 }
 
-// Returns the error text of `work`, or that of an exception.
-std::string CatchErrors(const std::function<std::string()>& work);
+// Returns the status of `work`, or INTERNAL after an exception.
+absl::Status CatchErrors(const std::function<absl::Status()>& work);
 
 }  // namespace keyway::backup

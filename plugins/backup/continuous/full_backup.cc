@@ -19,25 +19,27 @@
 namespace keyway::backup {
 namespace {
 
-// It reads the snapshot twice, because the layout of the file must be known before its first page. Each method returns an
-// error text.
+// It reads the snapshot twice, because the layout of the file must be known before its first page.
 class FullBackupWriter {
  public:
-  FullBackupWriter(const Context& context, int cancel, FullBackup::Result* result)
-      : context_(context), cancel_(cancel), result_(*result) {}
+  FullBackupWriter(const Context& context, const continuous::BranchMark& mark, int cancel,
+                   FullBackup::Result* result)
+      : context_(context), mark_(mark), cancel_(cancel), result_(*result) {}
 
-  std::string Run(const std::string& path) {
+  absl::Status Run(const std::string& path) {
     const int64_t begun_ms = context_.MonoMs();
     const bool is_lasting = context_.is_directory();
     // A stale state with a new date would pass for the newest backup.
-    std::string error = cancel_ < 0 ? "the process has too many open files" : context_.ConfirmCurrent();
-    if (error.empty()) error = Measure();
-    if (error.empty())
-      error = CheckRoom(is_lasting ? context_.to : context_.work_dir, layout_.bytes(), is_lasting, cancel_);
-    if (error.empty()) error = Write(path);
+    absl::Status status = cancel_ < 0 ? absl::ResourceExhaustedError("the process has too many open files")
+                                      : context_.ConfirmCurrent();
+    if (status.ok()) status = Measure();
+    if (status.ok())
+      status = ToStatus(
+          CheckRoom(is_lasting ? context_.to : context_.work_dir, layout_.bytes(), is_lasting, cancel_));
+    if (status.ok()) status = Write(path);
     chunk_.reset();
-    if (error.empty()) error = Upload(path);
-    if (!error.empty()) return error;
+    if (status.ok()) status = Upload(path);
+    if (!status.ok()) return status;
     context_.metrics.last_bytes.Set(result_.name.bytes);
     context_.log.Info("backup_taken", {{"to", context_.to},
                                        {"name", result_.name.ToText()},
@@ -45,7 +47,7 @@ class FullBackupWriter {
                                        {"bytes", result_.name.bytes},
                                        {"encrypted", context_.maybe_keys != nullptr},
                                        {"elapsed_ms", context_.MonoMs() - begun_ms}});
-    return "";
+    return absl::OkStatus();
   }
 
  private:
@@ -54,21 +56,22 @@ class FullBackupWriter {
   [[nodiscard]] const kw_snapshot& snapshot() const { return *(*chunk_)->snapshot; }
 
   // Passes each chunk to `file`, and then calls `visit`, which returns whether to continue.
-  std::string ReadChunks(uint64_t flags, EtcdFile* file, const std::function<bool()>& visit) {
+  absl::Status ReadChunks(uint64_t flags, EtcdFile* file, const std::function<bool()>& visit) {
     file->SetNonce(std::string(nonce_.begin(), nonce_.end()));
     for (pollfd cancelled = {cancel_, POLLIN, 0}; ::poll(&cancelled, 1, 0) <= 0; flags = 0) {
       chunk_ = context_.AskSnapshot(chunk_ ? snapshot().id : 0, flags);
-      if (!chunk_->ok()) return std::string("cannot take a snapshot: ") + chunk_->text();
+      if (!chunk_->ok())
+        return absl::UnavailableError(std::string("cannot take a snapshot: ") + chunk_->text());
       file->Add(*chunk_->operator->());
-      if (!visit() || snapshot().is_last != 0) return "";
+      if (!visit() || snapshot().is_last != 0) return absl::OkStatus();
     }
-    return "the member is shutting down";
+    return absl::CancelledError("the member is shutting down");
   }
 
-  std::string Measure() {
+  absl::Status Measure() {
     EtcdFile file;
     std::optional<Fingerprinter> fingerprinter;
-    std::string error = ReadChunks(0, &file, [&] {
+    absl::Status status = ReadChunks(0, &file, [&] {
       if (!fingerprinter) {
         fingerprinter.emplace(snapshot().compact_revision);
         history_ = DecodeHistory(View(snapshot().history));
@@ -80,14 +83,14 @@ class FullBackupWriter {
       fingerprinter->Add(snapshot(), 0, snapshot().revision);
       return true;
     });
-    if (!error.empty()) return error;
+    if (!status.ok()) return status;
     proof_.end = fingerprinter->GetFingerprint(snapshot().revision);
     file.SetProof(proof_);
     layout_ = file.Finish(snapshot(), kEtcdVersion);
-    return "";
+    return absl::OkStatus();
   }
 
-  std::string Write(const std::string& path) {
+  absl::Status Write(const std::string& path) {
     PartFile output(path, cancel_);
     BackupDigest digest;
     std::optional<BackupEncryptor> encryptor;
@@ -99,14 +102,14 @@ class FullBackupWriter {
     EtcdFile file(layout_);
     file.SetProof(proof_);
     bool has_changed = false;
-    const std::string error = ReadChunks(KW_SNAPSHOT_FROM_START, &file, [&] {
+    const absl::Status status = ReadChunks(KW_SNAPSHOT_FROM_START, &file, [&] {
       has_changed = snapshot().is_last != 0 && file.Finish(snapshot(), kEtcdVersion) != layout_;
       const std::string pages = std::exchange(file.output(), {});
       digest.Add(pages);
       return encryptor ? append(encryptor->Add(pages)) : append(pages);
     });
-    if (!error.empty()) return error;
-    if (has_changed) return "the snapshot changed between the two passes that read it";
+    if (!status.ok()) return status;
+    if (has_changed) return absl::InternalError("the snapshot changed between the two passes that read it");
     std::string end = digest.End();
     if (encryptor) {
       end = encryptor->Add(end);
@@ -114,25 +117,37 @@ class FullBackupWriter {
     }
     append(end);
     result_.name.chain = continuous::ChainIdOf(std::string_view(end).substr(end.size() - kBackupDigestBytes));
-    return output.Finish();
+    return ToStatus(output.Finish());
   }
 
-  std::string Upload(const std::string& path) {
+  absl::Status Upload(const std::string& path) {
     const std::unique_ptr<BackupPlace> place = context_.open_destination(cancel_);
     const std::string name = result_.name.ToText();
     result_.history = GetFinalId(history_);
-    std::string error = UploadLabel(context_, place.get(), result_.name, history_);
-    if (!error.empty()) return error;
-    error = place->Take(path, name).error;
+    const bool is_marked = mark_.branch != 0 && mark_.history == result_.history;
+    mark_.chain = result_.name.chain;
+    mark_.time_ms = result_.name.time_ms;
+    absl::Status status = is_marked ? UploadMark(context_, place.get(), mark_) : absl::OkStatus();
+    if (status.ok()) status = UploadLabel(context_, place.get(), result_.name, history_);
+    if (!status.ok()) return status;
+    status = ToStatus(place->Take(path, name));
+    // The chain takes the place of the branch's announcement. If this deletion fails, the retention repeats it.
+    if (std::vector<BackupPlace::File> files;
+        status.ok() && is_marked &&
+        place->List({.prefix = continuous::MakeChainPrefix(result_.name.cluster, mark_.branch)}, &files)
+            .ok()) {
+      for (const BackupPlace::File& file : files) (void)place->Remove(file.name);
+    }
     // An upload can arrive although it has failed.
     if (std::string head;
-        !error.empty() && place->ReadBegin(name, 1, &head).code == PlaceStatus::Code::kMissing) {
+        !status.ok() && place->ReadBegin(name, 1, &head).code == PlaceStatus::Code::kMissing) {
       (void)place->Remove(MakeLabel(result_.name, history_, context_.options()).ToText());
     }
-    return error;
+    return status;
   }
 
   const Context& context_;
+  continuous::BranchMark mark_;
   const int cancel_;
   FullBackup::Result& result_;
   // Two histories can pass through the same state. Their chains must still get different IDs.
@@ -145,19 +160,20 @@ class FullBackupWriter {
 
 }  // namespace
 
-FullBackup::FullBackup(const Context* context)
+FullBackup::FullBackup(const Context* context, const continuous::BranchMark& mark)
     : begun_ms(context->MonoMs()),
       revision(Load(context->node->revision)),
       cancel_(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)),
-      result_(std::async(context->full_backup_launch, [this, context] {
+      result_(std::async(context->full_backup_launch, [this, context, mark] {
         if (context->full_backup_launch == std::launch::async) {
           pthread_setname_np(pthread_self(), "kw-backup-full");
           (void)::setpriority(PRIO_PROCESS, 0, 10);  // This affects only the thread.
         }
         Result result;
-        const std::string path = context->ClearPartPath("");
-        result.error = CatchErrors([&] { return FullBackupWriter(*context, cancel_, &result).Run(path); });
-        if (!result.error.empty()) RemoveFile(path, cancel_);
+        const std::string path = context->ClearPartPath("", mark.branch);
+        result.status =
+            CatchErrors([&] { return FullBackupWriter(*context, mark, cancel_, &result).Run(path); });
+        if (!result.status.ok()) RemoveFile(path, cancel_);
         return result;
       })) {}
 

@@ -15,13 +15,13 @@ namespace keyway::backup {
 class FullBackup {
  public:
   struct Result {
-    std::string error;
+    absl::Status status;
     continuous::BaseName name;
     uint64_t history = 0;
   };
 
-  // The context must outlive this object.
-  explicit FullBackup(const Context* context);
+  // The context must outlive this object. The chain joins the branch of `mark`, unless the history has changed.
+  FullBackup(const Context* context, const continuous::BranchMark& mark);
   // Cancels a backup that is still running.
   ~FullBackup();
   FullBackup(const FullBackup&) = delete;

@@ -40,6 +40,20 @@ void HoldKeeper::Require(int64_t revision) {
   Renew();
 }
 
+absl::Status HoldKeeper::CheckReached(int64_t revision, uint64_t raft_index) {
+  if (revision <= Load(context_->node->revision) && raft_index <= applied_index_) return absl::OkStatus();
+  if (absl::Status status = context_->ConfirmCurrent(); !status.ok()) return status;
+  const std::lock_guard lock(mutex_);
+  const Answer answer = Renew();
+  if (!answer.ok())
+    return absl::UnavailableError(std::string("cannot read the store's revision: ") + answer.text());
+  if (revision <= answer->snapshot->revision && raft_index <= answer->snapshot->raft_index)
+    return absl::OkStatus();
+  return absl::AbortedError("the destination has changes up to revision " + std::to_string(revision) +
+                            " that the cluster, at revision " + std::to_string(answer->snapshot->revision) +
+                            ", has not made");
+}
+
 Answer HoldKeeper::Renew() {
   const bool is_released = delay_ && delay_->is_released;
   return context_->AskSnapshot(is_released ? 0 : static_cast<uint64_t>(required_.load()), KW_SNAPSHOT_HOLD);

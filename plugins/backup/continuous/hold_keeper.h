@@ -34,6 +34,10 @@ class HoldKeeper {
   // A schedule holds nothing.
   void Require(int64_t revision);
 
+  // Returns ABORTED if the cluster has not reached the position of a file that was listed before the call. Another copy of
+  // the cluster has then written that file.
+  absl::Status CheckReached(int64_t revision, uint64_t raft_index);
+
   // Returns this member's history at the last tick.
   History GetHistory();
   [[nodiscard]] int64_t required() const { return required_; }

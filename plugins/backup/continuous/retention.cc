@@ -59,7 +59,7 @@ void Retention::NoteUnusable(uint64_t chain) {
   unusable_.push_back(chain);
 }
 
-std::string Retention::UpdateChains(const continuous::Chain* maybe_current, ClockReading now) {
+absl::Status Retention::UpdateChains(const continuous::Chain* maybe_current, ClockReading now) {
   constexpr int64_t kScanPeriodMs = 86'400'000;
   const Options options = context_.options();
   const auto is_current = [&](const RetainedChain& chain) { return chain.label.chain == maybe_current->id; };
@@ -72,15 +72,17 @@ std::string Retention::UpdateChains(const continuous::Chain* maybe_current, Cloc
     next_scan_ms_ = 0;
   }
   if (now.mono_ms >= next_scan_ms_) {
-    std::vector<ChainHead> heads;
-    if (const PlaceStatus status = ListChainHeads(context_, place_, hold_->GetHistory().record, &heads);
+    HeadListing listing;
+    if (const PlaceStatus status =
+            ListChainHeads(context_, place_, Load(context_.node->cluster_id), &listing);
         !status.ok()) {
-      return status.error;
+      return ToStatus(status);
     }
+    KeepOwnHeads(context_, hold_->GetHistory().record, branch_, &listing.heads);
     std::map<std::pair<uint64_t, int64_t>, RetainedChain> known;
     for (RetainedChain& chain : std::exchange(chains_, {}))
       known[{chain.label.chain, chain.label.time_ms}] = chain;
-    for (ChainHead& head : heads) chains_.push_back({std::move(head)});
+    for (ChainHead& head : listing.heads) chains_.push_back({std::move(head)});
     EstimateBeginnings(chains_, options.ComputeFullEveryMs(), now);
     for (RetainedChain& chain : chains_) {
       const auto before = known.find({chain.label.chain, chain.label.time_ms});
@@ -99,13 +101,15 @@ std::string Retention::UpdateChains(const continuous::Chain* maybe_current, Cloc
   }
   for (RetainedChain& chain : chains_)
     chain.has_base &= std::ranges::count(unusable_, chain.label.chain) == 0;
-  return "";
+  return absl::OkStatus();
 }
 
-std::string Retention::DeleteExpired(const continuous::Chain* maybe_current, bool is_read_back) {
+absl::Status Retention::DeleteExpired(uint64_t branch, const continuous::Chain* maybe_current,
+                                      bool is_read_back) {
   constexpr int64_t kPauseMsMax = 3'600'000;
+  if (std::exchange(branch_, branch) != branch) Invalidate();
   const ClockReading now = {context_.MonoMs(), context_.AskClusterTimeMs()};
-  std::string error = UpdateChains(maybe_current, now);
+  absl::Status status = UpdateChains(maybe_current, now);
   const auto current = std::ranges::find_if(chains_, [&](const RetainedChain& chain) {
     return maybe_current != nullptr && chain.label.chain == maybe_current->id;
   });
@@ -116,33 +120,33 @@ std::string Retention::DeleteExpired(const continuous::Chain* maybe_current, boo
   std::ranges::stable_sort(queue, {}, [this](size_t at) { return chains_[at].retry_ms; });
   for (const size_t at : queue) {
     RetainedChain& chain = chains_[at];
-    if (!error.empty() || now.mono_ms < std::max(paused_until_ms_, chain.retry_ms)) break;
+    if (!status.ok() || now.mono_ms < std::max(paused_until_ms_, chain.retry_ms)) break;
     if (chain.label.cluster == 0 || std::cmp_equal(at, current - chains_.begin())) continue;
     const Options options = context_.options();  // The retention may have been raised meanwhile.
     RetainedChain* const replacement = FindReplacement(chains_, at, options, now);
     chain.is_undeletable &= replacement != nullptr;
     if (replacement == nullptr) continue;
     chain.retry_ms = now.mono_ms + std::min(options.ComputeFullEveryMs(), kPauseMsMax);
-    error = Expire(&chain, replacement);
-    if (!error.empty() && chain.is_undeletable) paused_until_ms_ = chain.retry_ms;
+    status = Expire(&chain, replacement);
+    if (!status.ok() && chain.is_undeletable) paused_until_ms_ = chain.retry_ms;
   }
   if (current != chains_.end()) current->has_base = true;
   std::erase_if(chains_, [](const RetainedChain& chain) { return chain.label.cluster == 0; });
   context_.metrics.undeletable_chains.Set(
       static_cast<uint64_t>(std::ranges::count(chains_, true, &RetainedChain::is_undeletable)));
-  return error;
+  return status;
 }
 
-std::string Retention::Inspect(RetainedChain* head, continuous::Chain* out,
-                               std::vector<std::string>* maybe_labels) {
+absl::Status Retention::Inspect(RetainedChain* head, continuous::Chain* out,
+                                std::vector<std::string>* maybe_labels) {
   continuous::ChainLabel& label = head->label;
   if (!head->old_files.empty()) {
     *out = {.base = continuous::BaseName{.revision = label.revision}, .newest_time_ms = label.time_ms};
-    return "";
+    return absl::OkStatus();
   }
   std::vector<std::string> labels;
   if (const PlaceStatus status = ListChain(place_, label.cluster, label.chain, out, &labels); !status.ok())
-    return status.error;
+    return ToStatus(status);
   const HoldKeeper::History own = hold_->GetHistory();
   const uint64_t history = out->label ? out->label->history : label.history;
   // An ancestor may still be running, and its writes after the fork exist nowhere else.
@@ -151,31 +155,31 @@ std::string Retention::Inspect(RetainedChain* head, continuous::Chain* out,
   if (history == 0 && !out->segments.empty()) {
     ChainTip tip;
     const continuous::ReadResult read = ReadChainTip(context_, place_, out->segments.back(), &tip);
-    if (read.place_code == PlaceStatus::Code::kTemporary) return read.error;
+    if (read.place_code == PlaceStatus::Code::kTemporary) return ToStatus(read);
     is_own =
         read.ok() && tip.point.lineage == own.lineage &&
         std::ranges::find_first_of(tip.point.incarnations, own.incarnations) != tip.point.incarnations.end();
   }
   if (!is_own) label.cluster = 0;
   if (maybe_labels != nullptr) *maybe_labels = std::move(labels);
-  return "";
+  return absl::OkStatus();
 }
 
-std::string Retention::Expire(RetainedChain* old, RetainedChain* replacement) {
+absl::Status Retention::Expire(RetainedChain* old, RetainedChain* replacement) {
   continuous::Chain chain, next;
   std::vector<std::string> names;
-  std::string error = Inspect(replacement, &next, nullptr);
-  if (error.empty()) error = Inspect(old, &chain, &names);
-  if (!error.empty() || old->label.cluster == 0) return error;
+  absl::Status status = Inspect(replacement, &next, nullptr);
+  if (status.ok()) status = Inspect(old, &chain, &names);
+  if (!status.ok() || old->label.cluster == 0) return status;
   if (replacement->label.cluster == 0 || !next.base || !next.fault.empty()) {
     replacement->has_base = false;
     old->retry_ms = 0;
-    return "";
+    return absl::OkStatus();
   }
   // The old chain goes on if the uploader could not continue the later one.
   if (chain.base && std::pair(next.end_revision(), next.newest_time_ms) <
                         std::pair(chain.end_revision(), chain.newest_time_ms)) {
-    return "";
+    return absl::OkStatus();
   }
   // Each deletion leaves a valid, shorter chain. A file with the wrong size may not be Keyway's, and stays.
   const size_t label_count = names.size();
@@ -184,16 +188,16 @@ std::string Retention::Expire(RetainedChain* old, RetainedChain* replacement) {
   for (const continuous::SegmentName& name : chain.segments) names.push_back(name.ToText());
   for (const continuous::SegmentName& name : chain.unused) names.push_back(name.ToText());
   for (auto name = names.rbegin(); name != names.rend(); ++name) {
-    const PlaceStatus status = remove_(*name);
-    old->is_undeletable = !status.ok() && status.code != PlaceStatus::Code::kTemporary;
-    if (!status.ok()) return status.error;
+    const PlaceStatus removed = remove_(*name);
+    old->is_undeletable = !removed.ok() && removed.code != PlaceStatus::Code::kTemporary;
+    if (!removed.ok()) return ToStatus(removed);
   }
   old->label.cluster = 0;
   if (names.size() > label_count) {
     context_.log.Info("backup_chain_expired",
                       {{"to", context_.to}, {"name", names[label_count]}, {"files", names.size()}});
   }
-  return "";
+  return absl::OkStatus();
 }
 
 }  // namespace keyway::backup

@@ -34,7 +34,7 @@ void EstimateBeginnings(std::span<RetainedChain> chains, int64_t period_ms, Cloc
 RetainedChain* FindReplacement(std::span<RetainedChain> chains, size_t at, const Options& options,
                                ClockReading now);
 
-// Deletes expired chains of this history and its ancestors. It belongs to one thread.
+// Deletes expired chains of this branch and its ancestors. It belongs to one thread.
 class Retention {
  public:
   using Remover = std::function<PlaceStatus(const std::string&)>;
@@ -47,15 +47,14 @@ class Retention {
   void Invalidate();
   // The chain replaces no other.
   void NoteUnusable(uint64_t chain);
-  // `maybe_current` is the uploader's chain, which replaces no other until it has been read back. Returns an error text.
-  std::string DeleteExpired(const continuous::Chain* maybe_current, bool is_read_back);
+  // `maybe_current` is the uploader's chain, which replaces no other until it has been read back.
+  absl::Status DeleteExpired(uint64_t branch, const continuous::Chain* maybe_current, bool is_read_back);
 
  private:
-  // Each returns an error text.
-  std::string UpdateChains(const continuous::Chain* maybe_current, ClockReading now);
-  std::string Expire(RetainedChain* old, RetainedChain* replacement);
+  absl::Status UpdateChains(const continuous::Chain* maybe_current, ClockReading now);
+  absl::Status Expire(RetainedChain* old, RetainedChain* replacement);
   // Lists a chain, and forgets it unless all of it belongs to this history.
-  std::string Inspect(RetainedChain* head, continuous::Chain* out, std::vector<std::string>* maybe_labels);
+  absl::Status Inspect(RetainedChain* head, continuous::Chain* out, std::vector<std::string>* maybe_labels);
 
   const Context& context_;
   HoldKeeper* const hold_;
@@ -65,6 +64,7 @@ class Retention {
       chains_;  // In the order of ListChainHeads(). A forgotten chain has the cluster 0.
   int64_t next_scan_ms_ = 0, paused_until_ms_ = 0;
   bool was_on_all_ = false;
+  uint64_t branch_ = 0;
   std::vector<uint64_t> unusable_;
 };
 

@@ -12,7 +12,6 @@
 
 #include "backup/continuous/segment_writer.h"
 #include "destination.h"
-#include "keyway/crc32c.h"
 
 namespace keyway::backup {
 namespace {
@@ -25,8 +24,14 @@ constexpr int64_t kUncertainMs = 1'000;
 // Each method that returns a bool returns false once the outcome is decided.
 class StepReader {
  public:
-  StepReader(const Context& context, const ChainTip& tip, const std::string& path, bool is_last)
-      : context_(context), tip_(tip), path_(path), is_last_(is_last), last_revision_(tip.step.revision) {}
+  StepReader(const Context& context, const ChainTip& tip, const std::string& path, bool is_last,
+             uint64_t index_min)
+      : context_(context),
+        tip_(tip),
+        path_(path),
+        is_last_(is_last),
+        index_min_(index_min),
+        last_revision_(tip.step.revision) {}
 
   StepOutcome Run() {
     if (ReadChunks() && (writer_ || BeginStep())) EndStep();
@@ -41,21 +46,18 @@ class StepReader {
     outcome_.reason = std::move(reason);
     return false;
   }
-  bool RejectHistory(const std::string& evidence) {
-    return Decide(Kind::kOtherHistory, evidence + ", as after a restore, a recovery or a failover");
-  }
 
   bool ReadChunks() {
-    const std::string doubt =
-        is_last_ && tip_.maybe_state ? "the member is stopping" : context_.ConfirmCurrent();
+    const absl::Status current =
+        is_last_ && tip_.maybe_state ? absl::CancelledError() : context_.ConfirmCurrent();
     // A lagging member must not take the chain for another history's.
-    if (!doubt.empty() && !tip_.maybe_state) return Decide(Kind::kFailed, doubt);
+    if (!current.ok() && !tip_.maybe_state) return Decide(Kind::kFailed, std::string(current.message()));
     const int64_t from =
         std::max<int64_t>(tip_.step.revision + 1 - (tip_.maybe_state ? 0 : kComparedRevisions), 1);
     // A schedule's step is large and not urgent, so it is read within the background budget.
     const uint64_t urgency = context_.options().is_continuous ? uint64_t{KW_SNAPSHOT_CHANGES_ONLY} : 0;
     Answer chunk = context_.AskSnapshot(static_cast<uint64_t>(from), KW_SNAPSHOT_SINCE | urgency);
-    is_confirmed_ = doubt.empty();
+    is_confirmed_ = current.ok();
     read_wall_ms_ = context_.WallMs();
     read_mono_ms_ = context_.MonoMs();
     if (chunk.ok() && !CheckHistory(*chunk->snapshot)) return false;
@@ -88,10 +90,10 @@ class StepReader {
         std::ranges::find_first_of(point_.incarnations, tip_.point.incarnations) != point_.incarnations.end();
     if (tip_.step.number != 0 &&
         (point_.lineage != tip_.point.lineage || (!has_common_member && !tip_.maybe_state))) {
-      return RejectHistory("another cluster with the same ID wrote the chain");
+      return Decide(Kind::kOtherHistory, "another cluster with the same ID wrote the chain");
     }
     if (head.revision < tip_.step.revision || head.raft_index < tip_.step.raft_index) {
-      return RejectHistory("the chain is ahead of the cluster");
+      return Decide(Kind::kForked, "the chain is ahead of the cluster");
     }
     if (complete_revision_ <= tip_.step.revision) return true;
     return Decide(Kind::kGap, "a compaction removed records up to revision " +
@@ -102,8 +104,7 @@ class StepReader {
     const bool is_new = record.revision > step_.after_revision;
     if (record.revision >= complete_revision_ &&
         (!is_new || record.revision > step_.revision - kComparedRevisions)) {
-      uint32_t& hash = point_.revision_hashes[record.revision];
-      hash = kw_crc32c(hash + record.is_delete, record.record.ptr, record.record.len);
+      point_.HashRecord(record);
     }
     if (!is_new) return true;
     if (!writer_ && !BeginStep()) return false;
@@ -133,7 +134,8 @@ class StepReader {
     for (const auto& [revision, hash] : tip_.point.revision_hashes) {
       const auto [own, is_missing] = point_.revision_hashes.emplace(revision, hash);
       if (!tip_.maybe_state && revision >= complete_revision_ && (is_missing || own->second != hash)) {
-        return RejectHistory("the cluster and the chain differ at revision " + std::to_string(revision));
+        return Decide(Kind::kForked,
+                      "the cluster and the chain differ at revision " + std::to_string(revision));
       }
     }
     std::erase_if(point_.revision_hashes,
@@ -146,7 +148,7 @@ class StepReader {
     if (!CompareRevisions()) return false;
     point_.state_digest = state_.ComputeDigest();
     const bool has_same_state = point_.state_digest == tip_.point.state_digest;
-    if (has_same_state && step_.revision == tip_.step.revision &&
+    if (has_same_state && tip_.step.raft_index >= index_min_ && step_.revision == tip_.step.revision &&
         step_.compact_revision == tip_.step.compact_revision &&
         step_.cluster_version == tip_.step.cluster_version) {
       outcome_.tip = {tip_.step, tip_.point, std::make_shared<StateTable>(std::move(state_))};
@@ -237,6 +239,7 @@ class StepReader {
   const ChainTip& tip_;
   const std::string& path_;
   const bool is_last_;
+  const uint64_t index_min_;
   continuous::Step step_;
   continuous::ResumePoint point_;
   StateTable state_;
@@ -251,9 +254,9 @@ class StepReader {
 
 }  // namespace
 
-StepOutcome WriteNextStep(const Context& context, const ChainTip& tip, const std::string& path,
-                          bool is_last) {
-  return StepReader(context, tip, path, is_last).Run();
+StepOutcome WriteNextStep(const Context& context, const ChainTip& tip, const std::string& path, bool is_last,
+                          uint64_t index_min) {
+  return StepReader(context, tip, path, is_last, index_min).Run();
 }
 
 }  // namespace keyway::backup

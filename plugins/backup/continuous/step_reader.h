@@ -25,12 +25,13 @@ struct StepOutcome {
     kWritten,       // The file holds the step that leads to `tip`.
     kUnchanged,     // No file was written, because the cluster still has the state of `tip`.
     kGap,           // The store has lost records that the chain needs.
-    kOtherHistory,  // The store does not continue the chain.
+    kOtherHistory,  // Another cluster wrote the chain.
+    kForked,        // Another copy of this cluster wrote the chain.
     kFailed,        // Another attempt may succeed.
   };
 
   Kind kind = Kind::kFailed;
-  std::string reason;  // For the last three kinds.
+  std::string reason;  // For the last four kinds.
   ChainTip tip;
   HistoryRecord history;
   uint64_t raft_index = 0;       // `tip` has every change up to this index.
@@ -38,7 +39,8 @@ struct StepOutcome {
 };
 
 // Reads the changes since `tip` from the kernel, and writes them to a new segment at `path`. The last step before a stop
-// does not wait for a quorum, because the other members may have stopped already.
-StepOutcome WriteNextStep(const Context& context, const ChainTip& tip, const std::string& path, bool is_last);
+// does not wait for a quorum, because the other members may have stopped already. If `tip` is below the log index `index_min`, a step is written even if nothing has changed.
+StepOutcome WriteNextStep(const Context& context, const ChainTip& tip, const std::string& path, bool is_last,
+                          uint64_t index_min);
 
 }  // namespace keyway::backup

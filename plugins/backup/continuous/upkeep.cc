@@ -42,7 +42,8 @@ Upkeep::Upkeep(const Context* context, HoldKeeper* hold, LagMeter* lag)
       hold_(hold),
       lag_(lag),
       place_(context->open_destination(context->stop)),
-      retention_(context, hold, place_.get(), std::bind_front(&Upkeep::Remove, this)) {}
+      retention_(context, hold, place_.get(), std::bind_front(&Upkeep::Remove, this)),
+      fork_watch_(context, hold, place_.get()) {}
 
 void Upkeep::SetTip(const std::optional<Tip>& tip) {
   const std::lock_guard lock(mutex_);
@@ -58,6 +59,16 @@ void Upkeep::Restart() {
 void Upkeep::SetLeader(const Leader& leader) {
   const std::lock_guard lock(mutex_);
   input_.leader = leader;
+}
+
+void Upkeep::SetBranch(uint64_t branch) {
+  const std::lock_guard lock(mutex_);
+  input_.branch = branch;
+}
+
+uint64_t Upkeep::GetListedIndex(uint64_t chain) {
+  const std::lock_guard lock(mutex_);
+  return listed_end_.chain == chain ? listed_end_.raft_index : 0;
 }
 
 void Upkeep::RequestCheck() {
@@ -88,11 +99,11 @@ void Upkeep::Tick() {
   const Input input = input_;
   input_.is_restarted = false;
   lock.unlock();
-  const std::string error = CatchErrors([&] { return Work(input); });
-  if (error.empty() || (!input.leader && !context_.IsUploader()) || !context_.Wait(0)) return;
+  const absl::Status status = CatchErrors([&] { return Work(input); });
+  if (status.ok() || (!input.leader && !context_.IsUploader()) || !context_.Wait(0)) return;
   if (warned_ms_ != 0 && context_.MonoMs() < warned_ms_ + kWarnPeriodMs) return;
   warned_ms_ = context_.MonoMs();
-  context_.log.Warn("backup_upkeep_failed", {{"to", context_.to}, {"reason", error}});
+  context_.log.Warn("backup_upkeep_failed", {{"to", context_.to}, {"reason", std::string(status.message())}});
 }
 
 int64_t Upkeep::ComputeRoundPeriodMs(bool is_busy) const {
@@ -105,105 +116,115 @@ int64_t Upkeep::ComputeRoundPeriodMs(bool is_busy) const {
   // A listing takes a request for each 1,000 files, and a chain that cannot be merged has many.
   const int64_t pages = 1 + (std::ssize(chain_.segments) + std::ssize(chain_.unused)) / 1000;
   return pages * (is_busy ? std::min<int64_t>(5 * options.upload_every_ms, 10'000)
-                          : std::min<int64_t>(options.ComputeRetentionMs(0) / 2, 30'000));
+                          : std::min<int64_t>(options.ComputeRetentionMs(0) / 2,
+                                              context_.is_directory() ? 2'000 : 30'000));
 }
 
-std::string Upkeep::Work(const Input& input) {
+absl::Status Upkeep::Work(const Input& input) {
   if (input.is_restarted) {
     retention_.Invalidate();
     read_back_.reset();
     context_.metrics.destination_differs.Set(0);
-    context_.metrics.other_histories.Set(0);
+    fork_watch_.Restart();
     context_.metrics.listing_failed.Set(0);
     compared_term_ = 0;
-    next_history_check_ms_ = 0;
   }
   if (input.leader) return CompareWithLeader(*input.leader);
   if (!input.tip || input.tip->chain != chain_.id) read_back_.reset();
-  std::string error;
+  absl::Status status;
   if ((input.tip || input.is_requested) &&
       context_.MonoMs() >= round_ms_ + ComputeRoundPeriodMs(input.is_requested || !replaced_.empty())) {
     std::unique_lock lock(mutex_);
-    const std::optional<Tip> tip = input_.tip;
+    const Input latest = input_;
     input_.is_requested = false;
     lock.unlock();
-    error = CatchErrors([&] { return RunRound(tip); });
+    status = CatchErrors([&] { return RunRound(latest); });
     round_ms_ = context_.MonoMs();
   }
-  if (!read_back_) return error;
+  if (!read_back_) return status;
   const bool was_settled = read_back_->is_settled();
-  const std::string read_error = Judge(read_back_->Advance(chain_));
+  const absl::Status read_status = Judge(read_back_->Advance(chain_));
   if (!was_settled && read_back_ && read_back_->is_settled()) RequestCheck();
-  return error.empty() ? read_error : error;
+  return status.ok() ? read_status : status;
 }
 
-std::string Upkeep::RunRound(const std::optional<Tip>& tip) {
-  std::string error = tip ? CheckChain(*tip) : "";
-  context_.metrics.listing_failed.Set(error.empty() ? 0 : 1);
-  if (tip && error.empty()) CheckHistories();
-  if (!error.empty() || (tip && !read_back_)) return error;
-  const Options options = context_.options();
-  if (tip && tip->segment && options.is_continuous && context_.MonoMs() >= next_tidy_ms_)
-    error = Tidy(*tip->segment);
-  if (tip && !read_back_) return error;
-  // A merge or a full backup that has failed may need the space of the expired chains.
-  const std::string deletion_error =
-      retention_.DeleteExpired(tip ? &chain_ : nullptr, tip && read_back_->is_settled());
-  if (options.is_continuous || deletion_error.empty()) return error.empty() ? deletion_error : error;
-  if (context_.Wait(0))
-    context_.log.Warn("old_backups_not_deleted", {{"to", context_.to}, {"reason", deletion_error}});
-  return "";
-}
-
-// After a failed listing, the last result stays, and the next round tries again.
-void Upkeep::CheckHistories() {
-  if (context_.MonoMs() < next_history_check_ms_) return;
-  size_t count = 0;
-  int64_t page_count = 0;
-  if (!CountOtherHistories(context_, place_.get(), hold_->GetHistory().record, &count, &page_count).ok())
-    return;
-  context_.metrics.other_histories.Set(count);
-  next_history_check_ms_ = context_.MonoMs() + (page_count * (context_.is_directory() ? 5'000 : 600'000));
-}
-
-std::string Upkeep::CheckChain(const Tip& tip) {
+absl::Status Upkeep::RunRound(const Input& input) {
+  const std::optional<Tip>& tip = input.tip;
   continuous::Chain listed;
-  if (const PlaceStatus status = ListChain(place_.get(), Load(context_.node->cluster_id), tip.chain, &listed);
-      !status.ok()) {
-    return status.error;
+  absl::Status status;
+  if (tip) status = ToStatus(ListChain(place_.get(), Load(context_.node->cluster_id), tip->chain, &listed));
+  context_.metrics.listing_failed.Set(status.ok() ? 0 : 1);
+  if (!status.ok() || !input.branch) return status;
+  if (tip) {
+    if (std::exchange(chain_, std::move(listed)).id != tip->chain) read_back_.reset();
+    status = WatchForks();
+    if (absl::IsAborted(status)) return absl::OkStatus();
+    CheckChain(*tip);
   }
-  if (std::exchange(chain_, std::move(listed)).id != tip.chain) read_back_.reset();
+  const Options options = context_.options();
+  if (status.ok() && read_back_ && tip && tip->segment && options.is_continuous &&
+      context_.MonoMs() >= next_tidy_ms_)
+    status = Tidy(*tip->segment);
+  if (tip && !read_back_) return status;
+  // A merge or a full backup that has failed may need the space of the expired chains.
+  const absl::Status deletion_status =
+      retention_.DeleteExpired(*input.branch, tip ? &chain_ : nullptr, tip && read_back_->is_settled());
+  if (options.is_continuous || deletion_status.ok()) return status.ok() ? deletion_status : status;
+  if (context_.Wait(0))
+    context_.log.Warn("old_backups_not_deleted",
+                      {{"to", context_.to}, {"reason", std::string(deletion_status.message())}});
+  return absl::OkStatus();
+}
+
+absl::Status Upkeep::WatchForks() {
+  if (!chain_.base) return absl::OkStatus();
+  absl::Status status = fork_watch_.CheckChain(chain_);
+  if (!absl::IsAborted(status)) {
+    if (absl::Status others = fork_watch_.CheckDestination(chain_); !others.ok()) status = std::move(others);
+  }
+  const std::lock_guard lock(mutex_);
+  if (status.ok() && !chain_.segments.empty()) listed_end_ = chain_.segments.back();
+  if (absl::IsAborted(status)) {
+    read_back_.reset();
+    loss_ = Loss{
+        .chain = chain_.id, .reason = std::string(status.message()), .is_permanent = true, .is_fork = true};
+  }
+  return status;
+}
+
+void Upkeep::CheckChain(const Tip& tip) {
   const std::vector<SegmentName>& path = chain_.segments;
+  if (const absl::Status status = CheckPath(path); !status.ok())
+    return ReportLoss(std::string(status.message()), true);
   if (chain_.base &&
       (!tip.segment || std::ranges::find(path, tip.segment->to_id, &SegmentName::to_id) != path.end())) {
     if (!read_back_) read_back_.emplace(&context_, place_.get());
-    return "";
+    return;
   }
   read_back_.reset();
-  // A late upload of the previous leader can be ahead until the next step.
+  // The fork watch judges an upload that has overtaken the tip.
   const bool is_overtaken = tip.segment && !path.empty() &&
                             path.back().raft_index >= tip.segment->raft_index &&
                             std::ranges::find(chain_.unused, *tip.segment) != chain_.unused.end();
   if (!is_overtaken)
     ReportLoss(chain_.fault.empty() ? tip.segment->ToText() + " is missing" : chain_.fault, false);
-  return "";
 }
 
-std::string Upkeep::Tidy(const SegmentName& tip) {
-  std::string error = DeleteReplaced(tip);
+absl::Status Upkeep::Tidy(const SegmentName& tip) {
+  absl::Status status = DeleteReplaced(tip);
   // Merging without the right to delete would only add files.
-  if (!error.empty()) return error;
+  if (!status.ok()) return status;
   // The tip stays as it is, because the uploader looks for it.
   const auto end = std::ranges::find(chain_.segments, tip.to_id, &SegmentName::to_id);
   for (const auto group : PlanMerges(std::span<const SegmentName>(chain_.segments.begin(), end))) {
-    if (error = Merge(group); !error.empty()) break;
+    if (status = Merge(group); !status.ok()) break;
     RequestCheck();
     if (next_tidy_ms_ != 0) break;  // One merge is enough to learn whether deletions are still refused.
   }
-  return error;
+  return status;
 }
 
-std::string Upkeep::DeleteReplaced(const SegmentName& tip) {
+absl::Status Upkeep::DeleteReplaced(const SegmentName& tip) {
   constexpr int64_t kRefusedPauseMs = 600'000;
   const std::set<std::string> before = std::exchange(replaced_, {});
   std::vector<SegmentName> due;
@@ -218,40 +239,43 @@ std::string Upkeep::DeleteReplaced(const SegmentName& tip) {
     };
     if (std::ranges::none_of(due, overlaps)) continue;
     continuous::StepVisitor ignored;
-    if (std::string error = Read(kept, &ignored); !error.empty()) return error;
+    if (absl::Status status = Read(kept, &ignored); !status.ok()) return status;
   }
   for (const SegmentName& name : due) {
     const PlaceStatus status = Remove(name.ToText());
     const bool is_refused =
         status.code == PlaceStatus::Code::kLocked || status.code == PlaceStatus::Code::kDenied;
     next_tidy_ms_ = is_refused ? context_.MonoMs() + kRefusedPauseMs : 0;
-    if (!status.ok()) return status.error;
+    if (!status.ok()) return ToStatus(status);
     replaced_.erase(name.ToText());
   }
-  return "";
+  return absl::OkStatus();
 }
 
-std::string Upkeep::Merge(std::span<const SegmentName> group) {
+absl::Status Upkeep::Merge(std::span<const SegmentName> group) {
   uint64_t bytes = 0;
   for (const SegmentName& name : group) bytes += name.bytes;
-  std::string error = CheckRoom(context_.work_dir, bytes, /*is_lasting=*/false, context_.stop);
-  if (!error.empty()) return error;
+  absl::Status status = ToStatus(CheckRoom(context_.work_dir, bytes, /*is_lasting=*/false, context_.stop));
+  if (!status.ok()) return status;
   const std::string path = context_.ClearPartPath(".merge");
   continuous::SegmentWriter writer(path, context_.maybe_keys);
-  for (size_t i = 0; i < group.size() && error.empty(); ++i) error = Read(group[i], &writer);
+  for (size_t i = 0; i < group.size() && status.ok(); ++i) status = Read(group[i], &writer);
   SegmentName merged = group.front();
-  if (error.empty()) error = writer.Finish(&merged);
-  if (error.empty()) error = place_->Take(path, merged.ToText()).error;
-  if (!error.empty()) ::unlink(path.c_str());
-  return error;
+  if (status.ok()) status = ToStatus(writer.Finish(&merged));
+  if (status.ok() && (merged.from_id != group.front().from_id || merged.to_id != group.back().to_id))
+    status = absl::InternalError(merged.ToText() +
+                                 " lacks steps of the files that it merges. Report this as a bug");
+  if (status.ok()) status = ToStatus(place_->Take(path, merged.ToText()));
+  if (!status.ok()) ::unlink(path.c_str());
+  return status;
 }
 
-std::string Upkeep::CompareWithLeader(const Leader& leader) {
+absl::Status Upkeep::CompareWithLeader(const Leader& leader) {
   constexpr int64_t kRetryMs = 10'000, kPeriodMs = 300'000;
   constexpr size_t kChainsTriedMax = 3;
-  if (leader.takes_backups && leader.saved_revision == 0) return "";
+  if (leader.takes_backups && leader.saved_revision == 0) return absl::OkStatus();
   if (std::exchange(compared_term_, leader.term) == leader.term && context_.MonoMs() < next_comparison_ms_)
-    return "";
+    return absl::OkStatus();
   next_comparison_ms_ = context_.MonoMs() + kPeriodMs;
   const uint64_t cluster = Load(context_.node->cluster_id);
   const auto has_saved = [&] {
@@ -259,13 +283,16 @@ std::string Upkeep::CompareWithLeader(const Leader& leader) {
   };
   if (!leader.takes_backups) chain_ = {};
   PlaceStatus status = chain_.base ? ListChain(place_.get(), cluster, chain_.id, &chain_) : PlaceStatus();
-  std::vector<ChainHead> heads;
-  if (status.ok() && !has_saved())
-    status = ListChainHeads(context_, place_.get(), hold_->GetHistory().record, &heads);
+  HeadListing listing;
+  if (status.ok() && !has_saved()) status = ListChainHeads(context_, place_.get(), cluster, &listing);
+  std::vector<ChainHead>& heads = listing.heads;
+  std::erase_if(heads, [record = hold_->GetHistory().record](const ChainHead& head) {
+    return head.label.history != 0 && !ContainsRevision(record, head.label.history, head.label.revision);
+  });
   for (size_t i = 1; status.ok() && !has_saved() && i <= std::min(heads.size(), kChainsTriedMax); ++i) {
     status = ListChain(place_.get(), cluster, heads[heads.size() - i].label.chain, &chain_);
   }
-  if (!status.ok() && status.code != PlaceStatus::Code::kMissing) return status.error;
+  if (!status.ok() && status.code != PlaceStatus::Code::kMissing) return ToStatus(status);
   if (!leader.takes_backups && chain_.base) {
     lag_->NoteSaved(0, chain_.end_revision());
     context_.metrics.last_success.Set(static_cast<uint64_t>(chain_.end_time_ms() / 1000));
@@ -273,27 +300,28 @@ std::string Upkeep::CompareWithLeader(const Leader& leader) {
   // A standby site may have a destination of its own.
   const bool differs = leader.takes_backups && !has_saved() && Load(context_.node->is_learner) == 0;
   context_.metrics.destination_differs.Set(differs ? 1 : 0);
-  if (!differs) return "";
+  if (!differs) return absl::OkStatus();
   next_comparison_ms_ = context_.MonoMs() + kRetryMs;
-  return "the destination lacks revision " + std::to_string(leader.saved_revision) +
-         ", which the leader has saved: give all members one shared destination, or set members = \"all\"";
+  return absl::FailedPreconditionError(
+      "the destination lacks revision " + std::to_string(leader.saved_revision) +
+      ", which the leader has saved: give all members one shared destination, or set members = \"all\"");
 }
 
-std::string Upkeep::Read(const SegmentName& name, continuous::StepVisitor* visitor) {
-  if (!context_.Wait(0)) return "the member is shutting down";
+absl::Status Upkeep::Read(const SegmentName& name, continuous::StepVisitor* visitor) {
+  if (!context_.Wait(0)) return absl::CancelledError("the member is shutting down");
   return Judge(
       continuous::ReadSegment({place_.get(), context_.work_dir, context_.maybe_keys}, name, visitor));
 }
 
 // Reports the loss of the chain if a restore would fail in the same way.
-std::string Upkeep::Judge(const continuous::ReadResult& result) {
+absl::Status Upkeep::Judge(const continuous::ReadResult& result) {
   using Code = continuous::ReadResult::Code;
   if (result.place_code == PlaceStatus::Code::kMissing) RequestCheck();
   if (result.code == Code::kInvalid || result.code == Code::kNeedsKey ||
       result.place_code == PlaceStatus::Code::kArchived) {
     ReportLoss(result.error, true);
   }
-  return result.error;
+  return ToStatus(result);
 }
 
 PlaceStatus Upkeep::Remove(const std::string& name) {

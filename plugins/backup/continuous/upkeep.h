@@ -12,6 +12,7 @@
 
 #include "backup/continuous/catalog.h"
 #include "context.h"
+#include "fork_watch.h"
 #include "hold_keeper.h"
 #include "lag_meter.h"
 #include "read_back.h"
@@ -41,6 +42,7 @@ class Upkeep {
     uint64_t chain = 0;
     std::string reason;
     bool is_permanent = false;  // No later upload can repair the chain.
+    bool is_fork = false;       // Another writer has used the chain's branch.
   };
   struct Leader {
     uint64_t term = 0;
@@ -59,6 +61,11 @@ class Upkeep {
   // Forgets the tip and the leader, after a change of the term or of the role of this member.
   void Restart();
   void SetLeader(const Leader& leader);
+  void SetBranch(uint64_t branch);
+  void SetBaseRevisionMax(int64_t revision) { fork_watch_.SetBaseRevisionMax(revision); }
+  // Returns the log index of the newest listed step. If that step is not the uploader's, a restore would end there. So the
+  // uploader must write a step that reaches this index, and the two are then compared.
+  uint64_t GetListedIndex(uint64_t chain);
   void RequestCheck();
   bool HasLoss();
   std::optional<Loss> TakeLoss();
@@ -68,21 +75,21 @@ class Upkeep {
   struct Input {
     std::optional<Tip> tip;
     std::optional<Leader> leader;
+    std::optional<uint64_t> branch;
     bool is_requested = false, is_restarted = false;
   };
 
   [[nodiscard]] int64_t ComputeRoundPeriodMs(bool is_busy) const;
-  void CheckHistories();
-  // Each returns an error text.
-  std::string Work(const Input& input);
-  std::string RunRound(const std::optional<Tip>& tip);
-  std::string CheckChain(const Tip& tip);
-  std::string Tidy(const continuous::SegmentName& tip);
-  std::string DeleteReplaced(const continuous::SegmentName& tip);
-  std::string Merge(std::span<const continuous::SegmentName> group);
-  std::string CompareWithLeader(const Leader& leader);
-  std::string Read(const continuous::SegmentName& name, continuous::StepVisitor* visitor);
-  std::string Judge(const continuous::ReadResult& result);
+  absl::Status WatchForks();
+  absl::Status Work(const Input& input);
+  absl::Status RunRound(const Input& input);
+  void CheckChain(const Tip& tip);
+  absl::Status Tidy(const continuous::SegmentName& tip);
+  absl::Status DeleteReplaced(const continuous::SegmentName& tip);
+  absl::Status Merge(std::span<const continuous::SegmentName> group);
+  absl::Status CompareWithLeader(const Leader& leader);
+  absl::Status Read(const continuous::SegmentName& name, continuous::StepVisitor* visitor);
+  absl::Status Judge(const continuous::ReadResult& result);
   PlaceStatus Remove(const std::string& name);
   void ReportLoss(std::string reason, bool is_permanent);
 
@@ -91,17 +98,18 @@ class Upkeep {
   LagMeter* const lag_;
   const std::unique_ptr<BackupPlace> place_;
   Retention retention_;
+  ForkWatch fork_watch_;
   continuous::Chain chain_;            // The latest listing.
   std::optional<ReadBack> read_back_;  // It is absent unless `chain_` is the uploader's, and complete.
   std::set<std::string> replaced_;     // The files that the previous round found to be unused.
   uint64_t compared_term_ = 0;
   // These times are monotonic.
-  int64_t round_ms_ = 0, warned_ms_ = 0, next_tidy_ms_ = 0, next_comparison_ms_ = 0,
-          next_history_check_ms_ = 0;
+  int64_t round_ms_ = 0, warned_ms_ = 0, next_tidy_ms_ = 0, next_comparison_ms_ = 0;
 
   std::mutex mutex_;  // It guards the rest.
   Input input_;
   std::optional<Loss> loss_;
+  continuous::SegmentName listed_end_;
 };
 
 }  // namespace keyway::backup

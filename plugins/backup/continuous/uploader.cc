@@ -4,7 +4,9 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <chrono>
+#include <cstring>
 #include <map>
 #include <nlohmann/json.hpp>
 #include <utility>
@@ -40,25 +42,28 @@ void Uploader::Tick() {
   if (is_last_tick_) return;
   is_last_tick_ = is_stopping_;
   if (is_last_tick_) parts_.hold->Tick();  // The applied index must include every acknowledged write.
-  std::string error = RunIfDue();
+  absl::Status status = RunIfDue();
   if (!is_last_tick_) return;
-  if (error.empty() && is_uploading_ && !session_) error = "the full backup has not finished";
-  last_error_.set_value(std::move(error));
+  if (status.ok() && is_uploading_ && !session_)
+    status = absl::UnavailableError("the full backup has not finished");
+  last_status_.set_value(std::move(status));
 }
 
 void Uploader::UploadLastChanges() {
   constexpr std::chrono::seconds kWaitMax{3};
   if (!context_.IsUploader() || !context_.options().is_continuous) return;
-  std::future<std::string> result = last_error_.get_future();
+  std::future<absl::Status> result = last_status_.get_future();
   is_stopping_ = true;
-  const std::string error =
-      result.wait_for(kWaitMax) == std::future_status::ready ? result.get() : "it did not finish in time";
-  if (error.empty()) return;
-  context_.log.Warn("backup_last_upload_failed", {{"to", context_.to}, {"reason", error}});
+  const absl::Status status = result.wait_for(kWaitMax) == std::future_status::ready
+                                  ? result.get()
+                                  : absl::DeadlineExceededError("it did not finish in time");
+  if (status.ok()) return;
+  context_.log.Warn("backup_last_upload_failed",
+                    {{"to", context_.to}, {"reason", std::string(status.message())}});
 }
 
-std::string Uploader::RunIfDue() {
-  if (Load(context_.node->serving) == 0) return "";
+absl::Status Uploader::RunIfDue() {
+  if (Load(context_.node->serving) == 0) return absl::OkStatus();
   if (serving_since_ms_ == 0) {
     serving_since_ms_ = context_.MonoMs();
     // A crash may have left them in clear text, and this member may never upload again.
@@ -73,19 +78,19 @@ std::string Uploader::RunIfDue() {
   if (std::exchange(term_, term) != term || is_uploader != is_uploading_) Resign();
   is_uploading_ = is_uploader;
   const int64_t now_ms = context_.MonoMs();
-  if (!IsDue(now_ms)) return "";
+  if (!IsDue(now_ms)) return absl::OkStatus();
   last_ms_ = now_ms;
-  std::string error = CatchErrors([&] {
+  absl::Status status = CatchErrors([&] {
     if (is_uploader) return Advance();
     FollowLeader();
-    return std::string();
+    return absl::OkStatus();
   });
-  if (error.empty()) {
+  if (status.ok()) {
     backoff_.failing_since_ms = backoff_.logged_ms = 0;
   } else if (is_uploader && context_.IsUploader() && context_.Wait(0)) {
-    NoteFailure(error, now_ms);
+    NoteFailure(status, now_ms);
   }
-  return error;
+  return status;
 }
 
 void Uploader::Resign() {
@@ -95,6 +100,7 @@ void Uploader::Resign() {
   full_backup_.reset();
   last_ms_ = 0;
   backoff_ = {};
+  departure_ = {};
   context_.metrics.full_failures.Set(0);
   context_.metrics.chain_unusable.Set(0);
 }
@@ -107,7 +113,7 @@ bool Uploader::IsDue(int64_t now_ms) const {
   const int64_t waited_ms = now_ms - last_ms_;
   if (!is_uploading_)
     return waited_ms >= (parts_.hold->is_blocking() ? kUrgentFollowPeriodMs : kFollowPeriodMs);
-  if (parts_.upkeep->HasLoss() && backoff_.failing_since_ms == 0) return true;
+  if ((parts_.upkeep->HasLoss() || IsOvertaken()) && backoff_.failing_since_ms == 0) return true;
   if (backoff_.failing_since_ms != 0) return now_ms >= backoff_.retry_ms;
   const Options options = context_.options();
   const bool is_urgent = !session_ || (full_backup_ ? full_backup_->is_done() : parts_.hold->is_blocking());
@@ -127,7 +133,12 @@ bool Uploader::IsFullBackupDue() const {
          context_.MonoMs() >= session_->base_ms + options.ComputeFullEveryMs();
 }
 
-void Uploader::NoteFailure(const std::string& error, int64_t begun_ms) {
+bool Uploader::IsOvertaken() const {
+  return session_ && !session_->needs_full &&
+         parts_.upkeep->GetListedIndex(session_->base.chain) > session_->tip.step.raft_index;
+}
+
+void Uploader::NoteFailure(const absl::Status& status, int64_t begun_ms) {
   constexpr int64_t kRetryMsMin = 1'000;
   constexpr int64_t kRetryMsMax = 3'000;
   constexpr int64_t kScheduleRetryMsMax = 600'000;
@@ -145,8 +156,9 @@ void Uploader::NoteFailure(const std::string& error, int64_t begun_ms) {
   parts_.upkeep->RequestCheck();
   if (options.is_continuous && backoff_.logged_ms != 0 && now_ms < backoff_.logged_ms + kLogPeriodMs) return;
   backoff_.logged_ms = now_ms;
-  context_.log.Error("backup_failed",
-                     {{"to", context_.to}, {"reason", error}, {"next_try_s", wait_ms / 1000}});
+  context_.log.Error(
+      "backup_failed",
+      {{"to", context_.to}, {"reason", std::string(status.message())}, {"next_try_s", wait_ms / 1000}});
 }
 
 void Uploader::FollowLeader() {
@@ -183,8 +195,14 @@ void Uploader::HandleLoss(const Upkeep::Loss& loss) {
   constexpr int kDoublingsMax = 12;
   constexpr int64_t kForgetAfterMs = 7'200'000;
   parts_.lag->NoteLost();
-  context_.metrics.chain_unusable.Set(1);
-  EndChain(loss.reason, /*is_gap=*/true);
+  if (loss.is_fork) {
+    LeaveBranch(loss.reason);
+    // With members = "all", another member may have begun the cluster's new branch already.
+    departure_.needs_new_branch = !context_.options().is_on_all;
+  } else {
+    context_.metrics.chain_unusable.Set(1);
+    EndChain(loss.reason, /*is_gap=*/true);
+  }
   if (!loss.is_permanent) {
     ended_chains_.erase(loss.chain);
     return;
@@ -195,55 +213,120 @@ void Uploader::HandleLoss(const Upkeep::Loss& loss) {
   backoff_.next_full_backup_ms = now_ms + (1'000 << std::min(backoff_.losses++, kDoublingsMax)) - 1'000;
 }
 
-std::string Uploader::Advance() {
+absl::Status Uploader::Advance() {
   // A directory that vanishes briefly, as a mount can, must not be replaced by an empty one.
   constexpr int64_t kRecreateAfterMs = 60'000;
   if (Load(context_.node->corrupt) != 0) {
-    return "the CORRUPT alarm is active, so no backup is taken or deleted: run keywayctl doctor";
+    return absl::FailedPreconditionError(
+        "the CORRUPT alarm is active, so no backup is taken or deleted: run keywayctl doctor");
   }
   const std::optional<Upkeep::Loss> loss = parts_.upkeep->TakeLoss();
   if (loss && session_ && loss->chain == session_->base.chain) HandleLoss(*loss);
   const Options options = context_.options();
   const auto is_upload_due = [&] {
-    return !session_ || options.is_continuous ||
+    return !session_ || options.is_continuous || IsOvertaken() ||
            context_.MonoMs() >= session_->saved_ms + options.upload_every_ms;
   };
-  std::string error;
+  absl::Status status;
   if (session_ && is_upload_due()) {
     const int64_t failing_ms =
         backoff_.failing_since_ms == 0 ? 0 : context_.MonoMs() - backoff_.failing_since_ms;
-    if (!options.is_continuous || failing_ms >= kRecreateAfterMs) error = PrepareDirectories();
-    if (error.empty() && (options.is_continuous || (!full_backup_ && !IsFullBackupDue()))) error = Upload();
-    if (!error.empty()) return error;
+    if (!options.is_continuous || failing_ms >= kRecreateAfterMs) status = PrepareDirectories();
+    if (status.ok() && (options.is_continuous || IsOvertaken() || (!full_backup_ && !IsFullBackupDue())))
+      status = Upload();
+    if (!status.ok()) return status;
   }
-  if (full_backup_) return full_backup_->is_done() ? AdoptFullBackup() : "";
+  if (full_backup_) return full_backup_->is_done() ? AdoptFullBackup() : absl::OkStatus();
   if (context_.MonoMs() < backoff_.next_full_backup_ms) {
-    return session_ || !options.is_continuous ? ""
-                                              : "no chain is usable, and the next full backup is not due yet";
+    return session_ || !options.is_continuous
+               ? absl::OkStatus()
+               : absl::FailedPreconditionError("no chain is usable, and the next full backup is not due yet");
   }
-  if (!session_) error = Resume();
-  if (error.empty() && is_upload_due() && IsFullBackupDue()) StartFullBackup();
-  return error;
+  if (!session_) status = Resume();
+  if (!status.ok() || departure_.branches.contains(mark_.branch)) return status;
+  departure_ = {};
+  if (is_upload_due() && IsFullBackupDue()) StartFullBackup();
+  return status;
 }
 
-std::string Uploader::PrepareDirectories() const {
-  const std::string error =
-      context_.is_directory() ? PrepareDirectory(context_.to, context_.log, context_.stop) : "";
-  return error.empty() ? PrepareDirectory(context_.work_dir, context_.log, context_.stop) : error;
+absl::Status Uploader::PrepareDirectories() const {
+  absl::Status status;
+  if (context_.is_directory()) status = ToStatus(PrepareDirectory(context_.to, context_.log, context_.stop));
+  return status.ok() ? ToStatus(PrepareDirectory(context_.work_dir, context_.log, context_.stop)) : status;
 }
 
-std::string Uploader::Resume() {
-  // The newest chains may belong to a store that was rolled back since, or to another cluster if they have no history.
+// Sets `mark_` to a branch that the store may continue, or announces a new one. The first step is the proof.
+absl::Status Uploader::ChooseBranch(const std::vector<ChainHead>& heads, uint64_t history) {
+  std::map<uint64_t, continuous::Branch> branches;
+  for (const ChainHead& head : heads) {
+    if (history != 0 && head.label.history == history && head.is_present())
+      branches[head.mark.branch].Extend({}, head.GetLast());
+  }
+  mark_ = {.history = history};
+  if (branches.empty()) {
+    departure_ = {};
+    return absl::OkStatus();
+  }
+  // The store may contain several branches, such as that of an idle clone. The nearest one needs the smallest step.
+  std::map<std::pair<int64_t, int64_t>, uint64_t, std::greater<>> by_end;
+  for (const auto& [id, branch] : branches) {
+    if (!departure_.needs_new_branch && !departure_.branches.contains(id))
+      by_end[{branch.last.revision, branch.last.time_ms}] = id;
+  }
+  for (const auto& [end, id] : by_end) {
+    mark_.branch = id;
+    absl::Status status = parts_.hold->CheckReached(end.first, 0);
+    if (!absl::IsAborted(status)) return status;
+    departure_.reason = std::string(status.message());
+  }
+  // With members = "all", the members that find the fork at the same moment must agree on the ID.
+  uint64_t seed = Load(context_.node->raft_term);
+  if (!context_.options().is_on_all) std::memcpy(&seed, cipher::MakeRandomKey().data(), sizeof seed);
+  mark_.branch = MixHistoryId({history, seed});
+  while (branches.contains(mark_.branch)) mark_.branch = MixHistoryId({mark_.branch});
+  context_.metrics.other_histories.Set(branches.size());
+  absl::Status status = UploadMark(context_, place_.get(),
+                                   {.chain = mark_.branch,
+                                    .time_ms = context_.AskClusterTimeMs(),
+                                    .history = history,
+                                    .branch = mark_.branch});
+  if (!status.ok()) return status;
+  context_.log.Warn("backup_forked", {{"to", context_.to}, {"reason", departure_.reason}});
+  departure_ = {};
+  return status;
+}
+
+void Uploader::LeaveBranch(const std::string& reason) {
+  full_backup_.reset();
+  // A history without a final ID cannot name its branches. A restore still compares the chains.
+  if (session_->history == 0) return EndChain(reason, /*is_gap=*/false);
+  departure_.branches.insert(mark_.branch);
+  departure_.reason = reason;
+  session_.reset();
+  parts_.upkeep->SetTip(std::nullopt);
+}
+
+absl::Status Uploader::Resume() {
+  // The newest chains may be damaged, or belong to another cluster if they have no history.
   constexpr int kChainsTriedMax = 3;
   if (parts_.hold->required() == 0) parts_.hold->Require(1);
   parts_.hold->Tick();
   const HistoryRecord history = parts_.hold->GetHistory().record;
-  std::vector<ChainHead> heads;
-  std::string error = PrepareDirectories();
-  if (error.empty()) error = ListChainHeads(context_, place_.get(), history, &heads).error;
+  HeadListing listing;
+  std::vector<ChainHead>& heads = listing.heads;
+  absl::Status status = PrepareDirectories();
+  if (status.ok())
+    status = ToStatus(ListChainHeads(context_, place_.get(), Load(context_.node->cluster_id), &listing));
+  if (status.ok()) status = ChooseBranch(heads, GetFinalId(history));
+  if (!status.ok()) return status;
+  KeepOwnHeads(context_, history, mark_.branch, &heads);
+  base_revision_max_ =
+      std::max(Load(context_.node->revision), heads.empty() ? 0 : heads.back().label.revision);
+  parts_.upkeep->SetBaseRevisionMax(base_revision_max_);
+  parts_.upkeep->SetBranch(mark_.branch);
   const bool is_continuous = context_.options().is_continuous;
   std::map<uint64_t, int> tried;  // By history.
-  for (auto head = heads.rbegin(); error.empty() && head != heads.rend() && !session_; ++head) {
+  for (auto head = heads.rbegin(); status.ok() && head != heads.rend() && !session_; ++head) {
     const continuous::ChainLabel& label = head->label;
     // A schedule relies on a chain before it has compared its data.
     const bool is_candidate = is_continuous ? label.history == 0 || label.history == GetFinalId(history)
@@ -258,15 +341,15 @@ std::string Uploader::Resume() {
       break;
     }
     continuous::Chain chain;
-    error = ListChain(place_.get(), label.cluster, label.chain, &chain).error;
-    if (error.empty() && chain.base && (!is_continuous || !chain.segments.empty()))
-      error = ResumeChain(chain, is_tentative);
-    if (!is_continuous) break;
+    status = ToStatus(ListChain(place_.get(), label.cluster, label.chain, &chain));
+    if (status.ok() && chain.base && (!is_continuous || !chain.segments.empty()))
+      status = ResumeChain(chain, is_tentative);
+    if (!is_continuous || departure_.branches.contains(mark_.branch)) break;
   }
-  return error;
+  return status;
 }
 
-std::string Uploader::ResumeChain(const continuous::Chain& chain, bool is_tentative) {
+absl::Status Uploader::ResumeChain(const continuous::Chain& chain, bool is_tentative) {
   constexpr int64_t kClockToleranceMs = 60'000;
   const int64_t now_ms = context_.AskClusterTimeMs();
   // The age of a file from the future is unknown, so it postpones nothing.
@@ -288,10 +371,10 @@ std::string Uploader::ResumeChain(const continuous::Chain& chain, bool is_tentat
               .is_tentative = is_tentative,
               // Only a step has the checksums that prove that this store continues the chain.
               .needs_full = chain.segments.empty()};
-  std::string error = OpenChain(chain);
-  if (error.empty() && session_ && context_.options().is_continuous) error = Upload();
-  if (!error.empty()) session_.reset();
-  if (!session_) return error;
+  absl::Status status = OpenChain(chain);
+  if (status.ok() && session_ && context_.options().is_continuous) status = Upload();
+  if (!status.ok()) session_.reset();
+  if (!session_) return status;
   session_->is_tentative = false;
   if (!context_.options().is_continuous) {
     PublishTip();
@@ -302,11 +385,11 @@ std::string Uploader::ResumeChain(const continuous::Chain& chain, bool is_tentat
   context_.log.Info(
       "backup_chain_resumed",
       {{"to", context_.to}, {"name", chain.base->ToText()}, {"revision", chain.end_revision()}});
-  return "";
+  return absl::OkStatus();
 }
 
 // Reads the end of the session's chain, and ends the session if the chain is unusable.
-std::string Uploader::OpenChain(const continuous::Chain& chain) {
+absl::Status Uploader::OpenChain(const continuous::Chain& chain) {
   using Code = continuous::ReadResult::Code;
   constexpr int kUnreadableResumesMax = 10;
   constexpr char kKeyChanged[] = "encryption was turned on or off, or the master key has changed";
@@ -315,14 +398,15 @@ std::string Uploader::OpenChain(const continuous::Chain& chain) {
   std::string head;
   const PlaceStatus status = place_->ReadBegin(chain.base->ToText(), kEncryptedBackupHeadBytes, &head);
   // A schedule of full backups works with credentials that cannot read.
-  if (status.code == PlaceStatus::Code::kDenied && chain.segments.empty()) return "";
+  if (status.code == PlaceStatus::Code::kDenied && chain.segments.empty()) return absl::OkStatus();
   continuous::ReadResult read = {.error = status.error, .place_code = status.code};
   if (read.ok() && !chain.segments.empty())
     read = ReadChainTip(context_, place_.get(), chain.segments.back(), &session_->tip);
   const bool is_lasting = read.code == Code::kInvalid || read.code == Code::kNeedsKey ||
                           read.place_code == PlaceStatus::Code::kArchived ||
                           read.place_code == PlaceStatus::Code::kDenied;
-  if (!read.ok() && !is_lasting && ++backoff_.unreadable_resumes < kUnreadableResumesMax) return read.error;
+  if (!read.ok() && !is_lasting && ++backoff_.unreadable_resumes < kUnreadableResumesMax)
+    return ToStatus(read);
   backoff_.unreadable_resumes = 0;
   const std::string old_key = MasterKeyOfBackup(head);
   const std::string key = context_.maybe_keys == nullptr ? "" : cipher::CurrentKeyId(*context_.maybe_keys);
@@ -339,20 +423,20 @@ std::string Uploader::OpenChain(const continuous::Chain& chain) {
     session_->needs_full = true;
     context_.log.Info("backup_is_full", {{"not_after", chain.base->ToText()}, {"reason", kKeyChanged}});
   }
-  return "";
+  return absl::OkStatus();
 }
 
-std::string Uploader::Upload() {
+absl::Status Uploader::Upload() {
   const int64_t begun_ms = context_.MonoMs();
   const int64_t time_ms = context_.WallMs();
   const std::string last_file = session_->last_file;
-  if (!session_->tip.maybe_state || parts_.hold->applied_index() > session_->saved_index) {
-    if (std::string error = UploadStep(); !error.empty() || !session_) return error;
+  if (!session_->tip.maybe_state || IsOvertaken() || parts_.hold->applied_index() > session_->saved_index) {
+    if (absl::Status status = UploadStep(); !status.ok() || !session_) return status;
   }
   session_->saved_ms = begun_ms;
   parts_.lag->NoteSaved(session_->saved_index, session_->tip.step.revision);
   context_.metrics.last_success.Set(static_cast<uint64_t>(time_ms / 1000));
-  if (context_.options().is_continuous) return "";
+  if (context_.options().is_continuous) return absl::OkStatus();
   const uint64_t bytes =
       session_->last_file == last_file ? 0 : continuous::ParseSegmentName(session_->last_file)->bytes;
   // An idle interval writes no file, and a size of 0 would look like an empty backup.
@@ -363,44 +447,54 @@ std::string Uploader::Upload() {
                                      {"bytes", bytes},
                                      {"encrypted", context_.maybe_keys != nullptr},
                                      {"elapsed_ms", context_.MonoMs() - begun_ms}});
-  return "";
+  return absl::OkStatus();
 }
 
-std::string Uploader::UploadStep() {
+absl::Status Uploader::UploadStep() {
   using Kind = StepOutcome::Kind;
   Session& session = *session_;
   const std::string path = context_.ClearPartPath(".step");
-  StepOutcome outcome = WriteNextStep(context_, session.tip, path, /*is_last=*/is_last_tick_);
+  StepOutcome outcome = WriteNextStep(context_, session.tip, path, /*is_last=*/is_last_tick_,
+                                      parts_.upkeep->GetListedIndex(session.base.chain));
   outcome.name.cluster = session.base.cluster;
   outcome.name.chain = session.base.chain;
   const uint64_t history = GetFinalId(outcome.history);
   if (outcome.kind != Kind::kFailed && session.history != 0 && history != session.history) {
     outcome = {.kind = Kind::kOtherHistory, .reason = "the cluster has begun another history"};
   }
-  std::string error = outcome.kind == Kind::kFailed ? outcome.reason : "";
+  absl::Status status;
+  if (outcome.kind == Kind::kFailed) status = absl::UnavailableError(outcome.reason);
   if (outcome.kind == Kind::kWritten) {
+    const continuous::SegmentName base = {
+        .chain = session.base.chain, .to_id = session.base.chain, .revision = session.base.revision};
+    status =
+        CheckPath(std::array{continuous::ParseSegmentName(session.last_file).value_or(base), outcome.name});
     std::string head;  // A step is worthless in a destination that has lost its predecessor.
-    const PlaceStatus status = place_->ReadBegin(session.last_file, 1, &head);
-    if (status.code != PlaceStatus::Code::kDenied && status.code != PlaceStatus::Code::kArchived)
-      error = status.error;
-    if (error.empty()) error = place_->Take(path, outcome.name.ToText()).error;
+    const PlaceStatus read = place_->ReadBegin(session.last_file, 1, &head);
+    if (read.code != PlaceStatus::Code::kDenied && read.code != PlaceStatus::Code::kArchived)
+      status.Update(ToStatus(read));
+    if (status.ok()) status = ToStatus(place_->Take(path, outcome.name.ToText()));
   }
   ::unlink(path.c_str());
-  if (!error.empty()) return error;
+  if (!status.ok()) return status;
+  if (outcome.kind == Kind::kForked) {
+    LeaveBranch(outcome.reason);
+    return status;
+  }
   if (outcome.kind == Kind::kGap || outcome.kind == Kind::kOtherHistory) {
     EndChain(outcome.reason, outcome.kind == Kind::kGap && context_.options().is_continuous);
-    return "";
+    return absl::OkStatus();
   }
   if (outcome.kind == Kind::kWritten) session.last_file = outcome.name.ToText();
   session.tip = std::move(outcome.tip);
   session.saved_index = outcome.raft_index;
   // The store has proved to continue a chain that had no history yet. After a failure, the next step tries again.
   if (history != session.history && !full_backup_ &&
-      UploadLabel(context_, place_.get(), session.base, outcome.history).empty()) {
+      UploadLabel(context_, place_.get(), session.base, outcome.history).ok()) {
     session.history = history;
   }
   PublishTip();
-  return "";
+  return absl::OkStatus();
 }
 
 void Uploader::PublishTip() const {
@@ -424,18 +518,23 @@ void Uploader::StartFullBackup() {
     return;
   const int64_t revision = Load(context_.node->revision);
   parts_.hold->Require(session_ ? std::min(session_->tip.step.revision, revision) : revision);
-  full_backup_ = std::make_unique<FullBackup>(&context_);
+  parts_.upkeep->SetBaseRevisionMax(INT64_MAX);
+  full_backup_ = std::make_unique<FullBackup>(&context_, mark_);
 }
 
-std::string Uploader::AdoptFullBackup() {
+absl::Status Uploader::AdoptFullBackup() {
   constexpr int64_t kFirstRetryMs = 1'000;
   constexpr int64_t kUnprotectedRetryMsMax = 30'000;
   constexpr int kDoublingsMax = 9;
   const std::unique_ptr<FullBackup> done = std::move(full_backup_);
   const auto [failure, base, history] = done->TakeResult();
-  std::string error = failure;
+  absl::Status status = failure;
+  base_revision_max_ = std::max(base_revision_max_, base.revision);
+  parts_.upkeep->SetBaseRevisionMax(base_revision_max_);
   const Options options = context_.options();
-  if (error.empty()) {
+  if (status.ok()) {
+    if (history != mark_.history) mark_ = {.history = history};
+    parts_.upkeep->SetBranch(mark_.branch);
     std::optional<Session> previous = std::exchange(
         session_,
         Session{.base = base,
@@ -447,17 +546,18 @@ std::string Uploader::AdoptFullBackup() {
                 .is_tentative = true});
     PublishTip();
     context_.metrics.last_success.Set(static_cast<uint64_t>(base.time_ms / 1000));
-    if (options.is_continuous) error = Upload();
+    if (options.is_continuous) status = Upload();
     if (session_) {
       session_->is_tentative = false;
       context_.metrics.full_failures.Set(static_cast<uint64_t>(backoff_.full_failures = 0));
       context_.log.Info("backup_chain_started",
                         {{"to", context_.to}, {"name", base.ToText()}, {"revision", base.revision}});
-      return error;
+      return status;
     }
     session_ = std::move(previous);
-    error = "the changes made during the full backup " + base.ToText() +
-            " are no longer in the store. After backup_hold_released, raise the limit that it names";
+    status = absl::DataLossError(
+        "the changes made during the full backup " + base.ToText() +
+        " are no longer in the store. After backup_hold_released, raise the limit that it names");
   }
   int64_t wait_ms = kFirstRetryMs << std::min(backoff_.full_failures++, kDoublingsMax);
   context_.metrics.full_failures.Set(static_cast<uint64_t>(backoff_.full_failures));
@@ -470,7 +570,7 @@ std::string Uploader::AdoptFullBackup() {
   } else {
     parts_.hold->Require(0);
   }
-  return error;
+  return status;
 }
 
 void Uploader::EndChain(const std::string& reason, bool is_gap) {

@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "backup/continuous/catalog.h"
+#include "chain_index.h"
 #include "context.h"
 #include "full_backup.h"
 #include "hold_keeper.h"
@@ -50,33 +51,41 @@ class Uploader {
     bool is_tentative = false;  // If the chain cannot be continued, that is not a gap.
     bool needs_full = false;    // It only lasts until the next full backup, whatever its age.
   };
+  // The search for another branch, after this member has left one.
+  struct Departure {
+    std::set<uint64_t> branches;
+    std::string reason;
+    bool needs_new_branch = false;
+  };
   // Repeated failures wait for longer and longer.
   struct Backoff {
     int full_failures = 0, losses = 0, unreadable_resumes = 0;
     int64_t last_loss_ms = 0, next_full_backup_ms = 0, retry_ms = 0, failing_since_ms = 0, logged_ms = 0;
   };
 
-  // Returns the error text of an upload that failed.
-  std::string RunIfDue();
+  absl::Status RunIfDue();
   // Ends the work on the chain, and cancels a running full backup.
   void Resign();
   void FollowLeader();
   [[nodiscard]] bool IsDue(int64_t now_ms) const;
   [[nodiscard]] bool IsFullBackupDue() const;
-  void NoteFailure(const std::string& error, int64_t begun_ms);
+  // Returns whether the chain has a later step than this member's last one.
+  [[nodiscard]] bool IsOvertaken() const;
+  void NoteFailure(const absl::Status& status, int64_t begun_ms);
   void HandleLoss(const Upkeep::Loss& loss);
 
-  // Each returns an error text.
-  std::string Advance();
-  std::string Resume();
-  std::string ResumeChain(const continuous::Chain& chain, bool is_tentative);
-  std::string OpenChain(const continuous::Chain& chain);
-  std::string Upload();
-  std::string UploadStep();
-  std::string AdoptFullBackup();
-  [[nodiscard]] std::string PrepareDirectories() const;
+  absl::Status Advance();
+  absl::Status Resume();
+  absl::Status ChooseBranch(const std::vector<ChainHead>& heads, uint64_t history);
+  absl::Status ResumeChain(const continuous::Chain& chain, bool is_tentative);
+  absl::Status OpenChain(const continuous::Chain& chain);
+  absl::Status Upload();
+  absl::Status UploadStep();
+  absl::Status AdoptFullBackup();
+  [[nodiscard]] absl::Status PrepareDirectories() const;
 
   void StartFullBackup();
+  void LeaveBranch(const std::string& reason);
   void EndChain(const std::string& reason, bool is_gap);
   // Tells the other parts where the chain ends.
   void PublishTip() const;
@@ -87,6 +96,9 @@ class Uploader {
   std::optional<Session> session_;
   std::unique_ptr<FullBackup> full_backup_;
   std::set<uint64_t> ended_chains_;  // This process never continues them.
+  continuous::BranchMark mark_;      // Only its history and its branch are set.
+  Departure departure_;
+  int64_t base_revision_max_ = 0;  // See ForkWatch.
   uint64_t term_ = 0;
   Backoff backoff_;
   // These times are monotonic.
@@ -94,7 +106,7 @@ class Uploader {
   int64_t first_answer_ms_ = 0;  // When this member first asked a leader what to hold.
   bool is_uploading_ = false, is_last_tick_ = false;
   std::atomic<bool> is_stopping_ = false;
-  std::promise<std::string> last_error_;  // The result of the last tick.
+  std::promise<absl::Status> last_status_;  // The result of the last tick.
 };
 
 // The parts of a running backup. The owner calls Tick() of the last three.

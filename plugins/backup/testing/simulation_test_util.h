@@ -4,10 +4,12 @@
 // clock. The test's thread drives everything.
 #pragma once
 
+#include <gtest/gtest.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <filesystem>
 #include <fstream>
 #include <map>
 #include <memory>
@@ -23,9 +25,16 @@ namespace keyway::backup {
 
 // What all clusters of a test share.
 struct SimulatedWorld {
+  SimulatedWorld() { EXPECT_NE(::mkdtemp(work_dir.data()), nullptr); }
+  ~SimulatedWorld() { std::filesystem::remove_all(work_dir); }
+  SimulatedWorld(const SimulatedWorld&) = delete;
+  SimulatedWorld& operator=(const SimulatedWorld&) = delete;
+
   int64_t now_ms = 1'800'000'000'000;  // The true time.
   std::mt19937_64 random;
-  std::string work_dir;
+  // Thousands of files are synced, which costs nothing in memory.
+  std::string work_dir =
+      (::access("/dev/shm", W_OK) == 0 ? "/dev/shm/" : testing::TempDir()) + "keyway-backup-XXXXXX";
 
   std::map<std::string, std::string> files;
   int64_t request_count = 0;
@@ -117,6 +126,14 @@ class SimulatedCluster {
     int64_t time_ms = 0;
     std::vector<Write> writes;
   };
+  // The contents of the members' disks.
+  struct Image {
+    uint64_t cluster_id = 0;
+    HistoryRecord history;
+    std::vector<Write> writes;
+    uint64_t raft_index = 0;
+    std::vector<uint64_t> incarnations;
+  };
   struct Member {
     SimulatedCluster* cluster = nullptr;
     kw_host host = {};
@@ -139,6 +156,18 @@ class SimulatedCluster {
     Elect(0);
   }
 
+  SimulatedCluster(SimulatedWorld* world, const Image& image, const Options& options)
+      : SimulatedCluster(world, image.incarnations.size(), options) {
+    history = image.history;
+    writes = image.writes;
+    raft_index_ = image.raft_index + 1;
+    incarnations_ = image.incarnations;
+    for (Member& member : members) member.state.cluster_id = image.cluster_id;
+  }
+
+  [[nodiscard]] Image TakeImage() const {
+    return {members[0].state.cluster_id, history, writes, raft_index_, incarnations_};
+  }
   [[nodiscard]] int64_t revision() const { return std::ssize(writes) - 1; }
   Member& leader() { return members[members[0].state.leader_id - 1]; }
 
@@ -193,13 +222,16 @@ class SimulatedCluster {
     Elect(0);
   }
 
+  void TickMember(Member* member) const {
+    member->state.revision = revision();
+    member->parts->hold.Tick();
+    member->parts->uploader.Tick();
+    member->parts->upkeep.Tick();
+  }
   void Tick() {
     int64_t free_revision = compact_revision_;
     for (Member& member : members) {
-      member.state.revision = revision();
-      member.parts->hold.Tick();
-      member.parts->uploader.Tick();
-      member.parts->upkeep.Tick();
+      TickMember(&member);
       if (member.held_revision != 0) free_revision = std::min(free_revision, member.held_revision);
     }
     complete_revision_ = std::max(complete_revision_, free_revision);
@@ -219,6 +251,7 @@ class SimulatedCluster {
     kw_revision_times times_storage = {};
     kw_status status_storage = {};
     kw_member member = {};
+    kw_rule rule = {};
     kw_member_report report = {};
     std::vector<kw_snapshot_record> records;
     std::vector<kw_revision_time> notes;
@@ -293,6 +326,9 @@ class SimulatedCluster {
                                .incarnations = incarnations_.data(),
                                .incarnation_count = incarnations_.size(),
                                .history = Slice(reply->text)};
+    reply->rule = {KW_RULE_HISTORY, 0, Slice(kHistoryRuleName), Slice(reply->text)};
+    reply->snapshot_storage.rules = &reply->rule;
+    reply->snapshot_storage.rule_count = 1;
     reply->snapshot = &reply->snapshot_storage;
   }
 
@@ -311,6 +347,9 @@ class SimulatedCluster {
 
   void FillReport(Reply* reply) {
     for (const auto& [name, value] : leader().metrics) {
+      if (!name.ends_with("_revision") && !name.ends_with("uploader") && !name.ends_with("bytes") &&
+          !name.ends_with("unsaved_seconds"))
+        continue;  // Followers read no others.
       reply->text += (reply->text.empty() ? R"({"metrics":[{"name":")" : R"(,{"name":")") + name +
                      R"(","value":)" + std::to_string(value) + "}";
     }

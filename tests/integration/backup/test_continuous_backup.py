@@ -243,7 +243,11 @@ def test_a_store_that_was_rolled_back_starts_its_own_chain(bucket, make_cluster,
     wait_until_saved(node)
 
     assert bucket.count_bases() == 2 and "differ at revision" in node.log()
-    assert read_state(restore_copy(bucket.to, env=bucket.environment())) == read_state(node)
+    assert "--history" in ctl("snapshot", "restore", bucket.to, "--dry-run", env=bucket.environment(), code=3)
+    own = wait_until("the warning", lambda: re.search(r"own_history\W+(\w+)", node.log()))[1]
+    assert read_state(restore_copy(bucket.to, f"--history={own}", env=bucket.environment())) == read_state(
+        node
+    )
 
 
 @pytest.mark.slow

@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Writes continuous1/upgrade.tar.xz: a member of release 0.4 that was killed, and the destination of its backups.
+"""Writes FOLDER/upgrade.tar.xz: a member of an earlier release that was killed, and the destination of its backups.
 
-make_upgrade_fixture.py KEYWAYD_OF_0_4
+make_upgrade_fixture.py KEYWAYD_OF_0_4 0.4 continuous1
+make_upgrade_fixture.py KEYWAYD_OF_0_5 0.5 continuous2
 """
 
 import pathlib
@@ -20,11 +21,11 @@ def main() -> None:
     with stored_data.StoredCluster(1, "upgrade-fixture", "127.0.0", **options) as cluster:
         node = cluster.start().one
         wait_until_saved(node)
-        node.client.put(b"key", b"saved by 0.4")
+        node.client.put(b"key", f"saved by {sys.argv[2]}".encode())
         wait_until_saved(node)
         node.client.put(b"key", b"written just before the end")
         node.kill()
-        with tarfile.open(stored_data.FIXTURES / "continuous1" / "upgrade.tar.xz", "x:xz") as archive:
+        with tarfile.open(stored_data.FIXTURES / sys.argv[3] / "upgrade.tar.xz", "x:xz") as archive:
             for path in (node.data_dir, cluster.directory / "backups"):
                 archive.add(path, path.relative_to(cluster.directory))
 

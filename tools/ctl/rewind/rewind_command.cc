@@ -198,14 +198,14 @@ class Rewinder {
     // The cluster's own revision for a time is more precise than the time of a scheduled backup.
     const bool has_revision =
         past.revision != 0 && past.doubt.empty() && (time_us_ == 0 || flags_.history.empty());
-    std::string error = has_revision ? keys->Open(query) : "";
-    if (time_us_ != 0 && (!has_revision || !error.empty())) {
+    absl::Status status = has_revision ? keys->Open(query) : absl::OkStatus();
+    if (time_us_ != 0 && (!has_revision || !status.ok())) {
       query.target.revision = 0;
       query.target.time_ms = static_cast<int64_t>(time_us_ / 1000);
       keys = std::make_unique<BackupKeys>();
-      error = keys->Open(query);
+      status = keys->Open(query);
     }
-    if (!error.empty()) return {kError, error};
+    if (!status.ok()) return {kError, MessageOf(status)};
     // If the cluster had already forked by that time, its ancestor's later writes were never part of it.
     const auto limit = std::ranges::find(query.target.histories, keys->history(), &HistoryLimit::id);
     if (limit != query.target.histories.end() &&

@@ -25,6 +25,7 @@ namespace {
 struct RestorableRange {
   BackupChain summary;
   size_t backup_count = 0;
+  std::vector<std::string> file_prefixes;
 };
 
 bool ContinuesRange(const BackupChain& range, const BackupChain& chain) {
@@ -40,10 +41,11 @@ std::vector<RestorableRange> JoinChains(const std::vector<BackupChain>& chains) 
     const auto found = latest.find({chain.history, chain.kind});
     if (found == latest.end() || !ContinuesRange(ranges[found->second].summary, chain)) {
       latest[{chain.history, chain.kind}] = ranges.size();
-      ranges.push_back({chain, backup_count});
-      continue;
+      ranges.push_back({chain});
     }
-    RestorableRange& range = ranges[found->second];
+    RestorableRange& range = ranges[latest[{chain.history, chain.kind}]];
+    if (chain.segments.id != 0)
+      range.file_prefixes.push_back(continuous::MakeChainPrefix(chain.cluster, chain.segments.id));
     if (chain.last.revision >= range.summary.last.revision) range.summary.last = chain.last;
     range.summary.fault = chain.fault;
     range.backup_count += backup_count;
@@ -70,8 +72,9 @@ Json DescribeRangeAsJson(const BackupChain& range) {
 void PrintRanges(const Context& context, const std::vector<BackupChain>& chains) {
   Json json = Json::array();
   Table table({"CLUSTER", "KIND", "RESTORABLE FROM", "TO", "REVISIONS", "HISTORY"});
-  for (const auto& [range, backup_count] : JoinChains(chains)) {
+  for (const auto& [range, backup_count, file_prefixes] : JoinChains(chains)) {
     json.push_back(DescribeRangeAsJson(range));
+    if (!file_prefixes.empty()) json.back()["filePrefixes"] = file_prefixes;
     if (!range.is_usable()) continue;
     std::string kind = GetKindName(range.kind);
     if (range.kind != BackupChain::Kind::kContinuous) {
@@ -97,7 +100,7 @@ void WarnOfGapsAndDates(const std::vector<BackupChain>& chains) {
                  DescribePoint(chain.first).c_str());
   }
   std::map<uint64_t, BackupChain> previous;  // By history.
-  for (const auto& [range, backup_count] : JoinChains(chains)) {
+  for (const auto& [range, backup_count, file_prefixes] : JoinChains(chains)) {
     const auto found = previous.find(range.history);
     if (found != previous.end() && found->second.fault.empty() && HasGapBetween(found->second, range)) {
       std::fprintf(stderr, "Warning: no backup covers the time between %s and %s.\n",
@@ -151,9 +154,9 @@ int ListFolder(const Context& context, const std::string& where, const std::stri
   const bool shows_ranges = only_ranges || context.flags.wants_table(true);
   BackupFolder folder;
   folder.Open(where, {.s3_endpoint = endpoint});
-  const std::string error =
-      shows_ranges ? folder.FindChains() : folder.source.place->List(&folder.listing).error;
-  if (!error.empty()) return Fail(kInvalidInput, error);
+  const absl::Status status =
+      shows_ranges ? folder.FindChains() : ToStatus(folder.source.place->List(&folder.listing));
+  if (!status.ok()) return Fail(kInvalidInput, MessageOf(status));
   if (shows_ranges && folder.chains.empty()) {
     std::fprintf(stderr, "Warning: %s has no backup. Check the path: subfolders are not searched.\n",
                  where.c_str());
@@ -204,8 +207,8 @@ std::vector<std::string> ListFolderProblems(const BackupFolder& folder) {
 
 int VerifyFiles(const Context& context, const Arguments& files, const BackupOptions& options) {
   FoundBackup found;
-  if (const std::string error = FindBackup(files, {}, options, &found); !error.empty())
-    return Fail(kInvalidInput, error);
+  if (const absl::Status status = FindBackup(files, {}, options, &found); !status.ok())
+    return Fail(kInvalidInput, MessageOf(status));
   found.PrintNotes();
   if (context.flags.is_json()) {
     PrintJson(Json::array({Json({{"kind", "manual"}, {"toRevision", found.state->revision()}})}));
@@ -218,18 +221,20 @@ int VerifyFiles(const Context& context, const Arguments& files, const BackupOpti
 int VerifyFolder(const Context& context, const std::string& where, const BackupOptions& options) {
   BackupFolder folder;
   folder.Open(where, options);
-  std::string error = folder.FindChains();
-  if (error.empty() && folder.chains.empty()) error = where + " has no backup. Check the path";
-  if (error.empty()) error = folder.PrepareReading();
-  if (!error.empty()) return Fail(kInvalidInput, error);
+  absl::Status status = folder.FindChains();
+  if (status.ok() && folder.chains.empty())
+    status = absl::NotFoundError(where + " has no backup. Check the path");
+  if (status.ok()) status = folder.PrepareReading();
+  if (!status.ok()) return Fail(kInvalidInput, MessageOf(status));
   VerifyChains(&folder);
   PrintRanges(context, folder.chains);
   WarnOfGapsAndDates(folder.chains);
   const std::vector<std::string> problems = ListFolderProblems(folder);
   for (const std::string& problem : problems) Fail(kInvalidInput, problem);
   if (!problems.empty()) return kInvalidInput;
-  if (const ChainChoice newest = ChooseChain(&folder, {}); !newest.error.empty())
-    std::fprintf(stderr, "Warning: a restore of the newest state would stop: %s.\n", newest.error.c_str());
+  if (const ChainChoice newest = ChooseChain(&folder, {}); !newest.status.ok())
+    std::fprintf(stderr, "Warning: a restore of the newest state would stop: %s.\n",
+                 MessageOf(newest.status).c_str());
   if (context.flags.wants_table(true)) PrintLine("All files of these ranges were read, and are intact.");
   return kOk;
 }
@@ -251,7 +256,8 @@ std::optional<int> RunSegmentStatus(const Context& context, const std::string& p
   if (!name) return std::nullopt;
   BackupFolder folder;
   folder.Open(name_at == 0 ? "." : path.substr(0, name_at), {.s3_endpoint = s3_endpoint});
-  if (const std::string error = folder.PrepareReading(); !error.empty()) return Fail(kError, error);
+  if (const absl::Status status = folder.PrepareReading(); !status.ok())
+    return Fail(kError, MessageOf(status));
   SegmentSummary summary;
   const continuous::ReadResult result = continuous::ReadSegment(folder.source, *name, &summary);
   if (!result.ok()) return Fail(kInvalidInput, result.error);
