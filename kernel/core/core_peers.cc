@@ -86,7 +86,8 @@ void Core::OnFrame(uint64_t peer, std::string_view bytes) {
   if (header.kind == FrameKind::kRefused) {
     if (!lifecycle_.fence.IsInOwnEpoch(header.from)) return;
     const std::optional<Peers::Refused> refused = peers_.OnRefusal(header, &reader);
-    return refused.has_value() ? OnRefused(header.from, *refused) : void();
+    if (!refused.has_value() || !lifecycle_.probe.JudgeRefusal(header, refused->code)) return;
+    return OnRefused(header.from, *refused);
   }
   // Any frame can overtake the hello. A removed member of an old site must learn of the failover before it is refused,
   // or it would set its unreplicated writes aside.

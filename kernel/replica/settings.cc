@@ -40,7 +40,8 @@ bool CheckSettings(const Self& self, const Membership& members, std::string* err
   const bool was_always_alone = members.members().size() == 1 && !members.HasRemoved();
   if (was_always_alone && config.initial_members.size() > 1) {
     const std::string remedy =
-        "To bootstrap or join the configured cluster, stop the node and empty its data directory. To add "
+        "To bootstrap or join the configured cluster, stop the node, save its keys with `keywayctl export "
+        "--data-dir`, and empty its data directory. To add "
         "members to its existing cluster instead, use `keywayctl member add`";
     if (!is_named) {
       *error = "the data directory belongs to a single-member cluster of \"" + known->name +

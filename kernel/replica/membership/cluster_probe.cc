@@ -140,6 +140,7 @@ void ClusterProbe::SendRequest(const Target& target) const {
   request.peer_urls = OwnPeerUrls(self.config);
   request.history = EncodeOwnHistory();
   request.sender = DiscoveryRequest::Sender{.cluster_id = self.identity.cluster_id,
+                                            .offered_member = self.identity.member_id,
                                             .has_no_data = HasNeverHadData(*parts_.raft),
                                             .has_served = parts_.raft->applied_index() > kRestoreIndex,
                                             .reports_conflict = IsInConflict(target)};
@@ -185,6 +186,26 @@ void ClusterProbe::OnRequest(const DiscoveryRequest& request) {
     parts_.fence->YieldTo(peer.history.back().epoch, peer.history);
 }
 
+// Two restores of one backup, or two bootstraps of one member list, use the same IDs with other data directories.
+bool ClusterProbe::JudgeRefusal(const FrameHeader& header, RefusalCode code) {
+  const OwnStanding own = parts_.fence->DescribeSelf();
+  if (own.last.term <= 1) return true;  // No leader has accepted this data directory, so it has no writes.
+  const uint64_t known = parts_.incarnations->Of(header.from);
+  const bool differs =
+      code == RefusalCode::kDataDirectoryReplaced || (known != 0 && known != header.incarnation);
+  if (JudgeContact(own, {.cluster_id = header.cluster_id, .has_other_incarnation = differs}) ==
+      Verdict::kAlarm) {
+    const Member* const sender = parts_.roster->Find(header.from);
+    ReportConflict(header.cluster_id, sender != nullptr ? sender->peer_urls : Urls{"an unknown URL"});
+    return false;
+  }
+  if (known != 0 || code != RefusalCode::kRemoved || parts_.peers->is_leaving()) return true;
+  // The sender was added while this member was down, or belongs to another history. Its hello or a probe will tell.
+  const Self& self = *parts_.self;
+  return self.ticks > leader_tick_ + kConflictLifeElections * self.config.election_ticks &&
+         self.conflict.empty();
+}
+
 // ---- judging the replies ---------------------------------------------------------------------------------
 
 // A history below cluster version 6 does not name its parent, and older releases send none. Their marks fill the gaps.
@@ -210,6 +231,11 @@ PeerStanding ClusterProbe::DescribePeer(const DiscoveryReply& reply, const OwnSt
     history.front().ends = {{from.forced_at.term, from.forced_at.index}};
     history.insert(history.begin(), DeriveHistory(reply.cluster_id, from.forced_from, forced_epoch).front());
   }
+  // A member that the old site added after the link had failed rejoins with an ID that the promoted site has never known.
+  const bool is_rejoining = own.last.index == 0 && raft::EpochOf(own.term) != 0 && !has_had_leader_;
+  if (is_rejoining && from.unused_member == own.member_id && !history.empty() &&
+      history.back().epoch >= raft::EpochOf(own.term))
+    peer.has_removed_us = true;
   // Only a recovery removes the members of another cluster ID. Release 0.3.0 does so for force_new_cluster too.
   const bool is_recovered =
       reply.responder.has_value() ? reply.cluster_id != own.cluster_id : !parts_.peers->is_leaving();

@@ -52,6 +52,8 @@ class ClusterProbe {
   void OnReply(const DiscoveryReply& reply);
   // Judges a member's request. The sender must have proved that it owns its URLs.
   void OnRequest(const DiscoveryRequest& request);
+  // Returns whether this member must obey a refusal. A refusal from another history raises the alarm instead.
+  bool JudgeRefusal(const FrameHeader& header, RefusalCode code);
   [[nodiscard]] std::string EncodeOwnHistory() const;
 
   // Returns this member's description for the reply to `request`.

@@ -33,7 +33,7 @@ namespace keyway::core {
 struct DiscoveryRequest {
   struct Sender {
     uint64_t cluster_id = 0;         // 0 if the sender is empty.
-    uint64_t offered_member = 0;     // The member ID that a hello has offered to an empty sender.
+    uint64_t offered_member = 0;     // The sender's member ID, or the one that a hello has offered to it.
     bool has_no_data = false;        // The sender has a member ID, but has received no entry or snapshot.
     bool has_served = false;         // The sender's cluster has had a leader.
     bool reports_conflict = false;   // The sender has found that the receiver belongs to a second cluster.

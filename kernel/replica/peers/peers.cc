@@ -19,6 +19,15 @@ constexpr uint64_t kTermLeapMax = 1ull << 32;  // An election each 10 ms for mor
 constexpr uint64_t kSteadyMs = 5000;           // Source: etcd, server/etcdserver/server.go, HealthInterval.
 constexpr uint64_t kFirstHellosElections = 3;  // A member that starts has heard the running voters by then.
 
+// Within one history, a member publishes only one data directory.
+bool IsOfOtherHistory(const Hello& hello, const Membership& applied) {
+  return std::ranges::any_of(hello.members, [&](const auto& item) {
+    const Member* const own = applied.Find(item.first);
+    const uint64_t theirs = item.second.incarnation;
+    return own != nullptr && own->incarnation != 0 && theirs != 0 && own->incarnation != theirs;
+  });
+}
+
 }  // namespace
 
 void Peers::Update() {
@@ -73,7 +82,8 @@ bool Peers::CheckSender(const FrameHeader& header) {
          "member " + HexId(header.from) + " " + kDataDirectoryReplacedPhrase +
              ": the previous directory was emptied or replaced. The member may have lost votes and "
              "acknowledged writes, so it cannot rejoin under this ID. Check that [node] data_dir is correct "
-             "and that its disk is mounted. If the data is lost," +
+             "and that its disk is mounted. If the member was restored or bootstrapped again, keep its data, and see "
+             "\"Two clusters\" in /usr/share/doc/keyway/operate/disaster-recovery.md. If the data is lost," +
              kReplaceLostHint);
   return false;
 }
@@ -250,6 +260,10 @@ void Peers::AskAround() {
 void Peers::OnHello(const FrameHeader& header, Reader* reader) {
   std::optional<Hello> hello = DecodeHello(reader);
   if (!hello.has_value()) return;
+  if (IsOfOtherHistory(*hello, parts_.roster->applied())) {
+    if (CheckSender(header)) Ignore(header, "the sender belongs to a second cluster with the same IDs");
+    return;
+  }
   const bool names_us = hello->your_start == parts_.self->start;
   const bool lists_us = hello->members.contains(parts_.self->identity.member_id);
   const bool is_proven = names_us || hello->your_incarnation == parts_.self->identity.incarnation;
@@ -259,8 +273,8 @@ void Peers::OnHello(const FrameHeader& header, Reader* reader) {
     return Ignore(
         header,
         "the sender is not a known member, and it knows this member with another data directory. If [node] "
-        "data_dir is wrong, correct it. If the directory was emptied, replace this member. If this member "
-        "was started with force_new_cluster, stop the sender and empty its data directory");
+        "data_dir is wrong, correct it. Otherwise there are two clusters, and each may have writes that the other "
+        "lacks. See \"Two clusters\" in /usr/share/doc/keyway/operate/disaster-recovery.md");
   }
   if (!CheckSender(header) || !CheckVersions(header, *hello, is_proven)) return;
   if (!CheckEncryption(header, *hello)) return;

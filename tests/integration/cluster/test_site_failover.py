@@ -9,6 +9,7 @@ import time
 
 import pytest
 
+from harness.auto import lose_disk
 from harness.client import grpc, rpc
 from harness.cluster import wait_until
 from harness.ctl import make_ctl_command, run_ctl
@@ -273,6 +274,35 @@ def test_a_removed_member_with_an_old_password_is_saved_and_joins_again(label, t
         wait_until(
             "east serves again", lambda: run_ctl([east], "get", "key", new, code=None).returncode == 0, 60
         )
+
+
+@pytest.mark.slow
+def test_members_that_only_the_old_site_knows_rejoin(label, tmp_path):
+    with TwoSites(label, west=1) as sites:
+        replaced, west = sites.start().east[2], sites.west[0]
+        added = sites.add_node("east4", "east")
+        for node in sites:
+            node.directory.mkdir(exist_ok=True)
+            node.config()  # This links the sockets of the new member.
+        sites.link.cut()
+        lose_disk(replaced)
+        for node in (replaced, added):
+            node.start()
+            wait_until(f"{node.name} votes", lambda n=node: n.name in list_voters(n), interval=0.2)
+        added.wait_published()
+        replaced.client.put(b"lost", b"1")
+        run_ctl([west], "site", "failover", "west", "--force", "--yes")
+        west.client.put(b"new", b"1")
+        sites.link.heal()
+        wait_until_fenced([*sites.east, added])
+
+        output = tmp_path / "lost.jsonl"
+        assert "unreachable" not in run_ctl([west], "site", "rejoin", "east", "-o", output, "--yes").stdout
+
+        assert read_saved(output) == [("PUT", b"lost", b"1")]
+        for node in (replaced, added):
+            wait_until(f"{node.name} follows", lambda n=node: n.client.get(b"new").kvs, interval=0.2)
+        sites.wait_for_primary("west")
 
 
 @pytest.mark.slow

@@ -4,6 +4,7 @@
 import pytest
 
 from harness.auto import add_auto_nodes, lose_disk, make_auto_cluster, wait_for_log, wait_for_voters
+from harness.client import rpc
 from harness.cluster import wait_until
 from harness.versions import read_versions, run_ctl
 
@@ -83,6 +84,45 @@ def test_second_cluster_from_a_stale_list_raises_the_alarm_at_the_first_contact(
     wait_for_alarm(a, b, c)
     wait_for_value(b, b"old")
     wait_for_value(a, b"new")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_removed_others", [False, True])
+def test_a_member_of_an_earlier_restore_stops_nobody(make_cluster, label, tmp_path, has_removed_others):
+    backup = save_backup(make_cluster, label, tmp_path / "backup.db")
+    a, b, c = cluster = make_auto_cluster(make_cluster, 3)
+    for node in cluster:
+        restore(node, backup)
+    cluster.start()
+    c.wait_published()
+    if has_removed_others:
+        for node in (a, b):
+            removal = rpc.MemberRemoveRequest(ID=cluster.member_id(node))
+            wait_until(
+                "the removal is safe",
+                lambda removal=removal: c.client.Cluster.MemberRemove(removal),
+                interval=0.2,
+            )
+    c.client.put(b"first", b"1")
+    c.stop()
+    for node in (a, b):
+        lose_disk(node)
+        restore(node, backup)
+    a.start()
+    b.start().wait_ready()
+    b.client.put(b"second", b"1")
+
+    c.start()
+    wait_for_alarm(a, b, c)
+    for node in (a, b):
+        assert node.stop() == 0
+    wait_for_alarm(a.start())  # Even without its quorum, it keeps its data.
+    b.start()
+
+    for node in (a, b):
+        wait_for_value(node, b"second")
+    assert "removed_data_set_aside" not in a.log() + b.log()
+    assert c.client.get(b"first", serializable=True).kvs
 
 
 @pytest.mark.slow

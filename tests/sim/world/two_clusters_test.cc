@@ -174,6 +174,49 @@ TEST(TwoClusters, AMemberReturnsLongAfterTwoRecoveriesInARow) {
   }
 }
 
+// Like two restores of one backup, two bootstraps with state = "new" give the same cluster and member IDs.
+void ConfigureRepeatableIds(AutoWorld* world) {
+  for (size_t slot = 0; slot < 3; ++slot) {
+    world->machine(slot).is_unchecked = true;
+    world->machine(slot).adjust = [](core::CoreConfig* config) {
+      config->join_existing = config->policy.start.is_auto = false;
+      config->policy.start.has_aliases = true;
+    };
+  }
+}
+
+// The first two machines start over, and the third returns with the earlier data.
+void CheckQuorumOutlastsOldMember(AutoWorld* world) {
+  world->Stop(2);
+  for (size_t slot = 0; slot < 2; ++slot) world->LoseDisk(slot);
+  for (size_t slot = 0; slot < 2; ++slot) world->Start(slot);
+  ASSERT_TRUE(WriteThrough(world, 0)) << world->failure();
+  const uint64_t old_term = world->node(2).log_record().acknowledged.hard_state.term;
+  world->Start(2);
+  for (size_t slot = 0; slot < 3; ++slot) {
+    world->Pass(10 * kSecond);
+    ASSERT_TRUE(WriteThrough(world, 0)) << world->failure() << world->Describe();
+    EXPECT_TRUE(world->HasConflictAlarm(1));
+    EXPECT_EQ(world->node(2).core()->raft()->term(), old_term);
+    EXPECT_EQ(world->node(2).core()->raft()->leader(), 0U);
+    world->Stop(slot);
+    world->Start(slot);
+  }
+}
+
+TEST(TwoClusters, AMemberOfAnEarlierClusterWithTheSameIdsNeitherStopsNorFollowsTheQuorum) {
+  for (uint64_t seed = 1; seed <= 8; ++seed) {
+    SCOPED_TRACE(seed);
+    AutoWorld world(seed, 3, 3);
+    ConfigureRepeatableIds(&world);
+    // With an odd seed, the first and the third machine have never met.
+    for (size_t slot = seed % 2; slot < 3; ++slot) world.Start(slot);
+    ASSERT_TRUE(WriteThrough(&world, 2)) << world.failure();
+    world.Pass(10 * kSecond);
+    CheckQuorumOutlastsOldMember(&world);
+  }
+}
+
 TEST(TwoClusters, EmptyNodesListenUntilTheirClusterHasRedialed) {
   AutoWorld world(1, 5, 3);
   ASSERT_TRUE(GrowCluster(&world, 5));

@@ -211,11 +211,16 @@ bool MemberSurvey::RepeatUntil(std::chrono::nanoseconds limit,
     if (is_alias || std::ranges::any_of(members_, is_at)) endpoints.push_back(endpoint);
   }
   const auto deadline = std::chrono::steady_clock::now() + limit;
-  for (AskEndpoints(endpoints); !is_done(); AskEndpoints(endpoints)) {
+  while (true) {
+    AskEndpoints(endpoints);
+    // A member that has been fenced since Start() may list members that the promoted site has never known.
+    const std::vector<std::string> added = includes_removed_ ? ListUnaskedUrls() : std::vector<std::string>();
+    endpoints.insert(endpoints.end(), added.begin(), added.end());
+    if (!added.empty()) continue;
+    if (is_done()) return true;
     if (std::chrono::steady_clock::now() >= deadline) return false;
     std::this_thread::sleep_for(kSurveyPause);
   }
-  return true;
 }
 
 SurveyedMembers MemberSurvey::Select(const std::function<bool(const SurveyedMember&)>& is_wanted) const {

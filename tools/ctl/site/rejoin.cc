@@ -240,7 +240,12 @@ class SiteRejoin {
          SelectOwn([this](const SurveyedMember& own) { return !IsFollowing(own); })) {
       const bool has_restarted =
           !IsFenced(one) && std::ranges::count(rejoined, one.id, &SurveyedMember::id) != 0;
-      if (one.is_removed && has_restarted) continue;
+      // The old site may have replaced a member that the promoted site still lists under its earlier ID.
+      const bool is_replaced =
+          !IsFenced(one) && std::ranges::any_of(rejoined, [&](const SurveyedMember& other) {
+            return other.is_removed && other.name == one.name;
+          });
+      if (is_replaced) continue;
       if (has_restarted || (one.error.empty() && !IsFenced(one) && !one.status.has_data())) {
         Say(one.name + " is still copying the data. `keywayctl site status` shows when it has caught up.");
       } else if (!one.is_running) {
@@ -254,10 +259,9 @@ class SiteRejoin {
     for (const SurveyedMember& one : rejoined) {
       if (!one.is_removed) continue;
       Say(one.name +
-          " was removed from the cluster. With state = \"auto\", it now joins as a new member, which "
-          "`keywayctl "
-          "site status` shows. Otherwise add it with `keywayctl member add --learner`, and empty its data "
-          "directory.");
+          " has an ID that the promoted site does not list. With state = \"auto\", it now joins as a new "
+          "member, which `keywayctl site status` shows. Otherwise remove any member of that name, add it "
+          "with `keywayctl member add --learner`, and empty its data directory.");
     }
     if (const std::string denials = ExplainDenials(); !denials.empty())
       failures += (failures.empty() ? "" : "; ") + denials;
