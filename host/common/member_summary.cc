@@ -81,6 +81,9 @@ absl::StatusOr<MemberSummary> ReadMemberSummary(const std::string& path, const s
   }
   for (const PluginSection& section : config.plugins) {
     if (section.plugin == "auth-password") summary.has_password_plugin = true;
+    if (section.kind == "backup") {
+      for (const RawValue& value : section.raw.values) summary.backup_options[value.key] = value.text;
+    }
     if (section.kind != "storage" && section.kind != "log") continue;
     if (section.plugin.starts_with('/')) summary.needed_files.push_back(section.plugin);
     for (const PluginSection& wrapper : section.wrappers) {

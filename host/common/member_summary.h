@@ -7,6 +7,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <map>
 #include <string>
 #include <vector>
 
@@ -25,6 +26,7 @@ struct MemberSummary {
   bool is_state_new = false;       // [cluster] state is "new".
   uint64_t quota_bytes = 0, request_bytes_max = 0, txn_ops_max = 0;  // From [limits].
   bool has_password_plugin = false;
+  std::map<std::string, std::string> backup_options;  // [backup] as it is written, without defaults.
   // From [encryption]. At most one of the first two is set.
   std::string key_file;
   std::vector<std::string> key_command;

@@ -46,6 +46,7 @@ void Say(const core::RecoveryPlan& plan) {
   Say("name", plan.name);
   Say("old_cluster", HexId(plan.old_cluster_id));
   Say("old_member", HexId(plan.old_member_id));
+  Say("old_history", HexId(plan.old_history_id));
   Say("cluster", HexId(plan.cluster_id));
   Say("member", HexId(plan.member_id));
   for (const std::string& url : plan.peer_urls) Say("peer_url", url);
@@ -53,6 +54,7 @@ void Say(const core::RecoveryPlan& plan) {
   Say("next_revision", std::to_string(plan.next_revision));
   Say("term", std::to_string(plan.term));
   Say("index", std::to_string(plan.index));
+  Say("unconfirmed_entries", std::to_string(plan.unconfirmed_entries));
   Say("keys", std::to_string(plan.keys));
   Say("leases", std::to_string(plan.leases));
   Say("revisions", std::to_string(plan.revisions));

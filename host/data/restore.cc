@@ -38,8 +38,9 @@ int RestoreBackup(const core::CoreConfig& config, const core::CoreDeps& deps, Pl
   std::string error;
   const bool is_done = core::Restore(config, deps, ReadItem, &members, &error);
   plugins->Stop();
-  unused->EndRestore(is_done);
+  const std::string fault = unused->EndRestore(is_done);
   if (!is_done) return RefuseRecovery(error);
+  if (!fault.empty()) return RefuseRecovery(fault + ". Correct the cause, and run the restore again");
   std::printf("cluster=%s\n", HexId(members.cluster_id()).c_str());
   for (const auto& member : config.initial_members) {
     const Member* const restored = members.FindByName(member.name);

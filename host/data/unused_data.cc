@@ -149,6 +149,9 @@ std::string UnusedData::BeginRestore() {
   for (const PluginDirectory& directory : directories_) {
     // The kernel accepts a log that has files, if it has no entries.
     if (directory.kind == "storage" && std::ranges::count(empty_paths_, directory.path) == 0) {
+      std::error_code code;
+      (void)ListPluginEntries(directory.path, &code);
+      if (code) return ExplainFileFailure("list", directory.path, code);
       return directory.path + " is not empty. Restore into an empty or new directory";
     }
   }
@@ -165,9 +168,11 @@ std::string UnusedData::BeginRestore() {
   return "";
 }
 
-void UnusedData::EndRestore(bool is_complete) {
-  if (!is_complete && !UndoCreation()) return;
-  if (::unlink(restoring_path_.c_str()) == 0) (void)SyncFileOrDirectory(data_dir_);
+std::string UnusedData::EndRestore(bool is_complete) {
+  if ((!is_complete && !UndoCreation()) || ::access(restoring_path_.c_str(), F_OK) != 0) return "";
+  std::error_code code;
+  if (std::filesystem::remove(restoring_path_, code)) (void)SyncFileOrDirectory(data_dir_);
+  return ExplainFileFailure("delete", restoring_path_, code);
 }
 
 // ---- an empty node ---------------------------------------------------------------------------------------

@@ -33,8 +33,9 @@ class UnusedData {
   [[nodiscard]] std::string CheckNoRestore() const;
   // Deletes what an interrupted restore or an empty node has left. Returns an error text if the store has other files.
   [[nodiscard]] std::string BeginRestore();
-  // Call it after the plugins have stopped. A restore that is not complete is undone.
-  void EndRestore(bool is_complete);
+  // Call it after the plugins have stopped. A restore that is not complete is undone. Returns an error text if the
+  // mark stays, because the node would then refuse to start.
+  std::string EndRestore(bool is_complete);
 
   // Empties the directories that were empty before. Call it after the plugins have failed to start, and have stopped.
   bool UndoCreation() const;

@@ -20,7 +20,7 @@ namespace keyway::core {
 namespace {
 
 constexpr const char* kOthersMayHoldMore =
-    "This member lacks any writes that the other members acknowledged without it. They cannot be counted.";
+    "This member lacks any writes that the other members acknowledged without it.";
 
 std::string DescribeMember(const Member& member) {
   return member.name.empty() ? HexId(member.id) : member.name + " (" + HexId(member.id) + ")";
@@ -166,7 +166,8 @@ void OfflineRecovery::NoteOtherMembers(uint64_t own_id) {
     has_voters = has_voters || !member.is_learner;
   }
   if (has_voters && plan_.index > committed_) {
-    plan_.notes.push_back(std::to_string(plan_.index - committed_) +
+    plan_.unconfirmed_entries = plan_.index - committed_;
+    plan_.notes.push_back(std::to_string(plan_.unconfirmed_entries) +
                           " log entries are not known to be committed. They are kept, because clients may "
                           "have seen them acknowledged.");
   }
@@ -178,8 +179,9 @@ void OfflineRecovery::NoteOtherMembers(uint64_t own_id) {
     plan_.is_whole = false;
   }
   if (!others.empty()) {
-    plan_.notes.push_back("These members are removed: " + others +
-                          ". Empty their data directories before you start them again.");
+    plan_.notes.push_back(
+        "These members are removed: " + others +
+        ". Move their data aside before you start them again, because it may have later writes.");
   }
 }
 
@@ -233,6 +235,7 @@ bool OfflineRecovery::Load(std::string* error) {
   if (plan_.needs_copy) parts_.engine->LookForStrayRecords();
   if (!core.Replay(std::move(rest), error)) return false;
   parent_ = ReadHistory(state, raft::EpochOf(plan_.term));
+  if (!parent_.empty() && !parent_.back().is_provisional()) plan_.old_history_id = parent_.back().id;
   state.members.RaiseVersion(stored_.cluster_version);  // The table of members may have been damaged.
   plan_.revision = state.mvcc->revision();
   plan_.next_revision = plan_.revision + 1;

@@ -26,6 +26,7 @@ struct RecoveryPlan {
   }
 
   uint64_t old_cluster_id = 0, old_member_id = 0;
+  uint64_t old_history_id = 0;  // It is 0 if it is provisional or unknown.
   uint64_t cluster_id = 0, member_id = 0;
   std::string name;
   std::vector<std::string> peer_urls;
@@ -34,6 +35,7 @@ struct RecoveryPlan {
   // The last log entry. The member with the highest term, and then the highest index, has the most data. The revision
   // does not tell, because entries that were never committed raise it too.
   uint64_t term = 0, index = 0;
+  uint64_t unconfirmed_entries = 0;  // Another leader may have replaced this many of the last entries.
   uint64_t keys = 0, revisions = 0, leases = 0;  // What is kept.
   DataLoss loss;
   bool is_whole = true;                 // No acknowledged write can be missing.

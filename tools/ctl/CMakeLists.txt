@@ -34,7 +34,7 @@ add_library(keyway_ctl STATIC
   setup/cluster_state.cc setup/member_config.cc setup/setup_commands.cc
   site/catch_up.cc site/failover.cc site/member_survey.cc site/rejoin.cc site/site_commands.cc site/sites.cc site/switchover.cc
   snapshot/backup_output.cc snapshot/snapshot.cc snapshot/snapshot_encryption.cc snapshot/snapshot_folder.cc
-  web/console.cc web/console_calls.cc web/console_connection.cc web/console_server.cc
+  web/console.cc web/console_calls.cc web/console_connection.cc web/console_server.cc offline/backup_destination.cc
   ${CMAKE_SOURCE_DIR}/sdk/validator/plugin_options.cc)
 file(READ setup/install.sh install_script)
 file(READ setup/shared.toml shared_settings)

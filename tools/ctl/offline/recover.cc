@@ -15,6 +15,7 @@
 #include "output/json.h"
 #include "keyway/owner.hpp"
 #include "host/common/member_summary.h"
+#include "offline/backup_destination.h"
 #include "offline/keywayd.h"
 #include "offline/master_keys.h"
 #include "offline/member_files.h"
@@ -61,6 +62,7 @@ class Recovery {
 
   std::string ReadUntil(std::string_view end) { return keywayd_.ReadUntil(end, &said_); }
   uint64_t Number(const std::string& name) { return std::strtoull(One(name).c_str(), nullptr, 10); }
+  uint64_t Id(const std::string& name) { return std::strtoull(One(name).c_str(), nullptr, 16); }
   const std::vector<std::string>& Said(const std::string& name) { return said_[name]; }
   std::string One(const std::string& name) { return said_[name].empty() ? "" : said_[name][0]; }
 
@@ -76,7 +78,44 @@ class Recovery {
   Keywayd::Said said_;
 };
 
-Json AsJson(Recovery* plan) {
+// Compares the member with a backup of its own history that ends at revision `saved`.
+std::string NameSmallerLoss(Recovery* plan, int64_t saved) {
+  const int64_t ahead = static_cast<int64_t>(plan->Number("revision")) - saved;
+  const std::string lead = FormatCount(std::to_string(std::abs(ahead)), "revision", "revisions") + " more";
+  const bool is_damaged = plan->Number("is_damaged") != 0;
+  if (ahead < 0 || (ahead == 0 && is_damaged)) {
+    return "Restoring the backup loses less: " + (ahead < 0 ? "it has " + lead : "this member is damaged") +
+           ". Check it with `keywayctl snapshot verify`, and keep this member's data until the restore has succeeded.";
+  }
+  if (is_damaged) return "This member has " + lead + ", but it is damaged. Weigh them against its lost keys.";
+  const std::string verdict = "Recovering this member loses " + (ahead == 0 ? "no more." : "less: it has " + lead + ".");
+  if (static_cast<uint64_t>(ahead) >= plan->Number("unconfirmed_entries")) return verdict;
+  return verdict + " But if the other members went on without it, they may have replaced its last entries. Then restore the backup.";
+}
+
+struct BackupComparison {
+  Json revision;  // It is null if the backup could not be compared.
+  std::string advice;
+};
+
+BackupComparison CompareWithBackup(const Context& context, const RecoverFlags& flags, Recovery* plan) {
+  UseKeysOfConfig(flags.config_file);
+  const auto destination =
+      ReadBackupDestination(flags.config_file, flags.data_directories.empty() ? "" : flags.data_directories[0]);
+  const absl::StatusOr<int64_t> saved =
+      destination.ok() ? QueryRestorableRevision(*destination, plan->Id("old_cluster"), plan->Id("old_history"),
+                                                 context.command_timeout)
+                       : absl::StatusOr<int64_t>(destination.status());
+  if (!saved.ok()) {
+    return {.advice = "A backup may lose less, but it could not be compared: " + MessageOf(saved.status()) +
+                      ". Look for revisions above " + plan->One("revision") +
+                      " with `keywayctl snapshot list FOLDER --ranges`."};
+  }
+  return {*saved, "The backup in " + destination->where + " reaches revision " + std::to_string(*saved) + ". " +
+                      NameSmallerLoss(plan, *saved)};
+}
+
+Json AsJson(Recovery* plan, const BackupComparison& backup) {
   Json json;
   for (const char* text : {"name", "old_cluster", "old_member", "cluster", "member"})
     json[text] = plan->One(text);
@@ -88,20 +127,23 @@ Json AsJson(Recovery* plan) {
   json["loses_most"] = !ExplainRefusedLoss(plan->said()).empty();
   json["peer_urls"] = plan->Said("peer_url");
   json["notes"] = plan->Said("note");
+  json["backup_revision"] = backup.revision;
+  json["backup_advice"] = backup.advice;
   return json;
 }
 
-void ExplainWhatItHas(Recovery* plan) {
+void ExplainWhatItHas(Recovery* plan, const BackupComparison& backup) {
   const std::string name = plan->One("name").empty() ? "This member" : plan->One("name");
   PrintLine(name + " (" + plan->One("old_member") + ") holds revision " + plan->One("revision") + ": " +
             plan->One("keys") + " keys, " + plan->One("leases") + " leases; last entry: term " +
             plan->One("term") + ", index " + plan->One("index") + ".");
   PrintLine(DescribeLoss(plan->said()));
   for (const std::string& note : plan->Said("note")) PrintLine(" - " + note);
+  PrintLine(backup.advice);
 }
 
-void Explain(Recovery* plan) {
-  ExplainWhatItHas(plan);
+void Explain(Recovery* plan, const BackupComparison& backup) {
+  ExplainWhatItHas(plan, backup);
   PrintLine("It would become the only member of a new cluster, at " + Joined(plan->Said("peer_url")) +
             ". The next write gets revision " + plan->One("next_revision") + ".");
   if (plan->Number("next_revision") != plan->Number("revision") + 1) {
@@ -128,11 +170,12 @@ int Compare(const Context& context, const RecoverFlags& flags) {
     const bool keeps_most = ExplainRefusedLoss(recovery.said()).empty();
     const std::tuple last(keeps_most, recovery.Number("term"), recovery.Number("index"));
     if (latest.empty() || last > last_of_latest) std::tie(latest, last_of_latest) = std::tie(directory, last);
-    all.push_back(AsJson(&recovery));
+    const BackupComparison backup = CompareWithBackup(context, flags, &recovery);
+    all.push_back(AsJson(&recovery, backup));
     all.back()["data_dir"] = directory;
     if (context.flags.is_json()) continue;
     Print(directory + ": ");
-    ExplainWhatItHas(&recovery);
+    ExplainWhatItHas(&recovery, backup);
   }
   for (Json& one : all) one["is_latest"] = one["data_dir"] == latest;
   context.flags.is_json() ? PrintJson(all)
@@ -142,7 +185,7 @@ int Compare(const Context& context, const RecoverFlags& flags) {
 
 // What is alive at a client URL of another member and may have a majority; nothing if nobody is.
 std::string AskWhetherItServes(Context context, const std::string& url) {
-  context.dial_timeout = context.command_timeout = kAskedMax;
+  context.dial_timeout = kAskedMax;
   context.waits_for_start_until = {};
   std::string page, error, why;
   const int code = HttpGet(context, url, "/readyz", &page, &error);
@@ -201,7 +244,8 @@ int RunRecover(const Context& context, const RecoverFlags& flags) {
   std::string error = recovery.Start(flags, directories.empty() ? "" : directories[0]);
   if (error.empty()) error = recovery.ReadUntil("ready");
   if (!error.empty()) return Fail(kError, error);
-  context.flags.is_json() ? PrintJson(AsJson(&recovery)) : Explain(&recovery);
+  const BackupComparison backup = CompareWithBackup(context, flags, &recovery);
+  context.flags.is_json() ? PrintJson(AsJson(&recovery, backup)) : Explain(&recovery, backup);
   const std::string serving = FindServing(context, recovery.Said("other_url"));
   const std::string loss = flags.accepts_loss ? "" : ExplainRefusedLoss(recovery.said());
   if (flags.is_dry_run) {
@@ -228,7 +272,7 @@ int RunRecover(const Context& context, const RecoverFlags& flags) {
   }
   PrintLine(
       "Done. Start this member with its usual configuration. Then add the other members, one at a time:\n"
-      "  1. Empty the member's data directory.\n"
+      "  1. Move the member's old data aside. It may have writes that this member lacked.\n"
       "  2. Run `keywayctl member add NAME --learner --peer-urls=URL`, which prints the new member's ID.\n"
       "  3. Start the member with [cluster] state = \"existing\".\n"
       "  4. When it has caught up, run `keywayctl member promote ID`.\n"
@@ -250,7 +294,7 @@ void AddRecoverCommand(Command* member, const Context* context) {
                 "data.")
           ->Add("config", &flags->config_file,
                 "The member's configuration file. It is required if [storage] or [log] sets dir or a "
-                "custom plugin. --data-dir then replaces [node] data_dir.")
+                "custom plugin, and for the comparison with the backup. --data-dir then replaces [node] data_dir.")
           ->Add("peer-urls", &flags->peer_urls,
                 "The member's new peer URLs, separated by commas. By default it keeps its URLs.")
           ->Add("dry-run", &flags->is_dry_run, "Report what would be kept and lost, and change nothing.")

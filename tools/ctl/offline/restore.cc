@@ -10,8 +10,6 @@
 #include <csignal>
 #include <cstdlib>
 #include <filesystem>
-#include <fstream>
-#include <iterator>
 #include <map>
 #include <memory>
 #include <set>
@@ -28,10 +26,12 @@
 #include "keyway/crc32c.h"
 #include "keyway/directory.hpp"
 #include "keyway/etcd_file.hpp"
+#include "keyway/files.hpp"
 #include "keyway/migration.h"
 #include "keyway/owner.hpp"
 #include "keyway/replace_file.hpp"
 #include "keyway/trust.hpp"
+#include "offline/backup_destination.h"
 #include "offline/keywayd.h"
 #include "offline/master_keys.h"
 #include "output/output.h"
@@ -184,9 +184,9 @@ class Sender {
 // whatever else is not a record may have been one that somebody was told of. Returns an error text.
 std::string ReadLog(const fs::path& path, uint64_t* last) {
   constexpr uint64_t kEntry = 2, kState = 3, kChecksum = 4, kLastKind = 5;
-  std::ifstream file(path, std::ios::binary);
-  const std::string bytes(std::istreambuf_iterator<char>(file), {});
-  if (!file.is_open() || file.bad()) return path.string() + " cannot be read";
+  std::string bytes;
+  if (const std::string error = ReadNamedFile(path, SIZE_MAX, &bytes); !error.empty())
+    return path.string() + " cannot be read: " + error;
   *last = 0;
   uint32_t sum = 0;
   for (size_t at = 0; bytes.find_first_not_of('\0', at) != std::string::npos;) {
@@ -245,6 +245,7 @@ std::string CheckLog(const BackupFile& file) {
   for (fs::directory_iterator at(directory, code), end; !code && at != end; at.increment(code)) {
     if (at->path().extension() == ".wal") files.insert(at->path());
   }
+  if (code && !files.empty()) return "cannot list " + directory.string() + ": " + code.message();
   if (files.empty()) {
     return "the latest writes may be only in etcd's WAL, but " + directory.string() + " has no WAL files" +
            (code ? ": " + code.message() : "") + advice;
@@ -448,6 +449,45 @@ std::string CheckNeedsNoFolder(const RestoreFlags& flags) {
          (flags.files.size() == 1 ? first + " is not a folder" : "several paths were given");
 }
 
+// Returns the highest revision in the backup's folder and in the member's destination.
+int64_t FindHighestKnownRevision(const Context& context, const RestoreFlags& flags, FoundBackup* found) {
+  std::vector<BackupDestination> folders;
+  if (!found->is_folder) {
+    const std::string folder = fs::path(flags.files.back()).parent_path();
+    folders.push_back({folder.empty() ? "." : folder, S3AccessOf(flags.s3_endpoint)});
+  }
+  const auto configured = ReadBackupDestination(flags.config_file, flags.data_directory);
+  if (configured.ok() && configured->where != flags.files.front()) folders.push_back(*configured);
+  const auto timeout = std::max<std::chrono::nanoseconds>(context.command_timeout, std::chrono::minutes(1));
+  int64_t highest = std::max(found->state->revision(), found->folder.FindHighestRevision());
+  for (const BackupDestination& folder : folders) {
+    const absl::StatusOr<int64_t> revision = QueryHighestRevision(folder, timeout);
+    highest = std::max(highest, revision.value_or(0));
+    if (revision.ok()) continue;
+    found->notes.push_back("the bump may be too small after an earlier restore, because the revisions in " +
+                           folder.where + " are unknown: " + MessageOf(revision.status()));
+  }
+  return highest;
+}
+
+// Raises the bump until it leads at least its own size beyond `highest`. The result is a multiple of the bump, so that voters
+// that restore one after the other agree even if the folder grows meanwhile. Returns an error text.
+std::string ExtendBump(int64_t highest, FoundBackup* found, int64_t* bump) {
+  const int64_t restored = found->state->revision();
+  const int64_t steps = highest == restored ? 1 : 2 + (highest - restored - 1) / *bump;
+  if (steps > (kRevisionMax - restored) / *bump) {
+    return "revision " + std::to_string(highest) + " and --bump-revision " + std::to_string(*bump) +
+           " exceed the limit of " + std::to_string(kRevisionMax) + " for a restored revision";
+  }
+  *bump *= steps;
+  if (steps > 1) {
+    found->notes.push_back("the backups know of revision " + std::to_string(highest) + ", so the bump is " +
+                           std::to_string(*bump) + ". To add this member to a restored cluster that already " +
+                           "runs, start it with an empty data directory instead");
+  }
+  return "";
+}
+
 // Checks the member's settings without touching its directory, which may still be in use.
 int RunDryRestore(const Context& context, const RestoreFlags& flags, FoundBackup* found) {
   std::string text, error = flags.config_file.empty() ? ConfigOf(flags, &text) : StorePath(flags, &text);
@@ -506,7 +546,7 @@ std::string CheckState(const RestoreFlags& flags) {
          "bootstrap a separate, empty cluster";
 }
 
-int RunRestore(const Context& context, const RestoreFlags& flags, BackupFile::Checksum checksum) {
+int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum checksum) {
   // A restore for [cluster] restore_from ends with its node, or it would disturb the next attempt.
   if (std::getenv("KEYWAY_INTERNAL_RESTORE_INCARNATIONS") != nullptr) ::prctl(PR_SET_PDEATHSIG, SIGKILL);
   const std::string fault = CheckPlaceFlags(flags);
@@ -523,16 +563,13 @@ int RunRestore(const Context& context, const RestoreFlags& flags, BackupFile::Ch
   if (error.empty()) error = ChooseKeys(flags);
   if (!error.empty()) return Fail(kError, error);
   FoundBackup found;
-  error = FindBackup(flags.files, AddMembers(flags),
+  error = MessageOf(FindBackup(flags.files, AddMembers(flags),
                      {flags.skips_checksum ? BackupFile::Checksum::kIgnored : checksum, flags.s3_endpoint, store},
-                     &found);
+                     &found));
   if (const std::string misuse = found.is_folder ? "" : CheckNeedsNoFolder(flags); !misuse.empty()) error = misuse;
   if (error.empty() && !flags.skips_log) error = CheckLog(found.state->last_file());
-  if (error.empty() && flags.bump > kRevisionMax - found.state->revision()) {
-    error = "revision " + std::to_string(found.state->revision()) + " and --bump-revision " +
-            std::to_string(flags.bump) + " exceed the limit of " + std::to_string(kRevisionMax) +
-            " for a restored revision";
-  }
+  if (error.empty() && flags.bump != 0)
+    error = ExtendBump(FindHighestKnownRevision(context, flags, &found), &found, &flags.bump);
   if (!error.empty()) return Fail(RunsAsEtcdTool() ? kError : kInvalidInput, error);
   found.PrintNotes();
   if (flags.is_dry_run) return RunDryRestore(context, flags, &found);
@@ -571,8 +608,8 @@ void AddRestoreFlags(Command* command, RestoreFlags* flags) {
       ->Add("skip-log-check", &flags->skips_log,
             "Import even if etcd's WAL is ahead of its database. Those writes are lost.")
       ->Add("bump-revision", &flags->bump,
-            "Add this number to the revision, so that it exceeds every revision that clients have seen. It "
-            "needs --mark-compacted.")
+            "Start at least this many revisions above the restored one, and above all in the backup's folder and "
+            "the [backup] destination, so that clients see no revision twice. It needs --mark-compacted.")
       ->Add("mark-compacted", &flags->marks_compacted,
             "Mark all revisions before the bumped one as compacted, so that clients read everything again.");
 }

@@ -43,6 +43,6 @@ std::string CheckState(const RestoreFlags& flags);
 std::string ChooseKeys(const RestoreFlags& flags);
 
 // Returns the exit code. This process may have become the owner of the directory then.
-int RunRestore(const Context& context, const RestoreFlags& flags, BackupFile::Checksum checksum);
+int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum checksum);
 
 }  // namespace keyway::ctl

@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * To be preloaded: numbers the I/O calls on files below KEYWAY_IO_ROOT, and lets those from KEYWAY_IO_FIRST to KEYWAY_IO_LAST
+ * fail with EIO. All processes append their calls to the file KEYWAY_IO_LOG, in lines of one length, so its size is the counter. */
+#undef _FORTIFY_SOURCE
+#define _GNU_SOURCE
+#include <dirent.h>
+#include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+enum { kLineBytes = 64 };
+
+/* `path` is absolute, or relative to the descriptor `at`. It is empty for a call on that descriptor itself. */
+static int MustFail(const char* call, int at, const char* path) {
+  char link[32], base[PATH_MAX] = "", whole[2 * PATH_MAX], line[kLineBytes + 1];
+  snprintf(link, sizeof link, "/proc/self/fd/%d", at);
+  if (path[0] != '/' && (at < 0 || readlink(link, base, sizeof base - 1) < 0)) return 0;
+  snprintf(whole, sizeof whole, "%s%s%s", base, base[0] != '\0' && path[0] != '\0' ? "/" : "", path);
+  const char* root = getenv("KEYWAY_IO_ROOT");
+  if (root == NULL || strncmp(whole, root, strlen(root)) != 0) return 0;
+
+  snprintf(line, sizeof line, "%-15.15s %-47.47s\n", call, whole + strlen(root));
+  const int log =
+      (int)syscall(SYS_openat, AT_FDCWD, getenv("KEYWAY_IO_LOG"), O_WRONLY | O_APPEND | O_CLOEXEC);
+  if (syscall(SYS_write, log, line, kLineBytes) != kLineBytes) abort();
+  const long number = lseek(log, 0, SEEK_CUR) / kLineBytes;
+  close(log);
+  if (number < atol(getenv("KEYWAY_IO_FIRST")) || number > atol(getenv("KEYWAY_IO_LAST"))) return 0;
+  errno = EIO;
+  return 1;
+}
+
+#define CALL(name, at, path, failure, ...) \
+  (MustFail(#name, at, path) ? (failure) : ((__typeof__(&(name)))dlsym(RTLD_NEXT, #name))(__VA_ARGS__))
+
+int open(const char* path, int flags, ...) {
+  va_list rest;
+  va_start(rest, flags);
+  const mode_t mode = va_arg(rest, mode_t);
+  va_end(rest);
+  return CALL(open, -1, path, -1, path, flags, mode);
+}
+
+int openat(int at, const char* path, int flags, ...) {
+  va_list rest;
+  va_start(rest, flags);
+  const mode_t mode = va_arg(rest, mode_t);
+  va_end(rest);
+  return CALL(openat, at, path, -1, at, path, flags, mode);
+}
+
+/* The resolution of paths repeats this call for each directory, so only regular files count. */
+int stat(const char* path, struct stat* out) {
+  const int result = fstatat(AT_FDCWD, path, out, 0);
+  return result == 0 && S_ISREG(out->st_mode) && MustFail("stat", -1, path) ? -1 : result;
+}
+
+FILE* fopen(const char* path, const char* mode) { return CALL(fopen, -1, path, NULL, path, mode); }
+FILE* fopen64(const char* path, const char* mode) { return CALL(fopen64, -1, path, NULL, path, mode); }
+DIR* opendir(const char* path) { return CALL(opendir, -1, path, NULL, path); }
+struct dirent* readdir(DIR* directory) { return CALL(readdir, dirfd(directory), "", NULL, directory); }
+int mkdir(const char* path, mode_t mode) { return CALL(mkdir, -1, path, -1, path, mode); }
+int rename(const char* from, const char* to) { return CALL(rename, -1, to, -1, from, to); }
+int unlink(const char* path) { return CALL(unlink, -1, path, -1, path); }
+int remove(const char* path) { return CALL(remove, -1, path, -1, path); }
+int fsync(int file) { return CALL(fsync, file, "", -1, file); }
+int fdatasync(int file) { return CALL(fdatasync, file, "", -1, file); }
+int ftruncate(int file, off_t size) { return CALL(ftruncate, file, "", -1, file, size); }
+int fallocate(int file, int mode, off_t at, off_t size) {
+  return CALL(fallocate, file, "", -1, file, mode, at, size);
+}
+int posix_fallocate(int file, off_t at, off_t size) {
+  return CALL(posix_fallocate, file, "", EIO, file, at, size);
+}
+ssize_t read(int file, void* out, size_t size) { return CALL(read, file, "", -1, file, out, size); }
+ssize_t pread(int file, void* out, size_t size, off_t at) {
+  return CALL(pread, file, "", -1, file, out, size, at);
+}
+ssize_t write(int file, const void* data, size_t size) { return CALL(write, file, "", -1, file, data, size); }
+ssize_t pwrite(int file, const void* data, size_t size, off_t at) {
+  return CALL(pwrite, file, "", -1, file, data, size, at);
+}
+ssize_t writev(int file, const struct iovec* parts, int count) {
+  return CALL(writev, file, "", -1, file, parts, count);
+}

@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "offline/backup_destination.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <climits>
+#include <csignal>
+#include <functional>
+#include <map>
+#include <memory>
+
+#include "absl/strings/numbers.h"
+#include "backup/read/chain_choice.h"
+#include "backup/read/remote_backup.h"
+#include "host/common/member_summary.h"
+
+namespace keyway::ctl {
+namespace {
+
+using FolderQuery = std::function<absl::StatusOr<int64_t>(BackupFolder* folder)>;
+
+// Writes the number or the error's message, in one piece.
+[[noreturn]] void AnswerFolderQuery(const BackupDestination& destination, const FolderQuery& query,
+                                    int output) {
+  const std::unique_ptr<BackupPlace> place = BackupPlace::Of(destination.where, destination.access);
+  BackupFolder folder;
+  folder.Open(destination.where, {.maybe_place = place.get()});
+  const absl::StatusOr<int64_t> result = query(&folder);
+  const std::string text = result.ok() ? std::to_string(*result) : std::string(result.status().message());
+  ::_exit(::write(output, text.data(), std::min<size_t>(text.size(), PIPE_BUF)) > 0 ? 0 : 1);
+}
+
+// The query runs in a child process, because only SIGKILL interrupts a call on a hung mount.
+absl::StatusOr<int64_t> RunFolderQuery(const BackupDestination& destination, std::chrono::nanoseconds timeout,
+                                       const FolderQuery& query) {
+  int ends[2];
+  if (::pipe2(ends, O_CLOEXEC) != 0) return absl::ErrnoToStatus(errno, "cannot create a pipe");
+  const pid_t child = ::fork();
+  if (child == 0) AnswerFolderQuery(destination, query, ends[1]);
+  ::close(ends[1]);
+  const int64_t timeout_ms = std::min<int64_t>(timeout / std::chrono::milliseconds(1), INT_MAX);
+  pollfd input = {.fd = ends[0], .events = POLLIN};
+  const bool has_ended = ::poll(&input, 1, static_cast<int>(timeout_ms)) > 0;
+  std::string text(PIPE_BUF, '\0');
+  const ssize_t count = has_ended ? ::read(ends[0], text.data(), text.size()) : 0;
+  ::close(ends[0]);
+  if (child > 0) {
+    ::kill(child, SIGKILL);
+    ::waitpid(child, nullptr, has_ended ? 0 : WNOHANG);
+  }
+  if (!has_ended)
+    return absl::DeadlineExceededError(destination.where +
+                                       " was not listed in time. Raise --command-timeout");
+  if (count <= 0) return absl::InternalError("the process that lists " + destination.where + " has failed");
+  text.resize(static_cast<size_t>(count));
+  int64_t number = 0;
+  if (!absl::SimpleAtoi(text, &number)) return absl::UnavailableError(text);
+  return number;
+}
+
+}  // namespace
+
+absl::StatusOr<BackupDestination> ReadBackupDestination(const std::string& config_file,
+                                                        const std::string& data_directory) {
+  if (config_file.empty()) return absl::NotFoundError("only --config names the backup's destination");
+  absl::StatusOr<MemberSummary> member = ReadMemberSummary(config_file, data_directory);
+  if (!member.ok()) return member.status();
+  std::map<std::string, std::string>& options = member->backup_options;
+  if (options["to"].empty()) return absl::NotFoundError(config_file + " has no [backup] destination");
+  S3Access access = S3AccessOf(options["s3_endpoint"]);
+  access.region = options["s3_region"];
+  access.access_key = options["s3_access_key"];
+  access.secret_key = options["s3_secret_key"];
+  access.ca_file = options["s3_ca_file"];
+  access.addressing_style = options["s3_addressing_style"];
+  return BackupDestination{options["to"], access};
+}
+
+absl::StatusOr<int64_t> QueryHighestRevision(const BackupDestination& destination,
+                                             std::chrono::nanoseconds timeout) {
+  return RunFolderQuery(destination, timeout, [](BackupFolder* folder) -> absl::StatusOr<int64_t> {
+    if (!ParseS3Url(folder->where) && ::access(folder->where.c_str(), F_OK) != 0 && errno == ENOENT) return 0;
+    if (absl::Status status = folder->FindChains(); !status.ok()) return status;
+    return folder->FindHighestRevision();
+  });
+}
+
+absl::StatusOr<int64_t> QueryRestorableRevision(const BackupDestination& destination, uint64_t cluster,
+                                                uint64_t history, std::chrono::nanoseconds timeout) {
+  return RunFolderQuery(destination, timeout, [=](BackupFolder* folder) -> absl::StatusOr<int64_t> {
+    absl::Status status = folder->FindChains();
+    if (status.ok()) status = folder->PrepareReading();
+    if (!status.ok()) return status;
+    // A restore or a recovery may have replaced the cluster, so its ID narrows the choice only in a shared folder.
+    ChainChoice choice = ChooseChain(folder, {});
+    if (!choice.status.ok()) choice = ChooseChain(folder, {.cluster = cluster});
+    if (!choice.status.ok()) return choice.status;
+    const BackupChain& chain = *choice.maybe_chain;
+    const uint64_t saved = chain.segments.history();
+    if (chain.cluster == cluster && (history == 0 || saved == 0 || saved == history))
+      return chain.last.revision;
+    return absl::FailedPreconditionError("the newest backup in " + folder->where +
+                                         " is not known to be of this member's history. It ends at " +
+                                         DescribePoint(chain.last));
+  });
+}
+
+}  // namespace keyway::ctl
