@@ -114,7 +114,6 @@ class Deployment:
         self.machines = list(self.cluster)
         self.members = self.machines[: choices.choice((1, 1, 3, 3, 3))]
         self.avoided = set()  # The writer leaves these members alone, because they may be another cluster.
-        self.possible_findings: set[str] = set()  # Whether `doctor` has these depends on timing.
         self.keys = []  # The master keys, newest first. Without any, encryption is off.
         self.key_file = self.directory / "keys"
         self.schedule_directory = self.directory / "scheduled" if choices.random() < 0.6 else None

@@ -1,15 +1,61 @@
 # SPDX-License-Identifier: Apache-2.0
 """Compares `doctor` with the faults that the test knows of. It must report each of them, and no other."""
 
+import collections
+import json
+import pathlib
 import re
 from collections.abc import Collection
 from typing import Any
 
 from harness.doctor import diagnose
+from operations.deployment import run_ctl
 
 Cause = tuple[str, str]  # The name of a finding, and its subject.
 # Of the options that the steps change in a file, only this one applies without a restart.
 LIVE_OPTION = re.compile(r"(?m)^slow_request = .*\n")
+
+
+def has_rival_backups(folder: pathlib.Path, cluster: int, record: list[dict[str, Any]]) -> bool:
+    """Tells from the file names whether the destination has a branch that the first history of `record` has not replaced."""
+    history = int(record[0]["id"], 16)
+    parents = {}
+    chains = collections.defaultdict(list)
+    for file in sorted(folder.glob("keyway-*")):
+        chains[file.name.split("-")[2]].append(file)
+    times = collections.defaultdict(list)  # By history and branch.
+    for files in chains.values():
+        fields = {file.suffix: file.stem.split("-") for file in files}
+        if not {".db", ".label"} <= set(fields):
+            continue
+        owner = int(fields[".label"][7], 16)
+        if owner == 0 and int(fields[".label"][1], 16) == cluster:
+            continue  # The history had no final ID yet.
+        parents[owner] = int(fields[".label"][8], 16)
+        branch = int(fields[".branch"][8], 16) if ".branch" in fields else 0
+        times[owner, branch] += re.findall(r"\d{8}T[\d.]+Z", " ".join(file.name for file in files))
+    starts = [min(times.pop(key)) for key in list(times) if key[0] == history]
+    if not starts:
+        raise ValueError(f"history {history:x} has no backup yet")
+    relatives = {int(fork["id"], 16) for fork in record}
+    for _ in parents:
+        relatives |= {child for child, parent in parents.items() if parent in relatives}
+    is_restored = any(fork["startedBy"] == "restore" for fork in record)
+    has_stranger = not is_restored and bool(set(parents) - relatives - {0})
+    return len(starts) > 1 or has_stranger or any(max(other) > starts[0] for other in times.values())
+
+
+def predict_backup_causes(running: Collection[Any]) -> set[Cause]:
+    for node in running:
+        status = node.client.status()
+        if not node.schedule_directory or status.leader != status.header.member_id:
+            continue
+        (group,) = json.loads(
+            run_ctl("cluster", "history", "--endpoints", node.endpoint, "-w", "json").stdout
+        )
+        if has_rival_backups(node.schedule_directory, status.header.cluster_id, group["histories"]):
+            return {("backup_ambiguous", node.name)}
+    return set()
 
 
 def predict_causes(deployment: Any, down: Collection[Any]) -> set[Cause]:
@@ -22,17 +68,17 @@ def predict_causes(deployment: Any, down: Collection[Any]) -> set[Cause]:
     for node in running:
         if LIVE_OPTION.sub("", node.loaded_config) != LIVE_OPTION.sub("", node.started_config):
             causes.add(("restart_pending", node.name))
-    return causes
+    return causes | predict_backup_causes(running)
 
 
 def check_doctor(deployment: Any, down: Collection[Any] = (), faults: Collection[Cause] = ()) -> None:
     """Waits until both agree. `down` are the members that the step holds stopped, and `faults` are further causes."""
     endpoints = ",".join(node.endpoint for node in deployment.members)
-    expected = predict_causes(deployment, down) | set(faults)
 
     def agrees() -> bool:
         diagnosis = diagnose(f"--endpoints={endpoints}")
-        found = {cause for cause in diagnosis.list_causes() if cause[0] not in deployment.possible_findings}
+        found = set(diagnosis.list_causes())
+        expected = predict_causes(deployment, down) | set(faults)
         if found != expected:  # The wait reports its last error.
             raise ValueError(
                 f"it misses {expected - found}, and wrongly reports {found - expected}: {diagnosis.findings}"

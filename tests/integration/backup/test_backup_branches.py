@@ -14,7 +14,7 @@ from harness import paths, stored_data
 from harness.backups import everything, restore
 from harness.cluster import free_port, wait_until
 from harness.continuous_backup import make_section, wait_until_saved
-from harness.ctl import ctl, run_ctl
+from harness.ctl import ctl, run_ctl, run_keywayctl
 from harness.manual import read_blocks, read_commands
 
 pytestmark = [pytest.mark.usefixtures("keyway_only"), pytest.mark.slow]
@@ -117,7 +117,8 @@ def test_the_drill_of_the_manual_leaves_the_destination_alone(
     ctl(*restoring, cwd=tmp_path)
     with subprocess.Popen([paths.KEYWAYD, *starting], cwd=tmp_path) as drill:
         try:
-            assert ctl(*reading, "--dial-timeout=60s", "--command-timeout=60s") == "/app/color\nproduction\n"
+            shown = wait_until("the drill serves", lambda: run_keywayctl(*reading, code=None).stdout, 60, 0.2)
+            assert shown == "/app/color\nproduction\n"
         finally:
             drill.kill()
     assert set(folder.iterdir()) == files

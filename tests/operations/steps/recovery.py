@@ -95,8 +95,6 @@ def recover_twice(deployment, random):
 def outlast_stray_member(deployment, stray, head, random):
     """The majority must keep its data through further faults. Afterwards, the stray member is emptied."""
     majority = [node for node in deployment.members if node is not stray]
-    # If the stray member takes a scheduled backup, the destination has a second history from then on.
-    deployment.possible_findings.add("backup_ambiguous")
     check_split(deployment, stray)
     for _ in range(random.choice((0, 10))):
         with contextlib.suppress(grpc.RpcError):
