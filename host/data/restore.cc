@@ -36,11 +36,15 @@ int RestoreBackup(const core::CoreConfig& config, const core::CoreDeps& deps, Pl
   if (!config.policy.start.restore_incarnations.empty()) ::prctl(PR_SET_PDEATHSIG, SIGKILL);
   Membership members;
   std::string error;
-  const bool is_done = core::Restore(config, deps, ReadItem, &members, &error);
+  bool is_done = core::Restore(config, deps, ReadItem, &members, &error);
+  // The data is durable now. The mark goes first, because it no longer matches a store that has stopped cleanly.
+  if (is_done) error = unused->EndRestore(/*is_complete=*/true);
+  is_done = is_done && error.empty();
   plugins->Stop();
-  const std::string fault = unused->EndRestore(is_done);
-  if (!is_done) return RefuseRecovery(error);
-  if (!fault.empty()) return RefuseRecovery(fault + ". Correct the cause, and run the restore again");
+  if (!is_done) {
+    unused->EndRestore(/*is_complete=*/false);
+    return RefuseRecovery(error);
+  }
   std::printf("cluster=%s\n", HexId(members.cluster_id()).c_str());
   for (const auto& member : config.initial_members) {
     const Member* const restored = members.FindByName(member.name);

@@ -33,7 +33,7 @@ class UnusedData {
   [[nodiscard]] std::string CheckNoRestore() const;
   // Deletes what an interrupted restore or an empty node has left. Returns an error text if the store has other files.
   [[nodiscard]] std::string BeginRestore();
-  // Call it after the plugins have stopped. A restore that is not complete is undone. Returns an error text if the
+  // A restore that is not complete is undone, so its plugins must have stopped. Returns an error text if the
   // mark stays, because the node would then refuse to start.
   std::string EndRestore(bool is_complete);
 

@@ -53,12 +53,18 @@ def fail_each_call(target, root, command, is_lasting=False):
 
 
 def check_reruns(target, command, expected, is_lasting):
-    source = read_files(command[-1])
+    source, served = read_files(command[-1]), set()
     for done in fail_each_call(target, target.data_dir.parent, command, is_lasting):
         if done.returncode != 0 and not target.data_dir.exists():
             continue  # A rerun would be a first run.
         if done.returncode != 0:
-            run_keywayctl(*command, "--config", target.config_path)
+            left = frozenset(target.data_dir.rglob("*"))
+            assert (
+                f"revision {expected[0]}." in run_keywayctl(*command, "--config", target.config_path).stdout
+            )
+            if left in served:
+                continue  # A node has already served the result of a rerun over these files.
+            served.add(left)
         target.start().wait_ready()
         assert everything(target.client) == expected
         target.close()

@@ -73,7 +73,7 @@ def test_a_second_bump_starts_above_the_first_on_every_route(node, folder, tmp_p
         assert preview(copy, "--config", configure(node, store.make_backup_section())) == 3001
 
     unlisted = run_keywayctl(
-        "snapshot", "restore", copy, *BUMP, "--dry-run", "--config", configure(node, make_section(copy))
+        "snapshot", "restore", copy, *BUMP, "--dry-run", "--config", configure(node, make_section(base))
     )
     assert "bump it to 1001" in unlisted.stdout and "the bump may be too small" in unlisted.stderr
 

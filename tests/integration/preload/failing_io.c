@@ -51,6 +51,10 @@ int open(const char* path, int flags, ...) {
   return CALL(open, -1, path, -1, path, flags, mode);
 }
 
+/* Fortified code calls this one if its flags are not constant. */
+/* NOLINTNEXTLINE(readability-identifier-naming) */
+int __open_2(const char* path, int flags) { return open(path, flags, 0); }
+
 int openat(int at, const char* path, int flags, ...) {
   va_list rest;
   va_start(rest, flags);
