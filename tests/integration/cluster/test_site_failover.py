@@ -5,9 +5,11 @@ import base64
 import json
 import re
 import subprocess
+import time
 
 import pytest
 
+from harness.auto import lose_disk
 from harness.client import grpc, rpc
 from harness.cluster import wait_until
 from harness.ctl import make_ctl_command, run_ctl
@@ -23,6 +25,10 @@ def read_saved(path):
         (event["type"], base64.b64decode(event["kv"]["key"]), base64.b64decode(event["kv"].get("value", "")))
         for event in events
     ]
+
+
+def read_roles(node):
+    return {name: (site["primary"], site["fenced"]) for name, site in read_sites(node).items()}
 
 
 def wait_until_replicated(nodes, revision):
@@ -42,7 +48,7 @@ def assert_refuses_clients(node):
     for call in (
         lambda: node.client.put(b"late", b""),
         lambda: node.client.get(b"kept", serializable=True),
-        lambda: list(node.client.Watch.Watch(watch, timeout=10)),
+        lambda: list(node.client.Watch.Watch(watch, timeout=60)),
     ):
         with pytest.raises(grpc.RpcError) as refusal:
             call()
@@ -76,12 +82,14 @@ def test_an_isolated_site_is_replaced_fenced_and_rejoined(label, tmp_path):
         unconfirmed = run_ctl([west], "site", "failover", "west", "--force", code=1)
         assert f"Last replicated revision: {fork}\n" in unconfirmed.stdout and "--yes" in unconfirmed.stderr
         assert re.search(r"Last replicated time: +20\d\d-", unconfirmed.stdout)
+        begun = time.monotonic()
         run_ctl([west], "site", "failover", "west", "--force", "--yes")
 
         assert list_voters(west) == {"west1", "west2", "west3"}
         assert next(watch).compact_revision == fork + JUMP
         assert west.client.put(b"new", b"").header.revision == fork + JUMP + 1
-        assert west.client.Lease.LeaseTimeToLive(rpc.LeaseTimeToLiveRequest(ID=lease)).TTL > 590
+        left_s = west.client.Lease.LeaseTimeToLive(rpc.LeaseTimeToLiveRequest(ID=lease)).TTL
+        assert left_s >= 599 - (time.monotonic() - begun)
         assert "already primary" in run_ctl([west], "site", "failover", "west", "--yes").stdout
         assert "is the primary site" in run_ctl([west], "site", "rejoin", "west", "--yes", code=1).stderr
 
@@ -93,9 +101,8 @@ def test_an_isolated_site_is_replaced_fenced_and_rejoined(label, tmp_path):
             assert_refuses_clients(node)
         assert "site rejoin east" in run_ctl([east], "site", "failover", "east", "--yes", code=1).stderr
         assert "Check the link" not in wait_for_doctor(west, "site rejoin east")
-        for node in (east, west):
-            roles = {name: (site["primary"], site["fenced"]) for name, site in read_sites(node).items()}
-            assert roles == {"west": (True, False), "east": (False, True)}
+        roles = {"west": (True, False), "east": (False, True)}
+        wait_until("both sites agree", lambda: read_roles(east) == read_roles(west) == roles, interval=0.2)
 
         # The members return one by one, and a later run must not replace the first file.
         sites.east[2].stop()
@@ -109,6 +116,7 @@ def test_an_isolated_site_is_replaced_fenced_and_rejoined(label, tmp_path):
         assert (tmp_path / "lost.jsonl.1").exists()
         sites.wait_for_primary("west")
         for node in sites.east:
+            node.wait_ready()
             keys = node.client.KV.Range(rpc.RangeRequest(key=b"\0", range_end=b"\0")).kvs
             assert [pair.key for pair in keys] == [b"deleted", b"kept", b"new"]
         run_ctl([west], "site", "switchover", "east")
@@ -158,6 +166,9 @@ def test_only_an_administrator_fails_over_and_the_most_advanced_member_leads(lab
         assert "permission denied" in run_ctl([east], "site", "rejoin", "--user=alice:secret", code=1).stderr
         run_ctl([east], "site", "rejoin", "east", root, "-o", output, "--yes")
         assert read_saved(output) == [("PUT", b"lost", b"2")]
+        wait_until(
+            "east has the data", lambda: run_ctl([east], "get", "kept", root, code=None).returncode == 0
+        )
 
         for node in sites.west:
             node.kill()
@@ -263,6 +274,35 @@ def test_a_removed_member_with_an_old_password_is_saved_and_joins_again(label, t
         wait_until(
             "east serves again", lambda: run_ctl([east], "get", "key", new, code=None).returncode == 0, 60
         )
+
+
+@pytest.mark.slow
+def test_members_that_only_the_old_site_knows_rejoin(label, tmp_path):
+    with TwoSites(label, west=1) as sites:
+        replaced, west = sites.start().east[2], sites.west[0]
+        added = sites.add_node("east4", "east")
+        for node in sites:
+            node.directory.mkdir(exist_ok=True)
+            node.config()  # This links the sockets of the new member.
+        sites.link.cut()
+        lose_disk(replaced)
+        for node in (replaced, added):
+            node.start()
+            wait_until(f"{node.name} votes", lambda n=node: n.name in list_voters(n), interval=0.2)
+        added.wait_published()
+        replaced.client.put(b"lost", b"1")
+        run_ctl([west], "site", "failover", "west", "--force", "--yes")
+        west.client.put(b"new", b"1")
+        sites.link.heal()
+        wait_until_fenced([*sites.east, added])
+
+        output = tmp_path / "lost.jsonl"
+        assert "unreachable" not in run_ctl([west], "site", "rejoin", "east", "-o", output, "--yes").stdout
+
+        assert read_saved(output) == [("PUT", b"lost", b"1")]
+        for node in (replaced, added):
+            wait_until(f"{node.name} follows", lambda n=node: n.client.get(b"new").kvs, interval=0.2)
+        sites.wait_for_primary("west")
 
 
 @pytest.mark.slow

@@ -1,11 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Two clusters that claim the same members raise an alarm and keep their data, and a restore cannot strand a node."""
 
-import shutil
-
 import pytest
 
 from harness.auto import add_auto_nodes, lose_disk, make_auto_cluster, wait_for_log, wait_for_voters
+from harness.client import rpc
 from harness.cluster import wait_until
 from harness.versions import read_versions, run_ctl
 
@@ -13,8 +12,8 @@ from harness.versions import read_versions, run_ctl
 def wait_for_alarm(*nodes):
     for node in nodes:
         wait_for_log(node, "cluster_conflict")
-        assert node.metric("keyway_cluster_conflict") == 1
-        assert any("two clusters" in error for error in node.client.status().errors)
+        wait_until("the metric", lambda node=node: node.metric("keyway_cluster_conflict") == 1)
+        wait_until("the status", lambda node=node: "two clusters" in " ".join(node.client.status().errors))
 
 
 def wait_for_value(node, key):
@@ -88,6 +87,45 @@ def test_second_cluster_from_a_stale_list_raises_the_alarm_at_the_first_contact(
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("has_removed_others", [False, True])
+def test_a_member_of_an_earlier_restore_stops_nobody(make_cluster, label, tmp_path, has_removed_others):
+    backup = save_backup(make_cluster, label, tmp_path / "backup.db")
+    a, b, c = cluster = make_auto_cluster(make_cluster, 3)
+    for node in cluster:
+        restore(node, backup)
+    cluster.start()
+    c.wait_published()
+    if has_removed_others:
+        for node in (a, b):
+            removal = rpc.MemberRemoveRequest(ID=cluster.member_id(node))
+            wait_until(
+                "the removal is safe",
+                lambda removal=removal: c.client.Cluster.MemberRemove(removal),
+                interval=0.2,
+            )
+    c.client.put(b"first", b"1")
+    c.stop()
+    for node in (a, b):
+        lose_disk(node)
+        restore(node, backup)
+    a.start()
+    b.start().wait_ready()
+    b.client.put(b"second", b"1")
+
+    c.start()
+    wait_for_alarm(a, b, c)
+    for node in (a, b):
+        assert node.stop() == 0
+    wait_for_alarm(a.start())  # Even without its quorum, it keeps its data.
+    b.start()
+
+    for node in (a, b):
+        wait_for_value(node, b"second")
+    assert "removed_data_set_aside" not in a.log() + b.log()
+    assert c.client.get(b"first", serializable=True).kvs
+
+
+@pytest.mark.slow
 def test_empty_members_get_the_data_of_a_manually_restored_member(make_cluster, label, tmp_path):
     cluster = make_auto_cluster(make_cluster, 3)
     restore(cluster.nodes["b"], save_backup(make_cluster, label, tmp_path / "backup.db"))
@@ -110,26 +148,22 @@ def test_restore_is_repeated_after_the_restored_member_has_lost_its_disk(
         make_cluster, 3, cluster_options=[] if by_hand else [f'restore_from = ["{backup}"]']
     )
     a, b, c = cluster
-    # The restored member must die between the join of another member and its own election, which is a race.
-    for _ in range(5):
-        if by_hand:
-            restore(a, backup)
-        offsets = {node: len(node.log()) if node.process else 0 for node in cluster}
-        for node in cluster:
-            node.start()
-        wait_until(
-            "a join",
-            lambda offsets=offsets: any("joined_cluster" in node.log()[offsets[node] :] for node in (b, c)),
-            interval=0.002,
-        )
-        lose_disk(a)
-        if "snapshot_send_started" not in a.log()[offsets[a] :]:
-            break
-        for node in (b, c):
-            node.kill()
-            shutil.rmtree(node.data_dir)
-    else:
-        pytest.fail("the restored member sent a snapshot in every attempt")
+    # The restored member must die between the join of another member and its own election. Both need an fsync.
+    stalls = {node: node.flush_switches()[0] for node in cluster}
+    for node in (b, c):
+        wait_until("an empty node", (node.start().data_dir / "empty-node").exists)
+        stalls[node].touch()
+    if by_hand:
+        restore(a, backup)
+    a.start()
+    wait_until("a has the data", lambda: a.client.get(b"saved", serializable=True, timeout=1).kvs)
+    stalls[a].touch()
+    for node in (b, c):
+        stalls[node].unlink()
+    wait_until("a join", lambda: "joined_cluster" in b.log() + c.log())
+    lose_disk(a)
+    stalls[a].unlink()
+    assert "snapshot_send_started" not in a.log()
 
     if by_hand:
         restore(a, backup)
