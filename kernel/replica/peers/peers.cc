@@ -135,10 +135,13 @@ void Peers::Refuse(const FrameHeader& sender, RefusalCode code, std::string_view
   const uint64_t now_ms = parts_.self->now_ms();
   uint64_t& told_ms = refused_ms_[sender.from];
   if (told_ms != 0 && now_ms < told_ms + kRefusalMs) return;
-  if (told_ms == 0 || now_ms >= told_ms + kRefusalLogMs) {
+  const bool is_first = told_ms == 0 || now_ms >= told_ms + kRefusalLogMs;
+  if (is_first) {
     Log(parts_.self->logger, KW_LOG_WARN, "peer_refused", {{"peer", HexId(sender.from)}, {"reason", reason}});
   }
   told_ms = std::max<uint64_t>(now_ms, 1);
+  // The notice of a failover must arrive first, and it is dropped while the connection is still being opened.
+  if (is_first && code == RefusalCode::kRemoved && parts_.raft->applied_epoch() != 0) return;
   std::string frame = parts_.port->Frame(FrameKind::kRefused, sender.from);
   EncodeRefusal({std::string(reason), sender.incarnation, sender.start, lost_data, code}, &frame);
   parts_.port->Send(sender.from, KW_LANE_CONTROL, frame);

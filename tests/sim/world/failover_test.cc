@@ -631,10 +631,14 @@ TEST(SiteFailover, ARemovedOldMemberLearnsOfTheFailoverBeforeItIsRefused) {
                            .from = old_member,
                            .to = sites.world.MemberIdOf(leader)},
                           &frame);
-  sites.world.node(leader).Post([&](core::Core& core) { core.OnFrame(old_member, frame); });
-  sites.Pass(kSecond);
+  for (int i = 0; i < 2; ++i) {
+    sites.world.node(leader).Post([&](core::Core& core) { core.OnFrame(old_member, frame); });
+    sites.Pass(2 * kSecond);
+  }
 
-  EXPECT_EQ(replies, (std::vector{core::FrameKind::kEpochNotice, core::FrameKind::kRefused}));
+  // The first notice may be lost, so no refusal follows it.
+  using Kind = core::FrameKind;
+  EXPECT_EQ(replies, (std::vector{Kind::kEpochNotice, Kind::kEpochNotice, Kind::kRefused}));
   sites.world.network().on_send = before;
 }
 
