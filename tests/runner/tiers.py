@@ -25,6 +25,7 @@ LONG_FILES = (
     "test_packages",
     "test_operator",
     "test_fault_matrix",
+    "test_restore_io_faults",
     "test_kill",
     "test_tour",
     "test_stored_data",
