@@ -59,6 +59,19 @@ bool HasTakenOver(const BackupHistory& later, const BackupHistory& earlier) {
   });
 }
 
+// Adds the ancestors that still ran after `branch` began. They are its rivals even if their files for the target have expired.
+void AddSurvivingAncestors(const HistoryList& group, const BackupHistory& branch, std::set<uint64_t>* ids) {
+  std::set<uint64_t> visited;
+  for (uint64_t next = branch.parent; next != 0 && visited.insert(next).second;) {
+    const uint64_t id = next;
+    for (const BackupHistory* const ancestor : group) {
+      if (ancestor->history != id) continue;
+      if (!ancestor->EndsBefore(branch)) ids->insert(id);
+      if (ancestor->parent != 0) next = ancestor->parent;
+    }
+  }
+}
+
 absl::Status MakeFaultStatus(const BackupFolder& folder, const BackupChain& faulty) {
   return {faulty.GetFaultStatus().code(), ExplainFault(folder, faulty)};
 }
@@ -126,8 +139,10 @@ class ChainChooser {
           const bool has_revision = target_.revision <= each->last.revision &&
                                     (is_fallback || target_.revision >= each->first.revision);
           if (target_.revision == 0 ? each->first.time_ms <= target_.time_ms.value_or(INT64_MAX)
-                                    : has_revision)
+                                    : has_revision) {
             fitting.insert(each->history);
+            AddSurvivingAncestors(group, *each, &fitting);
+          }
         }
         std::erase_if(group, [&](const BackupHistory* each) { return !fitting.contains(each->history); });
         if (!group.empty()) return group;

@@ -144,6 +144,20 @@ TEST_F(ChainChoiceTest, AForkBesideALivingParentIsRefusedEvenIfItIsAFailover) {
   EXPECT_EQ(Choose({}), 0);
 }
 
+TEST_F(ChainChoiceTest, ADrillIsNoSubstituteForTheExpiredBackupsOfItsAncestor) {
+  Add({.history = 2, .parent = 1, .time_s = 5, .revision = 2, .steps = {{6}, {7}}, .cluster = 2});
+  Add({.history = 3, .parent = 2, .time_s = 8, .revision = 4, .steps = {{9}}, .cluster = 3});
+  Add({.time_s = 20, .revision = 10, .steps = {{21}}});
+  List();
+  for (const RestoreTarget& target :
+       std::vector<RestoreTarget>{{.time_ms = 6000}, {.time_ms = 15'000}, {.revision = 3}, {.revision = 5}}) {
+    EXPECT_EQ(Choose(target), 0);
+    EXPECT_TRUE(Says("history 1 of") && Says("--history"));
+  }
+  EXPECT_EQ(Choose({.time_ms = 6000, .histories = {{2}}}), 3);
+  EXPECT_EQ(Choose({.revision = 11}), 11);
+}
+
 TEST_F(ChainChoiceTest, ARepeatedUploadIsNoFork) {
   Add({.time_s = 1, .steps = {{2}, {3}}});
   Add({.time_s = 1, .steps = {{4}}, .shares_base = true});
