@@ -56,6 +56,8 @@ def main(build):
     if not files or not plugins:
         sys.exit(f"{build} has no program or no plugin")
     faults = [*check_commands(build), *(fault for file in files + plugins for fault in check_file(file))]
+    if not (build / "left-out.txt").read_text().strip():
+        faults += [f"{build}/bin lacks {name}" for name in PROGRAMS if build / "bin" / name not in files]
     if faults:
         sys.exit("\n".join(faults))
     print(f"{len(files)} programs and {len(plugins)} plugins are hardened")

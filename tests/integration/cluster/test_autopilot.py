@@ -69,9 +69,14 @@ def test_learner_is_promoted_and_a_member_that_is_gone_is_removed(make_cluster, 
     assert re.search(rf"autopilot_promoted.*{added:x}", leader.log())
     steps = [("member_promote", added), ("member_remove", gone_id)]
     wait_until("the audit log", lambda: sorted(own_steps(cluster)) == steps)
+
+    def list_member_findings():
+        return [finding for finding in diagnose(leader) if "voter" in finding or "answer" in finding]
+
     with StallMeter(cluster) as meter:
-        findings = [finding for finding in diagnose(leader) if "voter" in finding or "answer" in finding]
+        findings = list_member_findings()
     assert not findings or meter.has_seen_stall(), findings
+    wait_until("a finding that a stall has caused disappears", lambda: not list_member_findings(), interval=0.5)
 
 
 def test_of_three_voters_none_is_removed(make_cluster):

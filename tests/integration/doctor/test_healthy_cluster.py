@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`doctor` raises no false alarm. Each diagnosis counts, and none is repeated."""
+"""`doctor` raises no false alarm. A measured stall can excuse a finding, but that finding must then disappear."""
 
 import re
 import time
@@ -83,6 +83,7 @@ def test_an_idle_cluster_has_every_promise_verified(scene: Scene, stopwatch: Any
     names = re.findall(r"(?m)^    \[(\w+), ", text)
     check_quiet(names, text)
     assert names or text == "Nothing is wrong.\n"
+    scene.wait_until_healthy()
     wait_for_fresh_metrics(cluster)
 
 
@@ -98,6 +99,7 @@ def test_a_cluster_under_load_has_no_finding(scene: Scene, stopwatch: Any) -> No
 
     exported = list_exported_names(cluster)
     check_quiet(exported, exported)
+    scene.wait_until_healthy()
 
 
 def test_a_cluster_has_no_finding_just_after_a_rolling_restart(scene: Scene, stopwatch: Any) -> None:
@@ -110,6 +112,7 @@ def test_a_cluster_has_no_finding_just_after_a_rolling_restart(scene: Scene, sto
         wait_for_voters(*cluster)
 
     check_diagnosis(scene, check_quiet)
+    scene.wait_until_healthy()
 
 
 def test_the_meter_sees_a_frozen_member(make_cluster: Any, stopwatch: Any) -> None:
