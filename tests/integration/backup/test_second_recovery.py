@@ -55,6 +55,19 @@ def configure(node, section):
     return node.command()[-1]
 
 
+def test_a_first_bump_is_the_same_in_the_folder_and_for_a_copy(node, folder, tmp_path):
+    (base,) = folder.glob("*.db")
+    copy = shutil.copy(base, tmp_path)
+
+    first, second = (
+        json.loads(ctl("snapshot", "restore", file, *BUMP, "--data-dir", tmp_path / name, "-w", "json"))
+        for name, file in (("first", base), ("second", copy))
+    )
+
+    assert first["revision"] == second["revision"] == 1001
+    assert first["clusterId"] == second["clusterId"]
+
+
 def test_a_second_bump_starts_above_the_first_on_every_route(node, folder, tmp_path):
     base = restore_and_write(node, folder)
     copy = shutil.copy(base, tmp_path / "copy.db")

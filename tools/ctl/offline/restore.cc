@@ -470,11 +470,12 @@ int64_t FindHighestKnownRevision(const Context& context, const RestoreFlags& fla
   return highest;
 }
 
-// Raises the bump until it leads at least its own size beyond `highest`. The result is a multiple of the bump, so that voters
-// that restore one after the other agree even if the folder grows meanwhile. Returns an error text.
+// Keeps a bump that leads at least half its size beyond `highest`, so that voters agree whether they read the folder or a copy
+// of one file. Any other is raised to the multiple that leads its whole size beyond `highest`, so that voters agree even if
+// the folder grows meanwhile. Returns an error text.
 std::string ExtendBump(int64_t highest, FoundBackup* found, int64_t* bump) {
   const int64_t restored = found->state->revision();
-  const int64_t steps = highest == restored ? 1 : 2 + (highest - restored - 1) / *bump;
+  const int64_t steps = highest - restored <= *bump / 2 ? 1 : 2 + (highest - restored - 1) / *bump;
   if (steps > (kRevisionMax - restored) / *bump) {
     return "revision " + std::to_string(highest) + " and --bump-revision " + std::to_string(*bump) +
            " exceed the limit of " + std::to_string(kRevisionMax) + " for a restored revision";
@@ -608,8 +609,8 @@ void AddRestoreFlags(Command* command, RestoreFlags* flags) {
       ->Add("skip-log-check", &flags->skips_log,
             "Import even if etcd's WAL is ahead of its database. Those writes are lost.")
       ->Add("bump-revision", &flags->bump,
-            "Start at least this many revisions above the restored one, and above all in the backup's folder and "
-            "the [backup] destination, so that clients see no revision twice. It needs --mark-compacted.")
+            "Add this number to the revision, so that clients see no revision twice. A multiple is added if "
+            "continuous or scheduled backups show that it is too small. It needs --mark-compacted.")
       ->Add("mark-compacted", &flags->marks_compacted,
             "Mark all revisions before the bumped one as compacted, so that clients read everything again.");
 }
