@@ -288,6 +288,54 @@ TEST_F(BackupSimulation, AScheduleNoticesACloneThatIsBehindTheCluster) {
   }
 }
 
+TEST_F(BackupSimulation, AResumedScheduleNoticesACloneBeforeItsNextBackup) {
+  Options options = {.upload_every_ms = kTickMs, .period_ms = 7 * kDayMs, .keep = 9};
+  SimulatedCluster cluster(&world_, 1, options);
+  Run(&cluster, kHourMs);
+  SimulatedCluster clone(&world_, cluster.TakeImage(), options);
+  for (int i = 0; i < 20; ++i) cluster.Put();
+  options.upload_every_ms = kDayMs;
+  const auto restart_and_count_forks = [&] {
+    SimulatedCluster restarted(&world_, cluster.TakeImage(), options);
+    Run(&restarted, kHourMs, 0);
+    return restarted.event_counts["backup_forked"];
+  };
+  const std::vector<std::string> files = ListFiles("keyway-");
+  EXPECT_EQ(restart_and_count_forks(), 0);
+  EXPECT_EQ(ListFiles("keyway-"), files);
+
+  Run(&clone, 2 * kTickMs);
+
+  EXPECT_EQ(restart_and_count_forks(), 1);
+  EXPECT_NE(Restore(cluster, std::nullopt).find("--history"), std::string::npos);
+}
+
+TEST_F(BackupSimulation, ARunningDrillOrCloneSparesThePastOfProduction) {
+  for (const bool is_drill : {true, false}) {
+    SCOPED_TRACE(is_drill);
+    world_.files.clear();
+    Options options = {.upload_every_ms = kHourMs, .period_ms = kHourMs, .keep = 99};
+    SimulatedCluster cluster(&world_, 1, options);
+    Run(&cluster, 2 * kHourMs);
+    const std::vector<std::string> past = ListFiles(".db");
+    SimulatedCluster::Image image = cluster.TakeImage();
+    if (is_drill)
+      image.history.push_back({.id = 7, .kind = ForkKind::kFailover, .fork_revision = cluster.revision()});
+    options.keep = 4;
+    SimulatedCluster stray(&world_, image, options);
+    Run(&stray, kHourMs);
+
+    for (int tick = 0; tick < 28; ++tick) {
+      stray.Put();
+      if (tick == 0) cluster.leader().parts->upkeep.Tick();
+      Step({&cluster, &stray}, 0);
+    }
+
+    EXPECT_GT(stray.event_counts["backup_chain_expired"], 0);
+    for (const std::string& name : past) EXPECT_TRUE(world_.files.contains(name)) << name;
+  }
+}
+
 TEST_F(BackupSimulation, AScheduleReplacesDeletedBackupsWithinMinutes) {
   SimulatedCluster cluster(&world_, 1, {.upload_every_ms = kDayMs, .period_ms = kDayMs, .keep = 3});
   Run(&cluster, kHourMs);

@@ -159,6 +159,36 @@ void KeepOwnHeads(const Context& context, const HistoryRecord& history, uint64_t
   });
 }
 
+Rivalry FindRivals(const std::vector<ChainHead>& heads, const HistoryRecord& record,
+                   const continuous::BranchMark& writer) {
+  const uint64_t history = GetFinalId(record);
+  std::map<std::tuple<uint64_t, uint64_t, uint64_t>, continuous::Branch> branches;
+  continuous::Branch& own = branches[{writer.cluster, history, writer.branch}];
+  own.record = record;
+  for (const ChainHead& head : heads) {
+    if (!head.is_present()) continue;
+    continuous::ChainLabel label = head.label;
+    if (label.cluster == writer.cluster && label.chain != 0 && label.chain == writer.chain)
+      label.history = history;
+    // These chains are from before this cluster's history had its final ID.
+    if (label.cluster == writer.cluster && label.history == 0 && history != 0) continue;
+    continuous::Branch& branch = branches[{label.cluster, label.history, head.mark.branch}];
+    branch.history = label.history;
+    branch.is_labeled = label.history != 0;
+    if (label.parent != 0) branch.parent = label.parent;
+    branch.Extend({label.time_ms, label.revision}, head.GetLast());
+    branch.marked_ms = std::max(branch.marked_ms, head.mark.time_ms);
+  }
+  std::vector<const continuous::Branch*> tree;
+  for (const auto& [key, branch] : branches) tree.push_back(&branch);
+  Rivalry rivalry = {.own = own};
+  for (const continuous::Branch* const rival : ListRivals(tree, own)) {
+    rivalry.rivals.push_back(*rival);
+    rivalry.has_related_rival |= AreRelated(tree, own, *rival);
+  }
+  return rivalry;
+}
+
 PlaceStatus ListChain(BackupPlace* place, uint64_t cluster, uint64_t chain, continuous::Chain* out,
                       std::vector<std::string>* maybe_labels) {
   std::vector<BackupPlace::File> files;

@@ -41,6 +41,13 @@ struct HeadListing {
   int64_t page_count = 0;
 };
 
+// A writer's branch, and the branches that it has not replaced.
+struct Rivalry {
+  continuous::Branch own;
+  std::vector<continuous::Branch> rivals;
+  bool has_related_rival = false;
+};
+
 // Returns the history's ID, or 0 while it is provisional, because other clusters may share that.
 uint64_t GetFinalId(const HistoryRecord& history);
 continuous::ChainLabel MakeLabel(const continuous::BaseName& base, const HistoryRecord& history,
@@ -56,6 +63,9 @@ PlaceStatus ListChainHeads(const Context& context, BackupPlace* place, uint64_t 
 // in an unknown history. With members = "all", only this member's chains count.
 void KeepOwnHeads(const Context& context, const HistoryRecord& history, uint64_t branch,
                   std::vector<ChainHead>* heads);
+// Judges the heads as a restore does. `writer` has the writer's cluster and branch, and its chain or 0.
+Rivalry FindRivals(const std::vector<ChainHead>& heads, const HistoryRecord& record,
+                   const continuous::BranchMark& writer);
 // A chain without files has no base. `maybe_labels` receives the names of its labels and marks.
 PlaceStatus ListChain(BackupPlace* place, uint64_t cluster, uint64_t chain, continuous::Chain* out,
                       std::vector<std::string>* maybe_labels = nullptr);

@@ -2,8 +2,6 @@
 #include "fork_watch.h"
 
 #include <algorithm>
-#include <map>
-#include <tuple>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -79,29 +77,13 @@ absl::Status ForkWatch::ReportRivals(const std::vector<ChainHead>& heads, const 
   // The members of an old site can lead for a moment when they return, before they are fenced.
   constexpr int64_t kFenceWaitMs = 2'000;
   const uint64_t history = GetFinalId(record);
-  std::map<std::tuple<uint64_t, uint64_t, uint64_t>, continuous::Branch> branches;
-  continuous::Branch& own = branches[{chain.cluster, history, chain.mark.branch}];
-  own.record = record;
-  for (const ChainHead& head : heads) {
-    continuous::ChainLabel label = head.label;
-    if (label.cluster == chain.cluster && label.chain == chain.id) label.history = history;
-    // These chains are from before this cluster's history had its final ID.
-    if (label.cluster == chain.cluster && label.history == 0 && history != 0) continue;
-    continuous::Branch& branch = branches[{label.cluster, label.history, head.mark.branch}];
-    branch.history = label.history;
-    branch.is_labeled = label.history != 0;
-    if (label.parent != 0) branch.parent = label.parent;
-    branch.Extend({label.time_ms, label.revision}, head.GetLast());
-    branch.marked_ms = std::max(branch.marked_ms, head.mark.time_ms);
-  }
-  std::vector<const continuous::Branch*> tree;
-  for (const auto& [key, branch] : branches) tree.push_back(&branch);
-  const std::vector<const continuous::Branch*> rivals = ListRivals(tree, own);
+  auto [own, rivals, has_related_rival] =
+      FindRivals(heads, record, {.cluster = chain.cluster, .chain = chain.id, .branch = chain.mark.branch});
   own.id = history;
   int64_t mark_ms = 0;
-  for (const continuous::Branch* const rival : rivals) {
-    if (rival->is_labeled && rival->history == history) own.id = continuous::MakeTrunkId(history);
-    if (own.EndsBefore(*rival)) mark_ms = std::max(mark_ms, rival->first.time_ms + 1);
+  for (const continuous::Branch& rival : rivals) {
+    if (rival.is_labeled && rival.history == history) own.id = continuous::MakeTrunkId(history);
+    if (own.EndsBefore(rival)) mark_ms = std::max(mark_ms, rival.first.time_ms + 1);
   }
   if (chain.mark.branch != 0) own.id = chain.mark.branch;
   if (mark_ms != 0) {

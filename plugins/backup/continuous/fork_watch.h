@@ -30,6 +30,7 @@ class ForkWatch {
   // Checks all other chains, if that is due. It publishes the number of rivals, and marks `chain` if a restore could take
   // its branch for ended.
   absl::Status CheckDestination(const continuous::Chain& chain);
+  [[nodiscard]] size_t rival_count() const { return rival_count_; }
 
  private:
   absl::Status CompareEnd(const continuous::SegmentName& end, const continuous::Chain& chain);

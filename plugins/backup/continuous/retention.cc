@@ -78,11 +78,13 @@ absl::Status Retention::UpdateChains(const continuous::Chain* maybe_current, Clo
         !status.ok()) {
       return ToStatus(status);
     }
-    KeepOwnHeads(context_, hold_->GetHistory().record, branch_, &listing.heads);
+    const HistoryRecord record = hold_->GetHistory().record;
+    std::vector<ChainHead> own_heads = listing.heads;
+    KeepOwnHeads(context_, record, branch_, &own_heads);
     std::map<std::pair<uint64_t, int64_t>, RetainedChain> known;
     for (RetainedChain& chain : std::exchange(chains_, {}))
       known[{chain.label.chain, chain.label.time_ms}] = chain;
-    for (ChainHead& head : listing.heads) chains_.push_back({std::move(head)});
+    for (ChainHead& head : own_heads) chains_.push_back({std::move(head)});
     EstimateBeginnings(chains_, options.ComputeFullEveryMs(), now);
     for (RetainedChain& chain : chains_) {
       const auto before = known.find({chain.label.chain, chain.label.time_ms});
@@ -91,6 +93,7 @@ absl::Status Retention::UpdateChains(const continuous::Chain* maybe_current, Clo
       before->second.has_base = chain.has_base;
       chain = before->second;
     }
+    MarkSharedChains(listing.heads, record);
     next_scan_ms_ = now.mono_ms + kScanPeriodMs;
   }
   if (lacks_current() && maybe_current->label) {
@@ -102,6 +105,24 @@ absl::Status Retention::UpdateChains(const continuous::Chain* maybe_current, Clo
   for (RetainedChain& chain : chains_)
     chain.has_base &= std::ranges::count(unusable_, chain.label.chain) == 0;
   return absl::OkStatus();
+}
+
+void Retention::MarkSharedChains(const std::vector<ChainHead>& heads, const HistoryRecord& record) {
+  const Rivalry rivalry =
+      FindRivals(heads, record, {.cluster = Load(context_.node->cluster_id), .branch = branch_});
+  for (RetainedChain& chain : chains_)
+    chain.is_shared = rivalry.has_related_rival && chain.label.history != GetFinalId(record);
+  // A sibling may have left this branch, which then holds its earlier times.
+  std::set<uint64_t> seen = {0, branch_};
+  for (const ChainHead& head : heads) {
+    const continuous::ChainLabel& label = head.label;
+    if (!head.is_present() || label.history != GetFinalId(record) || !seen.insert(head.mark.branch).second)
+      continue;
+    const continuous::Point oldest = {label.time_ms, label.revision};
+    const continuous::Point start = sibling_starts_.try_emplace(head.mark.branch, oldest).first->second;
+    for (RetainedChain& chain : chains_)
+      chain.is_shared |= chain.label.time_ms < start.time_ms && chain.label.revision <= start.revision;
+  }
 }
 
 absl::Status Retention::DeleteExpired(uint64_t branch, const continuous::Chain* maybe_current,
@@ -121,7 +142,8 @@ absl::Status Retention::DeleteExpired(uint64_t branch, const continuous::Chain* 
   for (const size_t at : queue) {
     RetainedChain& chain = chains_[at];
     if (!status.ok() || now.mono_ms < std::max(paused_until_ms_, chain.retry_ms)) break;
-    if (chain.label.cluster == 0 || std::cmp_equal(at, current - chains_.begin())) continue;
+    if (chain.label.cluster == 0 || chain.is_shared || std::cmp_equal(at, current - chains_.begin()))
+      continue;
     const Options options = context_.options();  // The retention may have been raised meanwhile.
     RetainedChain* const replacement = FindReplacement(chains_, at, options, now);
     chain.is_undeletable &= replacement != nullptr;

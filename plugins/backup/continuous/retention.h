@@ -7,6 +7,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <span>
 #include <string>
 #include <vector>
@@ -21,6 +22,7 @@ struct RetainedChain : ChainHead {
   int64_t begun_ms = 0;  // The chain existed at this monotonic time.
   int64_t retry_ms = 0;  // When to examine it again.
   bool is_undeletable = false;
+  bool is_shared = false;  // It may hold a rival's past, so it does not expire.
 };
 
 struct ClockReading {
@@ -52,6 +54,7 @@ class Retention {
 
  private:
   absl::Status UpdateChains(const continuous::Chain* maybe_current, ClockReading now);
+  void MarkSharedChains(const std::vector<ChainHead>& heads, const HistoryRecord& record);
   absl::Status Expire(RetainedChain* old, RetainedChain* replacement);
   // Lists a chain, and forgets it unless all of it belongs to this history.
   absl::Status Inspect(RetainedChain* head, continuous::Chain* out, std::vector<std::string>* maybe_labels);
@@ -66,6 +69,8 @@ class Retention {
   bool was_on_all_ = false;
   uint64_t branch_ = 0;
   std::vector<uint64_t> unusable_;
+  // The first point that was seen of each sibling. It must not move as the sibling's chains expire, or none would expire here.
+  std::map<uint64_t, continuous::Point> sibling_starts_;
 };
 
 }  // namespace keyway::backup

@@ -21,7 +21,7 @@ constexpr int64_t kComparedRevisions = 64;
 // A date counts as uncertain if it may be off by more than this.
 constexpr int64_t kUncertainMs = 1'000;
 
-// Each method that returns a bool returns false once the outcome is decided.
+// Each method that returns a bool returns false once the outcome is decided. Without a path, it only compares.
 class StepReader {
  public:
   StepReader(const Context& context, const ChainTip& tip, const std::string& path, bool is_last,
@@ -55,7 +55,8 @@ class StepReader {
     const int64_t from =
         std::max<int64_t>(tip_.step.revision + 1 - (tip_.maybe_state ? 0 : kComparedRevisions), 1);
     // A schedule's step is large and not urgent, so it is read within the background budget.
-    const uint64_t urgency = context_.options().is_continuous ? uint64_t{KW_SNAPSHOT_CHANGES_ONLY} : 0;
+    const uint64_t urgency =
+        context_.options().is_continuous || path_.empty() ? uint64_t{KW_SNAPSHOT_CHANGES_ONLY} : 0;
     Answer chunk = context_.AskSnapshot(static_cast<uint64_t>(from), KW_SNAPSHOT_SINCE | urgency);
     is_confirmed_ = current.ok();
     read_wall_ms_ = context_.WallMs();
@@ -146,6 +147,7 @@ class StepReader {
   // Runs when the state table is complete, and before the first new record is written.
   bool BeginStep() {
     if (!CompareRevisions()) return false;
+    if (path_.empty()) return Decide(Kind::kUnchanged, "");
     point_.state_digest = state_.ComputeDigest();
     const bool has_same_state = point_.state_digest == tip_.point.state_digest;
     if (has_same_state && tip_.step.raft_index >= index_min_ && step_.revision == tip_.step.revision &&
@@ -257,6 +259,10 @@ class StepReader {
 StepOutcome WriteNextStep(const Context& context, const ChainTip& tip, const std::string& path, bool is_last,
                           uint64_t index_min) {
   return StepReader(context, tip, path, is_last, index_min).Run();
+}
+
+StepOutcome CompareWithTip(const Context& context, const ChainTip& tip) {
+  return StepReader(context, tip, "", /*is_last=*/false, 0).Run();
 }
 
 }  // namespace keyway::backup

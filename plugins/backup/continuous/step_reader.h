@@ -42,5 +42,7 @@ struct StepOutcome {
 // does not wait for a quorum, because the other members may have stopped already. If `tip` is below the log index `index_min`, a step is written even if nothing has changed.
 StepOutcome WriteNextStep(const Context& context, const ChainTip& tip, const std::string& path, bool is_last,
                           uint64_t index_min);
+// Makes the same checks, but reads no later changes and writes nothing. kUnchanged means that the store continues `tip`.
+StepOutcome CompareWithTip(const Context& context, const ChainTip& tip);
 
 }  // namespace keyway::backup

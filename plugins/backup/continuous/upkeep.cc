@@ -178,10 +178,12 @@ absl::Status Upkeep::RunRound(const Input& input) {
 
 absl::Status Upkeep::WatchForks() {
   if (!chain_.base) return absl::OkStatus();
+  const size_t rival_count = fork_watch_.rival_count();
   absl::Status status = fork_watch_.CheckChain(chain_);
   if (!absl::IsAborted(status)) {
     if (absl::Status others = fork_watch_.CheckDestination(chain_); !others.ok()) status = std::move(others);
   }
+  if (fork_watch_.rival_count() != rival_count) retention_.Invalidate();
   const std::lock_guard lock(mutex_);
   if (status.ok() && !chain_.segments.empty()) listed_end_ = chain_.segments.back();
   if (absl::IsAborted(status)) {

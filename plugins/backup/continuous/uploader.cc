@@ -116,7 +116,8 @@ bool Uploader::IsDue(int64_t now_ms) const {
   if ((parts_.upkeep->HasLoss() || IsOvertaken()) && backoff_.failing_since_ms == 0) return true;
   if (backoff_.failing_since_ms != 0) return now_ms >= backoff_.retry_ms;
   const Options options = context_.options();
-  const bool is_urgent = !session_ || (full_backup_ ? full_backup_->is_done() : parts_.hold->is_blocking());
+  const bool is_urgent = !session_ || session_->needs_comparison ||
+                         (full_backup_ ? full_backup_->is_done() : parts_.hold->is_blocking());
   if (is_urgent || options.is_continuous) {
     return waited_ms >= std::min(options.upload_every_ms, is_urgent ? kUrgentPeriodMs : INT64_MAX);
   }
@@ -243,6 +244,7 @@ absl::Status Uploader::Advance() {
                : absl::FailedPreconditionError("no chain is usable, and the next full backup is not due yet");
   }
   if (!session_) status = Resume();
+  if (session_ && session_->needs_comparison) CompareResumedChain();
   if (!status.ok() || departure_.branches.contains(mark_.branch)) return status;
   departure_ = {};
   if (is_upload_due() && IsFullBackupDue()) StartFullBackup();
@@ -377,6 +379,7 @@ absl::Status Uploader::ResumeChain(const continuous::Chain& chain, bool is_tenta
   if (!session_) return status;
   session_->is_tentative = false;
   if (!context_.options().is_continuous) {
+    session_->needs_comparison = !chain.segments.empty();
     PublishTip();
     // A date in the future would hide every failure until then.
     if (chain.end_time_ms() <= now_ms + kClockToleranceMs)
@@ -386,6 +389,13 @@ absl::Status Uploader::ResumeChain(const continuous::Chain& chain, bool is_tenta
       "backup_chain_resumed",
       {{"to", context_.to}, {"name", chain.base->ToText()}, {"revision", chain.end_revision()}});
   return absl::OkStatus();
+}
+
+// Only a fork brings a backup forward. Any other obstacle waits for the next scheduled one.
+void Uploader::CompareResumedChain() {
+  const StepOutcome outcome = CompareWithTip(context_, session_->tip);
+  session_->needs_comparison = outcome.kind == StepOutcome::Kind::kFailed;
+  if (outcome.kind == StepOutcome::Kind::kForked) LeaveBranch(outcome.reason);
 }
 
 // Reads the end of the session's chain, and ends the session if the chain is unusable.

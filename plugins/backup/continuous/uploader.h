@@ -48,8 +48,9 @@ class Uploader {
     uint64_t saved_index = 0;  // The chain has every change up to this log index.
     // The monotonic times of the full backup and of the last upload. No step of the wall clock changes what is due.
     int64_t base_ms = 0, saved_ms = 0;
-    bool is_tentative = false;  // If the chain cannot be continued, that is not a gap.
-    bool needs_full = false;    // It only lasts until the next full backup, whatever its age.
+    bool is_tentative = false;      // If the chain cannot be continued, that is not a gap.
+    bool needs_full = false;        // It only lasts until the next full backup, whatever its age.
+    bool needs_comparison = false;  // A schedule has resumed the chain, and has not compared its end yet.
   };
   // The search for another branch, after this member has left one.
   struct Departure {
@@ -84,6 +85,7 @@ class Uploader {
   absl::Status AdoptFullBackup();
   [[nodiscard]] absl::Status PrepareDirectories() const;
 
+  void CompareResumedChain();
   void StartFullBackup();
   void LeaveBranch(const std::string& reason);
   void EndChain(const std::string& reason, bool is_gap);
