@@ -10,6 +10,7 @@
 #include "backup/continuous/names.h"
 #include "backup/name.h"
 #include "backup/read/point_in_time.h"
+#include "keyway/etcd_file.hpp"
 
 namespace keyway {
 namespace {
@@ -120,6 +121,23 @@ absl::Status SearchFolder(const RestoreTarget& target, FoundBackup* out) {
   return status;
 }
 
+// A manual backup has no label file, but holds the record of its history.
+void LabelManualChain(const BackupState& state, BackupChain* chain) {
+  const std::string name = std::string{0, 0, 0, KW_RULE_HISTORY} + std::string(kHistoryRuleName);
+  HistoryRecord record;
+  state.Visit(EtcdFile::kRulesBucket, [&](std::string_view key, std::string_view value) {
+    if (key == name) record = DecodeHistory(value);
+  });
+  if (record.empty()) return;
+  const Fork& fork = record.back();
+  const uint64_t parent = record.size() > 1 ? record[record.size() - 2].id : 0;
+  // This separates a history from its parent even if either has no final ID.
+  if (parent != 0) chain->lineage = fork.derived_id;
+  if (fork.is_provisional()) return;
+  chain->segments.label =
+      continuous::ChainLabel{.history = fork.id, .parent = parent, .fork_revision = fork.fork_revision};
+}
+
 }  // namespace
 
 void FoundBackup::PrintNotes() const {
@@ -152,6 +170,7 @@ void VerifyChain(BackupFolder* folder, BackupChain* chain) {
     chain->first = chain->files.front().point;
     chain->last = chain->files.back().point;
     chain->marks = state.ListMemberIds();
+    LabelManualChain(state, chain);
   }
 }
 

@@ -155,7 +155,8 @@ class ChainChooser {
   // not believed if the members suggest that `later` ran beside it.
   bool MayHaveRunBeside(const BackupHistory& later, BackupHistory* earlier) {
     const ForkKind kind = later.record.empty() ? ForkKind::kUnknown : later.record.back().kind;
-    const bool is_related = AreRelated(tree_, later, *earlier);
+    // A cluster with only manual backups never shows that it has outlived a drill.
+    const bool is_related = later.cluster != 0 && AreRelated(tree_, later, *earlier);
     const bool is_forced_alone =
         kind == ForkKind::kForced && later.cluster == earlier->cluster && CountHistoryMembers(later) == 1;
     const bool is_elsewhere = kind != ForkKind::kFailover && !target_.members.empty() &&

@@ -51,7 +51,8 @@ def check_refusal(node: Any, folder: pathlib.Path) -> str:
         "the finding", lambda: "backup_ambiguous" in run_ctl(node, "doctor", "-w", "json", code=None).stdout
     )
     assert f"history {own} " in ctl("snapshot", "restore", folder, "--dry-run", code=3)
-    assert "would stop" in run_ctl(node, "snapshot", "verify", folder).stderr
+    assert "would stop" in ctl("snapshot", "verify", folder, code=3)
+    assert "intact" in ctl("snapshot", "verify", folder, f"--history={own}")
     assert preview_revision(folder, f"--history={own}") == node.client.revision()
     return own
 

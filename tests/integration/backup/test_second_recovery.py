@@ -2,6 +2,7 @@
 """A restore's revision bump and a recovery's preview take the backup destination into account."""
 
 import json
+import os
 import shutil
 import socket
 
@@ -89,6 +90,51 @@ def test_a_second_bump_starts_above_the_first_on_every_route(node, folder, tmp_p
         "snapshot", "restore", copy, *BUMP, "--dry-run", "--config", configure(node, make_section(base))
     )
     assert "bump it to 1001" in unlisted.stdout and "the bump may be too small" in unlisted.stderr
+
+
+def test_a_manual_backup_raises_the_bump_only_in_a_named_folder_or_the_destination(node, folder):
+    (base,) = folder.glob("*.db")
+    configure(node, [])
+    shutil.rmtree(node.data_dir)
+    restore(node, folder, *BUMP)
+    node.start().wait_ready()
+    ctl("snapshot", "save", folder / "manual.db", node=node)
+    node.stop()
+    (folder / "foreign.db").write_text("not a backup" * 100)
+
+    def preview(*arguments):
+        flags = (*BUMP, "--revision=1", "--dry-run", "-w", "json")
+        return json.loads(ctl("snapshot", "restore", *arguments, *flags))["revision"]
+
+    assert preview(folder) == 3001
+    assert preview(base, "--config", configure(node, make_section(folder))) == 3001
+    assert preview(base) == 1001
+
+
+def test_manual_backups_of_two_histories_are_not_ranked_by_revision(make_cluster, folder):
+    node = make_cluster(1, tls="0", encryption="0").one
+    folder.mkdir()
+
+    def write_and_save(name, time_s):
+        revision = node.client.put(b"k", name.encode()).header.revision
+        ctl("snapshot", "save", folder / name, node=node)
+        os.utime(folder / name, (time_s, time_s))
+        return revision
+
+    write_and_save("origin.db", 1000)
+    node.client.put(b"k", b"abandoned")
+    write_and_save("abandoned.db", 2000)
+    node.stop()
+    shutil.rmtree(node.data_dir)
+    restore(node, folder / "origin.db")
+    node.start().wait_ready()
+    revision = write_and_save("current.db", 3000)
+
+    assert json.loads(ctl("snapshot", "restore", folder, "--dry-run", "-w", "json"))["revision"] == revision
+    assert "intact" in ctl("snapshot", "verify", folder)
+    os.utime(folder / "abandoned.db", (4000, 4000))
+    for command in (["restore", "--dry-run"], ["verify"]):
+        assert "--history" in ctl("snapshot", *command, folder, code=3)
 
 
 @pytest.mark.slow

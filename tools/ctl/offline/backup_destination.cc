@@ -63,6 +63,10 @@ absl::StatusOr<int64_t> RunFolderQuery(const BackupDestination& destination, std
   return number;
 }
 
+bool IsMissingDirectory(const std::string& where) {
+  return !ParseS3Url(where) && ::access(where.c_str(), F_OK) != 0 && errno == ENOENT;
+}
+
 }  // namespace
 
 absl::StatusOr<BackupDestination> ReadBackupDestination(const std::string& config_file,
@@ -84,9 +88,29 @@ absl::StatusOr<BackupDestination> ReadBackupDestination(const std::string& confi
 absl::StatusOr<int64_t> QueryHighestRevision(const BackupDestination& destination,
                                              std::chrono::nanoseconds timeout) {
   return RunFolderQuery(destination, timeout, [](BackupFolder* folder) -> absl::StatusOr<int64_t> {
-    if (!ParseS3Url(folder->where) && ::access(folder->where.c_str(), F_OK) != 0 && errno == ENOENT) return 0;
+    if (IsMissingDirectory(folder->where)) return 0;
     if (absl::Status status = folder->FindChains(); !status.ok()) return status;
     return folder->FindHighestRevision();
+  });
+}
+
+absl::StatusOr<int64_t> QueryHighestManualRevision(const BackupDestination& destination,
+                                                   std::chrono::nanoseconds timeout) {
+  return RunFolderQuery(destination, timeout, [](BackupFolder* folder) -> absl::StatusOr<int64_t> {
+    if (IsMissingDirectory(folder->where)) return 0;
+    if (absl::Status status = folder->FindChains(); !status.ok()) return status;
+    int64_t highest = 0;
+    for (const BackupChain& chain : folder->chains) {
+      if (chain.kind != BackupChain::Kind::kManual) continue;
+      if (chain.is_unreadable) return chain.GetFaultStatus();
+      if (!chain.is_usable()) continue;
+      BackupFile file;
+      const continuous::ReadResult read = folder->OpenFile(chain.files.back().name, &file);
+      if (read.code == continuous::ReadResult::Code::kInvalid) continue;  // It need not be a backup at all.
+      if (!read.ok()) return ToStatus(read);
+      highest = std::max(highest, file.summary().end());
+    }
+    return highest;
   });
 }
 

@@ -25,6 +25,9 @@ absl::StatusOr<BackupDestination> ReadBackupDestination(const std::string& confi
 // Returns the highest revision of any cluster or branch. It is 0 for an empty or missing folder.
 absl::StatusOr<int64_t> QueryHighestRevision(const BackupDestination& destination,
                                              std::chrono::nanoseconds timeout);
+// Does the same for the files from `snapshot save`. Their names tell no revision, so it reads them.
+absl::StatusOr<int64_t> QueryHighestManualRevision(const BackupDestination& destination,
+                                                   std::chrono::nanoseconds timeout);
 
 // Returns the revision that a restore of the cluster would reach. Fails if that state is not of `history`, which is 0 if it is unknown.
 absl::StatusOr<int64_t> QueryRestorableRevision(const BackupDestination& destination, uint64_t cluster,

@@ -451,22 +451,26 @@ std::string CheckNeedsNoFolder(const RestoreFlags& flags) {
 
 // Returns the highest revision in the backup's folder and in the member's destination.
 int64_t FindHighestKnownRevision(const Context& context, const RestoreFlags& flags, FoundBackup* found) {
-  std::vector<BackupDestination> folders;
-  if (!found->is_folder) {
-    const std::string folder = fs::path(flags.files.back()).parent_path();
-    folders.push_back({folder.empty() ? "." : folder, S3AccessOf(flags.s3_endpoint)});
-  }
-  const auto configured = ReadBackupDestination(flags.config_file, flags.data_directory);
-  if (configured.ok() && configured->where != flags.files.front()) folders.push_back(*configured);
   const auto timeout = std::max<std::chrono::nanoseconds>(context.command_timeout, std::chrono::minutes(1));
   int64_t highest = std::max(found->state->revision(), found->folder.FindHighestRevision());
-  for (const BackupDestination& folder : folders) {
-    const absl::StatusOr<int64_t> revision = QueryHighestRevision(folder, timeout);
+  const auto include = [&](const auto& query, const BackupDestination& folder) {
+    const absl::StatusOr<int64_t> revision = query(folder, timeout);
     highest = std::max(highest, revision.value_or(0));
-    if (revision.ok()) continue;
+    if (revision.ok()) return true;
     found->notes.push_back("the bump may be too small after an earlier restore, because the revisions in " +
                            folder.where + " are unknown: " + MessageOf(revision.status()));
+    return false;
+  };
+  if (!found->is_folder) {
+    // Manual backups beside a named file may be of any cluster, and may differ between the voters.
+    const std::string folder = fs::path(flags.files.back()).parent_path();
+    include(QueryHighestRevision, {folder.empty() ? "." : folder, S3AccessOf(flags.s3_endpoint)});
+  } else if (std::ranges::count(found->folder.chains, uint64_t{0}, &BackupChain::history) != 0) {
+    include(QueryHighestManualRevision, {flags.files.front(), S3AccessOf(flags.s3_endpoint)});
   }
+  const auto configured = ReadBackupDestination(flags.config_file, flags.data_directory);
+  if (configured.ok() && configured->where != flags.files.front() && include(QueryHighestRevision, *configured))
+    include(QueryHighestManualRevision, *configured);
   return highest;
 }
 
@@ -610,7 +614,7 @@ void AddRestoreFlags(Command* command, RestoreFlags* flags) {
             "Import even if etcd's WAL is ahead of its database. Those writes are lost.")
       ->Add("bump-revision", &flags->bump,
             "Add this number to the revision, so that clients see no revision twice. A multiple is added if "
-            "continuous or scheduled backups show that it is too small. It needs --mark-compacted.")
+            "the backups in the destination show that it is too small. It needs --mark-compacted.")
       ->Add("mark-compacted", &flags->marks_compacted,
             "Mark all revisions before the bumped one as compacted, so that clients read everything again.");
 }

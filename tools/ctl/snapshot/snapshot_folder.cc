@@ -83,7 +83,7 @@ void PrintRanges(const Context& context, const std::vector<BackupChain>& chains)
     std::string revisions = range.first.revision == 0 ? "" : std::to_string(range.first.revision) + " to ";
     if (range.last.revision != 0) revisions += std::to_string(range.last.revision);
     std::string history = range.cluster == 0 ? "" : HexId(range.history);
-    if (const auto& label = range.segments.label; label && label->parent != 0)
+    if (const auto& label = range.segments.label; label && label->parent != 0 && range.cluster != 0)
       history += " (from " + HexId(label->parent) + " at " + std::to_string(label->fork_revision) + ")";
     table.Add({range.cluster == 0 ? "" : HexId(range.cluster), kind, FormatPointInTime(range.first.time_ms),
                FormatPointInTime(range.last.time_ms), revisions, history});
@@ -186,6 +186,9 @@ void VerifyChains(BackupFolder* folder) {
     done_bytes += count_bytes(chain);
     VerifyChain(folder, &chain);
   }
+  // Only their contents tell the histories of manual backups.
+  const auto is_manual = [](const BackupChain& chain) { return chain.kind == BackupChain::Kind::kManual; };
+  if (std::ranges::all_of(folder->chains, is_manual)) folder->FindHistories();
 }
 
 std::vector<std::string> ListFolderProblems(const BackupFolder& folder) {
@@ -218,7 +221,11 @@ int VerifyFiles(const Context& context, const Arguments& files, const BackupOpti
   return kOk;
 }
 
-int VerifyFolder(const Context& context, const std::string& where, const BackupOptions& options) {
+int VerifyFolder(const Context& context, const std::string& where, const BackupOptions& options,
+                 const std::string& history) {
+  RestoreTarget target;
+  const std::string error = history.empty() ? "" : ParseHexId(history, &target.histories.emplace_back().id);
+  if (!error.empty()) return Fail(kBadArguments, "--history: " + error);
   BackupFolder folder;
   folder.Open(where, options);
   absl::Status status = folder.FindChains();
@@ -232,9 +239,8 @@ int VerifyFolder(const Context& context, const std::string& where, const BackupO
   const std::vector<std::string> problems = ListFolderProblems(folder);
   for (const std::string& problem : problems) Fail(kInvalidInput, problem);
   if (!problems.empty()) return kInvalidInput;
-  if (const ChainChoice newest = ChooseChain(&folder, {}); !newest.status.ok())
-    std::fprintf(stderr, "Warning: a restore of the newest state would stop: %s.\n",
-                 MessageOf(newest.status).c_str());
+  if (const ChainChoice newest = ChooseChain(&folder, target); !newest.status.ok())
+    return Fail(kInvalidInput, "the files are intact, but a restore would stop: " + MessageOf(newest.status));
   if (context.flags.wants_table(true)) PrintLine("All files of these ranges were read, and are intact.");
   return kOk;
 }
@@ -284,6 +290,7 @@ void AddSnapshotFolderCommands(Command* snapshot, const std::string* s3_endpoint
               return ListFolder(*context, arguments[0], *s3_endpoint, *only_ranges);
             })
       ->Add("ranges", only_ranges.get(), "Print only the restorable time ranges, in any output format.");
+  auto history = std::make_shared<std::string>();
   auto key_flags = std::make_shared<RestoreFlags>();
   snapshot
       ->Add("verify <directory | files>",
@@ -298,9 +305,13 @@ void AddSnapshotFolderCommands(Command* snapshot, const std::string* s3_endpoint
                 return Fail(kError, error);
               const BackupOptions options = {.s3_endpoint = *s3_endpoint};
               const bool is_folder = arguments.size() == 1 && IsBackupFolder(arguments[0], *s3_endpoint);
-              return is_folder ? VerifyFolder(*context, arguments[0], options)
+              if (!is_folder && !history->empty())
+                return Fail(kBadArguments, "--history needs one folder of backups");
+              return is_folder ? VerifyFolder(*context, arguments[0], options, *history)
                                : VerifyFiles(*context, arguments, options);
             })
+      ->Add("history", history.get(),
+            "The history that a restore would use, if several histories fit. All files are still read.")
       ->Add("config", &key_flags->config_file,
             "A member's configuration file, whose master keys open encrypted backups.")
       ->Add("base-config", &key_flags->base_file,
