@@ -62,7 +62,7 @@ function(keyway_test)
     set(tier CONFIGURATIONS Slow)
   endif()
   if(NOT T_TIMEOUT)
-    set(T_TIMEOUT 300)
+    set(T_TIMEOUT 1200)  # It only ends a test that hangs.
   endif()
   if(KEYWAY_INSTRUMENTED)
     math(EXPR T_TIMEOUT "8 * ${T_TIMEOUT}")

@@ -43,7 +43,8 @@ int main(int argc, char** argv) {
   // The child process of a test inherits the variable, but has a filter of its own.
   const char* const path = std::getenv("KEYWAY_TEST_FILE");
   if (path != nullptr && GTEST_FLAG_GET(filter) == "*" && !SelectTestsOfFile(path)) return 1;
-  const char* const reorder = std::getenv("KEYWAY_REORDER");  // `make test-stress` sets it in every second round.
+  // `make test-stress` sets this variable in every second round.
+  const char* const reorder = std::getenv("KEYWAY_REORDER");
   if (reorder != nullptr && *reorder != '\0') GTEST_FLAG_SET(shuffle, true);
   return RUN_ALL_TESTS();
 }

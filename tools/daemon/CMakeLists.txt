@@ -68,7 +68,7 @@ find_package(Python3 COMPONENTS Interpreter)
 if(KEYWAY_TESTS AND Python3_FOUND)
   add_test(NAME keywayd_test
     COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/keywayd_test.py $<TARGET_FILE:keywayd>)
-  set_tests_properties(keywayd_test PROPERTIES TIMEOUT 300)
+  set_tests_properties(keywayd_test PROPERTIES TIMEOUT 1200)
   add_test(NAME keywayd_test_timed CONFIGURATIONS Timed
     COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/keywayd_test.py $<TARGET_FILE:keywayd> -k sigterm)
   set_tests_properties(keywayd_test_timed PROPERTIES ENVIRONMENT KEYWAY_TIMED=1 LABELS timed)

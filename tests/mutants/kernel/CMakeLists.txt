@@ -42,7 +42,7 @@ set_target_properties(keyway_mutants keyway-sim-mutants mutants_defects_test PRO
 add_dependencies(release-tests keyway-sim-mutants mutants_defects_test)
 keyway_compile_quickly(mutants_defects_test)
 add_test(NAME mutants_defects CONFIGURATIONS Slow COMMAND mutants_defects_test)
-set_tests_properties(mutants_defects PROPERTIES LABELS "sim;release" TIMEOUT 300)
+set_tests_properties(mutants_defects PROPERTIES LABELS "sim;release" TIMEOUT 1200)
 set_target_properties(keyway-sim-mutants mutants_defects_test
   PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
 

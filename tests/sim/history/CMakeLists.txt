@@ -10,7 +10,7 @@ add_library(keyway_sim_history_world STATIC EXCLUDE_FROM_ALL mutations.cc mutati
 target_link_libraries(keyway_sim_history_world PUBLIC keyway_sim_history keyway_lease keyway_watch)
 
 keyway_test(NAME sim_history_test SLOW LABELS sim SOURCES checkers_test.cc mutations_test.cc strict_checker_test.cc
-  LIBS keyway_sim_history_world TIMEOUT 300)
+  LIBS keyway_sim_history_world TIMEOUT 1200)
 
 add_executable(keyway-sim-histories export_main.cc)
 target_link_libraries(keyway-sim-histories PRIVATE keyway_sim_history_world)

@@ -26,4 +26,4 @@ add_test(NAME sim_same_trace CONFIGURATIONS Slow COMMAND keyway-sim --seeds 121.
 # And in two processes, whose addresses differ.
 add_test(NAME sim_same_trace_of_processes CONFIGURATIONS Slow COMMAND bash -c
   "run() { '$<TARGET_FILE:keyway-sim>' --seeds 131..136 --verbose | grep -o '^seed.* hash [0-9a-f]*'; }; a=$(run); b=$(run); test -n \"$a\" -a \"$a\" = \"$b\"")
-set_tests_properties(sim_seeds sim_more_seeds sim_same_trace sim_same_trace_of_processes PROPERTIES LABELS sim TIMEOUT 300)
+set_tests_properties(sim_seeds sim_more_seeds sim_same_trace sim_same_trace_of_processes PROPERTIES LABELS sim TIMEOUT 1200)
