@@ -22,6 +22,11 @@ inline constexpr uint64_t kFenceMemberId = 0x6d696772617465;
 // The migration's own leases have these upper 24 bits. etcd generates no such ID before the year 2057.
 inline constexpr int64_t kLeasePrefix = 0x6b7780;
 inline constexpr int kLeasePrefixShift = 40;
+// The new cluster has the first of these leases from a cutover until the migration ends. It has the second while a trial
+// confirms that the old cluster is a current copy. On a cluster without kCopyRole, the first alone means that the way back
+// is lost or about to be.
+inline constexpr int64_t kWayBackExpectedLease = 0x6b77809000000000;
+inline constexpr int64_t kWayBackCurrentLease = 0x6b7780a000000000;
 
 constexpr bool IsOwnLease(int64_t id) { return id >> kLeasePrefixShift == kLeasePrefix; }
 
