@@ -12,10 +12,13 @@
 
 #include "host/plugins/dist_lock.h"
 #include "kernel/plugin/loader.h"
+#include "layout/programs.h"
 
 namespace keyway {
 
 std::string FindInstallationRoot() {
+  // The directory above an unpacked archive may be /tmp, where any user could put a configuration.
+  if (layout::IsPortableExecutable()) return "/usr/local";
   std::error_code ignored;
   const std::string root =
       std::filesystem::read_symlink("/proc/self/exe", ignored).parent_path().parent_path();

@@ -24,15 +24,17 @@ std::string RunAutoRestore(const Config& config, const std::string& keywayctl, c
                            const std::map<std::string, uint64_t>& incarnations,
                            const std::function<bool()>& is_canceled) {
   const StartConfig& start = config.policy.start;
-  std::vector<std::string> words = {keywayctl,   "snapshot",   "restore", "--config",
+  std::vector<std::string> words = {"keywayctl", "snapshot",   "restore", "--config",
                                     config.file, "--data-dir", directory, "--write-out=json"};
   words.insert(words.end(), start.restore_flags.begin(), start.restore_flags.end());
   words.emplace_back("--");
   words.insert(words.end(), start.restore_from.begin(), start.restore_from.end());
   std::string variable = std::string(kIncarnationsVariable) + "=";
   for (const auto& [name, incarnation] : incarnations) variable += std::to_string(incarnation) + " ";
-  const SpawnOptions options = {
-      .variables = {variable}, .leads_process_group = true, .blocked_signals = MakeEmptySignalSet()};
+  const SpawnOptions options = {.program = keywayctl,
+                                .variables = {variable},
+                                .leads_process_group = true,
+                                .blocked_signals = MakeEmptySignalSet()};
 
   const std::string failed = "cannot restore [cluster] restore_from: ";
   pid_t child = 0;

@@ -50,6 +50,7 @@
 #include "host/data/unused_data.h"
 #include "host/plugins/plugin_set.h"
 #include "keyway/owner.hpp"
+#include "layout/programs.h"
 
 namespace keyway {
 namespace {
@@ -363,7 +364,7 @@ class Daemon {
     unused_->MarkEmptyNode();
     std::string fault = swap.DiscardRestore();
     if (fault.empty()) {
-      fault = RunAutoRestore(config_, FindInstallationRoot() + "/bin/keywayctl", swap.restoring_path(),
+      fault = RunAutoRestore(config_, layout::FindProgram("keywayctl"), swap.restoring_path(),
                              node.initial_incarnations(), [this] { return is_terminating_.load(); });
     }
     has_restore_failed_ = !fault.empty() || is_terminating_.load();

@@ -10,7 +10,7 @@
 #include <utility>
 
 #include "keyway/text_file.hpp"
-#include "system_roots.h"
+#include "tls_socket/system_roots.h"
 
 namespace keyway::auth_mtls {
 namespace {
@@ -221,7 +221,7 @@ std::vector<Fault> ReadPemSet(const Files& files, PemSet* out) {
   }
   if (files.uses_system_roots) {
     // A system without CA certificates trusts only this node's own certificate. A single member needs no more.
-    const std::string& roots = SystemRoots();
+    const std::string& roots = tls::SystemRoots();
     out->roots = roots.empty() ? FirstCertificateOf(out->chain) : roots;
   }
   return faults;

@@ -21,6 +21,7 @@
 #include "host/common/start_undo.h"
 #include "host/member/daemon.h"
 #include "host/system/real_clock.h"
+#include "layout/programs.h"
 #include "tools/daemon/signals.h"
 #include "tools/daemon/static_plugins.h"
 #include "host/plugins/host_services.h"
@@ -30,11 +31,7 @@ namespace {
 
 // Becomes the program beside this one that knows etcd's flags; it starts this one again.
 int StartWithEtcdFlags(char** arguments) {
-  std::string program(4096, '\0');
-  const ssize_t bytes = readlink("/proc/self/exe", program.data(), program.size());
-  program.resize(bytes > 0 ? static_cast<size_t>(bytes) : 0);
-  program.resize(program.rfind('/') + 1);
-  program += "keyway-etcd";
+  const std::string program = keyway::layout::FindProgram("keyway-etcd");
   execv(program.c_str(), arguments);
   std::fprintf(stderr, "%s: %s\n", program.c_str(), std::strerror(errno));
   return keyway::kExitUsage;

@@ -20,6 +20,7 @@
 #include "cli/endpoint_address.h"
 #include "keyway/resolve.hpp"
 #include "keyway/text_file.hpp"
+#include "tls_socket/system_roots.h"
 
 namespace keyway::ctl {
 namespace {
@@ -76,6 +77,12 @@ bool UsePrivateKey(SSL_CTX* context, kw_slice pem) {
   return key != nullptr && SSL_CTX_use_PrivateKey(context, key.get()) == 1;
 }
 
+// A bundled OpenSSL looks for CAs where the build machine has them, which may not be where this system has them.
+void TrustSystemRoots(SSL_CTX* context) {
+  SSL_CTX_set_default_verify_paths(context);
+  if (::access(X509_get_default_cert_file(), R_OK) != 0) TrustCertificates(context, Slice(tls::SystemRoots()));
+}
+
 // What the flags name, in a context. Returns an error text.
 std::string UseFiles(SSL_CTX* context, const Flags& flags) {
   if (!flags.skips_tls_verify) {
@@ -84,7 +91,7 @@ std::string UseFiles(SSL_CTX* context, const Flags& flags) {
   // Go trusts every certificate of the bundle, including an intermediate CA without its root.
   X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
   if (flags.ca_file.empty()) {
-    if (!flags.skips_tls_verify) SSL_CTX_set_default_verify_paths(context);
+    if (!flags.skips_tls_verify) TrustSystemRoots(context);
   } else if (const std::string why = UsePemFile(context, flags.ca_file, &TrustCertificates); !why.empty()) {
     return "no usable certificate in \"" + flags.ca_file + "\": " + why;
   }

@@ -1,25 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "system_roots.h"
+//
+// The CA certificates of the operating system.
+#pragma once
 
 #include <cstdlib>
 #include <filesystem>
 #include <set>
 #include <sstream>
+#include <string>
 #include <vector>
 
 #include "keyway/files.hpp"
 #include "keyway/tls.hpp"
-#include "material.h"
 
-namespace keyway::auth_mtls {
-namespace {
+namespace keyway::tls {
+namespace roots_detail {
 
 // Adds the certificates of a file to `blocks`, as PEM text. Returns false if the file cannot be read.
-bool AddCertificateBlocks(const std::string& path, std::set<std::string>* blocks) {
+inline bool AddCertificateBlocks(const std::string& path, std::set<std::string>* blocks) {
   constexpr std::string_view kBegin = "-----BEGIN CERTIFICATE-----";
   constexpr std::string_view kEnd = "-----END CERTIFICATE-----";
+  constexpr size_t kBytesMax = 4 << 20;
   std::string text;
-  if (!ReadNamedFile(path, kPemBytesMax, &text).empty()) return false;
+  if (!ReadNamedFile(path, kBytesMax, &text).empty()) return false;
   for (size_t at = text.find(kBegin); at != std::string::npos; at = text.find(kBegin, at + 1)) {
     const size_t end = text.find(kEnd, at);
     if (end != std::string::npos) blocks->insert(text.substr(at, end + kEnd.size() - at) + "\n");
@@ -27,12 +30,12 @@ bool AddCertificateBlocks(const std::string& path, std::set<std::string>* blocks
   return true;
 }
 
-std::string ReadVariable(const char* name) {
+inline std::string ReadVariable(const char* name) {
   const char* const value = std::getenv(name);
   return value == nullptr ? "" : value;
 }
 
-std::string ReadSystemRoots() {
+inline std::string ReadSystemRoots() {
   std::vector<std::string> bundles = {"/etc/ssl/certs/ca-certificates.crt",
                                       "/etc/pki/tls/certs/ca-bundle.crt",
                                       "/etc/ssl/ca-bundle.pem",
@@ -55,17 +58,19 @@ std::string ReadSystemRoots() {
   }
   std::string roots;
   for (const std::string& block : blocks) {
-    if (tls::ForEachCertificate(Slice(block), [](const tls::X509Ptr&) { return true; }) == 1) roots += block;
+    if (ForEachCertificate(Slice(block), [](const X509Ptr&) { return true; }) == 1) roots += block;
   }
   ERR_clear_error();
   return roots;
 }
 
-}  // namespace
+}  // namespace roots_detail
 
-const std::string& SystemRoots() {
-  static const std::string kRoots = ReadSystemRoots();
+// Returns the system's CA certificates as a PEM bundle without duplicates, or an empty string if there are none.
+// They are read once, from the places that Go reads: SSL_CERT_FILE and SSL_CERT_DIR replace the usual ones.
+inline const std::string& SystemRoots() {
+  static const std::string kRoots = roots_detail::ReadSystemRoots();
   return kRoots;
 }
 
-}  // namespace keyway::auth_mtls
+}  // namespace keyway::tls
