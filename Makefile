@@ -8,7 +8,7 @@ SHELL := /bin/bash
 .PHONY: help release-check packages build build-all build-node build-tests test-tools package run cluster test test-all test-slow test-ci \
 	test-unit test-integration test-compat test-variants test-operator test-debian13 sim sim-users sim-compilers \
 	test-newest-libraries mutants bench image-arm64 bench-checks client-matrix lint format fuzz fuzz-replay asan tsan clean \
-	test-stress coverage
+	test-stress coverage archive test-archive
 
 JOBS ?= $(shell nproc)
 ARGS ?=
@@ -79,6 +79,13 @@ package: ## build Debian packages and a container image into build/package
 	$(call install,$(PACKAGES_PACKAGE))
 	@packaging/build.sh build build/package
 
+archive: build ## build the portable archive into build/package; needs Debian 12 on x86-64, and micromamba
+	$(call install,python3 binutils)
+	@packaging/portable/build.sh
+
+test-archive: packages $(VENV)/.ready archive ## as root, test the portable archive in a root that has only glibc 2.28
+	@$(PYTEST) archive $(ARGS)
+
 image-arm64: ## cross-build the arm64 image into build/package, and test it under qemu
 	$(call install,$(PACKAGES_BUILD) $(PACKAGES_ARM64))
 	@packaging/arm64/sysroot.sh build/arm64/sysroot $(LIBRARIES_ARM64)
@@ -147,8 +154,8 @@ coverage: $(TIER_TOOLS) ## report the line and branch coverage of the unit and i
 	KEYWAY_CLANG_SUFFIX=$(CLANG_SUFFIX) $(VENV)/bin/python tests/runner/coverage_report.py build/coverage; exit $$status
 
 # The checks that need an idle machine come first. The test of kubeadm needs the image of `make package`.
-RELEASE_STEPS := bench-checks client-matrix package test-all test-variants test-operator sim sim-users sim-compilers mutants \
-	fuzz asan tsan test-newest-libraries test-debian13 image-arm64
+RELEASE_STEPS := bench-checks client-matrix package test-archive test-all test-variants test-operator sim sim-users \
+	sim-compilers mutants fuzz asan tsan test-newest-libraries test-debian13 image-arm64
 
 release-check: ## as root, run everything that CI leaves out, and list each step's result; it takes hours
 	@KEYWAY_TEST_DISK=1 KEYWAY_ALL_RELEASES=1 KEYWAY_KUBERNETES=1 KEYWAY_KUBEADM=1 tests/run-steps.sh --keep-going $(RELEASE_STEPS)

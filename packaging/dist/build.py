@@ -96,6 +96,9 @@ def pack(spec, root, output, about, packages, time):
         target = output / (root.name if form == "dir" else f"{root.name}.{form}")
         if form == "tar.zst":
             formats.tar_zst(root, target, time)
+        elif form == "tar.gz":
+            target = target.with_name(f"{root.name}-linux-amd64.tar.gz")
+            formats.tar_gz(spec, root, target, time)
         elif form == "deb":
             formats.deb(spec, root, target, about["glibc"], time)
         elif form == "oci":

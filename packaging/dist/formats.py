@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Packs the folder of a distribution: the same bytes for the same files."""
 
+import gzip
 import os
 import pathlib
 import shutil
@@ -46,17 +47,37 @@ fi""",
 EMPTY_SCRIPT = "#!/bin/sh\nset -e\n\n#DEBHELPER#\n"
 
 
-def tar_zst(root, target, time):
+def write_tar(root, stream, time):
     def plain(entry):
         entry.mtime, entry.uid, entry.gid, entry.uname, entry.gname = time, 0, 0, "root", "root"
         entry.mode = 0o755 if entry.isdir() or entry.mode & 0o100 else 0o644
         return entry
 
+    with tarfile.open(fileobj=stream, mode="w|") as tar:
+        for path in [root, *sorted(root.rglob("*"))]:
+            tar.add(path, str(path.relative_to(root.parent)), recursive=False, filter=plain)
+
+
+def tar_gz(spec, root, target, time):
+    """Packs the portable executable in the layout of etcd's releases."""
+    source = spec.file.parent / spec.dist.source
+    with tempfile.TemporaryDirectory() as folder:
+        top = pathlib.Path(folder, target.name.removesuffix(".tar.gz"))
+        # The programs are copies, because scripts extract single files, which fails for a link.
+        shutil.copytree(root / "bin", top)
+        shutil.copytree(root / "share/keyway/licenses", top / "licenses")
+        shutil.copy(root / "share/keyway/sbom.spdx.json", top)
+        shutil.copy(root / "etc/keyway/keyway.toml", top)
+        shutil.copy(source / "packaging/portable/archive-readme.md", top / "README.md")
+        shutil.copytree(source / "docs", top / "Documentation")
+        with gzip.GzipFile(target, "wb", compresslevel=6, mtime=time) as out:
+            write_tar(top, out, time)
+
+
+def tar_zst(root, target, time):
     with open(target, "wb") as out:
         packer = subprocess.Popen(["zstd", "--quiet", "-10", "-T1"], stdin=subprocess.PIPE, stdout=out)
-        with tarfile.open(fileobj=packer.stdin, mode="w|") as tar:
-            for path in [root, *sorted(root.rglob("*"))]:
-                tar.add(path, str(path.relative_to(root.parent)), recursive=False, filter=plain)
+        write_tar(root, packer.stdin, time)
         packer.stdin.close()
         if packer.wait() != 0:
             raise Refused(f"zstd could not write {target}")

@@ -113,7 +113,10 @@ def write(root, about, plugins, libraries, time):
     for package, version, text in copyrights(set(known.values())):
         (licences / package).write_text(text)
         # Texts that every Debian has, and no other system.
-        for common in re.findall(r"/(common-licenses/[\w.+-]*\w)", text):
+        commons = re.findall(r"/(common-licenses/[\w.+-]*\w)", text)
+        if re.search(r"Lesser\s+General\s+Public\s+License,\s+version\s+2\.1", text):  # libxcrypt names no file.
+            commons.append("common-licenses/LGPL-2.1")
+        for common in commons:
             if os.path.exists(f"/usr/share/{common}"):
                 (licences / "common-licenses").mkdir(exist_ok=True)
                 shutil.copyfile(f"/usr/share/{common}", licences / common)

@@ -32,8 +32,9 @@ class Dist:
     name: str
     version: str
     config: str = "keyway.toml"
-    link: str = "dynamic"  # or "static"
-    source: str = ""  # For "static": Keyway's sources.
+    link: str = "dynamic"  # or "static" or "portable"
+    source: str = ""  # For "static" and "portable": Keyway's sources.
+    sysroot: str = ""  # For "portable": the root of the glibc to link against.
     glibc: str = ""  # The oldest that it must run on.
     formats: list = dataclasses.field(default_factory=lambda: ["dir"])
     programs: list = dataclasses.field(default_factory=lambda: ["keywayd", "keywayctl"])
@@ -49,8 +50,9 @@ class Checks:
     smoke: bool | str = True  # Or the configuration of a single node that is tried instead.
 
 
-CHOICES = {"link": ["dynamic", "static"], "conformance": ["off", "quick", "full"]}
-FORMATS = ["dir", "tar.zst", "deb", "oci"]
+CHOICES = {"link": ["dynamic", "static", "portable"], "conformance": ["off", "quick", "full"]}
+FORMATS = ["dir", "tar.zst", "deb", "oci", "tar.gz"]
+PORTABLE_NAMES = ["etcd", "etcdctl", "etcdutl", "keywayd", "keywayctl", "keyway-etcd"]
 
 
 TYPE_NAMES = {str: "a string in quotes", int: "a whole number", bool: "true or false", list: "an array of strings"}
@@ -149,6 +151,16 @@ class Spec:
         ids = [plugin.id for plugin in self.plugins]
         if not ids or len(set(ids)) < len(ids):
             raise Refused("write one [[plugin]] section for each plugin: at least one, and no id twice")
+        if self.dist.link == "portable" or "tar.gz" in self.dist.formats:
+            self.check_portable()
+
+    def check_portable(self):
+        if self.dist.link != "portable" or self.dist.formats != ["tar.gz"] or not self.dist.sysroot:
+            raise Refused('[dist] link = "portable", formats = ["tar.gz"] and sysroot = "PATH" work only together')
+        if unknown := set(self.dist.programs) - set(PORTABLE_NAMES):
+            raise Refused(f"[dist] programs: {unknown.pop()} is not portable; choose from {', '.join(PORTABLE_NAMES)}")
+        if self.dist.libraries or any(one.file or one.path or one.git or one.url for one in self.plugins):
+            raise Refused('a portable executable cannot contain third-party plugins or libraries: use link = "static"')
 
     def path(self, name):
         """Of what the file names."""

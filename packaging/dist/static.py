@@ -43,18 +43,24 @@ def archive_of(library):
     return next((archive for archive in archives if archive.exists()), library)
 
 
+def find_libraries(build, files):
+    """Returns the libraries that these files need, as archives where possible. The compiler adds its own."""
+    needed, _ = elf.needed_libraries(build / file for file in files)
+    return [archive_of(path) for name, path in needed.items() if not name.startswith(("libstdc++.", "libgcc_s."))]
+
+
+def find_runtime_archives(compiler):
+    names = ("libstdc++.a", "libgcc.a")
+    return [pathlib.Path(elf.run(compiler, f"-print-file-name={name}").strip()) for name in names]
+
+
 def link(source, build, program, plugins, target):
     """Returns the archives of this machine that are in the program now: name -> file."""
     files = [f"bin/{PROGRAMS.get(program, program)}", *(f"lib/keyway/plugins/{name}.so" for name in plugins)]
-    needed, _ = elf.needed_libraries(build / file for file in files)
-    # Those of the compiler have options of their own.
-    others = [path for name, path in needed.items() if not name.startswith(("libstdc++.", "libgcc_s."))]
-    outer = [archive_of(path) for path in others]
+    outer = find_libraries(build, files)
     own = [word for file in files for word in link_words(build, file) if word.endswith(".a")]
     closed = [f"plugins/{name}/{name}_closed.a" for name in plugins]
     words = [word for word in link_words(build, files[0]) if not LIBRARY.fullmatch(word)]
-    ask = "-print-file-name="
-    compilers = [elf.run(words[0], ask + name).strip() for name in ("libstdc++.a", "libgcc.a")]
     after = words.index("-o") + 2
     archives = ["-Wl,--start-group", *closed, *dict.fromkeys(own), *outer, "-Wl,--end-group"]
     words[after - 1 : after] = [target.absolute(), *archives, "-static-libstdc++", "-static-libgcc"]
@@ -62,7 +68,7 @@ def link(source, build, program, plugins, target):
         words = [word for word in words if "/keywayd.dir/" not in str(word)]
         words[1:1] = ["-std=c++20", f"-I{source}", f"-I{source}/sdk/include", *"-x c++ - -x none".split()]
     elf.run(*words, cwd=build, input=registration(source, plugins))
-    return {path.name: path for path in [*outer, *map(pathlib.Path, compilers)] if path.suffix == ".a"}
+    return {path.name: path for path in [*outer, *find_runtime_archives(words[0])] if path.suffix == ".a"}
 
 
 def registration(source, plugins):

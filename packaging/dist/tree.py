@@ -18,6 +18,7 @@ import sys
 import tempfile
 
 import lock
+import portable
 import static
 from elf import drop_run_path, find_loaded, glibc_of, isolate_environment, needed_libraries, run
 from spec import Refused
@@ -145,12 +146,13 @@ def compose(spec, root):
     """Lays it all out in the folder `root`; returns what the lock says of the plugins, and the libraries,
     also those within programs: name -> file of this machine."""
     home, source, inner = PREFIX, None, []
-    if spec.dist.link == "static":
+    is_portable = spec.dist.link == "portable"
+    if spec.dist.link != "dynamic":
         if not spec.dist.source:
-            raise Refused('[dist] link = "static" needs source = "PATH", the path of Keyway\'s source tree')
+            raise Refused(f'[dist] link = "{spec.dist.link}" needs source = "PATH", the path of Keyway\'s source tree')
         source = (spec.file.parent / spec.dist.source).resolve()
         inner = [plugin.id for plugin in spec.plugins if not plugin.file]
-        home = static.compile_parts(source, spec.dist.programs, inner)
+        home = static.compile_parts(source, portable.PROGRAMS if is_portable else spec.dist.programs, inner)
     plugins, originals, archives = [], [], {}
     found = [(plugin, *find_plugin(spec, plugin, home)) for plugin in spec.plugins]
     engines = [one for one in found if "keyway.inner/1" not in one[2]["needs"]]
@@ -165,9 +167,14 @@ def compose(spec, root):
             copy(file, copied, executable=True, strip=spec.dist.strip)
             drop_run_path(copied)
             originals.append(file)
+    if is_portable:
+        sysroot = (spec.file.parent / spec.dist.sysroot).resolve()
+        archives = portable.link(source, home, inner, sysroot, root.parent / "portable")
     for program in spec.dist.programs:
         original = home / "bin" / program
-        if source:
+        if is_portable:
+            original = root.parent / "portable"
+        elif source:
             original = root.parent / program
             archives |= static.link(source, home, program, inner if program == "keywayd" else [], original)
         elif not original.exists():
@@ -175,6 +182,8 @@ def compose(spec, root):
         copy(original, root / "bin" / program, executable=True, strip=spec.dist.strip)
     # As the plugins were built: what they name beyond the system is found there, and not by the copies.
     implied = [LOADED_AT_RUN_TIME[plugin.id] for plugin in spec.plugins if plugin.id in LOADED_AT_RUN_TIME]
+    if is_portable:  # It loads the system's libcurl.
+        implied = []
     loaded = {name: find_loaded(name) for name in [*spec.dist.libraries, *implied]}
     libraries, _ = needed_libraries([*root.glob("bin/*"), *originals, *loaded.values()])
     libraries |= loaded

@@ -1,0 +1,268 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The tests of `make test-archive`. They need root, and use etcd's ports in a network namespace of their own."""
+
+import ctypes
+import json
+import re
+import shutil
+import ssl
+import subprocess
+import urllib.request
+
+import pytest
+from old_system import SYSROOT, OldSystem, serve_names
+
+from harness import paths, peers, pki
+from harness.cluster import wait_until
+from harness.launcher import Launched
+from harness.strict_s3 import StrictStore
+
+pytestmark = pytest.mark.disk
+CLONE_NEWNET = 0x40000000
+PATIENT = ["--dial-timeout=60s", "--command-timeout=60s"]
+DEBIAN_BUNDLE, RHEL_BUNDLE = "etc/ssl/certs/ca-certificates.crt", "etc/pki/tls/certs/ca-bundle.crt"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def private_network():
+    peers.etcd()  # Its first build needs the network.
+    libc = ctypes.CDLL(None)
+    with open("/proc/self/ns/net") as original:
+        assert libc.unshare(CLONE_NEWNET) == 0, "these tests need root"
+        subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+        with serve_names():
+            yield
+        assert libc.setns(original.fileno(), CLONE_NEWNET) == 0
+
+
+@pytest.fixture(scope="module")
+def unpacked(tmp_path_factory):
+    subprocess.run(["sha256sum", "--check", "SHA256SUMS"], cwd=paths.PACKAGES, check=True)
+    (archive,) = paths.PACKAGES.glob("keyway-*-linux-amd64.tar.gz")
+    folder = tmp_path_factory.mktemp("unpacked")
+    subprocess.run(["tar", "xzf", archive], cwd=folder, check=True)
+    yield folder / archive.name.removesuffix(".tar.gz")
+    shutil.rmtree(folder)
+
+
+@pytest.fixture
+def system(tmp_path, unpacked):
+    made = OldSystem(tmp_path, unpacked)
+    yield made
+    for server in made.servers:
+        server.kill()
+        print(server.output())
+    shutil.rmtree(made.work)
+
+
+def ctl(system, *words, **options):
+    return system.run("etcdctl", *PATIENT, *words, **options)
+
+
+def stop(server):
+    server.process.terminate()
+    assert server.wait_exit() == 0
+
+
+def issue_certificate(system):
+    authority = pki.Authority(system.root.parent, "authority")
+    issued = authority.issue(
+        "member", ["IP:127.0.0.1", "DNS:from-hosts.test", "DNS:from-dns.test", "DNS:cluster.test"]
+    )
+    for source, name in [(authority.cert, "ca.pem"), (issued.cert, "cert.pem"), (issued.key, "key.pem")]:
+        shutil.copy(source, system.work / name)
+    system.give_work_to_user()
+    return authority.cert
+
+
+def make_tls_flags(port):
+    urls = [
+        f"--listen-client-urls=https://127.0.0.1:{port}",
+        f"--advertise-client-urls=https://from-dns.test:{port}",
+    ]
+    return [*urls, "--cert-file=cert.pem", "--key-file=key.pem"]
+
+
+def test_the_archive_has_the_licenses_of_its_libraries(unpacked):
+    libraries = [
+        "absl",
+        "c-ares",
+        "cli11",
+        "crypt",
+        "event",
+        "expat1",
+        "lmdb",
+        "nghttp2",
+        "protobuf",
+        "ssl",
+        "stdc++-12",
+        "yaml",
+        "zstd",
+    ]
+    for name in [
+        "keyway",
+        "zlib1g-dev",
+        "common-licenses/LGPL-2.1",
+        *(f"lib{name}-dev" for name in libraries),
+    ]:
+        assert "copyright" in (unpacked / "licenses" / name).read_text().lower(), name
+    _, *packages = json.loads((unpacked / "sbom.spdx.json").read_text())["packages"]
+    assert [one["name"] for one in packages if one["licenseDeclared"] == "NOASSERTION"] == []
+
+
+def test_the_executable_is_hardened_and_exports_no_function(unpacked):
+    listing = subprocess.check_output(["readelf", "-Wdl", "--dyn-syms", unpacked / "etcd"], text=True)
+    assert "NOW PIE" in listing and "GNU_RELRO" in listing and re.search(r"GNU_STACK.* RW ", listing)
+    assert "RPATH" not in listing and "RUNPATH" not in listing
+    assert re.findall(r"FUNC +\w+ +\w+ +\d+ .*", listing) == []
+
+
+def test_the_backports_behave_like_glibc(system, tmp_path, monkeypatch):
+    monkeypatch.syspath_prepend(paths.ROOT / "packaging/dist")
+    import portable
+
+    source = paths.ROOT / "tests/archive/backports_probe.cc"
+    subprocess.run(["c++", "-std=c++20", "-c", source, "-o", tmp_path / "probe.o"], check=True)
+    portable.link_with_sysroot(paths.ROOT, SYSROOT, [tmp_path / "probe.o"], tmp_path / "probe")
+    system.programs = tmp_path
+
+    expected = ["waits 1", "catches 2", "heap 8", "signals TERM SYS", "random 1", "closed -1"]
+    assert system.run("probe").splitlines() == ["glibc 2.28", *expected]
+    assert subprocess.check_output([tmp_path / "probe"], text=True).splitlines()[1:] == expected
+
+
+def test_tls_logins_metrics_and_a_restore(system):
+    context = ssl.create_default_context(cafile=issue_certificate(system))
+    server = system.start("etcd", *make_tls_flags(2379)).wait_ready()
+    tls = ["--endpoints=https://from-hosts.test:2379", "--cacert=ca.pem"]
+    for command in ("user add root:secret", "role add root", "user grant-role root root", "auth enable"):
+        ctl(system, *tls, *command.split())
+    ctl(system, *tls, "--user=root:secret", "put", "key", "value")
+    with urllib.request.urlopen("https://127.0.0.1:2379/metrics", context=context, timeout=60) as response:
+        assert b"\netcd_server_has_leader 1\n" in response.read()
+
+    ctl(system, *tls, "--user=root:secret", "snapshot", "save", "backup.db")
+    stop(server)
+    assert json.loads(system.run("etcdutl", "snapshot", "status", "backup.db", "-w", "json"))["revision"] == 2
+    system.run("etcdutl", "snapshot", "restore", "backup.db", "--data-dir=restored")
+    system.run("etcdutl", "defrag", "--data-dir=restored")
+    system.start("etcd", "--data-dir=restored", *make_tls_flags(2379)).wait_ready()
+
+    assert ctl(system, *tls, "--user=root:secret", "get", "key") == "key\nvalue\n"
+    assert "authentication failed" in ctl(system, *tls, "--user=root:wrong", "get", "key", succeeds=False)
+
+
+@pytest.mark.parametrize("bundle", [DEBIAN_BUNDLE, RHEL_BUNDLE])
+def test_members_and_clients_resolve_names_and_trust_the_system_roots(system, bundle):
+    system.write(bundle, issue_certificate(system).read_text())
+    members = {"a": ("from-dns.test", 2380), "b": ("from-hosts.test", 2390)}
+    urls = {name: f"https://{host}:{port}" for name, (host, port) in members.items()}
+    for name, (_, port) in members.items():
+        flags = [
+            f"--name={name}",
+            f"--initial-cluster=a={urls['a']},b={urls['b']}",
+            "--election-timeout=5000",
+        ]
+        flags += [
+            f"--listen-peer-urls=https://127.0.0.1:{port}",
+            f"--initial-advertise-peer-urls={urls[name]}",
+        ]
+        system.start(
+            "etcd", *flags, "--peer-cert-file=cert.pem", "--peer-key-file=key.pem", *make_tls_flags(port - 1)
+        )
+    for server in system.servers:
+        server.wait_ready()
+
+    ctl(system, "--discovery-srv=cluster.test", "put", "key", "value")
+    get = ["--endpoints=https://from-dns.test:2389", "get", "key"]
+    assert ctl(system, *get) == "key\nvalue\n"
+    (system.root / bundle).unlink()
+    assert "certificate" in system.run("keywayctl", *PATIENT, *get, succeeds=False)
+
+
+def test_keywayd_alone_restores_a_backup_at_its_start(system, unpacked):
+    server = system.start("keywayd", "--etcd-flags", "--data-dir=first").wait_ready()
+    system.run("keywayctl", *PATIENT, "put", "key", "value")
+    stop(server)
+    system.run("keywayctl", "export", "backup.db", "--data-dir=first")
+    config = (unpacked / "keyway.toml").read_text().replace("/var/lib/keyway", "/work/second")
+    system.write(
+        "etc/keyway.toml",
+        config.replace("[cluster]\n", '[cluster]\nstate = "auto"\nrestore_from = ["/work/backup.db"]\n'),
+    )
+
+    system.start("keywayd", "--config=/etc/keyway.toml").wait_ready()
+
+    assert ctl(system, "get", "key") == "key\nvalue\n"
+
+
+def test_keywayctl_alone_runs_a_test_server(unpacked, tmp_path):
+    renamed = shutil.copy(unpacked / "keywayctl", tmp_path / "keywayctl-1.0")
+    with subprocess.Popen(
+        [renamed, "test-server"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    ) as server:
+        try:
+            put = [
+                renamed,
+                *PATIENT,
+                f"--endpoints={server.stdout.readline().strip()}",
+                "put",
+                "key",
+                "value",
+            ]
+            assert subprocess.check_output(put) == b"OK\n"
+        finally:
+            server.terminate()
+
+
+def test_etcd_alone_compresses_rotated_logs(system):
+    (system.work / "etcd.log").write_text("old\n" * (1 << 18))
+    system.give_work_to_user()
+    rotation = '--log-rotation-config-json={"maxsize": 1, "compress": true}'
+
+    system.start("etcd", "--log-outputs=etcd.log", "--enable-log-rotation", rotation)
+
+    wait_until(
+        "the old log is compressed", lambda: [path.suffix for path in system.work.glob("etcd-*")] == [".gz"]
+    )
+
+
+def test_a_backup_reaches_s3_through_the_libcurl_of_the_system(system, unpacked):
+    system.start("etcd").wait_ready()
+    with StrictStore() as store:
+        save = [unpacked / "keywayctl", *PATIENT, "snapshot", "save", "s3://backups/full.db"]
+        subprocess.run(save, env=store.environment(), check=True)
+        status = [unpacked / "keywayctl", "snapshot", "status", "s3://backups/full.db", "-w", "json"]
+        assert json.loads(subprocess.check_output(status, env=store.environment()))["totalKey"] == 0
+
+
+def test_the_commands_of_the_readme_work(unpacked):
+    script = "".join(re.findall(r"```sh\n(.*?)```", (unpacked / "README.md").read_text(), re.DOTALL))
+    # Files above the unpacked folder may belong to anybody, and must have no effect.
+    (unpacked.parent / "share/keyway").mkdir(parents=True)
+    (unpacked.parent / "share/keyway/dist.lock").write_text("invalid")
+    command = ["unshare", "--pid", "--kill-child", "--mount-proc", "sh", "-ec", script]
+    environment = {"PATH": "/usr/bin:/bin", "KEYWAYCTL_COMMAND_TIMEOUT": "60s"}
+
+    output = subprocess.check_output(command, cwd=unpacked, env=environment, text=True, timeout=300)
+
+    assert output.endswith("greeting\nhello\n")
+
+
+def test_etcd_alone_adopts_the_data_of_a_real_etcd(system, tmp_path):
+    real = Launched(tmp_path / "real.log", [f"--data-dir={system.work}/data"], program=peers.etcd())
+    system.servers.append(real)
+    real.wait_ready()
+    ctl(system, "put", "key", "value")
+    before = json.loads(ctl(system, "get", "key", "-w", "json"))["kvs"]
+    real.process.terminate()
+    real.wait_exit()
+    system.give_work_to_user()
+
+    server = system.start("etcd", "--data-dir=data", "--adopt-etcd-data").wait_ready()
+
+    assert json.loads(ctl(system, "get", "key", "-w", "json"))["kvs"] == before
+    ctl(system, "put", "key", "newer")
+    stop(server)
+    system.run("etcdutl", "export", "back.db", "--data-dir=data")
+    assert json.loads(system.run("etcdutl", "snapshot", "status", "back.db", "-w", "json"))["revision"] == 3
