@@ -266,3 +266,21 @@ def test_etcd_alone_adopts_the_data_of_a_real_etcd(system, tmp_path):
     stop(server)
     system.run("etcdutl", "export", "back.db", "--data-dir=data")
     assert json.loads(system.run("etcdutl", "snapshot", "status", "back.db", "-w", "json"))["revision"] == 3
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "error"),
+    [
+        ('"tar.gz"', '"deb"', "work only together"),
+        ('"portable"', '"static"', "work only together"),
+        ('"etcdutl"', '"keyway-plugin-test"', "keyway-plugin-test is not portable"),
+        ('id = "backup"', 'id = "mine"\nfile = "mine.so"', "cannot contain third-party plugins"),
+    ],
+)
+def test_an_impossible_archive_is_refused(tmp_path, old, new, error):
+    file = tmp_path / "dist.toml"
+    file.write_text((paths.ROOT / "packaging/standard/archive.toml").read_text().replace(old, new))
+
+    done = subprocess.run([paths.KEYWAYCTL, "dist", "build", file], capture_output=True, text=True)
+
+    assert done.returncode == 1 and error in done.stderr
