@@ -9,6 +9,7 @@ use keyway::{Host, Options, Plugin, Result};
 use std::borrow::Cow;
 use std::collections::{btree_map, BTreeMap};
 use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 const WASTE_BYTES_MAX: u64 = 64 << 20;
@@ -25,6 +26,7 @@ struct Tables {
 
 struct Store {
     journal: Mutex<Journal>,
+    disk_bytes: AtomicU64, // stats() must not wait for the journal, which is locked during an fsync.
     now: Mutex<Tables>,
 }
 
@@ -97,7 +99,7 @@ impl Plugin for Store {
                 now.apply(decode(&mut record).expect("another plugin wrote this journal"));
             }
         })?;
-        Ok(Store { journal: Mutex::new(journal), now: Mutex::new(now) })
+        Ok(Store { disk_bytes: journal.bytes().into(), journal: Mutex::new(journal), now: Mutex::new(now) })
     }
 }
 
@@ -107,7 +109,9 @@ impl KvStore for Store {
     fn write(&self, changes: Changes) -> Result<()> {
         let mut record = Vec::new();
         changes.clone().for_each(|change| encode(change, &mut record));
-        self.journal.lock().unwrap().append(&record)?;
+        let mut journal = self.journal.lock().unwrap();
+        journal.append(&record)?;
+        self.disk_bytes.store(journal.bytes(), Relaxed);
         let mut now = self.now.lock().unwrap();
         changes.for_each(|change| now.apply(change));
         Ok(())
@@ -127,13 +131,15 @@ impl KvStore for Store {
                 }
             }
             Ok(())
-        })
+        })?;
+        self.disk_bytes.store(journal.bytes(), Relaxed);
+        Ok(())
     }
     fn view(&self) -> Result<Tables> {
         Ok(self.now.lock().unwrap().clone())
     }
     fn stats(&self) -> Result<Stats> {
-        Ok(Stats { disk_bytes: self.journal.lock().unwrap().bytes(), live_bytes: self.now.lock().unwrap().bytes })
+        Ok(Stats { disk_bytes: self.disk_bytes.load(Relaxed), live_bytes: self.now.lock().unwrap().bytes })
     }
 }
 
