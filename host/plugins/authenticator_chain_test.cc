@@ -67,7 +67,7 @@ class ChainTest : public testing::Test, public Logger, public Clock {
   void TearDown() override {
     bool have_ended = true;
     for (Fake& fake : fakes_) have_ended &= chain_.Remove(&fake.role);
-    // Remove() waits for only a second.
+    // Remove() waits for only a second, and nothing signals the end of a detached thread, so this loop polls.
     for (int i = 0; i < 3000 && !have_ended; ++i) {
       std::this_thread::sleep_for(std::chrono::milliseconds(10));
       have_ended = std::distance(std::filesystem::directory_iterator("/proc/self/task"), {}) == 1;

@@ -171,7 +171,7 @@ TEST(Logger, ADiskThatHangsCostsLinesNotTheNode) {
   std::string found(1 << 20, '\0');
   ASSERT_GT(read(ends[0], found.data(), found.size()), 30'000);
 
-  // The line that hung is written first.
+  // The line that hung is written first. Until then Write() fails at once, so this loop polls.
   while (!file.Write("it goes on", 60'000)) usleep(1000);
   for (int i = 0; i < 100; ++i) EXPECT_TRUE(file.Write("line after line", 60'000));
   found.resize(static_cast<size_t>(std::max<ssize_t>(0, read(ends[0], found.data(), found.size()))));

@@ -273,6 +273,7 @@ TEST_F(Tls, RenewedMaterialIsTakenOverWithoutALostConnectionOrWrite) {
     for (int i = 0; i < 100; ++i) {
       ASSERT_TRUE(pair.one.Send(2, std::to_string(sent)));
       ASSERT_TRUE(pair.two.sink().WaitForFrames(++sent));
+      // The certificate is reloaded by a timer, so the frames must be spread over real time.
       std::this_thread::sleep_for(std::chrono::milliseconds(10));
     }
   };
