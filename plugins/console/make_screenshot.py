@@ -61,9 +61,9 @@ def main() -> None:
 
         page.goto("about:blank")
         stage_incident(cluster)
-        page.set_viewport_size({"width": 1280, "height": 1308})
+        page.set_viewport_size({"width": 1440, "height": 900})
         page.goto(format_url(cluster.one, "cluster"))
-        for text in ("Nothing is wrong", "All clients of this period"):
+        for text in ("Nothing is wrong now", "All clients of this period"):
             page.get_by_text(text, exact=True).wait_for()
         page.screenshot(path=FOLDER / "console-cluster.png", caret="initial")
 

@@ -154,6 +154,7 @@ void TellReadRecords(const Call& call, keywaypb::ReadRecordsResponse* out) {
       event.set_level(from.level());
       event.set_text(from.text());
       ReplaceMemberIds({reply.members, reply.member_count}, event.mutable_text());
+      *event.mutable_fields() = from.fields();
       event.add_members(NameMember(reply.members[i]));
       event.set_is_cluster_wide(from.is_cluster_wide());
     }

@@ -2,20 +2,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { findOldestMs, listPoints, toPeriodFields } from "../web/js/api/records.js";
+import { findOldestMs, listValues, sumValues, toPeriodFields } from "../web/js/api/records.js";
 import { cutToPermissions, hasRight, session, toKeyRange, toPrefixRange } from "../web/js/api/session.js";
 import { encodeUtf8, toLatin1 } from "../web/js/lib/bytes.js";
 import { readPeriod, toParameters } from "../web/js/lib/period.js";
 import { formatRoute, Route } from "../web/js/lib/route.js";
 
-test("a step without a recorded value has no point", () => {
+test("a step without a recorded value stays unknown", () => {
   const member = { oldest_ms: "900", series: [{ name: "watches", values: [0, "NaN", 7] }] };
   const records = { since_ms: "1000", step_ms: "200", members: [member, { error: "no answer" }] };
-  assert.deepEqual(listPoints(records, member, "watches"), [
-    { timeMs: 1100, value: 0 },
-    { timeMs: 1500, value: 7 },
-  ]);
-  assert.deepEqual(listPoints(records, member, "keys"), []);
+  assert.deepEqual(sumValues({ members: [member, {}, member] }, "watches"), [0, NaN, 14]);
+  assert.deepEqual(listValues(member, "keys"), []);
   assert.equal(findOldestMs(records), 900);
 });
 

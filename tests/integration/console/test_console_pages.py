@@ -410,7 +410,8 @@ def test_the_cluster_page_shows_members_charts_alarms_and_plugins(page, cluster,
     alarm = rpc.AlarmRequest(action="ACTIVATE", memberID=cluster.member_id(node), alarm="NOSPACE")
     node.client.Maintenance.Alarm(alarm)
     expect(page.get_by_role("alert")).to_contain_text("NOSPACE alarm on a")
-    for title in ("Requests", "Errors", "CPU", "Memory", "Connections", "Watches", "Store size"):
+    expect(find_card(page, "Errors").locator(".chart-legend")).to_contain_text(re.compile(r"server fault\d"))
+    for title in ("Requests", "CPU", "Memory", "Connections", "Watches", "Store size"):
         expect(find_card(page, title).locator(".chart-legend")).to_contain_text(re.compile(r"a[\d<]"))
     click(page, "Disarm")
     click(page.get_by_role("dialog"), "Disarm")

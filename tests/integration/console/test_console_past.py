@@ -122,7 +122,10 @@ def test_a_page_opened_afterwards_shows_the_killed_leader_and_the_flooding_clien
     expect(crash).to_be_visible()
     lost_ms = loss.locator("time").evaluate("time => Date.parse(time.dateTime)")
     assert killed_ms <= lost_ms <= time.time() * 1000
-    expect(find_card(page, "Requests").locator(".mark.warn").first).to_be_attached()
+    expect(find_card(page, "Requests").locator(".mark.bad").first).to_be_attached()
+    incidents = page.get_by_role("list", name="Incidents")
+    expect(incidents).to_contain_text(f"Member {leader.name} was down after a crash")
+    expect(page.locator(".strip").nth(list(cluster).index(leader)).locator(".is-down").first).to_be_visible()
     clients = find_card(page, "Top clients")
     expect(clients.locator("tbody tr").first).to_contain_text(f"user {FLOODER}")
     expect(clients).to_contain_text("prefix /jobs/queue/")
@@ -180,7 +183,7 @@ def test_missing_records_are_explained(page, cluster):
     expect(find_card(page, "Members")).to_be_visible()
 
 
-def test_ten_findings_leave_the_charts_on_the_screen_and_only_verified_is_healthy(page, cluster):
+def test_ten_findings_leave_the_timeline_on_the_screen_and_only_verified_is_healthy(page, cluster):
     finding = {
         "finding": f"is slow {MARKUP} " * 5,
         "advice": "Run `keywayctl top`. Then wait. " * 20,
@@ -190,12 +193,19 @@ def test_ten_findings_leave_the_charts_on_the_screen_and_only_verified_is_health
     findings = [finding | {"member": f"m{number}", "name": f"cause_{number}"} for number in range(10)]
     shown = {"findings": findings, "checks": [VERIFIED, UNCHECKED]}
     edit_responses(page, "cluster/inspect", lambda body: body.update(shown))
+    warning = {"name": "new", "level": "warn", "text": MARKUP, "members": ["a"]}
+    edit_responses(
+        page, "records", lambda body: body.update(events=[warning | {"time_ms": body["until_ms"]}])
+    )
+    page.set_viewport_size({"width": 1440, "height": 900})
     open_as_root(page, cluster.one, "cluster")
     card, badge = page.get_by_label("Alarms and findings"), page.locator(".sidebar .health")
     expect(card.locator("summary").first).to_contain_text(f"Client {SHOWN_MARKUP} · Run keywayctl top.")
     expect(card.locator("summary").first).to_contain_text("since 2020-09-1")
     expect(badge).to_have_text("Critical")
-    expect(find_card(page, "Requests").get_by_role("img")).to_be_in_viewport(ratio=1)
+    incidents = page.get_by_role("list", name="Incidents")
+    expect(incidents).to_contain_text(MARKUP)
+    expect(incidents.get_by_role("listitem").first).to_be_in_viewport(ratio=1)
 
     for text in ("7 more", "Member m9", "1 not checked, 1 verified"):
         tab_to(card.locator("summary", has_text=text))
@@ -212,6 +222,24 @@ def test_ten_findings_leave_the_charts_on_the_screen_and_only_verified_is_health
     ]:
         shown.update(findings=[], checks=checks)
         expect(badge).to_have_text(text)
+
+
+def test_a_policy_s_denial_shows_its_reason_and_allowed_prefixes_open(page, cluster):
+    def list_keys(route):
+        if route.request.post_data_json.get("prefix") == b64(b"/app/"):
+            return route.fulfill(json={"entries": [{"key": b64(b"/app/allowed"), "count": "1"}]})
+        return route.fulfill(
+            status=403, json={"code": 7, "message": "etcdserver: permission denied: ask security"}
+        )
+
+    page.route("**/keyway/keys/list", list_keys)
+    open_as_root(page, cluster.one, "keys")
+    expect(page.get_by_label("Selection")).to_contain_text(
+        "An access policy denies this view. Permission denied: ask security."
+    )
+    page.get_by_label("Open a prefix that you may read").fill("/app/")
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("treeitem")).to_have_text(["/", "app/", "allowed"])
 
 
 def test_idle_watches_are_ranked_and_their_connection_is_closed(page, cluster):

@@ -17,10 +17,12 @@ import { call, Code, hasCode } from "./http.js";
  * @typedef {object} RecordedEvent
  * @property {string} [time_ms]
  * @property {string} [kind]
+ * @property {string} [name]
  * @property {string} [level]
  * @property {string} [text]
  * @property {string[]} [members]
  * @property {boolean} [is_cluster_wide]
+ * @property {Partial<Record<string, string>>} [fields]
  */
 /**
  * @typedef {object} Records
@@ -54,17 +56,21 @@ export async function readRecords(request, signal) {
   }
 }
 
-/**
- * Returns the recorded values of a series, each at the middle of its step.
- * @param {Records} records
- * @param {MemberRecord} member
- * @param {string} name
- */
-export function listPoints({ since_ms, step_ms }, { series = [] }, name) {
-  const values = series.find((each) => each.name === name)?.values ?? [];
-  return values.flatMap((value, i) =>
-    typeof value === "number" ? { timeMs: Number(since_ms ?? 0) + (i + 0.5) * Number(step_ms), value } : [],
-  );
+/** @param {MemberRecord} member */
+export const getRecordName = ({ name, ID }) => name || BigInt(ID ?? 0).toString(16);
+
+/** @type {(member: MemberRecord, name: string) => number[]} A step without a value is NaN. */
+export const listValues = ({ series = [] }, name) =>
+  series.find((each) => each.name === name)?.values?.map(Number) ?? [];
+
+/** @type {(records: Records, name: string) => number[]} A step in which no member has a value is NaN. */
+export function sumValues({ members = [] }, name) {
+  /** @type {number[]} */
+  const sums = [];
+  for (const member of members) {
+    listValues(member, name).forEach((value, i) => (sums[i] = sums[i] >= 0 ? sums[i] + (value || 0) : value));
+  }
+  return sums;
 }
 
 /**

@@ -4,7 +4,7 @@ import { call } from "../api/http.js";
 import { mayAdminister } from "../api/session.js";
 import { renderMomentLink } from "../cluster/events.js";
 import { fromBase64 } from "../lib/bytes.js";
-import { formatBytes, formatCompact, formatCount } from "../lib/format.js";
+import { formatBytes, formatCount, formatRate } from "../lib/format.js";
 import { toParameters } from "../lib/period.js";
 import { formatRoute } from "../lib/route.js";
 import { decodeStrictly, escapeName } from "../lib/text.js";
@@ -67,11 +67,11 @@ export async function fetchRanking(request, signal) {
 
 /** @param {Consumer} consumer */
 const formatLoad = ({ load = {} }) => [
-  formatCompact(load.requests ?? 0),
+  formatRate(load.requests ?? 0),
   formatBytes(Math.round((load.request_bytes ?? 0) + (load.response_bytes ?? 0))),
-  formatCompact(load.visited_keys ?? 0),
+  formatRate(load.visited_keys ?? 0),
   formatBytes(Math.round(load.watch_bytes ?? 0)),
-  formatCompact(load.refused_requests ?? 0),
+  formatRate(load.refused_requests ?? 0),
 ];
 
 /** @param {Consumer} consumer */
@@ -79,13 +79,13 @@ const formatHoldings = ({ holdings = {}, load }) => [
   ...[holdings.connections, holdings.watches, holdings.leases].map((count) =>
     formatCount(BigInt(count ?? 0)),
   ),
-  formatCompact(load?.logins ?? 0),
+  formatRate(load?.logins ?? 0),
 ];
 
 /** @param {Consumer} consumer */
 const renderPeak = ({ peak_requests = 0, peak_ms }) =>
   peak_ms
-    ? [formatCompact(peak_requests), h("span", { class: "muted" }, " at "), renderMomentLink(Number(peak_ms))]
+    ? [formatRate(peak_requests), h("span", { class: "muted" }, " at "), renderMomentLink(Number(peak_ms))]
     : "–";
 
 /**
@@ -128,7 +128,7 @@ export function renderTotals({ total, total_holdings, members = [], until_ms }, 
         ["Logins", logins, rate],
       ]
     : [
-        ["Requests", requests, until_ms ? rate : `${rate}, with ${formatCompact(waiting)} delayed now`],
+        ["Requests", requests, until_ms ? rate : `${rate}, with ${formatRate(waiting)} delayed now`],
         ["Bytes", bytes, "per second, in and out"],
         ["Visited keys", keys, rate],
         ["Watch traffic", watchBytes, rate],

@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 // The charts of the Cluster page, with one line for each member.
-import { listPoints } from "../api/records.js";
-import { formatBytes, formatCompact, formatDuration, formatPercent } from "../lib/format.js";
+import { getRecordName, listValues, sumValues } from "../api/records.js";
+import { formatBytes, formatCompact, formatDuration, formatPercent, formatRate } from "../lib/format.js";
 import { Chart } from "../ui/chart.js";
 import { h } from "../ui/dom.js";
-import { toMark } from "./events.js";
 
 /** @import { Records } from "../api/records.js" */
 /** @import { Interval } from "../lib/period.js" */
+/** @import { Mark, Series } from "../ui/chart.js" */
 
 /** @type {[series: string, title: string, unit: string, format: (value: number) => string, limit?: string][]} */
 const CHARTS = [
-  ["requests_per_second", "Requests", "per second", formatCompact],
+  ["requests_per_second", "Requests", "per second", formatRate],
   ["errors_per_second", "Errors", "per second", formatCompact],
   ["latency_p99_seconds", "Request latency", "99th percentile", formatDuration],
   ["cpu_cores", "CPU", "of one core", formatPercent],
@@ -22,42 +22,64 @@ const CHARTS = [
   ["db_used_bytes", "Store size", "in use", formatBytes, "db_quota_bytes"],
 ];
 
+const MARK_LABELS = {
+  bad: "Failure",
+  warn: "Warning",
+  info: "Stop or election",
+  neutral: "Change of settings or members",
+};
+
+/** @type {(records: Records, values: number[]) => Series["points"]} Each value is at the middle of its step. */
+const toPoints = ({ since_ms, step_ms }, values) =>
+  values.flatMap((value, i) =>
+    value >= 0 ? { timeMs: Number(since_ms ?? 0) + (i + 0.5) * Number(step_ms), value } : [],
+  );
+
+/** @type {(records: Records) => Series[] | null} Returns null for errors from release 0.5, which recorded no cause. */
+function listErrorsByCause(records) {
+  for (const member of records.members ?? []) {
+    const known = listValues(member, "failed_per_second");
+    if (listValues(member, "errors_per_second").some((value, i) => value > 0 && !Number.isFinite(known[i])))
+      return null;
+  }
+  const [all, failed, canceled] = ["errors", "failed", "canceled"].map((name) =>
+    sumValues(records, `${name}_per_second`),
+  );
+  const rest = all.map((value, i) => Math.max(0, value - (failed[i] || 0) - (canceled[i] || 0)));
+  return [
+    { name: "client left", tone: "neutral", points: toPoints(records, canceled) },
+    { name: "rejected", tone: "warn", points: toPoints(records, rest) },
+    { name: "server fault", tone: "bad", points: toPoints(records, failed) },
+  ];
+}
+
 export const CHARTED_SERIES = CHARTS.flatMap(([series, , , , limit]) => (limit ? [series, limit] : series));
 
 /** @param {(interval: Interval) => void} onSelect */
 export function createCharts(onSelect) {
   const charts = CHARTS.map(([, title, , format]) => new Chart(title, format, onSelect));
-  /** @param {Records} records */
-  function update(records) {
-    const [fromMs, toMs, stepMs] = [records.since_ms, records.until_ms, records.step_ms].map(Number);
-    const members = (records.members ?? []).toSorted((left, right) =>
-      (left.name ?? "").localeCompare(right.name ?? ""),
-    );
-    const marks = (records.events ?? []).map(toMark);
-    CHARTS.forEach(([name, , unit, format, limitName = ""], i) => {
-      const series = members.map((member) => ({
-        name: member.name || BigInt(member.ID ?? 0).toString(16),
-        points: listPoints(records, member, name),
+  /** @type {(records: Records, interval: Interval, marks: Mark[]) => void} */
+  function update(records, interval, marks) {
+    const { members = [] } = records;
+    CHARTS.forEach(([name, , plainUnit, format, limitName = ""], i) => {
+      const byMember = members.map((member) => ({
+        name: getRecordName(member),
+        points: toPoints(records, listValues(member, name)),
       }));
+      const series = (name === "errors_per_second" && listErrorsByCause(records)) || byMember;
       const limit = Math.min(
-        ...members.map((member) => listPoints(records, member, limitName).at(-1)?.value || Infinity),
+        ...members.map((member) => listValues(member, limitName).findLast(Number.isFinite) || Infinity),
       );
-      charts[i].update({
-        fromMs,
-        toMs,
-        stepMs,
-        series,
-        marks,
-        unit: limit < Infinity ? `limit ${format(limit)}` : unit,
-      });
+      const unit = limit < Infinity ? `limit ${format(limit)}` : plainUnit;
+      charts[i].update({ ...interval, stepMs: Number(records.step_ms), series, marks, unit });
     });
   }
+  const labels = Object.entries(MARK_LABELS).map(([tone, label]) =>
+    h("span", {}, h("i", { class: `dot toned ${tone}` }), label),
+  );
+  const cards = charts.map((chart) => chart.element);
   return {
-    element: h(
-      "div",
-      { class: "charts" },
-      charts.map((chart) => chart.element),
-    ),
+    element: h("div", { class: "charts" }, h("div", { class: "chart-legend" }, labels), cards),
     update,
   };
 }

@@ -3,7 +3,6 @@
 import { formatCount, formatMoment, formatPlural } from "../lib/format.js";
 import { toParameters } from "../lib/period.js";
 import { formatRoute } from "../lib/route.js";
-import { escapeName } from "../lib/text.js";
 import { h, renderName, renderText } from "../ui/dom.js";
 import { renderCard } from "../ui/widgets.js";
 
@@ -21,21 +20,11 @@ const toTone = ({ level, kind }) =>
   level === "error" ? "bad" : level === "warn" ? "warn" : kind === "election" ? "info" : "neutral";
 
 /**
- * @param {RecordedEvent} event
- * @returns {Mark}
- */
-export function toMark(event) {
-  const { time_ms, text = "", members = [], is_cluster_wide } = event;
-  const subject = is_cluster_wide ? "" : `${members.map((name) => escapeName(name)).join(", ")}: `;
-  return { timeMs: Number(time_ms), tone: toTone(event), text: subject + text };
-}
-
-/**
  * Renders a time as a link to the charts of the minutes around it.
  * @param {number} timeMs
  */
-export function renderMomentLink(timeMs) {
-  const period = { fromMs: timeMs - SURROUNDING_MS, toMs: timeMs + SURROUNDING_MS };
+export function renderMomentLink(timeMs, endMs = timeMs) {
+  const period = { fromMs: timeMs - SURROUNDING_MS, toMs: endMs + SURROUNDING_MS };
   return h(
     "a",
     { href: formatRoute("cluster", toParameters(period)), title: "Show the charts around this time" },

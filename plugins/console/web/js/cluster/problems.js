@@ -14,7 +14,7 @@ import { renderMomentLink } from "./events.js";
 /** @import { Tone } from "../ui/widgets.js" */
 
 const SLOW_REQUESTS_MAX = 30;
-/** The other findings are folded away, so that the charts stay on the screen. */
+/** The other findings are folded away, so that the incidents stay on the screen. */
 const SHOWN_FINDINGS = 3;
 /** The alarm with this member ID is the fence of a migration. Disarming it would let both clusters accept writes. */
 const MIGRATION_FENCE_ID = String(0x6d696772617465n);
@@ -158,7 +158,7 @@ export function renderProblems(report) {
     findings.length > 0
       ? formatPlural(findings.length, "finding")
       : isVerified(report)
-        ? "Nothing is wrong"
+        ? "Nothing is wrong now"
         : "No findings";
   return h(
     "section",

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The view of a prefix: its contents, live changes, deleted keys and rewind. The empty prefix is the overview of the store.
+import { Code, hasCode } from "../api/http.js";
 import { scanKeys } from "../api/keys.js";
 import { findServingMember, listMembers, monitor, summarizeHealth } from "../api/monitor.js";
 import { mayChange, mayCreateUnder, session, toPrefixRange } from "../api/session.js";
@@ -12,7 +13,7 @@ import { showRewind } from "../rewind/view.js";
 import { h, setChildren, updateChildren } from "../ui/dom.js";
 import { renderIcon } from "../ui/icons.js";
 import { navigate } from "../ui/navigation.js";
-import { describeError, loadInto, renderEmpty, renderNotice } from "../ui/states.js";
+import { describeError, loadInto, renderEmpty, renderError, renderNotice } from "../ui/states.js";
 import { renderBar, renderButton, renderStats, renderTable, renderTabs } from "../ui/widgets.js";
 import { showChanges } from "./changes.js";
 import { showDeleted } from "./deleted.js";
@@ -108,6 +109,23 @@ function renderNoKeys(prefix, isFiltered) {
 }
 
 /**
+ * A user who may not list a level may still read a prefix below it. Other errors are thrown again.
+ * @param {unknown} error
+ */
+function renderDenial(error) {
+  if (!hasCode(error, Code.PERMISSION_DENIED)) throw error;
+  const label = "Open a prefix that you may read";
+  /** @param {Event} event */
+  const onsubmit = (event) => {
+    event.preventDefault();
+    const typed = /** @type {HTMLFormElement} */ (event.target).querySelector("input")?.value ?? "";
+    navigate(formatRoute("keys", { prefix: parseTyped(typed) }));
+  };
+  const input = h("input", { type: "search", "aria-label": label, placeholder: `${label}, such as /app/` });
+  return [h("header", {}, h("form", { class: "grow", onsubmit }, input)), renderError(error)];
+}
+
+/**
  * @param {HTMLElement} container
  * @param {HTMLElement} overview
  * @param {Uint8Array} prefix
@@ -161,7 +179,7 @@ function showContents(container, overview, prefix, route, signal) {
       listing.entries.length > 0 ? renderEntries(prefix, listing) : renderNoKeys(prefix, Boolean(name));
     return [content, (start || listing.next) && h("footer", {}, pager)];
   };
-  monitor.refreshOnRevision(signal, () => loadInto(table, signal, render));
+  monitor.refreshOnRevision(signal, () => loadInto(table, signal, () => render().catch(renderDenial)));
 }
 
 /**

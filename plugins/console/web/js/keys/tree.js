@@ -128,7 +128,20 @@ export class KeyTree {
     /** @param {string[]} starts */
     const turnTo = (starts) => void this.#load(Object.assign(level, { starts }));
     const { listing, starts, error } = level;
-    if (hasCode(error, Code.PERMISSION_DENIED)) return [createNote("No permission")];
+    if (hasCode(error, Code.PERMISSION_DENIED)) {
+      // A policy that hides one prefix denies the levels above it. The prefixes that the user has opened are still known.
+      const opened = [...this.#levels.values()].filter(
+        ({ prefix }) => prefix.length > 0 && areEqual(listAncestors(prefix).at(-2) ?? EMPTY, level.prefix),
+      );
+      const known = opened.flatMap((child) => {
+        const entry = /** @type {Entry} */ ({ key: child.prefix, isPrefix: true, count: 0 });
+        return [
+          { id: `prefix ${toLatin1(child.prefix)}`, level, depth, entry },
+          ...this.#listRows(child, depth + 1),
+        ];
+      });
+      return known.length > 0 ? known : [createNote("No permission to list")];
+    }
     if (!listing)
       return [error ? createNote("Not loaded. Retry", () => turnTo(starts)) : createNote("Loading…")];
     const rows = listing.entries.flatMap((entry) => {
@@ -177,6 +190,7 @@ export class KeyTree {
         ? [renderIcon(entry.isPrefix ? "folder" : "file"), renderSuffix(entry.key, level.prefix.length)]
         : row.note,
       entry?.isPrefix &&
+        entry.count > 0 &&
         h("span", { class: "count" }, (entry.count < 1e5 ? formatCount : formatCompact)(entry.count)),
     );
     element.style.setProperty("--depth", String(row.depth));

@@ -12,6 +12,10 @@ export const formatCount = (count) => INTEGER.format(count);
 /** @param {number} number */
 export const formatCompact = (number) => COMPACT.format(number);
 
+/** @param {number} rate It gets no suffix, so that a higher rate in a column is also a longer number. */
+export const formatRate = (rate) =>
+  rate > 0 && rate < 0.1 ? "<0.1" : rate < 10 ? String(+rate.toFixed(1)) : formatCount(rate);
+
 /**
  * @param {number | bigint} count
  * @param {string} noun The singular of a noun whose plural ends in s.

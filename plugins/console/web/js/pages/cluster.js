@@ -87,11 +87,7 @@ function showOverview(container, signal) {
   const past = createPastView(choose, keepRecords, signal);
   setChildren(
     container,
-    renderPageHeader(
-      "Cluster",
-      "The health and members now, and the load and events of a period.",
-      menu.element,
-    ),
+    renderPageHeader("Cluster", "The health now, and what happened in the chosen period.", menu.element),
     state,
     past.element,
     members,

@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // A line chart over time with marked events. Its legend shows the values under the pointer, or else the latest ones.
 import { formatBytes, formatMoment } from "../lib/format.js";
+import { listTicks, toPosition } from "../lib/period.js";
 import { h, renderName, renderText, setChildren, svg } from "./dom.js";
 import { renderCard } from "./widgets.js";
 
 /** @import { Interval } from "../lib/period.js" */
 /** @import { Tone } from "./widgets.js" */
 /** @typedef {{timeMs: number, value: number}} Point */
-/** @typedef {{name: string, points: Point[]}} Series A missing step leaves a gap. */
+/** @typedef {{name: string, points: Point[], tone?: Tone}} Series A missing step leaves a gap. Members have no tone. */
 /** @typedef {{timeMs: number, tone: Tone, text: string}} Mark */
 /** @typedef {Interval & {stepMs: number, unit: string, series: Series[], marks: Mark[]}} ChartData */
 
@@ -37,6 +38,19 @@ const findNearest = (items, timeMs, distanceMsMax) =>
   items
     .filter((item) => Math.abs(item.timeMs - timeMs) <= distanceMsMax)
     .sort((left, right) => Math.abs(left.timeMs - timeMs) - Math.abs(right.timeMs - timeMs))[0];
+
+/** @type {(interval: Interval, countMax: number) => SVGElement} */
+export function renderTimeAxis(interval, countMax) {
+  const ticks = listTicks(interval, countMax).map(({ timeMs, label }) => {
+    const position = toPosition(interval, timeMs);
+    const x = `${position}%`;
+    return [svg("line", { x1: x, x2: x, y2: 4 }), position < 96 && svg("text", { x, y: 16 }, label)];
+  });
+  return svg("svg", { class: "time-axis", "aria-hidden": "true" }, ticks);
+}
+
+/** @type {(tone: Tone | undefined, index: number) => string} */
+const selectColor = (tone, index) => (tone ? `toned ${tone}` : `color-${index % COLOR_COUNT}`);
 
 export class Chart {
   #lines = svg("g");
@@ -104,18 +118,17 @@ export class Chart {
   update(data) {
     this.#data = data;
     this.#unit.textContent = data.unit;
-    const { fromMs, toMs, stepMs, series, marks } = data;
-    const toX = (/** @type {number} */ timeMs) =>
-      Math.max(0, Math.min(100, (100 * (timeMs - fromMs)) / (toMs - fromMs))).toFixed(2);
+    const { stepMs, series, marks } = data;
+    const toX = (/** @type {number} */ timeMs) => toPosition(data, timeMs).toFixed(2);
     const highest = Math.max(0, ...series.flatMap(({ points }) => points.map(({ value }) => value)));
     const unit = this.#format === formatBytes ? 1024 ** Math.floor(Math.log2(highest || 1) / 10) : 1;
     const top = unit * roundUp(highest / unit || 1);
-    const lines = series.map(({ points }, i) => {
+    const lines = series.map(({ points, tone }, i) => {
       const steps = points.map(({ timeMs, value }, j) => {
         const point = `${toX(timeMs)} ${(100 - (100 * value) / top).toFixed(2)}`;
         return j > 0 && timeMs - points[j - 1].timeMs <= GAP_STEPS * stepMs ? `L${point}` : `M${point}h0`;
       });
-      return svg("path", { class: `series color-${i % COLOR_COUNT}`, d: steps.join("") });
+      return svg("path", { class: `series ${selectColor(tone, i)}`, d: steps.join("") });
     });
     // The worst tone comes last, so that it covers other marks of the same moment.
     const markLines = ["neutral", "good", "info", "warn", "bad"].map((tone) => {
@@ -141,7 +154,7 @@ export class Chart {
   }
 
   #showPointer() {
-    const { fromMs, toMs, stepMs, series, marks } = this.#data;
+    const { fromMs, stepMs, series, marks } = this.#data;
     const pointer = this.#pointer;
     const newestMs = Math.max(...series.map(({ points }) => points.at(-1)?.timeMs ?? fromMs));
     const timeMs = pointer === null ? newestMs : this.#toTimeMs(pointer);
@@ -150,13 +163,19 @@ export class Chart {
     setChildren(
       this.#times,
       pointer === null
-        ? [fromMs, toMs].map((each) => h("span", {}, formatMoment(each)))
+        ? renderTimeAxis(this.#data, 4.5)
         : h("b", {}, formatMoment(mark?.timeMs ?? timeMs), mark && [" · ", renderText(mark.text)]),
     );
-    const entries = series.map(({ name, points }, i) => {
+    const entries = series.map(({ name, points, tone }, i) => {
       const point = findNearest(points, timeMs, stepMs);
-      const swatch = h("i", { class: `color-${i % COLOR_COUNT}` });
-      return h("span", {}, swatch, renderName(name), h("b", {}, point ? this.#format(point.value) : "–"));
+      const swatch = h("i", { class: selectColor(tone, i) });
+      return h(
+        "span",
+        {},
+        swatch,
+        tone ? name : renderName(name),
+        h("b", {}, point ? this.#format(point.value) : "–"),
+      );
     });
     setChildren(this.#legend, entries);
   }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Loading, empty and error states, notices and toasts.
 import { Code, hasCode, isLeaderless, isTransient } from "../api/http.js";
+import { session } from "../api/session.js";
 import { sleep } from "../lib/tasks.js";
 import { h, renderText, updateChildren } from "./dom.js";
 import { renderIcon } from "./icons.js";
@@ -53,11 +54,10 @@ export function describeError(error) {
  */
 export function renderError(error, retry) {
   if (hasCode(error, Code.PERMISSION_DENIED)) {
-    return renderEmpty(
-      "lock",
-      "No permission",
-      "Your roles do not allow this view. An administrator can grant access.",
-    );
+    const source = session.identity.is_admin
+      ? "An access policy denies"
+      : "Your roles or an access policy deny";
+    return renderEmpty("lock", "No permission", [`${source} this view. `, describeError(error)]);
   }
   if (isTransient(error) && isLeaderless()) {
     return renderEmpty(
