@@ -205,6 +205,10 @@ def test_keywayctl_lists_and_finds_with_hostile_names_quoted(make_cluster):
         r'"/h/\xff"',
     ]
     assert "\x1b" not in run_ctl(node, "ls", "/h/", "-w", "table").stdout
+    assert r'"/h/\x1b["' in run_ctl(node, "usage", "--by-prefix", "--separator=[", "--sample=0").stdout
+    assert run_ctl(node, "get", "/h/\x1b[2J").stdout == "/h/\x1b[2J\nText\n", (
+        "data stays raw, as with etcdctl"
+    )
     listed = json.loads(run_ctl(node, "ls", "/", "-w", "json").stdout)["entries"]
     assert [(entry["key"], entry["count"]) for entry in listed] == [(b64(b"/d/"), 2), (b64(b"/h/"), 8)]
     first = run_ctl(node, "find", "/d/", "--budget=1")

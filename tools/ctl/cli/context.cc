@@ -7,6 +7,7 @@
 #include <cstdio>
 
 #include "cli/etcd_names.h"
+#include "output/output.h"
 
 namespace keyway::ctl {
 
@@ -16,7 +17,7 @@ int Fail(int code, std::string_view text) {
     if (c == '\n' || c == '\r') c = ' ';
   }
   std::fflush(stdout);  // What was printed before comes before.
-  std::fprintf(stderr, "Error: %s\n", line.c_str());
+  std::fprintf(stderr, "Error: %s\n", EscapeControls(line).c_str());
   return code;
 }
 

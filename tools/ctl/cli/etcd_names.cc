@@ -66,7 +66,7 @@ bool ShowsAdvice() { return !RunsAsEtcdTool() || ::isatty(STDERR_FILENO) == 1; }
 void Advise(std::string_view line) {
   if (!ShowsAdvice()) return;
   std::fflush(stdout);
-  std::fprintf(stderr, "%.*s\n", static_cast<int>(line.size()), line.data());
+  std::fprintf(stderr, "%s\n", EscapeControls(line).c_str());
 }
 
 void PrintExtraLine(std::string_view line) { RunsAsEtcdTool() ? Advise(line) : PrintLine(line); }

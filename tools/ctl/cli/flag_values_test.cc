@@ -7,6 +7,7 @@
 
 #include "cli/command.h"
 #include "cli/endpoint_address.h"
+#include "output/output.h"
 #include "output/quoting.h"
 
 namespace keyway::ctl {
@@ -168,6 +169,13 @@ TEST_F(NestedCommands, CompletionOffersTheValuesOfAFlag) {
   EXPECT_EQ(root_.Candidates({"--write-out", "=", "j"}), Arguments{"json"});
   EXPECT_EQ(root_.Candidates({"--write-out=t"}), Arguments{"--write-out=table"});
   EXPECT_EQ(root_.Candidates({"snapshot", "restore", "--data-dir", ""}), Arguments{});
+}
+
+TEST(Output, ReportsEscapeWhatCouldControlTheTerminal) {
+  EXPECT_EQ(EscapeControls("ä\\\x1b[2J\r\xc2\x9b\xff\n\t"), "ä\\\\x1b[2J\\x0d\\xc2\\x9b\\xff\n\t");
+  Table table({"NAME"});
+  table.Add({"a\nb\x07"});
+  EXPECT_EQ(table.ToLines(), "a\\x0ab\\x07\n");
 }
 
 }  // namespace

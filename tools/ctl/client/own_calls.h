@@ -12,6 +12,7 @@
 #include "etcd/inspect.pb.h"
 #include "keyway/abi.h"
 #include "keyway/detail.h"
+#include "keyway/etcd_error.h"
 
 namespace keyway::ctl {
 
@@ -25,18 +26,24 @@ inline Context LimitQuorumWait(Context context) {
   return context;
 }
 
-// Reports the error of the client's last call, and returns `code`. `lack` describes a server without the RPC, as in
-// "has no quotas by prefix".
-inline int FailOwnCall(int code, const Client& client, const std::string& lack) {
+// Explains the error of the client's last call. `lack` describes a server without the RPC, as in "has no quotas by prefix".
+inline std::string ExplainOwnCall(const Client& client, const std::string& lack) {
   const RpcStatus& status = client.status();
-  if (status.code == KW_UNIMPLEMENTED) {
-    return Fail(code, "the server is etcd or an older release of Keyway, which " + lack);
-  }
+  if (status.code == KW_UNIMPLEMENTED)
+    return "the server is etcd or an older release of Keyway, which " + lack;
   if (status.detail() == KW_DETAIL_PERMISSION_DENIED) {
-    return Fail(code, client.error() + ": this command needs the role root");
+    // Only a policy appends a reason to etcd's text.
+    const bool has_reason = status.text != kw_find_etcd_error(KW_DETAIL_PERMISSION_DENIED)->text;
+    if (has_reason) return client.error() + " (denied by an access policy)";
+    return client.error() +
+           ": this command needs the role root. If you have it, an access policy denied the request";
   }
   const bool is_refusal = status.code == KW_INVALID_ARGUMENT || status.code == KW_FAILED_PRECONDITION;
-  return Fail(code, is_refusal ? status.text : client.ErrorWithSilentMembers());
+  return is_refusal ? status.text : client.ErrorWithSilentMembers();
+}
+
+inline int FailOwnCall(int code, const Client& client, const std::string& lack) {
+  return Fail(code, ExplainOwnCall(client, lack));
 }
 
 }  // namespace keyway::ctl

@@ -21,7 +21,7 @@ int CallAndSay(const Context& context, const Method<Request, Response>& method, 
   Response response;
   const int code = client.Call(method, request, &response);
   if (code != kOk) return client.Report(code);
-  return Show(context, response, [&] { PrintLine(line); });
+  return Show(context, response, [&] { PrintRawLine(line); });
 }
 
 // ---- auth ------------------------------------------------------------------------------------------
@@ -142,11 +142,11 @@ int RunUserGet(const Context& context, bool with_roles, const Arguments& argumen
   if (code != kOk) return client.Report(code);
   if (!with_roles) {
     return Show(context, user, [&] {
-      PrintLine("User: " + arguments[0]);
-      PrintLine("Roles:" + (user.roles().empty() ? "" : " " + Joined(user.roles(), " ")));
+      PrintRawLine("User: " + arguments[0]);
+      PrintRawLine("Roles:" + (user.roles().empty() ? "" : " " + Joined(user.roles(), " ")));
     });
   }
-  PrintLine("User: " + arguments[0]);
+  PrintRawLine("User: " + arguments[0]);
   for (const std::string& name : user.roles()) {
     PrintLine("");
     etcdserverpb::AuthRoleGetRequest role_request;
@@ -179,9 +179,9 @@ int RunNames(const Context& context, const Method<Request, Response>& method, co
   if (code != kOk) return client.Report(code);
   return Show(context, response, [&] {
     if constexpr (std::is_same_v<Response, etcdserverpb::AuthUserListResponse>) {
-      for (const std::string& name : response.users()) PrintLine(name);
+      for (const std::string& name : response.users()) PrintRawLine(name);
     } else {
-      for (const std::string& name : response.roles()) PrintLine(name);
+      for (const std::string& name : response.roles()) PrintRawLine(name);
     }
   });
 }
@@ -199,13 +199,13 @@ std::string RangeText(const authpb::Permission& right) {
 }
 
 void PrintRole(const std::string& name, const etcdserverpb::AuthRoleGetResponse& role) {
-  PrintLine("Role " + name);
+  PrintRawLine("Role " + name);
   for (const auto& [title, other] :
        {std::pair("KV Read:", authpb::Permission::WRITE), std::pair("KV Write:", authpb::Permission::READ)}) {
     PrintLine(title);
     if (name == "root" && role.perm().empty()) PrintLine("\t[, <open ended>");
     for (const authpb::Permission& right : role.perm()) {
-      if (right.permtype() != other) PrintLine("\t" + RangeText(right));
+      if (right.permtype() != other) PrintRawLine("\t" + RangeText(right));
     }
   }
 }

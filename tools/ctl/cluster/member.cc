@@ -77,9 +77,9 @@ void PrintConfiguration(const std::string& name, const etcdserverpb::MemberAddRe
     if (!shown.empty()) members += QuoteForToml(shown) + " = " + Toml(member.peerurls()) + "\n";
   }
   PrintLine("");
-  PrintLine("ETCD_NAME=" + QuoteForShell(name));
-  PrintLine("ETCD_INITIAL_CLUSTER=" + QuoteForShell(cluster));
-  PrintLine("ETCD_INITIAL_ADVERTISE_PEER_URLS=" + QuoteForShell(Joined(response.member().peerurls())));
+  PrintRawLine("ETCD_NAME=" + QuoteForShell(name));
+  PrintRawLine("ETCD_INITIAL_CLUSTER=" + QuoteForShell(cluster));
+  PrintRawLine("ETCD_INITIAL_ADVERTISE_PEER_URLS=" + QuoteForShell(Joined(response.member().peerurls())));
   PrintLine("ETCD_INITIAL_CLUSTER_STATE=\"existing\"");
   // Scripts load this output as the member's environment, often through a terminal, which merges stderr into it.
   if (RunsAsEtcdTool()) return;
@@ -87,10 +87,10 @@ void PrintConfiguration(const std::string& name, const etcdserverpb::MemberAddRe
       "\n# keyway.toml for the new member. Start it with an empty data_dir.\n# Copy all other sections, such "
       "as [[api]] and [[auth]], from an existing member.\n# With transport-tcp, the member learns [cluster] "
       "token from the cluster. With another transport, copy it too.");
-  PrintLine("[node]\nname = " + QuoteForToml(name));
+  PrintRawLine("[node]\nname = " + QuoteForToml(name));
   PrintLine("[cluster]\nstate = \"existing\"");
-  PrintLine("[cluster.members]\n" + members +
-            "[transport]\nlisten_urls = " + Toml(response.member().peerurls()));
+  PrintRawLine("[cluster.members]\n" + members +
+               "[transport]\nlisten_urls = " + Toml(response.member().peerurls()));
 }
 
 // What etcdctl looks at before it asks. Empty, or what is wrong.

@@ -11,12 +11,12 @@
 #include <vector>
 
 #include "client/endpoints.h"
+#include "client/own_calls.h"
 #include "cluster/checked_change.h"
 #include "cluster/quota.h"
 #include "cluster/rate_limits.h"
 #include "doctor/settings.h"
 #include "keyway/abi.h"
-#include "keyway/detail.h"
 #include "output/quoting.h"
 #include "output/show.h"
 
@@ -41,28 +41,9 @@ std::string ShowSettingText(const std::string& text) {
   return QuoteForTerminal(rest) == rest ? text : QuoteForTerminal(text);
 }
 
-// Escapes each line separately, because a failed reload has one line for each error.
-std::string ShowErrorLines(const std::string& text) {
-  std::string shown;
-  size_t start = 0;
-  for (size_t end = text.find('\n'); end != std::string::npos; end = text.find('\n', start)) {
-    shown.append(ShowSettingText(text.substr(start, end - start))).append("\n");
-    start = end + 1;
-  }
-  return shown + ShowSettingText(text.substr(start));
-}
-
-// Returns the error of the client's last call, without gRPC's prefix if the server's text is meant for operators.
 std::string ExplainSettingsError(const Client& client) {
-  const RpcStatus& status = client.status();
-  if (status.code == KW_UNIMPLEMENTED) {
-    return "the server is etcd or an older release of Keyway, which cannot change options while it runs. "
-           "Change its configuration and restart it";
-  }
-  if (status.detail() == KW_DETAIL_PERMISSION_DENIED)
-    return client.error() + ": this command needs the role root";
-  const bool is_refusal = status.code == KW_INVALID_ARGUMENT || status.code == KW_FAILED_PRECONDITION;
-  return ShowErrorLines(is_refusal ? status.text : client.ErrorWithSilentMembers());
+  return ExplainOwnCall(client,
+                        "cannot change options while it runs. Change its configuration and restart it");
 }
 
 // Skips the endpoints that lack the RPC, because some members may be older than others during an upgrade.

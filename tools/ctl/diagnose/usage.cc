@@ -8,6 +8,7 @@
 #include "client/own_calls.h"
 #include "commands.h"
 #include "keys/kv.h"
+#include "output/quoting.h"
 #include "output/show.h"
 #include "client/watcher.h"
 
@@ -153,7 +154,8 @@ int RunUsage(const Context& context, const UsageFlags& flags) {
                     {"leases", usage.leases.size()},
                     {"writes_per_second", std::strtod(rate, nullptr)},
                     {"history_bytes", usage.history_bytes}});
-    table.Add({prefix.empty() ? "(none)" : Shown(prefix, context.flags.hex), std::to_string(usage.keys),
+    const std::string shown = context.flags.hex ? HexBytes(prefix) : QuoteForTerminal(prefix);
+    table.Add({prefix.empty() ? "(none)" : shown, std::to_string(usage.keys),
                std::to_string(usage.bytes), std::to_string(usage.versions),
                std::to_string(usage.leases.size()), rate, std::to_string(usage.history_bytes)});
   }

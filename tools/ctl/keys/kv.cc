@@ -314,14 +314,14 @@ Fault DeleteFlags::Make(const Arguments& arguments, etcdserverpb::DeleteRangeReq
 }
 
 void PrintSimple(const mvccpb::KeyValue& pair, bool hex) {
-  PrintLine(Shown(pair.key(), hex));
-  PrintLine(Shown(pair.value(), hex));
+  PrintRawLine(Shown(pair.key(), hex));
+  PrintRawLine(Shown(pair.value(), hex));
 }
 
 void PrintSimple(const etcdserverpb::RangeResponse& response, const GetFlags& flags, bool hex) {
   if (flags.count_only) return PrintLine(std::to_string(response.count()));
   for (const auto& pair : response.kvs()) {
-    flags.values_only ? PrintLine(Shown(pair.value(), hex)) : PrintSimple(pair, hex);
+    flags.values_only ? PrintRawLine(Shown(pair.value(), hex)) : PrintSimple(pair, hex);
   }
 }
 

@@ -71,7 +71,7 @@ int RunTimeToLive(const Context& context, bool with_keys, const Arguments& argum
                        std::to_string(response.grantedttl()) + "s), remaining(" +
                        std::to_string(response.ttl()) + "s)";
     if (with_keys) line += ", attached keys([" + Joined(response.keys(), " ") + "])";
-    PrintLine(line);
+    PrintRawLine(line);
   });
 }
 

@@ -6,7 +6,7 @@
 namespace keyway::ctl {
 namespace {
 
-void Line(const std::string& name, const std::string& value) { PrintLine("\"" + name + "\" : " + value); }
+void Line(const std::string& name, const std::string& value) { PrintRawLine("\"" + name + "\" : " + value); }
 void Line(const std::string& name, int64_t value) { Line(name, std::to_string(value)); }
 void Line(const std::string& name, bool value) { Line(name, std::string(value ? "true" : "false")); }
 
@@ -144,7 +144,7 @@ bool PrintFields(const etcdserverpb::AuthRoleListResponse& response, bool hex) {
   PrintHeaderFields(response.header(), hex);
   std::string line = "\"Roles\" :";
   for (const auto& role : response.roles()) line += " " + Quoted(role);
-  PrintLine(line);
+  PrintRawLine(line);
   return true;
 }
 

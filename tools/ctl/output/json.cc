@@ -67,7 +67,12 @@ Json FromMessage(const proto::Message& message) {
       continue;
     }
     for (int j = 0; j < of.FieldSize(message, field); ++j) {
-      out[field->name()].push_back(FromField(message, field, j));
+      Json item = FromField(message, field, j);
+      if (field->is_map()) {
+        out[field->name()][item.value("key", "")] = item["value"];
+      } else {
+        out[field->name()].push_back(std::move(item));
+      }
     }
   }
   // The answers of a transaction stand in an object of their own.
@@ -158,7 +163,7 @@ void PrintJson(const Json& json) {
       out.push_back(c);
     }
   }
-  PrintLine(out);
+  PrintRawLine(out);
 }
 
 }  // namespace keyway::ctl

@@ -3,7 +3,9 @@
 
 #include <algorithm>
 #include <cmath>
+#include <cstdint>
 #include <cstdio>
+#include <utility>
 
 namespace keyway::ctl {
 namespace {
@@ -27,7 +29,46 @@ void AppendRule(const std::vector<size_t>& widths, const char* left, const char*
   out->append(right).append("\n");
 }
 
+// Controls, spaces other than U+0020, format and bidirectional characters, fillers, variation selectors, surrogates,
+// private use and everything beyond Unicode.
+constexpr std::pair<uint32_t, uint32_t> kHiddenCodePoints[] = {
+    {0x0, 0x1f},        {0x7f, 0xa0},         {0xad, 0xad},     {0x34f, 0x34f},   {0x61c, 0x61c},
+    {0x115f, 0x1160},   {0x1680, 0x1680},     {0x17b4, 0x17b5}, {0x180b, 0x180f}, {0x2000, 0x200f},
+    {0x2028, 0x202f},   {0x205f, 0x206f},     {0x3000, 0x3000}, {0x3164, 0x3164}, {0xd800, 0xf8ff},
+    {0xfe00, 0xfe0f},   {0xfeff, 0xfeff},     {0xffa0, 0xffa0}, {0xfff0, 0xffff}, {0x1bca0, 0x1bca3},
+    {0x1d173, 0x1d17a}, {0xe0000, UINT32_MAX}};
+
+// Returns the length of the visible UTF-8 character at the start of `bytes`, or 0 if there is none.
+size_t MeasureVisibleCharacter(std::string_view bytes) {
+  constexpr uint32_t kSmallestByLength[] = {0, 0, 0x80, 0x800, 0x10000};
+  const auto first = static_cast<uint8_t>(bytes[0]);
+  const size_t length = first < 0x80   ? 1
+                        : first < 0xc0 ? 0
+                        : first < 0xe0 ? 2
+                        : first < 0xf0 ? 3
+                        : first < 0xf8 ? 4
+                                       : 0;
+  if (length == 0 || length > bytes.size()) return 0;
+  uint32_t point = length == 1 ? first : first & (0x7fu >> length);
+  for (const char next : bytes.substr(1, length - 1)) {
+    if ((next & 0xc0) != 0x80) return 0;
+    point = point << 6 | (next & 0x3f);
+  }
+  const auto holds_point = [point](const auto& range) {
+    return range.first <= point && point <= range.second;
+  };
+  return point < kSmallestByLength[length] || std::ranges::any_of(kHiddenCodePoints, holds_point) ? 0
+                                                                                                  : length;
+}
+
 }  // namespace
+
+void Table::Add(std::vector<std::string> cells) {
+  if (cells_ == Cells::kTextLeft) {
+    for (std::string& cell : cells) cell = EscapeControls(cell, "");
+  }
+  rows_.push_back(std::move(cells));
+}
 
 std::string Table::ToString() const {
   std::vector<size_t> widths;
@@ -70,9 +111,21 @@ std::string Table::ToLines() const {
 
 void Print(std::string_view bytes) { std::fwrite(bytes.data(), 1, bytes.size(), stdout); }
 
-void PrintLine(std::string_view bytes) {
+void PrintRawLine(std::string_view bytes) {
   Print(bytes);
   Print("\n");
+}
+
+void PrintLine(std::string_view text) { PrintRawLine(EscapeControls(text)); }
+
+std::string EscapeControls(std::string_view text, std::string_view kept) {
+  std::string escaped;
+  while (!text.empty()) {
+    const size_t length = kept.find(text[0]) != std::string_view::npos ? 1 : MeasureVisibleCharacter(text);
+    length == 0 ? escaped.append(HexBytes(text.substr(0, 1))) : escaped.append(text.substr(0, length));
+    text.remove_prefix(std::max<size_t>(length, 1));
+  }
+  return escaped;
 }
 
 std::string HexBytes(std::string_view bytes) {

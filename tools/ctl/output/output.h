@@ -19,7 +19,8 @@ class Table {
   enum class Cells { kTextLeft, kRight };
   explicit Table(std::vector<std::string> heads, Cells cells = Cells::kTextLeft)
       : heads_(std::move(heads)), cells_(cells) {}
-  void Add(std::vector<std::string> cells) { rows_.push_back(std::move(cells)); }
+  // Escapes control characters, except in etcdctl's tables.
+  void Add(std::vector<std::string> cells);
   std::string ToString() const;
   // The form of `-w simple`: one line a row, cells with ", " between.
   std::string ToLines() const;
@@ -32,7 +33,13 @@ class Table {
 
 // To stdout, as they are.
 void Print(std::string_view bytes);
-void PrintLine(std::string_view bytes);
+void PrintRawLine(std::string_view bytes);
+// Prints a line of a report through EscapeControls(), because any part of it may come from a client or a member.
+void PrintLine(std::string_view text);
+
+// Replaces control characters, invisible characters and invalid UTF-8 with \xNN, except for the characters in `kept`.
+// A key or a name needs QuoteForTerminal() instead, which is unambiguous.
+std::string EscapeControls(std::string_view text, std::string_view kept = "\n\t");
 
 // `\x66\x6f` for each byte, as etcdctl --hex.
 std::string HexBytes(std::string_view bytes);

@@ -60,7 +60,7 @@ class SiteFailover {
     return Refuse("site " + site_ + " is the primary site. Name the standby site that is to replace it");
   }
   void Say(const std::string& line) const {
-    std::fprintf(context_.flags.is_json() ? stderr : stdout, "%s\n", line.c_str());
+    std::fprintf(context_.flags.is_json() ? stderr : stdout, "%s\n", EscapeControls(line).c_str());
   }
 
   template <typename Predicate>

@@ -96,7 +96,7 @@ class SiteRejoin {
 
   static int Refuse(const std::string& why) { return Fail(kError, why + ". No member was changed"); }
   void Say(const std::string& line) const {
-    std::fprintf(context_.flags.is_json() ? stderr : stdout, "%s\n", line.c_str());
+    std::fprintf(context_.flags.is_json() ? stderr : stdout, "%s\n", EscapeControls(line).c_str());
   }
 
   static bool IsFenced(const SurveyedMember& one) { return one.error.empty() && one.status.is_fenced(); }

@@ -223,7 +223,7 @@ class Switchover {
     const std::string text = "Warning: with " + std::to_string(voters) +
                              (voters == 1 ? " voter" : " voters") +
                              ", the cluster will tolerate no failure. --keep-voter keeps a tiebreaker.\n";
-    std::fputs(text.c_str(), stderr);
+    std::fputs(EscapeControls(text).c_str(), stderr);
   }
 
   // Returns whether the member votes. A failed promotion may have been applied nevertheless.
