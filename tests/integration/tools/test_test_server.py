@@ -15,6 +15,7 @@ import pytest
 
 from harness import paths, peers
 from harness.cluster import wait_until
+from harness.console_api import send
 from harness.manual import read_blocks
 
 PAGE = "docs/start/test-server.md"
@@ -68,6 +69,9 @@ def test_parallel_servers_are_separate_and_small(start, environment):
 
     assert [run_ctl(url, "get", "greeting") for url in urls] == ["greeting\nhello\n", ""]
     assert urls[0] in run_ctl(urls[0], "member", "list")
+    assert (
+        b"etcd_server_has_leader" in send(urls[0].removeprefix("http://"), "/metrics", None, {}, "GET").body
+    )
     for folder in list_leftovers(environment):
         assert sum(path.stat().st_blocks * 512 for path in folder.rglob("*")) < 5 << 20
 

@@ -9,6 +9,7 @@
 #include <filesystem>
 
 #include "commands.h"
+#include "layout/programs.h"
 #include "output/output.h"
 
 namespace keyway::ctl {
@@ -17,12 +18,12 @@ namespace {
 namespace fs = std::filesystem;
 
 // Becomes another program.
-int Become(Arguments words, const std::string& advice) {
+int Become(const std::string& program, Arguments words, const std::string& advice) {
   std::vector<char*> argv;
   for (std::string& word : words) argv.push_back(word.data());
   argv.push_back(nullptr);
-  execvp(argv[0], argv.data());
-  return Fail(kError, "cannot run " + words[0] + ": " + std::strerror(errno) + ". " + advice);
+  execvp(program.c_str(), argv.data());
+  return Fail(kError, "cannot run " + program + ": " + std::strerror(errno) + ". " + advice);
 }
 
 fs::path ProgramFolder() {
@@ -38,16 +39,16 @@ int RunBuild(const std::string& file, const std::string& output, bool is_locked)
   }
   Arguments words = {"python3", "-B", script, file, "--output", output};
   if (is_locked) words.push_back("--locked");
-  return Become(words, "`dist build` needs Python 3.11 or later: install the package python3");
+  return Become("python3", words, "`dist build` needs Python 3.11 or later: install the package python3");
 }
 
 int RunVerify(const std::string& directory, const std::string& lock) {
   std::error_code error;
   const fs::path root = fs::canonical(directory, error);
   if (error) return Fail(kError, directory + ": " + error.message());
-  Arguments words = {ProgramFolder() / "keywayd", "--verify", root};
+  Arguments words = {"keywayd", "--verify", root};
   if (!lock.empty()) words.insert(words.end(), {"--lock", lock});
-  return Become(words,
+  return Become(layout::FindProgram("keywayd"), words,
                 "`dist verify` needs keywayd in the directory of keywayctl: install the package keyway");
 }
 

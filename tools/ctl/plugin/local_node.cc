@@ -17,6 +17,7 @@
 
 #include "client/client.h"
 #include "client/methods.h"
+#include "layout/programs.h"
 #include "output/quoting.h"
 
 namespace keyway::ctl {
@@ -38,7 +39,7 @@ std::string LocalNode::Start(const fs::path& folder, const std::vector<LocalNode
   file << sections;
   file.close();
   std::error_code code;
-  const std::string program = fs::read_symlink("/proc/self/exe", code).parent_path() / "keywayd";
+  const std::string program = layout::FindProgram("keywayd");
   if (!fs::exists(program, code)) return "cannot find the server " + program + ": install the package keyway";
   process = ::fork();
   if (process != 0) return process > 0 ? "" : std::strerror(errno);
@@ -52,7 +53,7 @@ std::string LocalNode::Start(const fs::path& folder, const std::vector<LocalNode
   }
   ::dup2(out, 1);
   ::dup2(out, 2);
-  ::execl(program.c_str(), program.c_str(), "--config", config.c_str(), nullptr);
+  ::execl(program.c_str(), "keywayd", "--config", config.c_str(), nullptr);
   ::_exit(127);
 }
 

@@ -93,7 +93,7 @@ class TestServer {
     // Segments are written in full when they are created, so small ones make the start cheap.
     const std::string sections =
         "[log]\nsegment_bytes = \"512KiB\"\n[[api]]\nplugin = \"api-etcd\"\nlisten = [\"http://" +
-        node_.client_address + "\"]\n";
+        node_.client_address + "\"]\n[[metrics]]\nplugin = \"metrics-prometheus\"\n";
     std::string error = node_.Start(folder_, {node_}, sections, log);
     ::close(log);
     return error;
