@@ -47,14 +47,14 @@ keyway_host_library(keyway_live_options COLD FOLDER live
   SOURCES live_config.cc option_table.cc overlay.cc plugin_updates.cc settings_json.cc
   LIBS keyway_start)
 keyway_host_library(keyway_admission FOLDER admission
-  SOURCES delay_queues.cc gate.cc holders.cc key_accesses.cc policy_gate.cc ranking.cc request_cost.cc
+  SOURCES delay_queues.cc gate.cc holders.cc key_accesses.cc policy_gate.cc ranking.cc request_cost.cc stand_in_requests.cc
   LIBS keyway_core keyway_limits keyway_plugin_host absl::btree)
 keyway_host_library(keyway_memory LIGHT FOLDER memory SOURCES heap.cc memory_guard.cc memory_policy.cc
   LIBS keyway_core keyway_resources)
 keyway_host_library(keyway_times LIGHT FOLDER times SOURCES time_file.cc time_keeper.cc time_map.cc LIBS keyway_base)
 keyway_host_library(keyway_telemetry FOLDER telemetry
   SOURCES disk_metrics.cc observers.cc quota_metrics.cc request_reporter.cc site_lag.cc thread_metrics.cc
-          client_tracker.cc vitals.cc
+          client_tracker.cc vitals.cc directory_probe.cc
   LIBS keyway_admission keyway_limits keyway_live_options)
 keyway_host_library(keyway_reports COLD FOLDER reports
   SOURCES inventory_json.cc member_reports.cc node_presenter.cc report_json.cc
@@ -77,6 +77,7 @@ keyway_test(NAME host_test
           policy/change_warnings_test.cc policy/slow_leader_test.cc policy/space_guard_test.cc
           reports/inventory_json_test.cc reports/presentation_test.cc system/daemon_test.cc system/log_outputs_test.cc
           telemetry/site_lag_test.cc telemetry/trails_test.cc telemetry/vitals_test.cc times/times_test.cc
+          telemetry/directory_probe_test.cc
   LIBS keyway_memory keyway_policy keyway_reports)
 keyway_test(NAME last_words_test SOURCES system/last_words_test.cc system/last_words.cc LIBS keyway_plugin_host)
 if(TARGET last_words_test)

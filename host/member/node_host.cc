@@ -5,6 +5,8 @@
 #include <string>
 #include <utility>
 
+#include "keyway/migration.h"
+
 namespace keyway::core {
 namespace {
 
@@ -40,6 +42,12 @@ times::ApplyProgress CollectApplyProgress(const Self& self, const raft::Raft& ra
       !state.is_partial && raft.TermAt(applied) == raft.term() &&
       (is_leader || applied >= std::max(raft.commit_index(), raft.leader_commit_index()));
   return {self.identity.incarnation, state.mvcc->revision(), raft.leader() != 0, is_leader, is_caught_up};
+}
+
+bool IsWayBackLost(const State& state) {
+  return !state.is_partial && state.leases->Exists(migration::kWayBackExpectedLease) &&
+         !state.leases->Exists(migration::kWayBackCurrentLease) &&
+         state.users.FindRole(migration::kCopyRole) == nullptr;
 }
 
 }  // namespace
@@ -140,13 +148,17 @@ void NodeHost::ProbeFreshness() {
 void NodeHost::RecordVitals() {
   const Self& self = *parts().self;
   const uint64_t tick_ns = uint64_t{self.config.tick_ms} * 1'000'000;
+  const uint64_t durable_index = parts().raft->durable_index();
   deps_.vitals->RecordTick(
       {.period_ns = tick_ns,
        .is_starved = is_starved_,
        .is_serving = parts().raft->leader() != 0 && self.node.impairment == KW_IMPAIRED_NONE,
        .leader_term = parts().raft->leader() == 0 ? 0 : parts().raft->term(),
        .read_valid_until_ns =
-           confirmed_us_ == 0 ? 0 : (confirmed_us_ * 1000) + (CountTicksPerProbe() * tick_ns)});
+           confirmed_us_ == 0 ? 0 : (confirmed_us_ * 1000) + (CountTicksPerProbe() * tick_ns),
+       .first_unsynced_index = durable_index < parts().raft->last_index() ? durable_index + 1 : 0,
+       .is_store_stalled = self.node.impairment == KW_IMPAIRED_APPLY_STALLED,
+       .is_way_back_lost = IsWayBackLost(*parts().state)});
 }
 
 void NodeHost::OnTurnEnd(bool is_last) {
@@ -182,9 +194,12 @@ void NodeHost::OnRequestEnded(const kw_request& request, Outcome outcome, const 
   if (maybe_times != nullptr && !is_diagnosis)
     reporter_.OnRequestEnded(request, outcome, maybe_reply, *maybe_times);
   deps_.gate->RecordRequest(request, outcome, maybe_reply, parts().self->now_ns);
+  const uint64_t now_ns = parts().self->now_ns;
+  const uint64_t took_ns =
+      maybe_times == nullptr ? 0 : now_ns - std::min(now_ns, maybe_times->at_ns[KW_AT_SUBMIT]);
   // The memory guard refuses requests in the same way as a rate limit, and has a finding of its own.
   if (outcome.detail != KW_DETAIL_NOT_ADMITTED || !deps_.memory->is_short())
-    deps_.vitals->RecordRequest(request, outcome.code, outcome.detail, parts().self->now_ns);
+    deps_.vitals->RecordRequest(request, outcome.code, outcome.detail, now_ns, took_ns);
   if (outcome.ok() && maybe_reply != nullptr) clients_.OnRequestSucceeded(request, *maybe_reply);
   // The client's next request must find the gate up to date. Other members follow with their next tick.
   const bool may_add_administrator = request.kind == KW_REQ_AUTH_ENABLE ||
@@ -198,6 +213,7 @@ void NodeHost::OnWatchOpened(uint64_t id, const kw_watch& watch, Outcome outcome
   reporter_.OnWatchOpened(id, watch, outcome);
   if (!outcome.ok()) deps_.gate->policy().ForgetWatch(id);
   deps_.gate->RecordWatch(watch, outcome, parts().self->now_ns);
+  deps_.vitals->RecordWatch(outcome.code);
   if (outcome.ok()) clients_.OnWatchOpened(id, watch.caller);
 }
 

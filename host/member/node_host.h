@@ -58,6 +58,7 @@ class NodeHost final : public PolicyHost {
                     Outcome outcome) override {
     reporter_.OnWatchEnded(id, caller, key, end, outcome);
     deps_.gate->RecordWatchEnd(id);
+    deps_.vitals->RecordWatch(outcome.code);
     clients_.OnWatchEnded(id);
   }
   bool OnWatchEvents(uint64_t id, const kw_admission_delivery& delivery) override {

@@ -43,6 +43,7 @@ RunningNode::RunningNode(const Config& config, core::CoreConfig core, const Plug
       memory(GetMemoryBudget().limit_bytes, &node, services->clock, services->logger, services->metrics) {
   presenter.AddReportField("inventory",
                            [services](bool) { return InventoryJson(services->ReadInventory()); });
+  presenter.AddReportField("node_options", [json = FormatNodeOptionsJson(config)](bool) { return json; });
   presenter.AddReportField("settings", [live](bool is_for_admin) { return live->ViewJson(is_for_admin); });
   presenter.AddReportField("suspects", [this, services](bool is_for_admin) {
     return FormatTextsJson(is_for_admin ? ListSuspects(services->clock->MonoNs()) : Vitals::Suspects());

@@ -95,4 +95,17 @@ std::string InventoryJson(const PluginInventory& inventory) {
   return out.append("]}");
 }
 
+std::string FormatNodeOptionsJson(const Config& config) {
+  std::string out = "[";
+  for (const Config::KernelSection& section : config.kernel_sections) {
+    for (Option option : section.options.list) {
+      option.key.insert(0, section.label + ".");
+      option.is_secret = option.is_secret || option.is_list;  // Lists hold command lines, which may have credentials.
+      if (out.size() > 1) out.push_back(',');
+      AppendOption(option, &out);
+    }
+  }
+  return out.append("]");
+}
+
 }  // namespace keyway

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "host/plugins/inventory.h"
+#include "kernel/config/config.h"
 
 namespace keyway {
 
@@ -17,5 +18,8 @@ namespace keyway {
 //
 // The value of a secret is "***".
 std::string InventoryJson(const PluginInventory& inventory);
+
+// Returns an array like "options" for the sections without a plugin. The keys have the form "SECTION.KEY".
+std::string FormatNodeOptionsJson(const Config& config);
 
 }  // namespace keyway

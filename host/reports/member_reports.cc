@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "host/admission/stand_in_requests.h"
 #include "kernel/auth/access.h"
 #include "kernel/service/maintenance/alarms.h"
 #include "keyway/features.h"
@@ -79,8 +80,9 @@ void MemberReports::StartQuery(Answer answer, std::string_view prefixes, bool is
     return answer.Fail(Failure(KW_DETAIL_TOO_MANY_REQUESTS));
   const State& state = *parts_.state;
   const bool is_admin =
-      !state.users.is_enabled() ||
-      auth::Access(state.users, *state.leases, answer.request().caller)({.right = auth::Right::kRoot}).ok();
+      (answer.request().flags & admission::kPlainViewFlag) == 0 &&
+      (!state.users.is_enabled() ||
+       auth::Access(state.users, *state.leases, answer.request().caller)({.right = auth::Right::kRoot}).ok());
   // An answer to an earlier process of this member must not match.
   const uint64_t id = (parts_.self->start << 16) + ++query_count_;
   const uint64_t own_id = parts_.self->identity.member_id;

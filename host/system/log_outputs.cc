@@ -17,6 +17,7 @@
 #include <utility>
 
 #include "keyway/spawn.hpp"
+#include "layout/programs.h"
 #include "text/calendar_time.h"
 
 namespace keyway {
@@ -34,9 +35,7 @@ std::vector<LogOutput> ReadLogOutputs() {
   uint64_t bytes_max = 0;
   std::string zone, settings;
   TakeVariable("KEYWAY_LAUNCHER_LOG_ROTATION") >> bytes_max >> zone >> settings;
-  std::error_code ignored;
-  const std::string launcher =
-      std::filesystem::read_symlink("/proc/self/exe", ignored).parent_path() / "keyway-etcd";
+  const std::string launcher = layout::FindProgram("keyway-etcd");
   std::vector<LogOutput> outputs;
   for (LogOutput output; lines >> output.fd;) {
     lines.ignore();

@@ -12,7 +12,7 @@
 
 namespace keyway {
 
-// Registers a collector that measures the disks at each scrape. options[i] belongs to config.plugins[i].
+// Measures the disks at each scrape, and probes them until the process exits. options[i] belongs to config.plugins[i].
 void ReportDisks(const Config& config, const std::vector<Options>& options, MetricsRegistry* metrics);
 
 // Returns CoreDeps::measure_store_space. It leaves a reserve on the disk, because a full disk stops the member.

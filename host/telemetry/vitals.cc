@@ -2,6 +2,7 @@
 #include "host/telemetry/vitals.h"
 
 #include <algorithm>
+#include <atomic>
 #include <optional>
 #include <string_view>
 
@@ -19,6 +20,8 @@ constexpr uint64_t kStallNsMax = 2 * kVitalsSecondNs;  // One long stall is not 
 // A client that exits cancels all of its requests at once, so failures count only if they go on.
 constexpr size_t kFailingSecondsMin = 3;
 constexpr uint64_t kElectionWindowNs = 60 * kVitalsSecondNs;
+constexpr uint64_t kSettlingNs = 2 * kVitalsSecondNs;
+constexpr uint64_t kFailedPercentMin = 1, kSlowPercentMin = 5;  // Of the requests of one second.
 
 // Clients retry these on another member, or a finding about the quorum or an alarm covers them.
 bool HasOtherCause(uint32_t detail) {
@@ -41,7 +44,16 @@ Vitals::Vitals(MetricsRegistry* metrics, Clock* clock)
     : metrics_(metrics),
       clock_(clock),
       start_ns_(clock->MonoNs()),
-      collector_(metrics->AddCollector([this](MetricSink& sink) { WriteMetrics(&sink); })) {}
+      delayed_requests_(metrics->Gauge("keyway_admission_waiting_requests",
+                                       "Requests that admission plugins are delaying.")),
+      collector_(metrics->AddCollector([this](MetricSink& sink) { WriteMetrics(&sink); })) {
+  for (size_t i = 0; i < api_counters_.size(); ++i) {
+    api_counters_[i].cell =
+        metrics->Counter("keyway_client_troubles_total",
+                         "Requests that failed or were slow, failed TLS handshakes and refused connections.",
+                         {{"symptom", kSymptomNames[i]}});
+  }
+}
 
 Vitals::~Vitals() { metrics_->RemoveCollector(collector_); }
 
@@ -53,7 +65,7 @@ void Vitals::Vote::Add(const kw_caller& caller) {
   lead = user == ExtractUserName(caller) && host == ExtractHost(caller) ? lead + 1 : lead - 1;
 }
 
-void Vitals::RecordError(const kw_caller& caller, int32_t code, uint32_t detail) {
+void Vitals::RecordError(const kw_caller& caller, int32_t code, uint32_t detail, bool is_impatient) {
   Second& second = seconds_[newest_];
   const bool is_overload = code == KW_RESOURCE_EXHAUSTED || code == KW_DEADLINE_EXCEEDED;
   if (is_overload && detail == KW_DETAIL_NOT_ADMITTED) {
@@ -65,10 +77,46 @@ void Vitals::RecordError(const kw_caller& caller, int32_t code, uint32_t detail)
     ++second.over_quota;
     second.over_quota_client.Add(caller);
   } else if ((is_overload || code == KW_UNAVAILABLE || code == KW_INTERNAL || code == KW_DATA_LOSS) &&
-             !HasOtherCause(detail)) {
+             !HasOtherCause(detail) && !is_impatient) {
     ++second.failed;
     second.failed_client.Add(caller);
   }
+}
+
+void Vitals::RecordStateSymptoms(const Tick& tick, uint64_t before_ns) {
+  if (!tick.is_serving || tick.leader_term != leader_term_) unsettled_until_ns_ = tick_ns_ + kSettlingNs;
+  if (std::atomic_ref(*delayed_requests_).load() != 0) limited_until_ns_ = tick_ns_ + kSettlingNs;
+  // Waits are counted in ticks, so that a pause of the process is not blamed on the disk.
+  const bool has_synced =
+      std::exchange(unsynced_index_, tick.first_unsynced_index) != tick.first_unsynced_index;
+  unsynced_ticks_ = has_synced || unsynced_index_ == 0 ? 0 : unsynced_ticks_ + 1;
+  outage_ticks_ = tick.is_serving ? 0 : outage_ticks_ + 1;
+  if (!std::exchange(has_served_, has_served_ || tick.is_serving)) return;
+  const auto add = [&](Symptom symptom) {
+    episodes_[symptom].Add(ToVitalsSeconds(before_ns), ToVitalsSeconds(tick_ns_));
+  };
+  if (unsynced_ticks_ * tick.period_ns >= kSlowNs || tick.is_store_stalled) add(kDisk);
+  if (outage_ticks_ > 1) add(kOutage);  // A transfer of the leadership is shorter.
+  const bool is_read_late = tick.read_valid_until_ns != 0 && tick_ns_ >= tick.read_valid_until_ns + kSlowNs;
+  if (is_read_late && tick_ns_ >= unsettled_until_ns_) add(kLateReads);
+}
+
+void Vitals::RecordRequestSymptoms(const Second& second) {
+  std::array<uint64_t, kLateReads> counts = {};
+  for (size_t i = 0; i < counts.size(); ++i) {
+    const uint64_t total = std::atomic_ref(*api_counters_[i].cell).load();
+    counts[i] = total - std::exchange(api_counters_[i].seen, total);
+  }
+  const double now_s = ToVitalsSeconds(tick_ns_);
+  const auto add = [&](Symptom symptom) { episodes_[symptom].Add(now_s - 1, now_s); };
+  if (counts[kHandshakes] != 0) add(kHandshakes);
+  if (counts[kConnections] != 0) add(kConnections);
+  if (tick_ns_ < unsettled_until_ns_) return;
+  const uint64_t failed = std::max(second.failed, counts[kFailedRequests]);
+  const uint64_t slow = tick_ns_ < limited_until_ns_ ? 0 : counts[kSlowRequests];
+  if (100 * failed > kFailedPercentMin * second.requests || second.has_failed_watch) add(kFailedRequests);
+  // Writes finish in order, so one slow write stands for all that clients could not send meanwhile.
+  if (100 * slow > kSlowPercentMin * second.requests || second.has_slow_write) add(kSlowRequests);
 }
 
 void Vitals::RecordTick(const Tick& tick) {
@@ -76,6 +124,9 @@ void Vitals::RecordTick(const Tick& tick) {
   const uint64_t before_ns = std::exchange(tick_ns_, now_ns);
   const uint64_t elapsed_ns = before_ns == 0 ? 0 : now_ns - before_ns;
   const uint64_t new_seconds = (now_ns / kVitalsSecondNs) - (before_ns / kVitalsSecondNs);
+  const std::lock_guard lock(mutex_);
+  RecordStateSymptoms(tick, before_ns);
+  if (new_seconds != 0) RecordRequestSymptoms(seconds_[newest_]);
   for (uint64_t i = 0; i < std::min<uint64_t>(new_seconds, kWindowSeconds); ++i) {
     newest_ = (newest_ + 1) % kWindowSeconds;
     seconds_[newest_] = {};
@@ -88,7 +139,6 @@ void Vitals::RecordTick(const Tick& tick) {
   }
   while (!election_times_ns_.empty() && now_ns - election_times_ns_.front() >= kElectionWindowNs)
     election_times_ns_.pop_front();
-  const std::lock_guard lock(mutex_);
   // A blocking rule denies requests in the same way as a policy, and has a finding of its own.
   const bool has_denials = std::ranges::any_of(seconds_, [](const Second& one) { return one.denied != 0; });
   const bool may_have_blocked = has_denials && (are_limits_new_ || !ListBlockingRules().empty());
@@ -102,6 +152,7 @@ void Vitals::RecordTick(const Tick& tick) {
   figures_ = SumSeconds();
   figures_.read_valid_until_ns = tick.read_valid_until_ns;
   figures_.elections = election_times_ns_.size();
+  figures_.is_way_back_lost = tick.is_way_back_lost;
 }
 
 Vitals::Figures Vitals::SumSeconds() const {
@@ -190,6 +241,21 @@ void Vitals::WriteMetrics(MetricSink* sink) const {
                 "storage quota refused, that an access policy denied, and all others.",
                 static_cast<double>(count), {{"outcome", outcome}});
   }
+  for (size_t i = 0; i < episodes_.size(); ++i) {
+    const Episodes::Summary summary = episodes_[i].Summarize(ToVitalsSeconds(now_ns));
+    if (summary.total_s == 0) continue;
+    const MetricLabels labels = {{"symptom", kSymptomNames[i]}};
+    sink->Gauge("keyway_trouble_seconds", "Time of the last 5 minutes with this symptom.", summary.total_s,
+                labels);
+    sink->Gauge("keyway_trouble_age_seconds", "Time since this symptom was present.", summary.age_s, labels);
+    sink->Gauge("keyway_trouble_ongoing_seconds", "Longest episode since the last calm 10 s.",
+                summary.ongoing_s, labels);
+    sink->Gauge("keyway_trouble_ongoing_episodes",
+                "Episodes of the symptom in 2 minutes. 0 if they have stopped.",
+                static_cast<double>(summary.ongoing_count), labels);
+  }
+  sink->Gauge("keyway_migration_way_back_lost", "1 while a migration should keep etcd current, and does not.",
+              figures_.is_way_back_lost ? 1 : 0);
   sink->Gauge("keyway_recent_elections",
               "Elections and leadership transfers that this member saw in the last minute.",
               static_cast<double>(figures_.elections));

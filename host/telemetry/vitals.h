@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Vitals measures the last few seconds of a member for the rules in lib/doctor: its linearizable reads, the outcomes of its
-// clients' requests, and its CPU time. The figures are metrics, so one scrape is enough to judge them. Metrics need no
+// Vitals measures a member's recent past for the rules in lib/doctor: its linearizable reads, the outcomes of its clients'
+// requests, its log and its CPU time. The figures are metrics, so one scrape is enough to judge them. Metrics need no
 // login, so the names of clients and rules appear only among the suspects of an administrator's report.
 //
 // The class belongs to the core thread, except where noted. A mutex guards the part that other threads use.
@@ -17,6 +17,7 @@
 #include <utility>
 #include <vector>
 
+#include "host/telemetry/episodes.h"
 #include "kernel/base/clock.h"
 #include "kernel/base/metrics.h"
 #include "keyway/kernel.h"
@@ -34,6 +35,9 @@ class Vitals {
     uint64_t leader_term = 0;  // It is 0 without a leader.
     // The monotonic time until which the last successful read probe vouches for the member, or 0.
     uint64_t read_valid_until_ns = 0;
+    uint64_t first_unsynced_index = 0;  // It is 0 if the whole log is durable.
+    bool is_store_stalled = false;
+    bool is_way_back_lost = false;  // A migration no longer keeps etcd current.
   };
 
   // The arguments must outlive this object.
@@ -42,14 +46,21 @@ class Vitals {
   Vitals(const Vitals&) = delete;
   Vitals& operator=(const Vitals&) = delete;
 
-  void RecordRequest(const kw_request& request, int32_t code, uint32_t detail, uint64_t now_ns) {
+  // `took_ns` is 0 if requests are not timed.
+  void RecordRequest(const kw_request& request, int32_t code, uint32_t detail, uint64_t now_ns,
+                     uint64_t took_ns) {
     if (request.caller.kind == KW_CALLER_INTERNAL || request.kind == KW_REQ_INSPECT_CLUSTER) return;
     ++seconds_[newest_].requests;
+    if (took_ns >= kSlowNs && (request.kind == KW_REQ_TXN || request.kind == KW_REQ_LEASE_KEEP_ALIVE))
+      seconds_[newest_].has_slow_write = true;
     // The kernel finishes a write that it has proposed, even if its client no longer waits for it.
     const uint64_t deadline_ns = __atomic_load_n(&request.deadline_ns, __ATOMIC_RELAXED);
-    if (code == KW_OK && deadline_ns != 0 && deadline_ns <= now_ns) code = KW_DEADLINE_EXCEEDED;
-    if (code != KW_OK) RecordError(request.caller, code, detail);
+    const bool is_abandoned = deadline_ns != 0 && deadline_ns <= now_ns;
+    if (code == KW_OK && is_abandoned) code = KW_DEADLINE_EXCEEDED;
+    if (code != KW_OK) RecordError(request.caller, code, detail, is_abandoned && took_ns < kPatienceNsMin);
   }
+  // Takes the code with which a watch was opened or ended.
+  void RecordWatch(int32_t code) { seconds_[newest_].has_failed_watch |= code == KW_UNAVAILABLE; }
   void RecordTick(const Tick& tick);
   // [any] Takes the values of the limits by name. Earlier refusals no longer count after a change.
   void SetLimits(const std::map<std::string, std::string>& rules);
@@ -60,6 +71,27 @@ class Vitals {
 
  private:
   static constexpr size_t kWindowSeconds = 15;
+  static constexpr uint64_t kSlowNs = 500'000'000;
+  static constexpr uint64_t kPatienceNsMin =
+      150'000'000;  // A client that gives up sooner is at fault itself.
+
+  // An API plugin counts the first four in keyway_client_troubles_total, because the kernel sees only a part of them.
+  enum Symptom : uint8_t {
+    kFailedRequests,
+    kSlowRequests,
+    kHandshakes,
+    kConnections,
+    kLateReads,
+    kDisk,
+    kOutage
+  };
+  static constexpr std::array kSymptomNames = {
+      "failed_requests", "slow_requests", "failed_handshakes", "refused_connections",
+      "late_reads",      "stalled_disk",  "impaired"};
+  struct ApiCounter {
+    uint64_t* cell = nullptr;
+    uint64_t seen = 0;
+  };
 
   // Finds the client that most events belong to, if there is one (Boyer and Moore's majority vote).
   struct Vote {
@@ -71,13 +103,18 @@ class Vitals {
   struct Second {
     uint64_t requests = 0, failed = 0, refused = 0, over_quota = 0, denied = 0, starved_ns = 0;
     Vote failed_client, refused_client, over_quota_client;
+    bool has_slow_write = false, has_failed_watch = false;
   };
   struct Figures {
     uint64_t requests = 0, failed = 0, refused = 0, over_quota = 0, denied = 0;
     uint64_t starved_ns = 0, read_valid_until_ns = 0, elections = 0;
+    bool is_way_back_lost = false;
   };
 
-  void RecordError(const kw_caller& caller, int32_t code, uint32_t detail);
+  void RecordError(const kw_caller& caller, int32_t code, uint32_t detail, bool is_impatient);
+  // The caller of these two holds the mutex.
+  void RecordStateSymptoms(const Tick& tick, uint64_t before_ns);
+  void RecordRequestSymptoms(const Second& second);
   [[nodiscard]] Figures SumSeconds() const;
   [[nodiscard]] std::string NameClient(Vote Second::* vote) const;
   // The caller holds the mutex.
@@ -92,9 +129,16 @@ class Vitals {
   size_t newest_ = 0;
   uint64_t leader_term_ = 0;
   std::deque<uint64_t> election_times_ns_;  // Of the last minute, oldest first.
+  std::array<ApiCounter, kLateReads> api_counters_;
+  uint64_t* const delayed_requests_;
+  // Until these times, an election or a rate limit explains what happens to requests.
+  uint64_t unsettled_until_ns_ = 0, limited_until_ns_ = 0;
+  uint64_t unsynced_index_ = 0, unsynced_ticks_ = 0, outage_ticks_ = 0;
+  bool has_served_ = false;
 
   mutable std::mutex mutex_;  // Guards what follows.
   Figures figures_;
+  std::array<Episodes, kSymptomNames.size()> episodes_;
   std::map<std::string, std::string> limits_;
   bool are_limits_new_ = false;
   const uint64_t collector_;

@@ -29,7 +29,7 @@ class VitalsTest : public testing::Test, public Clock {
   void EndRequests(int count, std::string_view address, int32_t code, uint32_t detail) {
     const kw_request request = {.kind = KW_REQ_TXN,
                                 .caller = {.kind = KW_CALLER_ANONYMOUS, .address = ToSlice(address)}};
-    for (int i = 0; i < count; ++i) vitals_.RecordRequest(request, code, detail, now_ns_);
+    for (int i = 0; i < count; ++i) vitals_.RecordRequest(request, code, detail, now_ns_, 0);
   }
   double ReadGauge(std::string_view name, std::string_view label_value = "") {
     double value = -1;
@@ -66,7 +66,8 @@ TEST_F(VitalsTest, ASuccessAfterTheClientsDeadlineIsAFailure) {
   for (int second = 0; second < 3; ++second) {
     for (const uint64_t deadline_ns : {uint64_t{0}, now_ns_ - 1, now_ns_ + 1}) {
       request.deadline_ns = deadline_ns;
-      vitals_.RecordRequest(request, KW_OK, 0, now_ns_);
+      vitals_.RecordRequest(request, KW_OK, 0, now_ns_, 2 * kTickNs);
+      vitals_.RecordRequest(request, KW_OK, 0, now_ns_, kTickNs / 10);  // This client is too impatient.
     }
     RunTicks(10);
   }
@@ -132,6 +133,63 @@ TEST_F(VitalsTest, ABlockingRuleCountsUntilItExpires) {
   EXPECT_EQ(vitals_.ListSuspects().at("blocking_rule"), "user=a");
   RunTicks(11);
   EXPECT_EQ(ReadGauge("keyway_admission_blocking_rules"), 0);
+}
+
+TEST_F(VitalsTest, AQuietClustersFailuresGoOnUntilTheyStayAway) {
+  for (int i = 0; i < 3; ++i) {
+    EndRequests(1, "10.0.0.1:5", KW_UNAVAILABLE, KW_DETAIL_NOT_ADMITTED);
+    RunTicks(200);
+  }
+  EXPECT_EQ(ReadGauge("keyway_trouble_ongoing_episodes", "failed_requests"), 3);
+  RunTicks(250);
+  EXPECT_EQ(ReadGauge("keyway_trouble_ongoing_episodes", "failed_requests"), 0);
+  EXPECT_NEAR(ReadGauge("keyway_trouble_seconds", "failed_requests"), 3, 0.01);
+  RunTicks(3000);
+  EXPECT_EQ(ReadGauge("keyway_trouble_seconds"), -1);
+}
+
+TEST(EpisodesTest, AShortBreakDoesNotEndLastingTrouble) {
+  Episodes episodes;
+  episodes.Add(100, 120);
+  episodes.Add(122, 123);
+  EXPECT_EQ(episodes.Summarize(124).ongoing_s, 20);
+  EXPECT_EQ(episodes.Summarize(134).ongoing_s, 0);
+  episodes.Add(140, 141);
+  EXPECT_EQ(episodes.Summarize(141).ongoing_s, 1);
+}
+
+TEST_F(VitalsTest, AStartClientsMistakesAndRareFailuresAreNoTrouble) {
+  RunTicks(100, kTickNs, /*is_serving=*/false);
+  for (int i = 0; i < 10; ++i) {
+    for (const int32_t code : {KW_INVALID_ARGUMENT, KW_PERMISSION_DENIED, KW_NOT_FOUND, KW_OUT_OF_RANGE})
+      EndRequests(50, "10.0.0.1:5", code, 0);
+    EndRequests(1, "10.0.0.1:5", KW_UNAVAILABLE, 0);
+    RunTicks(10);
+  }
+  EXPECT_EQ(ReadGauge("keyway_trouble_seconds"), -1);
+}
+
+TEST_F(VitalsTest, SlowRequestsCountUnlessARateLimitDelaysThem) {
+  for (const int delayed : {1, 0}) {
+    EXPECT_EQ(ReadGauge("keyway_trouble_seconds"), -1);
+    Set(metrics_.Gauge("keyway_admission_waiting_requests", ""), delayed);
+    for (int i = 0; i < 10; ++i) {
+      Add(metrics_.Counter("keyway_client_troubles_total", "", {{"symptom", "slow_requests"}}), 1);
+      RunTicks(10);
+    }
+  }
+  EXPECT_GE(ReadGauge("keyway_trouble_ongoing_seconds", "slow_requests"), 8);
+}
+
+TEST_F(VitalsTest, OnlyALogWithoutProgressIsAStalledDisk) {
+  for (const uint64_t ticks_per_fsync : {3U, 20U}) {
+    EXPECT_EQ(ReadGauge("keyway_trouble_seconds"), -1);
+    for (uint64_t i = 0; i < 100; ++i) {
+      now_ns_ += kTickNs;
+      vitals_.RecordTick({.period_ns = kTickNs, .first_unsynced_index = 1 + (i / ticks_per_fsync)});
+    }
+  }
+  EXPECT_NEAR(ReadGauge("keyway_trouble_ongoing_seconds", "stalled_disk"), 9.5, 0.01);
 }
 
 TEST_F(VitalsTest, OneLongStallIsNotStarvation) {

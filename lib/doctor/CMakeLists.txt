@@ -3,7 +3,7 @@ find_package(nlohmann_json REQUIRED)
 
 add_library(keyway_doctor STATIC
   availability.cc backups.cc capacity.cc clients.cc configuration.cc diagnosis.cc doctor.cc format.cc history.cc
-  security.cc settings.cc sites.cc threads.cc tracker.cc)
+  security.cc settings.cc sites.cc threads.cc tracker.cc inputs.cc outcomes.cc differences.cc)
 target_include_directories(keyway_doctor PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/..)
 target_link_libraries(keyway_doctor PUBLIC keyway_limits keyway_options keyway_release keyway_sdk keyway_etcd_messages
                       nlohmann_json::nlohmann_json)

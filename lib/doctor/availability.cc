@@ -16,7 +16,7 @@ namespace keyway::doctor {
 namespace {
 
 constexpr uint64_t kLagEntriesMax = 1000;
-constexpr double kFsyncAgeSecondsMax = 5;
+constexpr double kFsyncAgeSecondsMax = 5, kProbeAgeSecondsMax = 15;
 constexpr double kConnectSecondsMax = 10;  // A member has this long after its start to connect to all others.
 constexpr char kReplaceAdvice[] = "Replace the member: see /usr/share/doc/keyway/operate/members.md";
 constexpr char kTroubleshootingPage[] = "/usr/share/doc/keyway/operate/troubleshooting.md";
@@ -28,9 +28,9 @@ constexpr std::initializer_list<Promise> kMeasuredPromises = {
 
 std::string ShowSeconds(double seconds) { return std::to_string(std::llround(seconds)) + " s"; }
 
-// Returns 1 if `from` has a peer connection to `to`, 0 if it has none, and -1 if that is unknown.
-double CountPeerConnections(const MemberView& from, const MemberView& to) {
-  return from.Metric("etcd_network_active_peers", "Remote=\"" + HexId(to.member.id()) + "\"");
+// Returns 1 if `from` has a peer connection to `to`, 0 if it has none, and nothing if that is unknown.
+std::optional<double> CountPeerConnections(const MemberView& from, const MemberView& to) {
+  return from.metrics.Sum("etcd_network_active_peers", {"Remote", HexId(to.member.id())});
 }
 
 // A member surveys the others over its peer connections, so a broken link also costs it a report. The silent member
@@ -65,6 +65,17 @@ void ReportSilentMember(const MemberView& member, bool can_be_removed, Diagnosis
         std::string("Its log shows why the other members do not accept it. Check its peer URL, "
                     "[cluster] token and peer certificate. See ") +
             kTlsPage);
+  }
+  if (member.answers_peers && member.endpoint.empty()) {
+    return diagnosis->Add(Cause::kMemberLagging, member.name(), "is still joining, and has no client URL yet",
+                          "Wait. If this persists, look for snapshot_send_failed in the leader's log");
+  }
+  if (member.answers_peers) {
+    return diagnosis->Add(Cause::kMemberUnreachable, member.name(),
+                          "is running, but this command cannot reach its client port: " + member.error,
+                          "Add a URL that leads to it to --endpoints. If clients cannot reach it either, "
+                          "check [node] advertise_client_urls, "
+                          "the firewalls, and its limits of connections and open files");
   }
   std::string advice = kHowToStart;
   if (member.member.clienturls().empty()) {
@@ -102,8 +113,9 @@ void CheckQuorum(const Survey& survey, Diagnosis* diagnosis) {
   for (const MemberView& each : survey.members) {
     if (each.member.islearner()) continue;
     ++voters;
-    answering += each.answers() ? 1 : 0;
-    healthy += each.answers() && each.Damage().empty() ? 1 : 0;
+    const bool is_running = each.answers() || each.answers_peers;
+    answering += is_running ? 1 : 0;
+    healthy += is_running && each.Damage().empty() ? 1 : 0;
   }
   // Without a healthy majority, the others could not commit a removal.
   for (const MemberView& each : survey.members) {
@@ -178,22 +190,19 @@ void CheckPages(const MemberView& member, Diagnosis* diagnosis) {
       "Check that this machine can make HTTP requests to the member's client port, with a client certificate "
       "if the "
       "port requires one";
-  if (!member.metrics_error.empty() || member.metrics.empty()) {
+  if (member.metrics.empty()) {
     diagnosis->AddUnchecked(kMeasuredPromises, member.name(),
                             "provides no metrics, so its disk, certificates and clock were not checked" +
                                 (member.metrics_error.empty() ? "" : ": " + member.metrics_error),
                             "Add a section [[metrics]] with plugin = \"metrics-prometheus\" to its "
                             "configuration if there is none. " +
                                 advice);
-  } else if (!member.plugins_error.empty() || member.plugins.is_discarded()) {
-    diagnosis->AddUnchecked(
-        {Promise::kBackup, Promise::kSecurity, Promise::kConfiguration}, member.name(),
-        "provides no list of its plugins: " +
-            (member.plugins_error.empty() ? "the page is not JSON" : member.plugins_error),
-        advice);
+  } else if (!member.plugins_error.empty()) {
+    diagnosis->AddUnchecked({Promise::kBackup, Promise::kSecurity, Promise::kConfiguration}, member.name(),
+                            "provides no list of its plugins: " + member.plugins_error, advice);
   }
   // The metrics of a fence and of a second cluster tell what those alarms mean.
-  const bool is_explained = member.IsFenced() || member.Metric("keyway_cluster_conflict") > 0;
+  const bool is_explained = member.IsFenced() || member.Count("keyway_cluster_conflict") > 0;
   for (const std::string& error : member.status.errors()) {
     if (is_explained || !IsAlarm(error, "") || IsAlarm(error, "NOSPACE") || IsAlarm(error, "CORRUPT"))
       continue;
@@ -202,11 +211,30 @@ void CheckPages(const MemberView& member, Diagnosis* diagnosis) {
   }
 }
 
+void CheckDiskProbes(const MemberView& member, Diagnosis* diagnosis) {
+  if (const std::string name = "keyway_disk_unusable"; member.HasMetric(name)) {
+    diagnosis->Add(
+        Cause::kDiskUnusable, member.name(),
+        "cannot use the directory of [" + Joined(member.metrics.ListLabels(name, "section"), "] and [") +
+            "]: " + Joined(member.metrics.ListLabels(name, "reason"), "; "),
+        "If its files are gone, a restart loses its data: run `keywayctl snapshot save FILE` now, and "
+        "replace the member. "
+        "Otherwise check the mount, the permissions, the free space and inodes, and the limit of open files");
+  }
+  for (const std::string section : {"storage", "log"}) {
+    const double age = member.Count("keyway_disk_probe_age_seconds", {"section", section});
+    if (age < kProbeAgeSecondsMax) continue;
+    return diagnosis->Add(Cause::kDiskStalled, member.name(),
+                          "has not been able to write a test file for " + ShowSeconds(age),
+                          "Check the disk of [" + section + "] dir, and run `dmesg` on its machine");
+  }
+}
+
 void CheckDiskStall(const MemberView& member, Diagnosis* diagnosis) {
-  const double age = member.Metric("keyway_log_fsync_age_seconds");
+  const double age = member.Count("keyway_log_fsync_age_seconds");
   const bool is_store = member.IsImpaired("apply_stalled");
   const bool is_impaired = is_store || member.IsImpaired("log_stalled");
-  if (!is_impaired && age < kFsyncAgeSecondsMax) return;
+  if (!is_impaired && age < kFsyncAgeSecondsMax) return CheckDiskProbes(member, diagnosis);
   const std::string text = is_impaired ? member.DescribeImpairment() : "";
   const std::string wait = "has waited " + ShowSeconds(age) + " for an fsync of its log";
   diagnosis->Add(
@@ -221,21 +249,22 @@ void CheckDiskStall(const MemberView& member, Diagnosis* diagnosis) {
 // Returns why the member has answered no linearizable read in time. That is empty after a success, and absent if unknown.
 std::optional<std::string> FindReadError(const MemberView& member) {
   if (member.read_error.has_value()) return member.read_error;
-  const double wait = member.Metric("keyway_read_probe_wait_seconds");
-  if (wait < 0) return std::nullopt;
-  return wait <= static_cast<double>(kReadTimeout.count()) ? ""
-                                                           : "its probe has waited for " + ShowSeconds(wait);
+  const std::optional<double> wait = member.metrics.Sum("keyway_read_probe_wait_seconds");
+  if (!wait.has_value()) return std::nullopt;
+  return *wait <= static_cast<double>(kReadTimeout.count())
+             ? ""
+             : "its probe has waited for " + ShowSeconds(*wait);
 }
 
 void CheckProgress(const Survey& survey, const MemberView& member, Diagnosis* diagnosis) {
   const auto lags = [&](const std::string& text, const char* advice) {
     diagnosis->Add(Cause::kMemberLagging, member.name(), text, advice);
   };
-  if (member.Metric("etcd_server_snapshot_apply_in_progress_total") > 0) {
+  if (member.Count("etcd_server_snapshot_apply_in_progress_total") > 0) {
     return lags("has a partial store, and no usable data until it has installed a snapshot",
                 "Wait. If this persists, look for snapshot_send_failed in the leader's log");
   }
-  if (member.Metric("keyway_snapshot_awaits_space") > 0) {
+  if (member.Count("keyway_snapshot_awaits_space") > 0) {
     return lags(
         "does not catch up, because its disk cannot hold a snapshot beside its data",
         "Free disk space, or wait until another member of its site has caught up. If it has the site's last "
@@ -266,7 +295,7 @@ void CheckProgress(const Survey& survey, const MemberView& member, Diagnosis* di
 
 void CheckRole(const Survey& survey, const MemberView& member, Diagnosis* diagnosis) {
   // Only the metrics tell a learner that is to be promoted from a standby or a read replica.
-  if (member.member.islearner() && !member.metrics.empty() && member.Metric("keyway_is_read_replica") <= 0) {
+  if (member.member.islearner() && !member.metrics.empty() && member.Count("keyway_is_read_replica") <= 0) {
     diagnosis->Add(Cause::kLearnerNotPromoted, member.name(), "is a learner and does not vote",
                    "Run `keywayctl member promote " + HexId(member.member.id()) + "` when it has caught up");
   }
@@ -281,7 +310,7 @@ void CheckRole(const Survey& survey, const MemberView& member, Diagnosis* diagno
 // Two followers need their connection only after the leader has failed.
 void CheckPeerLinks(const Survey& survey, Diagnosis* diagnosis) {
   const auto misses = [](const MemberView& from, const MemberView& to) {
-    return HasLeader(from) && from.Metric("keyway_uptime_seconds") > kConnectSecondsMax &&
+    return HasLeader(from) && from.Count("keyway_uptime_seconds") > kConnectSecondsMax &&
            CountPeerConnections(from, to) == 0;
   };
   for (auto member = survey.members.begin(); member != survey.members.end(); ++member) {

@@ -20,7 +20,7 @@ constexpr char kSuccessMetric[] = "keyway_backup_last_success_timestamp_seconds"
 constexpr char kFailureMetric[] = "keyway_backup_last_failure_timestamp_seconds";
 constexpr char kReadLogAdvice[] = "Look for backup_failed in its log";
 
-bool HasBackup(const MemberView& member) { return member.Metric(kSuccessMetric) >= 0; }
+bool HasBackup(const MemberView& member) { return member.HasMetric(kSuccessMetric); }
 
 // Returns the time by the member's own clock, which its timestamps use.
 double ReadMemberTime(const MemberView& member) {
@@ -29,8 +29,8 @@ double ReadMemberTime(const MemberView& member) {
 
 // A backup that is dated in the future has an unknown age, so it counts as none.
 double FindLastSuccess(const MemberView& member) {
-  const double success_s = member.Metric(kSuccessMetric);
-  return success_s > ReadMemberTime(member) + kScheduleSlackSeconds ? 0 : std::max(success_s, 0.0);
+  const double success_s = member.Count(kSuccessMetric);
+  return success_s > ReadMemberTime(member) + kScheduleSlackSeconds ? 0 : success_s;
 }
 
 bool KeepsOwnBackups(const MemberView& member) {
@@ -52,13 +52,13 @@ std::string DescribeLastSuccess(double success_s) {
 // The next two return whether they have found the backup to fail.
 
 bool CheckContinuousBackup(const MemberView& member, Diagnosis* diagnosis) {
-  if (member.Metric("keyway_backup_uploader") != 1) return false;
+  if (member.Count("keyway_backup_uploader") != 1) return false;
   const std::string text = "is behind with the continuous backup: " + DescribeUnsavedChanges(member);
-  if (member.Metric(kFailureMetric) > FindLastSuccess(member)) {
+  if (member.Count(kFailureMetric) > FindLastSuccess(member)) {
     diagnosis->Add(Cause::kBackupFailing, member.name(), text, kReadLogAdvice);
     return true;
   }
-  if (member.Metric("keyway_backup_unsaved_seconds") >
+  if (member.Count("keyway_backup_unsaved_seconds") >
       std::max(kUnsavedSecondsMax, 3 * ReadPeriodSeconds(member, "upload_every"))) {
     diagnosis->Add(
         Cause::kBackupStale, member.name(), text,
@@ -69,9 +69,9 @@ bool CheckContinuousBackup(const MemberView& member, Diagnosis* diagnosis) {
 
 // `success_s` is the newest success of any member, because each may have been the leader.
 bool CheckSchedule(const Survey& survey, const MemberView& member, double success_s, Diagnosis* diagnosis) {
-  const double failure_s = member.Metric(kFailureMetric);
+  const double failure_s = member.Count(kFailureMetric);
   const bool is_latest = std::ranges::none_of(
-      survey.members, [&](const MemberView& other) { return other.Metric(kFailureMetric) > failure_s; });
+      survey.members, [&](const MemberView& other) { return other.Count(kFailureMetric) > failure_s; });
   // The successes of other members must not hide that this one has no backups of its own.
   const double own_success_s = KeepsOwnBackups(member) ? FindLastSuccess(member) : success_s;
   if (failure_s > own_success_s && (is_latest || failure_s <= success_s)) {
@@ -82,9 +82,9 @@ bool CheckSchedule(const Survey& survey, const MemberView& member, double succes
   }
   const double every_s = ReadPeriodSeconds(member, "every");
   const double age_s =
-      own_success_s == 0 ? member.Metric("keyway_uptime_seconds") : ReadMemberTime(member) - own_success_s;
+      own_success_s == 0 ? member.Count("keyway_uptime_seconds") : ReadMemberTime(member) - own_success_s;
   // A learner that awaits its promotion takes no backups.
-  const bool is_eligible = !member.member.islearner() || member.Metric("keyway_is_read_replica") > 0;
+  const bool is_eligible = !member.member.islearner() || member.Count("keyway_is_read_replica") > 0;
   const bool takes_backups =
       member.status.leader() == member.member.id() || (KeepsOwnBackups(member) && is_eligible);
   if (takes_backups && every_s > 0 && age_s > every_s + std::max(every_s, kScheduleSlackSeconds)) {
@@ -123,7 +123,7 @@ constexpr BackupFault kBackupFaults[] = {
 bool CheckLeaderTakesBackups(const Survey& survey, Diagnosis* diagnosis) {
   std::vector<std::string> names;
   for (const MemberView& member : survey.members) {
-    if (member.Metric("keyway_backup_unattended") > 0) names.push_back(member.name());
+    if (member.Count("keyway_backup_unattended") > 0) names.push_back(member.name());
   }
   if (names.empty()) return false;
   diagnosis->Add(Cause::kBackupUnattended, "cluster",
@@ -136,6 +136,16 @@ bool CheckLeaderTakesBackups(const Survey& survey, Diagnosis* diagnosis) {
 }  // namespace
 
 void CheckBackups(const Survey& survey, Diagnosis* diagnosis) {
+  const auto has_lost_way_back = [](const MemberView& member) {
+    return HasLeader(member) && member.Count("keyway_migration_way_back_lost") > 0;
+  };
+  if (std::ranges::any_of(survey.members, has_lost_way_back)) {
+    diagnosis->Add(Cause::kWayBackLost, "cluster",
+                   "has no current way back to etcd: no migration trial runs, or etcd is unreachable, behind "
+                   "or different",
+                   "Run `keywayctl migrate status --from ETCD`. If you no longer need etcd, run `keywayctl "
+                   "migrate end`");
+  }
   if (std::ranges::none_of(survey.members, HasBackup)) return;
   diagnosis->Include(Promise::kBackup);
   double success_s = 0;
@@ -144,25 +154,25 @@ void CheckBackups(const Survey& survey, Diagnosis* diagnosis) {
   bool has_uploader = false;
   for (const MemberView& member : survey.members) {
     if (!HasBackup(member)) continue;
-    const bool is_continuous = member.Metric("keyway_backup_uploader") >= 0;
+    const bool is_continuous = member.HasMetric("keyway_backup_uploader");
     bool is_failing = is_continuous ? CheckContinuousBackup(member, diagnosis)
                                     : CheckSchedule(survey, member, success_s, diagnosis);
-    if (!is_failing && member.Metric("keyway_backup_full_failures") > 0) {
+    if (!is_failing && member.Count("keyway_backup_full_failures") > 0) {
       is_failing = true;
       diagnosis->Add(Cause::kBackupFailing, member.name(),
                      "fails to take a full backup, so no old backup expires", kReadLogAdvice);
     }
     for (const BackupFault& fault : kBackupFaults) {
-      if (member.Metric(fault.metric) > 0)
+      if (member.Count(fault.metric) > 0)
         diagnosis->Add(fault.cause, member.name(), fault.text, fault.advice);
     }
-    if (!is_failing && member.Metric("keyway_backup_listing_failed") > 0) {
+    if (!is_failing && member.Count("keyway_backup_listing_failed") > 0) {
       diagnosis->AddUnchecked({Promise::kBackup}, member.name(),
                               "cannot list its backup destination, so its backups may be gone",
                               "Look for backup_upkeep_failed in its log");
     }
     has_cause = has_cause || is_failing;
-    has_uploader = has_uploader || member.Metric("keyway_backup_uploader") == 1 ||
+    has_uploader = has_uploader || member.Count("keyway_backup_uploader") == 1 ||
                    member.status.leader() == member.member.id() || KeepsOwnBackups(member);
   }
   if (has_cause || (success_s > 0 && has_uploader)) return;

@@ -61,13 +61,14 @@ void CheckPrefixQuotas(const Survey& survey, Diagnosis* diagnosis) {
   const std::string name = "keyway_prefix_quota_used_ratio";
   std::map<std::string, double> ratios;
   for (const MemberView& member : survey.members) {
-    const auto add = [&](const std::string& prefix, const std::string& label) {
-      for (const double ratio : member.Series(name, label)) ratios[prefix] = std::max(ratios[prefix], ratio);
+    const auto add = [&](const std::string& prefix, const Label& label) {
+      for (const double ratio : member.metrics.ListValues(name, label))
+        ratios[prefix] = std::max(ratios[prefix], ratio);
     };
-    for (const auto& [id, prefix] : survey.quota_prefixes) add(prefix, "rule=\"" + id + "\"");
+    for (const auto& [id, prefix] : survey.quota_prefixes) add(prefix, {"rule", id});
     if (!survey.quota_prefixes.empty()) continue;
-    for (const std::string& prefix : member.LabelValues(name, "prefix"))
-      add(prefix, "prefix=\"" + prefix + "\"");
+    for (const std::string& prefix : member.metrics.ListLabels(name, "prefix"))
+      add(prefix, {"prefix", prefix});
   }
   for (const auto& [prefix, ratio] : ratios) {
     if (ratio <= kQuotaShareMax) continue;
@@ -83,7 +84,7 @@ void CheckQuotaRefusals(const Survey& survey, Diagnosis* diagnosis) {
   double refused = 0, most_refused = 0;
   std::string client;
   for (const MemberView& member : survey.members) {
-    const double count = std::max(member.Metric("keyway_recent_requests", "outcome=\"over_quota\""), 0.0);
+    const double count = member.Count("keyway_recent_requests", {"outcome", "over_quota"});
     if (count > most_refused) client = member.FindSuspect("over_quota_client");
     most_refused = std::max(most_refused, count);
     refused += count;
@@ -101,16 +102,18 @@ void CheckQuotaRefusals(const Survey& survey, Diagnosis* diagnosis) {
 
 // A server that does not measure its recent fsyncs is judged by the mean since its start.
 void CheckDiskSpeed(const MemberView& member, Diagnosis* diagnosis) {
-  if (member.Metric("keyway_scrub_stalled") > 0) {
+  if (member.Count("keyway_scrub_stalled") > 0) {
     return diagnosis->Add(
         Cause::kDiskSlow, member.name(), "has a scrub that has read nothing for two minutes",
         "Check the disk of [storage] dir, and run `dmesg` on its machine. If the disk is healthy and no "
         "hash of the store is running, restart the member");
   }
-  double seconds = member.Metric("keyway_log_fsync_median_microseconds") / 1e6;
+  const std::optional<double> median_us = member.metrics.Sum("keyway_log_fsync_median_microseconds");
+  double seconds = median_us.value_or(0) / 1e6;
   const std::string histogram = "etcd_disk_wal_fsync_duration_seconds";
-  if (const double count = member.Metric(histogram + "_count"); seconds < 0 && count >= kFsyncCountMin)
-    seconds = member.Metric(histogram + "_sum") / count;
+  if (const double count = member.Count(histogram + "_count");
+      !median_us.has_value() && count >= kFsyncCountMin)
+    seconds = member.Count(histogram + "_sum") / count;
   if (seconds <= kFsyncSecondsMax) return;
   diagnosis->Add(Cause::kDiskSlow, member.name(),
                  "typically needs " + std::to_string(std::llround(seconds * 1e3)) + " ms to fsync its log",
@@ -120,10 +123,10 @@ void CheckDiskSpeed(const MemberView& member, Diagnosis* diagnosis) {
 void CheckFreeSpace(const MemberView& member, Diagnosis* diagnosis) {
   double other_size = -1;
   for (const std::string section : {"storage", "log"}) {
-    const std::string label = "section=\"" + section + "\"";
-    const double free = member.Metric("keyway_disk_free_bytes", label);
-    const double size = member.Metric("keyway_disk_size_bytes", label);
-    if (free < 0 || free > kFreeBytesMin || free > size * kFreeShareMin) continue;
+    const Label label = {"section", section};
+    const double free = member.Count("keyway_disk_free_bytes", label);
+    const double size = member.Count("keyway_disk_size_bytes", label);
+    if (size == 0 || free > kFreeBytesMin || free > size * kFreeShareMin) continue;
     if (size == std::exchange(other_size, size)) continue;  // Both sections use one disk.
     diagnosis->Add(
         Cause::kDiskNearlyFull, member.name(),
@@ -134,11 +137,11 @@ void CheckFreeSpace(const MemberView& member, Diagnosis* diagnosis) {
 }
 
 void CheckMemory(const MemberView& member, Diagnosis* diagnosis) {
-  const double pressure = member.Metric("keyway_memory_pressure");
-  const double used = member.Metric("keyway_memory_used_bytes");
-  const double limit = member.Metric("keyway_memory_limit_bytes");
-  const double reserved = member.Metric("keyway_memory_reserved_bytes");
-  if (used < 0 || limit <= 0 || (pressure < 1 && used <= limit)) return;
+  const double pressure = member.Count("keyway_memory_pressure");
+  const double used = member.Count("keyway_memory_used_bytes");
+  const double limit = member.Count("keyway_memory_limit_bytes");
+  const double reserved = member.Count("keyway_memory_reserved_bytes");
+  if (limit <= 0 || (pressure < 1 && used <= limit)) return;
   diagnosis->Add(
       Cause::kMemoryExhausted, member.name(),
       std::string(used > limit ? "is above" : "is near") + " its memory limit: it uses " + ShowBytes(used) +

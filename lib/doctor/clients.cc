@@ -3,7 +3,6 @@
 // The rules for requests that fail or are refused, and for clients that use up a member's watches or connections.
 #include <algorithm>
 #include <cmath>
-#include <ctime>
 #include <optional>
 #include <string>
 #include <vector>
@@ -17,8 +16,6 @@ namespace {
 constexpr double kFailuresMin = 10, kFailedShareMin = 0.05;
 constexpr double kRefusalsMin = 5;
 constexpr double kDenialsMin = 10, kDeniedShareMin = 0.5;
-constexpr double kRecentSeconds = 15;
-constexpr double kElectionsMin = 4, kElectionWindowSeconds = 60;
 constexpr double kConnectionShareMax = 0.85;  // One address may use 8/9 of the connections.
 constexpr char kRunawayPage[] = "/usr/share/doc/keyway/operate/runaway-client.md";
 
@@ -28,20 +25,18 @@ struct RecentRequests {
 
 std::optional<RecentRequests> CountRecentRequests(const MemberView& member) {
   const std::string recent = "keyway_recent_requests", handled = "grpc_server_handled_total";
-  if (member.Metric(recent) >= 0) {
-    return RecentRequests{member.Metric(recent), member.Metric(recent, "outcome=\"failed\""),
-                          member.Metric(recent, "outcome=\"refused\"")};
+  if (member.HasMetric(recent)) {
+    return RecentRequests{member.Count(recent), member.Count(recent, {"outcome", "failed"}),
+                          member.Count(recent, {"outcome", "refused"})};
   }
   if (member.earlier_metrics.empty()) return std::nullopt;
-  MemberView earlier;
-  earlier.metrics = member.earlier_metrics;
-  const auto count = [&](const std::string& label) {
-    return std::max(member.Metric(handled, label), 0.0) - std::max(earlier.Metric(handled, label), 0.0);
+  const auto count = [&](const Label& label) {
+    return member.Count(handled, label) - member.earlier_metrics.Sum(handled, label).value_or(0);
   };
-  RecentRequests requests = {.total = count("")};
+  RecentRequests requests = {.total = count({})};
   for (const std::string code :
        {"DeadlineExceeded", "Unavailable", "ResourceExhausted", "Internal", "DataLoss"})
-    requests.failed += count("grpc_code=\"" + code + "\"");
+    requests.failed += count({"grpc_code", code});
   return requests;
 }
 
@@ -79,10 +74,10 @@ void CheckAdmission(const Survey& survey, Diagnosis* diagnosis) {
     refused += requests.refused;
     if (requests.refused > most_refused) refusing = &member;
     most_refused = std::max(most_refused, requests.refused);
-    if (member.Metric("keyway_admission_blocking_rules") > 0) blocking = &member;
+    if (member.Count("keyway_admission_blocking_rules") > 0) blocking = &member;
   }
   if (blocking != nullptr) {
-    const int64_t count = std::llround(blocking->Metric("keyway_admission_blocking_rules"));
+    const int64_t count = std::llround(blocking->Count("keyway_admission_blocking_rules"));
     const std::string rule = blocking->FindSuspect("blocking_rule");
     diagnosis->Add(Cause::kClientBlocked, "cluster",
                    "blocks all requests that match " + (rule.empty() ? "a limit" : "the limit for " + rule) +
@@ -105,8 +100,8 @@ void CheckDenials(const Survey& survey, Diagnosis* diagnosis) {
   double total = 0, denied = 0;
   std::vector<std::string> names;
   for (const MemberView& member : survey.members) {
-    const double own_total = member.Metric("keyway_recent_requests");
-    const double own_denied = member.Metric("keyway_recent_requests", "outcome=\"denied\"");
+    const double own_total = member.Count("keyway_recent_requests");
+    const double own_denied = member.Count("keyway_recent_requests", {"outcome", "denied"});
     if (own_denied < std::max(kDenialsMin, kDeniedShareMin * own_total)) continue;
     total += own_total;
     denied += own_denied;
@@ -120,48 +115,6 @@ void CheckDenials(const Survey& survey, Diagnosis* diagnosis) {
       "policy or the clients");
 }
 
-// An election erases a member's recent failures, so a flapping leader would pass between two outages.
-void CheckElections(const Survey& survey, Diagnosis* diagnosis) {
-  double elections = 0;
-  bool may_have_restarted = false;
-  for (const MemberView& member : survey.members) {
-    elections = std::max(elections, member.Metric("keyway_recent_elections"));
-    const double uptime_s = member.Metric("keyway_uptime_seconds");
-    may_have_restarted = may_have_restarted || uptime_s <= kElectionWindowSeconds;
-    if (uptime_s < 0 || uptime_s > kElectionWindowSeconds) continue;
-    diagnosis->Qualify(Promise::kRequests, member.name() + " started " +
-                                               std::to_string(std::llround(uptime_s)) +
-                                               " s ago, and its earlier requests are unknown");
-  }
-  if (elections == 0) return;
-  const std::string text = std::to_string(std::llround(elections)) +
-                           (elections == 1 ? " election" : " elections") + " in the last minute";
-  // A rolling restart can cause an election for each member.
-  if (may_have_restarted || elections < kElectionsMin)
-    return diagnosis->Qualify(Promise::kRequests, "failures during " + text + " are not counted");
-  diagnosis->Add(
-      Cause::kRequestsFailing, "cluster", "has had " + text + ", and each one interrupts requests",
-      "List the elections with `keywayctl events`. Check the network, disks and CPUs of the former leaders");
-}
-
-// A plugin decides a login outside the kernel, so its failures are not among the recent requests. Returns whether one fails.
-bool CheckAuthenticators(const MemberView& member, Diagnosis* diagnosis) {
-  const std::string streak = "keyway_auth_last_failure_streak";
-  const auto now_s = static_cast<double>(std::time(nullptr) + member.clock_ahead_s);
-  std::vector<std::string> plugins;
-  for (const std::string& plugin : member.LabelValues(streak, "plugin")) {
-    const std::string label = "plugin=\"" + plugin + "\"";
-    const double age_s = now_s - member.Metric("keyway_auth_last_failure_timestamp_seconds", label);
-    if (std::abs(age_s) <= kRecentSeconds && member.Metric(streak, label) >= kRefusalsMin)
-      plugins.push_back(plugin);
-  }
-  if (plugins.empty()) return false;
-  diagnosis->Add(Cause::kRequestsFailing, member.name(),
-                 "fails logins, because the plugin " + Joined(plugins, ", ") + " gives no decision",
-                 "Look for authentication_refused in its log, and check the service that the plugin asks");
-  return true;
-}
-
 void CheckFailures(const MemberView& member, Diagnosis* diagnosis) {
   const std::optional<RecentRequests> requests = CountRecentRequests(member);
   if (!requests.has_value()) {
@@ -171,17 +124,11 @@ void CheckFailures(const MemberView& member, Diagnosis* diagnosis) {
   }
   if (requests->failed < std::max(kFailuresMin, kFailedShareMin * requests->total)) return;
   const std::string client = member.FindSuspect("failed_client");
-  const std::string policy =
-      member.Metric("keyway_policy_failed_total") > 0
-          ? "Check the service of its access policy, which has failed to decide requests. "
-          : "";
   diagnosis->Add(Cause::kRequestsFailing, member.name(),
                  "failed " + ShowShare(requests->failed, requests->total) +
                      " with a timeout, overload or server error" +
                      (client.empty() ? "" : ", above all those of " + client),
-                 policy + "Look for an overload with `keywayctl top`, and for slow_request in its log. See " +
-                     kRunawayPage,
-                 client);
+                 AdviseOnRequests(member), client);
 }
 
 // `resource` is an order of `keywayctl top`, and `option` the option of [[api]] that limits it.
@@ -201,13 +148,13 @@ void ReportHolder(const MemberView& member, Cause cause, const std::string& text
 }
 
 void CheckHoldings(const MemberView& member, Diagnosis* diagnosis) {
-  if (member.Metric("keyway_client_streams_exhausted") > 0) {
+  if (member.Count("keyway_client_streams_exhausted") > 0) {
     ReportHolder(member, Cause::kWatchesExhausted,
                  "refuses new watches and streams, because a client has used up its share of their memory",
                  "watches", "stream_memory_bytes", diagnosis);
   }
-  const double count = member.Metric("keyway_client_connections");
-  const double limit = member.Metric("keyway_client_connections_max");
+  const double count = member.Count("keyway_client_connections");
+  const double limit = member.Count("keyway_client_connections_max");
   if (limit > 0 && count >= kConnectionShareMax * limit) {
     ReportHolder(member, Cause::kConnectionsExhausted,
                  "has " + std::to_string(std::llround(count)) + " of at most " +
@@ -218,16 +165,24 @@ void CheckHoldings(const MemberView& member, Diagnosis* diagnosis) {
 
 }  // namespace
 
+std::string AdviseOnRequests(const MemberView& member) {
+  std::string advice;
+  if (member.Count("keyway_policy_failed_total") > 0)
+    advice = "Check the service of its access policy, which has failed to decide requests. ";
+  for (const std::string& plugin : member.metrics.ListLabels("keyway_auth_last_failure_streak", "plugin"))
+    advice += "Check the service of the plugin " + plugin + ", which has failed to decide logins. ";
+  return advice +
+         "Look for an overload with `keywayctl top`, and for slow_request in its log. Check its network to "
+         "the leader, and the services that its plugins call. See " +
+         kRunawayPage;
+}
+
 void CheckClients(const Survey& survey, Diagnosis* diagnosis) {
-  diagnosis->Qualify(
-      Promise::kRequests,
-      "refusals by a full connection buffer or by a migration's read-only copy are not counted");
   CheckAdmission(survey, diagnosis);
   CheckDenials(survey, diagnosis);
-  CheckElections(survey, diagnosis);
   for (const MemberView& member : survey.members) {
     if (member.metrics.empty()) continue;
-    if (!CheckAuthenticators(member, diagnosis)) CheckFailures(member, diagnosis);
+    CheckFailures(member, diagnosis);
     CheckHoldings(member, diagnosis);
   }
 }

@@ -15,7 +15,7 @@ namespace {
 constexpr int64_t kClockSecondsMax = 2;  // HTTP tells the time in whole seconds.
 
 void CheckLimits(const MemberView& member, Diagnosis* diagnosis) {
-  if (member.Metric("keyway_admission_unenforced_rules") <= 0) return;
+  if (member.Count("keyway_admission_unenforced_rules") <= 0) return;
   diagnosis->Add(
       Cause::kLimitsUnenforced, member.name(), "does not enforce the cluster's rate limits",
       "Install or enable the plugin rate-limit on it, or remove the rules that `keywayctl limit list "
@@ -37,11 +37,9 @@ void CheckVersions(const Survey& survey, Diagnosis* diagnosis) {
   for (const MemberView& member : survey.members) {
     if (!member.answers()) continue;
     seen["etcd's API"][member.status.version()] += " " + member.name();
-    if (!member.plugins.is_object() || !member.plugins.contains("plugins")) continue;
-    for (const Json& plugin : member.plugins["plugins"]) {
-      const std::string id = plugin.value("id", ""), section = plugin.value("section", "");
-      seen["plugin " + id][plugin.value("version", "")] += " " + member.name();
-      if (section == "transport") seen["transport"][id] += " " + member.name();
+    for (const keywaypb::PluginInfo& plugin : member.plugins) {
+      seen["plugin " + plugin.id()][plugin.version()] += " " + member.name();
+      if (plugin.section() == "transport") seen["transport"][plugin.id()] += " " + member.name();
     }
   }
   std::vector<std::string> differences;
@@ -62,7 +60,7 @@ void CheckConfiguration(const Survey& survey, Diagnosis* diagnosis) {
     CheckLimits(member, diagnosis);
     CheckClock(member, diagnosis);
     // Older releases, which lack this metric, may have no settings to report.
-    if (member.Metric("keyway_uptime_seconds") < 0) continue;
+    if (!member.HasMetric("keyway_uptime_seconds")) continue;
     for (const keywaypb::MemberConfig& config : survey.settings.members()) {
       if (config.id() != member.member.id() || config.error().empty()) continue;
       diagnosis->AddUnchecked({Promise::kConfiguration}, member.name(),

@@ -25,8 +25,9 @@ struct Consequences {
   uint64_t effects;
 };
 
+constexpr uint64_t kUnsteadyService = MakeCauseSet(Cause::kMemberUnstable, Cause::kRequestsSlow);
 constexpr uint64_t kSlowService =
-    MakeCauseSet(Cause::kMemberLagging, Cause::kReadsFailing, Cause::kRequestsFailing);
+    kUnsteadyService | MakeCauseSet(Cause::kMemberLagging, Cause::kReadsFailing, Cause::kRequestsFailing);
 constexpr uint64_t kNoService = kSlowService | MakeCauseSet(Cause::kMemberCutOff, Cause::kPeerLinkDown);
 constexpr uint64_t kNoBackup = MakeCauseSet(Cause::kBackupFailing, Cause::kBackupStale);
 constexpr uint64_t kLateReport = MakeCauseSet(Cause::kNotChecked);
@@ -43,10 +44,12 @@ constexpr Consequences kConsequences[] = {
          MakeCauseSet(Cause::kLearnerNotPromoted, Cause::kBackupUnattended, Cause::kNotChecked)},
     {Cause::kMemberDamaged, Reach::kSubject, kNoService},
     {Cause::kMemberDamaged, Reach::kCluster, kNoBackup | MakeCauseSet(Cause::kRequestsFailing)},
-    {Cause::kMigrationFence, Reach::kCluster, kNoBackup | MakeCauseSet(Cause::kRequestsFailing)},
+    {Cause::kMigrationFence, Reach::kCluster,
+     kNoBackup | MakeCauseSet(Cause::kWayBackLost, Cause::kRequestsFailing)},
     {Cause::kDiskStalled, Reach::kSubject,
      kNoService | kSlowMachine | kNoBackup | MakeCauseSet(Cause::kCpuStarved)},
-    {Cause::kDiskStalled, Reach::kCluster, MakeCauseSet(Cause::kReadsFailing, Cause::kRequestsFailing)},
+    {Cause::kDiskStalled, Reach::kCluster,
+     kUnsteadyService | MakeCauseSet(Cause::kReadsFailing, Cause::kRequestsFailing)},
     {Cause::kStoreFull, Reach::kCluster, MakeCauseSet(Cause::kRequestsFailing)},
     {Cause::kMemberCutOff, Reach::kSubject, kSlowService},
     {Cause::kSiteFenced, Reach::kSite, MakeCauseSet(Cause::kSiteFenced)},
@@ -55,9 +58,14 @@ constexpr Consequences kConsequences[] = {
     {Cause::kStandbyUnusable, Reach::kSite, kNoService | MakeCauseSet(Cause::kMemberDown)},
     {Cause::kCpuStarved, Reach::kSubject, kSlowService | kSlowMachine},
     {Cause::kMemberLagging, Reach::kSubject,
-     MakeCauseSet(Cause::kReadsFailing, Cause::kRequestsFailing, Cause::kLearnerNotPromoted)},
-    {Cause::kReadsFailing, Reach::kSubject, MakeCauseSet(Cause::kRequestsFailing)},
+     kUnsteadyService |
+         MakeCauseSet(Cause::kReadsFailing, Cause::kRequestsFailing, Cause::kLearnerNotPromoted)},
+    {Cause::kReadsFailing, Reach::kSubject, kUnsteadyService | MakeCauseSet(Cause::kRequestsFailing)},
     {Cause::kStandbyLagging, Reach::kSite, MakeCauseSet(Cause::kMemberCutOff, Cause::kReadsFailing)},
+    {Cause::kMemberRestarting, Reach::kCluster, kUnsteadyService},
+    {Cause::kDiskSlow, Reach::kSubject, kUnsteadyService},
+    {Cause::kMemberUnstable, Reach::kSubject, MakeCauseSet(Cause::kRequestsSlow)},
+    {Cause::kRequestsFailing, Reach::kSubject, MakeCauseSet(Cause::kRequestsSlow)},
     {Cause::kClusterSplit, Reach::kCluster, kLateReport},
     {Cause::kDiskStalled, Reach::kSubject, kLateReport},
     {Cause::kMemberCutOff, Reach::kSubject, kLateReport},
@@ -94,6 +102,11 @@ void Diagnosis::Add(Cause cause, const std::string& subject, const std::string& 
   }
   Include(GetKind(cause).promise);
   entries_.insert(std::ranges::upper_bound(entries_, cause, {}, &Entry::cause), {cause, std::move(finding)});
+}
+
+bool Diagnosis::Has(Cause cause, const std::string& subject) const {
+  return std::ranges::any_of(
+      entries_, [&](const Entry& one) { return one.cause == cause && one.finding.member() == subject; });
 }
 
 bool Diagnosis::Blame(Cause cause, Promise promise) {
@@ -143,6 +156,7 @@ bool Diagnosis::Applies(Promise promise) const {
 
 Report Diagnosis::Finish() const {
   Report report;
+  report.notes = notes_;
   std::array<std::set<std::string>, std::size(kPromiseKinds) + 1> violations;
   for (const Entry& entry : entries_) {
     const Entry& root = FindRootCause(entry);
@@ -160,7 +174,7 @@ Report Diagnosis::Finish() const {
       check.set_detail(Joined(violations[i], ", "));
     } else {
       check.set_state(skip_reasons_[i].empty() ? "verified" : "could_not_run");
-      check.set_detail(Joined(skip_reasons_[i].empty() ? limits_[i] : skip_reasons_[i], "; "));
+      check.set_detail(Joined(skip_reasons_[i], "; "));
     }
   }
   return report;

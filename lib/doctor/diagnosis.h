@@ -32,10 +32,11 @@ class Diagnosis {
   // Records that promises could not be checked, and adds the finding "not_checked" or extends the subject's.
   void AddUnchecked(std::initializer_list<Promise> promises, const std::string& subject,
                     const std::string& text, const std::string& advice);
-  // Records a limit of a check. It becomes the check's detail if the promise is verified.
-  void Qualify(Promise promise, const std::string& limit) {
-    limits_.at(static_cast<size_t>(promise)).insert(limit);
+  // Adds a remark that violates no promise.
+  void AddNote(const std::string& subject, const std::string& text) {
+    notes_.push_back(subject + " " + text);
   }
+  [[nodiscard]] bool Has(Cause cause, const std::string& subject) const;
 
   [[nodiscard]] Report Finish() const;
 
@@ -54,7 +55,8 @@ class Diagnosis {
   const Survey& survey_;
   std::vector<Entry> entries_;
   std::set<Promise> included_;
-  std::array<std::set<std::string>, std::size(kPromiseKinds)> skip_reasons_, limits_;
+  std::array<std::set<std::string>, std::size(kPromiseKinds)> skip_reasons_;
+  std::vector<std::string> notes_;
 };
 
 }  // namespace keyway::doctor

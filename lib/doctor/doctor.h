@@ -7,21 +7,19 @@
 #include <chrono>
 #include <cstdint>
 #include <map>
-#include <nlohmann/json.hpp>
 #include <optional>
 #include <set>
 #include <string>
 #include <vector>
 
 #include "doctor/format.h"
+#include "doctor/inputs.h"
 #include "etcd/inspect.pb.h"
 #include "etcd/rpc.pb.h"
 #include "etcd/settings.pb.h"
 #include "etcd/sites.pb.h"
 
 namespace keyway::doctor {
-
-using Json = nlohmann::ordered_json;
 
 // A linearizable read is in time if it beats the server's own request timeout.
 inline constexpr std::chrono::seconds kReadTimeout{7};
@@ -32,15 +30,19 @@ struct MemberView {
   etcdserverpb::Member member;
   std::string endpoint, error;   // `error`: why there is no more than the member's entry.
   bool has_tls_failure = false;  // A server listens at `endpoint`, but the TLS handshake with it failed.
+  bool answers_peers = false;    // Another member is in contact with it, whatever `error` says.
+  bool refuses_token = false;    // It did not accept the token of another member.
   etcdserverpb::StatusResponse status;
-  // Pages of the client port; empty if it has none.
-  std::string metrics;
-  Json plugins;
-  int64_t clock_ahead_s = 0;  // Of this machine's, at the moment of its answer.
+  // These are empty if they are unknown.
+  Metrics metrics;
+  Plugins plugins;
+  Options node_options;
+  std::string metrics_page, plugins_page;  // Only a support bundle uses the original texts.
+  int64_t clock_ahead_s = 0;               // Of this machine's, at the moment of its answer.
   // Why one of the pages could not be had. That an etcd has no plugins is no error.
   std::string metrics_error, plugins_error;
   // The metrics of a moment ago, for a server that does not count its recent requests itself.
-  std::string earlier_metrics;
+  Metrics earlier_metrics;
   // The result of a linearizable read through the client port, if one was made. It is empty after a success.
   std::optional<std::string> read_error;
   std::string site;
@@ -53,18 +55,17 @@ struct MemberView {
   std::vector<std::string> OptionValues(const std::string& plugin_id, const std::string& key) const;
   // What it says of its own data, if they are damaged.
   std::string Damage() const;
-  [[nodiscard]] bool IsFenced() const { return Metric("keyway_site_fenced") > 0; }
+  [[nodiscard]] bool IsFenced() const { return Count("keyway_site_fenced") > 0; }
   // `reason` is a label value of keyway_impaired.
   [[nodiscard]] bool IsImpaired(const std::string& reason) const;
   // Returns the member's own words, such as "is impaired: ...", or nothing.
   [[nodiscard]] std::string DescribeImpairment() const;
   [[nodiscard]] std::string FindSuspect(const std::string& key) const;
-  // The values of all series of a metric, or of those with this label (`section="log"`).
-  std::vector<double> Series(const std::string& name, const std::string& label = "") const;
-  // Their sum; -1: there is none.
-  double Metric(const std::string& name, const std::string& label = "") const;
-  // The values of one label in all series of a metric.
-  std::set<std::string> LabelValues(const std::string& name, const std::string& label) const;
+  [[nodiscard]] bool HasMetric(std::string_view name) const { return metrics.Sum(name).has_value(); }
+  // Returns the sum of a metric whose absence means 0. Other metrics need Metrics::Sum().
+  [[nodiscard]] double Count(std::string_view name, const Label& label = {}) const {
+    return metrics.Sum(name, label).value_or(0);
+  }
 };
 
 struct Survey {
@@ -98,6 +99,8 @@ std::string DescribeUnsavedChanges(const MemberView& uploader);
 struct Report {
   std::vector<keywaypb::Finding> findings;  // The worst comes first.
   std::vector<keywaypb::Check> checks;
+  std::vector<std::string>
+      notes;  // Trouble that has ended, and harmless differences. Each starts with its subject.
 };
 Report Diagnose(const Survey& survey);
 

@@ -211,7 +211,7 @@ TEST(Doctor, WhatWillBreakIsFoundBeforeItDoes) {
   };
   for (const auto& [metrics, finding] : cases) {
     Survey survey = ThreeMembers();
-    survey.members[1].metrics += "\n" + metrics + "\n";
+    survey.members[1].metrics.AddText("\n" + metrics + "\n");
 
     EXPECT_TRUE(TextOf(survey).starts_with(finding)) << metrics << "\n" << TextOf(survey);
   }
@@ -223,10 +223,10 @@ TEST(Doctor, ReportsMembersThatRevokeDifferentCertificates) {
            "\nkeyway_tls_revoked_certificates_hash{port=\"client\"} " + std::to_string(hash) + "\n";
   };
   Survey survey = ThreeMembers();
-  for (const size_t i : {0, 1}) survey.members[i].metrics += format_metrics(1, 17);
+  for (const size_t i : {0, 1}) survey.members[i].metrics.AddText(format_metrics(1, 17));
   EXPECT_EQ(TextOf(survey), "");  // Member c runs a release without these metrics.
 
-  survey.members[2].metrics += format_metrics(1, 18);
+  survey.members[2].metrics.AddText(format_metrics(1, 18));
 
   EXPECT_TRUE(
       Has(TextOf(survey), "CRLs for the client port (1 revoked, hash 11: a b; 1 revoked, hash 12: c)"))
@@ -237,12 +237,12 @@ TEST(Doctor, ReportsUnencryptedPortsOnlyWhileAuthenticationIsEnabled) {
   Survey survey = ThreeMembers();
   MemberView& member = survey.members[0];
   member.member.add_peerurls("http://10.0.0.1:2380");
-  member.plugins = Json::parse(R"({"plugins": [{"id": "api-etcd", "options": [
-      {"key": "listen", "value": ["http://127.0.0.1:2379", "https://10.0.0.1:2379", "http://0.0.0.0:4001"]}]}]})");
-  member.metrics += "\nkeyway_auth_enabled 0\n";
+  member.plugins = ParseInventory(Json::parse(R"({"plugins": [{"id": "api-etcd", "options": [
+      {"key": "listen", "value": ["http://127.0.0.1:2379", "https://10.0.0.1:2379", "http://0.0.0.0:4001"]}]}]})"));
+  member.metrics.AddText("\nkeyway_auth_enabled 0\n");
   EXPECT_EQ(TextOf(survey), "");
 
-  member.metrics += "\nkeyway_auth_enabled 1\n";
+  member.metrics.AddText("\nkeyway_auth_enabled 1\n");
 
   EXPECT_EQ(Diagnose(survey).findings.size(), 2u);
   EXPECT_TRUE(Has(TextOf(survey), "a accepts passwords and tokens unencrypted at http://0.0.0.0:4001"));
@@ -293,14 +293,14 @@ TEST(Doctor, MembersThatDifferInVersionOrTransportAreToldButNotInTheirEngine) {
   Survey survey = ThreeMembers();
   for (MemberView& each : survey.members) {
     each.status.set_version("3.7.0");
-    each.plugins = plugins("storage-lmdb", "transport-tcp", "1.0.0");
+    each.plugins = ParseInventory(plugins("storage-lmdb", "transport-tcp", "1.0.0"));
   }
-  survey.members[1].plugins = plugins("storage-rocksdb", "transport-tcp", "1.0.0");
+  survey.members[1].plugins = ParseInventory(plugins("storage-rocksdb", "transport-tcp", "1.0.0"));
   EXPECT_EQ(TextOf(survey), "");
 
   survey.members[1].status.set_version("3.6.0");
-  survey.members[1].plugins = plugins("storage-lmdb", "transport-tcp", "1.1.0");
-  survey.members[2].plugins = plugins("storage-lmdb", "transport-grpc", "1.0.0");
+  survey.members[1].plugins = ParseInventory(plugins("storage-lmdb", "transport-tcp", "1.1.0"));
+  survey.members[2].plugins = ParseInventory(plugins("storage-lmdb", "transport-grpc", "1.0.0"));
 
   const std::string text = TextOf(survey);
   for (const char* finding :
@@ -313,10 +313,10 @@ TEST(Doctor, MembersThatDifferInVersionOrTransportAreToldButNotInTheirEngine) {
 
 TEST(Doctor, BackupThatAnotherMemberHasTakenSinceCounts) {
   Survey survey = ThreeMembers();
-  survey.members[1].metrics +=
+  survey.members[1].metrics.AddText(
       "\nkeyway_backup_last_failure_timestamp_seconds 1000\n"
-      "keyway_backup_last_success_timestamp_seconds 0\n";
-  survey.members[0].metrics += "\nkeyway_backup_last_success_timestamp_seconds 2000\n";
+      "keyway_backup_last_success_timestamp_seconds 0\n");
+  survey.members[0].metrics.AddText("\nkeyway_backup_last_success_timestamp_seconds 2000\n");
 
   EXPECT_EQ(TextOf(survey), "");
 }
@@ -348,9 +348,9 @@ TEST(Doctor, PlainPeerUrlAmongEncryptedOnesIsReported) {
 TEST(Doctor, PlainClientPortBesideACaFileIsReportedUnlessItIsLocal) {
   const auto diagnose = [](const std::string& ca_file, const std::string& url) {
     Survey survey = ThreeMembers();
-    survey.members[1].plugins = Json::parse(
+    survey.members[1].plugins = ParseInventory(Json::parse(
         R"({"plugins":[{"id":"auth-mtls","options":[{"key":"ca_file","value":")" + ca_file + R"("}]},)" +
-        R"({"id":"api-etcd","options":[{"key":"listen","value":["https://b:1",")" + url + R"("]}]}]})");
+        R"({"id":"api-etcd","options":[{"key":"listen","value":["https://b:1",")" + url + R"("]}]}]})"));
     return TextOf(survey);
   };
   EXPECT_EQ(diagnose("", "http://0.0.0.0:2"), "");
@@ -361,8 +361,8 @@ TEST(Doctor, PlainClientPortBesideACaFileIsReportedUnlessItIsLocal) {
 
 TEST(Doctor, LargeDiskMayBeNearlyFull) {
   Survey survey = ThreeMembers();
-  survey.members[1].metrics +=
-      "\nkeyway_disk_free_bytes{section=\"log\"} 2e11\nkeyway_disk_size_bytes{section=\"log\"} 1e13\n";
+  survey.members[1].metrics.AddText(
+      "\nkeyway_disk_free_bytes{section=\"log\"} 2e11\nkeyway_disk_size_bytes{section=\"log\"} 1e13\n");
 
   EXPECT_EQ(TextOf(survey), "");
 }

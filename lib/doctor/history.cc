@@ -77,7 +77,7 @@ bool CheckLeaders(const Survey& survey, Diagnosis* diagnosis) {
 // A member notices the other side at a peer URL, even if no endpoint leads there.
 bool CheckConflicts(const Survey& survey, Diagnosis* diagnosis) {
   const auto member = std::ranges::find_if(
-      survey.members, [](const MemberView& one) { return one.Metric("keyway_cluster_conflict") > 0; });
+      survey.members, [](const MemberView& one) { return one.Count("keyway_cluster_conflict") > 0; });
   if (member == survey.members.end()) return false;
   diagnosis->Add(
       Cause::kClusterSplit, "cluster",

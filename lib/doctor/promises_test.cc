@@ -32,13 +32,22 @@ class Promises : public testing::Test {
     }
     return "absent";
   }
-  [[nodiscard]] std::string FindDetail(const std::string& promise) const {
-    for (const keywaypb::Check& check : Diagnose(survey_).checks) {
-      if (check.name() == promise) return check.detail();
-    }
-    return "absent";
+  [[nodiscard]] std::string ListNotes() const { return Joined(Diagnose(survey_).notes, "\n"); }
+  void AddTrouble(size_t member, const std::string& symptom, int episodes, int ongoing_s) {
+    const std::string label = "{symptom=\"" + symptom + "\"} ";
+    AddMetric(member, "keyway_trouble_seconds" + label + "20\nkeyway_trouble_age_seconds" + label + "3");
+    AddMetric(member, "keyway_trouble_ongoing_episodes" + label + std::to_string(episodes));
+    AddMetric(member, "keyway_trouble_ongoing_seconds" + label + std::to_string(ongoing_s));
   }
-  void AddMetric(size_t member, const std::string& line) { survey_.members[member].metrics += line + "\n"; }
+  void AddPlugin(size_t member, const char* section, const char* id, const char* key, const char* value,
+                 int line = 1) {
+    const Json option = {{"key", key}, {"value", value}, {"line", line}};
+    const Json plugin = {{"section", section}, {"id", id}, {"options", Json::array({option})}};
+    survey_.members[member].plugins.MergeFrom(ParseInventory({{"plugins", Json::array({plugin})}}));
+  }
+  void AddMetric(size_t member, const std::string& line) {
+    survey_.members[member].metrics.AddText(line + "\n");
+  }
   void AddAlarm(const std::string& text) {
     for (MemberView& member : survey_.members) member.status.add_errors(text);
   }
@@ -75,7 +84,7 @@ TEST_F(Promises, ThoseThatDoNotApplyAreNotListed) {
 }
 
 TEST_F(Promises, MissingInputIsNeverAPass) {
-  survey_.members[1].metrics.clear();
+  survey_.members[1].metrics = {};
   survey_.members[1].read_error = "";
   EXPECT_EQ(ListCauses(), "not_checked b");
   EXPECT_EQ(FindState("capacity"), "could_not_run");
@@ -89,7 +98,7 @@ TEST_F(Promises, MissingInputIsNeverAPass) {
 
 TEST_F(Promises, AMemberThatTheLeaderReachesIsNotDown) {
   survey_.members[2].error = "no report";
-  survey_.members[2].metrics.clear();
+  survey_.members[2].metrics = {};
   AddMetric(1, "etcd_network_active_peers{Local=\"2\",Remote=\"3\"} 0");
   EXPECT_EQ(ListCauses(), "member_down c");
 
@@ -100,6 +109,11 @@ TEST_F(Promises, AMemberThatTheLeaderReachesIsNotDown) {
   // A peer link does not explain a silent client port.
   survey_.members[2].endpoint = "10.0.0.3:2379";
   EXPECT_EQ(ListCauses(), "member_down c");
+  survey_.members[2].answers_peers = true;
+  EXPECT_EQ(ListCauses(), "member_unreachable c");
+  survey_.members[1].metrics = ParseMetrics(kHealthyMetrics);
+  survey_.members[2].endpoint.clear();
+  EXPECT_EQ(ListCauses(), "member_lagging c");
 }
 
 TEST_F(Promises, ALateReportLeavesTheConfigurationUnchecked) {
@@ -233,16 +247,75 @@ TEST_F(Promises, RefusalsNameTheClientAndTheRule) {
 }
 
 TEST_F(Promises, ALoginServiceThatKeepsFailingIsFound) {
-  const auto add_failures = [&](size_t member, int count, int64_t age_s) {
-    AddMetric(member, "keyway_auth_last_failure_streak{plugin=\"webhook\"} " + std::to_string(count));
-    AddMetric(member, "keyway_auth_last_failure_timestamp_seconds{plugin=\"webhook\"} " +
-                          std::to_string(std::time(nullptr) - age_s));
-  };
-  add_failures(0, 1, 0);
-  add_failures(1, 40, 60);
-  add_failures(2, 40, 0);
+  for (size_t i = 0; i < 3; ++i) AddMetric(i, "keyway_auth_last_failure_streak{plugin=\"webhook\"} 4");
+  AddTrouble(0, "failed_requests", 1, 1);
+  AddTrouble(1, "failed_requests", 0, 0);
+  AddTrouble(2, "failed_requests", 1, 5);
   EXPECT_EQ(ListCauses(), "requests_failing c");
-  EXPECT_TRUE(Has(TextOf(survey_), "the plugin webhook gives no decision"));
+  EXPECT_TRUE(Has(TextOf(survey_), "the plugin webhook, which has failed to decide logins"));
+  EXPECT_TRUE(Has(ListNotes(), "b failed requests, logins or watches during 20 s"));
+}
+
+TEST_F(Promises, RecurringTroubleIsFoundUnlessARollingRestartExplainsIt) {
+  AddMetric(0, "keyway_uptime_seconds 900");
+  for (const size_t i : {1U, 2U}) AddMetric(i, "keyway_uptime_seconds 20");
+  for (const size_t i : {0U, 1U}) AddTrouble(i, "impaired", 4, 1);
+  AddTrouble(2, "impaired", 1, 20);
+  EXPECT_EQ(ListCauses(), "member_unstable b");
+  AddTrouble(1, "stalled_disk", 4, 1);
+  AddTrouble(2, "late_reads", 1, 20);
+  AddTrouble(2, "slow_requests", 3, 1);
+  EXPECT_EQ(ListCauses(), "disk_slow b, requests_slow c");
+}
+
+TEST_F(Promises, ACrashLoopIsFoundUntilTheMemberStaysUp) {
+  for (size_t i = 0; i < 3; ++i)
+    AddMetric(i, "keyway_recent_starts 4\nkeyway_recent_starts_span_seconds 150");
+  AddMetric(0, "keyway_recent_crashes 3\nkeyway_uptime_seconds 99");
+  AddMetric(1, "keyway_recent_crashes 3\nkeyway_uptime_seconds 101");
+  EXPECT_EQ(ListCauses(), "member_restarting a");
+  EXPECT_EQ(ListNotes(),
+            "b started 4 times within 150 s (3 after a crash or a failure), most recently 101 s ago");
+}
+
+TEST_F(Promises, AnIdleMembersHungDiskIsFound) {
+  AddMetric(0, "keyway_disk_probe_age_seconds{section=\"log\"} 4");
+  AddMetric(1, "keyway_disk_probe_age_seconds{section=\"log\"} 20");
+  EXPECT_EQ(ListCauses(), "disk_stalled b");
+}
+
+TEST_F(Promises, DifferencesAreFindingsOnlyIfTheyAffectAccessOrData) {
+  for (const size_t i : {0U, 1U}) {
+    const char* const value = i == 0 ? "1" : "2";
+    AddPlugin(i, "api[0]", "api-etcd", "listen", value);
+    AddPlugin(i, "auth[0]", "auth-mtls", "cert_file", value);
+    AddPlugin(i, "auth[1]", "custom", "derived", value, /*line=*/0);
+    AddPlugin(i, "auth[2]", "upgraded", i == 0 ? "old" : "new", value);
+    AddPlugin(i, "log", "custom", "unheard_of", value);
+  }
+  EXPECT_EQ(ListCauses(), "");
+  EXPECT_EQ(ListNotes(), "cluster has members that differ in log.custom.unheard_of (1: a; 2: b)");
+  AddPlugin(0, "admission[0]", "policy", "mode", "strict");
+  EXPECT_TRUE(Has(TextOf(survey_), "admission.policy (loaded: a; not loaded: b)"));
+  AddPlugin(1, "admission[1]", "policy", "mode", "lax");
+  EXPECT_EQ(ListCauses(), "settings_differ cluster");
+  EXPECT_TRUE(Has(TextOf(survey_), "admission.policy.mode (lax: b; strict: a)"));
+}
+
+TEST_F(Promises, ARefusedTokenCountsOnlyIfAllMembersAreCurrent) {
+  survey_.members[1].refuses_token = true;
+  EXPECT_EQ(ListCauses(), "");
+  for (MemberView& member : survey_.members) member.read_error = "";
+  EXPECT_EQ(ListCauses(), "settings_differ cluster");
+}
+
+TEST(MetricsTest, LabelsMatchExactlyAndAbsenceIsNoNumber) {
+  const Metrics metrics =
+      ParseMetrics("# m 7\nm{a=\"} \\\",\",xb=\"1\"} 2\nm{b=\"1\",} -1\nm{b=\"1\nm_total 9\n<html>");
+  EXPECT_EQ(metrics.Sum("m"), 1);
+  EXPECT_EQ(metrics.Sum("m", {"b", "1"}), -1);
+  EXPECT_EQ(metrics.Sum("m", {"a", "} \","}), 2);
+  EXPECT_EQ(metrics.Sum("m", {"b", "2"}), std::nullopt);
 }
 
 TEST_F(Promises, BlockingRulesAndLeaksAreFound) {
@@ -257,24 +330,24 @@ TEST_F(Promises, BlockingRulesAndLeaksAreFound) {
 TEST_F(Promises, AnOlderServersRequestsAreJudgedByTwoScrapes) {
   MemberView& member = survey_.members[0];
   member.read_error = "";
-  member.metrics = "\ngrpc_server_handled_total{grpc_code=\"Unavailable\"} 500\n";
+  member.metrics = ParseMetrics("\ngrpc_server_handled_total{grpc_code=\"Unavailable\"} 500\n");
   EXPECT_EQ(ListCauses(), "not_checked a");
   member.earlier_metrics = member.metrics;
   EXPECT_EQ(ListCauses(), "");
-  member.metrics = "\ngrpc_server_handled_total{grpc_code=\"Unavailable\"} 530\n";
+  member.metrics = ParseMetrics("\ngrpc_server_handled_total{grpc_code=\"Unavailable\"} 530\n");
   EXPECT_EQ(ListCauses(), "requests_failing a");
 }
 
 TEST_F(Promises, AScheduleMustHaveARecentBackup) {
-  const std::string base = survey_.members[0].metrics;
+  const std::string base = kHealthyMetrics;
   const auto diagnose = [&](int64_t success_s, int64_t failure_s) {
     survey_.members[0].metrics =
-        base + "keyway_backup_last_success_timestamp_seconds " + std::to_string(success_s) +
-        "\nkeyway_backup_last_failure_timestamp_seconds " + std::to_string(failure_s);
+        ParseMetrics(base + "keyway_backup_last_success_timestamp_seconds " + std::to_string(success_s) +
+                     "\nkeyway_backup_last_failure_timestamp_seconds " + std::to_string(failure_s));
     return ListCauses();
   };
-  survey_.members[0].plugins =
-      Json::parse(R"({"plugins": [{"id": "backup", "options": [{"key": "every", "value": "3600000"}]}]})");
+  survey_.members[0].plugins = ParseInventory(
+      Json::parse(R"({"plugins": [{"id": "backup", "options": [{"key": "every", "value": "3600000"}]}]})"));
   const int64_t now_s = std::time(nullptr);
   EXPECT_EQ(diagnose(now_s - 4000, 0), "");
   EXPECT_EQ(FindState("backup"), "verified");
@@ -290,8 +363,8 @@ TEST_F(Promises, OtherMembersBackupsCountOnlyIfTheLeaderTakesThem) {
   AddMetric(1, "keyway_backup_last_failure_timestamp_seconds " + std::to_string(now_s - 5));
   EXPECT_EQ(ListCauses(), "");
 
-  survey_.members[1].plugins =
-      Json::parse(R"({"plugins": [{"id": "backup", "options": [{"key": "members", "value": "all"}]}]})");
+  survey_.members[1].plugins = ParseInventory(
+      Json::parse(R"({"plugins": [{"id": "backup", "options": [{"key": "members", "value": "all"}]}]})"));
   EXPECT_EQ(ListCauses(), "backup_failing b");
 }
 
@@ -301,42 +374,35 @@ TEST_F(Promises, AFollowerThatKeepsItsOwnBackupsCanBeOverdue) {
   AddMetric(1, "keyway_backup_last_success_timestamp_seconds " + std::to_string(now_s - 8000));
   AddMetric(2, "keyway_backup_last_success_timestamp_seconds 0\nkeyway_uptime_seconds 5");
   for (MemberView& member : survey_.members) {
-    member.plugins =
-        Json::parse(R"({"plugins": [{"id": "backup", "options": [{"key": "every", "value": "3600000"}]}]})");
+    member.plugins = ParseInventory(
+        Json::parse(R"({"plugins": [{"id": "backup", "options": [{"key": "every", "value": "3600000"}]}]})"));
   }
   EXPECT_EQ(ListCauses(), "");
 
-  for (MemberView& member : survey_.members)
-    member.plugins["plugins"][0]["options"].push_back(Json::parse(R"({"key": "members", "value": "all"})"));
+  for (size_t i = 0; i < 3; ++i) AddPlugin(i, "backup", "backup", "members", "all");
   EXPECT_EQ(ListCauses(), "backup_stale b");
 }
 
 TEST_F(Promises, AMissingListOfPluginsIsNeverAPass) {
   AddMetric(0, "keyway_backup_last_success_timestamp_seconds " + std::to_string(std::time(nullptr)));
   survey_.members[0].plugins_error = "HTTP/1.1 503";
-  survey_.members[1].plugins = Json::parse("<html>", nullptr, false);
-  EXPECT_EQ(ListCauses(), "not_checked a, not_checked b");
+  EXPECT_EQ(ListCauses(), "not_checked a");
   for (const char* promise : {"backup", "security", "configuration"})
     EXPECT_EQ(FindState(promise), "could_not_run") << promise;
 }
 
 TEST_F(Promises, AnOlderMemberIsUncheckedOnce) {
-  survey_.members[1].metrics = "\nkeyway_is_read_replica 0\n";
+  survey_.members[1].metrics = ParseMetrics("\nkeyway_is_read_replica 0\n");
   EXPECT_EQ(ListCauses(), "not_checked b");
   EXPECT_TRUE(Has(TextOf(survey_), "linearizable read. It also runs an older release"));
   EXPECT_EQ(FindState("reads"), "could_not_run");
   EXPECT_EQ(FindState("requests"), "could_not_run");
 }
 
-TEST_F(Promises, VerifiedRequestsStateWhichFailuresAreNotCounted) {
-  EXPECT_TRUE(Has(FindDetail("requests"), "connection buffer") &&
-              Has(FindDetail("requests"), "read-only copy"));
-}
-
 TEST_F(Promises, APolicyIsFoundOnlyIfItDeniesMostRequests) {
   AddMetric(1, "keyway_recent_requests{outcome=\"denied\"} 40");
   survey_.members[2].metrics =
-      "\nkeyway_recent_requests{outcome=\"denied\"} 9\nkeyway_read_probe_wait_seconds 0\n";
+      ParseMetrics("\nkeyway_recent_requests{outcome=\"denied\"} 9\nkeyway_read_probe_wait_seconds 0\n");
   EXPECT_EQ(ListCauses(), "");
 
   AddMetric(0, "keyway_recent_requests{outcome=\"denied\"} 900");
@@ -345,20 +411,19 @@ TEST_F(Promises, APolicyIsFoundOnlyIfItDeniesMostRequests) {
 }
 
 TEST_F(Promises, AFlappingLeaderIsFoundButAFailoverOrARollingRestartIsNot) {
-  const std::string base = survey_.members[0].metrics;
+  const std::string base = kHealthyMetrics;
   const auto diagnose = [&](int elections, int uptime_s) {
     for (MemberView& member : survey_.members) {
-      member.metrics = base + "keyway_recent_elections " + std::to_string(elections) +
-                       "\nkeyway_uptime_seconds " + std::to_string(member.name() == "c" ? uptime_s : 600) +
-                       "\n";
+      member.metrics = ParseMetrics(base + "keyway_recent_elections " + std::to_string(elections) +
+                                    "\nkeyway_uptime_seconds " +
+                                    std::to_string(member.name() == "c" ? uptime_s : 600) + "\n");
     }
     return ListCauses();
   };
   EXPECT_EQ(diagnose(1, 600), "");
-  EXPECT_TRUE(Has(FindDetail("requests"), "1 election in the last minute"));
   EXPECT_EQ(diagnose(5, 4), "");
-  EXPECT_TRUE(Has(FindDetail("requests"), "c started 4 s ago"));
-  EXPECT_EQ(diagnose(4, 600), "requests_failing cluster");
+  EXPECT_EQ(diagnose(6, 4), "member_unstable cluster");
+  EXPECT_EQ(diagnose(4, 600), "member_unstable cluster");
 }
 
 TEST_F(Promises, AStandbyWithoutDataIsOneFinding) {

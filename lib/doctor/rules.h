@@ -24,8 +24,13 @@ void CheckThreads(const Survey& survey, Diagnosis* diagnosis);
 void CheckBackups(const Survey& survey, Diagnosis* diagnosis);
 void CheckSecurity(const Survey& survey, Diagnosis* diagnosis);
 void CheckConfiguration(const Survey& survey, Diagnosis* diagnosis);
+void CheckDifferences(const Survey& survey, Diagnosis* diagnosis);
+// It must follow the rules that know a cause, because it adds nothing to their findings.
+void CheckOutcomes(const Survey& survey, Diagnosis* diagnosis);
 
 bool HasLeader(const MemberView& member);
+// Returns the advice for a member whose requests fail or are slow.
+std::string AdviseOnRequests(const MemberView& member);
 
 // Returns whether an error of Status is this alarm. etcd's format is "memberID:7 alarm:NOSPACE".
 inline bool IsAlarm(const std::string& error, const std::string& alarm) {

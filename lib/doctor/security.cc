@@ -28,7 +28,7 @@ bool IsPlainNetworkUrl(const std::string& url) { return url.starts_with("http://
 // Returns the earliest of several times since 1970, or a distant one if there are none.
 double Earliest(const MemberView& member, const std::string& name) {
   double earliest = 1e18;
-  for (const double time_s : member.Series(name))
+  for (const double time_s : member.metrics.ListValues(name))
     earliest = time_s > 0 ? std::min(earliest, time_s) : earliest;
   return earliest;
 }
@@ -49,7 +49,7 @@ void CheckCertificates(const MemberView& member, Diagnosis* diagnosis) {
         "has a revocation list past its next update, so it accepts certificates that were revoked since",
         "Issue a new CRL and replace the file named in [auth]");
   }
-  if (member.Metric("keyway_tls_files_rejected") > 0) {
+  if (member.Count("keyway_tls_files_rejected") > 0) {
     diagnosis->Add(Cause::kCertificateRejected, member.name(),
                    "rejected its changed certificate files and still uses the previous ones",
                    "Look for tls_material_rejected in its log, which names the file and the reason");
@@ -63,7 +63,7 @@ void CheckPeerEncryption(const Survey& survey, Diagnosis* diagnosis) {
   }
   for (const MemberView& each : survey.members) {
     for (const std::string& url : each.member.peerurls()) {
-      if (!has_tls && IsPlainNetworkUrl(url) && each.Metric("keyway_auth_enabled") > 0) {
+      if (!has_tls && IsPlainNetworkUrl(url) && each.Count("keyway_auth_enabled") > 0) {
         diagnosis->Add(
             Cause::kPeerUnencrypted, each.name(),
             "has the unencrypted peer URL " + url + ", so anyone on that network can bypass authentication",
@@ -88,7 +88,7 @@ void CheckPlainListeners(const MemberView& member, Diagnosis* diagnosis) {
         diagnosis->Add(Cause::kClientPortUnencrypted, member.name(),
                        "accepts clients without a certificate at " + url + ", although ca_file is set",
                        "Change that URL to https:// in [[api]] " + option + ", and restart the member");
-      } else if (member.Metric("keyway_auth_enabled") > 0) {
+      } else if (member.Count("keyway_auth_enabled") > 0) {
         diagnosis->Add(Cause::kClientPortUnencrypted, member.name(),
                        "accepts passwords and tokens unencrypted at " + url,
                        "Give the member a certificate, and change that URL to https:// in [[api]] " + option +
@@ -100,13 +100,13 @@ void CheckPlainListeners(const MemberView& member, Diagnosis* diagnosis) {
 
 // A revoked certificate works for as long as one member accepts it. Release 0.3.0 exports no such metrics.
 void CheckRevocations(const Survey& survey, const std::string& port, Diagnosis* diagnosis) {
-  const std::string label = "port=\"" + port + "\"";
+  const Label label = {"port", port};
   std::map<std::string, std::string> groups;
   for (const MemberView& member : survey.members) {
-    const int64_t hash = std::llround(member.Metric("keyway_tls_revoked_certificates_hash", label));
-    if (hash < 0) continue;
-    const int64_t count = std::llround(member.Metric("keyway_tls_revoked_certificates", label));
-    const std::string id = count == 0 ? "" : ", hash " + HexId(static_cast<uint64_t>(hash));
+    const std::optional<double> hash = member.metrics.Sum("keyway_tls_revoked_certificates_hash", label);
+    if (!hash.has_value()) continue;
+    const int64_t count = std::llround(member.Count("keyway_tls_revoked_certificates", label));
+    const std::string id = count == 0 ? "" : ", hash " + HexId(static_cast<uint64_t>(*hash));
     groups[std::to_string(count) + " revoked" + id] += " " + member.name();
   }
   if (groups.size() < 2) return;
@@ -119,7 +119,7 @@ void CheckRevocations(const Survey& survey, const std::string& port, Diagnosis* 
 }
 
 void CheckClearLeftovers(const MemberView& member, Diagnosis* diagnosis) {
-  for (const std::string& name : member.LabelValues("keyway_encryption_clear_leftover", "directory")) {
+  for (const std::string& name : member.metrics.ListLabels("keyway_encryption_clear_leftover", "directory")) {
     diagnosis->Add(Cause::kClearTextLeft, member.name(),
                    "is encrypted, but keeps old data in clear text in " + name,
                    "Delete that directory from its data directory, or move it to another disk");
@@ -129,7 +129,7 @@ void CheckClearLeftovers(const MemberView& member, Diagnosis* diagnosis) {
 void CheckMasterKeys(const Survey& survey, Diagnosis* diagnosis) {
   std::map<std::string, std::string> groups;
   for (const MemberView& member : survey.members) {
-    for (const std::string& key : member.LabelValues("keyway_encryption_key_info", "key"))
+    for (const std::string& key : member.metrics.ListLabels("keyway_encryption_key_info", "key"))
       groups["key " + key] += " " + member.name();
   }
   if (groups.size() < 2) return;
@@ -145,11 +145,9 @@ void CheckMasterKeys(const Survey& survey, Diagnosis* diagnosis) {
 void CheckEncryption(const Survey& survey, Diagnosis* diagnosis) {
   std::string encrypted, clear;
   for (const MemberView& member : survey.members) {
-    if (!member.answers() || !member.plugins.is_object() || !member.plugins.contains("plugins")) continue;
-    bool is_encrypted = false;
-    for (const Json& plugin : member.plugins["plugins"]) {
-      is_encrypted = is_encrypted || plugin.value("section", "") == "storage.encryption";
-    }
+    if (member.plugins.empty()) continue;
+    const bool is_encrypted =
+        std::ranges::count(member.plugins, "storage.encryption", &keywaypb::PluginInfo::section) != 0;
     (is_encrypted ? encrypted : clear).append(" ").append(member.name());
   }
   if (encrypted.empty() || clear.empty()) return;
@@ -166,7 +164,7 @@ void CheckSecurity(const Survey& survey, Diagnosis* diagnosis) {
     CheckCertificates(member, diagnosis);
     CheckPlainListeners(member, diagnosis);
     CheckClearLeftovers(member, diagnosis);
-    if (member.Metric("keyway_audit_failing") > 0) {
+    if (member.Count("keyway_audit_failing") > 0) {
       diagnosis->Add(
           Cause::kAuditFailing, member.name(), "cannot write its audit log",
           "Check the free space and the permissions of the audit file. The member's log has the error");

@@ -57,27 +57,6 @@ void CheckMemberConfig(const std::string& name, const keywaypb::MemberConfig& me
   }
 }
 
-// Only the members' own values are compared. A member that lacks a cluster setting has a finding of its own, or lags.
-void CheckDifferences(const keywaypb::ListSettingsResponse& list, const keywaypb::Setting& setting,
-                      Diagnosis* diagnosis) {
-  if (setting.is_set()) return;
-  std::map<std::string, std::string> names_by_value;
-  for (const keywaypb::MemberSetting& member : setting.members()) {
-    if (member.source() == "cluster") return;
-    if (member.error().empty())
-      names_by_value[member.value()] += " " + FindMemberName(list, member.member_id());
-  }
-  const bool has_errors =
-      std::ranges::any_of(setting.members(), [](const auto& one) { return !one.error().empty(); });
-  if (setting.is_hidden() ? !setting.members_differ() || has_errors : names_by_value.size() < 2) return;
-  const std::string values =
-      setting.is_hidden() ? "only root may see the values" : ListGroups(names_by_value);
-  diagnosis->Add(Cause::kSettingsDiffer, "cluster",
-                 "has members that differ in " + setting.name() + " (" + values + ")",
-                 "Run `keywayctl settings set " + setting.name() +
-                     " VALUE`, or give their files the same value and run `keywayctl reload --cluster`");
-}
-
 }  // namespace
 
 void SettingsMerger::AddReport(uint64_t member_id, std::string_view name, std::string_view json) {
@@ -173,7 +152,6 @@ void CheckSettings(const keywaypb::ListSettingsResponse& list, Diagnosis* diagno
           "Look for setting_not_applied in its log. Set another value, or run `keywayctl settings reset " +
               setting.name() + "`");
     }
-    CheckDifferences(list, setting, diagnosis);
   }
 }
 

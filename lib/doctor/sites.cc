@@ -25,29 +25,31 @@ const MemberView* FindNewestLeader(const Survey& survey) {
 }
 
 void SetSiteLag(const Survey& survey, int64_t newest_revision, keywaypb::SiteStatus* site) {
-  const std::string label = "site=\"" + site->name() + "\"";
+  const Label label = {"site", site->name()};
   if (const MemberView* const leader = FindNewestLeader(survey); leader != nullptr) {
     // The leader's metrics are as old as its last heartbeat, and the revisions in the reports are current.
-    const int64_t acknowledged = std::llround(leader->Metric("keyway_site_acknowledged_revision", label));
-    const double seconds = leader->Metric("keyway_site_lag_seconds", label);
+    const std::optional<double> acknowledged =
+        leader->metrics.Sum("keyway_site_acknowledged_revision", label);
+    const std::optional<double> seconds = leader->metrics.Sum("keyway_site_lag_seconds", label);
     if (site->has_no_data()) {
       site->set_has_lag(true);
       site->set_lag_revisions(leader->status.header().revision());
-      site->set_lag_seconds(std::max(seconds, 0.0));
+      site->set_lag_seconds(seconds.value_or(0));
       return;
     }
     // A new leader may not know the revision of a site that has not responded to it.
-    if (seconds < 0 || (acknowledged < 0 && site->revision() == 0)) return;
-    const int64_t revisions = leader->status.header().revision() - std::max(acknowledged, site->revision());
+    if (!seconds.has_value() || (!acknowledged.has_value() && site->revision() == 0)) return;
+    const int64_t revisions = leader->status.header().revision() -
+                              std::max<int64_t>(std::llround(acknowledged.value_or(0)), site->revision());
     site->set_has_lag(true);
     site->set_lag_revisions(std::max<int64_t>(revisions, 0));
-    site->set_lag_seconds(seconds);
+    site->set_lag_seconds(*seconds);
     return;
   }
   for (const MemberView& view : survey.members) {
-    const double seconds = view.Metric("keyway_site_leaderless_seconds", label);
-    if (seconds < 0) continue;
-    site->set_lag_seconds(site->has_lag() ? std::min(seconds, site->lag_seconds()) : seconds);
+    const std::optional<double> seconds = view.metrics.Sum("keyway_site_leaderless_seconds", label);
+    if (!seconds.has_value()) continue;
+    site->set_lag_seconds(site->has_lag() ? std::min(*seconds, site->lag_seconds()) : *seconds);
     site->set_has_lag(true);
     site->set_is_lag_estimated(true);
     site->set_lag_revisions(newest_revision - site->revision());
@@ -72,7 +74,7 @@ void CheckStandbySite(const Survey& survey, const keywaypb::SiteStatus& site, Di
   bool has_complete_store = false;
   for (const MemberView& member : survey.members) {
     if (member.site != site.name() || !member.answers()) continue;
-    const bool is_partial = member.Metric("etcd_server_snapshot_apply_in_progress_total") > 0;
+    const bool is_partial = member.Count("etcd_server_snapshot_apply_in_progress_total") > 0;
     if (is_partial) partial += (partial.empty() ? ": " : ", ") + member.name() + " has a partial store";
     has_complete_store = has_complete_store || !is_partial;
   }

@@ -74,12 +74,12 @@ std::string ShowPercent(double ratio) { return std::to_string(std::llround(ratio
 // Returns the threads that requests wait for. The one that ran longest comes first.
 std::vector<ThreadLoad> ListThreadLoads(const MemberView& member) {
   std::vector<ThreadLoad> loads;
-  for (const std::string& name : member.LabelValues("keyway_thread_busy_ratio", "thread")) {
+  for (const std::string& name : member.metrics.ListLabels("keyway_thread_busy_ratio", "thread")) {
     if (IsBackgroundThread(name)) continue;
-    const std::string label = "thread=\"" + name + "\"";
+    const Label label = {"thread", name};
     // No ordinary request waits for the scan thread.
-    const double waiting = name == "kw-scan" ? 0 : member.Metric("keyway_thread_cpu_wait_ratio", label);
-    loads.push_back({name, member.Metric("keyway_thread_busy_ratio", label), std::max(waiting, 0.0)});
+    const double waiting = name == "kw-scan" ? 0 : member.Count("keyway_thread_cpu_wait_ratio", label);
+    loads.push_back({name, member.Count("keyway_thread_busy_ratio", label), waiting});
   }
   std::ranges::stable_sort(loads, std::ranges::greater(), &ThreadLoad::busy);
   return loads;
@@ -109,17 +109,17 @@ std::string AdviseOnThread(const ThreadLoad& thread, const std::vector<ThreadLoa
 
 void CheckCpuTime(const Survey& survey, const MemberView& member, const std::vector<ThreadLoad>& loads,
                   Diagnosis* diagnosis) {
-  if (const double throttled = member.Metric("keyway_cpu_throttled_ratio"); throttled > kThrottledRatioMax) {
+  if (const double throttled = member.Count("keyway_cpu_throttled_ratio"); throttled > kThrottledRatioMax) {
     return diagnosis->Add(
         Cause::kCpuStarved, member.name(),
         "was throttled by its CPU limit during " + ShowPercent(throttled) + " of the last seconds" +
             (loads.empty() ? "" : "; its busiest thread is " + loads.front().name),
         std::string("Raise or remove the CPU limit of its container or systemd unit") + kHardwarePage);
   }
-  const double held_up = member.Metric("keyway_cpu_starved_ratio");
+  const double held_up = member.Count("keyway_cpu_starved_ratio");
   const bool is_outpaced = std::ranges::any_of(survey.members, [&](const MemberView& other) {
-    const double ratio = other.Metric("keyway_cpu_starved_ratio");
-    return ratio >= 0 && held_up >= kHeldUpFactor * ratio;
+    const std::optional<double> ratio = other.metrics.Sum("keyway_cpu_starved_ratio");
+    return ratio.has_value() && held_up >= kHeldUpFactor * *ratio;
   });
   if (held_up < (is_outpaced ? kHeldUpRatioMax : kHeldUpRatioAloneMax)) return;
   diagnosis->Add(

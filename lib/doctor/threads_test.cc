@@ -16,7 +16,7 @@ std::string FormatLoad(const std::string& thread, double busy, double waiting = 
 
 Json DiagnoseMetrics(const std::string& metrics) {
   Survey survey = ThreeMembers();
-  survey.members[0].metrics += metrics;
+  survey.members[0].metrics.AddText(metrics);
   return FormatFindings(Diagnose(survey).findings);
 }
 

@@ -3,6 +3,7 @@
 // Makes the cells.
 #include "server_metrics.h"
 
+#include <algorithm>
 #include <bit>
 #include <utility>
 
@@ -60,6 +61,13 @@ ServerMetrics::ServerMetrics(const kw_host* host, std::string_view version,
   };
   unary_requests = requests("unary");
   streams = requests("stream");
+  const auto trouble = [host](const char* symptom) {
+    return Counter(host, "keyway_client_troubles_total",
+                   "Requests that failed or were slow, failed TLS handshakes and refused connections.",
+                   {LogField("symptom", symptom)});
+  };
+  troubles = {trouble("failed_requests"), trouble("slow_requests"), trouble("failed_handshakes"),
+              trouble("refused_connections")};
   healthy = Counter(host, "etcd_server_health_success", "The total number of successful health checks");
   unhealthy = Counter(host, "etcd_server_health_failures", "The total number of failed health checks");
   Gauge(host, "etcd_server_version",
@@ -70,6 +78,17 @@ ServerMetrics::ServerMetrics(const kw_host* host, std::string_view version,
         "The etcd cluster version that this server reports, in the label cluster_version.",
         {LogField("cluster_version", cluster_version)})
       .Set(1);
+}
+
+void ServerMetrics::CountTrouble(Rpc rpc, int32_t code, uint64_t elapsed_ns) const {
+  // Streams, locks and maintenance take long by design.
+  constexpr Rpc kPromptRpcs[] = {Rpc::kRange,      Rpc::kPut,         Rpc::kDeleteRange,     Rpc::kTxn,
+                                 Rpc::kLeaseGrant, Rpc::kLeaseRevoke, Rpc::kLeaseTimeToLive, Rpc::kAuthenticate};
+  constexpr uint64_t kSlowNs = 500'000'000, kSlowLoginNs = 2'000'000'000;
+  if (std::ranges::count(kPromptRpcs, rpc) == 0) return;
+  if (code == KW_UNAVAILABLE) return troubles.failed_requests.Add();
+  const bool is_abandoned = code == KW_CANCELLED || code == KW_DEADLINE_EXCEEDED;
+  if (is_abandoned || elapsed_ns >= (rpc == Rpc::kAuthenticate ? kSlowLoginNs : kSlowNs)) troubles.slow_requests.Add();
 }
 
 // Each unary request is one message.

@@ -22,7 +22,11 @@ struct ServerMetrics {
   void Handled(Rpc rpc, int32_t code, uint64_t elapsed_ns) const {
     handled[static_cast<size_t>(rpc)][static_cast<size_t>(code)].Add();
     handling[static_cast<size_t>(rpc)].ObserveNs(elapsed_ns);
+    if (code == KW_UNAVAILABLE || elapsed_ns >= kPatienceNsMin) CountTrouble(rpc, code, elapsed_ns);
   }
+  void CountTrouble(Rpc rpc, int32_t code, uint64_t elapsed_ns) const;
+
+  static constexpr uint64_t kPatienceNsMin = 150'000'000;  // A client that gives up sooner is at fault itself.
 
   std::array<Counter, kRpcCount> started;
   std::array<Counter, kRpcCount> messages_received, messages_sent;
@@ -38,6 +42,9 @@ struct ServerMetrics {
   Counter connections_abusive;
   Counter streams_refused;
   Counter healthy, unhealthy;
+  struct {
+    Counter failed_requests, slow_requests, failed_handshakes, refused_connections;
+  } troubles;  // The host follows these over time, for `keywayctl doctor`.
 };
 
 // The messages of one thread, which are told once a turn: the cells are those of all threads.

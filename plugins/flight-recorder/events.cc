@@ -107,13 +107,18 @@ std::string FormatEventValue(std::string_view key, std::string_view value) {
   return EscapeEventValue(value);
 }
 
-void AppendEventText(std::string_view pattern, const keywayrecord::Event& event, std::string* out) {
+void AppendEventText(std::string_view pattern, const keywayrecord::Event& event,
+                     keywayrecord::Answer::DescribedEvent* described) {
+  std::string* const out = described->mutable_text();
   for (size_t open = pattern.find('{'); open != std::string_view::npos; open = pattern.find('{')) {
     const size_t close = pattern.find('}');
     const std::string_view key = pattern.substr(open + 1, close - open - 1);
     out->append(pattern.substr(0, open));
     for (int i = 0; i + 1 < event.fields_size(); i += 2) {
-      if (event.fields(i) == key) out->append(FormatEventValue(key, event.fields(i + 1)));
+      if (event.fields(i) != key) continue;
+      const std::string value = FormatEventValue(key, event.fields(i + 1));
+      out->append(value);
+      (*described->mutable_fields())[std::string(key)] = value;
     }
     pattern.remove_prefix(close + 1);
   }
@@ -153,8 +158,8 @@ std::optional<keywayrecord::Answer::DescribedEvent> DescribeEvent(const keywayre
                       : event.level() == KW_LOG_WARN ? "warn"
                                                      : "info");
   described.set_is_cluster_wide(row->scope != Scope::kMember);
-  AppendEventText(row->text, event, described.mutable_text());
-  if (is_for_admin) AppendEventText(row->admin_text, event, described.mutable_text());
+  AppendEventText(row->text, event, &described);
+  if (is_for_admin) AppendEventText(row->admin_text, event, &described);
   return described;
 }
 

@@ -69,7 +69,7 @@ const void* RecorderPlugin::Get(std::string_view interface_id) {
 }
 
 constexpr const char* kProvides[] = {KW_RECORDER, nullptr};
-constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_SAMPLES, KW_KEYS, nullptr};
+constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_SAMPLES, KW_KEYS, KW_METRICS, nullptr};
 constexpr kw_config_field kFields[] = {
     {"enabled", "bool", "true",
      "Keep a day of this member's figures, top clients and events in the file flight-record of the data "

@@ -47,6 +47,29 @@ keywayrecord::Entry MakeEventEntry(int64_t time_ms, keywayrecord::Event event) {
   return entry;
 }
 
+// Only the record outlives a run, so it tells `keywayctl doctor` about earlier ones.
+void ExportRestarts(const kw_host* host, const Timeline& timeline, int64_t started_ms) {
+  constexpr int64_t kWindowMs = 600'000;
+  keywayrecord::Query query;
+  query.set_since_ms(started_ms - kWindowMs);
+  query.set_until_ms(started_ms + 1);
+  const keywayrecord::Answer answer = timeline.Answer(query, /*is_for_admin=*/false);
+  const Gauge starts(host, "keyway_recent_starts", "Starts in the 10 minutes up to and including the last.");
+  const Gauge crashes(host, "keyway_recent_crashes",
+                      "Those recent starts that followed a crash or a failure.");
+  int64_t first_ms = started_ms;
+  bool has_failed = false;
+  for (const auto& event : answer.events()) {
+    has_failed = has_failed || event.name() == "node_failed" || event.name() == kStartedAfterCrashEvent;
+    if (event.name() != kStartedEvent && event.name() != kStartedAfterCrashEvent) continue;
+    first_ms = std::min(first_ms, event.time_ms());
+    starts.Add();
+    if (std::exchange(has_failed, false)) crashes.Add();
+  }
+  Gauge(host, "keyway_recent_starts_span_seconds", "Time from the first of the recent starts to the last.")
+      .Set(static_cast<uint64_t>(started_ms - first_ms) / 1000);
+}
+
 }  // namespace
 
 Recorder::Recorder(const kw_host* host)
@@ -100,6 +123,7 @@ void Recorder::Open(const std::string& data_dir) {
     const std::lock_guard lock(mutex_);
     earlier_runs_ms_ = timeline_.recorded_ms() + 1;
     Record(MakeEventEntry(started_ms_, std::move(started).value()));
+    ExportRestarts(host_, timeline_, started_ms_);
     RecordInbox();
   }
   if (file_.has_value()) writer_ = StartQuietThread("kw-record-file", [this] { WriteUntilStopped(); });

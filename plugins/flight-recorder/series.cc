@@ -126,8 +126,11 @@ Reading ReadMetrics(std::span<const kw_sample> samples, double uptime_s, double 
     if (name == "grpc_server_handled_total") {
       if (!IsOfClientRequests(sample)) continue;
       AddToSum(sample.value, &values[IndexOf("requests_per_second")]);
-      if (FindLabel(sample, "grpc_code") != "OK")
-        AddToSum(sample.value, &values[IndexOf("errors_per_second")]);
+      const std::string_view code = FindLabel(sample, "grpc_code");
+      if (code != "OK") AddToSum(sample.value, &values[IndexOf("errors_per_second")]);
+      if (code == "Canceled") AddToSum(sample.value, &values[IndexOf("canceled_per_second")]);
+      if (code == "Unavailable" || code == "DeadlineExceeded" || code == "Internal" || code == "DataLoss")
+        AddToSum(sample.value, &values[IndexOf("failed_per_second")]);
       continue;
     }
     if (name == "grpc_server_handling_seconds" && IsOfClientRequests(sample)) {

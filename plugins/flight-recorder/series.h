@@ -49,6 +49,8 @@ inline constexpr auto kSeries = std::to_array<Series>({
     {"uptime_seconds", Merge::kMin},
     {"has_leader", Merge::kMin},
     {"is_leader", Merge::kMean},
+    {"failed_per_second", Merge::kMean},
+    {"canceled_per_second", Merge::kMean},
 });
 using Figures = std::array<float, kSeries.size()>;
 

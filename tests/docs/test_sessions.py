@@ -49,7 +49,9 @@ def replay(make_cluster, tmp_path):
         assert done.returncode == 0, done.stdout + done.stderr
         for step, output in zip(steps, done.stdout.split(f"{SEPARATOR}\n")[1:], strict=True):
             if step.output is not None:
-                assert output.splitlines() == step.output, step.command
+                # `doctor` notes each stall of a busy machine.
+                lines = [line for line in output.splitlines() if "of the last 5 minutes" not in line]
+                assert lines == step.output, step.command
         return done.stdout
 
     return run

@@ -14,14 +14,17 @@ from harness.ctl import run_ctl, run_keywayctl
 
 Finding = dict[str, Any]
 
+# Stalls that last or recur cause these findings, for up to a minute afterwards.
+UNSTEADY_FINDINGS = frozenset({"member_unstable", "requests_slow"})
 # The machine that runs the tests can cause these findings for as long as it is busy or its disk is full.
-MACHINE_FINDINGS = frozenset({"cpu_starved", "thread_saturated", "disk_slow", "disk_nearly_full"})
+MACHINE_FINDINGS = UNSTEADY_FINDINGS | {"cpu_starved", "thread_saturated", "disk_slow", "disk_nearly_full"}
 # These findings can appear for a moment if the machine holds up a process or an fsync for seconds.
-STALL_FINDINGS = frozenset(
+STALL_FINDINGS = UNSTEADY_FINDINGS | frozenset(
     {
         "no_quorum",
         "disk_stalled",
         "member_down",
+        "member_unreachable",
         "member_cut_off",
         "member_lagging",
         "reads_failing",
@@ -39,6 +42,7 @@ STALL_FINDINGS = frozenset(
 class Diagnosis:
     findings: list[Finding]
     checks: dict[str, str]  # The state of each promise.
+    notes: list[str]
 
     def list_causes(self, ignored: Iterable[str] = MACHINE_FINDINGS) -> set[tuple[str, str]]:
         """Returns the name and the subject of each finding."""
@@ -66,7 +70,7 @@ def diagnose(*flags: object) -> Diagnosis:
     ranks = [list(catalog).index(each["name"]) for each in findings]
     assert ranks == sorted(ranks), f"the worst finding is not first: {done.stdout}"
     assert all(each["severity"] == catalog[each["name"]] and each["do"] for each in findings), done.stdout
-    return Diagnosis(findings, checks)
+    return Diagnosis(findings, checks, report["notes"])
 
 
 def wait_for_doctor(nodes: Any, text: str) -> str:

@@ -8,7 +8,7 @@ import re
 from collections.abc import Collection
 from typing import Any
 
-from harness.doctor import diagnose
+from harness.doctor import Finding, diagnose
 from operations.deployment import run_ctl
 
 Cause = tuple[str, str]  # The name of a finding, and its subject.
@@ -63,12 +63,18 @@ def predict_causes(deployment: Any, down: Collection[Any]) -> set[Cause]:
     if 2 * len(down) >= len(deployment.members):
         causes.add(("no_quorum", "cluster"))
     running = [node for node in deployment.members if node not in down]
-    if len({tuple(LIVE_OPTION.findall(node.loaded_config)) for node in running}) > 1:
-        causes.add(("settings_differ", "cluster"))
     for node in running:
         if LIVE_OPTION.sub("", node.loaded_config) != LIVE_OPTION.sub("", node.started_config):
             causes.add(("restart_pending", node.name))
     return causes | predict_backup_causes(running)
+
+
+def is_about_earlier_steps(finding: Finding) -> bool:
+    """The steps do restart members and interrupt the writer again and again."""
+    has_failed_before = (
+        finding["name"] == "requests_failing" and "of the last 5 minutes" in finding["finding"]
+    )
+    return has_failed_before or finding["name"] == "member_restarting"
 
 
 def check_doctor(deployment: Any, down: Collection[Any] = (), faults: Collection[Cause] = ()) -> None:
@@ -77,7 +83,8 @@ def check_doctor(deployment: Any, down: Collection[Any] = (), faults: Collection
 
     def agrees() -> bool:
         diagnosis = diagnose(f"--endpoints={endpoints}")
-        found = set(diagnosis.list_causes())
+        diagnosis.findings = [each for each in diagnosis.findings if not is_about_earlier_steps(each)]
+        found = diagnosis.list_causes()
         expected = predict_causes(deployment, down) | set(faults)
         if found != expected:  # The wait reports its last error.
             raise ValueError(

@@ -8,6 +8,15 @@
 
 namespace keyway::doctor {
 
+inline constexpr char kHealthyMetrics[] =
+    "keyway_recent_requests{outcome=\"other\"} 100\nkeyway_read_probe_wait_seconds 0\n";
+
+inline Metrics ParseMetrics(const std::string& page) {
+  Metrics metrics;
+  metrics.AddText(page);
+  return metrics;
+}
+
 // Returns the healthy voters "a", "b" and "c". The first one leads.
 inline Survey ThreeMembers() {
   Survey survey;
@@ -17,7 +26,7 @@ inline Survey ThreeMembers() {
     view.member.set_id(id);
     view.member.set_name(std::string(1, static_cast<char>('a' + id - 1)));
     view.status.set_leader(1);
-    view.metrics = "\nkeyway_recent_requests{outcome=\"other\"} 100\nkeyway_read_probe_wait_seconds 0\n";
+    view.metrics = ParseMetrics(kHealthyMetrics);
     survey.clusters[7].push_back("10.0.0." + std::to_string(id) + ":2379");
   }
   return survey;

@@ -29,7 +29,8 @@ constexpr std::string_view kReportedMetrics =
     "keyway_client_ keyway_audit_failing keyway_auth_last_failure_ keyway_policy_failed_total "
     "keyway_memory_ keyway_tls_ keyway_is_read_replica keyway_auth_enabled keyway_prefix_quota_used_ratio "
     "keyway_snapshot_ etcd_server_snapshot_apply_in_progress_total keyway_scrub_stalled "
-    "keyway_encryption_ keyway_thread_busy_ratio keyway_thread_cpu_wait_ratio keyway_cpu_";
+    "keyway_encryption_ keyway_thread_busy_ratio keyway_thread_cpu_wait_ratio keyway_cpu_ "
+    "keyway_trouble_ keyway_migration_";
 
 constexpr std::pair<std::string_view, const char*> kFiguresByMetric[] = {
     {"etcd_debugging_mvcc_keys_total", "keys"},
@@ -101,36 +102,6 @@ void AddToFigures(const ReportJson& sample, keywaypb::MemberReport* out) {
   }
 }
 
-// Doctor's rules read metrics in Prometheus's text format.
-void AppendMetricText(const ReportJson& sample, std::string* text) {
-  std::string labels;
-  for (const auto& label : sample.at("labels").items()) {
-    labels.append(label.key()).append("=\"").append(label.value().get<std::string>()).append("\",");
-  }
-  const auto append = [&](const char* suffix, double value) {
-    text->append("\n").append(sample.at("name").get<std::string>()).append(suffix);
-    text->append("{").append(labels).append("} ").append(std::to_string(value));
-  };
-  if (sample.contains("value")) return append("", sample.at("value").get<double>());
-  double count = 0;
-  for (const ReportJson& one : sample.at("counts")) count += one.get<double>();
-  append("_count", count);
-  append("_sum", sample.at("sum").get<double>());
-}
-
-void ReadReportedPlugin(const ReportJson& from, keywaypb::PluginInfo* out) {
-  out->set_section(from.value("section", ""));
-  out->set_id(from.value("id", ""));
-  out->set_version(from.value("version", ""));
-  for (const ReportJson& given : from.at("options")) {
-    keywaypb::PluginOption* const option = out->add_options();
-    option->set_key(given.value("key", ""));
-    option->set_is_default(given.value("line", 0) == 0);
-    // Iterating over a single value yields that value.
-    for (const ReportJson& value : given.at("value")) option->add_values(value.get<std::string>());
-  }
-}
-
 void ReadSlowRequest(const ReportJson& from, keywaypb::SlowRequest* out) {
   out->set_time_ms(from.at("time_ms").get<int64_t>());
   out->set_kind(from.value("kind", ""));
@@ -159,17 +130,21 @@ void ParseReport(std::string_view text, keywaypb::MemberReport* out, doctor::Mem
   out->mutable_status()->set_islearner(out->member().islearner());
   for (const ReportJson& sample : report.at("metrics")) {
     AddToFigures(sample, out);
-    AppendMetricText(sample, &view->metrics);
+    view->metrics.AddReported(sample);
   }
   // The total includes keys that the caller may not read.
   if (!report.value("is_for_admin", false)) out->mutable_figures()->erase("keys");
   view->suspects = report.value("suspects", view->suspects);
   out->mutable_suspects()->insert(view->suspects.begin(), view->suspects.end());
-  view->plugins = report.at("inventory");
+  view->plugins = *out->mutable_plugins() = doctor::ParseInventory(report.at("inventory"));
+  view->node_options = *out->mutable_node_options() =
+      doctor::ParseOptions(report.value("node_options", ReportJson::array()));
   for (const std::string& version : view->OptionValues("api-etcd", "etcd_version"))
     out->mutable_status()->set_version(version);
-  for (const ReportJson& plugin : view->plugins.value("plugins", ReportJson::array())) {
-    ReadReportedPlugin(plugin, out->add_plugins());
+  if (std::ranges::count(view->plugins, "metrics-prometheus", &keywaypb::PluginInfo::id) == 0) {
+    for (const keywaypb::Sample& sample : view->metrics.samples) {
+      if (sample.name() != "etcd_debugging_mvcc_keys_total") *out->add_samples() = sample;
+    }
   }
   for (const ReportJson& slow : report.at("slow_requests")) ReadSlowRequest(slow, out->add_slow_requests());
 }

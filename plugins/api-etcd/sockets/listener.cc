@@ -85,6 +85,7 @@ void Listener::MakeRoom(const std::string& from) {
     }
   };
   server_->metrics.connections_refused.Add();
+  server_->metrics.troubles.refused_connections.Add();
   const uint64_t now_ns = accepting_->now_ns();
   if (now_ns < next_make_room_ns_) return;
   next_make_room_ns_ = now_ns + kIntervalNs;
@@ -137,8 +138,9 @@ void Listener::OnEvents(uint32_t) {
                            SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (fd < 0) {
       if (errno == ECONNABORTED || errno == EINTR) continue;
-      if (errno != EAGAIN && errno != EWOULDBLOCK) Pause();
-      return;
+      if (errno == EAGAIN || errno == EWOULDBLOCK) return;
+      server_->metrics.troubles.refused_connections.Add();
+      return Pause();
     }
     if (endpoint_.role != PortRole::kProbes && server_->is_loading()) {  // The client tries another member.
       close(fd);

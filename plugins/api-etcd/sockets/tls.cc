@@ -58,6 +58,10 @@ SSL* TlsProvider::NewSession(int fd) {
 void TlsProvider::NoteRefusal(tls::Refusal refusal, std::string_view address, std::string_view text) {
   Reason& reason = reasons_[static_cast<size_t>(refusal)];
   reason.count.Add();
+  // Port scans, clients without a certificate and revocations are never the member's fault.
+  using enum tls::Refusal;
+  if (refusal != kNotTls && refusal != kTimeout && refusal != kNoCertificate && refusal != kRevoked)
+    server_->metrics.troubles.failed_handshakes.Add();
   const uint64_t now_ns = server_->clock.MonoNs();
   uint64_t suppressed = 0;
   {

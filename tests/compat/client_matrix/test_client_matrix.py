@@ -7,10 +7,12 @@ import functools
 import pytest
 
 from harness import disk
+from harness.client_matrix.diagnosis import HARMLESS_EVENTS, check_member_is_named, check_no_finding
 from harness.client_matrix.events import EVENTS
 from harness.client_matrix.record import ETCD_OUTCOMES, Record
 from harness.client_matrix.rows import CI_CLIENTS, install_client
 from harness.client_matrix.trial import Trial
+from harness.stalls import StallMeter
 
 RECOVERY_S = 60  # This is four times as long as the clients had on etcd.
 
@@ -23,6 +25,12 @@ def test_no_client_does_worse(need, kind, label, event):
     cells = Record(ETCD_OUTCOMES.read_text()).list_survivors(event, CI_CLIENTS)
     with contextlib.ExitStack() as stack:
         trial = Trial(stack, kind, event, cells, label)
+        meter = stack.enter_context(StallMeter(trial.cluster)) if event in HARMLESS_EVENTS else None
         harms = trial.run(RECOVERY_S)
         assert not harms, "\n".join(f"{' '.join(cell)}: {harm}" for cell, harm in harms.items())
-        # trial.cluster and its clients still run here, for checks of the state after the event, such as `doctor`.
+        if kind == "etcd":
+            return
+        if meter:
+            check_no_finding(trial.cluster, meter)
+        else:
+            check_member_is_named(trial.cluster, event)

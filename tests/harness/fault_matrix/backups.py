@@ -5,6 +5,7 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
+from harness.client import rpc
 from harness.cluster import wait_until
 from harness.continuous_backup import make_section, wait_until_saved
 from harness.fault_matrix.row import Expected, Steps, row
@@ -13,15 +14,18 @@ from harness.mock_http import Request
 from harness.strict_s3 import StrictStore, error, secret_of
 
 
-def start_with_bucket(scene: Scene, is_continuous: bool, *lines: str) -> tuple[Any, StrictStore]:
-    store, to = scene.enter_context(StrictStore()), "s3://bucket/folder"
-    section = make_section(to) if is_continuous else ["[backup]", f'to = "{to}"', 'every = "1s"']
-    access = [
+def list_access_options(store: StrictStore) -> list[str]:
+    return [
         f's3_endpoint = "{store.url}"',
         's3_access_key = "static"',
         f's3_secret_key = "{secret_of("static")}"',
     ]
-    return scene.start(1, limits=[*section, *access, *lines]).one, store
+
+
+def start_with_bucket(scene: Scene, is_continuous: bool, *lines: str) -> tuple[Any, StrictStore]:
+    store, to = scene.enter_context(StrictStore()), "s3://bucket/folder"
+    section = make_section(to) if is_continuous else ["[backup]", f'to = "{to}"', 'every = "1s"']
+    return scene.start(1, limits=[*section, *list_access_options(store), *lines]).one, store
 
 
 def deny(store: StrictStore, is_denied: Callable[[Request], bool]) -> None:
@@ -146,3 +150,29 @@ def second_history_in_the_destination(scene: Scene) -> Steps:
     scene.follow(finding, "snapshot list", FOLDER=str(folder))
     for file in folder.glob(f"{prefix}*"):
         file.rename(other.directory / file.name)
+
+
+@row("not_checked")
+def first_backup_unfinished(scene: Scene) -> Steps:
+    store = scene.enter_context(StrictStore())
+    node = scene.make_cluster(
+        1, limits=["[backup]", 'to = "s3://bucket/folder"', *list_access_options(store)]
+    ).one
+    is_repaired = threading.Event()
+    scene.callback(is_repaired.set)
+    store.respond = lambda request: store.serve(request) if is_repaired.wait() else None
+    node.start()
+    finding = yield Expected("cluster", "has not finished or found a backup yet")
+    scene.wait_for_diagnosis("a check could not run", lambda found: found.checks["backup"] == "could_not_run")
+    scene.expect_advice(finding, "backup_taken")
+    is_repaired.set()
+
+
+@row("way_back_lost")
+def migration_without_its_trial(scene: Scene) -> Steps:
+    """This lease marks a migration whose trial should keep etcd current."""
+    node, lease = scene.start(1).one, 0x6B77809000000000
+    node.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(ID=lease, TTL=3600))
+    finding = yield Expected("cluster", "no current way back")
+    scene.expect_advice(finding, "migrate end")
+    scene.run_ctl("lease", "revoke", f"{lease:x}")

@@ -6,6 +6,7 @@ from harness.ctl import run_ctl
 from harness.fault_matrix.row import Expected, Steps, row
 from harness.fault_matrix.scene import Scene, add_lines, edit_config, restart
 from harness.oidc_users import static_section
+from harness.webhook import Service
 
 
 @row("reload_failed")
@@ -86,13 +87,17 @@ def disabled_rate_limiter(scene: Scene) -> Steps:
     restart(node)
 
 
-@row("not_checked")
-def member_without_metrics(scene: Scene) -> Steps:
-    node = scene.start(1).one
-    edit_config(node, lambda text: text.replace('[[metrics]]\nplugin = "metrics-prometheus"\n', ""))
-    restart(node)
-    finding = yield Expected(node.name, "provides no metrics, so .* not checked", is_exported=False)
-    scene.wait_for_diagnosis("a check could not run", lambda found: "could_not_run" in found.checks.values())
-    scene.expect_advice(finding, '[[metrics]] with plugin = "metrics-prometheus"')
-    edit_config(node, None)
-    restart(node)
+@row("settings_differ")
+def member_without_the_policy(scene: Scene) -> Steps:
+    a, b, c = cluster = scene.make_cluster(3)
+    policy = scene.enter_context(Service(lambda _: True)).make_section("admission", timeout="5s")
+    add_lines(a, *policy)
+    add_lines(b, *policy, "[index]", "checkpoint_after = 7")
+    cluster.start()
+    finding = yield Expected("cluster", r"differ in admission.webhook \(loaded: . .; not loaded: c\)")
+    scene.wait_for_diagnosis(
+        "the other difference is a note", lambda found: "index.checkpoint_after" in str(found.notes)
+    )
+    scene.expect_advice(finding, "restart")
+    add_lines(c, *policy)
+    restart(c)

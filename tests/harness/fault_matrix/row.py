@@ -33,6 +33,7 @@ Steps = Generator[Expected, Finding, None]
 class Row:
     finding: str
     run: Callable[[Scene], Steps]
+    is_long: bool  # The row runs only before a release.
 
     @property
     def area(self) -> str:
@@ -42,12 +43,14 @@ class Row:
 ROWS: dict[str, Row] = {}
 
 
-def row(finding: str) -> Callable[[Callable[[Scene], Steps]], Callable[[Scene], Steps]]:
+def row(
+    finding: str, is_long: bool = False
+) -> Callable[[Callable[[Scene], Steps]], Callable[[Scene], Steps]]:
     """Registers a row under the name of its function."""
 
     def register(run: Callable[[Scene], Steps]) -> Callable[[Scene], Steps]:
         assert run.__name__ not in ROWS, f"two rows are named {run.__name__}"
-        ROWS[run.__name__] = Row(finding, run)
+        ROWS[run.__name__] = Row(finding, run, is_long)
         return run
 
     return register

@@ -8,15 +8,17 @@ from typing import Any
 
 import pytest
 
+from harness.auth import enable_auth
 from harness.auto import wait_for_voters
 from harness.cluster import wait_until
 from harness.continuous_backup import make_section
 from harness.ctl import run_ctl
 from harness.doctor import MACHINE_FINDINGS, STALL_FINDINGS, Diagnosis, diagnose, read_exported_causes
 from harness.fault_matrix import Scene
-from harness.fault_matrix.scene import add_lines, restart
+from harness.fault_matrix.scene import add_lines, edit_config, restart
 from harness.loadgen import Load, under_way
 from harness.stalls import StallMeter
+from harness.webhook import Service
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("keyway_only")]
 
@@ -78,11 +80,12 @@ def test_an_idle_cluster_has_every_promise_verified(scene: Scene, stopwatch: Any
     diagnosis = check_diagnosis(scene, check_quiet)
 
     assert {"history", "quorum", "reads", "redundancy", "requests", "capacity"} <= set(diagnosis.checks)
+    assert "differ" not in str(diagnosis.notes)
     assert not {"backup", "standby"} & set(diagnosis.checks)
     text = run_ctl(cluster, "doctor", code=None).stdout
     names = re.findall(r"(?m)^    \[(\w+), ", text)
     check_quiet(names, text)
-    assert names or text == "Nothing is wrong.\n"
+    assert names or text.startswith("Nothing is wrong.\n")
     scene.wait_until_healthy()
     wait_for_fresh_metrics(cluster)
 
@@ -113,6 +116,27 @@ def test_a_cluster_has_no_finding_just_after_a_rolling_restart(scene: Scene, sto
 
     check_diagnosis(scene, check_quiet)
     scene.wait_until_healthy()
+
+
+def test_a_member_without_a_metrics_plugin_is_checked(label: str) -> None:
+    with Scene(label) as scene:
+        node = scene.make_cluster(1).one
+        edit_config(node, lambda text: text.replace('[[metrics]]\nplugin = "metrics-prometheus"\n', ""))
+        scene.start()
+        scene.run_ctl("limit", "set", "--prefix=/blue/", "--block")
+        scene.wait_for_diagnosis(
+            "a rule has its metrics", lambda found: found.list_causes() == {("client_blocked", "cluster")}
+        )
+
+
+def test_one_run_logs_in_once(make_cluster: Any) -> None:
+    with Service(lambda _: {"allow": True, "groups": ["dev"]}) as service:
+        node = make_cluster(1, observers=service.make_section(group_roles=["dev=a"], login_timeout="5m")).one
+        enable_auth(node.client)
+        done = run_ctl(
+            node, "--user=ada:secret", "--command-timeout=100s", "--dial-timeout=100s", "doctor", code=None
+        )
+        assert done.stdout and len(service.inputs) == 1, done.stderr
 
 
 def test_the_meter_sees_a_frozen_member(make_cluster: Any, stopwatch: Any) -> None:

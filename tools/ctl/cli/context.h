@@ -53,6 +53,7 @@ struct Context {
   std::chrono::nanoseconds keepalive_timeout = std::chrono::seconds(6);
   bool is_migration = false;  // The requests may change a read-only copy.
   bool allows_local_login = false;  // A member without a quorum may check the password by itself.
+  std::string shared_token;  // From an earlier login. A client logs in itself only if a member refuses it.
 };
 
 // Returns the context for a command that only diagnoses, and must work without a quorum.

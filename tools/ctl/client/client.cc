@@ -106,7 +106,7 @@ int Client::ConnectOnce() {
 
 int Client::LogIn(bool has_alternative) {
   const Flags& flags = context_.flags;
-  token_ = flags.token;
+  token_ = flags.token.empty() && !was_token_refused_ ? context_.shared_token : flags.token;
   if (!token_.empty() || flags.user.empty()) return kOk;
   if (IsPasswordToBeAsked(flags)) {
     etcdserverpb::AuthStatusResponse users;
@@ -211,6 +211,7 @@ int Client::PrepareRetry(RetryPolicy* policy, int code) {
   if (!next.has_value()) return code;
   Disconnect();  // A new connection also logs in again.
   if (ClassifyFailure(status_) == FailureKind::kExpiredToken) {
+    was_token_refused_ = true;
     next_ = (next_ + endpoints_.size() - 1) % endpoints_.size();  // The member itself is fine.
   }
   return SleepUntil(*next);

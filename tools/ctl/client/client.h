@@ -80,6 +80,8 @@ class Client {
   bool can_log_in() const { return context_.flags.token.empty() && !context_.flags.user.empty(); }
   const Context& context() const { return context_; }
   const std::string& endpoint() const { return endpoint_; }
+  const std::string& token() const { return token_; }
+  bool was_token_refused() const { return was_token_refused_; }
   const std::string& error() const { return error_; }
   const RpcStatus& status() const { return status_; }
   // Whether the last Connect() failed and at least one endpoint refused it because of TLS.
@@ -103,6 +105,7 @@ class Client {
   RpcStatus status_;
   int wake_ = -1;
   bool has_tls_failure_ = false;
+  bool was_token_refused_ = false;
 };
 
 }  // namespace keyway::ctl

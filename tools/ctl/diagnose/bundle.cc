@@ -119,8 +119,9 @@ int RunBundle(const Context& context, const Arguments& arguments) {
       continue;
     }
     tar.Add(place + "status.json", ToJson(member.status).dump(2) + "\n");
-    tar.Add(place + "metrics.txt", member.metrics);
-    tar.Add(place + "plugins.json", WithoutSecrets(member.plugins).dump(2) + "\n");
+    tar.Add(place + "metrics.txt", member.metrics_page);
+    const Json plugins = Json::accept(member.plugins_page) ? Json::parse(member.plugins_page) : Json();
+    tar.Add(place + "plugins.json", WithoutSecrets(plugins).dump(2) + "\n");
     std::string page, error;
     const int code = HttpGet(context, member.endpoint, "/readyz?verbose", &page, &error);
     tar.Add(place + "readyz.txt", code == kOk ? page : error + "\n");
@@ -146,7 +147,7 @@ int RunBundle(const Context& context, const Arguments& arguments) {
 void AddBundleCommand(Command* root, const Context* context) {
   root->Add("support-bundle [file]",
             "Save cluster diagnostics to a tar file, without keys, values or secrets",
-            [=](const Arguments& words) { return RunBundle(AllowLocalLogin(*context), words); });
+            [=](const Arguments& words) { return RunBundle(ShareLogin(AllowLocalLogin(*context)), words); });
 }
 
 }  // namespace keyway::ctl

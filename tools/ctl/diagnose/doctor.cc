@@ -58,8 +58,8 @@ void PrintDoctorNotes(const Context& context, const Survey& survey) {
               (age.count() == 0 ? "0s" : Duration(age)) + ".");
   }
   for (const MemberView& member : survey.members) {
-    if (member.Metric("keyway_backup_uploader") != 1) continue;
-    const bool had_gap = member.Metric("keyway_backup_last_gap_timestamp_seconds") > 0;
+    if (member.Count("keyway_backup_uploader") != 1) continue;
+    const bool had_gap = member.Count("keyway_backup_last_gap_timestamp_seconds") > 0;
     PrintLine("Continuous backup by " + member.name() + ": " + doctor::DescribeUnsavedChanges(member) +
               (had_gap ? ". It has had a gap: look for backup_gap in the log." : "."));
   }
@@ -74,7 +74,7 @@ void PrintReportAsJson(const doctor::Report& report, bool is_verbose) {
     checks.push_back(
         {{"name", one.name()}, {"state", one.state()}, {"promise", one.promise()}, {"detail", one.detail()}});
   }
-  PrintJson({{"findings", findings}, {"checks", checks}});
+  PrintJson({{"findings", findings}, {"checks", checks}, {"notes", report.notes}});
 }
 
 int RunDoctor(const Context& context, bool is_verbose) {
@@ -94,6 +94,7 @@ int RunDoctor(const Context& context, bool is_verbose) {
     if (report.findings.empty()) PrintLine("Nothing is wrong.");
     std::ranges::for_each(report.findings, PrintFinding);
     PrintChecks(report, is_verbose);
+    for (const std::string& note : report.notes) PrintLine("Note: " + note + ".");
     PrintDoctorNotes(context, survey);
   }
   return report.findings.empty() ? kOk : kError;
@@ -104,9 +105,9 @@ int RunDoctor(const Context& context, bool is_verbose) {
 void AddDoctorCommand(Command* root, const Context* context) {
   const auto is_verbose = std::make_shared<bool>(false);
   root->Add("doctor", "Check all members for problems and suggest fixes",
-            [=](const Arguments&) { return RunDoctor(AllowLocalLogin(*context), *is_verbose); })
+            [=](const Arguments&) { return RunDoctor(ShareLogin(AllowLocalLogin(*context)), *is_verbose); })
       ->Add("verbose", is_verbose.get(),
-            "List each promise as verified, violated or not checked. JSON output is then an object with findings and checks.")
+            "List each promise as verified, violated or not checked. JSON output is then an object with findings, checks and notes.")
       ->Explain(
           "The command verifies one history, the quorum, linearizable reads, redundancy, the clients' requests,\n"
           "capacity, backups, standby sites, security and the configuration. It needs no quorum.\n"

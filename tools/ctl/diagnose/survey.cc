@@ -35,23 +35,33 @@ using MemberList = Answer<etcdserverpb::MemberListResponse>;
 constexpr char kNoCluster[] = "etcdserver: no leader";
 constexpr char kLearner[] = "etcdserver: rpc not supported for learner";
 
+void ReadMetrics(const Context& context, MemberView* view, std::string* maybe_date = nullptr) {
+  view->metrics_page.clear();
+  if (HttpGet(context, view->endpoint, "/metrics", &view->metrics_page, &view->metrics_error, maybe_date) == kOk)
+    view->metrics.AddText(view->metrics_page);
+}
+
 // The pages of one that answers.
 void ReadPages(const Context& context, MemberView* view) {
-  std::string date, plugins, error;
+  std::string date, error;
   const int64_t asked_s = std::time(nullptr);
-  HttpGet(context, view->endpoint, "/metrics", &view->metrics, &view->metrics_error, &date);
+  ReadMetrics(context, view, &date);
   if (int64_t seconds = 0; ParseCalendarTime("%a, %d %b %Y %H:%M:%S GMT", date.c_str(), &seconds) != nullptr) {
     view->clock_ahead_s = seconds - std::clamp<int64_t>(seconds, asked_s, std::max(asked_s, std::time(nullptr)));
   }
-  if (!view->metrics.empty() && view->Metric("keyway_recent_requests") < 0) {
+  if (!view->metrics.empty() && !view->HasMetric("keyway_recent_requests")) {
     std::this_thread::sleep_for(std::chrono::seconds(1));
-    view->earlier_metrics = std::exchange(view->metrics, "");
-    HttpGet(context, view->endpoint, "/metrics", &view->metrics, &view->metrics_error);
+    view->earlier_metrics = std::exchange(view->metrics, {});
+    ReadMetrics(context, view);
   }
-  const int code = HttpGet(context, view->endpoint, "/keyway/plugins", &plugins, &error);
-  if (code == kOk) view->plugins = Json::parse(plugins, nullptr, false);
+  const int code = HttpGet(context, view->endpoint, "/keyway/plugins", &view->plugins_page, &error);
+  try {
+    if (code == kOk) view->plugins = doctor::ParseInventory(Json::parse(view->plugins_page));
+  } catch (const Json::exception&) {
+    view->plugins_error = "the page is malformed";
+  }
   // etcd has no such page, so an HTTP error matters only if the metrics are Keyway's.
-  const bool is_keyway = view->metrics.find("\nkeyway_") != std::string::npos;
+  const bool is_keyway = view->HasMetric("keyway_client_connections");
   if (code == kBadConnection || (code != kOk && is_keyway)) view->plugins_error = error;
 }
 
@@ -59,8 +69,8 @@ void ReadPages(const Context& context, MemberView* view) {
 void ProbeRead(Context context, MemberView* view) {
   // The member has said why it would fail, and waiting for that would only delay the diagnosis.
   const auto is_impaired = [view](const char* reason) { return view->IsImpaired(reason); };
-  if (view->status.leader() == 0 || view->Metric("keyway_snapshot_awaits_space") > 0 ||
-      view->Metric("etcd_server_snapshot_apply_in_progress_total") > 0 ||
+  if (view->status.leader() == 0 || view->Count("keyway_snapshot_awaits_space") > 0 ||
+      view->Count("etcd_server_snapshot_apply_in_progress_total") > 0 ||
       std::ranges::any_of(std::array{"fenced", "log_stalled", "apply_stalled", "catching_up"}, is_impaired)) {
     view->read_error = "it has no leader, or is impaired";
     return;
@@ -73,6 +83,7 @@ void ProbeRead(Context context, MemberView* view) {
   const int code = client.Call(kMemberList, request, &response);
   if (client.status().detail() == KW_DETAIL_NOT_SUPPORTED_FOR_LEARNER) return;
   view->read_error = code == kOk ? "" : client.error();
+  view->refuses_token = client.was_token_refused() && !context.shared_token.empty();
 }
 
 // Who answers there must be the member itself: its URL may be one that means another machine elsewhere, as
@@ -203,7 +214,7 @@ void FindStrangers(const Context& context, const std::vector<MemberList>& lists,
       MemberView& node = out->outsiders.emplace_back();
       node.endpoint = list.endpoint;
       node.status = status;
-      HttpGet(context, node.endpoint, "/metrics", &node.metrics, &node.metrics_error);
+      ReadMetrics(context, &node);
     } else {
       out->strangers[list.endpoint] = list.error;
     }
@@ -248,6 +259,13 @@ void ReadInspection(const Context& context, Survey* out) {
       view.site = report.site();
       view.is_standby = report.is_standby();
       view.suspects.insert(report.suspects().begin(), report.suspects().end());
+      view.node_options = report.node_options();
+      // During an upgrade, only the connection tells.
+      view.answers_peers = report.is_unchecked()
+                               ? chosen->Count("etcd_network_active_peers", {"Remote", HexId(view.member.id())}) > 0
+                               : report.error().empty();
+      if (view.plugins.empty()) view.plugins = report.plugins();
+      if (view.answers() && view.metrics.empty()) view.metrics.samples.assign(report.samples().begin(), report.samples().end());
     }
   }
 }
@@ -255,7 +273,7 @@ void ReadInspection(const Context& context, Survey* out) {
 // The metrics leave out the prefixes while authentication is enabled, but root can look them up.
 void ReadQuotaPrefixes(const Context& context, Survey* survey) {
   const auto has_hidden_prefix = [](const MemberView& member) {
-    return !member.Series("keyway_prefix_quota_used_ratio", "prefix=\"\"").empty();
+    return !member.metrics.ListValues("keyway_prefix_quota_used_ratio", {"prefix", ""}).empty();
   };
   if (std::ranges::none_of(survey->members, has_hidden_prefix)) return;
   const auto list = ReadQuotaRules(context);
@@ -282,10 +300,11 @@ std::string DescribeExportedFindings(Context context, const std::vector<MemberLi
   context.command_timeout = std::min(context.command_timeout, context.dial_timeout);
   for (const MemberList& list : lists) {
     MemberView node;
-    HttpGet(context, list.endpoint, "/metrics", &node.metrics, &node.metrics_error);
+    node.endpoint = list.endpoint;
+    ReadMetrics(context, &node);
     std::vector<std::string> names;
     for (const doctor::FindingKind& kind : doctor::kFindingKinds) {
-      if (node.Metric("keyway_finding", "finding=\"" + std::string(kind.name) + "\"") > 0) names.emplace_back(kind.name);
+      if (node.Count("keyway_finding", {"finding", std::string(kind.name)}) > 0) names.emplace_back(kind.name);
     }
     if (!names.empty()) return ". The metrics of " + list.endpoint + " show these findings: " + Joined(names, ", ");
   }
@@ -293,6 +312,11 @@ std::string DescribeExportedFindings(Context context, const std::vector<MemberLi
 }
 
 }  // namespace
+
+Context ShareLogin(Context context) {
+  if (Client client(context); client.can_log_in() && client.Connect() == kOk) context.shared_token = client.token();
+  return context;
+}
 
 int TakeSurvey(const Context& context, Survey* out) {
   // Not linearizable: it must also work without a majority.

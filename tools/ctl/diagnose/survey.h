@@ -13,6 +13,9 @@ using doctor::kHowToStart;
 using doctor::MemberView;
 using doctor::Survey;
 
+// Logs in, and returns a context whose clients share that login. After a failure, each of them tries by itself.
+Context ShareLogin(Context context);
+
 // kOk, or the exit code of a reported error: nobody could list the members.
 int TakeSurvey(const Context& context, Survey* out);
 
