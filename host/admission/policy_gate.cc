@@ -12,18 +12,14 @@
 #include "absl/strings/str_cat.h"
 #include "host/admission/key_accesses.h"
 #include "host/admission/request_cost.h"
+#include "host/admission/stand_in_requests.h"
 #include "kernel/auth/users.h"
 #include "kernel/base/bytes.h"
 #include "kernel/base/caller.h"
 #include "keyway/admission.hpp"
+#include "keyway/member_queries.h"
 
 namespace keyway::admission {
-
-struct ReplyReleaser {
-  void operator()(kw_reply* reply) const { reply->release(reply); }
-};
-using OwnedReply = std::unique_ptr<kw_reply, ReplyReleaser>;
-
 namespace {
 
 constexpr uint64_t kDecisionNsMax = 5'000'000'000;
@@ -41,13 +37,6 @@ constexpr uint64_t kNeverNs = UINT64_MAX;
 uint64_t IncreaseRetryDelay(uint64_t delay_ns) {
   return std::clamp(2 * delay_ns, kRetryDelayNsMin, kRetryDelayNsMax);
 }
-
-std::span<const kw_slice> GetLeaseKeys(const OwnedReply& reply) {
-  if (reply == nullptr) return {};
-  return {reply->lease->keys, reply->lease->key_count};
-}
-
-bool IsKeyBefore(kw_slice a, kw_slice b) { return ToView(a) < ToView(b); }
 
 void CollectPutLeases(const kw_txn& txn, std::set<int64_t>* leases) {
   for (const auto ops : {std::span(txn.then_ops, txn.then_count), std::span(txn.else_ops, txn.else_count)}) {
@@ -78,6 +67,12 @@ absl::InlinedVector<kw_slice, 8> CollectRoles(const kw_caller& caller, const Pol
   return roles;
 }
 
+// The ranking of clients exists only for administrators.
+bool HasPlainView(const kw_request& request) {
+  return request.kind == KW_REQ_INSPECT_CLUSTER &&
+         !ToView(reinterpret_cast<const kw_inspect_request&>(request).metric_prefixes).starts_with(kTopQuery);
+}
+
 // The API plugin may change the deadline at any time. See kw_cancel().
 uint64_t LoadDeadline(const kw_request* maybe_request) {
   const uint64_t deadline_ns =
@@ -85,35 +80,22 @@ uint64_t LoadDeadline(const kw_request* maybe_request) {
   return deadline_ns == 0 ? kNeverNs : deadline_ns;
 }
 
-// Stands in for a client's request for the keys of a lease. It removes the keys that were attached after the decision.
-struct FilteredLeaseQuery {
-  static void Finish(kw_request* request, int32_t code, const kw_error* error, kw_reply* reply) {
-    const std::unique_ptr<FilteredLeaseQuery> self(static_cast<FilteredLeaseQuery*>(request->ctx));
-    if (reply != nullptr) {
-      // The kernel has allocated both for this reply alone.
-      auto* const lease = const_cast<kw_lease_info*>(reply->lease);
-      auto* const keys = const_cast<kw_slice*>(lease->keys);
-      const std::span<const kw_slice> allowed = GetLeaseKeys(self->allowed);
-      auto next = allowed.begin();
-      const auto is_new = [&](kw_slice key) {
-        while (next != allowed.end() && IsKeyBefore(*next, key)) ++next;
-        return next == allowed.end() || IsKeyBefore(key, *next);
-      };
-      size_t kept = 0;
-      for (size_t i = 0; i < lease->key_count; ++i) {
-        if (!is_new(keys[i])) keys[kept++] = keys[i];
-      }
-      lease->key_count = kept;
-    }
-    self->original->done(self->original, code, error, reply);
+}  // namespace
+
+// The leases to which a transaction attaches keys.
+struct PutLeases {
+  // Takes the result of the lookup of the first pending lease.
+  void AcceptLookup(OwnedReply reply) {
+    pending.erase(pending.begin());
+    const std::span<const kw_slice> added = GetLeaseKeys(replies.emplace_back(std::move(reply)));
+    keys.insert(keys.end(), added.begin(), added.end());
+    if (pending.empty() && replies.size() > 1) std::ranges::sort(keys, IsKeyBefore);
   }
 
-  kw_lease_request copy;
-  kw_request* original;
-  OwnedReply allowed;
+  std::set<int64_t> pending;
+  std::vector<OwnedReply> replies;
+  std::vector<kw_slice> keys;  // They point into the replies.
 };
-
-}  // namespace
 
 struct PolicyGate::Watch {
   uint64_t id = 0;
@@ -136,17 +118,8 @@ struct PolicyGate::Check {
     return request != nullptr ? request->caller : watch->arguments.caller;
   }
 
-  // Takes the result of the lookup of the first of `put_leases`.
-  void AcceptPutLease() {
-    put_leases.erase(put_leases.begin());
-    const std::span<const kw_slice> keys =
-        GetLeaseKeys(put_lease_replies.emplace_back(std::move(lookup_reply)));
-    put_lease_keys.insert(put_lease_keys.end(), keys.begin(), keys.end());
-    if (put_leases.empty() && put_lease_replies.size() > 1) std::ranges::sort(put_lease_keys, IsKeyBefore);
-  }
-
   [[nodiscard]] std::span<const kw_slice> lease_keys() const {
-    return lease != nullptr ? GetLeaseKeys(lease) : std::span<const kw_slice>(put_lease_keys);
+    return lease != nullptr ? GetLeaseKeys(lease) : std::span<const kw_slice>(put_leases.keys);
   }
 
   [[nodiscard]] std::span<const kw_slice> asked_lease_keys() const {
@@ -174,16 +147,14 @@ struct PolicyGate::Check {
   uint64_t watch_due_ns = kNeverNs;
   uint64_t retry_delay_ns = 0;   // It is 0 in the first attempt.
   bool needs_reconnect = false;  // Another attempt cannot succeed.
+  bool is_admin_view = false;    // The last question was about a request as an administrator makes it.
+  bool is_plain_view = false;    // A policy has denied an administrator's inspection.
 
   OwnedReply lease;                   // Its keys are those that the policies are asked about.
   std::optional<size_t> batch_begin;  // It is set while the policy is asked about these keys in batches.
   uint32_t lookup_count = 0;
   bool are_lease_keys_stale = false;  // A policy has taken time since the lookup.
-
-  // The leases to which a transaction attaches keys, and that have not been looked up yet.
-  std::set<int64_t> put_leases;
-  std::vector<OwnedReply> put_lease_replies;
-  std::vector<kw_slice> put_lease_keys;  // They point into the replies.
+  PutLeases put_leases;
 
   // These belong to the operation that the check waits for. `self` keeps them alive beyond the deadline.
   CheckPtr self;
@@ -265,9 +236,13 @@ void PolicyGate::Submit(kw_request* const* requests, size_t count, bool is_in_su
       check->is_in_submit = is_in_submit;
       check->policy = 0;
       if (request->kind == KW_REQ_TXN)
-        CollectPutLeases(reinterpret_cast<const kw_txn_request*>(request)->txn, &check->put_leases);
+        CollectPutLeases(reinterpret_cast<const kw_txn_request*>(request)->txn, &check->put_leases.pending);
       if (!Advance(check, *users)) {
         check = nullptr;
+        continue;
+      }
+      if (check->is_plain_view) {
+        Pass(std::exchange(check, nullptr));
         continue;
       }
     }
@@ -294,7 +269,7 @@ bool PolicyGate::Advance(const CheckPtr& check, const Users& users) {
            "");
     return false;
   }
-  if (!check->put_leases.empty() ||
+  if (!check->put_leases.pending.empty() ||
       (request != nullptr && check->lease == nullptr && NeedsLeaseKeys(*request))) {
     LookUpLease(check);
     return false;
@@ -348,7 +323,8 @@ int32_t PolicyGate::AskPolicy(const CheckPtr& check, const Users& users) {
     const bool is_admin =
         !users.is_known || !users.is_auth_enabled ||
         std::ranges::any_of(roles, [](kw_slice role) { return ToView(role) == auth::kRoot; });
-    accesses.AddRequest(*check->request, is_admin, check->asked_lease_keys());
+    check->is_admin_view = is_admin && !check->is_plain_view;
+    accesses.AddRequest(*check->request, check->is_admin_view, check->asked_lease_keys());
   }
   query.accesses = accesses.list().data();
   query.access_count = accesses.list().size();
@@ -385,6 +361,11 @@ bool PolicyGate::AcceptAnswer(Check* check, int32_t code) {
     check->batch_begin = 0;
     return true;
   }
+  if (is_denied && check->is_admin_view && HasPlainView(*check->request)) {
+    // The policy may still allow the reports that any user receives, which name no key.
+    check->is_plain_view = true;
+    return true;
+  }
   const Policy& policy = policies_[check->policy];
   std::string reason(check->error.text, strnlen(check->error.text, sizeof check->error.text));
   // The reason could name a key of the lease, which the client does not know.
@@ -403,14 +384,14 @@ bool PolicyGate::AcceptAnswer(Check* check, int32_t code) {
 }
 
 void PolicyGate::LookUpLease(const CheckPtr& check) {
-  const bool is_for_put = !check->put_leases.empty();
+  const bool is_for_put = !check->put_leases.pending.empty();
   if (!is_for_put && ++check->lookup_count > kLeaseLookupsMax) {
     return Refuse(check.get(), {KW_UNAVAILABLE, KW_DETAIL_NOT_ADMITTED},
                   "the lease was not revoked, because keys were attached to it faster than the policy "
                   "could check them. Try again");
   }
   const uint64_t deadline_ns = LoadDeadline(check->request);
-  check->lookup = {.id = is_for_put ? *check->put_leases.begin()
+  check->lookup = {.id = is_for_put ? *check->put_leases.pending.begin()
                                     : reinterpret_cast<const kw_lease_request*>(check->request)->id,
                    .lease_flags = KW_LEASE_WITH_KEYS};
   kw_request* const lookup = &check->lookup.req;
@@ -446,12 +427,9 @@ void PolicyGate::Pass(const CheckPtr& check) {
   kw_request* request = check->request;
   if (request == nullptr) return FinishWatchCheck(*check, {});
   if (request->kind == KW_REQ_LEASE_TIME_TO_LIVE && check->lease != nullptr) {
-    auto* const query = new FilteredLeaseQuery{*reinterpret_cast<const kw_lease_request*>(request), request,
-                                               std::move(check->lease)};
-    request = &query->copy.req;
-    request->ctx = query;
-    request->done = &FilteredLeaseQuery::Finish;
+    request = MakeFilteredLeaseQuery(request, std::move(check->lease));
   }
+  if (check->is_plain_view) request = MakePlainInspection(request);
   node_->Submit(&request, 1);
 }
 
@@ -513,8 +491,8 @@ void PolicyGate::Resume(const CheckPtr& check) {
   if (check->awaits == Check::Awaits::kPolicy && !AcceptAnswer(check.get(), error.code)) return;
   if (check->awaits == Check::Awaits::kLeaseKeys) {
     if (error.code != KW_OK) return Refuse(check.get(), {error.code, error.detail}, error.text);
-    if (!check->put_leases.empty()) {
-      check->AcceptPutLease();
+    if (!check->put_leases.pending.empty()) {
+      check->put_leases.AcceptLookup(std::move(check->lookup_reply));
     } else if (AcceptLeaseKeys(check.get())) {
       return Pass(check);
     }

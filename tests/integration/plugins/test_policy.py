@@ -19,6 +19,7 @@ from harness import oidc, paths, peers
 from harness.auth import enable_auth, log_in
 from harness.client import prefix_end, rpc
 from harness.cluster import DIE_WITH_PARENT, free_port, wait_until
+from harness.console_api import send
 from harness.manual import read_blocks, read_steps
 from harness.mock_http import Response
 from harness.oidc_users import DENIED, STATIC, outcome, post, put, static_section, to_base64
@@ -202,6 +203,29 @@ def test_a_lock_waiter_and_an_observer_outlast_failed_decisions(make_cluster: An
 
         service.handler = lambda _: True
         assert json.loads(observer.readline())["result"]["kv"]["key"] == waiter.result()[1]["key"]
+
+
+def test_an_administrator_who_may_not_read_all_keys_gets_the_plain_view(
+    make_cluster: Any, service: Service
+) -> None:
+    node = make_cluster(
+        1, tls="0", observers=service.make_section("admission", timeout="5s", cache_ttl="1h")
+    ).one
+    service.handler = lambda asked: {"allow": not asked["accesses"], "reason": "ask security"}
+
+    def read_series() -> Any:
+        query = {"points": 1, "series": ["keys", "watches"]}
+        return send(node.endpoint, "/v3/keyway/records", query).json["members"][0].get("series")
+
+    # The second round takes both decisions from the cache, without waiting.
+    for _ in range(2):
+        assert [series["name"] for series in wait_until("the member reports", read_series)] == ["watches"]
+    refusal = subprocess.run(
+        [paths.KEYWAYCTL, f"--endpoints={node.endpoint}", "--command-timeout=60s", "top"],
+        capture_output=True,
+        text=True,
+    )
+    assert "ask security (denied by an access policy)" in refusal.stderr
 
 
 def test_a_large_lease_is_decided_by_its_keys(make_cluster: Any, service: Service) -> None:

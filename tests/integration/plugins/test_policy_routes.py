@@ -93,9 +93,9 @@ ROWS = [
     *denied("hash_kv", "maintenance/hashkv"),
     *denied("quota_usage", "keyway/quotas/list", {"children_max": 10}),
     *denied("rule_set", "keyway/quotas/set", {"prefix": b"/secret/", "keys_max": 1, "check": True}),
-    *denied("inspect_cluster", "keyway/cluster/inspect"),
+    *harmless("inspect_cluster", "keyway/cluster/inspect"),
     *denied("inspect_cluster", "keyway/top", {}, {"since_ms": -60000}),
-    *denied("inspect_cluster", "keyway/records"),
+    *harmless("inspect_cluster", "keyway/records"),
     *denied(
         "failover", "keyway/site/failover", *({"action": name} for name in ("READ", "REJOIN", "PROMOTE"))
     ),
@@ -114,7 +114,7 @@ ROWS = [
     *harmless("finalize_upgrade", "keyway/cluster/finalize"),
     *harmless("who_am_i", "keyway/whoami"),
     *harmless("revision_times", "keyway/times", {"revisions": [2]}),
-    *denied("inspect_cluster", "keyway/settings/list"),
+    *harmless("inspect_cluster", "keyway/settings/list"),
     *harmless("setting_set", "keyway/settings/set", {"name": "no.such", "value": "1"}),
     *harmless("setting_reset", "keyway/settings/reset", {"name": "no.such"}),
     *harmless("reload", "keyway/settings/reload"),
@@ -224,6 +224,11 @@ def test_no_request_reveals_or_changes_a_denied_key(make_cluster: Any, kind: str
                 elif is_asked == (row.kind in NOT_ASKED):
                     faults.append((path, row, text[:200], list(service.inputs)))
         assert faults == []
+        service.handler = lambda _: False
+        assert send(node.endpoint, "/v3/keyway/records", {}, admin).status == 403, (
+            "the plain view needs a decision too"
+        )
+        service.handler = deny_the_secrets
 
         with pytest.raises(grpc.RpcError) as refusal:
             list(
