@@ -63,11 +63,13 @@ ClusterUpgrade::Survey ClusterUpgrade::SurveyMembers() const {
     survey.newest = std::max(survey.newest, report.supported);
     survey.is_manual = survey.is_manual || report.finalize_after_ms == 0;
     survey.delay_ms = std::max(survey.delay_ms, report.finalize_after_ms);
-    // A learner may join before the first finalization. It delays that only if it leaves finalizing to the operator.
-    if (!member.is_learner || report.finalize_after_ms == 0)
+    // Members may join before the first finalization, as they do after a restore or a migration's copy on one member.
+    // They delay it only if they leave finalizing to the operator.
+    const bool has_joined = member.is_learner || report.bootstrapped_with == 0;
+    if (!has_joined || report.finalize_after_ms == 0)
       bootstrapped_with = std::min(bootstrapped_with, report.bootstrapped_with);
   }
-  survey.is_new_cluster = bootstrapped_with >= survey.common;
+  survey.is_new_cluster = bootstrapped_with != UINT32_MAX && bootstrapped_with >= survey.common;
   return survey;
 }
 

@@ -132,10 +132,6 @@ def test_a_migration_copies_and_follows_large_values(make_cluster, need, label, 
     cluster = make_cluster(3, start=False, storage="mixed", tls="0", limits=make_limit(10))
     with start_migration(old, cluster) as process:
         try:
-            wait_until(
-                "all reports", lambda: "It waits" not in run_ctl(cluster.one.endpoint, "cluster", "version")
-            )
-            run_ctl(cluster.one.endpoint, "cluster", "finalize")
             old.client.put(b"followed", followed)
             wait_until("the write has arrived", lambda: cluster.one.client.get(b"followed").kvs)
         finally:
