@@ -15,6 +15,7 @@ RELEASE_0_2 = "eeb56e48"
 RELEASE_BEFORE_SETTINGS = "e07b48b4"  # The last commit with cluster version 3.
 RELEASE_BEFORE_SITES = "197847b6"  # The last commit with cluster version 4.
 RELEASE_0_4 = "9f5abc10"  # CI upgrades from this one.
+RELEASE_0_5 = "28071d33"
 CLUSTER_VERSIONS = {
     RELEASE_0_1: 1,
     RELEASE_0_2: 2,

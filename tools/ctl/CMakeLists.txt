@@ -19,7 +19,7 @@ add_library(keyway_ctl STATIC
   keys/txn_text.cc keys/watch.cc
   migrate/assessment.cc migrate/check.cc migrate/cluster.cc migrate/cutover.cc migrate/cutover_plan.cc migrate/end.cc
   migrate/history.cc migrate/initial_copy.cc migrate/lease_lock.cc migrate/leases.cc migrate/metrics.cc
-  migrate/migrate.cc migrate/migrate_settings.cc migrate/migrate_source.cc migrate/replicator.cc migrate/session.cc
+  migrate/migrate.cc migrate/migrate_source.cc migrate/replicator.cc migrate/session.cc
   migrate/state.cc migrate/status.cc migrate/subcommands.cc migrate/takeover.cc migrate/trial.cc migrate/users.cc
   migrate/verify.cc
   offline/defrag.cc offline/export.cc offline/keywayd.cc offline/master_keys.cc offline/member_files.cc

@@ -11,39 +11,15 @@ import pytest
 
 from harness import paths, peers
 from harness.background import Background
-from harness.backups import everything, hash_at, put_all
+from harness.backups import everything, hash_at
 from harness.client import grpc, rpc
 from harness.cluster import wait_until
 from harness.ctl import ctl, run_keywayctl
 from harness.migration import FailingProxy
-from harness.migration_pair import MigrationPair, wait_for_line
+from harness.migration_pair import is_writable, make_pair_fixture, wait_for_line  # noqa: F401
 
 pytestmark = pytest.mark.slow
 ROOT = "--user=root:root's"
-
-
-@pytest.fixture
-def make_pair(kind, make_cluster, need, label, tmp_path):
-    if kind == "etcd":
-        pytest.skip("about keywayctl")
-
-    def make(*flags, program=peers.etcd, size=1, etcd_flags=(), **options):
-        path = need(program)
-        old = make_cluster(1, of="etcd", name=f"{label}-etcd", tls="0", start=False, etcd_flags=[*etcd_flags])
-        old.one.program = lambda: path
-        put_all(old.start().one.client)
-        return MigrationPair(old, make_cluster(size, start=False, tls="0", **options), tmp_path, *flags)
-
-    return make
-
-
-def is_writable(node):
-    try:
-        node.client.put(b"probe", b"1")
-    except grpc.RpcError as error:
-        assert "corrupt cluster" in error.details() or "read-only copy" in error.details()
-        return False
-    return True
 
 
 def read_metrics(pair):
@@ -207,6 +183,7 @@ class KillingProxy(FailingProxy):
 
         def pass_on(request, context):
             is_change = name != "Alarm" or rpc.AlarmRequest.FromString(request).action != 0
+            is_change = is_change and b"keyway-migration-member-" not in request
             if is_change and self.plan.is_due():
                 context.abort(grpc.StatusCode.UNAVAILABLE, "killed")
             try:
@@ -319,9 +296,18 @@ def test_a_write_to_the_old_cluster_is_reported_and_listed(make_pair):
         listed = f"Only the old cluster has these writes:\n  revision {revision}: put order (8 bytes)\n"
         wait_until("the report", lambda: listed in trial.err.read_text())
         wait_until("the metric", lambda: read_metrics(pair)["diverged"] == 1)
-        assert listed in pair.run("status", code=1)
-        assert listed in pair.run("cutover", "--back", "--yes", code=1)
+        for command in (
+            "status",
+            "unfence",
+            "cutover --yes",
+            "cutover --back --yes",
+            "end --yes",
+        ):
+            assert listed in pair.run(*command.split(), code=1), command
+        assert f"revision {revision}: put order" in pair.run("--finish", code=1)
         assert is_writable(new) and ctl("get", "order", f"--rev={revision}", node=old) == "order\ncanceled\n"
+        assert listed in pair.run("end", "--yes", "--accept-loss")
+        assert listed in pair.run("status", code=1)
 
 
 def test_a_difference_is_found_after_unequal_compactions(make_pair):
@@ -412,6 +398,9 @@ def test_the_way_back_without_keyway_states_the_loss_and_ends_old_watches(make_p
         new.start().wait_ready()
         wait_until("the fence", lambda: "CORRUPT" in ctl("alarm", "list", node=new))
     assert f"revision {lost}: put lost" in pair.run("status", code=1)
+    old.stop()  # The replaced cluster alone must not pass for the source of an interrupted cutover.
+    pair.run("cutover", "--yes", code=1)
+    assert not is_writable(new)
 
 
 def test_a_forced_return_hides_no_loss_and_no_second_writable_cluster(make_pair):
@@ -511,8 +500,12 @@ def test_the_status_reports_users_and_leases_and_disarm_leaves_the_fence(make_pa
     old.client.KV.Put(rpc.PutRequest(key=b"short", lease=5))
     old.client.Maintenance.Alarm(rpc.AlarmRequest(action=1, memberID=fence.memberID, alarm=fence.alarm))
 
+    lease = rpc.LeaseTimeToLiveRequest(ID=5)
+    wait_until("the expiry", lambda: old.client.Lease.LeaseTimeToLive(lease).TTL < 0, interval=0.5)
+
     def is_reported():
-        return "Nothing has renewed lease" in pair.run("status", code=None)
+        said = pair.run("status", code=None)
+        return "Nothing has renewed lease" in said and "lease 0000000000000005 has run out" in said
 
     wait_until("the report", is_reported, interval=0.5)
 

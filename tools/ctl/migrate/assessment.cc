@@ -12,8 +12,6 @@ namespace {
 
 using Level = CheckFinding::Level;
 
-constexpr int64_t kUngatedRequestBytesMax = 3 << 20;
-
 std::string FormatSize(int64_t bytes) { return ByteSize(static_cast<uint64_t>(bytes)); }
 
 bool IsNearQuota(int64_t size_bytes, int64_t quota_bytes) {
@@ -52,10 +50,6 @@ void AssessSizes(const CheckFacts& facts, std::vector<CheckFinding>* out) {
   } else if (facts.source_allows_larger_requests) {
     out->push_back(
         {Level::kWarning, "The source accepts larger requests than the destination" + raise_request});
-  }
-  if (facts.target.is_keyway && limit > kUngatedRequestBytesMax) {
-    out->push_back(
-        {Level::kNote, "A new copy accepts requests above 3 MiB only after `keywayctl cluster finalize`."});
   }
   if (facts.source_allows_more_operations) {
     out->push_back(

@@ -4,6 +4,7 @@
 #include "migrate/check.h"
 
 #include <filesystem>
+#include <map>
 
 #include "cluster/quota.h"
 #include "cluster/rate_limits.h"
@@ -222,6 +223,27 @@ std::vector<std::string> ListCutoverWarnings(Cluster* source, Cluster* target) {
   std::vector<std::string> lines;
   for (const CheckFinding& finding : AssessMigration(facts)) {
     if (finding.level != CheckFinding::Level::kNote) lines.push_back("Warning: " + finding.text);
+  }
+  return lines;
+}
+
+std::vector<std::string> CompareSettings(Clusters* clusters) {
+  std::map<std::string, BySide<std::optional<std::string>>> values;
+  for (const Side side : kSides) {
+    keywaypb::ListSettingsResponse list;
+    const absl::Status status = (*clusters)[side].Call(kListSettings, {}, &list);
+    if (absl::IsUnimplemented(status) && side == Side::kOld) return {};
+    if (!status.ok() && !absl::IsUnimplemented(status))
+      return {absl::StrCat("Cannot list the settings of ", status.message())};
+    for (const keywaypb::Setting& setting : list.settings()) {
+      if (setting.is_set()) values[setting.name()][side] = QuoteForTerminal(setting.cluster_value());
+    }
+  }
+  std::vector<std::string> lines;
+  for (const auto& [name, value] : values) {
+    if (value.old_side == value.new_side) continue;
+    lines.push_back("The setting " + QuoteForTerminal(name) + " is " + value.old_side.value_or("not set") +
+                    " in the source and " + value.new_side.value_or("not set") + " in the new cluster.");
   }
   return lines;
 }

@@ -44,5 +44,7 @@ std::string WarnOfFullCopy(const ServerInfo& copy, const std::string& name);
 
 // Returns the lines of a check that does not read the keys.
 std::vector<std::string> ListCutoverWarnings(Cluster* source, Cluster* target);
+// Returns a line for each cluster setting that differs. Settings are not copied, because they may differ on purpose.
+std::vector<std::string> CompareSettings(Clusters* clusters);
 
 }  // namespace keyway::ctl::migrate

@@ -7,8 +7,9 @@
 #include <ctime>
 
 #include "client/http_get.h"
-#include "client/own_calls.h"
 #include "etcd/keyway.pb.h"
+#include "keyway/abi.h"
+#include "keyway/detail.h"
 #include "keyway/migration.h"
 #include "output/output.h"
 #include "output/quoting.h"
@@ -66,6 +67,24 @@ int64_t ReadQuotaMetric(const Client& client) {
   return std::max<int64_t>(static_cast<int64_t>(std::strtod(page.c_str() + at + kMetric.size(), nullptr)), 0);
 }
 
+std::string NameMemberRole(uint64_t cluster_id, const std::string& url) {
+  return absl::StrCat(std::string(kMemberRolePrefix), PaddedHexId(cluster_id), "-", url);
+}
+
+// An advertised URL such as 127.0.0.1:2379 can lead to another cluster, and one without TLS could expose the password.
+absl::Status CheckMemberUrl(const Context& context, const std::string& url, const std::string& role) {
+  const Flags& flags = context.flags;
+  const bool uses_tls = flags.endpoints.front().starts_with("https:") || !flags.is_insecure ||
+                        flags.skips_tls_verify || !(flags.ca_file + flags.certificate_file).empty();
+  if (uses_tls && url.starts_with("http:") && !flags.endpoints.front().starts_with("http:"))
+    return absl::FailedPreconditionError(url + " has no TLS");
+  Client client(context, {url});
+  etcdserverpb::MemberListResponse list;
+  if (client.Call(kMemberList, {}, &list) != kOk) return absl::UnavailableError(client.error());
+  if (NameMemberRole(list.header().cluster_id(), url) == role) return absl::OkStatus();
+  return absl::FailedPreconditionError(url + " leads to another cluster");
+}
+
 }  // namespace
 
 bool ServerInfo::AcceptsPasswordHashes() const {
@@ -75,24 +94,97 @@ bool ServerInfo::AcceptsPasswordHashes() const {
   return std::pair(major, minor) >= std::pair(3, 5);
 }
 
-Cluster Cluster::CloneImpatient() const { return {LimitQuorumWait(client_.context()), name_}; }
+Cluster Cluster::CloneImpatient(std::chrono::nanoseconds timeout) const {
+  Context context = client_->context();
+  context.command_timeout = std::min(context.command_timeout, timeout);
+  return {context, name_, endpoints_};
+}
+
+Client& Cluster::UpdateClient() {
+  const std::lock_guard lock(endpoints_->mutex);
+  if (endpoints_->all == client_->context().flags.endpoints) return *client_;
+  Context context = client_->context();
+  context.flags.endpoints = endpoints_->all;
+  client_.emplace(context).WakeAt(wake_);
+  return *client_;
+}
+
+absl::StatusOr<Cluster::Roles> Cluster::NameMemberRoles(bool skips_connected_member) {
+  etcdserverpb::MemberListResponse list;
+  KW_MIGRATE_TRY(Call(kMemberList, {}, &list));
+  Roles roles;
+  for (const etcdserverpb::Member& member : list.members()) {
+    const bool is_skipped =
+        member.islearner() || (skips_connected_member && member.id() == list.header().member_id());
+    for (const std::string& url : member.clienturls()) {
+      if (!is_skipped || url == client_->endpoint())
+        roles.insert(NameMemberRole(list.header().cluster_id(), url));
+    }
+  }
+  return roles;
+}
+
+std::vector<std::string> Cluster::DiscoverMembers(Cluster* other) {
+  absl::StatusOr<Roles> roles = NameMemberRoles(/*skips_connected_member=*/true);
+  const std::vector<std::string> known = client_->context().flags.endpoints;
+  if (known.empty()) return {};
+  std::vector<std::string> found = roles.ok() ? endpoints_->given : known;
+  if (absl::IsUnavailable(roles.status())) roles = other->ListRoles();
+  std::vector<std::string> errors;
+  for (const std::string& role : roles.value_or(Roles())) {
+    if (!role.starts_with(kMemberRolePrefix)) continue;
+    const std::string url = role.substr(role.find('-', kMemberRolePrefix.size()) + 1);
+    const auto is_same = [&url](const std::string& one) { return url == one || url.ends_with("//" + one); };
+    if (std::ranges::any_of(found, is_same)) continue;
+    const bool is_known = std::ranges::any_of(known, is_same);
+    const absl::Status status = is_known ? absl::OkStatus() : CheckMemberUrl(client_->context(), url, role);
+    if (status.ok()) found.push_back(url);
+    if (!status.ok())
+      errors.push_back(absl::StrCat("cannot use a member of ", name_, ": ", status.message()));
+  }
+  const std::lock_guard lock(endpoints_->mutex);
+  endpoints_->all = found;
+  return errors;
+}
+
+absl::Status Cluster::RecordMembersOf(Cluster* other) {
+  KW_MIGRATE_LET(wanted, other->NameMemberRoles(/*skips_connected_member=*/false));
+  KW_MIGRATE_LET(roles, ListRoles());
+  return roles.contains(migration::kCopyRole) ? ReplaceMemberRoles(roles, wanted) : absl::OkStatus();
+}
+
+absl::Status Cluster::ReplaceMemberRoles(const Roles& current, const Roles& wanted) {
+  std::vector<std::string> changed;
+  std::ranges::set_symmetric_difference(current, wanted, std::back_inserter(changed));
+  for (const std::string& role : changed) {
+    if (role.starts_with(kMemberRolePrefix)) KW_MIGRATE_TRY(SetRole(role, wanted.contains(role)));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status Cluster::ForgetOtherCluster() {
+  KW_MIGRATE_LET(roles, ListRoles());
+  KW_MIGRATE_TRY(ReplaceMemberRoles(roles, {}));
+  return RemoveNotes({NoteKind::kVerified, NoteKind::kPrimarySeen, NoteKind::kPeakRate, NoteKind::kDiverged,
+                      NoteKind::kTakeover, NoteKind::kWayBackExpected});
+}
 
 absl::Status Cluster::Explain(int code) const {
   if (code == kOk) return absl::OkStatus();
   if (code == kInterrupted) return absl::CancelledError("interrupted");
-  const absl::StatusCode kind = ClassifyError(client_);
-  const uint32_t detail = client_.status().detail();
+  const absl::StatusCode kind = ClassifyError(*client_);
+  const uint32_t detail = client_->status().detail();
   const char* hint = "";
   if (kind == absl::StatusCode::kAborted) hint = " (a CORRUPT alarm stops all writes there)";
   if (detail == KW_DETAIL_USER_EMPTY || detail == KW_DETAIL_PERMISSION_DENIED)
     hint = " (a migration needs a user with the role root: see --user and --from-user)";
-  return {kind, absl::StrCat(name_, ": ", client_.error(), hint)};
+  return {kind, absl::StrCat(name_, ": ", client_->error(), hint)};
 }
 
 absl::Status Cluster::ExplainSilence(const Rpc& call) {
-  if (call.has_ended()) return Explain(client_.KeepEndOf(call));
-  if (client_.SleepUntil(Clock::now()) == kInterrupted) return Explain(kInterrupted);
-  return Explain(client_.Keep({RpcStatus::kDeadlineExceeded, ""}));
+  if (call.has_ended()) return Explain(client_->KeepEndOf(call));
+  if (client_->SleepUntil(Clock::now()) == kInterrupted) return Explain(kInterrupted);
+  return Explain(client_->Keep({RpcStatus::kDeadlineExceeded, ""}));
 }
 
 absl::StatusOr<ServerInfo> Cluster::Describe() {
@@ -115,7 +207,7 @@ absl::StatusOr<ServerInfo> Cluster::Describe() {
       .guards_copy = own_call.ok() && !has_earlier_release,
       .version = status.version(),
       .size_bytes = status.dbsize(),
-      .quota_bytes = knows_quota ? std::max<int64_t>(status.dbsizequota(), 0) : ReadQuotaMetric(client_)};
+      .quota_bytes = knows_quota ? std::max<int64_t>(status.dbsizequota(), 0) : ReadQuotaMetric(*client_)};
 }
 
 absl::StatusOr<int64_t> Cluster::ReadRevision() {
@@ -150,7 +242,7 @@ absl::Status Cluster::Compact(int64_t revision) {
   return IgnoreCode(Call(kCompact, request, &ignored), absl::StatusCode::kOutOfRange);
 }
 
-absl::StatusOr<std::set<std::string, std::less<>>> Cluster::ListRoles() {
+absl::StatusOr<Cluster::Roles> Cluster::ListRoles() {
   etcdserverpb::AuthRoleListResponse response;
   KW_MIGRATE_TRY(Call(kRoleList, {}, &response));
   for (const std::string& role : response.roles()) {
@@ -159,7 +251,7 @@ absl::StatusOr<std::set<std::string, std::less<>>> Cluster::ListRoles() {
         name_, " has a migration of format ", QuoteForTerminal(role.substr(kFormatRolePrefix.size())),
         ", but this keywayctl reads only format 1. Use the newer release that started the migration"));
   }
-  return std::set<std::string, std::less<>>(response.roles().begin(), response.roles().end());
+  return Roles(response.roles().begin(), response.roles().end());
 }
 
 absl::StatusOr<bool> Cluster::IsCopy() {
@@ -211,6 +303,11 @@ absl::Status Cluster::SetFence(bool is_fenced) {
   return absl::FailedPreconditionError(name_ + " did not store the change of its CORRUPT alarm");
 }
 
+absl::Status Cluster::Close() {
+  KW_MIGRATE_TRY(SetRole(migration::kCopyRole, true));
+  return SetFence(true);
+}
+
 absl::StatusOr<LeaseIds> Cluster::ListLeases() {
   etcdserverpb::LeaseLeasesResponse response;
   KW_MIGRATE_TRY(Call(kLeaseLeases, {}, &response));
@@ -236,6 +333,14 @@ absl::Status Cluster::GrantLease(int64_t id, int64_t ttl_s) {
   request.set_id(id);
   request.set_ttl(ttl_s);
   return IgnoreCode(Call(kLeaseGrant, request, &ignored), absl::StatusCode::kAlreadyExists);
+}
+
+absl::StatusOr<bool> Cluster::RenewLease(int64_t id) {
+  etcdserverpb::LeaseKeepAliveRequest request;
+  etcdserverpb::LeaseKeepAliveResponse response;
+  request.set_id(id);
+  KW_MIGRATE_TRY(Call(kLeaseKeepAlive, request, &response));
+  return response.ttl() > 0;
 }
 
 absl::Status Cluster::RevokeLease(int64_t id) {
@@ -339,7 +444,7 @@ void Announce(const std::string& line) {
 
 void Warn(const std::string& line) {
   std::fflush(stdout);
-  std::fprintf(stderr, "%s\n", line.c_str());
+  std::fprintf(stderr, "%s\n", EscapeControls(line).c_str());
 }
 
 }  // namespace keyway::ctl::migrate

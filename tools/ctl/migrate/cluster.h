@@ -12,6 +12,7 @@
 
 #include <chrono>
 #include <initializer_list>
+#include <mutex>
 #include <optional>
 #include <set>
 #include <string>
@@ -54,16 +55,30 @@ struct ServerInfo {
 class Cluster {
  public:
   // `name` appears in messages, as in "the old cluster".
-  Cluster(const Context& context, std::string name) : client_(context), name_(std::move(name)) {}
+  Cluster(const Context& context, std::string name)
+      : Cluster(context, std::move(name), std::make_shared<Endpoints>()) {
+    endpoints_->given = endpoints_->all = context.flags.endpoints;
+  }
 
-  // Returns an object for another thread.
-  [[nodiscard]] Cluster Clone() const { return {client_.context(), name_}; }
+  // Returns an object for another thread. All clones share the members that any of them discovers.
+  [[nodiscard]] Cluster Clone() const { return {client_->context(), name_, endpoints_}; }
   // The same, for work that must not wait long for one member.
-  [[nodiscard]] Cluster CloneImpatient() const;
+  [[nodiscard]] Cluster CloneImpatient(std::chrono::nanoseconds timeout = std::chrono::seconds(2)) const;
 
+  // Adds the other voters to the given endpoints. If no endpoint responds, it tries those that `other` has recorded.
+  // Returns an error text for each URL that cannot be used.
+  std::vector<std::string> DiscoverMembers(Cluster* other);
+  // Makes this cluster, if it is a copy, remember the voters of `other`.
+  absl::Status RecordMembersOf(Cluster* other);
+  // Removes the roles and notes that only a running migration needs.
+  absl::Status ForgetOtherCluster();
+
+  // Use these two instead of the client's, because a discovery replaces the client.
+  absl::Status Connect() { return Explain(UpdateClient().Connect()); }
+  void WakeAt(int descriptor) { client_->WakeAt(wake_ = descriptor); }
   template <typename Request, typename Response>
   absl::Status Call(const Method<Request, Response>& method, const Request& request, Response* response) {
-    return Explain(client_.Call(method, request, response));
+    return Explain(UpdateClient().Call(method, request, response));
   }
   // Converts the exit code of a call through client().
   [[nodiscard]] absl::Status Explain(int code) const;
@@ -81,12 +96,16 @@ class Cluster {
   absl::StatusOr<bool> IsFenced();
   absl::Status SetRole(std::string_view role, bool exists);
   absl::Status SetFence(bool is_fenced);
+  // Marks the cluster as a copy, and fences it. A fence alone would look like a cutover that may be undone.
+  absl::Status Close();
 
   // Returns the clients' leases, without the migration's own.
   absl::StatusOr<LeaseIds> ListLeases();
   // An unknown lease has a granted TTL of 0.
   absl::StatusOr<etcdserverpb::LeaseTimeToLiveResponse> ReadLease(int64_t id, bool with_keys = false);
   absl::Status GrantLease(int64_t id, int64_t ttl_s);
+  // Returns whether the lease still exists.
+  absl::StatusOr<bool> RenewLease(int64_t id);
   absl::Status RevokeLease(int64_t id);
 
   absl::StatusOr<LeaseIds> ListNotes(NoteKind kind);
@@ -94,14 +113,27 @@ class Cluster {
   absl::Status WriteNote(NoteKind kind, const Note& note);
   absl::Status RemoveNotes(std::initializer_list<NoteKind> kinds);
 
-  Client& client() { return client_; }
+  Client& client() { return *client_; }
   [[nodiscard]] const std::string& name() const { return name_; }
 
  private:
-  absl::StatusOr<std::set<std::string, std::less<>>> ListRoles();
+  using Roles = std::set<std::string, std::less<>>;
+  struct Endpoints {
+    std::mutex mutex;  // Guards `all`.
+    std::vector<std::string> given, all;
+  };
 
-  Client client_;
+  Cluster(const Context& context, std::string name, std::shared_ptr<Endpoints> endpoints)
+      : client_(context), name_(std::move(name)), endpoints_(std::move(endpoints)) {}
+  Client& UpdateClient();
+  absl::StatusOr<Roles> ListRoles();
+  absl::StatusOr<Roles> NameMemberRoles(bool skips_connected_member);
+  absl::Status ReplaceMemberRoles(const Roles& current, const Roles& wanted);
+
+  std::optional<Client> client_;  // It is never empty.
   const std::string name_;
+  const std::shared_ptr<Endpoints> endpoints_;
+  int wake_ = -1;
 };
 
 using Clusters = BySide<Cluster>;

@@ -7,7 +7,6 @@
 #include "keyway/migration.h"
 #include "migrate/check.h"
 #include "migrate/cutover_plan.h"
-#include "migrate/migrate_settings.h"
 #include "migrate/session.h"
 #include "migrate/subcommands.h"
 #include "migrate/verify.h"
@@ -38,8 +37,8 @@ class Cutover final : public CutoverActions {
 
   // A signal on this descriptor fails the current step, until the point of no return.
   void InterruptAt(int descriptor) {
-    source_->client().WakeAt(descriptor);
-    target_->client().WakeAt(descriptor);
+    source_->WakeAt(descriptor);
+    target_->WakeAt(descriptor);
   }
 
   absl::Status Perform(Step step) override {
@@ -80,7 +79,6 @@ class Cutover final : public CutoverActions {
     Clock::time_point advanced = Clock::now();
     for (int64_t reached = 0;;) {
       const SessionProgress progress = session_->progress();
-      has_replicated_ = progress.is_writer;
       if (progress.has_stopped || absl::IsFailedPrecondition(progress.error) ||
           absl::IsAborted(progress.error)) {
         return progress.error;
@@ -100,7 +98,6 @@ class Cutover final : public CutoverActions {
 
   [[nodiscard]] int64_t verified_revision() const { return verified_; }
   [[nodiscard]] std::chrono::nanoseconds pause() const { return opened_ - fenced_; }
-  [[nodiscard]] bool has_replicated() const { return has_replicated_; }
   [[nodiscard]] bool has_copied_users() const { return users_.change_count() != 0; }
   [[nodiscard]] bool has_skipped_users() const { return skips_users_; }
 
@@ -120,11 +117,15 @@ class Cutover final : public CutoverActions {
       case Step::kVerifyRest:
         return VerifyRest();
       case Step::kMarkSource:
-        return source_->SetRole(migration::kCopyRole, true);
+        return MarkSource();
       case Step::kOpenTarget:
         return OpenTarget();
       case Step::kUnfenceSource:
         return source_->SetFence(false);
+      case Step::kStopTakeover:
+        return source_->SetFence(true);
+      case Step::kCancelTakeover:
+        return source_->SetRole(kTakeoverRole, false);
       case Step::kUnmarkTarget:
         break;
     }
@@ -151,6 +152,8 @@ class Cutover final : public CutoverActions {
     KW_MIGRATE_TRY(CopyUsers());
     KW_MIGRATE_TRY(leases_.CompareTtls());
     KW_MIGRATE_TRY(RenewAllLeases(target_));
+    if (facts_.target == Side::kNew && !facts_.keeps_source)
+      KW_MIGRATE_TRY(target_->GrantLease(migration::kWayBackExpectedLease, kNoteTtlBaseS));
     Clock::duration took = Clock::duration::max();
     for (int round = 0; round < kRoundsMax && took >= kShortRound; ++round) {
       const Clock::time_point start = Clock::now();
@@ -202,18 +205,25 @@ class Cutover final : public CutoverActions {
       return absl::UnavailableError(source_->name() + " is still receiving writes");
     }
     session_.reset();
-    KW_MIGRATE_LET(is_fenced, source_->IsFenced());
-    if (!is_fenced && !facts_.keeps_source) {
-      return absl::FailedPreconditionError("somebody has lifted the fence of " + source_->name());
-    }
     // An earlier --finish has recorded the users, and only OpenTarget() may replace that.
     return facts_.marks[facts_.target]->was_released ? absl::OkStatus()
                                                      : RecordRelease(/*records_users=*/false);
   }
 
+  // This is the last step that can be undone, so it proves that the source has stayed closed.
+  absl::Status MarkSource() {
+    KW_MIGRATE_TRY(source_->SetRole(migration::kCopyRole, true));
+    KW_MIGRATE_TRY(source_->RecordMembersOf(target_));
+    KW_MIGRATE_LET(is_fenced, source_->IsFenced());
+    KW_MIGRATE_LET(revision, source_->ReadRevision());
+    if (is_fenced && revision == verified_) return absl::OkStatus();
+    return absl::FailedPreconditionError("somebody has lifted the fence of " + source_->name());
+  }
+
   absl::Status OpenTarget() {
     KW_MIGRATE_TRY(target_->SetRole(migration::kCopyRole, false));
     opened_ = Clock::now();
+    if (facts_.keeps_source) KW_MIGRATE_TRY(target_->ForgetOtherCluster());
     return facts_.keeps_source && !skips_users_ ? RecordRelease(/*records_users=*/true) : absl::OkStatus();
   }
 
@@ -276,9 +286,15 @@ class Cutover final : public CutoverActions {
   Clock::time_point fenced_, opened_;
   Clock::time_point pause_end_ = Clock::time_point::max();
   absl::Status printed_error_;
-  bool has_replicated_ = false;
   bool skips_users_ = false;
 };
+
+// An interrupted cutover must be able to reopen its source, so there its own steps find the same writes.
+absl::Status RefuseSecondWriter(Clusters* clusters, const Observation& seen) {
+  if (seen.situation.phase == Phase::kSwitching) return absl::OkStatus();
+  const absl::Status status = CheckSingleWriter(clusters, seen);
+  return absl::IsDataLoss(status) ? status : absl::OkStatus();
+}
 
 absl::StatusOr<CutoverFacts> GatherCutoverFacts(Clusters* clusters, Side target, const Observation& seen) {
   CutoverFacts facts = {.target = target, .marks = seen.marks};
@@ -309,6 +325,7 @@ void PrintPlan(Clusters* clusters, const CutoverFacts& facts, const std::vector<
                            ". A write there before it has caught up makes the clusters differ."));
   }
   for (const std::string& line : ListCutoverWarnings(&source, &target)) PrintLine(line);
+  if (facts.target == Side::kNew) WarnOfSingleTrial(clusters);
 }
 
 absl::Status ExplainFailure(const CutoverResult& result, Side target) {
@@ -342,10 +359,9 @@ absl::Status ExplainUnreachable(Clusters* clusters, Side target, const Observati
         absl::StrCat("cannot switch. Cannot reach ", source_error.message(), ". No cutover has opened ",
                      NameSide(target), ", and it is no copy, so it may lack the other cluster's writes"));
   }
-  Announce(absl::StrCat("Nothing to do: ", NameSide(target),
-                        " is no copy, and accepts writes. The other cluster is "
-                        "unreachable: ",
-                        source_error.message()));
+  Announce(absl::StrCat(
+      "Nothing to do: ", NameSide(target),
+      " is no copy, and accepts writes. The other cluster is unreachable: ", source_error.message()));
   return absl::OkStatus();
 }
 
@@ -359,10 +375,6 @@ void PrintCutoverResult(Clusters* clusters, Side target, const std::vector<Step>
                           Joined((*clusters)[target].client().context().flags.endpoints), "."));
   }
   Announce(ExplainSituation(Observe(clusters).situation));
-  if (cutover.has_replicated()) {
-    Warn(absl::StrCat("Warning: `keywayctl migrate trial` is not running. Start it now, or the leases on ",
-                      NameSide(OtherSide(target)), " run out and it falls behind."));
-  }
 }
 
 }  // namespace
@@ -376,6 +388,7 @@ absl::Status RunCutover(Clusters* clusters, const MigrationFlags& flags) {
   const absl::StatusOr<std::vector<Step>> steps = PlanCutover(facts);
   if (absl::IsUnavailable(steps.status())) return ExplainUnreachable(clusters, target, seen, flags);
   KW_MIGRATE_TRY(steps.status());
+  KW_MIGRATE_TRY(RefuseSecondWriter(clusters, seen));
   if (steps->empty()) {
     Announce(absl::StrCat("Nothing to do: ", NameSide(target), " already serves at ",
                           Joined((*clusters)[target].client().context().flags.endpoints), ". ",
@@ -407,14 +420,14 @@ absl::Status RunFinish(Clusters* clusters, const MigrationFlags& flags) {
   const CutoverFacts facts = {.marks = seen.marks, .keeps_source = true};
   KW_MIGRATE_LET(steps, PlanCutover(facts));
   if (steps.empty()) {
+    KW_MIGRATE_TRY(RefuseSecondWriter(clusters, seen));
     Announce("Migration complete: the new cluster already serves. " + ExplainSituation(seen.situation));
     return absl::OkStatus();
   }
   Cutover cutover(clusters, facts, flags, steps.size());
   KW_MIGRATE_TRY(RunCutoverSteps(facts, steps, &cutover).error);
   if (cutover.has_copied_users()) PrintLine("Copied the changes to users and roles.");
-  std::vector<std::string> lines =
-      CompareSettings(&clusters->old_side.client(), &clusters->new_side.client());
+  std::vector<std::string> lines = CompareSettings(clusters);
   if (cutover.has_skipped_users()) {
     lines.emplace_back(
         "Users and roles were not copied, because they have changed in the new cluster since it was opened.");
@@ -428,8 +441,8 @@ absl::Status RunFinish(Clusters* clusters, const MigrationFlags& flags) {
                         " the clients at the new cluster."));
   Warn(
       "Warning: the source still accepts writes, which will not be copied. Stop it once the clients have "
-      "moved. "
-      "`keywayctl migrate cutover`, used instead of --finish, fences the source and keeps a way back.");
+      "moved. `keywayctl migrate cutover`, used instead of --finish, fences the source and keeps a way "
+      "back.");
   return absl::OkStatus();
 }
 
@@ -440,6 +453,8 @@ absl::Status RunUnfence(Clusters* clusters) {
   if (situation.phase != Phase::kCopyFenced && situation.phase != Phase::kFollowing) {
     return absl::FailedPreconditionError("there is no fence to lift. " + ExplainSituation(situation));
   }
+  KW_MIGRATE_TRY(RefuseSecondWriter(clusters, seen));
+  WarnOfSingleTrial(clusters);
   Cluster& copy = (*clusters)[situation.copy()];
   CutoverLocks locks;
   KW_MIGRATE_TRY(LockMarks(clusters, seen, &locks));
@@ -450,13 +465,9 @@ absl::Status RunUnfence(Clusters* clusters) {
   KW_MIGRATE_TRY(copy.SetFence(false));
   KW_MIGRATE_TRY(helper.CatchUp());
   KW_MIGRATE_LET(revision, VerifyCopy(&(*clusters)[situation.primary], &copy, helper.verified_revision()));
-  if (situation.phase == Phase::kFollowing) {
-    Announce(absl::StrCat("There was no fence to lift, and ", copy.name(), " has caught up at revision ",
-                          revision, ". ", ExplainSituation(situation)));
-    return absl::OkStatus();
-  }
   Announce(absl::StrCat(
-      "The fence is lifted, and ", copy.name(), " has caught up at revision ", revision,
+      situation.phase == Phase::kFollowing ? "There was no fence to lift" : "The fence is lifted", ", and ",
+      copy.name(), " has caught up at revision ", revision,
       ". `keywayctl migrate trial` keeps it current, and reports any client that writes to it."));
   return absl::OkStatus();
 }

@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
+#include "kernel/base/check.h"
 
 namespace keyway::ctl::migrate {
 namespace {
@@ -40,6 +41,8 @@ absl::StatusOr<std::vector<Step>> PlanCutover(const CutoverFacts& facts) {
     return std::vector<Step>();
   }
   if (!target || !source) return absl::UnavailableError("");
+  if (situation.phase == Phase::kTakingOver && !target_is_primary && !facts.keeps_source)
+    return std::vector{Step::kStopTakeover, Step::kUnmarkTarget, Step::kCancelTakeover, Step::kUnfenceTarget};
   switch (situation.phase) {
     case Phase::kCopyFenced:
       if (target_is_primary && facts.source_guards_itself) return std::vector{Step::kUnfenceSource};
@@ -74,6 +77,10 @@ std::string DescribeStep(Step step, const std::string& source, const std::string
       return absl::StrCat("Open ", target, " for writes");
     case Step::kUnfenceSource:
       return absl::StrCat("Replace the fence of ", source, " with read-only access");
+    case Step::kStopTakeover:
+      return absl::StrCat("Fence ", source, ", which needs a new copy if its revision was advanced");
+    case Step::kCancelTakeover:
+      return absl::StrCat("Make ", target, " the primary again");
     case Step::kUnmarkTarget:
       break;
   }
@@ -89,6 +96,9 @@ CutoverResult RunCutoverSteps(const CutoverFacts& facts, const std::vector<Step>
   for (const Step step : steps) {
     source_may_be_fenced = source_may_be_fenced || step == Step::kFenceSource;
     target_may_be_unfenced = target_may_be_unfenced || step == Step::kUnfenceTarget;
+    // At most one cluster is open: the target loses its mark only while the source is closed.
+    if (step == Step::kOpenTarget) KW_CHECK(source_may_be_fenced || facts.keeps_source);
+    if (step == Step::kUnmarkTarget) KW_CHECK(source && source->is_copy);
     const absl::Status error = actions->Perform(step);
     if (error.ok()) continue;
     if (step == Step::kUnfenceSource) return {CutoverOutcome::kTargetServes, error};

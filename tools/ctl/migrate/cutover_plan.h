@@ -24,6 +24,8 @@ enum class Step : uint8_t {
   kOpenTarget,
   kUnfenceSource,
   kUnmarkTarget,  // Together with kUnfenceTarget, it undoes an interrupted cutover in the other direction.
+  kStopTakeover,
+  kCancelTakeover,
 };
 
 struct CutoverFacts {

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // `migrate end`. It deletes no data: the copy is fenced and marked, and every running trial then exits.
-#include "keyway/migration.h"
 #include "migrate/subcommands.h"
+#include "migrate/verify.h"
 #include "output/output.h"
 
 namespace keyway::ctl::migrate {
@@ -16,11 +16,15 @@ absl::Status RunEnd(Clusters* clusters, const MigrationFlags& flags) {
   KW_MIGRATE_TRY(seen.errors[situation.primary]);
   const Phase phase = situation.phase;
   const bool reaches_copy = seen.marks[situation.copy()].has_value();
-  if (phase == Phase::kUnknown) {
-    return absl::FailedPreconditionError(absl::StrCat(
-        seen.errors[situation.copy()].message(),
-        ". If that cluster is permanently gone, stop `keywayctl migrate trial`. ",
-        "Nothing else is needed, because ", primary.name(), " carries no mark of the migration"));
+  if (phase == Phase::kUnknown || phase == Phase::kFinished) {
+    if (!flags.accepts_loss) {
+      return absl::FailedPreconditionError(absl::StrCat(
+          reaches_copy ? "the old cluster is no copy" : seen.errors[situation.copy()].message(),
+          ". If that cluster is permanently gone, stop `keywayctl migrate trial`, and add --accept-loss"));
+    }
+    KW_MIGRATE_TRY(primary.ForgetOtherCluster());
+    Announce("The migration has ended. Keep clients away from " + copy.name() + ", which was not fenced.");
+    return absl::OkStatus();
   }
   if (phase != Phase::kFollowing && phase != Phase::kCopyFenced && phase != Phase::kTakenOver &&
       phase != Phase::kEnded) {
@@ -30,8 +34,18 @@ absl::Status RunEnd(Clusters* clusters, const MigrationFlags& flags) {
     return absl::FailedPreconditionError(
         absl::StrCat(seen.errors[situation.copy()].message(),
                      ". If the migration ends now, nothing fences that cluster when it returns, and nothing "
-                     "lists the writes "
-                     "that only it has. Start it first. If it is permanently lost, add --accept-loss"));
+                     "lists the writes that only it has. Start it first. If it is permanently lost, add "
+                     "--accept-loss"));
+  }
+  const absl::Status writers = phase == Phase::kTakenOver && reaches_copy
+                                   ? ListLostWrites(&primary, &copy)
+                                   : CheckSingleWriter(clusters, seen, /*compares_every_key=*/true);
+  if (!writers.ok()) Warn(absl::StrCat("Warning: ", writers.message()));
+  // In the other phases, the copy has been closed to clients, or the operator has accepted the loss before.
+  const bool may_hide_writes = absl::IsDataLoss(writers) ? situation.has_copy() : phase == Phase::kFollowing;
+  if (!writers.ok() && may_hide_writes && !flags.accepts_loss) {
+    return absl::FailedPreconditionError("nothing was changed, because " + copy.name() +
+                                         " may have writes of its own. To end anyway, add --accept-loss");
   }
   PrintLine(absl::StrCat(
       "Plan: stop keeping ", copy.name(), " (", Joined(copy.client().context().flags.endpoints),
@@ -41,17 +55,16 @@ absl::Status RunEnd(Clusters* clusters, const MigrationFlags& flags) {
   KW_MIGRATE_TRY(LockMarks(clusters, seen, &locks));
   if (reaches_copy) {
     KW_MIGRATE_TRY(copy.SetRole(kRetiredRole, true));
-    KW_MIGRATE_TRY(copy.SetRole(migration::kCopyRole, true));
-    KW_MIGRATE_TRY(copy.SetFence(true));
+    KW_MIGRATE_TRY(copy.Close());
   } else {
     Warn(absl::StrCat("Warning: ", copy.name(),
                       " is unreachable, and was not fenced. Keep its clients away from it."));
   }
-  KW_MIGRATE_TRY(primary.RemoveNotes({NoteKind::kVerified, NoteKind::kPrimarySeen, NoteKind::kPeakRate,
-                                      NoteKind::kDiverged, NoteKind::kTakeover}));
+  KW_MIGRATE_TRY(primary.ForgetOtherCluster());
   KW_MIGRATE_TRY(primary.SetRole(kTakeoverRole, false));
   Announce(ExplainSituation({Phase::kEnded, situation.primary}));
-  return absl::OkStatus();
+  // A client may have written between the check and the fence.
+  return writers.ok() ? CheckSingleWriter(clusters, Observe(clusters)) : absl::OkStatus();
 }
 
 }  // namespace keyway::ctl::migrate

@@ -68,16 +68,6 @@ bool IsSameRevision(const Revision& a, const Revision& b) {
   });
 }
 
-void AppendWrites(const Revision& revision, std::vector<Write>* out) {
-  for (const mvccpb::Event& event : revision.events) {
-    out->push_back({.revision = revision.number,
-                    .is_deletion = event.type() == mvccpb::Event::DELETE,
-                    .key = event.kv().key(),
-                    .value_bytes = event.kv().value().size(),
-                    .value_hash = std::hash<std::string>()(event.kv().value())});
-  }
-}
-
 std::vector<Write> SubtractWrites(std::span<const Write> writes, std::span<const Write> others) {
   std::multiset<std::tuple<bool, std::string_view, size_t>> unmatched;
   for (const Write& other : others) unmatched.emplace(other.is_deletion, other.key, other.value_hash);
@@ -112,7 +102,14 @@ absl::StatusOr<std::vector<Write>> ReadWrites(Cluster* cluster, int64_t first, i
   std::vector<Write> writes;
   for (int64_t number = first; number <= last && writes.size() < kReportedWritesMax; ++number) {
     KW_MIGRATE_LET(revision, stream.Next());
-    AppendWrites(revision, &writes);
+    for (const mvccpb::Event& event : revision.events) {
+      if (event.kv().key() == kFillerKey) continue;
+      writes.push_back({.revision = revision.number,
+                        .is_deletion = event.type() == mvccpb::Event::DELETE,
+                        .key = event.kv().key(),
+                        .value_bytes = event.kv().value().size(),
+                        .value_hash = std::hash<std::string>()(event.kv().value())});
+    }
   }
   return writes;
 }

@@ -48,7 +48,6 @@ struct Write {
   size_t value_hash = 0;
 };
 
-void AppendWrites(const Revision& revision, std::vector<Write>* out);
 // Returns the writes that `others` lacks. Revisions are ignored, because a foreign write shifts the replicated ones.
 std::vector<Write> SubtractWrites(std::span<const Write> writes, std::span<const Write> others);
 // Returns one indented line for each write, up to `lines_max`. Each line starts with a line break. Values are left out.

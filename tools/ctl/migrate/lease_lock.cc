@@ -27,7 +27,7 @@ absl::StatusOr<bool> IsLockTaken(Cluster* cluster, NoteKind kind, int64_t own_id
 
 LeaseLock::LeaseLock(const Cluster& cluster, NoteKind kind)
     : cluster_(cluster.Clone()), renewals_(cluster.CloneImpatient()), kind_(kind) {
-  renewals_.client().WakeAt(worker_.stop_descriptor());
+  renewals_.WakeAt(worker_.stop_descriptor());
   worker_.Start(std::chrono::milliseconds(400), [this] {
     Renew();
     return true;
@@ -59,6 +59,14 @@ absl::Status LeaseLock::TryAcquire() {
   return absl::OkStatus();
 }
 
+absl::Status LeaseLock::Acquire(std::chrono::seconds patience) {
+  const Clock::time_point end = Clock::now() + patience;
+  for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
+    absl::Status status = TryAcquire();
+    if (!(absl::IsAlreadyExists(status) || absl::IsUnavailable(status)) || Clock::now() >= end) return status;
+  }
+}
+
 void LeaseLock::Release() {
   const int64_t id = id_.exchange(0);
   held_until_ = Clock::time_point::min();
@@ -68,12 +76,9 @@ void LeaseLock::Release() {
 void LeaseLock::Renew() {
   const int64_t id = id_;
   // After a lapse, another process may hold the lock, so only TryAcquire() can take it again.
-  if (id == 0 || !is_held() || renewals_.client().Connect() != kOk) return;
+  if (id == 0 || !is_held() || !renewals_.Connect().ok()) return;
   const Clock::time_point start = Clock::now();
-  etcdserverpb::LeaseKeepAliveRequest request;
-  etcdserverpb::LeaseKeepAliveResponse response;
-  request.set_id(id);
-  if (!renewals_.Call(kLeaseKeepAlive, request, &response).ok() || response.ttl() <= 0) return;
+  if (!renewals_.RenewLease(id).value_or(false)) return;
   Clock::time_point until = held_until_;
   if (Clock::now() < until && id == id_) held_until_.compare_exchange_strong(until, start + kLockValidity);
 }

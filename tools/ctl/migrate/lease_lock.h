@@ -22,6 +22,8 @@ class LeaseLock {
 
   // Fails with ALREADY_EXISTS if another process holds the lock, and with ABORTED if it is free but the cluster is fenced.
   absl::Status TryAcquire();
+  // Repeats that for up to `patience` while the lock is held or the cluster is unreachable.
+  absl::Status Acquire(std::chrono::seconds patience);
   void Release();
   [[nodiscard]] bool is_held() const { return Clock::now() < held_until_.load(); }
 

@@ -15,7 +15,7 @@ constexpr size_t kRenewalsInFlightMax = 256;
 // Appends each renewed lease's TTL to `ttls_s`, in the order of `ids`.
 absl::Status RenewLeases(Cluster* cluster, std::span<const int64_t> ids, std::vector<int64_t>* ttls_s) {
   if (ids.empty()) return absl::OkStatus();
-  KW_MIGRATE_TRY(cluster->Explain(cluster->client().Connect()));
+  KW_MIGRATE_TRY(cluster->Connect());
   const std::unique_ptr<Rpc> call = cluster->client().Start(kLeaseKeepAlive);
   for (size_t sent = 0, received = 0; received < ids.size(); ++received) {
     for (; sent < std::min(ids.size(), received + kRenewalsInFlightMax); ++sent) {
@@ -44,32 +44,34 @@ absl::Status CheckNoLeaseExpired(Cluster* cluster) {
     KW_MIGRATE_LET(lease, cluster->ReadLease(id, /*with_keys=*/true));
     if (lease.ttl() > 0 || lease.keys().empty()) continue;
     // The remaining time is rounded down, so a lease that is about to be renewed can show 0.
-    std::vector<int64_t> ttls_s;
-    if (lease.ttl() == 0 && RenewLeases(cluster, {&id, 1}, &ttls_s).ok() && ttls_s.front() > 0) continue;
-    return absl::FailedPreconditionError(
-        absl::StrCat("lease ", PaddedHexId(static_cast<uint64_t>(id)), " has run out on ", cluster->name(),
-                     ", which would delete its keys as soon as the fence is lifted. Start `keywayctl migrate "
-                     "trial`, which "
-                     "renews the leases. Then restart that cluster's leader or run `keywayctl move-leader` "
-                     "there, because a "
-                     "new leader gives each lease its TTL again. Then run this command again"));
+    if (lease.ttl() == 0 && cluster->RenewLease(id).value_or(false)) continue;
+    return absl::FailedPreconditionError(absl::StrCat(
+        "lease ", PaddedHexId(static_cast<uint64_t>(id)), " has run out on ", cluster->name(),
+        ", which would delete its keys as soon as the fence is lifted. Start `keywayctl migrate trial`, "
+        "which renews the leases. Then restart that cluster's leader or run `keywayctl move-leader` there, "
+        "because a new leader gives each lease its TTL again. Then run this command again"));
   }
   return absl::OkStatus();
 }
 
 LeaseRenewer::LeaseRenewer(const Cluster& cluster, bool is_active)
-    : cluster_(cluster.CloneImpatient()), is_active_(is_active) {
-  cluster_.client().WakeAt(worker_.stop_descriptor());
+    : hasty_(cluster.CloneImpatient(std::chrono::milliseconds(500))),
+      patient_(cluster.CloneImpatient()),
+      is_active_(is_active) {
+  for (Cluster* const one : {&hasty_, &patient_}) one->WakeAt(worker_.stop_descriptor());
   worker_.Start(std::chrono::milliseconds(400), [this] {
-    if (is_active_) RenewDueLeases().IgnoreError();  // The next round tries the next member.
+    // A short lease cannot wait for a member that hangs. The second attempt goes to the next member.
+    for (Cluster* const one : {&hasty_, &hasty_, &patient_}) {
+      if (!is_active_ || worker_.is_stopping() || RenewDueLeases(one).ok()) break;
+    }
     return true;
   });
 }
 
-absl::Status LeaseRenewer::RenewDueLeases() {
+absl::Status LeaseRenewer::RenewDueLeases(Cluster* cluster) {
   // A lease may be granted again with a shorter TTL, which a long interval would miss.
   constexpr std::chrono::milliseconds kIntervalMax = std::chrono::minutes(1);
-  KW_MIGRATE_LET(ids, cluster_.ListLeases());
+  KW_MIGRATE_LET(ids, cluster->ListLeases());
   std::erase_if(due_, [&](const auto& entry) { return !ids.contains(entry.first); });
   const Clock::time_point now = Clock::now();
   std::vector<int64_t> due_ids;
@@ -77,13 +79,13 @@ absl::Status LeaseRenewer::RenewDueLeases() {
     if (due_[id] <= now) due_ids.push_back(id);
   }
   std::vector<int64_t> ttls_s;
-  const absl::Status status = RenewLeases(&cluster_, due_ids, &ttls_s);
+  const absl::Status status = RenewLeases(cluster, due_ids, &ttls_s);
   for (size_t i = 0; i < ttls_s.size(); ++i) {
     due_[due_ids[i]] = now + std::min(std::chrono::milliseconds(ttls_s[i] * 1000 / 4), kIntervalMax);
   }
   // A fenced etcd never answers the renewal of an expired lease, which holds up all later ones.
   for (size_t i = ttls_s.size(); i < due_ids.size(); ++i) {
-    KW_MIGRATE_LET(lease, cluster_.ReadLease(due_ids[i]));
+    KW_MIGRATE_LET(lease, cluster->ReadLease(due_ids[i]));
     if (lease.ttl() < 0) due_[due_ids[i]] = Clock::now() + std::chrono::seconds(1 + lease.grantedttl() / 4);
   }
   return status;

@@ -24,9 +24,9 @@ class LeaseRenewer {
   void set_active(bool is_active) { is_active_ = is_active; }
 
  private:
-  absl::Status RenewDueLeases();
+  absl::Status RenewDueLeases(Cluster* cluster);
 
-  Cluster cluster_;
+  Cluster hasty_, patient_;
   std::atomic<bool> is_active_;
   std::map<int64_t, Clock::time_point> due_;
   Worker worker_;

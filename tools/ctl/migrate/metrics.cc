@@ -72,8 +72,6 @@ std::string FormatMetrics(const TrialMetrics& metrics) {
 MetricsServer::MetricsServer()
     : loop_(event_base_new(), event_base_free), http_(evhttp_new(loop_.get()), evhttp_free) {}
 
-MetricsServer::~MetricsServer() = default;
-
 absl::Status MetricsServer::Listen(const std::string& address) {
   const size_t colon = address.rfind(':');
   uint32_t port = 0;

@@ -56,7 +56,6 @@ std::string FormatMetrics(const TrialMetrics& metrics);
 class MetricsServer {
  public:
   MetricsServer();
-  ~MetricsServer();
 
   // `address` is HOST:PORT.
   absl::Status Listen(const std::string& address);

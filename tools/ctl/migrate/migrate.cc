@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // The flags and subcommands of `keywayctl migrate`, and the first contact with the two clusters. README.md has the design.
-#include <cstdio>
 #include <thread>
 
 #include "commands.h"
@@ -37,12 +36,6 @@ int ReportResult(const absl::Status& status) {
   return absl::IsInvalidArgument(status) ? kBadArguments : kError;
 }
 
-int ReportNewClusterError(const Client& client) {
-  return Fail(kBadConnection, "cannot use the new cluster: " + client.ErrorWithSilentMembers() +
-                                  ". Check --endpoints, --cacert, --cert, --key and --user, and run the "
-                                  "command again. A finished copy is kept");
-}
-
 // If `waits`, it retries while the cluster may still be starting.
 int ReachNewCluster(Cluster* cluster, bool waits, bool has_copied) {
   // Errors of the first seconds are those of a normal start, and are not printed.
@@ -53,7 +46,11 @@ int ReachNewCluster(Cluster* cluster, bool waits, bool has_copied) {
     const int code = client.status().code;
     const bool is_refused = client.has_tls_failure() || code == RpcStatus::kInvalidArgument ||
                             code == RpcStatus::kPermissionDenied || code == RpcStatus::kUnauthenticated;
-    if (!waits || is_refused) return ReportNewClusterError(client);
+    if (!waits || is_refused) {
+      return Fail(kBadConnection, "cannot use the new cluster: " + client.ErrorWithSilentMembers() +
+                                      ". Check --endpoints, --cacert, --cert, --key and --user, and run the "
+                                      "command again. A finished copy is kept");
+    }
     if (!is_told) {
       Announce(absl::StrCat(has_copied ? kCopiedText : kNotCopiedText, " Waiting for ",
                             Joined(client.context().flags.endpoints), " ..."));
@@ -69,13 +66,10 @@ int ReachNewCluster(Cluster* cluster, bool waits, bool has_copied) {
 // Passes if a cluster is unreachable, because some commands work with one.
 int CheckClustersDiffer(Clusters* clusters) {
   BySide<etcdserverpb::StatusResponse> answers;
-  // The old cluster comes first, so that two passwords on standard input have the same order in every run.
-  const bool has_old = clusters->old_side.Call(kStatus, {}, &answers.old_side).ok();
-  const bool has_new = clusters->new_side.Call(kStatus, {}, &answers.new_side).ok();
-  if (!has_old || !has_new ||
-      answers.old_side.header().cluster_id() != answers.new_side.header().cluster_id()) {
-    return kOk;
+  for (const Side side : kSides) {
+    if (!(*clusters)[side].Call(kStatus, {}, &answers[side]).ok()) return kOk;
   }
+  if (answers.old_side.header().cluster_id() != answers.new_side.header().cluster_id()) return kOk;
   return Fail(kBadArguments, "--from and --endpoints name the same cluster");
 }
 
@@ -87,8 +81,7 @@ absl::Status CheckOldClusterServes(Cluster* old_cluster) {
   if (!marks.is_copy && !marks.is_fenced) return absl::OkStatus();
   return absl::FailedPreconditionError(
       "the old cluster does not serve, so the new cluster may hold the only copy of the latest writes. "
-      "Nothing was "
-      "changed. `keywayctl migrate status` shows the state");
+      "Nothing was changed. `keywayctl migrate status` shows the state");
 }
 
 // Returns whether it has made a copy.
@@ -98,8 +91,8 @@ absl::StatusOr<bool> CopyIfNeeded(Clusters* clusters, const MigrationFlags& flag
   if (!is_needed) return false;
   if (const std::string error = CheckState(flags.place); !error.empty())
     return absl::FailedPreconditionError(error);
-  Client& source = clusters->old_side.client();
-  if (source.Connect() != kOk) return absl::FailedPreconditionError(DescribeSourceError(source));
+  const Client& source = clusters->old_side.client();
+  if (!clusters->old_side.Connect().ok()) return absl::FailedPreconditionError(DescribeSourceError(source));
   KW_MIGRATE_TRY(CheckOldClusterServes(&clusters->old_side));
   if (checks) KW_MIGRATE_TRY(RunCheck(clusters, flags));
   KW_MIGRATE_TRY(MakeInitialCopy(&clusters->old_side, flags.place));
@@ -111,8 +104,8 @@ int RunPlainCommand(Clusters* clusters, const CommandLine& line) {
   const MigrationFlags& flags = line.flags;
   const absl::StatusOr<bool> has_copied = CopyIfNeeded(clusters, flags, /*checks=*/false);
   if (!has_copied.ok()) return ReportResult(has_copied.status());
-  Client& source = clusters->old_side.client();
-  if (source.Connect() != kOk) return Fail(kBadConnection, DescribeSourceError(source));
+  const Client& source = clusters->old_side.client();
+  if (!clusters->old_side.Connect().ok()) return Fail(kBadConnection, DescribeSourceError(source));
   if (const int code = ReachNewCluster(&clusters->new_side, flags.has_place(), *has_copied); code != kOk)
     return code;
   if (const int code = CheckClustersDiffer(clusters); code != kOk) return code;
@@ -126,7 +119,6 @@ int RunTrialCommand(Clusters* clusters, const CommandLine& line) {
   if (flags.has_place() && !flags.goes_back) {
     const absl::StatusOr<bool> has_copied = CopyIfNeeded(clusters, flags, /*checks=*/true);
     if (!has_copied.ok()) return ReportResult(has_copied.status());
-    (void)clusters->old_side.client().Connect();  // Its password is asked for first.
     if (const int code = ReachNewCluster(&clusters->new_side, /*waits=*/true, *has_copied); code != kOk)
       return code;
   }
@@ -187,6 +179,13 @@ class CommandBuilder {
       }
       Clusters clusters = {Cluster(from, is_plain ? "the source" : NameSide(Side::kOld)),
                            Cluster(to, NameSide(Side::kNew))};
+      // The old cluster comes first, so that two passwords on standard input have the same order in every run.
+      for (const Side side : kSides) {
+        // With --config, the new cluster may not exist yet. A trial discovers it later.
+        if (side == Side::kNew && line->flags.has_place()) continue;
+        for (const std::string& error : clusters[side].DiscoverMembers(&clusters[OtherSide(side)]))
+          Warn("Warning: " + error);
+      }
       return run(&clusters, *line);
     });
   }
@@ -207,9 +206,9 @@ void AddTrialCommands(const CommandBuilder& builder, Command* parent) {
            })
       ->Add("back", &flags->goes_back, "Check the way from the new cluster back to the old one.")
       ->Explain(
-          "The command reads every key of the source, and changes nothing. It takes the destination's limits "
-          "from\n"
-          "--config, or else from the running cluster. It exits with status 1 if it finds a problem.");
+          "The command reads every key of the source, and changes nothing. It takes the destination's "
+          "limits from\n--config, or else from the running cluster. It exits with status 1 if it finds a "
+          "problem.");
   builder
       .Add(parent, "trial", "Keep a read-only copy current, and verify it, until the migration ends",
            RunTrialCommand)
@@ -218,10 +217,8 @@ void AddTrialCommands(const CommandBuilder& builder, Command* parent) {
             "Serve Prometheus metrics at this HOST:PORT, without TLS.")
       ->Add("back", &flags->goes_back, "Make the old cluster, freshly restored from an export, the copy.")
       ->Explain(
-          "With --config and an empty data directory, the command first checks and copies the old cluster. "
-          "After a\n"
-          "cutover, it replicates in the other direction. It can be stopped and started at any time, on any "
-          "machine.");
+          "With --config and an empty data directory, the command first checks and copies the old cluster.\n"
+          "After a cutover, it replicates in the other direction. Run it on at least two machines.");
   builder
       .Add(parent, "status", "Show the phase, the lag, the last verified revision and any foreign writes",
            AdaptSubcommand(RunStatus))
@@ -258,9 +255,8 @@ void AddCutoverCommands(const CommandBuilder& builder, Command* parent) {
   builder
       .Add(parent, "end", "End the migration, and fence the cluster that does not serve",
            AdaptSubcommand(RunEnd))
-      ->Add(
-          "accept-loss", &flags->accepts_loss,
-          "End even if the cluster that was replaced is still unreachable. Its last writes are never listed.")
+      ->Add("accept-loss", &flags->accepts_loss,
+            "End even if the cluster that does not serve is gone, or has writes that the other one lacks.")
       ->Add("yes", &flags->is_confirmed, "Do not ask for confirmation.");
 }
 
@@ -277,8 +273,7 @@ void AddMigrateCommand(Command* root, const Context* context) {
   command
       ->Add("finish", &line->finishes,
             "Without a subcommand: catch up, verify, open the new cluster, and exit. It fences nothing, so "
-            "stop all "
-            "writers first.")
+            "stop all writers first.")
       ->Add("skip-passwords", &line->flags.skips_passwords,
             "Neither copy nor compare passwords. etcd 3.4 cannot receive them.");
   AddPlaceFlags(command, &line->flags.place);
@@ -289,10 +284,8 @@ void AddMigrateCommand(Command* root, const Context* context) {
             "Not supported. This flag of `etcdutl migrate` only prints how to go back to etcd.");
   command->Explain(
       "--from names the old cluster, and --endpoints the new one. Use the subcommands check, trial and "
-      "cutover, in\n"
-      "this order. Without a subcommand, the command replicates like trial, but exits at a permanent "
-      "error.\n\n"
-      "The global TLS and user flags apply to both clusters. If any --from-* TLS flag "
+      "cutover, in\nthis order. Without a subcommand, the command replicates like trial, but exits at a "
+      "permanent error.\n\nThe global TLS and user flags apply to both clusters. If any --from-* TLS flag "
       "is given, the source uses none\nof the global TLS flags. The same holds for the user flags.\n\nSee "
       "/usr/share/doc/keyway/start/migrate-from-etcd.md.");
   migrate::AddTrialCommands(builder, command);

@@ -56,7 +56,8 @@ class ModelClusters final : public CutoverActions {
  private:
   void Apply(Step step) {
     if (step == Step::kUnfenceTarget) target_->is_fenced = false;
-    if (step == Step::kFenceSource) source_->is_fenced = true;
+    if (step == Step::kFenceSource || step == Step::kStopTakeover) source_->is_fenced = true;
+    if (step == Step::kCancelTakeover) source_->has_taken_over = false;
     if (step == Step::kMarkSource) source_->is_copy = true;
     if (step == Step::kOpenTarget || step == Step::kUnmarkTarget) target_->is_copy = false;
     if (step == Step::kUnfenceSource) source_->is_fenced = false;
@@ -102,16 +103,28 @@ void ExploreCutover(const CutoverFacts& facts, std::vector<AllMarks>* states) {
 }
 
 TEST(MigrationCutover, EitherDirectionFinishesFromEveryStateThatAKillOrAFailureLeaves) {
+  const Marks taking_over = {.is_copy = true, .has_taken_over = true};
   std::vector<AllMarks> states = {{kPlain, kCopy}};
+  for (const Marks& returned : {kPlain, kFenced, kCopy, kFencedCopy}) {
+    states.push_back({taking_over, returned});
+    states.push_back({returned, taking_over});
+  }
   for (size_t i = 0; i < states.size(); ++i) {
     const AllMarks state = states[i];
     EXPECT_FALSE(Serves(state, Side::kOld) && Serves(state, Side::kNew));
     EXPECT_NE(InterpretMarks(state).phase, Phase::kConflict);
     for (const Side target : kSides) {
+      if (state[target]->has_taken_over) continue;  // RunTakeover() finishes this direction.
       for (const bool is_level : {false, true}) ExploreCutover(MakeFacts(state, target, is_level), &states);
     }
   }
   EXPECT_GE(states.size(), 8U);
+}
+
+TEST(MigrationCutoverDeathTest, NoPlanMayOpenTheTargetBesideAnOpenSource) {
+  const CutoverFacts facts = MakeFacts({kPlain, kCopy}, Side::kNew, true);
+  ModelClusters model(facts);
+  EXPECT_DEATH(RunCutoverSteps(facts, {Step::kOpenTarget}, &model), "CHECK failed");
 }
 
 TEST(MigrationCutover, ALevelFencedTargetOpensOnlyAfterTheSourceIsFenced) {
@@ -158,6 +171,10 @@ TEST(MigrationState, Format1NeverChanges) {
   EXPECT_EQ(MakeNoteId(NoteKind::kPeakRate, 9), 0x6b77806000000009);
   EXPECT_EQ(MakeNoteId(NoteKind::kDiverged, 9), 0x6b77807000000009);
   EXPECT_EQ(MakeNoteId(NoteKind::kTakeover, 9), 0x6b77808000000009);
+  EXPECT_EQ(MakeNoteId(NoteKind::kWayBackExpected, 0), migration::kWayBackExpectedLease);
+  EXPECT_EQ(MakeNoteId(NoteKind::kWayBackCurrent, 0), migration::kWayBackCurrentLease);
+  EXPECT_EQ(MakeNoteId(NoteKind::kTrial, 9), 0x6b7780b000000009);
+  EXPECT_EQ(kMemberRolePrefix, "keyway-migration-member-");
 }
 
 TEST(MigrationState, ANoteKeepsARevisionOfAnySize) {
@@ -214,6 +231,10 @@ TEST(MigrationCheck, NamesTheLimitThatTheDataExceeds) {
   EXPECT_NE(ListProblems(facts).find("quota_bytes"), std::string::npos);
   facts.largest_record_bytes = 101;
   EXPECT_NE(ListProblems(facts).find("request_bytes_max"), std::string::npos);
+  facts.target_free_bytes = 3999;
+  EXPECT_NE(ListProblems(facts).find("its disk has"), std::string::npos);
+  facts.source_alarms = {"NOSPACE of member 1"};
+  EXPECT_NE(ListProblems(facts).find("NOSPACE of member 1"), std::string::npos);
   facts.user_count = 1;
   facts.has_authentication = facts.target_lacks_password_plugin = true;
   EXPECT_NE(ListProblems(facts).find("auth-password"), std::string::npos);

@@ -11,6 +11,7 @@ namespace {
 
 constexpr size_t kWindowMin = 8;
 constexpr size_t kWindowMax = 1000;
+constexpr int kNestedOpsMax = 16;
 constexpr std::chrono::seconds kHousekeepingInterval{1};
 constexpr size_t kPacedBatchMax = 256;
 constexpr std::chrono::milliseconds kPacedBatchTimeMax{100};
@@ -44,11 +45,23 @@ std::vector<std::unique_ptr<Rpc>> SendTransactions(Client* client,
   return calls;
 }
 
+// Moves the operations into nested transactions of `group_size` each, and keeps their order.
+void NestOperations(int group_size, etcdserverpb::TxnRequest* txn) {
+  etcdserverpb::TxnRequest flat;
+  flat.mutable_success()->Swap(txn->mutable_success());
+  etcdserverpb::TxnRequest* group = nullptr;
+  for (int i = 0; i < flat.success_size(); ++i) {
+    if (i % group_size == 0) group = txn->add_success()->mutable_request_txn();
+    group->add_success()->Swap(flat.mutable_success(i));
+  }
+}
+
 }  // namespace
 
 absl::Status Replicator::Run(const std::function<bool()>& may_continue) {
   leases_.ForgetEnsured();
   KW_MIGRATE_TRY(Reconcile());
+  KW_MIGRATE_TRY(copy_->RemoveNotes({NoteKind::kTakeover}));  // It was canceled before its first write.
   RevisionStream stream(primary_, revision_ + 1);
   std::vector<Revision> revisions;
   std::span<const Revision> pending;
@@ -114,7 +127,7 @@ absl::StatusOr<bool> Replicator::ApplyTogether(std::span<const Revision> revisio
     requests.push_back(*std::move(request));
   }
   Client& client = copy_->client();
-  KW_MIGRATE_TRY(copy_->Explain(client.Connect()));
+  KW_MIGRATE_TRY(copy_->Connect());
   const Clock::time_point start = Clock::now();
   const std::vector<std::unique_ptr<Rpc>> calls = SendTransactions(&client, requests, is_paced);
   size_t applied = 0;
@@ -196,6 +209,8 @@ absl::StatusOr<etcdserverpb::TxnRequest> Replicator::MakeTransaction(const Revis
   const Events& events = revision.events;
   etcdserverpb::TxnRequest txn;
   RefuseTwice(revision, &txn);
+  std::set<std::string_view> keys;
+  for (const mvccpb::Event& event : events) keys.insert(event.kv().key());
   for (size_t i = 0; i < events.size();) {
     const mvccpb::KeyValue& pair = events[i].kv();
     if (events[i].type() == mvccpb::Event::DELETE) {
@@ -213,6 +228,12 @@ absl::StatusOr<etcdserverpb::TxnRequest> Replicator::MakeTransaction(const Revis
     put->set_lease(pair.lease());
     ++i;
   }
+  const bool repeats_key = keys.size() < events.size();
+  // Only separate nested transactions may put and delete the same key.
+  if (repeats_key) NestOperations(1, &txn);
+  // The limit applies to the sum of the operation counts along each path of the nesting.
+  if (!repeats_key && txn.success_size() <= kOpsMax) return txn;
+  while (txn.success_size() > kNestedOpsMax) NestOperations(kNestedOpsMax, &txn);
   return txn;
 }
 

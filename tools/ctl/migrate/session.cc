@@ -23,9 +23,9 @@ ReplicationSession::ReplicationSession(const Cluster& primary, const Cluster& co
       next_user_sync_(Clock::now() + kUserSyncInterval),
       next_verification_(Clock::now() + options.verify_interval.value_or(std::chrono::nanoseconds(0))) {
   // Writes to the copy are never interrupted, because they could arrive after those of the lock's next holder.
-  primary_.client().WakeAt(writer_.stop_descriptor());
-  audited_primary_.client().WakeAt(auditor_.stop_descriptor());
-  audited_copy_.client().WakeAt(auditor_.stop_descriptor());
+  primary_.WakeAt(writer_.stop_descriptor());
+  audited_primary_.WakeAt(auditor_.stop_descriptor());
+  audited_copy_.WakeAt(auditor_.stop_descriptor());
   writer_.Start(std::chrono::milliseconds(250), [this] { return Replicate(); });
   if (options.verify_interval) auditor_.Start(std::chrono::milliseconds(500), [this] { return Audit(); });
 }

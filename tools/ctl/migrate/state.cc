@@ -78,7 +78,9 @@ std::string ExplainSituation(const Situation& situation) {
                           "`keywayctl migrate unfence` to keep it current.");
     case Phase::kTakingOver:
       return absl::StrCat("A switch to ", primary, " that loses writes is running or was interrupted. ",
-                          NameCutoverCommand(situation.primary, " --accept-loss"), " finishes it.");
+                          NameCutoverCommand(situation.primary, " --accept-loss"), " finishes it. If ", copy,
+                          " is back, ", NameCutoverCommand(situation.copy()),
+                          " cancels it, and loses nothing.");
     case Phase::kTakenOver:
       return absl::StrCat("Clients must use ", primary, ", which took over while ", copy,
                           " was unreachable. Keep the data of ", copy,
@@ -86,8 +88,7 @@ std::string ExplainSituation(const Situation& situation) {
                           "migrate status` lists them. `keywayctl migrate end` ends the migration.");
     case Phase::kFinished:
       return "The new cluster has been opened to clients, and the old cluster is not its copy. To make it "
-             "one, "
-             "run `keywayctl migrate trial --back`.";
+             "one, run `keywayctl migrate trial --back`.";
     case Phase::kEnded:
       return absl::StrCat("The migration has ended. Clients use ", primary, ", and ", copy, " is retired.");
     case Phase::kConflict:
@@ -95,8 +96,7 @@ std::string ExplainSituation(const Situation& situation) {
   }
   return absl::StrCat(
       "A role or an alarm of the migration was changed by hand, so it is unclear which cluster serves. "
-      "Compare "
-      "their revisions. Then run `keywayctl alarm disarm --lift-fence` on both, and leave the role ",
+      "Compare their revisions. Then run `keywayctl alarm disarm --lift-fence` on both, and leave the role ",
       std::string(migration::kCopyRole), " only on the cluster that clients do not use.");
 }
 

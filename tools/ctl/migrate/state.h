@@ -38,6 +38,10 @@ inline constexpr std::string_view kFormatRolePrefix = "keyway-migration-format-"
 inline constexpr std::string_view kTakeoverRole = "keyway-migration-takeover";
 // The cluster was the copy when the operator ended the migration.
 inline constexpr std::string_view kRetiredRole = "keyway-migration-retired";
+// A copy has one such role for each client URL of the other cluster. That cluster's ID, a dash and the URL follow.
+inline constexpr std::string_view kMemberRolePrefix = "keyway-migration-member-";
+// No API sets the revision, so a takeover skips each revision with a write of this key.
+inline constexpr std::string_view kFillerKey{"\0keyway-migration-bump", 22};
 
 struct Marks {
   bool is_copy = false;
@@ -67,6 +71,9 @@ struct Situation {
   Side primary = Side::kOld;  // The cluster that has all acknowledged writes, or that was chosen to.
 
   [[nodiscard]] Side copy() const { return OtherSide(primary); }
+  [[nodiscard]] bool has_copy() const {
+    return phase == Phase::kFollowing || phase == Phase::kSwitching || phase == Phase::kCopyFenced;
+  }
   bool operator==(const Situation&) const = default;
 };
 
@@ -85,11 +92,14 @@ enum class NoteKind : uint8_t {
   kWriterLock = 1,  // The locks have random values and short TTLs. See lease_lock.h.
   kCutoverLock,
   kReleased,  // Clients may have written here. The value is the cluster's ID, and `extra` its ReadAuthStamp(), or 0.
-  kVerified,     // The copy was equal to the primary at this revision, at the Unix time `extra`.
-  kPrimarySeen,  // The primary had this revision at the Unix time `extra`.
-  kPeakRate,     // The most revisions per second that the primary has produced.
-  kDiverged,     // The copy has foreign writes. They are not older than this revision.
-  kTakeover,     // The last revision that this cluster shares with the primary that it replaced.
+  kVerified,         // The copy was equal to the primary at this revision, at the Unix time `extra`.
+  kPrimarySeen,      // The primary had this revision at the Unix time `extra`.
+  kPeakRate,         // The most revisions per second that the primary has produced.
+  kDiverged,         // The copy has foreign writes. They are not older than this revision.
+  kTakeover,         // The last revision that this cluster shares with the primary that it replaced.
+  kWayBackExpected,  // See keyway/migration.h. This note and the next two exist only on the new cluster.
+  kWayBackCurrent,
+  kTrial,  // A trial reaches both clusters. The value identifies its machine, and the TTL is short.
 };
 
 struct Note {

@@ -8,6 +8,7 @@
 #include "migrate/check.h"
 #include "migrate/history.h"
 #include "migrate/lease_lock.h"
+#include "migrate/leases.h"
 #include "migrate/subcommands.h"
 #include "migrate/users.h"
 #include "migrate/verify.h"
@@ -17,13 +18,12 @@
 namespace keyway::ctl::migrate {
 namespace {
 
-constexpr int64_t kRecentRevisions = 1000;  // So many are always compared.
 constexpr std::chrono::seconds kLagWaitMax{2};
 
 struct StatusReport {
   Situation situation;
   BySide<std::optional<int64_t>> revisions;
-  std::optional<std::chrono::nanoseconds> lag;  // It is absent if it exceeds kLagWaitMax.
+  std::optional<std::chrono::nanoseconds> lag;  // It may be absent above kLagWaitMax.
   std::optional<Note> verified;
   bool is_replicating = false;
   std::vector<std::string> problems;
@@ -32,15 +32,16 @@ struct StatusReport {
 // Measures how long the copy takes to reach a revision that the primary already has.
 absl::Status MeasureLag(Cluster* copy, int64_t goal, StatusReport* report) {
   const Clock::time_point start = Clock::now();
-  for (Clock::time_point asked = start; asked < start + kLagWaitMax; asked = Clock::now()) {
+  const Clock::time_point end = copy->client().Timeout();
+  const int64_t first = *report->revisions[report->situation.copy()];
+  for (Clock::time_point asked = start;; asked = Clock::now()) {
     KW_MIGRATE_LET(revision, copy->ReadRevision());
-    if (revision >= goal) {
-      report->lag = asked - start;
-      break;
-    }
+    if (revision >= goal) report->lag = asked - start;
+    if (revision >= goal || (revision > first && asked >= start + kLagWaitMax)) return absl::OkStatus();
+    if (revision <= first && asked >= end)
+      return absl::DeadlineExceededError("The copy does not advance. Read the trial's log");
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }
-  return absl::OkStatus();
 }
 
 absl::Status InspectUsers(Cluster* primary, Cluster* copy) {
@@ -51,58 +52,33 @@ absl::Status InspectUsers(Cluster* primary, Cluster* copy) {
       ". `keywayctl migrate trial` copies such changes every 10 seconds. If they stay, read its log"));
 }
 
-// A fenced cluster cannot hold the trial's lock, so only the age of its leases shows that no trial runs. A trial renews
-// each lease after a quarter of its TTL, or after a minute.
-absl::Status InspectFencedLeases(Cluster* copy) {
-  constexpr int64_t kAgeMaxS = 90;
-  constexpr int64_t kRoundingS = 2;
-  KW_MIGRATE_LET(ids, copy->ListLeases());
-  for (const int64_t id : ids) {
-    KW_MIGRATE_LET(lease, copy->ReadLease(id, /*with_keys=*/true));
-    const int64_t age_s = lease.grantedttl() - lease.ttl();
-    const bool is_renewed =
-        lease.ttl() >= 0 && age_s <= std::min(lease.grantedttl() / 2, kAgeMaxS) + kRoundingS;
-    if (is_renewed || lease.keys().empty()) continue;
-    return absl::FailedPreconditionError(
-        absl::StrCat("Nothing has renewed lease ", PaddedHexId(static_cast<uint64_t>(id)), " on ",
-                     copy->name(), " for ", age_s, " s, and its TTL is ", lease.grantedttl(),
-                     " s. Start `keywayctl migrate trial`, because an expired lease blocks the way back"));
-  }
-  return absl::OkStatus();
-}
-
-absl::Status InspectCopy(Cluster* primary, Cluster* copy, bool compares_every_key, StatusReport* report) {
+absl::Status InspectCopy(Cluster* primary, Cluster* copy, StatusReport* report) {
   const Situation& situation = report->situation;
-  const int64_t primary_revision = *report->revisions[situation.primary];
-  const int64_t copy_revision = *report->revisions[situation.copy()];
-  KW_MIGRATE_LET(divergence, copy->ReadNote(NoteKind::kDiverged));
-  // The comparison below finds nothing once the foreign writes were repeated on the primary, or compacted.
-  if (divergence) {
-    report->problems.push_back(
-        absl::StrCat("Replication stopped at ", FormatUnixTime(divergence->extra), ", because ", copy->name(),
-                     " differed from ", primary->name(),
-                     ". Keep its data. Once that is resolved, restart `keywayctl migrate trial`"));
-  } else if (situation.phase == Phase::kFollowing) {
-    KW_MIGRATE_LET(is_replicating, IsLockTaken(copy, NoteKind::kWriterLock));
-    report->is_replicating = is_replicating;
-    if (!is_replicating)
-      report->problems.emplace_back("Nothing is replicating. Start `keywayctl migrate trial`");
-    KW_MIGRATE_TRY(MeasureLag(copy, primary_revision, report));
-  }
   KW_MIGRATE_LET(server, copy->Describe());
   if (const std::string warning = WarnOfFullCopy(server, copy->name()); !warning.empty()) {
     report->problems.push_back(warning);
   }
-  // A start below either cluster's compaction would turn this into a comparison of every key.
-  const int64_t shared = std::min(primary_revision, copy_revision);
-  KW_MIGRATE_LET(oldest,
-                 primary->FindOldestRevision(std::max<int64_t>(shared - kRecentRevisions, 1), shared));
-  KW_MIGRATE_LET(recent, copy->FindOldestRevision(oldest, shared));
-  const int64_t start = compares_every_key ? 0 : divergence ? divergence->value : recent;
-  KW_MIGRATE_LET(revision, VerifyCopy(primary, copy, start));
-  if (compares_every_key) report->verified = Note{revision, ReadUnixTime()};
-  KW_MIGRATE_LET(readable, primary->FindOldestRevision(revision, revision + 2));
-  return readable > revision + 1 ? ExplainOvertakenCopy(primary, copy, revision) : absl::OkStatus();
+  KW_MIGRATE_LET(divergence, copy->ReadNote(NoteKind::kDiverged));
+  // A comparison finds nothing once the foreign writes were repeated on the primary, or compacted.
+  if (divergence) {
+    return absl::DataLossError(
+        absl::StrCat("Replication stopped at ", FormatUnixTime(divergence->extra), ", because ", copy->name(),
+                     " differed from ", primary->name(),
+                     ". Keep its data. Once that is resolved, restart `keywayctl migrate trial`"));
+  }
+  if (situation == Situation{Phase::kCopyFenced, Side::kNew}) {
+    KW_MIGRATE_LET(trials, primary->ListNotes(NoteKind::kTrial));
+    if (trials.empty())
+      report->problems.emplace_back(
+          "Nothing has renewed leases on the copy. Start `keywayctl migrate trial`");
+    return CheckNoLeaseExpired(copy);
+  }
+  if (situation.phase != Phase::kFollowing) return absl::OkStatus();
+  KW_MIGRATE_LET(is_replicating, IsLockTaken(copy, NoteKind::kWriterLock));
+  report->is_replicating = is_replicating;
+  if (!is_replicating)
+    return absl::UnavailableError("Nothing is replicating. Start `keywayctl migrate trial`");
+  return MeasureLag(copy, *report->revisions[situation.primary], report);
 }
 
 // After the last recorded contact, the primary may have filled revisions with expired leases or foreign writes. The
@@ -138,22 +114,6 @@ absl::StatusOr<std::vector<Write>> FindDisplacedWrites(Cluster* primary, Cluster
   return displaced;
 }
 
-absl::Status ListLostWrites(Cluster* primary, Cluster* replaced, StatusReport* report) {
-  KW_MIGRATE_LET(takeover, primary->ReadNote(NoteKind::kTakeover));
-  if (!takeover) return absl::OkStatus();
-  const int64_t last = *report->revisions[report->situation.copy()];
-  KW_MIGRATE_LET(later, ReadWrites(replaced, takeover->value + 1, last));
-  KW_MIGRATE_LET(displaced, FindDisplacedWrites(primary, replaced, takeover->value, last));
-  std::vector<Write> writes = displaced;
-  writes.insert(writes.end(), later.begin(), later.end());
-  if (writes.empty()) return absl::OkStatus();
-  return absl::DataLossError(
-      absl::StrCat("Only ", replaced->name(), " has these writes:", FormatWrites(writes, 1000),
-                   "\nRead them there with `keywayctl get KEY --rev REVISION`, and repeat "
-                   "the ones you need on ",
-                   primary->name()));
-}
-
 StatusReport GatherStatus(Clusters* clusters, bool compares_every_key) {
   const Observation seen = Observe(clusters);
   StatusReport report = {.situation = seen.situation};
@@ -168,8 +128,7 @@ StatusReport GatherStatus(Clusters* clusters, bool compares_every_key) {
   Cluster* const primary = &(*clusters)[seen.situation.primary];
   Cluster* const copy = &(*clusters)[seen.situation.copy()];
   const Phase phase = seen.situation.phase;
-  const bool has_copy =
-      phase == Phase::kFollowing || phase == Phase::kCopyFenced || phase == Phase::kSwitching;
+  const bool has_copy = seen.situation.has_copy();
   if (has_copy && report.revisions[seen.situation.copy()]) {
     report.verified = copy->ReadNote(NoteKind::kVerified).value_or(std::nullopt);
   }
@@ -179,14 +138,13 @@ StatusReport GatherStatus(Clusters* clusters, bool compares_every_key) {
   if (!report.revisions.old_side || !report.revisions.new_side) return report;
   if (compares_every_key && !has_copy)
     report.problems.emplace_back("No keys were compared, because neither cluster follows the other");
-  if (phase == Phase::kTakenOver && !seen.marks[seen.situation.copy()]->is_fenced) {
-    report.problems.push_back(absl::StrCat(
-        "Both clusters accept writes. Start `keywayctl migrate trial`, which fences ", copy->name()));
-  }
-  if (has_copy) note_problem(InspectCopy(primary, copy, compares_every_key, &report));
+  const absl::Status writers = CheckSingleWriter(clusters, seen, compares_every_key && has_copy);
+  note_problem(writers);
+  if (writers.ok() && compares_every_key && has_copy)
+    report.verified = Note{*report.revisions[seen.situation.copy()], ReadUnixTime()};
+  if (has_copy) note_problem(InspectCopy(primary, copy, &report));
   if (phase == Phase::kFollowing) note_problem(InspectUsers(primary, copy));
-  if (phase == Phase::kCopyFenced) note_problem(InspectFencedLeases(copy));
-  if (phase == Phase::kTakenOver) note_problem(ListLostWrites(primary, copy, &report));
+  if (phase == Phase::kTakenOver) note_problem(ListLostWrites(primary, copy));
   return report;
 }
 
@@ -235,12 +193,29 @@ void PrintStatusText(const StatusReport& report) {
 
 }  // namespace
 
+absl::Status ListLostWrites(Cluster* primary, Cluster* replaced) {
+  KW_MIGRATE_LET(takeover, primary->ReadNote(NoteKind::kTakeover));
+  if (!takeover) return absl::OkStatus();
+  KW_MIGRATE_LET(last, replaced->ReadRevision());
+  KW_MIGRATE_LET(later, ReadWrites(replaced, takeover->value + 1, last));
+  KW_MIGRATE_LET(displaced, FindDisplacedWrites(primary, replaced, takeover->value, last));
+  std::vector<Write> writes = displaced;
+  writes.insert(writes.end(), later.begin(), later.end());
+  if (writes.empty()) return absl::OkStatus();
+  return absl::DataLossError(
+      absl::StrCat("Only ", replaced->name(), " has these writes:", FormatWrites(writes, 1000),
+                   "\nRead them there with `keywayctl get KEY --rev REVISION`, and repeat "
+                   "the ones you need on ",
+                   primary->name()));
+}
+
 absl::Status RunStatus(Clusters* clusters, const MigrationFlags& flags) {
   const StatusReport report = GatherStatus(clusters, flags.verifies);
   if (clusters->new_side.client().context().flags.is_json()) {
     PrintStatusJson(report);
   } else {
     PrintStatusText(report);
+    if (report.situation.has_copy() && report.revisions.new_side) WarnOfSingleTrial(clusters);
   }
   return report.problems.empty() ? absl::OkStatus()
                                  : absl::FailedPreconditionError("the migration has problems");

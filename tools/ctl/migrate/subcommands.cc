@@ -4,39 +4,14 @@
 #include <unistd.h>
 
 #include <cstdio>
-#include <ctime>
-#include <thread>
 
 #include "absl/strings/ascii.h"
 #include "cli/password.h"
 #include "keyway/migration.h"
 #include "migrate/users.h"
+#include "text/calendar_time.h"
 
 namespace keyway::ctl::migrate {
-namespace {
-
-absl::Status AcquireCutoverLock(LeaseLock* lock) {
-  const Clock::time_point end = Clock::now() + std::chrono::seconds(10);
-  absl::Status status = lock->TryAcquire();
-  for (; (absl::IsAlreadyExists(status) || absl::IsUnavailable(status)) && Clock::now() < end;
-       status = lock->TryAcquire()) {
-    std::this_thread::sleep_for(std::chrono::milliseconds(100));
-  }
-  if (absl::IsAlreadyExists(status)) {
-    return absl::FailedPreconditionError(
-        "another cutover, `migrate unfence` or `migrate end` is running. Nothing was changed");
-  }
-  // A fenced or full cluster grants no lease, so the other one's lock counts.
-  return absl::IsAborted(status) || absl::IsFailedPrecondition(status) ? absl::OkStatus() : status;
-}
-
-absl::Status CheckMarksUnchanged(Clusters* clusters, const Observation& seen) {
-  if (Observe(clusters).marks == seen.marks) return absl::OkStatus();
-  return absl::FailedPreconditionError(
-      "the state has changed since the plan was made. Run the command again");
-}
-
-}  // namespace
 
 absl::Status Confirm(const MigrationFlags& flags, const std::string& question) {
   if (flags.is_confirmed) return absl::OkStatus();
@@ -52,18 +27,28 @@ absl::Status Confirm(const MigrationFlags& flags, const std::string& question) {
                                   : "nothing was changed, because there was no confirmation. Add --yes");
 }
 
-absl::Status ConfirmPlan(Clusters* clusters, const Observation& seen, const MigrationFlags& flags,
-                         const std::string& question) {
-  KW_MIGRATE_TRY(Confirm(flags, question));
-  return flags.is_confirmed ? absl::OkStatus() : CheckMarksUnchanged(clusters, seen);
+void WarnOfSingleTrial(Clusters* clusters) {
+  const absl::StatusOr<LeaseIds> machines = clusters->new_side.ListNotes(NoteKind::kTrial);
+  if (!machines.ok() || machines->size() > 1) return;
+  Warn(absl::StrCat("Warning: ", machines->empty() ? "no" : "only one",
+                    " machine runs `keywayctl migrate trial`.",
+                    " If none runs after the cutover, as in a reboot, the old cluster's leases expire, "
+                    "which ends the way back. Keep a second trial running on another machine."));
 }
 
 absl::Status LockMarks(Clusters* clusters, const Observation& seen, CutoverLocks* locks) {
   for (const Side side : kSides) {
     if (!seen.marks[side]) continue;
-    KW_MIGRATE_TRY(AcquireCutoverLock(&(*locks)[side].emplace((*clusters)[side], NoteKind::kCutoverLock)));
+    LeaseLock& lock = (*locks)[side].emplace((*clusters)[side], NoteKind::kCutoverLock);
+    const absl::Status status = lock.Acquire(std::chrono::seconds(10));
+    if (absl::IsAlreadyExists(status))
+      return absl::FailedPreconditionError("another cutover, `migrate unfence` or `migrate end` is running");
+    // A fenced or full cluster grants no lease, so the other one's lock counts.
+    if (!absl::IsAborted(status) && !absl::IsFailedPrecondition(status)) KW_MIGRATE_TRY(status);
   }
-  return CheckMarksUnchanged(clusters, seen);
+  if (Observe(clusters).marks == seen.marks) return absl::OkStatus();
+  return absl::FailedPreconditionError(
+      "the state has changed since the plan was made. Run the command again");
 }
 
 absl::Status AdoptCopy(Cluster* copy, int64_t verified_revision) {
@@ -78,12 +63,6 @@ absl::StatusOr<bool> HasUntouchedUsers(Cluster* cluster) {
   return release && release->extra == stamp;
 }
 
-std::string FormatUnixTime(int64_t time_s) {
-  const std::time_t time = time_s;
-  std::tm fields = {};
-  char text[32] = {};
-  std::strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", ::gmtime_r(&time, &fields));
-  return text;
-}
+std::string FormatUnixTime(int64_t time_s) { return FormatCalendarTime("%Y-%m-%dT%H:%M:%SZ", time_s); }
 
 }  // namespace keyway::ctl::migrate

@@ -44,11 +44,12 @@ absl::Status RunEnd(Clusters* clusters, const MigrationFlags& flags);
 absl::Status RunTakeover(Clusters* clusters, Side target, const Observation& seen,
                          const MigrationFlags& flags);
 
+// Fails with DATA_LOSS and the writes that only a cluster has which was replaced in a takeover.
+absl::Status ListLostWrites(Cluster* primary, Cluster* replaced);
+// Prints a warning unless trials run on at least two machines.
+void WarnOfSingleTrial(Clusters* clusters);
 // Asks on standard input, unless --yes was given.
 absl::Status Confirm(const MigrationFlags& flags, const std::string& question);
-// Does the same, and fails if the marks have changed while the question was open.
-absl::Status ConfirmPlan(Clusters* clusters, const Observation& seen, const MigrationFlags& flags,
-                         const std::string& question);
 using CutoverLocks = BySide<std::optional<LeaseLock>>;
 // Takes the cutover lock on each reachable cluster, and fails if the marks have changed since `seen`. Without the lock,
 // one command could reopen or retire a cluster while another one switches.

@@ -2,8 +2,6 @@
 //
 // A cutover whose source is unreachable. The copy then lacks the source's last writes. Clients may have seen those, so
 // the copy skips past their revisions and compacts: a watch that resumes fails, and its client lists the keys again.
-#include <thread>
-
 #include "keyway/migration.h"
 #include "migrate/cutover_plan.h"
 #include "migrate/lease_lock.h"
@@ -14,8 +12,6 @@
 namespace keyway::ctl::migrate {
 namespace {
 
-// No API sets the revision, so each skipped revision is a write of this key.
-constexpr std::string_view kFillerKey{"\0keyway-migration-bump", 22};
 constexpr int64_t kFillersInFlight = 500;
 constexpr int64_t kFillersPerCompaction = 100'000;
 
@@ -73,30 +69,43 @@ std::string StateLoss(const Cluster& source, const Cluster& target, bool is_targ
   return text + " So would the latest changes of users and leases.";
 }
 
-absl::Status TakeOver(Cluster* target, int64_t goal) {
+// The bump can take long. Meanwhile the source may have returned, or the opposite cutover may have canceled the switch.
+absl::Status OpenAlone(Clusters* clusters, Side side, bool was_source_reachable) {
+  Cluster& source = (*clusters)[OtherSide(side)];
+  source.DiscoverMembers(&(*clusters)[side]);
+  const Observation seen = Observe(clusters);
+  CutoverLocks locks;
+  KW_MIGRATE_TRY(LockMarks(clusters, seen, &locks));
+  const bool is_reachable = !absl::IsUnavailable(seen.errors[OtherSide(side)]);
+  if (seen.situation != Situation{Phase::kTakingOver, side} || (is_reachable && !was_source_reachable))
+    return absl::FailedPreconditionError(is_reachable ? source.name() + " is back" : "the state has changed");
+  if (is_reachable) KW_MIGRATE_TRY(source.Close());
+  return (*clusters)[side].SetRole(migration::kCopyRole, false);
+}
+
+absl::Status TakeOver(Clusters* clusters, Side side, const Observation& seen, int64_t goal) {
+  Cluster* const target = &(*clusters)[side];
   const LeaseRenewer renewer(*target, true);
-  // This mark makes a running trial release the writer's lock, and fence the source when it returns.
-  KW_MIGRATE_TRY(target->SetRole(kTakeoverRole, true));
-  KW_MIGRATE_TRY(target->SetFence(false));
-  LeaseLock lock(*target, NoteKind::kWriterLock);
-  const Clock::time_point end = Clock::now() + std::chrono::minutes(1);
-  for (absl::Status status; !(status = lock.TryAcquire()).ok();) {
-    if (Clock::now() >= end) return status;
-    std::this_thread::sleep_for(std::chrono::milliseconds(100));
+  {
+    CutoverLocks locks;
+    KW_MIGRATE_TRY(LockMarks(clusters, seen, &locks));
+    // This mark makes a running trial release the writer's lock, and fence the source when it returns.
+    KW_MIGRATE_TRY(target->SetRole(kTakeoverRole, true));
+    KW_MIGRATE_TRY(target->SetFence(false));
   }
+  LeaseLock lock(*target, NoteKind::kWriterLock);
+  KW_MIGRATE_TRY(lock.Acquire(std::chrono::minutes(1)));
   KW_MIGRATE_LET(earlier, target->ReadNote(NoteKind::kTakeover));
   KW_MIGRATE_LET(revision, target->ReadRevision());
   if (!earlier) KW_MIGRATE_TRY(target->WriteNote(NoteKind::kTakeover, {revision, ReadUnixTime()}));
   KW_MIGRATE_LET(compacted, BumpAndCompact(target, std::max(goal, revision + 1)));
   KW_MIGRATE_TRY(RenewAllLeases(target));
-  KW_MIGRATE_TRY(target->SetRole(migration::kCopyRole, false));
+  KW_MIGRATE_TRY(OpenAlone(clusters, side, seen.marks[OtherSide(side)].has_value()));
   Announce(absl::StrCat("Switched with the data of revision ", earlier ? earlier->value : revision, ". Now ",
                         target->name(), " is at revision ", compacted,
                         " and compacted there. A watch that resumes from an earlier revision fails, and its "
-                        "client lists again. The "
-                        "replaced cluster's last revision is unknown. If it got this far, watches can miss "
-                        "changes, so restart their "
-                        "clients. Point the clients at ",
+                        "client lists again. The replaced cluster's last revision is unknown. If it got this "
+                        "far, watches can miss changes, so restart their clients. Point the clients at ",
                         Joined(target->client().context().flags.endpoints), "."));
   return absl::OkStatus();
 }
@@ -124,8 +133,7 @@ absl::Status RunTakeover(Clusters* clusters, Side side, const Observation& seen,
   if (!contact && flags.bump == 0) {
     return absl::FailedPreconditionError(
         "there is no record of the source's revision. Add --bump-revision with more revisions than it can "
-        "have "
-        "written since");
+        "have written since");
   }
   const int64_t goal = flags.bump > 0 ? revision + flags.bump
                                       : ChooseTakeoverRevision(
@@ -147,10 +155,10 @@ absl::Status RunTakeover(Clusters* clusters, Side side, const Observation& seen,
     return absl::FailedPreconditionError(
         "nothing was changed. To switch without these writes, add --accept-loss");
   }
-  KW_MIGRATE_TRY(ConfirmPlan(clusters, seen, flags, "Switch, and lose these writes?"));
-  if (const absl::Status status = TakeOver(&target, goal); !status.ok()) {
+  KW_MIGRATE_TRY(Confirm(flags, "Switch, and lose these writes?"));
+  if (const absl::Status status = TakeOver(clusters, side, seen, goal); !status.ok()) {
     return {status.code(),
-            absl::StrCat(status.message(), "\nThe switch is unfinished. Run the command again.")};
+            absl::StrCat(status.message(), "\n", ExplainSituation(Observe(clusters).situation))};
   }
   Announce(ExplainSituation({Phase::kTakenOver, side}));
   return absl::OkStatus();

@@ -2,9 +2,11 @@
 //
 // `migrate trial`: watches the marks of both clusters, and replicates in the direction that they give. It changes no
 // mark after it has adopted a copy, except that it fences a primary that was replaced while it was unreachable.
+#include <fstream>
 #include <map>
 #include <thread>
 
+#include "keyway/migration.h"
 #include "migrate/check.h"
 #include "migrate/leases.h"
 #include "migrate/metrics.h"
@@ -17,6 +19,14 @@ namespace {
 
 constexpr std::chrono::milliseconds kTrialTick{400};
 constexpr double kLagWarningSeconds = 30;
+constexpr int64_t kHeartbeatTtlS = 15;
+
+// All trials that one reboot would stop get the same ID.
+int64_t MakeMachineNoteId() {
+  std::string boot_id;
+  std::ifstream("/proc/sys/kernel/random/boot_id") >> boot_id;
+  return MakeNoteId(NoteKind::kTrial, static_cast<int64_t>(std::hash<std::string>()(boot_id)));
+}
 
 class Trial {
  public:
@@ -38,10 +48,15 @@ class Trial {
         if (!absl::IsUnavailable(status)) KW_MIGRATE_TRY(status);
         Report("adoption", status.ok() ? "" : absl::StrCat(status.message(), "; trying again"));
       } else if (phase == Phase::kUnstarted || phase == Phase::kFinished || phase == Phase::kEnded) {
+        if (phase == Phase::kEnded)
+          clusters_[seen.situation.primary].RemoveNotes({NoteKind::kWayBackExpected}).IgnoreError();
+        Report("replication", MessageOf(CheckSingleWriter(&clusters_, seen)));
         Announce(ExplainSituation(seen.situation));
         return absl::OkStatus();
       } else {
         KW_MIGRATE_TRY(Follow(seen));
+        if (seen.situation.has_copy() && seen.marks.old_side && seen.marks.new_side)
+          SendHeartbeats(seen.situation);
       }
       server_.Publish(metrics_);
     }
@@ -83,13 +98,16 @@ class Trial {
     if (situation.phase != Phase::kUnknown && std::exchange(metrics_.situation, situation) != situation) {
       if (was_known || situation != Situation{Phase::kFollowing, Side::kOld})
         Announce(ExplainSituation(situation));
+      has_checked_fenced_copy_ = false;
     }
     const std::optional<Marks>& copy = seen.marks[metrics_.situation.copy()];
     if (situation.phase == Phase::kTakingOver || situation.phase == Phase::kTakenOver) {
-      if (copy && !copy->is_fenced) probes_[situation.copy()].SetFence(true).IgnoreError();
+      // The locks keep this from fencing a cluster that a cutover has just reopened.
+      CutoverLocks locks;
+      if (copy && !copy->is_fenced && LockMarks(&probes_, seen, &locks).ok())
+        probes_[situation.copy()].Close().IgnoreError();
     }
-    const bool has_copy = situation.phase == Phase::kFollowing || situation.phase == Phase::kSwitching ||
-                          situation.phase == Phase::kCopyFenced;
+    const bool has_copy = situation.has_copy();
     has_had_copy_ = has_had_copy_ || has_copy;
     const bool is_replicable = has_copy && copy && !copy->is_fenced;
     // While the copy is unreachable, a session keeps trying. One that has failed waits for a new copy.
@@ -99,7 +117,7 @@ class Trial {
     if (is_over) session_.reset();
     if (!session_ && is_replicable) StartSession(situation);
     if (has_copy) MeasureLag(seen);
-    if (situation.phase == Phase::kCopyFenced && seen.marks[situation.primary]) CheckFencedCopy(situation);
+    if (situation.phase == Phase::kCopyFenced && seen.marks[situation.primary]) CheckFencedCopy(seen);
     metrics_.is_replicating = false;
     return session_ ? ReportSession(seen) : absl::OkStatus();
   }
@@ -145,16 +163,33 @@ class Trial {
                               situation.phase == Phase::kFollowing ? "" : ExplainSituation(situation)));
   }
 
-  // No session runs while the copy is fenced, so none would notice the compaction that ends the way back.
-  void CheckFencedCopy(const Situation& situation) {
-    Cluster* const primary = &probes_[situation.primary];
-    Cluster* const copy = &probes_[situation.copy()];
-    const absl::StatusOr<int64_t> revision = copy->ReadRevision();
-    if (!revision.ok()) return;
-    const absl::StatusOr<int64_t> readable = primary->FindOldestRevision(*revision, *revision + 2);
-    if (!readable.ok() || *readable <= *revision + 1) return;
-    metrics_.is_overtaken = true;
-    Report("replication", absl::StrCat("Error: ", ExplainOvertakenCopy(primary, copy, *revision).message()));
+  // No session runs while the copy is fenced, so none would notice the end of the way back. A fenced copy does not
+  // change, so one comparison is enough.
+  void CheckFencedCopy(const Observation& seen) {
+    const absl::Status status =
+        has_checked_fenced_copy_ ? CheckNotOvertaken(&probes_[seen.situation.primary],
+                                                     &probes_[seen.situation.copy()], metrics_.copy_revision)
+                                 : CheckSingleWriter(&probes_, seen);
+    if (!status.ok() && !absl::IsDataLoss(status) && !absl::IsOutOfRange(status)) return;
+    if (!std::exchange(has_checked_fenced_copy_, true)) metrics_.has_diverged = absl::IsDataLoss(status);
+    metrics_.is_overtaken = absl::IsOutOfRange(status);
+    if (!status.ok()) Report("replication", absl::StrCat("Error: ", status.message()));
+  }
+
+  // These leases show `doctor` the state of the way back, and show a cutover how many machines run a trial.
+  void SendHeartbeats(const Situation& situation) {
+    Cluster& cluster = probes_.new_side;
+    const auto keep_lease = [&cluster](int64_t id, int64_t ttl_s) {
+      if (!cluster.RenewLease(id).value_or(true)) cluster.GrantLease(id, ttl_s).IgnoreError();
+    };
+    keep_lease(MakeMachineNoteId(), kHeartbeatTtlS);
+    const SessionProgress progress = session_ ? session_->progress() : SessionProgress{.has_started = true};
+    if (session_ ? progress.has_stopped : metrics_.has_diverged || metrics_.is_overtaken) {
+      cluster.RemoveNotes({NoteKind::kWayBackCurrent}).IgnoreError();
+    } else if (progress.has_started && metrics_.lag_seconds < kLagWarningSeconds) {
+      keep_lease(migration::kWayBackCurrentLease, kHeartbeatTtlS);
+    }
+    if (situation.primary == Side::kNew) keep_lease(migration::kWayBackExpectedLease, kNoteTtlBaseS);
   }
 
   absl::Status ReportSession(const Observation& seen) {
@@ -162,7 +197,7 @@ class Trial {
     const absl::Status& error = progress.error;
     Cluster* const copy = &probes_[OtherSide(session_primary_)];
     metrics_.is_replicating = progress.is_writer;
-    metrics_.users_differ = absl::IsFailedPrecondition(progress.user_error);
+    metrics_.users_differ = !progress.user_error.ok() && !absl::IsUnavailable(progress.user_error);
     if (progress.is_writer || progress.has_stopped) {
       metrics_.has_diverged = absl::IsDataLoss(error);
       metrics_.is_overtaken = absl::IsOutOfRange(error);
@@ -251,6 +286,7 @@ class Trial {
   bool trusts_notes_ = false;  // This process has proved that the two clusters belong together.
   bool has_caught_up_ = false;
   bool has_stored_failure_ = false;
+  bool has_checked_fenced_copy_ = false;
   Side session_primary_ = Side::kOld;
   std::optional<ReplicationSession> session_;
 };
@@ -258,6 +294,16 @@ class Trial {
 }  // namespace
 
 absl::Status RunTrial(Clusters* clusters, const MigrationFlags& flags, bool is_service) {
+  // Members start, join and move during a trial. A silent member must not hold up the trial's own loop.
+  Clusters clones = {clusters->old_side.Clone(), clusters->new_side.Clone()};
+  Worker discovery;
+  discovery.Start(std::chrono::seconds(2), [&clones] {
+    for (const Side side : kSides) {
+      clones[side].DiscoverMembers(&clones[OtherSide(side)]);
+      clones[OtherSide(side)].RecordMembersOf(&clones[side]).IgnoreError();
+    }
+    return true;
+  });
   return Trial(clusters, flags, is_service).Run();
 }
 

@@ -84,8 +84,8 @@ absl::StatusOr<Accounts> ReadAccounts(Cluster* cluster) {
   if (users.users().empty()) return ListAccounts(cluster);
   KW_MIGRATE_LET(auth, ReadAuthStatus(cluster));
   TemporaryFile snapshot;
-  if (const std::string error = snapshot.Make(""); !error.empty())
-    return absl::FailedPreconditionError(error);
+  // Run() would not repeat an attempt that fails with FAILED_PRECONDITION.
+  if (const std::string error = snapshot.Make(""); !error.empty()) return absl::ResourceExhaustedError(error);
   // The download lowers the priority of its thread permanently.
   if (std::async(std::launch::async, SaveSnapshot, cluster->client().context(), snapshot.path()).get() !=
       kOk) {
@@ -94,7 +94,7 @@ absl::StatusOr<Accounts> ReadAccounts(Cluster* cluster) {
   }
   BackupFile file;
   if (const std::string error = file.Open(snapshot.path(), BackupFile::Checksum::kNeeded); !error.empty()) {
-    return absl::FailedPreconditionError(error);
+    return absl::ResourceExhaustedError(error);
   }
   Accounts accounts;
   uint64_t saved_revision = 0;

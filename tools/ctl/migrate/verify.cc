@@ -14,6 +14,7 @@ namespace {
 
 constexpr size_t kForeignLinesMax = 100;
 constexpr size_t kPrimaryLinesMax = 10;
+constexpr int64_t kRecentRevisions = 1000;  // So many are always compared.
 constexpr int64_t kComparedPageKeysMax = 8192;
 constexpr int64_t kHashedEtcdBytesMax = 64 << 20;
 
@@ -148,7 +149,8 @@ class Comparison {
   absl::Status Report(const std::string& details) {
     return absl::DataLossError(absl::StrCat(
         copy_->name(), " differs from ", primary_->name(),
-        ": another client has written to it, its leases have expired, it is a copy of another cluster, or ",
+        ": another client has written to it, its leases have expired, a canceled switch has advanced it, "
+        "it is a copy of another cluster, or ",
         primary_->name(), " has lost data. ", details, "\nKeep the data of both clusters. If clients use ",
         copy_->name(),
         " on purpose, there is nothing left to copy. Otherwise stop those clients, read their writes with "
@@ -160,6 +162,20 @@ class Comparison {
   Cluster* const copy_;
   const int64_t primary_revision_, copy_revision_, revision_;
 };
+
+absl::Status FindForeignWrites(Cluster* primary, Cluster* copy, bool compares_every_key) {
+  KW_MIGRATE_LET(divergence, copy->ReadNote(NoteKind::kDiverged));
+  KW_MIGRATE_LET(copy_revision, copy->ReadRevision());
+  KW_MIGRATE_LET(primary_revision, primary->ReadRevision());
+  // A start below either cluster's compaction would turn this into a comparison of every key.
+  const int64_t shared = std::min(primary_revision, copy_revision);
+  KW_MIGRATE_LET(oldest,
+                 primary->FindOldestRevision(std::max<int64_t>(shared - kRecentRevisions, 1), shared));
+  KW_MIGRATE_LET(recent, copy->FindOldestRevision(oldest, shared));
+  const int64_t start = compares_every_key ? 0 : divergence ? divergence->value : recent;
+  KW_MIGRATE_LET(revision, VerifyCopy(primary, copy, start));
+  return CheckNotOvertaken(primary, copy, revision);
+}
 
 }  // namespace
 
@@ -177,6 +193,28 @@ absl::StatusOr<int64_t> VerifyCopy(Cluster* primary, Cluster* copy, int64_t veri
   KW_MIGRATE_LET(later_revision, copy->ReadRevision());
   if (later_revision > copy_revision) return absl::UnavailableError(status.message());
   return ExplainOvertakenCopy(primary, copy, copy_revision);
+}
+
+absl::Status CheckSingleWriter(Clusters* clusters, const Observation& seen, bool compares_every_key) {
+  const Situation& situation = seen.situation;
+  const bool was_closed = situation.phase == Phase::kEnded || situation.phase == Phase::kTakenOver;
+  const bool is_comparable = was_closed || situation.has_copy() || situation.phase == Phase::kFinished;
+  if (!is_comparable || !seen.marks.old_side || !seen.marks.new_side) return absl::OkStatus();
+  Cluster* const copy = &(*clusters)[situation.copy()];
+  absl::Status status = FindForeignWrites(&(*clusters)[situation.primary], copy, compares_every_key);
+  if (absl::IsOutOfRange(status) && !situation.has_copy()) status = absl::OkStatus();
+  const Marks& marks = *seen.marks[situation.copy()];
+  if (!was_closed || marks.is_fenced) return status;
+  KW_MIGRATE_LET(server, copy->Describe());
+  if (marks.is_copy && server.guards_copy) return status;
+  return absl::DataLossError(absl::StrCat(
+      "Both clusters accept writes. Stop ", copy->name(), ", or fence it with `keywayctl migrate ",
+      marks.is_retired ? "end`" : "trial`", status.ok() ? "" : ". Also, ", status.message()));
+}
+
+absl::Status CheckNotOvertaken(Cluster* primary, Cluster* copy, int64_t revision) {
+  KW_MIGRATE_LET(readable, primary->FindOldestRevision(revision, revision + 2));
+  return readable > revision + 1 ? ExplainOvertakenCopy(primary, copy, revision) : absl::OkStatus();
 }
 
 absl::Status ExplainOvertakenCopy(Cluster* primary, Cluster* copy, int64_t revision) {

@@ -17,6 +17,12 @@ namespace keyway::ctl::migrate {
 // It fails with DATA_LOSS and a list of the foreign writes, or with OUT_OF_RANGE if the copy has fallen behind a compaction.
 absl::StatusOr<int64_t> VerifyCopy(Cluster* primary, Cluster* copy, int64_t verified_revision);
 
+// The check for a second writer, which all commands share. It fails with DATA_LOSS if a cluster that was closed accepts
+// writes, or if the copy has writes of its own. Any other error means that the clusters cannot be compared.
+absl::Status CheckSingleWriter(Clusters* clusters, const Observation& seen, bool compares_every_key = false);
+
+// Fails with OUT_OF_RANGE if a copy at `revision` can no longer catch up.
+absl::Status CheckNotOvertaken(Cluster* primary, Cluster* copy, int64_t revision);
 // Returns the OUT_OF_RANGE error of a copy that can no longer catch up from `revision`.
 absl::Status ExplainOvertakenCopy(Cluster* primary, Cluster* copy, int64_t revision);
 
