@@ -414,9 +414,10 @@ TEST_F(Promises, AFlappingLeaderIsFoundButAFailoverOrARollingRestartIsNot) {
   const std::string base = kHealthyMetrics;
   const auto diagnose = [&](int elections, int uptime_s) {
     for (MemberView& member : survey_.members) {
-      member.metrics = ParseMetrics(base + "keyway_recent_elections " + std::to_string(elections) +
-                                    "\nkeyway_uptime_seconds " +
-                                    std::to_string(member.name() == "c" ? uptime_s : 600) + "\n");
+      const int seen = member.name() == "c" ? 0 : elections;  // A restart resets the count.
+      member.metrics =
+          ParseMetrics(base + "keyway_recent_elections " + std::to_string(seen) + "\nkeyway_uptime_seconds " +
+                       std::to_string(member.name() == "c" ? uptime_s : 600) + "\n");
     }
     return ListCauses();
   };
