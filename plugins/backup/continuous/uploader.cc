@@ -243,8 +243,11 @@ absl::Status Uploader::Advance() {
                ? absl::OkStatus()
                : absl::FailedPreconditionError("no chain is usable, and the next full backup is not due yet");
   }
-  if (!session_) status = Resume();
-  if (session_ && session_->needs_comparison) CompareResumedChain();
+  // Each round rules out one branch. The search must not pause, because nothing is saved or announced until it ends.
+  do {
+    if (!session_) status = Resume();
+    if (session_ && session_->needs_comparison) CompareResumedChain();
+  } while (status.ok() && !session_ && departure_.branches.contains(mark_.branch));
   if (!status.ok() || departure_.branches.contains(mark_.branch)) return status;
   departure_ = {};
   if (is_upload_due() && IsFullBackupDue()) StartFullBackup();
@@ -313,6 +316,7 @@ absl::Status Uploader::Resume() {
   constexpr int kChainsTriedMax = 3;
   if (parts_.hold->required() == 0) parts_.hold->Require(1);
   parts_.hold->Tick();
+  if (parts_.hold->applied_index() == 0) return absl::UnavailableError("cannot read the store's history");
   const HistoryRecord history = parts_.hold->GetHistory().record;
   HeadListing listing;
   std::vector<ChainHead>& heads = listing.heads;

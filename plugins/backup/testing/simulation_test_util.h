@@ -42,7 +42,14 @@ struct SimulatedWorld {
   int64_t down_until_ms = 0;
   bool is_locked = false;
   std::string archived;  // The name of a file that cannot be read.
+  // Calls to the destination and to the kernel count this down. Then the next `failing_call_count` of them fail.
+  int64_t calls_until_failure = 0, failing_call_count = 0;
 
+  bool FailsCall() {
+    if (calls_until_failure-- > 0 || failing_call_count == 0) return false;
+    --failing_call_count;
+    return true;
+  }
   bool Draw(double probability) { return std::bernoulli_distribution(probability)(random); }
   int64_t DrawBelow(int64_t limit) { return static_cast<int64_t>(random() % static_cast<uint64_t>(limit)); }
 };
@@ -104,7 +111,7 @@ class SimulatedPlace final : public BackupPlace {
     ++world_.request_count;
     const bool fails =
         may_fail_ && (world_.now_ms < world_.down_until_ms || world_.Draw(world_.failure_rate));
-    return fails ? PlaceStatus{Code::kTemporary, "the request failed"} : PlaceStatus();
+    return world_.FailsCall() || fails ? PlaceStatus{Code::kTemporary, "the request failed"} : PlaceStatus();
   }
 
   SimulatedWorld& world_;
@@ -264,6 +271,9 @@ class SimulatedCluster {
   }
   static const void* GetService(const kw_host* /*host*/, const char* id) {
     static const kw_kernel kKernel = {.submit = [](const kw_host* host, kw_request* const* requests, size_t) {
+      static const kw_error kFailure = {.code = KW_UNAVAILABLE};
+      if (GetMember(host).cluster->world_.FailsCall())
+        return requests[0]->done(requests[0], KW_UNAVAILABLE, &kFailure, nullptr);
       requests[0]->done(requests[0], KW_OK, nullptr,
                         GetMember(host).cluster->Respond(&GetMember(host), *requests[0]));
     }};
