@@ -18,8 +18,10 @@ inline absl::Status ToStatus(const std::string& error,
 }
 
 inline absl::Status ToStatus(const PlaceStatus& status) {
-  return status.code == PlaceStatus::Code::kMissing ? absl::NotFoundError(status.error)
-                                                    : ToStatus(status.error);
+  using Code = PlaceStatus::Code;
+  if (status.code == Code::kMissing) return absl::NotFoundError(status.error);
+  const bool is_refused = status.code == Code::kDenied || status.code == Code::kArchived;
+  return is_refused ? absl::PermissionDeniedError(status.error) : ToStatus(status.error);
 }
 
 inline absl::Status ToStatus(const continuous::ReadResult& result) {

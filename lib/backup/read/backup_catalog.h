@@ -89,6 +89,7 @@ struct BackupFolder {
   // Both are in the order of their first time.
   std::vector<BackupChain> chains;
   std::vector<BackupHistory> histories;
+  absl::Status comparison_status;  // The first I/O error that may have hidden a rival branch.
 
   // The other methods need this one.
   void Open(const std::string& folder, const BackupOptions& folder_options);

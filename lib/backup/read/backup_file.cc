@@ -23,6 +23,7 @@
 #include "keyway/crc32c.h"
 #include "keyway/etcd_file.hpp"
 #include "keyway/formats.h"
+#include "keyway/message_fields.hpp"
 #include "backup/read/process_keys.h"
 
 namespace keyway {
@@ -72,7 +73,7 @@ bool ReadRecord(std::string_view key, std::string_view value, BackupRecord* reco
   *record = {};
   record->value = value;
   uint64_t create_revision = 0, revision = 0, version = 0;
-  const bool is_message = VisitFields(value, [&](uint32_t field, uint64_t number, std::string_view bytes) {
+  const bool is_message = VisitMessageFields(value, [&](uint32_t field, uint64_t number, std::string_view bytes) {
     if (field == 1) record->key = bytes;
     if (field == 2) create_revision = number;
     if (field == 3) revision = number;
@@ -89,28 +90,7 @@ bool ReadRecord(std::string_view key, std::string_view value, BackupRecord* reco
 
 bool VisitFields(std::string_view message,
                  const std::function<void(uint32_t field, uint64_t number, std::string_view bytes)>& visit) {
-  bool is_sound = true;
-  const auto varint = [&] {
-    uint64_t number = 0;
-    for (int shift = 0; shift < 64; shift += 7) {
-      if (message.empty()) break;
-      const auto byte = static_cast<uint8_t>(message[0]);
-      message.remove_prefix(1);
-      number |= uint64_t{byte & 0x7fu} << shift;
-      if (byte < 0x80) return number;
-    }
-    is_sound = false;
-    return uint64_t{0};
-  };
-  while (is_sound && !message.empty()) {
-    const uint64_t tag = varint(), number = varint();
-    const bool is_bytes = (tag & 7) == 2;
-    if ((tag & 7) != 0 && (!is_bytes || number > message.size())) return false;
-    if (!is_sound) return false;
-    visit(static_cast<uint32_t>(tag >> 3), number, message.substr(0, is_bytes ? number : 0));
-    if (is_bytes) message.remove_prefix(number);
-  }
-  return is_sound;
+  return VisitMessageFields(message, visit);
 }
 
 BackupFile::~BackupFile() {
@@ -142,7 +122,7 @@ std::string BackupFile::TakeChecksum(Checksum checksum) {
   const bool has_checksum = bytes_.size() % kSectorBytes == kBackupDigestBytes;
   has_checksum_ = has_checksum;
   content_ = bytes_.substr(0, bytes_.size() - (has_checksum ? kBackupDigestBytes : 0));
-  id_ = cipher::HashSha256(content_);
+  if (has_checksum || checksum != Checksum::kIfThere) id_ = cipher::HashSha256(content_);  // An import needs no ID.
   if (checksum == Checksum::kIgnored) return "";
   if (has_checksum && id_ != bytes_.substr(content_.size())) {
     return path_ + " is damaged: its checksum does not match its contents";

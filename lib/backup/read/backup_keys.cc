@@ -53,9 +53,7 @@ absl::Status BackupKeys::Open(const Query& query) {
 int64_t BackupKeys::revision() const { return state_->revision; }
 uint64_t BackupKeys::cluster_id() const { return state_->cluster_id; }
 uint64_t BackupKeys::history() const { return state_->history; }
-uint64_t BackupKeys::key_count() const { return state_->offsets.size(); }
 const std::string& BackupKeys::error() const { return state_->error; }
-void BackupKeys::SeekToFirst() { state_->next = 0; }
 
 bool BackupKeys::ReadNext(mvccpb::KeyValue* out) {
   if (!state_->error.empty() || state_->next == state_->offsets.size()) return false;

@@ -32,13 +32,10 @@ class BackupKeys {
   uint64_t cluster_id() const;
   // The history of the backups, or 0 for a single file.
   uint64_t history() const;
-  uint64_t key_count() const;
 
   // Sets `out` to the next key in ascending order. Returns false at the end, or after a failure that error() describes.
   bool ReadNext(mvccpb::KeyValue* out);
   const std::string& error() const;
-  // Makes ReadNext() start at the first key again.
-  void SeekToFirst();
 
  private:
   struct State;

@@ -200,6 +200,13 @@ class ChainChooser {
           "restore_flags");
       return nullptr;
     }
+    if (!folder_.comparison_status.ok() && target_.histories.empty()) {
+      choice_.status = absl::UnavailableError(
+          "cannot compare the backups: " + std::string(folder_.comparison_status.message()) +
+          ". Make the file readable and try again, or choose with --history ID:" +
+          DescribeHistories(fitting));
+      return nullptr;
+    }
     HistoryList others;
     for (BackupHistory& history : folder_.histories) {
       const bool is_passed_over = target_.histories.empty() && std::ranges::count(fitting, &history) != 0;

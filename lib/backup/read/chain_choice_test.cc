@@ -186,6 +186,30 @@ TEST_F(ChainChoiceTest, TwoPathsWithDifferentRecordsNeedAChoiceAlthoughNoWriterH
   }
 }
 
+TEST_F(ChainChoiceTest, AnIoErrorHidesNoRival) {
+  // A listed file that has become a loop of links cannot be opened.
+  const auto make_unreadable = [](const std::string& path) {
+    std::filesystem::remove(path);
+    std::filesystem::create_symlink(path, path);
+  };
+  const std::vector<std::string> paths = Add({.time_s = 1, .steps = {{2}}});
+  const std::string later_base = Add({.history = 2, .parent = 1, .time_s = 5, .revision = 2})[0];
+  List();
+  make_unreadable(later_base);
+  EXPECT_EQ(Choose({}), 0);
+  EXPECT_TRUE(Says("try again") && Says(later_base));
+  EXPECT_EQ(Choose({.histories = {{1}}}), 2);
+
+  Add({.time_s = 1, .steps = {{2}, {3}}});
+  List();
+  EXPECT_EQ(Choose({}), 3);
+  make_unreadable(paths[1]);
+  folder_.FindHistories();
+  EXPECT_EQ(Choose({}), 0);
+  EXPECT_TRUE(Says("try again") && Says(paths[1]));
+  EXPECT_EQ(Choose({.histories = {{1}}}), 3);
+}
+
 TEST_F(ChainChoiceTest, AnAnnouncedBranchCountsBeforeItsFullBackup) {
   Add({.time_s = 1, .steps = {{2}, {3}}});
   const continuous::BranchMark mark = {

@@ -115,8 +115,9 @@ void SplitOverlappingChains(BackupFolder* folder) {
       if (chain == longest || chain->end_revision() < longest->base->revision ||
           !folder->PrepareReading().ok())
         continue;
-      if (Diverges(folder->source, chain->segments.back(), *longest).value_or(false))
-        chain->mark.branch = chain->id;
+      const absl::StatusOr<bool> diverges = Diverges(folder->source, chain->segments.back(), *longest);
+      if (absl::IsUnavailable(diverges.status())) folder->comparison_status.Update(diverges.status());
+      if (diverges.value_or(false)) chain->mark.branch = chain->id;
     }
   }
 }
@@ -189,8 +190,11 @@ void BackupFolder::ReadOrigin(BackupHistory* history) {
   const auto newest = std::find_if(chains.rbegin(), chains.rend(), [history](const BackupChain& chain) {
     return chain.history == history->id && chain.is_usable();
   });
+  if (newest == chains.rend()) return;
   BackupFile file;
-  if (newest == chains.rend() || !OpenFile(newest->files.front().name, &file).ok()) return;
+  const absl::Status status = ToStatus(OpenFile(newest->files.front().name, &file));
+  if (absl::IsUnavailable(status)) comparison_status.Update(status);
+  if (!status.ok()) return;
   file.Visit(EtcdFile::kRulesBucket, [history](std::string_view key, std::string_view value) {
     const std::string kind = {0, 0, 0, KW_RULE_HISTORY};
     if (key == kind + std::string(kHistoryRuleName)) history->record = DecodeHistory(value);

@@ -11,6 +11,7 @@
 
 #include "backup/read/backup_file.h"
 #include "keyway/crc32c.h"
+#include "keyway/message_fields.hpp"
 
 namespace keyway {
 
@@ -29,7 +30,7 @@ class LiveKeys {
     Entry entry = {.revision = record.revision,
                    .sub = static_cast<uint32_t>(record.sub),
                    .checksum = kw_crc32c(0, record.value.data(), record.value.size())};
-    VisitFields(record.value, [&entry](uint32_t field, uint64_t number, std::string_view) {
+    VisitMessageFields(record.value, [&entry](uint32_t field, uint64_t number, std::string_view) {
       if (field == kVersionField) entry.version = number;
       if (field == kLeaseField) entry.lease = number;
     });

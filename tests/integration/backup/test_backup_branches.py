@@ -141,3 +141,18 @@ def test_a_destination_of_release_0_5_continues_without_a_gap(make_cluster: Any,
         assert not re.search("backup_(gap|is_full|forked|has_rivals)", node.log())
         restore(copy.one, folder)
         assert everything(copy.start().one.client) == everything(node.client)
+
+
+def test_the_branches_of_a_stored_destination_stay_apart(make_cluster: Any, folder: pathlib.Path) -> None:
+    # Only the name of the .branch file has the first ID.
+    production, abandoned = "5a9680056a41c61a", "e5abe1f3aa54e036"
+    stored_data.unpack("branch1/rollback", folder.parent)
+    copy = make_cluster(1, start=False, **PLAIN)
+
+    refusal = ctl("snapshot", "restore", folder, "--dry-run", code=3)
+    restore(copy.one, folder, f"--history={production}")
+
+    assert re.findall(r"history (\w{16})", refusal) == [abandoned, production]
+    assert preview_revision(folder, f"--history={abandoned}") == 6
+    revision, pairs = everything(copy.start().one.client)
+    assert (revision, pairs[0].value) == (4, b"production")
