@@ -20,6 +20,12 @@ using Path = std::filesystem::path;
 
 constexpr std::string_view kAsidePrefix = entry_names::kSetAsidePrefix;
 
+// After an I/O error, a path must not look absent.
+bool MayExist(const Path& path) {
+  std::error_code code;
+  return std::filesystem::exists(path, code) || code == std::errc::io_error;
+}
+
 // Moves the entries of `directory` into its subdirectory `name`.
 std::string MoveEntriesAside(const Path& directory, const std::string& name) {
   std::error_code code;
@@ -65,34 +71,36 @@ bool DataSwap::HasRemovedData() const {
 std::string DataSwap::CommitSetAside(std::string* path) const {
   std::error_code code;
   std::string name;
-  for (int number = 1; name.empty() || std::filesystem::exists(*path, code); ++number) {
+  for (int number = 1; name.empty(); ++number) {
     name = std::string(kAsidePrefix) + std::to_string(number);
     *path = data_dir_ + "/" + name;
+    bool is_taken = std::filesystem::exists(*path, code);
     // A directory on another disk may hold an earlier member's data under this name.
-    for (const PluginDirectory& directory : directories_) {
-      if (!name.empty() && std::filesystem::exists(Path(directory.path) / name, code)) name.clear();
-    }
+    for (const PluginDirectory& directory : directories_)
+      is_taken = is_taken || code || std::filesystem::exists(Path(directory.path) / name, code);
+    if (code) return ExplainFileFailure("look for earlier data named", name, code);
+    if (is_taken) name.clear();
   }
   const std::string marker = data_dir_ + "/set-aside";
   std::filesystem::create_directories(data_dir_, code);
-  return ReplaceFile(marker, name) ? SyncFileOrDirectory(data_dir_)
-                                   : "cannot write " + marker + ": " + std::strerror(errno);
+  return ReplaceFile(marker, name) ? "" : "cannot write " + marker + ": " + std::strerror(errno);
 }
 
 std::string DataSwap::FinishSetAside() const {
   const Path marker = Path(data_dir_) / "set-aside";
-  std::error_code code;
-  if (!std::filesystem::exists(marker, code)) return "";
+  if (!MayExist(marker)) return "";
   std::string name;
   std::string fault = ReadNamedFile(marker, 64, &name);
-  if (!fault.empty() || !name.starts_with(kAsidePrefix) || name.find('/') != std::string::npos) {
+  if (!fault.empty()) return fault;
+  if (!name.starts_with(kAsidePrefix) || name.find('/') != std::string::npos) {
     return marker.string() + " does not name a directory for a removed member's data. Delete that file";
   }
   const Path aside = Path(data_dir_) / name;
+  std::error_code code;
   std::filesystem::create_directory(aside, code);
   if (code) return ExplainFileFailure("create", aside, code);
   for (const PluginDirectory& directory : directories_) {
-    if (!std::filesystem::exists(directory.path, code)) continue;
+    if (!MayExist(directory.path)) continue;
     if (IsMovable(directory) && ::rename(directory.path.c_str(), (aside / directory.kind).c_str()) == 0)
       continue;
     if (fault = MoveEntriesAside(directory.path, name); !fault.empty()) return fault;
@@ -130,9 +138,12 @@ std::string DataSwap::MoveRestored(const Path& from, const PluginDirectory& dire
 std::string DataSwap::FinishRestore() const {
   const Path restored = Path(data_dir_) / "auto-restored";
   std::error_code code;
-  if (!std::filesystem::exists(restored, code)) return "";
+  if (!MayExist(restored)) return "";
   for (const PluginDirectory& directory : directories_) {
-    if (!std::filesystem::exists(restored / directory.kind, code)) continue;
+    // Either wrong guess would delete the restored data.
+    const bool is_pending = std::filesystem::exists(restored / directory.kind, code);
+    if (code) return ExplainFileFailure("inspect", restored / directory.kind, code);
+    if (!is_pending) continue;
     if (std::string fault = MoveRestored(restored / directory.kind, directory); !fault.empty()) return fault;
   }
   if (std::string fault = SyncFileOrDirectory(data_dir_); !fault.empty()) return fault;

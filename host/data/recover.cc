@@ -14,6 +14,7 @@
 
 #include "layout/work_directories.h"
 #include "host/system/exit_codes.h"
+#include "host/data/directory_files.h"
 #include "host/data/export.h"
 #include "host/offline/offline_recovery.h"
 
@@ -145,10 +146,7 @@ class StoreCopy {
              ". The first is the damaged store, and the second is the recovered one. Swap them with mv";
     }
     const std::string parent = directory_.substr(0, directory_.find_last_of('/') + 1);
-    const int file = open(parent.empty() ? "." : parent.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    const bool is_durable = file >= 0 && fsync(file) == 0;
-    if (file >= 0) close(file);
-    return is_durable ? "" : parent + ": fsync: " + std::strerror(errno);
+    return SyncFileOrDirectory(parent.empty() ? "." : parent);
   }
 
  private:

@@ -7,6 +7,8 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
+#include <cstdio>
 #include <filesystem>
 #include <set>
 #include <system_error>
@@ -60,15 +62,16 @@ bool IsListedIn(const std::string& mark, const std::string& directory) {
   return !line.empty() && absl::StrCat("\n", mark).find("\n" + line) != std::string::npos;
 }
 
-// The plugins sync only the parents of the directories that they create themselves. They also report any failure.
-void CreateSyncedDirectory(const std::filesystem::path& path) {
-  if (::access(path.c_str(), F_OK) == 0 || !path.has_relative_path()) return;
-  CreateSyncedDirectory(path.parent_path());
-  if (::mkdir(path.c_str(), 0700) == 0) (void)SyncFileOrDirectory(path.parent_path());
+// The plugins report a directory that cannot be created, but they do not sync the name of one that exists.
+std::string CreateSyncedDirectory(const std::filesystem::path& path) {
+  if (::access(path.c_str(), F_OK) == 0 || !path.has_relative_path()) return "";
+  std::string fault = CreateSyncedDirectory(path.parent_path());
+  if (fault.empty() && ::mkdir(path.c_str(), 0700) == 0) fault = SyncFileOrDirectory(path.parent_path());
+  if (!fault.empty()) ::rmdir(path.c_str());  // The next attempt must sync it again.
+  return fault;
 }
 
 void CreateLockFile(const std::string& directory) {
-  CreateSyncedDirectory(ResolveDirectory(directory));
   const std::string path = directory + "/" + entry_names::kLock;
   ::unlink(path.c_str());  // An old one may mark a clean shutdown, which the plugin would then erase.
   const int file = ::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
@@ -155,23 +158,30 @@ std::string UnusedData::BeginRestore() {
       return directory.path + " is not empty. Restore into an empty or new directory";
     }
   }
+  if (std::string fault = CreateSyncedDirectory(ResolveDirectory(data_dir_)); !fault.empty() || !can_mark_)
+    return fault;
   std::string mark;
   for (const std::string& path : empty_paths_) {
-    if (can_mark_ && !IsLockedFile(path + "/" + entry_names::kLock)) CreateLockFile(path);
+    if (std::string fault = CreateSyncedDirectory(ResolveDirectory(path)); !fault.empty()) return fault;
+    if (!IsLockedFile(path + "/" + entry_names::kLock)) CreateLockFile(path);
     mark += DescribeRestoreTarget(path);
   }
-  CreateSyncedDirectory(ResolveDirectory(data_dir_));
-  if (can_mark_ && ReplaceFile(restoring_path_, mark)) {
-    restoring_file_ = ::open(restoring_path_.c_str(), O_RDONLY | O_CLOEXEC);
-    ::flock(restoring_file_, LOCK_EX);
-  }
+  if (!ReplaceFile(restoring_path_, mark))
+    return errno == EIO ? ExplainFileFailure("write", restoring_path_, {EIO, std::generic_category()}) : "";
+  restoring_file_ = ::open(restoring_path_.c_str(), O_RDONLY | O_CLOEXEC);
+  ::flock(restoring_file_, LOCK_EX);
   return "";
 }
 
 std::string UnusedData::EndRestore(bool is_complete) {
   if ((!is_complete && !UndoCreation()) || ::access(restoring_path_.c_str(), F_OK) != 0) return "";
   std::error_code code;
-  if (std::filesystem::remove(restoring_path_, code)) (void)SyncFileOrDirectory(data_dir_);
+  const std::string fault =
+      std::filesystem::remove(restoring_path_, code) ? SyncFileOrDirectory(data_dir_) : "";
+  if (is_complete && !fault.empty()) {
+    std::fprintf(stderr, "Warning: %s. The data is complete. If %s reappears after a crash, delete it.\n",
+                 fault.c_str(), restoring_path_.c_str());
+  }
   return ExplainFileFailure("delete", restoring_path_, code);
 }
 

@@ -49,6 +49,8 @@ def fail_each_call(target, root, command, is_lasting=False):
             return
         print(number, calls[number - 1], done.returncode, done.stderr)
         assert done.returncode in (0, 1, 3) and "without a result" not in done.stderr, "a process has crashed"
+        if calls[number - 1].split() in (["fsync"], ["fsync", "/data"]):
+            assert "Input/output error" in done.stderr, "a failed fsync of a directory was not reported"
         yield done
 
 
