@@ -87,6 +87,23 @@ TEST_F(TurnTest, AFrameOfANewerPeerProtocolIsRefusedByName) {
   EXPECT_FALSE(core_->failed());
 }
 
+TEST_F(TurnTest, AFrameOfAnotherClusterOrOfACopyOfThisMemberIsIgnored) {
+  for (const bool is_copy : {false, true}) {
+    Stop();
+    Start();
+    const uint64_t cluster_id = core_->membership().cluster_id() + (is_copy ? 0 : 1);
+    const uint64_t from = is_copy ? core_->member_id() : 2;
+    std::string frame;
+    EncodeFrameHeader({.cluster_id = cluster_id, .from = from, .to = core_->member_id()}, &frame);
+
+    core_->OnFrame(from, frame);
+
+    EXPECT_NE(logger_.values.find(is_copy ? "own ID" : "different cluster"), std::string::npos);
+    EXPECT_TRUE(sent_.Take().empty());
+    EXPECT_FALSE(core_->failed());
+  }
+}
+
 TEST_F(TurnTest, AWriteIsAnsweredOnlyWhenTheLogHasIt) {
   AskedPut put("k");
   Submit(put.get());

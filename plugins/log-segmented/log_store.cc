@@ -49,7 +49,6 @@ Status LogStore::Recover(kw_hard_state* hard_state, kw_log_bounds* bounds) {
   if (!status.ok()) return status;
   *hard_state = log.hard_state;
   *bounds = log.bounds;
-  startup_.torn_bytes = log.torn_bytes;
   pending_.hard_state = log.hard_state;
   pending_.first = log.bounds.first;
   pending_.last = log.bounds.last;
@@ -74,7 +73,7 @@ Status LogStore::Recover(kw_hard_state* hard_state, kw_log_bounds* bounds) {
                               {"last", bounds->last},
                               {"term", hard_state->term},
                               {"segments", log.segments.size()},
-                              {"torn_bytes", startup_.torn_bytes}});
+                              {"torn_bytes", log.torn_bytes}});
   return {};
 }
 
@@ -90,14 +89,13 @@ Status LogStore::FindSalvage(uint64_t base_index, uint64_t base_term, kw_log_sal
   for (const Salvage::Entry& entry : salvage->entries) {
     index_.Append(entry.segment, entry.record, /*follows_last=*/false);
   }
-  startup_.maybe_salvage = std::move(salvage);
+  maybe_salvage_ = std::move(salvage);
   return {};
 }
 
 Status LogStore::Rebuild() {
-  if (startup_.maybe_salvage == nullptr)
-    return Error(KW_FAILED_PRECONDITION, "rebuild: nothing was salvaged");
-  const std::unique_ptr<Salvage> salvage = std::move(startup_.maybe_salvage);
+  if (maybe_salvage_ == nullptr) return Error(KW_FAILED_PRECONDITION, "rebuild: nothing was salvaged");
+  const std::unique_ptr<Salvage> salvage = std::move(maybe_salvage_);
   Status status = log_segmented::Rebuild(file_system_, options_.directory, options_.segment_bytes,
                                          options_.ids, *salvage);
   if (!status.ok()) return status;

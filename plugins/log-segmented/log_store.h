@@ -84,7 +84,6 @@ class LogStore {
 
   // For tests: a segment is ready and dropped ones are gone, or that has failed.
   Status WaitPoolIdle() { return pool_->WaitIdle(); }
-  uint64_t torn_bytes() const { return startup_.torn_bytes; }
 
  private:
   // A flush that forms, waits or is being written.
@@ -139,10 +138,7 @@ class LogStore {
   } metrics_;
   std::unique_ptr<FileLock> lock_;
   std::unique_ptr<SegmentPool> pool_;
-  struct {
-    uint64_t torn_bytes = 0;
-    std::unique_ptr<Salvage> maybe_salvage;  // Between FindSalvage and Rebuild.
-  } startup_;
+  std::unique_ptr<Salvage> maybe_salvage_;  // Between FindSalvage and Rebuild.
   struct {
     std::vector<uint8_t> bytes;   // [flusher] The last one that was taken, and is not written yet,
     uint64_t segment_number = 0;  // the last segment that it covers,

@@ -23,16 +23,7 @@ namespace keyway::log_segmented {
 namespace {
 
 Status ErrnoStatus(const char* call, const std::string& path, int number) {
-  int32_t code = KW_INTERNAL;
-  if (number == ENOSPC || number == EDQUOT || number == EMFILE || number == ENFILE) {
-    code = KW_RESOURCE_EXHAUSTED;
-  } else if (number == ENOENT) {
-    code = KW_NOT_FOUND;
-  } else if (number == EACCES || number == EPERM || number == EROFS) {
-    code = KW_PERMISSION_DENIED;
-  } else if (number == EIO) {
-    code = KW_DATA_LOSS;
-  }
+  const int32_t code = number == ENOENT ? int32_t{KW_NOT_FOUND} : CodeOfErrno(number);
   char buffer[128];
   const char* reason = ::strerror_r(number, buffer, sizeof buffer);
   return Error(code, path + ": " + call + ": " + reason + " (errno " + std::to_string(number) + ")",

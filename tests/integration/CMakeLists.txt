@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 foreach(library slow_disk failing_io lost_writes no_name_server shifted_clock)
-  add_library(${library} MODULE preload/${library}.c)
+  add_library(${library} SHARED preload/${library}.c)
   target_link_libraries(${library} PRIVATE ${CMAKE_DL_LIBS})
   set_target_properties(${library} PROPERTIES PREFIX "" C_VISIBILITY_PRESET default
                         LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * To be preloaded: numbers the I/O calls on files below KEYWAY_IO_ROOT, and lets those from KEYWAY_IO_FIRST to KEYWAY_IO_LAST
+ * To be preloaded or linked: numbers the I/O calls on files below KEYWAY_IO_ROOT, and lets those from KEYWAY_IO_FIRST to KEYWAY_IO_LAST
  * fail with EIO. All processes append their calls to the file KEYWAY_IO_LOG, in lines of one length, so its size is the counter. */
 #undef _FORTIFY_SOURCE
 #define _GNU_SOURCE
@@ -63,10 +63,18 @@ int openat(int at, const char* path, int flags, ...) {
   return CALL(openat, at, path, -1, at, path, flags, mode);
 }
 
-/* The resolution of paths repeats this call for each directory, so only regular files count. */
+/* The resolution of paths repeats this call for each directory, so only regular files count without KEYWAY_IO_ALL_STATS. */
 int stat(const char* path, struct stat* out) {
   const int result = fstatat(AT_FDCWD, path, out, 0);
-  return result == 0 && S_ISREG(out->st_mode) && MustFail("stat", -1, path) ? -1 : result;
+  const int number = errno;
+  const int counts = (result == 0 && S_ISREG(out->st_mode)) || getenv("KEYWAY_IO_ALL_STATS") != NULL;
+  if (counts && MustFail("stat", -1, path)) return -1;
+  errno = number;
+  return result;
+}
+int fstat(int file, struct stat* out) {
+  if (getenv("KEYWAY_IO_ALL_STATS") != NULL && MustFail("fstat", file, "")) return -1;
+  return fstatat(file, "", out, AT_EMPTY_PATH);
 }
 
 FILE* fopen(const char* path, const char* mode) { return CALL(fopen, -1, path, NULL, path, mode); }
