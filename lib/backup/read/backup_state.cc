@@ -190,15 +190,17 @@ void BackupState::EndInsideStep() {
   }
 }
 
-// Members may restore the same state from different chains, so the ID of such a state depends only on its contents.
+// Members may restore the same state from different chains, or each import their own etcd database, which has no checksum.
+// The ID of such a state depends only on its cluster and its contents.
 std::string BackupState::ComputeId() const {
-  if (!chain_->segments.base) return last_file().id();
+  if (!chain_->segments.base && last_file().has_checksum()) return last_file().id();
   BackupDigest digest;
   const auto add = [&digest](const std::string& text) {
     digest.Add(std::to_string(text.size()) + ":" + text);
   };
-  for (const uint64_t number :
-       {chain_->segments.base->cluster, static_cast<uint64_t>(compact_revision_), keys_.ComputeChecksum()})
+  for (const uint64_t id : chain_->segments.base ? std::set{chain_->segments.base->cluster} : ListMemberIds())
+    add(std::to_string(id));
+  for (const uint64_t number : {static_cast<uint64_t>(compact_revision_), keys_.ComputeChecksum()})
     add(std::to_string(number));
   for (const auto& [bucket, items] : buckets_) {
     for (const auto& [key, value] : items) {
