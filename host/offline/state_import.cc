@@ -34,6 +34,21 @@ bool PromisesAuth(const CoreConfig& config) {
   return !config.policy.start.restore_incarnations.empty() && config.policy.start.root_secret.has_value();
 }
 
+// Returns the `configured` members with the IDs and roles that they had in etcd, or no members if `ids` does not fit.
+Membership KeepEtcdIds(const CoreConfig& config, const Membership& configured, Reader* ids) {
+  const uint64_t cluster_id = ids->Varint();
+  Membership members;
+  for (const InitialMember& initial : config.initial_members) {
+    Member member = *configured.FindByName(initial.name);
+    member.id = ids->Varint();
+    member.is_learner = ids->Varint() != 0;
+    if (cluster_id == 0 || member.id == 0 || members.Find(member.id) != nullptr) return {};
+    if (members.members().empty()) members.BeginAnew(cluster_id, member);
+    if (!members.RestoreMember(EncodeMember(member))) return {};
+  }
+  return ids->ok() && ids->empty() ? members : Membership();
+}
+
 }  // namespace
 
 bool StateImport::Begin(std::string* error) {
@@ -59,7 +74,7 @@ bool StateImport::Take(std::string_view item, std::string* error) {
   bool is_sound = false;
   switch ((applied_.index == 0) == (kind == 'h') ? kind : '?') {  // The head comes first, and once.
     case 'h':
-      if (TakeHead(&reader)) return FoundCluster(error);
+      if (TakeHead(&reader)) return FoundCluster(&reader, error);
       break;
     case 'l':
       is_sound = TakeLease(&reader);
@@ -112,7 +127,7 @@ bool StateImport::TakeHead(Reader* reader) {
 }
 
 // Who this member is, from now on.
-bool StateImport::FoundCluster(std::string* error) {
+bool StateImport::FoundCluster(Reader* adopted_ids, std::string* error) {
   const CoreConfig& config = self_->config;
   if (cluster_version_ > self_->supported_version) {
     *error = ExplainTooNew("the backup", cluster_version_, self_->supported_version);
@@ -124,6 +139,7 @@ bool StateImport::FoundCluster(std::string* error) {
   const auto& incarnations = config.policy.start.restore_incarnations;
   if (is_named && !incarnations.empty())
     members_ = PlanMembership(config, incarnations).value_or(Membership());
+  if (is_named && !adopted_ids->empty()) members_ = KeepEtcdIds(config, members_, adopted_ids);
   members_.RaiseVersion(static_cast<uint32_t>(cluster_version_));
   applied_.cluster_version = members_.version();
   const Member* own = is_named ? members_.FindByName(config.name) : nullptr;

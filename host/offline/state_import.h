@@ -6,7 +6,8 @@
 // The backup comes as items, each a byte for its kind, then varints and length-prefixed bytes:
 //
 //   h head       its name | revision | compacted revision | 1 if users are enabled | revision of the users |
-//                cluster version, if the backup has one | revision before a bump, if the sender knows it
+//                cluster version, if the backup has one | revision before a bump, if the sender knows it |
+//                for an adopted etcd: its cluster ID, and for each configured member: its ID | 1 if it is a learner
 //   l lease      id | granted ttl in seconds | what is left of it, 0: all
 //   u user       name | secret | 1 if it has no password | count of roles, each
 //   r role       name | count of permissions, each: kind | key | end
@@ -60,7 +61,7 @@ class StateImport {
   void PutRule(const kw_rule& rule);
   bool TakeRecord(Reader* reader, bool is_tombstone);
   void Put(Table table, uint64_t id, std::string_view value);
-  bool FoundCluster(std::string* error);
+  bool FoundCluster(Reader* adopted_ids, std::string* error);
   bool Finish(std::string* error);
   bool Write(std::string* error);
 

@@ -14,13 +14,19 @@ target_include_directories(keyway_etcd_flags PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 target_link_libraries(keyway_etcd_flags PUBLIC keyway_options keyway_release keyway_sdk keyway_go_syntax PkgConfig::KW_YAML OpenSSL::SSL OpenSSL::Crypto
                       ${KEYWAY_CARES_LIBRARY})
 
+add_library(keyway_etcd_adoption STATIC adoption/adoption.cc adoption/adoption_files.cc adoption/decision.cc
+            adoption/etcd_copy.cc adoption/exchange.cc)
+target_link_libraries(keyway_etcd_adoption PUBLIC keyway_etcd_flags keyway_etcd_file)
+
 # Not called etcd itself, so that it can be installed beside the real one.
 add_executable(keyway-etcd main.cc container.cc)
-target_link_libraries(keyway-etcd PRIVATE keyway_etcd_flags keyway_build_info)
+target_link_libraries(keyway-etcd PRIVATE keyway_etcd_adoption keyway_build_info)
+keyway_loads_plugins(keyway-etcd)
 keyway_relocatable(keyway-etcd)
 add_custom_command(TARGET keyway-etcd POST_BUILD
   COMMAND ${CMAKE_COMMAND} -E create_symlink keyway-etcd $<TARGET_FILE_DIR:keyway-etcd>/etcd)
 
-keyway_compile_quickly(keyway_etcd_flags keyway-etcd)
+keyway_compile_quickly(keyway_etcd_flags keyway_etcd_adoption keyway-etcd)
 keyway_test(NAME etcd_flags_test SOURCES etcd_flags_test.cc settings_test.cc base_file_test.cc log_files_test.cc
             LIBS keyway_etcd_flags)
+keyway_test(NAME adoption_test SOURCES adoption/decision_test.cc adoption/files_test.cc LIBS keyway_etcd_adoption)

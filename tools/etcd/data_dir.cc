@@ -157,14 +157,17 @@ std::string DataDir::CheckUnused() const {
   return "";
 }
 
+bool DataDir::HoldsEtcdData() const {
+  return HasEtcdSnapshot(path_ + "/member/snap") || HasEtcdWal(path_ + "/member/wal");
+}
+
 std::string DataDir::Check() const {
   if (const std::string fault = CheckLinks(); !fault.empty()) return fault;
   if (const std::string fault = CheckUnused(); !fault.empty()) return fault;
-  if (HasEtcdSnapshot(path_ + "/member/snap") || HasEtcdWal(path_ + "/member/wal")) {
+  if (HoldsEtcdData()) {
     return path_ +
-           " holds the data of an etcd, which Keyway does not open or change. To import it, choose another "
-           "--data-dir, write keyway.toml with --print-config, and run: keywayctl import " +
-           path_ + " --config keyway.toml";
+           " holds the data of an etcd. To take it over, start every member with --adopt-etcd-data or "
+           "ETCD_ADOPT_ETCD_DATA=true. To copy it to another directory instead, use keywayctl import";
   }
   if (!wal_dir_.empty() && HasEtcdWal(wal_dir_)) {
     return "--wal-dir " + wal_dir_ + " holds the write-ahead log of an etcd. Choose an empty directory";

@@ -40,6 +40,7 @@ class DataDir {
 
   const History& history() const { return history_; }
   std::string ConfigPath() const { return path_ + "/keyway.toml"; }
+  bool HoldsEtcdData() const;
 
   // Refuses data that is in use, the data of a real etcd, data whose member/ directory was removed or replaced, and
   // links planted for root.

@@ -217,18 +217,22 @@ Failure ReadSettings(const std::vector<std::string>& arguments, const std::vecto
   if (out->wants_version) return {};
   const std::optional<Given> file = FindPathSetting("config-file", environment, *out);
   if (!file) return ReadEnvironment(environment, out);
-  // As with etcd, the file is then all that counts. Only the base file, which etcd lacks, can still be named outside it.
+  // As with etcd, the file is then all that counts. Only the flags that etcd lacks can still be given outside it.
   const std::optional<Given> base = FindPathSetting("base-config", environment, *out);
+  const std::optional<Given> adopts = FindPathSetting("adopt-etcd-data", environment, *out);
   Settings ignored = *out;
   (void)ReadEnvironment(environment, &ignored);
+  for (const char* name : {"config-file", "base-config", "adopt-etcd-data"}) ignored.given.erase(name);
   for (const auto& [name, given] : ignored.given) {
-    if (name != "config-file" && name != "base-config" && (out->IsGiven(name) || IsSecurityFlag(name))) {
+    if (out->IsGiven(name) || IsSecurityFlag(name)) {
       out->warnings.push_back(given.source + ": ignored, since --config-file is set");
     }
   }
   out->given.clear();
   failure = ReadConfigFile(file->value, out);
   if (base) out->given["base-config"] = *base;
+  const std::string error = adopts ? SetFlag(*FindFlag("adopt-etcd-data"), adopts->value, adopts->source, out) : "";
+  if (!error.empty()) return {1, error};
   return failure;
 }
 

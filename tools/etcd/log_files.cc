@@ -169,6 +169,7 @@ std::string TidyRotatedLogs(const std::string& path, const LogRotation& rotation
 
 std::string LogOutputs::Open(const std::vector<std::string>& names, bool creates_directories,
                              std::vector<std::string>* warnings) {
+  if (is_open_) return "";
   std::vector<Output> opened;
   for (const std::string& name : names) {
     if (name == "stderr" || name == "stdout") {
@@ -199,6 +200,7 @@ std::string LogOutputs::Open(const std::vector<std::string>& names, bool creates
     if (first > STDERR_FILENO) close(first);
   }
   outputs_ = std::move(opened);
+  is_open_ = true;
   return "";
 }
 

@@ -38,6 +38,7 @@ class LogOutputs {
  public:
   // Each name is "stderr", "stdout" or a path. Unless stderr is among them, the first takes its place, and so also gets crash
   // reports. Only the first must open: a later one that fails causes a warning. Returns an error message, or an empty string.
+  // A second call has no effect.
   std::string Open(const std::vector<std::string>& names, bool creates_directories,
                    std::vector<std::string>* warnings);
   void Write(const std::string& text) const;
@@ -50,6 +51,7 @@ class LogOutputs {
     std::string path;  // Empty unless it is a regular file that can be rotated.
   };
   std::vector<Output> outputs_ = {{2, ""}};
+  bool is_open_ = false;
 };
 
 }  // namespace keyway::etcd_flags

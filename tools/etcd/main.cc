@@ -16,6 +16,7 @@
 #include <ctime>
 #include <filesystem>
 
+#include "adoption/adoption.h"
 #include "base_file.h"
 #include "config.h"
 #include "container.h"
@@ -192,6 +193,22 @@ Failure AskDiscoveryService(Settings settings, const Outside& outside, const Log
   return MakePlan(&settings, outside, plan);
 }
 
+// Makes the data directory this process's own, which includes adopting etcd's data. Returns an error text.
+std::string TakeDataDir(const Outside& outside, mode_t user_umask, Settings* settings, DataDir* data_dir, LogOutputs* log) {
+  const std::string path = DataDirOf(*settings);
+  if (!data_dir->Claim()) return path + ": locked: another process uses this directory. Stop that process first";
+  const auto prepare = [&](const Plan& plan, const DataDir& attempt_dir) {
+    const std::string error = OpenLog(plan, user_umask, log, &settings->warnings);
+    return error.empty() ? CheckConfig(plan, attempt_dir) : Failure{1, error};
+  };
+  const absl::Status adopted = AdoptEtcdData(*settings, outside, *data_dir, prepare, *log);
+  if (!adopted.ok()) return "cannot adopt etcd's data in " + path + ": " + std::string(adopted.message());
+  std::string error = data_dir->Check();
+  if (error.empty()) error = data_dir->CheckPlaces(outside.base);
+  if (error.empty()) data_dir->ActAsOwner();
+  return error;
+}
+
 Failure PrepareStart(const Settings& settings, const Outside& outside, mode_t user_umask, DataDir* data_dir,
                      LogOutputs* log, Plan* plan) {
   const auto failure_of = [](const std::string& error) { return Failure{error.empty() ? 0 : 1, error}; };
@@ -260,20 +277,19 @@ int Main(int argc, char** argv) {
                      version == nullptr ? "" : version, data_dir.history(), DefaultRouteAddress()};
   outside.base = std::move(base);
   AliasFinder aliases;
+  LogOutputs log;
   if (!settings.wants_config) {
-    std::string error = data_dir.Claim()
-                            ? data_dir.Check()
-                            : DataDirOf(settings) + ": locked: another process uses this directory. Stop that process first";
-    if (error.empty()) error = data_dir.CheckPlaces(outside.base);
-    if (!error.empty()) return FailStart(settings, {1, error});
-    data_dir.ActAsOwner();
+    const std::string error = TakeDataDir(outside, user_umask, &settings, &data_dir, &log);
+    if (!error.empty()) return FailStart(settings, {1, error}, log);
     outside.find_aliases = [&aliases](const std::string& url) { return aliases.Find(url); };
+  }
+  if (const absl::Status status = ApplyAdoptedMembers(&settings); !status.ok()) {
+    return FailStart(settings, {1, std::string(status.message())}, log);
   }
   Plan plan;
   failure = MakePlan(&settings, outside, &plan);
   if (failure.exit_code != 0) return FailStart(settings, failure);
   if (settings.wants_config) return PrintConfig(settings, plan);
-  LogOutputs log;
   failure = PrepareStart(settings, outside, user_umask, &data_dir, &log, &plan);
   if (failure.exit_code != 0) {
     data_dir.Rollback();

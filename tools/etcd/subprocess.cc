@@ -9,10 +9,10 @@
 #include <cerrno>
 #include <csignal>
 #include <cstring>
-#include <filesystem>
 #include <utility>
 
 #include "keyway/spawn.hpp"
+#include "layout/programs.h"
 
 namespace keyway::etcd_flags {
 namespace {
@@ -31,10 +31,7 @@ std::string ReadAndClose(int fd) {
 
 }  // namespace
 
-std::string SiblingPath(const std::string& program) {
-  std::error_code failure;
-  return std::filesystem::read_symlink("/proc/self/exe", failure).parent_path() / program;
-}
+std::string SiblingPath(const std::string& program) { return layout::FindProgram(program); }
 
 std::vector<std::string> CurrentEnvironment() {
   std::vector<std::string> environment;

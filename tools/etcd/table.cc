@@ -209,6 +209,9 @@ constexpr Flag kFlags[] = {
      "Reads etcd's YAML or JSON configuration file. Other flags and ETCD_ variables are then ignored."},
     {"base-config", kText, "", kRule,
      "Reads a keyway.toml for the options that no flag sets. It also works with --config-file. etcd lacks it."},
+    {"adopt-etcd-data", kBool, "false", kRule,
+     "Takes over etcd's data in --data-dir once every voter runs Keyway. Without such data it has no effect. It also "
+     "works with --config-file. etcd lacks it."},
     {"version", kBool, "false", kRule, "Prints the version and exits."},
     // Of older versions, beside those --experimental-X that --X has replaced.
     {"experimental-initial-corrupt-check", kBool, "false", kAnyway, kDigests},

@@ -96,6 +96,8 @@ void AddRecord(ItemReader* item, EtcdFile* file) {
 }
 
 bbolt::Layout Finish(ItemReader* item, EtcdFile* file) {
+  const char* const version = std::getenv("KEYWAY_ETCD_COMPAT_VERSION");  // etcd 3.6 refuses a file of 3.7.
+  const bool is_for_older_etcd = version != nullptr && *version != '\0' && ::strverscmp(version, "3.7") < 0;
   return file->Finish({.size = sizeof(kw_snapshot),
                        .raft_index = item->Number(),
                        .raft_term = item->Number(),
@@ -103,7 +105,7 @@ bbolt::Layout Finish(ItemReader* item, EtcdFile* file) {
                        .compact_revision = item->Signed(),
                        .is_compacted = item->Number(),
                        .cluster_version = item->Number()},
-                      kEtcdVersion);
+                      is_for_older_etcd ? "3.6.0" : kEtcdVersion);
 }
 
 // The items of a member, into a file. `on_item` is called behind each of them, and may return an error text, as this does.
@@ -206,7 +208,7 @@ int RunExport(const std::string& path, const ExportFlags& flags) {
   if (error.empty()) error = keywayd.ReadUntil("ready", &said);
   if (!error.empty()) return Fail(kError, error);
   std::fprintf(stderr, "%s\n", DescribeLoss(said).c_str());
-  for (const std::string& note : said["note"]) std::fprintf(stderr, "Note: %s\n", note.c_str());
+  for (const std::string& note : said["note"]) std::fprintf(stderr, "Note: %s\n", EscapeControls(note).c_str());
   if (Joined(said["is_damaged"]) == "1" && said["loss_refusal"].empty() && !flags.accepts_loss) {
     return Fail(kError,
                 "this member's data is damaged, so the export would be incomplete. Use another member if you have "

@@ -11,14 +11,12 @@
 #include <csignal>
 #include <cstdlib>
 #include <cstring>
-#include <filesystem>
 #include <utility>
 
 #include "keyway/spawn.hpp"
+#include "layout/programs.h"
 
 namespace keyway::ctl {
-
-namespace fs = std::filesystem;
 
 Keywayd::~Keywayd() {
   if (to_ != nullptr) std::fclose(to_);
@@ -27,13 +25,12 @@ Keywayd::~Keywayd() {
 }
 
 std::string Keywayd::Start(std::vector<std::string> words) {
-  std::error_code code;
-  const std::string program = fs::read_symlink("/proc/self/exe", code).parent_path() / "keywayd";
-  words.insert(words.begin(), program);
+  const std::string program = layout::FindProgram("keywayd");
+  words.insert(words.begin(), "keywayd");
   int down[2], up[2];
   if (::pipe2(down, O_CLOEXEC) != 0 || ::pipe2(up, O_CLOEXEC) != 0) return std::strerror(errno);
   const int error = SpawnProcess(
-      words, {.input = down[0], .output = up[1], .blocked_signals = MakeEmptySignalSet()}, &process_);
+      words, {.program = program, .input = down[0], .output = up[1], .blocked_signals = MakeEmptySignalSet()}, &process_);
   ::close(down[0]);
   ::close(up[1]);
   to_ = ::fdopen(down[1], "w");

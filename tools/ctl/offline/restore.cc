@@ -13,6 +13,7 @@
 #include <map>
 #include <memory>
 #include <set>
+#include <sstream>
 
 #include "backup/read/backup_search.h"
 #include "host/common/base_config.h"
@@ -23,10 +24,10 @@
 #include "host/common/installation.h"
 #include "host/common/member_summary.h"
 #include "output/json.h"
-#include "keyway/crc32c.h"
 #include "keyway/directory.hpp"
 #include "keyway/etcd_file.hpp"
-#include "keyway/files.hpp"
+#include "keyway/etcd_wal.hpp"
+#include "keyway/features.h"
 #include "keyway/migration.h"
 #include "keyway/owner.hpp"
 #include "keyway/replace_file.hpp"
@@ -53,6 +54,9 @@ constexpr int64_t kRevisionMax = int64_t{1} << 62;
 // there: they would stay for good. So it lives on for as long as an etcd client's session does unless told otherwise: who
 // should live after all has the time to renew it, and locks of the dead are free soon after the start.
 constexpr uint64_t kEndedLeaseTtlS = 60;
+
+// The launcher sets this variable when it adopts etcd's data. It has the last numbers of the head, separated by spaces.
+const char* GetAdoptedIds() { return std::getenv("KEYWAY_INTERNAL_ADOPTED_IDS"); }
 
 class Item {
  public:
@@ -121,14 +125,18 @@ class Sender {
     // Two clusters that are restored differently are not the same one.
     Item name('n');
     name.Bytes(state.ComputeId()).Number(revision).Number(flags.marks_compacted ? 1 : 0);
-    Send(Item('h')
-             .Bytes(name.bytes())
-             .Number(revision)
-             .Number(flags.marks_compacted ? revision : static_cast<uint64_t>(compacted))
-             .Number(is_enabled ? 1 : 0)
-             .Number(auth_revision)
-             .Number(state.cluster_version())
-             .Number(static_cast<uint64_t>(state.revision())));
+    const char* const adopted_ids = GetAdoptedIds();
+    Item head('h');
+    head.Bytes(name.bytes())
+        .Number(revision)
+        .Number(flags.marks_compacted ? revision : static_cast<uint64_t>(compacted))
+        .Number(is_enabled ? 1 : 0)
+        .Number(auth_revision)
+        .Number(adopted_ids != nullptr ? kClusterVersionNewest : state.cluster_version())
+        .Number(static_cast<uint64_t>(state.revision()));
+    std::istringstream numbers(adopted_ids != nullptr ? adopted_ids : "");
+    for (uint64_t number = 0; numbers >> number;) head.Number(number);
+    Send(head);
   }
   void SendLeases(BackupState* state) {
     std::set<uint64_t> missing;  // At its end, a file has the leases of all its keys.
@@ -178,49 +186,6 @@ class Sender {
   Keywayd* const keywayd_;
 };
 
-// The index of the last entry in a file of an etcd's log; 0: it has none. As in its server/storage/wal: each record has its
-// length before it, whose highest byte says how many zeros fill it up to 8 bytes, and is a message of kind, checksum and data.
-// The checksum is that of all data since the one that a record of its own begins with. Behind the last record are zeros only:
-// whatever else is not a record may have been one that somebody was told of. Returns an error text.
-std::string ReadLog(const fs::path& path, uint64_t* last) {
-  constexpr uint64_t kEntry = 2, kState = 3, kChecksum = 4, kLastKind = 5;
-  std::string bytes;
-  if (const std::string error = ReadNamedFile(path, SIZE_MAX, &bytes); !error.empty())
-    return path.string() + " cannot be read: " + error;
-  *last = 0;
-  uint32_t sum = 0;
-  for (size_t at = 0; bytes.find_first_not_of('\0', at) != std::string::npos;) {
-    uint64_t head = 0, kind = 0, checksum = 0;
-    std::string_view data;
-    bytes.copy(reinterpret_cast<char*>(&head), sizeof head, at);
-    const uint64_t count = head & ((uint64_t{1} << 56) - 1), padding = head >> 63 == 0 ? 0 : head >> 56 & 7;
-    const std::string_view rest = std::string_view(bytes).substr(std::min(at + sizeof head, bytes.size()));
-    const bool is_record =
-        count != 0 && count + padding <= rest.size() &&
-        VisitFields(rest.substr(0, count), [&](uint32_t field, uint64_t number, std::string_view value) {
-          if (field == 1) kind = number;
-          if (field == 2) checksum = number;
-          if (field == 3) data = value;
-        });
-    sum = kind == kChecksum ? static_cast<uint32_t>(checksum) : kw_crc32c(sum, data.data(), data.size());
-    // The kind is in no checksum. Of both that have an index here, only an entry has something behind it.
-    uint64_t index = 0;
-    bool has_command = false;
-    (void)VisitFields(data, [&](uint32_t field, uint64_t number, std::string_view) {
-      if (field == 3) index = number;
-      has_command = has_command || field == 4;
-    });
-    const bool is_known = kind != 0 && kind <= kLastKind && !(kind == kState && has_command);
-    if (!is_record || !is_known || sum != checksum) {
-      return path.string() + " is damaged at byte " + std::to_string(at) +
-             ", so the latest writes may be missing from the database";
-    }
-    at += sizeof head + count + padding;
-    if (kind == kEntry) *last = index;
-  }
-  return "";
-}
-
 // Whether the database of an etcd's directory has all that its log has. An etcd writes its database later: after a crash, what
 // it acknowledged last is in the log only. Returns an error text.
 std::string CheckLog(const BackupFile& file) {
@@ -230,7 +195,7 @@ std::string CheckLog(const BackupFile& file) {
   const bool is_of_member = !file.has_checksum() && folder.filename() == "snap" &&
                             (fs::path(file.path()).filename() == "db" || fs::exists(directory, code));
   if (!is_of_member) return "";  // A backup.
-  uint64_t applied = 0, last = 0;
+  uint64_t applied = 0;
   bool is_exact =
       false;  // Before 3.5, which first wrote a term, `applied` was that of the last change of a key.
   file.Visit("meta", [&](std::string_view key, std::string_view value) {
@@ -241,18 +206,9 @@ std::string CheckLog(const BackupFile& file) {
   const std::string advice =
       ". Start that etcd again and stop it cleanly, or back it up with `snapshot save`; --skip-log-check "
       "imports the database as it is";
-  std::set<fs::path> files;  // Their names ascend.
-  for (fs::directory_iterator at(directory, code), end; !code && at != end; at.increment(code)) {
-    if (at->path().extension() == ".wal") files.insert(at->path());
-  }
-  if (code && !files.empty()) return "cannot list " + directory.string() + ": " + code.message();
-  if (files.empty()) {
-    return "the latest writes may be only in etcd's WAL, but " + directory.string() + " has no WAL files" +
-           (code ? ": " + code.message() : "") + advice;
-  }
-  for (auto path = files.rbegin(); path != files.rend() && last == 0; ++path) {
-    if (const std::string error = ReadLog(*path, &last); !error.empty()) return error + advice;
-  }
+  EtcdWal wal;
+  if (const std::string error = ReadEtcdWal(directory, &wal); !error.empty()) return error + advice;
+  const uint64_t last = wal.last_index;
   if (last <= applied) return "";
   if (!is_exact && applied != 0) {
     std::fprintf(stderr, "Note: the latest writes are missing if this etcd was not stopped cleanly%s\n",
@@ -367,8 +323,9 @@ std::string TakePlace(fs::path store, const RestoreFlags& flags) {
   if (!needs_root) return BecomeOwnerOf(store);
   if (std::string link_fault = FaultOfLinks(data_directory / "member"); !link_fault.empty()) return link_fault;
   CreateFilesAsOwnerOf(store);
-  (void)MakeDirectories(data_directory);  // keywayd acts as this directory's owner, and reports failures.
-  return "";
+  // keywayd acts as this directory's owner. It reports a missing directory, but cannot see a failed fsync.
+  if (MakeDirectories(data_directory) != EIO) return "";
+  return "cannot create " + data_directory.string() + ": " + std::strerror(EIO);
 }
 
 // Runbooks for etcd move only member/ out of a restored directory. With this stamp in it, keyway-etcd refuses the result
@@ -552,8 +509,10 @@ std::string CheckState(const RestoreFlags& flags) {
 }
 
 int RunRestore(const Context& context, RestoreFlags flags, BackupFile::Checksum checksum) {
-  // A restore for [cluster] restore_from ends with its node, or it would disturb the next attempt.
-  if (std::getenv("KEYWAY_INTERNAL_RESTORE_INCARNATIONS") != nullptr) ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+  // A restore for [cluster] restore_from or an adoption ends with its node, or it would disturb the next attempt.
+  if (std::getenv("KEYWAY_INTERNAL_RESTORE_INCARNATIONS") != nullptr || GetAdoptedIds() != nullptr) {
+    ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+  }
   const std::string fault = CheckPlaceFlags(flags);
   if (!fault.empty()) return Fail(kBadArguments, fault);
   if (flags.bump < 0 || (flags.bump != 0) != flags.marks_compacted) {

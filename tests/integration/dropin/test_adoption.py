@@ -1,0 +1,253 @@
+# SPDX-License-Identifier: Apache-2.0
+"""--adopt-etcd-data takes over the directories of a real etcd."""
+
+import os
+import re
+import shutil
+import socket
+
+import pytest
+
+from harness import auth, loadgen, peers
+from harness.adoption import (
+    LOGS_INFO,
+    read_current_log,
+    return_to_etcd,
+    start_keyway,
+    start_program,
+    stop_together,
+    wait_all_ready,
+)
+from harness.backups import everything, hash_at, put_all
+from harness.client import rpc
+from harness.cluster import WAIT_S, add_member, wait_until
+from harness.control_plane import on_keyway_by_itself  # noqa: F401
+from harness.ctl import ctl
+
+RELEASES = [
+    pytest.param(peers.etcd, id="3.7"),
+    pytest.param(peers.etcd_3_5, id="3.5", marks=pytest.mark.release),
+]
+
+
+@pytest.fixture
+def make_etcd(make_cluster, need):
+    def make(size, *flags, release=peers.etcd, **options):
+        cluster = make_cluster(size, start=False, of="etcd", etcd_flags=[*LOGS_INFO, *flags], **options)
+        for node in cluster:
+            start_program(node, need(release))
+        wait_all_ready(cluster)
+        cluster.one.wait_published()
+        return cluster
+
+    return make
+
+
+def read_members(node):
+    reply = node.client.Cluster.MemberList(rpc.MemberListRequest())
+    return reply.header.cluster_id, {
+        (one.ID, one.name, *one.peerURLs, one.isLearner) for one in reply.members
+    }
+
+
+def put_key(node, key):
+    return wait_until("a write", lambda: node.client.put(key, b"v")).header.revision
+
+
+def read_revision(node, key):
+    return wait_until("a read", lambda: node.client.get(key)).kvs[0].mod_revision
+
+
+def wait_for_line(node, text):
+    wait_until(f"{node.name} logs {text!r}", lambda: text in read_current_log(node))
+
+
+def check_refusal(node, text):
+    assert node.wait_exit() == 1
+    assert text in read_current_log(node)
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_three_members_switch_one_at_a_time(make_etcd, release):
+    cluster = make_etcd(3, release=release, tls="1")
+    a, b, c = cluster
+    members = read_members(a)
+    a.stop()
+    wait_for_line(start_keyway(a), f"c ({c.peer_url})")
+    a.kill()
+    start_program(a, release()).wait_ready()
+    a.stop()
+    start_keyway(a)
+    revision = put_key(b, b"after a has left")
+
+    for node in (b, c):
+        node.stop()
+        cluster.token += "-differs"  # etcd ignores this flag after the bootstrap.
+        start_keyway(node)
+    wait_all_ready(cluster)
+
+    for node in cluster:
+        assert read_revision(node, b"after a has left") >= revision
+        assert read_members(node) == members
+    a.stop()
+    check_refusal(start_program(a, release()), "both member and proxy")
+    revision = put_key(b, b"on Keyway")
+    assert read_revision(start_keyway(a), b"on Keyway") >= revision
+
+
+def test_one_member_keeps_everything_returns_and_switches_again(make_etcd, need):
+    need(peers.etcdutl)
+    cluster = make_etcd(1)
+    node = cluster.one
+    put_all(node.client)
+    before = everything(node.client)
+    history = hash_at(node, before[0])
+    node.stop()
+    database = (node.data_dir / "member/snap/db").read_bytes()
+
+    start_keyway(node).wait_ready()
+
+    assert (everything(node.client), hash_at(node, before[0])) == (before, history)
+    assert (node.data_dir / "member/snap/removed-0/db").read_bytes() == database
+    assert "upgrade_finalized" not in node.log(), "the cluster starts at the current version"
+    revision = put_key(node, b"on Keyway")
+    return_to_etcd(cluster)
+    assert read_revision(node, b"on Keyway") == revision
+    lease = node.client.Lease.LeaseTimeToLive(rpc.LeaseTimeToLiveRequest(ID=0x7000000000000001, keys=True))
+    assert (lease.grantedTTL, lease.keys) == (3600, [b"leased"])
+    node.client.Auth.AuthEnable(rpc.AuthEnableRequest())
+    node.stop()
+    wait_for_line(start_keyway(node), "ready to serve client requests")
+    token = auth.log_in(node, "alice", "alice's")
+    assert auth.put(node, token, b"k").header.revision == revision + 1
+    assert "permission denied" in auth.refusal(auth.put, node, token, b"other")
+
+
+def test_a_write_that_is_only_in_the_wal_is_refused_and_the_advice_works(make_etcd, tmp_path):
+    node = make_etcd(1, f"--wal-dir={tmp_path}/wal").one
+    node.stop()
+    shutil.copy(node.data_dir / "member/snap/db", tmp_path)
+    revision = put_key(node.start(), b"late")
+    node.kill()
+    shutil.copy(
+        tmp_path / "db", node.data_dir / "member/snap"
+    )  # As if the kill came before the database's flush.
+
+    check_refusal(start_keyway(node), "not stopped cleanly")
+
+    assert [path.name for path in node.data_dir.iterdir()] == ["member"]
+    start_program(node, peers.etcd()).wait_ready()
+    node.stop()
+    assert read_revision(start_keyway(node), b"late") == revision
+    assert list(tmp_path.glob("wal/removed-0/*.wal"))
+
+
+def test_imports_of_the_same_contents_belong_to_one_cluster(make_etcd, tmp_path):
+    node = make_etcd(1).one
+    ids = []
+    for number in range(3):  # Each restart changes the file.
+        if number != 1:
+            put_key(node, b"key")
+        node.stop()
+        ids += re.findall(
+            r"Cluster ID: (\w+)",
+            ctl("import", "--skip-log-check", node.data_dir, "--data-dir", tmp_path / str(number)),
+        )
+        node.start().wait_ready()
+    assert ids[0] == ids[1] != ids[2]
+
+
+@pytest.mark.release
+def test_etcd_3_4_is_refused(make_etcd):
+    node = make_etcd(1, release=peers.etcd_3_4).one
+    put_key(node, b"key")
+    node.stop()
+    check_refusal(start_keyway(node), "Run etcd 3.5 or later")
+
+
+@pytest.mark.release
+def test_the_membership_changes_while_a_member_waits(make_etcd):
+    cluster = make_etcd(3, "--strict-reconfig-check=false")
+    a, b, c = cluster
+    a.stop()
+    wait_for_line(start_keyway(a), "adoption_waiting")
+    voter = add_member(cluster, "d", via=b).start()
+    promote = rpc.MemberPromoteRequest(ID=voter.member_id)
+    wait_until("the promotion", lambda: b.client.Cluster.MemberPromote(promote))
+    learner = add_member(cluster, "e", via=b).start()
+    b.wait_published()
+    learner.wait_serving()
+    revision = put_key(voter, b"key")
+    members = read_members(b)
+    for node in (a, b, c):
+        node.initial_members = {"a": a, "b": b, "c": c}
+
+    for node in (b, c, voter):
+        node.stop()
+        start_keyway(node)
+
+    assert read_revision(a, b"key") >= revision
+    assert read_members(a) == members
+    learner.stop()
+    start_keyway(learner).wait_serving()
+    wait_all_ready([a, b, c, voter])
+    start_keyway(add_member(cluster, "f", learner=False)).wait_ready()
+    learner.stop()
+    cluster.hashes_agree()
+
+
+@pytest.mark.release
+def test_a_base_file_chooses_the_directories_and_encryption(make_etcd, tmp_path):
+    cluster = make_etcd(3)
+    revision = put_key(cluster.one, b"key")
+    stop_together(cluster)
+    base = tmp_path / "base.toml"
+    base.write_text(f'[storage]\ndir = "store"\n[encryption]\nkey_file = "{cluster.master_key_file}"\n')
+    cluster.options["etcd_flags"].append(f"--base-config={base}")
+    for node in cluster:
+        start_keyway(node)
+    wait_all_ready(cluster)
+    for node in cluster:
+        assert read_revision(node, b"key") >= revision
+        assert list(node.directory.glob("store/*/data.mdb"))
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("release", RELEASES)
+def test_members_that_stop_together_under_load_lose_no_write(make_etcd, release):
+    cluster = make_etcd(3, "--wal-dir=wal", release=release)
+    writers = loadgen.Writers(cluster, "load")
+    loadgen.under_way(cluster.one)
+    stop_together(cluster)
+    for node in cluster:
+        start_keyway(node)
+    wait_all_ready(cluster)
+    acknowledged = writers.stop()
+    loadgen.verify(cluster.one.client.prefix(b"load"), acknowledged)
+
+
+@pytest.mark.release
+def test_the_rules_for_peer_certificates_apply_and_systemd_learns_of_the_wait(make_etcd, monkeypatch):
+    cluster = make_etcd(2, tls="1")
+    stop_together(cluster)
+    cluster.options["etcd_flags"].append("--peer-cert-allowed-cn=another")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(f"\0adoption-{os.getpid()}")
+        manager.settimeout(WAIT_S)
+        monkeypatch.setenv("NOTIFY_SOCKET", f"@adoption-{os.getpid()}")
+        for node in cluster:
+            start_keyway(node)
+        assert manager.recv(4096).startswith(b"READY=1\nSTATUS=not ready: waiting for ")
+    for node in cluster:
+        wait_until("a reminder", lambda node=node: read_current_log(node).count("Every voter must") > 1)
+        assert not (node.data_dir / "proxy").exists()
+
+
+@pytest.mark.release
+def test_a_start_that_fails_after_the_commit_keeps_the_data(make_etcd):
+    node = make_etcd(1, "--data-dir=data").one
+    revision = put_key(node, b"key")
+    node.stop()
+    with socket.create_server(("127.0.0.1", node.client_port)):
+        check_refusal(start_keyway(node), "adoption_committed")
+    assert read_revision(start_keyway(node), b"key") == revision

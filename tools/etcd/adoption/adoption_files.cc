@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "adoption/adoption_files.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <filesystem>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "adoption/report_json.h"
+#include "keyway/files.hpp"
+#include "keyway/replace_file.hpp"
+#include "keyway/trust.hpp"
+
+namespace keyway::etcd_flags {
+
+// NOLINTNEXTLINE(readability-identifier-naming): the library requires these function names.
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(AdoptionRecord, phase, member_id, source, imported_attempt, flags_checksum)
+
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr char kAttemptsDir[] = "/adopting", kSealFile[] = "/proxy", kRecordFile[] = "/adoption.json";
+constexpr char kKeptDir[] = "/removed-0";
+constexpr char kRestoredDir[] = "/auto-restored";  // keywayd installs it; see host/data/data_swap.h.
+constexpr size_t kRecordBytesMax = 1U << 20;
+constexpr char kSealText[] =
+    "Keyway has adopted this directory, and etcd refuses it because of this file. etcd's data here is "
+    "outdated.\n"
+    "To return to etcd, follow \"Migrate from etcd\" in Keyway's manual.\n";
+
+bool IsPresent(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
+
+absl::Status WriteDurably(const std::string& path, std::string_view text) {
+  return ReplaceFile(path, text) ? absl::OkStatus() : absl::ErrnoToStatus(errno, "cannot write " + path);
+}
+
+absl::Status SyncDirectory(const std::string& path) {
+  const int directory = ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  const int error = directory >= 0 && ::fsync(directory) == 0 ? 0 : errno;
+  if (directory >= 0) ::close(directory);
+  return absl::ErrnoToStatus(error, "cannot sync " + path);
+}
+
+absl::Status MoveEtcdFilesAside(const std::string& directory) {
+  const fs::path kept = directory + kKeptDir;
+  std::error_code code;
+  fs::create_directory(kept, code);
+  std::vector<fs::path> files;
+  for (auto at = code ? fs::directory_iterator() : fs::directory_iterator(directory, code);
+       !code && at != fs::directory_iterator(); at.increment(code)) {
+    const std::string name = at->path().filename();
+    for (const char* suffix : {".db", ".snap", ".wal", ".tmp", ".broken"}) {
+      if (("." + name).ends_with(suffix)) files.push_back(at->path());
+    }
+  }
+  for (const fs::path& file : files) {
+    if (!code) fs::rename(file, kept / file.filename(), code);
+  }
+  absl::Status status = absl::ErrnoToStatus(code.value(), "cannot move etcd's files to " + kept.string());
+  status.Update(SyncDirectory(kept));
+  status.Update(SyncDirectory(directory));
+  return status;
+}
+
+}  // namespace
+
+AdoptionFiles::AdoptionFiles(const std::string& data_dir, const std::string& wal_dir, std::string store_dir)
+    : data_dir_(data_dir),
+      snap_dir_(data_dir + "/member/snap"),
+      wal_dir_(wal_dir.empty() ? data_dir + "/member/wal" : wal_dir),
+      store_dir_(std::move(store_dir)) {}
+
+std::string AdoptionFiles::GetAttemptDir(uint64_t attempt) const {
+  return absl::StrCat(data_dir_, kAttemptsDir, "/", attempt);
+}
+
+bool AdoptionFiles::IsSealed() const { return IsPresent(data_dir_ + kSealFile); }
+
+absl::Status AdoptionFiles::Seal() const { return WriteDurably(data_dir_ + kSealFile, kSealText); }
+
+absl::Status AdoptionFiles::Load(AdoptionRecord* record) const {
+  const std::string path = data_dir_ + kRecordFile;
+  if (!IsPresent(path)) return absl::OkStatus();
+  std::string text;
+  if (const std::string error = ReadNamedFile(path, kRecordBytesMax, &text); !error.empty())
+    return absl::UnavailableError(absl::StrCat("cannot read ", path, ": ", error));
+  try {
+    const auto json = nlohmann::json::parse(text);
+    if (json.at("format") != kAdoptionFormat)
+      return absl::FailedPreconditionError(path +
+                                           " has a newer format. Use the release of Keyway that wrote it");
+    json.at("record").get_to(*record);
+    return absl::OkStatus();
+  } catch (const nlohmann::json::exception&) {
+    return absl::DataLossError(path +
+                               " is damaged. Delete it, and start with --initial-cluster-state=existing");
+  }
+}
+
+absl::Status AdoptionFiles::Save(const AdoptionRecord& record) const {
+  absl::Status status =
+      record.imported_attempt == 0 ? absl::OkStatus() : SyncDirectory(data_dir_ + kAttemptsDir);
+  const nlohmann::json json = {{"format", kAdoptionFormat}, {"record", record}};
+  return status.ok() ? WriteDurably(data_dir_ + kRecordFile, json.dump() + "\n") : status;
+}
+
+// Through another user's link, root would give its own files to that user.
+absl::Status AdoptionFiles::CheckLinks() const {
+  for (const std::string& path :
+       {GetDatabasePath(), snap_dir_ + kKeptDir, wal_dir_ + kKeptDir, data_dir_ + kAttemptsDir, store_dir_}) {
+    const std::string fault = ::geteuid() == 0 ? FaultOfLinks(path) : "";
+    if (!fault.empty()) return absl::PermissionDeniedError(fault);
+  }
+  return absl::OkStatus();
+}
+
+void AdoptionFiles::DeleteAttempts() const {
+  std::error_code ignored;  // The import of a killed attempt may still be writing.
+  fs::remove_all(data_dir_ + kAttemptsDir, ignored);
+}
+
+absl::Status AdoptionFiles::Begin(uint64_t database_bytes) const {
+  if (absl::Status status = CheckLinks(); !status.ok()) return status;
+  std::error_code code;
+  for (const std::string& path : {snap_dir_ + kKeptDir, wal_dir_ + kKeptDir, data_dir_ + kRestoredDir}) {
+    if (IsPresent(path) && !fs::is_empty(path, code))
+      return absl::FailedPreconditionError(path + " is left from an earlier adoption. Move it elsewhere");
+  }
+  DeleteAttempts();
+  const uint64_t free_bytes = fs::space(data_dir_, code).available;
+  if (code || free_bytes >= database_bytes) return absl::OkStatus();
+  return absl::ResourceExhaustedError(absl::StrCat("the disk has ", free_bytes,
+                                                   " free bytes, but etcd's database has ", database_bytes,
+                                                   ". Free disk space, or defragment etcd"));
+}
+
+absl::Status AdoptionFiles::Finish(AdoptionRecord record) const {
+  absl::Status status = CheckLinks();
+  if (status.ok()) status = MoveEtcdFilesAside(snap_dir_);
+  if (status.ok()) status = MoveEtcdFilesAside(wal_dir_);
+  if (!status.ok()) return status;
+  std::error_code code;
+  fs::create_directories(store_dir_,
+                         code);  // If its start fails, keywayd deletes a store whose directory is new.
+  const std::string imported = GetAttemptDir(record.imported_attempt);
+  if (!code && record.imported_attempt != 0 && !IsPresent(data_dir_ + kRestoredDir))
+    fs::rename(imported, data_dir_ + kRestoredDir, code);
+  if (code) return absl::ErrnoToStatus(code.value(), "cannot move " + imported + " to " + store_dir_);
+  if (status = SyncDirectory(data_dir_); !status.ok()) return status;
+  DeleteAttempts();
+  record.phase = AdoptionPhase::kFinished;
+  record.imported_attempt = 0;
+  return Save(record);
+}
+
+}  // namespace keyway::etcd_flags

@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// The files of an adoption in the data directory:
+//
+//   adopting/N/             One attempt's configuration and imported data. The next attempt deletes it.
+//   proxy                   The seal. etcd refuses a directory that has both this name and member/.
+//   adoption.json           An AdoptionRecord, with the number of its format.
+//   member/snap/removed-0/  etcd's files after the commit. Those of the WAL are in removed-0/ of their own directory, so
+//                           no file changes its disk. Keyway's log, which may share that directory, ignores this name.
+//
+// The record's phase kCommitted is the commit point. Before it, etcd's files are unchanged, and a start begins again.
+// After it, each start calls Finish() until that has succeeded.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "absl/status/status.h"
+#include "adoption/decision.h"
+
+namespace keyway::etcd_flags {
+
+enum class AdoptionPhase { kWaiting = 0, kCommitted = 1, kFinished = 2 };
+
+struct AdoptionRecord {
+  AdoptionPhase phase = AdoptionPhase::kWaiting;
+  uint64_t member_id = 0;
+  Report source;                  // The most advanced report so far, which has the cluster's members.
+  uint64_t imported_attempt = 0;  // It is 0 unless this member has committed as the source.
+  uint64_t flags_checksum = 0;  // It tells whether the operator has changed the flags that name the members.
+};
+
+class AdoptionFiles {
+ public:
+  // An empty `wal_dir` means etcd's default.
+  AdoptionFiles(const std::string& data_dir, const std::string& wal_dir, std::string store_dir);
+
+  [[nodiscard]] std::string GetDatabasePath() const { return snap_dir_ + "/db"; }
+  [[nodiscard]] const std::string& wal_dir() const { return wal_dir_; }
+  [[nodiscard]] std::string GetAttemptDir(uint64_t attempt) const;
+  [[nodiscard]] bool IsSealed() const;
+
+  // Leaves `record` unchanged if there is none.
+  absl::Status Load(AdoptionRecord* record) const;
+  [[nodiscard]] absl::Status Save(const AdoptionRecord& record) const;
+  // Deletes earlier attempts, and checks that a database of this size can be adopted here.
+  [[nodiscard]] absl::Status Begin(uint64_t database_bytes) const;
+  void DeleteAttempts() const;
+  [[nodiscard]] absl::Status Seal() const;
+  // Moves etcd's files aside, and passes the imported data to keywayd.
+  [[nodiscard]] absl::Status Finish(AdoptionRecord record) const;
+
+ private:
+  [[nodiscard]] absl::Status CheckLinks() const;
+
+  const std::string data_dir_, snap_dir_, wal_dir_, store_dir_;
+};
+
+}  // namespace keyway::etcd_flags
