@@ -99,7 +99,7 @@ def test_an_incident_can_be_read_afterwards_without_a_quorum(start: Start) -> No
         return all(series.values()) and series
 
     series = wait_until("each series has a value", read_complete_series, interval=0.3)
-    assert len(series) == 24
+    assert len(series) == 26
     assert max(series["requests_per_second"]) > 0
     assert max(series["memory_bytes"]) > 1 << 20
     assert wait_until("alice's series", lambda: read_series(witness, alice)).keys() == series.keys() - {
