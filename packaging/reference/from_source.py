@@ -150,20 +150,22 @@ def describe_events(call: Call) -> Iterator[tuple[str, list[str], list[str]]]:
 
 
 def read_events(sources: Sources) -> dict[str, Event]:
-    # The launcher writes its only event as a preformatted line.
+    # The launcher writes `etcd_flag` as a preformatted line.
     launcher = "".join(literals(tokens_below(sources, "tools/etcd")))
     events = {
         name: Event({"warn"}, ["hint"], {"etcd launcher"}) for name in re.findall(r'"msg":"(\w+)"', launcher)
     }
     for path, tokens in sources.items():
-        if path.is_relative_to("tools/etcd"):
+        if path.parent.as_posix() == "tools/etcd":  # Only its subfolders use the server's logger.
             continue
         for call in find_calls(tokens, "Log", "Write", "Debug", "Info", "Warn", "Error"):
             for name, levels, fields in describe_events(call):
                 event = events.setdefault(name, Event())
                 event.levels.update(levels)
                 event.fields += [field for field in fields if field not in event.fields]
-                event.sources.add(component_of(path))
+                event.sources.add(
+                    "etcd launcher" if path.is_relative_to("tools/etcd") else component_of(path)
+                )
     return events
 
 

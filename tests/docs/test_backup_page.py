@@ -54,6 +54,26 @@ def move_from_etcd(machine, need):
     machine.check_key()
 
 
+def replace_the_binary_and_return(machine, need):
+    shutil.copy(need(peers.etcdutl), machine.root.folder / "etcdutl")
+    url = "http://10.0.0.9:2379"
+
+    def serve(program, request):
+        return machine.sh(f"""
+          ETCD_ADOPT_ETCD_DATA=true {program} --name=a --data-dir=/var/lib/etcd --listen-peer-urls=http://10.0.0.9:2380 \
+            --listen-client-urls={url} --advertise-client-urls={url} >in-place.log 2>&1 &
+          until keywayctl --endpoints={url} {request}; do kill -0 $!; sleep 0.1; done
+          kill $!; wait $! || true""")
+
+    machine.sh("rm -r /var/lib/etcd; mkdir of-keyway; ln -s /usr/bin/keywayctl of-keyway/etcdutl")
+    serve("./etcd", "put on/etcd 1")
+    serve("keyway-etcd", "put on/keyway 2")
+    assert "last entry" in machine.run("etcdutl export", before="PATH=/run/test/of-keyway:$PATH")
+    machine.run("mv /var/lib/etcd")
+    machine.run("etcdutl snapshot restore", before="PATH=/run/test:$PATH")
+    assert "on/etcd\n1\non/keyway\n2\n" in serve("./etcd", "get --prefix on/")
+
+
 def prepare_for_restore(machine):
     machine.configure("[cluster]", '[cluster]\nstate = "existing"')
     machine.configure('["http://127.0.0.1:2379"]', '["http://127.0.0.1:2379", "http://10.0.0.1:2379"]')
@@ -63,7 +83,7 @@ def test_every_command_of_the_page_about_migration_works(follow, need):
     machine = follow("docs/start/migrate-from-etcd.md", lines_only=True)
     prepare_for_restore(machine)
     move_from_etcd(machine, need)
-    assert "Snapshot saved" in machine.run("keywayctl export")
+    replace_the_binary_and_return(machine, need)
     machine.page.check_all_were_taken()
 
 
