@@ -80,8 +80,9 @@ class Connection {
   // Fills `error` with what the last call has met.
   int32_t Failed(const char* what, kw_error* error) const {
     const int result = sqlite3_extended_errcode(database_), number = LogErrno();
+    const char* const file = sqlite3_db_filename(database_, "main");  // NULL if it could not be opened.
     const auto fail = [&](int32_t code, uint32_t detail = KW_DETAIL_NONE) {
-      return keyway::FailDetail(error, code, detail, sqlite3_db_filename(database_, "main"), ": ", what, ": ",
+      return keyway::FailDetail(error, code, detail, file == nullptr ? "store.db" : file, ": ", what, ": ",
                                 sqlite3_errmsg(database_), " (", result, ", errno ", number, ")");
     };
     switch (result & 0xff) {
