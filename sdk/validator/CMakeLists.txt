@@ -5,21 +5,25 @@ find_package(CLI11 REQUIRED)
 find_package(nlohmann_json REQUIRED)
 
 # The order of the tests is that of the files, which a single unity batch keeps.
-add_executable(keyway-plugin-test main.cc runner.cc subject.cc life.cc live.cc kv_store.cc kv_store_random.cc kv_store_scale.cc
-  kv_store_crash.cc kv_store_power_cut.cc kv_store_damage.cc
+add_executable(keyway-plugin-test main.cc runner.cc subject.cc life.cc live.cc kv_store.cc
+  kv_store_crash.cc kv_store_damage.cc
   log_store.cc transport.cc authenticator.cc login.cc admission.cc observer.cc
-  node.cc cluster.cc test_cluster.cc node_process.cc kv_store_steps.cc shortest.cc
-  crash.cc io_hooks.cc simulated_disk.cc kv_store_workload.cc options_file.cc plugin_options.cc)
+  node.cc cluster.cc test_cluster.cc node_process.cc shortest.cc
+  crash.cc io_hooks.cc simulated_disk.cc options_file.cc plugin_options.cc)
 set_target_properties(keyway-plugin-test PROPERTIES UNITY_BUILD_BATCH_SIZE 0)
 # This file replaces functions of the C library, and has no test.
 set_source_files_properties(io_hooks.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 keyway_compile_quickly(keyway-plugin-test)
 # These files measure a plugin's speed, so their own overhead must stay small.
 add_library(keyway_plugin_bench OBJECT bench.cc bench_clients.cc)
-target_include_directories(keyway_plugin_bench PRIVATE ${CMAKE_SOURCE_DIR})
-target_link_libraries(keyway_plugin_bench PRIVATE keyway_options keyway_sdk GTest::gtest nlohmann_json::nlohmann_json)
-keyway_optimize_lightly(keyway_plugin_bench)
-target_link_libraries(keyway-plugin-test PRIVATE keyway_plugin_bench)
+# These files compare millions of results in a run.
+add_library(keyway_plugin_workload OBJECT kv_store_history.cc kv_store_view.cc kv_store_workload.cc kv_store_faults.cc)
+foreach(part keyway_plugin_bench keyway_plugin_workload)
+  target_include_directories(${part} PRIVATE ${CMAKE_SOURCE_DIR})
+  target_link_libraries(${part} PRIVATE keyway_options keyway_sdk GTest::gtest nlohmann_json::nlohmann_json)
+  keyway_optimize_lightly(${part})
+  target_link_libraries(keyway-plugin-test PRIVATE ${part})
+endforeach()
 target_include_directories(keyway-plugin-test PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(keyway-plugin-test PRIVATE keyway_options keyway_sdk GTest::gtest CLI11::CLI11
   nlohmann_json::nlohmann_json Threads::Threads ${CMAKE_DL_LIBS})

@@ -10,14 +10,18 @@
 #include <unistd.h>
 
 #include <cstring>
+#include <filesystem>
 #include <new>
+
+#include "host.h"
 
 namespace keyway::validator {
 namespace {
 
 uint64_t RunUntilPowerCut(const std::string& directory, uint64_t from, uint64_t until, std::mt19937_64* random,
                           const std::function<std::string(const std::function<void(uint64_t)>&)>& work) {
-  SteppedProcess process(directory, [&](WorkProgress* progress) {
+  SimulatedDisk disk(directory);
+  SteppedProcess process(directory, &disk, /*reports_all=*/false, [&](WorkProgress* progress) {
     progress->durable = from;
     return work([&](uint64_t number) {
       progress->phase = WorkProgress::kSynced;
@@ -29,7 +33,7 @@ uint64_t RunUntilPowerCut(const std::string& directory, uint64_t from, uint64_t 
     if (process.RunToNextEvent() == nullptr) return 0;
     if (process.progress().durable >= until) --events_left;
   }
-  const DiskImage image = process.disk().MakeImage((*random)() % 2 == 0 ? Loss::kAllUnsynced : Loss::kUnsyncedData, random);
+  const DiskImage image = disk.MakeImage((*random)() % 2 == 0 ? Loss::kAllUnsynced : Loss::kUnsyncedData, random);
   process.Kill();
   WriteImage(image, directory);
   return process.progress().durable;
@@ -37,11 +41,13 @@ uint64_t RunUntilPowerCut(const std::string& directory, uint64_t from, uint64_t 
 
 }  // namespace
 
-SteppedProcess::SteppedProcess(const std::string& directory, const std::function<std::string(WorkProgress*)>& work)
-    : disk_(directory),
+SteppedProcess::SteppedProcess(const std::string& directory, SimulatedDisk* disk, bool reports_all,
+                               const std::function<std::string(WorkProgress*)>& work)
+    : disk_(*disk),
       shared_(new (::mmap(nullptr, sizeof(Shared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0)) Shared),
       child_(::fork()) {
   if (child_ != 0) {
+    disk_.BeginStart();
     rlimit files = {};  // The simulated disk keeps every file open.
     ::getrlimit(RLIMIT_NOFILE, &files);
     files.rlim_cur = files.rlim_max;
@@ -49,14 +55,37 @@ SteppedProcess::SteppedProcess(const std::string& directory, const std::function
     return;
   }
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-  InstallIoHook(directory, [this](const IoEvent& event) {
-    shared_->event = event;
-    ::raise(SIGSTOP);
-    return 0;
-  });
+  InstallIoHook(directory, [this](const IoEvent& event) { return StopAt(event); }, reports_all);
   const std::string fault = work(&shared_->progress);
   if (!fault.empty()) ADD_FAILURE() << fault;
   ::_exit(fault.empty() ? 0 : 1);
+}
+
+int SteppedProcess::StopAt(const IoEvent& event) {
+  const bool is_starting = progress().phase == WorkProgress::kStarting;
+  // Linux drops the pages of a failed fsync, so a second fsync succeeds without effect, unless they are written again.
+  if (event.kind == IoEvent::kProgress || is_starting) failed_syncs_.clear();
+  if (event.kind == IoEvent::kWrite) failed_syncs_.erase(event.path);
+  if (event.kind <= IoEvent::kSyncAll && failed_syncs_.contains(event.path)) return 0;
+  uint64_t count = 0;
+  if (event.kind == IoEvent::kRead || event.kind == IoEvent::kWrite) {
+    if (is_starting || progress().durable == 0) return 0;
+    count = ++call_counts_[RemoveDigits(event.path) + std::to_string(event.kind) + std::to_string(played_thread)];
+    if (count != 2 && count != 30 && (count != 1 || event.kind == IoEvent::kRead)) return 0;
+  }
+  shared_->event = event;
+  shared_->thread = played_thread;
+  shared_->ordinal = count;
+  shared_->error = 0;
+  ::raise(SIGSTOP);
+  const bool is_failed_sync = shared_->error != 0 && event.kind <= IoEvent::kSyncAll;
+  if (is_failed_sync && !std::filesystem::is_directory(event.path)) failed_syncs_.insert(event.path);
+  return shared_->error;
+}
+
+void SteppedProcess::InjectError(int number) {
+  shared_->error = number;
+  shared_->progress.has_injected_error = true;
 }
 
 SteppedProcess::~SteppedProcess() {
@@ -68,7 +97,7 @@ const IoEvent* SteppedProcess::RunToNextEvent() {
   if (child_ <= 0) return nullptr;
   const bool was_starting = is_starting_;
   if (is_stopped_) {
-    disk_.Apply(shared_->event);
+    if (shared_->error == 0) disk_.Apply(shared_->event);
     ::kill(child_, SIGCONT);
   }
   int status = 0;

@@ -25,7 +25,7 @@ namespace {
 struct Hooked {
   std::string directory;
   IoHook hook;
-  bool reports_reads = false;
+  bool reports_all = false;
   std::recursive_mutex mutex;
 };
 std::atomic<Hooked*> hooked = nullptr;  // Never freed, because a plugin's threads may outlive main().
@@ -43,11 +43,11 @@ int Report(IoEvent::Kind kind, const std::string& path, off_t begin = 0, off_t e
 
 }  // namespace
 
-void InstallIoHook(const std::string& directory, IoHook hook, bool reports_reads) {
+void InstallIoHook(const std::string& directory, IoHook hook, bool reports_all) {
   auto* const state = new Hooked;
   state->directory = std::filesystem::weakly_canonical(directory);
   state->hook = std::move(hook);
-  state->reports_reads = reports_reads;
+  state->reports_all = reports_all;
   hooked = state;
 }
 
@@ -89,18 +89,23 @@ int Sync(int descriptor, int (*real)(int)) {
   return real(descriptor);
 }
 
-// An offset of -1 stands for the descriptor's position, here and in Read().
-template <typename Call>
-ssize_t Write(int descriptor, off_t offset, const Call& call) {
+// An offset of -1 stands for the descriptor's position, here and in Read(). `count` is in bytes or in vectors.
+template <typename Count, typename Call>
+ssize_t Write(int descriptor, off_t offset, Count count, const Call& call) {
   struct stat info = {};
-  if (hooked == nullptr || ::fstat(descriptor, &info) != 0 || !S_ISREG(info.st_mode)) return call();
+  if (hooked == nullptr || ::fstat(descriptor, &info) != 0 || !S_ISREG(info.st_mode)) return call(count);
   const bool is_synced = (::fcntl(descriptor, F_GETFL) & O_DSYNC) != 0;
-  if (info.st_size != 0 && !is_synced) return call();
+  if (info.st_size != 0 && !is_synced && !hooked.load()->reports_all) return call(count);
   const std::lock_guard lock(hooked.load()->mutex);
   const std::string path = FindObservedPath(descriptor);
-  if (path.empty()) return call();
+  if (path.empty()) return call(count);
   if (info.st_size == 0) Report(IoEvent::kTruncated, path);  // This also catches O_TRUNC.
-  const ssize_t written = call();
+  if (hooked.load()->reports_all && Report(IoEvent::kWrite, path) != 0) {
+    if (errno != keyway::validator::kShortWrite) return -1;
+    errno = 0;
+    count -= count / 2;
+  }
+  const ssize_t written = call(count);
   if (written <= 0 || !is_synced) return written;
   const off_t end = offset < 0 ? ::lseek(descriptor, 0, SEEK_CUR) : offset + written;
   return Report(IoEvent::kSyncedWrite, path, end - written, end) == 0 ? written : -1;
@@ -108,7 +113,7 @@ ssize_t Write(int descriptor, off_t offset, const Call& call) {
 
 template <typename Call>
 ssize_t Read(int descriptor, off_t offset, size_t count, const Call& call) {
-  if (hooked == nullptr || !hooked.load()->reports_reads) return call();
+  if (hooked == nullptr || !hooked.load()->reports_all) return call();
   const std::string path = FindObservedPath(descriptor);
   if (path.empty()) return call();
   const off_t begin = offset < 0 ? ::lseek(descriptor, 0, SEEK_CUR) : offset;
@@ -120,6 +125,8 @@ int Change(IoEvent::Kind kind, int descriptor, const char* name, const Call& cal
   if (hooked == nullptr) return call();
   const std::lock_guard lock(hooked.load()->mutex);
   const std::string path = FindObservedPath(descriptor, name);
+  const bool may_fail = kind == IoEvent::kRenamed && hooked.load()->reports_all && !path.empty();
+  if (may_fail && Report(IoEvent::kRename, path) != 0) return -1;
   const int result = call();
   if (result == 0 && !path.empty()) Report(kind, path);
   return result;
@@ -152,22 +159,22 @@ int syncfs(int /*descriptor*/) noexcept { return hooked == nullptr ? 0 : Report(
 
 ssize_t write(int descriptor, const void* bytes, size_t count) {
   static const auto real = FindReal<ssize_t(int, const void*, size_t)>("write");
-  return Write(descriptor, -1, [&] { return real(descriptor, bytes, count); });
+  return Write(descriptor, -1, count, [&](size_t taken) { return real(descriptor, bytes, taken); });
 }
 ssize_t writev(int descriptor, const iovec* parts, int count) {
   static const auto real = FindReal<ssize_t(int, const iovec*, int)>("writev");
-  return Write(descriptor, -1, [&] { return real(descriptor, parts, count); });
+  return Write(descriptor, -1, count, [&](int taken) { return real(descriptor, parts, taken); });
 }
 ssize_t pwrite(int descriptor, const void* bytes, size_t count, off_t at) {
   static const auto real = FindReal<ssize_t(int, const void*, size_t, off_t)>("pwrite");
-  return Write(descriptor, at, [&] { return real(descriptor, bytes, count, at); });
+  return Write(descriptor, at, count, [&](size_t taken) { return real(descriptor, bytes, taken, at); });
 }
 ssize_t pwrite64(int descriptor, const void* bytes, size_t count, off_t at) {
   return pwrite(descriptor, bytes, count, at);
 }
 ssize_t pwritev(int descriptor, const iovec* parts, int count, off_t at) {
   static const auto real = FindReal<ssize_t(int, const iovec*, int, off_t)>("pwritev");
-  return Write(descriptor, at, [&] { return real(descriptor, parts, count, at); });
+  return Write(descriptor, at, count, [&](int taken) { return real(descriptor, parts, taken, at); });
 }
 ssize_t pwritev64(int descriptor, const iovec* parts, int count, off_t at) {
   return pwritev(descriptor, parts, count, at);

@@ -27,6 +27,8 @@ struct IoEvent {
     kSyncMapping,  // msync() with MS_SYNC is called.
     kSyncAll,      // sync() or syncfs() is called.
     kRead,         // [begin, end) is about to be read.
+    kWrite,        // The file is about to be written.
+    kRename,       // A file is about to be renamed to `path`.
     kTruncated,    // The file was truncated, or is empty and about to be written.
     kRenamed,      // `path` is the new name.
     kRemoved,
@@ -37,12 +39,14 @@ struct IoEvent {
   char path[PATH_MAX] = {};  // Absolute.
 };
 
-// Returns 0, or the errno with which a sync, a synced write or a read fails. Calls are serialized.
+inline constexpr int kShortWrite = -1;  // The write succeeds, but takes only a part of the bytes.
+
+// Returns 0, kShortWrite, or the errno with which a call up to kRename fails. Calls are serialized.
 using IoHook = std::function<int(const IoEvent&)>;
 
 // Reports this process's operations in `directory` from now on. Syncs there no longer reach the real disk. Call it once,
-// before the plugin starts.
-void InstallIoHook(const std::string& directory, IoHook hook, bool reports_reads = false);
+// before the plugin starts. kRead, kWrite and kRename need `reports_all`.
+void InstallIoHook(const std::string& directory, IoHook hook, bool reports_all = false);
 
 void ReportProgress();
 

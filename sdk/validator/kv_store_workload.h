@@ -1,38 +1,49 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Data in the sizes that the kernel gives to a storage engine, and checks of a whole store.
+// The one workload of the storage tests. It drives an engine as the kernel does: a writer thread, reader threads with new
+// and old views, reclaims beside the writes, and restarts. README.md lists the results that it checks.
 #pragma once
 
-#include <cstdint>
-#include <string>
-
-#include "store.h"
+#include "crash.h"
+#include "kv_store_fixture.h"
+#include "kv_store_view.h"
 
 namespace keyway::validator {
 
-// These follow kernel/base/limits.h and kernel/engine. A write has 131072 records at most, but a compaction's batch has as
-// many deletes and some other ops.
-inline constexpr size_t kKernelBatchOps = 140'000;
-inline constexpr size_t kKernelBatchBytes = 8 << 20;
-inline constexpr uint64_t kKernelValueBytesMax = 36 << 20;
-inline constexpr size_t kKernelReadCount = 256;  // Keys in a get, and pairs in a cursor_next.
-
 // Keys sort in the order of their numbers.
 std::string NumberedKey(uint64_t number);
-// The bytes depend only on the arguments, and do not compress.
-std::string RandomBytes(uint64_t seed, size_t count);
 
 // Returns an engine's caps and limits, or zeros if it does not start. The functions are null. The engine runs in a child,
 // so that this process can still fork.
 kw_kv_store ProbeStore(const kw_descriptor& engine);
 
-// Scans a table, and returns the first wrong result or "". If the engine reports an error, the pairs before it are
-// checked and store->code is set.
-std::string CheckScan(Store* store, kw_kv_view* view, uint32_t table, const Table& expected,
-                      bool is_descending);
-// Does the same with gets of all keys. It goes on after an error.
-std::string CheckGets(Store* store, kw_kv_view* view, uint32_t table, const Table& expected);
-// Returns the first error or difference in any table, or "".
-std::string CheckTables(Store* store, const Model& model);
+// Returns the fault that `run` throws. Its text is empty if there is none.
+StoreFault CatchFault(const std::function<void()>& run);
+
+struct WorkloadRun {
+  WorkProgress* progress = nullptr;  // The store must start in a state from `durable` to `begun`.
+  uint64_t last_batch = UINT64_MAX;
+  std::function<void()> on_synced = [] {};
+};
+
+// The batches depend on --seed, on the current test's name and on the engine's limits. Call it before a thread starts.
+std::unique_ptr<const StoreHistory> GenerateHistory(WorkloadPlan plan);
+
+// Starts the engine, continues the workload from the state that it finds, and stops the engine.
+StoreFault RunWorkload(const kw_descriptor& engine, const std::string& directory, const StoreHistory& history,
+                       const WorkloadRun& run);
+
+// Runs the whole workload in a new store without injected faults, and fails the test if a check fails.
+void ExpectWorkloadPasses(WorkloadPlan plan, const kw_descriptor& (*provider)(const char*) = Provider);
+
+class DurableKvStore : public KvStore {
+ protected:
+  void SetUp() override {
+    if ((ProbeStore(engine()).caps & KW_KV_CAP_VOLATILE) != 0) GTEST_SKIP() << "the engine is volatile";
+  }
+
+  std::mt19937_64 random_{static_cast<uint64_t>(flags.seed)};
+  std::unique_ptr<const StoreHistory> history_;
+};
 
 }  // namespace keyway::validator

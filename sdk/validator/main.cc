@@ -45,8 +45,12 @@ int RunAll(const Manifest& manifest) {
     const Outcome& outcome = outcomes.back();
     ++counts[outcome.verdict];
     if (!flags.json) std::fputs(OutcomeText(outcome).c_str(), stdout);
+    const bool has_failed = outcome.verdict != "passed" && outcome.verdict != "skipped";
+    if (has_failed && !flags.json) {
+      std::printf("          repeat with: --seed %lld --only %s\n", static_cast<long long>(flags.seed), test.c_str());
+    }
     std::fflush(stdout);
-    if (flags.fail_fast && outcome.verdict != "passed" && outcome.verdict != "skipped") break;
+    if (flags.fail_fast && has_failed) break;
   }
   if (!flags.junit.empty() && !(std::ofstream(flags.junit) << JUnit(manifest, outcomes))) {
     return FailWith("cannot write \"" + flags.junit + "\"");

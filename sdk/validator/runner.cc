@@ -143,17 +143,18 @@ std::vector<std::string> Lines(const std::string& file) {
 }
 
 void Judge(const std::string& folder, bool is_in_time, int status, int64_t limit_s, Outcome* out) {
-  std::string skipped, notes;
+  std::string skipped, notes, fault;
   for (const std::string& line : Lines(folder + "/told")) {
     if (line.starts_with("skip ")) skipped = line.substr(5);
     if (line.starts_with("note ")) notes += (notes.empty() ? "" : "; ") + line.substr(5);
+    if (line.starts_with("fault ")) fault = "; last injected fault: " + line.substr(6);
     if (!line.starts_with("fail ")) continue;
     out->verdict = "failed";
-    out->reason = line.substr(5);
+    out->reason = line.substr(5) + fault;
     return;
   }
   const std::vector<std::string> said = Lines(folder + "/said");
-  std::string last_words;
+  std::string last_words = fault;
   for (size_t i = said.size() - std::min<size_t>(said.size(), 2); i < said.size(); ++i)
     last_words += "; " + said[i];
   if (!is_in_time) {

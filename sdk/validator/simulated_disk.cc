@@ -39,12 +39,14 @@ void CopyRange(const FileContent& from, off_t begin, off_t end, FileContent* to)
   }
 }
 
-// Appended bytes survive up to a random point. Each overwritten page is either old or new.
+// Appended bytes survive up to a random point, often in a header or trailer. Each overwritten page is either old or new.
 FileContent TearContent(const FileContent& durable, FileContent current, bool was_truncated,
                         std::mt19937_64* random) {
   const off_t kept_bytes = was_truncated ? 0 : std::min(durable.bytes, current.bytes);
-  current.bytes =
-      kept_bytes + static_cast<off_t>((*random)() % static_cast<uint64_t>(current.bytes - kept_bytes + 1));
+  const auto appended = static_cast<uint64_t>(current.bytes - kept_bytes);
+  const uint64_t reach = (*random)() % 2 == 0 ? appended : std::min<uint64_t>(appended, 16);
+  const auto distance = static_cast<off_t>((*random)() % (reach + 1));
+  current.bytes = (*random)() % 2 == 0 ? kept_bytes + distance : current.bytes - distance;
   for (size_t index = 0; index < CountChunks(kept_bytes); ++index) {
     if (durable.chunks[index] == current.chunks[index]) continue;
     const std::string old = CopyChunk(durable, index);
@@ -196,13 +198,16 @@ SimulatedDisk::Entries SimulatedDisk::ListDurable() const {
   return entries;
 }
 
-void SimulatedDisk::SyncEverything(bool includes_names) {
-  if (includes_names) root_->durable_entries = ListLive("", /*is_recursive=*/false);
+void SimulatedDisk::SyncNames() {
+  root_->durable_entries = ListLive("", /*is_recursive=*/false);
   for (const auto& [path, inode] : ListLive("", /*is_recursive=*/true)) {
-    inode->SyncData();
-    if (includes_names && inode->durable.is_directory)
-      inode->durable_entries = ListLive(path, /*is_recursive=*/false);
+    if (inode->durable.is_directory) inode->durable_entries = ListLive(path, /*is_recursive=*/false);
   }
+}
+
+void SimulatedDisk::SyncEverything(bool includes_names) {
+  if (includes_names) SyncNames();
+  for (const auto& [path, inode] : ListLive("", /*is_recursive=*/true)) inode->SyncData();
 }
 
 void SimulatedDisk::FinishStart() {

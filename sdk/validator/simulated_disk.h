@@ -52,6 +52,7 @@ class SimulatedDisk {
   explicit SimulatedDisk(const std::string& directory);
 
   void Apply(const IoEvent& event);
+  void SyncNames();
   // Marks the end of the plugin's start. Its subdirectories count as durable from now on. Removals are reordered only from
   // now on, because common libraries rely on their order while they open a store.
   void FinishStart();

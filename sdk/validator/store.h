@@ -5,7 +5,6 @@
 
 #include <condition_variable>
 #include <cstdint>
-#include <map>
 #include <mutex>
 #include <optional>
 #include <string>
@@ -22,8 +21,6 @@ namespace keyway::validator {
 
 using Settings = std::vector<std::pair<std::string, std::string>>;  // Option, value in base units.
 using Pairs = std::vector<std::pair<std::string, std::string>>;
-using Table = std::map<std::string, std::string>;
-using Model = std::map<uint32_t, Table>;
 
 // A batch in the making; owns its bytes.
 class Batch {
@@ -41,17 +38,6 @@ class Batch {
       ops.push_back({item.kind, item.table, Slice(item.key), Slice(item.value)});
     }
     return ops;
-  }
-  void ApplyTo(Model* model) const {
-    for (const Item& item : items_) {
-      Table& table = (*model)[item.table];
-      if (item.kind == KW_KV_PUT) table[item.key] = item.value;
-      if (item.kind == KW_KV_DELETE) table.erase(item.key);
-      if (item.kind == KW_KV_DELETE_RANGE) {
-        table.erase(table.lower_bound(item.key),
-                    item.value.empty() ? table.end() : table.lower_bound(std::max(item.key, item.value)));
-      }
-    }
   }
 
  private:

@@ -53,8 +53,8 @@ inline std::string QuickCallLimitMs() {
   return std::to_string(std::clamp<int64_t>(flags.time_limit_s * 50, 1000, 5000));
 }
 
-// What is known of the test from now on, whatever happens to this process: "fail", "skip" or "note", and one line.
-// Also in a signal handler.
+// What is known of the test from now on, whatever happens to this process: "fail", "skip", "note" or an injected "fault",
+// and one line. Also in a signal handler.
 void Tell(std::string_view kind, std::string_view line);
 inline int told = -1;  // The file where it stands.
 

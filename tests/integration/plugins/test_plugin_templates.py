@@ -34,6 +34,7 @@ FILES_MAX = 6
 # Without optimization. In nodes they are used by most tests here.
 TOO_SLOW = {"KvStore.WritesTheLargestBatch", "KvStore.HoldsLargeValues", "KvStore.AnswersAsTheShippedEngine",
             "KvStoreScale.AppliesLargeBatchesAndRangeDeletesWhole", "KvStoreScale.KeepsItsSnapshotsDuringLongScans",
+            "KvStoreScale.KeepsAViewOverManyWrites",
             "KvStorePowerCut.NeverSplitsABatchOfManyOps", "KvStorePowerCut.NeverSplitsABatchOfManyBytes",
             "KvStorePowerCut.KeepsSyncedWritesWhileItRotatesAndMergesFiles", "KvStoreDamage.ReportsUnreadableBlocks",
             "Transport.FramesOfEverySizeArriveUnchanged", "Transport.FullQueueTakesAPrefixAndGoesOnLater",

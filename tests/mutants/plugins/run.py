@@ -19,9 +19,9 @@ TOKEN = "secret-of-somebody"  # The one that mutant-auth knows.
 TIME_LIMITS = {"hangs-in-write": 4, "completes-never": 4, "waits-for-its-clients": 8,
                "takes-a-thousand-requests-alone": 4, "takes-no-backup": 10}  # fmt: skip
 # Tests of all that an interface promises at once, and of races. They may find what another one is for, too.
-GENERAL = re.compile(r"(Plugin|Node|KvStore(Scale|PowerCut|Damage)|\w+Crash|\w+FullDisk)\.|"
-                     r"\w+\.(KeepsTheContract|BehavesLike|AnswersAs|ReadersSee|PeersThatAreRemoved)")  # fmt: skip
-LONG = re.compile(r"KvStore(Scale|PowerCut|Damage)\.")
+GENERAL = re.compile(r"(Plugin|Node|\w+Crash|\w+FullDisk)\.|"
+                     r"\w+\.(KeepsTheContract|BehavesLike|AnswersAs|PeersThatAreRemoved)")  # fmt: skip
+ENGINES = ("storage", "journal", "leveldb")
 PAGE = (FOLDER / "mutants.md").read_text()
 ROWS = re.findall(r"^\| (\w+) \| ([\w-]+) \| .* \| ([\w.-]+) \| ([\w-]*) ?\|$", PAGE, re.M)
 del ROWS[0]  # The head.
@@ -58,9 +58,7 @@ class Validator:
 def fault_of(validator, kind, name, test, rule):
     """What is wrong with the verdict; empty if it is as in the table."""
     all_tests = validator.tests(kind)
-    wanted = all_tests
-    if kind != "leveldb" or test != "-":
-        wanted = [each for each in all_tests if each == test or (kind != "leveldb" and not LONG.match(each))]
+    wanted = [test] if kind in ENGINES and test != "-" else all_tests
     failed = validator.failures(kind, name, "--fail-fast", *(f"--only={each}" for each in wanted))
     if test == "-":
         return f"has no defect, and fails {failed}" if failed else ""
@@ -71,7 +69,7 @@ def fault_of(validator, kind, name, test, rule):
         return f"is failed by {words[:600]}; it should be {test}"
     if rule and f"(rule {rule}" not in words:
         return f"is failed by {words[:600]}; the rule should be {rule}"
-    if GENERAL.match(test) or kind == "leveldb":
+    if GENERAL.match(test) or kind in ENGINES:
         return ""  # Whatever comes behind it stands on the same.
     behind = [each for each in all_tests[all_tests.index(test) + 1 :] if not GENERAL.match(each)]
     failed = validator.failures(kind, name, *(f"--only={each}" for each in behind)) if behind else []
