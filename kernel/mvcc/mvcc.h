@@ -154,6 +154,7 @@ class Mvcc {
   void OnWrittenAhead(Revision last) { recent_.OnWrittenAhead(last); }
   // While this is true, the engine may hold only the beginning of the revision before recent_from().
   bool has_dropped_unstored() const { return recent_.has_dropped_unstored(); }
+  void AgeCache(uint64_t elapsed_ms) { cache_.Age(elapsed_ms, revision_); }
   // Shrinks the cache and the recent changes by a bounded step, or lets them grow again. Call it periodically.
   void SetMemoryShort(bool is_short) {
     is_short ? cache_.LowerLimit() : cache_.RestoreLimit();

@@ -204,7 +204,7 @@ void RangeScan::AddPlain(const Item& item, const VersionInfo& info) {
   if (index_only_) return Put(EncodeKeyOnly(FieldsWithoutValue(item, info, &cursor_)));
   SharedBytes record = FindRecord(item, info.revision);
   if (record.has_value()) {
-    if (!IsList(range_, matched_)) mvcc_->cache_.MarkUsed(item);
+    mvcc_->cache_.MarkUsed(item, IsList(range_, matched_));
     EmitRecord(std::move(record));
     return;
   }

@@ -14,7 +14,8 @@ namespace {
 constexpr int64_t kPeriodsKept = 4;
 // A period is too long to wait for if records of this size, one for each revision, would fill the cache so often.
 constexpr size_t kFillsPerPeriodMax = 4;
-constexpr uint32_t kPeriodMax = (1u << 30) - 1;  // It fits Slot::period.
+constexpr uint32_t kPeriodMax = (1u << 25) - 1;  // It fits Slot::period.
+constexpr size_t kEvictionsMax = 8192;  // In one periodic call.
 
 }  // namespace
 
@@ -34,7 +35,10 @@ uint32_t RecordCache::InsertWritten(const Item& item, Revision revision, SharedB
 
 uint32_t RecordCache::InsertRead(const Item& item, SharedBytes record, int64_t now) {
   if (Holds(item)) return item.cache_slot();
-  return MakeRoom(CostOf(record), now, /*is_read=*/true) ? FillSlot(item.revision(), std::move(record)) : 0;
+  if (!MakeRoom(CostOf(record), now, /*is_read=*/true)) return 0;
+  const uint32_t index = FillSlot(item.revision(), std::move(record));
+  slots_[index].sweeps_left = kSweepsOfRead;
+  return index;
 }
 
 uint32_t RecordCache::InsertListed(const Item& item, SharedBytes record, int64_t now) {
@@ -43,8 +47,9 @@ uint32_t RecordCache::InsertListed(const Item& item, SharedBytes record, int64_t
   const size_t cost = CostOf(record);
   if (!MakeRoom(cost, now, /*is_read=*/false)) return 0;
   const uint32_t index = FillSlot(item.revision(), std::move(record));
-  slots_[index].is_listed = true;
+  slots_[index].is_listed = slots_[index].is_on_trial = true;
   listed_bytes_ += cost;
+  trial_bytes_ += cost;
   return index;
 }
 
@@ -77,7 +82,6 @@ void RecordCache::Remove(const Item& item) {
 }
 
 void RecordCache::LowerLimit() {
-  constexpr size_t kEvictionsMax = 8192;
   const size_t wanted_bytes = configured_bytes_max_ / 8;
   for (size_t evicted = 0; bytes_ > wanted_bytes && evicted < kEvictionsMax; ++evicted) {
     EvictOne(/*now=*/INT64_MAX, /*is_read=*/true);
@@ -86,10 +90,32 @@ void RecordCache::LowerLimit() {
   bytes_max_ = std::max(wanted_bytes, bytes_);
 }
 
+bool RecordCache::IsAwaited(const Slot& slot, int64_t now) {
+  return slot.period != 0 && now - slot.main <= kPeriodsKept * slot.period;
+}
+
+void RecordCache::Age(uint64_t elapsed_ms, int64_t now) {
+  if (count_ == 0) return;
+  sweep_ms_ = std::min(sweep_ms_ + elapsed_ms, kSweepMs);
+  const size_t end = slots_.size() * sweep_ms_ / kSweepMs;
+  for (size_t evicted = 0; swept_slots_ < end && evicted < kEvictionsMax; ++swept_slots_) {
+    Slot& slot = slots_[swept_slots_];
+    if (!slot.record.has_value()) continue;
+    if (slot.sweeps_left != 0) {
+      --slot.sweeps_left;
+    } else if (!IsAwaited(slot, now)) {
+      FreeSlot(swept_slots_);
+      ++evicted;
+    }
+  }
+  if (swept_slots_ == slots_.size()) sweep_ms_ = swept_slots_ = 0;
+}
+
 void RecordCache::FreeSlot(uint32_t index) {
   const size_t cost = CostOf(slots_[index].record);
   bytes_ -= cost;
   if (slots_[index].is_listed) listed_bytes_ -= cost;
+  if (slots_[index].is_on_trial) trial_bytes_ -= cost;
   --count_;
   slots_[index] = Slot();
   slots_[index].sub = std::exchange(first_free_, index);
@@ -104,7 +130,7 @@ bool RecordCache::EvictOne(int64_t now, bool is_read) {
     if (hand_ >= slots_.size()) hand_ = 0;
     Slot& slot = slots_[hand_++];
     if (!slot.record.has_value()) continue;
-    const bool is_awaited = slot.period != 0 && now - slot.main <= kPeriodsKept * slot.period;
+    const bool is_awaited = IsAwaited(slot, now);
     if (is_awaited || slot.is_used) {
       slot.is_used = false;
       if (passed++ < kPassedMax) continue;

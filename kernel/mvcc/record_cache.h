@@ -3,8 +3,8 @@
 // The cache of newest records. A key's entry in the index names a slot, and the slot names the revision that it holds,
 // so an eviction does not touch the index. A clock hand finds the records that were not used lately.
 //
-// Written and read records stay until the cache is full. While watches need previous records, a key that is rewritten
-// periodically then stays until its next write is overdue. Time is counted in revisions, so the cache is deterministic.
+// A record that nobody reads is released after a short time, and any other some minutes after its last read. While watches
+// need previous records, a key that is rewritten periodically stays until its next write is overdue.
 #pragma once
 
 #include <cstddef>
@@ -35,13 +35,21 @@ class RecordCache {
   // Lowers the limit toward an eighth of the configured one. Each call evicts a bounded number of records.
   void LowerLimit();
   void RestoreLimit() { bytes_max_ = configured_bytes_max_; }
+  // Releases a bounded number of the records whose time is over. Call it periodically.
+  void Age(uint64_t elapsed_ms, int64_t now);
 
   // Returns the newest record of `item`, or null. The pointer is valid until the cache changes.
   const SharedBytes* Find(const Item& item) const {
     return Holds(item) ? &slots_[item.cache_slot()].record : nullptr;
   }
-  void MarkUsed(const Item& item) {
-    if (Holds(item)) slots_[item.cache_slot()].is_used = true;
+  // Any read keeps the record from being released, but a list does not protect it from eviction.
+  void MarkUsed(const Item& item, bool is_list = false) {
+    if (!Holds(item)) return;
+    Slot& slot = slots_[item.cache_slot()];
+    if (slot.is_on_trial) trial_bytes_ -= CostOf(slot.record);
+    slot.is_on_trial = false;
+    slot.is_used = slot.is_used || !is_list;
+    slot.sweeps_left = kSweepsOfRead;
   }
   void PrefetchSlot(const Item& item) const {
     if (item.cache_slot() < slots_.size()) __builtin_prefetch(&slots_[item.cache_slot()]);
@@ -51,24 +59,29 @@ class RecordCache {
     if (const SharedBytes* record = Find(item)) PrefetchLine(record->data() - 8);
   }
 
-  // Lists may use all free room. They displace other records from an eighth of the cache at most, which is enough for
-  // small lists that are repeated often.
+  // A list brings in an eighth of the cache, and each repetition takes another eighth of the free room. Lists displace other
+  // records from one eighth at most, which is enough for small lists that are repeated often.
   bool HasRoomForListed(const SharedBytes& record) const {
-    return Fits(CostOf(record)) || listed_bytes_ + CostOf(record) <= bytes_max_ / 8;
+    return (Fits(CostOf(record)) ? trial_bytes_ : listed_bytes_) + CostOf(record) <= bytes_max_ / 8;
   }
   size_t bytes() const { return bytes_; }
   size_t count() const { return count_; }
 
  private:
   static constexpr uint32_t kNoSlot = ~0u;
+  // Age() visits each slot once in a sweep. An unread record outlasts the renewal period of Kubernetes' leases.
+  static constexpr uint64_t kSweepMs = 10'000;
+  static constexpr uint32_t kSweepsOfUnread = 2, kSweepsOfRead = 15;
   struct Slot {
     SharedBytes record;
     int64_t main = -1;  // Negative in a free slot.
     uint32_t sub = 0;   // In a free slot, the next free one.
     // The revisions between the key's last two writes, or 0 if the record is not kept for the next write.
-    uint32_t period : 30 = 0;
+    uint32_t period : 25 = 0;
+    uint32_t sweeps_left : 4 = kSweepsOfUnread;
     bool is_used : 1 = false;
     bool is_listed : 1 = false;
+    bool is_on_trial : 1 = false;  // A list has brought it in, and nothing has read it since.
   };
   // What a cached record costs beyond its bytes: the block's header, malloc's, and the slot.
   static constexpr size_t kOverheadBytes = SharedBytes::kOverheadBytes + 8 + sizeof(Slot);
@@ -84,6 +97,7 @@ class RecordCache {
   }
   static size_t CostOf(const SharedBytes& record) { return record.size() + kOverheadBytes; }
   bool Fits(size_t cost) const { return bytes_ + cost <= bytes_max_ && count_ < kSlotsMax; }
+  static bool IsAwaited(const Slot& slot, int64_t now);
   bool MakeRoom(size_t cost, int64_t now, bool is_read);
   bool EvictOne(int64_t now, bool is_read);
   uint32_t FillSlot(Revision revision, SharedBytes record);
@@ -94,8 +108,11 @@ class RecordCache {
   std::vector<Slot> slots_;
   uint32_t first_free_ = kNoSlot;  // The slot that was freed last.
   uint32_t hand_ = 0;
+  uint32_t swept_slots_ = 0;
+  uint64_t sweep_ms_ = 0;
   size_t bytes_ = 0, count_ = 0;
   size_t listed_bytes_ = 0;  // The part of `bytes_` that lists have brought in.
+  size_t trial_bytes_ = 0;   // The part of `listed_bytes_` that is on trial.
 };
 
 }  // namespace keyway::mvcc

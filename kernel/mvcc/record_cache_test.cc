@@ -68,6 +68,10 @@ class CachedStore {
     for (int i = 0; i < count; ++i) Put(prefix + std::to_string(i));
   }
 
+  void Wait(int seconds) {
+    for (int tick = 0; tick < 10 * seconds; ++tick) mvcc_.AgeCache(100);
+  }
+
   struct Hits {
     int leases = 0, pods = 0;
   };
@@ -103,6 +107,44 @@ TEST(RecordCache, HoldsWrittenRecordsUpToItsLimit) {
   EXPECT_LE(store.bytes(), 20 * kMiB);
   EXPECT_EQ(store.List("new/"), 0u);
   EXPECT_EQ(store.Get("old/999"), 1u);
+}
+
+TEST(RecordCache, ReleasesUnreadRecordsSoonAndReadOnesLater) {
+  CachedStore store(20 * kMiB);
+  store.Create("key/", 1000);
+  store.Wait(20);
+  EXPECT_EQ(store.mvcc().cache().count(), 1000u);
+  EXPECT_EQ(store.Get("key/7"), 0u);
+
+  store.Wait(10);
+  EXPECT_EQ(store.mvcc().cache().count(), 1u);
+  EXPECT_EQ(store.Get("key/8"), 1u);
+  store.Wait(130);
+  EXPECT_EQ(store.mvcc().cache().count(), 2u);
+  store.Wait(30);
+  EXPECT_EQ(store.bytes(), 0u);
+}
+
+TEST(RecordCache, ReleasesEventsAndRestingPodsButNotLeasesAlthoughAllFit) {
+  CachedStore store(512 * kMiB);
+  for (int cycle = 0; cycle < 2; ++cycle) store.RunCycle();
+  for (int cycle = 0; cycle < 4; ++cycle) {
+    EXPECT_EQ(store.RunCycle().leases, kLeases);
+    store.Wait(60);
+    EXPECT_LE(store.bytes(), 12 * kMiB);
+  }
+}
+
+TEST(RecordCache, TakesAWholeLargeListOnlyIfItIsRepeated) {
+  CachedStore store(16 * kMiB);
+  store.Create("pod/", 1500);
+  for (int rare = 0; rare < 2; ++rare) {
+    store.Wait(40);
+    store.List("pod/");
+    EXPECT_LE(store.bytes(), 2 * kMiB + 257 * 4096);  // The first keys of a list count as single reads.
+  }
+  for (int repeated = 0; repeated < 2; ++repeated) store.List("pod/");
+  EXPECT_EQ(store.List("pod/"), 0u);
 }
 
 TEST(RecordCache, KeepsLeasesAndYoungPodsButNotEventsAndRestingPods) {
