@@ -26,6 +26,8 @@ class FreshnessProbe {
   void RecordAnswer(uint64_t context, uint64_t index) {
     if (asked_.empty() || context - asked_.front().context >= asked_.size()) return;
     while (asked_.front().context != context) asked_.pop_front();
+    // A former leader's index may never be committed.
+    while (!answered_.empty() && answered_.back().index > index) answered_.pop_back();
     // Dropping a probe only makes the result earlier than it could be.
     if (answered_.size() == kProbesMax) {
       for (size_t i = 0; i < kProbesMax / 2; ++i) answered_[i] = answered_[2 * i];

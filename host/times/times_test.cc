@@ -77,6 +77,13 @@ Found Query(const std::vector<TestMember*>& members, uint64_t time_us, int64_t r
   return {merged.head.revision, merged.head.current_until_us, merged.entries[0]};
 }
 
+TEST(Freshness, AnIndexThatTheNextLeaderDroppedDelaysNoLaterProbe) {
+  FreshnessProbe probe(1);
+  probe.RecordAnswer(probe.RecordRequest(100), 20);
+  probe.RecordAnswer(probe.RecordRequest(200), 15);
+  EXPECT_EQ(probe.FindConfirmedTime(15), 200U);
+}
+
 TEST(Freshness, AStandbyIsCurrentOnlyAsOfAReadIndexThatItHasApplied) {
   TestMember standby;
   standby.progress.is_leader = false;

@@ -7,7 +7,7 @@
 //   if (!mutant::Is(mutant::kAckBeforeSync)) WaitForTheDisk();
 //
 // The names are those of `keyway-sim-mutants --mutant`; D1, R8, ... stand for the kind of defect: D durability,
-// R Raft and reads, W watches, L leases, U users, V versions. `#1234` is an issue of etcd.
+// R Raft and reads, W watches, L leases, T round trips, U users, V versions. `#1234` is an issue of etcd.
 #pragma once
 
 #include <string_view>
@@ -156,6 +156,27 @@ namespace keyway::mutant {
     "F2: an old site whose members were removed long ago serves beside the promoted site")                   \
   X(kEarlierHistoryJoined, "earlier-history-joined",                                                         \
     "F3: the promoted site gives up its data for a recovered member of the old site")                        \
+  X(kAnnouncedUnread, "announced-unread", "T1: a read misses an entry that only a follower has committed")   \
+  X(kAnnouncedEarly, "announced-early", "T2: a leader announces an entry before its own fsync")              \
+  X(kCommitWithoutOwnCopy, "commit-without-own-copy",                                                        \
+    "T2: a follower commits an announced entry before its own fsync")                                        \
+  X(kAnnouncedByIndex, "announced-by-index",                                                                 \
+    "T3: a follower commits another term's entry at the announced index")                                    \
+  X(kAnnouncementOutlivesTerm, "announcement-outlives-term", "T3: an announcement counts in a later term")   \
+  X(kHeartbeatAnnounces, "heartbeat-announces",                                                              \
+    "T4: a follower takes a heartbeat's durable index for an announcement")                                  \
+  X(kLearnerIsQuorum, "learner-is-quorum", "T5: a learner forms a quorum with the leader")                   \
+  X(kPairIsQuorum, "pair-is-quorum", "T5: two of four or more voters form a quorum")                         \
+  X(kShortcutDuringChange, "shortcut-during-change",                                                         \
+    "T5: a leader takes the shortcuts during a membership change")                                           \
+  X(kLostLogConfirms, "lost-log-confirms", "T6: a member that lost its log confirms the leader")             \
+  X(kOldTermConfirms, "old-term-confirms", "T6: a request of another term confirms the leader")              \
+  X(kReadAwaitsLostIndex, "read-awaits-lost-index",                                                          \
+    "T7: a read waits for an index that the next leader dropped")                                            \
+  X(kRenewalMissesAnnounced, "renewal-misses-announced",                                                     \
+    "T8: a renewal misses a grant or revocation that a follower acknowledged")                               \
+  X(kEarlyDigestDropped, "early-digest-dropped",                                                             \
+    "T8: the leader drops the digest of a follower that is ahead of it")                                     \
   X(kAskedAtTheDoorOnly, "asked-at-the-door-only",                                                           \
     "U1: what a user may is not looked at when a command is applied")                                        \
   X(kWatchOutlivesRight, "watch-outlives-right", "U1: a watch goes on after the right to it was revoked")

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/core/core.h"
 
+#include <algorithm>
 #include <cstddef>
 #include <utility>
 
@@ -97,6 +98,12 @@ bool Core::Turn(uint64_t now_ns) {
   return inbox_.is_waiting() || ((next_turn_.has_more || service_.intake.is_due()) && !failed());
 }
 
+uint64_t Core::due_ns() const {
+  if (failed() || raft_ == nullptr) return 0;
+  const uint64_t append_ns = raft_->HasOutput() ? next_turn_.pacer.due_ns() : 0, read_ns = service_.reads.due_ns();
+  return append_ns == 0 || read_ns == 0 ? append_ns + read_ns : std::min(append_ns, read_ns);
+}
+
 // A slice of all that takes several turns.
 bool Core::StepAll() {
   service_.changes.Step();
@@ -186,6 +193,7 @@ void Core::Tick() {
     raft_->Tick();
     DrainRaft();
     service_.Tick();
+    if (!state_.is_partial) state_.mvcc->AgeCache(self_.config.tick_ms);
     marks_.Tick();
     marks_.Finish();
     damage_.Tick();

@@ -74,9 +74,7 @@ class Core {
   // [core] One turn. Returns whether there is more to do at once.
   bool Turn(uint64_t now_ns);
   // [core] The time at which the next turn is needed even if nothing arrives, or 0 if there is none.
-  uint64_t due_ns() const {
-    return !failed() && raft_ != nullptr && raft_->HasOutput() ? next_turn_.pacer.due_ns() : 0;
-  }
+  uint64_t due_ns() const;
 
   // ---- commands, [core], between turns or from Command nodes ----
   void Tick();

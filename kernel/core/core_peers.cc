@@ -139,8 +139,9 @@ void Core::DispatchFrame(const FrameHeader& header, Reader reader) {
 void Core::OnRaftMessage(const FrameHeader& header, Reader* reader) {
   std::optional<raft::Message> message = raft::DecodeMessage(reader->Raw(reader->remaining()));
   if (!message.has_value() || message->from != header.from || message->to != header.to) return;
-  const bool is_from_leader =
-      message->kind == raft::MessageKind::kAppend || message->kind == raft::MessageKind::kHeartbeat;
+  const bool is_from_leader = message->kind == raft::MessageKind::kAppend ||
+                              message->kind == raft::MessageKind::kHeartbeat ||
+                              message->kind == raft::MessageKind::kAnnouncement;
   if (!lifecycle_.fence.IsHeard(header, message->term, is_from_leader)) return;
   peers_.Note(*message);
   service_.availability.OnRaftMessage(*message);

@@ -60,6 +60,8 @@ struct Progress {
   uint64_t next;             // The entry to send next; match < next.
   uint64_t sent_commit = 0;  // The highest commit index in a message since the last loss.
   uint64_t read_round = 0;   // Latest read round that the peer has confirmed.
+  uint64_t awaited = 0;      // A client of the peer waits for the entries up to here.
+  uint64_t announced = 0;    // The peer may commit the entries up to here without the leader.
   bool is_learner = false;
   bool recently_active = false;  // Heard of since the last check of the quorum, ...
   bool was_active = false;       // ... or between the two before that.

@@ -34,7 +34,8 @@ uint64_t InitialCommit(const InitialState& state) {
 }
 
 bool IsFromLeader(MessageKind kind) {
-  return kind == MessageKind::kAppend || kind == MessageKind::kHeartbeat || kind == MessageKind::kTimeoutNow;
+  return kind == MessageKind::kAppend || kind == MessageKind::kHeartbeat || kind == MessageKind::kTimeoutNow ||
+         kind == MessageKind::kAnnouncement;
 }
 
 }  // namespace
@@ -122,6 +123,7 @@ void Raft::BecomeFollower(uint64_t term, NodeId leader) {
     ++terms_without_leader_;
     term_ = term;
     vote_ = 0;
+    if (!mutant::Is(mutant::kAnnouncementOutlivesTerm)) log_.SetAnnouncedIndex(0);
   }
   log_.SetNeededIndex(needed_index());
   const bool was_leader = role_ == Role::kLeader;
@@ -161,7 +163,7 @@ bool Raft::HearLeader(NodeId from) {
 
 // Shape only: what no correct node sends is dropped here, so that the handlers may rely on it.
 bool Raft::IsPlausible(const Message& message) const {
-  if (message.kind < MessageKind::kPreVote || message.kind > MessageKind::kTimeoutNow) return false;
+  if (message.kind < MessageKind::kPreVote || message.kind > MessageKind::kLast) return false;
   if (message.from == 0 || message.from == options_.id || message.to != options_.id) return false;
   if (message.term == 0 || message.term > kNumberMax || message.log_term > message.term) return false;
   if (message.index > kNumberMax || message.commit > kNumberMax || message.hint > kNumberMax) {
@@ -218,6 +220,7 @@ void Raft::StepOldTerm(const Message& message) {
     case MessageKind::kReadIndex:
     case MessageKind::kReadIndexResponse:
     case MessageKind::kTimeoutNow:
+    case MessageKind::kAnnouncement:
       return;
   }
 }
@@ -244,6 +247,8 @@ void Raft::StepCurrentTerm(Message message) {
       return HandleReadIndexResponse(message);
     case MessageKind::kTimeoutNow:
       return HandleTimeoutNow(message);
+    case MessageKind::kAnnouncement:
+      return HandleAnnouncement(message);
   }
 }
 
@@ -332,7 +337,7 @@ void Raft::OnDurable(uint64_t append_seq) {
     votes_.Record(options_.id, true);
     CheckVotes();
   }
-  if (role_ == Role::kLeader) MaybeCommit();
+  role_ == Role::kLeader ? MaybeCommit() : CommitAnnounced();
 }
 
 void Raft::OnApplied(uint64_t index) {
@@ -355,6 +360,7 @@ bool Raft::HasOutput() const { return send_pending_ || log_.HasUnstable() || Has
 Output Raft::TakeOutput() {
   Output output;
   if (CanStartReadRound()) StartReadRound();
+  SendAnnouncements();
   if (send_pending_) SendAppends();
   if (HardStateChanged() || CommitIsToBeSaved() || log_.HasUnstable()) {
     Append& append = output.append.emplace();

@@ -13,8 +13,11 @@
 // its own term and no earlier change is unapplied; a node does not campaign while a committed change
 // is unapplied.
 //
-// The methods are in raft.cc (roles, terms, output), raft_election.cc, raft_replication.cc, raft_membership.cc and
-// raft_read.cc.
+// Shortcuts. A follower that forms a quorum with the leader reads and commits in one round trip. It may therefore know of a
+// commit before the leader does. See docs/adr/0045.
+//
+// The methods are in raft.cc (roles, terms, output), raft_election.cc, raft_replication.cc, raft_membership.cc,
+// raft_read.cc and raft_shortcuts.cc.
 #pragma once
 
 #include <algorithm>
@@ -73,11 +76,12 @@ struct Append {
   std::optional<HardState> hard_state;
 };
 
-// A quorum confirmed: reads with this context may be served once `index` is applied, on all that is applied then.
+// A quorum confirmed: reads with this context may be served once Raft::HasApplied() says so, on all that is applied then.
 struct ReadState {
   uint64_t context = 0;
   uint64_t index = 0;
   bool failed = false;  // Leadership was lost or there is none: ask again later.
+  uint64_t term = 0;    // Of the leader that chose the index.
 };
 
 // Entries [begin, end) are no longer in memory: read them from the log store, at most bytes_max, and
@@ -107,7 +111,6 @@ struct PeerProgress {
 class Raft {
  public:
   Raft(const Options& options, InitialState state);
-  Raft(const Raft&) = delete;
   Raft& operator=(const Raft&) = delete;
 
   // ---- inputs ----
@@ -123,6 +126,9 @@ class Raft {
   uint64_t ProposeConfiguration(SharedBytes data) {
     return AppendEntry(EntryKind::kConfiguration, std::move(data));
   }
+  // Leader only: a client of `peer` waits for the last entry. If the two form a quorum, the peer commits that entry as soon
+  // as both have it on disk. Every member must understand MessageKind::kAnnouncement.
+  void AnnounceWhenDurable(NodeId peer);
   // Any role: answered by a ReadState with the context. A follower asks its leader; without one the
   // ReadState says failed. Contexts are unique to the caller and grow.
   void ReadIndex(uint64_t context);
@@ -194,6 +200,15 @@ class Raft {
   // The commit index in the last append from a leader. It is ahead of this log while the node catches up.
   uint64_t leader_commit_index() const { return log_.leader_commit_index(); }
   uint64_t applied_index() const { return log_.applied_index(); }
+  // Whether a read with this index of a leader of `term` may be served. That index may never be committed, but an entry
+  // of a later term follows everything that was.
+  bool HasApplied(uint64_t index, uint64_t term) const;
+  // Leader: no member can have applied an entry of this term beyond this index.
+  uint64_t ShownIndex() const;
+  // The term in which this member's requests confirm the leader, or 0 if the member has lost a part of its log.
+  uint64_t confirmed_term() const;
+  // Whether a request of `peer` with this confirmed_term() proves that no later leader existed when it was sent.
+  bool IsConfirmedBy(NodeId peer, uint64_t term) const;
   // Entries up to here may be applied: the committed ones, but a configuration entry not before this node
   // will still know after a restart that it is committed. A member that it removes may leave for good as soon
   // as somebody has applied it; by the old configuration its vote could be needed to find that out.
@@ -207,7 +222,7 @@ class Raft {
   size_t held_bytes() const { return log_.held_bytes(); }
   // Term of an entry of [first_index() - 1, last_index()]; nullopt outside.
   std::optional<uint64_t> TermAt(uint64_t index) const { return log_.TermAt(index); }
-  // A committed entry that is not applied yet. It is in memory.
+  // An entry that is not applied yet. It is in memory.
   const Entry& EntryAt(uint64_t index) const { return log_.At(index); }
   const Configuration& configuration() const { return configuration_; }
   bool IsVoter() const { return IsVoter(options_.id); }
@@ -231,6 +246,9 @@ class Raft {
   std::vector<PeerProgress> progress() const;
 
  private:
+  friend class ExploredMember;  // The exhaustive test copies and compares states.
+  Raft(const Raft&) = default;
+
   // A message that waits until the append `seq` is durable.
   struct Held {
     uint64_t seq;
@@ -328,7 +346,6 @@ class Raft {
   void HandleReadIndex(const Message& message);
   void HandleReadIndexResponse(const Message& message);
   bool CanStartReadRound() const;
-  uint64_t ShownIndex() const;
   void StartReadRound();
   void ConfirmReads();
   void FinishLeaderRead(const LeaderRead& read, bool failed);
@@ -336,6 +353,14 @@ class Raft {
   void FailForwardedReads();
   void RepeatForwardedReads();
   void ForwardReads();
+
+  // ---- raft_shortcuts.cc ----
+  bool FormsQuorumWith(const Progress& peer) const;
+  uint64_t FindAnnouncement(const Progress& peer) const;
+  bool HasAnnouncements() const;
+  void SendAnnouncements();
+  void HandleAnnouncement(const Message& message);
+  void CommitAnnounced();
 
   Options options_;  // Constant after construction, with the defaults filled in.
   uint64_t random_state_;

@@ -117,6 +117,8 @@ std::string Show(const Message& message) {
              (message.reject ? " no" : "");
     case MessageKind::kTimeoutNow:
       return text + "TimeoutNow" + term;
+    case MessageKind::kAnnouncement:
+      return text + "Announcement" + term + ", index " + std::to_string(message.index);
   }
   return text;
 }

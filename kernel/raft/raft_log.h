@@ -46,6 +46,9 @@ class RaftLog {
   void SetNeededIndex(uint64_t index) { needed_ = index; }
   uint64_t leader_commit_index() const { return leader_commit_; }
   void SetLeaderCommitIndex(uint64_t index) { leader_commit_ = index; }
+  // The highest index that the leader of the current term has announced to this follower.
+  uint64_t announced_index() const { return announced_; }
+  void SetAnnouncedIndex(uint64_t index) { announced_ = index; }
 
   // Of [base_index(), last_index()]; nullopt outside.
   std::optional<uint64_t> TermAt(uint64_t index) const;
@@ -116,6 +119,7 @@ class RaftLog {
   uint64_t durable_;
   uint64_t needed_ = 0;
   uint64_t leader_commit_ = 0;
+  uint64_t announced_ = 0;
   uint64_t untaken_;  // First entry that the log store has not been given.
   std::deque<Write> writes_;
   uint64_t evictable_;          // Up to here applied and durable; counted in evictable_bytes_.

@@ -2,11 +2,12 @@
 //
 // Linearizable reads without a log write (dissertation 6.4).
 //
-// The leader gives a read the commit index at the start of a round, which is after the read was asked
+// The leader gives a read ShownIndex() at the start of a round, which is after the read was asked
 // for; answers of a majority to heartbeats of that round, or a later one, prove that no newer leader
 // had committed anything by then. No clock is trusted. Reads that come while kRoundsInflightMax rounds
 // are unconfirmed join the next one; every heartbeat carries the latest round, so none gets lost.
-// A follower sends one request for all reads since its last output.
+// A follower sends one request for all reads since its last output. If it forms a quorum with the leader, that request
+// replaces the round.
 #include <algorithm>
 #include <utility>
 
@@ -18,7 +19,7 @@
 namespace keyway::raft {
 namespace {
 
-constexpr uint64_t kRoundsInflightMax = 4;
+constexpr uint64_t kRoundsInflightMax = 32;
 
 }  // namespace
 
@@ -41,7 +42,14 @@ void Raft::HandleReadIndex(const Message& message) {
   if (role_ != Role::kLeader || leader_reads_.size() >= kRequestsWaitingMax) {
     return FinishLeaderRead(read, true);
   }
-  if (Progress* peer = FindPeer(message.from); peer != nullptr) peer->Heard();
+  if (Progress* peer = FindPeer(message.from); peer != nullptr) {
+    peer->Heard();
+    if (IsConfirmedBy(peer->id, message.hint)) {
+      const uint64_t index = ShownIndex();
+      peer->awaited = std::max(peer->awaited, index);
+      return FinishLeaderRead({0, index, message.context, peer->id}, false);
+    }
+  }
   leader_reads_.push_back(read);
   ++reads_not_started_;
 }
@@ -58,7 +66,15 @@ bool Raft::CanStartReadRound() const {
 // while it applies a long entry.
 uint64_t Raft::ShownIndex() const {
   if (peers_.empty()) return std::max(log_.applied_index(), removed_since_index_);
-  return mutant::Is(mutant::kOthersForgotten) ? log_.applied_index() : log_.commit_index();
+  uint64_t index = mutant::Is(mutant::kOthersForgotten) ? log_.applied_index() : log_.commit_index();
+  if (mutant::Is(mutant::kAnnouncedUnread)) return index;
+  for (const Progress& peer : peers_) index = std::max(index, peer.announced);
+  return index;
+}
+
+bool Raft::HasApplied(uint64_t index, uint64_t term) const {
+  if (index <= applied_index()) return true;
+  return TermAt(applied_index()) > term && !mutant::Is(mutant::kReadAwaitsLostIndex);
 }
 
 void Raft::StartReadRound() {
@@ -93,7 +109,7 @@ void Raft::ConfirmReads() {
 
 void Raft::FinishLeaderRead(const LeaderRead& read, bool failed) {
   if (read.from == options_.id) {
-    reads_.push_back({read.context, read.index, failed});
+    reads_.push_back({read.context, read.index, failed, term_});
     return;
   }
   Message response = NewMessage(MessageKind::kReadIndexResponse, read.from);
@@ -121,6 +137,7 @@ void Raft::ForwardReads() {
   reads_not_forwarded_ = 0;
   Message request = NewMessage(MessageKind::kReadIndex, leader_);
   request.context = forward_round_;
+  request.hint = confirmed_term();
   SendDurable(std::move(request), false);
 }
 
@@ -134,7 +151,7 @@ void Raft::HandleReadIndexResponse(const Message& message) {
   while (!forwarded_reads_.empty()) {
     const ForwardedRead& read = forwarded_reads_.front();
     if (read.round == 0 || read.round > message.context) break;
-    reads_.push_back({read.context, message.reject ? 0 : message.index, message.reject});
+    reads_.push_back({read.context, message.reject ? 0 : message.index, message.reject, term_});
     forwarded_reads_.pop_front();
   }
 }

@@ -188,7 +188,7 @@ TEST(RaftRead, RoundsUnderWayAreBounded) {
     if (message.kind == MessageKind::kHeartbeat) ++heartbeats;
   };
   for (int i = 0; i < 100; ++i) cluster.Read(leader);
-  EXPECT_LE(heartbeats, 8u);
+  EXPECT_EQ(heartbeats, 2 * 32u);
 
   cluster.Settle();
 

@@ -110,6 +110,7 @@ void Raft::HandleAppend(Message message) {
 void Raft::HandleHeartbeat(const Message& message) {
   if (!HearLeader(message.from)) return;
   settled_index_ = std::max(settled_index_, message.index);
+  if (mutant::Is(mutant::kHeartbeatAnnounces)) log_.SetAnnouncedIndex(message.hint);
   // At most what we have acknowledged to this leader. The entry has to be there, and not only its index: a node that
   // was set back to an earlier moment may have others.
   const bool by_index = mutant::Is(mutant::kHeartbeatCommits) || mutant::Is(mutant::kHeartbeatByIndex);
@@ -238,7 +239,7 @@ void Raft::BroadcastHeartbeat() {
 bool Raft::HasUrgentOutput() const {
   return !messages_.empty() || !reads_.empty() || !log_reads_.empty() || !snapshots_.empty() ||
          acknowledge_pending_ || reads_not_forwarded_ > 0 || HardStateChanged() || CommitIsToBeSaved() ||
-         ReleaseReady() || CanStartReadRound();
+         ReleaseReady() || CanStartReadRound() || (!log_.HasUnstable() && HasAnnouncements());
 }
 
 void Raft::SendAppends() {
@@ -263,7 +264,8 @@ void Raft::SendAppendsTo(Progress& peer) {
     }
     SendAppend(peer, log_.Copy(peer.next, options_.append_bytes_max));
   }
-  if (peer.probe_now || peer.sent_commit < log_.commit_index()) SendAppend(peer, {});
+  const uint64_t known_commit = std::max(peer.sent_commit, std::min(peer.announced, peer.match));
+  if (peer.probe_now || known_commit < log_.commit_index()) SendAppend(peer, {});
 }
 
 // With entries only if they are few, and not again after an answer to a heartbeat: on a slow link that comes long

@@ -66,6 +66,8 @@ enum class MessageKind : uint8_t {
   kReadIndex = 9,
   kReadIndexResponse = 10,
   kTimeoutNow = 11,
+  kAnnouncement = 12,  // The leader has its log on disk up to `index`. It needs cluster version 7.
+  kLast = kAnnouncement,
 };
 
 // Message::context of an Append that is only sent for its commit index. The leader would learn nothing from an
@@ -88,7 +90,7 @@ struct Message {
                          // VoteResponse and PreVoteResponse: what the sender knows to be committed.
   uint64_t hint = 0;     // AppendResponse with reject: where the leader should probe next. Heartbeat: what
       // is durable of the leader's own log. Append: the leader's Raft::needed_index(), which
-  // releases before 0.3 send as 0 and ignore.
+  // releases before 0.3 send as 0 and ignore. ReadIndex: the sender's Raft::confirmed_term().
   uint64_t context = 0;  // Heartbeat and response: read round. ReadIndex and response: caller's number.
                          // Append: kCommitOnly or 0.
   bool reject = false;

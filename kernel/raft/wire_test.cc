@@ -70,7 +70,7 @@ void ExpectEqual(const Message& a, const Message& b) {
 }
 
 TEST(RaftWire, EveryKindAndFlagComesBack) {
-  for (int kind = 1; kind <= 11; ++kind) {
+  for (int kind = 1; kind <= 12; ++kind) {
     for (int flags = 0; flags < 32; ++flags) {
       Message message;
       message.kind = static_cast<MessageKind>(kind);
@@ -123,7 +123,7 @@ TEST(RaftWire, RefusesTrailingBytes) { EXPECT_FALSE(DecodeMessage(Encode(MakeApp
 
 TEST(RaftWire, RefusesUnknownKindsAndFlags) {
   std::string bytes = Encode(MakeAppend());
-  for (int kind : {0, 12, 255}) {
+  for (int kind : {0, 13, 255}) {
     std::string changed = bytes;
     changed[0] = static_cast<char>(kind);
     EXPECT_FALSE(DecodeMessage(changed).has_value());

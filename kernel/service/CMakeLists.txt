@@ -21,5 +21,5 @@ keyway_test(NAME service_test SOURCES
   write/applier_test.cc write/forwarded_ids_test.cc write/proposals_test.cc
   maintenance/alarms_test.cc maintenance/maintenance_test.cc
   maintenance/snapshots_test.cc
-  users/users_test.cc
+  users/users_test.cc early_digest_test.cc
   LIBS keyway_service)

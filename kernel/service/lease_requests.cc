@@ -85,10 +85,12 @@ void LeaseRequests::Ask(uint64_t query, Asked* asked) {
   frame.push_back(IsRenewal(asked->answer.request()) ? 1 : 0);
   PutFixed64(&frame, static_cast<uint64_t>(asked->answer.As<kw_lease_request>().id));
   PutCaller(asked->answer.request().caller, &frame);
+  PutFixed64(&frame, parts_.raft->confirmed_term());
   parts_.port->Send(leader, KW_LANE_CONTROL, frame);
 }
 
 void LeaseRequests::OnLeader() {
+  scanned_index_ = needed_index_ = 0;
   again_ = Again{.end = next_query_, .sent_until_ms = UINT64_MAX};
   Step();
 }
@@ -122,6 +124,21 @@ bool LeaseRequests::Step() {
   return has_reads;
 }
 
+// Returns the index that the leader must apply before it answers. A follower may have acknowledged any announced entry, but
+// waiting for all of them would cost a second round trip, and transactions do not change a lease's time.
+uint64_t LeaseRequests::FindNeededIndex() {
+  const raft::Raft& raft = *parts_.raft;
+  if (mutant::Is(mutant::kRenewalMissesAnnounced)) return raft.commit_index();
+  for (scanned_index_ = std::max(scanned_index_, raft.commit_index()); scanned_index_ < raft.ShownIndex();) {
+    Arena arena;
+    Proposal proposal;
+    for (ProposalReader reader(raft.EntryAt(++scanned_index_).data.view()); reader.Next(&arena, &proposal);) {
+      if (proposal.kind != ProposalKind::kTxn) needed_index_ = scanned_index_;
+    }
+  }
+  return std::max(needed_index_, raft.commit_index());
+}
+
 void LeaseRequests::OnQuery(const FrameHeader& header, Reader* reader) {
   const uint64_t query = reader->Fixed64();
   const bool is_renewal = reader->Byte() != 0;
@@ -131,10 +148,11 @@ void LeaseRequests::OnQuery(const FrameHeader& header, Reader* reader) {
   if (!reader->empty() && !ReadCaller(reader, &version, &caller)) {
     return parts_.peers->Ignore(header, "the peer's lease request " + NotUnderstood(version));
   }
+  const uint64_t confirmed_term = reader->empty() ? 0 : reader->Fixed64();
   if (!reader->ok() || parts_.raft->role() != raft::Role::kLeader) return;
   if (parts_.reads->confirm_count() >= kQueriesMax) return;  // The origin asks again.
-  parts_.reads->Confirm([this, query, is_renewal, lease, caller, name = std::string(ToView(caller.name)),
-                         from = header.from](bool is_confirmed) {
+  auto answer = [this, query, is_renewal, lease, caller, name = std::string(ToView(caller.name)),
+                 from = header.from](bool is_confirmed) {
     LeaseTable& leases = *parts_.state->leases;
     if (!is_confirmed || !leases.primary()) return;  // The origin asks again.
     // As if it were asked here.
@@ -151,7 +169,9 @@ void LeaseRequests::OnQuery(const FrameHeader& header, Reader* reader) {
     PutFixed64(&frame, static_cast<uint64_t>(*ttl_s));
     PutFixed64(&frame, static_cast<uint64_t>(leases.GrantedTtl(lease)));
     parts_.port->Send(from, KW_LANE_CONTROL, frame);
-  });
+  };
+  if (!parts_.raft->IsConfirmedBy(header.from, confirmed_term)) return parts_.reads->Confirm(std::move(answer));
+  parts_.reads->AwaitIndex(FindNeededIndex(), std::move(answer));
 }
 
 void LeaseRequests::Refuse(uint64_t origin, uint64_t query, Outcome outcome) const {

@@ -64,6 +64,7 @@ class LeaseRequests {
     uint64_t next = 0, end = 0, sent_until_ms = 0;
   };
   void Ask(uint64_t query, Asked* asked);
+  uint64_t FindNeededIndex();
   // What the leader answers. Nothing: it is to be asked again, the log has to forget a checkpoint of the lease first.
   std::optional<int64_t> TtlOf(int64_t lease, bool is_renewal);
   void Tell(Answer answer, int64_t ttl_s, int64_t granted_ttl_s);
@@ -73,6 +74,8 @@ class LeaseRequests {
   uint64_t next_query_;              // Begins elsewhere in each process: see ReadQueue.
   std::map<uint64_t, Asked> asked_;  // The leader, by query; it may be this member by now.
   std::optional<Again> again_;
+  // In this term: the last entry that FindNeededIndex() has read, and the last of those that is more than transactions.
+  uint64_t scanned_index_ = 0, needed_index_ = 0;
   std::vector<Answer> held_;  // They want keys, of which half may be gone.
 };
 

@@ -504,6 +504,7 @@ void Cluster::RandomStep() {
     for (uint64_t i = Random(3) + 1; i > 0; --i) {
       if (IsUp(to)) Propose(to, "v" + std::to_string(++proposed_));
     }
+    Do(to, [&](Raft& raft) { raft.AnnounceWhenDurable(id); });
   } else if (choice < 955) {
     // Rather where a leader may be deposed and not know it.
     for (Node& node : nodes_) {

@@ -5,6 +5,8 @@
 #include <utility>
 #include <vector>
 
+#include "kernel/base/mutant.h"
+
 namespace keyway::core {
 namespace {
 
@@ -55,7 +57,7 @@ void DigestMarks::ApplyMark(uint64_t index) {
   mark.compact_revision = parts_.state->mvcc->compact_revision();
   mark.removed = parts_.compaction->removed_digest();
   if (marks_.size() > kMarksMax) marks_.pop_front();
-  round_ = {.mark = index};
+  if (round_.mark != index) round_ = {.mark = index};
   // A start has verified the store, or has planned a scrub. The first periodic scrub therefore waits as long as later
   // ones rest: 50 times its duration, at an assumed 200 MB/s, but at most five minutes.
   constexpr uint64_t kScrubBytesPerUptimeMs = 4000, kFirstScrubMsMax = 300'000;
@@ -100,7 +102,12 @@ void DigestMarks::OnReport(uint64_t from, Reader* reader) {
   const uint64_t mark = reader->Fixed64();
   if (reader->ok() && reader->empty()) return turns_.OnTicket(from, mark, parts_.self->ticks);
   const uint64_t digest = reader->Fixed64();
-  if (reader->ok() && parts_.raft->role() == raft::Role::kLeader) Count(from, mark, digest);
+  const raft::Raft& raft = *parts_.raft;
+  if (!reader->ok() || raft.role() != raft::Role::kLeader) return;
+  // A follower can apply a mark before the leader does.
+  const bool is_early = mark > std::max(round_.mark, raft.applied_index()) && mark <= raft.last_index();
+  if (is_early && !mutant::Is(mutant::kEarlyDigestDropped)) round_ = {.mark = mark};
+  Count(from, mark, digest);
 }
 
 void DigestMarks::Count(uint64_t from, uint64_t mark, uint64_t digest) {

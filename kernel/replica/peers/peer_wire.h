@@ -35,7 +35,8 @@ enum class FrameKind : uint8_t {
   kRaft = 3,           // raft::EncodeMessage
   kPropose = 4,        // u64 term | u8 is configuration change | proposals
   kProposeResult = 5,  // u64 term | u64 proposal id | i32 code | u32 detail: refused by its leader
-  kLeaseQuery = 6,     // u64 query id | u8 renew | i64 lease | version and caller, as in base/caller.h
+  kLeaseQuery = 6,     // u64 query id | u8 renew | i64 lease | version and caller, as in base/caller.h |
+                       // u64 Raft::confirmed_term(), which releases before 0.6 neither send nor read
   kLeaseAnswer = 7,  // u64 query id | i64 ttl in s, -1: none | i64 granted ttl in s | u32 detail, if refused
   kSnapshotChunk = 8,  // see snapshot.h
   kSnapshotAck = 9,    // u64 snapshot index | u64 chunk | u8 ok

@@ -2,13 +2,12 @@
 //
 // ReadQueue: linearizable reads on their way. They wait until a quorum has confirmed the leader (ReadIndex,
 // dissertation 6.4), and until this member has applied what was committed then. All that come meanwhile share the
-// next round.
+// next round. Between distant members, several rounds are in flight, so that a read does not wait for the previous round.
 #pragma once
 
 #include <cstdint>
 #include <deque>
 #include <functional>
-#include <optional>
 #include <utility>
 #include <vector>
 
@@ -30,15 +29,21 @@ class ReadQueue {
     Gather(now_ms).waiters.push_back(std::move(waiter));
     ++waiter_count_;
   }
+  // For a request that has itself confirmed the leader of `term`. It waits only for `index`.
+  void AddConfirmed(Waiter waiter, uint64_t index, uint64_t term, uint64_t now_ms) {
+    shortcuts_.push_back({index, term, now_ms, std::move(waiter)});
+  }
   // Returns whether a quorum has confirmed any round of this process, and its index has been applied.
   bool has_confirmed() const { return has_confirmed_; }
-  size_t waiter_count() const { return waiter_count_; }
-  // Asks for those that have come, if no round is under way. `tick` counts up.
-  void Start(raft::Raft* raft, uint64_t tick);
-  void OnStates(const std::vector<raft::ReadState>& reads, uint64_t tick);
-  // Appends those that may run on a state with this applied index, and calls up to `waiters_max` waiters. Returns
+  size_t waiter_count() const { return waiter_count_ + shortcuts_.size(); }
+  // Asks for those that have come, if the next round is due. `tick` counts up.
+  void Start(raft::Raft* raft, uint64_t tick, uint64_t now_ns);
+  // The time at which Start() would begin a round beside those in flight, or 0.
+  uint64_t due_ns() const;
+  void OnStates(const std::vector<raft::ReadState>& reads, uint64_t tick, uint64_t now_ns);
+  // Appends those that may run on what `raft` has applied, and calls up to `waiters_max` waiters. Returns
   // whether there are more of these.
-  bool TakeReady(uint64_t applied, size_t waiters_max, std::deque<Answer>* ready);
+  bool TakeReady(const raft::Raft& raft, size_t waiters_max, std::deque<Answer>* ready);
   // Ends the waiters of rounds that began before, and forgets whom nobody owes anything any more. Returns how many rounds
   // have failed.
   size_t Expire(uint64_t began_before_ms);
@@ -47,26 +52,33 @@ class ReadQueue {
 
  private:
   struct Round {
-    uint64_t context = 0, index = 0, started_ms = 0;
+    uint64_t context = 0, index = 0, term = 0, started_ms = 0, asked_ns = 0;
     std::vector<Answer> answers;
     std::vector<Waiter> waiters;
     bool empty() const { return answers.empty() && waiters.empty(); }
   };
+  struct Shortcut {
+    uint64_t index, term, started_ms;
+    Waiter waiter;
+  };
+  int64_t FindOldestRoundMs() const;
   Round& Gather(uint64_t now_ms) {
     if (gathering_.empty()) gathering_.started_ms = now_ms;
     return gathering_;
   }
 
   Round gathering_;              // Not yet asked for.
-  std::optional<Round> asked_;   // Its ReadIndex is under way.
-  std::deque<Round> confirmed_;  // Wait for apply, ascending index.
+  std::deque<Round> asked_;      // Their ReadIndex is under way.
+  std::deque<Round> confirmed_;  // Wait for apply, ascending by term and index.
+  std::deque<Shortcut> shortcuts_;  // The same.
   std::deque<std::pair<uint64_t, Waiter>>
       due_;  // That a turn had no room for, with the start of their round.
   size_t waiter_count_ = 0;
   bool has_confirmed_ = false;
   std::vector<Answer> spare_;  // Empty; its memory is for the next round.
   uint64_t next_context_;
-  uint64_t retry_tick_ = 0;  // Not before this tick.
+  uint64_t retry_tick_ = 0;  // Not before this tick; 0 once it has come.
+  uint64_t round_ns_ = 0;    // The duration of the last confirmed round.
 };
 
 }  // namespace keyway::core

@@ -81,7 +81,7 @@ size_t Reads::PrefetchReady() const {
 void Reads::TakeConfirmed() {
   size_t left = parts_.self->config.steps.requests_per_turn();
   do {
-    has_waiters_ = !parts_.state->is_partial && queue_.TakeReady(parts_.raft->applied_index(), 1, &ready_);
+    has_waiters_ = !parts_.state->is_partial && queue_.TakeReady(*parts_.raft, 1, &ready_);
     left -= std::min(left, 1 + parts_.state->users.work().Take());
   } while (has_waiters_ && left != 0);
 }

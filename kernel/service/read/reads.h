@@ -58,6 +58,10 @@ class Reads {
   void AddHeld(Answer&& answer) { held_.push_back(std::move(answer)); }
   // Calls `then` once this member is known to have all that is committed now.
   void Confirm(ReadQueue::Waiter then) { queue_.Add(std::move(then), parts_.self->now_ms()); }
+  // The same without a round, for a request that has itself confirmed this leader, and depends on no entry after `index`.
+  void AwaitIndex(uint64_t index, ReadQueue::Waiter then) {
+    queue_.AddConfirmed(std::move(then), index, parts_.raft->term(), parts_.self->now_ms());
+  }
   size_t confirm_count() const { return queue_.waiter_count(); }  // Of those, not called yet.
   bool has_confirmed() const { return queue_.has_confirmed(); }
   void Continue(std::shared_ptr<ReadTask> task);
@@ -69,8 +73,12 @@ class Reads {
 
   // ---- the turn ----
   // Asks a quorum for those that have come.
-  void Ask() { queue_.Start(parts_.raft.get(), parts_.self->ticks); }
-  void OnStates(const std::vector<raft::ReadState>& states) { queue_.OnStates(states, parts_.self->ticks); }
+  void Ask() { queue_.Start(parts_.raft.get(), parts_.self->ticks, parts_.self->now_ns); }
+  // The time at which Ask() is needed even if nothing arrives, or 0.
+  uint64_t due_ns() const { return queue_.due_ns(); }
+  void OnStates(const std::vector<raft::ReadState>& states) {
+    queue_.OnStates(states, parts_.self->ticks, parts_.self->now_ns);
+  }
   // Visits about so many keys. New ones and those that are begun get equal parts.
   void Run(size_t keys_max);
   // No transaction is half applied any more.

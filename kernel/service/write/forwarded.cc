@@ -14,6 +14,11 @@ namespace {
 constexpr Outcome kNeverSent = {KW_INVALID_ARGUMENT, KW_DETAIL_NONE};  // By any member.
 constexpr size_t kUnprovenRunsMax = 16;
 
+// Other commands are rare, and the leader admits requests by their effects. They are not worth an announcement.
+bool ChangesData(ProposalKind kind) {
+  return kind == ProposalKind::kTxn || kind == ProposalKind::kLeaseGrant || kind == ProposalKind::kLeaseRevoke;
+}
+
 }  // namespace
 
 ForwardedIds& Forwarded::IdsOf(uint64_t origin) {
@@ -39,6 +44,9 @@ void Forwarded::OnPropose(const FrameHeader& header, Reader* reader) {
   ForwardedIds& known = IdsOf(header.from);
   if (sifted.ids.empty() || known.IsFull()) return;
   if (parts_.raft->Propose(SharedBytes::Copy(sifted.is_cut ? sifted.taken : proposals)) == 0) return;
+  if (sifted.changes_data && parts_.state->members.IsActive(kFeatureFollowerCommits)) {
+    parts_.raft->AnnounceWhenDurable(header.from);
+  }
   for (uint64_t id : sifted.ids) {
     if (id != 0) known.Take(id);  // Those without an id are not waited for.
   }
@@ -72,6 +80,7 @@ bool Forwarded::Sift(const FrameHeader& header, std::string_view proposals, Sift
     }
     if (outcome.ok() && !is_twice) {
       out->ids.push_back(id);
+      out->changes_data |= ChangesData(proposal.kind);
       if (proposal.kind == ProposalKind::kLeaseGrant) out->granted.push_back(proposal.lease);
       if (out->is_cut) out->taken += proposals.substr(begin, end - begin);
       continue;

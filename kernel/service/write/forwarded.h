@@ -65,6 +65,7 @@ class Forwarded {
     bool is_cut = false;           // which are not all:
     std::string taken;             // these.
     std::vector<std::pair<uint64_t, Outcome>> refused;
+    bool changes_data = false;  // Keys or leases, by those that are taken.
   };
   ForwardedIds& IdsOf(uint64_t origin);
   bool Sift(const FrameHeader& header, std::string_view proposals, Sifted* out);

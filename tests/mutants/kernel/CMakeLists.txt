@@ -33,11 +33,12 @@ set(world ${CMAKE_SOURCE_DIR}/tests/sim/world)
 add_executable(mutants_defects_test defects.cc ${world}/compaction_test.cc
   ${world}/damaged_snapshot_test.cc ${world}/auto_state_test.cc ${world}/membership_test.cc ${world}/old_copy_test.cc
   ${world}/site_test.cc ${world}/users_test.cc ${world}/slowness_test.cc ${world}/stranger_test.cc ${world}/two_clusters_test.cc
-  ${world}/failover_test.cc
+  ${world}/failover_test.cc ${world}/round_trips_test.cc ${CMAKE_SOURCE_DIR}/kernel/service/early_digest_test.cc
+  ${CMAKE_SOURCE_DIR}/kernel/raft/raft_explorer_test.cc ${CMAKE_SOURCE_DIR}/kernel/raft/raft_shortcuts_test.cc
   ${CMAKE_SOURCE_DIR}/kernel/replica/membership/joining_test.cc ${CMAKE_SOURCE_DIR}/kernel/engine/store_writer_test.cc
   ${CMAKE_SOURCE_DIR}/kernel/lease/lease_table_test.cc ${CMAKE_SOURCE_DIR}/kernel/raft/raft_replication_test.cc
   ${CMAKE_SOURCE_DIR}/kernel/raft/raft_read_test.cc ${CMAKE_SOURCE_DIR}/kernel/raft/testing/cluster_harness.cc)
-target_link_libraries(mutants_defects_test PRIVATE keyway_mutants keyway_sim GTest::gtest)
+target_link_libraries(mutants_defects_test PRIVATE keyway_mutants keyway_sim keyway_raft_explorer GTest::gtest)
 set_target_properties(keyway_mutants keyway-sim-mutants mutants_defects_test PROPERTIES EXCLUDE_FROM_ALL ON)
 add_dependencies(release-tests keyway-sim-mutants mutants_defects_test)
 keyway_compile_quickly(mutants_defects_test)

@@ -54,6 +54,20 @@ constexpr Defect kDefects[] = {
     {mutant::kLearnerFences, "Stranger.IsALearnerWhoFencesItsLeader"},
     {mutant::kSilenceIgnored, "Slowness.AFrozenLeaderIsReplacedWithinHalfASecond"},
     {mutant::kCreditExceeded, "Slowness.AWatchIsGivenWhatItHasCreditFor"},
+    {mutant::kAnnouncedUnread, "RaftExplorer.AWriteACrashAndARead"},
+    {mutant::kAnnouncedEarly, "RaftExplorer.AWriteACrashAndAnElection"},
+    {mutant::kCommitWithoutOwnCopy, "RaftExplorer.AWriteACrashAndAnElection"},
+    {mutant::kAnnouncedByIndex, "RaftShortcuts.AnAnnouncementThatOvertakesItsEntriesWaitsForThem"},
+    {mutant::kAnnouncementOutlivesTerm, "RaftShortcuts.AnAnnouncementEndsWithItsTerm"},
+    {mutant::kHeartbeatAnnounces, "RaftExplorer.AWriteHeartbeatsAndARead"},
+    {mutant::kLearnerIsQuorum, "RaftExplorer.AnElectionAndALearnersRead"},
+    {mutant::kPairIsQuorum, "RaftShortcuts.ApplyToTwoOrThreeVoters"},
+    {mutant::kShortcutDuringChange, "RaftShortcuts.PauseDuringAMembershipChangeAndNeverApplyToLearners"},
+    {mutant::kLostLogConfirms, "RaftShortcuts.AMemberThatLostItsLogConfirmsNothing"},
+    {mutant::kOldTermConfirms, "RaftShortcuts.OnlyAMemberInTheLeadersTermConfirmsIt"},
+    {mutant::kReadAwaitsLostIndex, "RaftShortcuts.AReadDoesNotWaitForAnIndexThatTheNextLeaderDropped"},
+    {mutant::kRenewalMissesAnnounced, "RoundTrips.ARenewalSeesTheGrantAndTheRevocationThatAFollowerAcknowledged"},
+    {mutant::kEarlyDigestDropped, "EarlyDigest.CountsAlthoughTheLeaderAppliesTheMarkLater"},
 };
 
 std::string_view NameOf(mutant::Id id) {

@@ -16,7 +16,7 @@ keyway_test(NAME sim_test SLOW LABELS sim
     damaged_snapshot_test.cc engine_damage_test.cc failover_test.cc half_applied_test.cc hash_test.cc
     impaired_test.cc index_restart_test.cc install_test.cc link_graphs_test.cc log_damage_test.cc log_retention_test.cc
     lost_connections_test.cc membership_test.cc old_copy_test.cc quota_test.cc read_replica_test.cc reads_test.cc settings_test.cc site_test.cc
-    slowness_test.cc stranger_test.cc two_clusters_test.cc upgrade_test.cc users_test.cc
+    slowness_test.cc stranger_test.cc two_clusters_test.cc upgrade_test.cc users_test.cc round_trips_test.cc
   LIBS keyway_sim)
 
 # A fixed set of seeds; some of them twice, for the same trace.

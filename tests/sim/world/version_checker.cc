@@ -13,6 +13,7 @@ namespace {
 // The formats of release 0.1.
 constexpr uint8_t kOldPeerProtocol = 1;
 constexpr uint8_t kOldFrameKindMax = 12;
+constexpr uint8_t kOldRaftKindMax = 11;
 constexpr uint8_t kOldCommandVersionMax = 2;
 constexpr size_t kOldAppliedBytes = 61;
 constexpr bool IsOldCommandKind(int kind) { return (kind >= 1 && kind <= 10) || (kind >= 20 && kind <= 22); }
@@ -32,7 +33,10 @@ void VersionChecker::OnFrame(std::string_view frame, uint64_t now_ns) {
   }
   Reader reader(frame);
   core::FrameHeader header;
-  if (!core::DecodeFrameHeader(&reader, &header) || header.kind != core::FrameKind::kHello) return;
+  if (!core::DecodeFrameHeader(&reader, &header)) return;
+  if (header.kind == core::FrameKind::kRaft && reader.Byte() > kOldRaftKindMax)
+    RequireFinalization("a Raft message");
+  if (header.kind != core::FrameKind::kHello) return;
   const std::optional<core::Hello> hello = core::DecodeHello(&reader);
   if (!hello.has_value() || !hello->versions.has_value()) return;
   Seen& seen = seen_[header.from];

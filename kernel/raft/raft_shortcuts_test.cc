@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+//
+// When the shortcuts of a follower apply. raft_explorer_test.cc checks that they are safe.
+#include <gtest/gtest.h>
+
+#include <map>
+
+#include "kernel/raft/testing/cluster_harness.h"
+
+namespace keyway::raft {
+namespace {
+
+// Member 1 leads, and hears no acknowledgements. Only a shortcut can therefore commit an entry or confirm a read.
+struct ShortcutCluster : Cluster {
+  explicit ShortcutCluster(size_t voters = 3, size_t nodes = 0)
+      : Cluster({.voters = voters, .nodes = nodes}) {
+    Campaign(1);
+    Settle();
+    LoseAcknowledgements();
+    on_send = [this](const Message& message) { ++sent[message.kind]; };
+  }
+  void LoseAcknowledgements() {
+    lose = [](const Message& message) {
+      return message.kind == MessageKind::kAppendResponse || message.kind == MessageKind::kHeartbeatResponse;
+    };
+  }
+  // Returns whether `origin` applies its write.
+  bool WritesAt(NodeId origin) {
+    const uint64_t index = Propose(1, "write");
+    Do(1, [&](Raft& leader) { leader.AnnounceWhenDurable(origin); });
+    Settle();
+    return raft(origin).applied_index() >= index;
+  }
+  bool ReadsAt(NodeId id) {
+    const uint64_t before = reads_confirmed();
+    Read(id);
+    Settle();
+    return reads_confirmed() > before;
+  }
+
+  std::map<MessageKind, int> sent;
+};
+
+TEST(RaftShortcuts, ApplyToTwoOrThreeVoters) {
+  for (const size_t voters : {2, 3, 4, 5}) {
+    ShortcutCluster cluster(voters);
+    EXPECT_EQ(cluster.WritesAt(2), voters <= 3) << voters;
+    EXPECT_EQ(cluster.ReadsAt(2), voters <= 3) << voters;
+  }
+}
+
+TEST(RaftShortcuts, AReaderCommitsWhatAnotherFollowerHasAcknowledged) {
+  ShortcutCluster cluster;
+  ASSERT_TRUE(cluster.WritesAt(2));
+  EXPECT_EQ(cluster.raft(3).applied_index(), 1u);
+
+  ASSERT_TRUE(cluster.ReadsAt(3));
+  EXPECT_EQ(cluster.raft(3).applied_index(), 2u);
+  EXPECT_EQ(cluster.raft(1).commit_index(), 1u);
+}
+
+TEST(RaftShortcuts, AnAnnouncementReplacesACommitNotice) {
+  for (const NodeId origin : {1, 2}) {
+    ShortcutCluster cluster;
+    cluster.lose = nullptr;
+    ASSERT_TRUE(cluster.WritesAt(origin));
+    EXPECT_EQ(cluster.sent[MessageKind::kAnnouncement], origin == 1 ? 0 : 1);
+    EXPECT_EQ(cluster.sent[MessageKind::kAnnouncement] + cluster.sent[MessageKind::kAppend], 4);
+  }
+}
+
+TEST(RaftShortcuts, NoSingleSlowDiskDelaysAWrite) {
+  for (const NodeId slow : {1, 2, 3}) {
+    ShortcutCluster cluster;
+    cluster.lose = nullptr;
+    cluster.held_disks = {slow};
+    EXPECT_TRUE(cluster.WritesAt(2)) << slow;
+  }
+}
+
+TEST(RaftShortcuts, AHeartbeatMakesUpForALostAnnouncement) {
+  ShortcutCluster cluster;
+  cluster.lose = [](const Message& message) { return message.kind == MessageKind::kAnnouncement; };
+  cluster.WritesAt(2);
+  cluster.Run(1);
+  EXPECT_EQ(cluster.raft(2).applied_index(), 2u);
+}
+
+TEST(RaftShortcuts, AnAnnouncementEndsWithItsTerm) {
+  Raft follower({.id = 2}, {.configuration = {{1, 2, 3}, {}}});
+  follower.Step({.kind = MessageKind::kAnnouncement, .from = 1, .to = 2, .term = 1, .index = 1});
+  follower.Step(
+      {.kind = MessageKind::kAppend, .from = 3, .to = 2, .term = 2, .entries = {{.index = 1, .term = 2}}});
+  follower.OnDurable(follower.TakeOutput().append->seq);
+  EXPECT_EQ(follower.commit_index(), 0u);
+
+  follower.Step({.kind = MessageKind::kAnnouncement, .from = 3, .to = 2, .term = 2, .index = 1});
+  EXPECT_EQ(follower.commit_index(), 1u);
+}
+
+TEST(RaftShortcuts, AnAnnouncementThatOvertakesItsEntriesWaitsForThem) {
+  Raft follower(
+      {.id = 2},
+      {.hard_state = {.term = 1}, .entries = {{.index = 1, .term = 1}}, .configuration = {{1, 2, 3}, {}}});
+  follower.Step({.kind = MessageKind::kAnnouncement, .from = 3, .to = 2, .term = 2, .index = 1});
+  ASSERT_EQ(follower.commit_index(), 0u);
+
+  follower.Step(
+      {.kind = MessageKind::kAppend, .from = 3, .to = 2, .term = 2, .entries = {{.index = 1, .term = 2}}});
+  follower.OnDurable(follower.TakeOutput().append->seq);
+  EXPECT_EQ(follower.commit_index(), 1u);
+}
+
+TEST(RaftShortcuts, PauseDuringAMembershipChangeAndNeverApplyToLearners) {
+  ShortcutCluster cluster(3, 4);
+  ASSERT_NE(cluster.ProposeConfiguration(1, {{1, 2, 3}, {4}}), 0u);
+  EXPECT_FALSE(cluster.WritesAt(2));
+  EXPECT_FALSE(cluster.ReadsAt(2));
+
+  cluster.lose = nullptr;
+  cluster.Run(3);
+  ASSERT_EQ(cluster.raft(4).applied_index(), cluster.raft(1).last_index());
+  cluster.LoseAcknowledgements();
+  EXPECT_FALSE(cluster.WritesAt(4));
+  EXPECT_FALSE(cluster.ReadsAt(4));
+  EXPECT_TRUE(cluster.WritesAt(2));
+  EXPECT_TRUE(cluster.ReadsAt(2));
+}
+
+TEST(RaftShortcuts, AMemberThatLostItsLogConfirmsNothing) {
+  ShortcutCluster cluster;
+  ASSERT_TRUE(cluster.LoseLog(2));
+  cluster.Restart(2);
+  cluster.Run(1);
+  ASSERT_EQ(cluster.raft(2).leader(), 1u);
+  EXPECT_FALSE(cluster.ReadsAt(2));
+}
+
+TEST(RaftShortcuts, OnlyAMemberInTheLeadersTermConfirmsIt) {
+  ShortcutCluster cluster;
+  const Raft& leader = cluster.raft(1);
+  EXPECT_TRUE(leader.IsConfirmedBy(2, leader.term()));
+  EXPECT_FALSE(leader.IsConfirmedBy(2, leader.term() + 1));
+  EXPECT_FALSE(leader.IsConfirmedBy(2, 0));  // As an older release sends it.
+  EXPECT_FALSE(leader.IsConfirmedBy(9, leader.term()));
+}
+
+TEST(RaftShortcuts, AReadDoesNotWaitForAnIndexThatTheNextLeaderDropped) {
+  ShortcutCluster cluster;
+  cluster.Isolate(1);
+  for (int i = 0; i < 5; ++i) cluster.WritesAt(2);
+  const uint64_t index = cluster.raft(1).ShownIndex(), term = cluster.raft(1).term();
+  EXPECT_FALSE(cluster.raft(2).HasApplied(index, term));
+
+  cluster.lose = nullptr;
+  cluster.Run(40);
+  ASSERT_LT(cluster.raft(2).applied_index(), index);
+  EXPECT_TRUE(cluster.raft(2).HasApplied(index, term));
+}
+
+}  // namespace
+}  // namespace keyway::raft
