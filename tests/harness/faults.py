@@ -15,7 +15,7 @@ from typing import Any
 
 from harness import paths, peers
 from harness.cluster import DIE_WITH_PARENT, Cluster, EtcdNode, KeywayNode, Node
-from harness.sites import Relay
+from harness.relay import Relay
 
 
 class LinkedKeywayNode(KeywayNode):
@@ -60,6 +60,10 @@ class FaultyCluster(Cluster):
                 route = self.sockets / f"{source}-{target}"
                 relay.add_route(route, self.sockets / target)
                 (self.nodes[source].directory / f"{target}:2380").symlink_to(route)
+
+    def set_round_trip(self, seconds: float) -> None:
+        for relay in self.links.values():
+            relay.round_trip_s = seconds
 
     def list_links(self, node: Node) -> list[Relay]:
         return [relay for pair, relay in self.links.items() if node.name in pair]

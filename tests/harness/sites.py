@@ -10,128 +10,16 @@ Every member has one peer URL, so a TCP proxy could not tell the sites apart. Th
 of Unix sockets. In each member's working directory, a symbolic link leads either to the peer or to the relay.
 """
 
-import collections
-import contextlib
 import json
 import pathlib
-import select
 import shutil
-import socket
 import tempfile
-import threading
-import time
 from typing import Any
 
 from harness.client import rpc
 from harness.cluster import Cluster, KeywayNode, wait_until
 from harness.ctl import run_ctl
-
-RELAY_STEP_S = (
-    0.001  # The relay works in steps, so that its CPU time does not grow with the number of frames.
-)
-RELAY_CHUNK_BYTES = 1 << 18
-
-
-class Relay:
-    """Forwards connections between Unix sockets. `round_trip_s` and `bytes_per_s` (0: no limit) may change at any time."""
-
-    def __init__(self, round_trip_s: float) -> None:
-        self.round_trip_s, self.bytes_per_s = round_trip_s, 0
-        self._targets: dict[socket.socket, pathlib.Path] = {}
-        self._partners: dict[socket.socket, socket.socket] = {}
-        self._queues: dict[socket.socket, collections.deque[tuple[float, bytes]]] = {}
-        self._read_after: dict[socket.socket, float] = {}
-        self._is_cut = self._is_closed = False
-        self._lock = threading.Lock()
-        self._thread = threading.Thread(target=self._run, daemon=True)
-        self._thread.start()
-
-    def add_route(self, path: pathlib.Path, target: pathlib.Path) -> None:
-        listener = socket.socket(socket.AF_UNIX)
-        listener.bind(str(path))
-        listener.listen(128)
-        with self._lock:
-            self._targets[listener] = target
-
-    def cut(self) -> None:
-        """Nothing passes any more, and neither side is notified."""
-        with self._lock:
-            self._is_cut = True
-
-    def resume(self) -> None:
-        """Delivers the data that has waited, as TCP's retransmissions do after a short cut."""
-        with self._lock:
-            self._is_cut = False
-
-    def heal(self) -> None:
-        """Drops the old connections with the data in them, and accepts new ones."""
-        with self._lock:
-            while self._partners:
-                self._drop(next(iter(self._partners)))
-            self._is_cut = False
-            for listener in self._targets:
-                while select.select([listener], [], [], 0)[0]:
-                    listener.accept()[0].close()
-
-    def close(self) -> None:
-        self._is_closed = True
-        self._thread.join()
-        for each in (*self._targets, *self._partners):
-            each.close()
-
-    def _drop(self, end: socket.socket) -> None:
-        for each in (end, self._partners[end]):
-            del self._partners[each], self._queues[each], self._read_after[each]
-            each.close()
-
-    def _accept(self, listener: socket.socket) -> None:
-        source, target = listener.accept()[0], socket.socket(socket.AF_UNIX)
-        for end, partner in ((source, target), (target, source)):
-            end.setblocking(False)
-            self._partners[end], self._queues[end], self._read_after[end] = partner, collections.deque(), 0
-        if target.connect_ex(str(self._targets[listener])) != 0:
-            self._drop(source)
-
-    def _receive(self, end: socket.socket, now: float) -> None:
-        data = b""
-        with contextlib.suppress(OSError):
-            data = end.recv(max(self.bytes_per_s // 20, 1) if self.bytes_per_s else RELAY_CHUNK_BYTES)
-        self._queues[self._partners[end]].append((now + self.round_trip_s / 2, data))
-        if not data:
-            self._read_after[end] = float("inf")
-        elif self.bytes_per_s:
-            self._read_after[end] = now + len(data) / self.bytes_per_s
-
-    def _deliver(self, end: socket.socket, now: float) -> None:
-        """An empty item in the queue stands for the end of the connection."""
-        queue = self._queues.get(end)
-        while queue and queue[0][0] <= now:
-            due, data = queue[0]
-            try:
-                sent = end.send(data) if data else 0
-            except BlockingIOError:
-                return
-            except OSError:
-                sent = 0
-            if sent == 0:
-                self._drop(end)
-                return
-            queue.popleft()
-            if sent < len(data):
-                queue.appendleft((due, data[sent:]))
-
-    def _run(self) -> None:
-        while not self._is_closed:
-            time.sleep(RELAY_STEP_S)
-            with self._lock:
-                if self._is_cut:
-                    continue
-                now = time.monotonic()
-                ends = [end for end, after in self._read_after.items() if after <= now]
-                for ready in select.select([*self._targets, *ends], [], [], 0)[0]:
-                    self._accept(ready) if ready in self._targets else self._receive(ready, now)
-                for end in list(self._queues):
-                    self._deliver(end, now)
+from harness.relay import Relay
 
 
 class SiteNode(KeywayNode):

@@ -10,11 +10,14 @@ import pytest
 from harness import paths
 from harness.client import grpc
 from harness.cluster import wait_until
+from harness.faults import FaultyCluster
 from harness.loadgen import Writers, kill_under_load, under_way, verify
+from harness.stale_reads import forbid_stale_reads
 
 pytestmark = pytest.mark.disk  # The kills interrupt direct writes and real fsyncs.
 
 ROUNDS = int(os.environ.get("KEYWAY_KILL_ROUNDS", "50"))
+SEED = int(os.environ.get("KEYWAY_SEED", "20260801"))
 WRITES_BEFORE_KILL = 60
 
 
@@ -48,14 +51,12 @@ def answer_time(nodes):
     return (time.monotonic() - start) * 1000
 
 
-@pytest.mark.parametrize("seed", [int(os.environ.get("KEYWAY_SEED", "20260801"))])
-def test_acknowledged_writes_survive_kill_under_load(make_cluster, seed):
-    dice = random.Random(seed)
-    cluster = make_cluster(3)
+def kill_in_rounds(cluster, dice, prepare_round=lambda: None):
     all_acknowledged = {}
     answer_ms = []
 
     for round_number in range(ROUNDS):
+        prepare_round()
         before = cluster.one.client.revision()
         writers = Writers(cluster, f"kill/{round_number:03}", timeout_ms=10_000)
         wait_until(
@@ -93,6 +94,32 @@ def test_acknowledged_writes_survive_kill_under_load(make_cluster, seed):
         f"{ROUNDS} rounds, {len(all_acknowledged)} acknowledged writes; first answer after a kill: "
         f"median {answer_ms[len(answer_ms) // 2]:.0f} ms, longest {answer_ms[-1]:.0f} ms"
     )
+
+
+@pytest.mark.parametrize("seed", [SEED])
+def test_acknowledged_writes_survive_kill_under_load(make_cluster, seed):
+    kill_in_rounds(make_cluster(3), random.Random(seed))
+
+
+@pytest.mark.slow
+@pytest.mark.release
+@pytest.mark.usefixtures("keyway_only")
+@pytest.mark.parametrize("seed", [SEED])
+def test_kills_behind_delayed_links_lose_no_write_and_allow_no_stale_read(label, seed):
+    """Links and disks differ, so that a near follower can confirm a read while only the far one has the write."""
+    dice = random.Random(seed)
+    with FaultyCluster("keyway", label, has_links=True) as cluster:
+        fsync_delays = [node.flush_switches()[0] for node in cluster]
+
+        def choose_delays():
+            for relay in cluster.links.values():
+                relay.round_trip_s = dice.choice([0.003, 0.03])
+            slow = dice.choice([None, *fsync_delays])
+            for file in fsync_delays:
+                file.write_text("40" if file is slow else "0")
+
+        with forbid_stale_reads(cluster.start()):
+            kill_in_rounds(cluster, dice, choose_delays)
 
 
 def test_one_node_keeps_acknowledged_writes_over_kills(make_cluster):

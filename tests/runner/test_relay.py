@@ -1,0 +1,52 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The relay that delays and cuts the links between members."""
+
+import concurrent.futures
+import contextlib
+import os
+import statistics
+
+import pytest
+
+from harness.cluster import wait_until
+from harness.relay import Relay, connect_through, time_round_trips
+
+
+@pytest.fixture
+def relay():
+    with contextlib.closing(Relay(0.003)) as made:
+        yield made
+
+
+def test_a_round_trip_takes_the_configured_time(relay, stopwatch):
+    with time_round_trips([relay]) as durations_s:
+        wait_until("five round trips", lambda: len(durations_s) >= 5)
+
+    assert min(durations_s) >= 0.003
+    stopwatch.check(statistics.median(durations_s) < 0.004, durations_s)
+
+
+@pytest.mark.parametrize("bytes_per_s", [0, 50_000_000])
+def test_data_larger_than_the_buffers_arrives_in_order_after_a_short_cut(relay, bytes_per_s):
+    data, relay.bytes_per_s = os.urandom(2 << 20), bytes_per_s
+    with connect_through(relay) as (near, far), concurrent.futures.ThreadPoolExecutor() as pool:
+        relay.cut()
+        sending = pool.submit(near.sendall, data)
+        relay.resume()
+        sending.result()
+        near.close()
+
+        with far.makefile("rb") as stream:
+            assert stream.read() == data
+
+
+def test_healing_drops_the_data_of_the_cut_and_accepts_new_connections(relay):
+    for _ in range(3):
+        with connect_through(relay) as (near, far):
+            near.sendall(b"a")
+            assert far.recv(1) == b"a"
+            relay.cut()
+            near.sendall(b"b")
+            relay.heal()
+
+            assert far.recv(1) == b""
