@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Measures Keyway and etcd under the same loads, at their default settings. It takes about 20 minutes.
+"""Measures Keyway and etcd under the same loads, at their default settings. It takes about 30 minutes.
 
 KEYWAY_BUILD names the build to measure (default: build). docs/reference/benchmarks.md describes the method.
 """
@@ -131,6 +131,7 @@ def measure_group(name: str, results: Results, arguments: argparse.Namespace) ->
                 AssertionError,
                 subprocess.SubprocessError,
                 grpc.RpcError,
+                peers.Unavailable,
             ) as error:
                 problems.append(f"{name}: {server} has no result in round {number + 1}: {error}")
                 print(
@@ -158,7 +159,7 @@ def run(arguments: argparse.Namespace) -> list[str]:
         print("Nothing was published. To publish these results anyway, run again with --report --publish.")
     elif arguments.publish:
         publish.publish(results, paths.ROOT)
-        print(f"Updated {', '.join(publish.BLOCKS)}.")
+        print(f"Updated {', '.join(publish.BLOCKS)} and {publish.CHART}.")
         if incomplete := publish.list_incomplete_groups(results):
             print(f"These groups lack a server, and were left out: {', '.join(incomplete)}.")
     return problems

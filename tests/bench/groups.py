@@ -5,6 +5,8 @@ import dataclasses
 from collections.abc import Callable
 
 import basic_loads
+from api_server import measure_api_server
+from cluster_loads import measure_latency, measure_slow_follower, measure_write_cost
 from gray_failures import measure_faults
 from kubernetes_workload import Workload, measure_workload
 from results import Figures
@@ -37,13 +39,18 @@ class Group:
 
 
 QUICK_WORKLOAD = {"nodes": 100, "seconds": 2}
+SPREAD_LOAD = {"rate": 600, "requests": 900, "samples": 3}
+QUICK_SPREAD_LOAD = {"requests": 200, "samples": 1}
 GROUPS = {
     "kubernetes": Group(
-        measure_workload,
-        {"nodes": 2000, "seconds": 150, "members": 3, "tls": 1},
-        QUICK_WORKLOAD,
-        optional=("rocksdb",),
+        measure_workload, {"nodes": 1000, "seconds": 150, "members": 3, "tls": 1}, QUICK_WORKLOAD, rounds=3
     ),
+    "rtt-0": Group(measure_latency, SPREAD_LOAD | {"round_trip_ms": 0}, QUICK_SPREAD_LOAD),
+    "rtt-3": Group(measure_latency, SPREAD_LOAD | {"round_trip_ms": 3}, QUICK_SPREAD_LOAD),
+    "rtt-30": Group(measure_latency, SPREAD_LOAD | {"round_trip_ms": 30}, QUICK_SPREAD_LOAD),
+    "slow-follower": Group(measure_slow_follower, SPREAD_LOAD | {"stall_ms": 50}, QUICK_SPREAD_LOAD),
+    "apiserver": Group(measure_api_server, {"objects": 20, "samples": 3}, {"objects": 4, "samples": 1}),
+    "write-cost": Group(measure_write_cost, {"rate": 300, "requests": 600, "samples": 3}, QUICK_SPREAD_LOAD),
     "put": Group(basic_loads.measure_put, {"keys": 100_000, "seconds": 4}, {"seconds": 1}, rounds=3),
     "range": Group(
         basic_loads.measure_range, {"keys": 100_000, "seconds": 3}, {"keys": 2000, "seconds": 1}, rounds=3
@@ -58,6 +65,12 @@ GROUPS = {
     ),
     "failover": Group(basic_loads.measure_failover, {"kills": 7}, {"kills": 2}),
     "faults": Group(measure_faults, {"percent": 100}, {"percent": 5}),
+    "memory": Group(
+        measure_workload,
+        {"nodes": 2000, "seconds": 300, "members": 3, "tls": 1},
+        QUICK_WORKLOAD,
+        is_default=False,
+    ),
     "engines": Group(
         measure_workload,
         {"nodes": 20_000, "seconds": 240, "members": 1, "tls": 0},

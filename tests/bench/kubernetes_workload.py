@@ -6,6 +6,7 @@ import contextlib
 import dataclasses
 import json
 import math
+import statistics
 import subprocess
 import threading
 import time
@@ -19,6 +20,8 @@ from harness import paths
 from harness.cluster import DIE_WITH_PARENT, Cluster
 
 EXIT_NOT_SUSTAINED = 3
+HEAP_SAMPLES_PER_SECOND = 5
+END_HEAP_S = 10  # A single sample would depend on the phase of etcd's garbage collector.
 PEER_BYTES = "etcd_network_peer_sent_bytes_total"
 # Nodes, pods, pod lives per second, API servers, and the bytes of a pod. Sizes between two rows are interpolated.
 ANCHORS = [
@@ -121,11 +124,17 @@ class CalmStart(Observer):
         machine.wait_for_calm_disk(limit_s=self.workload.event_ttl_s / 15)
 
 
-def sample_peak_heap_mib(pids: list[int], is_over: threading.Event) -> float:
-    peak_mib = max(map(machine.read_heap_mib, pids))
-    while not is_over.wait(0.2):
-        peak_mib = max(peak_mib, *map(machine.read_heap_mib, pids))
-    return peak_mib
+def sample_heap_mib(pids: list[int], is_over: threading.Event) -> list[float]:
+    """Each sample is the largest heap of any member."""
+    samples = [max(map(machine.read_heap_mib, pids))]
+    while not is_over.wait(1 / HEAP_SAMPLES_PER_SECOND):
+        samples.append(max(map(machine.read_heap_mib, pids)))
+    return samples
+
+
+def summarize_heap(samples_mib: list[float]) -> Figures:
+    last_mib = samples_mib[-END_HEAP_S * HEAP_SAMPLES_PER_SECOND :]
+    return {"heap_mib": max(samples_mib), "end_heap_mib": statistics.median(last_mib)}
 
 
 def read_peer_bytes(cluster: Cluster) -> float:
@@ -150,7 +159,7 @@ def measure_traffic(load: subprocess.Popen[str], cluster: Cluster, observer: Obs
     peer_bytes, cpu_s = read_peer_bytes(cluster), sum(map(machine.read_cpu_seconds, pids))
     written, start = machine.read_bytes_written(), time.monotonic()
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        heap_mib = pool.submit(sample_peak_heap_mib, pids, is_over)
+        heap_mib = pool.submit(sample_heap_mib, pids, is_over)
         side_work = pool.submit(observer.run_beside, is_over)
         try:
             report = follow_traffic(load, observer)
@@ -170,7 +179,7 @@ def measure_traffic(load: subprocess.Popen[str], cluster: Cluster, observer: Obs
         "lists": report["list"]["count"],
         "watch_events": report["watch_lag"]["count"],
         "cores": cpu_s / elapsed_s / len(pids),
-        "heap_mib": heap_mib.result(),
+        **summarize_heap(heap_mib.result()),
         "disk_mib": max(machine.measure_directory(node.data_dir) for node in cluster) / 2**20,
         "written_mb_per_second": written / 1e6 / elapsed_s / len(pids),
     }

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Describes the machine and the build, and reads the resource use of the servers from Linux."""
 
+import contextlib
 import itertools
 import json
 import os
@@ -11,6 +12,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from harness import paths
 
@@ -93,6 +95,30 @@ def read_heap_mib(pid: int) -> float:
 def read_cpu_seconds(pid: int) -> float:
     fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+class Usage(NamedTuple):
+    cpu_ns: int = 0
+    runs: int = 0  # The number of times that the scheduler put a thread on a CPU.
+
+
+def read_thread_usage(pids: list[int]) -> dict[int, Usage]:
+    """Returns the usage of the processes' threads, by thread ID."""
+    threads = {}
+    for pid in pids:
+        for task in pathlib.Path(f"/proc/{pid}/task").iterdir():
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # The thread has exited.
+                cpu_ns, _, runs = map(int, (task / "schedstat").read_text().split())
+                threads[int(task.name)] = Usage(cpu_ns, runs)
+    return threads
+
+
+def sum_usage_between(before: dict[int, Usage], after: dict[int, Usage]) -> Usage:
+    """A thread that has exited meanwhile does not count."""
+    pairs = [(before.get(thread, Usage()), usage) for thread, usage in after.items()]
+    return Usage(
+        sum(new.cpu_ns - old.cpu_ns for old, new in pairs), sum(new.runs - old.runs for old, new in pairs)
+    )
 
 
 def read_bytes_written() -> int:

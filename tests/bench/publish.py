@@ -1,20 +1,31 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Writes results into the generated blocks of the manual and the README."""
+"""Writes results into the generated blocks of the manual and the README, and draws the README's chart."""
 
 import dataclasses
 import pathlib
 
+import chart
 import tables
 from groups import GROUPS
 from results import Results
 
 NOT_MEASURED = "This release has no published measurement here."
+CHART = "docs/reference/benchmarks.svg"
+
+
+def format_readme(results: Results) -> list[str]:
+    image = [f"![Keyway and etcd under the same loads]({CHART})"] if chart.list_comparisons(results) else []
+    return tables.join_paragraphs(image, tables.format_headlines(results))
+
+
 BLOCKS = {
-    "README.md": {"benchmark": tables.format_headlines},
+    "README.md": {"benchmark": format_readme},
     "docs/operate/sizing.md": {"sizing": tables.format_sizes},
     "docs/reference/benchmarks.md": {
         "setup": tables.format_setup,
         "benchmark": tables.format_main,
+        "cluster": tables.format_cluster,
+        "memory": tables.format_memory,
         "engines": tables.format_engines,
         "compression": tables.format_compression,
         "sustained": tables.format_sustained,
@@ -54,5 +65,9 @@ def publish(results: Results, root: pathlib.Path) -> None:
                 texts[name] = replace_block(texts[name], block, format_block(results))
             except ValueError as error:
                 raise ValueError(f"cannot update {name}: {error}") from error
+    if drawing := chart.draw_chart(results):
+        texts[CHART] = drawing
+    else:
+        (root / CHART).unlink(missing_ok=True)
     for name, text in texts.items():
         (root / name).write_text(text)

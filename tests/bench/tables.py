@@ -5,6 +5,7 @@ import dataclasses
 import statistics
 from collections.abc import Iterable, Sequence
 
+from api_server import ROUND_TRIPS_MS
 from gray_failures import FAULTS
 from results import Results, Sample
 from sustained import UNANSWERED_MS
@@ -17,11 +18,20 @@ COLUMNS = {
     "worst_window_p99_ms": "Worst window's p99, ms",
     "list_max_s": "Longest list, s",
     "heap_mib": "Peak heap, MiB",
+    "end_heap_mib": "End heap, MiB",
     "disk_mib": "Disk, MiB",
     "written_mb_per_second": "Written, MB/s",
     "peer_mb_per_second": "Between members, MB/s",
 }
-RESOURCES = ("cores", "write_p99_ms", "list_max_s", "heap_mib", "disk_mib", "written_mb_per_second")
+RESOURCES = (
+    "cores",
+    "write_p99_ms",
+    "list_max_s",
+    "heap_mib",
+    "end_heap_mib",
+    "disk_mib",
+    "written_mb_per_second",
+)
 HARMS = {
     "silent_watches": "watches",
     "lost_leases": "leases",
@@ -58,6 +68,38 @@ REQUEST_ROWS = [
     Row("watch", "lag_p99_ms", "Watch, {watchers:,} watchers, 100 puts/s: lag p99, ms"),
     Row("failover", "pause_ms", "Failover after `kill -9`: write pause, ms", True),
 ]
+
+
+def list_latency_rows(group: str, condition: str, is_in_readme: bool = False) -> list[Row]:
+    return [
+        Row(group, "put_ms", f"Three members, {condition}: mean put, ms", is_in_readme),
+        Row(group, "read_ms", "The same: mean read, ms", is_in_readme),
+        Row(group, "mixed_read_ms", "The same: mean read beside puts, ms"),
+    ]
+
+
+def list_api_server_rows(round_trip_ms: int) -> list[Row]:
+    titles = {
+        "create_ms": f"kube-apiserver on a follower, {round_trip_ms} ms round trip: mean create, ms",
+        "get_ms": "The same: mean get, ms",
+        "round_trip_ms": MEASURED_ROUND_TRIP,
+    }
+    return [Row("apiserver", f"{round_trip_ms}.{figure}", title) for figure, title in titles.items()]
+
+
+MEASURED_ROUND_TRIP = "The same: measured round trip, ms"
+CLUSTER_ROWS = [
+    *list_latency_rows("rtt-0", "no delay"),
+    *list_latency_rows("rtt-3", "{round_trip_ms} ms round trip"),
+    Row("rtt-3", "round_trip_ms", MEASURED_ROUND_TRIP),
+    *list_latency_rows("rtt-30", "{round_trip_ms} ms round trip", is_in_readme=True),
+    Row("rtt-30", "round_trip_ms", MEASURED_ROUND_TRIP),
+    *list_latency_rows("slow-follower", "a follower's disk is slow"),
+    *(row for round_trip_ms in ROUND_TRIPS_MS for row in list_api_server_rows(round_trip_ms)),
+    Row("write-cost", "cpu_us", "Three members, {rate} puts/s: CPU time per write, µs"),
+    Row("write-cost", "thread_runs", "The same: thread runs per write"),
+]
+HEADLINE_ROWS = [row for row in WORKLOAD_ROWS + CLUSTER_ROWS + REQUEST_ROWS if row.is_in_readme]
 
 
 def format_number(value: float) -> str:
@@ -198,13 +240,25 @@ def format_faults(results: Results) -> list[str]:
     )
 
 
+def format_against_etcd(results: Results, group: str) -> list[str]:
+    names = {"keyway": "Keyway", "etcd": "etcd"}
+    return format_workload(results, group, names, RESOURCES, ("Keyway / etcd", "keyway", "etcd"))
+
+
 def format_main(results: Results) -> list[str]:
-    names = {"keyway": "Keyway", "rocksdb": "Keyway, RocksDB", "etcd": "etcd"}
     return join_paragraphs(
-        format_workload(results, "kubernetes", names, RESOURCES, ("Keyway / etcd", "keyway", "etcd")),
+        format_against_etcd(results, "kubernetes"),
         format_rows(results, REQUEST_ROWS, has_spread=True),
         format_faults(results),
     )
+
+
+def format_cluster(results: Results) -> list[str]:
+    return format_rows(results, CLUSTER_ROWS, has_spread=True)
+
+
+def format_memory(results: Results) -> list[str]:
+    return format_against_etcd(results, "memory")
 
 
 def format_engines(results: Results) -> list[str]:
@@ -254,7 +308,8 @@ def format_sustained(results: Results) -> list[str]:
 
 def format_sizes(results: Results) -> list[str]:
     """Returns the sizing page's table, which has only the runs in which Keyway carried the load."""
-    series = [results.select(group, server) for group in ("kubernetes", "engines") for server in ENGINES]
+    groups = ("kubernetes", "memory", "engines")
+    series = [results.select(group, server) for group in groups for server in ENGINES]
     series += [[sample] for sample in results.select("sustained")]
     series = [samples for samples in series if list_values(samples, "cores")]
     figures = ("writes_per_second", *RESOURCES)
@@ -272,6 +327,6 @@ def format_sizes(results: Results) -> list[str]:
 
 
 def format_headlines(results: Results) -> list[str]:
-    rows = [row for row in WORKLOAD_ROWS + REQUEST_ROWS if row.is_in_readme]
-    lines = join_paragraphs(format_rows(results, rows, has_spread=False), describe_largest_size(results))
+    table = format_rows(results, HEADLINE_ROWS, has_spread=False)
+    lines = join_paragraphs(table, describe_largest_size(results))
     return join_paragraphs(lines, format_setup(results)) if lines else []

@@ -21,7 +21,7 @@ NOT_RUN = {
     "journalctl -u keyway": "needs systemd",
     "systemctl enable --now keyway-migrate": "needs systemd; test_backup_page.py runs the unit's command",
     "systemctl reload keyway": "needs systemd; integration/config/test_cluster_settings.py runs the unit's ExecReload",
-    "make bench": "takes twenty minutes of a quiet machine; CONTRIBUTING.md says when it is run",
+    "make bench": "takes half an hour of a quiet machine; CONTRIBUTING.md says when it is run",
     "make test": "runs this",
     "mkdir -m 700 /var/lib/keyway/storage-0.9": NEW_LMDB,
     "/path/to/lmdb-1.0/mdb_dump -a /var/lib/keyway/storage | /path/to/lmdb-0.9/mdb_load /var/lib/keyway/storage-0.9": NEW_LMDB,

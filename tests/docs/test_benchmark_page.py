@@ -5,6 +5,7 @@ import dataclasses
 import re
 import shutil
 import sys
+from xml.etree import ElementTree
 
 import pytest
 
@@ -24,7 +25,7 @@ SETUP = Setup("1.2.3", "a sample build", "4.5.6", "a sample machine")
 FIGURES = [
     *tables.COLUMNS,
     "seconds",
-    *(row.figure for row in tables.REQUEST_ROWS),
+    *(row.figure for row in tables.REQUEST_ROWS + tables.CLUSTER_ROWS),
     *(f"{fault}.{name}" for fault in FAULTS for name in ("writes", "median_ms", "p99_ms")),
 ]
 NO_HARM = {f"{fault}.{name}": 0 for fault in FAULTS for name in ("failed", *tables.HARMS)}
@@ -69,8 +70,39 @@ def test_every_block_is_filled_and_names_the_setup(publish_samples):
         assert text.count("a sample build") == text.count("a sample machine") == 1
     assert "three members, TLS: cores per member | 777 | 1,550 | 0.50 | 1 |" in readme
     assert "| 20,000 | 1 | RocksDB | 240 s, no TLS | 1,550 |" in sizing
+    assert "| Three members, 30 ms round trip: mean put, ms | 777 | 1,550 | 0.50 | 1 |" in readme
+    assert "| 2,000 | 3 | LMDB | 300 s, TLS | 777 |" in sizing
     assert "| RocksDB / LMDB | 2.00 |" in page and "| zstd / none | 2.00 |" in page
     assert re.search(r"on one member without TLS, for 240 s, with a quota of \d+ GiB:", page)
+
+
+@pytest.mark.parametrize(
+    ("keyway", "verdicts", "widths"),
+    [
+        (25, ["4\u00d7 better", "4\u00d7 worse"], ["55", "220"]),
+        (200, ["2\u00d7 worse", "2\u00d7 better"], ["220", "110"]),
+        (101, ["equal", "equal"], ["220", "218"]),
+    ],
+)
+def test_the_chart_prefers_a_low_latency_and_a_high_rate(publish_samples, tmp_path, keyway, verdicts, widths):
+    samples = [make_sample("put", "keyway", keyway), make_sample("put", "etcd", 100)]
+
+    readme = publish_samples(samples, dataclasses.replace(SETUP, machine="<a & b>"))[0]
+
+    drawing = ElementTree.parse(tmp_path / publish.CHART)
+    assert f"]({publish.CHART})" in readme
+    assert [text.text for text in drawing.findall("*[@class='verdict']")] == ["Keyway is", *verdicts]
+    assert [drawing.findall(f"*[@class='{name}']")[-1].get("width") for name in ("keyway", "etcd")] == widths
+
+
+def test_results_without_a_ratio_remove_the_chart(publish_samples, tmp_path):
+    publish_samples(make_all_samples())
+
+    readme = publish_samples(
+        [make_sample("put", "keyway", 1), make_sample("put", "etcd", 2, failure="slow")]
+    )[0]
+
+    assert publish.CHART not in readme and not (tmp_path / publish.CHART).exists()
 
 
 def test_the_main_result_fits_on_one_screen():
@@ -100,7 +132,7 @@ def test_a_group_without_results_for_all_servers_leaves_no_figure(publish_sample
     readme, sizing, page = publish_samples(samples)
 
     assert "777" not in readme + sizing + page and "Kubernetes nodes" not in readme
-    assert sizing.count(publish.NOT_MEASURED) == 1 and page.count(publish.NOT_MEASURED) == 3
+    assert sizing.count(publish.NOT_MEASURED) == 1 and page.count(publish.NOT_MEASURED) == 5
     assert "make run" in readme and "## Method" in page
 
 
@@ -110,8 +142,9 @@ def test_a_failed_run_gives_its_reason_and_no_figure(publish_samples):
         make_sample("kubernetes", "etcd", 777, failure="too\nslow"),
     ]
     samples += [
-        make_sample("kubernetes", "rocksdb", 777),
-        make_sample("kubernetes", "rocksdb", 777, failure="full"),
+        make_sample("memory", "keyway", 777),
+        make_sample("memory", "keyway", 777, failure="full"),
+        make_sample("memory", "etcd", 3),
     ]
 
     readme, sizing, page = publish_samples(samples)
@@ -157,7 +190,7 @@ def test_an_error_changes_no_file(publish_samples, tmp_path):
     with pytest.raises(ValueError, match="benchmarks.md: .* 'sustained results'"):
         publish_samples(make_all_samples())
 
-    assert read_pages(tmp_path) == before
+    assert read_pages(tmp_path) == before and not (tmp_path / publish.CHART).exists()
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ import machine  # noqa: E402
 import servers  # noqa: E402
 import sustained  # noqa: E402
 from groups import GROUPS  # noqa: E402
-from kubernetes_workload import OverloadError, Workload  # noqa: E402
+from kubernetes_workload import OverloadError, Workload, summarize_heap  # noqa: E402
 
 FINISHED = {sustained.SCRUBS: 1, sustained.SAVED_REVISION: 50}
 
@@ -100,6 +100,17 @@ def test_slow_seconds_in_different_windows_do_not_add_up():
 )
 def test_a_size_holds_only_within_the_limits_and_with_its_background_work(run, reason):
     assert judge(**run) == reason
+
+
+def test_the_end_heap_is_the_median_of_the_last_ten_seconds():
+    assert summarize_heap([700] * 500 + [200] * 49 + [100]) == {"heap_mib": 700, "end_heap_mib": 200}
+
+
+def test_a_new_thread_counts_in_full_and_one_that_exited_subtracts_nothing():
+    before = {1: machine.Usage(100, 10), 2: machine.Usage(9000, 900)}
+    after = {1: machine.Usage(150, 13), 3: machine.Usage(7, 1)}
+
+    assert machine.sum_usage_between(before, after) == machine.Usage(cpu_ns=57, runs=4)
 
 
 def test_only_large_workloads_raise_the_quota():

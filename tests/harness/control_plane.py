@@ -32,25 +32,27 @@ def on_keyway_by_itself(kind):
 
 
 class ControlPlane:
-    """An API server and the controllers on a cluster with TLS. Its log and files are in `folder`."""
+    """An API server and the controllers on a cluster. Its log and files are in `folder`."""
 
-    def __init__(self, programs, cluster, folder):
+    def __init__(self, programs, cluster, folder, has_controllers=True):
         self.programs, self.folder, self.processes = programs, folder, []
         self.port, key = free_port(), folder / "accounts.key"
         subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True)
         (folder / "tokens.csv").write_text("secret,admin,admin,system:masters\n")
         (folder / "kubeconfig").write_text(KUBECONFIG.format(port=self.port))
         self.start_api_server(cluster)
-        self.start_controllers()
+        if has_controllers:
+            self.start_controllers()
 
     def start_api_server(self, cluster):
         """`cluster` can also be a list of some members."""
         port, folder, key = self.port, self.folder, self.folder / "accounts.key"
         files = next(iter(cluster)).cluster.client_files
+        tls = {"ca": files.ca, "cert": files.own.cert, "key": files.own.key} if files else {}
         self.start(
             "kube-apiserver", f"--secure-port={port}", "--bind-address=127.0.0.1", "--advertise-address=192.0.2.1",
-            f"--etcd-servers={','.join(node.client_url for node in cluster)}", f"--etcd-cafile={files.ca}",
-            f"--etcd-certfile={files.own.cert}", f"--etcd-keyfile={files.own.key}",
+            f"--etcd-servers={','.join(node.client_url for node in cluster)}",
+            *(f"--etcd-{kind}file={path}" for kind, path in tls.items()),
             f"--token-auth-file={folder}/tokens.csv", "--authorization-mode=AlwaysAllow",
             "--service-account-issuer=https://keyway.test", f"--service-account-key-file={key}",
             f"--service-account-signing-key-file={key}", "--service-cluster-ip-range=10.0.0.0/24",
