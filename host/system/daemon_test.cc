@@ -166,17 +166,20 @@ TEST(Logger, ADiskThatHangsCostsLinesNotTheNode) {
   const std::string line(4096, 'x');
   for (int left = fcntl(ends[1], F_GETPIPE_SZ); left > 0; left -= 4096) ASSERT_TRUE(file.Write(line, 60'000));
   EXPECT_FALSE(file.Write(line, 100));
+  EXPECT_FALSE(file.Write(std::string(FileLines::kQueuedBytesMax - line.size() - 1, 'x'), 100));
+  EXPECT_FALSE(file.Write("queued", 100));
   EXPECT_FALSE(file.Write("dropped", 100));
 
-  std::string found(1 << 20, '\0');
-  ASSERT_GT(read(ends[0], found.data(), found.size()), 30'000);
-
-  // The line that hung is written first. Until then Write() fails at once, so this loop polls.
-  while (!file.Write("it goes on", 60'000)) usleep(1000);
-  for (int i = 0; i < 100; ++i) EXPECT_TRUE(file.Write("line after line", 60'000));
-  found.resize(static_cast<size_t>(std::max<ssize_t>(0, read(ends[0], found.data(), found.size()))));
-  EXPECT_NE(found.find("it goes on"), std::string::npos);
-  EXPECT_EQ(found.find("dropped"), std::string::npos);
+  std::string found;
+  const auto read_until = [&](std::string_view end) {
+    for (char part[4096]; !found.ends_with(end);) {
+      found.append(part, static_cast<size_t>(std::max<ssize_t>(0, read(ends[0], part, sizeof part))));
+    }
+  };
+  read_until("queued");
+  (void)file.Write(", it goes on", 60'000);
+  read_until("it goes on");
+  EXPECT_EQ(found.substr(found.find_first_not_of('x')), "queued, it goes on");
 }
 
 }  // namespace

@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 
 #include <condition_variable>
+#include <deque>
 #include <mutex>
 #include <thread>
 #include <utility>
@@ -12,11 +13,12 @@
 
 namespace keyway {
 
-// One line at a time, with the thread as long as it is not empty.
+// The first line stays in the queue while the thread writes it.
 struct FileLines::Slot {
   std::mutex mutex;
   std::condition_variable changed;
-  std::string line;
+  std::deque<std::string> lines;
+  size_t bytes = 0;
 };
 
 bool FileLines::IsFile(int fd) {
@@ -29,12 +31,14 @@ FileLines::FileLines(int fd, std::function<void(size_t)> prepare) : slot_(std::m
   std::thread([fd, prepare = std::move(prepare), slot = slot_] {
     std::unique_lock lock(slot->mutex);
     for (;;) {
-      slot->changed.wait(lock, [&] { return !slot->line.empty(); });
+      slot->changed.wait(lock, [&] { return !slot->lines.empty(); });
+      const std::string& line = slot->lines.front();
       lock.unlock();
-      if (prepare) prepare(slot->line.size());
-      (void)WriteWithin(fd, slot->line, /*wait_ms=*/-1);
+      if (prepare) prepare(line.size());
+      (void)WriteWithin(fd, line, /*wait_ms=*/-1);
       lock.lock();
-      slot->line.clear();
+      slot->bytes -= line.size();
+      slot->lines.pop_front();
       slot->changed.notify_all();
     }
   }).detach();
@@ -42,11 +46,13 @@ FileLines::FileLines(int fd, std::function<void(size_t)> prepare) : slot_(std::m
 
 bool FileLines::Write(std::string line, int wait_ms) {
   std::unique_lock lock(slot_->mutex);
-  if (!slot_->line.empty()) return false;
-  slot_->line = std::move(line);
+  if (slot_->bytes >= kQueuedBytesMax) return false;
+  slot_->bytes += line.size();
+  slot_->lines.push_back(std::move(line));
+  if (slot_->lines.size() > 1) return false;
   slot_->changed.notify_all();
   return slot_->changed.wait_for(lock, std::chrono::milliseconds(wait_ms),
-                                 [&] { return slot_->line.empty(); });
+                                 [&] { return slot_->lines.empty(); });
 }
 
 }  // namespace keyway

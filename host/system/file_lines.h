@@ -12,13 +12,15 @@ namespace keyway {
 
 class FileLines {
  public:
+  static constexpr size_t kQueuedBytesMax = 1 << 20;
+
   static bool IsFile(int fd);
   // `fd` is borrowed for as long as the process lives. The thread calls `prepare`, if given, with the size of each line
   // before it writes that line.
   explicit FileLines(int fd, std::function<void(size_t)> prepare = nullptr);
 
   // Whether the line is in the file. One that was not within `wait_ms` comes there when the disk goes on; until then the
-  // next ones are dropped without a wait. [any]
+  // next ones are queued without a wait, and dropped beyond kQueuedBytesMax. [any]
   bool Write(std::string line, int wait_ms);
 
  private:
