@@ -27,6 +27,9 @@ NODE_TOOLS = WORK / "node"
 CLANG_VERSION = os.environ.get("KEYWAY_CLANG_SUFFIX", "-19")
 # Python below tests/ counts as test code, which needs no type annotations, except for these tools.
 TOOLS_IN_TESTS = ("tests/lint/", "tests/bench/", "tests/runner/")
+INCLUDE_FOLDERS = [
+    ROOT / name for name in ("", "lib", "lib/etcd_file", "lib/release", "sdk/include", "sdk/cpp")
+]
 
 Word = str | Path
 
@@ -109,6 +112,12 @@ def run_clang_format(files: list[Path], mode: Sequence[str] = ("--dry-run", "--W
     )
 
 
+def list_includes(file: Path) -> list[Path]:
+    """Returns the places where the headers that `file` includes may be."""
+    names = re.findall(r'^#include ["<](.+?)[">]', file.read_text(errors="replace"), re.M)
+    return [folder / name for name in names for folder in (file.parent, *INCLUDE_FOLDERS)]
+
+
 def run_clang_tidy(files: list[Path]) -> str:
     # clang-tidy needs one compile command for each file, which the unity build does not have.
     configure = ["cmake", "--preset=lint", f"-DCMAKE_CXX_COMPILER=clang++{CLANG_VERSION}"]
@@ -118,18 +127,14 @@ def run_clang_tidy(files: list[Path]) -> str:
         return failure
     headers = [file for file in files if file.suffix in {".h", ".hpp"}]
     units = [file for file in files if file not in headers]
-    # A header is checked through a new source file beside it that includes it, or else on its own.
-    texts = {unit: unit.read_text(errors="replace") for unit in units}
-    for header in headers:
-        include = re.compile(rf'#include "([\w/-]+/)?{re.escape(header.name)}"')
-        if not any(unit.parent == header.parent and include.search(text) for unit, text in texts.items()):
-            units.append(header)
+    # A header is checked through any new file that includes it, or else on its own.
+    included = {header for file in files for header in list_includes(file)}
+    units += [header for header in headers if header not in included]
     header_filter = "|".join(re.escape(str(file)) for file in files)
     command: list[Word] = [f"clang-tidy{CLANG_VERSION}", "--quiet", "-p", WORK]
     command += [f"--config-file={ROOT}/.clang-tidy", f"--header-filter={header_filter}"]
     # A header has no compile command, and may borrow one from a target with other include directories.
-    folders = ("", "lib", "lib/etcd_file", "lib/release", "sdk/include", "sdk/cpp")
-    command += [f"--extra-arg=-I{ROOT / folder}" for folder in folders]
+    command += [f"--extra-arg=-I{folder}" for folder in INCLUDE_FOLDERS]
 
     def check_batch(batch: list[Path]) -> str:
         others = [f"--extra-arg=-include{file}" for file in batch[1:]]
@@ -137,7 +142,7 @@ def run_clang_tidy(files: list[Path]) -> str:
         own_flags = ["--", "-std=gnu11"] if batch[0].suffix == ".c" else []
         findings = collect_findings([*command, *others, batch[0], *own_flags])
         if others and "[clang-diagnostic-error]" in findings:  # The files may define the same names.
-            return "".join(check_batch([file]) for file in batch)
+            return check_batch(batch[::2]) + check_batch(batch[1::2])
         return findings
 
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
