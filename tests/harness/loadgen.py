@@ -2,6 +2,7 @@
 """Runs keyway-loadgen and reads its JSON and its log of acknowledged writes."""
 
 import json
+import os
 import signal
 import subprocess
 
@@ -82,6 +83,8 @@ class Writers:
                 node.endpoint,
                 *["--mode", "put", "--order", "sequential", "--prefix", own, "-c", "3"],
                 *["--rate", rate, "--value-size", "64", "--timeout-ms", timeout_ms],
+                # The load must not bury a member on a slow machine. A timed run keeps its rate.
+                *([] if os.environ.get("KEYWAY_TIMED") else ["--open-calls", "200"]),
                 *["--tolerate-errors", "--duration", duration_s, "--gap-ms", "20", *more],
                 ack_log=log,
                 tls=node.cluster.client_files,

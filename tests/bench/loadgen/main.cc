@@ -34,6 +34,7 @@ int main(int argc, char** argv) {
   app.add_option("--warmup", options.warmup_s, "seconds before the measured ones");
   app.add_option("--count", options.count, "measured operations, instead of --duration");
   app.add_option("--rate", options.rate, "operations a second in open loop; 0: closed loop");
+  app.add_option("--open-calls", options.open_calls, "skip operations in open loop while so many are unanswered");
   app.add_option("--timeout-ms", options.timeout_ms, "reset calls that are older");
   app.add_flag("--tolerate-errors", options.tolerate_errors, "count errors and go on; reconnect");
   app.add_option("--gap-ms", options.gap_ms, "list times without acknowledgement longer than this");

@@ -28,6 +28,7 @@ struct Options {
   double warmup_s = 0;
   uint64_t count = 0;            // Measured operations; 0: run for duration_s.
   double rate = 0;               // Operations a second in open loop; 0: closed loop.
+  size_t open_calls = 8192;      // In open loop, an operation is skipped while so many are unanswered.
   uint32_t timeout_ms = 0;       // A call older than this is reset; 0: never.
   bool tolerate_errors = false;  // Errors and lost connections are counted and retried.
   uint32_t gap_ms = 50;          // Times without an acknowledgement longer than this are listed.

@@ -19,7 +19,6 @@ namespace {
 
 constexpr uint64_t kRetryNs = 2'000'000;
 constexpr uint64_t kReconnectNs = 5'000'000;
-constexpr size_t kOpenCallsMax = 8192;
 constexpr size_t kErrorTextsMax = 32;
 constexpr size_t kGapsMax = 1000;
 
@@ -71,7 +70,7 @@ UnaryLoad::UnaryLoad(const Options& options)
     unanswered_.insert(i);
   }
   const size_t calls =
-      open_loop() ? kOpenCallsMax : static_cast<size_t>(options_.connections) * options_.streams;
+      open_loop() ? options_.open_calls : static_cast<size_t>(options_.connections) * options_.streams;
   for (size_t i = 0; i < calls; ++i) {
     calls_.push_back(std::make_unique<Call>());
     calls_.back()->slot = static_cast<uint32_t>(i);

@@ -2,6 +2,7 @@
 """Keyway started as etcd: by the command lines that guides, kubeadm and compose files have."""
 
 import json
+import os
 import re
 import subprocess
 import urllib.error
@@ -16,7 +17,7 @@ from harness.cluster import DIE_WITH_PARENT, add_member, free_port, wait_until
 ETCD = paths.BUILD / "bin" / "etcd"
 READY = "ready to serve client requests"
 # What harnesses leave of the environment.
-ENVIRONMENT = {"PATH": "/usr/bin:/bin"}
+ENVIRONMENT = {"PATH": "/usr/bin:/bin", "LLVM_PROFILE_FILE": os.environ.get("LLVM_PROFILE_FILE", "")}
 
 
 def run(*arguments, **options):
