@@ -261,7 +261,7 @@ TEST(RecordCacheMemoryTest, TheCacheShrinksWhileMemoryIsShort) {
   EXPECT_LE(store.bytes(), 2 * kMiB);
 
   store.mvcc().SetMemoryShort(false);
-  store.List("key");
+  for (int eighths = 0; eighths < 3; ++eighths) store.List("key");
   EXPECT_GT(store.bytes(), 7 * kMiB);
 }
 

@@ -22,10 +22,11 @@ CLUSTER_VERSIONS = {
     RELEASE_BEFORE_SETTINGS: 3,
     RELEASE_BEFORE_SITES: 4,
     RELEASE_0_4: 5,
+    RELEASE_0_5: 6,
 }
 TARGETS = ["node", "auth-password", "auth-mtls", "keyway-etcd"]
 # CI builds only the server and the plugins that a test node loads. The tests use today's keywayctl.
-TARGETS_0_4 = [
+SERVER_TARGETS = [
     "keywayd",
     "api-etcd",
     "auth-password",
@@ -49,7 +50,7 @@ def list_tested_releases() -> list[str]:
         for release in (RELEASE_0_2, RELEASE_BEFORE_SITES)
         if os.environ.get(f"KEYWAY_RELEASE_{release.upper()}") or os.environ.get("KEYWAY_ALL_RELEASES")
     ]
-    return [RELEASE_0_4, RELEASE_0_1, RELEASE_BEFORE_SETTINGS, *optional]
+    return [RELEASE_0_5, RELEASE_0_4, RELEASE_0_1, RELEASE_BEFORE_SETTINGS, *optional]
 
 
 def build_release(commit: str = RELEASE_0_1) -> pathlib.Path:
@@ -66,7 +67,8 @@ def build_release(commit: str = RELEASE_0_1) -> pathlib.Path:
         if not (folder / "done").exists():
             shutil.rmtree(folder, ignore_errors=True)
             _extract(commit, folder / "source")
-            _compile(folder / "source", folder / "build", TARGETS_0_4 if commit == RELEASE_0_4 else TARGETS)
+            targets = SERVER_TARGETS if commit in (RELEASE_0_4, RELEASE_0_5) else TARGETS
+            _compile(folder / "source", folder / "build", targets)
             (folder / "done").touch()
     return folder / "build"
 

@@ -111,6 +111,8 @@ def allow_large_requests_in_file(node):
 
 
 def check_large_requests_are_refused(node, old_version):
+    if old_version >= 6:
+        return
     refused = "large-requests needs cluster version 6"
     setting_refused = refused if old_version >= 4 else "cluster-settings needs cluster version 4"
     assert setting_refused in run_ctl(node.endpoint, *ALLOW_LARGE_REQUESTS, code=1)
@@ -194,8 +196,9 @@ def test_rolling_upgrade_with_a_rollback_loses_no_write_and_no_event(make_old_cl
     assert c.stop() == 0
     c.program = old
     assert c.start().wait_exit() == 1
-    # Release 0.4 knows the store's format, so it refuses the cluster version instead.
-    errors = {1: "of another version", 5: f"the store has cluster version {NEWEST_VERSION}"}
+    # Releases 0.4 and 0.5 know the store's format, so they refuse the cluster version instead.
+    too_new = f"the store has cluster version {NEWEST_VERSION}"
+    errors = {1: "of another version", 5: too_new, 6: too_new}
     assert errors.get(old_version, "Use the newer version") in c.log().splitlines()[-1]
     restart(c, paths.KEYWAYD)
     cluster.hashes_agree()

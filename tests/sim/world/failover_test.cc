@@ -281,6 +281,8 @@ bool HasMetaItem(SimNode* node, std::string_view name) {
 
 // Leaves the standby site behind the leader's log, with the link restored.
 void OutrunWest(FailoverWorld* sites) {
+  // A follower may have acknowledged the first write before the leader told the standby site of its commit.
+  ASSERT_TRUE(sites->Run(kSecond, [&] { return sites->CoreOf(kWestSlot)->mvcc().key_count() == 1; }));
   sites->CutSites();
   for (int round = 0; round < 2; ++round) {
     for (int i = 0; i < 40; ++i) ASSERT_TRUE(sites->Write(kEastSlot));
