@@ -237,7 +237,7 @@ constexpr kw_live_option kLiveOptions[] = {{"every", KW_LIVE_CLUSTER},
                                            {"hold_time_max", KW_LIVE_CLUSTER},
                                            {"hold_bytes_max", KW_LIVE_CLUSTER},
                                            {}};
-constexpr kw_descriptor kDescriptor = Describe<BackupPlugin>({"backup", "0.5.0", "Apache-2.0", "beta"},
+constexpr kw_descriptor kDescriptor = Describe<BackupPlugin>({"backup", "0.6.0", "Apache-2.0", "beta"},
                                                              kProvides, kNeeds, kFields, kLiveOptions);
 
 }  // namespace

@@ -11,7 +11,7 @@
 #include "transport.h"
 
 KW_PLUGIN_MANIFEST(
-    "id=transport-grpc;version=0.5.0;abi=1.0;license=Apache-2.0;stability=beta;"
+    "id=transport-grpc;version=0.6.0;abi=1.0;license=Apache-2.0;stability=beta;"
     "provides=keyway.transport/1;needs=keyway.log/1,keyway.clock/1,keyway.metrics/"
     "1,keyway.identity/1");
 
@@ -111,7 +111,7 @@ constexpr kw_descriptor kDescriptor = {
     .abi_major = KW_ABI_MAJOR,
     .abi_minor = 0,
     .id = "transport-grpc",
-    .version = "0.5.0",
+    .version = "0.6.0",
     .license = "Apache-2.0",
     .stability = "beta",
     .provides = kProvides,
