@@ -69,5 +69,5 @@ def test_the_chart_and_keywayd_accept_the_example(render, tmp_path, name):
 
 
 def test_the_manual_sets_no_value_outside_the_tested_examples():
-    assert {"helm-0", "single-sign-on-0"} <= list_examples().keys()
+    assert {"helm-1", "single-sign-on-0"} <= list_examples().keys()
     assert re.findall(r"`[\w.]+: [^`]*`|--set\b", read_page(HELM_PAGE)) == []

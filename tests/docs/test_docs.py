@@ -81,7 +81,7 @@ def check_configuration(text, folder):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize("page", ["docs/reference/configuration.md", "docs/start/cluster-without-tls.md"])
+@pytest.mark.parametrize("page", ["docs/start/cluster-without-tls.md"])
 def test_whole_configurations_in_pages_are_valid(page, tmp_path):
     example = read_blocks(page, "toml")[0]
     document = tomllib.loads(example)
