@@ -105,6 +105,12 @@ def test_results_without_a_ratio_remove_the_chart(publish_samples, tmp_path):
     assert publish.CHART not in readme and not (tmp_path / publish.CHART).exists()
 
 
+def test_the_readme_stays_short_with_every_result(publish_samples):
+    readme = publish_samples(make_all_samples())[0]
+
+    assert len(readme.split()) < 780  # A real machine and build have longer names, and the limit is 800.
+
+
 def test_the_main_result_fits_on_one_screen():
     lines = tables.format_main(Results(SETUP, [100, 200], make_all_samples()))
 

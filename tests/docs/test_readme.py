@@ -91,8 +91,7 @@ def test_every_command_of_the_page_about_installation_works(packages, make_root)
 def test_every_command_of_readme_works(make_root, tmp_path):
     make_root()  # Skips the test if this user cannot create namespaces.
     page = Page("README.md")
-    migration = Page("docs/start/migrate-from-etcd.md", lines_only=True).left  # test_backup_page.py runs these.
-    page.left = [command for command in page.left if command not in migration]
+    page.take("make build")  # By the fixture.
     folders = [paths.ROOT / f"keyway-{name}" for name in ("data", "a", "b", "c")]
     made_here = [folder for folder in folders if not folder.exists()]
     for folder in made_here:

@@ -8,8 +8,8 @@ import subprocess
 import pytest
 
 from harness import paths
-from harness.cluster import wait_until
-from harness.manual import read_steps
+from harness.cluster import DIE_WITH_PARENT, free_port, wait_until
+from harness.manual import read_blocks, read_steps
 
 SEPARATOR = "--- next command ---"
 
@@ -58,8 +58,25 @@ def replay(make_cluster, tmp_path):
 
 
 def test_readme(replay):
-    # test_backup_page.py runs the commands of the migration.
-    assert "hello" in replay("README.md", changes={r"^keywayctl migrate .*": ":"})
+    assert "Nothing is wrong." in replay("README.md")
+
+
+def test_the_readme_configuration_uses_rocksdb_and_an_audit_log(tmp_path):
+    port = str(free_port())
+    example = read_blocks("README.md", "toml")[0]
+    ports = {"2379": port, "2380": str(free_port())}
+    (tmp_path / "keyway.toml").write_text(re.sub("2379|2380", lambda match: ports[match[0]], example))
+    data = tmp_path / "keyway-rocksdb-data"
+    put = [paths.KEYWAYCTL, f"--endpoints=127.0.0.1:{port}", "put", "greeting", "hello"]
+
+    with subprocess.Popen([*DIE_WITH_PARENT, paths.KEYWAYD, "--config=keyway.toml"], cwd=tmp_path) as node:
+        try:
+            wait_until("the node serves", lambda: subprocess.run(put, check=False).returncode == 0)
+            wait_until("the audit record", lambda: "greeting" in (data / "observer/audit.log").read_text())
+        finally:
+            node.kill()
+
+    assert (data / "storage/db/CURRENT").exists()
 
 
 def test_quick_start(replay):
