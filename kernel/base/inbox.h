@@ -21,15 +21,19 @@ struct InboxNode {
 
 class Inbox {
  public:
+  // The receiver can sleep through the items of one topic. Their order among the other items is kept.
+  using Topic = uint8_t;
+  static constexpr Topic kNoTopic = 0;
+
   // [any]
-  void Push(InboxNode* node) { Push(node, node); }
+  void Push(InboxNode* node, Topic topic = kNoTopic) { Push(node, node, topic); }
   // [any] Several at once, each of which has the one before it as its `next`.
-  void Push(InboxNode* first, InboxNode* last) {
+  void Push(InboxNode* first, InboxNode* last, Topic topic = kNoTopic) {
     InboxNode* head = head_.load(std::memory_order_relaxed);
     do {
       first->next = head;
     } while (!head_.compare_exchange_weak(head, last, std::memory_order_seq_cst, std::memory_order_relaxed));
-    if (head == nullptr) Wake();
+    Wake(topic);
   }
 
   // Receiver: everything that has arrived, first come first, or nullptr.
@@ -52,15 +56,15 @@ class Inbox {
 
   bool Empty() const { return head_.load(std::memory_order_relaxed) == nullptr; }
 
-  // Receiver: returns when something has arrived.
-  void Wait() {
+  // Receiver: returns when something has arrived. Items of the topic `deferred` do not wake the receiver.
+  void Wait(Topic deferred = kNoTopic) {
     while (true) {
-      sleeping_.store(1, std::memory_order_seq_cst);
+      sleeping_.store(1 + deferred, std::memory_order_seq_cst);
       if (head_.load(std::memory_order_seq_cst) != nullptr) {
         sleeping_.store(0, std::memory_order_relaxed);
         return;
       }
-      FutexWait(&sleeping_, 1);
+      FutexWait(&sleeping_, 1 + deferred);
     }
   }
   // Receiver: returns when something has arrived or `timeout_ns` have passed. It may return earlier.
@@ -71,15 +75,14 @@ class Inbox {
   }
 
  private:
-  void Wake() {
-    if (sleeping_.load(std::memory_order_seq_cst) != 0 &&
-        sleeping_.exchange(0, std::memory_order_seq_cst) != 0) {
-      FutexWakeOne(&sleeping_);
-    }
+  void Wake(Topic topic) {
+    const int32_t sleeping = sleeping_.load(std::memory_order_seq_cst);
+    if (sleeping == 0 || (topic != kNoTopic && sleeping == 1 + topic)) return;
+    if (sleeping_.exchange(0, std::memory_order_seq_cst) != 0) FutexWakeOne(&sleeping_);
   }
 
   std::atomic<InboxNode*> head_{nullptr};
-  std::atomic<int32_t> sleeping_{0};
+  std::atomic<int32_t> sleeping_{0};  // While the receiver sleeps, 1 plus the deferred topic.
 };
 
 }  // namespace keyway::core

@@ -76,6 +76,25 @@ TEST(InboxReader, TicksAndRenewalsPassTheRequestsThatATurnHasNoRoomForAndTheseKe
   EXPECT_FALSE(reader.is_waiting());
 }
 
+TEST(Inbox, AnotherItemWakesTheReceiverBehindADeferredOne) {
+  constexpr Inbox::Topic kDeferred = 3;
+  for (int round = 0; round < 200; ++round) {
+    InboxNode nodes[2];
+    Inbox inbox;
+    std::thread sender([&] {
+      inbox.Push(&nodes[0], kDeferred);
+      inbox.Push(&nodes[1], round % 2 == 0 ? Inbox::kNoTopic : Inbox::Topic{4});
+    });
+    std::vector<InboxNode*> taken;
+    while (taken.size() < 2) {
+      inbox.Wait(kDeferred);
+      for (InboxNode* node = inbox.Take(); node != nullptr; node = node->next) taken.push_back(node);
+    }
+    sender.join();
+    ASSERT_EQ(taken, (std::vector<InboxNode*>{&nodes[0], &nodes[1]}));
+  }
+}
+
 TEST(Inbox, TakesSeveralAtOnceInTheirOrder) {
   InboxNode nodes[5];
   Inbox inbox;

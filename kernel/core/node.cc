@@ -10,12 +10,24 @@
 #include "absl/cleanup/cleanup.h"
 #include "kernel/base/limits.h"
 #include "kernel/base/thread_role.h"
+#include "kernel/raft/wire.h"
 
 namespace keyway::core {
 namespace {
 
 std::string_view AddressAndTraceOf(const kw_caller& caller) {
   return ToView({caller.address.ptr, caller.address.len + caller.trace_bytes});
+}
+
+Inbox::Topic ToTopic(std::optional<raft::MessageKind> kind) {
+  return kind.has_value() ? static_cast<Inbox::Topic>(*kind) : Inbox::kNoTopic;
+}
+
+Inbox::Topic FindTopic(std::string_view frame) {
+  Reader reader(frame);
+  FrameHeader header;
+  if (!DecodeFrameHeader(&reader, &header) || header.kind != FrameKind::kRaft) return Inbox::kNoTopic;
+  return ToTopic(raft::PeekPlainKind(reader.Raw(reader.remaining())));
 }
 
 }  // namespace
@@ -89,7 +101,9 @@ void Node::Run() {
 
 void Node::WaitForWork() {
   const uint64_t due_ns = core_->due_ns();
-  if (due_ns == 0) return inbox_.Wait();
+  if (core_->raft() == nullptr) return inbox_.Wait();
+  // A deferred message waits for the next tick at the longest.
+  if (due_ns == 0) return inbox_.Wait(ToTopic(core_->raft()->FindDeferrableKind()));
   if (const uint64_t now_ns = clock_->MonoNs(); now_ns < due_ns) inbox_.WaitFor(due_ns - now_ns);
 }
 
@@ -237,9 +251,11 @@ void Node::OnFrames(void* self, const kw_frame* frames, size_t count) {
     copy.append(ToView(frame.body));
   }
   if (copies.empty()) return;
-  node->Post([node, copies = std::move(copies)]() mutable {
+  const Inbox::Topic topic = copies.size() == 1 ? FindTopic(copies.front().bytes) : Inbox::kNoTopic;
+  auto deliver = [node, copies = std::move(copies)]() mutable {
     for (IncomingFrames::Frame& frame : copies) node->frames_.Add(std::move(frame));
-  });
+  };
+  node->inbox_.Push(new Command(std::move(deliver)), topic);
 }
 
 void Node::OnFrame(const IncomingFrames::Frame& frame) {

@@ -209,6 +209,9 @@ class Raft {
   uint64_t confirmed_term() const;
   // Whether a request of `peer` with this confirmed_term() proves that no later leader existed when it was sent.
   bool IsConfirmedBy(NodeId peer, uint64_t term) const;
+  // The kind of message that can neither commit nor send anything now, unless it is a rejection. The caller may keep such
+  // messages until its next other event, which saves a wake-up.
+  std::optional<MessageKind> FindDeferrableKind() const;
   // Entries up to here may be applied: the committed ones, but a configuration entry not before this node
   // will still know after a restart that it is committed. A member that it removes may leave for good as soon
   // as somebody has applied it; by the old configuration its vote could be needed to find that out.

@@ -242,6 +242,17 @@ bool Raft::HasUrgentOutput() const {
          ReleaseReady() || CanStartReadRound() || (!log_.HasUnstable() && HasAnnouncements());
 }
 
+std::optional<MessageKind> Raft::FindDeferrableKind() const {
+  // A follower can use an announcement only after its own fsync.
+  if (role_ == Role::kFollower && log_.durable_index() <= log_.commit_index()) return MessageKind::kAnnouncement;
+  if (role_ != Role::kLeader || transferring() || log_.commit_index() < log_.last_index()) return std::nullopt;
+  // The slower followers acknowledge entries that are already committed.
+  const bool has_sent_all = std::ranges::all_of(peers_, [this](const Progress& peer) {
+    return peer.state == ProgressState::kReplicate && peer.next > log_.last_index();
+  });
+  return has_sent_all ? std::optional(MessageKind::kAppendResponse) : std::nullopt;
+}
+
 void Raft::SendAppends() {
   send_pending_ = false;
   for (Progress& peer : peers_) SendAppendsTo(peer);

@@ -59,6 +59,16 @@ TEST(RaftShortcuts, AReaderCommitsWhatAnotherFollowerHasAcknowledged) {
   EXPECT_EQ(cluster.raft(1).commit_index(), 1u);
 }
 
+TEST(RaftShortcuts, OnlyMessagesThatCannotCommitAreDeferrable) {
+  ShortcutCluster cluster;
+  EXPECT_EQ(cluster.raft(1).FindDeferrableKind(), MessageKind::kAppendResponse);
+  EXPECT_EQ(cluster.raft(2).FindDeferrableKind(), MessageKind::kAnnouncement);
+
+  ASSERT_FALSE(cluster.WritesAt(1));
+  EXPECT_EQ(cluster.raft(1).FindDeferrableKind(), std::nullopt);
+  EXPECT_EQ(cluster.raft(2).FindDeferrableKind(), std::nullopt);
+}
+
 TEST(RaftShortcuts, AnAnnouncementReplacesACommitNotice) {
   for (const NodeId origin : {1, 2}) {
     ShortcutCluster cluster;

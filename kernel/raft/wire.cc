@@ -84,6 +84,11 @@ std::string_view EncodeMessageHead(const Message& message, std::string* out) {
   return tail;
 }
 
+std::optional<MessageKind> PeekPlainKind(std::string_view bytes) {
+  if (bytes.size() < 2 || bytes[1] != 0) return std::nullopt;
+  return static_cast<MessageKind>(bytes[0]);
+}
+
 std::optional<Message> DecodeMessage(std::string_view bytes) {
   Reader reader(bytes);
   Message message;

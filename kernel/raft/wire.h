@@ -17,5 +17,7 @@ void EncodeMessage(const Message& message, std::string* out);
 std::string_view EncodeMessageHead(const Message& message, std::string* out);
 // nullopt on malformed bytes or a wrong entry checksum. Copies entries' data.
 std::optional<Message> DecodeMessage(std::string_view bytes);
+// The kind of an encoded message that has no flag, such as a rejection's. It does not validate the message.
+std::optional<MessageKind> PeekPlainKind(std::string_view bytes);
 
 }  // namespace keyway::raft
