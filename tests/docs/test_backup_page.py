@@ -98,6 +98,10 @@ def test_every_command_of_the_page_about_backups_works(follow):
     machine.run("keywayctl snapshot save tuesday.inc")
     machine.run("keywayctl snapshot status")
     machine.sh("keywayctl put day wednesday")
+    machine.sh("mkdir -p /var/backups/keyway; cp -p full.db monday.inc tuesday.inc /var/backups/keyway")
+    machine.run("keywayctl snapshot verify")
+    machine.run("keywayctl snapshot list")
+    assert "Nothing was written" in machine.run("keywayctl snapshot restore")
     for command in ("systemctl stop", "mkdir", "mv", "keywayctl snapshot restore", "systemctl start"):
         machine.run(command)
     assert machine.sh("keywayctl get day") == "day\ntuesday\n"

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Follows the page on recovering deleted keys and a lost cluster."""
+"""Follows the pages on recovering deleted keys and a lost cluster from a continuous backup."""
 
 import os
 import shutil
@@ -14,12 +14,13 @@ from harness.cluster import wait_until
 from harness.manual import read_blocks
 
 PAGE = "docs/operate/recover-data.md"
+BACKUP_PAGE = "docs/operate/backup.md"
 KEYS = [b"/app/color", b"/registry/namespaces/shop", b"/registry/pods/shop/web"]
 
 
 def test_every_command_of_the_page_about_recovering_data_works(make_cluster, tmp_path):
     page, folder = Page(PAGE, lines_only=True), tmp_path / "backups"
-    section = read_blocks(PAGE, "toml")[0].replace("s3://backups/production", str(folder))
+    section = read_blocks(BACKUP_PAGE, "toml")[0].replace("/var/backups/keyway", str(folder))
     node = make_cluster(
         1, of="keyway", tls="0", encryption="0", observers=[section, 'upload_every = "100ms"']
     ).one
@@ -49,14 +50,15 @@ def test_every_command_of_the_page_about_recovering_data_works(make_cluster, tmp
     node.client.KV.Compact(rpc.CompactionRequest(revision=node.client.revision()))
     assert "from the backups" in run("keywayctl rewind /app/")
     run("keywayctl rewind /registry/")
+    page.check_all_were_taken()
     wait_until_saved()
     node.stop()
     shutil.rmtree(node.data_dir)
 
+    page = Page(BACKUP_PAGE, lines_only=True)  # test_backup_page.py runs its other commands.
     assert "intact" in run("keywayctl snapshot verify")
     assert "continuous" in run("keywayctl snapshot list")
     assert "Keys: 3," in run("keywayctl snapshot restore")
     run("keywayctl snapshot restore")
     node.start().wait_ready()
     assert [pair.key for pair in node.client.prefix(b"/")] == KEYS
-    page.check_all_were_taken()

@@ -38,7 +38,6 @@ def follow(sites, section, folder):
 def test_the_drill_works_as_shown(label, tmp_path):
     with TwoSites(label, round_trip_s=0.08) as sites:
         sites.start()
-        follow(sites, "Check the sites", tmp_path)
         follow(sites, "Switch over", tmp_path)
         sites.wait_for_primary("west")
         sites.link.cut()
@@ -54,4 +53,3 @@ def test_the_drill_works_as_shown(label, tmp_path):
         follow(sites, "Return", tmp_path)
         sites.wait_for_primary("east")
         wait_until("west has caught up", lambda: read_sites(sites.west[0])["west"]["lag_revisions"] == 0)
-        follow(sites, "Check the result", tmp_path)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Learners that serve clients: docs/operate/read-replicas.md."""
+"""Learners that serve clients: docs/operate/members.md."""
 
 import pytest
 
