@@ -7,7 +7,7 @@ import threading
 from harness import paths
 from harness.client import grpc, rpc
 from operations.deployment import LIMIT_S
-from operations.model import require
+from operations.model import CHURN_PREFIX, require
 
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 
@@ -20,7 +20,7 @@ def check_pairs(model, reply, source):
     """Checks that a response with all keys is exactly the state after one write, and returns that write."""
     head = model.identify(reply.kvs, source)
     expected, _ = head.replay()
-    found = {pair.key: pair for pair in reply.kvs}
+    found = {pair.key: pair for pair in reply.kvs if not pair.key.startswith(CHURN_PREFIX)}
     wrong = sorted(key for key in expected.keys() | found.keys() if expected.get(key) != found.get(key))
     require(not wrong, f"{source} ends at {head}, but {len(wrong)} keys are missing or wrong: {wrong[:5]}")
     return head
@@ -76,6 +76,8 @@ def check_watch(node, head, source, start=1, may_cancel=False):
                 require(may_cancel, f"a watch on {source} was canceled: {response.cancel_reason}")
                 break
             for event in response.events:
+                if event.kv.key.startswith(CHURN_PREFIX):
+                    continue
                 due = expected.pop(0)
                 require(event == due, f"a watch on {source} got {describe(event)}, not {describe(due)}")
                 if not expected:
@@ -85,7 +87,9 @@ def check_watch(node, head, source, start=1, may_cancel=False):
 
 def check_history(deployment, node, head, source):
     """Checks the whole history of a healthy node, and returns its first revision."""
-    return deployment.wait(f"a watch on {source} is complete", lambda: check_watch(node, head, source))
+    oldest = head.list_lineage()[0]
+    start = oldest.revision + 1 if oldest.number else 1
+    return deployment.wait(f"a watch on {source} is complete", lambda: check_watch(node, head, source, start))
 
 
 def check_cluster(deployment, random):

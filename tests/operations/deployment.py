@@ -15,7 +15,6 @@ from operations.model import Model, Violation, require
 
 # The limit of every wait. It only ends a run that is stuck, so it is far above what a busy machine needs.
 LIMIT_S = 90
-WRITE_INTERVAL_S = 0.04
 # A long absence outlasts the minute for which members remember a removed member.
 ABSENCES_S = (0, 0, 0, 0, 2, 2, 2, 2, 2, 65)
 
@@ -104,12 +103,8 @@ class Deployment:
         choices = random.Random(f"{seed}/deployment")
         self.note = note
         self.model = Model(seed)
-        plugins = random.Random(f"{seed}/plugins")
-        self.storage = plugins.choice(("lmdb", "lmdb", "rocksdb"))
-        self.transport = plugins.choice(("tcp", "tcp", "grpc"))
-        variant = {"storage": self.storage, "transport": self.transport}
-        self.cluster = OperatedCluster(5, f"operator-{seed}", **variant)
-        self.spare = OperatedCluster(1, f"operator-{seed}-spare", **variant).one
+        self.write_interval_s = 0.04
+        self._create_machines(seed)
         self.directory = self.cluster.directory
         self.machines = list(self.cluster)
         self.members = self.machines[: choices.choice((1, 1, 3, 3, 3))]
@@ -124,6 +119,14 @@ class Deployment:
         self._writing = threading.Lock()
         self._stopped = threading.Event()
         self._writer = threading.Thread(target=self._write_continuously, daemon=True)
+
+    def _create_machines(self, seed):
+        plugins = random.Random(f"{seed}/plugins")
+        self.storage = plugins.choice(("lmdb", "lmdb", "rocksdb"))
+        self.transport = plugins.choice(("tcp", "tcp", "grpc"))
+        variant = {"storage": self.storage, "transport": self.transport}
+        self.cluster = OperatedCluster(5, f"operator-{seed}", **variant)
+        self.spare = OperatedCluster(1, f"operator-{seed}-spare", **variant).one
 
     def _configure(self, choices):
         checkpoint_after = choices.choice((30, 30, 30, 0))
@@ -154,7 +157,7 @@ class Deployment:
                 self._writer.join()
 
     def _write_continuously(self):
-        while not self._stopped.wait(WRITE_INTERVAL_S):
+        while not self._stopped.wait(self.write_interval_s):
             try:
                 # After an error the outcome is unknown, and the next response reveals it.
                 with self._writing, contextlib.suppress(grpc.RpcError):

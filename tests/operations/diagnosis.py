@@ -8,12 +8,15 @@ import re
 from collections.abc import Collection
 from typing import Any
 
-from harness.doctor import Finding, diagnose
+from harness.doctor import MACHINE_FINDINGS, UNSTEADY_FINDINGS, Finding, diagnose
+from harness.stalls import StallMeter
 from operations.deployment import run_ctl
 
 Cause = tuple[str, str]  # The name of a finding, and its subject.
 # Of the options that the steps change in a file, only this one applies without a restart.
 LIVE_OPTION = re.compile(r"(?m)^slow_request = .*\n")
+STARTS_MIN = 3  # Fewer starts cannot be a restart loop.
+CALM_S = 3  # The writer never rests, so trouble of this age has ended.
 
 
 def has_rival_backups(folder: pathlib.Path, cluster: int, record: list[dict[str, Any]]) -> bool:
@@ -69,12 +72,15 @@ def predict_causes(deployment: Any, down: Collection[Any]) -> set[Cause]:
     return causes | predict_backup_causes(running)
 
 
-def is_about_earlier_steps(finding: Finding) -> bool:
-    """The steps do restart members and interrupt the writer again and again."""
-    has_failed_before = (
-        finding["name"] == "requests_failing" and "of the last 5 minutes" in finding["finding"]
-    )
-    return has_failed_before or finding["name"] == "member_restarting"
+def is_about_earlier_steps(deployment: Any, finding: Finding) -> bool:
+    """The steps restart members, replace leaders and interrupt the writer. Trouble that goes on has no excuse."""
+    if finding["name"] == "member_restarting":  # The harness marks each start in the log.
+        logs = [node.log() for node in deployment.members if node.name == finding["member"]]
+        return any(len(re.findall("(?m)^--- ", log)) >= STARTS_MIN for log in logs)
+    if finding["name"] not in UNSTEADY_FINDINGS | {"requests_failing"}:
+        return False
+    age = re.search(r"most recently (\d+) s ago", finding["finding"])
+    return int(age[1]) >= CALM_S if age else "elections in the last minute" in finding["finding"]
 
 
 def check_doctor(deployment: Any, down: Collection[Any] = (), faults: Collection[Cause] = ()) -> None:
@@ -83,16 +89,24 @@ def check_doctor(deployment: Any, down: Collection[Any] = (), faults: Collection
 
     def agrees() -> bool:
         diagnosis = diagnose(f"--endpoints={endpoints}")
-        diagnosis.findings = [each for each in diagnosis.findings if not is_about_earlier_steps(each)]
-        found = diagnosis.list_causes()
+        diagnosis.findings = [
+            each for each in diagnosis.findings if not is_about_earlier_steps(deployment, each)
+        ]
+        ignored = MACHINE_FINDINGS if meter.has_seen_stall() else MACHINE_FINDINGS - UNSTEADY_FINDINGS
+        found = diagnosis.list_causes(ignored)
         expected = predict_causes(deployment, down) | set(faults)
         if found != expected:  # The wait reports its last error.
             raise ValueError(
                 f"it misses {expected - found}, and wrongly reports {found - expected}: {diagnosis.findings}"
             )
+        running = [node for node in deployment.members if node not in down]
+        values = {tuple(LIVE_OPTION.findall(node.loaded_config)) for node in running}
+        if len(values) > 1 and "differ in node.slow_request" not in str(diagnosis.notes):
+            raise ValueError(f"no note says that slow_request differs: {diagnosis.notes}")
         return True
 
-    deployment.wait("doctor agrees with the model", agrees, interval=0.5)
+    with StallMeter(deployment.cluster) as meter:
+        deployment.wait("doctor agrees with the model", agrees, interval=0.5)
 
 
 def check_split(deployment: Any, stray: Any) -> None:
