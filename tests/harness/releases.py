@@ -14,8 +14,8 @@ RELEASE_0_1 = "9c961b27"
 RELEASE_0_2 = "eeb56e48"
 RELEASE_BEFORE_SETTINGS = "e07b48b4"  # The last commit with cluster version 3.
 RELEASE_BEFORE_SITES = "197847b6"  # The last commit with cluster version 4.
-RELEASE_0_4 = "9f5abc10"  # CI upgrades from this one.
-RELEASE_0_5 = "28071d33"
+RELEASE_0_4 = "9f5abc10"
+RELEASE_0_5 = "28071d33"  # CI upgrades from this one.
 CLUSTER_VERSIONS = {
     RELEASE_0_1: 1,
     RELEASE_0_2: 2,
@@ -53,7 +53,7 @@ def list_tested_releases() -> list[str]:
     return [RELEASE_0_5, RELEASE_0_4, RELEASE_0_1, RELEASE_BEFORE_SETTINGS, *optional]
 
 
-def build_release(commit: str = RELEASE_0_1) -> pathlib.Path:
+def build_release(commit: str = RELEASE_0_1, *more_targets: str) -> pathlib.Path:
     """Returns a folder with bin/ and lib/ of that commit. The build is cached under build/releases.
 
     KEYWAY_RELEASE_<COMMIT> names a build that is ready, such as KEYWAY_RELEASE_9C961B27=/opt/keyway-0.1.
@@ -68,8 +68,14 @@ def build_release(commit: str = RELEASE_0_1) -> pathlib.Path:
             shutil.rmtree(folder, ignore_errors=True)
             _extract(commit, folder / "source")
             targets = SERVER_TARGETS if commit in (RELEASE_0_4, RELEASE_0_5) else TARGETS
-            _compile(folder / "source", folder / "build", targets)
+            if commit == RELEASE_0_5:
+                targets = [*targets, "flight-recorder"]
+            # From release 0.5 on, only paths inside the source folder stay out of ccache's keys.
+            (folder / "build").symlink_to("source/build")
+            _compile(folder / "source", (folder / "build").resolve(), targets)
             (folder / "done").touch()
+        if more_targets:
+            _compile(folder / "source", (folder / "build").resolve(), list(more_targets))
     return folder / "build"
 
 
@@ -87,7 +93,7 @@ def _compile(source: pathlib.Path, build: pathlib.Path, targets: list[str]) -> N
     configure = ["cmake", "-S", str(source), "-B", str(build), "-G", "Ninja"]
     configure += ["-DKEYWAY_TESTS=OFF", "-DKEYWAY_WERROR=OFF", "-DCMAKE_BUILD_TYPE=Quick"]
     # The path stays out of the objects and of ccache's keys, so that all clones on a machine share one cache.
-    flags = f"-O0 -DNDEBUG {shlex.quote(f'-fmacro-prefix-map={source}/=')}"
+    flags = f"-Og -DNDEBUG {shlex.quote(f'-fmacro-prefix-map={source}/=')}"
     environment = {**os.environ, "CCACHE_BASEDIR": str(source.parent), "CCACHE_NOHASHDIR": "1"}
     configure += [f"-DCMAKE_{language}_FLAGS_QUICK={flags}" for language in ("C", "CXX")]
     jobs = str(len(os.sched_getaffinity(0)))

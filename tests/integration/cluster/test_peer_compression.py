@@ -11,7 +11,7 @@ import pytest
 from harness.client import rpc
 from harness.cluster import Cluster, KeywayNode, add_member, outrun, wait_until
 from harness.ctl import ctl_at
-from harness.releases import build_release, list_tested_releases
+from harness.releases import CLUSTER_VERSIONS, build_release, list_tested_releases
 
 pytestmark = pytest.mark.slow
 
@@ -79,7 +79,8 @@ def test_a_reload_and_a_setting_switch_compression_and_snapshots_shrink(
     assert before > 20 * len(VALUE) and after < before / 2
 
 
-@pytest.mark.parametrize("release", list_tested_releases())
+# Release 0.5, which has cluster version 6, is the first that reads compressed traffic.
+@pytest.mark.parametrize("release", [each for each in list_tested_releases() if CLUSTER_VERSIONS[each] < 6])
 def test_a_member_of_an_earlier_release_gets_uncompressed_traffic(
     make_cluster: Callable[..., Cluster], need: Callable[..., Any], release: str
 ) -> None:

@@ -21,7 +21,7 @@ from harness.stored_data import (
     read_record,
     unpack,
 )
-from harness.versions import read_settings
+from harness.versions import read_settings, read_versions
 
 DATA_SETS = sorted(f"{path.parent.name}/{path.name.split('.')[0]}" for path in FIXTURES.glob("*/*-*.tar.xz"))
 BACKUPS = sorted(f"{path.parent.name}/backups" for path in FIXTURES.glob("*/backups.tar.xz"))
@@ -82,6 +82,8 @@ def test_stored_data_opens_with_the_recorded_hash(name, label):
                 assert "index_checkpoint_loaded" in node.log()
         if "history" in record:
             assert read_history(cluster) == record["history"]
+        if version := folder.partition("_cluster")[2]:
+            assert read_versions(cluster.endpoints)["cluster_version"] == int(version)
         client = cluster.leader().client
         uncommitted = len(client.get(b"uncommitted").kvs)
         assert uncommitted <= record.get("has_uncommitted_put", 0)
