@@ -8,7 +8,7 @@ SHELL := /bin/bash
 .PHONY: help release-check packages build build-all build-node build-tests test-tools package run cluster test test-all test-slow test-ci \
 	test-unit test-integration test-compat test-variants test-operator test-debian13 sim sim-users sim-compilers \
 	test-newest-libraries mutants bench image-arm64 bench-checks client-matrix lint format fuzz fuzz-replay asan tsan clean \
-	test-stress coverage archive test-archive
+	test-stress coverage archive test-archive soak soak-rocksdb
 
 JOBS ?= $(shell nproc)
 ARGS ?=
@@ -153,12 +153,9 @@ coverage: $(TIER_TOOLS) ## report the line and branch coverage of the unit and i
 	  KEYWAY_SANITIZED=coverage KEYWAY_KILL_ROUNDS=8 $(RUN_TESTS) --tier $(TIER) $(or $(ARGS),integration) || status=$$?; \
 	KEYWAY_CLANG_SUFFIX=$(CLANG_SUFFIX) $(VENV)/bin/python tests/runner/coverage_report.py build/coverage; exit $$status
 
-# The checks that need an idle machine come first. The test of kubeadm needs the image of `make package`.
-RELEASE_STEPS := bench-checks client-matrix package test-archive test-all test-variants test-operator sim sim-users \
-	sim-compilers mutants fuzz asan tsan test-newest-libraries test-debian13 image-arm64
-
-release-check: ## as root, run everything that CI leaves out, and list each step's result; it takes hours
-	@KEYWAY_TEST_DISK=1 KEYWAY_ALL_RELEASES=1 KEYWAY_KUBERNETES=1 KEYWAY_KUBEADM=1 tests/run-steps.sh --keep-going $(RELEASE_STEPS)
+release-check: ## as root, run or resume everything that CI leaves out, which takes hours; STEPS='sim fuzz'
+	$(call install,python3 git)
+	@python3 tests/runner/release_check.py $(STEPS)
 
 test-unit: build-tests ## run the unit tests; ARGS='-R raft'
 	@ctest --test-dir build --output-on-failure --parallel $(JOBS) $(ARGS)
@@ -177,6 +174,14 @@ test-variants: test-tools build-all ## run the cluster suites on every engine an
 
 test-operator: packages $(VENV)/.ready build ## run the randomized operator test; SECONDS=600 or ARGS='--seeds 1..20'
 	@cd tests && ../$(VENV)/bin/python -m operations --seconds $(or $(SECONDS),600) $(ARGS)
+
+SOAK = cd tests && ../$(VENV)/bin/python -m operations.soak --seconds $(or $(SECONDS),3600) $(ARGS)
+
+soak: packages $(VENV)/.ready build ## look for leaks in one cluster under churn and faults; SECONDS=3600, ARGS='--load 5'
+	@$(SOAK)
+
+soak-rocksdb: packages $(VENV)/.ready build ## run the same test on RocksDB
+	@$(SOAK) --storage rocksdb
 
 test-debian13: ## as root, build HEAD and start a node in a fresh Debian 13; ARGS='make test' runs there afterwards
 	$(call install,mmdebstrap git)
@@ -203,7 +208,7 @@ sim-compilers: build-all ## check that the simulator gives the same traces when 
 mutants: build-all ## check that the simulator finds every seeded bug, and write tests/mutants/kernel/mutants.md
 	@python3 tests/mutants/kernel/run.py $(ARGS)
 
-bench: packages $(VENV)/.ready ## measure Keyway and etcd under the same load, in about 20 minutes; ARGS='--only put'
+bench: packages $(VENV)/.ready ## measure Keyway and etcd under the same load, in about 30 minutes; ARGS='--only put'
 	$(call compile,$(if $(KEYWAY_BUILD),,product) keyway_loadgen keyway_kubeload)
 	@$(VENV)/bin/python tests/bench/benchmark.py $(ARGS)
 

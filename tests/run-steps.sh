@@ -2,14 +2,9 @@
 # SPDX-License-Identifier: Apache-2.0
 # Runs targets of the Makefile in turn, and ends with the result and the time of each.
 #
-#   run-steps.sh [--keep-going] TARGET...   without the flag, the first failure ends the run
+#   run-steps.sh TARGET...   the first failure ends the run
 set -euo pipefail
 cd "$(dirname "$0")/.."
-keeps_going=false
-if [ "${1:-}" = --keep-going ]; then
-  keeps_going=true
-  shift
-fi
 
 format_line() { printf '%4d:%02d  %s' $(($1 / 60)) $(($1 % 60)) "$2"; }
 
@@ -24,7 +19,7 @@ for target in "$@"; do
   echo "====${lines[-1]}"
   if [ $result = FAILED ]; then
     status=1
-    $keeps_going || break
+    break
   fi
 done
 printf '%s\n' "==== Minutes and seconds of each step" "${lines[@]}" "$(format_line $SECONDS total)"
