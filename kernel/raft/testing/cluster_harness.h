@@ -24,7 +24,7 @@
 #include <vector>
 
 #include "kernel/raft/raft.h"
-#include "kernel/raft/raft_invariants.h"
+#include "kernel/raft/testing/raft_invariants.h"
 
 namespace keyway::raft {
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-#include "kernel/raft/raft_invariants.h"
+#include "kernel/raft/testing/raft_invariants.h"
 
 #include <algorithm>
 
