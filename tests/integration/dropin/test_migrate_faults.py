@@ -2,6 +2,7 @@
 """A migration keeps its way back and its single writer when a machine, a member or a disk fails."""
 
 import threading
+import urllib.request
 
 import pytest
 
@@ -80,14 +81,45 @@ def wait_for_way_back(pair, is_lost):
     wait_until(f"doctor's verdict that lost is {is_lost}", is_reported, interval=1)
 
 
+def add_trial_machine(node):
+    request = rpc.LeaseGrantRequest(ID=TRIAL_ON_ANOTHER_MACHINE, TTL=3600)
+    node.client.Lease.LeaseGrant(request, metadata=HEADER)
+
+
+def wait_for_trial_machines(pair, count):
+    def is_counted():
+        with urllib.request.urlopen(f"http://{pair.metrics_address}/metrics", timeout=60) as response:
+            return f"\nkeyway_migration_trial_machines {count}\n" in response.read().decode()
+
+    wait_until(f"{count} machines with a trial", is_counted, interval=0.2)
+
+
+def test_the_loss_of_the_second_trial_is_reported_even_after_a_restart_of_the_first(make_pair):
+    pair = make_pair()
+    new = pair.new.one
+    with pair.trial():
+        add_trial_machine(new)
+        wait_for_trial_machines(pair, 2)
+        switch(pair)
+    ctl("lease", "revoke", f"{TRIAL_ON_ANOTHER_MACHINE:x}", node=new)  # It would expire.
+
+    with pair.trial() as last:
+        wait_for_trial_machines(pair, 1)
+        assert "no other machine runs a trial" in last.err.read_text()
+        assert "second trial" in pair.run("status", "-w", "json", code=None)
+        wait_for_way_back(pair, is_lost=True)
+
+        add_trial_machine(new)
+
+        wait_for_way_back(pair, is_lost=False)
+
+
 def test_the_cutover_asks_for_a_second_trial_which_keeps_the_way_back(make_pair):
     pair = make_pair()
     old, new = pair.old.one, pair.new.one
     with pair.trial() as first, pair.start("trial"):
         wait_until("the warning", lambda: "only one machine" in pair.run("cutover", "--dry-run"))
-        new.client.Lease.LeaseGrant(
-            rpc.LeaseGrantRequest(ID=TRIAL_ON_ANOTHER_MACHINE, TTL=3600), metadata=HEADER
-        )
+        add_trial_machine(new)
         assert "second trial" not in pair.run("cutover", "--yes") + pair.run("unfence")
 
         first.process.kill()
@@ -223,7 +255,7 @@ def test_a_lifted_fence_stops_a_cutover_and_is_reported_after_the_end(make_pair)
 
     proxy = HookProxy(old, "RoleAdd", disarm)
     pair.ends = (proxy.endpoint, new.endpoint)
-    assert "somebody has lifted the fence" in pair.run("cutover", "--yes", code=1)
+    assert "was lifted during the cutover" in pair.run("cutover", "--yes", code=1)
     assert is_writable(old) and not is_writable(new)
     proxy.server.stop(None)
     pair.ends = None
@@ -336,7 +368,10 @@ def test_a_cutover_leaves_a_faulty_source_serving(make_pair):
 def test_a_migration_of_release_0_5_continues(make_pair, need):
     pair = make_pair()
     old, new = pair.old.one, pair.new.one
-    today, pair.program = pair.program, need(lambda: build_release(RELEASE_0_5)) / "bin" / "keywayctl"
+    today, pair.program = (
+        pair.program,
+        need(lambda: build_release(RELEASE_0_5, "keywayctl")) / "bin" / "keywayctl",
+    )
     with pair.trial(), pair.start("cutover", "--yes") as cutover:
         assert cutover.wait() == 0
     earlier, pair.program = pair.program, today

@@ -166,7 +166,7 @@ absl::Status Cluster::ForgetOtherCluster() {
   KW_MIGRATE_LET(roles, ListRoles());
   KW_MIGRATE_TRY(ReplaceMemberRoles(roles, {}));
   return RemoveNotes({NoteKind::kVerified, NoteKind::kPrimarySeen, NoteKind::kPeakRate, NoteKind::kDiverged,
-                      NoteKind::kTakeover, NoteKind::kWayBackExpected});
+                      NoteKind::kTakeover, NoteKind::kWayBackExpected, NoteKind::kSecondTrialExpected});
 }
 
 absl::Status Cluster::Explain(int code) const {

@@ -217,7 +217,9 @@ class Cutover final : public CutoverActions {
     KW_MIGRATE_LET(is_fenced, source_->IsFenced());
     KW_MIGRATE_LET(revision, source_->ReadRevision());
     if (is_fenced && revision == verified_) return absl::OkStatus();
-    return absl::FailedPreconditionError("somebody has lifted the fence of " + source_->name());
+    return absl::FailedPreconditionError(
+        absl::StrCat("the fence of ", source_->name(),
+                     " was lifted during the cutover. Stop any job that runs `alarm disarm`, and try again"));
   }
 
   absl::Status OpenTarget() {

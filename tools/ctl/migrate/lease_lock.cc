@@ -61,6 +61,7 @@ absl::Status LeaseLock::TryAcquire() {
 
 absl::Status LeaseLock::Acquire(std::chrono::seconds patience) {
   const Clock::time_point end = Clock::now() + patience;
+  // The lock is a lease without keys, so no watch can report its release.
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
     absl::Status status = TryAcquire();
     if (!(absl::IsAlreadyExists(status) || absl::IsUnavailable(status)) || Clock::now() >= end) return status;

@@ -54,6 +54,7 @@ std::string FormatMetrics(const TrialMetrics& metrics) {
                     "\"} ", +metrics.is_reachable[side], "\n");
   }
   add("replicating", "1 if this process is replicating.", metrics.is_replicating);
+  add("trial_machines", "Machines whose trial reaches both clusters.", metrics.trial_machines);
   add("diverged", "1 if the copy has writes that the primary lacks.", metrics.has_diverged);
   add("overtaken", "1 if the primary has compacted changes that the copy needs.", metrics.is_overtaken);
   add("users_differ", "1 if the users and roles could not be copied.", metrics.users_differ);

@@ -42,6 +42,7 @@ struct TrialMetrics {
   bool has_diverged = false;
   bool is_overtaken = false;
   bool users_differ = false;
+  size_t trial_machines = 0;
   int64_t primary_revision = 0;
   int64_t copy_revision = 0;
   double lag_seconds = 0;

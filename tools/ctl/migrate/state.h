@@ -97,9 +97,10 @@ enum class NoteKind : uint8_t {
   kPeakRate,         // The most revisions per second that the primary has produced.
   kDiverged,         // The copy has foreign writes. They are not older than this revision.
   kTakeover,         // The last revision that this cluster shares with the primary that it replaced.
-  kWayBackExpected,  // See keyway/migration.h. This note and the next two exist only on the new cluster.
+  kWayBackExpected,  // See keyway/migration.h. This note and the later ones exist only on the new cluster.
   kWayBackCurrent,
   kTrial,  // A trial reaches both clusters. The value identifies its machine, and the TTL is short.
+  kSecondTrialExpected,  // Trials have run on two machines at once.
 };
 
 struct Note {

@@ -215,8 +215,8 @@ absl::Status RunStatus(Clusters* clusters, const MigrationFlags& flags) {
     PrintStatusJson(report);
   } else {
     PrintStatusText(report);
-    if (report.situation.has_copy() && report.revisions.new_side) WarnOfSingleTrial(clusters);
   }
+  if (report.situation.has_copy() && report.revisions.new_side) WarnOfSingleTrial(clusters);
   return report.problems.empty() ? absl::OkStatus()
                                  : absl::FailedPreconditionError("the migration has problems");
 }

@@ -48,8 +48,10 @@ class Trial {
         if (!absl::IsUnavailable(status)) KW_MIGRATE_TRY(status);
         Report("adoption", status.ok() ? "" : absl::StrCat(status.message(), "; trying again"));
       } else if (phase == Phase::kUnstarted || phase == Phase::kFinished || phase == Phase::kEnded) {
-        if (phase == Phase::kEnded)
-          clusters_[seen.situation.primary].RemoveNotes({NoteKind::kWayBackExpected}).IgnoreError();
+        if (phase == Phase::kEnded) {
+          Cluster& primary = clusters_[seen.situation.primary];
+          primary.RemoveNotes({NoteKind::kWayBackExpected, NoteKind::kSecondTrialExpected}).IgnoreError();
+        }
         Report("replication", MessageOf(CheckSingleWriter(&clusters_, seen)));
         Announce(ExplainSituation(seen.situation));
         return absl::OkStatus();
@@ -176,6 +178,22 @@ class Trial {
     if (!status.ok()) Report("replication", absl::StrCat("Error: ", status.message()));
   }
 
+  // Returns whether this machine is the last of several that ran a trial. The commands warn of a single machine, but
+  // the second one may fail weeks after the last command.
+  absl::StatusOr<bool> TrackTrialMachines() {
+    Cluster& cluster = probes_.new_side;
+    const int64_t note_id = MakeNoteId(NoteKind::kSecondTrialExpected, 0);
+    KW_MIGRATE_LET(machines, cluster.ListNotes(NoteKind::kTrial));
+    KW_MIGRATE_LET(is_expected, cluster.RenewLease(note_id));
+    if (machines.size() > 1 && !is_expected) KW_MIGRATE_TRY(cluster.GrantLease(note_id, kNoteTtlBaseS));
+    metrics_.trial_machines = machines.size();
+    const bool is_last = is_expected && machines.size() < 2;
+    Report("machines", is_last ? "Warning: no other machine runs a trial anymore. After a cutover, a reboot "
+                                 "of this machine would end the way back. Start a second trial."
+                               : "");
+    return is_last;
+  }
+
   // These leases show `doctor` the state of the way back, and show a cutover how many machines run a trial.
   void SendHeartbeats(const Situation& situation) {
     Cluster& cluster = probes_.new_side;
@@ -183,10 +201,13 @@ class Trial {
       if (!cluster.RenewLease(id).value_or(true)) cluster.GrantLease(id, ttl_s).IgnoreError();
     };
     keep_lease(MakeMachineNoteId(), kHeartbeatTtlS);
+    const absl::StatusOr<bool> has_lost_second_trial = TrackTrialMachines();
     const SessionProgress progress = session_ ? session_->progress() : SessionProgress{.has_started = true};
-    if (session_ ? progress.has_stopped : metrics_.has_diverged || metrics_.is_overtaken) {
+    const bool has_failed = session_ ? progress.has_stopped : metrics_.has_diverged || metrics_.is_overtaken;
+    if (has_failed || has_lost_second_trial.value_or(false)) {
       cluster.RemoveNotes({NoteKind::kWayBackCurrent}).IgnoreError();
-    } else if (progress.has_started && metrics_.lag_seconds < kLagWarningSeconds) {
+    } else if (has_lost_second_trial.ok() && progress.has_started &&
+               metrics_.lag_seconds < kLagWarningSeconds) {
       keep_lease(migration::kWayBackCurrentLease, kHeartbeatTtlS);
     }
     if (situation.primary == Side::kNew) keep_lease(migration::kWayBackExpectedLease, kNoteTtlBaseS);
