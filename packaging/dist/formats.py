@@ -9,6 +9,7 @@ import subprocess
 import tarfile
 import tempfile
 
+import archive_files
 import configuration
 import elf
 import image
@@ -68,8 +69,7 @@ def tar_gz(spec, root, target, time):
         shutil.copytree(root / "share/keyway/licenses", top / "licenses")
         shutil.copy(root / "share/keyway/sbom.spdx.json", top)
         shutil.copy(root / "etc/keyway/keyway.toml", top)
-        shutil.copy(source / "packaging/portable/archive-readme.md", top / "README.md")
-        shutil.copytree(source / "docs", top / "Documentation")
+        archive_files.copy_all(source, top)
         with gzip.GzipFile(target, "wb", compresslevel=6, mtime=time) as out:
             write_tar(top, out, time)
 

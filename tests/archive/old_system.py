@@ -23,11 +23,11 @@ root=$0 work=$1 program=$2 name=$3; shift 3
 mount -t proc proc "$root/proc"
 mount --bind /dev/null "$root/dev/null"
 mount -t tmpfs -o ro,noexec tmpfs "$root/tmp"
-mount --bind -o noexec "$work" "$root/work"
+mount --bind -o noexec "$work" "$root/srv"
 mount -t tmpfs -o mode=755 tmpfs "$root/usr/local/bin"
 touch "$root/usr/local/bin/$name"
 mount --bind "$program" "$root/usr/local/bin/$name"
-exec unshare --root="$root" --wd=/work --setuid={USER_ID} --setgid={USER_ID} "/usr/local/bin/$name" "$@"
+exec unshare --root="$root" --wd=/srv --setuid={USER_ID} --setgid={USER_ID} "/usr/local/bin/$name" "$@"
 """
 
 
@@ -36,7 +36,7 @@ class OldSystem:
         self.root, self.work, self.programs = folder / "root", folder / "work", programs
         self.servers: list[Launched] = []
         shutil.copytree(SYSROOT / "lib64", self.root / "lib64", symlinks=True)
-        for name in ("proc", "tmp", "work", "usr/local/bin"):
+        for name in ("proc", "tmp", "srv", "usr/local/bin"):
             (self.root / name).mkdir(parents=True)
         self.write("dev/null", "")
         self.write("etc/hosts", "127.0.0.1 localhost from-hosts.test\n")

@@ -110,6 +110,35 @@ def test_the_archive_has_the_licenses_of_its_libraries(unpacked):
     assert [one["name"] for one in packages if one["licenseDeclared"] == "NOASSERTION"] == []
 
 
+def test_the_readmes_lead_to_the_manual_and_no_link_is_broken(unpacked):
+    for name in ("README.md", "README-archive.md"):
+        assert "](Documentation/start/migrate-from-etcd.md" in (unpacked / name).read_text()
+    for page in unpacked.rglob("*.md"):
+        prose = re.sub(r"```.*?```", "", page.read_text(), flags=re.DOTALL)
+        for target in re.findall(r"\]\(([\w./-]+)[#)]", prose):
+            assert (page.parent / target).exists(), f"{page}: {target}"
+
+
+def test_the_examples_need_only_the_plugins_of_the_archive(unpacked, tmp_path):
+    examples = shutil.copytree(unpacked / "examples", tmp_path / "examples")
+    subprocess.run(["./make-certs.sh"], cwd=examples / "mtls", check=True)
+    configs = list(examples.rglob("*.toml"))
+    assert len(configs) == 7
+    for config in configs:
+        command = [unpacked / "keywayd", "--config", config, "--check-config"]
+        subprocess.run(command, cwd=config.parent, check=True)
+
+
+def test_the_services_run_the_programs_where_the_manual_puts_them(unpacked):
+    for unit, program in [("keyway.service", "keywayd"), ("keyway-migrate.service", "keywayctl")]:
+        text = (unpacked / "systemd" / unit).read_text()
+        assert f"ExecStart=/usr/local/bin/{program} " in text and "/usr/bin/" not in text
+
+
+def test_plugin_list_needs_no_plugin_folder(system):
+    assert json.loads(system.run("keywayctl", "plugin", "list", "-w", "json")) == []
+
+
 def test_the_executable_is_hardened_and_exports_no_function(unpacked):
     listing = subprocess.check_output(["readelf", "-Wdl", "--dyn-syms", unpacked / "etcd"], text=True)
     assert "NOW PIE" in listing and "GNU_RELRO" in listing and re.search(r"GNU_STACK.* RW ", listing)
@@ -185,10 +214,10 @@ def test_keywayd_alone_restores_a_backup_at_its_start(system, unpacked):
     system.run("keywayctl", *PATIENT, "put", "key", "value")
     stop(server)
     system.run("keywayctl", "export", "backup.db", "--data-dir=first")
-    config = (unpacked / "keyway.toml").read_text().replace("/var/lib/keyway", "/work/second")
+    config = (unpacked / "keyway.toml").read_text().replace("/var/lib/keyway", "/srv/second")
     system.write(
         "etc/keyway.toml",
-        config.replace("[cluster]\n", '[cluster]\nstate = "auto"\nrestore_from = ["/work/backup.db"]\n'),
+        config.replace("[cluster]\n", '[cluster]\nstate = "auto"\nrestore_from = ["/srv/backup.db"]\n'),
     )
 
     system.start("keywayd", "--config=/etc/keyway.toml").wait_ready()
@@ -237,7 +266,7 @@ def test_a_backup_reaches_s3_through_the_libcurl_of_the_system(system, unpacked)
 
 
 def test_the_commands_of_the_readme_work(unpacked):
-    script = "".join(re.findall(r"```sh\n(.*?)```", (unpacked / "README.md").read_text(), re.DOTALL))
+    script = "".join(re.findall(r"```sh\n(.*?)```", (unpacked / "README-archive.md").read_text(), re.DOTALL))
     # Files above the unpacked folder may belong to anybody, and must have no effect.
     (unpacked.parent / "share/keyway").mkdir(parents=True)
     (unpacked.parent / "share/keyway/dist.lock").write_text("invalid")
