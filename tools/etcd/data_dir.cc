@@ -62,6 +62,7 @@ bool HasEtcdWal(const std::string& directory) {
 
 bool HasEtcdSnapshot(const std::string& directory) {
   return HasEntry(directory, true, [](const fs::path& entry) {
+    if (std::error_code ignored; fs::read_symlink(entry, ignored) == kAdoptedDatabaseLink) return false;
     return entry.filename() == "db" || entry.extension() == ".snap";
   });
 }

@@ -32,6 +32,9 @@ inline constexpr std::string_view kConfigHeader =
     "# Generated from etcd's flags at every start. Changes to this file are lost.\n"
     "# See /usr/share/doc/keyway/start/etcd-drop-in.md.\n";
 
+// After an adoption, member/snap/db is a link to this missing path, so that etcd cannot create a database.
+inline constexpr char kAdoptedDatabaseLink[] = "adopted-by-keyway/do-not-start-etcd-here";
+
 // Methods that return a string return an error message, or an empty string on success.
 class DataDir {
  public:

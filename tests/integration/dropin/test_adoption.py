@@ -135,11 +135,31 @@ def test_a_write_that_is_only_in_the_wal_is_refused_and_the_advice_works(make_et
 
     check_refusal(start_keyway(node), "not stopped cleanly")
 
-    assert [path.name for path in node.data_dir.iterdir()] == ["member"]
+    assert {path.name for path in node.data_dir.iterdir()} == {"member", "adoption.json"}
+    for path in tmp_path.glob("wal/*.tmp"):
+        path.unlink()  # A failed start of etcd does this.
+    check_refusal(start_keyway(node), "not stopped cleanly")
     start_program(node, peers.etcd()).wait_ready()
     node.stop()
     assert read_revision(start_keyway(node), b"late") == revision
     assert list(tmp_path.glob("wal/removed-0/*.wal"))
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_moved_wal_is_adopted_and_etcd_refuses_even_without_the_seal(make_etcd, release, tmp_path):
+    node = make_etcd(1, release=release).one
+    node.stop()
+    shutil.copytree(node.data_dir / "member/wal", tmp_path / "wal")
+    node.cluster.options["etcd_flags"].append(f"--wal-dir={tmp_path}/wal")
+    start_keyway(node).wait_ready()
+    revision = put_key(node, b"on Keyway")
+    node.kill()
+    (node.data_dir / "proxy").unlink()
+
+    assert start_program(node, release()).wait_exit() != 0
+
+    assert "failed to open database" in read_current_log(node)
+    assert read_revision(start_keyway(node), b"on Keyway") == revision
 
 
 def test_imports_of_the_same_contents_belong_to_one_cluster(make_etcd, tmp_path):

@@ -97,6 +97,7 @@ class AdoptionAttempt {
     if (!report.ok()) return report.status();
     own_ = *std::move(report);
     own_.is_sealed = files_.IsSealed();
+    KeepPossibleCommits(record_.source, &own_);
     if (settings_.IsOn("force-new-cluster") && own_.members.size() > 1)
       return absl::InvalidArgumentError("--force-new-cluster is set. Remove it, or run etcd with it first");
     if (absl::Status status = files_.Begin(copy_.database_bytes()); !status.ok()) return status;
@@ -115,6 +116,9 @@ class AdoptionAttempt {
     // A sealed member may not hear the source's report again, so it keeps the members that it has learned.
     if (!own_.is_sealed || record_.phase != AdoptionPhase::kWaiting || record_.member_id != own_.member_id)
       record_ = {.member_id = own_.member_id, .source = own_};
+    if (own_.commit_index_max > own_.applied_index) {  // The next attempt must know of the unclean stop.
+      if (absl::Status status = files_.Save(record_); !status.ok()) return status;
+    }
     exchange_.emplace(DrawNonzeroNumber(), &clock_, &*logger_);
     if (own_.members.size() == 1) return absl::OkStatus();
     const absl::Status status = exchange_->Start(config_path_, own_);

@@ -10,6 +10,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "adoption/report_json.h"
+#include "data_dir.h"
 #include "keyway/files.hpp"
 #include "keyway/replace_file.hpp"
 #include "keyway/trust.hpp"
@@ -24,7 +25,7 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr char kAttemptsDir[] = "/adopting", kSealFile[] = "/proxy", kRecordFile[] = "/adoption.json";
-constexpr char kKeptDir[] = "/removed-0";
+constexpr char kKeptDir[] = "/removed-0", kDefaultWalDir[] = "/member/wal";
 constexpr char kRestoredDir[] = "/auto-restored";  // keywayd installs it; see host/data/data_swap.h.
 constexpr size_t kRecordBytesMax = 1U << 20;
 constexpr char kSealText[] =
@@ -71,7 +72,7 @@ absl::Status MoveEtcdFilesAside(const std::string& directory) {
 AdoptionFiles::AdoptionFiles(const std::string& data_dir, const std::string& wal_dir, std::string store_dir)
     : data_dir_(data_dir),
       snap_dir_(data_dir + "/member/snap"),
-      wal_dir_(wal_dir.empty() ? data_dir + "/member/wal" : wal_dir),
+      wal_dir_(wal_dir.empty() ? data_dir + kDefaultWalDir : wal_dir),
       store_dir_(std::move(store_dir)) {}
 
 std::string AdoptionFiles::GetAttemptDir(uint64_t attempt) const {
@@ -111,7 +112,8 @@ absl::Status AdoptionFiles::Save(const AdoptionRecord& record) const {
 // Through another user's link, root would give its own files to that user.
 absl::Status AdoptionFiles::CheckLinks() const {
   for (const std::string& path :
-       {GetDatabasePath(), snap_dir_ + kKeptDir, wal_dir_ + kKeptDir, data_dir_ + kAttemptsDir, store_dir_}) {
+       {GetDatabasePath(), snap_dir_ + kKeptDir, wal_dir_ + kKeptDir, data_dir_ + kDefaultWalDir + kKeptDir,
+        data_dir_ + kAttemptsDir, store_dir_}) {
     const std::string fault = ::geteuid() == 0 ? FaultOfLinks(path) : "";
     if (!fault.empty()) return absl::PermissionDeniedError(fault);
   }
@@ -142,6 +144,9 @@ absl::Status AdoptionFiles::Finish(AdoptionRecord record) const {
   absl::Status status = CheckLinks();
   if (status.ok()) status = MoveEtcdFilesAside(snap_dir_);
   if (status.ok()) status = MoveEtcdFilesAside(wal_dir_);
+  // With --wal-dir, etcd ignores a WAL that a restore or a move has left in the default place.
+  if (status.ok() && IsPresent(data_dir_ + kDefaultWalDir))
+    status = MoveEtcdFilesAside(data_dir_ + kDefaultWalDir);
   if (!status.ok()) return status;
   std::error_code code;
   fs::create_directories(store_dir_,
@@ -154,7 +159,10 @@ absl::Status AdoptionFiles::Finish(AdoptionRecord record) const {
   DeleteAttempts();
   record.phase = AdoptionPhase::kFinished;
   record.imported_attempt = 0;
-  return Save(record);
+  status = Save(record);
+  // The link comes last, or a repeated call would move it over etcd's database. A volume without links has only the seal.
+  if (status.ok()) fs::create_symlink(kAdoptedDatabaseLink, GetDatabasePath(), code);
+  return status;
 }
 
 }  // namespace keyway::etcd_flags

@@ -5,6 +5,8 @@
 //   adopting/N/             One attempt's configuration and imported data. The next attempt deletes it.
 //   proxy                   The seal. etcd refuses a directory that has both this name and member/.
 //   adoption.json           An AdoptionRecord, with the number of its format.
+//   member/snap/db          A dangling link at the end. etcd's refusal invites operators to delete the seal. Without the link,
+//                           etcd would then serve an empty store, and delete Keyway's log in --wal-dir.
 //   member/snap/removed-0/  etcd's files after the commit. Those of the WAL are in removed-0/ of their own directory, so
 //                           no file changes its disk. Keyway's log, which may share that directory, ignores this name.
 //

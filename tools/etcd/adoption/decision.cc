@@ -39,6 +39,12 @@ std::vector<std::string> FindPossibleLoss(const Report& source, const Reports& r
 
 }  // namespace
 
+void KeepPossibleCommits(const Report& earlier, Report* report) {
+  if (earlier.cluster_id != report->cluster_id || earlier.member_id != report->member_id) return;
+  report->commit_index_max =
+      std::max(report->commit_index_max, std::min(earlier.commit_index_max, report->last_write_index));
+}
+
 const Report& ChooseSource(const Reports& reports) {
   const auto rank = [](const auto& item) {
     return std::tuple(IsVoter(item.second), item.second.applied_index, item.first);
@@ -59,7 +65,8 @@ Decision Decide(uint64_t own_id, const Reports& reports, bool has_formed) {
   const auto silent = ListVoters(source, [&](uint64_t id) { return !reports.contains(id); });
   if (!silent.empty() || !IsVoter(source)) {
     return {Action::kWait, absl::StrCat("waiting for ", absl::StrJoin(silent, ", "),
-                                        ". Every voter must run Keyway with --adopt-etcd-data")};
+                                        ". Every voter must run Keyway with --adopt-etcd-data. If a voter "
+                                        "has lost its data, put etcd back and remove that member first")};
   }
   if (const auto ahead = FindPossibleLoss(source, reports); !ahead.empty()) {
     return {Action::kRefuse,

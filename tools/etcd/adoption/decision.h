@@ -39,6 +39,10 @@ struct Decision {
   std::string reason;  // It is set for kWait and kRefuse.
 };
 
+// Keeps the possibly committed writes of the member's `earlier` report. A failed start of etcd closes the WAL, which hides an
+// unclean stop, but does not recover the commit index.
+void KeepPossibleCommits(const Report& earlier, Report* report);
+
 // Returns the most advanced report of a voter, or of a learner if no voter has reported. `reports` is not empty.
 const Report& ChooseSource(const Reports& reports);
 

@@ -72,6 +72,18 @@ TEST(AdoptionDecision, RefusesExactlyIfAMissingWriteMayHaveBeenCommitted) {
   }
 }
 
+TEST(AdoptionDecision, AnUncleanStopCountsUntilEtcdHasAppliedOrDroppedTheWrite) {
+  const auto commit_index_after = [](Report report, uint64_t last_write_index) {
+    report.last_write_index = last_write_index;
+    KeepPossibleCommits({.member_id = 1, .commit_index_max = 6}, &report);
+    return report.commit_index_max;
+  };
+  EXPECT_EQ(commit_index_after(MakeCleanReport(1, 5), 6), 6U);
+  EXPECT_EQ(commit_index_after(MakeCleanReport(1, 5), 5), 5U);
+  EXPECT_EQ(commit_index_after(MakeCleanReport(1, 8), 9), 8U);
+  EXPECT_EQ(commit_index_after(MakeCleanReport(2, 5), 6), 5U);
+}
+
 // In this model, reports never expire, so only the seals protect against stale ones.
 struct ModelCopy {
   uint8_t index = 1;  // 0 means that there is no report.
