@@ -29,7 +29,7 @@ keyway_host_library(keyway_common COLD FOLDER common
           store_engine.cc
   LIBS keyway_plugin_host keyway_resources keyway_system)
 keyway_host_library(keyway_offline LIGHT FOLDER offline
-  SOURCES loss_counter.cc offline_recovery.cc state_import.cc
+  SOURCES loss_counter.cc offline_recovery.cc state_import.cc offline.cc
   LIBS keyway_core)
 keyway_host_library(keyway_data COLD FOLDER data
   SOURCES auto_restore.cc data_directory.cc data_swap.cc directory_files.cc export.cc force_new_cluster.cc
@@ -42,12 +42,13 @@ keyway_host_library(keyway_start COLD FOLDER start
 keyway_host_library(keyway_policy LIGHT FOLDER policy
   SOURCES auto_compaction.cc autopilot.cc browse.cc change_warnings.cc history_scan.cc key_search.cc policy_host.cc
           copy_guard.cc quota_usage.cc rule_requests.cc slow_leader.cc space_guard.cc transfer_backoff.cc
-  LIBS keyway_limits keyway_sdk keyway_service keyway_text)
+  LIBS keyway_api keyway_limits keyway_sdk keyway_text)
 keyway_host_library(keyway_live_options COLD FOLDER live
   SOURCES live_config.cc option_table.cc overlay.cc plugin_updates.cc settings_json.cc
   LIBS keyway_start)
 keyway_host_library(keyway_admission FOLDER admission
   SOURCES delay_queues.cc gate.cc holders.cc key_accesses.cc policy_gate.cc ranking.cc request_cost.cc stand_in_requests.cc
+          policy_watches.cc
   LIBS keyway_core keyway_limits keyway_plugin_host absl::btree)
 keyway_host_library(keyway_memory LIGHT FOLDER memory SOURCES heap.cc memory_guard.cc memory_policy.cc
   LIBS keyway_core keyway_resources)
@@ -55,7 +56,7 @@ keyway_host_library(keyway_times LIGHT FOLDER times SOURCES time_file.cc time_ke
 keyway_host_library(keyway_telemetry FOLDER telemetry
   SOURCES disk_metrics.cc observers.cc quota_metrics.cc request_reporter.cc site_lag.cc thread_metrics.cc
           client_tracker.cc vitals.cc directory_probe.cc
-  LIBS keyway_admission keyway_limits keyway_live_options)
+  LIBS keyway_admission keyway_api keyway_limits keyway_live_options)
 keyway_host_library(keyway_reports COLD FOLDER reports
   SOURCES inventory_json.cc member_reports.cc node_presenter.cc report_json.cc
   LIBS keyway_admission keyway_telemetry keyway_times)
@@ -77,7 +78,7 @@ keyway_test(NAME host_test
           policy/change_warnings_test.cc policy/slow_leader_test.cc policy/space_guard_test.cc
           reports/inventory_json_test.cc reports/presentation_test.cc system/daemon_test.cc system/log_outputs_test.cc
           telemetry/site_lag_test.cc telemetry/trails_test.cc telemetry/vitals_test.cc times/times_test.cc
-          telemetry/directory_probe_test.cc
+          telemetry/directory_probe_test.cc ../kernel/api/kernel_test.cc
   LIBS keyway_memory keyway_policy keyway_reports)
 keyway_test(NAME last_words_test SOURCES system/last_words_test.cc system/last_words.cc LIBS keyway_plugin_host)
 if(TARGET last_words_test)

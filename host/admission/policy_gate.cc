@@ -6,14 +6,11 @@
 #include <algorithm>
 #include <chrono>
 #include <cstring>
-#include <optional>
 
 #include "absl/container/inlined_vector.h"
 #include "absl/strings/str_cat.h"
-#include "host/admission/key_accesses.h"
+#include "host/admission/policy_check.h"
 #include "host/admission/request_cost.h"
-#include "host/admission/stand_in_requests.h"
-#include "kernel/auth/users.h"
 #include "kernel/base/bytes.h"
 #include "kernel/base/caller.h"
 #include "keyway/admission.hpp"
@@ -27,16 +24,6 @@ constexpr uint64_t kPolicyPollNs = 100'000'000;
 constexpr size_t kParkedChecksMax = 65536;
 constexpr uint32_t kLeaseLookupsMax = 4;
 constexpr uint64_t kRecheckIntervalNsMin = 1'000'000'000;
-constexpr size_t kRechecksMax = 64;  // At a time, so that many watches cannot crowd out the requests.
-// A watch whose check is due still receives events for this time, so that a healthy policy does not delay them.
-constexpr uint64_t kRecheckGraceNs = 1'000'000'000;
-constexpr uint64_t kRetryDelayNsMin = 100'000'000;
-constexpr uint64_t kRetryDelayNsMax = 2'000'000'000;
-constexpr uint64_t kNeverNs = UINT64_MAX;
-
-uint64_t IncreaseRetryDelay(uint64_t delay_ns) {
-  return std::clamp(2 * delay_ns, kRetryDelayNsMin, kRetryDelayNsMax);
-}
 
 void CollectPutLeases(const kw_txn& txn, std::set<int64_t>* leases) {
   for (const auto ops : {std::span(txn.then_ops, txn.then_count), std::span(txn.else_ops, txn.else_count)}) {
@@ -45,10 +32,6 @@ void CollectPutLeases(const kw_txn& txn, std::set<int64_t>* leases) {
       if (op.kind == KW_OP_PUT && op.lease != 0) leases->insert(op.lease);
     }
   }
-}
-
-bool IsStoredRoot(const kw_caller& caller, const PolicyGate::Users& users) {
-  return users.is_auth_enabled && caller.kind == KW_CALLER_USER && ToView(caller.name) == auth::kRoot;
 }
 
 absl::InlinedVector<kw_slice, 8> CollectRoles(const kw_caller& caller, const PolicyGate::Users& users) {
@@ -81,92 +64,6 @@ uint64_t LoadDeadline(const kw_request* maybe_request) {
 }
 
 }  // namespace
-
-// The leases to which a transaction attaches keys.
-struct PutLeases {
-  // Takes the result of the lookup of the first pending lease.
-  void AcceptLookup(OwnedReply reply) {
-    pending.erase(pending.begin());
-    const std::span<const kw_slice> added = GetLeaseKeys(replies.emplace_back(std::move(reply)));
-    keys.insert(keys.end(), added.begin(), added.end());
-    if (pending.empty() && replies.size() > 1) std::ranges::sort(keys, IsKeyBefore);
-  }
-
-  std::set<int64_t> pending;
-  std::vector<OwnedReply> replies;
-  std::vector<kw_slice> keys;  // They point into the replies.
-};
-
-struct PolicyGate::Watch {
-  uint64_t id = 0;
-  kw_watch arguments = {};  // They point into the strings.
-  std::string name, address, key, end;
-  // The mutex guards what follows.
-  std::optional<Outcome> outcome;  // Of the first check.
-  bool is_held = true;
-  bool is_closed = false;        // The client has closed it while it was held.
-  uint64_t due_ns = 0;           // It is 0 unless the watch is in the schedule.
-  uint64_t pause_ns = kNeverNs;  // It is 0 while the watch is paused.
-  uint64_t retry_delay_ns = 0;
-};
-
-// A request or a watch on its way through the policies. It belongs to one thread at a time, unless it is parked.
-struct PolicyGate::Check {
-  enum class Awaits : uint8_t { kUsers, kLeaseKeys, kPolicy, kRetry };
-
-  [[nodiscard]] const kw_caller& caller() const {
-    return request != nullptr ? request->caller : watch->arguments.caller;
-  }
-
-  [[nodiscard]] std::span<const kw_slice> lease_keys() const {
-    return lease != nullptr ? GetLeaseKeys(lease) : std::span<const kw_slice>(put_leases.keys);
-  }
-
-  [[nodiscard]] std::span<const kw_slice> asked_lease_keys() const {
-    if (!batch_begin.has_value()) return lease_keys();
-    const std::span<const kw_slice> rest = lease_keys().subspan(*batch_begin);
-    return rest.first(std::min(rest.size(), KeyAccesses::kLeaseKeysMax));
-  }
-
-  // Moves to the next batch of the lease's keys, or to the next policy.
-  void SelectNextQuestion() {
-    if (batch_begin.has_value()) {
-      *batch_begin += KeyAccesses::kLeaseKeysMax;
-      if (*batch_begin < lease_keys().size()) return;
-    }
-    batch_begin.reset();
-    ++policy;
-  }
-
-  PolicyGate* gate = nullptr;
-  kw_request* request = nullptr;
-  std::shared_ptr<Watch> watch;
-  bool is_in_submit = false;
-  size_t policy = 0;  // The position of the next one to ask.
-  uint64_t epoch = 0;
-  uint64_t watch_due_ns = kNeverNs;
-  uint64_t retry_delay_ns = 0;   // It is 0 in the first attempt.
-  bool needs_reconnect = false;  // Another attempt cannot succeed.
-  bool is_admin_view = false;    // The last question was about a request as an administrator makes it.
-  bool is_plain_view = false;    // A policy has denied an administrator's inspection.
-
-  OwnedReply lease;                   // Its keys are those that the policies are asked about.
-  std::optional<size_t> batch_begin;  // It is set while the policy is asked about these keys in batches.
-  uint32_t lookup_count = 0;
-  bool are_lease_keys_stale = false;  // A policy has taken time since the lookup.
-  PutLeases put_leases;
-
-  // These belong to the operation that the check waits for. `self` keeps them alive beyond the deadline.
-  CheckPtr self;
-  Awaits awaits = Awaits::kPolicy;
-  uint64_t deadline_ns = 0;
-  kw_completion completion = {};
-  kw_policy_decision decision = {};
-  kw_lease_request lookup = {};
-  OwnedReply lookup_reply;
-  kw_error error = {};
-  std::optional<kw_error> answer;  // The mutex guards it.
-};
 
 PolicyGate::PolicyGate(core::Node* node,
                        const std::vector<std::pair<std::string, Role<kw_admission>>>& plugins,
@@ -548,215 +445,6 @@ void PolicyGate::EndOverdueChecks(uint64_t now_ns) {
     std::strcpy(check->error.text, "it did not answer in time");
     AcceptAnswer(check.get(), KW_DEADLINE_EXCEEDED);
   }
-}
-
-// ---- watches ---------------------------------------------------------------------------------------------
-
-uint64_t PolicyGate::OpenWatch(const kw_watch& arguments) {
-  const kw_caller& caller = arguments.caller;
-  if (!has_policies() || caller.kind == KW_CALLER_INTERNAL || IsStoredRoot(caller, *GetUsers())) {
-    return node_->WatchOpen(arguments);
-  }
-  const auto watch = std::make_shared<Watch>();
-  watch->id = node_->ReserveWatchId();
-  watch->arguments = arguments;
-  watch->arguments.caller.name = ToSlice(watch->name = ToView(caller.name));
-  watch->address = ToView({caller.address.ptr, caller.address.len + caller.trace_bytes});
-  watch->arguments.caller.address.ptr = ToSlice(watch->address).ptr;
-  watch->arguments.key = ToSlice(watch->key = ToView(arguments.key));
-  watch->arguments.end = ToSlice(watch->end = ToView(arguments.end));
-  {
-    const std::lock_guard lock(mutex_);
-    if (watches_.empty()) changed_.notify_one();
-    watches_.emplace(watch->id, watch);
-    held_watches_[std::string(ToView(caller.address))].push_back(watch);
-  }
-  CheckWatch(watch);
-  return watch->id;
-}
-
-void PolicyGate::CheckWatch(std::shared_ptr<Watch> watch) {
-  const auto check = std::make_shared<Check>();
-  check->gate = this;
-  check->watch = std::move(watch);
-  std::unique_lock lock(mutex_);
-  check->epoch = epoch_;
-  const std::shared_ptr<const Users> users = users_;
-  lock.unlock();
-  if (Advance(check, *users)) Pass(check);
-}
-
-void PolicyGate::FinishWatchCheck(const Check& check, Outcome outcome) {
-  const std::lock_guard lock(mutex_);
-  Watch& watch = *check.watch;
-  if (watch.outcome.has_value()) --recheck_count_;
-  if (!watches_.contains(watch.id)) return;
-  const uint64_t now_ns = clock_->MonoNs();
-  if (outcome.code == KW_UNAVAILABLE && outcome.detail != KW_DETAIL_STOPPED) {
-    // There is no decision. A new watch is created too, so that it misses no event and holds up no later watch.
-    outcome = {};
-    AllowEventsUntil(&watch, 0);
-    watch.retry_delay_ns = IncreaseRetryDelay(watch.retry_delay_ns);
-    ScheduleWatch(&watch, now_ns + watch.retry_delay_ns);
-  } else if (outcome.ok() && check.epoch != epoch_) {
-    RequireNewDecision(&watch, now_ns);
-  } else if (outcome.ok()) {
-    AllowEventsUntil(&watch, std::min(check.watch_due_ns, kNeverNs - kRecheckGraceNs) + kRecheckGraceNs);
-    watch.retry_delay_ns = 0;
-    ScheduleWatch(&watch, check.watch_due_ns);
-  }
-  if (watch.is_held) {
-    watch.outcome = outcome;
-    OpenDecidedWatches(std::string(ToView(watch.arguments.caller.address)));
-  } else if (!outcome.ok()) {
-    node_->WatchClose(watch.id, outcome);
-  }
-}
-
-void PolicyGate::OpenDecidedWatches(const std::string& address) {
-  const auto line = held_watches_.find(address);
-  for (auto& held = line->second; !held.empty() && held.front()->outcome.has_value(); held.pop_front()) {
-    Watch& next = *held.front();
-    next.is_held = false;
-    // A paused watch starts without credit, because the kernel could send events before it sees the pause.
-    kw_watch arguments = next.arguments;
-    if (next.pause_ns == 0) arguments.credit_bytes = 0;
-    // The kernel also receives a refused watch, because it delivers and records the refusal.
-    node_->WatchOpen(arguments, next.id);
-    if (next.pause_ns == 0) {
-      node_->WatchPause(next.id);
-      node_->WatchCredit(next.id,
-                         std::min<uint64_t>(next.arguments.credit_bytes, core::kPausedWatchCredit / 2));
-    }
-    if (next.is_closed) node_->WatchClose(next.id);
-  }
-  if (line->second.empty()) held_watches_.erase(line);
-}
-
-PolicyGate::Watch* PolicyGate::FindHeldWatch(uint64_t watch_id) const {
-  if (held_watches_.empty()) return nullptr;
-  const auto found = watches_.find(watch_id);
-  return found != watches_.end() && found->second->is_held ? found->second.get() : nullptr;
-}
-
-void PolicyGate::CreditWatch(uint64_t watch_id, uint64_t bytes) {
-  if (has_policies()) {
-    const std::lock_guard lock(mutex_);
-    if (Watch* const watch = FindHeldWatch(watch_id); watch != nullptr) {
-      uint64_t& credit_bytes = watch->arguments.credit_bytes;
-      credit_bytes += std::min(bytes, UINT64_MAX - credit_bytes);
-      return;
-    }
-  }
-  node_->WatchCredit(watch_id, bytes);
-}
-
-void PolicyGate::RequestProgress(const kw_watch_sink* sink, std::span<const uint64_t> watch_ids, void* ctx) {
-  if (has_policies()) {
-    // The kernel would skip a held watch, and claim progress that this watch has not made. The progress of a paused
-    // watch would reveal that its keys have not changed.
-    const std::lock_guard lock(mutex_);
-    for (const uint64_t id : watch_ids) {
-      const auto found = watches_.find(id);
-      if (found != watches_.end() && (found->second->is_held || found->second->pause_ns == 0)) return;
-    }
-  }
-  node_->WatchProgress(sink, watch_ids.data(), watch_ids.size(), ctx);
-}
-
-void PolicyGate::CloseWatch(uint64_t watch_id) {
-  if (has_policies()) {
-    const std::lock_guard lock(mutex_);
-    if (Watch* const watch = FindHeldWatch(watch_id); watch != nullptr) {
-      watch->is_closed = true;
-      return;
-    }
-  }
-  node_->WatchClose(watch_id);
-}
-
-Outcome PolicyGate::GetWatchOutcome(uint64_t watch_id) const {
-  if (!has_policies()) return {};
-  const std::lock_guard lock(mutex_);
-  const auto found = watches_.find(watch_id);
-  return found == watches_.end() ? Outcome{} : *found->second->outcome;
-}
-
-void PolicyGate::ForgetWatch(uint64_t watch_id) {
-  if (!has_policies()) return;
-  const std::lock_guard lock(mutex_);
-  const auto watch = watches_.extract(watch_id);
-  if (watch.empty()) return;
-  ScheduleWatch(watch.mapped().get(), 0);
-  pause_schedule_.erase({watch.mapped()->pause_ns, watch_id});
-}
-
-void PolicyGate::ScheduleWatch(Watch* watch, uint64_t due_ns) {
-  watch_schedule_.erase({watch->due_ns, watch->id});
-  watch->due_ns = due_ns;
-  if (due_ns != 0) watch_schedule_.emplace(due_ns, watch->id);
-}
-
-void PolicyGate::AllowEventsUntil(Watch* watch, uint64_t pause_ns) {
-  pause_schedule_.erase({watch->pause_ns, watch->id});
-  if (pause_ns != 0) pause_schedule_.emplace(pause_ns, watch->id);
-  const bool was_paused = std::exchange(watch->pause_ns, pause_ns) == 0;
-  if (watch->is_held) return;
-  if (!was_paused && pause_ns == 0) node_->WatchPause(watch->id);
-  if (was_paused && pause_ns != 0) node_->WatchCredit(watch->id, core::kPausedWatchCredit);
-}
-
-void PolicyGate::RequireNewDecision(Watch* watch, uint64_t now_ns) {
-  ScheduleWatch(watch, now_ns);
-  AllowEventsUntil(watch, std::min(watch->pause_ns, now_ns + kRecheckGraceNs));
-}
-
-void PolicyGate::FollowPolicyChanges() {
-  uint64_t versions = 0;
-  for (const Policy& policy : policies_) {
-    const auto policy_version = policy.role.table.policy_version;
-    if (policy_version != nullptr) versions += policy_version(policy.role.plugin);
-  }
-  std::unique_lock lock(mutex_);
-  if (std::exchange(policy_versions_, versions) != versions) ++epoch_;
-  if (std::exchange(scheduled_epoch_, epoch_) == epoch_) return;
-  // The core thread needs the mutex too, so it is released between steps. A running check notices the epoch by itself.
-  constexpr size_t kWatchesPerStep = 256;
-  const uint64_t now_ns = clock_->MonoNs();
-  size_t count = 0;
-  for (auto next = watches_.begin(); next != watches_.end();) {
-    Watch* const watch = next++->second.get();
-    if (watch->due_ns > now_ns) RequireNewDecision(watch, now_ns);
-    if (++count % kWatchesPerStep != 0) continue;
-    const uint64_t last_id = watch->id;
-    lock.unlock();
-    std::this_thread::yield();
-    lock.lock();
-    next = watches_.upper_bound(last_id);
-  }
-}
-
-bool PolicyGate::PauseUnconfirmedWatches(uint64_t now_ns) {
-  const std::lock_guard lock(mutex_);
-  for (size_t left = kRechecksMax; left != 0; --left) {
-    if (pause_schedule_.empty() || pause_schedule_.begin()->first > now_ns) return false;
-    AllowEventsUntil(watches_.at(pause_schedule_.begin()->second).get(), 0);
-  }
-  return true;
-}
-
-bool PolicyGate::CheckDueWatches(uint64_t now_ns) {
-  for (size_t left = kRechecksMax; left != 0; --left) {
-    std::unique_lock lock(mutex_);
-    if (watch_schedule_.empty() || watch_schedule_.begin()->first > now_ns) return false;
-    if (recheck_count_ >= kRechecksMax) return false;
-    const std::shared_ptr<Watch> watch = watches_.at(watch_schedule_.begin()->second);
-    ScheduleWatch(watch.get(), 0);
-    ++recheck_count_;
-    lock.unlock();
-    CheckWatch(watch);
-  }
-  return true;
 }
 
 }  // namespace keyway::admission

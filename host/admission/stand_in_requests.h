@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// Requests that the kernel receives in place of a client's, so that the reply reveals only what the policies have allowed.
+// These requests replace a client's request, so that the reply contains only the keys that the policies allow.
 // Each must be submitted once. It then completes the original request, and deletes itself.
 #pragma once
 
@@ -12,7 +12,7 @@
 
 namespace keyway::admission {
 
-// This flag of a KW_REQ_INSPECT_CLUSTER selects the reports for a user without the role root. It is no part of the ABI.
+// This flag of a KW_REQ_INSPECT_CLUSTER selects the reports for a user without the role root. It is not part of the ABI.
 inline constexpr uint16_t kPlainViewFlag = 1U << 15;
 
 struct ReplyReleaser {
@@ -24,9 +24,9 @@ using OwnedReply = std::unique_ptr<kw_reply, ReplyReleaser>;
 std::span<const kw_slice> GetLeaseKeys(const OwnedReply& reply);
 bool IsKeyBefore(kw_slice a, kw_slice b);
 
-// Stands in for a request for the keys of a lease. It removes the keys that were attached after `allowed` was read.
+// Replaces a request for the keys of a lease. It removes the keys that were attached after `allowed` was read.
 kw_request* MakeFilteredLeaseQuery(kw_request* original, OwnedReply allowed);
-// Stands in for the inspection by an administrator who may not read all keys.
+// Replaces an administrator's inspection with one that names no keys, if a policy denies access to all keys.
 kw_request* MakePlainInspection(kw_request* original);
 
 }  // namespace keyway::admission

@@ -6,9 +6,7 @@
 #include <string>
 
 #include "kernel/base/coding.h"
-#include "host/system/exit_codes.h"
-#include "host/data/recover.h"
-#include "host/offline/export.h"
+#include "host/offline/offline.h"
 
 namespace keyway {
 namespace {
@@ -108,17 +106,11 @@ void Send(const kw_reply& reply) {
 
 }  // namespace
 
-int SendExport(const core::CoreConfig& config, const core::CoreDeps& deps) {
-  std::puts("done=");
-  std::fflush(stdout);
-  while (IsConfirmed()) {
-    std::string error;
-    const bool is_sent = core::ReadStore(
-        config, deps, [](const kw_reply& chunk) { Send(chunk); }, &error);
-    if (!is_sent) Item('x').Bytes(ToSlice(error)).Send();
-    if (std::fflush(stdout) != 0 || !is_sent) return kExitRuntime;
-  }
-  return kExitOk;
+bool SendExport(const core::CoreConfig& config, const core::CoreDeps& deps) {
+  std::string error;
+  const bool is_sent = core::ReadStore(config, deps, [](const kw_reply& chunk) { Send(chunk); }, &error);
+  if (!is_sent) Item('x').Bytes(ToSlice(error)).Send();
+  return std::fflush(stdout) == 0 && is_sent;
 }
 
 }  // namespace keyway

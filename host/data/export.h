@@ -21,11 +21,11 @@
 // Leases come before all records; of each kind they are in order.
 #pragma once
 
-#include "kernel/core/core.h"
+#include "kernel/replica/core_config.h"
 
 namespace keyway {
 
-// Sends what the store of `deps` holds, as often as it is asked for. Returns the exit code.
-int SendExport(const core::CoreConfig& config, const core::CoreDeps& deps);
+// Sends what the store of `deps` holds. Returns whether all of it was sent.
+bool SendExport(const core::CoreConfig& config, const core::CoreDeps& deps);
 
 }  // namespace keyway

@@ -4,7 +4,7 @@
 #include <vector>
 
 #include "host/data/data_plugins.h"
-#include "host/offline/offline_recovery.h"
+#include "host/offline/offline.h"
 
 namespace keyway {
 
@@ -29,20 +29,18 @@ std::string ForceNewCluster(Config config, const core::CoreConfig& core, PluginL
   if ((plugins.store().table.caps & KW_KV_CAP_VOLATILE) != 0) {
     return "force_new_cluster needs a [storage] plugin that keeps its data on disk. Remove the option";
   }
-  const core::StorePlugin store{plugins.store().plugin, &plugins.store().table};
-  if (!core::OfflineRecovery::IsForcePending(store)) {
+  const core::CoreDeps deps = CoreDepsOf(plugins, services);
+  if (!core::IsForcePending(deps)) {
     Log(services.logger, KW_LOG_WARN, "force_new_cluster_ignored",
         {{"reason",
           "the option was set at the previous start too, or the data directory is new or just restored"},
          {"hint", "remove force_new_cluster; it acts again only after one start without it"}});
     return "";
   }
-  core::OfflineRecovery recovery(core, CoreDepsOf(plugins, services));
   std::string error;
-  if (!recovery.PlanForcedCluster(&error) || !recovery.Commit(store, &error)) {
-    return "force_new_cluster failed: " + error;
-  }
-  const core::RecoveryPlan& plan = recovery.plan();
+  const auto planned = core::PlanRecovery(core::RecoveryKind::kForced, core, deps, {}, &error);
+  if (!planned.has_value() || !planned->commit(deps, &error)) return "force_new_cluster failed: " + error;
+  const core::RecoveryPlan& plan = planned->plan;
   Log(services.logger, KW_LOG_WARN, "new_cluster_forced",
       {{"cluster", HexId(plan.cluster_id)},
        {"member", HexId(plan.member_id)},

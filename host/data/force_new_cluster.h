@@ -5,7 +5,7 @@
 
 #include "host/plugins/plugin_set.h"
 #include "kernel/config/config.h"
-#include "kernel/core/core.h"
+#include "kernel/replica/core_config.h"
 
 namespace keyway {
 

@@ -16,7 +16,7 @@
 #include "host/system/exit_codes.h"
 #include "host/data/directory_files.h"
 #include "host/data/export.h"
-#include "host/offline/offline_recovery.h"
+#include "host/offline/offline.h"
 
 namespace keyway {
 namespace {
@@ -66,6 +66,15 @@ void Say(const core::RecoveryPlan& plan) {
   if (plan.LosesMost()) Say("loss_refusal", ExplainLossRefusal(plan));
   for (const std::string& url : plan.other_urls) Say("other_url", url);
   for (const std::string& note : plan.notes) Say("note", note);
+}
+
+int ServeExports(const core::CoreConfig& config, const core::CoreDeps& deps) {
+  Say("done", "");
+  std::fflush(stdout);
+  while (ReadAnswer() == "yes\n") {
+    if (!SendExport(config, deps)) return kExitRuntime;
+  }
+  return kExitOk;
 }
 
 // The store's own directory, not a link to it.
@@ -165,17 +174,14 @@ int RefuseRecovery(const std::string& reason) {
   return kExitRuntime;
 }
 
-bool IsConfirmed() { return ReadAnswer() == "yes\n"; }
-
 int RecoverAlone(const Recovery& recovery) {
   std::string error;
   std::optional<StoreCopy> copy;
   {
-    core::OfflineRecovery offline(recovery.core, recovery.deps);
-    const bool is_planned =
-        recovery.is_export ? offline.PlanExport(&error) : offline.PlanNewCluster(recovery.peer_urls, &error);
-    if (!is_planned) return RefuseRecovery(error);
-    const core::RecoveryPlan& plan = offline.plan();
+    const auto kind = recovery.is_export ? core::RecoveryKind::kExport : core::RecoveryKind::kNewCluster;
+    const auto planned = core::PlanRecovery(kind, recovery.core, recovery.deps, recovery.peer_urls, &error);
+    if (!planned.has_value()) return RefuseRecovery(error);
+    const core::RecoveryPlan& plan = planned->plan;
     if (!plan.outdated.empty() && !recovery.is_forced) {
       return RefuseRecovery(
           plan.outdated +
@@ -193,8 +199,8 @@ int RecoverAlone(const Recovery& recovery) {
     }
     core::CoreDeps to = recovery.deps;
     if (plan.needs_copy) error = copy.emplace(recovery).Open(&to);
-    if (!error.empty() || !offline.Commit({to.store_plugin, to.store}, &error)) return RefuseRecovery(error);
-    if (recovery.is_export) return SendExport(recovery.core, to);
+    if (!error.empty() || !planned->commit(to, &error)) return RefuseRecovery(error);
+    if (recovery.is_export) return ServeExports(recovery.core, to);
   }
   recovery.plugins->Stop();
   if (copy.has_value()) {

@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "kernel/config/config.h"
-#include "kernel/core/core.h"
+#include "kernel/replica/core_config.h"
 #include "host/plugins/plugin_set.h"
 
 namespace keyway {
@@ -37,8 +37,5 @@ int RecoverAlone(const Recovery& recovery);
 
 // The line `error=` of a reason that is found before.
 int RefuseRecovery(const std::string& reason);
-
-// Waits for the next line of stdin. Whether it is `yes`.
-bool IsConfirmed();
 
 }  // namespace keyway

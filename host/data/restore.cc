@@ -11,7 +11,7 @@
 #include "kernel/base/coding.h"
 #include "host/system/exit_codes.h"
 #include "host/data/recover.h"
-#include "host/offline/restore.h"
+#include "host/offline/offline.h"
 
 namespace keyway {
 namespace {

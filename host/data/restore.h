@@ -7,7 +7,7 @@
 // `cluster=ID`, `voter=NAME=URLS` for each voter, and `done=`, or the line `error=` with the reason.
 #pragma once
 
-#include "kernel/core/core.h"
+#include "kernel/replica/core_config.h"
 #include "host/data/unused_data.h"
 #include "host/plugins/plugin_set.h"
 

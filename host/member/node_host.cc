@@ -10,23 +10,23 @@
 namespace keyway::core {
 namespace {
 
-ReplicationFacts CollectReplicationFacts(const Self& self, const raft::Raft& raft, const State& state,
-                                         const MemberReports& reports) {
+ReplicationFacts CollectReplicationFacts(const KernelView& kernel, const MemberReports& reports) {
   constexpr uint64_t kPartialQueryTicks = 10;
-  const std::string primary = state.members.PrimarySite();
-  ReplicationFacts facts = {.now_ms = self.now_ms(),
+  const raft::Raft& raft = kernel.raft();
+  const std::string primary = kernel.members().PrimarySite();
+  ReplicationFacts facts = {.now_ms = kernel.now_ms(),
                             .applied_index = raft.applied_index(),
-                            .revision = state.mvcc->revision(),
+                            .revision = kernel.keys().revision(),
                             .needed_index = raft.needed_index(),
                             .has_leader = raft.leader() != 0,
-                            .is_leader = raft.role() == raft::Role::kLeader,
-                            .own_site = self.config.policy.site,
-                            .is_own_site_primary = self.config.policy.site == primary};
+                            .is_leader = kernel.is_leader(),
+                            .own_site = kernel.config().policy.site,
+                            .is_own_site_primary = kernel.config().policy.site == primary};
   for (const raft::PeerProgress& peer : raft.progress()) {
-    const Member* const member = state.members.Find(peer.id);
-    if (member == nullptr || member->site == primary || !state.members.IsRemote(*member)) continue;
+    const Member* const member = kernel.members().Find(peer.id);
+    if (member == nullptr || member->site == primary || !kernel.members().IsRemote(*member)) continue;
     // Raft does not tell whether a member keeps its data while it receives a snapshot.
-    if ((peer.in_snapshot || reports.IsPartial(peer.id)) && self.ticks % kPartialQueryTicks == 0)
+    if ((peer.in_snapshot || reports.IsPartial(peer.id)) && kernel.ticks() % kPartialQueryTicks == 0)
       reports.AskWhetherPartial(peer.id);
     facts.remote_members.push_back(
         {member->site, peer.match_index, peer.recently_active, reports.IsPartial(peer.id)});
@@ -34,33 +34,34 @@ ReplicationFacts CollectReplicationFacts(const Self& self, const raft::Raft& raf
   return facts;
 }
 
-times::ApplyProgress CollectApplyProgress(const Self& self, const raft::Raft& raft, const State& state) {
-  const bool is_leader = raft.role() == raft::Role::kLeader;
+times::ApplyProgress CollectApplyProgress(const KernelView& kernel) {
+  const raft::Raft& raft = kernel.raft();
+  const bool is_leader = kernel.is_leader();
   const uint64_t applied = raft.applied_index();
   // A leader's clients learn of a revision only when it is applied, so its backlog does not count.
   const bool is_caught_up =
-      !state.is_partial && raft.TermAt(applied) == raft.term() &&
+      !kernel.is_partial() && raft.TermAt(applied) == raft.term() &&
       (is_leader || applied >= std::max(raft.commit_index(), raft.leader_commit_index()));
-  return {self.identity.incarnation, state.mvcc->revision(), raft.leader() != 0, is_leader, is_caught_up};
+  return {kernel.identity().incarnation, kernel.keys().revision(), raft.leader() != 0, is_leader,
+          is_caught_up};
 }
 
-bool IsWayBackLost(const State& state) {
-  return !state.is_partial && state.leases->Exists(migration::kWayBackExpectedLease) &&
-         !state.leases->Exists(migration::kWayBackCurrentLease) &&
-         state.users.FindRole(migration::kCopyRole) == nullptr;
+bool IsWayBackLost(const KernelView& kernel) {
+  return !kernel.is_partial() && kernel.leases().Exists(migration::kWayBackExpectedLease) &&
+         !kernel.leases().Exists(migration::kWayBackCurrentLease) &&
+         kernel.users().FindRole(migration::kCopyRole) == nullptr;
 }
 
 }  // namespace
 
-NodeHost::NodeHost(Service* service, const Dependencies& dependencies)
-    : PolicyHost(service, dependencies.settings),
+NodeHost::NodeHost(const Kernel& kernel, const Dependencies& dependencies)
+    : PolicyHost(kernel, dependencies.settings),
       deps_(dependencies),
-      freshness_(parts().self->start ^ (uint64_t{1} << 63)),  // The kernel's reads count up from `start`.
-      reporter_(parts().self, deps_.clock, deps_.maybe_observers),
-      reports_({parts().self, parts().state, parts().port, parts().damage, &service->maintenance,
-                &reporter_.slow_requests(), parts().executor, parts().metrics, deps_.clock, deps_.presenter,
-                deps_.times, deps_.gate, deps_.recorder, deps_.connections}),
-      site_lag_(parts().metrics) {}
+      freshness_(kernel_.start_id() ^ (uint64_t{1} << 63)),  // The kernel's reads start at that ID.
+      reporter_(&kernel.config(), kernel.logger(), deps_.clock, deps_.maybe_observers),
+      reports_({&kernel_, &reporter_.slow_requests(), deps_.clock, deps_.presenter, deps_.times, deps_.gate,
+                deps_.recorder, deps_.connections}),
+      site_lag_(kernel_.metrics()) {}
 
 void NodeHost::OnTick() {
   reports_.Tick();
@@ -68,33 +69,30 @@ void NodeHost::OnTick() {
   PolicyHost::OnTick();
   FollowMemoryLevel();
   ProbeFreshness();
-  clients_.OnTick(*parts().state, parts().self->now_ns);
+  clients_.OnTick(kernel_);
   RecordVitals();
-  site_lag_.RecordTick(CollectReplicationFacts(*parts().self, *parts().raft, *parts().state, reports_));
+  site_lag_.RecordTick(CollectReplicationFacts(kernel_, reports_));
 }
 
 bool NodeHost::IsStarvedOfCpu() {
-  const uint64_t tick_ns = uint64_t{parts().self->config.tick_ms} * 1'000'000;
+  const uint64_t tick_ns = uint64_t{kernel_.config().tick_ms} * 1'000'000;
   constexpr uint64_t kLateNsMin = 10'000'000;
   is_starved_ = wakeup_probe_.MeasureDelayNs(tick_ns) >= kLateNsMin;
   return is_starved_;
 }
 
 void NodeHost::FollowMemoryLevel() {
-  const bool is_short = deps_.memory->is_short();
-  parts().self->is_short_of_memory = is_short;
-  if (parts().state->is_partial) return;
-  parts().state->mvcc->SetMemoryShort(is_short);
-  deps_.memory->SetKeyCount(parts().state->mvcc->key_count());
+  kernel_.SetMemoryShort(deps_.memory->is_short());
+  if (!kernel_.is_partial()) deps_.memory->SetKeyCount(kernel_.keys().key_count());
 }
 
 void NodeHost::UpdateAdmission() {
-  if (parts().state->is_partial) return;
+  if (kernel_.is_partial()) return;
   if (const uint64_t version = deps_.gate->rules_version();
       std::exchange(limits_version_, version) != version) {
-    AdmitWatchesAgain();
+    kernel_.ReadmitWatches();
   }
-  const auth::Users& users = parts().state->users;
+  const auth::Users& users = kernel_.users();
   if (users.revision() == users_revision_ && users.is_enabled() == was_auth_enabled_) return;
   users_revision_ = users.revision();
   was_auth_enabled_ = users.is_enabled();
@@ -110,9 +108,9 @@ void NodeHost::UpdateAdmission() {
 
 void NodeHost::UpdatePolicyUsers() {
   admission::PolicyGate& policy = deps_.gate->policy();
-  if (!policy.has_policies() || parts().raft == nullptr) return;
-  if (parts().state->is_partial || parts().self->awaits_data || parts().self->awaits_auth) return;
-  const auth::Users& users = parts().state->users;
+  if (!policy.has_policies() || !kernel_.has_raft()) return;
+  if (kernel_.is_partial() || kernel_.awaits_state()) return;
+  const auth::Users& users = kernel_.users();
   const std::pair version(users.revision(), users.is_enabled());
   if (std::exchange(policy_users_version_, version) == version) return;
   admission::PolicyGate::Users copy = {.is_known = true, .is_auth_enabled = users.is_enabled()};
@@ -123,53 +121,51 @@ void NodeHost::UpdatePolicyUsers() {
 
 Outcome NodeHost::AdmitWatch(uint64_t id, const kw_watch& watch, bool* is_paused) {
   kw_watch asked = watch;
-  if (asked.start_revision < 0 || asked.start_revision > parts().state->mvcc->revision())
-    asked.start_revision = 0;
-  return deps_.gate->AdmitWatch(id, asked, parts().self->now_ns, is_paused);
+  if (asked.start_revision < 0 || asked.start_revision > kernel_.keys().revision()) asked.start_revision = 0;
+  return deps_.gate->AdmitWatch(id, asked, kernel_.now_ns(), is_paused);
 }
 
 // The times of revisions rely on frequent probes if the leader is in another site. The vitals need one in a second.
 uint64_t NodeHost::CountTicksPerProbe() const {
   if (confirmed_us_ == 0) return 1;
-  return is_leader_remote_ ? 2 : std::max<uint64_t>(1000 / parts().self->config.tick_ms, 1);
+  return is_leader_remote_ ? 2 : std::max<uint64_t>(1000 / kernel_.config().tick_ms, 1);
 }
 
 void NodeHost::ProbeFreshness() {
-  raft::Raft& raft = *parts().raft;
+  const raft::Raft& raft = kernel_.raft();
   if (raft.leader() == 0) return;
-  const std::string& site = parts().self->config.policy.site;
-  const Member* const leader = parts().state->members.Find(raft.leader());
+  const std::string& site = kernel_.config().policy.site;
+  const Member* const leader = kernel_.members().Find(raft.leader());
   is_leader_remote_ =
       !site.empty() && raft.leader() != raft.id() && (leader == nullptr || leader->site != site);
-  if (parts().self->ticks % CountTicksPerProbe() != 0) return;
-  raft.ReadIndex(freshness_.RecordRequest(deps_.clock->MonoNs() / 1000));
+  if (kernel_.ticks() % CountTicksPerProbe() != 0) return;
+  kernel_.RequestReadIndex(freshness_.RecordRequest(deps_.clock->MonoNs() / 1000));
 }
 
 void NodeHost::RecordVitals() {
-  const Self& self = *parts().self;
-  const uint64_t tick_ns = uint64_t{self.config.tick_ms} * 1'000'000;
-  const uint64_t durable_index = parts().raft->durable_index();
+  const uint64_t tick_ns = uint64_t{kernel_.config().tick_ms} * 1'000'000;
+  const uint64_t durable_index = kernel_.raft().durable_index();
   deps_.vitals->RecordTick(
       {.period_ns = tick_ns,
        .is_starved = is_starved_,
-       .is_serving = parts().raft->leader() != 0 && self.node.impairment == KW_IMPAIRED_NONE,
-       .leader_term = parts().raft->leader() == 0 ? 0 : parts().raft->term(),
+       .is_serving = kernel_.raft().leader() != 0 && kernel_.published().impairment == KW_IMPAIRED_NONE,
+       .leader_term = kernel_.raft().leader() == 0 ? 0 : kernel_.raft().term(),
        .read_valid_until_ns =
            confirmed_us_ == 0 ? 0 : (confirmed_us_ * 1000) + (CountTicksPerProbe() * tick_ns),
-       .first_unsynced_index = durable_index < parts().raft->last_index() ? durable_index + 1 : 0,
-       .is_store_stalled = self.node.impairment == KW_IMPAIRED_APPLY_STALLED,
-       .is_way_back_lost = IsWayBackLost(*parts().state)});
+       .first_unsynced_index = durable_index < kernel_.raft().last_index() ? durable_index + 1 : 0,
+       .is_store_stalled = kernel_.published().impairment == KW_IMPAIRED_APPLY_STALLED,
+       .is_way_back_lost = IsWayBackLost(kernel_)});
 }
 
 void NodeHost::OnTurnEnd(bool is_last) {
   if (is_last) wakeup_probe_.Stop();
   reporter_.OnTurnEnd(is_last);
   UpdatePolicyUsers();
-  if (is_last || parts().raft == nullptr || parts().self->identity.member_id == 0) return;
-  times::ApplyProgress progress = CollectApplyProgress(*parts().self, *parts().raft, *parts().state);
+  if (is_last || !kernel_.has_raft() || kernel_.identity().member_id == 0) return;
+  times::ApplyProgress progress = CollectApplyProgress(kernel_);
   progress.is_leader_remote = is_leader_remote_;
-  if (!parts().state->is_partial)
-    progress.confirmed_us = confirmed_us_ = freshness_.FindConfirmedTime(parts().raft->applied_index());
+  if (!kernel_.is_partial())
+    progress.confirmed_us = confirmed_us_ = freshness_.FindConfirmedTime(kernel_.raft().applied_index());
   deps_.times->NoteProgress(progress);
 }
 
@@ -192,9 +188,9 @@ void NodeHost::OnRequestEnded(const kw_request& request, Outcome outcome, const 
   const bool is_diagnosis =
       request.kind == KW_REQ_INSPECT_CLUSTER && request.caller.kind == KW_CALLER_INTERNAL;
   if (maybe_times != nullptr && !is_diagnosis)
-    reporter_.OnRequestEnded(request, outcome, maybe_reply, *maybe_times);
-  deps_.gate->RecordRequest(request, outcome, maybe_reply, parts().self->now_ns);
-  const uint64_t now_ns = parts().self->now_ns;
+    reporter_.OnRequestEnded(request, outcome, maybe_reply, *maybe_times, kernel_.now_ns());
+  deps_.gate->RecordRequest(request, outcome, maybe_reply, kernel_.now_ns());
+  const uint64_t now_ns = kernel_.now_ns();
   const uint64_t took_ns =
       maybe_times == nullptr ? 0 : now_ns - std::min(now_ns, maybe_times->at_ns[KW_AT_SUBMIT]);
   // The memory guard refuses requests in the same way as a rate limit, and has a finding of its own.
@@ -212,7 +208,7 @@ void NodeHost::OnRequestEnded(const kw_request& request, Outcome outcome, const 
 void NodeHost::OnWatchOpened(uint64_t id, const kw_watch& watch, Outcome outcome) {
   reporter_.OnWatchOpened(id, watch, outcome);
   if (!outcome.ok()) deps_.gate->policy().ForgetWatch(id);
-  deps_.gate->RecordWatch(watch, outcome, parts().self->now_ns);
+  deps_.gate->RecordWatch(watch, outcome, kernel_.now_ns());
   deps_.vitals->RecordWatch(outcome.code);
   if (outcome.ok()) clients_.OnWatchOpened(id, watch.caller);
 }

@@ -37,7 +37,7 @@ class NodeHost final : public PolicyHost {
     const RecorderSlot* recorder;
     const ConnectionSources* connections;
   };
-  NodeHost(Service* service, const Dependencies& dependencies);
+  NodeHost(const Kernel& kernel, const Dependencies& dependencies);
 
   void OnTick() override;
   void OnTurnEnd(bool is_last) override;

@@ -68,7 +68,7 @@ core::CoreDeps RunningNode::MakeCoreDeps(const Config& config, const PluginSet& 
       &vitals, &services->recorder, &services->connections};
   core::CoreDeps deps = CoreDepsOf(plugins, *services);
   deps.measure_store_space = MakeStoreSpaceGauge(config, plugins.PluginOptions());
-  deps.make_host = [host](core::Service* service) { return std::make_unique<core::NodeHost>(service, host); };
+  deps.make_host = [host](core::Kernel kernel) { return std::make_unique<core::NodeHost>(kernel, host); };
   return deps;
 }
 

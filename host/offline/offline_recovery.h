@@ -18,7 +18,7 @@
 #include <vector>
 
 #include "host/offline/in_place_executor.h"
-#include "host/offline/recovery_plan.h"
+#include "host/offline/offline.h"
 #include "kernel/core/core.h"
 #include "kernel/engine/format1.h"
 #include "kernel/replica/log/log_recovery.h"
@@ -35,20 +35,12 @@ class OfflineRecovery {
   OfflineRecovery(const OfflineRecovery&) = delete;
   OfflineRecovery& operator=(const OfflineRecovery&) = delete;
 
-  // Plans `member recover`: the cluster and the member get new ids. Empty `peer_urls` keep the member's URLs.
+  // offline.h has the contracts of these functions.
   [[nodiscard]] bool PlanNewCluster(const std::vector<std::string>& peer_urls, std::string* error);
-  // Plans `export`, which runs on a copy of the files: the members and the revision stay.
   [[nodiscard]] bool PlanExport(std::string* error);
-  // Plans force_new_cluster: the ids and the revision stay, as in etcd, and the other members are removed. It fails
-  // if the member's data is damaged or outdated.
   [[nodiscard]] bool PlanForcedCluster(std::string* error);
   const RecoveryPlan& plan() const { return plan_; }
-
-  // Writes the plan to `target`. That must be a new, empty store if the plan needs a copy, and otherwise the member's.
   [[nodiscard]] bool Commit(const StorePlugin& target, std::string* error);
-
-  // Returns whether a start with force_new_cluster has to run PlanForcedCluster() on `store`. It has not if the option
-  // has acted already, if the node has never been a member, or if the start will refuse the store anyway.
   static bool IsForcePending(const StorePlugin& store);
 
  private:

@@ -2,7 +2,6 @@
 #include "host/policy/auto_compaction.h"
 
 #include <algorithm>
-#include <string>
 #include <utility>
 
 namespace keyway::core {
@@ -23,7 +22,7 @@ uint64_t LookEveryMs(const CoreConfig& config) {
 
 // The old samples were taken at another interval, so they could make a compaction remove too much.
 void AutoCompaction::FollowOptions() {
-  const CoreConfig& config = parts_.self->config;
+  const CoreConfig& config = kernel_.config();
   if (config.history_kept_ms == history_kept_ms_ && config.revisions_kept == revisions_kept_) return;
   history_kept_ms_ = wait_ms_ = config.history_kept_ms;
   revisions_kept_ = config.revisions_kept;
@@ -34,8 +33,8 @@ void AutoCompaction::FollowOptions() {
 }
 
 int64_t AutoCompaction::Due(uint64_t now_ms) const {
-  const mvcc::Mvcc& mvcc = *parts_.state->mvcc;
-  const uint64_t kept = parts_.self->config.revisions_kept;
+  const mvcc::Mvcc& mvcc = kernel_.keys();
+  const uint64_t kept = kernel_.config().revisions_kept;
   int64_t revision = 0;
   if (kept == 0) {
     revision = revisions_.front();
@@ -49,23 +48,21 @@ int64_t AutoCompaction::Due(uint64_t now_ms) const {
 
 void AutoCompaction::Tick() {
   FollowOptions();
-  const uint64_t now_ms = std::max<uint64_t>(parts_.self->now_ms(), 1);
-  if (look_every_ms_ == 0 || parts_.state->is_partial) return;
+  const uint64_t now_ms = std::max<uint64_t>(kernel_.now_ms(), 1);
+  if (look_every_ms_ == 0 || kernel_.is_partial()) return;
   if (looked_ms_ != 0 && now_ms < looked_ms_ + look_every_ms_) return;
   if (looked_ms_ == 0) compacted_ms_ = now_ms;
   const bool is_first = std::exchange(looked_ms_, now_ms) == 0;
-  const int64_t revision = is_first || parts_.raft->role() != raft::Role::kLeader ? 0 : Due(now_ms);
-  if (revision > parts_.state->mvcc->compact_revision()) {
-    Log(parts_.self->logger, KW_LOG_INFO, "auto_compaction", {{"revision", revision}});
-    std::string command;
-    EncodeCompactProposal({.origin = parts_.self->identity.member_id}, revision, &command);
-    parts_.proposals->AddOwn(command);
+  const int64_t revision = is_first || !kernel_.is_leader() ? 0 : Due(now_ms);
+  if (revision > kernel_.keys().compact_revision()) {
+    Log(kernel_.logger(), KW_LOG_INFO, "auto_compaction", {{"revision", revision}});
+    kernel_.ProposeCompaction(revision);
     compacted_ = revision;
     compacted_ms_ = now_ms;
-    wait_ms_ = CompactEveryMs(parts_.self->config);
+    wait_ms_ = CompactEveryMs(kernel_.config());
   }
-  revisions_.push_back(parts_.state->mvcc->revision());
-  if (revisions_.size() > parts_.self->config.history_kept_ms / look_every_ms_ + 1) revisions_.pop_front();
+  revisions_.push_back(kernel_.keys().revision());
+  if (revisions_.size() > kernel_.config().history_kept_ms / look_every_ms_ + 1) revisions_.pop_front();
 }
 
 }  // namespace keyway::core

@@ -8,25 +8,14 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
-#include <memory>
 
-#include "kernel/raft/raft.h"
-#include "kernel/replica/self.h"
-#include "kernel/service/write/proposals.h"
-#include "kernel/state/state.h"
+#include "kernel/api/kernel.h"
 
 namespace keyway::core {
 
 class AutoCompaction {
  public:
-  // What it stands on. All outlive it.
-  struct Parts {
-    const Self* self;
-    const std::unique_ptr<raft::Raft>& raft;
-    const State* state;
-    Proposals* proposals;
-  };
-  explicit AutoCompaction(const Parts& parts) : parts_(parts) {}
+  explicit AutoCompaction(const Kernel& kernel) : kernel_(kernel) {}
 
   void Tick();
 
@@ -37,7 +26,7 @@ class AutoCompaction {
   // Starts a new schedule if the retention has changed.
   void FollowOptions();
 
-  const Parts parts_;
+  Kernel kernel_;
   uint64_t history_kept_ms_ = 0, revisions_kept_ = 0;  // The retention of the current schedule.
   uint64_t look_every_ms_ = 0;     // 0: never.
   std::deque<int64_t> revisions_;  // At the last looks, the oldest first.

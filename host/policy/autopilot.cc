@@ -2,7 +2,6 @@
 #include "host/policy/autopilot.h"
 
 #include <algorithm>
-#include <string>
 #include <utility>
 
 #include "kernel/raft/quorum.h"
@@ -81,34 +80,34 @@ std::vector<MemberWatch::Step> MemberWatch::OnTick(const Look& look) {
 
 // ---- what becomes of it ----------------------------------------------------------------------------------
 
-Autopilot::Autopilot(const Parts& parts)
-    : parts_(parts),
-      watch_({.promote_ticks = TicksOf(parts.self->config, parts.self->config.policy.promote_after_ms),
-              .remove_ticks = TicksOf(parts.self->config, parts.self->config.policy.remove_after_ms),
-              .election_ticks = parts.self->config.election_ticks}),
-      backoff_(parts.self->config.election_ticks),
-      slow_leader_(parts.self->config.election_ticks),
-      promotions_(parts.metrics->Counter("keyway_autopilot_promotions_total",
-                                         "Learners that this member promoted automatically.")),
-      removals_(parts.metrics->Counter("keyway_autopilot_removals_total",
-                                       "Members that this member removed automatically.")) {}
+Autopilot::Autopilot(const Kernel& kernel)
+    : kernel_(kernel),
+      watch_({.promote_ticks = TicksOf(kernel.config(), kernel.config().policy.promote_after_ms),
+              .remove_ticks = TicksOf(kernel.config(), kernel.config().policy.remove_after_ms),
+              .election_ticks = kernel.config().election_ticks}),
+      backoff_(kernel.config().election_ticks),
+      slow_leader_(kernel.config().election_ticks),
+      promotions_(kernel.metrics()->Counter("keyway_autopilot_promotions_total",
+                                            "Learners that this member promoted automatically.")),
+      removals_(kernel.metrics()->Counter("keyway_autopilot_removals_total",
+                                          "Members that this member removed automatically.")) {}
 
 MemberWatch::Look Autopilot::Look() const {
-  const raft::Raft& raft = *parts_.raft;
+  const raft::Raft& raft = kernel_.raft();
   // One that is damaged cannot tell who is needed, and where an alarm says that somebody is, an operator has to look.
-  const bool is_sound = parts_.damage->what().empty() && !parts_.state->upkeep.HasAlarm(KW_ALARM_CORRUPT);
+  const bool is_sound = !kernel_.IsDamaged() && !kernel_.alarms().HasAlarm(KW_ALARM_CORRUPT);
   if (raft.role() != raft::Role::kLeader || !is_sound) return {};
   MemberWatch::Look look = {.term = raft.term(), .last_index = raft.last_index(), .others = {}};
   for (const raft::PeerProgress& peer : raft.progress()) {
-    const Member* const member = parts_.state->members.Find(peer.id);
+    const Member* const member = kernel_.members().Find(peer.id);
     look.others.push_back({.id = peer.id,
                            .match_index = peer.match_index,
                            .is_learner = peer.is_learner,
                            .has_started = member != nullptr && member->incarnation != 0,
                            .is_there = peer.recently_active,
-                           .is_sound = !parts_.peers->damaged().contains(peer.id),
+                           .is_sound = !kernel_.GetPeerStatus(peer.id).is_damaged,
                            .may_be_promoted = member != nullptr && member->MayBePromotedAutomatically(),
-                           .is_remote = member != nullptr && parts_.state->members.IsRemote(*member)});
+                           .is_remote = member != nullptr && kernel_.members().IsRemote(*member)});
   }
   return look;
 }
@@ -116,56 +115,50 @@ MemberWatch::Look Autopilot::Look() const {
 // In this term or never: another leader has seen other things. Returns why it was refused; empty if it was not, or only
 // has to wait.
 std::string_view Autopilot::Propose(const MemberWatch::Step& step) {
-  MemberChange change;
-  change.kind = step.kind;
-  change.member.id = step.member;
-  std::string command;
-  EncodeMemberProposal({.origin = parts_.self->identity.member_id}, ProposalKind::kMemberChange,
-                       EncodeMemberChange(change), &command);
-  const Outcome outcome = parts_.changes->Propose(command);
+  const Outcome outcome = kernel_.ProposeMemberChange(step.kind, step.member);
   return outcome.ok() || outcome.detail == KW_DETAIL_LEADER_CHANGED ? std::string_view() : kRefused;
 }
 
 void Autopilot::TransferToPreferredVoter() {
-  raft::Raft& raft = *parts_.raft;
-  const Member* best = parts_.state->members.Find(raft.id());
+  const raft::Raft& raft = kernel_.raft();
+  const Member* best = kernel_.members().Find(raft.id());
   if (best == nullptr || raft.transferring()) return;
   uint64_t best_steady_ticks = 0;
-  for (const auto& [id, member] : parts_.state->members.members()) {
+  for (const auto& [id, member] : kernel_.members().members()) {
     const uint64_t steady_ticks = watch_.GetSteadyTicks(id);
-    if (member.is_learner || steady_ticks < parts_.self->config.election_ticks) continue;
-    if (!slow_leader_.IsFitToLead(parts_.availability->GetPeerHealth(id))) continue;
+    if (member.is_learner || steady_ticks < kernel_.config().election_ticks) continue;
+    if (!slow_leader_.IsFitToLead(kernel_.GetPeerStatus(id))) continue;
     const bool is_steadier = best_steady_ticks != 0 && steady_ticks > best_steady_ticks;
     if (member.leader_priority + (is_steadier ? int64_t{1} : 0) <= best->leader_priority) continue;
     best = &member;
     best_steady_ticks = steady_ticks;
   }
-  if (!backoff_.TryTransfer(parts_.self->ticks, best_steady_ticks)) return;
-  Log(parts_.self->logger, KW_LOG_INFO, "leader_priority_transfer", {{"to", HexId(best->id)}, {"name", best->name}});
-  raft.TransferLeadership(best->id);
+  if (!backoff_.TryTransfer(kernel_.ticks(), best_steady_ticks)) return;
+  Log(kernel_.logger(), KW_LOG_INFO, "leader_priority_transfer", {{"to", HexId(best->id)}, {"name", best->name}});
+  kernel_.TransferLeadership(best->id);
 }
 
 void Autopilot::TransferIfSlow(bool was_held_up) {
-  raft::Raft& raft = *parts_.raft;
+  const raft::Raft& raft = kernel_.raft();
   std::vector<SlowLeaderPolicy::Voter> voters;
   for (const raft::PeerProgress& peer : raft.progress()) {
-    const Member* const member = parts_.state->members.Find(peer.id);
+    const Member* const member = kernel_.members().Find(peer.id);
     if (member == nullptr || peer.is_learner || raft.transferring()) continue;
     voters.push_back({peer.id, member->leader_priority, watch_.GetSteadyTicks(peer.id),
-                      parts_.availability->GetPeerHealth(peer.id)});
+                      kernel_.GetPeerStatus(peer.id)});
   }
   const uint64_t successor = slow_leader_.RecordTick(was_held_up, voters);
-  parts_.availability->set_slowness(slow_leader_.slowness());
+  kernel_.ReportSlowness(slow_leader_.slowness());
   if (successor == 0) return;
-  Log(parts_.self->logger, KW_LOG_WARN, "slow_leader_transfer",
+  Log(kernel_.logger(), KW_LOG_WARN, "slow_leader_transfer",
       {{"to", HexId(successor)}, {"hint", "this member lacks CPU time or store bandwidth; check its limits and its disk"}});
-  raft.TransferLeadership(successor);
+  kernel_.TransferLeadership(successor);
 }
 
 void Autopilot::Tick(bool was_held_up) {
   const std::map<uint64_t, std::string_view> before = std::exchange(held_, {});
   bool is_proposed = false;  // One at a time.
-  const bool asks_again = parts_.self->ticks % TicksOf(parts_.self->config, kAgainMs) == 0;
+  const bool asks_again = kernel_.ticks() % TicksOf(kernel_.config(), kAgainMs) == 0;
   for (const MemberWatch::Step& step : watch_.OnTick(Look())) {
     if (step.why_not.empty() && is_proposed) continue;
     const auto told = before.find(step.member);
@@ -178,7 +171,7 @@ void Autopilot::Tick(bool was_held_up) {
     }
     held_[step.member] = why_not;
     if (told != before.end() && told->second == why_not) continue;
-    Log(parts_.self->logger, KW_LOG_WARN, "autopilot_waits",
+    Log(kernel_.logger(), KW_LOG_WARN, "autopilot_waits",
         {{"member", HexId(step.member)},
          {"to", step.kind == ChangeKind::kRemove ? "remove" : "promote"},
          {"reason", why_not}});
@@ -188,16 +181,16 @@ void Autopilot::Tick(bool was_held_up) {
 }
 
 uint16_t Autopilot::OnApplied(const ProposalSource& source, const MemberChange& change) {
-  const bool is_own = source.origin == parts_.self->identity.member_id;
+  const bool is_own = source.origin == kernel_.identity().member_id;
   if (change.kind == ChangeKind::kAdmit) {
-    Log(parts_.self->logger, KW_LOG_INFO, "member_admitted",
+    Log(kernel_.logger(), KW_LOG_INFO, "member_admitted",
         {{"member", HexId(change.member.id)},
          {"name", change.member.name},
          {"leader", HexId(source.origin)}});
     return is_own ? KW_REQ_MEMBER_ADD : 0;
   }
   const bool is_removal = change.kind == ChangeKind::kRemove;
-  Log(parts_.self->logger, is_removal ? KW_LOG_WARN : KW_LOG_INFO,
+  Log(kernel_.logger(), is_removal ? KW_LOG_WARN : KW_LOG_INFO,
       is_removal ? "autopilot_removed" : "autopilot_promoted",
       {{"member", HexId(change.member.id)}, {"leader", HexId(source.origin)}});
   if (!is_own) return 0;

@@ -13,20 +13,12 @@
 #include <cstddef>
 #include <cstdint>
 #include <map>
-#include <memory>
 #include <string_view>
 #include <vector>
 
-#include "kernel/member/membership.h"
-#include "kernel/raft/raft.h"
-#include "kernel/replica/integrity/damage.h"
-#include "kernel/replica/peers/peers.h"
-#include "kernel/replica/self.h"
 #include "host/policy/slow_leader.h"
 #include "host/policy/transfer_backoff.h"
-#include "kernel/service/cluster/member_changes.h"
-#include "kernel/state/proposal.h"
-#include "kernel/state/state.h"
+#include "kernel/api/kernel.h"
 
 namespace keyway::core {
 
@@ -83,18 +75,7 @@ class MemberWatch {
 
 class Autopilot {
  public:
-  // What it stands on. All outlive it.
-  struct Parts {
-    const Self* self;
-    const std::unique_ptr<raft::Raft>& raft;
-    const State* state;
-    const Damage* damage;
-    const Peers* peers;
-    MemberChanges* changes;
-    MetricsRegistry* metrics;
-    Availability* availability;
-  };
-  explicit Autopilot(const Parts& parts);
+  explicit Autopilot(const Kernel& kernel);
 
   // `was_held_up` says that this member has waited for a CPU or for its store since the last tick.
   void Tick(bool was_held_up);
@@ -108,7 +89,7 @@ class Autopilot {
   void TransferToPreferredVoter();
   void TransferIfSlow(bool was_held_up);
 
-  const Parts parts_;
+  Kernel kernel_;
   MemberWatch watch_;
   TransferBackoff backoff_;
   SlowLeaderPolicy slow_leader_;

@@ -10,11 +10,7 @@
 #include "host/policy/browse_limits.h"
 #include "host/policy/history_scan.h"
 #include "host/policy/key_search.h"
-#include "kernel/auth/access.h"
 #include "kernel/base/check.h"
-#include "kernel/mvcc/range_reader.h"
-#include "kernel/mvcc/record.h"
-#include "kernel/service/admission/touches.h"
 #include "kernel/state/key_prefix.h"
 
 namespace keyway::core {
@@ -24,29 +20,14 @@ namespace {
 constexpr size_t kKeysPerBrowseRange = 16;
 constexpr std::string_view kLowestBrowsedKey{"\0", 1};
 
-// Returns a range that the caller may read and that holds `key`, or else the next one after `key`, or null.
-const auth::Span* FindReadableSpan(const State& state, const kw_caller& caller, std::string_view key) {
-  static const auth::Span kEverything;
-  const auth::Access access(state.users, *state.leases, caller);
-  if (access.may_all()) return &kEverything;
-  state.users.work().AddLooks(access.role_count());
-  const auth::Span* first = nullptr;
-  for (size_t i = 0; i < access.role_count(); ++i) {
-    const auth::Role* const role = state.users.FindRole(access.RoleAt(i));
-    const auth::Span* const span = role == nullptr ? nullptr : role->rights.read.FindFrom(key);
-    if (span != nullptr && (first == nullptr || span->begin < first->begin)) first = span;
-  }
-  return first;
-}
-
 // Returns the first part of [from, until) that the caller may read. An empty end is unbounded.
-std::optional<auth::Span> CutToReadable(const State& state, const kw_caller& caller, std::string_view from,
-                                        std::string_view until) {
+std::optional<auth::Span> CutToReadable(const KernelView& kernel, const kw_caller& caller,
+                                        std::string_view from, std::string_view until) {
   // An imported role can grant the empty key alone. That span ends with "\0", which a range would take as unbounded.
   if (from.empty()) from = kLowestBrowsedKey;
   auth::Span part = {std::string(from), std::string(until)};
-  if (state.users.is_enabled()) {
-    const auth::Span* span = FindReadableSpan(state, caller, from);
+  if (kernel.users().is_enabled()) {
+    const auth::Span* span = kernel.FindReadableSpan(caller, from);
     if (span == nullptr) return std::nullopt;
     if (span->begin > part.begin) part.begin = span->begin;
     if (!span->end.empty() && (until.empty() || span->end < until)) part.end = span->end;
@@ -58,19 +39,19 @@ std::optional<auth::Span> CutToReadable(const State& state, const kw_caller& cal
 // Runs the ranges that a subclass starts, and collects its entries.
 class BrowseTask : public ReadTask {
  public:
-  BrowseTask(Answer owed, const State& state)
+  BrowseTask(Answer owed, const Kernel& kernel)
       : ReadTask(std::move(owed)),
-        state_(state),
+        kernel_(kernel),
         request_(answer.As<kw_browse_request>()),
         prefix_end_(FindPrefixEnd(ToView(request_.prefix))),
         cursor_(std::max(ToView(request_.prefix), ToView(request_.start))),
-        revision_(state.mvcc->revision()) {}
+        revision_(kernel.keys().revision()) {}
 
   Progress Step(size_t keys_max) final {
     for (visited = 0; !is_finished_ && outcome_.ok();) {
-      const size_t used = visited + state_.users.work().keys() * kReadKeysPerKey;
+      const size_t used = visited + kernel_.CountAuthorizationWork();
       if (used >= keys_max && visited != 0) return Progress::kMore;
-      if (!reader_.has_value()) {
+      if (reader_ == nullptr) {
         Advance();
         ++visited;
         continue;
@@ -110,9 +91,9 @@ class BrowseTask : public ReadTask {
   bool StartRange(std::string_view until, int64_t limit, uint8_t flags) {
     visited += kKeysPerBrowseRange + cursor_.size() / mvcc::kBytesPerReadKey;
     Abandon();
-    outcome_ = Permission(state_, answer.request());
+    outcome_ = kernel_.Authorize(answer.request());
     if (!outcome_.ok()) return true;
-    std::optional<auth::Span> part = CutToReadable(state_, answer.request().caller, cursor_, until);
+    std::optional<auth::Span> part = CutToReadable(kernel_, answer.request().caller, cursor_, until);
     if (!part.has_value()) return false;
     span_ = std::move(*part);
     kw_range range = {};
@@ -122,7 +103,7 @@ class BrowseTask : public ReadTask {
     range.limit = range_limit_ = limit;
     range.flags = flags;
     range_reply_.reset(Reply::New());
-    reader_.emplace(state_.mvcc.get(), range, range_reply_.get());
+    reader_ = kernel_.BeginRange(range, range_reply_.get());
     return true;
   }
   // Returns the result of the last range, or null if it has been released.
@@ -132,7 +113,7 @@ class BrowseTask : public ReadTask {
   [[nodiscard]] size_t result_bytes() const { return range_reply_->bytes(); }
   // The index has sizes only for the newest versions, so this can include later writes than the range itself.
   [[nodiscard]] int64_t MeasureRangeBytes() const {
-    return state_.mvcc->Totals(span_.begin, span_.end.empty() ? auth::kToTheLast : span_.end).record_bytes;
+    return kernel_.keys().Totals(span_.begin, span_.end.empty() ? auth::kToTheLast : span_.end).record_bytes;
   }
   static mvcc::RecordFields Decode(kw_slice record) {
     mvcc::RecordFields fields;
@@ -178,7 +159,7 @@ class BrowseTask : public ReadTask {
     return entry;
   }
 
-  const State& state_;
+  Kernel kernel_;
   const kw_browse_request& request_;
   const std::string prefix_end_;
   std::string cursor_;  // Every key before it is done.
@@ -198,7 +179,7 @@ class BrowseTask : public ReadTask {
     DropUnfinishedEntry();
     if (!entries_.empty() || examined_ != 0) return Finish(cursor_);
     cursor_ = std::max(ToView(request_.prefix), ToView(request_.start));
-    revision_ = state_.mvcc->revision();
+    revision_ = kernel_.keys().revision();
   }
 
   void FillReply() {
@@ -214,7 +195,7 @@ class BrowseTask : public ReadTask {
   auth::Span span_;  // The range that `reader_` reads.
   int64_t range_limit_ = 0;
   ReplyPtr range_reply_;
-  std::optional<mvcc::RangeReader> reader_;
+  std::unique_ptr<mvcc::RangeReader> reader_;
   std::string next_;
   bool is_finished_ = false;
   Outcome outcome_;
@@ -249,7 +230,7 @@ class ListKeysTask final : public BrowseTask {
     if (IsFull()) return Finish(child);
     if (prefix_bytes == 0) {
       MovePastKey(record.key);
-      AddKey(record).bytes = state_.mvcc->Totals(record.key, cursor_).record_bytes;
+      AddKey(record).bytes = kernel_.keys().Totals(record.key, cursor_).record_bytes;
       return;
     }
     AddPrefix(child);
@@ -283,9 +264,9 @@ class ListHistoryTask final : public BrowseTask {
 
   void Advance() override {
     const std::optional<auth::Span> part =
-        CutToReadable(state_, answer.request().caller, cursor_, prefix_end_);
+        CutToReadable(kernel_, answer.request().caller, cursor_, prefix_end_);
     if (!part.has_value()) return Finish({});
-    HistoryScan scan(&state_, part->begin, part->end);
+    HistoryScan scan(kernel_, part->begin, part->end);
     size_t keys_left = kKeysPerAdvance;
     std::optional<std::string> next;
     const bool has_ended = scan.Step(&keys_left, [&](std::string_view key, const HistoryTotals& history) {
@@ -313,8 +294,8 @@ class ListHistoryTask final : public BrowseTask {
 // Examines one key after another until the budget is spent.
 class FindKeysTask final : public BrowseTask {
  public:
-  FindKeysTask(Answer owed, const State& state, KeyMatcher matcher)
-      : BrowseTask(std::move(owed), state),
+  FindKeysTask(Answer owed, const Kernel& kernel, KeyMatcher matcher)
+      : BrowseTask(std::move(owed), kernel),
         matcher_(std::move(matcher)),
         budget_(std::min(request_.budget == 0 ? kBrowseBudgetDefault : request_.budget, kBrowseBudgetMax)) {}
 
@@ -377,7 +358,7 @@ std::string ValidateBrowse(const kw_browse_request& request) {
 }
 
 // Fails the request and returns false if it is invalid or the caller may read nothing under its prefix.
-bool AdmitBrowse(Answer* answer, const State& state, std::string_view search_error) {
+bool AdmitBrowse(Answer* answer, const KernelView& kernel, std::string_view search_error) {
   const auto& request = answer->As<kw_browse_request>();
   std::string error = ValidateBrowse(request);
   if (error.empty()) error = search_error;
@@ -386,25 +367,25 @@ bool AdmitBrowse(Answer* answer, const State& state, std::string_view search_err
     return false;
   }
   const std::string_view prefix = ToView(request.prefix);
-  if (CutToReadable(state, request.req.caller, prefix, FindPrefixEnd(prefix)).has_value()) return true;
+  if (CutToReadable(kernel, request.req.caller, prefix, FindPrefixEnd(prefix)).has_value()) return true;
   answer->Fail(Failure(KW_DETAIL_PERMISSION_DENIED));
   return false;
 }
 
 }  // namespace
 
-std::shared_ptr<ReadTask> BeginBrowse(Answer answer, const State& state) {
+std::shared_ptr<ReadTask> BeginBrowse(Answer answer, const Kernel& kernel) {
   if (answer.request().kind == KW_REQ_LIST_KEYS) {
-    if (!AdmitBrowse(&answer, state, {})) return nullptr;
+    if (!AdmitBrowse(&answer, kernel, {})) return nullptr;
     if ((answer.request().flags & KW_REQ_HISTORY) != 0) {
-      return std::make_shared<ListHistoryTask>(std::move(answer), state);
+      return std::make_shared<ListHistoryTask>(std::move(answer), kernel);
     }
-    return std::make_shared<ListKeysTask>(std::move(answer), state);
+    return std::make_shared<ListKeysTask>(std::move(answer), kernel);
   }
   std::string error;
   KeyMatcher matcher = MakeTextMatcher(answer.As<kw_browse_request>(), &error);
-  if (!AdmitBrowse(&answer, state, error)) return nullptr;
-  return std::make_shared<FindKeysTask>(std::move(answer), state, std::move(matcher));
+  if (!AdmitBrowse(&answer, kernel, error)) return nullptr;
+  return std::make_shared<FindKeysTask>(std::move(answer), kernel, std::move(matcher));
 }
 
 }  // namespace keyway::core

@@ -8,13 +8,11 @@
 
 #include <memory>
 
-#include "kernel/service/answer.h"
-#include "kernel/service/read/read_task.h"
-#include "kernel/state/state.h"
+#include "kernel/api/kernel.h"
 
 namespace keyway::core {
 
 // Returns null if the request is invalid or the caller may read nothing under its prefix. The request has failed then.
-std::shared_ptr<ReadTask> BeginBrowse(Answer answer, const State& state);
+std::shared_ptr<ReadTask> BeginBrowse(Answer answer, const Kernel& kernel);
 
 }  // namespace keyway::core

@@ -104,15 +104,15 @@ Warnings FindQuotaWarnings(const Quotas& quotas, const Quota& quota, const mvcc:
   return warnings;
 }
 
-Warnings FindQuotaRemovalWarnings(const State& state, kw_slice name) {
+Warnings FindQuotaRemovalWarnings(const KernelView& kernel, kw_slice name) {
   Warnings warnings;
   const std::optional<Quota> removed = ParseQuota({KW_RULE_QUOTA, 0, name, ToSlice("keys=1")});
   if (!removed.has_value() || removed->is_for_each_child || removed->prefix.empty()) return warnings;
-  for (const auto& [prefix, rules] : state.quotas.by_prefix()) {
+  for (const auto& [prefix, rules] : kernel.quotas().by_prefix()) {
     if (!rules.each_child.has_value() || !removed->prefix.starts_with(prefix)) continue;
     if (FindChild(prefix, removed->prefix) != removed->prefix) continue;
     WarnIfFull("The rule for each child applies again. The prefix", *rules.each_child,
-               SumPrefix(state.mvcc->index(), removed->prefix), &warnings);
+               SumPrefix(kernel.keys().index(), removed->prefix), &warnings);
   }
   return warnings;
 }

@@ -10,8 +10,7 @@
 #include <string_view>
 #include <vector>
 
-#include "kernel/replica/core_config.h"
-#include "kernel/state/state.h"
+#include "kernel/api/view.h"
 #include "limits/rule.h"
 
 namespace keyway::core {
@@ -27,7 +26,7 @@ Warnings FindOptionWarnings(const LiveOptions& before, const LiveOptions& after,
 // For a rule on each child, `usage` has the highest figures of any child.
 Warnings FindQuotaWarnings(const Quotas& quotas, const Quota& quota, const mvcc::KeyTotals& usage);
 // `name` is the name of the rule that is being removed.
-Warnings FindQuotaRemovalWarnings(const State& state, kw_slice name);
+Warnings FindQuotaRemovalWarnings(const KernelView& kernel, kw_slice name);
 
 // `maybe_replaced` is the rule with the same selector, unless that has expired.
 Warnings FindLimitWarnings(const limits::Rule* maybe_replaced, const limits::Rule& rule,

@@ -5,12 +5,12 @@
 
 namespace keyway::core {
 
-void GuardMigrationCopy(const State& state, Answer* answer) {
+void GuardMigrationCopy(const KernelView& kernel, Answer* answer) {
   const kw_request& request = answer->request();
   const bool changes_data = request.kind == KW_REQ_TXN || request.kind == KW_REQ_COMPACT ||
                             request.kind == KW_REQ_LEASE_GRANT || request.kind == KW_REQ_LEASE_REVOKE;
   if (!changes_data || (request.flags & KW_REQ_MIGRATION) != 0) return;
-  if (state.users.FindRole(migration::kCopyRole) == nullptr) return;
+  if (kernel.users().FindRole(migration::kCopyRole) == nullptr) return;
   answer->Fail({KW_FAILED_PRECONDITION, KW_DETAIL_NONE},
                "this cluster is a read-only copy in a migration: write to the other cluster, or switch over "
                "with `keywayctl migrate cutover`");

@@ -9,7 +9,7 @@
 namespace keyway::core {
 
 bool HistoryScan::Step(size_t* keys_left, Visit visit) {
-  const mvcc::KeyIndex& index = state_->mvcc->index();
+  const mvcc::KeyIndex& index = kernel_.keys().index();
   mvcc::KeyIndex::Span span = FindSpan(index, cursor_, end_);
   while (!span.empty()) {
     size_t cost = 1;
@@ -39,7 +39,7 @@ HistoryTotals HistoryScan::MeasureKey(const mvcc::Item& item) {
   if (record_bytes == 0) record_bytes = item.record_bytes();
   if (record_bytes == 0) {
     if (!typical_record_bytes_.has_value()) {
-      const mvcc::KeyTotals all = SumPrefix(state_->mvcc->index(), "");
+      const mvcc::KeyTotals all = SumPrefix(kernel_.keys().index(), "");
       typical_record_bytes_ = all.record_bytes / std::max<int64_t>(all.keys, 1);
     }
     record_bytes = static_cast<double>(*typical_record_bytes_);

@@ -12,7 +12,7 @@
 #include <utility>
 
 #include "absl/functional/function_ref.h"
-#include "kernel/state/state.h"
+#include "kernel/api/view.h"
 
 namespace keyway::core {
 
@@ -29,9 +29,9 @@ class HistoryScan {
  public:
   using Visit = absl::FunctionRef<void(std::string_view key, const HistoryTotals& history)>;
 
-  // Covers the keys of [begin, end). An empty `end` means that there is no upper bound. `state` must outlive this object.
-  HistoryScan(const State* state, std::string begin, std::string end)
-      : state_(state), cursor_(std::move(begin)), end_(std::move(end)) {}
+  // Covers the keys of [begin, end). An empty `end` means that there is no upper bound.
+  HistoryScan(const KernelView& kernel, std::string begin, std::string end)
+      : kernel_(kernel), cursor_(std::move(begin)), end_(std::move(end)) {}
 
   // Calls `visit` for the next keys that have old versions. It examines at least one key and about `*keys_left`, and
   // subtracts them. Returns whether the scan has ended.
@@ -42,7 +42,7 @@ class HistoryScan {
  private:
   HistoryTotals MeasureKey(const mvcc::Item& item);
 
-  const State* const state_;
+  const KernelView kernel_;
   std::string cursor_;
   const std::string end_;
   std::optional<int64_t> typical_record_bytes_;  // Of the whole store.

@@ -12,15 +12,15 @@
 #include "host/policy/rule_requests.h"
 #include "host/policy/settings_host.h"
 #include "host/policy/space_guard.h"
+#include "kernel/api/kernel.h"
 #include "kernel/base/host.h"
-#include "kernel/service/service.h"
 
 namespace keyway::core {
 
 class PolicyHost : public Host {
  public:
-  // The pointers must outlive this object. Without `maybe_settings`, settings are stored unchecked and have no effect.
-  PolicyHost(Service* service, SettingsHost* maybe_settings);
+  // `maybe_settings` must outlive this object. Without it, settings are stored unchecked and have no effect.
+  PolicyHost(const Kernel& kernel, SettingsHost* maybe_settings);
 
   void OnTick() override;
   void OnMemberChange(const ProposalSource& source, const MemberChange& change) override;
@@ -30,19 +30,17 @@ class PolicyHost : public Host {
   void CheckProposal(Answer* answer) override;
 
  protected:
-  [[nodiscard]] const Service::Parts& parts() const { return service_->parts(); }
-  // Makes the kernel ask AdmitWatch() again about every open watch.
-  void AdmitWatchesAgain() { service_->watches.hub().BeginAsking(); }
   // Runs when a change that this member's autopilot proposed has been applied. `kind` is its KW_REQ_ constant.
   virtual void OnAutopilotStep(uint16_t /*kind*/, uint64_t /*member*/) {}
   // Runs once for each tick. A host with a clock can measure this better than late ticks show it.
   virtual bool IsStarvedOfCpu() { return false; }
 
+  Kernel kernel_;
+
  private:
   bool WasHeldUp();
 
   uint64_t tick_time_ms_ = 0;
-  Service* const service_;
   AutoCompaction auto_compaction_;
   Autopilot autopilot_;
   RuleRequests rules_;

@@ -7,7 +7,6 @@
 #include <string_view>
 #include <vector>
 
-#include "kernel/auth/access.h"
 #include "kernel/state/key_prefix.h"
 
 namespace keyway::core {
@@ -21,8 +20,8 @@ double FindUsedFraction(int64_t usage, int64_t limit) {
 
 class QuotaUsageTask final : public ReadTask {
  public:
-  QuotaUsageTask(Answer owed, const State& state, uint64_t store_quota_bytes)
-      : ReadTask(std::move(owed)), state_(state), store_quota_bytes_(store_quota_bytes) {
+  QuotaUsageTask(Answer owed, const KernelView& kernel)
+      : ReadTask(std::move(owed)), kernel_(kernel), store_quota_bytes_(kernel.config().quota_bytes) {
     reply->companion = quotas_;
   }
 
@@ -36,7 +35,7 @@ class QuotaUsageTask final : public ReadTask {
     reply->quota_count = quotas_->size();
     auto* const auth = reply->arena.New<kw_auth_info>();
     auth->size = sizeof *auth;
-    auth->is_enabled = state_.users.is_enabled() ? 1 : 0;
+    auth->is_enabled = kernel_.users().is_enabled() ? 1 : 0;
     reply->auth = auth;
     if (has_history()) {
       auto* const entries = reply->arena.NewArray<kw_key_entry>(history_entries_.size());
@@ -60,7 +59,7 @@ class QuotaUsageTask final : public ReadTask {
 
   // Rules can change between two steps, so the next rule is found by the name of the previous one.
   bool StartNextScan() {
-    const Quotas::RulesByPrefix& rules = state_.quotas.by_prefix();
+    const Quotas::RulesByPrefix& rules = kernel_.quotas().by_prefix();
     for (auto at = rules.lower_bound(previous_.has_value() ? previous_->first : ""); at != rules.end();
          ++at) {
       for (const std::optional<Quota>* const quota : {&at->second.whole, &at->second.each_child}) {
@@ -71,7 +70,7 @@ class QuotaUsageTask final : public ReadTask {
         const size_t children_max =
             std::min<uint64_t>(answer.As<kw_quota_request>().children_max, children_left_);
         scan_.emplace(
-            state_, **quota,
+            kernel_, **quota,
             UsageScan::Options{children_max, has_history(), store_quota_bytes_, &answer.request().caller});
         return true;
       }
@@ -105,7 +104,7 @@ class QuotaUsageTask final : public ReadTask {
                         .child_count = count});
   }
 
-  const State& state_;
+  const KernelView kernel_;
   const uint64_t store_quota_bytes_;
   std::vector<kw_key_entry> history_entries_;
   const std::shared_ptr<std::vector<kw_quota>> quotas_ = std::make_shared<std::vector<kw_quota>>();
@@ -117,13 +116,13 @@ class QuotaUsageTask final : public ReadTask {
 
 }  // namespace
 
-std::shared_ptr<ReadTask> BeginQuotaUsage(Answer answer, const State& state, uint64_t store_quota_bytes) {
-  return std::make_shared<QuotaUsageTask>(std::move(answer), state, store_quota_bytes);
+std::shared_ptr<ReadTask> BeginQuotaUsage(Answer answer, const KernelView& kernel) {
+  return std::make_shared<QuotaUsageTask>(std::move(answer), kernel);
 }
 
 bool UsageScan::IsVisible(std::string_view prefix) const {
-  if (options_.maybe_caller == nullptr || !state_.users.is_enabled()) return true;
-  const auth::Access access(state_.users, *state_.leases, *options_.maybe_caller);
+  if (options_.maybe_caller == nullptr || !kernel_.users().is_enabled()) return true;
+  const auth::Access access = kernel_.GetAccess(*options_.maybe_caller);
   if (access.may_all()) return true;
   const std::string end = FindPrefixEnd(prefix);
   auth::Touch touch = {.right = auth::Right::kRead,
@@ -139,7 +138,7 @@ bool UsageScan::MeasureHistory(std::string_view scope, size_t* keys_left) {
   if (!history_scan_.has_value() || scope != scope_) {
     scope_ = scope;
     scope_history_ = {};
-    history_scan_.emplace(&state_, scope_, FindPrefixEnd(scope));
+    history_scan_.emplace(kernel_, scope_, FindPrefixEnd(scope));
   }
   return history_scan_->Step(keys_left, [this](std::string_view /*key*/, const HistoryTotals& history) {
     scope_history_.Add(history);
@@ -147,7 +146,7 @@ bool UsageScan::MeasureHistory(std::string_view scope, size_t* keys_left) {
 }
 
 bool UsageScan::Step(size_t* keys_left) {
-  const mvcc::KeyIndex& index = state_.mvcc->index();
+  const mvcc::KeyIndex& index = kernel_.keys().index();
   if (!quota_.is_for_each_child) {
     *keys_left -= std::min(*keys_left, kKeysPerSum);
     if (!IsVisible(quota_.prefix)) return true;
@@ -166,7 +165,7 @@ bool UsageScan::Step(size_t* keys_left) {
     if (child.empty()) {
       span.begin = index.Next(span.begin);
     } else {
-      if (!state_.quotas.IsOverridden(quota_, child) && IsVisible(child)) {
+      if (!kernel_.quotas().IsOverridden(quota_, child) && IsVisible(child)) {
         if (!MeasureHistory(child, keys_left)) return false;
         CountChild(child);
       }
@@ -177,7 +176,7 @@ bool UsageScan::Step(size_t* keys_left) {
 }
 
 void UsageScan::CountChild(std::string_view child) {
-  const mvcc::KeyTotals usage = SumPrefix(state_.mvcc->index(), child);
+  const mvcc::KeyTotals usage = SumPrefix(kernel_.keys().index(), child);
   if (scope_history_.bytes > history_.bytes) history_ = scope_history_;
   if (usage.keys == 0) return;
   ++child_total_;

@@ -15,14 +15,12 @@
 #include <utility>
 
 #include "host/policy/history_scan.h"
-#include "kernel/service/read/read_task.h"
-#include "kernel/state/quotas.h"
-#include "kernel/state/state.h"
+#include "kernel/api/kernel.h"
 
 namespace keyway::core {
 
 // Serves KW_REQ_QUOTA_USAGE.
-std::shared_ptr<ReadTask> BeginQuotaUsage(Answer answer, const State& state, uint64_t store_quota_bytes);
+std::shared_ptr<ReadTask> BeginQuotaUsage(Answer answer, const KernelView& kernel);
 
 // Measures one rule in bounded steps.
 class UsageScan {
@@ -41,8 +39,8 @@ class UsageScan {
   // The key is the used fraction of the limit.
   using Children = std::multimap<double, Child, std::greater<>>;
 
-  UsageScan(const State& state, Quota quota, const Options& options)
-      : state_(state), quota_(std::move(quota)), options_(options), cursor_(quota_.prefix) {}
+  UsageScan(const KernelView& kernel, Quota quota, const Options& options)
+      : kernel_(kernel), quota_(std::move(quota)), options_(options), cursor_(quota_.prefix) {}
 
   // Visits about `*keys_left` keys, and subtracts them. Returns whether the scan has ended.
   bool Step(size_t* keys_left);
@@ -61,7 +59,7 @@ class UsageScan {
   bool MeasureHistory(std::string_view scope, size_t* keys_left);
   void CountChild(std::string_view child);
 
-  const State& state_;
+  const KernelView kernel_;
   const Quota quota_;
   const Options options_;
   std::string cursor_;

@@ -9,8 +9,6 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "host/policy/quota_usage.h"
-#include "host/policy/space_guard.h"
-#include "kernel/base/executor.h"
 #include "kernel/state/key_prefix.h"
 #include "keyway/option.h"
 #include "text/duration_warning.h"
@@ -30,23 +28,24 @@ std::optional<std::string> FindSettingWarning(const std::string& name, std::stri
   return warning ? std::optional(name + ": " + *warning) : std::nullopt;
 }
 
-void ProposeOrWarn(Service* service, Answer answer, const Warnings& warnings, Chosen chosen = {}) {
+void ProposeOrWarn(Kernel kernel, Answer answer, const Warnings& warnings, std::string value = "") {
   if (warnings.empty() || !IsChecked(answer))
-    return service->proposals.Add(std::move(answer), std::move(chosen));
+    return kernel.ProposeRuleChange(std::move(answer), std::move(value));
   answer.Fail({KW_ABORTED, KW_DETAIL_NONE}, absl::StrJoin(warnings, " "));
 }
 
 // Finds the size of the largest live record.
 class LargestRecordTask final : public ReadTask {
  public:
-  LargestRecordTask(Answer pending, const State* state, std::function<void(Answer, uint64_t bytes)> finish)
-      : ReadTask(std::move(pending)), state_(state) {
+  LargestRecordTask(Answer pending, const KernelView& kernel,
+                    std::function<void(Answer, uint64_t bytes)> finish)
+      : ReadTask(std::move(pending)), kernel_(kernel) {
     then = [this, finish = std::move(finish)](Answer measured) {
       finish(std::move(measured), largest_bytes_);
     };
   }
   Progress Step(size_t keys_max) override {
-    const mvcc::KeyIndex& index = state_->mvcc->index();
+    const mvcc::KeyIndex& index = kernel_.keys().index();
     mvcc::KeyIndex::Span span = FindSpan(index, cursor_, "");
     for (visited = 0; visited < keys_max && !span.empty(); ++visited, span.begin = index.Next(span.begin)) {
       largest_bytes_ = std::max<uint64_t>(largest_bytes_, index.ItemAt(span.begin).record_bytes());
@@ -57,7 +56,7 @@ class LargestRecordTask final : public ReadTask {
   }
 
  private:
-  const State* const state_;
+  const KernelView kernel_;
   std::string cursor_;
   uint64_t largest_bytes_ = 0;
 };
@@ -66,18 +65,17 @@ class LargestRecordTask final : public ReadTask {
 // margin for small updates starts there.
 class QuotaChangeTask final : public ReadTask {
  public:
-  QuotaChangeTask(Answer pending, Service* service, Quota quota)
-      : ReadTask(std::move(pending)), scan_(service->state(), std::move(quota), UsageScan::Options()) {
-    then = [this, service](Answer measured) {
-      Chosen chosen;
+  QuotaChangeTask(Answer pending, const Kernel& kernel, Quota quota)
+      : ReadTask(std::move(pending)), scan_(kernel, std::move(quota), UsageScan::Options()) {
+    then = [this, kernel](Answer measured) {
+      std::string value;
       const int64_t bytes = scan_.usage().record_bytes;
       if (scan_.quota().bytes_max != 0 && bytes > scan_.quota().bytes_max) {
-        chosen.change = std::string(ToView(measured.As<kw_rule_request>().value));
-        absl::StrAppend(&chosen.change, chosen.change.ends_with(' ') ? "" : " ", "initial-bytes=", bytes);
+        value = std::string(ToView(measured.As<kw_rule_request>().value));
+        absl::StrAppend(&value, value.ends_with(' ') ? "" : " ", "initial-bytes=", bytes);
       }
-      ProposeOrWarn(service, std::move(measured),
-                    FindQuotaWarnings(service->state().quotas, scan_.quota(), scan_.usage()),
-                    std::move(chosen));
+      ProposeOrWarn(kernel, std::move(measured),
+                    FindQuotaWarnings(kernel.quotas(), scan_.quota(), scan_.usage()), std::move(value));
     };
   }
   Progress Step(size_t keys_max) override {
@@ -130,7 +128,7 @@ void RuleRequests::ListRules(Answer answer) const {
   const bool is_setting = answer.request().kind == KW_REQ_SETTINGS_LIST;
   const uint32_t kind = is_setting ? uint32_t{KW_RULE_SETTING} : answer.As<kw_rule_request>().rule_kind;
   if (FindKind(&answer, kind, is_setting) == nullptr) return;
-  const Rules::ValuesByName& values = is_setting ? settings_ : service_->state().rules.OfKind(kind);
+  const Rules::ValuesByName& values = is_setting ? settings_ : kernel_.rules().OfKind(kind);
   ReplyPtr reply = answer.NewReply();
   auto* const rules = reply->arena.NewArray<kw_rule>(values.size());
   for (const auto& [name, value] : values) {
@@ -142,14 +140,13 @@ void RuleRequests::ListRules(Answer answer) const {
 }
 
 void RuleRequests::ChangeRule(Answer answer) {
-  const State& state = service_->state();
   const RuleChange change = ReadRuleChange(answer.request());
   const bool is_setting = change.is_setting_request;
-  if (state.is_partial && !is_setting) return service_->reads.AddHeld(std::move(answer));
+  if (kernel_.is_partial() && !is_setting) return kernel_.RetryAfterSnapshot(std::move(answer));
   const Kind* const kind = FindKind(&answer, change.rule.kind, is_setting);
   if (kind == nullptr) return;
-  if (!state.members.IsActive(*kind->feature)) {
-    return service_->upgrade.RefuseInactive(*kind->feature, std::move(answer));
+  if (!kernel_.members().IsActive(*kind->feature)) {
+    return kernel_.RefuseInactive(*kind->feature, std::move(answer));
   }
   if (!IsValidRule(change.rule)) {
     return answer.Fail(Failure(is_setting ? KW_DETAIL_BAD_SETTING : KW_DETAIL_BAD_RULE),
@@ -159,7 +156,7 @@ void RuleRequests::ChangeRule(Answer answer) {
                                     is_setting ? "" : ". Use a shorter prefix or name"));
   }
   // Resetting a setting that has no value succeeds.
-  if (change.is_removal && !is_setting && !state.rules.Find(change.rule).has_value()) {
+  if (change.is_removal && !is_setting && !kernel_.rules().Find(change.rule).has_value()) {
     return answer.Fail(Failure(KW_DETAIL_RULE_NOT_FOUND), "there is no such rule");
   }
   (this->*kind->validate)(std::move(answer), change);
@@ -168,47 +165,44 @@ void RuleRequests::ChangeRule(Answer answer) {
 void RuleRequests::ValidateQuota(Answer answer, const RuleChange& change) {
   constexpr size_t kQuotaValueBytesMax = 256;
   if (change.is_removal) {
-    return ProposeOrWarn(service_, std::move(answer),
-                         FindQuotaRemovalWarnings(service_->state(), change.rule.name));
+    return ProposeOrWarn(kernel_, std::move(answer), FindQuotaRemovalWarnings(kernel_, change.rule.name));
   }
   std::optional<Quota> quota = ParseQuota(change.rule);
   if (!quota.has_value() || change.rule.value.len > kQuotaValueBytesMax) {
     return answer.Fail(Failure(KW_DETAIL_BAD_RULE),
                        "invalid quota: it needs a limit of keys, of bytes or of both, between 1 and 2^60");
   }
-  service_->reads.Continue(std::make_shared<QuotaChangeTask>(std::move(answer), service_, std::move(*quota)));
+  kernel_.ScheduleRead(std::make_shared<QuotaChangeTask>(std::move(answer), kernel_, std::move(*quota)));
 }
 
 // A rule that this release cannot read is stored, because another admission plugin may understand it.
 void RuleRequests::ValidateLimit(Answer answer, const RuleChange& change) {
-  const State& state = service_->state();
   const std::string_view name = ToView(change.rule.name);
   const std::optional<limits::Rule> rule = limits::DecodeRule(name, ToView(change.rule.value));
-  if (change.is_removal || !rule.has_value()) return service_->proposals.Add(std::move(answer), Chosen());
-  if (rule->is_blocking && !state.members.IsActive(kFeatureClientBlocks)) {
-    return service_->upgrade.RefuseInactive(kFeatureClientBlocks, std::move(answer));
+  if (change.is_removal || !rule.has_value()) return kernel_.ProposeRuleChange(std::move(answer));
+  if (rule->is_blocking && !kernel_.members().IsActive(kFeatureClientBlocks)) {
+    return kernel_.RefuseInactive(kFeatureClientBlocks, std::move(answer));
   }
   std::optional<limits::Rule> old;
-  if (const std::optional<kw_rule> stored = state.rules.Find(change.rule); stored.has_value()) {
+  if (const std::optional<kw_rule> stored = kernel_.rules().Find(change.rule); stored.has_value()) {
     old = limits::DecodeRule(name, ToView(stored->value));
   }
   const uint64_t now_ms = maybe_settings_ == nullptr ? 0 : maybe_settings_->ReadWallMs();
   const bool is_in_force = old.has_value() && (old->expires_ms == 0 || old->expires_ms > now_ms);
   const Warnings warnings = FindLimitWarnings(is_in_force ? &*old : nullptr, *rule, answer.request().caller);
-  ProposeOrWarn(service_, std::move(answer), warnings);
+  ProposeOrWarn(kernel_, std::move(answer), warnings);
 }
 
 void RuleRequests::CompareOptions(Answer answer, const LiveOptions& before, const LiveOptions& after,
                                   std::function<void(Answer, const Warnings&)> finish) {
   auto compare = [this, before, after, finish = std::move(finish)](Answer measured, uint64_t largest_bytes) {
     finish(std::move(measured),
-           FindOptionWarnings(before, after, {MeasureStoreBytes(service_->parts()), largest_bytes}));
+           FindOptionWarnings(before, after, {kernel_.MeasureStoreBytes(), largest_bytes}));
   };
-  if (after.request_bytes_max >= before.request_bytes_max || service_->state().is_partial) {
+  if (after.request_bytes_max >= before.request_bytes_max || kernel_.is_partial()) {
     return compare(std::move(answer), 0);
   }
-  service_->reads.Continue(
-      std::make_shared<LargestRecordTask>(std::move(answer), &service_->state(), std::move(compare)));
+  kernel_.ScheduleRead(std::make_shared<LargestRecordTask>(std::move(answer), kernel_, std::move(compare)));
 }
 
 template <typename Result>
@@ -216,11 +210,11 @@ std::function<void(Result)> RuleRequests::AwaitResult(Answer answer,
                                                       std::function<void(Answer, const Result&)> finish) {
   waiting_.emplace(++last_id_, std::move(answer));
   return [this, id = last_id_, finish = std::move(finish)](Result result) {
-    service_->parts().inbox->Push(new Command([this, id, finish, result = std::move(result)] {
+    kernel_.Post([this, id, finish, result = std::move(result)] {
       auto waiting = waiting_.extract(id);
-      if (waiting.empty() || !waiting.mapped() || service_->parts().self->failed()) return;
+      if (waiting.empty() || !waiting.mapped()) return;
       finish(std::move(waiting.mapped()), result);
-    }));
+    });
   };
 }
 
@@ -241,36 +235,33 @@ void RuleRequests::ProposeSetting(Answer answer, const std::string& error) {
   if (!error.empty()) return answer.Fail(Failure(KW_DETAIL_BAD_SETTING), error);
   if (answer.IsLeft()) return answer.Fail(kLeft);
   const RuleChange change = ReadRuleChange(answer.request());
-  if (maybe_settings_ == nullptr) return service_->proposals.Add(std::move(answer), Chosen());
+  if (maybe_settings_ == nullptr) return kernel_.ProposeRuleChange(std::move(answer));
   const std::string name(ToView(change.rule.name));
-  Chosen chosen;
+  std::string value;
   ClusterSettings next = settings_;
   next.erase(name);
   if (!change.is_removal) {
-    next[name] = chosen.change = maybe_settings_->BindSetting(name, std::string(ToView(change.rule.value)));
+    next[name] = value = maybe_settings_->BindSetting(name, std::string(ToView(change.rule.value)));
   }
   const LiveOptions after = maybe_settings_->PreviewOptions(next);
   if (!change.is_removal && name == "limits.request_bytes_max" &&
-      after.request_bytes_max > kRequestBytesBase &&
-      !service_->state().members.IsActive(kFeatureLargeRequests)) {
-    return service_->upgrade.RefuseInactive(kFeatureLargeRequests, std::move(answer));
+      after.request_bytes_max > kRequestBytesBase && !kernel_.members().IsActive(kFeatureLargeRequests)) {
+    return kernel_.RefuseInactive(kFeatureLargeRequests, std::move(answer));
   }
-  if (chosen.change.size() > KW_RULE_VALUE_BYTES_MAX) {
+  if (value.size() > KW_RULE_VALUE_BYTES_MAX) {
     return answer.Fail(Failure(KW_DETAIL_BAD_SETTING),
                        absl::StrCat("the value is too long: shorten it by ",
-                                    chosen.change.size() - KW_RULE_VALUE_BYTES_MAX, " bytes"));
+                                    value.size() - KW_RULE_VALUE_BYTES_MAX, " bytes"));
   }
-  const std::optional<std::string> warning =
-      FindSettingWarning(name, ToView(change.rule.value), chosen.change);
+  const std::optional<std::string> warning = FindSettingWarning(name, ToView(change.rule.value), value);
   if (!IsChecked(answer)) {
-    if (warning)
-      Log(service_->parts().self->logger, KW_LOG_WARN, "duration_ambiguous", {{"reason", *warning}});
-    return service_->proposals.Add(std::move(answer), std::move(chosen));
+    if (warning) Log(kernel_.logger(), KW_LOG_WARN, "duration_ambiguous", {{"reason", *warning}});
+    return kernel_.ProposeRuleChange(std::move(answer), std::move(value));
   }
   CompareOptions(std::move(answer), maybe_settings_->PreviewOptions(settings_), after,
-                 [this, chosen, warning](Answer compared, Warnings warnings) {
+                 [this, value, warning](Answer compared, Warnings warnings) {
                    if (warning) warnings.push_back(*warning);
-                   ProposeOrWarn(service_, std::move(compared), warnings, chosen);
+                   ProposeOrWarn(kernel_, std::move(compared), warnings, value);
                  });
 }
 
@@ -278,11 +269,11 @@ void RuleRequests::Reload(Answer answer) {
   if (maybe_settings_ == nullptr) {
     return answer.Fail({KW_UNIMPLEMENTED, 0}, "this member has no configuration file to reload");
   }
-  const LiveOptions before = service_->parts().self->config;
+  const LiveOptions before = kernel_.config();
   const auto finish = [this, before](Answer reloaded, const ReloadResult& result) {
     if (!result.error.empty())
       return reloaded.Fail({KW_FAILED_PRECONDITION, KW_DETAIL_BAD_CONFIG}, result.error);
-    CompareOptions(std::move(reloaded), before, service_->parts().self->config,
+    CompareOptions(std::move(reloaded), before, kernel_.config(),
                    [result](Answer compared, const Warnings& warnings) {
                      ReloadResult warned = result;
                      warned.warnings.insert(warned.warnings.end(), warnings.begin(), warnings.end());
@@ -293,14 +284,13 @@ void RuleRequests::Reload(Answer answer) {
 }
 
 void RuleRequests::ApplyRules(uint32_t kind) {
-  const State& state = service_->state();
   const bool is_all = kind == KW_RULE_SETTING;
-  if (is_all && !state.is_partial) settings_ = state.rules.OfKind(KW_RULE_SETTING);
+  if (is_all && !kernel_.is_partial()) settings_ = kernel_.rules().OfKind(KW_RULE_SETTING);
   if (maybe_settings_ == nullptr) return;
-  if (is_all) service_->parts().self->SetLiveOptions(maybe_settings_->ApplySettings(settings_));
+  if (is_all) kernel_.SetLiveOptions(maybe_settings_->ApplySettings(settings_));
   for (const Kind& row : kKinds) {
-    if (row.kind == KW_RULE_SETTING || state.is_partial || (!is_all && row.kind != kind)) continue;
-    maybe_settings_->ApplyRules(row.kind, state.rules.OfKind(row.kind));
+    if (row.kind == KW_RULE_SETTING || kernel_.is_partial() || (!is_all && row.kind != kind)) continue;
+    maybe_settings_->ApplyRules(row.kind, kernel_.rules().OfKind(row.kind));
   }
 }
 

@@ -11,16 +11,16 @@
 
 #include "host/policy/change_warnings.h"
 #include "host/policy/settings_host.h"
+#include "kernel/api/kernel.h"
 #include "kernel/service/cluster/rule_changes.h"
-#include "kernel/service/service.h"
 
 namespace keyway::core {
 
 class RuleRequests {
  public:
-  // The pointers are borrowed, and must outlive this object.
-  RuleRequests(Service* service, SettingsHost* maybe_settings)
-      : service_(service), maybe_settings_(maybe_settings) {}
+  // `maybe_settings` is borrowed, and must outlive this object.
+  RuleRequests(const Kernel& kernel, SettingsHost* maybe_settings)
+      : kernel_(kernel), maybe_settings_(maybe_settings) {}
 
   void ListRules(Answer answer) const;
   void ChangeRule(Answer answer);
@@ -53,7 +53,7 @@ class RuleRequests {
   std::function<void(Result)> AwaitResult(Answer answer, std::function<void(Answer, const Result&)> finish);
   void ProposeSetting(Answer answer, const std::string& error);
 
-  Service* const service_;
+  Kernel kernel_;
   SettingsHost* const maybe_settings_;
   ClusterSettings settings_;  // A copy that remains valid while a snapshot replaces the state.
   std::map<uint64_t, Answer> waiting_;

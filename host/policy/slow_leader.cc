@@ -40,7 +40,7 @@ uint64_t SlowLeaderPolicy::RecordTick(bool was_held_up, std::span<const Voter> v
   return best->id;
 }
 
-bool SlowLeaderPolicy::IsFitToLead(const PeerHealth& health) const {
+bool SlowLeaderPolicy::IsFitToLead(const PeerStatus& health) const {
   const uint64_t slowness = health.slowness.value_or(0);
   return !health.is_impaired && slowness != kFormerSlowLeader && !IsMuchSlower(slowness, percent());
 }

@@ -12,7 +12,7 @@
 #include <span>
 
 #include "host/policy/transfer_backoff.h"
-#include "kernel/service/availability/availability.h"
+#include "kernel/api/view.h"
 
 namespace keyway::core {
 
@@ -24,7 +24,7 @@ class SlowLeaderPolicy {
     uint64_t id = 0;
     int32_t priority = 0;
     uint64_t steady_ticks = 0;  // For how long it has kept up with this leader.
-    PeerHealth health;
+    PeerStatus health;
   };
 
   explicit SlowLeaderPolicy(uint64_t election_ticks)
@@ -37,7 +37,7 @@ class SlowLeaderPolicy {
     return ticks_ < left_until_tick_ ? kFormerSlowLeader : percent();
   }
   // Returns whether a voter may receive the leadership for its priority.
-  [[nodiscard]] bool IsFitToLead(const PeerHealth& health) const;
+  [[nodiscard]] bool IsFitToLead(const PeerStatus& health) const;
 
  private:
   [[nodiscard]] uint64_t percent() const { return static_cast<uint64_t>(share_ * 100); }

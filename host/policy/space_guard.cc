@@ -8,7 +8,6 @@
 #include "absl/functional/function_ref.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
-#include "kernel/service/admission/touches.h"
 
 namespace keyway::core {
 namespace {
@@ -35,17 +34,8 @@ void VisitPuts(const kw_txn& txn, absl::FunctionRef<void(const kw_op&)> visit) {
   }
 }
 
-// Visits the prefixes of `key` that have an enforced quota, innermost first, until `visit` returns false.
-void VisitEnforcedPrefixes(State* state, std::string_view key,
-                           absl::FunctionRef<bool(std::string_view)> visit) {
-  bool goes_on = true;
-  state->quotas.VisitRules(key, [&](std::string_view prefix, const Quota* quota) {
-    if (goes_on && !quota->is_report_only) goes_on = visit(prefix);
-  });
-}
-
-uint64_t MeasureLiveRecord(const State& state, std::string_view key) {
-  return state.mvcc->index().FindOrNew(key).record_bytes();
+uint64_t MeasureLiveRecord(const KernelView& kernel, std::string_view key) {
+  return kernel.keys().index().FindOrNew(key).record_bytes();
 }
 
 // The message must fit a kw_error.
@@ -62,14 +52,14 @@ std::string ExplainFullStore(std::string_view prefix) {
 
 }  // namespace
 
-SpaceGuard::SpaceGuard(Service* service)
-    : service_(service),
-      refusal_counter_(parts().metrics->Counter(
+SpaceGuard::SpaceGuard(const Kernel& kernel)
+    : kernel_(kernel),
+      refusal_counter_(kernel_.metrics()->Counter(
           "keyway_prefix_history_refusals_total",
           "Writes that this member refused because the history of their prefix was filling the store.")) {}
 
 uint64_t SpaceGuard::ComputeQuotaShare(uint64_t percent) const {
-  return parts().self->config.quota_bytes * percent / 100;
+  return kernel_.config().quota_bytes * percent / 100;
 }
 
 uint64_t SpaceGuard::FindHistoryBytes(std::string_view prefix) const {
@@ -91,17 +81,17 @@ void SpaceGuard::AddHistory(std::string_view prefix, uint64_t bytes, BytesByPref
 }
 
 void SpaceGuard::CheckWrite(Answer* answer) {
-  const uint64_t quota_bytes = parts().self->config.quota_bytes;
-  const State& state = service_->state();
-  if (quota_bytes == 0 || state.quotas.by_prefix().empty() || answer->request().kind != KW_REQ_TXN) return;
-  if (state.is_partial || state.upkeep.HasAlarm(KW_ALARM_NO_SPACE)) return;
+  const uint64_t quota_bytes = kernel_.config().quota_bytes;
+  if (quota_bytes == 0 || kernel_.quotas().by_prefix().empty() || answer->request().kind != KW_REQ_TXN)
+    return;
+  if (kernel_.is_partial() || kernel_.alarms().HasAlarm(KW_ALARM_NO_SPACE)) return;
   const kw_txn& txn = answer->As<kw_txn_request>().txn;
   uint64_t write_bytes = 0;
   VisitPuts(txn, [&](const kw_op& put) {
     const bool keeps_value = (put.flags & KW_PUT_IGNORE_VALUE) != 0;
-    write_bytes += keeps_value ? MeasureLiveRecord(state, ToView(put.key)) : put.key.len + put.value.len;
+    write_bytes += keeps_value ? MeasureLiveRecord(kernel_, ToView(put.key)) : put.key.len + put.value.len;
   });
-  const uint64_t used_bytes = MeasureStoreBytes(parts()) + passed_bytes_ + write_bytes;
+  const uint64_t used_bytes = kernel_.MeasureStoreBytes() + passed_bytes_ + write_bytes;
   const bool is_small = write_bytes <= kSmallWriteBytesMax;
   if (used_bytes >= ComputeQuotaShare(is_small ? kCriticalPercent : kNearlyFullPercent)) {
     std::optional<std::string_view> cause;
@@ -121,11 +111,11 @@ void SpaceGuard::CheckWrite(Answer* answer) {
 }
 
 std::optional<std::string_view> SpaceGuard::FindCause(std::string_view key, uint64_t used_bytes) const {
-  const uint64_t quota_bytes = parts().self->config.quota_bytes;
+  const uint64_t quota_bytes = kernel_.config().quota_bytes;
   // `used_bytes` can be too high, so a prefix with next to no history must not count as a cause.
   const uint64_t free_bytes = std::max(quota_bytes - std::min(quota_bytes, used_bytes), ComputeQuotaShare(1));
   std::optional<std::string_view> cause;
-  VisitEnforcedPrefixes(parts().state, key, [&](std::string_view prefix) {
+  kernel_.VisitEnforcedPrefixes(key, [&](std::string_view prefix) {
     if (FindHistoryBytes(prefix) > free_bytes) cause = prefix;
     return !cause.has_value() && used_bytes >= ComputeQuotaShare(kCriticalPercent);
   });
@@ -133,8 +123,8 @@ std::optional<std::string_view> SpaceGuard::FindCause(std::string_view key, uint
 }
 
 void SpaceGuard::CountReplacedRecord(std::string_view key) {
-  VisitEnforcedPrefixes(parts().state, key, [&](std::string_view prefix) {
-    AddHistory(prefix, MeasureLiveRecord(service_->state(), key), &history_);
+  kernel_.VisitEnforcedPrefixes(key, [&](std::string_view prefix) {
+    AddHistory(prefix, MeasureLiveRecord(kernel_, key), &history_);
     return false;
   });
 }
@@ -146,18 +136,17 @@ void SpaceGuard::Tick() {
 }
 
 void SpaceGuard::MeasureHistory() {
-  const State& state = service_->state();
-  if (state.is_partial || state.quotas.by_prefix().empty() || parts().self->config.quota_bytes == 0 ||
-      MeasureStoreBytes(parts()) < ComputeQuotaShare(kMeasurePercent)) {
+  if (kernel_.is_partial() || kernel_.quotas().by_prefix().empty() || kernel_.config().quota_bytes == 0 ||
+      kernel_.MeasureStoreBytes() < ComputeQuotaShare(kMeasurePercent)) {
     scan_.reset();
     history_.clear();
     counted_.clear();
     return;
   }
-  const uint64_t now_ms = parts().self->now_ms();
+  const uint64_t now_ms = kernel_.now_ms();
   if (!scan_.has_value()) {
     if (now_ms < next_scan_ms_) return;
-    scan_.emplace(&state, "", "");
+    scan_.emplace(kernel_, "", "");
   }
   size_t keys_left = kScannedKeysPerTick;
   const bool has_ended = scan_->Step(&keys_left, [this](std::string_view key, const HistoryTotals& history) {
@@ -168,13 +157,13 @@ void SpaceGuard::MeasureHistory() {
   history_ = std::exchange(counted_, {});
   // On a store that is nearly full, the next scan must soon correct the enclosing prefixes.
   next_scan_ms_ =
-      now_ms + (MeasureStoreBytes(parts()) < ComputeQuotaShare(kNearlyFullPercent) ? kScanPauseMs : 0);
+      now_ms + (kernel_.MeasureStoreBytes() < ComputeQuotaShare(kNearlyFullPercent) ? kScanPauseMs : 0);
 }
 
 // A prefix that is large enough to be refused by itself does not count against the prefixes around it, so that its
 // neighbors keep working.
 void SpaceGuard::CountKey(std::string_view key, uint64_t history_bytes) {
-  VisitEnforcedPrefixes(parts().state, key, [&](std::string_view prefix) {
+  kernel_.VisitEnforcedPrefixes(key, [&](std::string_view prefix) {
     AddHistory(prefix, history_bytes, &counted_);
     const auto counted = counted_.find(prefix);
     const uint64_t bytes =
@@ -185,28 +174,21 @@ void SpaceGuard::CountKey(std::string_view key, uint64_t history_bytes) {
 
 // Each member ends its own alarm. The leader also ends those of members that cannot do so.
 void SpaceGuard::DisarmAlarms() {
-  const Self& self = *parts().self;
-  const State& state = service_->state();
-  const bool has_space =
-      self.config.quota_bytes == 0 || MeasureStoreBytes(parts()) < ComputeQuotaShare(kNearlyFullPercent);
-  if (!self.config.disarms_space_alarm || state.upkeep.automatic_alarms.empty() || state.is_partial ||
-      !has_space || parts().raft->leader() == 0) {
+  const bool has_space = kernel_.config().quota_bytes == 0 ||
+                         kernel_.MeasureStoreBytes() < ComputeQuotaShare(kNearlyFullPercent);
+  if (!kernel_.config().disarms_space_alarm || kernel_.alarms().automatic_alarms.empty() ||
+      kernel_.is_partial() || !has_space || kernel_.raft().leader() == 0) {
     disarm_ms_ = 0;
     return;
   }
-  if (disarm_ms_ == 0) disarm_ms_ = self.now_ms() + kDisarmAfterMs;
-  if (self.now_ms() < disarm_ms_) return;
+  if (disarm_ms_ == 0) disarm_ms_ = kernel_.now_ms() + kDisarmAfterMs;
+  if (kernel_.now_ms() < disarm_ms_) return;
   disarm_ms_ = 0;
-  const uint64_t own_id = self.identity.member_id;
-  const bool is_leader = parts().raft->role() == raft::Role::kLeader;
-  for (const Alarm& alarm : state.upkeep.automatic_alarms) {
+  const uint64_t own_id = kernel_.identity().member_id;
+  for (const Alarm& alarm : kernel_.alarms().automatic_alarms) {
     const bool is_absent =
-        state.members.Find(alarm.member) == nullptr || !parts().peers->IsInContact(alarm.member);
-    if (alarm.member != own_id && !(is_leader && is_absent)) continue;
-    std::string command;
-    EncodeAlarmProposal({.origin = own_id}, KW_ALARM_DEACTIVATE,
-                        {.member_id = alarm.member, .kind = alarm.kind}, &command);
-    service_->proposals.AddOwn(command);
+        kernel_.members().Find(alarm.member) == nullptr || !kernel_.GetPeerStatus(alarm.member).is_in_contact;
+    if (alarm.member == own_id || (kernel_.is_leader() && is_absent)) kernel_.ProposeAlarmEnd(alarm);
   }
 }
 

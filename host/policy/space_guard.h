@@ -15,19 +15,13 @@
 #include <string_view>
 
 #include "host/policy/history_scan.h"
-#include "kernel/service/service.h"
+#include "kernel/api/kernel.h"
 
 namespace keyway::core {
 
-// Returns the size of the store as limits.quota_bytes counts it.
-inline uint64_t MeasureStoreBytes(const Service::Parts& parts) {
-  return parts.checkpointer->live_bytes() + parts.checkpointer->unstored_bytes();
-}
-
 class SpaceGuard {
  public:
-  // `service` is borrowed, and must outlive this object.
-  explicit SpaceGuard(Service* service);
+  explicit SpaceGuard(const Kernel& kernel);
 
   // Has the contract of Host::CheckProposal().
   void CheckWrite(Answer* answer);
@@ -36,7 +30,6 @@ class SpaceGuard {
  private:
   using BytesByPrefix = std::map<std::string, uint64_t, std::less<>>;
 
-  [[nodiscard]] const Service::Parts& parts() const { return service_->parts(); }
   [[nodiscard]] uint64_t ComputeQuotaShare(uint64_t percent) const;
   [[nodiscard]] uint64_t FindHistoryBytes(std::string_view prefix) const;
   void AddHistory(std::string_view prefix, uint64_t bytes, BytesByPrefix* totals) const;
@@ -47,7 +40,7 @@ class SpaceGuard {
   void CountKey(std::string_view key, uint64_t history_bytes);
   void DisarmAlarms();
 
-  Service* const service_;
+  Kernel kernel_;
   uint64_t* const refusal_counter_;
   uint64_t passed_bytes_ = 0;  // Of the puts since the last tick, which may not be applied yet.
   BytesByPrefix

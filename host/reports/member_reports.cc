@@ -10,8 +10,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "host/admission/stand_in_requests.h"
-#include "kernel/auth/access.h"
-#include "kernel/service/maintenance/alarms.h"
 #include "keyway/features.h"
 #include "keyway/member_queries.h"
 #include "limits/rule.h"
@@ -63,38 +61,36 @@ void MemberReports::StartTimes(Answer answer) {
 }
 
 void MemberReports::SendQuery(uint64_t member, uint64_t id, bool is_for_admin, std::string_view query) const {
-  std::string frame = parts_.port->Frame(FrameKind::kReportQuery, member);
-  PutFixed64(&frame, id);
-  frame.push_back(is_for_admin ? 1 : 0);
-  PutBytes(&frame, query);
-  parts_.port->Send(member, KW_LANE_CONTROL, frame);
+  std::string body;
+  PutFixed64(&body, id);
+  body.push_back(is_for_admin ? 1 : 0);
+  PutBytes(&body, query);
+  parts_.kernel->SendPeerQuery(member, body);
 }
 
 void MemberReports::AskWhetherPartial(uint64_t member) const {
-  if (parts_.state->members.IsActive(kFeatureMemberReports))
+  if (parts_.kernel->members().IsActive(kFeatureMemberReports))
     SendQuery(member, kPartialQueryId, false, kPartialQuery);
 }
 
 void MemberReports::StartQuery(Answer answer, std::string_view prefixes, bool is_local, uint64_t spared) {
   if (!is_local && queries_.size() >= kReportQueriesMax)
     return answer.Fail(Failure(KW_DETAIL_TOO_MANY_REQUESTS));
-  const State& state = *parts_.state;
-  const bool is_admin =
-      (answer.request().flags & admission::kPlainViewFlag) == 0 &&
-      (!state.users.is_enabled() ||
-       auth::Access(state.users, *state.leases, answer.request().caller)({.right = auth::Right::kRoot}).ok());
+  const KernelView& kernel = *parts_.kernel;
+  const bool is_admin = (answer.request().flags & admission::kPlainViewFlag) == 0 &&
+                        (!kernel.users().is_enabled() ||
+                         kernel.GetAccess(answer.request().caller)({.right = auth::Right::kRoot}).ok());
   // An answer to an earlier process of this member must not match.
-  const uint64_t id = (parts_.self->start << 16) + ++query_count_;
-  const uint64_t own_id = parts_.self->identity.member_id;
+  const uint64_t id = (kernel.start_id() << 16) + ++query_count_;
+  const uint64_t own_id = kernel.identity().member_id;
   Query& query = queries_[id];
   query.answer = std::move(answer);
-  const CoreConfig& config = parts_.self->config;
-  query.deadline_ms =
-      parts_.self->now_ms() + std::clamp<uint64_t>(uint64_t{config.election_ticks} * config.tick_ms,
-                                                   kReportWaitMsMin, kReportWaitMsMax);
-  query.asks_peers = !is_local && state.members.IsActive(kFeatureMemberReports);
+  const CoreConfig& config = kernel.config();
+  query.deadline_ms = kernel.now_ms() + std::clamp<uint64_t>(uint64_t{config.election_ticks} * config.tick_ms,
+                                                             kReportWaitMsMin, kReportWaitMsMax);
+  query.asks_peers = !is_local && kernel.members().IsActive(kFeatureMemberReports);
   query.reports[own_id];
-  for (const auto& [member_id, member] : state.members.members()) {
+  for (const auto& [member_id, member] : kernel.members().members()) {
     if (member_id == own_id || !query.asks_peers) continue;
     query.reports[member_id];
     SendQuery(member_id, id, is_admin, prefixes);
@@ -109,10 +105,10 @@ void MemberReports::OnQuery(uint64_t from, Reader* reader) {
   const std::string_view prefixes = reader->Bytes();
   if (!reader->ok() || prefixes.size() > kReportPrefixBytesMax) return;
   AnswerQuery(is_for_admin, prefixes, 0, [this, from, id](const std::string& report) {
-    std::string frame = parts_.port->Frame(FrameKind::kReportAnswer, from);
-    PutFixed64(&frame, id);
-    PutBytes(&frame, report);
-    parts_.port->Send(from, KW_LANE_BULK, frame);
+    std::string body;
+    PutFixed64(&body, id);
+    PutBytes(&body, report);
+    parts_.kernel->SendPeerAnswer(from, body);
   });
 }
 
@@ -142,10 +138,10 @@ std::function<std::string()> MemberReports::BeginAnswer(bool is_for_admin, std::
   const std::string top = has_top ? parts_.gate->FormatTopJson(query.substr(kTopQuery.size())) : "";
   Arena arena;
   ReportWriter writer = parts_.presenter->BeginReport(
-      {is_for_admin, query, parts_.clock->WallNs() / 1'000'000, parts_.self->node.revision,
-       parts_.maintenance->MakeStatus(&arena), &parts_.slow_requests->newest_first(), top});
+      {is_for_admin, query, parts_.clock->WallNs() / 1'000'000, parts_.kernel->published().revision,
+       parts_.kernel->MakeStatus(&arena), &parts_.slow_requests->newest_first(), top});
   // Collecting takes a lock and asks the file system for free space.
-  return [metrics = parts_.metrics, writer = std::move(writer)] {
+  return [metrics = parts_.kernel->metrics(), writer = std::move(writer)] {
     std::string report;
     metrics->Collect([&](std::span<const kw_sample> samples) { report = writer(samples); });
     return report;
@@ -155,15 +151,15 @@ std::function<std::string()> MemberReports::BeginAnswer(bool is_for_admin, std::
 void MemberReports::AnswerQuery(bool is_for_admin, std::string_view query, uint64_t spared,
                                 std::function<void(std::string)> then) {
   if (query.starts_with(kTimesQuery)) return then(parts_.times->AnswerQuery(query));
-  if (query == kPartialQuery) return then(parts_.state->is_partial ? "1" : "0");
+  if (query == kPartialQuery) return then(parts_.kernel->is_partial() ? "1" : "0");
   if (building_count_ >= 2 * kReportQueriesMax) return;
   ++building_count_;
   auto report = std::make_shared<std::string>();
-  parts_.executor->Run(
-      Lane::kReport, [report, finish = BeginAnswer(is_for_admin, query, spared)] { *report = finish(); },
+  parts_.kernel->RunBlocking(
+      [report, finish = BeginAnswer(is_for_admin, query, spared)] { *report = finish(); },
       [this, report, then = std::move(then)] {
         --building_count_;
-        if (!parts_.self->failed()) then(std::move(*report));
+        then(std::move(*report));
       });
 }
 
@@ -179,7 +175,7 @@ void MemberReports::AddReport(uint64_t query_id, uint64_t member, std::string re
 
 void MemberReports::Tick() {
   for (auto at = queries_.begin(); at != queries_.end();) {
-    const bool is_due = at->second.deadline_ms <= parts_.self->now_ms();
+    const bool is_due = at->second.deadline_ms <= parts_.kernel->now_ms();
     if (is_due) Finish(&at->second);
     at = is_due ? queries_.erase(at) : std::next(at);
   }
@@ -188,7 +184,7 @@ void MemberReports::Tick() {
 std::vector<std::string_view> MemberReports::ListAnswers(const Query& query) const {
   std::vector<std::string_view> answers;
   for (const auto& [member, report] : query.reports)
-    answers.insert(member == parts_.self->identity.member_id ? answers.begin() : answers.end(), report);
+    answers.insert(member == parts_.kernel->identity().member_id ? answers.begin() : answers.end(), report);
   return answers;
 }
 
@@ -197,7 +193,8 @@ bool MemberReports::IsComplete(const Query& query) const {
     return true;
   if (!query.answer || query.answer.request().kind != KW_REQ_REVISION_TIMES) return false;
   size_t voter_count = 0;
-  for (const auto& [id, member] : parts_.state->members.members()) voter_count += member.is_learner ? 0 : 1;
+  for (const auto& [id, member] : parts_.kernel->members().members())
+    voter_count += member.is_learner ? 0 : 1;
   return times::TimeKeeper::AreAnswersEnough(query.answer.As<kw_times_request>(), ListAnswers(query),
                                              (voter_count / 2) + 1);
 }
@@ -213,9 +210,7 @@ void MemberReports::Finish(Query* query) const {
   if (!query->answer) return;
   if (query->answer.request().kind == KW_REQ_REVISION_TIMES) return FinishTimes(query);
   ReplyPtr reply = query->answer.NewReply();
-  parts_.state->members.FillReply(reply.get());
-  PutAlarms(ActiveAlarms(parts_.state->upkeep, *parts_.damage), reply.get());
-  reply->status = parts_.maintenance->MakeStatus(&reply->arena);
+  parts_.kernel->DescribeCluster(reply.get());
   auto* const reports = reply->arena.NewArray<kw_member_report>(reply->member_count);
   for (size_t i = 0; i < reply->member_count; ++i) {
     const auto found = query->reports.find(reply->members[i].id);

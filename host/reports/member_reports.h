@@ -27,16 +27,10 @@
 #include "host/reports/node_presenter.h"
 #include "host/telemetry/slow_requests.h"
 #include "host/times/time_keeper.h"
+#include "kernel/api/kernel.h"
 #include "kernel/base/clock.h"
 #include "kernel/base/coding.h"
-#include "kernel/base/executor.h"
 #include "kernel/base/metrics.h"
-#include "kernel/replica/integrity/damage.h"
-#include "kernel/replica/peers/peer_port.h"
-#include "kernel/replica/self.h"
-#include "kernel/service/answer.h"
-#include "kernel/service/maintenance/maintenance.h"
-#include "kernel/state/state.h"
 
 namespace keyway::core {
 
@@ -44,14 +38,8 @@ class MemberReports {
  public:
   // Dependencies, not owned. They must outlive this object.
   struct Parts {
-    Self* self;
-    const State* state;
-    const PeerPort* port;
-    const Damage* damage;
-    const Maintenance* maintenance;
+    Kernel* kernel;
     const SlowRequests* slow_requests;
-    Executor* executor;
-    MetricsRegistry* metrics;
     Clock* clock;
     const NodePresenter* presenter;
     const times::TimeKeeper* times;

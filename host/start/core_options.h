@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "kernel/config/config.h"
-#include "kernel/core/core.h"
+#include "kernel/replica/core_config.h"
 
 namespace keyway {
 

@@ -10,7 +10,7 @@
 #include "host/plugins/host_services.h"
 #include "host/plugins/plugin_set.h"
 #include "kernel/config/config.h"
-#include "kernel/core/core.h"
+#include "kernel/replica/core_config.h"
 
 namespace keyway {
 

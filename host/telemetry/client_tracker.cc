@@ -14,12 +14,13 @@ std::string DescribeClosedClient(const kw_close_request& request) {
                              .prefix = ""});
 }
 
-void ClientTracker::OnTick(const State& state, uint64_t now_ns) {
-  if (!state.is_partial) {
-    gate_->ranking().holders().SweepLeases([&state](int64_t id) { return state.leases->Exists(id); });
+void ClientTracker::OnTick(const KernelView& kernel) {
+  if (!kernel.is_partial()) {
+    gate_->ranking().holders().SweepLeases([&kernel](int64_t id) { return kernel.leases().Exists(id); });
   }
   if (!recorder_->is_set()) return;
-  if (const std::optional<admission::Ranking::Report> report = gate_->ranking().TakeFinishedWindow(now_ns)) {
+  if (const std::optional<admission::Ranking::Report> report =
+          gate_->ranking().TakeFinishedWindow(kernel.now_ns())) {
     recorder_->NoteUsage(report->duration_ns, admission::ListUsage(*report));
   }
 }

@@ -9,8 +9,8 @@
 
 #include "host/admission/gate.h"
 #include "host/plugins/recorder_slot.h"
+#include "kernel/api/view.h"
 #include "kernel/base/outcome.h"
-#include "kernel/state/state.h"
 #include "keyway/kernel.h"
 
 namespace keyway::core {
@@ -23,7 +23,7 @@ class ClientTracker {
   // Both must outlive this object. `gate` is first used when the node runs.
   ClientTracker(admission::Gate* gate, const RecorderSlot* recorder) : gate_(gate), recorder_(recorder) {}
 
-  void OnTick(const State& state, uint64_t now_ns);
+  void OnTick(const KernelView& kernel);
   void OnRequestSucceeded(const kw_request& request, const kw_reply& reply);
   void OnWatchOpened(uint64_t id, const kw_caller& caller) {
     gate_->ranking().holders().AddWatch(id, caller);

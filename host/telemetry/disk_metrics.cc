@@ -32,6 +32,7 @@ void StartDiskProbe(const std::string& section, const std::string& directory, Me
   const auto result = std::make_shared<DiskProbeResult>();
   std::thread([result, directory] {
     pthread_setname_np(pthread_self(), "kw-disk-probe");
+    // The thread polls, because no event reports that an idle disk has failed. The sleep bounds the extra I/O.
     for (DirectoryProbe probe(directory);; std::this_thread::sleep_for(kDiskProbeInterval)) {
       std::string fault = probe.FindFault();
       const std::lock_guard lock(result->mutex);

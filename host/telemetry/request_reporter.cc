@@ -6,8 +6,6 @@
 #include <utility>
 
 #include "host/telemetry/client_tracker.h"
-#include "kernel/service/admission/touches.h"
-#include "kernel/service/verbs.h"
 
 namespace keyway::core {
 namespace {
@@ -17,7 +15,7 @@ constexpr uint64_t kRequestLinesPerSecond = 100;
 
 uint16_t GetObservedKind(const kw_request& request) {
   if (request.kind != KW_REQ_TXN) return request.kind;
-  const auto& asked = AsKind<kw_txn_request>(request);
+  const auto& asked = reinterpret_cast<const kw_txn_request&>(request);
   if ((asked.txn_flags & KW_TXN_PLAIN) == 0 || asked.txn.then_count != 1) return request.kind;
   return asked.txn.then_ops[0].kind == KW_OP_PUT ? KW_OBSERVED_PUT : KW_OBSERVED_DELETE;
 }
@@ -34,10 +32,10 @@ void SetLogTimes(const RequestTimes& times, kw_observed* out) {
 }  // namespace
 
 void RequestReporter::OnRequestEnded(const kw_request& request, Outcome outcome, const kw_reply* maybe_reply,
-                                     const RequestTimes& times) {
-  const uint64_t limit_ns = self_->config.slow_request_ms * 1'000'000;
+                                     const RequestTimes& times, uint64_t now_ns) {
+  const uint64_t limit_ns = options_->slow_request_ms * 1'000'000;
   // An iteration is much shorter than the limit, so its start time saves most requests a clock reading.
-  const bool is_fast = self_->now_ns < times.at_ns[KW_AT_SUBMIT] + limit_ns;
+  const bool is_fast = now_ns < times.at_ns[KW_AT_SUBMIT] + limit_ns;
   if (maybe_observers_ == nullptr && is_fast && !logs_requests()) return;
   kw_observed ended{};
   ended.size = sizeof ended;
@@ -58,11 +56,10 @@ void RequestReporter::OnRequestEnded(const kw_request& request, Outcome outcome,
   }
   if (maybe_observers_ == nullptr) return;
   touches_.clear();
-  const Verb* const verb = VerbOf(request);
-  if (verb != nullptr && verb->about != nullptr) verb->about(request, maybe_reply, &ended, &touches_);
+  DescribeSubject(request, maybe_reply, &ended, &touches_);
   std::string closed_client;
   if (request.kind == KW_REQ_CLOSE_CONNECTIONS) {
-    closed_client = DescribeClosedClient(AsKind<kw_close_request>(request));
+    closed_client = DescribeClosedClient(reinterpret_cast<const kw_close_request&>(request));
     ended.subject = ToSlice(closed_client);
   }
   const auto take = [&](const auth::Touch& touch) -> Outcome {
@@ -77,26 +74,26 @@ void RequestReporter::OnRequestEnded(const kw_request& request, Outcome outcome,
         {writes ? uint32_t{KW_TOUCH_WRITE} : uint32_t{KW_TOUCH_READ}, 0, touch.key, touch.end});
     return {};
   };
-  if (verb != nullptr) (void)verb->touches(request, take);
+  VisitAccessSet(request, take);
   ended.touches = touches_.data();
   ended.touch_count = touches_.size();
   maybe_observers_->Add(ended);
 }
 
 void RequestReporter::KeepIfSlow(const kw_request& request, const kw_observed& ended) {
-  const uint64_t limit_ns = self_->config.slow_request_ms * 1'000'000;
+  const uint64_t limit_ns = options_->slow_request_ms * 1'000'000;
   if (limit_ns == 0 || ended.at_ns[KW_AT_ANSWER] - ended.at_ns[KW_AT_SUBMIT] < limit_ns) return;
   std::string_view key;
   const auto take_first_key = [&key](const auth::Touch& touch) {
     key = ToView(touch.key);
     return key.empty() ? Outcome{} : Outcome{KW_CANCELLED, KW_DETAIL_NONE};  // A failure ends the walk.
   };
-  if (const Verb* const verb = VerbOf(request); verb != nullptr) (void)verb->touches(request, take_first_key);
+  VisitAccessSet(request, take_first_key);
   slow_requests_.Add(ended, key, clock_->WallNs());
 }
 
 void RequestReporter::LogIfSlow(const kw_observed& request) {
-  const uint64_t limit_ns = self_->config.slow_request_ms * 1'000'000;
+  const uint64_t limit_ns = options_->slow_request_ms * 1'000'000;
   const uint64_t end_ns = request.at_ns[KW_AT_ANSWER], took_ns = end_ns - request.at_ns[KW_AT_SUBMIT];
   if (limit_ns == 0 || took_ns < limit_ns) return;
   if (logged_ns_ != 0 && end_ns < logged_ns_ + kSlowLogNs) {
@@ -119,7 +116,7 @@ void RequestReporter::LogIfSlow(const kw_observed& request) {
     at = next;
   }
   const char* const name = kw_observed_name(request.kind);
-  Log(self_->logger, KW_LOG_WARN, "slow_request",
+  Log(logger_, KW_LOG_WARN, "slow_request",
       {{"kind", name == nullptr ? "unknown" : name},
        {"took_ms", took_ns / 1'000'000},
        {"longest_phase", kw_phase_name(longest)},
@@ -139,7 +136,7 @@ void RequestReporter::LogRequest(const kw_observed& request) {
   const char* const name = kw_observed_name(request.kind);
   const std::string_view user =
       ToView(request.caller.name);  // An external identity's roles follow a zero byte.
-  Log(self_->logger, KW_LOG_DEBUG, "request_finished",
+  Log(logger_, KW_LOG_DEBUG, "request_finished",
       {{"kind", name == nullptr ? "unknown" : name},
        {"user", user.substr(0, user.find('\0'))},
        {"address", ToView(request.caller.address)},

@@ -10,27 +10,27 @@
 
 #include "host/telemetry/observers.h"
 #include "host/telemetry/slow_requests.h"
+#include "kernel/api/view.h"
 #include "kernel/base/clock.h"
 #include "kernel/base/host.h"
-#include "kernel/replica/self.h"
 
 namespace keyway::core {
 
 class RequestReporter {
  public:
   // The pointers are borrowed, and must outlive this object.
-  RequestReporter(const Self* self, Clock* clock, Observers* maybe_observers)
-      : self_(self), clock_(clock), maybe_observers_(maybe_observers) {}
+  RequestReporter(const LiveOptions* options, Logger* logger, Clock* clock, Observers* maybe_observers)
+      : options_(options), logger_(logger), clock_(clock), maybe_observers_(maybe_observers) {}
 
   // Host describes the functions of the same names.
   [[nodiscard]] bool WantsRequestTimes() const {
-    return maybe_observers_ != nullptr || self_->config.slow_request_ms != 0 || logs_requests();
+    return maybe_observers_ != nullptr || options_->slow_request_ms != 0 || logs_requests();
   }
   [[nodiscard]] bool IsBacklogged() const {
     return maybe_observers_ != nullptr && maybe_observers_->is_full();
   }
   void OnRequestEnded(const kw_request& request, Outcome outcome, const kw_reply* maybe_reply,
-                      const RequestTimes& times);
+                      const RequestTimes& times, uint64_t now_ns);
   void OnWatchOpened(uint64_t id, const kw_watch& watch, Outcome outcome);
   void OnWatchEnded(uint64_t id, const kw_caller& caller, kw_slice key, kw_slice end, Outcome outcome);
   void OnTurnEnd(bool is_last) {
@@ -43,13 +43,14 @@ class RequestReporter {
   [[nodiscard]] const SlowRequests& slow_requests() const { return slow_requests_; }
 
  private:
-  [[nodiscard]] bool logs_requests() const { return self_->logger->Enabled(KW_LOG_DEBUG); }
+  [[nodiscard]] bool logs_requests() const { return logger_->Enabled(KW_LOG_DEBUG); }
   void ReportWatch(kw_observed* watch, Outcome outcome, kw_slice key, kw_slice end);
   void KeepIfSlow(const kw_request& request, const kw_observed& ended);
   void LogIfSlow(const kw_observed& request);
   void LogRequest(const kw_observed& request);
 
-  const Self* const self_;
+  const LiveOptions* const options_;
+  Logger* const logger_;
   Clock* const clock_;
   Observers* const maybe_observers_;
   struct {

@@ -76,12 +76,14 @@ class KeptLog : public NullLogger {
 
 class ReportingHost : public Host {
  public:
-  ReportingHost(const Self* self, Clock* clock, Observers* maybe_observers) : reporter(self, clock, maybe_observers) {}
+  ReportingHost(const Self* self, Clock* clock, Observers* maybe_observers)
+      : now_ns(self->now_ns), reporter(&self->config, self->logger, clock, maybe_observers) {}
   bool WantsRequestTimes() const override { return reporter.WantsRequestTimes(); }
   bool IsBacklogged() const override { return reporter.IsBacklogged(); }
   void OnRequestEnded(const kw_request& request, Outcome outcome, const Reply* reply, const RequestTimes* times) override {
-    if (times != nullptr) reporter.OnRequestEnded(request, outcome, reply, *times);
+    if (times != nullptr) reporter.OnRequestEnded(request, outcome, reply, *times, now_ns);
   }
+  const uint64_t& now_ns;
   RequestReporter reporter;
 };
 

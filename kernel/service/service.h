@@ -78,7 +78,6 @@ class Service {
   void Submit(kw_request* request);
   // This node is shutting down. It refuses maintenance and redirectable requests, and the others wait only briefly.
   void Close();
-  const Parts& parts() const { return parts_; }
   const State& state() const { return *parts_.state; }
   FailoverRequests* failover() const { return parts_.failover; }
   bool is_closed() const { return is_closed_; }
@@ -106,6 +105,8 @@ class Service {
   void OnStored();
 
  private:
+  friend class Kernel;  // The host reaches the parts only through kernel/api.
+  friend class KernelView;
   const Parts parts_;
   ServiceMetrics metrics_;
 

@@ -3,7 +3,7 @@
 """Checks the arrows between folders over every #include line.
 
   tools   -> host, lib, sdk and of the kernel only its utilities, parser and loader; never a plugin or another program
-  host    -> kernel, lib, sdk   in the layers of HOST; never a plugin or a program
+  host    -> kernel, lib, sdk   in the layers of HOST; never a plugin or a program; of the kernel only KERNEL_FOR_HOST
   plugins -> lib, sdk       never kernel, host, tools or another plugin
   kernel  -> sdk/include    and lib/release; never sdk/cpp or a plugin's library, no files, sockets or clocks
   lib     -> lib, sdk
@@ -28,10 +28,26 @@ KERNEL = {
     "engine": {"base", "mvcc", "state"},
     "replica": {"auth", "base", "raft", "mvcc", "lease", "member", "state", "engine"},
     "service": {"auth", "base", "state", "engine", "replica", "raft", "mvcc", "watch", "lease", "member"},
+    "api": {"auth", "base", "raft", "replica", "service", "state"},
     "core": {"base", "state", "engine", "replica", "service", "raft", "mvcc", "watch", "lease", "member"},
 }
 # The folders of the host. Each may include those before it.
 HOST = ["policy", "plugins", "system", "common", "offline", "data", "start", "live", "admission", "memory", "times", "telemetry", "reports", "member"]
+# The kernel's headers that the running host may include, apart from base, config and plugin.
+KERNEL_FOR_HOST = {
+    "kernel/api/view.h", "kernel/api/kernel.h",  # The running member.
+    "kernel/core/node.h", "kernel/replica/core_config.h",  # Its start, its stop and its clients' requests.
+    # These constants and helpers give no access to a member.
+    "kernel/auth/users.h", "kernel/core/timer.h", "kernel/raft/quorum.h", "kernel/service/cluster/rule_changes.h",
+    "kernel/state/key_prefix.h",
+}
+# host/offline uses the kernel's internals on a stopped member. Other folders see only this header of it.
+OFFLINE_ENTRY = "host/offline/offline.h"
+# The headers above include others, so the running host must not name the ways to writable state either.
+INTERNALS = re.compile(r"\b(Core|Service|Self|State)([*&>]|::| \w)|\bconst_cast<\s*(\w+::)*[A-Z]|\.work\(\)")
+# A method of the view is const, and so is the target of a pointer or reference that it returns.
+WRITABLE = re.compile(r"^  (?!const )[\w:<>]+[*&] \w+\(|^  (?!explicit )\w[^(;]*\((?![^;{]*\) const\b)", re.M)
+NO_CODE = re.compile(r'//.*|"(\\.|[^"\\\n])*"')
 # Folder of tools -> folders of the kernel and of the host that it may include.
 SHARED = {"kernel/base", "kernel/config", "kernel/plugin", "host/plugins", "host/system", "host/common"}
 TOOLS = {"tools/ctl": SHARED, "tools/etcd": SHARED, "tools/daemon": {*SHARED, "host/start", "host/member"}}
@@ -63,6 +79,24 @@ ONLY_FOR = {
 
 def is_test(path):
     return bool(re.search(r"_test\.\w+$|/(testing|tests)/", path))
+
+
+def is_running_host(path):
+    is_offline = path.startswith("host/offline/") and path != OFFLINE_ENTRY
+    return path.startswith("host/") and not is_offline and not is_test(path)
+
+
+def check_boundary(path, text):
+    """Returns the places at which the running host could write the kernel's fields."""
+    if path == "kernel/api/view.h":
+        pattern, reason = WRITABLE, "the view must be constant"
+    elif is_running_host(path):
+        pattern, reason = INTERNALS, "the running host may not use the kernel's internals"
+    else:
+        return []
+    code = NO_CODE.sub("", text)
+    return [f"{path}:{len(code[:match.end()].splitlines())}: {match.group().strip()}: {reason}. "
+            "Add an operation to kernel/api/kernel.h" for match in pattern.finditer(code)]
 
 
 def check_kernel(path, form, name):
@@ -115,6 +149,11 @@ def check_host(path, form, name):
         return "the host includes neither a plugin nor a program"
     if name.startswith("host/") and HOST.index(name.split("/")[1]) > HOST.index(own):
         return f"host/{own} may not include a higher layer"
+    if is_running_host(path):
+        if re.match(r"kernel/(?!base/|config/|plugin/)", name) and name not in KERNEL_FOR_HOST:
+            return "the running host reaches the kernel through kernel/api"
+        if name.startswith("host/offline/") and name != OFFLINE_ENTRY:
+            return f"offline work has one entry, {OFFLINE_ENTRY}"
     if own == "policy" and not is_test(path) and FORBIDDEN_SYSTEM.match(name):
         return "the simulator runs host/policy, so it touches no file, socket or clock"
     return "the host may not know Raft's messages" if name == "kernel/raft/wire.h" else None
@@ -175,6 +214,7 @@ def main():
             path = file.relative_to(root).as_posix()
             text = file.read_text(errors="replace")
             files += 1
+            faults += check_boundary(path, text)
             for match in INCLUDE.finditer(text):
                 reason = check(path, match.group(1), resolve(root, match.group(2)))
                 if reason:
@@ -196,6 +236,14 @@ def main():
               check_kernel("kernel/core/x.cc", '"', "host/policy/autopilot.h"),
               check_host("host/policy/x.cc", '"', "host/live/live_config.h"),
               check_host("host/member/x.cc", '"', "tools/daemon/signals.h"),
+              check_host("host/policy/x.cc", '"', "kernel/service/service.h"),
+              check_host("host/data/x.cc", '"', "host/offline/state_import.h"),
+              check_host(OFFLINE_ENTRY, '"', "kernel/core/core.h"),
+              check_kernel("kernel/service/x.cc", '"', "kernel/api/kernel.h"),
+              check_boundary("host/member/x.cc", "void Tick(core::Service* service);"),
+              check_boundary("host/member/x.cc", "const_cast<raft::Raft&>(kernel.raft()).Campaign();"),
+              check_boundary("kernel/api/view.h", "  raft::Raft& raft() const;"),
+              check_boundary("kernel/api/view.h", "  void Compact(int64_t revision);"),
               check_tool("tools/daemon/x.cc", '"', "kernel/raft/raft.h"),
               check_lib("lib/backup/x.cc", '"', "tools/ctl/client/client.h"),
               check_sdk("sdk/cpp/x.hpp", '"', resolve(root, "keyway/etcd_file.hpp")),
