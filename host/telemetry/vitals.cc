@@ -254,7 +254,8 @@ void Vitals::WriteMetrics(MetricSink* sink) const {
                 "Episodes of the symptom in 2 minutes. 0 if they have stopped.",
                 static_cast<double>(summary.ongoing_count), labels);
   }
-  sink->Gauge("keyway_migration_way_back_lost", "1 while a migration should keep etcd current, and does not.",
+  sink->Gauge("keyway_migration_way_back_lost",
+              "1 while a migration's way back to etcd is not current, or has lost its second trial.",
               figures_.is_way_back_lost ? 1 : 0);
   sink->Gauge("keyway_recent_elections",
               "Elections and leadership transfers that this member saw in the last minute.",
