@@ -141,8 +141,8 @@ void CheckBackups(const Survey& survey, Diagnosis* diagnosis) {
   };
   if (std::ranges::any_of(survey.members, has_lost_way_back)) {
     diagnosis->Add(Cause::kWayBackLost, "cluster",
-                   "has no current way back to etcd: no migration trial runs, or etcd is unreachable, behind "
-                   "or different",
+                   "has no current way back to etcd, or would lose it in a reboot: a migration trial has "
+                   "stopped, or etcd is unreachable, behind or different",
                    "Run `keywayctl migrate status --from ETCD`. If you no longer need etcd, run `keywayctl "
                    "migrate end`");
   }

@@ -4,6 +4,7 @@
 // and other trouble is a note. host/telemetry/vitals.h measures the symptoms.
 #include <algorithm>
 #include <cmath>
+#include <ctime>
 #include <string>
 
 #include "doctor/rules.h"
@@ -14,6 +15,7 @@ namespace {
 constexpr double kLastingSeconds = 4.5, kNotedSeconds = 300;
 constexpr double kElectionsMin = 4, kElectionWindowSeconds = 60;
 constexpr double kCrashesMin = 3, kStartsMin = 5, kSteadyUptimeSecondsMin = 30;
+constexpr double kLoginFailuresMin = 5, kLoginWindowSeconds = 15;
 constexpr char kStabilityAdvice[] =
     "List the incidents with `keywayctl events`. Check the network between the members, their disks and "
     "their CPUs";
@@ -31,9 +33,11 @@ constexpr Symptom kSymptoms[] = {
      "Run `dmesg` on its machine, and move [log] dir and [storage] dir to a faster or dedicated disk"},
     {"impaired", Cause::kMemberUnstable, 3, "was impaired or had no leader", kStabilityAdvice},
     {"failed_requests", Cause::kRequestsFailing, 3, "failed requests, logins or watches"},
-    // A person who tries out certificates fails a few handshakes too.
-    {"failed_handshakes", Cause::kRequestsFailing, 5, "failed TLS handshakes with clients",
-     "Its log has their addresses and the reasons. Check the certificates and the CAs of both sides"},
+    // A client's wrong certificate looks like a member's wrong CA, so the finding blames neither side. A person who
+    // tries out certificates fails a few handshakes too.
+    {"failed_handshakes", Cause::kRequestsRefused, 5, "failed TLS handshakes with clients",
+     "Look for client_refused in its log, which has the addresses and the reasons. If one client fails, "
+     "correct or stop it. Otherwise check the member's certificate and CAs"},
     {"refused_connections", Cause::kConnectionsExhausted, 3, "refused client connections",
      "Run `keywayctl top --sort connections`. Check [[api]] max_connections, its limit of open files and its "
      "memory"},
@@ -95,21 +99,47 @@ void CheckRestarts(const MemberView& member, Diagnosis* diagnosis) {
   }
 }
 
+// Release 0.5 times no symptoms, and its recent requests leave out the logins that a plugin fails.
+void CheckLoginsOfOlderRelease(const MemberView& member, Diagnosis* diagnosis) {
+  if (member.HasMetric("keyway_client_troubles_total") ||
+      diagnosis->Has(Cause::kRequestsFailing, member.name()))
+    return;
+  const std::string streak = "keyway_auth_last_failure_streak";
+  const auto now_s = static_cast<double>(std::time(nullptr) + member.clock_ahead_s);
+  for (const std::string& plugin : member.metrics.ListLabels(streak, "plugin")) {
+    const Label label = {"plugin", plugin};
+    const double age_s = now_s - member.Count("keyway_auth_last_failure_timestamp_seconds", label);
+    if (std::abs(age_s) <= kLoginWindowSeconds && member.Count(streak, label) >= kLoginFailuresMin)
+      return diagnosis->Add(Cause::kRequestsFailing, member.name(), "fails logins", AdviseOnRequests(member));
+  }
+}
+
+void CheckElections(const Survey& survey, Diagnosis* diagnosis) {
+  // Scripts and alerts know elections among members that all keep running as requests_failing.
+  const bool have_all_run = std::ranges::all_of(survey.members, [](const MemberView& member) {
+    return member.Count("keyway_uptime_seconds") > kElectionWindowSeconds;
+  });
+  for (const MemberView& member : survey.members) {
+    const double elections = member.Count("keyway_recent_elections");
+    // A preferred leader that restarts causes two elections.
+    const double excused = 2 * CountRestartedPeers(survey, member, kElectionWindowSeconds);
+    if (elections < kElectionsMin + excused) continue;
+    return diagnosis->Add(
+        have_all_run ? Cause::kRequestsFailing : Cause::kMemberUnstable, "cluster",
+        "has had " + ShowWhole(elections) + " elections in the last minute, and each one interrupts requests",
+        kStabilityAdvice);
+  }
+}
+
 }  // namespace
 
 void CheckOutcomes(const Survey& survey, Diagnosis* diagnosis) {
   for (const MemberView& member : survey.members) {
     for (const Symptom& symptom : kSymptoms) CheckSymptom(survey, member, symptom, diagnosis);
     CheckRestarts(member, diagnosis);
-    const double elections = member.Count("keyway_recent_elections");
-    // A preferred leader that restarts causes two elections.
-    const double excused = 2 * CountRestartedPeers(survey, member, kElectionWindowSeconds);
-    if (elections < kElectionsMin + excused || diagnosis->Has(Cause::kMemberUnstable, "cluster")) continue;
-    diagnosis->Add(
-        Cause::kMemberUnstable, "cluster",
-        "has had " + ShowWhole(elections) + " elections in the last minute, and each one interrupts requests",
-        kStabilityAdvice);
+    CheckLoginsOfOlderRelease(member, diagnosis);
   }
+  CheckElections(survey, diagnosis);
 }
 
 }  // namespace keyway::doctor

@@ -256,6 +256,29 @@ TEST_F(Promises, ALoginServiceThatKeepsFailingIsFound) {
   EXPECT_TRUE(Has(ListNotes(), "b failed requests, logins or watches during 20 s"));
 }
 
+TEST_F(Promises, AnOlderMembersLoginOutageIsFound) {
+  const auto add_failures = [&](size_t member, int count, int64_t age_s) {
+    AddMetric(member, "keyway_auth_last_failure_streak{plugin=\"webhook\"} " + std::to_string(count));
+    AddMetric(member, "keyway_auth_last_failure_timestamp_seconds{plugin=\"webhook\"} " +
+                          std::to_string(std::time(nullptr) - age_s));
+  };
+  add_failures(0, 1, 0);
+  add_failures(1, 40, 60);
+  add_failures(2, 40, 0);
+  EXPECT_EQ(ListCauses(), "requests_failing c");
+  AddMetric(2, "keyway_client_troubles_total 0");
+  EXPECT_EQ(ListCauses(), "");
+}
+
+TEST_F(Promises, RefusedCertificatesNeitherHideNorHideBehindAMembersOwnTrouble) {
+  for (const size_t i : {0U, 1U}) AddTrouble(i, "failed_handshakes", 1, 20);
+  AddTrouble(2, "failed_handshakes", 4, 1);
+  EXPECT_EQ(ListCauses(), "requests_refused a, requests_refused b");
+  AddTrouble(0, "slow_requests", 1, 20);
+  AddTrouble(1, "failed_requests", 1, 20);
+  EXPECT_EQ(ListCauses(), "requests_refused a, requests_refused b, requests_failing b, requests_slow a");
+}
+
 TEST_F(Promises, RecurringTroubleIsFoundUnlessARollingRestartExplainsIt) {
   AddMetric(0, "keyway_uptime_seconds 900");
   for (const size_t i : {1U, 2U}) AddMetric(i, "keyway_uptime_seconds 20");
@@ -424,7 +447,7 @@ TEST_F(Promises, AFlappingLeaderIsFoundButAFailoverOrARollingRestartIsNot) {
   EXPECT_EQ(diagnose(1, 600), "");
   EXPECT_EQ(diagnose(5, 4), "");
   EXPECT_EQ(diagnose(6, 4), "member_unstable cluster");
-  EXPECT_EQ(diagnose(4, 600), "member_unstable cluster");
+  EXPECT_EQ(diagnose(4, 600), "requests_failing cluster");
 }
 
 TEST_F(Promises, AStandbyWithoutDataIsOneFinding) {

@@ -64,7 +64,7 @@ def narrow_link(scene: Scene) -> Steps:
     stop()
 
 
-@row("requests_failing", is_long=True)
+@row("requests_refused", is_long=True)
 def clients_of_another_ca(scene: Scene) -> Steps:
     cluster = scene.make_tls_cluster(1)
     node = scene.start().one
