@@ -13,6 +13,16 @@
 #include "kernel/raft/raft.h"
 
 namespace keyway::raft {
+namespace {
+
+// If the other follower fails, reads wait until this one has every announced entry. That must not take a whole catch-up.
+bool IsAboutToReceive(const Progress& peer, uint64_t index) {
+  constexpr size_t kInflightBytesMax = 512 << 10;
+  return peer.state == ProgressState::kReplicate && !peer.is_full && index < peer.next &&
+         peer.inflights.bytes() <= kInflightBytesMax;
+}
+
+}  // namespace
 
 // ---- leader ----
 
@@ -38,7 +48,8 @@ void Raft::AnnounceWhenDurable(NodeId peer) {
 uint64_t Raft::FindAnnouncement(const Progress& peer) const {
   const uint64_t durable = mutant::Is(mutant::kAnnouncedEarly) ? log_.last_index() : log_.durable_index();
   const uint64_t index = std::min(peer.awaited, durable);
-  return index > std::max(peer.announced, log_.commit_index()) && FormsQuorumWith(peer) ? index : 0;
+  if (index <= std::max(peer.announced, log_.commit_index())) return 0;
+  return IsAboutToReceive(peer, index) && FormsQuorumWith(peer) ? index : 0;
 }
 
 bool Raft::HasAnnouncements() const {

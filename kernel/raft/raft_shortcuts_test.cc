@@ -88,6 +88,19 @@ TEST(RaftShortcuts, NoSingleSlowDiskDelaysAWrite) {
   }
 }
 
+TEST(RaftShortcuts, ALaggingFollowersWriteDoesNotHoldUpReads) {
+  ShortcutCluster cluster;
+  cluster.lose = [](const Message& message) {
+    return message.kind == MessageKind::kAppend && message.to == 2;
+  };
+  const uint64_t committed = cluster.Propose(1, std::string(1 << 20, 'x'));
+  cluster.Settle();
+  cluster.Isolate(3);
+
+  ASSERT_FALSE(cluster.WritesAt(2));
+  EXPECT_EQ(cluster.raft(1).ShownIndex(), committed);
+}
+
 TEST(RaftShortcuts, AHeartbeatMakesUpForALostAnnouncement) {
   ShortcutCluster cluster;
   cluster.lose = [](const Message& message) { return message.kind == MessageKind::kAnnouncement; };
