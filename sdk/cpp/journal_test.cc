@@ -4,11 +4,23 @@
 #include "keyway/journal.hpp"
 
 #include <gtest/gtest.h>
+#include <sys/syscall.h>
 
 #include <filesystem>
 #include <fstream>
 #include <string>
 #include <vector>
+
+static thread_local std::filesystem::path unsyncable_path;
+
+extern "C" int fsync(int file) {
+  std::error_code absent;
+  if (!std::filesystem::equivalent("/proc/self/fd/" + std::to_string(file), unsyncable_path, absent)) {
+    return static_cast<int>(::syscall(SYS_fsync, file));
+  }
+  errno = EIO;
+  return -1;
+}
 
 namespace keyway {
 namespace {
@@ -20,7 +32,10 @@ class JournalTest : public testing::Test {
   JournalTest() : folder_(fs::path(testing::TempDir()) / ("journal-" + std::to_string(getpid()))) {
     fs::remove_all(folder_);
   }
-  ~JournalTest() override { fs::remove_all(folder_); }
+  ~JournalTest() override {
+    unsyncable_path.clear();
+    fs::remove_all(folder_);
+  }
 
   int32_t Open() {
     found_.clear();
@@ -111,6 +126,28 @@ TEST_F(JournalTest, HasWhatItWasRewrittenWithAndWhatCameThen) {
   ASSERT_EQ(Open(), KW_OK) << error_.text;
 
   EXPECT_EQ(found_, (Records{"new", "next"}));
+}
+
+// Otherwise a power cut could bring the old file back, without the records that were synced since.
+TEST_F(JournalTest, OpensOnlyOnceTheRenameOfAnInterruptedRewriteIsDurable) {
+  ASSERT_EQ(Open(), KW_OK) << error_.text;
+  unsyncable_path = file().parent_path();
+  ASSERT_EQ(journal_.Rewrite([](const auto& add) { return add("new"); }, &error_), KW_DATA_LOSS);
+  journal_.Close();
+
+  ASSERT_EQ(Open(), KW_DATA_LOSS);
+
+  unsyncable_path.clear();
+  ASSERT_EQ(Open(), KW_OK) << error_.text;
+  EXPECT_EQ(found_, Records{"new"});
+}
+
+TEST_F(JournalTest, SyncsTheParentOfEachNewDirectory) {
+  for (const char* parent : {".", "of", "of/its"}) {
+    fs::remove_all(folder_);
+    unsyncable_path = folder_ / parent;
+    ASSERT_EQ(Open(), KW_DATA_LOSS) << parent;
+  }
 }
 
 TEST_F(JournalTest, StartsBesideTheEntriesOfTheHost) {

@@ -198,6 +198,18 @@ static inline int kw_journal_close_to_others(int file) {
          ((info.st_mode & 077) == 0 || fchmod(file, info.st_mode & 07700) == 0);
 }
 
+/* Creates the directory `path` if it can. Returns 0 if the new directory's name could not be made durable. */
+static inline int kw_journal_make_directory(const char *path) {
+  char parent_path[4096 + sizeof "/.."];
+  if (mkdir(path, 0700) != 0) return 1;
+  snprintf(parent_path, sizeof parent_path, "%s/..", path);
+  const int parent = open(parent_path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  if (parent < 0) return 0;
+  const int is_durable = fsync(parent) == 0;
+  close(parent);
+  return is_durable;
+}
+
 /* For start(). Makes directory and journal, or gives each record of the one that is there to `records`, whose error code
  * ends it. Both are closed to other users where that is possible. FAILED_PRECONDITION if another process uses the
  * directory, or if another plugin has left files there. */
@@ -210,10 +222,10 @@ static inline int32_t kw_journal_open(kw_journal *journal, const char *directory
   for (char *at = journal->path; *at != '\0'; ++at) { /* Its parents, then itself. */
     if (*at != '/' || at == journal->path) continue;
     *at = '\0';
-    mkdir(journal->path, 0700);
+    if (!kw_journal_make_directory(journal->path)) return kw_journal_fail(journal, error, "fsync the parent");
     *at = '/';
   }
-  mkdir(journal->path, 0700);
+  if (!kw_journal_make_directory(journal->path)) return kw_journal_fail(journal, error, "fsync the parent");
   journal->directory = open(journal->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (journal->directory < 0) return kw_journal_fail(journal, error, "open the directory");
   journal->file = openat(journal->directory, "journal", O_RDWR | O_CLOEXEC | O_NOFOLLOW);
@@ -231,6 +243,8 @@ static inline int32_t kw_journal_open(kw_journal *journal, const char *directory
     code = error->code = KW_FAILED_PRECONDITION;
   } else if (journal->file < 0) {
     code = kw_journal_rewrite(journal, NULL, NULL, error);
+  } else if (fsync(journal->directory) != 0) { /* A rewrite may have been killed just after its rename. */
+    code = kw_journal_fail(journal, error, "fsync the directory");
   } else {
     /* After a flush that failed, the page cache has what the disk never got. */
     const int is_clean =

@@ -134,9 +134,9 @@ def test_the_validator_finds_a_sync_that_only_a_rewrite_omits(
     """The C template replaces its journal after 64 MiB."""
     sdk = paths.ROOT / "sdk"
     header = (sdk / "cpp/keyway/journal.h").read_text()
-    assert header.count(call) == 1
+    assert header.index("kw_journal_rewrite(") < header.index(call) < header.index("kw_journal_close(")
     (tmp_path / "keyway").mkdir()
-    (tmp_path / "keyway/journal.h").write_text(header.replace(call, f"(fill != NULL ? 0 : {call})"))
+    (tmp_path / "keyway/journal.h").write_text(header.replace(call, f"(fill != NULL ? 0 : {call})", 1))
     (tmp_path / "plugin.c").write_text(
         (sdk / "templates/storage/c/@NAME@.c").read_text().replace("@NAME@", "my-store")
     )

@@ -40,7 +40,7 @@ impl Journal {
         let path = path.as_ref().to_owned();
         let refuse = |why| Err(Error::new(Code::FailedPrecondition, format!("{}: {why}", path.display())));
         let failed = |error| at(&path, error);
-        fs::create_dir_all(&path).map_err(failed)?;
+        make_directories(&path).map_err(failed)?;
         let lock = File::open(&path).map_err(failed)?;
         // SAFETY: the file is open.
         if unsafe { flock(lock.as_raw_fd(), LOCK_EX_NB) } != 0 {
@@ -55,6 +55,7 @@ impl Journal {
                 }
                 let file = OpenOptions::new().read(true).write(true).open(&name).map_err(failed)?;
                 close_to_others(&file, &name)?;
+                lock.sync_all().map_err(failed)?; // A rewrite may have been killed just after its rename.
                 Journal { path, _lock: lock, file, bytes: 0 }.replayed(replay)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -183,6 +184,13 @@ impl Journal {
     }
 }
 
+/// Creates `path` and its missing parents durably.
+fn make_directories(path: &Path) -> io::Result<()> {
+    let missing: Vec<_> = path.ancestors().filter(|part| !part.as_os_str().is_empty() && !part.exists()).collect();
+    fs::create_dir_all(path)?;
+    missing.iter().try_for_each(|part| File::open(part.join(".."))?.sync_all())
+}
+
 fn new_file(directory: &Path) -> io::Result<File> {
     let path = directory.join("journal.new");
     let _ = fs::remove_file(&path); // Whoever has left it, and wherever it leads.
@@ -254,6 +262,29 @@ mod tests {
             assert_eq!(fs::metadata(open).unwrap().mode() & 0o077, 0);
         }
         fs::remove_dir_all(path).unwrap();
+    }
+
+    static SYNCED: std::sync::Mutex<Vec<PathBuf>> = std::sync::Mutex::new(Vec::new());
+
+    // This replaces the C library's function in the test program.
+    #[no_mangle]
+    extern "C" fn fsync(fd: i32) -> i32 {
+        SYNCED.lock().unwrap().extend(fs::read_link(format!("/proc/self/fd/{fd}")));
+        0
+    }
+
+    #[test]
+    fn opening_makes_the_names_durable() {
+        let parent = directory("names");
+        let path = parent.join("store");
+        let was_synced = |path: &Path| SYNCED.lock().unwrap().contains(&path.canonicalize().unwrap());
+        records(&path).unwrap();
+        assert!(was_synced(&parent));
+
+        SYNCED.lock().unwrap().clear();
+        records(&path).unwrap();
+        assert!(was_synced(&path));
+        fs::remove_dir_all(parent).unwrap();
     }
 
     // RFC 3720, B.4.
