@@ -51,6 +51,9 @@ inline constexpr size_t kCopiedValueBytesMax = 4096;  // A longer one is not cop
 inline constexpr size_t kJobsMax = 8;
 inline constexpr std::string_view kOwnFiles[] = {layout::kRocksdbData, layout::kRocksdbRebuilding};
 
+// Returns 0 or an errno.
+int SyncDirectory(const std::string& path);
+
 // Calls DB::Open(), whose parameters depend on the version of RocksDB.
 rocksdb::Status OpenDatabase(const rocksdb::Options& options, const std::string& path,
                              std::unique_ptr<rocksdb::DB>* database);

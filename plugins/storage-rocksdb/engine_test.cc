@@ -13,6 +13,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <atomic>
 #include <chrono>
 #include <filesystem>
@@ -43,8 +44,11 @@ extern "C" __attribute__((visibility("default"))) ssize_t pread(int file, void* 
   return ::syscall(SYS_pread64, file, to, bytes, at);
 }
 
+static thread_local std::vector<ino_t> synced_inodes;
+
 // While reads are counted, a busy disk must not give a merge more time for them.
 extern "C" __attribute__((visibility("default"))) int fsync(int file) {
+  if (struct stat info; ::fstat(file, &info) == 0) synced_inodes.push_back(info.st_ino);
   return is_disk_slow ? 0 : static_cast<int>(::syscall(SYS_fsync, file));
 }
 extern "C" __attribute__((visibility("default"))) int fdatasync(int file) {
@@ -436,6 +440,32 @@ TEST_F(RocksdbEngineTest, ADefragmentationOfASmallStoreLeavesRoomForASegmentOfTh
   engine_.reset();
   ::umount2(disk.c_str(), MNT_DETACH);
   directory_ = disk;
+}
+
+TEST_F(RocksdbEngineTest, EveryStartMakesTheNameOfTheDatabaseDurable) {
+  struct stat info = {};
+  ASSERT_EQ(::stat(directory_.c_str(), &info), 0);
+  for (const char* store : {"new", "existing"}) {
+    synced_inodes.clear();
+    ASSERT_EQ(Open(), KW_OK) << error_.text;
+    EXPECT_GT(std::ranges::count(synced_inodes, info.st_ino), 0) << store;
+  }
+}
+
+TEST_F(RocksdbEngineTest, AStopDuringADefragmentationKeepsSyncedWrites) {
+  ASSERT_EQ(Open(), KW_OK);
+  for (const char* value : {"first", "second", "third"}) {
+    ASSERT_EQ(Put(1, "key", value), KW_OK);
+    const std::future<int32_t> reclaim = BeginReclaim();
+    std::this_thread::yield();  // Either the reclaim or the sync may take the memtable.
+    ASSERT_EQ(engine_->Sync(&error_), KW_OK) << error_.text;
+
+    ASSERT_EQ(Open(), KW_OK) << error_.text;
+
+    std::string found;
+    ASSERT_EQ(Get("key", &found), KW_OK);
+    EXPECT_EQ(found, value);
+  }
 }
 
 TEST_F(RocksdbEngineTest, KeepsFewFilesAfterManySmallSyncs) {

@@ -16,7 +16,6 @@
 #include "engine.h"
 
 namespace keyway::storage_rocksdb {
-namespace {
 
 int SyncDirectory(const std::string& path) {
   const int directory = ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -25,6 +24,8 @@ int SyncDirectory(const std::string& path) {
   ::close(directory);
   return result;
 }
+
+namespace {
 
 // Undoes one DisableFileDeletions(). Before RocksDB 9, the default argument undid those of all callers.
 rocksdb::Status EnableFileDeletions(rocksdb::DB* database) {

@@ -250,6 +250,13 @@ int32_t Engine::Open(const kw_host* maybe_host, kw_error* error) {
                               "The latency distributions of commit called by the storage engine.",
                               Histogram::Exponential(0.001, 2, 14));
   if (const int32_t code = lock_.Open(options_.directory, kOwnFiles, log_, error); code != KW_OK) return code;
+  // RocksDB does not make its directory's name durable, and a rebuild may have been killed just after its exchange.
+  int result = MakeDirectories(DatabasePath());
+  if (result == 0) result = SyncDirectory(options_.directory);
+  if (result != 0) {
+    Close();
+    return FailErrno(error, DatabasePath(), "mkdir or fsync", result);
+  }
   RemoveCopy();
   environment_ = NewEnvironment(&pace_);
   rocksdb::Options options = DatabaseOptions();
@@ -289,6 +296,7 @@ void Engine::Close() {
     work_.notify_all();
     is_reclaim_cancelled_ = true;
     // Writes the memtable to a file and ends all merges: a reclaim may be waiting for one.
+    // It drops a memtable that a reclaim is just flushing. That one has no synced write, because Sync() waits for it.
     if (database_ != nullptr) rocksdb::CancelAllBackgroundWork(database_.get(), /*wait=*/false);
     worker_.join();
   }
