@@ -181,13 +181,13 @@ class WorkloadDriver {
     run_.on_synced();
   }
 
-  // Racing readers get a head start, because a small write ends before a new thread begins.
   std::vector<std::future<void>> StartReaders(const std::shared_future<void>& end) {
     std::vector<std::future<void>> readers;
     readers.push_back(RunAsThread(KW_THREAD_READ, [this] { ReadOldViews(); }));
     for (int i = 0; i < (plan_.readers_race ? 2 : 1); ++i) {
       readers.push_back(RunAsThread(KW_THREAD_READ, [this, end] { ReadNewViews(end); }));
     }
+    // A small write ends before a new thread begins, so racing readers get a head start. A late reader fails no check.
     if (plan_.readers_race) std::this_thread::sleep_for(std::chrono::microseconds(100));
     return readers;
   }
@@ -283,6 +283,7 @@ class WorkloadDriver {
                          std::to_string(stats.live_bytes) + " and views_open " +
                          std::to_string(stats.views_open) + ", but " + objection};
       }
+      // The interface does not announce new figures, so this loop polls for a tenth of the time limit.
       std::this_thread::sleep_for(std::chrono::milliseconds(100));
       if (progress_.phase == WorkProgress::kSynced) Sync();
     }

@@ -109,7 +109,7 @@ function renderNoKeys(prefix, isFiltered) {
 }
 
 /**
- * A user who may not list a level may still read a prefix below it. Other errors are thrown again.
+ * Renders a permission error with a prefix field, because a deeper prefix may be readable. Rethrows other errors.
  * @param {unknown} error
  */
 function renderDenial(error) {
