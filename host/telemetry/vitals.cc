@@ -97,7 +97,12 @@ void Vitals::RecordStateSymptoms(const Tick& tick, uint64_t before_ns) {
   };
   if (unsynced_ticks_ * tick.period_ns >= kSlowNs || tick.is_store_stalled) add(kDisk);
   if (outage_ticks_ > 1) add(kOutage);  // A transfer of the leadership is shorter.
-  const bool is_read_late = tick.read_valid_until_ns != 0 && tick_ns_ >= tick.read_valid_until_ns + kSlowNs;
+  // Probes are scheduled in ticks. Small delays of the ticks add up for a probe, but not for a client's read.
+  if (tick.read_valid_until_ns != figures_.read_valid_until_ns) probe_delay_ns_ = 0;
+  const uint64_t tick_delay_ns = std::max(tick_ns_ - before_ns, tick.period_ns) - tick.period_ns;
+  if (tick_delay_ns < kSlowNs) probe_delay_ns_ += tick_delay_ns;
+  const bool is_read_late =
+      tick.read_valid_until_ns != 0 && tick_ns_ >= tick.read_valid_until_ns + probe_delay_ns_ + kSlowNs;
   if (is_read_late && tick_ns_ >= unsettled_until_ns_) add(kLateReads);
 }
 

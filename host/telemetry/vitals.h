@@ -134,6 +134,7 @@ class Vitals {
   // Until these times, an election or a rate limit explains what happens to requests.
   uint64_t unsettled_until_ns_ = 0, limited_until_ns_ = 0;
   uint64_t unsynced_index_ = 0, unsynced_ticks_ = 0, outage_ticks_ = 0;
+  uint64_t probe_delay_ns_ = 0;  // The time by which late ticks have put off the next read probe.
   bool has_served_ = false;
 
   mutable std::mutex mutex_;  // Guards what follows.

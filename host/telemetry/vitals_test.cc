@@ -192,6 +192,22 @@ TEST_F(VitalsTest, OnlyALogWithoutProgressIsAStalledDisk) {
   EXPECT_NEAR(ReadGauge("keyway_trouble_ongoing_seconds", "stalled_disk"), 9.5, 0.01);
 }
 
+TEST_F(VitalsTest, SlightlyLateTicksAreNotLateReads) {
+  const auto wait_for_probe = [&](int ticks, uint64_t step_ns) {
+    const uint64_t valid_until_ns = now_ns_ + (10 * kTickNs);
+    for (int i = 0; i < ticks; ++i) {
+      now_ns_ += step_ns;
+      vitals_.RecordTick({.period_ns = kTickNs, .read_valid_until_ns = valid_until_ns});
+    }
+  };
+  for (int i = 0; i < 5; ++i) wait_for_probe(10, 2 * kTickNs);
+  EXPECT_EQ(ReadGauge("keyway_trouble_seconds"), -1);
+  wait_for_probe(24, kTickNs);
+  EXPECT_NEAR(ReadGauge("keyway_trouble_seconds", "late_reads"), 1, 0.01);
+  wait_for_probe(1, 30 * kTickNs);  // A pause of the process does delay the clients.
+  EXPECT_NEAR(ReadGauge("keyway_trouble_seconds", "late_reads"), 4, 0.01);
+}
+
 TEST_F(VitalsTest, OneLongStallIsNotStarvation) {
   RunTicks(10);
   RunTicks(1, 80 * kTickNs);
