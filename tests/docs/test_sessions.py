@@ -10,6 +10,7 @@ import pytest
 from harness import paths
 from harness.cluster import DIE_WITH_PARENT, free_port, wait_until
 from harness.manual import read_blocks, read_steps
+from harness.stalls import StallMeter
 
 SEPARATOR = "--- next command ---"
 
@@ -17,8 +18,8 @@ SEPARATOR = "--- next command ---"
 @pytest.fixture
 def replay(make_cluster, tmp_path):
     """replay(page, ...) runs the pages' commands in one shell, and returns everything that they print."""
-    node = make_cluster(1, of="keyway", tls="0").one
-    wait_until("the first sample of the metrics", lambda: node.metric("etcd_server_has_leader"))
+    cluster = make_cluster(1, of="keyway", tls="0", start=False)
+    node, meter = cluster.one, StallMeter(cluster)
     environment = {
         **os.environ,
         "PATH": f"{paths.KEYWAYCTL.parent}:{os.environ['PATH']}",
@@ -49,12 +50,16 @@ def replay(make_cluster, tmp_path):
         assert done.returncode == 0, done.stdout + done.stderr
         for step, output in zip(steps, done.stdout.split(f"{SEPARATOR}\n")[1:], strict=True):
             if step.output is not None:
-                # `doctor` notes each stall of a busy machine.
-                lines = [line for line in output.splitlines() if "of the last 5 minutes" not in line]
+                lines = output.splitlines()
+                if meter.has_seen_stall():  # `doctor` notes it.
+                    lines = [line for line in lines if not re.match("Note: .* of the last 5 minutes", line)]
                 assert lines == step.output, step.command
         return done.stdout
 
-    return run
+    with meter:
+        cluster.start()
+        wait_until("the first sample of the metrics", lambda: node.metric("etcd_server_has_leader"))
+        yield run
 
 
 def test_readme(replay):

@@ -14,7 +14,7 @@ from harness.ctl import run_ctl, run_keywayctl
 
 Finding = dict[str, Any]
 
-# Stalls that last or recur cause these findings, for up to a minute afterwards.
+# These findings outlast an injected fault or a stall by up to a minute. Tests of healthy clusters measure the stalls.
 UNSTEADY_FINDINGS = frozenset({"member_unstable", "requests_slow"})
 # The machine that runs the tests can cause these findings for as long as it is busy or its disk is full.
 MACHINE_FINDINGS = UNSTEADY_FINDINGS | {"cpu_starved", "thread_saturated", "disk_slow", "disk_nearly_full"}

@@ -34,7 +34,7 @@ class StallMeter:
 
     def __init__(self, cluster: Any) -> None:
         self._cluster = cluster
-        self._longest_s = 0.0
+        self._stalled_at = 0.0
         self._sampled_at = time.monotonic()
         self._is_closed = threading.Event()
         self._thread = threading.Thread(target=self._sample, daemon=True)
@@ -47,10 +47,9 @@ class StallMeter:
         self._is_closed.set()
         self._thread.join()
 
-    def has_seen_stall(self) -> bool:
-        """Returns whether a thread has had work for about STALL_S without running."""
-        # The samples miss a part of each stall.
-        return self._longest_s >= STALL_S - SAMPLE_INTERVAL_S
+    def has_seen_stall(self, since: float = 0.0) -> bool:
+        """Returns whether a thread has had work for about STALL_S without running, after the monotonic time `since`."""
+        return self._stalled_at > since
 
     def _sample(self) -> None:
         first_seen: dict[tuple[str, str], float] = {}
@@ -59,5 +58,6 @@ class StallMeter:
             now = time.monotonic()
             first_seen = {thread: first_seen.get(thread, now) for thread in waiting}
             oldest = min([self._sampled_at + SAMPLE_INTERVAL_S, *first_seen.values()])
-            self._longest_s = max(self._longest_s, now - oldest)
+            if now - oldest >= STALL_S - SAMPLE_INTERVAL_S:  # The samples miss a part of each stall.
+                self._stalled_at = now
             self._sampled_at = now

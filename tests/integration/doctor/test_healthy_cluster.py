@@ -13,7 +13,14 @@ from harness.auto import wait_for_voters
 from harness.cluster import wait_until
 from harness.continuous_backup import make_section
 from harness.ctl import run_ctl
-from harness.doctor import MACHINE_FINDINGS, STALL_FINDINGS, Diagnosis, diagnose, read_exported_causes
+from harness.doctor import (
+    MACHINE_FINDINGS,
+    STALL_FINDINGS,
+    UNSTEADY_FINDINGS,
+    Diagnosis,
+    diagnose,
+    read_exported_causes,
+)
 from harness.fault_matrix import Scene
 from harness.fault_matrix.scene import add_lines, edit_config, restart
 from harness.loadgen import Load, under_way
@@ -32,13 +39,21 @@ def scene(label: str) -> Iterator[Scene]:
         yield made
 
 
-def begin_checks(scene: Scene, stopwatch: Any) -> CheckQuiet:
-    """Returns a check of the names of findings. Only a stall that is measured from now on excuses one."""
-    meter = scene.enter_context(StallMeter(scene.cluster))
+@pytest.fixture
+def meter(scene: Scene) -> StallMeter:
+    """The meter starts before the members, because they remember their stalls."""
+    return scene.enter_context(StallMeter(scene.cluster))
+
+
+def begin_checks(meter: StallMeter, stopwatch: Any) -> CheckQuiet:
+    """Returns a check of the names of findings. An earlier stall excuses only the findings that outlast it."""
+    begun_at = time.monotonic()
 
     def check_quiet(names: Iterable[str], report: object) -> None:
-        unexcused = set(names) - (STALL_FINDINGS if meter.has_seen_stall() else set())
-        assert unexcused <= MACHINE_FINDINGS, report
+        unexcused = set(names) - (STALL_FINDINGS if meter.has_seen_stall(begun_at) else set())
+        if meter.has_seen_stall():
+            unexcused -= UNSTEADY_FINDINGS
+        assert unexcused <= MACHINE_FINDINGS - UNSTEADY_FINDINGS, report
         stopwatch.check(not unexcused, report)  # These findings are about the machine's speed.
 
     return check_quiet
@@ -72,9 +87,9 @@ def start_load(scene: Scene) -> None:
     under_way(scene.cluster.one)
 
 
-def test_an_idle_cluster_has_every_promise_verified(scene: Scene, stopwatch: Any) -> None:
+def test_an_idle_cluster_has_every_promise_verified(scene: Scene, meter: StallMeter, stopwatch: Any) -> None:
     cluster = scene.cluster.start()
-    check_quiet = begin_checks(scene, stopwatch)
+    check_quiet = begin_checks(meter, stopwatch)
     wait_for_voters(*cluster)
 
     diagnosis = check_diagnosis(scene, check_quiet)
@@ -85,14 +100,15 @@ def test_an_idle_cluster_has_every_promise_verified(scene: Scene, stopwatch: Any
     text = run_ctl(cluster, "doctor", code=None).stdout
     names = re.findall(r"(?m)^    \[(\w+), ", text)
     check_quiet(names, text)
-    assert names or text.startswith("Nothing is wrong.\n")
+    assert names or re.fullmatch(r"Nothing is wrong\.\n(Note: .* of the last 5 minutes.*\n)*", text)
+    assert "Note:" not in text or meter.has_seen_stall(), text
     scene.wait_until_healthy()
     wait_for_fresh_metrics(cluster)
 
 
-def test_a_cluster_under_load_has_no_finding(scene: Scene, stopwatch: Any) -> None:
+def test_a_cluster_under_load_has_no_finding(scene: Scene, meter: StallMeter, stopwatch: Any) -> None:
     cluster = start_with_backups(scene)
-    check_quiet = begin_checks(scene, stopwatch)
+    check_quiet = begin_checks(meter, stopwatch)
     wait_for_fresh_metrics(cluster)
     start_load(scene)
 
@@ -105,9 +121,11 @@ def test_a_cluster_under_load_has_no_finding(scene: Scene, stopwatch: Any) -> No
     scene.wait_until_healthy()
 
 
-def test_a_cluster_has_no_finding_just_after_a_rolling_restart(scene: Scene, stopwatch: Any) -> None:
+def test_a_cluster_has_no_finding_just_after_a_rolling_restart(
+    scene: Scene, meter: StallMeter, stopwatch: Any
+) -> None:
     cluster = start_with_backups(scene)
-    check_quiet = begin_checks(scene, stopwatch)
+    check_quiet = begin_checks(meter, stopwatch)
     start_load(scene)
 
     for node in cluster:
