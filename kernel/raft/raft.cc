@@ -360,8 +360,8 @@ bool Raft::HasOutput() const { return send_pending_ || log_.HasUnstable() || Has
 Output Raft::TakeOutput() {
   Output output;
   if (CanStartReadRound()) StartReadRound();
-  SendAnnouncements();
   if (send_pending_) SendAppends();
+  SendAnnouncements();
   if (HardStateChanged() || CommitIsToBeSaved() || log_.HasUnstable()) {
     Append& append = output.append.emplace();
     append.seq = ++issued_seq_;

@@ -4,7 +4,7 @@
 //
 // Reads: the follower's request confirms the leader, so no heartbeat round is needed.
 // Writes: the leader announces its durable index, and the follower commits the entries that both have on disk. The leader
-// announces only to a follower whose clients wait, because every later read must wait for an announced entry.
+// announces only while a follower's client waits, because every later read must wait for an announced entry.
 #include <algorithm>
 #include <utility>
 

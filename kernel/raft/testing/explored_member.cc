@@ -52,7 +52,8 @@ bool ExploredMember::ApplyConfiguration() {
 
 bool ExploredMember::Propose(NodeId origin) {
   if (raft_->Propose(SharedBytes()) == 0) return false;
-  raft_->AnnounceWhenDurable(origin);
+  if (origin == raft_->id()) return true;
+  for (const PeerProgress& peer : raft_->progress()) raft_->AnnounceWhenDurable(peer.id);
   return true;
 }
 

@@ -14,7 +14,7 @@ namespace {
 constexpr Outcome kNeverSent = {KW_INVALID_ARGUMENT, KW_DETAIL_NONE};  // By any member.
 constexpr size_t kUnprovenRunsMax = 16;
 
-// Other commands are rare, and the leader admits requests by their effects. They are not worth an announcement.
+// Other commands are rare, and the leader admits requests by their effects. No follower may acknowledge one early.
 bool ChangesData(ProposalKind kind) {
   return kind == ProposalKind::kTxn || kind == ProposalKind::kLeaseGrant || kind == ProposalKind::kLeaseRevoke;
 }
@@ -24,6 +24,7 @@ bool ChangesData(ProposalKind kind) {
 ForwardedIds& Forwarded::IdsOf(uint64_t origin) {
   if (term_ != parts_.raft->term()) {
     ids_.clear();
+    unannounced_index_ = 0;
     term_ = parts_.raft->term();
   }
   return ids_[origin];
@@ -44,8 +45,10 @@ void Forwarded::OnPropose(const FrameHeader& header, Reader* reader) {
   ForwardedIds& known = IdsOf(header.from);
   if (sifted.ids.empty() || known.IsFull()) return;
   if (parts_.raft->Propose(SharedBytes::Copy(sifted.is_cut ? sifted.taken : proposals)) == 0) return;
-  if (sifted.changes_data && parts_.state->members.IsActive(kFeatureFollowerCommits)) {
-    parts_.raft->AnnounceWhenDurable(header.from);
+  if (!sifted.is_only_data) unannounced_index_ = parts_.raft->last_index();
+  if (unannounced_index_ <= parts_.raft->commit_index() && parts_.state->members.IsActive(kFeatureFollowerCommits)) {
+    // The client's next request may go to the other follower, which must not be a round trip behind.
+    for (const uint64_t voter : parts_.raft->configuration().voters) parts_.raft->AnnounceWhenDurable(voter);
   }
   for (uint64_t id : sifted.ids) {
     if (id != 0) known.Take(id);  // Those without an id are not waited for.
@@ -80,7 +83,7 @@ bool Forwarded::Sift(const FrameHeader& header, std::string_view proposals, Sift
     }
     if (outcome.ok() && !is_twice) {
       out->ids.push_back(id);
-      out->changes_data |= ChangesData(proposal.kind);
+      out->is_only_data &= ChangesData(proposal.kind);
       if (proposal.kind == ProposalKind::kLeaseGrant) out->granted.push_back(proposal.lease);
       if (out->is_cut) out->taken += proposals.substr(begin, end - begin);
       continue;

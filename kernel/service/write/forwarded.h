@@ -65,7 +65,7 @@ class Forwarded {
     bool is_cut = false;           // which are not all:
     std::string taken;             // these.
     std::vector<std::pair<uint64_t, Outcome>> refused;
-    bool changes_data = false;  // Keys or leases, by those that are taken.
+    bool is_only_data = true;  // The taken commands change only keys and leases.
   };
   ForwardedIds& IdsOf(uint64_t origin);
   bool Sift(const FrameHeader& header, std::string_view proposals, Sifted* out);
@@ -77,6 +77,7 @@ class Forwarded {
   const Parts parts_;
   std::map<uint64_t, ForwardedIds> ids_;  // By origin, in term_.
   uint64_t term_ = 0;
+  uint64_t unannounced_index_ = 0;  // Announcements pause until this entry is committed.
 };
 
 }  // namespace keyway::core

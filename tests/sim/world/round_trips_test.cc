@@ -109,6 +109,22 @@ TEST_F(RoundTrips, OneSlowDiskCostsAtMostASecondOne) {
   }
 }
 
+TEST_F(RoundTrips, BothFollowersApplyAWriteTogether) {
+  Start();
+  Await(Submit(Follower(1), Put()));
+  Pass(kMillisecond);
+  EXPECT_EQ(cluster.node(Follower(2)).core()->raft()->applied_index(),
+            cluster.node(Follower(1)).core()->raft()->applied_index());
+}
+
+TEST_F(RoundTrips, ALaterPutDoesNotAnnounceAnotherKindOfCommand) {
+  Start();
+  const Call& compaction = Submit(Follower(1), {.kind = Kind::kCompact, .revision = 2});
+  Pass(kMillisecond);
+  Submit(Follower(1), Put());
+  EXPECT_GE(Await(compaction).end_ns - compaction.begin_ns, static_cast<int64_t>(2 * kRoundTripNs));
+}
+
 TEST_F(RoundTrips, WritesNeedTwoUntilTheUpgradeIsFinalized) {
   const auto newer =
       std::ranges::find(kFeatures, kFeatureFollowerCommits.cluster_version, &Feature::cluster_version);
