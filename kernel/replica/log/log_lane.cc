@@ -87,8 +87,9 @@ void LogLane::Read(const raft::LogRead& read) {
             ReadEntries(log, read.begin, read.end, read.bytes_max, &result->entries, &result->error);
       },
       [this, read, result] {
-        // Another failure: truncated meanwhile. Raft finds out, and sends a snapshot.
-        if (result->code != KW_DATA_LOSS) {
+        // Raft notices a truncation by itself, and repeats the read after a shortage. Any other error may be permanent.
+        const int32_t code = result->code;
+        if (code == KW_OK || code == KW_OUT_OF_RANGE || code == KW_RESOURCE_EXHAUSTED || code == KW_UNAVAILABLE) {
           return raft_->OnLogRead(read.peer, read.begin, std::move(result->entries));
         }
         Log(self_->logger, KW_LOG_ERROR, "log_damaged",
