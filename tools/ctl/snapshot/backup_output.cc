@@ -76,7 +76,7 @@ std::string CheckObjectIsReplaceable(const std::string& file, const S3Url& url, 
   std::string head;
   status = bucket.ReadBegin(url.key, kHeadBytes, &head);
   if (status.ok()) return IsBackupHead(head) ? "" : RefuseToOverwrite(file);
-  if (!is_listed) return "";
+  if (!is_listed && status.code != PlaceStatus::Code::kTemporary) return "";
   if (status.code != PlaceStatus::Code::kDenied && status.code != PlaceStatus::Code::kArchived) return status.error;
   return IsBackupSize(objects[0].bytes) ? "" : RefuseToOverwrite(file);
 }
