@@ -259,6 +259,30 @@ TEST_F(IndexCheckpointTest, AWriterThatDoesNotMaintainItMakesItStale) {
   EXPECT_TRUE(tables()[kTableIndex].empty());
 }
 
+// A record with a damaged key is not in the index, and must not be deleted as if it had been compacted.
+TEST_F(IndexCheckpointTest, TheSweepReportsDamagedOrMissingRecordsAndDeletesNothing) {
+  Fill(5);
+  (void)node_->mvcc().ApplyCompact(node_->mvcc().revision());
+  node_->Settle();
+  const MemoryStore::Table intact = tables()[kTableRevisions];
+  MemoryStore::Table changed = intact;
+  MemoryStore::Table misplaced = intact;
+  changed.begin()->second.at(intact.begin()->second.find("pods")) = 'P';
+  misplaced.begin()->second = intact.rbegin()->second;
+  node_->sweep.Begin(/*compacted_digest=*/1);
+
+  for (const MemoryStore::Table& records : {changed, misplaced, MemoryStore::Table()}) {
+    tables()[kTableRevisions] = records;
+    int32_t reported = KW_OK;
+    node_->sweep.Step([&](int32_t code, const std::string&) { reported = code; });
+    node_->member.lanes.Run();
+
+    EXPECT_EQ(reported, KW_DATA_LOSS);
+    EXPECT_TRUE(node_->compaction.IsDone());
+    EXPECT_TRUE(node_->sweep.is_active());
+  }
+}
+
 TEST_F(IndexCheckpointTest, NothingIsWrittenBeforeTheUpgradeIsFinalized) {
   node_->member.state.members.Clear();
   Fill(200);
