@@ -16,7 +16,7 @@
 #include <mutex>
 #include <string>
 
-#include "muffler.h"
+#include "transport/log_helpers.h"
 
 // Since version 1.65, gRPC writes to Abseil's log, and calls no log function of the program.
 #define KEYWAY_GRPC_USES_ABSEIL_LOG (GRPC_CPP_VERSION_MAJOR > 1 || GRPC_CPP_VERSION_MINOR >= 65)
@@ -37,7 +37,7 @@ std::mutex log_mutex;
 const Logger* maybe_log = nullptr;  // Guarded by log_mutex, as the rest.
 const GrpcRuntime* log_owner = nullptr;
 Logger log_copy;
-Muffler muffler;
+peer_transport::Muffler muffler;
 
 void LogGrpcError(std::string_view message) {
   timespec now;

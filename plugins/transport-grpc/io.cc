@@ -23,17 +23,6 @@ constexpr uint64_t kTlsCheckNs = 1'000'000'000;
 
 }  // namespace
 
-// One question to the authenticator. Lives until its completion fired, whoever asked.
-struct Io::AuthCall {
-  kw_completion completion = {};
-  Io* io = nullptr;
-  uint64_t ticket = 0;
-  std::string leaf, rest, address, error;
-  kw_evidence evidence = {};
-  kw_principal principal = {};
-  int32_t code = KW_OK;
-};
-
 Io::Io(const kw_host* host, const Options& options)
     : host_(host),
       options_(options),
@@ -107,9 +96,6 @@ void Io::Stop() {
   server_.reset();
   alarm_.reset();
   queue_.reset();
-  for (AuthCall* call : auth_done_) delete call;
-  auth_done_.clear();
-  auth_open_ = 0;
 }
 
 void Io::Wake() {
@@ -168,11 +154,7 @@ bool Io::Next(uint64_t until_ns) {
 void Io::Drain() {
   server_->ShutDown();
   while (!server_->IsIdle() || stream_count_ > 0) Next(kNever);
-  {
-    // A completion wakes under the lock, so none comes after this.
-    std::unique_lock lock(mutex_);
-    auth_all_done_.wait(lock, [this] { return auth_open_ == auth_done_.size(); });
-  }
+  certificate_checks_.AwaitCompletions();
   grpc_completion_queue_shutdown(queue());
   while (Next(kNever)) {
   }
@@ -182,22 +164,16 @@ void Io::OnWake() {
   is_waking_.store(false);
   bool has_post = false;
   Plan plan;
-  std::vector<AuthCall*> done;
   {
     std::lock_guard lock(mutex_);
     is_stopping_ = must_stop_;
     if (is_stopping_) return;
     has_post = std::exchange(has_post_, false);
     if (has_post) plan = std::exchange(posted_, {});
-    done.swap(auth_done_);
-    auth_open_ -= done.size();
   }
   for (const auto& [id, dialer] : dialers_) dialer->Pump();
   if (has_post) ApplyPeers(std::move(plan));
-  for (AuthCall* call : done) {
-    FinishAuthentication(call, call->code, call->error);
-    delete call;
-  }
+  certificate_checks_.DeliverResults();
 }
 
 void Io::ApplyPeers(Plan plan) {
@@ -408,54 +384,7 @@ uint64_t Io::Authenticate(const PeerChain& peer, const std::string& address, Aut
     done("", "");
     return 0;
   }
-  auto call = std::make_unique<AuthCall>();
-  call->io = this;
-  call->ticket = ++last_ticket_;
-  call->address = address;
-  call->leaf = peer.LeafDer();
-  call->rest = peer.RestDer();
-  static const std::string kRole = "peer";
-  call->evidence = {sizeof(kw_evidence), KW_EVIDENCE_X509,  Slice(kRole),
-                    Slice(call->leaf),   Slice(call->rest), Slice(call->address)};
-  call->principal.size = sizeof(kw_principal);
-  call->completion.ctx = call.get();
-  call->completion.done = [](kw_completion* self, int32_t code, const kw_error* error) {
-    auto* finished = static_cast<AuthCall*>(self->ctx);
-    Io* io = finished->io;
-    finished->code = code;
-    if (code != KW_OK) finished->error = error != nullptr ? error->text : "unauthenticated";
-    std::lock_guard lock(io->mutex_);
-    io->auth_done_.push_back(finished);
-    io->Wake();
-    io->auth_all_done_.notify_all();
-  };
-  const uint64_t ticket = call->ticket;
-  authenticating_[ticket] = std::move(done);
-  {
-    std::lock_guard lock(mutex_);
-    ++auth_open_;
-  }
-  AuthCall* raw = call.release();
-  const int32_t code =
-      maybe_identity_->authenticate(host_, &raw->evidence, &raw->principal, &raw->completion);
-  if (code == KW_PENDING) return ticket;
-  {
-    std::lock_guard lock(mutex_);
-    --auth_open_;
-  }
-  FinishAuthentication(raw, code, code == KW_OK ? "" : "the authenticator refused the certificate");
-  delete raw;
-  return 0;
-}
-
-void Io::FinishAuthentication(AuthCall* call, int32_t code, const std::string& text) {
-  const auto found = authenticating_.find(call->ticket);
-  if (found == authenticating_.end()) return;
-  const Authenticated done = std::move(found->second);
-  authenticating_.erase(found);
-  const size_t size = std::min<size_t>(call->principal.len, sizeof(call->principal.name));
-  done(code == KW_OK ? std::string(call->principal.name, size) : "",
-       code == KW_OK ? "" : "not authenticated: " + text);
+  return certificate_checks_.Start(peer.LeafDer(), peer.RestDer(), address, std::move(done));
 }
 
 }  // namespace keyway::transport_grpc

@@ -9,8 +9,6 @@
 #include <grpcpp/completion_queue.h>
 
 #include <atomic>
-#include <condition_variable>
-#include <functional>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -24,14 +22,19 @@
 #include "keyway/plugin.hpp"
 #include "keyway/pulse.hpp"
 #include "keyway/transport.h"
-#include "muffler.h"
 #include "outbox.h"
 #include "server.h"
 #include "stream.h"
 #include "tls.h"
+#include "transport/certificate_checks.h"
+#include "transport/peer_table.h"
 #include "url.h"
 
 namespace keyway::transport_grpc {
+
+using peer_transport::kPeersMax;
+using peer_transport::Muffler;
+using peer_transport::Tally;
 
 struct Options {
   uint64_t connect_timeout_ns = 1'000'000'000;
@@ -43,26 +46,10 @@ struct Options {
 inline constexpr uint64_t kNever = UINT64_MAX;
 inline constexpr uint64_t kGreetingTimeoutNs = 5'000'000'000;
 inline constexpr size_t kControlLaneBytes = 4u << 20;
-inline constexpr size_t kPeersMax = 256;
 inline constexpr size_t kStreamsMax = 4 * kPeersMax + 64;
 // Sessions whose sender is not known to be a peer, beside one for each peer. Whoever knows the token can open
 // them, and each may leave a message of the largest size unfinished: gRPC has no smaller limit for some.
 inline constexpr size_t kStrangersMax = 8;
-
-// A number that is read back, with a metrics cell that follows it. Any thread.
-class Tally {
- public:
-  void set_counter(Counter counter) { counter_ = counter; }  // Before the first Add().
-  void Add(uint64_t n) {
-    value_.fetch_add(n, std::memory_order_relaxed);
-    counter_.Add(n);
-  }
-  uint64_t value() const { return value_.load(std::memory_order_relaxed); }
-
- private:
-  std::atomic<uint64_t> value_{0};
-  Counter counter_;
-};
 
 // What the core and the I/O thread both hold of one peer.
 struct Peer {
@@ -79,16 +66,7 @@ class Inbound;
 
 class Io {
  public:
-  // What set_peers() has said last.
-  struct Plan {
-    struct PlannedPeer {
-      std::shared_ptr<Peer> peer;
-      std::vector<Url> urls;
-    };
-    uint64_t self_id = 0;
-    std::vector<PlannedPeer> peers;
-    std::vector<Url> expected;  // Where those are who may name this member; empty: anywhere.
-  };
+  using Plan = peer_transport::PeerTable<Peer, Url>::Plan;
 
   Io(const kw_host* host, const Options& options);
   ~Io();
@@ -151,12 +129,11 @@ class Io {
 
   // Asks the authenticator about a certificate that was found good. `done` is called once, maybe before
   // the return, unless ForgetAuthentication(ticket) comes first. An error text means: reject.
-  using Authenticated = std::function<void(std::string principal, const std::string& error)>;
+  using Authenticated = peer_transport::CertificateChecks::Done;
   uint64_t Authenticate(const PeerChain& peer, const std::string& address, Authenticated done);
-  void ForgetAuthentication(uint64_t ticket) { authenticating_.erase(ticket); }
+  void ForgetAuthentication(uint64_t ticket) { certificate_checks_.Forget(ticket); }
 
  private:
-  struct AuthCall;
   class WakeTag : public Tag {
    public:
     explicit WakeTag(Io* io) : io_(io) {}
@@ -176,7 +153,6 @@ class Io {
   void EndInbounds(uint64_t peer);
   void OnTime(uint64_t now_ns);
   void CheckMaterial();
-  void FinishAuthentication(AuthCall* call, int32_t code, const std::string& text);
 
   const kw_host* const host_;
   const Options options_;
@@ -209,17 +185,13 @@ class Io {
   uint64_t tls_check_ns_ = kNever;
   uint64_t tls_generations_[2] = {0, 0};
   std::string tls_error_;
-  uint64_t last_ticket_ = 0;
-  std::map<uint64_t, Authenticated> authenticating_;
+  peer_transport::CertificateChecks certificate_checks_{host_, maybe_identity_, [this] { Wake(); }};
 
   std::mutex mutex_;
   // Guarded by mutex_.
   bool must_stop_ = false;
   bool has_post_ = false;
   Plan posted_;
-  std::vector<AuthCall*> auth_done_;
-  size_t auth_open_ = 0;
-  std::condition_variable auth_all_done_;
 };
 
 }  // namespace keyway::transport_grpc

@@ -4,7 +4,6 @@
 #include "transport.h"
 
 #include <algorithm>
-#include <utility>
 
 namespace keyway::transport_grpc {
 int32_t Transport::Start(kw_error* error) {
@@ -59,7 +58,7 @@ std::shared_ptr<Peer> Transport::NewPeer(uint64_t id) const {
   return peer;
 }
 
-int32_t Transport::CheckUrl(const char* text, kw_error* error) const {
+int32_t Transport::CheckUrl(const char* text, kw_error* error) {
   Url url;
   std::string fault;
   if (!ParseUrl(text, &url, &fault)) return Fail(error, KW_INVALID_ARGUMENT, fault);
@@ -67,46 +66,10 @@ int32_t Transport::CheckUrl(const char* text, kw_error* error) const {
   return Fail(error, KW_INVALID_ARGUMENT, "URL \"", url.text.substr(0, 128), "\": ", fault);
 }
 
-// `*first_fault` stays if it is set.
-std::vector<Url> Transport::UsableUrls(const kw_peer& peer, std::string* first_fault) {
-  std::vector<Url> urls;
-  for (size_t i = 0; i < peer.url_count; ++i) {
-    Url url;
-    std::string fault;
-    if (ParseUrl(peer.urls[i], &url, &fault)) {
-      urls.push_back(std::move(url));
-    } else if (first_fault->empty()) {
-      *first_fault = "peer " + Hex(peer.id) + ": " + fault;
-    }
-  }
-  return urls;
-}
-
 int32_t Transport::SetPeers(uint64_t self_id, const kw_peer* peers, size_t peer_count, kw_error* error) {
   if (!is_listening_) return Fail(error, KW_FAILED_PRECONDITION, "set_peers() must be called after listen()");
-  std::map<uint64_t, std::shared_ptr<Peer>> next;
-  Io::Plan plan;
-  plan.self_id = self_id;
   std::string fault;
-  for (size_t i = 0; i < peer_count; ++i) {
-    const kw_peer& given = peers[i];
-    if (given.id == 0) plan.expected = UsableUrls(given, &fault);
-    if (given.id == 0 || given.id == self_id || next.count(given.id) != 0) continue;
-    if (next.size() == kPeersMax) {
-      fault = "peer " + Hex(given.id) + ": this transport connects " + std::to_string(kPeersMax) +
-              " peers, not " + std::to_string(peer_count);
-      break;
-    }
-    const auto known = peers_.find(given.id);
-    const std::shared_ptr<Peer> peer = known != peers_.end() ? known->second : NewPeer(given.id);
-    next[given.id] = peer;
-    plan.peers.push_back({peer, UsableUrls(given, &fault)});
-  }
-  {
-    std::lock_guard lock(mutex_);
-    peers_.swap(next);
-  }
-  io_->PostPeers(std::move(plan));
+  io_->PostPeers(peers_.Replace(self_id, {peers, peer_count}, [this](uint64_t id) { return NewPeer(id); }, &fault));
   return fault.empty() ? KW_OK : Fail(error, KW_INVALID_ARGUMENT, fault);
 }
 
@@ -115,9 +78,8 @@ size_t Transport::Send(const kw_frame* frames, size_t frame_count) {
   size_t taken = 0;
   for (; taken < frame_count; ++taken) {
     const kw_frame& frame = frames[taken];
-    const auto found = peers_.find(frame.peer);
-    if (found == peers_.end()) continue;
-    Peer* const peer = found->second.get();
+    Peer* const peer = peers_.Find(frame.peer);
+    if (peer == nullptr) continue;
     if (frame.head.len + frame.body.len > kFrameBytesMax || frame.lane >= Outbox::kLaneCount) {
       peer->send_failures.Add(1);
       continue;
@@ -131,16 +93,6 @@ size_t Transport::Send(const kw_frame* frames, size_t frame_count) {
   }
   if (must_wake) io_->Wake();
   return taken;
-}
-
-int32_t Transport::Stats(uint64_t peer_id, kw_transport_stats* out) {
-  std::lock_guard lock(mutex_);
-  const auto found = peers_.find(peer_id);
-  if (found == peers_.end()) return KW_NOT_FOUND;
-  const Peer& peer = *found->second;
-  *out = {peer.sent_bytes.value(), peer.received_bytes.value(), peer.send_failures.value(),
-          peer.round_trip_ns.load(std::memory_order_relaxed)};
-  return KW_OK;
 }
 
 }  // namespace keyway::transport_grpc

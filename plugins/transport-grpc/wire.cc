@@ -70,12 +70,6 @@ std::string Encode(Kind kind, std::string_view payload) {
   return out;
 }
 
-std::string Hex(uint64_t id) {
-  char text[20];
-  const auto result = std::to_chars(text, text + sizeof(text), id, 16);
-  return std::string(text, result.ptr);
-}
-
 bool ParseHex(std::string_view text, uint64_t* out) {
   const auto result = std::from_chars(text.data(), text.data() + text.size(), *out, 16);
   return result.ec == std::errc() && result.ptr == text.data() + text.size() && !text.empty();

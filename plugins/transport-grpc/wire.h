@@ -42,6 +42,8 @@
 #include <string>
 #include <string_view>
 
+#include "transport/log_helpers.h"
+
 namespace keyway::transport_grpc {
 
 inline constexpr uint32_t kVersion = 1;
@@ -84,7 +86,7 @@ struct Hello {
 };
 
 // A member id as etcd writes it, and back (false: not hexadecimal, or over 64 bits).
-std::string Hex(uint64_t id);
+using peer_transport::Hex;
 bool ParseHex(std::string_view text, uint64_t* out);
 
 }  // namespace keyway::transport_grpc

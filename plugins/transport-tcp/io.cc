@@ -20,23 +20,11 @@
 
 namespace keyway::transport_tcp {
 
-// One question to the authenticator. Lives until its completion fired, whoever asked.
-struct Io::AuthCall {
-  kw_completion completion = {};
-  Io* io = nullptr;
-  uint64_t ticket = 0;
-  tls::Evidence shown;
-  std::string address, error;
-  kw_evidence evidence = {};
-  kw_principal principal = {};
-  int32_t code = KW_OK;
-};
-
 Io::Io(const kw_host* host, const kw_clock* clock, const Options& options)
     : host_(host),
       options_(options),
       maybe_identity_(static_cast<const kw_identity*>(host->get(host, KW_IDENTITY))),
-      log_(host, static_cast<const kw_log*>(host->get(host, KW_LOG))),
+      log_(host),
       loop_(host, clock),
       resolver_(&loop_),
       tls_client_(host, maybe_identity_, "peer-client"),
@@ -45,18 +33,12 @@ Io::Io(const kw_host* host, const kw_clock* clock, const Options& options)
 Io::~Io() { Stop(); }
 
 void Io::MakeMetrics() {
-  const auto* metrics = static_cast<const kw_metrics*>(host_->get(host_, KW_METRICS));
-  if (metrics == nullptr) return;
-  const auto field = [](const char* key, std::string_view value) { return kw_field{key, Slice(value)}; };
   for (size_t i = 0; i < tls::kRefusalCount; ++i) {
-    const kw_field labels[] = {field("port", "peer"), field("reason", tls::kRefusalNames[i])};
-    refusals_[i].set_cell(metrics->cell(host_, KW_METRIC_COUNTER, "keyway_tls_refusals_total",
-                                        "Connections refused for their certificate.", labels, 2));
+    refusals_[i] = Counter(host_, "keyway_tls_refusals_total", "Connections refused for their certificate.",
+                           {{"port", "peer"}, {"reason", tls::kRefusalNames[i]}});
   }
-  const kw_field port = field("port", "peer");
-  evictions_.set_cell(metrics->cell(host_, KW_METRIC_COUNTER, "keyway_tls_handshakes_evicted_total",
-                                    "Unfinished TLS handshakes that were closed to admit newer ones.", &port,
-                                    1));
+  evictions_ = Counter(host_, "keyway_tls_handshakes_evicted_total",
+                       "Unfinished TLS handshakes that were closed to admit newer ones.", {{"port", "peer"}});
 }
 
 bool Io::Open(std::string* error) {
@@ -133,11 +115,7 @@ void Io::Stop() {
     thread_.join();
   }
   listeners_.clear();
-  std::unique_lock lock(mutex_);
-  auth_all_done_.wait(lock, [this] { return auth_open_ == auth_done_.size(); });
-  for (AuthCall* call : auth_done_) delete call;
-  auth_done_.clear();
-  auth_open_ = 0;
+  certificate_checks_.AwaitCompletions();
 }
 
 void Io::PostPeers(Plan plan) {
@@ -168,19 +146,13 @@ void Io::ThreadMain() {
 void Io::TakePosts() {
   bool has_post = false;
   Plan plan;
-  std::vector<AuthCall*> done;
   {
     std::lock_guard lock(mutex_);
     has_post = std::exchange(has_post_, false);
     if (has_post) plan = std::exchange(posted_, {});
-    done.swap(auth_done_);
-    auth_open_ -= done.size();
   }
   if (has_post) ApplyPeers(std::move(plan));
-  for (AuthCall* call : done) {
-    FinishAuthentication(call, call->code, call->error);
-    delete call;
-  }
+  certificate_checks_.DeliverResults();
 }
 
 void Io::ApplyPeers(Plan plan) {
@@ -436,57 +408,12 @@ uint64_t Io::Authenticate(const tls::Evidence& shown, const std::string& address
     done("", "");
     return 0;
   }
-  auto call = std::make_unique<AuthCall>();
-  call->io = this;
-  call->ticket = ++last_ticket_;
-  call->address = address;
-  call->shown = shown;
-  const auto slice = [](const std::string& text) {
-    return kw_slice{reinterpret_cast<const uint8_t*>(text.data()), text.size()};
+  auto count_refusal = [this, address, next = std::move(done)](std::string principal, const std::string& error) {
+    constexpr size_t kReasonAt = peer_transport::CertificateChecks::kErrorPrefix.size();
+    if (!error.empty()) NoteRefused(address, tls::RefusalOfText(error.substr(kReasonAt)), error);
+    next(std::move(principal), error);
   };
-  static const std::string kRole = "peer";
-  call->evidence = {sizeof(kw_evidence),     KW_EVIDENCE_X509,         slice(kRole),
-                    slice(call->shown.leaf), slice(call->shown.chain), slice(call->address)};
-  call->principal.size = sizeof(kw_principal);
-  call->completion.ctx = call.get();
-  call->completion.done = [](kw_completion* self, int32_t code, const kw_error* error) {
-    auto* finished = static_cast<AuthCall*>(self->ctx);
-    Io* io = finished->io;
-    finished->code = code;
-    if (code != KW_OK) finished->error = error != nullptr ? error->text : "unauthenticated";
-    std::lock_guard lock(io->mutex_);
-    io->auth_done_.push_back(finished);
-    io->loop_.Wake();
-    io->auth_all_done_.notify_all();
-  };
-  const uint64_t ticket = call->ticket;
-  authenticating_[ticket] = std::move(done);
-  {
-    std::lock_guard lock(mutex_);
-    ++auth_open_;
-  }
-  AuthCall* raw = call.release();
-  const int32_t code =
-      maybe_identity_->authenticate(host_, &raw->evidence, &raw->principal, &raw->completion);
-  if (code == KW_PENDING) return ticket;
-  {
-    std::lock_guard lock(mutex_);
-    --auth_open_;
-  }
-  FinishAuthentication(raw, code, code == KW_OK ? "" : "the authenticator refused the certificate");
-  delete raw;
-  return 0;
-}
-
-void Io::FinishAuthentication(AuthCall* call, int32_t code, const std::string& text) {
-  const auto found = authenticating_.find(call->ticket);
-  if (found == authenticating_.end()) return;
-  const Authenticated done = std::move(found->second);
-  authenticating_.erase(found);
-  if (code != KW_OK) NoteRefused(call->address, tls::RefusalOfText(text), "not authenticated: " + text);
-  const size_t size = std::min<size_t>(call->principal.len, sizeof(call->principal.name));
-  done(code == KW_OK ? std::string(call->principal.name, size) : "",
-       code == KW_OK ? "" : "not authenticated: " + text);
+  return certificate_checks_.Start(shown.leaf, shown.chain, address, std::move(count_refusal));
 }
 
 }  // namespace keyway::transport_tcp

@@ -5,8 +5,6 @@
 
 #include <array>
 #include <atomic>
-#include <condition_variable>
-#include <functional>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -22,13 +20,17 @@
 #include "keyway/pulse.hpp"
 #include "keyway/transport.h"
 #include "keyway/url.hpp"
-#include "log.h"
 #include "loop.h"
 #include "outbox.h"
 #include "resolver.h"
 #include "tls.h"
+#include "transport/certificate_checks.h"
+#include "transport/peer_table.h"
 
 namespace keyway::transport_tcp {
+
+using peer_transport::Hex;
+using peer_transport::Muffler;
 
 struct Options {
   uint64_t connect_timeout_ns = 1'000'000'000;
@@ -45,7 +47,6 @@ inline constexpr size_t kHalfOpenMax = 64;
 // A handshake costs as much as a thousand frames: frames wait for few of them.
 inline constexpr int kHandshakeStepsPerTurn = 4;
 inline constexpr uint64_t kTlsRefreshNs = 1'000'000'000;
-inline constexpr size_t kPeersMax = 256;
 // Connections whose sender is not known to be a peer, beside one for each peer. Whoever knows the token can
 // open them, so all of them together must cost little: what one of them may send, and what it may leave
 // unfinished, is bounded.
@@ -57,7 +58,7 @@ struct Peer {
   Peer(uint64_t peer_id, size_t bulk_bytes, const std::atomic<bool>* is_zstd_enabled)
       : id(peer_id), outbox(kControlLaneBytes, bulk_bytes, &sent_bytes, &uncompressed_bytes, is_zstd_enabled) {}
   const uint64_t id;
-  Counter sent_bytes, uncompressed_bytes, received_bytes, send_failures;
+  Tally sent_bytes, uncompressed_bytes, received_bytes, send_failures;
   std::atomic<uint64_t> round_trip_ns{0};
   Pulse pulse;                   // [io]
   bool is_sending_part = false;  // [io] The rest of a message is on its way from there.
@@ -70,16 +71,7 @@ class Listener;
 
 class Io {
  public:
-  // What set_peers() has said last.
-  struct Plan {
-    struct PlannedPeer {
-      std::shared_ptr<Peer> peer;
-      std::vector<Url> urls;
-    };
-    uint64_t self_id = 0;
-    std::vector<PlannedPeer> peers;
-    std::vector<Url> expected;  // Where those are who may name this member; empty: anywhere.
-  };
+  using Plan = peer_transport::PeerTable<Peer, Url>::Plan;
 
   Io(const kw_host* host, const kw_clock* clock, const Options& options);
   ~Io();
@@ -97,7 +89,7 @@ class Io {
   // All below is [io].
   Loop& loop() { return loop_; }
   Resolver& resolver() { return resolver_; }
-  const Log& log() const { return log_; }
+  const Logger& log() const { return log_; }
   const Options& options() const { return options_; }
   const kw_transport_sink& sink() const { return *sink_; }
   uint64_t self_id() const { return self_id_; }
@@ -137,12 +129,11 @@ class Io {
   // Asks the authenticator about the certificate of a TLS connection. `done` is called once, unless
   // Forget(ticket) comes first; if that was before the return, the ticket is 0. An error text means:
   // reject; it has been counted and logged then.
-  using Authenticated = std::function<void(std::string principal, const std::string& error)>;
+  using Authenticated = peer_transport::CertificateChecks::Done;
   uint64_t Authenticate(const tls::Evidence& shown, const std::string& address, Authenticated done);
-  void ForgetAuthentication(uint64_t ticket) { authenticating_.erase(ticket); }
+  void ForgetAuthentication(uint64_t ticket) { certificate_checks_.Forget(ticket); }
 
  private:
-  struct AuthCall;
   bool OpenListeners(const ListenAddress& planned, std::string* error);
   void ThreadMain();
   void TakePosts();
@@ -156,12 +147,11 @@ class Io {
   Inbound* FindInbound(uint64_t peer) const;
   // Those that are the peer's, and those that nobody has called its own yet.
   void EndInbounds(uint64_t peer);
-  void FinishAuthentication(AuthCall* call, int32_t code, const std::string& text);
 
   const kw_host* const host_;
   const Options options_;
   const kw_identity* const maybe_identity_;
-  const Log log_;
+  const Logger log_;
   Loop loop_;
   Resolver resolver_;
   tls::Role tls_client_, tls_server_;
@@ -185,17 +175,13 @@ class Io {
   std::array<Muffler, tls::kRefusalCount> refusal_mufflers_;
   Counter evictions_;
   Muffler rejected_muffler_, refresh_muffler_;
-  uint64_t last_ticket_ = 0;
-  std::map<uint64_t, Authenticated> authenticating_;
+  peer_transport::CertificateChecks certificate_checks_{host_, maybe_identity_, [this] { loop_.Wake(); }};
 
   std::mutex mutex_;
   // Guarded by mutex_.
   bool stopping_ = false;
   bool has_post_ = false;
   Plan posted_;
-  std::vector<AuthCall*> auth_done_;
-  size_t auth_open_ = 0;
-  std::condition_variable auth_all_done_;
 };
 
 }  // namespace keyway::transport_tcp

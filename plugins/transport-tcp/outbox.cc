@@ -32,8 +32,8 @@ struct Outbox::Block {
   char bytes[kBytes];
 };
 
-Outbox::Outbox(size_t control_bytes_max, size_t bulk_bytes_max, Counter* sent_bytes,
-               Counter* uncompressed_bytes, const std::atomic<bool>* is_zstd_enabled)
+Outbox::Outbox(size_t control_bytes_max, size_t bulk_bytes_max, Tally* sent_bytes,
+               Tally* uncompressed_bytes, const std::atomic<bool>* is_zstd_enabled)
     : sent_bytes_(sent_bytes), uncompressed_bytes_(uncompressed_bytes), is_zstd_enabled_(is_zstd_enabled) {
   lanes_[KW_LANE_CONTROL].bytes_max = control_bytes_max;
   lanes_[KW_LANE_BULK].bytes_max = bulk_bytes_max;

@@ -25,30 +25,18 @@
 #include "compression.h"
 #include "keyway/transport.h"
 #include "stream.h"
+#include "transport/peer_table.h"
 #include "wire.h"
 
 namespace keyway::transport_tcp {
 
-// A counter with a metrics cell that follows it. Any thread.
-class Counter {
- public:
-  void set_cell(uint64_t* maybe_cell) { maybe_cell_ = maybe_cell; }  // Before the first Add().
-  void Add(uint64_t n) {
-    value_.fetch_add(n, std::memory_order_relaxed);
-    if (maybe_cell_ != nullptr) __atomic_fetch_add(maybe_cell_, n, __ATOMIC_RELAXED);
-  }
-  uint64_t value() const { return value_.load(std::memory_order_relaxed); }
-
- private:
-  std::atomic<uint64_t> value_{0};
-  uint64_t* maybe_cell_ = nullptr;
-};
+using peer_transport::Tally;
 
 class Outbox {
  public:
   static constexpr size_t kLaneCount = 2;
 
-  Outbox(size_t control_bytes_max, size_t bulk_bytes_max, Counter* sent_bytes, Counter* uncompressed_bytes,
+  Outbox(size_t control_bytes_max, size_t bulk_bytes_max, Tally* sent_bytes, Tally* uncompressed_bytes,
          const std::atomic<bool>* is_zstd_enabled);
   ~Outbox();
 
@@ -129,8 +117,8 @@ class Outbox {
   int WriteCompressed();
   static void Seal(Frame* frame);
 
-  Counter* const sent_bytes_;
-  Counter* const uncompressed_bytes_;
+  Tally* const sent_bytes_;
+  Tally* const uncompressed_bytes_;
   const std::atomic<bool>* const is_zstd_enabled_;
   std::mutex socket_mutex_;
   std::mutex queue_mutex_;

@@ -86,7 +86,7 @@ class OutboxTest : public ::testing::Test {
     } while (ReadSome(1 << 20));
   }
 
-  Counter sent_, uncompressed_;
+  Tally sent_, uncompressed_;
   std::atomic<bool> is_zstd_enabled_{false};
   Decompressor decompressor_;
   size_t compressed_input_bytes_ = 0;

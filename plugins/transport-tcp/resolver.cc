@@ -1,20 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "resolver.h"
 
-#include <netinet/in.h>
 #include <sys/time.h>
 
-#include <cstring>
 #include <utility>
 
 #include "keyway/resolve.hpp"
 
 namespace keyway::transport_tcp {
-namespace {
-
-constexpr size_t kAddressesMax = 16;  // Of one name.
-
-}  // namespace
 
 // One socket of c-ares in the epoll set.
 class Resolver::Socket : public Pollable {
@@ -93,31 +86,15 @@ void Resolver::Forget(uint64_t ticket) { waiting_.erase(ticket); }
 
 void Resolver::OnAddresses(void* raw_query, int status, int, ares_addrinfo* result) {
   const std::unique_ptr<Query> query(static_cast<Query*>(raw_query));
-  std::vector<Address> addresses;
-  if (status == ARES_SUCCESS) {
-    for (const ares_addrinfo_node* node = result->nodes; node != nullptr; node = node->ai_next) {
-      if (addresses.size() == kAddressesMax || node->ai_addrlen > sizeof(sockaddr_storage)) break;
-      Address address;
-      std::memcpy(&address.storage, node->ai_addr, node->ai_addrlen);
-      address.size = static_cast<socklen_t>(node->ai_addrlen);
-      if (node->ai_family == AF_INET) {
-        reinterpret_cast<sockaddr_in*>(&address.storage)->sin_port = htons(query->port);
-      } else if (node->ai_family == AF_INET6) {
-        reinterpret_cast<sockaddr_in6*>(&address.storage)->sin6_port = htons(query->port);
-      } else {
-        continue;
-      }
-      addresses.push_back(address);
-    }
-  }
-  if (result != nullptr) ares_freeaddrinfo(result);
+  resolve_detail::Query answer = {.port = query->port};
+  resolve_detail::Done(&answer, status, 0, result);
   if (status == ARES_EDESTRUCTION) return;
   Resolver* resolver = query->resolver;
   const auto found = resolver->waiting_.find(query->ticket);
   if (found == resolver->waiting_.end()) return;
   const Done done = std::move(found->second);
   resolver->waiting_.erase(found);
-  done(std::move(addresses), status == ARES_SUCCESS ? "the name has no address" : ares_strerror(status));
+  done(std::move(answer.addresses), status == ARES_SUCCESS ? "the name has no address" : ares_strerror(status));
 }
 
 void Resolver::OnTime() {

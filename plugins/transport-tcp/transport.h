@@ -4,7 +4,6 @@
 #pragma once
 
 #include <atomic>
-#include <map>
 #include <memory>
 #include <mutex>
 #include <string>
@@ -12,6 +11,7 @@
 
 #include "io.h"
 #include "keyway/host.h"
+#include "keyway/plugin.hpp"
 #include "keyway/transport.h"
 
 namespace keyway::transport_tcp {
@@ -20,30 +20,33 @@ class Transport {
  public:
   Transport(const kw_host* host, const Options& options) : host_(host), options_(options) {}
 
-  // These follow keyway/transport.h. A code other than KW_OK comes with `*error`.
-  int32_t Start(std::string* error);
+  // These follow keyway/lifecycle.hpp.
+  static int32_t Create(const kw_host* host, const ConfigReader& config, std::unique_ptr<Transport>* out,
+                        kw_error* error);
+  static void Check(const OptionCheck& check);
+  static const void* Get(std::string_view interface_id);
+
+  // These follow keyway/transport.h.
+  int32_t Start(kw_error* error);
   void Stop();
   int32_t Listen(uint64_t self_id, const char* token, const char* const* urls, size_t url_count,
-                 const kw_transport_sink* sink, std::string* error);
-  int32_t SetPeers(uint64_t self_id, const kw_peer* peers, size_t peer_count, std::string* error);
+                 const kw_transport_sink* sink, kw_error* error);
+  int32_t SetPeers(uint64_t self_id, const kw_peer* peers, size_t peer_count, kw_error* error);
   size_t Send(const kw_frame* frames, size_t frame_count);
-  int32_t Stats(uint64_t peer, kw_transport_stats* out);
-  int32_t CheckUrl(const char* text, std::string* error) const;
-  // Any thread. Open connections follow the change with their next write.
-  void EnableZstd(bool is_enabled) { is_zstd_enabled_.store(is_enabled, std::memory_order_relaxed); }
+  int32_t Stats(uint64_t peer, kw_transport_stats* out) { return peers_.ReadStats(peer, out); }
+  int32_t CheckUrl(const char* text, kw_error* error);
+  // Open connections follow a change of the compression with their next write.
+  int32_t Apply(const ConfigReader& config, kw_error* error);
 
  private:
   std::shared_ptr<Peer> NewPeer(uint64_t id) const;
-  static std::vector<Url> UsableUrls(const kw_peer& peer, std::string* first_fault);
 
   const kw_host* const host_;
   const Options options_;
   std::atomic<bool> is_zstd_enabled_{false};
   std::unique_ptr<Io> io_;
   bool is_listening_ = false;
-  std::mutex mutex_;
-  // Changed by [core] under mutex_; read by [core] without, by others under mutex_.
-  std::map<uint64_t, std::shared_ptr<Peer>> peers_;
+  peer_transport::PeerTable<Peer, Url> peers_;
   std::vector<Peer*> touched_;  // [core]
 };
 

@@ -375,18 +375,18 @@ TEST(Transport, UnresolvableNameDoesNotHoldUpOtherPeers) {
   Options options;
   options.name_servers = "127.0.0.1:" + std::to_string(ntohs(address.sin_port));
   Transport transport(host.get(), options);
-  std::string error;
-  ASSERT_EQ(transport.Start(&error), KW_OK) << error;
+  kw_error error = NoError();
+  ASSERT_EQ(transport.Start(&error), KW_OK) << error.text;
   const std::string own = LocalUrl(FreePort());
   const char* own_urls[] = {own.c_str()};
-  ASSERT_EQ(transport.Listen(1, "token", own_urls, 1, sink.get(), &error), KW_OK) << error;
+  ASSERT_EQ(transport.Listen(1, "token", own_urls, 1, sink.get(), &error), KW_OK) << error.text;
   Member other(3, LocalUrl(FreePort()));
   const std::string named = "http://localhost:" + other.url().substr(other.url().rfind(':') + 1);
   const char* bad_urls[] = {"http://keyway-test.invalid:2380"};
   const char* good_urls[] = {named.c_str()};
   const kw_peer peers[] = {{2, bad_urls, 1}, {3, good_urls, 1}};
 
-  ASSERT_EQ(transport.SetPeers(1, peers, 2, &error), KW_OK) << error;
+  ASSERT_EQ(transport.SetPeers(1, peers, 2, &error), KW_OK) << error.text;
 
   EXPECT_TRUE(sink.WaitForState(3, KW_PEER_UP, IsTimedRun() ? 1000 : kEventTimeoutMs));
   EXPECT_TRUE(host.WaitForLog("name \"keyway-test.invalid\"", 15000) ||

@@ -1,14 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The muffling of log lines that a stranger can cause at will.
+// Helpers for the log lines of the transports.
 #pragma once
 
+#include <charconv>
 #include <cstdint>
+#include <string>
 #include <utility>
 
-namespace keyway::transport_grpc {
+namespace keyway::peer_transport {
 
-// Lets one line an interval pass, and counts the others.
+// Limits a line that an unauthenticated peer can cause to one in each interval, and counts the others.
 class Muffler {
  public:
   static constexpr uint64_t kIntervalNs = 10'000'000'000;
@@ -28,4 +30,10 @@ class Muffler {
   uint64_t suppressed_ = 0;
 };
 
-}  // namespace keyway::transport_grpc
+// Formats a member ID as etcd does.
+inline std::string Hex(uint64_t id) {
+  char text[16];
+  return {text, std::to_chars(text, text + sizeof text, id, 16).ptr};
+}
+
+}  // namespace keyway::peer_transport
