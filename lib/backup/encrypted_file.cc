@@ -4,6 +4,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "backup/continuous/segment.h"
+
 namespace keyway {
 namespace {
 
@@ -12,12 +14,6 @@ constexpr size_t kSealedChunkBytes = 64 << 10;
 constexpr size_t kPlainChunkBytes = kSealedChunkBytes - cipher::kOverheadBytes;
 constexpr char kPaddingMark = '\x80';
 constexpr std::string_view kBackupKeyPurpose = "backup";
-
-std::string PositionOfChunk(std::string position, uint64_t number, bool is_last) {
-  for (int shift = 0; shift < 64; shift += 8) position += static_cast<char>(number >> shift);
-  position += static_cast<char>(is_last);
-  return position;
-}
 
 }  // namespace
 
@@ -41,7 +37,7 @@ BackupEncryptor::BackupEncryptor(const kw_keys& master_keys, std::string_view ba
 }
 
 void BackupEncryptor::SealChunk(bool is_last) {
-  output_ += sealer_.Seal(PositionOfChunk(header_digest_, chunk_count_++, is_last), chunk_);
+  output_ += sealer_.Seal(continuous::MakeBlockPosition(header_digest_, chunk_count_++, is_last), chunk_);
   chunk_.clear();
 }
 
@@ -94,7 +90,7 @@ std::string DecryptBackup(std::string_view file, const kw_keys& master_keys, cha
   for (uint64_t number = 0; !chunks.empty(); ++number) {
     const std::string_view chunk = chunks.substr(0, kSealedChunkBytes);
     chunks.remove_prefix(chunk.size());
-    if (!opener.Open(PositionOfChunk(header_digest, number, chunks.empty()), Slice(chunk),
+    if (!opener.Open(continuous::MakeBlockPosition(header_digest, number, chunks.empty()), Slice(chunk),
                      reinterpret_cast<uint8_t*>(out + bytes))) {
       return "is damaged or truncated: chunk " + std::to_string(number) + " fails authentication";
     }

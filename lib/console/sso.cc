@@ -1,16 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "console/sso.h"
 
-#include <arpa/inet.h>
-#include <netinet/in.h>
-#include <sys/socket.h>
-
 #include <algorithm>
 #include <cctype>
-#include <charconv>
 #include <cstddef>
-#include <cstdint>
-#include <system_error>
+
+#include "text/host_port.h"
 
 namespace keyway::console {
 namespace {
@@ -24,18 +19,6 @@ bool IsPlainWord(std::string_view text) {
 
 std::string_view FindOrigin(std::string_view url) { return url.substr(0, url.find('/', url.find("//") + 2)); }
 
-bool IsPort(std::string_view digits) {
-  uint16_t port = 0;
-  const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), port);
-  return error == std::errc() && end == digits.data() + digits.size() && port != 0;
-}
-
-bool IsLoopbackName(const std::string& host) {
-  in_addr address = {};
-  return host == "localhost" ||
-         (::inet_pton(AF_INET, host.c_str(), &address) == 1 && ntohl(address.s_addr) >> 24 == 127);
-}
-
 void CheckSsoUrl(std::string_view option, std::string_view url, std::vector<SsoFault>* faults) {
   const bool is_tls = url.starts_with("https://");
   if ((!is_tls && !url.starts_with("http://")) || !IsPlainWord(url) ||
@@ -43,16 +26,14 @@ void CheckSsoUrl(std::string_view option, std::string_view url, std::vector<SsoF
     faults->push_back({option, "expected a URL without a query, such as https://login.example.com"});
     return;
   }
-  const std::string_view authority = FindOrigin(url).substr(url.find("//") + 2);
-  const size_t colon = authority.find(':');
-  const std::string host(authority.substr(0, colon));
+  const HostPort place = SplitHostPort(FindOrigin(url).substr(url.find("//") + 2));
   // A content security policy cannot name other hosts, such as IPv6 addresses.
-  const bool is_host = !host.empty() && std::ranges::all_of(host, [](unsigned char byte) {
+  const bool is_host = !place.host.empty() && std::ranges::all_of(place.host, [](unsigned char byte) {
     return std::isalnum(byte) != 0 || byte == '.' || byte == '-';
   });
-  if (!is_host || (colon != std::string_view::npos && !IsPort(authority.substr(colon + 1)))) {
+  if (!is_host || (place.port_text.has_value() && place.port.value_or(0) == 0)) {
     faults->push_back({option, "expected a DNS name or an IPv4 address as the host, and an optional port"});
-  } else if (!is_tls && !IsLoopbackName(host)) {
+  } else if (!is_tls && !place.IsLoopback()) {
     faults->push_back({option, "the URL must begin with https://, because logins are sent to it"});
   }
 }

@@ -5,6 +5,8 @@
 #include <openssl/pem.h>
 #include <openssl/x509.h>
 
+#include "keyway/tls.hpp"
+
 namespace keyway::auth_password {
 
 namespace {
@@ -18,26 +20,14 @@ using jwt::KeyPtr;
 constexpr int kRsaBitsMin = 1024;
 constexpr int kRsaBitsRecommended = 2048;
 
-struct BioDeleter {
-  void operator()(BIO* bio) const { BIO_free(bio); }
-};
-using BioPtr = std::unique_ptr<BIO, BioDeleter>;
-BioPtr Memory(const std::string& text) {
-  return BioPtr(BIO_new_mem_buf(text.data(), static_cast<int>(text.size())));
-}
-int NoPassword(char*, int, int, void*) { return -1; }
-
 KeyPtr ReadPrivateKey(const std::string& pem) {
-  return KeyPtr(PEM_read_bio_PrivateKey(Memory(pem).get(), nullptr, &NoPassword, nullptr));
+  return KeyPtr(PEM_read_bio_PrivateKey(tls::Memory(Slice(pem)).get(), nullptr, &tls::NoPassword, nullptr));
 }
 KeyPtr ReadPublicKey(const std::string& pem) {
-  KeyPtr key(PEM_read_bio_PUBKEY(Memory(pem).get(), nullptr, &NoPassword, nullptr));
+  KeyPtr key(PEM_read_bio_PUBKEY(tls::Memory(Slice(pem)).get(), nullptr, &tls::NoPassword, nullptr));
   if (key != nullptr) return key;
-  X509* const certificate = PEM_read_bio_X509(Memory(pem).get(), nullptr, &NoPassword, nullptr);
-  if (certificate == nullptr) return nullptr;
-  key.reset(X509_get_pubkey(certificate));
-  X509_free(certificate);
-  return key;
+  const tls::X509Ptr certificate(PEM_read_bio_X509(tls::Memory(Slice(pem)).get(), nullptr, &tls::NoPassword, nullptr));
+  return KeyPtr(certificate == nullptr ? nullptr : X509_get_pubkey(certificate.get()));
 }
 
 }  // namespace

@@ -7,30 +7,21 @@
 
 #include "authenticator.h"
 #include "keyway/entry.hpp"
+#include "keyway/thunk.hpp"
 
 namespace keyway::auth_password {
 namespace {
 
-Authenticator& Self(kw_plugin* plugin) { return SelfOf<Authenticator>(plugin); }
-
-int32_t AuthenticateThunk(kw_plugin* plugin, const kw_evidence* evidence, kw_principal* out,
-                          kw_completion* completion) noexcept {
-  return Guard(nullptr, [&] { return Self(plugin).Authenticate(evidence, out, completion); });
-}
-int32_t SealThunk(kw_plugin* plugin, kw_slice password, kw_credential* out,
-                  kw_completion* completion) noexcept {
-  return Guard(nullptr, [&] { return Self(plugin).Seal(password, out, completion); });
-}
 int32_t IssueTokenThunk(kw_plugin* plugin, const kw_principal* principal, kw_slice token_key,
                         kw_credential* out, kw_error* error) noexcept {
-  return Guard(error, [&] { return Self(plugin).IssueToken(*principal, token_key, out, error); });
+  return Guard(error, [&] { return SelfOf<Authenticator>(plugin).IssueToken(*principal, token_key, out, error); });
 }
 constexpr kw_authenticator kTable = {
     sizeof(kw_authenticator),
     KW_KNOWS(KW_EVIDENCE_PASSWORD) | KW_KNOWS(KW_EVIDENCE_TOKEN) | KW_AUTH_CHAINS,
-    AuthenticateThunk,
+    Thunk<&Authenticator::Authenticate>,
     nullptr,
-    SealThunk,
+    Thunk<&Authenticator::Seal>,
     IssueTokenThunk};
 
 constexpr const char* kProvides[] = {KW_AUTHENTICATOR, nullptr};

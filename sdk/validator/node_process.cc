@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "node_process.h"
 
+#include <fcntl.h>
 #include <netinet/tcp.h>
 #include <poll.h>
-#include <signal.h>
-#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <sys/wait.h>
@@ -15,12 +14,6 @@
 #include <fstream>
 #include <set>
 
-#include "keyway/admission.h"
-#include "keyway/authenticator.h"
-#include "keyway/http.h"
-#include "keyway/recorder.h"
-#include "keyway/kv_store.h"
-#include "keyway/log_store.h"
 #include "subject.h"
 
 namespace keyway::validator {
@@ -29,19 +22,6 @@ namespace {
 constexpr int kPollMs = 100;
 
 }  // namespace
-
-const char* SectionOf(const std::string& provided) {
-  if (provided == KW_KV_STORE) return "[storage]";
-  if (provided == KW_LOG_STORE) return "[log]";
-  if (provided == KW_TRANSPORT) return "[transport]";
-  if (provided == KW_AUTHENTICATOR) return "[[auth]]";
-  if (provided == KW_OBSERVER || provided == KW_RECORDER) return "[[metrics]]";
-  if (provided == KW_REQUEST_OBSERVER) return "[[observer]]";
-  if (provided == KW_HTTP_HANDLER) return "[[http]]";
-  if (provided == KW_ADMISSION) return "[[admission]]";
-  if (provided == KW_API) return "[[api]]";
-  return provided == KW_BACKUP ? "[backup]" : nullptr;
-}
 
 const char* FindClusterSection(const std::string& provided) {
   const bool is_tested = provided == KW_KV_STORE || provided == KW_LOG_STORE || provided == KW_TRANSPORT;
@@ -71,15 +51,6 @@ double MetricAt(uint16_t port, const std::string& name) {
   return at == std::string::npos ? 0 : std::atof(page.c_str() + page.rfind(' ', page.find('\n', at + 1)));
 }
 
-NodeProcess::~NodeProcess() { Kill(); }
-
-void NodeProcess::Kill() {
-  if (process_ <= 0) return;
-  ::kill(process_, SIGKILL);
-  ::waitpid(process_, nullptr, 0);
-  process_ = 0;
-}
-
 std::string NodeProcess::Program(const char* name) {
   return std::filesystem::read_symlink("/proc/self/exe").parent_path() / name;
 }
@@ -97,7 +68,6 @@ void NodeProcess::Configure(const std::string& name, const std::string& members,
 }
 
 std::string NodeProcess::Launch() {
-  const std::string config = config_file(), program = Program("keywayd"), log = directory_ + "/node.log";
   // It tells us as it would tell systemd.
   const std::string name = directory_ + "/ready";
   sockaddr_un address = {};
@@ -108,14 +78,9 @@ std::string NodeProcess::Launch() {
   notices_ = ::socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
   if (::bind(notices_, reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0)
     return name + ": " + std::strerror(errno);
-  process_ = ::fork();
-  if (process_ == 0) {
-    ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-    ::setenv("NOTIFY_SOCKET", name.c_str(), 1);
-    if (::freopen(log.c_str(), "a", stderr) == nullptr) ::_exit(126);
-    ::execl(program.c_str(), "keywayd", "--config", config.c_str(), nullptr);
-    ::_exit(127);
-  }
+  const int log = ::open((directory_ + "/node.log").c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0666);
+  process_ = LaunchNode(Program("keywayd"), config_file(), log, name.c_str());
+  ::close(log);
   return process_ > 0 ? "" : std::string("fork: ") + std::strerror(errno);
 }
 
@@ -135,15 +100,6 @@ std::string NodeProcess::AwaitReady() {
   ::close(notices_);
   ::unlink((directory_ + "/ready").c_str());
   return is_ready ? "" : "the node did not become ready: " + LastWords();
-}
-
-int NodeProcess::Stop() {
-  if (process_ <= 0) return -1;
-  int status = 0;
-  ::kill(process_, SIGTERM);
-  ::waitpid(process_, &status, 0);
-  process_ = 0;
-  return status;
 }
 
 std::vector<uint16_t> NodeProcess::ClientPorts() const {

@@ -9,14 +9,12 @@
 #include <string>
 #include <vector>
 
+#include "node_launcher.h"
 #include "transport_host.h"
 
 namespace keyway::validator {
 
-// "[storage]" for who provides keyway.kv-store/1, and so on; NULL: no section is for it.
-const char* SectionOf(const std::string& provided);
-
-// The same for the plugins that --cluster tests: storage engines, logs and transports.
+// SectionOf() for the plugins that --cluster tests: storage engines, logs and transports.
 const char* FindClusterSection(const std::string& provided);
 
 // Sends an HTTP/1.0 request to a port of 127.0.0.1. Returns the whole response, which is empty or cut short after an error.
@@ -32,7 +30,7 @@ class NodeProcess {
   explicit NodeProcess(std::string directory) : directory_(std::move(directory)) {}
   NodeProcess(const NodeProcess&) = delete;
   NodeProcess& operator=(const NodeProcess&) = delete;
-  ~NodeProcess();
+  ~NodeProcess() { Kill(); }
 
   // Where a program of the same installation is.
   static std::string Program(const char* name);
@@ -44,9 +42,9 @@ class NodeProcess {
   void Configure(const std::string& name, const std::string& members, const std::string& sections) const;
   std::string Launch();
   std::string AwaitReady();
-  void Kill();
+  void Kill() { StopChild(&process_, SIGKILL); }
   // As a service manager does it. Returns the status of waitpid().
-  int Stop();
+  int Stop() { return StopChild(&process_, SIGTERM); }
 
   [[nodiscard]] const std::string& directory() const { return directory_; }
   [[nodiscard]] std::string config_file() const { return directory_ + "/keyway.toml"; }

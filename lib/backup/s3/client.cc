@@ -7,21 +7,13 @@
 #include <utility>
 
 #include "keyway/base64.hpp"
+#include "keyway/cipher.hpp"
 
 namespace keyway::s3 {
 namespace {
 
 constexpr int64_t kBytesPerMbit = 125'000;
 constexpr int64_t kLongStallTimeoutS = 1'800, kCleanupTimeoutMs = 2'000;
-
-std::string ComputeSha256Hex(std::string_view bytes) {
-  std::array<unsigned char, 32> digest = {};
-  EVP_Digest(bytes.data(), bytes.size(), digest.data(), nullptr, EVP_sha256(), nullptr);
-  std::string hex;
-  for (const unsigned char byte : digest)
-    hex.append({"0123456789abcdef"[byte >> 4], "0123456789abcdef"[byte & 15]});
-  return hex;
-}
 
 // Returns an empty string if OpenSSL is configured without MD5.
 std::string ComputeMd5Base64(std::string_view bytes) {
@@ -40,7 +32,7 @@ std::vector<std::string> BuildHeaders(const Request& request, const Settings& se
     if (!value.empty()) headers.push_back(name + ": " + value);
   };
   add("Content-Type", "application/octet-stream");
-  add("x-amz-content-sha256", ComputeSha256Hex(request.body));
+  add("x-amz-content-sha256", cipher::ToHex(cipher::HashSha256(request.body)));
   // Object Lock requires a checksum header. Content-MD5 is the one that every S3-compatible store understands.
   if (request.method == "PUT") add("Content-MD5", ComputeMd5Base64(request.body));
   add("x-amz-security-token", credentials.session_token);

@@ -8,6 +8,8 @@
 #include <new>
 #include <utility>
 
+#include "absl/strings/str_replace.h"
+
 namespace keyway::s3 {
 namespace {
 
@@ -65,15 +67,7 @@ XmlElement ParseXml(std::string_view document) {
 }
 
 std::string EscapeXml(std::string_view text) {
-  std::string out;
-  for (const char c : text) {
-    if (c == '&' || c == '<' || c == '>') {
-      out += "&#" + std::to_string(c) + ";";
-    } else {
-      out += c;
-    }
-  }
-  return out;
+  return absl::StrReplaceAll(std::string(text), {{"&", "&#38;"}, {"<", "&#60;"}, {">", "&#62;"}});
 }
 
 }  // namespace keyway::s3

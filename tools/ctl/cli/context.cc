@@ -1,21 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "cli/context.h"
 
-#include <algorithm>
 #include <charconv>
-#include <cinttypes>
 #include <cstdio>
 
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
+#include "absl/strings/str_split.h"
 #include "cli/etcd_names.h"
 #include "output/output.h"
 
 namespace keyway::ctl {
 
 int Fail(int code, std::string_view text) {
-  std::string line(text);
-  for (char& c : line) {
-    if (c == '\n' || c == '\r') c = ' ';
-  }
+  const std::string line = absl::StrReplaceAll(std::string(text), {{"\n", " "}, {"\r", " "}});
   std::fflush(stdout);  // What was printed before comes before.
   std::fprintf(stderr, "Error: %s\n", EscapeControls(line).c_str());
   return code;
@@ -55,20 +53,10 @@ std::string ParseLeaseId(const std::string& text, int64_t* out) {
   return "";
 }
 
-std::string PaddedHexId(uint64_t id) {
-  char text[20];
-  std::snprintf(text, sizeof text, "%016" PRIx64, id);
-  return text;
-}
+std::string PaddedHexId(uint64_t id) { return absl::StrCat(absl::Hex(id, absl::kZeroPad16)); }
 
 std::vector<std::string> SplitCommas(std::string_view text) {
-  std::vector<std::string> parts;
-  while (!text.empty()) {
-    const std::string_view part = text.substr(0, text.find(','));
-    if (!part.empty()) parts.emplace_back(part);
-    text.remove_prefix(std::min(part.size() + 1, text.size()));
-  }
-  return parts;
+  return absl::StrSplit(std::string(text), ',', absl::SkipEmpty());
 }
 
 }  // namespace keyway::ctl

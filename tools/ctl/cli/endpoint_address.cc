@@ -3,6 +3,8 @@
 
 #include <strings.h>
 
+#include "text/host_port.h"
+
 namespace keyway::ctl {
 namespace {
 
@@ -41,15 +43,10 @@ std::optional<EndpointAddress> ParseEndpoint(std::string_view endpoint) {
   } else if (endpoint.ends_with('/')) {
     endpoint.remove_suffix(1);
   }
-  const size_t colon = endpoint.rfind(':');
-  if (colon == std::string_view::npos || colon + 1 == endpoint.size() ||
-      endpoint.find('/') != std::string_view::npos || endpoint.ends_with(']')) {
-    return std::nullopt;
-  }
-  std::string_view host = endpoint.substr(0, colon);
-  if (host.starts_with('[') && host.ends_with(']')) host = host.substr(1, host.size() - 2);
-  address.host = host;
-  address.port = endpoint.substr(colon + 1);
+  const HostPort place = SplitHostPort(endpoint);
+  address.host = place.HasBrackets() ? place.host.substr(1, place.host.size() - 2) : place.host;
+  address.port = place.port_text.value_or("");
+  if (address.port.empty() || endpoint.find('/') != std::string_view::npos) return std::nullopt;
   // A URL writes the zone of an IPv6 address as "%25eth0".
   if (const size_t zone = address.host.find("%25"); is_url && zone != std::string::npos) {
     address.host.erase(zone + 1, 2);

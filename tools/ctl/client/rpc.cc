@@ -8,6 +8,7 @@
 #include <cstring>
 
 #include "keyway/etcd_error.h"
+#include "keyway/http/url.hpp"
 #include "keyway/migration.h"
 
 namespace keyway::ctl {
@@ -26,19 +27,6 @@ nghttp2_nv HeaderOf(std::string_view name, std::string_view value) {
     return const_cast<uint8_t*>(reinterpret_cast<const uint8_t*>(text.data()));
   };
   return {bytes(name), bytes(value), name.size(), value.size(), NGHTTP2_NV_FLAG_NONE};
-}
-
-std::string PercentDecoded(std::string_view text) {
-  std::string out;
-  for (size_t i = 0; i < text.size(); ++i) {
-    if (text[i] != '%' || i + 2 >= text.size()) {
-      out.push_back(text[i]);
-      continue;
-    }
-    out.push_back(static_cast<char>(std::strtol(std::string(text.substr(i + 1, 2)).c_str(), nullptr, 16)));
-    i += 2;
-  }
-  return out;
 }
 
 // A server of TLS answers a plain greeting with an alert, with a page of HTTP/1, or not at all.
@@ -96,6 +84,8 @@ std::unique_ptr<Connection> Connection::Open(const std::string& endpoint, const 
     if (!is_tls && SpeaksTls(endpoint, connection->in_, context)) {
       *why = "the server requires TLS: use an https:// endpoint or --cacert";
       *is_tls_failure = true;
+    } else if (!is_tls && stepped == Stepped::kBroken) {
+      *why += ". Check that this is a client port, not a peer port";
     }
     if (is_tls && stepped == Stepped::kBroken) {
       const std::string verdict = HearVerdict(endpoint, context, &refusal);
@@ -159,7 +149,7 @@ void Connection::OnHeader(int32_t stream, std::string_view name, std::string_vie
   if (found == calls_.end()) return;
   Rpc* const call = found->second;
   if (name == ":status") call->http_status_ = value;
-  if (name == "grpc-message") call->status_.text = PercentDecoded(value);
+  if (name == "grpc-message") call->status_.text = http::PercentDecode(value);
   if (name == "grpc-status") {
     call->status_.code = std::atoi(std::string(value).c_str());
     call->has_grpc_status_ = true;

@@ -3,6 +3,7 @@
 // auth, user, role.
 #include <sstream>
 
+#include "absl/strings/ascii.h"
 #include "client/client.h"
 #include "commands.h"
 #include "keyway/text_file.hpp"
@@ -249,10 +250,8 @@ int RunGrantRight(const Context& context, const RightFlags& flags, const Argumen
     return Fail(kBadArguments,
                 "role grant command requires role name, permission type, and key [endkey] as its argument");
   }
-  std::string type = arguments[1];
-  for (char& c : type) c = static_cast<char>(std::toupper(static_cast<unsigned char>(c)));
   authpb::Permission::Type parsed = authpb::Permission::READ;
-  if (!authpb::Permission::Type_Parse(type, &parsed)) {
+  if (!authpb::Permission::Type_Parse(absl::AsciiStrToUpper(arguments[1]), &parsed)) {
     return Fail(kBadArguments, "invalid permission type: " + arguments[1]);
   }
   etcdserverpb::AuthRoleGrantPermissionRequest request;

@@ -17,6 +17,7 @@
 #include "output/quoting.h"
 #include "output/show.h"
 #include "site/sites.h"
+#include "text/host_port.h"
 
 namespace keyway::ctl {
 namespace {
@@ -103,8 +104,7 @@ std::string CheckUrl(const std::string& url) {
   }
   const std::string place = url.substr(colon + 3);
   const std::string host = place.substr(0, place.find('/'));
-  const size_t port = host.rfind(':');
-  if (port == std::string::npos || host.find(']', port) != std::string::npos) {
+  if (!SplitHostPort(host).port_text.has_value()) {
     return "URL address does not have the form \"host:port\": " + url;
   }
   return host == place ? "" : "URL must not contain a path: " + url;

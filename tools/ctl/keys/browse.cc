@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/strings/escaping.h"
 #include "client/client.h"
 #include "client/own_calls.h"
 #include "commands.h"
@@ -35,11 +36,7 @@ struct BrowseFlags {
 };
 
 // A token is printed in hexadecimal, so that a shell can pass it back whatever its bytes are.
-std::string EncodeToken(std::string_view bytes) {
-  std::string text = HexBytes(bytes);
-  std::erase_if(text, [](char character) { return character == '\\' || character == 'x'; });
-  return text;
-}
+std::string EncodeToken(std::string_view bytes) { return absl::BytesToHexString(std::string(bytes)); }
 
 bool DecodeToken(const std::string& text, std::string* bytes) {
   if (text.size() % 2 != 0 || text.find_first_not_of("0123456789abcdef") != std::string::npos) return false;

@@ -7,22 +7,19 @@
 #include <iterator>
 #include <thread>
 
+#include "absl/strings/ascii.h"
 #include "client/client.h"
 #include "commands.h"
 #include "cli/etcd_names.h"
 #include "keys/past_revision.h"
 #include "backup/read/point_in_time.h"
+#include "keyway/ask.hpp"
 #include "output/show.h"
 
 namespace keyway::ctl {
 namespace {
 
 const std::string kZeroByte(1, '\0');
-
-std::string Upper(std::string text) {
-  for (char& c : text) c = static_cast<char>(std::toupper(static_cast<unsigned char>(c)));
-  return text;
-}
 
 // A list in pieces, joined.
 int CallStream(Client* client, const etcdserverpb::RangeRequest& request,
@@ -140,7 +137,7 @@ int RunCompact(const Context& context, bool is_physical, const Arguments& argume
 
 Fault SetSort(const std::string& target, const std::string& order, etcdserverpb::RangeRequest* out) {
   using Request = etcdserverpb::RangeRequest;
-  const std::string by = Upper(target), direction = Upper(order);
+  const std::string by = absl::AsciiStrToUpper(target), direction = absl::AsciiStrToUpper(order);
   if (direction == "DESCEND") {
     out->set_sort_order(Request::DESCEND);
   } else if (direction == "ASCEND") {
@@ -164,13 +161,7 @@ Fault SetSort(const std::string& target, const std::string& order, etcdserverpb:
 
 }  // namespace
 
-std::string PrefixEnd(const std::string& prefix) {
-  std::string end = prefix;
-  while (!end.empty() && static_cast<uint8_t>(end.back()) == 0xff) end.pop_back();
-  if (end.empty()) return kZeroByte;
-  end.back() = static_cast<char>(end.back() + 1);
-  return end;
-}
+std::string PrefixEnd(const std::string& prefix) { return EndOfPrefix(prefix); }
 
 void SetRange(bool prefix, bool from_key, std::string* key, std::string* end) {
   if (!prefix && !from_key) return;

@@ -8,6 +8,8 @@
 #include <istream>
 #include <type_traits>
 
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
 #include "keys/kv.h"
 
 namespace keyway::ctl {
@@ -16,20 +18,6 @@ namespace {
 constexpr size_t kItemsMax = 65536;
 
 constexpr char kSpace[] = " \t\n\v\f\r";
-
-// False: no character has this number.
-bool AppendUtf8(uint32_t rune, std::string* out) {
-  if (rune > 0x10FFFF || (rune >= 0xD800 && rune <= 0xDFFF)) return false;
-  const auto append = [out](uint32_t byte) { out->push_back(static_cast<char>(byte)); };
-  if (rune < 0x80) {
-    append(rune);
-    return true;
-  }
-  const int rest_bits = rune < 0x800 ? 6 : rune < 0x10000 ? 12 : 18;
-  append((rest_bits == 6 ? 0xC0 : rest_bits == 12 ? 0xE0 : 0xF0) | rune >> rest_bits);
-  for (int shift = rest_bits - 6; shift >= 0; shift -= 6) append(0x80 | (rune >> shift & 0x3F));
-  return true;
-}
 
 // Reads an escape of Go at line[*at], the character after the backslash. False: there is no such escape.
 bool ReadEscape(std::string_view line, size_t* at, std::string* out) {
@@ -43,15 +31,17 @@ bool ReadEscape(std::string_view line, size_t* at, std::string* out) {
   }
   const bool is_octal = c >= '0' && c <= '7';
   const size_t digits = is_octal ? 3 : c == 'x' ? 2 : c == 'u' ? 4 : c == 'U' ? 8 : 0;
+  const size_t begin = *at - 1;
   if (!is_octal) ++*at;
   if (digits == 0 || line.size() - *at < digits) return false;
   uint32_t number = 0;
   const char* const start = line.data() + *at;
   if (std::from_chars(start, start + digits, number, is_octal ? 8 : 16).ptr != start + digits) return false;
   *at += digits;
-  if (c == 'u' || c == 'U') return AppendUtf8(number, out);
-  out->push_back(static_cast<char>(number));
-  return number <= 0xFF;
+  std::string bytes;  // Go's escapes have a fixed length, and otherwise mean the same as those of C.
+  const bool is_valid = absl::CUnescape(std::string(line.substr(begin, *at - begin)), &bytes);
+  out->append(bytes);
+  return is_valid;
 }
 
 void SkipSpace(std::string_view line, size_t* at) {
@@ -122,8 +112,7 @@ std::string ReadBlock(std::istream* input, const std::function<std::string(const
     if (!std::getline(*input, line) || input->eof())
       return "EOF: the transaction is incomplete and was not run. End each of its three blocks with an empty "
              "line";
-    line.erase(line.find_last_not_of(kSpace) + 1);
-    line.erase(0, line.find_first_not_of(kSpace));
+    absl::StripAsciiWhitespace(&line);
     if (line.empty()) return "";
     if (const std::string error = parse(line); !error.empty()) return error;
   }

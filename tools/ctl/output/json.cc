@@ -8,6 +8,7 @@
 #include <cstdlib>
 #include <memory>
 
+#include "absl/strings/str_replace.h"
 #include "cli/context.h"
 #include "descriptors.h"
 #include "keyway/base64.hpp"
@@ -154,16 +155,9 @@ Json WithHexIds(Json json) {
 }
 
 void PrintJson(const Json& json) {
-  std::string out;
-  for (const char c : json.dump(-1, ' ', false, Json::error_handler_t::replace)) {
-    // As Go does, so that the text can stand in a page of HTML.
-    if (c == '<' || c == '>' || c == '&') {
-      out += c == '<' ? "\\u003c" : c == '>' ? "\\u003e" : "\\u0026";
-    } else {
-      out.push_back(c);
-    }
-  }
-  PrintRawLine(out);
+  const std::string text = json.dump(-1, ' ', false, Json::error_handler_t::replace);
+  // As Go does, so that the text can stand in a page of HTML.
+  PrintRawLine(absl::StrReplaceAll(text, {{"<", "\\u003c"}, {">", "\\u003e"}, {"&", "\\u0026"}}));
 }
 
 }  // namespace keyway::ctl

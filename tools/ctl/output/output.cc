@@ -7,6 +7,10 @@
 #include <cstdio>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "keyway/utf8.hpp"
+
 namespace keyway::ctl {
 namespace {
 
@@ -40,25 +44,15 @@ constexpr std::pair<uint32_t, uint32_t> kHiddenCodePoints[] = {
 
 // Returns the length of the visible UTF-8 character at the start of `bytes`, or 0 if there is none.
 size_t MeasureVisibleCharacter(std::string_view bytes) {
-  constexpr uint32_t kSmallestByLength[] = {0, 0, 0x80, 0x800, 0x10000};
+  const size_t length = MeasureUtf8Character(bytes);
+  if (length == 0) return 0;
   const auto first = static_cast<uint8_t>(bytes[0]);
-  const size_t length = first < 0x80   ? 1
-                        : first < 0xc0 ? 0
-                        : first < 0xe0 ? 2
-                        : first < 0xf0 ? 3
-                        : first < 0xf8 ? 4
-                                       : 0;
-  if (length == 0 || length > bytes.size()) return 0;
   uint32_t point = length == 1 ? first : first & (0x7fu >> length);
-  for (const char next : bytes.substr(1, length - 1)) {
-    if ((next & 0xc0) != 0x80) return 0;
-    point = point << 6 | (next & 0x3f);
-  }
+  for (const char next : bytes.substr(1, length - 1)) point = point << 6 | (next & 0x3f);
   const auto holds_point = [point](const auto& range) {
     return range.first <= point && point <= range.second;
   };
-  return point < kSmallestByLength[length] || std::ranges::any_of(kHiddenCodePoints, holds_point) ? 0
-                                                                                                  : length;
+  return std::ranges::any_of(kHiddenCodePoints, holds_point) ? 0 : length;
 }
 
 }  // namespace
@@ -102,10 +96,7 @@ std::string Table::ToString() const {
 
 std::string Table::ToLines() const {
   std::string out;
-  for (const auto& row : rows_) {
-    for (size_t i = 0; i < row.size(); ++i) out.append(i == 0 ? "" : ", ").append(row[i]);
-    out.push_back('\n');
-  }
+  for (const auto& row : rows_) out += absl::StrJoin(row, ", ") + "\n";
   return out;
 }
 
@@ -130,11 +121,7 @@ std::string EscapeControls(std::string_view text, std::string_view kept) {
 
 std::string HexBytes(std::string_view bytes) {
   std::string out;
-  for (const char c : bytes) {
-    char text[8];
-    std::snprintf(text, sizeof(text), "\\x%02x", static_cast<uint8_t>(c));
-    out += text;
-  }
+  for (const uint8_t byte : bytes) absl::StrAppend(&out, "\\x", absl::Hex(byte, absl::kZeroPad2));
   return out;
 }
 
@@ -146,12 +133,10 @@ std::string Quoted(std::string_view bytes) {
     static constexpr std::string_view kEscaped = "\a\b\f\n\r\t\v\\\"", kLetters = "abfnrtv\\\"";
     const uint8_t byte = static_cast<uint8_t>(bytes[i]);
     const size_t escape = kEscaped.find(bytes[i]);
-    const size_t length = byte < 0x80 ? 1 : byte >= 0xf0 ? 4 : byte >= 0xe0 ? 3 : byte >= 0xc2 ? 2 : 0;
-    bool is_valid = length > 0 && byte < 0xf5 && i + length <= bytes.size();
-    for (size_t j = 1; is_valid && j < length; ++j) is_valid = (bytes[i + j] & 0xC0) == 0x80;
+    const size_t length = MeasureUtf8Character(bytes.substr(i));
     if (escape != std::string_view::npos) {
       out += {'\\', kLetters[escape]};
-    } else if (!is_valid || byte < 0x20 || byte == 0x7f) {
+    } else if (length == 0 || byte < 0x20 || byte == 0x7f) {
       out += HexBytes(bytes.substr(i, 1));
     } else {
       out.append(bytes.substr(i, length));

@@ -96,9 +96,7 @@ class Demo {
   std::string Start(LocalNode* node) {
     const std::string log = folder_ / (node->name + ".log");
     const int out = ::open(log.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
-    const std::string api =
-        "[[api]]\nplugin = \"api-etcd\"\nlisten = [\"http://" + node->client_address + "\"]\n";
-    std::string why = node->Start(folder_, nodes_, api, out);
+    std::string why = node->Start(folder_, nodes_, "", out);
     ::close(out);
     return why;
   }

@@ -9,6 +9,7 @@
 #include <filesystem>
 
 #include "commands.h"
+#include "keyway/spawn.hpp"
 #include "layout/programs.h"
 #include "output/output.h"
 
@@ -18,21 +19,14 @@ namespace {
 namespace fs = std::filesystem;
 
 // Becomes another program.
-int Become(const std::string& program, Arguments words, const std::string& advice) {
-  std::vector<char*> argv;
-  for (std::string& word : words) argv.push_back(word.data());
-  argv.push_back(nullptr);
-  execvp(program.c_str(), argv.data());
+int Become(const std::string& program, const Arguments& words, const std::string& advice) {
+  execvp(program.c_str(), MakeArgumentList(words).data());
   return Fail(kError, "cannot run " + program + ": " + std::strerror(errno) + ". " + advice);
 }
 
-fs::path ProgramFolder() {
-  std::error_code error;
-  return fs::read_symlink("/proc/self/exe", error).parent_path();
-}
-
 int RunBuild(const std::string& file, const std::string& output, bool is_locked) {
-  const fs::path script = ProgramFolder().parent_path() / "share/keyway/dist/build.py";
+  const fs::path program = layout::FindProgram("keywayctl");
+  const fs::path script = program.parent_path().parent_path() / "share/keyway/dist/build.py";
   if (access(script.c_str(), R_OK) != 0) {
     return Fail(kError, script.string() + ": " + std::strerror(errno) +
                             ". `dist build` needs this script: install the package keyway-ctl");

@@ -86,18 +86,7 @@ void ReadVersions(const Reader& reader, const Elf64_Shdr& section, const Elf64_S
 }  // namespace
 
 bool IsNewer(std::string_view version, std::string_view than) {
-  const auto numbers = [](std::string_view text) {
-    std::vector<uint64_t> all;
-    bool is_within = false;
-    for (const char c : text) {
-      const bool is_digit = c >= '0' && c <= '9';
-      if (is_digit && !is_within) all.push_back(0);
-      if (is_digit) all.back() = all.back() * 10 + static_cast<uint64_t>(c - '0');
-      is_within = is_digit;
-    }
-    return all;
-  };
-  return numbers(version) > numbers(than);
+  return ::strverscmp(std::string(version).c_str(), std::string(than).c_str()) > 0;
 }
 
 std::string ParseElf(std::string_view bytes, ElfFile* out) {

@@ -3,10 +3,7 @@
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
-#include <signal.h>
-#include <sys/prctl.h>
 #include <sys/socket.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -19,6 +16,7 @@
 #include "client/methods.h"
 #include "layout/programs.h"
 #include "output/quoting.h"
+#include "sdk/validator/node_launcher.h"
 
 namespace keyway::ctl {
 
@@ -36,33 +34,16 @@ std::string LocalNode::Start(const fs::path& folder, const std::vector<LocalNode
   file << "[node]\nname = \"" << name << "\"\ndata_dir = " << QuoteForToml(folder / name)
        << "\n[cluster]\ntoken = \"" << folder.filename().string() << "\"\n[cluster.members]\n";
   for (const LocalNode& each : members) file << each.name << " = \"" << each.peer_url << "\"\n";
-  file << sections;
+  file << sections << "[[api]]\nplugin = \"api-etcd\"\nlisten = [\"http://" << client_address << "\"]\n";
   file.close();
   std::error_code code;
   const std::string program = layout::FindProgram("keywayd");
   if (!fs::exists(program, code)) return "cannot find the server " + program + ": install the package keyway";
-  process = ::fork();
-  if (process != 0) return process > 0 ? "" : std::strerror(errno);
-  ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-  ::signal(SIGPIPE, SIG_DFL);
-  ::setpgid(0, 0);  // The terminal's interrupt is for this tool, which ends them.
-  // These variables describe a real node, and would override the configuration above.
-  for (const char* const name : {"KEYWAY_NODE_NAME", "KEYWAY_ADVERTISE_CLIENT_URLS", "KEYWAY_CLUSTER_TOKEN",
-                                 "KEYWAY_CLUSTER_STATE", "NOTIFY_SOCKET"}) {
-    ::unsetenv(name);
-  }
-  ::dup2(out, 1);
-  ::dup2(out, 2);
-  ::execl(program.c_str(), "keywayd", "--config", config.c_str(), nullptr);
-  ::_exit(127);
+  process = LaunchNode(program, config, out);
+  return process > 0 ? "" : std::strerror(errno);
 }
 
-void LocalNode::Kill() {
-  if (process <= 0) return;
-  ::kill(process, SIGKILL);
-  ::waitpid(process, nullptr, 0);
-  process = 0;
-}
+void LocalNode::Kill() { StopChild(&process, SIGKILL); }
 
 std::string MakeScratchDirectory(const std::string& prefix, fs::path* out) {
   const char* const chosen = std::getenv("TMPDIR");

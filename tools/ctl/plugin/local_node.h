@@ -14,8 +14,8 @@ namespace keyway::ctl {
 struct LocalNode {
   LocalNode(std::string its_name, int client_port, int peer_port);
 
-  // Starts the server beside this tool, as one of `members`. `sections`: the configuration behind those of the node and
-  // the cluster. The folder gets NAME.toml and the data, `out` the log. Returns an error text.
+  // Starts the server beside this tool, as one of `members`. `sections`: the configuration besides the node, the
+  // cluster and api-etcd. The folder gets NAME.toml and the data, `out` the log. Returns an error text.
   std::string Start(const std::filesystem::path& folder, const std::vector<LocalNode>& members,
                     const std::string& sections, int out);
   void Kill();

@@ -1,15 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // plugin list, plugin inspect: of files, and of a running node. plugin check: of a file.
-#include <dirent.h>
-#include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
-#include <cstring>
+#include <filesystem>
 
+#include "cli/etcd_names.h"
 #include "commands.h"
 #include "client/http_get.h"
+#include "layout/programs.h"
 #include "output/json.h"
 #include "host/common/installation.h"
 #include "output/output.h"
@@ -32,16 +31,16 @@ Json ManifestJson(const std::string& path, const Manifest& manifest) {
 
 int RunList(const Context& context, const std::string& given) {
   const std::string directory = given.empty() ? FindPluginDirectory() : given;
-  DIR* open_directory = opendir(directory.c_str());
-  if (open_directory == nullptr) {
-    return Fail(kError, "cannot read the directory \"" + directory + "\": " + std::strerror(errno));
-  }
+  std::error_code error;
   std::vector<std::string> names;
-  while (const dirent* entry = readdir(open_directory)) {
-    const std::string name = entry->d_name;
-    if (name.size() > 3 && name.substr(name.size() - 3) == ".so") names.push_back(name);
+  for (const auto& entry : std::filesystem::directory_iterator(directory, error)) {
+    if (entry.path().extension() == ".so") names.push_back(entry.path().filename());
   }
-  closedir(open_directory);
+  if (given.empty() && layout::IsPortableExecutable()) {
+    Advise("The bundled plugins are built into this program. `plugin list --running` lists those of a node.");
+    if (error == std::errc::no_such_file_or_directory) error.clear();
+  }
+  if (error) return Fail(kError, "cannot read the directory \"" + directory + "\": " + error.message());
   std::sort(names.begin(), names.end());
   Json json = Json::array();
   Table table({"ID", "VERSION", "ABI", "STABILITY", "LICENSE", "PROVIDES", "FILE"});

@@ -74,14 +74,10 @@ std::vector<std::string> FindPluginLibraries(const fs::path& folder) {
 
 int RunPluginBuild(const Arguments& words, const std::string& build_directory) {
   if (words.size() > 1) return Fail(kBadArguments, "plugin build accepts at most one argument, a directory");
-  try {
-    const auto built = BuildPlugins(words.empty() ? "." : words[0], build_directory);
-    if (!built.ok()) return Fail(kError, MessageOf(built.status()));
-    for (const std::string& library : *built) PrintLine(library);
-    return kOk;
-  } catch (const fs::filesystem_error& error) {
-    return Fail(kError, error.what());
-  }
+  const auto built = BuildPlugins(words.empty() ? "." : words[0], build_directory);
+  if (!built.ok()) return Fail(kError, MessageOf(built.status()));
+  for (const std::string& library : *built) PrintLine(library);
+  return kOk;
 }
 
 }  // namespace

@@ -13,22 +13,16 @@
 #include <cstring>
 #include <filesystem>
 
+#include "absl/strings/str_replace.h"
 #include "commands.h"
-#include "keyway/admission.h"
-#include "keyway/authenticator.h"
-#include "keyway/http.h"
 #include "keyway/inner.h"
-#include "keyway/kv_store.h"
-#include "keyway/log_store.h"
-#include "keyway/observer.h"
-#include "keyway/recorder.h"
 #include "keyway/text_file.hpp"
-#include "keyway/transport.h"
 #include "plugin/local_node.h"
 #include "host/common/installation.h"
 #include "output/output.h"
 #include "output/quoting.h"
 #include "plugin/plugin_build.h"
+#include "sdk/validator/node_launcher.h"
 
 namespace keyway::ctl {
 namespace {
@@ -44,28 +38,6 @@ std::atomic<bool> has_stop_signal{false};
 struct DevFlags {
   int64_t members = 1, port = 2379;
 };
-
-// Where a plugin stands in the configuration of a node, by what it provides.
-std::string SectionOf(const Manifest& manifest) {
-  static constexpr std::pair<std::string_view, const char*> kSections[] = {
-      {KW_KV_STORE, "[storage]"},
-      {KW_LOG_STORE, "[log]"},
-      {KW_TRANSPORT, "[transport]"},
-      {KW_AUTHENTICATOR, "[[auth]]"},
-      {KW_API, "[[api]]"},
-      {KW_OBSERVER, "[[metrics]]"},
-      {KW_REQUEST_OBSERVER, "[[observer]]"},
-      {KW_HTTP_HANDLER, "[[http]]"},
-      {KW_RECORDER, "[[metrics]]"},
-      {KW_ADMISSION, "[[admission]]"},
-      {KW_BACKUP, "[backup]"}};
-  for (const auto& [interface_id, section] : kSections) {
-    for (const std::string& provided : manifest.provides) {
-      if (provided == interface_id) return section;
-    }
-  }
-  return "";
-}
 
 class DevNodes {
  public:
@@ -90,9 +62,7 @@ class DevNodes {
       if (!error.empty()) return Fail(kError, std::string(kOptionsFile) + ": " + error);
     }
     for (size_t i = 0; i < nodes_.size(); ++i) {
-      std::string own = options;
-      for (size_t at; (at = own.find("@MEMBER@")) != std::string::npos;)
-        own.replace(at, 8, std::to_string(i));
+      const std::string own = absl::StrReplaceAll(options, {{"@MEMBER@", std::to_string(i)}});
       const std::string why = Start(&nodes_[i], section + own + "\n");
       if (!why.empty()) return Fail(kError, why);
     }
@@ -111,9 +81,7 @@ class DevNodes {
     int log[2];
     if (::pipe2(log, O_CLOEXEC) != 0) return std::strerror(errno);
     logs_.push_back({log[0], POLLIN, 0});
-    const std::string others = "[[api]]\nplugin = \"api-etcd\"\nlisten = [\"http://" + node->client_address +
-                               "\"]\n[check]\nlevel = \"full\"\n";
-    std::string why = node->Start(folder_, nodes_, section + others, log[1]);
+    std::string why = node->Start(folder_, nodes_, section + "[check]\nlevel = \"full\"\n", log[1]);
     ::close(log[1]);
     return why;
   }
@@ -193,8 +161,9 @@ int RunDev(const Arguments& words, const DevFlags& flags) {
     return Fail(kError, library.string() + ": " + error);
   }
   const Manifest& manifest = manifests->front();
-  std::string section = SectionOf(manifest);
-  if (section.empty()) {
+  const auto* const provided = std::ranges::find_if(
+      kPluginSections, [&](const auto& row) { return std::ranges::count(manifest.provides, row.first) != 0; });
+  if (provided == std::end(kPluginSections)) {
     return Fail(kError, library.string() + " provides " + Joined(manifest.provides, ", ") +
                             ", and a node loads none of these interfaces");
   }
@@ -203,6 +172,7 @@ int RunDev(const Arguments& words, const DevFlags& flags) {
   fs::path folder;
   if (const std::string error = MakeScratchDirectory("keyway-dev-", &folder); !error.empty())
     return Fail(kError, error);
+  std::string section = provided->second;
   if (std::ranges::count(manifest.needs, KW_INNER) != 0) section.insert(section.size() - 1, ".wrapper");
   return DevNodes(folder, flags).Run(section + "\nplugin = " + QuoteForToml(fs::absolute(library)) + "\n");
 }
@@ -213,13 +183,7 @@ void AddPluginDevCommand(Command* plugin) {
   auto flags = std::make_shared<DevFlags>();
   Command* const dev =
       plugin->Add("dev [library]", "Build the plugin in this directory and run temporary nodes with it",
-                  [=](const Arguments& words) {
-                    try {
-                      return RunDev(words, *flags);
-                    } catch (const fs::filesystem_error& error) {
-                      return Fail(kError, error.what());
-                    }
-                  });
+                  [=](const Arguments& words) { return RunDev(words, *flags); });
   dev->Add("members", &flags->members, "Number of nodes to run, from 1 to 9.")
       ->Add(
           "port", &flags->port,

@@ -8,6 +8,7 @@
 #include <map>
 #include <vector>
 
+#include "absl/strings/str_replace.h"
 #include "commands.h"
 #include "output/output.h"
 #include "plugin/plugin_build.h"
@@ -26,15 +27,6 @@ struct NewFlags {
 
 using Words = std::map<std::string, std::string>;  // By their placeholders.
 
-std::string Filled(std::string text, const Words& words) {
-  for (const auto& [placeholder, word] : words) {
-    for (size_t at = 0; (at = text.find(placeholder, at)) != std::string::npos; at += word.size()) {
-      text.replace(at, placeholder.size(), word);
-    }
-  }
-  return text;
-}
-
 std::vector<std::string> FoldersOf(const fs::path& folder) {
   std::vector<std::string> names;
   for (const fs::directory_entry& entry : fs::directory_iterator(folder)) {
@@ -48,7 +40,7 @@ std::vector<std::string> FoldersOf(const fs::path& folder) {
 void Fill(const fs::path& from, bool with_folders, const fs::path& to, const Words& words) {
   if (!fs::exists(from)) return;
   for (const fs::directory_entry& entry : fs::directory_iterator(from)) {
-    const fs::path target = to / Filled(entry.path().filename(), words);
+    const fs::path target = to / absl::StrReplaceAll(entry.path().filename().string(), words);
     if (entry.is_directory()) {
       if (!with_folders) continue;
       fs::create_directory(target);
@@ -57,7 +49,7 @@ void Fill(const fs::path& from, bool with_folders, const fs::path& to, const Wor
     }
     std::ifstream in(entry.path(), std::ios::binary);
     std::ofstream out(target, std::ios::binary);
-    out << Filled({std::istreambuf_iterator<char>(in), {}}, words);
+    out << absl::StrReplaceAll(std::string(std::istreambuf_iterator<char>(in), {}), words);
     if (!in || !out.flush())
       throw fs::filesystem_error("cannot write", target, std::make_error_code(std::errc::io_error));
     PrintLine(target.string());
@@ -99,9 +91,7 @@ int Make(const std::string& kind, const std::string& name, const NewFlags& flags
   }
   if (!fs::create_directory(name))
     return Fail(kError, name + " already exists: choose another name or remove it");
-  std::string id = name;
-  std::replace_if(
-      id.begin(), id.end(), [](char c) { return c == '-' || c == '.'; }, '_');
+  const std::string id = absl::StrReplaceAll(name, {{"-", "_"}, {".", "_"}});
   const Words words = {
       {"@NAME@", name}, {"@ID@", id}, {"PLUGIN_ID", id}, {"@KIND@", kind}, {"@SDK@", prefix.string()}};
   Fill(templates / "common", false, name, words);
@@ -133,11 +123,7 @@ void AddPluginNewCommand(Command* plugin) {
       "new <kind> <name>", "Create a new plugin project from a template", [=](const Arguments& words) {
         if (words.size() != 2)
           return Fail(kBadArguments, "plugin new needs two arguments, a kind and a name");
-        try {
-          return Make(words[0], words[1], *flags);
-        } catch (const fs::filesystem_error& error) {
-          return Fail(kError, error.what());
-        }
+        return Make(words[0], words[1], *flags);
       });
   make->Add("lang", &flags->language, "Language of the plugin: c, cpp or rust.")
       ->OfferValues({"c", "cpp", "rust"})

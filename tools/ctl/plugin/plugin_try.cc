@@ -10,6 +10,7 @@
 #include <filesystem>
 
 #include "cli/context.h"
+#include "keyway/spawn.hpp"
 #include "sdk/validator/flags.h"
 
 namespace keyway::ctl {
@@ -38,9 +39,7 @@ int Run(validator::Flags* flags, bool is_bench, const Arguments& files) {
   validator::VisitFlags(flags, is_bench, [&](const std::string& name, const auto* value, const char*) {
     AddWords("--" + name, *value, &words);
   });
-  std::vector<char*> arguments;
-  for (std::string& word : words) arguments.push_back(word.data());
-  arguments.push_back(nullptr);
+  const std::vector<char*> arguments = MakeArgumentList(words);
   std::error_code code;
   const std::filesystem::path self = std::filesystem::read_symlink("/proc/self/exe", code);
   ::execv((self.parent_path() / kProgram).c_str(), arguments.data());

@@ -92,8 +92,7 @@ class TestServer {
     if (log < 0) return "cannot write to " + folder_.string() + ": " + std::strerror(errno);
     // Segments are written in full when they are created, so small ones make the start cheap.
     const std::string sections =
-        "[log]\nsegment_bytes = \"512KiB\"\n[[api]]\nplugin = \"api-etcd\"\nlisten = [\"http://" +
-        node_.client_address + "\"]\n[[metrics]]\nplugin = \"metrics-prometheus\"\n";
+        "[log]\nsegment_bytes = \"512KiB\"\n[[metrics]]\nplugin = \"metrics-prometheus\"\n";
     std::string error = node_.Start(folder_, {node_}, sections, log);
     ::close(log);
     return error;

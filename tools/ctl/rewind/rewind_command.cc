@@ -5,7 +5,6 @@
 
 #include <algorithm>
 #include <array>
-#include <cctype>
 #include <chrono>
 #include <cstdint>
 #include <cstdio>
@@ -16,6 +15,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/strings/ascii.h"
 #include "backup/read/backup_keys.h"
 #include "backup/read/point_in_time.h"
 #include "backup/read/remote_backup.h"
@@ -312,8 +312,7 @@ class Rewinder {
     std::string answer;
     const bool has_answer = ReadInputLine(&answer);
     if (::isatty(STDIN_FILENO) == 0 || !has_answer) std::fputs("\n", stderr);
-    std::ranges::transform(answer, answer.begin(),
-                           [](unsigned char letter) { return static_cast<char>(std::tolower(letter)); });
+    absl::AsciiStrToLower(&answer);
     if (answer == "y" || answer == "yes") return {};
     return {kError,
             has_answer

@@ -8,6 +8,7 @@
 #include <string_view>
 #include <utility>
 
+#include "absl/strings/ascii.h"
 #include "cli/context.h"
 #include "keyway/site_name.h"
 #include "output/quoting.h"
@@ -36,8 +37,7 @@ std::string NormalizeMemberHost(const std::string& text) {
   std::string host = text;
   if (host.size() > 2 && host.front() == '[' && host.back() == ']') host = host.substr(1, host.size() - 2);
   if (host.ends_with('.')) host.pop_back();
-  std::ranges::transform(host, host.begin(),
-                         [](unsigned char c) { return static_cast<char>(std::tolower(c)); });
+  absl::AsciiStrToLower(&host);
   const bool is_numeric = host.find_first_not_of("0123456789.") == std::string::npos;
   const bool is_dns_name =
       IsPlainName(host) && !is_numeric && host.size() <= 253 && host.find("..") == std::string::npos;

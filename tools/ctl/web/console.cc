@@ -8,22 +8,21 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <charconv>
 #include <cstdint>
 #include <cstdio>
 #include <cstring>
 #include <memory>
-#include <optional>
 #include <string>
 #include <system_error>
 #include <vector>
 
-#include "cli/endpoint_address.h"
+#include "absl/strings/escaping.h"
 #include "client/client.h"
 #include "commands.h"
 #include "console/site.h"
 #include "console/sso.h"
 #include "output/output.h"
+#include "text/host_port.h"
 #include "web/console_server.h"
 
 namespace keyway::ctl {
@@ -36,19 +35,16 @@ struct ConsoleFlags {
 
 // Opens the listening socket, and sets `authority` to its HOST:PORT. Returns kOk, or the exit code of a reported error.
 int ListenOnLoopback(const std::string& text, ConsoleServer* server, std::string* authority) {
-  const std::optional<EndpointAddress> given = ParseEndpoint(text);
-  const std::string digits = given.has_value() ? given->port : "";
-  uint16_t port = 0;
-  const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), port);
-  if (error != std::errc() || end != digits.data() + digits.size() || !IsLoopbackHost(text)) {
+  const HostPort given = SplitHostPort(std::string_view(text).substr(0, text.find_last_not_of('/') + 1));
+  if (!given.port.has_value() || !given.IsLoopback()) {
     return Fail(kBadArguments,
                 "--listen must be a loopback address with a port, such as 127.0.0.1:8080, not " +
                     Quoted(text) + ". Use an SSH tunnel to reach the console from another machine.");
   }
-  const std::string host = given->host == "localhost" ? "127.0.0.1" : given->host;
-  const int bound = server->Bind(host, port);
+  const std::string host(given.host == "localhost" ? "127.0.0.1" : given.host);
+  const int bound = server->Bind(given.HasBrackets() ? "::1" : host, *given.port);
   if (bound < 0) return Fail(kError, "cannot listen on " + text + ": " + std::strerror(errno));
-  *authority = (host == "::1" ? "[::1]" : host) + ":" + std::to_string(bound);
+  *authority = host + ":" + std::to_string(bound);
   return kOk;
 }
 
@@ -64,9 +60,7 @@ int RunConsole(const Context& context, ConsoleFlags flags, const Arguments& argu
   }
   unsigned char random[32];
   if (RAND_bytes(random, sizeof random) != 1) return Fail(kError, "cannot generate the console's secret");
-  std::string secret;
-  for (const unsigned char byte : random)
-    secret += {"0123456789abcdef"[byte >> 4], "0123456789abcdef"[byte & 15]};
+  const std::string secret = absl::BytesToHexString({reinterpret_cast<const char*>(random), sizeof random});
   flags.site.is_proxy = true;
   ConsoleServer server(&context, flags.site, secret);
   std::string authority;

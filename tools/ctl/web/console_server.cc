@@ -24,6 +24,7 @@
 #include <vector>
 
 #include "keyway/abi.h"
+#include "text/host_port.h"
 #include "web/console_calls.h"
 #include "web/console_connection.h"
 
@@ -43,7 +44,7 @@ bool CheckSender(const BrowserRequest& request, BrowserResponse* response) {
   const auto is_repeated = [&request](const char* name) { return request.headers.count(name) > 1; };
   if (std::ranges::any_of(std::array{"host", "origin", "content-length", "authorization"}, is_repeated)) {
     SetHttpError(response, 400, KW_INVALID_ARGUMENT, "the request repeats a header");
-  } else if (!IsLoopbackHost(host)) {
+  } else if (!SplitHostPort(host).IsLoopback()) {  // An SSH tunnel may use any port.
     SetHttpError(response, 421, KW_PERMISSION_DENIED,
                  "the Host header must name a loopback address or localhost");
   } else if (!origin.empty() && origin != std::string("http://").append(host)) {
@@ -193,13 +194,6 @@ class ConsoleServer::Impl {
   int listener_ = -1;
   std::mutex accept_mutex_;  // Only its holder waits for a connection.
 };
-
-bool IsLoopbackHost(const std::string& host) {
-  const std::string name = host.substr(0, host.starts_with('[') ? host.find(']') + 1 : host.find(':'));
-  in_addr address = {};
-  return name == "localhost" || name == "[::1]" ||
-         (::inet_pton(AF_INET, name.c_str(), &address) == 1 && ntohl(address.s_addr) >> 24 == 127);
-}
 
 ConsoleServer::ConsoleServer(const Context* context, const console::SiteOptions& options, std::string secret)
     : impl_(std::make_unique<Impl>(context, options, std::move(secret))) {}

@@ -12,9 +12,6 @@
 
 namespace keyway::ctl {
 
-// `host` is the value of a Host header. Any port is allowed, because an SSH tunnel may use another one.
-bool IsLoopbackHost(const std::string& host);
-
 class ConsoleServer {
  public:
   // `context` must outlive this object.
