@@ -118,8 +118,8 @@ def commands(program, path=()):
     text = text.replace(str(program), program.name).rstrip()
     out = [f".SS {inline(' '.join([program.name, *path]))}"] if path else []
     out += verbatim(text.splitlines())
-    below = re.search(r"^(?:Subc|C)ommands:\n((?:  .*\n?)+)", text, re.MULTILINE)
-    for name in re.findall(r"^  (\w[\w-]*)", below[1], re.MULTILINE) if below else []:
+    below = "".join(re.findall(r"^(?:[\w ]+ c|C)ommands:\n((?:  .*\n?)+)", text, re.MULTILINE))
+    for name in re.findall(r"^  (\w[\w-]*)", below, re.MULTILINE):
         out += commands(program, (*path, name))
     return out
 

@@ -5,6 +5,7 @@
 #include <string>
 #include <utility>
 
+#include "host/system/stderr_logger.h"
 #include "keyway/migration.h"
 
 namespace keyway::core {
@@ -63,7 +64,13 @@ NodeHost::NodeHost(const Kernel& kernel, const Dependencies& dependencies)
                 deps_.recorder, deps_.connections}),
       site_lag_(kernel_.metrics()) {}
 
+void NodeHost::NameMembersInLogs() const {
+  for (const auto& [id, member] : kernel_.members().members()) NameMemberInLogs(id, member.name);
+}
+
 void NodeHost::OnTick() {
+  has_ticked_ = true;
+  NameMembersInLogs();
   reports_.Tick();
   UpdateAdmission();
   PolicyHost::OnTick();
@@ -158,6 +165,7 @@ void NodeHost::RecordVitals() {
 }
 
 void NodeHost::OnTurnEnd(bool is_last) {
+  if (!has_ticked_) NameMembersInLogs();  // Peers connect before the first tick.
   if (is_last) wakeup_probe_.Stop();
   reporter_.OnTurnEnd(is_last);
   UpdatePolicyUsers();

@@ -3,10 +3,13 @@
 
 #include <sys/stat.h>
 #include <time.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <cstdio>
 #include <cstdlib>
+#include <map>
 #include <memory>
 #include <utility>
 
@@ -29,6 +32,33 @@ bool IsJournal(int fd) {
   struct stat about;
   return stream != nullptr && fstat(fd, &about) == 0 &&
          stream == std::to_string(about.st_dev) + ":" + std::to_string(about.st_ino);
+}
+
+// Scripts that start the `etcd` launcher may read its log through a pseudo-terminal, and wait for etcd's lines.
+bool IsReadByPerson(int fd) {
+  return isatty(fd) == 1 && std::string_view(program_invocation_short_name) == "keywayd";
+}
+
+bool IsRoutine(std::string_view event, size_t field_count, bool is_new_cluster) {
+  if (event == "upgrade_finalized") return is_new_cluster;
+  if (event == "peer_connected") return field_count > 1;  // The transport repeats the kernel's line, with details.
+  return event == "defaults_derived" || event == "store_opened" || event == "log_recovered" ||
+         event == "published local member to cluster through raft" ||
+         event == "established TCP streaming connection with remote peer";
+}
+
+std::mutex member_names_mutex;
+std::map<std::string, std::string, std::less<>> member_names;  // By hexadecimal ID.
+
+// Returns nothing if `id` is not a member's, or if `fields` already have that member's name.
+std::string FindMemberName(kw_slice id, std::span<const kw_field> fields) {
+  const std::lock_guard lock(member_names_mutex);
+  const auto found = member_names.find(ToView(id));
+  if (found == member_names.end()) return "";
+  const auto has_name = [&](const kw_field& field) {
+    return std::string_view(field.key) == "name" && ToView(field.value) == found->second;
+  };
+  return std::ranges::any_of(fields, has_name) ? "" : found->second;
 }
 
 void AppendTime(uint64_t wall_ns, int digits, std::string* out) {
@@ -54,6 +84,32 @@ void AppendConsoleValue(std::string_view text, std::string* out) {
 // An event is a name or a fixed text; control characters would break the line.
 void AppendEvent(std::string_view event, std::string* out) {
   for (char c : event) out->push_back(static_cast<unsigned char>(c) < 0x20 ? ' ' : c);
+}
+
+void AppendField(LogFormat format, std::string_view key, std::string_view value, std::string* out) {
+  if (format == LogFormat::kConsole) return AppendConsoleValue(value, &out->append(" ").append(key).append("="));
+  AppendQuotedJson(key, &out->append(","));
+  AppendQuotedJson(value, &out->append(":"));
+}
+
+std::string BeginConsoleLine(uint64_t wall_ns, uint32_t level, std::string_view event) {
+  std::string line;
+  if (wall_ns != 0) {
+    AppendTime(wall_ns, 3, &line);
+    line.push_back(' ');
+  }
+  line.append(kUpperLevels[std::min<uint32_t>(level, KW_LOG_ERROR)]).append(" ");
+  AppendEvent(event, &line);
+  return line;
+}
+
+std::string FormatBriefLine(uint64_t wall_ns, std::string_view event, std::span<const kw_field> fields) {
+  std::string line = BeginConsoleLine(wall_ns, KW_LOG_INFO, event);
+  for (const kw_field& field : fields) {
+    const std::string name = FindMemberName(field.value, fields);
+    AppendField(LogFormat::kConsole, field.key, name.empty() ? ToView(field.value) : name, &line);
+  }
+  return line;
 }
 
 // Writes on the calling thread, however long that takes.
@@ -88,6 +144,13 @@ std::function<void(size_t)> MakeRotationStep(const LogOutput& output, Clock* clo
 
 }  // namespace
 
+void NameMemberInLogs(uint64_t id, const std::string& name) {
+  constexpr size_t kNamesMax = 1024;  // Removed members stay until then, because later lines mention them.
+  const std::lock_guard lock(member_names_mutex);
+  if (member_names.size() == kNamesMax) member_names.clear();
+  member_names[HexId(id)] = name;
+}
+
 uint32_t ParseLogLevel(std::string_view name) {
   for (uint32_t level = KW_LOG_DEBUG; level <= KW_LOG_ERROR; ++level) {
     if (name == kLowerLevels[level]) return level;
@@ -97,37 +160,24 @@ uint32_t ParseLogLevel(std::string_view name) {
 
 std::string FormatLine(LogFormat format, uint64_t wall_ns, uint32_t level, std::string_view caller,
                        std::string_view event, std::span<const kw_field> fields) {
-  const uint32_t known = std::min<uint32_t>(level, KW_LOG_ERROR);
   std::string line;
-  line.reserve(256);
   if (format == LogFormat::kConsole) {
-    if (wall_ns != 0) {
-      AppendTime(wall_ns, 3, &line);
-      line.push_back(' ');
-    }
-    line.append(kUpperLevels[known]).append(" ");
-    AppendEvent(event, &line);
-    for (const kw_field& field : fields) {
-      line.append(" ").append(field.key).append("=");
-      AppendConsoleValue(ToView(field.value), &line);
-    }
-    line.append(" caller=");
-    AppendConsoleValue(caller, &line);
-    return line;
+    line = BeginConsoleLine(wall_ns, level, event);
+  } else {
+    line.append("{\"level\":\"").append(kLowerLevels[std::min<uint32_t>(level, KW_LOG_ERROR)]).append("\",\"ts\":\"");
+    AppendTime(wall_ns, 6, &line);
+    line.push_back('"');
+    AppendField(format, "caller", caller, &line);
+    AppendField(format, "msg", event, &line);
   }
-  line.append("{\"level\":\"").append(kLowerLevels[known]).append("\",\"ts\":\"");
-  AppendTime(wall_ns, 6, &line);
-  line.append("\",\"caller\":");
-  AppendQuotedJson(caller, &line);
-  line.append(",\"msg\":");
-  AppendQuotedJson(event, &line);
+  for (const kw_field& field : fields) AppendField(format, field.key, ToView(field.value), &line);
+  if (format == LogFormat::kConsole) AppendField(format, "caller", caller, &line);
+  // The names come last, so that patterns that span several other fields still match.
   for (const kw_field& field : fields) {
-    line.push_back(',');
-    AppendQuotedJson(field.key, &line);
-    line.push_back(':');
-    AppendQuotedJson(ToView(field.value), &line);
+    const std::string name = FindMemberName(field.value, fields);
+    if (!name.empty()) AppendField(format, std::string(field.key) + "_name", name, &line);
   }
-  return line.append("}");
+  return format == LogFormat::kJson ? line + "}" : line;
 }
 
 StderrLogger::StderrLogger(Clock* clock, uint32_t level_min, LogFormat format,
@@ -135,15 +185,19 @@ StderrLogger::StderrLogger(Clock* clock, uint32_t level_min, LogFormat format,
     : clock_(clock), level_min_(level_min), format_(format), destinations_(outputs.size()) {
   for (size_t i = 0; i < outputs.size(); ++i) {
     const int fd = destinations_[i].fd = outputs[i].fd;
-    destinations_[i].is_journal = IsJournal(fd);
+    if (IsJournal(fd)) destinations_[i].style = kJournal;
+    if (format == LogFormat::kConsole && IsReadByPerson(fd)) destinations_[i].style = kBrief;
     if (FileLines::IsFile(fd)) destinations_[i].file.emplace(fd, MakeRotationStep(outputs[i], clock, format));
   }
 }
 
-std::string StderrLogger::FormatFor(bool is_journal, uint32_t level, std::string_view caller,
+std::string StderrLogger::FormatFor(Style style, uint32_t level, std::string_view caller,
                                     std::string_view event, std::span<const kw_field> fields) const {
-  const uint64_t wall_ns = is_journal && format_ == LogFormat::kConsole ? 0 : clock_->WallNs();
-  std::string line = FormatLine(format_, wall_ns, level, caller, event, fields);
+  const bool is_brief = style == kBrief && level == KW_LOG_INFO && !IsWritten(KW_LOG_DEBUG);
+  if (is_brief && IsRoutine(event, fields.size(), is_new_cluster_)) return "";
+  const uint64_t wall_ns = style == kJournal && format_ == LogFormat::kConsole ? 0 : clock_->WallNs();
+  std::string line =
+      is_brief ? FormatBriefLine(wall_ns, event, fields) : FormatLine(format_, wall_ns, level, caller, event, fields);
   if (line.size() > kLineBytesMax) {
     line.resize(kLineBytesMax);
     if (format_ == LogFormat::kJson) {
@@ -151,7 +205,7 @@ std::string StderrLogger::FormatFor(bool is_journal, uint32_t level, std::string
       line = FormatLine(format_, wall_ns, level, caller.substr(0, 256), event.substr(0, 1024), {});
     }
   }
-  if (is_journal) line.insert(0, kJournalLevels[std::min<uint32_t>(level, KW_LOG_ERROR)]);
+  if (style == kJournal) line.insert(0, kJournalLevels[std::min<uint32_t>(level, KW_LOG_ERROR)]);
   line.push_back('\n');
   return line;
 }
@@ -160,14 +214,16 @@ void StderrLogger::Write(uint32_t level, std::string_view caller, std::string_vi
                          std::span<const kw_field> fields) {
   if (tap_ && level >= KW_LOG_INFO) tap_(level, event, fields);
   if (!IsWritten(level)) return;
-  std::string lines[2];  // The second is for the journal.
+  if (event == "cluster_bootstrapped") is_new_cluster_ = true;
+  std::string lines[kStyleCount];
   for (const Destination& to : destinations_) {
-    std::string& line = lines[to.is_journal ? 1 : 0];
-    if (line.empty()) line = FormatFor(to.is_journal, level, caller, event, fields);
+    std::string& line = lines[to.style];
+    if (line.empty()) line = FormatFor(to.style, level, caller, event, fields);
   }
   std::lock_guard lock(mutex_);
   for (Destination& to : destinations_) {
-    const std::string& line = lines[to.is_journal ? 1 : 0];
+    const std::string& line = lines[to.style];
+    if (line.empty()) continue;
     if (to.file.has_value()) {
       (void)to.file->Write(line, kReaderWaitMs);
     } else {

@@ -8,6 +8,9 @@
 //
 // systemd's journal gets its level in front of each line, for `journalctl -p warning`, and on the console no time: it
 // has one itself.
+//
+// A field that holds a member's ID gets a companion with the name, such as `peer_name`. A terminal gets a brief form of
+// the console lines instead: names in place of IDs, no caller, and no routine steps of a start.
 #pragma once
 
 #include <atomic>
@@ -48,14 +51,15 @@ class StderrLogger : public Logger {
              std::span<const kw_field> fields) override;
 
  private:
+  enum Style : uint8_t { kPlain, kJournal, kBrief, kStyleCount };
   struct Destination {
     int fd = -1;
-    bool is_journal = false;
+    Style style = kPlain;
     std::optional<FileLines> file;  // If it is one.
     bool is_stuck = false;          // The last line was not taken. Guarded by mutex_.
   };
   bool IsWritten(uint32_t level) const { return level >= level_min_.load(std::memory_order_relaxed); }
-  std::string FormatFor(bool is_journal, uint32_t level, std::string_view caller, std::string_view event,
+  std::string FormatFor(Style style, uint32_t level, std::string_view caller, std::string_view event,
                         std::span<const kw_field> fields) const;
 
   Clock* const clock_;
@@ -63,8 +67,12 @@ class StderrLogger : public Logger {
   const LogFormat format_;
   std::vector<Destination> destinations_;
   Tap tap_;
+  std::atomic<bool> is_new_cluster_ = false;
   std::mutex mutex_;  // Held while a line is written.
 };
+
+// Makes all logs of this process show `name` for the member. Any thread may call it.
+void NameMemberInLogs(uint64_t id, const std::string& name);
 
 // Returns the level of a name such as "debug", or KW_LOG_INFO for any other text.
 uint32_t ParseLogLevel(std::string_view name);

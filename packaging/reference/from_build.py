@@ -9,6 +9,7 @@ import subprocess
 from .model import Command, Flag, Option
 
 FLAG_LINE = re.compile(r"^ +(?:(-\w), )?(--[\w-]+)(?:=(\w+))? +(.*?)(?: \(default (.*)\))?$", re.MULTILINE)
+COMMAND_LIST = re.compile(r"\n(?:[\w ]+ c|C)ommands:\n((?:  .*\n)+)")
 ETCD_FLAG = re.compile(r"^  (--[\w-]+)(?: '(.*)')?\n((?:    .*\n)*)", re.MULTILINE)
 
 
@@ -29,7 +30,8 @@ def parse_flags(text: str) -> list[Flag]:
 def read_commands(keywayctl: pathlib.Path, words: tuple[str, ...] = ()) -> list[Command]:
     """Returns the command that `words` names, followed by all commands below it."""
     text, _, flags = run(keywayctl, *words, "--help").partition("\nFlags:\n")
-    text, _, listing = text.partition("\nCommands:\n")
+    listing = "".join(COMMAND_LIST.findall(text))
+    text = COMMAND_LIST.sub("", text)
     summary, _, text = text.partition("\n\nUsage:\n")
     usage, _, explanation = text.partition("\n")
     names = re.findall(r"^  (\S+)", listing, re.MULTILINE)

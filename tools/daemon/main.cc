@@ -29,6 +29,23 @@
 
 namespace {
 
+constexpr char kNoConfigAdvice[] = R"(keywayd: --config FILE is required. For one node, save this as keyway.toml:
+
+  [node]
+  name = "a"
+  data_dir = "keyway-data"
+  [cluster.members]
+  a = "http://127.0.0.1:2380"
+  [[api]]
+  plugin = "api-etcd"
+  listen = ["http://127.0.0.1:2379"]
+  [[metrics]]
+  plugin = "metrics-prometheus"
+
+Then run `keywayd --config keyway.toml`. `keywayctl cluster init` writes the files for a cluster.
+`keywayd --etcd-flags` takes etcd's flags and defaults, and needs no file.
+)";
+
 // Becomes the program beside this one that knows etcd's flags; it starts this one again.
 int StartWithEtcdFlags(char** arguments) {
   const std::string program = keyway::layout::FindProgram("keyway-etcd");
@@ -49,6 +66,14 @@ bool ReadIgnoreVariable(keyway::DaemonOptions* options) {
   return false;
 }
 
+int RunVerify(const std::string& distribution, std::string lock_file) {
+  if (lock_file.empty()) lock_file = distribution + "/" + keyway::kDistLockPath;
+  keyway::DistLock lock;
+  const int code = keyway::VerifyDistribution(distribution, lock_file, &lock);
+  if (code == keyway::kExitOk) std::printf("%zu files match the lock file\n", lock.file_count());
+  return code;
+}
+
 int Main(int argc, char** argv, keyway::StartUndo* undo) {
   keyway::DaemonOptions options;
   options.on_started = [undo] { undo->Confirm(); };
@@ -64,12 +89,13 @@ int Main(int argc, char** argv, keyway::StartUndo* undo) {
   app.add_flag("--etcd-flags", has_etcd_flags,
                "Read the remaining arguments as etcd's flags. Must be the first argument. See "
                "/usr/share/doc/keyway/start/etcd-drop-in.md");
+  app.add_option("--data-dir", options.data_dir, "Use this data directory instead of [node] data_dir");
+  app.option_defaults()->group("");  // The help omits the flags that only keywayctl passes.
   app.add_flag("--recover", options.recover, "Internal. Run `keywayctl member recover` instead");
   app.add_option("--peer-urls", options.recover_urls,
                  "Internal, with --recover: this member's peer URLs, separated by commas")
       ->delimiter(',');
   app.add_flag("--restore", options.restore, "Internal. Run `keywayctl snapshot restore` instead");
-  app.add_option("--data-dir", options.data_dir, "Use this data directory instead of [node] data_dir");
   app.add_flag("--export", options.exports, "Internal. Run `keywayctl export --data-dir` instead");
   app.add_flag("--force", options.recover_fenced,
                "Internal, with --recover: recover even if the member is fenced");
@@ -77,6 +103,7 @@ int Main(int argc, char** argv, keyway::StartUndo* undo) {
   app.add_option("--verify", distribution, "Internal. Run `keywayctl dist verify` instead");
   app.add_option("--lock", lock_file,
                  "Internal, with --verify: use this lock file instead of the distribution's own");
+  app.option_defaults()->group(app.get_help_ptr()->get_group());
   app.add_flag("--ignore-cluster-settings", options.ignores_cluster_settings,
                "Ignore cluster settings on this member, except those for backups and observers. "
                "KEYWAY_IGNORE_CLUSTER_SETTINGS=true does the same");
@@ -89,6 +116,9 @@ int Main(int argc, char** argv, keyway::StartUndo* undo) {
       ->capture_default_str();
   try {
     app.parse(argc, argv);
+  } catch (const CLI::ExtrasError& error) {
+    std::fprintf(stderr, "%s\nTo use etcd's flags, put --etcd-flags first. --help lists keywayd's own flags.\n", error.what());
+    return keyway::kExitUsage;
   } catch (const CLI::ParseError& error) {
     return app.exit(error) == 0 ? keyway::kExitOk : keyway::kExitUsage;
   }
@@ -100,15 +130,9 @@ int Main(int argc, char** argv, keyway::StartUndo* undo) {
     std::fputs("keywayd: --etcd-flags must be the first argument\n", stderr);
     return keyway::kExitUsage;
   }
-  if (!distribution.empty()) {
-    if (lock_file.empty()) lock_file = distribution + "/" + keyway::kDistLockPath;
-    keyway::DistLock lock;
-    const int code = keyway::VerifyDistribution(distribution, lock_file, &lock);
-    if (code == keyway::kExitOk) std::printf("%zu files match the lock file\n", lock.file_count());
-    return code;
-  }
+  if (!distribution.empty()) return RunVerify(distribution, lock_file);
   if (options.config_file.empty()) {
-    std::fputs("keywayd: --config FILE is required; see --help\n", stderr);
+    std::fputs(kNoConfigAdvice, stderr);
     return keyway::kExitUsage;
   }
   if (!ReadIgnoreVariable(&options)) return keyway::kExitUsage;

@@ -3,12 +3,56 @@
 // The parts of Command that guide a user: help, shell completion and suggestions for misspelt names.
 #include <algorithm>
 #include <cctype>
+#include <map>
 #include <numeric>
+#include <string_view>
+#include <utility>
 
+#include "absl/strings/str_split.h"
 #include "cli/command.h"
 
 namespace keyway::ctl {
 namespace {
+
+struct HelpGroup {
+  const char* title;
+  const char* names;
+};
+// A top-level command that no group names is listed under "Other commands".
+constexpr HelpGroup kHelpGroups[] = {
+    {"Key", "get put del ls find watch txn lease lock elect"},
+    {"Diagnosis", "doctor endpoint events top usage console check support-bundle"},
+    {"Cluster", "cluster member move-leader site settings reload"},
+    {"Backup", "snapshot rewind hashkv make-mirror"},
+    {"Maintenance", "compaction defrag alarm store"},
+    {"Access control", "auth user role quota limit disconnect"},
+    {"Migration", "migrate import export downgrade"},
+    {"Development", "demo test-server plugin dist"}};
+
+constexpr char kHelpExamples[] = R"(
+Examples:
+  keywayctl put greeting hello                  # Write a key on the local member.
+  keywayctl --endpoints=10.0.0.1:2379 doctor    # Check a cluster.
+  keywayctl snapshot save backup.db             # Take a backup.
+)";
+
+// The words that people know from other tools, each with a command that does the job.
+constexpr std::pair<std::string_view, const char*> kCommandSynonyms[] = {
+    {"status", "endpoint status"},
+    {"status", "doctor"},
+    {"cluster status", "endpoint status --cluster"},
+    {"cluster status", "doctor"},
+    {"cluster health", "doctor"},
+    {"health", "endpoint health"},
+    {"backup", "snapshot save"},
+    {"snapshot create", "snapshot save"},
+    {"restore", "snapshot restore"},
+    {"delete", "del"},
+    {"remove", "del"},
+    {"rm", "del"},
+    {"list", "ls"},
+    {"member delete", "member remove"},
+    {"lease delete", "lease revoke"}};
 
 // Returns the Levenshtein distance between two names, ignoring case.
 size_t EditDistance(const std::string& a, const std::string& b) {
@@ -32,17 +76,38 @@ const char* ValuePlaceholder(const Command::Flag& flag) {
   return flag.takes_value() ? "=VALUE" : "";
 }
 
+std::string FormatFlagLine(const Command::Flag& flag) {
+  std::string line = flag.letter == 0 ? "      --" : std::string("  -") + flag.letter + ", --";
+  line += flag.name + ValuePlaceholder(flag);
+  line.resize(std::max<size_t>(line.size() + 2, 36), ' ');
+  return line + flag.help + (flag.default_text.empty() ? "" : " (default " + flag.default_text + ")") + "\n";
+}
+
+// `lines` holds the line of each top-level command, by its name.
+std::string FormatOverview(std::map<std::string, std::string> lines,
+                           const std::vector<Command::Flag>& flags) {
+  std::string out = kHelpExamples;
+  for (const HelpGroup& group : kHelpGroups) {
+    out.append("\n").append(group.title).append(" commands:\n");
+    for (const auto& name : absl::StrSplit(group.names, ' '))
+      out += std::exchange(lines[std::string(name)], "");
+  }
+  out += "\nOther commands:\n";
+  for (const auto& [name, line] : lines) out += line;
+  out += "\nConnection flags:\n";
+  constexpr std::string_view kShown[] = {"endpoints", "user", "cacert", "cert", "key"};
+  for (const Command::Flag& flag : flags) {
+    if (std::ranges::count(kShown, flag.name) != 0) out += FormatFlagLine(flag);
+  }
+  return out +
+         "\nRun 'keywayctl COMMAND --help' for details, and 'keywayctl options' for all global flags.\n";
+}
+
 }  // namespace
 
 std::string Command::FlagsText() const {
   std::string out;
-  for (const Flag& flag : flags_) {
-    std::string line = flag.letter == 0 ? "      --" : std::string("  -") + flag.letter + ", --";
-    line += flag.name + ValuePlaceholder(flag);
-    line.resize(std::max<size_t>(line.size() + 2, 36), ' ');
-    out +=
-        line + flag.help + (flag.default_text.empty() ? "" : " (default " + flag.default_text + ")") + "\n";
-  }
+  for (const Flag& flag : flags_) out += FormatFlagLine(flag);
   return out;
 }
 
@@ -55,14 +120,16 @@ std::string Command::HelpText() const {
   if (!flags.empty()) out += " [flags]";
   out += "\n";
   if (!explanation_.empty()) out += "\n" + explanation_ + "\n";
-  if (!commands_.empty()) out += "\nCommands:\n";
+  std::map<std::string, std::string> lines;
   for (const auto& command : commands_) {
     if (command->help_.empty()) continue;  // A command without help is hidden.
     std::string line = "  " + command->name();
     line.resize(std::max<size_t>(line.size() + 2, 22), ' ');
-    out += line + command->help_ + "\n";
+    lines[command->name()] = line + command->help_ + "\n";
   }
-  if (parent_ == nullptr) return out + "\nRun '" + name() + " options' to list the global flags.\n";
+  if (parent_ == nullptr) return out + FormatOverview(lines, flags_);
+  if (!commands_.empty()) out += "\nCommands:\n";
+  for (const auto& command : commands_) out += lines[command->name()];
   if (!flags.empty()) out += "\nFlags:\n" + flags;
   return out;
 }
@@ -81,10 +148,25 @@ std::vector<std::string> Command::ListNames(bool with_flags) const {
 std::vector<std::string> Command::Suggestions() const {
   constexpr size_t kDistanceMax = 2;  // The same as in etcdctl.
   if (unknown_word_.empty()) return {};
-  std::vector<std::string> names = ListNames(unknown_word_.starts_with("--"));
+  std::vector<std::string> names;
+  const std::string typed = parent_ == nullptr ? unknown_word_ : name() + " " + unknown_word_;
+  for (const auto& [synonym, command] : kCommandSynonyms) {
+    if (synonym == typed) names.push_back(std::string("keywayctl ") + command);
+  }
+  if (!names.empty()) return names;
+  // The name of the group may be missing, as in `save` for `snapshot save`.
+  for (const auto& group : commands_) {
+    if (std::ranges::count(group->ListNames(false), unknown_word_) != 0)
+      names.push_back(group->path() + " " + unknown_word_);
+  }
+  if (!names.empty()) return names;
+  names = ListNames(unknown_word_.starts_with("--"));
   std::erase_if(names, [&](const std::string& name) {
     return !name.starts_with(unknown_word_) && EditDistance(name, unknown_word_) > kDistanceMax;
   });
+  // In `set KEY VALUE`, the first word is an abbreviation of `settings`.
+  if (names.empty() && name() == "settings" && !unknown_word_.starts_with('-'))
+    names.emplace_back("keywayctl put");
   return names;
 }
 

@@ -112,10 +112,19 @@ void PrintRuleCounts(const Context& context) {
 int RunSettingsList(const Context& context, const Arguments& arguments) {
   if (!arguments.empty()) return Fail(kBadArguments, "settings list command accepts no arguments");
   SettingList list;
-  const int code = CallSettingsService(context, [&](Client* client) {
+  const auto call = [&](Client* client) {
     return client->Call(kListSettings, keywaypb::ListSettingsRequest(), &list);
-  });
-  if (code != kOk) return code;
+  };
+  // Even the report of the member that responds can be late. An empty list would suggest that nothing is set.
+  constexpr int kAttemptsMax = 5;
+  for (int attempt = 0; attempt < kAttemptsMax && list.settings().empty(); ++attempt) {
+    if (const int code = CallSettingsService(context, call); code != kOk) return code;
+  }
+  if (list.settings().empty()) {
+    return Fail(kError,
+                "no member reported its settings. The members may be overloaded: run the command again (" +
+                    Joined(ListSettingNotes(list), "; ") + ")");
+  }
   return Show(context, list, [&] {
     Table table({"NAME", "VALUE", "SOURCE", "MEMBERS"});
     for (const keywaypb::Setting& setting : list.settings()) AddSettingRows(list, setting, &table);
