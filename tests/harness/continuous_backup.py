@@ -1,10 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Configures continuous backups, waits for their uploads, and has an object store that a test can take away."""
 
+import datetime
+import subprocess
 import sys
 import traceback
 from typing import Any
 
+from harness import paths
 from harness.cluster import wait_until
 from harness.s3 import ACCESS_KEY, BUCKET, SECRET_KEY, WrongStore
 
@@ -50,6 +53,14 @@ class IntermittentStore(WrongStore):
 
 def make_section(to: object, *lines: str, upload_every: str = "100ms") -> list[str]:
     return ["[backup]", f'to = "{to}"', "continuous = true", f'upload_every = "{upload_every}"', *lines]
+
+
+def set_clock_after(node: Any, base_name: str) -> None:
+    """Starts the node's wall clock ten minutes after a stored full backup, so that the next one is not due."""
+    time_s = int(datetime.datetime.fromisoformat(base_name.split("-")[3]).timestamp()) + 600
+    wrapper = ["env", paths.format_preload("shifted_clock"), "ASAN_OPTIONS=verify_asan_link_order=0"]
+    real_s = int(subprocess.check_output([*wrapper, "KEYWAY_CLOCK_AHEAD_S=0", "date", "+%s"]))
+    node.wrapper = [*wrapper, f"KEYWAY_CLOCK_AHEAD_S={time_s - real_s}"]
 
 
 def wait_until_saved(uploader: Any) -> int:

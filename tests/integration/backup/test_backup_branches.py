@@ -13,7 +13,7 @@ import pytest
 from harness import paths, stored_data
 from harness.backups import everything, restore
 from harness.cluster import free_port, wait_until
-from harness.continuous_backup import make_section, wait_until_saved
+from harness.continuous_backup import make_section, set_clock_after, wait_until_saved
 from harness.ctl import ctl, run_ctl, run_keywayctl
 from harness.manual import read_blocks, read_commands
 
@@ -126,14 +126,14 @@ def test_the_drill_of_the_manual_leaves_the_destination_alone(
 
 
 def test_a_destination_of_release_0_5_continues_without_a_gap(make_cluster: Any, label: str) -> None:
-    # The age of the stored chain must not make a full backup due.
-    options = {"storage": "lmdb", "metrics": True, "backup": True, "full_every": "876000h"}
+    options = {"storage": "lmdb", "metrics": True, "backup": True}
     copy = make_cluster(1, start=False, name=f"{label}-copy", **PLAIN)
     with stored_data.StoredCluster(1, label, "127.0.0", **options) as cluster:
         stored_data.unpack("continuous2/upgrade", cluster.directory)
         folder, node = cluster.directory / "backups", cluster.one
         files = set(folder.iterdir())
         assert preview_revision(folder) == 4
+        set_clock_after(node, next(folder.glob("*.db")).name)
         node.start().wait_ready()
         wait_until_saved(node)
 

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The uploading side of a continuous backup: chains, the compaction hold, merges and retention."""
 
-import datetime
 import os
 import re
 import shutil
@@ -10,11 +9,11 @@ import threading
 
 import pytest
 
-from harness import paths, stored_data
+from harness import stored_data
 from harness.backups import hash_at, restore
 from harness.client import rpc
 from harness.cluster import wait_until
-from harness.continuous_backup import make_section, wait_until_saved
+from harness.continuous_backup import make_section, set_clock_after, wait_until_saved
 from harness.ctl import ctl
 from harness.doctor import wait_for_doctor
 from harness.encryption import find_secrets, new_key, read_all, write_secrets
@@ -52,13 +51,6 @@ def list_bases(to):
 
 def list_finished_files(to):
     return sorted(path.name for path in to.iterdir() if path.suffix != ".part")
-
-
-def set_clock(node, time_s):
-    """Makes the node's wall clock run from that time on."""
-    wrapper = ["env", paths.format_preload("shifted_clock"), "ASAN_OPTIONS=verify_asan_link_order=0"]
-    real_s = int(subprocess.check_output([*wrapper, "KEYWAY_CLOCK_AHEAD_S=0", "date", "+%s"]))
-    node.wrapper = [*wrapper, f"KEYWAY_CLOCK_AHEAD_S={int(time_s) - real_s}"]
 
 
 def compact_all(node, physical=False):
@@ -375,7 +367,7 @@ def test_a_destination_of_release_0_4_continues_without_a_gap(label, restore_cop
         stored_data.unpack("continuous1/upgrade", cluster.directory)
         to, node = cluster.directory / "backups", cluster.one
         bases = list_bases(to)
-        set_clock(node, datetime.datetime.fromisoformat(bases[0].split("-")[3]).timestamp() + 600)
+        set_clock_after(node, bases[0])
         node.start().wait_ready()
         compact_all(node)
         wait_until_saved(node)

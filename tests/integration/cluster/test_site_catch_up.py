@@ -57,7 +57,8 @@ def test_a_member_that_is_killed_during_a_transfer_has_its_old_copy(
 @pytest.mark.slow
 @pytest.mark.skipif(not disk.is_possible(), reason="needs root, to mount a disk")
 def test_the_last_copy_on_a_small_disk_waits_for_the_operator(label: str) -> None:
-    with TwoSites(label, east=1, west=1, **SHORT_LOG) as sites:
+    # A report may take one election timeout. On the slow link, its query waits a second behind the socket's buffer.
+    with TwoSites(label, east=1, west=1, election_ms=3000, **SHORT_LOG) as sites:
         east, west = sites.east[0], sites.west[0]
         small = disk.Disk(west)
         try:
