@@ -209,7 +209,7 @@ int32_t NoCreate(const kw_host*, const kw_config_item*, size_t, kw_plugin**, kw_
   return KW_UNIMPLEMENTED;
 }
 
-TEST(Loader, StaticPluginsPassTheSameChecks) {
+void CheckStaticPlugin() {
   static const char* const kProvides[] = {"keyway.api/1", nullptr};
   static const char* const kNeeds[] = {"keyway.future/1", nullptr};
   static kw_descriptor descriptor = {.size = sizeof(kw_descriptor),
@@ -232,6 +232,15 @@ TEST(Loader, StaticPluginsPassTheSameChecks) {
   auto loaded = loader.Load("static-one");
   ASSERT_TRUE(loaded.ok()) << loaded.status();
   EXPECT_EQ(*loaded, &descriptor);
+}
+
+// A registration lasts until the process ends, and would change what the other tests see.
+TEST(Loader, StaticPluginsPassTheSameChecks) {
+  const auto check_and_exit = [] {
+    CheckStaticPlugin();
+    _exit(HasFailure() ? 1 : 0);
+  };
+  EXPECT_EXIT(check_and_exit(), testing::ExitedWithCode(0), "");
 }
 
 }  // namespace
