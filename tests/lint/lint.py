@@ -115,7 +115,7 @@ def run_clang_format(files: list[Path], mode: Sequence[str] = ("--dry-run", "--W
 def list_includes(file: Path) -> list[Path]:
     """Returns the places where the headers that `file` includes may be."""
     names = re.findall(r'^#include ["<](.+?)[">]', file.read_text(errors="replace"), re.M)
-    return [folder / name for name in names for folder in (file.parent, *INCLUDE_FOLDERS)]
+    return [folder / name for name in names for folder in (*file.parents, *INCLUDE_FOLDERS)]
 
 
 def run_clang_tidy(files: list[Path]) -> str:
