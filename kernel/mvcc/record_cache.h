@@ -3,7 +3,7 @@
 // The cache of newest records. A key's entry in the index names a slot, and the slot names the revision that it holds,
 // so an eviction does not touch the index. A clock hand finds the records that were not used lately.
 //
-// A record that nobody reads is released after a short time, and any other some minutes after its last read. While watches
+// An unread record is released after a short time, and any other some minutes after its last read. While watches
 // need previous records, a key that is rewritten periodically stays until its next write is overdue.
 #pragma once
 
