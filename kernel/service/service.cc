@@ -26,6 +26,12 @@ bool IsProbe(const kw_request& request) {
          (request.kind == KW_REQ_RANGE && request.caller.kind == KW_CALLER_INTERNAL);
 }
 
+// API plugins enforce their clients' deadlines, but a plugin's own thread blocks until the kernel responds. The read of a
+// health probe keeps etcd's timeout, and a write must stay open while its entry may commit.
+bool HasStrictDeadline(const kw_request& request) {
+  return request.caller.kind == KW_CALLER_INTERNAL && request.kind != KW_REQ_RANGE && !Writes(*VerbOf(request), request);
+}
+
 }  // namespace
 
 Service::Service(const Parts& parts, std::function<void(const raft::Entry&)> on_applied)
@@ -287,6 +293,9 @@ bool Service::is_due() const {
 void Service::Tick() {
   availability.Tick(applier.is_due());
   if (availability.is_impaired()) RedirectClients();
+  requests.OfferWaiting([](Answer* answer) {
+    if (HasStrictDeadline(answer->request()) && answer->IsLeft()) answer->Fail(kLeft);
+  });
   Expire();
   leases.Tick();
   maintenance.Tick();

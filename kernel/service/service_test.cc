@@ -429,6 +429,22 @@ TEST(Service, AReadWaitsUntilItsDeadlineForAMemberThatCatchesUp) {
   }
 }
 
+TEST(Service, APluginsOwnRequestWaitsForAQuorumOnlyUntilItsDeadline) {
+  ServingMember member({1, 2});
+  Asked<kw_request> members(KW_REQ_MEMBER_LIST);
+  members.get()->caller = {.kind = KW_CALLER_INTERNAL};
+  members.get()->deadline_ns = member.self.now_ns + 2'000'000'000;
+  member.service.Submit(members.get());
+  member.Run();
+
+  for (const int answers : {0, 1}) {
+    member.Pass(1100);
+    member.service.Tick();
+    EXPECT_EQ(members.answers, answers);
+  }
+  EXPECT_EQ(members.outcome.code, KW_DEADLINE_EXCEEDED);
+}
+
 TEST(Service, RefusesWhatItCannotTake) {
   ServingMember member;
   member.Lead();

@@ -105,6 +105,7 @@ int64_t Context::AskClusterTimeMs() const {
 
 absl::Status Context::ConfirmCurrent() const {
   constexpr uint64_t kWaitNs = 2'000'000'000;
+  if (!Wait(0)) return absl::CancelledError("the member is shutting down");
   if (Load(node->leader_id) == 0) return absl::UnavailableError("the cluster has no leader");
   const Answer answer = Ask(KW_REQ_MEMBER_LIST, kw_request{.deadline_ns = clock.MonoNs() + kWaitNs});
   if (answer.ok()) return absl::OkStatus();
