@@ -18,6 +18,7 @@ constexpr uint64_t kRestPerTrim = 100;
 constexpr uint64_t kUrgentRest = 10;
 // A process that uses more than this part of one CPU is busy, and will soon need its free memory again.
 constexpr uint64_t kBusyPart = 4;
+constexpr uint64_t kIdleSlackBytes = 256 << 10;
 constexpr int64_t kTrimmedBytesMin = 2 << 20;
 constexpr uint64_t kTrimmedPartMin = 32;  // Of the anonymous memory.
 
@@ -34,13 +35,19 @@ int64_t Heap::MeasureUnusedBytes() const {
   return static_cast<int64_t>(ReadUse().anonymous_bytes) - static_cast<int64_t>(info.uordblks + info.hblkhd);
 }
 
-void Heap::MaybeTrim(uint64_t now_ns, bool is_urgent) {
-  if (now_ns < (is_urgent ? next_urgent_ns_ : next_ns_)) return;
+// malloc_trim() cannot shrink the top of a thread's arena. Only free() does, once the top exceeds M_TRIM_THRESHOLD.
+void Heap::FollowLoad(uint64_t now_ns) {
+  if (is_busy_ && now_ns < checked_ns_ + kTrimIntervalNs) return;
   const uint64_t cpu_ns = ReadCpuNs(CLOCK_PROCESS_CPUTIME_ID);
   const uint64_t used_ns = cpu_ns - std::exchange(checked_cpu_ns_, cpu_ns);
   const bool is_busy = used_ns * kBusyPart > now_ns - std::exchange(checked_ns_, now_ns);
-  next_ns_ = now_ns + kTrimIntervalNs;
-  if (is_busy && !is_urgent) return;
+  if (std::exchange(is_busy_, is_busy) != is_busy)
+    mallopt(M_TRIM_THRESHOLD, static_cast<int>(is_busy ? slack_bytes_ : kIdleSlackBytes));
+}
+
+void Heap::MaybeTrim(uint64_t now_ns, bool is_urgent) {
+  FollowLoad(now_ns);
+  if (is_urgent ? now_ns < next_urgent_ns_ : is_busy_ || now_ns < next_ns_) return;
 
   const uint64_t begin_ns = ReadCpuNs(CLOCK_THREAD_CPUTIME_ID);
   const int64_t unused_bytes = MeasureUnusedBytes();

@@ -8,6 +8,7 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "host/common/memory_budget.h"
 #include "kernel/base/bytes.h"
 
 namespace keyway {
@@ -39,6 +40,7 @@ MemoryGuard::MemoryGuard(uint64_t limit_bytes, core::Node* node, Clock* clock, L
                          "the clients that add the most keys and leases.")),
       refused_counter_(metrics->Counter("keyway_memory_refused_total",
                                         "Writes and lease grants that were refused near the memory limit.")),
+      heap_(DeriveMemoryBudget(limit_bytes).allocator_slack_bytes),
       ledger_(limit_bytes),
       thread_([this] { RunLoop(); }) {}
 
