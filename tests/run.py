@@ -143,6 +143,8 @@ def run_round(options, arguments, variants):
                 run_all_suites(options.tier, report)
         if options.also:
             run_pytest(variants[options.also], "all", VARIANT_SUITES + (WITHOUT_RELEASE if options.tier == "ci" else []), report)
+    if path := os.environ.get("RELEASE_CHECK_SKIPS"):
+        report.append_unexpected_skips(path)
     if os.environ.get("CI"):
         report.fail_unexpected_skips()
     print(report.list_slowest(SLOWEST_COUNT))

@@ -47,7 +47,7 @@ OFFLINE_ENTRY = "host/offline/offline.h"
 INTERNALS = re.compile(r"\b(Core|Service|Self|State)([*&>]|::| \w)|\bconst_cast<\s*(\w+::)*[A-Z]|\.work\(\)")
 # A method of the view is const, and so is the target of a pointer or reference that it returns.
 WRITABLE = re.compile(r"^  (?!const )[\w:<>]+[*&] \w+\(|^  (?!explicit )\w[^(;]*\((?![^;{]*\) const\b)", re.M)
-NO_CODE = re.compile(r'//.*|"(\\.|[^"\\\n])*"')
+NO_CODE = re.compile(r'//.*|\[\[nodiscard\]\] |"(\\.|[^"\\\n])*"')
 # Folder of tools -> folders of the kernel and of the host that it may include.
 SHARED = {"kernel/base", "kernel/config", "kernel/plugin", "host/plugins", "host/system", "host/common"}
 TOOLS = {"tools/ctl": SHARED, "tools/etcd": SHARED, "tools/daemon": {*SHARED, "host/start", "host/member"}}
@@ -145,6 +145,8 @@ def check_tool(path, form, name):
 
 def check_host(path, form, name):
     own = path.split("/")[1]
+    if ".." in name.split("/"):
+        return "name the header by its path from the repository's root"
     if name.startswith(("plugins/", "tools/")):
         return "the host includes neither a plugin nor a program"
     if name.startswith("host/") and HOST.index(name.split("/")[1]) > HOST.index(own):
@@ -244,6 +246,8 @@ def main():
               check_boundary("host/member/x.cc", "const_cast<raft::Raft&>(kernel.raft()).Campaign();"),
               check_boundary("kernel/api/view.h", "  raft::Raft& raft() const;"),
               check_boundary("kernel/api/view.h", "  void Compact(int64_t revision);"),
+              check_boundary("kernel/api/view.h", "  [[nodiscard]] bool Compact(int64_t revision);"),
+              check_host("host/member/x.cc", '"', "../offline/state_import.h"),
               check_tool("tools/daemon/x.cc", '"', "kernel/raft/raft.h"),
               check_lib("lib/backup/x.cc", '"', "tools/ctl/client/client.h"),
               check_sdk("sdk/cpp/x.hpp", '"', resolve(root, "keyway/etcd_file.hpp")),

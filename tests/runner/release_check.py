@@ -36,6 +36,7 @@ class Record:
     seconds: int = 0
     earlier_failures: int = 0  # On the same sources.
     coverage: str = ""
+    skipped_tests: int = 0  # Without the skips that CI accepts.
 
 
 def list_settings(environment: Mapping[str, str]) -> list[str]:
@@ -51,6 +52,8 @@ def describe_result(record: Record) -> str:
     text = record.result
     if record.settings:
         text += ", shortened or changed by `" + " ".join(record.settings).replace("|", r"\|") + "`"
+    if record.skipped_tests:
+        text += f" (skipped tests: {record.skipped_tests})"
     if record.earlier_failures:
         text += f" (earlier failures: {record.earlier_failures})"
     return text
@@ -90,8 +93,12 @@ class ReleaseCheck:
 
     def run(self, steps: Sequence[str], environment: Mapping[str, str]) -> bool:
         """Continues after a failure, and returns whether all these steps have passed."""
-        results = [self._run_step(step, {**FULL_SETTINGS, **environment}) for step in steps]
-        print(self.write_page(), flush=True)
+        try:
+            results = [self._run_step(step, {**FULL_SETTINGS, **environment}) for step in steps]
+        finally:
+            print(self.write_page(), flush=True)
+        if remaining := self.list_open_steps():
+            print("Not passed at full length on the current sources:", *remaining)
         return all(results)
 
     def write_page(self) -> str:
@@ -112,8 +119,16 @@ class ReleaseCheck:
         started = time.monotonic()
         # An empty value turns one of FULL_SETTINGS off.
         variables = {name: value for name, value in environment.items() if value or name not in FULL_SETTINGS}
+        # An inherited `make -i` would hide failures. The first word holds the one-letter flags.
+        variables["MAKEFLAGS"] = re.sub(r"^([A-Za-z]*)i", r"\1", variables.get("MAKEFLAGS", ""))
+        skips = self._folder / f"{step}.skips"
+        skips.write_text("")
+        variables["RELEASE_CHECK_SKIPS"] = str(skips)
         status = subprocess.call(["make", "--no-print-directory", step], cwd=self._root, env=variables)
         record.result, record.seconds = "FAILED" if status else "passed", round(time.monotonic() - started)
+        record.skipped_tests = len(skips.read_text().splitlines())
+        if not self._is_current(record):  # The sources may have changed during the step.
+            record.commit = commit + "-dirty"
         if step == "coverage" and table.exists():
             lines, branches = re.findall(r"[\d.]+ %", table.read_text().splitlines()[-1])
             record.coverage = f"{lines} of lines and {branches} of branches"

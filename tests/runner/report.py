@@ -56,12 +56,18 @@ class Report:
     def add_skip(self, reason: str, name: str) -> None:
         self.skipped.setdefault(reason, []).append(name)
 
+    def _list_unexpected_reasons(self) -> list[str]:
+        return [text for text in self.skipped if not any(re.search(each, text) for each in EXPECTED_SKIPS)]
+
     def fail_unexpected_skips(self) -> None:
-        for reason in list(self.skipped):
-            if not any(re.search(pattern, reason) for pattern in EXPECTED_SKIPS):
-                self.failed += [
-                    f"{name} (CI allows no skip for: {reason})" for name in self.skipped.pop(reason)
-                ]
+        for reason in self._list_unexpected_reasons():
+            self.failed += [f"{name} (CI allows no skip for: {reason})" for name in self.skipped.pop(reason)]
+
+    def append_unexpected_skips(self, path: str) -> None:
+        """Writes one line for each test."""
+        with pathlib.Path(path).open("a") as file:
+            for reason in self._list_unexpected_reasons():
+                file.writelines(f"{name}: {reason!r}\n" for name in self.skipped[reason])
 
     def list_slowest(self, count: int) -> str:
         slowest = sorted(self.durations, reverse=True)[:count]

@@ -9,10 +9,15 @@ import pytest
 
 from harness import paths
 from runner.release_check import MARKER, STEPS, ReleaseCheck, list_settings
+from runner.report import Report
 
 MAKEFILE = """
 sim fuzz:
 \ttest -z "$(FAIL)"
+test-all:
+\tcp build/skips $(RELEASE_CHECK_SKIPS)
+mutants:
+\ttouch edited.cc
 coverage: sim
 \tmkdir -p build/coverage; printf 'host 1 1.0 %% 2 2.0 %%\\ntotal 8 87.5 %% 4 75.0 %%\\n' >build/coverage/coverage.txt
 """
@@ -78,7 +83,7 @@ def test_the_page_names_every_shortcoming(check, tmp_path):
     assert "Coverage: not measured." in check.write_page()
 
 
-def test_an_interrupted_step_replaces_its_earlier_result(check, monkeypatch):
+def test_an_interrupted_step_replaces_its_earlier_result(check, monkeypatch, tmp_path):
     call = subprocess.call
 
     def interrupt_make(command, **options):
@@ -90,7 +95,7 @@ def test_an_interrupted_step_replaces_its_earlier_result(check, monkeypatch):
     monkeypatch.setattr(subprocess, "call", interrupt_make)
     with pytest.raises(KeyboardInterrupt):
         check.run(["sim"], PLAIN)
-    assert "unfinished" in check.write_page()
+    assert "unfinished" in (tmp_path / "docs/stability.md").read_text()
     assert not list_done(check)
 
 
@@ -102,3 +107,21 @@ def test_settings_are_the_differences_from_a_full_run():
 
 def test_every_step_is_a_target():
     assert set(STEPS) <= set(re.findall(r"(?m)^([\w-]+):", (paths.ROOT / "Makefile").read_text()))
+
+
+def test_the_page_counts_unexpected_skips(check, tmp_path):
+    (tmp_path / "build").mkdir()
+    report = Report(skipped={"peer not available:\netcd": ["a", "b"], "there is none": ["c"]})
+    report.append_unexpected_skips(tmp_path / "build/skips")
+    check.run(["test-all"], PLAIN)
+    assert "passed (skipped tests: 2)" in check.write_page()
+
+
+def test_an_edit_during_a_step_is_reported(check, capsys):
+    check.run(["sim", "mutants"], PLAIN)
+    assert check.read_records()["mutants"].commit.endswith("-dirty")
+    assert "sim" in capsys.readouterr().out.partition("Not passed")[2].split()
+
+
+def test_make_cannot_ignore_a_failure(check):
+    assert not check.run(["sim"], {**PLAIN, "MAKEFLAGS": "ik -- FAIL=1"})

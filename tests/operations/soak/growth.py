@@ -11,6 +11,10 @@ import statistics
 
 SAMPLES_MIN = 40
 SAMPLES_MAX = 2048
+# Each step runs about eight times between the compared quarters of an hour. RocksDB's own files vary by more than that.
+DESCRIPTOR_ALLOWANCES = {"lmdb": 5, "rocksdb": 16}
+FILE_ALLOWANCES = {"lmdb": 5, "rocksdb": 20}
+BACKUP_FILE_ALLOWANCE = 40
 
 
 @dataclasses.dataclass

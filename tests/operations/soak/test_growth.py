@@ -3,6 +3,7 @@
 
 import pytest
 
+from operations.soak import growth
 from operations.soak.growth import SAMPLES_MAX, SAMPLES_MIN, Series, format_table
 
 # Each function maps the time, from 0 to 1, to a value. The allowance is 10.
@@ -49,3 +50,15 @@ def test_a_long_series_stays_small_and_covers_the_whole_run():
 )
 def test_a_short_series_is_not_judged(count, result):
     assert format_table({"memory": make_series(LEAKS["linear"], count)}).endswith(result)
+
+
+@pytest.mark.parametrize(
+    ("allowance", "leaks_per_hour"),
+    [
+        (growth.DESCRIPTOR_ALLOWANCES["lmdb"], 16),
+        (growth.FILE_ALLOWANCES["lmdb"], 16),
+        (growth.BACKUP_FILE_ALLOWANCE, 120),
+    ],
+)
+def test_an_hour_finds_one_leak_for_each_snapshot_or_backup(allowance, leaks_per_hour):
+    assert Series(allowance, [leaks_per_hour * number // 128 for number in range(128)]).is_growing()
