@@ -117,7 +117,8 @@ int Main(int argc, char** argv, keyway::StartUndo* undo) {
   try {
     app.parse(argc, argv);
   } catch (const CLI::ExtrasError& error) {
-    std::fprintf(stderr, "%s\nTo use etcd's flags, put --etcd-flags first. --help lists keywayd's own flags.\n", error.what());
+    std::fprintf(stderr, "%s\nTo use etcd's flags, put --etcd-flags first. --help lists keywayd's own flags, such as --config FILE.\n",
+                 error.what());
     return keyway::kExitUsage;
   } catch (const CLI::ParseError& error) {
     return app.exit(error) == 0 ? keyway::kExitOk : keyway::kExitUsage;

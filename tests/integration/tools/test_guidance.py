@@ -13,8 +13,8 @@ import grpc
 import pytest
 
 from harness import paths
-from harness.cluster import DIE_WITH_PARENT, free_port
-from harness.ctl import run_keywayctl
+from harness.cluster import DIE_WITH_PARENT, free_port, wait_until
+from harness.ctl import ctl, run_keywayctl
 
 
 def run_keywayd(*flags):
@@ -121,3 +121,13 @@ def test_settings_list_is_never_empty_because_reports_are_late():
     failed = list_settings([NO_REPORT] * 5, 1)
     assert failed.stdout == ""
     assert "no member reported its settings" in failed.stderr and "a is not listed: late" in failed.stderr
+
+
+def test_a_cluster_that_never_had_a_quorum_is_not_healthy(make_cluster):
+    node = next(iter(make_cluster(3, start=False, tls="0")))
+    node.start()
+    wait_until("the client port", lambda: "api_listening" in node.log())
+
+    error = ctl("endpoint", "health", "--cluster", "--command-timeout=60s", node=node, code=1)
+
+    assert "Start a majority" in error

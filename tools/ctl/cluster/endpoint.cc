@@ -199,6 +199,7 @@ int ListEndpoints(const Context& context, bool of_cluster, std::vector<std::stri
       if (seen.insert(url).second) out->push_back(url);
     }
   }
+  if (out->empty()) return Fail(kError, "no member has published a client URL. Start a majority of the members");
   return kOk;
 }
 
