@@ -5,7 +5,6 @@
 #include "host/plugins/plugin_set.h"
 
 #include <algorithm>
-#include <array>
 #include <cstring>
 #include <exception>
 #include <map>

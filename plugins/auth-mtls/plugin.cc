@@ -7,21 +7,17 @@
 
 #include "authenticator.h"
 #include "keyway/entry.hpp"
+#include "keyway/thunk.hpp"
 
 namespace keyway::auth_mtls {
 namespace {
 
-Authenticator& Self(kw_plugin* plugin) { return SelfOf<Authenticator>(plugin); }
-
-int32_t AuthenticateThunk(kw_plugin* plugin, const kw_evidence* evidence, kw_principal* out,
-                          kw_completion* completion) noexcept {
-  return Guard(nullptr, [&] { return Self(plugin).Authenticate(evidence, out, completion); });
-}
 int32_t TlsThunk(kw_plugin* plugin, const char* role, kw_tls** out, kw_error* error) noexcept {
-  return Guard(error, [&] { return Self(plugin).Tls(role, out, error); });
+  return Guard(error, [&] { return SelfOf<Authenticator>(plugin).Tls(role, out, error); });
 }
 constexpr kw_authenticator kTable = {
-    sizeof(kw_authenticator), KW_KNOWS(KW_EVIDENCE_X509), AuthenticateThunk, TlsThunk, nullptr, nullptr};
+    sizeof(kw_authenticator), KW_KNOWS(KW_EVIDENCE_X509), Thunk<&Authenticator::Authenticate>,
+    TlsThunk, nullptr, nullptr};
 
 constexpr const char* kProvides[] = {KW_AUTHENTICATOR, nullptr};
 constexpr const char* kNeeds[] = {KW_LOG, KW_CLOCK, KW_METRICS, nullptr};

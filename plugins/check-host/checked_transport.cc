@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "checked_transport.h"
 
-#include <vector>
-
 #include "poison.h"
 
 namespace keyway::check {

@@ -46,24 +46,14 @@ const kw_op_result* Results(To* to, const kw_op_result* from, size_t count) {
   return results;
 }
 
-template <typename To>
-const kw_permission* Permissions(To* to, const kw_permission* from, size_t count) {
-  kw_permission* permissions = to->Array(from, count);
+// Copies an array of structs, and the bytes of each element's slices that `fields` points to.
+template <typename To, typename T, typename... Fields>
+T* CopyStructs(To* to, const T* from, size_t count, Fields... fields) {
+  T* items = to->Array(from, count);
   for (size_t i = 0; i < count; ++i) {
-    permissions[i].key = to->Slice(from[i].key);
-    permissions[i].end = to->Slice(from[i].end);
+    for (const auto field : {fields...}) items[i].*field = to->Slice(from[i].*field);
   }
-  return permissions;
-}
-
-template <typename To>
-const kw_rule* CopyRules(To* to, const kw_rule* from, size_t count) {
-  kw_rule* rules = to->Array(from, count);
-  for (size_t i = 0; i < count; ++i) {
-    rules[i].name = to->Slice(from[i].name);
-    rules[i].value = to->Slice(from[i].value);
-  }
-  return rules;
+  return items;
 }
 
 template <typename To>
@@ -71,9 +61,7 @@ const kw_quota* CopyQuotas(To* to, const kw_quota* from, size_t count) {
   kw_quota* quotas = to->Array(from, count);
   for (size_t i = 0; i < count; ++i) {
     quotas[i].usage.prefix = to->Slice(from[i].usage.prefix);
-    kw_prefix_usage* children = to->Array(from[i].children, from[i].child_count);
-    for (size_t j = 0; j < from[i].child_count; ++j) children[j].prefix = to->Slice(from[i].children[j].prefix);
-    quotas[i].children = children;
+    quotas[i].children = CopyStructs(to, from[i].children, from[i].child_count, &kw_prefix_usage::prefix);
   }
   return quotas;
 }
@@ -91,9 +79,7 @@ template <typename To>
 const kw_snapshot* Snapshot(To* to, const kw_snapshot& from) {
   kw_snapshot* snapshot = to->Array(&from, 1);
   snapshot->leases = to->Array(from.leases, from.lease_count);
-  kw_snapshot_record* records = to->Array(from.records, from.record_count);
-  for (size_t i = 0; i < from.record_count; ++i) records[i].record = to->Slice(from.records[i].record);
-  snapshot->records = records;
+  snapshot->records = CopyStructs(to, from.records, from.record_count, &kw_snapshot_record::record);
   snapshot->incarnations = to->Array(from.incarnations, from.incarnation_count);
   snapshot->history = to->Slice(from.history);
   kw_snapshot_user* users = to->Array(from.users, from.user_count);
@@ -106,31 +92,26 @@ const kw_snapshot* Snapshot(To* to, const kw_snapshot& from) {
   kw_snapshot_role* roles = to->Array(from.roles, from.role_count);
   for (size_t i = 0; i < from.role_count; ++i) {
     roles[i].name = to->Slice(from.roles[i].name);
-    roles[i].permissions = Permissions(to, from.roles[i].permissions, from.roles[i].permission_count);
+    roles[i].permissions = CopyStructs(to, from.roles[i].permissions, from.roles[i].permission_count,
+                                       &kw_permission::key, &kw_permission::end);
   }
   snapshot->roles = roles;
-  snapshot->rules = CopyRules(to, from.rules, from.rule_count);
+  snapshot->rules = CopyStructs(to, from.rules, from.rule_count, &kw_rule::name, &kw_rule::value);
   return snapshot;
 }
 
 template <typename To>
 const kw_versions* CopyVersions(To* to, const kw_versions& from) {
   kw_versions* versions = to->Array(&from, 1);
-  kw_member_version* members = to->Array(from.members, from.member_count);
-  for (size_t i = 0; i < from.member_count; ++i) members[i].name = to->Slice(from.members[i].name);
-  versions->members = members;
-  kw_feature* features = to->Array(from.features, from.feature_count);
-  for (size_t i = 0; i < from.feature_count; ++i) features[i].name = to->Slice(from.features[i].name);
-  versions->features = features;
+  versions->members = CopyStructs(to, from.members, from.member_count, &kw_member_version::name);
+  versions->features = CopyStructs(to, from.features, from.feature_count, &kw_feature::name);
   return versions;
 }
 
 template <typename To>
 const kw_listing* CopyListing(To* to, const kw_listing& from) {
   kw_listing* listing = to->Array(&from, 1);
-  kw_key_entry* entries = to->Array(from.entries, from.entry_count);
-  for (size_t i = 0; i < from.entry_count; ++i) entries[i].key = to->Slice(from.entries[i].key);
-  listing->entries = entries;
+  listing->entries = CopyStructs(to, from.entries, from.entry_count, &kw_key_entry::key);
   listing->next = to->Slice(from.next);
   return listing;
 }
@@ -138,9 +119,7 @@ const kw_listing* CopyListing(To* to, const kw_listing& from) {
 template <typename To>
 void CopySites(To* to, const kw_reply& from, kw_reply* reply) {
   if (from.member_sites == nullptr) return;
-  kw_member_site* sites = to->Array(from.member_sites, from.member_count);
-  for (size_t i = 0; i < from.member_count; ++i) sites[i].site = to->Slice(from.member_sites[i].site);
-  reply->member_sites = sites;
+  reply->member_sites = CopyStructs(to, from.member_sites, from.member_count, &kw_member_site::site);
   reply->primary_site = to->Slice(from.primary_site);
 }
 
@@ -175,7 +154,8 @@ kw_reply* Copy(To* to, const kw_reply& from) {
   if (from.auth != nullptr) {
     kw_auth_info* auth = to->Array(from.auth, 1);
     auth->names = Slices(to, from.auth->names, from.auth->name_count);
-    auth->permissions = Permissions(to, from.auth->permissions, from.auth->permission_count);
+    auth->permissions = CopyStructs(to, from.auth->permissions, from.auth->permission_count,
+                                    &kw_permission::key, &kw_permission::end);
     auth->secret = to->Slice(from.auth->secret);
     auth->token_key = to->Slice(from.auth->token_key);
     auth->caller_name = to->Slice(from.auth->caller_name);
@@ -184,11 +164,9 @@ kw_reply* Copy(To* to, const kw_reply& from) {
   if (from.versions != nullptr) reply->versions = CopyVersions(to, *from.versions);
   if (from.listing != nullptr) reply->listing = CopyListing(to, *from.listing);
   if (from.reports != nullptr) {
-    kw_member_report* reports = to->Array(from.reports, from.member_count);
-    for (size_t i = 0; i < from.member_count; ++i) reports[i].json = to->Slice(from.reports[i].json);
-    reply->reports = reports;
+    reply->reports = CopyStructs(to, from.reports, from.member_count, &kw_member_report::json);
   }
-  reply->rules = CopyRules(to, from.rules, from.rule_count);
+  reply->rules = CopyStructs(to, from.rules, from.rule_count, &kw_rule::name, &kw_rule::value);
   reply->quotas = CopyQuotas(to, from.quotas, from.quota_count);
   if (from.reload != nullptr) reply->reload = CopyReloadInfo(to, *from.reload);
   if (from.failover != nullptr) {

@@ -2,7 +2,6 @@
 #include "encrypted_store.h"
 
 #include <algorithm>
-#include <span>
 #include <string_view>
 
 #include "keyway/crc32c.h"

@@ -10,6 +10,7 @@
 #include "keyway/directory.hpp"
 #include "keyway/entry.hpp"
 #include "keyway/log_store.h"
+#include "keyway/thunk.hpp"
 #include "log_store.h"
 #include "posix_file_system.h"
 
@@ -33,15 +34,15 @@ class LogPlugin {
   }
   static const void* Get(std::string_view interface_id);
   LogStore& store() { return *store_; }
-  Status Keep(kw_slice bytes) {
-    return log_segmented::Keep(*file_system_, options_.directory, {bytes.ptr, bytes.len});
+  int32_t Keep(kw_slice bytes, kw_error* error) {
+    return log_segmented::Keep(*file_system_, options_.directory, {bytes.ptr, bytes.len}).Fill(error);
   }
-  Status Recall(kw_writer* writer) {
+  int32_t Recall(kw_writer* writer, kw_error* error) {
     std::vector<uint8_t> bytes;
     const Status status = log_segmented::Recall(*file_system_, options_.directory, &bytes);
-    if (!status.ok() || bytes.empty()) return status;
+    if (!status.ok() || bytes.empty()) return status.Fill(error);
     const int32_t code = writer->write(writer->self, {bytes.data(), bytes.size()});
-    return code == KW_OK ? Status() : Error(code, "recall: the writer rejected the data");
+    return (code == KW_OK ? Status() : Error(code, "recall: the writer rejected the data")).Fill(error);
   }
 
  private:
@@ -86,12 +87,6 @@ int32_t FindSalvage(kw_plugin* plugin, uint64_t base_index, uint64_t base_term, 
 int32_t Rebuild(kw_plugin* plugin, kw_error* error) noexcept {
   return Guard(error, [&] { return Self(plugin).Rebuild().Fill(error); });
 }
-int32_t KeepBytes(kw_plugin* plugin, kw_slice bytes, kw_error* error) noexcept {
-  return Guard(error, [&] { return SelfOf<LogPlugin>(plugin).Keep(bytes).Fill(error); });
-}
-int32_t RecallBytes(kw_plugin* plugin, kw_writer* writer, kw_error* error) noexcept {
-  return Guard(error, [&] { return SelfOf<LogPlugin>(plugin).Recall(writer).Fill(error); });
-}
 int32_t Usage(kw_plugin* plugin, uint64_t bytes_max, kw_log_usage* out, kw_error* error) noexcept {
   return Guard(error, [&] { return Self(plugin).MeasureUsage(bytes_max, out).Fill(error); });
 }
@@ -106,8 +101,8 @@ constexpr kw_log_store kLogStore = {sizeof(kw_log_store),
                                     TryAppend,
                                     FindSalvage,
                                     Rebuild,
-                                    KeepBytes,
-                                    RecallBytes,
+                                    Thunk<&LogPlugin::Keep>,
+                                    Thunk<&LogPlugin::Recall>,
                                     Usage};
 
 const void* LogPlugin::Get(std::string_view interface_id) {

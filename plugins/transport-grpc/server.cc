@@ -136,7 +136,6 @@ bool Server::Bind(const ListenAddress& planned, std::string* error) {
 
 void Server::Run() {
   grpc_server_start(server_);
-  is_running_ = true;
   for (size_t i = 0; i < kArrivals; ++i) {
     arrivals_.push_back(std::make_unique<Arrival>(io_, this));
     arrivals_.back()->Wait();

@@ -58,7 +58,6 @@ class Server {
 
   Io* const io_;
   grpc_server* const server_;
-  bool is_running_ = false;
   bool is_shut_down_ = false;
   size_t waiting_ = 0;
   std::vector<std::unique_ptr<Arrival>> arrivals_;
