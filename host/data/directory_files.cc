@@ -8,6 +8,7 @@
 #include <cerrno>
 
 #include "keyway/entry_names.hpp"
+#include "layout/disk_files.h"
 #include "layout/engine_files.h"
 
 namespace keyway {
@@ -18,10 +19,7 @@ std::string ExplainFileFailure(const char* action, const std::filesystem::path& 
 }
 
 std::string SyncFileOrDirectory(const std::filesystem::path& path) {
-  const int file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-  const bool is_synced = file >= 0 && ::fsync(file) == 0;
-  const std::error_code code(is_synced ? 0 : errno, std::generic_category());
-  if (file >= 0) ::close(file);
+  const std::error_code code(layout::SyncPath(path, O_NONBLOCK), std::generic_category());
   return ExplainFileFailure("sync", path, code);
 }
 

@@ -28,6 +28,7 @@
 #include "keyway/directory.hpp"
 #include "keyway/kv_store.h"
 #include "keyway/plugin.hpp"
+#include "layout/disk_files.h"
 #include "layout/engine_files.h"
 #include "memory_lock.h"
 #include "prefetcher.h"
@@ -43,9 +44,6 @@ inline constexpr uint64_t kTouchedBytesMax = 64 << 20;  // Then the map's pages 
 inline constexpr size_t kIdleReadersMax = 64;
 inline constexpr size_t kJobsMax = 8;
 inline constexpr std::string_view kOwnFiles[] = {layout::kLmdbData, layout::kLmdbLock};
-
-// Calls fsync() on a file, or with O_DIRECTORY on a directory. Returns 0 or an errno.
-int SyncPath(const std::string& path, int flags);
 
 struct Options {
   std::string directory;

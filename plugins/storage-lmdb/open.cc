@@ -169,7 +169,7 @@ int32_t Engine::OpenEnvironment(kw_error* error) {
   if (result != 0) return Failed(error, "mdb_reader_check", result);
   data_file_ = ::open(DataPath().c_str(), O_RDWR | O_CLOEXEC);
   if (data_file_ < 0) return Failed(error, "open", errno);
-  result = SyncPath(options_.directory, O_DIRECTORY);  // LMDB does not make the name of a new file durable.
+  result = layout::SyncPath(options_.directory, O_DIRECTORY);  // LMDB does not make the name of a new file durable.
   if (result != 0) return Failed(error, "fsync of the directory", result);
   map_ = FindMap();
   // Reading around would bring holes into memory, and the lock would keep them there.

@@ -31,14 +31,6 @@ int64_t CountDiskReads() {
 
 }  // namespace
 
-int SyncPath(const std::string& path, int flags) {
-  const int file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC | flags);
-  if (file < 0) return errno;
-  const int result = ::fsync(file) == 0 ? 0 : errno;
-  ::close(file);
-  return result;
-}
-
 int32_t Engine::OpenView(ReadView** out, kw_error* error) {
   auto view = std::make_unique<ReadView>();
   {
@@ -307,8 +299,8 @@ void Engine::RunWorker() {
 
 int32_t Engine::RunCheckpoint(const std::string& directory, kw_error* error) {
   int result = mdb_env_copy2(environment_, directory.c_str(), MDB_CP_COMPACT);
-  if (result == 0) result = SyncPath(directory + "/" + layout::kLmdbData, 0);
-  if (result == 0) result = SyncPath(directory, O_DIRECTORY);
+  if (result == 0) result = layout::SyncPath(directory + "/" + layout::kLmdbData, 0);
+  if (result == 0) result = layout::SyncPath(directory, O_DIRECTORY);
   if (result == 0) return KW_OK;
   Failed(error, "", result);  // For the code.
   return Fail(error, error->code, directory, ": mdb_env_copy2: ", std::string_view(mdb_strerror(result)),

@@ -38,6 +38,7 @@
 #include "keyway/directory.hpp"
 #include "keyway/kv_store.h"
 #include "keyway/plugin.hpp"
+#include "layout/disk_files.h"
 #include "layout/engine_files.h"
 #include "merge_pace.h"
 #include "purge_trigger.h"
@@ -50,9 +51,6 @@ inline constexpr uint64_t kNextBytesMax = 1 << 20;    // Copied by one Next(), b
 inline constexpr size_t kCopiedValueBytesMax = 4096;  // A longer one is not copied by Get().
 inline constexpr size_t kJobsMax = 8;
 inline constexpr std::string_view kOwnFiles[] = {layout::kRocksdbData, layout::kRocksdbRebuilding};
-
-// Returns 0 or an errno.
-int SyncDirectory(const std::string& path);
 
 // Calls DB::Open(), whose parameters depend on the version of RocksDB.
 rocksdb::Status OpenDatabase(const rocksdb::Options& options, const std::string& path,

@@ -16,15 +16,6 @@
 #include "engine.h"
 
 namespace keyway::storage_rocksdb {
-
-int SyncDirectory(const std::string& path) {
-  const int directory = ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (directory < 0) return errno;
-  const int result = ::fsync(directory) == 0 ? 0 : errno;
-  ::close(directory);
-  return result;
-}
-
 namespace {
 
 // Undoes one DisableFileDeletions(). Before RocksDB 9, the default argument undid those of all callers.
@@ -170,7 +161,7 @@ int32_t Engine::RunCheckpoint(const std::string& directory, kw_error* error) {
     Failed(error, "", status);  // For the code. A directory that is in use is an invalid argument.
     return Fail(error, error->code, directory, ": checkpoint: ", std::string_view(status.ToString()));
   }
-  if (const int result = SyncDirectory(directory); result != 0) {
+  if (const int result = layout::SyncPath(directory, O_DIRECTORY); result != 0) {
     return Fail(error, CodeOfErrno(result), directory, ": fsync: ", std::string_view(std::strerror(result)));
   }
   return KW_OK;

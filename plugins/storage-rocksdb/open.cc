@@ -252,7 +252,7 @@ int32_t Engine::Open(const kw_host* maybe_host, kw_error* error) {
   if (const int32_t code = lock_.Open(options_.directory, kOwnFiles, log_, error); code != KW_OK) return code;
   // RocksDB does not make its directory's name durable, and a rebuild may have been killed just after its exchange.
   int result = MakeDirectories(DatabasePath());
-  if (result == 0) result = SyncDirectory(options_.directory);
+  if (result == 0) result = layout::SyncPath(options_.directory, O_DIRECTORY);
   if (result != 0) {
     Close();
     return FailErrno(error, DatabasePath(), "mkdir or fsync", result);

@@ -19,6 +19,7 @@
 #include "host/common/member_summary.h"
 #include "keyway/key_source.hpp"
 #include "keyway/owner.hpp"
+#include "layout/disk_files.h"
 #include "layout/work_directories.h"
 #include "offline/master_keys.h"
 #include "offline/member_files.h"
@@ -29,17 +30,6 @@ namespace keyway::ctl {
 namespace {
 
 namespace fs = std::filesystem;
-
-// What its files take of the disk.
-uint64_t BytesOf(const fs::path& directory) {
-  uint64_t bytes = 0;
-  std::error_code code;
-  for (fs::recursive_directory_iterator at(directory, code), end; !code && at != end; at.increment(code)) {
-    struct stat status = {};
-    if (::lstat(at->path().c_str(), &status) == 0) bytes += static_cast<uint64_t>(status.st_blocks) * 512;
-  }
-  return bytes;
-}
 
 absl::StatusOr<MemberSummary> ReadMember(const std::string& data_directory, const std::string& config_file) {
   if (!config_file.empty()) {
@@ -130,10 +120,11 @@ int RunOfflineDefrag(const std::string& data_directory, const std::string& confi
     return Fail(kError, store.parent_path().string() + ": " +
                             (lock < 0 ? std::strerror(errno) : "another defrag is running in this directory"));
   }
-  const uint64_t before = BytesOf(store);
+  const uint64_t before = layout::MeasureDirectoryBytes(store);
   error = Defrag(*member, store, keys);
   if (error.empty()) {
-    PrintExtraLine("Finished defragmenting " + name + ": the store takes " + ByteSize(BytesOf(store)) +
+    PrintExtraLine("Finished defragmenting " + name + ": the store takes " +
+                   ByteSize(layout::MeasureDirectoryBytes(store)) +
                    " instead of " + ByteSize(before));
   }
   ::close(lock);

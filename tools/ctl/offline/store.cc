@@ -6,6 +6,7 @@
 #include <chrono>
 #include <cstdio>
 
+#include "absl/strings/str_cat.h"
 #include "commands.h"
 #include "output/json.h"
 #include "host/common/installation.h"
@@ -21,12 +22,6 @@ struct RewriteFlags {
   std::string from_plugin, to_plugin, plugin_directory;
   std::vector<std::string> from, to;
 };
-
-std::string HexCrc(uint32_t crc) {
-  char text[16];
-  std::snprintf(text, sizeof text, "%08x", crc);
-  return text;
-}
 
 // One line on a terminal, a few times a second.
 class Progress {
@@ -86,7 +81,8 @@ int RunRewrite(const Context& context, const RewriteFlags& flags) {
   for (uint32_t i = 0; i < KW_KV_TABLE_COUNT; ++i) {
     const TableSum& one = sum.tables[i];
     if (one.pairs == 0) continue;
-    table.Add({std::to_string(i), std::to_string(one.pairs), std::to_string(one.bytes), HexCrc(one.crc)});
+    table.Add({std::to_string(i), std::to_string(one.pairs), std::to_string(one.bytes),
+               absl::StrCat(absl::Hex(one.crc, absl::kZeroPad8))});
   }
   Print(context.flags.wants_table(true) ? table.ToString() : table.ToLines());
   PrintLine(std::to_string(total.pairs) + " pairs copied and compared: " + destination + " (" + to.id() +

@@ -17,6 +17,7 @@
 #include "host/system/real_clock.h"
 #include "host/system/service_manager.h"
 #include "host/system/stderr_logger.h"
+#include "layout/disk_files.h"
 #include "subprocess.h"
 
 namespace keyway::etcd_flags {
@@ -67,17 +68,6 @@ Failure PlanAttempt(Settings settings, Outside outside, const Report& own, const
       std::erase_if(section.options, [](const base_config::Option& option) { return option.name == "dir"; });
   }
   return MakePlan(&settings, outside, plan);
-}
-
-uint64_t MeasureDirectoryBytes(const std::string& directory) {
-  uint64_t bytes = 0;
-  std::error_code code;
-  for (std::filesystem::recursive_directory_iterator at(directory, code), end; !code && at != end;
-       at.increment(code)) {
-    if (struct stat status = {}; ::lstat(at->path().c_str(), &status) == 0)
-      bytes += static_cast<uint64_t>(status.st_blocks) * S_BLKSIZE;
-  }
-  return bytes;
 }
 
 uint64_t DrawNonzeroNumber() {
@@ -194,7 +184,7 @@ class AdoptionAttempt {
       if (i % kProgressRounds == 0) {
         Log(&*logger_, KW_LOG_INFO, "adoption_importing",
             {{"database_bytes", copy_.database_bytes()},
-             {"written_bytes", MeasureDirectoryBytes(directory_ + "/storage")}});
+             {"written_bytes", layout::MeasureDirectoryBytes(directory_ + "/storage")}});
         TellServiceManager("EXTEND_TIMEOUT_USEC=60000000\nSTATUS=not ready: importing etcd's database");
       }
       ExchangeReports();

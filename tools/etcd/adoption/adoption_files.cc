@@ -14,6 +14,7 @@
 #include "keyway/files.hpp"
 #include "keyway/replace_file.hpp"
 #include "keyway/trust.hpp"
+#include "layout/disk_files.h"
 
 namespace keyway::etcd_flags {
 
@@ -40,10 +41,7 @@ absl::Status WriteDurably(const std::string& path, std::string_view text) {
 }
 
 absl::Status SyncDirectory(const std::string& path) {
-  const int directory = ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  const int error = directory >= 0 && ::fsync(directory) == 0 ? 0 : errno;
-  if (directory >= 0) ::close(directory);
-  return absl::ErrnoToStatus(error, "cannot sync " + path);
+  return absl::ErrnoToStatus(layout::SyncPath(path, O_DIRECTORY), "cannot sync " + path);
 }
 
 absl::Status MoveEtcdFilesAside(const std::string& directory) {
