@@ -14,7 +14,8 @@ import tree
 import trial_config
 from spec import Refused
 
-LIMIT_S = 30
+# A launcher hashes the distribution before its first log line. With debug symbols, that takes seconds of CPU time.
+LIMIT_S = 300
 LAUNCHERS = ("keyway-etcd", "etcd")
 CLIENTS = ("keywayctl", "etcdctl")
 
