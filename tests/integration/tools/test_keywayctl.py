@@ -425,7 +425,7 @@ def test_mirror_verifies_its_destination(make_cluster):
     node, (roots, *own) = cluster.one, cluster.client_files.ctl_arguments()
     ctl(node, roots, *own, "put", "k", "1")
     there = [f"https://{node.endpoint}", *(each.replace("--", "--dest-", 1) for each in own)]
-    said = ctl(node, *own, "--insecure-skip-tls-verify", "make-mirror", *there, code=2)
+    said = ctl(node, *own, "--insecure-skip-tls-verify", "--dial-timeout=60s", "make-mirror", *there, code=2)
     assert "the certificate of the server is not accepted" in said
 
 
