@@ -87,7 +87,7 @@ GROUPS = {
     ),
     "sustained": Group(
         measure_sustained,
-        {"nodes": 40_000, "seconds": 900, "members": 1, "tls": 1},
+        {"nodes": 5000, "seconds": 900, "members": 1, "tls": 1},
         {"nodes": 20, "seconds": 8},
         compared=(),
         optional=("keyway", "rocksdb"),
