@@ -39,15 +39,9 @@ bool ReadAll(int fd, Visit visit) {
   }
 }
 
-std::string HashOf(std::string_view text) {
-  Sha256 hash;
-  hash.Add(text.data(), text.size());
-  return hash.Hex();
-}
-
 bool IsSealed(const std::string& text) {
   const size_t line_bytes = text.find('\n') + 1;
-  return text.substr(0, line_bytes) == absl::StrCat(kSeal, HashOf(text.substr(line_bytes)), "\n");
+  return text.substr(0, line_bytes) == absl::StrCat(kSeal, Sha256(text.substr(line_bytes)).Hex(), "\n");
 }
 
 std::string ExplainBrokenSeal(std::string text) {

@@ -17,9 +17,7 @@ std::string ShortenName(const std::string& name) {
   if (name.size() <= sizeof(kw_principal::name)) return name;
   size_t kept = 176;
   while (kept > 0 && (static_cast<unsigned char>(name[kept]) & 0xc0) == 0x80) --kept;
-  Sha256 hash;
-  hash.Add(name.data(), name.size());
-  return absl::StrCat(name.substr(0, kept), "#sha256:", hash.Hex());
+  return absl::StrCat(name.substr(0, kept), "#sha256:", Sha256(name).Hex());
 }
 
 }  // namespace

@@ -2,7 +2,6 @@
 #include "host/plugins/login_session.h"
 
 #include <algorithm>
-#include <charconv>
 #include <cstddef>
 
 #include "kernel/base/coding.h"
@@ -11,23 +10,6 @@
 
 namespace keyway {
 namespace {
-
-std::string HashToHex(std::string_view first, std::string_view second) {
-  Sha256 hash;
-  hash.Add(first.data(), first.size());
-  hash.Add(second.data(), second.size());
-  return hash.Hex();
-}
-
-std::string DecodeDigest(std::string_view hex) {
-  std::string bytes;
-  for (size_t at = 0; at < hex.size(); at += 2) {
-    uint8_t byte = 0;
-    std::from_chars(&hex[at], &hex[at] + 2, byte, 16);
-    bytes.push_back(static_cast<char>(byte));
-  }
-  return bytes;
-}
 
 std::string SignSession(std::string_view text, std::string_view source, std::string_view token_key) {
   std::string message;
@@ -76,12 +58,12 @@ std::optional<LoginSession> ReadSessionBody(std::string_view body) {
 
 std::string HmacSha256Hex(std::string_view key, std::string_view message) {
   constexpr size_t kBlockBytes = 64;
-  std::string inner = key.size() > kBlockBytes ? DecodeDigest(HashToHex(key, "")) : std::string(key);
+  std::string inner = key.size() > kBlockBytes ? Sha256(key).Bytes() : std::string(key);
   inner.resize(kBlockBytes, '\0');
   std::string outer = inner;
   for (char& byte : inner) byte = static_cast<char>(byte ^ 0x36);
   for (char& byte : outer) byte = static_cast<char>(byte ^ 0x5c);
-  return HashToHex(outer, DecodeDigest(HashToHex(inner, message)));
+  return Sha256(outer + Sha256(inner.append(message)).Bytes()).Hex();
 }
 
 std::string EncodeLoginSession(LoginSession session, std::string_view source, std::string_view token_key) {

@@ -5,6 +5,8 @@
 #include <bit>
 #include <cstring>
 
+#include "kernel/base/coding.h"
+
 namespace keyway {
 namespace {
 
@@ -18,17 +20,11 @@ constexpr uint32_t kRoundConstants[64] = {
     0x19a4c116, 0x1e376c08, 0x2748774c, 0x34b0bcb5, 0x391c0cb3, 0x4ed8aa4a, 0x5b9cca4f, 0x682e6ff3,
     0x748f82ee, 0x78a5636f, 0x84c87814, 0x8cc70208, 0x90befffa, 0xa4506ceb, 0xbef9a3f7, 0xc67178f2};
 
-uint32_t ReadBigEndian(const uint8_t* bytes) {
-  uint32_t value;
-  std::memcpy(&value, bytes, sizeof value);
-  return __builtin_bswap32(value);
-}
-
 }  // namespace
 
 void Sha256::AddBlock(const uint8_t* block) {
   uint32_t words[64];
-  for (int i = 0; i < 16; ++i) words[i] = ReadBigEndian(block + 4 * i);
+  for (int i = 0; i < 16; ++i) words[i] = ReadBigEndian32(reinterpret_cast<const char*>(block) + 4 * i);
   for (int i = 16; i < 64; ++i) {
     const uint32_t a = words[i - 15], b = words[i - 2];
     words[i] = words[i - 16] + (std::rotr(a, 7) ^ std::rotr(a, 18) ^ (a >> 3)) + words[i - 7] +
@@ -63,17 +59,22 @@ void Sha256::Add(const void* bytes, size_t count) {
   }
 }
 
-std::string Sha256::Hex() {
+std::string Sha256::Bytes() {
   // A bit that is set, then zeros until the count of bits ends a block.
   const uint64_t bits = bytes_ * 8;
   uint8_t end[72] = {0x80};
   const size_t zeros = (block_.size() - 8 + block_.size() - bytes_ % block_.size() - 1) % block_.size();
   for (int i = 0; i < 8; ++i) end[1 + zeros + i] = static_cast<uint8_t>(bits >> (56 - 8 * i));
   Add(end, 1 + zeros + 8);
+  std::string digest(sizeof state_, '\0');
+  for (size_t i = 0; i < state_.size(); ++i) WriteBigEndian32(&digest[4 * i], state_[i]);
+  return digest;
+}
+
+std::string Sha256::Hex() {
+  constexpr std::string_view kDigits = "0123456789abcdef";
   std::string text;
-  for (const uint32_t word : state_) {
-    for (int shift = 28; shift >= 0; shift -= 4) text.push_back("0123456789abcdef"[word >> shift & 15]);
-  }
+  for (const uint8_t byte : Bytes()) text += {kDigits[byte >> 4], kDigits[byte & 15]};
   return text;
 }
 

@@ -7,13 +7,16 @@
 #include <cstddef>
 #include <cstdint>
 #include <string>
+#include <string_view>
 
 namespace keyway {
 
 class Sha256 {
  public:
+  explicit Sha256(std::string_view start = {}) { Add(start.data(), start.size()); }
   void Add(const void* bytes, size_t count);
-  // Of all that was added, as hexadecimal digits. Once.
+  // These return the digest of all that was added. Call only one of them, once.
+  std::string Bytes();
   std::string Hex();
 
  private:

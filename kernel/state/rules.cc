@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/state/rules.h"
 
-#include <charconv>
-
 #include "kernel/base/bytes.h"
 #include "kernel/base/coding.h"
 #include "kernel/base/limits.h"
@@ -28,19 +26,7 @@ bool IsValidRule(const kw_rule& rule) {
 }
 
 // Names are longer than the 16 bytes that a key may have, so the key is a hash.
-std::string MakeRuleKey(const kw_rule& rule) {
-  const std::string identity = EncodeKindAndName(rule);
-  Sha256 hash;
-  hash.Add(identity.data(), identity.size());
-  const std::string hex = hash.Hex();
-  std::string key(16, '\0');
-  for (size_t i = 0; i < key.size(); ++i) {
-    uint8_t byte = 0;
-    std::from_chars(&hex[2 * i], &hex[2 * i + 2], byte, 16);
-    key[i] = static_cast<char>(byte);
-  }
-  return key;
-}
+std::string MakeRuleKey(const kw_rule& rule) { return Sha256(EncodeKindAndName(rule)).Bytes().substr(0, 16); }
 
 std::string EncodeRule(const kw_rule& rule) {
   std::string bytes = EncodeKindAndName(rule);

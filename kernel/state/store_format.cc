@@ -26,6 +26,21 @@ std::string_view Unsealed(std::string_view bytes) {
   return kw_crc32c(0, bytes.data(), bytes.size()) == reader.Fixed32() ? bytes : std::string_view();
 }
 
+std::string EncodeNumbers(std::initializer_list<uint64_t> numbers) {
+  std::string out;
+  for (const uint64_t number : numbers) PutFixed64(&out, number);
+  return Sealed(std::move(out));
+}
+
+template <typename Record>
+std::optional<Record> DecodeNumbers(std::string_view bytes, std::initializer_list<uint64_t Record::*> fields) {
+  Reader reader(Unsealed(bytes));
+  Record record;
+  for (const auto field : fields) record.*field = reader.Fixed64();
+  if (!reader.ok() || !reader.empty()) return std::nullopt;
+  return record;
+}
+
 constexpr std::string_view kPeerPrefix = "peer/";
 constexpr std::string_view kRemovedPrefix = "gone/";
 
@@ -49,21 +64,11 @@ uint64_t MemberOfMetaPeerKey(std::string_view key) { return MemberOf(kPeerPrefix
 uint64_t MemberOfMetaRemovedKey(std::string_view key) { return MemberOf(kRemovedPrefix, key); }
 
 std::string EncodeIdentity(const Identity& identity) {
-  std::string out;
-  PutFixed64(&out, identity.cluster_id);
-  PutFixed64(&out, identity.member_id);
-  PutFixed64(&out, identity.incarnation);
-  return Sealed(std::move(out));
+  return EncodeNumbers({identity.cluster_id, identity.member_id, identity.incarnation});
 }
 
 std::optional<Identity> DecodeIdentity(std::string_view bytes) {
-  Reader reader(Unsealed(bytes));
-  Identity identity;
-  identity.cluster_id = reader.Fixed64();
-  identity.member_id = reader.Fixed64();
-  identity.incarnation = reader.Fixed64();
-  if (!reader.ok() || !reader.empty()) return std::nullopt;
-  return identity;
+  return DecodeNumbers(bytes, {&Identity::cluster_id, &Identity::member_id, &Identity::incarnation});
 }
 
 bool IsRecordAbove(int64_t revision, std::string_view key) {
@@ -71,20 +76,10 @@ bool IsRecordAbove(int64_t revision, std::string_view key) {
   return key.size() >= sizeof(uint64_t) && static_cast<int64_t>(ReadBigEndian64(key.data())) > revision;
 }
 
-std::string EncodePromise(const Promise& promise) {
-  std::string out;
-  PutFixed64(&out, promise.index);
-  PutFixed64(&out, promise.term);
-  return Sealed(std::move(out));
-}
+std::string EncodePromise(const Promise& promise) { return EncodeNumbers({promise.index, promise.term}); }
 
 std::optional<Promise> DecodePromise(std::string_view bytes) {
-  Reader reader(Unsealed(bytes));
-  Promise promise;
-  promise.index = reader.Fixed64();
-  promise.term = reader.Fixed64();
-  if (!reader.ok() || !reader.empty()) return std::nullopt;
-  return promise;
+  return DecodeNumbers(bytes, {&Promise::index, &Promise::term});
 }
 
 std::string EncodeApplied(const Applied& applied) {
@@ -145,20 +140,10 @@ std::optional<std::string> DecodeMigrationCursor(std::string_view bytes) {
   return std::string(next_key);
 }
 
-std::string EncodeKeyCount(const KeyCount& count) {
-  std::string out;
-  PutFixed64(&out, count.index);
-  PutFixed64(&out, count.keys);
-  return Sealed(std::move(out));
-}
+std::string EncodeKeyCount(const KeyCount& count) { return EncodeNumbers({count.index, count.keys}); }
 
 std::optional<KeyCount> DecodeKeyCount(std::string_view bytes) {
-  Reader reader(Unsealed(bytes));
-  KeyCount count;
-  count.index = reader.Fixed64();
-  count.keys = reader.Fixed64();
-  if (!reader.ok() || !reader.empty()) return std::nullopt;
-  return count;
+  return DecodeNumbers(bytes, {&KeyCount::index, &KeyCount::keys});
 }
 
 }  // namespace keyway::core
