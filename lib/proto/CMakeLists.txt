@@ -29,5 +29,6 @@ set_source_files_properties(descriptors.cc PROPERTIES
   COMPILE_DEFINITIONS KEYWAY_ETCD_DESCRIPTORS="${out}/etcd.descriptors" OBJECT_DEPENDS ${out}/etcd.descriptors)
 add_library(keyway_etcd_descriptors STATIC EXCLUDE_FROM_ALL descriptors.cc)
 target_include_directories(keyway_etcd_descriptors PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
+target_link_libraries(keyway_etcd_descriptors PUBLIC protobuf::libprotobuf)
 # A compiler cache does not notice that a file included by the assembler has changed.
 set_target_properties(keyway_etcd_descriptors PROPERTIES CXX_COMPILER_LAUNCHER "" DISABLE_PRECOMPILE_HEADERS ON)

@@ -1,13 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The .proto files of etcd/ as a serialized google.protobuf.FileDescriptorSet, each file after those that it
-// imports.
+// The .proto files of etcd/, for reflection and for the conversion to JSON.
 #pragma once
 
-#include <string_view>
+#include <google/protobuf/descriptor.h>
 
 namespace keyway {
 
-std::string_view EtcdDescriptorSet();
+const google::protobuf::DescriptorPool& Descriptors();
 
 }  // namespace keyway

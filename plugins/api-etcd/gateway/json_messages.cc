@@ -2,7 +2,6 @@
 #include "gateway/json_messages.h"
 
 #include <google/protobuf/descriptor.h>
-#include <google/protobuf/descriptor.pb.h>
 #include <google/protobuf/io/zero_copy_stream_impl_lite.h>
 #include <google/protobuf/util/json_util.h>
 #include <google/protobuf/util/type_resolver_util.h>
@@ -10,8 +9,6 @@
 #include <algorithm>
 #include <cstdlib>
 #include <memory>
-
-#include "descriptors.h"
 
 namespace keyway::api_etcd {
 namespace {
@@ -35,20 +32,6 @@ Status StatusOf(const auto& status) {
 }
 
 }  // namespace
-
-const proto::DescriptorPool& Descriptors() {
-  static const std::unique_ptr<proto::DescriptorPool> pool = [] {
-    auto made = std::make_unique<proto::DescriptorPool>();
-    proto::FileDescriptorSet files;
-    const std::string_view bytes = EtcdDescriptorSet();
-    if (!files.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) std::abort();
-    for (const proto::FileDescriptorProto& file : files.file()) {
-      if (made->BuildFile(file) == nullptr) std::abort();
-    }
-    return made;
-  }();
-  return *pool;
-}
 
 RpcSignature SignatureOf(std::string_view path) {
   std::string name(path.substr(1));

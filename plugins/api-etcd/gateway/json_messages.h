@@ -8,15 +8,9 @@
 #include <string_view>
 
 #include "codec/errors.h"
-
-namespace google::protobuf {
-class DescriptorPool;
-}
+#include "descriptors.h"
 
 namespace keyway::api_etcd {
-
-// All files of lib/proto. [any]
-const google::protobuf::DescriptorPool& Descriptors();
 
 // What an RPC takes and gives.
 struct RpcSignature {

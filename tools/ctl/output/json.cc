@@ -2,10 +2,8 @@
 #include "output/json.h"
 
 #include <google/protobuf/descriptor.h>
-#include <google/protobuf/descriptor.pb.h>
 #include <google/protobuf/dynamic_message.h>
 
-#include <cstdlib>
 #include <memory>
 
 #include "absl/strings/str_replace.h"
@@ -81,18 +79,6 @@ Json FromMessage(const proto::Message& message) {
 }
 
 }  // namespace
-
-const proto::DescriptorPool& Descriptors() {
-  static const std::unique_ptr<proto::DescriptorPool> pool = [] {
-    auto made = std::make_unique<proto::DescriptorPool>();
-    proto::FileDescriptorSet files;
-    const std::string_view bytes = EtcdDescriptorSet();
-    if (!files.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) std::abort();
-    for (const proto::FileDescriptorProto& file : files.file()) made->BuildFile(file);
-    return made;
-  }();
-  return *pool;
-}
 
 Json ToJson(const proto::MessageLite& message) {
   static proto::DynamicMessageFactory factory;

@@ -16,9 +16,6 @@ namespace keyway::ctl {
 
 using Json = nlohmann::ordered_json;
 
-// Describes the messages and services, which their generated code cannot do.
-const google::protobuf::DescriptorPool& Descriptors();
-
 Json ToJson(const google::protobuf::MessageLite& message);
 // Of these etcdctl prints what its library made of the message.
 Json ToJson(const etcdserverpb::WatchResponse& response);

@@ -11,6 +11,7 @@
 #include <string_view>
 #include <utility>
 
+#include "descriptors.h"
 #include "keyway/abi.h"
 #include "output/json.h"
 
