@@ -192,6 +192,24 @@ std::vector<kw_config_item> Options::Items() const {
   return items;
 }
 
+size_t MeasureEditDistance(std::string_view word, std::string_view name) {
+  // Damerau-Levenshtein with adjacent transpositions, three rows.
+  std::vector<size_t> before(name.size() + 1), last(name.size() + 1), row(name.size() + 1);
+  std::iota(last.begin(), last.end(), size_t{0});
+  for (size_t i = 1; i <= word.size(); ++i) {
+    row[0] = i;
+    for (size_t j = 1; j <= name.size(); ++j) {
+      row[j] = std::min({row[j - 1] + 1, last[j] + 1, last[j - 1] + (word[i - 1] != name[j - 1])});
+      if (i > 1 && j > 1 && word[i - 1] == name[j - 2] && word[i - 2] == name[j - 1]) {
+        row[j] = std::min(row[j], before[j - 2] + 1);
+      }
+    }
+    before.swap(last);
+    last.swap(row);
+  }
+  return last.back();
+}
+
 std::string DidYouMean(std::string_view word, std::span<const std::string> names) {
   constexpr size_t kWordMax = 64;
   if (word.size() > kWordMax) return "";
@@ -199,22 +217,8 @@ std::string DidYouMean(std::string_view word, std::span<const std::string> names
   size_t best_distance = std::max<size_t>(1, word.size() / 3) + 1;
   for (const std::string& name : names) {
     if (name.size() > kWordMax) continue;
-    // Damerau-Levenshtein with adjacent transpositions, three rows.
-    std::vector<size_t> before(name.size() + 1), last(name.size() + 1), row(name.size() + 1);
-    std::iota(last.begin(), last.end(), size_t{0});
-    for (size_t i = 1; i <= word.size(); ++i) {
-      row[0] = i;
-      for (size_t j = 1; j <= name.size(); ++j) {
-        row[j] = std::min({row[j - 1] + 1, last[j] + 1, last[j - 1] + (word[i - 1] != name[j - 1])});
-        if (i > 1 && j > 1 && word[i - 1] == name[j - 2] && word[i - 2] == name[j - 1]) {
-          row[j] = std::min(row[j], before[j - 2] + 1);
-        }
-      }
-      before.swap(last);
-      last.swap(row);
-    }
-    if (last[name.size()] < best_distance) {
-      best_distance = last[name.size()];
+    if (const size_t distance = MeasureEditDistance(word, name); distance < best_distance) {
+      best_distance = distance;
       best = &name;
     }
   }

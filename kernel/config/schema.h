@@ -90,6 +90,7 @@ Options CheckSection(const RawSection& section, std::span<const kw_config_field>
                      std::span<const std::string_view> ignored,
                      const std::map<std::string, std::string>& supplied, std::vector<ConfigError>* errors);
 
+size_t MeasureEditDistance(std::string_view word, std::string_view name);
 // ", did you mean X?" for the nearest of `names`, or empty if none is near.
 std::string DidYouMean(std::string_view word, std::span<const std::string> names);
 

@@ -2,14 +2,14 @@
 //
 // The parts of Command that guide a user: help, shell completion and suggestions for misspelt names.
 #include <algorithm>
-#include <cctype>
 #include <map>
-#include <numeric>
 #include <string_view>
 #include <utility>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/str_split.h"
 #include "cli/command.h"
+#include "kernel/config/schema.h"
 
 namespace keyway::ctl {
 namespace {
@@ -53,22 +53,6 @@ constexpr std::pair<std::string_view, const char*> kCommandSynonyms[] = {
     {"list", "ls"},
     {"member delete", "member remove"},
     {"lease delete", "lease revoke"}};
-
-// Returns the Levenshtein distance between two names, ignoring case.
-size_t EditDistance(const std::string& a, const std::string& b) {
-  const auto lower = [](char c) { return std::tolower(static_cast<unsigned char>(c)); };
-  std::vector<size_t> row(b.size() + 1);
-  std::iota(row.begin(), row.end(), size_t{0});
-  for (const char from : a) {
-    size_t diagonal = row[0]++;
-    for (size_t j = 1; j < row.size(); ++j) {
-      const size_t replaced = diagonal + (lower(from) == lower(b[j - 1]) ? 0 : 1);
-      diagonal = row[j];
-      row[j] = std::min({replaced, row[j] + 1, row[j - 1] + 1});
-    }
-  }
-  return row.back();
-}
 
 const char* ValuePlaceholder(const Command::Flag& flag) {
   if (std::holds_alternative<int64_t*>(flag.value)) return "=NUMBER";
@@ -161,8 +145,9 @@ std::vector<std::string> Command::Suggestions() const {
   }
   if (!names.empty()) return names;
   names = ListNames(unknown_word_.starts_with("--"));
+  const std::string lower = absl::AsciiStrToLower(unknown_word_);
   std::erase_if(names, [&](const std::string& name) {
-    return !name.starts_with(unknown_word_) && EditDistance(name, unknown_word_) > kDistanceMax;
+    return !name.starts_with(unknown_word_) && MeasureEditDistance(lower, name) > kDistanceMax;
   });
   // In `set KEY VALUE`, the first word is an abbreviation of `settings`.
   if (names.empty() && name() == "settings" && !unknown_word_.starts_with('-'))
