@@ -33,7 +33,33 @@ class LogPlugin {
     if (store_ != nullptr) store_->Stop();
   }
   static const void* Get(std::string_view interface_id);
-  LogStore& store() { return *store_; }
+
+  int32_t Recover(kw_hard_state* hard_state, kw_log_bounds* bounds, kw_error* error) {
+    return store_->Recover(hard_state, bounds).Fill(error);
+  }
+  int32_t Append(const kw_log_entry* entries, size_t count, const kw_hard_state* state, kw_completion* done) {
+    return store_->Append({entries, count}, state, done);
+  }
+  int32_t TryAppend(const kw_log_entry* entries, size_t count, const kw_hard_state* state,
+                    kw_completion* done) {
+    return store_->TryAppend({entries, count}, state, done);
+  }
+  int32_t Read(uint64_t begin, uint64_t end, uint64_t bytes_max, kw_log_batch** out, kw_error* error) {
+    return store_->Read(begin, end, bytes_max, out).Fill(error);
+  }
+  int32_t TruncatePrefix(uint64_t first_kept, kw_completion* done) {
+    return store_->TruncatePrefix(first_kept, done);
+  }
+  int32_t Reset(uint64_t base_index, uint64_t base_term, kw_completion* done) {
+    return store_->Reset(base_index, base_term, done);
+  }
+  int32_t FindSalvage(uint64_t base_index, uint64_t base_term, kw_log_salvage* out, kw_error* error) {
+    return store_->FindSalvage(base_index, base_term, out).Fill(error);
+  }
+  int32_t Rebuild(kw_error* error) { return store_->Rebuild().Fill(error); }
+  int32_t Usage(uint64_t bytes_max, kw_log_usage* out, kw_error* error) {
+    return store_->MeasureUsage(bytes_max, out).Fill(error);
+  }
   int32_t Keep(kw_slice bytes, kw_error* error) {
     return log_segmented::Keep(*file_system_, options_.directory, {bytes.ptr, bytes.len}).Fill(error);
   }
@@ -52,58 +78,19 @@ class LogPlugin {
   std::unique_ptr<LogStore> store_;
 };
 
-LogStore& Self(kw_plugin* plugin) { return SelfOf<LogPlugin>(plugin).store(); }
-
-int32_t Recover(kw_plugin* plugin, kw_hard_state* hard_state, kw_log_bounds* bounds,
-                kw_error* error) noexcept {
-  return Guard(error, [&] { return Self(plugin).Recover(hard_state, bounds).Fill(error); });
-}
-int32_t Append(kw_plugin* plugin, const kw_log_entry* entries, size_t entry_count,
-               const kw_hard_state* hard_state, kw_completion* completion) noexcept {
-  return Guard(nullptr, [&] { return Self(plugin).Append({entries, entry_count}, hard_state, completion); });
-}
-int32_t TryAppend(kw_plugin* plugin, const kw_log_entry* entries, size_t entry_count,
-                  const kw_hard_state* hard_state, kw_completion* completion) noexcept {
-  return Guard(nullptr, [&] {
-    return Self(plugin).TryAppend({entries, entry_count}, hard_state, completion);
-  });
-}
-int32_t Read(kw_plugin* plugin, uint64_t begin, uint64_t end, uint64_t bytes_max, kw_log_batch** out,
-             kw_error* error) noexcept {
-  return Guard(error, [&] { return Self(plugin).Read(begin, end, bytes_max, out).Fill(error); });
-}
-int32_t TruncatePrefix(kw_plugin* plugin, uint64_t first_kept, kw_completion* completion) noexcept {
-  return Guard(nullptr, [&] { return Self(plugin).TruncatePrefix(first_kept, completion); });
-}
-int32_t Reset(kw_plugin* plugin, uint64_t base_index, uint64_t base_term,
-              kw_completion* completion) noexcept {
-  return Guard(nullptr, [&] { return Self(plugin).Reset(base_index, base_term, completion); });
-}
-
-int32_t FindSalvage(kw_plugin* plugin, uint64_t base_index, uint64_t base_term, kw_log_salvage* out,
-                    kw_error* error) noexcept {
-  return Guard(error, [&] { return Self(plugin).FindSalvage(base_index, base_term, out).Fill(error); });
-}
-int32_t Rebuild(kw_plugin* plugin, kw_error* error) noexcept {
-  return Guard(error, [&] { return Self(plugin).Rebuild().Fill(error); });
-}
-int32_t Usage(kw_plugin* plugin, uint64_t bytes_max, kw_log_usage* out, kw_error* error) noexcept {
-  return Guard(error, [&] { return Self(plugin).MeasureUsage(bytes_max, out).Fill(error); });
-}
-
 constexpr kw_log_store kLogStore = {sizeof(kw_log_store),
                                     0,
-                                    Recover,
-                                    Append,
-                                    Read,
-                                    TruncatePrefix,
-                                    Reset,
-                                    TryAppend,
-                                    FindSalvage,
-                                    Rebuild,
+                                    Thunk<&LogPlugin::Recover>,
+                                    Thunk<&LogPlugin::Append>,
+                                    Thunk<&LogPlugin::Read>,
+                                    Thunk<&LogPlugin::TruncatePrefix>,
+                                    Thunk<&LogPlugin::Reset>,
+                                    Thunk<&LogPlugin::TryAppend>,
+                                    Thunk<&LogPlugin::FindSalvage>,
+                                    Thunk<&LogPlugin::Rebuild>,
                                     Thunk<&LogPlugin::Keep>,
                                     Thunk<&LogPlugin::Recall>,
-                                    Usage};
+                                    Thunk<&LogPlugin::Usage>};
 
 const void* LogPlugin::Get(std::string_view interface_id) {
   return interface_id == KW_LOG_STORE ? &kLogStore : nullptr;

@@ -106,7 +106,6 @@ void Io::Wake() {
 void Io::PostPeers(Plan plan) {
   {
     std::lock_guard lock(mutex_);
-    has_post_ = true;
     posted_ = std::move(plan);
   }
   Wake();
@@ -162,17 +161,15 @@ void Io::Drain() {
 
 void Io::OnWake() {
   is_waking_.store(false);
-  bool has_post = false;
-  Plan plan;
+  std::optional<Plan> plan;
   {
     std::lock_guard lock(mutex_);
     is_stopping_ = must_stop_;
     if (is_stopping_) return;
-    has_post = std::exchange(has_post_, false);
-    if (has_post) plan = std::exchange(posted_, {});
+    plan.swap(posted_);
   }
   for (const auto& [id, dialer] : dialers_) dialer->Pump();
-  if (has_post) ApplyPeers(std::move(plan));
+  if (plan.has_value()) ApplyPeers(std::move(*plan));
   certificate_checks_.DeliverResults();
 }
 

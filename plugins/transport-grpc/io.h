@@ -190,8 +190,7 @@ class Io {
   std::mutex mutex_;
   // Guarded by mutex_.
   bool must_stop_ = false;
-  bool has_post_ = false;
-  Plan posted_;
+  std::optional<Plan> posted_;
 };
 
 }  // namespace keyway::transport_grpc

@@ -121,7 +121,6 @@ void Io::Stop() {
 void Io::PostPeers(Plan plan) {
   {
     std::lock_guard lock(mutex_);
-    has_post_ = true;
     posted_ = std::move(plan);
   }
   loop_.Wake();
@@ -144,14 +143,12 @@ void Io::ThreadMain() {
 }
 
 void Io::TakePosts() {
-  bool has_post = false;
-  Plan plan;
+  std::optional<Plan> plan;
   {
     std::lock_guard lock(mutex_);
-    has_post = std::exchange(has_post_, false);
-    if (has_post) plan = std::exchange(posted_, {});
+    plan.swap(posted_);
   }
-  if (has_post) ApplyPeers(std::move(plan));
+  if (plan.has_value()) ApplyPeers(std::move(*plan));
   certificate_checks_.DeliverResults();
 }
 

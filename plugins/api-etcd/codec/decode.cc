@@ -18,11 +18,9 @@ uint8_t EnumByte(uint64_t value) {
   return static_cast<uint8_t>(std::min(static_cast<uint32_t>(value), 255u));
 }
 
-void SetFlag(bool is_set, uint32_t flag, uint32_t* flags) {
-  *flags = is_set ? *flags | flag : *flags & ~flag;
-}
-void SetFlag(bool is_set, uint8_t flag, uint8_t* flags) {
-  *flags = static_cast<uint8_t>(is_set ? *flags | flag : *flags & ~flag);
+template <typename Flags>
+void SetFlag(bool is_set, Flags flag, Flags* flags) {
+  *flags = static_cast<Flags>(is_set ? *flags | flag : *flags & ~flag);
 }
 
 struct TxnDecoder {
