@@ -27,7 +27,7 @@ keyway_host_library(keyway_system LIGHT FOLDER system
 keyway_host_library(keyway_common COLD FOLDER common
   SOURCES base_config.cc config_file.cc installation.cc machine_defaults.cc member_summary.cc start_undo.cc
           store_engine.cc
-  LIBS keyway_plugin_host keyway_resources keyway_system)
+  LIBS keyway_layout keyway_plugin_host keyway_resources keyway_system)
 keyway_host_library(keyway_offline LIGHT FOLDER offline
   SOURCES loss_counter.cc offline_recovery.cc state_import.cc offline.cc
   LIBS keyway_core)
@@ -51,8 +51,9 @@ keyway_host_library(keyway_admission FOLDER admission
           policy_watches.cc
   LIBS keyway_core keyway_limits keyway_plugin_host absl::btree)
 keyway_host_library(keyway_memory LIGHT FOLDER memory SOURCES heap.cc memory_guard.cc memory_policy.cc
-  LIBS keyway_core keyway_resources)
-keyway_host_library(keyway_times LIGHT FOLDER times SOURCES time_file.cc time_keeper.cc time_map.cc LIBS keyway_base)
+  LIBS keyway_core keyway_resources keyway_system)
+keyway_host_library(keyway_times LIGHT FOLDER times SOURCES time_file.cc time_keeper.cc time_map.cc
+  LIBS keyway_base keyway_layout)
 keyway_host_library(keyway_telemetry FOLDER telemetry
   SOURCES disk_metrics.cc observers.cc quota_metrics.cc request_reporter.cc site_lag.cc thread_metrics.cc
           client_tracker.cc vitals.cc directory_probe.cc

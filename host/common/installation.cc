@@ -2,7 +2,6 @@
 #include "host/common/installation.h"
 
 #include <fcntl.h>
-#include <unistd.h>
 
 #include <cerrno>
 #include <cstring>
@@ -12,6 +11,7 @@
 
 #include "host/plugins/dist_lock.h"
 #include "kernel/plugin/loader.h"
+#include "layout/disk_files.h"
 #include "layout/programs.h"
 
 namespace keyway {
@@ -38,12 +38,9 @@ absl::StatusOr<PluginLoader*> GetToolLoader(const std::string& plugin_dir) {
 }
 
 absl::StatusOr<std::vector<Manifest>> ReadLibraryManifests(const std::string& path) {
-  const int fd = open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-  if (fd < 0) return absl::NotFoundError(std::strerror(errno));
-  absl::StatusOr<std::vector<Manifest>> manifests =
-      ReadManifests(FileSource(fd), /*allows_other_machines=*/true);
-  close(fd);
-  return manifests;
+  const layout::OpenFile file(path, O_RDONLY | O_NONBLOCK);
+  if (file.get() < 0) return absl::NotFoundError(std::strerror(errno));
+  return ReadManifests(FileSource(file.get()), /*allows_other_machines=*/true);
 }
 
 }  // namespace keyway

@@ -14,6 +14,7 @@
 #include "absl/strings/str_cat.h"
 #include "keyway/owner.hpp"
 #include "keyway/trust.hpp"
+#include "layout/disk_files.h"
 
 namespace keyway {
 namespace {
@@ -59,10 +60,9 @@ DataDirectory::DataDirectory(const Config& config, const std::vector<Options>& o
 
 // A link counts too, because its owner could use it to redirect the node.
 bool DataDirectory::HasFilesOfRoot() const {
-  std::error_code code;
-  for (std::filesystem::directory_iterator at(path_, code), end; !code && at != end; at.increment(code)) {
+  for (const std::filesystem::path& entry : layout::ListEntries(path_)) {
     struct stat status = {};
-    if (at->path().filename() == "lost+found" || ::lstat(at->path().c_str(), &status) != 0) continue;
+    if (entry.filename() == "lost+found" || ::lstat(entry.c_str(), &status) != 0) continue;
     if (status.st_uid == 0 || S_ISLNK(status.st_mode)) return true;
   }
   return false;
@@ -103,11 +103,10 @@ std::string DataDirectory::ActAsOwner() const {
 
 std::string DataDirectory::WriteEtcdGuard() const {
   const std::string path = path_ + std::string(kEtcdGuardName);
-  const int file = ::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-  if (file < 0) return errno == EEXIST || errno == ENOENT ? "" : path + ": " + std::strerror(errno);
+  const layout::OpenFile file(path, O_WRONLY | O_CREAT | O_EXCL);
+  if (file.get() < 0) return errno == EEXIST || errno == ENOENT ? "" : path + ": " + std::strerror(errno);
   // The name alone stops etcd, so the text may be lost on a full disk.
-  [[maybe_unused]] const ssize_t written = ::write(file, kEtcdGuardText.data(), kEtcdGuardText.size());
-  ::close(file);
+  layout::WriteAll(file.get(), kEtcdGuardText);
   return "";
 }
 

@@ -12,6 +12,7 @@
 #include "keyway/entry_names.hpp"
 #include "keyway/files.hpp"
 #include "keyway/replace_file.hpp"
+#include "layout/disk_files.h"
 
 namespace keyway {
 namespace {
@@ -29,7 +30,7 @@ bool MayExist(const Path& path) {
 // Moves the entries of `directory` into its subdirectory `name`.
 std::string MoveEntriesAside(const Path& directory, const std::string& name) {
   std::error_code code;
-  const std::vector<Path> entries = ListPluginEntries(directory, &code);
+  const std::vector<Path> entries = layout::ListPluginEntries(directory, &code);
   if (!code) std::filesystem::create_directory(directory / name, code);
   for (const Path& entry : entries) {
     if (!code) std::filesystem::rename(entry, directory / name / entry.filename(), code);
@@ -60,13 +61,7 @@ bool DataSwap::HasDefaultDirectories() const {
          });
 }
 
-bool DataSwap::HasRemovedData() const {
-  std::error_code code;
-  for (std::filesystem::directory_iterator at(data_dir_, code), end; !code && at != end; at.increment(code)) {
-    if (at->path().filename().string().starts_with(kAsidePrefix)) return true;
-  }
-  return false;
-}
+bool DataSwap::HasRemovedData() const { return !layout::ListEntries(data_dir_, kAsidePrefix).empty(); }
 
 std::string DataSwap::CommitSetAside(std::string* path) const {
   std::error_code code;

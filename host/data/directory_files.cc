@@ -3,9 +3,6 @@
 
 #include <fcntl.h>
 #include <sys/file.h>
-#include <unistd.h>
-
-#include <cerrno>
 
 #include "keyway/entry_names.hpp"
 #include "layout/disk_files.h"
@@ -36,41 +33,27 @@ std::vector<PluginDirectory> ListPluginDirectories(const Config& config,
   return directories;
 }
 
-std::vector<std::filesystem::path> ListPluginEntries(const std::filesystem::path& directory,
-                                                     std::error_code* code) {
-  std::vector<std::filesystem::path> entries;
-  for (std::filesystem::directory_iterator at(directory, *code), end; !*code && at != end;
-       at.increment(*code)) {
-    const std::string name = at->path().filename();
-    if (!IsVolumeEntry(name) && !IsSetAsideName(name)) entries.push_back(at->path());
-  }
-  if (*code == std::errc::no_such_file_or_directory) code->clear();
-  return entries;
-}
-
 std::string DeletePluginEntries(const PluginDirectory& owner) {
   const std::filesystem::path directory = owner.path;
-  const int lock = ::open((directory / entry_names::kLock).c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-  if (lock >= 0 && ::flock(lock, LOCK_EX | LOCK_NB) != 0) {
-    ::close(lock);
+  const layout::OpenFile lock(directory / entry_names::kLock, O_RDONLY | O_NONBLOCK);
+  if (lock.get() >= 0 && ::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
     return directory.string() + " is locked: another process uses this directory. Stop that process first";
   }
   std::error_code code;
-  const std::vector<std::filesystem::path> entries = ListPluginEntries(directory, &code);
+  const std::vector<std::filesystem::path> entries = layout::ListPluginEntries(directory, &code);
   for (const std::filesystem::path& entry : entries) {
     if (!code && entry.filename() != entry_names::kLock &&
         layout::IsWrittenByPlugin(owner.plugin, entry.filename().string()))
       std::filesystem::remove_all(entry, code);
   }
-  if (!code && lock >= 0) std::filesystem::remove(directory / entry_names::kLock, code);
-  if (lock >= 0) ::close(lock);
+  if (!code && lock.get() >= 0) std::filesystem::remove(directory / entry_names::kLock, code);
   if (code) return ExplainFileFailure("delete the files in", directory, code);
   return entries.empty() ? "" : SyncFileOrDirectory(directory);
 }
 
 std::string CopyPluginEntries(const std::filesystem::path& from, const std::filesystem::path& to) {
   std::error_code code;
-  for (const std::filesystem::path& entry : ListPluginEntries(from, &code)) {
+  for (const std::filesystem::path& entry : layout::ListPluginEntries(from, &code)) {
     const std::filesystem::path copy = to / entry.filename();
     const bool is_directory = !code && std::filesystem::is_directory(entry, code);
     if (!code && is_directory) std::filesystem::create_directory(copy, code);

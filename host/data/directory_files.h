@@ -23,13 +23,8 @@ struct PluginDirectory {
 // `options[i]` belongs to `config.plugins[i]`.
 std::vector<PluginDirectory> ListPluginDirectories(const Config& config, const std::vector<Options>& options);
 
-// Leaves out the entries of the volume, such as lost+found, and the data of removed members. A missing directory has
-// no entries.
-std::vector<std::filesystem::path> ListPluginEntries(const std::filesystem::path& directory,
-                                                     std::error_code* code);
-
-// Deletes those entries durably. It refuses if a process holds the directory's lock. The shipped plugins tolerate other
-// files in their directory, such as a backup, and those are kept.
+// Deletes the plugin's entries durably. It refuses if a process holds the directory's lock. The shipped plugins tolerate
+// other files in their directory, such as a backup, and those are kept.
 [[nodiscard]] std::string DeletePluginEntries(const PluginDirectory& owner);
 
 // Copies the entries of `from` durably into `to`, which may be on another file system.

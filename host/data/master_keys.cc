@@ -10,6 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "kernel/config/stacks.h"
 #include "keyway/entry_names.hpp"
+#include "layout/disk_files.h"
 #include "layout/engine_files.h"
 #include "layout/work_directories.h"
 
@@ -18,22 +19,12 @@ namespace {
 
 using Paths = std::vector<std::filesystem::path>;
 
-// Returns the entries of `directory` whose names start with `prefix`.
-Paths ListEntries(const std::filesystem::path& directory, std::string_view prefix = "") {
-  Paths entries;
-  std::error_code code;
-  for (std::filesystem::directory_iterator at(directory, code), end; !code && at != end; at.increment(code)) {
-    if (at->path().filename().string().starts_with(prefix)) entries.push_back(at->path());
-  }
-  return entries;
-}
-
 // A crash may leave an encrypted directory with only the files that precede its data key.
 bool HoldsClearData(const std::filesystem::path& directory) {
   const auto is_data = [](const std::filesystem::path& file) {
     return file.filename() != entry_names::kLock && file.filename() != KW_ENCRYPTED_KEY_FILE ".new";
   };
-  return !IsEncryptedDirectory(directory) && std::ranges::any_of(ListEntries(directory), is_data);
+  return !IsEncryptedDirectory(directory) && std::ranges::any_of(layout::ListEntries(directory), is_data);
 }
 
 // Returns whether a plugin's default directory is `place`, or one of its options names `place` or a path in it.
@@ -67,12 +58,12 @@ Paths ListLeftoverPlaces(const Config& config) {
   // A plugin's default directory has the name of its section.
   const std::filesystem::path defragmented = data_dir / layout::kDefragDirectory / "storage";
   Paths places = {defragmented, rewrite_of(defragmented), data_dir / "observer"};
-  Paths parents = ListEntries(data_dir, entry_names::kSetAsidePrefix);
+  Paths parents = layout::ListEntries(data_dir, entry_names::kSetAsidePrefix);
   parents.insert(parents.end(), {data_dir / layout::kAutoRestoreDirectory, data_dir});
   for (const std::filesystem::path& parent : parents)
     places.insert(places.end(), {parent / "storage", parent / "log"});
   // `store rewrite` leaves its source, whose name the operator chose, and may leave its work directory.
-  for (const std::filesystem::path& entry : ListEntries(data_dir)) {
+  for (const std::filesystem::path& entry : layout::ListEntries(data_dir)) {
     if (entry.extension() == layout::kRewriteSuffix) {
       places.push_back(entry / layout::kRewriteStore);
     } else if (MayHoldStore(config, entry)) {
@@ -86,8 +77,8 @@ Paths ListLeftoverPlaces(const Config& config) {
     // `defrag` rewrites a store outside the data directory into STORE.rewrite/store.
     places.insert(places.end(), {rewrite_of(own), rewrite_of(rewrite_of(own))});
     for (const Paths& more :
-         {ListEntries(own, entry_names::kSetAsidePrefix),
-          ListEntries(own.parent_path(), own.filename().string() + layout::kRecoveryInfix)}) {
+         {layout::ListEntries(own, entry_names::kSetAsidePrefix),
+          layout::ListEntries(own.parent_path(), own.filename().string() + layout::kRecoveryInfix)}) {
       places.insert(places.end(), more.begin(), more.end());
     }
   }

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "keyway/key_source.hpp"
+#include "layout/disk_files.h"
 
 namespace keyway {
 namespace {
@@ -14,10 +15,8 @@ namespace {
 // A directory that this process cannot read counts as clear text.
 std::vector<std::string> ListClearSetAsideData(const std::string& data_dir) {
   std::vector<std::string> paths;
-  std::error_code code, ignored;
-  for (std::filesystem::directory_iterator at(data_dir, code), end; !code && at != end; at.increment(code)) {
-    const std::filesystem::path& path = at->path();
-    if (!path.filename().string().starts_with("before-cluster-")) continue;
+  std::error_code ignored;
+  for (const std::filesystem::path& path : layout::ListEntries(data_dir, "before-cluster-")) {
     if (!IsEncryptedDirectory(path / "storage") && !std::filesystem::is_empty(path, ignored))
       paths.push_back(path);
   }

@@ -19,6 +19,7 @@
 #include "keyway/entry_names.hpp"
 #include "keyway/files.hpp"
 #include "keyway/replace_file.hpp"
+#include "layout/disk_files.h"
 
 namespace keyway {
 namespace {
@@ -29,7 +30,7 @@ constexpr std::chrono::milliseconds kEmptyNodeLookInterval{100};
 
 bool HasPluginFiles(const std::string& directory) {
   std::error_code code;
-  const std::vector<std::filesystem::path> entries = ListPluginEntries(directory, &code);
+  const std::vector<std::filesystem::path> entries = layout::ListPluginEntries(directory, &code);
   return code || std::ranges::any_of(
                      entries, [](const auto& entry) { return entry.filename() != entry_names::kLock; });
 }
@@ -74,15 +75,12 @@ std::string CreateSyncedDirectory(const std::filesystem::path& path) {
 void CreateLockFile(const std::string& directory) {
   const std::string path = directory + "/" + entry_names::kLock;
   ::unlink(path.c_str());  // An old one may mark a clean shutdown, which the plugin would then erase.
-  const int file = ::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-  if (file >= 0) ::close(file);
+  const layout::OpenFile file(path, O_WRONLY | O_CREAT | O_EXCL);
 }
 
 bool IsLockedFile(const std::string& path) {
-  const int file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-  const bool is_locked = file >= 0 && ::flock(file, LOCK_SH | LOCK_NB) != 0;
-  if (file >= 0) ::close(file);
-  return is_locked;
+  const layout::OpenFile file(path, O_RDONLY | O_NONBLOCK);
+  return file.get() >= 0 && ::flock(file.get(), LOCK_SH | LOCK_NB) != 0;
 }
 
 }  // namespace
@@ -153,7 +151,7 @@ std::string UnusedData::BeginRestore() {
     // The kernel accepts a log that has files, if it has no entries.
     if (directory.kind == "storage" && std::ranges::count(empty_paths_, directory.path) == 0) {
       std::error_code code;
-      (void)ListPluginEntries(directory.path, &code);
+      (void)layout::ListPluginEntries(directory.path, &code);
       if (code) return ExplainFileFailure("list", directory.path, code);
       return directory.path + " is not empty. Restore into an empty or new directory";
     }
@@ -194,7 +192,7 @@ std::string UnusedData::DescribeFiles() const {
   std::vector<std::filesystem::path> rest;
   for (const PluginDirectory& directory : directories_) rest.emplace_back(ResolveDirectory(directory.path));
   while (!rest.empty()) {
-    const std::vector<std::filesystem::path> entries = ListPluginEntries(rest.back(), &code);
+    const std::vector<std::filesystem::path> entries = layout::ListPluginEntries(rest.back(), &code);
     if (code) return "";
     rest.pop_back();
     for (const std::filesystem::path& entry : entries) {

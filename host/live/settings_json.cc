@@ -2,7 +2,6 @@
 #include "host/live/settings_json.h"
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_join.h"
 #include "host/live/overlay.h"
 #include "text/quote_json.h"
 
@@ -11,10 +10,6 @@ namespace {
 
 constexpr char kHiddenJson[] = R"("***")";
 constexpr char kHiddenErrorJson[] = R"("only root can see the reason")";
-
-std::string JoinArray(const std::vector<std::string>& elements) {
-  return absl::StrCat("[", absl::StrJoin(elements, ","), "]");
-}
 
 std::string QuoteValue(const std::string& value, bool is_visible) {
   return is_visible ? QuoteJson(value) : kHiddenJson;
@@ -32,7 +27,7 @@ std::string FormatChanges(const std::vector<OptionChange>& changes, bool is_for_
                                    QuoteValue(change.old_value, is_for_admin), R"(,"new":)",
                                    QuoteValue(change.new_value, is_for_admin), "}"));
   }
-  return JoinArray(objects);
+  return JoinJsonArray(objects);
 }
 
 std::string FormatReload(const ReloadReport& reload, bool is_for_admin) {
@@ -40,7 +35,7 @@ std::string FormatReload(const ReloadReport& reload, bool is_for_admin) {
   errors.reserve(reload.errors.size());
   for (const std::string& error : reload.errors) errors.push_back(QuoteError(error, is_for_admin));
   return absl::StrCat(R"({"ok":)", errors.empty() ? "true" : "false", R"(,"time_ms":)", reload.time_ms,
-                      R"(,"errors":)", JoinArray(errors), R"(,"applied":)",
+                      R"(,"errors":)", JoinJsonArray(errors), R"(,"applied":)",
                       FormatChanges(reload.applied, is_for_admin), R"(,"overridden":)",
                       FormatChanges(reload.overridden, is_for_admin), "}");
 }
@@ -96,7 +91,7 @@ std::string FormatSettingsJson(const MemberSettings& settings, bool is_for_admin
   std::string json =
       absl::StrCat(R"({"config_file":)", QuoteValue(settings.config_file, is_for_admin),
                    R"(,"ignores_cluster_settings":)", settings.ignores_cluster_settings ? "true" : "false",
-                   R"(,"options":)", JoinArray(options), R"(,"unused":)", JoinArray(unused),
+                   R"(,"options":)", JoinJsonArray(options), R"(,"unused":)", JoinJsonArray(unused),
                    R"(,"pending_restart":)", FormatChanges(settings.pending_restart, is_for_admin));
   if (settings.last_reload) {
     absl::StrAppend(&json, R"(,"last_reload":)", FormatReload(*settings.last_reload, is_for_admin));

@@ -9,7 +9,6 @@
 #include "host/data/restore.h"
 #include "host/data/unused_data.h"
 #include "host/start/core_options.h"
-#include "host/start/start_policy.h"
 
 namespace keyway {
 

@@ -12,7 +12,6 @@
 #include "host/member/node_host.h"
 #include "host/reports/inventory_json.h"
 #include "host/reports/report_json.h"
-#include "host/start/core_options.h"
 #include "host/system/real_clock.h"
 #include "host/telemetry/disk_metrics.h"
 #include "host/times/time_file.h"

@@ -7,6 +7,8 @@
 #include <ctime>
 #include <utility>
 
+#include "host/system/real_clock.h"
+
 namespace keyway {
 namespace {
 
@@ -22,12 +24,6 @@ constexpr uint64_t kIdleSlackBytes = 256 << 10;
 constexpr int64_t kTrimmedBytesMin = 2 << 20;
 constexpr uint64_t kTrimmedPartMin = 32;  // Of the anonymous memory.
 
-uint64_t ReadCpuNs(clockid_t clock) {
-  timespec used = {};
-  clock_gettime(clock, &used);
-  return static_cast<uint64_t>(used.tv_sec) * 1'000'000'000 + static_cast<uint64_t>(used.tv_nsec);
-}
-
 }  // namespace
 
 int64_t Heap::MeasureUnusedBytes() const {
@@ -38,7 +34,7 @@ int64_t Heap::MeasureUnusedBytes() const {
 // malloc_trim() cannot shrink the top of a thread's arena. Only free() does, once the top exceeds M_TRIM_THRESHOLD.
 void Heap::FollowLoad(uint64_t now_ns) {
   if (is_busy_ && now_ns < checked_ns_ + kTrimIntervalNs) return;
-  const uint64_t cpu_ns = ReadCpuNs(CLOCK_PROCESS_CPUTIME_ID);
+  const uint64_t cpu_ns = static_cast<uint64_t>(std::clock()) * (1'000'000'000 / CLOCKS_PER_SEC);
   const uint64_t used_ns = cpu_ns - std::exchange(checked_cpu_ns_, cpu_ns);
   const bool is_busy = used_ns * kBusyPart > now_ns - std::exchange(checked_ns_, now_ns);
   if (std::exchange(is_busy_, is_busy) != is_busy)
@@ -49,14 +45,14 @@ void Heap::MaybeTrim(uint64_t now_ns, bool is_urgent) {
   FollowLoad(now_ns);
   if (is_urgent ? now_ns < next_urgent_ns_ : is_busy_ || now_ns < next_ns_) return;
 
-  const uint64_t begin_ns = ReadCpuNs(CLOCK_THREAD_CPUTIME_ID);
+  const uint64_t begin_ns = RealClock::ThreadCpuNs();
   const int64_t unused_bytes = MeasureUnusedBytes();
   const auto worthwhile_bytes =
       std::max(kTrimmedBytesMin, static_cast<int64_t>(ReadUse().anonymous_bytes / kTrimmedPartMin));
   const bool trims = unused_bytes > unused_bytes_min_ + worthwhile_bytes;
   if (trims) malloc_trim(0);
   unused_bytes_min_ = trims ? MeasureUnusedBytes() : std::min(unused_bytes_min_, unused_bytes);
-  const uint64_t took_ns = ReadCpuNs(CLOCK_THREAD_CPUTIME_ID) - begin_ns;
+  const uint64_t took_ns = RealClock::ThreadCpuNs() - begin_ns;
   next_ns_ = now_ns + std::max(kTrimIntervalNs, took_ns * (trims ? kRestPerTrim : kRestPerMeasurement));
   next_urgent_ns_ = now_ns + std::max(kUrgentTrimIntervalNs, took_ns * kUrgentRest);
 }

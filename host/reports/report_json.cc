@@ -25,10 +25,6 @@ std::string FormatJsonNumber(double value) {
   return {text, std::to_chars(std::begin(text), std::end(text), std::isfinite(value) ? value : 0.0).ptr};
 }
 
-std::string JoinJsonArray(const std::vector<std::string>& items) {
-  return absl::StrCat("[", absl::StrJoin(items, ","), "]");
-}
-
 std::string FormatPhases(const core::SlowRequest& request) {
   std::vector<std::string> phases;
   for (uint32_t at = 0, next = 1; next < KW_AT_END; ++next) {

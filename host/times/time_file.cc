@@ -2,7 +2,6 @@
 #include "host/times/time_file.h"
 
 #include <fcntl.h>
-#include <unistd.h>
 
 #include <cerrno>
 #include <chrono>
@@ -14,6 +13,7 @@
 #include "keyway/crc32c.h"
 #include "keyway/files.hpp"
 #include "keyway/replace_file.hpp"
+#include "layout/disk_files.h"
 
 namespace keyway::times {
 namespace {
@@ -38,11 +38,8 @@ void EncodeNotes(const std::vector<Note>& notes, std::string* out) {
 }
 
 bool AppendToFile(const std::string& path, std::string_view bytes) {
-  const int file = ::open(path.c_str(), O_WRONLY | O_APPEND | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
-  if (file < 0) return false;
-  const bool is_written = ::write(file, bytes.data(), bytes.size()) == std::ssize(bytes);
-  ::close(file);
-  return is_written;
+  const layout::OpenFile file(path, O_WRONLY | O_APPEND | O_NOFOLLOW | O_NONBLOCK);
+  return file.get() >= 0 && layout::WriteAll(file.get(), bytes);
 }
 
 }  // namespace

@@ -16,6 +16,7 @@
 #include <filesystem>
 #include <string_view>
 
+#include "absl/cleanup/cleanup.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "kernel/base/check.h"
@@ -33,20 +34,6 @@ std::vector<const kw_entry*>& StaticEntries() {
 
 std::string ErrorText(int error) { return std::strerror(error); }
 
-class ScopedFd {
- public:
-  explicit ScopedFd(int fd) : fd_(fd) {}
-  ~ScopedFd() {
-    if (fd_ >= 0) close(fd_);
-  }
-  ScopedFd(const ScopedFd&) = delete;
-  ScopedFd& operator=(const ScopedFd&) = delete;
-  int get() const { return fd_; }
-
- private:
-  const int fd_;
-};
-
 // What was checked before any code of a library runs.
 struct Inspected {
   std::string path;  // Without links, so that nobody can let another file slip in: all above it is trusted.
@@ -63,17 +50,19 @@ absl::StatusOr<Inspected> InspectFile(const std::string& path, const PluginLoade
   if (real == nullptr) return failed(path);
   found.path = real;
   free(real);
-  ScopedFd fd(open(found.path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOFOLLOW));
-  if (fd.get() < 0 || fstat(fd.get(), &found.info) != 0) return failed(path);
+  const int fd = open(found.path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOFOLLOW);
+  if (fd < 0) return failed(path);
+  const absl::Cleanup close_file = [fd] { close(fd); };
+  if (fstat(fd, &found.info) != 0) return failed(path);
   if (!S_ISREG(found.info.st_mode)) return absl::InvalidArgumentError(path + ": not a regular file");
   for (const std::string& way : {path, found.path}) {  // The first may have led elsewhere a moment ago.
     if (const std::string fault = FaultOfLibrary(way); !fault.empty())
       return absl::PermissionDeniedError(fault);
   }
   if (maybe_check) {
-    if (absl::Status locked = maybe_check(found.path, fd.get()); !locked.ok()) return locked;
+    if (absl::Status locked = maybe_check(found.path, fd); !locked.ok()) return locked;
   }
-  auto manifests = ReadManifests(FileSource(fd.get()));
+  auto manifests = ReadManifests(FileSource(fd));
   if (!manifests.ok()) {
     return absl::Status(manifests.status().code(), absl::StrCat(path, ": ", manifests.status().message()));
   }

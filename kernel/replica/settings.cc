@@ -3,13 +3,11 @@
 
 #include <algorithm>
 
+#include "absl/strings/str_join.h"
+
 namespace keyway::core {
 
-std::string Joined(const std::vector<std::string>& urls) {
-  std::string text;
-  for (const std::string& url : urls) text += (text.empty() ? "" : ",") + url;
-  return text;
-}
+std::string Joined(const std::vector<std::string>& urls) { return absl::StrJoin(urls, ","); }
 
 std::vector<std::string> OwnPeerUrls(const CoreConfig& config) {
   std::vector<std::string> urls;

@@ -12,6 +12,7 @@
 #include <utility>
 
 #include "backup/increment.h"
+#include "layout/disk_files.h"
 
 namespace keyway {
 namespace {
@@ -43,20 +44,6 @@ std::string ReadAt(int file, uint64_t offset, size_t count, std::string* out) {
   return "";
 }
 
-class OpenFile {
- public:
-  OpenFile(const std::string& path, int flags) : file_(::open(path.c_str(), flags | O_CLOEXEC, 0600)) {}
-  ~OpenFile() {
-    if (file_ >= 0) ::close(file_);
-  }
-  OpenFile(const OpenFile&) = delete;
-  OpenFile& operator=(const OpenFile&) = delete;
-  int get() const { return file_; }
-
- private:
-  const int file_;
-};
-
 // Returns whether `remote` is the end of the file. A backup ends with its SHA-256, so this tells it from an older object
 // with the same key and size.
 bool IsEndOfFile(int file, uint64_t bytes, std::string_view remote) {
@@ -80,7 +67,7 @@ Bucket::Bucket(S3Access access, std::string name, int stop)
     : client_(std::move(access), std::move(name), stop) {}
 
 PlaceStatus Bucket::Put(const std::string& path, const std::string& key) {
-  const OpenFile file(path, O_RDONLY);
+  const layout::OpenFile file(path, O_RDONLY);
   struct stat info = {};
   if (file.get() < 0 || ::fstat(file.get(), &info) != 0) return PlaceStatus::FromErrno(path, errno);
   const auto bytes = static_cast<uint64_t>(info.st_size);
@@ -185,7 +172,7 @@ PlaceStatus Bucket::PrepareRead(const std::string& key, s3::Request* request) {
 }
 
 PlaceStatus Bucket::Get(const std::string& key, const std::string& path) {
-  const OpenFile file(path, O_WRONLY | O_CREAT | O_TRUNC);
+  const layout::OpenFile file(path, O_WRONLY | O_CREAT | O_TRUNC);
   return file.get() < 0 ? PlaceStatus::FromErrno(path, errno) : Get(key, file.get(), path);
 }
 

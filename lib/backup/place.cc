@@ -12,6 +12,8 @@
 #include <filesystem>
 #include <utility>
 
+#include "layout/disk_files.h"
+
 namespace keyway {
 namespace {
 
@@ -49,11 +51,8 @@ class Directory final : public BackupPlace {
       const int number = errno;
       return PlaceStatus::FromErrno(PathOf(name), number);
     }
-    const int directory = ::open(path_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    const PlaceStatus status =
-        directory >= 0 && ::fsync(directory) == 0 ? PlaceStatus() : PlaceStatus::FromErrno(path_, errno);
-    if (directory >= 0) ::close(directory);
-    return status;
+    const int number = layout::SyncPath(path_, O_DIRECTORY);
+    return number == 0 ? PlaceStatus() : PlaceStatus::FromErrno(path_, number);
   }
 
   PlaceStatus Open(const std::string& name, const std::string&, int* file) override {
@@ -62,25 +61,22 @@ class Directory final : public BackupPlace {
   }
 
   PlaceStatus ReadRange(const std::string& name, uint64_t offset, size_t count, std::string* out) override {
-    const int file = ::open(PathOf(name).c_str(), O_RDONLY | O_CLOEXEC);
-    if (file < 0) return Why(name);
+    const layout::OpenFile file(PathOf(name), O_RDONLY);
+    if (file.get() < 0) return Why(name);
     out->resize(count);
-    const ssize_t have = ::pread(file, out->data(), count, static_cast<off_t>(offset));
+    const ssize_t have = ::pread(file.get(), out->data(), count, static_cast<off_t>(offset));
     const PlaceStatus status = have >= 0 ? PlaceStatus() : Why(name);
-    ::close(file);
     out->resize(static_cast<size_t>(std::max<ssize_t>(have, 0)));
     return status;
   }
 
   PlaceStatus ReadEnd(const std::string& name, size_t count, std::string* out) override {
-    const int file = ::open(PathOf(name).c_str(), O_RDONLY | O_CLOEXEC);
-    if (file < 0) return Why(name);
+    const layout::OpenFile file(PathOf(name), O_RDONLY);
+    if (file.get() < 0) return Why(name);
     out->resize(count);
-    const off_t at = ::lseek(file, -static_cast<off_t>(count), SEEK_END);
-    const bool is_read = at >= 0 && ::pread(file, out->data(), count, at) == static_cast<ssize_t>(count);
-    const PlaceStatus status = is_read ? PlaceStatus() : Why(name);
-    ::close(file);
-    return status;
+    const off_t at = ::lseek(file.get(), -static_cast<off_t>(count), SEEK_END);
+    const bool is_read = at >= 0 && ::pread(file.get(), out->data(), count, at) == static_cast<ssize_t>(count);
+    return is_read ? PlaceStatus() : Why(name);
   }
 
   PlaceStatus Remove(const std::string& name) override {

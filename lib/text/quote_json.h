@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "keyway/utf8.hpp"
 
@@ -37,6 +38,12 @@ inline std::string QuoteJson(std::string_view text) {
   std::string quoted;
   AppendQuotedJson(text, &quoted);
   return quoted;
+}
+
+inline std::string JoinJsonArray(const std::vector<std::string>& items) {
+  std::string text;
+  for (const std::string& item : items) text.append(text.empty() ? "" : ",").append(item);
+  return "[" + text + "]";
 }
 
 }  // namespace keyway

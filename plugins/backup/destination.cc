@@ -18,6 +18,7 @@
 
 #include "continuous/context.h"
 #include "keyway/directory.hpp"
+#include "layout/disk_files.h"
 
 namespace keyway::backup {
 namespace {
@@ -223,13 +224,9 @@ struct PartFile::Descriptor {
   // The file must be new, because another user may have an old one open.
   bool Write(std::string_view bytes) {
     if (file < 0) file = ::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    while (file >= 0 && !bytes.empty()) {
-      const ssize_t count = ::write(file, bytes.data(), bytes.size());
-      if (count < 0) return false;
-      bytes.remove_prefix(static_cast<size_t>(count));
-      written += count;
-    }
-    return file >= 0 && WriteBack();
+    if (file < 0 || !layout::WriteAll(file, bytes)) return false;
+    written += std::ssize(bytes);
+    return WriteBack();
   }
   // Sends the file to the disk as it grows, and drops it from the page cache. Otherwise the final fsync would stall
   // the log's, and the file would displace the store.

@@ -3,7 +3,7 @@ keyway_plugin(NAME check-host LIGHT
   SOURCES plugin.cc instance_check.cc verdict.cc call_stack.cc crash.cc poison.cc pending.cc watchdog.cc
     store_shadow.cc checked_store.cc checked_log.cc checked_transport.cc checked_identity.cc checked_host.cc
     checked_admission.cc checked_http.cc reply_copy.cc left_threads.cc
-  LIBS absl::strings)
+  LIBS keyway_layout absl::strings)
 # Every checked call uses its thread-locals: a fixed place costs no call of the loader.
 set_source_files_properties(call_stack.cc verdict.cc PROPERTIES COMPILE_OPTIONS -ftls-model=initial-exec)
 

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "left_threads.h"
 
-#include <dirent.h>
 #include <dlfcn.h>
 #include <execinfo.h>
 #include <signal.h>
@@ -17,6 +16,8 @@
 #include <mutex>
 #include <thread>
 
+#include "layout/disk_files.h"
+
 namespace keyway::check {
 namespace {
 
@@ -24,12 +25,7 @@ constexpr std::chrono::milliseconds kAnswerMax{500};
 
 std::set<pid_t> Threads() {
   std::set<pid_t> threads;
-  DIR* const directory = opendir("/proc/self/task");
-  if (directory == nullptr) return threads;
-  while (const dirent* entry = readdir(directory)) {
-    if (const int id = std::atoi(entry->d_name); id != 0) threads.insert(id);
-  }
-  closedir(directory);
+  for (const auto& task : layout::ListEntries("/proc/self/task")) threads.insert(std::stoi(task.filename()));
   return threads;
 }
 

@@ -10,6 +10,8 @@
 #include <string>
 #include <utility>
 
+#include "layout/disk_files.h"
+
 namespace keyway::storage_rocksdb {
 namespace {
 
@@ -102,10 +104,8 @@ void UncacheReplacedTables(const rocksdb::CompactionJobInfo& merge) {
   if (!merge.status.ok() || merge.stats.total_input_bytes > kSmallMergeBytesMax) return;
   for (const std::string& path : merge.input_files) {
     if (std::ranges::count(merge.output_files, path) != 0) continue;  // Only moved to another level.
-    const int file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-    if (file < 0) continue;
-    (void)::posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED);
-    ::close(file);
+    const layout::OpenFile file(path, O_RDONLY);
+    if (file.get() >= 0) (void)::posix_fadvise(file.get(), 0, 0, POSIX_FADV_DONTNEED);
   }
 }
 

@@ -18,6 +18,7 @@
 #include "cold_merges.h"
 #include "engine.h"
 #include "environment.h"
+#include "layout/disk_files.h"
 
 namespace keyway::storage_rocksdb {
 namespace {
@@ -45,25 +46,13 @@ bool IsErrno(const std::string& text, int number) {
   return text.find(std::strerror(number)) != std::string::npos;
 }
 
-std::vector<std::string> FilesIn(const std::string& path) {
-  std::vector<std::string> names;
-  DIR* directory = ::opendir(path.c_str());
-  if (directory == nullptr) return names;
-  while (const dirent* entry = ::readdir(directory)) {
-    if (entry->d_name[0] != '.') names.emplace_back(entry->d_name);
-  }
-  ::closedir(directory);
-  return names;
-}
-
 // Returns the version of a newer RocksDB that has opened the database at `path`, or an empty string. RocksDB records its
 // version in an OPTIONS file at each successful open, and keeps the last two of these files.
 std::string FindNewerWriter(const std::string& path) {
   int own_major = 0, own_minor = 0;
   (void)std::sscanf(rocksdb::GetRocksVersionAsString().c_str(), "%d.%d", &own_major, &own_minor);
-  for (const std::string& name : FilesIn(path)) {
-    if (!name.starts_with("OPTIONS-")) continue;
-    std::ifstream file(path + "/" + name);
+  for (const std::filesystem::path& entry : layout::ListEntries(path, "OPTIONS-")) {
+    std::ifstream file(entry);
     for (std::string line; std::getline(file, line);) {
       int major = 0, minor = 0;
       if (std::sscanf(line.c_str(), " rocksdb_version=%4d.%4d", &major, &minor) != 2) continue;
@@ -100,7 +89,9 @@ int32_t CheckFiles(const std::string& path, bool is_cache_sound, bool* is_new, k
   std::string manifest, text;
   int manifests = 0;
   bool has_tables = false;
-  for (const std::string& name : FilesIn(path)) {
+  for (const std::filesystem::path& entry : layout::ListEntries(path)) {
+    const std::string name = entry.filename();
+    if (name.starts_with('.')) continue;
     const int32_t code = is_cache_sound ? KW_OK : ReadFromDisk(path + "/" + name, error);
     if (code != KW_OK) return code;
     has_tables = has_tables || name.ends_with(".sst");

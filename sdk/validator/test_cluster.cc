@@ -12,7 +12,6 @@
 #include "keyway/base64.hpp"
 #include "keyway/spawn.hpp"
 #include "kv_store_workload.h"
-#include "subject.h"
 
 namespace keyway::validator {
 namespace {

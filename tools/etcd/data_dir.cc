@@ -20,6 +20,7 @@
 #include "keyway/owner.hpp"
 #include "keyway/replace_file.hpp"
 #include "keyway/trust.hpp"
+#include "layout/disk_files.h"
 #include "self_signed.h"
 #include "toml.h"
 
@@ -149,10 +150,9 @@ void DataDir::ActAsOwner() const {
 std::string DataDir::CheckUnused() const {
   for (const std::string& directory : {store_dir_, wal_dir_.empty() ? path_ + "/log" : wal_dir_}) {
     const std::string lock = directory + "/LOCK";
-    const int file = ::open(lock.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOFOLLOW);
-    if (file < 0) continue;
-    const bool is_locked = ::flock(file, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK;
-    ::close(file);
+    const layout::OpenFile file(lock, O_RDONLY | O_NONBLOCK | O_NOFOLLOW);
+    const bool is_locked =
+        file.get() >= 0 && ::flock(file.get(), LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK;
     if (is_locked) return lock + ": locked: another process uses this directory. Stop that process first";
   }
   return "";

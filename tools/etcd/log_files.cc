@@ -19,6 +19,7 @@
 #include <utility>
 
 #include "flag_values.h"
+#include "layout/disk_files.h"
 #include "text/calendar_time.h"
 
 namespace keyway::etcd_flags {
@@ -64,10 +65,10 @@ bool CopyCompressed(int source, int target) {
 // The original is deleted last, so a later run repeats an interrupted compression.
 std::string CompressFile(const std::string& path) {
   const std::string packed = path + ".gz";
-  const int source = open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+  const layout::OpenFile source(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
   struct stat status = {};
   int target = -1;
-  if (source >= 0 && fstat(source, &status) == 0) {
+  if (source.get() >= 0 && fstat(source.get(), &status) == 0) {
     unlink(packed.c_str());
     target = open(packed.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
   }
@@ -76,12 +77,10 @@ std::string CompressFile(const std::string& path) {
     [[maybe_unused]] const int ignored = fchown(target, status.st_uid, status.st_gid);
     fchmod(target, status.st_mode & 0777);
   }
-  const bool is_done = target >= 0 && CopyCompressed(source, target);
+  const bool is_done = target >= 0 && CopyCompressed(source.get(), target);
   std::string error = is_done ? "" : "cannot compress " + path + ": " + std::strerror(errno);
   if (target >= 0) unlink((is_done ? path : packed).c_str());
-  for (const int fd : {source, target}) {
-    if (fd >= 0) close(fd);
-  }
+  if (target >= 0) close(target);
   return error;
 }
 
@@ -160,11 +159,9 @@ std::string FormatRotation(const LogRotation& rotation) {
 
 std::string TidyRotatedLogs(const std::string& path, const LogRotation& rotation, std::time_t now) {
   // A run that an earlier process of the node started may still be compressing.
-  const int directory = open(std::filesystem::path(path).parent_path().c_str(), O_RDONLY | O_CLOEXEC);
-  if (directory >= 0) flock(directory, LOCK_EX);
-  std::string error = TidyDirectory(path, rotation, now);
-  if (directory >= 0) close(directory);
-  return error;
+  const layout::OpenFile directory(std::filesystem::path(path).parent_path(), O_RDONLY);
+  if (directory.get() >= 0) flock(directory.get(), LOCK_EX);
+  return TidyDirectory(path, rotation, now);
 }
 
 std::string LogOutputs::Open(const std::vector<std::string>& names, bool creates_directories,

@@ -5,6 +5,7 @@
 #include <charconv>
 #include <cinttypes>
 #include <cstdio>
+#include <ranges>
 #include <vector>
 
 #include "text/calendar_time.h"
@@ -43,11 +44,7 @@ int64_t ParseNameTime(std::string_view text) {
 
 std::vector<std::string_view> SplitName(std::string_view text) {
   std::vector<std::string_view> fields;
-  for (size_t dash = text.find('-'); dash != std::string_view::npos; dash = text.find('-')) {
-    fields.push_back(text.substr(0, dash));
-    text.remove_prefix(dash + 1);
-  }
-  fields.push_back(text);
+  for (const auto field : std::views::split(text, '-')) fields.emplace_back(field.begin(), field.end());
   return fields;
 }
 

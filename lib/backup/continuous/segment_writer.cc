@@ -11,6 +11,7 @@
 #include "keyway/features.h"
 #include "keyway/formats.h"
 #include "keyway/slice.hpp"
+#include "layout/disk_files.h"
 
 namespace keyway::continuous {
 
@@ -137,14 +138,7 @@ void SegmentWriter::WriteBlock(bool is_last) {
 
 void SegmentWriter::Write(std::string_view bytes) {
   name_.bytes += bytes.size();
-  while (error_.empty() && !bytes.empty()) {
-    const ssize_t count = ::write(file_, bytes.data(), bytes.size());
-    if (count >= 0) {
-      bytes.remove_prefix(static_cast<size_t>(count));
-    } else if (errno != EINTR) {
-      error_ = path_ + ": " + std::strerror(errno);
-    }
-  }
+  if (error_.empty() && !layout::WriteAll(file_, bytes)) error_ = path_ + ": " + std::strerror(errno);
 }
 
 }  // namespace keyway::continuous

@@ -2,7 +2,6 @@
 #include "backup/read/point_in_time.h"
 
 #include <algorithm>
-#include <array>
 #include <chrono>
 #include <cstdio>
 #include <cstdlib>

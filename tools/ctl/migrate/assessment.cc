@@ -4,7 +4,6 @@
 #include <algorithm>
 
 #include "migrate/check.h"
-#include "output/output.h"
 #include "output/quoting.h"
 
 namespace keyway::ctl::migrate {

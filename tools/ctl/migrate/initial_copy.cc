@@ -12,6 +12,7 @@
 #include "commands.h"
 #include "host/common/member_summary.h"
 #include "keyway/entry_names.hpp"
+#include "layout/disk_files.h"
 #include "offline/master_keys.h"
 
 namespace keyway::ctl::migrate {
@@ -29,29 +30,16 @@ absl::StatusOr<path> FindStore(const RestoreFlags& place) {
   return path(store);
 }
 
-std::vector<path> ListDataEntries(const path& directory) {
-  std::vector<path> entries;
-  std::error_code code;
-  for (std::filesystem::directory_iterator at(directory, code), end; !code && at != end; at.increment(code)) {
-    const std::string name = at->path().filename().string();
-    if (!IsVolumeEntry(name) && !IsSetAsideName(name)) entries.push_back(at->path());
-  }
-  return entries;
-}
-
 bool IsDirectoryInUse(const path& directory) {
-  const int file = ::open((directory / entry_names::kLock).c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-  if (file < 0) return errno != ENOENT;
-  const bool is_locked = ::flock(file, LOCK_SH | LOCK_NB) != 0;
-  ::close(file);
-  return is_locked;
+  const layout::OpenFile file(directory / entry_names::kLock, O_RDONLY | O_NOFOLLOW);
+  return file.get() < 0 ? errno != ENOENT : ::flock(file.get(), LOCK_SH | LOCK_NB) != 0;
 }
 
 }  // namespace
 
 absl::StatusOr<bool> NeedsInitialCopy(const RestoreFlags& place) {
   KW_MIGRATE_LET(store, FindStore(place));
-  if (ListDataEntries(store).empty()) return true;
+  if (layout::ListPluginEntries(store, nullptr).empty()) return true;
   std::error_code ignored;
   if (!std::filesystem::exists(store.parent_path() / kSnapshotName, ignored)) return false;
   return absl::FailedPreconditionError(
@@ -118,7 +106,7 @@ absl::StatusOr<std::vector<std::string>> SetDataAside(const RestoreFlags& place)
   }
   std::vector<std::string> kept;
   for (const path& directory : {log, store}) {
-    const std::vector<path> entries = ListDataEntries(directory);
+    const std::vector<path> entries = layout::ListPluginEntries(directory, nullptr);
     if (entries.empty()) continue;
     std::filesystem::create_directory(directory / name, directory, code);
     for (const path& entry : entries) {

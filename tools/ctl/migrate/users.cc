@@ -12,7 +12,6 @@
 #include "etcd/auth.pb.h"
 #include "keyway/base64.hpp"
 #include "keyway/migration.h"
-#include "output/output.h"
 #include "output/quoting.h"
 
 namespace keyway::ctl::migrate {

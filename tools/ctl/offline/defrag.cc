@@ -115,10 +115,10 @@ int RunOfflineDefrag(const std::string& data_directory, const std::string& confi
     error = GetMasterKeys(&keys);
     if (keys == nullptr) return Fail(kError, error.empty() ? ExplainMissingKey(name) : error);
   }
-  const int lock = ::open(store.parent_path().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (lock < 0 || ::flock(lock, LOCK_EX | LOCK_NB) != 0) {
+  const layout::OpenFile lock(store.parent_path(), O_RDONLY | O_DIRECTORY);
+  if (lock.get() < 0 || ::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
     return Fail(kError, store.parent_path().string() + ": " +
-                            (lock < 0 ? std::strerror(errno) : "another defrag is running in this directory"));
+                            (lock.get() < 0 ? std::strerror(errno) : "another defrag is running in this directory"));
   }
   const uint64_t before = layout::MeasureDirectoryBytes(store);
   error = Defrag(*member, store, keys);
@@ -127,7 +127,6 @@ int RunOfflineDefrag(const std::string& data_directory, const std::string& confi
                    ByteSize(layout::MeasureDirectoryBytes(store)) +
                    " instead of " + ByteSize(before));
   }
-  ::close(lock);
   return error.empty() ? static_cast<int>(kOk) : Fail(kError, error);
 }
 

@@ -8,7 +8,6 @@
 #include <chrono>
 #include <cstring>
 #include <optional>
-#include <vector>
 
 #include "cli/context.h"
 #include "host/common/member_summary.h"

@@ -19,6 +19,7 @@
 #include "host/common/member_summary.h"
 #include "output/json.h"
 #include "keyway/key_source.hpp"
+#include "layout/disk_files.h"
 #include "layout/engine_files.h"
 #include "layout/work_directories.h"
 #include "offline/master_keys.h"
@@ -32,35 +33,21 @@ constexpr char kLock[] = "LOCK";  // Of each directory: who has it open holds it
 // Beside a store: the damaged ones that were replaced, or a copy that was interrupted. No node opens them.
 const std::string kLeftByRecovery = std::string("storage") + layout::kRecoveryInfix;
 
-class Descriptor {
- public:
-  Descriptor(const fs::path& path, int flags) : file_(::open(path.c_str(), flags | O_CLOEXEC, 0600)) {}
-  ~Descriptor() {
-    if (file_ >= 0) ::close(file_);
-  }
-  Descriptor(const Descriptor&) = delete;
-  Descriptor& operator=(const Descriptor&) = delete;
-  operator int() const { return file_; }
-
- private:
-  const int file_;
-};
-
 std::string Why(const fs::path& path) { return path.string() + ": " + std::strerror(errno); }
 
 // Without its holes: the log's segments and a store are made larger than what they hold.
 std::string CopyFile(const fs::path& from, const fs::path& to) {
-  const Descriptor in(from, O_RDONLY), out(to, O_WRONLY | O_CREAT | O_EXCL);
-  if (in < 0) return Why(from);
-  if (out < 0) return Why(to);
-  const off_t size = ::lseek(in, 0, SEEK_END);
+  const layout::OpenFile in(from, O_RDONLY), out(to, O_WRONLY | O_CREAT | O_EXCL);
+  if (in.get() < 0) return Why(from);
+  if (out.get() < 0) return Why(to);
+  const off_t size = ::lseek(in.get(), 0, SEEK_END);
   if (size < 0) return Why(from);
-  if (::ftruncate(out, size) != 0) return Why(to);
-  for (off_t at = ::lseek(in, 0, SEEK_DATA), hole = 0; at >= 0; at = ::lseek(in, at, SEEK_DATA)) {
-    hole = ::lseek(in, at, SEEK_HOLE);
-    if (::lseek(out, at, SEEK_SET) < 0) return Why(to);
+  if (::ftruncate(out.get(), size) != 0) return Why(to);
+  for (off_t at = ::lseek(in.get(), 0, SEEK_DATA), hole = 0; at >= 0; at = ::lseek(in.get(), at, SEEK_DATA)) {
+    hole = ::lseek(in.get(), at, SEEK_HOLE);
+    if (::lseek(out.get(), at, SEEK_SET) < 0) return Why(to);
     while (at < hole) {
-      if (::sendfile(out, in, &at, static_cast<size_t>(hole - at)) <= 0) {
+      if (::sendfile(out.get(), in.get(), &at, static_cast<size_t>(hole - at)) <= 0) {
         return Why(from) + ", while it was copied to " + to.string();
       }
     }
@@ -69,9 +56,9 @@ std::string CopyFile(const fs::path& from, const fs::path& to) {
 }
 
 std::string CopyDirectory(const fs::path& from, const fs::path& to) {
-  const Descriptor lock(from / kLock, O_RDONLY);
-  if (lock < 0 && errno != ENOENT) return Why(from / kLock);
-  if (lock >= 0 && ::flock(lock, LOCK_SH | LOCK_NB) != 0) {
+  const layout::OpenFile lock(from / kLock, O_RDONLY);
+  if (lock.get() < 0 && errno != ENOENT) return Why(from / kLock);
+  if (lock.get() >= 0 && ::flock(lock.get(), LOCK_SH | LOCK_NB) != 0) {
     return from.string() + " is in use by a running node. Stop the node, or back it up with --endpoints";
   }
   std::error_code code;
@@ -142,8 +129,8 @@ std::string FindDataSections(const fs::path& data, std::string* out) {
 
 std::string CheckNotInUse(const std::string& directory) {
   const fs::path path = fs::path(directory) / kLock;
-  const Descriptor lock(path, O_RDONLY);
-  const bool is_locked = lock >= 0 && ::flock(lock, LOCK_SH | LOCK_NB) != 0;
+  const layout::OpenFile lock(path, O_RDONLY);
+  const bool is_locked = lock.get() >= 0 && ::flock(lock.get(), LOCK_SH | LOCK_NB) != 0;
   return is_locked ? path.string() + ": locked: another process uses this directory. Stop the node first" : "";
 }
 

@@ -55,8 +55,7 @@ void ReportRestore(const Context& context, const RestoreFlags& flags, const Foun
     AddRestoreSource(found, &json);
     return PrintJson(json);
   }
-  std::string voters;
-  for (const std::string& voter : said["voter"]) voters += (voters.empty() ? "" : ", ") + voter;
+  const std::string voters = Joined(said["voter"], ", ");
   std::string text = "Restored up to revision " + std::to_string(revision);
   if (flags.bump != 0) text += ", and bumped it to " + std::to_string(revision + flags.bump);
   // An age means another time on the next member.

@@ -16,6 +16,7 @@
 #include "keyway/formats.h"
 #include "keyway/owner.hpp"
 #include "keyway/slice.hpp"
+#include "layout/disk_files.h"
 #include "layout/work_directories.h"
 
 namespace keyway::ctl {
@@ -33,12 +34,8 @@ std::string ErrnoText(const std::string& path, const char* call) {
 }
 
 std::string SyncPath(const std::string& path) {
-  const int file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (file < 0) return ErrnoText(path, "open");
-  const int result = ::fsync(file);
-  const std::string error = result == 0 ? "" : ErrnoText(path, "fsync");
-  ::close(file);
-  return error;
+  const int number = layout::SyncPath(path, 0);
+  return number == 0 ? "" : path + ": fsync: " + std::strerror(number);
 }
 
 // The files of the copy, their directories, and the directory that holds it.

@@ -17,6 +17,7 @@
 #include "client/client.h"
 #include "commands.h"
 #include "keys/kv.h"
+#include "layout/disk_files.h"
 #include "plugin/local_node.h"
 #include "output/output.h"
 
@@ -94,11 +95,8 @@ class Demo {
   }
 
   std::string Start(LocalNode* node) {
-    const std::string log = folder_ / (node->name + ".log");
-    const int out = ::open(log.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
-    std::string why = node->Start(folder_, nodes_, "", out);
-    ::close(out);
-    return why;
+    const layout::OpenFile log(folder_ / (node->name + ".log"), O_WRONLY | O_CREAT | O_APPEND);
+    return node->Start(folder_, nodes_, "", log.get());
   }
 
   LocalNode* WaitForLeader() {

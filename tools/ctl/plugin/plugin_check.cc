@@ -15,6 +15,7 @@
 #include <cstring>
 #include <sstream>
 
+#include "layout/disk_files.h"
 #include "plugin/elf_file.h"
 #include "host/plugins/identity_mapping.h"
 #include "keyway/descriptor.h"
@@ -37,11 +38,7 @@ int answer_fd = -1;
 
 void Tell(const Json& line) {
   const std::string text = line.dump(-1, ' ', false, Json::error_handler_t::replace) + "\n";
-  for (size_t at = 0; at < text.size();) {
-    const ssize_t written = write(answer_fd, text.data() + at, text.size() - at);
-    if (written <= 0) _exit(0);
-    at += static_cast<size_t>(written);
-  }
+  if (!layout::WriteAll(answer_fd, text)) _exit(0);
 }
 void TellStep(const std::string& step) { Tell({{"step", step}}); }
 void TellFinding(const std::string& check, bool is_ok, const std::string& text) {

@@ -19,6 +19,7 @@
 
 #include "absl/strings/match.h"
 #include "commands.h"
+#include "layout/disk_files.h"
 #include "output/output.h"
 #include "plugin/local_node.h"
 
@@ -88,14 +89,12 @@ class TestServer {
     std::error_code ignored;
     fs::remove_all(folder_ / node_.name, ignored);  // An earlier attempt has recorded other ports.
     node_ = LocalNode(node_.name, port != 0 ? port : FreePort(), FreePort());
-    const int log = ::open((folder_ / "log").c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    if (log < 0) return "cannot write to " + folder_.string() + ": " + std::strerror(errno);
+    const layout::OpenFile log(folder_ / "log", O_WRONLY | O_CREAT | O_TRUNC);
+    if (log.get() < 0) return "cannot write to " + folder_.string() + ": " + std::strerror(errno);
     // Segments are written in full when they are created, so small ones make the start cheap.
     const std::string sections =
         "[log]\nsegment_bytes = \"512KiB\"\n[[metrics]]\nplugin = \"metrics-prometheus\"\n";
-    std::string error = node_.Start(folder_, {node_}, sections, log);
-    ::close(log);
-    return error;
+    return node_.Start(folder_, {node_}, sections, log.get());
   }
 
   State Wait(int timeout_ms) {

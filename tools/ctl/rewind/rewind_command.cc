@@ -18,7 +18,6 @@
 #include "absl/strings/ascii.h"
 #include "backup/read/backup_keys.h"
 #include "backup/read/point_in_time.h"
-#include "backup/read/remote_backup.h"
 #include "cli/password.h"
 #include "commands.h"
 #include "keys/past_revision.h"

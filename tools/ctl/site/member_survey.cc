@@ -248,8 +248,7 @@ int MemberSurvey::CheckSite(const std::string& site) const {
   if (sites.contains(site)) return kOk;
   if (sites.empty())
     return Fail(kError, "the cluster has no sites. To recover it, use `keywayctl member recover`");
-  std::string names;
-  for (const std::string& name : sites) names += (names.empty() ? "" : ", ") + name;
+  const std::string names = Joined(sites, ", ");
   return Fail(kError, "the cluster has no site " + Quoted(site) + ". Its sites are: " + names);
 }
 

@@ -6,7 +6,6 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <chrono>
 #include <cstdio>
 #include <cstring>
 #include <filesystem>
@@ -18,6 +17,7 @@
 #include <vector>
 
 #include "cli/password.h"
+#include "layout/disk_files.h"
 #include "output/json.h"
 #include "output/output.h"
 #include "site/failover.h"
@@ -45,11 +45,7 @@ std::FILE* CreateUnusedFile(std::string* path) {
 
 bool SyncFileAndName(std::FILE* file, const std::string& path) {
   if (std::fflush(file) != 0 || std::ferror(file) != 0 || ::fsync(::fileno(file)) != 0) return false;
-  const std::filesystem::path parent = std::filesystem::path(path).parent_path() / ".";
-  const int directory = ::open(parent.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  const bool is_synced = directory >= 0 && ::fsync(directory) == 0;
-  if (directory >= 0) ::close(directory);
-  return is_synced;
+  return layout::SyncPath(std::filesystem::path(path).parent_path() / ".", O_DIRECTORY) == 0;
 }
 
 class SiteRejoin {

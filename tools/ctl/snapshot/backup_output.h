@@ -22,6 +22,7 @@
 #include "backup/encrypted_file.h"
 #include "cli/context.h"
 #include "backup/read/remote_backup.h"
+#include "layout/disk_files.h"
 
 namespace keyway::ctl {
 
@@ -105,12 +106,7 @@ class BackupOutput {
  private:
   std::string WriteToFile(std::string_view bytes) {
     has_begun_ = true;
-    while (!bytes.empty()) {
-      const ssize_t written = ::write(descriptor_, bytes.data(), bytes.size());
-      if (written < 0 && errno != EINTR) return Why(is_stdout() ? "stdout" : part_);
-      bytes.remove_prefix(static_cast<size_t>(std::max<ssize_t>(written, 0)));
-    }
-    return "";
+    return layout::WriteAll(descriptor_, bytes) ? "" : Why(is_stdout() ? "stdout" : part_);
   }
   static std::string Why(const std::string& path) { return path + ": " + std::strerror(errno); }
   static uint64_t NewName() {

@@ -2,7 +2,6 @@
 #include "snapshot/snapshot_encryption.h"
 
 #include <algorithm>
-#include <cerrno>
 #include <chrono>
 #include <cstdio>
 #include <string_view>
