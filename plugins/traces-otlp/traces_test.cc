@@ -12,10 +12,8 @@ namespace {
 
 constexpr char kParent[] = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
-uint64_t Draw() {
-  static uint64_t last = 0;
-  return ++last;
-}
+uint64_t last_drawn = 0;
+uint64_t Draw() { return ++last_drawn; }
 
 // The examples of W3C Trace Context, and what is near them.
 TEST(TraceParent, ThatIsMalformedDoesNotCount) {
@@ -37,6 +35,7 @@ TEST(TraceParent, ThatIsMalformedDoesNotCount) {
 }
 
 TEST(Spans, PhasesAreBelowTheirRequestAndLeaveNoGap) {
+  last_drawn = 0;
   kw_observed request = {};
   request.kind = KW_OBSERVED_PUT;
   request.code = KW_UNAVAILABLE;
