@@ -22,7 +22,7 @@ function(keyway_fuzzer name)
   endif()
 endfunction()
 
-keyway_fuzzer(http1 SOURCES plugins/api-etcd/http1/http1.cc LIBS keyway_etcd_messages)
+keyway_fuzzer(http1 SOURCES plugins/api-etcd/http1/http1.cc LIBS keyway_etcd_messages keyway_etcd_descriptors)
 keyway_fuzzer(websocket SOURCES plugins/api-etcd/http1/websocket.cc LIBS OpenSSL::Crypto)
 keyway_fuzzer(protobuf SOURCES plugins/api-etcd/codec/decode.cc LIBS keyway_etcd_messages)
 keyway_fuzzer(peer_frames SOURCES plugins/transport-tcp/wire.cc plugins/transport-tcp/compression.cc
