@@ -56,6 +56,7 @@ def test_the_largest_value_reaches_members_by_log_and_by_snapshot(make_cluster, 
         encryption=encryption,
         snapshot_entries=10,
         limits=make_limit(32),
+        election_ms=10_000,  # The request timeout follows it. A busy machine needs seconds for each hop.
     )
     leader = cluster.leader()
     follower, absent = (node for node in cluster if node is not leader)
