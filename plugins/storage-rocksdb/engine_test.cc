@@ -646,7 +646,7 @@ TEST_F(RocksdbEngineTest, DeletesALargeTableInSmallSteps) {
     for (const fs::path& path : Files(".sst")) bytes = std::max<uint64_t>(bytes, fs::file_size(path));
     return bytes;
   };
-  for (int i = 0; i < 24; ++i) PutAndSync(std::to_string(100 + i), std::string(1 << 20, 'v'));
+  PutAndSync("k", std::string(24 << 20, 'v'));  // Background merges could split several values among tables.
   Reclaim();
   ASSERT_GE(largest(), 16u << 20);
   largest_unlinked = 0;
