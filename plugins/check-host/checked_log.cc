@@ -60,16 +60,9 @@ struct CheckedLog::Batch {
 };
 
 struct LogThunks {
-  static int32_t Recover(kw_plugin* plugin, kw_hard_state* hard_state, kw_log_bounds* bounds,
-                         kw_error* error) {
-    return CheckedLog::Self(plugin).Recover(hard_state, bounds, error);
-  }
-  static int32_t Salvage(kw_plugin* plugin, uint64_t base_index, uint64_t base_term, kw_log_salvage* out,
-                         kw_error* error) {
-    return CheckedLog::Self(plugin).Salvage(base_index, base_term, out, error);
-  }
-  static int32_t Rebuild(kw_plugin* plugin, kw_error* error) {
-    return CheckedLog::Self(plugin).Rebuild(error);
+  template <auto kMethod, typename... Arguments>
+  static int32_t Forward(kw_plugin* plugin, Arguments... arguments) {
+    return (CheckedLog::Self(plugin).*kMethod)(arguments...);
   }
   static int32_t Keep(kw_plugin* plugin, kw_slice bytes, kw_error* error) {
     const CheckedLog& self = CheckedLog::Self(plugin);
@@ -94,33 +87,22 @@ struct LogThunks {
                            const kw_hard_state* hard_state, kw_completion* completion) {
     return CheckedLog::Self(plugin).Append(kTryAppend, true, entries, entry_count, hard_state, completion);
   }
-  static int32_t Read(kw_plugin* plugin, uint64_t begin, uint64_t end, uint64_t bytes_max, kw_log_batch** out,
-                      kw_error* error) {
-    return CheckedLog::Self(plugin).Read(begin, end, bytes_max, out, error);
-  }
-  static int32_t TruncatePrefix(kw_plugin* plugin, uint64_t first_kept, kw_completion* completion) {
-    return CheckedLog::Self(plugin).TruncatePrefix(first_kept, completion);
-  }
-  static int32_t Reset(kw_plugin* plugin, uint64_t base_index, uint64_t base_term,
-                       kw_completion* completion) {
-    return CheckedLog::Self(plugin).Reset(base_index, base_term, completion);
-  }
 };
 
 CheckedLog::CheckedLog(const Subject* subject, kw_plugin* inner, const kw_log_store& table, Facade* facade)
     : subject_(*subject), inner_(inner), table_(table), outer_(table), pending_(subject) {
   facade->log = this;
-  Replace(&outer_.recover, &LogThunks::Recover);
-  Replace(&outer_.salvage, &LogThunks::Salvage);
-  Replace(&outer_.rebuild, &LogThunks::Rebuild);
+  Replace(&outer_.recover, &LogThunks::Forward<&CheckedLog::Recover>);
+  Replace(&outer_.salvage, &LogThunks::Forward<&CheckedLog::Salvage>);
+  Replace(&outer_.rebuild, &LogThunks::Forward<&CheckedLog::Rebuild>);
   Replace(&outer_.keep, &LogThunks::Keep);
   Replace(&outer_.recall, &LogThunks::Recall);
   Replace(&outer_.usage, &LogThunks::Usage);
   Replace(&outer_.append, &LogThunks::Append);
   Replace(&outer_.try_append, &LogThunks::TryAppend);
-  Replace(&outer_.read, &LogThunks::Read);
-  Replace(&outer_.truncate_prefix, &LogThunks::TruncatePrefix);
-  Replace(&outer_.reset, &LogThunks::Reset);
+  Replace(&outer_.read, &LogThunks::Forward<&CheckedLog::Read>);
+  Replace(&outer_.truncate_prefix, &LogThunks::Forward<&CheckedLog::TruncatePrefix>);
+  Replace(&outer_.reset, &LogThunks::Forward<&CheckedLog::Reset>);
 }
 
 CheckedLog::~CheckedLog() { BeforeStop(); }
@@ -174,8 +156,9 @@ void CheckedLog::StartFrom(const Function& function, const kw_log_bounds& bounds
                      absl::StrCat("returned the invalid bounds first ", bounds.first, ", last ", bounds.last,
                                   ", base_term ", bounds.base_term));
   }
-  first_ = bounds.first;
-  last_ = bounds.last;
+  std::lock_guard lock(shadow_mutex_);
+  acknowledged_.first = bounds.first;
+  acknowledged_.last = bounds.last;
   submitted_last_ = bounds.last;
   if (subject_.is_full() && !prober_.joinable()) prober_ = std::thread([this] { RunProber(); });
 }
@@ -220,15 +203,15 @@ int32_t CheckedLog::Append(const Function& function, bool may_refuse, const kw_l
   call->numbers[0] = entry_count;
   call->numbers[1] = entry_count == 0 ? 0 : entries[entry_count - 1].index;
   const uint64_t last_before = submitted_last_.load(std::memory_order_relaxed);
-  const bool overwrites = entry_count != 0 && entries[0].index <= last_before;
   if (entry_count != 0) {
-    if (overwrites) {
-      epoch_.fetch_add(1, std::memory_order_acq_rel);
-      last_.store(std::min(last_.load(std::memory_order_relaxed), entries[0].index - 1));
+    std::lock_guard lock(shadow_mutex_);
+    if (entries[0].index <= last_before) {
+      ++acknowledged_.epoch;
+      acknowledged_.last = std::min(acknowledged_.last, entries[0].index - 1);
     }
+    call->numbers[2] = acknowledged_.epoch;
     submitted_last_.store(call->numbers[1], std::memory_order_relaxed);
   }
-  call->numbers[2] = epoch_.load(std::memory_order_relaxed);
   if (subject_.is_full()) {
     size_t bytes = PoisonedCopy::RoundUp(entry_count * sizeof(kw_log_entry)) + sizeof(kw_hard_state);
     for (size_t i = 0; i < entry_count; ++i) bytes += PoisonedCopy::RoundUp(entries[i].data.len);
@@ -270,9 +253,12 @@ void CheckedLog::OnAppended(PendingCall* call, int32_t code) {
   CheckOrder(call, code);
   CheckedLog& self = *static_cast<CheckedLog*>(call->context);
   if (code != KW_OK || call->numbers[0] == 0) return;
-  // A later append or reset drops some of it again.
-  if (call->numbers[2] != self.epoch_.load(std::memory_order_acquire)) return;
-  self.last_.store(call->numbers[1], std::memory_order_release);
+  {
+    std::lock_guard lock(self.shadow_mutex_);
+    // A later append or reset drops some of it again.
+    if (call->numbers[2] != self.acknowledged_.epoch) return;
+    self.acknowledged_.last = call->numbers[1];
+  }
   if (!self.subject_.is_full()) return;
   std::lock_guard lock(self.probe_mutex_);
   self.probe_last_ = call->numbers[1];
@@ -283,7 +269,10 @@ int32_t CheckedLog::TruncatePrefix(uint64_t first_kept, kw_completion* completio
   SerialLane::Scope serial(&log_lane_, subject_, kTruncatePrefix);
   PendingCall* call = Submit(kTruncatePrefix, completion, &CheckedLog::OnTruncated);
   call->numbers[0] = first_kept;
-  first_.store(std::max(first_.load(std::memory_order_relaxed), first_kept), std::memory_order_release);
+  {
+    std::lock_guard lock(shadow_mutex_);
+    acknowledged_.first = std::max(acknowledged_.first, first_kept);
+  }
   return Submitted(call, Guarded(subject_, kTruncatePrefix,
                                  [&] { return table_.truncate_prefix(inner_, first_kept, &call->facade); }));
 }
@@ -301,12 +290,10 @@ int32_t CheckedLog::Reset(uint64_t base_index, uint64_t base_term, kw_completion
   SerialLane::Scope serial(&log_lane_, subject_, kReset);
   PendingCall* call = Submit(kReset, completion, &CheckedLog::OnReset);
   call->numbers[0] = base_index;
-  epoch_.fetch_add(1, std::memory_order_acq_rel);
-  first_.store(base_index + 1);
-  last_.store(base_index);
   submitted_last_.store(base_index, std::memory_order_relaxed);
   {
     std::lock_guard lock(shadow_mutex_);
+    acknowledged_ = {.first = base_index + 1, .last = base_index, .epoch = acknowledged_.epoch + 1};
     shadow_.clear();
     shadow_first_ = base_index + 1;
   }
@@ -326,20 +313,21 @@ void CheckedLog::OnReset(PendingCall* call, int32_t code) {
 
 // ---- reading -------------------------------------------------------------------------------------
 
-bool CheckedLog::IsAcknowledged(uint64_t begin, uint64_t end) const {
-  return begin >= first_.load(std::memory_order_acquire) && end <= last_.load(std::memory_order_acquire) + 1;
+CheckedLog::Acknowledged CheckedLog::GetAcknowledged() const {
+  std::lock_guard lock(shadow_mutex_);
+  return acknowledged_;
 }
 
 int32_t CheckedLog::Read(uint64_t begin, uint64_t end, uint64_t bytes_max, kw_log_batch** out,
                          kw_error* error) {
-  const uint64_t epoch = epoch_.load(std::memory_order_acquire);
-  const bool must_be_there = IsAcknowledged(begin, end);
+  const Acknowledged before = GetAcknowledged();
   kw_log_batch* inner = nullptr;
   const int32_t code = CheckedCall(subject_, kRead, error,
                                    [&] { return table_.read(inner_, begin, end, bytes_max, &inner, error); });
   if (code != KW_OK) {
     const bool is_missing = code == KW_OUT_OF_RANGE || code == KW_NOT_FOUND;
-    if (is_missing && must_be_there && IsAcknowledged(begin, end) && epoch == epoch_.load()) {
+    const Acknowledged after = GetAcknowledged();
+    if (is_missing && before.Contains(begin, end) && after.Contains(begin, end) && before.epoch == after.epoch) {
       subject_.Condemn(kRead.name, "acknowledged-is-readable",
                        absl::StrCat("returned ", code, " for the acknowledged entries ", Range(begin, end)));
     }
@@ -356,7 +344,7 @@ int32_t CheckedLog::Read(uint64_t begin, uint64_t end, uint64_t bytes_max, kw_lo
   batch->owner = this;
   batch->inner = inner;
   if (subject_.is_full()) {
-    for (size_t i = 0; i < inner->entry_count; ++i) CheckIdentity(inner->entries[i], epoch);
+    for (size_t i = 0; i < inner->entry_count; ++i) CheckIdentity(inner->entries[i], before);
     batch->hash = Batch::Hash(*inner);
   }
   batches_open_.fetch_add(1, std::memory_order_relaxed);
@@ -391,16 +379,16 @@ void CheckedLog::CheckBatch(const kw_log_batch& batch, uint64_t begin, uint64_t 
   }
 }
 
-void CheckedLog::CheckIdentity(const kw_log_entry& entry, uint64_t epoch) const {
+// A read that overlaps an overwrite may return either entry.
+void CheckedLog::CheckIdentity(const kw_log_entry& entry, const Acknowledged& before_read) const {
   std::lock_guard lock(shadow_mutex_);
-  if (entry.index > last_.load() || entry.index < shadow_first_ ||
+  if (before_read.epoch != acknowledged_.epoch || entry.index > before_read.last || entry.index < shadow_first_ ||
       entry.index >= shadow_first_ + shadow_.size()) {
     return;
   }
   const Identity& known = shadow_[entry.index - shadow_first_];
   const uint32_t crc32c = kw_crc32c(0, entry.data.ptr, entry.data.len);
   if (known.term == entry.term && known.crc32c == entry.crc32c && known.crc32c == crc32c) return;
-  if (epoch != epoch_.load()) return;  // Overwritten meanwhile.
   subject_.Condemn(
       kRead.name, "entry-unchanged",
       absl::StrCat("returned entry ", entry.index, " of term ", entry.term, " with checksum ", crc32c,
@@ -421,7 +409,7 @@ void CheckedLog::RunProber() {
       std::swap(last, probe_last_);
       std::swap(first, probe_first_);
       std::swap(gone, probe_gone_);
-      epoch = epoch_.load(std::memory_order_acquire);
+      epoch = GetAcknowledged().epoch;
     }
     if (last != 0) Probe(last, true, epoch);
     if (first != 0) Probe(first, true, epoch);
@@ -431,13 +419,14 @@ void CheckedLog::RunProber() {
 
 // The entry must be there, or must not, unless something else was submitted meanwhile.
 void CheckedLog::Probe(uint64_t index, bool must_be_there, uint64_t epoch) {
-  if (must_be_there && !IsAcknowledged(index, index + 1)) return;
+  if (must_be_there && !GetAcknowledged().Contains(index, index + 1)) return;
   kw_error error{};
   error.size = sizeof error;
   kw_log_batch* batch = nullptr;
   const int32_t code = Read(index, index + 1, 1, &batch, &error);
   if (code == KW_OK) batch->release(batch);
-  if (code == KW_OK && !must_be_there && epoch == epoch_.load() && index < first_.load()) {
+  const Acknowledged after = GetAcknowledged();
+  if (code == KW_OK && !must_be_there && epoch == after.epoch && index < after.first) {
     subject_.Condemn(kReset.name, "reset-drops-all",
                      absl::StrCat("left entry ", index, ", which can still be read"));
   }

@@ -38,6 +38,13 @@ class CheckedLog {
     uint64_t term;
     uint32_t crc32c;
   };
+  // The acknowledged entries. A call that drops entries counts from its submission, and an append from its completion.
+  struct Acknowledged {
+    uint64_t first = 1, last = 0;
+    uint64_t epoch = 0;  // Counts the overwrites and resets.
+
+    bool Contains(uint64_t begin, uint64_t end) const { return begin >= first && end <= last + 1; }
+  };
   friend struct LogThunks;
 
   static CheckedLog& Self(kw_plugin* plugin) { return *Facade::Of(plugin).log; }
@@ -63,9 +70,8 @@ class CheckedLog {
   static void OnReset(PendingCall* call, int32_t code);
 
   void CheckBatch(const kw_log_batch& batch, uint64_t begin, uint64_t end, uint64_t bytes_max) const;
-  void CheckIdentity(const kw_log_entry& entry, uint64_t epoch) const;
-  // Whether all of [begin, end) was acknowledged and nothing drops any of it now.
-  bool IsAcknowledged(uint64_t begin, uint64_t end) const;
+  void CheckIdentity(const kw_log_entry& entry, const Acknowledged& before_read) const;
+  Acknowledged GetAcknowledged() const;
 
   void RunProber();
   void Probe(uint64_t index, bool must_be_there, uint64_t epoch);
@@ -82,14 +88,10 @@ class CheckedLog {
 
   uint64_t next_sequence_ = 0;  // [log]: of the next submission.
   std::atomic<uint64_t> next_done_{0};
-
-  // What is acknowledged, [first, last]; changed at submission for what drops, at completion for what
-  // adds. Another epoch: something that drops acknowledged entries was submitted meanwhile.
-  std::atomic<uint64_t> first_{1}, last_{0};
   std::atomic<uint64_t> submitted_last_{0};
-  std::atomic<uint64_t> epoch_{0};
 
-  mutable std::mutex shadow_mutex_;
+  mutable std::mutex shadow_mutex_;  // Guards the next three members.
+  Acknowledged acknowledged_;
   std::deque<Identity> shadow_;  // Of the entries from shadow_first_ on, at level full.
   uint64_t shadow_first_ = 0;
 

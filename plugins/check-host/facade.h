@@ -4,6 +4,8 @@
 // find their wrapper in it.
 #pragma once
 
+#include <type_traits>
+
 #include "keyway/abi.h"
 
 namespace keyway::check {
@@ -39,7 +41,7 @@ struct Facade {
 // Puts a checking function in the place of one that the table has. What is missing stays missing: the host
 // knows best whether it can do without.
 template <typename Function>
-void Replace(Function** slot, Function* checked) {
+void Replace(Function** slot, std::type_identity_t<Function>* checked) {
   if (*slot != nullptr) *slot = checked;
 }
 

@@ -194,6 +194,21 @@ TEST_F(LogCheck, EntryUnchanged) {
       kLogFault, "returned entry 1 of term 1 with checksum .*\\(rule entry-unchanged\\)");
 }
 
+TEST_F(LogCheck, OnlyAReadThatOverlapsAnOverwriteMayReturnTheOldEntry) {
+  Make(Level::kFull);
+  Recover();
+  checked_->BeforeStop();  // The checker's own reads would interfere.
+  Append(1, "old");
+  log_.Complete();
+  Append(1, "new");
+  log_.reading = [this](std::vector<kw_log_entry>* entries) {
+    (*entries)[0] = EntryOf(1, 1, "old");
+    if (!log_.pending.empty()) log_.Complete();
+  };
+  EXPECT_EQ(Read(1, 2), KW_OK);
+  EXPECT_EXIT(Read(1, 2), kLogFault, "rule entry-unchanged");
+}
+
 TEST_F(LogCheck, ResetDropsAll) {
   EXPECT_EXIT(
       {
