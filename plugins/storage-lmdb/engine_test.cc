@@ -68,6 +68,9 @@ extern "C" __attribute__((visibility("default"))) int mlock2(const void* at, siz
   return -1;
 }
 
+// The sanitizers replace munlock() with a function that does nothing.
+extern "C" int munlock(const void* at, size_t bytes) { return static_cast<int>(::syscall(SYS_munlock, at, bytes)); }
+
 namespace keyway::storage_lmdb {
 namespace {
 
