@@ -53,6 +53,10 @@ bool IsWayBackLost(const KernelView& kernel) {
          kernel.users().FindRole(migration::kCopyRole) == nullptr;
 }
 
+void NameMembersInLogs(const Membership& membership) {
+  for (const auto& [id, member] : membership.members()) NameMemberInLogs(id, member.name);
+}
+
 }  // namespace
 
 NodeHost::NodeHost(const Kernel& kernel, const Dependencies& dependencies)
@@ -62,15 +66,20 @@ NodeHost::NodeHost(const Kernel& kernel, const Dependencies& dependencies)
       reporter_(&kernel.config(), kernel.logger(), deps_.clock, deps_.maybe_observers),
       reports_({&kernel_, &reporter_.slow_requests(), deps_.clock, deps_.presenter, deps_.times, deps_.gate,
                 deps_.recorder, deps_.connections}),
-      site_lag_(kernel_.metrics()) {}
+      site_lag_(kernel_.metrics()) {
+  Membership initial;  // In a new cluster, peers can connect before the first entry is applied.
+  if (initial.Bootstrap(kernel.config().initial_members, kernel.config().cluster_token).ok()) {
+    NameMembersInLogs(initial);
+  }
+}
 
-void NodeHost::NameMembersInLogs() const {
-  for (const auto& [id, member] : kernel_.members().members()) NameMemberInLogs(id, member.name);
+void NodeHost::OnRulesChanged(uint32_t kind) {
+  NameMembersInLogs(kernel_.members());  // The first call precedes the connections to peers.
+  PolicyHost::OnRulesChanged(kind);
 }
 
 void NodeHost::OnTick() {
-  has_ticked_ = true;
-  NameMembersInLogs();
+  NameMembersInLogs(kernel_.members());
   reports_.Tick();
   UpdateAdmission();
   PolicyHost::OnTick();
@@ -165,7 +174,6 @@ void NodeHost::RecordVitals() {
 }
 
 void NodeHost::OnTurnEnd(bool is_last) {
-  if (!has_ticked_) NameMembersInLogs();  // Peers connect before the first tick.
   if (is_last) wakeup_probe_.Stop();
   reporter_.OnTurnEnd(is_last);
   UpdatePolicyUsers();

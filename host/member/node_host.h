@@ -39,6 +39,7 @@ class NodeHost final : public PolicyHost {
   };
   NodeHost(const Kernel& kernel, const Dependencies& dependencies);
 
+  void OnRulesChanged(uint32_t kind) override;
   void OnTick() override;
   void OnTurnEnd(bool is_last) override;
   void OnRevision(int64_t revision) override { deps_.times->NoteRevision(revision); }
@@ -73,7 +74,6 @@ class NodeHost final : public PolicyHost {
 
   void FollowMemoryLevel();
   void ProbeFreshness();
-  void NameMembersInLogs() const;
   void RecordVitals();
   [[nodiscard]] uint64_t CountTicksPerProbe() const;
   // Passes changes of users to the gate, and changes of the gate's rules to the open watches.
@@ -89,7 +89,6 @@ class NodeHost final : public PolicyHost {
       policy_users_version_;  // The revision, and whether authentication is enabled.
   times::FreshnessProbe freshness_;
   uint64_t confirmed_us_ = 0;  // The last result of `freshness_`.
-  bool has_ticked_ = false;
   bool is_starved_ = false;        // The last result of IsStarvedOfCpu().
   bool is_leader_remote_ = false;  // The last known leader is in another site.
   RequestReporter reporter_;
