@@ -105,8 +105,9 @@ def test_acknowledged_writes_survive_kill_under_load(make_cluster, seed):
 @pytest.mark.release
 @pytest.mark.usefixtures("keyway_only")
 @pytest.mark.parametrize("seed", [SEED])
-def test_kills_behind_delayed_links_lose_no_write_and_allow_no_stale_read(label, seed):
+def test_kills_behind_delayed_links_lose_no_write_and_allow_no_stale_read(label, seed, monkeypatch):
     """Links and disks differ, so that a near follower can confirm a read while only the far one has the write."""
+    monkeypatch.delenv("KEYWAY_TLS", raising=False)  # A FaultyCluster has no TLS, so its clients must not use it.
     dice = random.Random(seed)
     with FaultyCluster("keyway", label, has_links=True) as cluster:
         fsync_delays = [node.flush_switches()[0] for node in cluster]
