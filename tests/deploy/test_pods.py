@@ -282,7 +282,8 @@ def test_a_release_without_tls_grows_rolls_back_grows_on_old_volumes_and_restore
     claim = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
     claims = "/api/v1/namespaces/plain/persistentvolumeclaims"
     kubernetes.request("POST", claims, {"metadata": {"name": "backups"}, "spec": claim})
-    backup = {"existingClaim": "backups", "every": "3s"}
+    # The default retention would delete a backup after 84 s, before this test restores it.
+    backup = {"existingClaim": "backups", "every": "3s", "keep": 1000}
     release = Release(kubernetes, "plain", "keyway", replicas=1, tls={"source": "none"}, backup=backup)
     release.apply("--wait", auth={"rootPassword": 'a "b" $(c):\\'})
     release.ctl("put", "greeting", "hello")
