@@ -159,6 +159,12 @@ bool RecordFile::Append(std::span<const std::string> entries) {
 }
 
 bool RecordFile::Replace(std::span<const std::string> entries) {
+  // `kubeadm reset` empties the directory before the member stops, and `kubeadm join` needs it to stay empty.
+  std::error_code error;
+  if (file_bytes_ != 0 && std::filesystem::is_empty(std::filesystem::path(path_).parent_path(), error)) {
+    errno = ENOENT;
+    return false;
+  }
   std::string bytes = BeginFile();
   AppendFrames(entries, &bytes);
   file_bytes_ = bytes.size();

@@ -229,6 +229,19 @@ class RecordFileTest : public testing::Test {
   std::string fault_;
 };
 
+TEST_F(RecordFileTest, ADeletedFileReturnsUnlessTheWholeDirectoryWasEmptied) {
+  const std::filesystem::path directory(directory_);
+  RecordFile file(directory / "record", nullptr);
+  ASSERT_TRUE(file.Append(Texts{"a"}));
+  file.Delete();
+  EXPECT_FALSE(file.Append(Texts{"b"}));
+  EXPECT_FALSE(file.Replace(Texts{"a", "b"}));
+  EXPECT_TRUE(std::filesystem::is_empty(directory));
+
+  std::filesystem::create_directory(directory / "log");
+  EXPECT_TRUE(file.Replace(Texts{"a", "b"}));
+}
+
 TEST_F(RecordFileTest, DamageLosesOnlyTheEntriesThatItHits) {
   for (const char* entry : {"first", "second", "third"}) LoadAndAdd(nullptr, entry);
   const std::string whole = ReadFile();
