@@ -88,7 +88,7 @@ class NodeHost final : public PolicyHost {
   std::optional<std::pair<uint64_t, bool>>
       policy_users_version_;  // The revision, and whether authentication is enabled.
   times::FreshnessProbe freshness_;
-  uint64_t confirmed_us_ = 0;  // The last result of `freshness_`.
+  uint64_t confirmed_us_ = 0;      // The last result of `freshness_`.
   bool is_starved_ = false;        // The last result of IsStarvedOfCpu().
   bool is_leader_remote_ = false;  // The last known leader is in another site.
   RequestReporter reporter_;
