@@ -109,7 +109,7 @@ std::string RecordFile::Load(const std::function<void(std::string_view entry)>& 
                  : key_bytes == 0;
   is_appendable_ = has_wanted_key && skipped_bytes == 0;
   if (encrypts()) sealer_.emplace(key);
-  file_bytes_ = file.size();
+  file_bytes_ = is_appendable_ ? file.size() : 0;
   return skipped_bytes == 0 ? "" : std::to_string(skipped_bytes) + " damaged bytes were skipped";
 }
 
