@@ -248,6 +248,7 @@ def test_saving_replaces_nothing_but_a_backup(make_cluster, tmp_path):
     config.write_text("[node]\n")
     for command in (("export",), ("snapshot", "save")):
         assert "exists and is not a backup" in ctl(*command, config, node=node, code=1)
+        assert f"{tmp_path}/typo/: No such file" in ctl(*command, tmp_path / "typo/a.db", node=node, code=1)
         ctl(*command, full, node=node)  # The second one takes the place of the first.
     node.stop()
     work.mkdir()
@@ -353,6 +354,9 @@ def test_a_backup_becomes_a_member_without_a_configuration(make_cluster, tmp_pat
                     "--initial-cluster", f"{node.name}={node.peer_url}", "--initial-cluster-token", cluster.token,
                     "--wal-dir", log, "--initial-memory-map-size", "1000000"]  # fmt: skip
 
+    mistyped = ["typo" if word == node.name else word for word in restore_line]
+    for flags in ([], ["--dry-run"], ["--initial-advertise-peer-urls", node.peer_url]):
+        assert '--initial-cluster has no member "typo"' in ctl(*mistyped, *flags, code=1)
     wrong = ctl(*restore_line, "--initial-advertise-peer-urls=http://127.0.0.1:1", code=1)
     assert f'differs from the URLs in --initial-cluster for "{node.name}"' in wrong and not node.data_dir.exists()
     said = ctl(*restore_line, "--initial-advertise-peer-urls", node.peer_url)

@@ -273,10 +273,9 @@ std::string ConfigOf(const RestoreFlags& flags, std::string* out) {
     members[member.substr(0, equals)].push_back(member.substr(equals + 1));
   }
   const std::string name = given(flags.name, "default");
+  if (!members.contains(name)) return "--initial-cluster has no member \"" + name + "\": add it, or correct --name";
   const std::vector<std::string> urls = SplitCommas(flags.peer_urls);
-  if (!urls.empty() &&
-      (!members.contains(name) || std::set<std::string>(urls.begin(), urls.end()) !=
-                                      std::set<std::string>(members[name].begin(), members[name].end()))) {
+  if (!urls.empty() && std::set(urls.begin(), urls.end()) != std::set(members[name].begin(), members[name].end())) {
     return "--initial-advertise-peer-urls has " + flags.peer_urls +
            ", which differs from the URLs in --initial-cluster for \"" + name + "\"";
   }

@@ -86,6 +86,8 @@ std::string CheckObjectIsReplaceable(const std::string& file, const S3Url& url, 
 std::string BackupOutput::CheckPlace() const {
   if (const auto url = ParseS3Url(file_)) return CheckObjectIsReplaceable(file_, *url, endpoint_);
   struct stat status = {};
+  if (!is_stdout() && ::stat(FolderOf(file_).c_str(), &status) != 0)
+    return Why(FolderOf(file_)) + ". Name a file in a directory that exists and is writable";
   if (is_stdout() || ::stat(file_.c_str(), &status) != 0) return "";
   if (S_ISREG(status.st_mode) && (status.st_size == 0 || LooksLikeBackup(file_))) return "";
   return RefuseToOverwrite(file_);
