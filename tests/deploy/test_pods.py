@@ -28,6 +28,8 @@ QUICK_VALUES = {
     "config": {"log": {"segment_bytes": "1MiB"}},
 }
 ANY_USER = {"runAsUser": 4711, "runAsGroup": 4712, "readOnlyRootFilesystem": True}
+# The default retention would delete a backup after 84 s, before a test restores it.
+BACKUP_SCHEDULE = {"every": "3s", "keep": 1000}
 
 
 @pytest.fixture(scope="module")
@@ -252,7 +254,7 @@ def test_the_chart_loses_no_write_through_its_life_cycle(kubernetes, object_stor
     release = Release(kubernetes, "main", "keyway", networkPolicy={"enabled": True})
     release.apply(
         s3={"endpoint": object_store.endpoint, "credentialsSecret": "s3"},
-        backup={"to": "s3://backups/main", "every": "3s"},
+        backup={"to": "s3://backups/main", **BACKUP_SCHEDULE},
         secretMounts=plugins["secretMounts"],
         config=release.values["config"] | plugins["config"],
     )
@@ -282,8 +284,7 @@ def test_a_release_without_tls_grows_rolls_back_grows_on_old_volumes_and_restore
     claim = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
     claims = "/api/v1/namespaces/plain/persistentvolumeclaims"
     kubernetes.request("POST", claims, {"metadata": {"name": "backups"}, "spec": claim})
-    # The default retention would delete a backup after 84 s, before this test restores it.
-    backup = {"existingClaim": "backups", "every": "3s", "keep": 1000}
+    backup = {"existingClaim": "backups", **BACKUP_SCHEDULE}
     release = Release(kubernetes, "plain", "keyway", replicas=1, tls={"source": "none"}, backup=backup)
     release.apply("--wait", auth={"rootPassword": 'a "b" $(c):\\'})
     release.ctl("put", "greeting", "hello")

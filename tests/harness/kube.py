@@ -55,7 +55,6 @@ class Kubernetes:
         self.programs, self.helm_program = peers.kubernetes(), peers.helm()
         self.addresses = {}  # By DNS name.
         self.stopping = threading.Event()
-        self.connections = threading.local()
         self.environment = {
             "PATH": os.environ["PATH"],
             "HOME": str(folder),
@@ -112,19 +111,16 @@ class Kubernetes:
 
     def request(self, method, path, body=None):
         """Calls the API server. A response with an error status raises ValueError."""
-        if not hasattr(self.connections, "api"):
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-            self.connections.api = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=60, context=context)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        # Each request has its own connection, because the API server closes idle ones.
+        connection = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=60, context=context)
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"Authorization": "Bearer secret", "Content-Type": kind}
-        try:
-            self.connections.api.request(method, path, body and json.dumps(body), headers)
-            response = self.connections.api.getresponse()
+        with contextlib.closing(connection):
+            connection.request(method, path, body and json.dumps(body), headers)
+            response = connection.getresponse()
             text = response.read().decode()
-        except OSError:
-            self.connections.api.close()
-            raise
         if response.status >= 300:
             raise ValueError(f"{method} {path}: {text}")
         return json.loads(text)
