@@ -67,9 +67,11 @@ END
   containerd &>/var/lib/containerd.log &
   until [ -e /var/lib/kubelet/kubeadm-flags.env ] && [ -e /var/lib/kubelet/config.yaml ]; do sleep 0.2; done
   . /var/lib/kubelet/kubeadm-flags.env
+  # By default, the kubelet deletes unused images when the disk is 85 % full, and these nodes cannot pull them again.
   until [ -e /run/kubelet.stopped ]; do
     kubelet --bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf --kubeconfig=/etc/kubernetes/kubelet.conf \
       --config=/var/lib/kubelet/config.yaml --cgroup-driver=cgroupfs --cgroup-root="/keyway-kubeadm/$name" \
+      --eviction-hard='memory.available<1Mi' --image-gc-high-threshold=100 \
       --fail-swap-on=false $KUBELET_KUBEADM_ARGS &>>/var/lib/kubelet.log &
     echo $! >/run/kubelet.pid
     wait $! || sleep 1
