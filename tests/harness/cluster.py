@@ -480,6 +480,8 @@ class Cluster:
             label += "-next"  # A running cluster keeps its data and its logs.
         self.directory = paths.WORK / label
         self.log_directory = paths.LOGS / label
+        for mount in filter(os.path.ismount, self.directory.glob("*/disk")):  # A killed run leaves its Disk mounted.
+            subprocess.run(["umount", "--lazy", mount], check=True)
         shutil.rmtree(self.directory, ignore_errors=True)
         shutil.rmtree(self.log_directory, ignore_errors=True)
         self.directory.mkdir(parents=True)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The harness explains its failures."""
+"""The harness explains its failures, and recovers from a killed run."""
 
 import pathlib
 import subprocess
@@ -7,7 +7,8 @@ import sys
 
 import pytest
 
-from harness import memory_files, paths, peers
+from harness import disk, memory_files, paths, peers
+from harness.cluster import Cluster
 
 FAILING_TEST = """
 def test_fails(make_cluster, tmp_path):
@@ -43,3 +44,10 @@ def test_a_failed_download_is_retried_and_its_error_is_shown(tmp_path, monkeypat
         assert peers._download("tool", ["sh", "-c", fails_once], cwd=tmp_path) == "done\n"
     with pytest.warns(UserWarning), pytest.raises(peers.Unavailable, match=r"no route \(after 3 attempts\)"):
         peers._download("tool", ["sh", "-c", "echo no route; exit 1"])
+
+
+@pytest.mark.skipif(not disk.is_possible(), reason="needs root and mkfs.ext4")
+def test_a_cluster_removes_the_disk_that_a_killed_run_left_mounted(label):
+    left = disk.Disk(Cluster("keyway", 1, label).one, mib=8)
+    with Cluster("keyway", 1, label):
+        assert not left.folder.exists()
