@@ -5,6 +5,7 @@
 
 #include <cerrno>
 #include <chrono>
+#include <filesystem>
 #include <string_view>
 #include <system_error>
 #include <utility>
@@ -35,11 +36,6 @@ void EncodeNotes(const std::vector<Note>& notes, std::string* out) {
     PutFixed64(out, note.latest_us);
     PutFixed32(out, kw_crc32c(0, out->data() + out->size() - kNoteBytes, kNoteBytes));
   }
-}
-
-bool AppendToFile(const std::string& path, std::string_view bytes) {
-  const layout::OpenFile file(path, O_WRONLY | O_APPEND | O_NOFOLLOW | O_NONBLOCK);
-  return file.get() >= 0 && layout::WriteAll(file.get(), bytes);
 }
 
 }  // namespace
@@ -101,9 +97,13 @@ bool TimeFileWriter::Save() {
     ThinEvenly(kAppendedNotesMax, &unsaved.notes);
     EncodeNotes(unsaved.notes, &bytes);
     file_note_count_ += unsaved.notes.size();
-    needs_replacing_ = !AppendToFile(path_, bytes);
+    const layout::OpenFile file(path_, O_WRONLY | O_APPEND | O_NOFOLLOW | O_NONBLOCK);
+    needs_replacing_ = file.get() < 0 || !layout::WriteAll(file.get(), bytes);
     return true;  // After a failure, the next call replaces the file, and reports if that fails too.
   }
+  // `kubeadm reset` empties the directory before the member stops, and `kubeadm join` needs it to stay empty.
+  std::error_code error;
+  if (file_note_count_ != 0 && is_empty(std::filesystem::path(path_).parent_path(), error)) return true;
   bytes = kTimeFileMagic;
   PutFixed64(&bytes, unsaved.incarnation);
   EncodeNotes(unsaved.notes, &bytes);

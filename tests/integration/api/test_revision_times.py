@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The map between revisions and times: the RPC and `keywayctl get --time`, across restarts and members."""
 
+import os
 import shutil
 import time
 
@@ -73,3 +74,19 @@ def test_a_member_that_was_down_gets_the_times_from_its_peers(make_cluster):
     # A response leaves out the times of a peer that takes more than a second to report them.
     exact = [(0, value + "\n", "") for value in times]
     wait_until("the peers report", lambda: [read_version(late, each) for each in times.values()] == exact)
+
+
+def test_a_member_leaves_its_directory_empty_after_kubeadm_reset_has_emptied_it(make_cluster):
+    node = make_cluster(1, storage="lmdb").one
+    node.client.put(b"k", b"1")
+    for name in ("revision-times", "flight-record"):
+        wait_until(f"{name} is saved", (node.data_dir / name).exists)
+    node.pause()
+    for path in node.data_dir.iterdir():
+        (shutil.rmtree if path.is_dir() else os.unlink)(path)
+    node.resume()
+    for _ in range(4):  # The member saves its times every 0.2 s.
+        node.client.put(b"k", b"2")
+        time.sleep(0.2)
+    node.stop()
+    assert not list(node.data_dir.iterdir())
