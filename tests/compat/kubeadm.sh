@@ -161,6 +161,9 @@ on cp1 kubectl --namespace kube-system get configmap kubeadm-config --output=yam
 on cp1 kubeadm upgrade node phase control-plane --certificate-renewal=false
 on cp1 grep "image: ${old_image%:*}:1.0.0" /etc/kubernetes/manifests/etcd.yaml
 on cp1 grep -e --data-dir=/var/lib/keyway /etc/kubernetes/manifests/etcd.yaml
+# The kubelet starts the new pod only after its deletion of the mirror pod has timed out (Kubernetes issue 139502).
+# Meanwhile the API server of this node has no store, and its liveness probe can restart it.
+on cp1 timeout 180 sh -c 'until kubectl get --raw=/readyz; do sleep 1; done'
 on cp1 kubectl get configmap kept
 
 # A reset removes the member and its data. It stops the kubelet with systemctl, and these nodes have no systemd.
