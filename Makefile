@@ -8,7 +8,7 @@ SHELL := /bin/bash
 .PHONY: help release-check packages build build-all build-node build-tests test-tools package run cluster test test-all test-slow test-ci \
 	test-unit test-integration test-compat test-variants test-operator test-debian13 sim sim-users sim-compilers \
 	test-newest-libraries mutants bench image-arm64 bench-checks client-matrix lint format fuzz fuzz-replay asan tsan clean \
-	test-stress coverage archive test-archive soak soak-rocksdb
+	test-stress coverage archive test-archive soak soak-rocksdb test-upstream
 
 JOBS ?= $(shell nproc)
 ARGS ?=
@@ -168,6 +168,9 @@ test-compat: test-tools build-all ## compare Keyway with a real etcd, using unmo
 
 client-matrix: test-tools build ## as root, run all clients through faults on etcd and Keyway; ARGS='--only long_cut'
 	@cd tests && ../$(VENV)/bin/python -m harness.client_matrix $(ARGS)
+
+test-upstream: packages $(VENV)/.ready build ## as root, run etcd's and Kubernetes' own tests; ARGS='robustness --tests Round07'
+	@cd tests && ../$(VENV)/bin/python -m upstream $(ARGS)
 
 test-variants: test-tools build-all ## run the cluster suites on every engine and transport; ARGS='lmdb-grpc-plain'
 	@$(RUN_TESTS) --variants $(ARGS)

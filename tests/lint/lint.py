@@ -26,7 +26,7 @@ WORK = ROOT / "build" / "lint"
 NODE_TOOLS = WORK / "node"
 CLANG_VERSION = os.environ.get("KEYWAY_CLANG_SUFFIX", "-19")
 # Python below tests/ counts as test code, which needs no type annotations, except for these tools.
-TOOLS_IN_TESTS = ("tests/lint/", "tests/bench/", "tests/runner/")
+TOOLS_IN_TESTS = ("tests/lint/", "tests/bench/", "tests/runner/", "tests/upstream/")
 INCLUDE_FOLDERS = [
     ROOT / name for name in ("", "lib", "lib/etcd_file", "lib/release", "sdk/include", "sdk/cpp")
 ]

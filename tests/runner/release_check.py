@@ -14,7 +14,15 @@ from pathlib import Path
 
 # These are targets of the Makefile. Those that need an idle machine come first, and test-all needs the image of package.
 STEPS = (
-    *("bench-checks", "client-matrix", "package", "test-archive", "test-all", "test-variants"),
+    *(
+        "bench-checks",
+        "client-matrix",
+        "test-upstream",
+        "package",
+        "test-archive",
+        "test-all",
+        "test-variants",
+    ),
     *("test-operator", "soak", "soak-rocksdb", "sim", "sim-users", "sim-compilers", "mutants", "fuzz"),
     *("coverage", "asan", "tsan", "test-newest-libraries", "test-debian13", "image-arm64"),
 )
@@ -23,8 +31,8 @@ FULL_SETTINGS = {f"KEYWAY_{name}": "1" for name in ("TEST_DISK", "ALL_RELEASES",
 SETTING = re.compile(
     r"SECONDS|SEEDS|TIER|(CMAKE_)?ARGS|PYTEST_ADDOPTS|GTEST_FILTER|KEYWAY_(?!TEST_JOBS|RELEASE_).*"
 )
-# The steps themselves rewrite pages and etcd's record, so changes to those files outdate no result.
-SOURCES = (".", ":!*.md", ":!*/etcd_outcomes.txt")
+# The steps themselves rewrite pages and records, so changes to those files outdate no result.
+SOURCES = (".", ":!*.md", ":!*/etcd_outcomes.txt", ":!tests/upstream/records")
 MARKER = "<!-- generated -->\n"
 
 

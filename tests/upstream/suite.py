@@ -36,6 +36,7 @@ class Suite(abc.ABC):
     name: str  # The name on the command line, in the table of results and in docs/compatibility.md.
     module: str  # The path of the Go module that holds the tests.
     sources: Path  # The folder whose go.mod pins that module.
+    must_pass = False  # If true, every test must pass on Keyway, even one that fails on etcd too.
 
     @abc.abstractmethod
     def list_tests(self) -> list[str]:
@@ -130,3 +131,17 @@ def list_unexplained_failures(result: Result, page: str) -> list[str]:
         for name in names
         if not any(fnmatch.fnmatchcase(f"{name}/", f"{pattern}/*") for pattern in known)
     ]
+
+
+def list_problems(suite: Suite, result: Result, page: str) -> list[str]:
+    """Returns the reasons for which the result fails `make test-upstream`."""
+    if suite.must_pass:
+        others = [*result.skipped, *result.failed_on_both, *result.failed_only_on_keyway]
+        return [f"{test} did not pass, and this suite allows no exception." for test in others]
+    problems = [
+        f"{name} failed only on Keyway. Fix it, or list it with its reason in docs/compatibility.md."
+        for name in list_unexplained_failures(result, page)
+    ]
+    if result.failed_on_both and not result.passed:
+        problems.append("No test passed, and tests failed on etcd too. Check the logs for a broken setup.")
+    return problems

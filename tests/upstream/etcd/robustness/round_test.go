@@ -1,0 +1,247 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package robustness runs the traffic, the faults and the validation of etcd's robustness tests against a program that
+// takes etcd's flags. etcd's own entry point cannot be used, because it reads etcd's WAL and needs gofail.
+package robustness
+
+import (
+	"context"
+	"flag"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest"
+
+	"go.etcd.io/etcd/tests/v3/framework/e2e"
+	"go.etcd.io/etcd/tests/v3/robustness/client"
+	"go.etcd.io/etcd/tests/v3/robustness/failpoint"
+	"go.etcd.io/etcd/tests/v3/robustness/identity"
+	"go.etcd.io/etcd/tests/v3/robustness/model"
+	"go.etcd.io/etcd/tests/v3/robustness/report"
+	"go.etcd.io/etcd/tests/v3/robustness/scenarios"
+	"go.etcd.io/etcd/tests/v3/robustness/traffic"
+	"go.etcd.io/etcd/tests/v3/robustness/validate"
+)
+
+const (
+	// The traffic runs for this time before the fault, and again after it.
+	calmPeriod = 2 * time.Second
+	// In a delayed round, every message between two members takes at least this time.
+	linkDelay       = 10 * time.Millisecond
+	validationLimit = 5 * time.Minute
+)
+
+var (
+	roundNumber = flag.Int("round", 1, "The number of the round, from 1. It selects the fault and the traffic.")
+	reportDir   = flag.String("report-dir", "report", "The directory for the history and the data of a failed test.")
+)
+
+type plan struct {
+	fault     failpoint.Failpoint
+	members   int
+	isDelayed bool
+}
+
+// The number of plans has no common factor with the number of traffic profiles, so successive passes combine them differently.
+var plans = []plan{
+	{failpoint.KillFailpoint, 3, false},
+	{onLeader{failpoint.KillFailpoint}, 3, true},
+	{failpoint.BlackholePeerNetwork, 3, false},
+	{onLeader{failpoint.BlackholePeerNetwork}, 3, true},
+	{failpoint.MemberReplace, 3, false},
+	{failpoint.KillFailpoint, 3, true},
+	{failpoint.BlackholeUntilSnapshot, 3, false},
+	{failpoint.DropPeerNetwork, 3, true},
+	{failpoint.DelayPeerNetwork, 3, false},
+	{failpoint.MemberReplace, 3, true},
+	{failpoint.KillFailpoint, 1, false},
+}
+
+// onLeader aims a fault at the leader instead of a random member.
+type onLeader struct{ failpoint.Failpoint }
+
+func (f onLeader) Name() string { return f.Failpoint.Name() + "OnLeader" }
+
+func (f onLeader) Inject(ctx context.Context, t *testing.T, lg *zap.Logger, cluster *e2e.EtcdProcessCluster,
+	start time.Time, ids identity.Provider,
+) ([]report.ClientReport, error) {
+	leader := cluster.Procs[cluster.WaitLeader(t)]
+	return f.Failpoint.Inject(ctx, t, lg, &e2e.EtcdProcessCluster{Cfg: cluster.Cfg, Procs: []e2e.EtcdProcess{leader}}, start, ids)
+}
+
+// history is the record of one round.
+type history struct {
+	config     validate.Config
+	clients    []report.ClientReport
+	persisted  []model.EtcdRequest
+	faultStart time.Duration
+	isKeyway   bool
+}
+
+func TestMain(m *testing.M) {
+	e2e.InitFlags()
+	os.Exit(m.Run())
+}
+
+func TestRound(t *testing.T) {
+	plan := plans[(*roundNumber-1)%len(plans)]
+	h := recordHistory(t, plan, *roundNumber-1)
+	t.Run("validation", func(t *testing.T) { requireValid(t, h) })
+	if plan.isDelayed && h.isKeyway {
+		t.Run("shortcuts", func(t *testing.T) { requireShortcuts(t, h, plan.members) })
+	}
+}
+
+// recordHistory runs one of etcd's traffic profiles through the plan's fault, and stops the cluster.
+func recordHistory(t *testing.T, plan plan, profile int) history {
+	e2e.BeforeTest(t)
+	lg := zaptest.NewLogger(t)
+	choices := slices.DeleteFunc(scenarios.Exploratory(t), func(s scenarios.TestScenario) bool {
+		return s.Cluster.ClusterSize != plan.members
+	})
+	scenario := choices[profile%len(choices)]
+	scenario.Failpoint, scenario.Cluster.Logger, scenario.Cluster.GoFailEnabled = plan.fault, lg, false
+	if plan.fault == failpoint.BlackholeUntilSnapshot {
+		scenario.Cluster.ServerConfig.SnapshotCount, scenario.Cluster.ServerConfig.SnapshotCatchUpEntries = 50, 100
+	}
+	t.Logf("Plan: %s, fault %s, delayed links: %t", scenario.Name, plan.fault.Name(), plan.isDelayed)
+
+	cluster, err := e2e.NewEtcdProcessCluster(t.Context(), t, e2e.WithConfig(&scenario.Cluster))
+	require.NoError(t, err)
+	defer killCluster(cluster)
+	require.NoError(t, failpoint.Validate(cluster, plan.fault, scenario.Profile))
+	var dataDirs []string
+	for _, member := range cluster.Procs {
+		dataDirs = append(dataDirs, member.Config().DataDirPath)
+		if plan.isDelayed {
+			member.PeerProxy().DelayRx(linkDelay, 0)
+			member.PeerProxy().DelayTx(linkDelay, 0)
+		}
+	}
+
+	h := history{config: validate.Config{ExpectRevisionUnique: scenario.Traffic.ExpectUniqueRevision()}}
+	t.Cleanup(func() { saveReportOfFailure(t, lg, cluster, h) })
+	h.clients, h.faultStart = runTraffic(t, lg, cluster, scenario)
+	assert.NoError(t, client.CheckEndOfTestHashKV(t.Context(), cluster))
+	killCluster(cluster)
+
+	_, err = os.Stat(filepath.Join(dataDirs[0], "keyway.toml"))
+	if h.isKeyway = err == nil; h.isKeyway {
+		var snapshots int
+		h.persisted, snapshots, err = readPersistedRequests(dataDirs)
+		t.Logf("Installed snapshots: %d", snapshots)
+	} else {
+		h.persisted, err = report.PersistedRequestsCluster(lg, cluster)
+	}
+	require.NoError(t, err)
+	return h
+}
+
+func runTraffic(t *testing.T, lg *zap.Logger, cluster *e2e.EtcdProcessCluster, scenario scenarios.TestScenario,
+) (clients []report.ClientReport, faultStart time.Duration) {
+	ctx, cancel := context.WithCancel(t.Context())
+	start, ids := time.Now(), identity.NewIDProvider()
+	writers, watchers := client.NewSet(ids, start), client.NewSet(ids, start)
+	defer writers.Close()
+	defer watchers.Close()
+	var background sync.WaitGroup
+	defer background.Wait()
+	defer cancel()
+
+	injected := make(chan report.FailpointInjection, 1)
+	background.Go(func() {
+		defer close(injected)
+		time.Sleep(calmPeriod)
+		result, err := failpoint.Inject(ctx, t, lg, cluster, scenario.Failpoint, start, ids)
+		if assert.NoError(t, err) {
+			time.Sleep(calmPeriod)
+			clients, faultStart = result.Client, result.Start
+			injected <- result.FailpointInjection
+		}
+	})
+	lastRevision := make(chan int64, 1)
+	background.Go(func() {
+		assert.NoError(t, client.CollectClusterWatchEvents(ctx, client.CollectClusterWatchEventsParam{
+			Lg: lg, Endpoints: cluster.EndpointsGRPC(), MaxRevisionChan: lastRevision, ClientSet: watchers,
+		}))
+	})
+	func() {
+		defer close(lastRevision) // This ends the watchers if the traffic fails the test.
+		operations := traffic.SimulateTraffic(ctx, t, lg, cluster, scenario.Profile, scenario.Traffic, injected, writers)
+		lastRevision <- report.OperationsMaxRevision(operations)
+	}()
+	background.Wait()
+	return slices.Concat(writers.Reports(), watchers.Reports(), clients), faultStart
+}
+
+func killCluster(cluster *e2e.EtcdProcessCluster) {
+	for _, member := range cluster.Procs {
+		if member.IsRunning() {
+			member.Kill()
+		}
+	}
+	cluster.ConcurrentStop()
+}
+
+func saveReportOfFailure(t *testing.T, lg *zap.Logger, cluster *e2e.EtcdProcessCluster, h history) {
+	detail := &report.TrafficDetail{ExpectUniqueRevision: h.config.ExpectRevisionUnique}
+	saved, err := report.NewTestReport(lg, *reportDir, report.ServerDataPaths(cluster), detail)
+	require.NoError(t, err)
+	saved.SetClientReports(h.clients)
+	require.NoError(t, saved.Finalize(t.Failed(), false))
+}
+
+func validateHistory(t *testing.T, h history) validate.RobustnessResult {
+	return validate.ValidateAndReturnVisualize(zaptest.NewLogger(t), h.config, h.clients, h.persisted, validationLimit)
+}
+
+// requireValid demands that every check ran and had something to check. Without persisted requests, etcd's validator
+// skips the checks of watches and serializable reads, and reports no error.
+func requireValid(t *testing.T, h history) {
+	result := validateHistory(t, h)
+	require.NoError(t, result.Error())
+	require.Equal(t, validate.Success, result.Linearization.Status, "the check of linearizability did not run")
+	require.Equal(t, validate.Success, result.Watch.Status, "the check of watches did not run")
+	require.Equal(t, validate.Success, result.Serializable.Status, "the check of serializable reads did not run")
+
+	var operations, pastReads, events int
+	for _, c := range h.clients {
+		events += c.WatchEventCount()
+	}
+	for op := range h.successes() {
+		operations++
+		if op.isPastRead() {
+			pastReads++
+		}
+	}
+	t.Logf("Validated: %d operations, %d serializable reads, %d watch events, %d persisted requests",
+		operations, pastReads, events, len(h.persisted))
+	require.NotZero(t, pastReads, "no serializable read succeeded")
+	require.NotZero(t, events, "no watch received an event")
+}
+
+// requireShortcuts demands that every member served a read and a write in less than two round trips before the fault.
+// A follower can do that only by the shortcuts of ADR 45.
+func requireShortcuts(t *testing.T, h history, members int) {
+	reads, writes := map[model.MemberID]int{}, map[model.MemberID]int{}
+	for op := range h.successes() {
+		if time.Duration(op.Return) > h.faultStart || time.Duration(op.Return-op.Call) >= 4*linkDelay {
+			continue
+		}
+		if op.isLinearizableRead() {
+			reads[op.response.MemberID]++
+		} else if op.request.Type == model.Txn && !op.request.IsRead() {
+			writes[op.response.MemberID]++
+		}
+	}
+	t.Logf("Faster than two round trips, by member: reads %v, writes %v", reads, writes)
+	require.Len(t, reads, members, "a member served no read in one round trip")
+	require.Len(t, writes, members, "a member served no write in one round trip")
+}
