@@ -17,7 +17,10 @@ from upstream.suite import Outcome, Server, Suite, parse_go_output
 MODULE = "go.etcd.io/etcd/tests/v3"
 SOURCES = Path(__file__).with_name("etcd")
 ROUNDS = 30
-TEST_LIMIT_S = 600
+# Most tests wait for timeouts, so more of them run at once than there are cores.
+JOBS = int(os.environ.get("KEYWAY_TEST_JOBS", 3 * (os.cpu_count() or 1)))
+# These tests demand a rate of requests or a latency, so they run one at a time.
+TIMED_TESTS = ("TestRound", "TestSeededFaults", "TestWatchDelay")
 # Some tests compare the server's version with their own, so all Go programs take the version that Keyway reports.
 REPORTED_VERSION = "3.7.1"
 LINK_FLAGS = f"-ldflags=-s -X go.etcd.io/etcd/api/v3/version.Version={REPORTED_VERSION}"
@@ -61,10 +64,10 @@ class EtcdSuite(Suite):
     module = MODULE
     sources = SOURCES
 
-    def __init__(self, name: str, package: str, jobs: int) -> None:
+    def __init__(self, name: str, package: str, limit_s: int = 600) -> None:
         self.name = name
         self._package = package
-        self._jobs = jobs
+        self._limit_s = limit_s
 
     @functools.cached_property
     def _program(self) -> Path:
@@ -79,8 +82,11 @@ class EtcdSuite(Suite):
 
     def run_tests(self, server: Server, tests: Sequence[str], logs: Path) -> Mapping[str, Outcome]:
         run_test = functools.partial(self._run_test, self._program, find_fixtures(), server, logs)
-        with concurrent.futures.ThreadPoolExecutor(self._jobs) as pool:
-            return {name: outcome for part in pool.map(run_test, tests) for name, outcome in part.items()}
+        timed = [test for test in tests if test.startswith(TIMED_TESTS)]
+        with concurrent.futures.ThreadPoolExecutor(JOBS) as pool:
+            parts = list(pool.map(run_test, [test for test in tests if test not in timed]))
+        parts += map(run_test, timed)
+        return {name: outcome for part in parts for name, outcome in part.items()}
 
     def _list_arguments(self, test: str, logs: Path) -> list[str]:
         return [f"-test.run=^{test}$"]
@@ -97,10 +103,10 @@ class EtcdSuite(Suite):
             install_programs(server, work / "bin", work / "started")
             (work / "fixtures").symlink_to(fixtures)  # The tests read ../fixtures.
             (work / "package").mkdir()
-            command = [str(program), "-test.v", f"-test.timeout={TEST_LIMIT_S}s", f"-bin-dir={work}/bin"]
+            command = [str(program), "-test.v", f"-test.timeout={self._limit_s}s", f"-bin-dir={work}/bin"]
             command += self._list_arguments(test, logs)
             log = logs / f"{test}.log"
-            output = run_isolated(command, work / "package", {"TMPDIR": name}, log, TEST_LIMIT_S + 30)
+            output = run_isolated(command, work / "package", {"TMPDIR": name}, log, self._limit_s + 30)
             outcomes = {test: Outcome.FAILED, **self._parse_output(test, output)}
             if outcomes[test] is Outcome.PASSED and not (work / "started").exists():
                 outcomes[test] = Outcome.SKIPPED  # It tested only a client or an embedded etcd.
@@ -114,8 +120,7 @@ class RobustnessSuite(EtcdSuite):
     must_pass = True
 
     def __init__(self) -> None:
-        # A round counts only above a minimum rate of requests, so the rounds run one after the other.
-        super().__init__("robustness", "./robustness", jobs=1)
+        super().__init__("robustness", "./robustness")
 
     def list_tests(self) -> list[str]:
         others = [test for test in super().list_tests() if test != "TestRound"]
@@ -130,10 +135,9 @@ class RobustnessSuite(EtcdSuite):
         return {name.replace("TestRound", test): outcome for name, outcome in parse_go_output(output).items()}
 
 
-# Most of these tests wait for timeouts, so more of them run at once than there are cores.
-JOBS = int(os.environ.get("KEYWAY_TEST_JOBS", 2 * (os.cpu_count() or 1)))
 SUITES = [
     RobustnessSuite(),
-    EtcdSuite("e2e", f"{MODULE}/e2e", JOBS),
-    EtcdSuite("common", f"{MODULE}/common", JOBS),
+    # A test that waits for a log line of etcd never ends by itself. The longest other test takes about a minute.
+    EtcdSuite("e2e", f"{MODULE}/e2e", limit_s=180),
+    EtcdSuite("common", f"{MODULE}/common"),
 ]
