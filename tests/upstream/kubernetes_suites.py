@@ -1,0 +1,165 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The integration tests of Kubernetes' API servers, which store their objects in the server under test.
+
+Each test runs in its own network namespace with a new single-member server, so it can reach no other store.
+"""
+
+import functools
+import os
+import re
+import shlex
+import tempfile
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from upstream import programs
+from upstream.suite import Outcome, Server, Suite, parse_go_output
+
+SOURCES = Path(__file__).with_name("kubernetes")
+# The programs share more than 2,000 packages, which compile faster without debug information.
+BUILD_COMMAND = ("test", "-c", "-vet=off", "-ldflags=-s -w", "-gcflags=all=-dwarf=false")
+PARALLEL_TESTS = 3
+TEST_LIMIT_S = 1200
+CLIENT_URL = "http://127.0.0.1:2379"
+
+# The arguments are the server, its log and the test's command. The server's final status follows the test's output.
+# kube-apiserver takes its address from the default route. Both ends of that route's link stay inside the namespace.
+RUN_WITH_SERVER = f"""
+set -e
+ip link add near type veth peer name far
+ip address add 192.0.2.1/24 dev near
+ip link set near up
+ip link set far up
+ip route add default via 192.0.2.2
+"$1" --data-dir="$TMPDIR/data" --listen-client-urls={CLIENT_URL} --advertise-client-urls={CLIENT_URL} >"$2" 2>&1 &
+shift 2
+set +e
+request() {{ curl --silent --fail --noproxy '*' --max-time 30 "$@"; }}
+if ! request --retry 60 --retry-delay 1 --retry-all-errors --output /dev/null {CLIENT_URL}/health; then
+    echo "The server did not become healthy. See its log."
+    exit 1
+fi
+"$@"
+echo "Exit status of the test: $?"
+echo "Final status of the server: $(request --data '{{}}' {CLIENT_URL}/v3/maintenance/status)"
+"""
+
+
+def judge_test(test: str, output: str, started_own_server: bool) -> dict[str, Outcome]:
+    """Returns the outcomes of a test and its subtests. A test that passed without using the store counts as skipped."""
+    outcomes = parse_go_output(output, prefix=test[: test.index(".") + 1])
+    revision = re.search(r'^Final status of the server: .*"revision": ?"(\d+)"', output, re.M)
+    # The program can still fail after the test has passed, because it then looks for leaked goroutines.
+    if revision is None or "\nExit status of the test: 0\n" not in output:
+        outcomes[test] = Outcome.FAILED
+    elif outcomes.get(test) is Outcome.PASSED and int(revision[1]) == 1 and not started_own_server:
+        outcomes[test] = Outcome.SKIPPED
+    return outcomes
+
+
+@functools.cache
+def find_module(module: str) -> Path:
+    return Path(programs.run_go(SOURCES, "list", "-m", "-f", "{{.Dir}}", module).strip())
+
+
+class ApiServerSuite(Suite):
+    """Packages below a module's test/integration. A test's name starts with its folder, as in `apply.TestX`."""
+
+    sources = SOURCES
+
+    def __init__(self, name: str, module: str, packages: Sequence[str]) -> None:
+        self.name = name
+        self.module = module
+        folders = [Path("test/integration", package) for package in packages]
+        self._packages = {folder.name: folder for folder in folders}
+
+    def list_tests(self) -> list[str]:
+        return [f"{package}.{test}" for package in self._packages for test in self._list_package(package)]
+
+    def run_tests(self, server: Server, tests: Sequence[str], logs: Path) -> Mapping[str, Outcome]:
+        for package in {test.partition(".")[0] for test in tests}:
+            self._build_package(package)  # The threads must not build the same program at once.
+        run_test = functools.partial(self._run_test, programs.find_server(server), logs.resolve())
+        with ThreadPoolExecutor(PARALLEL_TESTS) as pool:
+            return {
+                name: outcome for outcomes in pool.map(run_test, tests) for name, outcome in outcomes.items()
+            }
+
+    def _build_package(self, package: str) -> Path:
+        path = f"{self.module}/{self._packages[package]}"
+        return programs.build_go(f"{self.name}-{package}", SOURCES, BUILD_COMMAND, path)
+
+    def _list_package(self, package: str) -> list[str]:
+        """Reads the names from the sources, because Kubernetes' programs need a server even for `-test.list`."""
+        files = sorted((find_module(self.module) / self._packages[package]).glob("*_test.go"))
+        pattern = re.compile(r"^func (Test\w+)\(\w+ \*testing\.T\)", re.M)
+        return [test for file in files for test in pattern.findall(file.read_text())]
+
+    def _make_working_folder(self, root: Path, package: str) -> Path:
+        """Links the files that the tests read by relative paths, so that no test runs inside Go's module cache."""
+        folder = root / self._packages[package]
+        folder.mkdir(parents=True)
+        for entry in (find_module(self.module) / self._packages[package]).iterdir():
+            (folder / entry.name).symlink_to(entry)
+        # TestEtcdStoragePath reads the fixtures of k8s.io/api from their place in Kubernetes' repository.
+        staging = root / "staging" / "src" / "k8s.io"
+        staging.mkdir(parents=True)
+        (staging / "api").symlink_to(find_module("k8s.io/api"))
+        return folder
+
+    def _run_test(self, server: Path, logs: Path, test: str) -> dict[str, Outcome]:
+        package, _, function = test.partition(".")
+        with tempfile.TemporaryDirectory() as scratch:
+            root = Path(scratch)
+            # Some tests start further servers as `etcd` from the PATH. This script records that they did.
+            launcher, marker = root / "bin" / "etcd", root / "started-own-server"
+            launcher.parent.mkdir()
+            launcher.write_text(
+                f'#!/bin/sh\n: >{shlex.quote(str(marker))}\nexec {shlex.quote(str(server))} "$@"\n'
+            )
+            launcher.chmod(0o755)
+            variables = {
+                "GOGC": "400",  # Starting an API server allocates much, and most tests start at least one.
+                "KUBE_INTEGRATION_ETCD_URL": CLIENT_URL,
+                "PATH": f"{launcher.parent}:{os.environ['PATH']}",
+                "TMPDIR": scratch,
+            }
+            command: list[str | Path] = [
+                "sh",
+                "-c",
+                RUN_WITH_SERVER,
+                "sh",
+                server,
+                logs / f"{test}.server.log",
+            ]
+            command += [self._build_package(package), "-test.v", f"-test.run=^{function}$"]
+            folder = self._make_working_folder(root, package)
+            output = programs.run_isolated(command, folder, variables, logs / f"{test}.log", TEST_LIMIT_S)
+            return judge_test(test, output, marker.exists())
+
+
+# These packages below test/integration/apiserver use the store most, or depend on how it responds.
+STORAGE_PACKAGES = ("admissionwebhook", "apply", "coordinatedleaderelection", "peerproxy", "tracing")
+# The other packages test authentication, policies, discovery and proxies, on API servers that also need a store.
+OTHER_PACKAGES = (
+    *(
+        "anonymous",
+        "apidefinitions",
+        "cel",
+        "cel/authorizerselector/selectorenabled",
+        "certreload",
+        "discovery",
+    ),
+    *("egressselector", "flowcontrol", "httpproxy", "oidc", "openapi", "podlogs", "portforward"),
+)
+
+SUITES = [
+    ApiServerSuite("apiextensions", "k8s.io/apiextensions-apiserver", [".", "conversion"]),
+    ApiServerSuite(
+        "kubernetes",
+        "k8s.io/kubernetes",
+        ["etcd", "apiserver", *(f"apiserver/{name}" for name in STORAGE_PACKAGES)],
+    ),
+    ApiServerSuite("kubernetes-other", "k8s.io/kubernetes", [f"apiserver/{name}" for name in OTHER_PACKAGES]),
+]
