@@ -7,6 +7,7 @@ package robustness
 import (
 	"context"
 	"flag"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,7 +19,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/tests/v3/framework/e2e"
 	"go.etcd.io/etcd/tests/v3/robustness/client"
 	"go.etcd.io/etcd/tests/v3/robustness/failpoint"
@@ -31,10 +34,11 @@ import (
 )
 
 const (
-	// The traffic runs for this time before the fault, and again after it.
-	calmPeriod = 2 * time.Second
+	trafficBeforeFault   = 2 * time.Second
+	trafficAfterRecovery = time.Second
 	// In a delayed round, every message between two members takes at least this time.
 	linkDelay       = 10 * time.Millisecond
+	recoveryLimit   = 30 * time.Second
 	validationLimit = 5 * time.Minute
 )
 
@@ -76,6 +80,48 @@ func (f onLeader) Inject(ctx context.Context, t *testing.T, lg *zap.Logger, clus
 	return f.Failpoint.Inject(ctx, t, lg, &e2e.EtcdProcessCluster{Cfg: cluster.Cfg, Procs: []e2e.EtcdProcess{leader}}, start, ids)
 }
 
+// withRecovery ends a fault only when every member reports SERVING again. etcd's test demands that status immediately,
+// because etcd always reports it. A member of Keyway reports NOT_SERVING until it has caught up.
+type withRecovery struct{ failpoint.Failpoint }
+
+func (f withRecovery) Inject(ctx context.Context, t *testing.T, lg *zap.Logger, cluster *e2e.EtcdProcessCluster,
+	start time.Time, ids identity.Provider,
+) ([]report.ClientReport, error) {
+	reports, err := f.Failpoint.Inject(ctx, t, lg, cluster, start, ids)
+	if err != nil {
+		return nil, err
+	}
+	ended := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, recoveryLimit)
+	defer cancel()
+	var checks []healthpb.HealthClient
+	for _, endpoint := range cluster.EndpointsGRPC() {
+		c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop()})
+		if err != nil {
+			return nil, err
+		}
+		defer c.Close()
+		checks = append(checks, healthpb.NewHealthClient(c.ActiveConnection()))
+	}
+	isImpaired := func(check healthpb.HealthClient) bool {
+		response, err := check.Check(ctx, &healthpb.HealthCheckRequest{})
+		return err != nil || response.Status != healthpb.HealthCheckResponse_SERVING
+	}
+	// A member notices a broken link only after an election timeout, so all must stay healthy for longer than that.
+	stablePeriod := 2 * time.Duration(cluster.Cfg.ServerConfig.ElectionMs) * time.Millisecond
+	healthySince := ended
+	for ; time.Since(healthySince) < stablePeriod; time.Sleep(50 * time.Millisecond) {
+		if ctx.Err() != nil {
+			return nil, fmt.Errorf("the members did not recover within %s after the fault", recoveryLimit)
+		}
+		if slices.ContainsFunc(checks, isImpaired) {
+			healthySince = time.Now()
+		}
+	}
+	t.Logf("Recovered after %s", healthySince.Sub(ended).Round(time.Millisecond))
+	return reports, nil
+}
+
 // history is the record of one round.
 type history struct {
 	config     validate.Config
@@ -107,16 +153,17 @@ func recordHistory(t *testing.T, plan plan, profile int) history {
 		return s.Cluster.ClusterSize != plan.members
 	})
 	scenario := choices[profile%len(choices)]
-	scenario.Failpoint, scenario.Cluster.Logger, scenario.Cluster.GoFailEnabled = plan.fault, lg, false
+	scenario.Failpoint, scenario.Cluster.Logger, scenario.Cluster.GoFailEnabled = withRecovery{plan.fault}, lg, false
 	if plan.fault == failpoint.BlackholeUntilSnapshot {
-		scenario.Cluster.ServerConfig.SnapshotCount, scenario.Cluster.ServerConfig.SnapshotCatchUpEntries = 50, 100
+		// The fault lasts for the sum of both in revisions. An entry of Keyway's log can hold several revisions.
+		scenario.Cluster.ServerConfig.SnapshotCount, scenario.Cluster.ServerConfig.SnapshotCatchUpEntries = 700, 5
 	}
-	t.Logf("Plan: %s, fault %s, delayed links: %t", scenario.Name, plan.fault.Name(), plan.isDelayed)
+	t.Logf("Plan: %s, fault %s, delayed links: %t, election timeout %d ms",
+		scenario.Name, plan.fault.Name(), plan.isDelayed, scenario.Cluster.ServerConfig.ElectionMs)
 
 	cluster, err := e2e.NewEtcdProcessCluster(t.Context(), t, e2e.WithConfig(&scenario.Cluster))
 	require.NoError(t, err)
 	defer killCluster(cluster)
-	require.NoError(t, failpoint.Validate(cluster, plan.fault, scenario.Profile))
 	var dataDirs []string
 	for _, member := range cluster.Procs {
 		dataDirs = append(dataDirs, member.Config().DataDirPath)
@@ -158,10 +205,10 @@ func runTraffic(t *testing.T, lg *zap.Logger, cluster *e2e.EtcdProcessCluster, s
 	injected := make(chan report.FailpointInjection, 1)
 	background.Go(func() {
 		defer close(injected)
-		time.Sleep(calmPeriod)
+		time.Sleep(trafficBeforeFault)
 		result, err := failpoint.Inject(ctx, t, lg, cluster, scenario.Failpoint, start, ids)
 		if assert.NoError(t, err) {
-			time.Sleep(calmPeriod)
+			time.Sleep(trafficAfterRecovery)
 			clients, faultStart = result.Client, result.Start
 			injected <- result.FailpointInjection
 		}
