@@ -39,10 +39,12 @@ times::ApplyProgress CollectApplyProgress(const KernelView& kernel) {
   const raft::Raft& raft = kernel.raft();
   const bool is_leader = kernel.is_leader();
   const uint64_t applied = raft.applied_index();
-  // A leader's clients learn of a revision only when it is applied, so its backlog does not count.
+  // A leader's clients learn of a revision only when it is applied, so its backlog does not count. A follower's clients
+  // learn of it half a round trip earlier, unless the follower's acknowledgement does not arrive.
   const bool is_caught_up =
       !kernel.is_partial() && raft.TermAt(applied) == raft.term() &&
-      (is_leader || applied >= std::max(raft.commit_index(), raft.leader_commit_index()));
+      (is_leader ? !raft.IsShownIndexOverdue()
+                 : applied >= std::max(raft.commit_index(), raft.leader_commit_index()));
   return {kernel.identity().incarnation, kernel.keys().revision(), raft.leader() != 0, is_leader,
           is_caught_up};
 }

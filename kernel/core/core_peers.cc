@@ -147,6 +147,7 @@ void Core::OnRaftMessage(const FrameHeader& header, Reader* reader) {
   service_.availability.OnRaftMessage(*message);
   raft_->Step(std::move(*message));
   if (raft_->lost_index() != 0) damage_.FenceLost(header.from);
+  if (raft_->conflict_index() != 0) damage_.FenceConflict(header.from);
 }
 
 }  // namespace keyway::core

@@ -39,6 +39,17 @@ void Inflights::Clear() {
   bytes_ = 0;
 }
 
+void Progress::TrackLag(uint64_t last_index, uint32_t ticks_max) {
+  if (match < lag_index) {
+    lag_ticks = std::min(lag_ticks + 1, ticks_max);
+    is_lagging = is_lagging || lag_ticks == ticks_max;
+    return;
+  }
+  is_lagging = lag_ticks == ticks_max;
+  lag_index = last_index;
+  lag_ticks = 0;
+}
+
 void Progress::BecomeProbe() {
   state = ProgressState::kProbe;
   next = match + 1;

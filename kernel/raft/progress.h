@@ -62,6 +62,10 @@ struct Progress {
   uint64_t read_round = 0;   // Latest read round that the peer has confirmed.
   uint64_t awaited = 0;      // A client of the peer waits for the entries up to here.
   uint64_t announced = 0;    // The peer may commit the entries up to here without the leader.
+  uint64_t shown = 0;        // When the peer confirmed read_round, it had committed no later announced entry.
+  uint64_t lag_index = 0;    // The leader's log ended here lag_ticks ago.
+  uint32_t lag_ticks = 0;
+  bool is_lagging = false;  // The peer has recently needed too long to store an entry.
   bool is_learner = false;
   bool recently_active = false;  // Heard of since the last check of the quorum, ...
   bool was_active = false;       // ... or between the two before that.
@@ -79,6 +83,8 @@ struct Progress {
     recently_active = true;
     is_lost = false;
   }
+  // Updates is_lagging once per tick. The peer lags if it needs `ticks_max` for an entry, and until it stores one sooner.
+  void TrackLag(uint64_t last_index, uint32_t ticks_max);
   // Each begins anew after match, which must be known: 0 would ask for the log from its beginning.
   void BecomeProbe();
   void BecomeReplicate();

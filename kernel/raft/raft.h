@@ -76,6 +76,12 @@ struct Append {
   std::optional<HardState> hard_state;
 };
 
+// The entries that a read must see.
+enum class ReadScope : uint8_t {
+  kShown,      // Every entry that any member may have applied: see Raft::ShownIndex().
+  kCommitted,  // Only those that the leader knows to be committed. Followers treat it as kShown.
+};
+
 // A quorum confirmed: reads with this context may be served once Raft::HasApplied() says so, on all that is applied then.
 struct ReadState {
   uint64_t context = 0;
@@ -127,11 +133,11 @@ class Raft {
     return AppendEntry(EntryKind::kConfiguration, std::move(data));
   }
   // Leader only: a client of `peer` waits for the last entry. If the two form a quorum, the peer commits that entry as soon
-  // as both have it on disk. Every member must understand MessageKind::kAnnouncement.
+  // as both have it on disk, unless a voter lags. Every member must understand MessageKind::kAnnouncement.
   void AnnounceWhenDurable(NodeId peer);
   // Any role: answered by a ReadState with the context. A follower asks its leader; without one the
   // ReadState says failed. Contexts are unique to the caller and grow.
-  void ReadIndex(uint64_t context);
+  void ReadIndex(uint64_t context, ReadScope scope = ReadScope::kShown);
   // Leader only: to a voter (dissertation 3.10). Given up after an election timeout, five for a slow disk.
   void TransferLeadership(NodeId to);
   void Campaign();  // Starts an election now (tests, TimeoutNow, a single voter at start).
@@ -181,6 +187,9 @@ class Raft {
   // be forgotten as well: it must not take part any more.
   uint64_t lost_index() const { return lost_.index; }
   uint64_t lost_term() const { return lost_.term; }  // Of that entry.
+  // The index of a committed entry in place of which the leader has sent another one, or 0. A quorum has then lost that
+  // entry, and this node must not take part any more.
+  uint64_t conflict_index() const { return conflict_index_; }
 
   // ---- outputs ----
   bool HasOutput() const;
@@ -203,8 +212,11 @@ class Raft {
   // Whether a read with this index of a leader of `term` may be served. That index may never be committed, but an entry
   // of a later term follows everything that was.
   bool HasApplied(uint64_t index, uint64_t term) const;
-  // Leader: no member can have applied an entry of this term beyond this index.
-  uint64_t ShownIndex() const;
+  // Leader: no member can have applied an entry beyond this index. Use it instead of commit_index() wherever the leader
+  // must know of everything that a client may have seen.
+  uint64_t ShownIndex() const { return ShownIndexAt(UINT64_MAX); }
+  // Leader: whether ShownIndex() is beyond the commit index, and may stay there because a voter lags or is unreachable.
+  bool IsShownIndexOverdue() const;
   // The term in which this member's requests confirm the leader, or 0 if the member has lost a part of its log.
   uint64_t confirmed_term() const;
   // Whether a request of `peer` with this confirmed_term() proves that no later leader existed when it was sent.
@@ -263,6 +275,7 @@ class Raft {
     uint64_t index;
     uint64_t context;
     NodeId from;
+    ReadScope scope = ReadScope::kShown;
   };
   // A read that was, or (round 0) will be, sent to the leader.
   struct ForwardedRead {
@@ -328,6 +341,7 @@ class Raft {
   Progress* FindPeer(NodeId id);
   bool IsFull(size_t more = 0) const;
   void HandleAppend(Message message);
+  bool ConflictsWithCommitted(const Message& append);
   void Acknowledge(uint64_t index);
   void HandleHeartbeat(const Message& message);
   void HandleAppendResponse(const Message& message);
@@ -349,8 +363,11 @@ class Raft {
   void HandleReadIndex(const Message& message);
   void HandleReadIndexResponse(const Message& message);
   bool CanStartReadRound() const;
+  uint64_t ShownIndexAt(uint64_t round) const;
   void StartReadRound();
+  void RecordReadRound(Progress& peer, const Message& response);
   void ConfirmReads();
+  void ReleaseReads();
   void FinishLeaderRead(const LeaderRead& read, bool failed);
   void FailLeaderReads();
   void FailForwardedReads();
@@ -359,6 +376,7 @@ class Raft {
 
   // ---- raft_shortcuts.cc ----
   bool FormsQuorumWith(const Progress& peer) const;
+  bool AreVotersAboutToStore(uint64_t index) const;
   uint64_t FindAnnouncement(const Progress& peer) const;
   bool HasAnnouncements() const;
   void SendAnnouncements();
@@ -380,6 +398,7 @@ class Raft {
   struct {
     uint64_t index = 0, term = 0;
   } lost_;
+  uint64_t conflict_index_ = 0;
 
   // Time, in ticks.
   uint64_t tick_ = 0;
@@ -414,7 +433,8 @@ class Raft {
   bool has_told_full_ = false;  // The leader sends nothing more until it is told otherwise.
 
   // Reads.
-  std::deque<LeaderRead> leader_reads_;  // Rounds grow; those not started are at the end.
+  std::deque<LeaderRead> leader_reads_;     // Rounds grow; those not started are at the end.
+  std::deque<LeaderRead> confirmed_reads_;  // They wait for announced entries. Rounds grow.
   size_t reads_not_started_ = 0;
   uint64_t read_round_ = 0;
   uint64_t confirmed_round_ = 0;

@@ -93,7 +93,8 @@ void Raft::BecomeLeader() {
   pending_configuration_index_ = log_.last_index();
   removed_since_index_ = log_.last_index();
   term_start_index_ = log_.last_index() + 1;
-  const uint64_t index = takeover_.has_value() ? ProposeConfiguration(takeover_->data) : Propose(SharedBytes());
+  const uint64_t index =
+      takeover_.has_value() ? ProposeConfiguration(takeover_->data) : Propose(SharedBytes());
   KW_CHECK(index == term_start_index_);
 }
 
@@ -297,6 +298,8 @@ void Raft::TickLeader() {
       to == nullptr || ++transfer_elapsed_ >= to->transfer_ticks_max) {
     transferee_ = 0;
   }
+  for (Progress& peer : peers_)
+    peer.TrackLag(log_.last_index(), std::max<uint32_t>(options_.election_ticks / 2, 2));
   // So that the removal is settled: see Raft::removals_settled().
   if (log_.last_index() == removed_since_index_) Propose(SharedBytes());
   if (heartbeat_elapsed_ >= options_.heartbeat_ticks) {

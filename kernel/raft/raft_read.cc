@@ -8,6 +8,9 @@
 // are unconfirmed join the next one; every heartbeat carries the latest round, so none gets lost.
 // A follower sends one request for all reads since its last output. If it forms a quorum with the leader, that request
 // replaces the round.
+//
+// A confirmed read waits for an announced entry only while a follower may have committed it before the round. So the index
+// of a round is always committed, and a follower whose disk hangs does not stop the reads.
 #include <algorithm>
 #include <utility>
 
@@ -23,9 +26,11 @@ constexpr uint64_t kRoundsInflightMax = 32;
 
 }  // namespace
 
-void Raft::ReadIndex(uint64_t context) {
-  if (role_ == Role::kLeader && leader_reads_.size() < kRequestsWaitingMax) {
-    leader_reads_.push_back({0, 0, context, options_.id});
+void Raft::ReadIndex(uint64_t context, ReadScope scope) {
+  // Reads that wait for announced entries must not use up the places of those that do not.
+  const size_t waiting = leader_reads_.size() + (scope == ReadScope::kShown ? confirmed_reads_.size() : 0);
+  if (role_ == Role::kLeader && waiting < kRequestsWaitingMax) {
+    leader_reads_.push_back({0, 0, context, options_.id, scope});
     ++reads_not_started_;
   } else if (role_ == Role::kFollower && leader_ != 0 && forwarded_reads_.size() < kRequestsWaitingMax) {
     forwarded_reads_.push_back({0, context, tick_});
@@ -39,12 +44,12 @@ void Raft::ReadIndex(uint64_t context) {
 
 void Raft::HandleReadIndex(const Message& message) {
   const LeaderRead read{0, 0, message.context, message.from};
-  if (role_ != Role::kLeader || leader_reads_.size() >= kRequestsWaitingMax) {
+  if (role_ != Role::kLeader || leader_reads_.size() + confirmed_reads_.size() >= kRequestsWaitingMax) {
     return FinishLeaderRead(read, true);
   }
   if (Progress* peer = FindPeer(message.from); peer != nullptr) {
     peer->Heard();
-    if (IsConfirmedBy(peer->id, message.hint)) {
+    if (IsConfirmedBy(peer->id, message.hint) && !IsShownIndexOverdue()) {
       const uint64_t index = ShownIndex();
       peer->awaited = std::max(peer->awaited, index);
       return FinishLeaderRead({0, index, message.context, peer->id}, false);
@@ -64,11 +69,13 @@ bool Raft::CanStartReadRound() const {
 // What some client may have seen the effects of: other members apply what is committed on their own, and so did those of
 // earlier terms and those that were removed. A node that is alone has shown what it has applied, so its reads do not wait
 // while it applies a long entry.
-uint64_t Raft::ShownIndex() const {
+// The result holds for the moment at which the read round `round` began.
+uint64_t Raft::ShownIndexAt(uint64_t round) const {
   if (peers_.empty()) return std::max(log_.applied_index(), removed_since_index_);
   uint64_t index = mutant::Is(mutant::kOthersForgotten) ? log_.applied_index() : log_.commit_index();
   if (mutant::Is(mutant::kAnnouncedUnread)) return index;
-  for (const Progress& peer : peers_) index = std::max(index, peer.announced);
+  for (const Progress& peer : peers_)
+    index = std::max(index, peer.read_round >= round ? peer.shown : peer.announced);
   return index;
 }
 
@@ -88,6 +95,14 @@ void Raft::StartReadRound() {
   ConfirmReads();
 }
 
+// A follower commits an announced entry only once it is on its disk, and that still holds after a restart.
+void Raft::RecordReadRound(Progress& peer, const Message& response) {
+  if (response.context <= peer.read_round || response.context > read_round_) return;
+  peer.read_round = mutant::Is(mutant::kAnyAnswerConfirms) ? read_round_ : response.context;
+  peer.shown = response.commit == 0 ? peer.announced : std::min(peer.announced, response.commit - 1);
+  ConfirmReads();
+}
+
 void Raft::ConfirmReads() {
   KW_CHECK(role_ == Role::kLeader);
   VoterValues rounds;
@@ -96,14 +111,28 @@ void Raft::ConfirmReads() {
   for (const Progress& peer : peers_) {
     if (!peer.is_learner) rounds.push_back(peer.read_round);
   }
-  const uint64_t round = QuorumValue(std::move(rounds));
-  if (round <= confirmed_round_) return;
-  confirmed_round_ = round;
-  while (!leader_reads_.empty()) {
-    const LeaderRead& read = leader_reads_.front();
-    if (read.round == 0 || read.round > round) break;
+  if (const uint64_t round = QuorumValue(std::move(rounds)); round > confirmed_round_)
+    confirmed_round_ = round;
+  for (; !leader_reads_.empty(); leader_reads_.pop_front()) {
+    LeaderRead& read = leader_reads_.front();
+    if (read.round == 0 || read.round > confirmed_round_) break;
+    if (read.scope == ReadScope::kShown) {
+      confirmed_reads_.push_back(read);
+    } else {
+      read.index = std::min(read.index, log_.commit_index());
+      FinishLeaderRead(read, false);
+    }
+  }
+  ReleaseReads();
+}
+
+void Raft::ReleaseReads() {
+  for (; !confirmed_reads_.empty(); confirmed_reads_.pop_front()) {
+    LeaderRead& read = confirmed_reads_.front();
+    const uint64_t index = std::min(read.index, ShownIndexAt(read.round));
+    if (index > log_.commit_index()) return;
+    read.index = index;
     FinishLeaderRead(read, false);
-    leader_reads_.pop_front();
   }
 }
 
@@ -120,6 +149,8 @@ void Raft::FinishLeaderRead(const LeaderRead& read, bool failed) {
 }
 
 void Raft::FailLeaderReads() {
+  for (const LeaderRead& read : confirmed_reads_) FinishLeaderRead(read, true);
+  confirmed_reads_.clear();
   for (const LeaderRead& read : leader_reads_) FinishLeaderRead(read, true);
   leader_reads_.clear();
   reads_not_started_ = 0;
@@ -164,7 +195,8 @@ void Raft::FailForwardedReads() {
 
 // The request or its response may be lost, or only late. A response to either round confirms the reads.
 void Raft::RepeatForwardedReads() {
-  if (forwarded_reads_.empty() || tick_ - forwarded_reads_.front().since_tick < options_.election_ticks) return;
+  if (forwarded_reads_.empty() || tick_ - forwarded_reads_.front().since_tick < options_.election_ticks)
+    return;
   forwarded_reads_.front().since_tick = tick_;
   ForwardReads();
 }

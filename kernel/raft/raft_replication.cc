@@ -56,7 +56,19 @@ bool Raft::IsFull(size_t more) const {
          held - options_.held_bytes_max > more;
 }
 
-// Raft paper, figure 2, AppendEntries. Everything up to our commit index is known to be equal.
+// No leader can differ from a committed entry (Raft paper, 5.4.3), unless a disk has lost a durable write. Equal terms at
+// one index imply equal logs up to there, so one comparison is enough.
+bool Raft::ConflictsWithCommitted(const Message& append) {
+  const uint64_t index = std::min<uint64_t>(append.index + append.entries.size(), log_.commit_index());
+  if (index < append.index) return false;
+  const uint64_t term =
+      index == append.index ? append.log_term : append.entries[index - append.index - 1].term;
+  if (log_.TermAt(index).value_or(term) == term) return false;
+  conflict_index_ = index;
+  return true;
+}
+
+// Raft paper, figure 2, AppendEntries.
 void Raft::HandleAppend(Message message) {
   if (!HearLeader(message.from)) return;
   log_.SetLeaderCommitIndex(message.commit);
@@ -69,6 +81,7 @@ void Raft::HandleAppend(Message message) {
     response.hint = std::min(message.index, log_.last_index());
     return SendDurable(std::move(response), false);
   }
+  if (ConflictsWithCommitted(message)) return;
   const uint64_t last_new = message.index + message.entries.size();
   const bool wants_answer = message.context != kCommitOnly;
   if (last_new <= log_.commit_index()) {
@@ -78,8 +91,6 @@ void Raft::HandleAppend(Message message) {
   size_t at = 0;
   if (message.index < log_.commit_index()) {
     at = log_.commit_index() - message.index;
-    // Not of this log: no leader can differ below what is committed.
-    if (!log_.Matches(log_.commit_index(), message.entries[at - 1].term)) return;
   } else if (!log_.Matches(message.index, message.log_term)) {
     auto [hint, hint_term] = log_.FindConflictByTerm(message.index, message.log_term);
     Message response = NewMessage(MessageKind::kAppendResponse, message.from);
@@ -124,6 +135,7 @@ void Raft::HandleHeartbeat(const Message& message) {
   }
   Message response = NewMessage(MessageKind::kHeartbeatResponse, message.from);
   response.context = message.context;
+  response.commit = confirmed_term() == 0 ? 0 : log_.durable_index() + 1;
   response.is_full = has_told_full_ = IsFull();
   SendDurable(std::move(response), false);
   if (is_there || !IsBehindPromise()) return;
@@ -192,10 +204,7 @@ void Raft::HandleHeartbeatResponse(const Message& message) {
   peer->paused = peer->paused && mutant::Is(mutant::kProbeStaysPaused);
   if (peer->match < log_.last_index()) peer->probe_now = true;
   send_pending_ = true;
-  if (message.context > peer->read_round && message.context <= read_round_) {
-    peer->read_round = mutant::Is(mutant::kAnyAnswerConfirms) ? read_round_ : message.context;
-    ConfirmReads();
-  }
+  RecordReadRound(*peer, message);
   // It is there and was sent all: only its disk is waited for. Were writes to go on, it would never have all of them.
   if (peer->id == transferee_ && peer->state == ProgressState::kReplicate && peer->next > log_.last_index()) {
     WaitLonger(peer, transfer_elapsed_, options_.election_ticks);
@@ -214,7 +223,9 @@ void Raft::MaybeCommit() {
   KW_CHECK(matches.size() == configuration_.voters.size());
   const uint64_t index = QuorumValue(std::move(matches));
   if (index < term_start_index_ && !mutant::Is(mutant::kOldTermCommitted)) return;
-  if (log_.CommitTo(index)) send_pending_ = true;
+  if (!log_.CommitTo(index)) return;
+  send_pending_ = true;
+  ReleaseReads();
 }
 
 // ---- leader: sending ----
@@ -244,8 +255,10 @@ bool Raft::HasUrgentOutput() const {
 
 std::optional<MessageKind> Raft::FindDeferrableKind() const {
   // A follower can use an announcement only after its own fsync.
-  if (role_ == Role::kFollower && log_.durable_index() <= log_.commit_index()) return MessageKind::kAnnouncement;
-  if (role_ != Role::kLeader || transferring() || log_.commit_index() < log_.last_index()) return std::nullopt;
+  if (role_ == Role::kFollower && log_.durable_index() <= log_.commit_index())
+    return MessageKind::kAnnouncement;
+  if (role_ != Role::kLeader || transferring() || log_.commit_index() < log_.last_index())
+    return std::nullopt;
   // The slower followers acknowledge entries that are already committed.
   const bool has_sent_all = std::ranges::all_of(peers_, [this](const Progress& peer) {
     return peer.state == ProgressState::kReplicate && peer.next > log_.last_index();
@@ -299,6 +312,7 @@ void Raft::SendAppend(Progress& peer, std::vector<Entry> entries) {
   KW_CHECK(log_term.has_value());
   append.log_term = *log_term;
   append.commit = log_.commit_index();
+  append.is_commit_durable = append.commit <= log_.durable_index();
   append.hint = needed_index();
   if (entries.empty() && peer.state == ProgressState::kReplicate && !peer.probe_now)
     append.context = kCommitOnly;

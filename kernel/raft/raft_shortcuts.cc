@@ -15,11 +15,10 @@
 namespace keyway::raft {
 namespace {
 
-// If the other follower fails, reads wait until this one has every announced entry. That must not take a whole catch-up.
-bool IsAboutToReceive(const Progress& peer, uint64_t index) {
+bool IsAboutToStore(const Progress& peer, uint64_t index) {
   constexpr size_t kInflightBytesMax = 512 << 10;
-  return peer.state == ProgressState::kReplicate && !peer.is_full && index < peer.next &&
-         peer.inflights.bytes() <= kInflightBytesMax;
+  const bool is_keeping_up = peer.state == ProgressState::kReplicate && !peer.is_lagging && !peer.is_lost;
+  return is_keeping_up && !peer.is_full && index < peer.next && peer.inflights.bytes() <= kInflightBytesMax;
 }
 
 }  // namespace
@@ -44,12 +43,23 @@ void Raft::AnnounceWhenDurable(NodeId peer) {
   if (Progress* const found = FindPeer(peer); found != nullptr) found->awaited = log_.last_index();
 }
 
+// If a follower fails after an announcement, reads wait until the other one has stored the entry.
+bool Raft::AreVotersAboutToStore(uint64_t index) const {
+  return std::ranges::all_of(
+      peers_, [index](const Progress& peer) { return peer.is_learner || IsAboutToStore(peer, index); });
+}
+
+bool Raft::IsShownIndexOverdue() const {
+  const uint64_t index = ShownIndex();
+  return index > log_.commit_index() && !AreVotersAboutToStore(index);
+}
+
 // Returns the index to announce, or 0 if the peer would gain nothing.
 uint64_t Raft::FindAnnouncement(const Progress& peer) const {
   const uint64_t durable = mutant::Is(mutant::kAnnouncedEarly) ? log_.last_index() : log_.durable_index();
   const uint64_t index = std::min(peer.awaited, durable);
   if (index <= std::max(peer.announced, log_.commit_index())) return 0;
-  return IsAboutToReceive(peer, index) && FormsQuorumWith(peer) ? index : 0;
+  return FormsQuorumWith(peer) && AreVotersAboutToStore(index) ? index : 0;
 }
 
 bool Raft::HasAnnouncements() const {

@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include <map>
+#include <set>
 
 #include "kernel/raft/testing/cluster_harness.h"
 
@@ -99,6 +100,72 @@ TEST(RaftShortcuts, ALaggingFollowersWriteDoesNotHoldUpReads) {
 
   ASSERT_FALSE(cluster.WritesAt(2));
   EXPECT_EQ(cluster.raft(1).ShownIndex(), committed);
+}
+
+TEST(RaftShortcuts, NothingIsAnnouncedWhileTheOtherFollowerLags) {
+  ShortcutCluster cluster;
+  cluster.lose = nullptr;
+  cluster.held_disks = {3};
+  ASSERT_TRUE(cluster.WritesAt(2));
+  cluster.Run(7);
+  cluster.sent.clear();
+  ASSERT_TRUE(cluster.WritesAt(2));
+  EXPECT_EQ(cluster.sent[MessageKind::kAnnouncement], 0);
+
+  cluster.held_disks = {};
+  cluster.Run(3);
+  cluster.LoseAcknowledgements();
+  EXPECT_TRUE(cluster.WritesAt(2));
+}
+
+TEST(RaftShortcuts, ARoundWaitsOnlyForEntriesThatAFollowerMayHaveCommitted) {
+  for (const bool is_stored : {false, true}) {
+    ShortcutCluster cluster;
+    cluster.lose = [](const Message& message) { return message.kind == MessageKind::kAppendResponse; };
+    cluster.held_disks = is_stored ? std::set<NodeId>{3} : std::set<NodeId>{2, 3};
+    ASSERT_EQ(cluster.WritesAt(2), is_stored);
+    EXPECT_EQ(cluster.ReadsAt(1), !is_stored);
+  }
+}
+
+// An older release does not report its durable index.
+TEST(RaftShortcuts, AFollowerThatReportsNothingMayHaveCommittedEveryAnnouncedEntry) {
+  ShortcutCluster cluster;
+  cluster.held_disks = {2, 3};
+  ASSERT_FALSE(cluster.WritesAt(2));
+  ASSERT_FALSE(cluster.ReadsAt(1));
+  const uint64_t term = cluster.raft(1).term();
+  for (const NodeId id : {2, 3}) {
+    cluster.Inject(
+        {.kind = MessageKind::kHeartbeatResponse, .from = id, .to = 1, .term = term, .context = 1});
+  }
+  EXPECT_EQ(cluster.reads_confirmed(), 0u);
+
+  cluster.lose = nullptr;
+  cluster.held_disks = {};
+  cluster.Settle();
+  EXPECT_EQ(cluster.reads_confirmed(), 1u);
+}
+
+TEST(RaftShortcuts, AFollowerNoticesThatTheLeaderLacksACommittedEntry) {
+  // The leader's entry 2 is of term 2. It arrives alone, with a later entry, or only as the predecessor of one.
+  const Message appends[] = {
+      {.index = 1, .log_term = 1, .entries = {{.index = 2, .term = 2}}},
+      {.index = 1, .log_term = 1, .entries = {{.index = 2, .term = 2}, {.index = 3, .term = 2}}},
+      {.index = 2, .log_term = 2},
+      {.index = 2, .log_term = 2, .entries = {{.index = 3, .term = 2}}}};
+  for (Message append : appends) {
+    Raft follower({.id = 2}, {.hard_state = {.term = 2, .commit = 2},
+                              .entries = {{.index = 1, .term = 1}, {.index = 2, .term = 1}},
+                              .configuration = {{1, 2, 3}, {}}});
+    append.kind = MessageKind::kAppend;
+    append.from = 3;
+    append.to = 2;
+    append.term = 2;
+    follower.Step(append);
+    EXPECT_EQ(follower.conflict_index(), 2u);
+    EXPECT_TRUE(follower.TakeOutput().messages.empty());
+  }
 }
 
 TEST(RaftShortcuts, AHeartbeatMakesUpForALostAnnouncement) {

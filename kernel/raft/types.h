@@ -19,7 +19,9 @@ using NodeId = uint64_t;  // 0: none.
 // epoch count the failovers, and the lower 16 bits tell sites apart. See docs/adr/0036.
 constexpr uint64_t EpochOf(uint64_t term) { return term >> 48 == 0 ? 0 : term >> 32; }
 constexpr uint64_t FirstTermOf(uint64_t epoch) { return epoch << 32; }
-constexpr uint64_t NextEpoch(uint64_t epoch, uint16_t site_hash) { return ((epoch >> 16) + 1) << 16 | site_hash; }
+constexpr uint64_t NextEpoch(uint64_t epoch, uint16_t site_hash) {
+  return ((epoch >> 16) + 1) << 16 | site_hash;
+}
 
 enum class EntryKind : uint32_t { kNormal = 0, kConfiguration = 1 };
 
@@ -86,9 +88,10 @@ struct Message {
   uint64_t log_term =
       0;  // Term of `index`; AppendResponse with reject: term of hint; Heartbeat, VoteResponse and
           // PreVoteResponse: term of `commit`.
-  uint64_t commit = 0;   // Append, Heartbeat: leader's commit index (Heartbeat: bounded by the match).
-                         // VoteResponse and PreVoteResponse: what the sender knows to be committed.
-  uint64_t hint = 0;     // AppendResponse with reject: where the leader should probe next. Heartbeat: what
+  uint64_t commit = 0;  // Append, Heartbeat: leader's commit index (Heartbeat: bounded by the match).
+                        // VoteResponse and PreVoteResponse: what the sender knows to be committed.
+                        // HeartbeatResponse: the sender's durable index plus one, or 0 if it is unknown.
+  uint64_t hint = 0;    // AppendResponse with reject: where the leader should probe next. Heartbeat: what
       // is durable of the leader's own log. Append: the leader's Raft::needed_index(), which
   // releases before 0.3 send as 0 and ignore. ReadIndex: the sender's Raft::confirmed_term().
   uint64_t context = 0;  // Heartbeat and response: read round. ReadIndex and response: caller's number.
@@ -98,7 +101,8 @@ struct Message {
   bool lost_log = false;        // AppendResponse with reject: less is left than was acknowledged before.
   bool is_full = false;         // AppendResponse, HeartbeatResponse: no more entries before some are applied.
   bool forced = false;          // Vote: leadership transfer, do not refuse because of a live leader.
-  std::vector<Entry> entries;   // Append.
+  bool is_commit_durable = false;  // Append: the leader's own log is durable up to `commit`.
+  std::vector<Entry> entries;      // Append.
 };
 
 }  // namespace keyway::raft

@@ -3,7 +3,8 @@
 // A message as bytes (fixed: little-endian; varint: base 128):
 //
 //   kind     1 byte
-//   flags    1 byte: 1 reject, 2 needs_snapshot, 4 forced, 8 lost_log, 16 is_full; other bits 0
+//   flags    1 byte: 1 reject, 2 needs_snapshot, 4 forced, 8 lost_log, 16 is_full; other bits 0.
+//            In an append, 4 is is_commit_durable, which release 0.6 and earlier ones ignore.
 //   from, to fixed64
 //   term, index, log_term, commit, hint, context   varint
 //   count    varint, entries; not 0 only for kAppend
@@ -63,9 +64,11 @@ std::string_view EncodeMessageHead(const Message& message, std::string* out) {
   for (const Entry& entry : message.entries) bytes += entry.data.size() + 19;
   out->reserve(out->size() + bytes - tail.size());
   out->push_back(static_cast<char>(message.kind));
+  const bool has_forced_bit =
+      message.kind == MessageKind::kAppend ? message.is_commit_durable : message.forced;
   out->push_back(static_cast<char>(
       (message.reject ? kReject : 0) | (message.needs_snapshot ? kNeedsSnapshot : 0) |
-      (message.forced ? kForced : 0) | (message.lost_log ? kLostLog : 0) | (message.is_full ? kFull : 0)));
+      (has_forced_bit ? kForced : 0) | (message.lost_log ? kLostLog : 0) | (message.is_full ? kFull : 0)));
   PutFixed64(out, message.from);
   PutFixed64(out, message.to);
   PutVarint(out, message.term);
@@ -104,15 +107,15 @@ std::optional<Message> DecodeMessage(std::string_view bytes) {
   message.context = reader.Varint();
   const uint64_t count = reader.Varint();
   if (!reader.ok()) return std::nullopt;
-  if (kind < static_cast<uint8_t>(MessageKind::kPreVote) ||
-      kind > static_cast<uint8_t>(MessageKind::kLast)) {
+  if (kind < static_cast<uint8_t>(MessageKind::kPreVote) || kind > static_cast<uint8_t>(MessageKind::kLast)) {
     return std::nullopt;
   }
   if ((flags & ~(kReject | kNeedsSnapshot | kForced | kLostLog | kFull)) != 0) return std::nullopt;
   message.kind = static_cast<MessageKind>(kind);
   message.reject = (flags & kReject) != 0;
   message.needs_snapshot = (flags & kNeedsSnapshot) != 0;
-  message.forced = (flags & kForced) != 0;
+  (message.kind == MessageKind::kAppend ? message.is_commit_durable : message.forced) =
+      (flags & kForced) != 0;
   message.lost_log = (flags & kLostLog) != 0;
   message.is_full = (flags & kFull) != 0;
   if (count > 0 && message.kind != MessageKind::kAppend) return std::nullopt;

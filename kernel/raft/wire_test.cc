@@ -56,6 +56,7 @@ void ExpectEqual(const Message& a, const Message& b) {
   EXPECT_EQ(a.reject, b.reject);
   EXPECT_EQ(a.needs_snapshot, b.needs_snapshot);
   EXPECT_EQ(a.forced, b.forced);
+  EXPECT_EQ(a.is_commit_durable, b.is_commit_durable);
   EXPECT_EQ(a.lost_log, b.lost_log);
   EXPECT_EQ(a.is_full, b.is_full);
   ASSERT_EQ(a.entries.size(), b.entries.size());
@@ -84,7 +85,7 @@ TEST(RaftWire, EveryKindAndFlagComesBack) {
       message.context = uint64_t{1} << 63;
       message.reject = (flags & 1) != 0;
       message.needs_snapshot = (flags & 2) != 0;
-      message.forced = (flags & 4) != 0;
+      (message.kind == MessageKind::kAppend ? message.is_commit_durable : message.forced) = (flags & 4) != 0;
       message.lost_log = (flags & 8) != 0;
       message.is_full = (flags & 16) != 0;
 

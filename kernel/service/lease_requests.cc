@@ -22,13 +22,19 @@ constexpr size_t kQueriesMax = 4 * kRequestsWaitingMax;  // Of other members, at
 // ---- here ------------------------------------------------------------------------------------------------
 
 void LeaseRequests::Start(Answer answer) {
-  if (parts_.raft->role() == raft::Role::kLeader || mutant::Is(mutant::kFollowerAnswersLease)) {
-    return parts_.reads->AddLinearizable(std::move(answer));
-  }
+  if (parts_.raft->role() == raft::Role::kLeader) return StartOnLeader(std::move(answer));
+  if (mutant::Is(mutant::kFollowerAnswersLease)) return parts_.reads->AddLinearizable(std::move(answer));
   const uint64_t query = next_query_++;
   Asked& asked = asked_[query];
   asked.answer = std::move(answer);
   Ask(query, &asked);
+}
+
+void LeaseRequests::StartOnLeader(Answer answer) {
+  const auto& request = answer.As<kw_lease_request>();
+  const bool wants_keys = !IsRenewal(request.req) && (request.lease_flags & KW_LEASE_WITH_KEYS) != 0;
+  if (wants_keys || IsChangeAnnounced(request.id)) return parts_.reads->AddLinearizable(std::move(answer));
+  parts_.reads->AddLeaseRequest(std::move(answer));
 }
 
 void LeaseRequests::Run(Answer answer) {
@@ -90,7 +96,8 @@ void LeaseRequests::Ask(uint64_t query, Asked* asked) {
 }
 
 void LeaseRequests::OnLeader() {
-  scanned_index_ = needed_index_ = 0;
+  scanned_index_ = 0;
+  announced_changes_.clear();
   again_ = Again{.end = next_query_, .sent_until_ms = UINT64_MAX};
   Step();
 }
@@ -101,6 +108,8 @@ void LeaseRequests::Tick() {
     again_ = Again{.end = next_query_, .sent_until_ms = now_ms - std::min(now_ms, kAskAgainMs)};
   Step();
   parts_.state->leases->HoldAt(parts_.reads->waiting_since_ms());  // Renewals are among the reads.
+  std::erase_if(announced_changes_,
+                [this](const auto& item) { return item.second <= parts_.raft->commit_index(); });
 }
 
 // This member may lead by now.
@@ -114,7 +123,7 @@ bool LeaseRequests::Step() {
     if (left == 0) return true;
     Asked& asked = at->second;
     if (asked.answer && leads) {
-      parts_.reads->AddLinearizable(std::move(asked.answer));
+      StartOnLeader(std::move(asked.answer));
       has_reads = true;
     }
     if (asked.answer && asked.sent_ms <= again_->sent_until_ms) Ask(at->first, &asked);
@@ -124,19 +133,22 @@ bool LeaseRequests::Step() {
   return has_reads;
 }
 
-// Returns the index that the leader must apply before it answers. A follower may have acknowledged any announced entry, but
-// waiting for all of them would cost a second round trip, and transactions do not change a lease's time.
-uint64_t LeaseRequests::FindNeededIndex() {
+// Returns whether a follower may have acknowledged a grant or revocation of this lease that the leader has not committed.
+// Other announced entries do not change the lease's time, so a renewal does not wait for them.
+bool LeaseRequests::IsChangeAnnounced(int64_t lease) {
   const raft::Raft& raft = *parts_.raft;
-  if (mutant::Is(mutant::kRenewalMissesAnnounced)) return raft.commit_index();
+  if (mutant::Is(mutant::kRenewalMissesAnnounced)) return false;
   for (scanned_index_ = std::max(scanned_index_, raft.commit_index()); scanned_index_ < raft.ShownIndex();) {
     Arena arena;
     Proposal proposal;
     for (ProposalReader reader(raft.EntryAt(++scanned_index_).data.view()); reader.Next(&arena, &proposal);) {
-      if (proposal.kind != ProposalKind::kTxn) needed_index_ = scanned_index_;
+      if (proposal.kind == ProposalKind::kLeaseGrant || proposal.kind == ProposalKind::kLeaseRevoke) {
+        announced_changes_[proposal.lease] = scanned_index_;
+      }
     }
   }
-  return std::max(needed_index_, raft.commit_index());
+  const auto found = announced_changes_.find(lease);
+  return found != announced_changes_.end() && found->second > raft.commit_index();
 }
 
 void LeaseRequests::OnQuery(const FrameHeader& header, Reader* reader) {
@@ -170,8 +182,10 @@ void LeaseRequests::OnQuery(const FrameHeader& header, Reader* reader) {
     PutFixed64(&frame, static_cast<uint64_t>(leases.GrantedTtl(lease)));
     parts_.port->Send(from, KW_LANE_CONTROL, frame);
   };
-  if (!parts_.raft->IsConfirmedBy(header.from, confirmed_term)) return parts_.reads->Confirm(std::move(answer));
-  parts_.reads->AwaitIndex(FindNeededIndex(), std::move(answer));
+  if (IsChangeAnnounced(lease)) return parts_.reads->Confirm(std::move(answer));
+  if (!parts_.raft->IsConfirmedBy(header.from, confirmed_term))
+    return parts_.reads->ConfirmLeader(std::move(answer));
+  parts_.reads->AwaitCommitted(std::move(answer));
 }
 
 void LeaseRequests::Refuse(uint64_t origin, uint64_t query, Outcome outcome) const {

@@ -16,8 +16,8 @@
 #include "kernel/replica/peers/peers.h"
 #include "kernel/replica/self.h"
 #include "kernel/service/answer.h"
-#include "kernel/service/write/proposals.h"
 #include "kernel/service/read/reads.h"
+#include "kernel/service/write/proposals.h"
 #include "kernel/state/state.h"
 
 namespace keyway::core {
@@ -64,7 +64,8 @@ class LeaseRequests {
     uint64_t next = 0, end = 0, sent_until_ms = 0;
   };
   void Ask(uint64_t query, Asked* asked);
-  uint64_t FindNeededIndex();
+  void StartOnLeader(Answer answer);
+  bool IsChangeAnnounced(int64_t lease);
   // What the leader answers. Nothing: it is to be asked again, the log has to forget a checkpoint of the lease first.
   std::optional<int64_t> TtlOf(int64_t lease, bool is_renewal);
   void Tell(Answer answer, int64_t ttl_s, int64_t granted_ttl_s);
@@ -74,8 +75,9 @@ class LeaseRequests {
   uint64_t next_query_;              // Begins elsewhere in each process: see ReadQueue.
   std::map<uint64_t, Asked> asked_;  // The leader, by query; it may be this member by now.
   std::optional<Again> again_;
-  // In this term: the last entry that FindNeededIndex() has read, and the last of those that is more than transactions.
-  uint64_t scanned_index_ = 0, needed_index_ = 0;
+  uint64_t scanned_index_ = 0;  // The last entry that IsChangeAnnounced() has read in this term.
+  std::map<int64_t, uint64_t>
+      announced_changes_;     // For each lease, the last of those entries that grants or revokes it.
   std::vector<Answer> held_;  // They want keys, of which half may be gone.
 };
 

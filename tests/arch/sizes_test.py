@@ -5,6 +5,7 @@
 It reads the layout that clang-format gives to all sources, instead of the language: a block begins at the
 last line before its closing brace that has the same indentation.
 """
+
 import pathlib
 import re
 import sys
@@ -16,7 +17,7 @@ MEMBERS_MAX = 25
 LOOP = "an event loop: the one object of its thread, with all that it owns"
 TABLE = "a table: one entry a line"
 LARGER = {
-    "kernel/raft/raft.h Raft": (54, "figure 2 of the Raft paper, with its extensions"),
+    "kernel/raft/raft.h Raft": (56, "figure 2 of the Raft paper, with its extensions"),
     "kernel/mvcc/range_scan.h RangeScan": (31, "what was asked for, how far it is, what it has found"),
     "plugins/api-etcd/sockets/io_thread.h IoThread": (49, LOOP),
     "plugins/api-etcd/sockets/connection.h Connection": (36, "a socket, its TLS session, both directions"),
@@ -35,8 +36,10 @@ LARGER = {
 SUFFIXES = {".h", ".hpp", ".c", ".cc", ".cpp"}
 IGNORED = re.compile(r'R"(\w*)\(.*?\)\1"|/\*.*?\*/|//[^\n]*|^ *#[^\n]*(?:\\\n[^\n]*)*', re.S | re.M)
 TYPE = re.compile(r"(?:typedef )?(?:class|struct|union)\b(?: alignas\([^)]*\))?(?: \[\[\w+\]\])? ?(\w*)")
-NO_MEMBER = re.compile(r"(using|typedef|friend|static\w*|template|enum|public|private|protected)\b"
-                       r"|(class|struct|union) \w+;|KW_|.*\boperator\b")
+NO_MEMBER = re.compile(
+    r"(using|typedef|friend|static\w*|template|enum|public|private|protected)\b"
+    r"|(class|struct|union) \w+;|KW_|.*\boperator\b"
+)
 
 
 def indent_of(line):
@@ -104,7 +107,7 @@ def look(path, source):
             yield f"{path}:{first + 1}", re.split(r"\(", head)[0].split(" ")[-1], last - first + 1, LINES_MAX
         found = TYPE.match(head)
         if found and end.endswith(";"):
-            count = count_members(lines[first:last + 1])
+            count = count_members(lines[first : last + 1])
             if count > MEMBERS_MAX:
                 yield f"{path}:{first + 1}", found.group(1), count, MEMBERS_MAX
 

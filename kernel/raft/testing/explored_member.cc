@@ -127,11 +127,12 @@ std::string ExploredMember::Fingerprint() const {
   }
   add_all(raft.peers_, [&](const Progress& peer) {
     add(peer.state, peer.match, peer.next, peer.sent_commit, peer.read_round, peer.paused, peer.probe_now);
-    add(peer.awaited, peer.announced);
+    add(peer.awaited, peer.announced, peer.shown);
   });
   add(raft.yielded_, raft.read_round_, raft.confirmed_round_, raft.forward_round_);
-  add_all(raft.leader_reads_,
-          [&](const auto& read) { add(read.round, read.index, read.context, read.from); });
+  const auto add_read = [&](const auto& read) { add(read.round, read.index, read.context, read.from); };
+  add_all(raft.leader_reads_, add_read);
+  add_all(raft.confirmed_reads_, add_read);
   add_all(raft.forwarded_reads_, [&](const auto& read) { add(read.round, read.context); });
 
   const auto count_writes_until = [&](uint64_t seq) { return seq - std::min(seq, raft.durable_seq_); };

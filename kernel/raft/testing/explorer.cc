@@ -99,6 +99,7 @@ class Explorer {
 
   uint16_t NumberMessage(Message message) {
     if (message.kind == MessageKind::kAppend) message.hint = 0;  // It only affects the log's retention.
+    message.is_commit_durable = false;                           // Raft does not read it.
     std::string bytes;
     EncodeMessage(message, &bytes);
     const auto [found, is_new] = message_numbers_.try_emplace(bytes, messages_.size());

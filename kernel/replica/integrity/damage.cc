@@ -71,6 +71,13 @@ void Damage::FenceLost(uint64_t leader) {
         kOutdatedHint);
 }
 
+void Damage::FenceConflict(uint64_t leader) {
+  Fence("it has committed entry " + std::to_string(parts_.raft->conflict_index()) + ", but the leader " +
+            HexId(leader) + " has another entry there. Another member's disk has lost writes, or its data " +
+            "directory is an older copy",
+        kConflictHint);
+}
+
 // ---- scrub ---------------------------------------------------------------------------------------------
 
 bool Damage::MayStartScrub() const {
@@ -97,7 +104,9 @@ void Damage::ReadScrubSlice() {
   parts_.executor->Run(
       Lane::kSweep,
       [this, reader = scrub_.reader, bytes = is_idle ? kIdleScrubSliceBytes : kScrubSliceBytes,
-       has_newer_view = !parts_.engine->journal().empty()] { reader->Step(bytes, has_newer_view, are_scrubs_over_); },
+       has_newer_view = !parts_.engine->journal().empty()] {
+        reader->Step(bytes, has_newer_view, are_scrubs_over_);
+      },
       [this, started_ns = parts_.self->now_ns] { OnScrubSlice(started_ns); });
 }
 

@@ -20,9 +20,9 @@
 
 #include "kernel/engine/engine.h"
 #include "kernel/raft/raft.h"
-#include "kernel/replica/peers/peers.h"
-#include "kernel/replica/membership/roster.h"
 #include "kernel/replica/integrity/scrub.h"
+#include "kernel/replica/membership/roster.h"
+#include "kernel/replica/peers/peers.h"
 #include "kernel/replica/self.h"
 
 namespace keyway::core {
@@ -75,6 +75,8 @@ class Damage {
   void Fence(const std::string& reason, const char* what_to_do = "");
   // The leader counts on what this member has not: it was set back to an earlier moment while it ran.
   void FenceLost(uint64_t leader);
+  // The leader lacks an entry that this member has committed, because another member was rolled back.
+  void FenceConflict(uint64_t leader);
 
   // ---- scrub ----
   // The engine's tables, read in full, must add up to the digest that their last batch brought.

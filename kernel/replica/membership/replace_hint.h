@@ -29,6 +29,12 @@ inline constexpr const char* kOutdatedHint =
     ". If the other members are not a majority, run `keywayctl member recover` on one of them, never on this "
     "one: this member lacks acknowledged writes";
 
+// For a member that has committed writes which the other members have lost.
+inline constexpr const char* kConflictHint =
+    "; this member may have the only copy of acknowledged writes, so keep its data directory. To read them, "
+    "run "
+    "`keywayctl member recover` on a copy. Then " KW_REPLACE_IT;
+
 inline constexpr const char* kReadHint =
     "; read errors can be temporary, so check the disk and restart first. If the error persists, " KW_REPLACE;
 

@@ -56,6 +56,11 @@ class Acquaintance {
         return Raise({message.term, message.reject ? 0 : message.index});
       case raft::MessageKind::kHeartbeat:  // What the leader has of its own term's log.
         return Raise({message.term, message.hint});
+      // After these two, the receiver may acknowledge a write of which the leader has the only other copy.
+      case raft::MessageKind::kAnnouncement:
+        return Raise({message.term, message.index});
+      case raft::MessageKind::kAppend:
+        return Raise({message.term, message.is_commit_durable ? message.commit : 0});
       default:
         return Raise({message.term, 0});
     }

@@ -26,6 +26,23 @@ TEST(Acquaintance, AnOlderLogOfTheSameTermLacksWhatWasAcknowledged) {
   EXPECT_FALSE(peer.HasLost({.term = 4, .index = kIndexUnknown}));
 }
 
+TEST(Acquaintance, AnAnnouncementCountsAsAnAcknowledgement) {
+  Acquaintance leader;
+  leader.Note(Said(MessageKind::kAnnouncement, 4, 100));
+
+  EXPECT_TRUE(leader.HasLost({.term = 4, .index = 99}));
+  EXPECT_FALSE(leader.HasLost({.term = 4, .index = 100}));
+}
+
+// The followers may commit an entry before the leader's own fsync has finished.
+TEST(Acquaintance, ACommitIndexCountsOnlyIfTheLeaderHasItOnDisk) {
+  for (const bool is_durable : {false, true}) {
+    Acquaintance leader;
+    leader.Note({.kind = MessageKind::kAppend, .term = 4, .commit = 100, .is_commit_durable = is_durable});
+    EXPECT_EQ(leader.HasLost({.term = 4, .index = 99}), is_durable);
+  }
+}
+
 // A vote, or an answer to a heartbeat, is told when its term is on disk.
 TEST(Acquaintance, AnOlderTermHasForgottenVotes) {
   Acquaintance peer;

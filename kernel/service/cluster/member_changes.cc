@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/service/cluster/member_changes.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "kernel/base/mutant.h"
@@ -28,7 +29,9 @@ Outcome MemberChanges::Propose(std::string_view proposal) {
       decoded.source.id != 0;  // Autopilot asks at each tick, and is always checked strictly.
   const Outcome outcome = Check(change, parts_.self->config.policy.strict_reconfig_check || !is_of_client);
   // Another member may have applied an earlier change already, and told its client, before this one has.
-  const bool is_behind = raft.applied_index() < raft.commit_index();
+  // Under load, some announced entry is always unapplied, so announced entries count only up to the last change.
+  const bool is_behind =
+      raft.applied_index() < std::min(raft.ShownIndex(), std::max(raft.commit_index(), last_change_index_));
   if (!outcome.ok() && !is_behind) {
     const kw_etcd_error* const known = kw_find_etcd_error(outcome.detail);
     if (change.kind == ChangeKind::kPromote && is_of_client && known != nullptr) {
@@ -46,6 +49,7 @@ Outcome MemberChanges::Propose(std::string_view proposal) {
     const SharedBytes data = SharedBytes::Copy(proposal);
     index = change.Reconfigures() ? raft.ProposeConfiguration(data) : raft.Propose(data);
   }
+  if (index != 0) last_change_index_ = index;
   // 0: an earlier change is under way, or this leader has not committed anything yet.
   return index != 0 ? Outcome{} : Failure(KW_DETAIL_LEADER_CHANGED);
 }

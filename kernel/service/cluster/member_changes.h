@@ -70,6 +70,8 @@ class MemberChanges {
   const Parts parts_;
   const OnOwnChange on_own_change_;
   std::vector<Removal> removals_;  // Applied, and not answered.
+  uint64_t last_change_index_ =
+      0;  // The entry of the last change that this member has appended as the leader.
 };
 
 }  // namespace keyway::core

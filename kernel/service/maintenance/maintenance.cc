@@ -40,7 +40,9 @@ const kw_status* Maintenance::MakeStatus(Arena* arena) const {
   status->downgrade = arena->CopyOf(parts_.state->upkeep.downgrade);
   if (const raft::Raft* raft = parts_.raft.get(); raft != nullptr) {
     status->leader = raft->leader();
-    status->raft_index = raft->commit_index();
+    // As in etcd, no member reports a higher index than the leader.
+    status->raft_index =
+        std::max(raft->commit_index(), raft->role() == raft::Role::kLeader ? raft->ShownIndex() : 0);
     status->raft_term = raft->term();
     status->raft_applied_index = raft->applied_index();
     status->is_learner = raft->IsVoter() ? 0 : 1;
@@ -54,10 +56,12 @@ const kw_status* Maintenance::MakeStatus(Arena* arena) const {
   const std::string& damage = parts_.damage->what();
   if (!damage.empty()) errors[status->error_count++] = arena->CopyOf(damage);
   const uint32_t impairment = parts_.availability->reason();
-  const bool is_said = impairment == KW_IMPAIRED_STARTING || (impairment == KW_IMPAIRED_NO_LEADER && status->leader == 0);
+  const bool is_said =
+      impairment == KW_IMPAIRED_STARTING || (impairment == KW_IMPAIRED_NO_LEADER && status->leader == 0);
   if (impairment != KW_IMPAIRED_NONE && !is_said) {
     const bool is_fenced = impairment == KW_IMPAIRED_FENCED;
-    errors[status->error_count++] = arena->CopyOf(is_fenced ? parts_.self->fence : parts_.availability->Describe());
+    errors[status->error_count++] =
+        arena->CopyOf(is_fenced ? parts_.self->fence : parts_.availability->Describe());
   }
   if (!parts_.self->conflict.empty()) errors[status->error_count++] = arena->CopyOf(parts_.self->conflict);
   return status;
@@ -81,9 +85,10 @@ void Maintenance::MoveLeader(Answer answer) {
 
 void Maintenance::Defragment(Answer answer) {
   if ((parts_.engine->store().table->caps & KW_KV_CAP_RECLAIM) == 0) {
-    return answer.Fail({KW_UNIMPLEMENTED, KW_DETAIL_NONE},
-                       "this member's storage engine cannot defragment while it runs: stop the member, and run "
-                       "`keywayctl defrag --config FILE`");
+    return answer.Fail(
+        {KW_UNIMPLEMENTED, KW_DETAIL_NONE},
+        "this member's storage engine cannot defragment while it runs: stop the member, and run "
+        "`keywayctl defrag --config FILE`");
   }
   if (waiting_.size() >= kDefragmentsWaitingMax) return answer.Fail(Failure(KW_DETAIL_TOO_MANY_REQUESTS));
   answer.StopWaiting();

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <iterator>
+#include <ranges>
 #include <utility>
 
 #include "kernel/base/mutant.h"
@@ -15,6 +16,7 @@ namespace {
 constexpr uint64_t kRoundsPerRoundTrip = 8;
 constexpr uint64_t kRoundSpacingNsMin = 1'000'000;
 constexpr size_t kAskedRoundsMax = 2 * kRoundsPerRoundTrip;
+constexpr uint64_t kNewIndexTicks = 5;
 
 }  // namespace
 
@@ -23,15 +25,32 @@ uint64_t ReadQueue::due_ns() const {
   return asked_.back().asked_ns + std::max(round_ns_ / kRoundsPerRoundTrip, kRoundSpacingNsMin);
 }
 
+// A follower's shortcut can yield an index that stays uncommitted while the followers' disks hang. The leader answers a
+// later round with a committed index.
+bool ReadQueue::NeedsNewIndex(const raft::Raft& raft, uint64_t tick) const {
+  return !confirmed_.empty() && asked_.empty() && tick >= asked_tick_ + kNewIndexTicks &&
+         confirmed_.back().index > raft.commit_index();
+}
+
+// The index of a round is also valid for all reads that arrived before that round.
+void ReadQueue::AddConfirmedRound(Round round) {
+  for (Round& earlier : std::views::reverse(confirmed_)) {
+    if (earlier.term != round.term || earlier.index <= round.index || earlier.context > round.context) break;
+    earlier.index = round.index;
+  }
+  if (!round.empty() || confirmed_.empty()) confirmed_.push_back(std::move(round));
+}
+
 void ReadQueue::Start(raft::Raft* raft, uint64_t tick, uint64_t now_ns) {
   if (retry_tick_ <= tick) retry_tick_ = 0;
-  if (gathering_.empty() || raft->leader() == 0 || retry_tick_ != 0) return;
+  if ((gathering_.empty() && !NeedsNewIndex(*raft, tick)) || raft->leader() == 0 || retry_tick_ != 0) return;
   if (!asked_.empty() && (due_ns() == 0 || now_ns < due_ns())) return;
   Round& round = asked_.emplace_back(std::exchange(gathering_, {}));
   gathering_.answers = std::exchange(spare_, {});
   round.context = next_context_++;
   round.asked_ns = now_ns;
-  raft->ReadIndex(round.context);
+  asked_tick_ = tick;
+  raft->ReadIndex(round.context, scope_);
 }
 
 void ReadQueue::OnStates(const std::vector<raft::ReadState>& reads, uint64_t tick, uint64_t now_ns) {
@@ -44,11 +63,12 @@ void ReadQueue::OnStates(const std::vector<raft::ReadState>& reads, uint64_t tic
       round_ns_ = now_ns - round.asked_ns;
       round.index = read.index;
       round.term = read.term;
-      confirmed_.push_back(std::move(round));
+      AddConfirmedRound(std::move(round));
       continue;
     }
     // Not confirmed: ask again with those that came meanwhile, not before the next tick.
     retry_tick_ = tick + 1;
+    if (round.empty()) continue;
     if (!gathering_.empty()) round.started_ms = std::min(round.started_ms, gathering_.started_ms);
     for (Answer& answer : gathering_.answers) round.answers.push_back(std::move(answer));
     for (Waiter& waiter : gathering_.waiters) round.waiters.push_back(std::move(waiter));
@@ -84,7 +104,8 @@ bool ReadQueue::TakeReady(const raft::Raft& raft, size_t waiters_max, std::deque
 
 int64_t ReadQueue::waiting_since_ms() const {
   const int64_t since_ms = FindOldestRoundMs();
-  return shortcuts_.empty() ? since_ms : std::min(since_ms, static_cast<int64_t>(shortcuts_.front().started_ms));
+  return shortcuts_.empty() ? since_ms
+                            : std::min(since_ms, static_cast<int64_t>(shortcuts_.front().started_ms));
 }
 
 int64_t ReadQueue::FindOldestRoundMs() const {

@@ -20,7 +20,7 @@ class ReadQueue {
  public:
   // `first_context`: another one in each process. The leader may answer a question of this member's former life, and that
   // must not be taken for an answer to one of this: its index may be older than what others have read meanwhile.
-  explicit ReadQueue(uint64_t first_context) : next_context_(first_context) {}
+  ReadQueue(uint64_t first_context, raft::ReadScope scope) : scope_(scope), next_context_(first_context) {}
 
   using Waiter = std::function<void(bool is_confirmed)>;  // False: it took too long, or the node ends.
 
@@ -62,14 +62,17 @@ class ReadQueue {
     Waiter waiter;
   };
   int64_t FindOldestRoundMs() const;
+  bool NeedsNewIndex(const raft::Raft& raft, uint64_t tick) const;
+  void AddConfirmedRound(Round round);
   Round& Gather(uint64_t now_ms) {
     if (gathering_.empty()) gathering_.started_ms = now_ms;
     return gathering_;
   }
 
-  Round gathering_;              // Not yet asked for.
-  std::deque<Round> asked_;      // Their ReadIndex is under way.
-  std::deque<Round> confirmed_;  // Wait for apply, ascending by term and index.
+  const raft::ReadScope scope_;
+  Round gathering_;                 // Not yet asked for.
+  std::deque<Round> asked_;         // Their ReadIndex is under way.
+  std::deque<Round> confirmed_;     // Wait for apply, ascending by term and index.
   std::deque<Shortcut> shortcuts_;  // The same.
   std::deque<std::pair<uint64_t, Waiter>>
       due_;  // That a turn had no room for, with the start of their round.
@@ -78,6 +81,7 @@ class ReadQueue {
   std::vector<Answer> spare_;  // Empty; its memory is for the next round.
   uint64_t next_context_;
   uint64_t retry_tick_ = 0;  // Not before this tick; 0 once it has come.
+  uint64_t asked_tick_ = 0;  // When the last round began.
   uint64_t round_ns_ = 0;    // The duration of the last confirmed round.
 };
 

@@ -36,7 +36,8 @@ constexpr size_t kSliceCost = kSliceKeys / kReadKeysPerKey;  // In the unit of f
 
 size_t EstimateReadCost(const kw_range& range) {
   if (range.end.len == 0) return 1;
-  return range.limit <= 0 ? kSliceCost : std::min(kSliceCost, 1 + static_cast<size_t>(range.limit) / kReadKeysPerKey);
+  return range.limit <= 0 ? kSliceCost
+                          : std::min(kSliceCost, 1 + static_cast<size_t>(range.limit) / kReadKeysPerKey);
 }
 
 // Returns the cost of the first slice, as far as the request shows it.
@@ -81,7 +82,10 @@ size_t Reads::PrefetchReady() const {
 void Reads::TakeConfirmed() {
   size_t left = parts_.self->config.steps.requests_per_turn();
   do {
-    has_waiters_ = !parts_.state->is_partial && queue_.TakeReady(*parts_.raft, 1, &ready_);
+    has_waiters_ = false;
+    if (parts_.state->is_partial) return;
+    for (ReadQueue* const queue : {&lease_queue_, &queue_})
+      has_waiters_ |= queue->TakeReady(*parts_.raft, 1, &ready_);
     left -= std::min(left, 1 + parts_.state->users.work().Take());
   } while (has_waiters_ && left != 0);
 }
@@ -113,7 +117,8 @@ void Reads::DeferReady(int64_t since_ms) {
 Answer Reads::TakeUnbegun(size_t* prefetched) {
   if (!deferred_.empty()) {
     Deferred next = deferred_.Pop();
-    if (next.renewal_since_ms != INT64_MAX) renewals_since_ms_.erase(renewals_since_ms_.find(next.renewal_since_ms));
+    if (next.renewal_since_ms != INT64_MAX)
+      renewals_since_ms_.erase(renewals_since_ms_.find(next.renewal_since_ms));
     return std::move(next.answer);
   }
   if (*prefetched == 0) *prefetched = PrefetchReady();
@@ -126,7 +131,7 @@ Answer Reads::TakeUnbegun(size_t* prefetched) {
 void Reads::Run(size_t keys_max) {
   keys_left_ = keys_max;
   size_t prefetched = 0;
-  const int64_t since_ms = queue_.waiting_since_ms();
+  const int64_t since_ms = FindOldestQueuedMs();
   TakeConfirmed();
   if (!deferred_.empty()) DeferReady(since_ms);
   // Each says anew what it lacks: there may have been a compaction.
@@ -207,7 +212,8 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
   const ReadTask::Progress progress = task->Step(slice);
   size_t used = slice;
   if (progress == ReadTask::Progress::kDone) used = std::max(KeysOf(*task->reply), task->visited);
-  if (progress == ReadTask::Progress::kBlocked && task->missing().size() == 1) used = kKeysOfRequest + task->visited;
+  if (progress == ReadTask::Progress::kBlocked && task->missing().size() == 1)
+    used = kKeysOfRequest + task->visited;
   // A slice copies one key at least, which may be a megabyte: the turn pays for all of it.
   const size_t copied = (task->reply->arena.bytes() - bytes_before) / kNewBytesPerKey;
   keys_left_ -= std::min(keys_left_, std::max(used, copied));
@@ -251,8 +257,7 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
 void Reads::GiveUp(std::shared_ptr<ReadTask> task, Outcome outcome, std::string_view text) {
   Answer answer = std::move(task->answer);
   task->Abandon();
-  parts_.executor->Run(
-      Lane::kScan, [task = std::move(task)]() mutable { task.reset(); }, [] {});
+  parts_.executor->Run(Lane::kScan, [task = std::move(task)]() mutable { task.reset(); }, [] {});
   answer.Fail(outcome, text);
 }
 
@@ -274,7 +279,8 @@ void Reads::ReadMissing(std::shared_ptr<ReadTask> task) {
 // Takes one task, or several that miss one record each.
 void Reads::SubmitRead(std::vector<std::shared_ptr<ReadTask>> tasks) {
   std::vector<mvcc::Revision> revisions;
-  for (const auto& task : tasks) revisions.insert(revisions.end(), task->missing().begin(), task->missing().end());
+  for (const auto& task : tasks)
+    revisions.insert(revisions.end(), task->missing().begin(), task->missing().end());
   // A list of uncached records is limited by the CPU time of its read thread. If it is the only one, it gets two threads.
   constexpr size_t kSplitRecordsMin = 128;
   const bool is_split = tasks.size() == 1 && revisions.size() >= kSplitRecordsMin &&
@@ -309,7 +315,9 @@ void Reads::SubmitRead(std::vector<std::shared_ptr<ReadTask>> tasks) {
 size_t Reads::Expire(uint64_t limit_ms) {
   std::erase_if(held_, [](const Answer& answer) { return !answer; });
   const uint64_t now_ms = parts_.self->now_ms();
-  return queue_.Expire(now_ms - std::min(now_ms, limit_ms) + 1);
+  const uint64_t began_before_ms = now_ms - std::min(now_ms, limit_ms) + 1;
+  const size_t failed_rounds = queue_.Expire(began_before_ms);
+  return failed_rounds + lease_queue_.Expire(began_before_ms);
 }
 
 // Until there is a state on which it can begin anew.

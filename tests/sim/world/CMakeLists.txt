@@ -2,7 +2,7 @@
 add_library(keyway_sim STATIC
   cluster.cc cluster_clients.cc cluster_draws.cc cluster_faults.cc cluster_mishaps.cc cluster_operator.cc draws.cc raft_checker.cc script.cc run_seed.cc sim_disk.cc
   sim_log.cc sim_network.cc sim_node.cc sim_store.cc swarm.cc cluster_releases.cc version_checker.cc auto_world.cc
-  cluster_settings.cc cluster_sites.cc sim_settings.cc)
+  cluster_settings.cc cluster_sites.cc sim_settings.cc cluster_reads.cc read_checker.cc)
 # It sees the plugin and the kernel, which have names in common that no other program sees together.
 set_source_files_properties(sim_log.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 target_link_libraries(keyway_sim PUBLIC keyway_sim_history keyway_offline keyway_policy keyway_core log-segmented_static)
@@ -17,7 +17,7 @@ keyway_test(NAME sim_test SLOW LABELS sim
     impaired_test.cc index_restart_test.cc install_test.cc link_graphs_test.cc log_damage_test.cc log_retention_test.cc
     lost_connections_test.cc membership_test.cc old_copy_test.cc quota_test.cc read_replica_test.cc reads_test.cc settings_test.cc site_test.cc
     slowness_test.cc stranger_test.cc two_clusters_test.cc upgrade_test.cc users_test.cc round_trips_test.cc
-    read_faults_test.cc catch_up_faults_test.cc
+    read_faults_test.cc catch_up_faults_test.cc shortcut_faults_test.cc
   LIBS keyway_sim)
 
 # A fixed set of seeds; some of them twice, for the same trace.

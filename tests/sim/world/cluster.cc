@@ -17,6 +17,7 @@ Cluster::Cluster(uint64_t seed, const Swarm& swarm, bool trace_text)
       random_(seed),
       network_(&scheduler_, &trace_, random_.Next(), swarm.voters + swarm.spares),
       raft_checker_(swarm.voters + swarm.spares),
+      read_checker_(swarm.voters + swarm.spares),
       deliveries_(swarm.voters + swarm.spares) {
   const size_t slots = swarm.voters + swarm.spares;
   SimNode::Services services;
@@ -161,6 +162,7 @@ bool Cluster::StartAlone(size_t slot) {
   config.store_name = "the sim store";
   if (chaos_ && random_.Chance(swarm_.crash_in_recovery_ppm)) node.DieAtCall(random_.Between(1, 40));
   raft_checker_.OnStart(slot);
+  read_checker_.OnStart(slot);
   sent_.clear();  // The node may have lost entries, even if no leader sent it an append while it was down.
   const bool up = node.Start(std::move(config));
   // A read that the simulator itself has failed says nothing about what the node wrote.
@@ -244,6 +246,7 @@ void Cluster::OnTurned(size_t slot) {
   CheckSettings(slot);
   CheckStall(slot);
   CheckTerm(slot);
+  CheckReads(slot);
   CheckLost(slot);
 }
 

@@ -18,6 +18,7 @@
 #include "keyway/kernel.h"
 #include "tests/sim/history/client.h"
 #include "tests/sim/world/raft_checker.h"
+#include "tests/sim/world/read_checker.h"
 #include "tests/sim/world/scheduler.h"
 #include "tests/sim/world/sim_network.h"
 #include "tests/sim/world/sim_node.h"
@@ -208,6 +209,11 @@ class Cluster final : public World {
   void SpeakAsMad();
   bool DamageRecord(size_t slot);
   bool IsStoreSound(size_t slot);
+  // ---- cluster_reads.cc ----
+  bool IsResponsive(size_t slot, size_t leader) const;
+  bool HasHealthyDisks(size_t slot) const;
+  ReadChecker::Conditions FindReadConditions(size_t slot) const;
+  void CheckReads(size_t slot);
   // ---- cluster_releases.cc ----
   void SwitchRelease(size_t slot, std::span<const Feature> features, uint64_t restart_ns);
   void ChangeRelease();
@@ -244,6 +250,7 @@ class Cluster final : public World {
   Random random_;
   SimNetwork network_;
   RaftChecker raft_checker_;
+  ReadChecker read_checker_;
   VersionChecker version_checker_;
   SettingsChecker settings_checker_;
   std::vector<std::unique_ptr<SimNode>> nodes_;

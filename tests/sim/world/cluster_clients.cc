@@ -50,6 +50,7 @@ void Cluster::Submit(size_t node, kw_request* request) {
   const uint64_t id = next_delivery_++;
   auto call = std::make_shared<ClientCall>(ClientCall{this, node, id, request->done, request->ctx});
   request->ctx = call.get();
+  read_checker_.OnRequest(node, id, *request, scheduler_.now_ns());
   // Kept alive by this entry until the answer takes its place.
   deliveries_[node].emplace(id, [call](bool) {});
   request->done = [](kw_request* self, int32_t code, const kw_error* error, kw_reply* reply) {
@@ -59,6 +60,7 @@ void Cluster::Submit(size_t node, kw_request* request) {
     self->done = call.done;
     self->ctx = call.ctx;
     const size_t slot = call.slot;
+    cluster.read_checker_.OnResponse(slot, id);
     if (cluster.nodes_[slot]->dying()) {
       if (reply != nullptr) reply->release(reply);
       cluster.deliveries_[slot].erase(id);

@@ -55,6 +55,10 @@ class SimNetwork {
   std::function<size_t(size_t named)> resolve;
   void Block(size_t from, size_t to, bool is_blocked);
   bool IsBlocked(size_t from, size_t to) const { return blocked_[from * slots_ + to]; }
+  // Returns whether the link is neither blocked nor slow.
+  bool IsClear(size_t from, size_t to) const {
+    return !IsBlocked(from, to) && extra_ns_[from * slots_ + to] == 0;
+  }
   void HealAll();
   // No link is blocked or slow.
   bool IsWhole() const;
@@ -80,7 +84,7 @@ class SimNetwork {
     uint64_t before_ns = 0, late_ns = 0;
   };
   struct Connection {
-    size_t slot = SIZE_MAX;  // Where it goes to.
+    size_t slot = SIZE_MAX;        // Where it goes to.
     size_t named_slot = SIZE_MAX;  // Whose URL it has.
     bool is_up = false;
     uint64_t epoch = 0;        // Counts its lives.
