@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <optional>
 
 #include "backup/name.h"
 #include "destination.h"
@@ -110,6 +111,22 @@ absl::Status Context::ConfirmCurrent() const {
   const Answer answer = Ask(KW_REQ_MEMBER_LIST, kw_request{.deadline_ns = clock.MonoNs() + kWaitNs});
   if (answer.ok()) return absl::OkStatus();
   return absl::UnavailableError(std::string("cannot confirm that this member is current: ") + answer.text());
+}
+
+absl::Status Context::AwaitAcknowledgedWrites() const {
+  constexpr int64_t kWaitMs = 1'500;
+  constexpr int kPollMs = 5;
+  const int64_t end_ms = MonoMs() + kWaitMs;
+  std::optional<uint64_t> index;
+  do {
+    const Answer answer = Ask(KW_REQ_STATUS, kw_request{});
+    if (!answer.ok())
+      return absl::UnavailableError(std::string("cannot read this member's status: ") + answer.text());
+    if (!index.has_value()) index = answer->status->raft_index;
+    if (answer->status->raft_applied_index >= *index) return absl::OkStatus();
+  } while (MonoMs() < end_ms && Wait(kPollMs));
+  return absl::UnavailableError("this member has not applied the log up to entry " + std::to_string(*index) +
+                                ", so the backup may lack writes that another member has acknowledged");
 }
 
 Answer Context::AskSnapshot(uint64_t id, uint64_t flags) const {

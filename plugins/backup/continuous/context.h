@@ -82,6 +82,10 @@ struct Context {
   [[nodiscard]] std::string ClearPartPath(std::string_view kind, uint64_t branch = 0) const;
   // Fails unless this member has applied every write that was acknowledged before the call.
   [[nodiscard]] absl::Status ConfirmCurrent() const;
+  // Waits briefly until this member has applied the Raft index of its status. On the leader, that index covers the writes
+  // that followers have acknowledged. Unlike ConfirmCurrent(), it needs no further message from the other members than
+  // the acknowledgements that are already under way.
+  [[nodiscard]] absl::Status AwaitAcknowledgedWrites() const;
 
   template <typename Request>
   Answer Ask(uint16_t kind, Request request) const {

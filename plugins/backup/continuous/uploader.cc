@@ -41,9 +41,11 @@ Uploader::Uploader(const Parts& parts)
 void Uploader::Tick() {
   if (is_last_tick_) return;
   is_last_tick_ = is_stopping_;
+  const absl::Status applied = is_last_tick_ ? context_.AwaitAcknowledgedWrites() : absl::OkStatus();
   if (is_last_tick_) parts_.hold->Tick();  // The applied index must include every acknowledged write.
   absl::Status status = RunIfDue();
   if (!is_last_tick_) return;
+  status.Update(applied);
   if (status.ok() && is_uploading_ && !session_)
     status = absl::UnavailableError("the full backup has not finished");
   last_status_.set_value(std::move(status));

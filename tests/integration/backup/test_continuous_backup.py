@@ -17,6 +17,7 @@ from harness.continuous_backup import make_section, set_clock_after, wait_until_
 from harness.ctl import ctl
 from harness.doctor import wait_for_doctor
 from harness.encryption import find_secrets, new_key, read_all, write_secrets
+from harness.faults import FaultyCluster
 from harness.strict_s3 import StrictStore, error, secret_of
 
 pytestmark = pytest.mark.usefixtures("keyway_only")
@@ -148,6 +149,27 @@ def test_a_graceful_stop_uploads_the_last_writes(size, make_cluster, to, restore
     assert [node.wait_exit() for node in cluster] == [0] * size
     assert read_state(restore_copy(to)) == expected
     assert "backup_last_upload_failed" not in leader.log()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_cut", [False, True], ids=["acknowledgement_arrives", "acknowledgement_is_lost"])
+def test_the_last_upload_has_a_distant_followers_write_or_warns(is_cut, label, to, restore_copy):
+    options = {"election_ms": 4000, "observers": make_section(to, upload_every="1h")}
+    with FaultyCluster("keyway", label, has_links=True, **options) as cluster:
+        leader, follower = cluster.start().leader(), cluster.followers()[0]
+        wait_until("a chain has started", lambda: "backup_chain_started" in leader.log())
+        cluster.set_round_trip(0.6)
+        follower.client.put(b"last", b"write")
+
+        with cluster.cut(leader, cluster if is_cut else []):
+            for node in cluster:
+                node.process.terminate()
+            assert [node.wait_exit() for node in cluster] == [0] * 3
+
+        has_warned = "backup_last_upload_failed" in leader.log()
+    has_write = bool(restore_copy(to).client.get(b"last").kvs)
+    assert has_write != has_warned
+    assert has_write or is_cut
 
 
 @pytest.mark.slow
