@@ -80,7 +80,9 @@ void PublishedState::UpdateLeader() {
   if (leader != 0) {
     Store<uint64_t>(&state_.leader_lost_ns, 0);
   } else if (state_.leader_lost_ns == 0) {
-    Store(&state_.leader_lost_ns, parts_.self->now_ns);
+    // A leader that is cut off steps down up to two election timeouts later, which must not delay "no leader".
+    const uint64_t leaderless_ns = parts_.availability->leaderless_ms() * 1'000'000;
+    Store(&state_.leader_lost_ns, std::max(parts_.self->now_ns, leaderless_ns + 1) - leaderless_ns);
   }
   const CoreMetrics& metrics = parts_.self->metrics;
   Set(metrics.has_leader, leader != 0);
@@ -118,7 +120,8 @@ void PublishedState::UpdateServing() {
   if (confirmed_ != 0) {
     // The leader promotes a learner by what it has acknowledged, and a ready one is expected to qualify.
     const bool is_acknowledged = raft.IsVoter() || raft.durable_index() >= confirmed_;
-    if (is_acknowledged && !parts_.upgrade->IsFinalizingNewCluster() && !IsAwaitingPromotion()) StartServing();
+    if (is_acknowledged && !parts_.upgrade->IsFinalizingNewCluster() && !IsAwaitingPromotion())
+      StartServing();
     return;
   }
   if (is_asking_ || raft.leader() == 0 || parts_.state->is_partial || raft.applied_index() < committed_)

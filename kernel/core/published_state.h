@@ -10,6 +10,7 @@
 #include "kernel/raft/raft.h"
 #include "kernel/replica/integrity/damage.h"
 #include "kernel/replica/self.h"
+#include "kernel/service/availability/availability.h"
 #include "kernel/service/cluster/cluster_upgrade.h"
 #include "kernel/service/read/reads.h"
 #include "kernel/state/state.h"
@@ -27,6 +28,7 @@ class PublishedState {
     const Damage* damage;
     Reads* reads;
     const ClusterUpgrade* upgrade;
+    const Availability* availability;
     Inbox* inbox;
   };
   explicit PublishedState(const Parts& parts) : parts_(parts), state_(parts.self->node) {}
@@ -49,8 +51,8 @@ class PublishedState {
   kw_node_state& state_;
   uint64_t committed_ = 0;
   bool has_log_to_replay_ = false;  // At the start.
-  bool is_asking_ = false;  // A quorum.
-  uint64_t confirmed_ = 0;  // The applied index when a quorum confirmed it, or 0.
+  bool is_asking_ = false;          // A quorum.
+  uint64_t confirmed_ = 0;          // The applied index when a quorum confirmed it, or 0.
   uint64_t confirmed_tick_ = 0;
 };
 

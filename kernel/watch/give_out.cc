@@ -204,7 +204,7 @@ int64_t WatchHub::Emit(Watch* watch, const EventList& list, int64_t reached, siz
   batch->credit_bytes = cost;
   events_ += batch->event_count;
   watch->credit -= static_cast<int64_t>(cost);
-  watch->resume_revision = stop[-1]->mod_revision + 1;
+  watch->resume_point.MoveBefore(stop[-1]->mod_revision + 1);
   if (on_events) ReportEvents(watch, *batch);
   watch->delivery = watch->sink->sent_deliveries + 1;
   return stop_revision;

@@ -7,6 +7,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <optional>
 #include <vector>
 
 #include "kernel/watch/event_store.h"
@@ -16,7 +17,8 @@ namespace keyway::watch {
 
 class ProgressRequests {
  public:
-  ProgressRequests(const WatchRegistry* registry, Outbox* outbox) : registry_(registry), outbox_(outbox) {}
+  ProgressRequests(const ChangeSource* source, const WatchRegistry* registry, Outbox* outbox)
+      : source_(source), registry_(registry), outbox_(outbox) {}
 
   // Copies `ids`. What is beyond kIdsMax in all is not answered.
   void Add(const kw_watch_sink* sink, const uint64_t* ids, size_t count, void* ctx);
@@ -37,8 +39,12 @@ class ProgressRequests {
     void* ctx;
     std::vector<uint64_t> ids;
   };
+  // These two return false if `work` is used up.
+  bool CheckWatches(const Request& request, int64_t revision, size_t* work);
+  bool MoveResumePoints(const Request& request, size_t* work);
   void Answer(const Request& request, int64_t revision);
 
+  const ChangeSource* const source_;
   const WatchRegistry* const registry_;
   Outbox* const outbox_;
   std::deque<Request> requests_;
@@ -48,6 +54,8 @@ class ProgressRequests {
   size_t next_ = 0;       // Watches looked at.
   size_t found_ = 0;      // Those of them that are there still.
   bool is_void_ = false;  // One lags.
+  bool has_redirectable_ = false;
+  std::optional<int64_t> answered_revision_;  // It is set while the resume points are moved.
 };
 
 }  // namespace keyway::watch

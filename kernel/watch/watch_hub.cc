@@ -31,7 +31,9 @@ kw_caller CallerOf(const Watch& watch) {
   return {.kind = caller.kind, .name = ToSlice(caller.name), .shown_at = caller.shown_at};
 }
 
-uint32_t HashConnection(const kw_caller& caller) { return kw_crc32c(0, caller.address.ptr, caller.address.len); }
+uint32_t HashConnection(const kw_caller& caller) {
+  return kw_crc32c(0, caller.address.ptr, caller.address.len);
+}
 
 }  // namespace
 
@@ -43,7 +45,7 @@ WatchHub::WatchHub(const ChangeSource* source, int64_t revision, size_t work_per
       given_(revision),
       outbox_(unreleased_max),
       matcher_(source, &registry_, &outbox_, matches_per_slice),
-      progress_(&registry_, &outbox_) {}
+      progress_(source, &registry_, &outbox_) {}
 
 void WatchHub::Open(uint64_t id, const kw_watch& watch, Outcome permission, int64_t withheld_credit) {
   KW_CHECK(id != 0 && registry_.Find(id) == nullptr);
@@ -66,6 +68,9 @@ void WatchHub::Open(uint64_t id, const kw_watch& watch, Outcome permission, int6
     kw_watch_batch* batch = outbox_.Add(sink, KW_WATCH_CANCELED, watch.ctx, revision_);
     batch->code = outcome.code;
     batch->detail = outcome.detail;
+    if (outcome.detail == KW_DETAIL_STOPPED && watch.start_revision > 0) {
+      batch->revision = std::min(watch.start_revision - 1, revision_);  // As in Cancel().
+    }
     return;
   }
   outbox_.Add(sink, KW_WATCH_CREATED, watch.ctx, revision_);
@@ -76,7 +81,8 @@ void WatchHub::Open(uint64_t id, const kw_watch& watch, Outcome permission, int6
   ++sink->watches;
   added->credit = AddCredit(0, watch.credit_bytes) - withheld_credit;
   added->next_revision = watch.start_revision == 0 ? revision_ + 1 : watch.start_revision;
-  added->resume_revision = watch.start_revision == 0 ? revision_ : watch.start_revision;
+  added->resume_point.MoveBefore(added->next_revision);
+  if (watch.start_revision == 0) added->resume_point.MoveInto(revision_, *added, *source_);
   added->connection = HashConnection(watch.caller);
   added->served = run_.number;  // Too late for the slice that is on its way.
   if (added->next_revision > revision_) return;
@@ -104,8 +110,8 @@ void WatchHub::WithholdCredit(uint64_t id, int64_t credit) {
 
 void WatchHub::ReportEvents(Watch* watch, const kw_watch_batch& batch) const {
   const auto [key, end] = KeysOf(*watch);
-  kw_admission_delivery delivery = {
-      sizeof delivery, 0, CallerOf(*watch), key, end, batch.event_count, batch.credit_bytes, 0};
+  kw_admission_delivery delivery = {sizeof delivery,    0, CallerOf(*watch), key, end, batch.event_count,
+                                    batch.credit_bytes, 0};
   delivery.caller.address = ToSlice(watch->caller->first.address);
   watch->credit -= on_events(watch->id, &delivery);
 }
@@ -124,6 +130,9 @@ void WatchHub::Cancel(Watch* watch, Outcome outcome, int64_t compact_revision) {
   batch->code = outcome.code;
   batch->detail = outcome.detail;
   batch->compact_revision = compact_revision;
+  // The plugin may open the watch again after this revision.
+  const int64_t delivered = std::max(watch->next_revision - 1, watch->lagging ? 0 : given_);
+  if (outcome.detail == KW_DETAIL_STOPPED) batch->revision = std::min(delivered, revision_);
   if (compact_revision != 0) batch->revision = 0;  // As etcd: no revision in this header.
   KW_CHECK(watch->sink->watches > 0);
   --watch->sink->watches;
@@ -142,7 +151,8 @@ void WatchHub::CancelRedirectable(Outcome outcome) {
   std::erase_if(all, [](const Watch* watch) { return !watch->is_redirectable; });
   spared_connections_.clear();
   for (const Watch* watch : all) {
-    if (watch->resume_revision < source_->compact_revision()) spared_connections_.insert(watch->connection);
+    if (!watch->resume_point.IsExact(source_->compact_revision()))
+      spared_connections_.insert(watch->connection);
   }
   for (Watch* watch : all) {
     if (!spared_connections_.contains(watch->connection)) Cancel(watch, outcome, 0);
@@ -150,7 +160,8 @@ void WatchHub::CancelRedirectable(Outcome outcome) {
 }
 
 bool WatchHub::IsRedirectable(const kw_watch& watch) const {
-  return (watch.flags & KW_WATCH_REDIRECTABLE) != 0 && !spared_connections_.contains(HashConnection(watch.caller));
+  return (watch.flags & KW_WATCH_REDIRECTABLE) != 0 &&
+         !spared_connections_.contains(HashConnection(watch.caller));
 }
 
 // From the last one on: in the place of one that ends comes the last, which was asked about already or is new.

@@ -82,8 +82,8 @@ class WatchHub {
   void Close(uint64_t id, Outcome outcome = {});
   // Ends every watch for this reason (the member stops, or left the cluster).
   void CancelAll(Outcome outcome, int64_t compact_revision = 0);
-  // The same for the watches whose clients resume them on another member. A client cannot resume a watch that has been
-  // quiet since before the last compaction. The watches of its connection all stay, because they may share one stream.
+  // The same for the watches whose clients resume them on another member. If a client could not resume a watch exactly
+  // (see ResumePoint), the watches of its connection all stay, because they may share one stream.
   void CancelRedirectable(Outcome outcome);
   // Returns whether a new watch may be refused, which is not so on a connection that CancelRedirectable() has spared.
   bool IsRedirectable(const kw_watch& watch) const;

@@ -706,5 +706,96 @@ TEST_F(WatchHubTest, AConnectionKeepsItsWatchesIfOneCouldNotBeResumed) {
   Flush();
 }
 
+class WatchResumeTest : public WatchHubTest {
+ protected:
+  void OpenRedirectable(uint64_t id, std::string_view key, std::string_view end = "",
+                        int64_t start_revision = 0, uint32_t flags = 0) {
+    const std::string address = "host:" + std::to_string(id);
+    kw_watch watch = {.size = sizeof watch, .flags = KW_WATCH_REDIRECTABLE | flags};
+    watch.caller.kind = KW_CALLER_ANONYMOUS;
+    watch.caller.address = ToSlice(address);
+    watch.key = ToSlice(key);
+    watch.end = ToSlice(end);
+    watch.start_revision = start_revision;
+    watch.credit_bytes = kPlenty;
+    watch.sink = receiver_.sink();
+    watch.ctx = reinterpret_cast<void*>(id);
+    hub_.Open(id, watch);
+  }
+  // Returns the watches that a redirection ends.
+  std::vector<uint64_t> Redirect() {
+    Settle();
+    hub_.CancelRedirectable(Failure(KW_DETAIL_STOPPED));
+    std::vector<uint64_t> ended;
+    for (const ReceivedBatch& batch : Flush()) ended.push_back(batch.watch);
+    std::ranges::sort(ended);
+    return ended;
+  }
+};
+
+using WatchIds = std::vector<uint64_t>;
+
+TEST_F(WatchResumeTest, AWatchStaysIfItsClientWouldGetAnEventFromBeforeIt) {
+  Write({{"b", "v"}, {"m", "v"}});
+  OpenRedirectable(1, "m");
+  OpenRedirectable(2, "a", "c");
+  OpenRedirectable(3, "l", std::string_view("\0", 1));
+  OpenRedirectable(4, "a", "b");
+  OpenRedirectable(5, "mm");
+  OpenRedirectable(6, "m", "", 0, KW_WATCH_NO_PUT);
+  OpenRedirectable(7, "m", "", store_.revision + 1);
+  EXPECT_EQ(Redirect(), (WatchIds{4, 5, 6, 7}));
+
+  Put("m");
+  EXPECT_EQ(Redirect(), (WatchIds{1, 3}));
+}
+
+TEST_F(WatchResumeTest, AWatchStaysIfItsFirstRevisionCannotBeSearched) {
+  std::vector<watch::Write> writes;
+  for (int i = 0; i < 100; ++i) writes.push_back({"key" + std::to_string(i), "v"});
+  Write(writes);
+  OpenRedirectable(1, "key99");
+  Put("key");
+  store_.recent_changes.clear();
+  store_.kept_from = store_.revision + 1;
+  OpenRedirectable(2, "key");
+  EXPECT_EQ(Redirect(), WatchIds{});
+}
+
+TEST_F(WatchResumeTest, TheEndOfAWatchSaysUpToWhereItHasDelivered) {
+  Put("a");
+  Put("a");
+  OpenRedirectable(1, "synced");
+  OpenRedirectable(2, "a", "", 2);
+  OpenRedirectable(3, "future", "", 100);
+  Flush();
+
+  hub_.CancelRedirectable(Failure(KW_DETAIL_STOPPED));
+  std::map<uint64_t, int64_t> revisions;
+  for (const ReceivedBatch& batch : Flush()) revisions[batch.watch] = batch.revision;
+  EXPECT_EQ(revisions, (std::map<uint64_t, int64_t>{{1, 3}, {2, 1}, {3, 3}}));
+}
+
+// Older Go clients resume at the revision of a progress notification.
+TEST_F(WatchResumeTest, AWatchStaysIfAProgressNotificationWouldRepeatItsLastEvent) {
+  OpenRedirectable(1, "a");
+  OpenRedirectable(2, "b");
+  Put("a");
+  Put("b");
+  Progress({1, 2});
+  EXPECT_EQ(Redirect(), WatchIds{1});
+}
+
+TEST_F(WatchResumeTest, AnUnansweredProgressRequestDoesNotMoveTheClient) {
+  OpenRedirectable(1, "quiet");
+  OpenRedirectable(2, "future", "", 100);
+  Put("other");
+  Put("other");
+  Settle();
+  store_.Compact(store_.revision);
+  Progress({1, 2});
+  EXPECT_EQ(Redirect(), WatchIds{2});
+}
+
 }  // namespace
 }  // namespace keyway::watch

@@ -22,6 +22,7 @@
 #include "kernel/base/shards.h"
 #include "kernel/watch/event_store.h"
 #include "kernel/watch/interval_index.h"
+#include "kernel/watch/resume_point.h"
 #include "keyway/kernel.h"
 
 namespace keyway::watch {
@@ -53,14 +54,14 @@ struct Watch {
   // Lagging: everything before it was delivered; changed by MoveTo() only. Synced: no event before it is
   // wanted.
   int64_t next_revision = 0;
-  int64_t resume_revision = 0;  // The client would open the watch again from this revision.
-  int64_t credit = 0;           // Events may be delivered while it is above 0.
-  uint64_t served = 0;          // The last slice that it was given, or came too late for.
-  uint64_t progress = 0;        // The last request for progress that found it synced.
-  uint64_t delivery = 0;        // The last one of its sink that had events for it.
-  uint32_t flags = 0;           // kWatchFlags
-  uint32_t connection = 0;      // A hash of the client's address and port.
-  bool waits_for_room = false;  // In its sink.
+  ResumePoint resume_point;
+  int64_t credit = 0;            // Events may be delivered while it is above 0.
+  uint64_t served = 0;           // The last slice that it was given, or came too late for.
+  uint64_t progress = 0;         // The last request for progress that found it synced.
+  uint64_t delivery = 0;         // The last one of its sink that had events for it.
+  uint32_t flags = 0;            // kWatchFlags
+  uint32_t connection = 0;       // A hash of the client's address and port.
+  bool waits_for_room = false;   // In its sink.
   bool is_redirectable = false;  // KW_WATCH_REDIRECTABLE
   bool lagging = false;
   bool blocked = false;  // Lagging, and waits for a previous record that cannot be read yet.
@@ -152,7 +153,7 @@ class WatchRegistry {
   Shards<absl::flat_hash_map<std::string_view, std::unique_ptr<Group>, KeyHash, KeyEqual>> keys_;
   size_t key_count_ = 0;
   size_t prev_kv_count_ = 0;  // Of watches with KW_WATCH_PREV_KV.
-  IntervalIndex ranges_;  // Owns its groups.
+  IntervalIndex ranges_;      // Owns its groups.
   Order lagging_, ready_, blocked_;
 
  public:

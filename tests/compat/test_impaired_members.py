@@ -11,8 +11,9 @@ from typing import Any
 
 import pytest
 
-from harness import disk, peers
-from harness.client import grpc
+from harness import disk, paths, peers
+from harness.auth import enable_auth, log_in, put
+from harness.client import grpc, rpc
 from harness.cluster import DIE_WITH_PARENT, Cluster, Node, wait_until
 from harness.control_plane import (
     ControlPlane,
@@ -139,6 +140,37 @@ def test_a_go_client_with_one_endpoint_outlasts_a_cut(need: Any, label: str) -> 
                 put.wait(5)  # Without delays, its attempts last half as long.
         assert put.wait() == 0
         assert sick.client.get(b"key").kvs[0].version == 1
+
+
+@pytest.mark.slow
+def test_a_watch_stays_if_its_token_has_expired(label: str, tmp_path: Any) -> None:
+    (tmp_path / "secret").write_text("secret")
+    jwt = ['tokens = "jwt"', 'jwt_method = "HS256"', f'jwt_private_key_file = "{tmp_path / "secret"}"']
+    options = {"has_links": True, "auth_options": [*jwt, f'token_ttl = "{int(4 * paths.SLOWNESS)}s"']}
+    with FaultyCluster("keyway", label, **options) as cluster:
+        healthy, sick = cluster.start().leader(), cluster.followers()[0]
+        enable_auth(healthy.client)
+        token = log_in(sick, "alice", "of alice")
+        create = rpc.WatchRequest(create_request={"key": b"a1"})
+        watch = sick.client.Watch.Watch(iter([create]), metadata=[*GO_CLIENT, ("token", token)], timeout=120)
+        assert next(watch).created
+        put(healthy, log_in(healthy, "alice", "of alice"))
+        assert next(watch).events[0].kv.version == 1
+
+        def has_expired() -> bool:
+            try:
+                sick.client.KV.Range(rpc.RangeRequest(key=b"a1"), metadata=[("token", token)])
+            except grpc.RpcError as error:
+                return bool(error.code() == grpc.StatusCode.UNAUTHENTICATED)
+            return False
+
+        wait_until("the token expires", has_expired)
+        with cluster.cut(sick, cluster):
+            wait_for_reason(sick, "cut_off")
+            put(healthy, log_in(healthy, "alice", "of alice"))
+
+        assert [event.kv.version for event in next(watch).events] == [2]
+        watch.cancel()
 
 
 @pytest.mark.slow

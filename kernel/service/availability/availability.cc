@@ -8,6 +8,7 @@
 
 #include "kernel/base/log.h"
 #include "kernel/raft/quorum.h"
+#include "kernel/service/admission/touches.h"
 #include "kernel/service/verbs.h"
 
 namespace keyway::core {
@@ -33,6 +34,10 @@ constexpr std::array<ImpairmentText, KW_IMPAIRED_FENCED + 1> kImpairmentTexts = 
 
 // A member without a leader accepts watches, as in etcd. It ends them this often, so that their clients try the others.
 constexpr uint64_t kWatchRotationElections = 2;
+
+// Go's keep-alive stream gets "no leader" after five election timeouts, and its client then tries the other members. A lease
+// that is renewed after a third of this TTL outlasts that, so its stream need not be redirected and can report the error.
+constexpr int64_t kLongLeaseElections = 15;
 
 constexpr uint64_t kContactTicks = 2;  // A heartbeat is due in every tick.
 
@@ -213,6 +218,15 @@ bool Availability::CanRelayToLeader(const kw_request& request) const {
   return knows_caller && HasLeader() && !parts_.state->is_partial && parts_.self->node.serving != 0;
 }
 
+bool Availability::CanAwaitLeader(const kw_request& request) const {
+  const bool is_leaderless = reason() == KW_IMPAIRED_NO_LEADER || reason() == KW_IMPAIRED_CUT_OFF;
+  if (request.kind != KW_REQ_LEASE_KEEP_ALIVE || !is_leaderless || parts_.self->node.serving == 0)
+    return false;
+  const CoreConfig& config = parts_.self->config;
+  const int64_t ttl_s = parts_.state->leases->GrantedTtl(AsKind<kw_lease_request>(request).id);
+  return ttl_s * 1000 >= kLongLeaseElections * config.election_ticks * config.tick_ms;
+}
+
 Outcome Availability::CheckRequest(const kw_request& request, const Verb& verb) const {
   const uint32_t why = reason();
   if (why == KW_IMPAIRED_NONE) return {};
@@ -223,7 +237,7 @@ Outcome Availability::CheckRequest(const kw_request& request, const Verb& verb) 
   if (parts_.raft == nullptr)
     return Failure(IsRedirectable(request) ? KW_DETAIL_IMPAIRED : KW_DETAIL_NO_LEADER);
   if (!IsRedirectable(request) || CanServe()) return {};
-  if (!NeedsCluster(request, verb) || CanRelayToLeader(request)) return {};
+  if (!NeedsCluster(request, verb) || CanRelayToLeader(request) || CanAwaitLeader(request)) return {};
   // No other member is ahead of a starting leader. A damaged member never finishes its start.
   const bool has_answer = parts_.raft->role() == raft::Role::kLeader || parts_.self->node.corrupt != 0;
   return why == KW_IMPAIRED_STARTING && has_answer ? Outcome{} : Failure(KW_DETAIL_IMPAIRED);

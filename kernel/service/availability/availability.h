@@ -69,6 +69,10 @@ class Availability {
     return is_mild && parts_.self->node.serving == 0 ? uint32_t{KW_IMPAIRED_STARTING} : fault;
   }
   [[nodiscard]] bool is_impaired() const { return reason() != KW_IMPAIRED_NONE; }
+  // Returns for how long this member has heard neither a leader nor, as the leader, a quorum.
+  [[nodiscard]] uint64_t leaderless_ms() const {
+    return detector_.leaderless_ticks() * parts_.self->config.tick_ms;
+  }
   // Returns a sentence for people that names the cause.
   [[nodiscard]] std::string Describe() const;
 
@@ -93,6 +97,7 @@ class Availability {
 
   [[nodiscard]] bool CanServe() const { return detector_.can_serve() && parts_.self->node.serving != 0; }
   [[nodiscard]] bool CanRelayToLeader(const kw_request& request) const;
+  [[nodiscard]] bool CanAwaitLeader(const kw_request& request) const;
   [[nodiscard]] bool HasLeader() const;
   [[nodiscard]] bool IsCutOff() const;
   [[nodiscard]] bool NeedsCluster(const kw_request& request, const Verb& verb) const;

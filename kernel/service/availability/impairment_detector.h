@@ -40,6 +40,7 @@ class ImpairmentDetector {
   }
   // Returns for how many ticks the log has had unfinished writes and has finished none.
   [[nodiscard]] uint64_t fsync_ticks() const { return log_.waiting_ticks; }
+  [[nodiscard]] uint64_t leaderless_ticks() const { return leader_.missing_ticks; }
 
  private:
   void TrackLog(const Observation& now);

@@ -48,4 +48,14 @@ bool RedirectPacer::KeepsReturning(const Attempt& attempt, uint64_t now_ns) {
   return found != requests_.end() && found->second.is_delayed && now_ns < found->second.forgotten_ns;
 }
 
+void RedirectPacer::ExpectReturn(const Attempt& attempt, uint64_t now_ns) {
+  constexpr uint64_t kExpectedNs = 2'000'000'000;
+  const size_t key = HashAttempt(attempt);
+  const std::lock_guard lock(mutex_);
+  if (requests_.size() >= kPacedRequestsMax && !requests_.contains(key)) return;
+  requests_[key] = {.first_refused_ns = now_ns - std::min(now_ns, kUndelayedAgeNs),
+                    .forgotten_ns = now_ns + kExpectedNs,
+                    .is_delayed = true};
+}
+
 }  // namespace keyway::api_etcd

@@ -26,10 +26,15 @@ class RedirectPacer {
     uint64_t deadline_ns = 0;  // 0 if there is none.
   };
 
+  // Returns the attempt that stands for every watch stream of a connection.
+  static Attempt DescribeWatches(std::string_view address) { return {.address = address, .path = "Watch"}; }
+
   // Records the refusal of an attempt, and returns its delay.
   uint64_t RecordRefusal(const Attempt& attempt, uint64_t now_ns);
   // Returns whether the last refusal of this request was delayed, so that its client seems to have no other endpoint.
   bool KeepsReturning(const Attempt& attempt, uint64_t now_ns);
+  // Makes KeepsReturning() true for a moment, because another request has shown that the client has no other endpoint.
+  void ExpectReturn(const Attempt& attempt, uint64_t now_ns);
 
  private:
   struct Request {

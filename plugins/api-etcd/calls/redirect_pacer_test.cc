@@ -47,6 +47,15 @@ TEST(RedirectPacer, APeriodicRequestIsNotARepeatedAttempt) {
   }
 }
 
+TEST(RedirectPacer, ExpectsAReturnOnlyForAMoment) {
+  RedirectPacer pacer;
+  const RedirectPacer::Attempt watch = RedirectPacer::DescribeWatches("client:1");
+  pacer.ExpectReturn(watch, kPacerSecond);
+  EXPECT_TRUE(pacer.KeepsReturning(watch, 2 * kPacerSecond));
+  EXPECT_FALSE(pacer.KeepsReturning(RedirectPacer::DescribeWatches("client:2"), 2 * kPacerSecond));
+  EXPECT_FALSE(pacer.KeepsReturning(watch, 4 * kPacerSecond));
+}
+
 TEST(RedirectPacer, RecognizesAClientThatKeepsReturning) {
   RedirectPacer pacer;
   const RedirectPacer::Attempt watch = {"client:1", "Watch"};

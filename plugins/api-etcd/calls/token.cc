@@ -31,6 +31,12 @@ TokenUserPtr KnownTokens::Find(std::string_view token, uint64_t now_ns, uint64_t
   return nullptr;
 }
 
+bool KnownTokens::HasTokenUntil(std::string_view name, uint64_t time_ns) const {
+  return std::ranges::any_of(users_, [&](const TokenUserPtr& user) {
+    return user != nullptr && user->principal.name == name && user->expires_ns > time_ns;
+  });
+}
+
 void KnownTokens::Add(TokenUserPtr user) {
   for (TokenUserPtr& known : users_) {
     if (known == nullptr || known->token != user->token) continue;
@@ -103,9 +109,9 @@ void TokenQuestion::End(Principal principal, uint64_t shown_at, uint64_t holds_n
   // A client without credentials must not make the connection hold long tokens.
   const bool is_valid = principal.kind != KW_CALLER_ANONYMOUS;
   const bool is_longer = token_.size() > (is_valid ? kValidTokenBytesMax : sizeof(kw_credential::text));
-  auto user =
-      std::make_shared<const TokenUser>(TokenUser{token_, std::move(principal), shown_at, after(holds_ns),
-                                                  lifetime_ns == 0 ? UINT64_MAX : after(lifetime_ns), generation_});
+  auto user = std::make_shared<const TokenUser>(
+      TokenUser{token_, std::move(principal), shown_at, after(holds_ns),
+                lifetime_ns == 0 ? UINT64_MAX : after(lifetime_ns), generation_});
   if (!is_longer) stream_->session()->connection()->known_tokens().Add(user);
   stream_->OnTokenJudged(std::move(user), {});
 }

@@ -45,6 +45,8 @@ class KnownTokens {
   // NULL if the token is not known, or not any more.
   TokenUserPtr Find(std::string_view token, uint64_t now_ns, uint64_t generation) const;
   void Add(TokenUserPtr user);
+  // Returns whether the connection has shown a token of `name` that is still valid at `time_ns`.
+  bool HasTokenUntil(std::string_view name, uint64_t time_ns) const;
 
  private:
   std::array<TokenUserPtr, 8> users_;

@@ -38,10 +38,6 @@ bool IsFlat(size_t bytes, const kw_event* const* events, size_t count, bool has_
   return bytes <= kFlatResponseBytesMax && !HasLargeRecord(events, count, has_prev);
 }
 
-RedirectPacer::Attempt DescribeAttempt(Stream* stream) {
-  return {.address = stream->session()->connection()->address(), .path = stream->method()->path};
-}
-
 }  // namespace
 
 WatchStream::WatchStream(Stream* stream)
@@ -60,7 +56,8 @@ WatchStream::WatchStream(Stream* stream)
   });
   io_->server().metrics.watch_streams.Add();
   // A client without another endpoint gets its watches back, because a compaction would cancel those that wait to resume.
-  is_redirectable_ = !io_->server().refusals.redirects.KeepsReturning(DescribeAttempt(stream), io_->now_ns());
+  is_redirectable_ =
+      !io_->server().refusals.redirects.KeepsReturning(stream->DescribeAttempt({}), io_->now_ns());
 }
 
 void WatchStream::Stop() {
@@ -181,12 +178,13 @@ void WatchStream::Ask(Watch* watch, int64_t start_revision) {
   kw_watch open = {};
   open.size = sizeof open;
   open.flags = watch->flags;
-  if (is_redirectable_ && stream_->is_redirectable()) open.flags |= KW_WATCH_REDIRECTABLE;
+  watch->is_redirectable = is_redirectable_ && stream_->is_redirectable();
+  if (watch->is_redirectable) open.flags |= KW_WATCH_REDIRECTABLE;
   open.caller = stream_->caller();
   stream_->session()->account().NoteCaller(open.caller);
   open.key = Slice(watch->key);
   open.end = Slice(watch->end);
-  open.start_revision = start_revision;
+  open.start_revision = watch->next_revision = start_revision;
   open.credit_bytes = watch->is_poor ? 1 : watch->credit_bytes;  // One revision comes whatever it costs.
   open.sink = io_->watch_sink();
   open.ctx = watch;
@@ -289,6 +287,15 @@ void WatchStream::OnLeft(Watch* watch) {
   io_->RemoveOutstanding();
   behind_.push_back(watch->id);
   CatchUp();
+}
+
+void WatchStream::Reopen(Watch* watch, int64_t revision) {
+  if (watch->phase == Phase::kOpen) {
+    watch->next_revision = std::max(watch->next_revision, revision + 1);
+    ++not_open_count_;
+    ++generation_;
+  }
+  OnLeft(watch);
 }
 
 void WatchStream::CatchUp() {
@@ -421,9 +428,12 @@ void WatchStream::SendCreated(Watch* watch, const EncodedHeader& header) {
 
 void WatchStream::OnCanceled(Watch* watch, const EncodedHeader& header, const kw_watch_batch& batch) {
   if (batch.detail == KW_DETAIL_STOPPED) {
+    // Since the watch was opened, its token may have expired, or the member may have lost the leader that it requires.
+    if (watch->is_created && watch->is_redirectable && !stream_->is_redirectable())
+      return Reopen(watch, batch.revision);
     // Not the watch but this node ends. Clients go on elsewhere if the stream ends, and only then.
     Remove(watch);
-    io_->server().refusals.redirects.RecordRefusal(DescribeAttempt(stream_), io_->now_ns());
+    io_->server().refusals.redirects.RecordRefusal(stream_->DescribeAttempt({}), io_->now_ns());
     return stream_->Finish(FromDetail(KW_DETAIL_STOPPED));
   }
   WatchResponse response;
@@ -437,9 +447,13 @@ void WatchStream::OnCanceled(Watch* watch, const EncodedHeader& header, const kw
   } else if (batch.code != KW_OK) {
     std::string_view text;
     if (batch.detail == KW_DETAIL_FEATURE_NOT_ACTIVE) {
-      text = "the watch needs a newer cluster version. Upgrade all members, then run `keywayctl cluster finalize`";
+      text =
+          "the watch needs a newer cluster version. Upgrade all members, then run `keywayctl cluster "
+          "finalize`";
     } else if (batch.detail == KW_DETAIL_NOT_ADMITTED) {
-      text = "the watch is blocked. Ask an administrator to check `keywayctl limit list` and the admission plugins";
+      text =
+          "the watch is blocked. Ask an administrator to check `keywayctl limit list` and the admission "
+          "plugins";
     }
     const Status status = ToStatus(batch.code, batch.detail, text);
     reason = status.text;
@@ -472,6 +486,7 @@ void WatchStream::SendEvents(Watch* watch, const kw_delivery& delivery, const kw
     SendRevisions(*watch, delivery, batch);
   }
   watch->is_fresh = true;
+  watch->next_revision = batch.revision + 1;
   sent_.push_back({stream_->body().appended_bytes(), watch->id, watch->kernel_id, batch.credit_bytes});
 }
 

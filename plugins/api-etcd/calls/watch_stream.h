@@ -16,8 +16,8 @@
 #include "absl/container/btree_map.h"
 #include "absl/container/btree_set.h"
 #include "codec/encode.h"
-#include "sockets/io_thread.h"
 #include "http2/stream.h"
+#include "sockets/io_thread.h"
 
 namespace etcdserverpb {
 class WatchCreateRequest;
@@ -56,15 +56,16 @@ class WatchStream final : public StreamHandler {
     std::string end;
     uint32_t flags = 0;  // KW_WATCH_
     Phase phase = Phase::kOpen;
-    bool is_opening = false;  // the kernel was asked, and has not answered
+    bool is_opening = false;       // the kernel was asked, and has not answered
+    bool is_redirectable = false;  // The kernel has it with KW_WATCH_REDIRECTABLE.
     bool is_fragmented = false;
     bool wants_progress = false;
-    bool is_created = false;        // the created response was sent
-    bool is_fresh = false;          // events were sent since the last progress tick
-    bool is_listed = false;         // in returnable_
+    bool is_created = false;  // the created response was sent
+    bool is_fresh = false;    // events were sent since the last progress tick
+    bool is_listed = false;   // in returnable_
     uint64_t credit_bytes = 0;
     uint64_t returnable_bytes = 0;     // credit that was not given back yet
-    int64_t next_revision = 0;         // the first that it lacks, unless it is open
+    int64_t next_revision = 0;         // The client has every event before this revision.
     uint64_t missed_bytes = 0;         // what the kernel sent from there on, until it sends it again
     bool is_poor = false;              // There is no room for more than one revision at a time.
     Account* maybe_account = nullptr;  // where it is counted after it was dropped
@@ -93,6 +94,8 @@ class WatchStream final : public StreamHandler {
   static WatchStream* Of(TimerWheel::Timer* timer) { return static_cast<StreamTimer*>(timer)->stream; }
 
   void Create(const etcdserverpb::WatchCreateRequest& request);
+  // Opens a watch again that the kernel has ended after `revision`, without the client noticing.
+  void Reopen(Watch* watch, int64_t revision);
   void Refuse(std::string_view reason);
   // Sends the refusal after the responses to all earlier create requests.
   void RefuseInOrder(std::string_view reason);

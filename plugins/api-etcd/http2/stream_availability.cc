@@ -2,6 +2,10 @@
 //
 // The behavior of an RPC while its member cannot serve: it waits, ends for lack of a leader, or sends its client elsewhere.
 // See docs/concepts/failure-modes.md.
+//
+// A member without a leader does not redirect an RPC that requires one. The client may be isolated together with this member,
+// and would then wait on a dead connection instead of getting "no leader". Only the renewal of a short lease is redirected
+// (see Availability), and its client gives the lease up after the TTL.
 #include <cstdint>
 #include <string_view>
 
@@ -15,6 +19,11 @@ namespace {
 // These times are in election timeouts. Keyway notices a lost leader almost at once. etcd takes up to two timeouts, and ends
 // the streams that require a leader up to three later. Clients get the longest time that etcd may give them.
 constexpr uint64_t kLeaderlessRequestElections = 2, kLeaderlessStreamElections = 5;
+// Go's lease client ignores "no leader" in a login. A stream that was ended just before its limit needs this much longer to
+// log in again, and then gets the error itself.
+constexpr uint64_t kLeaderlessLoginElections = kLeaderlessStreamElections + 2;
+// A member that hears its leader but cannot reach it never reports "no leader". It redirects the request after this time.
+constexpr uint64_t kLeaderWaitElections = kLeaderlessRequestElections + 1;
 constexpr uint64_t kStartWaitElections = 7;
 
 constexpr uint64_t kMemberPollNs = 25'000'000;
@@ -23,6 +32,11 @@ bool IsLeaderlessFor(IoThread* io, uint64_t elections) {
   const Server& server = io->server();
   const uint64_t lost_ns = server.leader_lost_ns();
   return lost_ns != 0 && io->now_ns() > lost_ns + elections * server.options.availability.election_timeout_ns;
+}
+
+// In these states, an etcd member would accept no connections.
+bool CountsAsDown(const Server& server) {
+  return !server.is_serving() || server.impairment() == KW_IMPAIRED_FENCED;
 }
 
 }  // namespace
@@ -67,16 +81,54 @@ bool Stream::AwaitStartedMember() {
 bool Stream::LacksRequiredLeader() {
   const Server& server = io()->server();
   if (!head_.wants_leader() || server.leader_id() != 0) return false;
-  return !server.is_serving() || IsLeaderlessFor(io(), kLeaderlessRequestElections);
+  if (!server.is_serving()) return true;
+  // A keep-alive stream may replace one that this member has ended, and must not fail sooner than an open one.
+  uint64_t elections = kLeaderlessRequestElections;
+  if (is_redirectable() && method()->rpc == Rpc::kLeaseKeepAlive) elections = kLeaderlessStreamElections;
+  if (is_redirectable() && method()->rpc == Rpc::kAuthenticate && !session_->account().user().empty()) {
+    elections = kLeaderlessLoginElections;
+  }
+  return IsLeaderlessFor(io(), elections);
+}
+
+bool Stream::AwaitsLeader() const {
+  const Server& server = session_->io()->server();
+  const uint64_t impairment = server.impairment();
+  return head_.wants_leader() && !CountsAsDown(server) &&
+         (impairment == KW_IMPAIRED_NO_LEADER || impairment == KW_IMPAIRED_CUT_OFF);
+}
+
+bool Stream::IsStrandedLogin(std::string_view user) {
+  Server& server = io()->server();
+  if (!is_redirectable() || server.impairment() == KW_IMPAIRED_NONE || CountsAsDown(server)) return false;
+  if (user.empty() || session_->account().user() != user) return false;
+  return AwaitsLeader() || server.refusals.redirects.KeepsReturning(DescribeAttempt({}), io()->now_ns());
+}
+
+void Stream::KeepNextWatches() {
+  if (AwaitsLeader()) return;  // The login has not shown that its client lacks another endpoint.
+  const RedirectPacer::Attempt watches = RedirectPacer::DescribeWatches(session_->connection()->address());
+  io()->server().refusals.redirects.ExpectReturn(watches, io()->now_ns());
 }
 
 bool Stream::HasLostRequiredLeader() { return IsLeaderlessFor(io(), kLeaderlessStreamElections); }
 
 // A recipe must not be repeated as a whole after one of its steps had an effect. The Go client never repeats RangeStream.
 bool Stream::is_redirectable() const {
-  return head_.has_client_version() && !session_->is_local() && method() != nullptr &&
-         !IsRecipe(method()->rpc) && method()->rpc != Rpc::kRangeStream &&
-         session_->io()->server().redirects_clients();
+  if (!head_.has_client_version() || session_->is_local() || method() == nullptr) return false;
+  const Rpc rpc = method()->rpc;
+  if (IsRecipe(rpc) || rpc == Rpc::kRangeStream || !session_->io()->server().redirects_clients())
+    return false;
+  if (method()->type != RpcType::kBidiStream) return true;
+  return HasTokenToResume() && !(rpc == Rpc::kWatch && AwaitsLeader());
+}
+
+// A stream outlives its token, but a new stream needs a valid one. A client that was given a fixed token cannot log in.
+bool Stream::HasTokenToResume() const {
+  constexpr uint64_t kResumeNs = 1'000'000'000;
+  const uint64_t resumed_ns = session_->io()->now_ns() + kResumeNs;
+  return token_user_ == nullptr || token_user_->expires_ns > resumed_ns ||
+         session_->connection()->known_tokens().HasTokenUntil(token_user_->principal.name, resumed_ns);
 }
 
 // All three refusals precede any change.
@@ -86,32 +138,43 @@ bool Stream::ShouldRedirect(uint32_t detail) {
   const Server& server = io()->server();
   const uint64_t impairment = server.impairment();
   if (detail == KW_DETAIL_NOT_SUPPORTED_FOR_LEARNER) return impairment != KW_IMPAIRED_NONE;
-  if (detail != KW_DETAIL_NO_LEADER) return false;
-  // In these states, an etcd member would accept no connections.
-  if (!server.is_serving() || impairment == KW_IMPAIRED_FENCED) return true;
-  if (!server.redirects_clients()) return false;
-  // Clients that require a leader rely on "no leader" to notice a lost quorum. A new stream may replace one that this member
-  // has ended, and so gets that error no sooner than an open one.
-  if (method()->type == RpcType::kBidiStream) return server.leader_id() == 0 && !HasLostRequiredLeader();
-  return impairment == KW_IMPAIRED_CUT_OFF;
+  return detail == KW_DETAIL_NO_LEADER && CountsAsDown(server);
+}
+
+// The logins of one connection count as attempts of one request, and so do its watch streams.
+RedirectPacer::Attempt Stream::DescribeAttempt(std::string_view request) {
+  const std::string_view address = session_->connection()->address();
+  const Rpc rpc = method()->rpc;
+  if (rpc == Rpc::kWatch) return RedirectPacer::DescribeWatches(address);
+  if (rpc == Rpc::kAuthenticate) return {.address = address, .path = method()->path};
+  // The Go client sends its remaining time. A round value is a fixed limit for each attempt, as a proxy sets it.
+  constexpr uint64_t kRoundTimeoutNs = 100'000'000;
+  const bool has_deadline = head_.timeout_ns() % kRoundTimeoutNs != 0;
+  return {.address = address,
+          .path = method()->path,
+          .message = request,
+          .deadline_ns = has_deadline ? started_ns_ + head_.timeout_ns() : 0};
 }
 
 // The request has left the kernel, so it cannot take effect during the delay.
 void Stream::Redirect(std::string_view request) {
   const uint64_t now_ns = io()->now_ns();
-  // The Go client sends its remaining time. A round value is a fixed limit for each attempt, as a proxy sets it.
-  constexpr uint64_t kRoundTimeoutNs = 100'000'000;
-  const bool has_deadline = head_.timeout_ns() % kRoundTimeoutNs != 0;
-  const RedirectPacer::Attempt attempt = {.address = session_->connection()->address(),
-                                          .path = method()->path,
-                                          .message = request,
-                                          .deadline_ns = has_deadline ? started_ns_ + head_.timeout_ns() : 0};
-  rare().held_until_ns = now_ns + io()->server().refusals.redirects.RecordRefusal(attempt, now_ns);
+  rare().held_until_ns =
+      now_ns + io()->server().refusals.redirects.RecordRefusal(DescribeAttempt(request), now_ns);
+  if (AwaitsLeader() && method()->rpc != Rpc::kLeaseKeepAlive) {
+    rare().held_until_ns =
+        now_ns + kLeaderWaitElections * io()->server().options.availability.election_timeout_ns;
+  }
   SetStatus(TryAnotherEndpoint());
   SendRedirectWhenDue();
 }
 
 void Stream::SendRedirectWhenDue() {
+  if (LacksRequiredLeader() && !CountsAsDown(io()->server())) {
+    rare().encoded_text =
+        PercentEncode(FromDetail(KW_DETAIL_NO_LEADER).text);  // Both have the code Unavailable.
+    return SendStatus();
+  }
   const bool has_recovered = io()->server().impairment() == KW_IMPAIRED_NONE;
   if (has_recovered || session_->is_draining() || io()->now_ns() >= rare().held_until_ns) return SendStatus();
   PollMember(

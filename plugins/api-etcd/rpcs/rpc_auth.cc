@@ -7,13 +7,13 @@
 #include <string>
 #include <utility>
 
-#include "http2/http2_session.h"
 #include "calls/identity_question.h"
-#include "sockets/io_thread.h"
-#include "keyway/base64.hpp"
-#include "codec/messages.h"
-#include "rpcs/rpc_unary.h"
 #include "calls/token.h"
+#include "codec/messages.h"
+#include "http2/http2_session.h"
+#include "keyway/base64.hpp"
+#include "rpcs/rpc_unary.h"
+#include "sockets/io_thread.h"
 
 namespace keyway::api_etcd {
 namespace {
@@ -53,6 +53,7 @@ class PasswordHandler final : public StreamHandler, public CallOwner, public Ide
   const Rpc rpc_;
   bool has_request_ = false;
   bool allows_local_ = false;  // The login may do without a quorum.
+  bool is_stranded_ = false;   // See Stream::IsStrandedLogin().
   std::string name_, password_;
   std::string stored_secret_;              // Of a user whose password is being changed.
   std::optional<std::string> given_hash_;  // The client has sent it instead of a password.
@@ -78,7 +79,9 @@ Status PasswordHandler::Start(kw_slice message) {
     password_ = parsed.password();
     allows_local_ = parsed.allowlocal();
     const Server& server = stream_->io()->server();
-    AskForSecret(allows_local_ && (server.leader_id() == 0 || server.impairment() == KW_IMPAIRED_FENCED));
+    is_stranded_ = stream_->IsStrandedLogin(name_);
+    AskForSecret(is_stranded_ ||
+                 (allows_local_ && (server.leader_id() == 0 || server.impairment() == KW_IMPAIRED_FENCED)));
     return {};
   }
   if (rpc_ == Rpc::kUserChangePassword) return StartChange(message);
@@ -128,7 +131,7 @@ void PasswordHandler::AskWhetherItMay(std::string password) {
   stream_->Submit(maybe_call_);
 }
 
-// A member that has a leader always tries the quorum first, so that a changed password stops working at once.
+// A healthy member always tries the quorum first, so that a changed password stops working at once.
 void PasswordHandler::AskForSecret(bool is_local) {
   constexpr uint64_t kQuorumWaitNs = 3'000'000'000;
   Account& account = stream_->session()->account();
@@ -170,7 +173,8 @@ void PasswordHandler::OnCallDone(Call* call) {
   }
   const bool lacks_quorum = (call->code == KW_UNAVAILABLE || call->code == KW_DEADLINE_EXCEEDED) &&
                             call->detail != KW_DETAIL_NOT_ADMITTED;
-  if (allows_local_ && lacks_quorum && (call->request.flags & KW_REQ_SERIALIZABLE) == 0) return AskForSecret(true);
+  if (allows_local_ && lacks_quorum && (call->request.flags & KW_REQ_SERIALIZABLE) == 0)
+    return AskForSecret(true);
   if (call->code != KW_OK) return stream_->Finish(call->status());
   if (rpc_ == Rpc::kUserAdd) return SendHeaderOnly<pb::AuthUserAddResponse>(stream_, *call->reply);
   if (rpc_ == Rpc::kUserChangePassword && call->request.kind == KW_REQ_USER_SECRET) {
@@ -190,6 +194,7 @@ void PasswordHandler::OnCallDone(Call* call) {
 void PasswordHandler::OnIdentity(const IdentityQuestion& question) {
   maybe_question_ = nullptr;
   Status status = question.status();
+  if (is_stranded_) stream_->KeepNextWatches();
   switch (status.code) {
     case KW_OK:
       if (rpc_ == Rpc::kAuthenticate) return SendToken(question);

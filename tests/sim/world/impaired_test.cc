@@ -188,6 +188,40 @@ TEST(Impaired, NoWriteFailsFromTwoSecondsAfterALinkToTheLeaderBreaks) {
                        [](RetryWorld* world, size_t victim) { world->Cut(victim, world->FindLeader()); });
 }
 
+TEST(Impaired, AnIsolatedLeaderCountsAsLeaderlessSinceItsLastContact) {
+  RetryWorld world;
+  const size_t leader = world.FindLeader();
+  const uint64_t cut_ns = world.node(leader).NowNs();
+  for (const size_t other : {(leader + 1) % 3, (leader + 2) % 3}) world.Cut(leader, other);
+  world.Pass(3 * kSecond);
+  const uint64_t lost_ns = world.node(leader).core()->state()->leader_lost_ns;
+  EXPECT_GE(lost_ns, cut_ns);
+  EXPECT_LT(lost_ns, cut_ns + 500 * kMillisecond);
+}
+
+TEST(Impaired, AMemberWithoutALeaderRedirectsOnlyTheRenewalOfAShortLease) {
+  std::deque<Unwaited> calls;
+  RetryWorld world;
+  const size_t leader = world.FindLeader(), victim = (leader + 1) % 3;
+  const auto submit = [&](Kind kind, int64_t ttl_s) -> const Unwaited& {
+    Unwaited& call = calls.emplace_back(Request{.kind = kind, .lease = ttl_s, .ttl_s = ttl_s});
+    call.holder.get()->flags |= KW_REQ_REDIRECTABLE;
+    world.cluster().Submit(victim, call.holder.get());
+    world.Pass(200 * kMillisecond);
+    return call;
+  };
+  for (const int64_t ttl_s : {14, 15}) ASSERT_TRUE(submit(Kind::kLeaseGrant, ttl_s).is_done);
+  for (const size_t other : {leader, (leader + 2) % 3}) world.Cut(victim, other);
+  world.Pass(2 * kSecond);
+
+  EXPECT_EQ(submit(Kind::kLeaseKeepAlive, 14).code, KW_UNAVAILABLE);
+  const Unwaited& waiting = submit(Kind::kLeaseKeepAlive, 15);
+  EXPECT_FALSE(waiting.is_done);
+  world.cluster().network().HealAll();
+  world.Pass(3 * kSecond);
+  EXPECT_TRUE(waiting.is_done && waiting.code == KW_OK);
+}
+
 TEST(Impaired, AMemberIsNotCutOffByPeersThatExitSlowly) {
   RetryWorld world;
   const size_t last = world.FindLeader();
