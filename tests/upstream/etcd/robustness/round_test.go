@@ -122,6 +122,21 @@ func (f withRecovery) Inject(ctx context.Context, t *testing.T, lg *zap.Logger, 
 	return reports, nil
 }
 
+// withOldStatus restarts etcd's compaction loop when it panics. The loop picks a random revision between its last compaction
+// and the revision in a Status response. Keyway serves Status while it catches up, so that range can be empty.
+type withOldStatus struct{ traffic.Traffic }
+
+func (w withOldStatus) RunCompactLoop(ctx context.Context, c *client.RecordingClient, param traffic.RunCompactLoopParam) {
+	defer func() {
+		if reason := recover(); reason == "invalid argument to Int63n" {
+			w.RunCompactLoop(ctx, c, param)
+		} else if reason != nil {
+			panic(reason)
+		}
+	}()
+	w.Traffic.RunCompactLoop(ctx, c, param)
+}
+
 // history is the record of one round.
 type history struct {
 	config     validate.Config
@@ -153,7 +168,8 @@ func recordHistory(t *testing.T, plan plan, profile int) history {
 		return s.Cluster.ClusterSize != plan.members
 	})
 	scenario := choices[profile%len(choices)]
-	scenario.Failpoint, scenario.Cluster.Logger, scenario.Cluster.GoFailEnabled = withRecovery{plan.fault}, lg, false
+	scenario.Failpoint, scenario.Traffic = withRecovery{plan.fault}, withOldStatus{scenario.Traffic}
+	scenario.Cluster.Logger, scenario.Cluster.GoFailEnabled = lg, false
 	if plan.fault == failpoint.BlackholeUntilSnapshot {
 		// The fault lasts for the sum of both in revisions. An entry of Keyway's log can hold several revisions.
 		scenario.Cluster.ServerConfig.SnapshotCount, scenario.Cluster.ServerConfig.SnapshotCatchUpEntries = 700, 5
