@@ -9,7 +9,7 @@ import os
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 REQUEST_PAUSE_S = 0.25
@@ -44,6 +44,14 @@ def keep_renewing(activity: str, renew: Callable[[], Any]) -> None:
         report_failure(activity, error)
 
 
+def report_events(activity: str, events: Iterable[Any]) -> None:
+    try:
+        for event in events:
+            report(activity, f"ok {event['kv']['version'] if isinstance(event, dict) else event.version}")
+    except Exception as error:
+        report_failure(activity, error)
+
+
 def connect(library: str, endpoint: str) -> Any:
     host, port = endpoint.split(":")
     variables = {"ca_cert": "CACERT", "cert_cert": "CERT", "cert_key": "KEY"}
@@ -66,19 +74,16 @@ def main() -> None:
     lease, lock = client.lease(int(ttl)), client.lock(name, int(ttl))
     client.put(f"/leases/{name}", "", lease=lease)
     assert lock.acquire()
-    events, _ = client.watch("/tick")
-    for loop, activity, call in (
+    client.put(f"/quiet/{name}", "")
+    for loop, activity, argument in (
+        (report_events, "quiet", client.watch(f"/quiet/{name}")[0]),
+        (report_events, "watch", client.watch("/tick")[0]),
         (keep_renewing, "lease", lease.refresh),
         (keep_renewing, "lock", lock.refresh),
         (repeat_request, "write", lambda: client.put(f"/data/{name}", "value")),
         (repeat_request, "read", lambda: client.get(f"/data/{name}")),
     ):
-        threading.Thread(target=loop, args=(activity, call)).start()
-    try:
-        for event in events:
-            report("watch", f"ok {event.version if library == 'etcd3' else event['kv']['version']}")
-    except Exception as error:
-        report_failure("watch", error)
+        threading.Thread(target=loop, args=(activity, argument)).start()
     threading.Event().wait()
 
 

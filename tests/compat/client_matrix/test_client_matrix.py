@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""An activity that has survived an event on etcd survives it on Keyway: docs/internals/testing.md#the-client-matrix."""
+"""No client observes anything worse on Keyway than on etcd: docs/internals/testing.md#the-client-matrix."""
 
 import contextlib
 import functools
@@ -15,6 +15,7 @@ from harness.client_matrix.trial import Trial
 from harness.stalls import StallMeter
 
 RECOVERY_S = 60  # This is four times as long as the clients had on etcd.
+ALLOWANCE_S = 5  # A hidden loss of the leader still exceeds this, because the long cut lasts 12 s.
 
 
 @pytest.mark.skipif(not disk.can_freeze(), reason="needs root, a loop device, mkfs.ext4 and fsfreeze")
@@ -22,12 +23,12 @@ RECOVERY_S = 60  # This is four times as long as the clients had on etcd.
 def test_no_client_does_worse(need, kind, label, event):
     for client in CI_CLIENTS:
         need(functools.partial(install_client, client))
-    cells = Record(ETCD_OUTCOMES.read_text()).list_survivors(event, CI_CLIENTS)
+    cells = Record(ETCD_OUTCOMES.read_text()).list_required(event, CI_CLIENTS)
     with contextlib.ExitStack() as stack:
         trial = Trial(stack, kind, event, cells, label)
         meter = stack.enter_context(StallMeter(trial.cluster)) if event in HARMLESS_EVENTS else None
-        harms = trial.run(RECOVERY_S)
-        assert not harms, "\n".join(f"{' '.join(cell)}: {harm}" for cell, harm in harms.items())
+        harms = trial.run(RECOVERY_S, ALLOWANCE_S).harms
+        assert not harms, "\n".join(f"{cell}: {harm}" for cell, harm in harms.items())
         if kind == "etcd":
             return
         if meter:

@@ -41,6 +41,14 @@ public final class Matrix {
     return lease;
   }
 
+  private static void reportEvents(Client client, String activity, String key) {
+    client.getWatchClient().watch(
+        bytes(key),
+        response -> response.getEvents().forEach(
+            event -> System.out.println(activity + " ok " + event.getKeyValue().getVersion())),
+        error -> System.err.println(error));
+  }
+
   public static void main(String[] arguments) throws Exception {
     String name = arguments[1];
     long ttl = Long.parseLong(arguments[2]);
@@ -56,9 +64,8 @@ public final class Matrix {
     client.getLockClient().lock(bytes("/locks/" + name), holdLease(client, ttl)).get();
     repeatRequest("write", () -> kv.put(bytes("/data/" + name), bytes("value")));
     repeatRequest("read", () -> kv.get(bytes("/data/" + name)));
-    client.getWatchClient().watch(
-        bytes("/tick"),
-        response -> response.getEvents().forEach(event -> System.out.println("watch ok " + event.getKeyValue().getVersion())),
-        error -> System.err.println(error));
+    kv.put(bytes("/quiet/" + name), bytes("")).get();
+    reportEvents(client, "quiet", "/quiet/" + name);
+    reportEvents(client, "watch", "/tick");
   }
 }

@@ -18,6 +18,11 @@ async function repeatRequest(activity, send) {
   }
 }
 
+function reportEvents(client, activity, key) {
+  const watcher = client.watch().key(key).watcher();
+  watcher.on("error", reportFailure(activity)).on("put", (pair) => console.log(activity, "ok", pair.version));
+}
+
 async function main() {
   const client = new Etcd3({
     hosts: endpoints.split(",").map((endpoint) => `https://${endpoint}`),
@@ -32,8 +37,9 @@ async function main() {
   await client.lock(`/locks/${name}`).ttl(Number(ttl)).acquire();
   repeatRequest("write", () => client.put(`/data/${name}`).value("value").exec());
   repeatRequest("read", () => client.get(`/data/${name}`).exec());
-  const watcher = client.watch().key("/tick").watcher();
-  watcher.on("error", reportFailure("watch")).on("put", (pair) => console.log("watch ok", pair.version));
+  await client.put(`/quiet/${name}`).value("");
+  reportEvents(client, "quiet", `/quiet/${name}`);
+  reportEvents(client, "watch", "/tick");
 }
 
 // Node would exit while the library has no open connection.

@@ -5,16 +5,18 @@ import contextlib
 import http.client
 import socket
 import threading
+from collections.abc import Iterator
 
 from harness.cluster import Node, free_port
 
 CHECK_INTERVAL_S = 1
 
 
-def copy_bytes(source: socket.socket, target: socket.socket) -> None:
+def copy_bytes(source: socket.socket, target: socket.socket, is_connected: threading.Event) -> None:
     with contextlib.suppress(OSError):
         target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         while data := source.recv(1 << 16):
+            is_connected.wait()
             target.sendall(data)
     with contextlib.suppress(OSError):
         target.shutdown(socket.SHUT_RDWR)
@@ -30,7 +32,8 @@ class Balancer:
         port = free_port()
         self.endpoint = f"127.0.0.1:{port}"
         self._is_ready = dict.fromkeys(nodes, True)
-        self._closed = threading.Event()
+        self._closed, self._is_connected = threading.Event(), threading.Event()
+        self._is_connected.set()
         self._listener = socket.create_server(("127.0.0.1", port))
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -38,6 +41,15 @@ class Balancer:
         """Until this call, all clients reach the first member, even if their start makes it miss a check."""
         for node in self._is_ready:
             threading.Thread(target=self._check_health, args=(node,), daemon=True).start()
+
+    @contextlib.contextmanager
+    def cut(self) -> Iterator[None]:
+        """Holds back all data meanwhile and notifies neither side, like a network that drops packets."""
+        self._is_connected.clear()
+        try:
+            yield
+        finally:
+            self._is_connected.set()
 
     def close(self) -> None:
         self._closed.set()
@@ -67,8 +79,10 @@ class Balancer:
             for node in sorted(self._is_ready, key=lambda node: not self._is_ready[node]):
                 with socket.socket() as server:
                     if server.connect_ex(("127.0.0.1", node.client_port)) == 0:
-                        responses = threading.Thread(target=copy_bytes, args=(server, client), daemon=True)
+                        responses = threading.Thread(
+                            target=copy_bytes, args=(server, client, self._is_connected), daemon=True
+                        )
                         responses.start()
-                        copy_bytes(client, server)
+                        copy_bytes(client, server, self._is_connected)
                         responses.join()
                         return

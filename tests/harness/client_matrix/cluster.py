@@ -2,11 +2,12 @@
 """The cluster of the client matrix. Keyway and etcd start with the same flags."""
 
 import contextlib
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from harness import paths, pki
 from harness.auth import enable_auth
-from harness.client import grpc
+from harness.client import grpc, rpc
 from harness.client_matrix.balancer import Balancer
 from harness.cluster import DropInNode
 from harness.disk import Disk
@@ -60,17 +61,41 @@ class MatrixCluster(FaultyCluster):
             node.wait_ready()
             node.wait_published()
         self.balancer = Balancer(list(self))
-        self._cleanup.callback(self.balancer.close)
+        # A client on the victim's machine reaches the other two members through these.
+        self._uplinks = [Balancer([self.first_leader]), Balancer([self.bystander])]
+        for proxy in (self.balancer, *self._uplinks):
+            self._cleanup.callback(proxy.close)
         return self
 
     def close(self) -> None:
         self._cleanup.close()
 
     def list_endpoints(self, route: str) -> list[str]:
-        routes = {"all": list(self), "one": [self.victim], "balancer": [self.balancer]}
+        routes = {
+            "all": list(self),
+            "one": [self.victim],
+            "balancer": [self.balancer],
+            "isolated": [self.victim, *self._uplinks],
+            "leader": [self.first_leader],
+        }
         return [target.endpoint for target in routes[route]]
 
+    @contextlib.contextmanager
+    def isolate_victim(self, keeps_connections: bool) -> Iterator[None]:
+        """Cuts the victim, and the clients with the route `isolated`, off from the other two members."""
+        with contextlib.ExitStack() as stack:
+            stack.enter_context(self.cut(self.victim, self, keeps_connections))
+            for uplink in self._uplinks:
+                stack.enter_context(uplink.cut())
+            yield
+
+    def write_at_once(self, keys: Iterable[bytes]) -> None:
+        puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=key)) for key in keys]
+        self.bystander.client.KV.Txn(rpc.TxnRequest(success=puts))
+
     def write_tick(self) -> None:
-        """Changes the key that all clients watch, unless the fault prevents it."""
-        with contextlib.suppress(grpc.RpcError):
-            self.bystander.client.put(b"/tick", b"tick", timeout=paths.SLOWNESS)
+        """Changes the key that all clients watch. A stopped member must not interrupt this, or every watch falls silent."""
+        for node in (self.bystander, self.first_leader):
+            with contextlib.suppress(grpc.RpcError):
+                node.client.put(b"/tick", b"tick", timeout=paths.SLOWNESS)
+                return

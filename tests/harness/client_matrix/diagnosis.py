@@ -31,6 +31,8 @@ def check_member_is_named(cluster: MatrixCluster, event: str) -> None:
     """The trouble is a finding or a note, depending on how long ago it ended."""
     if event == "killed_leader":
         pattern = f"{cluster.first_leader.name} crashed"
+    elif event == "crash_during_catch_up":
+        pattern = f"{cluster.victim.name} crashed"
     elif event in ("repeated_stalls", "hung_disk"):
         pattern = f"{cluster.victim.name} (waited for a stalled disk|.* fsync|is starved)"
     else:  # On a busy machine, a short fault may show through another symptom.

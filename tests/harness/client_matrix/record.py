@@ -1,85 +1,75 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The outcomes of trials, the cells that etcd's outcomes require of Keyway, and the manual's table."""
+"""The outcomes of trials, and the cells that etcd's outcomes require of Keyway."""
 
 import collections
 import fnmatch
 from collections.abc import Collection, Iterable
+from typing import NamedTuple
 
-from harness import paths, peers
+from harness import peers
 from harness.client_matrix.events import EVENTS
-from harness.client_matrix.rows import CLIENTS
-from harness.client_matrix.trial import Cell, list_cells
+from harness.client_matrix.rules import Cell, Check
+from harness.client_matrix.trial import Outcome, list_cells
 
 ETCD_OUTCOMES = peers.MATRIX_SOURCES / "etcd_outcomes.txt"
 HEADER = """\
-# Each line has an event, a client, a route, the number of trials on etcd, and how many of them harmed each activity.
+# Each line has an event, a client, a route, and for each check HARMED/TRIALS on etcd. A plain activity stands for its
+# survival. ACTIVITY.told is no harm: it counts the trials in which the activity got `no leader`.
 # `make client-matrix` adds its trials. After a change to etcd, a client or an event, first delete the lines concerned.
 """
-PAGE = paths.ROOT / "docs" / "reference" / "client-matrix.md"
-PAGE_MARKER = "<!-- `make client-matrix` generates the rest of this page. -->\n"
-LETTERS = {"write": "P", "read": "G", "watch": "W", "lease": "L", "lock": "K", "primary": "D"}
+TRIALS_MIN = 2
+
+
+class Tally(NamedTuple):
+    hits: int = 0
+    trials: int = 0
+
+
+def is_left_to_chance(event: str, cell: Cell) -> bool:
+    patterns = {Check.SURVIVAL: EVENTS[event].chance_cells, Check.EVENTS: EVENTS[event].chance_events}
+    subject = f"{cell.client} {cell.route} {cell.activity}"
+    return any(fnmatch.fnmatch(subject, pattern) for pattern in patterns.get(cell.check, ()))
 
 
 class Record:
-    """Counts the trials and the harmed activities on one server, by event, client and route."""
+    """Counts the trials and the harm on one server, by event and cell."""
 
     def __init__(self, text: str = "") -> None:
-        self.counts: dict[tuple[str, ...], collections.Counter[str]] = collections.defaultdict(
-            collections.Counter
-        )
+        self._rows: dict[tuple[str, ...], dict[str, Tally]] = collections.defaultdict(dict)
         for words in (line.split() for line in text.splitlines() if not line.startswith("#")):
-            for name, count in (word.split("=") for word in words[3:]):
-                self.counts[tuple(words[:3])][name] = int(count)
+            for name, counts in (word.split("=") for word in words[3:]):
+                self._rows[tuple(words[:3])][name] = Tally(*map(int, counts.split("/")))
 
     def format(self) -> str:
-        rows = sorted(self.counts.items())
         lines = (
-            " ".join([*key, *(f"{name}={count}" for name, count in counts.items())])
-            for key, counts in rows
-            if counts
+            " ".join([*key, *(f"{name}={hits}/{trials}" for name, (hits, trials) in tallies.items())])
+            for key, tallies in sorted(self._rows.items())
+            if tallies
         )
         return HEADER + "\n".join(lines) + "\n"
 
-    def add_trial(self, event: str, cells: Iterable[Cell], harmed: Iterable[Cell]) -> None:
-        for client, route in {(cell.client, cell.route) for cell in cells}:
-            self.counts[event, client, route]["trials"] += 1
-        for cell in harmed:
-            self.counts[event, cell.client, cell.route][cell.activity] += 1
+    def add_trial(self, event: str, cells: Iterable[Cell], outcome: Outcome) -> None:
+        for cell in cells:
+            observations = {cell.name: cell in outcome.harms}
+            if cell.check is Check.SILENCE:
+                observations[f"{cell.activity}.told"] = cell in outcome.told
+            tallies = self._rows[event, cell.client, cell.route]
+            for name, is_hit in observations.items():
+                hits, trials = tallies.get(name, Tally())
+                tallies[name] = Tally(hits + is_hit, trials + 1)
 
-    def list_survivors(self, event: str, clients: Collection[str]) -> list[Cell]:
-        """Returns the cells that have survived every trial, and not by chance."""
-        survivors = []
-        for cell in list_cells(clients):
-            counts = self.counts[event, cell.client, cell.route]
-            assert counts["trials"] >= 2, f"{event} has no record for {cell}: run `make client-matrix`"
-            is_chance = any(
-                fnmatch.fnmatch(" ".join(cell), pattern) for pattern in EVENTS[event].chance_cells
-            )
-            if not counts[cell.activity] and not is_chance:
-                survivors.append(cell)
-        return survivors
+    def count_harm(self, event: str, cell: Cell) -> Tally:
+        return self._rows[event, cell.client, cell.route].get(cell.name, Tally())
 
-    def abbreviate(self, event: str, client: str, route: str) -> str:
-        counts = self.counts[event, client, route]
-        harmed = ((counts[activity], letter) for activity, letter in LETTERS.items() if counts[activity])
-        return (
-            "".join(letter if count == counts["trials"] else letter.lower() for count, letter in harmed)
-            or "-"
-        )
+    def is_required(self, event: str, cell: Cell) -> bool:
+        """Returns whether harm to this cell is worse than the outcomes in this record."""
+        harm = self.count_harm(event, cell)
+        assert harm.trials >= TRIALS_MIN, f"{event} has no record for {cell}: run `make client-matrix`"
+        if cell.check is Check.SILENCE:
+            told = self._rows[event, cell.client, cell.route][f"{cell.activity}.told"]
+            if told.hits < told.trials:
+                return False
+        return harm.hits == 0 and not is_left_to_chance(event, cell)
 
-
-def write_page(keyway: Record, etcd: Record) -> None:
-    titles = {name: name.replace("_", " ").capitalize() for name in EVENTS}
-    results = [["Client", "Endpoints", *titles.values()]]
-    for client, (_, routes) in CLIENTS.items():
-        for route in routes:
-            pairs = (
-                " / ".join(one.abbreviate(event, client, route) for one in (keyway, etcd)) for event in EVENTS
-            )
-            results.append([client, route, *(pair.replace("- / -", "ok") for pair in pairs)])
-    events = [["Event", "What happens", "Lease TTL"]]
-    events += [[titles[name], event.description, f"{event.lease_ttl_s} s"] for name, event in EVENTS.items()]
-    text = PAGE.read_text().partition(PAGE_MARKER)[0] + PAGE_MARKER
-    for head, *body in (results, events):
-        text += "\n" + "".join(f"| {' | '.join(row)} |\n" for row in (head, ["---"] * len(head), *body))
-    PAGE.write_text(text)
+    def list_required(self, event: str, clients: Collection[str]) -> list[Cell]:
+        return [cell for cell in list_cells(event, clients) if self.is_required(event, cell)]

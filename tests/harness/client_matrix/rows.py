@@ -1,14 +1,19 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The rows of the client matrix. A row is a client with a route: all members, one member, or the balancer.
+"""The rows of the client matrix. A row is a client with a route, which MatrixCluster.list_endpoints() resolves.
 
 The program of a library has the arguments ENDPOINTS, NAME and LEASE_TTL, and its credentials in KEYWAY_TEST_*. It holds
-a lease on /leases/NAME and the lock /locks/NAME, watches /tick, and writes and reads four times a second. It keeps the
-library's defaults and retries nothing. It prints "write ok", "read ok", "watch ok VERSION" and "ACTIVITY failed ERROR".
+a lease on /leases/NAME and the lock /locks/NAME, and writes and reads four times a second. It writes /quiet/NAME, then
+watches that key, and then watches /tick. It keeps the library's defaults and retries nothing. It prints "write ok",
+"read ok", "watch ok VERSION", "quiet ok VERSION" and "ACTIVITY failed ERROR".
+
+Go's program does not write /quiet/NAME. It prints "quiet opened", and writes nothing until /tick exists.
+
+A program that requires a leader holds no lock. It also prints "ACTIVITY served TIME" after each success, and
+"ACTIVITY told TIME" after each `no leader`, in seconds since the epoch.
 """
 
 import contextlib
 import functools
-import itertools
 import json
 import pathlib
 import re
@@ -21,11 +26,15 @@ from collections.abc import Callable
 from typing import Any
 
 from harness import paths, peers
+from harness.auth import log_in
 from harness.background import Background
 from harness.client import rpc
 from harness.client_matrix.cluster import PASSWORD, USER, MatrixCluster
-from harness.cluster import free_port
+from harness.client_matrix.events import USUAL_ROUTES
+from harness.client_matrix.rules import Check, list_wrong_events
+from harness.cluster import free_port, wait_until
 from harness.control_plane import ControlPlane
+from harness.pki import ClientFiles
 
 # PostgreSQL refuses to run as root. The other namespaces remove its processes and shared memory when Patroni is killed.
 UNPRIVILEGED = [
@@ -52,6 +61,12 @@ class Row:
         self.cluster, self.client, self.route = cluster, client, route
         self.name = f"{client}-{route}".replace(".", "_")
         self.endpoints = cluster.list_endpoints(route)
+        self.quiet_key = f"/quiet/{self.name}".encode()
+
+    @classmethod
+    def list_checks(cls, route: str) -> list[tuple[str, Check]]:
+        """Returns the activities, each with every check that applies to it."""
+        return [(activity, Check.SURVIVAL) for activity in cls.activities]
 
     def start(self, stack: contextlib.ExitStack, lease_ttl_s: int) -> None:
         raise NotImplementedError
@@ -65,6 +80,14 @@ class Row:
 
     def track_progress(self, activity: str) -> Callable[[], bool]:
         """Returns a check of whether the activity has made progress since this call."""
+        raise NotImplementedError
+
+    def list_wrong_events(self, activity: str) -> list[str]:
+        """Only a row with Check.EVENTS needs this."""
+        raise NotImplementedError
+
+    def list_times(self, activity: str, result: str) -> list[float]:
+        """Returns when the activity was "served" or "told". Only a row with Check.SILENCE needs this."""
         raise NotImplementedError
 
     def read_keys(self, prefix: str) -> Any:
@@ -84,18 +107,24 @@ class Row:
         return is_renewed if pairs else lambda: False
 
 
+def describe_files(files: ClientFiles) -> dict[str, Any]:
+    return {"CACERT": files.ca, "CERT": files.own.cert, "KEY": files.own.key}
+
+
 class Library(Row):
-    activities = ("write", "read", "watch", "lease", "lock")
+    activities: tuple[str, ...] = ("write", "read", "watch", "quiet", "lease", "lock")
+
+    @classmethod
+    def list_checks(cls, route: str) -> list[tuple[str, Check]]:
+        return [*super().list_checks(route), ("watch", Check.EVENTS), ("quiet", Check.EVENTS)]
+
+    def make_variables(self) -> dict[str, Any]:
+        return describe_files(self.cluster.anonymous_files) | {"USER": USER, "PASSWORD": PASSWORD}
 
     def start(self, stack: contextlib.ExitStack, lease_ttl_s: int) -> None:
-        files = self.cluster.anonymous_files
-        variables = {
-            "CACERT": files.ca,
-            "CERT": files.own.cert,
-            "KEY": files.own.key,
-            "USER": USER,
-            "PASSWORD": PASSWORD,
-        }
+        # These versions were written before the watches began.
+        self._old_versions = {"watch": self.read_version(b"/tick")}
+        variables = self.make_variables()
         command = ["env", *(f"KEYWAY_TEST_{name}={value}" for name, value in variables.items())]
         command += [*install_client(self.client), ",".join(self.endpoints), self.name, str(lease_ttl_s)]
         self.program = stack.enter_context(Background(self.cluster.log_directory / self.name, command))
@@ -105,13 +134,26 @@ class Library(Row):
 
     def is_ready(self) -> bool:
         assert self.program.process.poll() is None, f"{self.name} has exited: {self.program.err.read_text()}"
-        return all(self.read_results(activity, "ok") for activity in ("write", "read", "watch"))
+        assert not self.list_failures("watch"), f"{self.name} has no watch: {self.list_failures('watch')}"
+        if not all(self.read_results(activity, "ok") for activity in ("write", "read", "watch")):
+            return False
+        self._old_versions["quiet"] = self.read_version(self.quiet_key)
+        return True
+
+    def read_version(self, key: bytes) -> int:
+        return sum(pair.version for pair in self.cluster.bystander.client.get(key).kvs)
+
+    def list_versions(self, activity: str) -> list[int]:
+        return [int(version) for version in self.read_results(activity, "ok")]
+
+    def list_wrong_events(self, activity: str) -> list[str]:
+        # The key /tick may change between the start of the program and the start of its watch.
+        return list_wrong_events(
+            self.list_versions(activity), self._old_versions[activity], activity == "quiet"
+        )
 
     def list_failures(self, activity: str) -> list[str]:
         failures = self.read_results(activity, "failed")
-        if activity == "watch":
-            pairs = itertools.pairwise(map(int, self.read_results("watch", "ok")))
-            failures += [f"version {new} followed {old}" for old, new in pairs if new != old + 1]
         if self.program.process.poll() is not None:
             failures.append(f"the program has exited: {self.program.err.read_text()[-500:]}")
         return failures
@@ -120,11 +162,50 @@ class Library(Row):
         if activity in ("lease", "lock"):
             return self.track_renewal(f"/{activity}s/{self.name}")
         if activity == "watch":
-            version = self.read_keys("/tick")[0].version
-            return lambda: int(self.read_results("watch", "ok")[-1]) > version
+            version = self.read_version(b"/tick")
+            return lambda: max(self.list_versions("watch")) > version
+        if activity == "quiet":
+            self.cluster.bystander.client.put(self.quiet_key, b"")
+            version = self.read_version(self.quiet_key)
+            return lambda: version in self.list_versions("quiet")
         count = len(self.read_results(activity, "ok"))
         # Four more requests reach every member of a client that rotates.
         return lambda: len(self.read_results(activity, "ok")) >= count + 4
+
+
+class Go(Library):
+    """Starts before all other writers, so that its quiet watch begins at the very revision of the key's put."""
+
+    def await_quiet_watch(self) -> None:
+        self.program.wait_for("quiet opened")
+
+
+class LeaderRequiringGo(Go):
+    """Go's client with WithRequireLeader. The client's name ends with its kind of login."""
+
+    activities = ("write", "read", "watch", "quiet", "lease")
+
+    @classmethod
+    def list_checks(cls, route: str) -> list[tuple[str, Check]]:
+        # A quiet watch that has moved to a healthy member is rightly silent.
+        audible = [activity for activity in cls.activities if (activity, route) != ("quiet", "all")]
+        return [*super().list_checks(route), *((activity, Check.SILENCE) for activity in audible)]
+
+    def make_variables(self) -> dict[str, Any]:
+        if self.client == "go-certificate":
+            variables = describe_files(self.cluster.client_files)
+        elif self.client == "go-token":
+            token = wait_until("a login", lambda: log_in(self.cluster.victim, USER, PASSWORD))
+            variables = describe_files(self.cluster.anonymous_files) | {"TOKEN": token}
+        else:
+            variables = super().make_variables()
+        return variables | {"REQUIRE_LEADER": 1}
+
+    def is_ready(self) -> bool:
+        return super().is_ready() and bool(self.list_times("lease", "served"))
+
+    def list_times(self, activity: str, result: str) -> list[float]:
+        return [float(text) for text in self.read_results(activity, result)]
 
 
 @functools.cache
@@ -254,7 +335,7 @@ class Kubernetes(Row):
 def install_client(client: str) -> list[Any]:
     """Returns the client's command, or raises peers.Unavailable."""
     match client.split("-"):
-        case ["go"]:
+        case ["go", *_]:
             return [peers.go_matrix()]
         case ["node"]:
             return [peers.node()[0], peers.node()[1] / "matrix.js"]
@@ -277,17 +358,22 @@ def install_client(client: str) -> list[Any]:
     raise ValueError(f"unknown client {client}")
 
 
-ROUTES = ("all", "one", "balancer")
+LIBRARY_ROUTES = (*USUAL_ROUTES, "leader")
+REQUIRED_LEADER_ROUTES = ("all", "one", "isolated", "leader")
 # The Python libraries accept only one endpoint.
+PYTHON_ROUTES = ("one", "balancer", "leader")
 CLIENTS: dict[str, tuple[type[Row], tuple[str, ...]]] = {
     "kubernetes": (Kubernetes, ("one",)),
-    "patroni-3.3.5": (Patroni, ROUTES),
-    "patroni-4.1.6": (Patroni, ROUTES),
-    "go": (Library, ROUTES),
-    "jetcd": (Library, ROUTES),
-    "node": (Library, ROUTES),
-    "python-etcd3": (Library, ("one", "balancer")),
-    "python-etcd3gw": (Library, ("one", "balancer")),
-    "rust": (Library, ROUTES),
+    "patroni-3.3.5": (Patroni, USUAL_ROUTES),
+    "patroni-4.1.6": (Patroni, USUAL_ROUTES),
+    "go": (Go, LIBRARY_ROUTES),
+    "go-password": (LeaderRequiringGo, REQUIRED_LEADER_ROUTES),
+    "go-token": (LeaderRequiringGo, REQUIRED_LEADER_ROUTES),
+    "go-certificate": (LeaderRequiringGo, REQUIRED_LEADER_ROUTES),
+    "jetcd": (Library, LIBRARY_ROUTES),
+    "node": (Library, LIBRARY_ROUTES),
+    "python-etcd3": (Library, PYTHON_ROUTES),
+    "python-etcd3gw": (Library, PYTHON_ROUTES),
+    "rust": (Library, LIBRARY_ROUTES),
 }
 CI_CLIENTS = [client for client in CLIENTS if client not in ("kubernetes", "jetcd", "rust")]

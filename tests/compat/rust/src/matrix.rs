@@ -3,7 +3,9 @@
 //! The Rust row of the client matrix. tests/harness/client_matrix/rows.py describes its interface.
 
 use crate::Done;
-use etcd_client::{Certificate, Client, ConnectOptions, Error, Identity, LockOptions, PutOptions, TlsOptions};
+use etcd_client::{
+    Certificate, Client, ConnectOptions, Error, Identity, LockOptions, PutOptions, TlsOptions, WatchStream,
+};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -45,11 +47,10 @@ async fn keep_renewing(mut client: Client, lease: i64) -> Done {
     }
 }
 
-async fn watch_ticks(mut client: Client) -> Done {
-    let mut stream = client.watch("/tick", None).await?;
+async fn report_events(activity: &str, mut stream: WatchStream) -> Done {
     while let Some(response) = stream.message().await? {
         for pair in response.events().iter().filter_map(|event| event.kv()) {
-            println!("watch ok {}", pair.version());
+            println!("{activity} ok {}", pair.version());
         }
     }
     Ok(())
@@ -68,11 +69,15 @@ pub async fn run(endpoints: &str, name: &str, ttl: i64) -> Done {
     client.put(format!("/leases/{name}"), "", Some(PutOptions::new().with_lease(lease))).await?;
     let lock_lease = client.lease_grant(ttl, None).await?.id();
     client.lock(format!("/locks/{name}"), Some(LockOptions::new().with_lease(lock_lease))).await?;
+    client.put(format!("/quiet/{name}"), "", None).await?;
+    let quiet = client.watch(format!("/quiet/{name}"), None).await?;
+    let ticks = client.watch("/tick", None).await?;
     let key = format!("/data/{name}");
     tokio::join!(
         report_end("lease", keep_renewing(client.clone(), lease)),
         report_end("lock", keep_renewing(client.clone(), lock_lease)),
-        report_end("watch", watch_ticks(client.clone())),
+        report_end("quiet", report_events("quiet", quiet)),
+        report_end("watch", report_events("watch", ticks)),
         repeat_request(client.clone(), "write", &key),
         repeat_request(client.clone(), "read", &key),
     );
