@@ -119,6 +119,9 @@ class ApiServerSuite(Suite):
                 f'#!/bin/sh\n: >{shlex.quote(str(marker))}\nexec {shlex.quote(str(server))} "$@"\n'
             )
             launcher.chmod(0o755)
+            # The tracing tests expect the name that `go test` gives a program, because it becomes the user agent.
+            program = launcher.with_name(f"{package}.test")
+            program.symlink_to(self._build_package(package))
             variables = {
                 "GOGC": "400",  # Starting an API server allocates much, and most tests start at least one.
                 "KUBE_INTEGRATION_ETCD_URL": CLIENT_URL,
@@ -133,7 +136,7 @@ class ApiServerSuite(Suite):
                 server,
                 logs / f"{test}.server.log",
             ]
-            command += [self._build_package(package), "-test.v", f"-test.run=^{function}$"]
+            command += [program, "-test.v", f"-test.run=^{function}$"]
             folder = self._make_working_folder(root, package)
             output = programs.run_isolated(command, folder, variables, logs / f"{test}.log", TEST_LIMIT_S)
             return judge_test(test, output, marker.exists())
