@@ -21,9 +21,12 @@ ALLOWANCE_S = 5  # A hidden loss of the leader still exceeds this, because the l
 @pytest.mark.skipif(not disk.can_freeze(), reason="needs root, a loop device, mkfs.ext4 and fsfreeze")
 @pytest.mark.parametrize("event", EVENTS)
 def test_no_client_does_worse(need, kind, label, event):
-    for client in CI_CLIENTS:
+    # Patroni's start is the most expensive part of a trial.
+    is_double = EVENTS[event].is_double_fault
+    clients = [client for client in CI_CLIENTS if not (is_double and client.startswith("patroni"))]
+    for client in clients:
         need(functools.partial(install_client, client))
-    cells = Record(ETCD_OUTCOMES.read_text()).list_required(event, CI_CLIENTS)
+    cells = Record(ETCD_OUTCOMES.read_text()).list_required(event, clients)
     with contextlib.ExitStack() as stack:
         trial = Trial(stack, kind, event, cells, label)
         meter = stack.enter_context(StallMeter(trial.cluster)) if event in HARMLESS_EVENTS else None

@@ -69,10 +69,15 @@ def test_a_watch_that_etcd_ends_must_still_have_the_right_events_and_be_told():
     assert record.is_required("long_cut", SILENCE)
 
 
-def test_silence_is_harm_only_where_etcd_always_tells_the_client_in_time():
-    assert not make_record(([], []), ([], [])).is_required("long_cut", SILENCE)
-    assert not make_record(([], [SILENCE]), ([], [])).is_required("long_cut", SILENCE)
+def test_silence_is_harm_where_etcd_always_serves_or_tells_the_client_in_time():
+    assert make_record(([], []), ([], [SILENCE])).is_required("long_cut", SILENCE)
     assert not make_record(([SILENCE], [SILENCE]), ([], [SILENCE])).is_required("long_cut", SILENCE)
+
+
+def test_the_silence_of_a_quiet_watch_is_harm_only_where_etcd_always_tells_it():
+    quiet = SILENCE._replace(activity="quiet")
+    assert make_record(([], [quiet]), ([], [quiet])).is_required("long_cut", quiet)
+    assert not make_record(([], []), ([], [quiet])).is_required("long_cut", quiet)
 
 
 def test_a_race_that_can_end_a_watch_excuses_no_wrong_event():
@@ -90,7 +95,7 @@ def test_the_table_shows_each_kind_of_harm_and_whether_every_trial_had_it():
     keyway = make_record(([EVENT_CHECK, SILENCE], []))
     etcd = make_record(([SURVIVAL], [SILENCE]), ([], [SILENCE]))
     assert compare_row(keyway, etcd, "long_cut", "go-token", "one") == "ES / w"
-    assert compare_row(keyway, make_record(([], []), ([], [])), "long_cut", "go-token", "one") == "E / -"
+    assert compare_row(keyway, make_record(*[([SILENCE], [])] * 2), "long_cut", "go-token", "one") == "E / -"
     assert compare_row(keyway, etcd, "long_cut", "go-token", "all") == "ok"
     assert compare_row(keyway, etcd, "long_cut", "go-token", "leader") == ""
 
@@ -106,6 +111,7 @@ def test_the_record_of_etcd_covers_every_cell(event):
         ("long_cut", Cell("go-password", "one", "watch", Check.SILENCE)),
         ("long_cut", Cell("go-password", "isolated", "quiet", Check.SILENCE)),
         ("long_cut", Cell("go-password", "isolated", "lease", Check.SILENCE)),
+        ("long_cut", Cell("go-password", "all", "read", Check.SILENCE)),
         ("short_cut", Cell("go", "one", "quiet", Check.EVENTS)),
         ("crash_during_catch_up", Cell("go", "leader", "lease", Check.SURVIVAL)),
         ("crash_during_catch_up", Cell("go-token", "leader", "read", Check.SURVIVAL)),

@@ -35,7 +35,7 @@ def abbreviate_harm(record: Record, event: str, cells: list[Cell]) -> str:
 
 def compare_row(keyway: Record, etcd: Record, event: str, client: str, route: str) -> str:
     cells = [cell for cell in list_cells(event, [client]) if cell.route == route]
-    # A silence means nothing unless etcd reports a lost leader in time. A quiet watch, for example, is always silent.
+    # A silence means nothing where etcd gives no answer either. A quiet watch, for example, is usually silent.
     cells = [cell for cell in cells if cell.check is not Check.SILENCE or etcd.is_required(event, cell)]
     pair = " / ".join(abbreviate_harm(record, event, cells) for record in (keyway, etcd))
     return pair.replace("- / -", "ok") if cells else ""

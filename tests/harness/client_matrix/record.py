@@ -65,7 +65,8 @@ class Record:
         """Returns whether harm to this cell is worse than the outcomes in this record."""
         harm = self.count_harm(event, cell)
         assert harm.trials >= TRIALS_MIN, f"{event} has no record for {cell}: run `make client-matrix`"
-        if cell.check is Check.SILENCE:
+        if cell.check is Check.SILENCE and cell.activity == "quiet":
+            # A quiet watch is never served during a fault. Unless it is told, its silence is just the fault's duration.
             told = self._rows[event, cell.client, cell.route][f"{cell.activity}.told"]
             if told.hits < told.trials:
                 return False
