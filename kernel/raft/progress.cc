@@ -45,7 +45,9 @@ void Progress::TrackLag(uint64_t last_index, uint32_t ticks_max) {
     is_lagging = is_lagging || lag_ticks == ticks_max;
     return;
   }
-  is_lagging = lag_ticks == ticks_max;
+  // An idle tick says nothing about the peer's speed.
+  if (match > lag_match) is_lagging = lag_ticks == ticks_max;
+  lag_match = match;
   lag_index = last_index;
   lag_ticks = 0;
 }

@@ -63,7 +63,8 @@ struct Progress {
   uint64_t awaited = 0;      // A client of the peer waits for the entries up to here.
   uint64_t announced = 0;    // The peer may commit the entries up to here without the leader.
   uint64_t shown = 0;        // When the peer confirmed read_round, it had committed no later announced entry.
-  uint64_t lag_index = 0;    // The leader's log ended here lag_ticks ago.
+  uint64_t lag_index = 0;    // The leader's log ended here lag_ticks ago,
+  uint64_t lag_match = 0;    // and `match` had this value.
   uint32_t lag_ticks = 0;
   bool is_lagging = false;  // The peer has recently needed too long to store an entry.
   bool is_learner = false;

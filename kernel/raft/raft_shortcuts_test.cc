@@ -112,8 +112,12 @@ TEST(RaftShortcuts, NothingIsAnnouncedWhileTheOtherFollowerLags) {
   ASSERT_TRUE(cluster.WritesAt(2));
   EXPECT_EQ(cluster.sent[MessageKind::kAnnouncement], 0);
 
+  // An idle time does not show that the disk is fast again, but a write does.
   cluster.held_disks = {};
-  cluster.Run(3);
+  cluster.Run(20);
+  ASSERT_TRUE(cluster.WritesAt(2));
+  EXPECT_EQ(cluster.sent[MessageKind::kAnnouncement], 0);
+  cluster.Run(1);
   cluster.LoseAcknowledgements();
   EXPECT_TRUE(cluster.WritesAt(2));
 }
