@@ -42,6 +42,11 @@ void LagMeter::Adopt(int64_t saved_revision, int64_t unsaved_since_ms) {
   Publish();
 }
 
+bool LagMeter::HasUnsavedRevisions() {
+  const std::lock_guard lock(mutex_);
+  return revision_ > saved_revision_;
+}
+
 void LagMeter::SetUnattended(bool is_unattended) {
   const std::lock_guard lock(mutex_);
   is_unattended_ = is_unattended;

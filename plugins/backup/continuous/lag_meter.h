@@ -25,6 +25,7 @@ class LagMeter {
   void Adopt(int64_t saved_revision, int64_t unsaved_since_ms);
   // While the leader takes no backups, this member reports the lag.
   void SetUnattended(bool is_unattended);
+  [[nodiscard]] bool HasUnsavedRevisions();
 
  private:
   struct Sample {

@@ -53,12 +53,18 @@ void Uploader::Tick() {
 
 void Uploader::UploadLastChanges() {
   constexpr std::chrono::seconds kWaitMax{3};
-  if (!context_.IsUploader() || !context_.options().is_continuous) return;
-  std::future<absl::Status> result = last_status_.get_future();
-  is_stopping_ = true;
-  const absl::Status status = result.wait_for(kWaitMax) == std::future_status::ready
-                                  ? result.get()
-                                  : absl::DeadlineExceededError("it did not finish in time");
+  if (!context_.options().is_continuous) return;
+  absl::Status status;
+  if (context_.IsUploader()) {
+    std::future<absl::Status> result = last_status_.get_future();
+    is_stopping_ = true;
+    status = result.wait_for(kWaitMax) == std::future_status::ready
+                 ? result.get()
+                 : absl::DeadlineExceededError("it did not finish in time");
+  } else if (has_no_successor_ && parts_.lag->HasUnsavedRevisions()) {
+    status = absl::UnavailableError(
+        "this member lost its leadership before the upload, and knows of no other leader");
+  }
   if (status.ok()) return;
   context_.log.Warn("backup_last_upload_failed",
                     {{"to", context_.to}, {"reason", std::string(status.message())}});
@@ -79,6 +85,7 @@ absl::Status Uploader::RunIfDue() {
   const bool is_uploader = context_.IsUploader();
   if (std::exchange(term_, term) != term || is_uploader != is_uploading_) Resign();
   is_uploading_ = is_uploader;
+  if (is_uploader || Load(context_.node->leader_id) != 0) has_no_successor_ = is_uploader;
   const int64_t now_ms = context_.MonoMs();
   if (!IsDue(now_ms)) return absl::OkStatus();
   last_ms_ = now_ms;

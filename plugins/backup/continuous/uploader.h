@@ -108,7 +108,8 @@ class Uploader {
   int64_t first_answer_ms_ = 0;  // When this member first asked a leader what to hold.
   bool is_uploading_ = false, is_last_tick_ = false;
   std::atomic<bool> is_stopping_ = false;
-  std::promise<absl::Status> last_status_;  // The result of the last tick.
+  std::atomic<bool> has_no_successor_ = false;  // This member was the uploader, and knows of no later leader.
+  std::promise<absl::Status> last_status_;      // The result of the last tick.
 };
 
 // The parts of a running backup. The owner calls Tick() of the last three.

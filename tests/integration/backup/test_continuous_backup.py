@@ -173,6 +173,20 @@ def test_the_last_upload_has_a_distant_followers_write_or_warns(is_cut, label, t
 
 
 @pytest.mark.slow
+def test_a_leader_that_stops_after_its_followers_warns_of_unsaved_writes(make_cluster, to):
+    cluster = make_cluster(3, tls="0", election_ms=2000, observers=make_section(to, upload_every="1h"))
+    leader, followers = cluster.leader(), cluster.followers()
+    wait_until("a chain has started", lambda: "backup_chain_started" in leader.log())
+    leader.client.put(b"last", b"write")
+    for node in followers:
+        node.kill()
+    wait_until("it steps down", lambda: "leadership_lost" in leader.log())
+
+    assert leader.stop() == 0
+    assert "backup_last_upload_failed" in leader.log()
+
+
+@pytest.mark.slow
 def test_a_destination_that_hangs_does_not_prevent_a_stop(bucket, make_cluster):
     node = make_cluster(1, tls="0", observers=bucket.make_section()).one
     wait_until_saved(node)
