@@ -150,7 +150,7 @@ def test_a_watch_stays_if_its_token_has_expired(label: str, tmp_path: Any) -> No
     with FaultyCluster("keyway", label, **options) as cluster:
         healthy, sick = cluster.start().leader(), cluster.followers()[0]
         enable_auth(healthy.client)
-        token = log_in(sick, "alice", "of alice")
+        token = log_in(healthy, "alice", "of alice")  # The watch's connection sees no login.
         create = rpc.WatchRequest(create_request={"key": b"a1"})
         watch = sick.client.Watch.Watch(iter([create]), metadata=[*GO_CLIENT, ("token", token)], timeout=120)
         assert next(watch).created
@@ -171,6 +171,18 @@ def test_a_watch_stays_if_its_token_has_expired(label: str, tmp_path: Any) -> No
 
         assert [event.kv.version for event in next(watch).events] == [2]
         watch.cancel()
+
+
+@pytest.mark.slow
+def test_the_renewal_of_a_short_lease_does_not_wait_behind_a_long_one(label: str) -> None:
+    with FaultyCluster("keyway", label, has_links=True) as cluster:
+        sick = cluster.start().followers()[0]
+        leases = [sick.client.Lease.LeaseGrant(rpc.LeaseGrantRequest(TTL=ttl)).ID for ttl in (3600, 6)]
+        with cluster.cut(sick, cluster):
+            wait_for_reason(sick, "cut_off")
+            renewals = [rpc.LeaseKeepAliveRequest(ID=lease) for lease in leases]
+            with pytest.raises(grpc.RpcError, match="there is no connection available"):
+                next(sick.client.Lease.LeaseKeepAlive(iter(renewals), metadata=GO_CLIENT, timeout=60))
 
 
 @pytest.mark.slow

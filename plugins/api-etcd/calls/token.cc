@@ -31,10 +31,10 @@ TokenUserPtr KnownTokens::Find(std::string_view token, uint64_t now_ns, uint64_t
   return nullptr;
 }
 
-bool KnownTokens::HasTokenUntil(std::string_view name, uint64_t time_ns) const {
-  return std::ranges::any_of(users_, [&](const TokenUserPtr& user) {
-    return user != nullptr && user->principal.name == name && user->expires_ns > time_ns;
-  });
+bool KnownTokens::CanShowToken(std::string_view name, uint64_t time_ns) const {
+  return name == login_name_ || std::ranges::any_of(users_, [&](const TokenUserPtr& user) {
+           return user != nullptr && user->principal.name == name && user->expires_ns > time_ns;
+         });
 }
 
 void KnownTokens::Add(TokenUserPtr user) {

@@ -45,12 +45,14 @@ class KnownTokens {
   // NULL if the token is not known, or not any more.
   TokenUserPtr Find(std::string_view token, uint64_t now_ns, uint64_t generation) const;
   void Add(TokenUserPtr user);
-  // Returns whether the connection has shown a token of `name` that is still valid at `time_ns`.
-  bool HasTokenUntil(std::string_view name, uint64_t time_ns) const;
+  void NoteLogin(std::string_view name) { login_name_ = name; }
+  // Returns whether the connection has logged in as `name`, or has shown a token that is still valid at `time_ns`.
+  bool CanShowToken(std::string_view name, uint64_t time_ns) const;
 
  private:
   std::array<TokenUserPtr, 8> users_;
   size_t next_ = 0;  // Makes room for another.
+  std::string login_name_;
 };
 
 // Finds out whose the token of a stream is. The token is judged with what this member knows first; it is

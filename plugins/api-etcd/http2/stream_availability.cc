@@ -128,7 +128,7 @@ bool Stream::HasTokenToResume() const {
   constexpr uint64_t kResumeNs = 1'000'000'000;
   const uint64_t resumed_ns = session_->io()->now_ns() + kResumeNs;
   return token_user_ == nullptr || token_user_->expires_ns > resumed_ns ||
-         session_->connection()->known_tokens().HasTokenUntil(token_user_->principal.name, resumed_ns);
+         session_->connection()->known_tokens().CanShowToken(token_user_->principal.name, resumed_ns);
 }
 
 // All three refusals precede any change.

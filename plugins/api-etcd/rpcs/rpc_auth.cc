@@ -237,6 +237,7 @@ void PasswordHandler::SendToken(const IdentityQuestion& question) {
   const std::string_view name(client.name, is_external ? strnlen(client.name, client.len) : client.len);
   stream_->TellLogin(name, status, is_external);
   if (status.code != KW_OK) return stream_->Finish(status);
+  stream_->session()->connection()->known_tokens().NoteLogin(name);
   FillHeader(stream_->io()->server(), question.user(), response.mutable_header());
   Send(stream_, response);
 }
