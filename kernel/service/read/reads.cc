@@ -84,7 +84,7 @@ void Reads::TakeConfirmed() {
   do {
     has_waiters_ = false;
     if (parts_.state->is_partial) return;
-    for (ReadQueue* const queue : {&lease_queue_, &queue_})
+    for (ReadQueue* const queue : {&queue_, &lease_queue_})
       has_waiters_ |= queue->TakeReady(*parts_.raft, 1, &ready_);
     left -= std::min(left, 1 + parts_.state->users.work().Take());
   } while (has_waiters_ && left != 0);
