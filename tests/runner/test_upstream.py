@@ -66,6 +66,11 @@ def test_only_failures_run_on_etcd_and_nothing_runs_twice(tmp_path):
     assert result.failed_only_on_keyway == {"D": ["D"], "E": ["E"]}
 
 
+@pytest.mark.parametrize("outcomes", ["SKIP:A", "PASS:A SKIP:B SKIP:C", "PASS:A FAIL:B FAIL:C"])
+def test_a_run_that_judges_few_tests_fails(tmp_path, outcomes):
+    assert judge(FakeSuite(outcomes), tmp_path) != []
+
+
 def test_another_failed_subtest_on_etcd_excuses_nothing(tmp_path):
     suite = FakeSuite("FAIL:A FAIL:A/x FAIL:A/y", etcd="FAIL:A FAIL:A/x PASS:A/y")
     assert judge(suite, tmp_path) == ["A/y"]

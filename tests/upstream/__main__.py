@@ -58,11 +58,14 @@ def main() -> int:
         parser.error(f"unknown suite {unknown[0]}. The suites are: {' '.join(SUITES)}")
     if os.geteuid() != 0:
         parser.error("each test runs in its own network namespace. Run the command as root.")
-    accepted = [
-        check_suite(SUITES[name], tests)
-        for name in options.suites or SUITES
-        if (tests := list(filter(options.tests.search, SUITES[name].list_tests())))
-    ]
+    accepted = []
+    for name in options.suites or SUITES:
+        all_tests = SUITES[name].list_tests()
+        if not all_tests:
+            print(f"{name}: the suite lists no tests, so nothing was checked.")
+            accepted.append(False)
+        elif tests := list(filter(options.tests.search, all_tests)):
+            accepted.append(check_suite(SUITES[name], tests))
     if not accepted:
         parser.error(f"no test matches {options.tests.pattern}")
     return 0 if all(accepted) else 1

@@ -142,6 +142,11 @@ def list_problems(suite: Suite, result: Result, page: str) -> list[str]:
         f"{name} failed only on Keyway. Fix it, or list it with its reason in docs/compatibility.md."
         for name in list_unexplained_failures(result, page)
     ]
-    if result.failed_on_both and not result.passed:
-        problems.append("No test passed, and tests failed on etcd too. Check the logs for a broken setup.")
+    # A broken setup skips tests, or fails them on both servers.
+    unjudged = len(result.skipped) + len(result.failed_on_both)
+    if 2 * unjudged > result.count_tests():
+        problems.append(
+            f"{unjudged} of {result.count_tests()} tests were skipped or failed on etcd too."
+            " Check the logs for a broken setup."
+        )
     return problems
