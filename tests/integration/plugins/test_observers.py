@@ -146,7 +146,7 @@ def test_slow_disk_is_named_in_the_line_of_a_slow_request(make_cluster):
     cluster = make_cluster(1, start=False)
     stall, _ = cluster.one.flush_switches()
     cluster.start()
-    stall.write_text("500")
+    stall.write_text("520")  # The node reads its clock once per iteration, so it can measure slightly less.
 
     cluster.one.client.put(b"k", b"v")
 
