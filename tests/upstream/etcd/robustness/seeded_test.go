@@ -133,6 +133,9 @@ func seedLostWrite(h *history) bool {
 	newClient := 0
 	for _, c := range h.clients {
 		newClient = max(newClient, c.ClientID+1)
+		for _, op := range c.KeyValue { // A client's operations get a new ID after each failed request.
+			newClient = max(newClient, op.ClientId+1)
+		}
 	}
 	for op := range h.successes() {
 		txn := op.request.Txn
