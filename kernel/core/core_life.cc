@@ -16,8 +16,8 @@ namespace {
 
 CoreConfig LimitToPlugins(CoreConfig config, const CoreDeps& deps) {
   const uint64_t bytes = std::min(deps.store->value_bytes_max, deps.transport->frame_bytes_max);
-  config.request_capacity_bytes = std::clamp<uint64_t>(bytes - std::min<uint64_t>(bytes, kFrameSlackBytes),
-                                                       kRequestBytesBase, kRequestBytesMax);
+  config.request_capacity_bytes =
+      std::clamp<uint64_t>(bytes - std::min<uint64_t>(bytes, kFrameSlackBytes), kRequestBytesBase, kRequestBytesMax);
   return config;
 }
 
@@ -70,18 +70,17 @@ Core::~Core() {
 }
 
 MemberLifecycle Core::MakeLifecycle() {
-  return {Discovery({&self_, raft_, &peers_, &port_, &engine_, &log_},
-                    [this](raft::InitialState log) { OnBootstrapped(std::move(log)); }),
-          ClusterProbe({&self_, raft_, &state_, &roster_, &incarnations_, &peers_, &port_, &engine_,
-                        &lifecycle_.fence}),
-          Joining({&self_, &roster_, &peers_, &engine_, &lifecycle_.discovery}, [this] { OnNamed(); }),
-          JoinRequests({&self_, raft_, &state_, &peers_, &port_, &farewells_, &incarnations_,
-                        &service_.changes, &lifecycle_.probe}),
-          SafeStop({&self_, raft_, &state_, &damage_, &peers_, &port_}),
-          Fence({&self_, raft_, &state_, &roster_, &incarnations_, &peers_, &port_, &engine_},
-                [this] { service_.EndAll(); }),
-          FailoverRequests({&self_, raft_, &state_, &peers_, &damage_, &checkpointer_, &engine_,
-                            &lifecycle_.fence, &snapshot_installer_})};
+  return {
+      Discovery({&self_, raft_, &peers_, &port_, &engine_, &log_},
+                [this](raft::InitialState log) { OnBootstrapped(std::move(log)); }),
+      ClusterProbe({&self_, raft_, &state_, &roster_, &incarnations_, &peers_, &port_, &engine_, &lifecycle_.fence}),
+      Joining({&self_, &roster_, &peers_, &engine_, &lifecycle_.discovery}, [this] { OnNamed(); }),
+      JoinRequests({&self_, raft_, &state_, &peers_, &port_, &farewells_, &incarnations_, &service_.changes,
+                    &lifecycle_.probe}),
+      SafeStop({&self_, raft_, &state_, &damage_, &peers_, &port_}),
+      Fence({&self_, raft_, &state_, &roster_, &incarnations_, &peers_, &port_, &engine_}, [this] { service_.EndAll(); }),
+      FailoverRequests({&self_, raft_, &state_, &peers_, &damage_, &checkpointer_, &engine_, &lifecycle_.fence,
+                        &snapshot_installer_})};
 }
 
 void Core::SetLoading(bool is_loading) {

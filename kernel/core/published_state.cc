@@ -120,8 +120,7 @@ void PublishedState::UpdateServing() {
   if (confirmed_ != 0) {
     // The leader promotes a learner by what it has acknowledged, and a ready one is expected to qualify.
     const bool is_acknowledged = raft.IsVoter() || raft.durable_index() >= confirmed_;
-    if (is_acknowledged && !parts_.upgrade->IsFinalizingNewCluster() && !IsAwaitingPromotion())
-      StartServing();
+    if (is_acknowledged && !parts_.upgrade->IsFinalizingNewCluster() && !IsAwaitingPromotion()) StartServing();
     return;
   }
   if (is_asking_ || raft.leader() == 0 || parts_.state->is_partial || raft.applied_index() < committed_)

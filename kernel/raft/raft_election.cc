@@ -93,8 +93,7 @@ void Raft::BecomeLeader() {
   pending_configuration_index_ = log_.last_index();
   removed_since_index_ = log_.last_index();
   term_start_index_ = log_.last_index() + 1;
-  const uint64_t index =
-      takeover_.has_value() ? ProposeConfiguration(takeover_->data) : Propose(SharedBytes());
+  const uint64_t index = takeover_.has_value() ? ProposeConfiguration(takeover_->data) : Propose(SharedBytes());
   KW_CHECK(index == term_start_index_);
 }
 

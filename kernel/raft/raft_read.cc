@@ -195,8 +195,7 @@ void Raft::FailForwardedReads() {
 
 // The request or its response may be lost, or only late. A response to either round confirms the reads.
 void Raft::RepeatForwardedReads() {
-  if (forwarded_reads_.empty() || tick_ - forwarded_reads_.front().since_tick < options_.election_ticks)
-    return;
+  if (forwarded_reads_.empty() || tick_ - forwarded_reads_.front().since_tick < options_.election_ticks) return;
   forwarded_reads_.front().since_tick = tick_;
   ForwardReads();
 }

@@ -255,10 +255,8 @@ bool Raft::HasUrgentOutput() const {
 
 std::optional<MessageKind> Raft::FindDeferrableKind() const {
   // A follower can use an announcement only after its own fsync.
-  if (role_ == Role::kFollower && log_.durable_index() <= log_.commit_index())
-    return MessageKind::kAnnouncement;
-  if (role_ != Role::kLeader || transferring() || log_.commit_index() < log_.last_index())
-    return std::nullopt;
+  if (role_ == Role::kFollower && log_.durable_index() <= log_.commit_index()) return MessageKind::kAnnouncement;
+  if (role_ != Role::kLeader || transferring() || log_.commit_index() < log_.last_index()) return std::nullopt;
   // The slower followers acknowledge entries that are already committed.
   const bool has_sent_all = std::ranges::all_of(peers_, [this](const Progress& peer) {
     return peer.state == ProgressState::kReplicate && peer.next > log_.last_index();

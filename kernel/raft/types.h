@@ -19,9 +19,7 @@ using NodeId = uint64_t;  // 0: none.
 // epoch count the failovers, and the lower 16 bits tell sites apart. See docs/adr/0036.
 constexpr uint64_t EpochOf(uint64_t term) { return term >> 48 == 0 ? 0 : term >> 32; }
 constexpr uint64_t FirstTermOf(uint64_t epoch) { return epoch << 32; }
-constexpr uint64_t NextEpoch(uint64_t epoch, uint16_t site_hash) {
-  return ((epoch >> 16) + 1) << 16 | site_hash;
-}
+constexpr uint64_t NextEpoch(uint64_t epoch, uint16_t site_hash) { return ((epoch >> 16) + 1) << 16 | site_hash; }
 
 enum class EntryKind : uint32_t { kNormal = 0, kConfiguration = 1 };
 

@@ -107,7 +107,8 @@ std::optional<Message> DecodeMessage(std::string_view bytes) {
   message.context = reader.Varint();
   const uint64_t count = reader.Varint();
   if (!reader.ok()) return std::nullopt;
-  if (kind < static_cast<uint8_t>(MessageKind::kPreVote) || kind > static_cast<uint8_t>(MessageKind::kLast)) {
+  if (kind < static_cast<uint8_t>(MessageKind::kPreVote) ||
+      kind > static_cast<uint8_t>(MessageKind::kLast)) {
     return std::nullopt;
   }
   if ((flags & ~(kReject | kNeedsSnapshot | kForced | kLostLog | kFull)) != 0) return std::nullopt;

@@ -16,8 +16,8 @@
 #include "kernel/replica/peers/peers.h"
 #include "kernel/replica/self.h"
 #include "kernel/service/answer.h"
-#include "kernel/service/read/reads.h"
 #include "kernel/service/write/proposals.h"
+#include "kernel/service/read/reads.h"
 #include "kernel/state/state.h"
 
 namespace keyway::core {

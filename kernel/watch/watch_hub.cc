@@ -31,9 +31,7 @@ kw_caller CallerOf(const Watch& watch) {
   return {.kind = caller.kind, .name = ToSlice(caller.name), .shown_at = caller.shown_at};
 }
 
-uint32_t HashConnection(const kw_caller& caller) {
-  return kw_crc32c(0, caller.address.ptr, caller.address.len);
-}
+uint32_t HashConnection(const kw_caller& caller) { return kw_crc32c(0, caller.address.ptr, caller.address.len); }
 
 }  // namespace
 
@@ -110,8 +108,8 @@ void WatchHub::WithholdCredit(uint64_t id, int64_t credit) {
 
 void WatchHub::ReportEvents(Watch* watch, const kw_watch_batch& batch) const {
   const auto [key, end] = KeysOf(*watch);
-  kw_admission_delivery delivery = {sizeof delivery,    0, CallerOf(*watch), key, end, batch.event_count,
-                                    batch.credit_bytes, 0};
+  kw_admission_delivery delivery = {
+      sizeof delivery, 0, CallerOf(*watch), key, end, batch.event_count, batch.credit_bytes, 0};
   delivery.caller.address = ToSlice(watch->caller->first.address);
   watch->credit -= on_events(watch->id, &delivery);
 }
@@ -160,8 +158,7 @@ void WatchHub::CancelRedirectable(Outcome outcome) {
 }
 
 bool WatchHub::IsRedirectable(const kw_watch& watch) const {
-  return (watch.flags & KW_WATCH_REDIRECTABLE) != 0 &&
-         !spared_connections_.contains(HashConnection(watch.caller));
+  return (watch.flags & KW_WATCH_REDIRECTABLE) != 0 && !spared_connections_.contains(HashConnection(watch.caller));
 }
 
 // From the last one on: in the place of one that ends comes the last, which was asked about already or is new.

@@ -153,7 +153,7 @@ class WatchRegistry {
   Shards<absl::flat_hash_map<std::string_view, std::unique_ptr<Group>, KeyHash, KeyEqual>> keys_;
   size_t key_count_ = 0;
   size_t prev_kv_count_ = 0;  // Of watches with KW_WATCH_PREV_KV.
-  IntervalIndex ranges_;      // Owns its groups.
+  IntervalIndex ranges_;  // Owns its groups.
   Order lagging_, ready_, blocked_;
 
  public:

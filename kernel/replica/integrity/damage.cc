@@ -104,9 +104,7 @@ void Damage::ReadScrubSlice() {
   parts_.executor->Run(
       Lane::kSweep,
       [this, reader = scrub_.reader, bytes = is_idle ? kIdleScrubSliceBytes : kScrubSliceBytes,
-       has_newer_view = !parts_.engine->journal().empty()] {
-        reader->Step(bytes, has_newer_view, are_scrubs_over_);
-      },
+       has_newer_view = !parts_.engine->journal().empty()] { reader->Step(bytes, has_newer_view, are_scrubs_over_); },
       [this, started_ns = parts_.self->now_ns] { OnScrubSlice(started_ns); });
 }
 

@@ -20,9 +20,9 @@
 
 #include "kernel/engine/engine.h"
 #include "kernel/raft/raft.h"
-#include "kernel/replica/integrity/scrub.h"
-#include "kernel/replica/membership/roster.h"
 #include "kernel/replica/peers/peers.h"
+#include "kernel/replica/membership/roster.h"
+#include "kernel/replica/integrity/scrub.h"
 #include "kernel/replica/self.h"
 
 namespace keyway::core {

@@ -56,12 +56,10 @@ const kw_status* Maintenance::MakeStatus(Arena* arena) const {
   const std::string& damage = parts_.damage->what();
   if (!damage.empty()) errors[status->error_count++] = arena->CopyOf(damage);
   const uint32_t impairment = parts_.availability->reason();
-  const bool is_said =
-      impairment == KW_IMPAIRED_STARTING || (impairment == KW_IMPAIRED_NO_LEADER && status->leader == 0);
+  const bool is_said = impairment == KW_IMPAIRED_STARTING || (impairment == KW_IMPAIRED_NO_LEADER && status->leader == 0);
   if (impairment != KW_IMPAIRED_NONE && !is_said) {
     const bool is_fenced = impairment == KW_IMPAIRED_FENCED;
-    errors[status->error_count++] =
-        arena->CopyOf(is_fenced ? parts_.self->fence : parts_.availability->Describe());
+    errors[status->error_count++] = arena->CopyOf(is_fenced ? parts_.self->fence : parts_.availability->Describe());
   }
   if (!parts_.self->conflict.empty()) errors[status->error_count++] = arena->CopyOf(parts_.self->conflict);
   return status;
@@ -85,10 +83,9 @@ void Maintenance::MoveLeader(Answer answer) {
 
 void Maintenance::Defragment(Answer answer) {
   if ((parts_.engine->store().table->caps & KW_KV_CAP_RECLAIM) == 0) {
-    return answer.Fail(
-        {KW_UNIMPLEMENTED, KW_DETAIL_NONE},
-        "this member's storage engine cannot defragment while it runs: stop the member, and run "
-        "`keywayctl defrag --config FILE`");
+    return answer.Fail({KW_UNIMPLEMENTED, KW_DETAIL_NONE},
+                       "this member's storage engine cannot defragment while it runs: stop the member, and run "
+                       "`keywayctl defrag --config FILE`");
   }
   if (waiting_.size() >= kDefragmentsWaitingMax) return answer.Fail(Failure(KW_DETAIL_TOO_MANY_REQUESTS));
   answer.StopWaiting();

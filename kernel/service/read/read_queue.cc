@@ -104,8 +104,7 @@ bool ReadQueue::TakeReady(const raft::Raft& raft, size_t waiters_max, std::deque
 
 int64_t ReadQueue::waiting_since_ms() const {
   const int64_t since_ms = FindOldestRoundMs();
-  return shortcuts_.empty() ? since_ms
-                            : std::min(since_ms, static_cast<int64_t>(shortcuts_.front().started_ms));
+  return shortcuts_.empty() ? since_ms : std::min(since_ms, static_cast<int64_t>(shortcuts_.front().started_ms));
 }
 
 int64_t ReadQueue::FindOldestRoundMs() const {

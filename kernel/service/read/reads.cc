@@ -36,8 +36,7 @@ constexpr size_t kSliceCost = kSliceKeys / kReadKeysPerKey;  // In the unit of f
 
 size_t EstimateReadCost(const kw_range& range) {
   if (range.end.len == 0) return 1;
-  return range.limit <= 0 ? kSliceCost
-                          : std::min(kSliceCost, 1 + static_cast<size_t>(range.limit) / kReadKeysPerKey);
+  return range.limit <= 0 ? kSliceCost : std::min(kSliceCost, 1 + static_cast<size_t>(range.limit) / kReadKeysPerKey);
 }
 
 // Returns the cost of the first slice, as far as the request shows it.
@@ -117,8 +116,7 @@ void Reads::DeferReady(int64_t since_ms) {
 Answer Reads::TakeUnbegun(size_t* prefetched) {
   if (!deferred_.empty()) {
     Deferred next = deferred_.Pop();
-    if (next.renewal_since_ms != INT64_MAX)
-      renewals_since_ms_.erase(renewals_since_ms_.find(next.renewal_since_ms));
+    if (next.renewal_since_ms != INT64_MAX) renewals_since_ms_.erase(renewals_since_ms_.find(next.renewal_since_ms));
     return std::move(next.answer);
   }
   if (*prefetched == 0) *prefetched = PrefetchReady();
@@ -212,8 +210,7 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
   const ReadTask::Progress progress = task->Step(slice);
   size_t used = slice;
   if (progress == ReadTask::Progress::kDone) used = std::max(KeysOf(*task->reply), task->visited);
-  if (progress == ReadTask::Progress::kBlocked && task->missing().size() == 1)
-    used = kKeysOfRequest + task->visited;
+  if (progress == ReadTask::Progress::kBlocked && task->missing().size() == 1) used = kKeysOfRequest + task->visited;
   // A slice copies one key at least, which may be a megabyte: the turn pays for all of it.
   const size_t copied = (task->reply->arena.bytes() - bytes_before) / kNewBytesPerKey;
   keys_left_ -= std::min(keys_left_, std::max(used, copied));
@@ -257,7 +254,8 @@ void Reads::Continue(std::shared_ptr<ReadTask> task) {
 void Reads::GiveUp(std::shared_ptr<ReadTask> task, Outcome outcome, std::string_view text) {
   Answer answer = std::move(task->answer);
   task->Abandon();
-  parts_.executor->Run(Lane::kScan, [task = std::move(task)]() mutable { task.reset(); }, [] {});
+  parts_.executor->Run(
+      Lane::kScan, [task = std::move(task)]() mutable { task.reset(); }, [] {});
   answer.Fail(outcome, text);
 }
 
@@ -279,8 +277,7 @@ void Reads::ReadMissing(std::shared_ptr<ReadTask> task) {
 // Takes one task, or several that miss one record each.
 void Reads::SubmitRead(std::vector<std::shared_ptr<ReadTask>> tasks) {
   std::vector<mvcc::Revision> revisions;
-  for (const auto& task : tasks)
-    revisions.insert(revisions.end(), task->missing().begin(), task->missing().end());
+  for (const auto& task : tasks) revisions.insert(revisions.end(), task->missing().begin(), task->missing().end());
   // A list of uncached records is limited by the CPU time of its read thread. If it is the only one, it gets two threads.
   constexpr size_t kSplitRecordsMin = 128;
   const bool is_split = tasks.size() == 1 && revisions.size() >= kSplitRecordsMin &&

@@ -20,8 +20,8 @@
 #include "kernel/raft/raft.h"
 #include "kernel/replica/integrity/damage.h"
 #include "kernel/replica/self.h"
-#include "kernel/service/admission/fair_queue.h"
 #include "kernel/service/answer.h"
+#include "kernel/service/admission/fair_queue.h"
 #include "kernel/service/read/read_queue.h"
 #include "kernel/service/read/read_task.h"
 #include "kernel/state/state.h"
@@ -106,8 +106,9 @@ class Reads {
   // A slice of those that have waited for a whole state, if it is one. Returns whether there were any.
   bool RestartHeld();
   bool is_due() const {
-    return has_waiters_ || has_runnable() || !misses_.empty() || late_.is_due() || small_late_.is_due() ||
-           (!blocked_.empty() && HasRoomAtEngine()) || (!held_.empty() && !parts_.state->is_partial);
+    return has_waiters_ || has_runnable() || !misses_.empty() || late_.is_due() ||
+           small_late_.is_due() || (!blocked_.empty() && HasRoomAtEngine()) ||
+           (!held_.empty() && !parts_.state->is_partial);
   }
   // Ends what has waited for so long. Returns how many questions to a quorum had no answer.
   size_t Expire(uint64_t limit_ms);
@@ -163,9 +164,8 @@ class Reads {
   std::deque<Answer> held_;                      // Until the state is whole.
   FairQueue<std::shared_ptr<ReadTask>> slices_;  // Begun, with more to do.
   std::deque<std::shared_ptr<ReadTask>>
-      resumed_;  // With their one record: they do not wait for a round of those.
-  std::vector<std::shared_ptr<ReadTask>>
-      misses_;              // Each lacks one record. Run() submits them before it returns.
+      resumed_;             // With their one record: they do not wait for a round of those.
+  std::vector<std::shared_ptr<ReadTask>> misses_;  // Each lacks one record. Run() submits them before it returns.
   Line late_, small_late_;  // Those without a limit.
   // Each read of several records has a copy while it is at the engine. Others wait here and not on the lane, where
   // every read of one record would wait behind them.

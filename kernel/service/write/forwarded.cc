@@ -16,8 +16,7 @@ constexpr size_t kUnprovenRunsMax = 16;
 
 // Other commands are rare, and the leader admits requests by their effects. No follower may acknowledge one early.
 bool ChangesData(ProposalKind kind) {
-  return kind == ProposalKind::kTxn || kind == ProposalKind::kLeaseGrant ||
-         kind == ProposalKind::kLeaseRevoke;
+  return kind == ProposalKind::kTxn || kind == ProposalKind::kLeaseGrant || kind == ProposalKind::kLeaseRevoke;
 }
 
 }  // namespace
@@ -47,8 +46,7 @@ void Forwarded::OnPropose(const FrameHeader& header, Reader* reader) {
   if (sifted.ids.empty() || known.IsFull()) return;
   if (parts_.raft->Propose(SharedBytes::Copy(sifted.is_cut ? sifted.taken : proposals)) == 0) return;
   if (!sifted.is_only_data) unannounced_index_ = parts_.raft->last_index();
-  if (unannounced_index_ <= parts_.raft->commit_index() &&
-      parts_.state->members.IsActive(kFeatureFollowerCommits)) {
+  if (unannounced_index_ <= parts_.raft->commit_index() && parts_.state->members.IsActive(kFeatureFollowerCommits)) {
     // The client's next request may go to the other follower, which must not be a round trip behind.
     for (const uint64_t voter : parts_.raft->configuration().voters) parts_.raft->AnnounceWhenDurable(voter);
   }
@@ -114,8 +112,7 @@ bool Forwarded::IsNewKey(const Proposal& proposal) const {
 Outcome Forwarded::Check(const FrameHeader& header, const Proposal& proposal, size_t bytes) const {
   if (mutant::Is(mutant::kForwardUnchecked)) return {};
   // A rule has size limits of its own, so that a small request limit cannot block its own reset.
-  const Outcome size =
-      proposal.kind == ProposalKind::kRuleChange ? Outcome{} : parts_.admission->CheckSize(bytes);
+  const Outcome size = proposal.kind == ProposalKind::kRuleChange ? Outcome{} : parts_.admission->CheckSize(bytes);
   // The sender may have applied the finalization before this leader has. LEADER_CHANGED makes it retry.
   if (size.detail == KW_DETAIL_FEATURE_NOT_ACTIVE) return Failure(KW_DETAIL_LEADER_CHANGED);
   if (!size.ok()) return size;
@@ -149,8 +146,7 @@ Outcome Forwarded::CheckAuthChange(const FrameHeader&, const Proposal& proposal)
 
 // The sender may have applied the finalization before this leader has. LEADER_CHANGED makes it retry.
 Outcome Forwarded::CheckRuleChange(const FrameHeader&, const Proposal&) const {
-  return parts_.state->members.IsActive(kFeatureClusterSettings) ? Outcome{}
-                                                                 : Failure(KW_DETAIL_LEADER_CHANGED);
+  return parts_.state->members.IsActive(kFeatureClusterSettings) ? Outcome{} : Failure(KW_DETAIL_LEADER_CHANGED);
 }
 
 // What a member says of itself. Other changes of members come by ProposeMemberChange().

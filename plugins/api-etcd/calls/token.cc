@@ -109,9 +109,9 @@ void TokenQuestion::End(Principal principal, uint64_t shown_at, uint64_t holds_n
   // A client without credentials must not make the connection hold long tokens.
   const bool is_valid = principal.kind != KW_CALLER_ANONYMOUS;
   const bool is_longer = token_.size() > (is_valid ? kValidTokenBytesMax : sizeof(kw_credential::text));
-  auto user = std::make_shared<const TokenUser>(
-      TokenUser{token_, std::move(principal), shown_at, after(holds_ns),
-                lifetime_ns == 0 ? UINT64_MAX : after(lifetime_ns), generation_});
+  auto user =
+      std::make_shared<const TokenUser>(TokenUser{token_, std::move(principal), shown_at, after(holds_ns),
+                                                  lifetime_ns == 0 ? UINT64_MAX : after(lifetime_ns), generation_});
   if (!is_longer) stream_->session()->connection()->known_tokens().Add(user);
   stream_->OnTokenJudged(std::move(user), {});
 }

@@ -16,8 +16,8 @@
 #include "absl/container/btree_map.h"
 #include "absl/container/btree_set.h"
 #include "codec/encode.h"
-#include "http2/stream.h"
 #include "sockets/io_thread.h"
+#include "http2/stream.h"
 
 namespace etcdserverpb {
 class WatchCreateRequest;
@@ -60,9 +60,9 @@ class WatchStream final : public StreamHandler {
     bool is_redirectable = false;  // The kernel has it with KW_WATCH_REDIRECTABLE.
     bool is_fragmented = false;
     bool wants_progress = false;
-    bool is_created = false;  // the created response was sent
-    bool is_fresh = false;    // events were sent since the last progress tick
-    bool is_listed = false;   // in returnable_
+    bool is_created = false;        // the created response was sent
+    bool is_fresh = false;          // events were sent since the last progress tick
+    bool is_listed = false;         // in returnable_
     uint64_t credit_bytes = 0;
     uint64_t returnable_bytes = 0;     // credit that was not given back yet
     int64_t next_revision = 0;         // The client has every event before this revision.

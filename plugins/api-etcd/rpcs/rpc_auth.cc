@@ -7,13 +7,13 @@
 #include <string>
 #include <utility>
 
-#include "calls/identity_question.h"
-#include "calls/token.h"
-#include "codec/messages.h"
 #include "http2/http2_session.h"
-#include "keyway/base64.hpp"
-#include "rpcs/rpc_unary.h"
+#include "calls/identity_question.h"
 #include "sockets/io_thread.h"
+#include "keyway/base64.hpp"
+#include "codec/messages.h"
+#include "rpcs/rpc_unary.h"
+#include "calls/token.h"
 
 namespace keyway::api_etcd {
 namespace {
@@ -173,8 +173,7 @@ void PasswordHandler::OnCallDone(Call* call) {
   }
   const bool lacks_quorum = (call->code == KW_UNAVAILABLE || call->code == KW_DEADLINE_EXCEEDED) &&
                             call->detail != KW_DETAIL_NOT_ADMITTED;
-  if (allows_local_ && lacks_quorum && (call->request.flags & KW_REQ_SERIALIZABLE) == 0)
-    return AskForSecret(true);
+  if (allows_local_ && lacks_quorum && (call->request.flags & KW_REQ_SERIALIZABLE) == 0) return AskForSecret(true);
   if (call->code != KW_OK) return stream_->Finish(call->status());
   if (rpc_ == Rpc::kUserAdd) return SendHeaderOnly<pb::AuthUserAddResponse>(stream_, *call->reply);
   if (rpc_ == Rpc::kUserChangePassword && call->request.kind == KW_REQ_USER_SECRET) {

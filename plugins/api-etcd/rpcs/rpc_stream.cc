@@ -6,10 +6,10 @@
 #include <algorithm>
 #include <utility>
 
-#include "calls/watch_stream.h"
 #include "codec/encode.h"
 #include "etcd/health.pb.h"
 #include "http2/http2_session.h"
+#include "sockets/io_thread.h"
 #include "keyway/record.h"
 #include "rpcs/recipe.h"
 #include "rpcs/reflection.h"
@@ -17,7 +17,7 @@
 #include "rpcs/rpc_failover.h"
 #include "rpcs/rpc_snapshot.h"
 #include "rpcs/rpc_unary.h"
-#include "sockets/io_thread.h"
+#include "calls/watch_stream.h"
 
 namespace keyway::api_etcd {
 
@@ -109,8 +109,7 @@ void ChunkedReply::SendAndGoOn() {
 // taken, and only while memory is plentiful. Otherwise a few stalled streams would block the lists of all clients.
 void RangeStreamHandler::PlanNextChunk(size_t chunk_bytes) {
   constexpr size_t kChunkPart = 32;  // Of the budget.
-  constexpr size_t kPlentyPart =
-      4;  // Memory is plentiful while no more than this part of the budget is used.
+  constexpr size_t kPlentyPart = 4;  // Memory is plentiful while no more than this part of the budget is used.
   const Server& server = stream_->io()->server();
   const size_t budget_bytes = server.bytes.total();
   const size_t bytes_max =
@@ -381,8 +380,9 @@ void HealthWatchHandler::SendIfChanged() {
   constexpr uint64_t kPollNs = 250'000'000;
   IoThread* const io = stream_->io();
   io->timers().Set(&timer_, io->now_ns() + kPollNs);
-  const int status = io->server().is_healthy() ? grpc::health::v1::HealthCheckResponse::SERVING
-                                               : grpc::health::v1::HealthCheckResponse::NOT_SERVING;
+  const int status = io->server().is_healthy()
+                         ? grpc::health::v1::HealthCheckResponse::SERVING
+                         : grpc::health::v1::HealthCheckResponse::NOT_SERVING;
   if (status != sent_status_ && stream_->HasRoom()) Send(status);
 }
 

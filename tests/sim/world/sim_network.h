@@ -84,7 +84,7 @@ class SimNetwork {
     uint64_t before_ns = 0, late_ns = 0;
   };
   struct Connection {
-    size_t slot = SIZE_MAX;        // Where it goes to.
+    size_t slot = SIZE_MAX;  // Where it goes to.
     size_t named_slot = SIZE_MAX;  // Whose URL it has.
     bool is_up = false;
     uint64_t epoch = 0;        // Counts its lives.
