@@ -7,9 +7,9 @@ KEYWAY_BUILD names the build to measure (default: build). docs/reference/benchma
 import argparse
 import pathlib
 import signal
-import subprocess
 import sys
 import time
+from collections.abc import Iterator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
@@ -17,21 +17,45 @@ import machine
 import publish
 import servers
 import tables
-from groups import GROUPS
+import task_tables
+from groups import GROUPS, TRAFFIC
 from kubernetes_workload import ANCHORS, OverloadError
-from results import Results, Sample, Setup
+from results import Results, Sample, Setup, TaskResult
 
 from harness import paths, peers
-from harness.client import grpc
 
 NODES_MIN, NODES_MAX = 10, ANCHORS[-1][0]
+MEGABYTES_MIN = 10
+TASK_SELECTORS = [f"{name}/{task}" for name, group in GROUPS.items() for task in group.tasks]
 
 
 def choose_servers(name: str, requested: list[str] | None) -> list[str]:
     group = GROUPS[name]
     if requested:
         return [server for server in group.servers if server in requested]
-    return list(group.servers[:1] if group.keeps_all_runs else group.servers)
+    return list(group.compared or group.optional[:1])
+
+
+def select_tasks(selectors: list[str]) -> dict[str, list[str]]:
+    """Returns each selected group with its selected tasks. A selector is GROUP or GROUP/TASK."""
+    names = [selector.partition("/")[0] for selector in selectors]
+    return {
+        name: [task for task in GROUPS[name].tasks if name in selectors or f"{name}/{task}" in selectors]
+        for name in names
+    }
+
+
+def find_task_option_error(arguments: argparse.Namespace) -> str | None:
+    groups = [GROUPS[name] for name in arguments.only if GROUPS[name].tasks]
+    if arguments.megabytes is not None and arguments.megabytes < MEGABYTES_MIN:
+        return f"--megabytes must be at least {MEGABYTES_MIN}"
+    if arguments.megabytes and not groups:
+        return "--megabytes applies to none of the groups in --only"
+    if arguments.traffic != TRAFFIC and not any(
+        set(group.traffic) & set(arguments.traffic) for group in groups
+    ):
+        return "--traffic applies to none of the groups in --only"
+    return None
 
 
 def parse_arguments(words: list[str]) -> argparse.Namespace:
@@ -44,16 +68,25 @@ def parse_arguments(words: list[str]) -> argparse.Namespace:
     selection.add_argument(
         "--only",
         nargs="+",
-        choices=list(GROUPS),
+        choices=[*GROUPS, *TASK_SELECTORS],
         default=default_groups,
         metavar="GROUP",
-        help=f"measure these of the groups {', '.join(GROUPS)} (default: {' '.join(default_groups)})",
+        help=f"measure these of the groups {', '.join(GROUPS)} (default: {' '.join(default_groups)}), "
+        f"or single tasks: {', '.join(TASK_SELECTORS)}",
     )
     selection.add_argument("--report", action="store_true", help="measure nothing, and use the saved results")
     add(
         "--servers", nargs="+", choices=list(servers.OPTIONS), help="measure only these servers of each group"
     )
     add("--nodes", type=int, metavar="N", help="run the Kubernetes workloads with this many nodes")
+    add("--megabytes", type=int, metavar="N", help="run an operator's tasks on a store of this size")
+    add(
+        "--traffic",
+        nargs="+",
+        choices=TRAFFIC,
+        default=TRAFFIC,
+        help="run the tasks beside only this traffic",
+    )
     add("--rounds", type=int, metavar="N", help="run each group this many times (default: 1 or 3, by group)")
     add("--quick", action="store_true", help="try the benchmark itself with tiny sizes")
     add(
@@ -65,7 +98,9 @@ def parse_arguments(words: list[str]) -> argparse.Namespace:
     add("--build-kind", metavar="TEXT", help="describe Keyway's build (default: from its compiler flags)")
     add("--publish", action="store_true", help="write all saved results into the manual and the README")
     arguments = parser.parse_args(words)
-    arguments.only = list(dict.fromkeys(arguments.only))
+    arguments.only = select_tasks(arguments.only)
+    if error := find_task_option_error(arguments):
+        parser.error(error)
     if arguments.quick and arguments.publish:
         parser.error("the results of --quick cannot be published")
     if arguments.rounds is not None and arguments.rounds < 1:
@@ -103,46 +138,59 @@ def open_results(arguments: argparse.Namespace) -> Results:
     return results
 
 
-def take_samples(name: str, server: str, parameters: dict[str, int]) -> list[Sample]:
+def take_samples(name: str, server: str, parameters: dict[str, int], tasks: list[str]) -> Iterator[Sample]:
     try:
-        return [Sample(name, server, parameters, one) for one in GROUPS[name].measure(server, **parameters)]
+        for one in GROUPS[name].measure(server, **parameters, **({"tasks": tasks} if tasks else {})):
+            if isinstance(one, TaskResult):
+                sample = Sample(name, server, parameters, one.figures, one.failure, one.task)
+                print(f"{time.strftime('%T')}   {task_tables.format_progress(sample)}", flush=True)
+                yield sample
+            else:
+                yield Sample(name, server, parameters, one)
     except OverloadError as error:
-        return [Sample(name, server, parameters, error.figures, str(error) or "it did not carry the load")]
+        yield Sample(name, server, parameters, error.figures, str(error) or "it did not carry the load")
 
 
-def measure_group(name: str, results: Results, arguments: argparse.Namespace) -> list[str]:
-    """Saves the samples of each run at once. Returns the errors, and the failures of Keyway."""
-    group, chosen = GROUPS[name], choose_servers(name, arguments.servers)
-    parameters = group.choose_parameters(arguments.quick, arguments.nodes)
+def measure_rounds(
+    name: str, parameters: dict[str, int], results: Results, arguments: argparse.Namespace
+) -> list[str]:
+    """Saves each sample at once. Returns the errors, and the failures of Keyway."""
+    group, chosen, tasks = GROUPS[name], choose_servers(name, arguments.servers), arguments.only[name]
     rounds = arguments.rounds or (1 if arguments.quick else group.rounds)
-    for server in () if group.keeps_all_runs else chosen:
-        results.discard(name, server)
-    results.save(arguments.results)
+    title = f"{name}, {task_tables.describe_conditions(parameters)}" if tasks else name
     problems = []
     for number in range(rounds):
         # The order alternates, so that no server always meets the fresher disk.
         for server in chosen[:: -1 if number % 2 else 1]:
-            print(f"{time.strftime('%T')} {name}: {server}, round {number + 1} of {rounds}", flush=True)
+            print(f"{time.strftime('%T')} {title}: {server}, round {number + 1} of {rounds}", flush=True)
             try:
-                samples = take_samples(name, server, parameters)
-            except (
-                RuntimeError,
-                OSError,
-                AssertionError,
-                subprocess.SubprocessError,
-                grpc.RpcError,
-                peers.Unavailable,
-            ) as error:
+                for sample in take_samples(name, server, parameters, tasks):
+                    (results.samples.append if group.keeps_all_runs or tasks else results.add)(sample)
+                    results.save(arguments.results)
+                    if sample.failure and server != "etcd":
+                        selector = f"{name}/{sample.task}" if tasks else name
+                        problems.append(f"{selector}: {server} failed: {sample.failure}")
+            except servers.RUN_ERRORS as error:
                 problems.append(f"{name}: {server} has no result in round {number + 1}: {error}")
                 print(
-                    f"  {problems[-1]}\n  The members' logs are in {paths.LOGS}/bench-{server}.", flush=True
+                    f"  {problems[-1]}\n  The members' logs are in {paths.LOGS}/bench-{server}*.", flush=True
                 )
-                continue
-            for sample in samples:
-                (results.samples.append if group.keeps_all_runs else results.add)(sample)
-                if sample.failure and server != "etcd":
-                    problems.append(f"{name}: {server} failed: {sample.failure}")
-            results.save(arguments.results)
+    return problems
+
+
+def measure_group(name: str, results: Results, arguments: argparse.Namespace) -> list[str]:
+    """Replaces the samples that it repeats. Returns the errors, and the failures of Keyway."""
+    group, problems = GROUPS[name], []
+    for parameters in group.list_runs(
+        arguments.quick, arguments.nodes, arguments.megabytes, arguments.traffic
+    ):
+        for server in choose_servers(name, arguments.servers):
+            if group.tasks:
+                results.discard_tasks(name, server, parameters, arguments.only[name])
+            elif not group.keeps_all_runs:
+                results.discard(name, server)
+        results.save(arguments.results)
+        problems += measure_rounds(name, parameters, results, arguments)
     return problems
 
 

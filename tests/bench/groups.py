@@ -2,29 +2,35 @@
 """The benchmark's groups, with their servers and sizes."""
 
 import dataclasses
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 
 import basic_loads
 from api_server import measure_api_server
 from cluster_loads import measure_latency, measure_slow_follower, measure_write_cost
 from gray_failures import measure_faults
 from kubernetes_workload import Workload, measure_workload
-from results import Figures
+from operator_tasks import TASKS, measure_tasks
+from results import Figures, TaskResult
 from sustained import measure_sustained
 
 
 @dataclasses.dataclass(frozen=True)
 class Group:
-    """`measure` receives a server and the parameters as keywords, and returns the figures of one or more samples."""
+    """`measure` receives a server and the parameters as keywords, and returns the figures of one or more samples.
 
-    measure: Callable[..., list[Figures]]
+    In a group with `tasks`, it also receives the selected tasks, and yields the result of each.
+    """
+
+    measure: Callable[..., Iterable[Figures] | Iterable[TaskResult]]
     parameters: dict[str, int]
     quick_parameters: dict[str, int]  # They replace some of the others under --quick.
     rounds: int = 1
     compared: tuple[str, ...] = ("keyway", "etcd")  # The group is published only with all of these servers.
-    optional: tuple[str, ...] = ()
+    optional: tuple[str, ...] = ()  # They run on request. If none is compared, the first runs by default.
     is_default: bool = True
-    keeps_all_runs: bool = False  # A new run joins the earlier ones. By default, only the first server runs.
+    keeps_all_runs: bool = False  # A new run joins the earlier ones.
+    tasks: tuple[str, ...] = ()  # They run in this order.
+    traffic: tuple[str, ...] = ()  # The kinds of traffic beside the tasks.
 
     @property
     def servers(self) -> tuple[str, ...]:
@@ -34,11 +40,26 @@ class Group:
         chosen = self.parameters | (self.quick_parameters if is_quick else {})
         if "nodes" in chosen:
             chosen["nodes"] = nodes or chosen["nodes"]
+        if "nodes" in chosen and not self.tasks:
             chosen["quota_gib"] = Workload.for_nodes(chosen["nodes"], chosen["seconds"]).choose_quota_gib()
         return chosen
 
+    def list_runs(
+        self, is_quick: bool, nodes: int | None, megabytes: int | None, traffic: Sequence[str]
+    ) -> list[dict[str, int]]:
+        """Returns the parameters for each selected kind of traffic. Light traffic has no nodes."""
+        chosen = self.choose_parameters(is_quick, nodes)
+        if not self.tasks:
+            return [chosen]
+        chosen["megabytes"] = megabytes or chosen["megabytes"]
+        return [
+            chosen | ({"nodes": 0} if kind == "light" else {}) for kind in self.traffic if kind in traffic
+        ]
+
 
 QUICK_WORKLOAD = {"nodes": 100, "seconds": 2}
+TRAFFIC = ("light", "kubernetes")
+QUICK_TASKS = {"megabytes": 10, "nodes": 10}
 SPREAD_LOAD = {"rate": 600, "requests": 900, "samples": 3}
 QUICK_SPREAD_LOAD = {"requests": 200, "samples": 1}
 GROUPS = {
@@ -93,5 +114,24 @@ GROUPS = {
         optional=("keyway", "rocksdb"),
         is_default=False,
         keeps_all_runs=True,
+    ),
+    "operator": Group(
+        measure_tasks,
+        {"megabytes": 1000, "nodes": 1000},
+        QUICK_TASKS,
+        optional=("rocksdb",),
+        is_default=False,
+        tasks=tuple(TASKS),
+        traffic=TRAFFIC,
+    ),
+    "large": Group(
+        measure_tasks,
+        {"megabytes": 30_000, "nodes": 1000},
+        QUICK_TASKS,
+        compared=(),
+        optional=("rocksdb", "keyway"),
+        is_default=False,
+        tasks=("api-servers", "backup", "new-member", "compaction", "restart", "restore"),
+        traffic=("kubernetes",),
     ),
 }

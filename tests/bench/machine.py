@@ -24,9 +24,13 @@ BUILD_FLAGS = {
 }
 
 
+def read_memory_bytes() -> int:
+    return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+
+
 def describe_machine() -> str:
     model = re.search(r"model name\s*: (.*)", pathlib.Path("/proc/cpuinfo").read_text())
-    memory_gib = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30
+    memory_gib = read_memory_bytes() / 2**30
     return (
         f"{len(os.sched_getaffinity(0))} CPUs ({model[1] if model else platform.machine()}), "
         f"{memory_gib:.0f} GiB of memory, Linux {platform.release()}"
@@ -84,6 +88,15 @@ def evict_from_page_cache(folder: pathlib.Path) -> None:
         with path.open("rb") as file:
             os.fsync(file.fileno())  # Linux evicts only clean pages.
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def read_into_page_cache(folder: pathlib.Path, skipped_folders: tuple[str, ...]) -> None:
+    with pathlib.Path(os.devnull).open("wb") as sink:
+        for path in filter(pathlib.Path.is_file, folder.rglob("*")):
+            if path.parent.name not in skipped_folders:
+                with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
+                    while os.sendfile(sink.fileno(), file.fileno(), None, 1 << 28):
+                        pass
 
 
 def read_heap_mib(pid: int) -> float:

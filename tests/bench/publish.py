@@ -6,6 +6,7 @@ import pathlib
 
 import chart
 import tables
+import task_tables
 from groups import GROUPS
 from results import Results
 
@@ -29,6 +30,8 @@ BLOCKS = {
         "engines": tables.format_engines,
         "compression": tables.format_compression,
         "sustained": tables.format_sustained,
+        "operator": task_tables.format_operator,
+        "large": task_tables.format_large,
     },
 }
 

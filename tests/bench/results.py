@@ -4,9 +4,16 @@
 import dataclasses
 import json
 import pathlib
-from typing import Self
+from collections.abc import Sequence
+from typing import NamedTuple, Self
 
 Figures = dict[str, float]
+
+
+class TaskResult(NamedTuple):
+    task: str
+    figures: Figures
+    failure: str = ""
 
 
 @dataclasses.dataclass
@@ -18,6 +25,7 @@ class Sample:
     parameters: dict[str, int]
     figures: Figures
     failure: str = ""
+    task: str = ""  # Only in a group that has tasks.
 
 
 @dataclasses.dataclass(frozen=True)
@@ -67,6 +75,16 @@ class Results:
 
     def discard(self, group: str, server: str) -> None:
         self.samples = [one for one in self.samples if (one.group, one.server) != (group, server)]
+
+    def discard_tasks(
+        self, group: str, server: str, parameters: dict[str, int], tasks: Sequence[str]
+    ) -> None:
+        """Keeps the samples of other tasks, sizes and kinds of traffic."""
+        self.samples = [
+            one
+            for one in self.samples
+            if (one.group, one.server, one.parameters) != (group, server, parameters) or one.task not in tasks
+        ]
 
     def add(self, sample: Sample) -> None:
         """Also discards the group's samples with other parameters, which a table must not compare with this one."""

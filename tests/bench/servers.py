@@ -4,9 +4,12 @@
 import collections
 import os
 import re
+import subprocess
 import urllib.request
 from typing import Any
 
+from harness import peers
+from harness.client import grpc
 from harness.cluster import Cluster, Node
 from harness.defaults import DefaultCluster
 
@@ -17,6 +20,15 @@ OPTIONS: dict[str, dict[str, Any]] = {
     "zstd": {"sections": {"[transport]": {"plugin": "transport-tcp", "compression": "zstd"}}},
     "etcd": {},
 }
+# These errors end one measurement, but not the benchmark.
+RUN_ERRORS = (
+    RuntimeError,
+    OSError,
+    AssertionError,
+    subprocess.SubprocessError,
+    grpc.RpcError,
+    peers.Unavailable,
+)
 KEPT_VARIABLES = ("KEYWAY_BUILD", "KEYWAY_TEST_ETCD", "KEYWAY_KEEP_DATA")
 
 
@@ -27,9 +39,9 @@ def clear_environment() -> None:
             del os.environ[name]
 
 
-def make_cluster(server: str, members: int, **options: Any) -> Cluster:
+def make_cluster(server: str, members: int, suffix: str = "", **options: Any) -> Cluster:
     kind = "etcd" if server == "etcd" else "keyway"
-    return DefaultCluster(kind, members, f"bench-{server}", **(OPTIONS[server] | options))
+    return DefaultCluster(kind, members, f"bench-{server}{suffix}", **(OPTIONS[server] | options))
 
 
 def read_metrics(node: Node) -> dict[str, float]:

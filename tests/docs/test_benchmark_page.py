@@ -16,15 +16,18 @@ sys.path.insert(0, str(paths.ROOT / "tests/bench"))
 import benchmark  # noqa: E402
 import publish  # noqa: E402
 import tables  # noqa: E402
+import task_tables  # noqa: E402
 from gray_failures import FAULTS  # noqa: E402
 from groups import GROUPS  # noqa: E402
 from kubernetes_workload import OverloadError  # noqa: E402
-from results import Results, Sample, Setup  # noqa: E402
+from results import Results, Sample, Setup, TaskResult  # noqa: E402
 
 SETUP = Setup("1.2.3", "a sample build", "4.5.6", "a sample machine")
 FIGURES = [
     *tables.COLUMNS,
+    *task_tables.COLUMNS,
     "seconds",
+    "store_mib",
     *(row.figure for row in tables.REQUEST_ROWS + tables.CLUSTER_ROWS),
     *(f"{fault}.{name}" for fault in FAULTS for name in ("writes", "median_ms", "p99_ms")),
 ]
@@ -33,7 +36,8 @@ NO_HARM = {f"{fault}.{name}": 0 for fault in FAULTS for name in ("failed", *tabl
 
 def make_sample(group, server, value, nodes=None, failure="", figures=()):
     figures = dict.fromkeys(FIGURES, value) | NO_HARM | dict(figures)
-    return Sample(group, server, GROUPS[group].choose_parameters(False, nodes), figures, failure)
+    task = "backup" if GROUPS[group].tasks else ""
+    return Sample(group, server, GROUPS[group].choose_parameters(False, nodes), figures, failure, task)
 
 
 def make_all_samples():
@@ -138,7 +142,7 @@ def test_a_group_without_results_for_all_servers_leaves_no_figure(publish_sample
     readme, sizing, page = publish_samples(samples)
 
     assert "777" not in readme + sizing + page and "Kubernetes nodes" not in readme
-    assert sizing.count(publish.NOT_MEASURED) == 1 and page.count(publish.NOT_MEASURED) == 5
+    assert sizing.count(publish.NOT_MEASURED) == 1 and page.count(publish.NOT_MEASURED) == 7
     assert "make run" in readme and "## Method" in page
 
 
@@ -238,6 +242,40 @@ def test_every_sustained_run_is_kept(measure):
     assert measure("sustained", "", OverloadError("slow", {}))[0] == ["sustained: keyway failed: slow"]
 
     assert measure("sustained", "--nodes 500", 1) == ([], ["sustained keyway 1", "sustained keyway slow"])
+
+
+def test_tasks_of_other_sizes_and_traffic_are_kept_and_get_their_own_tables(
+    tmp_path, monkeypatch, publish_samples
+):
+    path = tmp_path / "bench.json"
+    Results(SETUP, [100, 200]).save(path)
+
+    def run(options, keyway_s):
+        def invent(server, tasks, **_):
+            for task in tasks:
+                failure = "no space" if (task, server) == ("restore", "etcd") else ""
+                yield TaskResult(task, {"seconds": 10 if server == "etcd" else keyway_s}, failure)
+
+        monkeypatch.setitem(GROUPS, "operator", dataclasses.replace(GROUPS["operator"], measure=invent))
+        arguments = benchmark.parse_arguments(["--results", str(path), "--only", *options.split()])
+        assert benchmark.measure_group("operator", Results.load(path), arguments) == []
+
+    run("operator/restore operator/backup", 1)
+    run("operator/backup --traffic light --megabytes 8000", 2)
+    run("operator/backup --traffic light --servers keyway", 3)
+
+    page = publish_samples(Results.load(path).samples)[2]
+    assert re.findall(r"^(\d+ GB beside [^.]*)|^\| (Backup|Restore) \| (\S+ \| \S+ \| \S+)", page, re.M) == [
+        ("1 GB beside light traffic", "", ""),
+        ("", "Backup", "3 | 10 | 0.30"),
+        ("", "Restore", "1 | failed | -"),
+        ("8 GB beside light traffic", "", ""),
+        ("", "Backup", "2 | 10 | 0.20"),
+        ("1 GB beside 1,000 Kubernetes nodes with TLS", "", ""),
+        ("", "Backup", "1 | 10 | 0.10"),
+        ("", "Restore", "1 | failed | -"),
+    ]
+    assert "- etcd failed at `restore`: no space" in page
 
 
 def test_results_of_another_build_or_program_are_refused(tmp_path):

@@ -12,6 +12,10 @@ from harness.faults import FaultyCluster, LinkedEtcdNode, LinkedKeywayNode
 
 
 class DefaultKeywayNode(KeywayNode):
+    def __init__(self, cluster: Cluster, name: str) -> None:
+        super().__init__(cluster, name)
+        self.sections: dict[str, dict[str, object]] = {}  # They replace the cluster's for this member.
+
     def config(self) -> str:
         sections = {
             "[node]": {"name": self.name, "data_dir": str(self.data_dir)},
@@ -20,6 +24,8 @@ class DefaultKeywayNode(KeywayNode):
             "[[api]]": {"plugin": "api-etcd", "listen": [self.client_url]},
             "[[metrics]]": {"plugin": "metrics-prometheus"},
         }
+        if self.state != "new":
+            sections["[cluster]"]["state"] = self.state
         options = self.cluster.options
         if "storage" in options:
             sections["[storage]"] = {"plugin": f"storage-{options['storage']}"}
@@ -31,7 +37,7 @@ class DefaultKeywayNode(KeywayNode):
                 for option, name in (("cert", stem), ("key", f"{stem}-key"), ("ca", ca)):
                     sections["[auth]"][f"{prefix}{option}_file"] = f"{self.tls_dir / name}.pem"
         lines = []
-        for header, values in (sections | options.get("sections", {})).items():
+        for header, values in (sections | options.get("sections", {}) | self.sections).items():
             lines += [header, *(f"{name} = {json.dumps(value)}" for name, value in values.items()), ""]
         return "\n".join(lines)
 

@@ -1,0 +1,162 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The groups `operator` and `large`: an operator's tasks, one after another, on one member that has clients.
+
+To add a task, write a function that enters the meter for its timed part, and list it in TASKS.
+"""
+
+import dataclasses
+import time
+from collections.abc import Callable, Iterator, Sequence
+
+import backup_tasks
+import member_tasks
+from kubernetes_traffic import KubernetesTraffic
+from light_traffic import VALUES_PER_MEGABYTE, LightTraffic, write_values
+from operated_store import OperatedStore, Traffic
+from results import TaskResult
+from servers import RUN_ERRORS, make_cluster
+from task_meter import TaskMeter
+
+from harness import paths
+from harness.client import rpc
+from harness.cluster import Cluster
+
+REWOUND_PREFIX = b"rewound/"
+
+
+def measure_api_servers(store: OperatedStore, meter: TaskMeter) -> None:
+    traffic = store.traffic
+    assert isinstance(traffic, KubernetesTraffic)
+    with meter:
+        traffic.restart_api_servers()
+        meter.wait_for("the API servers' start", traffic.have_api_servers_started)
+
+
+def measure_hash(store: OperatedStore, meter: TaskMeter) -> None:
+    with meter:
+        store.member.client.hash_kv(timeout=meter.limit_s)
+
+
+def measure_compaction(store: OperatedStore, meter: TaskMeter) -> None:
+    request = rpc.CompactionRequest(revision=store.traffic.make_history(), physical=True)
+    with meter:
+        store.member.client.KV.Compact(request, timeout=meter.limit_s)
+
+
+def measure_defragmentation(store: OperatedStore, meter: TaskMeter) -> None:
+    with meter:
+        store.member.client.Maintenance.Defragment(rpc.DefragmentRequest(), timeout=meter.limit_s)
+
+
+def measure_restart(store: OperatedStore, meter: TaskMeter) -> None:
+    """The time runs from SIGTERM to the first linearizable read."""
+    member = store.member
+    member.close_client()
+    with meter:
+        member.stop(meter.limit_s)
+        meter.figures["stop_s"] = meter.elapsed_s
+        member.start().wait_ready(meter.limit_s)
+
+
+def measure_rewind(store: OperatedStore, meter: TaskMeter) -> None:
+    """Every value of a prefix with a tenth of the store's size has changed."""
+    client, count = store.member.client, store.megabytes * VALUES_PER_MEGABYTE // 10
+    last_key = b"%s%010d" % (REWOUND_PREFIX, count - 1)
+    revision = write_values(store.member, REWOUND_PREFIX, count)
+    expected = client.get(last_key).kvs[0].value
+    write_values(store.member, REWOUND_PREFIX, count)
+    command = [paths.KEYWAYCTL, *store.client_flags, "rewind", REWOUND_PREFIX.decode()]
+    with meter:
+        meter.run_tool([*command, f"--revision={revision}", "--yes"])
+    if client.get(last_key).kvs[0].value != expected:
+        raise RuntimeError(f"the rewind did not restore {last_key.decode()}")
+
+
+@dataclasses.dataclass(frozen=True)
+class Task:
+    title: str
+    measure: Callable[[OperatedStore, TaskMeter], None]
+    is_in_etcd: bool = True
+    needs_kubernetes: bool = False
+    reuses_learner: bool = False
+
+    def applies_to(self, server: str, nodes: int) -> bool:
+        return (self.is_in_etcd or server != "etcd") and (nodes > 0 or not self.needs_kubernetes)
+
+
+TASKS = {
+    "api-servers": Task("Restart all API servers", measure_api_servers, needs_kubernetes=True),
+    "backup": Task("Backup", backup_tasks.measure_backup),
+    "restore": Task("Restore", backup_tasks.measure_restore),
+    "hash": Task("Hash", measure_hash),
+    "new-member": Task("New member", member_tasks.measure_new_member),
+    "returning-member": Task("Returning member", member_tasks.measure_returning_member, reuses_learner=True),
+    "engine-change": Task(
+        "Change of engine", member_tasks.measure_engine_change, is_in_etcd=False, reuses_learner=True
+    ),
+    "compaction": Task("Compaction", measure_compaction),
+    "defragmentation": Task("Defragmentation", measure_defragmentation),
+    "restart": Task("Restart", measure_restart),
+    "rewind": Task("Rewind of a prefix", measure_rewind, is_in_etcd=False),
+}
+
+
+def prepare_task(store: OperatedStore, task: Task) -> None:
+    """Also repairs the effects of an earlier task that failed."""
+    if not store.member.alive():
+        print("  the member had exited, and is started again", flush=True)
+        store.member.start().wait_ready(store.make_meter().limit_s)
+    if not task.reuses_learner:
+        store.remove_learner()
+    store.warm_page_cache(store.member.data_dir)
+
+
+def run_task(store: OperatedStore, name: str) -> TaskResult:
+    """A failure is a result, with the figures up to that point."""
+    meter, errors = store.make_meter(), []
+    try:
+        prepare_task(store, TASKS[name])
+        TASKS[name].measure(store, meter)
+    except RUN_ERRORS as error:
+        errors.append(error)
+        if store.learner is not None:
+            store.learner.kill()
+    try:
+        if meter.end and meter.has_traffic and store.member.alive():
+            meter.figures |= store.traffic.summarize(meter.start, meter.end)
+    except RUN_ERRORS as error:
+        errors.append(error)
+    return TaskResult(name, meter.figures, "; ".join(str(error) or repr(error) for error in errors))
+
+
+def make_operated_cluster(server: str, tasks: Sequence[str], megabytes: int, has_tls: bool) -> Cluster:
+    quota_bytes = max(2 << 30, 4 * megabytes * 10**6)
+    cluster = make_cluster(server, 1, suffix="-operator", tls=str(int(has_tls)), quota_bytes=quota_bytes)
+    if "returning-member" in tasks:
+        retention_bytes = member_tasks.choose_log_retention_mb(megabytes) << 20
+        cluster.one.sections = {"[raft]": {"log_retention_bytes": retention_bytes}}
+    return cluster
+
+
+def measure_tasks(server: str, tasks: Sequence[str], megabytes: int, nodes: int) -> Iterator[TaskResult]:
+    """Fills one store for all tasks. The traffic is light if `nodes` is 0, and otherwise Kubernetes' with TLS."""
+    tasks = [name for name in tasks if TASKS[name].applies_to(server, nodes)]
+    if not tasks:
+        return
+    with make_operated_cluster(server, tasks, megabytes, has_tls=nodes > 0) as cluster:
+        member = cluster.start().one
+        traffic: Traffic = (
+            KubernetesTraffic(member, megabytes, nodes) if nodes else LightTraffic(member, megabytes)
+        )
+        store = OperatedStore(server, cluster, traffic, megabytes)
+        try:
+            store.delete_backup()
+            start = time.monotonic()
+            traffic.start()
+            print(f"  filled in {time.monotonic() - start:.0f} s", flush=True)
+            for position, name in enumerate(tasks):
+                store.remaining_tasks = tasks[position + 1 :]
+                yield run_task(store, name)
+        finally:
+            traffic.stop()
+            store.delete_backup()

@@ -1,0 +1,112 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Formats the results of an operator's tasks as Markdown, with one table for each size and kind of traffic."""
+
+import collections
+from collections.abc import Sequence
+
+from operator_tasks import TASKS
+from results import Results, Sample
+from tables import (
+    ENGINES,
+    format_failure,
+    format_median,
+    format_number,
+    format_ratio,
+    format_table,
+    join_paragraphs,
+)
+
+SERVERS = {"keyway": "Keyway", "rocksdb": "Keyway with RocksDB", "etcd": "etcd"}
+COLUMNS = {
+    "write_p99_ms": "Write p99, ms",
+    "failed": "Failed requests",
+    "heap_mib": "Peak heap, MiB",
+    "other_heap_mib": "Others' heap, MiB",
+    "disk_mib": "Peak disk, MiB",
+}
+NOTES = {
+    "backup": "the backup had {backup_mib} MiB, and its first byte arrived after {first_byte_s} s.",
+    "restore": "after the restore of {backup_mib} MiB, the member started in {first_read_s} s.",
+    "new-member": "the new member had installed its snapshot after {installed_s} s.",
+    "returning-member": "the returning member had installed its snapshot after {installed_s} s.",
+}
+
+
+def describe_conditions(parameters: dict[str, int]) -> str:
+    nodes = parameters["nodes"]
+    traffic = f"{nodes:,} Kubernetes nodes with TLS" if nodes else "light traffic"
+    return f"{format_number(parameters['megabytes'] / 1000)} GB beside {traffic}"
+
+
+def split_by_conditions(samples: Sequence[Sample]) -> list[list[Sample]]:
+    runs: dict[tuple[int, int], list[Sample]] = {}
+    for sample in samples:
+        runs.setdefault((sample.parameters["nodes"], sample.parameters["megabytes"]), []).append(sample)
+    return [runs[conditions] for conditions in sorted(runs)]
+
+
+def select_task(samples: Sequence[Sample], task: str, server: str) -> list[Sample]:
+    return [sample for sample in samples if (sample.task, sample.server) == (task, server)]
+
+
+def list_notes(samples: Sequence[Sample], names: dict[str, str]) -> list[str]:
+    """Returns the figures that only some tasks have, and the failures."""
+    notes = []
+    for server, name in names.items():
+        for task, note in NOTES.items():
+            if (side := select_task(samples, task, server)) and not any(one.failure for one in side):
+                medians = {figure: format_median(side, figure) for figure in side[0].figures}
+                notes.append(f"- {name}: {note.format_map(collections.defaultdict(lambda: '-', medians))}")
+    failed = [sample for sample in samples if sample.failure]
+    return notes + [f"- {names[one.server]} failed at `{one.task}`: {format_failure(one)}" for one in failed]
+
+
+def format_comparison(samples: Sequence[Sample], server: str) -> list[str]:
+    samples = [sample for sample in samples if sample.server in (server, "etcd")]
+    rows = []
+    for name, task in TASKS.items():
+        sides = [select_task(samples, name, one) for one in (server, "etcd")]
+        if any(sides):
+            seconds = [format_median(side, "seconds", has_spread=True) for side in sides]
+            pairs = [" / ".join(format_median(side, figure) for side in sides) for figure in COLUMNS]
+            rows.append([task.title, *seconds, format_ratio(sides[0], sides[1], "seconds"), *pairs])
+    conditions = describe_conditions(samples[0].parameters)
+    return join_paragraphs(
+        [f"{conditions}. A pair of figures is {SERVERS[server]} / etcd:"],
+        format_table(["Task", "Keyway, s", "etcd, s", "Ratio", *COLUMNS.values()], rows),
+        list_notes(samples, SERVERS),
+    )
+
+
+def format_operator(results: Results) -> list[str]:
+    tables = []
+    for samples in split_by_conditions(results.select("operator")):
+        subjects = [server for server in ENGINES if any(sample.server == server for sample in samples)]
+        tables += [format_comparison(samples, server) for server in subjects or ["keyway"]]
+    return join_paragraphs(*tables)
+
+
+def format_large_run(samples: Sequence[Sample]) -> list[str]:
+    figures = {"seconds": "Seconds", "store_mib": "Store, MiB"} | COLUMNS
+    rows = [
+        [ENGINES[server], TASKS[name].title, *(format_median(side, figure) for figure in figures)]
+        for server in ENGINES
+        for name in dict.fromkeys(sample.task for sample in samples)
+        if (side := select_task(samples, name, server))
+    ]
+    return join_paragraphs(
+        [f"One member with {describe_conditions(samples[0].parameters)}:"],
+        format_table(["Engine", "Task", *figures.values()], rows, text_columns=2),
+        list_notes(samples, ENGINES),
+    )
+
+
+def format_large(results: Results) -> list[str]:
+    return join_paragraphs(*map(format_large_run, split_by_conditions(results.select("large"))))
+
+
+def format_progress(sample: Sample) -> str:
+    figures = ", ".join(f"{name} {format_number(value)}" for name, value in sorted(sample.figures.items()))
+    seconds = f"{format_number(sample.figures['seconds'])} s" if "seconds" in sample.figures else "no time"
+    outcome = f"failed ({format_failure(sample)})" if sample.failure else seconds
+    return f"{sample.task}: {outcome}; {figures}"
