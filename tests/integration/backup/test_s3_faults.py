@@ -7,6 +7,7 @@ import os
 
 import pytest
 
+from harness.cluster import wait_until
 from harness.ctl import ctl, run_keywayctl
 from harness.mock_http import Response
 from harness.strict_s3 import StrictStore, error
@@ -62,7 +63,8 @@ def test_an_upload_is_whole_or_absent_and_leaves_no_parts(store, make_cluster, v
     for done in fail_each_request(
         store, f"--endpoints={node.endpoint}", "snapshot", "save", URL, faults=faults
     ):
-        assert store.parts is None
+        # The command waits only two seconds for the response to its abort.
+        wait_until("the upload is complete or aborted", lambda: store.parts is None)
         assert list(store.objects) == ([NAME] if done.returncode == 0 else [])
         for backup in store.objects.values():
             assert hashlib.sha256(backup[:-32]).digest() == backup[-32:]
