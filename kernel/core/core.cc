@@ -47,7 +47,6 @@ bool Core::TakeInbox() {
     return Take(item);
   };
   inbox_.Read(take, IsUrgentNode);
-  if (has_reads) self_.background->NoteRequests();
   return has_reads && !has_others;
 }
 
@@ -74,13 +73,13 @@ bool Core::Turn(uint64_t now_ns) {
   if (!failed()) port_.BeginTurn(self_.config.steps.append_bytes_per_turn);
   const bool is_reads_only = TakeInbox();
   service_.TakeWaiting();
-  if (inbox_.is_waiting() || service_.intake.size() != 0) self_.background->NoteWaiting();
+  const bool is_apply_due = !failed() && raft_ != nullptr && service_.applier.is_due();
+  self_.background->NoteBacklog(inbox_.is_waiting() || service_.intake.size() != 0 || is_apply_due);
   self_.background->Update();
   if (!failed() && raft_ != nullptr) {
     service_.proposals.Flush();
     service_.reads.Ask();
     DrainRaft();
-    if (service_.applier.is_due()) self_.background->NoteWaiting();
     // A write needs several turns, so long reads must not fill them while a light writer waits.
     const size_t writes = service_.intake.GetWindow(1)->in_flight();
     const size_t read_keys = self_.config.steps.read_keys_per_turn;

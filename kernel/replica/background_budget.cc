@@ -2,36 +2,32 @@
 #include "kernel/replica/background_budget.h"
 
 #include <algorithm>
-#include <bit>
 #include <cstddef>
 #include <iterator>
 #include <utility>
+
+#include "kernel/base/check.h"
 
 namespace keyway::core {
 namespace {
 
 struct WorkRule {
   const char* name;
-  uint64_t share_min;        // In percent.
+  uint64_t fixed_share;      // In percent. It is 0 for attended work.
   uint64_t read_per_stored;  // A pass reads at least this many bytes for each byte that the store takes.
 };
-// A backup reads its view twice. A snapshot must arrive before the log behind it is truncated.
+// A snapshot must arrive before the log behind it is truncated.
 constexpr WorkRule kWorkRules[] = {
-    {"scrub", 3, 1}, {"backup", 5, 2}, {"snapshot", 33, 4}, {"compaction", 10, 0}, {"checkpoint", 10, 0}};
+    {"scrub", 5, 1}, {"backup", 0, 1}, {"snapshot", 0, 4}, {"compaction", 0, 0}, {"checkpoint", 10, 0}};
 
-constexpr uint64_t kNsPerByte = 5;  // 200 MB/s
+// The share halves after a period with delayed requests, and grows by this after any other.
+constexpr uint64_t kShareStep = 15;
 // A slice that took very long has mostly waited for others. It delays the next one of its kind by at most this.
-constexpr uint64_t kRestNsMax = 200'000'000;
-constexpr uint64_t kCompactionAgeNsPerPercent = 500'000'000;
-constexpr int64_t kDebtNsMax = 100'000'000;
+constexpr uint64_t kRestNsMax = 1'000'000'000;
+// Appends may be slow because of attended work that ran this long ago.
+constexpr uint64_t kAftermathNs = 1'000'000'000;
 // A pass never waits for its first bytes, so a small store is not paced.
 constexpr uint64_t kUnpacedBytes = 1U << 20;
-
-// A member is busy if it had requests in three of the last five periods. A single request does not slow anything down.
-constexpr uint32_t kRecentPeriodsMask = 0b11111;
-constexpr int kBusyPeriods = 3;
-// An append has waited if it took twice as long as usual, plus this.
-constexpr uint64_t kAppendSlackNs = 1'000'000;
 
 const WorkRule& RuleOf(WorkKind kind) { return kWorkRules[static_cast<size_t>(kind)]; }
 
@@ -40,8 +36,8 @@ const WorkRule& RuleOf(WorkKind kind) { return kWorkRules[static_cast<size_t>(ki
 BackgroundBudget::BackgroundBudget(const uint64_t* now_ns, MetricsRegistry* registry)
     : now_ns_(now_ns),
       share_gauge_(registry->Gauge("keyway_background_share_percent",
-                                   "Share of the time that background work may use. It is 100 on an idle "
-                                   "member, and falls to 5 while requests wait.")) {
+                                   "Share of the time in which backups, snapshots and compactions may run. "
+                                   "It is 100, and falls as low as 25 while requests are delayed.")) {
   static_assert(std::size(kWorkRules) == std::tuple_size_v<decltype(accounts_)>);
   for (size_t i = 0; i < accounts_.size(); ++i) {
     const MetricLabels labels = {{"kind", kWorkRules[i].name}};
@@ -50,29 +46,41 @@ BackgroundBudget::BackgroundBudget(const uint64_t* now_ns, MetricsRegistry* regi
     accounts_[i].bytes = registry->Counter("keyway_background_bytes_total",
                                            "Bytes that background work has read or written.", labels);
   }
-  Set(share_gauge_, kShareIdle);
+  Set(share_gauge_, kShareMax);
 }
 
-void BackgroundBudget::NoteAppend(uint64_t latency_ns) {
-  NoteRequests();
-  if (usual_append_ns_ == 0) usual_append_ns_ = latency_ns;
-  if (latency_ns > (2 * usual_append_ns_) + kAppendSlackNs) NoteWaiting();
-  // The usual latency falls quickly and rises slowly, so that a queue does not become the norm.
-  if (latency_ns < usual_append_ns_) {
-    usual_append_ns_ -= (usual_append_ns_ - latency_ns) / 8;
-  } else {
-    usual_append_ns_ += std::min(latency_ns - usual_append_ns_, usual_append_ns_) / 256;
+void BackgroundBudget::NoteBacklog(bool has_backlog) {
+  if (!has_backlog) return backlog_since_ns_.reset();
+  const uint64_t since_ns = backlog_since_ns_.value_or(*now_ns_);
+  backlog_since_ns_ = since_ns;
+  is_delayed_ |= *now_ns_ > since_ns + kDelayNsMax;
+}
+
+bool BackgroundBudget::IsAppendLate() const {
+  return !appends_begun_ns_.empty() && usual_append_ns_.has_value() &&
+         *now_ns_ > appends_begun_ns_.front() + *usual_append_ns_ + kDelayNsMax;
+}
+
+void BackgroundBudget::EndAppend() {
+  KW_CHECK(!appends_begun_ns_.empty());
+  is_delayed_ |= IsAppendLate();
+  const uint64_t latency_ns = *now_ns_ - appends_begun_ns_.front();
+  appends_begun_ns_.pop_front();
+  // The usual latency falls quickly and rises slowly. The delay that attended work causes never becomes the norm.
+  uint64_t usual_ns = usual_append_ns_.value_or(latency_ns);
+  if (latency_ns < usual_ns) {
+    usual_ns -= (usual_ns - latency_ns) / 8;
+  } else if (!attended_ns_.has_value() || *now_ns_ > *attended_ns_ + kAftermathNs) {
+    usual_ns += std::min(latency_ns - usual_ns, kDelayNsMax) / 64;
   }
+  usual_append_ns_ = usual_ns;
 }
 
-void BackgroundBudget::EndPeriods(uint64_t count) {
-  share_ = std::exchange(has_waited_, false) ? std::max(share_ / 2, kShareMin)
-                                             : std::min(share_ + count, kShareMax);
-  const bool is_sustained = std::popcount(active_periods_ & kRecentPeriodsMask) >= kBusyPeriods;
-  // A stalled disk completes no appends, so a few silent periods do not make a busy member idle.
-  active_periods_ = count < 5 ? active_periods_ << count : 0;
-  is_busy_ = !is_closed_ && (is_busy_ || is_sustained) && (active_periods_ & kRecentPeriodsMask) != 0;
-  Set(share_gauge_, static_cast<int64_t>(share()));
+void BackgroundBudget::EndPeriod() {
+  const uint64_t count = (*now_ns_ - std::exchange(period_begun_ns_, *now_ns_)) / kPeriodNs;
+  const bool was_delayed = std::exchange(is_delayed_, false) || IsAppendLate();
+  share_ = was_delayed ? std::max(share_ / 2, kShareMin) : std::min(share_ + (count * kShareStep), kShareMax);
+  Set(share_gauge_, static_cast<int64_t>(share_));
 }
 
 void BackgroundBudget::EndTurn(uint64_t duration_ns) {
@@ -88,15 +96,11 @@ void BackgroundBudget::EndTurn(uint64_t duration_ns) {
 }
 
 void BackgroundBudget::Update() {
-  const uint64_t now_ns = *now_ns_;
-  const uint64_t before_ns = std::exchange(updated_ns_, now_ns);
-  EndTurn(now_ns - before_ns);
-  if (const uint64_t ended = (now_ns / kPeriodNs) - (before_ns / kPeriodNs); ended != 0) EndPeriods(ended);
-  // Unused credit is kept for one period, because a lightly loaded member has few turns.
-  const auto earned = static_cast<int64_t>(std::min(now_ns - before_ns, 10 * kPeriodNs) * share() / 100);
-  credit_ns_ = std::min(credit_ns_ + earned, static_cast<int64_t>(kPeriodNs * share_ / 100));
+  EndTurn(*now_ns_ - std::exchange(updated_ns_, *now_ns_));
+  // A period begins with a turn, so attended work runs in each one even if turns are rare.
+  if (*now_ns_ >= period_begun_ns_ + kPeriodNs) EndPeriod();
   for (size_t i = 0; i < waiting_.size();) {
-    if (!HasCredit(waiting_[i].pass.kind) && !IsBehind(waiting_[i].pass)) {
+    if (!MayRun(waiting_[i].pass.kind) && !IsBehind(waiting_[i].pass)) {
       ++i;
       continue;
     }
@@ -108,12 +112,17 @@ void BackgroundBudget::Update() {
 
 void BackgroundBudget::Close() {
   is_closed_ = true;
-  is_busy_ = false;
   Update();
 }
 
-bool BackgroundBudget::HasCredit(WorkKind kind) const {
-  return !is_busy_ || credit_ns_ > 0 || *now_ns_ >= accounts_[static_cast<size_t>(kind)].guaranteed_ns;
+bool BackgroundBudget::IsAttended(WorkKind kind) const {
+  return RuleOf(kind).fixed_share == 0 || (kind == WorkKind::kCheckpoint && is_compacting_);
+}
+
+bool BackgroundBudget::MayRun(WorkKind kind) const {
+  if (is_closed_) return true;
+  if (!IsAttended(kind)) return *now_ns_ >= accounts_[static_cast<size_t>(kind)].rested_ns;
+  return share_ == kShareMax || *now_ns_ < period_begun_ns_ + (kPeriodNs * share_ / 100);
 }
 
 bool BackgroundBudget::IsBehind(const BackgroundPass& pass) const {
@@ -122,7 +131,7 @@ bool BackgroundBudget::IsBehind(const BackgroundPass& pass) const {
 }
 
 bool BackgroundBudget::Admit(WorkKind kind) {
-  const bool is_admitted = HasCredit(kind);
+  const bool is_admitted = MayRun(kind);
   has_refused_ |= !is_admitted;
   return is_admitted;
 }
@@ -131,27 +140,24 @@ bool BackgroundBudget::TakeRefusal() { return std::exchange(has_refused_, false)
 
 void BackgroundBudget::Charge(WorkKind kind, uint64_t duration_ns, uint64_t bytes) {
   Account& account = accounts_[static_cast<size_t>(kind)];
-  const uint64_t cost_ns = std::max(duration_ns, bytes * kNsPerByte);
-  Add(account.microseconds, cost_ns / 1000);
+  Add(account.microseconds, duration_ns / 1000);
   Add(account.bytes, bytes);
-  if (!is_busy_) return;
-  credit_ns_ = std::max(credit_ns_ - static_cast<int64_t>(cost_ns), -kDebtNsMax);
-  uint64_t share_min = RuleOf(kind).share_min;
-  if (kind == WorkKind::kCompaction || kind == WorkKind::kCheckpoint) {
-    share_min = std::min(share_min + (compaction_age_ns_ / kCompactionAgeNsPerPercent), kShareIdle);
+  if (IsAttended(kind)) {
+    attended_ns_ = *now_ns_;
+    return;
   }
-  const uint64_t rest_ns = (cost_ns * 100 / share_min) - duration_ns;
-  account.guaranteed_ns =
-      std::min(std::max(account.guaranteed_ns, *now_ns_) + rest_ns, *now_ns_ + kRestNsMax);
+  // An unused share is kept for one period, because a lightly loaded member has few turns.
+  const uint64_t from_ns = std::max(account.rested_ns, *now_ns_ - std::min(*now_ns_, kPeriodNs));
+  account.rested_ns = std::min(from_ns + (duration_ns * 100 / RuleOf(kind).fixed_share), *now_ns_ + kRestNsMax);
 }
 
 void BackgroundBudget::ChargeTurn(WorkKind kind, uint64_t estimate_ns, uint64_t bytes) {
   Charge(kind, estimate_ns, bytes);
-  accounts_[static_cast<size_t>(kind)].turn_estimate_ns = std::max(estimate_ns, bytes * kNsPerByte);
+  accounts_[static_cast<size_t>(kind)].turn_estimate_ns = estimate_ns;
 }
 
 void BackgroundBudget::Schedule(const BackgroundPass& pass, std::function<void()> start) {
-  if (!is_busy_ || IsBehind(pass)) {
+  if (MayRun(pass.kind) || IsBehind(pass)) {
     start();
   } else {
     waiting_.push_back({pass, std::move(start)});

@@ -2,9 +2,13 @@
 //
 // BackgroundBudget paces all background work of a member. See docs/adr/0037. [core]
 //
-// Work runs in slices. A slice costs its duration, or the time that a disk needs for its bytes if that is longer. An idle
-// member does not pace. On a busy member all kinds share a percentage of the time, which shrinks while requests wait. A
-// slice also runs if its kind has had less than its minimum share, or if it has fallen behind the writes.
+// Work runs in slices, and is of two classes:
+//
+// - Attended work has a person or the cluster waiting for it. It runs at full speed unless requests are delayed. Then it
+//   pauses for a part of each period, which also slows whatever consumes its output.
+// - Unattended work gets a small, fixed share of the time.
+//
+// A pass of either class does not wait while it has fallen behind the writes.
 #pragma once
 
 #include <array>
@@ -31,16 +35,20 @@ struct BackgroundPass {
 class BackgroundBudget {
  public:
   static constexpr uint64_t kPeriodNs = 100'000'000;
-  static constexpr uint64_t kShareMin = 5, kShareMax = 25, kShareIdle = 100;  // In percent.
+  // Requests count as delayed if a log append takes this much longer than usual, or if they queue up for this long.
+  static constexpr uint64_t kDelayNsMax = 20'000'000;
+  // The percentage of each period in which attended work runs.
+  static constexpr uint64_t kShareMin = 25, kShareMax = 100;
 
   // `now_ns` is the time of the current turn. Both arguments must outlive this object.
   BackgroundBudget(const uint64_t* now_ns, MetricsRegistry* registry);
 
   // ---- the foreground ----
-  void NoteRequests() { active_periods_ |= 1; }
-  void NoteWaiting() { has_waited_ = true; }
-  // The latency of a log append includes the fsync, and the time that its threads wait for a CPU.
-  void NoteAppend(uint64_t latency_ns);
+  // Tells whether this turn has left requests or committed entries for the next one.
+  void NoteBacklog(bool has_backlog);
+  // Appends end in the order in which they began. Their latency includes the fsync, and the wait for a CPU.
+  void BeginAppend() { appends_begun_ns_.push_back(*now_ns_); }
+  void EndAppend();
   void NoteStored(uint64_t bytes) { stored_bytes_ += bytes; }
 
   // Adjusts the share, and starts the waiting slices that are due. Call it in each turn.
@@ -59,8 +67,8 @@ class BackgroundBudget {
   // Charges a slice that ran in this turn, after which the next turn starts at once. A turn has no clock, so the slice
   // costs `estimate_ns` now, and the rest of the turn's duration in the next Update().
   void ChargeTurn(WorkKind kind, uint64_t estimate_ns, uint64_t bytes);
-  // The minimum shares of a compaction, and of the checkpoint that it waits for, grow with its age.
-  void SetCompactionAge(uint64_t age_ns) { compaction_age_ns_ = age_ns; }
+  // A compaction waits for the index checkpoint, which is attended work meanwhile.
+  void SetCompacting(bool is_compacting) { is_compacting_ = is_compacting; }
 
   // ---- work that reads a view on a lane ----
   [[nodiscard]] BackgroundPass BeginPass(WorkKind kind) const { return {kind, stored_bytes_}; }
@@ -68,11 +76,11 @@ class BackgroundBudget {
   void Schedule(const BackgroundPass& pass, std::function<void()> start);
   void FinishSlice(BackgroundPass* pass, uint64_t started_ns, uint64_t bytes);
 
-  [[nodiscard]] uint64_t share() const { return is_busy_ ? share_ : kShareIdle; }
+  [[nodiscard]] uint64_t share() const { return share_; }
 
  private:
   struct Account {
-    uint64_t guaranteed_ns = 0;                // From this time on, the kind is below its minimum share.
+    uint64_t rested_ns = 0;                    // From this time on, unattended work is within its share.
     std::optional<uint64_t> turn_estimate_ns;  // Set if the kind has run in the current turn.
     uint64_t* microseconds = nullptr;
     uint64_t* bytes = nullptr;
@@ -82,23 +90,25 @@ class BackgroundBudget {
     std::function<void()> start;
   };
 
-  void EndPeriods(uint64_t count);
+  void EndPeriod();
   void EndTurn(uint64_t duration_ns);
-  [[nodiscard]] bool HasCredit(WorkKind kind) const;
+  [[nodiscard]] bool IsAppendLate() const;
+  [[nodiscard]] bool IsAttended(WorkKind kind) const;
+  [[nodiscard]] bool MayRun(WorkKind kind) const;
   [[nodiscard]] bool IsBehind(const BackgroundPass& pass) const;
 
   const uint64_t* const now_ns_;
   uint64_t* const share_gauge_;
   std::array<Account, 5> accounts_;  // By WorkKind.
   std::deque<Slice> waiting_;
-  uint64_t updated_ns_ = 0;
+  std::deque<uint64_t> appends_begun_ns_;
+  std::optional<uint64_t> backlog_since_ns_, usual_append_ns_;
+  std::optional<uint64_t> attended_ns_;  // When attended work last ran.
+  uint64_t updated_ns_ = 0, period_begun_ns_ = 0;
   uint64_t share_ = kShareMax;
-  int64_t credit_ns_ = 0;
   uint64_t stored_bytes_ = 0;
-  uint64_t compaction_age_ns_ = 0;
-  uint32_t active_periods_ = 0;  // One bit for each period with requests. The lowest is the current period.
-  uint64_t usual_append_ns_ = 0;
-  bool is_busy_ = false, has_waited_ = false, has_refused_ = false, is_closed_ = false;
+  bool is_delayed_ = false;  // It refers to the current period.
+  bool is_compacting_ = false, has_refused_ = false, is_closed_ = false;
 };
 
 }  // namespace keyway::core

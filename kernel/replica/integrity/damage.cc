@@ -17,7 +17,7 @@ constexpr uint64_t kJudgedAfterTicks = 5;
 // A scrub may take a fiftieth of a reader thread's time.
 constexpr uint64_t kScrubRestFactor = 50;
 // Larger slices need fewer hand-offs between the threads.
-constexpr size_t kScrubSliceBytes = 512U << 10, kIdleScrubSliceBytes = 16U << 20;
+constexpr size_t kScrubSliceBytes = 512U << 10, kUrgentScrubSliceBytes = 16U << 20;
 constexpr uint64_t kScrubStalledMs = 120'000;
 
 }  // namespace
@@ -100,10 +100,9 @@ void Damage::BeginScrubPass(bool is_urgent) {
 }
 
 void Damage::ReadScrubSlice() {
-  const bool is_idle = parts_.self->background->share() == BackgroundBudget::kShareIdle;
   parts_.executor->Run(
       Lane::kSweep,
-      [this, reader = scrub_.reader, bytes = is_idle ? kIdleScrubSliceBytes : kScrubSliceBytes,
+      [this, reader = scrub_.reader, bytes = scrub_.pass.is_urgent ? kUrgentScrubSliceBytes : kScrubSliceBytes,
        has_newer_view = !parts_.engine->journal().empty()] { reader->Step(bytes, has_newer_view, are_scrubs_over_); },
       [this, started_ns = parts_.self->now_ns] { OnScrubSlice(started_ns); });
 }

@@ -55,8 +55,9 @@ void LogLane::Append(raft::Append append) {
     job->hard_state =
         kw_hard_state{state.term, mutant::Is(mutant::kVoteUnsaved) ? 0 : state.vote, state.commit};
   }
-  job->on_complete = [this, seq = append.seq, started_ns = self_->now_ns](LogJob* done) {
-    self_->background->NoteAppend(self_->now_ns - started_ns);
+  self_->background->BeginAppend();
+  job->on_complete = [this, seq = append.seq](LogJob* done) {
+    self_->background->EndAppend();
     if (IsWritten(*done) && !mutant::Is(mutant::kAckBeforeSync)) raft_->OnDurable(seq);
   };
   executor_->Submit(Lane::kLog, std::move(job));

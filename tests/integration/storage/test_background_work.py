@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Background work yields to requests, and still finishes on every member."""
+"""Background work yields only to delayed requests, and still finishes on every member."""
 
 import hashlib
 import threading
@@ -14,6 +14,7 @@ SHARE = "keyway_background_share_percent"
 SCRUBS = "keyway_scrubs_completed_total"
 VALUE_BYTES = 100_000
 VALUE_COUNT = 40
+SLOW_FLUSH_MS = "150"
 
 
 @contextmanager
@@ -35,13 +36,17 @@ def keep_writing(node):
 
 
 def test_background_work_yields_to_writes_and_finishes(make_cluster):
-    cluster = make_cluster(3, check="cheap", check_options=['digest_interval = "200ms"'])
+    cluster = make_cluster(3, start=False, check="cheap", check_options=['digest_interval = "200ms"'])
+    switches = [node.flush_switches()[0] for node in cluster]
+    cluster.start()
     leader = cluster.leader()
     for number in range(VALUE_COUNT):
         revision = leader.client.put(b"key %d" % number, bytes(VALUE_BYTES)).header.revision
 
     with keep_writing(leader):
-        wait_until("a reduced share", lambda: all(node.metric(SHARE) <= 25 for node in cluster))
+        for switch in switches:
+            switch.write_text(SLOW_FLUSH_MS)
+        wait_until("a reduced share", lambda: all(node.metric(SHARE) == 25 for node in cluster))
         scrubs = [node.metric(SCRUBS) for node in cluster]
         leader.client.KV.Compact(rpc.CompactionRequest(revision=revision))
         backup = b"".join(part.blob for part in leader.client.Maintenance.Snapshot(rpc.SnapshotRequest()))
@@ -60,9 +65,14 @@ def test_background_work_yields_to_writes_and_finishes(make_cluster):
     assert all("state_damaged" not in node.log() for node in cluster)
 
 
-def test_an_idle_member_is_not_paced(make_cluster):
-    node = make_cluster(1).one
+def test_the_full_share_returns_while_the_writes_continue(make_cluster):
+    cluster = make_cluster(1, start=False)
+    node = cluster.one
+    switch = node.flush_switches()[0]
+    cluster.start()
     with keep_writing(node):
-        wait_until("a reduced share", lambda: node.metric(SHARE) <= 25)
+        switch.write_text(SLOW_FLUSH_MS)
+        wait_until("a reduced share", lambda: node.metric(SHARE) == 25)
+        switch.unlink()
 
-    wait_until("the full share", lambda: node.metric(SHARE) == 100)
+        wait_until("the full share", lambda: node.metric(SHARE) == 100)
