@@ -114,6 +114,8 @@ void Core::DispatchFrame(const FrameHeader& header, Reader reader) {
     case FrameKind::kSnapshotChunk:
       if (!lifecycle_.fence.IsHeard(header, TermOfSnapshotChunk(reader), /*is_from_leader=*/true)) return;
       return snapshot_installer_.OnChunk(header, &reader);
+    case FrameKind::kSnapshotSize:
+      return snapshot_installer_.OnSize(header, &reader);
     case FrameKind::kSnapshotAck:
       // A mark would not find it out: it may need the very member that waits for a snapshot.
       if (snapshot_sender_.OnAck(header, &reader) && !mutant::Is(mutant::kRefusalUnheard))

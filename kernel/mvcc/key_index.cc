@@ -251,9 +251,11 @@ void KeyIndex::Delete(Item* item, Revision revision) {
   Store({}, before, item);
 }
 
-bool KeyIndex::Restore(Revision revision, const RecordFields& fields, uint32_t record_bytes) {
+bool KeyIndex::Restore(Revision revision, const RecordFields& fields, uint32_t record_bytes,
+                       uint32_t* maybe_replaced_bytes) {
   const Item before = FindOrNew(fields.key);
   if (revision <= before.revision_) return false;
+  if (maybe_replaced_bytes != nullptr) *maybe_replaced_bytes = before.record_bytes();
   Item item = before;
   item.Restore(revision, fields, record_bytes);
   Store(fields.key, before, &item);

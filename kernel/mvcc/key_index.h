@@ -104,7 +104,9 @@ class KeyIndex final : public AttachedKeys {
   // The newest version must be live.
   void Delete(Item* item, Revision revision);
   // Adds a stored version. Returns false, and changes nothing, if the key has this version or a newer one.
-  bool Restore(Revision revision, const RecordFields& fields, uint32_t record_bytes);
+  // Otherwise `maybe_replaced_bytes` gets the size of the live version before it, or 0.
+  bool Restore(Revision revision, const RecordFields& fields, uint32_t record_bytes,
+               uint32_t* maybe_replaced_bytes = nullptr);
   void SetCacheSlot(Item* item, uint32_t cache_slot);
 
   // Appends to `deleted` up to `max` revisions of `item` that a compaction at `main` removes, oldest

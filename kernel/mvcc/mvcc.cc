@@ -53,7 +53,11 @@ bool Mvcc::ReplayRecord(Revision revision, const RecordFields& fields, size_t re
   ends_.Add(revision);
   RecordFields indexed = fields;
   if (mutant::Is(mutant::kLeaseKeysForgotten)) indexed.lease = 0;
-  return index_.Restore(revision, indexed, static_cast<uint32_t>(record_bytes));
+  uint32_t replaced_bytes = 0;
+  if (!index_.Restore(revision, indexed, static_cast<uint32_t>(record_bytes), &replaced_bytes)) return false;
+  if (replaced_bytes != 0) obsolete_.Add(revision.main, replaced_bytes);
+  if (fields.create_revision == 0) obsolete_.Add(revision.main + 1, record_bytes);
+  return true;
 }
 
 void Mvcc::FinishRestore(int64_t revision, int64_t compact_revision, bool compacted) {
@@ -67,6 +71,18 @@ void Mvcc::FinishRestore(int64_t revision, int64_t compact_revision, bool compac
   compact_cursor_.clear();
   compact_stop_.clear();
   compact_wrapped_ = false;
+  // An import may have records that its last compaction should have removed.
+  if (!compacting_) obsolete_.Postpone(compact_revision + 1);
+}
+
+std::optional<RecordTotals> Mvcc::BoundRecords() const {
+  std::optional<RecordTotals> bound = obsolete_.Sum();
+  if (!bound.has_value()) return std::nullopt;
+  const std::string_view all_keys("\0", 1);
+  const KeyTotals live = Totals(all_keys, all_keys);
+  bound->count += static_cast<uint64_t>(live.keys);
+  bound->bytes += static_cast<uint64_t>(live.record_bytes);
+  return bound;
 }
 
 // ---- records ----
@@ -174,6 +190,7 @@ void Mvcc::Put(std::string_view key, std::string_view value, int64_t lease) {
   change.revision.crc32c = SealedChecksum(change.record);
 
   FillPrev(item, &change);
+  if (existed) obsolete_.Add(change.revision.main, item.record_bytes());
   const uint32_t cache_slot = cache_.InsertWritten(item, change.revision, change.record, needs_previous_);
   index_.Put(key, &item, {change.revision, lease, static_cast<uint32_t>(change.record.size()), cache_slot});
   AddWritten(change.revision, change.record.size(), &pending_written_);
@@ -196,6 +213,8 @@ void Mvcc::Delete(std::string_view key, Item* item) {
   change.revision.crc32c = SealedChecksum(change.record);
   int64_t old_lease = item->lease();
 
+  obsolete_.Add(change.revision.main, item->record_bytes());
+  obsolete_.Add(change.revision.main + 1, change.record.size());  // A compaction keeps a tombstone at its revision.
   cache_.Remove(*item);
   index_.Delete(item, change.revision);
   AddWritten(change.revision, change.record.size(), &pending_written_);

@@ -18,6 +18,7 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -28,6 +29,7 @@
 #include "kernel/base/outcome.h"
 #include "kernel/mvcc/key_index.h"
 #include "kernel/mvcc/lease_keys.h"
+#include "kernel/mvcc/obsolete_records.h"
 #include "kernel/mvcc/recent_changes.h"
 #include "kernel/mvcc/record.h"
 #include "kernel/mvcc/record_cache.h"
@@ -107,6 +109,10 @@ class Mvcc {
   }
   const KeyIndex& index() const { return index_; }
   const RecordCache& cache() const { return cache_; }
+  // A restore from an index checkpoint must replace these, and the owner of the engine reports finished compactions.
+  ObsoleteRecords& obsolete() { return obsolete_; }
+  // Returns an upper bound of the records that the engine has, or will get, if one is known.
+  std::optional<RecordTotals> BoundRecords() const;
   // Up to revision(), without a transaction that has not ended.
   const WriteTotals& written() const { return written_; }
   // Returns the puts since the last call.
@@ -221,6 +227,7 @@ class Mvcc {
   RecentChanges recent_;
   bool needs_previous_ = true;  // See SetNeedsPrevious().
   RevisionEnds ends_;
+  ObsoleteRecords obsolete_;
   PutTotals puts_;
   int64_t revision_ = 1;
   int32_t pending_count_ = 0;              // Keys changed by the request that runs.

@@ -96,6 +96,20 @@ void RareMetrics::OnSnapshotBegun(Way way, uint64_t peer) const {
   Add(SnapshotsInProgress(registry_, way, peer), 1);
 }
 
+void RareMetrics::SetSnapshotProgress(const Progress& progress) const {
+  Set(registry_->Gauge("keyway_snapshot_phase",
+                       "1 while this member receives a snapshot, 2 while it unpacks one, and otherwise 0."),
+      static_cast<int64_t>(progress.phase));
+  Set(registry_->Gauge("keyway_snapshot_done_bytes", "Bytes of the snapshot that the current phase has processed."),
+      static_cast<int64_t>(progress.done_bytes));
+  Set(registry_->Gauge("keyway_snapshot_expected_bytes",
+                       "Estimated size of the snapshot that this member installs, or 0 if it is unknown."),
+      static_cast<int64_t>(progress.total_bytes));
+  Set(registry_->Gauge("keyway_snapshot_remaining_seconds",
+                       "Estimated time until the snapshot's current phase ends, or 0 if it is unknown."),
+      static_cast<int64_t>(progress.remaining_seconds));
+}
+
 void RareMetrics::OnSnapshotEnded(Way way, uint64_t peer, bool is_ok, uint64_t took_ns) const {
   const MetricLabels label = SnapshotLabel(way, peer);
   const bool sends = way == Way::kSend;

@@ -34,6 +34,10 @@ class RareMetrics {
   enum class Way { kSend, kReceive };
   void OnSnapshotBegun(Way way, uint64_t peer) const;
   void OnSnapshotEnded(Way way, uint64_t peer, bool is_ok, uint64_t took_ns) const;
+  struct Progress {
+    uint64_t phase = 0, done_bytes = 0, total_bytes = 0, remaining_seconds = 0;
+  };
+  void SetSnapshotProgress(const Progress& progress) const;
 
  private:
   MetricsRegistry* const registry_;

@@ -333,6 +333,12 @@ bool Recovery::ReadIndexCheckpoint(std::string* error) {
         {{"revision", found.base_revision},
          {"segments", found.segments.size()},
          {"replayed", found.replayed_count}});
+    // The checkpoint lacks the sizes of the older versions.
+    const std::optional<RecordSizes>& sizes = out_.meta.record_sizes;
+    mvcc::ObsoleteRecords& obsolete = state_->mvcc->obsolete();
+    if (!sizes.has_value() || sizes->digest != stored.digest || !obsolete.Decode(sizes->obsolete)) {
+      obsolete.AddUnknown(stored.revision + 1);
+    }
   } else if (found.status == Status::kUnused) {
     Log(self_->logger, KW_LOG_INFO, "index_checkpoint_unused", {{"reason", found.reason}});
   } else if (found.status == Status::kDamaged) {

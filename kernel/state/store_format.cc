@@ -140,6 +140,20 @@ std::optional<std::string> DecodeMigrationCursor(std::string_view bytes) {
   return std::string(next_key);
 }
 
+std::string EncodeRecordSizes(const RecordSizes& sizes) {
+  std::string out;
+  for (const uint64_t number : {sizes.digest, sizes.count_max, sizes.bytes_max}) PutFixed64(&out, number);
+  PutBytes(&out, sizes.obsolete);
+  return Sealed(std::move(out));
+}
+
+std::optional<RecordSizes> DecodeRecordSizes(std::string_view bytes) {
+  Reader reader(Unsealed(bytes));
+  RecordSizes sizes{reader.Fixed64(), reader.Fixed64(), reader.Fixed64(), std::string(reader.Bytes())};
+  if (!reader.ok() || !reader.empty()) return std::nullopt;
+  return sizes;
+}
+
 std::string EncodeKeyCount(const KeyCount& count) { return EncodeNumbers({count.index, count.keys}); }
 
 std::optional<KeyCount> DecodeKeyCount(std::string_view bytes) {

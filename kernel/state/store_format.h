@@ -6,6 +6,7 @@
 //                      "format"     u32, CRC-32C: the store format. Without it the format is 1 or 2: see below
 //                      "migrating"  key of table 1, CRC-32C: the records before it have been migrated from format 1
 //                      "key-count"  KeyCount: lets a recovery report how many keys a damaged store has lost
+//                      "record-sizes" RecordSizes: lets a backup announce its size before it reads the records
 //                      "bootstrapped" u32, CRC-32C: the cluster version that the bootstrapping release supported
 //                      "forced"     present after a restore, and if the last start had [cluster] force_new_cluster set
 //                      "named-by"   bytes member, each: who told this node its id, until it has applied more
@@ -85,6 +86,7 @@ constexpr uint32_t StoreFormatAt(uint32_t cluster_version) {
 inline constexpr std::string_view kMetaFormat = "format";
 inline constexpr std::string_view kMetaMigrating = "migrating";
 inline constexpr std::string_view kMetaKeyCount = "key-count";
+inline constexpr std::string_view kMetaRecordSizes = "record-sizes";
 // While this item exists, force_new_cluster has no effect. A start without the option deletes it.
 inline constexpr std::string_view kMetaForced = "forced";
 // u64 term | u64 index | u32 lineage: this member's last entry when force_new_cluster acted on it, and the lineage that
@@ -151,6 +153,15 @@ std::optional<uint32_t> DecodeFormat(std::string_view bytes);
 
 std::string EncodeMigrationCursor(std::string_view next_key);
 std::optional<std::string> DecodeMigrationCursor(std::string_view bytes);
+
+// Upper bounds of the records in the store, without their seals. The item is stale unless `digest` equals Applied::digest,
+// because older versions and snapshots do not update it. No data depends on it.
+struct RecordSizes {
+  uint64_t digest = 0, count_max = 0, bytes_max = 0;
+  std::string obsolete;  // See mvcc::ObsoleteRecords::Encode().
+};
+std::string EncodeRecordSizes(const RecordSizes& sizes);
+std::optional<RecordSizes> DecodeRecordSizes(std::string_view bytes);
 
 // The number of live keys at an applied index. It is stale unless `index` equals Applied::index, because older
 // versions and snapshots do not update it.

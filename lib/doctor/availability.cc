@@ -28,6 +28,33 @@ constexpr std::initializer_list<Promise> kMeasuredPromises = {
 
 std::string ShowSeconds(double seconds) { return std::to_string(std::llround(seconds)) + " s"; }
 
+// Returns how far the member has come with a snapshot, or an empty string if it has none or does not report that.
+std::string DescribeSnapshot(const MemberView& member) {
+  const double phase = member.Count("keyway_snapshot_phase");
+  if (phase <= 0) return "";
+  const double done = member.Count("keyway_snapshot_done_bytes");
+  const double total = member.Count("keyway_snapshot_expected_bytes");
+  const double remaining = member.Count("keyway_snapshot_remaining_seconds");
+  std::string text = (phase > 1 ? "unpacked " : "received ") + ByteSize(static_cast<uint64_t>(done));
+  if (total <= 0) return text;
+  text += " of " + ByteSize(static_cast<uint64_t>(total)) + " (" +
+          std::to_string(static_cast<int>(done * 100 / total)) + "%)";
+  return remaining > 0 ? text + ", about " + ShowSeconds(remaining) + " left" : text;
+}
+
+// Returns whether the member is installing a snapshot, and reports that.
+bool CheckSnapshot(const MemberView& member, Diagnosis* diagnosis) {
+  const std::string progress = DescribeSnapshot(member);
+  const bool is_partial = member.Count("etcd_server_snapshot_apply_in_progress_total") > 0;
+  if (!is_partial && progress.empty()) return false;
+  const std::string state = is_partial ? "has a partial store, and no usable data until it has installed a snapshot"
+                                       : "is catching up from a snapshot";
+  diagnosis->Add(Cause::kMemberLagging, member.name(), progress.empty() ? state : state + ": " + progress,
+                 progress.empty() ? "Wait. If this persists, look for snapshot_send_failed in the leader's log"
+                                  : "Wait. A restart of this member or of the leader would restart the snapshot");
+  return true;
+}
+
 // Returns 1 if `from` has a peer connection to `to`, 0 if it has none, and nothing if that is unknown.
 std::optional<double> CountPeerConnections(const MemberView& from, const MemberView& to) {
   return from.metrics.Sum("etcd_network_active_peers", {"Remote", HexId(to.member.id())});
@@ -67,6 +94,7 @@ void ReportSilentMember(const MemberView& member, bool can_be_removed, Diagnosis
             kTlsPage);
   }
   if (member.answers_peers && member.endpoint.empty()) {
+    if (CheckSnapshot(member, diagnosis)) return;
     return diagnosis->Add(Cause::kMemberLagging, member.name(), "is still joining, and has no client URL yet",
                           "Wait. If this persists, look for snapshot_send_failed in the leader's log");
   }
@@ -260,10 +288,7 @@ void CheckProgress(const Survey& survey, const MemberView& member, Diagnosis* di
   const auto lags = [&](const std::string& text, const char* advice) {
     diagnosis->Add(Cause::kMemberLagging, member.name(), text, advice);
   };
-  if (member.Count("etcd_server_snapshot_apply_in_progress_total") > 0) {
-    return lags("has a partial store, and no usable data until it has installed a snapshot",
-                "Wait. If this persists, look for snapshot_send_failed in the leader's log");
-  }
+  if (CheckSnapshot(member, diagnosis)) return;
   if (member.Count("keyway_snapshot_awaits_space") > 0) {
     return lags(
         "does not catch up, because its disk cannot hold a snapshot beside its data",

@@ -116,6 +116,21 @@ TEST_F(Promises, AMemberThatTheLeaderReachesIsNotDown) {
   EXPECT_EQ(ListCauses(), "member_lagging c");
 }
 
+TEST_F(Promises, AMemberThatReceivesASnapshotShowsItsProgress) {
+  AddMetric(2, "keyway_snapshot_phase 1\nkeyway_snapshot_done_bytes 2e9");
+  EXPECT_EQ(ListCauses(), "member_lagging c");
+  EXPECT_TRUE(Has(TextOf(survey_), "c is catching up from a snapshot: received 2.0 GB -> Wait."));
+
+  AddMetric(2, "keyway_snapshot_expected_bytes 8e9\nkeyway_snapshot_remaining_seconds 45");
+  EXPECT_TRUE(Has(TextOf(survey_), "snapshot: received 2.0 GB of 8.0 GB (25%), about 45 s left"));
+
+  // A new member has no client URL yet.
+  survey_.members[2].error = "it has no client URL";
+  survey_.members[2].answers_peers = true;
+  EXPECT_EQ(ListCauses(), "member_lagging c");
+  EXPECT_TRUE(Has(TextOf(survey_), "(25%), about 45 s left"));
+}
+
 TEST_F(Promises, ALateReportLeavesTheConfigurationUnchecked) {
   AddMetric(1, "keyway_uptime_seconds 60");
   keywaypb::MemberConfig* const config = survey_.settings.add_members();

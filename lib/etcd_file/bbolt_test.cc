@@ -57,7 +57,7 @@ bool Read(std::string_view file, Buckets* buckets, std::string* error) {
 TEST(Bbolt, WhatIsWrittenIsRead) {
   // Of no leaf, one, several, and branches of branches; of values that fill pages, and are longer than one.
   for (const auto& [count, value_bytes] : std::map<size_t, size_t>{
-           {0, 0}, {1, 0}, {100, 10}, {1000, 0}, {101, 3000}, {30, 4096}, {12, 1000000}, {30001, 1000}}) {
+           {0, 0}, {1, 0}, {100, 10}, {1000, 0}, {101, 3000}, {30, 4096}, {12, 1000000}, {40001, 1000}}) {
     const Buckets written = {{"empty", {}}, {"full", Numbered(count, value_bytes)}, {"other", {{"k", "v"}}}};
 
     const std::string file = FileOf(written);
@@ -97,7 +97,7 @@ TEST(Bbolt, EitherMetaPageIsEnough) {
 
 TEST(Bbolt, SaysWhatIsWrongWithAFile) {
   const std::string file = FileOf({{"b", Numbered(5000, 100)}});
-  const size_t root = file.size() - kPageBytes, leaf = 3 * kPageBytes;
+  const size_t root = file.size() - kPageBytes, leaf = 2 * kPageBytes;
   const auto error_of = [&](size_t at, char byte) {
     std::string damaged = file, error;
     damaged[at] = byte;
@@ -112,12 +112,12 @@ TEST(Bbolt, SaysWhatIsWrongWithAFile) {
   EXPECT_EQ(error, "the file is not a bbolt database, or both of its meta pages are damaged");
   EXPECT_FALSE(Read(std::string_view(file).substr(0, file.size() - 1), &none, &error));
   EXPECT_EQ(error.substr(0, 21), "the file is truncated");
-  EXPECT_EQ(error_of(leaf, 9), "page 3 has the wrong page number in its header");
-  EXPECT_EQ(error_of(leaf + 8, kMetaPage), "page 3 is neither branch nor leaf");
-  EXPECT_EQ(error_of(leaf + 11, 2), "page 3 has too many elements");
-  EXPECT_EQ(error_of(leaf + 15, 1), "page 3 extends past the end of the file");
-  EXPECT_EQ(error_of(leaf + kHeadBytes + 10, 1),
-            "page 3 has an element that extends past the end of the page");
+  EXPECT_EQ(error_of(leaf, 9), "page 2 has the wrong page number in its header");
+  EXPECT_EQ(error_of(leaf + 8, kMetaPage), "page 2 is neither branch nor leaf");
+  EXPECT_EQ(error_of(leaf + 11, 0x7f), "page 2 has too many elements");
+  EXPECT_EQ(error_of(leaf + 15, 1), "page 2 extends past the end of the file");
+  EXPECT_EQ(error_of(leaf + kHeadBytes + 11, 1),
+            "page 2 has an element that extends past the end of the page");
   EXPECT_EQ(error_of(root + kHeadBytes, 0).substr(5 + std::to_string(root / kPageBytes).size()),
             " has a key outside any bucket");
 }
@@ -138,10 +138,10 @@ TEST(Bbolt, AnyDamagedByteIsSurvived) {
 }
 
 TEST(Bbolt, ATreeThatLeadsBackToItselfEnds) {
-  std::string file = FileOf({{"b", Numbered(500, 100)}});
+  std::string file = FileOf({{"b", Numbered(5000, 100)}});
   Reader reader;
   std::string error;
-  size_t branch = kPageBytes * 3;
+  size_t branch = kPageBytes * 2;
   while (file[branch + 8] != kBranchPage) branch += kPageBytes;
   file[branch + kHeadBytes + 8] = static_cast<char>(branch / kPageBytes);  // Its first child is itself.
 

@@ -14,7 +14,7 @@ keyway_plugin(NAME api-etcd
   calls/redirect_pacer.cc calls/watch_stream.cc
   codec/decode.cc codec/encode.cc codec/errors.cc
   gateway/gateway.cc gateway/gateway_metadata.cc gateway/json_messages.cc gateway/json_request.cc
-  gateway/json_scalars.cc gateway/json_transcoder.cc gateway/local_client.cc gateway/translation.cc
+  gateway/json_scalars.cc gateway/json_transcoder.cc gateway/local_client.cc gateway/translation.cc calls/worker_thread.cc
   http1/http1.cc http1/http_routes.cc http1/websocket.cc
   http2/body.cc http2/gzip.cc http2/header_values.cc http2/http2_session.cc http2/request_head.cc
   http2/short_replies.cc http2/stream.cc http2/stream_availability.cc http2/stream_reply.cc

@@ -19,7 +19,7 @@
 #include "server_metrics.h"
 #include "calls/share.h"
 #include "calls/stream_budget.h"
-#include "gateway/translation.h"
+#include "calls/worker_thread.h"
 
 namespace keyway::api_etcd {
 
@@ -53,7 +53,7 @@ struct Server {
   Budget bytes;             // Memory for clients.
   Budget places;            // Requests in the kernel.
   StreamBudget streams;     // Memory for watches and open streams.
-  TranslationThread translations;
+  WorkerThread translations{"api-etcd/json"}, backups{"api-etcd/backup"};
   LeftSnapshots left_snapshots;
   std::atomic<uint64_t> room_after_ns = 0;  // See IoThread::MakeRoom().
 

@@ -43,6 +43,7 @@ enum class FrameKind : uint8_t {
   kDigestReport = 10,  // u64 index of the mark | u64 digest; or only u64 ticket (scrub_turns.h)
   kProposeQuery = 11,  // u64 term | u32 count | u64 ids: which of these have not come?
   kProposeLost = 12,   // u64 term | u32 count | u64 ids: these, and they will not be taken any more
+  kSnapshotSize = 13,  // u64 snapshot index | u64 estimated bytes of all its items
   kReportQuery = 20,   // See service/member_reports.h.
   kReportAnswer = 21,
   kDiscoveryRequest = 32,  // See discovery_wire.h.

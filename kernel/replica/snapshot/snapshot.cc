@@ -11,6 +11,12 @@
 #include "kernel/replica/integrity/scrub.h"
 
 namespace keyway::core {
+namespace {
+
+// One call reads at most this many chunks of items that it does not return, which bounds its time.
+constexpr size_t kUnsentChunksMax = 8;
+
+}  // namespace
 
 SnapshotReader::~SnapshotReader() {
   CloseCursor();
@@ -49,6 +55,18 @@ bool SnapshotReader::Open() {
   if (value.ptr != nullptr) applied = DecodeApplied(ToView(value));
   if (!applied.has_value()) return Fail(KW_INTERNAL, "the store has no applied index yet");
   applied_ = *applied;
+  if (bounded_from_.value_or(0) == 0) bound_ = ReadRecordBound(store_, view_, applied_);
+  if (bounded_from_.has_value() && !bound_.has_value()) meter_.emplace(*bounded_from_);
+  return true;
+}
+
+bool SnapshotReader::Measure() {
+  const uint64_t bytes_before = meter_->totals().bytes;
+  std::string error;
+  const int32_t code = meter_->Step(store_, view_, applied_, kUnsentChunksMax * chunk_bytes_, &error);
+  if (code != KW_OK) return Fail(code, std::move(error));
+  read_bytes_ += meter_->totals().bytes - bytes_before;
+  if (meter_->is_done()) bound_ = std::exchange(meter_, std::nullopt)->totals();
   return true;
 }
 
@@ -113,10 +131,12 @@ bool SnapshotReader::CheckDigest() {
 }
 
 bool SnapshotReader::Next(std::string* items, bool* last) {
-  constexpr size_t kLeftOutChunksMax = 8;  // This bounds the time of one call.
+  *last = false;
+  if (meter_.has_value() && !Measure()) return false;
+  if (meter_.has_value()) return true;
   items->reserve(chunk_bytes_ + chunk_bytes_ / 8);  // Growing costs a copy each time.
   size_t left_out_bytes = 0;
-  while (items->size() < chunk_bytes_ && left_out_bytes < kLeftOutChunksMax * chunk_bytes_) {
+  while (items->size() < chunk_bytes_ && left_out_bytes < kUnsentChunksMax * chunk_bytes_) {
     if (next_pair_ == pairs_.size() && !Fill()) return false;
     if (pairs_.empty()) {
       *last = true;
@@ -134,7 +154,6 @@ bool SnapshotReader::Next(std::string* items, bool* last) {
     PutBytes(items, ToView(pair.key));
     PutBytes(items, ToView(pair.value));
   }
-  *last = false;
   return true;
 }
 

@@ -6,6 +6,8 @@
 //   u64 term of the leader | u64 chunk number | u8 flags | bytes applied | u32 crc32c of the rest |
 //   items: u8 table | bytes key | bytes value
 //
+// With each tick, the sender also reports its estimate of the snapshot's size in a frame that older releases ignore.
+//
 // `applied` (store_format.h) names the point of the log that the snapshot stands for, and its cluster version, which is
 // the version of the stream. The fields up to the items stay the same in all versions. Tables come in
 // the order leases, members, revisions; keys ascend. The receiver writes each chunk and acknowledges
@@ -21,6 +23,7 @@
 
 #include "kernel/base/coding.h"
 #include "kernel/engine/store_plugin.h"
+#include "kernel/replica/snapshot/record_meter.h"
 #include "kernel/state/state_digest.h"
 #include "kernel/state/store_format.h"
 
@@ -53,6 +56,8 @@ class SnapshotReader {
   struct Backup {
     int64_t from_revision = 0;
     bool skips_left_out = false;  // Those records are not read, so the digest is not verified.
+    // If it is set, the reader first finds a bound of the records from this revision on.
+    std::optional<int64_t> bounded_from;
   };
 
   // Reads a snapshot for a member, which compares it with the applied digest itself.
@@ -64,12 +69,15 @@ class SnapshotReader {
         chunk_bytes_(chunk_bytes),
         from_revision_(backup.from_revision),
         skips_left_out_(backup.skips_left_out),
+        bounded_from_(backup.bounded_from),
         pass_(Pass()) {}
   ~SnapshotReader();
   // [read] Opens the view and reads its applied point. False with error().
   bool Open();
   const Applied& applied() const { return applied_; }
-  // [read] The next items, about chunk_bytes. False with error().
+  // Returns a bound of the records, if it is known. Without Backup::bounded_from, it is the store's own bound.
+  const std::optional<mvcc::RecordTotals>& bound() const { return bound_; }
+  // [read] The next items, about chunk_bytes. There are none while the records are being measured. False with error().
   bool Next(std::string* items, bool* last);
   // [read] The next items are the first again.
   void Rewind();
@@ -92,11 +100,15 @@ class SnapshotReader {
   void CloseCursor();
   bool OpenCursor(uint32_t table);
   bool Fill();
+  bool Measure();
 
   const StorePlugin store_;
   const size_t chunk_bytes_;
   const int64_t from_revision_ = 0;
   const bool skips_left_out_ = false;
+  const std::optional<int64_t> bounded_from_;
+  std::optional<RecordMeter> meter_;
+  std::optional<mvcc::RecordTotals> bound_;
   std::optional<Pass> pass_;                 // Only for a backup.
   std::optional<uint64_t> left_out_digest_;  // Known after the first complete pass.
   kw_kv_view* view_ = nullptr;

@@ -6,7 +6,6 @@
 
 #include "kernel/base/limits.h"
 #include "kernel/base/mutant.h"
-#include "kernel/replica/integrity/scrub.h"
 
 namespace keyway::core {
 namespace {
@@ -47,6 +46,14 @@ void SnapshotInstaller::OnChunk(const FrameHeader& header, Reader* reader) {
   ++install_->next_chunk;
   install_->last_ms = parts_.self->now_ms();
   install_->taking.push_back({chunk->number, chunk->is_last, SharedBytes::Copy(chunk->items)});
+  progress_.Add(chunk->items.size());
+}
+
+void SnapshotInstaller::OnSize(const FrameHeader& header, Reader* reader) {
+  const uint64_t index = reader->Fixed64();
+  const uint64_t bytes = reader->Fixed64();
+  const bool is_current = install_.has_value() && install_->from == header.from && install_->applied.index == index;
+  if (reader->ok() && is_current) progress_.SetEstimate(bytes);
 }
 
 // Returns whether this member has applied the snapshot's last entry, or has it in its log. A refusal may have reached the
@@ -118,6 +125,7 @@ void SnapshotInstaller::Begin(uint64_t from, const Chunk& chunk) {
   install_->begun_ns = parts_.self->now_ns;
   parts_.self->rare_metrics.OnSnapshotBegun(RareMetrics::Way::kReceive, from);
   install_->applied = applied;
+  progress_.Begin(SnapshotProgress::Phase::kReceiving);
   EndWait();
   const State& state = *parts_.state;
   const bool has_data = state.is_partial ? state.has_retired_copy : parts_.raft->applied_index() != 0;
@@ -158,7 +166,8 @@ void SnapshotInstaller::StepStaging() {
   }
   if (writes_ == 0 && !install.taking.empty()) return InspectChunks();
   if (install.phase != Phase::kStaged || raft.role() != raft::Role::kFollower || raft.takeover_epoch() != 0) return;
-  DiscardState(Phase::kUnpacking, EncodeUnpackingMark(install.applied, install.next_chunk));
+  DiscardState(Phase::kUnpacking, EncodeUnpackingMark(install.applied, install.staged_count));
+  progress_.Begin(SnapshotProgress::Phase::kUnpacking, install.staged_bytes);
   install.written = 0;
   // A batch of its own frees the space of the old data before any of it is needed.
   parts_.engine->Write(std::exchange(parts_.state->changes, {}), [] {});
@@ -179,12 +188,7 @@ void SnapshotInstaller::InspectChunks() {
       [this, inspection, total_bytes] {
         inspection->fits = HasSpace(inspection->bytes, total_bytes);
         for (const Taking& chunk : inspection->chunks) {
-          for (Reader reader(chunk.items.view().substr(kChunkCrcBytes)); !reader.empty();) {
-            const std::optional<SnapshotItem> item = ReadSnapshotItem(&reader);
-            inspection->is_well_formed = item.has_value();
-            if (!item.has_value()) return;
-            AddStoredItem(item->table, item->key, item->value, &inspection->digest);
-          }
+          inspection->is_well_formed &= CutChunk(chunk.items.view(), &inspection->staged, &inspection->digest);
         }
       },
       [this, inspection, id = install_->id] {
@@ -206,10 +210,10 @@ void SnapshotInstaller::StageChunks(const Inspection& inspection) {
     batch.Put(kTableMeta, kMetaStaging, SharedBytes::Copy("1"));
     batch.DeleteRange(kTableIndex, kStagedChunkPrefix, "");
   }
-  for (const Taking& chunk : inspection.chunks) {
-    batch.Put(kTableIndex, MakeStagedChunkKey(chunk.number), chunk.items);
-    install_->taking.pop_front();
+  for (const SharedBytes& chunk : inspection.staged) {
+    batch.Put(kTableIndex, MakeStagedChunkKey(install_->staged_count++), chunk);
   }
+  for (size_t i = 0; i < inspection.chunks.size(); ++i) install_->taking.pop_front();
   install_->staged_bytes += inspection.bytes;
   install_->staged_digest = inspection.digest;
   ++writes_;
@@ -239,7 +243,8 @@ void SnapshotInstaller::ReadChunks() {
         }
         if (read->code != KW_OK || read->first != install_->taken) return Abandon(install_->next_chunk);
         for (uint64_t number = read->first; SharedBytes& chunk : read->chunks) {
-          install_->taking.push_back({number, number + 1 == install_->next_chunk, std::move(chunk)});
+          progress_.Add(chunk.size());
+          install_->taking.push_back({number, number + 1 == install_->staged_count, std::move(chunk)});
           ++number;
         }
       });
@@ -425,7 +430,7 @@ bool SnapshotInstaller::Step() {
     if (!TakeSome()) Abandon(kSnapshotDamaged);
     return true;
   }
-  if (is_unpacking() && !install_->is_reading && install_->taken < install_->next_chunk && writes_ < 2) ReadChunks();
+  if (is_unpacking() && !install_->is_reading && install_->taken < install_->staged_count && writes_ < 2) ReadChunks();
   if (!install_->is_restoring) return false;
   End();
   return true;
@@ -434,6 +439,7 @@ bool SnapshotInstaller::Step() {
 void SnapshotInstaller::End() {
   Install install = std::move(*install_);
   install_.reset();
+  progress_.Begin(SnapshotProgress::Phase::kNone);
   const Applied& applied = install.applied;
   State& state = *parts_.state;
   state.mvcc->OnStored(applied.revision);
@@ -461,6 +467,7 @@ void SnapshotInstaller::End() {
 void SnapshotInstaller::ForgetReset() { parts_.state->changes.Delete(kTableMeta, kMetaLogReset); }
 
 void SnapshotInstaller::Tick() {
+  progress_.Tick();
   TickWait();
   ReclaimStagingSpace();
   const bool is_waiting = install_.has_value() && !is_unpacking() &&
@@ -487,6 +494,7 @@ void SnapshotInstaller::Drop() {
   if (is_unpacking() || install_->phase == Phase::kDirect) ++parts_.state->epoch;
   Count(*install_, false);
   install_.reset();
+  progress_.Begin(SnapshotProgress::Phase::kNone);
 }
 
 void SnapshotInstaller::Count(const Install& install, bool is_ok) const {

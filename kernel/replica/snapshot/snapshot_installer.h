@@ -27,6 +27,7 @@
 #include "kernel/replica/peers/peer_port.h"
 #include "kernel/replica/self.h"
 #include "kernel/replica/snapshot/snapshot.h"
+#include "kernel/replica/snapshot/snapshot_progress.h"
 #include "kernel/replica/snapshot/staged_snapshot.h"
 #include "kernel/state/state.h"
 
@@ -55,6 +56,7 @@ class SnapshotInstaller {
 
   // A frame of a member.
   void OnChunk(const FrameHeader& header, Reader* reader);
+  void OnSize(const FrameHeader& header, Reader* reader);
   // Goes on with what is there. Returns whether there is more to do at once.
   bool Step();
   void Tick();
@@ -89,6 +91,7 @@ class SnapshotInstaller {
   // The next chunks to be staged, and what the store lane has found out about them.
   struct Inspection {
     std::vector<Taking> chunks;
+    std::vector<SharedBytes> staged;  // The same items, in smaller chunks.
     uint64_t bytes = 0;
     StateDigest digest;  // Of these and all earlier chunks.
     bool is_well_formed = true, fits = true;
@@ -99,7 +102,7 @@ class SnapshotInstaller {
   struct Install {
     Phase phase = Phase::kStaging;
     uint64_t id = 0, term = 0;  // The ID tells a late job of an earlier installation.
-    uint64_t staged_bytes = 0;
+    uint64_t staged_bytes = 0, staged_count = 0;  // While it unpacks, `taken` and `written` count staged chunks.
     StateDigest staged_digest;
     bool is_reading = false;
     uint64_t from = 0, next_chunk = 0, last_ms = 0, begun_ns = 0;
@@ -144,6 +147,7 @@ class SnapshotInstaller {
   const Parts parts_;
   const Hooks hooks_;
   std::optional<Install> install_;
+  SnapshotProgress progress_{parts_.self};
   // No other install begins until both are over:
   bool is_log_resetting_ = false;
   size_t writes_ = 0;  // Batches on their way into the engine.

@@ -83,6 +83,7 @@ void SnapshotSender::OnRead(uint64_t peer, Transfer* transfer, Work* work) {
   }
   if (transfer->next_chunk == 0) {
     transfer->applied = transfer->reader->applied();
+    transfer->estimated_bytes = EstimateBytes(*transfer->reader);
     if (mutant::Is(mutant::kSnapshotTorn)) {
       transfer->applied.index = raft_->applied_index();
       transfer->applied.term = *raft_->TermAt(raft_->applied_index());
@@ -112,6 +113,21 @@ void SnapshotSender::SendChunks(uint64_t peer, Transfer* transfer) {
     const Chunk& chunk = transfer->unacknowledged[transfer->sent];
     if (!port_->Send(peer, KW_LANE_BULK, chunk.head, chunk.items)) return;
   }
+}
+
+uint64_t SnapshotSender::EstimateBytes(const SnapshotReader& reader) const {
+  constexpr uint64_t kItemBytes = 4 + mvcc::kRevisionKeyBytes + mvcc::kSealBytes;  // Without the record.
+  if (reader.bound().has_value()) return reader.bound()->bytes + reader.bound()->count * kItemBytes;
+  kw_kv_stats stats;
+  return engine_->Stats(&stats) ? stats.live_bytes : 0;
+}
+
+void SnapshotSender::SendSize(uint64_t peer, const Transfer& transfer) const {
+  if (transfer.estimated_bytes == 0) return;
+  std::string head = port_->Frame(FrameKind::kSnapshotSize, peer);
+  PutFixed64(&head, transfer.index());
+  PutFixed64(&head, transfer.estimated_bytes);
+  port_->Send(peer, KW_LANE_CONTROL, head);
 }
 
 bool SnapshotSender::OnAck(const FrameHeader& header, Reader* reader) {
@@ -161,6 +177,7 @@ void SnapshotSender::Tick() {
   for (auto& [peer, transfer] : transfers_) {
     std::deque<uint64_t>& acks_ms = transfer.recent_acks_ms;
     while (!acks_ms.empty() && acks_ms.front() + kWindowPeriodMs < now_ms) acks_ms.pop_front();
+    SendSize(peer, transfer);
     if (transfer.IsStalled(now_ms)) {
       stalled.push_back(peer);
     } else if (transfer.IsResendDue(now_ms)) {

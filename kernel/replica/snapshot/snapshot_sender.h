@@ -77,6 +77,7 @@ class SnapshotSender {
     std::shared_ptr<SnapshotReader> reader;
     BackgroundPass pass;
     Applied applied;                            // index 0: not open yet.
+    uint64_t estimated_bytes = 0;
     bool is_reading = false;                    // A job has the reader, or waits for the budget.
     bool may_discard = false;                   // See kChunkMayDiscard.
     bool is_done = false;                       // The last chunk was sent.
@@ -100,6 +101,8 @@ class SnapshotSender {
   void Read(uint64_t peer, uint64_t id);
   void OnRead(uint64_t peer, Transfer* transfer, Work* work);
   void SendChunks(uint64_t peer, Transfer* transfer);
+  [[nodiscard]] uint64_t EstimateBytes(const SnapshotReader& reader) const;
+  void SendSize(uint64_t peer, const Transfer& transfer) const;
   void End(uint64_t peer, uint64_t index);
   void RemoveTransfer(uint64_t peer, uint64_t index);
   void OnNoSpace(uint64_t peer, uint64_t index);

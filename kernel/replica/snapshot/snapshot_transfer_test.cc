@@ -328,6 +328,80 @@ TEST_F(SnapshotTransfer, KeepsTheOldDataIfTheSnapshotHasAnotherDigest) {
   EXPECT_TRUE(follower_.store.tables[kTableIndex].empty());
 }
 
+// LMDB grows its file for a value that needs adjacent pages.
+TEST(StagedSnapshot, ChunksFitIntoOnePageUnlessTheyAreOneItem) {
+  std::string items;
+  StateDigest expected, digest;
+  for (const size_t bytes : {1000U, 1000U, 1000U, 1000U, 9000U, 10U, 3000U, 3000U}) {
+    const std::string key = std::to_string(items.size()), value(bytes, 'v');
+    items.push_back(static_cast<char>(kTableLeases));
+    PutBytes(&items, key);
+    PutBytes(&items, value);
+    expected.Add(kTableLeases, key, value);
+  }
+  std::vector<SharedBytes> staged;
+
+  ASSERT_TRUE(CutChunk("CRC." + items, &staged, &digest));
+
+  std::string joined;
+  std::vector<size_t> kilobytes;
+  for (const SharedBytes& chunk : staged) {
+    EXPECT_TRUE(IsChunkIntact(chunk.view()));
+    joined += chunk.view().substr(kChunkCrcBytes);
+    kilobytes.push_back(chunk.size() / 1000);
+  }
+  EXPECT_EQ(joined, items);
+  EXPECT_EQ(kilobytes, (std::vector<size_t>{3, 1, 9, 3, 3}));
+  EXPECT_EQ(digest.value(), expected.value());
+  EXPECT_FALSE(CutChunk("CRC." + items + "x", &staged, &digest));
+}
+
+TEST_F(SnapshotTransfer, AMemberWithDataStagesSmallerChunksThanItReceives) {
+  follower_.state.is_partial = follower_.state.has_retired_copy = true;
+  for (int i = 0; i < 10; ++i) {
+    leader_.Put("small" + std::to_string(i));
+    leader_.Put("large" + std::to_string(i), std::string(kStagedChunkBytes, 'x'));
+  }
+  Store();
+  sender_.Start(2);
+  is_enough_ = [this] { return installer_.is_unpacking(); };
+  Carry();
+  EXPECT_GT(std::ssize(follower_.store.tables[kTableIndex]), chunks_);
+  is_enough_ = [] { return false; };
+  Carry();
+
+  EXPECT_EQ(ended_, 1);
+  EXPECT_EQ(follower_.store.tables[kTableRevisions], leader_.store.tables[kTableRevisions]);
+  EXPECT_TRUE(follower_.store.tables[kTableIndex].empty());
+}
+
+TEST_F(SnapshotTransfer, TheReceiverReportsItsProgress) {
+  const auto read = [this](const std::string& name) {
+    return *follower_.registry.Gauge("keyway_snapshot_" + name, "");
+  };
+  const mvcc::RecordTotals bound = leader_.state.mvcc->BoundRecords().value_or(mvcc::RecordTotals());
+  leader_.store.tables[kTableMeta][std::string(kMetaRecordSizes)] =
+      EncodeRecordSizes({applied_.digest, bound.count, bound.bytes, ""});
+  sender_.Start(2);
+  Carry(/*lose=*/6);
+  sender_.Tick();
+  for (const SentFrames::Frame& frame : leader_.sent.Take()) {
+    Reader reader(frame.body());
+    if (frame.header().kind == FrameKind::kSnapshotSize) installer_.OnSize(frame.header(), &reader);
+  }
+  follower_.Pass(10'000);
+  installer_.Tick();
+
+  EXPECT_EQ(read("phase"), 1U);
+  EXPECT_NEAR(static_cast<double>(read("done_bytes")) / static_cast<double>(read("expected_bytes")), 0.5, 0.05);
+  EXPECT_NEAR(static_cast<double>(read("remaining_seconds")), 11, 2);
+  leader_.Pass(kSnapshotResendMaxMs + 1);
+  sender_.Tick();
+  Carry();
+  EXPECT_EQ(ended_, 1);
+  EXPECT_EQ(read("phase"), 0U);
+}
+
 // The engine of the leader gave back something else than it was given.
 TEST_F(SnapshotTransfer, TakesNoStateWithAnotherDigest) {
   std::string& lease = leader_.store.tables[kTableLeases].begin()->second;

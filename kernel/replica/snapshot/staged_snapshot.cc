@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "kernel/replica/snapshot/staged_snapshot.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "kernel/base/limits.h"
 #include "kernel/base/mutant.h"
 #include "kernel/engine/scan.h"
+#include "kernel/replica/integrity/scrub.h"
 #include "kernel/state/tables.h"
 #include "keyway/crc32c.h"
 
@@ -23,6 +25,14 @@ bool UnpackChunk(uint64_t number, const SharedBytes& chunk, StoreBatch* batch) {
   return true;
 }
 
+SharedBytes MakeChunk(std::string_view items) {
+  std::string crc32c;
+  PutFixed32(&crc32c, kw_crc32c(0, items.data(), items.size()));
+  SharedBytes chunk = SharedBytes::Allocate(kChunkCrcBytes + items.size());
+  std::ranges::copy(items, std::ranges::copy(crc32c, chunk.mutable_data()).out);
+  return chunk;
+}
+
 }  // namespace
 
 std::optional<SnapshotItem> ReadSnapshotItem(Reader* reader) {
@@ -36,6 +46,23 @@ bool IsChunkIntact(std::string_view chunk) {
   if (chunk.size() < kChunkCrcBytes) return false;
   const std::string_view items = chunk.substr(kChunkCrcBytes);
   return Reader(chunk).Fixed32() == kw_crc32c(0, items.data(), items.size());
+}
+
+bool CutChunk(std::string_view chunk, std::vector<SharedBytes>* staged, StateDigest* digest) {
+  size_t begin = kChunkCrcBytes, end = begin;  // The items of the next staged chunk.
+  for (Reader reader(chunk.substr(begin)); !reader.empty();) {
+    const std::optional<SnapshotItem> item = ReadSnapshotItem(&reader);
+    if (!item.has_value()) return false;
+    AddStoredItem(item->table, item->key, item->value, digest);
+    const size_t item_end = chunk.size() - reader.remaining();
+    if (end != begin && kChunkCrcBytes + item_end - begin > kStagedChunkBytes) {
+      staged->push_back(MakeChunk(chunk.substr(begin, end - begin)));
+      begin = end;
+    }
+    end = item_end;
+  }
+  staged->push_back(MakeChunk(chunk.substr(begin)));
+  return true;
 }
 
 std::string MakeStagedChunkKey(uint64_t number) {

@@ -3,7 +3,8 @@
 // A member with usable data stages an incoming snapshot beside that data, in table 6 of its own store. Staging thus needs
 // no file, and works with every engine and wrapper.
 //
-//   table 6  "x" number u64 BE  a chunk: u32 CRC-32C of the rest | items, as in snapshot.h
+//   table 6  "x" number u64 BE  a chunk: u32 CRC-32C of the rest | items, as in snapshot.h. The receiver cuts the
+//                               sender's chunks into smaller ones, and numbers those from 0.
 //   table 0  "staging"          the store has chunks, or has not reclaimed their space yet
 //            "installing"       bytes Applied | u64 chunk count: all chunks are verified, and are being unpacked.
 //                               With any other value, the member waits for a new snapshot.
@@ -28,6 +29,7 @@
 #include "kernel/base/coding.h"
 #include "kernel/engine/store_plugin.h"
 #include "kernel/replica/store/meta_table.h"
+#include "kernel/state/state_digest.h"
 #include "kernel/state/store_batch.h"
 
 namespace keyway::core {
@@ -38,6 +40,10 @@ inline constexpr size_t kChunkCrcBytes = 4;
 // The chunks of one write. An engine reuses freed space only after a write or two, so a nearly full disk needs small ones.
 inline constexpr size_t kStagedBatchBytes = 4U << 20;
 
+// A staged chunk fits into one page of 4 KiB, even with the overhead of encryption, unless it is a single larger item. An
+// engine like LMDB keeps a longer value in adjacent pages, and grows its file if the free pages are scattered.
+inline constexpr size_t kStagedChunkBytes = 3968;
+
 struct SnapshotItem {
   uint32_t table = 0;
   std::string_view key, value;
@@ -46,6 +52,10 @@ struct SnapshotItem {
 std::optional<SnapshotItem> ReadSnapshotItem(Reader* reader);
 // `chunk` has its checksum in front.
 bool IsChunkIntact(std::string_view chunk);
+
+// Cuts a received chunk into at least one chunk for staging, appends those to `staged`, and adds the items to `digest`.
+// Returns false if the chunk is malformed.
+[[nodiscard]] bool CutChunk(std::string_view chunk, std::vector<SharedBytes>* staged, StateDigest* digest);
 
 std::string MakeStagedChunkKey(uint64_t number);
 std::string EncodeUnpackingMark(const Applied& applied, uint64_t chunk_count);

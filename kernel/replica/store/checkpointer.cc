@@ -15,6 +15,15 @@ constexpr uint64_t kWriteAfterMs = 1000;  // At the latest, when there is anythi
 constexpr uint64_t kCompactionOverdueNs = 20'000'000'000;
 constexpr uint64_t kCompactedKeyNs = 500;  // An estimate, because a turn has no clock.
 
+// Adds the item kMetaRecordSizes to a batch that reaches `applied`.
+void PutRecordSizes(const Applied& applied, mvcc::Mvcc* mvcc, StoreBatch* batch) {
+  if (applied.compacted) mvcc->obsolete().OnCompacted(applied.compact_revision);
+  const std::optional<mvcc::RecordTotals> bound = mvcc->BoundRecords();
+  if (!bound.has_value()) return;
+  const RecordSizes sizes{applied.digest, bound->count, bound->bytes, mvcc->obsolete().Encode()};
+  batch->Put(kTableMeta, kMetaRecordSizes, SharedBytes::Copy(EncodeRecordSizes(sizes)));
+}
+
 }  // namespace
 
 Applied Checkpointer::Current() const {
@@ -63,8 +72,7 @@ bool Checkpointer::StepCompaction(bool is_overdue) {
 // One batch at a time: the next forms meanwhile.
 void Checkpointer::MaybeWrite(bool is_wanted) {
   if (compacting_since_ns_ == 0 && !IsCompactionStored()) compacting_since_ns_ = parts_.self->now_ns;
-  parts_.self->background->SetCompactionAge(compacting_since_ns_ == 0 ? 0
-                                                                      : parts_.self->now_ns - compacting_since_ns_);
+  parts_.self->background->SetCompacting(compacting_since_ns_ != 0);
   hold_.Update();
   if (is_writing_ || parts_.self->failed()) return;
   const bool may_get_ahead = mutant::Is(mutant::kEngineAheadOfLog);
@@ -132,6 +140,7 @@ void Checkpointer::Seal() {
   sealed_ = Batch{std::exchange(parts_.state->changes, {}), Current(), parts_.state->mvcc->key_count(), has_deletes};
   index_.Seal(sealed_->applied, &sealed_->changes);
   if (!parts_.engine->is_volatile()) hold_.Save(sealed_->applied, &sealed_->changes);
+  PutRecordSizes(sealed_->applied, parts_.state->mvcc.get(), &sealed_->changes);
   unwritten_since_ms_ = 0;
   has_written_ahead_ = false;
   writing_bytes_ = sealed_->changes.bytes();

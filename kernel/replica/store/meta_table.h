@@ -39,6 +39,7 @@ struct MetaTable {
   bool is_format1 = false;       // The "applied" item decides this: a release of format 1 ignores the mark.
   std::string migration_cursor;  // Empty unless a migration from format 1 was interrupted.
   std::optional<KeyCount> key_count, held;
+  std::optional<RecordSizes> record_sizes;
   bool is_forced = false;
   std::pair<uint64_t, uint64_t> forced_at;  // The term and the index.
   uint32_t forced_from = 0;

@@ -17,7 +17,8 @@ bool IsSince(const kw_snapshot_request& request) { return (request.snapshot_flag
 bool IsChangesOnly(const kw_snapshot_request& request) {
   return (request.snapshot_flags & KW_SNAPSHOT_CHANGES_ONLY) != 0;
 }
-bool IsNew(const kw_snapshot_request& request) { return request.id == 0 || IsSince(request); }
+bool IsSized(const kw_snapshot_request& request) { return (request.snapshot_flags & KW_SNAPSHOT_SIZED) != 0; }
+bool IsNew(const kw_snapshot_request& request) { return request.id == 0 || IsSince(request) || IsSized(request); }
 
 constexpr const char* kDamagedText =
     "the store of this member is damaged. Take the snapshot from another member, or run `keywayctl doctor`.";
@@ -38,9 +39,14 @@ void ReadChunk(SnapshotReader* reader, bool is_new, bool is_from_start, uint64_t
     chunk->error = reader->error();
     return;
   }
-  if (FillChunk(items, reader->applied(), id, is_last, reply)) return;
-  chunk->outcome = {KW_DATA_LOSS, 0};
-  chunk->error = "an item is damaged";
+  if (!FillChunk(items, reader->applied(), id, is_last, reply)) {
+    chunk->outcome = {KW_DATA_LOSS, 0};
+    chunk->error = "an item is damaged";
+  } else if (const std::optional<mvcc::RecordTotals>& bound = reader->bound(); bound.has_value()) {
+    auto* const snapshot = const_cast<kw_snapshot*>(reply->snapshot);  // It is in the reply's arena.
+    snapshot->record_count_max = bound->count;
+    snapshot->record_bytes_max = bound->bytes;
+  }
 }
 
 }  // namespace
@@ -119,9 +125,12 @@ void Snapshots::Step() {
       continue;
     }
     const auto& request = asked.answer.As<kw_snapshot_request>();
-    const auto from_revision = static_cast<int64_t>(IsSince(request) ? request.id : 0);
-    auto source = std::make_shared<Source>(parts_.engine->store(), parts_.self->config.steps.snapshot_chunk_bytes,
-                                           SnapshotReader::Backup{from_revision, IsChangesOnly(request)});
+    const auto revision = static_cast<int64_t>(request.id);
+    const SnapshotReader::Backup backup{.from_revision = IsSince(request) ? revision : 0,
+                                        .skips_left_out = IsChangesOnly(request),
+                                        .bounded_from = IsSized(request) ? std::optional(revision) : std::nullopt};
+    auto source =
+        std::make_shared<Source>(parts_.engine->store(), parts_.self->config.steps.snapshot_chunk_bytes, backup);
     Read(next_id_++, std::move(source), std::move(asked.answer));
   }
 }

@@ -4,7 +4,9 @@
 #include <gtest/gtest.h>
 
 #include <deque>
+#include <span>
 #include <string>
+#include <utility>
 
 #include "kernel/base/limits.h"
 #include "kernel/service/testing/service_test_util.h"
@@ -93,6 +95,52 @@ TEST(Snapshots, MayHaveOnlyWhatCameSince) {
     EXPECT_EQ(asked->snapshot().records[0].revision, 3);
     EXPECT_EQ(asked->reply->member_count, 1u);
   }
+}
+
+// Reads a snapshot with KW_SNAPSHOT_SIZED. Returns its bound, and the totals of its records from `from` on.
+std::pair<mvcc::RecordTotals, mvcc::RecordTotals> ReadSized(ServingMember* member, int64_t from,
+                                                            size_t* empty_chunks) {
+  std::deque<AskedSnapshot> chunks;
+  mvcc::RecordTotals totals;
+  Submit(member, &chunks.emplace_back(from, KW_SNAPSHOT_SIZED));
+  for (*empty_chunks = 0; chunks.back().is_ok(); Submit(member, &chunks.emplace_back(chunks[0].snapshot().id))) {
+    const kw_snapshot& chunk = chunks.back().snapshot();
+    *empty_chunks += chunk.record_count == 0 && chunk.is_last == 0 ? 1 : 0;
+    for (const kw_snapshot_record& record : std::span(chunk.records, chunk.record_count)) {
+      totals.count += record.revision >= from ? 1 : 0;
+      totals.bytes += record.revision >= from ? record.record.len : 0;
+    }
+    if (chunk.is_last != 0) return {{chunk.record_count_max, chunk.record_bytes_max}, totals};
+  }
+  ADD_FAILURE() << chunks.back().text;
+  return {};
+}
+
+TEST(Snapshots, StateTheirSizeAtOnceOrAfterMeasuring) {
+  ServingMember member;
+  member.Lead();
+  const std::string value(kSnapshotChunkBytes, 'v');
+  for (int i = 0; i < 20; ++i) {
+    AskedPut put(i % 2 == 0 ? "a" : "b", value);
+    member.service.Submit(put.get());
+    member.Run();
+    ASSERT_TRUE(put.is_ok()) << put.text;
+  }
+  size_t empty_chunks = 0;
+
+  const auto [stored_bound, all] = ReadSized(&member, 0, &empty_chunks);
+  EXPECT_EQ(all.count, 20U);
+  EXPECT_EQ(stored_bound, all);
+  EXPECT_EQ(empty_chunks, 0U);
+
+  const auto [bound, later] = ReadSized(&member, 19, &empty_chunks);
+  EXPECT_EQ(later.count, 3U);
+  EXPECT_EQ(bound, later);
+
+  // An older release leaves the item as it was.
+  member.store.tables[kTableMeta][std::string(kMetaRecordSizes)] = EncodeRecordSizes({.digest = 1});
+  EXPECT_EQ(ReadSized(&member, 0, &empty_chunks).first, all);
+  EXPECT_EQ(empty_chunks, 2U);
 }
 
 TEST(Snapshots, AreClosedWithTheirLastReply) {
@@ -196,10 +244,11 @@ TEST(Snapshots, AFullBackupIsPacedUnlessItsHoldDelaysACompaction) {
     member.self.ticks += 10'000 / member.self.config.tick_ms;
     BackgroundBudget& budget = *member.self.background;
     for (int period = 0; period < 5; ++period) {
-      budget.NoteRequests();
       member.self.now_ns += BackgroundBudget::kPeriodNs;
+      budget.NoteBacklog(true);
       budget.Update();
     }
+    member.self.now_ns += BackgroundBudget::kPeriodNs / 2;  // Attended work pauses now.
 
     while (chunks.size() < 5 && chunks.back().is_ok()) read_chunk(chunks.front().snapshot().id);
 

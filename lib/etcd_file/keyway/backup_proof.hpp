@@ -85,13 +85,6 @@ class Fingerprinter {
     sum_.keys_digest += live_hash - std::exchange(FindLiveHash(key_hash), live_hash);
   }
 
-  // Adds the chunk's records whose revisions are above `after` and at most `up_to`.
-  void Add(const kw_snapshot& chunk, int64_t after, int64_t up_to) {
-    for (size_t i = 0; i < chunk.record_count; ++i) {
-      if (chunk.records[i].revision > after && chunk.records[i].revision <= up_to) Add(chunk.records[i]);
-    }
-  }
-
   // All records up to `revision` must have been added, and no later ones.
   StoreFingerprint GetFingerprint(int64_t revision) const {
     StoreFingerprint fingerprint = sum_;

@@ -36,7 +36,7 @@
 
 namespace keyway {
 
-// Made twice, as bbolt::Writer.
+// Made twice, as bbolt::Writer, or once with BeginBounded().
 class EtcdFile {
  public:
   static constexpr std::string_view kFormatKey = "keywayFormat";
@@ -49,12 +49,8 @@ class EtcdFile {
   EtcdFile() = default;
   explicit EtcdFile(const bbolt::Layout& layout) : writer_(layout) {}
 
-  // All leases come before all records, each kind in the order of ids or revisions; members at any time.
-  void Add(const kw_snapshot_lease& lease) {
-    Enter("lease");
-    const auto [key, value] = EncodeLease(lease);
-    writer_.Add(key, value);
-  }
+  // Leases come in the order of their ids, and records in that of their revisions. Only records are written at once.
+  void Add(const kw_snapshot_lease& lease) { leases_.push_back(lease); }
   // Returns the key and the value in the bucket lease.
   static std::pair<std::string, std::string> EncodeLease(const kw_snapshot_lease& lease) {
     std::string value;
@@ -122,21 +118,32 @@ class EtcdFile {
   void SetProof(const BackupProof& proof) { proof_ = proof.Encode(); }
   // Makes the file differ from every other. The same rule applies.
   void SetNonce(std::string_view nonce) { nonce_ = nonce; }
-  // All that a chunk of a kernel's snapshot has.
-  void Add(const kw_reply& reply) {
+  // All that a chunk of a kernel's snapshot has, except its records.
+  void AddAllButRecords(const kw_reply& reply) {
     const auto add = [this](const auto* items, size_t count) {
       for (size_t i = 0; i < count; ++i) Add(items[i]);
     };
     const kw_snapshot& chunk = *reply.snapshot;
     add(chunk.leases, chunk.lease_count);
     add(reply.members, reply.member_count);
-    add(chunk.records, chunk.record_count);
     add(reply.alarms, reply.alarm_count);
     add(chunk.users, chunk.user_count);
     add(chunk.roles, chunk.role_count);
     const bool has_rules = chunk.size >= offsetof(kw_snapshot, rule_count) + sizeof(size_t);
     if (has_rules) add(chunk.rules, chunk.rule_count);
     if (chunk.auth_revision != 0) SetAuth(chunk.is_auth_enabled != 0, chunk.auth_revision);
+  }
+  // Begins the output of a file that was constructed without a layout. It must have everything but its records, which
+  // must stay within the snapshot's bounds. Returns the layout.
+  bbolt::Layout BeginBounded(const kw_snapshot& snapshot, std::string_view version) {
+    constexpr uint64_t kRecordKeyBytes = 18;
+    // One more record may mark the revision.
+    const uint64_t record_pages =
+        bbolt::Writer::BoundPages(snapshot.record_count_max + 1, kRecordKeyBytes, snapshot.record_bytes_max);
+    const bbolt::Layout rest = FinishBuckets(snapshot, version);
+    const bbolt::Layout layout = {rest.root + record_pages, rest.page_count + record_pages};
+    writer_ = bbolt::Writer(layout);
+    return layout;
   }
   // `version`: of etcd, "3.7.0".
   bbolt::Layout Finish(const kw_snapshot& snapshot, std::string_view version) {
@@ -145,7 +152,22 @@ class EtcdFile {
     if (snapshot.revision > last_revision_ && snapshot.revision == snapshot.compact_revision) {
       Add(kw_snapshot_record{.revision = snapshot.revision, .record = Slice("")});
     }
-    for (const char* bucket : {"key", "lease", "members_removed"}) Enter(bucket);
+    return FinishBuckets(snapshot, version);
+  }
+  // See bbolt::Writer.
+  std::string& output() { return writer_.output(); }
+  bool has_tail() const { return writer_.has_tail(); }
+  void WriteTail() { writer_.WriteTail(); }
+
+ private:
+  using Items = std::map<std::string, std::string>;
+
+  bbolt::Layout FinishBuckets(const kw_snapshot& snapshot, std::string_view version) {
+    for (const char* bucket : {"key", "members_removed", "lease"}) Enter(bucket);
+    for (const kw_snapshot_lease& lease : leases_) {
+      const auto [key, value] = EncodeLease(lease);
+      writer_.Add(key, value);
+    }
     writer_.Begin("cluster");
     writer_.Add("clusterVersion", version);
     AddBucket("members", members_);
@@ -157,11 +179,6 @@ class EtcdFile {
     FinishMeta(snapshot, version);
     return writer_.Finish();
   }
-  // See bbolt::Writer.
-  std::string& output() { return writer_.output(); }
-
- private:
-  using Items = std::map<std::string, std::string>;
 
   void AddBucket(std::string_view bucket, const Items& items) {
     writer_.Begin(bucket);
@@ -243,6 +260,7 @@ class EtcdFile {
   }
 
   bbolt::Writer writer_;
+  std::vector<kw_snapshot_lease> leases_;
   Items members_, alarms_, auth_, users_, roles_, rules_;  // Of the buckets.
   std::string voters_, learners_;                  // The members' ids, with commas.
   std::string proof_, nonce_;

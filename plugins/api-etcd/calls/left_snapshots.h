@@ -8,26 +8,17 @@
 #include <map>
 #include <memory>
 #include <mutex>
-#include <optional>
 
-#include "keyway/backup_proof.hpp"
-#include "keyway/bbolt/writer.hpp"
 #include "keyway/kernel.h"
 
 namespace keyway::api_etcd {
-
-struct ReplyReleaser {
-  void operator()(kw_reply* reply) const { reply->release(reply); }
-};
-using HeldReply = std::unique_ptr<kw_reply, ReplyReleaser>;
 
 // [any]
 class LeftSnapshots {
  public:
   struct Snapshot {
-    HeldReply chunk;  // Any of it: while it is held the snapshot stays. NULL: a stream has it.
-    bbolt::Layout layout;
-    std::optional<BackupProof> proof;
+    std::shared_ptr<kw_reply> chunk;  // Any of it: while it is held the snapshot stays. NULL: a stream has it.
+    uint64_t file_bytes = 0;
   };
 
   // A stream sends it from now on.

@@ -217,7 +217,7 @@ void GatewayCall::Translate(bool is_to_json, std::string_view input) {
   }
   if (is_to_json) call_->Pause();
   (is_to_json ? maybe_response_ : maybe_request_) = translation.get();
-  io->server().translations.Add(translation.release());
+  TranslateOnWorker(translation.release());
 }
 
 void GatewayCall::OnTranslated(Translation* translation) {

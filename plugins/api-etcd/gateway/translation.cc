@@ -1,9 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "gateway/translation.h"
 
-#include <pthread.h>
-
-#include <csignal>
 #include <memory>
 
 #include "calls/account.h"
@@ -37,47 +34,12 @@ void Translation::Translate() {
   }
 }
 
-void TranslationThread::Add(Translation* translation) {
+void TranslateOnWorker(Translation* translation) {
+  translation->work = [](WorkerJob* job) { static_cast<Translation*>(job)->Translate(); };
   translation->run = &ReturnTranslation;
-  translation->io->AddOutstanding();
   translation->account->AddPlace();  // It may outlive the connection.
   ShareOf(*translation).Add(translation->input.size());
-  const std::lock_guard<std::mutex> lock(mutex_);
-  queue_.push_back(translation);
-  changed_.notify_one();
-  if (thread_.joinable()) return;
-  sigset_t all;
-  sigset_t before;
-  sigfillset(&all);
-  pthread_sigmask(SIG_SETMASK, &all, &before);  // Signals are the daemon's.
-  thread_ = std::thread([this] { Run(); });
-  pthread_sigmask(SIG_SETMASK, &before, nullptr);
-}
-
-void TranslationThread::Stop() {
-  if (!thread_.joinable()) return;
-  {
-    const std::lock_guard<std::mutex> lock(mutex_);
-    is_stopping_ = true;
-    changed_.notify_one();
-  }
-  thread_.join();
-  is_stopping_ = false;
-}
-
-void TranslationThread::Run() {
-  pthread_setname_np(pthread_self(), "api-etcd/json");
-  std::unique_lock<std::mutex> lock(mutex_);
-  while (true) {
-    changed_.wait(lock, [this] { return is_stopping_ || !queue_.empty(); });
-    if (queue_.empty()) return;
-    Translation* const translation = queue_.front();
-    queue_.pop_front();
-    lock.unlock();
-    translation->Translate();
-    translation->io->Post(translation);
-    lock.lock();
-  }
+  translation->io->server().translations.Add(translation);
 }
 
 }  // namespace keyway::api_etcd

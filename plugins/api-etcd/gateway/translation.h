@@ -1,16 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// A thread for the JSON of long messages, so that the other clients of a loop do not wait for it.
+// Translates the JSON of long messages on a worker thread, so that the other clients of a loop do not wait for it.
 #pragma once
 
-#include <condition_variable>
-#include <deque>
 #include <memory>
-#include <mutex>
 #include <string>
-#include <thread>
 
-#include "calls/call.h"
+#include "calls/worker_thread.h"
 #include "codec/errors.h"
 
 namespace keyway::api_etcd {
@@ -29,8 +25,7 @@ class TranslationOwner {
 };
 
 // One message on its way there and back.
-struct Translation final : Posted {
-  IoThread* io = nullptr;
+struct Translation final : WorkerJob {
   TranslationOwner* maybe_owner = nullptr;  // NULL: nobody waits any more
   Account* account = nullptr;               // Counts the input until it is back.
   bool is_to_json = false;
@@ -44,22 +39,7 @@ struct Translation final : Posted {
   void Translate();
 };
 
-class TranslationThread {
- public:
-  ~TranslationThread() { Stop(); }
-  // [any I/O thread] Starts the thread with the first one.
-  void Add(Translation* translation);
-  // [control] Once all have come back.
-  void Stop();
-
- private:
-  void Run();
-
-  std::mutex mutex_;
-  std::condition_variable changed_;
-  std::deque<Translation*> queue_;
-  bool is_stopping_ = false;
-  std::thread thread_;
-};
+// Takes the translation, and gives it to the server's thread for JSON. Call it on the translation's I/O thread.
+void TranslateOnWorker(Translation* translation);
 
 }  // namespace keyway::api_etcd

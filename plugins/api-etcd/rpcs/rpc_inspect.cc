@@ -141,7 +141,9 @@ void ParseReport(std::string_view text, keywaypb::MemberReport* out, doctor::Mem
       doctor::ParseOptions(report.value("node_options", ReportJson::array()));
   for (const std::string& version : view->OptionValues("api-etcd", "etcd_version"))
     out->mutable_status()->set_version(version);
-  if (std::ranges::count(view->plugins, "metrics-prometheus", &keywaypb::PluginInfo::id) == 0) {
+  const bool has_metrics_page = !out->member().clienturls().empty() &&
+                                std::ranges::count(view->plugins, "metrics-prometheus", &keywaypb::PluginInfo::id) != 0;
+  if (!has_metrics_page) {
     for (const keywaypb::Sample& sample : view->metrics.samples) {
       if (sample.name() != "etcd_debugging_mvcc_keys_total") *out->add_samples() = sample;
     }

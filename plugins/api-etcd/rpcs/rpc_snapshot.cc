@@ -1,11 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "rpcs/rpc_snapshot.h"
 
+#include <openssl/evp.h>
+
 #include <algorithm>
 #include <utility>
 
 #include "codec/encode.h"
 #include "http2/http2_session.h"
+#include "keyway/backup_encoder.hpp"
 #include "sockets/io_thread.h"
 #include "rpcs/rpc_unary.h"
 
@@ -15,8 +18,39 @@ namespace keyway::api_etcd {
 // snapshot; how many bytes of that it has, more than there are once it is done. The answer to who gives a
 // name begins with an empty blob.
 constexpr uint32_t kFromRevisionField = 1000, kNameField = 1001, kFromByteField = 1002;
-constexpr uint64_t kRestsPerWork = 15, kRestNsMax = 200'000'000;
 constexpr uint64_t kWatchNs = 1'000'000'000;
+
+// Only the job that is under way uses it.
+struct SnapshotHandler::Encoding {
+  explicit Encoding(BackupEncoder::Options options) : encoder(std::move(options)) {
+    EVP_DigestInit_ex(digest.get(), EVP_sha256(), nullptr);
+  }
+  BackupEncoder encoder;
+  const std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)> digest{EVP_MD_CTX_new(), &EVP_MD_CTX_free};
+};
+
+// Encodes one chunk, or the next part of the file's tail.
+struct SnapshotHandler::Job final : WorkerJob {
+  void Encode() {
+    is_ok = maybe_chunk == nullptr || encoding->encoder.Add(*maybe_chunk);
+    maybe_chunk.reset();
+    if (!is_ok) return;
+    file_bytes = encoding->encoder.bytes().value_or(0);
+    pages = encoding->encoder.TakeOutput();
+    EVP_DigestUpdate(encoding->digest.get(), pages.data(), pages.size());
+    if (!encoding->encoder.is_complete()) return;
+    digest.resize(static_cast<size_t>(EVP_MD_size(EVP_sha256())));
+    EVP_DigestFinal_ex(encoding->digest.get(), reinterpret_cast<unsigned char*>(digest.data()), nullptr);
+  }
+
+  SnapshotHandler* maybe_owner = nullptr;  // It is null once the stream has ended.
+  std::shared_ptr<Encoding> encoding;
+  std::shared_ptr<kw_reply> maybe_chunk;
+  bool is_ok = false;
+  uint64_t file_bytes = 0;  // It is 0 until the size is known.
+  std::string pages;
+  std::string digest;  // It is empty until the file is complete.
+};
 
 void SnapshotHandler::Start(kw_slice message) {
   WireReader reader(message);
@@ -28,9 +62,10 @@ void SnapshotHandler::Start(kw_slice message) {
   }
   if (!reader.ok()) return stream_->Refuse(MalformedRequest());
   version_ = stream_->io()->server().options.StorageVersion();
+  encoding_ = std::make_shared<Encoding>(BackupEncoder::Options{
+      .etcd_version = version_, .from_revision = static_cast<int64_t>(from_revision_), .has_proof = from_revision_ != 0});
   if (from_byte != 0) return GoOn(from_byte);
-  file_ = std::make_unique<EtcdFile>();
-  Ask();
+  AskFor(KW_SNAPSHOT_SIZED);
 }
 
 void SnapshotHandler::GoOn(uint64_t from_byte) {
@@ -47,15 +82,15 @@ void SnapshotHandler::GoOn(uint64_t from_byte) {
     case LeftSnapshots::Found::kHere:
       break;
   }
-  if (from_byte > left.layout.bytes()) {
+  if (from_byte > left.file_bytes) {
     stream_->io()->server().left_snapshots.End(name);
     return stream_->FinishOk();
   }
   name_ = name;
-  chunk_ = std::move(left.chunk);
+  first_chunk_ = std::move(left.chunk);
   had_bytes_ = from_byte;
-  proof_ = left.proof;
-  OnMeasured(left.layout);
+  Announce(left.file_bytes);
+  AskFor(KW_SNAPSHOT_FROM_START);
 }
 
 void SnapshotHandler::Watch() {
@@ -70,41 +105,35 @@ void SnapshotHandler::Watch() {
 
 void SnapshotHandler::Leave() {
   const uint64_t name = std::exchange(name_, 0);
-  if (name == 0 || digest_ == nullptr) return;
+  if (name == 0 || file_bytes_ == 0) return;
   IoThread* const io = stream_->io();
-  io->server().left_snapshots.Leave(name, {std::move(chunk_), layout_, proof_}, io->now_ns());
+  io->server().left_snapshots.Leave(name, {std::move(first_chunk_), file_bytes_}, io->now_ns());
 }
 
 void SnapshotHandler::Stop() {
   ChunkedReply::Stop();
-  stream_->io()->timers().Clear(&rest_timer_);
   stream_->io()->timers().Clear(&watch_timer_);
+  AbandonJob();
   Leave();
-  chunk_.reset();
+  first_chunk_.reset();
+  next_chunk_.reset();
+}
+
+void SnapshotHandler::AbandonJob() {
+  if (maybe_job_ != nullptr) std::exchange(maybe_job_, nullptr)->maybe_owner = nullptr;
 }
 
 void SnapshotHandler::Ask() {
-  if (stream_->io()->now_ns() >= rests_until_ns_) return AskFor(0);
-  rest_timer_.handler = this;
-  rest_timer_.fire = [](TimerWheel::Timer* timer) { static_cast<Timer*>(timer)->handler->AskFor(0); };
-  stream_->io()->timers().Set(&rest_timer_, rests_until_ns_);
-}
-
-void SnapshotHandler::Rest() {
-  if (!stream_->io()->HasServedSince(asked_at_ns_)) return;
-  const uint64_t now_ns = stream_->io()->server().clock.MonoNs();
-  rests_until_ns_ = now_ns + std::min(kRestsPerWork * (now_ns - asked_at_ns_), kRestNsMax);
+  has_room_ = true;
+  MaybeEncode();
 }
 
 void SnapshotHandler::AskFor(uint64_t flags) {
-  asked_at_ns_ = stream_->io()->now_ns();
   Call* const call = stream_->io()->NewCall(&stream_->session()->account(), this, Rpc::kSnapshot);
   kw_snapshot_request* const request = call->Init(&call->snapshot, KW_REQ_SNAPSHOT, stream_->deadline_ns());
   request->req.flags = KW_REQ_SERIALIZABLE;
-  const uint64_t since = proof_ ? from_revision_ : 0;
-  request->id = chunk_ == nullptr ? since : chunk_->snapshot->id;
+  request->id = first_chunk_ == nullptr ? from_revision_ : first_chunk_->snapshot->id;
   request->snapshot_flags = flags;
-  if (chunk_ == nullptr && since != 0) request->snapshot_flags |= KW_SNAPSHOT_SINCE;
   Submit(call);
 }
 
@@ -112,89 +141,77 @@ void SnapshotHandler::OnCallDone(Call* call) {
   if (call->code == KW_ABORTED && name_ != 0) {  // The kernel has given it up.
     stream_->io()->server().left_snapshots.End(std::exchange(name_, 0));
   }
+  const bool has_chunk = call->reply != nullptr && call->reply->snapshot != nullptr;
+  if (call->code != KW_OK || !has_chunk) AbandonJob();
   if (!Accept(*call)) return;
-  if (call->reply == nullptr || call->reply->snapshot == nullptr) {
+  if (!has_chunk) {
     return stream_->Finish({KW_INTERNAL, "internal error: the kernel's reply contains no snapshot"});
   }
-  chunk_.reset(std::exchange(call->reply, nullptr));
-  const kw_snapshot& chunk = *chunk_->snapshot;
-  if (from_revision_ != 0 && !proof_ && digest_ == nullptr) return FingerprintBase(chunk);
-  if (fingerprinter_ != nullptr) FingerprintIncrement(chunk);
-  if (proof_) file_->SetProof(*proof_);
-  file_->Add(*chunk_);
-  const bool is_last = chunk.is_last != 0;
-  const bbolt::Layout layout = is_last ? file_->Finish(chunk, version_) : bbolt::Layout();
-  if (digest_ == nullptr) {
-    Rest();
-    return is_last ? OnMeasured(layout) : Ask();
-  }
-  if (is_last && layout != layout_) {
+  next_chunk_.reset(std::exchange(call->reply, nullptr), [](kw_reply* reply) { reply->release(reply); });
+  if (first_chunk_ == nullptr) first_chunk_ = next_chunk_;
+  has_last_chunk_ = next_chunk_->snapshot->is_last != 0;
+  MaybeEncode();
+}
+
+void SnapshotHandler::MaybeEncode() {
+  if (!has_room_ || (next_chunk_ == nullptr && !has_last_chunk_)) return;
+  has_room_ = false;
+  maybe_job_ = new Job;
+  maybe_job_->io = stream_->io();
+  maybe_job_->maybe_owner = this;
+  maybe_job_->encoding = encoding_;
+  maybe_job_->maybe_chunk = std::move(next_chunk_);
+  maybe_job_->work = [](WorkerJob* job) { static_cast<Job*>(job)->Encode(); };
+  maybe_job_->run = [](Posted* posted, IoThread* io) {
+    const std::unique_ptr<Job> job(static_cast<Job*>(posted));
+    io->RemoveOutstanding();
+    if (job->maybe_owner != nullptr) job->maybe_owner->OnEncoded(*job);
+  };
+  stream_->io()->server().backups.Add(maybe_job_);
+  if (!has_last_chunk_) AskFor(0);
+}
+
+void SnapshotHandler::OnEncoded(const Job& job) {
+  maybe_job_ = nullptr;
+  if (!job.is_ok || (file_bytes_ != 0 && job.file_bytes != 0 && job.file_bytes != file_bytes_)) {
+    if (name_ != 0) stream_->io()->server().left_snapshots.End(std::exchange(name_, 0));
+    Stop();
     return stream_->Finish(
-        {KW_INTERNAL, "the snapshot changed between two passes over the same data. Restart the download."});
+        {KW_INTERNAL, job.is_ok ? "the snapshot changed while it was resumed. Restart the download."
+                                : BackupEncoder::kOverflowText});
   }
-  SendBlobs(is_last);
-  if (is_last) {
-    SendDigest();
-    return stream_->FinishOk();
-  }
-  Rest();
-  SendAndGoOn();
+  if (file_bytes_ == 0 && job.file_bytes != 0) Announce(job.file_bytes);
+  SendPages(job.pages);
+  if (job.digest.empty()) return SendAndGoOn();
+  SendFilePart(partial_blob_);
+  SendBlob(job.digest);
+  stream_->FinishOk();
 }
 
-void SnapshotHandler::FingerprintBase(const kw_snapshot& chunk) {
-  const auto base_end = static_cast<int64_t>(from_revision_);
-  if (fingerprinter_ == nullptr) fingerprinter_ = std::make_unique<Fingerprinter>(chunk.compact_revision);
-  fingerprinter_->Add(chunk, 0, base_end);
-  if (chunk.is_last != 0) {
-    proof_ = BackupProof{.base = fingerprinter_->GetFingerprint(std::min(base_end, chunk.revision))};
-    chunk_.reset();
+void SnapshotHandler::Announce(uint64_t file_bytes) {
+  file_bytes_ = remaining_bytes_ = file_bytes;
+  if (name_ == 0) return;
+  stream_->io()->server().left_snapshots.Begin(name_);
+  SendBlob({});
+  stream_->Send();
+  Watch();
+}
+
+void SnapshotHandler::SendPages(std::string_view pages) {
+  while (partial_blob_.size() + pages.size() >= kBlobBytes) {
+    const std::string_view part = pages.substr(0, kBlobBytes - partial_blob_.size());
+    pages.remove_prefix(part.size());
+    SendFilePart(partial_blob_.empty() ? part : partial_blob_.append(part));
+    partial_blob_.clear();
   }
-  Rest();
-  Ask();
+  partial_blob_.append(pages);
 }
 
-void SnapshotHandler::FingerprintIncrement(const kw_snapshot& chunk) {
-  fingerprinter_->Add(chunk, static_cast<int64_t>(from_revision_), chunk.revision);
-  if (chunk.is_last == 0) return;
-  proof_->end = fingerprinter_->GetFingerprint(chunk.revision);
-  fingerprinter_.reset();
-}
-
-void SnapshotHandler::OnMeasured(const bbolt::Layout& layout) {
-  layout_ = layout;
-  remaining_bytes_ = layout.bytes();
-  file_ = std::make_unique<EtcdFile>(layout);
-  digest_.reset(EVP_MD_CTX_new());
-  EVP_DigestInit_ex(digest_.get(), EVP_sha256(), nullptr);
-  if (name_ != 0) {
-    stream_->io()->server().left_snapshots.Begin(name_);
-    SendBlob({});
-    stream_->Send();
-    Watch();
-  }
-  AskFor(KW_SNAPSHOT_FROM_START);
-}
-
-void SnapshotHandler::SendBlobs(bool is_last) {
-  std::string& output = file_->output();
-  size_t sent = 0;
-  while (output.size() - sent >= kBlobBytes || (is_last && sent != output.size())) {
-    const std::string_view blob = std::string_view(output).substr(sent, kBlobBytes);
-    EVP_DigestUpdate(digest_.get(), blob.data(), blob.size());
-    remaining_bytes_ -= blob.size();
-    sent += blob.size();
-    const size_t had = std::min<uint64_t>(had_bytes_, blob.size());
-    had_bytes_ -= had;
-    if (had != blob.size()) SendBlob(blob.substr(had));
-  }
-  output.erase(0, sent);
-}
-
-void SnapshotHandler::SendDigest() {
-  unsigned char bytes[EVP_MAX_MD_SIZE];
-  unsigned int count = 0;
-  EVP_DigestFinal_ex(digest_.get(), bytes, &count);
-  SendBlob({reinterpret_cast<const char*>(bytes), count});
+void SnapshotHandler::SendFilePart(std::string_view blob) {
+  remaining_bytes_ -= blob.size();
+  const size_t had = std::min<uint64_t>(had_bytes_, blob.size());
+  had_bytes_ -= had;
+  if (had != blob.size()) SendBlob(blob.substr(had));
 }
 
 void SnapshotHandler::SendBlob(std::string_view blob) {

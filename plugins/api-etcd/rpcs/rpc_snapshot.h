@@ -3,25 +3,18 @@
 // Maintenance.Snapshot: the state of this member as a file that etcd itself opens, with its SHA-256 behind it.
 #pragma once
 
-#include <openssl/evp.h>
-
 #include <memory>
-#include <optional>
 #include <string>
 #include <string_view>
 
-#include "keyway/etcd_file.hpp"
 #include "rpcs/rpc_stream.h"
 #include "sockets/timer_wheel.h"
 
 namespace keyway::api_etcd {
 
-// Goes over the kernel's snapshot twice: the first time to learn how long the file becomes and where its parts are,
-// the second time to send it. While others are served it rests after each chunk, for longer than that took: they lose
-// little, on this thread and on those of the kernel. If the connection is lost, a client that gave it a name goes on where
-// it was: the same is read once more, and what it has is not sent.
-//
-// An incremental backup needs one more pass, over the whole store, for the fingerprint at the revision of its base.
+// Reads the kernel's snapshot once. While a worker thread encodes and hashes one chunk, the kernel reads the next. The
+// kernel also paces the backup. If the connection is lost, a client that gave the snapshot a name can resume it: the file
+// is encoded again, and the bytes that the client has are not sent.
 class SnapshotHandler final : public ChunkedReply {
  public:
   explicit SnapshotHandler(Stream* stream) : ChunkedReply(stream, 256 << 10) {}
@@ -35,11 +28,11 @@ class SnapshotHandler final : public ChunkedReply {
   struct Timer : TimerWheel::Timer {
     SnapshotHandler* handler = nullptr;
   };
-  struct DigestDeleter {
-    void operator()(EVP_MD_CTX* digest) const { EVP_MD_CTX_free(digest); }
-  };
+  struct Encoding;
+  struct Job;
 
   void Start(kw_slice request) override;
+  // The stream has room for more.
   void Ask() override;
   void AskFor(uint64_t flags);
   // What another stream has sent a part of.
@@ -47,28 +40,25 @@ class SnapshotHandler final : public ChunkedReply {
   // Looks from time to time whether another stream waits for this one's snapshot.
   void Watch();
   void Leave();
-  // The chunk that was asked for last is done.
-  void Rest();
-  void FingerprintBase(const kw_snapshot& chunk);
-  void FingerprintIncrement(const kw_snapshot& chunk);
-  void OnMeasured(const bbolt::Layout& layout);
-  // What the file has by now: in whole blobs, and the rest of it if it `is_last`.
-  void SendBlobs(bool is_last);
-  void SendDigest();
+  void MaybeEncode();
+  void AbandonJob();
+  void OnEncoded(const Job& job);
+  void Announce(uint64_t file_bytes);
+  // Sends whole blobs, and keeps the rest.
+  void SendPages(std::string_view pages);
+  void SendFilePart(std::string_view blob);
   void SendBlob(std::string_view blob);
 
   uint64_t from_revision_ = 0;  // As asked for.
   std::string version_;         // Of the storage.
-  std::unique_ptr<EtcdFile> file_;
-  // Both belong to an incremental backup. The proof is empty during the pass over the whole store.
-  std::unique_ptr<Fingerprinter> fingerprinter_;
-  std::optional<BackupProof> proof_;
-  std::unique_ptr<EVP_MD_CTX, DigestDeleter> digest_;  // Of what was sent; NULL while it is measured.
-  bbolt::Layout layout_;
-  uint64_t remaining_bytes_ = 0;
-  uint64_t asked_at_ns_ = 0, rests_until_ns_ = 0;
-  Timer rest_timer_, watch_timer_;
-  HeldReply chunk_;         // The last one: while it is held the snapshot stays.
+  std::shared_ptr<Encoding> encoding_;
+  Job* maybe_job_ = nullptr;               // The worker has it.
+  std::shared_ptr<kw_reply> first_chunk_;  // It keeps the snapshot open.
+  std::shared_ptr<kw_reply> next_chunk_;   // It waits for the worker.
+  std::string partial_blob_;
+  bool has_room_ = true, has_last_chunk_ = false;
+  uint64_t file_bytes_ = 0, remaining_bytes_ = 0;  // Both are 0 until the size is known.
+  Timer watch_timer_;
   uint64_t name_ = 0;       // By which the client can go on with it; 0: it cannot.
   uint64_t had_bytes_ = 0;  // So many more are not sent: the client has them.
 };

@@ -401,7 +401,7 @@ void IoThread::SubmitBatch() {
       return true;
     });
   if (batch_.empty()) return;
-  // A backup rests while others are served, and is none of them itself.
+  // Handshakes do not yield to a backup.
   const bool is_backup = batch_.size() == 1 && batch_[0]->kind == KW_REQ_SNAPSHOT;
   if (!is_backup) submitted_at_ns_.store(now_ns_, std::memory_order_relaxed);
   server_->kernel->submit(server_->host, batch_.data(), batch_.size());

@@ -13,13 +13,12 @@
 #include "backup/encrypted_file.h"
 #include "chain_index.h"
 #include "destination.h"
+#include "keyway/backup_encoder.hpp"
 #include "keyway/cipher.hpp"
-#include "keyway/etcd_file.hpp"
 
 namespace keyway::backup {
 namespace {
 
-// It reads the snapshot twice, because the layout of the file must be known before its first page.
 class FullBackupWriter {
  public:
   FullBackupWriter(const Context& context, const continuous::BranchMark& mark, int cancel,
@@ -32,10 +31,11 @@ class FullBackupWriter {
     // A stale state with a new date would pass for the newest backup.
     absl::Status status = cancel_ < 0 ? absl::ResourceExhaustedError("the process has too many open files")
                                       : context_.ConfirmCurrent();
-    if (status.ok()) status = Measure();
-    if (status.ok())
-      status = ToStatus(
-          CheckRoom(is_lasting ? context_.to : context_.work_dir, layout_.bytes(), is_lasting, cancel_));
+    while (status.ok() && !encoder_.bytes().has_value()) status = ReadChunk();
+    if (status.ok()) {
+      status = ToStatus(CheckRoom(is_lasting ? context_.to : context_.work_dir, encoder_.bytes().value_or(0),
+                                  is_lasting, cancel_));
+    }
     if (status.ok()) status = Write(path);
     chunk_.reset();
     if (status.ok()) status = Upload(path);
@@ -51,43 +51,27 @@ class FullBackupWriter {
   }
 
  private:
-  static constexpr std::string_view kEtcdVersion = "3.7.0";
+  static constexpr char kEtcdVersion[] = "3.7.0";
 
   [[nodiscard]] const kw_snapshot& snapshot() const { return *(*chunk_)->snapshot; }
 
-  // Passes each chunk to `file`, and then calls `visit`, which returns whether to continue.
-  absl::Status ReadChunks(uint64_t flags, EtcdFile* file, const std::function<bool()>& visit) {
-    file->SetNonce(std::string(nonce_.begin(), nonce_.end()));
-    for (pollfd cancelled = {cancel_, POLLIN, 0}; ::poll(&cancelled, 1, 0) <= 0; flags = 0) {
-      chunk_ = context_.AskSnapshot(chunk_ ? snapshot().id : 0, flags);
-      if (!chunk_->ok())
-        return absl::UnavailableError(std::string("cannot take a snapshot: ") + chunk_->text());
-      file->Add(*chunk_->operator->());
-      if (!visit() || snapshot().is_last != 0) return absl::OkStatus();
+  // Passes the next chunk to the encoder, unless that has had the last one.
+  absl::Status ReadChunk() {
+    if (pollfd cancelled = {cancel_, POLLIN, 0}; ::poll(&cancelled, 1, 0) > 0) {
+      return absl::CancelledError("the member is shutting down");
     }
-    return absl::CancelledError("the member is shutting down");
-  }
-
-  absl::Status Measure() {
-    EtcdFile file;
-    std::optional<Fingerprinter> fingerprinter;
-    absl::Status status = ReadChunks(0, &file, [&] {
-      if (!fingerprinter) {
-        fingerprinter.emplace(snapshot().compact_revision);
-        history_ = DecodeHistory(View(snapshot().history));
-        result_.name = {.cluster = Load(context_.node->cluster_id),
-                        .time_ms = context_.AskClusterTimeMs(),
-                        .member = Load(context_.node->member_id),
-                        .revision = snapshot().revision};
-      }
-      fingerprinter->Add(snapshot(), 0, snapshot().revision);
-      return true;
-    });
-    if (!status.ok()) return status;
-    proof_.end = fingerprinter->GetFingerprint(snapshot().revision);
-    file.SetProof(proof_);
-    layout_ = file.Finish(snapshot(), kEtcdVersion);
-    return absl::OkStatus();
+    const bool is_first = !chunk_.has_value();
+    if (!is_first && snapshot().is_last != 0) return absl::OkStatus();
+    chunk_ = is_first ? context_.AskSnapshot(0, KW_SNAPSHOT_SIZED) : context_.AskSnapshot(snapshot().id, 0);
+    if (!chunk_->ok()) return absl::UnavailableError(std::string("cannot take a snapshot: ") + chunk_->text());
+    if (is_first) {
+      history_ = DecodeHistory(View(snapshot().history));
+      result_.name = {.cluster = Load(context_.node->cluster_id),
+                      .time_ms = context_.AskClusterTimeMs(),
+                      .member = Load(context_.node->member_id),
+                      .revision = snapshot().revision};
+    }
+    return encoder_.Add(*chunk_->operator->()) ? absl::OkStatus() : absl::InternalError(BackupEncoder::kOverflowText);
   }
 
   absl::Status Write(const std::string& path) {
@@ -99,17 +83,12 @@ class FullBackupWriter {
       result_.name.bytes += bytes.size();
       return output.Append(bytes);
     };
-    EtcdFile file(layout_);
-    file.SetProof(proof_);
-    bool has_changed = false;
-    const absl::Status status = ReadChunks(KW_SNAPSHOT_FROM_START, &file, [&] {
-      has_changed = snapshot().is_last != 0 && file.Finish(snapshot(), kEtcdVersion) != layout_;
-      const std::string pages = std::exchange(file.output(), {});
+    while (!encoder_.is_complete()) {
+      const std::string pages = encoder_.TakeOutput();
       digest.Add(pages);
-      return encryptor ? append(encryptor->Add(pages)) : append(pages);
-    });
-    if (!status.ok()) return status;
-    if (has_changed) return absl::InternalError("the snapshot changed between the two passes that read it");
+      if (!(encryptor ? append(encryptor->Add(pages)) : append(pages))) return ToStatus(output.Finish());
+      if (absl::Status status = ReadChunk(); !status.ok()) return status;
+    }
     std::string end = digest.End();
     if (encryptor) {
       end = encryptor->Add(end);
@@ -154,8 +133,8 @@ class FullBackupWriter {
   const cipher::Key nonce_ = cipher::MakeRandomKey();
   std::optional<Answer> chunk_;  // It keeps the snapshot open.
   HistoryRecord history_;
-  bbolt::Layout layout_;
-  BackupProof proof_;
+  BackupEncoder encoder_{
+      {.etcd_version = kEtcdVersion, .has_proof = true, .nonce = std::string(nonce_.begin(), nonce_.end())}};
 };
 
 }  // namespace

@@ -336,6 +336,10 @@ class SimulatedCluster {
                                .incarnations = incarnations_.data(),
                                .incarnation_count = incarnations_.size(),
                                .history = Slice(reply->text)};
+    reply->snapshot_storage.record_count_max = reply->records.size();
+    for (const kw_snapshot_record& record : reply->records) {
+      reply->snapshot_storage.record_bytes_max += record.record.len;
+    }
     reply->rule = {KW_RULE_HISTORY, 0, Slice(kHistoryRuleName), Slice(reply->text)};
     reply->snapshot_storage.rules = &reply->rule;
     reply->snapshot_storage.rule_count = 1;

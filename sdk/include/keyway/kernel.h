@@ -290,7 +290,10 @@ enum {
   /* Since 1.4, for INTERNAL callers. Opens nothing. For the next 30 seconds, and as long after a restart, this member's
    * store keeps the records from revision `id` on, even if they are compacted. An `id` of 0 ends that. Only snapshots
    * show such records. The reply's `snapshot` has no items, and describes what is applied now. */
-  KW_SNAPSHOT_HOLD = 8
+  KW_SNAPSHOT_HOLD = 8,
+  /* Since 1.6. Opens a new snapshot, whose chunks state upper bounds of its records from revision `id` on. If the member
+   * has to measure those records first, the first chunks have no items. */
+  KW_SNAPSHOT_SIZED = 16
 };
 typedef struct kw_snapshot_request {
   kw_request req;
@@ -516,6 +519,8 @@ typedef struct kw_snapshot {
   const uint64_t *incarnations;
   size_t incarnation_count;
   kw_slice history; /* since 1.5: as in kw_status, at the time of the reply */
+  /* Since 1.6, with KW_SNAPSHOT_SIZED: set in the last chunk, and in every chunk that has items. */
+  uint64_t record_count_max, record_bytes_max;
 } kw_snapshot;
 
 /* Since 1.1: the cluster version, and the members as the answering member sees them. FINALIZE_UPGRADE raises the

@@ -690,7 +690,7 @@ LAYOUT(kw_rule, reserved, 4, 4);
 LAYOUT(kw_rule, name, 8, 16);
 LAYOUT(kw_rule, value, 24, 16);
 
-SIZE(kw_snapshot, 208, 8);
+SIZE(kw_snapshot, 224, 8);
 LAYOUT(kw_snapshot, size, 0, 4);
 LAYOUT(kw_snapshot, is_last, 4, 4);
 LAYOUT(kw_snapshot, id, 8, 8);
@@ -717,6 +717,8 @@ LAYOUT(kw_snapshot, lineage, 168, 8);
 LAYOUT(kw_snapshot, incarnations, 176, 8);
 LAYOUT(kw_snapshot, incarnation_count, 184, 8);
 LAYOUT(kw_snapshot, history, 192, 16);
+LAYOUT(kw_snapshot, record_count_max, 208, 8);
+LAYOUT(kw_snapshot, record_bytes_max, 216, 8);
 
 SIZE(kw_member_version, 32, 8);
 LAYOUT(kw_member_version, id, 0, 8);

@@ -2,6 +2,7 @@
 """Members that are down, slow, cut off or split."""
 
 import os
+import re
 from typing import Any
 
 from harness import paths
@@ -173,7 +174,8 @@ def snapshot_over_a_slow_link(scene: Scene) -> Steps:
     for relay in links:
         relay.bytes_per_s = SLOW_LINK_BYTES_PER_S
     victim.start()
-    yield Expected(victim.name, "has a partial store|catching up")
+    yield Expected(victim.name, r"snapshot: received .* of .* \(\d+%\), about \d+ s left")
+    wait_until("the progress in the log", lambda: re.search("snapshot_install_progress .* percent=", victim.log()))
     for relay in links:
         relay.bytes_per_s = 0
 

@@ -275,7 +275,7 @@ def test_a_throwing_plugin_is_refused(make_node, defect):
     "fixture, reason",
     [
         ("fixture-major", "needs ABI 2"),
-        ("fixture-minor", "needs ABI 1.6"),
+        ("fixture-minor", "needs ABI 1.7"),
         ("fixture-mismatch", "manifest"),
         ("fixture-noteless", "manifest"),
     ],

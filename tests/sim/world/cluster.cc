@@ -73,6 +73,10 @@ Cluster::Cluster(uint64_t seed, const Swarm& swarm, bool trace_text)
              " of its log, but still takes the log for older than the snapshot of " +
              std::to_string(installed));
       }
+      if (!nodes_[slot]->store().AreRecordsWithinBound(*applied)) {
+        Fail("node " + std::to_string(slot + 1) + " has more records at entry " + std::to_string(applied->index) +
+             " than a backup would announce");
+      }
       raft_checker_.OnStored(slot, *applied, is_log_old ? nullptr : &nodes_[slot]->log_record().acknowledged);
     };
   }

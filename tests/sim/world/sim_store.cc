@@ -5,6 +5,7 @@
 #include <array>
 #include <cstring>
 
+#include "kernel/mvcc/record.h"
 #include "kernel/state/store_format.h"
 #include "keyway/error.hpp"
 
@@ -85,6 +86,21 @@ int32_t SimStore::Write(const kw_kv_op* ops, size_t count, kw_error* error) {
                put(core::kMetaLogReset) != nullptr);
   }
   return KW_OK;
+}
+
+bool SimStore::AreRecordsWithinBound(const core::Applied& applied) const {
+  const Table& meta = (*tables_)[core::kTableMeta];
+  const auto item = meta.find(core::kMetaRecordSizes);
+  const std::optional<core::RecordSizes> sizes =
+      item == meta.end() ? std::nullopt : core::DecodeRecordSizes(item->second);
+  if (!sizes.has_value() || sizes->digest != applied.digest) return true;
+  uint64_t count = 0, bytes = 0;
+  for (const auto& [key, value] : (*tables_)[core::kTableRevisions]) {
+    if (mvcc::DecodeRevisionKey(key).main > applied.revision) break;
+    ++count;
+    bytes += value.size() - mvcc::kSealBytes;
+  }
+  return count <= sizes->count_max && bytes <= sizes->bytes_max;
 }
 
 void SimStore::Crash() {

@@ -20,6 +20,7 @@
 #include <utility>
 #include <vector>
 
+#include "kernel/state/store_format.h"
 #include "keyway/kv_store.h"
 #include "tests/sim/world/boundary.h"
 #include "tests/sim/world/random.h"
@@ -73,6 +74,8 @@ class SimStore {
   // Operations of the largest write since the last call.
   size_t TakeLargestWrite() { return std::exchange(largest_write_, 0); }
   size_t pairs() const;
+  // Returns false if the item kMetaRecordSizes belongs to `applied`, and the records exceed it.
+  bool AreRecordsWithinBound(const core::Applied& applied) const;
 
  private:
   struct Undo {

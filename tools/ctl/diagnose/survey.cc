@@ -70,6 +70,7 @@ void ProbeRead(Context context, MemberView* view) {
   // The member has said why it would fail, and waiting for that would only delay the diagnosis.
   const auto is_impaired = [view](const char* reason) { return view->IsImpaired(reason); };
   if (view->status.leader() == 0 || view->Count("keyway_snapshot_awaits_space") > 0 ||
+      view->Count("keyway_snapshot_phase") > 0 ||
       view->Count("etcd_server_snapshot_apply_in_progress_total") > 0 ||
       std::ranges::any_of(std::array{"fenced", "log_stalled", "apply_stalled", "catching_up"}, is_impaired)) {
     view->read_error = "it has no leader, or is impaired";
@@ -265,7 +266,10 @@ void ReadInspection(const Context& context, Survey* out) {
                                ? chosen->Count("etcd_network_active_peers", {"Remote", HexId(view.member.id())}) > 0
                                : report.error().empty();
       if (view.plugins.empty()) view.plugins = report.plugins();
-      if (view.answers() && view.metrics.empty()) view.metrics.samples.assign(report.samples().begin(), report.samples().end());
+      // A member has no client URL until it has joined.
+      if ((view.answers() || view.endpoint.empty()) && view.metrics.empty()) {
+        view.metrics.samples.assign(report.samples().begin(), report.samples().end());
+      }
     }
   }
 }

@@ -21,7 +21,7 @@ macro_rules! zero {
 }
 
 pub const KW_ABI_MAJOR: u16 = 1;
-pub const KW_ABI_MINOR: u16 = 5;
+pub const KW_ABI_MINOR: u16 = 6;
 
 // ---- abi.h
 
@@ -1011,6 +1011,7 @@ pub const KW_SNAPSHOT_FROM_START: u32 = 1;
 pub const KW_SNAPSHOT_SINCE: u32 = 2;
 pub const KW_SNAPSHOT_CHANGES_ONLY: u32 = 4;
 pub const KW_SNAPSHOT_HOLD: u32 = 8;
+pub const KW_SNAPSHOT_SIZED: u32 = 16;
 
 #[repr(C)]
 #[derive(Clone, Copy)]
@@ -1281,6 +1282,8 @@ pub struct kw_snapshot {
     pub incarnations: *const u64,
     pub incarnation_count: usize,
     pub history: kw_slice,
+    pub record_count_max: u64,
+    pub record_bytes_max: u64,
 }
 
 #[repr(C)]

@@ -138,11 +138,12 @@ fn structs_lie_as_in_c() {
     layout!(kw_snapshot_user, 48, 8, name 0 16, secret 16 16, roles 32 8, role_count 40 8);
     layout!(kw_snapshot_role, 32, 8, name 0 16, permissions 16 8, permission_count 24 8);
     layout!(kw_rule, 40, 8, kind 0 4, reserved 4 4, name 8 16, value 24 16);
-    layout!(kw_snapshot, 208, 8, size 0 4, is_last 4 4, id 8 8, raft_index 16 8, raft_term 24 8, revision 32
+    layout!(kw_snapshot, 224, 8, size 0 4, is_last 4 4, id 8 8, raft_index 16 8, raft_term 24 8, revision 32
         8, compact_revision 40 8, is_compacted 48 8, leases 56 8, lease_count 64 8, records 72 8, record_count
         80 8, users 88 8, user_count 96 8, roles 104 8, role_count 112 8, is_auth_enabled 120 8, auth_revision
         128 8, cluster_version 136 8, rules 144 8, rule_count 152 8, complete_revision 160 8, lineage 168 8,
-        incarnations 176 8, incarnation_count 184 8, history 192 16);
+        incarnations 176 8, incarnation_count 184 8, history 192 16, record_count_max 208 8, record_bytes_max
+        216 8);
     layout!(kw_member_version, 32, 8, id 0 8, name 8 16, supported 24 4, is_connected 28 4);
     layout!(kw_feature, 24, 8, name 0 16, cluster_version 16 4, reserved 20 4);
     layout!(kw_versions, 56, 8, size 0 4, upgrade 4 4, cluster_version 8 4, target_version 12 4,

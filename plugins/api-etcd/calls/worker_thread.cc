@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+#include "calls/worker_thread.h"
+
+#include <pthread.h>
+
+#include <csignal>
+
+#include "sockets/io_thread.h"
+
+namespace keyway::api_etcd {
+
+void WorkerThread::Add(WorkerJob* job) {
+  job->io->AddOutstanding();
+  const std::lock_guard<std::mutex> lock(mutex_);
+  queue_.push_back(job);
+  changed_.notify_one();
+  if (thread_.joinable()) return;
+  sigset_t all;
+  sigset_t before;
+  sigfillset(&all);
+  pthread_sigmask(SIG_SETMASK, &all, &before);  // The daemon handles all signals.
+  thread_ = std::thread([this] { Run(); });
+  pthread_sigmask(SIG_SETMASK, &before, nullptr);
+}
+
+void WorkerThread::Stop() {
+  if (!thread_.joinable()) return;
+  {
+    const std::lock_guard<std::mutex> lock(mutex_);
+    is_stopping_ = true;
+    changed_.notify_one();
+  }
+  thread_.join();
+  is_stopping_ = false;
+}
+
+void WorkerThread::Run() {
+  pthread_setname_np(pthread_self(), name_);
+  std::unique_lock<std::mutex> lock(mutex_);
+  while (true) {
+    changed_.wait(lock, [this] { return is_stopping_ || !queue_.empty(); });
+    if (queue_.empty()) return;
+    WorkerJob* const job = queue_.front();
+    queue_.pop_front();
+    lock.unlock();
+    job->work(job);
+    job->io->Post(job);
+    lock.lock();
+  }
+}
+
+}  // namespace keyway::api_etcd
