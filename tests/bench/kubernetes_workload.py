@@ -6,6 +6,7 @@ import contextlib
 import dataclasses
 import json
 import math
+import os
 import statistics
 import subprocess
 import threading
@@ -18,11 +19,14 @@ from servers import make_cluster, read_metrics
 
 from harness import paths
 from harness.cluster import DIE_WITH_PARENT, Cluster
+from harness.pki import ClientFiles
 
 EXIT_NOT_SUSTAINED = 3
 HEAP_SAMPLES_PER_SECOND = 5
 END_HEAP_S = 10  # A single sample would depend on the phase of etcd's garbage collector.
 PEER_BYTES = "etcd_network_peer_sent_bytes_total"
+KUBERNETES_COMPACTION_INTERVAL_S = 300
+OPEN_ENDED_S = 6 * 3600  # The generator reserves memory for every pod that the duration can create.
 # Nodes, pods, pod lives per second, API servers, and the bytes of a pod. Sizes between two rows are interpolated.
 ANCHORS = [
     (0, 0, 0, 3, 10_000),
@@ -49,6 +53,9 @@ class Workload:
     object_bytes: int
     compaction_interval_s: float
     duration_s: float
+    history_bytes: int = (
+        0  # Older pod versions in the fill. They last until the driver compacts or allows it.
+    )
 
     @classmethod
     def for_nodes(cls, nodes: int, duration_s: float) -> Self:
@@ -59,6 +66,27 @@ class Workload:
         _, pods, rate, servers, size = (a + (b - a) * share for a, b in zip(low, high, strict=True))
         compaction_interval_s = 60 if duration_s >= 60 else duration_s / 2.5
         return cls(nodes, round(pods), rate, round(servers), round(size), compaction_interval_s, duration_s)
+
+    @classmethod
+    def for_store(cls, store_bytes: int, nodes: int | None = None) -> Self:
+        """Half of the store is history, and the traffic runs until the driver stops it.
+
+        The nodes set the rate of the traffic, and pods take the live bytes that remain. By default, the cluster is the
+        one that fits, with at most 5,000 nodes. Compactions have Kubernetes' own interval, because they would otherwise
+        overtake every list of a large store.
+        """
+        half, most_nodes = store_bytes // 2, ANCHORS[1][0]
+        fitting_nodes = most_nodes * half // cls._for_open_ended_run(most_nodes).live_bytes
+        workload = cls._for_open_ended_run(nodes or max(1, min(most_nodes, fitting_nodes)))
+        pods = workload.pods + (half - workload.live_bytes) // workload.object_bytes
+        if pods < 2 * workload.pod_rate:
+            raise ValueError(f"a store of {store_bytes:,} bytes is too small for {workload.nodes:,} nodes")
+        return dataclasses.replace(workload, pods=pods, history_bytes=half)
+
+    @classmethod
+    def _for_open_ended_run(cls, nodes: int) -> Self:
+        workload = cls.for_nodes(nodes, OPEN_ENDED_S)
+        return dataclasses.replace(workload, compaction_interval_s=KUBERNETES_COMPACTION_INTERVAL_S)
 
     @property
     def event_ttl_s(self) -> int:
@@ -81,8 +109,9 @@ class Workload:
         return (self.nodes / 300 + 6 * self.pod_rate) * self.object_bytes + self.writes_per_second * 600
 
     def choose_quota_gib(self) -> int:
-        """Returns 0 if the live objects and two intervals of history fit the default quota of 2 GiB with a margin."""
-        stored_gib = (self.live_bytes + 2 * self.compaction_interval_s * self.bytes_per_second) / 2**30
+        """Returns 0 if the fill and two intervals of traffic fit the default quota of 2 GiB with a margin."""
+        traffic_bytes = 2 * self.compaction_interval_s * self.bytes_per_second
+        stored_gib = (self.live_bytes + self.history_bytes + traffic_bytes) / 2**30
         return 0 if stored_gib < 1 else 2 ** math.ceil(math.log2(4 * stored_gib))
 
     def arguments(self) -> list[str]:
@@ -90,6 +119,7 @@ class Workload:
             "nodes": self.nodes,
             "pods": self.pods,
             "events": self.events,
+            "history-bytes": self.history_bytes,
             "api-servers": self.api_servers,
             "pod-rate": self.pod_rate,
             "object-bytes": self.object_bytes,
@@ -104,13 +134,13 @@ class Observer:
     """Takes part in a run. This base class does nothing."""
 
     def prepare(self) -> None:
-        """Runs between the fill and the traffic."""
+        """Runs between the fill and the start of the API servers."""
 
     def run_beside(self, is_over: threading.Event) -> None:
         """Runs on another thread during the traffic, and must return soon after `is_over` is set."""
 
     def note_second(self, line: dict[str, Any], load: subprocess.Popen[str]) -> None:
-        """Receives each line that keyway-kubeload prints for a second, and may send it a signal."""
+        """Receives each line that keyway-kubeload prints for a second, and may send it a signal or a command."""
 
 
 class CalmStart(Observer):
@@ -120,7 +150,7 @@ class CalmStart(Observer):
         self.workload = workload
 
     def prepare(self) -> None:
-        # The API servers already hold the leases for their first events, which must not expire meanwhile.
+        # The events of the fill expire meanwhile, so the wait is a small part of their lifetime.
         machine.wait_for_calm_disk(limit_s=self.workload.event_ttl_s / 15)
 
 
@@ -141,20 +171,65 @@ def read_peer_bytes(cluster: Cluster) -> float:
     return sum(read_metrics(node)[PEER_BYTES] for node in cluster) if len(cluster.nodes) > 1 else 0
 
 
+def start_generator(
+    workload: Workload, endpoints: str, client_files: ClientFiles | None
+) -> subprocess.Popen[str]:
+    tls = map(str, client_files.loadgen_arguments() if client_files else [])
+    command = [*DIE_WITH_PARENT, str(paths.KUBELOAD), f"--endpoints={endpoints}", *tls, *workload.arguments()]
+    pipe = subprocess.PIPE
+    return subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True)
+
+
+def send_command(load: subprocess.Popen[str], command: str) -> None:
+    """kubeload/commands.h lists the commands. If the generator has exited, its status gives the reason."""
+    assert load.stdin is not None
+    with contextlib.suppress(BrokenPipeError):
+        os.write(load.stdin.fileno(), f"{command}\n".encode())
+
+
+def check_exit_status(status: int, errors: str, figures: Figures) -> None:
+    if status == EXIT_NOT_SUSTAINED:
+        raise OverloadError(errors, figures)
+    if status != 0:
+        raise RuntimeError(f"keyway-kubeload failed with status {status}: {errors}")
+
+
+def summarize_report(report: dict[str, Any]) -> Figures:
+    """`lists` and `list_max_s` cover the periodic cache checks. The other counts of lists include the starts."""
+    figures = {
+        "write_p99_ms": report["write"]["p99_us"] / 1000,
+        "list_max_s": report["list"]["max_us"] / 1e6,
+        "lists": report["list"]["count"],
+        "watch_events": report["watch_lag"]["count"],
+        "consistent_reads": report["consistent_read"]["count"],
+        "start_s": report["start_us"] / 1e6,
+        **{name: report[name] for name in ("failed_requests", "range_lists", "stream_lists", "compactions")},
+    }
+    if report["longest_restart_us"]:
+        figures["restart_s"] = report["longest_restart_us"] / 1e6
+    return figures
+
+
 def follow_traffic(load: subprocess.Popen[str], observer: Observer) -> dict[str, Any]:
-    """Starts the traffic, and returns its totals."""
-    assert load.stdin is not None and load.stdout is not None
-    load.stdin.close()
+    """Starts the API servers and the traffic, and returns the totals. A failed request ends the traffic."""
+    assert load.stdout is not None
+    send_command(load, "start")
     for text in load.stdout:
         line: dict[str, Any] = json.loads(text)
-        if "second" not in line:
+        if "write" in line:
             return line
-        observer.note_second(line, load)
+        if "second" in line:
+            observer.note_second(line, load)
+            if line["failed"]:
+                load.terminate()
     raise RuntimeError(f"keyway-kubeload exited with status {load.wait()} and without a report")
 
 
 def measure_traffic(load: subprocess.Popen[str], cluster: Cluster, observer: Observer) -> Figures:
-    """CPU time and written bytes are the members' mean. Heap and disk space are their maximum."""
+    """CPU time and written bytes are the members' mean. Heap and disk space are their maximum.
+
+    They include the start of the API servers, which precedes the traffic.
+    """
     pids, is_over = cluster.pids, threading.Event()
     peer_bytes, cpu_s = read_peer_bytes(cluster), sum(map(machine.read_cpu_seconds, pids))
     written, start = machine.read_bytes_written(), time.monotonic()
@@ -173,11 +248,8 @@ def measure_traffic(load: subprocess.Popen[str], cluster: Cluster, observer: Obs
         raise OverloadError("a member exited", {})
     figures = {
         "seconds": elapsed_s,
-        "writes_per_second": report["write"]["count"] / elapsed_s,
-        "write_p99_ms": report["write"]["p99_us"] / 1000,
-        "list_max_s": report["list"]["max_us"] / 1e6,
-        "lists": report["list"]["count"],
-        "watch_events": report["watch_lag"]["count"],
+        "writes_per_second": report["write"]["count"] / (elapsed_s - report["start_us"] / 1e6),
+        **summarize_report(report),
         "cores": cpu_s / elapsed_s / len(pids),
         **summarize_heap(heap_mib.result()),
         "disk_mib": max(machine.measure_directory(node.data_dir) for node in cluster) / 2**20,
@@ -191,12 +263,8 @@ def measure_traffic(load: subprocess.Popen[str], cluster: Cluster, observer: Obs
 
 def drive(cluster: Cluster, workload: Workload, observer: Observer) -> Figures:
     """Fills the store and sends the traffic. Raises OverloadError, or RuntimeError after a wrong response."""
-    tls = map(str, cluster.client_files.loadgen_arguments() if cluster.client_files else [])
-    command = [*DIE_WITH_PARENT, str(paths.KUBELOAD), f"--endpoints={cluster.endpoints}", *tls]
-    pipe, figures = subprocess.PIPE, {}
-    with subprocess.Popen(
-        [*command, *workload.arguments()], stdin=pipe, stdout=pipe, stderr=pipe, text=True
-    ) as load:
+    figures: Figures = {}
+    with start_generator(workload, cluster.endpoints, cluster.client_files) as load:
         assert load.stdout is not None and load.stderr is not None
         try:
             if load.stdout.readline():
@@ -206,15 +274,14 @@ def drive(cluster: Cluster, workload: Workload, observer: Observer) -> Figures:
             load.kill()
             raise
         errors = load.stderr.read().strip()
-    if load.returncode == EXIT_NOT_SUSTAINED:
+    check_exit_status(load.returncode, errors, figures)
+    if figures["failed_requests"]:
         raise OverloadError(errors, figures)
-    if load.returncode != 0:
-        raise RuntimeError(f"keyway-kubeload failed with status {load.returncode}: {errors}")
     return figures
 
 
 def make_workload_cluster(server: str, members: int, tls: int, quota_gib: int) -> Cluster:
-    quota = {"quota_bytes": quota_gib << 30} if quota_gib else {}
+    quota: dict[str, Any] = {"quota_bytes": quota_gib << 30} if quota_gib else {}
     return make_cluster(server, members, tls=str(tls), **quota)
 
 

@@ -1,10 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The group `sustained`: the Kubernetes workload beside a scrub and backups, and the rule that judges the run."""
+"""The group `sustained`: the Kubernetes workload beside a scrub, backups and a restart of the API servers.
+
+The rule that judges the run is here too.
+"""
 
 import collections
 import contextlib
 import dataclasses
 import http.client
+import math
 import shutil
 import signal
 import subprocess
@@ -12,7 +16,7 @@ import threading
 import time
 from typing import Any
 
-from kubernetes_workload import CalmStart, OverloadError, Workload, drive, make_workload_cluster
+from kubernetes_workload import CalmStart, OverloadError, Workload, drive, make_workload_cluster, send_command
 from results import Figures
 from servers import read_metrics
 
@@ -27,12 +31,29 @@ UNANSWERED_MS = 2000  # keyway-kubeload waits this long before it reports a writ
 UNSAVED_S_MAX = 30
 FREE_BYTES_MIN = 2 << 30
 LONGEST_RUN_FACTOR = 2  # A run may last this many times its duration, to let the background work finish.
+RESTART_AFTER_INTERVALS = 1.25  # The API servers restart between the first compaction and the full backup.
 
 SCRUBS = "keyway_scrubs_completed_total"
 SCRUB_RUNNING = "keyway_scrub_running"
 SAVED_REVISION = "keyway_backup_saved_revision"
 UNSAVED_S = "keyway_backup_unsaved_seconds"
 LAST_GAP = "keyway_backup_last_gap_timestamp_seconds"
+
+
+def count_writes(line: dict[str, Any]) -> collections.Counter[float]:
+    """Returns the numbers of writes in keyway-kubeload's line for a second, by latency in milliseconds."""
+    writes = collections.Counter({latency_us / 1000: count for latency_us, count in line["writes"]})
+    writes[UNANSWERED_MS] += line["unanswered"]
+    return writes
+
+
+def find_p99_ms(writes: collections.Counter[float]) -> float:
+    slower, total = 0, writes.total()
+    for latency_ms in sorted(writes, reverse=True):
+        slower += writes[latency_ms]
+        if 100 * slower > total:
+            return latency_ms
+    return 0
 
 
 class Timeline:
@@ -47,9 +68,7 @@ class Timeline:
         self.window: collections.deque[collections.Counter[float]] = collections.deque(maxlen=WINDOW_S)
 
     def add_second(self, line: dict[str, Any]) -> None:
-        writes = collections.Counter({latency_us / 1000: count for latency_us, count in line["writes"]})
-        writes[UNANSWERED_MS] += line["unanswered"]
-        self.window.append(writes)
+        self.window.append(count_writes(line))
         self.seconds += 1
         self.list_max_s = max(self.list_max_s, line["list_us"] / 1e6)
         if len(self.window) == WINDOW_S:
@@ -60,12 +79,7 @@ class Timeline:
         writes: collections.Counter[float] = collections.Counter()
         for second in self.window:
             writes.update(second)
-        slower, total = 0, writes.total()
-        for latency_ms in sorted(writes, reverse=True):
-            slower += writes[latency_ms]
-            if 100 * slower > total:
-                return latency_ms
-        return 0
+        return find_p99_ms(writes)
 
 
 def find_missed_limit(run_p99_ms: float, worst_window_p99_ms: float, list_max_s: float) -> str:
@@ -94,7 +108,7 @@ def list_missing_work(first: Figures, last: Figures, has_full_backup: bool) -> l
 
 
 class SustainedRun(CalmStart):
-    """Takes the full backup, and ends the traffic once the run is complete or can no longer hold."""
+    """Restarts the API servers, takes the full backup, and ends the run once it is complete or cannot hold."""
 
     def __init__(self, node: Node, workload: Workload) -> None:
         super().__init__(workload)
@@ -151,6 +165,8 @@ class SustainedRun(CalmStart):
             return
         timeline = self.timeline
         timeline.add_second(line)
+        if timeline.seconds == math.ceil(RESTART_AFTER_INTERVALS * self.workload.compaction_interval_s):
+            send_command(load, "restart")
         missing = self.list_missing_work()
         if self.error or find_missed_limit(0, timeline.worst_window_p99_ms, timeline.list_max_s):
             self.is_cut_short = True

@@ -75,6 +75,18 @@ def test_writes_in_flight_do_not_count_after_a_list_has_ended_the_run():
         run.judge({"write_p99_ms": 5, "list_max_s": 1}, "the run was stopped")
 
 
+def test_a_sustained_run_restarts_the_api_servers_once(monkeypatch):
+    run, commands = sustained.SustainedRun(None, Workload.for_nodes(100, 900)), []
+    run.first_metrics = run.metrics = collections.defaultdict(float)
+    monkeypatch.setattr(
+        sustained, "send_command", lambda _, name: commands.append((run.timeline.seconds, name))
+    )
+    for _ in range(200):
+        run.note_second(make_second(), unittest.mock.Mock())
+
+    assert commands == [(75, "restart")]
+
+
 def test_slow_seconds_in_different_windows_do_not_add_up():
     assert judge(([make_second(slow=30)] + [make_second()] * 29) * 3) == ""
 

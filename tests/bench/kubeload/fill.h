@@ -5,7 +5,8 @@
 
 namespace keyway::kubeload {
 
-// Writes the initial nodes, node leases, pods and events in large transactions. Returns false if the run has failed.
-bool FillStore(Model* model, Connection* connection);
+// Writes the initial pods with their history, nodes, node leases and events in large transactions, to the first endpoint.
+// Returns false if the run has failed.
+bool FillStore(Model* model);
 
 }  // namespace keyway::kubeload

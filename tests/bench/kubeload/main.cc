@@ -2,26 +2,26 @@
 //
 // keyway-kubeload: the storage traffic of a Kubernetes cluster, for any server with etcd's API.
 //
-// The program fills an empty store, prints "filled", and waits for a line or the end of its standard input. It then sends
-// the traffic, and prints a line of JSON for each second and one with the totals. It exits with 1 after a wrong result, and
-// with 3 if the server failed a request or fell too far behind. SIGTERM ends the traffic early, also with 3.
-// SIGUSR1 ends it as if the duration were over.
+// The program fills an empty store, prints the revision, and waits for a line or the end of its standard input. It then
+// starts the API servers and sends the traffic, which commands.h lets a driver control. It prints a line of JSON for each
+// start, for the beginning of the traffic (on CLOCK_MONOTONIC), for each second, and with the totals.
+//
+// It exits with 1 after a wrong result, and with 3 if the fill failed or the server fell too far behind. After the fill, a
+// failed request is only counted.
 #include <CLI/CLI.hpp>
 #include <cinttypes>
 #include <csignal>
 #include <cstdio>
-#include <iostream>
 #include <memory>
 #include <string>
 #include <vector>
 
+#include "commands.h"
 #include "fill.h"
 #include "traffic.h"
 
 namespace keyway::kubeload {
 namespace {
-
-volatile std::sig_atomic_t is_stop_requested = 0, is_end_requested = 0;
 
 void PrintLatency(const char* name, const loadgen::Histogram& histogram) {
   printf("\"%s\": {\"count\": %" PRIu64 ", \"p50_us\": %" PRIu64 ", \"p99_us\": %" PRIu64
@@ -30,7 +30,7 @@ void PrintLatency(const char* name, const loadgen::Histogram& histogram) {
          histogram.Quantile(0.999), histogram.max());
 }
 
-void PrintReport(const Measurements& measured) {
+void PrintReport(const Measurements& measured, uint64_t failed_requests) {
   printf("{");
   PrintLatency("write", measured.write);
   PrintLatency("read", measured.read);
@@ -38,6 +38,10 @@ void PrintReport(const Measurements& measured) {
   PrintLatency("consistent_read", measured.consistent_read);
   PrintLatency("list", measured.list);
   PrintLatency("count", measured.count);
+  printf("\"start_us\": %" PRIu64 ", \"longest_restart_us\": %" PRIu64 ", \"failed_requests\": %" PRIu64
+         ", \"range_lists\": %" PRIu64 ", \"stream_lists\": %" PRIu64 ", ",
+         measured.start_us, measured.longest_restart_us, failed_requests, measured.range_lists,
+         measured.stream_lists);
   printf("\"longest_gap_us\": %" PRIu64 ", \"watch_bytes\": %" PRIu64 ", \"list_bytes\": %" PRIu64
          ", \"lists_overtaken\": %" PRIu64 ", \"compactions\": %" PRIu64 "}\n",
          measured.longest_gap_ns / 1000, measured.watch_bytes, measured.list_bytes, measured.lists_overtaken,
@@ -48,6 +52,9 @@ void AddShapeOptions(CLI::App* app, Shape* shape) {
   app->add_option("--nodes", shape->nodes, "Number of nodes");
   app->add_option("--pods", shape->pods, "Number of pods");
   app->add_option("--events", shape->events, "Number of events at the start");
+  app->add_option(
+      "--history-bytes", shape->history_bytes,
+      "Bytes of older pod versions at the start. Unless it is 0, compactions wait for the command 'compact'");
   app->add_option("--api-servers", shape->api_servers, "Number of API servers")->check(CLI::Range(1, 100));
   app->add_option("--pod-rate", shape->pod_lives_per_second, "Pods created and deleted per second")
       ->check(CLI::PositiveNumber);
@@ -81,19 +88,20 @@ int RunWorkload(int argc, char** argv) {
     fprintf(stderr, "traffic needs at least one node, and at least twice as many --pods as --pod-rate\n");
     return 2;
   }
+  if (shape.history_bytes > 0 && shape.pods == 0) {
+    fprintf(stderr, "--history-bytes needs --pods above 0\n");
+    return 2;
+  }
   if (!ca_file.empty()) Connection::UseTls(ca_file, certificate_file, key_file);
 
-  const auto model = std::make_unique<Model>(shape);
-  Traffic traffic(model.get());
-  if (FillStore(model.get(), model->client.Connect(endpoints.front())) && shape.duration_s > 0 &&
-      traffic.Connect(endpoints)) {
-    std::cout << "filled" << std::endl;
-    std::string line;
-    std::getline(std::cin, line);
-    signal(SIGTERM, [](int) { is_stop_requested = 1; });
-    signal(SIGUSR1, [](int) { is_end_requested = 1; });
-    traffic.Run([] { return is_stop_requested != 0; }, [] { return is_end_requested != 0; });
-    PrintReport(model->measured);
+  const auto model = std::make_unique<Model>(shape, endpoints);
+  if (FillStore(model.get()) && shape.duration_s > 0) {
+    printf("{\"filled_revision\": %" PRId64 "}\n", model->revision);
+    fflush(stdout);
+    AwaitFirstLine();
+    model->client.TolerateFailures();
+    Traffic(model.get()).Run();
+    PrintReport(model->measured, model->client.failed_requests());
   }
   return static_cast<int>(model->client.outcome());
 }

@@ -30,6 +30,13 @@ inline uint64_t FindInteger(std::string_view message, uint32_t field) {
   return 0;
 }
 
+inline std::string_view FindBytes(std::string_view message, uint32_t field) {
+  for (Fields fields(message); fields.Next();) {
+    if (fields.field() == field) return fields.bytes();
+  }
+  return {};
+}
+
 inline std::string EncodeRange(std::string_view key, std::string_view end = {}) {
   std::string request = EncodeField(1, key);
   if (!end.empty()) PutBytes(&request, 2, end);
@@ -113,6 +120,11 @@ inline KeyValue DecodeKeyValue(std::string_view message) {
     if (fields.field() == 5) record.value = fields.bytes();
   }
   return record;
+}
+
+// Returns the record that the first operation of a transaction has read. Its fields are empty if the key is absent.
+inline KeyValue DecodeTxnRead(std::string_view response) {
+  return DecodeKeyValue(FindBytes(FindBytes(FindBytes(response, 3), kRangeOp), 2));
 }
 
 }  // namespace keyway::kubeload

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <array>
 #include <cstdint>
+#include <string>
 #include <vector>
 
 #include "../loadgen/histogram.h"
@@ -15,22 +16,13 @@
 
 namespace keyway::kubeload {
 
-// Summarizes a set of changes in a form that does not depend on their order.
-struct ChangeDigest {
-  uint64_t count = 0, sum = 0;
-
-  void Add(uint64_t number, int64_t revision) {
-    ++count;
-    sum += MixBits(MixBits(number) + static_cast<uint64_t>(revision));
-  }
-  bool operator==(const ChangeDigest&) const = default;
-};
-
 // The traffic continues for at most this long after the duration, while a list is unfinished.
 inline constexpr double kOvertimeSeconds = 32;
 
 struct ObjectState {
-  int64_t mod_revision = 0, version = 0;
+  // After a delete, this is the revision of the delete, or 0 if its response was lost.
+  int64_t mod_revision = 0;
+  int64_t version = 0;
   uint64_t delete_planned_ns = 0;
   bool is_being_written = false;
 };
@@ -40,10 +32,13 @@ struct Measurements {
   loadgen::Histogram write, read, watch_lag, consistent_read, list, count;
   uint64_t longest_gap_ns = 0, last_write_ns = 0;
   uint64_t watch_bytes = 0, list_bytes = 0, lists_overtaken = 0, compactions = 0;
+  uint64_t range_lists = 0, stream_lists = 0;  // Complete lists by their method, including those of starts.
+  uint64_t start_us = 0, longest_restart_us = 0;
 };
 
 struct Model {
-  explicit Model(const Shape& cluster) : shape(cluster), objects(cluster) {
+  Model(const Shape& cluster, const std::vector<std::string>& endpoints)
+      : shape(cluster), objects(cluster), client(endpoints) {
     states[kNodeLease].resize(shape.nodes);
     states[kNode].resize(shape.nodes);
     states[kPod].resize(
@@ -56,7 +51,6 @@ struct Model {
   Objects objects;
   Client client;
   std::array<std::vector<ObjectState>, kWatchedKinds.size()> states;
-  std::array<ChangeDigest, kWatchedKinds.size()> acknowledged;  // Since the fill.
   int64_t revision = 0;
   Measurements measured;
   Timeline timeline;

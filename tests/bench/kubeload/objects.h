@@ -20,7 +20,8 @@ inline constexpr std::array<Kind, 3> kWatchedKinds = {kNodeLease, kNode, kPod};
 struct Shape {
   uint64_t nodes = 0;
   uint64_t pods = 0;
-  uint64_t events = 0;  // Stored before the traffic starts.
+  uint64_t events = 0;         // Stored before the traffic starts.
+  uint64_t history_bytes = 0;  // Of older pod versions, stored before the traffic starts.
   uint32_t api_servers = 3;
   double pod_lives_per_second = 1;
   uint32_t object_bytes = 10'000;  // Of a node or a pod.

@@ -17,11 +17,20 @@ constexpr uint64_t kLatencyStepUs = 100;
 
 }  // namespace
 
+Timeline::Second* Timeline::FindSecond(uint64_t time_ns) {
+  const uint64_t number = (time_ns - start_ns_) / kSecondNs;
+  if (number < printed_) return nullptr;
+  if (number - printed_ >= seconds_.size()) seconds_.resize(number - printed_ + 1);
+  return &seconds_[number - printed_];
+}
+
 void Timeline::PlanWrite(uint64_t planned_ns) {
-  const uint64_t second = (planned_ns - start_ns_) / kSecondNs;
-  if (second < printed_) return;
-  if (second - printed_ >= seconds_.size()) seconds_.resize(second - printed_ + 1);
-  ++seconds_[second - printed_].unanswered;
+  if (Second* const second = FindSecond(planned_ns)) ++second->unanswered;
+}
+
+void Timeline::AddFailures(uint64_t now_ns, uint64_t count) {
+  if (count == 0) return;
+  if (Second* const second = FindSecond(now_ns)) second->failed += count;
 }
 
 void Timeline::FinishWrite(uint64_t planned_ns, uint64_t latency_us) {
@@ -61,9 +70,9 @@ void Timeline::PrintOldest() {
     writes.append(",").append(std::to_string(second.writes[step])).append("]");
   }
   if (has_open_lists()) list_us_ = std::max(list_us_, (NowNs() - *open_lists_.begin()) / 1000);
-  printf("{\"second\": %" PRIu64 ", \"writes\": [%s], \"unanswered\": %" PRIu64 ", \"watch_lag_us\": %" PRIu64
-         ", \"list_us\": %" PRIu64 "}\n",
-         printed_, writes.c_str(), second.unanswered, std::exchange(watch_lag_us_, 0),
+  printf("{\"second\": %" PRIu64 ", \"writes\": [%s], \"unanswered\": %" PRIu64 ", \"failed\": %" PRIu64
+         ", \"watch_lag_us\": %" PRIu64 ", \"list_us\": %" PRIu64 "}\n",
+         printed_, writes.c_str(), second.unanswered, second.failed, std::exchange(watch_lag_us_, 0),
          std::exchange(list_us_, 0));
   fflush(stdout);
   seconds_.pop_front();

@@ -18,6 +18,8 @@ class Timeline {
 
   void PlanWrite(uint64_t planned_ns);
   void FinishWrite(uint64_t planned_ns, uint64_t latency_us);
+  // Failed requests belong to the second in which they failed.
+  void AddFailures(uint64_t now_ns, uint64_t count);
   void NoteWatchLag(uint64_t lag_us) { watch_lag_us_ = std::max(watch_lag_us_, lag_us); }
   void StartList(uint64_t planned_ns) { open_lists_.insert(planned_ns); }
   void FinishList(uint64_t planned_ns, uint64_t latency_us);
@@ -30,10 +32,12 @@ class Timeline {
 
  private:
   struct Second {
-    uint64_t unanswered = 0;
+    uint64_t unanswered = 0, failed = 0;
     std::vector<uint32_t> writes;  // By latency, in steps of 100 microseconds.
   };
 
+  // Returns nullptr if that second has been printed.
+  Second* FindSecond(uint64_t time_ns);
   void PrintOldest();
 
   uint64_t start_ns_ = 0;

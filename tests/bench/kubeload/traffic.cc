@@ -2,10 +2,13 @@
 #include "traffic.h"
 
 #include <algorithm>
+#include <cinttypes>
 #include <cmath>
+#include <cstdio>
+#include <string>
 #include <utility>
 
-#include "lister.h"
+#include "commands.h"
 #include "messages.h"
 
 namespace keyway::kubeload {
@@ -18,39 +21,53 @@ constexpr double kListIntervalSeconds = 375;
 constexpr double kCountIntervalSeconds = 60;
 constexpr double kProgressIntervalSeconds = 0.1;
 constexpr double kConsistentReadsPerNode = 0.002;  // Per second.
+constexpr double kTypeReadIntervalSeconds = 90;
 constexpr double kDrainSeconds = 120;
+constexpr double kStartSecondsMax = 3600;
 constexpr int kPodUpdates = 4;
 constexpr int kPodReads = 3;
 constexpr int kPodEvents = 5;
-constexpr uint32_t kQuietWatches = 60;
+constexpr uint64_t kCommandIntervalNs = 10'000'000;
 constexpr size_t kOpenCallsMax = 50'000;
 
 }  // namespace
 
-bool Traffic::Connect(const std::vector<std::string>& endpoints) {
-  Client& client = model_->client;
-  for (size_t i = 0; i < model_->shape.api_servers; ++i) {
-    ApiServer& server = servers_.emplace_back();
-    for (Connection*& connection : server.connections)
-      connection = client.Connect(endpoints[i % endpoints.size()]);
-    for (const Kind kind : kWatchedKinds) {
-      server.watchers.emplace_back(model_, server.connections[kind], kind, kind == kNode ? kQuietWatches : 0);
-    }
-    GrantEventLease(&server);
-    // This linearizable read ends when the member has applied the fill.
-    client.Call(server.connections[kPod], kRangePath, EncodeRange("/registry/health"),
-                [](std::string_view) {});
-  }
-  return client.PollUntil("opening the watches", kDrainSeconds, [&] {
-    return client.open_calls() == 0 && std::ranges::all_of(servers_, [](const ApiServer& server) {
-             return std::ranges::all_of(server.watchers, &Watcher::is_created);
-           });
-  });
+Traffic::Traffic(Model* model)
+    : model_(model),
+      writer_(model),
+      duration_s_(model->shape.duration_s),
+      may_compact_(model->shape.history_bytes == 0) {
+  for (size_t index = 0; index < model->shape.api_servers; ++index) servers_.emplace_back(model, index);
 }
 
-void Traffic::GrantEventLease(ApiServer* server) {
-  model_->client.Call(server->connections[kEvent], kGrantPath, EncodeGrant(model_->shape.event_ttl_s),
-                      [server](std::string_view reply) { server->event_lease = GrantedLease(reply); });
+bool Traffic::AreServersReady() const { return std::ranges::all_of(servers_, &ApiServer::is_ready); }
+
+void Traffic::StartServers() {
+  servers_starting_since_ns_ = NowNs();
+  for (ApiServer& server : servers_) server.Start();
+}
+
+void Traffic::ReportStart() {
+  if (!servers_starting_since_ns_ || !AreServersReady()) return;
+  const uint64_t duration_us = MicrosecondsSince(*servers_starting_since_ns_);
+  servers_starting_since_ns_.reset();
+  uint64_t& figure = start_ns_ == 0 ? model_->measured.start_us : model_->measured.longest_restart_us;
+  figure = std::max(figure, duration_us);
+  printf("{\"started_in_us\": %" PRIu64 "}\n", duration_us);
+  fflush(stdout);
+}
+
+bool Traffic::AwaitServers() {
+  Client& client = model_->client;
+  uint64_t list_bytes = model_->measured.list_bytes, progress_ns = NowNs();
+  return client.PollUntil("the start of the API servers", kStartSecondsMax, [&] {
+    FollowProgress(NowNs());
+    if (std::exchange(list_bytes, model_->measured.list_bytes) != model_->measured.list_bytes)
+      progress_ns = NowNs();
+    if (static_cast<double>(MicrosecondsSince(progress_ns)) > kDrainSeconds * 1e6)
+      client.Fail(Outcome::kNotSustained, "the start of the API servers made no progress for 120 s");
+    return AreServersReady();
+  });
 }
 
 void Traffic::PlanNodes() {
@@ -63,7 +80,7 @@ void Traffic::PlanNodes() {
                           // Nodes report in a fixed order that differs from the order of their keys.
                           constexpr uint64_t kLargePrime = 2'147'483'647;
                           const uint64_t node = index % nodes * kLargePrime % nodes;
-                          writer_.Write({PickServer(node).connections[kind], kind, node, planned_ns});
+                          writer_.Write({PickServer(node).channel(kind), kind, node, planned_ns});
                         }});
   }
 }
@@ -76,7 +93,7 @@ void Traffic::PlanPods() {
   const auto plan_write = [&](int step, uint64_t first_pod, Action action, bool is_update) {
     tickers_.push_back({step * kPodStepSeconds, interval_s, [=, this](uint64_t life, uint64_t planned_ns) {
                           const bool is_stale = is_update && MixBits(life * 8 + step) % 100 == 0;
-                          writer_.Write({PickServer(life + step).connections[kPod], kPod, first_pod + life,
+                          writer_.Write({PickServer(life + step).channel(kPod), kPod, first_pod + life,
                                          planned_ns, is_stale ? Action::kStalePut : action});
                         }});
   };
@@ -86,17 +103,17 @@ void Traffic::PlanPods() {
 
   tickers_.push_back({0, interval_s / kPodEvents, [this](uint64_t index, uint64_t planned_ns) {
                         const ApiServer& server = PickServer(index);
-                        writer_.CreateEvent(server.connections[kEvent], model_->shape.events + index,
-                                            server.event_lease, planned_ns);
+                        writer_.CreateEvent(server.channel(kEvent), model_->shape.events + index,
+                                            server.event_lease(), planned_ns);
                       }});
   // An API server uses a lease for 1,000 events or for a minute, but never until the lease expires.
   const double lease_use_s =
       std::min({1000 * shape.api_servers * interval_s / kPodEvents, 60.0, shape.event_ttl_s / 4.0});
   tickers_.push_back({0, lease_use_s / shape.api_servers,
-                      [this](uint64_t index, uint64_t) { GrantEventLease(&PickServer(index)); }});
+                      [this](uint64_t index, uint64_t) { PickServer(index).GrantEventLease(); }});
   tickers_.push_back({kPodStepSeconds, interval_s / kPodReads, [this](uint64_t index, uint64_t planned_ns) {
                         const Key key = model_->objects.MakeKey(kPod, model_->shape.pods + index / kPodReads);
-                        model_->client.Call(PickServer(index).connections[kPod], kRangePath,
+                        model_->client.Call(PickServer(index).channel(kPod), kRangePath,
                                             EncodeRange(key.view()), [this, planned_ns](std::string_view) {
                                               model_->measured.read.Add(MicrosecondsSince(planned_ns));
                                             });
@@ -112,32 +129,32 @@ void Traffic::PlanReads() {
     tickers_.push_back({offset_s, kListIntervalSeconds / shape.api_servers,
                         [this, kind](uint64_t index, uint64_t planned_ns) {
                           if (static_cast<double>(planned_ns - start_ns_) >= duration_s_ * 1e9) return;
-                          StartList(model_, PickServer(index + kind).connections[kind], kind, planned_ns);
+                          PickServer(index + kind).watchers()[kind].StartCacheCheck(planned_ns);
                         }});
   }
   tickers_.push_back(
       {1, kCountIntervalSeconds / shape.api_servers, [this](uint64_t index, uint64_t planned_ns) {
          std::string request = EncodeRange(PrefixOf(kEvent), PrefixEnd(PrefixOf(kEvent)));
          PutInteger(&request, 9, 1);  // count_only
-         model_->client.Call(PickServer(index).connections[kEvent], kRangePath, request,
+         model_->client.Call(PickServer(index).channel(kEvent), kRangePath, request,
                              [this, planned_ns](std::string_view) {
                                model_->measured.count.Add(MicrosecondsSince(planned_ns));
                              });
        }});
   tickers_.push_back({0, 1 / (kConsistentReadsPerNode * static_cast<double>(shape.nodes)),
                       [this](uint64_t index, uint64_t planned_ns) {
-                        ApiServer* const server = &PickServer(index);
-                        const int64_t acknowledged = model_->revision;
-                        model_->client.Call(
-                            server->connections[kPod], kRangePath, EncodeRange("/registry/pods"),
-                            [=, this](std::string_view reply) {
-                              if (ReplyRevision(reply) < acknowledged)
-                                model_->client.Fail(Outcome::kWrongResult, "a linearizable read was stale");
-                              server->watchers[kPod].AwaitRevision(ReplyRevision(reply), planned_ns);
-                            });
+                        PickServer(index).watchers()[kPod].ReadConsistently(planned_ns);
+                      }});
+  const size_t servers = shape.api_servers;
+  tickers_.push_back({0, kTypeReadIntervalSeconds / static_cast<double>(servers * ApiServer::kCachedTypes),
+                      [this, servers](uint64_t index, uint64_t planned_ns) {
+                        const size_t type = index / servers % ApiServer::kCachedTypes;
+                        PickServer(index).watchers()[type].ReadConsistently(planned_ns);
                       }});
   tickers_.push_back({0, kProgressIntervalSeconds / shape.api_servers, [this](uint64_t index, uint64_t) {
-                        PickServer(index).watchers[kPod].RequestProgress();
+                        for (Watcher& watcher : PickServer(index).watchers()) {
+                          if (watcher.has_waiting_reads()) watcher.RequestProgress();
+                        }
                       }});
 }
 
@@ -145,15 +162,16 @@ void Traffic::PlanCompactions() {
   const double interval_s = model_->shape.compaction_interval_s;
   tickers_.push_back(
       {interval_s, interval_s, [this, previous = model_->revision](uint64_t index, uint64_t) mutable {
-         Connection* const connection = PickServer(index).connections[kNode];
+         const Channel channel = PickServer(index).channel(kNode);
          const int64_t target = std::exchange(previous, model_->revision);
+         if (!may_compact_) return;
          const std::string value = std::to_string(target);
          std::string txn;
          AppendPutOp(&txn, "compact_rev_key", value.size(), 0, [&] { txn.append(value); });
-         model_->client.Call(connection, kTxnPath, txn, [=, this](std::string_view) {
+         model_->client.Call(channel, kTxnPath, txn, [=, this](std::string_view) {
            std::string request;
            PutInteger(&request, 1, target);
-           model_->client.Call(connection, "/etcdserverpb.KV/Compact", request,
+           model_->client.Call(channel, "/etcdserverpb.KV/Compact", request,
                                [this](std::string_view) { ++model_->measured.compactions; });
          });
        }});
@@ -169,60 +187,95 @@ void Traffic::SendDue(double until_s) {
   }
 }
 
-void Traffic::Run(const std::function<bool()>& is_stopped, const std::function<bool()>& is_complete) {
-  PlanNodes();
-  PlanPods();
-  PlanReads();
-  PlanCompactions();
+void Traffic::ObeyCommand(double now_s) {
+  const Command command = TakeCommand();
+  if (command == Command::kRestart) StartServers();
+  if (command == Command::kCompact) may_compact_ = true;
+  if (command == Command::kAbort) model_->client.Fail(Outcome::kNotSustained, "the run was stopped");
+  if (command == Command::kFinish || command == Command::kStop)
+    duration_s_ = std::min(duration_s_, std::ceil(now_s));
+  if (command != Command::kStop) return;
+  for (ApiServer& server : servers_) {
+    for (Watcher& watcher : server.watchers()) watcher.CancelCacheCheck();
+  }
+}
+
+void Traffic::FollowProgress(uint64_t now_ns) {
+  if (now_ns < next_command_ns_) return;
+  next_command_ns_ = now_ns + kCommandIntervalNs;
+  ReportStart();
+  ObeyCommand(start_ns_ == 0 ? 0 : static_cast<double>(now_ns - start_ns_) / 1e9);
+  if (start_ns_ == 0) return;
+  const uint64_t failures = model_->client.failed_requests();
+  model_->timeline.AddFailures(now_ns, failures - std::exchange(reported_failures_, failures));
+  model_->timeline.PrintFinished(now_ns);
+}
+
+void Traffic::SendTraffic() {
   Client& client = model_->client;
-  Timeline& timeline = model_->timeline;
-  duration_s_ = model_->shape.duration_s;
-  const auto check_progress = [&](uint64_t planned_until_ns) {
-    timeline.PrintFinished(planned_until_ns);
-    if (is_stopped()) client.Fail(Outcome::kNotSustained, "the run was stopped");
-  };
+  reported_failures_ = client.failed_requests();
   start_ns_ = NowNs();
-  timeline.Start(start_ns_);
+  model_->timeline.Start(start_ns_);
+  printf("{\"traffic_start_ns\": %" PRIu64 "}\n", start_ns_);
+  fflush(stdout);
   for (double sent_s = 0; client.ok();) {
     const uint64_t now_ns = NowNs();
     const double now_s = static_cast<double>(now_ns - start_ns_) / 1e9;
-    if (is_complete()) duration_s_ = std::min(duration_s_, std::ceil(now_s));
     // An unfinished list prolongs the traffic, so that no part of the list meets an idle server.
     const double end_s =
-        timeline.has_open_lists() ? duration_s_ + kOvertimeSeconds : std::max(duration_s_, sent_s);
+        model_->timeline.has_open_lists() ? duration_s_ + kOvertimeSeconds : std::max(duration_s_, sent_s);
     sent_s = std::min(now_s, end_s);
     SendDue(sent_s);
     if (now_s >= end_s) break;
-    check_progress(now_ns);
+    FollowProgress(now_ns);
     client.Poll();
     if (client.open_calls() > kOpenCallsMax)
       client.Fail(Outcome::kNotSustained, "more than 50,000 requests are waiting");
   }
-  const bool is_drained = client.PollUntil("the last requests", kDrainSeconds, [&] {
-    check_progress(NowNs());
-    return client.open_calls() == 0;
-  });
-  if (is_drained) CheckWatches();
-  timeline.PrintRemaining();
 }
 
-void Traffic::CheckWatches() {
-  for (const ApiServer& server : servers_) {
-    for (const Watcher& watcher : server.watchers) {
-      const ChangeDigest& expected = model_->acknowledged[watcher.kind()];
-      const uint64_t start_ns = NowNs();
-      model_->client.PollUntil("the last watch events", 2 * kDrainSeconds, [&] {
-        return watcher.received().count >= expected.count ||
-               static_cast<double>(MicrosecondsSince(start_ns)) > kDrainSeconds * 1e6;
+void Traffic::Run() {
+  Client& client = model_->client;
+  StartServers();
+  if (!AwaitServers()) return;
+  ReportStart();
+  // A start can last longer than a lease, so the first leases are granted after it.
+  for (ApiServer& server : servers_) server.GrantEventLease();
+  if (!client.PollUntil("a lease grant", kDrainSeconds, [&] { return client.open_calls() == 0; })) return;
+  PlanNodes();
+  PlanPods();
+  PlanReads();
+  PlanCompactions();
+  SendTraffic();
+  const bool is_drained = AwaitServers() && client.PollUntil("the last requests", kDrainSeconds, [&] {
+    FollowProgress(NowNs());
+    return client.open_calls() == 0 && writer_.is_idle() && !model_->timeline.has_open_lists();
+  });
+  if (is_drained) CheckCaches();
+  ReportStart();
+  model_->timeline.AddFailures(NowNs(), client.failed_requests() - reported_failures_);
+  model_->timeline.PrintRemaining();
+}
+
+void Traffic::CheckCaches() {
+  for (ApiServer& server : servers_) {
+    for (const Kind kind : kWatchedKinds) {
+      Watcher& watcher = server.watchers()[kind];
+      uint64_t next_request_ns = 0;
+      // A cache that has reached the last acknowledged revision must have every acknowledged change.
+      const bool is_current = model_->client.PollUntil("the last watch events", kDrainSeconds, [&] {
+        if (NowNs() >= next_request_ns) {
+          next_request_ns = NowNs() + static_cast<uint64_t>(kProgressIntervalSeconds * 1e9);
+          watcher.RequestProgress();
+        }
+        return watcher.is_watching() && watcher.revision() >= model_->revision;
       });
-      if (watcher.received() == expected) continue;
-      model_->client.Fail(Outcome::kWrongResult, std::string("the ")
-                                                     .append(std::to_string(watcher.received().count))
-                                                     .append(" events on ")
-                                                     .append(PrefixOf(watcher.kind()))
-                                                     .append(" differ from the ")
-                                                     .append(std::to_string(expected.count))
-                                                     .append(" acknowledged changes"));
+      const uint64_t differences = is_current ? watcher.CountDifferences() : 0;
+      if (differences == 0) continue;
+      model_->client.Fail(Outcome::kWrongResult, std::to_string(differences)
+                                                     .append(" cached objects on ")
+                                                     .append(PrefixOf(kind))
+                                                     .append(" differ from the acknowledged changes"));
     }
   }
 }

@@ -4,35 +4,27 @@
 // docs/reference/benchmarks.md describes the workload.
 #pragma once
 
-#include <array>
 #include <cstdint>
 #include <deque>
 #include <functional>
-#include <string>
+#include <optional>
 #include <vector>
 
+#include "api_server.h"
 #include "model.h"
-#include "watcher.h"
 #include "writer.h"
 
 namespace keyway::kubeload {
 
 class Traffic {
  public:
-  explicit Traffic(Model* model) : model_(model), writer_(model) {}
+  explicit Traffic(Model* model);
 
-  // Connects the API servers, spread over the endpoints, and opens their watches. Returns false if the run has failed.
-  bool Connect(const std::vector<std::string>& endpoints);
-  // Sends the traffic, and then checks that every watch received exactly the acknowledged changes. The run
-  // fails as soon as `is_stopped` returns true. The traffic ends before its duration when `is_complete` returns true.
-  void Run(const std::function<bool()>& is_stopped, const std::function<bool()>& is_complete);
+  // Starts the API servers and sends the traffic, while it follows the driver's commands. It then checks that every cache
+  // holds exactly the acknowledged changes.
+  void Run();
 
  private:
-  struct ApiServer {
-    std::array<Connection*, kKindCount> connections{};
-    std::deque<Watcher> watchers;  // By kind.
-    uint64_t event_lease = 0;
-  };
   // Calls `act` with 0, 1, 2 and so on, at `offset_s + index * interval_s`.
   using Act = std::function<void(uint64_t index, uint64_t planned_ns)>;
   struct Ticker {
@@ -42,20 +34,32 @@ class Traffic {
   };
 
   ApiServer& PickServer(uint64_t index) { return servers_[index % servers_.size()]; }
-  void GrantEventLease(ApiServer* server);
+  bool AreServersReady() const;
+  void StartServers();
+  // Prints the duration of a start once it has ended.
+  void ReportStart();
+  // Waits as long as lists make progress. Returns false if the run has failed.
+  bool AwaitServers();
   void PlanNodes();
   void PlanPods();
   void PlanReads();
   void PlanCompactions();
   void SendDue(double until_s);
-  void CheckWatches();
+  void ObeyCommand(double now_s);
+  void FollowProgress(uint64_t now_ns);
+  void SendTraffic();
+  void CheckCaches();
 
   Model* const model_;
   Writer writer_;
   std::deque<ApiServer> servers_;
   std::vector<Ticker> tickers_;
-  uint64_t start_ns_ = 0;
-  double duration_s_ = 0;
+  std::optional<uint64_t> servers_starting_since_ns_;
+  uint64_t start_ns_ = 0;  // Of the traffic. It is 0 during the first start of the API servers.
+  uint64_t next_command_ns_ = 0;
+  uint64_t reported_failures_ = 0;
+  double duration_s_;
+  bool may_compact_;
 };
 
 }  // namespace keyway::kubeload

@@ -1,32 +1,44 @@
 // SPDX-License-Identifier: Apache-2.0
 //
-// The watch of one API server on one kind. It checks the order, key, value and previous value of every event.
+// The watch cache of one API server for one resource type. It lists the type, watches from the list's revision, and
+// checks the order, key, value and previous value of every event. A broken watch resumes after its last revision. If
+// that revision is compacted, the cache lists again.
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
+#include "lister.h"
 #include "model.h"
 
 namespace keyway::kubeload {
 
 class Watcher {
  public:
-  // Watches from the revision after the fill. `quiet_watches` more watches on the stream cover unused prefixes.
-  Watcher(Model* model, Connection* connection, Kind kind, uint32_t quiet_watches);
+  Watcher(Model* model, Resource resource)
+      : model_(model), resource_(std::move(resource)), lister_(model, &resource_) {}
   Watcher(const Watcher&) = delete;
   Watcher& operator=(const Watcher&) = delete;
 
-  // Starts a consistent read, which ends when the watch has reached `revision`.
-  void AwaitRevision(int64_t revision, uint64_t planned_ns);
-  // Sends a progress request if a consistent read is waiting.
+  // Drops the cache and its unfinished work, and lists and watches again.
+  void Start();
+  // Reads the store's revision linearizably, and waits until the watch has reached it.
+  void ReadConsistently(uint64_t planned_ns);
   void RequestProgress();
+  // Lists the type at the cache's revision, as an API server does to check its cache. It does nothing while a list runs.
+  void StartCacheCheck(uint64_t planned_ns);
+  void CancelCacheCheck();
 
-  bool is_created() const { return uncreated_ == 0; }
-  Kind kind() const { return kind_; }
-  const ChangeDigest& received() const { return received_; }
+  // Returns the number of objects whose last acknowledged change is not the one in the cache.
+  uint64_t CountDifferences() const;
+  bool is_watching() const { return is_watching_; }
+  bool has_waiting_reads() const { return !reads_.empty(); }
+  int64_t revision() const { return revision_; }
+  const Resource& resource() const { return resource_; }
 
  private:
   struct WaitingRead {
@@ -34,19 +46,24 @@ class Watcher {
     uint64_t planned_ns;
   };
 
+  void OpenWatch();
   void ReadMessages(std::string* bytes);
   void HandleResponse(std::string_view message);
   // Returns what is wrong with the event, or an empty string.
   std::string_view CheckEvent(std::string_view event);
+  void HandleMissingPrevious(const KeyValue& record);
   void FinishReads();
 
   Model* const model_;
-  const Kind kind_;
-  Client::Rpc* stream_;
-  uint32_t uncreated_;
-  int64_t revision_;                    // No event at or below it may follow.
-  std::vector<int64_t> mod_revisions_;  // By object, as this watch has seen them.
-  ChangeDigest received_;
+  const Resource resource_;
+  Lister lister_;
+  Client::Rpc* stream_ = nullptr;
+  bool is_listed_ = false, is_watching_ = false;
+  int64_t listed_revision_ = 0;
+  int64_t revision_ = 0;  // No event at or below it may follow.
+  std::vector<int64_t>
+      mod_revisions_;  // By object. After a delete event, it is that event's revision, negated.
+  std::optional<uint64_t> check_planned_ns_;
   std::vector<WaitingRead> reads_;
 };
 

@@ -38,14 +38,28 @@ void Writer::Send(Change* change) {
       objects.AppendValue(&txn_, change->kind, change->number, state.version + 1, change->planned_ns);
     });
   }
-  // An update or a delete reads the key if its comparison fails.
-  if (expected != 0) AppendKeyOp(&txn_, kTxnFailure, kRangeOp, key.view());
-  model_->client.Call(change->connection, kTxnPath, txn_,
-                      [this, change](std::string_view reply) { Finish(change, reply); });
+  // Only the first attempt of a create does not read the key if its comparison fails.
+  if (expected != 0 || change->is_repeated) AppendKeyOp(&txn_, kTxnFailure, kRangeOp, key.view());
+  Client::Rpc* const rpc = model_->client.Call(
+      change->channel, kTxnPath, txn_, [this, change](std::string_view reply) { Finish(change, reply); });
+  rpc->on_close = [this, change](Client::Rpc*) {
+    change->is_repeated = true;
+    model_->client.RetryLater([this, change] { Send(change); });
+  };
+}
+
+bool Writer::IsResultOf(const Change& change, const KeyValue& record) const {
+  if (change.action == Action::kDelete) return record.key.empty();
+  const int64_t version = model_->states[change.kind][change.number].version + 1;
+  return record.version == version &&
+         model_->objects.CheckValue(change.kind, change.number, version, record.value) == change.planned_ns;
 }
 
 void Writer::Finish(Change* change, std::string_view reply) {
-  if (TxnSucceeded(reply) == (change->action == Action::kStalePut)) {
+  const bool has_succeeded = TxnSucceeded(reply);
+  const KeyValue found = has_succeeded ? KeyValue{} : DecodeTxnRead(reply);
+  const bool is_applied = has_succeeded || (change->is_repeated && IsResultOf(*change, found));
+  if (is_applied == (change->action == Action::kStalePut)) {
     const Key key = model_->objects.MakeKey(change->kind, change->number);
     return model_->client.Fail(
         Outcome::kWrongResult,
@@ -53,12 +67,12 @@ void Writer::Finish(Change* change, std::string_view reply) {
   }
   if (change->action == Action::kStalePut) {
     change->action = Action::kPut;
+    change->is_repeated = false;
     return Send(change);
   }
   ObjectState& state = model_->states[change->kind][change->number];
-  state.mod_revision = ReplyRevision(reply);
+  state.mod_revision = has_succeeded ? ReplyRevision(reply) : found.mod_revision;
   ++state.version;
-  model_->acknowledged[change->kind].Add(change->number, state.mod_revision);
   RecordWrite(change->planned_ns, reply);
   if (const auto next = waiting_.lower_bound(&state); next != waiting_.end() && next->first == &state) {
     *change = next->second;
@@ -69,7 +83,7 @@ void Writer::Finish(Change* change, std::string_view reply) {
   unused_.push_back(change);
 }
 
-void Writer::CreateEvent(Connection* connection, uint64_t number, uint64_t lease, uint64_t planned_ns) {
+void Writer::CreateEvent(Channel channel, uint64_t number, uint64_t lease, uint64_t planned_ns) {
   model_->timeline.PlanWrite(planned_ns);
   const Objects& objects = model_->objects;
   const Key key = objects.MakeKey(kEvent, number);
@@ -77,7 +91,7 @@ void Writer::CreateEvent(Connection* connection, uint64_t number, uint64_t lease
   AppendGuard(&txn_, key.view(), 0);
   AppendPutOp(&txn_, key.view(), objects.value_bytes(kEvent), lease,
               [&] { objects.AppendValue(&txn_, kEvent, number, 1, planned_ns); });
-  model_->client.Call(connection, kTxnPath, txn_, [this, planned_ns](std::string_view reply) {
+  model_->client.Call(channel, kTxnPath, txn_, [this, planned_ns](std::string_view reply) {
     if (!TxnSucceeded(reply)) model_->client.Fail(Outcome::kWrongResult, "a new event existed already");
     RecordWrite(planned_ns, reply);
   });

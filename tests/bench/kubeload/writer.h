@@ -10,6 +10,7 @@
 #include <string_view>
 #include <vector>
 
+#include "messages.h"
 #include "model.h"
 
 namespace keyway::kubeload {
@@ -18,22 +19,27 @@ class Writer {
  public:
   enum class Action : uint8_t { kPut, kStalePut, kDelete };
   struct Change {
-    Connection* connection;
+    Channel channel;
     Kind kind;
     uint64_t number;
     uint64_t planned_ns;
     Action action = Action::kPut;  // A stale put fails its comparison, and is then repeated.
+    bool is_repeated = false;      // An earlier attempt failed, but may have been applied.
   };
 
   explicit Writer(Model* model) : model_(model) {}
 
-  // Changes of one object are sent in order, each after the response to the previous one.
+  // Changes of one object are sent in order, each after the response to the previous one. A failed change is
+  // repeated until it succeeds, whereas a failed event is dropped.
   void Write(const Change& change);
-  void CreateEvent(Connection* connection, uint64_t number, uint64_t lease, uint64_t planned_ns);
+  void CreateEvent(Channel channel, uint64_t number, uint64_t lease, uint64_t planned_ns);
+  bool is_idle() const { return unused_.size() == changes_.size(); }
 
  private:
   void Send(Change* change);
   void Finish(Change* change, std::string_view reply);
+  // Returns whether the record that a failed comparison has read is the result of the change itself.
+  bool IsResultOf(const Change& change, const KeyValue& record) const;
   void RecordWrite(uint64_t planned_ns, std::string_view reply);
 
   Model* const model_;

@@ -145,15 +145,16 @@ void Connection::Start(Call* call, std::string_view path) {
   call->body.clear();
   call->message.clear();
   call->start_ns = NowNs();
-  const nghttp2_nv headers[] = {
+  nghttp2_nv headers[8] = {
       Header(":method", "POST"),       Header(":scheme", "http"), Header(":path", path),
       Header(":authority", endpoint_), Header("te", "trailers"),  Header("content-type", "application/grpc"),
-      Header("token", user_token),
   };
+  size_t header_count = 6;
+  if (!user_token.empty()) headers[header_count++] = Header("token", user_token);
+  if (call->requires_leader) headers[header_count++] = Header("hasleader", "true");
   nghttp2_data_provider provider;
   provider.source.ptr = call;
   provider.read_callback = &ReadBody;
-  const size_t header_count = std::size(headers) - (user_token.empty() ? 1 : 0);
   call->stream_id = nghttp2_submit_request(session_, nullptr, headers, header_count, &provider, call);
   if (call->stream_id < 0) {
     fprintf(stderr, "submit: %s\n", nghttp2_strerror(call->stream_id));

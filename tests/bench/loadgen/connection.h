@@ -31,6 +31,7 @@ struct Call {
   uint32_t slot = 0;       // The caller's own number for this call.
   uint64_t key = 0;        // The caller's own note.
   int64_t floor_revision = 0;
+  bool requires_leader = false;  // The server ends the call when it has no leader.
 
   // Set by the connection.
   Connection* connection = nullptr;
