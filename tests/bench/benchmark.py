@@ -171,7 +171,7 @@ def measure_rounds(
                         selector = f"{name}/{sample.task}" if tasks else name
                         problems.append(f"{selector}: {server} failed: {sample.failure}")
             except servers.RUN_ERRORS as error:
-                problems.append(f"{name}: {server} has no result in round {number + 1}: {error}")
+                problems.append(f"{name}: {server} ended with an error in round {number + 1}: {error}")
                 print(
                     f"  {problems[-1]}\n  The members' logs are in {paths.LOGS}/bench-{server}*.", flush=True
                 )

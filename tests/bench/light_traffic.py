@@ -77,9 +77,10 @@ class LightTraffic:
         self.is_over = threading.Event()
         self.sender = threading.Thread(target=self.send_until_over)
 
-    def start(self) -> None:
-        """Fills the store, and starts the traffic."""
+    def fill(self) -> None:
         write_values(self.node, b"values/", self.values)
+
+    def start(self) -> None:
         self.sender.start()
 
     def make_history(self) -> int:
@@ -103,6 +104,9 @@ class LightTraffic:
         put.has_failed = call.code() != grpc.StatusCode.OK
         put.latency_ms = (time.monotonic() - put.planned) * 1000
 
+    def settle(self) -> None:
+        """Each put has its own time, so earlier ones never count for a task."""
+
     def summarize(self, start: float, end: float) -> Figures:
         """Waits for the puts that were planned between these times, and the next one."""
         wait_until("the next put", lambda: self.puts and self.puts[-1].planned >= end)
@@ -110,6 +114,9 @@ class LightTraffic:
         wait_until("the puts", lambda: all(put.latency_ms for put in puts), 2 * PUT_TIMEOUT_S)
         counts = collections.Counter(put.latency_ms or 0 for put in puts)
         return summarize_writes(counts, sum(put.has_failed for put in puts))
+
+    def verify(self) -> None:
+        """This client does not read, so it has nothing to check."""
 
     def stop(self) -> None:
         self.is_over.set()

@@ -14,14 +14,23 @@ from harness.cluster import Cluster, Node, add_member, wait_until
 
 
 class Traffic(Protocol):
+    def fill(self) -> None:
+        """Fills the empty store."""
+
     def start(self) -> None:
-        """Fills the store, and starts the traffic."""
+        """Starts the traffic."""
 
     def make_history(self) -> int:
         """Returns a revision at which a compaction discards much of the store."""
 
+    def settle(self) -> None:
+        """Waits until earlier work no longer affects the figures."""
+
     def summarize(self, start: float, end: float) -> Figures:
         """Returns the figures of the writes between two values of time.monotonic()."""
+
+    def verify(self) -> None:
+        """Ends the traffic, and raises RuntimeError if its clients have lost a change."""
 
     def stop(self) -> None:
         """Ends the traffic. It may be called again."""
@@ -57,10 +66,10 @@ class OperatedStore:
 
     def make_meter(self) -> TaskMeter:
         """The time limit only ends a task that hangs."""
-        return TaskMeter(self.member, limit_s=300 + 0.06 * self.megabytes)
+        return TaskMeter(self.member, limit_s=300 + 0.06 * self.megabytes, settle=self.traffic.settle)
 
     def has_space_for_copy(self) -> bool:
-        needed = 1.15 * sum_file_bytes(self.member.data_dir) + FREE_BYTES_MIN
+        needed = 1.25 * sum_file_bytes(self.member.data_dir) + FREE_BYTES_MIN
         return shutil.disk_usage(self.cluster.directory).free > needed
 
     def warm_page_cache(self, folder: pathlib.Path) -> None:

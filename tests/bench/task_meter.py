@@ -30,9 +30,10 @@ class TaskMeter:
     The heap of `member` is reported separately from that of the other processes: the tools and the nodes in `others`.
     """
 
-    def __init__(self, member: Node, limit_s: float) -> None:
+    def __init__(self, member: Node, limit_s: float, settle: Callable[[], None]) -> None:
         self.member = member
         self.limit_s = limit_s
+        self.settle = settle  # It waits until the preparations no longer affect the traffic.
         self.others: list[Node] = []
         self.folders: list[pathlib.Path] = [member.cluster.directory]
         self.figures: Figures = {}
@@ -46,6 +47,8 @@ class TaskMeter:
     def __enter__(self) -> Self:
         os.sync()
         self.figures["store_mib"] = sum_file_bytes(self.member.data_dir) / 2**20
+        if self.has_traffic:
+            self.settle()
         self.sampler.start()
         self.start = time.monotonic()
         return self

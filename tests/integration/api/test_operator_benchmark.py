@@ -12,6 +12,7 @@ from harness import paths
 sys.path.insert(0, str(paths.ROOT / "tests/bench"))
 
 import operator_tasks  # noqa: E402
+from groups import GROUPS  # noqa: E402
 from light_traffic import PUTS_PER_SECOND  # noqa: E402
 from operated_store import OperatedStore  # noqa: E402
 from operator_tasks import TASKS, measure_tasks  # noqa: E402
@@ -29,6 +30,16 @@ def test_every_task_has_figures_beside_light_traffic() -> None:
     for one in results:
         assert all(one.figures[name] > 0 for name in ("seconds", "write_p99_ms", "heap_mib", "disk_mib")), one
     assert not list(paths.WORK.glob("bench-keyway*"))
+
+
+@pytest.mark.slow
+def test_the_tasks_of_a_large_store_run_beside_kubernetes_traffic() -> None:
+    tasks = GROUPS["large"].tasks
+
+    results = list(measure_tasks("keyway", tasks, megabytes=10, nodes=20))
+
+    assert [(one.task, one.failure) for one in results] == [(name, "") for name in tasks]
+    assert all(one.figures["writes"] > 0 for one in results), results
 
 
 @pytest.mark.slow
