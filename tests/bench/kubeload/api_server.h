@@ -21,8 +21,8 @@ class ApiServer {
   // even index is older than Kubernetes 1.37.
   ApiServer(Model* model, size_t index);
 
-  // Replaces all connections, and lists and watches every cached type. Writes and reads in flight finish on the old
-  // connections, as in a graceful shutdown.
+  // Replaces all connections, and lists and watches every cached type. Writes and reads use an old connection until
+  // its replacement is established, as in a graceful shutdown.
   void Start();
   void GrantEventLease();
 

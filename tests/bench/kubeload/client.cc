@@ -16,6 +16,8 @@ namespace {
 constexpr uint64_t kRetryDelayNs = 1'000'000'000;
 constexpr uint64_t kConnectionWaitNs = 10'000'000'000;  // A kubelet's timeout for renewing its lease.
 constexpr uint64_t kMaintenanceIntervalNs = 50'000'000;
+// An API server opens its connections one after another. More TLS handshakes at once would also stall this thread.
+constexpr int kHandshakesMax = 3;
 constexpr uint64_t kPrintedFailuresMax = 5;
 constexpr int kGrpcDeadlineExceeded = 4;
 
@@ -31,12 +33,19 @@ Channel Client::AddChannel(size_t endpoint) {
   return static_cast<Channel>(channels_.size() - 1);
 }
 
-void Client::ReplaceConnection(Channel channel) {
-  ChannelState& state = channels_[static_cast<size_t>(channel)];
-  if (state.connection) replaced_.push_back(std::move(state.connection));
+void Client::Retire(std::unique_ptr<Connection>* connection) {
+  if (*connection) retired_.push_back(std::move(*connection));
 }
 
-Client::Rpc* Client::Start(Channel channel, std::string_view path, std::string_view request, bool is_stream) {
+void Client::ReplaceConnection(Channel channel) {
+  ChannelState& state = channels_[static_cast<size_t>(channel)];
+  if (state.connection && state.connection->connected()) std::swap(state.previous, state.connection);
+  Retire(&state.connection);
+}
+
+void Client::Disconnect(Channel channel) { Retire(&channels_[static_cast<size_t>(channel)].connection); }
+
+Client::Rpc* Client::MakeRpc(std::string_view path, std::string_view request, bool is_stream) {
   if (unused_.empty()) unused_.push_back(&rpcs_.emplace_back());
   Rpc* const rpc = unused_.back();
   unused_.pop_back();
@@ -51,27 +60,33 @@ Client::Rpc* Client::Start(Channel channel, std::string_view path, std::string_v
   rpc->request.clear();
   loadgen::AppendGrpcFrame(&rpc->request, request);
   if (!is_stream) ++open_calls_;
+  return rpc;
+}
+
+Client::Rpc* Client::Start(Channel channel, std::string_view path, std::string_view request, bool is_stream) {
   ChannelState& state = channels_[static_cast<size_t>(channel)];
-  if (state.connection && state.connection->connected()) {
-    Submit(rpc, &state);
-  } else {
-    rpc->queued_ns = NowNs();
-    state.waiting.push_back(rpc);
-    if (!state.connection) next_maintenance_ns_ = 0;
-  }
+  Rpc* const rpc = MakeRpc(path, request, is_stream);
+  Submit(rpc, &state, state.connection.get());
   return rpc;
 }
 
 Client::Rpc* Client::Call(Channel channel, std::string_view path, std::string_view request,
                           OnReply on_reply) {
-  Rpc* const rpc = Start(channel, path, request, false);
+  ChannelState& state = channels_[static_cast<size_t>(channel)];
+  Rpc* const rpc = MakeRpc(path, request, false);
   rpc->on_reply = std::move(on_reply);
+  Submit(rpc, &state, (state.previous ? state.previous : state.connection).get());
   return rpc;
 }
 
-void Client::Submit(Rpc* rpc, ChannelState* state) {
-  state->connection->Start(rpc, rpc->path);
-  NoteOutput(state);
+void Client::Submit(Rpc* rpc, ChannelState* state, Connection* connection) {
+  if (connection != nullptr && connection->connected()) {
+    connection->Start(rpc, rpc->path);
+    return NoteOutput(state);
+  }
+  rpc->queued_ns = NowNs();
+  state->waiting.push_back(rpc);
+  if (connection == nullptr) next_maintenance_ns_ = 0;
 }
 
 void Client::NoteOutput(ChannelState* state) {
@@ -96,14 +111,8 @@ void Client::RetryLater(std::function<void()> retry) {
   retries_.emplace_back(NowNs() + kRetryDelayNs, std::move(retry));
 }
 
-void Client::MaintainConnections(uint64_t now_ns) {
-  for (const auto& connection : replaced_) connection->Flush();
-  std::erase_if(replaced_, [&](const auto& connection) {
-    return std::ranges::none_of(
-        rpcs_, [&](const Rpc& rpc) { return rpc.open && rpc.connection == connection.get(); });
-  });
-  for (uint32_t index = 0; index < channels_.size(); ++index) {
-    ChannelState& state = channels_[index];
+void Client::ExpireWaitingCalls(uint64_t now_ns) {
+  for (ChannelState& state : channels_) {
     while (!state.waiting.empty() && state.waiting.front()->queued_ns + kConnectionWaitNs < now_ns) {
       Rpc* const rpc = state.waiting.front();
       state.waiting.pop_front();
@@ -111,8 +120,24 @@ void Client::MaintainConnections(uint64_t now_ns) {
       rpc->message = "no connection for 10 s";
       Finish(rpc);
     }
-    const bool needs_connection = !state.waiting.empty() && (!state.connection || state.connection->idle());
-    if (!needs_connection || now_ns < state.next_attempt_ns) continue;
+  }
+}
+
+void Client::MaintainConnections(uint64_t now_ns) {
+  for (const auto& connection : retired_) connection->Flush();
+  std::erase_if(retired_, [&](const auto& connection) {
+    return std::ranges::none_of(
+        rpcs_, [&](const Rpc& rpc) { return rpc.open && rpc.connection == connection.get(); });
+  });
+  auto handshakes = std::ranges::count_if(channels_, [](const ChannelState& state) {
+    return state.connection && !state.connection->idle() && !state.connection->connected();
+  });
+  for (uint32_t index = 0; index < channels_.size() && handshakes < kHandshakesMax; ++index) {
+    ChannelState& state = channels_[index];
+    const bool is_wanted = !state.waiting.empty() || state.previous;
+    if (!is_wanted || (state.connection && !state.connection->idle()) || now_ns < state.next_attempt_ns)
+      continue;
+    ++handshakes;
     loadgen::Events* const events = this;
     state.connection =
         std::make_unique<Connection>(epoll_, endpoints_[state.endpoint % endpoints_.size()], index, events);
@@ -126,12 +151,14 @@ void Client::Poll() {
     retries_.front().second();
   if (now_ns >= next_maintenance_ns_) {
     next_maintenance_ns_ = now_ns + kMaintenanceIntervalNs;
+    ExpireWaitingCalls(now_ns);
     MaintainConnections(now_ns);
   }
   while (!unflushed_.empty()) {
     ChannelState* const state = unflushed_.back();
     unflushed_.pop_back();
     state->has_output = false;
+    if (state->previous) state->previous->Flush();
     if (state->connection) state->connection->Flush();
   }
   epoll_event events[64];
@@ -183,11 +210,13 @@ void Client::Finish(Rpc* rpc) {
 void Client::OnConnected(Connection* connection) {
   ChannelState& state = channels_[connection->number()];
   if (state.connection.get() != connection) return;
+  Retire(&state.previous);
+  next_maintenance_ns_ = 0;
   for (Rpc* const rpc : std::exchange(state.waiting, {})) {
     if (rpc->is_canceled) {
       Finish(rpc);
     } else {
-      Submit(rpc, &state);
+      Submit(rpc, &state, connection);
     }
   }
 }
@@ -204,6 +233,7 @@ void Client::OnLost(Connection* connection, const std::string& why) {
     Fail(Outcome::kNotSustained, "lost the connection to " + connection->endpoint() + ": " + why);
   ChannelState& state = channels_[connection->number()];
   if (state.connection.get() != connection) return;
+  next_maintenance_ns_ = 0;
   // The channel pauses once it has tried every endpoint.
   if (++state.endpoint % endpoints_.size() == 0) state.next_attempt_ns = NowNs() + kRetryDelayNs;
 }

@@ -51,8 +51,10 @@ class Client final : private loadgen::Events {
   // The channel connects to the endpoint with this index, modulo their number, when it has its first call. After a
   // lost connection, it tries the next endpoint.
   Channel AddChannel(size_t endpoint);
-  // Later calls use a new connection. The old one closes when its calls have ended.
+  // Opens a new connection. Until it is established, Call() uses the old one, which closes when its calls have ended.
   void ReplaceConnection(Channel channel);
+  // Closes the connection when its calls have ended.
+  void Disconnect(Channel channel);
 
   // Makes a unary call. The caller may set `on_close` to learn of a failure.
   Rpc* Call(Channel channel, std::string_view path, std::string_view request, OnReply on_reply);
@@ -87,14 +89,19 @@ class Client final : private loadgen::Events {
   struct ChannelState {
     size_t endpoint = 0;
     std::unique_ptr<Connection> connection;  // Its number is the channel's index.
+    std::unique_ptr<Connection> previous;    // Only while its replacement connects.
     std::deque<Rpc*> waiting;                // For a connection, oldest first.
     uint64_t next_attempt_ns = 0;
     bool has_output = false;
   };
 
-  void Submit(Rpc* rpc, ChannelState* state);
+  Rpc* MakeRpc(std::string_view path, std::string_view request, bool is_stream);
+  // Queues the call on its channel if `connection` is missing or not established.
+  void Submit(Rpc* rpc, ChannelState* state, Connection* connection);
+  void Retire(std::unique_ptr<Connection>* connection);
   void NoteOutput(ChannelState* state);
   void Finish(Rpc* rpc);
+  void ExpireWaitingCalls(uint64_t now_ns);
   void MaintainConnections(uint64_t now_ns);
 
   void OnConnected(Connection* connection) override;
@@ -108,7 +115,7 @@ class Client final : private loadgen::Events {
   std::vector<Rpc*> unused_;
   std::deque<ChannelState> channels_;
   std::vector<ChannelState*> unflushed_;
-  std::vector<std::unique_ptr<Connection>> replaced_;
+  std::vector<std::unique_ptr<Connection>> retired_;
   std::deque<std::pair<uint64_t, std::function<void()>>> retries_;  // With their times, in order.
   uint64_t next_maintenance_ns_ = 0;
   size_t open_calls_ = 0;

@@ -84,7 +84,7 @@ bool FillStore(Model* model) {
   const bool is_filled = PutPods(model, channel) && PutObjects(model, channel, kNode, 0, shape.nodes, 1, 0) &&
                          PutObjects(model, channel, kNodeLease, 0, shape.nodes, 1, 0) &&
                          PutEvents(model, channel) && AwaitPuts(model);
-  model->client.ReplaceConnection(channel);
+  model->client.Disconnect(channel);
   return is_filled;
 }
 
