@@ -334,7 +334,7 @@ bool Recovery::ReadIndexCheckpoint(std::string* error) {
          {"segments", found.segments.size()},
          {"replayed", found.replayed_count}});
     // The checkpoint lacks the sizes of the older versions.
-    const std::optional<RecordSizes>& sizes = out_.meta.record_sizes;
+    const std::optional<RecordSizes>& sizes = out_.meta.snapshot.record_sizes;
     mvcc::ObsoleteRecords& obsolete = state_->mvcc->obsolete();
     if (!sizes.has_value() || sizes->digest != stored.digest || !obsolete.Decode(sizes->obsolete)) {
       obsolete.AddUnknown(stored.revision + 1);

@@ -59,8 +59,8 @@ class ApiPlugin {
       if (thread->is_abandoned()) abandoned->push_back(thread.release());
     }
     std::erase(threads_, nullptr);
-    server_.translations.Stop();
-    server_.backups.Stop();
+    server_.workers.json.Stop();
+    server_.workers.backup.Stop();
     server_.maybe_findings = nullptr;
     findings_.reset();
     listeners_.clear();

@@ -53,7 +53,9 @@ struct Server {
   Budget bytes;             // Memory for clients.
   Budget places;            // Requests in the kernel.
   StreamBudget streams;     // Memory for watches and open streams.
-  WorkerThread translations{"api-etcd/json"}, backups{"api-etcd/backup"};
+  struct {
+    WorkerThread json{"api-etcd/json"}, backup{"api-etcd/backup"};
+  } workers;
   LeftSnapshots left_snapshots;
   std::atomic<uint64_t> room_after_ns = 0;  // See IoThread::MakeRoom().
 

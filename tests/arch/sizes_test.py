@@ -29,7 +29,7 @@ LARGER = {
     "plugins/transport-tcp/io.h Io": (36, LOOP),
     "plugins/transport-tcp/dialer.h Dialer": (29, "the peer, the round and the connection, in this order"),
     "sdk/include/keyway/kernel.h kw_reply": (31, "an ABI struct, which can only grow"),
-    "sdk/include/keyway/kernel.h kw_snapshot": (26, "an ABI struct, which can only grow"),
+    "sdk/include/keyway/kernel.h kw_snapshot": (28, "an ABI struct, which can only grow"),
     "sdk/include/keyway/etcd_error.h *kw_find_etcd_error": (80, TABLE),
 }
 

@@ -20,16 +20,15 @@ std::string MakeFirstKey(int64_t revision) {
 
 }  // namespace
 
-std::optional<mvcc::RecordTotals> ReadRecordBound(const StorePlugin& store, kw_kv_view* view,
-                                                  const Applied& applied) {
-  kw_error failure{};
-  failure.size = sizeof failure;
+int32_t ReadRecordBound(const StorePlugin& store, kw_kv_view* view, const Applied& applied,
+                        std::optional<mvcc::RecordTotals>* bound, kw_error* failure) {
   const kw_slice key = ToSlice(kMetaRecordSizes);
   kw_slice value{};
-  if (store.table->get(store.plugin, view, kTableMeta, &key, 1, &value, &failure) != KW_OK) return std::nullopt;
+  const int32_t code = store.table->get(store.plugin, view, kTableMeta, &key, 1, &value, failure);
+  if (code != KW_OK) return code;
   const std::optional<RecordSizes> sizes = DecodeRecordSizes(ToView(value));
-  if (!sizes.has_value() || sizes->digest != applied.digest) return std::nullopt;
-  return mvcc::RecordTotals{.count = sizes->count_max, .bytes = sizes->bytes_max};
+  if (sizes.has_value() && sizes->digest == applied.digest) *bound = {sizes->count_max, sizes->bytes_max};
+  return KW_OK;
 }
 
 RecordMeter::RecordMeter(int64_t from_revision) : next_key_(MakeFirstKey(from_revision)) {}

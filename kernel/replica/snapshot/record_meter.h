@@ -14,9 +14,10 @@
 
 namespace keyway::core {
 
-// Returns the bound that the store keeps for all records, unless it is missing or stale. `applied` is that of the view.
-// [read]
-std::optional<mvcc::RecordTotals> ReadRecordBound(const StorePlugin& store, kw_kv_view* view, const Applied& applied);
+// Sets `bound` to the one that the store keeps for all records, unless that is missing or stale. `applied` is that of
+// the view. Returns the engine's code. [read]
+int32_t ReadRecordBound(const StorePlugin& store, kw_kv_view* view, const Applied& applied,
+                        std::optional<mvcc::RecordTotals>* bound, kw_error* failure);
 
 // Counts the records from a revision on by reading them, in steps. [read]
 class RecordMeter {

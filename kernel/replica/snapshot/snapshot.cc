@@ -55,7 +55,8 @@ bool SnapshotReader::Open() {
   if (value.ptr != nullptr) applied = DecodeApplied(ToView(value));
   if (!applied.has_value()) return Fail(KW_INTERNAL, "the store has no applied index yet");
   applied_ = *applied;
-  if (bounded_from_.value_or(0) == 0) bound_ = ReadRecordBound(store_, view_, applied_);
+  if (bounded_from_.value_or(0) == 0) code = ReadRecordBound(store_, view_, applied_, &bound_, &failure);
+  if (code != KW_OK) return Fail(code, failure.text);
   if (bounded_from_.has_value() && !bound_.has_value()) meter_.emplace(*bounded_from_);
   return true;
 }

@@ -34,7 +34,7 @@ bool DecodeItem(std::string_view key, std::string_view value, MetaTable* out) {
     return !out->migration_cursor.empty();
   }
   if (key == kMetaKeyCount) out->key_count = DecodeKeyCount(value);  // No data depends on it.
-  if (key == kMetaRecordSizes) out->record_sizes = DecodeRecordSizes(value);
+  if (key == kMetaRecordSizes) out->snapshot.record_sizes = DecodeRecordSizes(value);
   if (key == kMetaHeld) out->held = DecodeKeyCount(value);
   if (key == kMetaBootstrappedWith) out->bootstrapped_with = DecodeFormat(value).value_or(0);
   if (key == kMetaForced) out->is_forced = true;

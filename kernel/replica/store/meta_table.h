@@ -30,6 +30,7 @@ struct MetaTable {
     std::string installing_mark;  // See kernel/replica/snapshot/staged_snapshot.h.
     bool is_staging = false;
     std::optional<Applied> retired;  // See kMetaRetired.
+    std::optional<RecordSizes> record_sizes;
   } snapshot;
   std::map<uint64_t, Member> named_by;
   std::map<uint64_t, uint64_t> incarnations;  // By member.
@@ -39,7 +40,6 @@ struct MetaTable {
   bool is_format1 = false;       // The "applied" item decides this: a release of format 1 ignores the mark.
   std::string migration_cursor;  // Empty unless a migration from format 1 was interrupted.
   std::optional<KeyCount> key_count, held;
-  std::optional<RecordSizes> record_sizes;
   bool is_forced = false;
   std::pair<uint64_t, uint64_t> forced_at;  // The term and the index.
   uint32_t forced_from = 0;

@@ -39,7 +39,7 @@ void TranslateOnWorker(Translation* translation) {
   translation->run = &ReturnTranslation;
   translation->account->AddPlace();  // It may outlive the connection.
   ShareOf(*translation).Add(translation->input.size());
-  translation->io->server().translations.Add(translation);
+  translation->io->server().workers.json.Add(translation);
 }
 
 }  // namespace keyway::api_etcd

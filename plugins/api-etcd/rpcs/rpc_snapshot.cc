@@ -167,7 +167,7 @@ void SnapshotHandler::MaybeEncode() {
     io->RemoveOutstanding();
     if (job->maybe_owner != nullptr) job->maybe_owner->OnEncoded(*job);
   };
-  stream_->io()->server().backups.Add(maybe_job_);
+  stream_->io()->server().workers.backup.Add(maybe_job_);
   if (!has_last_chunk_) AskFor(0);
 }
 
