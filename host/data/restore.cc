@@ -21,11 +21,11 @@ constexpr uint32_t kItemBytesMax = 1u << 30;
 // The next item. False at the end of stdin, wherever that is.
 bool ReadItem(std::string* item) {
   char head[4];
-  if (std::fread(head, 1, sizeof head, stdin) != sizeof head) return false;
+  if (::fread_unlocked(head, 1, sizeof head, stdin) != sizeof head) return false;
   const uint32_t bytes = Reader({head, sizeof head}).Fixed32();
   if (bytes > kItemBytesMax) return false;
   item->resize(bytes);
-  return std::fread(item->data(), 1, bytes, stdin) == bytes;
+  return ::fread_unlocked(item->data(), 1, bytes, stdin) == bytes;
 }
 
 }  // namespace
@@ -34,6 +34,8 @@ int RestoreBackup(const core::CoreConfig& config, const core::CoreDeps& deps, Pl
                   UnusedData* unused) {
   // A restore for [cluster] restore_from ends with its node, or it would disturb the next attempt.
   if (!config.policy.start.restore_incarnations.empty()) ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+  static char input_buffer[256 << 10];  // With the default size, there would be a system call for every 4 KiB.
+  std::setvbuf(stdin, input_buffer, _IOFBF, sizeof input_buffer);
   Membership members;
   std::string error;
   bool is_done = core::Restore(config, deps, ReadItem, &members, &error);

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "host/offline/offline.h"
 
+#include "host/offline/bulk_load.h"
 #include "host/offline/offline_recovery.h"
 #include "host/offline/state_import.h"
 #include "kernel/replica/snapshot/snapshot.h"
@@ -53,14 +54,7 @@ bool Restore(const CoreConfig& config, const CoreDeps& deps,
   Engine engine({deps.store_plugin, deps.store}, &executor, config.steps.store_ops_per_call,
                 [](const std::string&) {});
   StateImport import(&self, &engine, {deps.log_plugin, deps.log});
-  if (!import.Begin(error)) return false;
-  for (std::string item; !import.is_done();) {
-    if (!next(&item)) {
-      *error = "the backup is incomplete: the input ended before its last item";
-      return false;
-    }
-    if (!import.Take(item, error)) return false;
-  }
+  if (!import.Begin(error) || !LoadItems(next, &import, engine.store(), error)) return false;
   *members = import.members();
   return true;
 }

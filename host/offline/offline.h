@@ -72,7 +72,8 @@ bool IsForcePending(const CoreDeps& deps);
 // Passes the contents of a recovered store to `visit`, in the chunks of a client's snapshot.
 bool ReadStore(const CoreConfig& config, const CoreDeps& deps,
                const std::function<void(const kw_reply& chunk)>& visit, std::string* error);
-// Fills an empty store from a backup. `next` supplies the items of state_import.h. `members` receives the new cluster.
+// Fills an empty store from a backup. `next` supplies the items of state_import.h, on another thread. `members`
+// receives the new cluster.
 bool Restore(const CoreConfig& config, const CoreDeps& deps,
              const std::function<bool(std::string* item)>& next, Membership* members, std::string* error);
 

@@ -106,7 +106,7 @@ bool StateImport::Take(std::string_view item, std::string* error) {
              std::to_string(last_.main);
     return false;
   }
-  return batch_.bytes() < kStoreBatchBytes || Write(error);
+  return true;
 }
 
 bool StateImport::TakeHead(Reader* reader) {
@@ -272,6 +272,6 @@ bool StateImport::Finish(std::string* error) {
   return is_done_;
 }
 
-bool StateImport::Write(std::string* error) { return engine_->WriteNow(std::exchange(batch_, {}), error); }
+bool StateImport::Write(std::string* error) { return engine_->WriteNow(TakeBatch(), error); }
 
 }  // namespace keyway::core

@@ -26,6 +26,7 @@
 #include <cstdint>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "kernel/auth/coding.h"
 #include "kernel/base/coding.h"
@@ -49,6 +50,10 @@ class StateImport {
   // Each false with a reason. The first refuses a directory that holds anything.
   [[nodiscard]] bool Begin(std::string* error);
   [[nodiscard]] bool Take(std::string_view item, std::string* error);
+  // Only the last item writes. The caller of Take() bounds the memory by writing the batch itself, before that item.
+  static bool IsEnd(std::string_view item) { return item.starts_with('e'); }
+  size_t batch_bytes() const { return batch_.bytes(); }
+  StoreBatch TakeBatch() { return std::exchange(batch_, {}); }
   bool is_done() const { return is_done_; }
   const Membership& members() const { return members_; }
 

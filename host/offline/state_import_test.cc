@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include "host/offline/bulk_load.h"
 #include "kernel/replica/recovery.h"
 #include "kernel/replica/testing/replica_test_util.h"
 
@@ -154,6 +155,56 @@ TEST_F(StateImportTest, NobodyStartsWithAPartOfIt) {
   Recovered found;
 
   EXPECT_EQ(Import(member.get(), items), "not done");
+
+  EXPECT_NE(Start(member.get(), &found).find("was interrupted"), std::string::npos);
+}
+
+// Supplies 40 keys of about 1 MB, which fill several batches, and then `last` unless it is empty.
+std::string LoadLargeBackup(TestMember* member, const StorePlugin& store, const std::string& last) {
+  StateImport import(&member->self, &member->engine, member->log.plugin());
+  int64_t revision = 0;
+  const auto next = [&](std::string* item) {
+    ++revision;
+    *item = revision == 1    ? Head("b", 41, 0)
+            : revision <= 41 ? Version(std::string(1'000'000, 'k') + std::to_string(revision), revision)
+                             : last;
+    return !item->empty();
+  };
+  std::string error;
+  const bool is_loaded = import.Begin(&error) && LoadItems(next, &import, store, &error);
+  EXPECT_EQ(is_loaded, import.is_done());
+  return error;
+}
+
+TEST_F(StateImportTest, ALoadWritesEveryBatch) {
+  const std::unique_ptr<TestMember> member = New("a");
+  Recovered found;
+
+  ASSERT_EQ(LoadLargeBackup(member.get(), member->engine.store(), "e"), "");
+
+  EXPECT_EQ(member->store.tables[kTableRevisions].size(), 40u);
+  ASSERT_EQ(Start(member.get(), &found), "");
+  EXPECT_EQ(found.damage, "");
+}
+
+TEST_F(StateImportTest, ALoadFailsIfALaterItemIsMissingOrInvalid) {
+  for (const auto& [last, reason] : {std::pair("", "is incomplete"), std::pair("?", "invalid item")}) {
+    const std::unique_ptr<TestMember> member = New("a");
+    Recovered found;
+
+    EXPECT_NE(LoadLargeBackup(member.get(), member->engine.store(), last).find(reason), std::string::npos);
+
+    EXPECT_NE(Start(member.get(), &found).find("was interrupted"), std::string::npos);
+  }
+}
+
+TEST_F(StateImportTest, ALoadFailsIfABatchCannotBeMadeDurable) {
+  const std::unique_ptr<TestMember> member = New("a");
+  kw_kv_store failing = *member->engine.store().table;
+  failing.sync = [](kw_plugin*, kw_error*) -> int32_t { return KW_INTERNAL; };
+  Recovered found;
+
+  EXPECT_NE(LoadLargeBackup(member.get(), {member->engine.store().plugin, &failing}, "e"), "");
 
   EXPECT_NE(Start(member.get(), &found).find("was interrupted"), std::string::npos);
 }

@@ -133,6 +133,9 @@ class Engine {
   int32_t SwitchToCopy(kw_error* error);
   int32_t RebuildIfDamaged(uint32_t cleared_table, kw_error* error);
   void RemoveCopy() const;
+  // ingest.cc
+  static bool IsBulkLoad(std::span<const kw_kv_op> ops);
+  int32_t Ingest(std::span<const kw_kv_op> ops, kw_error* error);
   // write.cc
   uint64_t EstimateRangeBytes(const rocksdb::Slice& begin, const rocksdb::Slice& end) const;
   void RefreshStats(rocksdb::DB* database);
@@ -152,6 +155,7 @@ class Engine {
   // Fills `error` from a status that is not OK.
   int32_t Failed(kw_error* error, const char* call, const rocksdb::Status& status) const;
   std::string DatabasePath() const { return options_.directory + "/" + layout::kRocksdbData; }
+  // Holds the work of a rebuild or an ingestion. A start deletes it.
   std::string CopyPath() const { return options_.directory + "/" + layout::kRocksdbRebuilding; }
 
   const Options options_;

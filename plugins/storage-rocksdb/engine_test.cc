@@ -195,6 +195,72 @@ class RocksdbEngineTest : public ::testing::Test {
   kw_error error_ = NoError();
 };
 
+// Writes the keys 100 to 199 with 12 MiB in one batch. If `is_sorted` is false, the first two are swapped.
+int32_t WriteBulkBatch(Engine* engine, char fill, bool is_sorted, kw_error* error) {
+  const std::string value(123 << 10, fill);
+  std::vector<std::string> keys;
+  for (int i = 100; i < 200; ++i) keys.push_back(std::to_string(i));
+  if (!is_sorted) std::swap(keys[0], keys[1]);
+  std::vector<kw_kv_op> ops;
+  for (const std::string& key : keys) ops.push_back({KW_KV_PUT, 1, Slice(key), Slice(value)});
+  return engine->Write(ops, error);
+}
+
+TEST_F(RocksdbEngineTest, ABulkBatchKeepsItsPlaceInTheOrderOfWrites) {
+  for (const bool is_sorted : {true, false}) {
+    const char fill = is_sorted ? 's' : 'u';
+    ASSERT_EQ(Open(), KW_OK);
+    ASSERT_EQ(Put(1, "150", "earlier"), KW_OK);
+    ReadView* before = nullptr;
+    ASSERT_EQ(engine_->OpenView(&before, &error_), KW_OK);
+
+    ASSERT_EQ(WriteBulkBatch(engine_.get(), fill, is_sorted, &error_), KW_OK) << error_.text;
+    PutAndSync("151", "later");
+
+    const kw_slice key = Slice("150");
+    kw_slice found = {};
+    EXPECT_EQ(engine_->Get(before, 1, {&key, 1}, &found, &error_), KW_OK);
+    EXPECT_EQ(View(found), "earlier");
+    engine_->CloseView(before);
+    ASSERT_EQ(Open(), KW_OK);
+    std::string value;
+    EXPECT_EQ(Get("150", &value), KW_OK);
+    EXPECT_TRUE(value == std::string(123 << 10, fill));
+    EXPECT_EQ(Get("151", &value), KW_OK);
+    EXPECT_EQ(value, "later");
+  }
+}
+
+TEST_F(RocksdbEngineTest, ABulkBatchBecomesOneTableOutsideLevel0) {
+  ASSERT_EQ(Open(), KW_OK);
+
+  ASSERT_EQ(WriteBulkBatch(engine_.get(), 'v', true, &error_), KW_OK) << error_.text;
+
+  EXPECT_FALSE(fs::exists(directory_ + "/" + layout::kRocksdbRebuilding));
+  std::vector<rocksdb::LiveFileMetaData> tables;
+  OpenDirectly(rocksdb::kCompactionStyleLevel)->GetLiveFilesMetaData(&tables);
+  ASSERT_EQ(tables.size(), 1u);
+  EXPECT_GT(tables[0].level, 0);
+}
+
+TEST_F(RocksdbEngineTest, ABulkBatchThatDoesNotFitAppliesNothing) {
+  ASSERT_EQ(Open(), KW_OK);
+  rlimit usual = {};
+  ASSERT_EQ(::getrlimit(RLIMIT_FSIZE, &usual), 0);
+  const rlimit small = {4 << 20, usual.rlim_max};
+  const auto handler = ::signal(SIGXFSZ, SIG_IGN);
+  ASSERT_EQ(::setrlimit(RLIMIT_FSIZE, &small), 0);
+
+  EXPECT_EQ(WriteBulkBatch(engine_.get(), 'v', true, &error_), KW_RESOURCE_EXHAUSTED);
+
+  ::setrlimit(RLIMIT_FSIZE, &usual);
+  ::signal(SIGXFSZ, handler);
+  size_t pair_count = 1;
+  ASSERT_EQ(Open(), KW_OK);
+  EXPECT_EQ(Scan(&pair_count), KW_OK);
+  EXPECT_EQ(pair_count, 0u);
+}
+
 TEST_F(RocksdbEngineTest, NamesTheTableOfADamagedBlock) {
   ASSERT_EQ(Open(), KW_OK) << error_.text;
   for (int i = 0; i < 4; ++i) ASSERT_EQ(Put(1, "k" + std::to_string(i), std::string(30000, 'v')), KW_OK);

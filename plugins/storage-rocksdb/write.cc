@@ -46,6 +46,7 @@ int32_t Engine::Write(std::span<const kw_kv_op> ops, kw_error* error) {
     if (const int32_t code = RebuildIfDamaged(ops[0].table, error); code != KW_OK) return code;
   }
   DisablePerfCounters();
+  if (IsBulkLoad(ops)) return Ingest(ops, error);
   size_t bytes = 64;
   for (const kw_kv_op& op : ops) bytes += op.key.len + op.value.len + 16;
   rocksdb::WriteBatch batch(bytes);

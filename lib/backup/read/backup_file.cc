@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include "backup/read/backup_file.h"
 
+#include <endian.h>
 #include <fcntl.h>
 #include <sys/file.h>
 #include <sys/mman.h>
@@ -13,7 +14,6 @@
 #include <cstring>
 #include <fstream>
 #include <unordered_map>
-#include <unordered_set>
 #include <utility>
 
 #include "backup/continuous/segment.h"
@@ -24,6 +24,8 @@
 #include "keyway/etcd_file.hpp"
 #include "keyway/formats.h"
 #include "keyway/message_fields.hpp"
+#include "backup/read/background_digest.h"
+#include "backup/read/live_keys.h"
 #include "backup/read/process_keys.h"
 
 namespace keyway {
@@ -55,7 +57,11 @@ std::string CheckFormatNumber(const std::string& path, const char* kind, uint64_
 
 uint64_t BigEndian(std::string_view bytes) {
   uint64_t number = 0;
-  for (const char byte : bytes.substr(0, 8)) number = number << 8 | static_cast<uint8_t>(byte);
+  if (bytes.size() >= sizeof number) {
+    std::memcpy(&number, bytes.data(), sizeof number);
+    return be64toh(number);
+  }
+  for (const char byte : bytes) number = number << 8 | static_cast<uint8_t>(byte);
   return number;
 }
 
@@ -118,19 +124,22 @@ std::string BackupFile::Map(int file) {
   return error;
 }
 
-std::string BackupFile::TakeChecksum(Checksum checksum) {
-  const bool has_checksum = bytes_.size() % kSectorBytes == kBackupDigestBytes;
-  has_checksum_ = has_checksum;
-  content_ = bytes_.substr(0, bytes_.size() - (has_checksum ? kBackupDigestBytes : 0));
-  if (has_checksum || checksum != Checksum::kIfThere) id_ = cipher::HashSha256(content_);  // An import needs no ID.
-  if (checksum == Checksum::kIgnored) return "";
-  if (has_checksum && id_ != bytes_.substr(content_.size())) {
-    return path_ + " is damaged: its checksum does not match its contents";
+// Runs `parse` while another thread computes the checksum. A wrong checksum is reported before any error of `parse`.
+std::string BackupFile::VerifyWhile(Checksum checksum, const std::function<std::string()>& parse) {
+  has_checksum_ = bytes_.size() % kSectorBytes == kBackupDigestBytes;
+  if (!has_checksum_ && checksum == Checksum::kNeeded) {
+    return path_ +
+           " is truncated or not a backup: it does not end with a checksum. For etcd's member/snap/db, use "
+           "`keywayctl import`";
   }
-  if (has_checksum || checksum == Checksum::kIfThere) return "";
-  return path_ +
-         " is truncated or not a backup: it does not end with a checksum. For etcd's member/snap/db, use "
-         "`keywayctl import`";
+  content_ = bytes_.substr(0, bytes_.size() - (has_checksum_ ? kBackupDigestBytes : 0));
+  const std::string_view expected = bytes_.substr(content_.size());
+  if (!has_checksum_ && checksum == Checksum::kIfThere) return parse();  // An import needs no ID.
+  BackgroundDigest digest(content_);
+  std::string error = parse();
+  id_ = digest.Take();
+  if (checksum == Checksum::kIgnored || id_ == expected) return error;
+  return path_ + " is damaged: its checksum does not match its contents";
 }
 
 // The plain text stays in memory, so that it never reaches a file. The ID remains that of the encrypted file.
@@ -167,15 +176,20 @@ std::string BackupFile::OpenDescriptor(int file, Checksum checksum, const std::s
   if (is_encrypted) {
     const uint64_t format = ParseVersionNumber(bytes_.substr(kEncryptedBackupPrefix.size()));
     error = CheckFormatNumber(path_, "encrypted backup", format, kEncryptedBackupFormat);
-    if (error.empty()) error = TakeChecksum(checksum);
+    if (error.empty()) error = VerifyWhile(checksum, [] { return std::string(); });
     if (error.empty()) error = Decrypt();
   }
   if (error.empty() && bytes_.starts_with(kIncrementPrefix)) {
     const uint64_t format = ParseVersionNumber(bytes_.substr(kIncrementPrefix.size()));
     error = CheckFormatNumber(path_, "incremental backup", format, kIncrementalBackupFormat);
   }
-  if (error.empty() && !is_encrypted) error = TakeChecksum(checksum);
-  if (!error.empty()) return error;
+  if (error.empty()) error = is_encrypted ? Parse() : VerifyWhile(checksum, [this] { return Parse(); });
+  on_record_ = nullptr;
+  return error;
+}
+
+std::string BackupFile::Parse() {
+  std::string error;
   if (content_.starts_with(kIncrementMark) && content_.size() > kIncrementHeadBytes) {
     base_id_ = content_.substr(kIncrementMark.size(), kBackupDigestBytes);
     for (size_t i = 0; i < 8; ++i) {
@@ -209,17 +223,10 @@ std::string BackupFile::CheckFormat() const {
 }
 
 std::string BackupFile::Summarize() {
-  std::unordered_set<std::string_view> keys;
   std::string error;
   for (const std::string& bucket : database_.Buckets()) {
-    const auto add = [this](std::string_view bytes) {
-      summary_.hash = kw_crc32c(summary_.hash, bytes.data(), bytes.size());
-    };
-    add(bucket);
     std::string fault;
     const bool is_read = database_.Scan(bucket, &error, [&](std::string_view key, std::string_view value) {
-      add(key);
-      add(value);
       if (bucket == "meta" && key == "storageVersion") summary_.version = value;
       if (bucket == "meta" && (key == "scheduledCompactRev" || key == "finishedCompactRev")) {
         const auto revision = static_cast<int64_t>(BigEndian(value));
@@ -231,19 +238,29 @@ std::string BackupFile::Summarize() {
         fault = "the record after revision " + std::to_string(summary_.revision) +
                 " is not a valid key-value record";
       summary_.revision = record.revision;
-      if (record.is_tombstone) {
-        keys.erase(record.key);
-      } else if (!record.key.empty()) {
-        keys.insert(record.key);
-      }
+      summary_.record_bytes += value.size();
+      if (on_record_ && fault.empty() && record.revision > base_end_ && !record.key.empty()) on_record_(record);
       return fault.empty();
     });
     if (!is_read) return error;
     if (!fault.empty()) return fault;
   }
-  summary_.keys = keys.size();
   summary_.bytes = database_.bytes();
   return "";
+}
+
+BackupTotals BackupFile::ComputeTotals() const {
+  uint32_t hash = 0;
+  LiveKeys keys;
+  for (const std::string& bucket : database_.Buckets()) {
+    hash = kw_crc32c(hash, bucket.data(), bucket.size());
+    Visit(bucket, [&](std::string_view key, std::string_view value) {
+      hash = kw_crc32c(kw_crc32c(hash, key.data(), key.size()), value.data(), value.size());
+      BackupRecord record;
+      if (bucket == "key" && ReadRecord(key, value, &record) && !record.key.empty()) keys.Add(record);
+    });
+  }
+  return {.hash = hash, .keys = keys.size()};
 }
 
 void BackupFile::Visit(std::string_view bucket,
@@ -277,11 +294,9 @@ std::optional<BackupProof> BackupFile::ReadProof() const {
   return proof;
 }
 
-void BackupFile::AddRecordsTo(Fingerprinter* fingerprinter) const {
-  VisitRecords(base_end_, summary_.end(), [&](const BackupRecord& record) {
-    fingerprinter->Add({record.revision, static_cast<uint32_t>(record.sub), record.is_tombstone ? 1u : 0u,
-                        Slice(record.value)});
-  });
+void AddToFingerprint(const BackupRecord& record, Fingerprinter* fingerprinter) {
+  fingerprinter->Add({record.revision, static_cast<uint32_t>(record.sub), record.is_tombstone ? 1u : 0u,
+                      Slice(record.value)});
 }
 
 uint32_t BackupFile::HashKv(int64_t revision) const {
@@ -341,7 +356,8 @@ bool HasDataOfBase(const BackupFile& increment, const BackupFile& base) {
   const StoreFingerprint source = increment.ReadProof()->base;
   if (base.is_increment()) return source.Matches(base.ReadProof()->end);
   Fingerprinter fingerprinter(std::max(source.compact_revision, base.summary().compact_revision));
-  base.AddRecordsTo(&fingerprinter);
+  base.VisitRecords(0, base.summary().end(),
+                    [&](const BackupRecord& record) { AddToFingerprint(record, &fingerprinter); });
   return source.Matches(fingerprinter.GetFingerprint(base.summary().end()));
 }
 

@@ -10,17 +10,22 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "keyway/backup_proof.hpp"
 #include "keyway/bbolt/reader.hpp"
 
 namespace keyway {
 
-// How `etcdutl snapshot status` counts.
+// What `etcdutl snapshot status` reports beyond the summary.
+struct BackupTotals {
+  uint32_t hash = 0;  // Of all buckets.
+  uint64_t keys = 0;  // That are there at the end.
+};
+
 struct BackupSummary {
-  uint32_t hash = 0;     // Of all buckets.
   int64_t revision = 0;  // Of the last record.
-  uint64_t keys = 0;     // That are there at the end.
+  uint64_t record_bytes = 0;  // The size of the records' values.
   uint64_t bytes = 0;    // Of the database.
   std::string version;   // Of the storage; older ones say none.
   int64_t compact_revision = 0;
@@ -45,6 +50,9 @@ class BackupFile {
 
   // What is asked of the checksum.
   enum class Checksum { kNeeded, kIfThere, kIgnored };
+  // Makes Open() pass the records after the base to `visit`, which saves a pass over the file. They are verified only
+  // when Open() succeeds.
+  void VisitWhileOpening(std::function<void(const BackupRecord&)> visit) { on_record_ = std::move(visit); }
   // Opens it and reads all of it. Returns an error text, which names the file; `name`: by another name than its path.
   std::string Open(const std::string& path, Checksum checksum, const std::string& name = "");
   // Does the same for an open file, and closes it.
@@ -57,14 +65,14 @@ class BackupFile {
   // The whole file as it would be without encryption.
   std::string_view plain_bytes() const { return bytes_; }
   const BackupSummary& summary() const { return summary_; }
+  // Reads the whole file again.
+  BackupTotals ComputeTotals() const;
   bool is_increment() const { return !base_id_.empty(); }
   const std::string& base_id() const { return base_id_; }
   int64_t base_end() const { return base_end_; }
   bool has_checksum() const { return has_checksum_; }
   // Incremental backups of etcd and of Keyway 0.3.0 or earlier have no proof.
   std::optional<BackupProof> ReadProof() const;
-  // Adds the records after the base.
-  void AddRecordsTo(Fingerprinter* fingerprinter) const;
 
   // Of a bucket; nothing if it is not there. All of it has been read before.
   void Visit(std::string_view bucket,
@@ -79,8 +87,9 @@ class BackupFile {
 
  private:
   std::string Map(int file);
-  std::string TakeChecksum(Checksum checksum);
+  std::string VerifyWhile(Checksum checksum, const std::function<std::string()>& parse);
   std::string Decrypt();
+  std::string Parse();
   std::string CheckFormat() const;
   std::string Summarize();
 
@@ -93,7 +102,10 @@ class BackupFile {
   bool has_checksum_ = false;
   bbolt::Reader database_;
   BackupSummary summary_;
+  std::function<void(const BackupRecord&)> on_record_;
 };
+
+void AddToFingerprint(const BackupRecord& record, Fingerprinter* fingerprinter);
 
 // Whether a file begins as a backup does, whatever else is in it.
 bool LooksLikeBackup(const std::string& path);

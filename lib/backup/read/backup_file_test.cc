@@ -54,7 +54,7 @@ TEST_F(BackupFileTest, TellsWhatIsInIt) {
   ASSERT_EQ(file.Open(Write("full", Database(2, 9, 3)), Checksum::kNeeded), "");
 
   EXPECT_EQ(file.summary().revision, 9);
-  EXPECT_EQ(file.summary().keys, 8u);
+  EXPECT_EQ(file.ComputeTotals().keys, 8u);
   EXPECT_EQ(file.summary().compact_revision, 3);
   EXPECT_EQ(file.summary().version, "3.7.0");
   int64_t next = 5;
@@ -79,6 +79,24 @@ TEST_F(BackupFileTest, AnIncrementFollowsItsBaseAlone) {
   EXPECT_NE(CheckFollows(increment, increment).find("does not follow"), std::string::npos);
   EXPECT_NE(CheckFollows(stranger, base).find("another cluster"), std::string::npos);
   EXPECT_NE(CheckFollows(gap, base).find("compacted up to revision 10"), std::string::npos);
+}
+
+TEST_F(BackupFileTest, OpeningVisitsTheRecordsAfterTheBase) {
+  BackupFile file;
+  std::string keys;
+  file.VisitWhileOpening([&](const BackupRecord& record) { keys += record.key; });
+
+  ASSERT_EQ(file.Open(Write("1", IncrementHead(std::string(32, 'x'), 9) + Database(9, 11)), Checksum::kNeeded), "");
+
+  EXPECT_EQ(keys, "k10k11");
+}
+
+TEST_F(BackupFileTest, AWrongChecksumIsReportedBeforeTheDamageThatParsingFinds) {
+  const std::string whole = Database(2, 9);
+  const std::string path = Write("zeroed", std::string(whole.size(), '\0') + cipher::HashSha256(whole), false);
+
+  EXPECT_NE(BackupFile().Open(path, Checksum::kNeeded).find("checksum does not match"), std::string::npos);
+  EXPECT_NE(BackupFile().Open(path, Checksum::kIgnored).find("not a bbolt database"), std::string::npos);
 }
 
 TEST_F(BackupFileTest, RefusesEveryChangedByte) {

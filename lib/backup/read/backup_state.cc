@@ -76,6 +76,10 @@ bool BackupState::IsDone() const {
   return cut_.point.revision != 0 && revision() >= cut_.point.revision;
 }
 
+bool BackupState::NeedsFingerprint() const {
+  return folder_->options.checksum != BackupFile::Checksum::kIgnored && chain_->files.size() > 1;
+}
+
 std::string BackupState::CheckFile(const BackupFile& file, const BackupChain::File& listed,
                                    Fingerprinter* fingerprinter) const {
   if (files_.empty() && file.is_increment()) {
@@ -87,8 +91,7 @@ std::string BackupState::CheckFile(const BackupFile& file, const BackupChain::Fi
       chain_->segments.id != 0 && continuous::ChainIdOf(file.id()) != chain_->segments.id;
   if (is_other_chain || (listed.point.revision != 0 && listed.point.revision != file.summary().end()))
     return file.path() + " is a foreign file: it is not the backup that the file names describe";
-  if (folder_->options.checksum == BackupFile::Checksum::kIgnored || chain_->files.size() < 2) return "";
-  file.AddRecordsTo(fingerprinter);
+  if (!NeedsFingerprint()) return "";
   const std::optional<BackupProof> proof = file.ReadProof();
   if (!proof || proof->end.keys_digest == fingerprinter->GetFingerprint(0).keys_digest) return "";
   return "the backups up to " + file.path() + " do not add up to the keys that the cluster had at revision " +
@@ -99,6 +102,13 @@ std::string BackupState::CheckFile(const BackupFile& file, const BackupChain::Fi
 continuous::ReadResult BackupState::ReplayFile(BackupChain::File* listed, Fingerprinter* fingerprinter) {
   auto file = std::make_unique<BackupFile>();
   const BackupOptions& options = folder_->options;
+  const bool is_cut = step_count_ == cut_.step_count || cut_.point.revision != 0;
+  const int64_t last_revision = is_cut ? cut_.point.revision : INT64_MAX;
+  file->VisitWhileOpening([&](const BackupRecord& record) {
+    if (NeedsFingerprint()) AddToFingerprint(record, fingerprinter);
+    // Compaction has left gaps in the versions, so they cannot be checked.
+    if (record.revision <= last_revision) keys_.Add(record);
+  });
   continuous::ReadResult result;
   if (folder_->listing.empty()) {  // The user has named the file by its path.
     result.error = OpenBackup(listed->name, options.checksum, options.s3_endpoint, options.download_directory,
@@ -126,9 +136,6 @@ continuous::ReadResult BackupState::ReplayFile(BackupChain::File* listed, Finger
     last_file().Visit(
         bucket, [&](std::string_view key, std::string_view value) { ChangeState({bucket, key, value}); });
   }
-  last_file().VisitRecords(last_file().base_end(), end_.revision, [this](const BackupRecord& record) {
-    keys_.Add(record);  // Compaction has left gaps in the versions, so they cannot be checked.
-  });
   EndStep({});
   return {};
 }
@@ -212,7 +219,7 @@ std::string BackupState::ComputeId() const {
 
 uint64_t BackupState::CountFileBytes() const {
   uint64_t bytes = 0;
-  for (const auto& file : files_) bytes += file->summary().bytes;
+  for (const auto& file : files_) bytes += file->summary().record_bytes;
   return bytes;
 }
 

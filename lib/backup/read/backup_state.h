@@ -25,7 +25,8 @@ class BackupState final : private continuous::StepVisitor {
   using RecordVisitor = std::function<void(const BackupRecord&)>;
 
   // Reads and verifies a usable chain up to the cut. The folder and the chain must outlive this object. If a file is at
-  // fault, the chain is shortened to its restorable part, and found_fault() is true.
+  // fault, the chain is shortened to its restorable part, and found_fault() is true. After any error, the state
+  // may hold a part of that file and must not be used.
   absl::Status Open(BackupFolder* folder, BackupChain* chain, const ChainCut& cut);
   [[nodiscard]] bool found_fault() const { return found_fault_; }
 
@@ -40,6 +41,7 @@ class BackupState final : private continuous::StepVisitor {
   [[nodiscard]] const LiveKeys& GetKeys() const { return keys_; }
   // Two restores with the same ID and revision have the same data.
   [[nodiscard]] std::string ComputeId() const;
+  // Returns the size of the records in the full and incremental backups.
   [[nodiscard]] uint64_t CountFileBytes() const;
   [[nodiscard]] std::set<uint64_t> ListMemberIds() const;
 
@@ -61,6 +63,7 @@ class BackupState final : private continuous::StepVisitor {
   bool EndStep(const continuous::ResumePoint& point) override;
   void EndInsideStep();
   [[nodiscard]] bool IsDone() const;
+  [[nodiscard]] bool NeedsFingerprint() const;
 
   BackupFolder* folder_ = nullptr;
   const BackupChain* chain_ = nullptr;

@@ -35,6 +35,11 @@ std::string Keywayd::Start(std::vector<std::string> words) {
   ::close(up[1]);
   to_ = ::fdopen(down[1], "w");
   from_ = ::fdopen(up[0], "r");
+  // A restore and an export move gigabytes. If the system refuses a larger pipe, they are only slower.
+  for (const int pipe : {down[1], up[0]}) ::fcntl(pipe, F_SETPIPE_SZ, kPipeBytes);
+  buffers_.resize(2 * kBufferBytes);
+  std::setvbuf(to_, buffers_.data(), _IOFBF, kBufferBytes);
+  std::setvbuf(from_, buffers_.data() + kBufferBytes, _IOFBF, kBufferBytes);
   return error != 0 ? program + ": " + std::strerror(error) : "";
 }
 
@@ -67,7 +72,7 @@ bool Keywayd::Succeeds() {
 }
 
 bool Keywayd::Write(std::string_view bytes) {
-  return std::fwrite(bytes.data(), 1, bytes.size(), to_) == bytes.size();
+  return ::fwrite_unlocked(bytes.data(), 1, bytes.size(), to_) == bytes.size();
 }
 
 std::string Keywayd::ReadUntil(std::string_view end, Said* said) {

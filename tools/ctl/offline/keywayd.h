@@ -29,7 +29,7 @@ class Keywayd {
   // The next line without its end; false at the end of all.
   bool Read(std::string* out);
   // So many bytes, whatever they are.
-  bool ReadBytes(char* out, size_t count) { return std::fread(out, 1, count, from_) == count; }
+  bool ReadBytes(char* out, size_t count) { return ::fread_unlocked(out, 1, count, from_) == count; }
   // What it has said in lines NAME=VALUE.
   using Said = std::map<std::string, std::vector<std::string>>;
   // Takes such lines until `end` comes. Returns an error text.
@@ -41,7 +41,11 @@ class Keywayd {
   bool Succeeds();
 
  private:
+  static constexpr int kPipeBytes = 1 << 20;
+  static constexpr size_t kBufferBytes = 256 << 10;
+
   pid_t process_ = 0;
+  std::vector<char> buffers_;  // For both streams.
   std::FILE *to_ = nullptr, *from_ = nullptr;
 };
 

@@ -4,6 +4,7 @@
 // it is read and checked first. The kernel writes the directory: host/offline/state_import.h has what it is told.
 #include "offline/restore.h"
 
+#include <endian.h>
 #include <sys/prctl.h>
 
 #include <algorithm>
@@ -58,12 +59,21 @@ constexpr uint64_t kEndedLeaseTtlS = 60;
 // The launcher sets this variable when it adopts etcd's data. It has the last numbers of the head, separated by spaces.
 const char* GetAdoptedIds() { return std::getenv("KEYWAY_INTERNAL_ADOPTED_IDS"); }
 
+constexpr size_t kVarintBytesMax = 10;
+
+// Returns the end of the varint.
+char* WriteVarint(char* at, uint64_t number) {
+  for (; number >= 0x80; number >>= 7) *at++ = static_cast<char>(number | 0x80);
+  *at++ = static_cast<char>(number);
+  return at;
+}
+
 class Item {
  public:
   explicit Item(char kind) : bytes_(1, kind) {}
   Item& Number(uint64_t number) {
-    for (; number >= 0x80; number >>= 7) bytes_.push_back(static_cast<char>(number | 0x80));
-    bytes_.push_back(static_cast<char>(number));
+    char varint[kVarintBytesMax];
+    bytes_.append(varint, WriteVarint(varint, number));
     return *this;
   }
   Item& Bytes(std::string_view bytes) {
@@ -93,9 +103,7 @@ class Sender {
     uint64_t sent_bytes = 0;
     const uint64_t total_bytes = records->CountBytes();
     std::string error = records->Visit([&](const BackupRecord& record) {
-      Item item(record.is_tombstone ? 't' : 'k');
-      item.Number(static_cast<uint64_t>(record.revision)).Number(record.sub);
-      Send(item.Bytes(record.is_tombstone ? record.key : record.value));
+      SendRecord(record);
       sent_bytes += record.value.size();
       progress.Show(sent_bytes, total_bytes);
     });
@@ -105,12 +113,20 @@ class Sender {
   }
 
  private:
-  // It may have said why it reads no more.
-  void Send(const Item& item) {
-    const auto size = static_cast<uint32_t>(item.bytes().size());
-    char head[4];
-    for (int i = 0; i < 4; ++i) head[i] = static_cast<char>(size >> (8 * i));
-    (void)(keywayd_->Write({head, sizeof head}) && keywayd_->Write(item.bytes()));
+  // Sends an item that consists of two parts. If keywayd has stopped reading, its output gives the reason.
+  void SendParts(std::string_view front, std::string_view back) {
+    const uint32_t size = htole32(static_cast<uint32_t>(front.size() + back.size()));
+    is_reading_ = is_reading_ && keywayd_->Write({reinterpret_cast<const char*>(&size), sizeof size}) &&
+                  keywayd_->Write(front) && keywayd_->Write(back);
+  }
+  void Send(const Item& item) { SendParts(item.bytes(), ""); }
+  // This avoids Item, which would allocate and copy for each record.
+  void SendRecord(const BackupRecord& record) {
+    const std::string_view bytes = record.is_tombstone ? record.key : record.value;
+    char front[1 + 3 * kVarintBytesMax] = {record.is_tombstone ? 't' : 'k'};
+    char* end = WriteVarint(front + 1, static_cast<uint64_t>(record.revision));
+    end = WriteVarint(WriteVarint(end, record.sub), bytes.size());
+    SendParts({front, static_cast<size_t>(end - front)}, bytes);
   }
   void SendHead(const BackupState& state, const RestoreFlags& flags) {
     const auto revision = static_cast<uint64_t>(state.revision() + flags.bump);
@@ -184,6 +200,7 @@ class Sender {
   }
 
   Keywayd* const keywayd_;
+  bool is_reading_ = true;
 };
 
 // Whether the database of an etcd's directory has all that its log has. An etcd writes its database later: after a crash, what

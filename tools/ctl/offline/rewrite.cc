@@ -24,8 +24,8 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr size_t kBatchBytes = 4 << 20;
-constexpr size_t kBatchOps = 8192;
+constexpr size_t kBatchBytes = 16 << 20;  // As in a restore. RocksDB writes a batch of this size directly as a table.
+constexpr size_t kBatchOps = 1 << 18;
 // The index checkpoint (kernel/state/store_format.h), which a member rebuilds from its records.
 constexpr uint32_t kCheckpointTable = 6;
 

@@ -276,12 +276,13 @@ int RunStatus(const Context& context, const std::string& name, const std::string
   const std::string error = OpenBackup(name, BackupFile::Checksum::kIfThere, endpoint, "", &file);
   if (!error.empty()) return Fail(RunsAsEtcdTool() ? kError : kInvalidInput, error);
   const BackupSummary& of = file.summary();
+  const BackupTotals totals = file.ComputeTotals();
   char hash[16];
-  std::snprintf(hash, sizeof hash, "%x", of.hash);
+  std::snprintf(hash, sizeof hash, "%x", totals.hash);
   if (context.flags.is_json()) {
-    Json json = {{"hash", of.hash},
+    Json json = {{"hash", totals.hash},
                  {"revision", of.revision},
-                 {"totalKey", of.keys},
+                 {"totalKey", totals.keys},
                  {"totalSize", of.bytes},
                  {"version", of.version}};
     if (file.is_increment()) json["after"] = file.base_end();
@@ -291,14 +292,14 @@ int RunStatus(const Context& context, const std::string& name, const std::string
   }
   if (context.flags.write_out == "protobuf") return FailForm(context.flags);
   if (context.flags.write_out == "fields") {
-    PrintLine("\"Hash\" : " + std::to_string(of.hash) + "\n\"Revision\" : " + std::to_string(of.revision) +
-              "\n\"Keys\" : " + std::to_string(of.keys) + "\n\"Size\" : " + std::to_string(of.bytes) +
+    PrintLine("\"Hash\" : " + std::to_string(totals.hash) + "\n\"Revision\" : " + std::to_string(of.revision) +
+              "\n\"Keys\" : " + std::to_string(totals.keys) + "\n\"Size\" : " + std::to_string(of.bytes) +
               "\n\"Version\" : " + of.version);
     if (file.is_increment()) PrintLine("\"After\" : " + std::to_string(file.base_end()));
     return kOk;
   }
   Table table({"HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"}, Table::Cells::kRight);
-  table.Add({hash, std::to_string(of.revision), std::to_string(of.keys), ByteSize(of.bytes), of.version});
+  table.Add({hash, std::to_string(of.revision), std::to_string(totals.keys), ByteSize(of.bytes), of.version});
   Print(context.flags.wants_table(false) ? table.ToString() : table.ToLines());
   if (file.is_increment()) {
     PrintExtraLine("This is an incremental backup. It holds the changes after revision " +

@@ -4,7 +4,9 @@
 // and what does not fit is named.
 #pragma once
 
+#include <bit>
 #include <cstdint>
+#include <cstring>
 #include <functional>
 #include <map>
 #include <string>
@@ -85,6 +87,10 @@ class Reader {
   template <typename T>
   static T Number(std::string_view bytes, size_t at) {
     T number = 0;
+    if constexpr (std::endian::native == std::endian::little) {
+      std::memcpy(&number, bytes.data() + at, sizeof number);
+      return number;
+    }
     for (size_t i = 0; i < sizeof number; ++i) {
       number = static_cast<T>(number | T{static_cast<uint8_t>(bytes[at + i])} << (8 * i));
     }
