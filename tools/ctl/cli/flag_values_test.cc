@@ -13,6 +13,23 @@
 namespace keyway::ctl {
 namespace {
 
+// Scripts parse the times that `etcdctl endpoint health` and `etcdctl defrag` print.
+TEST(GoValues, DurationsArePrintedAsInGo) {
+  const std::pair<int64_t, const char*> cases[] = {{0, "0s"},
+                                                   {999, "999ns"},
+                                                   {915'000, "915\u00b5s"},
+                                                   {999'999, "999.999\u00b5s"},
+                                                   {1'000'000, "1ms"},
+                                                   {3'074'010, "3.07401ms"},
+                                                   {1'500'000'000, "1.5s"},
+                                                   {60'000'000'000, "1m0s"},
+                                                   {3'600'000'000'001, "1h0m0.000000001s"}};
+  for (const auto& [ns, text] : cases) {
+    EXPECT_EQ(FormatGoDuration(std::chrono::nanoseconds(ns)), text);
+    EXPECT_EQ(EscapeControls(text), text);
+  }
+}
+
 TEST(GoValues, DurationsMayBeZeroSignedOrInMicroseconds) {
   const std::pair<const char*, int64_t> cases[] = {{"0", 0},
                                                    {"0s", 0},

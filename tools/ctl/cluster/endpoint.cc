@@ -159,7 +159,7 @@ int RunHealth(const Context& context, bool of_cluster) {
   std::string fields;
   bool all_healthy = true;
   for (const auto& answer : answers) {
-    const std::string &error = answer.response, took = Duration(answer.took);
+    const std::string &error = answer.response, took = FormatGoDuration(answer.took);
     const char* const healthy = error.empty() ? "true" : "false";
     all_healthy = all_healthy && error.empty();
     json.push_back({{"endpoint", answer.endpoint}, {"health", error.empty()}, {"took", took}});

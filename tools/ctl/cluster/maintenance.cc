@@ -65,7 +65,7 @@ int RunDefrag(const Context& context, bool of_cluster) {
     etcdserverpb::DefragmentResponse response;
     const auto begin = std::chrono::steady_clock::now();
     const int defragmented = client.Call(kDefragment, etcdserverpb::DefragmentRequest(), &response);
-    const std::string took = Duration(std::chrono::steady_clock::now() - begin);
+    const std::string took = FormatGoDuration(std::chrono::steady_clock::now() - begin);
     if (defragmented == kOk) {
       PrintLine("Finished defragmenting etcd member[" + endpoint + "]. took " + took);
       std::fflush(stdout);

@@ -55,7 +55,26 @@ size_t MeasureVisibleCharacter(std::string_view bytes) {
   return std::ranges::any_of(kHiddenCodePoints, holds_point) ? 0 : length;
 }
 
+// `unit` is a power of ten. The result has no trailing zeros.
+std::string FormatDecimalQuotient(int64_t number, int64_t unit) {
+  std::string fraction = std::to_string(unit + number % unit).substr(1);
+  fraction.erase(fraction.find_last_not_of('0') + 1);
+  return std::to_string(number / unit) + (fraction.empty() ? "" : ".") + fraction;
+}
+
 }  // namespace
+
+std::string FormatGoDuration(std::chrono::nanoseconds duration) {
+  constexpr int64_t kSecond = 1'000'000'000, kMinute = 60 * kSecond, kHour = 60 * kMinute;
+  const int64_t ns = duration.count();
+  if (ns == 0) return "0s";
+  if (ns < 1000) return std::to_string(ns) + "ns";
+  if (ns < 1'000'000) return FormatDecimalQuotient(ns, 1000) + "µs";
+  if (ns < kSecond) return FormatDecimalQuotient(ns, 1'000'000) + "ms";
+  std::string text = ns < kHour ? "" : std::to_string(ns / kHour) + "h";
+  if (ns >= kMinute) text += std::to_string(ns % kHour / kMinute) + "m";
+  return text + FormatDecimalQuotient(ns % kMinute, kSecond) + "s";
+}
 
 void Table::Add(std::vector<std::string> cells) {
   if (cells_ == Cells::kTextLeft) {

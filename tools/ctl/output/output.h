@@ -48,6 +48,9 @@ std::string Shown(std::string_view bytes, bool hex);
 // `"text"` as Go's %q has it.
 std::string Quoted(std::string_view bytes);
 
+// Formats a duration as Go's time.Duration does, such as "915.2µs" or "1m2.5s". It must not be negative.
+std::string FormatGoDuration(std::chrono::nanoseconds duration);
+
 using doctor::ByteSize;
 using doctor::Duration;
 using doctor::Joined;
